@@ -36,15 +36,19 @@ type ClientConfig struct {
 	// Schema is the PostgreSQL schema that contains the notifyq tables. It must match [a-z_][a-z0-9_]* and be at most
 	// 63 bytes. The default is "notifyq".
 	Schema string
+
 	// Logger records operator actions such as job.cancelled and job.redriven. The default is slog.Default().
 	Logger *slog.Logger
+
 	// MaxAttempts is the default for Notification.MaxAttempts, from 1 to 1,000. At the default of 1,000, retries are
 	// limited by the worker's RetryPolicy.GiveUpAfter instead. Changing it does not affect idempotency: a repeated
 	// request returns the original job with its original limit.
 	MaxAttempts int
+
 	// OnAmbiguous is the default for Notification.OnAmbiguous, and itself defaults to AmbiguousRetry. Changing it does
 	// not affect idempotency.
 	OnAmbiguous AmbiguousPolicy
+
 	// RecipientKey maps a normalized recipient to the key used for rate limits, listing and erasure, so that different
 	// spellings of an address count as one recipient. The key may depend on the channel. See recipients.Keys for an
 	// implementation. The function receives an address without its display name, which is also the default key.
@@ -57,43 +61,53 @@ type ClientConfig struct {
 	// case or number format, but aliases and internationalized domains match only as they were written. After you remove
 	// or change the function, search and erasure still find jobs by their address, but a recipient filter needs their old key.
 	RecipientKey func(channel Channel, recipient string) string
+
 	// Channels lists the custom channels for which RecipientKey returns channel-specific keys. Lookups find an unlisted
 	// channel only if it occurs in the latest 5,000 jobs, was ever paused, or ever had an open circuit.
 	Channels []Channel
+
 	// Payloads holds an optional payload validator for each channel, such as ses.Check or twilio.Check. If validation
 	// fails, Schedule stores nothing and returns an *InvalidError; other error types are converted to one for the
 	// Payload field. Repeating an already stored request still returns its job. Without a validator, a job with an
 	// invalid payload fails at delivery time. A user's job on a subchannel without an entry, such as PUSH.ios, uses
 	// that of PUSH. An entry may be nil.
 	Payloads map[Channel]func(payload json.RawMessage) error
+
 	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
 	// delivered. Errors are handled as for Payloads. Each subchannel needs its own entry, as it needs its own provider.
 	// The client logs a warning if it has none. An entry may be nil.
 	Recipients map[Channel]func(recipient string) (string, error)
+
 	// ValidateRecipient, if set, checks who gets a notification. It runs after Recipients, and sees every field except Payload.
 	// Errors are handled as for Payloads, but their default field is Recipient, for which a notice skips only that contact.
 	// It can be ses.CheckRecipient, resend.CheckRecipient or postmark.CheckRecipient.
 	ValidateRecipient func(n Notification) error
+
 	// Validate, if set, checks rules that involve the payload and other fields, such as message.Senders.Check and
 	// webpush.CheckEndpoint. It runs after Payloads, with defaults applied. Errors are handled as for Payloads. A notice is
 	// then rendered for each of its users, so prefer ValidateRecipient if the payload does not matter.
 	Validate func(n Notification) error
+
 	// ValidateSender is like Validate and runs after it, but also receives the list that [TenantSenders] stores for the
 	// tenant; see message.Senders.With. stored is nil if there is no list, and may be nil if the payload has no "from".
 	ValidateSender func(n Notification, stored []string) error
+
 	// PayloadLimits sets the largest payload of each channel in bytes of JSON, from 64 KiB to 40 MiB. The default is
 	// 10 MiB for EMAIL and MaxPayloadBytes for other channels.
 	PayloadLimits map[Channel]int
+
 	// TraceContext, if set, extracts a trace context, such as a W3C traceparent, from the context passed to Schedule.
 	// The value is stored with the job and passed to the provider as Delivery.TraceContext. It is dropped if it exceeds
 	// 512 bytes or contains control characters.
 	TraceContext func(ctx context.Context) string
+
 	// Reads is an optional pool connected to a single read replica (hot standby). Get, GetByKey, ListByKey,
 	// ListByKeyPrefix, Attempts, List, Outcomes and Stats query it first. They fall back to the primary if the replica
 	// is unavailable or does not have the job yet. Use WithReadAge to measure staleness. The caller must close the
 	// pool.
 	Reads *pgxpool.Pool
+
 	// ReportEvents makes RecordReports write events to the outbox: TopicDelivered, TopicBounced, TopicComplained,
 	// TopicDropped, and one for each suppression that it adds. It also enables TopicSuppressionRemoved.
 	ReportEvents bool
@@ -102,6 +116,7 @@ type ClientConfig struct {
 	// TopicSuppressionChanged, TopicPreferenceChanged, TopicTimingChanged, TopicNoticeWithdrawn, TopicContactChanged,
 	// TopicRecipientErased and TopicTenantPurged. Set it on every client, and run a relay.
 	RestoreEvents bool
+
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
 	TenantWebhooks *TenantWebhooks
 
@@ -138,9 +153,11 @@ type Client struct {
 	keys   *keyring.Ring // nil without TenantWebhooks
 
 	registrations *atomic.Int32 // running calls of Register
+
 	// providerChecks is true for the entries of cfg.Payloads that only call the checks of providers.
 	providerChecks map[Channel]bool
-	ownValidators  bool // cfg.Validate or cfg.ValidateSender may run the application's code
+
+	ownValidators bool // cfg.Validate or cfg.ValidateSender may run the application's code
 
 	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
 	warnedOfList      *atomic.Bool // see RecordReports
@@ -178,17 +195,20 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
 	}
+
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts)
 	cfg.OnAmbiguous = cmp.Or(cfg.OnAmbiguous, AmbiguousRetry)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+
 	cfg.Logger = guard.Logger(cfg.Logger)
 	ownKeys := cfg.RecipientKey != nil
 	if !ownKeys {
 		cfg.RecipientKey = func(_ Channel, recipient string) string { return recipient }
 	}
+
 	switch {
 	case !schema.ValidName(cfg.Schema):
 		return nil, invalid("Schema", schemaRule)
@@ -197,18 +217,22 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	case cfg.OnAmbiguous != AmbiguousRetry && cfg.OnAmbiguous != AmbiguousPark:
 		return nil, invalid("OnAmbiguous", `must be "retry" or "park"`)
 	}
+
 	for i, channel := range cfg.Channels {
 		if err := checkChannel(fmt.Sprintf("Channels[%d]", i), channel); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := checkPayloadLimits(cfg.PayloadLimits); err != nil {
 		return nil, err
 	}
+
 	keys, err := cfg.TenantWebhooks.keys()
 	if err != nil {
 		return nil, err
 	}
+
 	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
 	c.store.RestoreEvents = cfg.RestoreEvents
 	c.background = dbpool.NewBackground(pool, c.log)
@@ -225,6 +249,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
 	c.packer = new(content.Packer)
 	c.workers = engine.NewLocalWorkers()
+
 	c.producer = producer.New(producer.Config{
 		Store:          c.store,
 		Pool:           pool,
@@ -239,6 +264,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		ErrKeyReused:   ErrKeyReused,
 		ErrBacklogFull: ErrBacklogFull,
 	})
+
 	c.reads, c.reports = newReads(c), newReportCommits(c)
 	c.channels = &diagnose.ChannelCache{}
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
@@ -251,6 +277,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		Users:        new(atomic.Pointer[core.Users]),
 		Methods:      coreMethods{c},
 	}
+
 	return c, nil
 }
 
@@ -278,6 +305,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 	internals := core.Of(&limited)
 	internals.Tenant = &tenant
 	internals.Methods = coreMethods{&limited}
+
 	switch {
 	case c.broken != nil: // keep the earlier error
 	case c.tenant != nil && *c.tenant != tenant:
@@ -374,6 +402,7 @@ func (c *Client) newWakers(kind string) *wakers {
 func (w *wakers) add(f func()) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	id := w.next
 	w.next++
 	w.funcs[id] = f
@@ -452,11 +481,14 @@ func noteAge(ctx context.Context, from replica.Server) {
 	if !ok || !from.Standby {
 		return
 	}
+
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	if !a.replica || from.AsOf.Before(a.asOf) {
 		a.asOf = from.AsOf
 	}
+
 	a.replica = true
 	a.unknown = a.unknown || from.AsOf.IsZero()
 }
@@ -467,6 +499,7 @@ func (c *Client) read(ctx context.Context, limit time.Duration, query func(ctx c
 	if c.broken != nil {
 		return c.broken
 	}
+
 	var by replica.Server
 	err := c.servers.Do(ctx, limit, func(ctx context.Context, from replica.Server) (bool, error) {
 		by = from
@@ -491,11 +524,14 @@ func (c *Client) TenantKeys() TenantKeys { return TenantKeys{c} }
 // TenantKey describes an API key, without its secret.
 type TenantKey struct {
 	Tenant string
+
 	// Name identifies the key in logs and in the audit log, and is unique across tenants. It has up to 64 lowercase letters,
 	// digits and ._- characters.
 	Name string
+
 	// Scopes has one or more of "schedule", "read", "reveal", "operate" and "users".
-	Scopes     []string
+	Scopes []string
+
 	CreatedAt  time.Time
 	ExpiresAt  time.Time // zero if the key is valid until it is revoked
 	ReplacedAt time.Time // zero unless a rotation has replaced the key
@@ -518,12 +554,14 @@ func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []s
 	unknown := func(scope string) bool {
 		return !slices.Contains([]string{"schedule", "read", "reveal", "operate", "users"}, scope)
 	}
+
 	switch {
 	case len(scopes) == 0 || slices.ContainsFunc(scopes, unknown):
 		err = invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
 	case lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour):
 		err = invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
 	}
+
 	return tk.change(ctx, store.KeyChange{
 		Action:   store.CreateKey,
 		Key:      store.APIKey{Tenant: tenant, Name: name, Scopes: scopes},
@@ -537,6 +575,7 @@ func (tk TenantKeys) Rotate(ctx context.Context, tenant, name string, grace time
 	if grace < 0 || grace > 90*24*time.Hour {
 		err = invalid("Grace", "must be from 0 to 90 days")
 	}
+
 	return tk.change(ctx, store.KeyChange{
 		Action:   store.RotateKey,
 		Key:      store.APIKey{Tenant: tenant, Name: name},
@@ -553,9 +592,11 @@ func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operati
 func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
 	c := tk.c
 	secret := apikey.NewSecret()
+
 	if err := apikey.CheckName(change.Key.Name); err != nil {
 		check = invalid("Name", err.Error())
 	}
+
 	change.Key.Hash = apikey.Hash(secret)
 	change.By = store.By(op)
 	key, err := perform(ctx, c, ownTx, action[TenantKey]{
@@ -574,6 +615,7 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 			case store.KeysFull:
 				err = invalid("Tenant", "must have fewer than 100 keys; revoke one first")
 			}
+
 			return tenantKey(&made), err
 		},
 		done: func(k TenantKey) {
@@ -586,6 +628,7 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 	if err != nil {
 		return TenantKey{}, "", err
 	}
+
 	return key, secret, nil
 }
 
@@ -595,11 +638,13 @@ func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, erro
 	if err := c.checkManaged(tenant); err != nil {
 		return nil, err
 	}
+
 	rows, err := c.store.TenantKeys(ctx, c.pool, tenant)
 	keys := make([]TenantKey, len(rows))
 	for i := range rows {
 		keys[i] = tenantKey(&rows[i])
 	}
+
 	return keys, databaseError("list keys", err)
 }
 

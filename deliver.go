@@ -51,6 +51,7 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 		d.Items = slices.Clone(items)
 		err = w.cfg.prepareDelivery(warnings.In(ctx), &d)
 	}
+
 	var snooze *snoozeError
 	var skip *skipError
 	var split *content.SplitError
@@ -82,11 +83,13 @@ func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 			Rendering: renderingOf(j.Claimed, &d, items, warnings),
 		}
 	}
+
 	r := engine.Result{
 		Class:     engine.ClassTransient,
 		Error:     cleanError("prepare: " + err.Error()),
 		ErrorCode: cleanText(CodeOf(err), 64),
 	}
+
 	r.RetryAfter, _ = RetryDelay(err)
 	if IsPermanent(err) {
 		r.Class = engine.ClassPermanent
@@ -109,6 +112,7 @@ func (w *Worker) splitDigest(ctx context.Context, j *engine.Job, parts [][]uuid.
 		}
 		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: time.Second}
 	}
+
 	return verdict
 }
 
@@ -130,9 +134,11 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 			TimeZone:       j.TimeZone,
 		}, &targets[i]
 	}
+
 	if err := w.cfg.resolveTargets(ctx, given); err != nil {
 		return err
 	}
+
 	for i := range jobs {
 		jobs[i].Invalid = w.applyTarget(&jobs[i], &targets[i])
 	}
@@ -146,6 +152,7 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 		r.TimeZone = r.Job.TimeZone
 		r.InvalidZone = true
 	}
+
 	switch r.Unreachable, r.UnsubscribeURL = t.Unreachable, t.UnsubscribeURL; {
 	case t.Unreachable != "" && !isCode(t.Unreachable):
 		return "Unreachable"
@@ -156,6 +163,7 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 	case t.Recipient == r.Job.Recipient:
 		return ""
 	}
+
 	c := w.cfg.Client
 	channel := Channel(r.Job.Channel)
 	recipient, err := c.NormalizeRecipient(channel, t.Recipient)
@@ -165,6 +173,7 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 	if address.Canonical(r.Job.Channel, recipient) == address.Canonical(r.Job.Channel, c.bareRecipient(channel, r.Job.Recipient)) {
 		return "" // another spelling or display name is no reason to move or cancel the job
 	}
+
 	r.Recipient, r.RecipientKey = recipient, c.cfg.RecipientKey(channel, address.Bare(recipient))
 	if checkRecipient("RecipientKey", channel, r.RecipientKey) != nil {
 		return "Recipient"
@@ -196,6 +205,7 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		Logger:        w.log,
 		WarnedAt:      new(atomic.Pointer[time.Time]),
 	}
+
 	categories := &category.Check{
 		Store:            w.store,
 		Pool:             pool,
@@ -205,6 +215,7 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		Canonical:        w.linkAddress,
 		DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
+
 	w.hooks.Categories = categories
 	w.hooks.Canonical = address.Canonical
 	fallbacks := fallback.Check{
@@ -213,6 +224,7 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		Suppressions: suppressions,
 		Channels:     channelNames(cfg.Channels),
 	}
+
 	checks := presend.Checks{
 		category.ExpiryCheck{Categories: categories},
 		w.reportCheck(pool),
@@ -234,10 +246,12 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		category.LinkCheck{Categories: categories},
 		fallbacks,
 	}
+
 	if len(w.allowed.Lists) > 0 {
 		checks = append(checks, w.allowed)
 		cfg.Refuses = w.allowed.Refuses
 	}
+
 	return append(checks,
 		retrytime.Check{Store: w.store, Pool: pool, Tenants: cfg.Tenants, Hooks: w.hooks},
 		redrive.Check{Store: w.store, Pool: pool},
@@ -252,23 +266,27 @@ func (w *Worker) allowlists() (c allowlist.Check, err error) {
 		WithoutTrunk: address.WithoutTrunk,
 		Convert:      w.convertNumber,
 	}
+
 	if entries := w.cfg.AllowedRecipients; entries != nil {
 		c.Lists[""], err = allowlist.Parse(entries, c.Mailbox)
 		if err != nil {
 			return c, invalid("AllowedRecipients", err.Error())
 		}
 	}
+
 	served := slices.Collect(maps.Keys(w.cfg.Providers))
 	for channel, entries := range w.cfg.AllowedRecipientsByChannel {
 		field := fmt.Sprintf("AllowedRecipientsByChannel[%s]", channel)
 		if !slices.ContainsFunc(served, func(s Channel) bool { return store.Covers(string(channel), string(s)) }) {
 			return c, invalid(field, "must cover a channel in Providers; names are case-sensitive")
 		}
+
 		c.Lists[string(channel)], err = allowlist.Parse(entries, c.Mailbox)
 		if err != nil {
 			return c, invalid(field, err.Error())
 		}
 	}
+
 	return c, nil
 }
 
@@ -339,6 +357,7 @@ func digestItems(job *store.Claimed) ([]DigestItem, error) {
 	if job.DigestSize == 0 {
 		return nil, nil
 	}
+
 	stored, err := digest.Items(job.Payload)
 	items := make([]DigestItem, len(stored))
 	for i, item := range stored {
@@ -362,6 +381,7 @@ func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.Channel
 		RateShared:    p.RateShared,
 		Batching:      w.batching(p),
 	}
+
 	var members []engine.ProviderConfig
 	for _, m := range p.members() {
 		cfg.Timeout = max(cfg.Timeout, m.Timeout)
@@ -374,6 +394,7 @@ func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.Channel
 			Batching:      w.batching(m),
 		})
 	}
+
 	cfg.ExceedsLease = cfg.Timeout > w.cfg.Lease-LeaseMargin
 	if r := p.Route; r != nil {
 		cfg.Route = &engine.Route{
@@ -381,6 +402,7 @@ func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.Channel
 			Accounts:   members[len(r.Failover):],
 			IgnorePins: r.AllowDuplicates,
 		}
+
 		if r.ForTenant != nil {
 			cfg.Route.ForTenant = func(tenant string) (name string) {
 				name = "?" // unknown, if the hook panics
@@ -389,6 +411,7 @@ func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.Channel
 			}
 		}
 	}
+
 	return cfg
 }
 
@@ -427,15 +450,18 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	if !ok || len(jobs) == 1 {
 		return []engine.Result{w.deliver(ctx, jobs[0])}
 	}
+
 	batch := make([]Delivery, len(jobs))
 	for i, j := range jobs {
 		batch[i] = finalDelivery(j)
 	}
+
 	returned := batcher.DeliverBatch(ctx, batch)
 	if len(returned) != len(jobs) {
 		err := Ambiguous(fmt.Errorf("the provider returned %d results for a batch of %d", len(returned), len(jobs)))
 		returned = slices.Repeat([]DeliveryResult{{Err: err}}, len(jobs))
 	}
+
 	results := make([]engine.Result, len(jobs))
 	for i, r := range returned {
 		results[i] = w.resultOf(ctx, jobs[i], r.Receipt, r.Err)
@@ -485,6 +511,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 			Warning:    cleanError(receipt.Warning),
 		}
 	}
+
 	r := engine.Result{
 		Class:       engine.Class(classOf(err)),
 		Error:       cleanError(err.Error()),
@@ -492,6 +519,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 		Scope:       ScopeOf(err).kind(),
 		NotAccepted: IsNotSent(err) || IsRejected(err),
 	}
+
 	var marked *deliveryError
 	var network *net.OpError
 	switch {
@@ -507,6 +535,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	case errors.As(err, &network) && network.Op == "dial":
 		r.NotAccepted = true
 	}
+
 	r.RetryAfter, _ = RetryDelay(err)
 	return r
 }
@@ -517,6 +546,7 @@ func optOutOf(err error) SuppressionReason {
 	if reason != SuppressionBounce && reason != SuppressionInvalid {
 		return reason
 	}
+
 	var unclear interface{ MayBeOptOut() bool }
 	if errors.As(err, &unclear) && unclear.MayBeOptOut() {
 		return SuppressionComplaint
@@ -546,9 +576,11 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		}
 		j.Warning = strings.TrimSuffix(warning+"; "+j.Warning, "; ")
 	}
+
 	if j.Warning != "" {
 		receipt.Warning = strings.TrimSuffix(j.Warning+"; "+receipt.Warning, "; ")
 	}
+
 	r := engineResult(ctx, receipt, err)
 	if j.Park && r.Class == engine.ClassTransient && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(j).Deduplicates {
 		w.warnOnce(j, gatewayRetryWarning)
@@ -557,6 +589,7 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		r.KeyMayChange = errors.Is(err, declared.ErrKeyMayChange)
 		w.warnOfDefaultTimeout(ctx, j)
 	}
+
 	if !w.cfg.AutoSuppress {
 		if SuppressionOf(err) != "" || (err == nil && receipt.Bounced != "") {
 			w.warnOnce(j, "A provider refused an address permanently, and later jobs will try it again. "+
@@ -564,6 +597,7 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		}
 		return r
 	}
+
 	if reason := SuppressionOf(err); reason != "" {
 		w.suppress(&r, j, cmp.Or(suppression.Endpoint(j.Payload), j.Recipient), reason, invalidSince(err))
 	} else if err == nil {
@@ -603,6 +637,7 @@ func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reaso
 	if checkRecipient("", Channel(j.Channel), refused) != nil {
 		return
 	}
+
 	e := store.Suppression{
 		Tenant:      j.Tenant,
 		Channel:     j.Channel,
@@ -617,18 +652,22 @@ func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reaso
 		Event:       w.cfg.RecordEvents,
 		Spelling:    address.Bare(refused),
 	}
+
 	if number := w.international(j.Channel, refused); number != "" {
 		e.Address = number
 	} else if address.IsNational(refused) {
 		e.Source = store.SourceNational
 	}
+
 	e.MayBeOptOut = e.Undeliverable() && r.OptOut != ""
 	isMailbox := (reason == SuppressionBounce && strings.Contains(refused, "@")) || store.Covers(string(ChannelEmail), j.Channel)
 	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && e.Undeliverable() && !e.MayBeOptOut {
 		return
 	}
+
 	if reason == SuppressionUnsubscribe {
 		e.Category = j.Category
 	}
+
 	r.Suppressions = append(r.Suppressions, e)
 }

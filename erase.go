@@ -33,15 +33,19 @@ type EraseParams struct {
 	// Recipient matches the same spellings as ListParams.Search, but never an idempotency key or job ID. A national
 	// phone number is rejected if it matches numbers in several countries.
 	Recipient string
+
 	// User selects the jobs of a Notification.User instead, whatever their recipients. Another user may have the same
 	// recipients, so their other jobs are kept, and their suppressions still apply, even those for dead addresses. A user
 	// that package users stores is kept, with a warning; call that package's Erase instead.
 	User string
+
 	// Tenant limits the erasure to one tenant. By default, a Recipient is erased in all tenants visible to the client, and a
 	// User in the client's tenant or the default tenant.
 	Tenant string
+
 	// DryRun counts the matching jobs without changing them.
-	DryRun    bool
+	DryRun bool
+
 	Operation Operation
 }
 
@@ -49,9 +53,11 @@ type EraseParams struct {
 type Erased struct {
 	Cancelled int // pending jobs that were cancelled
 	Erased    int // jobs whose personal data was removed, including the cancelled jobs
+
 	// InFlight is the number of jobs that keep their data because a worker was processing them. They get no further
 	// attempt. If it is not zero, repeat the call after the lease duration.
 	InFlight int
+
 	// Warning says that an email address or phone number remains in other people's jobs, for example as cc, and what to do. It
 	// is also set if there were too many jobs to search them all. The text is meant for display.
 	Warning string
@@ -89,10 +95,12 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	if err := cmp.Or(c.broken, checkOperation(p.Operation)); err != nil {
 		return total, err
 	}
+
 	tenant, err := c.narrow(p.Tenant)
 	if err != nil {
 		return total, err
 	}
+
 	addresses := []string{p.Recipient}
 	if p.User != "" {
 		tenant = cmp.Or(tenant, new(""))
@@ -100,17 +108,20 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	} else {
 		total, err = c.eraseByRecipient(ctx, &p, tenant)
 	}
+
 	if err == nil && total == (Erased{}) {
 		c.warn(ctx, "erase", c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0))
 	} else if err == nil {
 		c.warn(ctx, "erase", c.target(p.Tenant, ""))
 	}
+
 	if err == nil && p.User != "" {
 		err = c.warnIfUserStored(ctx, *tenant, p.User)
 	}
 	if err == nil && !core.SkipsCopies(ctx) && store.ReplayedAt(ctx).IsZero() {
 		total.Warning = c.warnOfCopies(ctx, tenant, p.User, addresses)
 	}
+
 	return total, databaseError("erase", err)
 }
 
@@ -127,9 +138,11 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 	addresses := slices.DeleteFunc(writtenAs(recipients), func(text string) bool {
 		return address.Mailbox(text) == "" && (!strings.HasPrefix(text, "+") || address.Number(text) == "")
 	})
+
 	if len(addresses) == 0 {
 		return ""
 	}
+
 	jobs, complete, err := c.store.FindCopies(ctx, c.pool, store.CopySearch{
 		Addresses: addresses,
 		Tenant:    tenant,
@@ -140,6 +153,7 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 	if err != nil { // the erasure itself has succeeded
 		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
 	}
+
 	var sentences []string
 	if len(jobs) > 0 {
 		names := uuid.UUIDs(jobs[:min(len(jobs), maxNamedCopies)]).Strings()
@@ -149,10 +163,12 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		sentences = append(sentences, "Copies of the address remain in other people's jobs, for example as cc: "+strings.Join(names, ", ")+".",
 			"Erase the recipients of those jobs, or wait until retention deletes them. Suppress the address to keep pending jobs from sending to it.")
 	}
+
 	if !complete {
 		sentences = append(sentences, "Only the newest jobs were searched for the address. Any copies in other people's older jobs, "+
 			"for example as cc, remain until retention deletes them. The guide to personal data has a query that finds them.")
 	}
+
 	text := strings.Join(sentences, " ")
 	if len(jobs) > 0 {
 		core.Warn(ctx, c.log, "erase", text)
@@ -180,6 +196,7 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 	for _, text := range spellings {
 		addresses = append(addresses, c.suppressionAddresses(text)...)
 	}
+
 	found, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, most+1)
 	if err != nil {
 		return err
@@ -187,6 +204,7 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 	if len(found) == 0 {
 		return nil
 	}
+
 	var hidden string
 	for i, u := range found {
 		id := core.MaskUser(ctx, u.Tenant, u.ID)
@@ -194,18 +212,22 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 			hidden = " Only a caller who may list those users sees their IDs."
 			continue
 		}
+
 		name := strconv.Quote(mask.Key(id, ""))
 		if i == most {
 			name = "and more"
 		} else if u.Tenant != "" {
 			name += " in tenant " + strconv.Quote(u.Tenant)
 		}
+
 		names = append(names, name)
 	}
+
 	text := "This erases only the address. Its users keep their names, other contacts, preferences and inboxes"
 	if names != nil && core.WarningsOf(ctx) != nil { // the log gets no IDs
 		text += ": " + strings.Join(names, ", ")
 	}
+
 	core.Warn(ctx, c.log, "erase", text+"."+hidden+" "+howToEraseUsers)
 	return nil
 }
@@ -218,6 +240,7 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 	case len(found.numbers) > 1:
 		return Erased{}, invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
 	}
+
 	if err := c.warnOfUsers(ctx, append([]string{p.Recipient}, found.numbers...), tenant); err != nil {
 		return Erased{}, err
 	}
@@ -225,6 +248,7 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 		total, _, err := c.countErasable(ctx, found.filter())
 		return total, err
 	}
+
 	return c.eraseSpellings(ctx, p, tenant, found)
 }
 
@@ -235,10 +259,12 @@ func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erase
 		if err != nil {
 			return Erased{}, nil, err
 		}
+
 		for i := range page.Jobs {
 			if to := page.Jobs[i].Recipient; !slices.Contains(recipients, to) {
 				recipients = append(recipients, to)
 			}
+
 			switch page.Jobs[i].Status {
 			case store.StatusProcessing:
 				total.InFlight++
@@ -250,6 +276,7 @@ func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erase
 			}
 		}
 	}
+
 	return total, recipients, nil
 }
 
@@ -264,6 +291,7 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 	if p.DryRun {
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User})
 	}
+
 	all := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
 	total, err = c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
 		unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
@@ -276,6 +304,7 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		if err != nil {
 			return err
 		}
+
 		err = c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
 			return []journal.Event{{
 				Type:     TopicRecipientErased,
@@ -286,9 +315,11 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		if err != nil {
 			return err
 		}
+
 		spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
 		return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
 	})
+
 	return total, all[0].Recipients(), err
 }
 
@@ -298,32 +329,39 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 	for i, key := range slices.Concat(found.keys, found.addresses) {
 		all[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys)}
 	}
+
 	return c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
 		recipients := slices.Clone(typed)
 		for i := range all {
 			recipients = append(recipients, all[i].Recipients()...)
 		}
+
 		if err := c.eraseAddresses(ctx, q, p, recipients, tenant); err != nil {
 			return err
 		}
+
 		// Vendors report a national number in international form, whose country no job shows.
 		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
 			if err := c.store.EraseSuppressions(ctx, q, address.Internationals(address.Number(p.Recipient)), tenant, false); err != nil {
 				return err
 			}
 		}
+
 		total.InFlight, err = c.store.EraseEnd(ctx, q, all, eventAddresses(typed, found.addresses), tenant)
 		if err != nil {
 			return err
 		}
+
 		for i := 0; i < len(recipients) && total.InFlight == 0; i++ { // package users needs the address to repeat its erasure
 			if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipients[i]), tenant); err != nil {
 				return err
 			}
 		}
+
 		if err := c.writeErasureEvent(ctx, q, slices.Concat(found.numbers, recipients), tenant); err != nil {
 			return err
 		}
+
 		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
 	})
 }
@@ -349,6 +387,7 @@ func (c *Client) eraseAll(
 		all[i].Before = store.ReplayedAt(ctx)
 		err = c.erase(ctx, &all[i], &total)
 	}
+
 	if total != (Erased{}) { // an interrupted erasure is audited too, and a repeat could not find the erased spellings
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), eraseEndLimit)
@@ -356,6 +395,7 @@ func (c *Client) eraseAll(
 	} else if err != nil {
 		return total, err
 	}
+
 	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, &total) }))
 	if err == nil {
 		c.log.Info("recipient.erased", "cancelled", total.Cancelled, "erased", total.Erased, "inFlight", total.InFlight,
@@ -377,6 +417,7 @@ func (c *Client) eraseAddresses(ctx context.Context, q store.Querier, p *ErasePa
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -385,6 +426,7 @@ func eventAddresses(recipients []string, stored recipientKeys) recipientKeys {
 	all := slices.Clone(stored)
 	typed, _ := address.Clean("", recipients[0])
 	all.add("", address.Bare(typed))
+
 	for _, text := range writtenAs(recipients) {
 		if address.Number(text) != "" {
 			all.add(phoneChannel(text), text)
@@ -405,12 +447,14 @@ func writtenAs(recipients []string) (texts []string) {
 		} else if number := address.Number(clean); number != "" {
 			ways = address.Formats(number)
 		}
+
 		for _, way := range ways {
 			if !slices.Contains(texts, way) {
 				texts = append(texts, way)
 			}
 		}
 	}
+
 	return texts
 }
 
@@ -420,6 +464,7 @@ func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) err
 		if err := c.withdrawForErasure(ctx, e, total); err != nil {
 			return err
 		}
+
 		before := total.Erased
 		if err := c.eraseFinished(ctx, e, total); err != nil {
 			return err
@@ -439,6 +484,7 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 		if len(found) == 0 {
 			return nil
 		}
+
 		var n int
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
@@ -451,6 +497,7 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 		if err != nil {
 			return err
 		}
+
 		total.Cancelled += n
 	}
 }
@@ -469,6 +516,7 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 		if n == 0 {
 			return nil
 		}
+
 		total.Erased = total.Erased + n
 		after = last
 	}
@@ -511,6 +559,7 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 	if (err == nil && started.Jobs == 0) || errors.Is(err, ErrNotFound) { // an earlier mistake may have stored rows for a misspelled tenant
 		c.warn(ctx, "purge tenant", c.target(tenant, ""))
 	}
+
 	return started, err
 }
 
@@ -519,13 +568,16 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 	if err != nil || usable > 0 {
 		return p, cmp.Or(err, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke"))
 	}
+
 	if data, err := c.store.TenantData(ctx, q, tenant); err != nil || (data[tenant] == 0 && !hadKeys) {
 		return p, cmp.Or(err, ErrNotFound)
 	}
+
 	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
 	if err != nil {
 		return p, err
 	}
+
 	p, err = c.store.Purge(ctx, q, tenant)
 	if err != nil {
 		return p, err
@@ -533,6 +585,7 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 	if p.Running() {
 		return p, nil
 	}
+
 	return c.store.StartPurge(ctx, q, limits, store.By(op))
 }
 
@@ -541,10 +594,12 @@ func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
 	if err := cmp.Or(c.broken, c.checkPurged(tenant)); err != nil {
 		return Purge{}, err
 	}
+
 	p, err := c.store.Purge(ctx, c.pool, tenant)
 	if err == nil && p.Tenant == "" {
 		return Purge{}, ErrNotFound
 	}
+
 	return purgeFromRow(p), databaseError("get purge", err)
 }
 
@@ -587,6 +642,7 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 			err = fmt.Errorf("archive function panicked: %T", p) // the panic value may contain personal data
 		}
 	}()
+
 	jobs := make([]ArchivedJob, len(found))
 	for i := range found {
 		jobs[i] = ArchivedJob{
@@ -594,10 +650,12 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 			Payload:  found[i].Payload,
 			Attempts: attemptsFromRows(found[i].Attempts),
 		}
+
 		j := &jobs[i].Job
 		if len(found[i].Reports) > 0 {
 			jobs[i].Reports = reportsFromRows(j, found[i].Reports)
 		}
+
 		if j.Status == StatusSent && j.Reason != ReasonReported {
 			jobs[i].Attempts = append(jobs[i].Attempts, Attempt{
 				RedriveCount: j.RedriveCount,
@@ -608,6 +666,7 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 			})
 		}
 	}
+
 	return a(ctx, tx, jobs)
 }
 
@@ -624,14 +683,17 @@ func JSONLines(w io.Writer) Archive {
 		encoder.SetEscapeHTML(false)
 		mu.Lock()
 		defer mu.Unlock()
+
 		if torn {
 			lines.WriteByte('\n')
 		}
+
 		for i := range jobs {
 			if err := encoder.Encode(jobs[i].body()); err != nil {
 				return err
 			}
 		}
+
 		n, err := w.Write(lines.Bytes())
 		if n > 0 {
 			torn = n < lines.Len()
@@ -639,6 +701,7 @@ func JSONLines(w io.Writer) Archive {
 		if err != nil {
 			return err
 		}
+
 		return persist(w)
 	}
 }
@@ -650,11 +713,13 @@ func persist(w io.Writer) error {
 			return err
 		}
 	}
+
 	if file, ok := w.(interface{ Stat() (fs.FileInfo, error) }); ok {
 		if info, err := file.Stat(); err == nil && !info.Mode().IsRegular() {
 			return nil
 		}
 	}
+
 	if file, ok := w.(interface{ Sync() error }); ok {
 		if err := file.Sync(); !cannotSync(err) {
 			return err
@@ -677,6 +742,7 @@ func (j *ArchivedJob) body() api.ArchivedJob {
 	for i := range j.Attempts {
 		b.Attempts[i] = api.NewAttempt(&j.Attempts[i])
 	}
+
 	for i := range j.Reports {
 		b.Reports = append(b.Reports, api.NewJobReport(&j.Reports[i]))
 	}

@@ -104,6 +104,7 @@ func databaseError(what string, err error) error {
 			return err
 		}
 	}
+
 	var mapped *dbError
 	switch {
 	case err == nil:
@@ -113,10 +114,12 @@ func databaseError(what string, err error) error {
 	case mapped != nil:
 		return err
 	}
+
 	var incompatible *schema.Error
 	if errors.As(err, &incompatible) {
 		return fmt.Errorf("notifyq: %s: %w", what, err)
 	}
+
 	switch store.Code(err) {
 	case "3F000", "42P01", "42703", "42883", "42501": // schema, table, column, function, privilege
 		return &dbError{what, errors.Join(ErrSchema, err)}

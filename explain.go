@@ -17,6 +17,7 @@ import (
 // Explanation describes why a job is in its current state.
 type Explanation struct {
 	Job Job
+
 	// Causes lists what is delaying the job or how it finished, most important first. It is never empty.
 	Causes []Cause
 }
@@ -24,20 +25,26 @@ type Explanation struct {
 // Cause is one reason for a job's current state.
 type Cause struct {
 	Code CauseCode
+
 	// Text describes the cause, and Do suggests an action or is empty. Both are meant for display and may change between
 	// releases; programs should use Code.
 	Text, Do string
+
 	// Until is when the cause is expected to clear without intervention, or zero if that is unknown. If Text says "at
 	// least", it is only a lower bound.
 	Until time.Time
+
 	// By names the operator, worker or webhook endpoint involved. Reason is the operator's reason or the event's last
 	// error. Both are empty for a client returned by [Client.ForTenant].
 	By, Reason string
+
 	// JobID identifies a job, possibly a different one, whose error led to the open circuit or lowered rate. For
 	// CauseDigested, it is the digest. It is uuid.Nil if there is none.
 	JobID uuid.UUID
+
 	// EventID identifies the job's event, if the cause concerns it.
 	EventID uuid.UUID
+
 	// Command is a notifyq command line that performs Do, quoted for a POSIX shell. It is empty if there is none.
 	Command string
 }
@@ -136,6 +143,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	if c.broken != nil {
 		return Explanation{}, c.broken
 	}
+
 	row, found, err := c.diagnose().Explain(ctx, id)
 	switch {
 	case err != nil:
@@ -143,6 +151,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 	case row == nil:
 		return Explanation{}, ErrNotFound
 	}
+
 	causes := make([]Cause, len(found))
 	for i, f := range found {
 		causes[i] = Cause{
@@ -157,6 +166,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 			EventID: f.EventID,
 		}
 	}
+
 	return Explanation{Job: c.job(row), Causes: causes}, nil
 }
 
@@ -168,23 +178,31 @@ func (c *Client) diagnose() diagnose.Reader {
 type Hold struct {
 	Channel Channel
 	Scope   Scope // never ScopeMessage
+
 	// AllTenants reports whether the hold applies to every tenant. Otherwise it applies to Tenant, which is empty for
 	// jobs without a tenant.
 	AllTenants bool
 	Tenant     string
+
 	// Destination is the mail domain or URL host. It is set only for ScopeDestination.
 	Destination string
+
 	// CircuitOpen is true if the scope's circuit is open, and false if its rate is lowered. A scope can have one hold of
 	// each type.
 	CircuitOpen bool
+
 	// Cause is "failing", "unanswered", "misconfigured", "unavailable" or "throttled". Later releases may add causes.
 	Cause string
+
 	// JobID identifies a job in the scope whose error led to the hold. For ScopeRecipient, it also identifies the
 	// recipient.
 	JobID uuid.UUID
+
 	Since time.Time
+
 	// ProbeAt is the earliest time of the next probe, and may be in the past. It is zero unless CircuitOpen is true.
 	ProbeAt time.Time
+
 	// Provider is set if the channel has a [Route]. FailedOver then reports whether another provider is taking the scope's
 	// jobs, except those that this one may have accepted.
 	Provider   string
@@ -200,10 +218,12 @@ func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 	if err := c.checkWhole("holds can span tenants"); err != nil {
 		return nil, err
 	}
+
 	rows, err := c.store.Holds(ctx, c.pool)
 	if err != nil {
 		return nil, databaseError("holds", err)
 	}
+
 	holds := make([]Hold, len(rows))
 	for i := range rows {
 		h := diagnose.HoldFromRow(&rows[i])
@@ -222,6 +242,7 @@ func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 			FailedOver:  h.FailedOver,
 		}
 	}
+
 	return holds, nil
 }
 
@@ -272,12 +293,15 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	if list := core.WarningsOf(ctx); list != nil {
 		reader.Tenant = list.Tenant
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
+
 	found, err := reader.Warnings(ctx, t)
 	if err != nil {
 		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
 	}
+
 	core.Warn(ctx, c.log, action, found...)
 }
 
@@ -302,6 +326,7 @@ func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.
 	if tenant != store.DefaultLimits {
 		t = c.target(tenant, "")
 	}
+
 	t.Stored = store.HasLimits
 	t.Covering = true
 	for channel := range quotas {

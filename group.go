@@ -66,11 +66,14 @@ func (g Group) InAllTenants() Group {
 // GroupCancellation is the result of [Group.Cancel].
 type GroupCancellation struct {
 	Cancelled int // pending jobs that the call cancelled
+
 	// InFlight counts the processing jobs and digests, which may still be sent. Only a digest that also has items from outside
 	// the group can get a further attempt.
 	InFlight int
+
 	// More reports that the counts cover only a first batch of up to 1,000 jobs. Workers cancel the rest in the background.
 	More bool
+
 	// InboxItems counts the scheduled and paused inbox items that the call removed.
 	InboxItems int
 
@@ -82,6 +85,7 @@ type GroupCancellation struct {
 type GroupPause struct {
 	Paused  bool // true after a resumption if a pause in all tenants remains
 	Tenants int  // tenants that have jobs in the group; set only with [Group.InAllTenants]
+
 	// Warning says that nothing matched, or that the call did less than you may expect. It suggests a name that differs
 	// only in case. For an unscoped client, it also names up to three other tenants that have the group. Do not parse it.
 	Warning string
@@ -182,6 +186,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 	if check == nil && tx != nil && g.target.Tenant == store.AllTenants {
 		check = invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
 	}
+
 	var match group.Match
 	result, err := perform(ctx, c, tx, action[groupChange]{
 		name:  "change group",
@@ -192,15 +197,18 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			if err != nil {
 				return groupChange{}, err
 			}
+
 			var capped []string
 			if change == store.PauseGroup && c.tenant != nil { // no tenant's cap may stop the operator
 				capped = []string{g.target.Tenant}
 			}
+
 			var done store.Swept
 			err = c.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
 				done, err = c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
 				return err
 			})
+
 			return groupChange{GroupCancellation{
 				Cancelled:  done.Cancelled,
 				InFlight:   done.InFlight,
@@ -228,6 +236,7 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			result.suspect = true
 		}
 	}
+
 	// Programs routinely cancel groups that may be gone. The result has that warning, so the log needs only probable mistakes.
 	routine := change == store.CancelGroup && !result.suspect && core.WarningsOf(ctx) == nil
 	if result.Warning != "" && !routine {
@@ -245,13 +254,16 @@ type GroupProgress struct {
 	Failed       int
 	DeadLettered int
 	Cancelled    int
+
 	// Digested counts the items that are part of a digest. Cancelled includes them.
 	Digested int
+
 	// InboxItems counts the inbox items that wait for their time or for the end of a pause. Total excludes them.
 	InboxItems int
 
 	PausedAt   time.Time // zero unless the group is paused
 	Cancelling bool      // workers are still marking the jobs of a large group as cancelled
+
 	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time. It is zero if
 	// the group is finished, paused or being cancelled, or if all its jobs are due and none finished recently. It
 	// ignores fallbacks that wait for their primaries.
@@ -269,14 +281,17 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err := g.check(); err != nil {
 		return GroupProgress{}, err
 	}
+
 	match, err := g.find(ctx, g.c.pool)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
+
 	row, err := g.c.store.GroupProgress(ctx, g.c.pool, g.target.GroupKey)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
+
 	items, err := g.c.store.CountWaitingItems(ctx, g.c.pool, store.ItemFilter{GroupKey: g.target.GroupKey}, math.MaxInt32)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
@@ -284,6 +299,7 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if row.Total()+items == 0 && match.PausedAt.IsZero() {
 		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
 	}
+
 	n := row.ByStatus
 	p := GroupProgress{
 		Total:              row.Total(),
@@ -301,6 +317,7 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		Tenants:            match.Tenants,
 		Warning:            match.Warning(""),
 	}
+
 	if row.Left > 0 && p.PausedAt.IsZero() && !p.Cancelling {
 		p.EstimatedEnd = estimateEnd(&row)
 	}
@@ -313,9 +330,11 @@ func estimateEnd(p *store.GroupProgress) time.Time {
 		perJob := float64(p.Now.Sub(p.RecentSince)) / float64(p.Recent)
 		wait = max(wait, time.Duration(min(max(perJob, 0)*float64(p.Left), float64(Horizon))))
 	}
+
 	if wait <= 0 {
 		return time.Time{}
 	}
+
 	return p.Now.Add(wait).UTC()
 }
 
@@ -352,10 +371,12 @@ func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []Gro
 	if err := cmp.Or(c.broken, badTenant, checkText("Prefix", p.Prefix, maxGroupBytes), badCursor); err != nil {
 		return nil, "", err
 	}
+
 	p.Limit = cmp.Or(p.Limit, 50)
 	if p.Limit < 1 || p.Limit > 1000 {
 		return nil, "", invalid("Limit", "must be between 1 and 1,000")
 	}
+
 	var rows []store.ListedGroup
 	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		rows, err = c.store.ListGroups(ctx, from.Pool, *cmp.Or(tenant, new(store.AllTenants)), p.Prefix, after, p.Limit+1)
@@ -364,6 +385,7 @@ func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []Gro
 	if err != nil {
 		return nil, "", databaseError("list groups", err)
 	}
+
 	rows, next = cutPage(rows, p.Limit, groupCursor, func(g *store.ListedGroup) store.GroupKey { return g.GroupKey })
 	for _, g := range rows {
 		page = append(page, GroupSummary{

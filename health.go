@@ -31,6 +31,7 @@ type HealthParams struct {
 	// LagWarning and LagCritical are how long a job can be due before it is reported at each level. The defaults are
 	// one minute and ten minutes.
 	LagWarning, LagCritical time.Duration
+
 	// Timeout limits all checks together. The default is three seconds.
 	Timeout time.Duration
 }
@@ -38,14 +39,19 @@ type HealthParams struct {
 // Health is a report on the state of the queue.
 type Health struct {
 	Level HealthLevel // HealthOK only if there are no problems
+
 	// CheckedAt is when the checks started, on the database's clock. No figure in the report is older.
 	CheckedAt time.Time
-	Problems  []Problem // most severe first
+
+	Problems []Problem // most severe first
+
 	// Reminders do not affect Level. They are omitted if a check did not complete.
 	Reminders []Reminder
+
 	// Unchecked names the checks that did not complete: "database", "workers", "holds", "failures", "redrives",
 	// "events", "channels", "leases" or "deliveries".
 	Unchecked []string
+
 	// Channels is empty if Unchecked contains "channels". A tenant gets the channels on which it has pending jobs, with
 	// only Channel, PausedAt, PausedWith, Due, Lag and ReadyLag set.
 	Channels []ChannelState
@@ -59,7 +65,8 @@ type Reminder struct {
 	// Up to 20 keys are listed, from 14 days before they expire. A short-lived key is listed only in the last third of its
 	// lifetime, or on its last day. A tenant sees its own keys, without their names. "no_retention" uses PostgreSQL's
 	// estimate of a table's rows, and does not appear on Citus.
-	Code     string
+	Code string
+
 	Text, Do string // as in Problem
 }
 
@@ -67,13 +74,17 @@ type Reminder struct {
 type Problem struct {
 	Code  ProblemCode
 	Level HealthLevel
+
 	// Text describes the problem, and Do suggests an action. Both are meant for display and may change between
 	// releases; programs should use Code.
 	Text, Do string
+
 	// Command is a notifyq command line that performs Do, quoted for a POSIX shell. It is empty if there is none.
 	Command string
+
 	// Since is the earliest known time of the problem, or zero.
 	Since time.Time
+
 	// Count is the number of affected jobs, events, workers or holds, or zero if they were not counted.
 	Count int
 
@@ -220,6 +231,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if err := cmp.Or(c.broken, p.check()); err != nil {
 		return Health{Level: HealthUnknown}, err
 	}
+
 	p.LagCritical = cmp.Or(p.LagCritical, 10*time.Minute)
 	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
 	params := diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical}
@@ -227,17 +239,21 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if c.keys != nil && c.registrations.Load() == 0 {
 		params.Own = []registration.Setting{c.keys.Setting()}
 	}
+
 	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, 3*time.Second))
 	defer cancel()
+
 	report, err := c.diagnose().Health(ctx, params)
 	h := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {
 		h.Channels = channelStates(report.Channels)
 	}
+
 	for _, r := range report.Reminders {
 		h.Reminders = append(h.Reminders, Reminder(r))
 	}
+
 	for _, p := range report.Problems {
 		h.Problems = append(h.Problems, Problem{
 			Code:     ProblemCode(p.Code),
@@ -257,6 +273,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 			Category: p.Category,
 		})
 	}
+
 	return h, databaseError("health", err)
 }
 
@@ -278,6 +295,7 @@ func (p HealthParams) check() error {
 type Setting struct {
 	Name    string  // required; at most 255 bytes
 	Channel Channel // optional
+
 	// Value is empty for a setting that is not set. Only a short hash is stored, but a hash lets its reader test guesses.
 	// Never pass a password.
 	Value string
@@ -287,6 +305,7 @@ func checkSettings(settings []Setting) error {
 	if len(settings) > 10_000 {
 		return invalid("Settings", "must have at most 10,000 entries")
 	}
+
 	seen := make(map[Setting]bool, len(settings))
 	for i, s := range settings {
 		field := fmt.Sprintf("Settings[%d]", i)
@@ -294,15 +313,18 @@ func checkSettings(settings []Setting) error {
 		if s.Channel != "" {
 			err = cmp.Or(err, checkChannel(field+".Channel", s.Channel))
 		}
+
 		s.Value = ""
 		if seen[s] {
 			err = invalid(field, "must not repeat a Name and Channel")
 		}
+
 		seen[s] = true
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -332,16 +354,20 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	if err := cmp.Or(c.checkWhole("processes serve all tenants"), checkSettings(settings)); err != nil {
 		return err
 	}
+
 	all := append(fingerprints(settings), c.keys.Setting(),
 		registration.New(registration.Key{Name: "AMBIGUOUS_POLICY", Field: "OnAmbiguous"}, c.cfg.OnAmbiguous),
 		registration.New(registration.Key{Name: "MAX_RETRIES", Field: "MaxAttempts"}, c.cfg.MaxAttempts),
 		registration.New(registration.Key{Name: "RESTORE_EVENTS", Field: "RestoreEvents"}, c.cfg.RestoreEvents),
 		registration.New(registration.Key{Name: "REPORT_EVENTS", Field: "ReportEvents"}, c.cfg.ReportEvents))
+
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
 	}
+
 	c.registrations.Add(1)
 	defer c.registrations.Add(-1)
+
 	heartbeat.Process{
 		Store:  c.store,
 		Pool:   c.pool,
@@ -358,18 +384,24 @@ type KnownWorker struct {
 	Version   string // the notifyq version that the worker runs
 	Channels  []Channel
 	StartedAt time.Time
+
 	// Alive reports whether the worker is running or draining. A worker is removed after a graceful shutdown. One that
 	// goes offline unexpectedly stays listed for a day.
 	Alive bool
+
 	// Unresponsive reports that an offline worker is still connected but sends no heartbeats, as when it is frozen.
 	Unresponsive bool
+
 	// SeenAt is the latest time at which the worker is known to have been running. For an idle worker, it can be much earlier
 	// than the time at which the worker went offline.
 	SeenAt time.Time
+
 	// GoneAt is when the worker went offline, to within about 30 seconds. It is zero if the worker is alive, or if no
 	// other worker observed the time.
-	GoneAt   time.Time
+	GoneAt time.Time
+
 	Draining bool
+
 	// LeftAlone lists the channels on which the worker has an open circuit and no other call succeeds.
 	LeftAlone []LeftAlone
 }
@@ -387,11 +419,13 @@ func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
 	if err := c.checkWhole("workers serve all tenants"); err != nil {
 		return nil, err
 	}
+
 	rows, err := c.store.Workers(ctx, c.pool)
 	known := make([]KnownWorker, len(rows))
 	for i := range rows {
 		known[i] = workerFromRow(&rows[i])
 	}
+
 	return known, databaseError("workers", err)
 }
 
@@ -408,9 +442,11 @@ func workerFromRow(r *store.KnownWorker) KnownWorker {
 		Channels:     make([]Channel, len(r.Channels)),
 		LeftAlone:    make([]LeftAlone, len(r.OpenCircuits)),
 	}
+
 	for i, name := range r.Channels {
 		w.Channels[i] = Channel(name)
 	}
+
 	for i, l := range r.OpenCircuits {
 		w.LeftAlone[i] = LeftAlone{Channel: Channel(l.Channel), Until: utc(l.Until), JobID: l.Job}
 	}
@@ -420,29 +456,38 @@ func workerFromRow(r *store.KnownWorker) KnownWorker {
 // ChannelState describes a channel's current state and backlog.
 type ChannelState struct {
 	Channel Channel
+
 	// PausedAt, PausedBy and PausedFor record when the channel was paused, by whom and why. They are zero if the channel
 	// is not paused.
 	PausedAt  time.Time
 	PausedBy  string
 	PausedFor string
+
 	// PausedWith is set if that pause belongs to a more general channel, such as PUSH for PUSH.ios. Resume that channel to end it.
 	PausedWith Channel
+
 	// DoubtedAt is when a circuit opened, if no call on the channel has succeeded since, and ProbeAt is the time of the
 	// next probe. Otherwise both are zero. [Client.Holds] lists all open circuits.
 	DoubtedAt, ProbeAt time.Time
+
 	// Workers is the number of running workers registered for the channel, excluding draining workers.
 	Workers int
+
 	// Due is the number of due jobs, capped at 10,001. It omits fallbacks that still depend on their primaries. Lag is how
 	// long the oldest of those jobs has been due, ignoring jobs that wait for their tenant's limits or a budget.
 	Due int
 	Lag time.Duration
+
 	// ReadyLag is like Lag, but ignores the jobs of tenants, destinations and recipients that are held back.
 	ReadyLag time.Duration
+
 	// Limited is the number of jobs deferred by a recipient's rate limit. It is a lower bound: only the next 300 jobs to
 	// become due in each priority are examined.
 	Limited int
+
 	// Reports holds the counts behind the bounce and complaint rates.
 	Reports ReportRates
+
 	// Budget is the channel's own budget, or zero. BudgetUsed is how much of it is used today, including jobs that are in
 	// flight or have an unknown outcome.
 	Budget     Budget
@@ -454,6 +499,7 @@ type ChannelState struct {
 type ReportRates struct {
 	// Sent is the number of sent jobs or of reported deliveries and bounces, whichever is larger.
 	Sent int
+
 	// Bounced excludes soft bounces.
 	Bounced, Complained int
 }
@@ -464,10 +510,12 @@ func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 	if err := c.checkWhole("channels are shared by all tenants"); err != nil {
 		return nil, err
 	}
+
 	channels, err := c.diagnose().Channels(ctx)
 	if err != nil {
 		return nil, databaseError("channels", err)
 	}
+
 	return channelStates(channels), nil
 }
 
@@ -493,5 +541,6 @@ func channelStates(channels []diagnose.Channel) []ChannelState {
 			BudgetUsed: c.BudgetUsed,
 		}
 	}
+
 	return states
 }

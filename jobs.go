@@ -24,6 +24,7 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 	if c.broken != nil {
 		return Job{}, c.broken
 	}
+
 	found, err := c.reads.Do(ctx, id)
 	switch {
 	case err != nil:
@@ -31,6 +32,7 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 	case c.tenant != nil && found.job.Tenant != *c.tenant:
 		return Job{}, ErrNotFound
 	}
+
 	noteAge(ctx, found.by)
 	return c.job(found.job), nil
 }
@@ -54,15 +56,19 @@ func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uui
 	for _, call := range calls {
 		missing[call.Request] = true
 	}
+
 	err := c.servers.Do(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		rows, err := c.store.Jobs(ctx, from.Pool, nil, slices.Collect(maps.Keys(missing))...)
 		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
+
 		for i := range rows {
 			found[rows[i].ID] = foundJob{&rows[i], from}
 			delete(missing, rows[i].ID)
 		}
+
 		return len(missing) == 0, err
 	})
+
 	for _, call := range calls {
 		result, ok := found[call.Request]
 		switch {
@@ -74,6 +80,7 @@ func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uui
 			call.Err = ErrNotFound
 		}
 	}
+
 	return nil
 }
 
@@ -87,12 +94,14 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 	if err := checkName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
 		return Job{}, err
 	}
+
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		rows, err = c.store.JobByKey(ctx, from.Pool, c.tenantName(), key)
 		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
+
 	return c.only(rows, err)
 }
 
@@ -102,6 +111,7 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 	if err := checkName("IdempotencyKey", key, MaxIdempotencyKeyBytes); err != nil {
 		return nil, err
 	}
+
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		if c.tenant != nil { // unaffected by how many other tenants use the key
@@ -109,9 +119,11 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 		} else {
 			rows, err = c.store.JobsByKey(ctx, from.Pool, key)
 		}
+
 		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
+
 	return c.jobs(rows), databaseError("read", err)
 }
 
@@ -122,12 +134,14 @@ func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, err
 	if err := checkName("IdempotencyKey", prefix, MaxIdempotencyKeyBytes); err != nil {
 		return nil, err
 	}
+
 	var rows []store.Job
 	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		rows, err = c.findByKeyPrefix(ctx, from.Pool, c.tenant, prefix)
 		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 		return len(rows) > 0, err
 	})
+
 	return c.jobs(rows), databaseError("read", err)
 }
 
@@ -162,12 +176,15 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 		if len(jobs) == 0 {
 			return false, nil
 		}
+
 		rows, err = c.store.Attempts(ctx, from.Pool, id)
 		return true, err
 	})
+
 	if _, err := c.only(jobs, err); err != nil {
 		return nil, err
 	}
+
 	return c.attempts(rows), nil
 }
 
@@ -186,6 +203,7 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 			Worker:       r.Worker,
 		}
 	}
+
 	return attempts
 }
 
@@ -232,6 +250,7 @@ func jobFromRow(r *store.Job) Job {
 		CreatedAt:             utc(r.Created),
 		UpdatedAt:             utc(r.Updated),
 	}
+
 	switch j.Status {
 	case StatusSent:
 		j.SentAt = utc(r.FinishedAt)
@@ -243,6 +262,7 @@ func jobFromRow(r *store.Job) Job {
 		j.CancelledAt = utc(r.FinishedAt)
 	case StatusPending, StatusProcessing:
 	}
+
 	return j
 }
 
@@ -287,8 +307,10 @@ func visibleKey(r *store.Job) string {
 // JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action.
 type JobOperation struct {
 	At time.Time
+
 	// What is "cancel", "cancel_many", "redrive", "redrive_many", "send_now" or "reveal". Later releases may add values.
 	What string
+
 	// Operation holds the actor and the reason. It is empty for a client returned by [Client.ForTenant].
 	Operation
 }
@@ -301,6 +323,7 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 	if c.broken != nil {
 		return nil, c.broken
 	}
+
 	rows, ok, err := c.store.Operations(ctx, c.pool, id, c.tenant)
 	switch {
 	case err != nil:
@@ -308,6 +331,7 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 	case !ok:
 		return nil, ErrNotFound
 	}
+
 	done := make([]JobOperation, len(rows))
 	for i, r := range rows {
 		done[i] = JobOperation{At: utc(r.At), What: r.What}
@@ -321,15 +345,19 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 // AuditEntry is an entry of the audit log.
 type AuditEntry struct {
 	At time.Time
+
 	// Action names what was done, such as "cancel", "reveal" or "set_limits". Later releases may add values.
 	Action string
+
 	// Operation holds the actor and the reason, which can contain personal data. It is empty for a client returned by
 	// [Client.ForTenant].
 	Operation
+
 	// AllTenants reports that the action was not limited to one tenant. Otherwise it applied to Tenant, which is empty for
 	// jobs without a tenant.
 	AllTenants bool
 	Tenant     string
+
 	// Affected is the number of jobs, events, notices, suppressions or tenants that a bulk action changed.
 	Affected int
 
@@ -374,8 +402,10 @@ func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry
 	if c.broken != nil {
 		return nil, "", c.broken
 	}
+
 	tenant, badTenant := c.narrow(p.Tenant)
 	before, badCursor := auditCursor.decode(p.Cursor)
+
 	switch p.Limit = cmp.Or(p.Limit, 50); {
 	case p.Limit < 1 || p.Limit > 1000:
 		err = invalid("Limit", "must be between 1 and 1,000")
@@ -384,16 +414,20 @@ func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry
 	case p.Actor != "" && c.tenant != nil: // the results would confirm a guessed name
 		err = invalid("Actor", "can be used only with access to all tenants")
 	}
+
 	if err := cmp.Or(err, badTenant, badCursor, checkText("Actor", p.Actor, 255)); err != nil {
 		return nil, "", err
 	}
+
 	rows, last, err := c.store.AuditLog(ctx, c.pool, store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}, before, p.Limit)
 	if err != nil {
 		return nil, "", databaseError("read the audit log", err)
 	}
+
 	for i := range rows {
 		page = append(page, c.auditEntry(&rows[i]))
 	}
+
 	if last != nil {
 		next = auditCursor.encode(*last)
 	}
@@ -415,6 +449,7 @@ func (c *Client) auditEntry(r *store.AuditEntry) AuditEntry {
 		KeyName:    r.KeyName,
 		User:       r.User,
 	}
+
 	if r.Tenant != nil {
 		e.Tenant = *r.Tenant
 	}
@@ -430,11 +465,14 @@ type JobEvent struct {
 	Topic        string
 	RedriveCount int // the job's RedriveCount when it finished
 	CreatedAt    time.Time
+
 	// PublishedAt and ParkedAt are when the event was published or parked. NextAttemptAt is set only while the event is
 	// pending: it is when the event is due or, if a relay has claimed it, when the lease expires.
 	PublishedAt, ParkedAt, NextAttemptAt time.Time
-	Reason                               ParkedReason // why the event is parked
-	Failures                             int          // failed attempts since the event was created or redriven
+
+	Reason   ParkedReason // why the event is parked
+	Failures int          // failed attempts since the event was created or redriven
+
 	// Endpoint names the webhook endpoint, if known, and LastError is the error from the last failed attempt. Both are
 	// empty for a client returned by [Client.ForTenant].
 	Endpoint, LastError string
@@ -446,6 +484,7 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 	if c.broken != nil {
 		return nil, c.broken
 	}
+
 	rows, ok, err := c.store.JobEvents(ctx, c.pool, id, c.tenant)
 	switch {
 	case err != nil:
@@ -453,6 +492,7 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 	case !ok:
 		return nil, ErrNotFound
 	}
+
 	events := make([]JobEvent, len(rows))
 	for i := range rows {
 		r := &rows[i]
@@ -466,6 +506,7 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 			Reason:       ParkedReason(r.Reason),
 			Failures:     int(r.Failures),
 		}
+
 		if r.PublishedAt.IsZero() && r.ParkedAt.IsZero() {
 			events[i].NextAttemptAt = utc(r.NextAttemptAt)
 		}
@@ -473,6 +514,7 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 			events[i].Endpoint, events[i].LastError = r.Endpoint, r.LastError
 		}
 	}
+
 	return events, nil
 }
 

@@ -38,25 +38,34 @@ type ListParams struct {
 	// Group selects the jobs of a [Group], and User those of a Notification.User. Both belong to a tenant, so an empty Tenant
 	// means the client's tenant or the default tenant.
 	Group, User string
+
 	// Category selects the jobs of a category, and DeliveryState those whose reports have led to that state.
 	Category      string
 	DeliveryState DeliveryState
+
 	// NoTenant and NoCategory select the jobs without one. An empty Tenant or Category matches every job.
 	NoTenant, NoCategory bool
+
 	// Priority selects the jobs of one priority, unless it is zero.
 	Priority Priority
+
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
 	Since, Until time.Time
+
 	// ScheduledUntil selects jobs whose ScheduledAt is before this time. Retries and other waits do not change that.
 	ScheduledUntil time.Time
+
 	// Error selects unsent jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
+
 	// ErrorContains selects unsent jobs whose error contains this text, or whose ErrorCode equals it, in any case. It
 	// searches errors in the form of FailureKind.Error, without addresses and IDs. The maximum length is 300 bytes.
 	// With StatusSent, both error filters match Job.Warning instead.
 	ErrorContains string
+
 	// ProviderID selects jobs by the provider's message ID. These IDs are not indexed, so finding an old job takes many pages.
 	ProviderID string
+
 	// Search selects jobs by ID, idempotency key, user or recipient. A user matches in up to 50 tenants. An email address
 	// matches in any case and with any display name, and a phone number matches in national and international format. If
 	// nothing matches, Search is tried as a key prefix, for up to 50 jobs, and then as a ProviderID. Text that looks like a
@@ -67,9 +76,11 @@ type ListParams struct {
 // Page is one page of jobs, newest first.
 type Page struct {
 	Jobs []Job
+
 	// Next is the cursor for the next page. Each call scans for a limited time, so a page can be short or empty
 	// even though more results follow. Continue until Next is empty.
 	Next string
+
 	// ScannedTo is the creation time that the scan has reached. Older jobs have not been examined yet. It is zero on the
 	// last page.
 	ScannedTo time.Time
@@ -89,10 +100,12 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
+
 	before, err := p.listCursor(filter).decode(p.Cursor)
 	if err != nil {
 		return Page{}, err
 	}
+
 	var rows store.Page
 	var refused error // invalid input, which must not count as a replica failure
 	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
@@ -101,6 +114,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 			refused = err
 			return true, nil
 		}
+
 		if err == nil {
 			rows, err = c.store.List(ctx, from.Pool, resolved, before, p.Limit, listScan)
 			rows.More = rows.More && !isUnknownRecipient(p.Search, resolved)
@@ -108,13 +122,16 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		}
 		return true, err
 	})
+
 	if err = cmp.Or(refused, err); err != nil {
 		return Page{}, databaseError("list", err)
 	}
+
 	page := Page{Jobs: make([]Job, len(rows.Jobs))}
 	for i := range rows.Jobs {
 		page.Jobs[i] = c.job(&rows.Jobs[i])
 	}
+
 	if rows.More {
 		page.Next = p.listCursor(filter).encode(rows.Last)
 		page.ScannedTo = store.TimeOf(rows.Last)
@@ -129,10 +146,12 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if c.broken != nil {
 		return f, c.broken
 	}
+
 	p.Limit = cmp.Or(p.Limit, 50)
 	if p.Limit < 1 || p.Limit > 1000 {
 		return f, invalid("Limit", "must be between 1 and 1,000")
 	}
+
 	if p.Status != "" {
 		number, ok := p.Status.number()
 		if !ok {
@@ -140,6 +159,7 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 		}
 		f.Status = &number
 	}
+
 	if p.Channel != "" {
 		if err := checkChannel("Channel", p.Channel); err != nil {
 			return f, err
@@ -147,17 +167,21 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 		channel := string(p.Channel)
 		f.Channel = &channel
 	}
+
 	f.Created, err = period("Since", "Until", p.Since, p.Until)
 	if err != nil {
 		return f, err
 	}
+
 	f.Error, err = errorFilter(p.Error, p.ErrorContains)
 	if err != nil {
 		return f, err
 	}
+
 	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), p.checkSource(c.tenantName()), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
 		return f, err
 	}
+
 	f.ScheduledUntil = utc(p.ScheduledUntil)
 	f.NoCategory = p.NoCategory
 	f.Priority = int16(p.Priority)
@@ -165,11 +189,13 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	f.Group = p.Group
 	f.Category = p.Category
 	f.DeliveryState = string(p.DeliveryState)
+
 	f.Tenant, err = c.narrow(p.Tenant)
 	if err == nil && p.Group != "" {
 		f.Tenant = cmp.Or(f.Tenant, new(""))
 		err = checkName("Group", p.Group, maxGroupBytes)
 	}
+
 	f.User = p.User
 	if f.User != "" || p.NoTenant {
 		f.Tenant = cmp.Or(f.Tenant, new(""))
@@ -180,6 +206,7 @@ func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
 	if p.Recipient == "" {
 		return f, nil
 	}
+
 	key := c.recipientKey(p.Channel, p.Recipient)
 	f.RecipientKey = &key // part of the cursor checksum
 	return f, nil
@@ -248,6 +275,7 @@ func (p *ListParams) listCursor(f store.Filter) cursorFormat[uuid.UUID] {
 func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	h := sha256.New()
 	h.Write(b)
+
 	for _, part := range []*string{f.Tenant, f.RecipientKey, f.Channel} {
 		if part == nil {
 			h.Write([]byte{0})
@@ -256,9 +284,11 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 		h.Write([]byte{1, byte(len(*part) >> 8), byte(len(*part))})
 		h.Write([]byte(*part))
 	}
+
 	if f.Status != nil {
 		h.Write([]byte{byte(*f.Status)})
 	}
+
 	// Unused filters add nothing, so cursors stay valid across releases.
 	if f.Created != (store.Period{}) || p.Error+p.ErrorContains+p.ProviderID+p.Search+p.Group != "" {
 		h.Write(unicode15.Appendf(nil, "%d %d %q %q %q %q", p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
@@ -275,6 +305,7 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	if f.NoCategory || f.Priority != 0 {
 		h.Write(fmt.Appendf(nil, "source %t %d", f.NoCategory, f.Priority))
 	}
+
 	return h.Sum(nil)[:8]
 }
 
@@ -293,6 +324,7 @@ func (p *ListParams) cleanSearch() error {
 		p.ProviderID, _ = address.Clean("", p.ProviderID)
 		return checkName("ProviderID", p.ProviderID, maxSearchBytes)
 	}
+
 	return nil
 }
 
@@ -325,10 +357,12 @@ func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, 
 	if err != nil {
 		return err
 	}
+
 	f.FoundUsers, err = c.store.FindUsers(ctx, server, f.Tenant, text, maxSearchedUsers)
 	if err != nil {
 		return err
 	}
+
 	switch found, err := c.findSpellings(ctx, server, f.Tenant, text, formsListed); {
 	case errors.Is(err, ErrInvalid): // text is not a recipient
 	case err != nil:
@@ -340,9 +374,11 @@ func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, 
 			return err
 		}
 	}
+
 	if len(f.Found)+len(f.FoundUsers) > 0 {
 		return nil
 	}
+
 	f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text)
 	if len(f.Found) == 0 {
 		f.ProviderID = text
@@ -363,6 +399,7 @@ func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant
 	} else {
 		jobs, err = c.store.JobsByKey(ctx, server, text)
 	}
+
 	local, _, _ := strings.Cut(strings.TrimPrefix(text, "<"), "@") // an SMTP Message-ID starts with the job ID
 	id, notID := uuid.Parse(local)
 	if err != nil {
@@ -371,6 +408,7 @@ func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant
 	if notID != nil {
 		return jobs, nil
 	}
+
 	byID, err := c.store.Jobs(ctx, server, tenant, id)
 	return append(jobs, byID...), err
 }
@@ -385,14 +423,18 @@ type TenantParams struct {
 // TenantSummary is the current state of one tenant.
 type TenantSummary struct {
 	Tenant string
+
 	// Backlog is the number of pending and processing jobs. If BacklogCapped is set, the tenant has more than that.
 	Backlog       int
 	BacklogCapped bool
+
 	// SentToday and SentThisMonth count jobs like [Client.Usage], in UTC. They omit the channels that sent nothing.
 	SentToday, SentThisMonth map[Channel]int64
+
 	// QuotaUsedToday and QuotaUsedThisMonth are what counts against each channel's quota. They add the jobs in flight, the jobs
 	// with unknown outcomes and, with [TenantLimits.CountCopies], the cc and bcc addresses. They omit the channels without a quota.
 	QuotaUsedToday, QuotaUsedThisMonth map[Channel]int64
+
 	// Limits are the limits in effect.
 	Limits StoredLimits
 }
@@ -409,20 +451,25 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 	if c.broken != nil {
 		return nil, "", c.broken
 	}
+
 	only, badTenant := c.narrow(p.Tenant)
 	after, badCursor := limitsCursor.decode(p.Cursor)
+
 	limit := cmp.Or(p.Limit, limitsPage)
 	if limit < 1 || limit > limitsPage {
 		return nil, "", invalid("Limit", "must be between 1 and 100")
 	}
+
 	if err := cmp.Or(badTenant, badCursor); err != nil {
 		return nil, "", err
 	}
+
 	today := store.DayOf(time.Now())
 	names, err := c.activeTenants(ctx, only, after, limit+1, today)
 	if err != nil || len(names) == 0 {
 		return nil, "", databaseError("list tenants", err)
 	}
+
 	names, next = cutPage(names, limit, limitsCursor, func(name *string) string { return *name })
 	page, err = c.summarizeTenants(ctx, names, today)
 	if err != nil {
@@ -438,14 +485,17 @@ func (c *Client) activeTenants(ctx context.Context, only *string, after string, 
 		from = max(from, *only)
 		limit = 1
 	}
+
 	names, err := c.store.ActiveTenants(ctx, c.pool, from, limit, today)
 	if err != nil {
 		return nil, err
 	}
+
 	limited, err := c.store.ListTenantLimits(ctx, c.pool, only, after, limit)
 	for i := range limited {
 		names = append(names, limited[i].Tenant)
 	}
+
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return only != nil && name != *only }), err
 }
@@ -457,6 +507,7 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 	if err := cmp.Or(backlogErr, usageErr, limitsErr); err != nil {
 		return nil, err
 	}
+
 	page := make([]TenantSummary, len(names))
 	byName := make(map[string]*TenantSummary, len(names))
 	effective := make([]store.TenantLimits, len(names))
@@ -464,6 +515,7 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 		own := cmp.Or(limits[name], &store.TenantLimits{Tenant: name})
 		defaults := limits[store.DefaultLimits]
 		effective[i] = own.Inherit(defaults)
+
 		page[i] = TenantSummary{
 			Tenant:             name,
 			Backlog:            backlogs[name].Jobs,
@@ -474,8 +526,10 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 			QuotaUsedToday:     map[Channel]int64{},
 			QuotaUsedThisMonth: map[Channel]int64{},
 		}
+
 		byName[name] = &page[i]
 	}
+
 	for _, u := range usage {
 		t := byName[u.Tenant]
 		t.SentThisMonth[Channel(u.Channel)] = u.ThisMonth
@@ -483,6 +537,7 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 			t.SentToday[Channel(u.Channel)] = u.Today
 		}
 	}
+
 	quotas, err := tenantpolicy.QuotasUsed(ctx, c.store, c.pool, effective)
 	for key, used := range quotas {
 		t, channel := byName[key.Tenant], Channel(key.Channel)
@@ -509,10 +564,12 @@ func (f cursorFormat[K]) decode(cursor string) (K, error) {
 	if cursor == "" {
 		return f.first, nil
 	}
+
 	b, err := base64.RawURLEncoding.DecodeString(cursor)
 	if last, ok := f.unmarshal(b); err == nil && ok && f.encode(last) == cursor {
 		return last, nil
 	}
+
 	return f.first, errBadCursor()
 }
 

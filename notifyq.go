@@ -81,6 +81,7 @@ type Notification struct {
 	// byte for byte. Repeating a request returns the original job; using the key for a different request returns
 	// ErrKeyReused. A repeat that omits MaxAttempts or OnAmbiguous matches any original value.
 	IdempotencyKey string
+
 	// Recipient is the address, phone number, device token or user ID: 1 to 320 bytes without control characters, or up
 	// to 2,048 for the URL of a Web Push endpoint. An address may have a display name: "Ann Lee <ann@example.com>". Rate
 	// limits apply per recipient, ignoring the name, or per ClientConfig.RecipientKey if that is set.
@@ -94,34 +95,46 @@ type Notification struct {
 	// recipient with letters count as IDs. An empty local part or domain is an error. Quote a display name that contains
 	// an @, as in `"bob@example.com" <ann@example.com>`.
 	Recipient string
+
 	// Channel selects the provider. If no worker serves the channel, the job stays pending.
 	Channel Channel
+
 	// Payload is any JSON value with up to 64 nesting levels. The default size limit is 10 MiB for EMAIL and 64 KiB for
 	// other channels. The provider receives it byte for byte, with references expanded; see Client.StoreContent.
 	Payload json.RawMessage
+
 	// Priority defaults to PriorityNormal.
 	Priority Priority
+
 	// SendAt is the earliest delivery time. A zero or past time means now. It cannot be combined with Delay.
 	SendAt time.Time
+
 	// Delay sets the earliest delivery time relative to the database clock.
 	Delay time.Duration
+
 	// ExpiresAt is the delivery deadline. A job that is still pending at that time fails with ReasonExpired. It must be
 	// after the due time. Zero means no deadline.
 	ExpiresAt time.Time
+
 	// Tenant identifies the customer in a multi-tenant application. A client returned by Client.ForTenant sets it
 	// automatically.
 	Tenant string
+
 	// User optionally identifies the person behind Recipient within the tenant. It is an opaque ID of up to 255 bytes
 	// without control characters, and is compared byte for byte. Jobs can be listed, cancelled and erased by user.
 	// A job with a user is sent only by a worker that has WorkerConfig.Resolve.
 	User string
+
 	// MaxAttempts is the number of attempts after which the job is dead-lettered, from 1 to 1,000. It defaults to
 	// ClientConfig.MaxAttempts.
 	MaxAttempts int
+
 	// OnAmbiguous defaults to ClientConfig.OnAmbiguous.
 	OnAmbiguous AmbiguousPolicy
+
 	// Group names a set of the tenant's jobs, such as a campaign or one booking's reminders, in up to 255 bytes.
 	Group string
+
 	// Replace cancels the group's unfinished jobs from earlier calls, in the transaction that stores this job. A job in
 	// flight gets no further attempt, and a failed one cannot be redriven.
 	// A replayed or rejected request cancels nothing, so use a new IdempotencyKey.
@@ -130,15 +143,20 @@ type Notification struct {
 	// transaction gets a serialization failure. Repeating the request of a cancelled or replaced job returns that job
 	// with a Warning.
 	Replace bool
+
 	// Category selects a stored policy, such as "marketing". It has the syntax of a channel name.
 	Category string
+
 	// TimeZone is the recipient's IANA time zone, for the category's quiet hours and the times in a template.
 	TimeZone string
+
 	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends. The job cannot be
 	// redriven, and error messages from its provider and from Prepare are not stored.
 	Sensitive bool
+
 	// Fallback is sent instead if this notification fails or misses a deadline.
 	Fallback *Fallback
+
 	// Digest combines the notification with others into one summary. It cannot be used with Sensitive or Fallback.
 	Digest *Digest
 }
@@ -204,25 +222,31 @@ type Job struct {
 	ErasedAt       time.Time
 	RedriveCount   int
 	LastRedrivenAt time.Time
+
 	// ReconciliationGranted reports whether recovery allowed one extra attempt because the outcome of the final attempt
 	// was unknown.
 	ReconciliationGranted bool
-	CreatedAt             time.Time
-	UpdatedAt             time.Time
-	Group                 string
-	Category              string
-	TimeZone              string
-	Sensitive             bool
-	User                  string // empty once the job is erased
+
+	CreatedAt time.Time
+	UpdatedAt time.Time
+	Group     string
+	Category  string
+	TimeZone  string
+	Sensitive bool
+	User      string // empty once the job is erased
+
 	// FallbackID identifies the job's [Fallback], and FallbackFor a fallback's primary. Otherwise they are uuid.Nil.
 	FallbackID, FallbackFor uuid.UUID
+
 	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.
 	FallbackStarted bool
+
 	// An item of a digest has Digest, and DigestID once its window has ended. The digest itself has Digest.Key and
 	// DigestSize, its number of items.
 	Digest     Digest
 	DigestID   uuid.UUID
 	DigestSize int
+
 	// DeliveryState comes from delivery reports and is independent of Status. DeliveryStateAt is that report's time.
 	DeliveryState   DeliveryState
 	DeliveryStateAt time.Time
@@ -244,13 +268,16 @@ type Attempt struct {
 // Scheduled is the result of scheduling one notification.
 type Scheduled struct {
 	ID uuid.UUID
+
 	// Replayed reports whether the same request was already scheduled. If so, Job is the current state of the original
 	// job.
 	Replayed bool
 	Job      Job
+
 	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError, ErrKeyReused, ErrBacklogFull,
 	// ErrCapReached or ErrTenantPurging.
 	Err error
+
 	// Replaced counts the pending jobs that Notification.Replace cancelled, and InFlight the processing jobs, which may
 	// still be sent. In a batch, they are set on each group's first new item with Replace.
 	Replaced, InFlight int

@@ -41,6 +41,7 @@ type Event struct {
 	Body      []byte // the exact bytes to send
 	CreatedAt time.Time
 	Attempt   int // starts at 1
+
 	// AttemptedAt is the start of this attempt according to the database clock. Use it for signatures and timestamps,
 	// because the local clock may be wrong.
 	AttemptedAt time.Time
@@ -110,16 +111,21 @@ type Endpoint struct {
 	// Name identifies the endpoint in the database, metrics and logs. It must be 1 to 255 bytes and must not contain
 	// secrets.
 	Name string
+
 	// Target identifies the receiver's address, in at most 255 bytes. When it changes, the endpoint's failure history
 	// is reset. It is stored in the database, so use a hash if the address contains a secret.
 	Target string
+
 	// Concurrency is the maximum number of in-flight events per relay. Zero means RelayConfig.Concurrency.
 	Concurrency int
+
 	// MaxAttempts is the number of failures after which an event is parked. Zero means RelayConfig.MaxAttempts.
 	MaxAttempts int
+
 	// DisableAfter is how long the endpoint can fail continuously before it is disabled. Zero means never.
 	// After that time, it is disabled by a NotSent error, or when a new event fails after at least three others.
 	DisableAfter time.Duration
+
 	// Schedule sets the retry delays, unless RelayConfig.Retry is set. Empty means the relay's default backoff.
 	Schedule RetrySchedule
 }
@@ -232,6 +238,7 @@ func (c *Client) publish(ctx context.Context, tx callerTx, e Event) (uuid.UUID, 
 	if tenant != nil {
 		e.Tenant = *tenant
 	}
+
 	return perform(ctx, c, tx, action[uuid.UUID]{
 		name:  "publish",
 		check: cmp.Or(e.check(), err),
@@ -252,6 +259,7 @@ func (e *Event) check() error {
 	case e.ID != uuid.Nil && e.ID.Version() == 8:
 		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
+
 	return nil
 }
 
@@ -298,25 +306,31 @@ func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, er
 	if err := c.wholeOutbox(); err != nil {
 		return ParkedPage{}, err
 	}
+
 	p.Limit = cmp.Or(p.Limit, 50)
 	if p.Limit < 1 || p.Limit > 1000 {
 		return ParkedPage{}, invalid("Limit", "must be between 1 and 1,000")
 	}
+
 	if err := checkText("Endpoint", p.Endpoint, maxEndpointBytes); err != nil {
 		return ParkedPage{}, err
 	}
+
 	after, err := parkedCursor.decode(p.Cursor)
 	if err != nil {
 		return ParkedPage{}, err
 	}
+
 	rows, err := c.store.Parked(ctx, c.pool, p.Endpoint, after, p.Limit)
 	if err != nil {
 		return ParkedPage{}, databaseError("list", err)
 	}
+
 	page := ParkedPage{Events: make([]ParkedEvent, len(rows))}
 	for i := range rows {
 		page.Events[i] = parkedFromRow(&rows[i])
 	}
+
 	if len(rows) == p.Limit {
 		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
 	}
@@ -346,6 +360,7 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 		CreatedAt: utc(r.CreatedAt),
 		ParkedAt:  utc(r.ParkedAt),
 	}
+
 	if r.JobID != uuid.Nil {
 		e.Topic = topicOf(r.Status)
 		e.Key = r.JobID.String()
@@ -374,6 +389,7 @@ func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) e
 		done:  func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
 		wakes: c.relays,
 	})
+
 	return err
 }
 
@@ -383,14 +399,18 @@ type RedriveEventsParams struct {
 	// Endpoint and Reason are optional filters.
 	Endpoint string
 	Reason   ParkedReason
+
 	// Since excludes events that were parked before this time.
 	Since time.Time
+
 	// Limit is the maximum number of events to redrive, up to 1,000. The default is 100. To redrive more, repeat the
 	// call until Redriven.Remaining is 0.
 	Limit int
+
 	// PerSecond staggers the due times so that the backlog does not overload the receiver. A later call continues the
 	// schedule of the previous one. The maximum is 1,000,000. Zero makes all events due immediately.
 	PerSecond float64
+
 	Operation Operation
 }
 
@@ -411,13 +431,16 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, eve
 	default:
 		return f, 0, invalid("Reason", "must be exhausted, refused or disabled")
 	}
+
 	if p.Limit < 1 || p.Limit > maxRedrive {
 		return f, 0, invalid("Limit", "must be between 1 and 1,000")
 	}
+
 	every, err = redriveInterval(p.PerSecond)
 	if err != nil {
 		return f, 0, err
 	}
+
 	err = cmp.Or(c.wholeOutbox(), checkText("Endpoint", p.Endpoint, maxEndpointBytes), checkTime("Since", p.Since), checkOperation(p.Operation))
 	return store.ParkedFilter{Endpoint: p.Endpoint, Reason: string(p.Reason), Since: p.Since}, every, err
 }
@@ -430,8 +453,10 @@ func (c *Client) redriveEvents(ctx context.Context, f store.ParkedFilter, limit 
 	if err != nil {
 		return Redriven{}, uuid.Nil, databaseError("redrive", err)
 	}
+
 	done.Remaining = c.store.EventsLeft(ctx, c.pool, f)
 	c.log.Info("events.redriven", "endpoint", f.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", op.Actor)
+
 	if done.Retried > 0 {
 		c.relays.wake(ctx)
 	}
@@ -452,10 +477,12 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 	if err := c.wholeOutbox(); err != nil {
 		return nil, err
 	}
+
 	rows, err := c.store.ListEndpoints(ctx, c.pool, 1000)
 	if err != nil {
 		return nil, databaseError("list", err)
 	}
+
 	list := make([]EndpointStatus, len(rows))
 	for i, r := range rows {
 		list[i] = EndpointStatus{
@@ -466,18 +493,22 @@ func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
 			Reason:       r.Reason,
 		}
 	}
+
 	return list, nil
 }
 
 // EnableParams holds the arguments of [Client.EnableEndpoint].
 type EnableParams struct {
 	Name string
+
 	// PerSecond staggers the missed events; see RedriveEventsParams.PerSecond.
 	PerSecond float64
+
 	// Limit is the maximum number of events to redrive, up to 1,000,000. Zero means no limit. Repeat the call until it
 	// returns less than Limit. After a few seconds, a relay redrives any events still held for the endpoint, without
 	// staggering them.
-	Limit     int
+	Limit int
+
 	Operation Operation
 }
 
@@ -491,6 +522,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	if err == nil && (p.Limit < 0 || p.Limit > maxEnable) {
 		err = invalid("Limit", "must be between 0 and 1,000,000")
 	}
+
 	since, err := perform(ctx, c, ownTx, action[time.Time]{
 		name:  "enable",
 		op:    p.Operation,
@@ -507,12 +539,14 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	if err != nil {
 		return 0, err
 	}
+
 	missed := store.ParkedFilter{Endpoint: p.Name, OrHeld: true, Reason: string(ParkedDisabled)}
 	if !since.IsZero() {
 		// The first failures may have been recorded before the endpoint was marked as failing.
 		missed.Reason = ""
 		missed.Since = since.Add(-time.Minute)
 	}
+
 	limit := cmp.Or(p.Limit, math.MaxInt)
 	total, err := c.redriveMissed(ctx, missed, limit, every, p.Operation)
 	if err != nil {
@@ -521,6 +555,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 	if total == limit || since.IsZero() { // at the limit, the next call still needs since
 		return total, nil
 	}
+
 	return total, databaseError("enable", c.store.ClearMissedSince(ctx, c.pool, p.Name, since))
 }
 
@@ -540,5 +575,6 @@ func (c *Client) redriveMissed(ctx context.Context, f store.ParkedFilter, limit 
 		}
 		f.After = last
 	}
+
 	return total, nil
 }

@@ -30,19 +30,25 @@ type Policy struct {
 	// It also passes most suppressions; see [SuppressionReason].
 	// WorkerConfig.RateLimits still apply. An override cannot be essential.
 	Essential bool
+
 	// Unsubscribe lets recipients opt out of the category: every delivery gets a Delivery.UnsubscribeURL. It requires
 	// WorkerConfig.UnsubscribeURL and excludes Essential. If the default policy sets it, it also applies to overrides.
 	Unsubscribe bool
+
 	// Limits has at most 10 entries. A delivery must satisfy all of them.
 	Limits []CategoryLimit
+
 	// QuietHours has at most 50 entries. They may overlap, but must not cover the whole week.
 	QuietHours []QuietHours
+
 	// TimeZone is the IANA time zone for notifications that have none. It is required with QuietHours.
 	TimeZone string
+
 	// FallbackOnUndelivered keeps a [Fallback] waiting for this long after a provider has accepted its primary. A report that
 	// the primary bounced or was dropped then starts it. A delivery report or the end of that time cancels it. The value is a
 	// whole number of seconds, up to 31 days. A sensitive fallback keeps its payload while it waits.
 	FallbackOnUndelivered time.Duration
+
 	// ExpireAfter acts as the ExpiresAt of jobs that have none, including essential jobs and those that already wait; see
 	// [Policies.CountExpired]. It counts from a job's ScheduledAt, or from its creation if that is later. The value is a whole
 	// number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the default policy.
@@ -63,11 +69,14 @@ type Policy struct {
 type CategoryLimit struct {
 	// Max is at least 1 and at most 10,000.
 	Max int
+
 	// Window is a whole number of seconds, from 1 s to 31 days.
 	Window time.Duration
+
 	// Channel limits one channel; empty counts all channels together. For a job with a user, PUSH also limits each of its
 	// subchannels, such as PUSH.ios.
 	Channel Channel
+
 	// Drop cancels a job over the limit with [ReasonCategoryLimit]. By default, the job waits.
 	Drop bool
 }
@@ -83,8 +92,10 @@ type QuietHours struct {
 	// From and Until are times of day, such as "21:00" and "08:00". If Until is earlier than From, the period ends on the
 	// next day. A whole day is "00:00" to "24:00".
 	From, Until string
+
 	// Days lists the days on which the period starts. Empty means every day.
 	Days []time.Weekday
+
 	// Channel restricts the period to one channel. Empty means all channels. For a job with a user, PUSH also covers its
 	// subchannels, such as PUSH.ios.
 	Channel Channel
@@ -111,6 +122,7 @@ func (p *Policy) rules() (category.Rules, error) {
 	case p.TimeZone != "" && timing.Zone(p.TimeZone) == nil:
 		return r, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
 	}
+
 	for i, l := range p.Limits {
 		field := fmt.Sprintf("Limits[%d].", i)
 		if err := (RateLimit{Max: l.Max, Window: l.Window, Channel: l.Channel}).validateAs(field); err != nil {
@@ -119,6 +131,7 @@ func (p *Policy) rules() (category.Rules, error) {
 		if l.Window%time.Second != 0 {
 			return r, invalid(field+"Window", "must be a whole number of seconds")
 		}
+
 		r.Limits = append(r.Limits, ratelimit.QuotaLimit{
 			Max:     l.Max,
 			Window:  l.Window,
@@ -126,6 +139,7 @@ func (p *Policy) rules() (category.Rules, error) {
 			Drop:    l.Drop,
 		})
 	}
+
 	for i, q := range p.QuietHours {
 		period, err := q.period(fmt.Sprintf("QuietHours[%d].", i))
 		if err != nil {
@@ -133,6 +147,7 @@ func (p *Policy) rules() (category.Rules, error) {
 		}
 		r.QuietHours = append(r.QuietHours, period)
 	}
+
 	for _, q := range r.QuietHours {
 		if _, opens := category.Opening(r.QuietHours, q.Channel, time.Unix(0, 0).UTC()); !opens {
 			return r, invalid("QuietHours", "must not cover the whole week")
@@ -148,6 +163,7 @@ func (q QuietHours) period(field string) (category.Period, error) {
 		Days:    q.Days,
 		Channel: string(q.Channel),
 	}
+
 	switch {
 	case p.From < 0 || p.From == category.MinutesPerDay:
 		return p, invalid(field+"From", `must be a time from "00:00" to "23:59"`)
@@ -160,6 +176,7 @@ func (q QuietHours) period(field string) (category.Period, error) {
 	case q.Channel != "":
 		return p, checkChannel(field+"Channel", q.Channel)
 	}
+
 	return p, nil
 }
 
@@ -175,6 +192,7 @@ func policyFromRules(r *category.Rules) Policy {
 			Drop:    l.Drop,
 		})
 	}
+
 	for _, q := range r.QuietHours {
 		p.QuietHours = append(p.QuietHours, QuietHours{
 			From:    category.TimeOfDay(q.From),
@@ -200,6 +218,7 @@ type StoredPolicy struct {
 	Override  bool
 	Tenant    string
 	UpdatedAt time.Time
+
 	// InheritedExpireAfter is the default's ExpireAfter, if an override has none. Only [Policies.Get] sets it. It is not part
 	// of Policy, so an override that is read and stored again keeps following the default.
 	InheritedExpireAfter time.Duration
@@ -232,6 +251,7 @@ func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
 	if err == nil && key.Override && p.Essential {
 		err = invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
 	}
+
 	text, jsonErr := json.Marshal(rules)
 	return store.Policy{
 		PolicyKey:          key,
@@ -254,12 +274,14 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 				if old.Row.Override != row.Override {
 					subject = "the default policy for this tenant"
 				}
+
 				hidesNothing := def.Essential && old.Row.Override != row.Override
 				if lost := old.Lost(next, settingdiff.Removed); lost != nil && !hidesNothing {
 					warning = settingdiff.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
 				}
 				return row.Rules, nil
 			})
+
 			return warning, err
 		},
 		done: func(string) {
@@ -267,6 +289,7 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			ps.warn(ctx, row.PolicyKey, p)
 		},
 	})
+
 	core.Warn(ctx, ps.c.log, "change policy", warning)
 	return err
 }
@@ -281,6 +304,7 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 	if err == nil && change == nil {
 		err = invalid("change", "must not be nil")
 	}
+
 	var p Policy
 	var warning string
 	_, err = perform(ctx, ps.c, ownTx, action[none]{
@@ -292,9 +316,11 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 				if old.Err != nil {
 					return "", invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
 				}
+
 				p = policyFromRules(&old.Rules)
 				p.Unsubscribe = p.Unsubscribe || def.Unsubscribe
 				change(&p)
+
 				switch {
 				case def.Essential:
 					warning = "The override has no effect, because the default policy is essential."
@@ -303,6 +329,7 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 				default:
 					warning = "" // the transaction may be retried
 				}
+
 				row, err := ps.row(name, &p)
 				return old.Merge(category.Decode(row).Rules), err
 			})
@@ -313,6 +340,7 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 			core.Warn(ctx, ps.c.log, "change policy", warning)
 		},
 	})
+
 	return err
 }
 
@@ -329,17 +357,21 @@ func (ps Policies) locked(ctx context.Context, q store.Querier, key store.Policy
 		if err != nil {
 			return err
 		}
+
 		old := category.Decode(row)
 		def := category.Decode(defaultRow)
+
 		if !existed && defaultRow.Rules != "" {
 			old = category.Decode(defaultRow)
 			old.Essential = false
 			old.ExpireAfterSeconds = 0
 		}
+
 		rules, err := next(old, def)
 		if err != nil {
 			return err
 		}
+
 		return s.SetPolicy(ctx, q, key, rules, store.By(op))
 	})
 }
@@ -352,14 +384,17 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	if err != nil {
 		return 0, "", err
 	}
+
 	c := ps.c
 	filter := store.Filter{Tenant: ps.c.tenant, Status: new(store.StatusPending), Category: name}
 	format := new(ListParams).listCursor(filter)
 	page := store.Page{More: true}
+
 	page.Last, err = format.decode(cursor)
 	if err != nil {
 		return 0, "", err
 	}
+
 	filter.ScheduledUntil, err = c.store.Cutoff(ctx, c.pool, time.Time{})
 	for began := time.Now(); err == nil && page.More && time.Since(began) < countingFor; {
 		var n int
@@ -375,6 +410,7 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	if page.More {
 		return count, format.encode(page.Last), nil
 	}
+
 	ps.warn(ctx, row.PolicyKey, &p)
 	if count == 0 && cursor == "" {
 		c.warn(ctx, "count expired jobs", diagnose.Target{Unmatched: filter})
@@ -392,6 +428,7 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < 10*time.Second }
 	var items []int
 	var keys []store.PolicyKey
+
 	for i := range results {
 		if j := &results[i].Job; j.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed {
 			items = append(items, i)
@@ -400,6 +437,7 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 			}
 		}
 	}
+
 	var after map[store.PolicyKey]time.Duration
 	if keys != nil && !recent(c.itemChecks.unusedAt.Load()) {
 		after, err = c.store.ExpireAfters(ctx, q, slices.Compact(keys))
@@ -407,18 +445,21 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 			c.itemChecks.unusedAt.Store(new(time.Now()))
 		}
 	}
+
 	for _, i := range items {
 		j := &results[i].Job
 		d := after[category.Key(j.Tenant, j.Category)]
 		if j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && (d == 0 || d > j.Digest.Window)) {
 			continue
 		}
+
 		j.Warning = text
 		if core.WarningsOf(ctx) != nil || !recent(c.itemChecks.loggedAt.Load()) {
 			c.itemChecks.loggedAt.Store(new(time.Now()))
 			core.Warn(ctx, c.log, "schedule", text)
 		}
 	}
+
 	return err
 }
 
@@ -428,15 +469,19 @@ func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 	t.Covering = true
 	t.Policy = key
 	t.Stored = store.HasPolicies
+
 	for _, l := range p.Limits {
 		t.Channels = append(t.Channels, string(l.Channel))
 	}
+
 	for _, q := range p.QuietHours {
 		t.Channels = append(t.Channels, string(q.Channel))
 	}
+
 	if len(p.QuietHours) > 0 || p.ExpireAfter > 0 {
 		t.Waits = &diagnose.Waits{Tenant: ps.c.tenant, Categories: []string{key.Category}}
 	}
+
 	ps.c.warn(ctx, "change policy", t)
 }
 
@@ -475,6 +520,7 @@ func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Oper
 		},
 		done: func(none) { ps.changed(ctx, name, op) },
 	})
+
 	return err
 }
 
@@ -483,6 +529,7 @@ func (ps Policies) changed(ctx context.Context, name string, op Operation) {
 	c := ps.c
 	c.log.Info("policy.changed", "category", name, "actor", op.Actor)
 	c.itemChecks.unusedAt.Store(nil)
+
 	if woken, err := category.SweepFrom(name).Step(ctx, c.store, c.pool); err != nil {
 		c.log.Warn("policy.sweep_failed", "error", store.Describe(err))
 	} else if woken > 0 {
@@ -505,10 +552,12 @@ func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
 	if err != nil {
 		return StoredPolicy{}, err
 	}
+
 	found, err := category.Load(ctx, ps.c.store, ps.c.pool, []store.PolicyKey{key})
 	if found[key] == nil {
 		return StoredPolicy{}, databaseError("get policy", cmp.Or(err, ErrNotFound))
 	}
+
 	p, err := storedPolicy(found[key])
 	if found[key].Row.ExpireAfterSeconds == 0 {
 		p.ExpireAfter, p.InheritedExpireAfter = 0, p.ExpireAfter
@@ -525,10 +574,12 @@ func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy
 	if err := cmp.Or(ps.c.broken, err); err != nil {
 		return nil, "", err
 	}
+
 	rows, err := ps.c.store.ListPolicies(ctx, ps.c.pool, ps.c.tenant, after, policyPage+1)
 	if err != nil {
 		return nil, "", databaseError("list policies", err)
 	}
+
 	rows, next = cutPage(rows, policyPage, policyCursor, func(r *store.Policy) store.PolicyKey { return r.PolicyKey })
 	page = make([]StoredPolicy, len(rows))
 	for i := range rows {
@@ -581,6 +632,7 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 	if err == nil && rule != "" {
 		err = invalid(field, rule)
 	}
+
 	var removed []string
 	return perform(ctx, c, ownTx, action[[]string]{
 		name:  "set senders",
@@ -590,10 +642,12 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return nil, err
 			}
+
 			old, err := c.store.SendersOfTenants(ctx, q, []string{tenant})
 			if err != nil {
 				return nil, err
 			}
+
 			removed = slices.DeleteFunc(old[tenant], func(s string) bool { return slices.Contains(list, s) })
 			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
 		},
@@ -614,10 +668,12 @@ func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error
 	if err := c.checkManaged(tenant); err != nil {
 		return nil, err
 	}
+
 	lists, err := c.store.SendersOfTenants(ctx, c.pool, []string{tenant})
 	if err == nil && lists[tenant] == nil {
 		err = ErrNotFound
 	}
+
 	return lists[tenant], databaseError("get senders", err)
 }
 
@@ -638,6 +694,7 @@ func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation)
 		},
 		done: func(none) { c.sendersChanged(tenant, op) },
 	})
+
 	return err
 }
 
@@ -651,6 +708,7 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 	if c.cfg.ValidateSender == nil {
 		return c, nil
 	}
+
 	var tenants []string
 	for i := range ns {
 		n := &ns[i]
@@ -660,9 +718,11 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 			tenants = append(tenants, tenant)
 		}
 	}
+
 	if tenants == nil {
 		return c, nil
 	}
+
 	slices.Sort(tenants)
 	lists, err := c.senderCache.Lists(ctx, q, slices.Compact(tenants))
 	with := *c

@@ -55,38 +55,49 @@ func (f ProviderFunc) Deliver(ctx context.Context, d Delivery) (Receipt, error) 
 type Delivery struct {
 	// Key is the job's id. It is the same in every attempt, so use it as the idempotency key.
 	Key uuid.UUID
+
 	// Attempt counts from 1 and restarts after a redrive.
 	Attempt int
+
 	// FirstAttemptAt is when the job's first attempt began, by the database clock. A redrive does not reset it. Use it to
 	// check whether the service still remembers the idempotency key.
 	FirstAttemptAt time.Time
-	Tenant         string
-	Recipient      string
-	Channel        Channel
-	Payload        json.RawMessage // byte for byte as scheduled, unless the worker has rendered or changed it
+
+	Tenant    string
+	Recipient string
+	Channel   Channel
+	Payload   json.RawMessage // byte for byte as scheduled, unless the worker has rendered or changed it
+
 	// TraceContext is the value that ClientConfig.TraceContext returned when the job was scheduled, if any.
 	TraceContext string
+
 	// Priority and ExpiresAt are for services that queue messages themselves. ExpiresAt is by the worker's clock, and zero
 	// if the job does not expire.
 	Priority  Priority
 	ExpiresAt time.Time
+
 	// These are the values that the job was scheduled with.
 	Group, Category, TimeZone string
 	Sensitive                 bool
 	User                      string
+
 	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe. It is the same in every attempt.
 	// After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload. The built-in email providers also send it in
 	// the List-Unsubscribe header.
 	UnsubscribeURL string
+
 	// Essential is true if the category has Policy.Essential. Such a job never has an UnsubscribeURL.
 	Essential bool
+
 	// Senders is the list that [TenantSenders] stores for the tenant, or nil if there is none. The built-in email providers
 	// apply it; see message.Senders.With. It must not be modified.
 	Senders []string
+
 	// DigestKey and Items describe a [Digest], oldest item first. They are set only for WorkerConfig.Prepare, and Items is
 	// nil for any other job.
 	DigestKey string
 	Items     []DigestItem
+
 	// Legacy is true if a release before schema version 15 stored the job. The built-in providers then ignore the payload
 	// members that those releases ignored.
 	Legacy bool
@@ -96,9 +107,11 @@ type Delivery struct {
 type Receipt struct {
 	// ProviderID is the service's id for the message. It is stored with the job, truncated to 255 bytes.
 	ProviderID string
+
 	// Warning describes a part of the request that was not followed, such as a refused cc address. It is stored with the
 	// job like an error message, and never logged.
 	Warning string
+
 	// Bounced lists the cc and bcc addresses that were refused because they do not exist, separated by spaces.
 	// WorkerConfig.AutoSuppress adds them to the suppression list.
 	Bounced string
@@ -223,6 +236,7 @@ func classOf(err error) deliveryClass {
 	if err == nil {
 		return ""
 	}
+
 	var marked *deliveryError
 	if errors.As(err, &marked) {
 		return marked.class
@@ -315,6 +329,7 @@ func (s Scope) kind() store.ScopeKind {
 	case ScopeProvider:
 		return store.ScopeProvider
 	}
+
 	return 0
 }
 
@@ -376,6 +391,7 @@ type Target struct {
 	Category       string
 	Channel        Channel
 	IdempotencyKey string
+
 	// Essential is true if the category's policy is Essential. Users' preferences must not stop such a job.
 	Essential bool
 
@@ -389,12 +405,15 @@ type Target struct {
 	// Search and erasure then find the job by its user or its new address. If the job had an attempt at the old address,
 	// a delivery report suppresses the new one only if it names that address or the job's provider ID.
 	Recipient string
+
 	// TimeZone is the IANA zone for quiet hours. A change applies to this attempt, and is not stored.
 	TimeZone string
+
 	// UnsubscribeURL, if set, replaces the link of a category that has Policy.Unsubscribe. It must be an HTTP or HTTPS URL
 	// of at most 800 bytes with no character that JSON or HTML would escape, except "&". It should
 	// be the same for every attempt, and must accept a one-click POST (RFC 8058). The worker then needs no UnsubscribeURL.
 	UnsubscribeURL string
+
 	// Unreachable, if set, cancels the job with [ReasonUnreachable] and becomes its ErrorCode. It has 1 to 64 letters,
 	// digits, underscores, dots or hyphens. The job's fallback starts after [UnreachableNoContact] and
 	// [UnreachableAddressChanged]. Any other code cancels it too.

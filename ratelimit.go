@@ -23,10 +23,13 @@ import (
 type RateLimit struct {
 	// Max is at least 1 and at most 10,000.
 	Max int
+
 	// Window is at least 1 s and at most 31 days.
 	Window time.Duration
+
 	// Channel limits one channel together with its subchannels, such as PUSH with PUSH.ios. Empty counts all channels together.
 	Channel Channel
+
 	// Reserve keeps that many of the Max deliveries for PriorityHigh jobs: any other job waits while the window has Max
 	// minus Reserve deliveries of any priority. It must be less than Max.
 	Reserve int
@@ -47,6 +50,7 @@ func (r RateLimit) validateAs(prefix string) error {
 	if r.Channel != "" {
 		return checkChannel(prefix+"Channel", r.Channel)
 	}
+
 	return nil
 }
 

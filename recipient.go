@@ -26,22 +26,27 @@ func (c *Client) recipientKeys(
 	if err := checkRecipient("Recipient", "", clean); err != nil {
 		return nil, err
 	}
+
 	channels, err := c.channelsOf(ctx, server, tenant, channel)
 	if err != nil {
 		return nil, err
 	}
+
 	var found recipientKeys
 	for _, ch := range channels {
 		found.add(ch, c.recipientKey(ch, recipient))
 		found.add(ch, c.cfg.RecipientKey(ch, recipient)) // older releases did not normalize recipients
 	}
+
 	if len(found) == 0 {
 		return nil, invalid("RecipientKey", "must not be empty or blank")
 	}
+
 	forms, err := c.store.Forms(ctx, server, tenant, c.letters(found, channels, recipient), address.Dropped(), c.ownKeys, steps)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, ch := range channels {
 		normal := c.recipientKey(ch, recipient)
 		for _, form := range forms {
@@ -75,6 +80,7 @@ func (k *recipientKeys) add(channel Channel, key string) {
 	if !isRecipientKey(key) || slices.Contains(*k, added) || slices.Contains(*k, everywhere) {
 		return
 	}
+
 	if added == everywhere {
 		*k = slices.DeleteFunc(*k, func(there store.RecipientKey) bool { return there.Key == key })
 	}
@@ -95,6 +101,7 @@ func (c *Client) letters(found recipientKeys, channels []Channel, recipient stri
 			all = append(all, text)
 		}
 	}
+
 	for _, key := range found {
 		add(key.Key)
 		if c.ownKeys {
@@ -103,6 +110,7 @@ func (c *Client) letters(found recipientKeys, channels []Channel, recipient stri
 			}
 		}
 	}
+
 	for _, channel := range channels {
 		clean, _ := address.Clean(string(channel), recipient)
 		add(clean)
@@ -116,10 +124,12 @@ func (c *Client) channelsOf(ctx context.Context, server *pgxpool.Pool, tenant *s
 	if channel != "" {
 		return []Channel{channel}, nil
 	}
+
 	channels := c.knownChannels()
 	if !c.ownKeys {
 		return channels, nil
 	}
+
 	used, err := c.store.Channels(ctx, server, tenant)
 	for _, ch := range used {
 		channels = append(channels, Channel(ch))
@@ -139,10 +149,12 @@ type spellings struct {
 	steps  int // see store.Forms; 0 is the exhaustive search of an erasure
 
 	keys recipientKeys
+
 	// addresses finds the jobs of clients with another key function. Their keys are not added, because such a key may cover
 	// addresses that this client does not take for the same person's.
 	addresses recipientKeys
-	numbers   []string // the international phone numbers that match the recipient
+
+	numbers []string // the international phone numbers that match the recipient
 }
 
 func (s *spellings) add(channel Channel, form store.Form) {
@@ -164,9 +176,11 @@ func (c *Client) findSpellings(ctx context.Context, server *pgxpool.Pool, tenant
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.addAddress(ctx, recipient); err != nil {
 		return nil, err
 	}
+
 	clean, _ := address.Clean("", recipient)
 	if mailbox := address.Mailbox(clean); mailbox != "" {
 		return s, s.addMailbox(ctx, mailbox)
@@ -184,6 +198,7 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 	for _, ch := range channels {
 		letters = append(letters, address.Letters(s.c.bareRecipient(ch, recipient)))
 	}
+
 	slices.Sort(letters)
 	forms, err := s.c.store.AddressForms(ctx, s.server, s.tenant, slices.Compact(letters), address.Dropped(), false, s.steps)
 	for _, form := range forms {
@@ -199,10 +214,12 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 func (s *spellings) addMailbox(ctx context.Context, mailbox string) error {
 	key := s.c.recipientKey(ChannelEmail, mailbox)
 	s.keys.add(ChannelEmail, key)
+
 	forms, err := s.forms(ctx, []string{mailbox, key}, address.Dropped())
 	if err != nil {
 		return err
 	}
+
 	named, err := s.c.store.NamedForms(ctx, s.server, s.tenant, mailbox)
 	for _, form := range append(forms, named...) {
 		if address.Mailbox(form.Recipient) == mailbox {
@@ -216,15 +233,18 @@ func (s *spellings) addNumber(ctx context.Context, typed, number string) (err er
 	if isID, err := s.isID(ctx, typed); isID || err != nil {
 		return err
 	}
+
 	s.numbers, err = s.internationals(ctx, number)
 	if err != nil {
 		return err
 	}
+
 	formats := []string{number}
 	for _, international := range s.numbers {
 		s.keys.add(ChannelSMS, s.c.recipientKey(ChannelSMS, international))
 		formats = append(formats, address.Formats(international)...)
 	}
+
 	forms, err := s.forms(ctx, formats, append(address.Dropped(), "/"))
 	for _, form := range forms {
 		if slices.Contains(formats, address.Number(form.Key)) && !s.isForeign(form) {
@@ -257,6 +277,7 @@ func (s *spellings) isID(ctx context.Context, text string) (bool, error) {
 	case '-': // a Telegram group
 		return true, nil
 	}
+
 	job, err := s.latestTo(ctx, store.RecipientKey{Key: text})
 	return job != nil && job.Channel != string(ChannelSMS), err
 }
@@ -269,6 +290,7 @@ func (s *spellings) internationals(ctx context.Context, number string) (numbers 
 			return []string{known}, nil
 		}
 	}
+
 	const shortestWithoutPlus = 11 // shorter numbers are probably national
 	candidates := address.Internationals(number)
 	var texts []string
@@ -278,20 +300,24 @@ func (s *spellings) internationals(ctx context.Context, number string) (numbers 
 			texts = append(texts, digits)
 		}
 	}
+
 	forms, err := s.forms(ctx, texts, []string{" ", "-", "(", ")"}) // each separator adds a lookup to each step
 	if err != nil {
 		return nil, err
 	}
+
 	for _, form := range forms {
 		job, err := s.latestTo(ctx, store.RecipientKey{Key: form.Key, Channel: string(phoneChannel(form.Key))})
 		if err != nil {
 			return nil, err
 		}
+
 		found := "+" + strings.TrimPrefix(address.Number(form.Key), "+")
 		if job != nil && slices.Contains(candidates, found) && !slices.Contains(numbers, found) {
 			numbers = append(numbers, found)
 		}
 	}
+
 	return numbers, nil
 }
 
@@ -301,16 +327,19 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	for i, text := range texts {
 		letters[i] = address.Letters(text)
 	}
+
 	slices.Sort(letters)
 	steps := s.steps
 	if steps > 0 {
 		steps += 20 * len(letters) // a step for each digit of each number
 	}
+
 	letters = slices.Compact(letters)
 	forms, err := s.c.store.Forms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	if err != nil {
 		return nil, err
 	}
+
 	addresses, err := s.c.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	forms = append(forms, addresses...)
 	if err != nil {
@@ -319,6 +348,7 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	if steps > 0 {
 		return forms, nil
 	}
+
 	copies, err := s.c.store.EventForms(ctx, s.server, letters, dropped)
 	return append(forms, copies...), err
 }
@@ -346,10 +376,12 @@ func (c *Client) RecipientTagger(ctx context.Context) (func(channel Channel, rec
 	if c.broken != nil {
 		return nil, c.broken
 	}
+
 	secret, err := c.store.Secret(ctx, c.pool)
 	if err != nil {
 		return nil, databaseError("read", err)
 	}
+
 	return func(channel Channel, recipient string) string {
 		if recipient == "" {
 			return ""

@@ -24,6 +24,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			if err != nil {
 				return Job{}, err
 			}
+
 			rows, err := c.store.Jobs(ctx, q, c.tenant, id)
 			job, err := c.only(rows, err)
 			if err == nil && !done {
@@ -48,6 +49,7 @@ func notRedrivable(job *store.Job) error {
 	case (job.Status == store.StatusFailed || job.Status == store.StatusDeadLettered) && job.Category != "" && job.ExpiresAt.IsZero() && job.ErasedAt.IsZero():
 		return fmt.Errorf("%w, and only until the expiry that its category's policy sets", ErrNotRedrivable)
 	}
+
 	return ErrNotRedrivable
 }
 
@@ -55,17 +57,22 @@ func notRedrivable(job *store.Job) error {
 type RedriveParams struct {
 	// Status is StatusDeadLettered (the default) or StatusFailed.
 	Status Status
+
 	// Recipient and Tenant are optional filters. Recipient is matched by its RecipientKey.
 	Recipient string
 	Tenant    string
+
 	// Since excludes jobs that finished before this time, such as the start of an outage.
 	Since time.Time
+
 	// Limit is the maximum number of jobs to redrive, up to 1,000. The default is 100. To redrive more, repeat the call
 	// until Redriven.Remaining is 0.
 	Limit int
+
 	// PerSecond staggers the due times so that a large dead-letter queue does not overload the provider. A later call
 	// continues the schedule of the previous one. The maximum is 1,000,000. Zero makes all jobs due immediately.
 	PerSecond float64
+
 	Operation Operation
 }
 
@@ -88,6 +95,7 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	if err != nil {
 		return Redriven{}, err
 	}
+
 	var total store.RedriveCount
 	var after uuid.UUID
 	for total.Jobs < p.Limit {
@@ -98,13 +106,16 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 		if err != nil || last == uuid.Nil {
 			break
 		}
+
 		total.Add(retried)
 		after = last
 	}
+
 	c.warn(ctx, "redrive", diagnose.Target{Evident: duplicateWarning(total)})
 	done := Redriven{Retried: total.Jobs, Remaining: c.store.RedrivableLeft(ctx, c.pool, &bulk)}
 	c.log.Info("jobs.redriven", "status", cmp.Or(p.Status, StatusDeadLettered), "retried", done.Retried, "remaining", done.Remaining,
 		"byRecipient", p.Recipient != "", "actor", p.Operation.Actor)
+
 	if done.Retried > 0 {
 		c.wakers.wake(ctx)
 	}
@@ -135,6 +146,7 @@ func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.U
 	if len(found) == 0 {
 		return retried, uuid.Nil, nil
 	}
+
 	err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 		last = found[limit-1]
 		retried, err = c.store.RedriveMany(ctx, q, bulk, found[:limit], store.By(op))
@@ -154,26 +166,31 @@ func (c *Client) bulk(ctx context.Context, p RedriveParams) (store.Bulk, error) 
 	case p.Limit < 1 || p.Limit > maxRedrive:
 		return b, invalid("Limit", "must be between 1 and 1,000")
 	}
+
 	var err error
 	b.Every, err = redriveInterval(p.PerSecond)
 	if err != nil {
 		return b, err
 	}
+
 	if err := checkTime("Since", p.Since); err != nil {
 		return b, err
 	}
 	if err := checkOperation(p.Operation); err != nil {
 		return b, err
 	}
+
 	b.Status, _ = p.Status.number()
 	tenant, err := c.narrow(p.Tenant)
 	if err != nil {
 		return b, err
 	}
+
 	b.Tenant = tenant
 	if p.Recipient != "" {
 		b.RecipientKeys, err = c.recipientKeys(ctx, c.pool, tenant, "", p.Recipient, 0)
 	}
+
 	return b, databaseError("redrive", err)
 }
 
@@ -194,24 +211,33 @@ func redriveInterval(perSecond float64) (time.Duration, error) {
 // dead letters immediately.
 type StartRedriveParams struct {
 	// Status is StatusDeadLettered (the default) or StatusFailed.
-	Status  Status
+	Status Status
+
 	Channel Channel
+
 	// Recipient is matched by its RecipientKey.
 	Recipient string
-	Tenant    string
+
+	Tenant string
+
 	// Since (inclusive) and Until (exclusive) filter by the time the job finished.
 	Since, Until time.Time
+
 	// Error selects jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
+
 	// CreatedSince, CreatedUntil and ErrorContains select the same jobs as Since, Until and ErrorContains in
 	// [ListParams].
 	CreatedSince, CreatedUntil time.Time
 	ErrorContains              string
+
 	// PerSecond limits the redrive rate, up to 1,000,000. Jobs are requeued shortly before they are due, so the
 	// remainder can still be paused or cancelled. Zero means no limit.
 	PerSecond float64
+
 	// DryRun counts the matching jobs without redriving them.
-	DryRun    bool
+	DryRun bool
+
 	Operation Operation
 }
 
@@ -220,12 +246,15 @@ type StartRedriveParams struct {
 type Redrive struct {
 	ID    uuid.UUID // uuid.Nil after a dry run
 	State RedriveState
+
 	// Failure describes the error if State is RedriveFailed.
 	Failure string
+
 	// Total is the number of jobs that matched at the start. Counting stops after two seconds; More then reports that
 	// Total is a lower bound.
 	Total int
 	More  bool
+
 	// Done is the number of jobs requeued so far. It can end below Total if jobs expire, are erased or are redriven
 	// separately in the meantime.
 	Done int
@@ -245,6 +274,7 @@ type Redrive struct {
 	StartedAt time.Time
 	EndedAt   time.Time // zero until it is done or cancelled
 	StartedBy Operation
+
 	// ChangedBy records the last pause, resume or cancellation. It is zero for a tenant-scoped client.
 	ChangedBy Operation
 }
@@ -276,10 +306,12 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 	if err != nil {
 		return Redrive{}, err
 	}
+
 	count, more, err := c.store.CountChosen(ctx, c.pool, &r.Choice, countingFor)
 	if err != nil {
 		return Redrive{}, databaseError("start a redrive", err)
 	}
+
 	r.Total = count.Jobs
 	r.More = more
 	target := c.target(p.Tenant, p.Channel)
@@ -294,11 +326,13 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 			Error:         r.ErrorFilter,
 		}
 	}
+
 	if p.DryRun {
 		c.warn(ctx, "start a redrive", target)
 		r.State = string(RedriveCounted)
 		return c.redriveFromRow(&r), nil
 	}
+
 	return perform(ctx, c, ownTx, action[Redrive]{
 		name: "start a redrive",
 		op:   p.Operation,
@@ -332,27 +366,32 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 	if err != nil {
 		return r, err
 	}
+
 	r = store.Redrive{
 		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
 		Owner:     c.tenant,
 		PerSecond: p.PerSecond,
 		By:        store.By(p.Operation),
 	}
+
 	if p.Channel != "" {
 		if err := checkChannel("Channel", p.Channel); err != nil {
 			return r, err
 		}
 	}
+
 	if err := checkTime("Until", p.Until); err != nil {
 		return r, err
 	}
 	if !p.Until.IsZero() && !p.Until.After(p.Since) {
 		return r, invalid("Until", "must be after Since")
 	}
+
 	r.Created, err = period("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
 	if err != nil {
 		return r, err
 	}
+
 	r.ErrorFilter, err = errorFilter(p.Error, p.ErrorContains)
 	return r, err
 }
@@ -378,6 +417,7 @@ func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
 		CreatedUntil:  utc(r.Created.Until),
 		ErrorContains: r.Contains,
 	}
+
 	if c.tenant == nil {
 		out.ChangedBy = Operation(r.ChangedBy)
 	}
@@ -414,11 +454,13 @@ func (c *Client) Redrives(ctx context.Context) ([]Redrive, error) {
 	if c.broken != nil {
 		return nil, c.broken
 	}
+
 	rows, err := c.store.Redrives(ctx, c.pool, c.tenant)
 	all := make([]Redrive, len(rows))
 	for i := range rows {
 		all[i] = c.redriveFromRow(&rows[i])
 	}
+
 	return all, databaseError("list redrives", err)
 }
 
@@ -445,6 +487,7 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 	for i, state := range from {
 		states[i] = string(state)
 	}
+
 	changed := false
 	return perform(ctx, c, ownTx, action[Redrive]{
 		name: "change a redrive",
@@ -454,6 +497,7 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 			if err != nil {
 				return r, err
 			}
+
 			r, err = c.redrive(ctx, q, id)
 			if err == nil && r.State != to && !r.EndedAt.IsZero() {
 				err = ErrRedriveOver

@@ -35,17 +35,23 @@ type RelayConfig struct {
 	// Publisher sends the events. A relay publishes every event in its schema, so any routing by topic belongs in the
 	// Publisher.
 	Publisher Publisher
+
 	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is "notifyq".
 	Schema string
+
 	// ID identifies the relay in logs and in the database, in at most 255 bytes. It is informational; each claim has
 	// its own token. The default combines the host name, the process ID and a random suffix.
 	ID string
+
 	// Logger defaults to slog.Default(). Event bodies, keys and publisher error texts are never logged.
 	Logger *slog.Logger
+
 	// Client, if set, lets Client.Wake wake this relay directly, without a database round trip.
 	Client *Client
+
 	// PollOnly disables LISTEN and saves one connection; see WorkerConfig.PollOnly.
 	PollOnly bool
+
 	// EventDetails adds the job's tenant, channel, idempotency key, user, group, category and reason to the bodies of job events.
 	// An event keeps the format of its first attempt. The fields of [Event] are set regardless.
 	EventDetails bool
@@ -54,27 +60,36 @@ type RelayConfig struct {
 	// endpoint's Concurrency if the Publisher has a single endpoint. Throughput is roughly Concurrency divided by the
 	// acknowledgement latency.
 	Concurrency int
+
 	// PollInterval is how often an idle relay polls for due events. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
+
 	// Timeout limits one attempt, from Start to the acknowledgement. The default is 30 s and the minimum 1 ms.
 	Timeout time.Duration
+
 	// Lease is how long a claim lasts before another relay can take over the event. It is renewed while an outcome
 	// cannot be recorded. The default is 1 min or twice Timeout, whichever is longer. It must be at least 1 s and
 	// exceed Timeout by at least 100 ms.
 	Lease time.Duration
+
 	// MaxAttempts is the number of failures after which an event is parked; see Client.ListParked and
 	// Client.RedriveEvent. The default of 0 retries forever. Endpoint.MaxAttempts overrides it.
 	MaxAttempts int
+
 	// Retry sets the backoff after a failure. The default is the endpoint's Schedule if it has one, and otherwise
 	// exponential backoff from 1 s to 5 min. GiveUpAfter is ignored; use MaxAttempts.
 	Retry RetryPolicy
+
 	// ShutdownTimeout is how long a graceful shutdown waits for in-flight events. The default is 10 s. Recording the
 	// outcomes can take 2 s more, so allow the process an extra 5 s before killing it.
 	ShutdownTimeout time.Duration
+
 	// SampleInterval is how often the outbox is sampled for Stats. The default is 15 s and the minimum 100 ms.
 	SampleInterval time.Duration
+
 	// EventRetention is how long published events are kept, at least 1 min. The default of 0 keeps them forever.
 	EventRetention time.Duration
+
 	// ParkedRetention is how long parked events are kept, including events held for a disabled endpoint. Deleted events
 	// cannot be redriven. The minimum is 1 min. The default of 0 keeps them forever.
 	ParkedRetention time.Duration
@@ -117,6 +132,7 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	s := newStore(cfg.Schema)
 	s.DetailedEvents = cfg.EventDetails
 	return &Relay{cfg: cfg, pool: pool, store: s, log: cfg.Logger.With("relayId", cfg.ID), schedule: schedule}, nil
@@ -131,10 +147,12 @@ func (cfg RelayConfig) withDefaults() RelayConfig {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+
 	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = cmp.Or(onlyEndpoint(cfg.Publisher).Concurrency, 500)
 	}
+
 	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
 	cfg.Timeout = cmp.Or(cfg.Timeout, 30*time.Second)
 	cfg.Lease = cmp.Or(cfg.Lease, max(time.Minute, 2*cfg.Timeout))
@@ -163,6 +181,7 @@ func (cfg *RelayConfig) validate() error {
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
 		return invalid("Client", "must use the same schema as the relay")
 	}
+
 	return errors.Join(
 		checkName("ID", cfg.ID, 255),
 		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
@@ -186,19 +205,23 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 	if !r.started.CompareAndSwap(false, true) {
 		return invalid("Relay", "must be run only once")
 	}
+
 	own, err := dbpool.GuardedPool(ctx, r.pool, 2, r.log)
 	if err != nil {
 		return err
 	}
 	defer dbpool.ClosePool(own, time.Second)
+
 	if err := awaitSchema(ctx, own, r.store, r.log, "relay.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
 		}
 		return err
 	}
+
 	e := relay.New(config(own))
 	r.engine.Store(e)
+
 	if r.cfg.Client != nil {
 		defer r.cfg.Client.relays.add(e.Wake)()
 	}
@@ -208,10 +231,12 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 	if !r.embedded && !testmode.Get(&r.cfg).DisableHeartbeat {
 		defer r.register(ctx, own)()
 	}
+
 	handedBack, unrecorded := e.Run(ctx)
 	if handedBack == 0 && unrecorded == 0 {
 		return nil
 	}
+
 	return fmt.Errorf("%w: %d unacknowledged events released, %d outcomes not recorded", ErrDrainTimeout, handedBack, unrecorded)
 }
 
@@ -225,6 +250,7 @@ func (r *Relay) register(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 		Call:   r.engine.Load().BackgroundCall,
 		Row:    store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
 	}
+
 	var running sync.WaitGroup
 	running.Go(func() { process.Run(ctx) })
 	return func() { dbpool.Within(time.Second, running.Wait) }
@@ -237,9 +263,11 @@ func (r *Relay) settings() []registration.Setting {
 		registration.New(registration.Key{Name: "WEBHOOK_EVENT_DETAILS", Field: "EventDetails"}, r.cfg.EventDetails),
 		registration.New(registration.Key{Name: "WEBHOOK_MAX_ATTEMPTS", Field: "MaxAttempts"}, cmp.Or(only.MaxAttempts, r.cfg.MaxAttempts)),
 	}
+
 	if only.Name != "" { // the target is not secret: webhook_endpoints stores it too
 		all = append(all, registration.New(registration.Key{Name: "WEBHOOK_URL", Field: "Publisher"}, only.Target))
 	}
+
 	return append(all, registration.Of(r.cfg.Publisher)...)
 }
 
@@ -263,6 +291,7 @@ func (r *Relay) listen(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 		Send:   dbpool.Notifier(e.BackgroundCall, r.store, own),
 		Wake:   map[string]func(){store.KindEvents: e.Wake},
 	})
+
 	r.listener.Store(l)
 	return wait
 }
@@ -303,6 +332,7 @@ func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
 		MaxPause:        maxRelayPause,
 		Clock:           r.cfg.clock,
 	}
+
 	if p, ok := r.cfg.Publisher.(EndpointPublisher); ok {
 		cfg.Endpoint = func(e *relay.Event) relay.Endpoint { return r.endpoint(p.Endpoint(eventOf(e))) }
 		cfg.Only = r.endpoint(onlyEndpoint(r.cfg.Publisher))
@@ -324,6 +354,7 @@ func onlyEndpoint(p Publisher) (only Endpoint) {
 			only = Endpoint{}
 		}
 	}()
+
 	if p, ok := p.(EndpointPublisher); ok {
 		only = p.Endpoint(Event{})
 	}
@@ -339,6 +370,7 @@ func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
 		r.log.Error("endpoint.invalid", "rule", err.Error())
 		return relay.Endpoint{}
 	}
+
 	return relay.Endpoint{
 		Name:         ep.Name,
 		Target:       ep.Target,
@@ -367,6 +399,7 @@ func eventOf(e *relay.Event) Event {
 		Category:       e.Category,
 		Reason:         e.Reason,
 	}
+
 	if e.JobID != uuid.Nil {
 		out.Topic = topicOf(e.Status)
 		out.Key = e.JobID.String()
@@ -406,6 +439,7 @@ func publishResult(err error) relay.Result {
 	if err == nil {
 		return relay.Result{Class: relay.Accepted}
 	}
+
 	class := resultOf(err)
 	after, _ := RetryDelay(err)
 	var overload interface{ Overloaded() bool }
@@ -424,6 +458,7 @@ func resultOf(err error) relay.Class {
 	if IsPermanent(err) {
 		return relay.Permanent
 	}
+
 	switch publishClassOf(err) {
 	case classUnavailable:
 		return relay.Unavailable
@@ -446,16 +481,21 @@ type OutboxStats struct {
 	// Pending counts events that are neither published nor parked. Parked counts events that are no longer retried.
 	// Held counts the parked events that are waiting for a disabled endpoint.
 	Pending, Parked, Held int64
+
 	// Published counts the published events that have not been deleted yet.
 	Published int64
+
 	// Estimated reports whether a count was capped at 100,000 or Published is an estimate.
 	Estimated bool
+
 	// OldestPending is the age of the oldest pending event, including events in backoff. OldestDue is the longest time
 	// a due event has waited to be claimed; use it to decide when to add relays. Each is zero if there is no such
 	// event. OldestDue also covers deliveries to tenants' webhook endpoints.
 	OldestPending, OldestDue time.Duration
+
 	// Failing counts the pending events that have failed at least 1, 3 and 10 times.
 	Failing map[int]int64
+
 	// DisabledEndpoints is the number of disabled endpoints.
 	DisabledEndpoints int64
 }
@@ -469,11 +509,14 @@ type RelayStats struct {
 	Released  int64 // events released without a failure: shutdown, or a busy or unavailable receiver
 	LeaseLost int64 // results discarded because the lease was lost
 	Sending   int   // events currently in flight
+
 	// PolledAt is when the relay last polled, or skipped a poll because it was at capacity. It is zero before the first
 	// poll.
 	PolledAt time.Time
+
 	// Listening reports whether the relay's LISTEN connection is believed to be working.
 	Listening bool
+
 	// Outbox is the same for all relays on a schema, so aggregate it with max, not sum. SampledAt is zero before the
 	// first sample.
 	Outbox    OutboxStats
@@ -486,6 +529,7 @@ func (r *Relay) Stats() RelayStats {
 	if e == nil {
 		return RelayStats{}
 	}
+
 	c := e.Counts()
 	stats := RelayStats{
 		Claimed:   c.Claimed,
@@ -497,6 +541,7 @@ func (r *Relay) Stats() RelayStats {
 		Sending:   c.Sending,
 		PolledAt:  c.PolledAt,
 	}
+
 	if l := r.listener.Load(); l != nil {
 		stats.Listening = l.Listening()
 	}
@@ -519,6 +564,7 @@ func outboxStats(o store.Outbox) OutboxStats {
 		Failing:           make(map[int]int64, len(o.Failing)),
 		DisabledEndpoints: o.DisabledEndpoints,
 	}
+
 	for i, least := range failureThresholds() {
 		stats.Failing[int(least)] = o.Failing[i]
 	}
@@ -540,6 +586,7 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err
 	if err != nil {
 		return nil, err
 	}
+
 	r := t.webhooks.Relay
 	r.Concurrency = cmp.Or(r.Concurrency, 2000)
 	r.MaxAttempts = cmp.Or(r.MaxAttempts, 10)
@@ -547,11 +594,13 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err
 	if err != nil {
 		return nil, err
 	}
+
 	r.Logger = r.Logger.With("outbox", "tenants")
 	t.Relay, err = newRelay(pool, r)
 	if err != nil {
 		return nil, fmt.Errorf("TenantWebhooks.Relay: %w", err)
 	}
+
 	t.embedded = true
 	t.store.UseDeliveries()
 	return t, nil
@@ -566,6 +615,7 @@ func (t *tenantRelay) settings() []registration.Setting {
 	if t == nil {
 		return []registration.Setting{(*keyring.Ring)(nil).Setting()}
 	}
+
 	return append([]registration.Setting{
 		t.keys.Setting(),
 		registration.New(registration.Key{Name: "TENANT_WEBHOOK_RETENTION_DAYS", Field: "TenantWebhooks.Retention"}, t.retention()),
@@ -593,14 +643,17 @@ func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func
 				continue
 			}
 		}
+
 		call, cancel := context.WithTimeout(ctx, 3*time.Second)
 		used, err := t.store.WebhooksInUse(call, own)
 		cancel()
 		check = err != nil
+
 		if used { // the worker logs database errors
 			return t.Relay.run(ctx, t.engineConfig)
 		}
 	}
+
 	return nil
 }
 
@@ -609,6 +662,7 @@ func (t *tenantRelay) engineConfig(own *pgxpool.Pool) relay.Config {
 	cfg.Tenants = true
 	cfg.Endpoint = tenantEndpointOf
 	cfg.Publish = t.publish
+
 	cfg.Tasks = func(db maintenance.Database) []maintenance.Task {
 		tasks := []maintenance.Task{retention.Deliveries(db, t.retention()), endpointsecret.RetryTask(db)}
 		if len(t.webhooks.EncryptionKeys) > 1 {
@@ -624,6 +678,7 @@ func tenantEndpointOf(e *relay.Event) relay.Endpoint {
 	if to == nil {
 		return relay.Endpoint{}
 	}
+
 	return relay.Endpoint{
 		Name:         to.ID,
 		Target:       to.Target,
@@ -638,6 +693,7 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 	if to == nil {
 		return publishResult(Permanent(errors.New("the endpoint was deleted")))
 	}
+
 	secrets, err := endpointsecret.Open(t.keys, to)
 	if err != nil {
 		// The endpoint is not at fault, and another worker may have the key. The delay grows in case none does.
@@ -645,10 +701,12 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 		delay := min(max(e.ClaimedAt.Sub(e.CreatedAt)/4, time.Second), 10*time.Minute)
 		return relay.Result{Class: relay.Skipped, Error: store.SecretUnreadable, RetryAfter: delay}
 	}
+
 	p, err := t.webhooks.Sender.Publisher(to.URL, secrets)
 	if err != nil {
 		return publishResult(NotSent(urlError(err)))
 	}
+
 	event := eventOf(e)
 	event.ID = e.Delivery.EventID
 	return publishResult(publishOnce(ctx, p, event))

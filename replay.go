@@ -61,9 +61,11 @@ const (
 type ReplayParams struct {
 	// Events has the bodies of notifyq's events: as JSON values, inside other JSON, or one on each line of a CSV file.
 	Events io.Reader
+
 	// VendorLog is text, CSV or JSON. Every Delivery.Key in it counts as sent, unless its status is a failure. A job with an unknown
 	// status is left unchanged, and counts as failed.
 	VendorLog io.Reader
+
 	Operation Operation
 }
 
@@ -80,8 +82,10 @@ type Replayed struct {
 	Sent, Cancelled, DeadLettered               ReplayCounts // jobs; a digest counts once
 	Suppressions, Preferences, Erasures, Purges ReplayCounts // events
 	Withdrawals, Contacts                       ReplayCounts // events about stored users' notices, and about their devices and addresses
+
 	// Ignored counts the records with nothing to apply, such as headers, failures and the application's own events.
 	Ignored int
+
 	// Unmatched and Failed have the IDs of up to 1,000 such jobs or events of each kind.
 	Unmatched, Failed []uuid.UUID
 }
@@ -128,10 +132,12 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	if err := cmp.Or(c.checkWhole("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
 		return Replayed{}, err
 	}
+
 	h, err := c.readHistory(&p)
 	if err != nil {
 		return Replayed{}, err
 	}
+
 	r := &replay{
 		Replayed: Replayed{Ignored: h.Ignored},
 		c:        c,
@@ -139,11 +145,13 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		events:   h.Events,
 		warnings: map[string]bool{},
 	}
+
 	r.users = core.Of(c).StoredUsers().Directory
 	unclear, warning := h.ListUnclear()
 	for _, id := range unclear {
 		_ = r.note(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
 	}
+
 	// The audit entry comes first, so that an interrupted replay has one too.
 	err = c.inTx(ctx, func(q store.Querier) (err error) {
 		r.secret, err = c.store.Secret(ctx, q)
@@ -152,19 +160,24 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		}
 		return c.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
 	})
+
 	quiet, _ := c.WithWarnings(ctx) // an erasure's warnings name users
+
 	// Erasures and purges come last, because they delete what the others need or add.
 	for _, step := range []func(context.Context) error{r.jobs, r.withdrawals, r.preferences, r.suppressions, r.contacts, r.erasures, r.purges} {
 		if err == nil {
 			err = step(quiet)
 		}
 	}
+
 	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) {
 		core.Warn(ctx, c.log, "replay", warning)
 	}
+
 	if err == nil {
 		c.log.Info("history.replayed", "actor", r.op.Actor)
 	}
+
 	return r.Replayed, databaseError("replay", err)
 }
 
@@ -173,6 +186,7 @@ func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
 		if input == nil {
 			continue
 		}
+
 		field := [...]string{"Events", "VendorLog"}[i]
 		before := len(h.Events)
 		if err := h.Read(input, i == 1); err != nil {
@@ -181,22 +195,27 @@ func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
 			return h, invalid(field, "must have "+[...]string{"an event that can be replayed", "the delivery key of a sent message"}[i])
 		}
 	}
+
 	h.Sort()
 	if len(h.Events)+len(h.Unclear) == 0 {
 		return h, invalid("Events", "must be set if VendorLog is not")
 	}
+
 	for i := range h.Events {
 		e := &h.Events[i]
 		err := cmp.Or(checkText("Tenant", e.Tenant, MaxTenantBytes), checkOptionalName("Channel", e.Channel), checkOptionalName("Category", e.Category),
 			checkText("Reason", e.Reason, 255), checkText("Source", e.Source, 255), checkText("JobCategory", e.JobCategory, 4096),
 			checkText("Provider", e.Provider, 64), checkText("Address", e.Address, maxReportAddressBytes))
+
 		if isSuppression(e) {
 			err = cmp.Or(err, SuppressionReason(e.Reason).check())
 		}
+
 		if broken, ok := errors.AsType[*InvalidError](err); ok {
 			return h, invalid("Events", "must be valid: in event "+e.ID.String()+", "+broken.Field+" "+broken.Rule)
 		}
 	}
+
 	return h, nil
 }
 
@@ -211,6 +230,7 @@ type replay struct {
 	secret   store.Secret
 	users    core.Restorer // nil without package users
 	warnings map[string]bool
+
 	// hasPreferences means that events name the users who opted in. Otherwise, the users of the address are assumed to have.
 	hasPreferences bool
 }
@@ -249,6 +269,7 @@ func (r *replay) note(counts *ReplayCounts, id uuid.UUID, changed bool, err erro
 	default:
 		counts.Unchanged++
 	}
+
 	return nil
 }
 
@@ -269,18 +290,22 @@ func (r *replay) each(ctx context.Context, counts *ReplayCounts, events []*journ
 		if !slices.ContainsFunc(e.Hashes(), func(h string) bool { return h != r.secret.Format(parseAddressHash(h)) }) {
 			changed, err = apply(store.Replaying(ctx, e.At), e)
 		}
+
 		if err := r.note(counts, e.ID, changed, err); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
 // replayedCalls has the jobs that have reached a provider, or may have.
 type replayedCalls struct {
 	at map[uuid.UUID]time.Time
+
 	// unknown has the dead letters among them. The value is false if no event has the reason, so only at-most-once jobs are ended.
 	unknown map[uuid.UUID]bool
+
 	items   map[uuid.UUID][]uuid.UUID // the requests that each job decided
 	omitted map[uuid.UUID]store.Omissions
 }
@@ -291,20 +316,25 @@ func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omis
 	for _, e := range requests {
 		sent[e.DecidedBy] = sent[e.DecidedBy] || e.Outcome == store.RequestSent
 	}
+
 	all := map[uuid.UUID]store.Omissions{}
 	for _, e := range requests {
 		if e.Outcome != store.RequestCancelled || !sent[e.DecidedBy] {
 			continue
 		}
+
 		if all[e.DecidedBy] == nil {
 			all[e.DecidedBy] = store.Omissions{}
 		}
+
 		reason := store.OmittedByHook // an event may have no reason
 		if e.Reason == store.OmittedRead || e.Reason == store.OmittedRetracted {
 			reason = e.Reason
 		}
+
 		all[e.DecidedBy][e.JobID] = store.Omission{Reason: reason, Always: true}
 	}
+
 	return all
 }
 
@@ -314,6 +344,7 @@ func (r *replay) jobs(ctx context.Context) error {
 		unknown: map[uuid.UUID]bool{},
 		items:   map[uuid.UUID][]uuid.UUID{},
 	}
+
 	requests := map[uuid.UUID]*journal.Event{}
 	failures := map[uuid.UUID]*journal.Event{}
 	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
@@ -329,10 +360,12 @@ func (r *replay) jobs(ctx context.Context) error {
 		case failures[id] == nil || e.Reason != "" || e.At.After(failures[id].At):
 			failures[id] = e
 		}
+
 		if last := requests[e.JobID]; e.Type == journal.RequestFinished && (last == nil || e.Sequence >= last.Sequence) {
 			requests[e.JobID] = e
 		}
 	}
+
 	for id, e := range failures {
 		if _, sent := calls.at[id]; !sent && (e.Reason == ReasonAmbiguous || (e.Reason == "" && e.Outcome != store.RequestFailed)) {
 			calls.at[id] = e.At
@@ -341,6 +374,7 @@ func (r *replay) jobs(ctx context.Context) error {
 			r.Ignored++
 		}
 	}
+
 	calls.omitted = omissionsIn(requests)
 	reasons := map[uuid.UUID]string{}
 	for _, e := range requests {
@@ -352,12 +386,14 @@ func (r *replay) jobs(ctx context.Context) error {
 			calls.items[e.DecidedBy] = append(calls.items[e.DecidedBy], e.JobID)
 		}
 	}
+
 	if err := r.cancel(ctx, reasons); err != nil {
 		return err
 	}
 	if len(calls.at) == 0 { // first, so that no cancelled item is taken for part of a digest
 		return nil
 	}
+
 	return r.endCalls(ctx, calls)
 }
 
@@ -378,6 +414,7 @@ func (r *replay) changeJobs(ctx context.Context, counts *ReplayCounts, ids []uui
 	if err := r.c.inTx(ctx, func(q store.Querier) error { clear(changed); return change(q, changed) }); err != nil {
 		return err
 	}
+
 	for _, id := range ids {
 		var missing error
 		if _, found := changed[id]; !found {
@@ -395,6 +432,7 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 			if err != nil {
 				return err
 			}
+
 			byReason := map[string][]uuid.UUID{}
 			for _, j := range jobs {
 				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
@@ -404,17 +442,20 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 					byReason[reasons[j.ID]] = append(byReason[reasons[j.ID]], j.ID)
 				}
 			}
+
 			for reason, ids := range byReason {
 				if _, err := r.c.store.Withdraw(ctx, q, ids, reason); err != nil {
 					return err
 				}
 			}
+
 			return r.c.store.EndLostClaims(ctx, q, ids)
 		})
 		if err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -424,6 +465,7 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	if err := r.c.inTx(ctx, func(q store.Querier) (err error) { waiting, err = s.WaitingItems(ctx, q); return err }); err != nil {
 		return err
 	}
+
 	digests := digest.NewRestorer(waiting)
 	for _, ids := range replayBatches(calls.at) {
 		var sent, unknown []uuid.UUID
@@ -434,12 +476,14 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 				buckets[id] = b
 				items[id] = found
 			}
+
 			if _, dead := calls.unknown[id]; dead {
 				unknown = append(unknown, id)
 			} else {
 				sent = append(sent, id)
 			}
 		}
+
 		lock := func(q store.Querier, ids []uuid.UUID) ([]store.ReplayedJob, error) {
 			for _, id := range ids {
 				if certain, dead := calls.unknown[id]; items[id] != nil {
@@ -448,9 +492,11 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 					}
 				}
 			}
+
 			jobs, err := s.LockReplayedJobs(ctx, q, ids)
 			return slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }), err // an item's ID is no delivery key
 		}
+
 		err := r.changeJobs(ctx, &r.Sent, sent, func(q store.Querier, changed map[uuid.UUID]bool) error {
 			jobs, err := lock(q, sent)
 			var unsent []uuid.UUID
@@ -463,6 +509,7 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 			if err != nil {
 				return err
 			}
+
 			return s.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
 		})
 		if err == nil && unknown != nil {
@@ -472,6 +519,7 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -481,6 +529,7 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 		if err != nil {
 			return err
 		}
+
 		var dead []uuid.UUID
 		for _, j := range jobs {
 			changed[j.ID] = false
@@ -488,6 +537,7 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 				dead = append(dead, j.ID)
 			}
 		}
+
 		dead, err = r.c.store.ReplayUnknown(ctx, q, dead, calls.at)
 		for _, id := range dead {
 			changed[id] = true
@@ -506,15 +556,18 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 			names[hash] = nil
 		}
 	}
+
 	if len(names) == 0 {
 		return names, nil
 	}
+
 	return names, r.c.inTx(ctx, func(q store.Querier) error {
 		return r.c.store.EachName(ctx, q, all, func(n store.Name) {
 			text := n.Text
 			if n.Kind == store.NameAddress {
 				text = address.Canonical("", text)
 			}
+
 			hash := r.secret.Pseudonym(n.Kind, text)
 			if found, wanted := names[hash]; wanted {
 				names[hash] = append(found, n)
@@ -551,20 +604,25 @@ func (r *replay) preferences(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	subject := func(e *journal.Event) [4]string {
 		if e.WholeCategory {
 			return [4]string{e.Type, e.ProfileHash, e.Category}
 		}
 		return [4]string{e.Type, e.ProfileHash, e.Category, e.Channel}
 	}
+
 	latest := map[[4]string]*journal.Event{}
 	erased := map[string]bool{}
+
 	for _, e := range events {
 		latest[subject(e)] = e
 	}
+
 	for _, e := range r.ofType(journal.RecipientErased) {
 		erased[e.ProfileHash] = true
 	}
+
 	return r.each(ctx, &r.Preferences, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		same := names.user(e.Tenant, e.ProfileHash)
 		switch id := cmp.Or(same, names.user(e.Tenant, e.UserHash)); { // the application may have stored a lost user again
@@ -596,6 +654,7 @@ func (r *replay) entryOf(e *journal.Event) store.Suppression {
 		CreatedAt:   e.At,
 		ExpiresAt:   e.ExpiresAt,
 	}
+
 	switch {
 	case e.Type == journal.SuppressionChanged:
 		s.Hash = parseAddressHash(e.AddressHashes[0])
@@ -604,6 +663,7 @@ func (r *replay) entryOf(e *journal.Event) store.Suppression {
 	default:
 		s.Address = r.c.suppressionAddress(Channel(e.Channel), e.Address)
 		s.Hash = r.secret.Hash(s.Address)
+
 		// Only the ID tells all tenants from the default tenant. An entry with a job has that job's tenant.
 		s.AllTenants = e.Tenant == "" && s.NewID() != e.SuppressionID
 		if s.NewID() != e.SuppressionID && (e.JobID != uuid.Nil || e.Provider == "") {
@@ -613,6 +673,7 @@ func (r *replay) entryOf(e *journal.Event) store.Suppression {
 			s.Provider = store.FromPreference
 		}
 	}
+
 	s.ID = s.NewID()
 	return s
 }
@@ -622,6 +683,7 @@ func (r *replay) suppressions(ctx context.Context) error {
 	r.hasPreferences = len(r.ofType(journal.PreferenceChanged)) > 0
 	removals := map[uuid.UUID]int{}
 	details := map[uuid.UUID]store.Suppression{}
+
 	for _, e := range events {
 		if s := r.entryOf(e); e.Removed {
 			removals[s.ID]++
@@ -629,21 +691,25 @@ func (r *replay) suppressions(ctx context.Context) error {
 			details[s.ID] = s
 		}
 	}
+
 	return r.each(ctx, &r.Suppressions, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		s := r.entryOf(e)
 		apply := r.suppress
 		n := 0
+
 		if d := details[s.ID]; e.Type == journal.SuppressionAdded { // it has the address, but lacks these
 			s.Hash = cmp.Or(s.Hash, d.Hash)
 			s.Source = d.Source
 			s.JobCategory = d.JobCategory
 		}
+
 		if e.Removed {
 			removals[s.ID]--
 			apply = r.unsuppress
 		} else if removals[s.ID] > 0 { // an opt-in follows
 			return false, nil
 		}
+
 		err := r.c.inTx(ctx, func(q store.Querier) (err error) {
 			n, err = apply(ctx, q, s)
 			return err
@@ -665,10 +731,12 @@ func (r *replay) suppress(ctx context.Context, q store.Querier, s store.Suppress
 	case s.Hash == 0:
 		return 0, replayFailure("Some opt-outs have neither an address nor a hash, because restore events were off. Import a newer export of the suppression list.")
 	}
+
 	fresh, err := r.c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{s})
 	if err != nil {
 		return 0, err
 	}
+
 	return r.c.store.AddSuppressions(ctx, q, fresh)
 }
 
@@ -681,6 +749,7 @@ func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppre
 	if s.Provider != store.FromPreference || s.Address == "" || r.hasPreferences {
 		return n, nil
 	}
+
 	chosen, err := r.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{s.Address}, Until: s.CreatedAt})
 	for _, o := range chosen {
 		removal.ID = o.ID
@@ -697,6 +766,7 @@ func (r *replay) withdrawals(ctx context.Context) error {
 	if len(events) == 0 {
 		return nil
 	}
+
 	keys := map[uuid.UUID]string{}
 	for _, e := range events {
 		w, _ := r.secret.ReadWithdrawal(e)
@@ -704,6 +774,7 @@ func (r *replay) withdrawals(ctx context.Context) error {
 			keys[ref] = ""
 		}
 	}
+
 	err := r.c.inTx(ctx, func(q store.Querier) error {
 		return r.c.store.EachNoticeKey(ctx, q, func(key string) {
 			ref := store.TombstoneRef(key)
@@ -715,6 +786,7 @@ func (r *replay) withdrawals(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return r.each(ctx, &r.Withdrawals, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		w, ok := r.secret.ReadWithdrawal(e)
 		purge, err := r.c.store.Purge(ctx, r.c.pool, e.Tenant)
@@ -726,6 +798,7 @@ func (r *replay) withdrawals(ctx context.Context) error {
 		case r.users == nil:
 			return false, errNoUsers
 		}
+
 		return r.users.ReplayWithdrawal(ctx, e, w, keys)
 	})
 }
@@ -737,10 +810,12 @@ func (r *replay) contacts(ctx context.Context) error {
 	if len(events) == 0 {
 		return nil
 	}
+
 	found := map[string][]store.Contact{}
 	for _, e := range events {
 		found[e.AddressHashes[0]] = nil
 	}
+
 	err := r.c.inTx(ctx, func(q store.Querier) error {
 		return r.c.store.EachContact(ctx, q, func(k store.Contact) {
 			hash := r.secret.Pseudonym(store.NameContact, k.Canonical)
@@ -752,6 +827,7 @@ func (r *replay) contacts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return r.each(ctx, &r.Contacts, events, func(ctx context.Context, e *journal.Event) (changed bool, err error) {
 		for _, k := range found[e.AddressHashes[0]] {
 			if !r.removes(e, k) {
@@ -759,12 +835,15 @@ func (r *replay) contacts(ctx context.Context) error {
 			} else if r.users == nil {
 				return false, errNoUsers
 			}
+
 			removed, err := r.users.ReplayRemoval(ctx, k, e.At)
 			if err != nil {
 				return false, err
 			}
+
 			changed = changed || removed
 		}
+
 		return changed, nil
 	})
 }
@@ -787,22 +866,26 @@ func (r *replay) erasures(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return r.each(ctx, &r.Erasures, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		if id := names.user(e.Tenant, e.ProfileHash); id != "" && r.users == nil {
 			return false, errNoUsers
 		} else if id != "" {
 			return true, r.users.ReplayErasure(ctx, e.Tenant, id, store.By(r.op))
 		}
+
 		p, c := EraseParams{
 			Recipient: names.erased(e, e.AddressHashes...),
 			User:      names.erased(e, e.UserHash),
 			Operation: r.op,
 		}, r.c
+
 		if p.Recipient == "" && p.User == "" {
 			return false, nil
 		} else if !e.AllTenants {
 			c = c.ForTenant(e.Tenant)
 		}
+
 		_, err := c.Erase(ctx, p)
 		return true, err
 	})
@@ -814,10 +897,12 @@ func (r *replay) purges(ctx context.Context) error {
 		if last, err := c.store.Purge(ctx, c.pool, e.Tenant); err != nil || last.Running() || !last.StartedAt.Before(e.At) {
 			return false, err
 		}
+
 		newer, err := c.store.List(ctx, c.pool, store.Filter{Tenant: &e.Tenant, Created: store.Period{Since: e.At}}, uuid.Max, 1, listScan)
 		if err != nil || len(newer.Jobs) > 0 {
 			return false, cmp.Or[error](err, errNewerJobs)
 		}
+
 		_, err = c.PurgeTenant(ctx, e.Tenant, r.op)
 		if errors.Is(err, ErrNotFound) {
 			err = cmp.Or(c.inTx(ctx, func(q store.Querier) error { return c.store.NotePurge(ctx, q, e.Tenant, r.op.Actor, e.At) }), err)

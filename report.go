@@ -43,10 +43,12 @@ const MaxReports = 10_000
 type Report struct {
 	// Provider names the source, such as "ses". It is required, must match [A-Za-z][A-Za-z0-9_.-]{0,63}.
 	Provider string
+
 	// EventID is the source's ID for the event, at most 512 bytes. It, or else At, identifies a repeated opt-out or
 	// a repeated report without a job. Other reports are duplicates if they have the same job, Kind and Address.
 	EventID string
 	Kind    ReportKind
+
 	// JobID is the Delivery.Key that the vendor returned. Without it, the job is found by ProviderID, which is compared
 	// with Receipt.ProviderID, among the latest 100 jobs to Address and the latest 50,000 finished jobs. If several
 	// have the ID, those that Provider sent and those to Address are preferred. An ID that stays ambiguous matches no job.
@@ -54,29 +56,38 @@ type Report struct {
 	// Workers keep searching for at least ten minutes.
 	JobID      uuid.UUID
 	ProviderID string
+
 	// Address is the recipient, cc or bcc that the report is about, at most 4,096 bytes. The default is the job's recipient.
 	Address string
+
 	// Channel is the channel on which Address is suppressed if no job is found. Without it, such a report suppresses
 	// nothing.
 	Channel Channel
+
 	// List names the vendor's stream or group that a ReportUnsubscribed or ReportResubscribed is about, at most 128 bytes.
 	// Leaving a list suppresses only the job's category, and nothing if the report has no job. Empty means all mail.
 	List string
+
 	// At is when the event occurred. The default, and the maximum, is the time of recording.
 	At time.Time
+
 	// Code is the vendor's status code, such as "5.1.1". It is truncated to 64 bytes and must contain no personal data.
 	Code string
+
 	// Detail is the vendor's diagnostic text. It is truncated to 1,024 bytes, and not stored for a sensitive job. If it or
 	// Code indicates a block, a full mailbox or a server fault, a ReportBounced about email or SMS is stored as
 	// ReportSoftBounced.
 	Detail string
+
 	// SuppressFor is how long a ReportBounced suppresses the address. The default is 90 days and the maximum [Horizon].
 	// A ReportDropped suppresses the address only if this is set, which means that the vendor found the address invalid.
 	// A ReportSoftBounced that sets it suppresses the address after three such reports over two days without a delivery.
 	SuppressFor time.Duration
+
 	// MayBeOptOut marks a drop or bounce that the vendor also reports for people who have opted out or complained. It starts
 	// a [Fallback] only in an essential category.
 	MayBeOptOut bool
+
 	// Unauthenticated marks a report that anyone could have forged, such as a bounce mail. It is ignored unless JobID and
 	// Address name a job and one of its addresses, and it never changes the job's status.
 	Unauthenticated bool
@@ -86,9 +97,11 @@ type Report struct {
 type RecordedReports struct {
 	Stored     int
 	Duplicates int
+
 	// Ignored counts unauthenticated reports that did not match a job, and reports about another tenant's job.
 	// It also counts the reports of a purged tenant, unless they change an opt-out.
 	Ignored int
+
 	// Settled counts the jobs that became SENT.
 	Settled int
 }
@@ -109,13 +122,16 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 		if len(jobs) == 0 {
 			return false, nil
 		}
+
 		rows, err = c.store.Reports(ctx, from.Pool, id)
 		return true, err
 	})
+
 	job, err := c.only(jobs, err)
 	if err != nil {
 		return nil, err
 	}
+
 	return reportsFromRows(&job, rows), nil
 }
 
@@ -135,12 +151,14 @@ func reportsFromRows(job *Job, rows []store.Report) []Report {
 			MayBeOptOut:     r.MayBeOptOut,
 			List:            r.List,
 		}
+
 		if job.ErasedAt.IsZero() { // an earlier release erases a job without deleting its reports
 			reports[i].ProviderID = r.ProviderID
 			reports[i].Address = cmp.Or(r.Address, job.Recipient)
 			reports[i].Detail = r.Detail
 		}
 	}
+
 	return reports
 }
 
@@ -167,6 +185,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	case len(reports) > MaxReports:
 		return total, invalid("reports", "must have at most 10,000 items")
 	}
+
 	batch := make([]deliveryreport.Report, len(reports))
 	for i := range reports {
 		if err := reports[i].check(fmt.Sprintf("reports[%d].", i)); err != nil {
@@ -174,6 +193,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 		}
 		batch[i] = c.normalizeReport(&reports[i])
 	}
+
 	if len(batch) <= maxSharedReports {
 		batch, err = c.reports.Do(ctx, batch)
 	} else {
@@ -182,10 +202,12 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	if err != nil {
 		return total, databaseError("record reports", err)
 	}
+
 	if i := slices.IndexFunc(batch, func(r deliveryreport.Report) bool { return r.Widened }); i >= 0 && !c.warnedOfList.Swap(true) {
 		c.log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
 			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. Give list mail a category.")
 	}
+
 	total = countRecorded(batch)
 	if total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0) {
 		c.relays.wake(ctx)
@@ -202,6 +224,7 @@ func (r *Report) check(field string) error {
 	case len(r.EventID) > maxReportEventIDBytes:
 		return invalid(field+"EventID", "must be at most 512 bytes")
 	}
+
 	return cmp.Or(
 		checkChannel(field+"Provider", Channel(r.Provider)),
 		checkChannel(field+"Channel", cmp.Or(r.Channel, ChannelEmail)),
@@ -230,6 +253,7 @@ func (c *Client) normalizeReport(r *Report) deliveryreport.Report {
 		MayBeOptOut:   r.MayBeOptOut,
 		List:          r.List,
 	}
+
 	if r.Address != "" {
 		row.Address = c.suppressionAddress(channel, r.Address)
 		if r.JobID == uuid.Nil && r.ProviderID != "" {
@@ -258,10 +282,12 @@ func countRecorded(batch []deliveryreport.Report) (total RecordedReports) {
 		case deliveryreport.Ignored:
 			total.Ignored++
 		}
+
 		if batch[i].Settled {
 			total.Settled++
 		}
 	}
+
 	return total
 }
 
@@ -297,10 +323,12 @@ func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (se
 	for _, call := range calls {
 		all = append(all, call.Request...)
 	}
+
 	all, err := c.commitReports(ctx, all)
 	if len(calls) > 1 && store.IsRowError(err) {
 		return calls
 	}
+
 	for _, call := range calls {
 		call.Err = err
 		if err == nil {
@@ -327,6 +355,7 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 	if len(counts) == 0 {
 		return nil
 	}
+
 	_, err = perform(ctx, c, ownTx, action[none]{
 		name: "expect reports",
 		run:  func(q store.Querier) (none, error) { return none{}, c.store.CountReports(ctx, q, counts) },
@@ -355,8 +384,10 @@ type DeliverabilityParams struct {
 	// An empty filter matches all jobs. Without Tenant, Group therefore selects the groups of that name in all tenants.
 	Tenant, Group, Category string
 	Channel                 Channel
+
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
 	Since, Until time.Time
+
 	// Each tenant and channel is counted separately. ByGroup and ByCategory also separate its groups and categories.
 	ByGroup, ByCategory bool
 	Cursor              string // DeliverabilityPage.Next from the previous page; empty for the first page
@@ -366,14 +397,18 @@ type DeliverabilityParams struct {
 type DeliverabilityCounts struct {
 	Tenant  string
 	Channel Channel
+
 	// Group and Category are set only with ByGroup and ByCategory. They are empty for the jobs that have none.
 	Group, Category string
+
 	// Sent is the number of jobs that are SENT, or that were reported as delivered, bounced or complained.
-	Sent       int
+	Sent int
+
 	Delivered  int
 	Bounced    int
 	Complained int
 	Dropped    int
+
 	// HardBounced is the part of Bounced whose address is invalid. It omits erased jobs, whose reports are deleted.
 	HardBounced int
 }
@@ -391,8 +426,10 @@ func (c DeliverabilityCounts) ComplaintRate() float64 {
 // DeliverabilityPage holds the counts of one range of jobs.
 type DeliverabilityPage struct {
 	Items []DeliverabilityCounts // fewer than 10,000, with the most hard bounces and complaints first
+
 	// Next is empty if every matching job has been counted. Otherwise, continue with it and add up the pages.
 	Next string
+
 	// ScannedTo is the creation time that the count has reached. It is zero on the last page, and for a group in all tenants.
 	ScannedTo time.Time
 }
@@ -409,10 +446,12 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 	if err != nil {
 		return page, err
 	}
+
 	before, err := deliveryCursor.decode(p.Cursor)
 	if err != nil {
 		return page, err
 	}
+
 	var found store.DeliveryPage
 	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		found, err = c.store.CountDeliveries(ctx, from.Pool, f, before, deliverabilityScan)
@@ -421,6 +460,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 	if err != nil {
 		return page, databaseError("deliverability", err)
 	}
+
 	for _, s := range slices.SortedFunc(maps.Keys(found.Counts), store.Source.Compare) {
 		n := found.Counts[s]
 		page.Items = append(page.Items, DeliverabilityCounts{
@@ -436,9 +476,11 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 			HardBounced: n.HardBounced,
 		})
 	}
+
 	slices.SortStableFunc(page.Items, func(a, b DeliverabilityCounts) int {
 		return cmp.Or(b.HardBounced+b.Complained-a.HardBounced-a.Complained, b.Sent-a.Sent)
 	})
+
 	if found.More {
 		page.Next = deliveryCursor.encode(found.Last)
 		if f.Tenant != nil || f.Group == nil {
@@ -457,6 +499,7 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 		Since:    p.Since,
 		Until:    p.Until,
 	})
+
 	f := store.CountFilter{
 		Tenant:     c.tenant,
 		Channel:    list.Channel,
@@ -464,6 +507,7 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 		ByGroup:    p.ByGroup,
 		ByCategory: p.ByCategory,
 	}
+
 	if p.Tenant != "" {
 		f.Tenant = &p.Tenant
 	}

@@ -24,8 +24,10 @@ type RetryPolicy struct {
 	// BaseDelay is the delay after the first attempt, before jitter. It doubles with each attempt. The default is 1 s and
 	// the minimum 1 ms.
 	BaseDelay time.Duration
+
 	// MaxDelay caps the delay. The default is 1 h. It must be between BaseDelay and 24 h.
 	MaxDelay time.Duration
+
 	// GiveUpAfter is the time from a job's first attempt to its last. The default is 24 h; the range is 1 s to 365 days.
 	// The period restarts after a redrive and after an account error that is not the job's fault.
 	//
@@ -100,6 +102,7 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 	case j.AttemptCount >= j.MaxAttempts, limitedByTime(j) && tried >= p.GiveUpAfter:
 		return stop(StatusDeadLettered, ReasonExhausted)
 	}
+
 	delay := p.Delay(int(j.AttemptCount), random)
 	switch {
 	case r.Refunded && ownError: // no circuit limits these calls
@@ -110,12 +113,14 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 	case r.Refunded: // the attempt count does not grow, so back off by time
 		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
 	}
+
 	if limitedByTime(j) {
 		delay = min(delay, p.GiveUpAfter-tried) // the last attempt comes when the time is up
 	}
 	if j.ExpiresIn != 0 {
 		delay = min(delay, max((j.ExpiresIn-r.SinceClaim)/2, time.Second))
 	}
+
 	return engine.Decision{Retry: true, Delay: max(delay, min(r.RetryAfter, maxRetryAfter))}
 }
 
@@ -125,6 +130,7 @@ func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Durat
 	if !r.Unanswered || !limitedByTime(j) || (cfg.providerOf(j).Deduplicates && !r.KeyMayChange) {
 		return d
 	}
+
 	left := cfg.MaxUnansweredCalls - j.Unanswered - 1
 	switch {
 	case left <= 0, !d.Retry:
@@ -132,11 +138,13 @@ func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Durat
 	case j.Unanswered == 0 && left > 1: // a single timeout is common
 		return d
 	}
+
 	end := cfg.Retry.GiveUpAfter
 	if j.ExpiresIn != 0 {
 		life := tried + min(j.ExpiresIn-r.SinceClaim, 2*end)
 		end = min(end, life-max(life/10, 2*time.Second))
 	}
+
 	if delay := spread(tried, end, left); delay > d.Delay {
 		d.Delay = delay
 		d.Resumable = true

@@ -27,13 +27,16 @@ import (
 type Revealed struct {
 	Job     Job
 	Payload json.RawMessage // as stored; null if the job is sensitive or was erased
+
 	// Message is the payload as a provider gets it, without a working unsubscribe link. A template or digest is rendered again,
 	// with the client's templates; see Set.Attach in package templates. Message is nil if it cannot be shown, and for an item of
 	// a digest. It is only a preview unless Job.Status is SENT.
 	Message json.RawMessage
+
 	// TemplateState is "unchanged", "changed" or "unknown". It compares the client's templates with those that the job was sent
 	// with. It is empty if the job was not sent, has no template, is sensitive or was erased.
 	TemplateState string
+
 	// Notes are sentences to show with Message. They say why it is missing, or how it may differ from what was sent. Their wording
 	// can change.
 	Notes []string
@@ -49,6 +52,7 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 	if strings.TrimSpace(op.Reason) == "" {
 		err = invalid("Reason", "must not be blank")
 	}
+
 	var state store.RenderState // for an item, that of its digest
 	r, err := perform(ctx, c, ownTx, action[Revealed]{
 		name:  "reveal",
@@ -64,6 +68,7 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 		},
 		done: func(r Revealed) { c.logJob("job.revealed", op)(r.Job) },
 	})
+
 	switch {
 	case err != nil:
 	case !r.Job.ErasedAt.IsZero():
@@ -75,6 +80,7 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 	default:
 		c.addMessage(ctx, &r, state) // after the commit, because a template cannot be interrupted
 	}
+
 	return r, err
 }
 
@@ -100,12 +106,14 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.RenderState) {
 	j := &r.Job
 	set := cmp.Or(core.Of(c).StoredUsers().Templates, core.Of(&c.cfg).Templates)
+
 	sent := r.Job.Status == StatusSent
 	if !sent && j.AttemptCount+j.RedriveCount == 0 && j.LastError == "" {
 		r.note("This message has not been sent.")
 	} else if !sent {
 		r.note("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
 	}
+
 	templated := content.IsTemplate(r.Payload) || (j.DigestSize > 0 && digest.HasTemplates(r.Payload))
 	switch {
 	case state.Rendering != nil && !state.Rendering.HasOnlyOmissions():
@@ -117,9 +125,11 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 		templated = templated || set != nil // templates also combine plain items
 		state.Rendering = c.assumeRendering(ctx, r, state.Rendering)
 	}
+
 	if templated && sent {
 		r.TemplateState = "unknown"
 	}
+
 	if !templated {
 		set = nil
 		if plain := core.Of(c).StoredUsers().PlainTemplates; plain != nil && state.Rendering.ChosenTitle != nil {
@@ -129,6 +139,7 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 		r.note("This process does not have the templates, so it cannot show the message. Set TEMPLATES_DIR, or attach the templates to the client.")
 		return
 	}
+
 	if err := r.render(set, state); err != nil {
 		r.note("The message cannot be rendered now: " + err.Error() + ".")
 	}
@@ -141,23 +152,28 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 	if j.Status == StatusSent {
 		r.note("It is unknown whether a template has changed since this message was sent. An earlier release sent it, or only a delivery report confirmed it.")
 	}
+
 	assumed := &store.Rendering{TimeZone: j.TimeZone, PolicyZone: new("")}
 	if j.Digest.Key == store.ChosenDigestKey {
 		assumed.ChosenTitle = new("")
 	}
+
 	if known != nil {
 		assumed.Omitted = known.Omitted
 	} else if j.User != "" && j.DigestSize > 0 {
 		r.note("All items are shown, including any that are omitted from the real message because they were read or retracted.")
 	}
+
 	if j.Category == "" {
 		return assumed
 	}
+
 	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
 	p = cmp.Or(p, new(category.Policy))
 	if err != nil || p.Err != nil {
 		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
 	}
+
 	assumed.PolicyZone = &p.TimeZone
 	assumed.Essential = p.Essential
 	if p.Unsubscribe {
@@ -174,6 +190,7 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 	if was.LinkBytes > 0 {
 		link = shownLink + strings.Repeat("x", max(was.LinkBytes-len(shownLink), 0))
 	}
+
 	payload, err := r.withoutItems(was.Omitted)
 	if err == nil && set != nil {
 		job := &templateaccess.Job{
@@ -197,14 +214,17 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 				return *state.Unread, nil
 			},
 		}
+
 		payload, version, err = templateaccess.Display(set, job)
 		if job.UsedZone && j.User != "" && was.Version == "" {
 			r.note("Times are shown in " + cmp.Or(was.TimeZone, job.PolicyZone, "UTC or with their own offset") + ", which may not be the user's time zone.")
 		}
 	}
+
 	if err == nil {
 		r.Message = withShownLink(payload, link)
 	}
+
 	if version != "" && was.Version != "" {
 		if version != was.Version {
 			r.TemplateState = "changed"
@@ -213,6 +233,7 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 		}
 		r.TemplateState = "unchanged"
 	}
+
 	if err == nil && was.Checksum != nil && *was.Checksum != checksum(r.Message) {
 		r.note("The sent message differed from this one, for example because of a Prepare hook or a template function.")
 	}
@@ -224,6 +245,7 @@ func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
 	if len(omitted) == 0 {
 		return r.Payload, nil
 	}
+
 	items, err := digest.Items(r.Payload)
 	items = slices.DeleteFunc(items, func(item digest.Item) bool { return slices.Contains(omitted, item.ID) })
 	if err != nil {
@@ -232,6 +254,7 @@ func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
 	if len(items) == 0 { // the application's hook may have cleared Delivery.Items
 		return r.Payload, nil
 	}
+
 	r.note(fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
 	return digest.Rewrite(string(r.Job.Channel), r.Job.Digest.Key, items)
 }
@@ -243,9 +266,11 @@ func withShownLink(payload []byte, link string) []byte {
 	if link == "" {
 		return payload
 	}
+
 	for _, spelling := range slices.Compact([]string{link, html.EscapeString(link), url.QueryEscape(link)}) {
 		payload = replaceLink(payload, []byte(spelling))
 	}
+
 	return optout.Fill(payload, shownLink)
 }
 
@@ -260,18 +285,22 @@ func replaceLink(payload, link []byte) []byte {
 		if i < 0 {
 			break
 		}
+
 		at += i
 		if !bytes.HasPrefix(payload[at:], link) {
 			at++
 			continue
 		}
+
 		out = append(append(slices.Grow(out, len(payload)), payload[:at]...), shownLink...)
 		payload = payload[at+len(link):]
 		at = 0
 	}
+
 	if out == nil {
 		return payload
 	}
+
 	return append(out, payload...)
 }
 
@@ -284,6 +313,7 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 	if j.Sensitive || (!j.Templated && j.DigestSize == 0 && version == "") {
 		return ""
 	}
+
 	r := store.Rendering{
 		Version:    version,
 		TimeZone:   d.TimeZone,
@@ -292,12 +322,15 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 		Essential:  d.Essential,
 		Checksum:   new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
 	}
+
 	if choice := notes.Choice(); choice != nil {
 		r.ChosenTitle = &choice.Title
 	}
+
 	if len(d.Items) == len(items) {
 		return r.Encode()
 	}
+
 	// A hook that clears Items, or leaves the stored summary as it is, has omitted nothing from the message.
 	byHook := len(d.Items) > 0 && !bytes.Equal(d.Payload, j.Payload)
 	r.Omissions = map[uuid.UUID]store.Omission{}
@@ -311,5 +344,6 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 		}
 		r.Omitted = append(r.Omitted, item.ID)
 	}
+
 	return r.Encode()
 }

@@ -33,14 +33,17 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if c.broken != nil {
 		return Scheduled{}, c.broken
 	}
+
 	large := len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload)
 	if large || n.Replace || n.Sensitive || n.Fallback != nil { // these would delay a shared transaction
 		return single(c.scheduleMany(ctx, []Notification{n}))
 	}
+
 	c, err := c.withSenders(ctx, c.pool, []Notification{n})
 	if err != nil {
 		return Scheduled{}, err
 	}
+
 	job, err := c.newJob(n)
 	if err != nil && job.Key != "" { // it may be a replay
 		return single(c.scheduleMany(ctx, []Notification{n}))
@@ -48,6 +51,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	if err != nil {
 		return Scheduled{Err: err}, err
 	}
+
 	job.TraceContext = c.traceContext(ctx)
 	result, err := c.producer.Schedule(ctx, job)
 	all := []Scheduled{c.scheduled(&result)}
@@ -98,10 +102,12 @@ func (c *Client) scheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 	if anyReplaces(ns) { // the cancellations must commit with the new jobs
 		return c.scheduleIn(ctx, ownTx, ns)
 	}
+
 	b, err := c.newBatch(ctx, c.pool, ns)
 	if err != nil {
 		return nil, err
 	}
+
 	all, err := c.allScheduled(b.Commit(ctx))
 	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the jobs are committed
 	return all, err
@@ -132,10 +138,12 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 			if err != nil {
 				return nil, err
 			}
+
 			results, err := b.StoreIn(ctx, q)
 			if err == nil && tx != nil && !store.IsOwnUnit(q) { // Notify wakes workers after its own commit
 				b.WakeAfterCommit(ctx)
 			}
+
 			all, err := c.allScheduled(results, err)
 			for i := range all {
 				if ns[i].Replace && results[i].Replayed && wasWithdrawn(results[i].Existing) {
@@ -143,6 +151,7 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 					c.warnSparingly(ctx, "schedule", &c.lastLogged.withdrawn, withdrawnWarning)
 				}
 			}
+
 			return all, cmp.Or(err, c.warnOfExpiringItems(ctx, q, all))
 		},
 	})
@@ -167,13 +176,16 @@ func (c *Client) warnOfRefusals(ctx context.Context, results []Scheduled) {
 			total++
 		}
 	}
+
 	if total == 0 {
 		return
 	}
+
 	var parts []string
 	for _, code := range slices.Sorted(maps.Keys(counts)) {
 		parts = append(parts, fmt.Sprint(counts[code], " ", code))
 	}
+
 	c.warnSparingly(ctx, "schedule", &c.lastLogged.refused,
 		fmt.Sprintf("The batch did not store %d of its %d notifications: %s. Each result has its error.", total, len(results), strings.Join(parts, ", ")))
 }
@@ -189,6 +201,7 @@ func refusalCode(err error) string {
 	case errors.Is(err, ErrTenantPurging):
 		return "tenant_purging"
 	}
+
 	return "invalid_request"
 }
 
@@ -208,6 +221,7 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	case len(ns) > MaxBatch:
 		return nil, invalid("Notifications", fmt.Sprintf("must be at most %d", MaxBatch))
 	}
+
 	payloads := 0
 	for i := range ns {
 		payloads += len(ns[i].Payload)
@@ -215,16 +229,20 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 			payloads += len(f.Payload)
 		}
 	}
+
 	if payloads > MaxBatchPayloadBytes {
 		return nil, invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total", MaxBatchPayloadBytes))
 	}
+
 	c, err := c.withSenders(ctx, q, ns)
 	if err != nil {
 		return nil, err
 	}
+
 	if len(ns) > 1 {
 		c = c.withNotice(ctx, ns)
 	}
+
 	trace := c.traceContext(ctx)
 	return c.producer.NewBatch(len(ns), func(i int) (store.NewJob, error) {
 		job, err := c.newJob(ns[i])
@@ -237,6 +255,7 @@ func (c *Client) allScheduled(results []producer.Result, err error) ([]Scheduled
 	if err != nil {
 		return nil, databaseError("schedule", err)
 	}
+
 	all := make([]Scheduled, len(results))
 	for i := range results {
 		all[i] = c.scheduled(&results[i])
@@ -286,6 +305,7 @@ func (c *Client) traceContext(ctx context.Context) string {
 	if c.cfg.TraceContext == nil {
 		return ""
 	}
+
 	trace := c.cfg.TraceContext(ctx)
 	if checkText("TraceContext", trace, maxBytes) != nil {
 		return ""
@@ -312,6 +332,7 @@ func (c *Client) StoreContent(ctx context.Context, text string) (id string, err 
 	case !utf8.ValidString(text) || strings.ContainsRune(text, 0):
 		return "", invalid("Content", "must be UTF-8 text without U+0000; encode a file as base64")
 	}
+
 	return perform(ctx, c, ownTx, action[string]{
 		name: "store content",
 		run: func(q store.Querier) (string, error) {
@@ -331,6 +352,7 @@ func (c *Client) PayloadLimit(channel Channel) int {
 	case channel != "":
 		return MaxPayloadBytes
 	}
+
 	highest := c.PayloadLimit(ChannelEmail)
 	for _, limit := range c.cfg.PayloadLimits {
 		highest = max(highest, limit)
@@ -360,10 +382,12 @@ type Fallback struct {
 	// starts, and is then cancelled; an attempt in flight finishes first. The default and maximum is [Horizon], so by
 	// default only a failure starts the fallback.
 	After time.Duration
+
 	// Channel, Recipient and Payload are required, and follow the rules of [Notification].
 	Channel   Channel
 	Recipient string
 	Payload   json.RawMessage
+
 	// ExpiresAt defaults to the primary's, so both expire together. With a later time, the primary's expiry also starts
 	// the fallback.
 	ExpiresAt time.Time
@@ -388,6 +412,7 @@ type Fallback struct {
 type Digest struct {
 	// Key optionally separates a recipient's digests, such as one for each discussion. It has at most 255 bytes.
 	Key string
+
 	// Window is the longest that the item waits for others after its scheduled time, from 1 second to 90 days.
 	Window time.Duration
 }

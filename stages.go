@@ -36,6 +36,7 @@ func (c *Client) validateRecipient(n Notification) error {
 	if c.cfg.ValidateRecipient == nil {
 		return nil
 	}
+
 	n.Payload = nil // it has not been rendered
 	if err := c.cfg.ValidateRecipient(n); err != nil {
 		return asInvalid("Recipient", err)
@@ -50,11 +51,13 @@ func (c *Client) validate(n Notification) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if c.cfg.Validate != nil {
 		if err := c.cfg.Validate(rendered); err != nil {
 			return asInvalid("Notification", err)
 		}
 	}
+
 	if c.cfg.ValidateSender != nil {
 		if err := c.cfg.ValidateSender(n, c.senders[n.Tenant]); err != nil {
 			return asInvalid("Notification", err)
@@ -75,9 +78,11 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 		}
 		return rendered, nil
 	}
+
 	if check == nil {
 		return n.Payload, nil
 	}
+
 	err := check(n.Payload)
 	switch {
 	case err == nil:
@@ -87,6 +92,7 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 	case store.EntryFor(c.providerChecks, n.Channel, n.User):
 		return nil, invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
 	}
+
 	broken := asInvalid("Payload", err) // the application's validator may render the payload itself
 	return nil, invalid("Payload", noTemplates+" (its validator says: "+broken.Field+" "+broken.Rule+")")
 }
@@ -97,12 +103,14 @@ func (cfg *WorkerConfig) resolveTargets(ctx context.Context, targets []*Target) 
 	if users == nil {
 		return cfg.Resolve(ctx, targets)
 	}
+
 	if err := users.Resolve(ctx, targets); err != nil {
 		return err
 	}
 	if cfg.Resolve == nil {
 		return nil
 	}
+
 	return cfg.Resolve(users.Begin(ctx), targets)
 }
 
@@ -112,14 +120,17 @@ func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error
 	if users == nil {
 		return cfg.Prepare(ctx, d)
 	}
+
 	if err := users.SkipRead(ctx, d); err != nil {
 		return err
 	}
+
 	if cfg.Prepare != nil {
 		if err := cfg.Prepare(users.Begin(ctx), d); err != nil {
 			return err
 		}
 	}
+
 	return users.Render(ctx, d)
 }
 
@@ -140,6 +151,7 @@ func (cfg *WorkerConfig) applyUserDefaults() {
 	if users == nil {
 		return
 	}
+
 	cfg.Client = cmp.Or(cfg.Client, users.Queue)
 	if users.IsWithoutOwnHook(cfg.Prepare) {
 		cfg.Prepare = nil
@@ -192,6 +204,7 @@ func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
 	if c.broken != nil {
 		return nil, c.broken
 	}
+
 	names, err := c.store.ServedChannels(ctx, c.pool)
 	for _, channel := range slices.AppendSeq(slices.Clone(c.cfg.Channels), maps.Keys(c.cfg.Recipients)) {
 		names = append(names, string(channel))

@@ -20,18 +20,22 @@ import (
 type Stats struct {
 	// Jobs is the number of jobs in each status. Every status has an entry.
 	Jobs map[Status]int64
+
 	// Estimated reports whether any count is approximate. The number of sent jobs is estimated above one million. For a
 	// tenant it is a lower bound, based on the latest 100,000 jobs.
 	Estimated bool
+
 	// QueueLag is how long the oldest due job has waited to be claimed, ignoring paused channels and jobs that wait for
 	// their tenant's limits. Use it to decide when to add workers. On a read replica it includes the replication lag;
 	// see WithReadAge.
 	QueueLag time.Duration
+
 	// DeadRows is PostgreSQL's estimate of the dead tuples in the queue table. SnapshotAge is the age, in transactions,
 	// of the oldest snapshot that may prevent their removal. If both keep growing, a long transaction, a standby or a
 	// replication slot is blocking vacuum. Both are zero for a tenant-scoped client, and -1 if the replica served the
 	// call while the primary was unavailable.
 	DeadRows, SnapshotAge int64
+
 	// Outbox holds the event statistics. It is zero for a tenant-scoped client.
 	Outbox OutboxStats
 }
@@ -46,6 +50,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		} else {
 			rows, err = c.store.Stats(ctx, from.Pool)
 		}
+
 		if err == nil {
 			rows.Lag, err = c.lagWithoutLimits(ctx, from.Pool, rows.Lag)
 		}
@@ -55,15 +60,18 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		if c.tenant != nil {
 			return true, nil
 		}
+
 		if from.Standby { // only the primary has vacuum statistics
 			rows.DeadRows, rows.SnapshotAge = c.deadRows(ctx)
 		}
+
 		outbox, err = c.store.Outbox(ctx, from.Pool, failureThresholds())
 		return true, err
 	})
 	if err != nil {
 		return Stats{}, databaseError("stats", err)
 	}
+
 	stats := Stats{
 		Jobs:        make(map[Status]int64, len(statuses)),
 		Estimated:   rows.Estimated,
@@ -71,9 +79,11 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 		DeadRows:    rows.DeadRows,
 		SnapshotAge: rows.SnapshotAge,
 	}
+
 	for i, status := range statuses {
 		stats.Jobs[status] = rows.ByStatus[int16(i)]
 	}
+
 	if c.tenant == nil {
 		stats.Outbox = outboxStats(outbox)
 	}
@@ -84,6 +94,7 @@ func (c *Client) Stats(ctx context.Context) (Stats, error) {
 func (c *Client) deadRows(ctx context.Context) (rows, age int64) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	rows, age, err := c.store.Dead(ctx, c.pool)
 	if err != nil {
 		return -1, -1
@@ -99,16 +110,19 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 	if rules, err := c.store.Rules(ctx, pool); err != nil || !rules.Has(store.RuleTenantLimits) {
 		return lag, err
 	}
+
 	rows, err := c.store.ChannelStates(ctx, pool, false)
 	if err != nil {
 		return lag, err
 	}
+
 	var channels []string
 	for i := range rows {
 		if rows[i].Due > 0 && rows[i].PausedAt.IsZero() {
 			channels = append(channels, rows[i].Name)
 		}
 	}
+
 	partitions, err := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}.LongestBacklogs(ctx, channels, nil)
 	return diagnose.ReadyLag(partitions, nil, lag), err
 }
@@ -127,8 +141,10 @@ type OutcomesParams struct {
 type Outcomes struct {
 	At      time.Time // start of the step
 	Channel Channel
+
 	// Retried counts failed attempts whose jobs were scheduled for a retry.
 	Sent, Retried, Failed, DeadLettered int
+
 	// MeanLate and MostLate are the mean and maximum delay between the due time and the start of delivery.
 	MeanLate, MostLate time.Duration
 }
@@ -145,10 +161,12 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	if err := c.checkWhole("outcomes are counted for all tenants"); err != nil {
 		return nil, err
 	}
+
 	p.Step = cmp.Or(p.Step, time.Minute)
 	if err := p.check(time.Now()); err != nil {
 		return nil, err
 	}
+
 	var rows []store.OutcomesStep
 	err := c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		rows, err = c.store.Outcomes(ctx, from.Pool, p.Since, p.Until, p.Step, string(p.Channel))
@@ -157,6 +175,7 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	if err != nil {
 		return nil, databaseError("outcomes", err)
 	}
+
 	all := make([]Outcomes, len(rows))
 	for i := range rows {
 		r := &rows[i]
@@ -171,6 +190,7 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 			MostLate:     r.MostLate,
 		}
 	}
+
 	return all, nil
 }
 
@@ -179,19 +199,23 @@ func (p *OutcomesParams) check(now time.Time) error {
 	if err := cmp.Or(checkTime("Since", p.Since), checkTime("Until", p.Until)); err != nil {
 		return err
 	}
+
 	if p.Channel != "" {
 		if err := checkChannel("Channel", p.Channel); err != nil {
 			return err
 		}
 	}
+
 	until := p.Until
 	if until.IsZero() {
 		until = now
 	}
+
 	span := outcomesSpan
 	if !p.Since.IsZero() {
 		span = until.Sub(p.Since)
 	}
+
 	switch {
 	case p.Step < time.Minute || p.Step%time.Minute != 0:
 		return invalid("Step", "must be a whole number of minutes")
@@ -212,6 +236,7 @@ type FailuresParams struct {
 // Failures summarizes recent failures, grouped by error.
 type Failures struct {
 	Kinds []FailureKind // up to 1,000 groups, most frequent first
+
 	// LookedAt is the number of failures examined: the latest 10,000 by job ID, or fewer under a short statement
 	// timeout.
 	LookedAt int
@@ -222,9 +247,11 @@ type Failures struct {
 type FailureKind struct {
 	Status  Status
 	Channel Channel
+
 	// Error is the common error text, with * in place of the variable parts. It can be used as
 	// StartRedriveParams.Error. For jobs without an error, it is their Reason.
-	Error    string
+	Error string
+
 	Count    int
 	LatestAt time.Time
 	JobID    uuid.UUID // the most recent failure
@@ -240,6 +267,7 @@ func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, erro
 	if c.broken != nil {
 		return Failures{}, c.broken
 	}
+
 	numbers := []int16{store.StatusFailed, store.StatusDeadLettered}
 	if p.Status != "" {
 		if p.Status != StatusDeadLettered && p.Status != StatusFailed {
@@ -248,14 +276,17 @@ func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, erro
 		number, _ := p.Status.number()
 		numbers = []int16{number}
 	}
+
 	tenant, err := c.narrow(p.Tenant)
 	if err != nil {
 		return Failures{}, err
 	}
+
 	rows, err := c.store.LatestFailures(ctx, c.pool, tenant, numbers, maxFailures)
 	if err != nil {
 		return Failures{}, databaseError("failures", err)
 	}
+
 	return groupFailures(rows), nil
 }
 
@@ -266,6 +297,7 @@ func groupFailures(rows []store.FailureRow) Failures {
 		channel string
 		kind    string
 	}
+
 	places := map[key]int{}
 	out := Failures{LookedAt: len(rows)}
 	for i := range rows {
@@ -275,19 +307,23 @@ func groupFailures(rows []store.FailureRow) Failures {
 		if !known {
 			place = len(out.Kinds)
 			places[k] = place
+
 			out.Kinds = append(out.Kinds, FailureKind{
 				Status:  statuses[r.Status],
 				Channel: Channel(r.Channel),
 				Error:   k.kind,
 			})
 		}
+
 		kind := &out.Kinds[place]
 		kind.Count++
+
 		if r.EndedAt.After(kind.LatestAt) || kind.Count == 1 {
 			kind.LatestAt = utc(r.EndedAt)
 			kind.JobID = r.ID
 		}
 	}
+
 	slices.SortStableFunc(out.Kinds, func(a, b FailureKind) int { return cmp.Compare(b.Count, a.Count) })
 	out.Kinds = out.Kinds[:min(len(out.Kinds), maxKinds)]
 	return out

@@ -27,25 +27,32 @@ import (
 type Suppression struct {
 	// ID identifies the combination of tenant, channel, address, category and reason. It is ignored when adding.
 	ID uuid.UUID
+
 	// Tenant defaults to the client's tenant. The empty tenant covers only jobs without one. AllTenants covers every
 	// job, and is not available to a tenant-scoped client.
 	Tenant     string
 	AllTenants bool
 	Channel    Channel
+
 	// Address is an email address, phone number, device token, Web Push endpoint or other recipient. It is normalized, so
 	// all of its spellings match. It is empty after [Client.Erase].
 	Address string
+
 	// AddressHash is a keyed hash that is set only if Address is empty. It can replace Address when the entry is added
 	// to the same schema again.
 	AddressHash string
+
 	// Category limits the suppression to one category, in any case. Empty means all jobs.
 	Category string
+
 	// Reason defaults to SuppressionManual.
 	Reason SuppressionReason
+
 	// Provider, Code and JobID optionally describe the source. The texts are at most 64 bytes. Provider is "preference" for
 	// the opt-out of a user. It does not apply to the address's other users, unless it was imported with its Address.
 	Provider, Code string
 	JobID          uuid.UUID
+
 	// CreatedAt defaults to the current time, and is never later. A zero ExpiresAt means no expiry.
 	CreatedAt, ExpiresAt time.Time
 }
@@ -131,6 +138,7 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 	if err == nil && !s.ExpiresAt.IsZero() && time.Until(s.ExpiresAt) < 0 { // AddMany accepts it, because an export may be old
 		err = invalid("ExpiresAt", "must be in the future")
 	}
+
 	return perform(ctx, ss.c, tx, action[Suppression]{
 		name:  "add suppression",
 		op:    op,
@@ -140,13 +148,16 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 			if err != nil {
 				return Suppression{}, err
 			}
+
 			_, refused, err := ss.addAll(ctx, q, &secret, func(yield func(Suppression, error) bool) { yield(s, nil) }, op)
 			if err != nil || refused > 0 {
 				return Suppression{}, cmp.Or[error](err, &store.CapError{Cap: store.CapSuppressions})
 			}
+
 			if e.Address != "" {
 				e.Hash = secret.Hash(e.Address)
 			}
+
 			stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
 			if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
 				derived, failed := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
@@ -155,11 +166,13 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 					err = failed
 				}
 			}
+
 			return listedSuppression(&secret, &stored), err
 		},
 		done: func(Suppression) {
 			var t diagnose.Target
 			ss.addTarget(&t, &s)
+
 			if e.Address != "" {
 				t.Exact = store.Filter{Channel: &e.Channel, RecipientKey: new(ss.c.recipientKey(s.Channel, s.Address))}
 				if !e.AllTenants {
@@ -167,6 +180,7 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 				}
 				t.Entry = store.SuppressionFilter{Tenant: t.Exact.Tenant, Addresses: []string{e.Address}}
 			}
+
 			ss.c.warn(ctx, "add suppression", t)
 		},
 	})
@@ -177,20 +191,24 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 	if s.Tenant == "" && !s.AllTenants && ss.c.tenant == nil {
 		t.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
 	}
+
 	switch isEmail := strings.Contains(s.Address, "@"); {
 	case s.Channel == ChannelSMS && isEmail:
 		t.Evident = "An email address was suppressed on SMS, which blocks no email."
 	case s.Channel == ChannelEmail && !isEmail && strings.HasPrefix(s.Address, "+"):
 		t.Evident = "A phone number was suppressed on EMAIL, which blocks no SMS."
 	}
+
 	add := func(names *[]string, name string) {
 		if len(*names) < diagnose.MaxTargets && !slices.Contains(*names, name) {
 			*names = append(*names, name)
 		}
 	}
+
 	t.Stored = store.HasSuppressions
 	add(&t.Tenants, cmp.Or(s.Tenant, ss.c.tenantName()))
 	add(&t.Channels, string(s.Channel))
+
 	if s.Category != "" {
 		add(&t.Suppressed, s.Category)
 	}
@@ -205,10 +223,12 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 	if err := cmp.Or(c.broken, checkOperation(op)); err != nil {
 		return 0, err
 	}
+
 	secret, err := c.store.Secret(ctx, c.pool) // creating it in a long transaction would block other writers
 	if err != nil {
 		return 0, databaseError("add suppressions", err)
 	}
+
 	var yielded error // the caller's error must not be reported as a database error
 	var target diagnose.Target
 	var refused int
@@ -221,6 +241,7 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 			return yield(s, err)
 		})
 	}
+
 	err = store.InTx(ctx, c.pool, func(q store.Querier) (err error) { // not retried, because entries may be single-use
 		added, refused, err = ss.addAll(ctx, q, &secret, watched, op)
 		return err
@@ -231,6 +252,7 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 	if yielded != nil && refused > 0 {
 		core.Warn(ctx, c.log, "add suppressions", fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused))
 	}
+
 	switch {
 	case err != nil:
 		return 0, cmp.Or(yielded, databaseError("add suppressions", err))
@@ -254,19 +276,23 @@ func (ss Suppressions) addAll(
 		refused += all - len(batch)
 		return err
 	}
+
 	flush := func() error {
 		if err := applyCap(); err != nil {
 			return err
 		}
+
 		fresh, err := ss.c.store.WithoutUserOptOuts(ctx, q, batch)
 		if err != nil {
 			return err
 		}
+
 		n, err := ss.c.store.AddSuppressions(ctx, q, fresh)
 		added = added + n
 		batch = batch[:0]
 		return err
 	}
+
 	var tenant *string // for the audit log, if all entries have the same
 	first := true
 	for s, yielded := range entries {
@@ -274,6 +300,7 @@ func (ss Suppressions) addAll(
 			_ = applyCap() // a dry run ends here, and warns about the cap
 			return 0, refused, yielded
 		}
+
 		e, err := ss.entry(&s)
 		if err != nil {
 			return 0, 0, err
@@ -281,11 +308,13 @@ func (ss Suppressions) addAll(
 		if e.Address == "" && s.AddressHash != secret.Format(e.Hash) {
 			return 0, 0, invalid("AddressHash", "must come from this schema's suppression list")
 		}
+
 		if first && !e.AllTenants {
 			tenant = new(e.Tenant)
 		} else if tenant != nil && (e.AllTenants || e.Tenant != *tenant) {
 			tenant = nil
 		}
+
 		first = false
 		batch = append(batch, e)
 		if len(batch) == suppressionBatch {
@@ -294,12 +323,14 @@ func (ss Suppressions) addAll(
 			}
 		}
 	}
+
 	if err := flush(); err != nil {
 		return 0, refused, err
 	}
 	if added == 0 {
 		return 0, refused, nil
 	}
+
 	return added, refused, ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), added)
 }
 
@@ -316,6 +347,7 @@ func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 		CreatedAt:  s.CreatedAt,
 		ExpiresAt:  s.ExpiresAt,
 	}
+
 	tenant, err := ss.c.narrow(s.Tenant)
 	err = cmp.Or(err, checkChannel("Channel", s.Channel), checkOptionalName("Category", s.Category), s.Reason.check(),
 		checkText("Provider", s.Provider, 64), checkText("Code", s.Code, 64), checkTime("CreatedAt", s.CreatedAt), checkTime("ExpiresAt", s.ExpiresAt))
@@ -327,21 +359,26 @@ func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 	case tenant != nil:
 		e.Tenant = *tenant
 	}
+
 	if s.Address == "" && s.AddressHash != "" {
 		e.Hash = parseAddressHash(s.AddressHash)
 		return e, nil
 	}
+
 	clean, rule := address.Clean(e.Channel, s.Address)
 	if err := checkRecipient("Address", s.Channel, clean); err != nil {
 		return e, err
 	}
+
 	e.Address = ss.c.suppressionAddress(s.Channel, clean)
 	if s.Channel == ChannelEmail && strings.Count(e.Address, "@") > 1 {
 		rule = "must be a single email address"
 	}
+
 	if rule != "" {
 		return e, invalid("Address", rule)
 	}
+
 	return e, checkRecipient("Address", s.Channel, e.Address)
 }
 
@@ -381,10 +418,13 @@ type SuppressionFilter struct {
 	ID      uuid.UUID
 	Tenant  string
 	Channel Channel
+
 	// Address matches in any spelling, and also finds entries whose address was erased.
-	Address  string
+	Address string
+
 	Category string // matches in any case
 	Reason   SuppressionReason
+
 	// Since and Until bound Suppression.CreatedAt. Until is exclusive.
 	Since, Until time.Time
 }
@@ -400,6 +440,7 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 		Since:    f.Since,
 		Until:    f.Until,
 	}
+
 	err = cmp.Or(ss.c.broken, err, checkOptionalName("Channel", found.Channel), checkOptionalName("Category", f.Category), f.Reason.check(),
 		checkTime("Since", f.Since), checkTime("Until", f.Until))
 	if err != nil {
@@ -408,10 +449,12 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 	if f.Address == "" {
 		return found, nil
 	}
+
 	clean, _ := address.Clean(found.Channel, f.Address)
 	if err := checkRecipient("Address", f.Channel, clean); err != nil {
 		return found, err
 	}
+
 	found.Addresses = []string{ss.c.suppressionAddress(f.Channel, clean)}
 	if f.Channel == "" {
 		found.Addresses = ss.c.suppressionAddresses(clean)
@@ -436,18 +479,22 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 	if err := cmp.Or(filterErr, err); err != nil {
 		return nil, "", err
 	}
+
 	limit = cmp.Or(limit, 50)
 	if limit < 1 || limit > 1000 {
 		return nil, "", invalid("Limit", "must be between 1 and 1,000")
 	}
+
 	rows, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, filter, before, limit+1)
 	if err != nil {
 		return nil, "", databaseError("list suppressions", err)
 	}
+
 	secret, err := ss.c.store.ReadSecret(ctx, ss.c.pool)
 	if err != nil {
 		return nil, "", databaseError("list suppressions", err)
 	}
+
 	rows, next = cutPage(rows, limit, timeAndIDCursor, func(r *store.Suppression) store.Cursor { return store.Cursor{At: r.CreatedAt, ID: r.ID} })
 	page = make([]Suppression, len(rows))
 	for i := range rows {
@@ -479,6 +526,7 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 	if err == nil && f.ID == uuid.Nil && f.Address == "" && (f.Since.IsZero() || f.Reason == "") {
 		err = invalid("Address", "is required, except to remove one type of entry since a given time")
 	}
+
 	var optOuts int
 	removed, err := perform(ctx, ss.c, tx, action[int]{
 		name:  "remove suppressions",
@@ -490,10 +538,12 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			for _, number := range filter.Addresses {
 				removal.Nationals = append(removal.Nationals, address.Nationals(cmp.Or(filter.Channel, string(ChannelSMS)), number)...)
 			}
+
 			removed, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
 			if err != nil {
 				return 0, err
 			}
+
 			chosen, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
 			optOuts += chosen
 			removed += chosen
@@ -503,6 +553,7 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			if removed == 0 {
 				return 0, nil
 			}
+
 			return removed, ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
 		},
 		done: func(removed int) {
@@ -515,6 +566,7 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 		core.Warn(ctx, ss.c.log, "remove suppressions", fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
 			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts))
 	}
+
 	return removed, err
 }
 
@@ -523,6 +575,7 @@ type Subscription struct {
 	Tenant   string
 	Channel  Channel
 	Category string
+
 	// Unsubscribed reports whether the recipient has opted out of this category. Other suppressions do not affect it.
 	Unsubscribed bool
 }
@@ -551,10 +604,12 @@ func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscript
 			if err != nil {
 				return Subscription{}, err
 			}
+
 			e.Address, err = ss.linkAddress(ctx, q, &e, recipient)
 			if err != nil {
 				return Subscription{}, err
 			}
+
 			e.Spelling = address.Bare(recipient)
 			e.Event = ss.c.cfg.ReportEvents
 			_, err = ss.c.store.AddSuppressions(ctx, q, []store.Suppression{e})
@@ -569,6 +624,7 @@ func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, e *stor
 	if address.Number(recipient) == "" {
 		return canonical, nil
 	}
+
 	secret, err := ss.c.store.ReadSecret(ctx, q)
 	for _, form := range []string{canonical, ss.c.international(e.Channel, recipient)} {
 		if secret.Hash(form) == e.Hash {
@@ -587,6 +643,7 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 		stored, err = ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
 		err = databaseError("resubscribe", err)
 	}
+
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
 		name:  "resubscribe",
 		check: err,
@@ -595,6 +652,7 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 			if err != nil {
 				return Subscription{}, err
 			}
+
 			removal := store.Removal{SuppressionFilter: optOutsLike(&e), Event: ss.c.cfg.ReportEvents, Silent: kept}
 			_, err = ss.c.store.RemoveSuppressions(ctx, q, removal)
 			return subscriptionOf(&e, kept), err
@@ -609,10 +667,12 @@ func (ss Suppressions) userOptedOut(ctx context.Context, q store.Querier, e *sto
 	if err != nil {
 		return false, err
 	}
+
 	addresses := []string{address.Canonical(e.Channel, recipient), ss.c.international(e.Channel, recipient)}
 	for _, s := range stored {
 		addresses = append(addresses, s.Address)
 	}
+
 	var job store.Claimed
 	job.Tenant = e.Tenant
 	job.Channel = e.Channel
@@ -628,10 +688,12 @@ func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppress
 	if err := cmp.Or(c.broken, databaseError("read subscription", err)); err != nil {
 		return store.Suppression{}, err
 	}
+
 	t, ok := optout.NewKey(secret).Open(token)
 	if !ok || secret == (store.Secret{}) || (c.tenant != nil && *c.tenant != t.Tenant) {
 		return store.Suppression{}, ErrNotFound
 	}
+
 	return store.Suppression{
 		Hash:        t.AddressHash,
 		Tenant:      t.Tenant,

@@ -48,26 +48,35 @@ import (
 type TenantLimits struct {
 	// RatePerSecond limits sending across all channels and workers. It must be between 0.001 and 1,000,000.
 	RatePerSecond float64
+
 	// Quotas limits sending on up to 100 channels. A quota for PUSH is shared with its subchannels, such as PUSH.ios, and
 	// applies in addition to their own quotas.
 	Quotas map[Channel]Quota
+
 	// Backlog limits the number of pending and processing jobs, and can be up to 10,000,000. At the limit, scheduling returns
 	// [ErrBacklogFull]. Concurrent transactions do not see each other's jobs, so together they can exceed it.
 	Backlog int
+
 	// BacklogReserve keeps that much of Backlog for PriorityHigh jobs: any other job is refused unless it leaves that much
 	// room. It must be less than Backlog.
 	BacklogReserve int
+
 	// Horizon is how far ahead a job can be scheduled, in whole seconds, up to 3,650 days. The default is [Horizon].
 	Horizon time.Duration
+
 	// Weight is the tenant's share of sending, relative to other tenants with due jobs of the same channel and priority. It
 	// must be between 1, the default, and 100.
 	Weight int
+
 	// Paused stops sending. The tenant can still schedule jobs.
 	Paused bool
+
 	// CountCopies makes quotas count each distinct cc and bcc address as well as the recipient. Usage still counts jobs.
 	CountCopies bool
+
 	// Caps limits what the tenant stores.
 	Caps Caps
+
 	// Exempt lists up to 400 default limits that do not apply to the tenant, by their names in the HTTP API. Examples are
 	// "backlog", "contentBytes", "countCopies" and "quotas.EMAIL.daily". The tenant's own values still apply.
 	Exempt []string
@@ -101,6 +110,7 @@ type Caps struct {
 type Quota struct {
 	Daily   int64
 	Monthly int64
+
 	// Reserve keeps that many notifications of each period for PriorityHigh jobs: any other job waits once no more than that
 	// is left. It requires Daily or Monthly, and must be less than each of them that is set.
 	Reserve int64
@@ -124,6 +134,7 @@ func (l *TenantLimits) check() error {
 	case l.Weight < 0 || l.Weight > 100:
 		return invalid("Weight", "must be between 1 and 100, or 0 for the default")
 	}
+
 	channels := 0
 	for _, channel := range slices.Sorted(maps.Keys(l.Quotas)) {
 		switch q := l.Quotas[channel]; {
@@ -137,9 +148,11 @@ func (l *TenantLimits) check() error {
 			channels++
 		}
 	}
+
 	if channels > 100 {
 		return invalid("Quotas", "must have at most 100 channels")
 	}
+
 	return l.checkOptions()
 }
 
@@ -151,6 +164,7 @@ func (l *TenantLimits) checkOptions() error {
 			return invalid(strings.ToUpper(string(name[:1]))+string(name[1:]), fmt.Sprintf("must be between 1 and %d, or 0 for no cap", int64(maxCap)))
 		}
 	}
+
 	if len(l.Exempt) > maxExempt || slices.ContainsFunc(l.Exempt, func(name string) bool { return !isLimitName(name) }) {
 		return invalid("Exempt", "must have at most 400 names of limits, such as backlog, contentBytes or quotas.EMAIL.daily")
 	}
@@ -182,6 +196,7 @@ func (l *TenantLimits) removeReserves(old store.TenantLimits) {
 	if l.Backlog == 0 && l.BacklogReserve == old.BacklogReserve {
 		l.BacklogReserve = 0
 	}
+
 	l.Quotas = maps.Clone(l.Quotas) // it may be the caller's
 	maps.DeleteFunc(l.Quotas, func(channel Channel, q Quota) bool {
 		return q.Reserve > 0 && q == Quota{Reserve: old.Quotas[string(channel)].Reserve}
@@ -204,11 +219,13 @@ func (l *TenantLimits) replacing(old store.TenantLimits) store.TenantLimits {
 			Exempt:      slices.Compact(slices.Sorted(slices.Values(l.Exempt))),
 		},
 	}
+
 	for channel, q := range l.Quotas {
 		if q != (Quota{}) {
 			row.Quotas[string(channel)] = store.Quota(q)
 		}
 	}
+
 	if l.Paused {
 		row.PausedAt = cmp.Or(old.PausedAt, old.UpdatedAt)
 	}
@@ -240,9 +257,11 @@ func limitsFromRow(row store.TenantLimits) TenantLimits {
 		Caps:           Caps(row.Caps),
 		Exempt:         slices.Clone(row.Exempt),
 	}
+
 	if len(row.Quotas) > 0 {
 		l.Quotas = make(map[Channel]Quota, len(row.Quotas))
 	}
+
 	for channel, q := range row.Quotas {
 		l.Quotas[Channel(channel)] = Quota(q)
 	}
@@ -302,6 +321,7 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 	case change == nil:
 		err = invalid("change", "must not be nil")
 	}
+
 	return perform(ctx, c, ownTx, action[StoredLimits]{
 		name:  "change limits",
 		op:    op,
@@ -311,21 +331,26 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			if err != nil {
 				return StoredLimits{}, err
 			}
+
 			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return StoredLimits{}, err
 			}
+
 			limits := limitsFromRow(old)
 			if limits.Quotas == nil {
 				limits.Quotas = map[Channel]Quota{}
 			}
+
 			change(&limits)
 			limits.removeReserves(old)
+
 			if err := limits.check(); err != nil {
 				return StoredLimits{}, err
 			}
 			if err := limits.checkDefaults(); err != nil && tenant == store.DefaultLimits {
 				return StoredLimits{}, err
 			}
+
 			return ls.replace(ctx, q, old, &limits, op)
 		},
 		done: func(stored StoredLimits) {
@@ -336,11 +361,13 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 				t.Items.Tenant = tenant
 				t.ItemsWarning = "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
 			}
+
 			if tenant == store.DefaultLimits {
 				t.Waits = &diagnose.Waits{}
 			} else if stored.Effective.Backlog > 0 {
 				t.Waits = &diagnose.Waits{Tenant: &tenant}
 			}
+
 			c.warn(ctx, "change limits", t)
 		},
 	})
@@ -353,14 +380,17 @@ func (ls Limits) replace(ctx context.Context, q store.Querier, old store.TenantL
 	if err != nil {
 		return StoredLimits{}, err
 	}
+
 	own, err := s.OwnLimits(ctx, q)
 	defaults := own[store.DefaultLimits]
+
 	// A pause leaves the recheck to the resumption, unless that will not know that copies were counted.
 	later := limits.Paused && stored.Inherit(defaults).CountCopies
 	// A tenant with its own CountCopies can wait for a default quota.
 	if err == nil && !later && (old.Tenant == store.DefaultLimits || old.Inherit(defaults).CountCopies) {
 		err = s.RecheckQuotaWaits(ctx, q, old.Tenant)
 	}
+
 	return storedLimits(stored, defaults), err
 }
 
@@ -416,15 +446,18 @@ func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, 
 	if err := cmp.Or(c.broken, err); err != nil {
 		return nil, "", err
 	}
+
 	rows, err := c.store.ListTenantLimits(ctx, c.pool, c.tenant, after, limitsPage+1)
 	if err != nil {
 		return nil, "", databaseError("list limits", err)
 	}
+
 	own, err := c.store.OwnLimits(ctx, c.pool)
 	rows, next = cutPage(rows, limitsPage, limitsCursor, func(r *store.TenantLimits) string { return r.Tenant })
 	for _, row := range rows {
 		page = append(page, storedLimits(row, own[store.DefaultLimits]))
 	}
+
 	return page, next, databaseError("list limits", err)
 }
 
@@ -448,6 +481,7 @@ func checkLimitedTenant(tenant string) error {
 // a quarter of the budget or 1,000 jobs. A smaller share must be below PriorityHigh, and from that tenant and category.
 type Budget struct {
 	Daily int64 // between 1 and 1,000,000,000
+
 	// Reserve keeps that much of Daily for PriorityHigh jobs. It must be less than Daily.
 	Reserve int64
 }
@@ -483,6 +517,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			old, err := c.store.LockTenantLimits(ctx, q, store.AllTenants)
 			budgets := map[string]store.Quota{}
 			maps.Copy(budgets, old.Quotas)
+
 			switch delete(budgets, name); {
 			case err != nil:
 				return none{}, err
@@ -494,6 +529,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
 				removed = settingdiff.Of(old.Quotas[name], budgets[name], settingdiff.Removed)
 			}
+
 			target.Budgets = slices.Collect(maps.Keys(budgets))
 			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
 		},
@@ -505,6 +541,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			}
 		},
 	})
+
 	return err
 }
 
@@ -520,10 +557,12 @@ type DailyUsage struct {
 type UsageParams struct {
 	Tenant  string  // empty means all tenants that the client can see
 	Channel Channel // empty means all channels
+
 	// From and To select the first and last day, inclusive, by their dates in UTC. The zero time means no bound.
 	From, To time.Time
-	Limit    int    // default and maximum 1,000
-	Cursor   string // UsagePage.Next from the previous page; empty for the first page
+
+	Limit  int    // default and maximum 1,000
+	Cursor string // UsagePage.Next from the previous page; empty for the first page
 }
 
 // UsagePage is one page of usage, ordered by day, tenant and channel. Next is empty on the last page.
@@ -544,19 +583,23 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 	if c.broken != nil {
 		return page, c.broken
 	}
+
 	f, err := p.filter()
 	if err != nil {
 		return page, err
 	}
+
 	f.Tenant, err = c.narrow(p.Tenant)
 	if err != nil {
 		return page, err
 	}
+
 	limit := cmp.Or(p.Limit, maxUsagePage)
 	rows, err := c.store.DailyUsage(ctx, c.pool, f, limit+1)
 	if err != nil {
 		return page, databaseError("usage", err)
 	}
+
 	rows, page.Next = cutPage(rows, limit, usageCursor, func(r *store.DailyUsage) store.DailyUsage { return *r })
 	for _, r := range rows {
 		page.Items = append(page.Items, DailyUsage{
@@ -573,11 +616,13 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 	if p.To.IsZero() {
 		p.To = time.Date(maxUsageYear, 12, 31, 0, 0, 0, 0, time.UTC)
 	}
+
 	f := store.UsageFilter{
 		Channel: string(p.Channel),
 		After:   store.DailyUsage{Day: store.DayOf(p.From)},
 		Last:    store.DayOf(p.To),
 	}
+
 	after, err := usageCursor.decode(p.Cursor)
 	switch {
 	case p.Limit < 0 || p.Limit > maxUsagePage:
@@ -593,6 +638,7 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 	case p.Cursor != "" && after.Day >= f.After.Day:
 		f.After = after
 	}
+
 	if p.Channel != "" {
 		return f, checkChannel("Channel", p.Channel)
 	}
@@ -608,6 +654,7 @@ var usageCursor = cursorFormat[store.DailyUsage]{
 		if len(parts) != 3 {
 			return u, false
 		}
+
 		day, err := time.Parse(time.DateOnly, parts[0])
 		u = store.DailyUsage{Day: store.DayOf(day), Channel: parts[1], Tenant: parts[2]}
 		return u, cmp.Or(err, checkChannel("", Channel(u.Channel)), checkText("", u.Tenant, MaxTenantBytes)) == nil

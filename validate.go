@@ -25,6 +25,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	if n.Fallback != nil {
 		return c.newJobWithFallback(n)
 	}
+
 	attemptsLeftOut := n.MaxAttempts == 0
 	parkLeftOut := n.OnAmbiguous == ""
 	n.Priority = cmp.Or(n.Priority, PriorityNormal)
@@ -36,15 +37,18 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		}
 		n.Tenant = *c.tenant
 	}
+
 	clean, broken := address.Clean(string(n.Channel), n.Recipient)
 	n.Recipient = clean
 	if err := n.check(c.PayloadLimit(n.Channel)); err != nil {
 		return store.NewJob{}, err
 	}
+
 	options, err := n.options()
 	if err != nil {
 		return store.NewJob{}, err
 	}
+
 	n.SendAt, n.ExpiresAt = wholeMicros(n.SendAt), wholeMicros(n.ExpiresAt)
 	job := store.NewJob{
 		Tenant:          n.Tenant,
@@ -63,23 +67,28 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		Options:         options,
 		Replace:         n.Replace,
 	}
+
 	if broken != "" {
 		return job, invalid("Recipient", broken)
 	}
+
 	converted, err := c.convertRecipient(n.Channel, n.Recipient)
 	if err != nil {
 		return job, err
 	}
+
 	job.GivenRecipient = n.Recipient
 	job.Recipient = converted
 	n.Recipient = converted
 	if err := c.validateRecipient(n); err != nil {
 		return job, err
 	}
+
 	job.RecipientKey = c.cfg.RecipientKey(n.Channel, address.Bare(converted))
 	if err := checkRecipient("RecipientKey", n.Channel, job.RecipientKey); err != nil {
 		return store.NewJob{}, err
 	}
+
 	err = c.pack(&job, n)
 	return job, err
 }
@@ -90,10 +99,12 @@ func wholeMicros(t time.Time) time.Time {
 	if t.IsZero() {
 		return t
 	}
+
 	whole := t.Truncate(time.Microsecond)
 	if whole.Before(t) {
 		whole = whole.Add(time.Microsecond)
 	}
+
 	return whole.UTC()
 }
 
@@ -102,23 +113,27 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 	if n.Digest != nil {
 		return store.NewJob{}, invalid("Fallback", "cannot be combined with Digest")
 	}
+
 	f := n.Fallback
 	n.Fallback = nil
 	job, primaryErr := c.newJob(n)
 	if err := f.checkTimes(n.ExpiresAt); err != nil || job.Key == "" {
 		return store.NewJob{}, cmp.Or(primaryErr, inFallback(err))
 	}
+
 	n.Channel = f.Channel
 	n.Recipient = f.Recipient
 	n.Payload = f.Payload
 	if !f.ExpiresAt.IsZero() {
 		n.ExpiresAt = f.ExpiresAt
 	}
+
 	second, err := c.newJob(n)
 	err = cmp.Or(primaryErr, inFallback(err))
 	if second.Key == "" {
 		return store.NewJob{}, err
 	}
+
 	second.ExpiresAt = wholeMicros(f.ExpiresAt)
 	if validate := second.Validate; validate != nil {
 		second.Validate = func(payload []byte) error { return inFallback(validate(payload)) }
@@ -128,6 +143,7 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 			return known, inFallback(err)
 		}
 	}
+
 	job.Fallback = &store.NewFallback{NewJob: second, After: (f.After + time.Microsecond - 1).Truncate(time.Microsecond)}
 	return job, err
 }
@@ -153,6 +169,7 @@ func (f *Fallback) checkTimes(primaryExpiresAt time.Time) error {
 	case f.ExpiresAt.Before(primaryExpiresAt):
 		return invalid("ExpiresAt", "must not be before the notification's expiry")
 	}
+
 	return nil
 }
 
@@ -172,6 +189,7 @@ func (n *Notification) check(maxPayloadBytes int) error {
 	if err := n.checkSchedule(); err != nil {
 		return err
 	}
+
 	switch {
 	case n.Priority < PriorityLow || n.Priority > PriorityHigh:
 		return invalid("Priority", "must be low (1), normal (2) or high (3)")
@@ -180,6 +198,7 @@ func (n *Notification) check(maxPayloadBytes int) error {
 	case n.OnAmbiguous != AmbiguousRetry && n.OnAmbiguous != AmbiguousPark:
 		return invalid("OnAmbiguous", `must be "retry" or "park"`)
 	}
+
 	return checkPayload(n.Payload, maxPayloadBytes)
 }
 
@@ -190,6 +209,7 @@ func (n *Notification) checkSchedule() error {
 	if err := checkTime("ExpiresAt", n.ExpiresAt); err != nil {
 		return err
 	}
+
 	switch {
 	case !n.SendAt.IsZero() && n.Delay != 0:
 		return invalid("Delay", "must not be given together with SendAt")
@@ -213,22 +233,26 @@ func (n *Notification) options() (store.Options, error) {
 		User:      n.User,
 		Templated: content.IsTemplate(n.Payload),
 	}
+
 	if err := checkOptionalUser(n.User); err != nil {
 		return o, err
 	}
 	if n.Replace && n.Group == "" {
 		return o, invalid("Replace", "requires a group")
 	}
+
 	if n.Group != "" {
 		if err := checkName("Group", n.Group, maxGroupBytes); err != nil {
 			return o, err
 		}
 	}
+
 	if n.Category != "" {
 		if err := checkCategory("Category", n.Category); err != nil {
 			return o, err
 		}
 	}
+
 	if n.TimeZone != "" && timing.Zone(n.TimeZone) == nil {
 		return o, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
 	}
@@ -269,16 +293,19 @@ func (c *Client) pack(job *store.NewJob, n Notification) error {
 	if !needsPacking(n.Payload) {
 		return c.validateOnce(n, similar)
 	}
+
 	parsed, err := content.Parse(n.Payload)
 	if err != nil {
 		return invalid("Payload", err.Error())
 	}
+
 	if content.HasReference(n.Payload) {
 		job.Validate = c.validatorFor(n, similar)
 		job.Verdict = similar.verdict
 	} else if err := c.validateOnce(n, similar); err != nil {
 		return err
 	}
+
 	if n.Sensitive {
 		job.Packed = content.Inline(parsed)
 	} else {
@@ -311,6 +338,7 @@ type similarKey struct {
 type similarJobs struct {
 	left int   // to be validated; negative for all
 	err  error // refuses them all
+
 	// needsStandIn is set until the template has been tried with an ordinary name. The first user's name may be unusual.
 	needsStandIn bool
 }
@@ -332,6 +360,7 @@ func (c *Client) withNotice(ctx context.Context, ns []Notification) *Client {
 	if renders == nil || !slices.ContainsFunc(ns, func(n Notification) bool { return n.User != ns[0].User }) {
 		return c
 	}
+
 	with := *c
 	with.notice = &noticeChecks{renders, map[similarKey]*similarJobs{}}
 	return &with
@@ -342,6 +371,7 @@ func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
 	if c.notice == nil || n.Sensitive || !c.hasOnlyProviderChecks(n) {
 		return nil
 	}
+
 	common := []byte(n.Payload)
 	if templated {
 		var user []byte
@@ -350,6 +380,7 @@ func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
 			return nil
 		}
 	}
+
 	key := similarKey{n.Channel, string(common), n.Digest != nil}
 	if c.notice.similar[key] == nil {
 		c.notice.similar[key] = &similarJobs{left: maxUnrendered, needsStandIn: templated}
@@ -384,6 +415,7 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 	} else if known, err := similar.verdict(); known {
 		return err
 	}
+
 	if similar.needsStandIn {
 		standIn := n
 		standIn.Payload = content.ReplaceUser(n.Payload, content.User{ID: n.User, Name: "Any Body", Lenient: true})
@@ -395,7 +427,9 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 			return nil
 		}
 	}
+
 	similar.err = c.validate(n)
+
 	// The validators saw no message if the job cannot be rendered.
 	similar.left--
 	if similar.left > 0 && similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) {
@@ -414,6 +448,7 @@ func (c *Client) NormalizeRecipient(channel Channel, recipient string) (string, 
 	if broken != "" {
 		return "", invalid("Recipient", broken)
 	}
+
 	converted, err := c.convertRecipient(channel, clean)
 	if err != nil {
 		return "", err
@@ -429,6 +464,7 @@ func (c *Client) convertRecipient(channel Channel, recipient string) (string, er
 		c.warnOfUnusedConversion(channel)
 		return recipient, nil
 	}
+
 	converted, err := convert(recipient)
 	if err == nil {
 		err = checkRecipient("Recipient", channel, converted)
@@ -446,6 +482,7 @@ func (c *Client) warnOfUnusedConversion(channel Channel) {
 	if c.cfg.Recipients[general] == nil {
 		return
 	}
+
 	if _, warned := c.unusedConversions.LoadOrStore(general, true); !warned {
 		c.log.Warn("operation.warning", "action", "check recipient", "warning", fmt.Sprintf(
 			"ClientConfig.Recipients[%q] does not apply to %q. Give that channel its own entry, which may be nil.", general, channel))
@@ -512,6 +549,7 @@ func checkPayload(payload []byte, maxBytes int) error {
 	if len(payload) == 0 {
 		return invalid("Payload", "must be a JSON value")
 	}
+
 	err := strictjson.Check(payload, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: MaxPayloadDepth})
 	var broken *strictjson.Error
 	if errors.As(err, &broken) {
@@ -557,6 +595,7 @@ func cut(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text
 	}
+
 	for maxBytes > 0 && !utf8.RuneStart(text[maxBytes]) {
 		maxBytes--
 	}

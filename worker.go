@@ -81,6 +81,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
 	}
+
 	cfg, err := cfg.withDefaults()
 	if err == nil {
 		err = cfg.validate()
@@ -88,6 +89,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	w := &Worker{
 		cfg:   cfg,
 		pool:  pool,
@@ -95,13 +97,16 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		log:   cfg.Logger.With("workerId", cfg.ID),
 		retry: cfg.decide,
 	}
+
 	if wrap := testmode.Get(&cfg).Retry; wrap != nil {
 		w.retry = wrap(w.retry)
 	}
+
 	w.allowed, err = w.allowlists()
 	if err != nil {
 		return nil, err
 	}
+
 	w.warnOfListMistakes()
 	if cfg.Publisher != nil {
 		w.relay, err = cfg.newRelay(pool)
@@ -109,6 +114,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 			return nil, err
 		}
 	}
+
 	if cfg.TenantWebhooks != nil {
 		w.tenantRelay, err = cfg.newTenantRelay(pool)
 		if err != nil {
@@ -123,15 +129,18 @@ func (w *Worker) warnOfListMistakes() {
 	if len(w.allowed.Lists) == 0 || core.Of(&w.cfg).ListsReviewed {
 		return
 	}
+
 	channels := make(map[string]allowlist.Kinds, len(w.cfg.Providers))
 	for channel := range w.cfg.Providers {
 		channels[string(channel)] = allowlist.KindsOf(string(channel))
 	}
+
 	warn := func(field string, channel Channel, entries []string) {
 		for _, mistake := range w.allowed.Mistakes(string(channel), entries, channels) {
 			w.log.Warn("operation.warning", "action", "check allowed recipients", "warning", "WorkerConfig."+field+": "+mistake)
 		}
 	}
+
 	warn("AllowedRecipients", "", w.cfg.AllowedRecipients)
 	for channel, entries := range w.cfg.AllowedRecipientsByChannel {
 		warn(fmt.Sprintf("AllowedRecipientsByChannel[%s]", channel), channel, entries)
@@ -148,6 +157,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	if !w.started.CompareAndSwap(false, true) {
 		return invalid("Worker", "must be run only once")
 	}
+
 	conns := int32(2)
 	if len(w.cfg.RateLimits) > 0 {
 		conns++ // claims, admissions and outcomes run concurrently
@@ -158,23 +168,28 @@ func (w *Worker) Run(ctx context.Context) error {
 	if w.cfg.RequestEvents {
 		conns++
 	}
+
 	own, closeOwn, err := w.openPool(ctx, conns)
 	if err != nil {
 		return err
 	}
 	defer closeOwn()
+
 	if err := awaitSchema(ctx, own, w.store, w.log, "worker.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
 		}
 		return err
 	}
+
 	if w.cfg.AuditRetention != 0 && w.store.AuditIsProtected(ctx, own) {
 		return invalid("AuditRetention", "needs a privilege; as the schema's owner, run: grant delete on "+w.store.Schema()+".operations to <the worker's role>")
 	}
+
 	w.detectEngine(ctx, own)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+
 	var relayErr, tenantErr error
 	var relays sync.WaitGroup
 	if w.relay != nil {
@@ -183,12 +198,14 @@ func (w *Worker) Run(ctx context.Context) error {
 			relayErr = w.relay.Run(ctx)
 		})
 	}
+
 	if w.tenantRelay != nil && w.cfg.AllowedRecipients == nil {
 		relays.Go(func() {
 			defer stop()
 			tenantErr = w.tenantRelay.run(ctx, own, w.listening)
 		})
 	}
+
 	err = w.work(ctx, own)
 	stop()
 	relays.Wait()
@@ -241,11 +258,13 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	notify := dbpool.Notifier(w.backgroundCall, w.store, own)
 	events := listen.NewNotifier(store.KindEvents, w.log, notify)
 	notifyRelays := func() { events.Trigger(ctx) }
+
 	loads, closeLoads, err := w.openPool(ctx, engine.LoadConnections)
 	if err != nil {
 		return err
 	}
 	defer closeLoads()
+
 	cfg := w.engineConfig(own, notifyRelays)
 	cfg.LoadPool = loads
 	cfg.PayloadMemory = w.cfg.PayloadMemoryBytes
@@ -260,16 +279,19 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 		}
 		defer closeAdmit()
 	}
+
 	requests := w.requestEvents(&cfg, notifyRelays)
 	if requests != nil && requests.Start(ctx) != nil {
 		return nil // stopped before it started
 	}
+
 	cfg.Checks = w.checks(&cfg)
 	entry := w.newEntry(&cfg)
 	cfg.CircuitChanged = entry.Changed
 	e := engine.New(cfg)
 	w.engine.Store(e)
 	defer context.AfterFunc(ctx, func() { w.stopped.Store(true) })()
+
 	if w.cfg.Client != nil {
 		defer w.cfg.Client.wakers.add(e.Wake)()
 		defer w.cfg.Client.redrives.add(e.WakeRedrives)()
@@ -277,6 +299,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 			defer w.cfg.Client.workers.Add(e)()
 		}
 	}
+
 	if !testmode.Get(&w.cfg).DisableHeartbeat {
 		defer report(ctx, entry, w.newRollup(own, entry))()
 	}
@@ -285,6 +308,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	}
 	defer dbpool.Within(time.Second, events.Wait) // the drain records events too
 	defer publishRequests(ctx, requests)()
+
 	return drainError(e.Run(ctx))
 }
 
@@ -292,10 +316,12 @@ func drainError(stuck []uuid.UUID, unrecorded int) error {
 	if len(stuck) == 0 && unrecorded == 0 {
 		return nil
 	}
+
 	names := make([]string, 0, 10)
 	for _, id := range stuck[:min(len(stuck), 10)] {
 		names = append(names, id.String())
 	}
+
 	return fmt.Errorf("%w: %d deliveries still running (%s), %d outcomes not recorded", ErrDrainTimeout, len(stuck), strings.Join(names, ", "), unrecorded)
 }
 
@@ -304,6 +330,7 @@ func (w *Worker) requestEvents(cfg *engine.Config, notifyRelays func()) *mainten
 	if !w.cfg.RequestEvents {
 		return nil
 	}
+
 	wake := make(chan struct{}, 1)
 	cfg.Written = func() {
 		select {
@@ -311,6 +338,7 @@ func (w *Worker) requestEvents(cfg *engine.Config, notifyRelays func()) *mainten
 		default:
 		}
 	}
+
 	return &maintenance.RequestEvents{
 		Store:   w.store,
 		Pool:    cfg.Pool,
@@ -327,9 +355,11 @@ func publishRequests(ctx context.Context, r *maintenance.RequestEvents) (end fun
 	if r == nil {
 		return func() {}
 	}
+
 	life, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var running sync.WaitGroup
 	running.Go(func() { r.Run(life) })
+
 	return func() {
 		stop()
 		running.Wait()
@@ -344,6 +374,7 @@ func (w *Worker) eventsWritten(notifyRelays func()) {
 	if w.tenantRelay != nil {
 		w.tenantRelay.Relay.wake() // only if it has started
 	}
+
 	if w.relay != nil {
 		w.relay.wake()
 	} else if w.cfg.usesOutbox() {
@@ -380,6 +411,7 @@ func (w *Worker) settings() []registration.Setting {
 	for channel, p := range cfg.Providers {
 		all = append(all, cfg.channelSettings(channel, p)...)
 	}
+
 	if cfg.Retention != 0 { // a worker without it leaves deletion to the others
 		all = append(all, registration.New(registration.Key{Name: "RETENTION_DAYS", Field: "Retention"}, cfg.Retention),
 			registration.New(registration.Key{Name: "ARCHIVE_DIR", Field: "Archive"}, cfg.Archive != nil))
@@ -390,6 +422,7 @@ func (w *Worker) settings() []registration.Setting {
 	if w.relay != nil {
 		all = append(all, w.relay.settings()...)
 	}
+
 	return slices.Concat(all, eventRetentionSettings(cfg.EventRetention, cfg.ParkedRetention), w.tenantRelay.settings())
 }
 
@@ -412,6 +445,7 @@ func report(ctx context.Context, entry *heartbeat.Entry, counts *rollup.Writer) 
 	kept.Go(func() { entry.Run(life) })
 	kept.Go(func() { counts.Run(life) })
 	release := context.AfterFunc(ctx, entry.Drain)
+
 	return func() {
 		release()
 		stop()
@@ -425,6 +459,7 @@ func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx 
 	if w.relay != nil || w.tenantRelay != nil {
 		wake[store.KindEvents] = w.wakeRelays
 	}
+
 	l, wait := dbpool.Listen(ctx, own, listen.Config{
 		Store:   w.store,
 		Logger:  w.log,
@@ -434,6 +469,7 @@ func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx 
 		Ping:    entry.Ping,
 		Times:   testmode.Get(&w.cfg).Listener,
 	})
+
 	w.listener.Store(l)
 	return wait
 }
@@ -475,15 +511,18 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		DisableBreaker:   test.DisableBreaker,
 		RecoveryGrace:    test.RecoveryGrace,
 	}
+
 	cfg.Evidence = w.reportCheck(own).Evidence
 	if w.cfg.Archive != nil {
 		cfg.Archive = w.cfg.Archive.take
 	}
+
 	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
 	if w.cfg.prepares() {
 		cfg.Prepare = w.prepare
 		cfg.NeedsPrepare = w.cfg.needsPrepare()
 	}
+
 	w.splitter = digest.NewSplitter(w.store, cfg.Pool, func() { w.engine.Load().Wake() })
 	w.hooks = &resolve.Check{
 		Store:     w.store,
@@ -493,17 +532,20 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		StartedAt: time.Now(),
 		Timeout:   min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile
 	}
+
 	if w.cfg.resolves() {
 		cfg.Resolve = w.hooks.Resolve
 	}
 	if users := core.Of(&w.cfg).Users; users != nil {
 		w.hooks.OffersQuietHours = users.OffersQuietHours
 	}
+
 	w.hooks.Hooks = cfg.Hooks()
 	cfg.Recorded = func() { w.eventsWritten(notifyRelays) }
 	for channel, p := range w.cfg.Providers {
 		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, p))
 	}
+
 	slices.SortFunc(cfg.Channels, func(a, b engine.ChannelConfig) int { return cmp.Compare(a.Channel, b.Channel) })
 	return cfg
 }
@@ -536,24 +578,33 @@ type WorkerStats struct {
 	Suppressed   int64 // cancelled because the recipient is on the suppression list
 	LeaseLost    int64 // results discarded because the lease was lost
 	Recovered    int64 // expired claims that this worker recovered
+
 	// IsolatedFailures is the part of Failed and DeadLettered that shows no incident. It counts expiries in quiet hours or before a
 	// fallback's turn. It also counts repeated failures of a user's chat webhooks, while fewer than five users had any in 15 minutes.
 	IsolatedFailures int64
+
 	// Waiting jobs are claimed but not started. Unrecorded jobs have an outcome that is not yet written.
 	Waiting, Running, Unrecorded int
+
 	// PolledAt is when the worker last looked for due jobs or found itself full, and zero before that. In a healthy
 	// worker it is no older than PollInterval plus the duration of a claim.
 	PolledAt time.Time
+
 	// Draining reports whether a graceful shutdown has begun.
 	Draining bool
+
 	// Listening reports whether the worker's LISTEN connection is up. Without it, the worker polls.
 	Listening bool
+
 	// Doubted reports for each channel whether a circuit is open while no other call succeeds.
 	Doubted map[Channel]bool
+
 	// Deliveries counts the outcomes of provider calls by channel.
 	Deliveries map[Channel]DeliveryCounts
+
 	// Relay holds the counters of the worker's relay. It is zero without a Publisher.
 	Relay RelayStats
+
 	// TenantWebhooks counts the deliveries to tenants' endpoints. It has no outbox sample.
 	TenantWebhooks RelayStats
 }
@@ -565,6 +616,7 @@ type DeliveryCounts struct {
 	Retried      int64
 	Failed       int64
 	DeadLettered int64
+
 	// LateSeconds is the sum of the delays between each job's due time and the start of its call.
 	LateSeconds float64
 }
@@ -579,10 +631,12 @@ func (w *Worker) Stats() WorkerStats {
 		stats.Relay = w.relay.Stats()
 		stats.Relay.Listening = stats.Listening
 	}
+
 	e := w.engine.Load()
 	if e == nil {
 		return stats
 	}
+
 	c := e.Counts()
 	stats.Claimed = c.Claimed
 	stats.Sent = c.Sent
@@ -600,9 +654,11 @@ func (w *Worker) Stats() WorkerStats {
 	stats.Suppressed = c.Suppressed
 	stats.IsolatedFailures = c.Isolated
 	stats.Doubted = make(map[Channel]bool, len(c.CircuitOpen))
+
 	for channel, open := range c.CircuitOpen {
 		stats.Doubted[Channel(channel)] = open
 	}
+
 	stats.Deliveries = make(map[Channel]DeliveryCounts, len(c.Deliveries))
 	for channel, d := range c.Deliveries {
 		stats.Deliveries[Channel(channel)] = DeliveryCounts{d.Sent, d.Retried, d.Failed, d.DeadLettered, d.StartDelay}

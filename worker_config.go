@@ -30,25 +30,32 @@ import (
 // ProviderConfig configures delivery for one channel, or one provider of a [Route].
 type ProviderConfig struct {
 	Provider Provider
+
 	// Timeout limits one provider call. A Provider can declare its default with a method "DefaultTimeout() time.Duration",
 	// as the built-in ones for SMTP and vendors do; otherwise it is 10 s. The maximum is 1 h, or the worker's Lease minus
 	// 100 ms if that is longer. The worker renews the lease of a call that may outlast it. If renewal keeps failing, the
 	// call's context is cancelled with cause [ErrLeaseLost] before another worker can claim the job.
 	Timeout time.Duration
+
 	// Concurrency limits this channel's concurrent calls. The default and the maximum are the worker's Concurrency.
 	// From 5, one of these slots is kept for HIGH jobs; see WorkerConfig.DisableHighPrioritySlot.
 	Concurrency int
+
 	// RatePerSecond limits how many calls this worker starts per second, evenly spaced. Zero means no limit.
 	RatePerSecond float64
+
 	// RateShared applies RatePerSecond to the total of all workers on the schema that set it. It adds one statement to
 	// each claim.
 	RateShared bool
+
 	// Deduplicates declares that the service delivers each Delivery.Key only once, so that MaxUnansweredCalls does not
 	// apply. A Provider can also declare this with a method "Deduplicates() bool".
 	Deduplicates bool
+
 	// Route takes the place of Provider on a channel with several. Concurrency and RatePerSecond then limit their total, and
 	// Timeout, if set, is their default.
 	Route *Route
+
 	// Name identifies a provider of a Route in jobs, attempts and logs. Use the same names on all workers.
 	Name string
 }
@@ -57,25 +64,32 @@ type ProviderConfig struct {
 type WorkerConfig struct {
 	// Providers maps each channel to its provider. Jobs of other channels are left to other workers.
 	Providers map[Channel]ProviderConfig
+
 	// MaintenanceOnly creates a worker without Providers. It delivers nothing, but runs recovery, expiry, redrives,
 	// retention and the Archive like any other worker.
 	MaintenanceOnly bool
+
 	// Schema is the PostgreSQL schema that holds notifyq's tables. The default is "notifyq".
 	Schema string
+
 	// ID identifies the worker in logs and attempt records, in at most 255 bytes. The default combines the host name,
 	// the process id and a random suffix.
 	ID string
+
 	// Logger receives log events. The default is slog.Default(). Payloads, recipients, keys and providers' error
 	// messages are never logged.
 	Logger *slog.Logger
+
 	// Client, if set, wakes the worker in-process when it schedules a due job. If both use the same pool and the worker
 	// has spare capacity, the job is inserted already claimed, which saves a round trip. The client's Recipients also
 	// convert national phone numbers before the suppression list is checked.
 	Client *Client
+
 	// PollOnly turns off LISTEN, which saves a connection; jobs scheduled by other processes are then found by polling.
 	// Set it behind a pooler in transaction mode. Without it, a worker that cannot listen falls back to polling and
 	// tries again every ten minutes.
 	PollOnly bool
+
 	// DatabaseHints controls the ctid fast path. The default is [HintsAuto].
 	DatabaseHints DatabaseHints
 
@@ -83,11 +97,13 @@ type WorkerConfig struct {
 	// unless there are more channels than slots. The default is 10, or BatchSize if that is smaller; the maximum is
 	// 10,000.
 	Concurrency int
+
 	// DisableHighPrioritySlot lets any job use every slot. By default, a worker with a Concurrency of 5 or more keeps one
 	// slot for HIGH jobs whose tenant and destination have no HIGH call running, if its channels had a HIGH job in the
 	// last week. That costs a tenth of the throughput at a Concurrency of 10. The channels' guaranteed slots come first, so
 	// the slot exists only if there are more slots than channels.
 	DisableHighPrioritySlot bool
+
 	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Half of it is
 	// reserved for the channels in equal parts. It must be between Concurrency and 10,000. By default it adapts to
 	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries. Whatever the limit, the worker claims only
@@ -97,6 +113,7 @@ type WorkerConfig struct {
 	// With a large value, a channel still holds at most about 1,000 jobs, plus its running calls and 200 ms of work. It
 	// also has room to fill its provider's batches, and for jobs that wait for a slow Resolve hook.
 	BatchSize int
+
 	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered, and of their cached
 	// contents. A quarter is reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
 	// Providers make copies, so allow the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
@@ -109,28 +126,36 @@ type WorkerConfig struct {
 	// A failed load is retried after 2 s, or every five minutes if the content was deleted manually. It uses no attempt
 	// and does not affect the provider's circuit.
 	PayloadMemoryBytes int
+
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
 	PollInterval time.Duration
+
 	// Lease is how long a claim lasts before another worker may recover the job. It is renewed for waiting jobs and long
 	// calls. The default is 5 min and the minimum 1 s.
 	Lease time.Duration
+
 	// RecoveryInterval is how often the worker recovers expired claims and fails expired jobs. The default is 30 s and
 	// the minimum 100 ms.
 	RecoveryInterval time.Duration
+
 	// ShutdownTimeout is how long a graceful shutdown waits for running calls. The default is 10 s. Recording their
 	// outcomes can take 2 s more, so give the process a grace period at least 5 s longer than this.
 	ShutdownTimeout time.Duration
+
 	// Retry sets the exponential backoff. By default the delay doubles from 1 s up to 1 h, and retries end after 24 h.
 	Retry RetryPolicy
+
 	// MaxUnansweredCalls bounds duplicates. After this many calls that timed out or returned [Ambiguous], a job without
 	// its own MaxAttempts is dead-lettered with [ReasonAmbiguous]. The calls are spread over Retry.GiveUpAfter, or until
 	// the job expires, and a success that shows the fault is over brings one forward. The default is 5; the range is 1 to
 	// 1,000.
 	MaxUnansweredCalls int
+
 	// ReportWait is how long after an unknown outcome a retry waits for a delivery report, at most 1 h and half of the
 	// time until the job expires. By default it is 15 s on channels that receive reports (see [Client.ExpectReports]), and
 	// other channels do not wait. A negative value turns the wait off. It does not apply if the provider deduplicates.
 	ReportWait time.Duration
+
 	// Prepare, if set, runs before every attempt, once the job has passed its stored policies. It may replace d.Payload for
 	// this attempt, or return [Snooze] or [Skip]. Any other error counts as a failed attempt, but not against the provider;
 	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
@@ -139,6 +164,7 @@ type WorkerConfig struct {
 	// If the payload is still a template afterwards, or a digest of templates, the job waits for a worker that renders
 	// it. Explain then reports "unrendered".
 	Prepare func(ctx context.Context, d *Delivery) error
+
 	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and preferences.
 	// It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. One call has at most 1,000
 	// targets, which may belong to several tenants, and a timeout of 5 s or half the Lease. After an error, or without this
@@ -148,9 +174,11 @@ type WorkerConfig struct {
 	// When a provider call starts, the hook's result is at most 1.4 s old. Each priority has its own calls. While the
 	// hook is slow, the worker holds its targets in addition to BatchSize, and lower priorities can overtake them.
 	Resolve func(ctx context.Context, targets []*Target) error
+
 	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
 	UnsubscribeURL string
+
 	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. Set it wherever a
 	// copy of production's database may run. It has 1 to 1,000 entries: domains such as "@shop.example", number prefixes such
 	// as "+44", excluded prefixes such as "!+4470", and exact recipients. A job with any other recipient, cc or bcc fails with
@@ -161,46 +189,61 @@ type WorkerConfig struct {
 	// places than Recipient, to, cc, bcc and the headers must check them itself. [Client.Health] reports refusals, held
 	// webhooks and workers whose lists differ.
 	AllowedRecipients []string
+
 	// AllowedRecipientsByChannel has lists that each limit only one channel and its subchannels, and hold back no webhooks.
 	// A job must match every list that applies to it. Each key must cover a channel in Providers.
 	AllowedRecipientsByChannel map[Channel][]string
+
 	// RateLimits limit deliveries per recipient across all workers. There are none by default.
 	RateLimits []RateLimit
+
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
 	// ones. At the default, 0, priority is strict, so a continuous stream of high-priority jobs starves the others.
 	LowPriorityShare float64
+
 	// AutoSuppress adds a recipient to the suppression list when its provider returns [Suppress]. With RecordEvents, it
 	// also writes a [TopicSuppressionAdded] event.
 	AutoSuppress bool
+
 	// RecordEvents writes an event to the transactional outbox whenever a job becomes SENT, FAILED or DEAD_LETTERED. It
 	// is off by default, so that events do not accumulate without a relay. Use the same value for all workers on a
 	// schema, because any of them can recover or expire a job.
 	RecordEvents bool
+
 	// RequestEvents writes a [TopicRequestFinished] event with the outcome of each idempotency key, on one more connection.
 	// It goes to tenants' endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with
 	// RecordEvents. The option covers the whole schema, from the first start of a worker that has it until workers have run
 	// for an hour without one.
 	RequestEvents bool
+
 	// Publisher, if set, turns on RecordEvents and runs a [Relay] inside the worker, on two more connections.
 	Publisher Publisher
+
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
 	// come from the worker and must not be set here. ShutdownTimeout defaults to the worker's.
 	Relay RelayConfig
+
 	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. It opens two more connections
 	// once an endpoint exists. Every worker records those events, regardless of this field and RecordEvents.
 	TenantWebhooks *TenantWebhooks
+
 	// Retention is how long finished jobs and redrives are kept, at least 1 min. The default, 0, keeps them forever.
 	Retention time.Duration
+
 	// Archive, if set, receives jobs before Retention deletes them. It uses one more connection.
 	Archive Archive
+
 	// EventRetention is how long published events are kept, at least 1 min. The default, 0, keeps them forever.
 	EventRetention time.Duration
+
 	// ParkedRetention is how long parked events are kept, including those of a disabled endpoint, at least 1 min. A
 	// deleted event cannot be redriven. The default, 0, keeps them forever.
 	ParkedRetention time.Duration
+
 	// AuditRetention is how long audit entries are kept, at least 24 h. Zero keeps them forever. Run then requires the DELETE
 	// privilege on the table operations, which migrate.Grants does not include.
 	AuditRetention time.Duration
+
 	// Settings adds to the configuration that [Client.Health] compares between processes. Use it for what is hidden inside a
 	// Provider or a function, such as allowed senders or the table behind Route.ForTenant.
 	Settings []Setting
@@ -239,6 +282,7 @@ func (cfg *WorkerConfig) relayConfig(field string, r RelayConfig) (RelayConfig, 
 	if r.Publisher != nil || r.Schema != "" || r.ID != "" || r.Logger != nil || r.Client != nil || r.PollOnly || r.EventRetention != 0 || r.ParkedRetention != 0 {
 		return r, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
 	}
+
 	r.Schema = cfg.Schema
 	r.ID = cfg.ID
 	r.Logger = cfg.Logger
@@ -255,11 +299,13 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r.Publisher = cfg.Publisher
 	made, err := NewRelay(pool, r)
 	if err != nil {
 		return nil, fmt.Errorf("Relay: %w", err)
 	}
+
 	made.embedded = true
 	return made, nil
 }
@@ -271,16 +317,19 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
 	cfg.applyUserDefaults()
+
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = 10
 		if cfg.BatchSize > 0 {
 			cfg.Concurrency = min(10, cfg.BatchSize)
 		}
 	}
+
 	if cfg.BatchSize == 0 {
 		cfg.BatchSize = max(100, cfg.Concurrency)
 		cfg.batchMost = maxBatch
 	}
+
 	cfg.PayloadMemoryBytes = cmp.Or(cfg.PayloadMemoryBytes, 32<<20)
 	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
 	cfg.Lease = cmp.Or(cfg.Lease, 5*time.Minute)
@@ -288,14 +337,17 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.ShutdownTimeout = cmp.Or(cfg.ShutdownTimeout, 10*time.Second)
 	cfg.Retry = cfg.Retry.withDefaults()
 	cfg.MaxUnansweredCalls = cmp.Or(cfg.MaxUnansweredCalls, 5)
+
 	cfg.DatabaseHints = cmp.Or(cfg.DatabaseHints, HintsAuto)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+
 	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Concurrency < 1 {
 		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
 	}
+
 	if cfg.UnsubscribeURL != "" {
 		var err error
 		cfg.UnsubscribeURL, err = baseurl.Parse(cfg.UnsubscribeURL)
@@ -303,6 +355,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 			return cfg, invalid("UnsubscribeURL", err.Error())
 		}
 	}
+
 	cfg.applyProviderDefaults()
 	cfg.RateLimits, cfg.Settings = slices.Clone(cfg.RateLimits), slices.Clone(cfg.Settings)
 	cfg.RecordEvents = cfg.RecordEvents || cfg.Publisher != nil
@@ -320,11 +373,13 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 		for _, m := range p.members() {
 			cfg.undeclaredTimeouts[providerKey{string(channel), m.Name}] = cmp.Or(m.Timeout, p.Timeout, declared.Timeout(m.Provider)) <= 0
 		}
+
 		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
 		p.Deduplicates = p.deduplicates()
 		if p.Route != nil {
 			p.Route = p.Route.withDefaults(p)
 		}
+
 		p.Timeout = p.timeout() // after the route, whose providers inherit only a Timeout that was set
 		cfg.Providers[channel] = p
 		for _, m := range p.members() {
@@ -350,6 +405,7 @@ func (cfg *WorkerConfig) validate() error {
 	if !schema.ValidName(cfg.Schema) {
 		return invalid("Schema", schemaRule)
 	}
+
 	switch {
 	case core.Of(cfg).AttachCalls > 1:
 		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
@@ -384,6 +440,7 @@ func (cfg *WorkerConfig) validate() error {
 	case cfg.Publisher == nil && cfg.Relay != RelayConfig{}:
 		return invalid("Relay", "must not be set without a Publisher")
 	}
+
 	err := errors.Join(
 		checkName("ID", cfg.ID, 255),
 		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
@@ -394,6 +451,7 @@ func (cfg *WorkerConfig) validate() error {
 		cfg.validateProviders(),
 		checkSettings(cfg.Settings),
 	)
+
 	for i, limit := range cfg.RateLimits {
 		err = errors.Join(err, limit.validate(i))
 	}
@@ -407,18 +465,22 @@ func (cfg *WorkerConfig) validateProviders() error {
 	case !cfg.MaintenanceOnly && len(cfg.Providers) == 0:
 		return invalid("Providers", "must name at least one channel")
 	}
+
 	for channel, p := range cfg.Providers {
 		if err := checkChannel("Providers", channel); err != nil {
 			return err
 		}
+
 		field := fmt.Sprintf("Providers[%s]", channel)
 		if p.Name != "" {
 			return invalid(field+".Name", "must be set only for the providers of a Route")
 		}
+
 		if err := cfg.validateProvider(field, p); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -440,6 +502,7 @@ func (cfg *WorkerConfig) validateProvider(field string, p ProviderConfig) error 
 	case p.Route != nil:
 		return cfg.validateRoute(field+".Route", p.Route)
 	}
+
 	return nil
 }
 
@@ -448,27 +511,34 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 	key := func(name, field string) registration.Key {
 		return registration.Key{Name: name, Field: field, Channel: string(channel)}
 	}
+
 	variable := "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
 	limits := slices.DeleteFunc(slices.Clone(cfg.RateLimits), func(l RateLimit) bool { return l.Channel != "" && !store.Covers(string(l.Channel), string(channel)) })
+
 	var route Route
 	if p.Route != nil {
 		route = *p.Route
 	}
+
 	var failover, accounts, rates []string
 	for _, m := range route.Failover {
 		failover = append(failover, m.Name)
 	}
+
 	for _, m := range route.Accounts {
 		accounts = append(accounts, m.Name)
 	}
+
 	for _, m := range append(p.members(), p) {
 		if m.RateShared {
 			rates = append(rates, fmt.Sprintf("%s=%v", m.Name, m.RatePerSecond))
 		}
 	}
+
 	if route.ForTenant != nil {
 		accounts = append(accounts, "*") // the function itself cannot be compared
 	}
+
 	all := []registration.Setting{
 		registration.Unordered(key(variable+"_TENANTS", "Route.ForTenant"), accounts...),
 		registration.New(key(variable+"_ALLOW_DUPLICATES", "Route.AllowDuplicates"), route.AllowDuplicates),
@@ -481,6 +551,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 		registration.New(key("WorkerConfig.Prepare", ""), cfg.prepares()),
 		registration.New(key("WorkerConfig.Resolve", ""), cfg.resolves()),
 	}
+
 	if p.Route != nil { // a single provider has no name
 		all = append(all, registration.New(key(variable, "Route.Failover"), failover...))
 	}
@@ -498,12 +569,15 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 type Route struct {
 	// Failover lists the providers that all tenants share, in order of preference. It must not be empty.
 	Failover []ProviderConfig
+
 	// Accounts lists providers that are used only when ForTenant names them. A route has at most 1,000 providers in all.
 	Accounts []ProviderConfig
+
 	// ForTenant, if set, returns the name of the only provider that a tenant may use, or "" for the Failover list. If it
 	// returns an unknown name or panics, the tenant's jobs wait as for a misconfigured provider. It blocks the whole worker
 	// while it runs, so it must do no I/O. Its result is reused for a second.
 	ForTenant func(tenant string) string
+
 	// AllowDuplicates also fails over after a call that may have been accepted, such as a timeout or HTTP 500.
 	AllowDuplicates bool
 }
@@ -524,6 +598,7 @@ func (r Route) withDefaults(channel ProviderConfig) *Route {
 			p.Deduplicates = p.deduplicates() && !r.AllowDuplicates
 		}
 	}
+
 	return &r
 }
 
@@ -537,11 +612,13 @@ func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {
 	case len(r.Accounts) > 0 && r.ForTenant == nil:
 		return invalid(field+".Accounts", "must not be set without ForTenant")
 	}
+
 	for i, p := range all {
 		item := fmt.Sprintf("%s.Failover[%d]", field, i)
 		if i >= len(r.Failover) {
 			item = fmt.Sprintf("%s.Accounts[%d]", field, i-len(r.Failover))
 		}
+
 		switch {
 		case !providerName.MatchString(p.Name):
 			return invalid(item+".Name", "must be 1 to 64 letters, digits, underscores, dots or hyphens, starting with a letter")
@@ -550,10 +627,12 @@ func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {
 		case p.Route != nil:
 			return invalid(item+".Route", "must not be set inside a route")
 		}
+
 		if err := cfg.validateProvider(item, p); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -67,6 +67,7 @@ func (req *request) usePrimaryKeys(ctx context.Context, jobs []notifyq.Job) {
 		if j.FallbackFor == uuid.Nil {
 			continue
 		}
+
 		if listed := slices.IndexFunc(jobs, func(other notifyq.Job) bool { return other.ID == j.FallbackFor }); listed >= 0 {
 			j.IdempotencyKey = jobRow{Job: jobs[listed]}.Key()
 		} else if primary, err := req.client.Get(ctx, j.FallbackFor); err == nil { // retention may have deleted it
@@ -110,6 +111,7 @@ func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool
 	if further {
 		budget = longScan
 	}
+
 	var jobs []notifyq.Job
 	for {
 		p.Limit = perPage - len(jobs)
@@ -119,14 +121,17 @@ func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool
 		if len(jobs) > 0 && p.Search != "" {
 			budget = pageScan
 		}
+
 		if err != nil || page.Next == "" || len(jobs) >= perPage || time.Since(started) >= budget {
 			page.Jobs = jobs
 			if len(jobs) >= perPage {
 				page.ScannedTo = time.Time{}
 			}
+
 			for i := range jobs {
 				req.hideFreeText(&jobs[i])
 			}
+
 			req.usePrimaryKeys(ctx, jobs)
 			return page, err
 		}
@@ -154,6 +159,7 @@ func (s *site) activity(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	f.Params.Cursor = req.r.URL.Query().Get("cursor")
 	var found part[notifyq.Page]
 	if len(f.Errors) == 0 {
@@ -164,6 +170,7 @@ func (s *site) activity(req *request) error {
 			return err
 		}
 	}
+
 	page := activityPage{
 		filter:    f,
 		Jobs:      req.rowsOf(found.Value.Jobs),
@@ -172,6 +179,7 @@ func (s *site) activity(req *request) error {
 		At:        found.At,
 		ScannedTo: found.Value.ScannedTo,
 	}
+
 	req.render(f.status(), "activity", "Activity", page)
 	return nil
 }
@@ -181,10 +189,12 @@ func (s *site) applyFilter(req *request) error {
 	if err := req.form(); err != nil {
 		return err
 	}
+
 	f := parseFilter(req.r.PostForm)
 	text := f.text("error")
 	if mask.Key(text, "") != text {
 		text = maskedText(text)
 	}
+
 	return req.redirect(f.URL("activity", "error", text))
 }

@@ -84,19 +84,23 @@ func (e auditRow) Subject() string {
 			parts = append(parts, kind+" "+name)
 		}
 	}
+
 	add("Channel", string(e.Channel))
 	add("Category", e.Category)
 	add("Endpoint", e.Endpoint)
 	add("Key", e.KeyName)
 	add("User", maskedReason(e.User))
+
 	if e.EventID != uuid.Nil {
 		add("Event", e.EventID.String())
 	}
+
 	if counts := actionLabels[e.Action].counts; counts != "" {
 		parts = append(parts, count(e.Affected, counts))
 	} else if e.Affected > 1 {
 		parts = append(parts, number(e.Affected)+" affected")
 	}
+
 	return strings.Join(parts, ", ")
 }
 
@@ -136,21 +140,25 @@ func (s *site) audit(req *request) error {
 		Next:   query.Get("cursor"),
 		Paged:  isLaterPage(query),
 	}
+
 	for _, name := range []string{"tenant", "action", "actor"} {
 		if value := query.Get(name); value != "" {
 			page.Set(name, value)
 		}
 	}
+
 	err := page.load(req)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(strings.ToLower(invalid.Field)) {
 		page.Errors[strings.ToLower(invalid.Field)] = invalid.Field + " " + invalid.Rule + "."
 	} else if err != nil {
 		return err
 	}
+
 	for i := range page.Entries {
 		e := &page.Entries[i]
 		e.User = req.visibleUser(e.Tenant, e.User)
 	}
+
 	req.render(page.status(), "audit", "Audit log", page)
 	return nil
 }
@@ -165,9 +173,11 @@ func (p *auditPage) load(req *request) error {
 			Limit:  perPage - len(p.Entries),
 			Cursor: p.Next,
 		})
+
 		for i := range found {
 			p.Entries = append(p.Entries, auditRow{found[i]})
 		}
+
 		p.Next = next
 		if err != nil {
 			return err

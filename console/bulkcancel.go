@@ -43,11 +43,13 @@ func (s *site) countCancel(req *request) error {
 	if len(f.Errors) > 0 {
 		return req.redirect(f.URL("activity"))
 	}
+
 	page := cancelPage{filter: f}
 	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, DryRun: true})
 	if err != nil {
 		return err
 	}
+
 	req.render(http.StatusOK, "cancel", "Cancel "+page.Matched()+"?", page)
 	return nil
 }
@@ -59,19 +61,23 @@ func (s *site) cancelMany(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	f := parseFilter(req.r.URL.Query())
 	form := req.r.PostForm
 	f.Params.Error = form.Get("group")
 	f.Params.Cursor = form.Get("cursor")
+
 	f.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
 	if err != nil || len(f.Errors) > 0 || (f.Has("like") && f.Params.Error == "") {
 		return errNotCounted
 	}
+
 	page := cancelPage{filter: f, Done: true}
 	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, Operation: op})
 	if err != nil {
 		return err
 	}
+
 	s.shared.invalidate()
 	req.render(http.StatusOK, "cancel", page.affected()+" cancelled", page)
 	return nil

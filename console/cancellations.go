@@ -52,6 +52,7 @@ func statusFigures(jobs map[notifyq.Status]int64) []figure {
 func withRoutine(all []figure, digested, unneeded int64) []figure {
 	cancelled := &all[len(all)-1]
 	cancelled.Count = max(0, cancelled.Count-digested-unneeded) // the counts come from different queries
+
 	if digested > 0 {
 		all = append(all, figure{badge{"In digests", "open"}, notifyq.StatusCancelled, digested, ""})
 	}

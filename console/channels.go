@@ -55,6 +55,7 @@ func (o *overview) channelRows(viewer Viewer) []channelRow {
 			worst[p.Channel] = badge{text, levels[p.Level].Class}
 		}
 	}
+
 	rows := make([]channelRow, len(o.Health.Channels))
 	for i, c := range o.Health.Channels {
 		fallback := badge{"active", "good"}
@@ -66,8 +67,10 @@ func (o *overview) channelRows(viewer Viewer) []channelRow {
 		case c.Workers == 0 && viewer.Tenant == nil:
 			fallback = badge{"no worker", "off"}
 		}
+
 		rows[i] = channelRow{ChannelState: c, State: cmp.Or(worst[c.Channel], worst[""], fallback)}
 	}
+
 	return rows
 }
 
@@ -99,6 +102,7 @@ func (s *site) channels(req *request) error {
 	if o.down {
 		return errDatabase
 	}
+
 	page := channelsPage{overview: o, Channels: o.channelRows(req.viewer)}
 	page.ShownHolds, page.MoreHolds = truncate(o.Holds.Value, maxHolds)
 	req.render(http.StatusOK, "channels", "Channels and workers", page)
@@ -118,8 +122,10 @@ func (s *site) changeChannel(req *request, change func(ctx context.Context, chan
 	if err != nil {
 		return err
 	}
+
 	if err := change(req.ctx(), notifyq.Channel(req.r.PathValue("channel")), op); err != nil {
 		return err
 	}
+
 	return req.done("channels", notice)
 }

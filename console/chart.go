@@ -97,6 +97,7 @@ func (c *chart) scale(peak, intervals float64, label func(float64) string) (top 
 	for i := 0; step*intervals < peak; i++ {
 		step *= [...]float64{2, 2.5, 2}[i%3] // 1, 2, 5, 10, 20, ...
 	}
+
 	top = step * max(math.Ceil(peak/step), 1)
 	for value := 0.0; value <= top; value += step {
 		c.YAxis = append(c.YAxis, tick{At: percent(1 - value/top), Text: label(value)})
@@ -119,9 +120,11 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 				Minor: len(c.XAxis)%2 == 1,
 			})
 		}
+
 		if t.Attempts() == 0 {
 			continue
 		}
+
 		b := bar{X: x, Tooltip: at.Format("Jan 2 15:04 UTC"), Partial: i == len(s.steps)-1}
 		items := legend(t)
 		y := percent(1)
@@ -133,6 +136,7 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 				b.Segments = append(b.Segments, segment{items[layer].Class, y, height})
 			}
 		}
+
 		c.Bars = append(c.Bars, b)
 	}
 }
@@ -168,6 +172,7 @@ func (s *timeSeries) Sparkline() sparkline {
 		}
 		return "M0 20" + path.String() + "V20z"
 	}
+
 	return sparkline{
 		Width:   len(s.steps),
 		Failed:  area(tally.Attempts),

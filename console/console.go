@@ -38,19 +38,25 @@ type Options struct {
 	// Viewer authenticates a request. Returning an error denies access. It is required: if it is nil, access to every page
 	// is denied.
 	Viewer func(r *http.Request) (Viewer, error)
+
 	// Refused writes the response when access is denied, for example a redirect to your sign-in page. The default is a 403
 	// page.
 	Refused func(w http.ResponseWriter, r *http.Request, err error)
+
 	// SignOut is the URL that the "Sign out" button posts to, relative to the console's root. If it is empty, the button
 	// is hidden.
 	SignOut string
+
 	// Name identifies the installation, such as "production". It appears in every page's title and header.
 	Name string
+
 	// RequireReason rejects changes that have no reason. Revealing personal data always requires one.
 	RequireReason bool
+
 	// Origins lists the console's public origins, such as "https://ops.example.com". Set it if a reverse proxy rewrites
 	// the Host header; otherwise cross-origin (CSRF) protection may reject form submissions.
 	Origins []string
+
 	// Logger receives errors. The default is slog.Default().
 	Logger *slog.Logger
 }
@@ -60,16 +66,21 @@ type Options struct {
 type Viewer struct {
 	// Actor identifies the user in the audit log. It is required.
 	Actor string
+
 	// MayOperate allows the user to make changes, such as redriving jobs, pausing channels and erasing recipients.
 	MayOperate bool
+
 	// Tenant, if set, limits the user to that tenant's jobs and hides details of operators and workers. If it is nil,
 	// the user sees all tenants.
 	Tenant *string
+
 	// NoReveal prevents the user from revealing recipients, payloads and unmasked errors.
 	NoReveal bool
+
 	// MayViewUsers shows the people that package users stores, with their contacts, preferences and notices. The console's
 	// client must be the one that was given to users.New, or App.Queue.
 	MayViewUsers bool
+
 	// AllTenants confirms that a nil Tenant is intended. It is ignored if Tenant is set.
 	AllTenants bool
 }
@@ -82,6 +93,7 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
+
 	o.Logger = guard.Logger(o.Logger)
 	s := &site{
 		client:  client,
@@ -90,15 +102,18 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 		mux:     http.NewServeMux(),
 		shared:  newShared(client, o.Logger),
 	}
+
 	for _, origin := range o.Origins {
 		if err := s.cross.AddTrustedOrigin(origin); err != nil {
 			o.Logger.Error("console.origin_unusable", "error", err)
 		}
 	}
+
 	s.cross.SetDenyHandler(http.HandlerFunc(s.rejectCrossOrigin))
 	for pattern, serve := range s.routes() {
 		s.mux.HandleFunc(pattern, s.authenticated(serve))
 	}
+
 	s.mux.HandleFunc("GET /assets/{file}", s.asset)
 	s.mux.HandleFunc("/", s.authenticated(func(*request) error { return errNoPage }))
 	return secured(s.cross.Handler(s.mux))
@@ -276,15 +291,19 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 			s.fail(&request{site: s, w: w, r: r}, errRefused)
 			return
 		}
+
 		s.warnIfUnrestricted(r.Context(), viewer)
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
+
 		req := &request{site: s, w: w, viewer: viewer, client: s.client}
 		if viewer.Tenant != nil {
 			req.client = s.client.ForTenant(*viewer.Tenant)
 		}
+
 		ctx, req.warnings = req.client.WithWarnings(ctx)
 		req.r = r.WithContext(ctx)
+
 		if r.URL.Query().Has("done") { // another process may have made the change
 			s.shared.invalidate()
 		}
@@ -310,6 +329,7 @@ func (s *site) viewer(r *http.Request) (Viewer, error) {
 	if s.options.Viewer == nil {
 		return Viewer{}, errNoActor
 	}
+
 	viewer, err := s.options.Viewer(r)
 	if err == nil && viewer.Actor == "" {
 		err = errNoActor

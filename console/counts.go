@@ -35,16 +35,20 @@ func (c *counts) latest(ctx context.Context) part[notifyq.Stats] {
 		c.refreshing = make(chan struct{})
 		go c.refresh(context.WithoutCancel(ctx)) // outlives the request that started it
 	}
+
 	refreshing := c.refreshing
 	c.mu.Unlock()
+
 	if refreshing != nil {
 		select {
 		case <-refreshing:
 		case <-time.After(countsWait):
 		}
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	return c.last
 }
 
@@ -53,9 +57,11 @@ func (c *counts) refresh(ctx context.Context) {
 	counted := loadInBackground(ctx, c.log, c.query)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if !counted.Unavailable {
 		c.last = counted
 	}
+
 	c.expires = started.Add(max(overviewAge, 10*time.Since(started))) // count for at most a tenth of the time
 	close(c.refreshing)
 	c.refreshing = nil

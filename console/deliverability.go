@@ -29,14 +29,17 @@ func (s *site) deliverability(req *request) error {
 	for _, name := range []string{"status", "error", "like", "deliveryState"} { // only the activity list has these filters
 		query.Del(name)
 	}
+
 	if query.Get("group")+query.Get("since")+query.Get("until") == "" {
 		query.Set("since", time.Now().UTC().AddDate(0, 0, -deliverabilityDays).Format("2006-01-02T15:04"))
 	}
+
 	page := deliverabilityPage{filter: parseFilter(query), By: "tenant"}
 	page.Params.Cursor = query.Get("cursor")
 	if by := query.Get("by"); by == "group" || by == "category" {
 		page.By = by
 	}
+
 	if p := page.Params; len(page.Errors) == 0 {
 		var err error
 		page.Counts, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.DeliverabilityPage, error) {
@@ -52,14 +55,17 @@ func (s *site) deliverability(req *request) error {
 				Cursor:     p.Cursor,
 			})
 		})
+
 		if err := page.recordInvalid(err); err != nil {
 			return err
 		}
 	}
+
 	if items := page.Counts.Value.Items; len(items) > maxDeliverabilityRows {
 		page.Counts.Value.Items = items[:maxDeliverabilityRows]
 		page.Omitted = len(items) - maxDeliverabilityRows
 	}
+
 	req.render(page.status(), "deliverability", "Deliverability", page)
 	return nil
 }

@@ -19,11 +19,13 @@ func (s *site) endpoints(req *request) error {
 	if o.down {
 		return errDatabase
 	}
+
 	stats := req.cache().counts.latest(req.ctx())
 	all := make([]endpoint, len(o.Endpoints.Value))
 	for i, status := range o.Endpoints.Value {
 		all[i] = endpoint{status}
 	}
+
 	slices.SortStableFunc(all, func(a, b endpoint) int { return cmp.Compare(a.urgency(), b.urgency()) })
 	req.render(http.StatusOK, "receivers", "Webhook endpoints", struct {
 		Unavailable bool
@@ -76,6 +78,7 @@ func (s *site) endpointFrom(req *request) (*endpoint, error) {
 	if o.down {
 		return nil, errDatabase
 	}
+
 	i := slices.IndexFunc(o.Endpoints.Value, func(r notifyq.EndpointStatus) bool { return r.Name == endpointName(req) })
 	if i < 0 {
 		return nil, nil //nolint:nilnil // the endpoint is optional
@@ -98,12 +101,14 @@ func (s *site) enableEndpoint(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	p := notifyq.EnableParams{
 		Name:      endpointName(req),
 		Limit:     maxEnabled,
 		PerSecond: f.rate(),
 		Operation: f.operation(req),
 	}
+
 	if len(f.Errors) == 0 {
 		back, err := req.client.EnableEndpoint(req.ctx(), p)
 		if err == nil {
@@ -112,9 +117,11 @@ func (s *site) enableEndpoint(req *request) error {
 			}
 			return req.done(eventsOf(p.Name), "enabled")
 		}
+
 		if err := f.recordInvalid(err); err != nil {
 			return missing(err, errNoEndpoint)
 		}
 	}
+
 	return s.showParkedEvents(req, f)
 }

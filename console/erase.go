@@ -34,6 +34,7 @@ func (s *site) eraseRecipient(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	p := notifyq.EraseParams{Recipient: f.text("Recipient"), Tenant: f.Get("Tenant")}
 	page := erasePage{formData: f, Who: p.Recipient, Scope: "all tenants", tenant: optional(p.Tenant)}
 	switch {
@@ -42,6 +43,7 @@ func (s *site) eraseRecipient(req *request) error {
 	case p.Tenant != "":
 		page.Scope = tenantScope(p.Tenant)
 	}
+
 	return req.erase(req.client, p, page)
 }
 
@@ -51,10 +53,12 @@ func (s *site) eraseJobRecipient(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	id, err := req.jobID()
 	if err != nil {
 		return err
 	}
+
 	job, err := req.client.Get(req.ctx(), id)
 	if err != nil {
 		return err
@@ -62,18 +66,21 @@ func (s *site) eraseJobRecipient(req *request) error {
 	if !job.ErasedAt.IsZero() {
 		return errErased
 	}
+
 	page := erasePage{
 		formData: f,
 		Who:      maskedRecipient(job.Recipient),
 		Scope:    tenantScope(job.Tenant),
 		tenant:   &job.Tenant,
 	}
+
 	client := s.client.ForTenant(job.Tenant)
 	if job.Tenant == "" && req.viewer.Tenant == nil && req.holdsAllJobs(client, job.Recipient) {
 		client = s.client // also scrubs the reasons for pauses and other global operations
 		page.Scope = "all tenants"
 		page.tenant = nil
 	}
+
 	return req.erase(client, notifyq.EraseParams{Recipient: job.Recipient}, page)
 }
 
@@ -105,10 +112,12 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 		title = "Recipient erased"
 		defer req.shared.invalidate()
 	}
+
 	page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: p.Recipient})
 	if err != nil {
 		return err
 	}
+
 	p.DryRun = !page.Done
 	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string { return mask.Key(req.visibleUser(tenant, id), p.Recipient) })
 	erased, err := client.Erase(ctx, p)
@@ -120,9 +129,11 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 	if err != nil {
 		return err
 	}
+
 	if page.Done && erased.InFlight > 0 {
 		title = "The erasure is incomplete"
 	}
+
 	page.Result = &erased
 	req.render(http.StatusOK, "erase", title, page)
 	return nil

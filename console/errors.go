@@ -67,6 +67,7 @@ func (s *site) fail(req *request, err error) {
 		s.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
 		known = errDatabase
 	}
+
 	req.render(known.status, "failure", known.title, known)
 }
 

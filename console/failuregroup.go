@@ -29,23 +29,28 @@ func (req *request) findFailureGroup(token string) (string, notifyq.Channel, err
 	if err != nil {
 		return "", "", errNoGroup
 	}
+
 	job, err := req.client.Get(req.ctx(), id)
 	if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
 		return "", "", err
 	}
+
 	matches := func(group string) bool { // an empty group would select every job
 		return group != "" && (!hashed || failureToken(id, group) == token)
 	}
+
 	if group := failureGroup(&job); matches(group) {
 		return group, job.Channel, nil
 	}
 	if !hashed {
 		return "", "", errNoGroup
 	}
+
 	groups, err := req.knownFailureGroups(id)
 	if i := slices.IndexFunc(groups, matches); i >= 0 {
 		return groups[i], job.Channel, nil
 	}
+
 	return "", "", cmp.Or[error](err, errNoGroup)
 }
 
@@ -55,9 +60,11 @@ func (req *request) knownFailureGroups(id uuid.UUID) (groups []string, err error
 	if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
 		return nil, err
 	}
+
 	for i := range attempts {
 		groups = append(groups, errorkind.Of(attempts[i].Error))
 	}
+
 	latest, err := req.client.Failures(req.ctx(), notifyq.FailuresParams{})
 	for _, kind := range latest.Kinds {
 		groups = append(groups, kind.Error)

@@ -33,6 +33,7 @@ func (s *site) failures(req *request) error {
 	for i, kind := range shown {
 		kinds[i] = failureKind{kind, causeOf(kind.Error), req.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == ""}
 	}
+
 	req.render(http.StatusOK, "failures", "Failures", struct {
 		Unavailable bool
 		At          time.Time

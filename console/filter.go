@@ -29,6 +29,7 @@ func parseFilter(values url.Values) *filter {
 			f.Set(name, value)
 		}
 	}
+
 	f.Params = notifyq.ListParams{
 		Status:         notifyq.Status(strings.ToUpper(f.text("status"))),
 		Channel:        notifyq.Channel(f.text("channel")),
@@ -41,6 +42,7 @@ func parseFilter(values url.Values) *filter {
 		DeliveryState:  notifyq.DeliveryState(strings.ToLower(f.text("deliveryState"))),
 		ScheduledUntil: f.time("scheduledUntil"),
 	}
+
 	return f
 }
 
@@ -53,6 +55,7 @@ func (req *request) filter() (*filter, error) {
 	if !f.Has("like") {
 		return f, nil
 	}
+
 	var err error
 	f.Params.Error, f.groupChannel, err = req.findFailureGroup(f.text("like"))
 	return f, err
@@ -87,12 +90,14 @@ func (f *filter) URL(page string, pairs ...string) string {
 	for name := range f.Values {
 		query.Set(name, f.Get(name))
 	}
+
 	for ; len(pairs) > 1; pairs = pairs[2:] {
 		query.Del(pairs[0])
 		if pairs[1] != "" {
 			query.Set(pairs[0], pairs[1])
 		}
 	}
+
 	return strings.TrimSuffix(page+"?"+query.Encode(), "?")
 }
 

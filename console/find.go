@@ -31,26 +31,31 @@ func (s *site) find(req *request) error {
 	if err := req.form(); err != nil {
 		return err
 	}
+
 	f, cursor := found{Query: strings.TrimSpace(req.r.PostForm.Get("q")), Paged: isLaterPage(req.r.PostForm)}, req.r.PostForm.Get("cursor")
 	if f.Query == "" {
 		return s.searchForm(req)
 	}
+
 	page, err := req.list(req.ctx(), notifyq.ListParams{Search: f.Query, Cursor: cursor}, cursor != "")
 	if err != nil && (cursor != "" || !isInvalid(err)) { // an invalid term matches no job
 		return err
 	}
+
 	if cursor == "" {
 		f.Users, _, err = req.findUsers(nil, person.ListParams{Search: f.Query})
 		if err != nil {
 			return err
 		}
 	}
+
 	if len(f.Users) == 1 && !slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != f.Users[0].ID || j.Tenant != f.Users[0].Tenant }) {
 		return req.redirect(f.Users[0].URL())
 	}
 	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && f.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
+
 	f.Jobs = req.rowsOf(page.Jobs)
 	f.Next = page.Next
 	f.ScannedTo = page.ScannedTo

@@ -50,11 +50,13 @@ func (f formData) time(field string) time.Time {
 	if text == "" {
 		return time.Time{}
 	}
+
 	for _, layout := range []string{"2006-01-02T15:04", "2006-01-02T15:04:05"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t
 		}
 	}
+
 	f.Errors[field] = "Use the format 2026-12-31 23:59."
 	return time.Time{}
 }

@@ -58,6 +58,7 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 		}
 		page.Tenant = *own
 	}
+
 	group := req.client.Group(page.Name)
 	switch {
 	case page.AllTenants && page.Tenant != "":
@@ -76,14 +77,17 @@ func (s *site) group(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(req.ctx(), progressTimeout)
 	defer cancel()
+
 	page.GroupProgress, err = group.Progress(grouppolicy.WithoutAdvice(ctx))
 	if errors.Is(err, notifyq.ErrNotFound) || isInvalid(err) {
 		s.listGroups(req, page)
 		req.render(http.StatusOK, "groups", "Groups", page)
 		return nil
 	}
+
 	logMissing(s.options.Logger, err)
 	page.Unavailable = err != nil
 	page.Cancellations = req.groupCancellations(page)
@@ -96,10 +100,12 @@ func (req *request) groupCancellations(page *groupPage) part[store.Cancellations
 	if unknown := page.Cancelled > page.Digested; !unknown || page.Total > maxRefreshedJobs {
 		return part[store.Cancellations]{Unavailable: unknown}
 	}
+
 	key := store.GroupKey{Tenant: page.Tenant, Name: page.Name}
 	if page.AllTenants {
 		key.Tenant = store.AllTenants
 	}
+
 	return loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (store.Cancellations, error) {
 		c := core.Of(req.client)
 		counts, err := c.Store.GroupCancellations(ctx, c.Pool, key)
@@ -114,15 +120,18 @@ func (s *site) listGroups(req *request, page *groupPage) {
 		Prefix: cmp.Or(query.Get("prefix"), page.Name),
 		Cursor: query.Get("cursor"),
 	}
+
 	page.Browse = params.Prefix+params.Cursor+query.Get("tenant") != ""
 	if !page.Browse {
 		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
 	}
+
 	page.Listed = loadOne(req.ctx(), s.options.Logger, func(ctx context.Context) ([]notifyq.GroupSummary, error) {
 		groups, next, err := req.client.ListGroups(ctx, params)
 		if isInvalid(err) { // no group has such a name
 			return nil, nil
 		}
+
 		if next != "" {
 			page.Next = "?" + url.Values{
 				"tenant": {params.Tenant},
@@ -178,14 +187,17 @@ func (req *request) changeGroup(change func(context.Context, notifyq.Group, noti
 	if err != nil {
 		return err
 	}
+
 	op, err := req.operation()
 	if err != nil {
 		return err
 	}
+
 	notice, err := change(req.ctx(), group, op)
 	if err != nil {
 		return err
 	}
+
 	return req.done("groups"+page.Query(), notice)
 }
 
@@ -223,9 +235,11 @@ func (p *groupPage) Figures() []figure {
 		notifyq.StatusDeadLettered: int64(p.DeadLettered),
 		notifyq.StatusCancelled:    int64(p.Cancelled),
 	})
+
 	if p.Cancellations.Unavailable {
 		all[len(all)-1].Text = "Cancelled or not needed"
 	}
+
 	return withRoutine(all, int64(p.Digested), p.Cancellations.Value.Unneeded)
 }
 

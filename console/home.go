@@ -39,12 +39,14 @@ func (s *site) home(req *request) error {
 	if i < 0 {
 		return errRange
 	}
+
 	page := &homePage{
 		overview: req.overview(),
 		Ranges:   timeRanges,
 		Range:    timeRanges[i],
 		Charted:  notifyq.Channel(query.Get("channel")),
 	}
+
 	page.Stats.Unavailable, page.Outcomes.Unavailable = true, true
 	page.Reports.Unavailable, page.Cancellations.Unavailable = true, true
 	status := http.StatusOK
@@ -60,6 +62,7 @@ func (s *site) home(req *request) error {
 	default:
 		page.addShared(req.ctx(), req.cache())
 	}
+
 	page.addChannels(page.channelRows(req.viewer), time.Now())
 	req.render(status, "home", "Overview", page)
 	return nil
@@ -71,9 +74,11 @@ func (p *homePage) addShared(ctx context.Context, cache *shared) {
 	if p.Stats.Value.Jobs[notifyq.StatusCancelled] > 0 {
 		p.Cancellations = cache.cancellations.latest(ctx)
 	}
+
 	if !p.ChannelsKnown() {
 		return
 	}
+
 	p.Reports = cache.reports.latest(ctx)
 	for i := range p.Health.Channels {
 		p.Reports.Value.Bounced += p.Health.Channels[i].Reports.Bounced
@@ -100,10 +105,12 @@ func (p *homePage) highestRates(reports func(notifyq.ReportRates) int) string {
 	slices.SortStableFunc(channels, func(a, b notifyq.ChannelState) int { return cmp.Compare(rate(b.Reports), rate(a.Reports)) })
 	channels, _ = truncate(channels, maxRates)
 	texts := make([]string, len(channels))
+
 	for i := range channels {
 		c := &channels[i]
 		texts[i] = share(int64(reports(c.Reports)), int64(c.Reports.Sent)) + " on " + string(c.Channel)
 	}
+
 	return strings.Join(texts, ", ")
 }
 
@@ -113,13 +120,16 @@ func (p *homePage) addChannels(rows []channelRow, now time.Time) {
 	for _, o := range p.Outcomes.Value {
 		sent[o.Channel] += o.Sent
 	}
+
 	slices.SortStableFunc(rows, func(a, b channelRow) int {
 		return cmp.Or(cmp.Compare(a.State.rank(), b.State.rank()), cmp.Compare(sent[b.Channel], sent[a.Channel]))
 	})
+
 	p.Channels, p.MoreChannels = truncate(rows, maxChannels)
 	if p.Outcomes.Unavailable {
 		return
 	}
+
 	p.Series = newTimeSeries(p.Outcomes.Value, p.Charted, p.Range, now)
 	for i := range p.Channels {
 		p.Channels[i].Series = newTimeSeries(p.Outcomes.Value, p.Channels[i].Channel, p.Range, now)
@@ -142,15 +152,18 @@ func (p *homePage) Figures() []figure {
 		last.Note = "in digests, not needed or cancelled"
 		return all
 	}
+
 	all = withRoutine(all, c.Digested, c.Unneeded)
 	if p.Stats.Value.Estimated {
 		return all
 	}
+
 	finished := all[2:len(states)] // from Sent to Cancelled
 	var total int64
 	for _, f := range finished {
 		total += f.Count
 	}
+
 	for i := 0; i < len(finished) && total > 0; i++ {
 		finished[i].Note = share(finished[i].Count, total) + " of finished"
 	}
@@ -171,10 +184,12 @@ func (p *homePage) dueNote() string {
 	if !p.ChannelsKnown() {
 		return ""
 	}
+
 	due := 0
 	for i := range p.Health.Channels {
 		due += p.Health.Channels[i].Due
 	}
+
 	return dueCount(due) + " due now"
 }
 
@@ -182,11 +197,13 @@ func (p *homePage) workersNote() string {
 	if p.Workers.Unavailable {
 		return ""
 	}
+
 	running := 0
 	for i := range p.Workers.Value {
 		if w := &p.Workers.Value[i]; w.Alive && !w.Draining {
 			running++
 		}
 	}
+
 	return count(running, "worker") + " running"
 }

@@ -62,6 +62,7 @@ func (p *jobPage) addDelivery(c shownCause) {
 		p.Causes = append(p.Causes, c)
 		return
 	}
+
 	p.Causes = slices.DeleteFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseSent && p.FallbackID == uuid.Nil })
 	c.Do = "" // the page shows the reports
 	p.Causes = slices.Insert(p.Causes, 0, c)
@@ -150,10 +151,12 @@ func (s *site) revealJob(req *request) error {
 	if req.viewer.NoReveal {
 		return errNoReveal
 	}
+
 	id, err := req.jobID()
 	if err != nil {
 		return err
 	}
+
 	op, err := req.operation()
 	if err != nil {
 		return err
@@ -161,6 +164,7 @@ func (s *site) revealJob(req *request) error {
 	if op.Reason == "" {
 		return errNoReason
 	}
+
 	job, err := req.client.Get(req.ctx(), id)
 	if err != nil {
 		return err
@@ -168,10 +172,12 @@ func (s *site) revealJob(req *request) error {
 	if job.Sensitive {
 		return errSensitive
 	}
+
 	revealed, err := req.client.Reveal(req.ctx(), id, op)
 	if err != nil {
 		return err
 	}
+
 	return req.showJob(&revealed)
 }
 
@@ -190,13 +196,16 @@ func (req *request) changeJob(change func(ctx context.Context, id uuid.UUID, op 
 	if err != nil {
 		return err
 	}
+
 	op, err := req.operation()
 	if err != nil {
 		return err
 	}
+
 	if _, err := change(req.ctx(), id, op); err != nil {
 		return err
 	}
+
 	return req.done("jobs/"+id.String(), notice)
 }
 
@@ -214,10 +223,12 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	if err != nil {
 		return err
 	}
+
 	why, err := req.client.Explain(req.ctx(), id)
 	if err != nil {
 		return err
 	}
+
 	req.hideFreeText(&why.Job)
 	page := jobPage{Job: why.Job, Unmasked: why.Job.Recipient, Revealed: revealed != nil}
 	page.Similar = groupURL(page.Status, page.Channel, id, failureGroup(&why.Job))
@@ -231,11 +242,14 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 			page.Causes = append(page.Causes, c)
 		}
 	}
+
 	keyed := []notifyq.Job{why.Job}
 	req.usePrimaryKeys(req.ctx(), keyed)
+
 	if key := jobtext.CallerKey(keyed[0].IdempotencyKey); key != page.IdempotencyKey {
 		page.CallerKey = key
 	}
+
 	if revealed != nil {
 		page.reveal(revealed, req.w.Header())
 	} else {
@@ -245,9 +259,11 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		page.Warning, page.Digest.Key = maskedText(page.Warning), mask.Key(page.Digest.Key, why.Job.Recipient)
 		page.User, page.CallerKey = mask.Key(page.User, why.Job.Recipient), mask.Key(page.CallerKey, why.Job.Recipient)
 	}
+
 	page.Timeline = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]timelineEntry, error) {
 		return req.timeline(ctx, &why.Job, revealed != nil)
 	})
+
 	req.render(http.StatusOK, "job", string(why.Job.Channel)+" to "+maskedRecipient(why.Job.Recipient), &page)
 	return nil
 }
@@ -268,6 +284,7 @@ func (m *shownMessage) reveal(r *notifyq.Revealed, header http.Header) {
 		m.addSource("Rendered JSON", r.Message)
 		m.addSource("Stored JSON", r.Payload)
 	}
+
 	var short shortMessage
 	channel, _, _ := strings.Cut(string(r.Job.Channel), ".") // a digest's summary is a valid email on every channel
 	if mail, err := mailpreview.Parse(r.Message); err == nil && !slices.Contains([]string{"SMS", "PUSH", "CHAT"}, channel) {
@@ -297,6 +314,7 @@ func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 	if c.Code == notifyq.CauseCancelled && c.By == "" && isUnneeded(job) { // the timeline has the reason in words
 		shown.Reason = ""
 	}
+
 	switch c.Code { //nolint:exhaustive // other causes need no link
 	case notifyq.CauseGroupPaused:
 		return shownCause{*c, "groups" + groupQuery(job.Tenant, job.Group), "View the group"}
@@ -320,6 +338,7 @@ func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 			shown.To = "View the error"
 		}
 	}
+
 	if req.viewer.Tenant != nil { // these links need access to all tenants
 		shown.Link = ""
 	}

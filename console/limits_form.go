@@ -25,18 +25,22 @@ func newLimitsForm(l notifyq.TenantLimits) limitsForm {
 			f.Set(field, strconv.FormatFloat(value, 'f', -1, 64))
 		}
 	}
+
 	set("RatePerSecond", l.RatePerSecond)
 	set("Backlog", float64(l.Backlog))
 	set("BacklogReserve", float64(l.BacklogReserve))
 	set("Horizon", l.Horizon.Seconds()/secondsPerDay)
 	set("Weight", float64(l.Weight))
+
 	for _, c := range capFields(&l.Caps) {
 		set(c.Name, float64(*c.Value))
 	}
+
 	f.Set("Exempt", strings.Join(l.Exempt, ", "))
 	if l.CountCopies {
 		f.Set("CountCopies", "on")
 	}
+
 	for i, channel := range append(slices.Sorted(maps.Keys(l.Quotas)), "") {
 		row := strconv.Itoa(i)
 		f.Set("Channel"+row, string(channel))
@@ -88,25 +92,30 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 		BacklogReserve: int(f.integer("BacklogReserve", 32)),
 		Weight:         int(f.integer("Weight", 32)),
 	}
+
 	for _, c := range capFields(&l.Caps) {
 		*c.Value = f.integer(c.Name, 64)
 	}
+
 	l.CountCopies = f.Has("CountCopies")
 	l.Exempt = strings.Fields(strings.ReplaceAll(f.Get("Exempt"), ",", " "))
 	if days := f.decimal("Horizon", math.MaxInt16); days > 0 {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}
+
 	rows := f.QuotaRows()
 	for i, row := range rows {
 		channel := notifyq.Channel(f.text("Channel" + row))
 		if i == len(rows)-1 { // the other rows hold stored names
 			channel = f.channel("Channel" + row)
 		}
+
 		q := notifyq.Quota{
 			Daily:   f.integer("Daily"+row, 64),
 			Monthly: f.integer("Monthly"+row, 64),
 			Reserve: f.integer("Reserve"+row, 64),
 		}
+
 		switch {
 		case q == notifyq.Quota{}:
 		case channel == "" || l.Quotas[channel] != notifyq.Quota{}:
@@ -115,6 +124,7 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 			l.Quotas[channel] = q
 		}
 	}
+
 	return l
 }
 

@@ -21,6 +21,7 @@ func maskedRecipient(recipient string) string {
 	if i := strings.LastIndexByte(recipient, '<'); i >= 0 && strings.HasSuffix(recipient, ">") && mailbox.MatchString(recipient[i+1:len(recipient)-1]) {
 		recipient = recipient[i+1 : len(recipient)-1] // drops the display name
 	}
+
 	switch mail := mailbox.FindStringSubmatch(recipient); {
 	case recipient == "":
 		return "erased"

@@ -13,10 +13,12 @@ func (s *site) newRedrive(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	form := f.RedriveForm()
 	if !f.Has("channel") {
 		form.Set("Channel", string(f.groupChannel))
 	}
+
 	showNewRedrive(req, formData{Values: form}, nil)
 	return nil
 }
@@ -35,6 +37,7 @@ func (s *site) startRedrive(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	p := f.redrive()
 	p.Operation = f.operation(req)
 	if len(f.Errors) == 0 {
@@ -42,10 +45,12 @@ func (s *site) startRedrive(req *request) error {
 		if err == nil {
 			return req.done("redrives/"+r.ID.String(), "started")
 		}
+
 		if err := f.recordInvalid(err); err != nil {
 			return err
 		}
 	}
+
 	return offerRedrive(req, f, p)
 }
 
@@ -71,6 +76,7 @@ func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error 
 		showNewRedrive(req, f, nil)
 		return nil
 	}
+
 	p.DryRun = true
 	p.Operation = notifyq.Operation{}
 	counted, err := req.client.StartRedrive(req.ctx(), p)
@@ -82,6 +88,7 @@ func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error 
 	default:
 		showNewRedrive(req, f, &redrive{counted})
 	}
+
 	return nil
 }
 
@@ -96,6 +103,7 @@ func showNewRedrive(req *request, f formData, counted *redrive) {
 		status = http.StatusBadRequest
 		title = "Correct the highlighted fields"
 	}
+
 	req.render(status, "newredrive", title, struct {
 		formData
 		Counted *redrive

@@ -106,9 +106,11 @@ func newShared(client *notifyq.Client, log *slog.Logger) *shared {
 	s.reports.load = func(ctx context.Context) part[store.RecentReports] {
 		return loadOne(ctx, log, recentReports(client))
 	}
+
 	s.cancellations.load = func(ctx context.Context) part[store.Cancellations] {
 		return loadOne(ctx, log, cancellations(client))
 	}
+
 	for _, period := range timeRanges {
 		query := func(ctx context.Context) ([]notifyq.Outcomes, error) {
 			return client.Outcomes(ctx, notifyq.OutcomesParams{Since: period.start(time.Now()), Step: period.step})
@@ -143,8 +145,10 @@ func (c *cached[T]) latest(ctx context.Context) T {
 		c.started = time.Now()
 		c.last = sync.OnceValue(func() T { return c.load(context.WithoutCancel(ctx)) }) // outlives the request that started it
 	}
+
 	last := c.last
 	c.mu.Unlock()
+
 	return last()
 }
 

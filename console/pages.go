@@ -24,6 +24,7 @@ func parsePages() pages {
 	if err != nil {
 		panic(err)
 	}
+
 	all := pages{}
 	for _, entry := range entries {
 		name, _ := strings.CutSuffix(entry.Name(), ".html")
@@ -43,6 +44,7 @@ func (s *site) asset(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+
 	if r.URL.RawQuery == assetVersion {
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
 	}

@@ -34,11 +34,13 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 	if err != nil {
 		return err
 	}
+
 	p := notifyq.ParkedParams{Endpoint: endpointName(req), Limit: parkedPerPage, Cursor: query.Get("from")}
 	page, err := req.client.ListParked(req.ctx(), p)
 	if err != nil {
 		return err
 	}
+
 	parked := len(page.Events)
 	if page.Next != "" {
 		more, err := req.client.ListParked(req.ctx(), notifyq.ParkedParams{
@@ -51,10 +53,12 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 		}
 		parked += len(more.Events)
 	}
+
 	events := make([]parkedEvent, len(page.Events))
 	for i := range page.Events {
 		events[i] = parkedEvent{page.Events[i]}
 	}
+
 	left, _ := strconv.ParseUint(query.Get("left"), 10, 31) // untrusted, but only displayed as a number
 	status := http.StatusOK
 	title := "Parked events"
@@ -64,6 +68,7 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 	if len(f.Errors) > 0 {
 		status = http.StatusBadRequest
 	}
+
 	req.render(status, "heldevents", title, struct {
 		formData
 		Name    string
@@ -76,6 +81,7 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 		Left    int
 		More    bool // Parked is a lower bound
 	}{f, p.Endpoint, p.Cursor, page.Next, url.Values{"of": {p.Endpoint}}, of, events, parked, int(left), parked == parkedPerPage+parkedCounted})
+
 	return nil
 }
 
@@ -84,13 +90,16 @@ func (s *site) redriveEvent(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	id, err := uuid.Parse(req.r.PathValue("id"))
 	if err != nil {
 		return errNoEvent
 	}
+
 	if err := req.client.RedriveEvent(req.ctx(), id, op); err != nil {
 		return missing(err, errNoEvent)
 	}
+
 	return req.done(eventsOf(endpointName(req)), "event-redriven")
 }
 
@@ -99,27 +108,32 @@ func (s *site) redriveEvents(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	p := notifyq.RedriveEventsParams{
 		Endpoint:  endpointName(req),
 		Limit:     maxResent,
 		PerSecond: f.rate(),
 		Operation: f.operation(req),
 	}
+
 	if p.Endpoint == "" {
 		p.Reason = notifyq.ParkedExhausted // a disabled endpoint's events would be parked again and use up the limit
 		if f.Get("Cause") == "refused" {
 			p.Reason = notifyq.ParkedRefused
 		}
 	}
+
 	if len(f.Errors) == 0 {
 		done, err := req.client.RedriveEvents(req.ctx(), p)
 		if err == nil {
 			return req.done(eventsOf(p.Endpoint)+"&left="+strconv.Itoa(done.Remaining), "events-redriven")
 		}
+
 		if err := f.recordInvalid(err); err != nil {
 			return err
 		}
 	}
+
 	return s.showParkedEvents(req, f)
 }
 

@@ -17,6 +17,7 @@ import (
 type part[T any] struct {
 	Value       T
 	Unavailable bool
+
 	// At is when the data was current, allowing for replication lag. It is zero if the lag is unknown.
 	At time.Time
 }

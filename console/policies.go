@@ -33,9 +33,11 @@ func weekdays(days []time.Weekday) string {
 			names = append(names, day.String()[:3])
 		}
 	}
+
 	if len(names) == 0 || len(names) == 7 {
 		return "every day"
 	}
+
 	return "on " + strings.Join(names, ", ")
 }
 

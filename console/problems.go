@@ -35,6 +35,7 @@ func (o *overview) Level() badge { return levels[o.Health.Level] }
 type problem struct {
 	notifyq.Problem
 	Link string // relative to the console's root; may be empty
+
 	// ShowAdvice is false for a warning with a link, and if the previous problem has shown the same advice.
 	ShowAdvice bool
 }
@@ -58,9 +59,11 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 			groups = append(groups, g)
 			advice = ""
 		}
+
 		if p.Error != "" {
 			p.Text = strings.ReplaceAll(p.Text, "*", dots)
 		}
+
 		shown := problem{Problem: p, Link: problemLink(&p, viewer)}
 		if p.Level == notifyq.HealthWarning && shown.Link != "" {
 			advice = ""
@@ -68,6 +71,7 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 			shown.ShowAdvice = p.Do != advice
 			advice = p.Do
 		}
+
 		switch g.Total++; {
 		case len(g.Shown) < problemsShown:
 			g.Shown = append(g.Shown, shown)
@@ -77,6 +81,7 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 			g.Omitted++
 		}
 	}
+
 	return groups
 }
 
@@ -84,6 +89,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	if viewer.Tenant != nil && p.Endpoint != "" {
 		return webhookPath(p.Tenant, p.Endpoint, "")
 	}
+
 	switch p.Code {
 	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked, notifyq.ProblemReportsRejected, notifyq.ProblemTemplateMissing:
 		return ""
@@ -131,6 +137,7 @@ func (req *request) channelProblem(channel notifyq.Channel) string {
 	if channel == "" {
 		return ""
 	}
+
 	for _, p := range req.overview().Health.Problems {
 		if p.Channel == channel && channelStates[p.Code] != "" && p.Code != notifyq.ProblemChannelFailing {
 			return p.Text

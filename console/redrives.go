@@ -25,11 +25,13 @@ func (s *site) redrives(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	found = found[:min(len(found), maxRedrives)]
 	shown := make([]redrive, len(found))
 	for i := range found {
 		shown[i] = redrive{found[i]}
 	}
+
 	req.render(http.StatusOK, "redrives", "Bulk redrives", shown)
 	return nil
 }
@@ -40,10 +42,12 @@ func (s *site) redrive(req *request) error {
 	if err != nil {
 		return errNoRedrive
 	}
+
 	r, err := req.client.GetRedrive(req.ctx(), id)
 	if err != nil {
 		return missing(err, errNoRedrive)
 	}
+
 	req.render(http.StatusOK, "redrive", "Redrive of "+redrive{r}.Chosen(), redrive{r})
 	return nil
 }
@@ -65,13 +69,16 @@ func changeRedrive(req *request, change func(ctx context.Context, id uuid.UUID, 
 	if err != nil {
 		return err
 	}
+
 	id, err := uuid.Parse(req.r.PathValue("id"))
 	if err != nil {
 		return errNoRedrive
 	}
+
 	if _, err := change(req.ctx(), id, op); err != nil {
 		return missing(err, errNoRedrive)
 	}
+
 	return req.done("redrives/"+id.String(), notice)
 }
 

@@ -24,9 +24,11 @@ var reportLabels = map[notifyq.ReportKind]struct{ class, text string }{
 func reportEntry(job *notifyq.Job, r notifyq.Report, revealed bool) timelineEntry {
 	label := reportLabels[r.Kind]
 	isCopy := r.Address != job.Recipient
+
 	if !revealed {
 		r.Address, r.Detail = maskedRecipient(r.Address), maskedText(r.Detail)
 	}
+
 	e := timelineEntry{
 		At:          r.At,
 		Class:       label.class,
@@ -35,6 +37,7 @@ func reportEntry(job *notifyq.Job, r notifyq.Report, revealed bool) timelineEntr
 		Provider:    r.Provider,
 		IsOwnReport: !isCopy,
 	}
+
 	if r.Kind != notifyq.ReportDelivered {
 		e.Code = r.Code
 	}

@@ -28,6 +28,7 @@ type request struct {
 	r      *http.Request
 	viewer Viewer
 	client *notifyq.Client // scoped to the viewer's tenant
+
 	// warnings returns the warnings of this request's actions. It is nil if the viewer was refused.
 	warnings func() string
 }
@@ -89,14 +90,17 @@ func (req *request) render(status int, page, title string, data any) {
 		Navigation:  req.navigation(),
 		tagger:      sync.OnceValue(req.loadTagger),
 	}
+
 	var body bytes.Buffer
 	if err := req.pages[page]().Execute(&body, shown); err != nil {
 		req.options.Logger.Error("console.page_broken", "page", page, "error", err)
 		http.Error(req.w, "The page could not be rendered. See the service logs for details.", http.StatusInternalServerError)
 		return
 	}
+
 	req.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	req.w.WriteHeader(status)
+
 	if req.r.Method != http.MethodHead {
 		_, _ = body.WriteTo(req.w)
 	}
@@ -161,10 +165,12 @@ func (req *request) warning() string {
 	if req.warnings == nil {
 		return ""
 	}
+
 	cookie, err := req.r.Cookie(warningCookie)
 	if err != nil || !req.r.URL.Query().Has("done") || req.warnings() != "" {
 		return req.warnings()
 	}
+
 	req.setWarningCookie("", -1)
 	text, _ := base64.RawURLEncoding.DecodeString(cookie.Value)
 	return string(text)
@@ -175,10 +181,12 @@ func (req *request) done(to, notice string) error {
 	if text := req.warnings(); text != "" {
 		req.setWarningCookie(text, 60)
 	}
+
 	sign := "?"
 	if strings.Contains(to, "?") {
 		sign = "&"
 	}
+
 	return req.redirect(to + sign + "done=" + notice)
 }
 
@@ -203,6 +211,7 @@ func (req *request) operation() (notifyq.Operation, error) {
 	if err := req.form(); err != nil {
 		return notifyq.Operation{}, err
 	}
+
 	op := notifyq.Operation{Actor: req.viewer.Actor, Reason: strings.TrimSpace(req.r.PostForm.Get("reason"))}
 	if op.Reason == "" && req.options.RequireReason {
 		return op, errNoReason

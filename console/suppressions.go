@@ -42,6 +42,7 @@ func (s *site) suppressions(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	entries, next, err := req.client.Suppressions().List(req.ctx(), notifyq.SuppressionFilter{
 		Address:  f.text("Address"),
 		Channel:  notifyq.Channel(f.text("Channel")),
@@ -49,14 +50,17 @@ func (s *site) suppressions(req *request) error {
 		Tenant:   f.Get("Tenant"),
 		Reason:   notifyq.SuppressionReason(f.Get("Kind")),
 	}, 0, f.Get("Cursor"))
+
 	page := suppressionsPage{formData: f, Entries: entries}
 	if err := page.showInvalid(err); err != nil {
 		return err
 	}
+
 	if next != "" {
 		page.Next = f.Values
 		page.Next.Set("Cursor", next)
 	}
+
 	req.render(f.status(), "suppressions", "Suppressions", page)
 	return nil
 }
@@ -72,6 +76,7 @@ func (s *site) addSuppression(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	entry := notifyq.Suppression{
 		Address:    f.text("Address"),
 		Channel:    notifyq.Channel(f.text("Channel")),
@@ -80,6 +85,7 @@ func (s *site) addSuppression(req *request) error {
 		AllTenants: req.viewer.Tenant == nil && f.Get("Tenant") == "",
 		Reason:     notifyq.SuppressionReason(f.Get("Kind")),
 	}
+
 	page, op := suppressionsPage{formData: f}, f.operation(req)
 	if len(f.Errors) == 0 {
 		_, err = req.client.Suppressions().Add(req.ctx(), entry, op)
@@ -87,9 +93,11 @@ func (s *site) addSuppression(req *request) error {
 			return req.done("suppressions", "suppressed")
 		}
 	}
+
 	if err := page.showInvalid(err); err != nil {
 		return err
 	}
+
 	req.render(f.status(), "suppress", "Suppress an address", page)
 	return nil
 }
@@ -99,15 +107,18 @@ func (s *site) removeSuppression(req *request) error {
 	if err != nil {
 		return errNoSuppression
 	}
+
 	op, err := req.operation()
 	if err != nil {
 		return err
 	}
+
 	switch removed, err := req.client.Suppressions().Remove(req.ctx(), notifyq.SuppressionFilter{ID: id}, op); {
 	case err != nil:
 		return err
 	case removed == 0:
 		return errNoSuppression
 	}
+
 	return req.done("suppressions", "unsuppressed")
 }

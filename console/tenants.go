@@ -31,9 +31,11 @@ func (p *tenantPage) Input(kind, name, label string) input {
 	applied.Horizon = cmp.Or(applied.Horizon, notifyq.Horizon)
 	applied.Weight = max(applied.Weight, 1)
 	applied.Quotas = map[notifyq.Channel]notifyq.Quota{}
+
 	for channel := range p.Limits.Quotas { // the rows of the form
 		applied.Quotas[channel] = p.Limits.Effective.Quotas[channel]
 	}
+
 	if value := newLimitsForm(applied).Get(name); value != "" && newLimitsForm(p.Limits.TenantLimits).Get(name) == "" {
 		field.Placeholder = value + " (default)"
 	}
@@ -83,9 +85,11 @@ func (s *site) tenants(req *request) error {
 		}
 		name = *own
 	}
+
 	if name != "" {
 		return req.showTenant(name, limitsForm{})
 	}
+
 	return req.listTenants()
 }
 
@@ -95,17 +99,21 @@ func (req *request) showTenant(name string, form limitsForm) error {
 	if err != nil {
 		return err
 	}
+
 	if form.Values == nil {
 		form = newLimitsForm(limits.TenantLimits)
 	}
+
 	page := &tenantPage{limitsForm: form, Limits: limits, Query: tenantQuery(name)}
 	err = page.loadUsage(req.ctx(), req.client)
 	logMissing(req.options.Logger, err)
 	page.NoUsage = err != nil
 	page.Summary = req.tenantSummary(name)
+
 	for i := range page.Summary.Value {
 		addQuotaUse(page.Usage, &page.Summary.Value[i])
 	}
+
 	req.render(form.status(), "tenant", "Tenant "+name, page)
 	return nil
 }
@@ -114,6 +122,7 @@ func (req *request) showTenant(name string, form limitsForm) error {
 func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, partTimeout)
 	defer cancel()
+
 	today := time.Now().UTC().Truncate(24 * time.Hour)
 	month := today.AddDate(0, 0, 1-today.Day())
 	params := notifyq.UsageParams{Tenant: p.Limits.Tenant, From: month.AddDate(0, -1, 0)}
@@ -125,11 +134,13 @@ func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) erro
 		p.Days = append(p.Days, page.Items...)
 		params.Cursor = page.Next
 	}
+
 	slices.SortStableFunc(p.Days, func(x, y notifyq.DailyUsage) int { return y.Day.Compare(x.Day) })
 	p.Usage = make(map[notifyq.Channel]channelUsage)
 	for channel, quota := range p.Limits.Effective.Quotas {
 		p.Usage[channel] = channelUsage{Quota: quota}
 	}
+
 	for _, d := range p.Days {
 		u := p.Usage[d.Channel]
 		if d.Day.Before(month) {
@@ -137,11 +148,14 @@ func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) erro
 		} else {
 			u.ThisMonth += d.Sent
 		}
+
 		if d.Day.Equal(today) {
 			u.Today = d.Sent
 		}
+
 		p.Usage[d.Channel] = u
 	}
+
 	return nil
 }
 
@@ -151,10 +165,12 @@ func (s *site) saveLimits(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	name := req.r.URL.Query().Get("name")
 	form := limitsForm{data}
 	limits := form.limits()
 	op := form.operation(req)
+
 	var warning string
 	if len(form.Errors) == 0 {
 		_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
@@ -162,15 +178,18 @@ func (s *site) saveLimits(req *request) error {
 			warning = settingdiff.Replace("all limits", l, limits)
 		}, op)
 	}
+
 	if err := form.recordInvalid(err); err != nil {
 		return err
 	}
 	if len(form.Errors) > 0 {
 		return req.showTenant(name, form)
 	}
+
 	if warning != "" { // another operator may have added a limit since the form was loaded
 		core.WarningsOf(req.ctx()).Add(warning)
 	}
+
 	return req.done("tenants"+tenantQuery(name), "limits-saved")
 }
 
@@ -180,10 +199,12 @@ func setTenantPaused(paused bool, notice string) func(*request) error {
 		if err != nil {
 			return err
 		}
+
 		name := req.r.URL.Query().Get("name")
 		if _, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op); err != nil {
 			return err
 		}
+
 		return req.done("tenants"+tenantQuery(name), notice)
 	}
 }
@@ -207,6 +228,7 @@ func (t tenantRow) Usage() map[notifyq.Channel]channelUsage {
 	for channel, quota := range t.Limits.Effective.Quotas {
 		usage[channel] = channelUsage{Quota: quota}
 	}
+
 	for channel, sent := range t.SentThisMonth {
 		usage[channel] = channelUsage{
 			Quota:     t.Limits.Effective.Quotas[channel],
@@ -214,6 +236,7 @@ func (t tenantRow) Usage() map[notifyq.Channel]channelUsage {
 			ThisMonth: sent,
 		}
 	}
+
 	addQuotaUse(usage, &t.TenantSummary)
 	return usage
 }
@@ -242,10 +265,12 @@ func (req *request) listTenants() error {
 	if err != nil {
 		return err
 	}
+
 	page := tenantsPage{Next: next, Paged: cursor != ""}
 	for i := range found {
 		page.Tenants = append(page.Tenants, tenantRow{found[i]})
 	}
+
 	req.render(http.StatusOK, "tenants", "Tenants", page)
 	return nil
 }

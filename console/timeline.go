@@ -32,16 +32,19 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 	if err := errors.Join(failed, err, err2, err3); err != nil {
 		return nil, err
 	}
+
 	show := maskedText
 	if revealed {
 		show = func(text string) string { return text }
 	}
+
 	all := []timelineEntry{{At: job.CreatedAt, Text: createdText(job)}}
 	for i := range attempts {
 		a := &attempts[i]
 		if a.Class == "sent" { // covered by finalEntries
 			continue
 		}
+
 		all = append(all, timelineEntry{
 			At:       a.EndedAt,
 			Class:    "bad",
@@ -52,12 +55,14 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 			Worker:   a.Worker,
 		})
 	}
+
 	cancelled := false
 	for _, d := range done {
 		cancelled = cancelled || d.What == "cancel" || d.What == "cancel_many"
 		if !revealed {
 			d.Reason = maskedReason(d.Reason)
 		}
+
 		all = append(all, timelineEntry{
 			At:    d.At,
 			Class: "open",
@@ -65,13 +70,16 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 			By:    by(d.Actor, d.Reason),
 		})
 	}
+
 	all = append(all, finalEntries(job, cancelled)...)
 	for _, r := range reports {
 		all = append(all, reportEntry(job, r, revealed))
 	}
+
 	for i := range events {
 		all = append(all, eventEntry(&events[i], show))
 	}
+
 	slices.SortStableFunc(all, func(a, b timelineEntry) int { return a.At.Compare(b.At) })
 	for i := 1; i < len(all); i++ {
 		all[i].SameSecond = all[i].At.Unix() == all[i-1].At.Unix()
@@ -113,13 +121,16 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 			all = append(all, timelineEntry{At: at, Class: class, Text: text})
 		}
 	}
+
 	if isBadDelivery(job.DeliveryState) {
 		add(job.SentAt, "open", "Sent")
 	} else {
 		add(job.SentAt, "good", "Sent")
 	}
+
 	add(job.FailedAt, "bad", "Failed: "+reasons[job.Reason])
 	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
+
 	if inDigest(job.DigestID) {
 		add(job.CancelledAt, "open", cancellation(job))
 	} else if isUnneeded(job) && !cancelled {
@@ -127,6 +138,7 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 	} else if !cancelled {
 		add(job.CancelledAt, "", "Cancelled: "+cancellation(job))
 	}
+
 	add(job.ErasedAt, "", "Recipient data erased")
 	return all
 }
@@ -145,6 +157,7 @@ func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {
 	if e.Endpoint != "" {
 		event += " for endpoint " + e.Endpoint
 	}
+
 	switch {
 	case !e.PublishedAt.IsZero():
 		return timelineEntry{At: e.PublishedAt, Class: "good", Text: event + " was published"}

@@ -59,15 +59,18 @@ func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userR
 	if d == nil || (tenant != nil && own != nil && *tenant != *own) {
 		return nil, "", nil
 	}
+
 	tenant = cmp.Or(tenant, own)
 	if tenant != nil {
 		d = d.In(*tenant)
 	}
+
 	p.AllTenants = tenant == nil
 	page, err := d.List(req.ctx(), p)
 	for _, u := range page.Items {
 		rows = append(rows, userRow{UserSummary: u})
 	}
+
 	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
 		err = nil
 	}
@@ -87,11 +90,13 @@ func (u userRow) Key(key string) string {
 	if u.Revealed {
 		return key
 	}
+
 	for _, k := range u.Contacts {
 		if !k.Device {
 			key = mask.Key(key, k.Address)
 		}
 	}
+
 	return mask.Key(key, u.Name+" <>")
 }
 
@@ -140,15 +145,18 @@ func listUsers(req *request) (err error) {
 	if req.directory() == nil {
 		return errNoUsers
 	}
+
 	page := usersPage{OnlyDefault: req.usersTenant() != req.viewer.Tenant}
 	page.formData, err = req.formData()
 	if err != nil {
 		return err
 	}
+
 	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), person.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
 	if err != nil {
 		return err
 	}
+
 	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
 	req.render(http.StatusOK, "users", "Users", page)
 	return nil
@@ -166,16 +174,19 @@ func userOfJob(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	job, err := req.client.Get(req.ctx(), id)
 	if err != nil {
 		return err
 	}
+
 	found, _, err := req.findUsers(&job.Tenant, person.ListParams{Search: job.User})
 	for _, u := range found {
 		if u.ID == job.User {
 			return req.redirect(u.URL())
 		}
 	}
+
 	return cmp.Or(err, error(errNoUser))
 }
 
@@ -192,17 +203,21 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 		if d == nil {
 			return errNoUsers
 		}
+
 		ref, err := uuid.Parse(req.r.PathValue("ref"))
 		if err != nil {
 			return errNoUser
 		}
+
 		tenant, id, err := d.Locate(req.ctx(), ref)
 		if own := req.usersTenant(); err == nil && own != nil && *own != tenant {
 			return errNoUser
 		}
+
 		if err == nil {
 			err = serve(&userRequest{req, d.In(tenant), id})
 		}
+
 		return missing(err, errNoUser)
 	}
 }
@@ -246,6 +261,7 @@ func (p *userPage) Badge(o person.Outcome) badge {
 	case status == notifyq.StatusCancelled && o.Code != string(notifyq.CauseCancelled): // such as an item that its digest omitted
 		return badge{Text: actionLabel(o.Code), Class: "off"}
 	}
+
 	return statusBadge(status, p.reasons[o.JobID], uuid.Nil)
 }
 
@@ -255,12 +271,14 @@ func (u *userRequest) show(revealed bool) error {
 	if err != nil {
 		return err
 	}
+
 	page := &userPage{
 		Profile: p,
 		userRow: userRow{p.User, revealed},
 		Cursor:  cursor,
 		reasons: u.cancelReasons(p.Notices),
 	}
+
 	u.render(http.StatusOK, "user", "User "+userRow{UserSummary: p.User}.Key(u.id), page)
 	return nil
 }
@@ -278,6 +296,7 @@ func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID
 			}
 		}
 	}
+
 	return reasons
 }
 
@@ -311,8 +330,10 @@ func (u *userRequest) export() error {
 	if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.ctx()), exportTimeout) // a failed write ends it sooner
 	defer cancel()
+
 	_ = http.NewResponseController(u.w).SetWriteDeadline(time.Now().Add(exportTimeout)) // a host's writer may not support it
 	file := &httpserver.Download{To: u.w, Name: "export.json", MediaType: "application/json"}
 	return file.End(ctx, u.users.Export(ctx, u.id, file, op))
@@ -324,11 +345,13 @@ func (u *userRequest) eraseUser() error {
 		return err
 	}
 	defer u.shared.invalidate()
+
 	switch erased, err := u.users.Erase(u.ctx(), u.id, op); {
 	case err != nil:
 		return err
 	case erased.InFlight > 0: // the page says that the erasure is incomplete
 		return redirectUp(1)(u.request)
 	}
+
 	return u.done("users", "user-erased")
 }

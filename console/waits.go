@@ -51,6 +51,7 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 			unfinished = append(unfinished, jobs[i].ID)
 		}
 	}
+
 	var waits part[map[uuid.UUID]diagnose.Wait]
 	if len(unfinished) > 0 {
 		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
@@ -64,6 +65,7 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 			return waits, c.DatabaseError("waits", err)
 		})
 	}
+
 	rows := make(jobRows, len(jobs))
 	for i := range jobs {
 		rows[i] = jobRow{Job: jobs[i], Wait: waits.Value[jobs[i].ID]}

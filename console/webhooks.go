@@ -59,10 +59,12 @@ func (req *request) showWebhooks(f formData) error {
 	if err != nil {
 		return err
 	}
+
 	list := make([]webhook, len(found))
 	for i := range found {
 		list[i] = webhook{found[i]}
 	}
+
 	req.render(f.status(), "webhooks", "Tenant webhook endpoints", struct {
 		formData
 		Endpoints []webhook
@@ -77,14 +79,17 @@ func (s *site) createWebhook(req *request) error {
 	if err != nil {
 		return err
 	}
+
 	f := formData{req.r.PostForm, map[string]string{}}
 	e, secret, err := req.webhooksOf(f.text("Tenant")).Create(req.ctx(), f.text("Name"), f.webhookSettings(), op)
 	if err == nil {
 		return req.showSecret(webhook{e}, secret)
 	}
+
 	if err := f.recordWebhookError(err); err != nil {
 		return err
 	}
+
 	return req.showWebhooks(f)
 }
 
@@ -112,6 +117,7 @@ func (f formData) recordWebhookError(err error) error {
 	default:
 		return missing(err, errNoWebhook)
 	}
+
 	return nil
 }
 
@@ -132,14 +138,17 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 		if err != nil {
 			return missing(err, errNoWebhook)
 		}
+
 		w.fields = formData{url.Values{}, map[string]string{}}
 		if req.r.Method != http.MethodPost {
 			return serve(w)
 		}
+
 		w.op, err = req.operation()
 		if err != nil {
 			return err
 		}
+
 		w.fields.Values = req.r.PostForm
 		if err := w.fields.recordWebhookError(serve(w)); err != nil {
 			return err
@@ -147,6 +156,7 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 		if len(w.fields.Errors) == 0 {
 			return nil
 		}
+
 		return showWebhook(w)
 	}
 }
@@ -166,10 +176,12 @@ func showWebhook(w *webhookRequest) error {
 	if err != nil {
 		return missing(err, errNoWebhook)
 	}
+
 	if !w.fields.Has("URL") {
 		w.fields.Set("URL", w.hook.URL)
 		w.fields.Set("Events", strings.Join(w.hook.Events, ", "))
 	}
+
 	w.render(w.fields.status(), "webhook", "Webhook endpoint "+w.hook.Name, struct {
 		formData
 		Endpoint   webhook
@@ -213,10 +225,12 @@ func rotateWebhookSecret(w *webhookRequest) error {
 	if w.r.URL.Query().Has("revoke") {
 		overlap = 0
 	}
+
 	secret, err := w.endpoints.RotateSecret(w.ctx(), w.hook.ID, overlap, w.op)
 	if err != nil {
 		return err
 	}
+
 	return w.showSecret(w.hook, secret)
 }
 
@@ -230,6 +244,7 @@ func replayWebhook(w *webhookRequest) error {
 		}
 		filter = notifyq.WebhookDeliveryFilter{EventID: id}
 	}
+
 	switch replayed, next, err := w.endpoints.Replay(w.ctx(), w.hook.ID, filter, w.op); {
 	case next != "":
 		return w.finish(err, "replayed-partly")

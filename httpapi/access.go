@@ -22,24 +22,29 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 	if err != nil {
 		return authenticationProblem(r.Context(), err)
 	}
+
 	if err := id.validate(); err != nil {
 		httpserver.Explain(r.Context(), err.Error())
 		return internalError()
 	}
+
 	scope := Scope(e.Scope)
 	named := ""
 	if e.AnyTenant && r.URL.RawQuery != "" {
 		named = r.URL.Query().Get("tenant")
 	}
+
 	// ScopeTenants replaces only ScopeSchedule. Any other scope is required in addition.
 	if named != "" && id.AllTenants && (scope == ScopeSchedule || id.allows(scope)) {
 		scope = ScopeTenants
 	}
+
 	for _, further := range e.Also {
 		if id.allows(scope) {
 			scope = Scope(further)
 		}
 	}
+
 	switch {
 	case auth.Presented(r) == "" && new(http.CrossOriginProtection).Check(r) != nil:
 		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
@@ -52,6 +57,7 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 	case !id.AllTenants && (e.AllTenants || (e.SharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available())):
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
+
 	c.Client = a.cfg.Client
 	c.Actor = id.Actor
 	c.AllTenants = id.AllTenants
@@ -65,6 +71,7 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 	if named != "" { // a tenant's caller that names another tenant gets a client that refuses every call
 		c.Client = c.Client.ForTenant(named)
 	}
+
 	return nil
 }
 
@@ -165,6 +172,7 @@ func (id *Identity) validate() error {
 	case !id.AllTenants && id.allows(ScopeTenants):
 		return errors.New("invalid identity: ScopeTenants requires AllTenants")
 	}
+
 	return nil
 }
 
@@ -195,10 +203,12 @@ func requireReason(reason string, body []byte) error {
 		if body[0] != '{' {
 			return nil
 		}
+
 		for name, value := range strictjson.Members(body) {
 			if value[0] == 'n' { // null is the same as absent
 				continue
 			}
+
 			var d decoder
 			switch name {
 			case "dryRun":
@@ -213,6 +223,7 @@ func requireReason(reason string, body []byte) error {
 			}
 		}
 	}
+
 	if strings.TrimSpace(reason) == "" {
 		return invalidRequest("reason", "is required for operator actions on this server")
 	}

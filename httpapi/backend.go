@@ -25,6 +25,7 @@ func (a *apiHandler) backendRoutes() []route.Route {
 			Tags:        []string{tagTenants},
 		}
 	}
+
 	list := route.OK[api.TenantSenders]("The stored list")
 	routes := []route.Route{{
 		Op: op("create-tenant-key", http.MethodPost, "/keys", "Create an API key for a tenant",
@@ -74,6 +75,7 @@ func (a *apiHandler) backendRoutes() []route.Route {
 		Query:     []route.Parameter{reasonParameter()},
 		Serve:     deleteSenders,
 	}}
+
 	for i := range routes {
 		routes[i].Scope = auth.ScopeTenants
 		routes[i].AllTenants = true
@@ -132,6 +134,7 @@ func (a *apiHandler) rotateKey(ctx context.Context, c *route.Call) (route.Reply,
 	if err := c.Decode(&b); err != nil {
 		return route.Reply{}, err
 	}
+
 	tenant := c.Request.PathValue("tenant")
 	name := c.Request.PathValue("name")
 	key, secret, err := c.Client.TenantKeys().Rotate(ctx, tenant, name, b.GraceSeconds.Duration(), c.Operation(b.Reason))

@@ -72,6 +72,7 @@ func (d *decoder) texts(field string, array []byte, kind string) []string {
 	if !d.is(array[0] == '[', field, array, "must be an array of "+kind) {
 		return nil
 	}
+
 	count := 0
 	for i, value := range strictjson.Elements(array) {
 		if value[0] != '"' {
@@ -80,6 +81,7 @@ func (d *decoder) texts(field string, array []byte, kind string) []string {
 		}
 		count++
 	}
+
 	list := make([]string, 0, count)
 	for _, value := range strictjson.Elements(array) {
 		list = append(list, string(strictjson.Unquote(value)))
@@ -124,6 +126,7 @@ func (d *decoder) time(field string, value []byte) time.Time {
 	if !d.is(value[0] == '"', field, value, timeRule) {
 		return time.Time{}
 	}
+
 	t, ok := parseTime(string(strictjson.Unquote(value)))
 	if !ok {
 		d.fault(field, timeRule)
@@ -182,6 +185,7 @@ func didYouMean(name string, known []string) string {
 			least = distance
 		}
 	}
+
 	if best == "" || !slices.Contains(known, best) {
 		return ""
 	}
@@ -198,9 +202,11 @@ func normalize[T ~string](text string, known []T) T {
 	if slices.Contains(known, T(bare)) {
 		return T(bare)
 	}
+
 	same := func(word T) bool {
 		return len(word) == len(bare) && strings.EqualFold(string(word), bare) // the length check keeps a Kelvin sign from matching K
 	}
+
 	first := slices.IndexFunc(known, same)
 	if first < 0 || slices.ContainsFunc(known[first+1:], same) {
 		return T(text)
@@ -215,6 +221,7 @@ func wholeNumber(text string) (int64, bool) {
 	if number, err := strconv.ParseInt(text, 10, 64); err == nil && text[0] != '+' {
 		return number, true
 	}
+
 	const edge = 1 << 63
 	number, err := strconv.ParseFloat(text, 64)
 	switch {
@@ -252,6 +259,7 @@ func timeOf[Text ~string](text Text) time.Time {
 	if text == "" {
 		return time.Time{}
 	}
+
 	t, err := time.Parse(time.RFC3339, string(text)) // much faster than parseTime, and usually enough
 	if err != nil {
 		t, _ = parseTime(string(text))

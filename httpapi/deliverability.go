@@ -62,10 +62,12 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 	if err := cmp.Or(sinceErr, untilErr); err != nil {
 		return route.Reply{}, err
 	}
+
 	by := c.Query.Get("by")
 	if by != "" && by != "tenant" && by != "group" && by != "category" {
 		return route.Reply{}, invalidRequest("by", "must be tenant, group or category")
 	}
+
 	page, err := c.Client.Deliverability(ctx, notifyq.DeliverabilityParams{
 		Tenant:     c.Query.Get("tenant"),
 		Channel:    a.channel(c.Query.Get("channel")),
@@ -77,11 +79,13 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 		ByCategory: by == "category",
 		Cursor:     c.Query.Get("cursor"),
 	})
+
 	body := api.Deliverability{
 		Items:      make([]api.DeliverabilityCounts, len(page.Items)),
 		NextCursor: api.Text(page.Next),
 		ScannedTo:  api.At(page.ScannedTo),
 	}
+
 	for i := range page.Items {
 		n := &page.Items[i]
 		body.Items[i] = api.DeliverabilityCounts{
@@ -90,6 +94,7 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 			Group:    api.Text(n.Group),
 			Category: api.Text(n.Category),
 		}
+
 		body.Items[i].Add(&api.DeliverabilityCounts{
 			Sent:        n.Sent,
 			Delivered:   n.Delivered,
@@ -99,5 +104,6 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 			Dropped:     n.Dropped,
 		})
 	}
+
 	return route.Reply{Body: body}, err
 }

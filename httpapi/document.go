@@ -48,12 +48,15 @@ func newDocument() *huma.OpenAPI {
 	namer := func(t reflect.Type, hint string) string {
 		return strings.TrimSuffix(huma.DefaultSchemaNamer(t, hint), "Body")
 	}
+
 	schemas := huma.NewMapRegistry("#/components/schemas/", namer)
+
 	// Package api must not import huma, which the root package and the CLI would inherit.
 	schemas.RegisterTypeAlias(reflect.TypeFor[api.Text](), reflect.TypeFor[*string]())
 	schemas.RegisterTypeAlias(reflect.TypeFor[api.Time](), reflect.TypeFor[timeSchema]())
 	schemas.RegisterTypeAlias(reflect.TypeFor[api.TimeText](), reflect.TypeFor[time.Time]())
 	schemas.RegisterTypeAlias(reflect.TypeFor[api.Payload](), reflect.TypeFor[payloadSchema]())
+
 	return &huma.OpenAPI{
 		OpenAPI: "3.1.0",
 		Info:    &huma.Info{Title: "notifyq", Version: "1", Description: about},
@@ -97,6 +100,7 @@ func (a *apiHandler) document(e *route.Route) *huma.Operation {
 	for _, further := range e.Also {
 		scopes += " and " + string(further)
 	}
+
 	op.Description = strings.TrimSpace(op.Description + " Required scope: " + scopes + ".")
 	if e.AllTenants {
 		op.Description += " Requires a key with access to all tenants."
@@ -104,11 +108,13 @@ func (a *apiHandler) document(e *route.Route) *huma.Operation {
 	if a.requiresReason(e) {
 		op.Description += " This server requires a reason."
 	}
+
 	op.Security = []map[string][]string{{securityScheme: {}}}
 	op.Parameters = append(a.pathParameters(op.Path), queryParameters(e.Query)...)
 	if e.Body != nil {
 		op.RequestBody = a.documentBody(e.Body)
 	}
+
 	op.Responses = map[string]*huma.Response{}
 	for _, s := range e.Successes {
 		op.Responses[statusText(s.Status)] = a.documentSuccess(s)
@@ -116,6 +122,7 @@ func (a *apiHandler) document(e *route.Route) *huma.Operation {
 			a.documentWarning(s.Type)
 		}
 	}
+
 	for _, status := range allProblems(e) {
 		op.Responses[statusText(status)] = a.problemResponse(status)
 	}
@@ -131,6 +138,7 @@ func (a *apiHandler) documentForEndUsers(e *route.Route) *huma.Operation {
 		Scheme:      "bearer",
 		Description: "An expiring token for one user. It is not an API key.",
 	}
+
 	op := a.document(e)
 	op.Description = e.Op.Description
 	op.Security = []map[string][]string{{userScheme: {}}}
@@ -143,10 +151,12 @@ func (a *apiHandler) documentHandler(e *route.Route) *huma.Operation {
 	if op.Security == nil {
 		op.Security = []map[string][]string{}
 	}
+
 	op.Responses = map[string]*huma.Response{}
 	for _, s := range e.Successes {
 		op.Responses[statusText(s.Status)] = &huma.Response{Description: s.Doc, Content: a.content(&s)}
 	}
+
 	for _, status := range slices.Concat(e.Problems, []int{http.StatusInternalServerError}) {
 		op.Responses[statusText(status)] = a.problemResponse(status)
 	}
@@ -161,12 +171,15 @@ func (a *apiHandler) documentBody(t *route.Body) *huma.RequestBody {
 		}
 		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{t.File: file}}
 	}
+
 	reference := a.schemaOf(t.Type)
 	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(reference.Ref)
 	documentOptional(a.huma.OpenAPI().Components.Schemas, schema)
+
 	if t.Response != nil {
 		a.documentReadOnly(schema, t.Response)
 	}
+
 	return &huma.RequestBody{
 		Required: !t.Optional,
 		Content: map[string]*huma.MediaType{
@@ -181,10 +194,12 @@ func allProblems(e *route.Route) []int {
 		http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests,
 		http.StatusInternalServerError, http.StatusServiceUnavailable,
 	}
+
 	if e.Body != nil {
 		statuses = append(statuses, http.StatusRequestTimeout, http.StatusRequestEntityTooLarge,
 			http.StatusUnsupportedMediaType)
 	}
+
 	statuses = append(statuses, e.Problems...)
 	slices.Sort(statuses)
 	return slices.Compact(statuses)
@@ -201,6 +216,7 @@ func (a *apiHandler) documentReadOnly(request *huma.Schema, response reflect.Typ
 			request.Properties[name] = &readOnly
 		}
 	}
+
 	request.PrecomputeMessages()
 }
 
@@ -223,6 +239,7 @@ func (a *apiHandler) content(s *route.Success) map[string]*huma.MediaType {
 	if s.File == route.Events {
 		content[s.File].Extensions = map[string]any{"x-ogen-raw-response": true} // ogen would wait for the end of the stream
 	}
+
 	return content
 }
 
@@ -244,6 +261,7 @@ func (a *apiHandler) problemResponse(status int) *huma.Response {
 		Content:     map[string]*huma.MediaType{httpserver.ContentTypeProblem: {Schema: a.problemSchema}},
 		Headers:     requestIDHeader(),
 	}
+
 	switch status {
 	case http.StatusUnauthorized:
 		response.Headers["WWW-Authenticate"] = stringHeader("Bearer")
@@ -280,6 +298,7 @@ func (a *apiHandler) pathParameters(path string) []*huma.Param {
 		if !strings.HasPrefix(segment, "{") {
 			continue
 		}
+
 		name := strings.Trim(segment, "{}")
 		schema := &huma.Schema{Type: huma.TypeString}
 		if name == "id" {
@@ -287,6 +306,7 @@ func (a *apiHandler) pathParameters(path string) []*huma.Param {
 		}
 		params = append(params, &huma.Param{Name: name, In: "path", Required: true, Schema: schema})
 	}
+
 	return params
 }
 
@@ -306,6 +326,7 @@ func documentOptional(r huma.Registry, s *huma.Schema) {
 	if s == nil {
 		return
 	}
+
 	if s.Ref != "" {
 		s = r.SchemaFromRef(s.Ref)
 	}
@@ -313,10 +334,12 @@ func documentOptional(r huma.Registry, s *huma.Schema) {
 		s.Description = strings.TrimPrefix(fmt.Sprintf("%s. Defaults to %v", s.Description, s.Default), ". ")
 		s.Default = nil
 	}
+
 	documentOptional(r, s.Items)
 	for _, alternative := range s.AnyOf {
 		documentOptional(r, alternative)
 	}
+
 	for name, member := range s.Properties {
 		documentOptional(r, member)
 		if !slices.Contains(s.Required, name) {
@@ -335,6 +358,7 @@ func allowNull(s *huma.Schema) {
 	if s.Enum != nil && !slices.Contains(s.Enum, nil) {
 		s.Enum = append(s.Enum, nil)
 	}
+
 	s.Nullable = s.Type != ""
 }
 
@@ -351,6 +375,7 @@ func adjustForGenerators(document *huma.OpenAPI, op *huma.Operation) {
 			walk(document.Components.Schemas, content.Schema, documentFractions)
 		}
 	}
+
 	for _, response := range op.Responses {
 		for _, content := range response.Content {
 			walk(document.Components.Schemas, content.Schema, allowNewMembers)
@@ -379,9 +404,11 @@ func walk(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
 	if s == nil {
 		return
 	}
+
 	if s.Ref != "" {
 		s = r.SchemaFromRef(s.Ref)
 	}
+
 	visit(s)
 	values, _ := s.AdditionalProperties.(*huma.Schema)
 	for _, inner := range slices.Concat(slices.Collect(maps.Values(s.Properties)), s.AnyOf, s.OneOf, []*huma.Schema{s.Items, values}) {
@@ -399,6 +426,7 @@ func (a *apiHandler) documentWebhooks() {
 	report := a.schemaOf(reflect.TypeFor[api.ReportWebhook]())
 	suppression := a.schemaOf(reflect.TypeFor[api.SuppressionWebhook]())
 	webhooks := map[string]*huma.PathItem{}
+
 	add := func(topic, summary string, body *huma.Schema) {
 		webhooks[topic] = &huma.PathItem{Post: &huma.Operation{
 			OperationID: "on-" + strings.NewReplacer(".", "-", "_", "-").Replace(topic),
@@ -414,6 +442,7 @@ func (a *apiHandler) documentWebhooks() {
 			},
 		}}
 	}
+
 	add(notifyq.TopicSent, "A provider accepted a notification", job)
 	add(notifyq.TopicFailed, "A job was rejected permanently or expired", job)
 	add(notifyq.TopicDeadLettered, "A job was dead-lettered", job)
@@ -424,6 +453,7 @@ func (a *apiHandler) documentWebhooks() {
 	add(notifyq.TopicRequestFinished, "An idempotency key has an outcome", a.schemaOf(reflect.TypeFor[api.RequestWebhook]()))
 	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", suppression)
 	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", suppression)
+
 	for topic, summary := range map[string]string{
 		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed",
 		notifyq.TopicTenantPurged:       "A purge started",
@@ -436,6 +466,7 @@ func (a *apiHandler) documentWebhooks() {
 		add(topic, summary, a.schemaOf(reflect.TypeFor[api.RestoreWebhook]()))
 		webhooks[topic].Post.Description = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
 	}
+
 	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", a.schemaOf(reflect.TypeFor[api.TestWebhook]()))
 	webhooks[notifyq.TopicWebhookTest].Post.Description = "Sent only to the tenant's endpoint that is being tested."
 	a.huma.OpenAPI().Webhooks = webhooks
@@ -451,6 +482,7 @@ func webhookHeaders() []*huma.Param {
 			Schema:      &huma.Schema{Type: huma.TypeString},
 		}
 	}
+
 	return []*huma.Param{
 		header(signature.HeaderID, "The event's ID. Use it to deduplicate"),
 		header(signature.HeaderTimestamp, "The time of this attempt, in Unix seconds"),

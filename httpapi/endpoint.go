@@ -42,6 +42,7 @@ func (a *apiHandler) add(e route.Route) {
 	if e.Batch {
 		e.MaxBodyBytes = max(maxBatchBytes, a.maxScheduleBytes())
 	}
+
 	if e.AnyTenant {
 		how := "too"
 		if e.Scope == auth.ScopeSchedule {
@@ -50,19 +51,23 @@ func (a *apiHandler) add(e route.Route) {
 		e.Query = append(e.Query, route.Text("tenant", "Act as this tenant, which requires the tenants scope "+how+". Defaults to the key's tenant, "+
 			"or to the default tenant for a key with access to all tenants"))
 	}
+
 	a.register(a.document(&e), func(w http.ResponseWriter, r *http.Request) {
 		c := a.newCall(&e, r)
 		if err := a.authorize(c, r, &e); err != nil {
 			a.fail(w, r, err)
 			return
 		}
+
 		q := a.quotas.forRequest(c.Actor)
 		defer q.end()
+
 		done, err := a.respond(w, r, &e, c, q)
 		if err != nil {
 			a.fail(w, r, err)
 			return
 		}
+
 		if !done.Sent {
 			done.send(w)
 		}
@@ -77,14 +82,17 @@ func (a *apiHandler) newCall(e *route.Route, r *http.Request) *route.Call {
 		if reflect.TypeOf(into).Elem() != e.Body.Type {
 			panic("httpapi: " + e.Op.OperationID + " decodes another type than it declares")
 		}
+
 		d := decoder{
 			api:         a,
 			channels:    slices.Concat(e.Channels, channels),
 			response:    e.Body.Response,
 			unknownLast: e.UnknownLast,
 		}
+
 		return d.decode(c.Body, into)
 	}
+
 	return c
 }
 
@@ -93,24 +101,29 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *route.Ro
 	if err := a.admit(w, r, e, c, q); err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout+a.cfg.Timeout/10*time.Duration(len(c.Body)>>20))
 	defer cancel()
+
 	served := a.served.Load()
 	if err := q.acquireSlot(ctx, e, c.Body); err != nil {
 		return nil, a.waitError(ctx, served, e.HealthCheck, err)
 	}
 	defer q.releaseSlot()
+
 	if e.Transfer || e.Slow {
 		ctx, cancel = context.WithTimeout(r.Context(), transferTimeout)
 		defer cancel()
 		c.Response = w
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(transferTimeout)) // a host's writer may not support it
 	}
+
 	ctx, age := notifyq.WithReadAge(ctx)
 	warnings := func() string { return "" }
 	if changes(e) || e.Warns {
 		ctx, warnings = c.Client.WithWarnings(ctx)
 	}
+
 	result, err := e.Serve(ctx, c)
 	if err == nil || problemFor(err).code != codeUnavailable {
 		a.served.Add(1)
@@ -118,14 +131,17 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *route.Ro
 	if err != nil {
 		return nil, withWarning(a.timeoutError(ctx, e.HealthCheck, err), warnings())
 	}
+
 	done := response{Reply: result}
 	done.Warning = strings.TrimSpace(done.Warning + " " + warnings())
 	if done.Sent {
 		return &done, nil
 	}
+
 	if age.FromReplica() {
 		done.Header = append(done.Header, [2]string{headerReplicaAge, replicaAge(age)})
 	}
+
 	done.encode()
 	return &done, q.keep(r.Method, done.encoded.Cap())
 }
@@ -155,14 +171,17 @@ func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, e *route.Rout
 		}
 		return quotaProblem(err)
 	}
+
 	c.Query, err = readQuery(r.URL.RawQuery, e.Query)
 	if err != nil {
 		return err
 	}
+
 	c.Body, err = readBody(w, r, e, q)
 	if err != nil {
 		return err
 	}
+
 	var object []byte
 	if e.Body == nil || e.Body.File == "" {
 		err = checkJSON(c, e)
@@ -177,9 +196,11 @@ func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, e *route.Rout
 func (done *response) encode() {
 	encoder := json.NewEncoder(&done.encoded)
 	encoder.SetEscapeHTML(false)
+
 	if err := encoder.Encode(done.Body); err != nil {
 		panic(err) // the bodies are structs of strings, numbers and times
 	}
+
 	done.encoded.Truncate(done.encoded.Len() - 1) // drop the trailing newline
 	done.Body = nil
 	var has struct{ Warning json.RawMessage }
@@ -195,10 +216,13 @@ func (done *response) send(w http.ResponseWriter) {
 	for _, line := range done.Header {
 		h.Set(line[0], line[1])
 	}
+
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(done.encoded.Len()))
+
 	if done.Status != 0 {
 		w.WriteHeader(done.Status)
 	}
+
 	_, _ = w.Write(done.encoded.Bytes()) // a failed write means that the client is gone
 }

@@ -19,6 +19,7 @@ func (a *apiHandler) Add(routes ...route.Route) {
 				document.Tags = append(document.Tags, &huma.Tag{Name: tag})
 			}
 		}
+
 		if r.Serve != nil {
 			a.add(r)
 		} else {
@@ -38,6 +39,7 @@ func (a *apiHandler) addHandler(r *route.Route) {
 	default:
 		op = a.documentHandler(r)
 	}
+
 	switch {
 	case r.Handler == nil:
 		a.huma.OpenAPI().AddOperation(op)

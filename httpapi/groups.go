@@ -44,6 +44,7 @@ func selectedGroup(c *route.Call) (notifyq.Group, error) {
 	case c.Query.Has("tenant"):
 		return g.InTenant(c.Query.Get("tenant")), nil
 	}
+
 	return g, nil
 }
 
@@ -97,12 +98,14 @@ func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	groups, next, err := c.Client.ListGroups(ctx, notifyq.ListGroupsParams{
 		Tenant: c.Query.Get("tenant"),
 		Prefix: c.Query.Get("prefix"),
 		Limit:  limit,
 		Cursor: c.Query.Get("cursor"),
 	})
+
 	page := api.GroupPage{Items: make([]api.GroupSummary, len(groups)), NextCursor: api.Text(next)}
 	for i, g := range groups {
 		page.Items[i] = api.GroupSummary{
@@ -120,6 +123,7 @@ func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	p, err := g.Progress(ctx)
 	return route.Reply{Body: api.GroupProgress{
 		Total:              p.Total,
@@ -181,10 +185,12 @@ func groupActionRoute[Body any](action, summary, description string, act groupAc
 			if err != nil {
 				return route.Reply{}, err
 			}
+
 			g, err := selectedGroup(c)
 			if err != nil {
 				return route.Reply{}, err
 			}
+
 			body, err := act(ctx, g, c.Operation(reason))
 			return route.Reply{Body: body}, err
 		},

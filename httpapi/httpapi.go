@@ -143,6 +143,7 @@ func (a *apiHandler) register(op *huma.Operation, serve http.HandlerFunc) {
 		r, w := humago.Unwrap(ctx)
 		serve(w, r)
 	})
+
 	if !op.Hidden {
 		a.huma.OpenAPI().AddOperation(op)
 	}
@@ -172,20 +173,25 @@ const (
 func (a *apiHandler) ServePage(w http.ResponseWriter, r *http.Request, actor string, next http.Handler) error {
 	q := a.quotas.forRequest(actor)
 	defer q.end()
+
 	if err := q.request.Take(1); err != nil {
 		return err
 	}
+
 	if actor != "" {
 		if err := q.memory.Take(pageMemory); err != nil {
 			return err
 		}
+
 		ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout)
 		defer cancel()
+
 		served := a.served.Load()
 		if err := q.database.Wait(ctx, int64(min(pageConnections, max(1, a.cfg.PoolSize/2)))); err != nil {
 			return a.waitError(ctx, served, false, err)
 		}
 	}
+
 	next.ServeHTTP(&pageWriter{ResponseWriter: w, api: a, held: q}, r)
 	return nil
 }

@@ -115,6 +115,7 @@ func (a *apiHandler) documentCustomPayloads() {
 			Description: "Any JSON value that the channel's provider accepts",
 			Extensions:  map[string]any{"x-go-name": owner + "Payload3"},
 		}
+
 		payload := schemas[owner].Properties["payload"]
 		payload.AnyOf = append(payload.AnyOf, &huma.Schema{Ref: "#/components/schemas/" + name})
 		documentGeneralType(payload)

@@ -61,6 +61,7 @@ func modelOf(t reflect.Type) *model {
 	if cached, ok := models.Load(t); ok {
 		return cached.(*model)
 	}
+
 	m := &model{}
 	for _, f := range reflect.VisibleFields(t) {
 		if name, options, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" {
@@ -68,6 +69,7 @@ func modelOf(t reflect.Type) *model {
 			m.members = append(m.members, newMember(&f, options != ""))
 		}
 	}
+
 	models.Store(t, m)
 	return m
 }
@@ -79,6 +81,7 @@ func newMember(f *reflect.StructField, optional bool) member {
 	if enum := f.Tag.Get("enum"); enum != "" {
 		m.enum = strings.Split(enum, ",")
 	}
+
 	for option := range strings.SplitSeq(f.Tag.Get("decode"), ",") {
 		switch option {
 		case "nonempty":
@@ -91,6 +94,7 @@ func newMember(f *reflect.StructField, optional bool) member {
 			m.format = option
 		}
 	}
+
 	m.required = !optional && !m.library
 	return m
 }
@@ -127,16 +131,19 @@ func (d *decoder) object(whole, prefix string, object []byte, into reflect.Value
 		d.fault(whole, "must be an object")
 		return nil
 	}
+
 	known := modelOf(into.Type())
 	given = make([]string, 0, 8)
 	faults := len(d.broken)
 	unknown := "" // the rule for the first one. Reporting all would let a small request cause a large response
 	count := 0
+
 	for name, value := range strictjson.Members(object) {
 		count++
 		if count > maxMembers {
 			break
 		}
+
 		if i := slices.Index(known.names, name); i >= 0 {
 			if m := &known.members[i]; !m.readOnly && (m.required || value[0] != 'n') {
 				given = append(given, name)
@@ -149,9 +156,11 @@ func (d *decoder) object(whole, prefix string, object []byte, into reflect.Value
 			}
 		}
 	}
+
 	if unknown != "" && d.unknownLast {
 		d.fault(whole, unknown)
 	}
+
 	valid := len(d.broken) == faults
 	for i, name := range known.names {
 		if m := &known.members[i]; m.required && (valid || !m.requiredLast) && !slices.Contains(given, name) {
@@ -170,6 +179,7 @@ func (d *decoder) value(field string, value []byte, m *member, into reflect.Valu
 	if m.format != "" && d.formatted(field, value, m, into) {
 		return
 	}
+
 	switch target := into.Addr().Interface().(type) {
 	case *json.RawMessage:
 		*target = value
@@ -250,6 +260,7 @@ func (d *decoder) formatted(field string, value []byte, m *member, into reflect.
 	default:
 		panic("httpapi: unknown word in a decode tag: " + m.format)
 	}
+
 	return true
 }
 
@@ -273,6 +284,7 @@ func (d *decoder) checkText(field, text string, m *member) string {
 	case m.enum != nil && !m.library:
 		return d.choice(field, text, m)
 	}
+
 	return text
 }
 
@@ -306,6 +318,7 @@ func (d *decoder) array(field string, array []byte, m *member, into reflect.Valu
 	if !d.is(array[0] == '[', field, array, "must be an array") || !d.fits(field, array, m) {
 		return
 	}
+
 	into.Set(reflect.MakeSlice(into.Type(), 0, 0))
 	faults := len(d.broken)
 	for i, value := range strictjson.Elements(array) {
@@ -332,6 +345,7 @@ func (d *decoder) byChannel(field string, object []byte, m *member, into reflect
 	if !d.is(object[0] == '{', field, object, "must be an object") {
 		return
 	}
+
 	into.Set(reflect.MakeMap(into.Type()))
 	faults := len(d.broken)
 	for name, value := range strictjson.Members(object) {
@@ -340,6 +354,7 @@ func (d *decoder) byChannel(field string, object []byte, m *member, into reflect
 		if identifier.MatchString(string(channel)) { // another name could be an address
 			entry += "." + string(channel)
 		}
+
 		switch key := reflect.ValueOf(channel); {
 		case value[0] == 'n', len(d.broken) > faults:
 		case into.MapIndex(key).IsValid():
@@ -349,6 +364,7 @@ func (d *decoder) byChannel(field string, object []byte, m *member, into reflect
 			d.value(entry, value, &member{}, element)
 			into.SetMapIndex(key, element)
 		}
+
 		if len(d.broken) > faults {
 			return
 		}

@@ -46,6 +46,7 @@ func (a *apiHandler) documentNotification() {
 		"digest": "Collects this notification into one summary per user, recipient, channel, category and key. The payload " +
 			"must be at most 64 KiB and reference no content. Cannot be combined with sensitive or fallback",
 	}
+
 	schema := a.huma.OpenAPI().Components.Schemas.Map()["Notification"]
 	for name, doc := range docs {
 		schema.Properties[name].Description = doc
@@ -63,6 +64,7 @@ func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Not
 	var b api.Notification
 	d := decoder{api: a}
 	given := d.object(whole, "", value, reflect.ValueOf(&b).Elem())
+
 	n := notifyq.Notification{
 		IdempotencyKey: b.IdempotencyKey,
 		Recipient:      b.Recipient,
@@ -81,6 +83,7 @@ func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Not
 		TimeZone:       b.TimeZone,
 		Sensitive:      b.Sensitive,
 	}
+
 	if f := &b.Fallback; slices.Contains(given, "fallback") {
 		n.Fallback = &notifyq.Fallback{
 			After:     seconds(f.AfterSeconds),
@@ -90,9 +93,11 @@ func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Not
 			ExpiresAt: timeOf(f.ExpiresAt),
 		}
 	}
+
 	if slices.Contains(given, "digest") {
 		n.Digest = &notifyq.Digest{Key: b.Digest.Key, Window: seconds(b.Digest.WindowSeconds)}
 	}
+
 	switch {
 	case slices.Contains(given, "sendAt") && slices.Contains(given, "delaySeconds"):
 		d.fault("delaySeconds", "must not be combined with sendAt")
@@ -102,6 +107,7 @@ func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Not
 	case n.Fallback != nil && !a.serves(n.Fallback.Channel):
 		d.fault("fallback.channel", "must be one of "+a.channelNames())
 	}
+
 	return n, d.err()
 }
 
@@ -136,6 +142,7 @@ func splitBatch(body []byte) (items [][]byte, err error) {
 	if body[0] != '{' {
 		return nil, invalidRequest("body", "must be an object")
 	}
+
 	var d decoder
 	var found, unknown bool
 	for name, value := range strictjson.Members(body) {
@@ -150,6 +157,7 @@ func splitBatch(body []byte) (items [][]byte, err error) {
 		default:
 			found = true
 			d.is(value[0] == '[', field, value, "must be an array")
+
 			for i, item := range strictjson.Elements(value) {
 				if i == maxBatch {
 					d.fault(field, fmt.Sprintf("must be at most %d", maxBatch))
@@ -159,9 +167,11 @@ func splitBatch(body []byte) (items [][]byte, err error) {
 			}
 		}
 	}
+
 	if !found {
 		d.fault(field, "is required")
 	}
+
 	return items, d.err()
 }
 

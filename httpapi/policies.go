@@ -165,6 +165,7 @@ func updatePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 		if err := policiesOf(c).Update(ctx, name, apply, c.Operation(reason)); err != nil {
 			return route.Reply{}, err
 		}
+
 		p, err := policiesOf(c).Get(ctx, name)
 		stored := encodePolicy(&p)
 		return route.Reply{Body: stored, Warning: ignoredNulls(c.Body, &stored)}, err
@@ -182,9 +183,11 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 			}
 		}
 	}
+
 	if ignored == nil {
 		return ""
 	}
+
 	return "null does not change " + strings.Join(ignored, ", ") + `. To remove a value, send false, 0, "" or [].`
 }
 
@@ -193,6 +196,7 @@ func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (route.Reply, error) {
 		name := c.Request.PathValue("category")
 		var p notifyq.Policy
@@ -201,12 +205,14 @@ func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 			if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
 				return route.Reply{}, err
 			}
+
 			p = stored.Policy
 			if !stored.Override && !actsAsOperator(c) { // a first override does not copy these
 				p.Essential = false
 				p.ExpireAfter = 0
 			}
 		}
+
 		apply(&p)
 		count, next, err := policiesOf(c).CountExpired(ctx, name, p, c.Query.Get("cursor"))
 		return route.Reply{Body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, err
@@ -223,10 +229,12 @@ func withPolicy(ctx context.Context, c *route.Call, use func(apply func(*notifyq
 			reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
 		}
 	}
+
 	err = cmp.Or(err, checkPolicyIdentity(c))
 	if err == nil {
 		done, err = use(func(p *notifyq.Policy) { _, _ = decodePolicy(c, p, channels...) }, reason)
 	}
+
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		if e.Field == "Essential" && !c.Query.Has("tenant") {
 			return route.Reply{}, forbidden(codeTenantKey, "Marking a category as essential requires access to all tenants.")
@@ -261,9 +269,11 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 		ExpireAfterSeconds:           int(p.ExpireAfter / time.Second),
 		InheritedExpireAfterSeconds:  int(p.InheritedExpireAfter / time.Second),
 	}
+
 	if p.Override {
 		body.Tenant = &p.Tenant
 	}
+
 	for i, l := range p.Limits {
 		body.Limits[i] = api.CategoryLimit{
 			Max:           l.Max,
@@ -272,6 +282,7 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 			Drop:          l.Drop,
 		}
 	}
+
 	for i, q := range p.QuietHours {
 		body.QuietHours[i] = api.QuietHours{From: q.From, Until: q.Until, Channel: string(q.Channel)}
 		for _, day := range q.Days {
@@ -287,6 +298,7 @@ func checkPolicyIdentity(c *route.Call) error {
 	if actsAsOperator(c) {
 		tenant = "\x00" // matches no tenant, not even the empty one
 	}
+
 	return allFaults(
 		checkIdentity(c.Body, "category", c.Request.PathValue("category"), ""),
 		checkIdentity(c.Body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter"),
@@ -297,6 +309,7 @@ func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
 	for _, l := range p.Limits {
 		channels = append(channels, l.Channel)
 	}
+
 	for _, q := range p.QuietHours {
 		channels = append(channels, q.Channel)
 	}
@@ -310,12 +323,14 @@ func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (
 	if err := c.Decode(&b, stored...); err != nil {
 		return "", err
 	}
+
 	p.Essential = b.Essential
 	p.Unsubscribe = b.Unsubscribe
 	p.TimeZone = b.TimeZone
 	p.FallbackOnUndelivered = seconds(b.FallbackOnUndeliveredSeconds)
 	p.ExpireAfter = seconds(b.ExpireAfterSeconds)
 	p.Limits = nil
+
 	for _, l := range b.Limits {
 		p.Limits = append(p.Limits, notifyq.CategoryLimit{
 			Max:     l.Max,
@@ -324,6 +339,7 @@ func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (
 			Drop:    l.Drop,
 		})
 	}
+
 	p.QuietHours = nil
 	for _, q := range b.QuietHours {
 		hours := notifyq.QuietHours{From: q.From, Until: q.Until, Channel: notifyq.Channel(q.Channel)}
@@ -357,9 +373,11 @@ func (d *decoder) days(field string, array []byte, m *member) (days []string) {
 	if !d.fits(field, array, m) {
 		return nil
 	}
+
 	for _, value := range strictjson.Elements(array) {
 		days = append(days, normalize(new(decoder).text(field, value), dayNames))
 	}
+
 	if days == nil || slices.ContainsFunc(days, func(day string) bool { return !slices.Contains(dayNames, day) }) {
 		d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
 	}

@@ -56,8 +56,10 @@ type problem struct {
 	detail string
 	errors []httpserver.FieldError
 	header [][2]string
+
 	// current is the job status that caused a conflict.
 	current notifyq.Status
+
 	warning string
 }
 
@@ -92,13 +94,16 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		w.WriteHeader(httpserver.StatusClientGone)
 		return
 	}
+
 	f := problemFor(err)
 	if f.status >= http.StatusInternalServerError && !errors.Is(err, f) {
 		httpserver.Explain(r.Context(), store.Describe(err))
 	}
+
 	for _, line := range f.header {
 		w.Header().Set(line[0], line[1])
 	}
+
 	httpserver.WriteProblem(w, r, httpserver.Problem{
 		Status:        f.status,
 		Code:          f.code,
@@ -237,6 +242,7 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 		inner := fieldError(&notifyq.InvalidError{Field: member})
 		return httpserver.FieldError{Field: strings.ToLower(object) + "." + inner.Field, Rule: e.Rule}
 	}
+
 	switch e.Field {
 	case "Delay", "After", "Window", "Horizon", "FallbackOnUndelivered", "ExpireAfter":
 		return httpserver.FieldError{Field: strings.ToLower(e.Field[:1]) + e.Field[1:] + "Seconds", Rule: e.Rule}
@@ -321,8 +327,10 @@ func (a *apiHandler) documentCodes() {
 		known.Enum = append(known.Enum, c.code)
 		known.Description += fmt.Sprintf("\n- `%s` (%d): %s", c.code, c.status, c.meaning)
 	}
+
 	schemas := a.huma.OpenAPI().Components.Schemas
 	schemas.Map()["ProblemCode"] = known
+
 	for _, body := range []*huma.Schema{a.schemaOf(reflect.TypeFor[httpserver.Problem]()), a.schemaOf(reflect.TypeFor[resultErrorBody]())} {
 		code := schemas.SchemaFromRef(body.Ref).Properties["code"]
 		code.Description = "A ProblemCode. Future versions may add codes, so accept any string"

@@ -63,11 +63,13 @@ func (q *requestQuota) acquireSlot(ctx context.Context, e *route.Route, body []b
 	if e.Grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) { // others are stored alone
 		return nil
 	}
+
 	if len(body) > smallBatchBytes && !e.Transfer {
 		if err := q.storing.Wait(ctx, int64(len(body))*storingFactor); err != nil {
 			return quotaProblem(err)
 		}
 	}
+
 	return quotaProblem(q.database.Wait(ctx, 1))
 }
 

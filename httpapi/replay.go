@@ -49,16 +49,19 @@ func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	p := notifyq.ReplayParams{Events: bytes.NewReader(c.Body), Operation: c.Operation(c.Query.Get("reason"))}
 	if vendorLog {
 		p.Events, p.VendorLog = nil, p.Events
 	} else if err := mayReplay(c); err != nil {
 		return route.Reply{}, err
 	}
+
 	r, err := c.Client.Replay(ctx, p)
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && (broken.Field == "Events" || broken.Field == "VendorLog") {
 		err = invalidRequest("body", broken.Rule)
 	}
+
 	return route.Reply{Body: api.ReplayedHistory{
 		Sent:         api.ReplayCounts(r.Sent),
 		Cancelled:    api.ReplayCounts(r.Cancelled),
@@ -81,6 +84,7 @@ func mayReplay(c *route.Call) error {
 	if err := h.Read(bytes.NewReader(c.Body), false); err != nil {
 		return invalidRequest("body", err.Error())
 	}
+
 	for i := range h.Events {
 		switch e := &h.Events[i]; {
 		case e.AboutUsers() && !c.ChangesUsers:

@@ -29,6 +29,7 @@ func readBody(w http.ResponseWriter, r *http.Request, e *route.Route, q *request
 	if t == nil {
 		return nil, refuseBody(w, r, q)
 	}
+
 	body, err := readAll(w, r, e.MaxBodyBytes, q)
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 	switch {
@@ -41,6 +42,7 @@ func readBody(w http.ResponseWriter, r *http.Request, e *route.Route, q *request
 	case len(body) == 0 && t.Optional && !typed(r):
 		return nil, nil
 	}
+
 	if err := checkType(r); err != nil {
 		return nil, err
 	}
@@ -58,6 +60,7 @@ func refuseBody(w http.ResponseWriter, r *http.Request, q *requestQuota) error {
 	if _, err := readAll(w, r, 0, q); err == nil {
 		return nil // an empty chunked body
 	}
+
 	refused := invalidRequest("body", "must be omitted")
 	refused.header = closing()
 	return refused
@@ -75,15 +78,18 @@ func checkType(r *http.Request) error {
 			return unsupported("Compressed request bodies are not supported. Remove the Content-Encoding header.", "Accept-Encoding", "identity")
 		}
 	}
+
 	refused := unsupported("The request body must be UTF-8 JSON, sent with Content-Type: application/json.", "Accept", "application/json")
 	given := r.Header.Values("Content-Type")
 	if len(given) != 1 {
 		return refused
 	}
+
 	mediaType, params, err := mime.ParseMediaType(given[0])
 	if err != nil || mediaType != "application/json" {
 		return refused
 	}
+
 	for name, value := range params {
 		if name != "charset" || (!strings.EqualFold(value, "utf-8") && !strings.EqualFold(value, "utf8")) {
 			return refused
@@ -137,6 +143,7 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 	if err != nil {
 		return nil, invalidRequest("query", "must be a well-formed query")
 	}
+
 	var broken []httpserver.FieldError
 	for _, p := range known {
 		switch given := query[p.Name]; {
@@ -146,6 +153,7 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 			broken = append(broken, httpserver.FieldError{Field: p.Name, Rule: "must not be empty"})
 		}
 	}
+
 	for name := range query {
 		if !slices.ContainsFunc(known, func(p route.Parameter) bool { return p.Name == name }) {
 			broken = append(broken, httpserver.FieldError{
@@ -155,6 +163,7 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 			break
 		}
 	}
+
 	if broken != nil {
 		return nil, invalidFields(broken)
 	}
@@ -178,10 +187,12 @@ func readLimit(query url.Values) (int, error) {
 	if !query.Has("limit") {
 		return 0, nil
 	}
+
 	number, whole := wholeNumber(query.Get("limit"))
 	if !whole || number < 1 || number > maxLimit {
 		return 0, invalidRequest("limit", "must be a whole number between 1 and 1,000")
 	}
+
 	return int(number), nil
 }
 
@@ -191,6 +202,7 @@ func mountPrefix(r *http.Request) string {
 	if err != nil {
 		return ""
 	}
+
 	prefix, found := strings.CutSuffix(original.EscapedPath(), r.URL.EscapedPath())
 	if !found || prefix == "/" || prefix != path.Clean(prefix) { // a link that starts with // would name another host
 		return ""

@@ -64,10 +64,12 @@ func (a *apiHandler) getStatus(ctx context.Context, c *route.Call) (_ route.Repl
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds")
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	p.Timeout = a.cfg.Timeout
 	h, err := c.Client.Health(ctx, p)
 	return route.Reply{Body: newQueueStatusBody(&h)}, err
@@ -91,9 +93,11 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 		Problems:  make([]api.QueueProblem, len(h.Problems)),
 		Channels:  newChannelStateBodies(h.Channels),
 	}
+
 	for _, r := range h.Reminders {
 		body.Reminders = append(body.Reminders, api.Reminder{Code: r.Code, Text: r.Text, Do: r.Do})
 	}
+
 	for i := range h.Problems {
 		p := &h.Problems[i]
 		body.Problems[i] = api.QueueProblem{
@@ -114,6 +118,7 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 			Category: api.Text(p.Category),
 		}
 	}
+
 	return body
 }
 
@@ -139,9 +144,11 @@ func newWorkerBody(w *notifyq.KnownWorker) api.Worker {
 		Draining:     w.Draining,
 		LeftAlone:    make([]api.LeftAlone, len(w.LeftAlone)),
 	}
+
 	for i, channel := range w.Channels {
 		body.Channels[i] = string(channel)
 	}
+
 	for i, l := range w.LeftAlone {
 		body.LeftAlone[i] = api.LeftAlone{
 			Channel: string(l.Channel),

@@ -201,10 +201,12 @@ func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.R
 	if err := c.Decode(&b); err != nil {
 		return route.Reply{}, err
 	}
+
 	channel := a.channel(b.Channel)
 	if !a.serves(channel) { // a misspelled name would silently suppress nothing
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
+
 	stored, err := c.Client.Suppressions().Add(ctx, notifyq.Suppression{
 		Tenant:     b.Tenant,
 		AllTenants: b.AllTenants,
@@ -214,6 +216,7 @@ func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.R
 		Reason:     suppressionType(b.Type, b.Reason),
 		ExpiresAt:  b.ExpiresAt,
 	}, c.Operation(b.Reason))
+
 	return route.Reply{Body: encodeSuppression(&stored)}, err
 }
 
@@ -222,6 +225,7 @@ func (a *apiHandler) removeSuppressions(ctx context.Context, c *route.Call) (rou
 	if err := c.Decode(&b); err != nil {
 		return route.Reply{}, err
 	}
+
 	filter := a.suppressionFilter(&b.SuppressionFilter)
 	filter.Reason = suppressionType(b.Type, b.Reason)
 	removed, err := c.Client.Suppressions().Remove(ctx, filter, c.Operation(b.Reason))
@@ -233,6 +237,7 @@ func deleteSuppression(ctx context.Context, c *route.Call) (route.Reply, error) 
 	if id == uuid.Nil {
 		return route.Reply{}, cmp.Or(err, notifyq.ErrNotFound)
 	}
+
 	removed, err := c.Client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, c.Operation(c.Query.Get("reason")))
 	if removed == 0 {
 		return route.Reply{}, cmp.Or(err, notifyq.ErrNotFound)
@@ -293,6 +298,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 		Country:   c.Query.Get("country"),
 		Operation: c.Operation(c.Query.Get("reason")),
 	}
+
 	err := readSuppressionType(c.Query, &o.Reason)
 	var allTenantsErr, dryRunErr error
 	o.AllTenants, allTenantsErr = c.Bool("allTenants")
@@ -303,6 +309,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 	if o.Channel != "" && !a.serves(o.Channel) {
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
+
 	client := c.Client
 	if c.Query.Has("tenant") {
 		client = client.ForTenant(c.Query.Get("tenant"))
@@ -310,6 +317,7 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 	if c.AllTenants {
 		ctx = store.WithoutCaps(ctx)
 	}
+
 	r, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.Body), o)
 	return route.Reply{Body: api.ImportedSuppressions{
 		Rows:    r.Rows,
@@ -325,10 +333,12 @@ func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (rou
 		Channel:  a.channel(c.Query.Get("channel")),
 		Category: c.Query.Get("category"),
 	}
+
 	err := readSuppressionType(c.Query, &f.Reason)
 	if err := cmp.Or(err, readTimeParameter(c.Query, "since", &f.Since), readTimeParameter(c.Query, "until", &f.Until)); err != nil {
 		return route.Reply{}, err
 	}
+
 	file := &httpserver.Download{To: c.Response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
 	return route.Reply{Sent: true}, file.End(ctx, suppressioncsv.Export(ctx, c.Client, file, f))
 }

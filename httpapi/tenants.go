@@ -34,6 +34,7 @@ func limitRoutes() []route.Route {
 			Tags:        []string{tagPolicies},
 		}
 	}
+
 	current := route.OK[api.StoredLimits]("The tenant's current limits")
 	body := route.Resource[tenantLimitsBody, api.StoredLimits](limitsExample)
 	return []route.Route{{
@@ -100,6 +101,7 @@ func defaultLimitRoutes() []route.Route {
 			Successes:  route.OK[api.StoredLimits]("The current default limits"),
 		}
 	}
+
 	get := one("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
 	set := one("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", changeLimits)
 	update := one("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
@@ -142,9 +144,11 @@ func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 			reason, err = decodeLimits(c, &given, channels...)
 		}
 	}
+
 	if err := cmp.Or(err, checkIdentity(c.Body, "tenant", c.Request.PathValue("tenant"), "")); err != nil {
 		return route.Reply{}, err
 	}
+
 	var warning string
 	done, err := updateLimits(ctx, c, reason, func(l *notifyq.TenantLimits) {
 		if c.Request.Method == http.MethodPut {
@@ -153,6 +157,7 @@ func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 			_, _ = decodeLimits(c, l, channels...) // validated above
 		}
 	})
+
 	done.Warning = warning
 	return done, err
 }
@@ -215,6 +220,7 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 		CountCopies:    l.CountCopies,
 		Caps:           api.Caps(l.Caps),
 	}
+
 	for channel, q := range l.Quotas {
 		values.Quotas[string(channel)] = api.Quota(q)
 	}
@@ -243,9 +249,11 @@ func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Chan
 		Users:            v.Users,
 		InboxItems:       v.InboxItems,
 	}
+
 	if err := c.Decode(&b, stored...); err != nil {
 		return "", err
 	}
+
 	l.RatePerSecond = b.RatePerSecond
 	l.Backlog = b.Backlog
 	l.BacklogReserve = b.BacklogReserve
@@ -254,6 +262,7 @@ func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Chan
 	l.Paused = b.Paused
 	l.CountCopies = b.CountCopies
 	l.Exempt = b.Exempt
+
 	l.Caps = notifyq.Caps{
 		ContentBytes:     b.ContentBytes,
 		Policies:         b.Policies,
@@ -264,6 +273,7 @@ func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Chan
 		Users:            b.Users,
 		InboxItems:       b.InboxItems,
 	}
+
 	for channel, q := range b.Quotas {
 		l.Quotas[notifyq.Channel(channel)] = notifyq.Quota(q)
 	}
@@ -276,18 +286,22 @@ func (d *decoder) exempt(field string, array []byte, m *member) (names []string)
 	if !d.is(array[0] == '[', field, array, rule) || !d.fits(field, array, m) {
 		return nil
 	}
+
 	for _, value := range strictjson.Elements(array) {
 		if !d.is(value[0] == '"', field, value, rule) {
 			return nil
 		}
+
 		name := string(strictjson.Unquote(value))
 		if quota, ok := strings.CutPrefix(name, "quotas."); ok && strings.Contains(quota, ".") {
 			period := strings.LastIndexByte(quota, '.')
 			channel, _ := d.ruleChannel(quota[:period])
 			name = "quotas." + string(channel) + quota[period:]
 		}
+
 		names = append(names, name)
 	}
+
 	return names
 }
 
@@ -296,9 +310,11 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 	if !d.is(object[0] == '{', "quotas", object, "must be an object with a member for each channel") {
 		return
 	}
+
 	if *into == nil {
 		*into = map[string]api.Quota{}
 	}
+
 	quotas := *into
 	seen := map[notifyq.Channel]bool{}
 	faults := len(d.broken)
@@ -308,12 +324,14 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 			d.fault("quotas", "must name only this server's channels, each at most once")
 			return
 		}
+
 		seen[channel] = true
 		if value[0] != 'n' {
 			q := quotas[string(channel)]
 			d.value("quotas."+string(channel), value, &member{}, reflect.ValueOf(&q).Elem())
 			quotas[string(channel)] = q
 		}
+
 		if len(d.broken) > faults {
 			return // reporting every channel would let a request cause a larger response
 		}
@@ -327,6 +345,7 @@ func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, err
 	if err := cmp.Or(fromErr, toErr, limitErr); err != nil {
 		return route.Reply{}, err
 	}
+
 	page, err := c.Client.Usage(ctx, notifyq.UsageParams{
 		Tenant:  c.Query.Get("tenant"),
 		Channel: a.channel(c.Query.Get("channel")),
@@ -335,6 +354,7 @@ func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, err
 		Limit:   limit,
 		Cursor:  c.Query.Get("cursor"),
 	})
+
 	items := make([]api.DailyUsage, len(page.Items))
 	for i, u := range page.Items {
 		items[i] = api.DailyUsage{
@@ -344,6 +364,7 @@ func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, err
 			Sent:    u.Sent,
 		}
 	}
+
 	return route.Reply{Body: api.Usage{Items: items, NextCursor: api.Text(page.Next)}}, err
 }
 
@@ -404,11 +425,13 @@ func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, invalidRequest("limit", "must be between 1 and 100")
 	}
+
 	page, next, err := c.Client.Tenants(ctx, notifyq.TenantParams{
 		Tenant: c.Query.Get("tenant"),
 		Limit:  limit,
 		Cursor: c.Query.Get("cursor"),
 	})
+
 	body := api.Tenants{Items: make([]api.TenantSummary, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		t := &page[i]
@@ -423,6 +446,7 @@ func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
 			QuotaUsedThisMonth: encodeSent(t.QuotaUsedThisMonth),
 		}
 	}
+
 	return route.Reply{Body: body}, err
 }
 
@@ -445,6 +469,7 @@ func (a *apiHandler) purgeRoutes() []route.Route {
 			Tags:        []string{tagPolicies},
 		}
 	}
+
 	return []route.Route{{
 		Op: op("purge-tenant", http.MethodPost, "Purge a tenant",
 			"Revokes the tenant's keys and stops its jobs. Workers then permanently delete its data, except usage, the audit log and hashes "+
@@ -487,6 +512,7 @@ func encodePurge(p notifyq.Purge) api.Purge {
 		StartedAt:  api.At(p.StartedAt),
 		FinishedAt: api.At(p.FinishedAt),
 	}
+
 	if p.FinishedAt.IsZero() {
 		body.State = api.PurgeRunning
 	}

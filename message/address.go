@@ -21,6 +21,7 @@ const (
 type Address struct {
 	// Name is plain text of at most 320 bytes. It is quoted and encoded as needed.
 	Name string `json:"name,omitempty"`
+
 	// Email is the bare address, such as "billing@example.com". The parsers convert its domain to ASCII.
 	Email string `json:"email"`
 }
@@ -62,6 +63,7 @@ func splitName(s string, read mailboxReader) (Address, error) {
 	if mailaddr.HidesControl(s) && s[0] != '"' {
 		return Address{}, errName
 	}
+
 	var a Address
 	a.Name, a.Email = read(s)
 	return a.normalize()
@@ -78,6 +80,7 @@ func (a Address) normalize() (Address, error) {
 	if strings.Count(a.Email, "@") != 1 {
 		return Address{}, errOneAddress
 	}
+
 	email, err := mailaddr.Parse(strings.TrimSpace(a.Email))
 	return Address{Name: name, Email: email}, err
 }
@@ -100,6 +103,7 @@ func parseAddress(field string, value []byte, read mailboxReader) (a Address, er
 	if err != nil {
 		return Address{}, invalid(field, err.Error())
 	}
+
 	return a, nil
 }
 
@@ -115,6 +119,7 @@ func parseAddressObject(field string, object []byte) (a Address, err error) {
 		}
 		return err
 	})
+
 	return a, err
 }
 
@@ -128,6 +133,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 			if err != nil {
 				return nil, err
 			}
+
 			list = append(list, a)
 			if len(list) > limit {
 				break
@@ -140,6 +146,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 			if err != nil {
 				return nil, invalid(field, err.Error())
 			}
+
 			list = append(list, a)
 			if len(list) > limit {
 				break
@@ -149,6 +156,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 		a, err := parseAddress(field, value, mailaddr.Mailbox)
 		return []Address{a}, err
 	}
+
 	if len(list) > limit {
 		return nil, invalid(field, fmt.Sprintf("must have at most %d addresses", limit))
 	}

@@ -26,11 +26,14 @@ const (
 type Attachment struct {
 	// Name is the file name: 1 to 200 bytes, without control characters or any of "/:<>?\|.
 	Name string `json:"name"`
+
 	// Type is a media type with optional parameters, such as "text/csv; charset=utf-8". For an invitation, use
 	// "text/calendar; method=REQUEST". If Type is empty, the built-in providers derive it from the file extension.
 	Type string `json:"type,omitempty"`
+
 	// Content must not be empty.
 	Content []byte `json:"content"`
+
 	// ContentID makes the file an inline image. With "logo", the HTML refers to it as <img src="cid:logo">.
 	ContentID string `json:"contentId,omitempty"`
 }
@@ -63,6 +66,7 @@ func parseAttachments(array []byte) ([]Attachment, error) {
 	if array[0] != '[' {
 		return nil, invalid("attachments", rule)
 	}
+
 	var files []Attachment
 	for i, object := range strictjson.Elements(array) {
 		if i == maxAttachments {
@@ -71,12 +75,15 @@ func parseAttachments(array []byte) ([]Attachment, error) {
 		if isChatAttachment(object) {
 			continue
 		}
+
 		a, err := parseAttachment(fmt.Sprintf("attachments[%d]", i), object)
 		if err != nil {
 			return nil, err
 		}
+
 		files = append(files, a)
 	}
+
 	return files, nil
 }
 
@@ -89,10 +96,12 @@ func isChatAttachment(object []byte) (chat bool) {
 		case "data", "path", "url":
 			return false
 		}
+
 		if attachmentMembers[name] != "" {
 			return false
 		}
 	}
+
 	return chat
 }
 
@@ -100,6 +109,7 @@ func parseAttachment(field string, object []byte) (a Attachment, err error) {
 	if object[0] != '{' {
 		return a, invalid(field, "must be a JSON object")
 	}
+
 	var content []byte
 	texts := map[string]string{}
 	err = eachMember(field, object, func(name string, value []byte) (err error) {
@@ -113,17 +123,20 @@ func parseAttachment(field string, object []byte) (a Attachment, err error) {
 		default:
 			texts[standard], err = parseString(field+"."+name, value)
 		}
+
 		return err
 	})
 	if err != nil {
 		return a, err
 	}
+
 	a.Name = texts["name"]
 	a.ContentID = strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:")
 	disposition := "attachment"
 	if a.ContentID != "" {
 		disposition = "inline"
 	}
+
 	switch {
 	case a.Name == "" || len(a.Name) > maxFileNameBytes || !mailaddr.IsHeaderSafe(a.Name) || strings.ContainsAny(a.Name, `"/:<>?\|`):
 		return a, invalid(field+".name", `must be 1 to 200 bytes, without control characters or any of "/:<>?\|`)
@@ -134,10 +147,12 @@ func parseAttachment(field string, object []byte) (a Attachment, err error) {
 	case texts["disposition"] != "" && !strings.EqualFold(texts["disposition"], disposition):
 		return a, invalid(field+".disposition", "must be inline with a contentId, and attachment without one")
 	}
+
 	a.Type, err = parseMediaType(field+".type", texts["type"])
 	if err != nil {
 		return a, err
 	}
+
 	a.Content, err = parseContent(field+".content", content)
 	return a, err
 }
@@ -150,6 +165,7 @@ func parseMediaType(field, s string) (string, error) {
 	if len(s) > maxMediaTypeBytes {
 		return "", invalid(field, "must be at most 255 bytes")
 	}
+
 	base, params, err := mime.ParseMediaType(s)
 	switch {
 	case err != nil || !mediaTypeForm.MatchString(base) || !mailaddr.IsHeaderSafe(s):
@@ -159,6 +175,7 @@ func parseMediaType(field, s string) (string, error) {
 	case mediaTypeForm.MatchString(s):
 		return s, nil
 	}
+
 	delete(params, "name") // providers add the attachment's name
 	s = mime.FormatMediaType(base, params)
 	if s == "" || len(s) > maxMediaTypeBytes {
@@ -172,6 +189,7 @@ func parseContent(field string, value []byte) ([]byte, error) {
 	if value == nil {
 		return nil, invalid(field, "is required")
 	}
+
 	var content []byte
 	var ok bool
 	switch value[0] {
@@ -182,6 +200,7 @@ func parseContent(field string, value []byte) ([]byte, error) {
 	case '{':
 		content, ok = decodeBuffer(value)
 	}
+
 	switch {
 	case !ok:
 		return nil, invalid(field, "must be base64")
@@ -211,6 +230,7 @@ func decodeBase64(text []byte) ([]byte, bool) {
 	if !bytes.HasSuffix(text, []byte("=")) {
 		encoding = encoding.WithPadding(base64.NoPadding)
 	}
+
 	content := make([]byte, encoding.DecodedLen(len(text)))
 	n, err := encoding.Strict().Decode(content, text)
 	return content[:n], err == nil

@@ -19,21 +19,28 @@ const (
 type Email struct {
 	// From replaces the provider's configured sender, subject to the rules of [Senders].
 	From Address `json:"from,omitzero"`
+
 	// Cc and Bcc hold up to 49 further recipients in total. A repeated address gets the email once. Rate limits and
 	// erasure consider only the notification's recipient.
 	Cc  []Address `json:"cc,omitempty"`
 	Bcc []Address `json:"bcc,omitempty"`
+
 	// ReplyTo holds up to 10 addresses.
 	ReplyTo []Address `json:"replyTo,omitempty"`
+
 	// Subject is one line of at most 1,000 bytes.
 	Subject string `json:"subject,omitempty"`
+
 	// Text and HTML are the body. If both are set, the mail client chooses one.
 	Text string `json:"text,omitempty"`
 	HTML string `json:"html,omitempty"`
+
 	// Headers holds up to 20 extra headers, such as List-Unsubscribe, with ASCII values of at most 900 bytes.
 	Headers map[string]string `json:"headers,omitempty"`
+
 	// Attachments holds up to 20 files, inline images and invitations.
 	Attachments []Attachment `json:"attachments,omitempty"`
+
 	// Template replaces the body. SMTP has no templates, and sends Subject, Text and HTML instead.
 	Template *Template `json:"template,omitempty"`
 }
@@ -42,6 +49,7 @@ type Email struct {
 type Template struct {
 	// ID is the template's ID, name or alias, of at most 255 bytes.
 	ID string `json:"id"`
+
 	// Variables is an optional JSON object.
 	Variables json.RawMessage `json:"variables,omitempty"`
 }
@@ -54,12 +62,15 @@ func (e Email) Payload() (json.RawMessage, error) {
 			texts[fmt.Sprintf("%s[%d]", field, i)] = a.Name
 		}
 	}
+
 	for i, a := range e.Attachments {
 		texts[fmt.Sprintf("attachments[%d].name", i)] = a.Name
 	}
+
 	if err := checkUTF8(texts); err != nil {
 		return nil, err
 	}
+
 	return encode(e, ParseEmail)
 }
 
@@ -69,6 +80,7 @@ func ParseEmail(payload json.RawMessage) (Email, error) {
 	if err := parsePayload(payload, e.parseMember); err != nil {
 		return Email{}, err
 	}
+
 	switch {
 	case len(e.Subject) > maxSubjectBytes:
 		return Email{}, invalid("subject", "must be at most 1000 bytes")
@@ -82,6 +94,7 @@ func ParseEmail(payload json.RawMessage) (Email, error) {
 	case e.Text == "" && e.HTML == "":
 		return Email{}, invalid("text", "or html is required")
 	}
+
 	return e, nil
 }
 
@@ -89,6 +102,7 @@ func (e *Email) parseMember(name string, value []byte) (err error) {
 	if string(value) == `""` {
 		return nil
 	}
+
 	switch name {
 	case "from":
 		e.From, err = parseFrom(value)
@@ -107,6 +121,7 @@ func (e *Email) parseMember(name string, value []byte) (err error) {
 		if e.ReplyTo != nil && !slices.Equal(e.ReplyTo, list) {
 			return invalid("reply_to", "is an alias of replyTo; set only one")
 		}
+
 		e.ReplyTo = list
 	case "subject":
 		e.Subject, err = parseString(name, value)
@@ -125,6 +140,7 @@ func (e *Email) parseMember(name string, value []byte) (err error) {
 	case "template":
 		e.Template, err = parseTemplate(value)
 	}
+
 	return err
 }
 
@@ -132,6 +148,7 @@ func parseFrom(value []byte) (Address, error) {
 	if isNull(value) || string(value) == `""` {
 		return Address{}, nil
 	}
+
 	from, err := parseAddress("from", value, mailaddr.Sender)
 	if err == nil && !mailaddr.IsASCII(from.Email) {
 		return Address{}, invalid("from", "must be ASCII before the @")
@@ -143,6 +160,7 @@ func parseTemplate(object []byte) (*Template, error) {
 	if object[0] != '{' {
 		return nil, invalid("template", "must be a JSON object with id and variables")
 	}
+
 	t := &Template{Variables: json.RawMessage(`{}`)}
 	err := eachMember("template", object, func(name string, value []byte) (err error) {
 		switch {
@@ -157,10 +175,12 @@ func parseTemplate(object []byte) (*Template, error) {
 		case !isEmptyArray(value):
 			err = invalid("template.variables", "must be a JSON object")
 		}
+
 		return err
 	})
 	if err == nil && (t.ID == "" || len(t.ID) > 255 || !mailaddr.IsHeaderSafe(t.ID)) {
 		err = invalid("template.id", "must have 1 to 255 bytes without control characters")
 	}
+
 	return t, err
 }

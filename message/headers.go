@@ -40,11 +40,13 @@ func parseHeaders(raw []byte) (map[string]string, error) {
 	if raw[0] != '{' && !isEmptyArray(raw) {
 		return nil, invalid("headers", "must be a JSON object of strings")
 	}
+
 	headers := map[string]string{}
 	for name, value := range strictjson.Members(raw) {
 		if isNull(value) {
 			continue
 		}
+
 		text, err := parseString("headers", value)
 		key := textproto.CanonicalMIMEHeaderKey(name)
 		switch {
@@ -61,7 +63,9 @@ func parseHeaders(raw []byte) (map[string]string, error) {
 		case len(headers) == maxHeaders:
 			return nil, invalid("headers", "must have at most 20 entries")
 		}
+
 		headers[key] = text
 	}
+
 	return headers, nil
 }

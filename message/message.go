@@ -42,14 +42,17 @@ func eachMember(field string, object []byte, do func(name string, value []byte) 
 		if seen[name] {
 			return invalid(field, "must not repeat a member")
 		}
+
 		seen[name] = true
 		if isNull(value) {
 			continue
 		}
+
 		if err := do(name, value); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -65,6 +68,7 @@ func parseString(field string, value []byte) (string, error) {
 	if utf8.Valid(value) {
 		return string(strictjson.Unquote(value)), nil
 	}
+
 	var s string
 	err := json.Unmarshal(value, &s) // replaces the invalid bytes
 	return s, err
@@ -85,9 +89,11 @@ func encode[W, M any](wire W, parse func(json.RawMessage) (M, error)) (json.RawM
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
+
 	if encoder.Encode(wire) != nil {
 		return nil, invalid("", "must have valid JSON in every json.RawMessage field")
 	}
+
 	payload := bytes.TrimSpace(b.Bytes())
 	if _, err := parse(payload); err != nil {
 		return nil, err

@@ -20,15 +20,20 @@ type Push struct {
 	// Title and Body are the text to display. Omit both for a silent message.
 	Title string `json:"title,omitempty"`
 	Body  string `json:"body,omitempty"`
+
 	// Data is passed to the app. The key "notifyq" is reserved for the job ID.
 	Data map[string]string `json:"data,omitempty"`
+
 	// CollapseID makes the device show only the latest message with this ID. It has at most 64 ASCII characters.
 	CollapseID string `json:"collapseId,omitempty"`
+
 	// TTL is how long the message is stored for an offline device, up to 28 days, rounded up to whole seconds. With zero,
 	// the message is delivered immediately or dropped. If it is nil, the job's expiry or the vendor's default applies.
 	TTL *time.Duration `json:"-"`
+
 	// Subscription is the browser's PushSubscription. Web Push requires it.
 	Subscription json.RawMessage `json:"subscription,omitempty"`
+
 	// FCM, APNs and WebPush are JSON objects that are merged into the request to that vendor.
 	FCM     json.RawMessage `json:"fcm,omitempty"`
 	APNs    json.RawMessage `json:"apns,omitempty"`
@@ -41,17 +46,21 @@ func (p Push) Payload() (json.RawMessage, error) {
 	for key, value := range p.Data {
 		data = append(data, key, value)
 	}
+
 	if err := checkUTF8(map[string]string{"title": p.Title, "body": p.Body, "data": strings.Join(data, " ")}); err != nil {
 		return nil, err
 	}
+
 	type fields Push // without MarshalJSON
 	wire := struct {
 		fields
 		TTL *float64 `json:"ttl,omitempty"`
 	}{fields: fields(p)}
+
 	if p.TTL != nil {
 		wire.TTL = new(math.Ceil(p.TTL.Seconds()))
 	}
+
 	return encode(wire, ParsePush)
 }
 
@@ -64,12 +73,14 @@ func ParsePush(payload json.RawMessage) (Push, error) {
 	var p Push
 	var text string
 	texts := map[string]*string{"title": &p.Title, "body": &p.Body, "text": &text, "collapseId": &p.CollapseID}
+
 	objects := map[string]*json.RawMessage{
 		"subscription": &p.Subscription,
 		"fcm":          &p.FCM,
 		"apns":         &p.APNs,
 		"webpush":      &p.WebPush,
 	}
+
 	err := parsePayload(payload, func(name string, value []byte) (err error) {
 		switch {
 		case texts[name] != nil:
@@ -81,6 +92,7 @@ func ParsePush(payload json.RawMessage) (Push, error) {
 		case name == "data" && !isEmptyArray(value) && json.Unmarshal(value, &p.Data) != nil:
 			err = invalid(name, "must be an object of strings")
 		}
+
 		return err
 	})
 	if err != nil {
@@ -89,6 +101,7 @@ func ParsePush(payload json.RawMessage) (Push, error) {
 	if text != "" && p.Body != "" {
 		return Push{}, invalid("text", "is an alias of body; set only one")
 	}
+
 	p.Body += text
 	_, reserved := p.Data["notifyq"]
 	switch id := p.CollapseID; {
@@ -99,6 +112,7 @@ func ParsePush(payload json.RawMessage) (Push, error) {
 	case len(id) > maxCollapseBytes || !mailaddr.IsASCII(id) || !mailaddr.IsHeaderSafe(id) || strings.TrimSpace(id) != id:
 		return Push{}, invalid("collapseId", "must be at most 64 printable ASCII characters")
 	}
+
 	return p, nil
 }
 

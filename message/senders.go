@@ -47,6 +47,7 @@ func NewSenders(lists map[string][]string) (*Senders, error) {
 			s.lists[tenant][strings.ToLower(allowed)] = true
 		}
 	}
+
 	return s, nil
 }
 
@@ -56,8 +57,10 @@ func (s *Senders) With(tenant string, stored []string) *Senders {
 	if stored == nil {
 		return s
 	}
+
 	list := make(map[string]bool, len(stored))
 	maps.Copy(list, s.list(tenant))
+
 	for _, entry := range stored {
 		list[strings.ToLower(entry)] = true
 	}
@@ -110,16 +113,19 @@ func (s *Senders) Check(tenant string, payload json.RawMessage) error {
 	if s.list(tenant) == nil || !strictjson.Valid(payload) {
 		return nil
 	}
+
 	for name, value := range strictjson.Members(payload) {
 		if name != "from" {
 			continue
 		}
+
 		from, err := parseFrom(value)
 		if err == nil {
 			_, _, err = s.Choose(tenant, from, Address{})
 		}
 		return err
 	}
+
 	return nil
 }
 

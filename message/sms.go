@@ -31,6 +31,7 @@ func ParseSMS(payload json.RawMessage) (SMS, error) {
 		}
 		return err
 	})
+
 	s := SMS{Text: text + body}
 	switch {
 	case err != nil:
@@ -42,5 +43,6 @@ func ParseSMS(payload json.RawMessage) (SMS, error) {
 	case strings.ContainsRune(s.Text, 0):
 		return SMS{}, invalid("text", "must not have NUL characters")
 	}
+
 	return s, nil
 }

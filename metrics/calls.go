@@ -27,6 +27,7 @@ func (c *Collector) InstrumentProvider(channel notifyq.Channel, p notifyq.Provid
 	if p == nil {
 		return nil
 	}
+
 	if batches, ok := p.(notifyq.BatchProvider); ok {
 		return timedBatches{timed{p, took}, batches}
 	}

@@ -61,6 +61,7 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 	if last == nil {
 		return
 	}
+
 	for i := range last.Channels {
 		s := &last.Channels[i]
 		name := string(s.Channel)
@@ -71,9 +72,11 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 		to <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
 		to <- gauge(c.limited, float64(s.Limited), name)
 		to <- gauge(c.workers, float64(s.Workers), name)
+
 		if b := s.Budget; b.Daily > 0 {
 			to <- gauge(c.budget, float64(s.BudgetUsed)/float64(b.Daily-b.Reserve), name)
 		}
+
 		if r := s.Reports; r.Sent > 0 {
 			to <- gauge(c.bounceRatio, float64(r.Bounced)/float64(r.Sent), name)
 			to <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)
@@ -81,12 +84,14 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 			to <- gauge(c.reports, float64(r.Complained), name, "complained")
 		}
 	}
+
 	// Tenants and destinations are not labels: they are unbounded and may be personal data.
 	holds := map[[3]string]float64{}
 	for i := range last.Holds {
 		h := &last.Holds[i]
 		holds[[3]string{string(h.Channel), string(h.Scope), h.Cause}]++
 	}
+
 	for labels, n := range holds {
 		to <- gauge(c.holds, n, labels[:]...)
 	}

@@ -34,11 +34,14 @@ type Config struct {
 	// Client provides the queue, channel and outbox metrics. It is required. Do not restrict it to a tenant: such a
 	// client cannot see channels or the outbox.
 	Client Source
+
 	// Pool, if set, provides the notifyq_db_pool_* metrics.
 	Pool *pgxpool.Pool
+
 	// Binary is the value of the binary label of notifyq_build_info. The default is "embedded". Set it to "notifyq-api" to
 	// include this service in the alert NotifyqNoAPI.
 	Binary string
+
 	// Logger receives a metrics.sample_failed event when sampling starts to fail. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
@@ -60,6 +63,7 @@ func New(cfg Config) (*Collector, error) {
 	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || (ok && client == nil) {
 		return nil, errors.New("metrics: Client is required")
 	}
+
 	c := &Collector{
 		sampler:  sampler.For(cfg.Client, cfg.Logger),
 		running:  &running{},
@@ -67,12 +71,14 @@ func New(cfg Config) (*Collector, error) {
 		calls:    newCallDurations(),
 		skipped:  newSkippedReports(),
 	}
+
 	_, c.shared = cfg.Client.(*sampler.Sampler)
 	c.parts = []prometheus.Collector{
 		buildInfo(cmp.Or(cfg.Binary, "embedded"), buildinfo.Version()),
 		newQueueCollector(c.sampler), newChannelCollector(c.sampler), newWorkerCollector(c.running),
 		c.requests.total, c.requests.duration, c.calls, c.skipped,
 	}
+
 	if cfg.Pool != nil {
 		c.parts = append(c.parts, newPoolCollector(cfg.Pool))
 	}

@@ -39,6 +39,7 @@ func buildInfo(binary, version string) prometheus.Collector {
 		Help:        "Always 1. The labels identify the binary, which defaults to embedded in your own service, and its notifyq and Go versions.",
 		ConstLabels: prometheus.Labels{"binary": binary, "version": version, "goversion": runtime.Version()},
 	})
+
 	g.Set(1)
 	return g
 }
@@ -97,19 +98,24 @@ func (c *queueCollector) Describe(to chan<- *prometheus.Desc) {
 func (c *queueCollector) Collect(to chan<- prometheus.Metric) {
 	last, failures := c.sampler.Current()
 	to <- counter(c.failedCount, float64(failures))
+
 	if last == nil {
 		return // zeros would look like an empty queue
 	}
+
 	to <- gauge(c.age, last.Age().Seconds())
 	to <- gauge(c.duration, last.Took.Seconds())
+
 	for status, label := range statusLabels {
 		to <- gauge(c.jobs, float64(last.Stats.Jobs[status]), label)
 	}
+
 	to <- gauge(c.lag, last.Stats.QueueLag.Seconds())
 	if last.Stats.DeadRows >= 0 { // unknown on a replica
 		to <- gauge(c.deadRows, float64(last.Stats.DeadRows))
 		to <- gauge(c.snapshotAge, float64(last.Stats.SnapshotAge))
 	}
+
 	o := last.Stats.Outbox
 	to <- gauge(c.estimated, truth(last.Stats.Estimated || o.Estimated))
 	to <- gauge(c.events, float64(o.Pending), "pending")
@@ -118,9 +124,11 @@ func (c *queueCollector) Collect(to chan<- prometheus.Metric) {
 	to <- gauge(c.events, float64(o.Published), "published")
 	to <- gauge(c.oldestPending, o.OldestPending.Seconds())
 	to <- gauge(c.oldestDue, o.OldestDue.Seconds())
+
 	for least, n := range o.Failing {
 		to <- gauge(c.failing, float64(n), strconv.Itoa(least))
 	}
+
 	to <- gauge(c.disabledEndpoints, float64(o.DisabledEndpoints))
 }
 

@@ -48,6 +48,7 @@ func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 			}
 			c.requests.count(route(), response.Status, time.Since(begun))
 		}()
+
 		next.ServeHTTP(response, r.WithContext(ctx))
 		returned = true
 	})
@@ -64,6 +65,7 @@ func (q *requests) count(pattern string, code int, took time.Duration) {
 	if code == 0 {
 		code = http.StatusOK
 	}
+
 	q.total.WithLabelValues(method, route, strconv.Itoa(code)).Inc()
 	if !refused(code) && route != "/me/stream" { // a stream lasts as long as its page is open
 		q.duration.WithLabelValues(method, route).Observe(took.Seconds())

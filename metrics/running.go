@@ -44,6 +44,7 @@ type running struct {
 func (r *running) add(m *member) (remove func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.members = append(r.members, m)
 	r.removed.hasWorker = r.removed.hasWorker || m.worker
 	r.removed.hasRelay = true
@@ -58,22 +59,27 @@ func (r *running) add(m *member) (remove func()) {
 func (r *running) totals() *totals {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
+
 	t := r.removed
 	t.Deliveries = maps.Clone(t.Deliveries)
 	t.Doubted = map[notifyq.Channel]bool{}
 	var draining []*notifyq.WorkerStats
 	active := false
+
 	for _, m := range r.members {
 		s := new(m.stats())
 		t.addCounters(s)
 		t.addInFlight(s)
+
 		if s.Draining {
 			draining = append(draining, s)
 			continue
 		}
+
 		active = active || m.worker
 		t.addHealth(s)
 	}
+
 	if !active { // a draining worker stops polling, which must not make a running one look stalled
 		for _, s := range draining {
 			t.Draining = true
@@ -104,9 +110,11 @@ func (t *totals) addCounters(s *notifyq.WorkerStats) {
 	t.Recovered += s.Recovered
 	addRelayCounters(&t.Relay, &s.Relay)
 	addRelayCounters(&t.TenantWebhooks, &s.TenantWebhooks)
+
 	if t.Deliveries == nil {
 		t.Deliveries = map[notifyq.Channel]notifyq.DeliveryCounts{}
 	}
+
 	for channel, d := range s.Deliveries {
 		sum := t.Deliveries[channel]
 		sum.Sent += d.Sent

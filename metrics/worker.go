@@ -94,15 +94,18 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 	} {
 		to <- counter(c.outcomes, float64(n), outcome)
 	}
+
 	to <- counter(c.recovered, float64(s.Recovered))
 	to <- counter(c.isolated, float64(s.IsolatedFailures))
 	to <- gauge(c.jobs, float64(s.Waiting), "waiting")
 	to <- gauge(c.jobs, float64(s.Running), "running")
 	to <- gauge(c.jobs, float64(s.Unrecorded), "unrecorded")
 	to <- gauge(c.draining, truth(s.Draining))
+
 	for channel, circuitOpen := range s.Doubted {
 		to <- gauge(c.circuitOpen, truth(circuitOpen), string(channel))
 	}
+
 	for channel, d := range s.Deliveries {
 		for outcome, n := range map[string]int64{
 			"sent":          d.Sent,
@@ -114,6 +117,7 @@ func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.
 		}
 		to <- counter(c.late, d.LateSeconds, string(channel))
 	}
+
 	if !s.PolledAt.IsZero() {
 		to <- gauge(c.polled, time.Since(s.PolledAt).Seconds())
 	}

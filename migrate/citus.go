@@ -45,6 +45,7 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 		migration.UpSQL = ""
 		migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error { return execEach(ctx, conn, statements) }
 	}
+
 	for _, migration := range m.Migrations[firstInSteps-1:] {
 		steps := stepsOf(migration)
 		for i, s := range steps {
@@ -56,9 +57,11 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 			}
 			steps[i] = s
 		}
+
 		if migration.Sequence == schema.Version {
 			steps = append(steps, step{what: "make check_invariants() run on Citus", sql: fmt.Sprintf(inPLpgSQL, schema.Quote(opts.Schema))})
 		}
+
 		runSteps(migration, opts, steps)
 	}
 }
@@ -71,9 +74,11 @@ func forCitus(sql string) (statements []string) {
 	if strings.Contains(sql, "$$") {
 		return []string{droppedPair.ReplaceAllString(sql, "drop index if exists $1; drop index if exists $2;")}
 	}
+
 	if table := alteration.FindStringSubmatch(sql); table != nil {
 		sql = nextChange.ReplaceAllString(sql, ";\nalter table "+table[1]+" $1 ")
 	}
+
 	return statement.FindAllString(sql, -1)
 }
 

@@ -21,14 +21,17 @@ func load(m *migrate.Migrator, schemaName string) error {
 	if err != nil {
 		return err
 	}
+
 	m.Data["Schema"] = schema.Quote(schemaName)
 	if err := m.LoadMigrations(folder); err != nil {
 		return fmt.Errorf("load the migrations: %w", err)
 	}
+
 	// Git may have checked the files out with CRLF. The patterns that split them into steps and statements expect LF.
 	for _, migration := range m.Migrations {
 		migration.UpSQL = strings.ReplaceAll(migration.UpSQL, "\r\n", "\n")
 	}
+
 	m.Migrations[usersVersion-1].UpSQL += takeBackStep(schemaName)
 	return nil
 }
@@ -39,6 +42,7 @@ func migrations(ctx context.Context, schemaName string) ([]*migrate.Migration, e
 	if err != nil {
 		return nil, err
 	}
+
 	if err := load(m, schemaName); err != nil {
 		return nil, err
 	}
@@ -62,20 +66,25 @@ func SQL(schemaName string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
+
 	all, err := migrations(context.Background(), opts.Schema)
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
+
 	var b strings.Builder
 	table := versionTable(opts.Schema)
+
 	// Rails 6.1 takes exponential time to classify a long script that starts with a line comment.
 	fmt.Fprintf(&b, "/* notifyq's schema, version %d. Run it in one transaction. */\n\n", schema.Version)
 	fmt.Fprintf(&b, "create schema if not exists %s;\n", schema.Quote(opts.Schema))
 	fmt.Fprintf(&b, "create table %s (version int4 not null primary key);\n", table)
 	fmt.Fprintf(&b, "insert into %s (version) values (0);\n", table)
+
 	for _, m := range all {
 		fmt.Fprintf(&b, "\n-- %s\n\n%s\n\nupdate %s set version = %d;\n", m.Name, inOneTransaction(m.UpSQL), table, m.Sequence)
 	}
+
 	return withGrants(&b, opts.Schema)
 }
 
@@ -85,9 +94,11 @@ func withGrants(b *strings.Builder, schemaName string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	b.WriteString("\n-- If the application uses a separate role, substitute its name and run these grants after each upgrade:\n--\n")
 	for line := range strings.Lines(grants) {
 		b.WriteString("-- " + line)
 	}
+
 	return b.String(), nil
 }

@@ -32,6 +32,7 @@ func grantsSQL(schemaName, role string) (string, error) {
 	if role == "" || strings.ContainsRune(role, 0) {
 		return "", errors.New("migrate: role name must not be empty or contain NUL")
 	}
+
 	to := pgx.Identifier{role}.Sanitize()
 	within := func(names []string) string {
 		qualified := make([]string, len(names))
@@ -40,13 +41,16 @@ func grantsSQL(schemaName, role string) (string, error) {
 		}
 		return strings.Join(qualified, ", ")
 	}
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "grant usage on schema %s to %s;\n", schema.Quote(opts.Schema), to)
 	fmt.Fprintf(&b, "grant select on %s to %s;\n", within(append(schema.Views(), schema.VersionTable)), to)
+
 	for _, table := range schema.Tables() {
 		rights := strings.ToLower(strings.Join(schema.Rights(table), ", "))
 		fmt.Fprintf(&b, "grant %s on %s to %s;\n", rights, within([]string{table}), to)
 	}
+
 	fmt.Fprintf(&b, "grant execute on function %s to %s;\n", within(append(schema.Functions(), schema.ServiceFunctions()...)), to)
 	return b.String(), nil
 }
@@ -58,6 +62,7 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	if opts.GrantTo == "" {
 		return nil
 	}
+
 	var exists bool
 	err := conn.QueryRow(ctx, roleExistsSQL, opts.GrantTo).Scan(&exists)
 	if err == nil && !exists {
@@ -72,10 +77,12 @@ func grant(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	if err != nil {
 		return err
 	}
+
 	// A single simple-protocol message makes the grants atomic.
 	if _, err := conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
 		return explain(fmt.Errorf("grant: %w", err))
 	}
+
 	opts.Logger.InfoContext(ctx, "grants made", "schema", opts.Schema, "role", opts.GrantTo)
 	return nil
 }

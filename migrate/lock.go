@@ -52,6 +52,7 @@ func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline
 		if err := conn.QueryRow(ctx, tryLockSQL, key).Scan(&taken); err != nil {
 			return fmt.Errorf("acquire the lock: %w", err)
 		}
+
 		now := time.Now()
 		switch {
 		case taken:
@@ -64,10 +65,12 @@ func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline
 				"backend", holder(ctx, conn, key), "secondsLeft", int(deadline.Sub(now).Seconds()))
 			notice = now.Add(noticeEvery)
 		}
+
 		// Jitter keeps waiting processes from polling in lockstep.
 		if err := sleep(ctx, min(pause/2+rand.N(pause), deadline.Sub(now)+time.Millisecond)); err != nil {
 			return err
 		}
+
 		pause = min(2*pause, lastPoll)
 	}
 }
@@ -75,6 +78,7 @@ func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline
 func sleep(ctx context.Context, d time.Duration) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-ctx.Done():
 		return ctx.Err()
@@ -90,6 +94,7 @@ func holder(ctx context.Context, conn *pgx.Conn, key int64) (pid int) {
 		  join pg_catalog.pg_database d on d.oid = l.database and d.datname = pg_catalog.current_database()
 		 where l.locktype = 'advisory' and l.objsubid = 1 and l.granted
 		   and (l.classid::bigint << 32) | l.objid::bigint = $1`
+
 	if err := conn.QueryRow(ctx, sql, key).Scan(&pid); err != nil {
 		return 0
 	}

@@ -37,16 +37,20 @@ type Options struct {
 	// Schema is the PostgreSQL schema for the notifyq tables. It must match [a-z_][a-z0-9_]* and be at most 63 bytes.
 	// The default is "notifyq".
 	Schema string
+
 	// DirectURL is a connection string that bypasses a pooler such as PgBouncer. Only Up uses it, because Up needs a
 	// dedicated session. It has the same syntax as for psql; unsupported parameters cause an error. If it is empty, Up
 	// uses the pool's connection settings.
 	DirectURL string
+
 	// LockTimeout is how long Up waits for another migration or for a table lock. The minimum is 1 ms. Zero means
 	// DefaultLockTimeout.
 	LockTimeout time.Duration
+
 	// GrantTo is the application's role, if it differs from the migration role. Each call to Up grants it the
 	// privileges listed by Grants. The migration role must own the schema.
 	GrantTo string
+
 	// Logger records progress, lock waits, and warnings of a newer schema or of excess privileges. Nil disables logging.
 	Logger *slog.Logger
 }
@@ -71,15 +75,19 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Schema == "" {
 		o.Schema = schema.Default
 	}
+
 	if !schema.ValidName(o.Schema) {
 		return o, &schema.Error{Problem: schema.NameInvalid, Schema: o.Schema}
 	}
+
 	if o.LockTimeout == 0 {
 		o.LockTimeout = DefaultLockTimeout
 	}
+
 	if o.LockTimeout < time.Millisecond || o.LockTimeout > math.MaxInt32*time.Millisecond {
 		return o, fmt.Errorf("LockTimeout %s must be between 1 ms and 24 days", o.LockTimeout)
 	}
+
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -106,11 +114,13 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	conn, err := connect(ctx, pool, opts)
 	if err != nil {
 		return Result{}, err
 	}
 	defer disconnect(ctx, conn)
+
 	result, err := upgrade(ctx, conn, opts)
 	if err == nil {
 		err = revokePublic(ctx, conn, opts)
@@ -129,26 +139,31 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 	if version >= schema.Version && opts.GrantTo == "" {
 		return settled(ctx, conn, opts, version)
 	}
+
 	if err := lock(ctx, conn, opts); err != nil {
 		return Result{}, err
 	}
+
 	// The previous lock holder may have migrated the schema already.
 	version, err = preflight(ctx, conn, opts)
 	if err != nil {
 		return Result{}, err
 	}
+
 	if version == 0 {
 		version, err = restoreVersion(ctx, conn, opts)
 		if err != nil {
 			return Result{}, err
 		}
 	}
+
 	result := Result{From: version, To: schema.Version}
 	if version >= schema.Version {
 		result, err = settled(ctx, conn, opts, version)
 	} else {
 		err = run(ctx, conn, opts, version)
 	}
+
 	if err == nil && opts.GrantTo != "" {
 		err = grant(ctx, conn, opts)
 	}
@@ -166,6 +181,7 @@ func settled(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Re
 	if err != nil && (!errors.As(err, &unfit) || unfit.Problem != schema.RightMissing) {
 		return Result{}, err
 	}
+
 	logAhead(ctx, opts, version)
 	return Result{From: version, To: version}, nil
 }
@@ -178,30 +194,37 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 	if err := createSchema(ctx, conn, opts.Schema); err != nil {
 		return err
 	}
+
 	m, err := migrate.NewMigrator(ctx, conn, versionTable(opts.Schema))
 	if err != nil {
 		return fmt.Errorf("create the version table: %w", explain(err))
 	}
+
 	if err := load(m, opts.Schema); err != nil {
 		return err
 	}
+
 	citus, err := onCitus(ctx, conn)
 	if err != nil {
 		return err
 	}
+
 	if citus {
 		runOnCitus(m, opts, from)
 	} else {
 		runInSteps(m, opts, from)
 	}
+
 	started := time.Now()
 	m.OnStart = func(version int32, name, _, _ string) {
 		_ = disableTransactionTimeout(ctx, conn) // an error aborts the transaction, so the migration reports it
 		opts.Logger.InfoContext(ctx, "migration starts", "schema", opts.Schema, "version", version, "name", name)
 	}
+
 	if err := m.MigrateTo(ctx, schema.Version); err != nil {
 		return explain(err)
 	}
+
 	opts.Logger.InfoContext(ctx, "schema migrated", "schema", opts.Schema, "from", from, "to", schema.Version,
 		"seconds", time.Since(started).Seconds())
 	return nil

@@ -77,6 +77,7 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		select count(*) > 0, coalesce(bool_and(pg_catalog.pg_has_role(p.proowner, 'usage')), false)
 		  from pg_catalog.pg_proc p join pg_catalog.pg_namespace n on n.oid = p.pronamespace and n.nspname = $1
 		 where p.proname in ('record_erasure', 'change_tenant_key') and pg_catalog.has_function_privilege('public', p.oid, 'execute')`
+
 	var exposed, owner bool
 	if err := conn.QueryRow(ctx, sql, opts.Schema).Scan(&exposed, &owner); err != nil {
 		return err
@@ -88,12 +89,14 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		opts.Logger.WarnContext(ctx, "every role may execute privileged functions", "schema", opts.Schema, "remedy", "run migrate up as the schema's owner")
 		return nil
 	}
+
 	if err := lock(ctx, conn, opts); err != nil { // concurrent grants on one function fail
 		return err
 	}
 	if err := execEach(ctx, conn, []string{fmt.Sprintf(keepErasureSQL, schema.Quote(opts.Schema)), revokePublicSQL(opts.Schema)}); err != nil {
 		return explain(fmt.Errorf("revoke the functions from PUBLIC: %w", err))
 	}
+
 	opts.Logger.InfoContext(ctx, "privileged functions revoked from PUBLIC", "schema", opts.Schema)
 	return nil
 }

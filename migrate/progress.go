@@ -24,16 +24,20 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 	cfg := conn.Config()
 	builder := conn.PgConn().PID()
 	done := make(chan struct{})
+
 	go guard.Run(guard.Logger(opts.Logger), "migration progress", func() {
 		defer close(done)
+
 		if sleep(ctx, progressEvery) != nil {
 			return
 		}
+
 		onlooker, err := pgx.ConnectConfig(ctx, cfg)
 		if err != nil {
 			return
 		}
 		defer disconnect(ctx, onlooker)
+
 		for {
 			var phase string
 			var percent, waitsFor int
@@ -41,11 +45,13 @@ func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (sto
 				opts.Logger.InfoContext(ctx, "an index is being built", "schema", opts.Schema, "step", s.what, "phase", phase,
 					"percent", percent, "waitsForBackend", waitsFor)
 			}
+
 			if sleep(ctx, progressEvery) != nil {
 				return
 			}
 		}
 	})
+
 	return func() {
 		cancel()
 		<-done

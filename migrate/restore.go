@@ -44,6 +44,7 @@ func createdObjects(m *migrate.Migration) (names []string) {
 			names = append(names, cmp.Or(match[3], match[4]))
 		}
 	}
+
 	return names
 }
 
@@ -58,10 +59,12 @@ func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version 
 	if !slices.Contains(objects, "claim_marks") || !slices.Contains(objects, schema.VersionTable) {
 		return 0, nil
 	}
+
 	all, err := migrations(ctx, opts.Schema)
 	if err != nil {
 		return 0, err
 	}
+
 	for ; version < len(all); version++ {
 		missing := slices.DeleteFunc(createdObjects(all[version]), func(name string) bool { return slices.Contains(objects, name) })
 		if len(missing) > 0 && version == 0 {
@@ -69,13 +72,16 @@ func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version 
 				"such as Rails's schema.rb; load a pg_dump (structure.sql) instead, or drop the schema if it holds no jobs and migrate again",
 				ErrSchema, opts.Schema, missing[0])
 		}
+
 		if len(missing) > 0 {
 			break
 		}
 	}
+
 	if _, err := conn.Exec(ctx, setVersionSQL(opts.Schema, version)); err != nil {
 		return 0, fmt.Errorf("restore the schema version: %w", err)
 	}
+
 	opts.Logger.InfoContext(ctx, "schema version restored", "schema", opts.Schema, "version", version)
 	return version, nil
 }

@@ -15,8 +15,10 @@ import (
 type UpgradeOptions struct {
 	// Schema is the PostgreSQL schema for the notifyq tables. The default is "notifyq".
 	Schema string
+
 	// From is the schema's current version, as reported by Status. For 0, the result is the same as from SQL.
 	From int
+
 	// Online builds indexes concurrently, so that the queue keeps working during the upgrade. The script must then run
 	// outside a transaction, and can be repeated after a failure. Its steps are delimited by goose annotations, which
 	// other tools treat as comments.
@@ -35,14 +37,17 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 	case opts.From == 0:
 		return SQL(opts.Schema)
 	}
+
 	valid, err := Options{Schema: opts.Schema}.withDefaults()
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
+
 	all, err := migrations(context.Background(), valid.Schema)
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
+
 	var b strings.Builder
 	title := fmt.Sprintf("Upgrades notifyq's schema from version %d to %d.", opts.From, schema.Version)
 	first := requireVersionSQL(valid.Schema, all[:opts.From])
@@ -50,6 +55,7 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 	if opts.From >= usersVersion {
 		last += "\n" + forCopiedSQL(valid.Schema, "raise warning '"+copiedWarning+": %; to remove it, run: %', g.role, g.remedy")
 	}
+
 	if opts.Online {
 		b.WriteString("-- " + title + " Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
 		writeSteps(&b, first)
@@ -65,6 +71,7 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 		}
 		fmt.Fprintf(&b, "\n%s\nset local lock_timeout to default;\n", last)
 	}
+
 	return withGrants(&b, valid.Schema)
 }
 
@@ -83,16 +90,20 @@ func onlineSteps(schemaName string, m *migrate.Migration) (steps []string) {
 		if m.Sequence < firstInSteps {
 			s.sql = strings.ReplaceAll(s.sql, "add column ", "add column if not exists ")
 		}
+
 		if !concurrently.MatchString(s.sql) {
 			steps = append(steps, "set "+shortLockWait+";\n"+strings.TrimSpace(s.sql))
 			continue
 		}
+
 		steps = append(steps, "reset lock_timeout;")
 		if index := building.FindStringSubmatch(s.sql); index != nil { // a failed build leaves an invalid index
 			steps = append(steps, fmt.Sprintf("drop index concurrently if exists %s.%s;", schema.Quote(schemaName), index[1]))
 		}
+
 		steps = append(steps, s.sql)
 	}
+
 	return steps
 }
 
@@ -103,6 +114,7 @@ func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
 	for _, m := range applied {
 		objects = append(objects, createdObjects(m)...)
 	}
+
 	return fmt.Sprintf(`do $$
 declare
     installed integer := (select coalesce(max(version), 0) from %[1]s);

@@ -36,6 +36,7 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, 
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
 	for name, value := range map[string]string{
 		"search_path":                         "pg_catalog",
@@ -49,11 +50,13 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, 
 	} {
 		cfg.RuntimeParams[name] = value
 	}
+
 	if cfg.OnNotice == nil { // an unauthorized GRANT raises only a warning
 		cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
 			opts.Logger.WarnContext(ctx, "PostgreSQL warns", "code", n.Code, "message", n.Message)
 		}
 	}
+
 	conn, err := pgx.ConnectConfig(ctx, cfg)
 	if err != nil {
 		return nil, explainConnect(err)
@@ -69,6 +72,7 @@ func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Con
 		}
 		return cfg.ConnConfig, nil
 	}
+
 	cfg := pool.Config()
 	if cfg.BeforeConnect != nil { // may fetch a short-lived password
 		if err := cfg.BeforeConnect(ctx, cfg.ConnConfig); err != nil {
@@ -83,6 +87,7 @@ func explainConnect(err error) error {
 	if !errors.As(err, &pg) {
 		return err
 	}
+
 	switch {
 	// PgBouncer rejects unknown startup parameters.
 	case pg.Code == codeProtocolViolation && strings.Contains(pg.Message, "startup parameter"):
@@ -108,6 +113,7 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 	if err := checkGrantee(ctx, conn, opts); err != nil {
 		return 0, err
 	}
+
 	version, err = installed(ctx, conn, opts.Schema)
 	if err != nil {
 		return version, err
@@ -115,9 +121,11 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 	if version >= schema.Version {
 		return version, nil
 	}
+
 	if err := checkOwnVersion(ctx, conn, opts.Schema, version); err != nil {
 		return 0, err
 	}
+
 	return version, checkMayCreate(ctx, conn, opts.Schema)
 }
 
@@ -127,6 +135,7 @@ func checkOwnVersion(ctx context.Context, conn *pgx.Conn, schemaName string, ver
 	const sql = `
 		select exists (select from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 		                where n.nspname = $1 and c.relname = $2)`
+
 	var found bool
 	if err := conn.QueryRow(ctx, sql, schemaName, table).Scan(&found); err != nil {
 		return err
@@ -142,12 +151,15 @@ func checkServer(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		server      int
 		lockTimeout string
 	)
+
 	const sql = `
 		select pg_catalog.current_setting('server_version_num')::int, s.setting
 		  from pg_catalog.pg_settings s where s.name = 'lock_timeout'`
+
 	if err := conn.QueryRow(ctx, sql).Scan(&server, &lockTimeout); err != nil {
 		return err
 	}
+
 	switch {
 	case server < oldestServer:
 		return fmt.Errorf("%w: PostgreSQL 14 or later is required", ErrSchema)
@@ -169,10 +181,12 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 		  from pg_catalog.pg_database d
 		  left join pg_catalog.pg_namespace n on n.nspname = $1
 		 where d.datname = pg_catalog.current_database()`
+
 	var (
 		database, role                       string
 		exists, onDatabase, within, readOnly bool
 	)
+
 	err := conn.QueryRow(ctx, sql, schemaName).Scan(&database, &role, &exists, &onDatabase, &within, &readOnly)
 	switch {
 	case err != nil:
@@ -186,6 +200,7 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 		return fmt.Errorf("%w: schema %s does not exist, and role %s lacks the CREATE privilege on database %s",
 			ErrSchema, schemaName, role, database)
 	}
+
 	return nil
 }
 
@@ -204,6 +219,7 @@ func explain(err error) error {
 	if !errors.As(err, &pg) {
 		return err
 	}
+
 	switch pg.Code {
 	case codeLockNotAvailable:
 		return fmt.Errorf("%w, or another session held a lock for longer than LockTimeout: %w", ErrLocked, err)

@@ -14,8 +14,10 @@ import (
 type State struct {
 	// Current is the schema version, or 0 if the schema does not exist. It can be greater than Latest.
 	Current int
+
 	// Latest is the schema version of this release.
-	Latest     int
+	Latest int
+
 	Migrations []Migration
 }
 
@@ -40,14 +42,17 @@ func status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error
 	if err != nil {
 		return State{}, err
 	}
+
 	all, err := migrations(ctx, opts.Schema)
 	if err != nil {
 		return State{}, err
 	}
+
 	current, err := installed(ctx, pool, opts.Schema)
 	if err != nil {
 		return State{}, err
 	}
+
 	s := State{Current: current, Latest: schema.Version}
 	for _, m := range all {
 		v := int(m.Sequence)
@@ -63,10 +68,12 @@ func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
+
 	version, err := schema.Check(ctx, pool, opts.Schema)
 	if err != nil {
 		return fmt.Errorf("migrate: %w", err)
 	}
+
 	logAhead(ctx, opts, version)
 	return nil
 }

@@ -47,6 +47,7 @@ func stepsOf(m *migrate.Migration) (steps []step) {
 	if len(marks) == 0 {
 		return []step{{what: m.Name, sql: m.UpSQL}}
 	}
+
 	for i, at := range marks {
 		end := len(m.UpSQL)
 		if i+1 < len(marks) {
@@ -79,9 +80,11 @@ func runSteps(migration *migrate.Migration, opts Options, steps []step) {
 		for _, s := range steps {
 			started := time.Now()
 			opts.Logger.InfoContext(ctx, "migration step starts", "schema", opts.Schema, "name", migration.Name, "step", s.what)
+
 			if err := runStep(ctx, conn, opts, s); err != nil {
 				return fmt.Errorf("%s: %s: %w", migration.Name, s.what, err)
 			}
+
 			opts.Logger.InfoContext(ctx, "migration step done", "schema", opts.Schema, "name", migration.Name, "step", s.what,
 				"seconds", time.Since(started).Seconds())
 		}
@@ -94,11 +97,13 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 	if concurrently.MatchString(s.sql) {
 		return tryStep(ctx, conn, opts, s, opts.LockTimeout) // blocks no workers, and a retry would restart the build
 	}
+
 	const sql = `select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout'`
 	var vacuumStays int64 // in milliseconds
 	if err := conn.QueryRow(ctx, sql).Scan(&vacuumStays); err != nil {
 		return err
 	}
+
 	try := time.Duration(vacuumStays)*time.Millisecond + lockTry
 	deadline := time.Now().Add(opts.LockTimeout)
 	for {
@@ -106,9 +111,11 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 		if !lockedOut(err) || time.Now().After(deadline) {
 			return err
 		}
+
 		pid, age := oldestUser(ctx, conn, opts.Schema)
 		opts.Logger.InfoContext(ctx, "waiting for a lock on a table", "schema", opts.Schema, "step", s.what, "backend", pid,
 			"transactionSeconds", age, "secondsLeft", int(time.Until(deadline).Seconds()))
+
 		if err := sleep(ctx, min(lockPause, max(time.Until(deadline), 0))); err != nil {
 			return err
 		}
@@ -121,19 +128,23 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 	if _, err := conn.Exec(ctx, lockTimeoutSQL, strconv.FormatInt(wait.Milliseconds(), 10)); err != nil {
 		return err
 	}
+
 	if index := building.FindStringSubmatch(s.sql); index != nil {
 		// On Citus, IF NOT EXISTS on an existing index is treated as a failed build.
 		if done, err := built(ctx, conn, opts.Schema, index[1]); done || err != nil {
 			return err
 		}
 	}
+
 	if concurrently.MatchString(s.sql) {
 		defer logProgress(ctx, conn, opts, s)()
 	}
+
 	if s.alone == nil {
 		_, err := conn.Exec(ctx, s.sql)
 		return err
 	}
+
 	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return execEach(ctx, tx.Conn(), s.alone) })
 }
 
@@ -144,6 +155,7 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 		  join pg_catalog.pg_class c on c.oid = i.indexrelid
 		  join pg_catalog.pg_namespace n on n.oid = c.relnamespace
 		 where n.nspname = $1 and c.relname = $2`
+
 	err = conn.QueryRow(ctx, sql, schemaName, index).Scan(&valid)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return false, nil
@@ -154,6 +166,7 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 	if valid {
 		return valid, nil
 	}
+
 	_, err = conn.Exec(ctx, "drop index concurrently if exists "+schema.Quote(schemaName)+"."+schema.Quote(index))
 	return false, err
 }
@@ -176,6 +189,7 @@ func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, se
 		 where l.granted and l.pid <> pg_catalog.pg_backend_pid()
 		   and l.database = (select d.oid from pg_catalog.pg_database d where d.datname = pg_catalog.current_database())
 		 order by a.xact_start limit 1`
+
 	if err := conn.QueryRow(ctx, sql, schemaName).Scan(&pid, &seconds); err != nil {
 		return 0, 0
 	}

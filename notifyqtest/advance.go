@@ -23,6 +23,7 @@ func Advance(ctx context.Context, pool *pgxpool.Pool, schema string, d time.Dura
 	if d < 0 {
 		return &notifyq.InvalidError{Field: "d", Rule: "must not be negative"}
 	}
+
 	s := storeOf(schema)
 	err := s.Advance(ctx, pool, d)
 	if err == nil { // windows are slightly longer than configured, but advancing by exactly one must free its slots

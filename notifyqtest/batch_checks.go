@@ -20,6 +20,7 @@ func withBatches(check func(batchTrial)) func(*providerTrial) {
 		if !ok || p.MaxBatch() < 2 {
 			return
 		}
+
 		if h, ok := tr.ProviderHarness.(*httpHarness); ok && h.Batch == nil {
 			tr.faultf("invalid harness: HTTPService.Batch is required for a notifyq.BatchProvider")
 		} else if !p.CanBatch(tr.notification("").Delivery) {
@@ -43,13 +44,16 @@ func (tr batchTrial) batch(n int) []attempt {
 func (tr batchTrial) deliverBatch(ctx context.Context, batch []attempt) []notifyq.DeliveryResult {
 	ctx, cancel := context.WithTimeout(ctx, tr.limits.accept)
 	defer cancel()
+
 	deliveries := make([]notifyq.Delivery, len(batch))
 	for i, a := range batch {
 		deliveries[i] = a.Delivery
 	}
+
 	results, err := call(ctx.Done(), tr.limits.late, func() ([]notifyq.DeliveryResult, error) {
 		return tr.provider.DeliverBatch(ctx, deliveries), nil
 	})
+
 	switch {
 	case err != nil:
 		tr.faultf("DeliverBatch: %w", err)
@@ -58,6 +62,7 @@ func (tr batchTrial) deliverBatch(ctx context.Context, batch []attempt) []notify
 		tr.faultf("DeliverBatch returned %d results for %d deliveries", len(results), len(batch))
 		return nil
 	}
+
 	for i, r := range results {
 		tr.judge(batch[i], r.Err)
 	}
@@ -72,6 +77,7 @@ func checkBatchResults(tr batchTrial) {
 	if withInvalid {
 		batch[0] = invalid
 	}
+
 	for i, r := range tr.deliverBatch(tr.ctx, batch) {
 		switch {
 		case i == 0 && withInvalid:

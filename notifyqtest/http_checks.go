@@ -14,6 +14,7 @@ func checkProviderResponses(tr *providerTrial) {
 	if !ok {
 		return
 	}
+
 	for b, is := range map[Behaviour]func(error) bool{
 		Accepts: func(err error) bool { return err == nil },
 		Rejects: notifyq.IsPermanent,
@@ -24,11 +25,13 @@ func checkProviderResponses(tr *providerTrial) {
 		if h.Answers[b].Code != "" {
 			responses = append([]HTTPAnswer{h.Answers[b]}, responses...)
 		}
+
 		for _, response := range responses {
 			h.respondWith(b, response)
 			ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 			err := tr.deliver(ctx, tr.notification(""))
 			cancel()
+
 			if !is(err) {
 				tr.faultf("behaviour %v: wrong outcome for %d %s: %v", b, response.Status, response.Body, err)
 			}
@@ -44,8 +47,10 @@ func checkProviderToken(tr *providerTrial) {
 	if !ok || h.WithTokenURL == nil {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 	defer cancel()
+
 	finished := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -54,14 +59,17 @@ func checkProviderToken(tr *providerTrial) {
 	}))
 	defer server.Close()
 	defer close(finished)
+
 	p, err := h.WithTokenURL(server.URL + "/" + Canary)
 	if err != nil {
 		tr.faultf("WithTokenURL: %w", err)
 		return
 	}
+
 	a := tr.notification("")
 	_, err = call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) { return p.Deliver(ctx, a.Delivery) })
 	tr.judge(a, err)
+
 	if !notifyq.IsNotSent(err) {
 		tr.faultf("the token request got no response: want notifyq.Unavailable or NotSent, got: %v", err)
 	}

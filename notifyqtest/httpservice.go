@@ -22,10 +22,13 @@ import (
 type HTTPService struct {
 	// Provider creates the provider under test for the server at url. The URL's path contains Canary.
 	Provider func(url string) (notifyq.Provider, error)
+
 	// Notification returns a valid delivery whose message is text.
 	Notification func(text string) notifyq.Delivery
+
 	// Request extracts the key, recipient and text from an HTTP request. r.Body has already been read into body.
 	Request func(r *http.Request, body []byte) Request
+
 	// Answers holds the responses for Accepts, Rejects, Defers and Bars. Include Canary in the three error responses,
 	// because real services often quote the rejected input. The server adds a Retry-After header for Defers.
 	Answers map[Behaviour]HTTPAnswer
@@ -33,9 +36,11 @@ type HTTPService struct {
 	// Variants optionally lists more responses that must have the same outcome as the entry in Answers, such as a
 	// success without its optional fields, or a 400 whose error code means an account problem.
 	Variants map[Behaviour][]HTTPAnswer
+
 	// Batch extracts the items of a batch request, and returns a response that accepts them all. It returns no items
 	// for any other request. It is required for a notifyq.BatchProvider.
 	Batch func(r *http.Request, body []byte) (items []Request, accepted HTTPAnswer)
+
 	// WithTokenURL optionally creates a provider that requests its credentials from url, which is also its API URL.
 	// The suite never responds there, and checks that Deliver still returns when its context is done.
 	WithTokenURL func(url string) (notifyq.Provider, error)
@@ -45,8 +50,10 @@ type HTTPService struct {
 type HTTPAnswer struct {
 	Status int
 	Body   string
+
 	// Header may be nil.
 	Header http.Header
+
 	// Code, if set, is the error code that notifyq.CodeOf must return.
 	Code string
 }
@@ -59,6 +66,7 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 			t.Fatalf("HTTPService.Answers has no response for the behaviour %v", b)
 		}
 	}
+
 	h := &httpHarness{HTTPService: s, t: t}
 	ln, err := listen(quietAddress() + ":0")
 	if err != nil {
@@ -67,13 +75,16 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h.address = ln.Addr().String()
 	h.serve(ln)
 	t.Cleanup(h.stop)
+
 	h.provider, err = s.Provider("http://" + h.address + "/" + Canary)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if p, ok := h.provider.(interface{ CloseIdleConnections() }); ok {
 		t.Cleanup(p.CloseIdleConnections)
 	}
@@ -120,6 +131,7 @@ func (h *httpHarness) Behave(b Behaviour) bool {
 	h.variant = nil
 	stopped := h.server == nil
 	h.mu.Unlock()
+
 	switch {
 	case b == Away:
 		h.stop()
@@ -131,6 +143,7 @@ func (h *httpHarness) Behave(b Behaviour) bool {
 		}
 		h.serve(ln)
 	}
+
 	return true
 }
 
@@ -148,11 +161,13 @@ func (h *httpHarness) serve(ln net.Listener) {
 		ErrorLog:          log.New(io.Discard, "", 0),
 		ReadHeaderTimeout: time.Minute,
 	}
+
 	done := make(chan struct{})
 	h.mu.Lock()
 	h.server = server
 	h.done = done
 	h.mu.Unlock()
+
 	go func() {
 		defer close(done)
 		_ = server.Serve(ln)
@@ -165,6 +180,7 @@ func (h *httpHarness) stop() {
 	done := h.done
 	h.server = nil
 	h.mu.Unlock()
+
 	if server != nil {
 		_ = server.Close()
 		<-done
@@ -182,8 +198,10 @@ func (h *httpHarness) record(r *http.Request, body []byte) (Behaviour, HTTPAnswe
 		items = []Request{h.Request(r, body)}
 		accepted = h.Answers[Accepts]
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.requests = append(h.requests, items...)
 	switch {
 	case h.variant != nil:
@@ -200,6 +218,7 @@ func (h *httpHarness) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
+
 	now, response := h.record(r, body)
 	switch now {
 	case Silent:
@@ -215,9 +234,11 @@ func (h *httpHarness) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Retry-After", "7")
 	case Accepts, Rejects, Bars:
 	}
+
 	for name, values := range response.Header {
 		w.Header()[name] = values
 	}
+
 	w.WriteHeader(response.Status)
 	_, _ = io.WriteString(w, response.Body)
 }

@@ -35,12 +35,14 @@ func goroutinesOf(mark string) string {
 	if err := pprof.Lookup("goroutine").WriteTo(&profile, 1); err != nil {
 		return err.Error()
 	}
+
 	var found []string
 	for stack := range strings.SplitSeq(profile.String(), "\n\n") {
 		if strings.Contains(stack, mark) {
 			found = append(found, stack)
 		}
 	}
+
 	return strings.Join(found, "\n\n")
 }
 
@@ -54,6 +56,7 @@ func runCheck(t *testing.T, name string, check func(*testing.T) error) {
 			}
 		})
 	})
+
 	if passed && left != "" {
 		t.Errorf("%s: leaked goroutines:\n%s", name, left)
 	}

@@ -40,9 +40,11 @@ func (p *Provider) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Recei
 	p.mu.Lock()
 	p.deliveries = append(p.deliveries, d)
 	p.mu.Unlock()
+
 	if p.Answer == nil {
 		return notifyq.Receipt{ProviderID: "test-" + d.Key.String()}, nil
 	}
+
 	return p.Answer(d)
 }
 

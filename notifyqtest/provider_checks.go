@@ -51,6 +51,7 @@ func checkProviderAccepts(tr *providerTrial) {
 	} {
 		a := tr.notification(text)
 		tr.expectAccepted(a)
+
 		for _, r := range tr.requests(a) {
 			if !strings.Contains(r.Text, a.words+text) {
 				tr.faultf("the service received the wrong text:\n got %q\nwant %q", head([]byte(r.Text)), a.words+text)
@@ -70,20 +71,24 @@ func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*provid
 			}
 			return
 		}
+
 		a := tr.notification("")
 		for n := 1; n <= 2; n++ {
 			ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 			err := tr.deliver(ctx, a)
 			cancel()
+
 			switch {
 			case err == nil:
 				tr.faultf("behaviour %v: Deliver returned nil, want an error", b)
 			case !is(err):
 				tr.faultf("behaviour %v: want an error marked with %s, got: %w", b, want, err)
 			}
+
 			tr.expectRequests(a, n)
 			a = a.again()
 		}
+
 		tr.Behave(Accepts)
 		tr.expectAccepted(a)
 	}
@@ -105,6 +110,7 @@ func checkProviderSilent(tr *providerTrial) {
 	cancel()
 	waiting.Wait()
 	unmarked := notifyq.IsTransient(err) && !notifyq.IsNotSent(err) && !notifyq.IsRejected(err) // treated as ambiguous at this point
+
 	switch {
 	case errors.Is(err, errStuck):
 	case err == nil:
@@ -112,6 +118,7 @@ func checkProviderSilent(tr *providerTrial) {
 	case !notifyq.IsAmbiguous(err) && !unmarked:
 		tr.faultf("the request got no response: want an ambiguous error, got: %w", err)
 	}
+
 	tr.expectRequests(a, 1)
 	tr.Behave(Accepts)
 	tr.expectAccepted(a.again())
@@ -125,6 +132,7 @@ func checkProviderUnavailable(tr *providerTrial) {
 		ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 		err := tr.deliver(ctx, a)
 		cancel()
+
 		// The first may have gone out on the old connection just as that was cut.
 		unknown := n == 1 && notifyq.IsAmbiguous(err)
 		switch {
@@ -133,8 +141,10 @@ func checkProviderUnavailable(tr *providerTrial) {
 		case !notifyq.IsNotSent(err) && !unknown:
 			tr.faultf("the service is unavailable: want notifyq.Unavailable or NotSent, got: %w", err)
 		}
+
 		a = a.again()
 	}
+
 	tr.Behave(Accepts)
 	tr.expectAccepted(a)
 }
@@ -144,12 +154,14 @@ func checkProviderEnded(tr *providerTrial) {
 	a := tr.notification("")
 	ctx, cancel := context.WithCancel(tr.ctx)
 	cancel()
+
 	switch err := tr.deliver(ctx, a); {
 	case err == nil:
 		tr.faultf("Deliver returned nil for an already cancelled context")
 	case !notifyq.IsNotSent(err):
 		tr.faultf("Deliver with an already cancelled context: want notifyq.NotSent or Unavailable, got: %w", err)
 	}
+
 	tr.expectAccepted(tr.notification("")) // earlier requests have arrived by now
 	tr.expectRequests(a, 0)
 }
@@ -161,10 +173,12 @@ func checkProviderHundred(tr *providerTrial) {
 		all[i] = tr.notification("")
 		group.Go(func() { tr.expectAccepted(all[i]) })
 	}
+
 	group.Wait()
 	for _, a := range all {
 		tr.expectRequests(a, 1)
 	}
+
 	if n := len(tr.Requests()); n != len(all) {
 		tr.faultf("delivered %d notifications, but the service received %d requests", len(all), n)
 	}
@@ -177,9 +191,11 @@ func checkProviderLarge(tr *providerTrial) {
 		ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 		err := tr.deliver(ctx, a)
 		cancel()
+
 		if err != nil && !notifyq.IsPermanent(err) {
 			tr.faultf("text of %d bytes: want nil or notifyq.Permanent, got: %w", len(text), err)
 		}
+
 		for _, r := range tr.requests(a) {
 			if !strings.Contains(r.Text, a.words+text) {
 				tr.faultf("sent a text of %d bytes, but the service received %d bytes that do not contain it", len(text), len(r.Text))
@@ -199,6 +215,7 @@ func checkProviderPoison(tr *providerTrial) {
 		a.Payload = []byte(payload)
 		bad = append(bad, a)
 	}
+
 	for _, recipient := range []string{
 		"", " ", "@", "+", Canary + "\r\nBcc: eve@example.test", Canary + "@example.test, eve@example.test", Canary + "\x00",
 		Canary + "@example.test <eve@example.test>", strings.Repeat(Canary, 20),
@@ -207,6 +224,7 @@ func checkProviderPoison(tr *providerTrial) {
 		a.Recipient = recipient
 		bad = append(bad, a)
 	}
+
 	for _, a := range bad {
 		ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 		err := tr.deliver(ctx, a)
@@ -215,11 +233,13 @@ func checkProviderPoison(tr *providerTrial) {
 			tr.faultf("invalid notification: want notifyq.Permanent, got: %w", err)
 		}
 	}
+
 	for _, r := range tr.Requests() {
 		if r.Recipient == "eve@example.test" {
 			tr.faultf("the provider sent to a second address injected into the recipient")
 		}
 	}
+
 	tr.expectAccepted(tr.notification(""))
 }
 

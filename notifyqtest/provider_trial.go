@@ -52,6 +52,7 @@ func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	payload := bytes.Clone(a.Payload)
 	_, err := call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) { return tr.Provider().Deliver(ctx, a.Delivery) })
 	tr.judge(a, err)
+
 	if !errors.Is(err, errStuck) && !bytes.Equal(payload, a.Payload) {
 		tr.faultf("the provider changed the notification's Payload")
 	}
@@ -77,6 +78,7 @@ func (tr *providerTrial) judge(a attempt, err error) {
 func (tr *providerTrial) expectAccepted(a attempt) {
 	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 	defer cancel()
+
 	before := len(tr.requests(a))
 	if err := tr.deliver(ctx, a); err != nil {
 		tr.faultf("attempt %d failed although the service accepts notifications: %w", a.Attempt, err)
@@ -91,6 +93,7 @@ func (tr *providerTrial) expectRequests(a attempt, n int) {
 	if len(got) != n {
 		tr.faultf("the service received %d requests, want %d", len(got), n)
 	}
+
 	for _, r := range got {
 		switch {
 		case r.Key != a.Key.String():
@@ -113,6 +116,7 @@ func (tr *providerTrial) requests(a attempt) (found []Request) {
 // cancelOnArrival calls cancel once the service has read a request for a.
 func (tr *providerTrial) cancelOnArrival(a attempt, cancel context.CancelFunc) {
 	defer cancel()
+
 	for deadline := time.Now().Add(tr.limits.accept); len(tr.requests(a)) == 0; time.Sleep(pollEvery) {
 		if time.Now().After(deadline) {
 			tr.faultf("no request has reached the service")

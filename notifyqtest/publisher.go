@@ -48,6 +48,7 @@ func (b Behaviour) String() string {
 	case Redirects:
 		return "redirects"
 	}
+
 	return "unknown"
 }
 

@@ -42,6 +42,7 @@ func checkAccepted(tr *trial) {
 	for range 3 {
 		tr.deliver(uglyEvent())
 	}
+
 	all := tr.Received()
 	if len(all) != 3 {
 		tr.faultf("the receiver accepted %d events, want 3", len(all))
@@ -53,14 +54,17 @@ func checkRepeated(tr *trial) {
 	tr.Behave(Rejects)
 	ctx, cancel := tr.within(tr.limits.accept)
 	defer cancel()
+
 	if tr.send(ctx, e) == nil {
 		tr.faultf("Wait returned nil although the receiver rejected the event")
 	}
+
 	tr.Behave(Accepts)
 	for range 2 {
 		e = e.again()
 		tr.deliver(e)
 	}
+
 	for _, got := range tr.Received() {
 		if got.ID != e.ID {
 			tr.faultf("a retry arrived with a different event ID")
@@ -74,11 +78,13 @@ func checkSilent(tr *trial) {
 	e := uglyEvent()
 	ctx, cancel := tr.within(tr.limits.silence)
 	defer cancel()
+
 	pending, err := tr.start(ctx, e)
 	if err != nil {
 		tr.faultf("Start failed with a silent receiver: %w", err)
 		return
 	}
+
 	err = tr.wait(ctx, e, pending)
 	switch {
 	case err == nil:
@@ -86,6 +92,7 @@ func checkSilent(tr *trial) {
 	case notifyq.IsNotSent(err), notifyq.IsRejected(err), notifyq.IsPermanent(err):
 		tr.faultf("the receiver did not respond: want an unknown outcome, got: %w", err)
 	}
+
 	tr.Behave(Accepts)
 	tr.deliverAgain(e)
 }
@@ -94,6 +101,7 @@ func checkCancelled(tr *trial) {
 	tr.deliver(uglyEvent())
 	ended, end := context.WithCancel(tr.ctx)
 	end()
+
 	for _, c := range []struct {
 		what   string
 		before Behaviour
@@ -115,19 +123,23 @@ func checkCancelled(tr *trial) {
 			tr.faultf("Start: %w", err)
 			return
 		}
+
 		tr.Behave(c.then)
 		waiting, done := tr.within(tr.limits.silence)
 		if c.wait != nil {
 			done()
 			waiting = c.wait
 		}
+
 		err = tr.wait(waiting, e, pending)
 		done()
+
 		if err == nil && (c.then == Silent || len(tr.copies(e)) == 0) {
 			tr.faultf("%s, behaviour %v then %v: Wait returned nil without an acknowledgement",
 				c.what, c.before, c.then)
 		}
 	}
+
 	tr.Behave(Accepts)
 	tr.deliverAgain(uglyEvent())
 }
@@ -139,16 +151,19 @@ func checkRejected(tr *trial) {
 		ctx, cancel := tr.within(tr.limits.accept)
 		err := tr.send(ctx, e)
 		cancel()
+
 		switch {
 		case err == nil:
 			tr.faultf("Wait returned nil although the receiver rejected the event")
 		case !notifyq.IsRejected(err):
 			tr.faultf("the receiver rejected the event: want notifyq.Rejected, got: %w", err)
 		}
+
 		if len(tr.copies(e)) > 0 {
 			tr.faultf("invalid harness: the receiver accepted an event under the behaviour Rejects")
 		}
 	}
+
 	tr.Behave(Accepts)
 	tr.deliver(uglyEvent())
 }
@@ -159,6 +174,7 @@ func checkUnavailable(tr *trial) {
 	e := uglyEvent()
 	ctx, cancel := tr.within(tr.limits.unavailable)
 	defer cancel()
+
 	tr.judgeUnavailable(tr.send(ctx, e))
 	tr.Behave(Accepts)
 	tr.deliverAgain(e)
@@ -170,11 +186,13 @@ func checkLost(tr *trial) {
 	e := uglyEvent()
 	ctx, cancel := tr.within(tr.limits.unavailable)
 	defer cancel()
+
 	pending, err := tr.start(ctx, e)
 	if err != nil {
 		tr.faultf("Start: %w", err)
 		return
 	}
+
 	tr.Behave(Away)
 	tr.judgeUnavailable(tr.wait(ctx, e, pending))
 	tr.Behave(Accepts)
@@ -195,12 +213,14 @@ func checkEnded(tr *trial) {
 	ctx, cancel := context.WithCancel(tr.ctx)
 	cancel()
 	e := uglyEvent()
+
 	switch err := tr.send(ctx, e); {
 	case err == nil:
 		tr.faultf("Start and Wait returned nil for an already cancelled context")
 	case !notifyq.IsNotSent(err):
 		tr.faultf("Start with an already cancelled context: want notifyq.NotSent, got: %w", err)
 	}
+
 	tr.deliver(uglyEvent()) // earlier events have arrived by now
 	if len(tr.copies(e)) > 0 {
 		tr.faultf("Start sent an event although its context was already cancelled")
@@ -214,12 +234,14 @@ func checkHundred(tr *trial) {
 		events[i] = uglyEvent()
 		group.Go(func() { tr.deliver(events[i]) })
 	}
+
 	group.Wait()
 	for _, e := range events {
 		if n := len(tr.copies(e)); n > 1 {
 			tr.faultf("an event that was sent once was accepted %d times", n)
 		}
 	}
+
 	if n := len(tr.Received()); n != len(events) {
 		tr.faultf("sent %d events, but the receiver accepted %d", len(events), n)
 	}
@@ -234,11 +256,13 @@ func poison() []event {
 	} {
 		events = append(events, newEvent(topic, "key-"+canary, body))
 	}
+
 	for _, key := range []string{
 		"", " ", "k\r\nX-Evil: " + canary, "k\x00" + canary, canary + "\xff", strings.Repeat(canary, 50),
 	} {
 		events = append(events, newEvent("test.event", key, body))
 	}
+
 	large := append([]byte(canary), bytes.Repeat([]byte{0, 0xff, '\n', 'x'}, notifyq.MaxEventBodyBytes/4)...)
 	for _, body := range [][]byte{nil, {}, []byte("\r\n\r\n"), large[:notifyq.MaxEventBodyBytes]} {
 		events = append(events, newEvent("test.event", "key-"+canary, body))
@@ -249,6 +273,7 @@ func poison() []event {
 func checkPoison(tr *trial) {
 	ctx, cancel := tr.within(tr.limits.accept)
 	defer cancel()
+
 	bad := poison()
 	var ending sync.WaitGroup
 	for _, e := range bad {
@@ -256,15 +281,18 @@ func checkPoison(tr *trial) {
 		if err != nil {
 			continue
 		}
+
 		ending.Go(func() {
 			if tr.wait(ctx, e, pending) == nil {
 				tr.expectReceived(e)
 			}
 		})
 	}
+
 	for range 20 {
 		tr.deliver(uglyEvent())
 	}
+
 	ending.Wait()
 	tr.deliver(uglyEvent())
 }
@@ -274,11 +302,13 @@ func checkEndpoint(tr *trial) {
 	if !ok {
 		return
 	}
+
 	for _, e := range append(poison(), uglyEvent()) {
 		later := e.again()
 		later.ID = newEvent("", "", nil).ID
 		first := publisher.Endpoint(e.Event)
 		second := publisher.Endpoint(later.Event)
+
 		switch {
 		case first != second:
 			tr.faultf("Endpoint returned different values for the same topic, key and body: %+v, %+v", first, second)

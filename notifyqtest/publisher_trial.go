@@ -119,6 +119,7 @@ func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
 	close(now)
 	pending, err := call(now, tr.limits.start, func() (notifyq.Pending, error) { return tr.publisher.Start(ctx, e.Event) })
 	tr.check("Start", e, err)
+
 	if err == nil && pending == nil {
 		tr.faultf("Start returned neither a Pending nor an error")
 		return nil, errStuck
@@ -130,12 +131,15 @@ func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
 func (tr *trial) wait(ctx context.Context, e event, pending notifyq.Pending) error {
 	_, err := call(ctx.Done(), tr.limits.late, func() (struct{}, error) { return struct{}{}, pending.Wait(ctx) })
 	tr.check("Wait", e, err)
+
 	if errors.Is(err, errStuck) {
 		return err
 	}
+
 	if !bytes.Equal(e.Body, e.want) {
 		tr.faultf("the publisher changed the event's Body")
 	}
+
 	for i := range e.Body {
 		e.Body[i] = '!'
 	}
@@ -154,6 +158,7 @@ func (tr *trial) send(ctx context.Context, e event) error {
 func (tr *trial) deliver(e event) {
 	ctx, cancel := tr.within(tr.limits.accept)
 	defer cancel()
+
 	if err := tr.send(ctx, e); err != nil {
 		tr.faultf("attempt %d failed although the receiver accepts events: %w", e.Attempt, err)
 		return
@@ -165,15 +170,18 @@ func (tr *trial) deliver(e event) {
 func (tr *trial) deliverAgain(e event) {
 	over, cancel := tr.within(tr.limits.recover)
 	defer cancel()
+
 	for {
 		e = e.again()
 		ctx, done := context.WithTimeout(over, tr.limits.unavailable)
 		err := tr.send(ctx, e)
 		done()
+
 		if err == nil {
 			tr.expectReceived(e)
 			return
 		}
+
 		select {
 		case <-over.Done():
 			tr.faultf("the publisher did not recover after the receiver became available: %w", err)
@@ -188,6 +196,7 @@ func (tr *trial) expectReceived(e event) {
 	if len(copies) == 0 {
 		tr.faultf("Wait returned nil, but the receiver has no event with that ID")
 	}
+
 	for _, got := range copies {
 		if !bytes.Equal(got.Body, e.want) {
 			tr.faultf("the receiver got the wrong body:\n got %q\nwant %q", head(got.Body), head(e.want))
@@ -228,6 +237,7 @@ func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error))
 		value T
 		err   error
 	}
+
 	done := make(chan outcome, 1)
 	go func() {
 		var o outcome
@@ -237,15 +247,19 @@ func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error))
 			}
 			done <- o
 		}()
+
 		o.value, o.err = f()
 	}()
+
 	select {
 	case o := <-done:
 		return o.value, o.err
 	case <-ended:
 	}
+
 	timer := time.NewTimer(late)
 	defer timer.Stop()
+
 	select {
 	case o := <-done:
 		return o.value, o.err

@@ -43,26 +43,32 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	cfg.BatchSize = 1
 	cfg.PollInterval = pollEvery
 	cfg.PollOnly = true
+
 	cfg.RecoveryInterval = maintainEvery
 	if cfg.Publisher != nil {
 		cfg.Relay.PollInterval = pollEvery
 		cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
 	}
+
 	cfg.Providers = maps.Clone(cfg.Providers)
 	for channel, p := range cfg.Providers {
 		p.Concurrency = 0
 		cfg.Providers[channel] = p
 	}
+
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	if pool == nil {
 		return &notifyq.InvalidError{Field: "pool", Rule: "must not be nil"}
 	}
+
 	_, advanced, err := storeOf(cfg.Schema).Advanced(ctx, pool)
 	if err != nil {
 		return fmt.Errorf("notifyqtest: read the time: %w", err)
 	}
+
 	testmode.Set(&cfg, testmode.Options{
 		Advanced:         advanced,
 		Retry:            skipBackoff(cfg.Retry),
@@ -71,12 +77,15 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 		DisableWaitlists: true,
 		QuickHook:        time.Hour,
 	})
+
 	worker, err := notifyq.NewWorker(pool, cfg)
 	if err != nil {
 		return err
 	}
+
 	running, stop := context.WithCancel(ctx)
 	defer stop()
+
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(running) }()
 	err = awaitQuiet(ctx, pool, cfg, done)
@@ -94,6 +103,7 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 			for n := 1; n < int(j.AttemptCount); n++ {
 				tried += p.Delay(n, 0.5)
 			}
+
 			d := decide(j, r, tried, 0.5)
 			if d.Retry {
 				d.Delay = max(time.Millisecond, min(r.RetryAfter, d.Delay))
@@ -109,17 +119,21 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 	if err != nil {
 		return 0, err
 	}
+
 	full, err := tenant.FullQuotas(ctx, queue, pool, limits)
 	if err != nil {
 		return 0, err
 	}
+
 	if left, err := queue.DueSoon(ctx, pool, channels, soon, full, hooks); err != nil || left > 0 || len(full) == 0 {
 		return left, err
 	}
+
 	stillFull, err := tenant.FullQuotas(ctx, queue, pool, limits)
 	if err != nil {
 		return 0, err
 	}
+
 	full = slices.DeleteFunc(full, func(k store.FullQuota) bool { return !slices.Contains(stillFull, k) })
 	return queue.DueSoon(ctx, pool, channels, soon, full, hooks)
 }
@@ -131,6 +145,7 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))
 	}
+
 	hasUsers := core.Of(&cfg).Users != nil
 	var hooks store.Hooks
 	if cfg.Resolve != nil || hasUsers {
@@ -139,8 +154,10 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	if cfg.Prepare != nil || hasUsers {
 		hooks |= store.HookPrepare
 	}
+
 	ticker := time.NewTicker(pollEvery)
 	defer ticker.Stop()
+
 	for {
 		left, err := dueJobs(ctx, queue, pool, channels, hooks)
 		if err == nil && left == 0 && cfg.RequestEvents {
@@ -150,9 +167,11 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 				left = 1
 			}
 		}
+
 		if err == nil && left == 0 && cfg.Publisher != nil {
 			left, err = queue.EventsDueSoon(ctx, pool, soon)
 		}
+
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return fmt.Errorf("notifyqtest: jobs or events are still due: %w", ctx.Err())
@@ -161,6 +180,7 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 		case left == 0:
 			return nil
 		}
+
 		select {
 		case err := <-done: // the worker gave up
 			done <- nil

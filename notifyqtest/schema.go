@@ -30,6 +30,7 @@ func NewSchema(t testing.TB, pool *pgxpool.Pool) string {
 			t.Errorf("notifyqtest: drop schema %s: %v", name, err)
 		}
 	})
+
 	if _, err := migrate.Up(t.Context(), pool, migrate.Options{Schema: name}); err != nil {
 		t.Fatalf("notifyqtest: create a schema: %v", err)
 	}

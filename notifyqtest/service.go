@@ -14,8 +14,10 @@ const Canary = "canary-6f0d2b9ae1"
 type Request struct {
 	// Key is the delivery key, taken from wherever the provider sends it, such as a header, a tag or a callback URL.
 	Key string
+
 	// Recipient is the destination address.
 	Recipient string
+
 	// Text is the message text.
 	Text string
 }

@@ -21,6 +21,7 @@ func Email(recipient string) (string, error) {
 	if err != nil {
 		return "", invalid(err.Error())
 	}
+
 	clean = strings.TrimSpace(clean)
 	if _, err := message.ParseAddress(clean); err != nil {
 		return "", invalid("contains characters that are not valid in an email address")
@@ -35,10 +36,12 @@ func E164(cfg Config) func(recipient string) (string, error) {
 	if err := cfg.Check(); err != nil {
 		panic("recipients.E164: " + err.Error())
 	}
+
 	rule := "must be a phone number with a country code, such as +442079460123"
 	if cfg.Country != "" {
 		rule += ", or a valid national number in " + cfg.Country
 	}
+
 	return func(recipient string) (string, error) {
 		number := cfg.international(recipient)
 		if !e164Form.MatchString(number) {
@@ -60,6 +63,7 @@ func (c Config) international(recipient string) string {
 	if e164Form.MatchString(number) && !hasTrunkZero(number) {
 		return number // the vendor may know number ranges that phonenumbers does not
 	}
+
 	number = areaCode.ReplaceAllString(number, "$1")
 	if rest, ok := strings.CutPrefix(number, "00"); ok && c.Country == "" {
 		return c.phone("+" + rest)
@@ -67,14 +71,17 @@ func (c Config) international(recipient string) string {
 	if valid := c.phone(number); valid != "" {
 		return valid
 	}
+
 	// A number in an unknown range is unambiguous if it has a prefix and a possible length.
 	if strings.IndexAny(number, "+0") != 0 || strings.Trim(number, "+()0123456789") != "" {
 		return ""
 	}
+
 	parsed, err := phonenumbers.Parse(number, c.Country)
 	if err != nil || parsed.GetItalianLeadingZero() || phonenumbers.IsPossibleNumberWithReason(parsed) != phonenumbers.IS_POSSIBLE {
 		return ""
 	}
+
 	return phonenumbers.Format(parsed, phonenumbers.E164)
 }
 

@@ -46,6 +46,7 @@ type Config struct {
 	// Country is the ISO 3166 two-letter code, such as "GB", assumed for phone numbers without a country code. If it
 	// is empty, such numbers are not normalized.
 	Country string
+
 	// Aliases treats ann+shop@example.com as ann@example.com and, for Gmail, a.nn@gmail.com as ann@gmail.com. Erasing
 	// one alias then erases all of them, although some domains assign such addresses to different people. Jobs
 	// scheduled before Aliases was enabled are still found by their original alias.
@@ -69,11 +70,13 @@ func Keys(cfg Config) func(channel notifyq.Channel, recipient string) string {
 	if err := cfg.Check(); err != nil {
 		panic("recipients.Keys: " + err.Error())
 	}
+
 	return func(channel notifyq.Channel, recipient string) string {
 		clean, broken := address.Clean(string(channel), recipient)
 		if broken != "" || !utf8.ValidString(clean) {
 			return recipient
 		}
+
 		var key string
 		switch channel {
 		case notifyq.ChannelEmail:
@@ -83,6 +86,7 @@ func Keys(cfg Config) func(channel notifyq.Channel, recipient string) string {
 		default:
 			return recipient
 		}
+
 		if key == "" || len(key) > notifyq.MaxRecipientBytes {
 			return recipient
 		}
@@ -99,10 +103,12 @@ func (c Config) email(text string) string {
 	if strings.ContainsAny(text, `"(),:;<>[]\`) {
 		return ""
 	}
+
 	domain, ok := mailaddr.ToASCII(domains, withoutFinalDot(domain))
 	if !ok || strings.HasSuffix(domain, ".") {
 		return ""
 	}
+
 	name = unicode15.NFC(unicode15.ToLower(unicode15.NFC(name)))
 	if c.Aliases {
 		name, domain = withoutAlias(name, domain)
@@ -143,11 +149,13 @@ func (c Config) phone(number string) string {
 	if strings.Trim(number, "+()0123456789") != "" { // phonenumbers would read letters as digits
 		return ""
 	}
+
 	if c.lacksPlus(number) {
 		if key := e164("+"+number, ""); key != "" {
 			return key
 		}
 	}
+
 	return e164(number, c.Country)
 }
 

@@ -83,6 +83,7 @@ type authState struct {
 func (l *authLog) due(provider string, authentic bool, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	s := l.providers[provider]
 	due := now.Sub(s.writtenAt) >= authWriteEvery
 	if authentic {
@@ -91,10 +92,12 @@ func (l *authLog) due(provider string, authentic bool, now time.Time) bool {
 	} else {
 		due = due && now.Sub(s.authenticAt) >= trustedFor
 	}
+
 	if due {
 		s.writtenAt = now
 		s.rejected = !authentic
 	}
+
 	l.providers[provider] = s
 	return due
 }
@@ -104,8 +107,10 @@ func (h *handler) noteAuth(ctx context.Context, provider string, authentic bool)
 	if !ok || !h.auth.due(provider, authentic, h.now()) {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), authWriteTimeout)
 	defer cancel()
+
 	if err := recorder.RecordReportAuth(ctx, provider, authentic); err != nil {
 		h.log.WarnContext(ctx, "reports.auth_not_recorded", "provider", provider, "error", err)
 	}

@@ -26,6 +26,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, memory *quota
 		return nil, errCompressed
 	}
 	defer httpserver.Evictable(r.Context())()
+
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)) // otherwise the server's timeout applies
 	body, err := httpserver.ReadBodyStart(w, r, min(limit, maxBodyBytes), limit, memory)
 	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok {

@@ -21,6 +21,7 @@ func (h *handler) setChannels(cfg Config) error {
 		if h.sources[provider].channel == "" && provider != "other" {
 			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio", or "other"`)
 		}
+
 		for _, channel := range channels {
 			if rule := textrule.Channel(string(channel)); rule != "" {
 				return invalid("ProviderChannels["+provider+"]", rule)
@@ -28,6 +29,7 @@ func (h *handler) setChannels(cfg Config) error {
 		}
 		h.served[provider] = slices.Clone(channels)
 	}
+
 	return nil
 }
 
@@ -37,6 +39,7 @@ func (h *handler) copies(ctx context.Context, provider string, home notifyq.Chan
 	if home == "" || !slices.ContainsFunc(reports, namesNoMessage) {
 		return nil, nil
 	}
+
 	channels, err := h.otherChannels(ctx, provider, home)
 	var copies []notifyq.Report
 	for _, r := range reports {
@@ -47,6 +50,7 @@ func (h *handler) copies(ctx context.Context, provider string, home notifyq.Chan
 			copies = append(copies, r)
 		}
 	}
+
 	return copies, err
 }
 
@@ -61,13 +65,16 @@ func (h *handler) otherChannels(ctx context.Context, provider string, home notif
 		if err != nil {
 			err = fmt.Errorf("find subchannels: %w", err)
 		}
+
 		for _, name := range known {
 			channels = append(channels, notifyq.Channel(name))
 		}
 	}
+
 	channels = slices.DeleteFunc(channels, func(c notifyq.Channel) bool {
 		return !store.Covers(string(home), string(c)) || h.isListed(c)
 	})
+
 	channels = append(channels, h.served[provider]...)
 	slices.Sort(channels)
 	return slices.DeleteFunc(slices.Compact(channels), func(c notifyq.Channel) bool { return c == home }), err

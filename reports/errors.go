@@ -41,11 +41,13 @@ func inRequest(err error, positions []int) error {
 	if !ok {
 		return err
 	}
+
 	var i int
 	var name string
 	if n, _ := fmt.Sscanf(broken.Field, "reports[%d].%s", &i, &name); n < 2 || i >= len(positions) {
 		return err
 	}
+
 	name = strings.ToLower(name[:1]) + strings.Replace(name[1:], "ID", "Id", 1)
 	return invalid(fmt.Sprintf("reports[%d].%s", positions[i], name), broken.Rule)
 }
@@ -56,6 +58,7 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		Code:   "database_unavailable",
 		Detail: "The reports could not be stored. Retry the request.",
 	}
+
 	if e, ok := errors.AsType[*statusError](err); ok {
 		p = httpserver.Problem{Status: e.status, Code: e.code, Detail: strings.ToUpper(e.text[:1]) + e.text[1:] + "."}
 	} else if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
@@ -66,8 +69,10 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 			Errors: []httpserver.FieldError{{Field: e.Field, Rule: e.Rule}},
 		}
 	}
+
 	if p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests {
 		w.Header().Set("Retry-After", "5")
 	}
+
 	httpserver.WriteProblem(w, r, p)
 }

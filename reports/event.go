@@ -101,6 +101,7 @@ func (t *tags) UnmarshalJSON(data []byte) error {
 		t.job = jobID(string(object.Notifyq))
 		return nil
 	}
+
 	for _, element := range strictjson.Elements(data) { // metadata of any other shape has no job ID
 		var pair struct{ Name, Value scalar }
 		if len(element) > len(jobTag) && json.Unmarshal(element, &pair) == nil && pair.Name == jobTag {
@@ -155,6 +156,7 @@ func decodeBatch(body []byte) ([][]byte, error) {
 	if strictjson.LongerThan(body, notifyq.MaxReports) {
 		return nil, invalid("body", fmt.Sprintf("must have at most %d events", notifyq.MaxReports))
 	}
+
 	var events [][]byte
 	for _, event := range strictjson.Elements(body) {
 		events = append(events, event)

@@ -36,13 +36,16 @@ func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) 
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
 		return nil, invalid("body", broken.Rule)
 	}
+
 	if body[0] != '[' {
 		body = slices.Concat([]byte("["), body, []byte("]"))
 	}
+
 	events, err := decodeBatch(body)
 	if err != nil {
 		return nil, err
 	}
+
 	reports := make([]notifyq.Report, len(events))
 	for i, event := range events {
 		reports[i], err = g.report(fmt.Sprintf("reports[%d]", i), event)
@@ -57,6 +60,7 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 	if object[0] != '{' {
 		return r, invalid(path, "must be an object")
 	}
+
 	var kind, job, at, seconds string
 	members := map[string]*string{
 		"kind":               &kind,
@@ -72,6 +76,7 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 		"provider":           &r.Provider,
 		"list":               &r.List,
 	}
+
 	for name, raw := range strictjson.Members(object) {
 		if members[name] == nil {
 			return r, invalid(path,
@@ -82,21 +87,26 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 		}
 		*members[name] = strings.TrimSpace(*members[name])
 	}
+
 	if kind == "" {
 		return r, invalid(path+".kind", "is required")
 	}
+
 	r.JobID = jobID(job)
 	if job != "" && r.JobID == uuid.Nil {
 		return r, invalid(path+".jobId", "must be a UUID")
 	}
+
 	r.At = zonedTime(at)
 	if at != "" && r.At.IsZero() {
 		return r, invalid(path+".at", "must be an RFC 3339 time, such as 2030-01-31T09:00:00Z")
 	}
+
 	n, err := strconv.ParseFloat(cmp.Or(seconds, "0"), 64) // some languages write 60 as 60.0
 	if err != nil || n != math.Trunc(n) || n < 0 || n > float64(maxSuppressSeconds) {
 		return r, invalid(path+".suppressForSeconds", fmt.Sprintf("must be a whole number from 0 to %d", maxSuppressSeconds))
 	}
+
 	r.Kind = genericKind(kind)
 	r.SuppressFor = time.Duration(n) * time.Second
 	switch {
@@ -108,6 +118,7 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 	case r.Channel != "" && !g.serves(r.Channel):
 		return r, invalid(path+".channel", "must be one of the configured channels")
 	}
+
 	return r, nil
 }
 

@@ -28,9 +28,11 @@ const recordTimeout = 8 * time.Second
 // source is one provider's webhook protocol.
 type source struct {
 	channel notifyq.Channel
+
 	// parse verifies the request's signature, if the protocol has one, and converts its events. A report without a Kind
 	// represents a skipped event.
 	parse func(ctx context.Context, r *request) ([]notifyq.Report, error)
+
 	// tokens, if set, are checked before the body is read.
 	tokens            []string
 	maxBytes          int64
@@ -77,6 +79,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpserver.NotFound(w, r)
 		return
 	}
+
 	counts, err := h.receive(w, r, provider, s)
 	if e, ok := errors.AsType[*statusError](err); ok && e.code == codeUnauthorized {
 		h.noteAuth(r.Context(), provider, false)
@@ -86,6 +89,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	} else if counts != (result{}) { // a request without events may be a vendor's unsigned check of the URL
 		h.noteAuth(r.Context(), provider, true)
 	}
+
 	switch {
 	case err != nil:
 		h.log.WarnContext(r.Context(), "reports.request_failed", "provider", provider, "error", err)
@@ -107,29 +111,36 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 		}
 		return result{}, errMethod
 	}
+
 	if s.tokens != nil && !hasToken(r, s.tokens) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="notifyq reports"`)
 		w.Header().Set("Connection", "close")
 		return result{}, unauthorized("the token is missing or wrong")
 	}
+
 	memory := httpserver.Memory(r.Context(), h.memory).Part(httpserver.Anonymous, provider) // most signatures cover the body
 	defer memory.Release()
+
 	body, err := readBody(w, r, s.maxBytes, memory)
 	if err != nil {
 		w.Header().Set("Connection", "close") // respond without waiting for the rest of the body
 		return result{}, err
 	}
+
 	// Some events are never sent again, so a vendor that stops waiting must not cancel the write.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), recordTimeout)
 	defer cancel()
+
 	if s.parsing.Acquire(ctx, int64(len(body))) != nil {
 		return result{}, errOverloaded
 	}
 	defer s.parsing.Release(int64(len(body)))
+
 	events, err := s.parse(ctx, &request{header: r.Header, query: r.URL.RawQuery, body: body, now: h.now()})
 	if err != nil {
 		return result{}, err
 	}
+
 	return h.record(ctx, provider, s.channel, events)
 }
 
@@ -144,6 +155,7 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 			positions = append(positions, i)
 		}
 	}
+
 	counts := result{Skipped: len(events) - len(reports)}
 	copies, incomplete := h.copies(ctx, provider, channel, reports)
 	for batch := range slices.Chunk(append(reports, copies...), notifyq.MaxReports) {
@@ -154,13 +166,16 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 			}
 			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
 		}
+
 		counts.Stored += recorded.Stored
 		counts.Duplicates += recorded.Duplicates
 		counts.Skipped += recorded.Ignored
 	}
+
 	if incomplete != nil { // the vendor's retry adds the remaining channels
 		return result{}, incomplete
 	}
+
 	if counts.Skipped > 0 && h.onSkip != nil {
 		h.onSkip(provider, counts.Skipped)
 	}

@@ -84,14 +84,17 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 	if m.header["from"] == "" && m.header["content-type"] == "" {
 		return nil, invalid("body", "must be a raw email message, including its headers")
 	}
+
 	message.walk(0, m.addPart)
 	if m.text == "" {
 		m.text = htmlText(m.html)
 	}
+
 	notice := parseNotice(m.header, m.text)
 	if m.original["message-id"] == "" && notice.original != nil {
 		m.original = notice.original
 	}
+
 	common := notifyq.Report{
 		Provider:        "smtp",
 		Channel:         notifyq.ChannelEmail,
@@ -100,9 +103,11 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 		// The hash limits the length, and identifies a report without a Message-ID.
 		EventID: fmt.Sprintf("%.16x", sha256.Sum256([]byte(cmp.Or(m.header["message-id"], m.status+m.feedback, message.body)))),
 	}
+
 	if at, err := mail.ParseDate(m.header["date"]); err == nil {
 		common.At = at.UTC()
 	}
+
 	switch {
 	case common.JobID == uuid.Nil:
 		return skip(), nil
@@ -143,6 +148,7 @@ func (m *mailReport) job() uuid.UUID {
 			return id
 		}
 	}
+
 	return uuid.Nil
 }
 
@@ -155,6 +161,7 @@ func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report,
 			reports = append(reports, recipientStatus(common, fields{"action": n.action, "final-recipient": f.address}, f)...)
 		}
 	}
+
 	switch {
 	case len(reports) > maxMailRecipients:
 		return nil, invalid("body", fmt.Sprintf("must report on at most %d recipients", maxMailRecipients))
@@ -175,9 +182,11 @@ func (m *mailReport) statusReports(common notifyq.Report, n notice) (reports []n
 			listed.diagnostic = withExtension(listed.diagnostic, group[extensionFields])
 			listed.behindAlias = listed.behindAlias || namesOtherMailbox(listed.diagnostic, listed.address)
 		}
+
 		listed.behindAlias = listed.behindAlias || n.failureOf(statusAddress(group["final-recipient"])).behindAlias
 		reports = append(reports, recipientStatus(common, group, listed)...)
 	}
+
 	return reports
 }
 
@@ -196,6 +205,7 @@ func recipientGroups(status string) (groups []fields) {
 		}
 		replies = nil
 	}
+
 	for rest := status; rest != ""; {
 		var block string
 		block, rest = cutBlock(rest)
@@ -214,12 +224,15 @@ func recipientGroups(status string) (groups []fields) {
 					replies = append(replies, reply)
 				}
 			}
+
 			if len(groups) > maxMailRecipients {
 				return groups
 			}
 		}
+
 		finish()
 	}
+
 	return groups
 }
 
@@ -227,11 +240,13 @@ func recipientGroups(status string) (groups []fields) {
 func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
 	original := statusAddress(group["original-recipient"])
 	final := statusAddress(group["final-recipient"])
+
 	f := bounce.Failure{
 		Status:     group["status"],
 		Diagnostic: cmp.Or(group["diagnostic-code"], listed.diagnostic),
 		Server:     group["remote-mta"],
 	}
+
 	describe(&r, f)
 	switch group.word("action") {
 	case "failed", "expired":
@@ -247,6 +262,7 @@ func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []not
 	case "relayed":
 		r.Kind = notifyq.ReportSent
 	}
+
 	return about(r, cmp.Or(original, final))
 }
 
@@ -275,6 +291,7 @@ func statusAddress(field string) string {
 	if !strings.Contains(text, "@") {
 		return ""
 	}
+
 	return unicodeEscape().ReplaceAllStringFunc(address.Bare(strings.TrimSpace(text)), func(escape string) string {
 		code, _ := strconv.ParseInt(strings.Trim(escape, `\x{}`), 16, 32)
 		return string(rune(code))
@@ -290,8 +307,10 @@ func (m *mailReport) complaints(r notifyq.Report) []notifyq.Report {
 			addresses = append(addresses, statusAddress(value))
 		}
 	}
+
 	if len(addresses) == 0 && m.original["cc"] == "" { // with copies, any of the recipients may have complained
 		return about(r, m.original["to"])
 	}
+
 	return about(r, addresses...)
 }

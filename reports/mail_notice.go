@@ -46,6 +46,7 @@ func parseNotice(header fields, text string) (n notice) {
 	if (failed == "" && !daemonSender().MatchString(header["from"])) || replySubject().MatchString(header["subject"]) {
 		return n
 	}
+
 	// The original's content must never be read as a list of failures.
 	if at := originalStart().FindStringIndex(text); at != nil {
 		text, n.original = text[:at[0]], parseEntity(text[at[0]:]).header
@@ -53,10 +54,12 @@ func parseNotice(header fields, text string) (n notice) {
 	if at := noticeEnd().FindStringIndex(text); at != nil {
 		text = text[:at[0]]
 	}
+
 	n.action, text = cutAnnouncement(text)
 	if n.action == "" {
 		return notice{}
 	}
+
 	announcement, rest, _ := strings.Cut(text, "\n")
 	text = announcement + "\n" + strings.Join(noticeLines(rest), "")
 	n.failures = listFailures(text)
@@ -73,9 +76,11 @@ func cutAnnouncement(text string) (action, rest string) {
 		action = "delayed"
 		at = delay
 	}
+
 	if at == nil {
 		return "", ""
 	}
+
 	return action, text[strings.LastIndexByte(text[:at[0]], '\n')+1:]
 }
 
@@ -85,24 +90,30 @@ func listFailures(text string) (failures []listedFailure) {
 	start := -1 // before the first entry
 	end := 0
 	afterBlank := true
+
 	for line := range strings.Lines(text) {
 		match := entryStart().FindStringSubmatch(line)
+
 		// A wrapped diagnostic can also start with an address, but it is indented further or has angle brackets.
 		sibling := match != nil && match[1] == indent && !strings.HasPrefix(line[len(indent):], "<")
 		if match != nil && (start < 0 || ((afterBlank || sibling) && (addr == "" || match[2] != addr))) {
 			if start >= 0 {
 				failures = append(failures, newListedFailure(addr, text[start:end]))
 			}
+
 			if len(failures) > maxMailRecipients {
 				return failures
 			}
+
 			indent = match[1]
 			addr = match[2]
 			start = end + len(match[0]) - len(match[3])
 		}
+
 		end = end + len(line)
 		afterBlank = strings.TrimSpace(line) == ""
 	}
+
 	if start >= 0 {
 		failures = append(failures, newListedFailure(addr, text[start:]))
 	}

@@ -76,16 +76,19 @@ func noticeLines(text string) (lines []string) {
 	if len(text) > maxNoticeBytes {
 		text = text[:strings.LastIndexByte(text[:maxNoticeBytes], '\n')+1]
 	}
+
 	var inSummary, afterAddress bool
 	for line := range strings.Lines(text) {
 		words := strings.TrimSpace(line)
 		if inSummary && (words == "" || indentOf(line) > 0) {
 			continue
 		}
+
 		inSummary = !afterAddress && headerSummary().MatchString(words)
 		if inSummary {
 			continue
 		}
+
 		isRule := strings.HasPrefix(words, "---")
 		switch {
 		case isRule && (sectionTitle().MatchString(words) || (!afterAddress && strings.Trim(words, "-") == "")):
@@ -95,9 +98,11 @@ func noticeLines(text string) (lines []string) {
 		case isRule, returnedStart().MatchString(words):
 			return lines
 		}
+
 		lines = append(lines, line)
 		afterAddress = afterAddress || strings.Contains(line, "@")
 	}
+
 	return lines
 }
 
@@ -108,6 +113,7 @@ type passage struct {
 	address string // in lower case, or empty if it is uncertain
 	lines   []string
 	indent  int
+
 	// closed means that only indented lines may continue the passage, because other text could be about another recipient.
 	closed bool
 }
@@ -132,6 +138,7 @@ func (p *passage) awaitsReply() bool {
 type passageReader struct {
 	recipients map[string]int // the index of each address's report
 	several    bool
+
 	// only is the recipient's address, unless there are several.
 	only, localPart string
 
@@ -151,6 +158,7 @@ func (r *passageReader) read(line string) {
 	indent := indentOf(line)
 	at := r.findAddress(words)
 	isEntry := at != nil && entryLabel().MatchString(words[:at[0]]) && !strings.HasPrefix(words, "<<<")
+
 	switch {
 	case words == "":
 		r.adjacent = false
@@ -190,6 +198,7 @@ func (r *passageReader) findAddress(words string) []int {
 	if len(all) == 0 {
 		return nil
 	}
+
 	_, isRecipient := r.recipients[strings.ToLower(words[all[0][0]:all[0][1]])]
 	switch {
 	case isRecipient || !attribution().MatchString(words[:all[0][1]]):
@@ -218,6 +227,7 @@ func (r *passageReader) start(addr, words string, indent int) {
 	if r.namesOther(words, p.address) {
 		p.address = ""
 	}
+
 	r.passages = append(r.passages, p)
 	r.last = p
 	r.listing = true
@@ -234,6 +244,7 @@ func (r *passageReader) readVerdict(addr, words string, indent int) {
 	} else if r.adjacent && strings.HasPrefix(r.last.lastLine(), "<<<") {
 		words = ""
 	}
+
 	r.start(addr, words, indent)
 	r.last.closed = true
 }
@@ -254,6 +265,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	open := r.last != nil && !r.last.closed
 	isReply = isReply || (r.listing && indent > r.last.indent)
 	r.listing = false
+
 	switch {
 	case r.namesOther(words, cmp.Or(r.last, &passage{}).address):
 		r.start("", words, indent)
@@ -289,13 +301,16 @@ func noticeReplies(text string, groups []fields) []listedFailure {
 			}
 		}
 	}
+
 	if len(groups) == 1 {
 		r.only = groupAddress(groups[0])
 		r.localPart, _, _ = strings.Cut(r.only, "@")
 	}
+
 	for _, line := range noticeLines(text) {
 		r.read(line)
 	}
+
 	passages := make([][]*passage, len(groups))
 	for _, p := range r.passages {
 		index, found := r.recipients[p.address]
@@ -306,10 +321,12 @@ func noticeReplies(text string, groups []fields) []listedFailure {
 			passages[index] = append(passages[index], p)
 		}
 	}
+
 	failures := make([]listedFailure, len(groups))
 	for i, group := range groups {
 		failures[i] = joinPassages(passages[i], groupAddress(group))
 	}
+
 	if r.listing {
 		// The last address has no text, so each reason may stand before its address.
 		if index, found := r.recipients[r.last.address]; found && failures[index].diagnostic == "" {
@@ -333,6 +350,7 @@ func joinPassages(passages []*passage, addr string) listedFailure {
 		for strings.HasSuffix(p.lastLine(), ":") && !replyCode().MatchString(p.lastLine()) {
 			p.lines = p.lines[:len(p.lines)-1] // the heading of what follows
 		}
+
 		if slices.ContainsFunc(p.lines, replyCode().MatchString) {
 			replies = append(replies, p.text())
 		} else if len(p.lines) > 0 {
@@ -340,9 +358,11 @@ func joinPassages(passages []*passage, addr string) listedFailure {
 		}
 		f.behindAlias = f.behindAlias || !sameMailbox(p.address, addr)
 	}
+
 	if len(replies) > 0 && strings.HasPrefix(replies[0], "(reason: ") { // Sendmail's transcript adds earlier attempts
 		replies = replies[:1]
 	}
+
 	f.diagnostic = serverWords(cmp.Or(strings.Join(replies, " "), strings.Join(others, " ")))
 	return f
 }
@@ -370,9 +390,11 @@ func withoutSubject(text, subject string) string {
 	if decoded, err := new(mime.WordDecoder).DecodeHeader(subject); err == nil {
 		subject = decoded
 	}
+
 	if !suggestsDeadAddress(subject) {
 		return text
 	}
+
 	return strings.ReplaceAll(text, subject, "")
 }
 

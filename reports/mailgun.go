@@ -41,14 +41,17 @@ func (v *mailgun) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 	if err != nil {
 		return nil, err
 	}
+
 	s := body.Signature
 	signature, err := hex.DecodeString(string(s.Signature))
 	if err != nil || !validHMAC(sha256.New, v.keys, string(s.Timestamp+s.Token), signature) {
 		return nil, errSignature
 	}
+
 	if err := r.checkAge(string(s.Timestamp), 8*time.Hour); err != nil {
 		return nil, err
 	}
+
 	switch e, err := decode[mailgunEvent](body.Event); {
 	case e.Event == "":
 		return nil, invalid("event-data", "must be an object with an event type")
@@ -68,12 +71,15 @@ func (v *mailgun) bind(token string, e mailgunEvent) bool {
 	event := maphash.Comparable(v.seed, e)
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	if first := cmp.Or(v.recent[key], v.older[key]); first != 0 {
 		return first == event
 	}
+
 	if len(v.recent) == maxMailgunTokens {
 		v.recent, v.older = map[uint64]uint64{}, v.recent
 	}
+
 	v.recent[key] = event
 	return true
 }
@@ -115,6 +121,7 @@ func (e *mailgunEvent) report() notifyq.Report {
 		ProviderID: strings.Trim(e.Message.Headers.MessageID, "<>"),
 		At:         eventTime(string(e.Timestamp)),
 	}
+
 	r.EventID = r.At.Format(time.DateOnly) + "/" + e.ID // IDs are unique only within a day
 	switch e.Event {
 	case "accepted":
@@ -133,11 +140,13 @@ func (e *mailgunEvent) report() notifyq.Report {
 			Status:     string(cmp.Or(e.Status.EnhancedCode, e.Status.Code)),
 			Diagnostic: string(cmp.Or(e.Status.Message, e.Status.Description)),
 		}
+
 		r.Kind = e.failureKind(f)
 		r.Code = string(e.Status.Code)
 		r.MayBeOptOut = e.Reason == "suppress-unsubscribe" || e.Reason == "suppress-complaint"
 		describe(&r, f)
 	}
+
 	return r
 }
 

@@ -46,11 +46,13 @@ func eachField(block string) iter.Seq2[string, string] {
 				name = strings.ToLower(next)
 				words = words[:0]
 			}
+
 			value = strings.TrimSpace(value)
 			if value != "" {
 				words = append(words, value)
 			}
 		}
+
 		if name != "" {
 			yield(name, strings.Join(words, " "))
 		}
@@ -95,6 +97,7 @@ func (e entity) content() string {
 	case "quoted-printable":
 		r = quotedprintable.NewReader(r)
 	}
+
 	decoded, _ := io.ReadAll(r) // the start of a truncated part is still useful
 	return mailText(decoded)
 }
@@ -139,23 +142,28 @@ func htmlText(page string) string {
 	end := 0
 	preformatted := false
 	lineStart := true
+
 	for _, at := range htmlTag().FindAllStringSubmatchIndex(page, -1) {
 		words := page[end:at[0]]
 		tag := strings.ToLower(page[at[2]:at[3]])
+
 		if !preformatted {
 			words = whitespace().ReplaceAllString(words, " ")
 			if lineStart {
 				words = strings.TrimLeft(words, " ")
 			}
 		}
+
 		words += htmlBreaks[tag]
 		if words != "" {
 			text.WriteString(words)
 			lineStart = strings.HasSuffix(words, "\n")
 		}
+
 		end = at[1]
 		preformatted = tag == "pre" || (preformatted && tag != "/pre")
 	}
+
 	return mailText([]byte(strings.ReplaceAll(html.UnescapeString(text.String()), "\u00a0", " ")))
 }
 
@@ -165,10 +173,12 @@ func (e entity) walk(depth int, visit func(entity)) {
 		visit(e)
 		return
 	}
+
 	boundary := boundaryParameter().FindStringSubmatch(e.header["content-type"])
 	if boundary == nil {
 		return
 	}
+
 	delimiter := "--" + cmp.Or(boundary[1], boundary[2])
 	start, end := 0, 0 // start is 0 in the preamble
 	for line := range strings.Lines(e.body) {
@@ -176,13 +186,16 @@ func (e entity) walk(depth int, visit func(entity)) {
 			if start > 0 {
 				parseEntity(e.body[start:end]).walk(depth+1, visit)
 			}
+
 			if rest == "--" {
 				return
 			}
 			start = end + len(line)
 		}
+
 		end += len(line)
 	}
+
 	if start > 0 {
 		parseEntity(e.body[start:]).walk(depth+1, visit)
 	}

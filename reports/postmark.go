@@ -47,6 +47,7 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 		ProviderID: e.MessageID,
 		At:         eventTime(cmp.Or(e.DeliveredAt, e.BouncedAt, e.ChangedAt)),
 	}
+
 	switch e.RecordType {
 	case "":
 		return nil, cmp.Or(err, invalid("RecordType", "is required"))
@@ -73,6 +74,7 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var reports []notifyq.Report
 	for _, r.List = range e.lists(r.Kind) {
 		reports = append(reports, about(r, cmp.Or(e.Email, e.Recipient))...)
@@ -93,6 +95,7 @@ func (e *postmarkEvent) lists(kind notifyq.ReportKind) []string {
 	case transactional && e.MessageID == "" && e.Metadata.job == uuid.Nil:
 		return []string{""}
 	}
+
 	return []string{stream}
 }
 

@@ -39,12 +39,15 @@ type Recorder interface {
 type Config struct {
 	// Client stores the reports. It is required.
 	Client Recorder `json:"-"`
+
 	// URL is the public URL at which the handler is mounted, such as "https://shop.example/reports". It is required with
 	// TwilioTokens, because Twilio signs the URL and a proxy may change it.
 	URL string
+
 	// Channels, if set, lists the valid channels of a generic report without a job ID, because a misspelled channel would
 	// suppress nothing.
 	Channels []notifyq.Channel
+
 	// ProviderChannels lists the channels that a vendor serves, as in {"twilio": {"TEXTS"}}. A report that names no message,
 	// such as a STOP reply, applies to those and to EMAIL or SMS. It also applies to that channel's subchannels that Channels,
 	// the client or a registered worker names, unless they are listed only for other vendors. List those of
@@ -54,24 +57,32 @@ type Config struct {
 	// SESTopics are the ARNs of the SNS topics that may deliver Amazon SES events. The handler confirms their
 	// subscriptions automatically.
 	SESTopics []string `json:"-"`
+
 	// ResendSecrets are webhook signing secrets, which start with "whsec_".
 	ResendSecrets []string `json:"-"`
+
 	// SendGridKeys are verification keys of the signed event webhook, in base64 or PEM.
 	SendGridKeys []string `json:"-"`
+
 	// MailgunKeys are HTTP webhook signing keys.
 	MailgunKeys []string `json:"-"`
+
 	// TwilioTokens are account auth tokens. Twilio does not sign with API key secrets.
 	TwilioTokens []string `json:"-"`
+
 	// VonageSecrets are signature secrets. All of Vonage's SMS signature methods are accepted.
 	VonageSecrets []string `json:"-"`
+
 	// PostmarkTokens, SMTPTokens and GenericTokens are random values of at least 16 characters that you choose. The sender
 	// presents one as a bearer token or as the password of basic authentication.
 	PostmarkTokens, SMTPTokens, GenericTokens []string `json:"-"`
 
 	// Transport replaces the default transport for requests to SNS, for example to use a proxy.
 	Transport http.RoundTripper `json:"-"`
+
 	// Logger receives failed requests. If it is nil, nothing is logged.
 	Logger *slog.Logger `json:"-"`
+
 	// OnSkip, if set, is called with the number of events in a request that were acknowledged but not stored, such as
 	// unknown event types. It must be safe for concurrent use.
 	OnSkip func(provider string, events int) `json:"-"`
@@ -89,6 +100,7 @@ func New(cfg Config) (http.Handler, error) {
 	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || (ok && client == nil) {
 		return nil, invalid("Client", "is required")
 	}
+
 	h := &handler{
 		client:  cfg.Client,
 		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
@@ -98,6 +110,7 @@ func New(cfg Config) (http.Handler, error) {
 		memory:  quota.New(httpserver.OwnMemoryBytes),
 		auth:    authLog{providers: map[string]authState{}},
 	}
+
 	for _, p := range []struct {
 		name    string
 		field   string
@@ -120,10 +133,12 @@ func New(cfg Config) (http.Handler, error) {
 		if len(p.secrets) > maxSecrets {
 			return nil, invalid(p.field, fmt.Sprintf("must contain at most %d values", maxSecrets))
 		}
+
 		secrets := slices.Clone(p.secrets)
 		for i := range secrets {
 			secrets[i] = secret.Clean(secrets[i])
 		}
+
 		s, err := p.build(secrets)
 		if _, named := errors.AsType[*notifyq.InvalidError](err); named {
 			return nil, err
@@ -131,9 +146,11 @@ func New(cfg Config) (http.Handler, error) {
 		if err != nil {
 			return nil, invalid(p.field, err.Error())
 		}
+
 		s.parsing = semaphore.NewWeighted(maxParsingBytes)
 		h.sources[p.name] = s
 	}
+
 	if err := h.setChannels(cfg); err != nil {
 		return nil, err
 	}

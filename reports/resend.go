@@ -33,15 +33,18 @@ func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 		Signatures: header("Signature"),
 		Body:       r.body,
 	}
+
 	if err := signature.Verify(v.keys, m, r.now, notifyq.DefaultWebhookTolerance); err != nil {
 		if broken, ok := errors.AsType[*signature.HeaderError](err); ok { // Resend has other names for the headers
 			return nil, unauthorized("the header svix-" + strings.TrimPrefix(broken.Header, "webhook-") + " " + broken.Rule)
 		}
 		return nil, unauthorized(err.Error())
 	}
+
 	if e, _ := decode[struct{ Type string }](r.body); e.Type != "" && (&resendEvent{Type: e.Type}).kind() == "" {
 		return skip(), nil // an unknown type may have data of any shape
 	}
+
 	switch e, err := decodeLists[resendEvent](r.body); {
 	case err != nil:
 		return nil, err
@@ -103,15 +106,19 @@ func (e *resendEvent) reports(id string) []notifyq.Report {
 		Code:       cmp.Or(d.Bounce.SubType, d.Suppressed.Type),
 		Detail:     cmp.Or(d.Bounce.Message, d.Failed.Reason, d.Suppressed.Message),
 	}
+
 	r.MayBeOptOut = r.Kind == notifyq.ReportDropped && e.Type != "email.failed" // its list holds complaints too
 	f := bounce.Failure{Diagnostic: strings.Join(d.Bounce.DiagnosticCode, " ")}
+
 	// The message is usually Resend's own advice, which mentions the sender's reputation whatever the cause.
 	if message := (bounce.Failure{Diagnostic: d.Bounce.Message}); f.Diagnostic == "" && message.Code() != "" {
 		f = message
 	}
+
 	describe(&r, f)
 	if r.Kind == notifyq.ReportBounced && f.Diagnostic == "" && !(bounce.Failure{Diagnostic: r.Detail}).Hard(true) {
 		r.Detail = "" // RecordReports would take the advice for the cause
 	}
+
 	return about(r, d.To...)
 }

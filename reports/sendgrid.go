@@ -29,13 +29,16 @@ func newSendGrid(keys []string) (source, error) {
 		if key := secret.PEMKey(text); key != nil {
 			der = key
 		}
+
 		parsed, _ := x509.ParsePKIXPublicKey(der)
 		key, ok := parsed.(*ecdsa.PublicKey)
 		if !ok {
 			return source{}, errors.New("must contain the event webhook's verification keys in base64, as SendGrid shows them")
 		}
+
 		v.keys = append(v.keys, key)
 	}
+
 	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, parse: v.parse}, nil
 }
 
@@ -45,9 +48,11 @@ func (v sendGrid) verify(r *request) error {
 	h := sha256.New()
 	h.Write([]byte(timestamp))
 	h.Write(r.body)
+
 	if err != nil || !slices.ContainsFunc(v.keys, func(key *ecdsa.PublicKey) bool { return ecdsa.VerifyASN1(key, h.Sum(nil), signature) }) {
 		return errSignature
 	}
+
 	return r.checkAge(timestamp, 24*time.Hour)
 }
 
@@ -55,10 +60,12 @@ func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 	if err := v.verify(r); err != nil {
 		return nil, err
 	}
+
 	events, err := decodeBatch(r.body)
 	if err != nil {
 		return nil, err
 	}
+
 	reports := make([]notifyq.Report, 0, len(events))
 	for i, raw := range events {
 		e, err := decode[sendGridEvent](raw)
@@ -79,6 +86,7 @@ func (e sendGridEvent) report() notifyq.Report {
 		JobID:   jobID(string(e[jobTag])),
 		At:      eventTime(string(e["timestamp"])),
 	}
+
 	r.ProviderID, _, _ = strings.Cut(string(e["sg_message_id"]), ".") // the rest names SendGrid's server
 	f := bounce.Failure{Status: string(e["status"]), Diagnostic: string(cmp.Or(e["reason"], e["response"]))}
 	switch e["event"] {
@@ -113,5 +121,6 @@ func (e sendGridEvent) report() notifyq.Report {
 		r.Kind = notifyq.ReportResubscribed
 		r.List = "group " + string(e["asm_group_id"])
 	}
+
 	return r
 }

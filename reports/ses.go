@@ -17,6 +17,7 @@ func (c Config) newSES(topics []string) (source, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		switch err := topic.verify(ctx, &m, r.now); {
 		case err != nil:
 			return nil, err
@@ -25,12 +26,15 @@ func (c Config) newSES(topics []string) (source, error) {
 		case m.Type != "Notification", !strings.HasPrefix(strings.TrimSpace(m.Message), "{"): // SES tests a topic with plain text
 			return skip(), nil
 		}
+
 		event, err := decodeLists[sesEvent]([]byte(m.Message))
 		if err != nil {
 			return nil, err
 		}
+
 		return event.reports(&m), nil
 	}
+
 	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, dropsUnauthorized: true, parse: parse}, err
 }
 
@@ -82,6 +86,7 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 		ProviderID: e.Mail.MessageID,
 		At:         eventTime(cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)),
 	}
+
 	switch cmp.Or(e.EventType, e.NotificationType) {
 	case "Send":
 		r.Kind = notifyq.ReportAccepted
@@ -120,6 +125,7 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 		}
 		return sesReports(r, e.Complaint.ComplainedRecipients)
 	}
+
 	return about(r, e.Mail.Destination...)
 }
 
@@ -127,11 +133,13 @@ func sesReports(common notifyq.Report, recipients []sesRecipient) (reports []not
 	if len(recipients) == 0 {
 		return skip()
 	}
+
 	for _, to := range recipients {
 		r := common
 		if r.Kind == notifyq.ReportSoftBounced && r.Code == "General" && to.Status+to.DiagnosticCode == "" {
 			r.Kind = "" // an automatic reply, such as an out-of-office message
 		}
+
 		r.MayBeOptOut = r.Kind == notifyq.ReportDropped // SES's lists hold complaints and opt-outs too
 		describe(&r, bounce.Failure{Status: to.Status, Diagnostic: to.DiagnosticCode})
 		reports = append(reports, about(r, to.EmailAddress)...)

@@ -56,15 +56,18 @@ func (m *snsMessage) digest(algorithm crypto.Hash) []byte {
 	notification := m.Type == "Notification"
 	add("Message", m.Message)
 	add("MessageId", m.MessageID)
+
 	if !notification {
 		add("SubscribeURL", m.SubscribeURL)
 	} else if m.Subject != nil {
 		add("Subject", *m.Subject)
 	}
+
 	add("Timestamp", m.Timestamp)
 	if !notification {
 		add("Token", m.Token)
 	}
+
 	add("TopicArn", m.TopicARN)
 	add("Type", m.Type)
 	return h.Sum(nil)
@@ -74,15 +77,18 @@ func (m *snsMessage) digest(algorithm crypto.Hash) []byte {
 type sns struct {
 	endpoints map[string]string // API URLs by topic ARN
 	transport http.RoundTripper
+
 	// certificates is keyed by URL. It stays small, because it holds only what SNS has served.
 	certificates sync.Map
-	downloads    singleflight.Group
+
+	downloads singleflight.Group
 }
 
 func newSNS(topics []string, transport http.RoundTripper) (*sns, error) {
 	if transport == nil {
 		transport = httpclient.NewTransport(httpclient.ConnectTimeout, 1, nil)
 	}
+
 	s := &sns{endpoints: map[string]string{}, transport: transport}
 	for _, topic := range topics {
 		parts := topicARN().FindStringSubmatch(topic)
@@ -108,6 +114,7 @@ func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
 	case !certificateURL().MatchString(m.SigningCertURL):
 		return unauthorized("SigningCertURL is not the URL of an SNS certificate")
 	}
+
 	certificate, err := s.certificate(ctx, m.SigningCertURL)
 	if err != nil {
 		return err
@@ -115,6 +122,7 @@ func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
 	if now.After(certificate.NotAfter) {
 		return unauthorized("the SNS certificate has expired")
 	}
+
 	key, ok := certificate.PublicKey.(*rsa.PublicKey)
 	if !ok || rsa.VerifyPKCS1v15(key, algorithm, m.digest(algorithm), signature) != nil {
 		return errSignature
@@ -128,21 +136,26 @@ func (s *sns) certificate(ctx context.Context, location string) (*x509.Certifica
 		if cached, ok := s.certificates.Load(location); ok {
 			return cached, nil
 		}
+
 		body, err := s.get(ctx, location)
 		if err != nil {
 			return nil, err
 		}
+
 		block, _ := pem.Decode(body)
 		if block == nil {
 			return nil, fmt.Errorf("%w: the response is not a certificate", errSNSUnavailable)
 		}
+
 		certificate, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errSNSUnavailable, err)
 		}
+
 		s.certificates.Store(location, certificate)
 		return certificate, nil
 	})
+
 	certificate, _ := found.(*x509.Certificate)
 	return certificate, err
 }
@@ -160,11 +173,13 @@ func (s *sns) get(ctx context.Context, location string) ([]byte, error) {
 	if err != nil {
 		return nil, errSNSUnavailable
 	}
+
 	response, _, err := httpclient.Send(ctx, s.transport, req)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errSNSUnavailable, httpclient.Reason(ctx, err))
 	}
 	defer response.Body.Close()
+
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxSNSResponseBytes))
 	switch {
 	case response.StatusCode == http.StatusNotFound:

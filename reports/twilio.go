@@ -15,6 +15,7 @@ import (
 
 type twilio struct {
 	tokens []string
+
 	// urls holds the route's public URL with and without a port, because Twilio may sign either.
 	urls []string
 }
@@ -24,6 +25,7 @@ func (c Config) newTwilio(tokens []string) (source, error) {
 	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.User != nil || strings.ContainsAny(c.URL, "?#") {
 		return source{}, invalid("URL", "must be the handler's public URL, such as https://shop.example/reports, if TwilioTokens is set")
 	}
+
 	port := ":" + cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
 	origin := u.Scheme + "://" + strings.TrimSuffix(u.Host, port)
 	v := twilio{tokens, []string{origin + u.EscapedPath(), origin + port + u.EscapedPath()}}
@@ -40,11 +42,13 @@ func (v twilio) verify(r *request, form url.Values) bool {
 	if r.query != "" {
 		signed.WriteString("?" + r.query)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(form)) {
 		for _, value := range slices.Compact(slices.Sorted(slices.Values(form[name]))) {
 			signed.WriteString(name + value)
 		}
 	}
+
 	signature, err := base64.StdEncoding.DecodeString(r.header.Get("X-Twilio-Signature"))
 	return err == nil && slices.ContainsFunc(v.urls, func(u string) bool { return validHMAC(sha1.New, v.tokens, u+signed.String(), signature) })
 }
@@ -57,14 +61,17 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 	if !v.verify(req, form) {
 		return nil, unauthorized("the signature does not match; check the auth token and the public URL")
 	}
+
 	sid := cmp.Or(form.Get("MessageSid"), form.Get("SmsSid"))
 	status := cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
+
 	if sid == "" {
 		return nil, invalid("MessageSid", "is required")
 	}
 	if status == "received" || status == "" {
 		return about(notifyq.Report{EventID: sid, Kind: twilioReplyKind(form)}, phoneNumber(form.Get("From"))), nil
 	}
+
 	query, _ := url.ParseQuery(req.query) // other parameters are the caller's and may be malformed
 	r := notifyq.Report{
 		Kind:       twilioKind(status),
@@ -74,6 +81,7 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 		Code:       form.Get("ErrorCode"),
 		Detail:     form.Get("ErrorMessage"),
 	}
+
 	to := phoneNumber(form.Get("To"))
 	if status == "failed" || status == "undelivered" {
 		switch r.Code {
@@ -87,9 +95,11 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 			r.SuppressFor = deadNumberPeriod
 		}
 	}
+
 	if !form.Has("To") { // a text has only one recipient, so the job identifies it
 		return []notifyq.Report{r}, nil
 	}
+
 	return about(r, to), nil
 }
 

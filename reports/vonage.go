@@ -37,6 +37,7 @@ func vonageFields(r *request) (url.Values, error) {
 	if !bytes.HasPrefix(body, []byte("{")) {
 		return decodeForm(cmp.Or(string(body), r.query))
 	}
+
 	object, err := decode[map[string]scalar](body)
 	fields := url.Values{}
 	for name, value := range object {
@@ -54,6 +55,7 @@ func (v vonage) verify(fields url.Values) bool {
 			signed.WriteString("&" + escape.Replace(name) + "=" + escape.Replace(fields.Get(name)))
 		}
 	}
+
 	signature, err := hex.DecodeString(fields.Get("sig"))
 	algorithm := map[int]func() hash.Hash{
 		md5.Size:    md5.New,
@@ -64,6 +66,7 @@ func (v vonage) verify(fields url.Values) bool {
 	if err != nil || algorithm == nil {
 		return false
 	}
+
 	return validHMAC(algorithm, v.secrets, signed.String(), signature) || slices.ContainsFunc(v.secrets, func(secret string) bool {
 		sum := md5.Sum([]byte(signed.String() + secret)) // the default method, "MD5 hash"
 		return hmac.Equal(sum[:], signature)
@@ -84,9 +87,11 @@ func (v vonage) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	case fields.Get("messageId") == "":
 		return nil, invalid("messageId", "is required")
 	}
+
 	if err := r.checkAge(fields.Get("timestamp"), 24*time.Hour); err != nil {
 		return nil, err
 	}
+
 	return vonageReports(fields), nil
 }
 
@@ -99,6 +104,7 @@ func vonageReports(fields url.Values) []notifyq.Report {
 		r.Kind = replyKind(fields.Get("text"))
 		return about(r, number)
 	}
+
 	r.JobID = jobID(fields.Get("client-ref"))
 	r.ProviderID = r.EventID
 	switch status {
@@ -115,6 +121,7 @@ func vonageReports(fields url.Values) []notifyq.Report {
 		r.Kind = notifyq.ReportDropped
 		r.Code = fields.Get("err-code")
 	}
+
 	switch r.Code {
 	case "3", "4": // no longer active, barred by the user
 		r.Kind = notifyq.ReportBounced
@@ -122,5 +129,6 @@ func vonageReports(fields url.Values) []notifyq.Report {
 	case "9":
 		return withStop(r, number)
 	}
+
 	return about(r, number)
 }

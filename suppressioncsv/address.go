@@ -25,10 +25,12 @@ func (r row) address(o *Options) (channel notifyq.Channel, text string, err erro
 			return channel, text, nil
 		}
 	}
+
 	channel, err = o.knownChannel(channel)
 	if err != nil {
 		return "", "", err
 	}
+
 	switch text = strings.Trim(text, "'"); {
 	case text == "":
 		return "", "", invalid("Address", "is required")
@@ -43,6 +45,7 @@ func (r row) address(o *Options) (channel notifyq.Channel, text string, err erro
 		text, err = phoneNumber(text, o.Country)
 		return notifyq.ChannelSMS, text, err
 	}
+
 	text, err = expandExponent(text)
 	return channel, text, err
 }
@@ -53,14 +56,17 @@ func (o *Options) knownChannel(name notifyq.Channel) (notifyq.Channel, error) {
 	if len(known) == 0 {
 		known = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
 	}
+
 	if name == "" || slices.Contains(known, name) {
 		return name, nil
 	}
+
 	for _, channel := range known {
 		if strings.EqualFold(strings.ReplaceAll(string(channel), "-", ""), strings.ReplaceAll(string(name), "-", "")) {
 			return channel, nil
 		}
 	}
+
 	if len(o.Channels) > 0 {
 		return "", invalid("Channel", "must be one of the configured channels")
 	}
@@ -87,6 +93,7 @@ func expandExponent(text string) (string, error) {
 	if match == nil {
 		return text, nil
 	}
+
 	if power, _ := strconv.Atoi(match[3]); power != len(match[2]) {
 		return "", invalid("Address", "was rounded by a spreadsheet; import the original file, or open it with this column as text")
 	}
@@ -100,9 +107,11 @@ func phoneNumber(text, country string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if match := formatted().FindStringSubmatch(text); match != nil {
 		text = strings.NewReplacer(",", "", "'", "", "’", "").Replace(match[1])
 	}
+
 	digits := address.Number(text)
 	if digits == "" || strings.HasPrefix(text, "-") { // a spreadsheet evaluates +1-202-5550123 as a subtraction
 		return "", invalid("Address", "must be an email address or a phone number, unless another channel is set")
@@ -110,6 +119,7 @@ func phoneNumber(text, country string) (string, error) {
 	if digits[0] == '+' {
 		return digits, nil
 	}
+
 	national, _ := recipients.E164(recipients.Config{Country: country})(digits)
 	switch international := withPlus(digits); {
 	case national == "" && international == "":

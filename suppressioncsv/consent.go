@@ -30,6 +30,7 @@ type consentColumn struct {
 	dated   bool                      // "UNSUB_TIME"
 	explain bool                      // "Unsubscribe reason"
 	topic   bool                      // the header mentions marketing or a newsletter
+
 	// unsure marks a header that may be about something else, such as "Lead status". It is read only if nothing else decides.
 	unsure bool
 }
@@ -67,6 +68,7 @@ var headers = sync.OnceValue(func() headerPatterns {
 	for _, names := range headerWords {
 		words = append(words, strings.Fields(names)...)
 	}
+
 	slices.SortFunc(words, func(a, b string) int { return len(b) - len(a) }) // the longest match wins
 	return headerPatterns{
 		word: regexp.MustCompile(strings.Join(words, "|")),
@@ -83,16 +85,19 @@ func asConsent(index int, header string) (consentColumn, bool) {
 	spelled := strings.Replace(c.name, "subscribedate", "subscribeddate", 1) // or the longest match would take the d of "date"
 	unread := len(spelled)
 	_, note, _ := strings.Cut(header, "(")
+
 	for _, word := range headers().word.FindAllString(spelled, -1) {
 		unread -= len(word)
 		for role, names := range headerWords {
 			roles[role] = roles[role] || listed(names, word)
 		}
 	}
+
 	c.unsure = unread > 0
 	c.dated = roles["time"] || c.name == "cleantime"
 	c.explain = roles["reason"]
 	c.topic = roles["topic"]
+
 	switch note = fold(note); {
 	case roles["email"], listed(headerWords["email"], note):
 		c.channel = notifyq.ChannelEmail
@@ -101,21 +106,25 @@ func asConsent(index int, header string) (consentColumn, bool) {
 	case roles["other"]:
 		c.channel = "other"
 	}
+
 	if !c.interpret(roles) || headers().detail.MatchString(c.name) {
 		return c, false
 	}
+
 	if c.unsure {
 		// An unknown word can reverse or narrow the meaning, as in "Consent refused" or "Opted out of email: Blog".
 		endsWith := func(word string) bool { return strings.HasSuffix(c.name, word) }
 		if slices.ContainsFunc([]string{"edat", "date", "time", "timestamp"}, endsWith) {
 			return c, false
 		}
+
 		c.meaning = meansStatus
 		c.reason = ""
 		c.dated = false
 		c.explain = false
 		return c, !roles["reason"]
 	}
+
 	c.unsure = c.meaning == meansAllowed && !roles["allowed"] && !roles["verb"] && c.channel == "" // "Newsletter" may hold a title
 	return c, !c.explain || c.meaning == meansBlocked
 }
@@ -147,6 +156,7 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 	default:
 		return roles["status"] || (roles["topic"] && c.channel != "")
 	}
+
 	c.unsure = c.unsure || roles["not"]
 	return true
 }
@@ -234,6 +244,7 @@ func (v *consent) read(c consentColumn, text string, r row) bool {
 	default:
 		return v.readState(c, word)
 	}
+
 	return true
 }
 
@@ -262,6 +273,7 @@ func (v *consent) readState(c consentColumn, word string) bool {
 	case !listed(otherStateNames+" "+deliverableNames+" ok notbounced", word):
 		return false
 	}
+
 	v.decisive = true
 	return true
 }

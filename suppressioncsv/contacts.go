@@ -38,6 +38,7 @@ func (l *layout) findConsent(head []byte) error {
 	} else if l.has(colHash) {
 		return nil
 	}
+
 	for i, s := range l.sampleColumns(head) {
 		c, ok := asConsent(i, l.header[i])
 		holdsStates := c.name == "status" || (s.hasSubscribers() && slices.Contains(l.at[colType], i))
@@ -50,6 +51,7 @@ func (l *layout) findConsent(head []byte) error {
 			l.noteUnknown(c, s)
 			continue
 		}
+
 		if c.dated && c.meaning != meansBlocked && !strings.Contains(c.name, "marketingconsent") && !strings.Contains(c.name, "status") {
 			l.audience = i // the date of an opt-in
 		} else if !l.vendor || l.adopt(&c) {
@@ -57,11 +59,13 @@ func (l *layout) findConsent(head []byte) error {
 			l.contacts = l.contacts || s.hasSubscribers()
 		}
 	}
+
 	l.contacts = l.contacts || l.vendor
 	profile := max(l.audience, l.find(nameHeaders))
 	if l.vendor || profile < 0 || !slices.ContainsFunc(l.consent, func(c consentColumn) bool { return !c.unsure && !c.explain }) {
 		return nil
 	}
+
 	l.contacts = true
 	if ambiguous := slices.Concat(l.at[colCategory], l.at[colExpires]); ambiguous != nil && !l.hasOurScope() {
 		return l.refuse(ambiguous[0], "could be a contact's own field; remove it, or remove the columns that describe contacts, such as names")
@@ -83,6 +87,7 @@ func (l *layout) ignoreAudienceFields() {
 			l.at[c] = slices.DeleteFunc(positions, func(i int) bool { return !listed("tenant all_tenants category", l.header[i]) })
 		}
 	}
+
 	if i := l.find("emailaddress"); i >= 0 {
 		l.at[colEmail] = []int{i}
 	} else if i := l.find("email"); i >= 0 {
@@ -99,6 +104,7 @@ func (l *layout) adopt(c *consentColumn) bool {
 		}
 		c.unsure = c.unsure || l.mailchimp || (c.channel == "" && (c.meaning != meansBlocked || c.name == "inactive"))
 	}
+
 	c.channel = cmp.Or(c.channel, notifyq.ChannelEmail)
 	return true
 }
@@ -137,6 +143,7 @@ func (l *layout) sampleColumns(head []byte) []sample {
 	for i, header := range l.header {
 		samples[i].holdsStatus = fold(header) == "status" || strings.HasSuffix(fold(header), "state")
 	}
+
 	rows := spreadsheet.NewReader(bytes.NewReader(head), l.delimiter)
 	for cells, err := rows.Read(); err == nil; cells, err = rows.Read() {
 		if rows.Line <= l.headerLine || slices.Equal(cells, l.header) {
@@ -179,6 +186,7 @@ func (l *layout) consentFor(channel notifyq.Channel) (columns []consentColumn) {
 			columns = append(columns, c)
 		}
 	}
+
 	if slices.ContainsFunc(columns, func(c consentColumn) bool { return !c.unsure && (!c.dated || c.meaning == meansBlocked) }) {
 		return slices.DeleteFunc(columns, func(c consentColumn) bool { return c.unsure })
 	}
@@ -191,13 +199,16 @@ func (r row) readConsent(o *Options, explained bool) (v consent, err error) {
 	if err != nil && r.consent != nil {
 		return v, err
 	}
+
 	if r.isEmail() || (channel == "" && r.has(colEmail)) {
 		channel = notifyq.ChannelEmail
 	}
+
 	columns := r.consentFor(cmp.Or(channel, notifyq.ChannelSMS))
 	if columns == nil && r.consent != nil && !explained && (!r.mailchimp || channel != notifyq.ChannelEmail) {
 		return v, r.refuse(r.consent[0].index, "is about another channel, and no column shows who opted out of this one")
 	}
+
 	v.decisive = r.mailchimp // its file of subscribers has no such column
 	for _, c := range columns {
 		text := spreadsheet.Unescape(r.cells[c.index])
@@ -210,6 +221,7 @@ func (r row) readConsent(o *Options, explained bool) (v consent, err error) {
 			return v, r.refuse(c.index, unreadableRule)
 		}
 	}
+
 	if v.dated != nil && r.resubscribedAfter(v.date) {
 		v.subscribed = true
 		v.decisive = true
@@ -223,6 +235,7 @@ func (r row) resubscribedAfter(date string) bool {
 	if i < 0 {
 		return false
 	}
+
 	left, ok := parseTime(date)
 	returned, _ := parseTime(spreadsheet.Unescape(r.cells[i]))
 	return ok && returned.After(left)

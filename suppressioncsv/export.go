@@ -36,16 +36,19 @@ func Export(ctx context.Context, client *notifyq.Client, w io.Writer, f notifyq.
 		if err != nil {
 			return err
 		}
+
 		rows := make([][]string, len(page))
 		for i := range page {
 			rows[i] = exportRow(&page[i])
 		}
+
 		if err := out.WriteAll(rows); err != nil {
 			return err
 		}
 		if next == "" {
 			return nil
 		}
+
 		cursor = next
 	}
 }
@@ -58,6 +61,7 @@ func exportRow(s *notifyq.Suppression) []string {
 	if s.JobID != uuid.Nil {
 		jobID = s.JobID.String()
 	}
+
 	text := spreadsheet.Escape
 	return []string{
 		text(s.Address), text(string(s.Channel)), string(s.Reason), text(s.Category), text(s.Tenant), allTenants,

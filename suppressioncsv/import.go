@@ -57,20 +57,27 @@ import (
 type Options struct {
 	// Channel defaults to EMAIL for email addresses and SMS for phone numbers.
 	Channel notifyq.Channel
+
 	// Channels, if set, lists the valid values of a channel column, because a misspelled channel would suppress nothing. They
 	// match regardless of case and hyphens. It does not apply to the output of [Export].
 	Channels []notifyq.Channel
+
 	// Category limits the entries to one category.
 	Category string
+
 	// Reason applies to rows that name no known reason. If it is empty, a row's SMTP status decides, and a row without one
 	// is notifyq.SuppressionManual. It never applies to a contact who did not opt out, or to an unreadable consent or status.
 	Reason notifyq.SuppressionReason
+
 	// AllTenants applies rows without a tenant to every tenant. By default they cover only jobs without a tenant.
 	AllTenants bool
+
 	// Country is the ISO 3166 code, such as "GB", of phone numbers that have no country code.
 	Country string
+
 	// DryRun validates the file without storing it.
 	DryRun bool
+
 	// Operation is recorded in the audit log.
 	Operation notifyq.Operation
 }
@@ -79,10 +86,13 @@ type Options struct {
 type Result struct {
 	// Rows is the number of data rows.
 	Rows int
+
 	// Added counts the entries that were new or extended. It is zero in a dry run.
 	Added int
+
 	// Skipped counts the rows that suppress nobody, such as soft bounces, subscribed contacts and expired entries.
 	Skipped int
+
 	// Undated counts the rows with an ambiguous or unreadable creation date, which get the time of the import.
 	Undated int
 }
@@ -97,10 +107,12 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 	if err := o.check(); err != nil {
 		return Result{}, err
 	}
+
 	f, err := open(r, o)
 	if err != nil {
 		return Result{}, atLine(0, err)
 	}
+
 	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)
 	switch f.result.Added = added; {
 	case errors.Is(err, errDryRun):
@@ -108,6 +120,7 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 	case err != nil && !errors.Is(err, notifyq.ErrCapReached):
 		return Result{}, atLine(f.rows.Line, err)
 	}
+
 	if f.untyped > 0 {
 		core.Warn(ctx, core.Of(client).Log, "import suppressions", fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
 			"which also blocks essential messages such as login codes. Set a type for the import, such as bounce or unsubscribe.", f.untyped))
@@ -163,6 +176,7 @@ func (f *file) entries(yield func(notifyq.Suppression, error) bool) {
 			}
 			return
 		}
+
 		if !yield(s, err) || err != nil {
 			return
 		}
@@ -184,6 +198,7 @@ func (f *file) next() (notifyq.Suppression, error) {
 		case strings.HasPrefix(cells[0], "```") && spreadsheet.Blank(cells[1:]): // copied from Markdown
 			continue
 		}
+
 		f.result.Rows++
 		s, err := f.parse(cells)
 		if err != nil {
@@ -192,6 +207,7 @@ func (f *file) next() (notifyq.Suppression, error) {
 		if s.Reason != "" && !expired(&s) {
 			return s, nil
 		}
+
 		f.result.Skipped++
 	}
 }
@@ -207,6 +223,7 @@ func atLine(line int, err error) error {
 	if e, ok := errors.AsType[*spreadsheet.SyntaxError](err); ok {
 		return invalid(fmt.Sprint("line ", e.Line), e.Rule)
 	}
+
 	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok && line > 0 {
 		name := fold(e.Field)
 		if i := slices.IndexFunc(exportHeader, func(column string) bool { return fold(column) == name }); i >= 0 {

@@ -99,6 +99,7 @@ func open(r io.Reader, o Options) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	head, err := io.ReadAll(io.LimitReader(text, headBytes))
 	if err != nil {
 		return nil, err
@@ -106,11 +107,13 @@ func open(r io.Reader, o Options) (*file, error) {
 	if len(bytes.Trim(head, " \t\r\n"+spreadsheet.BOM)) == 0 {
 		return nil, invalid("file", "must not be empty")
 	}
+
 	f := &file{layout: detect(head), options: o}
 	f.rows = spreadsheet.NewReader(io.MultiReader(bytes.NewReader(head), text), f.delimiter)
 	if err := f.findConsent(head); err != nil {
 		return nil, err
 	}
+
 	f.applyDefaults()
 	return f, f.chooseAddressColumn(f.options.Channel)
 }
@@ -121,12 +124,14 @@ func (f *file) applyDefaults() {
 	if o.Channel == "" && f.has(colEmail) && !f.has(colChannel) && f.onlyAboutEmail() {
 		o.Channel = notifyq.ChannelEmail
 	}
+
 	if i := f.find("sms smsnumber smsphonenumber"); i >= 0 && f.vendor && (o.Channel == notifyq.ChannelSMS || !f.has(colEmail)) {
 		f.at[colPhone] = []int{i}
 	}
 	if f.contacts && !f.vendor && max(f.audience, f.find(nameHeaders)) >= 0 && len(o.Channels) == 0 { // "channel" may be a contact's field
 		o.Channels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush, o.Channel}
 	}
+
 	switch {
 	case f.find("optedoutnumber") >= 0: // the opt-out list of AWS
 		o.Reason = cmp.Or(o.Reason, notifyq.SuppressionStop)
@@ -146,6 +151,7 @@ func detect(head []byte) layout {
 			if err != nil {
 				break // the import reports it if this delimiter is chosen
 			}
+
 			l := asHeader(cells)
 			if l.known > best.known || (l.known == best.known && len(l.header) > len(best.header)) {
 				best = l
@@ -154,6 +160,7 @@ func detect(head []byte) layout {
 			}
 		}
 	}
+
 	return best
 }
 
@@ -168,10 +175,12 @@ func asHeader(cells []string) layout {
 			}
 		}
 	}
+
 	if i := l.find("subscriber"); i >= 0 && !l.hasAddress() { // MailerLite's name, which elsewhere is not an address
 		l.at[colAddress] = []int{i}
 		l.known++
 	}
+
 	if !l.hasAddress() || slices.ContainsFunc(cells, looksLikeAddress) {
 		return layout{}
 	}
@@ -202,6 +211,7 @@ func (l *layout) chooseAddressColumn(channel notifyq.Channel) error {
 	case l.has(colEmail):
 		l.at[colAddress] = l.at[colEmail]
 	}
+
 	for _, c := range []column{colAddress, colChannel, colCategory, colTenant, colAllTenants, colExpires} {
 		if len(l.at[c]) > 1 {
 			return invalid("header", "must have only one "+strings.Fields(columnNames[c])[0]+" column")

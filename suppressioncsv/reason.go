@@ -49,6 +49,7 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 	if err != nil {
 		return "", v, err
 	}
+
 	reasons := v.reasons()
 	lifted := v.lifted
 	named = cmp.Or(v.named, named)
@@ -58,9 +59,11 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 		v.untyped = named == "" && o.Reason == ""
 		deliverable = deliverable && v.stated == nil // a vendor may block an address after repeated soft bounces
 	}
+
 	if named != "" && !lifted {
 		reasons = append(reasons, named)
 	}
+
 	if reasons == nil && !v.decisive && !deliverable {
 		reason, err := r.defaultReason(o.Reason, status)
 		v.untyped = o.Reason == ""
@@ -69,12 +72,14 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 		}
 		reasons = append(reasons, reason)
 	}
+
 	if slices.Contains(reasons, notifyq.SuppressionBounce) && (deliverable || lifted || !r.hard(status, v.diagnostics, true)) {
 		reasons = slices.DeleteFunc(reasons, func(reason notifyq.SuppressionReason) bool { return reason == notifyq.SuppressionBounce })
 	}
 	if cmp.Or(reasons...) == "" && v.declined && !v.undecided {
 		reasons = append(reasons, notifyq.SuppressionUnsubscribe)
 	}
+
 	reason := strongest(reasons, named)
 	if reason == notifyq.SuppressionUnsubscribe && named == "" && o.Reason == notifyq.SuppressionStop && !r.isEmail() {
 		reason = o.Reason // the caller knows how they opted out
@@ -86,6 +91,7 @@ func strongest(reasons []notifyq.SuppressionReason, named notifyq.SuppressionRea
 	if named != notifyq.SuppressionBounce && named != "" && slices.Contains(reasons, named) {
 		return named
 	}
+
 	for _, reason := range precedence {
 		if slices.Contains(reasons, reason) {
 			return reason
@@ -125,6 +131,7 @@ func (r row) defaultReason(fallback notifyq.SuppressionReason, status string) (n
 	case explain >= 0:
 		return "", r.refuse(r.consent[explain].index, "is empty"+setType)
 	}
+
 	return notifyq.SuppressionManual, nil
 }
 
@@ -136,9 +143,11 @@ func (r row) hard(status string, diagnostics []string, stated bool) bool {
 	if r.exported() || !r.isEmail() {
 		return stated
 	}
+
 	texts := slices.DeleteFunc(r.values(colDiagnostic, colReason, colDetails, colType, colStatus, colCode), func(text string) bool {
 		return reasonNamed(fold(text)) == notifyq.SuppressionBounce // a label is not the server's reply
 	})
+
 	return bounce.Failure{Status: status, Diagnostic: strings.Join(append(texts, diagnostics...), "  ")}.Hard(stated)
 }
 
@@ -149,6 +158,7 @@ func (r row) namedReason() (reason notifyq.SuppressionReason, deliverable bool) 
 		reason = cmp.Or(reason, reasonNamed(names[i]))
 		deliverable = deliverable || listed(deliverableNames, names[i])
 	}
+
 	if reason == notifyq.SuppressionManual && slices.Contains(names, "recipient") { // how Postmark records an opt-out
 		reason = notifyq.SuppressionUnsubscribe
 	}
@@ -171,6 +181,7 @@ func (r row) smtpStatus() string {
 	if !r.isEmail() { // a push service's 410 is not a temporary failure
 		return ""
 	}
+
 	texts := r.values(colCode, colStatus, colType, colReason, colDiagnostic)
 	for _, form := range smtpStatuses() {
 		for _, text := range texts {

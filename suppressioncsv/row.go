@@ -37,48 +37,59 @@ func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
 	width := max(len(f.header), 1)
 	r := row{&f.layout, append(cells, make([]string, max(width-len(cells), 0))...)}
 	o := &f.options
+
 	if !spreadsheet.Blank(r.cells[width:]) {
 		if f.header == nil {
 			return s, invalid("row", "has several cells, so the file needs a header row with a column named address, email or phone")
 		}
 		return s, invalid("row", "has more cells than the header; put quotes around cells that contain the delimiter")
 	}
+
 	if r.contacts && r.value(colAddress) == "" { // a contact may have an address on another channel only
 		return s, nil
 	}
+
 	reason, v, err := r.reason(o)
 	f.noteStatus(&v, reason)
+
 	if reason == "" {
 		return s, err
 	}
+
 	s.Reason = reason
 	s.Tenant = r.value(colTenant)
 	s.Category = cmp.Or(r.value(colCategory), o.Category)
 	s.AddressHash = r.value(colHash)
+
 	s.AllTenants, err = parseBool("AllTenants", r.value(colAllTenants))
 	if err != nil {
 		return s, err
 	}
+
 	s.AllTenants = s.AllTenants || (o.AllTenants && s.Tenant == "")
 	s.Channel, s.Address, err = r.address(o)
 	if err != nil {
 		return s, err
 	}
+
 	var ok bool
 	s.ExpiresAt, ok = parseTime(r.value(colExpires))
 	if !ok {
 		return s, invalid("ExpiresAt", "must be an unambiguous time, such as 2030-01-31T12:00:00Z")
 	}
+
 	if v.untyped && reason == notifyq.SuppressionManual && !expired(&s) {
 		f.untyped++
 	}
 	if reason == notifyq.SuppressionUnsubscribe {
 		v.date = cmp.Or(v.date, v.changed)
 	}
+
 	s.CreatedAt, ok = parseTime(cmp.Or(v.date, r.value(colCreated)))
 	if !ok {
 		f.result.Undated++
 	}
+
 	return s, r.source(&s)
 }
 
@@ -88,6 +99,7 @@ func (r row) source(s *notifyq.Suppression) (err error) {
 		s.Code = r.smtpStatus()
 		return nil
 	}
+
 	s.Provider = r.value(colProvider)
 	s.Code = r.value(colCode)
 	if id := r.value(colJobID); id != "" {

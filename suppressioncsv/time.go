@@ -42,24 +42,29 @@ func parseTime(text string) (t time.Time, ok bool) {
 	if isNull(text) {
 		return t, true
 	}
+
 	t = parseTimestamp(text)
 	if !t.IsZero() {
 		return t, true
 	}
+
 	if zoned, ok := timing.Parse(text); ok && !zoned.IsZero() {
 		return zoned.UTC(), true
 	}
+
 	text = strings.TrimSuffix(strings.TrimSuffix(text, " UTC"), " GMT")
 	if slash := strings.IndexByte(text, '/'); slash != 1 && slash != 2 {
 		t = parseDate(text, dateLayouts...)
 		return t, !t.IsZero()
 	}
+
 	switch monthFirst, dayFirst := parseDate(text, "1/2/2006", "1/2/06"), parseDate(text, "2/1/2006", "2/1/06"); {
 	case monthFirst.IsZero():
 		t = dayFirst
 	case dayFirst.IsZero(), dayFirst.Equal(monthFirst):
 		t = monthFirst
 	}
+
 	return t, !t.IsZero()
 }
 

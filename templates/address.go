@@ -47,8 +47,10 @@ func (o *output) endAddresses() error {
 		case !whole && several:
 			return problem(item.source + " must not add another address to " + o.key)
 		}
+
 		texts = append(texts, text)
 	}
+
 	o.text = o.text[:o.stringStart]
 	o.append(strings.Join(texts, ""))
 	return nil
@@ -64,11 +66,13 @@ func (o *output) addressItems() []addressItem {
 		at = end
 		return s
 	}
+
 	for _, v := range append(o.addresses, addressVariable{start: len(o.text), end: len(o.text)}) {
 		for literal := decode(v.start); literal != ""; {
 			n := max(strings.IndexAny(literal+",", `",;`), 1)
 			piece := literal[:n]
 			literal = literal[n:]
+
 			quoted = quoted != (piece == `"`)
 			if last := &items[len(items)-1]; quoted || (piece != "," && piece != ";") {
 				last.text = last.text + piece
@@ -77,12 +81,14 @@ func (o *output) addressItems() []addressItem {
 				items = append(items, addressItem{text: piece, shape: piece}, addressItem{})
 			}
 		}
+
 		if value, last := decode(v.end), &items[len(items)-1]; value != "" {
 			last.text += value
 			last.shape += strings.Repeat(variableByte, len(value))
 			last.source = v.source
 		}
 	}
+
 	return items
 }
 
@@ -93,13 +99,16 @@ func (a addressItem) withQuotedName() string {
 	for i := range max(end, 0) {
 		unsafe = unsafe || (a.shape[i] == variableByte[0] && strings.IndexByte(`@"<\`, a.text[i]) >= 0)
 	}
+
 	if !unsafe {
 		return a.text
 	}
+
 	name := strings.TrimSpace(a.text[:end])
 	shape := strings.TrimSpace(a.shape[:end])
 	if len(shape) > 1 && shape[0] == '"' && shape[len(shape)-1] == '"' {
 		name = name[1 : len(name)-1]
 	}
+
 	return `"` + nameQuoter.Replace(name) + `" ` + a.text[end:]
 }

@@ -184,6 +184,7 @@ func (c chat) slackValue(before, s string, inURL, item bool) string {
 	case inURL:
 		return c.withEntities(slack, c.inURL(s))
 	}
+
 	return c.prose(slack, before, s)
 }
 
@@ -288,6 +289,7 @@ func (c chat) inURL(s string) string {
 	if !strings.Contains(s, "://[") { // an IPv6 address
 		special += "[]"
 	}
+
 	return percentEncode(s, special)
 }
 
@@ -319,6 +321,7 @@ func (c chat) words(m markup, s string) string {
 	case c == otherChat: // Mattermost converts <a|b> before it reads backslashes
 		return strings.ReplaceAll(m.escape(s), `\<`, "&lt;")
 	}
+
 	return m.escape(s)
 }
 

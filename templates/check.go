@@ -30,9 +30,11 @@ import (
 type Finding struct {
 	// File is a path in Config.FS. It is empty if the files cannot be loaded.
 	File string `json:"file"`
+
 	// Severity is slog.LevelError if a job would be refused or arrive broken, slog.LevelWarn for a likely mistake, and
 	// otherwise slog.LevelInfo.
 	Severity slog.Level `json:"severity"`
+
 	// Message starts with the file, and with the line if that is known.
 	Message string `json:"message"`
 }
@@ -62,6 +64,7 @@ func (s *Set) Check() []Finding {
 		tried:        map[string]note{},
 		blamesSample: map[Finding]bool{},
 	}
+
 	cfg := s.cfg
 	supplied := map[string]bool{}
 	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
@@ -69,6 +72,7 @@ func (s *Set) Check() []Finding {
 		supplied[source] = supplied[source] || found != nil
 		return found
 	}}
+
 	maps.Copy(cfg.Funcs, s.cfg.Funcs)
 	l, err := s.current()
 	if err == nil {
@@ -77,6 +81,7 @@ func (s *Set) Check() []Finding {
 	if err != nil {
 		return []Finding{{Severity: slog.LevelError, Message: err.Error()}}
 	}
+
 	clear(supplied) // loading runs the HTML without variables
 	for _, key := range slices.Sorted(maps.Keys(c.files)) {
 		if path.Dir(key) != combined {
@@ -85,6 +90,7 @@ func (s *Set) Check() []Finding {
 			c.inspect(key, c.findings[before:])
 		}
 	}
+
 	c.inspectUnreached()
 	c.checkSources()
 	warnings := slices.Clone(c.warnings)
@@ -93,10 +99,12 @@ func (s *Set) Check() []Finding {
 			warnings = append(warnings, source+" is optional and not in "+sampleName+"; it may be misspelled, and its use is not checked")
 		}
 	}
+
 	for _, warning := range warnings {
 		name, _, _ := strings.Cut(warning, ":")
 		c.add(slog.LevelWarn, name, warning)
 	}
+
 	slices.SortStableFunc(c.findings, func(a, b Finding) int { return cmp.Compare(a.File, b.File) })
 	return c.findings
 }
@@ -107,6 +115,7 @@ type checker struct {
 	findings []Finding
 	reached  map[*parse.Tree]bool // by an inspection
 	tried    map[string]note      // the fault of each call
+
 	// blamesSample has the findings of a variable that a sample lacks. They show no fault in the source.
 	blamesSample map[Finding]bool
 }
@@ -115,6 +124,7 @@ func (c *checker) add(severity slog.Level, name, text string) Finding {
 	if !strings.HasPrefix(text, name+":") {
 		text = name + ": " + text
 	}
+
 	found := Finding{name, severity, text}
 	if !slices.Contains(c.findings, found) {
 		c.findings = append(c.findings, found)
@@ -129,6 +139,7 @@ func (c *checker) checkSources() {
 				c.add(slog.LevelError, name, fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1))
 			}
 		}
+
 		if rest, ok := strings.CutPrefix(name, "templates/"); ok && isTemplate(name) && strings.Contains(rest, "/") {
 			c.add(slog.LevelWarn, "templates", `is part of the templates' names, so this is probably the parent of the right directory`)
 		}
@@ -144,16 +155,19 @@ func (c *checker) checkFile(f *file) {
 		c.add(slog.LevelError, samplePath, err.Error())
 		return
 	}
+
 	for _, unsubscribe := range []link{sampleLink, ""} {
 		j, rendered, err := c.renderSample(f, data, unsubscribe, false)
 		if err != nil {
 			c.addErrors(f, data, unsubscribe, err)
 			return
 		}
+
 		c.addNotes(f, j.notes)
 		for _, source := range j.addressLists {
 			c.add(slog.LevelWarn, f.path, source+` can hold several addresses; write the member as an array, as in ["…"], to allow only one`)
 		}
+
 		switch {
 		case unsubscribe != "":
 			c.checkMessage(f, j, rendered)
@@ -162,6 +176,7 @@ func (c *checker) checkFile(f *file) {
 		case rendered.printsNoLink():
 			c.add(slog.LevelInfo, f.path, "always prints .UnsubscribeURL, so its jobs need a category with unsubscribe links")
 		}
+
 		c.checkDigest(f, data, unsubscribe)
 	}
 }
@@ -173,6 +188,7 @@ func (c *checker) addErrors(f *file, data members, unsubscribe link, err error) 
 		c.add(slog.LevelError, f.path, err.Error())
 		return
 	}
+
 	found := c.add(slog.LevelError, f.path, err.Error()+" from "+sampleName)
 	c.blamesSample[found] = true
 	for _, standIn := range []string{`[]`, `1`, `"2030-01-31"`} {
@@ -214,6 +230,7 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 	case f.language != "" && !c.catalogue.Has(f.language) && bytes.Contains(rendered.encode(), []byte(c.catalogue.In().Count("digest.title", sampleItems))):
 		c.add(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
+
 	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest }))
 }
 
@@ -227,6 +244,7 @@ func (c *checker) checkMessage(f *file, j *job, m members) {
 	case "push":
 		_, err = message.ParsePush(m.payload())
 	}
+
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		c.add(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
 	}
@@ -244,17 +262,20 @@ func (c *checker) checkSMS(f *file, sms string) {
 	if n == 1 {
 		unit = "segment"
 	}
+
 	others := slices.DeleteFunc([]rune(sms), func(r rune) bool { return size.IsGSM(string(r)) })
 	if len(others) == 0 {
 		c.add(slog.LevelInfo, f.path, fmt.Sprintf("is %d SMS %s in GSM-7", n, unit))
 		return
 	}
+
 	// A language may need its letters, but punctuation and emoji can be replaced.
 	letter := slices.IndexFunc(others, unicode.IsLetter)
 	severity := slog.LevelInfo
 	if letter < 0 && n > 1 {
 		severity = slog.LevelWarn
 	}
+
 	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %c (%[3]U)", n, unit, others[max(letter, 0)]))
 }
 
@@ -264,13 +285,16 @@ func readSample(fsys fs.FS, name string) (members, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	source, err = textfile.Object(name, source)
 	if err != nil {
 		return nil, err
 	}
+
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok { // as for a payload
 		return nil, textfile.At(name, source, broken.Offset, broken.Rule)
 	}
+
 	return membersOf(bytes.TrimSpace(source)), nil
 }
 
@@ -282,6 +306,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		channel = strings.TrimSuffix(channel, ending)
 		wanted = ending[1:]
 	}
+
 	j := &job{library: l, channel: notifyq.Channel(strings.ToUpper(channel)), link: unsubscribe}
 	j.sampleChat = chatsByFile[baseOf(channel)]
 	m := templated{name: path.Dir(f.path), locale: wanted, data: data.encode(), user: user{"ann", "Ann Example"}}
@@ -297,6 +322,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		rendered, err := j.digest("", slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems))
 		return j, rendered, err
 	}
+
 	rendered, excess, err := j.fit(f, v, nil, allSteps)
 	if refusal := j.tooLong(f, excess); err == nil && refusal != nil {
 		j.add(note{text: refusal.Error(), refused: true})
@@ -310,14 +336,17 @@ func (s *Set) preview(name string, digest bool) (channel string, payload []byte,
 	if err != nil {
 		return "", nil, err
 	}
+
 	f := l.files[path.Join(path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension))]
 	if f == nil { // a layout, a sample or an unused file
 		return "", nil, nil
 	}
+
 	data, err := readSample(s.cfg.FS, path.Join(path.Dir(name), sampleName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", nil, err
 	}
+
 	j, rendered, err := l.renderSample(f, data, sampleLink, digest)
 	return string(j.channel), rendered.payload(), err
 }

@@ -55,6 +55,7 @@ func (l *library) findUnused() {
 	for name := range l.sources {
 		present[normalize(name)] = true
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(l.sources)) {
 		key := path.Join(path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension))
 		var warning string
@@ -68,6 +69,7 @@ func (l *library) findUnused() {
 		case isTemplate(name) || !isTemplate(right) || !isCopy(right, present):
 			warning = name + ": is unused; did you mean " + right + "?"
 		}
+
 		if warning != "" {
 			l.unused = append(l.unused, name)
 			l.warnings = append(l.warnings, warning)
@@ -120,18 +122,21 @@ func (l *library) rightName(name string, present map[string]bool) string {
 			return "messages." + stem + ".json"
 		}
 	}
+
 	stem := otherExtensions.ReplaceAllString(base, "")
 	exists := func(channel string) bool { return present[normalize(path.Join(dir, channel+extension))] }
 	channel, tag := splitStem(stem, usualStems, exists)
 	if stem == base || (channel == "" && !strings.Contains(base, extension)) {
 		return ""
 	}
+
 	channel = cmp.Or(channel, stem)
 	if tag == "" && isTemplate(name) && languageOf(stem) == stem { // as in welcome/de.tmpl
 		dir = strings.TrimSuffix(dir, "/email")
 		channel = "email"
 		tag = stem
 	}
+
 	dirs := strings.Split(dir, "/")
 	for i, d := range dirs {
 		// "hr" and "it" are also departments, so the language alone is not enough.
@@ -142,9 +147,11 @@ func (l *library) rightName(name string, present map[string]bool) string {
 			break
 		}
 	}
+
 	if path.Clean(dir) == "." && channel != layout {
 		dir = "NAME"
 	}
+
 	if right := path.Join(dir, strings.TrimSuffix(channel+"."+tag, ".")+extension); normalize(right) != normalize(name) {
 		return right
 	}
@@ -162,10 +169,12 @@ func splitStem(stem string, known []string, exists func(string) bool) (channel, 
 		}
 		return near
 	}
+
 	for i, r := range stem {
 		if !strings.ContainsRune(".- ", r) {
 			continue
 		}
+
 		for _, words := range [][2]string{{stem[:i], stem[i+1:]}, {stem[i+1:], stem[:i]}} {
 			switch channel, tag = words[0], languageOf(words[1]); {
 			case tag == "", channel == "sms" && tag != words[1] && len(words[1]) == 2: // SMS.cn may be a route
@@ -176,6 +185,7 @@ func splitStem(stem string, known []string, exists func(string) bool) (channel, 
 			}
 		}
 	}
+
 	return usual(stem), ""
 }
 

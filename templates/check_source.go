@@ -58,6 +58,7 @@ func (c *checker) inspect(key string, ofSample []Finding) {
 	maps.Copy(in.all, shared)
 	maps.Copy(in.all, own)
 	in.definition(own[f.path], viewType)
+
 	for _, part := range partNames {
 		in.definition(own[part], viewType)
 		if f.mail && f.parts[part] != nil {
@@ -83,6 +84,7 @@ func (in *inspection) definition(tree *parse.Tree, dot reflect.Type) {
 	if tree == nil || in.visited[visit{tree, dot}] {
 		return
 	}
+
 	in.visited[visit{tree, dot}] = true
 	in.reached[tree] = true
 	s := bindings{".": {kind: dot}, "$": {kind: dot}}
@@ -93,6 +95,7 @@ func (in *inspection) definition(tree *parse.Tree, dot reflect.Type) {
 			}
 		}
 	})
+
 	in.list(tree.Root, s)
 }
 
@@ -100,6 +103,7 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 	if list == nil {
 		return
 	}
+
 	s := maps.Clone(outer)
 	in.inUTC = append(in.inUTC, labelledUTC(list)...)
 	for _, node := range list.Nodes {
@@ -109,15 +113,18 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 		if branchOf(node).List != nil {
 			inner = maps.Clone(s)
 		}
+
 		if _, loops := node.(*parse.RangeNode); loops {
 			result = known{kind: elementOf(result.kind)}
 		}
+
 		for i := 0; pipe != nil && i < len(pipe.Decl); i++ {
 			inner[pipe.Decl[i].Ident[0]] = known{}
 			if i == len(pipe.Decl)-1 { // an earlier one is a loop's index
 				inner[pipe.Decl[i].Ident[0]] = result
 			}
 		}
+
 		otherwise := maps.Clone(inner)
 		switch node := node.(type) {
 		case *parse.TemplateNode:
@@ -125,6 +132,7 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 		case *parse.RangeNode, *parse.WithNode:
 			inner["."] = result
 		}
+
 		in.list(branchOf(node).List, inner)
 		in.list(branchOf(node).ElseList, otherwise)
 	}
@@ -147,11 +155,13 @@ func (in *inspection) pipe(pipe *parse.PipeNode, s bindings) (result known) {
 		for _, arg := range command.Args[1:] {
 			args = append(args, in.value(arg, nil, arg, s))
 		}
+
 		if i > 0 {
 			args = append(args, result)
 		}
 		result = in.value(command.Args[0], args, command, s)
 	}
+
 	return result
 }
 
@@ -179,6 +189,7 @@ func (in *inspection) value(node parse.Node, args []known, whole parse.Node, s b
 			in.try(node.Ident, args, whole)
 		}
 	}
+
 	return known{}
 }
 
@@ -207,6 +218,7 @@ func (in *inspection) member(of reflect.Type, name string, args []known, whole p
 	case of == dataType && len(args) > 0:
 		in.report(slog.LevelError, whole, "gives arguments to one of the job's variables; inside range and with, write $.Date for .Date")
 	}
+
 	if of == nil || of == dataType {
 		return of
 	}
@@ -214,14 +226,17 @@ func (in *inspection) member(of reflect.Type, name string, args []known, whole p
 		in.checkCount(method.Type, len(args)+1, whole) // the receiver counts
 		return method.Type.Out(0)
 	}
+
 	if of.Kind() == reflect.Pointer {
 		of = of.Elem()
 	}
+
 	if of.Kind() == reflect.Struct {
 		if field, ok := of.FieldByName(name); ok && field.IsExported() {
 			return field.Type
 		}
 	}
+
 	in.report(slog.LevelError, whole, "has no field "+name+"; the job's variables are in .Data")
 	return nil
 }
@@ -237,6 +252,7 @@ func (in *inspection) checkLayout(layout known, isDate bool, whole parse.Node) {
 	if !ok {
 		return
 	}
+
 	if fault := layoutNote(text, isDate); fault != "" {
 		in.add(slog.LevelWarn, in.file.path, fault)
 	} else if !isDate && showsHour(text.Text) && !namesZone(text.Text) && !slices.Contains(in.inUTC, text) {
@@ -252,6 +268,7 @@ func (in *inspection) report(severity slog.Level, node parse.Node, fault string)
 		quotesNode := strings.Contains(f.Message, line) && strings.Contains(f.Message, " "+strings.Fields(node.String())[0])
 		return f.Severity == severity && quotesNode && !in.blamesSample[f]
 	})
+
 	if !shown {
 		in.add(severity, in.file.path, at+": "+node.String()+" "+fault)
 	}
@@ -269,15 +286,18 @@ func (in *inspection) try(function string, args []known, whole parse.Node) {
 			unknown++
 		}
 	}
+
 	if unknown > maxStandIns {
 		return
 	}
+
 	key := fmt.Sprint(in.file.language, " ", in.file.limits, " ", action)
 	fault, tried := in.tried[key]
 	if !tried {
 		fault = in.probe(action, unknown)
 		in.tried[key] = fault
 	}
+
 	if fault.refused {
 		in.report(slog.LevelError, whole, fault.text)
 	} else if fault.text != "" {
@@ -292,16 +312,20 @@ func (in *inspection) probe(action string, unknown int) (fault note) {
 	if err != nil {
 		return note{}
 	}
+
 	f := &file{path: name, language: in.file.language, limits: in.file.limits, markup: plain}
 	part, err := in.build("text", trees{"text": defined[name]}, f.functions(nil))
 	if err != nil {
 		return note{}
 	}
+
 	combinations := 1
 	best := 0
+
 	for range unknown {
 		combinations *= len(standIns)
 	}
+
 	for n := range combinations {
 		j := &job{library: in.library, file: f}
 		left := maxRenderedBytes
@@ -310,16 +334,19 @@ func (in *inspection) probe(action string, unknown int) (fault note) {
 			v.Data[fmt.Sprint("v", i)] = standIns[n%len(standIns)]
 			n /= len(standIns)
 		}
+
 		_, err := (&output{draft: &draft{}, job: j, part: "text", file: f, left: &left}).execute(part, v)
 		found, rank := probeFault(err, slices.DeleteFunc(j.notes, func(n note) bool { return !strings.Contains(n.text, action) }), action)
 		if found.text == "" {
 			return note{}
 		}
+
 		if rank > best {
 			fault = found
 			best = rank
 		}
 	}
+
 	return fault
 }
 
@@ -335,9 +362,11 @@ func probeFault(err error, notes []note, action string) (fault note, rank int) {
 		}
 		return note{text: reason, refused: true}, 1
 	}
+
 	if len(notes) == 0 {
 		return note{}, 0
 	}
+
 	_, text, _ := strings.Cut(notes[0].text, action+" ")
 	return note{text: text, refused: notes[0].refused}, 3
 }

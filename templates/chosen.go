@@ -140,6 +140,7 @@ func (j *job) tryTemplate(items []item, join joiner) (members, error) {
 	default:
 		return joined, nil
 	}
+
 	return nil, nil
 }
 
@@ -309,6 +310,7 @@ func (m members) details() members {
 			details[name] = strictjson.AppendCanonical(nil, value)
 		}
 	}
+
 	return details
 }
 
@@ -380,6 +382,7 @@ func valuesOf(value []byte) string {
 	default:
 		return cmp.Or(text(value), string(value))
 	}
+
 	return strings.Join(values, " ")
 }
 

@@ -48,19 +48,23 @@ func (l *library) addCombined() error {
 		if path.Dir(key) != "." {
 			continue
 		}
+
 		for channel, source := range map[string]string{"email": combinedMail, sections: strings.Replace(combinedMail, heading, "", 1)} {
 			name := combined + "/" + channel + strings.TrimPrefix(key, layout)
 			own, err := l.parseFile(name, source)
 			if err != nil {
 				return err
 			}
+
 			l.files[name], err = l.compile(name, name, own, l.layouts[key])
 			if err != nil {
 				return err
 			}
+
 			l.addLocale(name)
 		}
 	}
+
 	return nil
 }
 
@@ -123,6 +127,7 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 				written = list
 			}
 		}
+
 		for mailbox := range own {
 			holders[mailbox]++
 		}
@@ -234,6 +239,7 @@ func (j *job) wholeView(items []item) *view {
 			whole.Data = it.view.Data
 			j.language = it.file.language
 		}
+
 		whole.items = append(whole.items, it.view)
 		whole.user = cmp.Or(it.user, whole.user)
 		whole.Locale = cmp.Or(it.locale, whole.Locale)
@@ -287,8 +293,10 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 			// Rendering hides placeholders, so those of a plain item are filled first.
 			it.kept = membersOf(optout.Fill(it.Payload, cmp.Or(string(j.link), unfilled)))
 		}
+
 		it.view = j.view(it.templated, it.ScheduledAt)
 	}
+
 	return items, nil
 }
 
@@ -300,11 +308,13 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	hasHTML := false
 	hasBodies := true
 	allPlain := arePlain(items)
+
 	for i := range items {
 		it := &items[i]
 		if err := j.renderItem(it, lengths{}); err != nil {
 			return nil, err
 		}
+
 		text := it.view.Text != ""
 		html := it.rendered["html"] != nil
 		mail = mail && it.rendered["subject"] != nil
@@ -312,6 +322,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		hasHTML = hasHTML || html
 		hasBodies = hasBodies && (text || html)
 	}
+
 	directions := j.directions(items)
 	isolate(whole.items)
 	newest := items[len(items)-1]
@@ -319,6 +330,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	maySummarize := allPlain && !j.isChosen()
 	mail = baseOf(string(j.channel)) == "email" || (mail && !maySummarize && limits == unlimited)
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
+
 	switch {
 	case maySummarize && (!hasBodies || !filesFit || (!mail && own == nil)):
 		return nil, nil
@@ -334,6 +346,7 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	case !mail:
 		return j.summarize(key, items, limits)
 	}
+
 	rendered, err := j.joinMail(whole, items, directions, allPlain)
 	if errors.Is(err, errTooLarge) && !j.isChosen() {
 		for _, it := range items {
@@ -342,11 +355,13 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		j.shortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
 		rendered, err = j.joinMail(whole, items, directions, allPlain)
 	}
+
 	if !hasHTML {
 		delete(rendered, "html")
 	} else if !hasText { // a client that prefers text would miss an item
 		delete(rendered, "text")
 	}
+
 	return j.shortenItems(items, step{}).with(rendered), err
 }
 
@@ -359,6 +374,7 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 		to = telegramDialects["markdownv2"]
 		whole.forTelegram = true
 	}
+
 	join := func(most step, steps []step) (members, *size.Excess, error) {
 		kept := j.shortenItems(items, most)
 		for _, it := range items {
@@ -367,6 +383,7 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 		rendered, excess, err := j.fit(own, whole, kept, steps)
 		return kept.with(rendered), excess, err
 	}
+
 	rendered, excess, err := join(step{}, nil)
 	if excess != nil && !j.probing { // the items' variables come first, because a cut in .Text would remove its closing link
 		j.shortened(*excess)
@@ -376,6 +393,7 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 		})
 		rendered, excess, err = join(step{itemText, n}, digestSteps)
 	}
+
 	if excess != nil {
 		err = errTooLarge
 	}
@@ -422,6 +440,7 @@ func (j *job) renderItem(it *item, most lengths) (err error) {
 			parts = it.file.parts
 			it.view.Subject = "" // as in a single mail
 		}
+
 		d, err = j.run(it.file, parts, it.view, most)
 		if err != nil {
 			return err
@@ -492,12 +511,14 @@ func (it item) convert(to dialect) {
 		it.view.Subject = escaped(it.view.chat.escape(to.markup, string(it.view.Subject)))
 		texts = texts[1:]
 	}
+
 	if from == to || (!known && to.mode == "") { // the channel would have read a plain payload as markup too
 		return
 	}
 	if it.view.chat != noChat && it.file != nil && (it.isMarkdown() || it.file.markup == slack) { // it was rendered for that chat
 		return
 	}
+
 	for _, s := range texts {
 		*s = escaped(it.view.chat.escape(to.markup, size.TelegramText(string(*s), from.mode, true)))
 	}

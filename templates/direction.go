@@ -19,6 +19,7 @@ func (j *job) directions(items []item) []direction {
 	for i, it := range items {
 		all[i] = j.directionOf(it)
 	}
+
 	isRightToLeft := func(d direction) bool { return d.dir == locale.RightToLeft }
 	if locale.Direction(j.language) != locale.RightToLeft && !slices.ContainsFunc(all, isRightToLeft) {
 		return nil
@@ -32,6 +33,7 @@ func (j *job) directionOf(it item) direction {
 	if it.file != nil {
 		d.lang = cmp.Or(d.lang, it.file.language)
 	}
+
 	shown := string(cmp.Or(it.view.Text, escaped(it.view.HTML)))
 	switch {
 	case d.dir != "":
@@ -45,6 +47,7 @@ func (j *job) directionOf(it item) direction {
 		}
 		d.dir, d.lang = locale.Guess(string(it.view.Subject)+" "+shown, j.locale)
 	}
+
 	return d
 }
 
@@ -56,11 +59,13 @@ func declaredDirection(page string) (d direction) {
 		} else if t.Data != "html" && t.Data != "body" {
 			break
 		}
+
 		if dir := strings.ToLower(t.attr("dir")); dir == locale.LeftToRight || dir == locale.RightToLeft {
 			d.dir = dir
 		}
 		d.lang = cmp.Or(t.attr("lang"), d.lang)
 	}
+
 	return d
 }
 
@@ -87,7 +92,9 @@ func asSections(whole *view, items []item, directions []direction) *view {
 		if it.isMarkdown() {
 			section.Subject = escaped(markdown.escape(string(section.Subject)))
 		}
+
 		sections.items[i] = &section
 	}
+
 	return &sections
 }

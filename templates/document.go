@@ -40,9 +40,11 @@ func isNested(page string) bool {
 			}
 		}
 	}
+
 	if left == 0 {
 		return false
 	}
+
 	latest := 0
 	hasContent := false
 	for t := range tokens(page) {
@@ -56,11 +58,13 @@ func isNested(page string) bool {
 		default:
 			latest = rank
 		}
+
 		left -= len(t.raw)
 		if left < 0 {
 			break
 		}
 	}
+
 	return false
 }
 
@@ -84,8 +88,10 @@ type document struct {
 	seen     map[string]bool // the keys of what a document has only once
 
 	inHead bool
+
 	// entry is an unfinished element of a head, or a conditional comment with the elements that it reveals.
-	entry        []token
+	entry []token
+
 	openElement  string
 	openRevealed int
 
@@ -116,8 +122,10 @@ func flatten(page string) string {
 			d.body, d.hasContent = append(d.body, t.raw), d.hasContent || !t.isBlank()
 		}
 	}
+
 	d.leaveHead()
 	slices.Reverse(d.closers)
+
 	return d.prolog + cmp.Or(d.doctype, "<!DOCTYPE html>") + "\n" + html.Token{Type: html.StartTagToken, Data: "html", Attr: d.root}.String() +
 		"\n<head>\n" + strings.Join(d.head, "\n") + "\n</head>\n" + cmp.Or(d.bodyTag, "<body>") +
 		strings.Join(d.body, "") + strings.Join(d.closers, "") + "</body>\n</html>"
@@ -131,6 +139,7 @@ func (d *document) open(t token) {
 		d.closers[0] = ""
 		d.outer = ""
 	}
+
 	d.inHead = t.Type == html.DoctypeToken || t.Data != "body"
 	d.afterBody = false
 	switch {
@@ -143,18 +152,21 @@ func (d *document) open(t token) {
 				d.language += " " + name + `="` + html.EscapeString(value) + `"`
 			}
 		}
+
 		for _, a := range t.Attr {
 			if key := "html " + a.Key; !d.seen[key] && (!d.seen["html"] || strings.HasPrefix(a.Key, "xmlns")) {
 				d.root = append(d.root, a)
 				d.seen[key] = true
 			}
 		}
+
 		d.seen["html"] = true
 	case t.Data == "body":
 		if !d.hasContent {
 			d.outer = t.raw
 			d.outerAt = len(d.body)
 		}
+
 		// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
 		d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
 		d.closers = append(d.closers, "</td></tr></table>")
@@ -167,12 +179,14 @@ func (d *document) close(name string) {
 	if name == "head" {
 		return
 	}
+
 	d.leaveHead()
 	if last := len(d.closers) - 1; last >= 0 && (name == "body" || !d.afterBody) {
 		d.body = append(d.body, d.closers[last])
 		d.closers = d.closers[:last]
 		d.outer = ""
 	}
+
 	d.afterBody = name == "body"
 }
 
@@ -191,10 +205,12 @@ func (d *document) addToHead(t token) {
 	case t.Type == html.StartTagToken && d.openElement == "" && !slices.Contains(voidElements, t.Data):
 		d.openElement = t.Data
 	}
+
 	d.entry = append(d.entry, t)
 	if d.openElement != "" || d.openRevealed > 0 {
 		return
 	}
+
 	first := d.entry[0]
 	entry := d.takeEntry()
 	key := entry
@@ -207,6 +223,7 @@ func (d *document) addToHead(t token) {
 	case equiv+first.attr("name") != "":
 		key = "meta " + equiv + strings.ToLower(first.attr("name"))
 	}
+
 	if !d.seen[key] {
 		d.head = append(d.head, entry)
 		d.seen[key] = true
@@ -218,6 +235,7 @@ func (d *document) takeEntry() string {
 	for _, t := range d.entry {
 		entry.WriteString(t.raw)
 	}
+
 	d.entry = nil
 	d.openElement = ""
 	d.openRevealed = 0
@@ -253,13 +271,16 @@ func isolate(items []*view) {
 	for i, v := range items {
 		sheets[i] = strings.Join(styleSheet.FindAllString(string(v.HTML), -1), "")
 	}
+
 	if !slices.ContainsFunc(sheets, func(s string) bool { return s != sheets[0] }) {
 		return
 	}
+
 	for i, v := range items {
 		if sheets[i] == "" {
 			continue
 		}
+
 		class := itemClass + strconv.Itoa(slices.Index(sheets, sheets[i])) // so that flatten keeps one of equal sheets
 		page := styleSheet.ReplaceAllStringFunc(string(v.HTML), func(element string) string {
 			found := styleSheet.FindStringSubmatch(element)
@@ -276,6 +297,7 @@ func scope(css, prefix string) string {
 		if !opens || notSelector.MatchString(piece) {
 			return piece
 		}
+
 		return cssSelector.ReplaceAllStringFunc(selectors, func(s string) string {
 			root := cssRoot.FindStringSubmatchIndex(s)
 			switch {

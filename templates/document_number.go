@@ -34,12 +34,14 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	if len(text)-start > nearby {
 		return text
 	}
+
 	written := string(text[start:])
 	s := strings.TrimLeft(written, " \n")
 	space := written[:len(written)-len(s)]
 	if s == "" || (e.look&(raised|lowered) == 0 && (space != "" || !cents.MatchString(s))) {
 		return text
 	}
+
 	before := string(text[max(start-nearby, 0):start])
 	touches := space == "" || (space == " " && len(s) == 2)
 	if separator, ok := w.centsSeparator(before, s); ok && touches && w.links == e.links {
@@ -48,12 +50,14 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	if e.look&(raised|lowered) == 0 {
 		return text
 	}
+
 	digits := superscripts
 	sign := "^"
 	if e.look&raised == 0 {
 		digits = subscripts
 		sign = "_"
 	}
+
 	afterDigit := space == "" && strings.TrimRightFunc(before, unicode.IsDigit) != before
 	switch first := []rune(s)[0]; {
 	case s == "TM":
@@ -65,6 +69,7 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	case afterDigit && (unicode.IsDigit(first) || strings.ContainsRune("-+−", first)):
 		s = sign + "(" + s + ")"
 	}
+
 	return append(text[:start], space+s...)
 }
 
@@ -73,6 +78,7 @@ func (w *textWriter) centsSeparator(before, s string) (string, bool) {
 	if !cents.MatchString(s) {
 		return "", false
 	}
+
 	price := wholeUnits.FindStringSubmatch(before)
 	switch {
 	case price == nil, price[1] == "" && !currencyAhead.MatchString(s[2:]+html.UnescapeString(w.rest[:min(len(w.rest), nearby)])):
@@ -84,6 +90,7 @@ func (w *textWriter) centsSeparator(before, s string) (string, bool) {
 	case strings.Contains(price[2], "."):
 		return ",", true
 	}
+
 	if half, _ := w.formats.number("0.5"); strings.Contains(half, ",") {
 		return ",", true
 	}
@@ -117,6 +124,7 @@ func (w *textWriter) counterOf(list token) counter {
 			return counter{}
 		}
 	}
+
 	if list.has("reversed") {
 		if w.listLengths == nil {
 			w.listLengths = listLengths(w.page)
@@ -124,6 +132,7 @@ func (w *textWriter) counterOf(list token) counter {
 		c.next = w.listLengths[len(w.rest)]
 		c.step = -1
 	}
+
 	c.set(list.attr("start"))
 	return c
 }
@@ -144,6 +153,7 @@ func listLengths(page string) map[int]int {
 			lengths[open[len(open)-1]]++
 		}
 	}
+
 	return lengths
 }
 
@@ -158,11 +168,13 @@ func (c *counter) bullet(item token) string {
 	if c.step == 0 {
 		return "- "
 	}
+
 	c.set(item.attr("value"))
 	n := c.next
 	s := ""
 	style := cmp.Or(item.attr("type"), c.style)
 	c.next += c.step
+
 	switch {
 	case n > 0 && strings.EqualFold(style, "a"):
 		for ; n > 0; n = (n - 1) / 26 {
@@ -177,6 +189,7 @@ func (c *counter) bullet(item token) string {
 	default:
 		s = strconv.Itoa(n)
 	}
+
 	if style == "A" || style == "I" {
 		s = strings.ToUpper(s)
 	}

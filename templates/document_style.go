@@ -58,6 +58,7 @@ func styleOf(css string) textStyle {
 		value, _, important := strings.Cut(value, "!")
 		property = strings.TrimSpace(property)
 		value = strings.TrimSpace(value)
+
 		switch property = property[strings.LastIndexAny(property, spaces)+1:]; property {
 		case "display":
 			l |= displays[value] | displayed.when(value != "none") | staysHidden.when(value == "none" && important)
@@ -85,6 +86,7 @@ func styleOf(css string) textStyle {
 			l |= keepsLines.when(strings.HasPrefix(value, "pre") || value == "break-spaces")
 		}
 	}
+
 	return textStyle{l, fontSize}
 }
 
@@ -101,6 +103,7 @@ func (s textStyle) pixels(inherited float64) float64 {
 	if unit != s.fontSize {
 		n, _ = strconv.ParseFloat(strings.TrimSuffix(s.fontSize, unit), 64) // a malformed size is 0, which is never compared
 	}
+
 	switch unit {
 	case "px":
 		return n
@@ -117,6 +120,7 @@ func (s textStyle) pixels(inherited float64) float64 {
 	case "larger", "large", "x-large", "xx-large":
 		return inherited * 1.2
 	}
+
 	return inherited
 }
 
@@ -177,11 +181,14 @@ func appendRules(rules []rule, selectors string, given textStyle) []rule {
 		if given == (textStyle{}) || last < 0 || last > maxAncestors {
 			continue
 		}
+
 		r := rule{path[:last], path[last], given}
+
 		// A child selector would also match deeper elements here, whose text must not be lost.
 		r.style.look &^= hidden.when(strings.Contains(selector, ">"))
 		rules = append(rules, r)
 	}
+
 	return rules
 }
 
@@ -197,6 +204,7 @@ func parseOnce[T any](css string, parse func(string) T, known map[string]T, reco
 	if ok {
 		return result
 	}
+
 	result = parse(css)
 	if recording {
 		known[css] = result
@@ -216,6 +224,7 @@ func (s *cascade) read(sheet string) {
 		if len(s.rules[r.selector]) == maxRules {
 			continue
 		}
+
 		s.rules[r.selector] = append(s.rules[r.selector], r)
 		for _, ancestor := range r.ancestors {
 			s.open[ancestor] += 0
@@ -232,13 +241,16 @@ func (s *cascade) enter(t token) (own textStyle, entered []string) {
 				own = own.with(r.style)
 			}
 		}
+
 		if _, isAncestor := s.open[selector]; isAncestor {
 			entered = append(entered, selector)
 		}
 	}
+
 	for _, selector := range entered {
 		s.open[selector]++
 	}
+
 	return own.with(parseOnce(t.attr("style"), styleOf, s.parsed.inline, s.parsed.recording)), entered
 }
 
@@ -253,6 +265,7 @@ func (s *cascade) selectors(t token) []string {
 	if len(s.rules) == 0 {
 		return nil
 	}
+
 	all := append(make([]string, 0, 5), t.Data)
 	add := func(selector string) {
 		all = append(all, selector)
@@ -260,9 +273,11 @@ func (s *cascade) selectors(t token) []string {
 			all = append(all, t.Data+selector)
 		}
 	}
+
 	for class := range strings.FieldsSeq(t.attr("class")) {
 		add("." + class)
 	}
+
 	if id := t.attr("id"); id != "" {
 		add("#" + id)
 	}

@@ -27,6 +27,7 @@ type element struct {
 	href      string
 	selectors []string // see cascade.enter
 	look      look     // with what it inherits
+
 	// pixels is the size of its font, and smaller compares that with the word before it.
 	pixels      float64
 	smaller     bool
@@ -93,6 +94,7 @@ func (f formats) textLike(similar *derivedText, page string) string {
 	if similar.text != "" && similar.formats == f && similar.page == page {
 		return similar.text
 	}
+
 	w := &textWriter{
 		formats: f,
 		page:    page,
@@ -100,6 +102,7 @@ func (f formats) textLike(similar *derivedText, page string) string {
 		open:    []element{{pixels: usualPixels}},
 		depths:  map[string]int{},
 	}
+
 	w.styles = cascade{parsed: similar.styles, rules: map[string][]rule{}, open: map[string]int{}}
 	w.text = make([]byte, 0, len(similar.text)*9/8)
 	for t := range similar.tokensOf(page) {
@@ -118,9 +121,11 @@ func (f formats) textLike(similar *derivedText, page string) string {
 			w.strike(t.Data)
 		}
 	}
+
 	for len(w.open) > 1 {
 		w.end(w.parent().name)
 	}
+
 	w.endStruck("")
 	return string(w.text)
 }
@@ -135,6 +140,7 @@ func (w *textWriter) start(t token) {
 	if t.Data == "a" || (w.parent().name == t.Data && slices.Contains([]string{"li", "td", "th", "tr"}, t.Data)) {
 		w.end(t.Data)
 	}
+
 	w.endStruckAt(t.Data)
 	parent := w.parent()
 	e := element{name: t.Data, start: len(w.text), struckStart: len(w.struck), links: w.links}
@@ -142,12 +148,14 @@ func (w *textWriter) start(t token) {
 	e.selectors = selectors
 	e.pixels = own.pixels(parent.pixels)
 	e.smaller = e.pixels > 0 && e.pixels < 0.85*w.pixels
+
 	e.look = own.look | parent.look&(hidden|struck|keepsLines) | ownLine.when(parent.look&spacesChildren != 0) |
 		hidden.when(slices.Contains(unseenElements, t.Data) || t.has("hidden"))
 	if e.look&(raised|lowered) != 0 && !e.omitted() { // it replaces nothing
 		w.endStruck("")
 		e.start = len(w.text)
 	}
+
 	switch href := strings.TrimSpace(t.attr("href")); {
 	case e.look&hidden != 0:
 	case t.Data == "li":
@@ -169,11 +177,13 @@ func (w *textWriter) start(t token) {
 	case t.Data == "ol":
 		e.counter = w.counterOf(t)
 	}
+
 	w.separate(e, spaceBefore)
 	if slices.Contains(voidElements, t.Data) || (t.Type != html.StartTagToken && e.omitted()) {
 		w.styles.leave(e.selectors)
 		return
 	}
+
 	w.open = append(w.open, e)
 	w.depths[e.name]++
 }
@@ -183,12 +193,15 @@ func (w *textWriter) end(name string) {
 	for depth := w.depths[name]; depth > 0 && w.depths[name] == depth; {
 		e := *w.parent()
 		w.endStruckAt(e.name)
+
 		if e.href != "" {
 			w.endStruck("")
 		}
+
 		w.open = w.open[:len(w.open)-1]
 		w.depths[e.name]--
 		w.styles.leave(e.selectors)
+
 		if (e.smaller || e.look&(raised|lowered) != 0) && e.name != "td" && e.name != "th" {
 			if e.look&struck != 0 {
 				w.struck = w.withScript(w.struck, min(e.struckStart, len(w.struck)), e)
@@ -196,6 +209,7 @@ func (w *textWriter) end(name string) {
 				w.text = w.withScript(w.text, e.start, e)
 			}
 		}
+
 		switch label := bytes.TrimSpace(w.text[e.start:]); {
 		case e.name == "li":
 			w.bullet = ""
@@ -211,6 +225,7 @@ func (w *textWriter) end(name string) {
 		default:
 			w.text = append(w.text, " ("+e.href+")"...)
 		}
+
 		w.separate(e, spaceAfter)
 	}
 }
@@ -239,16 +254,19 @@ func (w *textWriter) write(text string, pre bool) {
 		for run+1 < len(text) && (isGraphic(text[run]) || (run > 0 && text[run] == ' ' && isGraphic(text[run+1]))) {
 			run++
 		}
+
 		end := run + strings.IndexFunc(text[run:], unicode.IsSpace)
 		if end < run {
 			w.word(text)
 			return
 		}
+
 		w.word(text[:end])
 		w.space = true
 		if pre && text[end] == '\n' {
 			w.breaks++
 		}
+
 		_, size := utf8.DecodeRuneInString(text[end:])
 		text = text[end+size:]
 	}
@@ -261,6 +279,7 @@ func (w *textWriter) word(s string) {
 	if s == "" || (s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "") {
 		return
 	}
+
 	w.endStruck(s)
 	if w.apart != nil || w.afterURL {
 		last, _ := utf8.DecodeLastRune(w.text)
@@ -269,11 +288,13 @@ func (w *textWriter) word(s string) {
 		w.apart = nil
 		w.afterURL = false
 	}
+
 	if len(w.text) > 0 && w.breaks > 0 && !w.inRow {
 		w.text = append(w.text, "\n\n"[:min(w.breaks, 2)]...)
 	} else if len(w.text) > 0 && w.space {
 		w.text = append(w.text, ' ')
 	}
+
 	w.text = append(append(w.text, w.bullet...), s...)
 	w.pixels = w.parent().pixels
 	w.space = false
@@ -298,6 +319,7 @@ func (w *textWriter) endStruck(next string) {
 	if len(w.struck) == 0 {
 		return
 	}
+
 	whole := string(w.struck)
 	w.struck = w.struck[:0]
 	words := strings.Join(strings.Fields(whole), " ")
@@ -305,6 +327,7 @@ func (w *textWriter) endStruck(next string) {
 		w.space = w.space || words != whole
 		return
 	}
+
 	spaceFollows := w.space || strings.TrimRightFunc(whole, unicode.IsSpace) != whole
 	w.space = strings.TrimLeftFunc(whole, unicode.IsSpace) != whole
 	w.word("~~" + words + "~~")

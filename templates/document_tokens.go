@@ -49,6 +49,7 @@ func tokenize(page string) *tokenizedPage {
 		p.offsets = append(p.offsets, offset)
 		offset += len(t.raw)
 	}
+
 	return p
 }
 
@@ -65,15 +66,19 @@ func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 				if z == nil {
 					z = tokenizerAfter(t, page, at)
 				}
+
 				if z.Next() == html.ErrorToken {
 					return
 				}
+
 				raw := page[at : at+len(z.Raw())]
 				t = token{z.Token(), raw}
+
 				if i, known := p.indexes[raw]; known && (next >= len(p.tokens) || p.tokens[next].raw != raw) {
 					next = i
 				}
 			}
+
 			at += len(t.raw)
 			if !yield(t) {
 				return
@@ -90,6 +95,7 @@ func (p *tokenizedPage) continues(i int, before token, rest string) bool {
 	if i >= len(p.tokens) {
 		return false
 	}
+
 	own := p.page[p.offsets[i]:]
 	n := len(p.tokens[i].raw) + lookahead
 	if own[:min(n, len(own))] != rest[:min(n, len(rest))] {

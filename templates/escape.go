@@ -87,6 +87,7 @@ func mark(source string, value any) (string, error) {
 	if s, ok := value.(string); ok {
 		return valueMark + string(kindText) + source + valueMark + s, nil
 	}
+
 	kind := kindText
 	switch value.(type) {
 	case escaped, htmltemplate.HTML:
@@ -107,6 +108,7 @@ func mark(source string, value any) (string, error) {
 		}
 		value = printable(source, value)
 	}
+
 	return valueMark + string(kind) + source + valueMark + fmt.Sprint(value), nil
 }
 
@@ -123,6 +125,7 @@ type output struct {
 	dialect        markup // of the file, for this job
 	chat           chat
 	markdownValues []markdownValue
+
 	// No URL that starts before textEnd is continued. linkEnd is the end of the latest value that is a link.
 	textEnd, linkEnd int
 
@@ -156,9 +159,11 @@ func (o *output) execute(part executor, v *view) (string, error) {
 	o.chat = v.chat
 	o.dialect = v.chat.dialect(o.file.dialect(v.forTelegram))
 	err := part.Execute(o, v)
+
 	if o.part != "json" {
 		o.endMarkdown(0)
 	}
+
 	printed := string(o.text)
 	*buffer = o.text
 	o.text = nil
@@ -186,9 +191,11 @@ func (o *output) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	if o.err != nil {
 		return 0, o.err
 	}
+
 	*o.left -= len(o.text) - before
 	if *o.left < 0 {
 		return 0, errTooLarge
@@ -201,6 +208,7 @@ func (o *output) literal(p []byte) {
 		o.text = append(o.text, p...)
 		return
 	}
+
 	for _, b := range p {
 		switch {
 		case o.afterBackslash:
@@ -211,11 +219,13 @@ func (o *output) literal(p []byte) {
 			if o.addresses != nil && o.decoded(o.stringStart) != "" {
 				o.err = cmp.Or(o.err, o.endAddresses())
 			}
+
 			o.addresses = nil
 			o.endMarkdown(o.stringStart)
 			o.textEnd = len(o.text)
 			o.linkEnd = 0
 			o.inString = false
+
 			o.key = string(o.text[o.stringStart:])
 			if o.placed < len(o.variables) {
 				o.place(o.decoded(o.stringStart))
@@ -231,6 +241,7 @@ func (o *output) literal(p []byte) {
 		case b == '}' || b == ']':
 			o.path = o.path[:max(len(o.path)-1, 0)]
 		}
+
 		o.text = append(o.text, b)
 	}
 }
@@ -251,6 +262,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		o.literal([]byte(`"`))
 		defer o.literal([]byte(`"`))
 	}
+
 	o.endLink(s)
 	o.dropScheme(s)
 	m := o.markup()
@@ -258,9 +270,11 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	if item && o.file.markup == markdown && m == plain && path.Dir(o.file.path) == digestTemplate {
 		s = unescape(s)
 	}
+
 	inURL, query := o.inURL()
 	hasLink := !inURL && strings.Contains(s, "://")
 	isLink := hasLink && isOnlyURL(s)
+
 	switch {
 	case inURL && kind == kindText:
 		s, err = o.encode(source, o.variable(fixedText, s, plain), query)
@@ -274,6 +288,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	default:
 		s = o.variable(o.kindOf(s), s, plain)
 	}
+
 	trusted := kind == kindEscaped && !item
 	if !trusted {
 		s = o.escape(m, s, inURL, item)
@@ -281,8 +296,10 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	if inJSON && o.file.mail { // headers and addresses
 		s = oneLine(s)
 	}
+
 	start := len(o.text)
 	o.append(s)
+
 	if m == commonMark && !trusted {
 		o.markdownValues = append(o.markdownValues, markdownValue{
 			start: start,
@@ -291,6 +308,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 			item:  item,
 		})
 	}
+
 	switch {
 	case inURL || trusted:
 	case isLink:
@@ -298,6 +316,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	case hasLink: // a link at the end of a sentence is not the start of a longer one
 		o.textEnd = len(o.text)
 	}
+
 	if kind != kindEscaped && o.inAddresses() {
 		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
 	}
@@ -334,13 +353,16 @@ func (o *output) endLink(next string) {
 	if o.linkEnd == 0 || o.linkEnd > len(o.text) {
 		return
 	}
+
 	between := o.text[o.linkEnd:]
 	o.linkEnd = 0
 	first, _ := utf8.DecodeRuneInString(next)
 	separates := len(between) > 0 && bytes.ContainsAny(between[:1], ",;:!()[]*~'") && !bytes.ContainsAny(between, "/?#=")
+
 	if string(between) == ":" && next != "" && strings.Trim(next, "0123456789") == "" { // a port
 		return
 	}
+
 	if separates || (len(between) == 0 && unicode.IsSpace(first)) {
 		o.textEnd = len(o.text)
 	}
@@ -359,9 +381,11 @@ func (o *output) withoutMentions(s string) string {
 	if inURL, _ := o.inURL(); inURL {
 		return s
 	}
+
 	if bytes.HasSuffix(o.text, []byte("@")) && broadcast.MatchString(s) {
 		s = wordJoiner + s
 	}
+
 	return linkOrMention.ReplaceAllStringFunc(s, func(found string) string {
 		if found[0] == '<' || strings.HasPrefix(found, "http") {
 			return found
@@ -444,15 +468,18 @@ func (o *output) endList() {
 	if list.itemRanges != o.job.itemRanges || (o.part == "json" && (!o.inString || start < o.stringStart)) || o.inAddresses() {
 		return
 	}
+
 	whole := o.decoded(start)
 	kind := listText
 	if list.inURL && !strings.ContainsAny(whole, " \n") {
 		kind = fixedText
 	}
+
 	m := o.markup()
 	if m == commonMark { // its values still have their escapes
 		m = markdown
 	}
+
 	if s := o.variable(kind, whole, m); s != whole {
 		o.text = o.text[:start]
 		o.append(s[:commonPrefix(s, whole)])
@@ -488,8 +515,10 @@ func (o *output) inURL() (inURL, query bool) {
 	if _, address, absolute := strings.Cut(word, "://"); absolute {
 		return true, strings.ContainsAny(address, "?#")
 	}
+
 	inURL = o.isURL() || (o.dialect == slack && bytes.HasSuffix(before, []byte("<"))) ||
 		(o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`)))
+
 	return inURL, strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#")
 }
 

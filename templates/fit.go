@@ -23,6 +23,7 @@ func (j *job) limitsOf(f *file, m members) size.Format {
 	if f != nil && f.limits != "" {
 		named = f.limits
 	}
+
 	mayBeChat := named == "" || named == size.Slack || named == size.Telegram
 	switch {
 	case mayBeChat && chathook.URL(m["subscription"]) != "": // one file may serve several chats
@@ -36,6 +37,7 @@ func (j *job) limitsOf(f *file, m members) size.Format {
 	case m["subscription"] != nil || m["fcm"] != nil || m["apns"] != nil || m["webpush"] != nil:
 		return size.Push
 	}
+
 	return unlimited
 }
 
@@ -60,10 +62,12 @@ func cut(s string, n int, m markup, ellipsis string) string {
 	if m == commonMark {
 		return cutCommonMark(s, n, ellipsis)
 	}
+
 	shorter := size.Excerpt
 	if strings.Contains(s, noLink) || strings.Contains(s, unfilled) { // the loop below needs a prefix
 		shorter = size.Cut
 	}
+
 	short := shorter(s, n, size.Markup(m), ellipsis)
 	end := commonPrefix(s, short)
 	for _, standIn := range []string{noLink, unfilled} {
@@ -80,6 +84,7 @@ func commonPrefix(a, b string) (n int) {
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++
 	}
+
 	for n > 0 && n < len(a) && !utf8.RuneStart(a[n]) {
 		n--
 	}
@@ -158,6 +163,7 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 	if err != nil {
 		return nil, nil, err
 	}
+
 	limits := j.limitsOf(f, whole.with(kept))
 	broken := j.measure(limits, whole.with(kept))
 	if len(broken) == 0 {
@@ -165,40 +171,51 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 	} else if j.sensitive || j.probing {
 		return whole.members, &broken[0], nil
 	}
+
 	alone := len(steps) == len(allSteps)
 	if alone && limits == size.Slack {
 		steps = slackSteps
 	}
+
 	try := func(byIndex map[int]int) (draft, []size.Excess) {
 		d, err := j.run(f, f.parts, v, lengths{byIndex: byIndex})
 		if err != nil {
 			return whole, broken
 		}
+
 		if limits == size.Slack {
 			d.members = fewerBlocks(d.members, alone)
 		}
+
 		if left := j.measure(limits, d.with(kept)); len(left) > 0 {
 			return d, left
 		}
+
 		return d, j.overflow(f, limits, d.members, kept)
 	}
+
 	var d draft
 	left := broken
 	if j.known != nil {
 		d, left = try(j.known)
 	}
+
 	if len(left) > 0 {
 		d, left, j.chosen = apply(steps, map[int]int{}, try)
+
 		// The text that was cut before a link was omitted may fit now.
 		links := maps.Clone(j.chosen)
 		maps.DeleteFunc(links, func(i, n int) bool { return d.variables[i].kind != wholeLink || d.variables[i].length <= n })
+
 		if len(left) == 0 && len(links) > 0 {
 			d, left, j.chosen = apply(steps, links, try)
 		}
 	}
+
 	if len(left) > 0 && len(j.measure(limits, d.with(kept))) > 0 { // an SMS may still fit with its own punctuation
 		return whole.members, &broken[0], nil
 	}
+
 	j.shortened(broken[0])
 	return j.cheapest(f, limits, d.members, kept), nil, nil
 }
@@ -243,6 +260,7 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		not     int
 		next    int
 	}
+
 	byField := map[string]*bounds{}
 	for _, e := range broken {
 		b := &bounds{fits: s.least, next: s.least} // if the least is too long, one trial shows it
@@ -254,6 +272,7 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		}
 		byField[e.Field] = b
 	}
+
 	for {
 		tried := maps.Clone(chosen)
 		done := true
@@ -263,9 +282,11 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 				tried[i] = min(lengths{byIndex: tried}.of(i, all[i]), b.next)
 			}
 		}
+
 		if done {
 			return tried
 		}
+
 		_, left := try(tried)
 		for field, b := range byField {
 			if slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
@@ -285,10 +306,12 @@ func fewerBlocks(m members, omit bool) members {
 	if len(blocks) <= size.SlackBlocks {
 		return m
 	}
+
 	blocks = slices.DeleteFunc(blocks, func(block []byte) bool { return text(membersOf(block)["type"]) == "divider" })
 	if omit && len(blocks) > size.SlackBlocks {
 		blocks = slices.Replace(blocks, size.SlackBlocks-2, len(blocks)-1, []byte(`{"type":"section","text":{"type":"plain_text","text":"…"}}`))
 	}
+
 	return m.with(members{"slack": members{"blocks": array(blocks)}.encode()})
 }
 

@@ -50,10 +50,12 @@ func (f formats) number(args ...any) (string, error) {
 	if len(args) == 0 || len(args) > 2 {
 		return "", rule
 	}
+
 	n := number(args[len(args)-1])
 	if n == nil {
 		return "", rule
 	}
+
 	places, _ := n.FloatPrec()
 	places = min(places, maxPlaces)
 	if len(args) == 2 {
@@ -63,6 +65,7 @@ func (f formats) number(args ...any) (string, error) {
 		}
 		places = int(given.Num().Int64())
 	}
+
 	return f.spell(cldr.For(f.tag()).Number(n, places)), checkDigits(n, places)
 }
 
@@ -85,13 +88,16 @@ func (f formats) money(code string, value any) (string, error) {
 	if !known {
 		return "", errCurrency
 	}
+
 	n := number(value)
 	if n == nil || !n.IsInt() {
 		return "", problem(minorUnitsRule)
 	}
+
 	if doubt := doubtOf(value); doubt > f.tolerates {
 		return "", doubt
 	}
+
 	n.Quo(n, number(fmt.Sprint("1e", digits)))
 	return f.amount(n, digits, code), checkDigits(n, digits)
 }
@@ -132,10 +138,12 @@ func (f formats) moneyMajor(code string, value any) (string, error) {
 	if !known {
 		return "", errCurrency
 	}
+
 	n := number(value)
 	if n == nil {
 		return "", problem("needs a number, such as 19.99")
 	}
+
 	n.SetString(n.FloatString(maxPricePlaces))
 	places, _ := n.FloatPrec()
 	places = max(places, digits)
@@ -161,12 +169,14 @@ func (f formats) spell(s string) string {
 	if !f.gsm {
 		return s
 	}
+
 	plain := strings.Map(func(r rune) rune {
 		if size.IsGSM(string(r)) {
 			return r
 		}
 		return []rune(norm.NFKD.String(string(r)))[0] // a letter without its accent, or an ordinary space
 	}, gsmSubstitutes.Replace(s))
+
 	if size.IsGSM(plain) {
 		return plain
 	}
@@ -177,14 +187,17 @@ func (f formats) plural(count any, first string, rest ...string) (string, error)
 	n := number(count)
 	t := f.tag()
 	given := append([]string{first}, rest...)
+
 	if n == nil {
 		return "", problem("needs a number")
 	}
+
 	form := locale.Form(t, n)
 	forms := locale.Forms(t)
 	if f.english() || len(forms) == 1 { // in English, -1 is plural
 		form = map[bool]string{true: "one", false: "other"}[equal(count, 1)]
 	}
+
 	switch {
 	case len(given) > max(len(forms), 2):
 		return "", problem(fmt.Sprintf("has too many forms: the language %s has %s", t, strings.Join(forms, ", ")))
@@ -193,5 +206,6 @@ func (f formats) plural(count any, first string, rest ...string) (string, error)
 	case form == "one":
 		return first, nil
 	}
+
 	return given[len(given)-1], nil
 }

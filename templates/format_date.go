@@ -44,6 +44,7 @@ func (f formats) styled(t time.Time, s style) string {
 	case cldr.HasRegion(reader):
 		tag = reader
 	}
+
 	l := cldr.For(tag)
 	pattern := l.Time
 	if s.date && s.time {
@@ -51,6 +52,7 @@ func (f formats) styled(t time.Time, s style) string {
 	} else if s.date {
 		pattern = l.Dates[s.width]
 	}
+
 	return f.spell(l.Format(t, pattern))
 }
 
@@ -69,10 +71,12 @@ func (f formats) date(t time.Time, layout string) string {
 	if f.english() || slices.ContainsFunc(machineLayouts, func(l string) bool { return strings.HasPrefix(layout, l) }) {
 		return t.Format(layout)
 	}
+
 	l := cldr.For(f.tag())
 	withoutDay := !strings.Contains(strings.ReplaceAll(layout, "2006", ""), "2")
 	var b strings.Builder
 	end := 0
+
 	for _, m := range dateWord.FindAllStringIndex(layout, -1) {
 		var word string
 		switch element := layout[m[0]:m[1]]; element {
@@ -83,12 +87,14 @@ func (f formats) date(t time.Time, layout string) string {
 		default:
 			word = twelveHours(l, t, element)
 		}
+
 		if word != "" {
 			b.WriteString(t.Format(layout[end:m[0]]))
 			b.WriteString(f.spell(word))
 			end = m[1]
 		}
 	}
+
 	return b.String() + t.Format(layout[end:])
 }
 
@@ -97,6 +103,7 @@ func twelveHours(l *cldr.Locale, t time.Time, element string) string {
 	if !strings.Contains(strings.ToUpper(element), "PM") {
 		return ""
 	}
+
 	pattern := l.Clocks[strings.Count(element, ":")]
 	periodFirst := strings.IndexAny(l.Clocks[1], "aB") < strings.IndexAny(l.Clocks[1], "hK")
 	switch {
@@ -105,5 +112,6 @@ func twelveHours(l *cldr.Locale, t time.Time, element string) string {
 	case len(element) == len("PM"):
 		return l.Format(t, "a")
 	}
+
 	return l.Format(t, pattern)
 }

@@ -39,6 +39,7 @@ func (f *file) functions(own map[string]any) template.FuncMap {
 		"gt":         ordered(1),
 		"ge":         ordered(0, 1),
 	}
+
 	maps.Copy(funcs, f.formats().functions())
 	maps.Copy(funcs, guards)
 	maps.Copy(funcs, own)
@@ -55,6 +56,7 @@ func checkFunctions(own map[string]any) (err error) {
 			err = fmt.Errorf("invalid Funcs: %v", p)
 		}
 	}()
+
 	template.New("").Funcs(own) // panics if one is invalid
 	return nil
 }
@@ -90,10 +92,12 @@ func number(value any) *big.Rat {
 	if v := reflect.ValueOf(value); v.Kind() != reflect.String && !v.CanInt() && !v.CanUint() && !v.CanFloat() {
 		return nil
 	}
+
 	s := fmt.Sprint(value)
 	if !numeral.MatchString(s) {
 		return nil
 	}
+
 	n, _ := new(big.Rat).SetString(s)
 	return n
 }
@@ -103,11 +107,13 @@ func compare(a, b any) (order int, ok bool) {
 	if isText(a) && isText(b) {
 		return strings.Compare(reflect.ValueOf(a).String(), reflect.ValueOf(b).String()), true
 	}
+
 	x := number(a)
 	y := number(b)
 	if x == nil || y == nil {
 		return 0, false
 	}
+
 	return x.Cmp(y), true
 }
 
@@ -145,11 +151,13 @@ func (f *file) truncate(characters int, value any) (any, error) {
 	if v.Kind() != reflect.String {
 		return nil, problem("needs a string")
 	}
+
 	s := v.String()
 	ellipsis := ellipsisOf(f.limits)
 	if f.limits == size.SMS && characters <= len(ellipsis) { // it would leave no text
 		ellipsis = ""
 	}
+
 	switch _, rendered := value.(escaped); {
 	case utf8.RuneCountInString(s) <= characters, strings.Contains(s, noteMark):
 		return value, nil
@@ -158,6 +166,7 @@ func (f *file) truncate(characters int, value any) (any, error) {
 	case size.IsLink(s): // the label of a link
 		return string([]rune(s)[:max(characters-utf8.RuneCountInString(ellipsis), 0)]) + ellipsis, nil
 	}
+
 	return cut(s, characters, plain, ellipsis), nil
 }
 
@@ -168,6 +177,7 @@ func printf(format string, args ...any) (string, error) {
 			args = []any{u.value}
 		}
 	}
+
 	s := fmt.Sprintf(format, args...)
 	if strings.Contains(s, "%!") && !strings.Contains(format+fmt.Sprint(args...), "%!") {
 		return "", problem("has a format that does not suit its values; use decimal for numbers")

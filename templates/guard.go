@@ -30,6 +30,7 @@ func guard(part string, statements *parse.ListNode) {
 	if statements == nil {
 		return
 	}
+
 	markUTC(statements)
 	var nodes []parse.Node
 	for _, node := range statements.Nodes {
@@ -50,15 +51,19 @@ func guard(part string, statements *parse.ListNode) {
 			if part != "html" {
 				nodes = append(nodes[:len(nodes)-1], signal(kindListStart, node), node, signal(kindListEnd, node))
 			}
+
 			source := sourceOf(node.Pipe.Cmds[0])
 			guardPipe(node.Pipe, node.ElseList != nil)
+
 			if _, literal := node.Pipe.Cmds[0].Args[0].(*parse.NumberNode); !literal {
 				node.Pipe.Cmds = append(node.Pipe.Cmds, call("_list", source))
 			}
 		}
+
 		guard(part, branchOf(node).List)
 		guard(part, branchOf(node).ElseList)
 	}
+
 	statements.Nodes = nodes
 }
 
@@ -76,9 +81,11 @@ func guardAction(part string, pipe *parse.PipeNode) {
 	last := functionOf(pipe, len(pipe.Cmds)-1)
 	warning := formatNote(pipe.Cmds[len(pipe.Cmds)-1])
 	guardPipe(pipe, false)
+
 	if warning != "" && len(pipe.Decl) == 0 { // only at the end, because another function could cut the note
 		pipe.Cmds = append(pipe.Cmds, call("_warned", literal(warning, pipe)))
 	}
+
 	switch {
 	case len(pipe.Decl) > 0: // an assignment prints nothing
 	case part != "html":
@@ -96,11 +103,13 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 	if pipe == nil {
 		return
 	}
+
 	for i := len(pipe.Cmds) - 1; i >= 0; i-- {
 		command := pipe.Cmds[i]
 		function := functionOf(pipe, i)
 		source := sourceOf(pipe.Cmds[0])
 		prints, count := slices.Contains(printers, function), len(command.Args)+min(i, 1) // a piped value is the last argument
+
 		for k, arg := range command.Args {
 			argSource := sourceOf(arg)
 			switch {
@@ -115,9 +124,11 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 				command.Args[k] = guardArgument(arg, onlyTests(function, k == count-1, tested))
 			}
 		}
+
 		if prints && i > 0 {
 			pipe.Cmds = slices.Insert(pipe.Cmds, i, call("_printable", source))
 		}
+
 		tested = onlyTests(function, true, tested)
 	}
 }
@@ -139,6 +150,7 @@ func onlyTests(function string, last, tested bool) bool {
 	case "and", "lt", "le", "gt", "ge":
 		return tested
 	}
+
 	return false
 }
 
@@ -162,13 +174,16 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 		from = arg.Node.Copy()
 		names = arg.Field
 	}
+
 	if !mayBeMissing || len(names) == 0 {
 		return arg
 	}
+
 	args := []parse.Node{sourceOf(arg), from}
 	for _, name := range names {
 		args = append(args, literal(name, arg))
 	}
+
 	return group(call("and", group(call("_optional", args...)), arg))
 }
 
@@ -226,6 +241,7 @@ func optional(_ string, value any, names ...string) any {
 			return true
 		}
 	}
+
 	return true
 }
 
@@ -234,6 +250,7 @@ func list(source string, value any) (any, error) {
 	if _, ok := value.(int); ok {
 		return nil, problem(source + " must be a list")
 	}
+
 	if items, _ := value.([]*view); len(items) > 0 {
 		items[0].job.itemRanges++
 	}
@@ -264,6 +281,7 @@ func printable(source string, value any) any {
 	case fmt.Stringer, error, []byte:
 		return value
 	}
+
 	if k := reflect.Indirect(reflect.ValueOf(value)).Kind(); k == reflect.Map || k == reflect.Slice || k == reflect.Struct {
 		return unprintable{source + objectRule, value}
 	}
@@ -302,5 +320,6 @@ func spell(value any) string {
 	default:
 		return fmt.Sprint(value)
 	}
+
 	return strings.Join(values, ", ")
 }

@@ -29,15 +29,18 @@ func buildHTML(all trees, funcs template.FuncMap, own []string) (executor, error
 		}
 		return t, p.opened
 	}
+
 	t, dropped := try()
 	if t != nil {
 		return t, nil
 	}
+
 	// Remove only those conditional comments whose variables cannot be escaped.
 	t, _ = try(dropped...)
 	if t == nil {
 		return escapeHTML(all, funcs, allowed) // its error quotes the source without signs
 	}
+
 	for _, at := range dropped {
 		fewer := slices.DeleteFunc(slices.Clone(dropped), func(s string) bool { return s == at })
 		if better, _ := try(fewer...); better != nil {
@@ -55,15 +58,18 @@ func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, e
 			return nil, err
 		}
 	}
+
 	// html/template analyzes a template on its first run. Errors that the missing data causes have another type.
 	t := set.Lookup("html")
 	if err, broken := errors.AsType[*htmltemplate.Error](t.Execute(io.Discard, &view{job: &job{}})); broken {
 		return nil, err
 	}
+
 	for _, tree := range all {
 		walk(tree.Root, fuse)
 		shareLoops(tree.Root)
 	}
+
 	return t.Funcs(allowed.filters()).Funcs(template.FuncMap{
 		"_text":      elementText,
 		"_startLoop": startLoop,
@@ -77,6 +83,7 @@ func fuse(node parse.Node) {
 	if !ok {
 		return
 	}
+
 	pipe := action.Pipe
 	at := len(action.Pipe.Cmds) - 3
 	if at > 0 && functionOf(pipe, at) == "_present" && functionOf(pipe, at+1) == "_locate" && functionOf(pipe, at+2) == "_html_template_htmlescaper" {
@@ -103,16 +110,20 @@ func escapeText(s string) string {
 		if len(textEscapes[s[i]]) == 0 {
 			continue
 		}
+
 		if copied == 0 {
 			escaped.Grow(len(s) + len(s)/8 + 8)
 		}
+
 		escaped.WriteString(s[copied:i])
 		escaped.WriteString(textEscapes[s[i]])
 		copied = i + 1
 	}
+
 	if copied == 0 {
 		return s
 	}
+
 	escaped.WriteString(s[copied:])
 	return escaped.String()
 }
@@ -168,6 +179,7 @@ type protector struct {
 	protected trees
 	ends      map[string]bool // whether a protected definition ends inside a conditional comment
 	schemes   schemes
+
 	// The locations of the conditional comments that contain actions, and of those among them that are to be removed.
 	opened, dropped []string
 	closers         []*parse.TextNode
@@ -179,6 +191,7 @@ func (p *protector) definition(name string, inside bool) (string, bool) {
 	if inside {
 		name += signMark
 	}
+
 	if tree != nil && p.protected[name] == nil {
 		tree = tree.Copy()
 		p.protected[name], p.ends[name] = tree, inside // for a recursive call
@@ -191,6 +204,7 @@ func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bo
 	if list == nil {
 		return inside
 	}
+
 	for _, node := range list.Nodes {
 		switch node := node.(type) {
 		case *parse.TextNode:
@@ -200,11 +214,13 @@ func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bo
 		case *parse.TemplateNode:
 			node.Name, inside = p.definition(node.Name, inside)
 		}
+
 		branch := branchOf(node)
 		if a, b := p.list(tree, branch.List, inside), p.list(tree, branch.ElseList, inside); a != inside || b != inside {
 			inside = !inside
 		}
 	}
+
 	return inside
 }
 
@@ -216,12 +232,14 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 		out = angle[:len(angle)-1] + signAngle.with("") + ">"
 		rest = rest[len(angle):]
 	}
+
 	if end := commentEnd.FindStringIndex(rest); inside && end != nil {
 		out += protectContent(rest[:end[1]]) + "<!--" + signProbe.with("") + "-->" + signClose.with("")
 		rest = rest[end[1]:]
 		inside = false
 		p.closers = append(p.closers, node)
 	}
+
 	for start := conditional.FindStringIndex(rest); start != nil && !inside; start = conditional.FindStringIndex(rest) {
 		out = out + protectMarkup(rest[:start[0]])
 		rest = rest[start[0]:]
@@ -230,23 +248,28 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 			rest = rest[end[1]:]
 			continue
 		}
+
 		at := location(tree, &parse.TextNode{Pos: node.Pos + parse.Pos(len(node.Text)-len(rest))})
 		if slices.Contains(p.dropped, at) {
 			out += note{text: at + ": a conditional comment was removed, because it has variables and malformed HTML"}.String()
 			break
 		}
+
 		out += signOpen.with("")
 		inside = true
 		p.opened = append(p.opened, at)
 	}
+
 	if inside {
 		out += protectContent(rest)
 	} else {
 		out += protectMarkup(rest)
 	}
+
 	if schemeAhead.MatchString(rest[max(len(rest)-64, 0):]) {
 		out += signScheme.with(strings.Join(p.schemes, " "))
 	}
+
 	node.Text = []byte(out)
 	return inside
 }
@@ -280,10 +303,12 @@ func restore(printed string) string {
 	if !strings.Contains(printed, signMark) {
 		return printed
 	}
+
 	pieces := strings.Split(printed, signMark)
 	page := append(make([]byte, 0, len(printed)), pieces[0]...)
 	inComment := false
 	needsValue := false
+
 	for i := 1; i < len(pieces); i++ {
 		code, text, _ := strings.Cut(pieces[i][1:], "z")
 		argument, _ := hex.DecodeString(code) // sign.with wrote it
@@ -308,15 +333,18 @@ func restore(printed string) string {
 			needsValue = endsWithEquals(page)
 		default:
 		}
+
 		if inComment { // the job may have been accepted when this comment was still removed
 			text = strings.ReplaceAll(text, noLink, "")
 		}
 		if needsValue && strings.IndexAny(text, spaces+">") == 0 { // the next attribute would become the value
 			page = append(page, `""`...)
 		}
+
 		page = append(page, text...)
 		needsValue = needsValue && text == ""
 	}
+
 	return string(page)
 }
 
@@ -351,6 +379,7 @@ func isHTML(tree *parse.Tree, defined ...trees) bool {
 			source = append(source, text.Text...)
 			return
 		}
+
 		source = append(source, 0)
 		for _, in := range defined {
 			if call, ok := node.(*parse.TemplateNode); ok && in[call.Name] != nil && !called[call.Name] {
@@ -359,6 +388,7 @@ func isHTML(tree *parse.Tree, defined ...trees) bool {
 			}
 		}
 	}
+
 	walk(tree.Root, read)
 	return startsAsHTML.Match(source)
 }

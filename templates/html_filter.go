@@ -45,6 +45,7 @@ func checkSchemes(list []string) error {
 	default:
 		return nil
 	}
+
 	return &notifyq.InvalidError{Field: "URLSchemes", Rule: rule}
 }
 
@@ -71,6 +72,7 @@ func (o *output) dropScheme(value string) {
 	if !bytes.HasSuffix(o.text, []byte("://")) {
 		return
 	}
+
 	tail := o.text[max(len(o.text)-64, 0):]
 	start := len(o.text) - len(tail) + bytes.LastIndexAny(tail, "hH")
 	inList := len(o.lists) > 0 && o.lists[len(o.lists)-1].start > start
@@ -104,6 +106,7 @@ func stock(before, after string) func(value any) string {
 	parsed := sync.OnceValue(func() *htmltemplate.Template {
 		return htmltemplate.Must(htmltemplate.New("").Parse(before + "{{.}}" + after))
 	})
+
 	return func(value any) string {
 		var out strings.Builder
 		if parsed().Execute(&out, value) != nil {
@@ -158,6 +161,7 @@ func (s schemes) srcset(value any, text string) (string, bool) {
 	case htmltemplate.URL, htmltemplate.Srcset:
 		return html.UnescapeString(stockSrcset(value)), true
 	}
+
 	images := strings.Split(text, ",")
 	for i, image := range images {
 		found := imageSource.FindStringSubmatch(image)
@@ -166,6 +170,7 @@ func (s schemes) srcset(value any, text string) (string, bool) {
 		}
 		images[i] = found[1] + html.UnescapeString(stockSrcset(htmltemplate.URL(found[2]))) + found[3]
 	}
+
 	return strings.Join(images, ","), true
 }
 
@@ -178,16 +183,19 @@ func filter(harmless, fault string, check func(value any, text string) (string, 
 		} else if !ok {
 			v = located{"a variable", html.UnescapeString(stockText(value))}
 		}
+
 		var found job
 		if text := string(found.takeNotes([]byte(v.text))); text != v.text {
 			value = text
 			v.text = text
 		}
+
 		out, ok := check(value, v.text)
 		if !ok {
 			out = harmless
 			found.add(note{text: strings.ReplaceAll(v.source, "; ", ";") + " was left out, because it " + fault})
 		}
+
 		for _, n := range found.notes {
 			out += n.String()
 		}

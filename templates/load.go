@@ -46,20 +46,26 @@ type library struct {
 	locale  string
 	funcs   map[string]any // Config.Funcs
 	schemes []string       // Config.URLSchemes
+
 	// modifiesData is set if one of funcs could modify a variable, so that each job needs its own copy.
 	modifiesData bool
+
 	// files and layouts are keyed by directory and lowercase stem, as in "mention/email.de".
 	files   map[string]*file
 	layouts map[string]trees
 	names   map[string]bool
 	stems   map[string][]string // by template; see sample.Files
+
 	// locales has the endings of the keys by what precedes them, as in "mention/email": {"de", "fr"}.
-	locales   map[string][]string
+	locales map[string][]string
+
 	catalogue *locale.Catalogue
+
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
-	unused   []string // see sample.Unused
-	cache    cache
+
+	unused []string // see sample.Unused
+	cache  cache
 }
 
 // file is a template for one channel and locale.
@@ -71,16 +77,22 @@ type file struct {
 	limits   size.Format // "" if only a message's members can reveal them
 	mail     bool
 	push     bool
+
 	// forTelegram is set if its Markdown is Telegram's.
 	forTelegram bool
-	parts       map[string]executor
+
+	parts map[string]executor
+
 	// bare has the parts without the layout, for an item of a combined digest.
 	bare map[string]executor
+
 	// wrapsText is true if the layout has its own text around the part "text".
 	wrapsText bool
+
 	// wasText is true if version 0.4.0 sent the part "html" as text, and so accepted jobs without the layout's variables.
 	wasText bool
-	dates   dateCalls
+
+	dates dateCalls
 
 	variant
 	variants *variants // nil unless it prints money
@@ -98,14 +110,17 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 	if strings.Count(dir, "/") >= maxDepth {
 		return fmt.Errorf("%s: directories must be at most %d levels deep", dir, maxDepth)
 	}
+
 	entries, err := fs.ReadDir(fsys, dir)
 	if err != nil {
 		return err
 	}
+
 	for _, entry := range entries {
 		if strings.HasPrefix(entry.Name(), ".") {
 			continue
 		}
+
 		name := path.Join(dir, entry.Name())
 		info, err := fs.Stat(fsys, name)
 		if err == nil && info.IsDir() {
@@ -124,6 +139,7 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -131,6 +147,7 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 	if err := checkFunctions(cfg.Funcs); err != nil {
 		return nil, err
 	}
+
 	l = &library{
 		sources:      sources,
 		locale:       cfg.Locale,
@@ -142,6 +159,7 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		names:        map[string]bool{},
 		locales:      map[string][]string{},
 	}
+
 	parsed := map[string]trees{}
 	paths := map[string]string{}
 	catalogues := map[string]string{}
@@ -149,15 +167,18 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		if locale.IsCatalogue(name) {
 			catalogues[name] = sources[name]
 		}
+
 		if !isTemplate(name) || isStrayLayout(name) {
 			continue
 		}
+
 		dir := path.Dir(name)
 		stem := strings.TrimSuffix(normalize(path.Base(name)), extension)
 		key := path.Join(dir, stem)
 		if paths[key] != "" {
 			return nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
 		}
+
 		paths[key] = name
 		l.addLocale(key)
 		defined, err := l.parseFile(name, sources[name])
@@ -175,17 +196,21 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 			l.names[dir] = true
 		}
 	}
+
 	if len(parsed)+len(catalogues) == 0 && !cfg.Reload {
 		return nil, content.ErrNoTemplates
 	}
+
 	l.catalogue, l.warnings = locale.Load(catalogues)
 	l.findUnused()
+
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
 		l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key))
 		if err != nil {
 			return nil, l.withRightName(paths[key], err)
 		}
 	}
+
 	l.listStems()
 	return l, l.addCombined()
 }
@@ -206,10 +231,12 @@ func (l *library) parseFile(name, source string) (trees, error) {
 			return nil, fmt.Errorf("%s:%d: must be UTF-8 text without NUL characters", name, i+1)
 		}
 	}
+
 	t, err := template.New(name).Funcs(new(file).functions(l.funcs)).Parse(source)
 	if err != nil {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), "template: "))
 	}
+
 	defined := trees{}
 	for _, d := range t.Templates() {
 		if d.Tree != nil && (d.Name() != name || !parse.IsEmptyTree(d.Root)) {
@@ -225,12 +252,14 @@ func (l *library) listStems() {
 		if locale.IsLanguage(strings.TrimPrefix(path.Ext(key), ".")) {
 			key = strings.TrimSuffix(key, path.Ext(key))
 		}
+
 		name := path.Dir(key)
 		stem := path.Base(key)
 		stems := l.stems[name]
 		if l.files[l.nearest(key, "", l.files[key] != nil)] != nil && !slices.Contains(stems, stem) {
 			stems = append(stems, stem)
 		}
+
 		l.stems[name] = stems
 	}
 }
@@ -249,16 +278,19 @@ func (l *library) nearest(stem, wanted string, stemExists bool) string {
 	if len(named) == 0 {
 		return stem
 	}
+
 	// A file without a locale is in the default language, and may be nearer than a regional one.
 	all := named
 	usual := normalize(cmp.Or(l.locale, "en"))
 	if stemExists && !slices.ContainsFunc(named, func(tag string) bool { return strings.HasPrefix(usual+"-", tag+"-") }) {
 		all = append(slices.Clip(named), usual)
 	}
+
 	i := locale.Nearest(wanted, all)
 	if i < 0 {
 		i = locale.Nearest(l.locale, all)
 	}
+
 	if i < 0 || i == len(named) {
 		return stem
 	}
@@ -283,9 +315,11 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 			return f.forReader(wanted)
 		}
 	}
+
 	if !l.names[name] {
 		return nil, fmt.Errorf("the template %q does not exist", name)
 	}
+
 	return nil, fmt.Errorf("the template %q has no file %s%s for the channel %s", name, baseOf(string(channel)), extension, channel)
 }
 
@@ -296,6 +330,7 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 	if outside == nil {
 		return l.compileParts(name, key, own, shared)
 	}
+
 	delete(own, name)
 	m, _ := markupOf(base, own) // compileParts reports its error
 	if mail := base == "email" || (own["subject"] != nil && m == plain && defaultMarkup[base] == ""); mail && own["html"] == nil && isHTML(outside, own, shared) {
@@ -308,9 +343,11 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 			f.wasText = true
 			return f, nil
 		}
+
 		// It loaded as text in earlier releases.
 		l.warnings = append(l.warnings, fmt.Sprintf("%s: is sent as plain text, because its HTML has a mistake: %v", name, err))
 	}
+
 	switch {
 	case own["text"] != nil || own["body"] != nil || own["html"] != nil:
 		return nil, fmt.Errorf("%s: has text outside its definitions", location(outside, outside.Root))
@@ -319,6 +356,7 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 	default:
 		own["text"] = outside
 	}
+
 	return l.compileParts(name, key, own, shared)
 }
 
@@ -328,18 +366,22 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
 		f.language = ending
 	}
+
 	f.markup, err = markupOf(base, own)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
 	f.limits = declaredLimits(base, f.markup, own)
 	f.wrapsText = f.mail && shared["text"] != nil
 	all := trees{}
 	maps.Copy(all, shared)
 	maps.Copy(all, own)
+
 	if err := checkCalls(own, all, shared); err != nil {
 		return nil, err
 	}
+
 	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, all)
 	f.setVersion(own, shared, all)
 	f.dates = dateCallsIn(all)
@@ -347,6 +389,7 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 	if printsMoney(all) {
 		f.variants = &variants{build: build}
 	}
+
 	if err := build(f); err != nil {
 		return nil, err
 	}
@@ -365,10 +408,12 @@ func (l *library) buildParts(f *file, own, shared, all trees) (err error) {
 		if own[part] == nil {
 			continue
 		}
+
 		f.bare[part], err = l.build(part, all, funcs)
 		if err != nil {
 			return err
 		}
+
 		f.parts[part] = f.bare[part]
 		if f.mail && shared[part] != nil {
 			wrapped := maps.Clone(all)
@@ -379,6 +424,7 @@ func (l *library) buildParts(f *file, own, shared, all trees) (err error) {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -398,6 +444,7 @@ func declaration(limits *parse.Tree) size.Format {
 	if limits == nil {
 		return ""
 	}
+
 	name := strings.TrimSpace(limits.Root.String())
 	if size.Format(name) == unlimited {
 		return unlimited
@@ -412,6 +459,7 @@ func markupOf(base string, own trees) (markup, error) {
 	} else if !known && own["subject"] != nil {
 		m = plain
 	}
+
 	if !slices.Contains([]markup{plain, slack, telegram, markdown}, m) {
 		return m, errors.New(`must say how to escape variables, as in {{define "markup"}}slack{{end}}; use plain, slack, telegram or markdown`)
 	}
@@ -436,11 +484,13 @@ func checkCalls(own, all, shared trees) (err error) {
 					called[call.Name] = true
 				}
 			})
+
 			if tree == shared[name] && slices.Contains(partNames, name) && !wrapsContent {
 				err = fmt.Errorf(`%s: a layout's %q must contain {{template "content" .}}`, location(tree, tree.Root), name)
 			}
 		}
 	}
+
 	for name, tree := range own {
 		switch {
 		case called[name] || slices.Contains(partNames, name):
@@ -468,6 +518,7 @@ func (l *library) build(part string, all trees, funcs template.FuncMap) (executo
 		}
 		guard(part, copies[name].Root)
 	}
+
 	if part == "html" {
 		t, err := buildHTML(copies, funcs, l.schemes)
 		if err != nil {
@@ -475,12 +526,14 @@ func (l *library) build(part string, all trees, funcs template.FuncMap) (executo
 		}
 		return t, nil
 	}
+
 	set := template.New("").Option("missingkey=error").Funcs(textFunctions).Funcs(funcs)
 	for name, tree := range copies {
 		if _, err := set.AddParseTree(name, tree); err != nil {
 			return nil, err
 		}
 	}
+
 	return set.Lookup(part), nil
 }
 
@@ -488,6 +541,7 @@ func trim(nodes []parse.Node) {
 	if len(nodes) == 0 {
 		return
 	}
+
 	if first, ok := nodes[0].(*parse.TextNode); ok {
 		first.Text = []byte(strings.TrimLeft(string(first.Text), " \t\r\n"))
 	}
@@ -501,6 +555,7 @@ func walk(list *parse.ListNode, visit func(parse.Node)) {
 	if list == nil {
 		return
 	}
+
 	for _, node := range list.Nodes {
 		visit(node)
 		walk(branchOf(node).List, visit)
@@ -537,6 +592,7 @@ func eachCommand(pipe *parse.PipeNode, visit func(*parse.CommandNode)) {
 	if pipe == nil {
 		return
 	}
+
 	for _, command := range pipe.Cmds {
 		visit(command)
 		for _, arg := range command.Args {

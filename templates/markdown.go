@@ -45,6 +45,7 @@ func (o *output) isMarkdown() bool {
 			member = o.path[1]
 		}
 	}
+
 	switch member {
 	case "subject", "title":
 		return len(o.path) > 1 // an object with that name may hold Markdown
@@ -55,6 +56,7 @@ func (o *output) isMarkdown() bool {
 	case "data":
 		return !o.file.push && o.file.limits != size.Inbox
 	}
+
 	return !slices.Contains(addressMembers, member)
 }
 
@@ -64,12 +66,14 @@ func (o *output) markdownWord(text []byte) []byte {
 	if !bytes.Contains(text, []byte(":")) {
 		return text
 	}
+
 	if o.part == "json" {
 		text = bytes.ReplaceAll(text, []byte(`\\`), []byte(`\`))
 	}
 	if bytes.Contains(text, []byte("](")) { // the expression is slow
 		text = throughDestination.ReplaceAll(text, nil)
 	}
+
 	return []byte(unescape(string(text)))
 }
 
@@ -90,6 +94,7 @@ func (o *output) endMarkdown(from int) {
 	if len(values) == 0 || (o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/")) { // it has no code and no link
 		return
 	}
+
 	var source strings.Builder
 	done := from
 	kept := values[:0]
@@ -97,19 +102,23 @@ func (o *output) endMarkdown(from int) {
 		source.WriteString(o.decode(o.text[done:v.start]))
 		v.text = o.decode(o.text[v.start:v.end])
 		done = v.end
+
 		// An empty value matters only where it separates two delimiters.
 		if v.text != "" || (v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`"))) {
 			source.WriteString(valueMark)
 			kept = append(kept, v)
 		}
 	}
+
 	source.WriteString(o.decode(o.text[done:]))
 	if strings.Count(source.String(), valueMark) != len(kept) { // parseExtra refuses such a string
 		return
 	}
+
 	for i := range o.lists { // a range that started in this text is no longer a piece of one
 		o.lists[i].start = min(o.lists[i].start, from-1)
 	}
+
 	o.text = o.text[:from]
 	o.append((&markdownWriter{values: kept, chat: o.chat}).rewrite(source.String()))
 }
@@ -169,15 +178,18 @@ func codeIn(s string) (all []code) {
 	for at := 0; at < len(s); {
 		line, _, _ := strings.Cut(s[at:], "\n")
 		next := min(at+len(line)+1, len(s))
+
 		var fence []string
 		if strings.Contains(line, "```") || strings.Contains(line, "~~~") {
 			fence = fenceStart.FindStringSubmatch(line)
 		}
+
 		inHTML = strings.TrimSpace(line) != "" && (inHTML || htmlBlockStart.MatchString(line))
 		if fence != nil || inHTML || blockStart.MatchString(line) {
 			all = appendSpans(all, s[:at], paragraph)
 			paragraph = at
 		}
+
 		switch {
 		case inHTML:
 			paragraph = next
@@ -192,8 +204,10 @@ func codeIn(s string) (all []code) {
 			all = appendSpans(all, s[:next], at)
 			paragraph = next
 		}
+
 		at = next
 	}
+
 	return appendSpans(all, s, paragraph)
 }
 
@@ -206,6 +220,7 @@ func blockAt(s string, at int, prefix, fence string) code {
 		}
 		return ' '
 	}, prefix)
+
 	at = c.from
 	for line := range strings.Lines(s[c.from:]) {
 		before, _, found := strings.Cut(line, fence)
@@ -218,6 +233,7 @@ func blockAt(s string, at int, prefix, fence string) code {
 		}
 		at += len(line)
 	}
+
 	return c
 }
 
@@ -230,6 +246,7 @@ func appendSpans(all []code, s string, at int) []code {
 			i += n
 		}
 	}
+
 	for len(runs) > 0 && at < len(s) {
 		n := backticks(s[at:])
 		switch closer, _ := slices.BinarySearch(runs[n], at+1); {
@@ -243,6 +260,7 @@ func appendSpans(all []code, s string, at int) []code {
 			at += max(n, 1)
 		}
 	}
+
 	return all
 }
 
@@ -267,6 +285,7 @@ type markdownWriter struct {
 	out    strings.Builder
 	values []markdownValue
 	chat   chat
+
 	// hasBacktick is set if a value could close a backtick that the source leaves open.
 	hasBacktick bool
 }
@@ -276,6 +295,7 @@ func (w *markdownWriter) rewrite(source string) string {
 	if w.chat != noChat {
 		w.findLabels(source)
 	}
+
 	hasOpenTable := strings.Contains(source, "|") && openTable.MatchString(source)
 	done := 0
 	line := source
@@ -284,6 +304,7 @@ func (w *markdownWriter) rewrite(source string) string {
 		if i := strings.LastIndexByte(source[done:c.start], '\n'); i >= 0 {
 			line = source[done+i+1:]
 		}
+
 		switch done = c.end; {
 		case !strings.Contains(source[c.from:c.to], valueMark):
 			w.out.WriteString(source[c.start:c.end])
@@ -294,6 +315,7 @@ func (w *markdownWriter) rewrite(source string) string {
 			w.span(source[c.start:c.from], source[c.from:c.to], inTable)
 		}
 	}
+
 	w.prose(source[done:])
 	return w.out.String()
 }
@@ -326,28 +348,35 @@ func (w *markdownWriter) span(delimiter, content string, inTable bool) {
 	isPadded := func(s string) bool {
 		return strings.HasPrefix(s, " ") && strings.HasSuffix(s, " ") && strings.Trim(s, " ") != ""
 	}
+
 	content = strings.ReplaceAll(content, "\n", " ")
 	if isPadded(content) {
 		content = content[1 : len(content)-1]
 	}
+
 	content = w.asTyped(content, func(s string) string {
 		if w.chat == discordChat || w.chat == teamsChat { // they have no tables, and keep these line breaks
 			return s
 		}
+
 		if inTable {
 			s = strings.ReplaceAll(s, "|", `\|`)
 		}
+
 		return lineBreak.ReplaceAllString(s, " ")
 	})
+
 	if content == "" {
 		content = " "
 	} else if isPadded(content) || content[0] == '`' || content[len(content)-1] == '`' {
 		content = " " + content + " "
 	}
+
 	delimiter = delimiterFor(content, delimiter)
 	if w.chat == discordChat && delimiter == "```" && strings.Contains(content, "\n") { // the first line would name a language
 		content = "\n" + content
 	}
+
 	w.out.WriteString(delimiter + content + delimiter)
 }
 
@@ -355,19 +384,23 @@ func (w *markdownWriter) block(source string, c code) {
 	fence := source[c.start:c.from]
 	info, content, _ := strings.Cut(source[c.from:c.to], "\n")
 	info = w.asTyped(info, func(s string) string { return strings.ReplaceAll(oneLine(s), fence[:1], "") })
+
 	lines := strings.Split(content, "\n")
 	if last := len(lines) - 1; c.to < c.end && strings.Trim(lines[last], " \t>") == "" {
 		lines = lines[:last]
 	}
+
 	for i, line := range lines {
 		if !strings.HasPrefix(line, c.prefix) { // it would end the list or quote
 			line = c.prefix + strings.TrimLeft(line, " >")
 		}
 		lines[i] = "\n" + w.asTyped(line, func(s string) string { return lineBreak.ReplaceAllString(s, "\n"+c.prefix) })
 	}
+
 	content = strings.Join(lines, "")
 	fence = delimiterFor(content, fence)
 	w.out.WriteString(fence + info + content + "\n" + c.prefix + fence)
+
 	if rest, _, _ := strings.Cut(source[c.end:], "\n"); strings.TrimSpace(rest) != "" {
 		w.out.WriteString("\n" + c.prefix)
 	}
@@ -379,6 +412,7 @@ func (w *markdownWriter) prose(source string) {
 	if w.hasBacktick && w.chat != teamsChat {
 		source = strayBacktick.ReplaceAllStringFunc(source, func(s string) string { return `\` + strings.TrimPrefix(s, `\`) })
 	}
+
 	inDestination := false
 	for {
 		before, after, found := strings.Cut(source, valueMark)
@@ -386,6 +420,7 @@ func (w *markdownWriter) prose(source string) {
 			w.out.WriteString(source)
 			return
 		}
+
 		if open := strings.LastIndexByte(before, '<'); open >= 0 {
 			if link, rest, ok := w.autolink(source[open+1:]); ok {
 				w.out.WriteString(source[:open+1] + link + ">")
@@ -394,6 +429,7 @@ func (w *markdownWriter) prose(source string) {
 				continue
 			}
 		}
+
 		opens := strings.LastIndex(before, "](")
 		inDestination = (inDestination || opens >= 0) && !strings.ContainsAny(before[opens+1:], ") \n")
 		w.out.WriteString(before)
@@ -408,17 +444,20 @@ func (w *markdownWriter) autolink(source string) (link, rest string, ok bool) {
 	if end < 0 || source[end] != '>' {
 		return "", "", false
 	}
+
 	trial := markdownWriter{values: w.values}
 	link = trial.asTyped(source[:end], func(s string) string { return s })
 	if !autolink.MatchString(link) || !schemes(usualSchemes).allow(link) {
 		return "", "", false
 	}
+
 	if w.chat != noChat {
 		if strings.Contains(source[:end], "|") { // Slack's link with a label
 			return "", "", false
 		}
 		link = w.chat.inURL(link)
 	}
+
 	w.values = trial.values
 	return link, source[end+1:], true
 }
@@ -457,6 +496,7 @@ func (w *markdownWriter) value(inDestination bool, after string) {
 			return link
 		})
 	}
+
 	w.out.WriteString(s)
 }
 
@@ -466,6 +506,7 @@ func withOwnLines(s string, before, after bool) string {
 	if len(all) == 0 {
 		return s
 	}
+
 	if last := all[len(all)-1]; after && last.fenced && last.end == len(s) {
 		s += "\n"
 	}
@@ -487,9 +528,11 @@ func cutCommonMark(s string, n int, ellipsis string) string {
 		b.WriteString(s[done:c.start] + "[" + strings.Repeat("-", utf8.RuneCountInString(s[c.start:c.end])-2) + "]")
 		done = c.end
 	}
+
 	if done == 0 {
 		return cut(s, n, markdown, ellipsis)
 	}
+
 	masked := b.String() + s[done:]
 	short := size.Cut(masked, n, size.Markdown, ellipsis)
 	kept := masked[:commonPrefix(masked, short)]

@@ -12,8 +12,10 @@ import (
 // and output takes them out again. A note never contains a variable's value.
 type note struct {
 	text string
+
 	// refused makes scheduling fail. A worker still sends the job, which an earlier release may have accepted.
 	refused bool
+
 	// normalInDigest keeps Check from reporting it for a digest, because a correct template can cause it there.
 	normalInDigest bool
 }
@@ -51,6 +53,7 @@ func (j *job) takeNotes(p []byte) []byte {
 	if !bytes.Contains(p, []byte(noteMark)) {
 		return p
 	}
+
 	var rest []byte
 	for i, piece := range bytes.Split(p, []byte(noteMark)) {
 		if decoded, err := hex.AppendDecode(nil, piece); i%2 == 1 && err == nil && len(decoded) > 0 {

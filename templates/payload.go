@@ -39,10 +39,12 @@ func Payload(name, locale string, data any) (json.RawMessage, error) {
 	if err != nil {
 		return nil, invalid("data", "cannot be encoded as JSON: "+err.Error())
 	}
+
 	reference := members{"name": quote(name), "data": variables}
 	if locale != "" {
 		reference["locale"] = quote(locale)
 	}
+
 	payload := members{content.TemplateMember: reference.encode()}.encode()
 	if _, err := parsePayload(payload); err != nil {
 		return nil, err
@@ -73,16 +75,19 @@ func parsePayload(payload []byte) (m templated, err error) {
 	if strictjson.Valid(payload) {
 		m.kept = membersOf(payload)
 	}
+
 	reference := m.kept[content.TemplateMember]
 	if !isObject(reference) {
 		return m, &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must be a JSON object with a name"}
 	}
+
 	delete(m.kept, content.TemplateMember)
 	for name, value := range strictjson.Members(reference) {
 		if err := m.parseMember(name, value); err != nil {
 			return m, err
 		}
 	}
+
 	switch {
 	case len(m.name) > maxNameBytes || !validName.MatchString(m.name):
 		return m, invalid("name", nameRule)
@@ -117,12 +122,14 @@ func (m *templated) parseMember(name string, value []byte) error {
 		if json.Unmarshal(value, &u) != nil {
 			return invalid(name, "must be a JSON object with the strings id and name")
 		}
+
 		m.user = user{u.ID, u.Name}
 		m.lenient = u.Lenient
 		m.userJSON = value
 	default:
 		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data, dataJSON and user"}
 	}
+
 	return nil
 }
 
@@ -148,9 +155,11 @@ func variables(value []byte) any {
 	case 'n':
 		return nil
 	}
+
 	if n, err := strconv.Atoi(string(value)); err == nil {
 		return n
 	}
+
 	switch {
 	case zero.Match(value): // a condition would take 0.0 for true
 		return 0
@@ -159,6 +168,7 @@ func variables(value []byte) any {
 		places, _ := n.FloatPrec()
 		return json.Number(n.FloatString(places))
 	}
+
 	return json.Number(value)
 }
 
@@ -182,6 +192,7 @@ func text(value []byte) string {
 func (m members) with(other members) members {
 	all := make(members, len(m)+len(other))
 	maps.Copy(all, m)
+
 	for name, value := range other {
 		switch {
 		case isObject(value) && isObject(m[name]):
@@ -199,6 +210,7 @@ func (m members) encode() []byte {
 	for name, value := range m {
 		size += len(name) + len(`"":,`) + len(value)
 	}
+
 	object := append(make([]byte, 0, size), '{')
 	for i, name := range slices.Sorted(maps.Keys(m)) {
 		if i > 0 {
@@ -206,6 +218,7 @@ func (m members) encode() []byte {
 		}
 		object = append(append(append(object, quote(name)...), ':'), m[name]...)
 	}
+
 	return append(object, '}')
 }
 

@@ -66,8 +66,10 @@ type job struct {
 	language   string // of a digest's own words
 	sampleChat chat   // stands for the webhook that a sample lacks
 	category   string
+
 	// chosenTitle is set if the user has chosen the digest. It is the category's title, which may be empty.
-	chosenTitle  *string
+	chosenTitle *string
+
 	keepsLayouts bool  // each section of the digest has its own
 	digestFile   *file // the application's, if it has joined the items
 
@@ -77,12 +79,16 @@ type job struct {
 	dependencies []string // see dependOn
 
 	notes []note
+
 	// wrongLayouts remembers the result for each layout from a variable, which a loop may repeat many times.
 	wrongLayouts map[string]bool
+
 	// addressLists has the variables that held one address where they could hold several, for Check.
 	addressLists []string
+
 	// cutSubject makes scheduling refuse a sensitive message, of which nothing else is ever cut.
 	cutSubject *size.Excess
+
 	// The file that is running, and the HTML that its text may be derived from.
 	file     *file
 	page     executor
@@ -100,6 +106,7 @@ type view struct {
 	Template    string
 	Locale      string
 	ScheduledAt time.Time
+
 	// The rendered content of an item, for the template "digest".
 	Subject, Text escaped
 	HTML          htmltemplate.HTML
@@ -107,10 +114,12 @@ type view struct {
 	job   *job
 	user  user
 	items []*view
+
 	// forTelegram is set if the payload has the member "telegram".
 	forTelegram bool
-	chat        chat
-	shared      *sharedPayload // set if other jobs have the same variables
+
+	chat   chat
+	shared *sharedPayload // set if other jobs have the same variables
 }
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
@@ -121,6 +130,7 @@ func (j *job) view(m templated, scheduledAt time.Time) *view {
 		job:         j,
 		user:        m.user,
 	}
+
 	v.Data = m.variables(j.modifiesData)
 	v.shared = m.shared
 	v.items = []*view{v}
@@ -146,6 +156,7 @@ func (r reader) Unread() (int, error) {
 	if r.job.unread == nil {
 		return 1, nil
 	}
+
 	n, err := r.job.unread()
 	if errors.Is(err, content.ErrNoInbox) {
 		return 0, problem("needs a job with a user, and a worker with package users")
@@ -171,12 +182,15 @@ func (v *view) Items() []*view {
 func (v *view) TextFromHTML() (string, error) {
 	j := v.job
 	left := maxRenderedBytes
+
 	page := j.page
 	if page == nil {
 		return "", problem(`needs the part "html", and cannot be used in it`)
 	}
+
 	j.page = nil
 	defer func() { j.page = page }()
+
 	out := &output{job: j, part: "html", file: j.file, left: &left}
 	printed, err := j.executeOnce(out, page, v)
 	if errors.Is(err, errTooLarge) {
@@ -184,6 +198,7 @@ func (v *view) TextFromHTML() (string, error) {
 	} else if err != nil {
 		return "", nil //nolint:nilerr // the part "html" reports it, with its place
 	}
+
 	return v.shared.textOf(j.file.formats(), finishHTML(printed)), nil
 }
 
@@ -200,6 +215,7 @@ func (j *job) executeOnce(out *output, part executor, v *view) (string, error) {
 		*out.left -= len(last.text)
 		return last.text, nil
 	}
+
 	printed, err := out.execute(part, v)
 	if err == nil && out.part == "html" && !j.modifiesData {
 		j.lastHTML = printedHTML{part, v, printed}
@@ -211,10 +227,12 @@ func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, 
 	if !j.untranslated {
 		return j.library.find(name, channel, wanted)
 	}
+
 	f, err := j.library.find(name, channel, "")
 	if err != nil {
 		return nil, err
 	}
+
 	return f.forReader(wanted)
 }
 
@@ -239,16 +257,19 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 	j.lastHTML = printedHTML{}
 	d := draft{members: members{}}
 	left := maxRenderedBytes
+
 	for _, part := range partNames {
 		if parts[part] == nil {
 			continue
 		}
+
 		switch j.file, j.page = f, parts["html"]; {
 		case part == "html":
 			j.page = nil
 		case f.wrapsText: // it has its own header and footer
 			j.page = f.bare["html"]
 		}
+
 		out := &output{draft: &d, placed: len(d.variables), job: j, part: part, file: f, lengths: most, left: &left}
 		s, err := j.executeOnce(out, parts[part], v)
 		if doubt, ok := errors.AsType[doubt](err); ok && f.variants != nil {
@@ -257,18 +278,22 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 		if err != nil {
 			return draft{}, describe(f, err)
 		}
+
 		s = strings.TrimSpace(s)
 		if part == "subject" || part == "title" {
 			s = oneLine(s)
 		}
+
 		out.place(s)
 		if err := j.setPart(&d, f, part, s); err != nil {
 			return draft{}, err
 		}
 	}
+
 	if len(d.members) == 0 {
 		return draft{}, fmt.Errorf("%s: the rendered message is empty", f.path)
 	}
+
 	if f.markup == telegram {
 		d.members = d.with(members{"telegram": []byte(`{"parse_mode":"HTML"}`)})
 	}
@@ -294,6 +319,7 @@ func (j *job) setPart(d *draft, f *file, part, s string) error {
 	default:
 		d.members[part] = quote(s)
 	}
+
 	return nil
 }
 
@@ -308,6 +334,7 @@ func parseExtra(object []byte) (members, error) {
 	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(object, strictjson.Limits{})); ok {
 		return nil, problem(broken.Rule)
 	}
+
 	extra := membersOf(hidePlaceholder(object))
 	switch {
 	case !isObject(object):
@@ -346,6 +373,7 @@ func describe(f *file, err error) error {
 	case found == nil:
 		return fmt.Errorf("%s: cannot be executed", f.path)
 	}
+
 	source := cmp.Or(f.dates.texts[found[1]], found[2])
 	at := found[1] + ": " + source
 	reason := found[3]
@@ -357,5 +385,6 @@ func describe(f *file, err error) error {
 	case valueFree.MatchString(reason):
 		return fmt.Errorf("%s: %s", at, reason)
 	}
+
 	return fmt.Errorf("%s failed with this job's variables", at)
 }

@@ -33,10 +33,12 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
 	}
+
 	f, err := j.find(m.name, n.Channel, m.locale)
 	if err != nil {
 		return checked{}, err
 	}
+
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
 	key := cacheKey{
@@ -47,19 +49,23 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 		item:      n.Digest != nil,
 		sensitive: n.Sensitive,
 	}
+
 	key.policyZone = options.policyZone
 	key.chat = chatOf(m.kept["subscription"])
 	if !n.Sensitive { // it is never cached
 		key.data = m.dataHash()
 	}
+
 	// Kept members count towards the limits, and reveal Telegram's Markdown. Each device has its own subscription.
 	if f.limits != unlimited || f.markup == markdown {
 		key.kept = string(m.kept.with(members{"subscription": quote(string(size.OfSubscription(m.kept["subscription"])))}).encode())
 	}
+
 	result, ok := l.cache.get(key, m.user, n.TimeZone)
 	if ok {
 		return result, nil
 	}
+
 	j.policyZone = func() string { return options.policyZone }
 	v := j.view(m, now)
 	item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
@@ -71,14 +77,17 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 		if j.chosen != nil {
 			result.lengths = j.chosen
 		}
+
 		if err == nil && key.item {
 			j.probing = true
 			whole, err = j.digest("", []notifyq.DigestItem{item, item})
 			j.probing = false
 		}
+
 		result.tooLong = cmp.Or(result.tooLong, j.tooLong(f, cmp.Or(excess, j.cutSubject)))
 		return alone, whole, cmp.Or(err, j.refusal())
 	}
+
 	alone, whole, err := try()
 	result.rendered, result.needsLink = alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())
 	switch {
@@ -92,6 +101,7 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 	if err != nil {
 		return checked{}, err
 	}
+
 	if !n.Sensitive {
 		l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), result)
 	}
@@ -170,6 +180,7 @@ type cache struct {
 func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, usedUser := range []bool{false, true} {
 		for _, usedZone := range []bool{false, true} {
 			if result, ok := c.entries[key.and(usedUser, u, usedZone, zone)]; ok {
@@ -177,6 +188,7 @@ func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
 			}
 		}
 	}
+
 	return checked{lengths: c.entries[key.anyUser()].lengths}, false
 }
 
@@ -186,13 +198,16 @@ func (c *cache) put(key cacheKey, result checked) {
 	for _, value := range result.rendered {
 		weight += len(value)
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.bytes += weight
 	if c.entries == nil || c.bytes > maxCacheBytes {
 		c.entries = map[cacheKey]checked{}
 		c.bytes = weight
 	}
+
 	c.entries[key] = result
 	if result.lengths != nil {
 		c.entries[key.anyUser()] = result

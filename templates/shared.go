@@ -37,6 +37,7 @@ type sharedPayload struct {
 
 	cache  *sharedPayloads
 	memory content.Memory
+
 	// These are guarded by the cache's lock.
 	reserved int
 	used     bool
@@ -83,9 +84,11 @@ func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []b
 	if sensitive || len(payload) > maxSharedBytes {
 		return parseAny(payload)
 	}
+
 	if memory == nil {
 		memory = &s.own
 	}
+
 	common, user := content.CutUser(payload)
 	key := sharedKey{tenant, maphash.Bytes(sharedSeed, common), user != nil, memory}
 	e, repeated := s.find(key)
@@ -97,9 +100,11 @@ func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []b
 		}
 		return m, true, err
 	}
+
 	if !repeated {
 		return parseAny(payload)
 	}
+
 	payload = bytes.Clone(payload) // the caller may reuse it
 	common, user = content.CutUser(payload)
 	m, isTemplate, err = parseAny(payload)
@@ -122,11 +127,13 @@ func decodedSize(data []byte) int {
 func (s *sharedPayloads) find(key sharedKey) (e *sharedPayload, repeated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	e = s.entries[key]
 	if e != nil {
 		e.used = true
 		return e, false
 	}
+
 	slot := &s.seen[key.hash%uint64(len(s.seen))]
 	repeated = *slot == key.hash
 	*slot = key.hash
@@ -137,14 +144,17 @@ func (s *sharedPayloads) find(key sharedKey) (e *sharedPayload, repeated bool) {
 func (s *sharedPayloads) add(key sharedKey, e *sharedPayload, size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.entries[key] != nil || !e.memory.Reserve(size) {
 		e.removed = true
 		return
 	}
+
 	if len(s.entries) == 0 {
 		s.entries = map[sharedKey]*sharedPayload{}
 		time.AfterFunc(sweepEvery, s.sweep)
 	}
+
 	e.reserved = size
 	e.used = true
 	s.entries[key] = e
@@ -153,6 +163,7 @@ func (s *sharedPayloads) add(key sharedKey, e *sharedPayload, size int) {
 func (s *sharedPayloads) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for key, e := range s.entries {
 		if !e.used {
 			delete(s.entries, key)
@@ -161,6 +172,7 @@ func (s *sharedPayloads) sweep() {
 		}
 		e.used = false
 	}
+
 	if len(s.entries) > 0 {
 		time.AfterFunc(sweepEvery, s.sweep)
 	}
@@ -171,12 +183,15 @@ func (e *sharedPayload) grow(size int, keep func() bool) {
 	e.cache.mu.Lock()
 	fits := !e.removed && e.memory.Reserve(size)
 	e.cache.mu.Unlock()
+
 	if !fits {
 		return
 	}
+
 	kept := keep()
 	e.cache.mu.Lock()
 	defer e.cache.mu.Unlock()
+
 	if kept && !e.removed {
 		e.reserved += size
 	} else {
@@ -189,9 +204,11 @@ func (e *sharedPayload) textOf(f formats, page string) string {
 	if e != nil && e.text.Load() == nil {
 		e.grow(derivedSize(page), func() bool { return e.text.CompareAndSwap(nil, f.derive(page)) })
 	}
+
 	if e == nil || e.text.Load() == nil {
 		return f.textOf(page)
 	}
+
 	return f.textLike(e.text.Load(), page)
 }
 
@@ -231,16 +248,19 @@ func mayModifyArguments(funcs map[string]any) bool {
 		if !isPlain(signature.Out(0)) { // as in {{lists.Sort .Data.items}}
 			return true
 		}
+
 		for i := range signature.NumIn() {
 			parameter := signature.In(i)
 			if signature.IsVariadic() && i == signature.NumIn()-1 {
 				parameter = parameter.Elem()
 			}
+
 			if !isScalar(parameter) {
 				return true
 			}
 		}
 	}
+
 	return false
 }
 
@@ -269,6 +289,7 @@ func deepCopy(value any) any {
 		}
 		return list
 	}
+
 	return value
 }
 
@@ -282,6 +303,7 @@ func shareLoops(list *parse.ListNode) {
 			shareLoops(branchOf(node).ElseList)
 			continue
 		}
+
 		id := literal(rand.Text(), node)
 		dot := &parse.DotNode{NodeType: parse.NodeDot}
 		start, end := blankIf()
@@ -309,11 +331,13 @@ func readsOnlyData(loop *parse.RangeNode) bool {
 		if pipe := branchOf(node).Pipe; pipe != nil {
 			node = pipe
 		}
+
 		for _, name := range variableName.FindAllString(node.String(), -1) {
 			own := slices.ContainsFunc(loop.Pipe.Decl, func(v *parse.VariableNode) bool { return v.Ident[0] == name })
 			only = only && (own || node.Type() == parse.NodeText)
 		}
 	})
+
 	return only
 }
 
@@ -323,6 +347,7 @@ func startLoop(id string, dot any) (run bool, err error) {
 	if !v.sharesLoops() {
 		return true, nil
 	}
+
 	found, _ := v.shared.loops.Load(id)
 	printed, known := found.([]byte)
 	v.job.out.loopStart = len(v.job.out.text)

@@ -7,6 +7,7 @@ func (j *job) straighten(limits size.Format, m markup, rendered members) members
 	if limits != size.SMS || m != plain || j.sensitive {
 		return rendered
 	}
+
 	for _, part := range []string{"text", "body"} {
 		s := text(rendered[part])
 		if straight := size.Straighten(s); straight != s {
@@ -29,6 +30,7 @@ func (j *job) overflow(f *file, limits size.Format, rendered, kept members) []si
 	if limits != size.SMS {
 		return nil
 	}
+
 	broken := j.measure(limits, j.straighten(limits, f.markup, rendered).with(kept))
 	for i := range broken {
 		broken[i].Texts = []string{text(rendered[broken[i].Field])} // as the variables know it

@@ -18,6 +18,7 @@ func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
 	for i, item := range d.Items {
 		payloads[i] = item.Payload
 	}
+
 	translations := summaries.Translations(string(d.Channel), payloads, j.digestWords(j.locale, len(payloads)))
 	m := membersOf(d.Payload)
 	changed := false
@@ -27,9 +28,11 @@ func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
 			changed = true
 		}
 	}
+
 	if !changed {
 		return d.Payload
 	}
+
 	return m.encode()
 }
 
@@ -82,6 +85,7 @@ func (s *summary) fit() members {
 	if len(broken) == 0 || s.probing {
 		return whole
 	}
+
 	s.shortened(broken[0])
 	fits := func(lines []string) bool { return len(s.measure(s.limits, s.message(lines))) == 0 }
 	kinds := itemText
@@ -90,9 +94,11 @@ func (s *summary) fit() members {
 		kinds |= pushData
 		lines = s.lines(step{kinds, readableLength})
 	}
+
 	if !fits(lines) {
 		return s.message(lines[:sort.Search(len(lines), func(n int) bool { return !fits(lines[:n+1]) })])
 	}
+
 	return s.message(s.lines(step{kinds, longest(func(n int) bool { return fits(s.lines(step{kinds, n})) })}))
 }
 
@@ -103,6 +109,7 @@ func (s *summary) lines(most step) (lines []string) {
 		if s.usedItems { // the text of such a file is about all items, and only its blocks tell them apart
 			it.view.Text = cmp.Or(escaped(sectionsOf(it.rendered)), it.view.Text)
 		}
+
 		it.convert(s.dialect)
 		texts := slices.DeleteFunc([]string{string(it.view.Subject), string(it.view.Text)}, func(s string) bool { return s == "" })
 		line := strings.Join(texts, ": ")
@@ -116,6 +123,7 @@ func (s *summary) lines(most step) (lines []string) {
 			lines = append(lines, line)
 		}
 	}
+
 	return lines
 }
 
@@ -139,9 +147,11 @@ func (s *summary) message(lines []string) members {
 	} else if more > 0 {
 		lines = append(slices.Clip(lines), to.escape(s.markup, words.Count("digest.more", more)))
 	}
+
 	m := members{"title": quote(title), "text": quote(strings.Join(lines, to.newline()))}
 	if s.mode != "" {
 		m["telegram"] = members{"parse_mode": quote(s.mode)}.encode()
 	}
+
 	return s.kept.with(s.straighten(s.limits, s.markup, m))
 }

@@ -34,16 +34,21 @@ const (
 type Config struct {
 	// FS has a directory for each template, and the layouts. It is required. Use fs.Sub to remove an embed.FS's prefix.
 	FS fs.FS
+
 	// Locale is the default language, and English if it is empty. It is tried after a job's own locale. It is also the language
 	// of the files that name no locale.
 	Locale string
+
 	// URLSchemes lists the schemes, such as "shop", that a variable may give a link in HTML. These are always allowed: http,
 	// https, mailto, tel, sms, cid and webcal.
 	URLSchemes []string
+
 	// Funcs adds functions, as in text/template. Their results must depend only on their arguments.
 	Funcs map[string]any
+
 	// Reload picks up changed files, for development. While a file is broken, nothing is rendered.
 	Reload bool
+
 	// Logger reports the jobs that Prepare cannot render. The default is slog.Default.
 	Logger *slog.Logger
 }
@@ -73,21 +78,26 @@ func New(cfg Config) (*Set, error) {
 	if !validLocale.MatchString(cfg.Locale) {
 		return nil, &notifyq.InvalidError{Field: "Locale", Rule: localeRule}
 	}
+
 	if err := checkSchemes(cfg.URLSchemes); err != nil {
 		return nil, err
 	}
+
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+
 	s := &Set{cfg: cfg}
 	s.samples = templateaccess.NewSource(s.preview, func() map[string][]string {
 		l, _ := s.current() // while a file is broken, it is the previous version
 		return l.stems
 	}, s.unusedNames, s.display, s.renderItem)
+
 	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
 		l, _ := s.current()
 		return l.catalogue, l.locale
 	})
+
 	if _, err := s.current(); err != nil {
 		return nil, fmt.Errorf("templates: %w", err)
 	}
@@ -98,9 +108,11 @@ func New(cfg Config) (*Set, error) {
 func (s *Set) current() (*library, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.library != nil && (!s.cfg.Reload || time.Since(s.readAt) < reloadEvery) {
 		return s.library, s.err
 	}
+
 	sources := map[string]string{}
 	s.err = readSources(s.cfg.FS, ".", sources)
 	s.readAt = time.Now()
@@ -114,6 +126,7 @@ func (s *Set) current() (*library, error) {
 			}
 		}
 	}
+
 	return s.library, s.err
 }
 
@@ -141,6 +154,7 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 			return check(payload)
 		})
 	}
+
 	cfg.Validate = markedLike(validate, func(n notifyq.Notification) (err error) {
 		if content.IsTemplate(n.Payload) {
 			n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User))
@@ -148,9 +162,11 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 				return err
 			}
 		}
+
 		if validate == nil {
 			return nil
 		}
+
 		return validate(n)
 	})
 }
@@ -170,10 +186,12 @@ func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) er
 	if err != nil {
 		return nil, asInvalid(err)
 	}
+
 	err = checkPayload(check, rendered)
 	if err == nil {
 		return rendered, nil
 	}
+
 	if m, _ := parsePayload(n.Payload); m.lenient { // render has parsed it
 		reference := members{"name": quote(m.name), "data": []byte(cmp.Or(string(m.data), "{}"))}
 		n.Payload = content.WithTemplate(m.kept.encode(), reference.encode(), content.User{ID: m.user.ID, Name: "Any Body"})
@@ -189,13 +207,16 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 	if check == nil {
 		return nil
 	}
+
 	err := check(payload)
 	if err == nil {
 		return nil
 	}
+
 	if known, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		return &notifyq.InvalidError{Field: cmp.Or(known.Field, "Payload"), Rule: known.Rule}
 	}
+
 	return &notifyq.InvalidError{Field: "Payload", Rule: err.Error()}
 }
 
@@ -224,9 +245,11 @@ func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
 		Sensitive: i.Sensitive,
 		Payload:   i.Payload,
 	}
+
 	if i.InDigest {
 		n.Digest = &notifyq.Digest{}
 	}
+
 	return s.render(n, itemOptions{i.PolicyZone, i.Untranslated, i.Chosen}, false)
 }
 
@@ -245,11 +268,13 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 	if err != nil {
 		return nil, err
 	}
+
 	l, err := s.current()
 	var result checked
 	if err == nil {
 		result, err = l.check(n, m, options)
 	}
+
 	rendered := result.rendered.with(m.kept)
 	switch {
 	case result.tooLong != nil && (n.Sensitive || !m.lenient):
@@ -265,6 +290,7 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 	if err != nil {
 		return nil, &content.RenderError{Cause: err}
 	}
+
 	return rendered.payload(), nil
 }
 
@@ -310,12 +336,15 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 func (s *Set) shouldLog(reason string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if time.Since(s.logged[reason]) < logEvery {
 		return false
 	}
+
 	if s.logged == nil || len(s.logged) >= maxLogged {
 		s.logged = map[string]time.Time{}
 	}
+
 	s.logged[reason] = time.Now()
 	return true
 }
@@ -399,6 +428,7 @@ func (j *job) prepare(d *notifyq.Delivery, m *templated) (err error) {
 	} else {
 		rendered, err = j.single(*m, d.FirstAttemptAt)
 	}
+
 	switch {
 	case err != nil || rendered == nil:
 		return err
@@ -412,6 +442,7 @@ func (j *job) prepare(d *notifyq.Delivery, m *templated) (err error) {
 		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
 			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 	}
+
 	d.Payload = rendered.payload()
 	return nil
 }

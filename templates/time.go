@@ -43,6 +43,7 @@ func printedLayout(node parse.Node) (layout *parse.StringNode, method string) {
 	if !ok || len(action.Pipe.Decl) > 0 {
 		return nil, ""
 	}
+
 	args := action.Pipe.Cmds[len(action.Pipe.Cmds)-1].Args
 	method = path.Ext(args[0].String())
 	if len(args) > 1 && (method == ".Date" || method == ".Format") {
@@ -58,6 +59,7 @@ func labelledUTC(list *parse.ListNode) (layouts []*parse.StringNode) {
 		if layout == nil || namesZone(layout.Text) {
 			continue
 		}
+
 		var after strings.Builder
 		for _, next := range list.Nodes[i+1 : min(i+1+labelNodes, len(list.Nodes))] {
 			if text, ok := next.(*parse.TextNode); ok {
@@ -68,10 +70,12 @@ func labelledUTC(list *parse.ListNode) (layouts []*parse.StringNode) {
 				after.WriteByte(0)
 			}
 		}
+
 		if utcLabel.MatchString(tagOrSpace().ReplaceAllString(after.String(), " ")) {
 			layouts = append(layouts, layout)
 		}
 	}
+
 	return layouts
 }
 
@@ -89,6 +93,7 @@ func markUTC(list *parse.ListNode) {
 func (v *view) Date(layout string, value any) (string, error) {
 	j, f := v.job, v.job.file.formats()
 	f.reader = v.Locale
+
 	t, hasClock := value.(time.Time)
 	if !hasClock {
 		var ok bool
@@ -98,11 +103,14 @@ func (v *view) Date(layout string, value any) (string, error) {
 			return "", timeRule
 		}
 	}
+
 	layout, labelled := strings.CutPrefix(layout, utcMark)
 	j.checkLayout(layout)
+
 	if hasClock {
 		return f.date(j.inZone(t, layout, labelled || saysUTC.MatchString(layout)), layout), nil
 	}
+
 	printed := f.date(t, layout)
 	if printed != f.date(t.Add(time.Hour), layout) {
 		j.add(note{text: j.file.path + ": .Date printed midnight for a date that has no time of day"})
@@ -117,6 +125,7 @@ func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 	if name == "" && !literalUTC && j.policyZone != nil {
 		name = j.policyZone()
 	}
+
 	zone := timing.Zone(name)
 	if zone == nil && name != "" {
 		j.add(note{text: "the time zone is unknown to this worker; install zone data or import time/tzdata"})
@@ -124,6 +133,7 @@ func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 	if literalUTC || t.Location() == time.Local { // a message must not depend on the worker that renders it
 		zone = cmp.Or(zone, time.UTC)
 	}
+
 	t = t.In(cmp.Or(zone, t.Location()))
 	if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
 		j.add(note{text: j.file.path + ": the template says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
@@ -135,6 +145,7 @@ func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 type dateCalls struct {
 	// texts has each call by its location. The errors of text/template lack a method's arguments, and a piped value.
 	texts map[string]string
+
 	// faults has the warning for each literal layout, or "" if it is right.
 	faults map[string]string
 }
@@ -152,9 +163,11 @@ func (c *dateCalls) addList(list *parse.ListNode, within string) {
 		node := list.Nodes[i]
 		inner := within
 		c.addPipe(pipeOf(node), within)
+
 		if node.Type() == parse.NodeWith || node.Type() == parse.NodeRange {
 			inner = " in " + pipeOf(node).String()
 		}
+
 		c.addList(branchOf(node).List, inner)
 		c.addList(branchOf(node).ElseList, within)
 	}
@@ -167,18 +180,22 @@ func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
 			inner, _ := arg.(*parse.PipeNode)
 			c.addPipe(inner, within)
 		}
+
 		isDate := len(args) >= 2 && strings.HasSuffix(args[0].String(), ".Date")
 		if !isDate && args[0].String() != "money" {
 			continue
 		}
+
 		if c.texts == nil {
 			c.texts = map[string]string{}
 			c.faults = map[string]string{}
 		}
+
 		c.texts[location(nil, args[0])] = (&parse.PipeNode{Cmds: pipe.Cmds[:i+1]}).String() + within
 		if !isDate {
 			continue
 		}
+
 		if layout, ok := args[1].(*parse.StringNode); ok && c.faults[layout.Text] == "" {
 			c.faults[layout.Text] = layoutNote(layout, true)
 		}

@@ -24,6 +24,7 @@ func layoutFault(layout string, hasStyles bool) string {
 	if (hasStyles && isStyle(layout)) || len(layout) > maxLayoutBytes {
 		return ""
 	}
+
 	style := nearestStyle(layout)
 	meant := meantLayout(layout)
 	fault := fmt.Sprintf("the layout %q prints %q for 19 March 2030 at 16:45", layout, exampleTime.Format(layout))
@@ -37,10 +38,12 @@ func layoutFault(layout string, hasStyles bool) string {
 	case meant == layout:
 		return ""
 	}
+
 	style = styleLike(meant)
 	if style != "" && hasStyles {
 		return fmt.Sprintf("%s; did you mean %q, or the style %q?", fault, meant, style)
 	}
+
 	return fmt.Sprintf("%s; did you mean %q?", fault, meant)
 }
 
@@ -73,6 +76,7 @@ func styleLike(layout string) string {
 	case strings.Contains(layout, "Jan"):
 		width = "medium "
 	}
+
 	if showsHour(layout) {
 		kind = "datetime"
 	}
@@ -90,12 +94,14 @@ func nearestStyle(layout string) string {
 			if !isStyle(style) {
 				style = kind
 			}
+
 			for _, spelling := range []string{width + kind, kind + width, width} {
 				meanings[spelling] = cmp.Or(meanings[spelling], style)
 				spellings = append(spellings, spelling)
 			}
 		}
 	}
+
 	if letters == "" || strings.ContainsAny(letters, "0123456789") {
 		return ""
 	}
@@ -174,6 +180,7 @@ func meantLayout(layout string) string {
 	if named := namedLayouts[strings.ToLower(strings.NewReplacer("time.", "", " ", "", "-", "").Replace(layout))]; named != "" {
 		return named
 	}
+
 	var c correction
 	s := fixedOffset().ReplaceAllString(translateElements(layout), "MST")
 	s = replaceGroups(layoutClock(), s, func(m []string) string { return c.settle(meantClock(m, s)) })
@@ -182,10 +189,12 @@ func meantLayout(layout string) string {
 	s = replaceGroups(layoutPair(), s, func(m []string) string { return c.settle(meantPair(m)) })
 	s = ordinalDay().ReplaceAllString(s, "2") // Go has no ordinals
 	s = seasonZone().ReplaceAllString(s, "MST")
+
 	s = layoutName().ReplaceAllStringFunc(s, func(word string) string { return meantName(word, c.expand(s)) })
 	if !monthElement.MatchString(c.expand(s)) && !slices.Contains(strings.Fields(s), "01") && !slices.Contains(strings.Fields(s), "1") {
 		s = namedMonth().ReplaceAllString(s, "${1}January$3")
 	}
+
 	whole := c.expand(s)
 	return c.expand(digitRun().ReplaceAllStringFunc(s, func(digits string) string { return meantDigits(digits, whole) }))
 }
@@ -217,9 +226,11 @@ func replaceGroups(pattern *regexp.Regexp, s string, replace func(groups []strin
 				groups[i] = s[at[2*i]:at[2*i+1]]
 			}
 		}
+
 		b.WriteString(s[end:at[0]] + replace(groups))
 		end = at[1]
 	}
+
 	return b.String() + s[end:]
 }
 
@@ -231,12 +242,14 @@ func translateElements(layout string) string {
 			return cmp.Or(meant, element)
 		})
 	}
+
 	// Beside Go's elements, a letter such as the h of 15h04 is text.
 	isGo := goElements.MatchString(strings.NewReplacer("HH24", "", "HH12", "").Replace(layout))
 	list := letterElements
 	if !isGo && phpLayout.MatchString(layout) && !strings.Contains(layout, "MM") && !strings.Contains(layout, "dd") {
 		list = phpElements
 	}
+
 	s := letterWord().ReplaceAllStringFunc(layout, func(word string) string {
 		switch {
 		case isGo && (len(word) < 2 || word[0] != word[1]):
@@ -248,11 +261,14 @@ func translateElements(layout string) string {
 		case word == "HH24" || word == "HH12":
 			return "15"
 		}
+
 		return translateWord(list, word)
 	})
+
 	if s == layout {
 		return s
 	}
+
 	// People write mm for the month too. meantClock corrects MM for the minute.
 	return numericMonth().ReplaceAllStringFunc(s, func(date string) string { return strings.Replace(date, "4", "1", 1) })
 }
@@ -262,6 +278,7 @@ func translateWord(list, word string) string {
 	if meant, ok := goElement(list, word); ok {
 		return meant
 	}
+
 	meant := ""
 	for rest := word; rest != ""; {
 		after := strings.TrimLeft(rest, rest[:1])
@@ -270,9 +287,11 @@ func translateWord(list, word string) string {
 		if !ok || (len(run) == 1 && list != phpElements && !strings.Contains("TZAa", run)) { // "at" and "de" are words
 			return word
 		}
+
 		meant = meant + element
 		rest = after
 	}
+
 	return meant
 }
 
@@ -299,31 +318,37 @@ func meantClock(m []string, layout string) string {
 			separator = "."
 		}
 	}
+
 	given := []string{hour, minute}
 	if isVerbatim(m[0]) || (hour+minute == "0405" && second == "" && !showsDay(layout)) || hour+minute == "0700" { // a fixed time, minutes and seconds, or an offset
 		return m[0]
 	}
+
 	if period != "" && !hasPeriod(period) {
 		period = strings.Replace(period, strings.TrimSpace(period), map[bool]string{true: "PM", false: "pm"}[period == strings.ToUpper(period)], 1)
 	}
+
 	switch twelve := period != "" || hasPeriod(layout); {
 	case !twelve || (period == "" && hour == "15"):
 		hour = "15"
 	case hour != "03":
 		hour = "3"
 	}
+
 	if minute != "" && (minute != "00" || hour != given[0]) {
 		minute = "04"
 	}
 	if second != "" && (second != "00" || minute != given[1] || hour != given[0]) {
 		second = "05"
 	}
+
 	if digits := strings.TrimLeft(fraction, ".,"); strings.Trim(digits, "9") != "" {
 		fraction = fraction[:1] + strings.Repeat("0", len(digits))
 	}
 	if (!isVerbatim(offset) && !strings.Contains(offset, "-07")) || strings.Contains(offset, "+07") {
 		offset = offset[:strings.IndexAny(offset, "+-")] + map[bool]string{true: "-07:00", false: "-0700"}[strings.Contains(offset, ":")]
 	}
+
 	return hour + separator + minute + strings.TrimSuffix(":"+second, ":") + fraction + period + offset
 }
 
@@ -335,6 +360,7 @@ func meantDate(date string) string {
 	day := "02"
 	month := "01"
 	year := "06"
+
 	if len(n[1]) == 1 || len(n[0]) == 1 {
 		day = "2"
 		month = "1"
@@ -342,8 +368,10 @@ func meantDate(date string) string {
 	if len(n[0]) == 4 || len(n[2]) == 4 {
 		year = "2006"
 	}
+
 	first, _ := strconv.Atoi(n[0])
 	second, _ := strconv.Atoi(n[1])
+
 	// No language has the day between the year and the month, or the month first with dots.
 	monthFirst := has(0, "1", "01") && has(1, "2", "02") && separator[0] != '.'
 	switch {
@@ -358,6 +386,7 @@ func meantDate(date string) string {
 	default:
 		n = []string{day, month, year}
 	}
+
 	return strings.Join(n, separator)
 }
 
@@ -384,15 +413,18 @@ func meantUnit(digits, unit, layout string) string {
 		"分분": {"04", "4", "00"},
 		"秒초": {"05", "5", "00"},
 	}
+
 	elements := []string{"15"}
 	if hasPeriod(layout) {
 		elements = []string{"3", "03", "15"}
 	}
+
 	for units, own := range right {
 		if strings.Contains(units, unit) {
 			elements = own
 		}
 	}
+
 	if slices.Contains(elements, digits) {
 		return digits
 	}
@@ -404,6 +436,7 @@ func meantName(word, layout string) string {
 	if !isVerbatim(word) {
 		return word
 	}
+
 	isMonth, isWeekday := januaries.MatchString(word), mondays.MatchString(word) && word != "mon" // French for "my"
 	for i := range 12 {
 		month := time.Month(i + 1).String()
@@ -411,15 +444,18 @@ func meantName(word, layout string) string {
 		isMonth = isMonth || word == month || word == month[:3] || word == strings.ToUpper(month[:3])
 		isWeekday = isWeekday || word == weekday || (word == weekday[:3] && showsMonth(layout)) || (word == weekday[:3] && strings.HasPrefix(layout, word+","))
 	}
+
 	name := ""
 	if isMonth && !monthElement.MatchString(layout) {
 		name = "January"
 	} else if isWeekday && !weekdayElement.MatchString(layout) {
 		name = "Monday"
 	}
+
 	if name != "" && len(word) == 3 && word != "May" {
 		return name[:3]
 	}
+
 	return cmp.Or(name, word)
 }
 
@@ -437,6 +473,7 @@ func meantDigits(digits, layout string) string {
 	case digits == "06" || digits == "07":
 		return digits
 	}
+
 	// Beside the name of a month, it is the day. Go reads the 2 in 25 as one.
 	others := strings.Replace(layout, "2006", "", 1)
 	hasDay := slices.ContainsFunc(digitRun().FindAllString(others, -1), func(run string) bool { return run == "2" || run == "02" })

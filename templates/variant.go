@@ -27,10 +27,12 @@ func (f *file) forReader(wanted string) (*file, error) {
 	if f.variants == nil {
 		return f, nil
 	}
+
 	reader, _ := locale.Parse(wanted)
 	if reader.IsRoot() {
 		return f, nil
 	}
+
 	return f.with(variant{clarify: cldr.Clarify(f.formats().tag(), reader)})
 }
 
@@ -39,6 +41,7 @@ func (f *file) with(v variant) (*file, error) {
 	if v == f.variant {
 		return f, nil
 	}
+
 	found, ok := f.variants.built.Load(v)
 	if !ok {
 		other := *f
@@ -48,6 +51,7 @@ func (f *file) with(v variant) (*file, error) {
 		}
 		found, _ = f.variants.built.LoadOrStore(v, &other)
 	}
+
 	return found.(*file), nil
 }
 

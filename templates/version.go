@@ -31,6 +31,7 @@ func (f *file) setVersion(own, shared, all trees) {
 		if seen[tree] {
 			return
 		}
+
 		seen[tree], texts = true, append(texts, name, sourceText(tree))
 		walk(tree.Root, func(node parse.Node) {
 			if call, ok := node.(*parse.TemplateNode); ok {
@@ -38,12 +39,14 @@ func (f *file) setVersion(own, shared, all trees) {
 			}
 		})
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		add(name, own[name])
 		if f.mail && slices.Contains(partNames, name) {
 			add(name, shared[name])
 		}
 	}
+
 	f.version = versionOf(texts)
 }
 
@@ -93,6 +96,7 @@ func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, er
 		if err != nil {
 			return nil, "", err
 		}
+
 		for _, item := range items {
 			d.Items = append(d.Items, notifyq.DigestItem(item))
 		}

@@ -39,11 +39,14 @@ type Options struct {
 	// Describe returns the text that follows "Unsubscribe from", such as "the weekly newsletter". If it is nil or returns
 	// "", the page uses the category and channel, as in "marketing emails". The text is the same in every language.
 	Describe func(notifyq.Subscription) string
+
 	// Logger receives database errors. The default is slog.Default().
 	Logger *slog.Logger
+
 	// Templates supplies the default locale and the files messages.LOCALE.json, which change the page's words or add
 	// languages. Without it, the page is in English, German, French or Spanish, as the browser prefers.
 	Templates *templates.Set
+
 	// SenderName returns the name of the application or tenant, which heads the page as plain text. It is called concurrently,
 	// for each request with a valid link. If it is nil or returns "", the page names nobody.
 	SenderName func(ctx context.Context, tenant string) string
@@ -73,6 +76,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if set := h.options.Templates; set != nil {
 		catalogue, defaultLocale = locale.Of(set)
 	}
+
 	p := h.respond(w, r)
 	p.Words = catalogue.Page("", r.Header.Get("Accept-Language"), defaultLocale)
 	if p.status == http.StatusOK {
@@ -81,6 +85,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			p.Sender = name(r.Context(), p.subscription.Tenant)
 		}
 	}
+
 	p.write(w)
 }
 
@@ -92,17 +97,20 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	default:
 		return errorPage(http.StatusMethodNotAllowed)
 	}
+
 	body, err := httpserver.ReadSmallBody(w, r)
 	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok && broken.Status == http.StatusRequestEntityTooLarge {
 		return errorPage(http.StatusRequestEntityTooLarge)
 	} else if err != nil {
 		return errorPage(http.StatusBadRequest)
 	}
+
 	// Mail clients encode the one-click body in several ways, so every other body unsubscribes. Middleware may already
 	// have consumed the form.
 	if form, _ := url.ParseQuery(string(body)); cmp.Or(form.Get("action"), r.PostForm.Get("action")) == "undo" {
 		return h.run(r, h.list.Resubscribe, undonePage, keptPage)
 	}
+
 	return h.run(r, h.list.Unsubscribe, confirmPage, unsubscribedPage)
 }
 
@@ -110,10 +118,12 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 func (h *handler) run(r *http.Request, action func(context.Context, string) (notifyq.Subscription, error), subscribed, unsubscribed page) page {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
+
 	if h.connections.Acquire(ctx, 1) != nil {
 		return errorPage(http.StatusServiceUnavailable)
 	}
 	defer h.connections.Release(1)
+
 	s, err := action(ctx, strings.TrimRight(path.Base(r.URL.Path), ".,;:!)]> ")) // links in plain text pick up punctuation
 	switch {
 	case errors.Is(err, notifyq.ErrNotFound):
@@ -126,6 +136,7 @@ func (h *handler) run(r *http.Request, action func(context.Context, string) (not
 	case s.Unsubscribed:
 		return unsubscribed.about(s)
 	}
+
 	return subscribed.about(s)
 }
 

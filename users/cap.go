@@ -40,10 +40,12 @@ func (caps *inboxCaps) check(ctx context.Context, c *Client, q store.Querier, li
 	if items == 0 || limit == 0 || caps.take(c.tenant, limit, items) {
 		return nil
 	}
+
 	var room int64
 	if err := q.QueryRow(ctx, c.qualify(inboxRoomSQL), c.tenant).Scan(&room); err != nil {
 		return err
 	}
+
 	caps.grant(c.tenant, allowance{limit, min(room, max(limit/countsPerCap, minAllowance))})
 	if room < 0 {
 		return &store.CapError{Cap: store.CapInboxItems}
@@ -54,10 +56,12 @@ func (caps *inboxCaps) check(ctx context.Context, c *Client, q store.Querier, li
 func (caps *inboxCaps) take(tenant string, limit, items int64) bool {
 	caps.mu.Lock()
 	defer caps.mu.Unlock()
+
 	a := caps.allowances[tenant]
 	if a.limit != limit || a.left < items {
 		return false
 	}
+
 	caps.allowances[tenant] = allowance{limit, a.left - items}
 	return true
 }

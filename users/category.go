@@ -28,8 +28,10 @@ const (
 type Category struct {
 	// Title is shown on the preference page. It has at most 255 bytes, and defaults to the name.
 	Title string
+
 	// Description is shown below the title. It has at most 500 bytes.
 	Description string `json:",omitzero"`
+
 	// Via has 1 to 8 channels.
 	Via []Via
 }
@@ -38,25 +40,33 @@ type Category struct {
 type Via struct {
 	// Channel may be [Inbox]. It also covers the channels that extend its name with a dot: PUSH covers PUSH.ios.
 	Channel notifyq.Channel
+
 	// Fallback is used instead if the user has no contact on Channel, or if the job fails or is still pending after
 	// FallbackAfter; see [notifyq.Fallback].
 	Fallback      notifyq.Channel
 	FallbackAfter time.Duration
+
 	// Delay postpones the job by up to 90 days.
 	Delay time.Duration
+
 	// Digest collects notices for this long, from 1 second to 90 days, and sends them as one; see [notifyq.Digest].
 	Digest time.Duration
+
 	// OptIn turns the channel off until the user turns it on.
 	OptIn bool
+
 	// UnlessRead cancels the job if the user has read the notice's inbox item. Turning it on does not affect jobs that a
 	// worker has already claimed. The category must also have the channel [Inbox].
 	UnlessRead bool
+
 	// Expire removes an [Inbox] item at Notice.ExpiresAt, or else after the ExpireAfter that the category's policy has when the
 	// notice is stored. It applies only to new notices.
 	Expire bool `json:",omitzero"`
+
 	// OfferDigestAt lets each user choose a daily or weekly digest; see [Timing]. It is the digest's time on the user's clock,
 	// such as "08:00" or "Friday 17:00". The day is that of a weekly digest, and defaults to Monday.
 	OfferDigestAt string `json:",omitzero"`
+
 	// OfferQuietHours makes the channel and its fallback wait during each user's own quiet hours; see [Timing].
 	OfferQuietHours bool `json:",omitzero"`
 }
@@ -74,6 +84,7 @@ func (cat *Category) via(channel notifyq.Channel) *Via {
 	if i < 0 {
 		i = slices.IndexFunc(cat.Via, func(v Via) bool { return covers(v.Fallback, channel) })
 	}
+
 	if i < 0 {
 		return nil
 	}
@@ -100,12 +111,14 @@ func (c *Client) checkCategory(name string, cat *Category) error {
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
 		return invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia))
 	}
+
 	var used []notifyq.Channel
 	for i, v := range cat.Via {
 		field := fmt.Sprintf("Via[%d].", i)
 		if err := c.checkVia(field, v, cat.via(Inbox) != nil); err != nil {
 			return err
 		}
+
 		for j, channel := range []notifyq.Channel{v.Channel, v.Fallback} {
 			if slices.ContainsFunc(used, func(u notifyq.Channel) bool { return covers(u, channel) || covers(channel, u) }) {
 				return invalid(field+[]string{"Channel", "Fallback"}[j], "must not overlap another channel or fallback of the category")
@@ -113,6 +126,7 @@ func (c *Client) checkCategory(name string, cat *Category) error {
 			used = append(used, channel)
 		}
 	}
+
 	return nil
 }
 
@@ -121,6 +135,7 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 	if v.Fallback != "" {
 		err = cmp.Or(err, checkChannel(field+"Fallback", string(v.Fallback)))
 	}
+
 	_, validTime := parseDigestTime(v.OfferDigestAt)
 	switch {
 	case err != nil:
@@ -148,6 +163,7 @@ func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
 	case v.UnlessRead && !hasInbox:
 		return invalid(field+"UnlessRead", "requires the channel INBOX in the category")
 	}
+
 	return nil
 }
 
@@ -165,6 +181,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	if err := cmp.Or(c.checkUnscoped(), c.checkCategory(name, &cat)); err != nil {
 		return err
 	}
+
 	var removed []string
 	err := c.write(ctx, "set category", func(q store.Querier) error {
 		all, err := c.lockCategories(ctx, q)
@@ -177,6 +194,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	if err == nil {
 		c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
 		c.warnOfURL(ctx, "set category")
+
 		if slices.ContainsFunc(cat.Via, Via.offersTiming) {
 			c.warnOfWaits(ctx, "set category", name)
 		}
@@ -184,6 +202,7 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 			c.warnAlways(ctx, "set category", settingdiff.Warning(fmt.Sprintf("the whole category %q", name), removed))
 		}
 	}
+
 	return err
 }
 
@@ -202,14 +221,17 @@ func (c *Client) storeCategory(ctx context.Context, q store.Querier, all map[str
 			return invalid("Name", "must differ from other categories in more than case")
 		}
 	}
+
 	if _, exists := all[name]; !exists && len(all) >= maxCategories {
 		return invalid("Name", fmt.Sprintf("must be an existing category, because there are already %d", maxCategories))
 	}
+
 	all[name] = cat
 	definition, _ := json.Marshal(cat) // it has only strings, numbers and booleans
 	if err := c.exec(ctx, q, setCategorySQL, name, string(definition)); err != nil {
 		return err
 	}
+
 	return c.core.Store.AuditCategory(ctx, q, "set_category", name, by)
 }
 
@@ -226,15 +248,18 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 	if err := cmp.Or(c.checkUnscoped(), checkCategoryName("Name", name)); err != nil {
 		return err
 	}
+
 	return c.write(ctx, "delete category", func(q store.Querier) error {
 		var found bool
 		err := c.lock(ctx, q, "categories")
 		if err == nil {
 			err = c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil)
 		}
+
 		if err != nil || !found {
 			return cmp.Or(err, notifyq.ErrNotFound)
 		}
+
 		return c.core.Store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})
 	})
 }

@@ -52,20 +52,26 @@ type Config struct {
 	// links need it, and also Policy.Unsubscribe on their category.
 	// Without it, a user's job gets the link for its address, from WorkerConfig.UnsubscribeURL.
 	URL string
+
 	// Templates renders notices. Without it, Notice.Extra holds the payloads.
 	Templates *templates.Set
+
 	// Retention is how long inbox items are kept, and repeated notices are recognized, after their last job is due. It is
 	// from one day to ten years, and defaults to 90 days.
 	Retention time.Duration
+
 	// Origins lists up to 100 other sites, such as "https://app.example.com", whose scripts may call [Client.Handler]. "*" allows all.
 	// A listed origin may send any request header, such as traceparent.
 	Origins []string
+
 	// TokenKeys keeps a copy of the database from creating valid tokens. Each of up to 16 keys is 32 random bytes in base64. The first
 	// signs the result of [Client.Token], and all are accepted. Links do not depend on them.
 	TokenKeys []string
+
 	// ShowKeys lets users of [Client.Handler] see their items' keys and groups, and select items by them. Set it only if those
 	// reveal nothing that is private.
 	ShowKeys bool
+
 	// SenderName returns the name of the application or tenant, which heads the preference and unsubscribe pages as plain text.
 	// It is called concurrently, for each request with a valid link. If it is nil or returns "", the pages name nobody.
 	SenderName func(ctx context.Context, tenant string) string
@@ -115,17 +121,21 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	case cfg.Retention < day || cfg.Retention > 3660*day:
 		return nil, invalid("Retention", "must be from one day to ten years")
 	}
+
 	if err := cfg.checkHandler(); err != nil {
 		return nil, err
 	}
+
 	tokenKeys, err := keyring.Parse(cfg.TokenKeys)
 	if err != nil {
 		return nil, invalid("TokenKeys", err.Error())
 	}
+
 	internals := core.Of(queue)
 	if internals.Tenant != nil {
 		return nil, invalid("queue", "must not be scoped to a tenant; call ForTenant on the users client instead")
 	}
+
 	c := &Client{
 		pool:      pool,
 		root:      queue,
@@ -139,11 +149,13 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 		streams:   newHub(),
 		inboxCaps: new(inboxCaps),
 	}
+
 	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
 	if cfg.Templates != nil {
 		added.Templates = templateaccess.SourceOf(cfg.Templates)
 		added.MissingFiles = c.missingFiles
 	}
+
 	internals.SetUsers(added)
 	c.warnOfURL(context.Background(), "configure users")
 	return c, nil
@@ -216,9 +228,11 @@ func (c *Client) read(ctx context.Context, what string, do func(q store.Querier)
 	default:
 		err = do(c.pool)
 	}
+
 	if errors.Is(err, store.ErrNoTransaction) {
 		return invalid("tx", "must be an open transaction")
 	}
+
 	return c.mapError(what, err)
 }
 
@@ -264,6 +278,7 @@ func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, t
 	if each == nil {
 		each = func() error { return nil }
 	}
+
 	return store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, targets, each)
 		return err

@@ -55,6 +55,7 @@ func serveComponent(w http.ResponseWriter, r *http.Request) {
 		header.Set("Content-Encoding", "gzip")
 		body = m.compressed
 	}
+
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
 }
 
@@ -77,6 +78,7 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s sessio
 	case query.Has("preferences") && query.Get("preferences") != "true":
 		return invalid("preferences", "must be true or omitted")
 	}
+
 	catalogue, defaultLocale := h.catalogue()
 	words, texts := catalogue.Inbox(lang, s.locale, r.Header.Get("Accept-Language"), defaultLocale)
 	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (componentView, error) {
@@ -84,10 +86,12 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s sessio
 		if !query.Has("preferences") {
 			return v, nil
 		}
+
 		list, err := s.c.Preferences(ctx, s.id)
 		if err != nil {
 			return v, err
 		}
+
 		offered, err := s.c.timing(ctx, s.id)
 		v.Groups = viewGroups(words, list, &offered)
 		v.Timing = timingView(words, list, &offered)

@@ -38,6 +38,7 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 		if err != nil {
 			return err
 		}
+
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			found, err := c.declareOne(ctx, q, stored, name, all[name])
 			if err != nil {
@@ -104,6 +105,7 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 		if err != nil {
 			return nil, err
 		}
+
 		p.old = policy.Decode(row).Rules
 		if p.supersedes() || !p.exists {
 			text, _ := json.Marshal(rules)
@@ -144,12 +146,14 @@ func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 	if len(d.history) > 0 {
 		last = d.history[len(d.history)-1]
 	}
+
 	describe := func(format string, values []string) string {
 		if len(values) == 0 {
 			return ""
 		}
 		return fmt.Sprintf(format, d.subject, settingdiff.List(values))
 	}
+
 	switch {
 	case d.isStored(next) || (!d.exists && last == ""):
 		return ""
@@ -159,19 +163,23 @@ func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 		return fmt.Sprintf("The %s was deleted, but a new declaration has stored it again.", d.subject)
 	case !d.isStored(last):
 		const format = "A new declaration of the %s replaced an operator's change. It had %s. Declare the values that should stay."
+
 		// The history has only hashes. If this finds the last declaration, it shows exactly what the operator changed or removed.
 		for mix := range settingdiff.Mixes(d.old, d.next) {
 			if declarationOf(mix) == last {
 				return describe(format, lost(mix, settingdiff.Changed))
 			}
 		}
+
 		return describe(format, lost(d.next, settingdiff.Replaced))
 	case !slices.Contains(d.history, next): // an ordinary deployment
 		return ""
 	}
+
 	kind := settingdiff.Replaced
 	if slices.Index(d.history, next) < slices.Index(d.history, last) { // it also undoes what the newer one removed
 		kind = settingdiff.Changed
 	}
+
 	return describe("The %s returned to a declaration that was used before. It had %s. If this process is outdated, restart a current one.", lost(d.next, kind))
 }

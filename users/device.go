@@ -27,11 +27,14 @@ const (
 type Device struct {
 	// Channel is where its jobs are scheduled, such as PUSH or PUSH.ios.
 	Channel notifyq.Channel
+
 	// Token is the device token. With a Subscription, it defaults to the endpoint. With a WebhookURL, it is a name that is
 	// derived from it.
 	Token string
+
 	// Subscription is a browser's Web Push subscription, of at most 4 KiB. It is added to each payload as "subscription".
 	Subscription json.RawMessage
+
 	// WebhookURL is a chat's incoming webhook, for package chatwebhook. It is a secret, which only this struct, payloads and a
 	// user's export contain.
 	WebhookURL string
@@ -44,6 +47,7 @@ func (c *Client) webhookContact(id string, d Device) (contact, error) {
 	sum := sha256.Sum256([]byte(c.tenant + "\n" + id + "\n" + hook))
 	name := store.WebhookDevicePrefix + hex.EncodeToString(sum[:8])
 	_, rule := httpclient.Anywhere.SecureTarget(hook)
+
 	switch {
 	case rule != "":
 		return contact{}, invalid("WebhookURL", rule)
@@ -52,6 +56,7 @@ func (c *Client) webhookContact(id string, d Device) (contact, error) {
 	case d.Token != "" && d.Token != name:
 		return contact{}, invalid("Token", "must be empty for a webhook, whose name is derived from its URL")
 	}
+
 	device, err := c.contactOf(d.Channel, name)
 	device.subscription = string(chathook.Subscription(hook))
 	return device, renamed("WebhookURL", err)
@@ -68,6 +73,7 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 	if d.WebhookURL != "" {
 		return c.webhookContact(id, d)
 	}
+
 	var subscription []byte
 	if len(d.Subscription) > 0 && string(d.Subscription) != "null" {
 		// Only these members are kept, because the browser's text becomes part of payloads.
@@ -78,18 +84,22 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 				Auth   string `json:"auth"`
 			} `json:"keys"`
 		}
+
 		if err := checkObject("Subscription", d.Subscription, 4<<10); err != nil {
 			return contact{}, err
 		}
+
 		switch err := json.Unmarshal(d.Subscription, &s); {
 		case err != nil || s.Endpoint == "" || s.Keys.P256dh == "" || s.Keys.Auth == "":
 			return contact{}, invalid("Subscription", "must be a browser's PushSubscription, with endpoint, keys.p256dh and keys.auth")
 		case d.Token != "" && d.Token != s.Endpoint:
 			return contact{}, invalid("Token", "must be empty or equal the subscription's endpoint")
 		}
+
 		d.Token = s.Endpoint
 		subscription, _ = json.Marshal(s) // it has only strings
 	}
+
 	device, err := c.contactOf(d.Channel, d.Token)
 	if subscription != nil {
 		device.subscription = string(subscription)
@@ -181,12 +191,14 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 	if err != nil {
 		return err
 	}
+
 	c.warnOfChannels(ctx, "add device", "Device", d.Channel)
 	return c.write(ctx, "add device", func(q store.Querier) error {
 		locked, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
 		}
+
 		ref := locked.String()
 		unchanged := false
 		args := []any{c.tenant, ref, string(device.channel), device.canonical, device.address, device.subscription}
@@ -196,14 +208,18 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		if unchanged {
 			return c.unsuppressToken(ctx, q, &device, false)
 		}
+
 		if err := c.releaseToken(ctx, q, id, &device); err != nil {
 			return err
 		}
+
 		var row columns
 		row.add(ref, string(device.channel), device.canonical, device.address, device.subscription)
+
 		if err := c.exec(ctx, q, addContactsSQL, row.args(c.tenant, true)...); err != nil {
 			return err
 		}
+
 		changes := []contactChange{deviceChange(device, ref)}
 		var old contact
 		err = c.query(ctx, q, dropOldestDevicesSQL, []any{c.tenant, ref, maxDevices}, []any{&old.channel, &old.canonical}, func() error {
@@ -216,6 +232,7 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		if err != nil {
 			return err
 		}
+
 		return c.exec(ctx, q, forgetContactsSQL, c.tenant, true, []string{ref}, maxPastContacts)
 	})
 }
@@ -269,6 +286,7 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 	if err != nil {
 		return err
 	}
+
 	for _, e := range entries[device.canonical] {
 		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.ID}}
 		switch {
@@ -279,10 +297,12 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 		case e.Reason != store.SuppressUnsubscribe && e.Reason != store.SuppressInvalid:
 			continue
 		}
+
 		if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -319,6 +339,7 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 	if err != nil {
 		return err
 	}
+
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, tokens)
 	for i, token := range tokens {
 		for _, e := range entries[token] {
@@ -333,6 +354,7 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 	if ids == nil {
 		return nil
 	}
+
 	return c.exec(ctx, q, setSourceSQL, ids, erasedOwner)
 }
 
@@ -343,6 +365,7 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 	if err != nil {
 		return err
 	}
+
 	return c.write(ctx, "remove device", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		args := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}
@@ -350,12 +373,15 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 		if err == nil {
 			err = c.query(ctx, q, removeDeviceSQL, args, []any{&found}, nil)
 		}
+
 		if err == nil && found {
 			return c.writeContactEvents(ctx, q, deviceChange(device, ""))
 		}
+
 		if err == nil { // a past device has no event, because it may now be another user's
 			err = c.query(ctx, q, removePastDeviceSQL, args, []any{&found}, nil)
 		}
+
 		if err == nil && !found {
 			return notifyq.ErrNotFound
 		}
@@ -370,12 +396,14 @@ func (c *Client) Devices(ctx context.Context, id string) (devices []Device, err 
 		if !found.device {
 			continue
 		}
+
 		d := Device{Channel: found.channel, Token: found.address, WebhookURL: chathook.URL([]byte(found.subscription))}
 		if found.subscription != "" && d.WebhookURL == "" {
 			d.Subscription = json.RawMessage(found.subscription)
 		}
 		devices = append(devices, d)
 	}
+
 	return devices, err
 }
 
@@ -417,9 +445,11 @@ func (c *Client) removeDeadDevices(ctx context.Context) error {
 	started := time.Now()
 	at := started.Add(-7 * day)
 	id := uuid.Nil
+
 	if previous := c.sweptAt.Load(); previous != nil {
 		at = previous.Add(-time.Hour)
 	}
+
 	for read := batch; read == batch; {
 		args := []any{at, id.String(), batch}
 		err := c.atomically(ctx, "hide dead devices", func(q store.Querier) error {
@@ -430,6 +460,7 @@ func (c *Client) removeDeadDevices(ctx context.Context) error {
 			return err
 		}
 	}
+
 	c.sweptAt.Store(&started)
 	for read := batch; read == batch; {
 		err := c.atomically(ctx, "remove dead devices", func(q store.Querier) error {

@@ -89,6 +89,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 	if err != nil {
 		return page, err
 	}
+
 	sql := tenantUsersSQL
 	args := []any{tenant, after, p.Limit + 1}
 	if p.Search != "" {
@@ -97,6 +98,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 	} else if p.AllTenants {
 		sql = allUsersSQL
 	}
+
 	err = c.read(ctx, "list users", func(q store.Querier) (err error) {
 		page.Items, err = c.readUsers(ctx, q, false, sql, args...)
 		return err
@@ -104,6 +106,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 	if err != nil {
 		return UserPage{}, err
 	}
+
 	if len(page.Items) > p.Limit {
 		last := &page.Items[p.Limit-1]
 		page.Items = page.Items[:p.Limit]
@@ -130,6 +133,7 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 	case p.AllTenants && c.scoped:
 		return "", "", invalid("AllTenants", "must not be set for one tenant's client")
 	}
+
 	tenant = c.tenant
 	if p.Cursor != "" {
 		text, err := base64.RawURLEncoding.DecodeString(p.Cursor)
@@ -138,6 +142,7 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 			return "", "", invalid("Cursor", "must come from a previous page")
 		}
 	}
+
 	return tenant, id, checkText("Search", p.Search, maxSearchBytes)
 }
 
@@ -157,11 +162,13 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 	if keys == nil {
 		return all, nil
 	}
+
 	var n int
 	var k Contact
 	var registered, removed pgtype.Timestamptz
 	var subscription pgtype.Text
 	targets := []any{&n, (*string)(&k.Channel), &k.Address, &k.Device, &k.Dead, &registered, &removed, &subscription}
+
 	return all, c.query(ctx, q, userContactsSQL, append(keys.args(), export), targets, func() error {
 		k.RegisteredAt = registered.Time.UTC()
 		k.RemovedAt = removed.Time.UTC()
@@ -169,6 +176,7 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 		if subscription.Valid {
 			k.Subscription = json.RawMessage(subscription.String)
 		}
+
 		all[n-1].Contacts = append(all[n-1].Contacts, k)
 		return nil
 	})

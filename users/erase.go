@@ -67,6 +67,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 	if c.joined() {
 		return total, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
+
 	var ref string
 	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
 		ref = ""
@@ -76,6 +77,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		if ref == "" {
 			return nil
 		}
+
 		if err := c.disownTokens(ctx, q, ref); err != nil {
 			return err
 		}
@@ -85,26 +87,31 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
 			return err
 		}
+
 		err := c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
 			return []journal.Event{c.restoreEvent(k, journal.RecipientErased, id, ref)}
 		})
 		if err != nil {
 			return err
 		}
+
 		return c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret())
 	})
 	if err != nil {
 		return total, err
 	}
+
 	jobs := notifyq.EraseParams{User: id, Operation: op}
 	if ref == "" {
 		return c.queue.Erase(ctx, jobs)
 	}
+
 	ctx = core.SkipCopies(ctx) // eraseAddresses searches once, for all addresses
 	total, err = c.queue.Erase(ctx, jobs)
 	if err != nil {
 		return total, err
 	}
+
 	if err := c.eraseNotices(ctx, ref); err != nil {
 		return total, err
 	}
@@ -114,6 +121,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 	if total.InFlight > 0 { // a repeat needs the addresses
 		return total, nil
 	}
+
 	return total, c.atomically(ctx, "erase user", func(q store.Querier) error { return c.exec(ctx, q, finishErasureSQL, c.tenant, ref) })
 }
 
@@ -140,24 +148,29 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	if err != nil {
 		return err
 	}
+
 	op.Reason = "address of an erased user" // the caller's may name the user, and only the user's erasure removes that
 	quiet, _ := c.queue.WithWarnings(ctx)   // an address's earlier owners are meant to remain
 	slices.Sort(addresses)
 	addresses = slices.Compact(addresses)
+
 	for _, address := range addresses {
 		shared, err := c.isShared(ctx, id, address)
 		var erased notifyq.Erased
 		if err == nil && !shared {
 			erased, err = c.queue.Erase(quiet, notifyq.EraseParams{Recipient: address, Operation: op})
 		}
+
 		total.Cancelled = total.Cancelled + erased.Cancelled
 		total.Erased = total.Erased + erased.Erased
 		total.InFlight = max(total.InFlight, erased.InFlight) // the user's own are counted again by their address
+
 		// A national number is refused if it matches several countries, so it is shared too.
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
 			return err
 		}
 	}
+
 	if store.ReplayedAt(ctx).IsZero() {
 		total.Warning = c.core.WarnOfCopies(ctx, &c.tenant, id, addresses)
 	}
@@ -176,6 +189,7 @@ func (c *Client) isShared(ctx context.Context, id, address string) (shared bool,
 	if shared {
 		return true, nil
 	}
+
 	for p := (notifyq.ListParams{Search: address, Limit: 500}); ; {
 		page, err := c.queue.List(replica.OnPrimary(ctx), p)
 		if err != nil {
@@ -184,6 +198,7 @@ func (c *Client) isShared(ctx context.Context, id, address string) (shared bool,
 		if slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
 			return true, nil
 		}
+
 		p.Cursor = page.Next
 		if p.Cursor == "" || len(page.Jobs) == 0 { // without a match, it goes on to scan provider IDs
 			return false, nil

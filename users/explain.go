@@ -132,6 +132,7 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 	if p.Cursor != "" {
 		at = decodeIDs(p.Cursor, 2, 2)
 	}
+
 	switch p.Limit = cmp.Or(p.Limit, 10); {
 	case at == nil:
 		return profile, invalid("Cursor", "must come from a previous page")
@@ -140,15 +141,18 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 	case c.joined():
 		return profile, invalid("tx", "cannot be used to explain a user")
 	}
+
 	var rows []*history
 	err = c.read(ctx, "explain user", func(q store.Querier) (err error) {
 		profile.User, err = c.readSummary(ctx, q, id, false)
 		if err != nil {
 			return err
 		}
+
 		if err := c.readConsent(ctx, q, &profile); err != nil {
 			return err
 		}
+
 		if p.Cursor == "" {
 			later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(&profile.User), noticeID(time.Now()), p.Limit/3)
 			if err != nil {
@@ -157,12 +161,15 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 			start := append(later, uuid.Max)[0]
 			at = []uuid.UUID{start, start}
 		}
+
 		rows, err = c.readPage(ctx, q, &profile.User, at[0], at[1], p.Limit+1)
 		return err
 	})
+
 	if len(rows) > p.Limit {
 		rows, profile.NextCursor = rows[:p.Limit], encodeIDs(rows[p.Limit-1].id, at[1])
 	}
+
 	profile.Notices = make([]NoticeRecord, len(rows))
 	for i := 0; i < len(rows) && err == nil; i++ {
 		profile.Notices[i], err = c.explainNotice(ctx, rows[i])
@@ -177,6 +184,7 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 	if err := c.checkID("ID", id); err != nil {
 		return UserSummary{}, err
 	}
+
 	found, err := c.readUsers(ctx, q, export, oneUserSQL, c.tenant, id)
 	if err != nil || len(found) == 0 {
 		return UserSummary{}, cmp.Or(err, notifyq.ErrNotFound)
@@ -191,13 +199,16 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 	if err != nil {
 		return err
 	}
+
 	timing, err := c.readTiming(ctx, q, ref)
 	if err != nil {
 		return err
 	}
+
 	if quiet := timing.QuietHours; quiet != nil && quiet.From != "" {
 		p.QuietHours = quiet.From + " to " + quiet.Until
 	}
+
 	chosen, err := c.loadChoices(ctx, q, ref)
 	p.Preferences = make([]Choice, len(list))
 	p.Blocks = []Block{}
@@ -210,6 +221,7 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 			p.Preferences[i].Frequency = string(ch.Frequency)
 		}
 	}
+
 	for _, k := range contacts {
 		listed := slices.ContainsFunc(p.User.Contacts, func(own Contact) bool { return own.Channel == k.channel && own.Address == k.address })
 		for _, e := range k.entries {
@@ -226,6 +238,7 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 			}
 		}
 	}
+
 	return err
 }
 
@@ -234,21 +247,25 @@ func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) 
 	if p.Essential {
 		return choice{subject: p.subject(), source: "essential"}
 	}
+
 	latest := chosen.latest(p.Category, p.Channel, choice{subject: p.subject(), enabled: true, source: "default"})
 	if p.Enabled || !latest.enabled {
 		return latest
 	}
+
 	for _, k := range contacts {
 		var job store.Claimed
 		job.Tenant = c.tenant
 		job.Channel = string(k.channel)
 		job.Category = p.Category
+
 		for _, e := range k.entries {
 			if !k.past && covers(p.Channel, k.channel) && e.Reason == store.SuppressUnsubscribe && suppression.Blocks(&e, &job, false) {
 				return choice{subject: subject{e.Category, k.channel}, source: fromAddress, sourceAt: e.CreatedAt}
 			}
 		}
 	}
+
 	return latest
 }
 
@@ -321,6 +338,7 @@ func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, 
 		}
 		before = uuid.Max
 	}
+
 	later, err := c.readHistory(ctx, q, u, before, limit-len(rows))
 	return append(rows, slices.DeleteFunc(later, func(h *history) bool { return slices.Compare(h.id[:], start[:]) < 0 })...), err
 }
@@ -329,10 +347,12 @@ func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummar
 	if err := c.showDue(ctx, q, *person.Ref(u)); err != nil {
 		return nil, err
 	}
+
 	var row history
 	var at, retracted pgtype.Timestamptz
 	var channels string
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
+
 	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedSuffix)
@@ -368,6 +388,7 @@ func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, e
 			return NoticeRecord{}, err
 		}
 	}
+
 	for channel, why := range h.channels {
 		switch {
 		case slices.ContainsFunc(h.Outcomes, func(o Outcome) bool { return covers(channel, o.Channel) }):
@@ -386,9 +407,11 @@ func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, e
 			h.item = cmp.Or(h.item, "cancelled")
 		}
 	}
+
 	if o, ok := itemOutcomes[h.item]; ok {
 		h.Outcomes = append(h.Outcomes, Outcome{Channel: Inbox, Status: string(o.status), Code: h.item, Text: o.text})
 	}
+
 	slices.SortStableFunc(h.Outcomes, func(a, b Outcome) int { return cmp.Compare(a.Channel, b.Channel) })
 	return h.NoticeRecord, nil
 }
@@ -399,16 +422,20 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	if err != nil {
 		return Outcome{}, err
 	}
+
 	job := &why.Job
 	cause := why.Causes[0]
+
 	if key := jobtext.CallerKey(job.IdempotencyKey); !job.ErasedAt.IsZero() && key != job.IdempotencyKey && strings.Contains(key, mask.Dots) {
 		h.Key = key // the erased address must stay masked
 	}
+
 	for _, other := range why.Causes {
 		if job.Status == notifyq.StatusSent && string(other.Code) == string(job.DeliveryState) {
 			cause = other
 		}
 	}
+
 	if job.DigestID == uuid.Nil {
 		return Outcome{
 			Channel:   job.Channel,
@@ -420,15 +447,18 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 			Fallback:  job.FallbackFor != uuid.Nil,
 		}, nil
 	}
+
 	o, err := c.explainJob(ctx, h, job.DigestID)
 	o.Text = "It is part of a digest. " + o.Text
 	if err != nil {
 		return o, err
 	}
+
 	digest, err := c.core.Store.RenderState(ctx, c.pool, job.DigestID)
 	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, id) {
 		return c.explainOmitted(ctx, o, id)
 	}
+
 	if digest.Sent && digest.Rendering == nil && h.obsolete.Valid { // 0.4.0 sent it, or its address was erased
 		sent, err := c.queue.Get(ctx, job.DigestID)
 		if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
@@ -438,6 +468,7 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 		}
 		return o, err
 	}
+
 	return o, c.mapError("explain user", err)
 }
 
@@ -456,5 +487,6 @@ func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) 
 		o.Code = "maybe_omitted"
 		o.Text = text + " An earlier attempt may have sent the digest with it."
 	}
+
 	return o, c.mapError("explain user", err)
 }

@@ -34,12 +34,14 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 	if err != nil {
 		return err
 	}
+
 	e := &export{c: c, out: bufio.NewWriter(w), Profile: Profile{User: u}}
 	for _, part := range []func(context.Context) error{e.writeUser, e.writeNotices, e.writeJobs} {
 		if err := part(replica.OnPrimary(ctx)); err != nil {
 			return err
 		}
 	}
+
 	e.start("]}\n")
 	return e.out.Flush()
 }
@@ -52,6 +54,7 @@ func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Ope
 	if c.joined() {
 		return u, invalid("tx", "cannot be used to export a user, because a rollback would remove the audit entry")
 	}
+
 	err = c.atomically(ctx, "export user", func(q store.Querier) (err error) {
 		u, err = c.readSummary(ctx, q, id, true)
 		if err != nil {
@@ -82,6 +85,7 @@ func (e *export) add(element json.Marshaler) error {
 		_, _ = e.out.WriteString(e.separator)
 		_, err = e.out.Write(text)
 	}
+
 	e.separator = ",\n"
 	return err
 }
@@ -92,26 +96,31 @@ func (e *export) writeUser(ctx context.Context) error {
 	stored := []Choice{}
 	shared := []string{}
 	var timing chosenTiming
+
 	err := c.read(ctx, "export user", func(q store.Querier) (err error) {
 		timing, err = c.loadTiming(ctx, q, ref)
 		if err != nil {
 			return err
 		}
+
 		chosen, err := c.loadChoices(ctx, q, ref)
 		for _, ch := range chosen[ref] {
 			if !ch.reset {
 				stored = append(stored, ch.shown())
 			}
 		}
+
 		return cmp.Or(err, c.readConsent(ctx, q, &e.Profile))
 	})
 	if err != nil {
 		return err
 	}
+
 	for _, k := range e.User.Contacts {
 		e.Blocks = slices.DeleteFunc(e.Blocks, func(b Block) bool {
 			return b.Channel == k.Channel && b.Address == k.Address && removedBefore(&k, b.CreatedAt)
 		})
+
 		owners, err := c.List(ctx, ListParams{Search: k.Address, Limit: 2})
 		switch {
 		case err != nil:
@@ -122,6 +131,7 @@ func (e *export) writeUser(ctx context.Context) error {
 			e.contacts = append(e.contacts, k)
 		}
 	}
+
 	head, err := json.Marshal(struct {
 		User        UserSummary `json:"user"`
 		Preferences []Choice    `json:"preferences"`
@@ -130,6 +140,7 @@ func (e *export) writeUser(ctx context.Context) error {
 		Blocks      []Block     `json:"blocks"`
 		Shared      []string    `json:"sharedAddresses"`
 	}{e.User, e.Preferences, stored, timing.stored(), e.Blocks, shared})
+
 	e.start(strings.TrimSuffix(string(head), "}"))
 	return err
 }
@@ -147,6 +158,7 @@ select n.id, json_build_object('idempotencyKey', split_part(n.key, chr(10), 1), 
 func (e *export) writeNotices(ctx context.Context) error {
 	const batch = 500
 	e.start(`,"notices":[`)
+
 	for id := uuid.Max; ; {
 		var page []json.RawMessage // a slow reader must not keep a statement open
 		err := e.c.read(ctx, "export user", func(q store.Querier) error {
@@ -156,6 +168,7 @@ func (e *export) writeNotices(ctx context.Context) error {
 				return nil
 			})
 		})
+
 		for i := 0; i < len(page) && err == nil; i++ {
 			err = e.add(page[i])
 		}
@@ -200,6 +213,7 @@ func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.U
 			return err
 		}
 	}
+
 	return e.writeMatches(ctx, search, func(j *notifyq.Job) bool {
 		onChannel := covers(notifyq.Channel(base), j.Channel)
 		same := ((onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical) ||
@@ -207,6 +221,7 @@ func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.U
 		if !same || j.User != "" || written[j.ID] || removedBefore(k, j.CreatedAt) {
 			return false
 		}
+
 		written[j.ID] = true
 		return true
 	})
@@ -220,6 +235,7 @@ func (e *export) writeMatches(ctx context.Context, p notifyq.ListParams, keep fu
 				err = e.writeJob(ctx, notifyq.ArchivedJob{Job: page.Jobs[i]})
 			}
 		}
+
 		// Without a match, a search goes on to scan provider IDs.
 		p.Cursor = page.Next
 		if err != nil {
@@ -245,11 +261,13 @@ func (e *export) writeJob(ctx context.Context, j notifyq.ArchivedJob) error {
 	if err == nil {
 		j.Reports, err = e.c.queue.Reports(ctx, j.Job.ID)
 	}
+
 	switch {
 	case errors.Is(err, notifyq.ErrNotFound): // retention has just deleted it
 		return nil
 	case err != nil:
 		return err
 	}
+
 	return e.add(j)
 }

@@ -97,9 +97,11 @@ func (f *fanOut) run(ctx context.Context) error {
 	if f.retracted {
 		return nil
 	}
+
 	if f.q.OldSnapshot {
 		f.probeTombstones()
 	}
+
 	err = f.addVersion(ctx)
 	if err == nil && (len(f.fresh) > 0 || f.replaces) { // expand also validates the times
 		err = f.expand(ctx)
@@ -119,6 +121,7 @@ func (f *fanOut) expand(ctx context.Context) error {
 		zone:   f.policyZone,
 		limit:  f.c.queue.PayloadLimit,
 	}
+
 	if err := cmp.Or(f.narrow(), f.checkTimes()); err != nil {
 		return err
 	}
@@ -137,14 +140,17 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.loadQuietPeriods(ctx); err != nil {
 		return err
 	}
+
 	for _, a := range f.fresh {
 		if err := f.plan(a); err != nil {
 			return err
 		}
 	}
+
 	if len(f.fresh) == 0 {
 		return nil
 	}
+
 	return f.store(ctx)
 }
 
@@ -166,18 +172,21 @@ func (f *fanOut) store(ctx context.Context) (err error) {
 		f.deferRecords()
 		err = f.q.Start(ctx)
 	}
+
 	var items int64
 	for _, a := range f.fresh {
 		if a.item != nil {
 			items++
 		}
 	}
+
 	if err == nil {
 		err = f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items)
 	}
 	if err == nil {
 		err = f.schedule(ctx)
 	}
+
 	err = cmp.Or(err, f.q.Flush(ctx)) // there may have been no job
 	if f.raced {                      // a replay is exempt from refusals too
 		return errRaced
@@ -188,6 +197,7 @@ func (f *fanOut) store(ctx context.Context) (err error) {
 	if f.rejected == 0 {
 		return nil
 	}
+
 	return f.recordRefusals(ctx)
 }
 
@@ -208,9 +218,11 @@ func (f *fanOut) recordRefusals(ctx context.Context) error {
 			}
 		}
 	}
+
 	if err := f.c.exec(ctx, f.q, forgetNoticesSQL, rows.args()...); err != nil {
 		return err
 	}
+
 	return f.record(ctx)
 }
 
@@ -264,21 +276,25 @@ func (f *fanOut) load(ctx context.Context) error {
 	var definition string
 	var contacts, preferences []string
 	var secret, earlier, hash []byte
+
 	targets := []any{
 		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.policyZone, &f.inboxCap, &f.paused,
 		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
 	}
+
 	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
 	tombstones := f.n.tombstones()
 	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, tombstones[0][0], tombstones[1], f.n.Group}, targets, func() error {
 		if row.ID == "" {
 			return nil
 		}
+
 		a := row
 		f.chosen[a.ref] = parseChoices(preferences)
 		a.contacts = parseContacts(contacts)
 		a.replayed = earlier != nil
 		f.known[a.ID] = &a
+
 		a.hash = f.sensitiveHash(secret)
 		if !a.replayed {
 			f.fresh = append(f.fresh, &a)
@@ -287,6 +303,7 @@ func (f *fanOut) load(ctx context.Context) error {
 		}
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return err
@@ -301,6 +318,7 @@ func (f *fanOut) load(ctx context.Context) error {
 	default: // a repeat after the category was deleted
 		f.fresh = nil
 	}
+
 	return nil
 }
 
@@ -312,9 +330,11 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 			refs = append(refs, a.ref)
 		}
 	}
+
 	if f.essential || refs == nil {
 		return nil
 	}
+
 	chosen, err := f.c.loadChoices(ctx, f.q, refs...)
 	maps.Copy(f.chosen, chosen)
 	return err
@@ -325,12 +345,14 @@ func (f *fanOut) narrow() error {
 	if f.n.Channels == nil {
 		return nil
 	}
+
 	used := f.category.channelNames()
 	for i, channel := range f.n.Channels {
 		if f.category.via(channel) == nil && len(covered(channel, used)) == 0 {
 			return invalid(fmt.Sprintf("Channels[%d]", i), fmt.Sprintf("must be one of the category's channels, %v", used))
 		}
 	}
+
 	for _, a := range f.fresh {
 		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool { return !f.n.reaches(c.channel) })
 	}
@@ -355,10 +377,12 @@ func (f *fanOut) plan(a *addressee) (err error) {
 	a.createdAt = f.now
 	a.dueAt = f.now
 	a.channels = map[notifyq.Channel]skip{}
+
 	a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone)
 	if !a.sendAt.After(f.now) {
 		a.sendAt = time.Time{}
 	}
+
 	for i := range f.category.Via {
 		if via := &f.category.Via[i]; via.Channel != Inbox {
 			a.channels[via.Channel] = f.planJobs(a, via)
@@ -366,6 +390,7 @@ func (f *fanOut) plan(a *addressee) (err error) {
 			a.channels[Inbox], err = f.planItem(a, via)
 		}
 	}
+
 	for via, channel := range f.category.channels() {
 		_, planned := a.channels[via.Fallback]
 		stoppedFallback := via.Fallback != "" && f.n.uses(via.Fallback) && !planned // only its primary has the reason
@@ -373,6 +398,7 @@ func (f *fanOut) plan(a *addressee) (err error) {
 			a.channels[channel] = skipNotSelected
 		}
 	}
+
 	if a.item != nil && f.avoids(store.CapInboxItems) {
 		f.dropItem(a)
 	}
@@ -429,6 +455,7 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 		if a.createdAt.After(f.now) || f.paused {
 			shown, scheduled = "", shown
 		}
+
 		channels, _ := json.Marshal(a.channels) // strings cannot fail
 		key := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedSuffix, crc32.ChecksumIEEE(channels))
 		group := ""
@@ -439,21 +466,25 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 			hash = hex.EncodeToString(a.hash)
 			lost[a.ref.String()] = a
 		}
+
 		rows.add(key, group, a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
 			shown, scheduled, hash, string(channels), f.itemExpiry(a))
 	}
+
 	f.fresh = slices.DeleteFunc(f.fresh, (*addressee).getsNothing)
 	f.q.Defer(f.c.qualify(recordNoticesSQL), rows.args(f.c.tenant, f.n.Category, f.fingerprint), func(stored pgx.Rows) error {
 		refs, err := pgx.CollectRows(stored, pgx.RowTo[string])
 		for _, ref := range refs {
 			delete(lost, ref)
 		}
+
 		f.raced = err == nil && len(lost) > 0
 		if f.raced && !f.contended {
 			return errRaced
 		}
 		return err
 	})
+
 	return lost
 }
 
@@ -467,11 +498,13 @@ func (f *fanOut) record(ctx context.Context) error {
 	if !f.raced {
 		return nil
 	}
+
 	f.raced = false
 	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {
 		a.replayed = lost[a.ref.String()] != nil
 		return a.replayed
 	})
+
 	var ref string
 	var earlier, hash []byte
 	err = c.query(ctx, f.q, earlierNoticesSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key}, []any{&ref, &earlier, &hash}, func() error {
@@ -500,8 +533,10 @@ func (f *fanOut) result(ctx context.Context) Result {
 		case !a.reached:
 			r.Unreached = append(r.Unreached, id)
 		}
+
 		listed[id] = true
 	}
+
 	for i, g := range f.payloads.warnings {
 		if i < maxGaps {
 			core.WarningsOf(ctx).Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
@@ -510,6 +545,7 @@ func (f *fanOut) result(ctx context.Context) Result {
 		}
 		f.c.core.Log.WarnContext(ctx, "notice.incomplete", "tenant", f.c.tenant, "category", f.n.Category, "channel", g.channel, "reason", g.reason)
 	}
+
 	if unknown > 0 || f.rejected > 0 {
 		f.c.core.Log.WarnContext(ctx, "notice.unreached", "tenant", f.c.tenant, "category", f.n.Category, "unknownUsers", unknown,
 			"invalidContacts", f.rejected)

@@ -37,9 +37,11 @@ func parseDigestTime(text string) (at digestTime, ok bool) {
 		name = time.Monday.String()
 		clock = text
 	}
+
 	for at.day <= time.Saturday && !strings.EqualFold(name, at.day.String()) {
 		at.day++
 	}
+
 	at.minute = policy.MinuteOfDay(clock)
 	return at, at.day <= time.Saturday && at.minute >= 0 && at.minute < policy.MinutesPerDay
 }
@@ -79,12 +81,14 @@ func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
 	if !offers || len(f.fresh) == 0 || f.essential || f.n.Sensitive || f.n.Priority == notifyq.PriorityHigh {
 		return nil
 	}
+
 	var users columns
 	contacts := 0
 	for _, a := range f.fresh {
 		users.add(f.c.tenant, a.ref.String())
 		contacts += len(a.contacts)
 	}
+
 	timings, err := f.c.loadTimings(ctx, f.q, f.n.Category, users)
 	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {
 		return !slices.ContainsFunc(f.category.Via, func(v Via) bool { return t.frequency(f.n.Category, v.Channel) != Immediately })
@@ -95,10 +99,12 @@ func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
 	if len(timings) == 0 {
 		return nil
 	}
+
 	f.digests = chosenDigests{timings: timings, joins: map[shapeKey]bool{}}
 	if _, f.digests.advanced, err = f.c.core.Store.Advanced(ctx, f.q); err != nil {
 		return err
 	}
+
 	f.digests.room, err = f.roomForItems(ctx, contacts)
 	return err
 }
@@ -108,6 +114,7 @@ func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
 	if f.c.tenant == "" {
 		return math.MaxInt, nil
 	}
+
 	limits, err := f.c.core.Store.TenantLimits(ctx, f.q, f.c.tenant)
 	if err != nil {
 		return math.MaxInt, err
@@ -115,11 +122,13 @@ func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
 	if limits.Backlog == 0 {
 		return math.MaxInt, nil
 	}
+
 	found, err := f.c.core.Store.SchedulingLimits(ctx, f.q, []string{f.c.tenant}, min(limits.Backlog/2+wanted, limits.Backlog))
 	l := found[f.c.tenant]
 	if l == nil {
 		return math.MaxInt, err
 	}
+
 	return l.Room - l.Reserve - (limits.Backlog-l.Reserve+1)/2, err
 }
 
@@ -134,6 +143,7 @@ func (f *fanOut) loadQuietPeriods(ctx context.Context) error {
 	if f.digests.timings == nil || (f.expireAfter == 0 && f.n.ExpiresAt.IsZero()) {
 		return nil
 	}
+
 	var periods string
 	return f.c.query(ctx, f.q, quietPeriodsSQL, []any{f.c.tenant, f.n.Category}, []any{&periods}, func() error {
 		_ = json.Unmarshal([]byte(periods), &f.digests.quiet) // a malformed policy holds its jobs, but refuses none
@@ -150,11 +160,13 @@ func (d *chosenDigests) opening(j *plannedJob, end time.Time) time.Time {
 			periods = append(periods, p)
 		}
 	}
+
 	if j.via.OfferQuietHours {
 		if both, ok := policy.Opening(append(periods, policy.Daily(d.timings[j.to.ref].quiet)), "", end); ok {
 			return both
 		}
 	}
+
 	opening, _ := policy.Opening(periods, "", end)
 	return opening
 }
@@ -171,12 +183,14 @@ func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
 	if frequency == Immediately || !offered || !f.canJoin(j) {
 		return 0
 	}
+
 	local := due.Add(d.advanced).In(zoneOf(cmp.Or(a.TimeZone, f.policyZone)))
 	end := at.next(frequency, local)
 	expiry := a.expiresAt
 	if f.expireAfter > 0 {
 		expiry = due.Add(f.expireAfter)
 	}
+
 	if !expiry.IsZero() && expiry.Sub(due) < d.opening(j, end).Sub(local)+sendingTime {
 		return 0
 	}
@@ -184,6 +198,7 @@ func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
 		f.payloads.warn(j.contact.channel, "some jobs do not wait for their users' digests, because the tenant's backlog is half full")
 		return 0
 	}
+
 	d.room--
 	return end.Sub(local)
 }

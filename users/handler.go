@@ -40,10 +40,12 @@ func (cfg *Config) checkHandler() (err error) {
 			return invalid("URL", err.Error())
 		}
 	}
+
 	cfg.Origins = slices.Clone(cfg.Origins)
 	if len(cfg.Origins) > maxOrigins {
 		return tooMany("Origins", maxOrigins)
 	}
+
 	for i, origin := range cfg.Origins {
 		u, err := url.Parse(origin)
 		valid := err == nil && u.Host != "" && origin == u.Scheme+"://"+strings.ToLower(u.Host) && !strings.Contains(origin, "*")
@@ -92,6 +94,7 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 	base := *c
 	base.tx = nil
 	base.sqlTx = nil
+
 	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
 	size := int64(c.pool.Config().MaxConns)
 	h := &handler{
@@ -100,6 +103,7 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 		links:  semaphore.NewWeighted(max(size/4, 1)),
 		memory: quota.New(httpserver.OwnMemoryBytes),
 	}
+
 	routes := map[string]http.HandlerFunc{
 		"GET /me/inbox.js":      serveComponent,
 		"GET /me/inbox/view":    h.withToken(h.componentView),
@@ -116,6 +120,7 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 			h.withToken(h.stream)(w, r)
 		},
 	}
+
 	for _, path := range []string{"/me/inbox", "/me/inbox/mark", "/me/inbox/view", "/me/stream", "/me/preferences", "/me/timing"} {
 		routes["OPTIONS "+path] = h.preflight
 	}
@@ -155,10 +160,12 @@ var (
 func limited(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+
 	if limit.Acquire(ctx, 1) != nil {
 		return errOverloaded
 	}
 	defer limit.Release(1)
+
 	return do(ctx)
 }
 
@@ -197,13 +204,16 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+
 		cr, ok := parseCredential(kindToken, token)
 		if !ok || !strings.EqualFold(scheme, "Bearer") || !time.Now().Before(cr.expiry()) {
 			h.fail(w, r, errUnauthorized)
 			return
 		}
+
 		s, err := h.authenticate(r.Context(), h.tokens, cr)
 		defer s.memory.Release()
+
 		s.expiry = cr.expiry()
 		if err == nil {
 			err = serve(w, r, s)
@@ -221,6 +231,7 @@ func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 	if origin == "" || (!slices.Contains(h.c.cfg.Origins, origin) && !slices.Contains(h.c.cfg.Origins, "*")) {
 		return false
 	}
+
 	w.Header().Set("Access-Control-Allow-Origin", origin)
 	w.Header().Set("Access-Control-Expose-Headers", "Retry-After")
 	return true
@@ -231,7 +242,9 @@ func (h *handler) preflight(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, &refusal{http.StatusForbidden, "cross_origin", "The request's origin is not one of the configured origins."})
 		return
 	}
+
 	w.Header().Set("Access-Control-Allow-Methods", "GET, POST, PATCH")
+
 	// HTTP clients and tracers add their own headers. The wildcard covers all but Authorization.
 	w.Header().Set("Access-Control-Allow-Headers", "Authorization, Content-Type, Last-Event-ID, *")
 	w.Header().Set("Access-Control-Max-Age", "7200")
@@ -243,6 +256,7 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		w.WriteHeader(httpserver.StatusClientGone)
 		return
 	}
+
 	p := h.problem(r.Context(), err)
 	switch p.Status {
 	case http.StatusUnauthorized:
@@ -250,6 +264,7 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "5")
 	}
+
 	httpserver.WriteProblem(w, r, p)
 }
 
@@ -263,12 +278,14 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 	case errors.Is(err, quota.ErrFull):
 		err = errOverloaded
 	}
+
 	if body, ok := errors.AsType[*httpserver.BodyError](err); ok {
 		return httpserver.Problem{Status: body.Status, Code: body.Code, Detail: body.Detail}
 	}
 	if known, ok := errors.AsType[*refusal](err); ok {
 		return httpserver.Problem{Status: known.status, Code: known.code, Detail: known.detail}
 	}
+
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		rules := []httpserver.FieldError{{Field: jsonName(broken.Field), Rule: broken.Rule}}
 		return httpserver.Problem{
@@ -278,9 +295,11 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 			Errors: rules,
 		}
 	}
+
 	if ctx.Err() == nil {
 		h.c.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
+
 	code := store.Code(err)
 	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) || (code != "" && store.IsTransientState(code)) || (code == "" && !store.IsMismatch(err)) {
 		return httpserver.Problem{
@@ -289,6 +308,7 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 			Detail: "The database is unavailable. Try again.",
 		}
 	}
+
 	return httpserver.Problem{
 		Status: http.StatusInternalServerError,
 		Code:   httpserver.CodeInternal,
@@ -337,6 +357,7 @@ func decodeObject(prefix string, object []byte, members []member) error {
 	if bytes.TrimSpace(object)[0] != '{' {
 		return invalid(field, "must be an object")
 	}
+
 	for name, value := range strictjson.Members(object) {
 		i := slices.IndexFunc(members, func(m member) bool { return m.name == name })
 		if i < 0 {
@@ -346,6 +367,7 @@ func decodeObject(prefix string, object []byte, members []member) error {
 			}
 			return invalid(field, "must have only these members: "+strings.Join(names, ", "))
 		}
+
 		switch m := members[i]; {
 		case m.into == nil:
 		case m.most > 0 && strictjson.LongerThan(value, m.most):
@@ -354,6 +376,7 @@ func decodeObject(prefix string, object []byte, members []member) error {
 			return invalid(prefix+m.name, m.rule)
 		}
 	}
+
 	return nil
 }
 
@@ -372,6 +395,7 @@ func respond[T any](h *handler, w http.ResponseWriter, r *http.Request, s sessio
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = response.WriteTo(w) // fails only if the client has disconnected
 	}
+
 	return err
 }
 
@@ -380,6 +404,7 @@ func inboxParams(rawQuery string) (p InboxParams, err error) {
 	if err != nil {
 		return p, invalid("query", "must be a valid query string")
 	}
+
 	for name, values := range query {
 		switch value := values[0]; {
 		case !slices.Contains([]string{"cursor", "limit", "unread", "archived", "key", "group", "category"}, name):
@@ -399,6 +424,7 @@ func inboxParams(rawQuery string) (p InboxParams, err error) {
 			return p, invalid(name, "must not be empty")
 		}
 	}
+
 	p.Cursor = query.Get("cursor")
 	p.Unread = query.Get("unread") == "true"
 	p.Archived = query.Get("archived") == "true"
@@ -426,6 +452,7 @@ func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error
 	if err := cmp.Or(err, h.checkHidden(p.Key, p.Group)); err != nil {
 		return err
 	}
+
 	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (InboxPage, error) {
 		page, err := s.c.Inbox(ctx, s.id, p)
 		if !h.c.cfg.ShowKeys {
@@ -442,9 +469,11 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 	if err != nil {
 		return err
 	}
+
 	type marked struct {
 		Changed int `json:"changed"`
 	}
+
 	return respond(h, w, r, s, markTimeout, func(ctx context.Context) (m marked, err error) {
 		var state State
 		var selection Selection
@@ -454,6 +483,7 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 			member{name: "key", into: &selection.Key, rule: "must be a string"},
 			member{name: "group", into: &selection.Group, rule: "must be a string"},
 			member{name: "category", into: &selection.Category, rule: "must be a string"})
+
 		err = cmp.Or(err, h.checkHidden(selection.Key, selection.Group))
 		if err == nil {
 			m.Changed, err = s.c.Mark(ctx, s.id, state, selection)
@@ -478,6 +508,7 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 	if err != nil {
 		return err
 	}
+
 	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (preferenceList, error) {
 		changes, err := decodeChanges(body)
 		if err != nil {
@@ -493,6 +524,7 @@ func decodeChanges(body []byte) ([]Preference, error) {
 	if err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", most: maxPreferences}); err != nil {
 		return nil, err
 	}
+
 	changes := make([]Preference, len(objects))
 	for i, object := range objects {
 		var enabled *bool
@@ -513,8 +545,10 @@ func decodeChanges(body []byte) ([]Preference, error) {
 		if err != nil || enabled == nil {
 			return nil, cmp.Or(err, invalid(prefix+"enabled", "is required"))
 		}
+
 		changes[i].Enabled = *enabled
 	}
+
 	return changes, nil
 }
 
@@ -527,6 +561,7 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, s session) e
 	if err != nil {
 		return err
 	}
+
 	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (Timing, error) {
 		change, err := decodeTiming(body)
 		if err != nil {
@@ -542,6 +577,7 @@ func decodeTiming(body []byte) (change Timing, err error) {
 	err = decodeBody(body, member{name: "frequencies", into: &objects, rule: "must be an array", most: maxFrequencies},
 		member{name: "quietHours", into: &quiet, rule: "must be an object"})
 	change.Frequencies = make([]FrequencyChoice, len(objects))
+
 	for i := 0; i < len(objects) && err == nil; i++ {
 		ch := &change.Frequencies[i]
 		err = decodeObject(fmt.Sprintf("frequencies[%d].", i), objects[i], []member{
@@ -557,6 +593,7 @@ func decodeTiming(body []byte) (change Timing, err error) {
 	if quiet == nil {
 		return change, nil
 	}
+
 	change.QuietHours = &QuietHours{}
 	return change, decodeObject("quietHours.", *quiet, []member{
 		{name: "from", into: &change.QuietHours.From, rule: "must be a string"},

@@ -39,13 +39,16 @@ type Item struct {
 	Body      string    `json:"body"`
 	URL       string    `json:"url"`
 	CreatedAt time.Time `json:"createdAt"`
+
 	// An archived item is also read, and a read item is also seen.
 	Seen     bool `json:"seen"`
 	Read     bool `json:"read"`
 	Archived bool `json:"archived"`
+
 	// Key and Group are those of the notice. Browsers see them only with Config.ShowKeys.
 	Key   string `json:"key,omitempty"`
 	Group string `json:"group,omitempty"`
+
 	// Data is the member "data" of Notice.Extra[Inbox], or of the template's part "json". It is never Notice.Data.
 	Data ItemData `json:"data,omitempty"`
 }
@@ -68,10 +71,13 @@ func (d *ItemData) UnmarshalJSON(value []byte) error {
 type InboxParams struct {
 	// Unread selects only unread items, and Archived only archived ones. At most one may be set.
 	Unread, Archived bool
+
 	// Limit is at most 100.
 	Limit int
+
 	// Cursor is the NextCursor of the previous page.
 	Cursor string
+
 	// Key, Group or Category selects only the items that have it. At most one may be set.
 	Key, Group, Category string
 }
@@ -79,11 +85,14 @@ type InboxParams struct {
 // InboxPage is a page of items, newest first.
 type InboxPage struct {
 	Items []Item `json:"items"`
+
 	// NextCursor is empty on the last page.
 	NextCursor string `json:"nextCursor,omitempty"`
+
 	// Unread and Unseen count the whole inbox, but stop at 100.
 	Unread int `json:"unread"`
 	Unseen int `json:"unseen"`
+
 	// UpTo stands for the inbox as it was when the page was read; see [Selection]. It is set only on the first page, and not
 	// for archived items or with a key, group or category.
 	UpTo string `json:"upTo,omitempty"`
@@ -104,10 +113,12 @@ const (
 type Selection struct {
 	// IDs has at most 1,000 entries.
 	IDs []uuid.UUID
+
 	// UpTo is the InboxPage.UpTo of the page that the user saw. It selects the items on all pages of that list, except those
 	// that have arrived since. An item whose transaction commits after the page was read counts as arriving later, unless it is
 	// older than 100 unread ones.
 	UpTo string
+
 	// Key, Group or Category selects all items that have it.
 	Key, Group, Category string
 }
@@ -170,6 +181,7 @@ func (c *Client) newFilter(key, group, category string) (filter, error) {
 	case category != "":
 		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, checkCategoryName("Category", category)
 	}
+
 	return filter{listSQL: inboxSQL}, nil
 }
 
@@ -184,6 +196,7 @@ func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
 		}
 		before = ids[0]
 	}
+
 	switch p.Limit = cmp.Or(p.Limit, 20); {
 	case p.Limit < 1 || p.Limit > maxPageItems:
 		return nil, before, invalid("Limit", "must be between 1 and 100")
@@ -194,6 +207,7 @@ func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
 	case p.Archived:
 		states = []int16{stateArchived}
 	}
+
 	return states, before, nil
 }
 
@@ -206,22 +220,26 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 	if err != nil {
 		return InboxPage{}, err
 	}
+
 	only, err := c.newFilter(p.Key, p.Group, p.Category)
 	if err != nil {
 		return InboxPage{}, err
 	}
+
 	page := InboxPage{Items: []Item{}}
 	var unread []uuid.UUID
 	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, u signer) error {
 		if err := c.showDue(ctx, q, u.ref); err != nil {
 			return err
 		}
+
 		var item Item
 		var listed bool
 		var data string
 		var state int16
 		var created pgtype.Timestamptz
 		targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL, &item.Key, &item.Group, &data}
+
 		return c.query(ctx, q, only.listSQL, append([]any{u.ref, states, before, p.Limit + 1}, only.args...), targets, func() error {
 			if listed {
 				item.CreatedAt = created.Time.UTC()
@@ -232,6 +250,7 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 				page.Items = append(page.Items, item)
 				return nil
 			}
+
 			unread = append(unread, item.ID)
 			if state == stateUnseen {
 				page.Unseen++
@@ -242,12 +261,15 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 	if err != nil {
 		return InboxPage{}, err
 	}
+
 	slices.SortFunc(page.Items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
 	slices.SortFunc(unread, newestFirst)
+
 	page.Unread = min(len(unread), maxCount)
 	if len(page.Items) > p.Limit {
 		page.Items, page.NextCursor = page.Items[:p.Limit], encodeIDs(page.Items[p.Limit-1].ID)
 	}
+
 	if p.Cursor == "" && !p.Archived && only.args == nil {
 		var newest uuid.UUID // bounds the read items
 		if len(page.Items) > 0 && !p.Unread {
@@ -274,10 +296,12 @@ func decodeIDs(text string, least, most int) (ids []uuid.UUID) {
 	if len(text) > base64.RawURLEncoding.EncodedLen(most*size) {
 		return nil
 	}
+
 	raw, err := base64.RawURLEncoding.DecodeString(text)
 	if err != nil || len(raw) < least*size || len(raw)%size != 0 {
 		return nil
 	}
+
 	for id := range slices.Chunk(raw, size) {
 		ids = append(ids, uuid.UUID(id))
 	}
@@ -300,6 +324,7 @@ type marking struct {
 	to   int16
 	from []int16
 	ids  []uuid.UUID
+
 	// All unread items up to unreadUpTo are included, and all read items up to readUpTo.
 	unreadUpTo, readUpTo uuid.UUID
 }
@@ -323,6 +348,7 @@ func newMarking(state State, s Selection) (m marking, err error) {
 	default:
 		return m, invalid("State", "must be seen, read, unread or archived")
 	}
+
 	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
 	filtered := s.Key+s.Group+s.Category != ""
 	switch m.ids = s.IDs; {
@@ -339,6 +365,7 @@ func newMarking(state State, s Selection) (m marking, err error) {
 	case state == Unread:
 		return m, invalid("UpTo", "cannot mark items as unread")
 	}
+
 	m.ids = listed[1:]
 	if len(m.ids) == maxCount {
 		m.unreadUpTo = m.ids[maxCount-1]
@@ -357,6 +384,7 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 	if err := cmp.Or(c.checkID("ID", id), err, badFilter); err != nil {
 		return 0, err
 	}
+
 	err = c.atomically(ctx, "mark items", func(q store.Querier) error {
 		changed = 0
 		ref, err := c.lockUser(ctx, q, id)
@@ -366,6 +394,7 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 				m.ids, err = c.ids(ctx, q, only.findSQL, append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)...)
 			}
 		}
+
 		mark := func(needed bool, sql string, args ...any) {
 			var n int
 			if needed && err == nil {
@@ -373,6 +402,7 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 			}
 			changed += n
 		}
+
 		mark(len(m.ids) > 0, markIDsSQL, m.from, uuid.UUIDs(m.ids).Strings())
 		mark(m.unreadUpTo != uuid.Nil, markOlderSQL, m.from, m.unreadUpTo)
 		mark(m.readUpTo != uuid.Nil, markOlderSQL, []int16{stateRead}, m.readUpTo)
@@ -381,5 +411,6 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 	if err != nil {
 		return 0, err
 	}
+
 	return changed, nil
 }

@@ -26,6 +26,7 @@ func (p *payloads) item(u *User) ([]byte, error) {
 	if p.set == nil {
 		return storedItem("Extra[INBOX]", s.extra)
 	}
+
 	item, err := p.renderItem(u)
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
 		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
@@ -57,25 +58,30 @@ func (p *payloads) fit(item []byte) []byte {
 	if len(item) <= size.InboxBytes/maxEscapeBytes || json.Unmarshal(item, &parts) != nil || parts.fit() {
 		return item
 	}
+
 	texts := []*string{&parts.Body, &parts.Title}
 	if len(parts.Title) > len(parts.Body) {
 		slices.Reverse(texts)
 	}
+
 	for _, text := range texts {
 		whole := *text
 		if len(whole) > size.InboxBytes { // bounds the search
 			whole = size.Cut(whole, size.InboxBytes+1, size.Plain, "…")
 		}
+
 		cutTo := func(n int) bool {
 			*text = size.Excerpt(whole, n, size.Plain, "…")
 			return parts.fit()
 		}
+
 		const least = 100 // characters
 		if cutTo(least + sort.Search(size.InboxBytes, func(n int) bool { return !cutTo(least + n + 1) })) {
 			p.warn(Inbox, fmt.Sprintf("the item was shortened, because it must be at most %d bytes", size.InboxBytes))
 			return parts.encode()
 		}
 	}
+
 	return item
 }
 
@@ -100,6 +106,7 @@ func storedItem(field string, item []byte) ([]byte, error) {
 	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
 		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
 	}
+
 	item = parts.encode()
 	broken := size.Check(size.Inbox, item)
 	switch link, err := url.Parse(parts.URL); {
@@ -108,6 +115,7 @@ func storedItem(field string, item []byte) ([]byte, error) {
 	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
 	}
+
 	if parts.Data != "" { // stored as a string, because jsonb would change or refuse some numbers
 		data := quote(string(parts.Data))
 		parts.Data = ItemData(data)

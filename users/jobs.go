@@ -22,6 +22,7 @@ type plannedJob struct {
 	via     *Via
 	contact *contact
 	window  time.Duration // until the digest that the user has chosen, or zero
+
 	// A job with a fallback is stored first, for contacts[0] and fallbacks[0]. The other devices' jobs then join its set.
 	contacts, fallbacks []*contact
 	set                 *fallbackSet
@@ -36,6 +37,7 @@ func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) (jobs []pla
 	if len(contacts) > 0 && len(fallbacks) > 0 {
 		return []plannedJob{{to: a, via: via, contact: contacts[0], contacts: contacts, fallbacks: fallbacks}}
 	}
+
 	for _, to := range slices.Concat(contacts, fallbacks) {
 		jobs = append(jobs, plannedJob{to: a, via: via, contact: to})
 	}
@@ -47,7 +49,9 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	if f.outdated {
 		return skipReplaced
 	}
+
 	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
+
 	// One channel's delay or one user's zone must not make the whole notice invalid.
 	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
 		if a.on(via.Channel) != nil && f.allows(a, via.Channel) {
@@ -55,12 +59,14 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 		}
 		return skipExpired
 	}
+
 	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
 	// needs consent now, because its default is lost if the category changes.
 	decided := (due.Equal(f.now) && via.Digest == 0) || via.OptIn
 	if decided && !f.allows(a, via.Channel) {
 		return f.whyOff(a, via.Channel)
 	}
+
 	contacts := a.on(via.Channel)
 	fallbacks := a.on(via.Fallback)
 	switch {
@@ -74,14 +80,17 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 		fallbacks = nil
 		a.channels[via.Fallback] = a.lacks(via.Fallback)
 	}
+
 	if len(contacts) == 0 {
 		return a.lacks(via.Channel)
 	}
+
 	for _, j := range jobsFor(a, via, contacts, fallbacks) {
 		j.window = f.chosenWindow(&j, due)
 		a.jobs = append(a.jobs, j)
 		a.dueAt = latest(a.dueAt, due.Add(max(via.Digest, j.window)+via.FallbackAfter))
 	}
+
 	return a.lacks(via.Channel)
 }
 
@@ -118,6 +127,7 @@ func (f *fanOut) schedule(ctx context.Context) error {
 	for _, a := range f.fresh {
 		waiting = append(waiting, a.jobs...)
 	}
+
 	if (len(f.fresh) >= minSharers || testmode.Shares(ctx)) && !f.n.Sensitive && !f.avoids(store.CapContentBytes) {
 		ids := map[string]string{} // each locale and channel has the same texts
 		f.payloads.share = func(text string) (_ string, err error) {
@@ -127,6 +137,7 @@ func (f *fanOut) schedule(ctx context.Context) error {
 			return ids[text], err
 		}
 	}
+
 	for len(waiting) > 0 {
 		batch := make([]notifyq.Notification, 0, min(len(waiting), notifyq.MaxBatch))
 		for size := 0; len(batch) < cap(batch) && size < maxBatchBytes; {
@@ -137,10 +148,12 @@ func (f *fanOut) schedule(ctx context.Context) error {
 			batch = append(batch, n)
 			size = size + added
 		}
+
 		results, err := f.c.queue.ScheduleManyTx(ctx, f.q, batch)
 		if err != nil {
 			return err
 		}
+
 		for i := range results {
 			next, err := f.accept(waiting[i], &results[i])
 			if err != nil {
@@ -148,8 +161,10 @@ func (f *fanOut) schedule(ctx context.Context) error {
 			}
 			waiting = append(waiting, next...)
 		}
+
 		waiting = waiting[len(batch):]
 	}
+
 	return f.linkSets(ctx)
 }
 
@@ -169,21 +184,25 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 		Delay:          via.Delay,
 		ExpiresAt:      a.expiresAt, // no TimeZone, which would still apply after the user clears theirs
 	}
+
 	a.numbered++
 	if !a.sendAt.IsZero() {
 		n.SendAt = a.sendAt.Add(via.Delay)
 		n.Delay = 0
 	}
+
 	if j.window > 0 { // everybody's digests are due at the same hour, and must not delay other jobs
 		n.Digest = chosenDigest(j.window)
 		n.Priority = notifyq.PriorityLow
 	} else if via.Digest > 0 && !f.n.Sensitive {
 		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
 	}
+
 	n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest)
 	if err != nil || j.fallbacks == nil {
 		return n, len(n.Payload), err
 	}
+
 	to := j.fallbacks[0]
 	payload, err := f.payloads.of(&a.User, to, nil)
 	n.Fallback = &notifyq.Fallback{
@@ -192,6 +211,7 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 		Recipient: to.address,
 		Payload:   payload,
 	}
+
 	return n, len(n.Payload) + len(payload), err
 }
 
@@ -201,6 +221,7 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 	if s.Err == nil {
 		return f.stored(j, s), nil
 	}
+
 	broken, ok := errors.AsType[*notifyq.InvalidError](s.Err)
 	if !ok {
 		return nil, s.Err
@@ -209,23 +230,28 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 		j.window = 0
 		return []plannedJob{j}, nil
 	}
+
 	field, inFallback := strings.CutPrefix(broken.Field, "Fallback.")
 	refused := j.contact
 	if inFallback {
 		refused = j.fallbacks[0]
 	}
+
 	// The built-in validator names the subscription in the field. An application's validator may only mention it in its text.
 	if field != "Recipient" && (!refused.device || !strings.Contains(field+broken.Rule, "subscription")) {
 		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
 	}
+
 	j.to.refused = append(j.to.refused, refused.channel)
 	f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them") // its rule may quote them
+
 	switch f.rejected++; {
 	case j.fallbacks == nil:
 		return nil, nil
 	case inFallback:
 		return jobsFor(j.to, j.via, j.contacts, j.fallbacks[1:]), nil
 	}
+
 	return jobsFor(j.to, j.via, j.contacts[1:], j.fallbacks), nil
 }
 
@@ -234,24 +260,31 @@ func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob
 	if s.Job.Warning != "" {
 		f.payloads.warn(j.contact.channel, s.Job.Warning)
 	}
+
 	if j.isFallback {
 		f.fallbackIDs, j.set.fallbacks = append(f.fallbackIDs, s.ID), append(j.set.fallbacks, s.ID.String())
 		return nil
 	}
+
 	j.to.reached = true
 	f.jobIDs = append(f.jobIDs, s.ID)
+
 	if j.set != nil {
 		j.set.primaries = append(j.set.primaries, s.ID.String())
 	}
+
 	if j.fallbacks == nil {
 		return nil
 	}
+
 	f.fallbackIDs = append(f.fallbackIDs, s.Job.FallbackID)
 	if len(j.contacts) == 1 && len(j.fallbacks) == 1 {
 		return nil
 	}
+
 	set := &fallbackSet{[]string{s.ID.String()}, []string{s.Job.FallbackID.String()}}
 	f.sets = append(f.sets, set)
+
 	for i, to := range slices.Concat(j.contacts[1:], j.fallbacks[1:]) {
 		others = append(others, plannedJob{
 			to:         j.to,
@@ -285,9 +318,11 @@ func (f *fanOut) linkSets(ctx context.Context) error {
 	if f.sets == nil {
 		return nil
 	}
+
 	var rows columns
 	for _, s := range f.sets {
 		rows.add("{"+strings.Join(s.primaries, ",")+"}", "{"+strings.Join(s.fallbacks, ",")+"}")
 	}
+
 	return f.c.exec(ctx, f.q, linkSetsSQL, rows.args()...)
 }

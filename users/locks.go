@@ -68,10 +68,12 @@ func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL,
 	if err != nil {
 		return err
 	}
+
 	visible := make(map[uuid.UUID]bool, len(seen))
 	for _, id := range seen {
 		visible[id] = true
 	}
+
 	committed, err := c.committedIDs(ctx, noticesSQL, c.tenant, name)
 	for _, id := range committed {
 		if err == nil && !visible[id] {
@@ -86,6 +88,7 @@ func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL,
 func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids uuid.UUIDs, err error) {
 	brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
+
 	if conn, err := c.pool.Acquire(brief); err == nil {
 		defer conn.Release()
 		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
@@ -94,12 +97,15 @@ func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids
 		})
 		return ids, err
 	}
+
 	own, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
 	if err != nil {
 		return nil, err
 	}
 	defer dbpool.ClosePool(own, time.Second)
+
 	ctx, cancel = context.WithTimeout(ctx, markTimeout) // a pooler may have none either
 	defer cancel()
+
 	return c.ids(ctx, own, sql, args...)
 }

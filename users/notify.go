@@ -38,23 +38,30 @@ type Notice struct {
 	// Key identifies the event, in 1 to 180 bytes. Each user gets it once, so a large audience can share a key across calls.
 	// The idempotency keys of its jobs start with Key and a slash.
 	Key string
+
 	// Category must have been declared in Setup.Categories or with [Client.SetCategory].
 	Category string
+
 	// To has the IDs of up to 1,000 users. Duplicates are ignored.
 	To []string
+
 	// Template has at most 255 bytes, and defaults to Category. Data is a JSON object of at most 60 KiB with its variables.
 	Template string
 	Data     json.RawMessage
+
 	// Extra adds members, such as attachments or a sender, to the payloads of a channel. Without Config.Templates, it holds
 	// each channel's whole payload, and the inbox item's "title", "body" and "url". Its "data" for [Inbox] becomes Item.Data.
 	// An item's title and body are shortened if it would exceed 16 KiB.
 	Extra map[notifyq.Channel]json.RawMessage
+
 	// Channels, unless it is nil, limits the notice to these channels of its category. A fallback is used only if it is listed
 	// too. Users' preferences still apply.
 	Channels []notifyq.Channel
+
 	// DigestKey separates a user's digests, such as one for each discussion. It has at most 180 bytes. A daily or
 	// weekly digest that the user has chosen ignores it, and has the key "notifyq:timing".
 	DigestKey string
+
 	// Local reads the date and clock of SendAt and ExpiresAt in each user's time zone. A user without one gets them unchanged.
 	// A time that daylight saving time repeats is its first occurrence. One that it skips is an hour later on the clock.
 	Local bool
@@ -73,13 +80,17 @@ type Notice struct {
 type Result struct {
 	// Jobs has the IDs of the new jobs, without their fallbacks.
 	Jobs []uuid.UUID
+
 	// Replayed lists the users who were given the notice by an earlier call.
 	Replayed []string
+
 	// Unreached lists the users who got neither a job nor an inbox item: they are unknown, have no contact or have opted out,
 	// or a newer notice has replaced this one. A repeat tries them again.
 	Unreached []string
+
 	// Retracted means that the call stored nothing, because of [Client.Retract].
 	Retracted bool
+
 	// Warning says which channels will fail or were left out, such as a push message that is too long. It also names probable
 	// mistakes. The rest of the notice was stored. The text is meant for display, and covers only this call.
 	Warning string
@@ -114,17 +125,20 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
 		return Result{}, err
 	}
+
 	fingerprint := n.fingerprint()
 	secrets := []byte(nil)
 	if n.Sensitive {
 		sum := sha256.Sum256(n.appendContents(nil))
 		secrets = sum[:]
 	}
+
 	f := &fanOut{}
 	attempt := func(u *store.Unit) error {
 		f = &fanOut{c: c, q: u, n: &n, fingerprint: fingerprint, secrets: secrets, contended: f.contended, full: f.full}
 		return f.run(ctx)
 	}
+
 	err := c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
 	for f.adapt(err) {
 		err = c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
@@ -132,14 +146,18 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+
 	if !c.joined() && len(f.jobIDs) > 0 {
 		c.core.Wake(ctx)
 	}
+
 	own, warnings := c.queue.WithWarnings(ctx)
 	result := f.result(own)
+
 	if !f.retracted { // no entry is used then
 		c.warnOfExtra(own, &n, &f.category)
 	}
+
 	c.warnOfDevices(own, f)
 	result.Warning = warnings()
 	if result.Warning != "" {
@@ -154,10 +172,12 @@ func (f *fanOut) adapt(err error) bool {
 		f.contended = true
 		return true
 	}
+
 	reached, ok := errors.AsType[*store.CapError](err)
 	if !ok || !f.canAvoid(reached.Cap) {
 		return false
 	}
+
 	f.full = append(f.full, reached.Cap)
 	return true
 }
@@ -170,12 +190,14 @@ func (c *Client) checkNotice(n *Notice) error {
 	if len(n.Data) == 0 || string(n.Data) == "null" {
 		n.Data = json.RawMessage(`{}`)
 	}
+
 	_, badName := templates.Payload(n.Template, "", nil)
 	err := cmp.Or(checkName("Key", n.Key, maxKeyBytes), checkCategoryName("Category", n.Category), renamed("Template", badName),
 		checkText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkChannels(), n.checkTimes())
 	if n.Group != "" {
 		err = cmp.Or(err, checkName("Group", n.Group, maxGroupBytes))
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -190,6 +212,7 @@ func (c *Client) checkNotice(n *Notice) error {
 	case c.cfg.Templates == nil && n.Template != n.Category:
 		return invalid("Template", needsTemplates)
 	}
+
 	for i, id := range n.To {
 		if err := c.checkID("To", id); err != nil {
 			return renamed(fmt.Sprintf("To[%d]", i), err)
@@ -202,15 +225,18 @@ func (c *Client) checkExtra(n *Notice) error {
 	if len(n.Extra) > maxAddresses {
 		return tooMany("Extra", maxAddresses)
 	}
+
 	for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
 		if err := checkChannel("Extra", string(channel)); err != nil {
 			return err
 		}
+
 		field := fmt.Sprintf("Extra[%s]", channel)
 		limit := c.queue.PayloadLimit(channel)
 		if channel == Inbox { // it may have an email's text, which is then shortened
 			limit = max(limit, c.queue.PayloadLimit(notifyq.ChannelEmail))
 		}
+
 		if err := checkObject(field, n.Extra[channel], limit); err != nil {
 			return err
 		}
@@ -218,6 +244,7 @@ func (c *Client) checkExtra(n *Notice) error {
 			return invalid(field, "must not name a template; use Template and Data")
 		}
 	}
+
 	return nil
 }
 
@@ -228,6 +255,7 @@ func (n *Notice) checkChannels() error {
 	case len(n.Channels) > maxAddresses:
 		return tooMany("Channels", maxAddresses)
 	}
+
 	for i, channel := range n.Channels {
 		if err := checkChannel(fmt.Sprintf("Channels[%d]", i), string(channel)); err != nil {
 			return err
@@ -258,6 +286,7 @@ func (n *Notice) checkTimes() error {
 	case !expiresAt.IsZero() && !expiresAt.After(sendAt):
 		return invalid("ExpiresAt", "must be after the time to send")
 	}
+
 	return nil
 }
 
@@ -277,15 +306,18 @@ func onClockOf(zone *time.Location, t time.Time) time.Time {
 	if t.IsZero() {
 		return t
 	}
+
 	offset := func(t time.Time) time.Duration {
 		_, seconds := t.Zone()
 		return time.Duration(seconds) * time.Second
 	}
+
 	clock := t.UTC().Add(offset(t))
 	before, after := offset(clock.Add(-day).In(zone)), offset(clock.Add(day).In(zone))
 	if offset(clock.Add(-before).In(zone)) != before && offset(clock.Add(-after).In(zone)) == after {
 		return clock.Add(-after)
 	}
+
 	return clock.Add(-before)
 }
 
@@ -301,6 +333,7 @@ func (n *Notice) fingerprint() []byte {
 	if !n.Sensitive {
 		text = n.appendContents(text)
 	}
+
 	sum := sha256.Sum256(text)
 	return sum[:16]
 }
@@ -319,6 +352,7 @@ func (f *fanOut) sensitiveHash(secret []byte) []byte {
 	if f.secrets == nil {
 		return nil
 	}
+
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("sensitive notice\n" + f.n.Key + "\n"))
 	mac.Write(f.secrets)

@@ -26,17 +26,22 @@ import (
 // Setup is everything that [Open] connects. Give every process of an application the same Config and Categories.
 type Setup struct {
 	Config Config
+
 	// Client gets a validator in Payloads for each channel that has none: the one in Remote, or else the provider's method
 	// "CheckPayload(json.RawMessage) error", which the built-in providers have. An entry of Payloads or Recipients also applies
 	// to its subchannels, unless they have their own.
 	Client notifyq.ClientConfig
+
 	// Worker has this process's providers. Without any, the process only schedules. Open sets Client and AutoSuppress, and
 	// derives the defaults of Schema, Logger and UnsubscribeURL.
 	Worker notifyq.WorkerConfig
+
 	// Remote lists the channels that other processes serve, each with its provider's validator, such as smtp.Check, or nil.
 	Remote map[notifyq.Channel]func(payload json.RawMessage) error
+
 	// Categories has the declarations by name. Stored categories that it omits are left alone.
 	Categories map[string]Declaration
+
 	// KeepRefusedMailboxes keeps a mailbox off the suppression list when the provider refuses it, for example because an account
 	// can exist before its mailbox. The job still fails. Dead devices, opt-outs and delivery reports still cause suppressions.
 	KeepRefusedMailboxes bool
@@ -47,9 +52,11 @@ type Declaration struct {
 	Title       string
 	Description string
 	Via         []Via
+
 	// Policy is required, because it decides what an unsubscribe stops. Set Essential for messages such as password resets,
 	// or Unsubscribe to add a link. An empty policy does neither.
 	Policy *notifyq.Policy
+
 	// Templates lists the values of Notice.Template that the category uses. It defaults to the category's name.
 	Templates []string
 }
@@ -94,25 +101,31 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a := &App{worker: s.Worker}
 	core.Of(&a.worker).KeepsRefusedMailboxes = s.KeepRefusedMailboxes
+
 	a.Queue, err = notifyq.NewClient(pool, cfg)
 	if err != nil {
 		return nil, within("Client.", err)
 	}
+
 	a.Users, err = New(pool, a.Queue, s.Config)
 	if err != nil {
 		return nil, within("Config.", err)
 	}
+
 	c := a.Users
 	c.channels = channels
 	faults := []error{a.configureWorker()}
 	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
 		faults = append(faults, checkChannel("Remote", string(channel)))
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
 		faults = append(faults, within(fmt.Sprintf("Categories[%s].", name), c.checkDeclaration(name, s.Categories[name])))
 	}
+
 	if err := errors.Join(faults...); err != nil {
 		return nil, err
 	}
@@ -130,18 +143,22 @@ func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, 
 	var badPayloads, badRecipients error
 	cfg.Payloads, badPayloads = forSubchannels("Client.Payloads", cfg.Payloads, channels)
 	cfg.Recipients, badRecipients = forSubchannels("Client.Recipients", cfg.Recipients, channels)
+
 	for _, channel := range channels {
 		if _, own := cfg.Payloads[channel]; own {
 			continue
 		}
+
 		cfg.Payloads[channel] = s.Remote[channel]
 		if s.Remote[channel] == nil {
 			cfg.Payloads[channel] = core.ProviderCheck(validatorOf(s.Worker.Providers[channel]))
 		}
 	}
+
 	if s.Config.Templates != nil {
 		s.Config.Templates.Attach(&cfg)
 	}
+
 	return cfg, errors.Join(badPayloads, badRecipients)
 }
 
@@ -166,6 +183,7 @@ func validatorOf(p notifyq.ProviderConfig) func(json.RawMessage) error {
 		for _, m := range route.Failover {
 			err = cmp.Or(err, declared.CheckPayload(m.Provider, payload))
 		}
+
 		accepts := func(m notifyq.ProviderConfig) bool { return declared.CheckPayload(m.Provider, payload) == nil }
 		if err != nil && slices.ContainsFunc(route.Accounts, accepts) {
 			return nil
@@ -181,14 +199,17 @@ func (a *App) configureWorker() error {
 	w.AutoSuppress = true
 	w.Providers = maps.Clone(w.Providers)
 	w.Schema = cmp.Or(w.Schema, c.core.Store.Schema())
+
 	w.Logger = cmp.Or(w.Logger, c.core.Log)
 	if w.UnsubscribeURL == "" && c.cfg.URL != "" {
 		w.UnsubscribeURL = c.cfg.URL + "/unsubscribe"
 	}
+
 	c.Attach(w)
 	if !a.works() {
 		return nil
 	}
+
 	_, err := notifyq.NewWorker(c.pool, *w) // only to validate, because Run adds its observers first
 	return within("Worker.", err)
 }
@@ -199,12 +220,14 @@ func (c *Client) checkDeclaration(name string, d Declaration) error {
 	if err := c.checkCategory(name, new(d.category())); err != nil {
 		return err
 	}
+
 	var used []notifyq.Channel
 	for i, v := range d.Via {
 		if v.Channel == Inbox {
 			used = append(used, Inbox)
 			continue
 		}
+
 		field := fmt.Sprintf("Via[%d].", i)
 		if err := cmp.Or(checkServed(field+"Channel", v.Channel, c.channels), checkServed(field+"Fallback", v.Fallback, c.channels)); err != nil {
 			return err
@@ -215,8 +238,10 @@ func (c *Client) checkDeclaration(name string, d Declaration) error {
 		if d.Policy != nil && d.Policy.Essential && v.offersTiming() {
 			return invalid("Policy.Essential", "cannot be combined with OfferDigestAt or OfferQuietHours, because essential messages never wait")
 		}
+
 		used = slices.Concat(used, covered(v.Channel, c.channels), covered(v.Fallback, c.channels))
 	}
+
 	return cmp.Or(c.checkPolicy(d.Policy), c.checkFiles(name, d.Templates, used))
 }
 
@@ -227,13 +252,16 @@ func (c *Client) checkPolicy(p *notifyq.Policy) error {
 	case p.Unsubscribe && c.cfg.URL == "":
 		return invalid("Policy.Unsubscribe", "requires Config.URL, to which the links lead")
 	}
+
 	_, err := c.core.Rules(p)
 	for i, l := range p.Limits {
 		err = cmp.Or(err, checkServed(fmt.Sprintf("Limits[%d].Channel", i), l.Channel, c.channels))
 	}
+
 	for i, q := range p.QuietHours {
 		err = cmp.Or(err, checkServed(fmt.Sprintf("QuietHours[%d].Channel", i), q.Channel, c.channels))
 	}
+
 	return within("Policy.", err)
 }
 
@@ -247,6 +275,7 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 	case len(names) == 0:
 		names = []string{category}
 	}
+
 	files := templateaccess.Files(c.cfg.Templates)
 	for _, name := range names {
 		for _, channel := range channels {
@@ -264,10 +293,12 @@ func checkServed(field string, general notifyq.Channel, channels []notifyq.Chann
 	if general == "" || len(covered(general, channels)) > 0 {
 		return nil
 	}
+
 	rule := fmt.Sprintf("names the channel %q, which is in neither Worker.Providers nor Remote", general)
 	if meant := closestChannel(general, channels); meant != "" {
 		rule += fmt.Sprintf("; did you mean %q?", meant)
 	}
+
 	return invalid(field, rule)
 }
 
@@ -358,25 +389,30 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 				cfg.Providers[channel] = instrumented(o, channel, p)
 			}
 		}
+
 		var err error
 		worker, err = notifyq.NewWorker(a.Users.pool, cfg)
 		if err != nil {
 			return err
 		}
 	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	for _, o := range observers {
 		if worker != nil {
 			defer o.AddWorker(worker.Stats)()
 		}
+
 		group.Go(func() error {
 			o.Run(ctx)
 			return nil
 		})
 	}
+
 	if worker != nil {
 		group.Go(func() error { return worker.Run(ctx) })
 	}
+
 	group.Go(func() error { return a.Users.Run(ctx) })
 	return group.Wait()
 }
@@ -386,6 +422,7 @@ func instrumented(o Observer, channel notifyq.Channel, p notifyq.ProviderConfig)
 		p.Provider = o.InstrumentProvider(channel, p.Provider)
 		return p
 	}
+
 	p.Route = new(*p.Route)
 	for _, list := range []*[]notifyq.ProviderConfig{&p.Route.Failover, &p.Route.Accounts} {
 		*list = slices.Clone(*list)

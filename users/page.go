@@ -44,6 +44,7 @@ func (h *handler) page(w http.ResponseWriter, r *http.Request) {
 	if ok {
 		s, err = h.authenticate(r.Context(), h.links, cr)
 	}
+
 	words := h.words(r, "") // a forged link must not reveal the user's language
 	if err == nil {
 		words = h.words(r, s.locale)
@@ -82,6 +83,7 @@ func (v view) size() (size int) {
 
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, linked subject, words locale.Page) (err error) {
 	defer s.memory.Release()
+
 	var body []byte
 	if r.Method == http.MethodPost {
 		body, err = httpserver.ReadBody(w, r, maxBodyBytes, s.memory)
@@ -89,6 +91,7 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, l
 			return err
 		}
 	}
+
 	var v view
 	err = s.run(r.Context(), h.links, requestTimeout, func(ctx context.Context) (err error) {
 		v, err = s.submit(ctx, linked, pageForm(r, body), words)
@@ -100,9 +103,11 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, l
 	if err != nil {
 		return err
 	}
+
 	if name := h.c.cfg.SenderName; name != nil {
 		v.Sender = name(r.Context(), s.tenant)
 	}
+
 	v.write(w, words)
 	return nil
 }
@@ -115,6 +120,7 @@ func pageForm(r *http.Request, body []byte) url.Values {
 	case len(body) == 0 && r.PostForm != nil: // middleware has consumed the form
 		return r.PostForm
 	}
+
 	form, _ := url.ParseQuery(string(body)) // it refuses more than 10,000 fields before it allocates them
 	return form
 }
@@ -125,11 +131,13 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	if err != nil {
 		return view{}, err
 	}
+
 	var changes []Preference
 	var timing Timing
 	action := form.Get("action")
 	status := http.StatusOK
 	source := fromLink
+
 	switch p := findPreference(list, linked); {
 	case form == nil:
 	case action == "save":
@@ -143,6 +151,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	default: // mail clients encode the one-click body in several ways, so every other body unsubscribes
 		changes = []Preference{{Category: p.Category, Channel: p.Channel, Enabled: action == "undo"}}
 	}
+
 	_, mistake := cmp.Or(timing.QuietHours, &QuietHours{}).parse()
 	if mistake == nil && (len(changes) > 0 || !timing.isEmpty()) {
 		list, err = s.save(ctx, source, linked, changes, timing)
@@ -150,6 +159,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 			return view{}, err
 		}
 	}
+
 	v := headline(words, findPreference(list, linked), action)
 	if mistake != nil {
 		v = view{Title: words.Text("page.unsaved.title"), Text: words.Text("quiet.invalid")}
@@ -157,6 +167,7 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 	} else if action == "save" {
 		v = savedHeadline(words, list, changes)
 	}
+
 	offered, err := s.c.timing(ctx, s.id)
 	v.status = status
 	v.Groups = viewGroups(words, list, &offered)
@@ -203,6 +214,7 @@ func formTiming(form url.Values) (change Timing) {
 	for _, value := range form["wasFrequency"] {
 		unchanged[value] = true
 	}
+
 	for _, value := range form["frequency"] {
 		if !unchanged[value] {
 			name, rest, _ := strings.Cut(value, " ")
@@ -214,6 +226,7 @@ func formTiming(form url.Values) (change Timing) {
 			})
 		}
 	}
+
 	entered := QuietHours{From: form.Get("from"), Until: form.Get("until")}
 	edited := entered != QuietHours{From: form.Get("wasFrom"), Until: form.Get("wasUntil")}
 	switch on, wasOn := form.Has("quiet"), form.Has("wasQuiet"); {
@@ -233,6 +246,7 @@ func formChanges(form url.Values) (changes []Preference) {
 		for _, value := range those {
 			unchanged[value] = true
 		}
+
 		for _, value := range these {
 			if name, channel, _ := strings.Cut(value, " "); !unchanged[value] {
 				changes = append(changes, Preference{
@@ -243,6 +257,7 @@ func formChanges(form url.Values) (changes []Preference) {
 			}
 		}
 	}
+
 	differences(form["on"], form["was"], true)
 	differences(form["was"], form["on"], false)
 	return changes
@@ -253,6 +268,7 @@ func headline(words locale.Page, p *Preference, action string) view {
 	if p == nil {
 		return view{Title: words.Text("page.preferences.title")}
 	}
+
 	what := words.Text("name.preference", "category", categoryTitle(words, p), "channel", channelLabel(words, p.Channel))
 	switch {
 	case p.Essential:
@@ -272,6 +288,7 @@ func headline(words locale.Page, p *Preference, action string) view {
 			Action: "unsubscribe",
 		}
 	}
+
 	return view{
 		Title:  words.Text("page.confirm.title", "name", what),
 		Text:   words.Text("page.confirm.text"),
@@ -300,5 +317,6 @@ func errorView(words locale.Page, status int) view {
 	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
 		return view{status: status, Title: words.Text("error.server.title"), Text: words.Text("error.server.text")}
 	}
+
 	return view{status: status, Title: words.Text("error.request.title"), Text: words.Text("error.request.unchanged")}
 }

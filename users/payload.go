@@ -37,12 +37,14 @@ type payloads struct {
 	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
 	// lenient is true if check has passed. A job is then stored even if it cannot be rendered for its user.
-	lenient  bool
+	lenient bool
+
 	missing  []notifyq.Channel // those for which check found no file
 	warnings []gap
 
 	shapes map[shapeKey]shape
 	parts  map[notifyq.Channel]sharedParts
+
 	// render reuses these, because it runs for each inbox item.
 	lastTemplate []byte
 	lastLocale   string
@@ -80,6 +82,7 @@ func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []b
 	if err != nil {
 		return nil, err
 	}
+
 	payload = p.payload(s, u)
 	if to.subscription != "" {
 		payload = strictjson.WithMember(payload, "subscription", []byte(to.subscription))
@@ -101,32 +104,39 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 		p.dropUnserved(category, audience)
 		return nil
 	}
+
 	stems := templateaccess.Files(p.set)[p.notice.Template]
 	if len(audience) == 0 || content.HasReference(p.notice.Data) { // the client's validators expand references
 		return nil
 	}
+
 	for via, channel := range category.channels() {
 		if !p.notice.uses(channel) {
 			continue
 		}
+
 		serving := templateaccess.Serving(stems, string(channel))
 		if len(serving) == 0 {
 			p.missing = append(p.missing, channel)
 		}
+
 		var digest *notifyq.Digest
 		if via.Digest > 0 && !p.notice.Sensitive {
 			digest = &notifyq.Digest{Window: via.Digest}
 		}
+
 		for _, stem := range serving {
 			if channel == Inbox && p.notice.Sensitive {
 				continue
 			}
+
 			p.lenient = true
 			if err := p.worksForSomebody(audience, channel+notifyq.Channel(stem[min(len(channel), len(stem)):]), digest); err != nil {
 				return templateRefusal(err)
 			}
 		}
 	}
+
 	for _, channel := range p.missing {
 		if p.lenient && channel != Inbox { // otherwise the notice is refused
 			p.warn(channel, fmt.Sprintf("the template %q has no file for this channel in the default language, so its jobs wait", p.notice.Template))
@@ -143,15 +153,19 @@ func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Chann
 				continue
 			}
 		}
+
 		rendered, err := p.render(u, channel, digest)
 		if err == nil && channel == Inbox {
 			_, err = storedItem("Template", p.fitRendered(rendered))
 		}
+
 		if err == nil || isTooLong(err) { // try decides, for the channels that are used
 			return nil
 		}
+
 		first = cmp.Or(first, err)
 	}
+
 	return first
 }
 
@@ -163,6 +177,7 @@ func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 	for channel := range p.notice.Extra {
 		spellings[templateaccess.Stem(string(channel))], serves = true, serves || (channel != Inbox && category.via(channel) != nil)
 	}
+
 	for _, a := range audience {
 		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
 			lacking := serves && category.via(c.channel) != nil && p.extra(c.channel) == nil && !spellings[templateaccess.Stem(string(c.channel))]
@@ -182,15 +197,19 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 	if s, ok := p.shapes[key]; ok {
 		return s, nil
 	}
+
 	s.extra = p.extra(channel)
 	if p.set == nil && s.extra == nil {
 		return s, invalid(fmt.Sprintf("Extra[%s]", channel), "is required, because the category has this channel and there are no templates")
 	}
+
 	if p.set != nil {
 		if s.extra == nil {
 			s.extra = []byte(`{}`)
 		}
+
 		s.template = p.template(u, "data", p.notice.Data)
+
 		// The client's validators check references after expanding them.
 		if channel != Inbox && !content.HasReference(s.template) {
 			err = p.try(u, to, s, digest)
@@ -198,6 +217,7 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 	} else if channel != Inbox {
 		p.measure(to, s.extra)
 	}
+
 	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes {
 		var parts sharedParts
 		parts, err = p.sharedParts(channel, s)
@@ -206,9 +226,11 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 			s.template = p.template(u, parts.member, parts.variables)
 		}
 	}
+
 	if p.shapes == nil {
 		p.shapes = map[shapeKey]shape{}
 	}
+
 	p.shapes[key] = s
 	return s, err
 }
@@ -224,10 +246,12 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedPa
 	if parts, ok := p.parts[channel]; ok {
 		return parts, nil
 	}
+
 	parts = sharedParts{extra: s.extra, member: "data"}
 	if s.template != nil {
 		parts.variables = bytes.TrimSpace(p.notice.Data)
 	}
+
 	if !content.HasReference(p.payload(s, &User{})) {
 		// As one string, the variables are shared even if each of them is short. Its escapes count towards the payload's limit.
 		room := maxDataBytes + p.limit(channel) - notifyq.MaxPayloadBytes - len(s.extra)
@@ -235,15 +259,18 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedPa
 			parts.member = "dataJSON"
 			parts.variables = text
 		}
+
 		left := maxShared
 		parts.variables, err = p.shared(parts.variables, &left)
 		if err == nil {
 			parts.extra, err = p.shared(s.extra, &left)
 		}
 	}
+
 	if p.parts == nil {
 		p.parts = map[notifyq.Channel]sharedParts{}
 	}
+
 	p.parts[channel] = parts
 	return parts, err
 }
@@ -254,11 +281,13 @@ func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) er
 	if to.subscription != "" { // it implies limits, whatever the channel's name
 		s.extra = strictjson.WithMember(s.extra, "subscription", []byte(to.subscription))
 	}
+
 	strict := content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name})
 	_, err := p.renderPayload(strict, u, to.channel, digest)
 	if err == nil || !p.lenient || isTooLong(err) {
 		return templateRefusal(err)
 	}
+
 	renders := func(locale string) bool { // a lenient job may be too long
 		_, err := p.renderWith(s.extra, &User{
 			ID:       u.ID,
@@ -268,6 +297,7 @@ func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) er
 		}, to.channel, digest)
 		return err == nil
 	}
+
 	switch reason := ruleOf(err); {
 	case renders(u.Locale):
 		p.warn(to.channel, willFail+reason)
@@ -287,6 +317,7 @@ func (p *payloads) measure(to *contact, payload []byte) {
 	if limits == "" || limits == size.Unlimited {
 		return
 	}
+
 	if broken := size.Check(limits, payload); len(broken) > 0 {
 		p.warn(to.channel, willFail+broken[0].Field+" "+broken[0].Rule)
 	}
@@ -360,6 +391,7 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 	if channel == Inbox {
 		return p.renderInbox(payload, u, false)
 	}
+
 	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
 		Channel:   string(channel),
 		Payload:   payload,
@@ -368,6 +400,7 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 		Sensitive: p.notice.Sensitive,
 		Tenant:    p.tenant,
 	})
+
 	return rendered, renamed("Template", err)
 }
 
@@ -393,10 +426,12 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 		}
 		return storedItem("Template", p.fitRendered(rendered))
 	}
+
 	item, err := try(false)
 	if err == nil || !p.lenient || !slices.Contains(templateaccess.Files(p.set)[p.notice.Template], "inbox") {
 		return item, templateRefusal(err)
 	}
+
 	item, _ = try(true)
 	if item != nil {
 		p.warn(Inbox, "the default language was used: "+ruleOf(err))
@@ -429,6 +464,7 @@ func (c *Client) missingFiles(ctx context.Context) (missing []templateaccess.Mis
 			}
 		}
 	}
+
 	return missing, err
 }
 
@@ -437,10 +473,12 @@ func (p *payloads) extra(channel notifyq.Channel) []byte {
 	if channel == Inbox {
 		return p.inboxExtra()
 	}
+
 	for {
 		if extra, ok := p.notice.Extra[channel]; ok {
 			return bytes.TrimSpace(extra)
 		}
+
 		dot := strings.LastIndexByte(string(channel), '.')
 		if dot < 0 {
 			return nil
@@ -454,6 +492,7 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 	if len(value) < minSharedBytes || *left == 0 {
 		return value, nil
 	}
+
 	switch value[0] {
 	case '"':
 		*left--
@@ -480,6 +519,7 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 		}
 		return slices.Concat([]byte("["), bytes.Join(elements, []byte(",")), []byte("]")), nil
 	}
+
 	return value, nil
 }
 

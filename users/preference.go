@@ -42,18 +42,24 @@ type Preference struct {
 
 	// Title is the category's title, or else its name.
 	Title string `json:"title"`
+
 	// Description is the category's description.
 	Description string `json:"description,omitempty"`
+
 	// Essential means that the category's policy is essential, so it cannot be turned off.
 	Essential bool `json:"essential"`
+
 	// FallbackFor is set if Channel is only the fallback of that channel. Turning off that channel also stops its fallback.
 	FallbackFor notifyq.Channel `json:"fallbackFor,omitempty"`
+
 	// Blocked is the reason of a suppression that stops these notifications, and that opting in does not remove. It is
 	// "unsubscribe" only for an entry that covers every category or every tenant.
 	Blocked notifyq.SuppressionReason `json:"blocked,omitempty"`
+
 	// ChannelOff means that the user has turned off [AllCategories] on Channel. A later opt-in to the category overrides that.
 	// An entry that is sent back with ChannelOff and without Enabled changes nothing.
 	ChannelOff bool `json:"channelOff,omitempty"`
+
 	// CategoryOff means that the user has turned off [AllChannels] of Category. A later opt-in overrides that only for its channel,
 	// until every channel is on. An entry that is sent back with CategoryOff and without Enabled changes nothing.
 	CategoryOff bool `json:"categoryOff,omitempty"`
@@ -113,6 +119,7 @@ func (all choices) latest(name string, channel notifyq.Channel, byDefault choice
 			latest = ch
 		}
 	}
+
 	if off && !whole.at.Before(latest.at) {
 		return whole
 	}
@@ -172,6 +179,7 @@ func parseChoices(lines []string) choices {
 		}
 		return time.Time{}
 	}
+
 	all := make(choices, 0, len(lines))
 	for _, line := range lines {
 		fields := strings.Split(line, "\t")
@@ -181,10 +189,12 @@ func parseChoices(lines []string) choices {
 			reset:   fields[3] == "true",
 			at:      parseTime(fields[4]),
 		})
+
 		if len(fields) > 5 { // concat_ws omits a null
 			all = all.withCategoryOff(fields[0], "", parseTime(fields[5]))
 		}
 	}
+
 	return all
 }
 
@@ -215,15 +225,18 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		tenant  string
 		address string
 	}
+
 	var r row
 	var at, sourceAt, offAt pgtype.Timestamptz
 	var offSource string
 	var past []row
 	var addresses []string
 	all := map[uuid.UUID]choices{}
+
 	targets := []any{
 		&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt, &r.reset, &offAt, &offSource,
 	}
+
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		r.at = at.Time
 		r.sourceAt = sourceAt.Time
@@ -233,6 +246,7 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 			past = append(past, r)
 			addresses = append(addresses, r.address)
 		}
+
 		if offAt.Valid {
 			all[r.ref] = all[r.ref].withCategoryOff(r.category, offSource, offAt.Time)
 		}
@@ -241,6 +255,7 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	if err != nil {
 		return nil, err
 	}
+
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
 	for _, r := range past {
 		for _, e := range entries[r.address] {
@@ -255,6 +270,7 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 			}
 		}
 	}
+
 	return all, err
 }
 
@@ -289,6 +305,7 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	if err != nil {
 		return nil, err
 	}
+
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
 	for i := range all {
 		for _, e := range entries[all[i].canonical] {
@@ -299,6 +316,7 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 			}
 		}
 	}
+
 	return all, err
 }
 
@@ -321,15 +339,18 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 		if k.past || !covers(p.Channel, k.channel) {
 			continue
 		}
+
 		var job store.Claimed
 		job.Tenant = c.tenant
 		job.Channel = string(k.channel)
 		job.Category = p.Category
 		reachable := true
+
 		for _, e := range k.entries {
 			if !suppression.Blocks(&e, &job, p.Essential) {
 				continue
 			}
+
 			reachable = false
 			result.Enabled = result.Enabled && e.Reason != store.SuppressUnsubscribe
 			result.ChannelOff = result.ChannelOff || c.removedByOptIn(&e, "")
@@ -337,10 +358,12 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 				result.Blocked = notifyq.SuppressionReason(e.Reason)
 			}
 		}
+
 		if reachable {
 			return
 		}
 	}
+
 	*p = result
 }
 
@@ -356,6 +379,7 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 	if err != nil {
 		return nil, err
 	}
+
 	list := []Preference{}
 	names := slices.Sorted(maps.Keys(categories))
 	for _, name := range names {
@@ -369,6 +393,7 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 				Channel:     v.Channel,
 				Enabled:     !v.OptIn,
 			})
+
 			if v.Fallback != "" {
 				list = append(list, Preference{
 					Category:    name,
@@ -381,17 +406,20 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 			}
 		}
 	}
+
 	if linked != (subject{}) && findPreference(list, linked) == nil {
 		title := cmp.Or(categories[linked.category].Title, linked.category)
 		list = append(list, Preference{Category: linked.category, Title: title, Channel: linked.channel, Enabled: true})
 		slices.SortStableFunc(list, func(a, b Preference) int { return cmp.Compare(a.Category, b.Category) })
 	}
+
 	var name string
 	essential := map[string]bool{}
 	err = c.query(ctx, q, essentialNamesSQL, []any{append(names, linked.category)}, []any{&name}, func() error {
 		essential[name] = true
 		return nil
 	})
+
 	for i := range list {
 		list[i].Essential = essential[list[i].Category]
 	}
@@ -413,6 +441,7 @@ func (c *Client) applyChoices(ctx context.Context, q store.Querier, ref uuid.UUI
 	if err != nil {
 		return nil, nil, err
 	}
+
 	contacts, err := c.loadSuppressible(ctx, q, ref)
 	for i := range list {
 		p := &list[i]
@@ -468,21 +497,25 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	if len(changes) == 0 || len(changes) > maxPreferences {
 		return nil, invalid("Preferences", fmt.Sprintf("must have 1 to %d entries", maxPreferences))
 	}
+
 	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
 	err = c.atomically(ctx, "set preferences", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
 		}
+
 		if source != fromAPI { // two tabs that each turn off one of the last two channels must see each other
 			if err := c.lock(ctx, q, "preferences "+ref.String()); err != nil {
 				return err
 			}
 		}
+
 		defaults, err := c.defaultPreferences(ctx, q, linked)
 		if err != nil {
 			return err
 		}
+
 		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
 		list = after
 		if err != nil {
@@ -491,6 +524,7 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 		if source == fromAPI {
 			return nil
 		}
+
 		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
 		if err == nil && len(emptied) > 0 {
 			_, list, err = c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
@@ -500,6 +534,7 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	if err != nil {
 		return nil, err
 	}
+
 	return list, nil
 }
 
@@ -511,6 +546,7 @@ func (c *Client) changePreferences(
 	if err != nil {
 		return nil, nil, err
 	}
+
 	wanted, err := checkChanges("", defaults, before, changes)
 	if err != nil {
 		return before, before, err
@@ -518,6 +554,7 @@ func (c *Client) changePreferences(
 	if len(wanted) == 0 {
 		return before, before, nil
 	}
+
 	if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
 		return nil, nil, err
 	}
@@ -530,6 +567,7 @@ func (c *Client) changePreferences(
 	if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
 		return nil, nil, err
 	}
+
 	after, _, err = c.applyChoices(ctx, q, ref, defaults)
 	return before, after, err
 }
@@ -542,15 +580,18 @@ func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before,
 		if change.Enabled || p == nil || !p.Enabled {
 			continue
 		}
+
 		whole := Preference{Category: p.Category, Channel: AllChannels}
 		remains := slices.ContainsFunc(after, func(o Preference) bool { return o.Category == p.Category && o.Enabled && o.FallbackFor == "" })
 		if !remains && !slices.Contains(emptied, whole) {
 			emptied = append(emptied, whole)
 		}
 	}
+
 	if emptied == nil {
 		return nil, nil
 	}
+
 	declared, err := c.categories(ctx, q)
 	return slices.DeleteFunc(emptied, func(p Preference) bool { return declared[p.Category].Via == nil }), err
 }
@@ -575,6 +616,7 @@ func checkChanges(prefix string, defaults, list, changes []Preference) (wanted [
 		case change.Channel == AllChannels:
 			p = &Preference{Category: list[first].Category, Channel: AllChannels, Essential: list[first].Essential}
 		}
+
 		switch {
 		case p == nil || p.Channel != change.Channel:
 			return nil, invalid(field+"Channel", "must be a channel of the category")
@@ -583,17 +625,20 @@ func checkChanges(prefix string, defaults, list, changes []Preference) (wanted [
 		case given[p.subject()]:
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
+
 		given[p.subject()] = true
 		echo := !change.Enabled && !p.Enabled && ((change.ChannelOff && p.ChannelOff) || (change.CategoryOff && p.CategoryOff))
 		if !p.Essential && !echo { // a client that sends back the list has not chosen these
 			wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
 		}
 	}
+
 	wanted = expandCategories(defaults, list, wanted)
 	off := slices.DeleteFunc(slices.Clone(wanted), func(p Preference) bool { return p.Category != "" || p.Enabled })
 	wanted = slices.DeleteFunc(wanted, func(p Preference) bool {
 		return p.Enabled && slices.ContainsFunc(off, func(o Preference) bool { return covers(o.Channel, p.Channel) || covers(p.Channel, o.Channel) })
 	})
+
 	wanted = append(wanted, restoredCategories(list, wanted)...)
 	slices.SortFunc(wanted, func(a, b Preference) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
@@ -608,16 +653,20 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 		if whole.Channel != AllChannels {
 			continue
 		}
+
 		if !whole.Enabled {
 			wanted = slices.DeleteFunc(wanted, func(p Preference) bool { return p.Category == whole.Category })
 		}
+
 		for i, p := range list {
 			if p.Category != whole.Category {
 				continue
 			}
+
 			channelOn := !p.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
 				return o.Category == "" && o.Enabled && covers(o.Channel, p.Channel)
 			})
+
 			if !whole.Enabled || (defaults[i].Enabled && !p.Enabled && channelOn && findPreference(wanted, p.subject()) == nil) {
 				wanted = append(wanted, Preference{
 					Category:    p.Category,
@@ -628,6 +677,7 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 			}
 		}
 	}
+
 	return wanted
 }
 
@@ -638,13 +688,16 @@ func restoredCategories(list, wanted []Preference) (restored []Preference) {
 		if listed := findPreference(list, p.subject()); !p.Enabled || listed == nil || !listed.CategoryOff {
 			continue
 		}
+
 		staysOff := slices.ContainsFunc(list, func(o Preference) bool {
 			return o.Category == p.Category && !cmp.Or(findPreference(wanted, o.subject()), &o).Enabled
 		})
+
 		if !staysOff && !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
 			restored = append(restored, whole)
 		}
 	}
+
 	return restored
 }
 
@@ -679,6 +732,7 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 	if err := c.showDue(ctx, q, ref); err != nil { // items that are already due follow the earlier choice
 		return err
 	}
+
 	var rows columns
 	var turnedOn []string
 	for _, p := range wanted {
@@ -690,11 +744,13 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 			return err
 		}
 	}
+
 	if rows != nil {
 		if err := c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...); err != nil {
 			return err
 		}
 	}
+
 	for _, name := range turnedOn {
 		if err := c.exec(ctx, q, turnCategoryOnSQL, c.tenant, ref, name, "infinity"); err != nil {
 			return err
@@ -721,9 +777,11 @@ func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, ref uuid.UUI
 			}
 		}
 	}
+
 	if err := c.core.Store.ShareOptOuts(ctx, q, addresses, c.tenant, ids); err != nil {
 		return err
 	}
+
 	derived, err := c.core.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
 	for _, e := range derived {
 		for i := range contacts {
@@ -751,19 +809,23 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 		if p.Channel == AllChannels { // its channels have their own entries
 			continue
 		}
+
 		changed := wasEnabled(before, &p) != p.Enabled
 		for _, k := range contacts {
 			if !covers(p.Channel, k.channel) {
 				continue
 			}
+
 			shared := slices.ContainsFunc(k.others, func(e store.Suppression) bool {
 				return e.Channel == string(k.channel) && strings.EqualFold(e.Category, p.Category)
 			})
+
 			announce := changed && !k.device && !k.past && !shared
 			for _, e := range k.entries {
 				if !p.Enabled || e.Channel != string(k.channel) || e.Reason != store.SuppressUnsubscribe {
 					continue
 				}
+
 				if c.lifts(&p, &k, &e) {
 					same := strings.EqualFold(e.Category, p.Category)
 					announce = announce && (!same || e.Address == "") // otherwise the removal has its own event
@@ -772,6 +834,7 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 						Event:             c.core.ReportEvents,
 						Silent:            shared || !same || announce,
 					}
+
 					if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
 						return err
 					}
@@ -779,6 +842,7 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 					announce = false // the address is still unsubscribed
 				}
 			}
+
 			if announce {
 				events[p.Enabled] = append(events[p.Enabled], store.Suppression{
 					Tenant:    c.tenant,
@@ -794,8 +858,10 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 			}
 		}
 	}
+
 	if err := c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, events[false]); err != nil {
 		return err
 	}
+
 	return c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, events[true])
 }

@@ -61,10 +61,12 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	if d.User == "" || d.Sensitive || (!unlessRead && len(d.Items) == 0) { // a sensitive job has no item
 		return nil
 	}
+
 	gone, err := h.obsoleteJobs(ctx, d, unlessRead)
 	if err != nil {
 		return err
 	}
+
 	if len(gone) >= max(len(d.Items), 1) {
 		for o := range maps.Values(gone) {
 			if o.retractedAt.IsZero() {
@@ -73,6 +75,7 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 		}
 		return notifyq.Skip(notifyq.ReasonRetracted)
 	}
+
 	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
 	// compares the content with an attempt that it has accepted, so its refusal loses no message.
 	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
@@ -86,9 +89,11 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 		}
 		return true
 	})
+
 	if len(kept) == len(d.Items) {
 		return nil
 	}
+
 	d.Items = kept
 	d.Payload, err = summaryOf(d)
 	return err
@@ -128,9 +133,11 @@ func (h *hooks) obsoleteJobs(ctx context.Context, d *notifyq.Delivery, unlessRea
 	for _, item := range d.Items {
 		jobs = append(jobs, userJob{item.ID, d.Tenant, d.User})
 	}
+
 	if jobs == nil {
 		jobs = []userJob{{d.Key, d.Tenant, d.User}}
 	}
+
 	found, err := h.inbox.obsolete.Do(ctx, jobs)
 	gone := map[uuid.UUID]obsolete{}
 	for _, j := range jobs {
@@ -138,6 +145,7 @@ func (h *hooks) obsoleteJobs(ctx context.Context, d *notifyq.Delivery, unlessRea
 			gone[j.id] = o
 		}
 	}
+
 	return gone, h.c.mapError(h.inbox.obsolete.Name, err)
 }
 
@@ -150,6 +158,7 @@ func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separ
 			jobs[j.id], ids = j, append(ids, j.id.String())
 		}
 	}
+
 	var id uuid.UUID
 	var key string
 	var notices columns
@@ -157,6 +166,7 @@ func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separ
 		notices.add(id.String(), jobs[id].tenant, jobs[id].user, noticeKeyOf(key))
 		return nil
 	})
+
 	found := map[uuid.UUID]obsolete{}
 	if err == nil && len(notices) > 0 {
 		var read, retracted pgtype.Timestamptz
@@ -165,6 +175,7 @@ func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separ
 			return nil
 		})
 	}
+
 	for _, call := range calls {
 		call.Result = found
 		call.Err = err
@@ -192,6 +203,7 @@ func (h *hooks) withUnread(ctx context.Context, d *notifyq.Delivery) context.Con
 	if d.User == "" {
 		return ctx
 	}
+
 	return content.WithUnread(ctx, sync.OnceValues(func() (int, error) {
 		n, err := h.inbox.unread.Do(ctx, userJob{d.Key, d.Tenant, d.User})
 		return n, h.c.mapError(h.inbox.unread.Name, err)
@@ -204,10 +216,12 @@ func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (refs ma
 	for _, call := range calls {
 		jobs.add(call.Request.id.String(), call.Request.tenant, call.Request.user)
 	}
+
 	var n int
 	var unread pgtype.Int2
 	var ref pgtype.UUID
 	refs = map[*unreadCall]uuid.UUID{}
+
 	return refs, c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&n, &unread, &ref}, func() error {
 		calls[n-1].Result = int(unread.Int16)
 		if !unread.Valid {
@@ -224,6 +238,7 @@ func (c *Client) countUnread(ctx context.Context, calls []*unreadCall) (separate
 	if err == nil && len(refs) > 0 {
 		kept, err = c.keepUnread(ctx, refs)
 	}
+
 	for _, call := range calls {
 		_, counted := refs[call]
 		switch n, ok := kept[call.Request.id]; {
@@ -235,6 +250,7 @@ func (c *Client) countUnread(ctx context.Context, calls []*unreadCall) (separate
 			separate = append(separate, call)
 		}
 	}
+
 	return separate
 }
 
@@ -254,6 +270,7 @@ func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID)
 	if len(counts) == 0 {
 		return nil, nil
 	}
+
 	var id uuid.UUID
 	var n int
 	err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
@@ -272,10 +289,12 @@ func (c *Client) countUnreadAlone(ctx context.Context, call *unreadCall) {
 	if err == nil && len(refs) > 0 {
 		found, err = c.summaries(ctx, []uuid.UUID{refs[call]})
 	}
+
 	if err == nil && len(refs) > 0 {
 		err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
 			return c.query(ctx, q, keepUnreadSQL, []any{call.Request.id, found[refs[call]].Unread}, []any{&call.Result}, nil)
 		})
 	}
+
 	call.Err = err
 }

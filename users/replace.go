@@ -36,9 +36,11 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	if !n.Replace || (len(f.fresh) == 0 && len(f.known) > 0) {
 		return nil
 	}
+
 	if err := c.core.Store.LockGroup(ctx, f.q, f.group()); err != nil {
 		return err
 	}
+
 	group := sha256.Sum256([]byte(n.Group))
 	key := sha256.Sum256([]byte(n.Key))
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
@@ -50,6 +52,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	if len(f.fresh) < len(f.known) { // a user's record may outlast the version
 		return nil
 	}
+
 	due := latest(f.lastDue(), newest.Add(time.Microsecond))
 	err = c.query(ctx, f.q, addVersionSQL, append(version, due), []any{&f.replaces}, nil)
 	f.outdated = f.outdated && !f.replaces
@@ -62,9 +65,11 @@ func (f *fanOut) lastDue() time.Time {
 	for _, via := range f.category.Via {
 		wait = max(wait, via.Delay+via.Digest+via.FallbackAfter)
 	}
+
 	if f.n.Local {
 		wait += 26 * time.Hour // the largest difference between time zones
 	}
+
 	return latest(f.now, f.n.SendAt).Add(wait)
 }
 

@@ -42,12 +42,14 @@ func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id 
 				e.Removed = true
 				e.Channel = string(list[first].Channel)
 			}
+
 			events = append(events, e)
 			if p.CategoryOff && (i == 0 || wanted[i-1].Category != p.Category) { // a later choice about the channel must not replace it
 				e.WholeCategory = true
 				events = append(events, e)
 			}
 		}
+
 		return events
 	})
 }
@@ -76,17 +78,21 @@ returning true`
 func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
 	c := d.ForTenant(e.Tenant)
 	at := e.At.Format(time.RFC3339Nano)
+
 	if e.Type == journal.TimingChanged {
 		return c.replayTiming(ctx, id, e)
 	}
+
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
 		}
+
 		run := func(sql string, args ...any) error {
 			return c.query(ctx, q, sql, append([]any{c.tenant, ref}, args...), []any{&changed}, nil)
 		}
+
 		switch {
 		case e.WholeCategory && e.Removed:
 			return run(turnCategoryOnSQL, e.Category, at)
@@ -98,8 +104,10 @@ func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.E
 		case e.Enabled && e.Category == "":
 			return run(replayChannelOnSQL, e.Channel, at)
 		}
+
 		return run(replayChoiceSQL, e.Category, e.Channel, at, e.Enabled)
 	})
+
 	return changed, err
 }
 
@@ -121,6 +129,7 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 	if len(changes) == 0 {
 		return nil
 	}
+
 	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
 		for _, change := range changes {
 			e := journal.Event{
@@ -131,11 +140,14 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 				Removed:       change.removed,
 				AddressHashes: []string{k.Pseudonym(store.NameContact, change.canonical)},
 			}
+
 			if change.ref != "" {
 				e.ProfileHash = k.Pseudonym(store.NameProfile, change.ref)
 			}
+
 			events = append(events, e)
 		}
+
 		return events
 	})
 }
@@ -164,6 +176,7 @@ func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.T
 		}
 		return c.core.Store.KeepOptOuts(ctx, q, []string{k.Canonical}, c.tenant)
 	})
+
 	return changed, err
 }
 
@@ -203,6 +216,7 @@ func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w sto
 	if !e.DueFrom.IsZero() {
 		dueFrom = e.DueFrom.Format(time.RFC3339Nano)
 	}
+
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		changed = false
 		var tombstones columns
@@ -219,16 +233,20 @@ func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w sto
 			if err != nil {
 				return err
 			}
+
 			changed = changed || cleared || cancelled
 			if dueFrom == "" && !reused && time.Since(due.Time) < c.cfg.Retention {
 				addHashedTombstone(&tombstones, ref, w.Scope, due.Time)
 			}
 		}
+
 		if tombstones == nil {
 			return nil
 		}
+
 		return c.query(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant), []any{&changed}, nil)
 	})
+
 	return changed, err
 }
 

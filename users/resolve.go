@@ -72,6 +72,7 @@ func around[T any](stages *userStages, before, own, after func(context.Context, 
 		if stages.Began(ctx) {
 			steps = steps[1:2]
 		}
+
 		ctx = stages.Begin(ctx)
 		for _, step := range steps {
 			if step == nil {
@@ -103,14 +104,17 @@ func (h *hooks) refreshCache(ctx context.Context, q store.Querier) error {
 	if time.Since(h.cache.Load().readAt) <= presend.CacheFor {
 		return nil
 	}
+
 	all, err := h.c.categories(ctx, q)
 	if err != nil {
 		return err
 	}
+
 	spelling := map[string]string{}
 	for name := range all {
 		spelling[strings.ToLower(name)] = name
 	}
+
 	h.cache.Store(&cachedCategories{all, spelling, time.Now()})
 	return nil
 }
@@ -175,14 +179,17 @@ func keepSubscription(d *notifyq.Delivery) {
 	if d.User == "" || len(d.Items) == 0 {
 		return
 	}
+
 	item := d.Items[len(d.Items)-1].Payload
 	if !strictjson.Valid(item) {
 		return
 	}
+
 	subscription := strictjson.Member(item, "subscription")
 	if subscription == nil || !strictjson.Valid(d.Payload) || strictjson.Member(d.Payload, "subscription") != nil {
 		return
 	}
+
 	for range strictjson.Members(d.Payload) { // only an object has members
 		d.Payload = strictjson.WithMember(d.Payload, "subscription", subscription)
 		return
@@ -226,6 +233,7 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 	if len(targets) == 0 {
 		return nil
 	}
+
 	c := h.c
 	return c.read(ctx, "resolve users", func(q store.Querier) error {
 		if slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
@@ -233,16 +241,19 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 				return err
 			}
 		}
+
 		found, categories, err := h.readResolutions(ctx, q, targets)
 		if err != nil {
 			return err
 		}
+
 		refs := map[uuid.UUID]bool{}
 		for i, t := range targets {
 			if !t.Essential && found[i].mayHaveChosen {
 				refs[found[i].ref] = true
 			}
 		}
+
 		var chosen map[uuid.UUID]choices
 		if len(refs) > 0 {
 			chosen, err = c.loadChoices(ctx, q, slices.Collect(maps.Keys(refs))...)
@@ -250,10 +261,12 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 				return err
 			}
 		}
+
 		for i, t := range targets {
 			category := categories[t.Category]
 			c.apply(t, &found[i], t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel))
 		}
+
 		return c.applyQuietHours(ctx, q, targets, found, categories)
 	})
 }
@@ -268,9 +281,11 @@ func (c *Client) applyQuietHours(ctx context.Context, q store.Querier, targets [
 			offered = append(offered, i)
 		}
 	}
+
 	if users == nil {
 		return nil
 	}
+
 	timings, err := c.loadTimings(ctx, q, "", users)
 	for _, i := range offered {
 		*core.Of(targets[i]) = timings[found[i].ref].quiet
@@ -292,6 +307,7 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 		}
 		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), h.c.core.Canonical(string(t.Channel), t.Recipient), declared)
 	}
+
 	found := make([]resolution, len(targets))
 	categories := map[string]Category{}
 	var n int
@@ -299,6 +315,7 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 	var ref pgtype.UUID
 	var address, definition pgtype.Text
 	columns := []any{&definition, &n, &ref, &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
+
 	return found, categories, h.c.query(ctx, q, sql, rows.args(), columns, func() (err error) {
 		if ref.Valid {
 			r.ref = ref.Bytes
@@ -306,6 +323,7 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 			r.address = address.String
 			found[n-1] = r
 		}
+
 		if definition.Valid {
 			var category Category
 			err = json.Unmarshal([]byte(definition.String), &category)

@@ -25,13 +25,16 @@ type Retraction struct {
 type Retracted struct {
 	// Notices counts each notice once for each of its users, even if it was already retracted.
 	Notices int `json:"notices"`
+
 	// Items counts the inbox items that were removed, including archived and scheduled ones.
 	Items int `json:"items"`
+
 	// Cancelled counts the pending jobs, without their fallbacks. InFlight counts the claimed jobs, fallbacks and digests, whose
 	// current attempt may still send the notices. In a caller's transaction, it also counts a digest that is due, because a worker
 	// can claim that before the commit.
 	Cancelled int `json:"cancelled"`
 	InFlight  int `json:"inFlight"`
+
 	// Warning is set, and logged, if nothing was found or if a group may have items that cannot be found.
 	Warning string `json:"warning,omitempty"`
 }
@@ -60,6 +63,7 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err
 	if err != nil {
 		return done, err
 	}
+
 	err = c.write(ctx, "retract", func(q store.Querier) (err error) {
 		done, err = c.retract(ctx, q, r)
 		return err
@@ -67,6 +71,7 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err
 	if err != nil {
 		return Retracted{}, err
 	}
+
 	if done.Warning != "" {
 		c.core.Log.WarnContext(ctx, "operation.warning", "action", "retract", "warning", done.Warning)
 	}
@@ -228,6 +233,7 @@ func retractWarning(r Retraction, notices int, ungrouped bool) (text string) {
 	case notices == 0:
 		text = "No user of this tenant has a notice in this group."
 	}
+
 	if ungrouped {
 		text = cmp.Or(text, "Some items may remain.") +
 			" Inbox items from before version 0.5.0 have no group, and cannot be found unless they still have a job. Retract them by key."

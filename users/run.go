@@ -30,23 +30,28 @@ func (c *Client) Run(ctx context.Context) error {
 	case c.scoped || c.joined():
 		return invalid("Client", "must be the one that New returned")
 	}
+
 	report := func(task string, err error) {
 		if err != nil && ctx.Err() == nil {
 			c.core.Log.WarnContext(ctx, "users.task_failed", "task", task, "error", err)
 		}
 	}
+
 	var devicesAt time.Time
 	for {
 		deleted, err := c.pruneNotices(ctx)
 		report("retention", err)
+
 		if time.Since(devicesAt) >= maintainEvery {
 			devicesAt = time.Now()
 			report("devices", c.removeDeadDevices(ctx))
 		}
+
 		pause := maintainEvery
 		if deleted == pruneBatch {
 			pause = prunePause
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -82,6 +82,7 @@ func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID
 	if len(due) == 0 {
 		return nil
 	}
+
 	err = store.Atomically(ctx, q, nil, func(u *store.Unit) error { return c.showItems(ctx, u, refs, due) })
 	if store.IsReadOnly(err) {
 		return nil
@@ -94,6 +95,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 	if err != nil {
 		return err
 	}
+
 	var rows, expired columns
 	byCategory := map[string]*fanOut{}
 	resumed := map[uuid.UUID]time.Duration{} // a microsecond for each keeps a user's items in order
@@ -102,6 +104,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 			expired.add(item.tenant, item.ref.String(), item.key)
 			continue
 		}
+
 		f := byCategory[item.category]
 		if f == nil {
 			f = &fanOut{c: c, q: q, n: &Notice{Category: item.category}, chosen: chosen}
@@ -110,14 +113,17 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 			}
 			byCategory[item.category] = f
 		}
+
 		var id, at string
 		if item.resumedAt.Valid {
 			id = noticeID(item.resumedAt.Time.Add(resumed[item.ref])).String()
 			at = item.resumedAt.Time.UTC().Format(time.RFC3339Nano)
 			resumed[item.ref] += time.Microsecond
 		}
+
 		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)), id, at)
 	}
+
 	if expired != nil {
 		err = c.exec(ctx, q, expireItemsSQL, expired.args()...)
 	}
@@ -127,6 +133,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 	if rows == nil {
 		return nil
 	}
+
 	return c.exec(ctx, q, showItemsSQL, rows.args()...)
 }
 
@@ -141,6 +148,7 @@ func (f *fanOut) loadExpiry(ctx context.Context) error {
 	if needed := (via != nil && via.Expire) || f.digests.timings != nil; !needed || !f.n.ExpiresAt.IsZero() {
 		return nil
 	}
+
 	var seconds int64
 	err := f.c.query(ctx, f.q, expireAfterSQL, []any{f.c.tenant, f.n.Category}, []any{&seconds}, nil)
 	f.expireAfter = time.Duration(seconds) * time.Second
@@ -153,9 +161,11 @@ func (f *fanOut) itemExpiry(a *addressee) string {
 	if f.expireAfter > 0 {
 		at = latest(f.now, a.sendAt).Add(f.expireAfter)
 	}
+
 	if a.item == nil || at.IsZero() || !f.category.via(Inbox).Expire {
 		return ""
 	}
+
 	return at.UTC().Format(time.RFC3339Nano)
 }
 
@@ -174,11 +184,13 @@ func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 	case (!scheduled || via.OptIn) && !f.allows(a, Inbox):
 		return f.whyOff(a, Inbox), nil
 	}
+
 	if scheduled {
 		a.notice = noticeID(a.sendAt)
 		a.createdAt = a.sendAt
 		a.dueAt = latest(a.dueAt, a.sendAt)
 	}
+
 	a.item, err = f.payloads.item(&a.User)
 	a.reached = a.item != nil
 	if !a.reached {

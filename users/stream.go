@@ -70,6 +70,7 @@ type listener struct {
 func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	switch {
 	case len(h.users[ref]) >= maxUserStreams:
 		return nil, &refusal{
@@ -84,9 +85,11 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 			detail: "The server has too many open streams.",
 		}
 	}
+
 	l := &listener{ctx: ctx, latest: make(chan summary, 1)}
 	h.users[ref] = append(h.users[ref], l)
 	h.open++
+
 	if h.stop == nil {
 		var polling context.Context // outlives this stream, so it must not keep its context
 		polling, h.stop = context.WithCancel(context.Background())
@@ -98,10 +101,12 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 func (h *hub) leave(ref uuid.UUID, l *listener) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	h.users[ref] = slices.DeleteFunc(h.users[ref], func(other *listener) bool { return other == l })
 	if len(h.users[ref]) == 0 {
 		delete(h.users, ref)
 	}
+
 	h.open--
 	if h.open == 0 {
 		h.stop()
@@ -115,13 +120,16 @@ func (h *hub) shutdown(r *http.Request) <-chan struct{} {
 	if !ok {
 		return nil
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if h.servers[server] == nil {
 		ctx, cancel := context.WithCancel(context.Background())
 		h.servers[server] = ctx
 		server.RegisterOnShutdown(cancel)
 	}
+
 	return h.servers[server].Done()
 }
 
@@ -129,12 +137,14 @@ func (h *hub) shutdown(r *http.Request) <-chan struct{} {
 func (h *hub) poll(ctx context.Context, c *Client) {
 	ticker := time.NewTicker(h.pollEvery)
 	defer ticker.Stop()
+
 	hooked := dbpool.HasAcquireHook(c.pool)
 	for failing := false; ; {
 		err := guard.Call(c.core.Log, "streams", func() error { return h.update(ctx, c, hooked) })
 		if err != nil && !failing && ctx.Err() == nil {
 			c.core.Log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
 		}
+
 		failing = err != nil
 		select {
 		case <-ctx.Done():
@@ -150,12 +160,14 @@ func (h *hub) update(ctx context.Context, c *Client, hooked bool) error {
 	h.mu.Lock()
 	refs := slices.Collect(maps.Keys(h.users))
 	h.mu.Unlock()
+
 	for len(refs) > 0 && ctx.Err() == nil {
 		request := h.requestOf(refs[0])
 		if request == nil {
 			refs = refs[1:]
 			continue
 		}
+
 		call, cancel := context.WithCancel(context.WithoutCancel(request))
 		stop := context.AfterFunc(ctx, cancel)
 		found, err := c.summaries(call, refs) //nolint:contextcheck // it ends with ctx
@@ -164,6 +176,7 @@ func (h *hub) update(ctx context.Context, c *Client, hooked bool) error {
 		if err != nil {
 			return err
 		}
+
 		var known, hidden []uuid.UUID
 		for i, ref := range refs {
 			if hooked && i > 0 && !found[ref].exists {
@@ -172,9 +185,11 @@ func (h *hub) update(ctx context.Context, c *Client, hooked bool) error {
 				known = append(known, ref)
 			}
 		}
+
 		h.publish(ctx, known, found)
 		refs = hidden
 	}
+
 	return nil
 }
 
@@ -191,19 +206,23 @@ func (h *hub) requestOf(ref uuid.UUID) context.Context {
 func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID]summary) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if ctx.Err() != nil { // a newer poller may have published a later state
 		return
 	}
+
 	for _, ref := range refs {
 		s := found[ref]
 		for _, l := range h.users[ref] {
 			if l.last != nil && *l.last == s {
 				continue
 			}
+
 			select {
 			case <-l.latest:
 			default:
 			}
+
 			l.last = &s
 			l.latest <- s
 		}
@@ -233,6 +252,7 @@ select u.ref, unseen.count + seen.count, unseen.count,
 func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID]summary, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	found := make(map[uuid.UUID]summary, len(refs))
 	err := c.read(ctx, "poll inboxes", func(q store.Querier) error {
 		due, err := c.readSummaries(ctx, q, refs, found)
@@ -244,6 +264,7 @@ func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID
 		}
 		return err
 	})
+
 	return found, err
 }
 
@@ -253,12 +274,15 @@ func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid
 	var s summary
 	var hasDue bool
 	targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID, &hasDue}
+
 	err = c.query(ctx, q, summariesSQL, []any{uuid.UUIDs(refs).Strings(), maxCount}, targets, func() error {
 		s.Unread = min(s.Unread, maxCount)
 		s.exists = true
+
 		if hasDue {
 			due = append(due, ref)
 		}
+
 		found[ref], s = s, summary{} // scanning NULL leaves a UUID unchanged
 		return nil
 	})
@@ -273,16 +297,20 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 		return err
 	}
 	defer streams.leave(s.ref, l)
+
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store, no-transform")
 	w.Header().Set("X-Accel-Buffering", "no") // for nginx
+
 	if r.Method == http.MethodHead {
 		return nil
 	}
+
 	httpserver.Uncounted(w, r)
 	control := http.NewResponseController(w)
 	limitWrites := func() { _ = control.SetWriteDeadline(time.Now().Add(streams.writeTimeout)) }
 	defer limitWrites()
+
 	// Each write gets its own deadline instead of the server's, which covers the whole response.
 	send := func(text string) error {
 		limitWrites()
@@ -291,10 +319,12 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 		_ = control.SetWriteDeadline(time.Time{})
 		return err
 	}
+
 	shutdown := streams.shutdown(r)
 	heartbeat := time.NewTicker(streams.heartbeatEvery)
 	expired := time.After(time.Until(s.expiry))
 	defer heartbeat.Stop()
+
 	for err = send(":\n\n"); err == nil; {
 		select {
 		case latest := <-l.latest:
@@ -313,6 +343,7 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 			return nil
 		}
 	}
+
 	if errors.Is(err, http.ErrNotSupported) {
 		h.c.core.Log.ErrorContext(r.Context(), "users.request_failed", "error", "middleware hides the ResponseWriter's Flush method; add an Unwrap method")
 	}

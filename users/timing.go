@@ -28,6 +28,7 @@ import (
 // Its times are in the user's time zone, or else in that of the category's policy, or else in UTC.
 type Timing struct {
 	Frequencies []FrequencyChoice `json:"frequencies"`
+
 	// QuietHours is nil in a result if no category offers them, and in a change that leaves them as they are.
 	QuietHours *QuietHours `json:"quietHours,omitempty"`
 }
@@ -49,6 +50,7 @@ type FrequencyChoice struct {
 	Category  string          `json:"category"`
 	Channel   notifyq.Channel `json:"channel"`
 	Frequency Frequency       `json:"frequency"`
+
 	// DigestAt is only a result. It is the channel's Via.OfferDigestAt with its day, such as "Monday 08:00".
 	DigestAt string `json:"digestAt,omitempty"`
 }
@@ -77,6 +79,7 @@ func (q QuietHours) parse() (presend.QuietHours, error) {
 	case from%policy.MinutesPerDay == until%policy.MinutesPerDay:
 		return presend.QuietHours{}, invalid("QuietHours.Until", "must differ from the start")
 	}
+
 	return presend.QuietHours{From: from % policy.MinutesPerDay, Until: until % policy.MinutesPerDay}, nil
 }
 
@@ -112,16 +115,19 @@ func (c *Client) loadTimings(ctx context.Context, q store.Querier, name string, 
 	var frequency string
 	var quiet presend.QuietHours
 	targets := []any{&ref, &s.category, (*string)(&s.channel), &frequency, &quiet.From, &quiet.Until}
+
 	return all, c.query(ctx, q, timingsSQL, users.args(strings.ToLower(name)), targets, func() error {
 		t := all[ref]
 		if t.frequencies == nil {
 			t.frequencies = map[subject]Frequency{}
 		}
+
 		if s.category == "" {
 			t.quiet = quiet
 		} else {
 			t.frequencies[s] = Frequency(frequency)
 		}
+
 		all[ref] = t
 		return nil
 	})
@@ -159,6 +165,7 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 	if len(categories) == 0 {
 		return t, nil
 	}
+
 	t.categories = categories
 	var name, zone string
 	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, slices.Collect(maps.Keys(categories))}, []any{&name, &zone}, func() error {
@@ -168,6 +175,7 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 	if err != nil {
 		return t, err
 	}
+
 	chosen, err := c.loadTiming(ctx, q, ref)
 	for _, name := range slices.Sorted(maps.Keys(t.zones)) {
 		for _, via := range categories[name].Via {
@@ -180,6 +188,7 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 			}
 		}
 	}
+
 	return t, err
 }
 
@@ -218,6 +227,7 @@ func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timin
 	if change.isEmpty() {
 		return Timing{}, invalid("Frequencies", "must not be empty without quiet hours")
 	}
+
 	var after offeredTiming
 	err := c.write(ctx, "set timing", func(q store.Querier) (err error) {
 		after, err = c.changeTiming(ctx, q, id, change)
@@ -226,6 +236,7 @@ func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timin
 	if err != nil {
 		return Timing{}, err
 	}
+
 	if !c.joined() {
 		c.core.Wake(ctx)
 	}
@@ -261,10 +272,12 @@ func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, c
 	if err != nil {
 		return offeredTiming{}, err
 	}
+
 	before, err := c.readTiming(ctx, q, ref)
 	if err != nil {
 		return before, err
 	}
+
 	changes, err := before.check(change)
 	if err != nil {
 		return before, err
@@ -272,12 +285,14 @@ func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, c
 	if changes == nil {
 		return before, nil
 	}
+
 	if err := c.writeTimingEvents(ctx, q, id, ref, changes); err != nil {
 		return before, err
 	}
 	if _, err := c.storeTiming(ctx, q, id, ref, changes, ""); err != nil {
 		return before, err
 	}
+
 	return c.readTiming(ctx, q, ref)
 }
 
@@ -288,6 +303,7 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 	if len(change.Frequencies) > maxFrequencies {
 		return nil, tooMany("Frequencies", maxFrequencies)
 	}
+
 	given := map[subject]bool{}
 	for i, ch := range change.Frequencies {
 		field := fmt.Sprintf("Frequencies[%d].", i)
@@ -305,11 +321,14 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 		case ch.Frequency != offered.Frequency:
 			changes = append(changes, timingChange{subject: ch.subject(), frequency: ch.Frequency})
 		}
+
 		given[ch.subject()] = true
 	}
+
 	if change.QuietHours == nil {
 		return changes, nil
 	}
+
 	quiet, err := change.QuietHours.parse()
 	switch {
 	case err != nil:
@@ -348,16 +367,19 @@ func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, re
 		}
 		rows.add(ch.category, string(ch.channel), string(ch.frequency), from, until)
 	}
+
 	sql := storeTimingSQL
 	if at != "" {
 		sql = replayTimingSQL
 	}
+
 	if err := c.query(ctx, q, sql, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil {
 		return false, err
 	}
 	if !stored {
 		return false, nil
 	}
+
 	return true, c.advanceWaitingJobs(ctx, q, id, ref, changes)
 }
 
@@ -396,28 +418,34 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 	if err != nil {
 		return err
 	}
+
 	_, advanced, err := c.core.Store.Advanced(ctx, q)
 	if err != nil {
 		return err
 	}
+
 	var rows columns
 	var job, waitsFor string
 	var s subject
 	var earliest pgtype.Timestamptz
 	targets := []any{&job, &s.category, (*string)(&s.channel), &waitsFor, &earliest}
 	args := []any{c.tenant, id, store.ChosenDigestKey, store.WaitsForCategory, policy.WaitUser, store.WaitsForFallback}
+
 	err = c.query(ctx, q, waitingForUserSQL, args, targets, func() error {
 		i := slices.IndexFunc(changes, func(ch timingChange) bool {
 			return (waitsFor != "" && ch.category == "") || (waitsFor == "" && ch.category == s.category && covers(ch.channel, s.channel))
 		})
+
 		if i < 0 {
 			return nil
 		}
+
 		due := earliest.Time
 		if ch := timing.find(changes[i].subject); ch != nil && ch.Frequency != Immediately {
 			at, _ := parseDigestTime(ch.DigestAt)
 			due = at.next(ch.Frequency, due.Add(advanced).In(zoneOf(timing.zones[ch.Category]))).Add(-advanced)
 		}
+
 		rows.add(job, waitsFor, due.UTC().Format(time.RFC3339Nano))
 		return nil
 	})
@@ -427,6 +455,7 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 	if rows == nil {
 		return nil
 	}
+
 	return c.exec(ctx, q, advanceJobsSQL, rows.args()...)
 }
 
@@ -443,6 +472,7 @@ func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id stri
 			e.QuietUntil = quiet.Until
 			events = append(events, e)
 		}
+
 		return events
 	})
 }
@@ -453,6 +483,7 @@ func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) 
 	if err != nil {
 		return false, err
 	}
+
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockForTiming(ctx, q, id)
 		if err == nil {
@@ -473,6 +504,7 @@ func (t chosenTiming) stored() Timing {
 			Frequency: frequency,
 		})
 	}
+
 	slices.SortFunc(all.Frequencies, func(a, b FrequencyChoice) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
 	})

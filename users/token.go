@@ -57,6 +57,7 @@ func parseCredential(kind byte, text string) (cr credential, ok bool) {
 	if len(text) > maxCredentialBytes || strings.ContainsAny(text, "\r\n") { // the decoder ignores line breaks
 		return cr, false
 	}
+
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	end := len(raw) - signatureBytes
 	if err != nil || end < headBytes || raw[0] != kind || (kind == kindToken && end != headBytes+8) {
@@ -119,6 +120,7 @@ func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.
 	if err := c.checkID("ID", id); err != nil {
 		return err
 	}
+
 	return c.read(ctx, what, func(q store.Querier) error {
 		u, err := c.findSigner(ctx, q, signerByIDSQL, c.tenant, id)
 		if err != nil {
@@ -156,6 +158,7 @@ func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (
 	if lifetime < time.Second || lifetime > day {
 		return "", invalid("Lifetime", "must be from one second to 24 hours")
 	}
+
 	err = c.readUser(ctx, "create token", id, func(_ store.Querier, u signer) error {
 		u.secret = c.tokenKeys.Derive(u.secret)[0]
 		token = u.token(time.Now().Add(lifetime))

@@ -31,15 +31,20 @@ const (
 type User struct {
 	// ID is the application's identifier, of 1 to 255 bytes. It appears in URLs and events, so it must not be an address.
 	ID string
+
 	// Name is passed to templates. It has at most 255 bytes.
 	Name string
+
 	// Locale is a language tag, such as "de-CH", which selects templates.
 	Locale string
+
 	// TimeZone is an IANA time zone, for quiet hours and Notice.Local.
 	TimeZone string
+
 	// Addresses has at most one address for each of up to 16 channels. An empty one is ignored.
 	// To remove all, give an empty map, because nil causes a warning. Devices are added by [Client.AddDevice].
 	Addresses map[notifyq.Channel]string
+
 	// Preferences are imported by [Client.Put], and follow the rules of [Client.SetPreferences]. An opt-out always applies, and
 	// an opt-in only if the user has made no choice. They cause only restore events. [Client.Get] does not return them.
 	Preferences []Preference
@@ -72,6 +77,7 @@ func (c *Client) checkUser(field string, u *User) (addresses []contact, err erro
 	case len(u.Addresses) > maxAddresses:
 		return nil, tooMany(field+"Addresses", maxAddresses)
 	}
+
 	for _, channel := range slices.Sorted(maps.Keys(u.Addresses)) {
 		if err := c.checkContactChannel(field+"Addresses", channel); err != nil {
 			return nil, err
@@ -79,12 +85,15 @@ func (c *Client) checkUser(field string, u *User) (addresses []contact, err erro
 		if u.Addresses[channel] == "" {
 			continue
 		}
+
 		address, err := c.contactOf(channel, u.Addresses[channel])
 		if err != nil {
 			return nil, renamed(fmt.Sprintf("%sAddresses[%s]", field, channel), err)
 		}
+
 		addresses = append(addresses, address)
 	}
+
 	return addresses, nil
 }
 
@@ -124,22 +133,27 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 	if err != nil {
 		return cmp.Or(c.broken, err)
 	}
+
 	var refusals []error
 	for _, r := range rows {
 		if r.err != nil {
 			refusals = append(refusals, r.err)
 		}
 	}
+
 	if refusals == nil {
 		c.warnOfAddresses(ctx, users)
 	}
+
 	if len(refusals) == 1 {
 		return refusals[0]
 	}
+
 	rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged })
 	if refusals != nil || len(rows) == 0 {
 		return errors.Join(refusals...)
 	}
+
 	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) }) // the order of the locks
 	err = c.write(ctx, "put users", func(q store.Querier) error { return c.storeUsers(ctx, q, rows) })
 	if err == nil && slices.ContainsFunc(rows, func(r *userRow) bool { return r.emptied }) {
@@ -179,6 +193,7 @@ func (r *userRow) noteRemoved(old *User, addresses []contact) {
 			r.removed = append(r.removed, field)
 		}
 	}
+
 	for _, k := range addresses {
 		if len(r.addresses) > 0 && !slices.ContainsFunc(r.addresses, func(a contact) bool { return a.channel == k.channel }) {
 			r.removed = append(r.removed, "addresses."+string(k.channel))
@@ -191,6 +206,7 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	if len(users) > maxUsers {
 		return nil, tooMany("Users", maxUsers)
 	}
+
 	rows := make([]*userRow, len(users))
 	seen := make(map[string]bool, len(users))
 	imported := 0
@@ -199,17 +215,21 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 		if len(users) > 1 {
 			r.field = fmt.Sprintf("Users[%d].", i)
 		}
+
 		r.addresses, r.err = c.checkUser(r.field, r.User)
 		if r.err == nil && seen[r.ID] {
 			r.err = invalid(r.field+"ID", "must not occur twice")
 		}
+
 		imported += len(r.Preferences)
 		if imported > maxImported {
 			return nil, invalid(r.field+"Preferences", fmt.Sprintf("must not bring the call to more than %d preferences", maxImported))
 		}
+
 		rows[i] = r
 		seen[r.ID] = true
 	}
+
 	return rows, nil
 }
 
@@ -235,27 +255,32 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	if len(rows) == 0 {
 		return nil
 	}
+
 	ids := make([]string, len(rows))
 	for i, r := range rows {
 		ids[i] = r.ID
 		r.choices, r.err = checkChanges(r.field, declared, declared, r.Preferences)
 		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool { return (p.Category == "" || p.Channel == AllChannels) && p.Enabled })
 	}
+
 	var n int
 	var erasing bool
 	var u User
 	var contacts, chosen []string
 	targets := []any{&n, &erasing, &u.Name, &u.Locale, &u.TimeZone, &contacts, &chosen}
+
 	return c.query(ctx, q, storedUsersSQL, []any{c.tenant, ids, imports}, targets, func() error {
 		r := rows[n-1]
 		if erasing {
 			r.err = r.beingErased()
 		}
+
 		r.choices = slices.DeleteFunc(r.choices, parseChoices(chosen).unchangedBy)
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
 		r.emptied = r.Addresses == nil && len(stored) > 0
 		r.noteRemoved(&u, stored)
 		r.unchanged = u.Name == r.Name && u.Locale == r.Locale && u.TimeZone == r.TimeZone && len(r.choices) == 0 && len(stored) == len(r.addresses)
+
 		for _, a := range r.addresses {
 			r.unchanged = r.unchanged && slices.ContainsFunc(stored, func(k contact) bool { return k.channel == a.channel && k.address == a.address })
 		}
@@ -290,29 +315,35 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	var users, choices columns
 	newRefs := make(map[string]bool, len(rows))
 	stored := make(map[string]string, len(rows))
+
 	for _, r := range rows {
 		ref := uuid.NewString()
 		users.add(r.ID, r.Name, r.Locale, r.TimeZone, ref, newSecret())
 		newRefs[ref] = true
 	}
+
 	var id, ref string
 	var created bool
 	err := c.query(ctx, q, putUsersSQL, users.args(c.tenant), []any{&id, &ref}, func() error {
 		stored[id], created = ref, created || newRefs[ref] // an existing user keeps its ref
 		return nil
 	})
+
 	refs := make([]string, len(rows))
 	addresses := make([][]contact, len(rows))
 	for i, r := range rows {
 		refs[i] = stored[r.ID]
 		addresses[i] = r.addresses
+
 		if err != nil || refs[i] == "" {
 			return cmp.Or(err, r.beingErased())
 		}
+
 		for _, p := range r.choices {
 			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
 		}
 	}
+
 	err = c.setAddresses(ctx, q, refs, addresses, newRefs)
 	if err == nil {
 		err = c.writeImportEvents(ctx, q, rows, refs)
@@ -326,6 +357,7 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 	if !created {
 		return nil
 	}
+
 	return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
 }
 
@@ -394,6 +426,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 		current[n-1] = append(current[n-1], row)
 		return nil
 	})
+
 	var added, removed columns
 	var changes []contactChange
 	for i, ref := range refs {
@@ -405,6 +438,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 				}
 			}
 		}
+
 		for _, a := range current[i] {
 			if !slices.ContainsFunc(wanted[i], func(w contact) bool { return w.channel == a.channel && w.canonical == a.canonical }) {
 				removed.add(c.tenant, ref, string(a.channel), a.canonical)
@@ -412,6 +446,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 			}
 		}
 	}
+
 	var changed []string
 	if err == nil && added != nil {
 		changed, err = added[2], c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...)
@@ -432,6 +467,7 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 	if removed == nil {
 		return nil
 	}
+
 	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[1], maxPastContacts)
 }
 
@@ -454,6 +490,7 @@ func parseContacts(lines []string) []contact {
 			subscription: fields[3],
 		}
 	}
+
 	return contacts
 }
 
@@ -475,6 +512,7 @@ func (c *Client) get(ctx context.Context, id string) (u User, contacts []contact
 	if err := c.checkID("ID", id); err != nil {
 		return u, nil, err
 	}
+
 	var lines []string
 	err = c.read(ctx, "get user", func(q store.Querier) error {
 		return c.query(ctx, q, userSQL, []any{c.tenant, id}, []any{&u.Name, &u.Locale, &u.TimeZone, &lines}, func() error {
@@ -485,6 +523,7 @@ func (c *Client) get(ctx context.Context, id string) (u User, contacts []contact
 	if err != nil || u.ID == "" {
 		return User{}, nil, cmp.Or(err, notifyq.ErrNotFound)
 	}
+
 	return u, parseContacts(lines), nil
 }
 

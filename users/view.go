@@ -63,17 +63,20 @@ func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTim
 	if len(t.zones) == 0 {
 		return nil
 	}
+
 	zones := slices.Compact(slices.Sorted(maps.Values(t.zones)))
 	v := &viewTiming{Zone: words.Text("timing.zone", "zone", strings.ReplaceAll(strings.Join(zones, ", "), "_", " "))}
 	if t.QuietHours == nil {
 		return v
 	}
+
 	var names []string
 	for _, p := range list {
 		if slices.Contains(t.quietOn, subject{p.Category, cmp.Or(p.FallbackFor, p.Channel)}) {
 			names = append(names, words.Text("name.preference", "category", categoryTitle(words, &p), "channel", channelLabel(words, p.Channel)))
 		}
 	}
+
 	v.Title = words.Text("quiet.title")
 	v.Text = words.Text("quiet.text", "names", strings.Join(names, ", "))
 	v.Switch = words.Text("quiet.switch")
@@ -136,9 +139,11 @@ func arrange(groups []viewGroup) (headings []string) {
 		}
 		slices.SortStableFunc(group.Boxes, func(a, b viewBox) int { return a.Column - b.Column })
 	}
+
 	sharesColumn := func(g viewGroup) bool {
 		return len(slices.CompactFunc(slices.Clone(g.Boxes), func(a, b viewBox) bool { return a.Column == b.Column })) < len(g.Boxes)
 	}
+
 	if len(headings) > maxColumns || slices.ContainsFunc(groups, sharesColumn) {
 		return nil
 	}
@@ -150,12 +155,14 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 		if i == 0 || list[i-1].Category != p.Category {
 			groups = append(groups, viewGroup{Title: categoryTitle(words, &p), Text: cmp.Or(words.Text("description."+p.Category), p.Description)})
 		}
+
 		box := viewBox{
 			Value: p.Category + " " + string(p.Channel),
 			Label: channelLabel(words, p.Channel),
 			On:    p.Enabled,
 			Fixed: p.Essential,
 		}
+
 		box.Frequency = frequencyView(words, timing, p.subject())
 		switch {
 		case p.Blocked != "":
@@ -168,9 +175,11 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 		case p.FallbackFor != "":
 			box.Note = words.Text("note.fallback", "channel", channelLabel(words, p.FallbackFor))
 		}
+
 		last := &groups[len(groups)-1]
 		last.Boxes = append(last.Boxes, box)
 	}
+
 	if boxes := channelBoxes(words, list); boxes != nil {
 		groups = append(groups, viewGroup{
 			Title: words.Text("page.channels.title"),
@@ -195,6 +204,7 @@ func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
 			})
 		}
 	}
+
 	return boxes
 }
 

@@ -37,13 +37,16 @@ type loggedWarnings struct {
 func (l *loggedWarnings) admit(text string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if time.Since(l.since) > logWarningsEvery {
 		l.texts = nil
 		l.since = time.Now()
 	}
+
 	if len(l.texts) == maxLoggedWarnings || slices.Contains(l.texts, text) {
 		return false
 	}
+
 	l.texts = append(l.texts, text)
 	return true
 }
@@ -104,15 +107,18 @@ func (c *Client) warnOfChannels(ctx context.Context, action, field string, chann
 	known := slices.Concat(standardChannels, c.channels)
 	isKnown := func(channel notifyq.Channel) bool { return channel == "" || len(covered(channel, known)) > 0 }
 	slices.Sort(channels)
+
 	channels = slices.DeleteFunc(slices.Compact(channels), isKnown)
 	if len(channels) == 0 {
 		return
 	}
+
 	if !c.joined() { // a second connection could wait for the caller's
 		for _, name := range c.core.ServedChannels(ctx) {
 			known = append(known, notifyq.Channel(name))
 		}
 	}
+
 	channels = slices.DeleteFunc(channels, isKnown)
 	for _, channel := range channels[:min(len(channels), maxChannelWarnings)] {
 		base, rest, _ := strings.Cut(string(channel), ".")
@@ -141,6 +147,7 @@ func (c *Client) warnOfRemovedFields(ctx context.Context, rows []*userRow) {
 	for _, r := range rows {
 		fields = append(fields, r.removed...)
 	}
+
 	slices.Sort(fields)
 	if fields != nil {
 		c.warn(ctx, "put users", settingdiff.Warning("a stored user", slices.Compact(fields)))
@@ -152,6 +159,7 @@ func (c *Client) warnOfExtra(ctx context.Context, n *Notice, cat *Category) {
 	if len(n.Extra) == 0 || len(cat.Via) == 0 {
 		return
 	}
+
 	used := cat.channelNames()
 	for _, key := range slices.Sorted(maps.Keys(n.Extra)) {
 		if cat.via(key) == nil && len(covered(key, used)) == 0 {
@@ -167,6 +175,7 @@ func (c *Client) warnOfDevices(ctx context.Context, f *fanOut) {
 	if f.category.via(notifyq.ChannelPush) == nil {
 		return
 	}
+
 	var missed []notifyq.Channel
 	for _, a := range f.known {
 		for i := range a.contacts {
@@ -175,6 +184,7 @@ func (c *Client) warnOfDevices(ctx context.Context, f *fanOut) {
 			}
 		}
 	}
+
 	slices.Sort(missed)
 	for _, channel := range missed[:min(len(missed), maxChannelWarnings)] {
 		c.warn(ctx, "notify", fmt.Sprintf("The category %q skips devices on %q, because PUSH does not cover that channel. "+
@@ -195,6 +205,7 @@ func closestChannel(channel notifyq.Channel, known []notifyq.Channel) string {
 	for _, name := range slices.Concat(known, standardChannels) {
 		names = append(names, string(name))
 	}
+
 	if meant := suggest.Closest(string(channel), names); meant != string(channel) {
 		return meant
 	}

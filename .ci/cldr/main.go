@@ -55,12 +55,14 @@ func main() {
 		if locales[parent] == nil {
 			parent = root
 		}
+
 		own := differences(locales[name], locales[parent])
 		if name == root {
 			own = differences(locales[name], new(cldr.Locale))
 		} else {
 			own["parent"] = must(json.Marshal(parent))
 		}
+
 		fmt.Printf("%s\t%s\n", name, must(json.Marshal(own)))
 	}
 }
@@ -72,6 +74,7 @@ func differences(l, parent *cldr.Locale) object {
 	own.AmountsIn = changedEntries(l.AmountsIn, parent.AmountsIn)
 	members := decode(must(json.Marshal(own)))
 	inherited := decode(must(json.Marshal(parent)))
+
 	maps.DeleteFunc(members, func(name string, value json.RawMessage) bool {
 		if name == "symbols" || name == "amountsIn" {
 			return string(value) == "{}"
@@ -100,12 +103,14 @@ func readCurrencies() cldr.Currencies {
 	for region, history := range read("cldr-core/supplemental/currencyData.json", "supplemental", "currencyData", "region") {
 		var entries []map[string]map[string]string
 		must(0, json.Unmarshal(history, &entries))
+
 		for _, entry := range entries {
 			for code, use := range entry {
 				ended := use["_to"]
 				if (ended != "" && ended < endedSince) || strings.Contains(noMinorUnits, code) {
 					continue
 				}
+
 				all.Codes = append(all.Codes, code)
 				if narrow := symbols.at(code).text("symbol-alt-narrow"); narrow != "" && ended == "" && use["_tender"] != "false" {
 					all.ByRegion[region] = append(all.ByRegion[region], code)
@@ -114,6 +119,7 @@ func readCurrencies() cldr.Currencies {
 			}
 		}
 	}
+
 	slices.Sort(all.Codes)
 	all.Codes = slices.Compact(all.Codes)
 	return all
@@ -145,11 +151,13 @@ func readNumbers(l *cldr.Locale, name string, codes []string) {
 		if symbol := cmp.Or(c.text("symbol"), code); symbol != code {
 			l.Symbols[code] = symbol
 		}
+
 		own := cldr.NumberFormat{
 			Pattern: cmp.Or(c.text("pattern"), l.Amounts.Pattern),
 			Decimal: cmp.Or(c.text("decimal"), l.Amounts.Decimal),
 			Group:   cmp.Or(c.text("group"), l.Amounts.Group),
 		}
+
 		if own != l.Amounts {
 			l.AmountsIn[code] = own
 		}

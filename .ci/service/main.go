@@ -77,6 +77,7 @@ func authenticate(r *http.Request) (httpapi.Identity, error) {
 	if r.Header.Get("Authorization") != "Bearer "+token {
 		return httpapi.Identity{}, httpapi.ErrUnauthenticated
 	}
+
 	return httpapi.Identity{
 		Actor:  "checkout",
 		Tenant: "shop",
@@ -116,6 +117,7 @@ func request(method, url, bearer, body string, want int) (http.Header, string) {
 	r.Header.Set("Content-Type", "application/json")
 	response := must((&http.Client{Timeout: time.Minute}).Do(r))
 	defer response.Body.Close()
+
 	text := string(must(io.ReadAll(response.Body)))
 	if response.StatusCode != want {
 		log.Fatalf("%s %s: got status %d, want %d: %s", method, url, response.StatusCode, want, text)
@@ -131,6 +133,7 @@ func await(url, want string) {
 			fmt.Println("ok:", want)
 			return
 		}
+
 		if time.Now().After(deadline) {
 			log.Fatalf("%s does not contain %s:\n%s", url, want, text)
 		}

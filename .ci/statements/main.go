@@ -32,6 +32,7 @@ func main() {
 		if filepath.Ext(path) != ".go" {
 			return nil
 		}
+
 		file, err := parser.ParseFile(positions, path, nil, parser.ParseComments)
 		if err != nil {
 			return err
@@ -39,6 +40,7 @@ func main() {
 		if ast.IsGenerated(file) {
 			return nil
 		}
+
 		for node := range ast.Preorder(file) {
 			if advice := check(node); advice != "" {
 				fmt.Printf("%s: %s\n", positions.Position(node.Pos()), advice)
@@ -67,6 +69,7 @@ func check(node ast.Node) string {
 			return "move the statement out of the if header"
 		}
 	}
+
 	return ""
 }
 

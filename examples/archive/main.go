@@ -28,6 +28,7 @@ func main() {
 	err := run(ctx)
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case interrupted:
 		os.Exit(130)
@@ -64,6 +65,7 @@ func run(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
+
 		// Retention applies only to finished jobs: sent, failed, dead-lettered or cancelled.
 		if _, err := client.Cancel(ctx, scheduled.ID, notifyq.Operation{Reason: "campaign ended"}); err != nil {
 			return err
@@ -103,20 +105,25 @@ func archive(ctx context.Context, pool *pgxpool.Pool, file *os.File) error {
 	if err != nil {
 		return err
 	}
+
 	working, stop := context.WithCancel(ctx)
 	defer stop()
+
 	ended := make(chan error, 1)
 	go func() { ended <- worker.Run(working) }()
+
 	for done := false; !done; {
 		if err := pool.QueryRow(ctx, `select count(*) = 0 from notifyq.notifications`).Scan(&done); err != nil {
 			return err
 		}
+
 		select {
 		case err := <-ended:
 			return errors.Join(errors.New("the worker stopped unexpectedly"), err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+
 	stop()
 	return <-ended
 }

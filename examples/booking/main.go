@@ -25,6 +25,7 @@ func main() {
 	err := run(ctx)
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case interrupted:
 		os.Exit(130)
@@ -39,11 +40,13 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
+
 	pool, err := pgxpool.New(ctx, server.URL())
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
+
 	const schema = "notifyq_booking"
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
 		return err
@@ -52,5 +55,6 @@ func run(ctx context.Context) (err error) {
 		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
 		err = errors.Join(err, dropped)
 	}()
+
 	return play(ctx, pool, schema, log.New(os.Stdout, "", 0))
 }

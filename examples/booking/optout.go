@@ -18,12 +18,14 @@ func (t *tour) bounce(ctx context.Context) error {
 	if err := t.sendIssue(ctx, "news-13", reader); err != nil {
 		return err
 	}
+
 	_, err := t.queue.RecordReports(ctx, []notifyq.Report{{
 		Provider: "tour",
 		Kind:     notifyq.ReportBounced,
 		JobID:    t.last.Key,
 		Code:     "5.1.1",
 	}})
+
 	return errors.Join(err, t.sendIssue(ctx, "news-14", reader))
 }
 
@@ -33,6 +35,7 @@ func (t *tour) unsubscribe(ctx context.Context) error {
 	if err := t.sendIssue(ctx, "news-15", guest); err != nil {
 		return err
 	}
+
 	click := httptest.NewRequestWithContext(ctx, http.MethodPost, t.last.UnsubscribeURL, strings.NewReader("List-Unsubscribe=One-Click"))
 	t.site.ServeHTTP(httptest.NewRecorder(), click)
 	return t.sendIssue(ctx, "news-16", guest)
@@ -44,6 +47,7 @@ func (t *tour) sendIssue(ctx context.Context, issue string, reader customer) err
 	if err := errors.Join(err, t.after(ctx, time.Second)); err != nil {
 		return err
 	}
+
 	job, err := t.queue.Get(ctx, sent[0].ID)
 	if job.Status == notifyq.StatusCancelled {
 		t.out.Printf("  %s cancelled: %s", issue, job.Reason)

@@ -49,11 +49,13 @@ func renderReminder(stored json.RawMessage) (json.RawMessage, error) {
 	if err := json.Unmarshal(stored, &r); err != nil {
 		return nil, notifyq.Permanent(err)
 	}
+
 	t := cmp.Or(reminders[r.Language], reminders["en"])
 	var html strings.Builder
 	if err := t.body.Execute(&html, r); err != nil {
 		return nil, err // retried, so a corrected template still applies
 	}
+
 	return message.Email{Subject: t.subject, HTML: html.String()}.Payload()
 }
 

@@ -41,6 +41,7 @@ func (s studio) remind(ctx context.Context, tx pgx.Tx, b booking) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = s.queue.ScheduleTx(ctx, tx, notifyq.Notification{
 		IdempotencyKey: fmt.Sprint("reminder-", b.id, "-", b.version),
 		Group:          "booking-" + b.id,
@@ -53,6 +54,7 @@ func (s studio) remind(ctx context.Context, tx pgx.Tx, b booking) error {
 		SendAt:         b.startsAt.Add(-2 * time.Hour),
 		ExpiresAt:      b.startsAt,
 	})
+
 	return err
 }
 
@@ -76,6 +78,7 @@ func (s studio) sendNewsletter(ctx context.Context, issue string, payload json.R
 			Payload:        payload,
 		}
 	}
+
 	for batch := range slices.Chunk(mails, notifyq.MaxBatch) {
 		scheduled, batchErr := s.queue.ScheduleMany(ctx, batch)
 		all = append(all, scheduled...)
@@ -133,6 +136,7 @@ func (s studio) sendLoginCode(ctx context.Context, l login) (notifyq.Scheduled, 
 	if err != nil {
 		return notifyq.Scheduled{}, err
 	}
+
 	return s.queue.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "login-" + l.id,
 		Category:       "login",
@@ -168,6 +172,7 @@ func (s studio) notifyOfComment(ctx context.Context, tx pgx.Tx, id int, c custom
 	if err != nil {
 		return err
 	}
+
 	_, err = s.queue.ScheduleTx(ctx, tx, notifyq.Notification{
 		IdempotencyKey: fmt.Sprint("comment-", id),
 		Channel:        notifyq.ChannelEmail,
@@ -184,6 +189,7 @@ func (s studio) scheduleReport(ctx context.Context, owner customer, localNow tim
 	for at.Weekday() != time.Monday {
 		at = next(at, 9)
 	}
+
 	return s.queue.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "report-" + owner.id + "-" + at.Format(time.DateOnly),
 		SendAt:         at,

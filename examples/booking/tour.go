@@ -33,6 +33,7 @@ type tour struct {
 	zone   *time.Location
 	site   http.Handler
 	last   notifyq.Delivery
+
 	// fault, if set, replaces the provider's next call.
 	fault func() error
 }
@@ -42,10 +43,12 @@ func play(ctx context.Context, pool *pgxpool.Pool, schema string, out *log.Logge
 	if err != nil {
 		return err
 	}
+
 	zone, err := time.LoadLocation(guest.zone)
 	if err := errors.Join(err, setPolicies(ctx, operator)); err != nil {
 		return err
 	}
+
 	t := &tour{
 		studio: studio{operator.ForTenant("yoga")},
 		pool:   pool,
@@ -54,6 +57,7 @@ func play(ctx context.Context, pool *pgxpool.Pool, schema string, out *log.Logge
 		zone:   zone,
 		site:   publicRoutes(operator),
 	}
+
 	for _, scene := range []func(context.Context) error{
 		t.move, t.cancel, t.newsletter, t.bounce, t.unsubscribe, t.night, t.fallback, t.digest, t.report,
 	} {
@@ -69,6 +73,7 @@ func (t *tour) after(ctx context.Context, d time.Duration) error {
 	if err := notifyqtest.Advance(ctx, t.pool, t.schema, d); err != nil {
 		return err
 	}
+
 	p := notifyq.ProviderConfig{Provider: t}
 	return notifyqtest.RunDue(ctx, t.pool, notifyq.WorkerConfig{
 		Schema:         t.schema,
@@ -89,6 +94,7 @@ func (t *tour) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, 
 		t.out.Printf("  %s failed: %v", d.Channel, err)
 		return notifyq.Receipt{}, err
 	}
+
 	t.last = d
 	t.out.Printf("  %s %s", d.Channel, d.Payload)
 	return notifyq.Receipt{}, nil
@@ -121,9 +127,11 @@ func (t *tour) newsletter(ctx context.Context) error {
 	for i := range readers {
 		readers[i].email = fmt.Sprintf("reader%d@example.com", i)
 	}
+
 	if _, err := t.sendNewsletter(ctx, "news-12", []byte(`{"subject":"News","text":"New classes"}`), readers); err != nil {
 		return err
 	}
+
 	progress, err := t.stopNewsletter(ctx, "news-12")
 	t.out.Printf("  %d of %d cancelled", progress.Cancelled, progress.Total)
 	return errors.Join(err, t.after(ctx, time.Second))
@@ -135,20 +143,24 @@ func (t *tour) night(ctx context.Context) error {
 	if err := errors.Join(err, t.after(ctx, next(now.In(t.zone), 23).Sub(now))); err != nil {
 		return err
 	}
+
 	for _, key := range []string{"offer-1", "offer-2"} {
 		if _, err := t.sendOffer(ctx, key, guest); err != nil {
 			return err
 		}
 	}
+
 	_, err = t.sendLoginCode(ctx, login{
 		id:        "1",
 		code:      "123456",
 		customer:  guest,
 		expiresAt: time.Now().Add(5 * time.Minute),
 	})
+
 	if err := errors.Join(err, t.after(ctx, time.Second)); err != nil {
 		return err
 	}
+
 	t.out.Print("In the morning, the daily limit lets one offer through")
 	return t.after(ctx, 11*time.Hour)
 }

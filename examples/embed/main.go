@@ -41,6 +41,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
 	var lc net.ListenConfig
 	public, errPublic := lc.Listen(ctx, "tcp", "127.0.0.1:8080")
 	private, errPrivate := lc.Listen(ctx, "tcp", "127.0.0.1:8081")
@@ -101,6 +102,7 @@ func connect(ctx context.Context, url string) (*pgxpool.Pool, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.MaxConns = 10
 	notifyq.TendPool(cfg) // recover within seconds from a database failover
 	return pgxpool.NewWithConfig(ctx, cfg)
@@ -110,10 +112,12 @@ func (s *service) setUp(ctx context.Context) (err error) {
 	if _, err := migrate.Up(ctx, s.pool, migrate.Options{}); err != nil {
 		return err
 	}
+
 	// This stands for your own migrations.
 	if _, err := s.pool.Exec(ctx, `create table if not exists orders (id text primary key, email text not null)`); err != nil {
 		return err
 	}
+
 	s.client, err = notifyq.NewClient(s.pool, notifyq.ClientConfig{
 		Recipients:   map[notifyq.Channel]func(string) (string, error){notifyq.ChannelEmail: recipients.Email},
 		Payloads:     map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: smtp.Check},
@@ -122,10 +126,12 @@ func (s *service) setUp(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	s.metrics, err = metrics.New(metrics.Config{Client: s.client, Pool: s.pool, Logger: slog.Default()})
 	if err != nil {
 		return err
 	}
+
 	return s.client.Policies().Set(ctx, "marketing", notifyq.Policy{
 		Limits:      []notifyq.CategoryLimit{{Max: 2, Window: 7 * 24 * time.Hour}},
 		Unsubscribe: true,
@@ -137,14 +143,17 @@ func (s *service) placeOrder(ctx context.Context, id, email string) error {
 	if err != nil {
 		return err
 	}
+
 	review, err := message.Email{Subject: "How was your order?", Text: "Tell us. Unsubscribe: {{unsubscribe_url}}"}.Payload()
 	if err != nil {
 		return err
 	}
+
 	return pgx.BeginFunc(ctx, s.pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, `insert into orders values ($1, $2) on conflict do nothing`, id, email); err != nil {
 			return err
 		}
+
 		_, err := s.client.ScheduleTx(ctx, tx, notifyq.Notification{
 			IdempotencyKey: "confirmation-" + id,
 			Channel:        notifyq.ChannelEmail,
@@ -154,6 +163,7 @@ func (s *service) placeOrder(ctx context.Context, id, email string) error {
 		if err != nil {
 			return err
 		}
+
 		_, err = s.client.ScheduleTx(ctx, tx, notifyq.Notification{
 			IdempotencyKey: "review-" + id,
 			Channel:        notifyq.ChannelEmail,
@@ -172,15 +182,18 @@ func (s *service) newWorker() (*notifyq.Worker, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.From = "Shop <no-reply@shop.example>"
 	email, err := smtp.New(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	publisher, err := s.newPublisher()
 	if err != nil {
 		return nil, err
 	}
+
 	return notifyq.NewWorker(s.pool, notifyq.WorkerConfig{
 		Client: s.client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {
@@ -224,6 +237,7 @@ func (s *service) publicRoutes() (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	mux := http.NewServeMux()
 	mux.Handle("/reports/", bounces)
 	mux.Handle("/unsubscribe/", unsubscribe.Handler(s.client, unsubscribe.Options{}))
@@ -275,6 +289,7 @@ func (s *service) status(w http.ResponseWriter, r *http.Request) {
 	if err != nil || health.Level == notifyq.HealthCritical {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
+
 	fmt.Fprintln(w, health.Level)
 	for _, problem := range health.Problems {
 		fmt.Fprintln(w, problem.Level, problem.Code)
@@ -287,6 +302,7 @@ func (s *service) viewer(r *http.Request) (console.Viewer, error) {
 	if subtle.ConstantTimeCompare([]byte(password), []byte(s.env("CONSOLE_PASSWORD"))) != 1 {
 		return console.Viewer{}, errors.New("wrong password")
 	}
+
 	return console.Viewer{
 		Actor:      "support",
 		AllTenants: true,  // this service has none; otherwise, set Tenant
@@ -302,14 +318,18 @@ func serve(ctx context.Context, listener net.Listener, handler http.Handler) err
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      time.Minute,
 	}
+
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()
+
 	select {
 	case err := <-failed:
 		return err
 	case <-ctx.Done():
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
+
 	return server.Shutdown(ctx) // finishes the running requests
 }

@@ -28,10 +28,12 @@ func startBroker(ctx context.Context) (_ *broker, err error) {
 			b.stop()
 		}
 	}()
+
 	b.folder, err = os.MkdirTemp("", "notifyq-nats-")
 	if err != nil {
 		return nil, err
 	}
+
 	b.server, err = server.NewServer(&server.Options{
 		Host:      "127.0.0.1",
 		Port:      -1,
@@ -43,18 +45,22 @@ func startBroker(ctx context.Context) (_ *broker, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	b.server.Start()
 	if !b.server.ReadyForConnections(10 * time.Second) {
 		return nil, errors.New("the NATS server did not start")
 	}
+
 	b.conn, err = natsgo.Connect(b.url())
 	if err != nil {
 		return nil, err
 	}
+
 	js, err := jetstream.New(b.conn)
 	if err != nil {
 		return nil, err
 	}
+
 	b.stream, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: streamName, Subjects: []string{"shop.>"}})
 	return b, err
 }

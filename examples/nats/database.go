@@ -27,6 +27,7 @@ func openDatabase(ctx context.Context) (_ *database, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	db := &database{server: server, schema: fmt.Sprintf("notifyq_nats_%d", os.Getpid())}
 	db.orders = db.schema + ".orders"
 	defer func() {
@@ -34,13 +35,16 @@ func openDatabase(ctx context.Context) (_ *database, err error) {
 			err = errors.Join(err, db.close())
 		}
 	}()
+
 	db.pool, err = pgxpool.New(ctx, server.URL())
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err = migrate.Up(ctx, db.pool, migrate.Options{Schema: db.schema}); err != nil {
 		return nil, err
 	}
+
 	_, err = db.pool.Exec(ctx, "create table "+db.orders+" (id bigint primary key, item text not null)")
 	return db, err
 }
@@ -51,10 +55,12 @@ func openDatabase(ctx context.Context) (_ *database, err error) {
 func (db *database) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+
 	var err error
 	if db.pool != nil {
 		_, err = db.pool.Exec(ctx, "drop schema if exists "+pgx.Identifier{db.schema}.Sanitize()+" cascade")
 		db.pool.Close()
 	}
+
 	return errors.Join(err, db.server.Stop())
 }

@@ -30,6 +30,7 @@ func main() {
 	err := run(ctx, os.Stdout)
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case interrupted:
 		os.Exit(130)
@@ -110,6 +111,7 @@ func (s *shop) sell(ctx context.Context, out io.Writer) error {
 			fmt.Fprintf(out, "order %d: %s\n", id+1, item)
 		}
 	}
+
 	return nil
 }
 
@@ -118,10 +120,12 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 		if _, err := tx.Exec(ctx, "insert into "+s.db.orders+" (id, item) values ($1, $2)", id, item); err != nil {
 			return err
 		}
+
 		body, err := json.Marshal(map[string]any{"order": id, "item": item})
 		if err != nil {
 			return err
 		}
+
 		_, err = s.client.PublishTx(ctx, tx, notifyq.Event{
 			Topic: "order.placed",
 			Key:   fmt.Sprintf("order-%d", id),
@@ -135,5 +139,6 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 	if err == nil {
 		s.client.Wake() // publish now instead of at the next poll
 	}
+
 	return err
 }

@@ -15,12 +15,14 @@ func receive(ctx context.Context, b *broker, out io.Writer, events int) error {
 	if err != nil {
 		return err
 	}
+
 	handled := make(map[string]bool) // in production, store IDs in the transaction that handles the event
 	for again := 0; len(handled) < events || again == 0; {
 		msg, err := consumer.Next(jetstream.FetchContext(ctx))
 		if err != nil {
 			return err
 		}
+
 		id := msg.Headers().Get(jetstream.MsgIDHeader)
 		if handled[id] {
 			fmt.Fprintf(out, "%s: duplicate ignored\n", msg.Subject())
@@ -30,15 +32,18 @@ func receive(ctx context.Context, b *broker, out io.Writer, events int) error {
 			}
 			continue
 		}
+
 		handled[id] = true
 		fmt.Fprintf(out, "%s: %s\n", msg.Subject(), msg.Data())
 		acknowledge := msg.Ack
 		if len(handled) == 1 {
 			acknowledge = msg.Nak // simulate a crash before the acknowledgement
 		}
+
 		if err := acknowledge(); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

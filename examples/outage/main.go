@@ -31,6 +31,7 @@ func main() {
 	err := run(ctx)
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case interrupted:
 		os.Exit(130)
@@ -45,11 +46,13 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
+
 	pool, err := pgxpool.New(ctx, server.URL())
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
+
 	const schema = "notifyq_outage"
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
 		return err
@@ -58,10 +61,12 @@ func run(ctx context.Context) (err error) {
 		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
 		err = errors.Join(err, dropped)
 	}()
+
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
+
 	return play(ctx, pool, client, schema)
 }
 
@@ -136,6 +141,7 @@ func await(ctx context.Context, client *notifyq.Client, id uuid.UUID, what strin
 		if err != nil {
 			return err
 		}
+
 		if cause := why.Causes[0]; cause.Code == want {
 			fmt.Printf("  %s: %s\n", why.Job.Status, cause.Text)
 			if cause.By != "" {
@@ -144,9 +150,11 @@ func await(ctx context.Context, client *notifyq.Client, id uuid.UUID, what strin
 			if why.Job.LastError != "" && want == notifyq.CauseProviderLeftAlone {
 				fmt.Printf("  Provider error: %s\n", why.Job.LastError)
 			}
+
 			fmt.Printf("  %s\n\n", cause.Do)
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()

@@ -27,6 +27,7 @@ func openDatabase(ctx context.Context, url string) (_ *database, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w\nSet DATABASE_URL, or install the PostgreSQL server (Debian and Ubuntu: apt-get install postgresql)", err)
 	}
+
 	db := &database{server: server, schema: fmt.Sprintf("notifyq_quickstart_%d", os.Getpid())}
 	db.shop = db.schema + "_shop"
 	defer func() {
@@ -34,13 +35,16 @@ func openDatabase(ctx context.Context, url string) (_ *database, err error) {
 			err = errors.Join(err, db.close())
 		}
 	}()
+
 	db.pool, err = pgxpool.New(ctx, server.URL())
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err = migrate.Up(ctx, db.pool, migrate.Options{Schema: db.schema}); err != nil {
 		return nil, err
 	}
+
 	_, err = db.pool.Exec(ctx, fmt.Sprintf(`
 		create schema %[1]s;
 		create table %[1]s.orders (id bigint primary key, customer text not null, placed_at timestamptz not null default now())`, db.shop))
@@ -53,6 +57,7 @@ func openDatabase(ctx context.Context, url string) (_ *database, err error) {
 func (db *database) close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+
 	var err error
 	if db.pool != nil {
 		for _, schema := range []string{db.shop, db.schema} {
@@ -61,5 +66,6 @@ func (db *database) close() error {
 		}
 		db.pool.Close()
 	}
+
 	return errors.Join(err, db.server.Stop())
 }

@@ -35,10 +35,12 @@ func openMail(ctx context.Context, url string) (*mailing, error) {
 		}
 		url = "smtp://" + address
 	}
+
 	cfg, err := smtp.ParseURL(url)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.From = "The shop <no-reply@shop.example>"
 	m.provider, err = smtp.New(cfg)
 	return m, err
@@ -52,6 +54,7 @@ func (m *mailing) serve(ctx context.Context) (address string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	m.server = gosmtp.NewServer(gosmtp.BackendFunc(func(*gosmtp.Conn) (gosmtp.Session, error) { return &session{mailing: m}, nil }))
 	m.server.Domain = "mail.shop.example"
 	m.server.ErrorLog = log.New(io.Discard, "", 0) // client disconnects are expected
@@ -59,6 +62,7 @@ func (m *mailing) serve(ctx context.Context) (address string, err error) {
 		defer close(m.served)
 		_ = m.server.Serve(listener)
 	}()
+
 	return listener.Addr().String(), nil
 }
 
@@ -80,6 +84,7 @@ func (m *mailing) repair() {
 func (m *mailing) respond(to string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.seen[to]++
 	switch {
 	case to == "flaky@example.test" && m.seen[to] == 1:
@@ -93,6 +98,7 @@ func (m *mailing) respond(to string) error {
 			Message:      "service not available",
 		}
 	}
+
 	return nil
 }
 

@@ -34,14 +34,17 @@ Exit codes: 0 if all jobs finished as expected, 1 on failure, 130 if interrupted
 func main() {
 	flag.Usage = func() { fmt.Fprint(os.Stderr, usage) }
 	flag.Parse()
+
 	if flag.NArg() > 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx, os.Getenv("DATABASE_URL"), os.Getenv("SMTP_URL"))
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case interrupted && (err == nil || errors.Is(err, context.Canceled)):
 		fmt.Println("\nInterrupted. The worker shut down and the temporary data was removed.")

@@ -59,25 +59,30 @@ func (e *events) Handle(_ context.Context, r slog.Record) error {
 	for _, a := range e.attrs {
 		values[a.Key] = a.Value
 	}
+
 	r.Attrs(func(a slog.Attr) bool {
 		values[a.Key] = a.Value
 		return true
 	})
+
 	e.screen.mu.Lock()
 	name := e.screen.names[values["jobId"].String()]
 	e.screen.mu.Unlock()
+
 	note := ""
 	for _, key := range []string{"attempt", "class", "reason", "why"} {
 		if v, ok := values[key]; ok {
 			note += fmt.Sprintf("  %s %v", key, v)
 		}
 	}
+
 	if v, ok := values["delayMs"]; ok {
 		note += fmt.Sprintf("  retry in %v ms", v)
 	}
 	if v, ok := values["until"]; ok {
 		note += fmt.Sprintf("  deferred for %.1f s", time.Until(v.Time()).Seconds())
 	}
+
 	e.screen.line(r.Message, name, note)
 	return nil
 }

@@ -58,6 +58,7 @@ func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error
 		if _, err = tx.Exec(ctx, "insert into "+s.db.shop+".orders (id, customer) values ($1, $2)", id, m.to); err != nil {
 			return err
 		}
+
 		scheduled, err = s.client.ScheduleTx(ctx, tx, m.notification())
 		if err != nil {
 			return err
@@ -67,6 +68,7 @@ func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error
 	if err == nil {
 		s.remember(m, scheduled)
 	}
+
 	return err
 }
 
@@ -93,6 +95,7 @@ func (s *shop) remember(m mail, scheduled notifyq.Scheduled) {
 	case m.priority == notifyq.PriorityLow:
 		note = "  (LOW)"
 	}
+
 	s.show.line("scheduled", m.key, note)
 }
 
@@ -153,17 +156,20 @@ func (s *shop) operate(ctx context.Context, mails *mailing) error {
 	if err := s.await(ctx, s.jobs["outage"]); err != nil {
 		return err
 	}
+
 	mails.repair()
 	job, err := s.client.Get(ctx, s.jobs["outage"])
 	if err != nil {
 		return err
 	}
+
 	if job.Status == notifyq.StatusDeadLettered {
 		op := notifyq.Operation{Actor: "quickstart", Reason: "the mail server is back up"}
 		if _, err := s.client.Redrive(ctx, job.ID, op); err != nil {
 			return err
 		}
 	}
+
 	for _, id := range s.jobs {
 		if err := s.await(ctx, id); err != nil {
 			return err
@@ -176,8 +182,10 @@ func (s *shop) operate(ctx context.Context, mails *mailing) error {
 func (s *shop) await(ctx context.Context, id uuid.UUID) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("job %s did not finish within a minute", id))
 	defer cancel()
+
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()
+
 	for {
 		job, err := s.client.Get(ctx, id)
 		switch {
@@ -188,6 +196,7 @@ func (s *shop) await(ctx context.Context, id uuid.UUID) error {
 		case job.Status.Terminal():
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -201,19 +210,23 @@ func (s *shop) check(ctx context.Context, mails *mailing) error {
 	if !mails.ours() {
 		return nil
 	}
+
 	want := map[string]notifyq.Status{"nobody": notifyq.StatusFailed, "withdrawn": notifyq.StatusCancelled}
 	for key, id := range s.jobs {
 		job, err := s.client.Get(ctx, id)
 		if err != nil {
 			return err
 		}
+
 		expected, special := want[key]
 		if !special {
 			expected = notifyq.StatusSent
 		}
+
 		if job.Status != expected {
 			return fmt.Errorf("%s ended as %s instead of %s: %s", key, job.Status, expected, job.LastError)
 		}
 	}
+
 	return nil
 }

@@ -19,10 +19,12 @@ func showTable(ctx context.Context, db *database) error {
 	if err != nil {
 		return err
 	}
+
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "  KEY\tRECIPIENT\tPRIORITY\tSTATUS\tATTEMPTS\tREDRIVES\tREASON\tLAST ERROR")
 	var key, recipient, priority, status, reason, lastError string
 	var attempts, redrives int
+
 	_, err = pgx.ForEachRow(rows, []any{&key, &recipient, &priority, &status, &attempts, &redrives, &reason, &lastError}, func() error {
 		_, err := fmt.Fprintf(table, "  %s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", key, recipient, priority, status, attempts, redrives, reason, lastError)
 		return err
@@ -30,5 +32,6 @@ func showTable(ctx context.Context, db *database) error {
 	if err != nil {
 		return err
 	}
+
 	return table.Flush()
 }

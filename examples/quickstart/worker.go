@@ -26,10 +26,12 @@ func startWorker(db *database, mails *mailing, client *notifyq.Client, show *scr
 	if err != nil {
 		return nil, err
 	}
+
 	show.title("A worker delivers two emails at a time, with a rate limit of three per recipient in four seconds")
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(ctx) }()
+
 	return func() error {
 		cancel()
 		return <-done

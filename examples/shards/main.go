@@ -40,6 +40,7 @@ func main() {
 	interrupted := errors.Is(ctx.Err(), context.Canceled)
 	cancel()
 	stop()
+
 	switch {
 	case interrupted:
 		os.Exit(130)
@@ -100,13 +101,16 @@ func run(ctx context.Context) (err error) {
 func play(ctx context.Context, shards []*shard, enough func() error) error {
 	south := shards[2]
 	fmt.Printf("\n%-32s", "deliveries by shard")
+
 	for _, s := range shards {
 		fmt.Printf("%12s", s.name)
 	}
+
 	fmt.Printf("\n%-32s", "")
 	for _, s := range shards {
 		fmt.Printf("%12s", strings.Join(s.tenants, ","))
 	}
+
 	fmt.Println()
 	const each = 200
 	if err := deliver(ctx, "all shards up", shards, each, nil); err != nil {
@@ -127,6 +131,7 @@ func play(ctx context.Context, shards []*shard, enough func() error) error {
 	if err := enough(); err != nil {
 		return err
 	}
+
 	fmt.Printf("%-32s", "total accepted and delivered")
 	for _, s := range shards {
 		if err := await(ctx, func() bool { return s.delivered.Load() >= s.accepted.Load() }); err != nil {
@@ -134,6 +139,7 @@ func play(ctx context.Context, shards []*shard, enough func() error) error {
 		}
 		fmt.Printf("%12d", s.accepted.Load())
 	}
+
 	fmt.Printf("\n\n%d Schedule calls failed on south and were retried. %d failed on the other shards.\n",
 		south.failed.Load(), shards[0].failed.Load()+shards[1].failed.Load()+shards[3].failed.Load())
 	return nil
@@ -145,6 +151,7 @@ func deliver(ctx context.Context, when string, shards []*shard, each int64, skip
 	for i, s := range shards {
 		before[i] = s.delivered.Load()
 	}
+
 	for i, s := range shards {
 		if s == skip {
 			continue
@@ -153,10 +160,12 @@ func deliver(ctx context.Context, when string, shards []*shard, each int64, skip
 			return fmt.Errorf("%s, shard %s: %w", when, s.name, err)
 		}
 	}
+
 	fmt.Printf("%-32s", when)
 	for i, s := range shards {
 		fmt.Printf("%12d", s.delivered.Load()-before[i])
 	}
+
 	fmt.Println()
 	return nil
 }

@@ -37,23 +37,28 @@ func (s *shard) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	cfg, err := pgxpool.ParseConfig(s.server.URL())
 	if err != nil {
 		return err
 	}
+
 	notifyq.TendPool(cfg)
 	s.pool, err = pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return err
 	}
+
 	if _, err := migrate.Up(ctx, s.pool, migrate.Options{}); err != nil {
 		return err
 	}
+
 	quiet := slog.New(slog.DiscardHandler) // connection errors are expected here
 	s.client, err = notifyq.NewClient(s.pool, notifyq.ClientConfig{Logger: quiet})
 	if err != nil {
 		return err
 	}
+
 	worker, err := notifyq.NewWorker(s.pool, notifyq.WorkerConfig{
 		Client:    s.client,
 		Logger:    quiet,
@@ -62,9 +67,11 @@ func (s *shard) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)
 	go func() { ended <- worker.Run(working) }()
+
 	s.drain = func() error {
 		stop()
 		return <-ended
@@ -102,10 +109,12 @@ func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant str
 			Channel:        notifyq.ChannelEmail,
 			Payload:        []byte(`{"text":"Hello"}`),
 		}
+
 		for {
 			call, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 			_, err := client.Schedule(call, n)
 			cancel()
+
 			if err == nil {
 				s.accepted.Add(1)
 				break
@@ -113,13 +122,16 @@ func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant str
 			if errors.Is(err, notifyq.ErrInvalid) || errors.Is(err, notifyq.ErrSchema) {
 				return fmt.Errorf("%s: %w", tenant, err)
 			}
+
 			s.failed.Add(1)
 			if !pause(ctx, 100*time.Millisecond) {
 				return nil
 			}
 		}
+
 		pause(ctx, 10*time.Millisecond)
 	}
+
 	return nil
 }
 

@@ -33,6 +33,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := run(ctx)
 	stop()
+
 	if err != nil && !errors.Is(err, context.Canceled) {
 		log.Fatal(err)
 	}
@@ -45,6 +46,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, database.Stop()) }()
+
 	schema := fmt.Sprint("notifyq_tracker_", os.Getpid())
 	pool, err := connect(ctx, database.URL(), schema)
 	if err != nil {
@@ -55,9 +57,11 @@ func run(ctx context.Context) (err error) {
 		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema if exists "+schema+" cascade")
 		err = errors.Join(err, dropped)
 	}()
+
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
 		return err
 	}
+
 	return serve(ctx, pool, schema)
 }
 

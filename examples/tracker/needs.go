@@ -106,6 +106,7 @@ func (t *tracker) scheduleSummary(ctx context.Context, day time.Time, everyone [
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -68,10 +68,12 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, pro
 	if err != nil {
 		return nil, err
 	}
+
 	set, err := templates.New(templates.Config{FS: folder})
 	if err != nil {
 		return nil, err
 	}
+
 	p := notifyq.ProviderConfig{Provider: provider}
 	app, err := users.Open(ctx, pool, users.Setup{
 		Config: users.Config{
@@ -91,6 +93,7 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, pro
 	if err != nil {
 		return nil, err
 	}
+
 	_, err = pool.Exec(ctx, tables)
 	return &tracker{pool: pool, app: app, people: app.Users, schema: schema, url: url}, err
 }
@@ -102,6 +105,7 @@ func sample(n int) account {
 		Name:  fmt.Sprint("Watcher ", n),
 		Email: fmt.Sprintf("watcher%d@example.com", n),
 	}
+
 	a.Slack = fmt.Sprintf("U%08d", n)
 	a.Zone = []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo"}[n%3]
 	if a.ID == signedIn {
@@ -154,6 +158,7 @@ func (t *tracker) openIssue(ctx context.Context, title string) error {
 		if err := row.Scan(&i.ID, &watchers); err != nil {
 			return err
 		}
+
 		i.URL = fmt.Sprintf("%s/#issue-%d", t.url, i.ID)
 		return t.mention(ctx, tx, i, watchers)
 	})

@@ -55,22 +55,26 @@ func (t *tracker) home(w http.ResponseWriter, r *http.Request) (err error) {
 		Title    string
 		Comments []string
 	}
+
 	view := struct {
 		Done    string
 		Account account // zero once it is deleted
 		Issues  []listed
 	}{Done: r.FormValue("done")}
+
 	rows, _ := t.pool.Query(r.Context(), `select * from accounts where id = $1`, signedIn)
 	view.Account, err = pgx.CollectOneRow(rows, pgx.RowToStructByPos[account])
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return err
 	}
+
 	rows, _ = t.pool.Query(r.Context(), `
 		select id, title, array(select text from comments c where c.issue = i.id order by c.id) from issues i order by id desc limit 100`)
 	view.Issues, err = pgx.CollectRows(rows, pgx.RowToStructByPos[listed])
 	if err != nil {
 		return err
 	}
+
 	return page.Execute(w, view)
 }
 
@@ -83,6 +87,7 @@ func form(name string, action func(*http.Request) error, fields ...string) handl
 				return &notifyq.InvalidError{Field: field, Rule: "must be one line of 1 to 200 characters"}
 			}
 		}
+
 		err := action(r)
 		if err == nil {
 			http.Redirect(w, r, "/?done="+name, http.StatusSeeOther)

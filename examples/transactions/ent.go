@@ -17,6 +17,7 @@ func placeWithEnt(ctx context.Context, db *sql.DB, client *notifyq.Client, order
 		return err
 	}
 	defer tx.Rollback()
+
 	insert, args := entsql.Dialect(dialect.Postgres).Insert("orders").Columns("id", "email").Values(order.ID, order.Email).Query()
 	if err := tx.Exec(ctx, insert, args, nil); err != nil {
 		return err
@@ -24,5 +25,6 @@ func placeWithEnt(ctx context.Context, db *sql.DB, client *notifyq.Client, order
 	if _, err := client.ScheduleSQLTx(ctx, tx.(notifyq.SQLTx), confirmation(order)); err != nil {
 		return err
 	}
+
 	return tx.Commit()
 }

@@ -15,6 +15,7 @@ func placeWithGORM(ctx context.Context, db *sql.DB, client *notifyq.Client, orde
 	if err != nil {
 		return err
 	}
+
 	return orm.WithContext(ctx).Transaction(func(tx *gorm.DB) error {
 		if err := tx.Create(&order).Error; err != nil {
 			return err

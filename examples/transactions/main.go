@@ -46,32 +46,39 @@ func main() {
 func run() (err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	server, err := devdb.Start(ctx, devdb.Config{})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
+
 	pool, err := pgxpool.New(ctx, server.URL())
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
+
 	client, err := open(ctx, pool)
 	if err != nil {
 		return err
 	}
+
 	db := stdlib.OpenDBFromPool(pool) // shares the client's connection pool
 	defer db.Close()
+
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
 		if err := libraries[name](ctx, db, client, Order{ID: name, Email: "ann@example.com"}); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+
 		job, err := client.GetByKey(ctx, "order-"+name)
 		if err != nil {
 			return err
 		}
 		fmt.Printf("%-12s confirmation email is %s\n", name, job.Status)
 	}
+
 	return nil
 }
 

@@ -15,11 +15,13 @@ func placeWithSqlx(ctx context.Context, db *sql.DB, client *notifyq.Client, orde
 		return err
 	}
 	defer tx.Rollback()
+
 	if _, err := tx.NamedExecContext(ctx, `insert into orders (id, email) values (:id, :email)`, order); err != nil {
 		return err
 	}
 	if _, err := client.ScheduleSQLTx(ctx, tx, confirmation(order)); err != nil {
 		return err
 	}
+
 	return tx.Commit()
 }

@@ -34,6 +34,7 @@ func main() {
 	err := run(ctx)
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case interrupted:
 		os.Exit(130)
@@ -121,13 +122,16 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.Error(w, "too large", http.StatusRequestEntityTooLarge)
 		return
 	}
+
 	id, err := notifyq.VerifyWebhook(req.Header, body, []string{secret}, 0)
 	if err != nil {
 		http.Error(w, "unauthorized", http.StatusUnauthorized)
 		return
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	switch r.seen[id]++; r.seen[id] {
 	case 1:
 		fmt.Printf("received %s\n", body)

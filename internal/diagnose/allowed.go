@@ -14,6 +14,7 @@ func (s *snapshot) refusalProblems() (all []Problem) {
 		if !f.NotAllowed {
 			continue
 		}
+
 		i := slices.IndexFunc(all, func(p Problem) bool { return p.Channel == f.Channel })
 		if i < 0 {
 			i, all = len(all), append(all, Problem{
@@ -24,10 +25,12 @@ func (s *snapshot) refusalProblems() (all []Problem) {
 				Advice:  Advice{Do: "If they should be sent, extend the workers' list and redrive them."},
 			})
 		}
+
 		p := &all[i]
 		p.Count, p.Since = p.Count+1, earliest(p.Since, f.EndedAt)
 		p.Text = "The list of allowed recipients refused " + count(p.Count, f.Channel+" job") + " in the last hour."
 	}
+
 	return all
 }
 
@@ -50,6 +53,7 @@ func describeNotAllowed(s *jobState) Cause {
 		Text:   s.afterRedrive() + "The worker's list of allowed recipients refused the job at " + formatTime(s.Job.FinishedAt) + ".",
 		Advice: s.redrive("If the job should be sent, have its recipients added to the list, and redrive it."),
 	}
+
 	if s.inDoubt() {
 		c.Text += " An earlier attempt may have sent it."
 	}

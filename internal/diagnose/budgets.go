@@ -28,6 +28,7 @@ func (r Reader) loadBudgetUse(ctx context.Context, channels []Channel) error {
 			budgets.Quotas[c.Name] = c.Budget
 		}
 	}
+
 	used, err := tenant.QuotasUsed(ctx, r.Store, r.Pool, []store.TenantLimits{budgets})
 	for i := range channels {
 		channels[i].BudgetUsed = used[store.QuotaKey{Tenant: store.AllTenants, Channel: channels[i].Name}].Today
@@ -42,18 +43,22 @@ func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) (all []bud
 		if a.Budget.Daily == 0 || 5*a.BudgetUsed < 4*(a.Budget.Daily-a.Budget.Reserve) {
 			continue
 		}
+
 		var held []string
 		for j := range channels {
 			if name := channels[j].Name; a.budgetExhausted() && store.Covers(a.Name, name) {
 				held = append(held, name)
 			}
 		}
+
 		a.spender, a.waiting, err = r.Store.BudgetSources(ctx, r.Pool, a.Name, held)
 		if err != nil {
 			return nil, err
 		}
+
 		all = append(all, a)
 	}
+
 	return all, nil
 }
 
@@ -66,10 +71,12 @@ func (s *snapshot) budgetProblems() (all []Problem) {
 			Channel: w.Channel,
 			Text:    "Due " + w.Channel + " jobs wait for the channel's daily budget.",
 		}
+
 		if s.tenant != nil && w.Budget && w.For > 0 && !slices.Contains(all, p) {
 			all = append(all, p)
 		}
 	}
+
 	for i := range s.budgets {
 		all = append(all, s.budgets[i].problem(s.now))
 	}
@@ -86,6 +93,7 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 		Text:     fmt.Sprintf("%s has used %d of its daily budget of %d.", a.Name, a.BudgetUsed, a.Budget.Daily),
 		Advice:   Advice{Do: "If this traffic is expected, raise the budget. Otherwise, stop its source."},
 	}
+
 	if a.budgetExhausted() {
 		p.Code = ProblemBudgetExhausted
 		if a.BudgetUsed < a.Budget.Daily {
@@ -95,15 +103,18 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 		}
 		p.Text += " Further jobs wait until midnight UTC."
 	}
+
 	if a.spender.Jobs > 0 {
 		p.Text += " The largest share went to " + sourceText(a.spender) + "."
 	}
+
 	if w := a.waiting; a.hasExcess() {
 		p.Text += " The largest waiting share is " + sourceText(w) + "."
 		if int64(w.Jobs) >= min(a.Budget.Daily-a.Budget.Reserve, store.WaitingSample)/2 {
 			p.Level = LevelCritical
 			p.Text += " Unless they are cancelled, at least " + count(w.Jobs, "such job") + " will use the next days' budgets before newer jobs."
 		}
+
 		p.Do += " Then cancel the excess, or the next day's budget sends it."
 		words := []string{"notifyq", "cancel", "-channel", w.Channel, "-scheduled-until", now.UTC().Add(time.Second).Format(time.RFC3339)}
 		for _, filter := range [][2]string{{"tenant", w.Tenant}, {"category", w.Category}} {
@@ -113,8 +124,10 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 				words = append(words, flagWith(filter[0], filter[1])...)
 			}
 		}
+
 		p.Command = shell.Join(append(words, "-priority", [...]string{1: "LOW", "NORMAL", "HIGH"}[w.Priority])...)
 	}
+
 	return p
 }
 
@@ -145,6 +158,7 @@ func describeBudget(s *jobState) Cause {
 	if p.Sent+p.Reserved < p.Limit && !s.ForTenant {
 		text += ", except for the reserve for HIGH jobs"
 	}
+
 	return Cause{
 		Text:   text + "." + alsoCovers(channel, s.Job.Channel) + " The job waits at least until " + formatTime(p.End) + ".",
 		Until:  p.End,

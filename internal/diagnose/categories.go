@@ -29,6 +29,7 @@ const (
 type Waits struct {
 	// Tenant is nil for all tenants.
 	Tenant *string
+
 	// Categories have changed. If it is nil, a backlog limit has changed instead.
 	Categories []string
 }
@@ -121,6 +122,7 @@ func (rules categoryRules) expiryWarnings(tenant *string) (all []string) {
 			"Those that cannot wait for the digest are sent normally, even if the user chose %s. "+
 			"Raise ExpireAfter to 8 days, or remove OfferDigestAt.", p.Row.Category, expiry, defeated))
 	}
+
 	return all
 }
 
@@ -180,6 +182,7 @@ func (rules categoryRules) quietCategories() map[string][]quietCategory {
 			all[store.DefaultLimits] = append(all[store.DefaultLimits], quietCategory{name: c.Name})
 		}
 	}
+
 	for _, p := range rules.policies {
 		withoutTenant := p.Row.Override && p.Row.Tenant == ""
 		if len(p.QuietHours) > 0 && !withoutTenant {
@@ -275,6 +278,7 @@ func (rules categoryRules) names() (all []string) {
 	for _, c := range rules.declared {
 		all = append(all, c.Name)
 	}
+
 	for _, p := range rules.policies {
 		all = append(all, p.Row.Category)
 	}

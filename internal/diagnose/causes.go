@@ -156,10 +156,12 @@ func causesForTenant(causes []Cause) (visible []Cause) {
 			c.JobID = uuid.Nil
 		case withRelatedJob:
 		}
+
 		c.By = ""
 		c.Reason = ""
 		visible = append(visible, c)
 	}
+
 	return visible
 }
 
@@ -168,6 +170,7 @@ func describeDelivering(s *jobState) Cause {
 	if s.Now.Sub(s.LockedAt) > hungAfter {
 		do = checkHungCalls
 	}
+
 	return Cause{
 		Text:   "A worker claimed the job at " + formatTime(s.LockedAt) + " and is processing it.",
 		Until:  s.Job.LeasedUntil,
@@ -182,12 +185,14 @@ func describeWorkerGone(s *jobState) Cause {
 		Until: s.Job.LeasedUntil,
 		By:    s.Job.LockedBy,
 	}
+
 	if c.Until.After(s.Now) {
 		c.Text += " and is now offline. Another worker will recover the job after its lease expires at " + formatTime(c.Until) + "."
 	} else {
 		c.Text += " but recorded no result before the lease expired. The next maintenance run on any worker will recover the job."
 		c.Do = "If this takes more than a minute, check that a worker is running."
 	}
+
 	if s.channelWorkers().running == 0 {
 		c.Do = describeNoWorker(s).Text + " Start one."
 	}
@@ -242,6 +247,7 @@ func describeGroupPaused(s *jobState) Cause {
 	if !s.groupPaused() {
 		return Cause{Text: "The job's group is being resumed. A worker will make the job due."}
 	}
+
 	if s.groupPausedInAll {
 		return Cause{
 			Text: "The job's group was paused in all tenants at " + formatTime(s.groupPausedAt) + ".",
@@ -250,6 +256,7 @@ func describeGroupPaused(s *jobState) Cause {
 			},
 		}
 	}
+
 	return Cause{Text: "The job's group was paused at " + formatTime(s.groupPausedAt) + ".", Advice: resumeGroup(s.Job.Tenant, s.Job.Group)}
 }
 
@@ -291,6 +298,7 @@ func describeTenantRate(s *jobState) Cause {
 	if s.turn.capped {
 		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
 	}
+
 	return Cause{
 		Text:   fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", s.limits.Rate, waits, formatTime(until)),
 		Until:  until,
@@ -310,11 +318,13 @@ func describeTenantQuota(s *jobState) Cause {
 	if s.waitsForCopies() {
 		return describeCopies(s)
 	}
+
 	p := s.delay.Quota
 	channel := cmp.Or(s.delay.QuotaChannel, s.Job.Channel)
 	text := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, channel, p.Limit)
 	usable := p.Limit
 	do := "To send the job sooner, raise the tenant's quota."
+
 	if s.Job.Priority != priorityHigh {
 		usable -= p.HighOnly
 	}
@@ -322,10 +332,12 @@ func describeTenantQuota(s *jobState) Cause {
 		text += fmt.Sprintf(", except for %d in the reserve for HIGH jobs", left)
 		do = "To send the job sooner, raise the tenant's quota or lower its reserve."
 	}
+
 	text += "." + alsoCovers(channel, s.Job.Channel)
 	if p.Sent < usable {
 		text += " The quota includes " + count(int(p.Reserved), "job") + " in flight or with an unknown outcome."
 	}
+
 	switch {
 	case int64(s.turn.inChannel) >= usable:
 		text += " The jobs ahead of this one can fill the next period too. The job waits at least until "
@@ -334,6 +346,7 @@ func describeTenantQuota(s *jobState) Cause {
 	default:
 		text += " The job waits until "
 	}
+
 	return Cause{Text: text + formatTime(p.End) + ".", Until: p.End, Advice: Advice{Do: do}}
 }
 
@@ -342,6 +355,7 @@ func describeBehind(s *jobState) Cause {
 	if s.Ahead > store.AheadCap {
 		number = fmt.Sprintf("more than %d others", store.AheadCap)
 	}
+
 	return Cause{
 		Text:   "The job is due and queued behind " + number + " in its channel, counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
 		Advice: s.unlessHung("If this takes too long, add workers or increase their concurrency."),
@@ -462,6 +476,7 @@ func describeRetry(s *jobState) Cause {
 	default:
 		text = count(int(job.AttemptCount), "attempt") + " failed."
 	}
+
 	return Cause{
 		Text:   text + " The next attempt is at " + formatTime(job.NextAttemptAt) + sooner + ".",
 		Until:  job.NextAttemptAt,
@@ -502,6 +517,7 @@ func describeSent(s *jobState) Cause {
 	if s.Job.Reason == reasonReported {
 		c.Text = "A delivery report, or a replay after a restore, confirmed that the notification was sent by " + at
 	}
+
 	c.Text += badEndings[CauseCode(s.Job.DeliveryState)] + "."
 	if s.Job.DeliveryState == "" {
 		if !s.withoutCaveat {
@@ -538,6 +554,7 @@ func describeDeadLettered(s *jobState) Cause {
 	if job.RedriveCount > 0 {
 		do = "Fix the cause before you redrive it again."
 	}
+
 	switch {
 	case parked(job) && undelivered(job) && !s.InDoubt:
 		text += " because its outcome was unknown. A delivery report has since shown that it was not sent."
@@ -553,6 +570,7 @@ func describeDeadLettered(s *jobState) Cause {
 	default:
 		text = s.afterRedrive() + text + " after " + count(int(job.AttemptCount), "attempt") + "."
 	}
+
 	return Cause{Text: text, Advice: s.redrive(do)}
 }
 
@@ -593,6 +611,7 @@ func describeCancelled(s *jobState) Cause {
 	case job.Reason == reasonCategoryLimit && job.Category != "":
 		c.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
 	}
+
 	if s.What == "cancel" {
 		c.By = s.LastActionBy.Actor
 	}
@@ -605,6 +624,7 @@ func describeSuppressed(s *jobState) Cause {
 		Text:   "The job was cancelled at " + formatTime(job.FinishedAt) + " because its recipient was on the suppression list (" + job.ErrorCode + ").",
 		Reason: job.Reason,
 	}
+
 	switch job.ErrorCode {
 	case "complaint", "unsubscribe", "stop":
 		c.Do = "Remove the suppression only if the recipient asks for these notifications again."
@@ -621,6 +641,7 @@ func describeDigested(s *jobState) Cause {
 		c.Text += " The digest is no longer stored."
 		return c
 	}
+
 	if s.related.Status == store.StatusSent && (s.relatedIs(store.RequestCancelled) || s.relatedIs(store.RequestUnknown)) {
 		c.Text = "The job joined digest " + c.JobID.String() + ", which was sent without it because " + store.WhyOmitted(s.request.Reason) + "."
 		if s.relatedIs(store.RequestUnknown) {
@@ -628,6 +649,7 @@ func describeDigested(s *jobState) Cause {
 		}
 		return c
 	}
+
 	c.Text, c.Advice = c.Text+" The digest "+s.relatedProgress()+".", s.checkRelated()
 	return c
 }
@@ -661,6 +683,7 @@ func describeEventWaiting(s *jobState) Cause {
 		c.Text = "The job's event is pending and has not been published yet."
 		c.Do = "If it stays pending, check that a relay is running."
 	}
+
 	return c
 }
 
@@ -675,6 +698,7 @@ func describeEventParked(s *jobState) Cause {
 		c.Text += " after " + count(int(e.Failures), "failure") + "."
 		c.Do = "Redrive the event once its destination has recovered."
 	}
+
 	return c
 }
 

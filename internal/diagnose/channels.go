@@ -37,10 +37,12 @@ func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tena
 	if r.Tenant != nil {
 		return r.tenantChannels(ctx, rows)
 	}
+
 	workers, err := r.Store.Workers(ctx, r.Pool)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	channels := make([]Channel, len(rows))
 	for i := range rows {
 		channels[i] = Channel{
@@ -49,6 +51,7 @@ func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tena
 			ReadyLag:   rows[i].Lag,
 		}
 	}
+
 	waits, err := r.excludeHeld(ctx, channels, withWaits)
 	if err == nil {
 		err = r.loadBudgetUse(ctx, channels)
@@ -86,6 +89,7 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 			c.Due = min(c.Due+f.Due, store.AheadCap+1)
 			c.Lag = max(c.Lag, f.Lag)
 		}
+
 		if len(own[name]) > 0 {
 			channels = append(channels, Channel{ChannelRow: c, ReadyLag: ReadyLag(own[name], held[name], c.Lag)})
 		}
@@ -111,14 +115,17 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 	if !slices.ContainsFunc(channels, func(c Channel) bool { return c.Due > 0 }) {
 		return nil, nil
 	}
+
 	holds, err := r.Store.Holds(ctx, r.Pool)
 	if err != nil {
 		return nil, err
 	}
+
 	rules, err := r.Store.Rules(ctx, r.Pool)
 	if err != nil {
 		return nil, err
 	}
+
 	var names []string
 	held := heldScopes(holds)
 	for i := range channels {
@@ -126,6 +133,7 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 			names = append(names, c.Name)
 		}
 	}
+
 	var partitions []store.Backlog
 	if withWaits {
 		partitions, waits, err = r.Backlogs(ctx, names)
@@ -135,6 +143,7 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 	if err != nil {
 		return nil, err
 	}
+
 	of := byChannel(partitions)
 	for i := range channels {
 		if c := &channels[i]; slices.Contains(names, c.Name) {
@@ -176,6 +185,7 @@ func (r Reader) LongestBacklogs(ctx context.Context, channels []string, held map
 	if err != nil {
 		return nil, err
 	}
+
 	return longestPartitions(partitions, held, func(some []store.Backlog) error {
 		_, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, some)
 		return err
@@ -195,12 +205,15 @@ func longestPartitions(rest []store.Backlog, held map[string]map[store.Scope]boo
 		if err := lowerLag(rest[:n]); err != nil {
 			return nil, err
 		}
+
 		for channel, own := range byChannel(rest[:n]) {
 			ready[channel] = max(ready[channel], ReadyLag(own, held[channel], math.MaxInt64))
 		}
+
 		partitions = append(partitions, rest[:n]...)
 		rest = slices.DeleteFunc(rest[n:], func(f store.Backlog) bool { return f.Lag <= ready[f.Channel] && !f.Truncated })
 	}
+
 	return partitions, nil
 }
 
@@ -218,20 +231,24 @@ func ReadyLag(partitions []store.Backlog, held map[store.Scope]bool, channelLag 
 		if f.Truncated {
 			return channelLag
 		}
+
 		ready := true
 		for scope := range breaker.TraitsOfPartition(f.Partition).Scopes {
 			ready = ready && !held[scope]
 		}
+
 		if ready {
 			lag = max(lag, f.Lag)
 		}
 	}
+
 	return min(lag, channelLag)
 }
 
 // channelWorkers summarizes the workers that claim a channel's jobs.
 type channelWorkers struct {
 	running int
+
 	// circuits counts the workers that report an open circuit. failedJob shows its error.
 	circuits  int
 	failedJob uuid.UUID
@@ -243,6 +260,7 @@ func workersOf(channel string, workers []store.KnownWorker) (sum channelWorkers)
 		if !w.Alive || w.Draining || !slices.Contains(w.Channels, channel) {
 			continue
 		}
+
 		sum.running++
 		for _, circuit := range w.OpenCircuits {
 			if circuit.Channel == channel {
@@ -251,5 +269,6 @@ func workersOf(channel string, workers []store.KnownWorker) (sum channelWorkers)
 			}
 		}
 	}
+
 	return sum
 }

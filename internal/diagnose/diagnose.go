@@ -23,8 +23,10 @@ import (
 type Reader struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
+
 	// Tenant is set if the result is for a tenant, who must not learn about other tenants, operators or workers.
 	Tenant *string
+
 	// Logger records a panic during a health check. Only Health needs it.
 	Logger *slog.Logger
 }

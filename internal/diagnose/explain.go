@@ -53,16 +53,19 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 	if !ok {
 		return nil, nil, nil
 	}
+
 	s := &jobState{Situation: situation, withoutCaveat: ctx.Value(withoutCaveatKey{}) != nil}
 	if s.Job.Status == store.StatusPending {
 		s.Job.Warning = jobWarning(s.Job.Channel, servedChannels(s.Workers))
 	}
+
 	if err := r.loadRequest(ctx, s); err != nil {
 		return nil, nil, err
 	}
 	if err := r.loadDelays(ctx, s); err != nil {
 		return nil, nil, err
 	}
+
 	return &s.Job, s.explain(), nil
 }
 
@@ -72,38 +75,45 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 	if job.Status > store.StatusProcessing {
 		return nil
 	}
+
 	group := store.GroupKey{Tenant: job.Tenant, Name: job.Group}
 	stops, err := r.Store.Stops(ctx, r.Pool, []store.GroupKey{group}, []uuid.UUID{job.ID})
 	if err != nil {
 		return err
 	}
+
 	s.setStops(stops)
 	if job.Status != store.StatusPending {
 		return nil
 	}
+
 	if waitCode(job.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
 		s.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID)
 		if err != nil {
 			return err
 		}
 	}
+
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	s.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes)
 	if err != nil {
 		return err
 	}
+
 	if slices.ContainsFunc(s.Holds, onSharedProvider) {
 		s.providers, err = r.Store.TenantProviders(ctx, r.Pool, job.Tenant, job.Channel)
 	}
 	if err != nil {
 		return err
 	}
+
 	if s.due() && !s.ForTenant {
 		s.hung, err = r.hungJobs(ctx, job.Channel)
 		if err != nil {
 			return err
 		}
 	}
+
 	return r.loadLimits(ctx, s)
 }
 
@@ -137,6 +147,7 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 	if job.Tenant == "" {
 		return nil
 	}
+
 	s.limits = cmp.Or(own[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(own[store.DefaultLimits])
 	if tenant.Metered(&s.limits, job.Channel) && s.due() {
 		s.turn, err = r.turnOf(ctx, s)
@@ -144,12 +155,14 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 			return err
 		}
 	}
+
 	if s.limits.Paused() {
 		s.purge, err = r.Store.Purge(ctx, r.Pool, job.Tenant)
 		if err != nil {
 			return err
 		}
 	}
+
 	s.delay, err = tenant.JobDelay(ctx, r.Store, r.Pool, &s.limits, job, s.turn.inTenant)
 	return err
 }
@@ -170,6 +183,7 @@ func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
 			return t, err
 		}
 	}
+
 	others := slices.DeleteFunc(servedChannels(s.Workers), func(name string) bool { return name == job.Channel })
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
 	t = turn{at.Ahead, at.Ahead, at.Ahead > store.AheadCap}
@@ -184,12 +198,14 @@ func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
 		case f.Priority == job.Priority: // partitions take turns
 			ahead = min(ahead, at.Ahead)
 		}
+
 		t.inTenant = t.inTenant + ahead
 		t.capped = t.capped || ahead > store.AheadCap
 		if sameChannel {
 			t.inChannel += ahead
 		}
 	}
+
 	return t, err
 }
 
@@ -207,6 +223,7 @@ func (s *jobState) explain() (causes []Cause) {
 	default:
 		causes = slices.Concat([]Cause{s.withRequest(s.cause(s.outcomeCode()))}, s.deliveryCauses(), s.eventCauses())
 	}
+
 	if s.ForTenant {
 		return causesForTenant(causes)
 	}
@@ -238,12 +255,14 @@ func (s *jobState) pendingCauses() (causes []Cause) {
 			return causes
 		}
 	}
+
 	if !s.PausedAt.IsZero() {
 		causes = append(causes, s.cause(CauseChannelPaused))
 	}
 	if s.channelWorkers().running == 0 {
 		causes = append(causes, s.cause(CauseNoWorker))
 	}
+
 	causes = append(causes, s.holdCauses()...)
 	switch hook := s.hookCode(); {
 	case s.expired(): // its position in the queue no longer matters
@@ -264,6 +283,7 @@ func (s *jobState) pendingCauses() (causes []Cause) {
 	case len(causes) == 0:
 		causes = append(causes, s.cause(CauseNext))
 	}
+
 	return causes
 }
 
@@ -282,6 +302,7 @@ func (s *jobState) notDueCode() CauseCode {
 	case s.unanswered(), job.AttemptCount > 0, !s.justRedriven() && job.LastError != "" && job.NextAttemptAt.After(job.ScheduledAt):
 		return CauseRetry
 	}
+
 	return CauseNotDue
 }
 
@@ -299,9 +320,11 @@ func waitCode(waitsFor string) CauseCode {
 	case store.WaitsForRateLimit:
 		return CauseRateLimited
 	}
+
 	if !strings.HasPrefix(waitsFor, store.WaitsForCategory) {
 		return ""
 	}
+
 	switch category.ParseWait(waitsFor).Reason {
 	case category.WaitQuiet:
 		return CauseQuietHours
@@ -323,6 +346,7 @@ func (s *jobState) withGroup(causes []Cause) []Cause {
 	case !s.groupPaused() && !deferred:
 		return causes
 	}
+
 	// A job that was deferred for its group has no meaningful due time.
 	causes = slices.DeleteFunc(withoutQueuePosition(causes), func(c Cause) bool { return deferred && !c.Until.IsZero() })
 	return slices.Insert(causes, 0, s.cause(code))
@@ -335,9 +359,11 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 		afterExpiry := slices.IndexFunc(causes, func(c Cause) bool { return c.Code == CauseExpired }) + 1
 		causes = slices.Insert(causes, afterExpiry, s.cause(CauseTenantPaused))
 	}
+
 	if p := s.budget.Quota; p != nil && !s.expired() && s.Job.NextAttemptAt.Before(p.End) {
 		causes = append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseChannelBudget)))
 	}
+
 	switch quota := s.delay.Quota; {
 	case s.expired():
 	case s.waitsForCopies():
@@ -348,6 +374,7 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 	case !s.delay.RateUntil.IsZero() && !s.limits.Paused() && s.due():
 		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantRate)))
 	}
+
 	return causes
 }
 
@@ -371,6 +398,7 @@ func (s *jobState) processingCode() CauseCode {
 			alive = alive || w.Alive
 		}
 	}
+
 	if (known && !alive) || !s.Job.LeasedUntil.After(s.Now) {
 		return CauseWorkerGone
 	}
@@ -390,6 +418,7 @@ func (s *jobState) outcomeCode() CauseCode {
 	case job.Reason == store.ReasonSuppressed && job.ErrorCode != "" && s.What != "cancel":
 		return CauseSuppressed
 	}
+
 	return CauseCancelled
 }
 

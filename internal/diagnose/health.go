@@ -31,10 +31,12 @@ func (s *snapshot) report() Health {
 		s.budgetProblems(), s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
 		s.webhookProblems(), s.refusalProblems(), s.resultProblems(), s.reputationProblems(),
 		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
+
 	problems = append(problems, s.unexplainedRefusals(problems)...)
 	if s.tenant != nil {
 		problems = problemsForTenant(problems)
 	}
+
 	slices.SortStableFunc(problems, func(a, b Problem) int { return cmp.Compare(b.Level.rank(), a.Level.rank()) })
 	h := Health{
 		Level:     LevelOK,
@@ -44,6 +46,7 @@ func (s *snapshot) report() Health {
 		Unchecked: s.unchecked,
 		Channels:  s.channels,
 	}
+
 	if len(problems) > 0 {
 		h.Level = problems[0].Level
 	}
@@ -61,6 +64,7 @@ func (s *snapshot) databaseProblems() (all []Problem) {
 			Text:   "Some checks did not complete because " + s.whyUnchecked() + ": " + strings.Join(s.unchecked, ", ") + ".",
 		})
 	}
+
 	p := Problem{Code: ProblemWritesBlocked, Level: LevelWarning}
 	switch {
 	case s.database.ReadOnly:
@@ -75,6 +79,7 @@ func (s *snapshot) databaseProblems() (all []Problem) {
 		p.Text = "A table lock is blocking writes to " + strings.Join(s.database.Locked, ", ") + "."
 		p.Do = "Find the session in pg_locks and end its transaction."
 	}
+
 	return append(all, p)
 }
 
@@ -94,6 +99,7 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	if s.tenant != nil || !s.workersKnown() {
 		return nil
 	}
+
 	if !slices.ContainsFunc(s.workers, func(w store.KnownWorker) bool { return w.Alive }) {
 		all = append(all, Problem{
 			Code:   ProblemNoWorker,
@@ -102,6 +108,7 @@ func (s *snapshot) workerProblems() (all []Problem) {
 			Advice: Advice{Do: "Start a worker to deliver jobs."},
 		})
 	}
+
 	var frozen, killed []*store.KnownWorker
 	for i := range s.workers {
 		switch w := &s.workers[i]; {
@@ -112,12 +119,14 @@ func (s *snapshot) workerProblems() (all []Problem) {
 			killed = append(killed, w)
 		}
 	}
+
 	if len(frozen) > 0 {
 		all = append(all, offlineProblem(frozen, "stopped responding", "Check for a suspended process or host, and restart it."))
 	}
 	if len(killed) > 0 {
 		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
+
 	return append(all, s.settingProblems()...)
 }
 
@@ -128,10 +137,12 @@ func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
 		Count:  len(workers),
 		Advice: Advice{Do: "Claimed jobs are recovered when their leases expire. " + advice},
 	}
+
 	var names []string
 	for i := range workers {
 		names, p.Since = append(names, workers[i].Name), earliest(p.Since, workers[i].OfflineSince())
 	}
+
 	p.Text = count(len(names), "worker") + " " + what + ": " + workerNames(names) + "."
 	return p
 }
@@ -157,6 +168,7 @@ func (s *snapshot) channelProblems() (all []Problem) {
 	for _, c := range slices.SortedStableFunc(slices.Values(s.channels), func(a, b Channel) int { return cmp.Compare(b.Due, a.Due) }) {
 		p, found := s.channelProblem(&c)
 		held := s.holdProblems(c.Name, p.Code == ProblemCircuitOpen)
+
 		// A hold that is already reported explains the lag of held jobs.
 		if found && (p.Code != ProblemJobsHeld || !slices.ContainsFunc(held, func(h Problem) bool { return h.Code == p.Code })) {
 			all = append(all, p)
@@ -209,6 +221,7 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 	default:
 		return Problem{}, false
 	}
+
 	p.Text += dueText(c.Due)
 	return p, true
 }
@@ -253,6 +266,7 @@ func (s *snapshot) stalledProblems() (all []Problem) {
 		if c.Leased {
 			do = checkHungCalls
 		}
+
 		all = append(all, Problem{
 			Code:    ProblemJobsStalled,
 			Level:   s.lagLevel(s.now.Sub(c.Since)),
@@ -264,6 +278,7 @@ func (s *snapshot) stalledProblems() (all []Problem) {
 			Advice:  Advice{Do: do},
 		})
 	}
+
 	return all
 }
 
@@ -280,10 +295,12 @@ func (s *snapshot) limitProblems() (all []Problem) {
 			Advice:  Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
 		})
 	}
+
 	for _, w := range slices.SortedStableFunc(slices.Values(s.limitWaits), func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) }) {
 		if w.For == 0 || (w.For < s.LagWarning && !w.Paused) || len(all) == maxLimitProblems {
 			continue
 		}
+
 		p := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: w.Tenant, Since: s.now.Add(-w.For)}
 		quota := cmp.Or(w.QuotaChannel, w.Channel)
 		switch {
@@ -305,10 +322,12 @@ func (s *snapshot) limitProblems() (all []Problem) {
 			p.Text = "Jobs of tenant " + w.Tenant + " are waiting for its rate limit."
 			p.Do = "To send the jobs sooner, raise the limit."
 		}
+
 		if !slices.ContainsFunc(all, func(other Problem) bool { return other.Text == p.Text }) {
 			all = append(all, p)
 		}
 	}
+
 	return all
 }
 
@@ -320,6 +339,7 @@ func (s *snapshot) policyProblems() (all []Problem) {
 			names[w.Reason] = append(names[w.Reason], w.Category)
 		}
 	}
+
 	for _, name := range slices.Compact(names[category.WaitLink]) {
 		all = append(all, Problem{
 			Code:     ProblemLinkMissing,
@@ -329,6 +349,7 @@ func (s *snapshot) policyProblems() (all []Problem) {
 			Advice:   enableLinks(name),
 		})
 	}
+
 	for _, name := range slices.Compact(names[category.WaitUnusable]) {
 		all = append(all, Problem{
 			Code:   ProblemPolicyUnusable,
@@ -352,17 +373,21 @@ func (s *snapshot) resultProblems() (all []Problem) {
 			JobID:   r.RetryingJob,
 			Text:    fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.", r.Channel, r.Failed, r.Retrying, r.Sent),
 		}
+
 		if r.Replaced > 0 {
 			p.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", r.Replaced)
 		}
+
 		switch lost := r.Failed - r.Replaced; {
 		case lost >= manyFailures && lost-r.Repeated >= store.ManyUsers && r.Failed > r.Sent:
 			p.Level = LevelCritical
 		case failing < repeatedFailures || failing <= r.Sent:
 			continue
 		}
+
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -374,6 +399,7 @@ func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
 		if r.Refused == 0 || r.Sent > 0 || explained {
 			continue
 		}
+
 		all = append(all, Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
@@ -384,6 +410,7 @@ func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
 			Advice:  Advice{Do: "Check the provider's settings and account."},
 		})
 	}
+
 	return all
 }
 
@@ -399,6 +426,7 @@ func (s *snapshot) optOutProblems() (all []Problem) {
 			Advice: Advice{Do: "Compare the webhook's key or token with the vendor's. Bounces and opt-outs are lost when the vendor stops retrying."},
 		})
 	}
+
 	for _, r := range s.results {
 		if r.Unlinked > 0 {
 			all = append(all, Problem{
@@ -411,6 +439,7 @@ func (s *snapshot) optOutProblems() (all []Problem) {
 			})
 		}
 	}
+
 	return all
 }
 
@@ -427,6 +456,7 @@ func (s *snapshot) redriveProblems() (all []Problem) {
 			})
 		}
 	}
+
 	return all
 }
 
@@ -440,17 +470,20 @@ func (s *snapshot) failureProblems() (all []Problem) {
 		if f.NotAllowed {
 			continue
 		}
+
 		kind := failureKind{Status: "FAILED", Channel: f.Channel, Error: errorkind.Of(f.Error)}
 		if f.Status == store.StatusDeadLettered {
 			kind.Status = "DEAD_LETTERED"
 		}
 		groups[kind] = append(groups[kind], f)
 	}
+
 	for kind, rows := range groups {
 		if p := failureProblem(kind, rows); p.Count > 0 {
 			all = append(all, p)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b Problem) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Text, b.Text)) })
 	return all[:min(len(all), maxFailureGroups)]
 }
@@ -465,9 +498,11 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		Status:  kind.Status,
 		Error:   kind.Error,
 	}
+
 	ambiguous := false
 	redrivable := 0
 	others := 0
+
 	for _, f := range rows {
 		if !f.Covered {
 			p.Count++
@@ -475,10 +510,12 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 			p.JobID = cmp.Or(p.JobID, f.ID)
 		}
 	}
+
 	since := p.Since.UTC().Truncate(time.Second)
 	for _, f := range rows {
 		requeued := f.Redrivable && !f.EndedAt.Before(since)
 		ambiguous = ambiguous || (f.Ambiguous && (requeued || !f.Covered))
+
 		switch {
 		case requeued && f.Covered:
 			others++
@@ -486,6 +523,7 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 			redrivable++
 		}
 	}
+
 	state := strings.ToLower(strings.ReplaceAll(kind.Status, "_", "-"))
 	p.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, count(p.Count, state+" job"), kind.Channel, kind.Error)
 	switch {
@@ -496,6 +534,7 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		p.Do = "Schedule new notifications if they are still needed."
 		return p
 	}
+
 	p.Do = "If the cause can be fixed, fix it and redrive the jobs."
 	if redrivable < p.Count {
 		p.Do += fmt.Sprintf(" Only %d can be redriven. Schedule new notifications for the rest if they are still needed.", redrivable)
@@ -503,6 +542,7 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 	if others > 0 {
 		p.Do += " The redrive also requeues " + count(others, "job") + " with a fallback or primary, but sends only one job of each pair."
 	}
+
 	p.Command = shell.Join(append([]string{"notifyq", "redrive", "-status", kind.Status, "-channel", kind.Channel, "-since", since.Format(time.RFC3339)},
 		flagWith("error", kind.Error)...)...)
 	return p
@@ -515,6 +555,7 @@ func (s *snapshot) eventProblems() (all []Problem) {
 			all = append(all, p)
 		}
 	}
+
 	for _, e := range s.endpoints {
 		add(!e.DisabledAt.IsZero(), Problem{
 			Code:     ProblemEndpointDisabled,
@@ -523,6 +564,7 @@ func (s *snapshot) eventProblems() (all []Problem) {
 			Advice:   enableEndpoint(e.Name),
 			Text:     endpointDisabledText(e.Name),
 		})
+
 		add(e.DisabledAt.IsZero() && e.Failures >= repeatedFailures, Problem{
 			Code:     ProblemEventsFailing,
 			Endpoint: e.Name,
@@ -531,6 +573,7 @@ func (s *snapshot) eventProblems() (all []Problem) {
 			Advice:   Advice{Do: "Check its logs and the webhook.failed log events."},
 		})
 	}
+
 	for _, n := range s.outbox.Failing { // message brokers have no endpoint row
 		add(n > 0 && len(all) == 0, Problem{
 			Code:   ProblemEventsFailing,
@@ -539,6 +582,7 @@ func (s *snapshot) eventProblems() (all []Problem) {
 			Advice: Advice{Do: "Check the webhook endpoint or message broker."},
 		})
 	}
+
 	add(s.outbox.OldestDue >= 2*s.LagWarning, Problem{ // as in the NotifyqOutboxLag alert
 		Code:   ProblemEventsLagging,
 		Count:  int(s.outbox.Pending),
@@ -546,15 +590,18 @@ func (s *snapshot) eventProblems() (all []Problem) {
 		Text:   "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
 		Advice: Advice{Do: "Check that a relay is running and can reach its destination."},
 	})
+
 	add(s.requestsOverdue, Problem{
 		Code:   ProblemEventsLagging,
 		Text:   "Finished requests are waiting for their events.",
 		Advice: Advice{Do: "Check that a worker with RequestEvents is running. Without one, the events are discarded after an hour."},
 	})
+
 	parked := s.outbox.Parked
 	if s.outbox.DisabledEndpoints > 0 {
 		parked -= s.outbox.Disabled // reported above
 	}
+
 	add(parked > 0, Problem{
 		Code:   ProblemEventsParked,
 		Count:  int(parked),
@@ -600,6 +647,7 @@ func (s *snapshot) webhookProblems() []Problem {
 			Advice: Advice{Do: "Check that a worker is running with ENCRYPTION_KEYS or WorkerConfig.TenantWebhooks."},
 		})
 	}
+
 	for i := range s.webhooks {
 		e := &s.webhooks[i]
 		p := Problem{Level: LevelWarning, Tenant: e.Tenant, Endpoint: e.Name}
@@ -618,7 +666,9 @@ func (s *snapshot) webhookProblems() []Problem {
 		default:
 			continue
 		}
+
 		all = append(all, p)
 	}
+
 	return all
 }

@@ -36,6 +36,7 @@ func HoldFromRow(r *store.HoldRow) Hold {
 			FailedOver:  r.FailedOver,
 		},
 	}
+
 	if h.Scope == "destination" {
 		h.Destination = r.Destination
 	}
@@ -86,6 +87,7 @@ func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
 	if r.Tenant == nil {
 		return holds, nil
 	}
+
 	providers := map[string][]string{}
 	for _, h := range holds {
 		if _, known := providers[h.Channel]; !known && onSharedProvider(h) && h.Open && !h.FailedOver {
@@ -95,6 +97,7 @@ func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
 			}
 		}
 	}
+
 	return slices.DeleteFunc(holds, func(h store.HoldRow) bool { return unusedBy(providers[h.Channel], h) }), nil
 }
 
@@ -109,10 +112,12 @@ func (s *jobState) holdCauses() (causes []Cause) {
 			causes = append(causes, s.cause(code))
 		}
 	}
+
 	add(CauseProviderFailing)
 	if !s.due() && s.Job.LastError == "" {
 		return causes // the hold may end long before the job is due
 	}
+
 	add(CauseCircuitOpen)
 	if len(causes) == 0 {
 		add(CauseThrottled)
@@ -172,6 +177,7 @@ func describeProviderFailing(s *jobState) Cause {
 	if row.Tenant == "" && row.Destination == "" && row.Recipient == 0 {
 		c.Text = "The " + row.Channel + " provider is failing. " + c.Text
 	}
+
 	c.Do = s.circuitAdvice(c.JobID, " and the provider's status page")
 	return c
 }
@@ -184,6 +190,7 @@ func (s *jobState) describeHold(row *store.HoldRow) Cause {
 		}
 		h = h.forTenant(s.Job.Tenant)
 	}
+
 	h.FailedOver = false // this job still waits for the provider
 	return Cause{Text: h.Summary() + ".", JobID: h.JobID}
 }
@@ -198,6 +205,7 @@ func (s *jobState) describeCircuit(row *store.HoldRow) Cause {
 	case s.Job.LastError != "":
 		probeAt = row.RetryAt
 	}
+
 	if probeAt.After(s.Now) {
 		c.Text += " The next probe is expected at " + formatTime(probeAt) + "."
 		c.Until = probeAt
@@ -234,12 +242,14 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) (all []Pro
 		case h.AllTenants, h.Tenant != *s.tenant:
 			continue
 		}
+
 		if group := slices.IndexFunc(firsts, h.resembles); group >= 0 {
 			if s.tenant == nil || h.Scope != "provider" { // the others may be other tenants' accounts
 				all[group].Count++
 			}
 			continue
 		}
+
 		firsts = append(firsts, h)
 		all = append(all, Problem{
 			Code:    ProblemJobsHeld,
@@ -253,6 +263,7 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) (all []Pro
 			Advice:  Advice{Do: "Check the last error. Delivery resumes when a probe succeeds."},
 		})
 	}
+
 	for i := range all {
 		if firsts[i].FailedOver {
 			all[i].Code, all[i].Do = ProblemFailedOver, "Check the provider's credentials and status page. It is used again when a probe succeeds."

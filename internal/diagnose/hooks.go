@@ -26,6 +26,7 @@ func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) 
 			missing = store.HookResolve
 		}
 	}
+
 	return missing
 }
 
@@ -67,6 +68,7 @@ func (s *jobState) describeHook(failure string, advice Advice) (c Cause) {
 	default:
 		c = s.untilNextAttempt(failure + " The next try is at")
 	}
+
 	c.Advice = advice
 	return c
 }
@@ -95,6 +97,7 @@ func whyUnreachable(code string) string {
 	case "erased":
 		return "its user no longer exists"
 	}
+
 	return "the Resolve hook found its user unreachable"
 }
 
@@ -112,6 +115,7 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 	if err != nil {
 		return nil, err
 	}
+
 	hooked := slices.ContainsFunc(workers, func(w store.KnownWorker) bool { return w.Alive && w.Hooks != 0 })
 	var names []string
 	for i := range channels {
@@ -119,6 +123,7 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 			names = append(names, channels[i].Name)
 		}
 	}
+
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, names, r.Tenant)
 	partitions = slices.DeleteFunc(partitions, func(f store.Backlog) bool {
 		missing := missingHook(f.Hooks(), f.Channel, workers)
@@ -133,6 +138,7 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 	if len(partitions) == 0 {
 		return waits, nil
 	}
+
 	failed, err := r.Store.HookWaits(ctx, r.Pool, partitions[:min(len(partitions), maxHookPartitions)])
 	for _, f := range failed {
 		w := hookWait{channel: f.Channel, hook: store.HookResolve, job: f.Job}
@@ -156,6 +162,7 @@ func (s *snapshot) hookProblems() (all []Problem) {
 			Advice:   Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
 		})
 	}
+
 	for _, w := range s.hookWaits {
 		p := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: w.channel, JobID: w.job}
 		p.Text = w.channel + " jobs with a user are waiting, because the Resolve hook fails or returns invalid results."
@@ -165,11 +172,14 @@ func (s *snapshot) hookProblems() (all []Problem) {
 			p.Text = w.channel + " jobs are waiting, because a worker cannot render their templates."
 			p.Advice = checkPrepare
 		}
+
 		if w.missing {
 			p.Level = LevelCritical
 			p.Text, p.Advice = describeMissingHook(w.hook, w.channel)
 		}
+
 		all = append(all, p)
 	}
+
 	return all
 }

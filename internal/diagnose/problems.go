@@ -149,5 +149,6 @@ func problemsForTenant(problems []Problem) (visible []Problem) {
 		}
 		visible = append(visible, p)
 	}
+
 	return visible
 }

@@ -28,9 +28,11 @@ func (s *snapshot) reminders() (all []Reminder) {
 		}
 		all = append(all, r)
 	}
+
 	if !slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Role == store.RoleWorker }) {
 		return all // the retention periods are unknown, as they always are to a tenant
 	}
+
 	for _, history := range []struct {
 		rows    int
 		what    string
@@ -49,6 +51,7 @@ func (s *snapshot) reminders() (all []Reminder) {
 			})
 		}
 	}
+
 	return all
 }
 

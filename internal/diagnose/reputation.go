@@ -53,6 +53,7 @@ func (r *reputationRule) judge(channel string, c store.DeliveryCounts) (p Proble
 	if r.code == ProblemComplaintRate {
 		p.Count = c.Complained
 	}
+
 	rate := float64(p.Count) / float64(max(c.Sent, 1))
 	p.Level = RateLevel(r.code, rate)
 	return p, 100 * rate, p.Count >= r.least && p.Level != LevelOK
@@ -92,13 +93,16 @@ func (r *reputationRule) alarms(scopes []store.Reputation) (all []Problem) {
 		if w > 1 {
 			left -= counts[1]
 		}
+
 		if !high || left < r.least || (scope.Sampled && p.Count < min(fewestSampled, scope.RecentComplaints)) {
 			continue
 		}
+
 		counts[w] += left
 		explained[key] = counts
 		all = append(all, r.describe(p, &scope, percent))
 	}
+
 	return all
 }
 
@@ -108,9 +112,11 @@ func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent fl
 	p.Category = *cmp.Or(scope.Category, new(""))
 	jobs := p.Channel + " jobs of the default tenant"
 	base := "sent"
+
 	if p.Tenant != "" {
 		jobs = p.Channel + ` jobs of tenant "` + p.Tenant + `"`
 	}
+
 	switch {
 	case p.Group != "":
 		jobs += ` in group "` + p.Group + `"`
@@ -119,13 +125,16 @@ func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent fl
 	case scope.Category != nil:
 		jobs += " without a group or category"
 	}
+
 	if scope.Sampled {
 		base = "sampled"
 	}
+
 	p.Text = fmt.Sprintf("%s have a %s rate of %.2f%%: %d of %d %s.", jobs, r.name, percent, p.Count, scope.Sent, base)
 	if p.Group != "" {
 		p.Advice = Advice{"Pause the group, and " + r.fix + ".", pathCommand(p.Group, append([]string{"group", "pause"}, option("tenant", p.Tenant)...)...)}
 	}
+
 	if p.Command == "" { // there is no group, or no command can name it
 		p.Advice = Advice{"List the jobs, and " + r.fix + ".", shell.Join(slices.Concat(
 			[]string{"notifyq", "list", "-delivery-state", r.state, "-channel", p.Channel}, option("tenant", p.Tenant),
@@ -144,6 +153,7 @@ func (s *snapshot) limitAlarms(all []Problem) (kept []Problem) {
 			kept = append(kept, p)
 		}
 	}
+
 	if omitted := len(all) - len(kept); omitted > 0 {
 		kept[len(kept)-1].Text += " This report omits at least " + count(omitted, "similar problem") + "."
 	}
@@ -174,17 +184,20 @@ func (r *reputationRule) channelAlarms(s *snapshot, named []Problem) (all []Prob
 			HardBounced: rates.Bounced,
 			Complained:  rates.Complained,
 		})
+
 		left := p.Count
 		for j := range named {
 			if named[j].Channel == name {
 				left -= named[j].Count
 			}
 		}
+
 		if high && left >= r.least {
 			p.Text = fmt.Sprintf("The %s channel's %s rate over the last day is %.2f%%.", name, r.name, percent)
 			p.Advice = Advice{"Compare the tenants, and " + r.fix + ".", shell.Join("notifyq", "deliverability", "-channel", name, "-since", "2d")}
 			all = append(all, p)
 		}
 	}
+
 	return all
 }

@@ -20,10 +20,12 @@ func (r Reader) loadRequest(ctx context.Context, s *jobState) error {
 	if id == uuid.Nil {
 		return nil
 	}
+
 	requests, err := r.Store.Requests(ctx, r.Pool, []uuid.UUID{s.Job.ID})
 	if err != nil {
 		return err
 	}
+
 	jobs, err := r.Store.Jobs(ctx, r.Pool, r.Tenant, id)
 	if len(jobs) > 0 {
 		s.request = requests[s.Job.ID]
@@ -78,6 +80,7 @@ func (s *jobState) relatedProgress() string {
 	case j.Status == store.StatusPending, j.Reason == reasonExpired:
 		return "has expired"
 	}
+
 	return "has failed"
 }
 
@@ -132,6 +135,7 @@ func (s *jobState) withRequest(c Cause) Cause {
 	case job.FallbackFor != uuid.Nil:
 		c = s.withPrimary(c)
 	}
+
 	switch {
 	case s.Proven:
 		c.Advice = Advice{}
@@ -142,6 +146,7 @@ func (s *jobState) withRequest(c Cause) Cause {
 	case s.inDoubt() && !parked(job):
 		return c.prefixed("An attempt may have sent the notification.")
 	}
+
 	return c
 }
 
@@ -157,6 +162,7 @@ func withdrawal(reason string) string {
 	case reasonGroupCancelled:
 		return "its group was cancelled"
 	}
+
 	return "it was cancelled"
 }
 
@@ -203,6 +209,7 @@ func (s *jobState) withFallback(c Cause) Cause {
 		c.Advice = Advice{Do: "Send the notification again only if the recipient asks for it."}
 		return c.prefixed(subject + "was not sent, because the recipient may have opted out.")
 	}
+
 	return c
 }
 
@@ -225,6 +232,7 @@ func (s *jobState) withPrimary(c Cause) Cause {
 	if p == nil {
 		return c.prefixed(s.fallbackFor() + ".")
 	}
+
 	progress := s.relatedProgress()
 	unused := job.Reason == reasonFallbackUnused
 	switch {
@@ -245,6 +253,7 @@ func (s *jobState) withPrimary(c Cause) Cause {
 	case unused, job.Reason == reasonExpired, job.Status == store.StatusPending:
 		c.Advice = s.checkRelated()
 	}
+
 	return c.prefixed(s.fallbackFor() + ", which " + progress + ".")
 }
 
@@ -267,6 +276,7 @@ func describeFallback(s *jobState) Cause {
 	job := &s.Job
 	p := s.related
 	text := s.fallbackFor()
+
 	// Only a worker that has seen the deadline changes a fallback that still waits.
 	postponed := s.primaryIs(store.StatusPending) && job.Updated.After(job.Created)
 	switch {
@@ -289,6 +299,7 @@ func describeFallback(s *jobState) Cause {
 	case postponed && p.AttemptCount == 0 && p.LastError == "":
 		return s.untilNextAttempt(text + ". Both were held past the deadline, so that job goes first. The fallback is sent if it fails or is still pending at")
 	}
+
 	return s.untilNextAttempt(text + ". It is sent if that job fails or is still pending at")
 }
 
@@ -305,11 +316,13 @@ func (s *jobState) cutShort(c Cause) Cause {
 		}
 		return c
 	}
+
 	// A fallback shares the category's quiet hours and limits, unless they are for one channel, and then lets its primary go first.
 	byCategory := c.Code == CauseQuietHours || c.Code == CauseCategoryLimit
 	if s.Job.FallbackID == uuid.Nil || !s.relatedMayBeSent() || !s.related.NextAttemptAt.Before(c.Until) || c.Code == CauseUserTiming {
 		return c
 	}
+
 	due := s.related.NextAttemptAt
 	when := "already due"
 	if due.After(s.Now) {
@@ -318,6 +331,7 @@ func (s *jobState) cutShort(c Cause) Cause {
 			c.Until = due
 		}
 	}
+
 	c.Text = strings.TrimSuffix(c.Text, ".") + ", but its " + s.itsFallback() + " is " + when + ". This job is cancelled if the fallback starts."
 	return c
 }
@@ -330,24 +344,29 @@ func (r Reader) markCovered(ctx context.Context, failures []store.FailureRow) er
 			paired = append(paired, f.ID)
 		}
 	}
+
 	if len(paired) == 0 {
 		return nil
 	}
+
 	requests, err := r.Store.Requests(ctx, r.Pool, paired)
 	if err != nil {
 		return err
 	}
+
 	var sent []uuid.UUID
 	for _, request := range requests {
 		if request.Outcome == store.RequestSent {
 			sent = append(sent, request.DecidedBy)
 		}
 	}
+
 	jobs, err := r.Store.Jobs(ctx, r.Pool, r.Tenant, sent...)
 	arrived := make(map[uuid.UUID]bool, len(jobs))
 	for i := range jobs {
 		arrived[jobs[i].ID] = !undelivered(&jobs[i])
 	}
+
 	for i := range failures {
 		if request, ok := requests[failures[i].ID]; ok {
 			failures[i].Covered = !request.Ended || arrived[request.DecidedBy]

@@ -26,9 +26,11 @@ func (s *snapshot) settingProblems() (all []Problem) {
 			byKey[setting.Key] = append(byKey[setting.Key], registered{&s.processes[i], setting.Fingerprints})
 		}
 	}
+
 	keys := slices.SortedFunc(maps.Keys(byKey), func(a, b registration.Key) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Field, b.Field), cmp.Compare(a.Channel, b.Channel))
 	})
+
 	reported := map[string]bool{}
 	for _, key := range keys {
 		values := byKey[key]
@@ -36,6 +38,7 @@ func (s *snapshot) settingProblems() (all []Problem) {
 		if how == "" || reported[key.Name] || len(all) == maxSettingProblems {
 			continue
 		}
+
 		reported[key.Name] = true
 		p := Problem{
 			Code:    ProblemSettingsDiffer,
@@ -44,13 +47,16 @@ func (s *snapshot) settingProblems() (all []Problem) {
 			Count:   len(values),
 			Text:    key.Name,
 		}
+
 		if key.Field != "" {
 			p.Text += " (" + key.Field + " in Go)"
 		}
+
 		p.Text += " differs between processes: " + how + "."
 		p.Do = do + " If a deployment is changing the setting, this clears when it finishes."
 		all = append(all, p)
 	}
+
 	return all
 }
 
@@ -68,6 +74,7 @@ func (s *snapshot) disagreement(rule registration.Rule, values []registered) (ho
 	case registration.Keyring:
 		return s.missingKey(values), "Give the API and the workers the same keys. Keep every key that has encrypted a secret."
 	}
+
 	return "", ""
 }
 
@@ -80,6 +87,7 @@ func (s *snapshot) missingKey(values []registered) string {
 	if len(readers) == 0 && apiHasKeys && !unknown {
 		readers = slices.DeleteFunc(slices.Clone(values), notWorker)
 	}
+
 	for _, h := range holders {
 		key := h.fingerprints[0]
 		if without := lacking(readers, key); len(without) > 0 {
@@ -110,6 +118,7 @@ func describeValues(values []registered) string {
 			groups[i] = append(groups[i], v)
 		}
 	}
+
 	slices.SortStableFunc(groups, func(a, b []registered) int { return cmp.Compare(len(b), len(a)) })
 	var parts []string
 	for i, g := range groups[:min(len(groups), maxNamedWorkers)] {
@@ -122,12 +131,14 @@ func describeValues(values []registered) string {
 			parts = append(parts, "another on "+processNames(g))
 		}
 	}
+
 	if more := len(groups) - maxNamedWorkers; more > 0 {
 		parts = append(parts, count(more, "more value"))
 	}
 	if len(unset) > 0 {
 		parts = append(parts, "not set on "+processNames(unset))
 	}
+
 	return strings.Join(parts, "; ")
 }
 
@@ -146,6 +157,7 @@ func (s *snapshot) secretProblems() (all []Problem) {
 		if s.tenant == nil && e.Tenant != "" {
 			endpoint += " of tenant " + e.Tenant
 		}
+
 		all = append(all, Problem{
 			Code:     ProblemSecretUnreadable,
 			Level:    LevelWarning,
@@ -157,5 +169,6 @@ func (s *snapshot) secretProblems() (all []Problem) {
 			Advice:   Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."},
 		})
 	}
+
 	return all
 }

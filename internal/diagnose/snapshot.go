@@ -29,8 +29,10 @@ const (
 type HealthParams struct {
 	LagWarning  time.Duration
 	LagCritical time.Duration
+
 	// Own holds settings of the caller that are compared even though it is not registered.
 	Own []registration.Setting
+
 	// MissingFiles is nil unless the caller has users and templates.
 	MissingFiles func(context.Context) ([]templateaccess.MissingFile, error)
 }
@@ -41,8 +43,10 @@ func (r Reader) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if len(s.unchecked) == 0 {
 		s.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyNotice, maxKeyReminders) // reminders never change the level
 	}
+
 	h := s.report()
 	r.quoteErrors(ctx, h.Problems)
+
 	if len(s.unchecked) == 0 && r.Tenant == nil {
 		h.Reminders = append(h.Reminders, r.reserveReminders(ctx)...)
 	}
@@ -61,9 +65,11 @@ func (r Reader) quoteErrors(ctx context.Context, problems []Problem) {
 			ids = append(ids, p.JobID)
 		}
 	}
+
 	if len(ids) == 0 {
 		return
 	}
+
 	jobs, _ := r.Store.Jobs(ctx, r.Pool, r.Tenant, ids...)
 	for _, p := range failing {
 		i := slices.IndexFunc(jobs, func(j store.Job) bool { return j.ID == p.JobID })
@@ -143,6 +149,7 @@ func (r Reader) snapshot(ctx context.Context, p HealthParams) (*snapshot, error)
 		if check.err == nil {
 			continue
 		}
+
 		s.unchecked = append(s.unchecked, check.name)
 		if s.err == nil {
 			s.err = check.err
@@ -175,6 +182,7 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 		},
 		{name: "failures", load: func() error { return r.checkFailures(ctx, s) }},
 	}
+
 	if r.Tenant == nil && s.MissingFiles != nil {
 		others = append(others, healthCheck{
 			name: "templates",
@@ -184,6 +192,7 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			},
 		})
 	}
+
 	if r.Tenant == nil {
 		others = append(others, healthCheck{name: "events", load: func() error { return r.checkEvents(ctx, s) }})
 	} else {
@@ -198,6 +207,7 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 			},
 		})
 	}
+
 	return others, []healthCheck{
 		{
 			name: "channels",
@@ -218,6 +228,7 @@ func (r Reader) healthChecks(ctx context.Context, s *snapshot) (others, queue []
 				if err == nil {
 					s.oversized, err = r.oversizedJobs(ctx, s.channels)
 				}
+
 				return err
 			},
 		},
@@ -277,14 +288,17 @@ func (r Reader) checkEvents(ctx context.Context, s *snapshot) (err error) {
 	if err != nil {
 		return err
 	}
+
 	s.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures})
 	if err != nil {
 		return err
 	}
+
 	s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)
 	if err != nil {
 		return err
 	}
+
 	s.requestsOverdue, err = r.Store.RequestEventsOverdue(ctx, r.Pool)
 	return err
 }
@@ -295,12 +309,14 @@ func (r Reader) checkFailures(ctx context.Context, s *snapshot) error {
 	if err != nil {
 		return err
 	}
+
 	old := func(f store.FailureRow) bool { return s.now.Sub(f.EndedAt) >= recentWindow }
 	for i, f := range all {
 		if old(f) { // a redrive that reached back to it would requeue failures that are not counted
 			all[i].EndedAt, all[i].Redrivable = f.FallbackEndedAt, false
 		}
 	}
+
 	all = slices.DeleteFunc(all, old)
 	err = r.markCovered(ctx, all)
 	if err == nil {
@@ -317,6 +333,7 @@ func (r Reader) checkWritable(ctx context.Context, s *snapshot) (err error) {
 	if err != nil {
 		return err
 	}
+
 	s.now = s.database.Now
 	if len(s.database.Locked) > 0 {
 		timing.Sleep(ctx, briefLock)

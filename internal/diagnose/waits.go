@@ -29,32 +29,39 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait,
 	if err != nil {
 		return nil, err
 	}
+
 	l := waitLoader{Reader: r, providers: map[partition][]string{}, delays: map[partition]tenant.Delay{}}
 	if err := l.loadShared(ctx, situations, ids); err != nil {
 		return nil, err
 	}
+
 	slices.SortFunc(situations, func(a, b store.Situation) int { // applyRate needs the order of the queue
 		return cmp.Or(a.Job.NextAttemptAt.Compare(b.Job.NextAttemptAt), bytes.Compare(a.Job.ID[:], b.Job.ID[:]))
 	})
+
 	waits := make(map[uuid.UUID]Wait, len(situations))
 	for i := range situations {
 		s := &jobState{Situation: situations[i]}
 		if s.Job.Status > store.StatusProcessing {
 			continue
 		}
+
 		if err := l.complete(ctx, s); err != nil {
 			return nil, err
 		}
 		if err := l.applyRate(ctx, s); err != nil {
 			return nil, err
 		}
+
 		waits[s.Job.ID] = s.wait()
 	}
+
 	return waits, nil
 }
 
 func (s *jobState) wait() Wait {
 	causes := s.explain()
+
 	// A budget or quota follows the job's due time among the causes, but it is the reason that a list cannot show otherwise.
 	i := slices.IndexFunc(causes, func(c Cause) bool { return c.Code != CauseNotDue && c.Code != CauseRetry })
 	w := Wait{Code: string(causes[max(i, 0)].Code)}
@@ -93,16 +100,19 @@ func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situatio
 		groups = append(groups, store.GroupKey{Tenant: job.Tenant, Name: job.Group})
 		tenants = append(tenants, job.Tenant)
 	}
+
 	l.stops, err = l.Store.Stops(ctx, l.Pool, groups, ids)
 	if err != nil {
 		return err
 	}
+
 	if err := l.loadHolds(ctx, situations); err != nil {
 		return err
 	}
 	if err := l.loadPrimaries(ctx, situations); err != nil {
 		return err
 	}
+
 	l.limits, err = l.Store.OwnLimits(ctx, l.Pool, tenants...)
 	return err
 }
@@ -118,6 +128,7 @@ func (l *waitLoader) loadHolds(ctx context.Context, situations []store.Situation
 			}
 		}
 	}
+
 	for channel, scopes := range byChannel {
 		holds, err := l.Store.HoldsOn(ctx, l.Pool, channel, scopes)
 		if err != nil {
@@ -138,13 +149,16 @@ func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situa
 			primaries = append(primaries, at.Job.FallbackFor)
 		}
 	}
+
 	if len(fallbacks) == 0 {
 		return nil
 	}
+
 	l.requests, err = l.Store.Requests(ctx, l.Pool, fallbacks)
 	if err != nil {
 		return err
 	}
+
 	l.primaries, err = l.Store.Jobs(ctx, l.Pool, l.Tenant, primaries...)
 	return err
 }
@@ -153,19 +167,23 @@ func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situa
 func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	job := &s.Job
 	s.setStops(l.stops)
+
 	if job.Status != store.StatusPending {
 		return nil
 	}
+
 	if i := slices.IndexFunc(l.primaries, func(p store.Job) bool { return p.ID == job.FallbackFor }); i >= 0 {
 		s.related = &l.primaries[i]
 		s.request = l.requests[job.ID]
 	}
+
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	for i := range l.allHolds {
 		if h := &l.allHolds[i]; h.Channel == job.Channel && slices.Contains(scopes, h.Scope) {
 			s.Holds = append(s.Holds, *h)
 		}
 	}
+
 	key := partition{tenant: job.Tenant, channel: job.Channel}
 	if _, known := l.providers[key]; !known && slices.ContainsFunc(s.Holds, onSharedProvider) {
 		l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel)
@@ -173,6 +191,7 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 			return err
 		}
 	}
+
 	s.providers = l.providers[key]
 	s.budget, err = l.delay(ctx, store.AllTenants, l.limits[store.AllTenants], job)
 	if err != nil {
@@ -181,6 +200,7 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 	if job.Tenant == "" {
 		return nil
 	}
+
 	s.limits = cmp.Or(l.limits[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(l.limits[store.DefaultLimits])
 	s.delay, err = l.delay(ctx, job.Tenant, &s.limits, job)
 	return err
@@ -202,6 +222,7 @@ func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.Tena
 		}
 		l.delays[key] = d
 	}
+
 	attempted := job.AttemptCount > 0 || job.RedriveCount > 0 || job.LastError != ""
 	if d.Quota != nil && attempted {
 		return tenant.JobDelay(ctx, l.Store, l.Pool, limits, job, 0)
@@ -220,6 +241,7 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	if s.limits.Rate <= 0 || l.turns == maxTurns || CauseCode(s.wait().Code) != CauseNext {
 		return nil
 	}
+
 	l.turns++
 	at, ok, err := l.Store.Situation(ctx, l.Pool, job.ID, &job.Tenant)
 	if err != nil {
@@ -228,14 +250,17 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	if !ok {
 		return nil
 	}
+
 	t, err := l.turnOf(ctx, &jobState{Situation: at})
 	if err != nil {
 		return err
 	}
+
 	s.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &s.limits, job, t.inTenant)
 	if err != nil {
 		return err
 	}
+
 	key := partitionOf(job.Tenant, job)
 	shared := l.delays[key]
 	shared.RateUntil = s.delay.RateUntil

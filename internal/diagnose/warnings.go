@@ -33,37 +33,53 @@ const (
 type Target struct {
 	Tenants  []string
 	Channels []string
+
 	// Covering is set if the action also applies to the subchannels of Channels.
 	Covering bool
+
 	// Resumed is a channel that was resumed. Other pauses may still cover it or its subchannels.
 	Resumed string
+
 	// NoTenant is the warning for an action that reached only jobs without a tenant. It applies if any job has one.
 	NoTenant string
+
 	// Defaults is set if the action stored default limits, which miss the jobs without a tenant.
 	Defaults bool
+
 	// Stored is the kind of data that the action stores, which therefore does not show that a tenant exists.
 	Stored store.TenantData
+
 	// Policy is a policy that was set or not found.
 	Policy store.PolicyKey
+
 	// Evident is a warning that needs no lookup, and that every caller may see.
 	Evident string
+
 	// Exact selects the jobs that the action covers. Their channel's subchannels are searched for similar jobs.
 	Exact store.Filter
+
 	// Entry selects a new suppression, whose channel's subchannels may have the same one.
 	Entry store.SuppressionFilter
+
 	// Suppressed has the categories of new suppressions.
 	Suppressed []string
+
 	// Waits is set if the action stored quiet hours, an expiry or a backlog limit.
 	Waits *Waits
+
 	// Budget is a channel that got a budget, and Budgets are all that have one.
 	Budget  string
 	Budgets []string
+
 	// Group is the group of a filter that matched nothing.
 	Group store.GroupKey
+
 	// User is the user of a filter that matched nothing.
 	User store.UserKey
+
 	// Unmatched is a filter that matched nothing. Its category is checked.
 	Unmatched store.Filter
+
 	// ItemsWarning applies if more than ItemsExpected waiting inbox items match Items.
 	Items         store.ItemFilter
 	ItemsExpected int
@@ -78,6 +94,7 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 	if t.Evident != "" {
 		all = append(all, t.Evident)
 	}
+
 	if err == nil && slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
 		var served []string
 		served, err = r.Store.ServedChannels(ctx, r.Pool)
@@ -85,6 +102,7 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, channelWarnings(t, served)...)
 		}
 	}
+
 	for _, check := range []func(context.Context, *Target) (string, error){r.subchannelWarning, r.fallbackWarning, r.suppressedCategoryWarning} {
 		var warning string
 		if err == nil {
@@ -94,16 +112,19 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, warning)
 		}
 	}
+
 	if err == nil && t.Waits != nil {
 		var found []string
 		found, err = r.WaitWarnings(ctx, r.Pool, *t.Waits)
 		all = append(all, found...)
 	}
+
 	if err == nil && t.Resumed != "" {
 		var paused []string
 		paused, err = r.Store.PausedChannels(ctx, r.Pool)
 		all = append(all, pauseWarnings(t.Resumed, paused)...)
 	}
+
 	if err == nil && t.Group.Name != "" {
 		var names []string
 		names, err = r.Store.GroupSpellings(ctx, r.Pool, t.Group)
@@ -111,6 +132,7 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]))
 		}
 	}
+
 	if err == nil && t.Unmatched.Category != "" {
 		var name string
 		name, err = r.categorySpelling(ctx, t.Unmatched)
@@ -118,6 +140,7 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 			all = append(all, fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name))
 		}
 	}
+
 	if err == nil && t.ItemsWarning != "" {
 		var items int
 		items, err = r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1)
@@ -131,6 +154,7 @@ func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error
 	if t.Policy.Category == "" {
 		return all, nil
 	}
+
 	policies, err := r.Store.Policies(ctx, r.Pool, []store.PolicyKey{t.Policy, {Category: t.Policy.Category}}, true)
 	if i := slices.IndexFunc(policies, func(p store.Policy) bool { return p.Category != t.Policy.Category }); i >= 0 {
 		all = append(all, fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", policies[i].Category))
@@ -143,9 +167,11 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 	if t.Exact.Channel == nil {
 		return "", nil
 	}
+
 	name := *t.Exact.Channel
 	jobs := t.Exact
 	entry := t.Entry
+
 	served, err := r.Store.ServedChannels(ctx, r.Pool)
 	if err != nil {
 		return "", err
@@ -153,10 +179,12 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 	if !slices.Contains(served, name) && slices.Contains(t.Channels, name) { // channelWarnings reports that
 		return "", nil
 	}
+
 	for _, sub := range served {
 		if sub == name || !store.Covers(name, sub) {
 			continue
 		}
+
 		jobs.Channel, entry.Channel = &sub, sub
 		page, err := r.Store.List(ctx, r.Pool, jobs, uuid.Max, 1, categoryScanTime)
 		var covered []store.Suppression
@@ -170,6 +198,7 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 			return fmt.Sprintf("This covers the channel %q, but not its subchannel %q, which also has such jobs.", name, sub), nil
 		}
 	}
+
 	return "", nil
 }
 
@@ -179,14 +208,17 @@ func (r Reader) fallbackWarning(ctx context.Context, t *Target) (string, error) 
 	isBudgeted := func(channel string) bool {
 		return slices.ContainsFunc(t.Budgets, func(name string) bool { return store.Covers(name, channel) })
 	}
+
 	if t.Budget == "" || isBudgeted("SMS") {
 		return "", nil
 	}
+
 	page, err := r.Store.List(ctx, r.Pool, store.Filter{}, uuid.Max, maxCategoryScan, categoryScanTime)
 	isPrimary := map[uuid.UUID]bool{}
 	for i := range page.Jobs {
 		isPrimary[page.Jobs[i].ID] = store.Covers(t.Budget, page.Jobs[i].Channel)
 	}
+
 	for i := range page.Jobs {
 		if j := &page.Jobs[i]; isPrimary[j.FallbackFor] && store.Covers("SMS", j.Channel) && !isBudgeted(j.Channel) {
 			return fmt.Sprintf("Recent %s jobs have fallbacks on %s, which has no budget. A fallback also starts while its primary waits for a budget.",
@@ -204,11 +236,13 @@ func (r Reader) categorySpelling(ctx context.Context, f store.Filter) (string, e
 	if err != nil {
 		return "", err
 	}
+
 	for i := range page.Jobs {
 		if name := page.Jobs[i].Category; name != given && strings.EqualFold(name, given) {
 			return name, nil
 		}
 	}
+
 	policies, err := r.Store.Policies(ctx, r.Pool, []store.PolicyKey{{Category: given}}, true)
 	if len(policies) == 0 || slices.ContainsFunc(policies, func(p store.Policy) bool { return p.Category == given }) {
 		return "", err
@@ -220,36 +254,44 @@ func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err
 	if t.Defaults {
 		channels, err := r.Store.TenantlessChannels(ctx, r.Pool)
 		slices.Sort(channels)
+
 		if len(channels) > 0 {
 			all = append(all, "Recent "+strings.Join(channels[:min(len(channels), maxWarnings)], ", ")+
 				" jobs have no tenant, so default limits do not apply to them. To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER.")
 		}
 		return all, err
 	}
+
 	if t.NoTenant != "" {
 		tenants, err := r.Store.TenantsWithPrefix(ctx, r.Pool, "", 1)
 		if err != nil {
 			return nil, err
 		}
+
 		if len(tenants) > 0 {
 			all = append(all, t.NoTenant)
 		}
 	}
+
 	for _, name := range t.Tenants {
 		if name == "" || len(all) == maxWarnings {
 			continue
 		}
+
 		warning, err := r.tenantWarning(ctx, name, t.Stored)
 		if err != nil {
 			return all, err
 		}
+
 		if warning != "" {
 			all = append(all, warning)
 		}
 	}
+
 	if t.User.ID == "" {
 		return all, nil
 	}
+
 	warning, err := r.userWarning(ctx, t.User)
 	if warning != "" {
 		all = append(all, warning)
@@ -266,12 +308,14 @@ func (r Reader) userWarning(ctx context.Context, user store.UserKey) (string, er
 	if len(found) > 0 {
 		return "", nil
 	}
+
 	switch found, err = r.Store.FindUsers(ctx, r.Pool, nil, user.ID, 1); {
 	case len(found) == 0:
 		return "", err
 	case found[0].Tenant == "":
 		return "The user has no jobs in this tenant, but has jobs without a tenant.", nil
 	}
+
 	return fmt.Sprintf("The user has jobs in the tenant %q, which this does not cover.", found[0].Tenant), nil
 }
 
@@ -281,10 +325,12 @@ func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.Te
 	upper := strings.ToUpper(name[:size])
 	lower := strings.ToLower(name[:size])
 	spellings := []string{name, strings.TrimSpace(name), strings.ToLower(name), strings.ToUpper(name), upper + strings.ToLower(name[size:])}
+
 	data, err := r.Store.TenantData(ctx, r.Pool, spellings...)
 	if err != nil {
 		return "", err
 	}
+
 	others := slices.DeleteFunc(spellings, func(other string) bool { return other == name || data[other]&^ignored == 0 })
 	rival := slices.IndexFunc(others, func(other string) bool { return data[other]&store.HasJobs != 0 })
 	switch {
@@ -293,6 +339,7 @@ func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.Te
 	case data[name]&store.HasJobs != 0:
 		return fmt.Sprintf("This affects the tenant %q, but not %q, which also has jobs.", name, others[rival]), nil
 	}
+
 	for _, initial := range slices.Compact([]string{lower, upper}) {
 		more, err := r.Store.TenantsWithPrefix(ctx, r.Pool, initial, maxTenantScan)
 		if err != nil {
@@ -300,6 +347,7 @@ func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.Te
 		}
 		others = append(others, more...)
 	}
+
 	return fmt.Sprintf("No job has the tenant %q, so this affects no existing job.", name) + didYouMean(name, others), nil
 }
 
@@ -322,6 +370,7 @@ func channelWarnings(t Target, served []string) (all []string) {
 			all = append(all, warning)
 		}
 	}
+
 	return all[:min(len(all), maxWarnings)]
 }
 
@@ -344,12 +393,14 @@ func channelWarning(name string, served []string) string {
 	if name == "" || slices.Contains(served, name) {
 		return ""
 	}
+
 	if len(served) == 0 {
 		served = []string{strings.ToUpper(name)}
 		if served[0] == name || !slices.Contains([]string{"EMAIL", "SMS", "PUSH"}, served[0]) {
 			return ""
 		}
 	}
+
 	return fmt.Sprintf("No worker serves the channel %q.", name) + didYouMean(name, served)
 }
 
@@ -395,12 +446,14 @@ func (s *snapshot) warningProblems() (all []Problem) {
 		if w.Jobs == 0 {
 			return
 		}
+
 		_, details, _ := strings.Cut(w.Warning, start)
 		details, _, _ = strings.Cut(details, ";")
 		text += " " + count(w.Jobs, "recent "+channel+" job")
 		if names := misspelling.FindAllString(details, maxWarnings); names != nil {
 			text += ", such as " + strings.Join(names, " and ")
 		}
+
 		all = append(all, Problem{
 			Code:    code,
 			Level:   LevelWarning,
@@ -411,6 +464,7 @@ func (s *snapshot) warningProblems() (all []Problem) {
 			Advice:  Advice{Do: do},
 		})
 	}
+
 	for i := range s.results {
 		r := &s.results[i]
 		add(ProblemPayloadIgnored, r.Channel, r.Ignored, store.WarningIgnored, "The provider ignored misspelled payload members of",
@@ -444,15 +498,18 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 		if job.Status != store.StatusPending {
 			continue
 		}
+
 		if !fresh && !list.decides(job.Channel) {
 			names, err := s.ServedChannels(ctx, pool)
 			if err != nil {
 				return
 			}
+
 			list = &channelList{names, time.Now()}
 			fresh = true
 			c.latest.Store(list)
 		}
+
 		job.Warning = jobWarning(job.Channel, list.names)
 	}
 }
@@ -462,10 +519,12 @@ func (c *ChannelCache) Served(ctx context.Context, s *store.Store, pool *pgxpool
 	if list := c.latest.Load(); list.decides("") {
 		return list.names
 	}
+
 	names, err := s.ServedChannels(ctx, pool)
 	if err != nil {
 		return nil
 	}
+
 	c.latest.Store(&channelList{names, time.Now()})
 	return names
 }

@@ -47,15 +47,18 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 	if !slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admissionExpired }) {
 		screen = 0 // nothing suggests that a recipient is near its limit
 	}
+
 	for _, j := range s.e.jobs.unscreened(screen) {
 		j.screened = true
 		if j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
 			jobs = append(jobs, j)
 		}
 	}
+
 	if len(jobs) == 0 {
 		return nil, nil
 	}
+
 	decisions, deferred, err := s.admitOnce(ctx, jobs, canStart)
 	if store.IsBusy(err) {
 		jobs, canStart, err = s.postponeBusy(ctx, jobs, canStart)
@@ -70,6 +73,7 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 		}
 		return jobs[:canStart], err
 	}
+
 	for i, j := range jobs {
 		switch {
 		case decisions[i].OverQuota:
@@ -80,6 +84,7 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 			admitted = append(admitted, j)
 		}
 	}
+
 	s.warnOfReserve(jobs, decisions)
 	return admitted, nil
 }
@@ -89,11 +94,13 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 	if s.warnedOfReserve {
 		return
 	}
+
 	for _, j := range jobs {
 		if j.Priority != high && !slices.Contains(s.ordinary, j.Channel) {
 			s.ordinary = append(s.ordinary, j.Channel)
 		}
 	}
+
 	for i, j := range jobs {
 		deferred := j.Priority == high && !decisions[i].Admitted && !decisions[i].OverQuota
 		if deferred && slices.ContainsFunc(s.ordinary, func(other string) bool { return s.limits.LacksReserve(j.Channel, other) }) {
@@ -111,6 +118,7 @@ func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (dec
 	requests, locks, readings := s.requests(jobs, canStart)
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
+
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
 	deferred, err = s.e.cfg.Store.Admit(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage,
 		func(now, sent time.Time, reserved []store.Reservation) (reserve []store.Reservation, deferrals []store.Deferral) {
@@ -122,6 +130,7 @@ func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (dec
 					usage.Take = append(usage.Take, *a.Use)
 					jobs[i].admittedAt = sent.Add(a.Use.At.Sub(now))
 				}
+
 				switch {
 				case a.OverQuota: // the recorder ends its claim
 				case !a.Admitted:
@@ -136,11 +145,13 @@ func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (dec
 					jobs[i].admittedAt = sent.Add(a.At.Sub(now))
 				}
 			}
+
 			s.scheduleClaims(now, reserved, decisions)
 			slices.SortFunc(deferrals, func(a, b store.Deferral) int { return slices.Compare(a.ID[:], b.ID[:]) })
 			slices.SortFunc(reserve, func(a, b store.Reservation) int { return slices.Compare(a.JobID[:], b.JobID[:]) })
 			return reserve, deferrals
 		})
+
 	return decisions, deferred, err
 }
 
@@ -162,10 +173,12 @@ func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Requ
 			StartsIn:  s.startsIn(),
 			Quota:     j.quota(i < canStart, now),
 		}
+
 		if j.ExpiresIn > 0 {
 			// Overestimating is safe: an unused reservation is deleted with its job.
 			a.ExpiresIn = max(j.ExpiresIn-now.Sub(j.claimedAt), time.Microsecond)
 		}
+
 		requests = append(requests, a)
 		if _, ok := seen[a.Key]; !ok {
 			seen[a.Key] = struct{}{}
@@ -173,6 +186,7 @@ func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Requ
 			readings = append(readings, s.limits.Readings(a.Key)...)
 		}
 	}
+
 	slices.Sort(locks)
 	return requests, slices.Compact(locks), readings
 }
@@ -186,12 +200,14 @@ func (s *starter) scheduleClaims(now time.Time, reserved []store.Reservation, de
 			next[r.Key] = r.At
 		}
 	}
+
 	times := slices.Collect(maps.Values(next))
 	for _, a := range decisions {
 		if !a.Admitted && !a.Drop {
 			times = append(times, a.At)
 		}
 	}
+
 	slices.SortFunc(times, time.Time.Compare)
 	for _, t := range slices.Compact(times) {
 		select {
@@ -211,10 +227,12 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 	_, locks, _ := s.requests(jobs, canStart)
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
+
 	busy, err := s.e.cfg.Store.BusyKeys(ctx, s.e.cfg.Pool, locks)
 	if err != nil {
 		return jobs, canStart, err
 	}
+
 	var claims store.Claims
 	var rest, postponed []*Job
 	restCanStart := 0
@@ -224,18 +242,22 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 			postponed = append(postponed, j)
 			continue
 		}
+
 		rest = append(rest, j)
 		if i < canStart {
 			restCanStart++
 		}
 	}
+
 	if len(postponed) == 0 {
 		return rest, restCanStart, nil // the locks have been released
 	}
+
 	deferred, err := s.e.cfg.Store.Postpone(ctx, s.e.cfg.Pool, claims, timing.Jitter(busyWait, s.e.cfg.Random()))
 	if err != nil {
 		return jobs, canStart, err
 	}
+
 	s.e.log.Warn("worker.recipients_busy", "recipients", len(busy), "jobs", len(postponed))
 	for _, j := range postponed {
 		s.removeDeferred(j, slices.Contains(jobs[:canStart], j), time.Now().Add(busyWait), deferred)
@@ -252,11 +274,13 @@ func (s *starter) removeDeferred(j *Job, canStart bool, due time.Time, deferred 
 		s.e.counts.leaseLost.Add(1)
 		s.e.log.Warn("job.claim_lost", "jobId", j.ID, "attempt", j.AttemptCount)
 	}
+
 	if canStart {
 		s.tenants.refund(j)
 		s.e.jobs.drop(j)
 		return
 	}
+
 	s.removeWaiting(j, nil)
 }
 
@@ -283,6 +307,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 	} else if !s.e.jobs.takeIfWaiting(j) {
 		return // it has taken a slot meanwhile and will be checked again
 	}
+
 	if a.Drop {
 		j.verdict = presend.Verdict{Action: presend.Cancel, Reason: "category_limit"}
 	} else {
@@ -296,6 +321,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 			Recorded: quota.Refusal(j.Claimed, a.At, delay),
 		}
 	}
+
 	s.e.stop(j)
 }
 
@@ -321,12 +347,14 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 		f.skip--
 		return nil, jobs, nil
 	}
+
 	e := f.s.e
 	soon := e.jobs.startingSoon(startBatch, time.Now())
 	requests := f.firstPerRecipient(slices.Concat(jobs, soon))
 	window, lead := f.s.limits.First(f.s.startsIn())
 	ctx, cancel := e.call(ctx)
 	defer cancel()
+
 	sent := time.Now()
 	ids, waited, err := e.cfg.Store.AdmitFirst(ctx, e.cfg.AdmitPool, requests, window, lead)
 	switch {
@@ -336,6 +364,7 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 	case err != nil:
 		return nil, jobs, err
 	}
+
 	f.s.admissionSentAt = sent
 	tried := len(soon)
 	for _, j := range jobs {
@@ -343,13 +372,16 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 			tried++
 		}
 	}
+
 	if 4*len(ids) < tried {
 		f.skip = fastPathSkip
 	}
+
 	first := make(map[uuid.UUID]struct{}, len(ids))
 	for _, id := range ids {
 		first[id] = struct{}{}
 	}
+
 	slot := sent.Add(waited + lead)
 	for _, j := range jobs {
 		if _, ok := first[j.ID]; !ok {
@@ -359,6 +391,7 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 		j.admittedAt = slot
 		admitted = append(admitted, j)
 	}
+
 	e.jobs.setAdmitted(slices.DeleteFunc(soon, func(j *Job) bool {
 		_, ok := first[j.ID]
 		return !ok
@@ -384,5 +417,6 @@ func (f *fastAdmissions) firstPerRecipient(jobs []*Job) []store.FirstAdmission {
 			requests = append(requests, a)
 		}
 	}
+
 	return requests
 }

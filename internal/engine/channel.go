@@ -119,6 +119,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 		tenants:       make(map[string]*tenantLoad),
 		sendRate:      rateLimiter{rate: cc.RatePerSecond, shared: cc.RateShared},
 	}
+
 	ch.addProviders(cfg)
 	for p := low; p <= high; p++ {
 		ch.priorities[p] = priorityState{byPartition: make(map[store.Partition]*partitionQueue), moreDue: true}
@@ -151,6 +152,7 @@ func (ch *channelState) attach(j *Job) {
 		load = new(tenantLoad)
 		ch.tenants[j.Tenant] = load
 	}
+
 	j.channel = ch
 	j.load = load
 	load.weight = ch.limits.Weight(j.Tenant)
@@ -176,6 +178,7 @@ func (ch *channelState) push(j *Job) {
 	if j.Packed {
 		partition.Subqueue = j.packed.subqueue(partition.Subqueue)
 	}
+
 	q := ps.byPartition[partition]
 	if q == nil {
 		q = &partitionQueue{partition: partition}
@@ -185,6 +188,7 @@ func (ch *channelState) push(j *Job) {
 		}
 		ps.byPartition[partition], ps.queues = q, slices.Insert(ps.queues, at, q)
 	}
+
 	q.push(j)
 	j.state = waiting
 	j.queue = q
@@ -199,6 +203,7 @@ func (ch *channelState) take(j *Job) {
 	j.state = ended
 	j.queue = nil
 	ch.countWaiting(j, -1)
+
 	if j.load.endsTurn() || q.len() == 0 {
 		moveToEnd(ps.queues, q)
 	}
@@ -261,6 +266,7 @@ func (f *fifo) pop() *Job {
 	j := f.jobs[f.head]
 	f.jobs[f.head] = nil
 	f.head++
+
 	if f.head > f.len() { // or a queue that never runs empty would grow forever
 		f.jobs = slices.Delete(f.jobs, 0, f.head)
 		f.head = 0
@@ -278,6 +284,7 @@ func (f *fifo) remove(j *Job) bool {
 	if i < 0 {
 		return false
 	}
+
 	if i == 0 {
 		f.pop()
 	} else {

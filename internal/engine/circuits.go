@@ -20,6 +20,7 @@ type breakerUpdate struct {
 func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerUpdate) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	ch, call := j.channel, j.call(now)
 	if !j.slow {
 		ch.latency.add(now.Sub(j.startedAt), now)
@@ -27,6 +28,7 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 	if r.givesEvidence() {
 		j.grant = nil
 	}
+
 	j.provider.breaker.RecordLatency(&call, r.Class == ClassSent)
 	switch r.Class {
 	case ClassSent:
@@ -42,6 +44,7 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 		}
 		v.Consequence = j.provider.breaker.Failed(&call, f)
 	}
+
 	v.events = ch.circuitEvents(j.provider)
 	v.surplus = cj.recheckLocked(ch, now)
 	return v
@@ -66,6 +69,7 @@ func (r *Result) cause() breaker.Cause {
 	case r.Class == ClassUnavailable:
 		return breaker.Unavailable
 	}
+
 	return breaker.Failing
 }
 
@@ -95,6 +99,7 @@ func (e *Engine) logCircuitEvents(ch *channelState, p *provider, events []breake
 		if p.Name != "" {
 			log = log.With("provider", p.Name)
 		}
+
 		switch {
 		case ev.Change == breaker.Closed && ev.Wide:
 			log.Info("provider.recovered")
@@ -110,6 +115,7 @@ func (e *Engine) logCircuitEvents(ch *channelState, p *provider, events []breake
 			log.Warn("circuit.opened", "cause", ev.Cause)
 		}
 	}
+
 	if len(events) > 0 {
 		e.jobs.wakeClaimer()
 		e.cfg.CircuitChanged()
@@ -131,11 +137,13 @@ func classOf(cause breaker.Cause) Class {
 func (e *Engine) Outages() (outages []store.OpenCircuit) {
 	e.jobs.mu.Lock()
 	defer e.jobs.mu.Unlock()
+
 	for _, ch := range e.claimer.channels {
 		works := func(p *provider) bool {
 			_, _, down := p.breaker.Outage()
 			return !down
 		}
+
 		if probeAt, job, ok := ch.failover[0].breaker.Outage(); ok && !slices.ContainsFunc(ch.failover, works) {
 			outages = append(outages, store.OpenCircuit{Channel: ch.Channel, Until: probeAt, Job: job})
 		}
@@ -202,8 +210,10 @@ func (c *claimer) sync(ctx context.Context, ch *channelState) {
 	if time.Now().Before(ch.sync.retryAt) {
 		return
 	}
+
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
+
 	for _, step := range []func(context.Context, *channelState) error{c.syncHolds, c.findNewest, c.resumeJobs, c.reportHigh} {
 		if err := step(ctx, ch); err != nil {
 			ch.sync.retryAt = time.Now().Add(time.Second)
@@ -235,17 +245,21 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 	ch.markFailedOver(p, changes.Renewed, sent)
 	changes.Opened = ch.withBoundTenants(p, changes, heldPartitions, sent)
 	cj.mu.Unlock()
+
 	if !needed && !held {
 		return nil
 	}
+
 	rows, grants, err := c.queue.SyncHolds(ctx, c.e.cfg.Pool, ch.Channel, changes)
 	if err != nil {
 		return err
 	}
+
 	cj.mu.Lock()
 	grants = append(grants, p.breaker.Synced(changes, rows, sent, time.Now())...)
 	events := ch.circuitEvents(p)
 	cj.mu.Unlock()
+
 	c.e.logCircuitEvents(ch, p, events)
 	for _, g := range grants {
 		if err := c.startProbe(ctx, ch, p, g, heldPartitions[g.Scope]); err != nil {
@@ -260,10 +274,12 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 	if !ch.sync.resumable {
 		return nil
 	}
+
 	cj := c.e.jobs
 	var successes []store.Success
 	totals := make([]int, len(ch.providers))
 	cj.mu.Lock()
+
 	for i, p := range ch.providers {
 		var own []store.Success
 		own, totals[i] = p.breaker.Successes(p.resumed, time.Now())
@@ -272,15 +288,18 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 		}
 	}
 	cj.mu.Unlock()
+
 	if len(successes) == 0 {
 		return nil
 	}
+
 	resumed, err := c.queue.ResumeJobs(ctx, c.e.cfg.Pool, ch.Channel, successes)
 	if err == nil && resumed < store.ResumeBatch {
 		for i, p := range ch.providers {
 			p.resumed = totals[i]
 		}
 	}
+
 	if resumed > 0 {
 		cj.requestClaim()
 	}
@@ -294,9 +313,11 @@ func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
 	due := ch.sync.highReportDue(now)
 	ch.sync.sawHigh = false
 	cj.mu.Unlock()
+
 	if !due {
 		return nil
 	}
+
 	err := c.queue.MarkHighInUse(ctx, c.e.cfg.Pool, ch.Channel)
 	if err == nil {
 		ch.sync.reportedAt = now

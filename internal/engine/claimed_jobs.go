@@ -24,8 +24,10 @@ import (
 type claimedJobs struct {
 	mu  sync.Mutex
 	all map[*Job]struct{}
+
 	// channels begins with the one that started a job longest ago. The parts share this slice, so it is reordered in place.
-	channels  []*channelState
+	channels []*channelState
+
 	byChannel map[string]*channelState
 
 	// The parts.
@@ -68,24 +70,28 @@ func newClaimedJobs(cfg Config) *claimedJobs {
 		idle:           make(chan struct{}),
 		handoffsDone:   make(chan struct{}),
 	}
+
 	for _, cc := range cfg.Channels {
 		ch := newChannelState(cfg, cc)
 		cj.channels = append(cj.channels, ch)
 		cj.byChannel[cc.Channel] = ch
 		cj.hasLongCalls = cj.hasLongCalls || cc.ExceedsLease
 	}
+
 	cj.batch = claimBatch{
 		channels:    cj.channels,
 		concurrency: cfg.Concurrency,
 		bounds:      bounds{min: cfg.BatchSize, max: cfg.MaxBatchSize},
 		size:        cfg.BatchSize,
 	}
+
 	cj.slots = slotPool{
 		channels:    cj.channels,
 		concurrency: cfg.Concurrency,
 		lowShare:    cfg.LowShare,
 		busy:        make(chan struct{}, 1),
 	}
+
 	cj.planner = planner{slots: &cj.slots, poll: cfg.PollInterval, lowShare: cfg.LowShare}
 	cj.hookCalls = hookQueue{batch: &cj.batch}
 	return cj
@@ -127,20 +133,24 @@ func (cj *claimedJobs) addLocked(ch *channelState, jobs []*Job, now time.Time) (
 		cj.batch.jobs++
 		cj.memory.attach(j)
 		j.moveToHookPartition()
+
 		if ch.Route != nil {
 			ch.checkRouting(j, now)
 			ch.checkRetryAfter(j, now)
 		}
+
 		ch.attach(j)
 		if j.Priority == high {
 			ch.highSeenAt = now
 			ch.sync.sawHigh = true
 		}
 	}
+
 	ch.sync.hadJobs = ch.sync.hadJobs || len(jobs) > 0
 	if slices.ContainsFunc(jobs, (*Job).stopped) {
 		ch.noteStopped(jobs, now)
 	}
+
 	return cj.enqueueLocked(ch, jobs, now)
 }
 
@@ -188,9 +198,11 @@ func (cj *claimedJobs) finishStarting(j *Job) {
 func (cj *claimedJobs) takeIfWaiting(j *Job) bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	if j.state != waiting {
 		return false
 	}
+
 	j.channel.take(j)
 	return true
 }
@@ -216,6 +228,7 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 		}
 	}
 	cj.mu.Unlock()
+
 	cj.wakeClaimer()
 }
 
@@ -225,6 +238,7 @@ func (cj *claimedJobs) forgetLocked(j *Job) {
 		cj.batch.jobs--
 		cj.memory.detach(j)
 		j.channel.detach(j)
+
 		if j.grant != nil {
 			j.channel.sync.keep(j.grant)
 		}
@@ -243,10 +257,12 @@ func (cj *claimedJobs) overdue(now time.Time, grace func(*channelState) time.Dur
 func (cj *claimedJobs) abandon(j *Job) (waiting []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	cj.returnSlotLocked(j)
 	if j.leadsCall() {
 		j.channel.abandoned++
 	}
+
 	if j.channel.stuck() {
 		return j.channel.takeAll()
 	}
@@ -273,10 +289,12 @@ func (cj *claimedJobs) countAbandoned(ch *channelState, n int) {
 func (cj *claimedJobs) drain() (waiting, active int) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	cj.draining = true
 	for _, ch := range cj.channels {
 		waiting += ch.waiting
 	}
+
 	if cj.slots.active == 0 {
 		close(cj.idle)
 	}
@@ -290,6 +308,7 @@ func (cj *claimedJobs) drain() (waiting, active int) {
 func (cj *claimedJobs) takeWaiting() []*Job {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	var jobs []*Job
 	for _, ch := range cj.channels {
 		jobs = append(jobs, ch.takeAll()...)
@@ -309,12 +328,14 @@ func (cj *claimedJobs) dropRunning(j *Job) {
 func (cj *claimedJobs) pick(choose func(*Job) bool) []*Job {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	var jobs []*Job
 	for j := range cj.all {
 		if choose(j) {
 			jobs = append(jobs, j)
 		}
 	}
+
 	slices.SortFunc(jobs, func(a, b *Job) int { return a.leaseFrom.Compare(b.leaseFrom) })
 	return jobs
 }
@@ -323,6 +344,7 @@ func (cj *claimedJobs) pick(choose func(*Job) bool) []*Job {
 func (cj *claimedJobs) filter(jobs []*Job, ok func(j *Job) bool) (found []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, j := range jobs {
 		if ok(j) {
 			found = append(found, j)
@@ -352,6 +374,7 @@ func (cj *claimedJobs) runningJobs() []*Job {
 func (cj *claimedJobs) countByState() (waits, runs, unrecorded int) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for j := range cj.all {
 		switch j.state {
 		case waiting, starting:
@@ -362,6 +385,7 @@ func (cj *claimedJobs) countByState() (waits, runs, unrecorded int) {
 			unrecorded++
 		}
 	}
+
 	return waits, runs, unrecorded
 }
 
@@ -370,14 +394,17 @@ func (cj *claimedJobs) unscreened(n int) []*Job {
 	if n <= 0 {
 		return nil
 	}
+
 	var jobs []*Job
 	cj.mu.Lock()
+
 	for j := range cj.all {
 		if j.state == waiting && !j.screened && j.admittedAt.IsZero() {
 			jobs = append(jobs, j)
 		}
 	}
 	cj.mu.Unlock()
+
 	slices.SortFunc(jobs, byPriorityAndDueTime)
 	return jobs[:min(n, len(jobs))]
 }
@@ -398,17 +425,20 @@ func (cj *claimedJobs) startingSoon(n int, now time.Time) []*Job {
 func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelState) time.Duration, wanted func(*Job) bool) (jobs []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		starts := int(int64(ch.deliveries.perWindow(now)) * int64(within(ch)) / int64(rateWindow))
 		if starts < len(ch.slots) {
 			continue // a single delivery takes longer
 		}
+
 		for p := high; p >= low; p-- {
 			queues := ch.priorities[p].queues
 			for i, q := range queues {
 				if ch.targetOf(q.front(), now).Restricted {
 					continue
 				}
+
 				for _, j := range q.first(min(ceilDiv(starts, len(queues)-i), n-len(jobs))) {
 					starts--
 					if wanted(j) && j.AttemptCount == 1 && j.RedriveCount == 0 &&
@@ -419,6 +449,7 @@ func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelSt
 			}
 		}
 	}
+
 	slices.SortFunc(jobs, byPriorityAndDueTime) // only a recipient's first job across all channels is checked
 	return jobs
 }

@@ -78,6 +78,7 @@ func (c *claimer) loop(ctx context.Context) {
 	defer wake.Stop()
 	defer c.checking.Wait()
 	defer c.resolving.Wait()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -96,14 +97,17 @@ func (c *claimer) loop(ctx context.Context) {
 			c.alarm.Rang(time.Now())
 			c.e.jobs.requestClaim()
 		}
+
 		if ctx.Err() != nil {
 			return
 		}
+
 		if at := c.round(ctx); at.IsZero() {
 			wake.Stop()
 		} else {
 			wake.Reset(time.Until(at))
 		}
+
 		if c.arrived > 0 {
 			poll.expectMore(c.claimedAt, c.arrived)
 			c.arrived = 0
@@ -155,17 +159,21 @@ func (c *claimer) round(ctx context.Context) time.Time {
 		c.nextTick = now.Add(timing.Jitter(tickEvery, c.e.cfg.Random()))
 		c.e.releaseSurplus(c.e.jobs.tick(now))
 	}
+
 	c.e.startRunners()
 	if now.Before(c.retryAfter) {
 		c.alarm.Set(c.retryAfter)
 	} else if err := c.step(ctx, tick); err != nil {
 		c.failed(err)
 	}
+
 	now = time.Now()
 	c.e.startRunners()
+
 	if c.failures == 0 {
 		c.e.counts.polledAt.Store(&now)
 	}
+
 	at, ticking := c.e.jobs.nextWake(now)
 	if ticking && (at.IsZero() || c.nextTick.Before(at)) {
 		return c.nextTick
@@ -179,6 +187,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 			return err
 		}
 	}
+
 	for _, ch := range c.channels {
 		if tick && ctx.Err() == nil {
 			c.sync(ctx, ch)
@@ -186,6 +195,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 				c.e.log.Warn("worker.gate_failed", "jobs", 0, "error", store.Describe(err))
 			}
 		}
+
 		if err := c.probeAgain(ctx, ch); err != nil {
 			return err
 		}
@@ -193,26 +203,32 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 			return err
 		}
 	}
+
 	now := time.Now()
 	fullScan := c.fullScan.Due(now, c.short)
 	plans := c.e.jobs.plan(now, fullScan)
 	if len(plans) == 0 {
 		return nil
 	}
+
 	jobs, lock, err := c.claim(ctx, plans, fullScan)
 	if err != nil {
 		c.e.jobs.claimFailed(plans)
 		return err
 	}
+
 	c.succeeded()
 	c.checking.Wait()
+
 	if overlaps(plans, jobs) {
 		defer c.checkInBackground(ctx, jobs)
 	} else {
 		c.e.check(ctx, jobs)
 	}
+
 	surplus, filled := c.e.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
+
 	c.short = !filled
 	if c.short && len(jobs) > 0 {
 		c.arrived = len(jobs)
@@ -220,6 +236,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 	} else if c.short && !fullScan {
 		c.alarm.Set(c.fullScan.Next())
 	}
+
 	c.e.releaseSurplus(surplus)
 	c.e.jobs.wakeClaimer()
 	return nil
@@ -228,6 +245,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 func (c *claimer) scanPartitions(ctx context.Context, s partitionScan) error {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
+
 	sent := time.Now()
 	found, err := c.queue.ScanPartitions(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.lowerBound, s.from)
 	if err != nil {
@@ -236,9 +254,11 @@ func (c *claimer) scanPartitions(ctx context.Context, s partitionScan) error {
 	} else if len(found.Partitions) > 0 && c.e.jobs.restricted(s.channel) {
 		c.succeeded() // there may be nothing to claim for a long time
 	}
+
 	if !s.lowerBound.IsZero() {
 		signal(c.e.searchLowerBounds)
 	}
+
 	c.e.jobs.applyPartitionScan(s, found, sent, time.Now())
 	return err
 }
@@ -264,8 +284,10 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 	for i := range plans {
 		channels[i] = plans[i].Lane
 	}
+
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
+
 	by := store.Claimant{Worker: c.e.cfg.ID, Token: uuid.New(), Lease: c.e.cfg.Lease}
 	sent := time.Now()
 	rows, lock, err := c.claimWithLock(ctx, by, channels)
@@ -274,17 +296,21 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 		c.e.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, lock, err
 	}
+
 	c.noteScan(fullScan, time.Since(sent)-lock.Waited, len(rows))
 	c.e.counts.claimed.Add(int64(len(rows)))
 	jobs := newJobs(rows, by, sent)
+
 	if !lock.At.IsZero() {
 		c.dbTime, c.localTime = lock.At, sent.Add(lock.Waited)
 		c.e.clockOffset.Store(int64(c.dbTime.Sub(c.localTime)))
 	}
+
 	for _, j := range jobs {
 		j.unresolved = j.User != "" && c.e.cfg.Hooks().Has(j.Hooks())
 		j.dueFor = startDelay(c.dbTime.Sub(j.NextAttemptAt), j.claimedAt.Sub(c.localTime))
 	}
+
 	slices.SortFunc(jobs, byPriorityAndDueTime)
 	return jobs, lock, nil
 }
@@ -300,6 +326,7 @@ func (c *claimer) claimWithLock(ctx context.Context, by store.Claimant, channels
 		c.skipLockUntil = time.Now().Add(skipLockFor)
 		c.e.log.Warn("worker.claim_turn_timeout", "turnlessMs", skipLockFor.Milliseconds())
 	}
+
 	lock := store.ClaimLock{Waited: time.Since(began)}
 	rows, err := c.e.cfg.Store.Claim(ctx, c.e.cfg.Pool, by, channels...)
 	return rows, lock, err

@@ -57,43 +57,62 @@ type Config struct {
 
 	// Archive, if set, receives finished jobs in the transaction that deletes them. It must not panic.
 	Archive func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
+
 	// Deliver makes one attempt. It may panic, exit its goroutine or ignore ctx.
 	Deliver func(ctx context.Context, job *Job) Result
+
 	// DeliverBatch is like Deliver for jobs that share a call. It returns a result for each.
 	DeliverBatch func(ctx context.Context, jobs []*Job) []Result
-	Decide       RetryPolicy
+
+	Decide RetryPolicy
+
 	// Evidence, which may be nil, looks up the delivery reports of jobs whose outcome is unknown.
 	Evidence func(ctx context.Context, jobs []uuid.UUID) (map[uuid.UUID]store.Evidence, error)
+
 	// Checks are the pre-send checks, and Prepare renders or changes a payload. Both may be nil.
 	Checks  presend.Checks
 	Prepare func(ctx context.Context, job *Job) Prepared
+
 	// NeedsPrepare, if set, selects the jobs for Prepare. It must not block.
 	NeedsPrepare func(*store.Claimed) bool
+
 	// Refuses, if set, reports whether a prepared payload must pass the pre-send checks again because of its recipients.
 	Refuses func(job *store.Claimed) bool
+
 	// Resolve, which may be nil, returns a result for each job with a user. It must return when ctx is done, and well within a lease.
 	Resolve   func(ctx context.Context, jobs []*store.Claimed) []presend.Resolution
 	QuickHook time.Duration // 0 except in tests; see quickHook
+
 	// Tenants, which may be nil, runs before Checks, so that they see only jobs that are not held.
 	Tenants *tenant.Limits
+
 	// CircuitChanged is called after Outages may have changed.
 	CircuitChanged func()
+
 	// Recorded, if set, is called after events are written to the outbox.
 	Recorded func()
+
 	// Written, if set, is called after each batch of outcomes is written.
 	Written func()
+
 	// Limits is nil if there are no recipient rate limits.
 	Limits *ratelimit.Limits
+
 	// CancelCause is the context cause for calls that are still running when the drain times out.
 	CancelCause error
+
 	// Clean sanitizes a provider's text for storage.
 	Clean func(text string) string
+
 	// Random is uniform in [0, 1).
 	Random func() float64
+
 	// Clock is nil except in tests.
 	Clock *timing.Clock
+
 	// Cooldown are the cooldowns of an open circuit.
 	Cooldown breaker.Cooldown
+
 	// DisableBreaker turns off the circuit breaker.
 	DisableBreaker bool
 }
@@ -127,21 +146,29 @@ type Engine struct {
 	searchLowerBounds chan struct{}
 	orphans           *orphan.Queue
 	counts            counters
+
 	// launch starts a call and record queues an outcome. The simulator replaces both.
 	launch func(*Job)
 	record func(outcome)
+
 	// deliveries is the parent context of provider calls. It stays active until the drain ends.
 	deliveries context.Context
+
 	// calls cancels database calls when the drain times out.
 	calls context.Context
+
 	// callTimeout bounds every database call except maintenance.
 	callTimeout time.Duration
+
 	// background allows one background call at a time, which leaves a connection for claims and outcomes.
 	background *semaphore.Weighted
+
 	// runningTask cancels the running maintenance statement; nil if there is none.
 	runningTask atomic.Pointer[context.CancelFunc]
+
 	// clockOffset is how far the database's clock was ahead at the last claim.
 	clockOffset atomic.Int64
+
 	// failedAt is the time of the last database failure, or nil.
 	failedAt atomic.Pointer[time.Time]
 }
@@ -151,6 +178,7 @@ func New(cfg Config) *Engine {
 	if cfg.Tenants != nil {
 		cfg.Checks = append(presend.Checks{cfg.Tenants}, cfg.Checks...)
 	}
+
 	cfg.QuickHook = cmp.Or(cfg.QuickHook, quickHook)
 	e := &Engine{
 		cfg:         cfg,
@@ -158,6 +186,7 @@ func New(cfg Config) *Engine {
 		callTimeout: timing.CallTimeout(cfg.Lease),
 		background:  semaphore.NewWeighted(1),
 	}
+
 	e.jobs = newClaimedJobs(cfg)
 	e.claimer = newClaimer(e)
 	e.starter = newStarter(e)
@@ -252,11 +281,13 @@ func (e *Engine) awaitHandoffs(deadline time.Time) {
 func (e *Engine) awaitRunning(deadline time.Time) []uuid.UUID {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
+
 	select {
 	case <-e.jobs.idle:
 		return nil
 	case <-timer.C:
 	}
+
 	var stuck []uuid.UUID
 	for _, j := range e.jobs.runningJobs() {
 		if j.tryConclude() {
@@ -264,6 +295,7 @@ func (e *Engine) awaitRunning(deadline time.Time) []uuid.UUID {
 			e.jobs.dropRunning(j)
 		}
 	}
+
 	<-e.jobs.idle
 	return stuck
 }
@@ -280,6 +312,7 @@ func (e *Engine) call(ctx context.Context) (context.Context, context.CancelFunc)
 			e.cancelTask()
 		}
 	})
+
 	return call, func() {
 		stop()
 		cancel()

@@ -25,6 +25,7 @@ func NewLocalWorkers() *LocalWorkers { return &LocalWorkers{engines: make(map[*E
 func (w *LocalWorkers) Add(e *Engine) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.engines[e] = struct{}{}
 	return func() {
 		w.mu.Lock()
@@ -38,15 +39,18 @@ func (w *LocalWorkers) Add(e *Engine) (remove func()) {
 func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if len(w.engines) == 0 || store.AnyHasOptions(jobs) {
 		return nil
 	}
+
 	wanted := make(map[string]int)
 	for i := range jobs {
 		if jobs[i].Delay == 0 && jobs[i].SendAt.IsZero() { // only the database's clock can decide for other jobs
 			wanted[jobs[i].Channel]++
 		}
 	}
+
 	for e := range w.engines {
 		if h := e.reserve(wanted); h != nil {
 			return h
@@ -70,10 +74,12 @@ func (e *Engine) reserve(wanted map[string]int) *Handoff {
 	if len(reserved) == 0 {
 		return nil
 	}
+
 	h := &Handoff{e: e, reserved: reserved, sent: sent}
 	h.To.Worker = e.cfg.ID
 	h.To.Token = uuid.New()
 	h.To.Lease = e.cfg.Lease
+
 	for channel := range reserved {
 		h.To.Channels = append(h.To.Channels, channel)
 	}
@@ -88,12 +94,14 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 		h.e.orphans.Failed(orphan.Claim{Token: h.To.Token, Sent: h.sent}, err)
 		return
 	}
+
 	var rows []store.Claimed
 	for i, index := range indexes {
 		if in := inserted[index]; in.HandedOff {
 			rows = append(rows, claimedRow(&jobs[i], in))
 		}
 	}
+
 	started := newJobs(rows, h.To.Claimant, h.sent)
 	slices.SortFunc(started, byPriorityAndDueTime)
 	h.e.counts.claimed.Add(int64(len(started)))
@@ -119,6 +127,7 @@ func claimedRow(n *store.NewJob, in store.Inserted) store.Claimed {
 		FirstAttemptAt: in.CreatedAt,
 		Rules:          in.Rules,
 	}
+
 	if !n.ExpiresAt.IsZero() {
 		c.ExpiresIn = n.ExpiresAt.Sub(in.CreatedAt)
 	}
@@ -129,9 +138,11 @@ func claimedRow(n *store.NewJob, in store.Inserted) store.Claimed {
 func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[string]int {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	if cj.draining || cj.stalled {
 		return nil
 	}
+
 	cj.batch.fit(now)
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
@@ -142,14 +153,17 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 		if slices.ContainsFunc([]int{low, normal, high}, ch.hasLimitedTenant) { // a new job could overtake the waiting ones
 			continue
 		}
+
 		// Leave half for claims, because an insert can block, for example on a connection.
 		if n > cj.batch.capacityFor(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
 			continue
 		}
+
 		ch.handedOff += n
 		cj.batch.reserve(ch, n)
 		reserved[channel] = n
 	}
+
 	if len(reserved) > 0 {
 		cj.handoffs++
 	}
@@ -170,15 +184,18 @@ func (cj *claimedJobs) canStartPromptlyLocked(ch *channelState, n int, now time.
 func (cj *claimedJobs) endHandoff(jobs []*Job, reserved map[string]int, now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for channel, n := range reserved {
 		ch := cj.byChannel[channel]
 		ch.handedOff -= n
 		cj.batch.reserve(ch, -n)
 		surplus = append(surplus, cj.addLocked(ch, ofChannel(jobs, channel), now)...)
 	}
+
 	if len(jobs) == 0 || !cj.ticking {
 		cj.wakeClaimer() // a claim may have found no capacity, and new jobs need ticks
 	}
+
 	cj.handoffs--
 	if cj.draining && cj.handoffs == 0 {
 		close(cj.handoffsDone)

@@ -89,10 +89,12 @@ func (ch *channelState) noteFailure(j *Job, now time.Time) {
 	if j.verdict.Reason != store.WaitsForResolve && j.verdict.Reason != store.WaitsForTemplate {
 		return
 	}
+
 	ps := &ch.priorities[j.Priority]
 	extend := func(until time.Time) time.Time {
 		return now.Add(min(max(until.Sub(now), 0)+pausePerFailure, maxHookPause))
 	}
+
 	if j.resolution != nil && j.resolution.CallFailed {
 		ps.hooks.resolveAt = extend(ps.hooks.resolveAt)
 	} else if part := ps.partitions.byName[j.storedPartition()]; part != nil && part.Hooks() != 0 {
@@ -122,17 +124,20 @@ func (q *hookQueue) takeUnresolved(ch *channelState, jobs []*Job, now time.Time)
 	if !slices.ContainsFunc(jobs, (*Job).isUnresolved) {
 		return jobs
 	}
+
 	var taken [high + 1][]*Job
 	for _, j := range jobs {
 		if j.unresolved && ch.hooksReady(j.Hooks(), int(j.Priority), now) {
 			taken[j.Priority] = append(taken[j.Priority], j)
 			continue
 		}
+
 		rest = append(rest, j)
 		if j.unresolved {
 			j.verdict.Action = presend.Release
 		}
 	}
+
 	for p := high; p >= low; p-- {
 		for some := range slices.Chunk(taken[p], maxTargets) {
 			q.add(&hookCall{channel: ch, jobs: some})
@@ -154,12 +159,15 @@ func (q *hookQueue) setReserved(c *hookCall, reserved bool) {
 	if c.reserved == reserved {
 		return
 	}
+
 	h := c.state()
 	n := len(c.jobs)
 	c.reserved = reserved
+
 	if !reserved {
 		n = -n
 	}
+
 	h.reserved += n
 	h.unreserved -= n
 	q.batch.reserve(c.channel, n)
@@ -179,15 +187,19 @@ func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
 		defer close(slowed)
 		e.jobs.noteSlowHook(c)
 	})
+
 	e.resolve(ctx, c.jobs)
 	e.check(ctx, c.jobs)
+
 	for _, j := range c.jobs {
 		j.checkedAt = j.claimedAt // the pre-send checks knew only the rules that were in use then
 	}
+
 	quick := timer.Stop()
 	if !quick {
 		<-slowed
 	}
+
 	e.releaseSurplus(e.jobs.endHookCall(c, quick, time.Now()))
 	e.startRunners()
 	e.jobs.wakeClaimer()
@@ -205,17 +217,21 @@ func (cj *claimedJobs) noteSlowHook(c *hookCall) {
 func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	cj.hookCalls.setReserved(c, false)
 	h := c.state()
 	h.calls--
 	h.unreserved -= len(c.jobs)
 	h.slow = !quick
+
 	for _, j := range c.jobs {
 		c.channel.noteFailure(j, now)
 	}
+
 	if c.probe != nil {
 		c.probe.assign(c.channel, c.jobs, now)
 	}
+
 	return cj.addLocked(c.channel, c.jobs, now)
 }
 
@@ -228,6 +244,7 @@ func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
 		for i, j := range some {
 			rows[i] = j.Claimed
 		}
+
 		results := e.cfg.Resolve(ctx, rows)
 		now := time.Now()
 		for i, j := range some {
@@ -255,9 +272,11 @@ func (s *starter) withResolved(jobs []*Job) []*Job {
 		}
 		j.resolvedAgain = false
 	}
+
 	if outdated == nil {
 		return jobs
 	}
+
 	var byPriority [high + 1][]*Job
 	jobs = slices.DeleteFunc(jobs, func(j *Job) bool {
 		j.resolvedAgain = slices.ContainsFunc(outdated, func(o *Job) bool { return o == j || (o.batch != nil && o.batch == j.batch) })
@@ -266,6 +285,7 @@ func (s *starter) withResolved(jobs []*Job) []*Job {
 		}
 		return j.resolvedAgain
 	})
+
 	for _, some := range byPriority {
 		if some != nil {
 			go s.resolveAgain(some)

@@ -83,6 +83,7 @@ func newJobs(rows []store.Claimed, by store.Claimant, sent time.Time) []*Job {
 		j.packed = newPacked(&rows[i])
 		jobs[i] = j
 	}
+
 	return jobs
 }
 

@@ -90,6 +90,7 @@ const renewBatch = 500
 func (r *leaseRenewer) loop(ctx context.Context) {
 	ticker := time.NewTicker(min(max(r.e.cfg.Lease/8, 20*time.Millisecond), 10*time.Second))
 	defer ticker.Stop()
+
 	for {
 		forced := false
 		select {
@@ -99,10 +100,12 @@ func (r *leaseRenewer) loop(ctx context.Context) {
 			forced = true
 		case <-ticker.C:
 		}
+
 		now := time.Now()
 		due := r.e.jobs.pick(func(j *Job) bool {
 			return j.needsRenewalLocked(now) || (forced && j.state == ended)
 		})
+
 		for len(due) > 0 && ctx.Err() == nil {
 			n := min(renewBatch, len(due))
 			renewed, err := r.renew(ctx, due[:n], r.e.cfg.Store.Renew)
@@ -110,6 +113,7 @@ func (r *leaseRenewer) loop(ctx context.Context) {
 				r.e.log.Warn("worker.renew_failed", "jobs", len(due), "error", store.Describe(err))
 				break
 			}
+
 			r.e.jobs.confirmLeases(due[:n], renewed)
 			due = due[n:]
 		}
@@ -127,13 +131,16 @@ func (r *leaseRenewer) renew(ctx context.Context, jobs []*Job, statement renewal
 		byClaim[store.Claim{ID: j.ID, Token: j.Token}] = j
 		claims.Add(j.ID, j.Token)
 	}
+
 	ctx, cancel := r.e.call(ctx)
 	defer cancel()
+
 	sent := time.Now()
 	done, err := statement(ctx, r.e.cfg.Pool, claims, r.e.cfg.Lease)
 	if err != nil {
 		return nil, err
 	}
+
 	renewed := make([]*Job, 0, done.Len())
 	ok := make(map[*Job]bool, done.Len())
 	for i := range done.Len() {
@@ -141,6 +148,7 @@ func (r *leaseRenewer) renew(ctx context.Context, jobs []*Job, statement renewal
 		renewed = append(renewed, j)
 		ok[j] = true
 	}
+
 	r.e.jobs.setRenewed(renewed, done.ExpiresAfter, sent, r.e.cfg.Lease)
 	return ok, nil
 }
@@ -196,6 +204,7 @@ func (e *Engine) cancelExpiring() {
 	if confirm {
 		e.renewer.renewNow()
 	}
+
 	for _, j := range jobs {
 		j.longCall.cancel(e.cfg.CancelCause)
 		e.log.Warn("job.cut_off", "jobId", j.ID, "attempt", j.AttemptCount, "channel", j.Channel,
@@ -209,18 +218,22 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 	if !cj.hasLongCalls {
 		return nil, false
 	}
+
 	jobs = cj.pick(func(j *Job) bool {
 		x := j.longCall
 		if j.state != running || x == nil || !x.cancelledAt.IsZero() || !now.Before(j.deadline) {
 			return false
 		}
+
 		expiring, uncertain := j.leaseExpiringLocked(now)
 		confirm = confirm || uncertain
+
 		if expiring {
 			x.cancelledAt = now
 		}
 		return expiring
 	})
+
 	return jobs, confirm
 }
 
@@ -240,6 +253,7 @@ func (j *Job) leaseExpiringLocked(now time.Time) (expiring, uncertain bool) {
 		x.confirmBy = now.Add(margin)
 		return false, true
 	}
+
 	return !now.Before(x.confirmBy), false
 }
 
@@ -247,6 +261,7 @@ func (j *Job) leaseExpiringLocked(now time.Time) (expiring, uncertain bool) {
 func (cj *claimedJobs) confirmLeases(jobs []*Job, renewed map[*Job]bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, j := range jobs {
 		if x := j.longCall; x != nil && !x.confirmBy.IsZero() && !renewed[j] {
 			x.confirmBy = time.Now()
@@ -269,8 +284,10 @@ func (e *Engine) releaseOrphans(ctx context.Context, claims []orphan.Claim) erro
 	for i := range claims {
 		tokens[i] = claims[i].Token
 	}
+
 	ctx, cancel := e.call(ctx)
 	defer cancel()
+
 	var ids []uuid.UUID
 	err := e.BackgroundCall(ctx, func(ctx context.Context) (err error) {
 		ids, err = e.cfg.Store.ReleaseOrphans(ctx, e.cfg.Pool, tokens)

@@ -84,6 +84,7 @@ func (s *lowerBoundSearch) step(ctx context.Context) time.Duration {
 		oldest = nil
 		rest = lowerBoundRetry
 	}
+
 	s.set(oldest)
 	timing.Sleep(ctx, rest)
 	return maintenance.Idle
@@ -98,6 +99,7 @@ func (s *lowerBoundSearch) set(oldest []store.Oldest) {
 func (cj *claimedJobs) beginLowerBoundSearch() (channels []string) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		channels = append(channels, ch.Channel)
 		for p := low; p <= high; p++ {
@@ -111,9 +113,11 @@ func (cj *claimedJobs) beginLowerBoundSearch() (channels []string) {
 func (cj *claimedJobs) setLowerBounds(oldest []store.Oldest) (lowered bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	if oldest == nil {
 		return cj.removeLowerBoundsLocked()
 	}
+
 	cj.hasLowerBounds = true
 	for _, o := range oldest {
 		bound := &cj.byChannel[o.Channel].priorities[o.Priority].lowerBound

@@ -34,6 +34,7 @@ func (e *Engine) maintain(ctx context.Context) {
 		NewSweep:    e.newSweep,
 		UsageRead:   e.usageRead,
 	}
+
 	keep := retention.Policy{
 		Jobs:         e.cfg.Retention,
 		Events:       e.cfg.EventRetention,
@@ -43,6 +44,7 @@ func (e *Engine) maintain(ctx context.Context) {
 		Archive:      e.cfg.Archive,
 		ArchiveCall:  e.archiveCall,
 	}
+
 	tasks := append(queue.Tasks(), keep.Tasks(db)...)
 	tasks = append(tasks, e.lowerBoundTask())
 	for _, check := range e.cfg.Checks {
@@ -50,6 +52,7 @@ func (e *Engine) maintain(ctx context.Context) {
 			tasks = append(tasks, m.Task(db, e.jobs.requestClaim))
 		}
 	}
+
 	maintenance.Run(ctx, tasks, e.cfg.Random)
 }
 
@@ -64,6 +67,7 @@ func (e *Engine) applyMaintenance(c maintenance.Changes) {
 	e.counts.deadLettered.Add(int64(c.DeadLettered))
 	e.counts.failed.Add(int64(c.Expired))
 	e.counts.isolated.Add(int64(c.Isolated))
+
 	if c.Requeued+c.Redriven+c.Resumed > 0 {
 		e.jobs.requestClaim()
 	}
@@ -112,6 +116,7 @@ func (e *Engine) longestWindow() (longest time.Duration) {
 	if e.cfg.Limits == nil {
 		return 0
 	}
+
 	for _, r := range e.cfg.Limits.Readings(uuid.Nil) {
 		longest = max(longest, r.Window)
 	}

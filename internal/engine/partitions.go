@@ -32,6 +32,7 @@ type partitionSet struct {
 	round    list.List // of *tenantPartitions, next to be served first
 	byTenant map[string]*tenantPartitions
 	byName   map[store.Partition]*partition
+
 	// Turns are numbered. A tenant whose last turn came after reached has had its turn in the current round.
 	turns, reached int
 	drained        map[string]int // the last turns of tenants that have left
@@ -58,9 +59,11 @@ type partition struct {
 	tenant *tenantPartitions
 	cursor store.Cursor
 	seen   int // the partition scan that last found it
+
 	// unusable is how many jobs of the last claim were stopped or moved to subqueues, if most were. The next claim takes
 	// twice as many extra, to reach the jobs behind them.
-	unusable         int
+	unusable int
+
 	pausedUntil      time.Time
 	searched, probed time.Time // Newest at the last search of its end, and at the last probe
 }
@@ -81,6 +84,7 @@ func (s *partitionSet) add(name store.Partition) *partition {
 			s.byName = make(map[store.Partition]*partition)
 			s.byTenant = make(map[string]*tenantPartitions)
 		}
+
 		t := s.byTenant[name.Tenant]
 		if t == nil {
 			t = &tenantPartitions{name: name.Tenant}
@@ -90,18 +94,22 @@ func (s *partitionSet) add(name store.Partition) *partition {
 				s.toEnd(t)
 			}
 		}
+
 		part = &partition{
 			DuePartition: store.DuePartition{Partition: name},
 			traits:       breaker.TraitsOfPartition(name),
 			tenant:       t,
 		}
+
 		at := len(t.partitions)
 		if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
 			at = 0
 		}
+
 		s.byName[name] = part
 		t.partitions = slices.Insert(t.partitions, at, part)
 	}
+
 	part.seen = s.scans
 	return part
 }
@@ -109,6 +117,7 @@ func (s *partitionSet) add(name store.Partition) *partition {
 func (s *partitionSet) remove(part *partition) {
 	t := part.tenant
 	delete(s.byName, part.Partition)
+
 	t.partitions = slices.DeleteFunc(t.partitions, func(o *partition) bool { return o == part })
 	if len(t.partitions) == 0 {
 		s.round.Remove(t.element)
@@ -175,6 +184,7 @@ type partitionScan struct {
 func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		for p := high; p >= low && !cj.stalled; p-- {
 			if partitions := &ch.priorities[p].partitions; ch.needsPartitionScan(p, now) && !now.Before(partitions.scanAfter) {
@@ -186,12 +196,14 @@ func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
 			}
 		}
 	}
+
 	return due
 }
 
 func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.PartitionScan, sent, now time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	ps := &scan.channel.priorities[scan.priority]
 	partitions := &ps.partitions
 	first := int(cj.random() * float64(len(found.Partitions))) // so that workers do not follow each other round
@@ -200,6 +212,7 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 			partitions.add(due.Partition).Newest = due.Newest
 		}
 	}
+
 	partitions.resumeAt = found.Next
 	if partitions.resumeAt == nil {
 		partitions.sweep(partitions.scans)
@@ -208,12 +221,14 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 		ps.filled = false
 		ps.credit = 0
 	}
+
 	// A fast partition needs a slot before its jobs can be claimed and counted as demand.
 	if ch := scan.channel; ch.slow > 0 && slices.ContainsFunc(found.Partitions, func(due store.DuePartition) bool {
 		return !ch.partitionTarget(breaker.TraitsOfPartition(due.Partition), due.Partition, scan.priority, now).Restricted
 	}) {
 		ps.demand.note(len(ch.slots)-ch.slow+1, now)
 	}
+
 	took := min(partitions.took, now.Sub(sent)) // one slow scan must not delay the next
 	partitions.took = now.Sub(sent)
 	partitions.scannedAt = now
@@ -227,6 +242,7 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 		store.Partition
 		priority int16
 	}
+
 	type count struct{ all, moved, released int }
 	var sources []source
 	counts := make(map[source]count)
@@ -234,6 +250,7 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 		from := source{j.storedPartition(), j.Priority}
 		c := counts[from]
 		c.all++
+
 		if c.all == 1 {
 			sources = append(sources, from)
 		}
@@ -243,13 +260,16 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 		if j.state == ended {
 			c.released++
 		}
+
 		counts[from] = c
 	}
+
 	for _, from := range sources {
 		c := counts[from]
 		if c.moved+c.released == 0 {
 			continue
 		}
+
 		part := ch.priorities[from.priority].partitions.add(from.Partition)
 		if 2*c.moved > c.all {
 			part.unusable = c.moved
@@ -265,6 +285,7 @@ func (ch *channelState) rewind(j *Job) {
 	ps := &ch.priorities[j.Priority]
 	cursor := j.cursor().Before()
 	ps.lowerBound.lower(cursor.At)
+
 	part := ps.partitions.add(j.partition())
 	if part.cursor.After(cursor) {
 		part.cursor = cursor
@@ -272,6 +293,7 @@ func (ch *channelState) rewind(j *Job) {
 	if j.newest && !part.searched.Before(cursor.At) {
 		part.searched = cursor.At.Add(-1)
 	}
+
 	ps.moreDue = true
 	if ps.cursor.After(cursor) {
 		ps.cursor = cursor
@@ -304,14 +326,17 @@ func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	if part == nil {
 		return nil
 	}
+
 	ends := []store.Range{{Priority: int16(priority), Partition: &part.Partition, Limit: probeCandidates}}
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ends)
 	if err != nil {
 		return err
 	}
+
 	slices.SortFunc(candidates, newestFirst)
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	ps := &ch.priorities[priority]
 	ps.newest = append(ch.pickNewest(part, candidates, time.Now()), ps.newest...)
 	ps.newest = ps.newest[:min(len(ps.newest), maxNewest)]
@@ -331,12 +356,15 @@ func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, no
 		if job.Tried || target.Open || job.At.Equal(batch) || !job.At.After(part.searched) || (target.Ineffective && now.Before(ch.sync.bypassAt)) {
 			continue
 		}
+
 		batch = job.At
 		picked = append(picked, job.Range())
+
 		if target.Ineffective {
 			ch.sync.bypassAt = now.Add(bypassEvery)
 		}
 	}
+
 	return picked
 }
 
@@ -344,15 +372,18 @@ func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, no
 func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *partition, priority int) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	if !ch.anyBreaker(func(k *breaker.Breaker) bool { return k.Restricted() || k.AnyFailedRecently(now) }) {
 		return nil, 0
 	}
+
 	for p := high; p >= low && best == nil; p-- {
 		for t := range ch.priorities[p].partitions.tenants {
 			for _, part := range t.partitions {
 				if !part.Newest.After(part.searched) || (best != nil && !part.searched.Before(best.searched)) {
 					continue
 				}
+
 				target := ch.partitionTarget(part.traits, part.Partition, p, now)
 				failing := part.unusable > 0 || target.Ineffective || target.provider.breaker.FailedRecently(t.name, now)
 				blocked := target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
@@ -363,6 +394,7 @@ func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *
 			}
 		}
 	}
+
 	return best, priority
 }
 
@@ -372,6 +404,7 @@ func (p *channelPlan) addNewest(ps *priorityState) bool {
 		ps.tookNewest = false
 		return false
 	}
+
 	p.newest = true
 	p.Ranges = ps.newest[:1]
 	p.Limit = 1

@@ -43,6 +43,7 @@ func newPacked(row *store.Claimed) *packed {
 	if !row.Packed {
 		return nil
 	}
+
 	p := new(packed)
 	p.manifest, p.err = content.Decode(row.Payload)
 	if p.manifest.Bytes > maxSmallPayload {
@@ -96,6 +97,7 @@ func newPayloadMemory(budget int) (m payloadMemory) {
 		m[class].cacheCapacity = size / 2
 		m[class].contents = map[contentKey]*cachedContent{}
 	}
+
 	m[smallPayloads].forHigh = m[smallPayloads].free / 4
 	return m
 }
@@ -105,10 +107,12 @@ func (m *payloadMemory) admits(j *Job) bool {
 	if m.hasSpare(j) {
 		return true
 	}
+
 	class := &m[j.packed.class]
 	if j.Priority == high {
 		return class.free > 0
 	}
+
 	// One batch can take all the rest and then hang, so other tenants and channels may use half of the reserve.
 	ownBatch := func(o *Job) bool { return o.batch != nil && o.Packed && o.Tenant == j.Tenant }
 	return class.free-j.packed.manifest.Bytes > class.forHigh/2 && !slices.ContainsFunc(j.channel.slots, ownBatch)
@@ -129,6 +133,7 @@ func (m *payloadMemory) release(j *Job) {
 	if j.packed == nil {
 		return
 	}
+
 	m[j.packed.class].free += j.packed.manifest.Bytes
 	if j.state == starting { // a runner drops the payload itself
 		j.Payload = nil
@@ -141,6 +146,7 @@ func (m *payloadMemory) attach(j *Job) {
 	if p == nil || j.Sensitive {
 		return
 	}
+
 	for _, hash := range p.manifest.Contents {
 		key := contentKey{j.Tenant, hash}
 		c := m[p.class].contents[key]
@@ -160,6 +166,7 @@ func (m *payloadMemory) detach(j *Job) {
 	if j.packed == nil {
 		return
 	}
+
 	for _, c := range j.packed.contents {
 		c.jobs--
 		if c.jobs == 0 {
@@ -188,9 +195,11 @@ type derivedMemory struct {
 func (m *derivedMemory) Reserve(bytes int) bool {
 	m.jobs.mu.Lock()
 	defer m.jobs.mu.Unlock()
+
 	if bytes > m.capacity {
 		return false
 	}
+
 	m.capacity -= bytes
 	m.jobs.memory[largePayloads].free -= bytes
 	return true
@@ -204,6 +213,7 @@ func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
 	usable = true
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, c := range j.packed.contents {
 		if c.data != nil {
 			found[c.hash] = c.data
@@ -217,6 +227,7 @@ func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
 func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	p := j.packed
 	m := &cj.memory[j.packed.class]
 	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
@@ -240,13 +251,17 @@ func (e *Engine) load(j *Job) ([]byte, error) {
 	if found, usable := e.jobs.cached(j); usable && !j.Sensitive {
 		return p.manifest.Unpack(found)
 	}
+
 	e.loader.locks[p.class].Lock()
 	defer e.loader.locks[p.class].Unlock()
+
 	ctx, cancel := context.WithTimeout(e.loader.ctx, loadTimeout)
 	defer cancel()
+
 	if j.Sensitive {
 		return e.cfg.Store.LoadSensitive(ctx, e.cfg.LoadPool, j.Claimed, p.manifest.Bytes)
 	}
+
 	found, usable := e.jobs.cached(j) // the previous holder of the lock may have loaded them
 	if !usable {
 		began := time.Now()
@@ -255,6 +270,7 @@ func (e *Engine) load(j *Job) ([]byte, error) {
 		}
 		e.jobs.cache(j, found, began)
 	}
+
 	return p.manifest.Unpack(found)
 }
 
@@ -267,11 +283,13 @@ func (s *starter) withPayload(jobs []*Job) []*Job {
 		if !j.loadFailed() {
 			return false
 		}
+
 		o := outcome{job: j, kind: released, why: "payload not loaded", decision: Decision{Delay: loadRetry}}
 		if errors.Is(j.packed.err, content.ErrMissing) {
 			o.result.Error = content.ErrMissing.Error()
 			o.decision.Delay = missingRetry
 		}
+
 		s.e.log.Warn("job.load_failed", "jobId", j.ID, "channel", j.Channel, "error", store.Describe(j.packed.err))
 		s.e.jobs.finishStarting(j)
 		s.e.record(o)

@@ -50,9 +50,11 @@ type channelPlan struct {
 func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	if cj.draining || cj.stalled {
 		return nil
 	}
+
 	cj.batch.fit(now)
 	cj.batch.divide(func(ch *channelState, limit int) int {
 		p := channelPlan{
@@ -61,16 +63,19 @@ func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) 
 			fullScan: fullScan,
 			serial:   ch.restricted() || cj.planner.lowShare > 0,
 		}
+
 		cj.planner.planChannel(&p, min(limit, ch.claimLimit(now)), now)
 		if p.Limit == 0 {
 			return 0
 		}
+
 		p.Signals = ch.sync.readSignals(now)
 		ch.lastClaim = now
 		cj.batch.reserve(ch, p.Limit)
 		plans = append(plans, p)
 		return p.Limit
 	})
+
 	return plans
 }
 
@@ -91,12 +96,14 @@ func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
 		p.Limit = min(p.probe.Limit, limit)
 		return
 	}
+
 	if pl.tooEarly(ch, limit, now) {
 		return
 	}
 	if pl.lowShare > 0 && pl.planLowShare(p, limit, now) {
 		return
 	}
+
 	pl.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return newAllowance(pl.slots, ch, priority, now) })
 }
 
@@ -118,21 +125,25 @@ func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, a
 	for _, priority := range priorities {
 		ps := &ch.priorities[priority]
 		allowed := allow(priority)
+
 		// A channel without capacity still looks for a job that can take the HIGH slot.
 		forHighSlot := allowed.capacity <= 0 && priority == high && pl.highSlotIsFree(allowed)
 		if forHighSlot {
 			allowed.capacity = 1
 			allowed.slow = 0
 		}
+
 		allowed.capacity = min(max(allowed.capacity, 0), limit)
 		if allowed.capacity > 0 && !expectsJobs && p.addNewest(ps) {
 			return
 		}
+
 		if ch.byPartition(priority) {
 			if p.addPartitions(allowed, limit, forHighSlot) {
 				expectsJobs = true
 				break
 			}
+
 			if allowed.capacity > 0 && ch.backlog == priority { // none of its jobs can start, so it needs no slots
 				ch.backlog = 0
 			}
@@ -146,9 +157,11 @@ func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, a
 				LowSince: ps.cursorAt,
 				Limit:    allowed.capacity,
 			})
+
 			p.Limit = max(p.Limit, allowed.capacity) // not the sum, because all priorities compete for the same slots
 		}
 	}
+
 	if !expectsJobs {
 		p.Ranges = nil
 		p.Limit = 0
@@ -168,15 +181,18 @@ func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 	ch := p.channel
 	for top := high; top > low; top-- {
 		ps := &ch.priorities[top]
+
 		// The debt so far, and what the waiting jobs will add to it.
 		owed := int(ps.credit + pl.lowShare/(1-pl.lowShare)*float64(ps.waiting))
 		lower := ch.lower(top)
 		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return ch.priorities[p].waiting > 0 }) {
 			continue
 		}
+
 		if top < high { // a HIGH job must not wait for the next claim
 			lower = slices.Insert(lower, 0, high)
 		}
+
 		pl.planPriorities(p, lower, limit, func(priority int) *allowance {
 			a := newAllowance(pl.slots, ch, priority, now)
 			if priority < top {
@@ -184,11 +200,13 @@ func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 			}
 			return a
 		})
+
 		if p.Limit > 0 {
 			ch.lowFirst = !ch.lowFirst
 			return true
 		}
 	}
+
 	return false
 }
 
@@ -223,6 +241,7 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 			target := a.target(part)
 			jobs := a.take(part.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(turn.partitions)-i)))
 			quota = max(quota-jobs, 0)
+
 			if jobs+part.unusable > 0 {
 				p.add(store.Range{
 					Priority:  int16(a.priority),
@@ -230,11 +249,13 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 					Low:       part.cursor,
 					Limit:     jobs + 2*part.unusable,
 				})
+
 				added = true
 				extra += 2 * part.unusable
 			}
 		}
 	}
+
 	if added {
 		p.Limit = min(max(p.Limit, a.capacity+extra), limit)
 	}
@@ -246,13 +267,16 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 	ch := a.channel
 	ps := &a.channel.priorities[a.priority]
+
 	if a.capacity == 0 && !ch.restricted() {
 		return nil
 	}
+
 	for tenant := range ps.partitions.tenants {
 		if ch.tenantCapacity(tenant.name, a.priority, a.now) == 0 {
 			continue
 		}
+
 		next := tenantTurn{weight: ch.limits.Weight(tenant.name)}
 		for _, part := range tenant.partitions {
 			wanted := a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[part.Partition] == nil)
@@ -260,20 +284,25 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 				next.partitions = append(next.partitions, part)
 			}
 		}
+
 		if len(next.partitions) == 0 {
 			continue
 		}
+
 		if load := ch.tenants[tenant.name]; load != nil {
 			next.load = *load
 		}
+
 		turns = append(turns, next)
 		if len(turns) >= min(2*a.capacity+maxCompared, maxTenantsPerClaim) {
 			break
 		}
 	}
+
 	if weighted(turns) {
 		return turns
 	}
+
 	slices.SortStableFunc(turns, func(x, y tenantTurn) int {
 		return x.load.running + x.load.waiting[a.priority] - y.load.running - y.load.waiting[a.priority]
 	})
@@ -306,10 +335,12 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 	total := a.capacity // the jobs that will be waiting after the claim
 	weights := 0
 	byWeight := weighted(turns)
+
 	for _, turn := range turns {
 		total += turn.load.waiting[a.priority]
 		weights += turn.weight
 	}
+
 	for i := range turns {
 		turn := &turns[i]
 		tenant := turn.partitions[0].tenant
@@ -322,6 +353,7 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 		} else {
 			tenant.credit = 0
 		}
+
 		turn.quota = min(max(quota, 0), a.capacity, a.channel.tenantCapacity(tenant.name, a.priority, a.now))
 	}
 }
@@ -331,13 +363,16 @@ func (a *allowance) setQuotas(turns []tenantTurn) {
 func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.ClaimLock, now time.Time) (surplus []*Job, filled bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, s := range lock.Signals {
 		cj.byChannel[s.Channel].applySignals(s, now)
 	}
+
 	for i := range plans {
 		p := &plans[i]
 		own := ofChannel(jobs, p.Channel)
 		cj.batch.reserve(p.channel, -p.Limit)
+
 		switch {
 		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the pre-send checks can tell which one may probe
 			cj.hookCalls.add(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
@@ -351,16 +386,20 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		default:
 			filled = p.advance(own, lock.At, now) || filled
 		}
+
 		if p.channel.perCall() > 1 {
 			p.sortByPartition(own)
 		}
+
 		if overlaps(plans, jobs) { // addChecked adds them
 			p.channel.checking = own
 			cj.batch.reserve(p.channel, len(own))
 			continue
 		}
+
 		surplus = append(surplus, cj.addLocked(p.channel, cj.hookCalls.takeUnresolved(p.channel, own, now), now)...)
 	}
+
 	return surplus, filled
 }
 
@@ -383,6 +422,7 @@ func (p *channelPlan) sortByPartition(jobs []*Job) {
 			positions[*r.Partition] = i
 		}
 	}
+
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
 		return cmp.Or(cmp.Compare(y.Priority, x.Priority), positions[x.storedPartition()]-positions[y.storedPartition()])
 	})
@@ -406,6 +446,7 @@ func (p *channelPlan) rangeResults(jobs []*Job) []rangeResult {
 			byPartition[*r.Partition] = &results[i]
 		}
 	}
+
 	for _, j := range jobs {
 		got := whole[j.Priority]
 		if got == nil {
@@ -416,6 +457,7 @@ func (p *channelPlan) rangeResults(jobs []*Job) []rangeResult {
 			got.last = j.cursor()
 		}
 	}
+
 	return results
 }
 
@@ -432,6 +474,7 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 			ps.moreDue = true
 			continue
 		}
+
 		filled := got.jobs >= min(r.Limit, left)
 		left -= got.jobs
 		anyFilled = anyFilled || filled
@@ -447,12 +490,14 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 			startable = filled && !ch.partitionTarget(part.traits, part.Partition, priority, now).Restricted
 			ps.advancePartition(part, got, filled)
 		}
+
 		if startable {
 			ch.backlog = max(ch.backlog, priority)
 		} else if !ps.filled && ch.backlog == priority {
 			ch.backlog = 0
 		}
 	}
+
 	return anyFilled
 }
 
@@ -461,6 +506,7 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 	if filled && !ps.filled { // a backlog has begun, and may belong to several tenants
 		ps.partitions.stale = true
 	}
+
 	ps.unusable = 0
 	ps.filled = filled
 	ps.moreDue = ps.moreDue || filled
@@ -471,6 +517,7 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 			ps.credit = 0
 		}
 	}
+
 	switch {
 	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
@@ -487,9 +534,11 @@ func (ps *priorityState) advancePartition(part *partition, got rangeResult, fill
 	part.cursor = got.last
 	part.unusable = 0
 	ps.partitions.served(part, got.jobs, filled)
+
 	if !filled {
 		ps.partitions.remove(part)
 	}
+
 	ps.filled = ps.partitions.len() > 0
 	ps.moreDue = true // the claim did not look at the other partitions
 }
@@ -498,6 +547,7 @@ func (ps *priorityState) advancePartition(part *partition, got rangeResult, fill
 func (cj *claimedJobs) addChecked(now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		if jobs := ch.checking; len(jobs) > 0 {
 			cj.batch.reserve(ch, -len(jobs))

@@ -77,6 +77,7 @@ func (b *claimBatch) fit(now time.Time) {
 		b.fitShares(now)
 		return
 	}
+
 	b.size = b.bounds.min
 	for _, ch := range b.channels {
 		// Calls that hang keep their jobs while throughput falls, and must leave a place for each free slot.
@@ -84,6 +85,7 @@ func (b *claimBatch) fit(now time.Time) {
 		ch.prefetch.adjust(max(ch.recentWork(now), atLeast), now)
 		b.size = min(b.size+ch.prefetch.jobs, b.bounds.max)
 	}
+
 	for _, ch := range b.channels {
 		ch.share.maxClaimed = min(b.bounds.min+ch.prefetch.jobs, b.size)
 	}
@@ -136,14 +138,17 @@ func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
 		if ch.stuck() || (!ch.mayHaveDue() && len(ch.sync.probes) == 0) {
 			continue
 		}
+
 		wanting = append(wanting, ch)
 		if ch.backlog > 0 || ch.share.minClaimed == 0 {
 			busy = append(busy, ch)
 		}
 	}
+
 	if len(busy) == 0 {
 		busy = wanting
 	}
+
 	for _, ch := range wanting {
 		own := ch.unusedShare()
 		limit := own
@@ -152,6 +157,7 @@ func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
 		} else if own == 0 {
 			limit = max(spare, 0) / len(wanting)
 		}
+
 		limit = min(limit, ch.share.maxClaimed-ch.claimed)
 		if limit > 0 {
 			spare -= max(0, use(ch, limit)-own)
@@ -200,6 +206,7 @@ func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time
 		now:      now,
 		slow:     ch.slowCapacity(priority, free, now) * ch.perCall(),
 	}
+
 	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
 	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {
@@ -212,6 +219,7 @@ func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time
 			}
 		}
 	}
+
 	return a
 }
 
@@ -230,9 +238,11 @@ func (a *allowance) take(t breaker.Traits, target providerTarget, n int) int {
 	if !target.Restricted {
 		return n
 	}
+
 	if target.Slow {
 		n = min(n, max(a.slow, 0))
 	}
+
 	n = a.budget(target.provider).Take(t, a.priority, n)
 	if target.Slow {
 		a.slow -= n
@@ -252,27 +262,32 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 			fits = false
 			ch.priorities[j.Priority].partitions.add(j.partition()) // so that the next claim skips it
 		}
+
 		if target.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = newAllowance(&cj.slots, ch, int(j.Priority), now)
 			}
+
 			old, hooks := store.SplitScope(j.scope())
 			if scope := ch.restrictedScope(j, target, now); len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
 				j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
 			}
 			fits = fits && allowances[j.Priority].take(j.traits, target, 1) == 1
 		}
+
 		if !fits {
 			j.state = ended
 			surplus = append(surplus, j)
 			continue
 		}
+
 		ch.push(j)
 		if ch.restricted() && !target.Slow && !j.probe {
 			fast++
 			ch.priorities[j.Priority].demand.note(fast, now)
 		}
 	}
+
 	if ch.restricted() {
 		ch.noteRestricted(jobs, now)
 	}
@@ -285,15 +300,18 @@ func (cj *claimedJobs) recheckLocked(ch *channelState, now time.Time) (surplus [
 	for _, p := range ch.providers {
 		version += p.breaker.Version()
 	}
+
 	if ch.version == version {
 		return nil
 	}
+
 	ch.version = version
 	ch.wake()
 	jobs := ch.takeAll()
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
 		return cmp.Or(cmp.Compare(y.Priority, x.Priority), x.claimedAt.Compare(y.claimedAt))
 	})
+
 	return cj.enqueueLocked(ch, jobs, now)
 }
 
@@ -301,6 +319,7 @@ func (cj *claimedJobs) recheckLocked(ch *channelState, now time.Time) (surplus [
 func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		for _, j := range ch.slots {
 			if j.state == running && !j.slow && now.Sub(j.startedAt) >= j.provider.breaker.SlowAfter() {
@@ -310,15 +329,18 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 				j.provider.breaker.RecordLatency(&call, false)
 			}
 		}
+
 		ch.overdraft.update(ch.slow, max(len(ch.slots)+cj.slots.freeFor(ch, low, now).general, 1), now)
 		for _, p := range ch.providers {
 			p.breaker.Tick(now)
 		}
+
 		surplus = append(surplus, cj.recheckLocked(ch, now)...)
 		surplus = append(surplus, ch.takeWhile(func(j *Job) bool {
 			return (now.Sub(cmp.Or(j.resolvedAt, j.claimedAt)) >= maxWait && !cj.keepPrefetched) || ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
 		})...)
 	}
+
 	return surplus
 }
 
@@ -329,8 +351,10 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 	if !at.IsZero() {
 		signal(cj.rateLimited)
 	}
+
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	cj.ticking = len(cj.all) > 0
 	for _, ch := range cj.channels {
 		cj.ticking = cj.ticking || ch.mayHaveDue() || ch.sync.pending(now) ||
@@ -338,12 +362,14 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 		if len(ch.sync.unspent) > 0 {
 			at = soonest(now, at, ch.sync.searchAt)
 		}
+
 		for p := low; p <= high; p++ {
 			if ch.needsPartitionScan(p, now) {
 				at = soonest(now, at, ch.priorities[p].partitions.scanAfter)
 			}
 		}
 	}
+
 	return at, cj.ticking
 }
 
@@ -358,12 +384,14 @@ func (ch *channelState) tenantCapacity(tenant string, priority int, now time.Tim
 	case limits == nil || limits.Rate == 0:
 		return unlimited
 	}
+
 	capacity := int(math.Ceil(limits.Rate * horizon.Seconds()))
 	if load := ch.tenants[tenant]; load != nil {
 		for _, waiting := range load.waiting[priority:] {
 			capacity -= waiting
 		}
 	}
+
 	return max(capacity, 0)
 }
 

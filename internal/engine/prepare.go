@@ -71,16 +71,19 @@ func (e *Engine) prepare(jobs []*Job) {
 			e.starter.abort([]*Job{j}, whySurplus)
 			continue
 		}
+
 		if j.Packed && !j.loadFailed() {
 			j.Payload, j.packed.err = e.load(j)
 			if j == jobs[0] && !j.loadFailed() {
 				began = time.Now() // that load usually serves the whole batch
 			}
 		}
+
 		if !j.prepares || j.loadFailed() || e.runHook(j) {
 			ready = append(ready, j)
 		}
 	}
+
 	for _, j := range ready {
 		j.prepared = true
 		if (j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload)) ||
@@ -89,6 +92,7 @@ func (e *Engine) prepare(jobs []*Job) {
 			j.checkedAt = time.Time{} // the pre-send checks have not seen this payload
 		}
 	}
+
 	e.jobs.setPreparing(jobs, false)
 	e.starter.enqueue(e.batchable(ready)...)
 	e.startRunners()
@@ -106,6 +110,7 @@ func (e *Engine) runHook(j *Job) bool {
 		}
 		return true
 	}
+
 	e.jobs.finishStarting(j)
 	switch now := time.Now(); {
 	case p.Failure == nil:
@@ -127,11 +132,14 @@ func (e *Engine) runHook(j *Job) bool {
 			ended:    now,
 			decision: e.cfg.Decide(j, *p.Failure, j.Tried(now), e.cfg.Random()),
 		}
+
 		if o.decision.Retry {
 			o.kind = retried
 		}
+
 		e.record(o)
 	}
+
 	return false
 }
 
@@ -139,6 +147,7 @@ func (e *Engine) runHook(j *Job) bool {
 func (e *Engine) awaitHook(j *Job) Prepared {
 	ctx, cancel := context.WithTimeout(e.loader.ctx, j.provider.Timeout)
 	defer cancel()
+
 	failed := func(text string) Prepared { return Prepared{Failure: &Result{Class: ClassTransient, Error: text}} }
 	own, done := &Job{
 		Claimed:   new(*j.Claimed),
@@ -146,6 +155,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 		claimedAt: j.claimedAt,
 		verdict:   j.verdict,
 	}, make(chan Prepared, 1)
+
 	e.spawn(func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {
@@ -155,18 +165,22 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 			}
 			done <- p
 		}()
+
 		p = e.cfg.Prepare(ctx, own)
 	})
+
 	select {
 	case p := <-done:
 		return p
 	case <-ctx.Done():
 	}
+
 	e.jobs.countAbandoned(j.channel, 1)
 	go func() {
 		<-done
 		e.jobs.countAbandoned(j.channel, -1)
 	}()
+
 	return failed("prepare: the hook did not return in time")
 }
 
@@ -175,9 +189,11 @@ func (e *Engine) batchable(jobs []*Job) []*Job {
 	if len(jobs) > 1 {
 		jobs = e.starter.withPayload(jobs)
 	}
+
 	if len(jobs) < 2 {
 		return jobs
 	}
+
 	first := jobs[0]
 	p := jobs[0].provider
 	alone := !p.Batching.Accepts(first)
@@ -186,6 +202,7 @@ func (e *Engine) batchable(jobs []*Job) []*Job {
 		*p.unbatchedUntil(first) = time.Now().Add(unbatchedFor)
 		e.jobs.mu.Unlock()
 	}
+
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		surplus := j != first && (alone || !p.Batching.Accepts(j))
 		if surplus {

@@ -45,11 +45,13 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 		if j.unresolved || !j.verdictOutdated(now) {
 			continue
 		}
+
 		j.checkedAt = now
 		if e.cfg.Checks.Apply(j.Claimed) {
 			if j.channel == nil { // the first check precedes the channel's decision
 				j.prepares = e.cfg.prepares(j.Claimed)
 			}
+
 			checked, claims = append(checked, j), append(claims, presend.Job{
 				Claimed:    j.Claimed,
 				Token:      j.Token,
@@ -58,14 +60,18 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 			})
 		}
 	}
+
 	if len(checked) == 0 {
 		return
 	}
+
 	ctx, cancel := e.call(ctx)
 	defer cancel()
+
 	if err := e.cfg.Checks.Decide(ctx, now.Add(time.Duration(e.clockOffset.Load())).Round(0), claims); err != nil {
 		e.log.Warn("worker.gate_failed", "jobs", len(checked), "error", store.Describe(err))
 	}
+
 	for i, j := range checked {
 		if (j.verdict.Quota == nil) != (claims[i].Quota == nil) {
 			j.admittedAt = time.Time{} // an earlier admission was for other limits
@@ -107,6 +113,7 @@ func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
 	jobs = s.withResolved(jobs)
 	s.refreshRules(ctx, jobs)
 	s.e.check(ctx, jobs)
+
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		if j.stopped() {
 			s.e.jobs.finishStarting(j)
@@ -134,10 +141,12 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 		if part := ps.partitions.byName[j.storedPartition()]; part != nil && ch.byPartition(int(j.Priority)) {
 			extra = &part.unusable
 		}
+
 		c := counts[extra]
 		if j.verdict.Reason == store.WaitsForDigest && j.verdict.Delay == 0 {
 			ch.unbuiltAt = now
 		}
+
 		// An item that waits for its digest shows that the claim was already too large.
 		c.all++
 		if j.stopped() && j.verdict.Action != presend.Release && j.verdict.Reason != store.WaitsForDigest {
@@ -148,8 +157,10 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 				ch.stops.add(now)
 			}
 		}
+
 		counts[extra] = c
 	}
+
 	for extra, c := range counts {
 		if 2*c.stopped > c.all {
 			*extra = min(c.stopped, maxUnusable)
@@ -187,6 +198,7 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 		if !j.rulesOutdated(now) {
 			continue
 		}
+
 		if now.Sub(s.rules.readAt) > presend.CacheFor {
 			ctx, cancel := context.WithTimeout(ctx, presend.MaxAge)
 			if inUse, err := s.e.cfg.Store.Rules(ctx, s.e.cfg.Pool); err == nil {
@@ -195,6 +207,7 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 			cancel()
 			s.rules.readAt = time.Now()
 		}
+
 		if added := s.rules.inUse &^ j.Rules; added != 0 {
 			j.Rules = j.Rules | added
 			j.checkedAt = time.Time{}
@@ -231,10 +244,12 @@ func (c *claimer) checkInBackground(ctx context.Context, jobs []*Job) {
 		c.e.startRunners()
 		c.e.jobs.wakeClaimer()
 	}
+
 	if !slices.ContainsFunc(jobs, (*Job).isDigestItem) {
 		c.checking.Go(func() { finish(jobs) })
 		return
 	}
+
 	c.e.check(ctx, slices.DeleteFunc(slices.Clone(jobs), (*Job).isDigestItem))
 	c.e.releaseSurplus(c.e.jobs.addAllButItems(time.Now()))
 	c.e.startRunners()
@@ -249,6 +264,7 @@ func digestItems(jobs []*Job) []*Job {
 func (cj *claimedJobs) addAllButItems(now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		if jobs := slices.DeleteFunc(slices.Clone(ch.checking), (*Job).isDigestItem); len(jobs) > 0 {
 			cj.batch.reserve(ch, -len(jobs))

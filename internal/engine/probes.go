@@ -52,6 +52,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 	if !p.breaker.Restricted() {
 		return nil
 	}
+
 	held := make(map[store.Scope][]store.Candidate)
 	for priority := high; priority >= low; priority-- {
 		partitions := &ch.priorities[priority].partitions
@@ -62,6 +63,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 				Priority:  int16(priority),
 			})
 		}
+
 		for t := range partitions.tenants {
 			for _, part := range t.partitions {
 				scope, ok := p.breaker.OpenScope(part.traits, priority)
@@ -69,7 +71,9 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 					!ch.hooksReady(part.Hooks(), priority, now) {
 					continue
 				}
+
 				add(scope, part)
+
 				// The newest jobs are still in the main partition while claims skip past its restricted jobs.
 				if main := partitions.byName[store.Partition{Tenant: t.name, Subqueue: part.Hooks().AppendTo("")}]; main != nil && main.unusable > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
@@ -77,6 +81,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 			}
 		}
 	}
+
 	return held
 }
 
@@ -121,6 +126,7 @@ func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candid
 	if priority == high && cj.slots.freeFor(ch, high, now).high > 0 {
 		return true
 	}
+
 	free := cj.slots.obtainable(ch, priority, now)
 	slow := ch.partitionTarget(breaker.TraitsOfPartition(partition.Partition), partition.Partition, priority, now).Slow
 	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowCapacity(priority, free, now) > 0)
@@ -130,13 +136,16 @@ func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candid
 func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider, given store.ProbeGrant, partitions []store.Candidate) error {
 	c.e.jobs.mu.Lock()
 	p.breaker.Probed(given.Scope, time.Now())
+
 	for _, held := range partitions {
 		ch.priorities[held.Priority].partitions.add(held.Partition).probed = held.At
 	}
+
 	if given.Retry || len(p.displacing) >= maxRemembered { // their primaries may have ended since
 		clear(p.displacing)
 	}
 	c.e.jobs.mu.Unlock()
+
 	return c.chooseProbe(ctx, ch, &grant{
 		ProbeGrant: given,
 		provider:   p,
@@ -153,6 +162,7 @@ func (s *channelSync) keep(g *grant) {
 		s.unspent = append(s.unspent, g)
 		return
 	}
+
 	g.Retry = g.Retry || s.unspent[i].Retry
 	s.unspent[i] = g
 }
@@ -163,8 +173,10 @@ func (c *claimer) probeAgain(ctx context.Context, ch *channelState) error {
 	if g == nil {
 		return nil
 	}
+
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
+
 	return c.chooseProbe(ctx, ch, g, partitions)
 }
 
@@ -172,22 +184,27 @@ func (c *claimer) probeAgain(ctx context.Context, ch *channelState) error {
 func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant, partitions []store.Candidate) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	s := &ch.sync
 	if len(s.unspent) == 0 || now.Before(s.searchAt) {
 		return nil, nil
 	}
+
 	held := make(map[*provider]map[store.Scope][]store.Candidate)
 	s.unspent = slices.DeleteFunc(s.unspent, func(g *grant) bool {
 		if held[g.provider] == nil {
 			held[g.provider] = ch.heldPartitions(g.provider, now)
 		}
+
 		own := held[g.provider][g.Scope]
 		if next == nil && len(own) > 0 && ch.fewProbes(own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
 			next = g
 			partitions = own
 		}
+
 		return g == next || len(own) == 0
 	})
+
 	s.searchAt = now.Add(searchGap)
 	if next == nil {
 		s.searchAt = now.Add(tickEvery)
@@ -209,6 +226,7 @@ func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, p
 	cj.mu.Lock()
 	partitions = g.rank(partitions, time.Now())
 	cj.mu.Unlock()
+
 	ranges := make([]store.Range, min(len(partitions), probeBestPartitions+probeRandomPartitions))
 	for i := range ranges {
 		chosen := partitions[i]
@@ -217,9 +235,11 @@ func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, p
 		}
 		ranges[i] = store.Range{Priority: chosen.Priority, Partition: &chosen.Partition, Limit: probeCandidates}
 	}
+
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ranges)
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	if p := g.choose(candidates, time.Now()); err == nil && p != nil {
 		ch.sync.probes = append(ch.sync.probes, p)
 		ch.sync.startsSinceProbe = 0
@@ -239,9 +259,11 @@ func (g *grant) choose(candidates []store.Candidate, now time.Time) *probe {
 		p.displace = true
 		g.stopped = 0
 	}
+
 	if len(p.ranked) == 0 {
 		return nil
 	}
+
 	best := p.ranked[0]
 	p.Range = rangeAround(best, harmless, min(2*g.stopped, probeCandidates))
 	delete(g.provider.displacing, best.ID)
@@ -255,6 +277,7 @@ func rangeAround(best store.Candidate, candidates []store.Candidate, n int) stor
 	if n <= 1 {
 		return best.Range()
 	}
+
 	neighbors := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Partition != best.Partition || c.Priority != best.Priority })
 	slices.SortFunc(neighbors, func(x, y store.Candidate) int { return -newestFirst(x, y) })
 	neighbors = slices.Compact(neighbors) // the ends of a short partition overlap
@@ -276,8 +299,10 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 			usable[j.ID] = j
 		}
 	}
+
 	g.stopped = len(jobs) - len(usable)
 	ch.sync.searchAt = now.Add(searchGap)
+
 	for _, c := range p.ranked {
 		if j := usable[c.ID]; j != nil {
 			j.probe = true
@@ -287,6 +312,7 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 			return
 		}
 	}
+
 	ch.sync.keep(g)
 }
 

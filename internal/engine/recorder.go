@@ -74,6 +74,7 @@ func newRecorder(e *Engine) *recorder {
 		MaxWait:    gatherFor,
 		Random:     e.cfg.Random,
 	})
+
 	return r
 }
 
@@ -89,6 +90,7 @@ const (
 func (cj *claimedJobs) expectsMore(queued []outcome) bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for i := range queued {
 		ch := queued[i].job.channel
 		if queued[i].kind != sent || len(queued) >= min(maxGathered, min(cj.batch.size-cj.slots.concurrency, ch.share.maxClaimed)/3) ||
@@ -141,15 +143,18 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		refused := o.result.Class == ClassMisconfigured
 		ago := now.Sub(o.job.startedAt)
 		lasted := o.ended.Sub(o.job.startedAt)
+
 		if o.job.Category != "" && o.job.startedAt.IsZero() {
 			b.Unused.Add(id, token)
 		}
+
 		b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
 		location := o.job.location()
 		if fallback := cmp.Or(o.job.FallbackID, o.job.SharedFallback); fallback != uuid.Nil {
 			b.Fallbacks = append(b.Fallbacks, fallback)
 			location = store.RowLocation{}
 		}
+
 		switch o.kind {
 		case sent:
 			b.Sent = append(b.Sent, store.Sent{
@@ -234,18 +239,23 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 			})
 		}
 	}
+
 	ctx, cancel := r.e.call(ctx)
 	defer cancel()
+
 	if err := r.suppress(ctx, batch); err != nil {
 		return writeback.Written{}, err
 	}
+
 	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &b)
 	if err != nil {
 		return writeback.Written{}, err
 	}
+
 	if len(b.Fallbacks) > 0 && len(b.Sent) < len(batch) { // a fallback may have become due
 		r.e.jobs.requestClaim()
 	}
+
 	return writeback.NewWritten(done, len(batch)), nil
 }
 
@@ -255,9 +265,11 @@ func (r *recorder) suppress(ctx context.Context, batch []outcome) error {
 	for i := range batch {
 		entries = append(entries, batch[i].result.Suppressions...)
 	}
+
 	if entries == nil {
 		return nil
 	}
+
 	return r.e.cfg.Store.RecordSuppressions(ctx, r.e.cfg.Pool, entries)
 }
 
@@ -275,15 +287,19 @@ func (r *recorder) applyReports(ctx context.Context, batch []outcome) {
 			ids = append(ids, batch[i].job.ID)
 		}
 	}
+
 	if len(ids) == 0 || r.e.cfg.Evidence == nil {
 		return
 	}
+
 	ctx, cancel := r.e.call(ctx)
 	defer cancel()
+
 	evidence, err := r.e.cfg.Evidence(ctx, ids)
 	if err != nil {
 		return
 	}
+
 	for i := range batch {
 		if o := &batch[i]; o.unknown() && evidence[o.job.ID].Proven {
 			o.kind = sent
@@ -303,6 +319,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 			o.job.verdict.Recorded()
 		}
 	}
+
 	r.e.jobs.removeRecorded(batch)
 	if r.e.cfg.Written != nil {
 		r.e.cfg.Written()
@@ -310,6 +327,7 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 	if r.e.cfg.Recorded != nil && r.wroteEvents(batch, written, uncertain) {
 		r.e.cfg.Recorded()
 	}
+
 	debug := r.e.log.Enabled(r.e.calls, slog.LevelDebug)
 	for i := range batch {
 		o := &batch[i]
@@ -320,8 +338,10 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 			}
 			continue
 		}
+
 		r.e.counts.count(o)
 		o.job.channel.stats.count(o)
+
 		if debug || (o.kind != sent && o.kind != stopped && o.why != whySurplus) {
 			r.log(o)
 		}

@@ -20,8 +20,10 @@ import (
 type Route struct {
 	Failover []ProviderConfig // in order
 	Accounts []ProviderConfig // used only if ForTenant names them
+
 	// ForTenant, if set, returns the name of a tenant's only provider, or "" for Failover. It must not block or panic.
 	ForTenant func(tenant string) string
+
 	// IgnorePins lets a job fail over although it may have been accepted.
 	IgnorePins bool
 }
@@ -82,11 +84,13 @@ func (ch *channelState) addProviders(cfg Config) {
 			ch.addProvider(cfg, pc, i >= len(ch.Route.Failover))
 		}
 	}
+
 	ch.addProvider(cfg, ProviderConfig{
 		Timeout:     ch.Timeout,
 		Concurrency: ch.Concurrency,
 		Batching:    ch.Batching,
 	}, ch.Route != nil)
+
 	ch.failover = ch.providers
 	if ch.Route != nil {
 		ch.failover = ch.providers[:len(ch.Route.Failover)]
@@ -137,6 +141,7 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	if !j.probe {
 		target.provider = ch.route(j.traits, j.partition(), priority, now)
 	}
+
 	switch target.Restriction = target.provider.breaker.Restriction(j.traits, priority, now); {
 	case j.probe:
 		target.Restriction = breaker.Restriction{Slow: target.Slow}
@@ -146,6 +151,7 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	default:
 		target.Restricted = target.Restricted || target.provider.capped
 	}
+
 	target.Wait = target.Wait || (target.provider.capped && (!target.provider.sendRate.ready(now) || !ch.providerHasSlot(target, j, now)))
 	return target
 }
@@ -185,6 +191,7 @@ func (ch *channelState) budget(p *provider, priority int, now time.Time) *breake
 		}
 		calls = min(p.sendRate.within(horizon, now), max(free+callsPerSlot*(free+fast), 0))
 	}
+
 	return p.breaker.Budget(now, horizon, calls, p.perCall)
 }
 
@@ -207,13 +214,16 @@ func (ch *channelState) eligible(partition store.Partition, now time.Time) (prov
 	if ch.Route == nil {
 		return ch.providers, 0
 	}
+
 	_, r := store.SplitSubqueue(partition.Subqueue)
 	if r.Pinned && !ch.Route.IgnorePins {
 		return ch.providerNamed(r.Provider), 0
 	}
+
 	if name := ch.tenantProvider(partition.Tenant, now); name != "" {
 		return ch.providerNamed(name), 0
 	}
+
 	return ch.failover, max(0, slices.IndexFunc(ch.failover, func(p *provider) bool { return p.Name == r.Provider }))
 }
 
@@ -221,9 +231,11 @@ func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
 	if ch.Route.ForTenant == nil {
 		return ""
 	}
+
 	if now.Sub(ch.tenantProviders.since) > tenantProviderTTL {
 		ch.tenantProviders = tenantProviders{names: make(map[string]string), since: now}
 	}
+
 	name, ok := ch.tenantProviders.names[tenant]
 	if !ok {
 		name = ch.Route.ForTenant(tenant)
@@ -240,6 +252,7 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 	if len(providers) == 1 {
 		return providers[0]
 	}
+
 	var lastResort *provider
 	for i := range providers {
 		p := providers[(first+i)%len(providers)]
@@ -247,6 +260,7 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 		if at, still := p.breaker.Unreliable(); priority == high && !failing {
 			failedAt, failing = at, still || now.Sub(at) <= avoidFor
 		}
+
 		switch {
 		case !failing:
 			return p
@@ -257,6 +271,7 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 			lastResort = p
 		}
 	}
+
 	return cmp.Or(lastResort, providers[first])
 }
 
@@ -269,6 +284,7 @@ func (ch *channelState) checkRouting(j *Job, now time.Time) {
 	case r.Pinned && j.RedriveCount > 0 && j.AttemptCount == 1 && ch.providerNamed(r.Provider)[0].Name == "":
 		j.setRouting(store.Routing{Provider: ch.failover[0].Name}) // a redrive frees it from a provider that was removed
 	}
+
 	if j.probe { // its provider was chosen before the claim
 		providers, _ := ch.eligible(j.partition(), now)
 		j.probe = slices.Contains(providers, j.provider)
@@ -292,15 +308,18 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 	if !r.NotAccepted {
 		j.setRouting(store.Routing{Provider: j.provider.Name, Pinned: true})
 	}
+
 	providers, _ := ch.eligible(j.partition(), now)
 	if len(providers) == 1 || r.Class == ClassPermanent || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
 		return false
 	}
+
 	j.provider.noteRetryAfter(j, r.RetryAfter, now)
 	later := providers[slices.Index(providers, j.provider)+1:]
 	i := slices.IndexFunc(later, func(p *provider) bool {
 		return p.waitFor(j, now) == 0 && !p.breaker.Restriction(j.traits, int(j.Priority), now).Open
 	})
+
 	if i < 0 {
 		first := slices.MinFunc(providers, func(x, y *provider) int { return cmp.Compare(x.waitFor(j, now), y.waitFor(j, now)) })
 		j.setRouting(store.Routing{Provider: first.Name})
@@ -308,8 +327,10 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 		delete(first.retryAt, j.generation()) // the due time has it now, and an operator can change that
 		return false
 	}
+
 	j.setRouting(store.Routing{Provider: later[i].Name})
 	r.RetryAfter = 0
+
 	// If that provider keeps failing, route skips it. The job then returns to one that has refused it, so it must back off.
 	next := ch.route(j.traits, j.partition(), int(j.Priority), now)
 	return slices.Contains(later, next) && next.waitFor(j, now) == 0
@@ -321,6 +342,7 @@ func (p *provider) noteRetryAfter(j *Job, wait time.Duration, now time.Time) {
 	if wait <= 0 {
 		return
 	}
+
 	if len(p.retryAt) >= maxRemembered {
 		maps.DeleteFunc(p.retryAt, func(_ generation, at time.Time) bool { return at.Before(now) || len(p.retryAt) > maxRemembered/2 })
 	}
@@ -337,12 +359,14 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 	if j.stopped() || !slices.ContainsFunc(ch.failover, func(p *provider) bool { return p.waitFor(j, now) > 0 }) {
 		return
 	}
+
 	// An open circuit holds the job in its place, from where it can probe another provider.
 	target := ch.targetOf(j, now)
 	wait := target.provider.waitFor(j, now)
 	if target.Open || wait == 0 {
 		return
 	}
+
 	providers, _ := ch.eligible(j.partition(), now)
 	for _, p := range providers { // no grant would choose j, because its partition has a provider
 		if p.waitFor(j, now) == 0 && p.breaker.TakeProbe(j.traits, int(j.Priority), now) {
@@ -351,9 +375,11 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 			return
 		}
 	}
+
 	if j.Priority == high {
 		wait = min(wait, time.Second)
 	}
+
 	j.verdict = presend.Verdict{Action: presend.Release, Delay: min(wait, rerouteEvery)}
 }
 
@@ -376,6 +402,7 @@ func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held 
 		if !shared || !h.FailedOver {
 			continue
 		}
+
 		for _, due := range held[h.Scope] {
 			own := h
 			own.Kind = kind
@@ -383,12 +410,14 @@ func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held 
 			own.Wide = false
 			own.FailedOver = false
 			own.Job = uuid.Nil // the job may be another tenant's
+
 			listed := slices.ContainsFunc(opened, func(o store.Hold) bool { return o.Open && o.Scope == own.Scope })
 			if !listed && len(opened) < maxBoundTenants && ch.tenantProvider(due.Tenant, now) == p.Name {
 				opened = append(opened, own)
 			}
 		}
 	}
+
 	return opened
 }
 

@@ -59,6 +59,7 @@ func (e *Engine) runFrom(j *Job) {
 		e.runBatch(j.batch.calling)
 		return
 	}
+
 	for j != nil {
 		j = e.conclude(j, e.attempt(j))
 	}
@@ -74,18 +75,23 @@ func (e *Engine) attempt(j *Job) (r Result) {
 	defer func() {
 		ctx.end()
 		j.longCall.release()
+
 		if returned {
 			return
 		}
+
 		p := recover()
 		r = e.crashed(j, p)
+
 		if p != nil {
 			return
 		}
+
 		if next := e.conclude(j, r); next != nil {
 			go e.runFrom(next)
 		}
 	}()
+
 	r = e.cfg.Deliver(ctx, j)
 	returned = true
 	return r
@@ -108,6 +114,7 @@ func (e *Engine) conclude(j *Job, r Result) *Job {
 		e.jobs.callReturned(j)
 		return nil
 	}
+
 	j.Payload = nil
 	e.decide(j, r)
 	return e.next(j)
@@ -137,6 +144,7 @@ func (e *Engine) runBatch(jobs []*Job) {
 		}
 		e.concludeBatch(jobs, results)
 	}()
+
 	results = e.cfg.DeliverBatch(ctx, jobs)
 }
 
@@ -149,15 +157,18 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 			e.jobs.callReturned(j)
 			continue
 		}
+
 		r := results[i]
 		now := time.Now()
 		if r.Class != observed.Class || r.Error != observed.Error || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
 			observed, v = r, e.observeCall(j, &r, now)
 		}
+
 		j.Payload = nil
 		e.record(e.outcomeOf(j, r, v, now))
 		e.jobs.finishInBatch(j, now)
 	}
+
 	e.startRunners()
 }
 
@@ -171,18 +182,22 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 	if j.Sensitive {
 		r.withholdTexts(j.Warning)
 	}
+
 	if r.Class == ClassSent {
 		return outcome{job: j, kind: sent, result: r, ended: now}
 	}
+
 	r.CircuitOpen = v.CircuitOpen
 	r.SinceClaim = now.Sub(j.claimedAt)
 	e.jobs.mu.Lock()
 	failover := j.Provider() != "" && j.channel.reroute(j, &r, now)
 	e.jobs.mu.Unlock()
+
 	blameless := (r.Class == ClassMisconfigured && (!v.Blamed || failover)) || (r.Class == ClassUnavailable && v.Outage)
 	if blameless && !r.NotAccepted { // a refund would store no attempt, and so lose the unknown effect
 		r.Class = ClassTransient
 	}
+
 	r.Refunded = r.NotAccepted && (blameless || (failover && j.AttemptCount >= j.MaxAttempts)) // the next provider gets the last attempt
 	o := outcome{
 		job:      j,
@@ -191,6 +206,7 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 		ended:    now,
 		decision: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random()),
 	}
+
 	switch {
 	case !o.decision.Retry:
 		o.kind = finished
@@ -198,6 +214,7 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 		o.kind = released
 		o.why = "provider " + string(r.Class)
 	}
+
 	switch {
 	case failover:
 		o.decision.Delay = 0
@@ -227,6 +244,7 @@ func (e *Engine) watch(ctx context.Context) {
 			return
 		case <-e.jobs.slots.busy:
 		}
+
 		for e.jobs.anyActive() && ctx.Err() == nil {
 			timing.Sleep(ctx, watchEvery)
 			e.cancelExpiring()
@@ -241,6 +259,7 @@ func (e *Engine) abandonOverdue() {
 		if !j.tryConclude() {
 			continue
 		}
+
 		e.log.Error("provider.stuck", "jobId", j.ID, "channel", j.Channel, "attempt", j.AttemptCount,
 			"durationMs", now.Sub(j.startedAt).Milliseconds())
 		e.decide(j, Result{Class: ClassTimeout, Unanswered: true, Error: "the provider did not return in time"})
@@ -276,15 +295,18 @@ func (c *deliveryContext) Value(key any) any {
 	c.mu.Lock()
 	inner := c.inner
 	c.mu.Unlock()
+
 	if inner != nil {
 		return inner.Value(key)
 	}
+
 	return c.parent.Value(key)
 }
 
 func (c *deliveryContext) real() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.inner == nil {
 		c.inner, c.cancel = context.WithDeadline(c.parent, c.deadline)
 		if c.ended {

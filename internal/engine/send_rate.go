@@ -14,10 +14,12 @@ type rateLimiter struct {
 	next         time.Time
 	reservations []reservation
 	meanGap      time.Duration // between this worker's starts, which get only a part of a shared rate
+
 	// reserveFirst is set while a shared rate has a backlog. The worker then claims only for starts that it has reserved,
 	// so that a HIGH job goes to the worker whose start comes next.
 	reserveFirst bool
-	retryAt      time.Time // after a refused reservation
+
+	retryAt time.Time // after a refused reservation
 }
 
 // reservation is a run of starts reserved for this worker.
@@ -58,6 +60,7 @@ func (r *rateLimiter) within(d time.Duration, now time.Time) int {
 	case left < 0:
 		return 0
 	}
+
 	return 1 + int(left.Seconds()*r.rate)
 }
 
@@ -105,15 +108,18 @@ func (r *rateLimiter) take(now time.Time) {
 	if !r.limited() {
 		return
 	}
+
 	gap := r.gap()
 	if r.shared {
 		r.use()
 		gap += min(max(now.Sub(r.next), 0), time.Second)
 	}
+
 	r.meanGap += (gap - r.meanGap) / 4
 	if r.next.Before(now.Add(-timerSlack)) {
 		r.next = now
 	}
+
 	r.next = r.next.Add(r.gap())
 }
 
@@ -145,8 +151,10 @@ func (e *Engine) sendRateLoop(ctx context.Context) {
 		case <-e.jobs.rateLimited:
 		case <-due:
 		}
+
 		now := time.Now()
 		e.startRunners()
+
 		if at := e.jobs.nextStart(now); !at.IsZero() {
 			due = time.After(time.Until(at))
 		}
@@ -157,6 +165,7 @@ func (e *Engine) sendRateLoop(ctx context.Context) {
 func (cj *claimedJobs) nextStart(now time.Time) (at time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	for _, ch := range cj.channels {
 		if ch.waiting == 0 {
 			continue
@@ -194,12 +203,15 @@ func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.
 	if want.N <= 0 {
 		return nil
 	}
+
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
+
 	want.Gap = limiter.gap()
 	first, ok, err := c.queue.ReserveStarts(ctx, c.e.cfg.Pool, want)
 	c.e.jobs.mu.Lock()
 	defer c.e.jobs.mu.Unlock()
+
 	if ok && err == nil {
 		limiter.reservations = append(limiter.reservations, reservation{first: time.Now().Add(first), n: want.N})
 	} else {
@@ -212,18 +224,21 @@ func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.
 func (cj *claimedJobs) providerStartsWanted(ch *channelState, p *provider, now time.Time) store.Starts {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	want := store.Starts{Channel: ch.Channel, Provider: p.Name, Within: horizon}
 	for priority := low; priority <= high; priority++ {
 		for _, q := range ch.priorities[priority].queues {
 			if ch.targetOf(q.front(), now).provider != p {
 				continue
 			}
+
 			want.N += ceilDiv(q.len(), p.perCall)
 			if priority == high {
 				want.Within = maxWait
 			}
 		}
 	}
+
 	want.N = min(p.sendRate.chunk(now), want.N-p.sendRate.reserved())
 	return want
 }
@@ -233,13 +248,17 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	if !ch.RateShared {
 		return 0, 0
 	}
+
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
+
 	chunk := ch.sendRate.chunk(now)
 	reserved := ch.sendRate.reserved()
+
 	if ch.stuck() || chunk == 0 {
 		return 0, 0
 	}
+
 	jobs := ch.waiting
 	backlog := 0
 	for p := high; p >= low && backlog < chunk; p-- {
@@ -251,15 +270,19 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 			}
 		}
 	}
+
 	free := cj.slots.obtainable(ch, max(ch.top(), ch.backlog, low), now)
+
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
 	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
 	within = horizon
+
 	if ch.top() == high || ch.priorities[high].partitions.len() > 0 {
 		free = max(free, cj.slots.freeFor(ch, high, now).high)
 	}
 	if ch.priorities[high].waiting > reserved {
 		within = maxWait
 	}
+
 	return min(chunk, min(jobs+backlog, free+ch.turnover(free, now))-reserved), within
 }

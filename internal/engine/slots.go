@@ -56,12 +56,14 @@ func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSl
 	inChannel := ch.share.maxRunning - len(ch.slots)
 	guaranteed := min(inWorker, ch.share.minRunning-len(ch.slots))
 	highInUse := false // on any channel
+
 	for _, other := range s.channels {
 		highInUse = highInUse || other.highInUse(now)
 		if other != ch {
 			inWorker -= max(0, other.share.minRunning-len(other.slots))
 		}
 	}
+
 	forHigh := min(inWorker, inChannel)
 	if ch.highSlot && highInUse && s.concurrency >= minHighSlotConcurrency {
 		inWorker--
@@ -69,6 +71,7 @@ func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSl
 	if ch.highSlot && ch.share.maxRunning >= minHighSlotConcurrency && ch.highInUse(now) {
 		inChannel--
 	}
+
 	general := min(inWorker, inChannel, s.fairShare(ch, priority, now)-len(ch.slots))
 	return freeSlots{general: max(general, guaranteed, 0), high: max(forHigh, guaranteed, 0)}
 }
@@ -86,12 +89,14 @@ func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int 
 		if other == ch || other.backlog < priority || other.stuck() {
 			continue
 		}
+
 		theirCallTime := other.callTime(now)
 		if (ch.slow > 0 && other.slow == 0) || ch.callTime(now) > 4*max(theirCallTime, 10*time.Millisecond) {
 			rivals++
 			needed += min(other.share.maxRunning, other.sendRate.slotsNeeded(theirCallTime))
 		}
 	}
+
 	// The faster channels get the slots that they can use, but no more than an equal share each.
 	return s.concurrency - min(needed, s.concurrency*rivals/(rivals+1))
 }
@@ -105,6 +110,7 @@ func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int
 	if len(ch.slots) >= min(ch.share.maxRunning, s.fairShare(ch, priority, now)) {
 		return 0
 	}
+
 	for _, other := range s.channels {
 		top := other.top()
 		wouldWin := cmp.Or(priority-top, len(other.slots)-len(ch.slots)) > 0 // by the rule in choose
@@ -123,10 +129,12 @@ func (ch *channelState) slowCapacity(priority, free int, now time.Time) int {
 	for p := priority; p <= high; p++ {
 		fastDemand += ch.priorities[p].demand.value(now)
 	}
+
 	keptForFast := min(fastDemand, (slots+1)/2, slots-1)
 	if ch.overdraft.owed > 0 && priority < high && ch.backlog >= priority {
 		keptForFast = min(fastDemand, slots)
 	}
+
 	return slots - max(keptForFast, 0) - ch.slow
 }
 
@@ -147,6 +155,7 @@ func (o *overdraft) update(slow, slots int, now time.Time) {
 	if slow > 0 {
 		passed = min(passed, 2*tickEvery) // an idle worker does not tick
 	}
+
 	change := passed * time.Duration(2*slow-slots) / time.Duration(slots)
 	o.owed = min(max(o.owed+change, 0), maxOverdraft)
 	o.at = now
@@ -157,19 +166,23 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
 	if s.active >= s.concurrency {
 		return nil
 	}
+
 	for _, ch := range s.channels {
 		if ch.waiting == 0 || ch.stuck() || !ch.sendRate.ready(now) {
 			continue
 		}
+
 		var j *Job
 		for p := ch.top(); p >= low && j == nil; p-- {
 			j = s.chooseIn(ch, p, memory, now)
 		}
+
 		// The higher priority wins, then the channel with fewer slots, then the one that started a job longest ago.
 		if j != nil && (best == nil || cmp.Or(cmp.Compare(best.Priority, j.Priority), len(ch.slots)-len(best.channel.slots)) < 0) {
 			best = j
 		}
 	}
+
 	if best != nil && s.lowShare > 0 {
 		best = s.shareWithLower(best, memory, now)
 	}
@@ -182,10 +195,12 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 	if ch.priorities[priority].waiting == 0 {
 		return nil
 	}
+
 	free := s.freeFor(ch, priority, now)
 	if free.high == 0 || (free.general == 0 && priority < high) {
 		return nil
 	}
+
 	compared := 0
 	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
@@ -194,15 +209,18 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 		if target.Open || target.Wait || !memory.admits(j) || (needsHighSlot && !ch.qualifiesForHighSlot(j, target)) {
 			continue
 		}
+
 		j.slow = target.Slow
 		if best == nil || j.load.busy() < best.load.busy() {
 			best = j
 		}
+
 		compared++
 		if best.load.busy() == 0 || compared == maxCompared {
 			break
 		}
 	}
+
 	return best
 }
 
@@ -213,6 +231,7 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 	if j.Priority != high {
 		return false
 	}
+
 	var related *breaker.Traits
 	for _, other := range ch.slots {
 		sameTenant := other.traits.Tenant == j.traits.Tenant
@@ -228,6 +247,7 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -245,9 +265,11 @@ func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) 
 			}
 		}
 	}
+
 	for p := int(j.Priority) + 1; p <= high; p++ { // j's start repays the priorities above it
 		ch.priorities[p].credit = max(ch.priorities[p].credit-1, -1)
 	}
+
 	ps := &ch.priorities[j.Priority]
 	earned := s.lowShare / (1 - s.lowShare)
 	if ps.waiting > 1 || ps.filled { // the limit keeps an unused share from building up
@@ -275,18 +297,22 @@ func (s *slotPool) take(j *Job, now time.Time) {
 	if len(ch.slots) == ch.slow {
 		ch.latency.progress = now
 	}
+
 	j.state = starting
 	j.slot = len(ch.slots)
 	j.slotAt = now
 	ch.slots = append(ch.slots, j)
 	j.load.running++
+
 	if j.slow {
 		ch.slow++
 	}
+
 	s.active++
 	if s.active == 1 {
 		signal(s.busy)
 	}
+
 	ch.sync.startsSinceProbe++
 	ch.sendRate.take(now)
 	j.provider.running++
@@ -303,6 +329,7 @@ func (s *slotPool) release(j *Job, called bool) {
 	ch.slots = slices.Delete(ch.slots, len(ch.slots)-1, len(ch.slots))
 	j.provider.running--
 	j.load.running--
+
 	if j.slow {
 		ch.slow--
 	}
@@ -310,6 +337,7 @@ func (s *slotPool) release(j *Job, called bool) {
 		ch.sendRate.refund()
 		j.provider.sendRate.refund()
 	}
+
 	j.provider.breaker.Release(j.traits, j.slotAt, called)
 	s.active--
 }
@@ -325,10 +353,12 @@ func (cj *claimedJobs) takeNextLocked(now time.Time) (j *Job, direct bool) {
 	if cj.draining {
 		return nil, false
 	}
+
 	j = cj.slots.choose(&cj.memory, now)
 	if j == nil {
 		return nil, false
 	}
+
 	cj.takeSlotLocked(j, now)
 	direct = !j.needsStarterLocked(now)
 	if direct {
@@ -345,9 +375,11 @@ func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
 	ch.take(j)
 	cj.memory.take(j)
 	cj.slots.take(j, now)
+
 	if j.provider.Batching.Max > 1 {
 		cj.fillBatchLocked(j, q, now)
 	}
+
 	moveToEnd(cj.channels, ch)
 }
 
@@ -359,12 +391,15 @@ func (cj *claimedJobs) returnSlotLocked(j *Job) {
 	if call := j.batch; call != nil {
 		call.called = call.called || called
 		call.active--
+
 		if call.active > 0 {
 			return
 		}
+
 		j = call.jobs[0]
 		called = call.called
 	}
+
 	cj.slots.release(j, called)
 	if cj.draining && cj.slots.active == 0 {
 		close(cj.idle)
@@ -431,28 +466,34 @@ func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * 
 func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time) {
 	ch := j.channel
 	p := j.provider
+
 	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
 	restricted := func(j *Job) bool {
 		r := p.breaker.Restriction(j.traits, int(j.Priority), now)
 		return r.Open || r.Subqueue(j.traits) != ""
 	}
+
 	if j.probe || j.newest || restricted(j) {
 		return
 	}
+
 	// A sensitive job goes alone, because the other jobs would store an error that quotes its payload.
 	accepts := func(j *Job) bool {
 		return !j.Sensitive && (!j.Packed || j.packed.batchable()) && (j.needsPreparing() || p.Batching.Accepts(j)) // see Engine.batchable
 	}
+
 	p.perCall = 1
 	if !accepts(j) || now.Before(*p.unbatchedUntil(j)) {
 		return
 	}
+
 	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
 	free := cj.slots.concurrency - cj.slots.active
 	capacity := cj.batch.capacityFor(ch) + cj.batch.reserved + ch.waiting - free
 	size := min(p.Batching.Max, (capacity+1)/2)
 	call := &batchCall{jobs: []*Job{j}}
 	bytesLeft := p.Batching.Max*batchBytesPerJob - j.packedBytes()
+
 	for _, other := range slices.Clone(q.first(2 * size)) {
 		if len(call.jobs) < size && !restricted(other) && other.packedBytes() <= bytesLeft && cj.memory.hasSpare(other) && accepts(other) {
 			bytesLeft -= other.packedBytes()
@@ -465,6 +506,7 @@ func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time)
 			call.jobs = append(call.jobs, other)
 		}
 	}
+
 	call.active = len(call.jobs)
 }
 

@@ -46,6 +46,7 @@ func newStarter(e *Engine) *starter {
 		signal:   make(chan struct{}, 1),
 		deferred: make(map[*Job]error),
 	}
+
 	s.fast.s, s.tenants.s = s, s
 	return s
 }
@@ -56,6 +57,7 @@ func (s *starter) add(j *Job) {
 	if j.batch != nil {
 		jobs = j.batch.jobs
 	}
+
 	if slices.ContainsFunc(jobs, (*Job).needsPreparing) {
 		s.e.spawn(func() { s.e.prepare(jobs) })
 	} else {
@@ -71,10 +73,12 @@ func (s *starter) enqueue(jobs ...*Job) {
 		s.queue = append(s.queue, jobs...)
 	}
 	s.mu.Unlock()
+
 	if closed {
 		s.abort(jobs, "shutdown")
 		return
 	}
+
 	select {
 	case s.signal <- struct{}{}:
 	default:
@@ -83,6 +87,7 @@ func (s *starter) enqueue(jobs ...*Job) {
 
 func (s *starter) loop(ctx context.Context) {
 	defer s.close()
+
 	failures := 0
 	for {
 		select {
@@ -90,6 +95,7 @@ func (s *starter) loop(ctx context.Context) {
 			return
 		case <-s.signal:
 		}
+
 		for jobs := s.take(startBatch); len(jobs) > 0; jobs = s.take(startBatch) {
 			jobs = s.withoutDeferred(jobs)
 			if ctx.Err() != nil {
@@ -100,6 +106,7 @@ func (s *starter) loop(ctx context.Context) {
 				failures = 0
 				continue
 			}
+
 			failures++
 			timing.Sleep(ctx, timing.Backoff(failures, s.e.cfg.Random()))
 		}
@@ -109,10 +116,12 @@ func (s *starter) loop(ctx context.Context) {
 func (s *starter) take(n int) []*Job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	n = min(n, len(s.queue))
 	for n > 0 && n < len(s.queue) && s.queue[n].batch != nil && s.queue[n].batch == s.queue[n-1].batch {
 		n++
 	}
+
 	jobs := slices.Clone(s.queue[:n])
 	s.queue = slices.Delete(s.queue, 0, n)
 	return jobs
@@ -133,6 +142,7 @@ func (s *starter) withoutDeferred(jobs []*Job) []*Job {
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		err, deferred := s.deferred[j]
 		delete(s.deferred, j)
+
 		switch {
 		case !deferred:
 		case err == nil:
@@ -151,6 +161,7 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	defer s.tenants.storeRefunds(ctx)
 	defer s.e.startRunners()
 	defer s.startBatches()
+
 	jobs, err := s.withLease(ctx, s.withPassed(ctx, s.withPayload(jobs)))
 	if err == nil {
 		jobs, err = s.tenants.admit(ctx, jobs)
@@ -158,11 +169,13 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	if err != nil {
 		return s.failed(jobs, err)
 	}
+
 	free, limited := s.splitByAdmission(jobs)
 	free, err = s.storeStarts(ctx, free)
 	if err != nil {
 		return s.failed(append(free, limited...), err)
 	}
+
 	s.start(free)
 	admitted, limited, err := s.fast.admit(ctx, limited)
 	if err == nil {
@@ -171,6 +184,7 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	if err != nil {
 		return s.failed(append(admitted, limited...), err)
 	}
+
 	s.startAdmitted(admitted)
 	return s.startLimited(ctx, limited)
 }
@@ -182,17 +196,21 @@ func (s *starter) startLimited(ctx context.Context, limited []*Job) (ok bool) {
 			s.abort(limited, "shutdown")
 			return true
 		}
+
 		n := min(len(limited), ratelimit.MaxRequests)
 		admitted, err := s.admit(ctx, slices.Clone(limited[:n]))
 		limited = limited[n:]
+
 		if err == nil {
 			admitted, err = s.storeStarts(ctx, admitted)
 		}
 		if err != nil {
 			return s.failed(append(admitted, limited...), err)
 		}
+
 		s.startAdmitted(admitted)
 	}
+
 	return true
 }
 
@@ -209,16 +227,19 @@ func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	if len(uncertain) == 0 {
 		return jobs, nil
 	}
+
 	renewed, err := s.e.renewer.renew(ctx, uncertain, s.e.cfg.Store.Renew)
 	if err != nil {
 		return jobs, err
 	}
+
 	jobs = s.withoutFailed(jobs, uncertain, renewed)
 	expired := s.e.jobs.expired(jobs)
 	for _, j := range expired {
 		s.e.jobs.finishStarting(j)
 		s.e.record(outcome{job: j, kind: expiredUnsent})
 	}
+
 	return slices.DeleteFunc(jobs, func(j *Job) bool { return slices.Contains(expired, j) }), nil
 }
 
@@ -230,10 +251,12 @@ func (s *starter) splitByAdmission(jobs []*Job) (free, limited []*Job) {
 			free = append(free, j)
 			continue
 		}
+
 		j.admissionExpired = j.admissionExpired || !j.admittedAt.IsZero()
 		j.admittedAt = time.Time{}
 		limited = append(limited, j)
 	}
+
 	return free, limited
 }
 
@@ -242,13 +265,16 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	if !slices.ContainsFunc(jobs, (*Job).needsTakeover) {
 		return jobs, nil
 	}
+
 	fallbacks := slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.needsTakeover() })
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
+
 	takeovers, err := s.e.cfg.Store.StartFallbacks(ctx, s.e.cfg.AdmitPool, ids(fallbacks))
 	if err != nil {
 		return jobs, err
 	}
+
 	var lost []*Job
 	for _, j := range fallbacks {
 		j.FallbackStarted = takeovers[j.ID].MayStart
@@ -260,6 +286,7 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 			s.e.stop(j)
 		}
 	}
+
 	return slices.DeleteFunc(jobs, func(j *Job) bool { return slices.Contains(lost, j) }), nil
 }
 
@@ -269,6 +296,7 @@ func (s *starter) storeStarts(ctx context.Context, jobs []*Job) ([]*Job, error) 
 	if err != nil {
 		return jobs, err
 	}
+
 	var pending []*Job
 	var starts []store.Assignment
 	for _, j := range jobs {
@@ -282,18 +310,22 @@ func (s *starter) storeStarts(ctx context.Context, jobs []*Job) ([]*Job, error) 
 			})
 		}
 	}
+
 	if len(pending) == 0 {
 		return jobs, nil
 	}
+
 	stored, err := s.e.renewer.renew(ctx, pending, func(ctx context.Context, pool *pgxpool.Pool, _ store.Claims, lease time.Duration) (store.Renewed, error) {
 		return s.e.claimer.queue.Start(ctx, pool, starts, lease)
 	})
 	if err != nil {
 		return jobs, err
 	}
+
 	for _, j := range pending {
 		j.startStored = stored[j]
 	}
+
 	return s.withoutFailed(jobs, pending, stored), nil
 }
 
@@ -327,10 +359,12 @@ func (s *starter) startBatches() {
 			s.enqueue(unready...)
 			continue
 		}
+
 		s.abort(unready, whySurplus)
 		s.e.jobs.begin(now, c.calling...)
 		s.e.launch(c.calling[0])
 	}
+
 	s.batches = nil
 }
 
@@ -374,6 +408,7 @@ func (s *starter) withoutFailed(jobs, tried []*Job, ok map[*Job]bool) []*Job {
 			failed = append(failed, j)
 		}
 	}
+
 	s.abort(failed, "not renewed")
 	return slices.DeleteFunc(jobs, func(j *Job) bool { return slices.Contains(failed, j) })
 }

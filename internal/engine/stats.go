@@ -94,13 +94,16 @@ func (e *Engine) Counts() Counts {
 		Suppressed:   c.suppressed.Load(),
 		Isolated:     c.isolated.Load(),
 	}
+
 	if at := c.polledAt.Load(); at != nil {
 		counts.PolledAt = *at
 	}
+
 	counts.Waiting, counts.Running, counts.Unrecorded = e.jobs.countByState()
 	outages := e.Outages()
 	counts.CircuitOpen = make(map[string]bool, len(e.cfg.Channels))
 	counts.Deliveries = make(map[string]Deliveries, len(e.cfg.Channels))
+
 	for channel, ch := range e.jobs.byChannel {
 		counts.Deliveries[channel] = ch.stats.total()
 		counts.CircuitOpen[channel] = slices.ContainsFunc(outages, func(o store.OpenCircuit) bool { return o.Channel == channel })
@@ -161,6 +164,7 @@ func (t *deliveryStats) count(o *outcome) {
 	default:
 		return
 	}
+
 	t[status].add(startDelay(o.job.dueFor, o.job.startedAt.Sub(o.job.claimedAt)).Microseconds())
 }
 
@@ -177,6 +181,7 @@ func (t *statusStats) take() (delta store.Tally, ok bool) {
 	if count == t.takenCount {
 		return delta, false
 	}
+
 	delay := t.delay.Load()
 	delta = store.Tally{Count: count - t.takenCount, Late: delay - t.takenDelay, MostLate: t.maxDelay.Swap(0)}
 	t.takenCount = count
@@ -198,6 +203,7 @@ func (t *deliveryStats) total() Deliveries {
 	for i := range t {
 		delay += t[i].delay.Load()
 	}
+
 	return Deliveries{
 		Sent:         t[store.StatusSent].count.Load(),
 		Retried:      t[store.StatusPending].count.Load(),
@@ -225,5 +231,6 @@ func (e *Engine) TakeDeliveryStats() (delta []store.Tally) {
 			}
 		}
 	}
+
 	return delta
 }

@@ -57,9 +57,11 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 		j.tenantAdmitted = j.tenantAdmitted || j.admittedEarly(now)
 		needed = needed || j.needsTenantAdmission(now)
 	}
+
 	if !needed {
 		return jobs, nil
 	}
+
 	err := t.admitOnce(ctx, jobs, time.Now().After(t.busyUntil))
 	if store.IsBusy(err) {
 		t.busyUntil = time.Now().Add(skipLockFor)
@@ -71,12 +73,14 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 	if err != nil {
 		return jobs, err
 	}
+
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		if j.stopped() {
 			t.s.e.jobs.finishStarting(j)
 			t.s.e.stop(j)
 			return true
 		}
+
 		refused := j.needsTenantAdmission(now)
 		if refused {
 			t.s.abort([]*Job{j}, whySurplus)
@@ -99,6 +103,7 @@ func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []ten
 			requests = append(requests, r)
 		}
 	}
+
 	return pending, requests
 }
 
@@ -110,6 +115,7 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 	for _, r := range requests {
 		limits[r.Tenant] = r.Limits
 	}
+
 	within := func(*channelState) time.Duration { return earlyFor / 2 }
 	for _, j := range t.s.e.jobs.waitingAhead(2*startBatch, now, within, func(j *Job) bool { return j.needsTenantAdmission(now) }) {
 		if _, known := limits[j.Tenant]; !known {
@@ -118,6 +124,7 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 			}
 			limits[j.Tenant] = tenants.Of(j.Tenant)
 		}
+
 		r, needed := tenants.Request(j.Claimed, j.Token, limits[j.Tenant])
 		r.Early = true
 		if needed && !tenant.CountsCopies(r.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
@@ -125,6 +132,7 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 			requests = append(requests, r)
 		}
 	}
+
 	return pending, requests
 }
 
@@ -134,13 +142,16 @@ func (t *tenantAdmissions) decide(ctx context.Context, requests []tenant.Request
 		t.since = make(map[store.QuotaKey]time.Time)
 		t.sinceReset = time.Now()
 	}
+
 	e := t.s.e
 	state = tenant.StateFor(requests...)
 	for key, use := range state.Quotas {
 		use.Since = t.since[key]
 	}
+
 	ctx, cancel := e.call(ctx)
 	defer cancel()
+
 	err = e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
 		now = time.Now()
 		return tenant.Decide(state, requests, e.cfg.Random())
@@ -149,6 +160,7 @@ func (t *tenantAdmissions) decide(ctx context.Context, requests []tenant.Request
 		clear(t.since) // a failover can restore deleted rows
 		return nil, now, err
 	}
+
 	for key, use := range state.Quotas {
 		t.since[key] = use.NextSince(state.Now)
 	}
@@ -161,13 +173,16 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 	if len(pending) == 0 {
 		return nil
 	}
+
 	if withEarly {
 		pending, requests = t.withEarly(pending, requests)
 	}
+
 	state, now, err := t.decide(ctx, requests)
 	if err != nil {
 		return err
 	}
+
 	e := t.s.e
 	var early []*Job
 	for i, r := range requests {
@@ -175,6 +190,7 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 		if r.RetryAt.IsZero() && r.Limits.Rate > 0 {
 			pending[i].tokenTakenAt = state.Now
 		}
+
 		switch {
 		case r.Early && r.RetryAt.IsZero():
 			early = append(early, pending[i])
@@ -188,6 +204,7 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 				Delay:   r.RetryAt.Sub(state.Now),
 				Premise: &store.Premise{Limits: r.Limits},
 			}
+
 			if r.WaitsFor == store.WaitsForLargerQuota {
 				e.log.Warn("worker.job_exceeds_quota", "jobId", r.ID, "tenant", r.Tenant, "channel", r.Channel, "addresses", 1+r.Copies)
 			}
@@ -199,6 +216,7 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 			t.hold(r.Limits, r.Priority, until)
 		}
 	}
+
 	e.jobs.setAdmittedEarly(early, now)
 	if len(state.Quotas) > 0 && now.Sub(t.compactedAt) >= compactEvery {
 		t.compactedAt = now
@@ -221,6 +239,7 @@ func (t *tenantAdmissions) hold(limits *store.TenantLimits, priority int16, unti
 	for p := int16(low); p <= max(priority, normal); p++ { // NORMAL and LOW resume together, so that NORMAL goes first
 		t.s.e.cfg.Tenants.Hold(limits, "", p, until)
 	}
+
 	select {
 	case t.s.e.claimer.dueTimes <- until:
 	default:
@@ -235,8 +254,10 @@ func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
 	for i, r := range requests {
 		locks[i] = e.cfg.Store.TenantLock(r.Tenant)
 	}
+
 	ctx, cancel := e.call(ctx)
 	defer cancel()
+
 	budgetLock := e.cfg.Store.TenantLock(store.AllTenants)
 	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, append(locks, budgetLock))
 	for i, r := range requests {
@@ -247,6 +268,7 @@ func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
 			t.hold(r.Limits, high, time.Now().Add(busyWait))
 		}
 	}
+
 	return err
 }
 
@@ -255,6 +277,7 @@ func (t *tenantAdmissions) refund(j *Job) {
 	if j.tokenTakenAt.IsZero() {
 		return
 	}
+
 	if t.refunds == nil {
 		t.refunds = make(map[takenToken]int)
 	}
@@ -268,13 +291,16 @@ func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
 		return
 	}
 	defer clear(t.refunds)
+
 	e := t.s.e
 	state := tenant.StateFor()
 	for token := range t.refunds {
 		state.Rates[token.tenant] = &store.RateBucket{}
 	}
+
 	ctx, cancel := e.call(ctx)
 	defer cancel()
+
 	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
 		for token, n := range t.refunds {
 			tenant.Refund(state.Rates[token.tenant], n, token.at)
@@ -285,6 +311,7 @@ func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
 		e.log.Warn("worker.refund_failed", "tenants", len(state.Rates), "error", store.Describe(err))
 		return
 	}
+
 	for name := range state.Rates {
 		if limits := e.cfg.Tenants.Of(name); limits != nil {
 			t.hold(limits, high, time.Now())

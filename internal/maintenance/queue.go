@@ -35,15 +35,20 @@ type Queue struct {
 	Database
 	Every  time.Duration
 	Events bool // write an outbox event for each job that a task ends
+
 	// OutageDelay returns how long the tasks must wait. After a database outage, workers first write the outcomes that
 	// they still hold; recovering those claims would deliver the jobs again.
 	OutageDelay func() time.Duration
+
 	// Changed reports what a step did to jobs.
 	Changed func(Changes)
+
 	// NewRedrive signals that an operator has started a redrive.
 	NewRedrive <-chan struct{}
+
 	// NewSweep signals that a large group was cancelled or resumed, or that a purge has started.
 	NewSweep <-chan struct{}
+
 	// UsageRead signals that quota checks are reading the usage log.
 	UsageRead <-chan struct{}
 }
@@ -96,11 +101,14 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 		r, err := q.Store.Recover(ctx, q.Pool, limit, q.Events)
 		done.Requeued += len(r.Requeued)
 		done.DeadLettered += len(r.DeadLettered)
+
 		for _, d := range r.DeadLettered {
 			q.Logger.Warn("job.dead_letter", "jobId", d.ID, "attempt", d.Attempt, "reason", d.Reason)
 		}
+
 		return len(r.Requeued) + len(r.DeadLettered) + r.Cancelled, err
 	})
+
 	if done != (Changes{}) {
 		q.Changed(done)
 		q.Logger.Warn("jobs.recovered", "requeued", done.Requeued, "deadLettered", done.DeadLettered)
@@ -116,22 +124,26 @@ func (q Queue) expiry() func(context.Context) time.Duration {
 		if !q.expire(ctx) {
 			return Idle
 		}
+
 		wait := Idle
 		began := time.Now()
 		q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*batch)
 			after = next
+
 			if err == nil && stale != nil {
 				err = q.Store.MarkExpired(ctx, q.Pool, stale)
 				if err == nil {
 					wait = q.Every / 100
 				}
 			}
+
 			if next == uuid.Nil || time.Since(began) > q.Every/100 {
 				return 0, err
 			}
 			return limit, err
 		})
+
 		return wait
 	}
 }
@@ -142,9 +154,11 @@ func (q Queue) expire(ctx context.Context) (byPolicy bool) {
 		expired, inUse, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
 		byPolicy = inUse
 		q.Changed(Changes{Expired: len(expired.IDs), Isolated: expired.Isolated})
+
 		for _, id := range expired.IDs {
 			q.Logger.Warn("job.fail", "jobId", id, "reason", "expired")
 		}
+
 		return len(expired.IDs), err
 	})
 	return byPolicy
@@ -161,12 +175,14 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 			if !last.IsZero() {
 				previous = began.Sub(last)
 			}
+
 			overdue, err = q.Store.SweepFleet(ctx, q.Pool, previous)
 			if err == nil {
 				last = began
 			}
 			return 0, err
 		})
+
 		if overdue {
 			q.expireRequestEvents(ctx)
 		}
@@ -196,6 +212,7 @@ func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx co
 			if ctx.Err() != nil || q.OutageDelay() > 0 { // either may have changed while the call was queued
 				return nil
 			}
+
 			rows, err := statement(call, limit)
 			more = rows == limit
 			limit = min(2*limit, maxBatch)

@@ -24,10 +24,12 @@ func (q Queue) redrive(ctx context.Context) (wait time.Duration) {
 		q.Logger.Warn("worker.redrive_failed", "error", store.Describe(err))
 		return wait
 	}
+
 	for _, one := range running {
 		if ctx.Err() != nil {
 			return wait
 		}
+
 		if one.Wait <= 0 {
 			one.Wait = q.stepRedrive(ctx, one.ID)
 		}
@@ -45,6 +47,7 @@ func (q Queue) stepRedrive(ctx context.Context, id uuid.UUID) (wait time.Duratio
 			done, err = q.Store.StepRedrive(ctx, q.Pool, id, limit)
 			return err
 		})
+
 		switch {
 		case err == nil && !done.Taken:
 			return redriveRetry
@@ -59,6 +62,7 @@ func (q Queue) stepRedrive(ctx context.Context, id uuid.UUID) (wait time.Duratio
 		if err != nil {
 			q.Logger.Warn("worker.redrive_failed", "redriveId", id, "error", store.Describe(err))
 		}
+
 		return redriveRetry
 	}
 }

@@ -34,10 +34,13 @@ type RequestEvents struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
+
 	// Every is the poll interval, which finds the jobs that other processes end.
-	Every  time.Duration
+	Every time.Duration
+
 	Wake   <-chan struct{}
 	Outbox bool // false writes the events only for tenants' endpoints
+
 	// Written is called after events are written.
 	Written func()
 }
@@ -48,12 +51,15 @@ func (r RequestEvents) Start(ctx context.Context) error {
 		call, cancel := context.WithTimeout(ctx, 15*time.Second)
 		err := r.Store.StartRequestEvents(call, r.Pool)
 		cancel()
+
 		if err == nil {
 			return nil
 		}
+
 		r.complain(ctx, err)
 		timing.Sleep(ctx, timing.Backoff(tries, rand.Float64()))
 	}
+
 	return ctx.Err()
 }
 
@@ -65,6 +71,7 @@ func (r RequestEvents) Run(ctx context.Context) {
 		timing.Sleep(ctx, pace.rest(searched)) // regardless of wakes
 		return next
 	}
+
 	// The other workers remove the option unless this one looks at it regularly.
 	Run(ctx, []Task{{
 		Name:  "request events",
@@ -96,18 +103,21 @@ func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) 
 	began := time.Now()
 	state, err := r.search(ctx)
 	searched = time.Since(began)
+
 	for err == nil && state.Waiting && ctx.Err() == nil {
 		var done store.RequestBatch
 		done, err = r.publish(ctx, state.After)
 		if done.Events > 0 {
 			r.Written()
 		}
+
 		switch {
 		case done.Next != uuid.Nil: // more jobs may finish behind the cursor
 			next = 0
 		case done.Skipped:
 			next = min(next, lockedRetry)
 		}
+
 		state.After = done.Next
 		state.Waiting = done.Next != uuid.Nil
 		if !state.Waiting && done.Events > 0 {
@@ -119,12 +129,14 @@ func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) 
 		timing.Sleep(ctx, min(r.Every, time.Second)) // regardless of wakes
 		return Idle, 0
 	}
+
 	return next, searched
 }
 
 func (r RequestEvents) search(ctx context.Context) (store.RequestBacklog, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	state, err := r.Store.RequestEventsState(ctx, r.Pool, requestBatch)
 	if err == nil && !state.Started {
 		err = r.Store.StartRequestEvents(ctx, r.Pool)

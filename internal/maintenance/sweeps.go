@@ -18,9 +18,11 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 		groups, purges, err = q.Store.Sweeps(ctx, q.Pool)
 		return 0, err
 	})
+
 	if len(groups)+len(purges) == 0 {
 		return Idle
 	}
+
 	began := time.Now()
 	more := false
 	failed := false
@@ -33,6 +35,7 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 			return 0, err
 		})
 	}
+
 	for _, tenant := range purges {
 		q.repeat(ctx, "worker.purge_failed", func(ctx context.Context, _ int) (int, error) {
 			advanced, err := q.Store.ContinuePurge(ctx, q.Pool, tenant)
@@ -40,8 +43,10 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 			return 0, err
 		})
 	}
+
 	if !more && (failed || len(groups) < store.MaxSweepingGroups) {
 		return sweepRetry
 	}
+
 	return time.Since(began) // leave the connection free half of the time
 }

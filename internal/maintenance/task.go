@@ -13,8 +13,10 @@ import (
 type Task struct {
 	Name  string // labels the task's goroutine in profiles
 	Every time.Duration
+
 	// Step does a bounded amount of work and logs its own errors. It returns how soon it has more to do, or Idle.
 	Step func(ctx context.Context) time.Duration
+
 	// Wake, if set, runs the next step early.
 	Wake <-chan struct{}
 }

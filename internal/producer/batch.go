@@ -46,6 +46,7 @@ func (p *Producer) NewBatch(n int, request func(i int) (store.NewJob, error)) *B
 			b.refused.add(job, i)
 		}
 	}
+
 	fingerprint.Add(b.jobs)
 	return b
 }
@@ -62,9 +63,11 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 		b.jobs[i].NeedsLimitsChecked = true
 	}
 	defer b.unlockBacklogs()
+
 	if err := b.store(ctx, nil, 0); err != nil {
 		return nil, err
 	}
+
 	if b.dueIn != 0 {
 		b.p.cfg.Wake(ctx)
 	}
@@ -97,32 +100,39 @@ func (b *Batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 	if err := b.checkReferences(ctx, tx); err != nil {
 		return err
 	}
+
 	if b.refused != nil && len(b.refused.jobs) > 0 {
 		if err := b.refused.replay(ctx, tx); err != nil {
 			return err
 		}
 	}
+
 	if err := b.checkLimits(ctx, tx); err != nil {
 		return err
 	}
+
 	const rounds = 5
 	for range rounds {
 		if len(b.jobs) == 0 {
 			return nil
 		}
+
 		b.sortByKey()
 		inserted, err := b.insert(ctx, tx, lockWait)
 		if err != nil {
 			return err
 		}
+
 		b.resolveInserted(inserted)
 		if len(b.jobs) == 0 {
 			return nil
 		}
+
 		if err := b.resolveExisting(ctx, tx); err != nil {
 			return err
 		}
 	}
+
 	return fmt.Errorf("jobs with the same idempotency keys were concurrently created and deleted %d times", rounds)
 }
 
@@ -132,9 +142,11 @@ func (b *Batch) sortByKey() {
 	for i := range order {
 		order[i] = i
 	}
+
 	slices.SortFunc(order, func(i, j int) int {
 		return cmp.Or(cmp.Compare(b.jobs[i].Tenant, b.jobs[j].Tenant), cmp.Compare(b.jobs[i].Key, b.jobs[j].Key), cmp.Compare(i, j))
 	})
+
 	if !slices.IsSorted(order) {
 		b.keep(order)
 	}
@@ -148,6 +160,7 @@ func (b *Batch) keep(positions []int) {
 		jobs[to] = b.jobs[from]
 		indexes[to] = b.indexes[from]
 	}
+
 	b.jobs = jobs
 	b.indexes = indexes
 }
@@ -168,15 +181,18 @@ func (b *Batch) insert(ctx context.Context, tx store.Querier, lockWait time.Dura
 	if tx != nil { // no handoff, because the caller may still roll back
 		return b.p.cfg.Store.Insert(ctx, tx, b.jobs, b.indexes)
 	}
+
 	handoff := b.p.cfg.Workers.Reserve(b.jobs)
 	if handoff == nil {
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)
 	}
+
 	var inserted []store.Inserted
 	err := guard.Call(b.p.cfg.Logger, "Schedule", func() (err error) { // a panic would leave the worker's capacity reserved
 		inserted, err = b.insertCommitted(ctx, handoff.To, sharedLockWait) // short wait, for the same reason
 		return err
 	})
+
 	handoff.Finish(b.jobs, b.indexes, inserted, err)
 	if isLockTimeout(err) { // retry without holding worker capacity
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)
@@ -202,9 +218,11 @@ func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) (inserted [
 		if err == nil && len(fit.jobs) > 0 {
 			inserted, err = b.p.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
 		}
+
 		inserted = append(inserted, make([]store.Inserted, len(b.results)-len(inserted))...)
 		return b.p.explainMissing("Payload", err)
 	}
+
 	if tx == nil {
 		err = dbpool.InTx(ctx, b.p.cfg.Pool, b.p.cfg.Store, insert)
 	} else {
@@ -222,11 +240,13 @@ func (b *Batch) resolveInserted(inserted []store.Inserted) {
 			rest = append(rest, i)
 			continue
 		}
+
 		b.results[index] = Result{ID: in.ID, New: &b.jobs[i], Inserted: in}
 		if !in.HandedOff && !in.NextAttemptAt.After(in.CreatedAt) {
 			b.dueIn = in.Transaction
 		}
 	}
+
 	b.keep(rest)
 }
 
@@ -239,6 +259,7 @@ func (b *Batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 	if err != nil {
 		return err
 	}
+
 	var unused, replayed []int
 	for i := range existing {
 		found := &existing[i]
@@ -255,9 +276,11 @@ func (b *Batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 			unused = append(unused, i)
 		}
 	}
+
 	if err := b.admit(ctx, tx, unused, existing); err != nil {
 		return err
 	}
+
 	return b.readReplayed(ctx, q, replayed)
 }
 
@@ -265,6 +288,7 @@ func (b *Batch) readBack(ctx context.Context, q store.Querier) (existing []store
 	if q != store.Querier(b.p.cfg.Pool) { // a conflict aborts the caller's transaction, so do not retry
 		return b.p.cfg.Store.ReadBack(ctx, q, b.jobs)
 	}
+
 	err = dbpool.RetryConflicts(ctx, func() error {
 		existing, err = b.p.cfg.Store.ReadBack(ctx, q, b.jobs)
 		return err
@@ -279,6 +303,7 @@ func (b *Batch) replay(ctx context.Context, tx store.Querier) error {
 	if err != nil {
 		return err
 	}
+
 	fingerprint.Add(b.jobs)
 	var replayed []int
 	for i := range existing {
@@ -287,6 +312,7 @@ func (b *Batch) replay(ctx context.Context, tx store.Querier) error {
 			replayed = append(replayed, b.indexes[i])
 		}
 	}
+
 	return b.readReplayed(ctx, q, replayed)
 }
 
@@ -295,18 +321,22 @@ func (b *Batch) readReplayed(ctx context.Context, q store.Querier, indexes []int
 	if len(indexes) == 0 {
 		return nil
 	}
+
 	ids := make([]uuid.UUID, len(indexes))
 	for i, index := range indexes {
 		ids[i] = b.results[index].ID
 	}
+
 	rows, err := b.p.cfg.Store.Jobs(ctx, q, nil, ids...)
 	if err != nil {
 		return err
 	}
+
 	byID := make(map[uuid.UUID]*store.Job, len(rows))
 	for i := range rows {
 		byID[rows[i].ID] = &rows[i]
 	}
+
 	for _, index := range indexes {
 		b.results[index].Existing = byID[b.results[index].ID]
 	}
@@ -318,6 +348,7 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 	if !b.replaces {
 		return nil
 	}
+
 	first := make(map[store.GroupKey]*Result)
 	keep := make(map[store.GroupKey][]uuid.UUID)
 	for i := range b.results {
@@ -334,9 +365,11 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 			keep[g] = append(keep[g], r.ID, r.Existing.FallbackID)
 		}
 	}
+
 	lockOrder := func(x, y store.GroupKey) int {
 		return cmp.Or(cmp.Compare(x.Tenant, y.Tenant), cmp.Compare(x.Name, y.Name))
 	}
+
 	for _, g := range slices.SortedFunc(maps.Keys(first), lockOrder) {
 		var err error
 		first[g].Replaced, first[g].InFlight, err = b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g])
@@ -350,5 +383,6 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 		}
 		first[g].InFlight += digests
 	}
+
 	return nil
 }

@@ -40,10 +40,12 @@ type watchedTx struct {
 func (w *commitWatcher) watch(ctx context.Context, id int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool { return tx.id == id })
 	if len(w.open) == maxWatched {
 		w.open = slices.Delete(w.open, 0, 1)
 	}
+
 	w.open = append(w.open, watchedTx{id, time.Now(), context.WithoutCancel(ctx)})
 	if !w.running {
 		w.running = true
@@ -66,14 +68,18 @@ func (w *commitWatcher) check() (done []int64) {
 	for i, tx := range w.open {
 		ids[i] = tx.id
 	}
+
 	cause := w.open[len(w.open)-1].ctx
 	w.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(cause, watchFor)
 	defer cancel()
+
 	done, anyCommitted, err := w.ended(ctx, ids)
 	if err != nil {
 		return ids
 	}
+
 	if anyCommitted {
 		w.wake(cause)
 	}
@@ -84,10 +90,12 @@ func (w *commitWatcher) check() (done []int64) {
 func (w *commitWatcher) forget(done []int64) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool { return slices.Contains(done, tx.id) || time.Since(tx.since) > watchFor })
 	w.running = len(w.open) > 0
 	if !w.running {
 		return 0
 	}
+
 	return min(max(time.Since(w.open[len(w.open)-1].since), firstCheck), timing.PaceGap)
 }

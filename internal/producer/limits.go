@@ -25,20 +25,24 @@ func (b *Batch) checkLimits(ctx context.Context, tx store.Querier) error {
 	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) || (tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs)) {
 		return nil
 	}
+
 	all := make([]int, len(b.jobs))
 	for i := range all {
 		all[i] = i
 	}
+
 	limits, err := b.schedulingLimits(ctx, tx, all)
 	if err != nil {
 		return err
 	}
+
 	for i := range b.jobs {
 		job := &b.jobs[i]
 		if l := limits[job.Tenant]; l == nil || l.Fault(job) != 0 || l.RoomFor(job) <= b.scarceRoom() {
 			return b.resolveExisting(ctx, tx)
 		}
 	}
+
 	for i := range b.jobs {
 		b.jobs[i].LimitsChecked = true
 	}
@@ -63,15 +67,18 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 	if err != nil {
 		return err
 	}
+
 	slices.SortFunc(unused, func(i, j int) int { return cmp.Compare(b.indexes[i], b.indexes[j]) })
 	var admitted []int
 	counted := make(map[[2]string]bool)
 	full := &Batch{p: b.p, results: b.results}
+
 	for _, i := range unused {
 		job := &b.jobs[i]
 		result := &b.results[b.indexes[i]]
 		l := limits[job.Tenant]
 		key := [2]string{job.Tenant, job.Key}
+
 		switch result.Err = b.p.timeError(job, existing[i].Fault, l); {
 		case result.Err != nil:
 			continue
@@ -92,13 +99,16 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 				l.Room--
 			}
 		}
+
 		job.LimitsChecked = true
 		admitted = append(admitted, i)
 	}
+
 	b.keep(admitted)
 	if len(full.jobs) == 0 {
 		return nil
 	}
+
 	return full.replay(ctx, tx) // the same request may have taken the last room since the keys were read
 }
 
@@ -109,9 +119,11 @@ func (b *Batch) schedulingLimits(ctx context.Context, tx store.Querier, position
 			tenants = append(tenants, tenant)
 		}
 	}
+
 	if len(tenants) == 0 {
 		return nil, nil
 	}
+
 	slices.Sort(tenants)
 	tenants = slices.Compact(tenants)
 	limits, err := b.p.cfg.Store.SchedulingLimits(ctx, b.querier(tx), tenants, b.scarceRoom()+2)
@@ -122,6 +134,7 @@ func (b *Batch) schedulingLimits(ctx context.Context, tx store.Querier, position
 			b.p.limitedTenants.Delete(tenant)
 		}
 	}
+
 	return limits, err
 }
 
@@ -131,6 +144,7 @@ func (b *Batch) withinCaps(ctx context.Context, tx store.Querier) (*Batch, error
 	for i, index := range b.indexes {
 		byRequest[index] = &b.jobs[i]
 	}
+
 	err := b.p.cfg.Store.MarkOverCap(ctx, tx, slices.DeleteFunc(byRequest, func(j *store.NewJob) bool { return j == nil }))
 	fit := &Batch{}
 	for i, index := range b.indexes {
@@ -156,15 +170,18 @@ func (b *Batch) lockBacklogs(ctx context.Context, limits map[string]*store.Sched
 	if !b.mayWait || len(limits) == 0 {
 		return false
 	}
+
 	b.mayWait = false
 	ctx, cancel := context.WithTimeout(ctx, maxBacklogWait)
 	defer cancel()
+
 	for _, tenant := range slices.Sorted(maps.Keys(limits)) {
 		found, _ := b.p.limitedTenants.Load(tenant)
 		lock, ok := found.(backlogLock)
 		if !ok || !b.mayFill(tenant, limits[tenant]) {
 			continue
 		}
+
 		select {
 		case lock <- struct{}{}:
 			b.locks = append(b.locks, lock)
@@ -172,6 +189,7 @@ func (b *Batch) lockBacklogs(ctx context.Context, limits map[string]*store.Sched
 			return true
 		}
 	}
+
 	return len(b.locks) > 0
 }
 
@@ -198,6 +216,7 @@ func (p *Producer) timeError(job *store.NewJob, fault store.Fault, l *store.Sche
 		fault = l.Fault(job)
 		horizon = l.Horizon
 	}
+
 	switch {
 	case fault == store.FaultExpiry:
 		return p.cfg.Invalid("ExpiresAt", "must be after the due time")
@@ -206,6 +225,7 @@ func (p *Producer) timeError(job *store.NewJob, fault store.Fault, l *store.Sche
 	case job.SendAt.IsZero():
 		return p.cfg.Invalid("Delay", "must be at most "+horizonText(horizon))
 	}
+
 	return p.cfg.Invalid("SendAt", "must be at most "+horizonText(horizon)+" ahead")
 }
 
@@ -220,5 +240,6 @@ func horizonText(d time.Duration) string {
 	if n != 1 {
 		unit += "s"
 	}
+
 	return fmt.Sprintf("%d %s", int64(n), unit)
 }

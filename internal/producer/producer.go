@@ -44,14 +44,19 @@ type Config struct {
 	Pool    *pgxpool.Pool
 	Workers *engine.LocalWorkers
 	Logger  *slog.Logger
+
 	// Background runs the checks for commits on Pool.
 	Background *dbpool.Background
+
 	// Unshared keeps concurrent calls from sharing a transaction; see groupcommit.Group.
 	Unshared bool
+
 	// Wake is called after a commit that stored due jobs and did not hand them all to a worker.
 	Wake func(ctx context.Context)
+
 	// PayloadLimit returns the size of a channel's largest payload.
 	PayloadLimit func(channel string) int
+
 	// Horizon is how far ahead a tenant without limits can schedule.
 	Horizon time.Duration
 
@@ -109,6 +114,7 @@ func New(cfg Config) *Producer {
 			return ended, anyCommitted, err
 		},
 	}
+
 	group := func() *commitGroup {
 		return &commitGroup{
 			Run:      p.commitTogether,
@@ -119,6 +125,7 @@ func New(cfg Config) *Producer {
 			Unshared: cfg.Unshared,
 		}
 	}
+
 	p.unlimited, p.limited = group(), group()
 	return p
 }
@@ -151,6 +158,7 @@ func (p *Producer) commitAlone(ctx context.Context, call *commitCall) {
 		if _, err := p.commit(ctx, []*commitCall{call}); !isLockTimeout(err) {
 			return
 		}
+
 		timing.Sleep(ctx, timing.BackoffTo(time.Second, tries, rand.Float64()))
 		if ctx.Err() != nil {
 			call.Err = ctx.Err()
@@ -165,10 +173,12 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 	for i, call := range calls {
 		b.add(call.Request, i)
 	}
+
 	err = b.store(ctx, nil, sharedLockWait)
 	if b.dueIn != 0 {
 		p.cfg.Wake(ctx)
 	}
+
 	for i, call := range calls {
 		r := &b.results[i]
 		call.Result = *r

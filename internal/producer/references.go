@@ -21,12 +21,15 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 	if !slices.ContainsFunc(b.jobs, hasReferences) {
 		return nil
 	}
+
 	cfg := &b.p.cfg
 	if tx == nil {
 		return store.Read(ctx, cfg.Pool, func(conn *pgx.Conn) error { return b.checkReferences(ctx, conn) })
 	}
+
 	reader := b.p.references.Reader(tx)
 	defer reader.Close()
+
 	total := 0
 	err := b.filter(func(job *store.NewJob, field string) (rejection, err error) {
 		if err := reader.AddSizes(ctx, job); err != nil {
@@ -35,23 +38,28 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 		if limit := cfg.PayloadLimit(job.Channel); job.Packed.Bytes > limit {
 			return cfg.Invalid(field, fmt.Sprintf("must be at most %d bytes, including referenced content", limit)), nil
 		}
+
 		total += job.Packed.Bytes
 		return nil, nil
 	})
+
 	switch {
 	case err != nil:
 		return err
 	case total > maxExpandedBytes && core.NoticeOf(ctx) == nil: // a notice has its own limits
 		return cfg.Invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total, including referenced content", maxExpandedBytes))
 	}
+
 	return b.filter(func(job *store.NewJob, _ string) (rejection, err error) {
 		if known, rejection := job.Verdict(); known {
 			return rejection, nil
 		}
+
 		payload, err := reader.Expand(ctx, job)
 		if err != nil {
 			return nil, err
 		}
+
 		return job.Validate(payload), nil
 	})
 }
@@ -63,18 +71,21 @@ func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, e
 		if job.Validate == nil {
 			return nil, nil
 		}
+
 		rejection, err = check(job, field)
 		if errors.Is(err, content.ErrMissing) {
 			return b.p.explainMissing(field, err), nil
 		}
 		return rejection, err
 	}
+
 	var valid []int
 	for i, index := range b.indexes {
 		rejection, err := checkOne(&b.jobs[i], "Payload")
 		if f := b.jobs[i].Fallback; rejection == nil && err == nil && f != nil {
 			rejection, err = checkOne(&f.NewJob, "Fallback.Payload")
 		}
+
 		switch {
 		case err != nil:
 			return err
@@ -85,6 +96,7 @@ func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, e
 			valid = append(valid, i)
 		}
 	}
+
 	b.keep(valid)
 	return nil
 }

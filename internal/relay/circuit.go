@@ -75,6 +75,7 @@ func (c *circuit) succeed(now time.Time, active int) (closed bool) {
 	if closed {
 		*c = circuit{closedAt: now, rampFrom: active + 1}
 	}
+
 	c.healthy = true
 	c.failed = c.failed[:0]
 	return closed
@@ -85,20 +86,24 @@ func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random
 	if e.startedAt.Before(c.closedAt) {
 		return // part of an outage that is over
 	}
+
 	if len(c.failed) == 0 {
 		c.healthy = false
 		c.since = now
 		c.failures = 0
 	}
+
 	c.failures++
 	if len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
 		c.failed = append(c.failed, e.ID)
 	}
+
 	if !c.open && c.failures >= openAfter && len(c.failed) >= minEvents && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
 		c.open = true
 		c.probeAt = now
 		c.retryAt = now.Add(breaker.DefaultCooldown.After(0, random()))
 	}
+
 	if c.open && retryAfter > 0 {
 		c.probeAt = later(c.probeAt, now.Add(min(retryAfter, maxUntriedWait)))
 		c.retryAt = later(c.retryAt, now.Add(min(retryAfter, maxRetryWait)))

@@ -29,6 +29,7 @@ type claimer struct {
 func (c *claimer) loop(ctx context.Context) {
 	poll := time.NewTimer(0)
 	defer poll.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -46,6 +47,7 @@ func (c *claimer) loop(ctx context.Context) {
 			c.dueAlarm.Rang(time.Now())
 			c.r.inFlight.requestClaim()
 		}
+
 		for ctx.Err() == nil && c.step(ctx) {
 		}
 		if c.failures == 0 {
@@ -70,30 +72,36 @@ func (c *claimer) step(ctx context.Context) bool {
 	if now.Before(c.retryAt) {
 		return false
 	}
+
 	allowed, probe, again := c.r.endpoints.room(now)
 	limit := 0
 	bytes := 0
 	if allowed > 0 {
 		limit, bytes, again = c.r.inFlight.room(now, allowed)
 	}
+
 	if limit == 0 {
 		c.roomAlarm.Set(again)
 		return false
 	}
+
 	full := !probe && c.fullScan.Due(now, c.short)
 	events, err := c.claim(ctx, limit, bytes, full, probe)
 	if err != nil {
 		c.failed(err)
 		return false
 	}
+
 	if c.failures > 0 {
 		c.failures = 0
 		c.r.log.Info("relay.poll_recovered")
 	}
+
 	size := 0
 	for _, e := range events {
 		size += e.size
 	}
+
 	more := len(events) == limit || size >= bytes
 	if !probe { // a probe is claimed out of order
 		c.moveCursor(events, full, more)
@@ -101,6 +109,7 @@ func (c *claimer) step(ctx context.Context) bool {
 	if !probe && !full && !more {
 		c.dueAlarm.Set(c.fullScan.Next()) // for events that were committed behind the cursor
 	}
+
 	c.r.inFlight.add(events, more)
 	for _, e := range events {
 		e.backlog = more
@@ -121,11 +130,13 @@ func (c *claimer) failed(err error) {
 func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool) ([]*Event, error) {
 	ctx, cancel := c.r.call(ctx)
 	defer cancel()
+
 	by := store.Claimant{Worker: c.r.cfg.ID, Token: uuid.New(), Lease: c.r.cfg.Lease}
 	low := c.cursor
 	if full {
 		low = store.Cursor{}
 	}
+
 	sent := time.Now()
 	var rows []store.ClaimedEvent
 	var err error
@@ -137,11 +148,13 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	default:
 		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, low, limit, bytes)
 	}
+
 	c.fullScan.Record(sent, full, err)
 	if err != nil {
 		c.r.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, err
 	}
+
 	c.r.counts.claimed.Add(int64(len(rows)))
 	events := make([]*Event, len(rows))
 	arrived := time.Now()
@@ -155,6 +168,7 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 			lease:        by.Lease,
 		}
 	}
+
 	if c.r.cfg.Tenants {
 		c.r.endpoints.track(events, sent)
 	}
@@ -171,6 +185,7 @@ func (c *claimer) moveCursor(events []*Event, full, more bool) {
 			last = e.Due
 		}
 	}
+
 	if !last.At.IsZero() && ((more && full) || last.After(c.cursor)) {
 		c.cursor = last
 	}

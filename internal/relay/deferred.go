@@ -30,11 +30,13 @@ func (p *endpoints) resumeLoop(ctx context.Context) {
 	if p.r.cfg.Endpoint == nil {
 		return
 	}
+
 	for ctx.Err() == nil {
 		found, err := p.resume(ctx)
 		if err != nil && ctx.Err() == nil {
 			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 		}
+
 		if !found || err != nil {
 			select {
 			case <-ctx.Done():
@@ -42,6 +44,7 @@ func (p *endpoints) resumeLoop(ctx context.Context) {
 			case <-time.After(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync)):
 			}
 		}
+
 		timing.Sleep(ctx, resumeInterval)
 	}
 }
@@ -56,30 +59,37 @@ func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	waiting := make(map[string]bool, len(backlogs))
 	for _, b := range backlogs {
 		waiting[b.Endpoint] = true
 	}
+
 	for _, ep := range p.list() {
 		if !waiting[ep.info.Name] {
 			ep.caughtUp()
 		}
 	}
+
 	for _, b := range backlogs {
 		n, probe := resumeBatch, false // the relay learns about an unknown endpoint by claiming its events
 		if ep := p.named(b.Endpoint); ep != nil {
 			n, probe = ep.resumable(b.Untried, time.Now())
 		}
+
 		if n == 0 {
 			continue
 		}
+
 		err = p.r.taskCall(ctx, func(ctx context.Context) error {
 			return p.r.cfg.Store.ResumeEvents(ctx, p.r.cfg.Pool, b.Endpoint, n, probe)
 		})
 		if err != nil {
 			return true, err
 		}
+
 		p.r.Wake()
 	}
+
 	return len(backlogs) > 0, nil
 }

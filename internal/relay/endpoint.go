@@ -80,9 +80,11 @@ const (
 func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if !e.stored.DisabledAt.IsZero() {
 		return slotDisabled, 0
 	}
+
 	room := e.hasRoom(event.untried(), event.backlog, now)
 	if e.backlogged && event.isNew() && !e.circuit.open && (!room || now.Before(e.lastDueAt)) {
 		// Slots are scarce, and go to whichever event arrives first. Unlimited new events would take nearly all of them.
@@ -91,6 +93,7 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 		}
 		e.mayOvertake--
 	}
+
 	if !room {
 		due := later(e.lastDueAt, now).Add(e.gap(now))
 		if e.circuit.open || due.Sub(now) > maxSlotWait {
@@ -99,9 +102,11 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 		e.lastDueAt = due
 		return slotLater, due.Sub(now)
 	}
+
 	if e.active == 0 {
 		e.progressAt = now
 	}
+
 	e.active++
 	e.capacity.taken.Add(1)
 	e.circuit.start(now, e.capacity.random)
@@ -149,6 +154,7 @@ func (e *endpoint) gap(now time.Time) time.Duration {
 func (e *endpoint) resumable(untried bool, now time.Time) (events int, probe bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.backlogged = true
 	switch {
 	case !e.stored.DisabledAt.IsZero():
@@ -161,6 +167,7 @@ func (e *endpoint) resumable(untried bool, now time.Time) (events int, probe boo
 	case e.hasRoom(untried, false, now):
 		return 1, true
 	}
+
 	return 0, false
 }
 
@@ -175,6 +182,7 @@ func (e *endpoint) caughtUp() {
 func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	switch limit := e.circuit.limit(e.maxConcurrency(), now); {
 	case !e.stored.DisabledAt.IsZero(): // events are claimed to be parked
 	case e.circuit.open && e.hasRoom(true, false, now):
@@ -201,8 +209,10 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 	if result.Class == Permanent || result.Class == Panicked {
 		return
 	}
+
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if result.Class == Accepted {
 		e.succeeded = true
 		e.failures = 0
@@ -213,15 +223,18 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 		}
 		return
 	}
+
 	wait := result.RetryAfter
 	if result.Overloaded {
 		wait = max(wait, probeInterval)
 	}
+
 	e.circuit.fail(event, wait, now, e.capacity.random)
 	e.atFault = e.atFault || result.Class == NotSent || (event.untried() && len(e.circuit.failed) > fewEvents)
 	if e.failures == 0 {
 		e.failingSince = now
 	}
+
 	e.failures++
 	e.gone = e.gone || result.Class == Gone
 }
@@ -230,6 +243,7 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	seen := store.EndpointReport{EndpointKey: e.info.key(), Succeeded: e.succeeded, Failures: e.failures, Gone: e.gone}
 	if e.atFault {
 		seen.DisableAfter = e.info.DisableAfter
@@ -237,11 +251,13 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	if e.failures > 0 {
 		seen.FailingFor = now.Sub(e.failingSince)
 	}
+
 	recovered := e.succeeded && !e.stored.FailingSince.IsZero()
 	if e.failures == 0 && !recovered && !e.gone {
 		e.succeeded = false
 		return seen, false
 	}
+
 	e.succeeded = false
 	e.failures = 0
 	e.failingSince = time.Time{}
@@ -254,10 +270,12 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 func (e *endpoint) restoreReport(seen store.EndpointReport) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.gone = e.gone || seen.Gone
 	if e.succeeded { // after the report was taken
 		return
 	}
+
 	e.succeeded = seen.Succeeded
 	e.atFault = e.atFault || seen.DisableAfter > 0
 	e.failures += seen.Failures
@@ -270,6 +288,7 @@ func (e *endpoint) restoreReport(seen store.EndpointReport) {
 func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	before = e.stored
 	e.stored = now
 	e.confirmedAt = time.Now()

@@ -41,13 +41,17 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 	if ep := p.lookUp(info); ep != nil || p.r.cfg.Tenants {
 		return ep, nil
 	}
+
 	p.adding.Lock()
 	defer p.adding.Unlock()
+
 	if ep := p.lookUp(info); ep != nil {
 		return ep, nil
 	}
+
 	ctx, cancel := p.r.call(ctx)
 	defer cancel()
+
 	stored, err := p.r.cfg.Store.RegisterEndpoints(ctx, p.r.cfg.Pool, []store.EndpointKey{info.key()})
 	if err != nil {
 		return nil, err
@@ -55,6 +59,7 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 	if len(stored) == 0 {
 		return nil, nil
 	}
+
 	return p.add(info, stored[0]), nil
 }
 
@@ -63,6 +68,7 @@ func (p *endpoints) add(info Endpoint, state store.Endpoint) *endpoint {
 	p.update(ep, state)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.byName[info.Name] = ep
 	p.capacity.endpoints.Store(int64(len(p.byName)))
 	return ep
@@ -74,14 +80,17 @@ func (p *endpoints) room(now time.Time) (events int, probe bool, again time.Time
 	if !p.capacity.singleEndpoint {
 		return p.capacity.slots, false, time.Time{}
 	}
+
 	ep := p.lookUp(p.r.cfg.Only)
 	if ep == nil {
 		return p.capacity.slots, false, time.Time{}
 	}
+
 	events, probe, again = ep.room(now)
 	if events < p.capacity.slots {
 		events -= p.r.inFlight.running() - int(p.capacity.taken.Load()) // claimed events that are about to start
 	}
+
 	return max(events, 0), probe, again
 }
 
@@ -102,6 +111,7 @@ func (p *endpoints) named(name string) *endpoint {
 func (p *endpoints) list() []*endpoint {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	list := make([]*endpoint, 0, len(p.byName))
 	for _, ep := range p.byName {
 		list = append(list, ep)
@@ -114,24 +124,29 @@ func (p *endpoints) loop(ctx context.Context) {
 	if p.r.cfg.Endpoint == nil {
 		return
 	}
+
 	steps := []func(context.Context) error{p.report, p.refresh, p.redriveEnabled}
 	if p.r.cfg.Tenants {
 		steps = []func(context.Context) error{p.report, p.forgetIdle}
 	}
+
 	for wait := time.Duration(0); ; wait = timing.Jitter(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync), p.r.cfg.Random()) {
 		timing.Sleep(ctx, wait)
 		if ctx.Err() != nil {
 			return
 		}
+
 		var err error
 		if info := p.r.cfg.Only; info.Name != "" {
 			_, err = p.find(ctx, info)
 		}
+
 		for _, step := range steps {
 			if err == nil && ctx.Err() == nil {
 				err = step(ctx)
 			}
 		}
+
 		if err != nil && ctx.Err() == nil {
 			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 		}
@@ -153,6 +168,7 @@ func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
 	if !changed {
 		return nil
 	}
+
 	return p.r.taskCall(ctx, func(ctx context.Context) error {
 		stored, found, err := p.r.cfg.Store.ReportEndpoint(ctx, p.r.cfg.Pool, seen)
 		if err != nil {
@@ -176,6 +192,7 @@ func (p *endpoints) refresh(ctx context.Context) error {
 			keys[i] = ep.info.key()
 			byKey[keys[i]] = ep
 		}
+
 		list = list[n:]
 		err := p.r.taskCall(ctx, func(ctx context.Context) error {
 			rows, err := p.r.cfg.Store.Endpoints(ctx, p.r.cfg.Pool, keys)
@@ -188,6 +205,7 @@ func (p *endpoints) refresh(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -200,14 +218,17 @@ func (p *endpoints) redriveEnabled(ctx context.Context) error {
 			enabled = append(enabled, ep.info.Name)
 		}
 	}
+
 	if len(enabled) == 0 {
 		return nil
 	}
+
 	var names []string
 	err := p.r.taskCall(ctx, func(ctx context.Context) (err error) {
 		names, err = p.r.cfg.Store.Held(ctx, p.r.cfg.Pool, enabled)
 		return err
 	})
+
 	for _, name := range names {
 		if err == nil && ctx.Err() == nil {
 			err = p.redriveEndpoint(ctx, name)
@@ -233,9 +254,11 @@ func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 		if redriven == 0 {
 			return nil
 		}
+
 		p.r.log.Info("endpoint.held_events_are_back", "endpoint", name, "events", redriven)
 		p.r.Wake()
 	}
+
 	return nil
 }
 
@@ -271,6 +294,7 @@ func (p *endpoints) track(events []*Event, sent time.Time) {
 		if e.Delivery.Endpoint == nil {
 			continue
 		}
+
 		info := p.r.cfg.Endpoint(e)
 		state := e.Delivery.Endpoint.Health()
 		if ep := p.lookUp(info); ep == nil {
@@ -285,9 +309,11 @@ func (p *endpoints) track(events []*Event, sent time.Time) {
 func (e *endpoint) claimed(state store.Endpoint, sent time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	if sent.Before(e.confirmedAt) {
 		return false
 	}
+
 	e.confirmedAt = sent
 	return state != e.stored
 }
@@ -297,13 +323,16 @@ func (p *endpoints) forgetIdle(context.Context) error {
 	cutoff := time.Now().Add(-forgetAfter)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	maps.DeleteFunc(p.byName, func(_ string, e *endpoint) bool {
 		e.mu.Lock()
 		defer e.mu.Unlock()
+
 		// The count of failed events decides whether a rarely used endpoint is disabled, so it is kept longer.
 		if len(e.circuit.failed) > 0 {
 			return e.active == 0 && e.confirmedAt.Before(cutoff.Add(-e.info.DisableAfter))
 		}
+
 		return e.active == 0 && e.confirmedAt.Before(cutoff)
 	})
 	return nil

@@ -109,16 +109,19 @@ const linger = 10 * time.Millisecond
 func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	free := f.size - len(f.events) - max(f.abandoned-f.size, 0)
 	if now.Before(f.pausedUntil) || free <= 0 || f.bytes >= maxBodyBytes {
 		return 0, 0, f.pausedUntil
 	}
+
 	if f.pauses > 0 {
 		if len(f.events) > 0 {
 			return 0, 0, time.Time{}
 		}
 		free = 1
 	}
+
 	switch lingers := f.claimedAt.Add(linger); {
 	case f.want:
 	case !f.more:
@@ -126,6 +129,7 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	case 2*free < f.size && now.Before(lingers):
 		return 0, 0, lingers
 	}
+
 	f.want = false
 	return min(free, limit), maxBodyBytes - f.bytes, time.Time{}
 }
@@ -134,6 +138,7 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 func (f *inFlight) add(events []*Event, more bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	f.more = more
 	f.active += len(events)
 	f.claimedAt = time.Now()
@@ -160,6 +165,7 @@ func (f *inFlight) isDraining() bool {
 func (f *inFlight) begin(e *Event, now time.Time, timeout, grace time.Duration) (why string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	left := e.lease - f.clock.Elapsed(e.leaseFrom, now) - 2*grace
 	switch {
 	case f.draining:
@@ -167,6 +173,7 @@ func (f *inFlight) begin(e *Event, now time.Time, timeout, grace time.Duration) 
 	case left < timeout/2:
 		return "lease too short"
 	}
+
 	e.startedAt, e.deadline = now, now.Add(min(left, timeout))
 	signal(f.busy)
 	return ""
@@ -189,8 +196,10 @@ func (f *inFlight) endpointOf(e *Event) *endpoint {
 func (f *inFlight) recordsOutcome(e *Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	e.outcomeKnown = true
 	f.active--
+
 	if f.active == 0 && f.idled != nil {
 		close(f.idled)
 		f.idled = nil
@@ -204,8 +213,10 @@ func (f *inFlight) remove(events []*Event) {
 		delete(f.events, e)
 		f.bytes -= e.size
 	}
+
 	claim := f.want || f.more
 	f.mu.Unlock()
+
 	if claim {
 		signal(f.kick)
 	}
@@ -215,11 +226,13 @@ func (f *inFlight) remove(events []*Event) {
 func (f *inFlight) idle() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if f.active == 0 {
 		done := make(chan struct{})
 		close(done)
 		return done
 	}
+
 	if f.idled == nil {
 		f.idled = make(chan struct{})
 	}
@@ -236,6 +249,7 @@ func (f *inFlight) running() int {
 func (f *inFlight) pick(ok func(e *Event) bool) []*Event {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	var found []*Event
 	for e := range f.events {
 		if ok(e) {
@@ -281,13 +295,16 @@ func (f *inFlight) renewed(e *Event, sent time.Time) {
 func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	if now.Before(f.pausedUntil) {
 		return 0
 	}
+
 	f.pauses++
 	if f.pauses == 1 {
 		f.firstPauseAt = now
 	}
+
 	pause := timing.BackoffTo(longest, f.pauses, random)
 	f.pausedUntil = now.Add(pause)
 	f.want = true
@@ -301,9 +318,11 @@ func (f *inFlight) resume(started time.Time) bool {
 		f.mu.Unlock()
 		return false
 	}
+
 	f.pauses = 0
 	f.pausedUntil = time.Time{}
 	f.mu.Unlock()
+
 	f.requestClaim()
 	return true
 }

@@ -26,6 +26,7 @@ func (r *Relay) renewLeases(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		due := r.inFlight.toRenew(time.Now())
 		for len(due) > 0 && ctx.Err() == nil {
 			n := min(renewBatch, len(due))
@@ -45,13 +46,16 @@ func (r *Relay) renew(ctx context.Context, events []*Event) error {
 		claims.Add(e.ID, e.token)
 		byClaim[store.Claim{ID: e.ID, Token: e.token}] = e
 	}
+
 	ctx, cancel := r.call(ctx)
 	defer cancel()
+
 	sent := time.Now()
 	done, err := r.cfg.Store.RenewEvents(ctx, r.cfg.Pool, claims, r.cfg.Lease)
 	if err != nil {
 		return err
 	}
+
 	for i := range done.Len() {
 		r.inFlight.renewed(byClaim[store.Claim{ID: done.IDs[i], Token: done.Tokens[i]}], sent)
 	}
@@ -68,11 +72,14 @@ func (r *Relay) releaseOrphans(ctx context.Context, claims []orphan.Claim) error
 			tokens, ago = append(tokens, c.Token), max(ago, d+time.Second) // the database's clock may be a little slower
 		}
 	}
+
 	if len(tokens) == 0 {
 		return nil
 	}
+
 	ctx, cancel := r.call(ctx)
 	defer cancel()
+
 	var ids []uuid.UUID
 	err := r.BackgroundCall(ctx, func(ctx context.Context) (err error) {
 		ids, err = r.cfg.Store.ReleaseOrphanedEvents(ctx, r.cfg.Pool, tokens, r.cfg.Lease, ago)

@@ -49,6 +49,7 @@ func newRecorder(r *Relay) *recorder {
 		Responded:  rec.responded,
 		Random:     r.cfg.Random,
 	})
+
 	return rec
 }
 
@@ -91,9 +92,11 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 				Parked:    o.parked,
 				Uncounted: o.unsent,
 			}
+
 			if ep := rec.r.inFlight.endpointOf(o.event); ep != nil {
 				f.Endpoint = ep.info.Name
 			}
+
 			b.Failed = append(b.Failed, f)
 		case released:
 			if o.result.Error != "" { // the delivery log shows why it was skipped
@@ -106,6 +109,7 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 				})
 				continue
 			}
+
 			b.Released = append(b.Released, store.EventReleased{
 				ID:          id,
 				Token:       token,
@@ -115,12 +119,15 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 			})
 		}
 	}
+
 	ctx, cancel := rec.r.call(ctx)
 	defer cancel()
+
 	done, err := rec.r.cfg.Store.RecordEvents(ctx, rec.r.cfg.Pool, &b)
 	if err != nil {
 		return writeback.Written{}, err
 	}
+
 	return writeback.NewWritten(done, len(batch)), nil
 }
 
@@ -130,6 +137,7 @@ func (rec *recorder) done(batch []outcome, written writeback.Written, uncertain 
 	for i := range batch {
 		events[i] = batch[i].event
 	}
+
 	rec.r.inFlight.remove(events)
 	debug := rec.r.log.Enabled(rec.r.calls, slog.LevelDebug)
 	for i := range batch {
@@ -139,12 +147,14 @@ func (rec *recorder) done(batch []outcome, written writeback.Written, uncertain 
 			rec.r.log.Warn("event.claim_lost", "eventId", o.event.ID)
 			continue
 		}
+
 		rec.count(o)
 		if o.deferredFor != "" {
 			signal(rec.r.endpoints.deferred)
 		} else if o.delay > 0 && o.parked == "" {
 			rec.r.claimer.claimAfter(o.delay)
 		}
+
 		if o.kind != published || debug {
 			rec.log(o)
 		}

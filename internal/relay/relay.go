@@ -38,30 +38,41 @@ type Config struct {
 	// Tenants publishes the deliveries for tenants' endpoints instead of the outbox; see store.Store.UseDeliveries.
 	// Endpoint must then neither panic nor block.
 	Tenants bool
+
 	// Tasks, if set, returns the maintenance tasks to run instead of the outbox's retention.
 	Tasks func(db maintenance.Database) []maintenance.Task
 
 	// Publish makes one attempt and waits for the acknowledgement. It may panic, exit its goroutine or ignore ctx.
 	Publish func(ctx context.Context, e *Event) Result
+
 	// Endpoint returns an event's endpoint, and is nil if the publisher has none. It may panic, exit its goroutine or
 	// block.
 	Endpoint func(e *Event) Endpoint
+
 	// Only is the endpoint of a single-endpoint publisher. Otherwise its Name is empty.
 	Only Endpoint
+
 	// Delay returns the backoff, including jitter, after an event's nth failure. ep is zero without an endpoint.
 	Delay func(ep Endpoint, failures int) time.Duration
+
 	// CancelCause is the cause with which the drain cancels sends that run for too long.
 	CancelCause error
+
 	// Clean sanitizes a publisher's text for storage.
 	Clean func(text string) string
+
 	// Random is uniform in [0, 1).
 	Random func() float64
+
 	// Clock is nil except in tests.
 	Clock *timing.Clock
+
 	// Thresholds are the failure counts by which metrics group pending events.
 	Thresholds []int32
+
 	// MaxPause bounds the backoff while the publisher is unavailable.
 	MaxPause time.Duration
+
 	// EndpointSync is how often endpoint state is written and read. The default is 5 s.
 	EndpointSync time.Duration
 }
@@ -101,11 +112,14 @@ type Relay struct {
 	endpoints *endpoints
 	counts    counters
 	sample    atomic.Pointer[Sample]
+
 	// background lets one background call run at a time, so that one of the two connections is always left to claims and
 	// outcomes.
 	background *semaphore.Weighted
+
 	// sends is the parent context of publisher calls. It stays active until the drain ends.
 	sends context.Context
+
 	// calls cancels database calls when the drain times out.
 	calls context.Context
 }
@@ -194,11 +208,13 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
+
 	select {
 	case <-r.inFlight.idle():
 		return 0
 	case <-timer.C:
 	}
+
 	for _, e := range r.inFlight.withoutOutcome() {
 		if e.tryConclude() {
 			stuck++
@@ -206,6 +222,7 @@ func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 			r.record(release(e, 0, "shutdown"))
 		}
 	}
+
 	<-r.inFlight.idle()
 	return stuck
 }

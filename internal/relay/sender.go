@@ -22,17 +22,21 @@ func (r *Relay) send(e *Event) {
 		if returned {
 			return
 		}
+
 		if p := recover(); p != nil {
 			r.log.Error("publisher.panicked", "eventId", e.ID, "panicType", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
 			r.conclude(e, Result{Class: Panicked, Error: r.cfg.Clean(fmt.Sprintf("the publisher panicked: %v", p))})
 			return
 		}
+
 		r.log.Error("publisher.exited", "eventId", e.ID)
 		r.conclude(e, Result{Class: Panicked, Error: "the publisher ended its goroutine"})
 	}()
+
 	if r.start(e) {
 		r.conclude(e, r.attempt(e))
 	}
+
 	returned = true
 }
 
@@ -42,15 +46,18 @@ func (r *Relay) start(e *Event) bool {
 		r.endUnsent(e, release(e, 0, why))
 		return false
 	}
+
 	ep, ok := r.takeEndpointSlot(e)
 	if !ok {
 		return false
 	}
+
 	if r.inFlight.isDraining() { // the drain may have begun during the endpoint lookup
 		r.returnEndpointSlot(e)
 		r.endUnsent(e, release(e, 0, "shutdown"))
 		return false
 	}
+
 	if limit := r.maxAttempts(ep); limit > 0 && int(e.Failures) >= limit { // a relay lost its lease in the last attempt
 		r.returnEndpointSlot(e)
 		r.endUnsent(e, outcome{event: e, kind: failed, parked: "exhausted", unsent: true})
@@ -67,15 +74,18 @@ func (r *Relay) takeEndpointSlot(e *Event) (ep *endpoint, ok bool) {
 	if r.cfg.Endpoint == nil {
 		return nil, true
 	}
+
 	info := r.cfg.Endpoint(e)
 	if info.Name == "" {
 		return nil, true
 	}
+
 	ep, err := r.endpoints.find(r.sends, info)
 	if err != nil || ep == nil {
 		r.endUnsent(e, release(e, time.Second, "endpoint unknown"))
 		return nil, false
 	}
+
 	switch verdict, wait := ep.takeSlot(e, time.Now()); verdict {
 	case slotGranted:
 		r.inFlight.setEndpoint(e, ep)
@@ -87,6 +97,7 @@ func (r *Relay) takeEndpointSlot(e *Event) (ep *endpoint, ok bool) {
 	case slotLater:
 		r.endUnsent(e, release(e, wait, "endpoint busy"))
 	}
+
 	return nil, false
 }
 
@@ -122,6 +133,7 @@ func (r *Relay) conclude(e *Event, result Result) {
 		r.decide(e, result)
 		return
 	}
+
 	if e.abandoned.Load() {
 		r.inFlight.countAbandoned(-1)
 	}
@@ -131,10 +143,12 @@ func (r *Relay) conclude(e *Event, result Result) {
 func (r *Relay) abandon(e *Event, now time.Time) {
 	e.abandoned.Store(true)
 	r.inFlight.countAbandoned(1)
+
 	if !e.tryConclude() { // it has just returned
 		r.inFlight.countAbandoned(-1)
 		return
 	}
+
 	r.returnEndpointSlot(e)
 	r.log.Error("publisher.stuck", "eventId", e.ID, "durationMs", now.Sub(e.startedAt).Milliseconds())
 	r.decide(e, Result{Class: Unknown, Error: "the publisher did not return in time"})
@@ -150,18 +164,21 @@ func (r *Relay) decide(e *Event, result Result) {
 		r.pause(e)
 		return
 	}
+
 	if result.Class == Skipped {
 		o := release(e, result.RetryAfter, "skipped")
 		o.result = result
 		r.record(o)
 		return
 	}
+
 	if responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone; responded && r.inFlight.resume(e.startedAt) {
 		r.log.Info("relay.publisher_available")
 	}
 	if ep != nil {
 		ep.observe(e, result, time.Now())
 	}
+
 	switch {
 	case result.Class == Accepted:
 		r.record(outcome{event: e, kind: published})
@@ -177,10 +194,12 @@ func (r *Relay) countFailure(e *Event, ep *endpoint, result Result) outcome {
 	failures := int(e.Failures) + 1
 	limit := r.maxAttempts(ep)
 	o := outcome{event: e, kind: failed, result: result}
+
 	var to Endpoint
 	if ep != nil {
 		to = ep.info
 	}
+
 	switch {
 	case result.Class == Permanent:
 		o.parked = "refused"
@@ -247,6 +266,7 @@ func (r *Relay) watch(ctx context.Context) {
 			return
 		case <-r.inFlight.busy:
 		}
+
 		for r.inFlight.running() > 0 && ctx.Err() == nil {
 			timing.Sleep(ctx, watchEvery)
 			now := time.Now()

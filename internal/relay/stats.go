@@ -44,6 +44,7 @@ func (r *Relay) Counts() Counts {
 		LeaseLost: c.leaseLost.Load(),
 		Sending:   r.inFlight.running(),
 	}
+
 	if at := c.polledAt.Load(); at != nil {
 		counts.PolledAt = *at
 	}
@@ -66,11 +67,13 @@ func (r *Relay) sampleLoop(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		var outbox store.Outbox
 		err := r.taskCall(ctx, func(ctx context.Context) (err error) {
 			outbox, err = r.cfg.Store.Outbox(ctx, r.cfg.Pool, r.cfg.Thresholds)
 			return err
 		})
+
 		if ctx.Err() != nil {
 			return
 		}
@@ -78,6 +81,7 @@ func (r *Relay) sampleLoop(ctx context.Context) {
 			r.log.Warn("relay.sample_failed", "error", store.Describe(err))
 			continue
 		}
+
 		r.sample.Store(&Sample{Outbox: outbox, At: time.Now()})
 	}
 }

@@ -39,6 +39,7 @@ type APIKey struct {
 	Tenant    string
 	Scopes    []string
 	CreatedAt time.Time
+
 	// Each is zero if it does not apply.
 	ExpiresAt, ReplacedAt, RevokedAt time.Time
 }
@@ -73,8 +74,10 @@ func (s *APIKeys) Valid(ctx context.Context, pool *pgxpool.Pool) (keys []ValidKe
 			})
 			return err
 		})
+
 		b.Queue(s.any).QueryRow(func(row pgx.Row) error { return row.Scan(&ever) })
 	})
+
 	return keys, ever, err
 }
 
@@ -97,6 +100,7 @@ func (s *APIKeys) List(ctx context.Context, pool *pgxpool.Pool) (keys []APIKey, 
 			return err
 		})
 	})
+
 	return keys, err
 }
 
@@ -120,6 +124,7 @@ func (s *APIKeys) Create(ctx context.Context, pool *pgxpool.Pool, k APIKey, last
 			return rows.Scan(timeScanner{&expires})
 		})
 	})
+
 	return expires, taken, err
 }
 
@@ -156,6 +161,7 @@ func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, 
 			return rows.Scan(&made.Tenant, &made.Scopes, timeScanner{&made.ExpiresAt}, timeScanner{&oldUntil})
 		})
 	})
+
 	return made, oldUntil, found, err
 }
 
@@ -217,6 +223,7 @@ func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error)
 			return err
 		})
 	}
+
 	err = pipeline(ctx, s.pool, beginReadSQL, prelude{}, read)
 	if err != nil {
 		return secret, err
@@ -224,8 +231,10 @@ func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error)
 	if secret != nil {
 		return secret, nil
 	}
+
 	offered := make([]byte, 32)
 	_, _ = rand.Read(offered) // never fails
+
 	err = pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.make, offered)
 		read(b)

@@ -100,6 +100,7 @@ func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {
 		timeScanner{&r.Created.Until},
 		&r.Contains,
 	}, more...)...)
+
 	for i := range keys {
 		r.RecipientKeys = append(r.RecipientKeys, RecipientKey{keys[i], channels[i]})
 	}
@@ -184,6 +185,7 @@ type scanResult struct {
 	n      int
 	last   uuid.UUID
 	chosen []uuid.UUID
+
 	// mayBeDelivered counts such jobs in chosen. A worker's scan, which has a time, skips the count.
 	mayBeDelivered int
 }
@@ -194,10 +196,12 @@ func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql
 	if start := c.Created.start(); isOlder(after, start) {
 		after = start
 	}
+
 	st := findMatchingSQL
 	if c.Tenant != nil {
 		st = findMatchingOfTenantSQL
 	}
+
 	return s.sql(st),
 		append(c.scope(), pgUUID(after), limit, optional(c.Channel), optionalTime(c.Before), optionalTime(by), c.ErrorFilter != ErrorFilter{}, ErrorLength)
 }
@@ -211,6 +215,7 @@ func (c *Choice) readScan(row pgx.Row) (found scanResult, err error) {
 	if err := row.Scan(&found.n, &last, &ids, &failures, &codes, &mayBeDelivered); err != nil {
 		return found, err
 	}
+
 	found.last = last.Bytes
 	for i, id := range ids {
 		if c.Created.contains(id.Bytes) && c.matches(failures[i], codes[i]) {
@@ -236,6 +241,7 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 				return err
 			})
 		})
+
 		switch {
 		case TookTooLong(err) && entries > 1 && ctx.Err() == nil:
 			entries = max(1, entries/10)
@@ -243,12 +249,15 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 		case err != nil:
 			return RedriveCount{}, false, err
 		}
+
 		total.Add(RedriveCount{len(found.chosen), found.mayBeDelivered})
 		if found.n < entries {
 			return total, false, nil
 		}
+
 		after = found.last
 	}
+
 	return total, true, nil
 }
 
@@ -275,6 +284,7 @@ func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) (runnin
 			return err
 		})
 	})
+
 	return running, err
 }
 
@@ -337,10 +347,12 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 		if err != nil {
 			return err
 		}
+
 		step.Taken = true
 		r.room = room
 		return s.stepRedrive(ctx, q, &step, limit)
 	})
+
 	return step, err
 }
 
@@ -350,11 +362,13 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 	if err != nil {
 		return err
 	}
+
 	matched := len(found.chosen)
 	found.chosen, err = s.unblocked(ctx, q, r, found.chosen)
 	if err != nil {
 		return err
 	}
+
 	blocked := len(found.chosen) < matched
 	passed := found.last
 	atEnd := found.n < limit
@@ -363,6 +377,7 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		passed = found.chosen[r.room-1]
 		atEnd = false
 	}
+
 	missed := r.missed || blocked
 	var next pgtype.Timestamptz
 	if n := len(found.chosen); n > 0 {
@@ -371,17 +386,21 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		if r.PerSecond > 0 {
 			every = time.Duration(float64(time.Second) / r.PerSecond)
 		}
+
 		args := append(r.scope(), uuids(found.chosen), micros(every), optionalTime(r.StartedAt), optionalTime(r.next), r.By.Actor, r.By.Reason, pgUUID(r.ID))
 		if err := q.QueryRow(ctx, s.sql(stepRedriveSQL), args...).Scan(&step.Redriven, &next); err != nil {
 			return err
 		}
+
 		missed = missed || step.Redriven < n
 	}
+
 	again := atEnd && missed
 	if again {
 		passed = uuid.Nil
 		missed = false
 	}
+
 	step.Ended = atEnd && !again
 	wait := again || (blocked && step.Redriven == 0)
 	_, err = q.Exec(ctx, s.sql(saveRedriveProgressSQL), pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, wait, next, step.Ended)
@@ -394,17 +413,21 @@ func (s *Store) nextMatches(ctx context.Context, q Querier, r *Redrive, limit in
 	for range maxScansPerStep {
 		sql, args := s.chosen(&r.Choice, r.StartedAt, found.last, limit)
 		last := found.last
+
 		found, err = r.readScan(q.QueryRow(ctx, sql, args...))
 		if err != nil {
 			return found, err
 		}
+
 		if found.n == 0 {
 			found.last = last
 		}
+
 		if len(found.chosen) > 0 || found.n < limit {
 			break
 		}
 	}
+
 	return found, nil
 }
 
@@ -513,5 +536,6 @@ func (s *Store) CatchUp(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUI
 			return err
 		})
 	})
+
 	return due, err
 }

@@ -55,6 +55,7 @@ func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Q
 	if budgets[changed].Daily == 0 {
 		what = "delete_budget"
 	}
+
 	encoded, err := json.Marshal(budgets)
 	if err == nil {
 		_, err = tx.Exec(ctx, s.sql(startBudgetsSQL))
@@ -65,6 +66,7 @@ func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Q
 	if err == nil {
 		_, err = tx.Exec(ctx, s.sql(operationSQL), what, nil, changed, by.Actor, by.Reason, budgets[changed].Daily)
 	}
+
 	return err
 }
 
@@ -112,6 +114,7 @@ func (s *Store) BudgetSources(ctx context.Context, pool *pgxpool.Pool, channel s
 			return row.Scan(&to.Tenant, &to.Category, &to.Channel, &to.Priority, &to.Jobs)
 		}
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(topSpenderSQL), []any{channel}, into(&spender))
 		each(b, s.sql(topWaitingSQL), []any{held}, into(&waiting))

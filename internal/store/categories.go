@@ -24,6 +24,7 @@ type Policy struct {
 	PolicyKey
 	Rules     string // JSON; see package category
 	UpdatedAt time.Time
+
 	// ExpireAfterSeconds has its own column, which SetPolicy fills from the rules.
 	ExpireAfterSeconds int64
 }
@@ -267,6 +268,7 @@ type Usage struct {
 	Key     uuid.UUID
 	Channel string
 	At      time.Time
+
 	// Token and Keep are only written.
 	Token uuid.UUID
 	Keep  time.Duration
@@ -311,6 +313,7 @@ func (s *Store) queueUsageRead(b *pgx.Batch, c *UsageCheck) {
 	if len(c.Readings) == 0 {
 		return
 	}
+
 	b.Queue(s.sql(usageSQL), usageReadingColumns.args(c.Readings)...).Query(func(rows pgx.Rows) (err error) {
 		c.Found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (u Usage, err error) {
 			var job, key pgtype.UUID
@@ -348,13 +351,16 @@ func (s *Store) queueUsageWrite(b *pgx.Batch, c *UsageCheck, deferrals []Deferra
 	if len(c.Readings) == 0 {
 		return
 	}
+
 	if len(c.Take) > 0 {
 		b.Queue(s.sql(takeUsageSQL), usageColumns.args(c.Take)...)
 	}
+
 	var deferred Claims // they have a slot if an earlier admission expired before they could start
 	for _, d := range deferrals {
 		deferred.Add(d.ID, d.Token)
 	}
+
 	s.queueUsageReturn(b, deferred)
 }
 

@@ -138,10 +138,12 @@ func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withRepor
 			known = append(known, c)
 			return err
 		})
+
 		if withReports {
 			s.queueReportRates(b, &known)
 		}
 	})
+
 	return known, err
 }
 
@@ -168,6 +170,7 @@ func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string
 			return err
 		})
 	})
+
 	slices.Sort(channels)
 	return slices.Compact(channels), err
 }
@@ -205,9 +208,11 @@ func (s *Store) SetPaused(ctx context.Context, q Querier, channel string, paused
 		sql = s.sql(pauseSQL)
 		what = "pause"
 	}
+
 	if _, err := q.Exec(ctx, sql, channel); err != nil {
 		return err
 	}
+
 	_, err := q.Exec(ctx, s.sql(operationSQL), what, nil, channel, by.Actor, by.Reason, 1)
 	return err
 }
@@ -249,6 +254,7 @@ func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want Star
 		sql = s.sql(reserveProviderStartsSQL)
 		args = append(args, want.Provider)
 	}
+
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var in int64

@@ -21,6 +21,7 @@ func (s *Store) Detect(ctx context.Context, q Querier) error {
 	if s.detected.Load() {
 		return nil
 	}
+
 	var citus bool
 	err := query(ctx, q, detectCitusSQL, nil, func(rows pgx.Rows) (err error) {
 		citus, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[bool])
@@ -29,9 +30,11 @@ func (s *Store) Detect(ctx context.Context, q Querier) error {
 	if err != nil {
 		return &unsentError{err}
 	}
+
 	if citus {
 		s.useCitus()
 	}
+
 	s.detected.Store(true)
 	return nil
 }
@@ -108,6 +111,7 @@ func routeNestedInserts(text string) string {
 	if m == nil {
 		return text
 	}
+
 	before, after, _ := strings.Cut(text, m[0])
 	name := m[1]
 	table := m[2]
@@ -116,15 +120,18 @@ func routeNestedInserts(text string) string {
 	overriding := m[5]
 	columns := strings.Fields(strings.ReplaceAll(given, ",", " "))
 	defaults := ""
+
 	for _, d := range computedDefaults[table] {
 		if !slices.Contains(columns, d.column) {
 			columns = append(columns, d.column)
 			defaults = defaults + ", " + d.call
 		}
 	}
+
 	end := queryEnd(after)
 	split := strings.NewReplacer("{name}", name, "{table}", table+alias, "{given}", given, "{overriding}", overriding,
 		"{columns}", strings.Join(columns, ", "), "{defaults}", defaults, "{query}", after[:end])
+
 	return before + split.Replace(splitInsertTemplate) + routeNestedInserts(after[end:])
 }
 
@@ -159,5 +166,6 @@ func queryEnd(text string) int {
 			depth--
 		}
 	}
+
 	return len(text)
 }

@@ -281,6 +281,7 @@ func (j *Claimed) decodeFacts(facts []int64) {
 	if len(facts) == 0 {
 		return
 	}
+
 	j.RedriveCount = int32(facts[factRedriveCount]) //nolint:gosec // it was an integer
 	j.Park = facts[factOnAmbiguous]&int64(ambiguousPark) != 0
 	j.Packed = facts[factOnAmbiguous]&int64(packedFlag) != 0
@@ -329,6 +330,7 @@ func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lane
 	if err != nil {
 		return nil, err
 	}
+
 	var jobs []Claimed
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		first(b)
@@ -355,6 +357,7 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 			ranges = append(ranges, r)
 		}
 	}
+
 	args := []any{
 		column(lanes, func(l *Lane) pgtype.Text { return text(l.Channel) }),
 		column(lanes, func(l *Lane) pgtype.Int4 { return int4(l.Limit) }),
@@ -366,6 +369,7 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 		pgUUID(by.Token), by.Worker, micros(by.Lease),
 		column(ranges, (*Range).lowSince),
 	}
+
 	if namesPartitions(lanes) {
 		args = append(args, column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue))
 	}
@@ -374,10 +378,12 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 
 func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	defer rows.Close()
+
 	limit := 0
 	for _, l := range lanes {
 		limit += l.Limit
 	}
+
 	var (
 		jobs                                  []Claimed
 		row                                   Claimed
@@ -386,6 +392,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		counts                                int64
 		facts                                 []int64
 	)
+
 	targets := []any{
 		(*[16]byte)(&row.ID), &tenant, &channel, &row.Recipient, &key, &row.Payload, &counts,
 		timeScanner{&row.NextAttemptAt},
@@ -394,19 +401,23 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		optionsScanner{&row.Options},
 		&row.Rules, &facts,
 	}
+
 	for rows.Next() {
 		if jobs == nil {
 			jobs = make([]Claimed, 0, limit)
 		}
+
 		row = Claimed{}
 		if err := rows.Scan(targets...); err != nil {
 			return nil, err
 		}
+
 		row.Tenant = tenant.String
 		row.TraceContext = trace.String
 		row.Subqueue = subqueue.String
 		row.IdempotencyKey = userKey.String
 		row.Channel, row.RecipientKey = coalesce(channel, lanes[0].Channel), coalesce(key, row.Recipient)
+
 		// counts packs three smallints.
 		row.Priority = int16(counts >> 32)
 		row.AttemptCount = int16(counts >> 16)
@@ -414,6 +425,7 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		row.decodeFacts(facts)
 		jobs = append(jobs, row)
 	}
+
 	return jobs, rows.Err()
 }
 
@@ -453,8 +465,10 @@ func (s *Store) queueClaimLocks(ctx context.Context, b *pgx.Batch, lanes []Lane,
 	for i, l := range lanes {
 		keys[i] = s.claimLockKey(l.Channel)
 	}
+
 	slices.Sort(keys)
 	b.Queue(statementTimeoutSQL, strconv.FormatInt(claimLockTimeout(ctx).Milliseconds(), 10))
+
 	b.Queue(s.sql(claimLocksSQL), keys).QueryRow(func(row pgx.Row) error {
 		var micros, locks int64
 		err := row.Scan(&locked.At, &micros, &locks, nil)
@@ -501,10 +515,12 @@ func (s *Store) Engine(ctx context.Context, pool *pgxpool.Pool) (name string, er
 	if err != nil {
 		return "", err
 	}
+
 	found := CTIDOn
 	if name != "" {
 		found = CTIDOff
 	}
+
 	s.ctidMode.CompareAndSwap(int32(CTIDAuto), int32(found))
 	return name, nil
 }
@@ -516,14 +532,17 @@ func (s *Store) claimText(ctx context.Context, pool *pgxpool.Pool, partitions bo
 			return "", err
 		}
 	}
+
 	byLocation := claimSQL
 	byID := claimByIDSQL
 	if partitions {
 		byLocation = claimPartitionsSQL
 		byID = claimPartitionsByIDSQL
 	}
+
 	if CTIDMode(s.ctidMode.Load()) == CTIDOff {
 		return s.sql(byID), nil
 	}
+
 	return s.sql(byLocation), nil
 }

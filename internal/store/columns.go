@@ -88,6 +88,7 @@ func (c columns[Item]) parts(first int) []string {
 	array := func(i int) string { return single(i) + "[]" }
 	unnested := func(i int) string { return "unnest(" + array(i) + ") as " + name(i) }
 	scalar := func(i int) string { return single(i) + " as " + name(i) }
+
 	return []string{
 		"{columns}", c.list(name), "{arrays}", c.list(array), "{unnested}", c.list(unnested), "{parameters}", c.list(single), "{scalars}", c.list(scalar),
 	}
@@ -171,6 +172,7 @@ func (m timeScanner) ScanTimestamptz(v pgtype.Timestamptz) error {
 	default:
 		*m.t = v.Time
 	}
+
 	return nil
 }
 

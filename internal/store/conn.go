@@ -45,21 +45,25 @@ func MonitorPool(cfg *pgxpool.Config) {
 	pool := &poolState{most: cfg.MaxConns, closes: cfg.BeforeClose}
 	connected := cfg.AfterConnect
 	noted := cfg.ConnConfig.OnNotice
+
 	if cfg.ShouldPing == nil {
 		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
 			return ctx.Value(checksOwnConn{}) == nil && p.IdleDuration > pingAfterIdle // pgx's default, for direct users of the pool
 		}
 		cfg.PingTimeout = cmp.Or(cfg.PingTimeout, pingTimeout)
 	}
+
 	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 		if connected != nil { // may be this same hook, if the configuration was copied
 			if err := connected(ctx, conn); err != nil {
 				return err
 			}
 		}
+
 		conn.PgConn().CustomData()[connStateKey] = &connState{of: pool, used: time.Now()}
 		return nil
 	}
+
 	cfg.ConnConfig.OnNotice = func(conn *pgconn.PgConn, n *pgconn.Notice) {
 		if n.Routine == "SyncRepWaitForLSN" {
 			conn.CustomData()[unconfirmedKey] = true
@@ -85,6 +89,7 @@ func onConn(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) err
 		return &unsentError{err}
 	}
 	defer releaseConn(ctx, conn)
+
 	began := time.Now()
 	delete(conn.Conn().PgConn().CustomData(), unconfirmedKey) // may be left over from another caller's commit
 	err = do(conn.Conn())
@@ -126,6 +131,7 @@ func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 		if responds(ctx, conn.Conn()) {
 			return conn, nil
 		}
+
 		releaseConn(ctx, conn)
 		if time.Since(began) > pingAfterIdle { // a timeout, rather than a reset or a cancellation
 			discardIdle(ctx, pool, began.Add(-pingAfterIdle))
@@ -138,8 +144,10 @@ func responds(ctx context.Context, conn *pgx.Conn) bool {
 	if l == nil || time.Since(l.used) < pingAfterIdle {
 		return true
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
+
 	return conn.Ping(ctx) == nil
 }
 
@@ -174,10 +182,12 @@ func discard(ctx context.Context, conn *pgxpool.Conn) bool {
 		pool.discarded.Add(-1)
 		return false
 	}
+
 	gone := conn.Hijack()
 	if pool.closes != nil {
 		pool.closes(gone)
 	}
+
 	go func() {
 		defer pool.discarded.Add(-1)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
@@ -194,12 +204,15 @@ func rollBack(ctx context.Context, conn *pgx.Conn, cause error) error {
 	if conn.IsClosed() {
 		return cause
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
+
 	if _, err := conn.Exec(ctx, rollbackSQL); err != nil {
 		_ = conn.Close(ctx)
 		return cause
 	}
+
 	switch Code(cause) {
 	case readOnlyCode:
 		return explainReadOnly(ctx, conn, cause)
@@ -250,11 +263,14 @@ func traitsOf(conn *pgx.Conn) connTraits {
 			since17: major(conn.PgConn().ParameterStatus("server_version")) >= 17,
 			since:   time.Now(),
 		}
+
 		if mode == pgx.QueryExecModeCacheStatement {
 			is.prepared = map[string]bool{}
 		}
+
 		data[traitsKey] = is
 	}
+
 	return is
 }
 
@@ -298,6 +314,7 @@ func explainReadOnly(ctx context.Context, conn *pgx.Conn, cause error) error {
 		_ = conn.Close(ctx)
 		return cause
 	}
+
 	age := time.Since(traitsOf(conn).since)
 	refused.stale = (refused.standby && age > staleStandby) || (lifted && age > staleReadOnly)
 	if refused.standby || refused.stale {
@@ -337,6 +354,7 @@ func unsupported(err error) bool {
 	if _, connecting := errors.AsType[*pgconn.ConnectError](err); connecting {
 		return false
 	}
+
 	switch Code(err) {
 	case featureCode, "42501", "42883", "55000": // no privilege, no such function, Aurora's wal_level
 		return true
@@ -349,6 +367,7 @@ func (p *WALProbe) Written(ctx context.Context, q Querier) (lsn pgtype.Int8, err
 	if time.Now().Before(p.writtenAt) {
 		return lsn, nil
 	}
+
 	err = q.QueryRow(ctx, writtenSQL).Scan(&lsn)
 	if unsupported(err) {
 		p.writtenAt = time.Now().Add(unsupportedFor)
@@ -360,6 +379,7 @@ func (p *WALProbe) Written(ctx context.Context, q Querier) (lsn pgtype.Int8, err
 type Replayed struct {
 	Standby bool
 	LSN     pgtype.Int8
+
 	// Since is the age of the last replayed commit, or 0 if unknown. It depends on both servers' clocks.
 	Since time.Duration
 }
@@ -371,14 +391,17 @@ func (p *WALProbe) Replayed(ctx context.Context, q Querier) (r Replayed, err err
 		if i < len(replayedSQL)-1 && time.Now().Before(p.replayedAt[i]) {
 			continue
 		}
+
 		err = q.QueryRow(ctx, sql).Scan(&r.LSN, &r.Standby, &since)
 		if Code(err) == "" {
 			break
 		}
+
 		if unsupported(err) {
 			p.replayedAt[i] = time.Now().Add(unsupportedFor)
 		}
 	}
+
 	r.Since = time.Duration(since.Int64) * time.Microsecond
 	return r, err
 }

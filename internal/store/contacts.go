@@ -52,6 +52,7 @@ func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string
 	if err == nil {
 		_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant, optionalTime(ReplayedAt(ctx)))
 	}
+
 	return err
 }
 
@@ -85,6 +86,7 @@ func (s *Store) KeepPastOptOuts(ctx context.Context, q Querier, tenant string, r
 	if len(addresses) == 0 {
 		return nil
 	}
+
 	slices.Sort(addresses)
 	return s.keepOptOuts(ctx, q, slices.Compact(addresses), &tenant, func(ref uuid.UUID, _ *Suppression) bool {
 		return slices.Contains(refs, ref.String())
@@ -139,6 +141,7 @@ func (s *Store) keepOptOuts(
 		Ref     uuid.UUID
 		Until   pgtype.Timestamptz
 	}
+
 	var owners []owner
 	err := Query(ctx, q, s.sql(addressOwnersSQL), []any{addresses, tenant, selects != nil}, func(rows pgx.Rows) error {
 		var o owner
@@ -154,6 +157,7 @@ func (s *Store) keepOptOuts(
 	if len(owners) == 0 {
 		return nil
 	}
+
 	entries, err := s.ReadSuppressions(ctx, q, addresses)
 	var refs, categories, channels, times []string
 	for _, o := range owners {
@@ -173,5 +177,6 @@ func (s *Store) keepOptOuts(
 	if refs == nil {
 		return nil
 	}
+
 	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, discardRows)
 }

@@ -89,6 +89,7 @@ func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant str
 			b.Queue(s.sql(contentsSQL), missing, tenant).Query(byHash(found))
 		}
 	})
+
 	for _, hash := range known {
 		if stored[hash] != len(found[hash]) {
 			delete(found, hash)
@@ -103,10 +104,12 @@ func (s *Store) unpack(ctx context.Context, q Querier, tenant string, manifest [
 	if err != nil {
 		return nil, err
 	}
+
 	found, err := s.Contents(ctx, q, tenant, m.Contents)
 	if err != nil {
 		return nil, err
 	}
+
 	return m.Unpack(found)
 }
 
@@ -149,16 +152,19 @@ func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, re
 	if err != nil {
 		return nil, err
 	}
+
 	inserted, err := s.Insert(ctx, tx, jobs, resultIndexes)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := s.addSensitive(ctx, tx, jobs, resultIndexes, inserted); err != nil {
 		return nil, err
 	}
 	if err := s.addFallbacks(ctx, tx, jobs, resultIndexes, inserted); err != nil {
 		return nil, err
 	}
+
 	for i, packed := range packedPayloads(jobs) {
 		if inserted[resultIndexes[i]].ID != uuid.Nil {
 			for hash := range packed.Own {
@@ -166,6 +172,7 @@ func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, re
 			}
 		}
 	}
+
 	if len(added) > 0 { // for example, a replay must not restore erased content
 		_, err = tx.Exec(ctx, s.sql(discardContentsSQL), uuids(slices.Collect(maps.Values(added))))
 	}
@@ -193,13 +200,16 @@ func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (add
 			needed[hash] = newContent{tenant: jobs[i].Tenant, hash: hash, data: packed.Own[hash]}
 		}
 	}
+
 	if len(needed) == 0 {
 		return added, nil
 	}
+
 	stored := map[string]bool{}
 	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{slices.Collect(maps.Keys(needed))}, byHash(stored)); err != nil {
 		return nil, err
 	}
+
 	var rows []newContent
 	added = map[string]uuid.UUID{}
 	for hash, c := range needed {
@@ -213,6 +223,7 @@ func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (add
 			added[hash] = c.id
 		}
 	}
+
 	if len(rows) > 0 {
 		_, err = tx.Exec(ctx, s.sql(insertContentsSQL), newContentColumns.args(rows)...)
 	}
@@ -255,6 +266,7 @@ func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, res
 			payloads = append(payloads, jobs[i].Payload)
 		}
 	}
+
 	if len(ids) > 0 {
 		_, err = tx.Exec(ctx, s.sql(addSensitiveSQL), uuids(ids), payloads)
 	}
@@ -275,16 +287,19 @@ func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Clai
 	if len(payload) == size && !content.HasReference(payload) {
 		return payload, nil
 	}
+
 	parsed, err := content.Parse(payload)
 	if err != nil {
 		return nil, content.ErrMissing
 	}
+
 	packed := content.Inline(parsed)
 	packed.Bytes = size
 	found := content.Set{}
 	if err := s.LoadContents(ctx, pool, job.Tenant, packed.Contents, found); err != nil {
 		return nil, err
 	}
+
 	return packed.Unpack(found)
 }
 
@@ -312,14 +327,17 @@ func (s *Store) deleteUnused(ctx context.Context, tx Querier, hashes []string, e
 	if _, err := tx.Exec(ctx, bitmapsSQL, "on"); err != nil {
 		return 0, err
 	}
+
 	ids, err := collect(ctx, tx, s.sql(lockUnusedSQL), []any{distinct(hashes), erasing}, pgx.RowTo[uuid.UUID])
 	if err != nil {
 		return 0, err
 	}
+
 	tag, err := tx.Exec(ctx, s.sql(deleteUnusedSQL), uuids(ids))
 	if err != nil {
 		return 0, err
 	}
+
 	_, err = tx.Exec(ctx, bitmapsSQL, "off")
 	return int(tag.RowsAffected()), err
 }
@@ -350,6 +368,7 @@ func (s *Store) PruneContents(ctx context.Context, pool *pgxpool.Pool, after uui
 				done.Read = limit
 				return nil
 			}
+
 			var hash string
 			var size int
 			err := row.Scan((*[16]byte)(&done.Last), &hash, &size)
@@ -365,6 +384,7 @@ func (s *Store) PruneContents(ctx context.Context, pool *pgxpool.Pool, after uui
 	if len(hashes) == 0 {
 		return done, nil
 	}
+
 	err = InTx(ctx, pool, func(tx Querier) (err error) {
 		done.Deleted, err = s.deleteUnused(ctx, tx, hashes, false)
 		return err

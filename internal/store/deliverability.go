@@ -146,6 +146,7 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 	if row.RawValues()[3] == nil {
 		clear(counts) // pgx skips nil destinations
 	}
+
 	err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...)
 	p.Last.ID = last.Bytes
 	p.More = last.Valid
@@ -167,6 +168,7 @@ func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f Count
 	if before == (DeliveryCursor{}) {
 		before = DeliveryCursor{afterAllTenants, f.Created.end()}
 	}
+
 	page := DeliveryPage{Counts: map[Source]DeliveryCounts{}, Last: before, More: true, lastMatch: before.ID}
 	for entries, began := searchBatch, time.Now(); page.More && len(page.Counts) < searchBatch; {
 		// The counts are materialized, so a statement that times out has added no row.
@@ -177,11 +179,13 @@ func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f Count
 		} else if err != nil {
 			return DeliveryPage{}, err
 		}
+
 		page.More = page.More && (f.acrossTenants() || !isOlder(page.Last.ID, f.Created.start()))
 		if time.Since(began) >= within {
 			break
 		}
 	}
+
 	if !f.acrossTenants() {
 		page.Last.Tenant = ""
 	}
@@ -320,6 +324,7 @@ type Reputation struct {
 	DeliveryCounts
 	Sampled          bool // the scope has more jobs than were read
 	RecentComplaints int  // all of the last day, whether their jobs were read or not
+
 	// InGroups counts the last day's hard bounces and complaints whose jobs have a group.
 	InGroups DeliveryCounts
 
@@ -329,9 +334,11 @@ type Reputation struct {
 func scanReputation(row pgx.CollectableRow) (r Reputation, err error) {
 	var first uuid.UUID
 	err = row.Scan(&r.Tenant, &r.Channel, &r.Group, &r.Category, &first, &r.lastJob, &r.RecentComplaints, &r.InGroups.HardBounced, &r.InGroups.Complained)
+
 	if r.Category != nil && *r.Category == "" {
 		r.Group = new("")
 	}
+
 	r.Created.Since = TimeOf(first).Add(-24 * time.Hour)
 	return r, err
 }
@@ -343,6 +350,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 	if tenant != nil {
 		sql = bouncingScopesOfTenantSQL
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sql), tenant, bounces, complaints, maxBounceRows, maxReputations).Query(func(rows pgx.Rows) (err error) {
 			all, err = pgx.CollectRows(rows, scanReputation)
@@ -355,6 +363,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 	if len(all) == 0 {
 		return nil, nil
 	}
+
 	entries := min(reputationReads/len(all), maxReputationReads) / 2
 	older := make([]DeliveryPage, len(all))
 	newer := make([]DeliveryPage, len(all))
@@ -371,6 +380,7 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range all {
 		r := &all[i]
 		source := Source{Tenant: *r.Tenant, Channel: *r.Channel}

@@ -69,9 +69,11 @@ func (s *Store) queueFanOut(b *pgx.Batch, sent []Sent, ended []Ended) {
 	for i := range sent {
 		ids = append(ids, sent[i].ID)
 	}
+
 	for i := range ended {
 		ids = append(ids, ended[i].ID)
 	}
+
 	b.Queue(unhashedSQL)
 	b.Queue(s.sql(fanOutRecordedSQL), uuids(ids))
 }
@@ -184,10 +186,12 @@ func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Clai
 	if len(events) == 0 {
 		return nil, nil
 	}
+
 	endpoints, err := s.endpointsOfDeliveries(ctx, pool, events)
 	if err != nil {
 		return nil, &partError{err}
 	}
+
 	for i := range events {
 		e := &events[i]
 		e.Delivery.Endpoint = endpoints[e.Delivery.endpointID]
@@ -206,6 +210,7 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 	err := row.Scan(&e.ID, &e.Delivery.EventID, &e.Delivery.endpointID, &job, &status, &attempts, &e.Topic, &e.Key, &e.Body,
 		timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At},
 		&e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.Reason)
+
 	e.Due.ID = e.ID
 	if err == nil && status != 0 {
 		e.Body = eventBody(e.Delivery.EventID, job.Bytes, status, attempts, e.CreatedAt)
@@ -218,6 +223,7 @@ func (s *Store) endpointsOfDeliveries(ctx context.Context, pool *pgxpool.Pool, e
 	for i := range events {
 		ids[i] = events[i].Delivery.endpointID
 	}
+
 	slices.Sort(ids)
 	byID := make(map[string]*TenantEndpoint)
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
@@ -291,6 +297,7 @@ func (s *Store) DeliveryLog(ctx context.Context, q Querier, f DeliveryFilter) ([
 		st = loggedDeliverySQL
 		args[5] = pgUUID(f.EventID)
 	}
+
 	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (d LoggedDelivery, err error) {
 		err = row.Scan(&d.ID, &d.EventID, &d.JobID, &d.Topic, &d.State, &d.Failures, &d.ParkedReason, &d.LastError,
 			timeScanner{&d.CreatedAt}, timeScanner{&d.NextAttemptAt}, timeScanner{&d.EndedAt})

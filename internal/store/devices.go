@@ -59,14 +59,17 @@ func (s *Store) withoutRevivedDevices(ctx context.Context, q Querier, entries []
 	if datedDeaths(entries, lastTime) == nil {
 		return entries, nil
 	}
+
 	secret, err := s.Secret(ctx, q)
 	if err != nil {
 		return nil, err
 	}
+
 	entries = slices.Clone(entries)
 	for i := range entries {
 		entries[i].identify(&secret)
 	}
+
 	revived, err := collect(ctx, q, s.sql(revivedDevicesSQL), deathColumns.args(datedDeaths(entries, lastTime)), pgx.RowTo[uuid.UUID])
 	return slices.DeleteFunc(entries, func(e Suppression) bool { return slices.Contains(revived, e.ID) }), err
 }
@@ -77,6 +80,7 @@ func (s *Store) hideLongDeadDevices(ctx context.Context, q Querier, added []Supp
 	if deaths == nil {
 		return nil
 	}
+
 	return Query(ctx, q, s.sql(hideDevicesSQL), deathColumns.args(deaths), func(rows pgx.Rows) error {
 		rows.Close()
 		return rows.Err()

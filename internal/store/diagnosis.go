@@ -33,6 +33,7 @@ type Situation struct {
 	Unanswered  int  // calls without a response; 0 unless they have caused a long wait
 	Resumable   bool // a success can end the current wait
 	LastUnknown bool // the last attempt timed out or was ambiguous, and OnAmbiguous allows retries
+
 	// Proven is true if a report has shown that an attempt sent the job. Otherwise InDoubt is true if one may have.
 	Proven, InDoubt bool
 
@@ -117,37 +118,45 @@ select e.id, e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, co
 func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (at Situation, ok bool, err error) {
 	sql := s.sql(situationSQL)
 	args := []any{pgUUID(id), AheadCap + 1}
+
 	if tenant != nil {
 		sql = s.sql(situationForTenantSQL)
 		at.ForTenant = true
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(at.Job.targets()...)
 		})
+
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedWith, &at.PausedBy.Actor, &at.PausedBy.Reason,
 				timeScanner{&at.SlotAt}, &at.Ahead, &at.Unanswered, &at.Resumable, &at.Subqueue)
 		})
+
 		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) { at.setExpiry(e) })
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.LastUnknown, &at.Proven, &at.InDoubt)
 		})
+
 		each(b, s.sql(lastOperationSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&at.What, &at.LastActionAt, &at.LastActionBy.Actor, &at.LastActionBy.Reason)
 		})
+
 		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			at.Event = &JobEvent{}
 			return row.Scan((*[16]byte)(&at.Event.ID), timeScanner{&at.Event.PublishedAt}, timeScanner{&at.Event.ParkedAt}, timeScanner{&at.Event.NextAttemptAt}, &at.Event.Failures,
 				&at.Event.Reason, &at.Event.Endpoint, &at.Event.LastError, &at.Event.DeferredFor)
 		})
+
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
 			at.Workers = append(at.Workers, w)
 			return err
 		})
 	})
+
 	return at, ok, err
 }
 
@@ -172,16 +181,19 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 		}
 		return new(Situation) // another tenant's job
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
 			workers = append(workers, w)
 			return err
 		})
+
 		each(b, s.sql(jobsSQL), []any{uuids(ids), tenant}, func(row pgx.CollectableRow) error {
 			all = append(all, Situation{Workers: workers, ForTenant: tenant != nil})
 			return row.Scan(all[len(all)-1].Job.targets()...)
 		})
+
 		each(b, s.sql(situationsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var now, pausedAt, slotAt time.Time
@@ -192,8 +204,10 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 			at.SlotAt = slotAt
 			return err
 		})
+
 		s.queueExpiries(b, ids, func(id uuid.UUID, e Expiry) { of(id).setExpiry(e) })
 	})
+
 	return all, err
 }
 
@@ -380,11 +394,13 @@ func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string,
 				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
 				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning,
 				&r.Refused, (*[16]byte)(&r.RetryingJob))
+
 			r.Repeated = len(failedUsers) - len(distinct(failedUsers))
 			all = append(all, r)
 			return err
 		})
 	})
+
 	return all, err
 }
 

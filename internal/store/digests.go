@@ -36,6 +36,7 @@ type DigestBucket struct {
 	RecipientKey string
 	Category     string
 	Key          string
+
 	// Item is one of the items. The others have the same Web Push endpoint or chat webhook, or none if it has none.
 	Item uuid.UUID
 }
@@ -107,10 +108,12 @@ func (s *Store) LockDigestRecipients(
 	slices.Sort(locks)
 	s.queueStripes(b, shareStripesSQL, locks)
 	b.Queue(s.sql(lockKeysSQL), locks)
+
 	b.Queue(s.sql(reservationsSQL), append(readingArgs(readings), uuids([]uuid.UUID{}))...).Query(func(rows pgx.Rows) (err error) {
 		now, reserved, err = collectReservations(rows)
 		return err
 	})
+
 	s.queueUsageRead(b, usage)
 	err = tx.SendBatch(ctx, b).Close()
 	return now, reserved, err
@@ -245,6 +248,7 @@ func (s *Store) MoveBuckets(ctx context.Context, pool *pgxpool.Pool, moves []Buc
 		to[i] = moves[i].Recipient
 		keys[i] = moves[i].RecipientKey
 	}
+
 	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		s.queueDigestLocks(b, buckets)
 		b.Queue(s.sql(moveItemsSQL), digestBucketColumns.args(buckets, to, keys)...)
@@ -348,6 +352,7 @@ type NewDigest struct {
 	Job   NewJob
 	Items []uuid.UUID // in ID order
 	Due   time.Time   // its place in the queue, in the past; zero: now
+
 	// Reserve and Use are its slots under the rate limits and the category limits. Either may be nil.
 	Reserve *Reservation
 	Use     *Usage
@@ -463,6 +468,7 @@ func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, re
 	var stored pgtype.FlatArray[pgtype.UUID]
 	err := tx.QueryRow(ctx, s.sql(insertWithIDsSQL), args...).Scan(nil, &stored, nil, nil, nil, nil)
 	out := make([]Inserted, len(jobs))
+
 	for i := range jobs {
 		if slices.Contains(stored, pgUUID(jobs[i].ID)) {
 			out[resultIndexes[i]].ID = jobs[i].ID
@@ -480,9 +486,11 @@ func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDi
 			through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}] = uuid.Nil
 		}
 	}
+
 	if len(through) == 0 {
 		return slices.Clone(digests), nil
 	}
+
 	keys := slices.SortedFunc(maps.Keys(through), func(a, b GroupKey) int { return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Name, b.Name)) })
 	err := queryDirectly(ctx, tx, s.sql(lockDigestGroupsSQL), groupArgs(keys), func(rows pgx.Rows) error {
 		var key GroupKey
@@ -493,6 +501,7 @@ func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDi
 		})
 		return err
 	})
+
 	return slices.DeleteFunc(slices.Clone(digests), func(d *NewDigest) bool {
 		last := through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
 		oldest := source(d)
@@ -509,6 +518,7 @@ func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDige
 	var due []time.Time
 	var reserve []Reservation
 	var use []Usage
+
 	for _, d := range digests {
 		if !d.Due.IsZero() {
 			moved = append(moved, d.ID)
@@ -518,12 +528,14 @@ func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDige
 			d.Reserve.JobID = d.ID
 			reserve = append(reserve, *d.Reserve)
 		}
+
 		if d.Use != nil {
 			d.Use.JobID = d.ID
 			d.Use.Token = d.ID
 			use = append(use, *d.Use)
 		}
 	}
+
 	if len(moved) > 0 {
 		_, err = tx.Exec(ctx, s.sql(placeDigestsSQL), uuids(moved), column(due, func(t *time.Time) pgtype.Timestamptz { return optionalTime(*t) }))
 	}

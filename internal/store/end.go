@@ -37,13 +37,18 @@ var outcomeColumns = []struct{ name, usual string }{
 type ending struct {
 	// rows holds the USING and WHERE clauses that select the queue rows q.
 	rows string
-	set  outcomeValues
+
+	set outcomeValues
+
 	// returning adds columns to the CTE gone, for the rest of the statement.
 	returning string
+
 	// freeSlot, if set, is the condition for deleting the job's rate limit reservation r.
 	freeSlot string
+
 	// eventIf, if set, is the condition for writing an outbox event. A cancelled job has none.
 	eventIf string
+
 	// skipExistingEvent keeps one job's leftover event from failing a statement that every worker would then repeat.
 	skipExistingEvent bool
 }
@@ -101,25 +106,31 @@ func (e ending) ctes() string {
 		if !overridden {
 			value = c.usual
 		}
+
 		if value == "" {
 			continue
 		}
+
 		if columnReference.MatchString(value) {
 			returned = append(returned, value+" as "+c.name)
 			value = c.name
 		}
+
 		names = append(names, c.name)
 		values = append(values, value)
 		selected[c.name] = value
 	}
+
 	if len(unknown) > 0 {
 		panic(fmt.Sprintf("store: outcomeColumns lacks %v", unknown))
 	}
 	if e.returning != "" {
 		returned = append(returned, e.returning)
 	}
+
 	template := endTemplate
 	onConflict := ""
+
 	if e.freeSlot != "" {
 		template += endSlotTemplate
 	}
@@ -129,6 +140,7 @@ func (e ending) ctes() string {
 	if e.skipExistingEvent {
 		onConflict = " on conflict do nothing"
 	}
+
 	return strings.NewReplacer(
 		"{rows}", e.rows, "{returned}", strings.Join(returned, ", "), "{columns}", strings.Join(names, ", "), "{values}", strings.Join(values, ", "),
 		"{free_slot}", e.freeSlot, "{event_if}", e.eventIf, "{status}", selected["status"], "{reason}", selected["reason"], "{on_conflict}", onConflict,

@@ -125,6 +125,7 @@ func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r Endpoi
 	if len(rows) == 0 {
 		return Endpoint{}, false, nil
 	}
+
 	return rows[0], true, nil
 }
 

@@ -121,10 +121,13 @@ func (s *Store) eraseEvents(ctx context.Context, q Querier, which eventErasure, 
 type Erasure struct {
 	Of     RecipientKey
 	Tenant *string
+
 	// ByAddress means that Of is an address, and selects the jobs to it that have another key.
 	ByAddress bool
+
 	// ByUser means that Of.Key is a user. It requires Tenant.
 	ByUser bool
+
 	// Before, if set, keeps the jobs that were created from then on.
 	Before time.Time
 
@@ -151,6 +154,7 @@ func (e *Erasure) note(key, recipient, recipientKey, user string) string {
 	if recipient != "" && !slices.Contains(e.keys[recipientKey], recipient) { // an erasure by 0.3.0 leaves only the user
 		e.keys[recipientKey] = append(e.keys[recipientKey], recipient)
 	}
+
 	for _, personal := range []string{recipient, user} {
 		if e.masks[personal] == nil {
 			e.masks[personal] = mask.Keys(personal)
@@ -168,10 +172,12 @@ func (e *Erasure) text(s *Store, sql, after string) string {
 	} else if e.ByUser {
 		w = jobsFor("$1", "$2")
 	}
+
 	filters := ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
 	if !e.Before.IsZero() {
 		filters += ` and (x.id < '` + FirstIDAt(e.Before).String() + `') is true`
 	}
+
 	return s.expand(sql, "{jobs}", w.table+" x where "+w.newer("x", after)+filters, "{order}", w.order("x"))
 }
 
@@ -193,6 +199,7 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if err != nil {
 		return 0, last, err
 	}
+
 	var maskedKeys []string
 	ids, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (id pgtype.UUID, err error) {
 		var key, recipient, recipientKey, user string
@@ -206,29 +213,36 @@ func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after 
 	if len(ids) == 0 {
 		return 0, last, nil
 	}
+
 	if _, err = q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
 		return 0, last, err
 	}
+
 	// A drop that arrived during a claim may still await its recheck, and is about to be deleted.
 	if _, err = q.Exec(ctx, s.sql(dropAttemptsSQL), ids); err != nil {
 		return 0, last, err
 	}
+
 	for _, erase := range []statement{eraseUsageSQL, eraseWaitlistsSQL, erasePrimariesSQL} {
 		if _, err = q.Exec(ctx, s.sql(erase), ids); err != nil {
 			return 0, last, err
 		}
 	}
+
 	if err = s.eraseSubscriptions(ctx, q, ids, e); err != nil {
 		return 0, last, err
 	}
+
 	hashes, err := s.contentsOf(ctx, q, ids)
 	if err != nil {
 		return 0, last, err
 	}
+
 	err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n)
 	if err == nil {
 		_, err = s.deleteUnused(ctx, q, hashes, true)
 	}
+
 	return n, ids[len(ids)-1].Bytes, err
 }
 
@@ -254,20 +268,25 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, addresses
 		if err != nil {
 			return 0, err
 		}
+
 		for _, id := range ids {
 			held[id] = true
 		}
+
 		erased, err := s.eraseEventsOf(ctx, q, &of[i])
 		if err != nil {
 			return 0, err
 		}
+
 		keys = append(keys, erased...)
 	}
+
 	for _, address := range addresses {
 		if err := s.eraseEvents(ctx, q, eraseEventsOfAddress, &Erasure{Of: address, Tenant: tenant}); err != nil {
 			return 0, err
 		}
 	}
+
 	_, err := q.Exec(ctx, s.sql(cancelErasedRedrivesSQL), keys, tenant)
 	return len(held), err
 }
@@ -288,6 +307,7 @@ func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) (keys 
 	default:
 		return []string{e.Of.Key}, s.eraseEvents(ctx, q, eraseEventsOfKey, e)
 	}
+
 	return s.unsharedKeys(ctx, q, e)
 }
 
@@ -303,6 +323,7 @@ func (s *Store) unsharedKeys(ctx context.Context, q Querier, e *Erasure) (keys [
 		if err != nil {
 			return nil, err
 		}
+
 		if len(others) == 0 {
 			keys = append(keys, key)
 		}
@@ -324,9 +345,11 @@ func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string
 			return err
 		}
 	}
+
 	if _, err := q.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
 		return err
 	}
+
 	_, err := q.Exec(ctx, s.sql(recordErasureSQL), spellings, tenant, by.Actor, by.Reason, erased)
 	return err
 }
@@ -351,6 +374,7 @@ type CopySearch struct {
 	Addresses []string
 	Tenant    *string
 	User      string // whose jobs are ignored, if any
+
 	// The search ends after MaxJobs, or with the page during which Within has passed.
 	MaxJobs int
 	Within  time.Duration
@@ -373,10 +397,12 @@ func inJSON(r rune) string {
 	if r < utf8.RuneSelf && !strings.ContainsRune("+&'=", r) {
 		return plain
 	}
+
 	var escape string
 	for _, unit := range utf16.AppendRune(nil, r) {
 		escape += fmt.Sprintf(`\\u%04x`, unit)
 	}
+
 	return "(?:" + plain + "|" + escape + ")"
 }
 
@@ -386,9 +412,11 @@ func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch
 	sql := findCopiesOfAll
 	pattern := c.pattern()
 	before := pgUUID(uuid.Max)
+
 	if hasName(c.Tenant) {
 		sql = findCopiesOfTenant
 	}
+
 	for left, began := c.MaxJobs, time.Now(); left > 0 && time.Since(began) < c.Within; left -= page {
 		var read int
 		var found []uuid.UUID
@@ -397,10 +425,12 @@ func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch
 				return row.Scan(&read, &before, &found)
 			})
 		})
+
 		jobs = append(jobs, found...)
 		if err != nil || read < page {
 			return jobs, err == nil, err
 		}
 	}
+
 	return jobs, false, nil
 }

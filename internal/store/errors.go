@@ -52,10 +52,12 @@ func mayHaveCommitted(err error) bool {
 	if pgconn.SafeToRetry(err) {
 		return false
 	}
+
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
 		return true
 	}
+
 	severity := cmp.Or(pg.SeverityUnlocalized, pg.Severity) // PgBouncer sends only the second
 	return severity == "FATAL" || severity == "PANIC" || strings.HasPrefix(Code(err), "08")
 }
@@ -132,6 +134,7 @@ func IsTransientState(code string) bool {
 	case "0A000", "25P03", "25P04", "28000", "28P01", "3D000", "40001", "40P01", "55P03": // stale plan, timeout, login rejected, conflict, lock
 		return true
 	}
+
 	switch code[:min(2, len(code))] {
 	case "08", "53", "57", "58": // connection, resources, operator intervention, system
 		return true
@@ -160,6 +163,7 @@ func Describe(err error) string {
 	var refused *readOnlyError
 	var notArchived *ArchiveError
 	var panicked *guard.PanicError
+
 	switch {
 	case errors.As(err, &notArchived) && (Code(notArchived.Err) != "" || errors.As(notArchived.Err, &unsent)):
 		return "not archived: " + Describe(notArchived.Err)
@@ -212,6 +216,7 @@ func IsMismatch(err error) bool {
 	if errors.As(err, &unread) || errors.Is(err, pgx.ErrNoRows) || errors.Is(err, pgx.ErrTooManyRows) {
 		return true
 	}
+
 	for ; err != nil; err = errors.Unwrap(err) {
 		text := err.Error()
 		for _, prefix := range []string{"failed to encode args[", "mismatched param and argument count", "number of field descriptions", "simple protocol queries must"} {

@@ -27,6 +27,7 @@ func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, tenant, to
 	given.Valid = id != uuid.Nil
 	random := uuid.New()
 	args := []any{given, topic, key, body, idTail(0, random[:6]), tenant}
+
 	err := query(ctx, q, s.sql(publishSQL), args, func(rows pgx.Rows) (err error) {
 		id, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[uuid.UUID])
 		return err
@@ -124,10 +125,12 @@ func (s *Store) PublishJobEvents(ctx context.Context, tx Querier, events []Detai
 	if err := s.fanOutEvents(ctx, tx, events); err != nil {
 		return err
 	}
+
 	events = slices.DeleteFunc(events, func(e DetailedEvent) bool { return !e.Outbox })
 	if len(events) == 0 {
 		return nil
 	}
+
 	_, err := tx.Exec(ctx, s.sql(publishDetailedSQL), hashedEventArgs(events)...)
 	return err
 }
@@ -238,6 +241,7 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	if detailed {
 		e.Body = e.appendTo(e.Body)
 	}
+
 	return e, err
 }
 
@@ -279,6 +283,7 @@ type EventReleased struct {
 	Token    uuid.UUID
 	Delay    time.Duration
 	Disabled EndpointKey // zero: none
+
 	// DeferredFor, if set, names the endpoint for which ResumeEvents can end the delay early.
 	DeferredFor string
 }
@@ -346,6 +351,7 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 	if err != nil {
 		return nil, err
 	}
+
 	return done, nil
 }
 

@@ -105,12 +105,14 @@ func (s *Store) FindStale(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 			var isStale bool
 			err := row.Scan((*[16]byte)(&next), &isStale)
 			read++
+
 			if isStale {
 				stale = append(stale, next)
 			}
 			return err
 		})
 	})
+
 	if read < limit {
 		next = uuid.Nil
 	}

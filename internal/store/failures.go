@@ -22,14 +22,18 @@ type FailureRow struct {
 	Channel string
 	Error   string // ErrorLength characters at most
 	EndedAt time.Time
+
 	// FallbackEndedAt is zero unless the job has a fallback that has finished.
 	FallbackEndedAt time.Time
+
 	// Ambiguous means that the job may have been delivered. Redrivable means that a redrive by Error would requeue it.
 	Ambiguous, Redrivable bool
+
 	// Covered means that the failure is not its request's outcome. If the job is Paired with a fallback or a primary, the
 	// state of that job can make it true too.
 	Covered, Paired bool
-	NotAllowed      bool // it has ReasonNotAllowed
+
+	NotAllowed bool // it has ReasonNotAllowed
 }
 
 const latestFailuresTemplate = `
@@ -68,8 +72,10 @@ func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *
 		if !TookTooLong(err) || limit == 1 || ctx.Err() != nil {
 			break
 		}
+
 		limit = max(1, limit/4)
 	}
+
 	slices.SortFunc(all, func(a, b FailureRow) int { return bytes.Compare(b.ID[:], a.ID[:]) })
 	return all[:min(limit, len(all))], err
 }

@@ -103,9 +103,11 @@ func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, res
 			fallbacks = append(fallbacks, fallbackRow{jobs[i].Fallback, id})
 		}
 	}
+
 	if len(fallbacks) == 0 {
 		return nil
 	}
+
 	return query(ctx, tx, s.sql(addFallbacksSQL), fallbackColumns.args(fallbacks), func(rows pgx.Rows) error {
 		var primary, fallback uuid.UUID
 		_, err := pgx.ForEachRow(rows, []any{&primary, &fallback}, func() error {
@@ -143,8 +145,10 @@ type Primary struct {
 
 	queued   bool
 	WaitsFor string
+
 	// Untried is true if it has had no call before the deadline, and no pause or open circuit stops its channel.
-	Untried  bool
+	Untried bool
+
 	Served   bool          // a registered worker has its channel
 	DueIn    time.Duration // negative if it is due
 	Lateness time.Duration // since the fallback's deadline; 0 once it has yielded
@@ -213,6 +217,7 @@ func (s *Store) DecideFallbacks(ctx context.Context, pool *pgxpool.Pool, claimed
 			if v.Primaries == nil || (primary.queued && !v.Primary.queued) || (primary.Untried && !v.Primary.Untried) {
 				v.Primary = primary
 			}
+
 			v.Primaries = append(v.Primaries, primary.Claimed)
 			verdicts[id] = v
 			return err

@@ -21,6 +21,7 @@ func collectWithForcedPlan[T any](ctx context.Context, q Querier, sql string, ar
 		out, err = pgx.CollectRows(rows, scan)
 		return err
 	}
+
 	if pool, ok := q.(*pgxpool.Pool); ok {
 		err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(take) })
 	} else {
@@ -119,10 +120,12 @@ func (s *Store) GroupSpellings(ctx context.Context, q Querier, g GroupKey) ([]st
 		}
 		cases = append(cases, string(all))
 	}
+
 	st := tenantGroupSpellingsSQL
 	if g.Tenant == AllTenants {
 		st = groupSpellingsSQL
 	}
+
 	return collectWithForcedPlan(ctx, q, s.sql(st), []any{g.Tenant, cases}, pgx.RowTo[string])
 }
 
@@ -165,6 +168,7 @@ func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, pref
 	if after.Name < prefix {
 		from = GroupKey{Name: prefix}
 	}
+
 	return collectWithForcedPlan(ctx, pool, s.sql(st), []any{tenant, from.Name, from.Tenant, prefix, limit}, func(row pgx.CollectableRow) (g ListedGroup, err error) {
 		err = row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
 		return g, err
@@ -209,14 +213,17 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	if err != nil {
 		return done, err
 	}
+
 	found, err := s.GroupTenants(ctx, tx, name, math.MaxInt32)
 	if err != nil {
 		return done, err
 	}
+
 	tenants := make([]string, len(found))
 	for i := range found {
 		tenants[i] = found[i].Name
 	}
+
 	var steps []statement
 	switch {
 	case action == CancelGroup:
@@ -224,11 +231,13 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	case len(ended) > 0:
 		steps = []statement{resumeTenantsSQL}
 	}
+
 	for _, step := range steps {
 		if _, err := collectWithForcedPlan(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
 			return done, err
 		}
 	}
+
 	_, err = tx.Exec(ctx, s.sql(allTenantsOperationSQL), string(action)+"_in_all_tenants", name, by.Actor, by.Reason, len(tenants))
 	var items int
 	if err == nil && action == CancelGroup {
@@ -240,6 +249,7 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	if steps == nil {
 		return done, nil
 	}
+
 	done, err = s.sweepTenants(ctx, tx, name, action, tenants)
 	done.Items = items
 	return done, err
@@ -255,6 +265,7 @@ func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, actio
 		if err := s.sweepFirst(ctx, tx, GroupKey{tenant, name}, action, sweepBatch/len(first), &part); err != nil {
 			return done, err
 		}
+
 		done = Swept{
 			Cancelled: done.Cancelled + part.Cancelled,
 			InFlight:  done.InFlight + part.InFlight,
@@ -262,5 +273,6 @@ func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, actio
 			More:      done.More || part.More,
 		}
 	}
+
 	return done, nil
 }

@@ -99,16 +99,19 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 	if g.Tenant == AllTenants {
 		return s.changeInAllTenants(ctx, q, g.Name, action, by)
 	}
+
 	steps := map[GroupAction][]statement{
 		PauseGroup:  {pauseGroupSQL},
 		ResumeGroup: {resumeGroupSQL},
 		CancelGroup: {lockGroupSQL, cancelGroupSQL},
 	}
+
 	for _, step := range steps[action] {
 		if _, err := q.Exec(ctx, s.sql(step), g.Tenant, g.Name); err != nil {
 			return done, err
 		}
 	}
+
 	_, err = q.Exec(ctx, s.sql(groupOperationSQL), string(action), g.Tenant, g.Name, by.Actor, by.Reason)
 	if err == nil && action == CancelGroup {
 		done.Items, err = s.DropScheduledItems(ctx, q, g, "")
@@ -176,11 +179,13 @@ func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupK
 			groups, err = pgx.CollectRows(rows, pgx.RowToStructByPos[GroupKey])
 			return err
 		})
+
 		b.Queue(s.sql(runningPurgesSQL)).Query(func(rows pgx.Rows) (err error) {
 			purges, err = pgx.CollectRows(rows, pgx.RowTo[string])
 			return err
 		})
 	})
+
 	return groups, purges, err
 }
 
@@ -293,12 +298,14 @@ func (s *Store) Stops(ctx context.Context, pool *pgxpool.Pool, groups []GroupKey
 			stops.groups[g] = state
 			return err
 		})
+
 		each(b, s.sql(cancelRequestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			id, err := pgx.RowTo[uuid.UUID](row)
 			stops.cancelled[id] = true
 			return err
 		})
 	})
+
 	return stops, err
 }
 
@@ -331,6 +338,7 @@ func registerGroupProgress(jobs string, allTenants bool) statement {
 		row = `g.sweep_after is not null`
 		member = `$1::text is not null`
 	}
+
 	return register(groupProgressTemplate, "{jobs}", jobs,
 		"{group}", `from @groups g where {row} and g.name = $2`,
 		"{members}", `from @notifications n where {member} and n.group_name = $2`, "{row}", row, "{member}", member,
@@ -384,19 +392,23 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 	for status := range p.ByStatus {
 		targets = append(targets, &p.ByStatus[status])
 	}
+
 	targets = append(targets, &p.Now, &p.Cancelling, &p.Left, timeScanner{&p.LastDue}, &p.Recent, timeScanner{&p.RecentSince},
 		&p.Digested)
 	scan := func(row pgx.Row) error {
 		p = GroupProgress{}
 		return row.Scan(targets...)
 	}
+
 	lookUp := func(st statement, limit int64) error {
 		return poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan) })
 	}
+
 	if g.Tenant == AllTenants { // no index has these jobs in ID order, which the scan of a dense group needs
 		err = lookUp(allTenantsProgressSQL, math.MaxInt64)
 		return p, err
 	}
+
 	err = lookUp(groupProgressSQL, denseFrom)
 	if err != nil {
 		return p, err
@@ -404,6 +416,7 @@ func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKe
 	if members < denseFrom {
 		return p, nil
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(mergedSQL)
 		b.Queue(s.sql(denseGroupProgressSQL), g.Tenant, g.Name).QueryRow(scan)

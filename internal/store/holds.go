@@ -40,6 +40,7 @@ type Hold struct {
 	Cause      string
 	Job        uuid.UUID // its last error explains the hold
 	Cooldowns  int
+
 	// An untried or HIGH job may probe after ProbeIn, and any other job after RetryIn.
 	ProbeIn, RetryIn, ExpiresIn time.Duration
 }
@@ -50,8 +51,10 @@ type HoldChanges struct {
 	Opened   []Hold // inserted or extended
 	Renewed  []Hold // extended, unless another worker has closed them
 	Closed   []Hold
+
 	// Probing requests the next probe of each, and postpones its times for the other workers.
 	Probing []Hold
+
 	// SucceededAgo, if not zero, is the age of a success, which shows that older holds are not wide.
 	SucceededAgo time.Duration
 }
@@ -154,15 +157,18 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 				b.Queue(s.sql(st), holdColumns.args(holds, channel, c.Provider)...)
 			}
 		}
+
 		b.Queue(lockTimeoutSQL, "500")
 		b.Queue(s.sql(lockKeysSQL), []int64{s.claimLockKey(channel + "\x00holds")})
 		b.Queue(s.sql(expireHoldsSQL), channel)
 		write(closeHoldsSQL, c.Closed)
 		write(openHoldsSQL, c.Opened)
 		write(renewHoldsSQL, c.Renewed)
+
 		if c.SucceededAgo > 0 {
 			b.Queue(s.sql(narrowHoldsSQL), channel, c.Provider, micros(c.SucceededAgo))
 		}
+
 		if len(c.Probing) > 0 {
 			each(b, s.sql(takeProbesSQL), holdColumns.args(c.Probing, channel, c.Provider), func(row pgx.CollectableRow) error {
 				var g ProbeGrant
@@ -171,6 +177,7 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 				return err
 			})
 		}
+
 		b.Queue(s.sql(summarizeHoldsSQL), channel)
 		each(b, s.sql(openCircuitsSQL), []any{channel, c.Provider}, func(row pgx.CollectableRow) error {
 			h := Hold{Open: true}
@@ -181,6 +188,7 @@ func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel strin
 			return err
 		})
 	})
+
 	return open, grants, err
 }
 

@@ -65,6 +65,7 @@ func SplitScope(suffixed string) (scope string, h Hooks) {
 	if found {
 		h |= HookPrepare
 	}
+
 	scope, found = strings.CutSuffix(scope, resolveSuffix)
 	if found {
 		h |= HookResolve
@@ -196,6 +197,7 @@ func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []
 		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Subqueue) }),
 		micros(longestHookWait), hookWaitSample,
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(hookWaitsSQL), args, func(row pgx.CollectableRow) error {
 			w, err := pgx.RowToStructByPos[HookWait](row)

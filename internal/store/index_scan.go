@@ -17,6 +17,7 @@ type indexScan struct {
 	columns []string
 	values  []string
 	only    []string
+
 	// shared reports whether the scan includes other tenants' entries.
 	shared bool
 }
@@ -42,12 +43,15 @@ func (w indexScan) bounds(x, beyond, id, within string) string {
 		}
 		all = append(all, "("+x+"."+column+", "+x+".id) "+beyond+" ("+w.values[i]+", "+id+")", x+"."+column+" "+within+" "+w.values[i])
 	}
+
 	if last < 0 {
 		all = append(all, x+".id "+beyond+" "+id)
 	}
+
 	for _, condition := range w.only {
 		all = append(all, x+"."+condition)
 	}
+
 	return strings.Join(all, " and ")
 }
 
@@ -131,6 +135,7 @@ func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
 		only:    []string{"recipient_key <> ''"},
 		shared:  tenant != nil,
 	}
+
 	if hasName(tenant) {
 		w.columns = []string{"tenant", "recipient_key"}
 		w.values = []string{tenantParameter, keyParameter}
@@ -158,6 +163,7 @@ func endedAs(tenant *string, tenantParameter, statusParameter string) indexScan 
 		values:  []string{statusParameter},
 		only:    []string{"status <> {sent}"},
 	}
+
 	if tenant != nil {
 		w.columns = []string{"tenant", "status"}
 		w.values = []string{tenantParameter, statusParameter}
@@ -178,9 +184,11 @@ func search(
 		var last pgtype.UUID
 		var more []pgtype.UUID
 		sql, args := batch(after, entries)
+
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n, &last, &more) })
 		})
+
 		switch {
 		case TookTooLong(err) && entries > 1 && ctx.Err() == nil:
 			entries = max(1, entries/10)
@@ -188,14 +196,18 @@ func search(
 		case err != nil:
 			return nil, err
 		}
+
 		for _, id := range more {
 			found = append(found, id.Bytes)
 		}
+
 		if n < entries {
 			break
 		}
+
 		after = last.Bytes
 	}
+
 	return found[:min(limit, len(found))], nil
 }
 
@@ -218,6 +230,7 @@ func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, ba
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n, &last) })
 		})
+
 		switch {
 		case TookTooLong(err) && limit > 1:
 			limit = max(1, limit/10)
@@ -225,11 +238,14 @@ func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, ba
 		case err != nil:
 			return total + 1
 		}
+
 		total += n
 		if n < limit {
 			return total
 		}
+
 		after = last.Bytes
 	}
+
 	return total
 }

@@ -43,9 +43,11 @@ var insertOneSQL = func() map[insertKind]statement {
 		c := newJobColumns
 		limits := ""
 		parts := []string{"{materialized}", "not materialized", "{subqueue}", "$5::text", "{its subqueue}", "''", "{options}", "", "{window}", ""}
+
 		if kind.tenant {
 			limits = ` and ($4::boolean or ` + withinLimitsSQL + `)`
 		}
+
 		if kind.hasOptions {
 			c, parts = jobWithOptionsColumns, []string{
 				"{materialized}", "materialized", // the group is counted before the insert
@@ -53,10 +55,12 @@ var insertOneSQL = func() map[insertKind]statement {
 				"{its subqueue}", `(select subqueue || ` + hookSuffixesSQL + ` from i n)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
 			}
 		}
+
 		all[kind] = register(insertOneTemplate, slices.Concat(parts, c.parts(6), []string{
 			"{limits}", limits, "{wanted}", "coalesce(l.backlog_reserve, 0) + 2", "{fault}", faultOf, "{checked}", "$4::boolean",
 		})...)
 	}
+
 	return all
 }()
 
@@ -71,6 +75,7 @@ func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index i
 	in := &out[index]
 	subqueue := ""
 	sql, args := s.insertOneStatement(jobs, index)
+
 	return out, query(ctx, q, sql, args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&in.ID), &in.CreatedAt, &subqueue, &in.Transaction}, func() error {
 			in.setTimes(&jobs[0])
@@ -87,6 +92,7 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 	if j.HasOptions() {
 		c = jobWithOptionsColumns
 	}
+
 	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.HasOptions()}]),
 		c.scalarArgs(j, newIDTail(index), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
 }
@@ -122,6 +128,7 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 			return out, err
 		}
 	}
+
 	var in Inserted
 	var subqueue string
 	var iso bool
@@ -131,6 +138,7 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 		before = beforeValuesSQL
 		args = []any{known}
 	}
+
 	err := query(ctx, q, s.sql(before), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &iso, &in.Transaction}, func() error { return nil })
 		return err
@@ -138,6 +146,7 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	if err == nil && !iso { // Citus sends parameters as text, and the node would misread our times
 		return s.insertBatch(ctx, q, []NewJob{*j}, []int{index})
 	}
+
 	limits := SchedulingLimits{Now: in.CreatedAt, Horizon: 8760 * time.Hour} // as in faultOf
 	if j.LimitsChecked {
 		limits.Horizon = math.MaxInt64
@@ -148,6 +157,7 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	if limits.Fault(j) != 0 {
 		return out, nil
 	}
+
 	in.setTimes(j)
 	in.ID = FirstIDAt(in.CreatedAt)
 	_, _ = hex.Decode(in.ID[8:], []byte(newIDTail(index))) // it is valid
@@ -157,20 +167,25 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 		sql = jobWithOptionsValuesSQL
 		c = jobWithOptionsColumns
 	}
+
 	stored, err := collect(ctx, q, s.sql(sql), c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt), pgx.RowTo[int])
 	inserted := len(stored) > 0
 	interrupted := err != nil && ctx.Err() != nil && Code(err) == ""
+
 	// A cancellation between the two inserts would leave half a job in a transaction that can still commit.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
+
 	if interrupted { // database/sql also reports a cancellation that came after the statement
 		if found, failed := s.ReadBack(ctx, q, []NewJob{*j}); failed == nil && found[0].ID == in.ID {
 			inserted = true
 		}
 	}
+
 	if !inserted {
 		return out, err
 	}
+
 	_, err = collect(ctx, q, s.sql(queueValuesSQL),
 		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().AppendTo(subqueue)), pgx.RowTo[int])
 	s.largeGroups.note(j, subqueue)
@@ -209,11 +224,14 @@ func (g *largeGroups) note(j *NewJob, subqueue string) {
 	if subqueue == "" {
 		return
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	if g.subqueues == nil || len(g.subqueues) >= maxLargeGroups {
 		g.subqueues = make(map[GroupKey]string)
 	}
+
 	g.subqueues[GroupKey{j.Tenant, j.Group}] = subqueue
 }
 
@@ -236,5 +254,6 @@ func (s *Store) EndedTransactions(ctx context.Context, pool *pgxpool.Pool, ids [
 		})
 		return err
 	})
+
 	return ended, anyCommitted, err
 }

@@ -229,6 +229,7 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 			ok = true
 			return row.Scan(job.targets()...)
 		})
+
 		each(b, s.sql(jobOperationsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
 			var o Operation
 			err := row.Scan(timeScanner{&o.At}, &o.What, &o.By.Actor, &o.By.Reason)
@@ -242,6 +243,7 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 	if !ok {
 		return nil, false, nil
 	}
+
 	isLastRedrive := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
 	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, isLastRedrive) {
 		by, _, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
@@ -250,16 +252,19 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 		}
 		done = append(done, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
 	}
+
 	cancelled := slices.ContainsFunc(done, func(o Operation) bool { return o.What == "cancel" })
 	if job.Status == StatusCancelled && job.Reason != "erased" && !cancelled && len(done) < historyCap {
 		by, found, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
 		if err != nil {
 			return nil, false, err
 		}
+
 		if found { // workers and replacements also cancel jobs
 			done = append(done, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
 		}
 	}
+
 	slices.Reverse(done)
 	slices.SortStableFunc(done, func(a, b Operation) int { return a.At.Compare(b.At) })
 	return done[max(0, len(done)-historyCap):], true, nil
@@ -277,9 +282,11 @@ func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what stri
 			return err
 		})
 	})
+
 	if len(found) == 1 {
 		by = found[0]
 	}
+
 	return by, len(found) > 0, err
 }
 
@@ -316,6 +323,7 @@ func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 			ok = true
 			return nil
 		})
+
 		each(b, s.sql(jobEventsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
 			var e PastEvent
 			err := row.Scan((*[16]byte)(&e.ID), &e.Status, &e.RedriveCount, timeScanner{&e.CreatedAt}, &e.LastError,
@@ -324,6 +332,7 @@ func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 			return err
 		})
 	})
+
 	if !ok {
 		events = nil
 	}

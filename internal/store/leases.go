@@ -31,6 +31,7 @@ func (c *Claims) Add(id, token uuid.UUID) {
 // Renewed holds the claims whose leases were extended.
 type Renewed struct {
 	Claims
+
 	// ExpiresAfter is how long each job has until it expires: 0 if it never does, and negative if it has expired.
 	ExpiresAfter []time.Duration
 }
@@ -44,6 +45,7 @@ func (c *Claims) args() []any {
 	for i := range all {
 		all[i] = Claim{ID: c.IDs[i], Token: c.Tokens[i]}
 	}
+
 	slices.SortFunc(all, func(a, b Claim) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	return []any{
 		column(all, func(c *Claim) pgtype.UUID { return pgUUID(c.ID) }),
@@ -130,6 +132,7 @@ func renewing(ctx context.Context, pool *pgxpool.Pool, sql string, args []any) (
 			return err
 		})
 	})
+
 	return done, err
 }
 
@@ -244,12 +247,14 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(recoverSQL), limit, events).Query(func(rows pgx.Rows) error {
 			defer rows.Close()
+
 			for rows.Next() {
 				var d DeadLetter
 				var status int16
 				if err := rows.Scan(&d.ID, &status, &d.Attempt, &d.Reason); err != nil {
 					return err
 				}
+
 				switch status {
 				case StatusPending:
 					r.Requeued = append(r.Requeued, d.ID)
@@ -259,12 +264,14 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 					r.DeadLettered = append(r.DeadLettered, d)
 				}
 			}
+
 			return rows.Err()
 		})
 	})
 	if err != nil {
 		return Recovered{}, err
 	}
+
 	return r, nil
 }
 
@@ -311,6 +318,7 @@ select array(select id from gone where status = {failed}),
 // Expired describes the jobs that Expire has failed.
 type Expired struct {
 	IDs []uuid.UUID
+
 	// Isolated counts those that expired in quiet hours, and the fallbacks that expired before their turn.
 	Isolated int
 }

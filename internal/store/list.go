@@ -34,8 +34,10 @@ type Filter struct {
 	NoCategory    bool
 	Priority      int16
 	DeliveryState string
+
 	// ScheduledUntil is exclusive.
 	ScheduledUntil time.Time
+
 	// Found holds jobs of the tenant that a search has already read. If it is not empty, only these jobs and the jobs of
 	// RecipientKeys, Addresses and FoundUsers can match.
 	Found      []Job
@@ -80,6 +82,7 @@ func (f Filter) parts() (parts []Filter) {
 				parts = append(parts, part)
 			}
 		}
+
 		for i, key := range slices.Concat(f.RecipientKeys, f.Addresses) {
 			part := f
 			part.RecipientKey = &key.Key
@@ -91,6 +94,7 @@ func (f Filter) parts() (parts []Filter) {
 				parts = append(parts, part)
 			}
 		}
+
 		return parts
 	case f.Status != nil:
 	case f.ProviderID != "":
@@ -102,6 +106,7 @@ func (f Filter) parts() (parts []Filter) {
 		}
 		return parts
 	}
+
 	return []Filter{f}
 }
 
@@ -136,9 +141,11 @@ func (e ErrorFilter) like() string {
 	if e == (ErrorFilter{}) {
 		return ""
 	}
+
 	words := strings.FieldsFunc(cmp.Or(e.Kind, e.Contains), func(r rune) bool {
 		return r > unicode.MaxASCII || (!unicode.IsLetter(r) && !unicode.IsDigit(r))
 	})
+
 	return "%" + strings.Join(words, "%") + "%"
 }
 
@@ -267,6 +274,7 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 			shared: f.Tenant != nil,
 		}, true
 	}
+
 	return w, exact && !w.shared && f.Channel == nil && f.Error == ErrorFilter{} && f.ProviderID == "" && !f.byJobRow()
 }
 
@@ -281,6 +289,7 @@ func (f Filter) candidate(w indexScan) string {
 			all = append(all, condition)
 		}
 	}
+
 	add(w.shared, "x.tenant = $4::text")
 	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
 	add(f.Category != "" && w.table == "@notifications", "x.category = $11::text")
@@ -308,10 +317,12 @@ func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 	if end := f.Created.end(); isOlder(end, before) {
 		before = end
 	}
+
 	found := slices.DeleteFunc(slices.Clone(f.Found), func(j Job) bool { return !isOlder(j.ID, before) || !f.matches(&j) })
 	all := Page{}.merge(Page{Jobs: found}, limit)
 	parts := f.parts()
 	deadline := time.Now().Add(within)
+
 	for i, part := range parts {
 		page, err := s.scan(ctx, pool, part, before, limit, time.Until(deadline)/time.Duration(min(2, len(parts)-i)))
 		if err != nil {
@@ -330,15 +341,18 @@ func (s *Store) scan(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 		if err != nil {
 			return Page{}, err
 		}
+
 		page.Jobs = append(page.Jobs, slices.DeleteFunc(next.Jobs, func(j Job) bool { return !f.matches(&j) })...)
 		page.Last, page.More = next.Last, next.More && !isOlder(next.Last, f.Created.start())
 		if time.Since(began) >= within || (f.ProviderID != "" && len(page.Jobs) > 0) { // provider IDs rarely repeat
 			break
 		}
 	}
+
 	if w, _ := f.indexScan(); w.shared && page.More {
 		page.Last = page.coarseCursor(before)
 	}
+
 	return page.cut(limit), nil
 }
 
@@ -349,11 +363,13 @@ func (p Page) merge(other Page, limit int) Page {
 	if other.More && (!p.More || newestFirst(other.Last, p.Last) < 0) {
 		all.Last = other.Last
 	}
+
 	slices.SortFunc(all.Jobs, func(a, b Job) int { return newestFirst(a.ID, b.ID) })
 	all.Jobs = slices.CompactFunc(all.Jobs, func(a, b Job) bool { return a.ID == b.ID })
 	if all.More {
 		all.Jobs = slices.DeleteFunc(all.Jobs, func(j Job) bool { return newestFirst(all.Last, j.ID) < 0 })
 	}
+
 	return all.cut(limit)
 }
 
@@ -381,6 +397,7 @@ func (f Filter) readCap(w indexScan, exact bool) int {
 	case f.needsLookups(w):
 		return readCapLookup
 	}
+
 	return readCap
 }
 
@@ -399,11 +416,13 @@ func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, befor
 		if !TookTooLong(err) || read == 1 || ctx.Err() != nil {
 			break
 		}
+
 		read = max(1, read/4)
 	}
 	if err != nil {
 		return Page{}, err
 	}
+
 	if len(page.Jobs) > limit {
 		page.Last = page.Jobs[limit].ID
 		page.More = true
@@ -417,11 +436,13 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 	if len(p.Jobs) > 0 {
 		before = p.Jobs[len(p.Jobs)-1].ID
 	}
+
 	for _, kept := range []int{4, 5, 6, 10} { // precision: a minute, a quarter second, a millisecond, a batch position
 		cursor := p.Last
 		for i := kept; i < len(cursor); i++ {
 			cursor[i] = 0xff
 		}
+
 		if bytes.Compare(cursor[:], before[:]) < 0 {
 			return cursor
 		}
@@ -441,6 +462,7 @@ func (s *Store) list(f Filter, w indexScan, before uuid.UUID, read, limit int) (
 // collectPage reads the rows of listSQL.
 func collectPage(rows pgx.Rows) (page Page, err error) {
 	defer rows.Close()
+
 	var last pgtype.UUID // NULL if there are fewer entries, or if the page is full
 	for rows.Next() {
 		var j Job
@@ -449,13 +471,16 @@ func collectPage(rows pgx.Rows) (page Page, err error) {
 		if nothing {
 			clear(job) // pgx skips nil destinations
 		}
+
 		if err := rows.Scan(append([]any{&last}, job...)...); err != nil {
 			return Page{}, err
 		}
+
 		if !nothing {
 			page.Jobs = append(page.Jobs, j)
 		}
 	}
+
 	page.Last = last.Bytes
 	page.More = last.Valid
 	return page, rows.Err()
@@ -467,6 +492,7 @@ func (s *Store) listText(w indexScan, candidate string) string {
 	if w.table == addressedJobsSQL {
 		recipient = addressSQL
 	}
+
 	return s.expand(listSQL, "{recipient}", recipient, "{walk}", from,
 		"{candidate}", candidate, "{entry}", strings.Join(w.entry("x"), ", "), "{order}", w.newestFirst("page"))
 }

@@ -59,10 +59,12 @@ func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (m
 	if err := q.QueryRow(ctx, maySelectSQL, schema.Quote(s.schema)+".api_keys").Scan(&seesKeys); err != nil {
 		return nil, err
 	}
+
 	sql := s.sql(tenantDataWithoutKeysSQL)
 	if seesKeys {
 		sql = s.sql(tenantDataSQL)
 	}
+
 	found := make(map[string]TenantData, len(tenants))
 	read := func(rows pgx.Rows) error {
 		var name string
@@ -73,9 +75,11 @@ func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (m
 		})
 		return err
 	}
+
 	if pool, own := q.(*pgxpool.Pool); own {
 		return found, poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, tenants).Query(read) })
 	}
+
 	return found, queryWithForcedPlan(ctx, q, sql, []any{tenants}, read)
 }
 

@@ -121,10 +121,12 @@ func (s *Store) dropItems(ctx context.Context, tx Querier, st statement, f ItemF
 		keys    []string
 		dueFrom time.Time
 	}
+
 	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (d dropped, err error) {
 		err = row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
 		return d, err
 	})
+
 	for _, d := range byTenant {
 		total += d.items
 		if err == nil {

@@ -35,26 +35,37 @@ type NewJob struct {
 	SendAt       time.Time // zero: now plus Delay
 	Delay        time.Duration
 	ExpiresAt    time.Time
+
 	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
 	AttemptsLeftOut, ParkLeftOut bool
+
 	// Packed, if set, is stored in place of Payload; see InsertInSteps.
 	Packed *content.Packed
+
 	// Validate is set if the payload has references. The caller must run it on the expanded payload before the insert.
 	Validate func(payload []byte) error
+
 	// Verdict is set with Validate. It returns its result without the payload, if that is known from a similar job.
 	Verdict func() (known bool, err error)
+
 	// GivenRecipient, if set, is Recipient before conversion for the provider. It is fingerprinted instead, so that a
 	// replay does not depend on the client's configuration.
 	GivenRecipient string
+
 	// Replace is only fingerprinted; see ReplaceGroup.
-	Replace  bool
+	Replace bool
+
 	Fallback *NewFallback
+
 	// LimitsChecked means that the caller has checked the times and SchedulingLimits. It must be the same for a whole batch.
 	LimitsChecked bool
+
 	// NeedsLimitsChecked keeps the insert from checking them itself, because the caller locks a backlog that is nearly full.
 	NeedsLimitsChecked bool
+
 	// OverCap means that the job must not be inserted; see MarkOverCap.
 	OverCap bool
+
 	// ID is set only for digests, and then for the whole batch.
 	ID uuid.UUID
 }
@@ -167,10 +178,12 @@ func registerInsert(c columns[NewJob], handedOff, committing string, parts ...st
 		window = digestWindowSQL
 		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '') || ` + hookSuffixesSQL
 	}
+
 	rules := `null::integer`
 	if handedOff == dueNow {
 		rules = rulesSQL
 	}
+
 	others := c[len(uniformJobColumns):]
 	values := uniformJobValues + ", " + others.list(func(i int) string { return others[i].name })
 	return register(insertTemplate, append(slices.Concat(parts, c.parts(9)), "{id}", "(c.prefix || i.tail)::uuid", "{created_at}", "statement_timestamp()",
@@ -195,6 +208,7 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 	if len(jobs) == 1 && s.citusTexts.Load() != nil {
 		return s.insertValues(ctx, q, &jobs[0], resultIndexes[0])
 	}
+
 	return s.insertBatch(ctx, q, jobs, resultIndexes)
 }
 
@@ -206,6 +220,7 @@ func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resul
 		sql = s.sql(insertWithOptionsSQL)
 		run = queryWithForcedPlan
 	}
+
 	err := run(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, resultIndexes)
 		return err
@@ -219,11 +234,13 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 	if err := s.Detect(ctx, pool); err != nil {
 		return nil, err
 	}
+
 	var out []Inserted
 	err := pipeline(ctx, pool, beginSQL, prelude{}, func(b *pgx.Batch) {
 		if lockWait > 0 {
 			b.Queue(lockTimeoutSQL, strconv.FormatInt(lockWait.Milliseconds(), 10))
 		}
+
 		sql := s.sql(insertCommittedSQL)
 		if AnyHasOptions(jobs) {
 			b.Queue(forcePlansSQL)
@@ -231,11 +248,13 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 		} else if len(handoff.Channels) > 0 {
 			sql = s.sql(insertHandedOffSQL)
 		}
+
 		b.Queue(sql, insertArgs(jobs, resultIndexes, handoff)...).Query(func(rows pgx.Rows) (err error) {
 			out, err = collectInserted(rows, jobs, resultIndexes)
 			return err
 		})
 	})
+
 	return out, err
 }
 
@@ -272,6 +291,7 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	if AnyHasOptions(jobs) {
 		c = jobWithOptionsColumns
 	}
+
 	return c.args(jobs,
 		append([]string{}, handoff.Channels...), token, handoff.Worker, micros(handoff.Lease),
 		idTails(resultIndexes),
@@ -285,6 +305,7 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 func idTails(resultIndexes []int) any {
 	random := make([]byte, 6*len(resultIndexes))
 	_, _ = rand.Read(random) // never fails
+
 	return column(resultIndexes, func(index *int) pgtype.Text {
 		tail := idTail(*index, random[:6])
 		random = random[6:]
@@ -320,6 +341,7 @@ func (j *NewJob) policy() int16 {
 	if j.HasOptions() {
 		policy |= optionsFlag
 	}
+
 	if j.Guarded() && j.Packed != nil {
 		policy |= guardedFlag
 	} else if j.Guarded() {
@@ -347,15 +369,18 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inser
 	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, &rules, nil, &transaction}, func() error { return nil }); err != nil {
 		return nil, err
 	}
+
 	out := make([]Inserted, slices.Max(resultIndexes)+1)
 	for _, id := range stored {
 		out[resultIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created, Transaction: transaction}
 	}
+
 	for _, id := range handedOff {
 		r := &out[resultIndex(id.Bytes)]
 		r.HandedOff = true
 		r.Rules = rules
 	}
+
 	for i, index := range resultIndexes {
 		if r := &out[index]; r.ID != uuid.Nil {
 			r.setTimes(&jobs[i])
@@ -426,6 +451,7 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 		var recipient pgtype.Text
 		var maxAttempts pgtype.Int2
 		var park pgtype.Bool
+
 		_, err := pgx.ForEachRow(rows, []any{&index, &id, &e.Fingerprint, &recipient, &maxAttempts, &park, &e.Fault, nil}, func() error {
 			e.ID = id.Bytes
 			e.Recipient = recipient.String
@@ -436,10 +462,12 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 		})
 		return err
 	}
+
 	pool, own := q.(*pgxpool.Pool)
 	if !own {
 		return existing, queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
 	}
+
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
 	return existing, err
 }

@@ -41,6 +41,7 @@ func (s *Store) Notify(ctx context.Context, pool *pgxpool.Pool, kind string) err
 	if kind == KindEvents {
 		channel = eventsChannel
 	}
+
 	return onConn(ctx, pool, func(conn *pgx.Conn) error {
 		_, err := conn.Exec(ctx, notifySQL, channel, s.payload(kind))
 		return err

@@ -140,6 +140,7 @@ func (s *Store) Withdraw(ctx context.Context, q Querier, jobs []uuid.UUID, reaso
 	if err := q.QueryRow(ctx, s.sql(cancelJobsSQL), uuids(jobs), reason).Scan(&cancelled); err != nil {
 		return 0, err
 	}
+
 	fallbacks, err := s.fallbacksOf(ctx, q, jobs)
 	if err == nil && len(fallbacks) > 0 {
 		_, err = q.Exec(ctx, s.sql(cancelJobsSQL), uuids(fallbacks), ReasonFallbackUnused)
@@ -212,12 +213,14 @@ func (s *Store) AuditLog(ctx context.Context, pool *pgxpool.Pool, f AuditFilter,
 	if f.Tenant != nil {
 		sql = auditLogOfTenantSQL
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(sql), []any{f.Tenant, before, f.What, f.Actor, limit + 1, AuditScan}, func(row pgx.CollectableRow) error {
 			var e AuditEntry
 			var matches, endsScan bool
 			err := row.Scan(&matches, &endsScan, &e.ID, timeScanner{&e.At}, &e.What, &e.By.Actor, &e.By.Reason, &e.Tenant, &e.JobID, &e.EventID,
 				&e.Affected, &e.Channel, &e.Group, &e.Category, &e.Endpoint, &e.KeyName, &e.User)
+
 			if matches {
 				found = append(found, e)
 			}
@@ -227,6 +230,7 @@ func (s *Store) AuditLog(ctx context.Context, pool *pgxpool.Pool, f AuditFilter,
 			return err
 		})
 	})
+
 	if len(found) > limit {
 		found, next = found[:limit], &found[limit-1].ID
 	}

@@ -113,6 +113,7 @@ func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter
 		copy(first[:10], f.ID[:])
 		copy(last[:10], f.ID[:])
 		all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, []string{first.String(), last.String()}, f, before, math.MaxInt32)
+
 		return slices.DeleteFunc(all, func(e Suppression) bool {
 			return e.ID != f.ID || (len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address))
 		}), err
@@ -122,6 +123,7 @@ func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter
 	case f.Tenant != nil:
 		st = optOutsByTenantSQL
 	}
+
 	return s.readOptOuts(ctx, q, st, keys, f, before, limit)
 }
 
@@ -131,6 +133,7 @@ func (s *Store) readOptOuts(
 	if !f.Until.IsZero() && !f.Until.After(before.At) {
 		before = Cursor{At: f.Until}
 	}
+
 	args := []any{keys, f.Tenant, f.Channel, strings.ToLower(f.Category), lowAt(Cursor{At: f.Since}), stored(before.At), pgUUID(before.ID), limit}
 	err = Query(ctx, q, s.sql(st), args, func(rows pgx.Rows) (err error) {
 		all, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (Suppression, error) {
@@ -141,6 +144,7 @@ func (s *Store) readOptOuts(
 		})
 		return err
 	})
+
 	return all, err
 }
 
@@ -163,11 +167,13 @@ func (s *Store) WithoutUserOptOuts(ctx context.Context, q Querier, entries []Sup
 			f.Addresses = append(f.Addresses, entries[i].Address)
 		}
 	}
+
 	derived, err := s.UserOptOuts(ctx, q, f)
 	byAddress := map[string][]Suppression{}
 	for _, e := range derived {
 		byAddress[e.Address] = append(byAddress[e.Address], e)
 	}
+
 	return slices.DeleteFunc(entries, func(e Suppression) bool {
 		return e.isPreference() && slices.ContainsFunc(byAddress[e.Address], func(d Suppression) bool { return d.SameScope(&e) })
 	}), err
@@ -206,12 +212,14 @@ func (s *Store) ResetPreference(ctx context.Context, q Querier, tenant string, r
 	if err := q.QueryRow(ctx, s.sql(categoryOffSQL), tenant, pgUUID(ref), category).Scan(timeScanner{&off}); err != nil {
 		return false, err
 	}
+
 	st := deletePreferenceSQL
 	args := []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
 	if !off.IsZero() {
 		st = resetPreferenceSQL
 		args = append(args, stored(off))
 	}
+
 	changed, err := collect(ctx, q, s.sql(st), args, pgx.RowTo[bool])
 	return len(changed) > 0, err
 }
@@ -223,6 +231,7 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 	if err != nil {
 		return 0, err
 	}
+
 	found = slices.DeleteFunc(found, func(e Suppression) bool { return e.device && r.ID == uuid.Nil })
 	var events []Suppression
 	for _, e := range found {
@@ -242,10 +251,12 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 		if err != nil {
 			return 0, err
 		}
+
 		others, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: []string{e.Address}})
 		if err != nil {
 			return 0, err
 		}
+
 		if !e.device && !r.Silent && !slices.ContainsFunc(others, func(o Suppression) bool { return o.SameScope(&e) }) {
 			e.Provider = ""
 			e.CreatedAt = r.time()
@@ -254,6 +265,7 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 			events = append(events, e)
 		}
 	}
+
 	return len(found), s.AnnounceOptOuts(ctx, q, TopicSuppressionRemoved, events)
 }
 
@@ -287,6 +299,7 @@ func (s *Store) hashOptOuts(ctx context.Context, q Querier, derived []Suppressio
 			})
 		}
 	}
+
 	_, err := s.AddSuppressions(ctx, q, kept)
 	return err
 }
@@ -304,9 +317,11 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 			addresses = append(addresses, address)
 		}
 	}
+
 	if addresses == nil {
 		return nil
 	}
+
 	return Query(ctx, q, s.sql(contactsSinceSQL), []any{addresses}, func(rows pgx.Rows) error {
 		var k Suppression
 		var id string
@@ -319,6 +334,7 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 			}
 			return nil
 		})
+
 		return err
 	})
 }

@@ -41,6 +41,7 @@ type Options struct {
 	FallbackStarted bool
 	FallbackID      uuid.UUID
 	FallbackFor     uuid.UUID
+
 	// SharedFallback is the first fallback of a job whose user has several devices; package users writes it.
 	SharedFallback uuid.UUID
 
@@ -139,6 +140,7 @@ var optionsSQL = func() string {
 		names = append(names, "n."+o.column)
 		lines = append(lines, "coalesce(n."+o.column+"::text, '')")
 	}
+
 	const newline = " || chr(10) || "
 	return "case when n.on_ambiguous & {has_options} > 0 then " + strings.Join(lines[:commonOptions], newline) +
 		" || case when num_nonnulls(" + strings.Join(names[commonOptions:], ", ") + ") = 0 then ''" +
@@ -155,10 +157,12 @@ func (o optionsScanner) ScanText(v pgtype.Text) error {
 		if line == "" {
 			continue
 		}
+
 		if err := jobOptions[i].scan(o.Options, line); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 

@@ -55,6 +55,7 @@ func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string,
 		sql = s.sql(parkedAtSQL)
 		args = append(args, endpoint)
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
 			events, err = pgx.CollectRows(rows, scanParked)
@@ -157,11 +158,13 @@ func (s *Store) RedriveEvents(
 	if f.Endpoint != "" {
 		redrive = s.sql(redriveEventsAtSQL)
 	}
+
 	if every > 0 {
 		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), "events "+f.Endpoint); err != nil {
 			return 0, last, err
 		}
 	}
+
 	var id pgtype.UUID
 	err = q.QueryRow(ctx, redrive, append(f.scope(f.After), limit, micros(every), by.Actor, by.Reason)...).Scan(&back, &id)
 	return back, id.Bytes, err
@@ -173,6 +176,7 @@ func (s *Store) EventsLeft(ctx context.Context, pool *pgxpool.Pool, f ParkedFilt
 	if f.Endpoint != "" {
 		count = s.sql(parkedCountAtSQL)
 	}
+
 	return countRemaining(ctx, pool, f.After, func(after uuid.UUID, limit int) (string, []any) {
 		return count, append(f.scope(after), limit)
 	})

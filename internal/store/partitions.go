@@ -93,12 +93,14 @@ func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel 
 	if from == nil {
 		from = &afterAllPartitions
 	}
+
 	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Cursor{At: lowerBound})}
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
 			var f DuePartition
 			var last bool
 			err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last)
+
 			if last {
 				found.Next = &f.Partition
 			}
@@ -108,6 +110,7 @@ func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel 
 			return err
 		})
 	})
+
 	return found, err
 }
 
@@ -147,6 +150,7 @@ func (s *Store) OldestDue(
 	if err != nil {
 		return nil, 0, err
 	}
+
 	return all, ended.Sub(began), nil
 }
 
@@ -183,6 +187,7 @@ func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel stri
 		channel, column(ranges, (*Range).priority), column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue),
 		column(ranges, (*Range).limit),
 	}
+
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(candidatesSQL), args, func(row pgx.CollectableRow) error {
 			var c Candidate
@@ -262,10 +267,12 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 	if len(channels) == 0 {
 		return nil, nil
 	}
+
 	args := []any{channels, "", afterAllPartitions.Tenant, 0, maxScannedPartitions}
 	if tenant != nil {
 		args = []any{channels, *tenant, *tenant, AheadCap + 1, maxScannedPartitions}
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
 			var f Backlog
@@ -276,6 +283,7 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 			return err
 		})
 	})
+
 	return all, err
 }
 
@@ -283,6 +291,7 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 // the suffix of the job's subqueue, so jobs that wait for one provider form their own partitions and block no others.
 type Routing struct {
 	Provider string
+
 	// Pinned means that the provider may have accepted the job, so no other may be called. Otherwise it is only tried first.
 	Pinned bool
 }

@@ -80,12 +80,15 @@ func (s *Store) Processes(ctx context.Context, pool *pgxpool.Pool) (all []Proces
 			var p Process
 			var settings pgtype.Text
 			err := row.Scan(&p.Role, &p.Name, &settings)
+
 			if json.Unmarshal([]byte(settings.String), &p.Settings) != nil { // null, or the format of a later release
 				p.Settings = nil
 			}
+
 			all = append(all, p)
 			return err
 		})
 	})
+
 	return all, err
 }

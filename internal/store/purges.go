@@ -38,6 +38,7 @@ func (s *Store) Purges(ctx context.Context, q Querier, tenants ...string) ([]Pur
 	if !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
 		return nil, nil
 	}
+
 	return collect(ctx, q, s.sql(purgesSQL), []any{distinct(tenants)}, func(row pgx.CollectableRow) (p Purge, err error) {
 		err = row.Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
 		return p, err
@@ -79,6 +80,7 @@ func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits,
 	if err != nil {
 		return Purge{}, err
 	}
+
 	stopped := TenantLimits{Tenant: limits.Tenant, PausedAt: limits.UpdatedAt, Backlog: 1}
 	if _, err := s.SetTenantLimits(ctx, tx, stopped, "purge_tenant", by); err != nil {
 		return Purge{}, err
@@ -86,6 +88,7 @@ func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits,
 	if _, err := tx.Exec(ctx, s.sql(startPurgeSQL), limits.Tenant, by.Actor); err != nil {
 		return Purge{}, err
 	}
+
 	return s.Purge(ctx, tx, limits.Tenant)
 }
 
@@ -229,12 +232,15 @@ func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant st
 		} else if err != nil {
 			return err
 		}
+
 		if _, err := tx.Exec(ctx, lockTimeoutSQL, purgeLockTimeout); err != nil {
 			return err
 		}
+
 		advanced = true
 		return s.runPurgeStep(ctx, tx, tenant, c, actor)
 	})
+
 	return advanced && err == nil, err
 }
 
@@ -243,12 +249,15 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 	step := purgeSteps[i]
 	read := 0
 	jobs := 0
+
 	if step.name != c.step {
 		c = purgeCursor{step: step.name}
 	}
+
 	if err := s.keepPurgedOptOuts(ctx, tx, tenant, step); err != nil {
 		return err
 	}
+
 	if step.name == jobsStep {
 		jobs, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
 		read = jobs
@@ -260,9 +269,11 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 	if err != nil {
 		return err
 	}
+
 	if read < step.limit {
 		c = purgeCursor{step: purgeSteps[(i+1)%len(purgeSteps)].name}
 	}
+
 	if _, err := tx.Exec(ctx, s.sql(advancePurgeSQL), tenant, c.step, optionalTime(c.at), pgUUID(c.id), jobs); err != nil {
 		return err
 	}
@@ -288,6 +299,7 @@ func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string
 	} else if step.name != usersStep {
 		return nil
 	}
+
 	refs, err := collect(ctx, tx, s.sql(next), []any{tenant, step.limit}, pgx.RowTo[string])
 	if err != nil {
 		return err
@@ -295,6 +307,7 @@ func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string
 	if len(refs) == 0 {
 		return nil
 	}
+
 	return keep(ctx, tx, tenant, slices.Compact(refs)...)
 }
 
@@ -344,12 +357,14 @@ func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after 
 	if len(ids) == 0 {
 		return 0, after, nil
 	}
+
 	// Without its owner, a late complaint would suppress the address for all tenants.
 	for _, st := range []statement{keepUnfinishedOwnersSQL, keepOwnersSQL} {
 		if _, err := tx.Exec(ctx, s.sql(st), ids); err != nil {
 			return 0, after, err
 		}
 	}
+
 	// A statement misses a job that expires or is redriven while it runs, so it is repeated with a new snapshot.
 	for left, tries := len(ids), 0; left > 0 && tries < 3; tries++ {
 		var deleted int
@@ -358,11 +373,13 @@ func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after 
 		}
 		left -= deleted
 	}
+
 	for _, st := range []statement{eraseWaitlistsSQL, purgeJobsSQL} {
 		if _, err := tx.Exec(ctx, s.sql(st), ids); err != nil {
 			return 0, after, err
 		}
 	}
+
 	return len(ids), ids[len(ids)-1].Bytes, nil
 }
 
@@ -388,6 +405,7 @@ func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor strin
 	if data, err := s.TenantData(ctx, tx, tenant); err != nil || data[tenant]&deleted != 0 {
 		return err
 	}
+
 	cleared, err := s.SetTenantLimits(ctx, tx, TenantLimits{Tenant: tenant}, "finish_purge", By{Actor: actor})
 	if err == nil {
 		_, err = tx.Exec(ctx, s.sql(finishPurgeSQL), tenant, cleared.UpdatedAt)

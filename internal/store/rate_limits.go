@@ -186,15 +186,19 @@ func (s *Store) admit(
 	read.Queue(admissionTimeoutsSQL)
 	s.queueStripes(read, shareStripesSQL, locks)
 	read.Queue(s.sql(lockKeysSQL), locks)
+
 	read.Queue(s.sql(reservationsSQL), append(readingArgs(readings), uuids(jobs))...).Query(func(rows pgx.Rows) (err error) {
 		now, reserved, err = collectReservations(rows)
 		return err
 	})
+
 	s.queueUsageRead(read, usage)
 	sent := time.Now()
+
 	if err := conn.SendBatch(ctx, read).Close(); err != nil {
 		return nil, err
 	}
+
 	reserve, deferrals := decide(now, sent, reserved)
 	var deferred []uuid.UUID
 	write := &pgx.Batch{}
@@ -204,6 +208,7 @@ func (s *Store) admit(
 	if len(deferrals) > 0 {
 		write.Queue(s.sql(deferSQL), deferArgs(deferrals)...).Query(collectIDs(&deferred))
 	}
+
 	s.queueUsageWrite(write, usage, deferrals)
 	write.Queue(commitSQL)
 	err := conn.SendBatch(ctx, write).Close()
@@ -249,6 +254,7 @@ func readingArgs(all []Reading) []any {
 
 func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err error) {
 	defer rows.Close()
+
 	for rows.Next() {
 		var job, key pgtype.UUID
 		var r Reservation
@@ -262,10 +268,12 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 		if r.At.Equal(farFuture) || r.At.Equal(farPast) {
 			continue // no slot can follow it
 		}
+
 		r.JobID = job.Bytes
 		r.Key = key.Bytes
 		out = append(out, r)
 	}
+
 	return now, out, rows.Err()
 }
 
@@ -307,6 +315,7 @@ type FirstAdmission struct {
 	Channel   string
 	Usage     *Usage // nil if no category limit applies
 	UsageOnly bool   // none of the worker's limits applies
+
 	// OthersAllowed is how many slots the recipient may already have within Usage.Keep.
 	OthersAllowed int
 }
@@ -343,15 +352,18 @@ func (s *Store) AdmitFirst(
 			withUsage = append(withUsage, jobs[i])
 		}
 	}
+
 	if withUsage != nil {
 		jobs = slices.DeleteFunc(slices.Clone(jobs), func(j FirstAdmission) bool { return j.Usage != nil })
 	}
+
 	admitted = make([]uuid.UUID, 0, len(locks))
 	var waitedMicros int64
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(stripeTimeoutsSQL)
 		s.queueStripes(b, lockStripesSQL, locks)
 		b.Queue(waitedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&waitedMicros, nil) })
+
 		if len(jobs) > 0 {
 			b.Queue(s.sql(admitFirstSQL), firstAdmissionArgs(jobs, window, lead)...).Query(collectIDs(&admitted))
 		}
@@ -359,6 +371,7 @@ func (s *Store) AdmitFirst(
 			b.Queue(s.sql(admitFirstUsageSQL), firstUsageArgs(withUsage, window, lead)...).Query(collectArray(&admitted))
 		}
 	})
+
 	return admitted, time.Duration(waitedMicros) * time.Microsecond, err
 }
 
@@ -394,6 +407,7 @@ func (s *Store) queueStripes(b *pgx.Batch, sql string, locks []int64) {
 	for i, lock := range locks {
 		taken[i] = int32(uint64(lock) % stripes)
 	}
+
 	slices.Sort(taken)
 	h := fnv.New32a()
 	_, _ = h.Write([]byte("notifyq limit\x00" + s.schema))

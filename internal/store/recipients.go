@@ -88,6 +88,7 @@ func registerEventForms(table string) statement {
 type Form struct {
 	Key       string
 	Recipient string
+
 	// JobKey is set by AddressForms, for which Key and Recipient are an address. It is the key of one job to that address.
 	JobKey string
 }
@@ -125,6 +126,7 @@ func (s *Store) AddressForms(
 	if tenant != nil {
 		args = append(args, tenant)
 	}
+
 	forms, err := readForms(ctx, pool, s.addressForms(tenant), args...)
 	for i, f := range forms {
 		forms[i] = Form{Key: f.Key, Recipient: f.Key, JobKey: f.Recipient}
@@ -152,6 +154,7 @@ func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dro
 			})
 		}
 	})
+
 	return forms, err
 }
 
@@ -163,10 +166,12 @@ func (s *Store) forms(tenant *string, letters, dropped []string, anyCase bool, s
 			others[i] = strings.Map(otherCase, text)
 		}
 	}
+
 	args = []any{letters, dropped, pgtype.Int8{Int64: int64(steps), Valid: steps > 0}, others}
 	if !hasName(tenant) {
 		return s.sql(formsSQL), args
 	}
+
 	return s.sql(formsOfTenantSQL), append(args, tenant)
 }
 

@@ -88,8 +88,10 @@ type Waiting struct {
 // changed, or the lock is not free, the job waits only a second.
 type Premise struct {
 	Limits *TenantLimits // the effective limits that refused the job; if nil, the job is a fallback
+
 	// Primary is the fallback's primary, which waits for a category limit.
-	Primary         uuid.UUID
+	Primary uuid.UUID
+
 	PrimaryWaitsFor string
 }
 
@@ -100,13 +102,17 @@ type Batch struct {
 	Retried  []Retried
 	Released []Released
 	Waiting  []Waiting
+
 	// Unused lists the claims that made no provider call and may hold a slot under a category limit.
 	Unused Claims
+
 	// Fallbacks lists the fallbacks of those jobs. A sent job that has one must have no Location.
 	Fallbacks []uuid.UUID
+
 	// Worker is stored with the attempts; Events writes an event with each outcome.
 	Worker string
 	Events bool
+
 	// Webhooks also writes the outcomes' deliveries for tenants' endpoints.
 	Webhooks bool
 }
@@ -261,10 +267,12 @@ func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (ho
 			primaries = append(primaries, p.Primary)
 		}
 	}
+
 	var current func(*TenantLimits) bool
 	if tenants != nil {
 		current = s.queueLimitsCheck(b, tenants)
 	}
+
 	waitsFor := make(map[uuid.UUID]string)
 	if primaries != nil {
 		each(b, s.sql(lockPrimariesSQL), []any{uuids(primaries)}, func(row pgx.CollectableRow) error {
@@ -275,6 +283,7 @@ func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (ho
 			return err
 		})
 	}
+
 	return func(w Waiting) bool {
 		if p := w.Premise; p != nil && p.Limits != nil {
 			return current(p.Limits)
@@ -295,6 +304,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	found := make([]uuid.UUID, 0, len(located))
 	done := make([]uuid.UUID, 0, batch.Len())
 	var holds func(Waiting) bool
+
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(unlocated) > 0 {
 			b.Queue(s.sql(sentByIDSQL), sentArgs(unlocated, batch.Events)...).Query(collectArray(&done))
@@ -311,6 +321,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 		if len(batch.Waiting) > 0 {
 			holds = s.queueWaits(b, batch.Waiting, &done)
 		}
+
 		s.queueUsageReturn(b, batch.Unused)
 		if len(batch.Fallbacks) > 0 {
 			b.Queue(s.sql(decideFallbacksSQL), uuids(batch.Fallbacks), primaryChanged)
@@ -326,6 +337,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	if err != nil {
 		return nil, err
 	}
+
 	done = append(done, found...)
 	if moved := without(located, found); len(moved) > 0 {
 		err = recording(ctx, pool, func(b *pgx.Batch) {
@@ -335,6 +347,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 			}
 		})
 	}
+
 	if outdated := slices.DeleteFunc(slices.Clone(batch.Waiting), holds); err == nil && len(outdated) > 0 {
 		err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(shortenWaitsSQL), waitingColumns.args(outdated)...) })
 	}
@@ -348,9 +361,11 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 func sortedByID[T any](items []T, id func(*T) *uuid.UUID) []T {
 	order := make([]int, len(items))
 	sorted := make([]T, len(items))
+
 	for i := range order {
 		order[i] = i
 	}
+
 	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(id(&items[a])[:], id(&items[b])[:]) })
 	for i, from := range order {
 		sorted[i] = items[from]
@@ -363,6 +378,7 @@ func byLocation(all []Sent) (located, unlocated []Sent) {
 	if !slices.ContainsFunc(all, func(f Sent) bool { return !f.Location.Valid }) {
 		return all, nil
 	}
+
 	for _, f := range all {
 		if f.Location.Valid {
 			located = append(located, f)
@@ -378,10 +394,12 @@ func without(all []Sent, done []uuid.UUID) (left []Sent) {
 	if len(all) == len(done) {
 		return nil
 	}
+
 	ids := make(map[uuid.UUID]struct{}, len(done))
 	for _, id := range done {
 		ids[id] = struct{}{}
 	}
+
 	for _, f := range all {
 		if _, ok := ids[f.ID]; !ok {
 			left = append(left, f)

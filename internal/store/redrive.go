@@ -146,6 +146,7 @@ func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []u
 			return retried, err
 		}
 	}
+
 	args := append(bulk.scope(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
 	err = q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&retried.Jobs, &retried.MayBeDelivered)
 	return retried, err
@@ -203,10 +204,12 @@ func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk
 	if bulk.RecipientKeys == nil {
 		return ended, nil
 	}
+
 	own := make([]redriveScan, len(bulk.RecipientKeys))
 	for i, k := range bulk.RecipientKeys {
 		own[i] = bulk.byKey(k.Key)
 	}
+
 	for most := searchBatch; most <= remainingCap; most *= 10 {
 		for _, scans := range [][]redriveScan{own, ended} {
 			n, err := s.length(ctx, pool, bulk, scans, most)
@@ -218,6 +221,7 @@ func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk
 			}
 		}
 	}
+
 	return own, nil
 }
 
@@ -231,6 +235,7 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 		if TookTooLong(err) { // treat a timeout as a long scan
 			return most, nil
 		}
+
 		total += n
 		if err != nil {
 			return total, err
@@ -239,6 +244,7 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 			return total, nil
 		}
 	}
+
 	return total, nil
 }
 
@@ -253,6 +259,7 @@ func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, 
 	if err != nil {
 		return nil, err
 	}
+
 	for _, w := range scans {
 		own, err := search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
 			return s.sql(w.find), bulk.scanArgs(w, after, entries)
@@ -262,6 +269,7 @@ func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, 
 		}
 		found = append(found, own...)
 	}
+
 	slices.SortFunc(found, func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
 	return found[:min(limit, len(found))], nil
 }

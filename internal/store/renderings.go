@@ -17,13 +17,17 @@ type Rendering struct {
 	LinkBytes int         `json:"link,omitempty"` // the unsubscribe link's length affects how a message is shortened
 	Essential bool        `json:"essential,omitempty"`
 	Omitted   []uuid.UUID `json:"omitted,omitempty"` // items of a digest
+
 	// PolicyZone is set if the message has a time and the job has no zone. If it is empty, times kept their own offsets. 0.5.0 did not
 	// store it, and used UTC.
 	PolicyZone *string `json:"policyZone,omitempty"`
+
 	// Omissions describes the items in Omitted. 0.5.0 did not store it.
 	Omissions Omissions `json:"omissions,omitempty"`
+
 	// ChosenTitle is set if the digest was joined in full because its user chose it. It is the category's title, which may be empty.
 	ChosenTitle *string `json:"chosen,omitempty"`
+
 	// Checksum detects any other difference. It is too short to identify a message.
 	Checksum *uint16 `json:"sum,omitempty"`
 }

@@ -68,15 +68,18 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 	if !s.RestoreEvents || !ReplayedAt(ctx).IsZero() {
 		return nil
 	}
+
 	secret, err := s.Secret(ctx, q)
 	if err != nil {
 		return err
 	}
+
 	var now time.Time
 	err = query(ctx, q, s.sql(eventTimeSQL), nil, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{timeScanner{&now}}, func() error { return nil })
 		return err
 	})
+
 	var ids, topics, bodies []string
 	for _, e := range build(&secret) {
 		e.ID = uuid.Must(uuid.NewV7())
@@ -85,10 +88,12 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 		if err != nil {
 			return err
 		}
+
 		ids = append(ids, e.ID.String())
 		topics = append(topics, e.Type)
 		bodies = append(bodies, string(body))
 	}
+
 	if err == nil && ids != nil {
 		_, err = q.Exec(ctx, s.sql(restoreEventsSQL), ids, topics, bodies)
 	}
@@ -99,6 +104,7 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 	if len(entries) == 0 {
 		return nil
 	}
+
 	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
 		for _, e := range entries {
 			if !e.Undeliverable() {
@@ -118,6 +124,7 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 				})
 			}
 		}
+
 		return events
 	})
 }
@@ -147,12 +154,14 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 	if len(keys) == 0 {
 		return nil
 	}
+
 	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
 		block := k.tombstoneCipher()
 		keyed := func(hash uuid.UUID) string {
 			block.Encrypt(hash[:], hash[:])
 			return hex.EncodeToString(hash[:])
 		}
+
 		for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
 			e := journal.Event{
 				Type:       journal.NoticeWithdrawn,
@@ -160,14 +169,18 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 				TenantHash: k.Pseudonym(NameTenant, tenant),
 				DueFrom:    dueFrom.UTC(),
 			}
+
 			if group != "" {
 				e.GroupHash = keyed(TombstoneScope(group))
 			}
+
 			for _, key := range some {
 				e.NoticeHashes = append(e.NoticeHashes, keyed(TombstoneRef(key)))
 			}
+
 			events = append(events, e)
 		}
+
 		return events
 	})
 }
@@ -188,10 +201,12 @@ func (k *Secret) ReadWithdrawal(e *journal.Event) (w Withdrawal, ok bool) {
 		block.Decrypt(hash[:], hash[:])
 		return hash
 	}
+
 	w.Scope = TombstoneScope("")
 	if e.GroupHash != "" {
 		w.Scope = plain(e.GroupHash)
 	}
+
 	for _, text := range e.NoticeHashes {
 		w.Refs = append(w.Refs, plain(text))
 	}
@@ -332,16 +347,19 @@ func (s *Store) replayCalls(ctx context.Context, tx Querier, ids []uuid.UUID, at
 	if len(ids) == 0 {
 		return nil, nil
 	}
+
 	times := column(ids, func(id *uuid.UUID) pgtype.Timestamptz { return optionalTime(at[*id]) })
 	ended, err := collect(ctx, tx, s.sql(end), []any{uuids(ids), times}, pgx.RowTo[uuid.UUID])
 	if err != nil {
 		return nil, err
 	}
+
 	for _, st := range append(then, fanOutRecordedSQL) {
 		if _, err := tx.Exec(ctx, s.sql(st), uuids(ended)); err != nil {
 			return nil, err
 		}
 	}
+
 	primaries, err := collect(ctx, tx, s.sql(replayFallbacksSQL), []any{uuids(ended)}, pgx.RowTo[uuid.UUID])
 	if err == nil && len(primaries) > 0 {
 		_, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started")
@@ -352,6 +370,7 @@ func (s *Store) replayCalls(ctx context.Context, tx Querier, ids []uuid.UUID, at
 	if err != nil {
 		return nil, err
 	}
+
 	return ended, s.SettleFallbacksOf(ctx, tx, append(ended, primaries...)...)
 }
 
@@ -382,6 +401,7 @@ func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, er
 	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
 		return nil, err
 	}
+
 	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, func(row pgx.CollectableRow) (i WaitingItem, err error) {
 		err = row.Scan(&i.Item, &i.Tenant, &i.User, &i.Channel, &i.RecipientKey, &i.Category, &i.Key, &i.Address, &i.Group,
 			timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
@@ -454,6 +474,7 @@ func (s *Store) scanAll(ctx context.Context, tx Querier, st statement, args, tar
 	if _, err := tx.Exec(ctx, s.sql(beforeScrubSQL)); err != nil {
 		return err
 	}
+
 	return queryDirectly(ctx, tx, s.sql(st), args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, targets, func() error {
 			visit()

@@ -73,6 +73,7 @@ func (s *Store) Owners(ctx context.Context, q Querier, jobs []uuid.UUID) ([]Owne
 	if len(jobs) == 0 {
 		return nil, nil
 	}
+
 	return collect(ctx, q, s.sql(ownersSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) (o Owner, err error) {
 		err = row.Scan(&o.JobID, &o.Tenant, &o.Channel, &o.Category, timeScanner{&o.FinishedAt})
 		return o, err

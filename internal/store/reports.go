@@ -95,6 +95,7 @@ func scanReport(row pgx.CollectableRow) (r Report, err error) {
 	err = row.Scan(&r.JobID, &r.Key, timeScanner{&r.At}, timeScanner{&r.ReceivedAt}, &suppressFor, &r.Authenticated, &r.Events,
 		&r.Kind, &r.Provider, &r.ProviderID, &r.Address, &r.Code, &r.Detail, &r.Tenant, &r.Channel, &r.RecipientKey, &r.MayBeOptOut,
 		&r.List, &likely)
+
 	r.SuppressFor = fromMicros(suppressFor)
 	if likely.Valid {
 		r.LikelyTenants = strings.Split(likely.String, "\n")
@@ -119,6 +120,7 @@ func (s *Store) InsertReports(ctx context.Context, tx Querier, reports []Report)
 	slices.SortStableFunc(reports, func(a, b Report) int {
 		return cmp.Or(bytes.Compare(a.JobID[:], b.JobID[:]), bytes.Compare(a.Key[:], b.Key[:]))
 	})
+
 	ids, err := collect(ctx, tx, s.sql(insertReportsSQL), reportColumns.args(reports), pgx.RowToStructByPos[ReportID])
 	inserted := make(map[ReportID]bool, len(ids))
 	for _, id := range ids {
@@ -287,6 +289,7 @@ func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJo
 	if !packed {
 		return payload, nil
 	}
+
 	payload, err = s.unpack(ctx, tx, job.Tenant, payload)
 	if errors.Is(err, content.ErrMissing) {
 		return []byte("null"), nil
@@ -358,10 +361,12 @@ func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 		var name string
 		var rates ReportRates
 		err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained)
+
 		i, found := slices.BinarySearchFunc(*channels, name, func(c ChannelRow, name string) int { return cmp.Compare(c.Name, name) })
 		if !found {
 			*channels = slices.Insert(*channels, i, ChannelRow{Name: name})
 		}
+
 		(*channels)[i].Reports = rates
 		return err
 	})

@@ -67,10 +67,13 @@ const requestSQL = `
 // Request is the state of a request.
 type Request struct {
 	// ID is the caller's job. It is the given job itself for a digest, and for a fallback whose primary was deleted.
-	ID    uuid.UUID
+	ID uuid.UUID
+
 	Ended bool // none of its jobs is pending or processing
+
 	// Outcome is empty or RequestSent until the request has ended.
 	Outcome string
+
 	// DecidedBy is the job that Outcome describes, or a live job if Outcome is empty. An item whose digest was deleted
 	// decides itself, with ReasonDigested.
 	DecidedBy     uuid.UUID
@@ -150,6 +153,7 @@ func (s *Store) RequestEventsState(ctx context.Context, pool *pgxpool.Pool, limi
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(requestEventsStateSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&state.Started, &first) })
 	})
+
 	state.Waiting = first.Valid
 	copy(state.After[:], first.Bytes[:6]) // its time, without the version that follows
 	return state, err
@@ -186,11 +190,13 @@ func (s *Store) ExpireRequestEvents(ctx context.Context, pool *pgxpool.Pool, lim
 			stopped = tag.RowsAffected() > 0
 			return nil
 		})
+
 		b.Queue(s.sql(dropFinishedSQL), limit).Exec(func(tag pgconn.CommandTag) error {
 			deleted = int(tag.RowsAffected())
 			return nil
 		})
 	})
+
 	return stopped && err == nil, deleted, err
 }
 
@@ -295,6 +301,7 @@ func (s *Store) PublishRequestEvents(ctx context.Context, pool *pgxpool.Pool, af
 		if _, err := tx.Exec(ctx, beforeRequestEventsSQL); err != nil {
 			return err
 		}
+
 		jobs, err := collect(ctx, tx, s.sql(takeFinishedSQL), []any{pgUUID(after), limit}, pgx.RowToStructByPos[finishedJob])
 		if err != nil {
 			return err
@@ -302,31 +309,39 @@ func (s *Store) PublishRequestEvents(ctx context.Context, pool *pgxpool.Pool, af
 		if len(jobs) == 0 {
 			return nil
 		}
+
 		if last := jobs[len(jobs)-1]; last.More {
 			done.Next = last.ID
 		}
+
 		locked, complete, err := s.lockRequests(ctx, tx, jobs)
 		if err != nil {
 			return err
 		}
+
 		events, err := collect(ctx, tx, s.sql(changeOutcomesSQL), []any{uuids(locked)}, scanRequestEvent)
 		if err != nil {
 			return err
 		}
+
 		for i := range events {
 			events[i].Outbox = outbox
 		}
+
 		done.Events = len(events)
 		done.Skipped = len(complete) < len(jobs)
+
 		if err := s.PublishJobEvents(ctx, tx, events); err != nil {
 			return err
 		}
+
 		_, err = tx.Exec(ctx, s.sql(deleteFinishedSQL), finishedColumns.args(complete)...)
 		return err
 	})
 	if err != nil {
 		return RequestBatch{}, err
 	}
+
 	return done, nil
 }
 
@@ -338,10 +353,12 @@ func (s *Store) lockRequests(ctx context.Context, tx Querier, jobs []finishedJob
 			missing[id] = true
 		}
 	}
+
 	locked, err = collect(ctx, tx, s.sql(lockRequestsSQL), []any{uuids(slices.Collect(maps.Keys(missing)))}, pgx.RowTo[uuid.UUID])
 	for _, id := range locked {
 		delete(missing, id)
 	}
+
 	for _, j := range jobs {
 		if !slices.ContainsFunc(j.Requests, func(id uuid.UUID) bool { return missing[id] }) {
 			complete = append(complete, j)

@@ -99,16 +99,20 @@ func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 		remove := &pgx.Batch{}
 		open(take, conn, beginSQL, asyncWritePrelude)
 		s.queueTakeOld(take, after, keep, limit, &done, &ids)
+
 		if err := conn.SendBatch(ctx, take).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}
+
 		s.queueDeleteOld(remove, ids, keep, &done)
 		remove.Queue(commitSQL)
+
 		if err := conn.SendBatch(ctx, remove).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}
 		return nil
 	})
+
 	return done, err
 }
 
@@ -125,9 +129,11 @@ func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Durati
 	if len(ids) == 0 {
 		return
 	}
+
 	if keep < OwnerRetention {
 		b.Queue(s.sql(keepOwnersSQL), ids)
 	}
+
 	b.Queue(s.sql(releaseUnsentCopiesSQL), ids)
 	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(func(row pgx.Row) error { return row.Scan(&done.Deleted) })
 }
@@ -171,28 +177,34 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 		if !ok {
 			return fmt.Errorf("%T is not a transaction", q)
 		}
+
 		var ids []pgtype.UUID
 		lock := &pgx.Batch{}
 		remove := &pgx.Batch{}
 		s.queueTakeOld(lock, after, keep, limit, &done, &ids)
+
 		if err := tx.SendBatch(ctx, lock).Close(); err != nil {
 			return err
 		}
 		if len(ids) == 0 {
 			return nil
 		}
+
 		n, err := s.archive(ctx, tx, ids, take)
 		if err != nil {
 			return err
 		}
+
 		if n < len(ids) { // the next batch continues after the last job that fits
 			ids = ids[:n]
 			done.Read = limit
 			done.Last = ids[n-1].Bytes
 		}
+
 		s.queueDeleteOld(remove, ids, keep, &done)
 		return tx.SendBatch(ctx, remove).Close()
 	})
+
 	return done, err
 }
 
@@ -202,14 +214,17 @@ func (s *Store) archive(ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take 
 	if err != nil {
 		return 0, err
 	}
+
 	fit, err := s.unpackArchived(ctx, tx, jobs)
 	if err != nil {
 		return 0, err
 	}
+
 	n = len(ids)
 	if fit < len(jobs) {
 		n = slices.Index(ids, pgUUID(jobs[fit-1].Job.ID)) + 1
 	}
+
 	if err := take(tx, jobs[:fit]); err != nil {
 		return 0, &ArchiveError{err}
 	}
@@ -227,14 +242,17 @@ func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) 
 		if !a.packed {
 			continue
 		}
+
 		a.Payload, err = s.unpack(ctx, q, a.Job.Tenant, a.Payload)
 		if errors.Is(err, content.ErrMissing) {
 			a.Payload = []byte("null")
 		} else if err != nil {
 			return 0, err
 		}
+
 		total += len(a.Payload)
 	}
+
 	return n, nil
 }
 
@@ -247,27 +265,33 @@ func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]A
 	if err != nil {
 		return nil, err
 	}
+
 	place := make(map[uuid.UUID]int, len(found))
 	for i := range found {
 		place[found[i].Job.ID] = i
 	}
+
 	reports, err := s.Reports(ctx, q, slices.Collect(maps.Keys(place))...)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, r := range reports {
 		a := &found[place[r.JobID]]
 		a.Reports = append(a.Reports, r)
 	}
+
 	_, err = collect(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(row pgx.CollectableRow) (none struct{}, err error) {
 		var id uuid.UUID
 		var a Attempt
 		err = row.Scan(append(a.targets(), &id)...)
+
 		if i, ok := place[id]; ok {
 			found[i].Attempts = append(found[i].Attempts, a)
 		}
 		return none, err
 	})
+
 	for i := range found {
 		slices.SortFunc(found[i].Attempts, func(a, b Attempt) int {
 			return cmp.Or(cmp.Compare(a.RedriveCount, b.RedriveCount), cmp.Compare(a.Number, b.Number))
@@ -401,6 +425,7 @@ func pruneFrom(ctx context.Context, pool *pgxpool.Pool, sql string, from time.Ti
 	if deleted == 0 {
 		return 0, from, nil
 	}
+
 	return deleted, last, nil
 }
 

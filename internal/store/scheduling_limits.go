@@ -70,11 +70,14 @@ func (s *Store) SchedulingLimits(ctx context.Context, q Querier, tenants []strin
 			}
 			return nil
 		})
+
 		return err
 	}
+
 	if pool, own := q.(*pgxpool.Pool); own { // it may write a cached count
 		return found, poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(schedulingLimitsSQL), tenants, wanted).Query(read) })
 	}
+
 	return found, query(ctx, q, s.sql(schedulingLimitsSQL), []any{tenants, wanted}, read)
 }
 

@@ -166,6 +166,7 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 	if len(jobs) == 0 {
 		return nil, nil, nil
 	}
+
 	locked, err := collect(ctx, tx, s.sql(lockUnsettledSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID])
 	if err != nil {
 		return nil, nil, err
@@ -173,6 +174,7 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 	if len(locked) == 0 {
 		return nil, nil, nil
 	}
+
 	proven, err = collect(ctx, tx, s.sql(proveSQL), []any{uuids(locked)}, pgx.RowTo[uuid.UUID])
 	if err != nil {
 		return nil, nil, err
@@ -180,11 +182,13 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 	if len(proven) == 0 {
 		return nil, nil, nil
 	}
+
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(f Settlement) bool { return !slices.Contains(proven, f.ID) })
 	sent, err = collect(ctx, tx, s.sql(settleSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID])
 	if err != nil {
 		return nil, nil, err
 	}
+
 	_, err = tx.Exec(ctx, s.sql(fanOutRecordedSQL), uuids(sent))
 	return proven, sent, err
 }
@@ -237,6 +241,7 @@ func (s *Store) SetRecordEvents(ctx context.Context, pool *pgxpool.Pool, on bool
 	if on {
 		change = startEventsSQL
 	}
+
 	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(change))
 		if on {

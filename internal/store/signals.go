@@ -82,9 +82,11 @@ func (s *Store) queueSignals(b *pgx.Batch, lanes []Lane, locked *ClaimLock) {
 			channels = append(channels, l.Channel)
 		}
 	}
+
 	if len(channels) == 0 {
 		return
 	}
+
 	each(b, s.sql(signalsSQL), []any{channels, micros(HighInUseFor)}, func(row pgx.CollectableRow) error {
 		var g Signals
 		err := row.Scan(&g.Channel, &g.Held, &g.Resumable, &g.HighInUse)

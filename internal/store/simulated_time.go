@@ -53,10 +53,12 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 	if _, err := schema.Check(ctx, pool, s.schema); err != nil {
 		return err
 	}
+
 	now, total, err := s.Advanced(ctx, pool)
 	if err != nil {
 		return err
 	}
+
 	midnights := int32(DayOf(now.Add(total+d)) - DayOf(now.Add(total)))
 	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 		shifts, err := collect(ctx, tx, shiftsSQL, []any{s.schema, schema.Tables()}, pgx.RowTo[string])
@@ -106,6 +108,7 @@ select pg_sleep(max(remaining))
   from (select extract(epoch from used_at - statement_timestamp()) + $1::bigint / 1e6 as remaining
           from @category_usage where isfinite(used_at)) u
  where remaining <= 1`
+
 	_, err := pool.Exec(ctx, s.expand(sql), micros(age))
 	return err
 }
@@ -179,6 +182,7 @@ func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d tim
 			}
 		}
 	}
+
 	var n int
 	err := q.QueryRow(ctx, s.sql(dueSoonSQL), channels, micros(d), keys, hooks.Has(HookResolve), hooks.Has(HookPrepare)).Scan(&n)
 	return n, err

@@ -53,6 +53,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 	if q.begun {
 		return nil
 	}
+
 	var server, client string
 	var formatsFit bool
 	if err := q.read(ctx, sessionSQL, &server, &client, &formatsFit, nil); err != nil {
@@ -61,6 +62,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 	if err := requireUTF8(server, client); err != nil {
 		return err
 	}
+
 	if _, sure := q.tx.(interface{ Rollback() error }); !sure { // a pool, or a connection that may be in a transaction
 		var marked bool
 		if err := q.read(ctx, markedSQL, &marked); err != nil {
@@ -70,6 +72,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 			return ErrNoTransaction
 		}
 	}
+
 	if !formatsFit {
 		for _, text := range []string{keepFormatsSQL, formatsSQL} {
 			if _, err := q.run(ctx, text); err != nil {
@@ -78,6 +81,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 			q.keepsFormats = true
 		}
 	}
+
 	q.begun = true
 	return nil
 }
@@ -122,6 +126,7 @@ func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table,
 			return nil, err
 		}
 	}
+
 	query := func() (*sql.Rows, error) { return q.tx.QueryContext(ctx, text, texts...) }
 	if wrapped, ok := q.tx.(preparer); ok && len(args) > 0 && !q.plain() {
 		prepared, err := wrapped.PrepareContext(ctx, text)
@@ -131,15 +136,18 @@ func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table,
 		defer prepared.Close()
 		query = func() (*sql.Rows, error) { return prepared.QueryContext(ctx, texts...) }
 	}
+
 	rows, err := query()
 	if err != nil {
 		return nil, withCode(err)
 	}
 	defer rows.Close()
+
 	all, err := q.readAll(rows)
 	if err == nil {
 		err = rows.Err()
 	}
+
 	return all, withCode(err)
 }
 
@@ -148,6 +156,7 @@ func (q *sqlQuerier) text(arg any) (any, error) {
 	if raw, ok := arg.([]byte); ok { // lib/pq would treat the encoded text as raw bytes
 		return raw, nil
 	}
+
 	text, err := q.types.Encode(0, pgtype.TextFormatCode, arg, []byte{})
 	if err != nil {
 		return nil, err
@@ -155,6 +164,7 @@ func (q *sqlQuerier) text(arg any) (any, error) {
 	if text == nil {
 		return nil, nil
 	}
+
 	return string(text), nil
 }
 
@@ -195,6 +205,7 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := &table{types: q.types, columns: make([]pgconn.FieldDescription, len(types))}
 	values := make([]any, len(types))
 	targets := make([]any, len(types))
@@ -205,14 +216,17 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 			DataTypeOID: pgtype.TextOID,
 			Format:      pgtype.TextFormatCode,
 		}
+
 		if known, ok := q.types.TypeForName(strings.ToLower(column.DatabaseTypeName())); ok {
 			all.columns[i].DataTypeOID = known.OID
 		}
 	}
+
 	for rows.Next() {
 		if err := rows.Scan(targets...); err != nil {
 			return nil, err
 		}
+
 		row := make([][]byte, len(values))
 		for i, value := range values {
 			row[i], err = q.written(value, all.columns[i].DataTypeOID)
@@ -220,8 +234,10 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 				return nil, err
 			}
 		}
+
 		all.rows = append(all.rows, row)
 	}
+
 	return all, nil
 }
 

@@ -19,6 +19,7 @@ type Stats struct {
 	ByStatus  map[int16]int64
 	Estimated bool
 	Lag       time.Duration
+
 	// DeadRows counts queue rows awaiting vacuum. SnapshotAge is the age, in transactions, of the oldest snapshot that
 	// may block their removal. Both are zero in a tenant's statistics.
 	DeadRows, SnapshotAge int64
@@ -85,14 +86,17 @@ func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
 	if err != nil {
 		return Stats{}, err
 	}
+
 	out, err := collectCounts(rows)
 	if err != nil {
 		return out, err
 	}
+
 	var lagMicros int64
 	if err := q.QueryRow(ctx, s.sql(lagSQL)).Scan(&lagMicros); err != nil {
 		return out, err
 	}
+
 	out.Lag = fromMicros(lagMicros)
 	out.DeadRows, out.SnapshotAge, err = s.Dead(ctx, q)
 	return out, err
@@ -104,6 +108,7 @@ func collectCounts(rows pgx.Rows) (Stats, error) {
 	var status int16
 	var n, lagMicros int64
 	var capped bool
+
 	_, err := pgx.ForEachRow(rows, []any{&status, &n, &capped, &lagMicros}, func() error {
 		out.ByStatus[status] = n
 		out.Estimated = out.Estimated || capped
@@ -233,6 +238,7 @@ func (s *Store) countCancellations(ctx context.Context, pool *pgxpool.Pool, st s
 			return row.Scan(&c.Total, &c.Digested, &c.Unneeded)
 		})
 	})
+
 	c.Capped = c.Total >= limit
 	return c, err
 }
@@ -304,6 +310,7 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 			o.OldestDue = fromMicros(due.Int64)
 			return err
 		})
+
 		b.Queue(s.sql(deliveryLagSQL)).QueryRow(func(row pgx.Row) error {
 			var lag int64
 			err := row.Scan(&lag)
@@ -311,6 +318,7 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 			return err
 		})
 	})
+
 	return o, err
 }
 
@@ -402,6 +410,7 @@ func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until t
 			return err
 		})
 	})
+
 	return steps, err
 }
 

@@ -20,6 +20,7 @@ type Guards struct {
 type Store struct {
 	// DetailedEvents adds EventDetails to the bodies of job events that are claimed for the first time. Set it before use.
 	DetailedEvents bool
+
 	// RestoreEvents turns on WriteRestoreEvents. Set it before use.
 	RestoreEvents bool
 
@@ -70,9 +71,11 @@ func (s *Store) sql(st statement) string {
 	if variant, ok := s.variants[st]; ok {
 		st = variant
 	}
+
 	if texts := s.citusTexts.Load(); texts != nil {
 		return (*texts)[st]
 	}
+
 	return s.text(st)
 }
 
@@ -150,9 +153,11 @@ func newExpander(name string, guards Guards) *strings.Replacer {
 		"{resumed}", `left(q.resume_on, 1) in ('', '` + Settled + `')`,
 		"{operation_id}", operationID,
 	}
+
 	for _, n := range named {
 		pairs = append(pairs, "{"+n.name+"}", literals([]int16{n.number}))
 	}
+
 	return strings.NewReplacer(pairs...)
 }
 

@@ -37,6 +37,7 @@ func (e *suppressionEvent) body() pgtype.Text {
 		e.id, e.topic, e.ID, cmp.Or(e.Spelling, e.Address), e.JobID, e.Provider, e.Code,
 		e.CreatedAt.UTC().Format("2006-01-02T15:04:05.000Z"),
 	})
+
 	return text(string(body))
 }
 
@@ -70,10 +71,12 @@ func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, topic string, en
 	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction
 		return err
 	}
+
 	secret, err := s.Secret(ctx, q)
 	if err != nil {
 		return err
 	}
+
 	return s.writeSuppressionEvents(ctx, q, topic, storable(&secret, entries))
 }
 
@@ -87,10 +90,12 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 		if e.Erased || e.HashOnly || (!e.Event && !e.Automatic) {
 			continue
 		}
+
 		e.id = uuid.Must(uuid.NewV7())
 		if e.Event {
 			events = append(events, e)
 		}
+
 		if !e.AllTenants && !e.Guessed {
 			forTenants = append(forTenants, DetailedEvent{
 				EventDetails: EventDetails{
@@ -108,12 +113,14 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 			})
 		}
 	}
+
 	if err := s.fanOutEvents(ctx, q, forTenants); err != nil {
 		return err
 	}
 	if len(events) == 0 {
 		return nil
 	}
+
 	_, err := q.Exec(ctx, s.sql(suppressionEventsSQL), suppressionEventColumns.args(events)...)
 	return err
 }

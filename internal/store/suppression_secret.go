@@ -51,6 +51,7 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 	if k != (Secret{}) {
 		return k, nil
 	}
+
 	_, _ = rand.Read(k[:]) // never fails
 	if pool, ok := q.(*pgxpool.Pool); ok {
 		err = poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(createSecretSQL), k[:]) })
@@ -60,6 +61,7 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 	if err != nil {
 		return Secret{}, err
 	}
+
 	return s.ReadSecret(ctx, q) // another transaction may have been first
 }
 

@@ -143,10 +143,12 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if len(entries) == 0 {
 		return 0, nil
 	}
+
 	secret, err := s.Secret(ctx, q)
 	if err != nil {
 		return 0, err
 	}
+
 	entries = storable(&secret, entries)
 	var added []Suppression
 	err = query(ctx, q, s.sql(addSuppressionsSQL), suppressionColumns.args(entries), func(rows pgx.Rows) (err error) {
@@ -163,22 +165,27 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if err != nil {
 		return 0, err
 	}
+
 	if err := s.hideLongDeadDevices(ctx, q, added); err != nil {
 		return 0, err
 	}
+
 	slices.SortFunc(added, bySuppressionID)
 	repeated := slices.DeleteFunc(entries, func(e Suppression) bool {
 		_, isNew := slices.BinarySearchFunc(added, e, bySuppressionID)
 		return isNew || !e.isOptOut()
 	})
+
 	if len(repeated) > 0 {
 		if _, err := q.Exec(ctx, s.sql(repeatOptOutsSQL), repeatedOptOutColumns.args(repeated)...); err != nil {
 			return 0, err
 		}
 	}
+
 	if err := s.writeSuppressionChanges(ctx, q, added, false); err != nil {
 		return 0, err
 	}
+
 	return len(added), s.writeSuppressionEvents(ctx, q, TopicSuppressionAdded, added)
 }
 
@@ -202,6 +209,7 @@ func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entr
 		if err != nil {
 			return err
 		}
+
 		current, err := s.withoutRevivedDevices(ctx, q, entries)
 		if err == nil {
 			_, err = s.AddSuppressions(ctx, q, current)
@@ -221,21 +229,25 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 		if e.isPreference() {
 			e.Source = FromPreference
 		}
+
 		if e.Erased || e.HashOnly {
 			e.Address = ""
 			e.Code = ""
 			e.JobID = uuid.Nil
 		}
+
 		if !e.Erased || !e.Undeliverable() {
 			kept = append(kept, e)
 		}
 	}
+
 	slices.SortFunc(kept, func(a, b Suppression) int {
 		if a.ID != b.ID {
 			return bySuppressionID(a, b)
 		}
 		return cmp.Or(b.ExpiresAt, lastTime).Compare(cmp.Or(a.ExpiresAt, lastTime))
 	})
+
 	merged := kept[:0]
 	for _, e := range kept {
 		if last := len(merged) - 1; last < 0 || merged[last].ID != e.ID {
@@ -303,6 +315,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 	hashes := cached.hashes(addresses)
 	var secret Secret
 	var found []Suppression
+
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(secretSQL)).Query(secret.collect)
 		b.Queue(s.sql(suppressionsOfSQL), hashes).Query(collectSuppressions(&found))
@@ -317,6 +330,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 	if len(found) == 0 {
 		return nil, nil
 	}
+
 	byAddress := suppressionsByAddress(found, addresses, hashes)
 	return byAddress, s.findSpared(ctx, pool, byAddress)
 }
@@ -326,6 +340,7 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 	if len(addresses) == 0 {
 		return nil, nil
 	}
+
 	secret, err := s.ReadSecret(ctx, q)
 	if err != nil {
 		return nil, err
@@ -333,11 +348,13 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 	if secret == (Secret{}) {
 		return nil, nil
 	}
+
 	var found []Suppression
 	hashes := secret.hashes(addresses)
 	if err := Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectSuppressions(&found)); err != nil {
 		return nil, err
 	}
+
 	byAddress := suppressionsByAddress(found, addresses, hashes)
 	return byAddress, s.findSpared(ctx, q, byAddress)
 }
@@ -345,9 +362,11 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 func suppressionsByAddress(found []Suppression, addresses []string, hashes []int64) map[string][]Suppression {
 	byHash := make(map[int64][]Suppression)
 	byAddress := make(map[string][]Suppression)
+
 	for _, e := range found {
 		byHash[e.Hash] = append(byHash[e.Hash], e)
 	}
+
 	for i, hash := range hashes {
 		if entries := byHash[hash]; entries != nil {
 			byAddress[addresses[i]] = entries
@@ -391,6 +410,7 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 			to.WriteString(" and " + strings.Replace(condition, "?", "$"+strconv.Itoa(len(args)), 1))
 		}
 	}
+
 	if len(f.Addresses) > 0 {
 		secret, err := s.ReadSecret(ctx, q)
 		if err != nil {
@@ -398,17 +418,21 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 		}
 		and(&keys, true, `s.address_hash = any(?::bigint[])`, secret.hashes(f.Addresses))
 	}
+
 	and(&keys, f.Hash != nil, `s.address_hash = ?::bigint`, f.Hash)
 	and(&keys, f.ID != uuid.Nil, `s.id = ?::uuid`, pgUUID(f.ID))
+
 	if f.lookup() {
 		keys.WriteString(` offset 0`)
 	}
+
 	and(&others, f.Tenant != nil, `s.tenant = ?::text`, f.Tenant)
 	if f.Tenant != nil && *f.Tenant != "" {
 		others.WriteString(` and s.tenant <> ''`) // selects suppressions_tenant
 	} else {
 		others.WriteString(` and s.channel <> ''`) // selects suppressions_created
 	}
+
 	and(&others, f.Channel != "", `s.channel = ?::text`, f.Channel)
 	and(&others, f.Category != "", `lower(s.category collate "C") = ?::text`, strings.ToLower(f.Category))
 	and(&others, f.Reason != "", `s.reason = ?::text`, f.Reason)
@@ -425,18 +449,22 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 	if before == (Cursor{}) {
 		before = Cursor{At: farFuture, ID: uuid.Max}
 	}
+
 	source, args, err := s.suppressionSource(ctx, pool, &f, stored(before.At), pgUUID(before.ID), limit)
 	if err != nil {
 		return nil, err
 	}
+
 	sql := s.expand(listSuppressionsSQL, "@suppressions s", source)
 	err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectSuppressions(&page)) })
 	if err != nil {
 		return nil, err
 	}
+
 	if len(page) == limit { // older entries cannot be on this page
 		f.Since = page[limit-1].CreatedAt
 	}
+
 	derived, err := s.listOptOuts(ctx, pool, &f, before, limit)
 	page = append(page, derived...)
 	slices.SortFunc(page, newestFirst)
@@ -446,16 +474,22 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 // Removal selects the entries that RemoveSuppressions deletes.
 type Removal struct {
 	SuppressionFilter
+
 	// Nationals are the national forms of Addresses. They match only entries with SourceNational.
 	Nationals []string
+
 	// Source, if set, keeps every entry that was made anywhere else.
 	Source string
+
 	// At, if set, is when the recipient opted in. It keeps the entries that were made or repeated later.
 	At time.Time
+
 	// Event writes the events of removed opt-outs to the outbox.
 	Event bool
+
 	// Silent writes no event at all, because the address stays unsubscribed.
 	Silent bool
+
 	// OptOuts, if set, counts the opt-outs that were removed by ID or address.
 	OptOuts *int
 }
@@ -499,6 +533,7 @@ func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, r Removal) (i
 	if len(r.Nationals) == 0 || (n == 0 && r.Source != "") {
 		return n, nil
 	}
+
 	r.Addresses = r.Nationals
 	r.Source = SourceNational
 	more, err := s.removeSuppressions(ctx, q, r)
@@ -510,14 +545,17 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 	if err != nil {
 		return 0, err
 	}
+
 	if !r.lookup() {
 		// The hash of a user's opt-out has the time of the erasure, and not that of the choice.
 		source += ` where s.source is distinct from '` + FromPreference + `'`
 		err = q.QueryRow(ctx, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", "count(*)"), args...).Scan(&n)
 		return n, err
 	}
+
 	var gone, optOuts []Suppression
 	err = query(ctx, q, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", suppressionFieldsSQL), args, collectSuppressions(&gone))
+
 	for _, e := range gone {
 		if e.isOptOut() && (e.Address != "" || r.Source != SourceNational) { // a HashOnly entry had no event either
 			e.CreatedAt = r.time()
@@ -526,16 +564,19 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 			optOuts = append(optOuts, e)
 		}
 	}
+
 	r.countOptOuts(len(optOuts))
 	if err == nil && !r.Silent {
 		err = s.writeSuppressionChanges(ctx, q, gone, true)
 	}
+
 	if err != nil || len(optOuts) == 0 || r.Silent {
 		return len(gone), err
 	}
 	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction
 		return 0, err
 	}
+
 	return len(gone), s.writeSuppressionEvents(ctx, q, TopicSuppressionRemoved, optOuts)
 }
 
@@ -548,10 +589,12 @@ func (s *Store) WithdrawSuppressions(ctx context.Context, tx Querier, entries []
 	if len(entries) == 0 {
 		return nil
 	}
+
 	secret, err := s.ReadSecret(ctx, tx)
 	if err != nil {
 		return err
 	}
+
 	entries = storable(&secret, entries)
 	_, err = tx.Exec(ctx, s.sql(withdrawSuppressionsSQL),
 		column(entries, func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) }),
@@ -603,11 +646,13 @@ func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tena
 	if keepBounces {
 		steps = steps[1:]
 	}
+
 	for _, st := range steps {
 		if _, err := q.Exec(ctx, s.sql(st), hashes, tenant); err != nil {
 			return err
 		}
 	}
+
 	keys := column(hashes, suppressionEventKey)
 	_, err := q.Exec(ctx, s.sql(eraseSuppressionEventsSQL), keys, tenant)
 	if err == nil {

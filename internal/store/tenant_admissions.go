@@ -48,6 +48,7 @@ type QuotaUse struct {
 	Limit Quota       // set by the caller
 	Jobs  []uuid.UUID // the jobs to admit; set by the caller
 	Since time.Time   // zero, or NextSince of an earlier admission; set by the caller
+
 	// CountCopies makes all counts include the jobs' cc and bcc addresses, and Copies is the number that Jobs have. The
 	// caller sets both.
 	CountCopies bool
@@ -74,13 +75,16 @@ func (u *QuotaUse) mayFill(today Day, more int) bool {
 		for i := range u.Reservations {
 			used += u.Reservations[i].Copies
 		}
+
 		for day, n := range u.Sent {
 			if day >= first {
 				used += n
 			}
 		}
+
 		return limit > 0 && used+u.IdleSince(first) >= limit-u.Limit.Reserve
 	}
+
 	return fills(u.Limit.Daily, today) || fills(u.Limit.Monthly, today.FirstOfMonth())
 }
 
@@ -108,9 +112,11 @@ func (u *QuotaUse) NextSince(now time.Time) time.Time {
 	if !u.Ample(now) {
 		return time.Time{}
 	}
+
 	if !u.oldest.IsZero() && u.oldest.Before(now) {
 		now = u.oldest
 	}
+
 	return now.Add(-usageMargin)
 }
 
@@ -121,9 +127,11 @@ type QuotaReservation struct {
 	JobID uuid.UUID
 	Token uuid.UUID // zero if the reservation is idle: it has outlasted its claim
 	Day   Day
+
 	// RedriveCount and Attempt identify the first attempt that it covers.
 	RedriveCount int32
 	Attempt      int16
+
 	// Copies is the number of further addresses that it covers. Recording a job counts only the job, so the admission that
 	// deletes the reservation adds them to the usage.
 	Copies int64
@@ -254,6 +262,7 @@ func quotaArgs(quotas []quotaRead, full bool) []any {
 		q.lastJob = len(jobs) + len(q.Jobs)
 		jobs = append(jobs, q.Jobs...)
 	}
+
 	args := []any{
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Tenant) }),
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Channel) }),
@@ -262,9 +271,11 @@ func quotaArgs(quotas []quotaRead, full bool) []any {
 		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.firstJob) }),
 		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.lastJob) }),
 	}
+
 	if full {
 		return args
 	}
+
 	return append(args, uuids(jobs))
 }
 
@@ -275,6 +286,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		q.Reservations = nil
 		q.oldest = time.Time{}
 	}
+
 	var (
 		number            int
 		count             int64
@@ -283,6 +295,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		written           time.Time
 		logID, subchannel pgtype.Text
 	)
+
 	targets := []any{
 		&number, (*int32)(&r.Day), &count, &r.Copies, (*int32)(&r.SentOn),
 		&job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown,
@@ -291,6 +304,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		timeScanner{&written},
 		&logID, &subchannel,
 	}
+
 	_, err := pgx.ForEachRow(rows, targets, func() error {
 		q := quotas[number]
 		if q.CountCopies || q.Tenant == AllTenants {
@@ -298,6 +312,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		} else {
 			r.Copies = 0
 		}
+
 		r.QuotaKey = q.QuotaKey
 		r.JobID = job.Bytes
 		r.Token = token.Bytes
@@ -310,6 +325,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		default:
 			q.Sent[r.Day] += count
 		}
+
 		if logID.Valid {
 			written = usageTime(uuid.MustParse(logID.String))
 		}
@@ -318,6 +334,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		}
 		return nil
 	})
+
 	return err
 }
 
@@ -328,11 +345,13 @@ func (s *Store) queueQuotas(b *pgx.Batch, state *TenantState, full bool) bool {
 		if full && !use.needsFullRead(state.Now) {
 			continue
 		}
+
 		if full || !s.usageIsOrdered() {
 			use.Since = time.Time{}
 		}
 		quotas = append(quotas, quotaRead{QuotaKey: key, QuotaUse: use})
 	}
+
 	sql := quotaUseSQL
 	if full {
 		sql = fullQuotaUseSQL
@@ -355,6 +374,7 @@ func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 			return err
 		})
 	}
+
 	s.queueQuotas(b, state, false)
 	b.Queue(statementTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&state.Now}) })
 }
@@ -364,6 +384,7 @@ func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *
 	if err := poolRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) }); err != nil {
 		return err
 	}
+
 	for _, use := range state.Quotas {
 		if use.needsFullRead(state.Now) {
 			return poolRead(ctx, pool, func(b *pgx.Batch) { s.queueQuotas(b, state, true) })
@@ -426,9 +447,11 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 	for tenant := range state.Rates {
 		locks = append(locks, s.TenantLock(tenant))
 	}
+
 	for key := range state.Quotas {
 		locks = append(locks, s.TenantLock(key.Tenant))
 	}
+
 	slices.Sort(locks)
 	locks = slices.Compact(locks)
 	return onConn(ctx, pool, func(conn *pgx.Conn) error {
@@ -438,6 +461,7 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 		read.Queue(s.sql(lockKeysSQL), locks)
 		s.queueTenantState(read, state)
 		err := conn.SendBatch(ctx, read).Close()
+
 		read = new(pgx.Batch)
 		if err == nil && s.queueQuotas(read, state, true) {
 			err = conn.SendBatch(ctx, read).Close()
@@ -448,6 +472,7 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 		if err != nil {
 			return rollBack(ctx, conn, err)
 		}
+
 		return committed(ctx, conn)
 	})
 }
@@ -458,6 +483,7 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	for tenant, r := range state.Rates {
 		buckets = append(buckets, tenantBucket{tenant, r})
 	}
+
 	if buckets != nil {
 		b.Queue(s.sql(saveRateBucketsSQL), rateBucketColumns.args(buckets)...)
 	}
@@ -470,9 +496,11 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	if len(c.SentCopies) > 0 {
 		b.Queue(s.sql(countCopiesSQL), quotaReservationColumns.args(c.SentCopies)...)
 	}
+
 	for _, p := range c.Promote {
 		b.Queue(s.sql(promoteSQL), uuids(p.Jobs), optionalTime(p.To))
 	}
+
 	b.Queue(commitSQL)
 	return b
 }

@@ -86,23 +86,28 @@ func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []st
 	if ctx.Value(withoutCapsKey{}) != nil || !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
 		return nil, nil
 	}
+
 	limits, err := s.LimitsOfTenants(ctx, tx, distinct(tenants))
 	if err != nil {
 		return nil, err
 	}
+
 	rooms := map[string]int64{}
 	for _, l := range limits {
 		if *l.Of(name) == 0 {
 			continue
 		}
+
 		var room *int64
 		if err := tx.QueryRow(ctx, s.sql(capRoomSQL), l.Tenant, string(name)).Scan(&room); err != nil {
 			return nil, err
 		}
+
 		if room != nil {
 			rooms[l.Tenant] = *room
 		}
 	}
+
 	return rooms, nil
 }
 
@@ -119,6 +124,7 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	if err := s.CheckNotPurging(ctx, tx, tenants...); err != nil {
 		return err
 	}
+
 	before, err := s.capRooms(ctx, tx, name, tenants)
 	if err != nil {
 		return err
@@ -126,27 +132,32 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 	if len(before) == 0 {
 		return write()
 	}
+
 	if _, err := tx.Exec(ctx, capSavepointSQL); err != nil {
 		return err
 	}
 	if err := write(); err != nil {
 		return err
 	}
+
 	after, err := s.capRooms(ctx, tx, name, slices.Collect(maps.Keys(before)))
 	if err != nil {
 		return err
 	}
+
 	var refusal error
 	for tenant, room := range after {
 		if room < min(before[tenant], 0) {
 			refusal = &CapError{Cap: name}
 		}
 	}
+
 	if refusal != nil {
 		if _, err := tx.Exec(ctx, undoCapSavepointSQL); err != nil {
 			return err
 		}
 	}
+
 	_, err = tx.Exec(ctx, releaseCapSavepointSQL)
 	return cmp.Or(err, refusal)
 }
@@ -173,24 +184,29 @@ func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant st
 	if err := s.CheckNotPurging(ctx, tx, tenant); err != nil {
 		return nil, err
 	}
+
 	rooms, err := s.capRooms(ctx, tx, CapSuppressions, []string{tenant})
 	room, capped := rooms[tenant]
 	if !capped || room >= int64(len(entries)) {
 		return entries, err
 	}
+
 	ids := make([]uuid.UUID, len(entries))
 	for i := range entries {
 		entries[i].identify(secret)
 		ids[i] = entries[i].ID
 	}
+
 	found, err := collect(ctx, tx, s.sql(unexpiredSuppressionsSQL), []any{uuids(ids)}, pgx.RowTo[[16]byte])
 	if err != nil {
 		return entries, err
 	}
+
 	stored := make(map[uuid.UUID]bool, len(found))
 	for _, id := range found {
 		stored[id] = true
 	}
+
 	fit := entries[:0]
 	for _, e := range entries {
 		if e.Reason == SuppressManual && !stored[e.ID] {
@@ -202,6 +218,7 @@ func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant st
 		}
 		fit = append(fit, e)
 	}
+
 	return fit, nil
 }
 
@@ -216,6 +233,7 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 			}
 		}
 	}
+
 	rooms, err := s.capRooms(ctx, tx, CapContentBytes, tenants)
 	if err != nil {
 		return err
@@ -223,10 +241,12 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 	if len(rooms) == 0 {
 		return nil
 	}
+
 	stored := map[string]bool{}
 	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{distinct(hashes)}, byHash(stored)); err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		room, capped := rooms[j.Tenant]
 		own := j.ownContents()
@@ -236,6 +256,7 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 				added += int64(len(data))
 			}
 		}
+
 		j.OverCap = capped && added > max(room, 0)
 		if capped && !j.OverCap {
 			rooms[j.Tenant] -= added
@@ -244,6 +265,7 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 			}
 		}
 	}
+
 	return nil
 }
 

@@ -71,6 +71,7 @@ func (s *Store) TenantEndpoint(ctx context.Context, q Querier, tenant, name stri
 	if lock {
 		st = lockTenantEndpointSQL
 	}
+
 	found, err := collect(ctx, q, s.sql(st), []any{tenant, name}, scanTenantEndpoint)
 	if len(found) > 0 {
 		e = &found[0]

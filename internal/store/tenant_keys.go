@@ -78,6 +78,7 @@ func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (f
 	if !owns {
 		return true, ErrKeysNotGranted
 	}
+
 	return true, pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.revokePublic)
 		b.Queue(strings.Replace(s.grant, "{role}", schema.Quote(role), 1))
@@ -109,11 +110,13 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 	if tenant == "" || tenant == "*" { // these keys belong to the operator
 		return false, 0, nil
 	}
+
 	var mayChange, mayRead bool
 	within := schema.Quote(s.schema)
 	if err := tx.QueryRow(ctx, keyRightsSQL, within+".change_tenant_key", within+".api_keys").Scan(&mayChange, &mayRead); err != nil {
 		return false, 0, err
 	}
+
 	if !mayChange {
 		if !mayRead {
 			return false, 0, ErrKeysNotGranted
@@ -121,6 +124,7 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 		err = tx.QueryRow(ctx, s.sql(usableKeysSQL), tenant).Scan(&left)
 		return false, left, err
 	}
+
 	_, result, err := s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: by})
 	if err == nil && s.citusTexts.Load() != nil {
 		_, err = tx.Exec(ctx, commitAndChainSQL)

@@ -30,6 +30,7 @@ type TenantLimits struct {
 	Horizon        time.Duration
 	PausedAt       time.Time
 	UpdatedAt      time.Time
+
 	// Effective limits come from two rows. UpdatedAt is that of the newer one, and olderAt that of the other.
 	olderAt time.Time
 }
@@ -62,24 +63,29 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 	if defaults == nil || l.Tenant == AllTenants {
 		return e
 	}
+
 	e.olderAt = defaults.UpdatedAt
 	if e.olderAt.After(e.UpdatedAt) {
 		e.UpdatedAt, e.olderAt = e.olderAt, e.UpdatedAt
 	}
+
 	e.Rate = inherited(l, "ratePerSecond", l.Rate, defaults.Rate)
 	e.Backlog = inherited(l, "backlog", l.Backlog, defaults.Backlog)
 	e.BacklogReserve = inherited(l, "backlogReserve", l.BacklogReserve, defaults.BacklogReserve)
 	if e.BacklogReserve >= e.Backlog {
 		e.BacklogReserve = 0
 	}
+
 	e.Horizon = inherited(l, "horizonSeconds", l.Horizon, defaults.Horizon)
 	e.Weight = inherited(l, "weight", l.Weight, defaults.Weight)
 	e.CountCopies = inherited(l, "countCopies", l.CountCopies, defaults.CountCopies)
 	for _, c := range AllCaps() {
 		*e.Of(c) = inherited(l, string(c), *e.Of(c), *defaults.Of(c))
 	}
+
 	e.Quotas = make(map[string]Quota, len(l.Quotas)+len(defaults.Quotas))
 	maps.Copy(e.Quotas, l.Quotas)
+
 	for channel, d := range defaults.Quotas {
 		q := l.Quotas[channel]
 		name := "quotas." + channel
@@ -92,6 +98,7 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 			e.Quotas[channel] = q
 		}
 	}
+
 	return e
 }
 
@@ -140,6 +147,7 @@ func scanTenantLimits(row pgx.CollectableRow) (l TenantLimits, err error) {
 	if err == nil && options != nil {
 		err = json.Unmarshal(options, &l.LimitOptions)
 	}
+
 	l.Horizon = fromMicros(horizon)
 	if err == nil && quotas != "{}" {
 		err = json.Unmarshal([]byte(quotas), &l.Quotas)
@@ -238,19 +246,23 @@ func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, l TenantLimits,
 	if l.Quotas == nil {
 		l.Quotas = map[string]Quota{}
 	}
+
 	quotas, err := json.Marshal(l.Quotas)
 	if err != nil {
 		return l, err
 	}
+
 	options, err := json.Marshal(l.LimitOptions)
 	if err != nil {
 		return l, err
 	}
+
 	args := []any{l.Tenant, l.Rate, string(quotas), l.Backlog, l.Weight, micros(l.Horizon), optionalTime(l.PausedAt), l.BacklogReserve, string(options)}
 	stored, err := collect(ctx, tx, s.sql(setTenantLimitsSQL), args, scanTenantLimits)
 	if err != nil {
 		return l, err
 	}
+
 	_, err = tx.Exec(ctx, s.sql(auditTenantLimitsSQL), operation, l.Tenant, by.Actor, by.Reason)
 	return stored[0], err
 }
@@ -310,18 +322,22 @@ func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*
 	for i, tenant := range tenants {
 		locks[i] = s.limitsLock(tenant)
 	}
+
 	changing := map[int64]bool{}
 	rows := map[string]*TenantLimits{}
+
 	each(b, changingLimitsSQL, []any{locks}, func(row pgx.CollectableRow) error {
 		lock, err := pgx.RowTo[int64](row)
 		changing[lock] = true
 		return err
 	})
+
 	each(b, s.sql(tenantLimitsSQL), []any{tenants}, func(row pgx.CollectableRow) error { // its snapshot follows the locks
 		l, err := scanTenantLimits(row)
 		rows[l.Tenant] = &l
 		return err
 	})
+
 	return func(l *TenantLimits) bool {
 		stored := cmp.Or(rows[l.Tenant], &TenantLimits{}).Inherit(rows[DefaultLimits])
 		return stored.SameVersion(l) && !changing[s.limitsLock(l.Tenant)] && !changing[s.limitsLock(DefaultLimits)]

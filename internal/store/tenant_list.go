@@ -32,6 +32,7 @@ func (s *Store) ActiveTenants(ctx context.Context, pool *pgxpool.Pool, from stri
 			return err
 		})
 	})
+
 	slices.Sort(names)
 	return names[:min(limit, len(names))], err
 }
@@ -57,6 +58,7 @@ func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants 
 		if len(tenants) == 0 || len(tenants) == counted {
 			break
 		}
+
 		share := budget / len(tenants)
 		capped := []string(nil)
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
@@ -65,6 +67,7 @@ func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants 
 				var jobs int
 				err := row.Scan(&tenant, &jobs)
 				found[tenant] = (TenantBacklog{Jobs: min(jobs, share), Capped: jobs > share})
+
 				if jobs > share {
 					capped = append(capped, tenant)
 				}
@@ -74,8 +77,10 @@ func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants 
 		if err != nil {
 			return nil, err
 		}
+
 		tenants, counted = capped, len(tenants)
 	}
+
 	return found, nil
 }
 

@@ -20,6 +20,7 @@ func (s *Store) SendersOfTenants(ctx context.Context, q Querier, tenants []strin
 		})
 		return err
 	})
+
 	return lists, err
 }
 
@@ -49,6 +50,7 @@ func (s *Store) DeleteSenders(ctx context.Context, tx Querier, tenant string, by
 	if tag.RowsAffected() == 0 {
 		return false, nil
 	}
+
 	_, err = tx.Exec(ctx, s.sql(auditSendersSQL), "delete_senders", tenant, by.Actor, by.Reason, 1)
 	return true, err
 }

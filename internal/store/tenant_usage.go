@@ -70,6 +70,7 @@ func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilte
 	if f.Tenant != nil {
 		sql = dailyUsageOfTenantSQL
 	}
+
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sql), f.args(limit)...).Query(func(rows pgx.Rows) (err error) {
 			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DailyUsage])
@@ -131,21 +132,26 @@ func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCo
 		*c = UsageCompaction{}
 		return 0, err
 	}
+
 	if c.began.IsZero() {
 		c.began = now
 	}
+
 	if tenant, id, _ := strings.Cut(last, "\x01"); moved == limit {
 		c.tenant = tenant
 		c.id, err = uuid.Parse(id)
 		return moved, err
 	}
+
 	if c.since.IsZero() {
 		c.fullAt = now
 	}
+
 	next := UsageCompaction{fullAt: c.fullAt}
 	if s.usageIsOrdered() && now.Sub(c.fullAt).Abs() < fullCompactionEvery {
 		next.since = c.began.Add(-usageMargin)
 	}
+
 	*c = next
 	return moved, nil
 }

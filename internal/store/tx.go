@@ -179,13 +179,16 @@ func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, first prelud
 	if err := checkEncoding(conn); err != nil {
 		return err
 	}
+
 	b := &pgx.Batch{}
 	open(b, conn, begin, first)
 	fill(b)
 	b.Queue(commitSQL)
+
 	if err := conn.SendBatch(ctx, b).Close(); err != nil {
 		return rollBack(ctx, conn, err)
 	}
+
 	return committed(ctx, conn)
 }
 
@@ -208,11 +211,14 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 	if err != nil {
 		return err
 	}
+
 	first := &pgx.Batch{}
 	first.Queue(forcePlansSQL)
+
 	if traitsOf(conn).textual {
 		first.Queue(formatsSQL)
 	}
+
 	if err := tx.SendBatch(ctx, first).Close(); err != nil {
 		return err
 	}
@@ -222,6 +228,7 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 	if _, err := tx.Exec(ctx, beforeCommitSQL); err != nil {
 		return err
 	}
+
 	return tx.Commit(ctx)
 }
 
@@ -269,6 +276,7 @@ func open(b *pgx.Batch, conn *pgx.Conn, begin string, first prelude) {
 	if is.since17 {
 		sql = first.since17
 	}
+
 	b.Queue(begin)
 	if is.textual {
 		b.Queue(formatsSQL)
@@ -296,6 +304,7 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 		if conn == nil { // a custom implementation
 			break
 		}
+
 		if err := checkEncoding(conn); err != nil {
 			return err
 		}
@@ -303,6 +312,7 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 			return queryKeepingFormats(ctx, q, sql, args, collect)
 		}
 	}
+
 	return queryDirectly(ctx, q, sql, args, collect)
 }
 
@@ -338,13 +348,16 @@ func queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any,
 	if u, ok := q.(*Unit); ok {
 		return u.query(ctx, sql, args, collect)
 	}
+
 	tx, ok := q.(pgx.Tx)
 	if !ok || tx.Conn() == nil {
 		return queryWithForcedPlanInSteps(ctx, q, sql, args, collect)
 	}
+
 	if err := checkEncoding(tx.Conn()); err != nil {
 		return err
 	}
+
 	b := &pgx.Batch{}
 	b.Queue(forceSettingsSQL)
 	b.Queue(sql, args...).Query(collect)
@@ -365,18 +378,23 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 	if err := ctx.Err(); err != nil {
 		return err
 	}
+
 	// If ctx ended during this statement, it would be unknown whether there is anything to restore.
 	forcing, stop := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer stop()
+
 	if _, err := q.Exec(forcing, forceSettingsSQL); err != nil {
 		return err
 	}
+
 	err := query(ctx, q, sql, args, collect)
 	if Code(err) != "" { // the transaction has failed, and its rollback restores the settings
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
 	defer cancel()
+
 	_, failed := q.Exec(ctx, restoreSettingsSQL)
 	return cmp.Or(err, failed)
 }
@@ -385,11 +403,13 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow) error) {
 	b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
 		defer rows.Close()
+
 		for rows.Next() {
 			if err := take(rows); err != nil {
 				return err
 			}
 		}
+
 		return rows.Err()
 	})
 }
@@ -397,6 +417,7 @@ func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow
 func collectIDs(into *[]uuid.UUID) func(rows pgx.Rows) error {
 	return func(rows pgx.Rows) error {
 		defer rows.Close()
+
 		for rows.Next() {
 			var id uuid.UUID
 			if err := rows.Scan((*[16]byte)(&id)); err != nil { // uuid.UUID's Scan method would convert through text
@@ -404,6 +425,7 @@ func collectIDs(into *[]uuid.UUID) func(rows pgx.Rows) error {
 			}
 			*into = append(*into, id)
 		}
+
 		return rows.Err()
 	}
 }

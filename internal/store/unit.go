@@ -70,12 +70,14 @@ func Atomically(ctx context.Context, q Querier, lock *Lock, do func(u *Unit) err
 			if err := checkEncoding(conn); err != nil {
 				return err
 			}
+
 			u.send = q.SendBatch
 			if !traitsOf(conn).textual {
 				u.preparing = conn
 			}
 		}
 	}
+
 	return u.inSavepoint(ctx, lock, do)
 }
 
@@ -83,6 +85,7 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 	if err := checkEncoding(conn); err != nil {
 		return err
 	}
+
 	u.q = conn
 	u.send = conn.SendBatch
 	u.savepoint = ""
@@ -94,19 +97,23 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 	if err != nil {
 		return rollBack(ctx, conn, err)
 	}
+
 	return committed(ctx, conn)
 }
 
 func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) error) error {
 	// The caller may commit after ctx has ended or do has panicked, so the savepoint must be resolved regardless.
 	defer u.undo(ctx)
+
 	if err := u.run(ctx, `savepoint `+u.savepoint, lock, do); Code(err) == noTransactionCode {
 		return ErrNoTransaction
 	} else if err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
+
 	u.Defer(restoreSettingsSQL, nil, nil)
 	err := u.query(ctx, `release savepoint `+u.savepoint, nil, nil)
 	u.open = err != nil
@@ -118,8 +125,10 @@ func (u *Unit) undo(ctx context.Context) {
 	if !u.open {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
+
 	if _, err := u.q.Exec(ctx, `rollback to savepoint `+u.savepoint); err == nil {
 		_, _ = u.q.Exec(ctx, `release savepoint `+u.savepoint)
 	}
@@ -131,12 +140,14 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 		u.open = err == nil
 		return err
 	})
+
 	var server, client string
 	targets := []any{&server, &client, &u.OldSnapshot, nil}
 	check := func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, targets, func() error { return requireUTF8(server, client) })
 		return err
 	}
+
 	switch {
 	case lock == nil:
 		u.Defer(beginUnitSQL, nil, check)
@@ -148,9 +159,11 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 		u.Defer(`select `+lock.SQL, lock.Args, nil)
 	}
 	defer func() { _ = u.wait() }() // the connection must be free for a rollback
+
 	if err := do(u); err != nil {
 		return err
 	}
+
 	return u.Flush(ctx)
 }
 
@@ -180,10 +193,12 @@ func (u *Unit) Start(ctx context.Context) error {
 	if u.savepoint != "" || u.started != nil {
 		return u.Flush(ctx)
 	}
+
 	all := u.pending
 	b := &background{done: make(chan struct{})}
 	u.pending = nil
 	u.started = b
+
 	go func() {
 		defer close(b.done)
 		defer func() { b.panicked = recover() }()
@@ -198,8 +213,10 @@ func (u *Unit) wait() error {
 	if b == nil {
 		return nil
 	}
+
 	u.started = nil
 	<-b.done
+
 	if b.panicked != nil {
 		panic(b.panicked)
 	}
@@ -211,11 +228,13 @@ func (u *Unit) Flush(ctx context.Context) error {
 	if err := u.wait(); err != nil {
 		return err
 	}
+
 	all := u.pending
 	u.pending = nil
 	if u.open || u.preparing == nil || len(all) <= openingStatements {
 		return u.execute(ctx, all)
 	}
+
 	return u.openSavepoint(ctx, all[:openingStatements], all[openingStatements:])
 }
 
@@ -232,6 +251,7 @@ func (u *Unit) openSavepoint(ctx context.Context, opening, queries []deferred) e
 		queries[i].sql += "\n" // other uses of the query stay in pgx's cache
 		ready = ready && valid[queries[i].sql] && isPrepared(ctx, u.preparing, queries[i].sql)
 	}
+
 	if !ready {
 		if err := u.execute(ctx, opening); err != nil {
 			return err
@@ -241,6 +261,7 @@ func (u *Unit) openSavepoint(ctx context.Context, opening, queries []deferred) e
 		}
 		opening = nil
 	}
+
 	err := u.execute(ctx, slices.Concat(opening, queries))
 	if Code(err) != "" { // the server may have lost the statements, or their result types may have changed
 		for sql := range valid {
@@ -263,6 +284,7 @@ func prepareQueries(ctx context.Context, conn *pgx.Conn, queries []deferred) err
 	if valid == nil {
 		return nil
 	}
+
 	for _, d := range queries {
 		if ok, exists := valid[d.sql]; exists && !ok {
 			if err := conn.Deallocate(ctx, d.sql); err != nil {
@@ -270,14 +292,17 @@ func prepareQueries(ctx context.Context, conn *pgx.Conn, queries []deferred) err
 			}
 			delete(valid, d.sql)
 		}
+
 		if _, err := conn.Prepare(ctx, d.sql, d.sql); err != nil {
 			if Code(err) != "" {
 				closeFailedStatement(ctx, conn, d.sql)
 			}
 			return err
 		}
+
 		valid[d.sql] = true
 	}
+
 	return nil
 }
 
@@ -297,10 +322,12 @@ func (u *Unit) execute(ctx context.Context, all []deferred) (err error) {
 		}
 		return err
 	}
+
 	b := &pgx.Batch{}
 	for _, d := range all {
 		b.Queue(d.sql, d.args...).Query(d.collect)
 	}
+
 	return u.send(ctx, b).Close()
 }
 

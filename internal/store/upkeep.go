@@ -41,6 +41,7 @@ func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, 
 	if !readsKeys {
 		return u, nil
 	}
+
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		each(b, s.sql(expiringKeysSQL), []any{tenant, micros(within), limit}, func(row pgx.CollectableRow) error {
 			var k APIKey

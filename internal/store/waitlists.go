@@ -22,9 +22,11 @@ type Waitlist struct {
 	Channel  string
 	Priority int16
 	Batch    int // how many jobs a refill releases
+
 	// First and Last are the ends of the latest batch of jobs ahead of the waitlist.
 	First, Last uuid.UUID
-	End         time.Time
+
+	End time.Time
 }
 
 const (
@@ -119,9 +121,11 @@ type DueWaitlist struct {
 	Waitlist
 	Now     time.Time
 	CheckAt time.Time
+
 	// FirstDue and LastDue are zero unless the job is still ahead of the waitlist; see dueAheadSQL.
 	FirstDue, LastDue time.Time
-	FirstUsedSlot     bool
+
+	FirstUsedSlot bool
 }
 
 // A job is ahead of its waitlist while it is due or waits for its category. A claim that is under a second old may still be
@@ -270,5 +274,6 @@ func (s *Store) RefillFromWaitlists(ctx context.Context, pool *pgxpool.Pool, ref
 			b.Queue(s.sql(closeWaitlistSQL), pgUUID(r.Key), r.NextCheck, r.Channel, r.Priority, r.End)
 		}
 	})
+
 	return released, err
 }

@@ -60,6 +60,7 @@ func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRo
 	pause := func(l *OpenCircuit) pgtype.Int8 {
 		return pgtype.Int8{Int64: micros(time.Until(l.Until)), Valid: !l.Until.IsZero()}
 	}
+
 	job := func(l *OpenCircuit) pgtype.UUID { return pgtype.UUID{Bytes: l.Job, Valid: l.Job != uuid.Nil} }
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
 	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
@@ -92,6 +93,7 @@ func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 	for _, sql := range keepAliveSQL {
 		_, _ = conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 	}
+
 	done, err := conn.Exec(ctx, holdLockSQL, key)
 	if err == nil && done.RowsAffected() == 0 {
 		return errLocksNotVisible
@@ -208,6 +210,7 @@ func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
 	err = row.Scan((*[16]byte)(&w.ID), &w.Name, &w.Version, &w.Draining, &w.Channels, timeScanner{&w.StartedAt}, &w.Alive, timeScanner{&w.GoneAt},
 		&left, &ends, &jobs, &w.Connected, &w.Beats, timeScanner{&w.SeenAt}, &rules)
 	w.Hooks = Hooks(rules >> hooksShift) //nolint:gosec // three bits
+
 	for i := range left {
 		l := OpenCircuit{Channel: left[i], Job: jobs[i].Bytes}
 		_ = timeScanner{&l.Until}.ScanTimestamptz(ends[i])

@@ -63,16 +63,22 @@ const (
 type Config struct {
 	// Key is the contents of the signing key file, AuthKey_….p8.
 	Key string `json:"-"`
+
 	// KeyID is the 10-character key ID.
 	KeyID string
+
 	// TeamID is the 10-character Apple Developer team ID.
 	TeamID string
+
 	// Topic is the app's bundle ID, such as example.shop.app. For VoIP, append ".voip".
 	Topic string
+
 	// Type is Alert, Background or VoIP. The default is Background for silent payloads and Alert otherwise.
 	Type string
+
 	// URL overrides DefaultURL, for example with SandboxURL.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -99,10 +105,12 @@ func New(cfg Config) (*Provider, error) {
 	api.InvalidSince = invalidSince
 	api.UseTransport(cfg.Transport)
 	cfg.Key = secret.Clean(cfg.Key)
+
 	key, err := es256.ParseKey(cfg.Key)
 	if err != nil {
 		return nil, api.Invalid("Key", err.Error())
 	}
+
 	switch {
 	case !idForm.MatchString(cfg.KeyID):
 		return nil, api.Invalid("KeyID", "must be 10 uppercase letters or digits")
@@ -113,10 +121,12 @@ func New(cfg Config) (*Provider, error) {
 	case cfg.Type != "" && cfg.Type != Alert && cfg.Type != Background && cfg.Type != VoIP:
 		return nil, api.Invalid("Type", "must be alert, background or voip, or empty")
 	}
+
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.Key = ""
 	tokens := &tokens{key: key, keyID: cfg.KeyID, teamID: cfg.TeamID}
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
@@ -157,21 +167,26 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 	if err != nil {
 		return message{}, err
 	}
+
 	m, body := message{Payload: p, kind: c.Type}, p.DataWith(d.Key.String())
 	if _, taken := body["aps"]; taken {
 		return message{}, payload.Invalid("data", "must not have the member aps")
 	}
+
 	body["aps"] = map[string]any{}
 	if shown := p.Shown(); len(shown) > 0 {
 		body["aps"] = map[string]any{"alert": shown}
 	}
+
 	if err := payload.Merge(body, "apns", p.APNs); err != nil {
 		return message{}, err
 	}
+
 	aps, ok := body["aps"].(map[string]any)
 	if !ok {
 		return message{}, payload.Invalid("apns", "must set aps to an object or omit it")
 	}
+
 	body[push.Key] = d.Key.String()
 	if m.kind == "" {
 		m.kind = Alert
@@ -179,6 +194,7 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 			m.kind = Background
 		}
 	}
+
 	most := size.APNsBytes
 	if m.kind == Background {
 		aps["content-available"] = 1
@@ -186,6 +202,7 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 	if m.kind == VoIP {
 		most = size.APNsVoIPBytes
 	}
+
 	m.body, err = vendorapi.JSON(body)
 	if err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it
@@ -200,19 +217,23 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*ht
 	if !deviceForm.MatchString(d.Recipient) {
 		return nil, errors.New("recipient must be a device token in hexadecimal")
 	}
+
 	m, err := c.message(d)
 	if err != nil {
 		return nil, err
 	}
+
 	now := time.Now()
 	token, err := t.get(now)
 	if err != nil {
 		return nil, err
 	}
+
 	req, err := vendorapi.PostJSON(ctx, c.URL+"/3/device/"+d.Recipient, m.body)
 	if err != nil {
 		return nil, err
 	}
+
 	for name, value := range map[string]string{
 		"authorization":    "bearer " + token,
 		"apns-topic":       c.Topic,
@@ -222,11 +243,13 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*ht
 	} {
 		req.Header.Set(name, value)
 	}
+
 	if m.kind == Background {
 		req.Header.Set("apns-priority", "5") // required for background pushes
 	} else if priority := push.UrgencyOf(d.Priority).APNs; priority != "" && m.kind == Alert {
 		req.Header.Set("apns-priority", priority)
 	}
+
 	if ttl, ok := m.Lifetime(d); ok {
 		req.Header.Set("apns-expiration", push.Expiration(ttl, now))
 	}
@@ -271,13 +294,16 @@ func (t *tokens) get(now time.Time) (string, error) {
 	since := now.Add(-atLeast).Truncate(renewEvery)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if since.Equal(t.since) {
 		return t.last, nil
 	}
+
 	token, err := es256.Token(t.key, map[string]any{"alg": "ES256", "kid": t.keyID}, map[string]any{"iss": t.teamID, "iat": since.Unix()})
 	if err != nil {
 		return "", notifyq.Misconfigured(err)
 	}
+
 	t.since = since
 	t.last = token
 	return token, nil

@@ -37,8 +37,10 @@ func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
 		hook = &webhookCalls{running: make(chan struct{}, maxCalls)}
 		c.byURL[url] = hook
 	}
+
 	hook.users++
 	c.mu.Unlock()
+
 	leave := func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -47,6 +49,7 @@ func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
 			delete(c.byURL, url)
 		}
 	}
+
 	select {
 	case hook.running <- struct{}{}:
 		return func() {
@@ -58,6 +61,7 @@ func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
 	case <-ctx.Done():
 		err = notifyq.NotSent(errors.Join(errBusy, ctx.Err()))
 	}
+
 	leave()
 	return nil, err
 }

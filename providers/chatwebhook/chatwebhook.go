@@ -54,6 +54,7 @@ type Config struct {
 	// AllowCIDRs lists non-public ranges to which requests are allowed, such as that of your own chat server. The default is
 	// none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests. URLs are still
 	// checked against AllowCIDRs. An *http.Transport connects to the checked address; any other implementation resolves the
 	// name again, and must itself protect against DNS rebinding.
@@ -75,21 +76,25 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 		m, err := parse(d.Payload)
 		if err != nil {
 			return nil, err
 		}
+
 		target, rule := guard.SecureTarget(m.url)
 		if rule != "" {
 			return nil, fmt.Errorf("the webhook's URL %s", rule)
 		}
+
 		req, err := m.request(ctx, target)
 		if err == nil {
 			vendorapi.SetKey(req, d.Key.String())
 		}
 		return req, err
 	}
+
 	api.WaitInBody = retryAfter
 	return &Provider{api: api, calls: calls{byURL: map[string]*webhookCalls{}}}, nil
 }

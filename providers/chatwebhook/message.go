@@ -34,13 +34,16 @@ func parse(raw json.RawMessage) (m message, err error) {
 	if err != nil {
 		return m, err
 	}
+
 	m.url = chathook.URL(given["subscription"])
 	if m.url == "" {
 		return m, payload.Invalid("subscription", `must have the webhook's URL, as in {"url":"https://…"}`)
 	}
+
 	if _, rule := httpclient.Anywhere.SecureTarget(m.url); rule != "" {
 		return m, payload.Invalid("subscription.url", rule)
 	}
+
 	m.service = chathook.Of(m.url)
 	text := ""
 	if !members.IsEmpty(given["text"]) || !members.IsEmpty(given["body"]) {
@@ -49,6 +52,7 @@ func parse(raw json.RawMessage) (m message, err error) {
 			return m, err
 		}
 	}
+
 	m.body = bodyOf(m.service, text)
 	if m.service == chathook.Slack || m.service == chathook.Other {
 		err = payload.Merge(m.body, "slack", given["slack"])
@@ -62,6 +66,7 @@ func parse(raw json.RawMessage) (m message, err error) {
 	if m.service == chathook.Discord && m.body["allowed_mentions"] == nil { // Discord has no escape for a mention
 		m.body["allowed_mentions"] = object{"parse": []string{}}
 	}
+
 	return m, err
 }
 
@@ -81,6 +86,7 @@ func bodyOf(service chathook.Service, text string) object {
 		}
 		return object{"type": "message", "attachments": []object{{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}}}
 	}
+
 	return object{"text": text}
 }
 
@@ -90,13 +96,17 @@ func (m message) request(ctx context.Context, target *url.URL) (*http.Request, e
 		for _, suffix := range []string{"/", "/slack", "/github"} {
 			target.Path = strings.TrimSuffix(target.Path, suffix)
 		}
+
 		target.RawPath = ""
 		query := target.Query()
 		query.Set("wait", "true") // otherwise Discord responds before it has saved the message
+
 		if m.body["components"] != nil {
 			query.Set("with_components", "true") // otherwise Discord drops link buttons
 		}
+
 		target.RawQuery = query.Encode()
 	}
+
 	return vendorapi.PostJSON(ctx, target.String(), m.body)
 }

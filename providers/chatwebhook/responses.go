@@ -107,6 +107,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		OK      *bool
 		Success *bool
 	}
+
 	_ = json.Unmarshal(body, &found) // it skips the members of other types
 	switch word := string(bytes.TrimSpace(body[:min(len(body), 64)])); {
 	case slices.Contains(knownCodes, word): // Slack
@@ -120,6 +121,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	case snowflake.MatchString(found.ID):
 		return found.ID, ""
 	}
+
 	return "", ""
 }
 

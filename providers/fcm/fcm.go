@@ -49,10 +49,13 @@ type Config struct {
 	// ServiceAccount is the contents of a service account's JSON key file from the Firebase console. The account
 	// needs permission to send messages. The default is Google's Application Default Credentials.
 	ServiceAccount string `json:"-"`
+
 	// ProjectID is the Firebase project. The default is the project of the credentials, or else GOOGLE_CLOUD_PROJECT.
 	ProjectID string
+
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -75,29 +78,35 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	grants, err := newGrants(api, cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 		m, err := message(d)
 		if err != nil {
 			return nil, err
 		}
+
 		grant, err := grants.Get(ctx)
 		if err != nil {
 			return nil, err
 		}
+
 		req, err := vendorapi.PostJSON(ctx, url+"/v1/projects/"+grant.project+"/messages:send", map[string]any{"message": m})
 		if err != nil {
 			return nil, err
 		}
+
 		req.Header.Set("Authorization", "Bearer "+grant.token)
 		if grant.quotaProject != "" {
 			req.Header.Set("X-Goog-User-Project", grant.quotaProject)
 		}
 		return req, nil
 	}
+
 	return &Provider{api}, nil
 }
 
@@ -127,11 +136,13 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for name := range p.Data {
 		if name == "from" || name == "message_type" || strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm") {
 			return nil, payload.Invalid("data", "must not use reserved keys: from, message_type, or keys beginning with google or gcm")
 		}
 	}
+
 	key := d.Key.String()
 	android := map[string]any{}
 	headers := map[string]any{"apns-collapse-id": p.Collapse(key)}
@@ -143,17 +154,21 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if p.CollapseID != "" { // FCM keeps four per device, too few for delivery keys
 		android["collapse_key"] = p.CollapseID
 	}
+
 	if err := payload.Merge(m, "fcm", p.FCM); err != nil {
 		return nil, err
 	}
+
 	addUrgency(m, p, d)
 	if m["topic"] != nil || m["condition"] != nil {
 		return nil, payload.Invalid("fcm", "must not have topic or condition: the recipient is a device")
 	}
+
 	data, ok := m["data"].(map[string]any)
 	if !ok {
 		return nil, payload.Invalid("fcm", "must set data to an object or omit it")
 	}
+
 	data[push.Key] = key
 	m["token"] = d.Recipient
 	if size.FCMSize(m["notification"])+size.FCMSize(data) > size.FCMBytes {
@@ -176,7 +191,9 @@ func read(_ http.Header, body []byte) (id, code string) {
 			}
 		}
 	}
+
 	_ = json.Unmarshal(body, &found)
+
 	// INVALID_ARGUMENT is also the code of a bad payload, and not every response names the field.
 	blamesToken := found.Error.Message == "The registration token is not a valid FCM registration token"
 	for _, detail := range found.Error.Details {
@@ -187,9 +204,11 @@ func read(_ http.Header, body []byte) (id, code string) {
 			blamesToken = blamesToken || violation.Field == "message.token"
 		}
 	}
+
 	if blamesToken && found.Error.Status == "INVALID_ARGUMENT" {
 		return "", malformedToken
 	}
+
 	for _, detail := range found.Error.Details {
 		if detail.ErrorCode != "" {
 			return found.Name, detail.ErrorCode

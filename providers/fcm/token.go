@@ -48,15 +48,18 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 	if json.Unmarshal([]byte(text), &a) != nil || a.ClientEmail == "" || !projectForm.MatchString(a.ProjectID) {
 		return account{}, errors.New("must be the contents of a service account key file")
 	}
+
 	der := secret.PEMKey(a.PrivateKey)
 	if der == nil {
 		return account{}, errors.New("must have a PEM-encoded private_key")
 	}
+
 	if key, err := x509.ParsePKCS8PrivateKey(der); err != nil {
 		return account{}, errors.New("must have a private_key in PKCS #8 format")
 	} else if _, ok := key.(*rsa.PrivateKey); !ok {
 		return account{}, errors.New("must have an RSA key as its private_key")
 	}
+
 	a.PrivateKey = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) // the library needs intact PEM
 	var err error
 	a.TokenURI, err = api.Endpoint(cmp.Or(a.TokenURI, "https://oauth2.googleapis.com/token"), "")
@@ -74,6 +77,7 @@ func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error
 	if cfg.ProjectID != "" && !projectForm.MatchString(cfg.ProjectID) {
 		return nil, api.Invalid("ProjectID", "must be a Google Cloud project ID, such as shop-1234")
 	}
+
 	find := defaultCredentials
 	if cfg.ServiceAccount != "" {
 		a, err := parseAccount(api, secret.Clean(cfg.ServiceAccount))
@@ -82,6 +86,7 @@ func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error
 		}
 		find = a.credentials
 	}
+
 	cache := &credentials.Cache[grant]{Fetch: func(ctx context.Context) (grant, time.Time, error) {
 		exchange := credentials.NewExchange(ctx, api.RoundTripper())
 		found, err := find(context.WithValue(ctx, oauth2.HTTPClient, exchange.Client()))
@@ -90,6 +95,7 @@ func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error
 		}
 		return authorize(found, cfg.ProjectID, exchange)
 	}}
+
 	api.Refused = func(r vendorapi.Refusal) error {
 		if r.Status == http.StatusUnauthorized && r.Code != "THIRD_PARTY_AUTH_ERROR" {
 			cache.Invalidate()
@@ -121,12 +127,15 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 		}
 		return found, nil
 	}
+
 	text, err := secret.ReadFile(path) // the library rejects a byte order mark
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", variable, err)
 	}
+
 	var file struct{ Type google.CredentialsType }
 	_ = json.Unmarshal([]byte(text), &file)
+
 	found, err := google.CredentialsFromJSONWithType(ctx, []byte(text), file.Type, scope)
 	if err != nil || file.Type == "" {
 		return nil, errors.New(variable + ": not a Google credentials file")
@@ -145,9 +154,11 @@ func authorize(found *google.Credentials, project string, exchange *credentials.
 		noToken := notifyq.Misconfigured(errors.New("the token server returned no token"))
 		return grant{}, time.Time{}, cmp.Or(exchange.Failure(body.Error), noToken)
 	}
+
 	var file struct {
 		QuotaProject string `json:"quota_project_id"` // required with a user's credentials
 	}
+
 	_ = json.Unmarshal(found.JSON, &file)
 	project = cmp.Or(project, found.ProjectID, os.Getenv("GOOGLE_CLOUD_PROJECT"), file.QuotaProject)
 	if !projectForm.MatchString(project) {

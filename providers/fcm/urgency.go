@@ -17,6 +17,7 @@ func addUrgency(m map[string]any, p push.Payload, d notifyq.Delivery) {
 		setDefault(m, "apns.headers.apns-expiration", push.Expiration(ttl, time.Now()))
 		setDefault(m, "webpush.headers.TTL", seconds)
 	}
+
 	if urgency := push.UrgencyOf(d.Priority); urgency != (push.Urgency{}) {
 		setDefault(m, "android.priority", urgency.Android)
 		setDefault(m, "webpush.headers.Urgency", urgency.WebPush)
@@ -37,10 +38,12 @@ func setDefault(m map[string]any, path, value string) {
 		}
 		return
 	}
+
 	for name := range m {
 		if strings.EqualFold(name, path) {
 			return
 		}
 	}
+
 	m[path] = value
 }

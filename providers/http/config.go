@@ -36,29 +36,38 @@ type Config struct {
 	// URL is the http or https endpoint. It must have a host, no fragment, and at most 2,048 bytes. Its credentials,
 	// path and query are treated as secret.
 	URL string `json:"-"`
+
 	// Header holds extra headers for every request, such as Authorization. It must not set Content-Type,
 	// Content-Length, Idempotency-Key, Host, User-Agent, Traceparent or connection headers. It must not set
 	// Authorization if URL contains credentials.
 	Header http.Header `json:"-"`
+
 	// Secrets enables Standard Webhooks signatures, which notifyq.VerifyWebhook verifies. List up to 10 secrets,
 	// newest first. Each is 24 to 64 random bytes in standard base64, with an optional "whsec_" prefix. By default
 	// requests are unsigned.
 	Secrets []string `json:"-"`
+
 	// RawBody sends the payload alone as the request's body, without the recipient and the other members of the envelope.
 	RawBody bool
+
 	// UserAgent is the User-Agent header. The default is "notifyq".
 	UserAgent string
+
 	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 5 s.
 	ConnectTimeout time.Duration
+
 	// MaxIdle is the maximum number of idle connections. Set it to at least the delivery concurrency to avoid
 	// reconnecting under load. The default is 100.
 	MaxIdle int
+
 	// TLS overrides the default TLS configuration (system roots, TLS 1.2 or later) and requires an https URL. A zero
 	// MinVersion means TLS 1.2; lower versions are an error.
 	TLS *tls.Config
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	// ConnectTimeout and MaxIdle do not apply to it, and TLS must be nil.
 	Transport http.RoundTripper `json:"-"`
+
 	// Senders extends the lists that notifyq.TenantSenders stores. If a tenant has a stored list, an EMAIL payload with an
 	// unlisted from fails permanently. Other payloads reach the gateway unchecked.
 	Senders *message.Senders `json:"-"`
@@ -94,10 +103,12 @@ func (c Config) target() (*url.URL, error) {
 	if len(c.URL) > maxURLBytes {
 		return nil, invalid("URL", "must be at most 2,048 bytes")
 	}
+
 	u, err := url.Parse(c.URL)
 	if err != nil { // the parser's own error quotes the URL
 		return nil, invalid("URL", "is malformed; special characters in user and password must be percent-encoded")
 	}
+
 	switch {
 	case u.Scheme != "https" && u.Scheme != "http":
 		return nil, invalid("URL", "must begin with https:// or http://")
@@ -110,6 +121,7 @@ func (c Config) target() (*url.URL, error) {
 	case u.User != nil && u.Scheme == "http" && !httpclient.IsLoopback(u.Hostname()):
 		return nil, invalid("URL", "must begin with https:// if it contains credentials, so that they are not sent in cleartext")
 	}
+
 	return u, nil
 }
 
@@ -142,6 +154,7 @@ func (c Config) validate() error {
 	case c.MaxIdle < 0:
 		return invalid("MaxIdle", "must not be negative")
 	}
+
 	for name, values := range c.Header {
 		if !httpguts.ValidHeaderFieldName(name) {
 			return invalid("Header", "must have names of letters, digits and '-'")
@@ -156,6 +169,7 @@ func (c Config) validate() error {
 			return invalid("Header", "must have values without control characters")
 		}
 	}
+
 	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
 		return invalid("TLS", rule)
 	}

@@ -46,9 +46,11 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	var keys []signature.Key
 	if len(cfg.Secrets) > 0 {
 		keys, err = signature.ParseSecrets(cfg.Secrets)
@@ -56,6 +58,7 @@ func New(cfg Config) (*Provider, error) {
 			return nil, invalid("Secrets", err.Error())
 		}
 	}
+
 	cfg = cfg.withDefaults()
 	p := &Provider{
 		keys:    keys,
@@ -74,11 +77,13 @@ func New(cfg Config) (*Provider, error) {
 			Transport:    httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 		},
 	}
+
 	for name, values := range cfg.Header {
 		for _, value := range values {
 			p.header.Add(name, value)
 		}
 	}
+
 	password, _ := target.User.Password()
 	if target.User != nil {
 		if p.header.Get("Authorization") != "" {
@@ -88,6 +93,7 @@ func New(cfg Config) (*Provider, error) {
 		req.SetBasicAuth(target.User.Username(), password)
 		target.User = nil
 	}
+
 	p.header.Set("Content-Type", "application/json")
 	p.header.Set("User-Agent", cfg.UserAgent)
 	p.api.Build = p.request
@@ -134,16 +140,20 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 			return nil, payload.Wrap(err)
 		}
 	}
+
 	text, err := p.body(d)
 	if err != nil {
 		return nil, err
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(text))
 	if err != nil {
 		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
+
 	req.Header = p.header.Clone()
 	vendorapi.SetKey(req, d.Key.String())
+
 	// These are headers because a gateway may reject unknown members of the body.
 	if d.Priority != 0 {
 		req.Header.Set("Notifyq-Priority", d.Priority.String())
@@ -157,6 +167,7 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 	if traceparent.Valid(d.TraceContext) {
 		req.Header.Set(traceparent.Header, d.TraceContext)
 	}
+
 	return req, nil
 }
 
@@ -174,9 +185,11 @@ func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 	if len(payload) == 0 {
 		payload = json.RawMessage("null")
 	}
+
 	var b bytes.Buffer
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
+
 	err := encoder.Encode(struct {
 		DeliveryKey    string          `json:"deliveryKey"`
 		Attempt        int             `json:"attempt"`
@@ -190,6 +203,7 @@ func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 	if p.rawBody {
 		return payload, nil
 	}
+
 	head := bytes.TrimSuffix(b.Bytes(), []byte("}\n"))
 	return append(append(append(head, `,"payload":`...), payload...), '}'), nil
 }

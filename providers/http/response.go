@@ -13,8 +13,10 @@ import (
 type StatusError struct {
 	// Status is the status code.
 	Status int
+
 	// Code is the "code" field of a JSON response, if any.
 	Code string
+
 	// Words is the endpoint's error message, truncated to 300 bytes, with notification data and secrets redacted.
 	Words string
 }
@@ -37,10 +39,12 @@ var codeForm = lazyregexp.New(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Code json.RawMessage }
 	_ = json.Unmarshal(bytes.TrimSpace(body), &found)
+
 	code = scalar(found.Code)
 	if !codeForm.MatchString(code) {
 		code = ""
 	}
+
 	return scalar(found.ID), code
 }
 

@@ -48,14 +48,19 @@ const (
 type Config struct {
 	// Key is an account API key or a domain sending key.
 	Key string `json:"-"`
+
 	// Domain is the sending domain.
 	Domain string
+
 	// From is the sender, such as "Shop <no-reply@shop.example>".
 	From string
+
 	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
+
 	// Senders optionally lists the addresses that a payload may use instead of From.
 	Senders *message.Senders `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -79,9 +84,11 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, api.Invalid("Domain", "must be a domain")
 	}
+
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
+
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, NoCodes: true})
 	if err != nil {

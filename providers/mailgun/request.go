@@ -27,9 +27,11 @@ func checkOptions(e message.Email) error {
 		size = len(e.Template.Variables)
 		field = "template.variables"
 	}
+
 	for name, value := range e.Headers {
 		size += len(name) + len(value)
 	}
+
 	if size > 16<<10 {
 		return payload.Invalid(field, "must fit in Mailgun's limit of 16 KB for headers and variables")
 	}
@@ -41,15 +43,18 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 	for _, a := range m.Attachments {
 		size += len(a.Content)
 	}
+
 	body := bytes.NewBuffer(make([]byte, 0, size+size/32+2048)) // with room for the other fields
 	form := multipart.NewWriter(body)
 	if err := fill(form, m); err != nil {
 		return nil, errors.New("cannot encode the multipart form")
 	}
+
 	req, err := vendorapi.Post(ctx, baseURL+"/v3/"+c.Domain+"/messages", form.FormDataContentType(), body)
 	if err != nil {
 		return nil, err
 	}
+
 	req.SetBasicAuth("api", c.Key)
 	return req, nil
 }
@@ -66,15 +71,18 @@ func fill(form *multipart.Writer, m *email.Message) error {
 		"h:Reply-To": emailapi.Join(m.ReplyTo...),
 		"v:notifyq":  m.Key,
 	}
+
 	if t := m.Template; t != nil { // the template supplies the body, but may lack a subject
 		fields["template"] = t.ID
 		fields["t:variables"] = string(t.Variables)
 		fields["text"] = ""
 		fields["html"] = ""
 	}
+
 	for name, value := range m.Headers {
 		fields["h:"+name] = value
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if fields[name] == "" {
 			continue
@@ -83,12 +91,14 @@ func fill(form *multipart.Writer, m *email.Message) error {
 			return err
 		}
 	}
+
 	for _, a := range m.Attachments {
 		field := "attachment"
 		name := a.Name
 		if a.ContentID != "" {
 			field, name = "inline", a.ContentID // Mailgun uses the file name as the Content-ID
 		}
+
 		part, err := form.CreatePart(textproto.MIMEHeader{
 			"Content-Disposition": {multipart.FileContentDisposition(field, name)},
 			"Content-Type":        {a.Type},
@@ -96,9 +106,11 @@ func fill(form *multipart.Writer, m *email.Message) error {
 		if err != nil {
 			return err
 		}
+
 		if _, err := part.Write(a.Content); err != nil {
 			return err
 		}
 	}
+
 	return form.Close()
 }

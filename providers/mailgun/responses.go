@@ -81,9 +81,11 @@ var (
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID string }
 	_ = json.Unmarshal(body, &found)
+
 	if found.ID != "" {
 		return strings.Trim(found.ID, "<>"), ""
 	}
+
 	switch text := vendorapi.ErrorMessage(body); {
 	case limitMessage.MatchString(text):
 		code = "limit"
@@ -101,6 +103,7 @@ func waitInBody(body []byte, now time.Time) time.Duration {
 		seconds, _ := strconv.Atoi(string(match[1]))
 		return time.Duration(seconds) * time.Second
 	}
+
 	if match := waitDate.FindSubmatch(body); match != nil {
 		if until, err := time.Parse("Mon, 2 Jan 2006 15:04:05", string(match[1])); err == nil {
 			return max(until.Sub(now), 0)

@@ -45,9 +45,11 @@ func (c Config) batchRequest(ctx context.Context, url string, batch []*email.Mes
 	for i, m := range batch {
 		bodies[i] = c.newRequestBody(m, &files)
 	}
+
 	if batch[0].Template != nil {
 		return c.authorize(files.PostJSON(ctx, url, struct{ Messages []requestBody }{bodies}))
 	}
+
 	return c.authorize(files.PostJSON(ctx, url, bodies))
 }
 
@@ -58,6 +60,7 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 	if json.Unmarshal(body, &results) != nil || len(results) != n {
 		return items
 	}
+
 	for i, result := range results {
 		items[i] = emailapi.Item{Status: http.StatusUnprocessableEntity, Body: result}
 		if _, code := read(nil, result); code == "" || code == "0" {

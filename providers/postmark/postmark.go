@@ -42,16 +42,22 @@ const DefaultURL = "https://api.postmarkapp.com"
 type Config struct {
 	// Token is the server API token.
 	Token string `json:"-"`
+
 	// From is the sender, such as "Shop <no-reply@shop.example>". It needs a confirmed domain or sender signature.
 	From string
+
 	// Stream is the message stream ID. The default is Postmark's transactional stream.
 	Stream string
+
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+
 	// Senders optionally lists the addresses that a payload may use instead of From.
 	Senders *message.Senders `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
+
 	// BatchSize is the maximum number of emails per request, up to 500. The default is no batching. If a response is lost,
 	// the outcome of the whole batch is ambiguous.
 	BatchSize int
@@ -70,9 +76,11 @@ var _ notifyq.BatchProvider = (*Provider)(nil)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("postmark", responses, read)
 	api.UseTransport(cfg.Transport)
+
 	if err := api.Secret("Token", &cfg.Token); err != nil {
 		return nil, err
 	}
+
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{
 		Limits:   limits,
@@ -83,6 +91,7 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &Provider{client}, nil
 }
 

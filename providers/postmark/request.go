@@ -73,9 +73,11 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		MessageStream: c.Stream,
 		Metadata:      map[string]string{"notifyq": m.Key},
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		body.Headers = append(body.Headers, header{name, m.Headers[name]})
 	}
+
 	for _, a := range m.Attachments {
 		file := attachment{Name: a.Name, Content: files.Attach(m, a), ContentType: a.Type}
 		if a.ContentID != "" {
@@ -83,6 +85,7 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		}
 		body.Attachments = append(body.Attachments, file)
 	}
+
 	if t := m.Template; t == nil {
 		body.Subject = m.Subject
 		body.TextBody = m.Text
@@ -94,6 +97,7 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		body.TemplateAlias = t.ID
 		body.TemplateModel = t.Variables
 	}
+
 	return body
 }
 

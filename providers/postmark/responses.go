@@ -146,6 +146,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		Message   string
 		ErrorCode json.Number
 	}
+
 	_ = json.Unmarshal(body, &found)
 	code = found.ErrorCode.String()
 	if code == "300" && senderMessage.MatchString(found.Message) {
@@ -161,6 +162,7 @@ func checkInactive(body []byte, m *email.Message) error {
 		err := errors.New("postmark: the recipient is inactive; only the active cc and bcc addresses got the email")
 		return notifyq.WithCode(notifyq.Suppress(vendorapi.MayBeOptOut(err), notifyq.SuppressionBounce), "406")
 	}
+
 	for _, address := range m.Recipients()[1:] {
 		if emailapi.Mentions(inactive, address) {
 			m.Drop(address, "Postmark lists the address as inactive")

@@ -31,6 +31,7 @@ func (p *Provider) CanBatch(d notifyq.Delivery) bool {
 	if !bytes.Contains(d.Payload, []byte(`"attachments"`)) { // avoids parsing; batchPath has the exact check
 		return true
 	}
+
 	var found struct{ Attachments []struct{} }
 	return json.Unmarshal(d.Payload, &found) == nil && len(found.Attachments) == 0
 }
@@ -60,10 +61,12 @@ func (c Config) batchRequest(ctx context.Context, url string, batch []*email.Mes
 		bodies[i] = newRequestBody(m, &files)
 		keys.Write([]byte(m.Key))
 	}
+
 	req, err := files.PostJSON(ctx, url, bodies)
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header.Set("Authorization", "Bearer "+c.Key)
 	req.Header.Set("X-Batch-Validation", "permissive") // sends the valid emails and lists the others
 	vendorapi.SetKey(req, "batch-"+hex.EncodeToString(keys.Sum(nil)))
@@ -79,10 +82,12 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 			Message string
 		}
 	}
+
 	items := make([]emailapi.Item, n)
 	if json.Unmarshal(body, &found) != nil {
 		return items
 	}
+
 	for _, e := range found.Errors {
 		if e.Index == nil || *e.Index < 0 || *e.Index >= n {
 			return make([]emailapi.Item, n)
@@ -90,15 +95,18 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 		rejection, _ := json.Marshal(map[string]string{"name": "validation_error", "message": e.Message})
 		items[*e.Index] = emailapi.Item{Status: http.StatusUnprocessableEntity, Body: rejection}
 	}
+
 	var accepted []int
 	for i, item := range items {
 		if item.Status == 0 {
 			accepted = append(accepted, i)
 		}
 	}
+
 	if len(accepted) != len(found.Data) {
 		return items
 	}
+
 	for i, result := range found.Data {
 		if id, _ := read(nil, result); id != "" {
 			items[accepted[i]] = emailapi.Item{Status: http.StatusOK, Body: result}

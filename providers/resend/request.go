@@ -68,10 +68,12 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 		Headers: m.Headers,
 		Tags:    []tag{{"notifyq", m.Key}},
 	}
+
 	m.MatchTypesToNames() // Resend accepts an email with a mismatch, but never delivers it
 	for _, a := range m.Attachments {
 		body.Attachments = append(body.Attachments, attachment{a.Name, files.Attach(m, a), a.Type, a.ContentID})
 	}
+
 	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
 		body.Template = &template{t.ID, scalarVariables(m)}
 		body.Text = ""
@@ -99,11 +101,14 @@ func scalarVariables(m *email.Message) json.RawMessage {
 		default:
 			continue
 		}
+
 		changed = true
 	}
+
 	if !changed {
 		return m.Template.Variables
 	}
+
 	encoded, _ := vendorapi.JSON(variables)
 	return encoded
 }
@@ -114,10 +119,12 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 	if err != nil {
 		return nil, err
 	}
+
 	key := m.Key
 	if m.Dropped > 0 { // Resend rejects a different body under the same key
 		key += "/" + strconv.Itoa(m.Dropped)
 	}
+
 	req.Header.Set("Authorization", "Bearer "+c.Key)
 	vendorapi.SetKey(req, key)
 	return req, nil

@@ -43,14 +43,19 @@ const DefaultURL = "https://api.resend.com"
 type Config struct {
 	// Key is an API key with permission to send email.
 	Key string `json:"-"`
+
 	// From is a sender on a verified domain, such as "Shop <no-reply@shop.example>".
 	From string
+
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+
 	// Senders optionally lists the addresses that a payload may use instead of From.
 	Senders *message.Senders `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
+
 	// BatchSize is the maximum number of emails per request, up to 100. The default is no batching. A batch has one
 	// idempotency key, so a job that is retried in a different batch can be delivered twice.
 	BatchSize int
@@ -69,9 +74,11 @@ var _ notifyq.BatchProvider = (*Provider)(nil)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("resend", responses, read)
 	api.UseTransport(cfg.Transport)
+
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
+
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{
 		Limits:  limits,

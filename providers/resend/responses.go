@@ -129,6 +129,7 @@ var senderMessage = regexp.MustCompile("(?i)invalid `from`|domain is not verifie
 func read(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Name, Message string }
 	_ = json.Unmarshal(body, &found)
+
 	switch {
 	case strings.HasPrefix(found.Message, "API key is invalid"):
 		found.Name = "invalid_api_key"

@@ -22,6 +22,7 @@ func checkEmail(e message.Email) error {
 	if e.Headers["X-Sg-Id"] != "" || e.Headers["X-Sg-Eid"] != "" {
 		return payload.Invalid("headers", "must not include X-SG-ID or X-SG-EID, which SendGrid reserves")
 	}
+
 	for i, a := range e.Attachments {
 		if strings.Contains(a.Name, ";") {
 			return emailapi.InvalidAttachment(i, "name", "must not contain ';', which SendGrid rejects")
@@ -72,35 +73,41 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 		body.ReplyTo = &body.ReplyToList[0]
 		body.ReplyToList = nil
 	}
+
 	var files emailapi.Files
 	for i, a := range m.Attachments {
 		mediaType, complete := supportedType(a)
 		if !complete {
 			m.Warn(fmt.Sprintf("attachments[%d].type was sent without the parameters that SendGrid does not support", i))
 		}
+
 		disposition := "attachment"
 		if a.ContentID != "" {
 			disposition = "inline"
 		}
 		body.Attachments = append(body.Attachments, attachment{files.Attach(m, a), mediaType, a.Name, disposition, a.ContentID})
 	}
+
 	person := personalization{
 		To:         []address{m.To},
 		Cc:         m.Cc,
 		Bcc:        m.Bcc,
 		CustomArgs: map[string]string{"notifyq": m.Key},
 	}
+
 	if t := m.Template; t != nil { // the template supplies the subject and body
 		body.TemplateID = t.ID
 		person.TemplateData = t.Variables
 	} else {
 		body.Subject, body.Content = m.Subject, contents(m)
 	}
+
 	body.Personalizations = []personalization{person}
 	req, err := files.PostJSON(ctx, baseURL+"/v3/mail/send", body)
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header.Set("Authorization", "Bearer "+c.Key)
 	return req, nil
 }
@@ -123,6 +130,7 @@ func contents(m *email.Message) (all []content) {
 	if m.HTML != "" {
 		all = append(all, content{"text/html", m.HTML})
 	}
+
 	if invitation, ok := m.Invitation(); ok && utf8.Valid(invitation.Content) {
 		mediaType, _ := supportedType(invitation)
 		all = append(all, content{mediaType, string(invitation.Content)})
@@ -142,9 +150,11 @@ func supportedType(a message.Attachment) (mediaType string, complete bool) {
 		if isUTF8 { // the default for calendars
 			delete(params, "charset")
 		}
+
 		if params["method"] == "" {
 			return base, len(params) == 0
 		}
+
 		return mime.FormatMediaType(base, map[string]string{"method": params["method"]}), len(params) == 1
 	case isUTF8 && strings.HasPrefix(base, "text/") && email.NeedsUTF8Charset(a.Content):
 		// SendGrid labels text as ISO-8859-1 or not at all, so mail clients would garble it. They open a binary file by its name.

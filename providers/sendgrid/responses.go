@@ -93,6 +93,7 @@ func read(header http.Header, body []byte) (id, code string) {
 	var found struct {
 		Errors []struct{ Message, Field string }
 	}
+
 	_ = json.Unmarshal(body, &found)
 	for _, e := range found.Errors {
 		switch {
@@ -102,6 +103,7 @@ func read(header http.Header, body []byte) (id, code string) {
 			return "", "sender"
 		}
 	}
+
 	return header.Get("X-Message-Id"), ""
 }
 
@@ -110,9 +112,11 @@ func wait(header http.Header, now time.Time) time.Duration {
 	if asked := retryafter.Of(header, now); asked > 0 || header.Get("X-RateLimit-Remaining") != "0" {
 		return asked
 	}
+
 	reset, err := strconv.ParseInt(header.Get("X-RateLimit-Reset"), 10, 64)
 	if err != nil {
 		return 0
 	}
+
 	return min(max(time.Unix(reset, 0).Sub(now), 0), retryafter.Max)
 }

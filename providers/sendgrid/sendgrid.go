@@ -42,12 +42,16 @@ const DefaultURL = "https://api.sendgrid.com"
 type Config struct {
 	// Key is an API key with permission to send email.
 	Key string `json:"-"`
+
 	// From is a verified sender: "Shop <no-reply@shop.example>".
 	From string
+
 	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
+
 	// Senders optionally lists the addresses that a payload may use instead of From.
 	Senders *message.Senders `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -69,6 +73,7 @@ func New(cfg Config) (*Provider, error) {
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
+
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, NoCodes: true})
 	if err != nil {

@@ -32,6 +32,7 @@ func checkTemplated(e message.Email) error {
 	if len(e.Headers) > maxHeaders {
 		return payload.Invalid("headers", "must have at most 15 entries with an Amazon SES template")
 	}
+
 	for i, a := range e.Attachments {
 		switch {
 		case len(a.Type) > maxBytes:
@@ -93,6 +94,7 @@ func (r requester) request(ctx context.Context, baseURL string, m *email.Message
 		EmailTags:            []pair{{"notifyq", m.Key}},
 		ConfigurationSetName: r.configurationSet,
 	}
+
 	var files emailapi.Files
 	if m.Template != nil {
 		body.FromEmailAddress = emailapi.Join(m.From)
@@ -101,10 +103,12 @@ func (r requester) request(ctx context.Context, baseURL string, m *email.Message
 	} else {
 		body.Content.Raw = &raw{files.Add(render.Message(m.Key+"@"+mailaddr.Domain(m.From.Email), *m))}
 	}
+
 	req, err := files.PostJSON(ctx, baseURL+"/v2/email/outbound-emails", body)
 	if err != nil {
 		return nil, err
 	}
+
 	return req, r.signer.Sign(ctx, req)
 }
 
@@ -114,6 +118,7 @@ func newTemplate(m *email.Message, files *emailapi.Files) *template {
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		t.Headers = append(t.Headers, pair{name, m.Headers[name]})
 	}
+
 	for _, a := range m.Attachments {
 		disposition := "ATTACHMENT"
 		if a.ContentID != "" {

@@ -104,6 +104,7 @@ func read(header http.Header, body []byte) (id, code string) {
 		Code      string
 		Type      string `json:"__type"`
 	}
+
 	_ = json.Unmarshal(body, &found)
 	code, _, _ = strings.Cut(cmp.Or(header.Get("X-Amzn-Errortype"), found.Code, found.Type), ":")
 	code = code[strings.Index(code, "#")+1:]
@@ -117,5 +118,6 @@ func read(header http.Header, body []byte) (id, code string) {
 	case (code == "NotFoundException" || code == "BadRequestException") && strings.Contains(text, "configuration set"):
 		code += ".ConfigurationSet"
 	}
+
 	return found.MessageID, code
 }

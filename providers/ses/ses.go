@@ -44,17 +44,23 @@ import (
 type Config struct {
 	// Region is the AWS region in which the sender is verified, such as eu-central-1.
 	Region string
+
 	// From is a verified sender: "Shop <no-reply@shop.example>".
 	From string
+
 	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
 	// credentials. The default is the AWS SDK's credential chain: environment variables, profiles and IAM roles.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
+
 	// ConfigurationSet is the configuration set that publishes events. If it is empty, the sender's default applies.
 	ConfigurationSet string
+
 	// URL overrides the regional endpoint, for example with a VPC endpoint.
 	URL string `json:"-"`
+
 	// Senders optionally lists the addresses that a payload may use instead of From.
 	Senders *message.Senders `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -72,10 +78,12 @@ var _ notifyq.Provider = (*Provider)(nil)
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("ses", responses, read)
 	api.UseTransport(cfg.Transport)
+
 	signer, err := awsapi.NewSigner(api, "ses", cfg.Region, cfg.Credentials)
 	if err != nil {
 		return nil, err
 	}
+
 	defaultURL := awsapi.Endpoint("email", cfg.Region)
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: defaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: requester{cfg.ConfigurationSet, signer}.request})

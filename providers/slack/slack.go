@@ -50,10 +50,13 @@ const DefaultURL = "https://slack.com/api"
 type Config struct {
 	// Token is a bot token (xoxb-…) with the chat:write scope.
 	Token string `json:"-"`
+
 	// WebhookURL is the URL of an incoming webhook. The whole URL is treated as secret.
 	WebhookURL string `json:"-"`
+
 	// URL overrides DefaultURL, for example in tests. It is not used with WebhookURL.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -87,11 +90,13 @@ func New(cfg Config) (*Provider, error) {
 	} else if err := api.Secret("Token", &cfg.Token); err != nil {
 		return nil, err
 	}
+
 	var err error
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
+
 	api.Build = cfg.request
 	return &Provider{api, cfg.WebhookURL != ""}, nil
 }
@@ -149,14 +154,17 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if c.WebhookURL != "" {
 		return vendorapi.PostJSON(ctx, c.WebhookURL, m)
 	}
+
 	m["channel"] = d.Recipient
 	if m["metadata"] == nil { // the payload's metadata must keep the schema that the workspace expects
 		m["metadata"] = map[string]any{"event_type": "notifyq", "event_payload": map[string]any{"notifyq": d.Key.String()}}
 	}
+
 	req, err := vendorapi.PostJSON(ctx, c.URL+"/chat.postMessage", m)
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header.Set("Content-Type", "application/json; charset=utf-8") // without it Slack warns
 	req.Header.Set("Authorization", "Bearer "+c.Token)
 	return req, nil
@@ -174,6 +182,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		refused = refused || ((name == "ok" || name == "success") && !ok)
 		return nil
 	})
+
 	switch {
 	case ok, id != "" && code == "" && !refused:
 		return id, accepted
@@ -192,9 +201,11 @@ func errorDetail(body []byte) string {
 		Needed   string
 		Metadata struct{ Messages []string } `json:"response_metadata"`
 	}
+
 	_ = json.Unmarshal(body, &found)
 	if found.Needed != "" {
 		return "needs " + found.Needed
 	}
+
 	return strings.Join(found.Metadata.Messages, "; ")
 }

@@ -57,41 +57,55 @@ type TokenSource interface {
 type Config struct {
 	// Host is the server's name or IP address. The server's certificate must match it.
 	Host string
+
 	// Port is the server's TCP port. The default is 465 for TLSImplicit and 587 otherwise.
 	Port int
+
 	// TLS is the encryption mode. The default requires STARTTLS, except on loopback.
 	TLS TLSMode
+
 	// TLSConfig overrides the default TLS configuration, which uses the system roots. ServerName defaults to Host and
 	// MinVersion to TLS 1.2. It must be nil with TLSNone.
 	TLSConfig *tls.Config
+
 	// Username and Password are used for PLAIN authentication, or LOGIN if the server does not offer PLAIN.
 	Username string
 	Password string `json:"-"`
+
 	// Tokens authenticates Username with XOAUTH2, for Microsoft 365 and Google Workspace. It cannot be combined with
 	// Password.
 	Tokens TokenSource `json:"-"`
+
 	// From is the sender, with an optional display name: "Shop <no-reply@shop.example>". It is also the envelope
 	// sender, which receives bounces. The local part must be ASCII.
 	From string
+
 	// Senders decides whether a payload's from may replace From in the header. The envelope sender is always From. If
 	// Senders is nil, only jobs without a tenant may choose a sender, within the domain of From.
 	Senders *message.Senders `json:"-"`
+
 	// MessageIDDomain is the domain part of every Message-ID. Changing it changes the Message-ID of jobs that are
 	// being retried. The default is the domain of From.
 	MessageIDDomain string
+
 	// HELO is the host name sent in EHLO. The default is the domain of From.
 	HELO string
+
 	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 30 s.
 	ConnectTimeout time.Duration
+
 	// CommandTimeout limits the wait for the greeting, which busy servers delay, and for each command. The default is
 	// 5 min.
 	CommandTimeout time.Duration
+
 	// DataTimeout limits writing the message and, separately, waiting for the reply. The default is 10 min; a shorter
 	// timeout risks duplicates. The context passed to Deliver limits the whole session.
 	DataTimeout time.Duration
+
 	// RetryDelay is the minimum delay after a deferral of MAIL, RCPT, DATA or the message. About 5 min suits
 	// greylisting servers. By default only the worker's backoff applies.
 	RetryDelay time.Duration
+
 	// IdleTimeout is how long an unused connection stays open. The default is 5 s. A negative value disables reuse.
 	IdleTimeout time.Duration
 }
@@ -103,6 +117,7 @@ func (c Config) String() string {
 	if mode == TLSImplicit {
 		scheme = "smtps"
 	}
+
 	u := url.URL{Scheme: scheme, Host: c.addr(), RawQuery: "tls=" + url.QueryEscape(string(mode))}
 	return u.String()
 }
@@ -139,6 +154,7 @@ func (c Config) tlsConfig() *tls.Config {
 	if c.mode() == TLSNone {
 		return nil
 	}
+
 	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.TLSConfig != nil {
 		tlsConfig = c.TLSConfig.Clone()
@@ -149,6 +165,7 @@ func (c Config) tlsConfig() *tls.Config {
 	if tlsConfig.MinVersion == 0 {
 		tlsConfig.MinVersion = tls.VersionTLS12
 	}
+
 	return tlsConfig
 }
 
@@ -170,9 +187,11 @@ func (c Config) validate() error {
 	case strings.ContainsRune(c.Password, 0) || !utf8.ValidString(c.Password):
 		return invalid("Password", "must be UTF-8 without NUL")
 	}
+
 	if err := c.validateTLS(); err != nil {
 		return err
 	}
+
 	for _, t := range []struct {
 		field string
 		value time.Duration
@@ -186,6 +205,7 @@ func (c Config) validate() error {
 			return invalid(t.field, "must not be negative")
 		}
 	}
+
 	return nil
 }
 
@@ -195,6 +215,7 @@ func (c Config) validateTLS() error {
 	default:
 		return invalid("TLS", "must be starttls, implicit or none")
 	}
+
 	if c.mode() != TLSNone {
 		return nil
 	}
@@ -212,6 +233,7 @@ func domainOr(field, value, fallback string) (string, error) {
 	if value == "" {
 		return fallback, nil
 	}
+
 	domain, err := mailaddr.ASCIIDomain(value)
 	if err != nil {
 		return "", invalid(field, err.Error())

@@ -26,6 +26,7 @@ func statedDelay(text string, now time.Time) time.Duration {
 			return time.Duration(min(amount*float64(unit), float64(retryafter.Max)))
 		}
 	}
+
 	if found := delayDate.FindStringSubmatch(text); found != nil {
 		if date, err := mail.ParseDate(found[1]); err == nil {
 			return min(max(date.Sub(now), 0), retryafter.Max)

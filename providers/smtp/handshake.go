@@ -38,34 +38,42 @@ func (s *session) handshake(ctx context.Context) error {
 		case err != nil:
 			return err
 		}
+
 		stream = secured
 	}
+
 	s.at = stageGreeting
 	if err := s.readGreeting(ctx, stream); err != nil {
 		return err
 	}
+
 	s.at = stageEHLO
 	if err := s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.client.Hello(s.p.helo) }); err != nil {
 		return err
 	}
+
 	if s.p.cfg.TLS == TLSStartTLS {
 		s.at = stageSTARTTLS
 		if !s.conn.offers("STARTTLS") {
 			return notifyq.Misconfigured(errNoStartTLS)
 		}
+
 		if err := s.conn.within(s.p.cfg.ConnectTimeout, func() error { return s.conn.client.StartTLS(s.p.tls) }); err != nil {
 			return err
 		}
 	}
+
 	s.conn.limitMails(s.conn.announcedMailMax())
 	if s.p.cfg.Username == "" {
 		return nil
 	}
+
 	s.at = stageAUTH
 	auth, err := s.credentials(ctx)
 	if err != nil {
 		return err
 	}
+
 	return s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.client.Auth(auth) })
 }
 
@@ -77,20 +85,25 @@ func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
 		if !slices.Contains(mechanisms, "XOAUTH2") {
 			return nil, s.noMechanism(errNoXOAUTH2, mechanisms)
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
 		defer cancel()
+
 		token, err := s.p.cfg.Tokens.Token(ctx)
 		if err != nil || token == "" {
 			return nil, withoutToken(err)
 		}
+
 		s.conn.token = token
 		return smtp.XOAuth2Auth(s.p.cfg.Username, token), nil
 	}
+
 	for _, mechanism := range []string{"PLAIN", "LOGIN"} {
 		if slices.Contains(mechanisms, mechanism) {
 			return s.p.auth(mechanism), nil
 		}
 	}
+
 	return nil, s.noMechanism(errNoAuth, mechanisms)
 }
 
@@ -106,6 +119,7 @@ func (s *session) noMechanism(err error, offered []string) error {
 	default:
 		err = withRemedy(err, "enable that on the server")
 	}
+
 	return notifyq.Misconfigured(err)
 }
 

@@ -24,6 +24,7 @@ func (c *conn) greet(stream net.Conn, host string) (err error) {
 	if slices.Contains(strings.Fields(string(recorder.greeting)), "Exim") {
 		c.limitMails(eximMaxMails)
 	}
+
 	recorder.greeting = nil
 	recorder.done = true
 	return err

@@ -41,10 +41,12 @@ func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	if d.Key == uuid.Nil {
 		return nil, errNoKey
 	}
+
 	m, err := email.PrepareForSMTP(d, email.Sender{From: p.from, Allowed: p.cfg.Senders})
 	if err != nil {
 		return nil, err
 	}
+
 	m.Headers = withJobTag(m.Headers, p.cfg.Host, m.Key)
 	id := m.Key + "@" + p.idDomain
 	buf, _ := messageBuffers.Get().(*[]byte)
@@ -58,6 +60,7 @@ func (m *outgoing) downgrade() bool {
 			m.Drop(to, "the server does not offer SMTPUTF8")
 		}
 	}
+
 	m.content = render.Message(m.id, m.Message)
 	return !m.NeedsUTF8()
 }

@@ -27,10 +27,12 @@ type pool struct {
 func (p *pool) get() *conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	n := len(p.idle)
 	if n == 0 {
 		return nil
 	}
+
 	c := p.idle[n-1]
 	p.idle = slices.Delete(p.idle, n-1, n)
 	c.expiry.Stop()
@@ -47,6 +49,7 @@ func (p *pool) accepts(c *conn) bool {
 func (p *pool) put(c *conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.idle = append(p.idle, c)
 	c.expiry = time.AfterFunc(p.idleTimeout, func() {
 		if p.remove(c) {
@@ -59,6 +62,7 @@ func (p *pool) put(c *conn) {
 func (p *pool) remove(c *conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	i := slices.Index(p.idle, c)
 	if i >= 0 {
 		p.idle = slices.Delete(p.idle, i, i+1)

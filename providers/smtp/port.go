@@ -84,14 +84,17 @@ func (s *session) watchPort(ctx context.Context, closed <-chan struct{}) error {
 	if s.p.cfg.TLS == TLSImplicit {
 		return nil
 	}
+
 	select {
 	case <-ctx.Done():
 	case <-closed:
 	case <-time.After(s.p.silenceAllowed(ctx)):
 	}
+
 	if ctx.Err() != nil {
 		return nil
 	}
+
 	fault := s.p.portFault(ctx)
 	if fault != nil {
 		s.conn.close()
@@ -104,6 +107,7 @@ func (p *Provider) silenceAllowed(ctx context.Context) time.Duration {
 	if p.cfg.Port == DefaultPortImplicit || p.port.wrong.Load() {
 		wait = min(wait, probeSoonAfter)
 	}
+
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2) // leave time for the probe
 	}
@@ -118,9 +122,11 @@ func (p *Provider) portFault(ctx context.Context) error {
 		return nil
 	}
 	defer func() { <-p.port.turn }()
+
 	if time.Since(p.port.probedAt) < probeValidFor {
 		return p.port.fault
 	}
+
 	fault := p.probe(ctx)
 	if fault != nil || ctx.Err() == nil {
 		p.port.probedAt = time.Now()
@@ -134,19 +140,23 @@ func (p *Provider) portFault(ctx context.Context) error {
 func (p *Provider) probe(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
+
 	socket, err := p.dial(ctx, "tcp", p.cfg.addr())
 	if err != nil {
 		return nil //nolint:nilerr // an unreachable port shows no protocol
 	}
 	defer func() { _ = socket.Close() }()
+
 	cfg := p.tls
 	if cfg == nil {
 		cfg = &tls.Config{ServerName: p.cfg.Host, MinVersion: tls.VersionTLS12}
 	}
+
 	err = tls.Client(socket, cfg).HandshakeContext(ctx)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	network, _ := errors.AsType[*net.OpError](err)
 	alert := network != nil && network.Op == "remote error"
+
 	switch {
 	case err == nil, untrusted, alert:
 		return errImplicitTLS

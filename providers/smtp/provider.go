@@ -46,24 +46,29 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.Username != "" && cfg.Password == "" && cfg.Tokens == nil {
 		return nil, invalid("Password", "is required with a Username, unless Tokens is set")
 	}
+
 	from, err := email.ParseSender(cfg.From)
 	if err != nil {
 		return nil, invalid("From", err.Error())
 	}
+
 	_, domain, _ := strings.Cut(from.Address, "@")
 	p := &Provider{cfg: cfg, from: from, tls: cfg.tlsConfig(), dial: (&net.Dialer{}).DialContext}
 	p.idDomain, err = domainOr("MessageIDDomain", cfg.MessageIDDomain, domain)
 	if err != nil {
 		return nil, err
 	}
+
 	p.helo, err = domainOr("HELO", cfg.HELO, domain)
 	if err != nil {
 		return nil, err
 	}
+
 	p.cfg.TLS = cfg.mode()
 	p.cfg.ConnectTimeout = durationOr(cfg.ConnectTimeout, DefaultConnectTimeout)
 	p.cfg.CommandTimeout = durationOr(cfg.CommandTimeout, DefaultCommandTimeout)
 	p.cfg.DataTimeout = durationOr(cfg.DataTimeout, DefaultDataTimeout)
+
 	// Only these two closures keep the password, and functions print as addresses.
 	p.auth = authOf(cfg)
 	p.conceal = concealerOf(cfg)
@@ -71,6 +76,7 @@ func New(cfg Config) (*Provider, error) {
 	p.port = newPort()
 	p.history = newHistory()
 	p.pool = &pool{idleTimeout: cmp.Or(cfg.IdleTimeout, defaultIdleTimeout)}
+
 	// A program that creates a provider for each email would otherwise accumulate connections until they time out.
 	runtime.AddCleanup(p, func(idle *pool) { go idle.closeIdle() }, p.pool)
 	return p, nil
@@ -127,6 +133,7 @@ func concealerOf(cfg Config) func(string) string {
 	if cfg.Password == "" {
 		return func(text string) string { return text }
 	}
+
 	b64 := base64.StdEncoding.EncodeToString
 	var pairs []string
 	for _, secret := range []string{
@@ -134,5 +141,6 @@ func concealerOf(cfg Config) func(string) string {
 	} {
 		pairs = append(pairs, secret, "[password]")
 	}
+
 	return strings.NewReplacer(pairs...).Replace
 }

@@ -30,6 +30,7 @@ func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history
 		}
 		m.Warn("the server refused " + strings.Join(fields, ", ") + ": " + refused[0].reply.line())
 	}
+
 	return notifyq.Receipt{
 		ProviderID: cmp.Or(queueID, "<"+m.id+">"),
 		Warning:    m.Warning,
@@ -45,9 +46,11 @@ func (m *outgoing) redact(text string) string {
 	for _, to := range m.Recipients() {
 		patterns = append(patterns, regexp.QuoteMeta(to))
 	}
+
 	for _, to := range m.ReplyTo {
 		patterns = append(patterns, regexp.QuoteMeta(to.Email))
 	}
+
 	addresses := regexp.MustCompile("(?i)" + strings.Join(patterns, "|"))
 	addresses.Longest()
 	return addresses.ReplaceAllLiteralString(text, redactedAddress)

@@ -39,9 +39,11 @@ func newHistory() *history {
 func (h *history) accept(address string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	if len(h.accepted) >= maxDomains {
 		clear(h.accepted)
 	}
+
 	h.accepted[domainOf(address)] = time.Now()
 	clear(h.refused)
 }
@@ -51,13 +53,16 @@ func (h *history) accept(address string) {
 func (h *history) refuse(address string, as outcome) (clientRefused bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	hash := maphash.String(h.seed, strings.ToLower(address))
 	if run := h.refused[as]; len(run) < refusedInARow && !slices.Contains(run, hash) {
 		h.refused[as] = append(run, hash)
 	}
+
 	if len(h.refused[as]) < refusedInARow {
 		return false
 	}
+
 	clear(h.accepted)
 	return true
 }
@@ -87,6 +92,7 @@ func (s *session) refusal(reply *ReplyError) error {
 	if s.at.inMessage() {
 		wait = s.p.cfg.RetryDelay
 	}
+
 	err := classify(reply, s.at.moment(s.msg.NeedsUTF8()), wait)
 	switch {
 	case notifyq.IsMisconfigured(err):
@@ -98,6 +104,7 @@ func (s *session) refusal(reply *ReplyError) error {
 	case notifyq.SuppressionOf(err) != "" && !reply.hasEnhancedCode():
 		return s.unknownMailbox(reply, err)
 	}
+
 	return err
 }
 
@@ -144,6 +151,7 @@ func (s *session) remedyFor(reply *ReplyError) string {
 	case s.p.cfg.Tokens == nil && reply.Code == codeBadCredentials:
 		return checkLogin
 	}
+
 	return ""
 }
 

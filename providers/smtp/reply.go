@@ -55,10 +55,13 @@ func (s stage) moment(utf8 bool) moment {
 type ReplyError struct {
 	// Stage is the step that failed: greeting, EHLO, STARTTLS, AUTH, MAIL, RCPT, DATA or "end of message".
 	Stage string
+
 	// Code is the reply code, such as 550.
 	Code int
+
 	// EnhancedCode is the RFC 3463 status code, such as "5.1.1", if the reply has one.
 	EnhancedCode string
+
 	// Text is the rest of the reply, with the password and the recipients redacted.
 	Text string
 }
@@ -90,6 +93,7 @@ func queueID(reply string) string {
 	if enhanced := enhancedCode.FindString(reply); enhanced != "" {
 		reply = reply[len(enhanced):]
 	}
+
 	if found := queuedAs.FindStringSubmatch(reply); found != nil && strings.ContainsAny(found[1], "0123456789") {
 		return found[1]
 	}
@@ -102,14 +106,17 @@ func replyError(at stage, err error, clean func(string) string) *ReplyError {
 	if !errors.As(err, &reply) {
 		return nil
 	}
+
 	lines := strings.Split(reply.Msg, "\n")
 	enhanced := ""
 	if found := enhancedCode.FindStringSubmatch(lines[0]); found != nil {
 		enhanced = found[1]
 	}
+
 	for i, line := range lines { // each of which may begin with the code
 		lines[i] = strings.TrimSpace(strings.TrimPrefix(line, enhanced))
 	}
+
 	return &ReplyError{
 		Stage:        string(at),
 		Code:         reply.Code,

@@ -309,10 +309,12 @@ func classify(reply *ReplyError, when moment, wait time.Duration) error {
 	if row.outcome == permanent && row.moment == "" && stated > 0 { // only the code suggests that the refusal is final
 		row.outcome = throttled
 	}
+
 	err := row.mark(notifyq.WithCode(reply, reply.code()), max(wait, stated))
 	if row.outcome == permanent && reply.isUnknownMailbox() {
 		return notifyq.Suppress(err, notifyq.SuppressionBounce)
 	}
+
 	delay, _ := notifyq.RetryDelay(err)
 	switch {
 	case when == beforeMail: // the server knows nothing about the message yet
@@ -322,6 +324,7 @@ func classify(reply *ReplyError, when moment, wait time.Duration) error {
 		delay > stated && row.scope != notifyq.ScopeRecipient: // the configured delay is meant for one job, but would pause the scope
 		return err
 	}
+
 	return notifyq.WithScope(err, row.scope)
 }
 
@@ -332,6 +335,7 @@ func (a response) fits(reply *ReplyError, when moment) bool {
 	if a.enhanced == "" && len(a.texts) == 0 {
 		return true
 	}
+
 	text := strings.ToLower(reply.Text)
 	return a.fitsEnhanced(reply.EnhancedCode) ||
 		slices.ContainsFunc(a.texts, func(part string) bool { return strings.Contains(text, part) })
@@ -382,6 +386,7 @@ func (o outcome) mark(err error, wait time.Duration) error {
 		return nil
 	case retried:
 	}
+
 	err = notifyq.Rejected(err)
 	if wait > 0 {
 		return notifyq.RetryAfter(err, wait) // delays only this job

@@ -41,6 +41,7 @@ func (p *Provider) send(ctx context.Context, msg *outgoing) (notifyq.Receipt, er
 		s.conn = p.pool.get()
 		s.reused = s.conn != nil
 	}
+
 	err := s.run(ctx)
 	if err != nil && ctx.Err() == nil && s.stale(err) {
 		s = &session{p: p, msg: msg, at: stageConnect}
@@ -49,6 +50,7 @@ func (p *Provider) send(ctx context.Context, msg *outgoing) (notifyq.Receipt, er
 	if err != nil {
 		return notifyq.Receipt{}, s.failure(ctx, err)
 	}
+
 	p.history.accept(msg.To.Email)
 	return msg.receipt(s.queued, s.refused, p.history), nil
 }
@@ -61,13 +63,16 @@ func (s *session) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	s.conn.socket.remaining = maxReplyBytes
+
 	// Cancellation closes the connection, because the next command would overwrite a deadline.
 	stop := context.AfterFunc(ctx, s.conn.close)
 	err := s.exchange(ctx)
 	if _, lost := errors.AsType[*net.OpError](err); lost || errors.Is(err, io.EOF) {
 		s.p.history.forget()
 	}
+
 	reusable := s.finish(err)
 	if stop() && reusable {
 		s.p.pool.put(s.conn)
@@ -80,10 +85,12 @@ func (s *session) run(ctx context.Context) error {
 func (s *session) dial(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
 	defer cancel()
+
 	socket, err := s.p.dial(ctx, "tcp", s.p.cfg.addr())
 	if err != nil {
 		return err
 	}
+
 	s.conn = &conn{socket: limitedConn{Conn: socket}, opened: time.Now()}
 	return nil
 }
@@ -96,9 +103,11 @@ func (s *session) exchange(ctx context.Context) error {
 		}
 		return s.transact(limit)
 	}
+
 	if err := s.handshake(ctx); err != nil {
 		return err
 	}
+
 	return s.transact(s.p.cfg.CommandTimeout)
 }
 
@@ -112,8 +121,10 @@ func (s *session) finish(err error) (reusable bool) {
 		if s.conn.within(cleanupTimeout, s.drain) != nil {
 			return false
 		}
+
 		s.conn.refusals++
 		reply := replyError(s.at, err, s.clean)
+
 		// Other outcomes close the connection: the server may be limiting connections, and a new login picks up
 		// corrected permissions.
 		result := rowOf(reply, "").outcome
@@ -122,9 +133,11 @@ func (s *session) finish(err error) (reusable bool) {
 	case !notifyq.IsMisconfigured(err) && !notifyq.IsPermanent(err):
 		return false // QUIT could become part of the message
 	}
+
 	if reusable && s.p.pool.accepts(s.conn) {
 		return true
 	}
+
 	s.conn.quit()
 	return false
 }
@@ -137,6 +150,7 @@ func (s *session) stale(err error) bool {
 	case !isRefusal(err):
 		return true
 	}
+
 	reply := replyError(s.at, err, s.clean)
 	return s.blamesConnection(reply) && statedDelay(reply.Text, time.Now()) == 0
 }
@@ -152,6 +166,7 @@ func (s *session) failure(ctx context.Context, err error) error {
 	if reply := replyError(s.at, err, s.clean); reply != nil {
 		return s.refusal(reply)
 	}
+
 	var certificate *tls.CertificateVerificationError
 	switch {
 	case notifyq.IsMisconfigured(err) || errors.As(err, &certificate):
@@ -160,9 +175,11 @@ func (s *session) failure(ctx context.Context, err error) error {
 	case notifyq.IsPermanent(err):
 		return notifyq.Permanent(s.described(err))
 	}
+
 	if ctx.Err() != nil {
 		err = context.Cause(ctx) // rather than "use of closed network connection"
 	}
+
 	switch err = s.described(err); {
 	case s.dotSent:
 		return notifyq.Ambiguous(err)
@@ -171,6 +188,7 @@ func (s *session) failure(ctx context.Context, err error) error {
 	case !s.p.port.greeted.Load():
 		err = withRemedy(err, "check the host and the port in the URL, and that no firewall blocks them")
 	}
+
 	return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider) // the server knows nothing about the message yet
 }
 

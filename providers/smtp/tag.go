@@ -24,9 +24,11 @@ func withJobTag(headers map[string]string, host, key string) map[string]string {
 		name = "X-SMTPAPI"
 		value = `{"unique_args":{"notifyq":"` + key + `"}}`
 	}
+
 	if name == "" || headers[textproto.CanonicalMIMEHeaderKey(name)] != "" {
 		return headers
 	}
+
 	tagged := map[string]string{name: value}
 	maps.Copy(tagged, headers)
 	return tagged

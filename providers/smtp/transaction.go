@@ -38,6 +38,7 @@ func (s *session) transact(firstReply time.Duration) error {
 	if err := s.checkExtensions(); err != nil {
 		return notifyq.Permanent(err)
 	}
+
 	s.conn.mails++
 	if err := s.sendEnvelope(firstReply); err != nil {
 		return err
@@ -45,6 +46,7 @@ func (s *session) transact(firstReply time.Duration) error {
 	if err := s.sendContent(); err != nil {
 		return s.earlyRefusal(err)
 	}
+
 	s.dotSent = true
 	_, reply, err := s.conn.client.Text.ReadResponse(2)
 	s.queued = queueID(reply)
@@ -59,6 +61,7 @@ func (s *session) checkExtensions() error {
 	if s.msg.NeedsUTF8() && !s.conn.offers("SMTPUTF8") && !s.msg.downgrade() {
 		return errNoSMTPUTF8
 	}
+
 	_, size := s.conn.client.Extension("SIZE")
 	if limit, _ := strconv.Atoi(size); limit > 0 && len(s.msg.content) > limit {
 		err := fmt.Errorf("the encoded message has %d bytes, but the server accepts at most %d", len(s.msg.content), limit)
@@ -78,6 +81,7 @@ func (s *session) envelope() []command {
 	if s.conn.offers("DSN") { // a bounce then names the job even if a relay replaces the Message-ID
 		mail += " ENVID=" + s.msg.Key
 	}
+
 	commands := []command{{stage: stageMAIL, line: mail, expect: 250}}
 	for i, to := range s.msg.Recipients() {
 		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: 25}
@@ -87,6 +91,7 @@ func (s *session) envelope() []command {
 		}
 		commands = append(commands, rcpt)
 	}
+
 	return append(commands, command{stage: stageDATA, line: "DATA", expect: codeStartData})
 }
 
@@ -99,6 +104,7 @@ func (s *session) sendEnvelope(limit time.Duration) error {
 	if s.conn.offers("PIPELINING") {
 		group = len(commands)
 	}
+
 	for i, c := range commands {
 		s.at = c.stage
 		err := s.conn.within(limit, func() error {
@@ -112,8 +118,10 @@ func (s *session) sendEnvelope(limit time.Duration) error {
 		if err != nil && !s.skipCopy(c, err) {
 			return err
 		}
+
 		limit = s.p.cfg.CommandTimeout
 	}
+
 	return nil
 }
 
@@ -138,10 +146,12 @@ func (s *session) skipCopy(c command, err error) bool {
 	if c.field == "" || !isRefusal(err) {
 		return false
 	}
+
 	reply := replyError(s.at, err, s.clean)
 	if reply.Code == codeClosing || s.stale(err) || rowOf(reply, "").scope == notifyq.ScopeProvider {
 		return false
 	}
+
 	s.refused = append(s.refused, refusedCopy{c.field, c.to, reply})
 	return true
 }
@@ -153,9 +163,11 @@ func (s *session) sendContent() error {
 	w.Reset(s.conn.client.Text.W)
 	defer contentWriters.Put(w)
 	defer w.Reset(nil)
+
 	if err := s.conn.within(s.p.cfg.DataTimeout, func() error { return writeStuffed(w, s.msg.content) }); err != nil {
 		return err
 	}
+
 	s.at = stageDot
 	return s.conn.within(s.p.cfg.DataTimeout, func() error {
 		_, _ = w.WriteString(".\r\n") // Flush reports the error
@@ -175,17 +187,20 @@ func writeStuffed(w *bufio.Writer, content []byte) (err error) {
 	for line := range bytes.Lines(content) { // w keeps its first error
 		start := end
 		end += len(line)
+
 		if line[0] == '.' {
 			_, _ = w.Write(content[written:start])
 			_ = w.WriteByte('.')
 			written = start
 		}
+
 		if n := len(line); n < 2 || string(line[n-2:]) != "\r\n" {
 			_, _ = w.Write(content[written : start+len(bytes.TrimRight(line, "\r\n"))])
 			_, _ = w.WriteString("\r\n")
 			written = end
 		}
 	}
+
 	_, err = w.Write(content[written:])
 	return err
 }
@@ -194,6 +209,7 @@ func writeStuffed(w *bufio.Writer, content []byte) (err error) {
 // closes the connection, because the next command would become part of the message.
 func (s *session) earlyRefusal(writeErr error) error {
 	defer s.conn.close()
+
 	err := s.conn.within(cleanupTimeout, func() error {
 		_, _, err := s.conn.client.Text.ReadResponse(2)
 		return err

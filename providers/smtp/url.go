@@ -23,6 +23,7 @@ func ParseURL(rawURL string) (Config, error) {
 		// The parser's own error quotes the URL, and with it the password.
 		return Config{}, invalid("URL", "is malformed; special characters in user and password must be percent-encoded")
 	}
+
 	switch {
 	case u.Scheme != "smtp" && u.Scheme != "smtps":
 		return Config{}, invalid("URL", "must begin with smtp:// or smtps://")
@@ -33,6 +34,7 @@ func ParseURL(rawURL string) (Config, error) {
 	case u.Fragment != "":
 		return Config{}, invalid("URL", "must not have a fragment; percent-encode # in a password")
 	}
+
 	cfg := Config{Host: u.Hostname(), Username: u.User.Username()}
 	cfg.Password, _ = u.User.Password()
 	if port := u.Port(); port != "" {
@@ -41,6 +43,7 @@ func ParseURL(rawURL string) (Config, error) {
 			return Config{}, invalid("URL", "must have a port from 1 to 65535, or none")
 		}
 	}
+
 	if err := cfg.setParameters(u.Scheme, u.RawQuery); err != nil {
 		return Config{}, err
 	}
@@ -55,10 +58,12 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 	if err != nil {
 		return invalid("URL", "has malformed parameters; percent-encode ? in a password")
 	}
+
 	for name, values := range query {
 		if len(values) != 1 {
 			return invalid("URL", "must not repeat a parameter")
 		}
+
 		value := values[0]
 		switch name {
 		case "tls":
@@ -85,6 +90,7 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 			return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain, retryDelay and idleTimeout")
 		}
 	}
+
 	return c.setScheme(scheme)
 }
 
@@ -96,6 +102,7 @@ func (c *Config) setScheme(scheme string) error {
 		c.TLS = TLSImplicit
 		return nil
 	}
+
 	if c.TLS == TLSImplicit {
 		return invalid("URL", "must begin with smtps:// for implicit TLS")
 	}

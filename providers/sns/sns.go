@@ -59,17 +59,22 @@ const (
 type Config struct {
 	// Region is an AWS region with SMS support, such as eu-central-1.
 	Region string
+
 	// From is one of the account's phone numbers, or a sender ID of 3 to 11 letters and digits. By default SNS
 	// chooses the sender.
 	From string
+
 	// Type is Transactional or Promotional. By default, high-priority jobs are Transactional, and other jobs use the
 	// account's setting, which is initially Promotional.
 	Type string
+
 	// Credentials is called for every request, so it can return temporary credentials. session is empty for long-term
 	// credentials. The default is the AWS SDK's credential chain: environment variables, profiles and IAM roles.
 	Credentials func(context.Context) (id, secret, session string, err error) `json:"-"`
+
 	// URL overrides the regional endpoint, for example with a VPC endpoint.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -104,16 +109,19 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	switch {
 	case cfg.From != "" && !number.MatchString(cfg.From) && (!name.MatchString(cfg.From) || !letter.MatchString(cfg.From)):
 		return nil, api.Invalid("From", "must be a phone number, or a sender ID of 3 to 11 letters and digits")
 	case cfg.Type != "" && cfg.Type != Transactional && cfg.Type != Promotional:
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
 	}
+
 	cfg.URL, err = api.Endpoint(cfg.URL, awsapi.Endpoint("sns", cfg.Region))
 	if err != nil {
 		return nil, err
 	}
+
 	api.Build = sender{cfg, signer}.request
 	return &Provider{api}, nil
 }
@@ -144,12 +152,14 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
+
 	form := url.Values{
 		"Action":      {"Publish"},
 		"Version":     {"2010-03-31"},
 		"PhoneNumber": {d.Recipient},
 		"Message":     {text},
 	}
+
 	attributes := 0
 	set := func(name, value string) {
 		attributes++
@@ -158,6 +168,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		form.Set(entry+".Value.DataType", "String")
 		form.Set(entry+".Value.StringValue", value)
 	}
+
 	switch {
 	case s.From == "":
 	case number.MatchString(s.From):
@@ -165,15 +176,18 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	default:
 		set("AWS.SNS.SMS.SenderID", s.From)
 	}
+
 	if s.Type != "" {
 		set("AWS.SNS.SMS.SMSType", s.Type)
 	} else if d.Priority == notifyq.PriorityHigh {
 		set("AWS.SNS.SMS.SMSType", Transactional)
 	}
+
 	req, err := vendorapi.PostForm(ctx, s.URL+"/", form.Encode())
 	if err != nil {
 		return nil, err
 	}
+
 	req.Header.Del("Accept") // SNS documents only XML
 	req.Header.Set("Amz-Sdk-Invocation-Id", d.Key.String())
 	return req, s.signer.Sign(ctx, req)

@@ -51,8 +51,10 @@ const DefaultURL = "https://api.telegram.org"
 type Config struct {
 	// Token is the bot token from @BotFather, such as 123456:ABC-DEF….
 	Token string `json:"-"`
+
 	// URL overrides DefaultURL, for example with a self-hosted Bot API server.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -77,11 +79,13 @@ func New(cfg Config) (*Provider, error) {
 	if !tokenForm.MatchString(cfg.Token) {
 		return nil, api.Invalid("Token", "must be digits, a colon and the bot's secret")
 	}
+
 	var err error
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
+
 	api.Build = cfg.request
 	api.WaitInBody = wait
 	return &Provider{api}, nil
@@ -113,6 +117,7 @@ func message(raw json.RawMessage) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := map[string]any{"text": text}
 	if err := payload.MergeFrom(m, "telegram", raw); err != nil {
 		return nil, err
@@ -128,11 +133,13 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
+
 	m["chat_id"] = d.Recipient
 	req, err := vendorapi.PostJSON(ctx, c.URL+"/bot"+c.Token+"/sendMessage", m)
 	if err != nil {
 		return nil, err
 	}
+
 	vendorapi.SetKey(req, d.Key.String())
 	return req, nil
 }
@@ -167,20 +174,24 @@ var descriptions = [][2]string{
 func read(_ http.Header, body []byte) (id, code string) {
 	var found response
 	_ = json.Unmarshal(body, &found)
+
 	if found.Parameters.MigratedTo != 0 {
 		return "", "migrated"
 	}
+
 	for _, d := range descriptions {
 		if strings.Contains(found.Description, d[0]) {
 			return "", d[1]
 		}
 	}
+
 	if strings.HasPrefix(found.Description, "Bad Request") && retryText.MatchString(found.Description) {
 		return "", "flood"
 	}
 	if strings.HasPrefix(found.Description, "Forbidden") {
 		return "", "forbidden"
 	}
+
 	return found.Result.ID.String(), ""
 }
 

@@ -42,6 +42,7 @@ func TraceContext(ctx context.Context) string {
 type Config struct {
 	// TracerProvider creates the tracer. The default is the global provider.
 	TracerProvider trace.TracerProvider
+
 	// Parent makes delivery spans children of the scheduling span instead of linking to it.
 	Parent bool
 }
@@ -52,6 +53,7 @@ func Provider(p notifyq.Provider, cfg Config) notifyq.Provider {
 	if cfg.TracerProvider == nil {
 		cfg.TracerProvider = otel.GetTracerProvider()
 	}
+
 	t := &traced{provider: p, tracer: cfg.TracerProvider.Tracer(scope), parent: cfg.Parent}
 	if batches, ok := p.(notifyq.BatchProvider); ok {
 		return &tracedBatches{t, batches}
@@ -79,8 +81,10 @@ func recordError(span trace.Span, err error) {
 	if err == nil {
 		return
 	}
+
 	span.SetStatus(codes.Error, class(err))
 	span.SetAttributes(attribute.String("error.type", class(err)))
+
 	if code := notifyq.CodeOf(err); code != "" {
 		span.SetAttributes(attribute.String("notifyq.error_code", code))
 	}
@@ -102,6 +106,7 @@ func (t *tracedBatches) DeliverBatch(ctx context.Context, batch []notifyq.Delive
 		spans[i].SetAttributes(attribute.Int("messaging.batch.message_count", len(batch)))
 		defer spans[i].End()
 	}
+
 	results := t.batches.DeliverBatch(ctx, batch)
 	for i := range min(len(results), len(spans)) {
 		recordError(spans[i], results[i].Err)
@@ -135,6 +140,7 @@ func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context
 			attribute.Int("notifyq.attempt", d.Attempt),
 		),
 	}
+
 	scheduled := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{header: d.TraceContext})
 	if from := trace.SpanContextFromContext(scheduled); from.IsValid() {
 		if t.parent {
@@ -143,6 +149,7 @@ func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context
 			options = append(options, trace.WithLinks(trace.Link{SpanContext: from}))
 		}
 	}
+
 	return t.tracer.Start(ctx, "process notifyq."+strings.ToLower(string(d.Channel)), options...)
 }
 

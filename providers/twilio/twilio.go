@@ -49,16 +49,22 @@ const DefaultURL = "https://api.twilio.com"
 type Config struct {
 	// Account is the account's SID, AC….
 	Account string
+
 	// KeySID is the SID of an API key (SK…). If it is empty, Secret must be the account's auth token.
 	KeySID string
+
 	// Secret is the API key's secret or the account's auth token.
 	Secret string `json:"-"`
+
 	// From is a phone number, short code, sender ID or messaging service SID (MG…).
 	From string
+
 	// StatusURL optionally receives status callbacks. The delivery key is appended to its query.
 	StatusURL string `json:"-"`
+
 	// URL overrides DefaultURL, for example to select a region.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -85,9 +91,11 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := api.Secret("Secret", &cfg.Secret); err != nil {
 		return nil, err
 	}
+
 	status, err := url.Parse(cfg.StatusURL)
 	switch {
 	case !sid.MatchString(cfg.Account) || cfg.Account[:2] != "AC":
@@ -99,6 +107,7 @@ func New(cfg Config) (*Provider, error) {
 	case cfg.StatusURL != "" && (err != nil || (status.Scheme != "https" && status.Scheme != "http") || status.Hostname() == ""):
 		return nil, api.Invalid("StatusURL", "must be a URL that Twilio can reach")
 	}
+
 	api.Build = cfg.request
 	return &Provider{api}, nil
 }
@@ -129,26 +138,31 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
+
 	form := url.Values{"To": {d.Recipient}, "Body": {text}}
 	if strings.HasPrefix(c.From, "MG") && len(c.From) == 34 {
 		form.Set("MessagingServiceSid", c.From)
 	} else {
 		form.Set("From", c.From)
 	}
+
 	if seconds, ok := vendorapi.TTL(d, time.Second, 10*time.Hour); ok {
 		form.Set("ValidityPeriod", strconv.Itoa(seconds))
 	}
 	if c.StatusURL != "" {
 		form.Set("StatusCallback", c.statusURL(d.Key.String()))
 	}
+
 	req, err := vendorapi.PostForm(ctx, c.URL+"/2010-04-01/Accounts/"+c.Account+"/Messages.json", form.Encode())
 	if err != nil {
 		return nil, err
 	}
+
 	user := c.KeySID
 	if user == "" {
 		user = c.Account
 	}
+
 	req.SetBasicAuth(user, c.Secret)
 	return req, nil
 }

@@ -52,14 +52,19 @@ const (
 type Config struct {
 	// Key is the account's API key.
 	Key string
+
 	// Secret is the account's API secret.
 	Secret string `json:"-"`
+
 	// From is one of the account's phone numbers, or an alphanumeric sender ID in countries that allow it.
 	From string
+
 	// StatusURL optionally receives delivery receipts instead of the webhook in the account's settings.
 	StatusURL string `json:"-"`
+
 	// URL overrides DefaultURL, for example in tests.
 	URL string `json:"-"`
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests.
 	Transport http.RoundTripper `json:"-"`
 }
@@ -87,15 +92,18 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From {
 		return nil, api.Invalid("From", "must be a phone number or a sender ID")
 	}
+
 	status, err := url.Parse(cfg.StatusURL)
 	isWeb := err == nil && (status.Scheme == "https" || status.Scheme == "http") && status.Hostname() != ""
 	if cfg.StatusURL != "" && (!isWeb || len(cfg.StatusURL) > maxStatusURLBytes) {
 		return nil, api.Invalid("StatusURL", "must be a URL of at most 100 characters that Vonage can reach")
 	}
+
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
+
 	api.Build = cfg.request
 	return &Provider{api}, nil
 }
@@ -126,6 +134,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
+
 	form := url.Values{
 		"from":       {strings.TrimPrefix(c.From, "+")},
 		"to":         {strings.TrimPrefix(d.Recipient, "+")}, // Vonage's numbers have no plus
@@ -133,6 +142,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		"type":       {"text"},
 		"client-ref": {d.Key.String()},
 	}
+
 	if seconds, ok := vendorapi.TTL(d, 20*time.Second, 7*24*time.Hour); ok {
 		form.Set("ttl", strconv.Itoa(seconds*1000))
 	}
@@ -142,10 +152,12 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if !size.IsGSM(text) {
 		form.Set("type", "unicode")
 	}
+
 	req, err := vendorapi.PostForm(ctx, c.URL+"/sms/json", form.Encode())
 	if err != nil {
 		return nil, err
 	}
+
 	req.SetBasicAuth(c.Key, c.Secret)
 	return req, nil
 }
@@ -179,6 +191,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	if json.Unmarshal(body, &found) != nil || len(found.Messages) == 0 {
 		return "", ""
 	}
+
 	taken := 0
 	for _, part := range found.Messages {
 		if part.Status == "0" || (part.Status == "" && part.ID != "" && part.Error == "") {
@@ -190,6 +203,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 			}
 		}
 	}
+
 	switch taken {
 	case 0:
 		return "", code

@@ -27,6 +27,7 @@ func encrypt(plain []byte, browser *ecdh.PublicKey, auth []byte) ([]byte, error)
 	if err != nil {
 		return nil, errEncrypt
 	}
+
 	salt := make([]byte, 16)
 	_, _ = rand.Read(salt) // it never fails
 	return seal(plain, browser, auth, own, salt)
@@ -37,11 +38,13 @@ func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, own *ecdh.PrivateK
 	if err != nil {
 		return nil, errEncrypt
 	}
+
 	mine := own.PublicKey().Bytes()
 	cipher, nonce, err := cipherOf(shared, auth, salt, browser.Bytes(), mine)
 	if err != nil {
 		return nil, errEncrypt
 	}
+
 	body := binary.BigEndian.AppendUint32(slices.Clone(salt), maxBytes)
 	body = append(append(body, byte(len(mine))), mine...)
 	return cipher.Seal(body, nonce, append(slices.Clone(plain), lastRecord), nil), nil
@@ -53,18 +56,22 @@ func cipherOf(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	key, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: aes128gcm\x00", 16)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	nonce, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: nonce\x00", 12)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	aead, err := cipher.NewGCM(block)
 	return aead, nonce, err
 }

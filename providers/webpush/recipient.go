@@ -15,6 +15,7 @@ func CheckEndpoint(n notifyq.Notification) error {
 	if m.endpoint != "" {
 		return nil
 	}
+
 	if _, rule := httpclient.Anywhere.SecureTarget(n.Recipient); rule != "" {
 		return &notifyq.InvalidError{Field: "Recipient", Rule: rule + ", because the subscription has no endpoint"}
 	}

@@ -83,12 +83,15 @@ const (
 type Config struct {
 	// Key is the VAPID private key: 32 bytes in base64url. Browsers subscribe with the matching Provider.PublicKey.
 	Key string `json:"-"`
+
 	// Subject is your contact address for push services: a mailto: or https: URL. Apple rejects addresses that cannot
 	// exist.
 	Subject string
+
 	// AllowCIDRs lists non-public ranges to which requests are allowed, such as 10.1.0.0/16 or 127.0.0.0/8. The
 	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
+
 	// Transport replaces the default HTTP transport, for example to use a proxy. It must not retry requests. Endpoints
 	// are still checked against AllowCIDRs. An *http.Transport connects to the checked address; any other implementation
 	// resolves the name again, and must itself protect against DNS rebinding.
@@ -118,18 +121,22 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
 	}
+
 	subject, err := url.Parse(cfg.Subject)
 	if err != nil || strings.ContainsAny(cfg.Subject, " <>") || ((subject.Scheme != "mailto" || !strings.Contains(subject.Opaque, "@")) && (subject.Scheme != "https" || subject.Host == "")) {
 		return nil, api.Invalid("Subject", "must be a mailto: address or an https:// URL")
 	}
+
 	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, func(host string) bool { return inDomains(host, browserDomains) })
 	if err != nil {
 		return nil, err
 	}
+
 	public, err := key.PublicKey.Bytes()
 	if err != nil {
 		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
 	}
+
 	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: guard}
 	api.Build = s.request
 	api.HostScope = notifyq.ScopeDestination
@@ -182,20 +189,24 @@ func parse(d notifyq.Delivery) (message, error) {
 	if err != nil {
 		return message{}, err
 	}
+
 	m := message{Payload: p}
 	m.subscription, err = parseSubscription(p.Subscription)
 	if err != nil {
 		return message{}, err
 	}
+
 	body := p.Shown()
 	body["data"] = p.DataWith(d.Key.String())
 	if err := payload.Merge(body, "webpush", p.WebPush); err != nil {
 		return message{}, err
 	}
+
 	data, ok := body["data"].(map[string]any)
 	if !ok {
 		return message{}, payload.Invalid("webpush", "must set data to an object or omit it")
 	}
+
 	data[push.Key] = d.Key.String()
 	m.text, err = vendorapi.JSON(body)
 	if err != nil {
@@ -219,18 +230,22 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
+
 	endpoint := m.endpoint
 	if endpoint == "" {
 		endpoint = d.Recipient
 	}
+
 	target, rule := s.guard.SecureTarget(endpoint)
 	if rule != "" {
 		return nil, errors.New("the subscription's endpoint " + rule)
 	}
+
 	body, err := encrypt(m.text, m.key, m.auth)
 	if err != nil {
 		return nil, err
 	}
+
 	// The expiry is rounded and the signature is deterministic, so all workers send the same token.
 	token, err := es256.Token(s.key, map[string]any{"typ": "JWT", "alg": "ES256"}, map[string]any{
 		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"),
@@ -240,10 +255,12 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, notifyq.Misconfigured(err)
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, target.String(), bytes.NewReader(body))
 	if err != nil {
 		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
+
 	ttl, ok := m.Lifetime(d)
 	if !ok {
 		ttl = push.MaxLifetime
@@ -251,13 +268,16 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if ttl == 0 { // conflicts with Microsoft's default policy; other services ignore the header
 		req.Header.Set("X-WNS-Cache-Policy", "no-cache")
 	}
+
 	if urgency := push.UrgencyOf(d.Priority).WebPush; urgency != "" {
 		req.Header.Set("Urgency", urgency)
 	}
+
 	// Google uses the topic as a collapse key and keeps only four per browser, too few for delivery keys.
 	if m.CollapseID != "" || !inDomains(target.Hostname(), googleDomains) {
 		req.Header.Set("Topic", topic(m.CollapseID, d))
 	}
+
 	for name, value := range map[string]string{
 		"Authorization":    "vapid t=" + token + ", k=" + s.public,
 		"Content-Encoding": "aes128gcm",
@@ -285,6 +305,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		Reason string // Apple
 		Errno  uint8  // Mozilla
 	}
+
 	_ = json.Unmarshal(body, &found)
 	switch {
 	case slices.Contains(appleReasons, found.Reason):

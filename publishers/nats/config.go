@@ -26,22 +26,28 @@ type Config struct {
 	// URL is a comma-separated list of servers, such as nats://host:4222. The schemes tls, ws and wss are also
 	// supported. Each URL may include a username and password, or a token.
 	URL string `json:"-"`
+
 	// Options are extra connection options, such as nats.UserCredentials, nats.RootCAs or nats.ReconnectWait. They
 	// cannot override the settings listed under Connection in the package documentation. Handlers must not block. If
 	// a nats.ErrorHandler is set, it receives server errors instead of Logger.
 	Options []natsgo.Option `json:"-"`
+
 	// SubjectPrefix is an optional prefix of at most 255 bytes for every subject. Include the trailing dot, as in
 	// "shop.events.".
 	SubjectPrefix string
+
 	// Subject returns an event's subject, without SubjectPrefix. It must be deterministic, or retries may not be
 	// deduplicated. The default returns the topic.
 	Subject func(e notifyq.Event) string `json:"-"`
+
 	// Stream is the name of the expected stream, at most 255 bytes. Events whose subject matches a different stream
 	// are rejected. By default any stream is accepted.
 	Stream string
+
 	// AckTimeout limits the wait for an acknowledgement. The default is 10 s. Keep AckTimeout plus the relay's
 	// backoff below the stream's duplicate window (2 min by default), or a retry may be stored twice.
 	AckTimeout time.Duration
+
 	// Logger receives connection changes and server errors, such as missing permissions. URLs are never logged, and
 	// subjects appear only within server errors. The default is slog.Default().
 	Logger *slog.Logger `json:"-"`
@@ -67,6 +73,7 @@ func (c Config) validate() error {
 	if _, err := parseServers(c.URL); err != nil {
 		return err
 	}
+
 	switch {
 	case len(c.SubjectPrefix) > maxPrefixBytes:
 		return invalid("SubjectPrefix", "must be at most 255 bytes")
@@ -77,6 +84,7 @@ func (c Config) validate() error {
 	case c.AckTimeout < 0:
 		return invalid("AckTimeout", "must not be negative")
 	}
+
 	return nil
 }
 
@@ -85,26 +93,32 @@ func parseServers(list string) ([]*url.URL, error) {
 	if list == "" {
 		return nil, invalid("URL", "is required")
 	}
+
 	var servers []*url.URL
 	for server := range strings.SplitSeq(list, ",") {
 		server = strings.TrimSpace(server)
 		if !strings.Contains(server, "://") {
 			server = "nats://" + server
 		}
+
 		u, err := url.Parse(server)
 		if err != nil {
 			return nil, invalid("URL", "is malformed; special characters in user and password must be percent-encoded")
 		}
+
 		switch u.Scheme {
 		case "nats", "tls", "ws", "wss":
 		default:
 			return nil, invalid("URL", "must begin with nats://, tls://, ws:// or wss://")
 		}
+
 		if u.Hostname() == "" {
 			return nil, invalid("URL", "must include a host for every server")
 		}
+
 		servers = append(servers, u)
 	}
+
 	return servers, nil
 }
 

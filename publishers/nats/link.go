@@ -50,6 +50,7 @@ func dial(cfg Config, inFlight int) (*link, error) {
 		}
 		return nil, fmt.Errorf("nats: connect: %w", err)
 	}
+
 	l.conn = conn
 	l.js, err = jetstream.New(conn,
 		jetstream.WithPublishAsyncTimeout(cfg.AckTimeout), jetstream.WithPublishAsyncMaxPending(inFlight))
@@ -57,6 +58,7 @@ func dial(cfg Config, inFlight int) (*link, error) {
 		conn.Close()
 		return nil, fmt.Errorf("nats: %w", err)
 	}
+
 	if conn.IsConnected() { // before the client calls back
 		l.up.Store(true)
 	}
@@ -134,6 +136,7 @@ func (l *link) failed(err error) {
 	if err == nil {
 		return // we closed the connection
 	}
+
 	err = plain(err)
 	if last := l.cause.Swap(&err); last == nil || (*last).Error() != err.Error() {
 		l.log.Warn("nats.not_connected", "error", err)

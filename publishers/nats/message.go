@@ -39,6 +39,7 @@ func (p *Publisher) message(e notifyq.Event) (*natsgo.Msg, error) {
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
+
 	// A topic such as $JS.API.STREAM.DELETE.x would be a command. Only the operator's prefix may select such subjects,
 	// for example "$KV.bucket.".
 	if isReserved(subject) && !isReserved(p.cfg.SubjectPrefix) {
@@ -50,10 +51,12 @@ func (p *Publisher) message(e notifyq.Event) (*natsgo.Msg, error) {
 	if !isHeaderSafe(e.Key) {
 		return nil, errKeyHeader
 	}
+
 	header := natsgo.Header{
 		jetstream.MsgIDHeader: {e.ID.String()},
 		HeaderTopic:           {e.Topic},
 	}
+
 	if e.Key != "" {
 		header[HeaderKey] = []string{e.Key}
 	}
@@ -69,14 +72,17 @@ func checkSubject(subject string) error {
 	if subject == "" || len(subject) > MaxSubjectBytes {
 		return errSubjectLength
 	}
+
 	for token := range strings.SplitSeq(subject, ".") {
 		if token == "" {
 			return errSubjectToken
 		}
 	}
+
 	if !utf8.ValidString(subject) {
 		return errSubjectChars
 	}
+
 	for _, r := range subject {
 		switch {
 		case unicode.IsSpace(r) || unicode.IsControl(r):

@@ -35,6 +35,7 @@ func startError(err error, limit func() int64) error {
 		errors.Is(err, natsgo.ErrInvalidConnection):
 		return notifyq.Unavailable(err)
 	}
+
 	return fmt.Errorf("nats: publish: %w", plain(err)) // a write may have failed after the last byte
 }
 
@@ -51,6 +52,7 @@ func ackError(err error) error {
 	case errors.Is(err, jetstream.ErrAsyncPublishTimeout):
 		return errNoAck
 	}
+
 	return err // disconnected or invalid acknowledgement: the message may be stored
 }
 
@@ -71,6 +73,7 @@ func (p *pending) Wait(ctx context.Context) error {
 	case <-p.lost:
 	case <-ctx.Done():
 	}
+
 	select { // prefer an acknowledgement that arrived at the same time
 	case ack := <-p.future.Ok():
 		return p.accepted(ack)
@@ -78,6 +81,7 @@ func (p *pending) Wait(ctx context.Context) error {
 		return ackError(err)
 	default:
 	}
+
 	if ctx.Err() != nil {
 		return fmt.Errorf("%w: %w", errNoAck, context.Cause(ctx))
 	}
@@ -97,6 +101,7 @@ func plain(err error) error {
 	if errors.As(err, &lookup) {
 		return fmt.Errorf("lookup: %s", lookup.Err)
 	}
+
 	var network *net.OpError
 	if errors.As(err, &network) {
 		return fmt.Errorf("%s: %w", network.Op, network.Err)

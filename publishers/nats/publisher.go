@@ -38,18 +38,22 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	cfg.AckTimeout = cmp.Or(cfg.AckTimeout, DefaultAckTimeout)
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
+
 	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Subject == nil {
 		cfg.Subject = func(e notifyq.Event) string { return e.Topic }
 	}
+
 	l, err := dial(cfg, inFlight)
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Publisher{cfg: cfg, inFlight: inFlight, stopped: make(chan struct{}), done: make(chan struct{})}
 	p.stop = sync.OnceFunc(func() { close(p.stopped) })
 	p.link.Store(l)
@@ -67,15 +71,18 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if ctx.Err() != nil {
 		return nil, notifyq.NotSent(fmt.Errorf("nats: %w", context.Cause(ctx)))
 	}
+
 	l := p.link.Load()
 	if !l.up.Load() {
 		return nil, p.unavailable(l)
 	}
+
 	// Disable the client's retries. The relay retries, and a client retry during a disconnect can deadlock.
 	future, err := l.js.PublishMsgAsync(msg, jetstream.WithRetryAttempts(0))
 	if err != nil {
 		return nil, startError(err, l.conn.MaxPayload)
 	}
+
 	msg.Data = nil // it has been copied, and the future outlives a Wait that gives up
 	return &pending{future: future, lost: l.lost, stream: p.cfg.Stream}, nil
 }
@@ -86,11 +93,13 @@ func (p *Publisher) unavailable(l *link) error {
 	if cause := l.cause.Load(); cause != nil {
 		err = fmt.Errorf("%w: %w", err, *cause)
 	}
+
 	select {
 	case <-p.stopped:
 		err = errClosed
 	default:
 	}
+
 	return notifyq.Unavailable(err)
 }
 
@@ -108,6 +117,7 @@ func (p *Publisher) String() string { return p.cfg.String() }
 // not know to be harmless, such as exceeding a lowered max_payload.
 func (p *Publisher) keep(l *link) {
 	defer close(p.done)
+
 	for l != nil {
 		select {
 		case <-l.dead:
@@ -124,17 +134,20 @@ func (p *Publisher) keep(l *link) {
 func (p *Publisher) redial(l *link) *link {
 	pause := time.NewTicker(max(l.conn.Opts.ReconnectWait, time.Millisecond))
 	defer pause.Stop()
+
 	for {
 		select {
 		case <-pause.C:
 		case <-p.stopped:
 			return nil
 		}
+
 		next, err := dial(p.cfg, p.inFlight)
 		if err == nil {
 			p.link.Store(next)
 			return next
 		}
+
 		l.failed(err)
 	}
 }

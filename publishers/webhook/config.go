@@ -35,34 +35,46 @@ type Config struct {
 	// URL is the http or https endpoint. It must have a host, no credentials or fragment, and at most 2,048 bytes.
 	// The path and query are treated as secret. Write an internationalized host name in xn-- form.
 	URL string `json:"-"`
+
 	// Secrets holds 1 to 10 signing secrets, newest first. Each is 24 to 64 random bytes in standard base64, with an
 	// optional "whsec_" prefix. Surrounding whitespace is ignored.
 	Secrets []string `json:"-"`
+
 	// Name identifies the endpoint in the database, metrics and logs. It has at most 255 bytes and must not be
 	// secret. The default is "default".
 	Name string
+
 	// ContentType is the Content-Type header. The default is application/json.
 	ContentType string
+
 	// UserAgent is the User-Agent header. The default is "notifyq".
 	UserAgent string
+
 	// Timeout limits one attempt, from DNS lookup to the end of the response. The default is 15 s. The context passed
 	// to Start also applies.
 	Timeout time.Duration
+
 	// ConnectTimeout limits DNS lookup plus connecting and, separately, the TLS handshake. The default is 5 s.
 	ConnectTimeout time.Duration
+
 	// Concurrency is the maximum number of in-flight events per relay. The default is 10.
 	Concurrency int
+
 	// MaxAttempts is the number of failed attempts after which an event is parked. The default is 10, which spans
 	// three days with notifyq.ScheduleWebhooks. RelayConfig.Retry overrides the schedule.
 	MaxAttempts int
+
 	// DisableAfter is how long the endpoint can fail continuously before it is disabled. The default is 5 days.
 	DisableAfter time.Duration
+
 	// NeverDisable keeps a continuously failing endpoint enabled. A 410 response still disables it. DisableAfter must
 	// be zero if NeverDisable is set.
 	NeverDisable bool
+
 	// AllowCIDRs lists non-public ranges to which requests are allowed, such as 10.1.0.0/16 or 127.0.0.0/8. The
 	// default is none. Never set it from untrusted input.
 	AllowCIDRs []netip.Prefix
+
 	// TLS overrides the default TLS configuration (system roots, TLS 1.2 or later) and requires an https URL. A zero
 	// MinVersion means TLS 1.2; lower versions are an error.
 	TLS *tls.Config
@@ -93,6 +105,7 @@ func (c Config) withDefaults() Config {
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, DefaultConnectTimeout)
 	c.Concurrency = cmp.Or(c.Concurrency, DefaultConcurrency)
+
 	c.MaxAttempts = cmp.Or(c.MaxAttempts, DefaultMaxAttempts)
 	if !c.NeverDisable {
 		c.DisableAfter = cmp.Or(c.DisableAfter, DefaultDisableAfter)
@@ -116,11 +129,13 @@ func (c Config) validate() error {
 	case c.NeverDisable && c.DisableAfter != 0:
 		return invalid("DisableAfter", "must be zero with NeverDisable")
 	}
+
 	if c.ContentType != "" {
 		if _, _, err := mime.ParseMediaType(c.ContentType); err != nil || !headerSafe(c.ContentType) || !isASCII(c.ContentType) {
 			return invalid("ContentType", "must be a media type")
 		}
 	}
+
 	for _, t := range []struct {
 		field string
 		value time.Duration
@@ -133,11 +148,13 @@ func (c Config) validate() error {
 			return invalid(t.field, "must not be negative")
 		}
 	}
+
 	for _, prefix := range c.AllowCIDRs {
 		if !prefix.IsValid() || prefix.Addr().Is4In6() {
 			return invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
 		}
 	}
+
 	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
 		return invalid("TLS", rule)
 	}

@@ -24,11 +24,13 @@ func withoutEchoes(text []byte, sources ...[]byte) string {
 	for i := range len(text) - echoBytes + 1 {
 		windows[binary.NativeEndian.Uint64(text[i:])] = false
 	}
+
 	for _, source := range sources {
 		if len(source) < echoBytes {
 			markShort(echoed, text, source)
 			continue
 		}
+
 		for i := range len(source) - echoBytes + 1 {
 			window := binary.NativeEndian.Uint64(source[i:])
 			if _, common := windows[window]; common {
@@ -36,11 +38,13 @@ func withoutEchoes(text []byte, sources ...[]byte) string {
 			}
 		}
 	}
+
 	for i := range len(text) - echoBytes + 1 {
 		if windows[binary.NativeEndian.Uint64(text[i:])] {
 			mark(echoed[i : i+echoBytes])
 		}
 	}
+
 	var kept strings.Builder
 	for i, b := range text {
 		switch {
@@ -50,6 +54,7 @@ func withoutEchoes(text []byte, sources ...[]byte) string {
 			kept.WriteString(echoMark)
 		}
 	}
+
 	return kept.String()
 }
 
@@ -57,6 +62,7 @@ func markShort(echoed []bool, text, source []byte) {
 	if len(source) < shortEchoBytes {
 		return
 	}
+
 	for at := 0; ; {
 		i := bytes.Index(text[at:], source)
 		if i < 0 {

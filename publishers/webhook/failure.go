@@ -16,6 +16,7 @@ func failure(ctx context.Context, begun bool, err error) error {
 	if errors.Is(err, httpclient.ErrAddress) {
 		cause = httpclient.ErrAddress
 	}
+
 	switch {
 	case begun && cause == nil:
 		return errors.New("webhook: malformed HTTP response")

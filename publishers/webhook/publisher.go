@@ -57,19 +57,23 @@ func New(cfg Config) (*Publisher, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+
 	signatures := make([]string, len(p.keys)) // unlike the secrets' text, they have only one spelling
 	for i := range p.keys {
 		signatures[i] = signature.Sign(p.keys[i:i+1], "settings", time.Unix(0, 0), nil)
 	}
+
 	p.settings = registration.NewSlot(
 		registration.Secret(registration.Key{
 			Name:  "WEBHOOK_SECRET",
 			Field: "webhook.Config.Secrets",
 			Rule:  registration.Overlap,
 		}, signatures...))
+
 	p.dialer = newDialer(p.cfg)
 	p.transport = newTransport(p.cfg, p.dialer)
 	return p, nil
@@ -81,10 +85,12 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 	if rule != "" {
 		return nil, invalid("URL", rule)
 	}
+
 	keys, err := signature.ParseSecrets(cfg.Secrets)
 	if err != nil {
 		return nil, invalid("Secrets", err.Error())
 	}
+
 	p := &Publisher{
 		name: cfg.String(),
 		url:  target,
@@ -99,9 +105,11 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 		},
 		private: secretParts(target),
 	}
+
 	for _, secret := range cfg.Secrets {
 		p.private = append(p.private, []byte(strings.TrimSpace(secret)))
 	}
+
 	p.cfg = cfg
 	p.cfg.URL = ""
 	p.cfg.Secrets = nil
@@ -117,16 +125,20 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	if err := ctx.Err(); err != nil {
 		return nil, notifyq.NotSent(fmt.Errorf("webhook: %w", err))
 	}
+
 	w := &httpclient.SendTracker{}
 	ctx, cancel := context.WithTimeout(w.Watch(ctx), p.cfg.Timeout)
+
 	if e.AttemptedAt.IsZero() { // it does not come from a relay
 		e.AttemptedAt = time.Now()
 	}
+
 	req, err := p.request(ctx, e)
 	if err != nil {
 		cancel()
 		return nil, notifyq.Permanent(err)
 	}
+
 	a := &attempt{cancel: cancel, done: make(chan error, 1)}
 	go func() {
 		defer cancel()
@@ -151,17 +163,21 @@ func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.name) }
 func (p *Publisher) post(req *http.Request, w *httpclient.SendTracker, e notifyq.Event) error {
 	p.inFlight.Add(1)
 	defer p.inFlight.Add(-1)
+
 	response, err := p.transport.RoundTrip(req)
 	if err != nil {
 		return failure(req.Context(), w.Begun(), err)
 	}
+
 	if accepted(response) {
 		drain(response.Body)
 		_ = response.Body.Close()
 		return nil
 	}
+
 	refusal := p.refusal(response, e, time.Now())
 	_ = response.Body.Close()
+
 	// The connection is idle by now, if reusable. Closing it directly could break a request that has just
 	// taken it, and closing all idle connections can also break requests in flight.
 	if !p.shared && p.inFlight.Load() == 1 {

@@ -26,10 +26,12 @@ func (p *Publisher) request(ctx context.Context, e notifyq.Event) (*http.Request
 	if !headerSafe(e.Topic) {
 		return nil, errTopic
 	}
+
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(bytes.Clone(e.Body)))
 	if err != nil {
 		return nil, errors.New("webhook: cannot build the request") // the error quotes the URL
 	}
+
 	id := e.ID.String()
 	req.Header = http.Header{
 		"Content-Type": {p.cfg.ContentType},
@@ -42,6 +44,7 @@ func (p *Publisher) request(ctx context.Context, e notifyq.Event) (*http.Request
 		signature.HeaderTimestamp: {strconv.FormatInt(e.AttemptedAt.Unix(), 10)},
 		signature.HeaderSignature: {signature.Sign(p.keys, id, e.AttemptedAt, e.Body)},
 	}
+
 	if headerSafe(e.Key) {
 		req.Header[headerKey] = []string{e.Key}
 	}

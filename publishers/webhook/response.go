@@ -23,6 +23,7 @@ const (
 type AnswerError struct {
 	// Status is the status code.
 	Status int
+
 	// Text is the first 4 KB of the body, as one line of valid UTF-8 without control characters. Event data, the URL
 	// and secrets are redacted.
 	Text string
@@ -39,6 +40,7 @@ func (e *AnswerError) Error() string {
 	if e.Text != "" {
 		text += ": " + e.Text
 	}
+
 	return text
 }
 
@@ -60,6 +62,7 @@ func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.T
 	if response.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
 		found.Text = p.text(response.Body, e)
 	}
+
 	var err error
 	switch response.StatusCode {
 	case http.StatusGone:
@@ -71,6 +74,7 @@ func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.T
 	default:
 		err = notifyq.Rejected(found)
 	}
+
 	if wait := retryafter.Of(response.Header, now); wait > 0 {
 		return notifyq.RetryAfter(err, wait)
 	}
@@ -83,12 +87,14 @@ func (p *Publisher) text(body io.Reader, e notifyq.Event) string {
 	repeated := append([][]byte{e.Body, []byte(e.Key)}, p.private...)
 	text := strings.ToValidUTF8(withoutEchoes(raw, repeated...), "\uFFFD")
 	text = strings.Join(strings.Fields(text), " ")
+
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || unicode.Is(unicode.Bidi_Control, r) {
 			return '\uFFFD'
 		}
 		return r
 	}, text)
+
 	return cut(text, maxTextBytes) // a replacement may be longer than the original
 }
 

@@ -18,8 +18,10 @@ const maxSharedIdle = 1000
 type SenderConfig struct {
 	// AllowCIDRs lists the non-public ranges that every tenant may send requests to. The default is none.
 	AllowCIDRs []netip.Prefix
+
 	// Timeout limits one attempt. The default is 15 s.
 	Timeout time.Duration
+
 	// TLS overrides the default TLS configuration; see Config.TLS.
 	TLS *tls.Config
 }
@@ -43,11 +45,13 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	if rule := httpclient.BrokenTLSRule("https:", cfg.TLS); rule != "" {
 		return nil, invalid("TLS", rule)
 	}
+
 	shared.TLS = cfg.TLS
 	transport := newTransport(shared, newDialer(shared))
 	transport.MaxIdleConns = maxSharedIdle
 	transport.MaxIdleConnsPerHost = maxSharedIdle / 4
 	allowed := registration.Unordered(registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}, cfg.AllowCIDRs...)
+
 	return &Sender{
 		cfg:       shared,
 		transport: transport,
@@ -64,6 +68,7 @@ func (s *Sender) Publisher(url string, secrets []string) (notifyq.Publisher, err
 	if err != nil {
 		return nil, err
 	}
+
 	p.transport = s.transport
 	p.shared = true
 	return p, nil

@@ -43,24 +43,28 @@ func New(cfg Config) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := server{cfg.Users}
 	table := handler.(route.Table)
 	backend := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes(), s.profileRoutes())
 	for i := range backend {
 		backend[i].AnyTenant = true
 	}
+
 	backend = append(backend, s.categoryRoutes()...)
 	own := ownRoutes()
 	if cfg.Users == nil {
 		table.Disable("Users are not enabled on this server. The operator must set USERS=true for the API and the workers.", append(backend, own...)...)
 		return handler, nil
 	}
+
 	for _, r := range backend {
 		r.Serve = withTenantCheck(withJSONNames(s.withUnknownUser(r.Serve)))
 		r.Channels = []notifyq.Channel{users.Inbox}
 		r.UnknownLast = true
 		table.Add(r)
 	}
+
 	me := cfg.Users.Handler()
 	for _, r := range own {
 		r.Serve = nil
@@ -151,9 +155,11 @@ func withJSONNames(serve route.Serve) route.Serve {
 		for _, broken := range route.Refusals(err) {
 			renamed = append(renamed, invalid(fieldPart.ReplaceAllStringFunc(broken.Field, jsonName), broken.Rule))
 		}
+
 		if renamed == nil {
 			return done, err
 		}
+
 		return route.Reply{}, errors.Join(renamed...)
 	}
 }

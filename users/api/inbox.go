@@ -81,6 +81,7 @@ func (s server) inboxRoutes() []route.Route {
 		Body:      route.OptionalJSON[createUserToken](`{"lifetimeSeconds": 3600}`),
 		Successes: route.OK[userToken]("The token"),
 	})
+
 	for i := range routes {
 		routes[i].Scope, routes[i].Problems = auth.ScopeUsers, missing
 	}
@@ -95,6 +96,7 @@ func ownRoutes() (all []route.Route) {
 				`empty, newestId. Reconnect when the stream ends.`),
 		Successes: []route.Success{{Status: http.StatusOK, Doc: "The events", File: route.Events}},
 	})
+
 	hidden := func(method, path string) route.Route { return route.Hidden(method, path, nil) }
 	for _, r := range documented {
 		all = append(all, r)
@@ -102,6 +104,7 @@ func ownRoutes() (all []route.Route) {
 			all = append(all, hidden(http.MethodOptions, r.Op.Path))
 		}
 	}
+
 	all = append(all, hidden(http.MethodGet, "/me/inbox.js"), hidden(http.MethodGet, "/me/inbox/view"), hidden(http.MethodOptions, "/me/inbox/view"))
 	return append(all, hidden(http.MethodGet, "/me/page/{link}"), hidden(http.MethodPost, "/me/page/{link}")) // HTML
 }
@@ -158,10 +161,12 @@ func (s server) setPreferences(ctx context.Context, c *route.Call) (route.Reply,
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	list, err := s.of(c).SetPreferences(ctx, userID(c), each(body.Preferences, preferenceChange.preference)...)
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	return s.withPage(ctx, c, list)
 }
 
@@ -205,12 +210,15 @@ func (s server) setTiming(ctx context.Context, c *route.Call) (route.Reply, erro
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	change := users.Timing{Frequencies: each(body.Frequencies, func(f frequencyChoice) users.FrequencyChoice {
 		return users.FrequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency}
 	})}
+
 	if quiet := body.QuietHours; quiet != nil {
 		change.QuietHours = &users.QuietHours{From: quiet.From, Until: quiet.Until}
 	}
+
 	return timingReply(s.of(c).SetTiming(ctx, userID(c), change))
 }
 
@@ -218,6 +226,7 @@ func timingReply(t users.Timing, err error) (route.Reply, error) {
 	body := timing{Frequencies: each(t.Frequencies, func(f users.FrequencyChoice) frequencyChoice {
 		return frequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency, DigestAt: f.DigestAt}
 	})}
+
 	if quiet := t.QuietHours; quiet != nil {
 		body.QuietHours = &userQuietHours{From: quiet.From, Until: quiet.Until}
 	}
@@ -242,15 +251,18 @@ func (s server) getInbox(ctx context.Context, c *route.Call) (route.Reply, error
 			return route.Reply{}, invalid(flag, "must be true or false")
 		}
 	}
+
 	for _, filter := range []string{"key", "group", "category"} {
 		if c.Query.Has(filter) && c.Query.Get(filter) == "" {
 			return route.Reply{}, invalid(filter, "must not be empty")
 		}
 	}
+
 	limit, err := c.Limit()
 	if err != nil {
 		return route.Reply{}, invalid("limit", "must be between 1 and 100")
 	}
+
 	page, err := s.of(c).Inbox(ctx, userID(c), users.InboxParams{
 		Unread:   c.Query.Get("unread") == "true",
 		Archived: c.Query.Get("archived") == "true",
@@ -260,6 +272,7 @@ func (s server) getInbox(ctx context.Context, c *route.Call) (route.Reply, error
 		Group:    c.Query.Get("group"),
 		Category: c.Query.Get("category"),
 	})
+
 	items := each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item, Data: json.RawMessage(item.Data)} })
 	return route.Reply{Body: inboxPage{InboxPage: page, Items: items}}, ownKeyName(err)
 }
@@ -284,6 +297,7 @@ func (s server) mark(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	selection := users.Selection{UpTo: body.UpTo, Key: body.Key, Group: body.Group, Category: body.Category}
 	for i, text := range body.IDs {
 		id, err := uuid.Parse(text)
@@ -292,6 +306,7 @@ func (s server) mark(ctx context.Context, c *route.Call) (route.Reply, error) {
 		}
 		selection.IDs = append(selection.IDs, id)
 	}
+
 	changed, err := s.of(c).Mark(ctx, userID(c), body.State, selection)
 	return route.Reply{Body: markedItems{Changed: changed}}, ownKeyName(err)
 }
@@ -325,10 +340,12 @@ func (s server) createToken(ctx context.Context, c *route.Call) (route.Reply, er
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	lifetime := body.LifetimeSeconds.Duration()
 	if lifetime == 0 { // a session with no time left must not get the default
 		return route.Reply{}, invalid("lifetimeSeconds", "must be from one second to 24 hours")
 	}
+
 	expiry := time.Now().Add(lifetime).Truncate(time.Second) // no later than the token's own
 	token, err := s.of(c).Token(ctx, userID(c), lifetime)
 	return route.Reply{Body: userToken{Token: token, ExpiresAt: wire.At(expiry)}}, err

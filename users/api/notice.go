@@ -118,6 +118,7 @@ func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) 
 	if err := c.Decode(&n); err != nil {
 		return route.Reply{}, err
 	}
+
 	done, err := s.of(c).Notify(ctx, users.Notice{
 		Key:       n.IdempotencyKey,
 		Category:  n.Category,
@@ -135,11 +136,13 @@ func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) 
 		Sensitive: n.Sensitive,
 		Channels:  n.Channels,
 	})
+
 	result := noticeResult{
 		Jobs:      each(done.Jobs, uuid.UUID.String),
 		Replayed:  append([]string{}, done.Replayed...),
 		Unreached: append([]string{}, done.Unreached...),
 	}
+
 	switch result.Retracted = done.Retracted; {
 	case done.Retracted:
 		result.Warning = "Nobody was notified, because the notice was retracted."
@@ -151,6 +154,7 @@ func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) 
 			result.Warning += " Or a newer notice has replaced this one."
 		}
 	}
+
 	result.Warning = strings.TrimSpace(result.Warning + " " + done.Warning)
 	return route.Reply{Body: result}, err
 }
@@ -214,10 +218,12 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, er
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	name := c.Request.PathValue("name")
 	if body.Name != "" && body.Name != name {
 		return route.Reply{}, invalid("name", "must be omitted or match the request's name")
 	}
+
 	cat := users.Category{
 		Title:       body.Title,
 		Description: body.Description,
@@ -236,6 +242,7 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, er
 			}
 		}),
 	}
+
 	return route.Reply{Body: encodeCategory(name, cat)}, s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
 }
 

@@ -17,12 +17,14 @@ import (
 func (s server) profileRoutes() []route.Route {
 	const everyTenant = "With the tenants scope and without a tenant, it covers all tenants."
 	read := []auth.Scope{auth.ScopeRead}
+
 	paging := func(doc string, most float64) []route.Parameter {
 		return []route.Parameter{
 			{Name: "limit", Doc: doc, Schema: &huma.Schema{Type: huma.TypeInteger, Minimum: new(1.0), Maximum: &most}},
 			route.Text("cursor", "The nextCursor of the previous page"),
 		}
 	}
+
 	return []route.Route{{
 		Op:        operation("list-users", http.MethodGet, "/users", "List users", everyTenant),
 		Scope:     auth.ScopeUsers,
@@ -90,6 +92,7 @@ func (s server) list(ctx context.Context, c *route.Call, p users.ListParams) (ro
 		client = s.users
 		p.AllTenants = true
 	}
+
 	page, err := client.List(ctx, p)
 	return route.Reply{Body: page}, err
 }

@@ -118,10 +118,12 @@ func (s server) putUser(ctx context.Context, c *route.Call) (route.Reply, error)
 	if u.ID != "" && u.ID != userID(c) {
 		return route.Reply{}, invalid("id", "must be omitted or match the request's user")
 	}
+
 	u.ID = userID(c)
 	if err := s.of(c).Put(ctx, u.user()); err != nil {
 		return route.Reply{}, err
 	}
+
 	return s.getUser(ctx, c)
 }
 
@@ -130,6 +132,7 @@ func (s server) getUser(ctx context.Context, c *route.Call) (route.Reply, error)
 	if u.Addresses == nil {
 		u.Addresses = map[notifyq.Channel]string{}
 	}
+
 	return route.Reply{Body: storedUser{
 		ID:        u.ID,
 		Name:      wire.Text(u.Name),
@@ -156,10 +159,12 @@ func (s server) putUsers(ctx context.Context, c *route.Call) (route.Reply, error
 	if len(batch.Users) == 0 {
 		return route.Reply{}, invalid("users", "must not be empty")
 	}
+
 	err := s.of(c).Put(ctx, each(batch.Users, user.user)...)
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && broken.Field != "Tenant" {
 		err = invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
 	}
+
 	return route.Reply{Body: storedUsers{Stored: len(batch.Users)}}, err
 }
 
@@ -220,11 +225,13 @@ func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	_, err := s.of(c).Get(ctx, userID(c))
 	unknown := errors.Is(err, notifyq.ErrNotFound)
 	if err != nil && !unknown {
 		return route.Reply{}, err
 	}
+
 	done, err := s.of(c).Erase(ctx, userID(c), c.Operation(body.Reason))
 	result := erasedUser{
 		Erased: wire.Erased{
@@ -234,6 +241,7 @@ func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
 		},
 		Warning: done.Warning,
 	}
+
 	if unknown && done.Erased+done.InFlight == 0 {
 		result.Warning = "The user is unknown in this tenant, or was already erased."
 	}

@@ -27,6 +27,7 @@ func newRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 			}
 			return known, err
 		}
+
 		failing.Store(false)
 		known.Ever = ever
 		for _, k := range keys {
@@ -51,8 +52,10 @@ func (n *Node) requireKeys(ctx context.Context) error {
 	if !n.cfg.API || refused == nil {
 		return nil
 	}
+
 	if _, err := n.keys.Find(ctx, ""); !errors.Is(err, auth.ErrNoKeys) {
 		return nil
 	}
+
 	return fmt.Errorf("%w or a key has been created with notifyq-api keys create", refused)
 }

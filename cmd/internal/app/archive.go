@@ -26,10 +26,12 @@ func newDirArchive(dir string, now func() time.Time) (notifyq.Archive, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
+
 	probe, err := os.CreateTemp(dir, ".probe")
 	if err != nil {
 		return nil, err
 	}
+
 	a := dirArchive{dir: dir, suffix: rand.Text()[:10], now: now}
 	return a.write, errors.Join(probe.Close(), os.Remove(probe.Name()))
 }
@@ -42,13 +44,16 @@ func (a dirArchive) write(ctx context.Context, tx pgx.Tx, jobs []notifyq.Archive
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+
 	before, err := file.Stat()
 	if err != nil {
 		return err
 	}
+
 	if err := notifyq.JSONLines(file)(ctx, tx, jobs); err != nil {
 		return errors.Join(err, os.Truncate(name, before.Size())) // a full disk must not leave a partial line
 	}
+
 	return syncDir(a.dir)
 }
 
@@ -57,9 +62,11 @@ func syncDir(name string) error {
 	if runtime.GOOS == "windows" {
 		return nil
 	}
+
 	dir, err := os.Open(name)
 	if err != nil {
 		return err
 	}
+
 	return errors.Join(dir.Sync(), dir.Close())
 }

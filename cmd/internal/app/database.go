@@ -24,13 +24,16 @@ func openPool(ctx context.Context, s settings.Settings, name string) (*pgxpool.P
 	if err != nil {
 		return nil, fmt.Errorf("DATABASE_URL: %w", err)
 	}
+
 	cfg.MaxConns = int32(s.DatabasePoolMax)
 	cfg.MinConns = min(cfg.MinConns, cfg.MaxConns)
 	cfg.MinIdleConns = min(cfg.MinIdleConns, cfg.MaxConns)
 	notifyq.TendPool(cfg)
+
 	if cfg.ConnConfig.RuntimeParams["application_name"] == "" {
 		cfg.ConnConfig.RuntimeParams["application_name"] = name // for pg_stat_activity
 	}
+
 	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), cfg)
 	if err != nil {
 		return nil, errors.New("DATABASE_URL: cannot create a connection pool")

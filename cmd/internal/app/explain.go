@@ -18,6 +18,7 @@ func explain(err error) string {
 		errno  syscall.Errno
 		lookup *net.DNSError
 	)
+
 	switch {
 	case errors.As(err, &unfit):
 		return unfit.Error()
@@ -26,6 +27,7 @@ func explain(err error) string {
 	case errors.Is(err, migrate.ErrLocked):
 		return migrate.ErrLocked.Error() + ", or another session holds a table lock; try again when it has finished"
 	}
+
 	switch code := store.Code(err); code {
 	case "28P01", "28000":
 		return "DATABASE_URL: the server rejected the user name or password (" + code + ")"
@@ -37,6 +39,7 @@ func explain(err error) string {
 	default:
 		return store.Describe(err)
 	}
+
 	switch {
 	case errors.As(err, &lookup):
 		return "DATABASE_URL: cannot resolve the host name"

@@ -22,15 +22,19 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 	if path == "" {
 		path = "/livez"
 	}
+
 	if !slices.Contains([]string{"/livez", "/readyz", "/health"}, path) {
 		return p.misused("the healthcheck path must be /livez, /readyz or /health")
 	}
+
 	s, ok := p.load(settings.Options{Only: settings.PartHTTP})
 	if !ok {
 		return exitSettings
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, healthcheckTimeout)
 	defer cancel()
+
 	return p.ended(get(ctx, "http://"+net.JoinHostPort(Reachable(s.Host), strconv.Itoa(s.Port))+path))
 }
 
@@ -52,12 +56,14 @@ func get(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
+
 	transport := &http.Transport{DisableKeepAlives: true} // and no proxy
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return errors.New("no response")
 	}
 	defer func() { _ = resp.Body.Close() }()
+
 	if resp.StatusCode != http.StatusOK {
 		return fmt.Errorf("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}

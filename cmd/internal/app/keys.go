@@ -52,6 +52,7 @@ var keyCommands = map[string]keyCommand{
 				a.tenant = text
 				return auth.CheckTenant(text)
 			})
+
 			f.Func("scopes", "", func(text string) (err error) {
 				a.scopes, err = auth.ParseScopes(text)
 				return err
@@ -94,6 +95,7 @@ func lasting(into *time.Duration, least, most string) func(text string) error {
 		if err != nil || d < shortest || d > longest {
 			return fmt.Errorf("must be a duration from %s to %s, such as 90d, 12h or 30m", least, most)
 		}
+
 		*into = d
 		return nil
 	}
@@ -113,6 +115,7 @@ func (p Process) keys(ctx context.Context, args []string) int {
 	if len(args) > 0 {
 		what = args[0]
 	}
+
 	command, known := keyCommands[what]
 	switch {
 	case known:
@@ -123,6 +126,7 @@ func (p Process) keys(ctx context.Context, args []string) int {
 		hint := typo.Hint(what, slices.Sorted(maps.Keys(keyCommands))...)
 		return p.misusedKeys("", errors.New("expected keys create, list, rotate, revoke or grant"+hint))
 	}
+
 	a := &keyArgs{}
 	switch err := command.parse(a, args[1:]); {
 	case errors.Is(err, flag.ErrHelp):
@@ -131,6 +135,7 @@ func (p Process) keys(ctx context.Context, args []string) int {
 	case err != nil:
 		return p.misusedKeys(what+" ", err)
 	}
+
 	return p.changeKeys(ctx, what, command, a)
 }
 
@@ -145,6 +150,7 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	flags.SetOutput(io.Discard) // the caller prints errors
 	c.flags(flags, a)
 	var names []string
+
 	for {
 		if err := flags.Parse(args); err != nil {
 			return fmt.Errorf("%w%s", err, typo.FlagHint(flags, args))
@@ -154,8 +160,10 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 		}
 		names, args = append(names, flags.Arg(0)), flags.Args()[1:]
 	}
+
 	given := map[string]bool{}
 	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+
 	switch {
 	case c.unnamed && len(names) > 0:
 		return errors.New("this command takes no name")
@@ -164,15 +172,18 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	case len(names) != 1:
 		return errors.New("NAME: exactly one is required")
 	}
+
 	a.name = names[0]
 	if err := apikey.CheckName(a.name); err != nil && !c.ofRole {
 		return fmt.Errorf("NAME: %w", err)
 	}
+
 	for _, name := range c.required {
 		if !given[name] {
 			return fmt.Errorf("-%s: is required", name)
 		}
 	}
+
 	if slices.Contains(a.scopes, string(auth.ScopeTenants)) && a.tenant != "*" {
 		return errors.New("-scopes: tenants requires -tenant '*'")
 	}
@@ -188,14 +199,17 @@ func (p Process) changeKeys(ctx context.Context, what string, command keyCommand
 	if !ok {
 		return exitSettings
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, keysTimeout)
 	defer cancel()
+
 	s.DatabasePoolMax = 1
 	pool, err := openPool(ctx, s, p.name())
 	if err != nil {
 		return p.ended(err)
 	}
 	defer closePools(pool)
+
 	version, err := schema.Installed(ctx, pool, s.DatabaseSchema)
 	if err == nil && version < schema.Version {
 		err = &schema.Error{Problem: schema.Outdated, Schema: s.DatabaseSchema, Found: version}
@@ -203,9 +217,11 @@ func (p Process) changeKeys(ctx context.Context, what string, command keyCommand
 	if err == nil {
 		err = command.run(&keyTool{p, pool, store.NewAPIKeys(s.DatabaseSchema), store.New(s.DatabaseSchema, store.Guards{})}, ctx, a)
 	}
+
 	if err == nil {
 		return exitOK
 	}
+
 	_, _ = fmt.Fprintf(p.Stderr, "%s: keys %s: %s\n", p.name(), what, explainKeys(err))
 	if errors.Is(err, errNoSuchKey) {
 		return exitNotFound

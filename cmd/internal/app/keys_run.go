@@ -52,6 +52,7 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 	case taken:
 		return keyRefusal("a key named " + a.name + " already exists: rotate it, or revoke it first")
 	}
+
 	key.ExpiresAt = expires
 	if err := k.hand(secret, &key); err != nil {
 		return err
@@ -59,6 +60,7 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 	if a.tenant == "*" {
 		return nil
 	}
+
 	// The key exists, so a failed check must not fail the command.
 	warnings, _ := diagnose.Reader{Store: k.queue, Pool: k.pool}.Warnings(ctx, diagnose.Target{Tenants: []string{a.tenant}})
 	for _, text := range warnings {
@@ -76,9 +78,11 @@ func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
 	case !found:
 		return k.absent(ctx, a.name)
 	}
+
 	if err := k.hand(secret, &key); err != nil {
 		return err
 	}
+
 	k.say("The old key expires at %s.", oldUntil.UTC().Format(time.RFC3339))
 	return nil
 }
@@ -89,6 +93,7 @@ func (k *keyTool) absent(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range all {
 		if all[i].Name == name {
 			return keyRefusal(name + " is revoked: create it again")
@@ -102,10 +107,12 @@ func (k *keyTool) hand(secret string, key *store.APIKey) error {
 	if _, err := fmt.Fprintln(k.p.Stdout, secret); err != nil {
 		return keyRefusal("key " + key.Name + " was created but could not be printed: rotate it")
 	}
+
 	until := "until it is revoked"
 	if !key.ExpiresAt.IsZero() {
 		until = "until " + key.ExpiresAt.UTC().Format(time.RFC3339)
 	}
+
 	k.say("Created key %s: tenant %s, scopes %s, valid %s. Save it now; it will not be shown again.", key.Name, tenantWord(key.Tenant), strings.Join(key.Scopes, "+"), until)
 	return nil
 }
@@ -126,6 +133,7 @@ func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
 	default:
 		k.say("%s is revoked. All API servers will reject it within 5 seconds.", a.name)
 	}
+
 	return nil
 }
 
@@ -138,6 +146,7 @@ func (k *keyTool) grant(ctx context.Context, a *keyArgs) error {
 	case !found:
 		return keyRefusal("no database role has this name")
 	}
+
 	k.say("The role %q can now create, rotate and revoke tenants' keys.", a.name)
 	return nil
 }
@@ -169,12 +178,14 @@ func (k *keyTool) list(ctx context.Context, a *keyArgs) error {
 	if a.json {
 		return k.listJSON(all)
 	}
+
 	moment := func(t time.Time) string {
 		if t.IsZero() {
 			return "-"
 		}
 		return t.UTC().Format(time.RFC3339)
 	}
+
 	table := tabwriter.NewWriter(k.p.Stdout, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(table, "NAME\tTENANT\tSCOPES\tCREATED\tREPLACED\tEXPIRES\tREVOKED")
 	for i := range all {
@@ -184,6 +195,7 @@ func (k *keyTool) list(ctx context.Context, a *keyArgs) error {
 			moment(key.ExpiresAt), moment(key.RevokedAt),
 		}, "\t"))
 	}
+
 	return table.Flush()
 }
 
@@ -195,8 +207,10 @@ func (k *keyTool) listJSON(all []store.APIKey) error {
 		t = t.UTC()
 		return &t
 	}
+
 	lines := json.NewEncoder(k.p.Stdout)
 	lines.SetEscapeHTML(false)
+
 	for i := range all {
 		key := &all[i]
 		if err := lines.Encode(listedKey{

@@ -22,6 +22,7 @@ func redact(_ []string, a slog.Attr) slog.Attr {
 	case "payload", "recipient", "idempotencyKey", "body", "password", "secret", "authorization":
 		return slog.String(a.Key, "[redacted]")
 	}
+
 	if err, ok := a.Value.Any().(error); ok && ofDatabase(err) {
 		return slog.String(a.Key, store.Describe(err))
 	}
@@ -35,6 +36,7 @@ func ofDatabase(err error) bool {
 		connect *pgconn.ConnectError
 		parse   *pgconn.ParseConfigError
 	)
+
 	return errors.As(err, &server) || errors.As(err, &connect) || errors.As(err, &parse) ||
 		errors.Is(err, context.DeadlineExceeded)
 }

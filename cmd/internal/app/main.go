@@ -31,6 +31,7 @@ type Process struct {
 	Environ []string
 	Stdout  io.Writer
 	Stderr  io.Writer
+
 	// Dev runs the whole system in one process. Nil: the binary has no -dev.
 	Dev func(ctx context.Context, d Development) error
 }
@@ -61,6 +62,7 @@ func (p Process) main(ctx context.Context) int {
 	if p.Dev != nil {
 		dev = flags.Bool("dev", false, "")
 	}
+
 	switch err := flags.Parse(p.Args); {
 	case errors.Is(err, flag.ErrHelp):
 		p.usage(p.Stdout)
@@ -71,6 +73,7 @@ func (p Process) main(ctx context.Context) int {
 		_, _ = fmt.Fprintln(p.Stdout, p.name(), Version())
 		return exitOK
 	}
+
 	switch command := flags.Arg(0); {
 	case command == "":
 	case *dev:
@@ -94,6 +97,7 @@ func (p Process) main(ctx context.Context) int {
 	default:
 		return p.misused("unknown command: " + strings.Join(flags.Args(), " ") + p.commandHint(command, flags.Arg(1)))
 	}
+
 	return p.run(ctx, *dev)
 }
 
@@ -135,17 +139,20 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	if !ok {
 		return exitSettings
 	}
+
 	if dev {
 		log := NewLogger(p.Stderr, s.LogLevel)
 		redirectStray(log)
 		warnUnknown(ctx, log, s)
 		return p.ended(p.Dev(ctx, Development{s, p.Stdout, p.Stderr}))
 	}
+
 	log := NewLogger(p.Stdout, s.LogLevel)
 	redirectStray(log)
 	warnUnknown(ctx, log, s)
 	p.warnIgnored(ctx, log, s)
 	p.warnUnchecked(ctx, log, s)
+
 	node, err := NewNode(ctx, NodeConfig{
 		Name:     p.name(),
 		Settings: s,
@@ -157,22 +164,26 @@ func (p Process) run(ctx context.Context, dev bool) int {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
 		return exitSettings
 	}
+
 	if err := node.requireKeys(ctx); err != nil {
 		node.Close()
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
 		return exitSettings
 	}
+
 	listener, err := node.Listen(ctx)
 	if err != nil {
 		node.Close()
 		return p.ended(err)
 	}
+
 	err = node.Run(ctx, listener)
 	if err != nil {
 		log.ErrorContext(ctx, "process.failed", "name", p.name(), "error", safe(err))
 	} else {
 		log.InfoContext(ctx, "process.stopped", "name", p.name())
 	}
+
 	return p.ended(err)
 }
 
@@ -188,10 +199,12 @@ func (p Process) warnIgnored(ctx context.Context, log *slog.Logger, s settings.S
 	if len(ignored.Names) == 0 {
 		return
 	}
+
 	level := slog.LevelWarn
 	if ignored.Shared {
 		level = slog.LevelInfo
 	}
+
 	log.Log(ctx, level, "settings.ignored", "warning",
 		fmt.Sprintf("%s does not read %s; only %s does", p.name(), strings.Join(ignored.Names, ", "), ignored.Reader.Binary()))
 }

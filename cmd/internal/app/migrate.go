@@ -32,21 +32,25 @@ func (p Process) migrate(ctx context.Context, what string) int {
 	if what != "up" && what != "status" {
 		return p.misused("unknown command: migrate " + what + cmp.Or(typo.Hint(what, migrateActions...), "; expected up, status or sql"))
 	}
+
 	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
 	if !ok {
 		return exitSettings
 	}
+
 	s.DatabasePoolMax = 1
 	pool, err := openPool(ctx, s, p.name())
 	if err != nil {
 		return p.ended(err)
 	}
 	defer closePools(pool)
+
 	opts := migrate.Options{
 		Schema:  s.DatabaseSchema,
 		GrantTo: s.DatabaseGrantTo,
 		Logger:  slog.New(slog.NewTextHandler(p.Stderr, nil)),
 	}
+
 	if what == "up" {
 		err = migrateUp(ctx, pool, opts, p.Stdout)
 	} else {
@@ -63,24 +67,29 @@ func (p Process) migrateSQL(args []string) int {
 	var opts migrate.UpgradeOptions
 	flags := flag.NewFlagSet("migrate sql", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
+
 	flags.Func("from", "", func(text string) (err error) {
 		opts.From, err = strconv.Atoi(text) // flag.Int would read 011 as octal
 		return err
 	})
+
 	flags.BoolVar(&opts.Online, "online", false, "")
 	if flags.Parse(args) != nil || flags.NArg() > 0 {
 		return p.misused("migrate sql takes only -from N, where N is the version that migrate status shows, and -online" +
 			typo.FlagHint(flags, args))
 	}
+
 	s, ok := p.load(settings.Options{Only: settings.PartSchema})
 	if !ok {
 		return exitSettings
 	}
+
 	opts.Schema = s.DatabaseSchema
 	sql, err := migrate.UpgradeSQL(opts)
 	if err != nil {
 		return p.misused(err.Error())
 	}
+
 	_, err = io.WriteString(p.Stdout, sql)
 	return p.ended(err)
 }
@@ -91,6 +100,7 @@ func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, ou
 		return err
 	}
 	defer closePools(patient)
+
 	done, err := upWhenThere(ctx, patient, opts)
 	if err != nil {
 		return err
@@ -103,6 +113,7 @@ func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, ou
 		_, _ = fmt.Fprintf(out, "schema %s is at version %d; nothing to do\n", opts.Schema, done.To)
 		return nil
 	}
+
 	_, _ = fmt.Fprintf(out, "schema %s: version %d -> %d\n", opts.Schema, done.From, done.To)
 	return nil
 }
@@ -114,9 +125,11 @@ func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) 
 		if err == nil || ctx.Err() != nil || !databaseUnavailable(err) {
 			return done, err
 		}
+
 		pause := timing.Backoff(tries, rand.Float64())
 		opts.Logger.WarnContext(ctx, "waiting for the database", "reason", explain(err), "retryInMs", pause.Milliseconds())
 		timing.Sleep(ctx, pause)
+
 		if ctx.Err() != nil {
 			return done, err
 		}
@@ -130,6 +143,7 @@ func databaseUnavailable(err error) bool {
 		errno  syscall.Errno
 		lookup *net.DNSError
 	)
+
 	switch code := store.Code(err); code {
 	case "":
 		return errors.As(err, &errno) || errors.As(err, &lookup) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
@@ -146,6 +160,7 @@ func migrateStatus(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options
 	if err != nil {
 		return err
 	}
+
 	_, _ = fmt.Fprintf(out, "schema %s: version %d of %d\n", opts.Schema, state.Current, state.Latest)
 	for _, m := range state.Migrations {
 		word := "pending"

@@ -38,15 +38,20 @@ const probeGrace = time.Second
 // NodeConfig selects what a process runs.
 type NodeConfig struct {
 	// Name is the name of the binary.
-	Name     string
+	Name string
+
 	Settings settings.Settings
 	Logger   *slog.Logger
+
 	// API serves the API routes in addition to health and metrics.
 	API bool
+
 	// Worker delivers.
 	Worker bool
+
 	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker. It also reloads and previews templates.
 	Inbox bool
+
 	// OnReady, if set, is called once, when /readyz first succeeds.
 	OnReady func()
 }
@@ -74,6 +79,7 @@ func NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n := &Node{cfg: cfg, log: cfg.Logger, pool: pool, pools: []*pgxpool.Pool{pool}}
 	if err := n.assemble(ctx); err != nil {
 		n.Close()
@@ -88,14 +94,17 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	webhooks, err := tenantWebhooks(s)
 	if err != nil {
 		return err
 	}
+
 	n.templates, err = n.loadTemplates()
 	if err != nil {
 		return err
 	}
+
 	n.client, err = notifyq.NewClient(n.pool, n.withChecks(notifyq.ClientConfig{
 		Reads:          replica,
 		Schema:         s.DatabaseSchema,
@@ -113,46 +122,55 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	n.users, err = n.newUsers()
 	if err != nil {
 		return err
 	}
+
 	database, err := n.probed(ctx, n.pool)
 	if err != nil {
 		return err
 	}
+
 	checks := health.Config{
 		Database:       database,
 		Schema:         s.DatabaseSchema,
 		Logger:         n.log,
 		MigrateCommand: n.cfg.Name + " migrate up",
 	}
+
 	if replica != nil {
 		checks.Replica, err = n.probed(ctx, replica)
 		if err != nil {
 			return err
 		}
 	}
+
 	n.metrics, err = scrape.New(metrics.Config{Client: n.client, Pool: n.pool, Binary: n.cfg.Name, Logger: n.log})
 	if err != nil {
 		return err
 	}
+
 	if n.cfg.Worker {
 		n.worker, err = newWorker(s, n.pool, n.client, n.attach, n.metrics.Collector, n.log)
 		if err != nil {
 			return err
 		}
+
 		checks.Beating = n.worker.beating
 		if by := s.NamedBy(settings.ProviderMock); by != "" {
 			checks.Note = by + "=mock delivers nothing"
 			n.log.Warn("worker.delivers_nothing", "provider", settings.ProviderMock)
 		}
 	}
+
 	n.health = health.New(checks)
 	inner, err := n.routes() //nolint:contextcheck // simulated reports outlive this call
 	if err != nil {
 		return err
 	}
+
 	n.handler = n.metrics.InstrumentHandler(withTrace(inner))
 	return nil
 }
@@ -172,11 +190,13 @@ func (n *Node) openReplica(ctx context.Context) (*pgxpool.Pool, error) {
 	if s.DatabaseReadURL == "" || n.cfg.Worker {
 		return nil, nil
 	}
+
 	s.DatabaseURL = s.DatabaseReadURL
 	pool, err := openPool(ctx, s, n.cfg.Name)
 	if err != nil {
 		return nil, errors.New("DATABASE_READ_URL: cannot create a connection pool")
 	}
+
 	n.pools = append(n.pools, pool)
 	return pool, nil
 }
@@ -198,17 +218,21 @@ func (n *Node) routes() (http.Handler, error) {
 		for _, pattern := range []string{"GET /health", "GET /livez", "GET /readyz"} {
 			mux.Handle(pattern, n.health)
 		}
+
 		if n.cfg.Settings.MetricsPort == nil {
 			mux.Handle("GET /metrics", n.metrics)
 		}
+
 		return httpserver.Wrap(n.log, httpserver.Routes(mux)), nil
 	}
+
 	s := n.cfg.Settings
 	n.keys = newRing(n.pool, s.DatabaseSchema, n.log)
 	webhooks, err := n.reportsHandler()
 	if err != nil {
 		return nil, err
 	}
+
 	cfg := standalone.Config{
 		Config: httpapi.Config{
 			Client:         n.client,
@@ -230,9 +254,11 @@ func (n *Node) routes() (http.Handler, error) {
 		Users:      n.users,
 		Templates:  n.templates,
 	}
+
 	if s.MetricsPort == nil {
 		cfg.Metrics = n.metrics
 	}
+
 	if s.Demo {
 		receiver, err := newReceiver(s, n.pool, n.log)
 		if err != nil {
@@ -240,18 +266,22 @@ func (n *Node) routes() (http.Handler, error) {
 		}
 		cfg.Demo = receiver
 	}
+
 	if n.cfg.Inbox {
 		inbox := provider.NewInbox(s, n.worker.providers, n.client, n.log)
 		inbox.Users, cfg.Inbox = s.Users, inbox
 	}
+
 	api, err := standalone.New(cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	patterns, err := standalone.Patterns()
 	if err != nil {
 		return nil, err
 	}
+
 	return httpserver.LabelDisabled(patterns, api), nil
 }
 
@@ -345,6 +375,7 @@ func (n *Node) listenForMetrics(ctx context.Context) (ln net.Listener, err error
 func (n *Node) serveMetrics(ctx context.Context, ln net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", n.metrics)
+
 	err := httpserver.Run(ctx, httpserver.Wrap(n.log, httpserver.Routes(mux)), httpserver.Config{Listener: ln, Logger: n.log, Grace: probeGrace})
 	if errors.Is(err, httpserver.ErrGrace) { // an interrupted scrape is not a failure
 		return nil
@@ -372,9 +403,11 @@ func (n *Node) serve(ctx context.Context, ln net.Listener) error {
 		Grace:          httpserver.DefaultGrace,
 		MaxConnections: n.cfg.Settings.APIMaxConnections,
 	}
+
 	if !n.cfg.API {
 		cfg.Grace = probeGrace
 	}
+
 	err := httpserver.Run(ctx, n.handler, cfg)
 	if errors.Is(err, httpserver.ErrGrace) && !n.cfg.API {
 		// An interrupted scrape or an unused connection, which net/http treats as active for five seconds, must not turn a

@@ -22,6 +22,7 @@ func (n *Node) newUsers() (*users.Client, error) {
 	if !s.Users {
 		return nil, nil
 	}
+
 	return users.New(n.pool, n.client, users.Config{
 		URL:        s.PublicURL,
 		Origins:    s.UsersOrigins,
@@ -49,9 +50,11 @@ func (n *Node) loadTemplates() (*templates.Set, error) {
 	if dir == "" {
 		return nil, nil
 	}
+
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %s is not a readable directory", dir)
 	}
+
 	cfg := n.cfg.Settings.Templates()
 	cfg.Reload = n.cfg.Inbox
 	cfg.Logger = n.log
@@ -69,10 +72,12 @@ func (n *Node) withChecks(cfg notifyq.ClientConfig) notifyq.ClientConfig {
 		n.templates.Attach(&cfg)
 		return cfg
 	}
+
 	served := map[notifyq.Channel]bool{}
 	for channel := range cfg.Payloads {
 		served[channel] = true
 	}
+
 	core.Of(&cfg).Render = func(job notifyq.Notification, _ func(json.RawMessage) error) (json.RawMessage, error) {
 		if !store.EntryFor(served, job.Channel, job.User) {
 			return job.Payload, nil

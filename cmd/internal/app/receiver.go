@@ -48,6 +48,7 @@ func refuseEvent(w http.ResponseWriter, r *http.Request, status int, detail stri
 	case http.StatusServiceUnavailable:
 		code = "database_unavailable"
 	}
+
 	httpserver.WriteProblem(w, r, httpserver.Problem{Status: status, Code: code, Detail: detail})
 }
 

@@ -44,6 +44,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	flags := flag.NewFlagSet("send-test", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	chosen := flags.String("provider", "", "")
+
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		_, _ = fmt.Fprint(p.Stdout, sendTestUsage)
@@ -51,37 +52,45 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	case err != nil:
 		return p.misused(err.Error() + typo.FlagHint(flags, args))
 	}
+
 	args = flags.Args()
 	if len(args) == 2 {
 		args = []string{args[0], args[1], testPayload}
 	}
+
 	if len(args) != 3 || args[0] == "" || strings.TrimSpace(args[1]) == "" {
 		return p.misused("usage: send-test CHANNEL RECIPIENT [PAYLOAD], with any -provider NAME before CHANNEL")
 	}
+
 	s, ok := p.load(settings.Options{Channel: notifyq.Channel(args[0])})
 	if !ok {
 		return exitSettings
 	}
+
 	for _, warning := range s.Warnings {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: warning: %s\n", p.name(), warning)
 	}
+
 	channel := s.Channels[0]
 	names := s.ProvidersOf(channel)
 	name := cmp.Or(*chosen, names[0])
 	if !slices.Contains(names, name) {
 		return p.misused(fmt.Sprintf("-provider must be one of the providers of %s: %s", channel, strings.Join(names, ", ")))
 	}
+
 	s = s.WithOnly(channel, name)
 	d, err := testDelivery(s, channel, strings.TrimSpace(args[1]), args[2])
 	if err != nil {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
 		return exitSettings
 	}
+
 	providers, err := provider.New(s, nil, NewLogger(p.Stderr, s.LogLevel))
 	if err != nil {
 		return p.ended(err)
 	}
 	defer providers.Close()
+
 	return p.deliverTest(ctx, name, providers.Channels[channel], d)
 }
 
@@ -90,39 +99,47 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 	if s.NamedBy(settings.ProviderMock) != "" {
 		return d, fmt.Errorf("%s uses the mock provider, which sends nothing", channel)
 	}
+
 	payload, err := readTestPayload(given)
 	if err != nil {
 		return d, fmt.Errorf("PAYLOAD: %w", err)
 	}
+
 	checks := provider.WithChecks(s, notifyq.ClientConfig{})
 	if check := checks.Payloads[channel]; check != nil {
 		if err := check(payload); err != nil {
 			return d, fmt.Errorf("%w (see send-test -help)", err)
 		}
 	}
+
 	if convert := checks.Recipients[channel]; convert != nil {
 		recipient, err = convert(recipient)
 		if err != nil {
 			return d, err
 		}
 	}
+
 	if err := checks.Validate(notifyq.Notification{Channel: channel, Recipient: recipient, Payload: payload}); err != nil {
 		return d, err
 	}
+
 	allowed := allowlist.Check{
 		Lists:        map[string]allowlist.List{},
 		Mailbox:      address.SingleMailbox,
 		WithoutTrunk: address.WithoutTrunk,
 	}
+
 	for name, entries := range s.AllowedRecipients {
 		allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox)
 		if err != nil {
 			return d, err
 		}
 	}
+
 	if why := allowed.Refusal(string(channel), recipient, payload); why != "" {
 		return d, errors.New(why)
 	}
+
 	return notifyq.Delivery{
 		Key:            uuid.New(),
 		Attempt:        1,
@@ -143,14 +160,17 @@ func readTestPayload(given string) (json.RawMessage, error) {
 			return nil, err
 		}
 		defer file.Close()
+
 		payload, err = io.ReadAll(io.LimitReader(file, content.MaxBytes+1))
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	if len(payload) > content.MaxBytes {
 		return nil, fmt.Errorf("must be at most %d MiB", content.MaxBytes>>20)
 	}
+
 	payload = bytes.TrimPrefix(payload, []byte("\ufeff"))
 	if !utf8.Valid(payload) || !json.Valid(payload) {
 		return nil, errors.New("must be JSON in UTF-8, or @FILE to read a file")
@@ -168,18 +188,22 @@ func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.Provi
 			_, _ = fmt.Fprintf(p.Stdout, "%-12s %s\n", label+":", strings.Map(printableRune, value))
 		}
 	}
+
 	line("Provider", name)
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
+
 	noticed := make(chan struct{})
 	notice := time.AfterFunc(noticeSilenceAfter, func() {
 		defer close(noticed)
 		line("Waiting", "no response yet, for up to "+cfg.Timeout.String()+"; check the provider's host and port")
 	})
+
 	receipt, err := cfg.Provider.Deliver(ctx, d)
 	if !notice.Stop() {
 		<-noticed
 	}
+
 	if err == nil {
 		outcome := "accepted"
 		code := exitOK
@@ -188,19 +212,23 @@ func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.Provi
 			outcome = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered"
 			code = exitFailed
 		}
+
 		line("Outcome", outcome)
 		line("Message ID", receipt.ProviderID)
 		line("Warning", receipt.Warning)
 		line("Remedy", remedy)
 		return code
 	}
+
 	remedy := vendors.Remedy(name, err)
 	line("Outcome", testOutcome(err, remedy != ""))
 	line("Error code", notifyq.CodeOf(err))
 	line("Response", err.Error())
+
 	if delay, ok := notifyq.RetryDelay(err); ok {
 		line("Retry after", delay.String())
 	}
+
 	line("Remedy", remedy)
 	return exitFailed
 }

@@ -37,9 +37,11 @@ func (s *strayLog) Write(b []byte) (int, error) {
 	if strings.Contains(string(b), "Unsolicited response received on idle HTTP channel") {
 		name = "unsolicited_response"
 	}
+
 	if lines, shouldLog := s.count(name); shouldLog {
 		s.logger.Warn("process.stray_output", "kind", name, "lines", lines)
 	}
+
 	return len(b), nil
 }
 
@@ -47,15 +49,18 @@ func (s *strayLog) Write(b []byte) (int, error) {
 func (s *strayLog) count(name string) (lines int, shouldLog bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	kind := s.kinds[name]
 	if kind == nil {
 		kind = &strayKind{}
 		s.kinds[name] = kind
 	}
+
 	kind.lines++
 	if !kind.loggedAt.IsZero() && time.Since(kind.loggedAt) < strayEvery {
 		return kind.lines, false
 	}
+
 	kind.loggedAt = time.Now()
 	return kind.lines, true
 }

@@ -14,10 +14,12 @@ func tenantWebhooks(s settings.Settings) (*notifyq.TenantWebhooks, error) {
 	if len(s.EncryptionKeys) == 0 {
 		return nil, nil
 	}
+
 	sender, err := webhook.NewSender(webhook.SenderConfig{AllowCIDRs: s.TenantWebhookAllowCIDRs, Timeout: s.WebhookTimeout})
 	if err != nil {
 		return nil, err
 	}
+
 	relay := webhookRelay(s)
 	relay.MaxAttempts = s.WebhookMaxAttempts
 	return &notifyq.TenantWebhooks{
@@ -35,6 +37,7 @@ func webhookRelay(s settings.Settings) notifyq.RelayConfig {
 		Timeout:      s.WebhookTimeout + relayMargin,
 		EventDetails: s.WebhookEventDetails,
 	}
+
 	if s.WebhooksUseJobBackoff() {
 		cfg.Retry = workerConfig(s).Retry
 	}

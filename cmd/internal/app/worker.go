@@ -46,6 +46,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	if err != nil {
 		return nil, err
 	}
+
 	w := &worker{pool: pool, log: log, providers: providers}
 	providers.Wrap(collector.InstrumentProvider)
 	w.cfg = workerConfig(s)
@@ -55,6 +56,7 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 	w.cfg.Settings = s.Compared(settings.RoleWorker)
 	w.cfg.AllowedRecipients = s.AllowedRecipients[""]
 	w.cfg.AllowedRecipientsByChannel = map[notifyq.Channel][]string{}
+
 	for channel := range providers.Channels { // other lists are for other workers
 		for name := range store.Covering(string(channel)) {
 			if entries := s.AllowedRecipients[name]; entries != nil {
@@ -62,14 +64,17 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 			}
 		}
 	}
+
 	core.Of(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
 	attach(&w.cfg)
+
 	if s.ArchiveDir != "" {
 		w.cfg.Archive, err = newDirArchive(s.ArchiveDir, time.Now)
 		if err != nil {
 			return nil, fmt.Errorf("ARCHIVE_DIR: %w", err)
 		}
 	}
+
 	if s.WebhookURL != "" {
 		w.cfg.Publisher, err = newPublisher(s)
 		if err != nil {
@@ -77,13 +82,16 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 		}
 		w.cfg.Relay = webhookRelay(s)
 	}
+
 	w.cfg.TenantWebhooks, err = tenantWebhooks(s)
 	if err != nil {
 		return nil, err
 	}
+
 	if err := w.renew(); err != nil {
 		return nil, err
 	}
+
 	collector.AddWorker(func() notifyq.WorkerStats { return w.current.Load().Stats() })
 	if len(providers.Unserved) > 0 {
 		log.Warn("worker.channels_left", "channels", providers.Unserved, "provider", s.Provider)
@@ -114,9 +122,11 @@ func workerConfig(s settings.Settings) notifyq.WorkerConfig {
 		AuditRetention:          time.Duration(s.AuditRetentionDays) * day,
 		ParkedRetention:         time.Duration(s.ParkedEventRetentionDays) * day,
 	}
+
 	if s.PublicURL != "" {
 		cfg.UnsubscribeURL = s.PublicURL + standalone.UnsubscribePath
 	}
+
 	if s.RateLimitMax > 0 {
 		cfg.RateLimits = []notifyq.RateLimit{{
 			Max:     s.RateLimitMax,
@@ -138,6 +148,7 @@ func newPublisher(s settings.Settings) (*webhook.Publisher, error) {
 	if err != nil {
 		return nil, fmt.Errorf("WEBHOOK_URL: %w", err)
 	}
+
 	return publisher, nil
 }
 
@@ -154,16 +165,19 @@ func (w *worker) renew() error {
 // run runs the worker until ctx is done and it has drained. It waits for a compatible schema.
 func (w *worker) run(ctx context.Context, migrateCommand string) error {
 	defer w.closeIdle()
+
 	for {
 		err := w.current.Load().Run(ctx)
 		if ctx.Err() != nil || !errors.Is(err, notifyq.ErrSchema) {
 			return err
 		}
+
 		var unfit *schema.Error
 		run := migrateCommand
 		if errors.As(err, &unfit) {
 			run = unfit.Command(migrateCommand)
 		}
+
 		w.log.ErrorContext(ctx, "worker.schema_unfit", "error", err, "run", run,
 			"retryInMs", schemaPause.Milliseconds())
 		select {
@@ -171,6 +185,7 @@ func (w *worker) run(ctx context.Context, migrateCommand string) error {
 			return nil
 		case <-time.After(schemaPause):
 		}
+
 		if err := w.renew(); err != nil {
 			return err
 		}

@@ -49,6 +49,7 @@ func (s *session) changeEach(ctx context.Context, ids []string, reason *string, 
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
+
 	failed := 0
 	for _, id := range ids {
 		var after job
@@ -67,6 +68,7 @@ func (s *session) changeEach(ctx context.Context, ids []string, reason *string, 
 			s.println(action.result(&after))
 		}
 	}
+
 	if failed > 0 {
 		return &failure{exitRemain, fmt.Sprintf("%d of %d jobs could not be %s", failed, len(ids), action.participle)}
 	}
@@ -121,10 +123,12 @@ func cancelCommand() command {
 			key := flags.String("key", "", "cancel the job with this idempotency `key`; a job in flight gets no further attempt")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) error {
 				if err := cmp.Or(rejectEmpty(flags, "recipient", "status", "key"), rejectEmpty(flags, filterFlags...), r.parseTimes(s)); err != nil {
 					return err
 				}
+
 				switch many := r != (cancelRequest{}); {
 				case *key != "" && (len(args) > 0 || r != cancelRequest{filter: filter{JobFilter: api.JobFilter{Tenant: r.Tenant}}}):
 					return usageError("-key cannot be combined with job IDs, -dry-run or filters other than -tenant")
@@ -137,6 +141,7 @@ func cancelCommand() command {
 				case len(args) == 0:
 					return usageError("expected job IDs or a filter such as -channel EMAIL")
 				}
+
 				return s.changeEach(ctx, args, reason, jobAction{"cancel", "cancelled", func(j *job) string { return j.ID + " is CANCELLED." }})
 			}
 		},
@@ -147,6 +152,7 @@ func (s *session) cancelByKey(ctx context.Context, tenant, key string, reason *s
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
+
 	var j job
 	raw, err := s.post(ctx, "/notifications/cancel-by-key"+ownerQuery(tenant), api.CancelByKey{IdempotencyKey: key, Reason: *reason}, &j)
 	switch {
@@ -159,6 +165,7 @@ func (s *session) cancelByKey(ctx context.Context, tenant, key string, reason *s
 	default:
 		s.println(j.ID + " is CANCELLED.")
 	}
+
 	return nil
 }
 
@@ -174,11 +181,13 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	until := total.Until
 	if !r.DryRun && total.Count+total.InboxItems > 0 {
 		if err := s.approve(ctx, "Cancel "+total.describe("pending job")+"?", reason, yes); err != nil {
 			return err
 		}
+
 		r.Until = until
 		r.Reason = *reason
 		total, err = s.cancelPages(ctx, r)
@@ -186,6 +195,7 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 			return &failure{exitRemain, fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", total.describe("job"), err)}
 		}
 	}
+
 	switch {
 	case s.json:
 		total.Until = until
@@ -196,6 +206,7 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 	default:
 		s.println(total.describe("job") + " cancelled.")
 	}
+
 	return nil
 }
 
@@ -220,6 +231,7 @@ func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total cance
 			cancelTotal
 			NextCursor string
 		}
+
 		_, err = s.post(ctx, "/notifications/cancel", r, &page)
 		total = cancelTotal{total.Count + page.Count, total.InboxItems + page.InboxItems, cmp.Or(total.Until, page.Until)}
 		r.Cursor = page.NextCursor
@@ -250,15 +262,18 @@ func eraseCommand() command {
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without erasing them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				if r.User == "" {
 					r.Recipient, err = one(args, "recipient")
 				} else if len(args) > 0 {
 					err = usageError("-user cannot be combined with a recipient")
 				}
+
 				if err := cmp.Or(rejectEmpty(flags, "user"), err, rejectEmpty(flags, "tenant")); err != nil {
 					return err
 				}
+
 				return s.erase(ctx, r, reason, *yes)
 			}
 		},
@@ -273,6 +288,7 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 			return explainMissingRoute(err)
 		}
 	}
+
 	verb := " would be erased"
 	if !r.DryRun {
 		if err := s.approve(ctx, "Permanently erase "+count(result.Erased+result.InFlight, "job")+"?", reason, yes); err != nil {
@@ -281,6 +297,7 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 		r.Reason = *reason
 		verb = " erased"
 	}
+
 	raw, err := s.post(ctx, "/recipients/erase", r, &result)
 	switch {
 	case err != nil:
@@ -290,6 +307,7 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 	default:
 		s.println(count(result.Erased, "job") + verb + ", including " + count(result.Cancelled, "pending job") + ".")
 	}
+
 	return cmp.Or(err, stillInFlight(result))
 }
 

@@ -26,6 +26,7 @@ func auditCommand() command {
 					return nil
 				})
 			}
+
 			limit := flags.Int("limit", 50, "maximum `number` of entries to list")
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
@@ -49,13 +50,16 @@ func (s *session) listAudit(ctx context.Context, query url.Values, limit int) er
 	for more := true; more && len(found) <= limit; { // one more entry shows whether the list is complete
 		var page items[json.RawMessage]
 		query.Set("limit", strconv.Itoa(min(limit-len(found), maxPage-1)+1))
+
 		if _, err := s.get(ctx, "/audit-log?"+query.Encode(), &page); err != nil {
 			return err
 		}
+
 		found = append(found, page.Items...)
 		more = page.NextCursor != ""
 		query.Set("cursor", page.NextCursor)
 	}
+
 	err := printItems(s, found[:min(limit, len(found))], "No entries found. Filters are case-sensitive.", auditColumns, s.auditRow)
 	if len(found) > limit {
 		s.warn("More entries match. Use a higher -limit to list them.")
@@ -66,11 +70,13 @@ func (s *session) listAudit(ctx context.Context, query url.Values, limit int) er
 func (s *session) auditRow(e *api.AuditEntry) []string {
 	tenant := string(e.Tenant)
 	subject := string(cmp.Or(e.JobID, e.EventID, e.Channel, e.Group, e.Category, e.Endpoint, e.KeyName, e.User))
+
 	if e.AllTenants {
 		tenant = "(all)"
 	}
 	if subject == "" && e.Affected != 1 {
 		subject = number(e.Affected) + " affected"
 	}
+
 	return []string{s.clock(e.At.Time), e.Action, tenant, subject, string(e.Actor), string(e.Reason)}
 }

@@ -47,6 +47,7 @@ func (s *session) bounce(ctx context.Context, args []string) error {
 	if len(args) > 0 || s.Interactive {
 		return usageError("pass the message on standard input")
 	}
+
 	mail, err := io.ReadAll(io.LimitReader(s.Stdin, maxReportMailBytes))
 	if err == nil {
 		_, err = io.Copy(io.Discard, s.Stdin) // some mail servers treat a closed pipe as a failure
@@ -54,6 +55,7 @@ func (s *session) bounce(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("read standard input: %w", err)
 	}
+
 	var counts struct{ Stored, Duplicates, Skipped int }
 	raw, err := s.exchange(ctx, http.MethodPost, "/reports/smtp", "message/rfc822", bytes.NewReader(mail), &counts)
 	switch {
@@ -66,6 +68,7 @@ func (s *session) bounce(ctx context.Context, args []string) error {
 	case s.json:
 		return s.object(raw)
 	}
+
 	s.println(fmt.Sprintf("Reports: %d stored, %d already known, %d skipped.", counts.Stored, counts.Duplicates, counts.Skipped))
 	return nil
 }

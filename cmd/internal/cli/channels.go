@@ -44,9 +44,11 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 			if err != nil {
 				return err
 			}
+
 			if err := s.needReason(ctx, reason); err != nil {
 				return err
 			}
+
 			var after api.Channel
 			raw, err := s.post(ctx, "/channels/"+url.PathEscape(channel)+"/"+change, api.Reason{Reason: *reason}, &after)
 			switch {
@@ -63,6 +65,7 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 			default:
 				s.println(after.Channel + " is active.")
 			}
+
 			return nil
 		}
 	}
@@ -87,6 +90,7 @@ func budgetsCommand() command {
 			flags.Func("daily", "`number` of jobs per day", wholeNumber(&b.Daily))
 			flags.Func("reserve", "`number` of those that only HIGH jobs may use; unchanged if omitted", wholeNumber(&b.Reserve))
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) error {
 				given := map[string]bool{}
 				flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
@@ -97,13 +101,16 @@ func budgetsCommand() command {
 				case len(args) != 2 || args[1] == "" || ((args[0] != "set" || !given["daily"]) && (args[0] != "delete" || !plain)):
 					return usageError("expected set CHANNEL -daily NUMBER, or delete CHANNEL")
 				}
+
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
+
 				b.Reason = *reason
 				if plain {
 					return s.changeBudget(ctx, http.MethodDelete, args[1], "?reason="+url.QueryEscape(*reason), nil)
 				}
+
 				return s.setBudget(ctx, args[1], b, !given["reserve"])
 			}
 		},
@@ -124,6 +131,7 @@ func wholeNumber(into *int64) func(string) error {
 func (s *session) budgets(ctx context.Context) (all []*api.Budget, err error) {
 	var channels api.ChannelStates
 	_, err = s.get(ctx, "/channels", &channels)
+
 	for i := range channels.Items {
 		if b := channels.Items[i].Budget; b != nil {
 			all = append(all, b)
@@ -137,6 +145,7 @@ func (s *session) listBudgets(ctx context.Context) error {
 	if err == nil && len(all) == 0 && !s.json {
 		s.println("No channel has a budget.")
 	}
+
 	for _, b := range all {
 		raw, failed := json.Marshal(b)
 		err = errors.Join(err, failed, s.printBudget(b, raw))
@@ -150,12 +159,14 @@ func (s *session) setBudget(ctx context.Context, channel string, b budgetRequest
 		if err != nil {
 			return err
 		}
+
 		for _, old := range all {
 			if old.Channel == channel || (b.Reserve == 0 && strings.EqualFold(old.Channel, channel)) {
 				b.Reserve = old.Reserve
 			}
 		}
 	}
+
 	return s.changeBudget(ctx, http.MethodPut, channel, "", b)
 }
 
@@ -170,6 +181,7 @@ func (s *session) changeBudget(ctx context.Context, method, channel, query strin
 	case err != nil:
 		return err
 	}
+
 	return s.printBudget(&after, raw)
 }
 
@@ -183,6 +195,7 @@ func (s *session) printBudget(b *api.Budget, raw json.RawMessage) error {
 	case b.Used != nil:
 		text += ", " + number(int(*b.Used)) + " used today"
 	}
+
 	s.println(text)
 	return nil
 }
@@ -200,6 +213,7 @@ func (s *session) needReason(ctx context.Context, reason *string) error {
 		}
 		*reason = response
 	}
+
 	*reason = strings.TrimSpace(*reason)
 	if *reason == "" {
 		return usageError("-reason is required for the audit log")
@@ -212,10 +226,12 @@ func (s *session) confirm(ctx context.Context, what string) error {
 	if !s.Interactive {
 		return usageError("%s Cannot prompt without a terminal: add -yes to confirm", what)
 	}
+
 	response, err := s.prompt(ctx, what+" [y/N] ")
 	if err != nil {
 		return err
 	}
+
 	response = strings.ToLower(response)
 	if response != "y" && response != "yes" {
 		return errors.New("nothing was changed")

@@ -81,23 +81,27 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 	if len(args) > 0 {
 		return usageError("check takes no arguments")
 	}
+
 	lag := func(d time.Duration) string { return decimal(max(d, time.Millisecond).Seconds()) }
 	var h health
 	raw, err := s.get(ctx, "/status?lagWarningSeconds="+lag(l.warning)+"&lagCriticalSeconds="+lag(l.critical), &h)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	v := &verdict{}
 	v.Channels, err = channelList(raw)
 	if err != nil {
 		return err
 	}
+
 	var texts []string
 	summary := "no problems"
 	if failed := h.failedJobs(); failed > 0 && uint(failed) < l.failures { // a few bad addresses must not alert anyone
 		l.levels["jobs_failed"] = fine
 		summary = count(failed, "failed job") + " in the last hour"
 	}
+
 	problems, _ := h.listed()
 	for _, p := range problems {
 		if level, ok := l.levels[p.Code]; ok {
@@ -108,12 +112,14 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 			texts = append(texts, s.describe(&p))
 		}
 	}
+
 	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", "+summary)
 	for _, r := range h.Reminders {
 		if _, ignored := l.levels[r.Code]; !ignored {
 			v.Text += "; " + strings.TrimSuffix(r.Text, ".")
 		}
 	}
+
 	for i := range h.Channels {
 		v.performance += l.performance(&h.Channels[i])
 	}
@@ -130,6 +136,7 @@ func (s *session) checked(err error) int {
 			v.Level = critical
 		}
 	}
+
 	v.Name = v.Level.String()
 	if s.json {
 		if line, err := json.Marshal(v); err == nil {
@@ -137,10 +144,12 @@ func (s *session) checked(err error) int {
 		}
 		return int(v.Level)
 	}
+
 	rest := " - " + strings.ReplaceAll(v.Text, "|", "/") // a | would start the performance data
 	if v.performance != "" {
 		rest += " |" + v.performance
 	}
+
 	s.headline(v.Level.colour(), "NOTIFYQ "+v.Name, rest)
 	return int(v.Level)
 }

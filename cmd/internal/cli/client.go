@@ -24,6 +24,7 @@ type client struct {
 	keyFrom string // the key's source, for error messages
 	http    *http.Client
 	header  http.Header // of the last response
+
 	// onWarning receives the warning member of each response that has one.
 	onWarning func(text string)
 }
@@ -43,10 +44,12 @@ func newClient(address, keyFile string, env func(string) string) (*client, error
 	if address == "" {
 		address = defaultURL
 	}
+
 	base, err := url.Parse(strings.TrimRight(strings.TrimSpace(address), "/"))
 	if err != nil || (base.Scheme != "http" && base.Scheme != "https") || base.Host == "" || base.RawQuery != "" || base.User != nil {
 		return nil, usageError("%s must be a URL such as http://notifyq.example.com:3000", from)
 	}
+
 	c := &client{
 		base: base,
 		http: &http.Client{
@@ -55,6 +58,7 @@ func newClient(address, keyFile string, env func(string) string) (*client, error
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
 	}
+
 	c.key, c.keyFrom, err = readKey(keyFile, env)
 	return c, err
 }
@@ -72,16 +76,20 @@ func readKey(file string, env func(string) string) (key, from string, err error)
 			file = env(envKey + "_FILE")
 			named = envKey + "_FILE"
 		}
+
 		if file == "" {
 			return "", "", nil // an API without keys accepts local requests
 		}
+
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return "", "", usageError("%s: %s", named, err)
 		}
+
 		key = string(text)
 		from = "the file " + file
 	}
+
 	key = secret.Trim(key) // quotes stay, because a key in API_KEYS may contain them
 	if key == "" || strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return "", "", usageError("%s does not contain a valid API key: expected printable ASCII without spaces", from)
@@ -104,11 +112,13 @@ func (c *client) request(ctx context.Context, method, path string, body, into an
 		var text bytes.Buffer
 		encoder := json.NewEncoder(&text)
 		encoder.SetEscapeHTML(false) // escaping would enlarge HTML payloads
+
 		if err := encoder.Encode(body); err != nil {
 			return nil, err
 		}
 		sent = &text
 	}
+
 	return c.exchange(ctx, method, path, "application/json", sent, into)
 }
 
@@ -119,13 +129,16 @@ func (c *client) exchange(ctx context.Context, method, path, mediaType string, b
 		return nil, err
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
+
 	if err := json.Unmarshal(text, into); err != nil {
 		return nil, fmt.Errorf("unexpected response from %s%s: check that the URL points to notifyq-api", c.base, path)
 	}
+
 	c.noteWarning(text)
 	return text, nil
 }
@@ -144,6 +157,7 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 	if err != nil {
 		return nil, err
 	}
+
 	r.Header.Set("Accept", "application/json")
 	if body != nil {
 		r.Header.Set("Content-Type", mediaType)
@@ -151,19 +165,23 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 	if c.key != "" {
 		r.Header.Set("Authorization", "Bearer "+c.key)
 	}
+
 	response, err := c.http.Do(r)
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
+
 	c.header = response.Header
 	if response.StatusCode/100 == 2 {
 		return response, nil
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
 		return nil, c.unreachable(ctx, err)
 	}
+
 	return nil, c.refused(r, response, text)
 }
 
@@ -171,6 +189,7 @@ func (c *client) unreachable(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return errors.New("interrupted before the API responded")
 	}
+
 	var wrapped *url.Error
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err // drop the URL, which may contain personal data
@@ -178,6 +197,7 @@ func (c *client) unreachable(ctx context.Context, err error) error {
 			err = fmt.Errorf("timed out after %s", span(c.http.Timeout))
 		}
 	}
+
 	return &apiError{detail: fmt.Sprintf("cannot reach the API at %s: %s. Check that it is running and that %s or -url is correct", c.base, err, envURL)}
 }
 
@@ -188,12 +208,14 @@ func (c *client) refused(r *http.Request, response *http.Response, text []byte) 
 		route:      r.Method + " " + r.URL.Path,
 		retryAfter: response.Header.Get("Retry-After"),
 	}
+
 	var body struct {
 		Code          string
 		Detail        string
 		CurrentStatus string
 		Errors        []fieldError
 	}
+
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if kind == "application/problem+json" && json.Unmarshal(text, &body) == nil {
 		p.code = body.Code
@@ -309,6 +331,7 @@ func (s *session) allPages(ctx context.Context, path string, query url.Values) (
 		if _, err := s.get(ctx, path+"?"+query.Encode(), &page); err != nil {
 			return nil, err
 		}
+
 		all = append(all, page.Items...)
 		if page.NextCursor == "" {
 			return all, nil
@@ -322,6 +345,7 @@ func printItems[T any](s *session, list []json.RawMessage, none string, header [
 	if len(list) == 0 {
 		s.warn(none)
 	}
+
 	var rows [][]string
 	for _, raw := range list {
 		if s.json {
@@ -330,12 +354,15 @@ func printItems[T any](s *session, list []json.RawMessage, none string, header [
 			}
 			continue
 		}
+
 		var item T
 		if err := json.Unmarshal(raw, &item); err != nil {
 			return err
 		}
+
 		rows = append(rows, row(&item))
 	}
+
 	if rows != nil {
 		s.table(header, rows)
 	}

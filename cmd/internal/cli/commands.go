@@ -18,6 +18,7 @@ type command struct {
 	access  string // what the API key needs
 	local   bool   // it does not use the API
 	prepare func(*flag.FlagSet) run
+
 	// ended, if set, replaces the default error reporting and returns the exit code.
 	ended func(*session, error) int
 }
@@ -66,15 +67,18 @@ func (s *session) overview() {
 	s.println("")
 	s.println("Usage: notifyq COMMAND [flags]")
 	width := 0
+
 	for _, c := range commands() {
 		width = max(width, len(c.name))
 	}
+
 	for _, t := range tasks() {
 		s.print("\n" + t.title + ":\n")
 		for _, c := range t.commands {
 			s.println(fmt.Sprintf("  %-*s  %s", width, c.name, c.summary))
 		}
 	}
+
 	s.print(`
 To find out why a notification did not arrive:
   notifyq explain ann@example.com
@@ -103,6 +107,7 @@ Exit codes:
   4  not allowed in the current state
   5  partly completed; some jobs or events remain
 `)
+
 	s.println("Run notifyq COMMAND -help for a command's flags and an example.")
 }
 
@@ -110,9 +115,11 @@ Exit codes:
 func (s *session) help(c *command, flags *flag.FlagSet) {
 	s.println(strings.TrimSpace("Usage: notifyq "+c.name+" "+c.args) + " [flags]")
 	s.print("\n" + upper(c.summary) + ".\n")
+
 	if c.more != "" {
 		s.print(c.more + "\n")
 	}
+
 	s.print("\nAPI key: " + c.access + ".\n")
 	s.print("\nExample:\n  " + c.example + "\n")
 	var names []string
@@ -123,6 +130,7 @@ func (s *session) help(c *command, flags *flag.FlagSet) {
 		}
 		names = append(names, strings.TrimSpace("-"+f.Name+" "+value), usage)
 	})
+
 	if names != nil {
 		s.print("\nFlags:\n")
 		s.facts(names...)

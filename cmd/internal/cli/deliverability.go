@@ -35,13 +35,16 @@ func deliverabilityCommand() command {
 					return nil
 				})
 			}
+
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {
 					return usageError("unexpected argument; did you mean -tenant %s?", args[0])
 				}
+
 				if !query.Has("group") && !query.Has("since") && !query.Has("until") {
 					query.Set("since", "7d")
 				}
+
 				for _, name := range []string{"since", "until"} {
 					if at, err := s.moment("-"+name, api.TimeText(query.Get(name))); err != nil {
 						return err
@@ -49,6 +52,7 @@ func deliverabilityCommand() command {
 						query.Set(name, string(at))
 					}
 				}
+
 				return s.deliverability(ctx, query)
 			}
 		},
@@ -74,10 +78,12 @@ func (s *session) deliverability(ctx context.Context, query url.Values) error {
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	sums, err := sumDeliveries(pages)
 	if err != nil {
 		return err
 	}
+
 	const none = "No sent jobs match. Names are case-sensitive, and -since selects older jobs."
 	return printItems(s, sums, none, deliverabilityColumns, func(c *api.DeliverabilityCounts) []string {
 		return []string{
@@ -97,6 +103,7 @@ func sumDeliveries(items []json.RawMessage) ([]json.RawMessage, error) {
 		if err := json.Unmarshal(raw, c); err != nil {
 			return nil, err
 		}
+
 		if name := [4]string{c.Tenant, c.Channel, string(c.Group), string(c.Category)}; byName[name] != nil {
 			byName[name].Add(c)
 		} else {
@@ -104,9 +111,11 @@ func sumDeliveries(items []json.RawMessage) ([]json.RawMessage, error) {
 			sums = append(sums, c)
 		}
 	}
+
 	slices.SortStableFunc(sums, func(a, b *api.DeliverabilityCounts) int {
 		return cmp.Or(b.HardBounced+b.Complained-a.HardBounced-a.Complained, b.Sent-a.Sent)
 	})
+
 	lines := make([]json.RawMessage, len(sums))
 	for i, c := range sums {
 		var err error

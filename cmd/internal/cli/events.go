@@ -28,6 +28,7 @@ func eventsCommand() command {
 			all := flags.Bool("all", false, "list or redrive all matching events")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				switch bulk := *all || r != (api.RetryEvents{}); {
 				case len(args) == 0 && r != api.RetryEvents{Endpoint: r.Endpoint}:
@@ -39,17 +40,21 @@ func eventsCommand() command {
 				case bulk == (len(args) > 1):
 					return usageError("pass either event IDs, or filters or -all")
 				}
+
 				r.Since, err = s.moment("-since", r.Since)
 				if err != nil {
 					return err
 				}
+
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
+
 				r.Reason = *reason
 				if len(args) > 1 {
 					return s.redriveEachEvent(ctx, args[1:], r.Reason)
 				}
+
 				return s.redriveEvents(ctx, r, *yes)
 			}
 		},
@@ -64,22 +69,27 @@ func (s *session) listEvents(ctx context.Context, endpoint string, all bool) err
 	if all {
 		query.Set("limit", "1000")
 	}
+
 	var found []json.RawMessage
 	for {
 		var page items[json.RawMessage]
 		if _, err := s.get(ctx, "/events/parked?"+query.Encode(), &page); err != nil {
 			return explainMissingRoute(err)
 		}
+
 		found = append(found, page.Items...)
 		query.Set("cursor", page.NextCursor)
+
 		if page.NextCursor == "" || !all {
 			break
 		}
 	}
+
 	header := []column{{name: "ID"}, {name: "PARKED"}, {name: "TOPIC", dropOrder: 1}, {name: "ENDPOINT", minWidth: 8}, {name: "REASON", dropOrder: 2}, {name: "ERROR", minWidth: 16}}
 	err := printItems(s, found, "No events are parked.", header, func(e *api.ParkedEvent) []string {
 		return []string{e.ID, s.ago(e.ParkedAt.Time), e.Topic, string(e.Endpoint), e.ParkedReason, string(e.LastError)}
 	})
+
 	if query.Get("cursor") != "" {
 		s.warn("More events may be parked. Add -all to list them.")
 	}
@@ -93,6 +103,7 @@ func (s *session) redriveEachEvent(ctx context.Context, ids []string, reason str
 			return usageError("%s is not an event ID. To find the ID: notifyq events", id)
 		}
 	}
+
 	failed := 0
 	for _, id := range ids {
 		raw, err := s.post(ctx, "/events/"+id+"/retry", api.Reason{Reason: reason}, &api.EventRetried{})
@@ -110,6 +121,7 @@ func (s *session) redriveEachEvent(ctx context.Context, ids []string, reason str
 			}
 		}
 	}
+
 	if failed > 0 {
 		return &failure{exitRemain, fmt.Sprintf("%d of %d events could not be redriven", failed, len(ids))}
 	}
@@ -123,6 +135,7 @@ func (s *session) redriveEvents(ctx context.Context, r api.RetryEvents, yes bool
 			return err
 		}
 	}
+
 	const batch = 1000
 	var step api.EventsRetried
 	done := 0
@@ -132,6 +145,7 @@ func (s *session) redriveEvents(ctx context.Context, r api.RetryEvents, yes bool
 		if err == nil && s.json {
 			err = s.object(raw)
 		}
+
 		switch {
 		case err != nil && done > 0:
 			return &failure{exitRemain, count(done, "event") + " redriven before an error: " + err.Error()}
@@ -143,9 +157,11 @@ func (s *session) redriveEvents(ctx context.Context, r api.RetryEvents, yes bool
 			total = step.Retried + step.Remaining
 		}
 	}
+
 	if !s.json {
 		s.println(count(done, "event") + " redriven.")
 	}
+
 	if step.Remaining > 0 {
 		return &failure{exitRemain, count(step.Remaining, "event") + " still parked: see notifyq events"}
 	}

@@ -52,6 +52,7 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	if f.notice != "" && len(f.others) > 0 && !s.json {
 		return s.explainNotice(ctx, &f)
 	}
+
 	users, err := s.usersOf(ctx, &f)
 	if len(users) > 1 && (f.job == nil || (users[0].ID == f.given && f.job.IdempotencyKey != f.given)) {
 		several := severalUsers(f.given, users)
@@ -60,6 +61,7 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 		}
 		return several
 	}
+
 	if len(users) == 1 && err == nil {
 		var p person.Profile
 		p, err = s.profile(ctx, users[0], explainedNotices)
@@ -70,6 +72,7 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 			return cmp.Or(s.explainUser(ctx, &f, &p), noJob)
 		}
 	}
+
 	switch {
 	case isTemporary(err):
 		return err
@@ -80,9 +83,11 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 			defer s.println("A user also matches: notifyq users show " + u.arguments())
 		}
 	}
+
 	if noJob != nil {
 		return noJob
 	}
+
 	return s.explainJob(ctx, &f)
 }
 
@@ -91,10 +96,12 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 	if f.given == "" { // it is a job's ID
 		return nil, nil
 	}
+
 	users, err = s.matchUsers(ctx, f.given, &f.tenant)
 	if f.job == nil {
 		return users, err
 	}
+
 	for _, j := range f.jobs() {
 		if u := (userKey{j.Tenant, string(j.User)}); u.ID == f.given && !slices.Contains(users, u) {
 			users = append(users, u)
@@ -124,6 +131,7 @@ func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) 
 		}
 		return nil
 	}
+
 	raw := json.RawMessage(`{}`)
 	if f.job != nil {
 		raw, err = s.get(ctx, "/notifications/"+f.job.ID+"/explain", new(api.Explanation))
@@ -131,6 +139,7 @@ func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) 
 			return err
 		}
 	}
+
 	profile, _ := json.Marshal(p) // it came from JSON
 	return s.object(strictjson.WithMember(raw, "profile", profile))
 }
@@ -146,6 +155,7 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 	case len(e.Causes) == 0:
 		return fmt.Errorf("the API returned no cause for job %s", e.Job.ID)
 	}
+
 	for i := range e.Causes {
 		line := s.sentence(ctx, &e.Job, &e.Causes[i])
 		if i == 0 {
@@ -156,15 +166,19 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 		}
 		s.println("Also: " + line)
 	}
+
 	s.println("")
 	s.jobFacts(&job{Job: e.Job})
+
 	if len(f.others) == 0 {
 		return nil
 	}
+
 	rows, err := s.summarize(ctx, f.jobs())
 	if err != nil {
 		return err
 	}
+
 	s.println("")
 	s.println(f.position() + f.listing())
 	s.printSummary(rows, "")
@@ -209,6 +223,7 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 			text += " (" + string(c.By) + ")"
 		}
 	}
+
 	if id := string(c.JobID); id != "" && id != j.ID {
 		var other job
 		if _, err := s.get(ctx, "/notifications/"+id, &other); err == nil && other.LastError != "" {
@@ -216,12 +231,14 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 			do = adviceAfterError(c) + " See also: notifyq explain " + id
 		}
 	}
+
 	if !c.Until.IsZero() && !timeOfAPI.MatchString(c.Text) {
 		text += ". Expected to clear at " + s.clock(c.Until.Time)
 	}
 	if !strings.HasSuffix(text, "?") {
 		text += "."
 	}
+
 	return strings.TrimSpace(text + " " + do)
 }
 
@@ -293,17 +310,21 @@ func (s *session) others(f *found) {
 	if len(f.others) == 0 {
 		return
 	}
+
 	byStatus := map[string]int{}
 	for i := range f.others {
 		byStatus[f.others[i].shownStatus()]++
 	}
+
 	var parts []string
 	for status, n := range byStatus {
 		parts = append(parts, number(n)+" "+status)
 	}
+
 	slices.Sort(parts)
 	s.println("")
 	s.println(f.position() + ". Earlier jobs: " + strings.Join(parts, ", ") + f.listing())
+
 	if i := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" && j.DigestID == "" }); i >= 0 && f.job.Status == "SENT" {
 		s.println("Latest unsent job: notifyq explain " + f.others[i].ID)
 	}

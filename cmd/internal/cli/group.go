@@ -29,6 +29,7 @@ func groupCommand() command {
 			cursor := flags.String("cursor", "", "with list, continue at this `position`")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) error {
 				switch err := rejectEmpty(flags, "tenant"); {
 				case err != nil:
@@ -45,6 +46,7 @@ func groupCommand() command {
 				case len(args) != 2 || args[1] == "":
 					return usageError("expected an action and a group name")
 				}
+
 				switch action, g := args[0], (groupRef{*tenant, args[1], *all}); action {
 				case "show":
 					return s.showGroup(ctx, g)
@@ -89,10 +91,12 @@ func (s *session) listGroups(ctx context.Context, parameters map[string]string) 
 			query.Set(name, value)
 		}
 	}
+
 	var page items[json.RawMessage]
 	if _, err := s.get(ctx, "/groups?"+query.Encode(), &page); err != nil {
 		return explainMissingRoute(err)
 	}
+
 	header := []column{{name: "GROUP"}, {name: "TENANT"}, {name: "LATEST JOB"}, {name: "PAUSED SINCE"}}
 	err := printItems(s, page.Items, "No groups found.", header, func(g *api.GroupSummary) []string {
 		row := []string{g.Name, string(g.Tenant), s.clock(g.LastJobAt.Time), ""}
@@ -104,6 +108,7 @@ func (s *session) listGroups(ctx context.Context, parameters map[string]string) 
 	if err == nil && page.NextCursor != "" {
 		s.warn("More groups follow. To list them, repeat the command with -cursor=" + page.NextCursor)
 	}
+
 	return err
 }
 
@@ -123,10 +128,12 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 	if s.json {
 		return s.object(raw)
 	}
+
 	line := fmt.Sprintf("%s: %d of %s finished.", g.name, p.Total-p.Pending-p.Processing, count(p.Total, "job"))
 	if p.Tenants > 0 {
 		line = strings.TrimSuffix(line, ".") + " in " + count(p.Tenants, "tenant") + "."
 	}
+
 	switch {
 	case p.PausedInAllTenants:
 		line += " Paused in all tenants since " + s.clock(p.PausedAt.Time) + "."
@@ -137,14 +144,17 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 	case !p.EstimatedEnd.IsZero():
 		line += " Estimated end: " + s.clock(p.EstimatedEnd.Time) + "."
 	}
+
 	if p.InboxItems > 0 {
 		line += " It also has " + count(p.InboxItems, "scheduled inbox item") + "."
 	}
+
 	s.println(line)
 	digested := ""
 	if p.Digested > 0 {
 		digested = strconv.Itoa(p.Digested)
 	}
+
 	s.facts("Pending", strconv.Itoa(p.Pending), "Processing", strconv.Itoa(p.Processing), "Sent", strconv.Itoa(p.Sent),
 		"Failed", strconv.Itoa(p.Failed), "Dead-lettered", strconv.Itoa(p.DeadLettered),
 		"In digests", digested, "Cancelled", strconv.Itoa(p.Cancelled-p.Digested))
@@ -156,6 +166,7 @@ func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason st
 		api.GroupCancelled
 		Paused bool
 	}
+
 	raw, err := s.post(ctx, g.path("/"+action), api.Reason{Reason: reason}, &done)
 	switch {
 	case err != nil:
@@ -171,6 +182,7 @@ func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason st
 	default:
 		s.println(fmt.Sprintf("%s cancelled; %d in flight will get no further attempt.", count(done.Cancelled, "job"), done.InFlight))
 	}
+
 	if done.InboxItems > 0 {
 		s.println(count(done.InboxItems, "scheduled inbox item") + " removed.")
 	}

@@ -29,6 +29,7 @@ func listCommand() command {
 			flags.StringVar(&f.IdempotencyKey, "key", "", "filter by idempotency `key`")
 			limit := flags.Int("limit", 50, "maximum `number` of jobs to list")
 			all := flags.Bool("all", false, "list all matching jobs")
+
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
 				case len(args) > 0:
@@ -48,10 +49,12 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 	if err := f.parseTimes(s); err != nil {
 		return err
 	}
+
 	if hasSpellings(f.Recipient) && f.Query+f.ProviderID == "" {
 		f.Query = f.Recipient
 		f.Recipient = ""
 	}
+
 	found, more, err := s.listExactly(ctx, f, limit)
 	switch {
 	case err != nil || s.json:
@@ -63,6 +66,7 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 	case found == 0:
 		s.warn("No jobs found.")
 	}
+
 	return nil
 }
 
@@ -74,6 +78,7 @@ func (s *session) listExactly(ctx context.Context, f filter, limit int) (found i
 		}
 		jobs = nil
 	}
+
 	var failed error
 	more, err = s.search(ctx, f, limit, func(j *job) bool {
 		found++
@@ -81,12 +86,14 @@ func (s *session) listExactly(ctx context.Context, f filter, limit int) (found i
 			failed = s.object(j.raw)
 			return failed == nil
 		}
+
 		jobs = append(jobs, *j)
 		if len(jobs) == maxPage { // print page by page so that output starts early
 			print()
 		}
 		return true
 	})
+
 	print()
 	return found, more, cmp.Or(failed, err)
 }
@@ -108,6 +115,7 @@ func (s *session) jobRows(jobs []job) (rows [][]string) {
 	for i := range jobs {
 		keys[jobs[i].ID] = jobs[i].callerKey()
 	}
+
 	for i := range jobs {
 		j := &jobs[i]
 		rows = append(rows, s.jobRow(j, cmp.Or(keys[string(j.FallbackFor)], keys[j.ID])))
@@ -150,6 +158,7 @@ func (s *session) jobRow(j *job, key string) []string {
 	if problem == "" && j.Warning != "" {
 		problem = "Warning: " + j.Warning
 	}
+
 	return []string{j.ID, j.shownStatus(), s.ago(j.CreatedAt.Time), j.Channel, j.Recipient, string(problem), key, string(j.User)}
 }
 
@@ -169,6 +178,7 @@ func tailCommand() command {
 				if len(args) > 0 || *every < 100*time.Millisecond {
 					return usageError("tail takes no arguments, and -every must be at least 100ms")
 				}
+
 				t := tail{session: s, known: map[string]time.Time{}}
 				for status := range strings.SplitSeq(*statuses, ",") {
 					t.filters = append(t.filters, filter{
@@ -177,6 +187,7 @@ func tailCommand() command {
 						Limit:     tailWindow,
 					})
 				}
+
 				return t.run(ctx, *every)
 			}
 		},
@@ -209,18 +220,22 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 		case err != nil:
 			t.warn(err.Error())
 		}
+
 		if first && len(fresh) > 0 {
 			t.begin = fresh[len(fresh)-1].endedAt()
 			fresh = fresh[max(0, len(fresh)-tailFirst):]
 		}
+
 		for i := range fresh {
 			if err := t.printJob(&fresh[i]); err != nil {
 				return err
 			}
 		}
+
 		if first {
 			t.warn("Waiting for more jobs. Press Ctrl-C to stop.")
 		}
+
 		first = false
 		if !wait(ctx, every) {
 			return nil
@@ -245,9 +260,11 @@ func (t *tail) poll(ctx context.Context) (fresh []job, err error) {
 			return nil, err
 		}
 	}
+
 	for i := range fresh {
 		t.known[fresh[i].ID] = fresh[i].endedAt()
 	}
+
 	slices.SortStableFunc(fresh, func(a, b job) int {
 		return cmp.Or(a.endedAt().Compare(b.endedAt()), strings.Compare(a.ID, b.ID))
 	})
@@ -258,16 +275,19 @@ func (t *tail) printJob(j *job) error {
 	if t.json {
 		return t.object(j.raw)
 	}
+
 	line := " " + j.Channel + " " + j.ID + " " + j.Recipient
 	if why := cmp.Or(j.LastError, j.Reason); why != "" && j.Status != "SENT" {
 		line += ": " + string(why)
 	}
+
 	at := j.endedAt().In(t.now().Location()).Format("15:04:05 ")
 	line = plain(line)
 	status := j.shownStatus()
 	if t.width > 0 {
 		line = cut(line, t.width-len(at)-len(status))
 	}
+
 	t.headline(colourOf(status), at+status, line)
 	return nil
 }

@@ -31,14 +31,17 @@ func policiesCommand() command {
 			tenant := flags.String("tenant", "", "use this `tenant`'s override instead of the default")
 			given := flags.String("policy", "", "the policy, or the members to update: `JSON`, @FILE, or - for standard input")
 			dryRun := flags.Bool("dry-run", false, "with update or set: count the pending jobs that would expire, without storing the policy")
+
 			return func(s *session, ctx context.Context, args []string) error {
 				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
 				}
+
 				query := url.Values{}
 				if *tenant != "" {
 					query.Set("tenant", *tenant)
 				}
+
 				if (len(args) > 0 && policyMethods[args[0]] != "") != (*given != "") {
 					return usageError("update and set need -policy, and other actions do not take it")
 				}
@@ -48,6 +51,7 @@ func policiesCommand() command {
 				if len(args) == 0 {
 					return s.listPolicies(ctx, query)
 				}
+
 				return s.policyAction(ctx, args, query, *given, reason)
 			}
 		},
@@ -74,6 +78,7 @@ func (s *session) listPolicies(ctx context.Context, query url.Values) error {
 	if err != nil {
 		return err
 	}
+
 	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UNSUBSCRIBE"}, {name: "UPDATED"}, {name: "EXPIRY"}}
 	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
 		var expiry string
@@ -88,6 +93,7 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	if len(args) != 2 || args[1] == "" {
 		return usageError("expected show, update, set or delete, and one category")
 	}
+
 	action, path := args[0], "/policies/"+url.PathEscape(args[1])+"?"
 	var p storedPolicy
 	var raw json.RawMessage
@@ -111,6 +117,7 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	default:
 		return usageError("unknown action %s: expected show, update, set or delete", action)
 	}
+
 	switch {
 	case hasStatus(err, http.StatusNotFound):
 		return &failure{exitNotFound, "no such policy for " + args[1] + ": see notifyq policies"}
@@ -129,11 +136,13 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 		if p.InheritedExpireAfterSeconds > 0 {
 			s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
 		}
+
 		raw, err = json.Marshal((*api.StoredPolicy)(&p).Policy())
 		if err == nil {
 			err = s.object(raw)
 		}
 	}
+
 	return err
 }
 
@@ -147,14 +156,17 @@ func (s *session) warnOfUnusedCategory(ctx context.Context, category string, sco
 	if _, err := s.get(ctx, "/notifications?limit=200&"+scope.Encode(), &newest); err != nil || len(newest.Items) == 0 {
 		return
 	}
+
 	var used []string
 	for i := range newest.Items {
 		used = append(used, string(newest.Items[i].Category))
 	}
+
 	remedy := "The policy applies only to jobs with this category."
 	if closest := suggest.Closest(category, used); closest != "" {
 		remedy = fmt.Sprintf("Did you mean %q?", closest)
 	}
+
 	s.onWarning(fmt.Sprintf("No recent job has the category %q. %s", category, remedy))
 }
 
@@ -162,9 +174,11 @@ func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Val
 	if given == "" || len(args) != 2 || args[1] == "" {
 		return usageError("-dry-run requires update or set, and one category")
 	}
+
 	if args[0] == "update" {
 		query.Set("update", "true")
 	}
+
 	body, err := s.policyRequest(ctx, given, new("dry run"))
 	total := 0
 	for more := true; more && err == nil; {
@@ -180,6 +194,7 @@ func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Val
 	if s.json {
 		return s.object(fmt.Appendf(nil, `{"expired":%d}`, total))
 	}
+
 	s.println("Pending jobs that would expire at once: " + number(total) + ". The policy was not stored.")
 	return nil
 }
@@ -192,21 +207,26 @@ func (s *session) policyRequest(ctx context.Context, given string, reason *strin
 	if err != nil {
 		return nil, usageError("-policy: %v", err)
 	}
+
 	var members map[string]json.RawMessage
 	if json.Unmarshal(text, &members) != nil || members == nil || members["reason"] != nil {
 		return nil, usageError("-policy: must be a JSON object without a reason")
 	}
+
 	for name := range members {
 		if name != "expireAfterSeconds" && likeExpiry.MatchString(name) {
 			return nil, usageError(`-policy: unknown member %q; an expiry is given in seconds, as in {"expireAfterSeconds": 600}`, name)
 		}
 	}
+
 	if err := s.needReason(ctx, reason); err != nil {
 		return nil, err
 	}
+
 	quoted, err := json.Marshal(*reason)
 	if len(members) > 0 {
 		quoted = append(quoted, ',')
 	}
+
 	return json.RawMessage(`{"reason":` + string(quoted) + string(text[1:])), err
 }

@@ -45,6 +45,7 @@ func Width(file *os.File) int {
 	if !term.IsTerminal(fd) {
 		return 0
 	}
+
 	if width, _, err := term.GetSize(fd); err == nil && width > 0 {
 		return width
 	}
@@ -65,6 +66,7 @@ func (p Program) main(ctx context.Context) int {
 	version := common.Bool("version", false, "")
 	s.bind(common)
 	args, err := parse(common, p.Args, false)
+
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 		s.overview()
@@ -82,6 +84,7 @@ func (p Program) main(ctx context.Context) int {
 	case args[0] == "help":
 		args = []string{args[1], "-help"}
 	}
+
 	all := commands()
 	i := slices.IndexFunc(all, func(c command) bool { return c.name == args[0] })
 	if i < 0 {
@@ -91,6 +94,7 @@ func (p Program) main(ctx context.Context) int {
 		}
 		return s.ended("notifyq", usageError("unknown command: %s%s", args[0], typo.Hint(args[0], names...)))
 	}
+
 	return s.do(ctx, &all[i], args[1:])
 }
 
@@ -99,25 +103,30 @@ func (s *session) do(ctx context.Context, c *command, args []string) int {
 	flags := flag.NewFlagSet("notifyq "+c.name, flag.ContinueOnError)
 	run := c.prepare(flags)
 	s.bind(flags)
+
 	args, err := parse(flags, args, true)
 	if errors.Is(err, flag.ErrHelp) {
 		s.help(c, flags)
 		return exitDone
 	}
+
 	if err == nil && len(args) > 0 {
 		if hint := typo.Hint(args[0], c.actions()...); hint != "" { // the command itself refuses other words
 			err = usageError("unknown action%s", hint)
 		}
 	}
+
 	if err == nil {
 		err = s.connect(c.local)
 	}
 	if err == nil {
 		err = run(s, ctx, args)
 	}
+
 	if c.ended != nil {
 		return c.ended(s, err)
 	}
+
 	return s.ended(flags.Name(), err)
 }
 
@@ -125,10 +134,12 @@ func (s *session) do(ctx context.Context, c *command, args []string) int {
 func parse(flags *flag.FlagSet, args []string, interspersed bool) (others []string, err error) {
 	flags.SetOutput(io.Discard) // errors are printed by ended
 	flags.Usage = func() {}
+
 	var literal []string
 	if i := slices.Index(args, "--"); i >= 0 && interspersed {
 		args, literal = args[:i], args[i+1:]
 	}
+
 	for {
 		if err := flags.Parse(args); err != nil {
 			if errors.Is(err, flag.ErrHelp) {
@@ -136,9 +147,11 @@ func parse(flags *flag.FlagSet, args []string, interspersed bool) (others []stri
 			}
 			return nil, usageError("%s%s", err, typo.FlagHint(flags, args))
 		}
+
 		if flags.NArg() == 0 || !interspersed {
 			return append(append(others, flags.Args()...), literal...), nil
 		}
+
 		others, args = append(others, flags.Arg(0)), flags.Args()[1:]
 	}
 }
@@ -177,13 +190,16 @@ func (s *session) connect(local bool) (err error) {
 	default:
 		return usageError("-o must be table or json")
 	}
+
 	if local {
 		return nil
 	}
+
 	s.client, err = newClient(s.url, s.keyFile, s.env)
 	if err != nil {
 		return err
 	}
+
 	var last string // a command may count first, or poll
 	s.onWarning = func(text string) {
 		if text != last {
@@ -209,6 +225,7 @@ func (s *session) ended(name string, err error) int {
 	if err == nil {
 		return exitDone
 	}
+
 	s.warn(name + ": " + err.Error())
 	var may *hinted
 	if errors.As(err, &may) {
@@ -216,6 +233,7 @@ func (s *session) ended(name string, err error) int {
 			s.warn("  - " + hint)
 		}
 	}
+
 	code := codeOf(err)
 	if code == exitUsage {
 		s.warn("Try " + name + " -help.")
@@ -283,11 +301,13 @@ func (s *session) prompt(ctx context.Context, text string) (string, error) {
 		line string
 		err  error
 	}
+
 	done := make(chan reply, 1)
 	go func() {
 		line, err := readLine(s.Stdin)
 		done <- reply{line, err}
 	}()
+
 	select {
 	case <-ctx.Done():
 		_, _ = fmt.Fprintln(s.Stderr)

@@ -38,6 +38,7 @@ func redriveCommand() command {
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without redriving them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				many := false
 				flags.Visit(func(f *flag.Flag) {
@@ -46,6 +47,7 @@ func redriveCommand() command {
 						many = true
 					}
 				})
+
 				switch {
 				case r.DryRun && !many && len(args) > 0:
 					return usageError("-dry-run works with filters such as -status FAILED, not with job IDs")
@@ -58,9 +60,11 @@ func redriveCommand() command {
 						return j.ID + " is " + j.Status + " again. To check on it: notifyq explain " + j.ID
 					}})
 				}
+
 				if err := rejectEmpty(flags, "error-contains", "tenant", "created-since", "created-until"); err != nil {
 					return err
 				}
+
 				for name, text := range map[string]*api.TimeText{
 					"-since":         &r.Since,
 					"-until":         &r.Until,
@@ -72,6 +76,7 @@ func redriveCommand() command {
 						return err
 					}
 				}
+
 				return s.redriveMany(ctx, &r, reason, *yes)
 			}
 		},
@@ -84,6 +89,7 @@ func (s *session) suggestStatus(ctx context.Context, r api.StartRedrive) {
 	if r.Status == "" {
 		return
 	}
+
 	s.onWarning = nil // it would be about the jobs in the other status
 	var counted redrive
 	if _, err := s.post(ctx, "/redrives", r, &counted); err == nil && counted.Total > 0 {
@@ -95,10 +101,12 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	if r.Status == "" {
 		r.Status = "DEAD_LETTERED"
 	}
+
 	count := *r
 	count.DryRun = true
 	var counted redrive
 	raw, err := s.post(ctx, "/redrives", count, &counted)
+
 	switch {
 	case err != nil:
 		return explainMissingRoute(err)
@@ -109,20 +117,24 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	case counted.Total == 0:
 		s.warn("No matching jobs to redrive.")
 	}
+
 	if counted.Total == 0 {
 		s.suggestStatus(ctx, count)
 	}
+
 	if counted.Total == 0 || r.DryRun {
 		return nil
 	}
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
+
 	if counted.Total > 1 && !yes {
 		if err := s.confirm(ctx, "Redrive "+counted.jobs(r.Status)+"?"); err != nil {
 			return err
 		}
 	}
+
 	r.Reason = *reason
 	var started redrive
 	raw, err = s.post(ctx, "/redrives", r, &started)
@@ -132,6 +144,7 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	case err != nil:
 		return err
 	}
+
 	return s.follow(ctx, &started, raw)
 }
 
@@ -156,6 +169,7 @@ func redrivesCommand() command {
 				case len(args) != 2:
 					return usageError("expected follow, pause, resume or cancel, and a redrive ID")
 				}
+
 				path := "/redrives/" + url.PathEscape(args[1])
 				var r redrive
 				switch args[0] {
@@ -169,10 +183,12 @@ func redrivesCommand() command {
 					if err := s.needReason(ctx, reason); err != nil {
 						return err
 					}
+
 					raw, err := s.post(ctx, path+"/"+args[0], api.Reason{Reason: *reason}, &r)
 					if err == nil && s.json {
 						return s.object(raw)
 					}
+
 					if err == nil {
 						s.println(r.progress())
 					}
@@ -190,6 +206,7 @@ func (s *session) redrives(ctx context.Context) error {
 	if _, err := s.get(ctx, "/redrives", &known); err != nil {
 		return explainMissingRoute(err)
 	}
+
 	var rows [][]string
 	for _, raw := range known.Items {
 		if s.json {
@@ -198,12 +215,15 @@ func (s *session) redrives(ctx context.Context) error {
 			}
 			continue
 		}
+
 		var r redrive
 		if err := json.Unmarshal(raw, &r); err != nil {
 			return err
 		}
+
 		rows = append(rows, []string{string(r.ID), r.State, number(r.Done), r.total(), s.ago(r.StartedAt.Time), string(r.StartedBy), string(r.Reason)})
 	}
+
 	switch {
 	case rows != nil:
 		s.table([]column{{name: "ID"}, {name: "STATE"}, {name: "REQUEUED"}, {name: "TOTAL"}, {name: "STARTED", dropOrder: 2}, {name: "BY", minWidth: 6}, {name: "REASON", minWidth: 8, dropOrder: 1}}, rows)
@@ -251,6 +271,7 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 			return &failure{exitRemain, fmt.Sprintf("the redrive continues on the server (%s of %s so far). To follow it: notifyq redrives follow %s. To stop it: notifyq redrives cancel %[3]s",
 				number(r.Done), r.total(), r.ID)}
 		}
+
 		var now redrive
 		text, err := s.get(ctx, "/redrives/"+url.PathEscape(string(r.ID)), &now)
 		switch {
@@ -265,6 +286,7 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 			misses++
 		}
 	}
+
 	s.showProgress("")
 	if s.json {
 		if err := s.object(raw); err != nil {
@@ -273,6 +295,7 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 	} else {
 		s.println(r.progress())
 	}
+
 	switch r.State {
 	case "done":
 		return nil
@@ -300,10 +323,12 @@ func (s *session) failures(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}
+
 	var known items[json.RawMessage]
 	if _, err := s.get(ctx, "/failures", &known); err != nil {
 		return explainMissingRoute(err)
 	}
+
 	var rows [][]string
 	command := ""
 	for _, raw := range known.Items {
@@ -313,15 +338,19 @@ func (s *session) failures(ctx context.Context, args []string) error {
 			}
 			continue
 		}
+
 		var f api.FailureKind
 		if err := json.Unmarshal(raw, &f); err != nil {
 			return err
 		}
+
 		if rows == nil {
 			command = redriving(&f)
 		}
+
 		rows = append(rows, []string{number(f.Count), f.Status, f.Channel, s.ago(f.LatestAt.Time), f.Error, f.JobID})
 	}
+
 	switch {
 	case rows != nil:
 		s.table([]column{{name: "COUNT"}, {name: "STATUS"}, {name: "CHANNEL", minWidth: 7}, {name: "LATEST"}, {name: "ERROR", minWidth: 24}, {name: "LATEST JOB", dropOrder: 1}}, rows)

@@ -42,18 +42,22 @@ func replayCommand() command {
 						return usageError("%s: %v", path, err)
 					}
 				}
+
 				h.Sort()
 				if _, warning := h.ListUnclear(); warning != "" {
 					s.warn(warning)
 				}
+
 				if len(h.Events) == 0 && len(h.Unclear) > 0 {
 					return s.replayHistory(ctx, &h, *vendorLog, *reason) // sends nothing, and lists them
 				} else if len(h.Events) == 0 {
 					return usageError("found nothing to replay; pass files of events, or -vendor-log and files with delivery keys")
 				}
+
 				if err := s.approve(ctx, "Replay "+count(len(h.Events), "record")+"? This cannot be undone.", reason, *yes); err != nil {
 					return err
 				}
+
 				return s.replayHistory(ctx, &h, *vendorLog, *reason)
 			}
 		},
@@ -63,6 +67,7 @@ func replayCommand() command {
 func (s *session) readHistory(h *journal.History, path string, vendorLog bool) error {
 	from := s.Stdin
 	before := len(h.Events) + len(h.Unclear)
+
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
@@ -71,6 +76,7 @@ func (s *session) readHistory(h *journal.History, path string, vendorLog bool) e
 		defer file.Close()
 		from = file
 	}
+
 	text, err := spreadsheet.Decode(from)
 	if err == nil {
 		err = h.Read(text, vendorLog)
@@ -98,6 +104,7 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 	if reason != "" {
 		query.Set("reason", reason)
 	}
+
 	total := api.ReplayedHistory{Ignored: h.Ignored, Unmatched: []string{}, Failed: []string{}}
 	unclear, _ := h.ListUnclear()
 	total.Sent.Failed, total.Failed = len(unclear), append(total.Failed, unclear.Strings()...)
@@ -106,9 +113,11 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 		if others := slices.IndexFunc(rest[:n], func(e journal.Event) bool { return !e.AboutJob() }); others > 0 && n < len(rest) {
 			n = others // events about people stay together if they fit
 		}
+
 		for n < len(rest) && rest[n].AboutJob() && rest[n].Subject() == rest[n-1].Subject() {
 			n++
 		}
+
 		var body bytes.Buffer
 		for _, e := range rest[:n] {
 			if vendorLog {
@@ -117,11 +126,13 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 				return err
 			}
 		}
+
 		var part api.ReplayedHistory
 		if _, err := s.exchange(ctx, http.MethodPost, "/replay?"+query.Encode(), "text/plain", &body, &part); err != nil {
 			s.warn("The replay is incomplete. Repeat it before workers start.")
 			return explainMissingRoute(err)
 		}
+
 		for i, c := range countsByKind(&part) {
 			t := countsByKind(&total)[i]
 			t.Applied += c.Applied
@@ -129,11 +140,13 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 			t.Unmatched += c.Unmatched
 			t.Failed += c.Failed
 		}
+
 		total.Unmatched = append(total.Unmatched, part.Unmatched...)
 		total.Failed = append(total.Failed, part.Failed...)
 		total.Ignored = total.Ignored + part.Ignored
 		rest = rest[n:]
 	}
+
 	return s.printReplayed(&total)
 }
 
@@ -145,12 +158,14 @@ func (s *session) printReplayed(r *api.ReplayedHistory) (err error) {
 		lines = append(lines, replayKinds[i],
 			fmt.Sprintf("%s applied, %s unchanged, %s unmatched, %s failed", number(c.Applied), number(c.Unchanged), number(c.Unmatched), number(c.Failed)))
 	}
+
 	if s.json {
 		raw, _ := json.Marshal(r) // numbers and strings always encode
 		err = s.object(raw)
 	} else {
 		s.facts(append(lines, "ignored", count(r.Ignored, "record"))...)
 	}
+
 	switch {
 	case len(r.Failed) > 0:
 		return &failure{exitRemain, "some records could not be applied; -o json lists them"}

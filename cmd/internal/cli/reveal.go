@@ -39,6 +39,7 @@ func (s *session) reveal(ctx context.Context, id string, reason *string, message
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
+
 	var revealed api.Revealed
 	raw, err := s.post(ctx, "/notifications/"+url.PathEscape(id)+"/reveal", api.Reveal{Reason: *reason, Message: message}, &revealed)
 	switch {
@@ -49,6 +50,7 @@ func (s *session) reveal(ctx context.Context, id string, reason *string, message
 	case revealed.Message != nil:
 		return s.printMessage(revealed.Message)
 	}
+
 	return s.printIndented(revealed.Payload)
 }
 
@@ -57,16 +59,20 @@ func (s *session) printMessage(m *api.RevealedMessage) error {
 	if string(m.Payload) == "null" && len(m.Notes) > 0 {
 		return errors.New(strings.Join(m.Notes, " "))
 	}
+
 	if m.TemplateState == "unchanged" {
 		s.warn("The template has not changed since this message was sent.")
 	}
+
 	for _, note := range m.Notes {
 		s.warn(note)
 	}
+
 	escaped, err := plainJSON(m.Payload)
 	if err != nil {
 		return err
 	}
+
 	return s.printIndented([]byte(escaped))
 }
 
@@ -75,6 +81,7 @@ func (s *session) printIndented(payload []byte) error {
 	if err := json.Indent(&indented, payload, "", "  "); err != nil {
 		return err
 	}
+
 	for line := range strings.SplitSeq(indented.String(), "\n") {
 		s.println(line)
 	}

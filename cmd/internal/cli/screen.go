@@ -32,6 +32,7 @@ func newScreen(p *Program) *screen {
 		now:     time.Now,
 		colours: p.Width > 0 && p.env("NO_COLOR") == "" && p.env("TERM") != "dumb",
 	}
+
 	if p.at != nil {
 		s.now = p.at
 	}
@@ -106,8 +107,10 @@ func (s *screen) object(raw json.RawMessage) error {
 // column describes a table column.
 type column struct {
 	name string
+
 	// minWidth is the width that the column may be truncated to; 0 means never truncate.
 	minWidth int
+
 	// dropOrder decides which columns are dropped to fit the terminal, highest first; 0 means never drop.
 	dropOrder int
 }
@@ -120,17 +123,21 @@ func (s *screen) table(of []column, rows [][]string) {
 			row[i] = plain(row[i])
 			widths[i] = max(widths[i], columns(row[i]))
 		}
+
 		if widths[i] > 0 {
 			widths[i] = max(widths[i], columns(c.name))
 		}
 	}
+
 	if s.width > 0 {
 		fit(of, widths, s.width)
 	}
+
 	head := make([]string, len(of))
 	for i, c := range of {
 		head[i] = c.name
 	}
+
 	s.row(widths, head)
 	for _, row := range rows {
 		s.row(widths, row)
@@ -144,6 +151,7 @@ func (s *screen) row(widths []int, cells []string) {
 		if widths[i] == 0 {
 			continue
 		}
+
 		cell = cut(cell, widths[i])
 		if cell != "" { // avoid trailing spaces
 			line.WriteString(strings.Repeat(" ", gap) + s.paint(colourOf(cell), cell))
@@ -151,6 +159,7 @@ func (s *screen) row(widths []int, cells []string) {
 		}
 		gap += widths[i] - columns(cell) + 2
 	}
+
 	_, _ = fmt.Fprintln(s.out, line.String())
 }
 
@@ -163,6 +172,7 @@ func fit(of []column, widths []int, room int) {
 				over += w + 2
 			}
 		}
+
 		if over <= 0 {
 			return
 		}
@@ -180,9 +190,11 @@ func narrow(of []column, widths []int, over int) bool {
 			slack += max(0, widths[i]-c.minWidth)
 		}
 	}
+
 	if slack < over {
 		return false
 	}
+
 	for ; over > 0; over-- {
 		widest := -1
 		for i, c := range of {
@@ -202,9 +214,11 @@ func dropColumn(of []column, widths []int) bool {
 			drop = i
 		}
 	}
+
 	if drop < 0 {
 		return false
 	}
+
 	widths[drop] = 0
 	return true
 }
@@ -217,6 +231,7 @@ func (s *screen) facts(pairs ...string) {
 			widest = max(widest, len(pairs[i]))
 		}
 	}
+
 	for i := 0; i < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
 			s.println(fmt.Sprintf("  %-*s  %s", widest, pairs[i], pairs[i+1]))
@@ -297,14 +312,17 @@ func (s *screen) moment(name string, given api.TimeText) (api.TimeText, error) {
 	if text == "" {
 		return "", nil
 	}
+
 	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
 		text = fmt.Sprint(24*days, "h")
 	}
+
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
 		return api.TimeText(s.now().Add(-ago).UTC().Format(time.RFC3339)), nil
 	}
 	if t, ok := timing.Parse(text); ok {
 		return api.TimeText(t.UTC().Format(time.RFC3339Nano)), nil
 	}
+
 	return "", usageError("%s must be a duration such as 90m, 2h or 7d, or a time such as 2026-01-02T03:00:00Z", name)
 }

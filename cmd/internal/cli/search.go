@@ -84,23 +84,28 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 		if limit > 0 {
 			f.Limit = min(left, size)
 		}
+
 		var page struct {
 			items[job]
 			ScannedTo time.Time
 		}
+
 		if _, err := s.post(ctx, "/notifications/search", f, &page); err != nil {
 			return false, explainMissingRoute(err)
 		}
+
 		for i := range page.Items {
 			if !each(&page.Items[i]) {
 				return true, nil
 			}
 		}
+
 		f.Cursor = page.NextCursor // a page may be short before the end
 		left -= len(page.Items)
 		if f.Cursor == "" || (limit > 0 && left <= 0) {
 			return f.Cursor != "", nil
 		}
+
 		if len(page.Items) < f.Limit && !page.ScannedTo.IsZero() {
 			short++
 			if short == longScan {
@@ -138,6 +143,7 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 	if err != nil {
 		return f, err
 	}
+
 	given = strings.TrimSpace(given)
 	what := "recipient, user, idempotency key or provider ID"
 	if isID(given) {
@@ -148,6 +154,7 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 		}
 		what = "ID, " + what
 	}
+
 	f.given = given
 	f.tenant = tenant
 	err = s.findBy(ctx, &f, filter{Query: given})
@@ -157,9 +164,11 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 			err = s.findBy(ctx, &f, filter{ProviderID: given})
 		}
 	}
+
 	if f.job != nil || (err != nil && !hasStatus(err, http.StatusBadRequest)) { // a 400 means that no job can match the term
 		return f, err
 	}
+
 	return f, &hinted{&failure{exitNotFound, "NOT FOUND: no job has the " + what + " " + given}, []string{
 		"Check the spelling. An idempotency key must match in full",
 		"The application may not have scheduled the notification",
@@ -176,6 +185,7 @@ func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 		jobs = append(jobs, *j)
 		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
 	})
+
 	if len(jobs) > 0 {
 		slices.SortStableFunc(jobs, func(a, b job) int { return b.CreatedAt.Compare(a.CreatedAt.Time) })
 		f.job = &jobs[0]
@@ -190,6 +200,7 @@ func (s *session) findNotice(ctx context.Context, f *found) error {
 	if err := s.findBy(ctx, f, filter{Query: prefix}); f.job == nil || err != nil {
 		return err
 	}
+
 	f.notice = f.given
 	f.given = prefix
 	f.more = len(f.others)+1 == maxByPrefix

@@ -63,18 +63,22 @@ func sendCommand() command {
 			flags.StringVar(&r.OnAmbiguous, "on-ambiguous", "", "`policy` for an unknown outcome: retry or park")
 			flags.StringVar(&r.tenant, "tenant", "", "schedule for this `tenant`, with a key that has the scope tenants")
 			r.register(flags)
+
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				r.Recipient, err = one(args, "recipient")
 				if err != nil {
 					return err
 				}
+
 				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
 				}
+
 				r.DelaySeconds = int64(*delay / time.Second)
 				if *delay < 0 || *delay%time.Second != 0 {
 					return usageError("-delay must be a whole number of seconds and not negative")
 				}
+
 				switch {
 				case !utf8.ValidString(r.Recipient + r.IdempotencyKey + text.Subject + text.Text):
 					return usageError("the recipient, -key, -subject and -text must be UTF-8")
@@ -88,6 +92,7 @@ func sendCommand() command {
 				if err != nil {
 					return usageError("-payload: %s", err)
 				}
+
 				return s.send(ctx, &r)
 			}
 		},
@@ -107,6 +112,7 @@ func (s *session) readPayload(given string) (payload json.RawMessage, err error)
 		defer file.Close()
 		from = file
 	}
+
 	text, err := io.ReadAll(io.LimitReader(from, maxPayloadBytes+1))
 	if err != nil {
 		return nil, err
@@ -114,6 +120,7 @@ func (s *session) readPayload(given string) (payload json.RawMessage, err error)
 	if len(text) > maxPayloadBytes || !utf8.Valid(text) {
 		return nil, fmt.Errorf("must be UTF-8 and at most %d MiB", maxPayloadBytes>>20)
 	}
+
 	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &payload); err != nil {
 		return nil, fmt.Errorf("must be JSON, or @FILE to read a file: %w", err)
 	}
@@ -124,12 +131,14 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 	if err := r.complete(s); err != nil {
 		return err
 	}
+
 	r.IdempotencyKey = cmp.Or(r.IdempotencyKey, "cli-"+rand.Text())
 	var j job
 	path := "/notifications"
 	if r.tenant != "" {
 		path += "?tenant=" + url.QueryEscape(r.tenant)
 	}
+
 	raw, err := s.post(ctx, path, r, &j)
 	switch {
 	case err != nil && (ctx.Err() != nil || isTemporary(err)):
@@ -139,6 +148,7 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 	case s.json:
 		return s.object(raw)
 	}
+
 	s.println(j.ID + " is " + j.Status + ". To check on it: notifyq explain " + j.ID)
 	if j.Warning != "" {
 		s.warn("Warning: " + string(j.Warning))
@@ -152,6 +162,7 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 	if s.header.Get("Idempotent-Replayed") != "" {
 		s.warn("An identical request with this key already exists, so nothing new was scheduled.")
 	}
+
 	return nil
 }
 
@@ -184,6 +195,7 @@ func (r *sendRequest) complete(s *session) (err error) {
 	case r.fallbackFlag == "":
 		return nil
 	}
+
 	r.Fallback, err = s.readPayload(r.fallbackFlag)
 	if err != nil {
 		return usageError("-fallback: %s", err)

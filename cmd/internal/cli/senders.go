@@ -24,10 +24,12 @@ func sendersCommand() command {
 				if len(args) < 2 || args[1] == "" || (args[0] != "set" && len(args) > 2) {
 					return usageError("expected an action and one tenant; only set takes senders")
 				}
+
 				err := s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)
 				if args[0] != "set" && hasStatus(err, http.StatusNotFound) {
 					return &failure{exitNotFound, "the tenant has no stored list of senders"}
 				}
+
 				return explainMissingRoute(err)
 			}
 		},
@@ -58,6 +60,7 @@ func (s *session) senders(ctx context.Context, action, path string, senders []st
 	default:
 		return usageError("unknown action %s: expected show, set or delete", action)
 	}
+
 	switch {
 	case err != nil:
 		return err
@@ -66,6 +69,7 @@ func (s *session) senders(ctx context.Context, action, path string, senders []st
 	case len(list.Senders) == 0:
 		s.println(none)
 	}
+
 	for _, sender := range list.Senders {
 		s.println(sender)
 	}

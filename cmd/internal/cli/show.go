@@ -32,11 +32,13 @@ func (s *session) show(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	var attempts api.Attempts
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/attempts", &attempts)
 	if err != nil {
 		return err
 	}
+
 	if s.json {
 		var list struct{ Items json.RawMessage }
 		if err := json.Unmarshal(raw, &list); err != nil {
@@ -45,13 +47,16 @@ func (s *session) show(ctx context.Context, args []string) error {
 		whole := bytes.TrimSuffix(bytes.TrimSpace(f.job.raw), []byte("}"))
 		return s.object(append(append(append(whole, `,"attempts":`...), list.Items...), '}'))
 	}
+
 	s.headline(colourOf(f.job.shownStatus()), f.job.shownStatus(), "")
 	s.spelling(&f)
 	s.jobFacts(f.job)
+
 	if len(attempts.Items) > 0 {
 		s.println("")
 		s.attempts(attempts.Items)
 	}
+
 	s.others(&f)
 	return nil
 }
@@ -63,9 +68,11 @@ const endless = 1000
 func (s *session) jobFacts(j *job) {
 	due := ""
 	next := ""
+
 	if !j.ScheduledAt.Equal(j.CreatedAt.Time) {
 		due = s.exact(j.ScheduledAt.Time)
 	}
+
 	switch {
 	case j.Status != "PENDING":
 	case j.Group != "" && j.NextAttemptAt.UTC().Year() == 9999:
@@ -75,6 +82,7 @@ func (s *session) jobFacts(j *job) {
 	case !j.NextAttemptAt.Equal(j.ScheduledAt.Time):
 		next = s.exact(j.NextAttemptAt.Time)
 	}
+
 	attempts := number(j.AttemptCount)
 	if j.MaxAttempts < endless {
 		attempts += " of " + number(j.MaxAttempts)
@@ -82,14 +90,17 @@ func (s *session) jobFacts(j *job) {
 	if j.RedriveCount > 0 {
 		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt.Time))
 	}
+
 	notice := jobtext.CallerKey(j.IdempotencyKey)
 	why := j.cancellation()
+
 	if notice == j.IdempotencyKey {
 		notice = ""
 	}
 	if why == string(j.Reason) {
 		why = ""
 	}
+
 	facts := []string{
 		"id", j.ID, "tenant", j.Tenant, "notice", notice, "key", j.IdempotencyKey, "user", string(j.User),
 		"recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
@@ -98,6 +109,7 @@ func (s *session) jobFacts(j *job) {
 		"warning", string(j.Warning), "reason", string(j.Reason), "cancelled", why,
 		"provider", string(j.Provider), "provider id", string(j.ProviderID), "delivery", string(j.DeliveryState),
 	}
+
 	s.facts(append(facts, j.optionFacts()...)...)
 }
 
@@ -107,12 +119,14 @@ func (j *job) optionFacts() []string {
 		"group", string(j.Group), "category", string(j.Category), "time zone", string(j.TimeZone),
 		"fallback", string(j.FallbackID), "fallback for", string(j.FallbackFor), "digest", string(j.DigestID),
 	}
+
 	if d := j.Digest; d != nil {
 		facts = append(facts, "digest key", d.Key)
 		if d.WindowSeconds > 0 {
 			facts = append(facts, "digest window", (time.Duration(d.WindowSeconds) * time.Second).String())
 		}
 	}
+
 	if j.DigestSize > 0 {
 		facts = append(facts, "digest items", number(j.DigestSize))
 	}
@@ -135,8 +149,10 @@ func (s *session) attempts(all []api.Attempt) {
 		if a.Provider != "" {
 			a.Class += " (" + string(a.Provider) + ")"
 		}
+
 		rows[i] = []string{fmt.Sprint(i + 1), s.ago(a.EndedAt.Time), took, a.Class, string(a.Error), string(a.Worker)}
 	}
+
 	s.table([]column{{name: "ATTEMPT"}, {name: "FINISHED"}, {name: "DURATION", dropOrder: 1}, {name: "CLASS"}, {name: "ERROR", minWidth: 20}, {name: "WORKER", dropOrder: 2, minWidth: 8}}, rows)
 }
 
@@ -157,6 +173,7 @@ func (s *session) history(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	var history api.History
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/history", &history)
 	switch {
@@ -165,10 +182,12 @@ func (s *session) history(ctx context.Context, args []string) error {
 	case s.json:
 		return s.object(raw)
 	}
+
 	s.println("Job " + f.job.ID + " has " + count(len(history.Operations), "operator action") + " and " + count(len(history.Events), "event") + ".")
 	for _, o := range history.Operations {
 		s.println(s.clock(o.At.Time) + ": " + o.Action + by(o.Actor, o.Reason))
 	}
+
 	for _, e := range history.Events {
 		state := "pending" + lastError(e.LastError)
 		switch {
@@ -179,10 +198,12 @@ func (s *session) history(ctx context.Context, args []string) error {
 		}
 		s.println(s.clock(e.CreatedAt.Time) + ": " + e.Topic + " event " + e.ID + " is " + state)
 	}
+
 	for _, r := range history.Reports {
 		line := s.clock(r.At.Time) + ": " + r.Provider + " reported " + r.Kind + " for " + cmp.Or(string(r.Address), "an erased recipient")
 		s.println(line + by("", api.Text(strings.TrimSpace(string(r.Code+" "+r.Detail)))))
 	}
+
 	s.others(&f)
 	return nil
 }

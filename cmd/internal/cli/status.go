@@ -55,28 +55,34 @@ func (s *session) status(ctx context.Context, args []string) (err error) {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}
+
 	var raw overview
 	var h health
 	raw.Health, err = s.get(ctx, "/status", &h)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	raw.Channels, err = channelList(raw.Health)
 	if err != nil {
 		return err
 	}
+
 	var d details
 	if len(h.Unchecked) == 0 { // otherwise, each further request could wait for its timeout
 		d = s.loadDetails(ctx, &raw)
 	}
+
 	if !s.json {
 		s.printStatus(&h, &d)
 		return nil
 	}
+
 	line, err := json.Marshal(raw)
 	if err != nil {
 		return err
 	}
+
 	return s.object(line)
 }
 
@@ -95,11 +101,13 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 		body, err := s.get(ctx, path, into)
 		var refused *apiError
 		d.tenant = d.tenant || (errors.As(err, &refused) && refused.code == "tenant_key")
+
 		if err != nil && !hasStatus(err, http.StatusForbidden) {
 			s.warn("Could not load " + path + ": " + err.Error())
 		}
 		return body
 	}
+
 	raw.Workers = load("/workers", &d.workers)
 	raw.Holds = load("/holds", &d.holds)
 	raw.Redrives = load("/redrives", &d.redrives)
@@ -108,9 +116,11 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 	} else {
 		d.reports = s.recentReports(ctx)
 	}
+
 	if d.tenant {
 		return d
 	}
+
 	var counts metrics
 	if body, err := s.get(ctx, "/metrics", &counts); err == nil { // some deployments block /metrics
 		counts.age = s.header.Get("Age")
@@ -125,6 +135,7 @@ func (s *session) printStatus(h *health, d *details) {
 	counts := d.counts
 	s.printProblems(h, recent)
 	s.printRedrives(recent)
+
 	if counts != nil {
 		s.println("")
 		s.println(counts.line())
@@ -132,8 +143,10 @@ func (s *session) printStatus(h *health, d *details) {
 			s.println("Events: " + number(w.Pending) + " pending, " + number(w.GivenUp) + " parked")
 		}
 	}
+
 	s.printReports(&d.reports)
 	s.printDraining(d.workers.Items)
+
 	if len(h.Channels) > 0 {
 		s.println("")
 		s.channelTable(h, d.workers.Items != nil)
@@ -163,20 +176,24 @@ func (s *session) printReports(page *api.Deliverability) {
 		sum.Add(c)
 		sums[c.Channel] = sum
 	}
+
 	maps.DeleteFunc(sums, func(_ string, c api.DeliverabilityCounts) bool { return c.Bounced+c.Complained == 0 })
 	if len(sums) == 0 {
 		return
 	}
+
 	s.println("")
 	for _, channel := range slices.Sorted(maps.Keys(sums)) {
 		c := sums[channel]
 		s.println(channel + " in the last 24 h: " + count(c.Bounced, "bounce") + " and " + count(c.Complained, "complaint") +
 			" among " + count(c.Sent, "sent job") + ".")
 	}
+
 	advice := "For details"
 	if page.NextCursor != "" {
 		advice = "Only the newest jobs were counted. For all"
 	}
+
 	s.println(advice + ": notifyq deliverability -since 24h")
 }
 
@@ -188,6 +205,7 @@ func (s *session) printDraining(workers []api.Worker) {
 			names = append(names, w.Name)
 		}
 	}
+
 	if names != nil {
 		s.println("")
 		s.println("Draining workers: " + strings.Join(names, ", "))
@@ -231,6 +249,7 @@ func (m *metrics) line() string {
 	if m.Estimated {
 		about = " (estimated)"
 	}
+
 	return fmt.Sprintf("Jobs (%s s ago): %s PENDING, %s PROCESSING, %s DEAD_LETTERED, %s FAILED, %s SENT%s",
 		cmp.Or(m.age, "up to 60"), number(j.Pending), number(j.Processing), number(j.DeadLettered), number(j.Failed), number(j.Sent), about)
 }
@@ -241,9 +260,11 @@ func (s *session) channelTable(h *health, workersKnown bool) {
 		state := "active"
 		workers := "-"
 		oldest := ""
+
 		if workersKnown {
 			workers = number(c.Workers)
 		}
+
 		open := slices.ContainsFunc(h.Problems, func(p problem) bool { return p.Code == "circuit_open" && string(p.Channel) == c.Channel })
 		switch {
 		case c.Paused:
@@ -253,11 +274,14 @@ func (s *session) channelTable(h *health, workersKnown bool) {
 		case c.Budget != nil && c.Budget.Used != nil && *c.Budget.Used >= c.Budget.Daily-c.Budget.Reserve:
 			state = "budget used"
 		}
+
 		if c.WaitSeconds > 0 { // jobs that wait for tenant limits are due, but have no lag
 			oldest = span(seconds(c.WaitSeconds))
 		}
+
 		rows[i] = []string{c.Channel, state, workers, number(c.Due), oldest}
 	}
+
 	s.table([]column{{name: "CHANNEL", minWidth: 8}, {name: "STATE"}, {name: "WORKERS"}, {name: "DUE"}, {name: "LAG"}}, rows)
 }
 
@@ -300,6 +324,7 @@ func (h *health) listed() (problems []problem, omitted int) {
 		}
 		problems = append(problems, p)
 	}
+
 	return problems, len(h.Problems) - len(problems)
 }
 
@@ -308,6 +333,7 @@ func (s *screen) printProblems(h *health, recent []redrive) {
 	if len(problems) == 0 {
 		s.headline(green, "OK", ": no problems found.")
 	}
+
 	for _, p := range problems {
 		s.headline(p.Level.colour(), p.Level.String(), ": "+s.describe(&p)+".")
 		if p.Code == "jobs_failed" && slices.ContainsFunc(recent, func(r redrive) bool { return r.Channel == "" || r.Channel == p.Channel }) {
@@ -318,9 +344,11 @@ func (s *screen) printProblems(h *health, recent []redrive) {
 		}
 		s.println("  " + withCommand(p.Do, p.Command))
 	}
+
 	if omitted > 0 {
 		s.println("More failure groups are not shown. To list them: notifyq failures")
 	}
+
 	for _, r := range h.Reminders {
 		s.headline(yellow, "REMINDER", ": "+r.Text)
 		s.println("  " + r.Do)
@@ -360,6 +388,7 @@ func (s *session) holdTable(holds []api.Hold) {
 		if h.FailedOver {
 			state += ", failed over"
 		}
+
 		scope := holdtext.Hold{
 			Channel:     h.Channel,
 			Scope:       h.Scope,
@@ -367,8 +396,10 @@ func (s *session) holdTable(holds []api.Hold) {
 			AllTenants:  h.AllTenants,
 			Destination: string(h.Destination),
 		}
+
 		rows[i] = []string{scope.Jobs(), state, h.Cause, span(s.now().Sub(h.Since.Time))}
 	}
+
 	s.table([]column{{name: "HELD BACK", minWidth: 24}, {name: "STATE"}, {name: "CAUSE"}, {name: "FOR"}}, rows)
 	if len(holds) > maxHolds {
 		s.println(count(len(holds)-maxHolds, "more hold") + " not shown. To list them: notifyq status -o json")
@@ -391,10 +422,12 @@ func (s *session) workers(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}
+
 	var known items[json.RawMessage]
 	if _, err := s.get(ctx, "/workers", &known); err != nil {
 		return explainMissingRoute(err)
 	}
+
 	header := []column{
 		{name: "NAME"},
 		{name: "STATE"},
@@ -403,6 +436,7 @@ func (s *session) workers(ctx context.Context, args []string) error {
 		{name: "VERSION", minWidth: 8, dropOrder: 2},
 		{name: "OPEN CIRCUITS", minWidth: 13},
 	}
+
 	return printItems(s, known.Items, "No workers are registered.", header, func(w *api.Worker) []string {
 		var open []string
 		for _, l := range w.LeftAlone {

@@ -25,10 +25,12 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 	if err != nil {
 		return err
 	}
+
 	rows, err := s.summarize(ctx, jobs)
 	if err != nil {
 		return err
 	}
+
 	users := map[userKey]bool{}
 	tenants := map[string]bool{}
 	for i := range jobs {
@@ -38,6 +40,7 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 			users[userKey{j.Tenant, string(j.User)}] = true
 		}
 	}
+
 	size := count(len(jobs), "job")
 	if !complete {
 		size = "at least " + size
@@ -48,10 +51,12 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 	if len(tenants) > 1 {
 		size += " in " + count(len(tenants), "tenant")
 	}
+
 	s.println("The notice " + f.notice + " has " + size + ".")
 	if !complete {
 		s.println("The counts may be too low, because there were too many jobs to search. -tenant narrows the search.")
 	}
+
 	s.printSummary(rows, f.job.ID)
 	s.println("Inbox items and skipped channels have no job, and are not counted. To see them for one user: notifyq explain USER")
 	return nil
@@ -65,9 +70,11 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 	complete = true
 	known := map[string]bool{}
 	others := map[string]job{}
+
 	for i := range jobs {
 		known[jobs[i].ID] = true
 	}
+
 	for _, period := range f.noticePeriods() {
 		more, err := s.search(ctx, f.tenant.narrow(period), maxScanned, func(j *job) bool {
 			switch {
@@ -83,13 +90,16 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 		if err != nil {
 			return nil, false, err
 		}
+
 		complete = complete && !more
 	}
+
 	for i := 0; i < len(jobs); i++ { // the list grows
 		id := string(jobs[i].FallbackID)
 		if id == "" || known[id] {
 			continue
 		}
+
 		fallback, scanned := others[id]
 		if !scanned {
 			if _, err := s.get(ctx, "/notifications/"+id, &fallback); hasStatus(err, http.StatusNotFound) {
@@ -98,9 +108,11 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 				return nil, false, err
 			}
 		}
+
 		known[id] = true
 		jobs = append(jobs, fallback)
 	}
+
 	return jobs, complete, nil
 }
 
@@ -110,11 +122,13 @@ func (f *found) noticePeriods() []filter {
 	if !f.more {
 		return nil
 	}
+
 	jobs := f.jobs()
 	text := func(t time.Time) api.TimeText { return api.TimeText(t.UTC().Format(time.RFC3339)) }
 	start := text(jobs[len(jobs)-1].CreatedAt.Add(-time.Minute))
 	end := text(jobs[0].CreatedAt.Add(time.Minute))
 	periods := []filter{{JobFilter: api.JobFilter{Since: start, Until: end}}, {JobFilter: api.JobFilter{Since: end}}}
+
 	// Keys sort by creation time, so the API has returned the oldest jobs. Those of a scheduled notice can sort by due time.
 	if slices.ContainsFunc(jobs, func(j job) bool { return j.Digest == nil && j.ScheduledAt.Sub(j.CreatedAt.Time) > time.Minute }) {
 		periods = append(periods, filter{JobFilter: api.JobFilter{Until: start}})
@@ -159,9 +173,11 @@ func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, erro
 		if j.FallbackFor != "" {
 			key.channel += " fallback"
 		}
+
 		if j.DigestID != "" || j.Status == "PENDING" || j.Status == "PROCESSING" {
 			key.reason = "Not looked up, because there are too many"
 			lookups[key.channel]++
+
 			if lookups[key.channel] <= maxLookups {
 				if err := s.lookUp(ctx, j, &key); hasStatus(err, http.StatusNotFound) {
 					key.reason = "No longer stored"
@@ -170,8 +186,10 @@ func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, erro
 				}
 			}
 		}
+
 		rows[key] = summaryRow{key, rows[key].jobs + 1, cmp.Or(rows[key].example, j.ID)}
 	}
+
 	return slices.SortedFunc(maps.Values(rows), func(a, b summaryRow) int {
 		return cmp.Or(cmp.Compare(a.channel, b.channel), a.severity()-b.severity(), b.jobs-a.jobs,
 			cmp.Compare(a.outcome, b.outcome), cmp.Compare(a.reason, b.reason))
@@ -198,10 +216,12 @@ func (s *session) lookUp(ctx context.Context, j *job, key *summaryKey) error {
 		key.reason = "Its digest is " + key.digest
 		return err
 	}
+
 	var e api.Explanation
 	if _, err := s.get(ctx, "/notifications/"+j.ID+"/explain", &e); err != nil {
 		return err
 	}
+
 	latest := &job{Job: e.Job} // it may have finished since the search
 	key.outcome = latest.shownStatus()
 	key.reason = latest.ending()

@@ -64,15 +64,18 @@ func suppressionsCommand() command {
 			r.bind(flags)
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) (err error) {
 				action := "list"
 				if len(args) > 0 {
 					action = args[0]
 					args = args[1:]
 				}
+
 				if err := cmp.Or(rejectEmpty(flags, "channel", "tenant", "category", "type", "since", "until", "expires"), r.parse(s, args)); err != nil {
 					return err
 				}
+
 				switch action {
 				case "list":
 					return s.listSuppressions(ctx, &r)
@@ -83,6 +86,7 @@ func suppressionsCommand() command {
 				case "remove":
 					return s.removeSuppressions(ctx, &r, reason, *yes)
 				}
+
 				return usageError("unknown action %s: expected list, add, remove, import or export", action)
 			}
 		},
@@ -96,6 +100,7 @@ func (r *suppressionRequest) parse(s *session, args []string) (err error) {
 			return usageError("expected one address; quote it if it contains spaces")
 		}
 	}
+
 	r.Since, err = s.moment("-since", r.Since)
 	if err == nil {
 		r.Until, err = s.moment("-until", r.Until)
@@ -109,6 +114,7 @@ func (s *session) printSuppressions(list ...json.RawMessage) error {
 		if e.AllTenants {
 			e.Tenant = "(all)"
 		}
+
 		return []string{
 			cmp.Or(string(e.Address), "(hashed)"), e.Channel, cmp.Or(string(e.Tenant), "(none)"), cmp.Or(string(e.Category), "(all)"), e.Type,
 			s.ago(e.CreatedAt.Time), cmp.Or(s.ago(e.ExpiresAt.Time), "never"),
@@ -121,9 +127,11 @@ func (s *session) listSuppressions(ctx context.Context, r *suppressionRequest) e
 	if _, err := s.post(ctx, "/suppressions/search", r, &page); err != nil {
 		return explainMissingRoute(err)
 	}
+
 	if page.NextCursor != "" {
 		defer s.warn("More entries match. Add a filter or raise -limit.")
 	}
+
 	return s.printSuppressions(page.Items...)
 }
 
@@ -134,11 +142,13 @@ func (s *session) addSuppression(ctx context.Context, r *suppressionRequest, rea
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
+
 	r.Reason = *reason
 	raw, err := s.post(ctx, "/suppressions", r, new(api.Suppression))
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	return s.printSuppressions(raw)
 }
 
@@ -149,6 +159,7 @@ func (s *session) removeSuppressions(ctx context.Context, r *suppressionRequest,
 	if err := s.approve(ctx, "Remove every matching "+r.Type+" entry since "+string(r.Since)+"?", reason, yes || r.Address != ""); err != nil {
 		return err
 	}
+
 	r.Reason = *reason
 	var result api.RemovedSuppressions
 	raw, err := s.post(ctx, "/suppressions/remove", r, &result)
@@ -160,6 +171,7 @@ func (s *session) removeSuppressions(ctx context.Context, r *suppressionRequest,
 	case s.json:
 		return s.object(raw)
 	}
+
 	s.println(count(result.Removed, "suppression") + " removed.")
 	return nil
 }
@@ -186,11 +198,13 @@ func (r *suppressionRequest) query() string {
 			query.Set(name, value)
 		}
 	}
+
 	for name, set := range map[string]bool{"allTenants": r.AllTenants, "dryRun": r.DryRun} {
 		if set {
 			query.Set(name, "true")
 		}
 	}
+
 	return query.Encode()
 }
 
@@ -219,6 +233,7 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 		defer file.Close()
 		from = file
 	}
+
 	text, err := io.ReadAll(io.LimitReader(from, maxImportBytes+1))
 	switch {
 	case err != nil:
@@ -230,6 +245,7 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 			return err
 		}
 	}
+
 	r.Reason = *reason
 	var result api.ImportedSuppressions
 	raw, err := s.exchange(ctx, http.MethodPost, "/suppressions/import?"+r.query(), "text/csv", bytes.NewReader(text), &result)
@@ -239,6 +255,7 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 	case s.json:
 		return s.object(raw)
 	}
+
 	s.printImport(result, r.DryRun)
 	return nil
 }
@@ -250,6 +267,7 @@ func (s *session) printImport(r api.ImportedSuppressions, dryRun bool) {
 	} else {
 		s.println("Read " + count(r.Rows, "row") + " and added " + count(r.Added, "suppression") + ".")
 	}
+
 	if r.Skipped > 0 {
 		s.println("Skipped " + count(r.Skipped, "row") + " for soft bounces, contacts who did not opt out or expired entries.")
 	}
@@ -264,6 +282,7 @@ func (s *session) exportSuppressions(ctx context.Context, path string, r *suppre
 		return explainMissingRoute(err)
 	}
 	defer response.Body.Close()
+
 	switch {
 	case !strings.HasPrefix(response.Header.Get("Content-Type"), "text/csv"):
 		err = errors.New("the response is not CSV; check that the URL points to notifyq-api")
@@ -275,6 +294,7 @@ func (s *session) exportSuppressions(ctx context.Context, path string, r *suppre
 	if err != nil {
 		return fmt.Errorf("the export failed: %w", err)
 	}
+
 	return nil
 }
 
@@ -283,14 +303,17 @@ func replaceFile(path string, contents io.Reader) error {
 	if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
 		return errors.New(path + " is not a regular file; omit it to write to standard output")
 	}
+
 	partial, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
 	if err != nil {
 		return err
 	}
 	defer os.Remove(partial.Name())
+
 	_, err = io.Copy(partial, contents)
 	if err := cmp.Or(err, partial.Close()); err != nil {
 		return err
 	}
+
 	return os.Rename(partial.Name(), path)
 }

@@ -51,11 +51,13 @@ func templatesCommand() command {
 				if len(args) == 0 || args[0] != "check" || len(args) > 2 {
 					return usageError("expected check, and at most one directory")
 				}
+
 				dir := append(args, s.env("TEMPLATES_DIR"))[1]
 				findings, err := s.checkTemplates(dir)
 				if err != nil {
 					return err
 				}
+
 				return s.printFindings(dir, findings, *strict)
 			}
 		},
@@ -74,12 +76,14 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("%s is not a readable directory", dir)
 	}
+
 	set, err := templates.New(templates.Config{
 		FS:         os.DirFS(dir),
 		Logger:     slog.New(slog.DiscardHandler),
 		Locale:     s.env("TEMPLATES_LOCALE"),
 		URLSchemes: strings.Fields(strings.ReplaceAll(strings.ToLower(s.env("TEMPLATES_URL_SCHEMES")), ",", " ")),
 	})
+
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		field, _, _ := strings.Cut(invalid.Field, "[")
 		return nil, usageError("%s %s", cmp.Or(templateSettings[field], field), invalid.Rule)
@@ -91,6 +95,7 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 		}
 		return []templates.Finding{finding}, nil
 	}
+
 	return set.Check(), nil
 }
 
@@ -105,10 +110,12 @@ func (s *session) printFindings(dir string, findings []templates.Finding, strict
 			return errors.New("cannot write the findings")
 		}
 	}
+
 	summary := fmt.Sprintf("%s has %s and %s", dir, count(counts[slog.LevelError], "error"), count(counts[slog.LevelWarn], "warning"))
 	if counts[slog.LevelError] > 0 || (strict && counts[slog.LevelWarn] > 0) {
 		return errors.New(summary)
 	}
+
 	if !s.json {
 		s.println("OK: " + summary + ".")
 	}

@@ -49,6 +49,7 @@ func limitsCommand() command {
 				case args[1] == "*" && (args[0] == "set" || args[0] == "pause"): // it means all tenants in API_KEYS
 					return usageError("limits apply to one tenant, and * is not a wildcard; use -defaults")
 				}
+
 				return s.limitsAction(ctx, args[0], args[1], change, reason)
 			}
 		},
@@ -74,17 +75,20 @@ func limitCells(l *api.LimitValues) []string {
 	rate := "unlimited"
 	backlog := "unlimited"
 	horizon := "365d"
+
 	if l.RatePerSecond > 0 {
 		rate = strconv.FormatFloat(l.RatePerSecond, 'f', -1, 64) + "/s"
 	}
 	if l.Backlog > 0 {
 		backlog = number(l.Backlog) + reserveNote(int64(l.BacklogReserve))
 	}
+
 	if l.HorizonSeconds%secondsPerDay != 0 {
 		horizon = (time.Duration(l.HorizonSeconds) * time.Second).String()
 	} else if l.HorizonSeconds > 0 {
 		horizon = strconv.Itoa(l.HorizonSeconds/secondsPerDay) + "d"
 	}
+
 	return []string{rate, backlog, horizon, strconv.Itoa(max(l.Weight, 1)), quotasText(l)}
 }
 
@@ -99,12 +103,15 @@ func quotasText(l *api.LimitValues) string {
 			all = append(all, fmt.Sprintf("%s %d/month%s", channel, q.Monthly, reserveNote(q.Reserve)))
 		}
 	}
+
 	if len(all) == 0 {
 		return "none"
 	}
+
 	if l.CountCopies {
 		all = append(all, "counting copies")
 	}
+
 	return strings.Join(all, ", ")
 }
 
@@ -124,6 +131,7 @@ func (l *storedLimits) facts() []string {
 	if l.Tenant == "" {
 		facts = []string{"Tenant", "all (default limits)"}
 	}
+
 	own := append(limitCells(&l.LimitValues), capsText(&l.LimitValues))
 	for i, value := range append(limitCells(l.effective()), capsText(l.effective())) {
 		if value != own[i] {
@@ -131,6 +139,7 @@ func (l *storedLimits) facts() []string {
 		}
 		facts = append(facts, [...]string{"Rate", "Backlog", "Horizon", "Weight", "Quotas", "Caps"}[i], value)
 	}
+
 	if len(l.Exempt) > 0 {
 		facts = append(facts, "Exempt from", strings.Join(l.Exempt, ", "))
 	}
@@ -157,6 +166,7 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 	if tenant == "" {
 		path = "/limits/defaults"
 	}
+
 	var l storedLimits
 	var raw json.RawMessage
 	switch action {
@@ -166,6 +176,7 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 		if action != "set" {
 			change.Paused = new(action == "pause")
 		}
+
 		err = s.needReason(ctx, reason)
 		if err == nil {
 			change.Reason = *reason
@@ -179,12 +190,14 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 	default:
 		return usageError("unknown action %s: expected show, set, pause, resume or delete", action)
 	}
+
 	switch {
 	case err != nil:
 		return err
 	case s.json:
 		return s.object(raw)
 	}
+
 	s.facts(l.facts()...)
 	return nil
 }
@@ -227,6 +240,7 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 			return nil
 		})
 	}
+
 	integer := func(to **int64) func(string) bool {
 		return func(text string) bool {
 			n, err := strconv.ParseInt(text, 10, 64)
@@ -234,6 +248,7 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 			return err == nil
 		}
 	}
+
 	bind("rate", "maximum `number` of notifications per second", "a number per second, such as 50 or 0.5", c.setRate)
 	bind("backlog", "maximum `number` of unfinished jobs", "a whole number", integer(&c.Backlog))
 	bind("backlog-reserve", "`number` of jobs in the backlog that are kept for HIGH jobs", "a whole number", integer(&c.Reserve))
@@ -247,10 +262,12 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 	bind("webhook-endpoints", "maximum `number` of webhook endpoints", "a whole number", integer(&c.WebhookEndpoints))
 	bind("users", "maximum `number` of users", "a whole number", integer(&c.Users))
 	bind("inbox-items", "maximum `number` of inbox items", "a whole number", integer(&c.InboxItems))
+
 	bind("exempt", "comma-separated `names` of the defaults that do not apply, such as backlog; replaces the list", "names", func(text string) bool {
 		c.Exempt = new(append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...))
 		return true
 	})
+
 	flags.BoolFunc("count-copies", "make quotas count each cc and bcc address; -count-copies=false stops that", func(text string) error {
 		on, err := strconv.ParseBool(text)
 		c.given = true
@@ -260,6 +277,7 @@ func bindLimits(flags *flag.FlagSet) *limitsChange {
 		}
 		return nil
 	})
+
 	for member, what := range map[string]string{
 		"daily":   "daily quota",
 		"monthly": "monthly quota",
@@ -284,6 +302,7 @@ func (c *limitsChange) setHorizon(text string) bool {
 		c.Horizon = new(n * secondsPerDay)
 		return err == nil
 	}
+
 	d, err := time.ParseDuration(text)
 	c.Horizon = new(int64(d / time.Second))
 	return err == nil && d%time.Second == 0
@@ -292,10 +311,12 @@ func (c *limitsChange) setHorizon(text string) bool {
 func (c *limitsChange) setQuota(member, text string) bool {
 	channel, value, _ := strings.Cut(text, "=")
 	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+
 	channel = strings.TrimSpace(channel)
 	if c.Quotas[channel] == nil {
 		c.Quotas[channel] = map[string]int64{}
 	}
+
 	c.Quotas[channel][member] = n
 	return err == nil && channel != ""
 }
@@ -320,6 +341,7 @@ func usageCommand() command {
 					return nil
 				})
 			}
+
 			month := flags.String("month", "", "`month` to show, such as 2026-01")
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {
@@ -345,10 +367,12 @@ func selectMonth(query url.Values, month string) error {
 	case month == "":
 		month = time.Now().UTC().Format(layout)
 	}
+
 	first, err := time.Parse(layout, month)
 	if err != nil {
 		return usageError("-month must be a month such as 2026-01")
 	}
+
 	query.Set("from", first.Format(time.DateOnly))
 	query.Set("to", first.AddDate(0, 1, -1).Format(time.DateOnly))
 	return nil
@@ -360,6 +384,7 @@ func (s *session) listUsage(ctx context.Context, query url.Values) error {
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	header := []column{{name: "DAY"}, {name: "TENANT", minWidth: 12}, {name: "CHANNEL", minWidth: 7}, {name: "SENT"}}
 	return printItems(s, found, "No usage found.", header, func(u *api.DailyUsage) []string {
 		return []string{u.Day, u.Tenant, u.Channel, number(int(u.Sent))}
@@ -379,14 +404,17 @@ func tenantsCommand() command {
 				query.Set("tenant", value)
 				return nil
 			})
+
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {
 					return usageError("unexpected argument; did you mean -tenant %s?", args[0])
 				}
+
 				found, err := s.allPages(ctx, "/tenants", query)
 				if err != nil {
 					return explainMissingRoute(err)
 				}
+
 				return printItems(s, found, "No active tenants found. Names are case-sensitive.", tenantColumns, tenantRow)
 			}
 		},
@@ -398,12 +426,14 @@ var tenantColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "BACKLOG"
 func tenantRow(t *api.TenantSummary) []string {
 	state := "active"
 	backlog := number(t.Backlog)
+
 	if t.Limits.Paused {
 		state = "paused"
 	}
 	if t.BacklogCapped {
 		backlog += "+"
 	}
+
 	limits := (*storedLimits)(&t.Limits).effective()
 	return []string{
 		t.Tenant, state, backlog + ofLimit(int64(limits.Backlog)),
@@ -425,6 +455,7 @@ func sentByChannel(sent, used map[string]int64, quotas map[string]api.Quota, per
 			all = append(all, channel+" "+number(int(n))+ofLimit(quota))
 		}
 	}
+
 	return cmp.Or(strings.Join(all, "; "), "0")
 }
 
@@ -449,11 +480,13 @@ func purgeCommand() command {
 			follow := flags.Bool("wait", false, "wait until the purge has finished")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
+
 			return func(s *session, ctx context.Context, args []string) error {
 				tenant, err := one(args, "tenant")
 				if err != nil {
 					return err
 				}
+
 				path := "/tenants/" + url.PathEscape(tenant) + "/purge"
 				if !*show {
 					if err := s.approve(ctx, "Permanently delete all data of "+tenant+", including unsent jobs?", reason, *yes); err != nil {
@@ -463,6 +496,7 @@ func purgeCommand() command {
 						return err
 					}
 				}
+
 				return s.showPurge(ctx, path, *follow)
 			}
 		},
@@ -484,11 +518,13 @@ func (s *session) showPurge(ctx context.Context, path string, follow bool) (err 
 			return errors.New("stopped waiting; the purge continues")
 		}
 	}
+
 	if s.json {
 		err = s.object(raw)
 	} else if p.State == api.PurgeDone {
 		s.println(p.Tenant + " was purged at " + s.clock(p.FinishedAt.Time) + ", with " + count(p.Jobs, "job") + ".")
 	}
+
 	if err == nil && p.State != api.PurgeDone {
 		return &failure{exitRemain, "the purge is running, and workers have deleted " + count(p.Jobs, "job") + "; follow it with -show -wait"}
 	}

@@ -29,8 +29,10 @@ func plain(text string) string {
 			quoted := strconv.QuoteRune(r)
 			b.WriteString(quoted[1 : len(quoted)-1])
 		}
+
 		i += size
 	}
+
 	return b.String()
 }
 
@@ -40,6 +42,7 @@ func plainJSON(object json.RawMessage) (string, error) {
 	if err := json.Compact(&line, object); err != nil {
 		return "", err
 	}
+
 	var b strings.Builder
 	for _, r := range line.String() {
 		switch {
@@ -52,6 +55,7 @@ func plainJSON(object json.RawMessage) (string, error) {
 			fmt.Fprintf(&b, `\u%04x`, r)
 		}
 	}
+
 	return b.String(), nil
 }
 
@@ -67,6 +71,7 @@ func columnsOf(r rune) int {
 	if unicode.In(r, unicode.Mn, unicode.Me) {
 		return 0
 	}
+
 	switch width.LookupRune(r).Kind() {
 	case width.EastAsianWide, width.EastAsianFullwidth:
 		return 2
@@ -80,6 +85,7 @@ func cut(text string, limit int) string {
 	if columns(text) <= limit {
 		return text
 	}
+
 	n := 1 // for the dots
 	for i, r := range text {
 		n += columnsOf(r)

@@ -34,6 +34,7 @@ func usersCommand() command {
 			reason := bindReason(flags)
 			limit := flags.Int("limit", 0, "maximum `number` of users to list (default 50), or of notices to show (default 10)")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
+
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
 				case len(args) == 0 || !slices.Contains([]string{"list", "show", "export", "erase"}, args[0]):
@@ -43,10 +44,12 @@ func usersCommand() command {
 				case args[0] == "list":
 					return s.listUsers(ctx, strings.Join(args[1:], " "), tenant, cmp.Or(*limit, 50))
 				}
+
 				u, err := s.oneUser(ctx, args[1:], tenant)
 				if err == nil && args[0] != "show" {
 					err = s.requireExact(ctx, u, args[1], tenant)
 				}
+
 				switch {
 				case err != nil:
 					return err
@@ -55,6 +58,7 @@ func usersCommand() command {
 				case args[0] == "erase":
 					return s.eraseUser(ctx, u, reason, *yes)
 				}
+
 				return s.showUser(ctx, u, cmp.Or(*limit, 10))
 			}
 		},
@@ -129,12 +133,14 @@ func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantCh
 				Limit:     size,
 			}, &page)
 		}
+
 		for _, u := range page.Items {
 			if tenant.excludes(u.Tenant) { // the default tenant comes first
 				return found, false, nil
 			}
 			found = append(found, u)
 		}
+
 		cursor = page.NextCursor
 		if err != nil {
 			return found, cursor != "", err
@@ -168,6 +174,7 @@ func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoi
 	if err != nil {
 		return userKey{}, err
 	}
+
 	switch found, err := s.matchUsers(ctx, term, tenant); {
 	case err != nil:
 		return userKey{}, explainMissingRoute(err)
@@ -193,9 +200,11 @@ func (s *session) requireExact(ctx context.Context, u userKey, term string, tena
 		}
 		exact = own.User.Tenant == u.Tenant
 	}
+
 	if exact {
 		return nil
 	}
+
 	return &hinted{&failure{exitNotFound, "NOT FOUND: export and erase need the user's ID and tenant"}, []string{
 		"A search for " + term + " finds user " + u.String() + ". If that is the right person, pass " + u.arguments(),
 	}}
@@ -212,9 +221,11 @@ func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoi
 	if err != nil {
 		return explainMissingRoute(err)
 	}
+
 	if more {
 		defer s.warn("More users match. Use a higher -limit to list them.")
 	}
+
 	header := []column{{name: "ID"}, {name: "TENANT", minWidth: 12}, {name: "NAME", minWidth: 12}, {name: "ADDRESSES", minWidth: 20}, {name: "DEVICES"}}
 	return printItems(s, list, "No users found. "+needsTenantsScope+".", header, func(u *person.UserSummary) []string {
 		var addresses []string
@@ -259,6 +270,7 @@ func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
 		raw, _ := json.Marshal(p) // it came from JSON
 		return s.object(raw)
 	}
+
 	s.printProfile(&p)
 	return nil
 }
@@ -269,25 +281,31 @@ func (s *session) printProfile(p *person.Profile) {
 		s.println("User " + u.String() + " has no notices. The application has sent none, or they were deleted after their retention period.")
 		s.println("")
 	}
+
 	for _, n := range p.Notices {
 		s.println(n.Key + " (" + cmp.Or(n.Category, "no category") + "), " + s.clock(n.At))
 		for _, o := range n.Outcomes {
 			status := o.Status
 			line := string(o.Channel)
+
 			if person.Undelivered(&o) {
 				status += " (" + o.Code + ")"
 			}
 			if o.Fallback {
 				line += " fallback"
 			}
+
 			line += ": " + lower(s.clocks(o.Text))
 			if o.JobID != uuid.Nil {
 				line += " Job " + o.JobID.String()
 			}
+
 			s.headline(colourOf(status), "  "+status, " "+line)
 		}
+
 		s.println("")
 	}
+
 	s.facts(s.userFacts(p)...)
 	if p.NextCursor != "" {
 		s.println("")
@@ -304,20 +322,24 @@ func (s *session) userFacts(p *person.Profile) []string {
 		}
 		facts = append(facts, string(k.Channel), k.Address)
 	}
+
 	for _, c := range p.Preferences {
 		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c)
 		if !c.ChangedAt.IsZero() {
 			text += ", " + s.clock(c.ChangedAt)
 		}
+
 		if !c.Enabled {
 			facts = append(facts, "Off", text)
 		} else if !c.ChangedAt.IsZero() {
 			facts = append(facts, "On", text)
 		}
+
 		if c.Frequency != "" {
 			facts = append(facts, "Digest", c.Category+" by "+string(c.Channel)+", "+c.Frequency)
 		}
 	}
+
 	for _, b := range p.Blocks {
 		facts = append(facts, "Blocked", fmt.Sprintf("%s: %s, for %s, since %s", b.Address, b.Reason, cmp.Or(b.Category, "all categories"), s.clock(b.CreatedAt)))
 	}
@@ -328,6 +350,7 @@ func (s *session) exportUser(ctx context.Context, u userKey, reason *string) err
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
+
 	s.http.Timeout = transferTimeout
 	body, _ := json.Marshal(api.Reason{Reason: *reason})
 	response, err := s.open(ctx, http.MethodPost, u.path("export"), "application/json", bytes.NewReader(body))
@@ -335,6 +358,7 @@ func (s *session) exportUser(ctx context.Context, u userKey, reason *string) err
 		return err
 	}
 	defer response.Body.Close()
+
 	if _, err := io.Copy(s.Stdout, response.Body); err != nil {
 		return fmt.Errorf("the export is incomplete: %w", err)
 	}
@@ -345,6 +369,7 @@ func (s *session) eraseUser(ctx context.Context, u userKey, reason *string, yes 
 	if err := s.approve(ctx, "Permanently erase user "+u.String()+", with their contacts, inbox and jobs?", reason, yes); err != nil {
 		return err
 	}
+
 	var result api.Erased
 	raw, err := s.post(ctx, u.path("erase"), api.Reason{Reason: *reason}, &result)
 	if err == nil && s.json {
@@ -352,5 +377,6 @@ func (s *session) eraseUser(ctx context.Context, u userKey, reason *string, yes 
 	} else if err == nil && result.InFlight == 0 {
 		s.println("Erased user " + u.String() + " and " + count(result.Erased, "job") + ", including " + count(result.Cancelled, "pending job") + ".")
 	}
+
 	return cmp.Or(err, stillInFlight(result))
 }

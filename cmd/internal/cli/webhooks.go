@@ -36,6 +36,7 @@ func webhooksCommand() command {
 			bindTime(flags, &c.until, "until", "deliveries, replay: only events before this `time`")
 			flags.IntVar(&c.limit, "limit", 50, "deliveries: maximum `number` to list, up to 1,000")
 			flags.BoolVar(&c.yes, "yes", false, "delete: do not ask for confirmation")
+
 			return func(s *session, ctx context.Context, args []string) error {
 				c.session = s
 				return c.run(ctx, flags, args)
@@ -77,6 +78,7 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 		"deliveries": c.deliveries,
 		"replay":     c.replay,
 	}
+
 	action := "list"
 	switch {
 	case len(args) == 0 || (len(args) == 1 && args[0] == action):
@@ -88,6 +90,7 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 		action = args[0]
 		c.name = args[1]
 	}
+
 	err := cmp.Or(rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until"), checkWebhookFlags(flags, action))
 	if err == nil && !slices.Contains([]string{"list", "show", "deliveries"}, action) {
 		err = c.needReason(ctx, c.reason)
@@ -95,9 +98,11 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 	if err != nil {
 		return err
 	}
+
 	if c.tenant != "" {
 		c.query.Set("tenant", c.tenant)
 	}
+
 	switch err = actions[action](ctx); {
 	case !hasStatus(err, http.StatusNotFound) || action == "list" || action == "create":
 		return err
@@ -121,6 +126,7 @@ func checkWebhookFlags(flags *flag.FlagSet, action string) (err error) {
 		"since":   filter,
 		"until":   filter,
 	}
+
 	flags.Visit(func(f *flag.Flag) {
 		if actions := usedBy[f.Name]; actions != "" && !strings.Contains(actions, action) {
 			err = usageError("-%s applies only to %s", f.Name, actions)
@@ -145,6 +151,7 @@ func (c *webhookCall) result(raw json.RawMessage, err error, lines ...string) er
 	case c.json:
 		return c.object(raw)
 	}
+
 	for _, line := range lines {
 		c.println(line)
 	}
@@ -178,10 +185,12 @@ func (c *webhookCall) listAll(ctx context.Context) error {
 	if c.all {
 		c.query.Set("allTenants", "true")
 	}
+
 	all, err := c.allPages(ctx, "/webhook-endpoints", c.query)
 	if err != nil {
 		return err
 	}
+
 	header := []column{{name: "NAME"}, {name: "STATE"}, {name: "FAILURES"}, {name: "FAILING SINCE"}, {name: "OWNER"}}
 	return printItems(c.session, all, "No webhook endpoints found.", header, func(e *webhookEndpoint) []string {
 		return []string{e.Name, c.stateOf(e), number(int(e.Failures)), c.ago(e.FailingSince.Time), e.owner()}
@@ -216,6 +225,7 @@ func (c *webhookCall) create(ctx context.Context) error {
 	if c.to == "" {
 		return usageError("create needs -to, the URL that receives events")
 	}
+
 	var e webhookEndpoint
 	body := c.body()
 	body.Name = c.name
@@ -276,6 +286,7 @@ func (c *webhookCall) filter() (map[string]string, error) {
 			given[name] = value
 		}
 	}
+
 	return given, cmp.Or(sinceErr, untilErr)
 }
 
@@ -284,17 +295,21 @@ func (c *webhookCall) deliveries(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for name, value := range filter {
 		c.query.Set(name, value)
 	}
+
 	c.query.Set("limit", strconv.Itoa(c.limit))
 	var page items[json.RawMessage]
 	if _, err := c.get(ctx, c.path("/deliveries"), &page); err != nil {
 		return err
 	}
+
 	if page.NextCursor != "" {
 		defer c.warn("More deliveries match. Raise -limit, or use -until.")
 	}
+
 	header := []column{{name: "EVENT"}, {name: "TOPIC"}, {name: "STATE"}, {name: "FAILURES"}, {name: "CREATED"}, {name: "LAST ERROR"}}
 	return printItems(c.session, page.Items, "No deliveries match.", header, func(d *api.WebhookDelivery) []string {
 		return []string{d.EventID, d.Topic, d.State, number(d.Failures), c.ago(d.CreatedAt.Time), cut(string(d.LastError), 80)}
@@ -309,6 +324,7 @@ func (c *webhookCall) replay(ctx context.Context) error {
 	if c.event+c.state == "" && c.since == "" {
 		return usageError("replay needs -event, -state or -since")
 	}
+
 	body["reason"] = *c.reason
 	for total := 0; ; {
 		var step api.ReplayedWebhook
@@ -321,6 +337,7 @@ func (c *webhookCall) replay(ctx context.Context) error {
 		case step.NextCursor == "":
 			return c.result(json.RawMessage(`{"replayed":`+strconv.Itoa(total)+`}`), nil, count(total, "event")+" queued to be resent.")
 		}
+
 		body["cursor"] = string(step.NextCursor)
 	}
 }
@@ -341,9 +358,11 @@ func enableCommand() command {
 				if err != nil {
 					return err
 				}
+
 				if err := s.needReason(ctx, reason); err != nil {
 					return err
 				}
+
 				return s.enable(ctx, name, nil, api.Enable{PerSecond: *perSecond, Reason: *reason})
 			}
 		},
@@ -374,6 +393,7 @@ func (s *session) enable(ctx context.Context, name string, query url.Values, r a
 		default:
 			s.showProgress(count(total, "event") + " redriven so far")
 		}
+
 		if !step.More {
 			return nil
 		}

@@ -19,25 +19,30 @@ func prepare(ctx context.Context, s settings.Settings, own bool, show screen) er
 	if err != nil {
 		return fmt.Errorf("DATABASE_URL: %w", err)
 	}
+
 	pool, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
+
 	if !own {
 		if err := refuseForeign(ctx, pool, s); err != nil {
 			return err
 		}
 		show.database(pool.Config().ConnConfig, s.DatabaseSchema)
 	}
+
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: s.DatabaseSchema}); err != nil {
 		return err
 	}
+
 	// Create the table now, because the next run uses it to recognize unfinished work as demo data.
 	receiver, err := demo.NewReceiver(pool, demo.ReceiverConfig{Schema: s.DatabaseSchema})
 	if err != nil {
 		return err
 	}
+
 	return receiver.Setup(ctx)
 }
 

@@ -23,26 +23,31 @@ import (
 func Run(ctx context.Context, d app.Development) error {
 	s := d.Settings
 	show := screen{d.Stdout}
+
 	// Listen first: if the port is in use, there is no need to start a database.
 	listener, err := httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
 	if err != nil {
 		return err
 	}
 	defer func() { _ = listener.Close() }() // in case the node does not close it
+
 	own := s.DatabaseURL == ""
 	if own {
 		show.say("Starting PostgreSQL ...")
 	}
+
 	db, err := devdb.Start(ctx, devdb.Config{URL: s.DatabaseURL})
 	if err != nil {
 		return stopped(ctx, err)
 	}
+
 	s.DatabaseURL = db.URL()
 	if err = prepare(ctx, s, own, show); err != nil {
 		err = stopped(ctx, err)
 	} else {
 		err = serve(ctx, d, s, listener)
 	}
+
 	err = errors.Join(err, db.Stop())
 	show.farewell(own, err)
 	return err
@@ -54,6 +59,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	receive(&s, address)
 	allowTenantWebhooks(&s, listener.Addr())
 	s.PublicURL = cmp.Or(s.PublicURL, "http://"+address.String())
+
 	node, err := app.NewNode(ctx, app.NodeConfig{
 		Name:     "notifyq-api",
 		Settings: s,
@@ -66,6 +72,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 	if err != nil {
 		return err
 	}
+
 	return node.Run(ctx, listener)
 }
 
@@ -90,6 +97,7 @@ func receive(s *settings.Settings, own netip.AddrPort) {
 	if s.WebhookURL != "" {
 		return
 	}
+
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails
 	s.WebhookURL = "http://" + own.String() + ownWebhook
@@ -103,6 +111,7 @@ func allowTenantWebhooks(s *settings.Settings, listening net.Addr) {
 	if len(s.EncryptionKeys) == 0 {
 		s.EncryptionKeys = []string{base64.StdEncoding.EncodeToString([]byte("notifyq -dev: this key is public"))}
 	}
+
 	// If other machines can reach the API, their requests must not reach this machine's local services.
 	if s.TenantWebhookAllowCIDRs == nil && netip.MustParseAddrPort(listening.String()).Addr().IsLoopback() {
 		s.TenantWebhookAllowCIDRs = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128")}

@@ -33,16 +33,19 @@ func (s screen) welcome(set settings.Settings, base string) {
 	if runtime.GOOS == "windows" {
 		s.say("  # Use a POSIX shell such as Git Bash. cmd.exe and Windows PowerShell treat the quotes differently.")
 	}
+
 	metrics := "  curl -sS BASE/metrics -H 'Accept: application/json'\n"
 	if set.MetricsPort != nil {
 		metrics = ""
 	}
+
 	_, _ = io.WriteString(s.w, strings.ReplaceAll(`  curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"welcome-1","recipient":"ann@example.com","channel":"EMAIL","payload":{"subject":"Welcome","text":"Hello"}}'
   curl -sS 'BASE/notifications?idempotencyKey=welcome-1'
   curl -sS 'BASE/notifications?status=SENT&limit=5'
   curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"later-1","recipient":"ann@example.com","channel":"SMS","payload":{"text":"Tomorrow"},"delaySeconds":86400}'
 `+metrics+`  curl -sS BASE/readyz
 `, "BASE", base))
+
 	if set.NamedBy(settings.ProviderMock) != "" {
 		s.say("\nPreview of the mock provider's messages: %s/inbox", base)
 		s.say("Send to bounce@example.com or complaint@example.com to simulate a delivery report.")
@@ -50,6 +53,7 @@ func (s screen) welcome(set settings.Settings, base string) {
 	if set.TemplatesDir != "" {
 		s.say("\nTemplate previews: %s/inbox?template", base)
 	}
+
 	if set.Users {
 		s.say("\nUsers are enabled. Store one:\n")
 		s.say(`  curl -sS -X PUT %s/users/u1 -H 'Content-Type: application/json' -d '{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}'`, base)
@@ -57,14 +61,17 @@ func (s screen) welcome(set settings.Settings, base string) {
 	} else {
 		s.say("\nSet USERS=true to try users, their preferences and the in-app inbox.")
 	}
+
 	if set.Console {
 		s.say("\nWeb console: %s/console/", base)
 	}
+
 	if set.Docs {
 		s.say("\nAPI documentation: %s/docs and %s/openapi.json. Press Ctrl-C to stop.\n", base, base)
 	} else {
 		s.say("\nPress Ctrl-C to stop.\n")
 	}
+
 	if len(set.APIKeys) > 0 {
 		s.say("API_KEYS is set: add -H 'Authorization: Bearer ...' with one of the keys to each command.\n")
 	}
@@ -76,8 +83,10 @@ func deliverer(set settings.Settings) string {
 		names = append(names, strings.Split(own.Provider, ",")...)
 		names = slices.AppendSeq(names, maps.Values(own.Tenants))
 	}
+
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "" || name == settings.ProviderMock })
 	slices.Sort(names)
+
 	switch names = slices.Compact(names); len(names) {
 	case 0:
 		return "a mock provider"

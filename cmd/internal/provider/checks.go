@@ -21,6 +21,7 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 	validators := map[notifyq.Channel]func(notifyq.Notification) error{}
 	emails := map[notifyq.Channel]func(tenant string) bool{}
 	withoutPayload := map[string]func(notifyq.Notification) error{}
+
 	for _, channel := range s.Channels {
 		c := channelChecks(s, channel)
 		cfg.Payloads[channel] = c.payload
@@ -29,6 +30,7 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 		emails[channel] = c.isEmail
 		withoutPayload[string(channel)] = c.withoutPayload
 	}
+
 	core.Of(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
 		check := withoutPayload[channel]
 		return check == nil || check(notifyq.Notification{
@@ -37,6 +39,7 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 			Recipient: recipient,
 		}) == nil
 	}
+
 	cfg.ValidateSender = func(n notifyq.Notification, stored []string) error {
 		listed := stored != nil && n.Channel == notifyq.ChannelEmail // also with a gateway, or if only the workers name the provider
 		if isEmail := emails[n.Channel]; !listed && (isEmail == nil || !isEmail(n.Tenant)) {
@@ -44,6 +47,7 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 		}
 		return s.EmailSenders.With(n.Tenant, stored).Check(n.Tenant, n.Payload)
 	}
+
 	cfg.Validate = func(n notifyq.Notification) error {
 		if validate := validators[n.Channel]; validate != nil {
 			return validate(n)
@@ -59,6 +63,7 @@ type checks struct {
 	recipient    func(string) (string, error)
 	notification func(notifyq.Notification) error
 	isEmail      func(tenant string) bool // whether the rules for senders apply
+
 	// withoutPayload is notification for a job whose payload is known to be valid. It fails if it needs the payload.
 	withoutPayload func(notifyq.Notification) error
 }
@@ -73,15 +78,18 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 			kinds = append(kinds, kind)
 		}
 	}
+
 	tenants, names := s.Own[channel].Tenants, s.ProvidersOf(channel)
 	if tenants == nil {
 		shared.withoutPayload = shared.notification
 		return shared
 	}
+
 	byName := map[string]checks{"": shared}
 	for _, name := range names {
 		byName[name] = checksOf(s, settings.KindOf(name))
 	}
+
 	// Only the notification check sees the tenant. Recipients are converted only if all providers use the same form.
 	c := checks{notification: func(n notifyq.Notification) error { return byName[tenants[n.Tenant]].validate(n) }}
 	c.withoutPayload = func(n notifyq.Notification) error {
@@ -89,6 +97,7 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 		own.payload = nil
 		return own.validate(n)
 	}
+
 	c.isEmail = func(tenant string) bool { return byName[tenants[tenant]].isEmail != nil }
 	if !slices.ContainsFunc(names, func(name string) bool { return settings.RecipientsOf(name) != settings.RecipientsOf(names[0]) }) {
 		c.recipient = shared.recipient
@@ -104,6 +113,7 @@ func (c checks) and(other checks) checks {
 	if c.isEmail == nil {
 		c.isEmail = other.isEmail
 	}
+
 	c.payload, c.notification = both(c.payload, other.payload), both(c.notification, other.notification)
 	return c
 }
@@ -145,6 +155,7 @@ func checksOf(s settings.Settings, name string) (c checks) {
 			notification: vendor.Notification,
 		}
 	}
+
 	switch medium {
 	case notifyq.ChannelEmail:
 		c.recipient = recipients.Email

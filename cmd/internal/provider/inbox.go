@@ -20,6 +20,7 @@ func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Lo
 	if s.TemplatesDir != "" {
 		in.Templates = s.Templates()
 	}
+
 	for _, p := range set.made {
 		if mock, ok := p.(*demo.Provider); ok {
 			mock.Accepted = func(d notifyq.Delivery) {
@@ -37,6 +38,7 @@ func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
 	for _, name := range realProviders(d.Channel) {
 		reasons := checksOf(s, name).reasons(d, s.EmailSenders)
 		all = all && len(reasons) > 0
+
 		for _, reason := range reasons {
 			i := slices.IndexFunc(found, func(r inbox.Refusal) bool { return r.Reason == reason })
 			if i < 0 {
@@ -46,6 +48,7 @@ func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
 			found[i].Providers = append(found[i].Providers, name)
 		}
 	}
+
 	for i := range found {
 		found[i].All = all
 	}
@@ -56,6 +59,7 @@ func realProviders(channel notifyq.Channel) (names []string) {
 	if channel == notifyq.ChannelEmail {
 		names = append(names, settings.ProviderSMTP)
 	}
+
 	for _, vendor := range vendors.All() {
 		if vendor.Channel == channel {
 			names = append(names, vendor.Name)
@@ -73,6 +77,7 @@ func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) (reasons [
 			reasons = append(reasons, err.Error())
 		}
 	}
+
 	if c.recipient != nil {
 		_, err := c.recipient(d.Recipient)
 		note(err)
@@ -80,6 +85,7 @@ func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) (reasons [
 	if c.payload != nil {
 		note(c.payload(d.Payload))
 	}
+
 	if c.notification != nil {
 		note(c.notification(notifyq.Notification{
 			Tenant:    d.Tenant,
@@ -88,8 +94,10 @@ func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) (reasons [
 			Payload:   d.Payload,
 		}))
 	}
+
 	if c.isEmail != nil {
 		note(senders.With(d.Tenant, d.Senders).Check(d.Tenant, d.Payload))
 	}
+
 	return slices.Compact(reasons)
 }

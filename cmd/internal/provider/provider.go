@@ -22,6 +22,7 @@ import (
 type Set struct {
 	// Channels is for notifyq.WorkerConfig.
 	Channels map[notifyq.Channel]notifyq.ProviderConfig
+
 	// Unserved are the configured channels that have no provider. Their jobs wait for another worker.
 	Unserved []notifyq.Channel
 
@@ -46,19 +47,24 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 			set.Unserved = append(set.Unserved, channel)
 			continue
 		}
+
 		for _, name := range s.ProvidersOf(channel) {
 			if made[name] != nil {
 				continue
 			}
+
 			p, err := newProvider(settings.KindOf(name), s.Account(name), pool, logger)
 			if err != nil {
 				return Set{}, fmt.Errorf("%s: %w", s.NamedBy(name), err)
 			}
+
 			made[name] = p
 			set.made = append(set.made, p)
 		}
+
 		set.Channels[channel] = channelConfig(s, channel, made, logger)
 	}
+
 	if len(set.Channels) == 0 {
 		return Set{}, errors.New("CHANNELS: must include a channel that PROVIDER serves")
 	}
@@ -77,23 +83,27 @@ func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string
 			Deduplicates:  settings.KindOf(name) == settings.ProviderHTTP && s.Account(name).ProviderURLDeduplicates,
 		}
 	}
+
 	own, failover := s.Own[channel], s.FailoverOf(channel)
 	own.Timeout = s.TimeoutOf(channel)
 	if s.Routes[channel] == nil {
 		return config(failover[0], own.Limits)
 	}
+
 	var members []notifyq.ProviderConfig
 	for _, name := range s.ProvidersOf(channel) {
 		member := config(name, s.Routes[channel][name])
 		member.Name = name
 		members = append(members, member)
 	}
+
 	cfg := config("", own.Limits)
 	cfg.Route = &notifyq.Route{
 		Failover:        members[:len(failover)],
 		Accounts:        members[len(failover):],
 		AllowDuplicates: own.AllowDuplicates,
 	}
+
 	if own.Tenants != nil {
 		cfg.Route.ForTenant = forTenant(channel, own.Tenants, log)
 	}
@@ -107,11 +117,13 @@ func forTenant(channel notifyq.Channel, providers map[string]string, log *slog.L
 	for listed := range providers {
 		unwarned.Store(strings.ToLower(listed), listed)
 	}
+
 	return func(tenant string) string {
 		name, found := providers[tenant]
 		if found || log == nil {
 			return name
 		}
+
 		if listed, near := unwarned.LoadAndDelete(strings.ToLower(tenant)); near {
 			log.Warn("worker.tenant_unlisted", "channel", channel, "tenant", tenant, "listed", listed)
 		}
@@ -127,6 +139,7 @@ func (s Set) Wrap(wrap func(notifyq.Channel, notifyq.Provider) notifyq.Provider)
 			s.Channels[channel] = cfg
 			continue
 		}
+
 		for _, members := range [][]notifyq.ProviderConfig{cfg.Route.Failover, cfg.Route.Accounts} {
 			for i := range members {
 				members[i].Provider = wrap(channel, members[i].Provider)
@@ -153,11 +166,13 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		if err != nil {
 			return nil, fmt.Errorf("SMTP_URL: %w", err)
 		}
+
 		cfg.From = s.SMTPFrom
 		cfg.Senders = s.EmailSenders
 		if s.SMTPTokenURL != "" {
 			cfg.Tokens = newTokens(s)
 		}
+
 		mail, err := smtp.New(cfg)
 		if err != nil {
 			return nil, fmt.Errorf("SMTP_FROM: %w", err)
@@ -174,12 +189,15 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 		if err != nil {
 			return nil, fmt.Errorf("PROVIDER_URL: %w", err)
 		}
+
 		return gateway, nil
 	}
+
 	vendor := vendors.Find(name)
 	if vendor == nil {
 		return nil, errors.New("unknown provider")
 	}
+
 	made, err := vendor.New(s.Vendors, vendors.Env{
 		Senders:         s.EmailSenders,
 		Transport:       Transport(s),
@@ -188,6 +206,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	if err != nil {
 		return nil, err
 	}
+
 	if vendor.Channel == notifyq.ChannelSMS {
 		made = convertingSMS{made, checksOf(s, name).recipient}
 	}

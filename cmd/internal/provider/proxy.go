@@ -25,6 +25,7 @@ func proxy(s settings.Settings) func(*http.Request) (*url.URL, error) {
 	if s.ProxyURL == "" {
 		return nil
 	}
+
 	address, err := url.Parse(s.ProxyURL)
 	direct := strings.Fields(strings.ToLower(strings.ReplaceAll(s.NoProxy, ",", " ")))
 	return func(r *http.Request) (*url.URL, error) {

@@ -27,11 +27,13 @@ func simulateReport(client *notifyq.Client, log *slog.Logger, d notifyq.Delivery
 	if !ok {
 		return
 	}
+
 	report.Provider = settings.ProviderMock
 	report.JobID = d.Key
 	report.EventID = d.Key.String()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
+
 	if _, err := client.RecordReports(ctx, []notifyq.Report{report}); err != nil {
 		log.Warn("demo.report_failed", "jobId", d.Key, "error", err)
 	}

@@ -53,6 +53,7 @@ func newTokens(s settings.Settings) *tokens {
 		},
 		lock: make(chan struct{}, 1),
 	}
+
 	if s.SMTPRefreshToken != "" {
 		t.cfg.EndpointParams = url.Values{"grant_type": {"refresh_token"}, "refresh_token": {s.SMTPRefreshToken}}
 	}
@@ -67,9 +68,11 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 	case <-ctx.Done():
 		return "", notifyq.Unavailable(ctx.Err())
 	}
+
 	if t.last.Valid() && time.Since(t.asked) < tokenKept {
 		return t.last.AccessToken, nil
 	}
+
 	t.asked = time.Now()
 	fresh, err := t.request(context.WithValue(ctx, oauth2.HTTPClient, t.client))
 	switch {
@@ -81,6 +84,7 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 	case !t.last.Valid():
 		return "", tokenError(ctx, err)
 	}
+
 	return t.last.AccessToken, nil
 }
 
@@ -93,6 +97,7 @@ func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
 	if err == nil || unquoted.ClientSecret == t.cfg.ClientSecret || !notifyq.IsMisconfigured(tokenError(ctx, err)) {
 		return token, err
 	}
+
 	token, err = unquoted.Token(ctx)
 	if err == nil {
 		t.cfg = unquoted
@@ -127,9 +132,11 @@ func tokenError(ctx context.Context, err error) error {
 		if tokenErrorCode.MatchString(refused.ErrorCode) {
 			cause = fmt.Errorf("%w: %s", cause, refused.ErrorCode)
 		}
+
 		if status/100 == 5 || status == http.StatusTooManyRequests {
 			return notifyq.Unavailable(cause)
 		}
+
 		return notifyq.Misconfigured(fmt.Errorf("%w; %s", cause, cmp.Or(tokenRemedies[refused.ErrorCode], checkTokenURL)))
 	case reason == nil:
 		return notifyq.Misconfigured(errors.New("the token server returned no token; " + checkTokenURL))

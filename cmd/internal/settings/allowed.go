@@ -21,9 +21,11 @@ func allowed(s *Settings, channel string) value {
 		if _, err := allowlist.Parse(entries, address.SingleMailbox); err != nil {
 			return err
 		}
+
 		if s.AllowedRecipients == nil {
 			s.AllowedRecipients = map[string][]string{}
 		}
+
 		s.AllowedRecipients[channel] = entries
 		return nil
 	}, func() string {
@@ -40,6 +42,7 @@ func allowedRows(s *Settings, channels ...notifyq.Channel) (rows []setting) {
 	for _, channel := range channels {
 		names = slices.AppendSeq(names, store.Covering(string(channel)))
 	}
+
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		if name != "" {
@@ -47,6 +50,7 @@ func allowedRows(s *Settings, channels ...notifyq.Channel) (rows []setting) {
 				"the only recipients of this channel and its subchannels; ALLOWED_RECIPIENTS also applies").readBy(RoleWorker))
 		}
 	}
+
 	return group(groupProvider, rows...)
 }
 
@@ -60,6 +64,7 @@ func (c *checker) readAllowed(environ []string) []setting {
 	for i := range rows {
 		known = append(known, rows[i].name)
 	}
+
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
 		near := func(other string) bool { return suggest.Distance(name, other) <= maxDistance }
@@ -71,6 +76,7 @@ func (c *checker) readAllowed(environ []string) []setting {
 			c.add(name, "is not a setting; use ALLOWED_RECIPIENTS, or PROVIDER_<CHANNEL>_ALLOWED_RECIPIENTS for a channel in CHANNELS")
 		}
 	}
+
 	return rows
 }
 
@@ -80,22 +86,26 @@ func (c *checker) checkAllowed() {
 	if len(s.AllowedRecipients) == 0 {
 		return
 	}
+
 	channels := map[string]allowlist.Kinds{}
 	for _, channel := range s.Channels {
 		for _, provider := range s.ProvidersOf(channel) {
 			channels[string(channel)] |= kindsOf(channel, KindOf(provider))
 		}
 	}
+
 	check := allowlist.Check{Mailbox: address.SingleMailbox, WithoutTrunk: address.WithoutTrunk}
 	for _, key := range slices.Sorted(maps.Keys(s.AllowedRecipients)) {
 		name := allowlist.Key.Name
 		if key != "" {
 			name = allowlist.Variable(key)
 		}
+
 		for _, mistake := range check.Mistakes(key, s.AllowedRecipients[key], channels) {
 			s.Warnings = append(s.Warnings, name+": "+mistake)
 		}
 	}
+
 	for _, channel := range s.Channels {
 		if home := c.missedList(channel); home != "" {
 			s.Warnings = append(s.Warnings, fmt.Sprintf("%s does not apply to the channel %s; set %s",
@@ -124,6 +134,7 @@ func (c *checker) missedList(channel notifyq.Channel) string {
 			return ""
 		}
 	}
+
 	for _, provider := range c.s.ProvidersOf(channel) {
 		home := homeOf(KindOf(provider))
 		if home != "" && c.s.AllowedRecipients[string(home)] != nil && !slices.Contains(c.s.Channels, home) && c.o.Channel == "" {

@@ -36,11 +36,13 @@ func (c *checker) check() {
 		c.checkAllowed()
 		return
 	}
+
 	c.need(!c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase), "DATABASE_URL",
 		"is required: postgres://user:password@host:5432/name")
 	if c.o.Only != "" {
 		return
 	}
+
 	s := c.s
 	c.checkTimeout("PROVIDER_TIMEOUT_MS", s.ProviderTimeout)
 	c.checkChannelSettings()
@@ -49,6 +51,7 @@ func (c *checker) check() {
 	c.checkTemplatesDir()
 	c.checkPublicURL()
 	c.need(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
+
 	if c.whole("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
 		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")
 	}
@@ -58,11 +61,13 @@ func (c *checker) check() {
 	if c.whole("RATE_LIMIT_RESERVE", "RATE_LIMIT_MAX") && s.RateLimitReserve >= max(s.RateLimitMax, 1) {
 		c.add("RATE_LIMIT_RESERVE", "must be less than RATE_LIMIT_MAX")
 	}
+
 	if c.o.servesAPI() && c.o.Dev && c.whole("HOST", "API_KEYS") { // else the database may have keys
 		if err := auth.RequireKeys(s.Host, s.APIKeys); err != nil {
 			c.problems = append(c.problems, err)
 		}
 	}
+
 	if c.o.delivers() {
 		c.checkProvider()
 		c.checkDelivery()
@@ -70,6 +75,7 @@ func (c *checker) check() {
 		c.checkProxy()
 		c.checkWebhook()
 		c.checkAllowed()
+
 		if s.RateLimitWindow != time.Hour && c.given["RATE_LIMIT_MAX"] == "" {
 			s.Warnings = append(s.Warnings, "RATE_LIMIT_WINDOW_SECONDS is ignored because RATE_LIMIT_MAX is not set")
 		}
@@ -91,6 +97,7 @@ func (c *checker) checkProvider() {
 	if by := c.namedBy(ProviderHTTP); by != "" {
 		c.need(true, "PROVIDER_URL", "is required with "+by)
 	}
+
 	if by := c.namedBy(ProviderSMTP); by != "" {
 		c.need(true, "SMTP_URL", "is required with "+by)
 		c.need(true, "SMTP_FROM", "is required with "+by)
@@ -146,14 +153,17 @@ func (c *checker) checkWebhook() {
 	case c.s.RequestEvents && !urlGiven && c.whole("ENCRYPTION_KEYS") && len(c.s.EncryptionKeys) == 0 && !c.o.Dev:
 		c.add("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, because nothing else publishes the events")
 	}
+
 	publishes := urlGiven || c.given["ENCRYPTION_KEYS"] != ""
 	if publishes && c.s.WebhooksUseJobBackoff() && c.given["WEBHOOK_JOB_BACKOFF"] == "" {
 		c.s.Warnings = append(c.s.Warnings, "webhooks are retried with the jobs' changed backoff, so events can be parked within minutes; "+
 			"set WEBHOOK_JOB_BACKOFF=false to retry them for three days, or true to accept this")
 	}
+
 	if !urlGiven || !c.whole("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS") {
 		return
 	}
+
 	cfg := webhook.Config{URL: c.s.WebhookURL, Secrets: []string{spareSecret}, AllowCIDRs: c.s.WebhookAllowCIDRs}
 	if _, err := webhook.New(cfg); err != nil {
 		rule := ruleOf(err).Error()

@@ -22,6 +22,7 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 		all = append(all, notifyq.Setting{Name: "TEMPLATES_URL_SCHEMES", Value: commas(s.TemplatesURLSchemes)},
 			notifyq.Setting{Name: "TEMPLATES_LOCALE", Value: strings.ToLower(strings.ReplaceAll(s.TemplatesLocale, "_", "-"))})
 	}
+
 	if s.Users && role == RoleWorker {
 		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})
 	}
@@ -29,10 +30,12 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 		keys, _ := keyring.Parse(s.UsersTokenKeys) // validated when they were read
 		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: commas(slices.Sorted(slices.Values(keys.Setting().Fingerprints)))})
 	}
+
 	for _, channel := range slices.Compact(slices.Sorted(slices.Values(s.Channels))) {
 		if role == RoleWorker && len(s.FailoverOf(channel)) == 0 {
 			continue
 		}
+
 		values := s.channelValues(channel, role)
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			if values[name] != "" || role == RoleWorker { // the API only validates with them, so it may lack them
@@ -40,6 +43,7 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 			}
 		}
 	}
+
 	return all
 }
 
@@ -50,12 +54,14 @@ func (s Settings) apiDefaults(role Role) (all []notifyq.Setting) {
 		if !slices.Contains([]string{"AMBIGUOUS_POLICY", "MAX_RETRIES", "RECIPIENT_FORMS", "REPORT_EVENTS", "RESTORE_EVENTS"}, row.name) {
 			continue
 		}
+
 		if value := row.show(); value != row.fallback {
 			all = append(all, notifyq.Setting{Name: row.name, Value: value})
 		} else if role == RoleAPI || s.readForUsers(row.name) {
 			all = append(all, notifyq.Setting{Name: row.name})
 		}
 	}
+
 	return all
 }
 
@@ -66,11 +72,13 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 	uses := func(medium notifyq.Channel) bool {
 		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
 	}
+
 	values := map[string]string{
 		variable:                 strings.Join(s.FailoverOf(channel), ","),
 		variable + tenantsSuffix: "",
 		"PUBLIC_URL":             s.PublicURL,
 	}
+
 	values["USERS"] = ""
 	if s.Users {
 		values["USERS"] = "true"
@@ -78,6 +86,7 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 	if role == RoleAPI && values[variable] == ProviderMock { // its default
 		delete(values, variable)
 	}
+
 	if tenants := s.Own[channel].Tenants; tenants != nil {
 		values[variable+tenantsSuffix] = string(unicode15.Appendf(nil, "%q", tenants)) // sorted by key
 	}
@@ -87,6 +96,7 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 	if uses(notifyq.ChannelSMS) {
 		values["RECIPIENT_COUNTRY"] = s.RecipientCountry
 	}
+
 	if role == RoleWorker {
 		for _, name := range names {
 			maps.Copy(values, s.accountValues(name))
@@ -105,12 +115,14 @@ func (s Settings) accountValues(provider string) map[string]string {
 	if isLabelled(provider) {
 		prefix = strings.ToUpper(strings.TrimSuffix(provider, kind))
 	}
+
 	values := map[string]string{}
 	for _, row := range append(providerRows(&own), vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...) {
 		if row.group == groupOf(kind) && !row.secret && identity.MatchString(row.name) {
 			values[prefix+row.name] = row.show()
 		}
 	}
+
 	if kind == "twilio" { // without a callback URL, Twilio sends no reports
 		values[prefix+"TWILIO_STATUS_URL or REPORTS_TWILIO_TOKEN"] = strconv.FormatBool(cmp.Or(own.Vendors["TWILIO_STATUS_URL"], own.TwilioStatusURL()) != "")
 	}

@@ -142,6 +142,7 @@ func ownRows(name string, own *Own) []setting {
 		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, whole(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
 			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
 	)
+
 	return append(rows, limitRows(name, "channel", &own.Limits)...)
 }
 
@@ -157,6 +158,7 @@ func limitRows(name, subject string, l *Limits) []setting {
 		row(name+"_RATE_SHARED", "", unlessZero(&l.RateShared, boolean(&l.RateShared)),
 			"share the "+subject+"'s rate limit across all workers"),
 	)
+
 	for i := range rows {
 		rows[i] = rows[i].readBy(RoleWorker)
 	}
@@ -182,6 +184,7 @@ func channelRows(s *Settings, rows []setting) (found []setting, owns map[notifyq
 	for i := range rows {
 		taken[rows[i].name] = true
 	}
+
 	byName := make(map[string]*Own)
 	owns = make(map[notifyq.Channel]*Own, len(s.Channels))
 	for _, channel := range s.Channels {
@@ -189,6 +192,7 @@ func channelRows(s *Settings, rows []setting) (found []setting, owns map[notifyq
 		if byName[name] == nil {
 			own := s.Own[channel]
 			byName[name] = &own
+
 			for _, row := range ownRows(name, &own) {
 				if !taken[row.name] {
 					taken[row.name] = true
@@ -196,8 +200,10 @@ func channelRows(s *Settings, rows []setting) (found []setting, owns map[notifyq
 				}
 			}
 		}
+
 		owns[channel] = byName[name]
 	}
+
 	return found, owns
 }
 
@@ -207,6 +213,7 @@ func vendorRow(v *vendors.Vendor, s vendors.Setting, set vendors.Values) setting
 	if s.Optional {
 		meaning += "; optional"
 	}
+
 	made := row(s.Name, "", value{"such as " + s.Example, func(text string) error {
 		given, err := v.Read(s, text)
 		if err != nil {
@@ -215,6 +222,7 @@ func vendorRow(v *vendors.Vendor, s vendors.Setting, set vendors.Values) setting
 		set[s.Name] = given
 		return nil
 	}, func() string { return set[s.Name] }}, meaning)
+
 	made.group = groupOf(v.Name)
 	made.secret = s.Secret
 	return made
@@ -244,6 +252,7 @@ func (c *checker) checkDelivery() {
 		c.need(!c.o.Dev && c.whole("PROVIDER"), "PROVIDER",
 			"is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which delivers nothing)")
 	}
+
 	served := 0
 	for _, channel := range s.Channels {
 		switch name := channelSetting(channel); {
@@ -257,6 +266,7 @@ func (c *checker) checkDelivery() {
 			c.add(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
 		}
 	}
+
 	if home := homeOf(s.Provider); served == 0 && !own && home != "" && c.whole("CHANNELS") {
 		c.add("CHANNELS", fmt.Sprintf("must include %s with PROVIDER=%s, which supports no other channel", home, s.Provider))
 	}
@@ -276,10 +286,12 @@ func (c *checker) namedBy(provider string) string {
 	if c.account != nil {
 		return c.account.namedBy(provider)
 	}
+
 	by := c.s.NamedBy(provider)
 	if by == "" && c.s.Provider == provider && !c.s.hasOwnProvider() {
 		by = "PROVIDER" // even though it supports none of the channels
 	}
+
 	if by == "" {
 		return ""
 	}
@@ -302,9 +314,11 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 		}
 		complete = complete && !c.missing[s.Name] && !c.broken[s.Name]
 	}
+
 	if !complete {
 		return
 	}
+
 	name, provider, _ := strings.Cut(by, "=")
 	c.s.Warnings = append(c.s.Warnings, v.Warnings(provider, c.s.Vendors)...)
 	if _, err := v.New(c.s.Vendors, vendors.Env{}); err != nil {
@@ -320,8 +334,10 @@ func (c *checker) checkChannelSettings() {
 		if seen[name] {
 			continue
 		}
+
 		seen[name] = true
 		c.checkLimits(name, own.Limits)
+
 		if c.o.servesAPI() && c.whole("API_MEMORY_MB") && own.PayloadLimit >= c.s.APIMemoryMB<<20/2 {
 			c.add(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
 		}
@@ -344,6 +360,7 @@ func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
 	if len(owns) == 0 {
 		return
 	}
+
 	s.Own = make(map[notifyq.Channel]Own, len(owns))
 	for channel, own := range owns {
 		kept := *own

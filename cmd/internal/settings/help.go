@@ -53,6 +53,7 @@ func Help(w io.Writer) {
 		names = max(names, len(rows[i].name))
 		fallbacks = max(fallbacks, len(rows[i].fallback))
 	}
+
 	group := ""
 	for i := range rows {
 		row := &rows[i]
@@ -60,6 +61,7 @@ func Help(w io.Writer) {
 			group = row.group
 			_, _ = fmt.Fprintf(w, "\n%s\n", group)
 		}
+
 		fallback := cmp.Or(row.fallback, "-")
 		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %-6s  %s (%s)\n", names, row.name, fallbacks, fallback, row.readers(), row.description(), row.form)
 	}

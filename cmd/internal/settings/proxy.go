@@ -27,6 +27,7 @@ func (c *checker) checkProxy() {
 	if !named || c.s.ProxyURL != "" {
 		return
 	}
+
 	for _, channel := range c.s.Channels {
 		if slices.ContainsFunc(c.s.ProvidersOf(channel), func(name string) bool { return vendors.Find(KindOf(name)) != nil }) {
 			c.s.Warnings = append(c.s.Warnings, "HTTPS_PROXY is ignored by providers; set PROVIDER_PROXY_URL")
@@ -42,6 +43,7 @@ func proxyURL(into *string) value {
 			httpRule("http://"+u.Host) != nil || len(u.Path) > 1 || u.RawQuery != "" || u.Fragment != "" {
 			return errors.New("must be an http://, https:// or socks5:// URL without a path; percent-encode the password")
 		}
+
 		*into = given
 		return nil
 	}, func() string { return *into }}

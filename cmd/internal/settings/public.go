@@ -23,6 +23,7 @@ func (c *checker) checkPublicURL() {
 	if err != nil || c.s.PublicURL == "" || c.o.Dev {
 		return
 	}
+
 	if route := ownRoute.FindString(u.Path); route != "" {
 		c.s.Warnings = append(c.s.Warnings, "PUBLIC_URL ends in "+route+", which notifyq adds itself; use the URL of the API's root")
 	}

@@ -51,6 +51,7 @@ func (s *setting) readers() string {
 type Ignored struct {
 	Names  []string
 	Reader Role
+
 	// Shared means that the environment seems to serve both binaries, because it has the other binary's credentials.
 	// That binary reports their absence itself, so they are not in Names.
 	Shared bool
@@ -68,6 +69,7 @@ func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
 		if row.secret && text == "" {
 			text = given[row.name+fileSuffix]
 		}
+
 		switch reader := row.reader(); {
 		case text == "" || reader == both || reader == role || s.readForUsers(row.name) || strings.HasPrefix(row.name, "AWS_"):
 		case row.name == "API_KEYS", row.secret && strings.HasPrefix(row.group, groupOf("")):
@@ -77,5 +79,6 @@ func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
 			found.Reader = reader
 		}
 	}
+
 	return found
 }

@@ -37,17 +37,20 @@ func (s Settings) ReportChannels() (channels []notifyq.Channel) {
 	if len(r.GenericTokens) > 0 {
 		return s.Channels
 	}
+
 	if len(r.SESTopics)+len(r.ResendSecrets)+len(r.SendGridKeys)+len(r.PostmarkTokens)+len(r.MailgunKeys) > 0 {
 		channels = append(channels, notifyq.ChannelEmail)
 	}
 	if len(r.TwilioTokens)+len(r.VonageSecrets) > 0 {
 		channels = append(channels, notifyq.ChannelSMS)
 	}
+
 	for vendor, served := range s.VendorChannels() {
 		if vendor != otherVendors {
 			channels = append(channels, served...)
 		}
 	}
+
 	slices.Sort(channels)
 	return slices.Compact(channels)
 }
@@ -67,6 +70,7 @@ func (s Settings) VendorChannels() map[string][]notifyq.Channel {
 		"twilio":   r.TwilioTokens,
 		"vonage":   r.VonageSecrets,
 	}
+
 	served := map[string][]notifyq.Channel{}
 	for _, channel := range s.Channels {
 		for _, name := range s.ProvidersOf(channel) {
@@ -74,6 +78,7 @@ func (s Settings) VendorChannels() map[string][]notifyq.Channel {
 			if vendors.Find(vendor) == nil {
 				continue
 			}
+
 			if len(secrets[vendor]) == 0 {
 				vendor = otherVendors
 			}
@@ -82,5 +87,6 @@ func (s Settings) VendorChannels() map[string][]notifyq.Channel {
 			}
 		}
 	}
+
 	return served
 }

@@ -16,15 +16,19 @@ func reportSourceRows(s *Settings) []setting {
 		read := func(given string) error {
 			trial := reports.Config{Client: new(notifyq.Client), URL: "https://notifyq.invalid"} // never used
 			*field(&trial) = splitSecrets(given)
+
 			if _, err := reports.New(trial); err != nil {
 				return ruleOf(err)
 			}
+
 			*field(&s.Reports) = *field(&trial)
 			return nil
 		}
+
 		show := func() string { return count(len(*field(&s.Reports))) }
 		return row(name, "", value{"comma-separated " + form, read, show}, meaning).keptSecret()
 	}
+
 	const tokens = "random values of at least 16 characters"
 	return group(
 		groupReportSources,

@@ -69,6 +69,7 @@ func providerList(into *string) value {
 			}
 			names = append(names, name)
 		}
+
 		*into = strings.Join(names, ",")
 		return nil
 	}, func() string { return *into }}
@@ -82,6 +83,7 @@ func tenantProviders(into *map[string]string) value {
 		if len(entries) == 0 {
 			return errors.New("must contain at least one TENANT=PROVIDER entry")
 		}
+
 		found := make(map[string]string, len(entries))
 		for i, entry := range entries {
 			tenant, name, ok := strings.Cut(entry, "=")
@@ -97,8 +99,10 @@ func tenantProviders(into *map[string]string) value {
 			case err != nil:
 				return fmt.Errorf("the provider in entry %d %w", i+1, err)
 			}
+
 			found[tenant] = name
 		}
+
 		*into = found
 		return nil
 	}, func() string { return count(len(*into)) }}
@@ -111,9 +115,11 @@ func (c *checker) readRoutes() (all []setting) {
 		if len(names) < 2 && !slices.ContainsFunc(names, isLabelled) {
 			continue
 		}
+
 		if c.s.Routes == nil {
 			c.s.Routes = make(map[notifyq.Channel]map[string]Limits)
 		}
+
 		c.s.Routes[channel] = make(map[string]Limits, len(names))
 		inherits := c.given[channelSetting(channel)+"_TIMEOUT_MS"] != "" || c.given["PROVIDER_TIMEOUT_MS"] != ""
 		for _, name := range names {
@@ -121,6 +127,7 @@ func (c *checker) readRoutes() (all []setting) {
 			if !inherits {
 				limits.Timeout = timeoutFor(KindOf(name))
 			}
+
 			prefix := channelSetting(channel) + "_" + strings.ToUpper(name)
 			rows := limitRows(prefix, "provider", &limits)
 			c.read(rows)
@@ -130,6 +137,7 @@ func (c *checker) readRoutes() (all []setting) {
 			all = append(all, rows...)
 		}
 	}
+
 	return all
 }
 
@@ -139,12 +147,14 @@ func (c *checker) checkRoute(channel notifyq.Channel) {
 	if len(names) > maxProviders {
 		c.add(c.s.selector(channel, names[maxProviders]), "must not give the channel more than 1,000 providers")
 	}
+
 	for _, name := range names {
 		if home := homeOf(KindOf(name)); home != "" && home != channel && slices.Contains(builtIn, channel) {
 			c.add(c.s.selector(channel, name), fmt.Sprintf("must not be %s, which delivers %s", name, home))
 			return
 		}
 	}
+
 	typed := slices.DeleteFunc(c.s.FailoverOf(channel), func(name string) bool { return RecipientsOf(name) == "" })
 	if i := slices.IndexFunc(typed, func(name string) bool { return RecipientsOf(name) != RecipientsOf(typed[0]) }); i >= 0 {
 		c.add(channelSetting(channel), fmt.Sprintf("must not fail over from %s to %s, which accepts different recipients", typed[0], typed[i]))

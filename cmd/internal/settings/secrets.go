@@ -27,6 +27,7 @@ func (c *checker) readFile(name string) bool {
 		}
 		c.given[name] = text
 	}
+
 	return true
 }
 
@@ -39,6 +40,7 @@ func (s *setting) parse(text string) error {
 	if s.verbatim && s.read(text) == nil {
 		return nil
 	}
+
 	err := s.read(cleaned)
 	if err != nil && s.read(text) == nil {
 		return nil

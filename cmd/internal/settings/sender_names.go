@@ -31,6 +31,7 @@ func senderNames(into *map[string]string) value {
 				tenant = ""
 				name = entry
 			}
+
 			switch tenant, name = strings.TrimSpace(tenant), strings.TrimSpace(name); {
 			case !named && name == "":
 				continue
@@ -45,8 +46,10 @@ func senderNames(into *map[string]string) value {
 			case len(names) == maxEntries:
 				return fmt.Errorf("must have at most %d entries", maxEntries)
 			}
+
 			names[tenant] = name
 		}
+
 		*into = names
 		return nil
 	}, func() string {

@@ -45,12 +45,14 @@ func canonicalSenders(text string) string {
 	if len(lists) == 0 {
 		return ""
 	}
+
 	for tenant, entries := range lists {
 		for i, entry := range entries {
 			entries[i] = strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(strings.TrimSpace(entry)), "*@"), "@")
 		}
 		lists[tenant] = slices.Compact(slices.Sorted(slices.Values(entries)))
 	}
+
 	return string(unicode15.Appendf(nil, "%q", lists))
 }
 
@@ -61,24 +63,29 @@ func splitSenders(text string) (map[string][]string, error) {
 	if wrappedList.MatchString(text) {
 		return nil, errors.New("must have each tenant's list on one line, or repeat TENANT= on every line")
 	}
+
 	for i, list := range strings.FieldsFunc(text, func(r rune) bool { return r == ';' || r == '\n' || r == '\r' }) {
 		tenant, entries, named := strings.Cut(list, "=")
 		if !named {
 			tenant = ""
 			entries = list
 		}
+
 		if strings.Contains(tenant, ",") || strings.Contains(entries, "=") {
 			return nil, errors.New("must separate the tenants' lists with semicolons, " + sendersForm)
 		}
+
 		allowed := strings.Split(secrets.Clean(entries), ",")
 		allowed = slices.DeleteFunc(allowed, func(entry string) bool { return strings.TrimSpace(entry) == "" })
 		if _, err := message.NewSenders(map[string][]string{"": allowed}); err != nil {
 			return nil, fmt.Errorf("has an entry in list %d that is not an email address or a domain", i+1)
 		}
+
 		tenant = secrets.Clean(tenant)
 		if named || len(allowed) > 0 {
 			lists[tenant] = append(lists[tenant], allowed...)
 		}
 	}
+
 	return lists, nil
 }

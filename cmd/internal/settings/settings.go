@@ -170,10 +170,13 @@ const (
 // Options determines which settings are required.
 type Options struct {
 	Role Role
+
 	// Dev runs the whole system in one process with its own database, so DATABASE_URL is optional.
 	Dev bool
+
 	// Only, if set, restricts loading to one part of the settings.
 	Only Part
+
 	// Channel, if set, loads only what is needed to send on that channel without a database.
 	Channel notifyq.Channel
 }
@@ -211,10 +214,12 @@ func Load(environ []string, o Options) (Settings, error) {
 	c := &checker{s: s, o: o, given: given, broken: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
 	s.fillIn(given)
+
 	var lists []setting
 	if o.Only == "" {
 		lists = c.readAllowed(environ)
 	}
+
 	configured := s.Channels
 	if o.Channel != "" {
 		s.keepOnly(o.Channel)
@@ -223,10 +228,12 @@ func Load(environ []string, o Options) (Settings, error) {
 		rows = slices.Concat(rows, lists, c.readDelivery(rows))
 		s.more = append(s.more, shown(lists)...)
 	}
+
 	c.check()
 	if len(c.problems) > 0 {
 		return Settings{}, errors.Join(c.problems...)
 	}
+
 	s.Warnings = append(s.Warnings, unknownVariables(withoutChannels(given, configured, s.Channels), rows)...)
 	return *s, nil
 }
@@ -238,13 +245,16 @@ func (c *checker) read(rows []setting) {
 		if !c.o.reads(row.group) || (row.secret && !c.readFile(row.name)) {
 			continue
 		}
+
 		text, set := c.given[row.name]
 		if !set {
 			text = row.fallback
 		}
+
 		if text == "" {
 			continue
 		}
+
 		if err := row.parse(text); err != nil {
 			c.add(row.name, err.Error())
 			c.broken[row.name] = true
@@ -259,18 +269,22 @@ func (c *checker) readDelivery(table []setting) []setting {
 	rows, owns := channelRows(s, table)
 	c.read(rows)
 	s.keepOwn(owns, c.given["PROVIDER_TIMEOUT_MS"] != "")
+
 	if c.given["PROVIDER"] == "" && s.hasOwnProvider() && !c.o.Dev {
 		s.Provider = "" // unconfigured channels must not fall back to the mock
 	}
+
 	if c.o.delivers() {
 		set := vendors.Values{}
 		used := vendorRows(set, func(vendor string) bool { return c.namedBy(vendor) != "" })
 		c.read(used)
+
 		if len(set) > 0 {
 			s.Vendors = set
 		}
 		rows = append(rows, used...)
 	}
+
 	rows = append(rows, c.readRoutes()...)
 	s.more = shown(rows)
 	return append(rows, c.readAccounts()...)
@@ -294,6 +308,7 @@ func lookup(environ []string) map[string]string {
 			given[name] = value
 		}
 	}
+
 	for name, value := range given {
 		if value == "" || value == `""` || value == "''" {
 			delete(given, name)
@@ -318,6 +333,7 @@ func (s *Settings) fillIn(given map[string]string) {
 	if !set("PROVIDER_TIMEOUT_MS") {
 		s.ProviderTimeout = timeoutFor(s.Provider)
 	}
+
 	if !set("MAX_RETRY_DELAY_MS") {
 		s.MaxRetryDelay = max(s.MaxRetryDelay, s.BaseRetryDelay)
 	} else if !set("BASE_RETRY_DELAY_MS") {

@@ -168,11 +168,13 @@ func providerRows(s *Settings) []setting {
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
 	)
+
 	rows = append(rows, proxyRows(s)...)
 	rows = append(rows, group(
 		groupOf(ProviderMock),
 		row("MOCK_FAILURE_RATE", "0", fraction(&s.MockFailureRate, 1), "fraction of attempts that fail with a transient error"),
 	)...)
+
 	rows = append(rows, group(
 		groupOf(ProviderSMTP),
 		row("SMTP_URL", "", smtpURL(&s.SMTPURL), "SMTP server address and credentials").keptSecret(),
@@ -185,6 +187,7 @@ func providerRows(s *Settings) []setting {
 		row("SMTP_REFRESH_TOKEN", "", credential(&s.SMTPRefreshToken),
 			"OAuth 2 refresh token, required by Google; if unset, the client credentials grant is used").keptSecret(),
 	)...)
+
 	return append(rows, group(
 		groupOf(ProviderHTTP),
 		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").keptSecret(),
@@ -204,6 +207,7 @@ func everything() []setting {
 		at := slices.IndexFunc(rows, func(s setting) bool { return s.group == group })
 		rows = slices.Insert(rows, at, more...)
 	}
+
 	before(groupOf(ProviderMock), ownRows("PROVIDER_<CHANNEL>", &Own{}))
 	before(groupOf(ProviderMock), allowedRows(&Settings{}, "<CHANNEL>"))
 	before(groupOf(ProviderMock), limitRows("PROVIDER_<CHANNEL>_<NAME>", "provider", &Limits{}))

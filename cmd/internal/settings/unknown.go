@@ -66,6 +66,7 @@ var wrongNames = func() map[string]string {
 			names[name] = setting
 		}
 	}
+
 	return names
 }()
 
@@ -117,12 +118,14 @@ func misnamed(name string, rows []setting) string {
 	if setting := wrongNames[name]; setting != "" {
 		return setting
 	}
+
 	stem := unitSuffix.ReplaceAllString(strings.TrimPrefix(name, "NOTIFYQ_"), "")
 	for i := range rows {
 		if unitSuffix.ReplaceAllString(rows[i].name, "") == stem && rows[i].name != name {
 			return rows[i].name
 		}
 	}
+
 	if source := reportSecret.FindStringSubmatch(name); source != nil {
 		for i := range rows {
 			if strings.HasPrefix(rows[i].name, "REPORTS_"+source[1]+source[2]+"_") {
@@ -170,9 +173,11 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 	for i := range rows {
 		known[rows[i].name], known[rows[i].name+fileSuffix] = true, rows[i].secret
 	}
+
 	for _, row := range vendorRows(vendors.Values{}, everyVendor) {
 		known[row.name], known[row.name+fileSuffix] = true, row.secret
 	}
+
 	unserved := make(map[string]bool)
 	for _, channel := range builtIn { // another worker may serve it
 		name := channelSetting(channel)
@@ -181,20 +186,24 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 			known[row.name], known[row.name+fileSuffix] = true, row.secret
 		}
 	}
+
 	var found []string
 	for name := range given {
 		if known[name] || len(name) > maxNameBytes || isServiceLink(given[name]) || strings.HasPrefix(name, "AWS_") {
 			continue
 		}
+
 		base, isFile := strings.CutSuffix(name, fileSuffix)
 		meant := misnamed(base, rows)
 		if meant == "" && byKubernetes(name) {
 			continue
 		}
+
 		meant = cmp.Or(meant, nearest(base, rows))
 		if isFile && known[meant+fileSuffix] {
 			meant += fileSuffix
 		}
+
 		switch limit := providerLimit.FindStringSubmatch(name); {
 		case limit != nil && unserved[limit[1]]:
 		case meant != "":
@@ -209,6 +218,7 @@ func unknownVariables(given map[string]string, rows []setting) []string {
 			found = append(found, "unknown environment variable "+name+"; the command help settings lists them")
 		}
 	}
+
 	slices.Sort(found)
 	return found[:min(len(found), maxWarnings)]
 }
@@ -225,10 +235,12 @@ func nearest(name string, rows []setting) (found string) {
 		if min(len(name), len(known)) < minLength {
 			continue
 		}
+
 		if d := suggest.Distance(strings.ToUpper(name), known); d < least {
 			least = d
 			found = known
 		}
 	}
+
 	return found
 }

@@ -33,11 +33,13 @@ func origins(into *[]string) value {
 			if origin != "*" {
 				origin, err = baseurl.Parse(origin)
 			}
+
 			all = append(all, origin)
 			if err != nil || strings.Count(origin, "/") > 2 || len(all) > most {
 				return errors.New("must be * or up to 100 comma-separated origins without a path, such as https://app.example.com")
 			}
 		}
+
 		*into = all
 		return nil
 	}, func() string { return commas(*into) }}
@@ -55,6 +57,7 @@ func (c *checker) checkUsers() {
 			}
 		}
 	}
+
 	if s.Users && s.PublicURL == "" && !c.o.Dev {
 		s.Warnings = append(s.Warnings, "USERS is true but PUBLIC_URL is not set, so users get no links to unsubscribe or change their preferences")
 	}

@@ -43,10 +43,12 @@ func whole(into *int, least, most int64) value {
 		if !digits(text) || len(text) > maxDigits {
 			return errors.New(rule)
 		}
+
 		n, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || n < least || n > most {
 			return errors.New(rule)
 		}
+
 		*into = int(n)
 		return nil
 	}, func() string { return strconv.Itoa(*into) }}
@@ -139,6 +141,7 @@ func word[T ~string](into *T, words ...T) value {
 	for i, w := range words {
 		names[i] = string(w)
 	}
+
 	return value{oneOf(names), func(text string) error {
 		if !slices.Contains(names, text) {
 			return errors.New("must be " + oneOf(names))
@@ -160,6 +163,7 @@ func level(into *slog.Level) value {
 		"warn":  slog.LevelWarn,
 		"error": slog.LevelError,
 	}
+
 	const form = "debug, info, warn or error"
 	return value{form, func(text string) error {
 		found, ok := levels[strings.ToLower(text)]
@@ -226,6 +230,7 @@ func apiKeys(into *[]auth.Key) value {
 		if len(keys) == 0 {
 			return errors.New("must contain at least one key")
 		}
+
 		*into = keys
 		return nil
 	}, func() string { return count(len(*into)) }}
@@ -250,9 +255,11 @@ func channels(into *[]notifyq.Channel) value {
 			}
 			found = append(found, channel)
 		}
+
 		if len(found) > maxChannels {
 			return fmt.Errorf("must contain at most %d names", maxChannels)
 		}
+
 		*into = found
 		return nil
 	}, func() string { return commas(*into) }}
@@ -283,6 +290,7 @@ func smtpURL(into *string) value {
 		if err != nil {
 			return ruleOf(err)
 		}
+
 		*into = given
 		return nil
 	}, func() string { return *into }}
@@ -309,6 +317,7 @@ func tokenURL(into *string) value {
 		if u.Scheme != "https" && u.Hostname() != "localhost" && !net.ParseIP(u.Hostname()).IsLoopback() {
 			return errors.New("must begin with https:// because the client secret is sent to it")
 		}
+
 		*into = given
 		return nil
 	}, func() string { return *into }}
@@ -348,10 +357,12 @@ func directory(into *string) value {
 		if strings.Contains(given, "://") || given == "-" {
 			return errors.New("must be " + form)
 		}
+
 		// These indicate a list, a placeholder, a pipe or a pasting error.
 		if strings.ContainsAny(given, ",<>|") || strings.ContainsFunc(given, func(r rune) bool { return !strconv.IsPrint(r) }) {
 			return errors.New("must be one path without commas, angle brackets, pipes or invisible characters")
 		}
+
 		*into = given
 		return nil
 	}, func() string { return *into }}
@@ -383,6 +394,7 @@ func webhookURL(into *string) value {
 		if _, err := webhook.New(cfg); err != nil {
 			return ruleOf(err)
 		}
+
 		*into = given
 		return nil
 	}, func() string { return *into }}

@@ -20,16 +20,19 @@ func Hint(word string, known ...string) string {
 func FlagHint(flags *flag.FlagSet, args []string) string {
 	known := []string{"help"}
 	flags.VisitAll(func(f *flag.Flag) { known = append(known, f.Name) })
+
 	for i := 0; i < len(args) && strings.HasPrefix(args[i], "-"); i++ {
 		name, _, hasValue := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
 		f := flags.Lookup(name)
 		if f == nil {
 			return hint("-", name, known)
 		}
+
 		if !hasValue && !isBoolean(f) {
 			i++ // the value may start with a hyphen
 		}
 	}
+
 	return ""
 }
 

@@ -414,6 +414,7 @@ func pushes() []Vendor {
 				if err != nil {
 					return nil, err
 				}
+
 				return webpush.New(webpush.Config{
 					Key:        set["WEBPUSH_KEY"],
 					Subject:    set["WEBPUSH_SUBJECT"],
@@ -497,6 +498,7 @@ func (set Values) networks(name string) ([]netip.Prefix, error) {
 	if set[name] == "" {
 		return nil, nil
 	}
+
 	ranges, err := httpclient.ParseNetworks(set[name])
 	if err != nil {
 		return nil, &notifyq.InvalidError{Field: "AllowCIDRs", Rule: err.Error()}

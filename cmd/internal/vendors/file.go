@@ -46,5 +46,6 @@ func fixJSON(text string) string {
 			fixed.WriteByte(c)
 		}
 	}
+
 	return fixed.String()
 }

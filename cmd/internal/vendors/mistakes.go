@@ -16,6 +16,7 @@ import (
 type mistake struct {
 	setting string
 	form    lazyregexp.Regexp
+
 	// text continues a sentence whose subject is the setting.
 	text string
 }
@@ -57,6 +58,7 @@ func (s Setting) mistake(value string) string {
 			return m.text
 		}
 	}
+
 	switch {
 	case value == "":
 	case value == testValues[s.Name]:
@@ -86,7 +88,9 @@ func (v *Vendor) Warnings(provider string, set Values) (found []string) {
 type remedy struct {
 	// codes lists error codes, separated by spaces. Empty matches every error of the class.
 	codes string
-	text  string
+
+	text string
+
 	// permanent selects permanent errors instead of misconfigured ones.
 	permanent bool
 }
@@ -234,12 +238,15 @@ func Remedy(provider string, err error) string {
 		if code != "" {
 			return labelled(provider, checkURL(kind))
 		}
+
 		names := urlSetting(kind)
 		if region := inURL[kind]; strings.HasSuffix(region, "_REGION") {
 			names = region + ", " + names
 		}
+
 		return labelled(provider, "check "+names+" and the network; a proxy needs PROVIDER_PROXY_URL, and a private CA needs SSL_CERT_FILE")
 	}
+
 	for _, r := range remedies[kind] {
 		if r.fits(err) && (endpoint == nil || r.permanent) {
 			return labelled(provider, r.text)
@@ -260,6 +267,7 @@ func Unconfirmed(provider string, receipt notifyq.Receipt) string {
 	case receipt.ProviderID == "":
 		return labelled(provider, "the response has no message ID; "+checkURL(kind))
 	}
+
 	return ""
 }
 
@@ -277,6 +285,7 @@ func checkURL(kind string) string {
 	if v == nil {
 		return name + " must be the gateway's endpoint, with its scheme and its whole path"
 	}
+
 	i := slices.IndexFunc(v.Settings, func(s Setting) bool { return s.Name == name })
 	text := name + " must be unset, or a base URL such as " + v.Settings[i].Example
 	if other := inURL[kind]; other != "" {

@@ -20,15 +20,21 @@ import (
 type Vendor struct {
 	// Name is the value for PROVIDER, in lower-case letters.
 	Name string
+
 	// Channel is the channel that PROVIDER=name serves. Custom channels can select the vendor individually.
-	Channel  notifyq.Channel
+	Channel notifyq.Channel
+
 	Settings []Setting
+
 	// Payload validates a payload for the provider. It needs no settings.
 	Payload func(payload json.RawMessage) error
+
 	// Recipient optionally converts a recipient. Email addresses and phone numbers have shared conversions instead.
 	Recipient func(recipient string) (string, error)
+
 	// Notification optionally applies the provider's remaining rules.
 	Notification func(n notifyq.Notification) error
+
 	// New builds the provider from its settings. Errors must omit values, because an InvalidError's rule is printed.
 	New func(set Values, env Env) (notifyq.Provider, error)
 }
@@ -36,8 +42,10 @@ type Vendor struct {
 // Env holds the configuration that vendors share. The zero value selects the defaults.
 type Env struct {
 	Transport http.RoundTripper
+
 	// Senders holds the allow-lists of the email vendors.
 	Senders *message.Senders
+
 	// TwilioStatusURL is the default for TWILIO_STATUS_URL.
 	TwilioStatusURL string
 }
@@ -46,17 +54,23 @@ type Env struct {
 type Setting struct {
 	Name    string
 	Meaning string
+
 	// Example is shown in the help. Unless Sample is set, it must be valid, because it is used to validate the other
 	// settings.
 	Example string
+
 	// Sample generates a valid value that cannot be shown, such as a private key. It should cache its result.
-	Sample   func() string
+	Sample func() string
+
 	Optional bool
 	Secret   bool
+
 	// Requires names an optional setting that must be set if this one is.
 	Requires string
+
 	// Open optionally converts the raw value for New, for example by reading a file.
 	Open func(given string) (string, error)
+
 	// Check adds validation that New does not perform. Its error must omit the value.
 	Check func(value string) error
 }
@@ -88,6 +102,7 @@ func (v *Vendor) Read(s Setting, given string) (string, error) {
 	if err == nil {
 		return value, nil
 	}
+
 	if mistake := cmp.Or(s.mistake(given), s.mistake(value)); mistake != "" {
 		err = fmt.Errorf("%w; it %s", err, mistake)
 	}
@@ -99,6 +114,7 @@ func (v *Vendor) read(s Setting, given string) (value string, err error) {
 	if !s.Secret && strings.ContainsFunc(given, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "", errors.New("must be printable and on one line")
 	}
+
 	value = given
 	if s.Open != nil {
 		value, err = s.Open(given)
@@ -106,17 +122,20 @@ func (v *Vendor) read(s Setting, given string) (value string, err error) {
 			return "", err
 		}
 	}
+
 	if s.Check != nil {
 		if err := s.Check(value); err != nil {
 			return "", err
 		}
 	}
+
 	with := Values{s.Name: value}
 	for _, other := range v.Settings {
 		if !other.Optional && other.Name != s.Name {
 			with[other.Name] = other.Valid()
 		}
 	}
+
 	_, err = v.New(with, Env{})
 	return value, Rule(err)
 }

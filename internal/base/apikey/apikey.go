@@ -41,6 +41,7 @@ func CheckName(name string) error {
 	case name == Anonymous:
 		return errors.New("must not be " + Anonymous + ", which is reserved for callers without a key")
 	}
+
 	return nil
 }
 

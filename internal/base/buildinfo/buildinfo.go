@@ -16,10 +16,12 @@ var Version = sync.OnceValue(func() string {
 	if version != "" {
 		return version
 	}
+
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"
 	}
+
 	return of(info)
 })
 
@@ -31,9 +33,11 @@ func of(info *debug.BuildInfo) string {
 			}
 		}
 	}
+
 	if v := named(info.Main.Version); v != "devel" {
 		return v
 	}
+
 	revision := ""
 	modified := ""
 	for _, s := range info.Settings {
@@ -44,6 +48,7 @@ func of(info *debug.BuildInfo) string {
 			modified = "+changes"
 		}
 	}
+
 	if revision == "" {
 		return "devel"
 	}

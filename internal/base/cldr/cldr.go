@@ -26,26 +26,34 @@ type Locale struct {
 
 	Digits string `json:"digits"` // 0 to 9
 	Minus  string `json:"minus"`
+
 	// MinGrouping is how many digits the first group needs. With 2, 1234 has no separator.
-	MinGrouping int          `json:"minGrouping"`
-	Numbers     NumberFormat `json:"numbers"`
-	Amounts     NumberFormat `json:"amounts"`
+	MinGrouping int `json:"minGrouping"`
+
+	Numbers NumberFormat `json:"numbers"`
+	Amounts NumberFormat `json:"amounts"`
+
 	// Symbols and AmountsIn are by currency. They have only what differs from its code and from Amounts.
 	Symbols   map[string]string       `json:"symbols"`
 	AmountsIn map[string]NumberFormat `json:"amountsIn"`
 
 	Months   Names `json:"months"`
 	Weekdays Names `json:"weekdays"`
+
 	// These are empty unless the language inflects the names in a date.
 	MonthsAlone   Names `json:"monthsAlone"`
 	WeekdaysAlone Names `json:"weekdaysAlone"`
+
 	// DayPeriods has the words for AM and PM.
 	DayPeriods [2]string `json:"dayPeriods"`
-	Era        string    `json:"era"`
+
+	Era string `json:"era"`
+
 	// Dates and DateTimes are patterns by [Width]. DateTimes has {1} for the date and {0} for the time.
 	Dates     [4]string `json:"dates"`
 	DateTimes [4]string `json:"dateTimes"`
 	Time      string    `json:"time"`
+
 	// Clocks has the 12-hour patterns for an hour, for minutes and for seconds.
 	Clocks [3]string `json:"clocks"`
 }
@@ -82,11 +90,13 @@ func For(t language.Tag) *Locale {
 	script, _ := t.Script()
 	spoken := base.String()
 	written := spoken + "-" + script.String()
+
 	for _, name := range []string{written + "-" + region.String(), written, spoken + "-" + region.String(), spoken} {
 		if lines()[name] != "" && name != root {
 			return named(name)
 		}
 	}
+
 	return named("en")
 }
 
@@ -106,12 +116,15 @@ func named(name string) *Locale {
 	if l, ok := decoded.Load(name); ok {
 		return l.(*Locale)
 	}
+
 	data := []byte(lines()[name])
 	var own, l Locale
 	_ = json.Unmarshal(data, &own) // a test decodes every line
+
 	if own.Parent != "" {
 		l = named(own.Parent).clone()
 	}
+
 	_ = json.Unmarshal(data, &l)
 	first, _ := decoded.LoadOrStore(name, &l)
 	return first.(*Locale)
@@ -137,6 +150,7 @@ func (l *Locale) localDigits(s string) string {
 	if l.Digits[0] == '0' {
 		return s
 	}
+
 	digits := []rune(l.Digits)
 	return strings.Map(func(r rune) rune {
 		if r >= '0' && r <= '9' {

@@ -12,8 +12,10 @@ import (
 // Currencies is the table's line "currencies".
 type Currencies struct {
 	Codes []string `json:"codes"` // sorted
+
 	// ByRegion lists the currencies in use.
 	ByRegion map[string][]string `json:"byRegion"`
+
 	// Narrow has the symbols that people use at home, such as $ for the Mexican peso.
 	Narrow map[string]string `json:"narrow"`
 }
@@ -36,6 +38,7 @@ func MinorDigits(code string) (digits int, ok bool) {
 	if _, ok := slices.BinarySearch(currencies().Codes, code); !ok {
 		return 0, false
 	}
+
 	for digits, codes := range minorDigits {
 		if strings.Contains(codes, code) {
 			return digits, true
@@ -58,6 +61,7 @@ func Clarify(text, reader language.Tag) Clarification {
 		if !looksLocal || slices.Contains(own, code) || (found.Code != "" && found.Code < code) {
 			continue
 		}
+
 		clearer := named(root).Symbol(code)
 		if SameLanguage(text, reader) && !looksAlike(For(reader).Symbol(code), symbol) {
 			clearer = For(reader).Symbol(code)
@@ -65,8 +69,10 @@ func Clarify(text, reader language.Tag) Clarification {
 		if looksAlike(clearer, symbol) {
 			clearer = code
 		}
+
 		found = Clarification{code, clearer}
 	}
+
 	return found
 }
 

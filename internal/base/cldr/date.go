@@ -41,8 +41,10 @@ func (l *Locale) Format(t time.Time, pattern string) string {
 			n = len(pattern) - len(strings.TrimLeft(pattern, string(c)))
 			b.WriteString(l.field(t, c, n))
 		}
+
 		pattern = pattern[n:]
 	}
+
 	return b.String()
 }
 
@@ -82,6 +84,7 @@ func (l *Locale) field(t time.Time, letter byte, n int) string {
 	case 's':
 		return number(t.Second())
 	}
+
 	return ""
 }
 

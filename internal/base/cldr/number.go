@@ -65,11 +65,13 @@ func (l *Locale) groups(digits, pattern string) []string {
 	if len(sizes) == 0 || len(digits) < len(sizes[len(sizes)-1])+l.MinGrouping {
 		return []string{digits}
 	}
+
 	var groups []string
 	for size := len(sizes[len(sizes)-1]); len(digits) > size; size = len(sizes[0]) {
 		groups = append(groups, digits[len(digits)-size:])
 		digits = digits[:len(digits)-size]
 	}
+
 	groups = append(groups, digits)
 	slices.Reverse(groups)
 	return groups

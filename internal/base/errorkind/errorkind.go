@@ -27,22 +27,27 @@ func Of(text string) string {
 				rest = rest[size:]
 				code = code && r == '='
 			}
+
 			b.WriteRune(r)
 			continue
 		}
+
 		if end < 0 {
 			end = len(rest)
 		}
+
 		word := strings.TrimRight(rest[:end], ".:!?")
 		if isVariable(word, code) {
 			b.WriteByte('*')
 		} else {
 			b.WriteString(word)
 		}
+
 		b.WriteString(rest[len(word):end])
 		code = strings.HasSuffix(rest[:end], ":") || precedesCode(word)
 		rest = rest[end:]
 	}
+
 	return strings.TrimRight(b.String(), " ")
 }
 

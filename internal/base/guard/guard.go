@@ -24,6 +24,7 @@ func Call(log *slog.Logger, in string, do func() error) (err error) {
 			err = &PanicError{in, valueType}
 		}
 	}()
+
 	return do()
 }
 

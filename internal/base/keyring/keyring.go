@@ -53,6 +53,7 @@ func Parse(keys []string) (*Ring, error) {
 	if len(keys) > maxKeys {
 		return nil, fmt.Errorf("must contain at most %d keys", maxKeys)
 	}
+
 	r := &Ring{keys: make([]cipher.AEAD, len(keys))}
 	decoded := make([]string, len(keys))
 	for i, text := range keys {
@@ -61,16 +62,19 @@ func Parse(keys []string) (*Ring, error) {
 		if err != nil || len(key) != keyBytes {
 			return nil, fmt.Errorf("key %d must be %d bytes in base64; generate one with: openssl rand -base64 %[2]d", i+1, keyBytes)
 		}
+
 		decoded[i] = string(key)
 		block, err := aes.NewCipher(key)
 		if err != nil {
 			return nil, err
 		}
+
 		r.keys[i], err = cipher.NewGCMWithRandomNonce(block)
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	r.raw, r.setting = decoded, registration.Secret(settingKey, decoded...)
 	return r, nil
 }
@@ -98,6 +102,7 @@ func (r *Ring) Derive(stored []byte) (derived [][]byte) {
 	if r == nil {
 		return [][]byte{stored}
 	}
+
 	for _, key := range r.raw {
 		mac := hmac.New(sha256.New, []byte(key))
 		mac.Write(stored)

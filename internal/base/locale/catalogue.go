@@ -71,25 +71,31 @@ func Load(files map[string]string) (c *Catalogue, problems []string) {
 			problems = append(problems, err.Error())
 			continue
 		}
+
 		f := readFile(t, object)
 		merged := map[string]entry{}
 		maps.Copy(merged, c.languages[tag])
+
 		for _, key := range slices.Sorted(maps.Keys(f.entries)) {
 			e := f.finish(key)
 			if e == nil {
 				continue
 			}
+
 			if e["other"] == "" { // the built-in forms fill its gaps
 				for form, text := range merged[key] {
 					e[form] = cmp.Or(e[form], text)
 				}
 			}
+
 			merged[key], c.languages[tag] = e, merged
 		}
+
 		for _, problem := range f.problems {
 			problems = append(problems, path+": "+problem)
 		}
 	}
+
 	return c, problems
 }
 
@@ -104,6 +110,7 @@ func (e entry) check(key string) string {
 	if english == nil && !isOwnName(key) {
 		return "is not a key of the catalogue"
 	}
+
 	for _, form := range slices.Sorted(maps.Keys(e)) {
 		text := e[form]
 		switch {
@@ -116,12 +123,14 @@ func (e entry) check(key string) string {
 		case strings.Contains(english["other"], "{link}") && !strings.Contains(text, "{link}"):
 			return "must contain {link}"
 		}
+
 		for _, name := range placeholder.FindAllString(text, -1) {
 			if !strings.Contains(english["other"], name) {
 				return "has no placeholder " + name
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -148,10 +157,12 @@ func (c *Catalogue) In(wanted ...string) Words {
 			}
 			rest[i] = ""
 		}
+
 		if w.tags != nil {
 			break
 		}
 	}
+
 	return w
 }
 
@@ -164,10 +175,12 @@ func (w Words) find(key string, n *big.Rat) (text string) {
 			t, _ := Parse(tag)
 			text = cmp.Or(e[Form(t, n)], text)
 		}
+
 		if text != "" {
 			break
 		}
 	}
+
 	return text
 }
 

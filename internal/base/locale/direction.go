@@ -47,11 +47,13 @@ func Guess(text, likely string) (dir, tag string) {
 		if i < 0 || strings.ContainsAny(word, "/@") { // links and addresses are Latin in every language
 			continue
 		}
+
 		lead--
 		for code, letters := range rightToLeft {
 			if strings.IndexFunc(word, func(r rune) bool { return unicode.Is(letters, r) }) < 0 {
 				continue
 			}
+
 			lead += 2
 			if code == own {
 				tag = likely
@@ -59,12 +61,14 @@ func Guess(text, likely string) (dir, tag string) {
 			break
 		}
 	}
+
 	switch {
 	case lead > 0:
 		return RightToLeft, tag
 	case lead < 0:
 		return LeftToRight, ""
 	}
+
 	return Direction(likely), tag
 }
 

@@ -60,10 +60,12 @@ func (f *file) read(key string, value []byte) {
 		f.add(key, form, value)
 		return
 	}
+
 	if len(key) > maxTextBytes { // it also limits the depth
 		f.report(key, "is not a key of the catalogue")
 		return
 	}
+
 	for name, inner := range textfile.Members(value) {
 		f.read(key+"."+strings.ToLower(name), inner)
 	}
@@ -84,6 +86,7 @@ func (f *file) splitForm(key string) (base, form string) {
 	if i < 0 || len(builtIn().languages["en"][key[:i]]) < 2 {
 		return key, anyCount
 	}
+
 	base = key[:i]
 	form = key[i+1:]
 	forms := Forms(f.language)
@@ -122,6 +125,7 @@ func (f *file) addText(key, form, text string) {
 		}
 		return
 	}
+
 	e, seen := f.entries[key]
 	switch {
 	case text == "", seen && e == nil: // an empty text is not translated yet
@@ -129,12 +133,15 @@ func (f *file) addText(key, form, text string) {
 	case !seen:
 		e = entry{}
 	}
+
 	text = toolPlaceholder.ReplaceAllStringFunc(text, func(s string) string {
 		return strings.ToLower(toolPlaceholder.ReplaceAllString(s, "{$1$2}"))
 	})
+
 	if e[form] != "" && e[form] != text {
 		f.report(key, "is given twice, and the last is used")
 	}
+
 	e[form], f.entries[key] = text, e
 }
 
@@ -144,6 +151,7 @@ func (f *file) finish(key string) entry {
 	text := e[anyCount]
 	plain := len(e) == 1 && e[anyCount] != ""
 	delete(e, anyCount)
+
 	switch {
 	case e == nil:
 		return nil
@@ -152,10 +160,12 @@ func (f *file) finish(key string) entry {
 	case text != "" && e["one"] == "": // beside key_plural or key_other
 		e["one"] = text
 	}
+
 	if rule := e.check(key); rule != "" {
 		f.report(key, rule)
 		return nil
 	}
+
 	if missing := f.missingForms(e); !plain && len(builtIn().languages["en"][key]) > 1 && missing != nil {
 		f.report(key, "lacks plural forms of its language: "+strings.Join(missing, ", "))
 	}

@@ -27,9 +27,11 @@ func Parse(tag string) (t language.Tag, complete bool) {
 	if m == nil {
 		return language.Und, false
 	}
+
 	if t, err := language.Parse(m[1] + m[2] + m[3]); err == nil {
 		return t, m[4] == ""
 	}
+
 	return language.Make(m[1]), false
 }
 
@@ -50,6 +52,7 @@ func Nearest(wanted string, available []string) int {
 	best := -1
 	bestScore := 0
 	spoken := spokenAs(wanted)
+
 	for i, tag := range available {
 		score := 0
 		tag = normalize(tag)
@@ -60,6 +63,7 @@ func Nearest(wanted string, available []string) int {
 		} else if strings.HasPrefix(wanted, tag+"-") {
 			score = len(tag) // decides between equals, and makes zh the last resort for zh-TW
 		}
+
 		if spokenAs(tag) == spoken {
 			score += closeness(wanted, tag, score > 0) << 16
 		}
@@ -68,6 +72,7 @@ func Nearest(wanted string, available []string) int {
 			bestScore = score
 		}
 	}
+
 	return best
 }
 
@@ -101,6 +106,7 @@ func closeness(wanted, offered string, prefix bool) int {
 	offeredScript, _ := o.Script()
 	base, _, region := w.Raw()
 	offeredBase, _, offeredRegion := o.Raw()
+
 	switch {
 	case script != offeredScript, !complete && !prefix: // en-acme is only for those who ask for it
 		return 0
@@ -111,6 +117,7 @@ func closeness(wanted, offered string, prefix bool) int {
 	case offeredRegion == language.Region{}:
 		return 5
 	}
+
 	bare, _ := language.Compose(base, script)
 	usual, _ := bare.Region()
 	switch family := regions(w); {
@@ -121,6 +128,7 @@ func closeness(wanted, offered string, prefix bool) int {
 	case offeredRegion == usual:
 		return 3
 	}
+
 	return 2
 }
 

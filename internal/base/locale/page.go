@@ -45,6 +45,7 @@ func (c *Catalogue) page(prefix string, wanted []string) Page {
 			}
 		}
 	}
+
 	p.Lang = t.String()
 	p.Dir = Direction(t.String())
 	return p
@@ -56,10 +57,12 @@ func accepted(header string) (wanted []string) {
 	if len(header) > maxBytes {
 		header = header[:max(strings.LastIndexByte(header[:maxBytes], ','), 0)]
 	}
+
 	valid := slices.DeleteFunc(strings.Split(header, ","), func(entry string) bool {
 		_, _, err := language.ParseAcceptLanguage(entry) // one unknown tag would fail the whole header
 		return err != nil
 	})
+
 	tags, _, _ := language.ParseAcceptLanguage(strings.Join(valid, ","))
 	for _, t := range tags {
 		wanted = append(wanted, t.String())

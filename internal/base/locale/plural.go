@@ -45,6 +45,7 @@ func form(t language.Tag, whole, places, fraction int) string {
 		code == "mk" && integer && whole%100 == 11, code == "mt" && whole%100 == 2:
 		return "other"
 	}
+
 	return name
 }
 

@@ -28,6 +28,7 @@ func Keys(recipient string) func(key string) string {
 			parts = append(parts, strings.Join(pieces, `[[:^alnum:]]{0,3}`))
 		}
 	}
+
 	if phone.MatchString(recipient) {
 		digits := digit.FindAllString(recipient, -1)
 		add(digits)
@@ -37,13 +38,16 @@ func Keys(recipient string) func(key string) string {
 		name := recipient[:open]
 		addr := recipient[open:]
 		local, _, _ := strings.Cut(addr, "@")
+
 		for _, text := range append([]string{addr, url.QueryEscape(addr), local}, strings.Fields(name)...) {
 			add(word.FindAllString(text, -1))
 		}
 	}
+
 	if len(parts) == 0 {
 		return func(key string) string { return addresses.ReplaceAllLiteralString(key, Dots) }
 	}
+
 	own := regexp.MustCompile(`(?i)\+?(` + strings.Join(parts, "|") + `)`)
 	return func(key string) string {
 		return addresses.ReplaceAllLiteralString(own.ReplaceAllLiteralString(key, Dots), Dots)

@@ -18,6 +18,7 @@ func PEMKey(text string) []byte {
 	if match == nil {
 		return nil
 	}
+
 	der, err := base64.StdEncoding.DecodeString(pemBreak.ReplaceAllString(match[1], ""))
 	if err != nil || len(der) == 0 {
 		return nil

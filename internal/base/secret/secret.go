@@ -43,13 +43,16 @@ func decode(text string) string {
 	case strings.HasPrefix(text, "\xfe\xff"):
 		order = binary.BigEndian
 	}
+
 	if order == nil || len(text)%2 != 0 {
 		return text
 	}
+
 	units := make([]uint16, len(text)/2)
 	for i := range units {
 		units[i] = order.Uint16([]byte(text[2*i : 2*i+2]))
 	}
+
 	return string(utf16.Decode(units))
 }
 
@@ -61,6 +64,7 @@ func ReadFile(path string) (string, error) {
 		defer func() { _ = file.Close() }()
 		contents, err = io.ReadAll(io.LimitReader(file, maxFileBytes+1))
 	}
+
 	text := Clean(string(contents))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -74,5 +78,6 @@ func ReadFile(path string) (string, error) {
 	case text == "":
 		return "", errors.New("the file is empty")
 	}
+
 	return text, nil
 }

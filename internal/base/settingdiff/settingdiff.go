@@ -67,6 +67,7 @@ func Mixes[T any](a, b T) iter.Seq[T] {
 					reflect.ValueOf(&mix).Elem().Field(i).Set(reflect.ValueOf(b).Field(i))
 				}
 			}
+
 			if !yield(mix) {
 				return
 			}
@@ -91,6 +92,7 @@ func (k Kind) compare(path string, old, next reflect.Value) (lost []string) {
 	case k == Changed || (!old.IsZero() && (k == Replaced || next.IsZero())):
 		return []string{path + ": " + format(old)}
 	}
+
 	return lost
 }
 
@@ -100,6 +102,7 @@ func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string)
 	for _, v := range next.Seq2() {
 		added = append(added, v)
 	}
+
 	for _, v := range old.Seq2() {
 		if i := slices.IndexFunc(added, func(a reflect.Value) bool { return format(a) == format(v) }); i >= 0 {
 			added = slices.Delete(added, i, i+1)
@@ -107,19 +110,23 @@ func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string)
 			gone = append(gone, v)
 		}
 	}
+
 	for _, v := range gone {
 		channel, ok := channelOf(v)
 		i := slices.IndexFunc(added, func(a reflect.Value) bool {
 			other, _ := channelOf(a)
 			return ok && other == channel
 		})
+
 		if i < 0 {
 			lost = append(lost, path+": "+format(v))
 			continue
 		}
+
 		lost = append(lost, k.compare(strings.TrimSuffix(path+"."+channel, "."), v, added[i])...)
 		added = slices.Delete(added, i, i+1)
 	}
+
 	if k == Changed {
 		for _, v := range added {
 			lost = append(lost, path+": without "+format(v))
@@ -158,11 +165,13 @@ func format(v reflect.Value) string {
 	if _, whole := reflect.TypeAssert[fmt.Stringer](v); whole || v.Kind() != reflect.Struct {
 		return cmp.Or(fmt.Sprint(v), `""`)
 	}
+
 	var fields []string
 	for i := range v.NumField() {
 		if !v.Field(i).IsZero() {
 			fields = append(fields, nameOf(v, i)+": "+format(v.Field(i)))
 		}
 	}
+
 	return "{" + strings.Join(fields, ", ") + "}"
 }

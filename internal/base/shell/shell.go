@@ -16,10 +16,12 @@ func Join(words ...string) string {
 		if word == "" || strings.ContainsFunc(word, func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }) {
 			return ""
 		}
+
 		if strings.Trim(word, unquoted) != "" {
 			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 		}
 		quoted[i] = word
 	}
+
 	return strings.Join(quoted, " ")
 }

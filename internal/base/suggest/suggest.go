@@ -16,6 +16,7 @@ func Closest(name string, known []string) (closest string) {
 		if max(len(name)-len(lower), len(lower)-len(name)) >= least {
 			continue
 		}
+
 		d := Distance(name, lower)
 		if d == 2 && slices.Equal(sorted(name), sorted(lower)) { // swapped letters are one mistake
 			d = 1
@@ -25,6 +26,7 @@ func Closest(name string, known []string) (closest string) {
 			least = d
 		}
 	}
+
 	return closest
 }
 
@@ -36,6 +38,7 @@ func Distance(a, b string) int {
 	for j := range row {
 		row[j] = j
 	}
+
 	for i := range len(a) {
 		diagonal := row[0]
 		row[0] = i + 1
@@ -48,5 +51,6 @@ func Distance(a, b string) int {
 			row[j+1] = min(change, row[j]+1, row[j+1]+1)
 		}
 	}
+
 	return row[len(b)]
 }

@@ -37,6 +37,7 @@ func Object(name string, file []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+
 	text = bytes.TrimLeft(text, "\uFEFF")
 	fail := func(offset int, rule string) ([]byte, error) { return nil, At(name, text, offset, rule) }
 	if !utf8.Valid(text) { // the bytes do not tell Windows-1252 from the code pages of other languages
@@ -46,6 +47,7 @@ func Object(name string, file []byte) ([]byte, error) {
 		return fail(bytes.IndexFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }),
 			"has garbled text, such as Ã¤ for ä, because its UTF-8 was once read as Windows-1252")
 	}
+
 	if broken, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
 		return fail(max(int(broken.Offset)-1, 0), "must be valid JSON: "+broken.Error())
 	}
@@ -84,11 +86,13 @@ func isGarbled(text []byte) bool {
 			b = byte(r)
 			ok = true
 		}
+
 		if !ok {
 			return false
 		}
 		original = append(original, b)
 	}
+
 	// Real text can give a rare character by chance, as "ß…" does, but neither several nor a Latin letter or a quote.
 	common := 0
 	rare := map[rune]bool{}
@@ -101,5 +105,6 @@ func isGarbled(text []byte) bool {
 			rare[r] = true
 		}
 	}
+
 	return utf8.Valid(original) && (common > 0 || len(rare) > 1)
 }

@@ -22,6 +22,7 @@ func Text(value string, maxBytes int) string {
 	case !utf8.ValidString(value):
 		return "must be valid UTF-8"
 	}
+
 	for _, r := range value {
 		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || unicode.Is(unicode.Bidi_Control, r) {
 			return "must not contain control characters"
@@ -45,6 +46,7 @@ func Name(value string, maxBytes int) string {
 	if rule := Text(value, maxBytes); rule != "" {
 		return rule
 	}
+
 	visible := func(r rune) bool { return !unicode.IsSpace(r) && !unicode.Is(unicode.Cf, r) }
 	if !strings.ContainsFunc(value, visible) {
 		return "must not be empty or blank"
@@ -59,6 +61,7 @@ func Channel(name string) string {
 	if len(name) == 0 || len(name) > maxChannelBytes || !letter(name[0]) {
 		return rule
 	}
+
 	for i := range len(name) {
 		b := name[i]
 		if !letter(b) && (b < '0' || b > '9') && b != '_' && b != '.' && b != '-' {

@@ -23,10 +23,12 @@ func (a *Alarm) Set(t time.Time) {
 	if t.IsZero() || time.Until(t) > alarmHorizon {
 		return
 	}
+
 	i, found := slices.BinarySearchFunc(a.times, t, time.Time.Compare)
 	if found || (i > 0 && t.Sub(a.times[i-1]) < alarmGrain) || (i < len(a.times) && a.times[i].Sub(t) < alarmGrain) {
 		return
 	}
+
 	a.times = slices.Insert(a.times, i, t)
 	a.times = a.times[:min(len(a.times), alarmsKept)]
 }
@@ -36,6 +38,7 @@ func (a *Alarm) Ring() <-chan time.Time {
 	if len(a.times) == 0 {
 		return nil
 	}
+
 	if a.timer == nil {
 		a.timer = time.NewTimer(time.Until(a.times[0]))
 	} else {

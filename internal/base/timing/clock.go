@@ -36,8 +36,10 @@ func (c *Clock) stepped(from, to time.Time) (by time.Duration) {
 	if c == nil {
 		return 0
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, s := range c.steps {
 		if s.at.After(from) && !s.at.After(to) {
 			by += s.by

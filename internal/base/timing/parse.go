@@ -50,23 +50,27 @@ func ParseDateOrTime(text string) (t time.Time, hasClock, ok bool) {
 	if len(text) > maxTextBytes {
 		return time.Time{}, false, false
 	}
+
 	text = strings.Join(strings.Fields(strings.ToUpper(text)), " ")
 	for _, form := range forms {
 		found := form().FindStringSubmatch(text)
 		if found == nil {
 			continue
 		}
+
 		parts := make(timeParts, 16)
 		for i, name := range form().SubexpNames() {
 			if found[i] != "" {
 				parts[name] = found[i]
 			}
 		}
+
 		t, ok = parts.time()
 		if ok {
 			return t, parts["hour"] != "", true
 		}
 	}
+
 	return time.Time{}, false, false
 }
 
@@ -76,25 +80,30 @@ type timeParts map[string]string
 func (p timeParts) time() (time.Time, bool) {
 	month := time.Month(number(p["month"]))
 	hour := number(p["hour"])
+
 	for m := time.January; month == 0 && m <= time.December; m++ {
 		if abbreviates(p["month"], m.String()) {
 			month = m
 		}
 	}
+
 	if half := p["half"]; half != "" {
 		if hour < 1 || hour > 12 {
 			return time.Time{}, false
 		}
+
 		hour %= 12
 		if half == "PM" {
 			hour += 12
 		}
 	}
+
 	zone, ok := fixedZone(p["offset"])
 	day := number(p["day"])
 	minute := number(p["minute"])
 	second := number(p["second"])
 	t := time.Date(number(p["year"]), month, day, hour, minute, second, number((p["fraction"] + "000000000")[:9]), zone)
+
 	// time.Date turns 30 February into a day in March.
 	exists := slices.Equal([]int{int(t.Month()), t.Day(), t.Hour(), t.Minute(), t.Second()}, []int{int(month), day, hour, minute, second})
 	return t, ok && exists && (p["weekday"] == "" || abbreviates(p["weekday"], t.Weekday().String()))
@@ -110,13 +119,16 @@ func fixedZone(offset string) (*time.Location, bool) {
 	hours := number(digits[:2])
 	minutes := number(digits[2:4])
 	seconds := number(digits[4:6])
+
 	total := hours*3600 + minutes*60 + seconds
 	if total == 0 {
 		return time.UTC, true
 	}
+
 	if offset[0] == '-' {
 		total = -total
 	}
+
 	return time.FixedZone("", total), hours <= 24 && minutes <= 60 && seconds < 60
 }
 

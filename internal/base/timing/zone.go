@@ -18,16 +18,20 @@ var zones struct {
 func Zone(name string) *time.Location {
 	zones.Lock()
 	defer zones.Unlock()
+
 	if zone := zones.byName[name]; zone != nil || name == "Local" || !zoneName.MatchString(name) {
 		return zone
 	}
+
 	zone, err := time.LoadLocation(name)
 	if err != nil {
 		return nil
 	}
+
 	if zones.byName == nil {
 		zones.byName = make(map[string]*time.Location)
 	}
+
 	zones.byName[name] = zone
 	return zone
 }

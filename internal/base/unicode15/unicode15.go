@@ -49,6 +49,7 @@ func NFC(text string) string {
 		if i < 0 {
 			return string(done) + norm.NFC.String(text)
 		}
+
 		_, size := utf8.DecodeRuneInString(text[i:])
 		done = append(append(done, norm.NFC.String(text[:i])...), text[i:i+size]...)
 		text = text[i+size:]
@@ -61,6 +62,7 @@ func Appendf(b []byte, format string, args ...any) []byte {
 	if !bytes.ContainsFunc(printed[len(b):], Lacks) {
 		return printed
 	}
+
 	text := string(printed[len(b):]) // a copy, because the loop overwrites printed
 	for _, r := range text {
 		if Lacks(r) {

@@ -16,10 +16,12 @@ func Foreign(ctx context.Context, pool *pgxpool.Pool, name string) (bool, error)
 	if !schema.ValidName(name) {
 		return false, &schema.Error{Problem: schema.NameInvalid, Schema: name}
 	}
+
 	quoted := schema.Quote(name)
 	if known, err := exists(ctx, pool, "select to_regclass('"+quoted+".demo_webhook_events') is not null"); err != nil || known {
 		return false, err
 	}
+
 	for _, table := range []string{"notification_queue", "outbox_events where published_at is null"} {
 		if found, err := exists(ctx, pool, "select exists (select from "+quoted+"."+table+")"); err != nil || found {
 			return found, err

@@ -49,9 +49,11 @@ type Provider struct {
 // ProviderConfig configures NewProvider.
 type ProviderConfig struct {
 	Schema string // schema of the provider's table
+
 	// FailureRate is the fraction of attempts, 0 to 1, that fail transiently before anything is accepted.
 	FailureRate float64
-	Logger      *slog.Logger // nil disables logging
+
+	Logger *slog.Logger // nil disables logging
 }
 
 // ProviderStats holds totals since the table was created.
@@ -68,6 +70,7 @@ func NewProvider(pool *pgxpool.Pool, cfg ProviderConfig) (*Provider, error) {
 	if !(cfg.FailureRate >= 0 && cfg.FailureRate <= 1) {
 		return nil, errors.New("the failure rate must be between 0 and 1")
 	}
+
 	p := &Provider{
 		pool:        pool,
 		failureRate: cfg.FailureRate,
@@ -75,6 +78,7 @@ func NewProvider(pool *pgxpool.Pool, cfg ProviderConfig) (*Provider, error) {
 		random:      rand.Float64,
 		sql:         renderProvider(cfg.Schema),
 	}
+
 	if p.logger == nil {
 		p.logger = slog.New(slog.DiscardHandler)
 	}
@@ -140,6 +144,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 	if p.random() < p.failureRate {
 		return notifyq.Receipt{}, errors.New("mock provider: simulated failure")
 	}
+
 	id, repeats, err := p.accept(ctx, d.Key)
 	if code := store.Code(err); code == codeUndefinedTable || code == codeUndefinedSchema {
 		err = p.setup(ctx)
@@ -154,10 +159,12 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 		}
 		return notifyq.Receipt{}, failure
 	}
+
 	p.logger.DebugContext(ctx, "demo.delivered", "jobId", d.Key, "attempt", d.Attempt, "repeats", repeats)
 	if p.Accepted != nil {
 		p.Accepted(d)
 	}
+
 	return notifyq.Receipt{ProviderID: id, Warning: warning(d)}, nil
 }
 

@@ -50,9 +50,12 @@ type Receiver struct {
 // ReceiverConfig configures NewReceiver.
 type ReceiverConfig struct {
 	Schema string // schema of the receiver's table
+
 	// Secrets are the sender's signing secrets; a request must match one. If empty, signatures are not checked.
 	Secrets []string
-	Logger  *slog.Logger // nil disables logging
+
+	Logger *slog.Logger // nil disables logging
+
 	// Refuse writes an error response in the host server's format. Nil uses RFC 9457.
 	Refuse func(w http.ResponseWriter, r *http.Request, status int, detail string)
 }
@@ -68,6 +71,7 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 	if !schema.ValidName(cfg.Schema) {
 		return nil, &schema.Error{Problem: schema.NameInvalid, Schema: cfg.Schema}
 	}
+
 	r := &Receiver{
 		pool:   pool,
 		logger: cfg.Logger,
@@ -75,12 +79,14 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 		sql:    render(cfg.Schema),
 		memory: quota.New(httpserver.OwnMemoryBytes),
 	}
+
 	if r.refuse == nil {
 		r.refuse = writeProblem
 	}
 	if r.logger == nil {
 		r.logger = slog.New(slog.DiscardHandler)
 	}
+
 	if len(cfg.Secrets) > 0 {
 		keys, err := signature.ParseSecrets(cfg.Secrets)
 		if err != nil {
@@ -125,6 +131,7 @@ func (r *Receiver) Setup(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("create the demo receiver's table: %s", store.Describe(err))
 	}
+
 	return nil
 }
 
@@ -144,6 +151,7 @@ func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		r.refuse(w, req, refused.status, refused.detail)
 		return
 	}
+
 	redeliveries, err := r.record(req.Context(), id)
 	if err != nil {
 		r.logger.WarnContext(req.Context(), "demo.unavailable", "eventId", id, "error", store.Describe(err))
@@ -151,6 +159,7 @@ func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		r.refuse(w, req, http.StatusServiceUnavailable, "failed to store the event; try again later")
 		return
 	}
+
 	r.logger.InfoContext(req.Context(), "demo.received", "eventId", id, "redeliveries", redeliveries)
 	writeJSON(w, "application/json", http.StatusOK, map[string]any{"duplicate": redeliveries > 0, "redeliveries": redeliveries})
 }
@@ -164,8 +173,10 @@ func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, 
 	if kind, _, err := mime.ParseMediaType(req.Header.Get("Content-Type")); err != nil || kind != "application/json" {
 		return uuid.Nil, &problem{http.StatusUnsupportedMediaType, "Content-Type must be application/json"}
 	}
+
 	memory := httpserver.Memory(req.Context(), r.memory).Part(httpserver.Anonymous, "demo")
 	defer memory.Release()
+
 	body, err := httpserver.ReadBody(w, req, maxBodyBytes, memory)
 	switch broken, ok := errors.AsType[*httpserver.BodyError](err); {
 	case ok && broken.Status == http.StatusRequestEntityTooLarge:
@@ -176,12 +187,14 @@ func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, 
 		w.Header().Set("Retry-After", retryAfter)
 		return uuid.Nil, &problem{http.StatusTooManyRequests, "too many events are being received"}
 	}
+
 	if err := r.verify(req.Header, body); err != nil {
 		return uuid.Nil, &problem{http.StatusUnauthorized, err.Error()}
 	}
 	if !json.Valid(body) {
 		return uuid.Nil, &problem{http.StatusBadRequest, "the body must be JSON"}
 	}
+
 	return eventID(req.Header)
 }
 
@@ -190,6 +203,7 @@ func (r *Receiver) verify(header http.Header, body []byte) error {
 	if r.keys == nil {
 		return nil
 	}
+
 	return signature.Verify(r.keys, signature.Message{
 		ID:         header.Get(signature.HeaderID),
 		Timestamp:  header.Get(signature.HeaderTimestamp),
@@ -210,6 +224,7 @@ func eventID(header http.Header) (uuid.UUID, *problem) {
 	case plain != "" && signed != plain:
 		return uuid.Nil, &problem{http.StatusBadRequest, "webhook-id and X-Webhook-Event-Id must be equal"}
 	}
+
 	id, err := uuid.Parse(signed)
 	if err != nil || len(signed) != len(id.String()) { // Parse also accepts the braced and URN forms
 		return uuid.Nil, &problem{http.StatusBadRequest, "the event's id must be a UUID"}

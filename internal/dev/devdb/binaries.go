@@ -25,6 +25,7 @@ func localBinaries(ctx context.Context) []string {
 			found = append(found, folder)
 		}
 	}
+
 	if path, err := exec.LookPath("postgres"); err == nil {
 		// Resolve symlinks, because the server locates its files relative to its real path.
 		if real, err := filepath.EvalSymlinks(path); err == nil {
@@ -32,6 +33,7 @@ func localBinaries(ctx context.Context) []string {
 		}
 		add(filepath.Dir(path))
 	}
+
 	for _, glob := range binaryGlobs() {
 		folders, _ := filepath.Glob(glob) // fails only on a malformed pattern
 		slices.SortFunc(folders, func(a, b string) int { return majorVersion(b) - majorVersion(a) })
@@ -39,6 +41,7 @@ func localBinaries(ctx context.Context) []string {
 			add(folder)
 		}
 	}
+
 	if folder := configuredBinaries(ctx); folder != "" {
 		add(folder)
 	}
@@ -68,9 +71,11 @@ func majorVersion(folder string) int {
 func configuredBinaries(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	out, err := exec.CommandContext(ctx, "pg_config", "--bindir").Output()
 	if err != nil {
 		return ""
 	}
+
 	return strings.TrimSpace(string(out))
 }

@@ -19,18 +19,22 @@ func (c *cluster) initializeCached(ctx context.Context, root string) error {
 	if err != nil {
 		return c.initialize(ctx)
 	}
+
 	if _, err := os.Stat(entry); err == nil {
 		if err := c.restore(ctx, entry); err == nil || ctx.Err() != nil {
 			return err
 		}
+
 		evict(entry)
 		if err := os.RemoveAll(c.data()); err != nil {
 			return err
 		}
 	}
+
 	if err := c.initialize(ctx); err != nil {
 		return err
 	}
+
 	c.save(entry)
 	return nil
 }
@@ -44,6 +48,7 @@ func cacheEntry(root, bin string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	key := sha256.Sum256(fmt.Append(nil, bin, info.Size(), info.ModTime().UnixNano(), initdbArgs()))
 	entry := filepath.Join(root, "notifyq", "initdb", fmt.Sprintf("%x", key[:8]))
 	return entry, os.MkdirAll(filepath.Dir(entry), 0o700)
@@ -88,6 +93,7 @@ func copyTree(from, to string, owner *account) error {
 		if err != nil {
 			return err
 		}
+
 		target := filepath.Join(to, name)
 		if d.IsDir() {
 			err = os.Mkdir(target, 0o700)
@@ -97,6 +103,7 @@ func copyTree(from, to string, owner *account) error {
 		if err != nil {
 			return err
 		}
+
 		return owner.own(target)
 	})
 }
@@ -107,10 +114,12 @@ func copyFile(from, to string) error {
 		return err
 	}
 	defer func() { _ = source.Close() }()
+
 	target, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
+
 	_, err = io.Copy(target, source)
 	return errors.Join(err, target.Close())
 }

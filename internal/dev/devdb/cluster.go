@@ -64,9 +64,11 @@ func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
 		settings: serverSettings(cfg),
 		pgCtl:    cfg.pgCtl || runtime.GOOS == "windows",
 	}
+
 	if cfg.Fast && !c.pgCtl { // restoring from the cache runs postgres directly
 		return c.create(ctx, cfg.Dir, func(ctx context.Context) error { return c.initializeCached(ctx, cfg.cache) })
 	}
+
 	return c.create(ctx, cfg.Dir, c.initialize)
 }
 
@@ -76,6 +78,7 @@ func (c *cluster) create(ctx context.Context, parent string, makeData func(conte
 	if err != nil {
 		return nil, err
 	}
+
 	c.folder, err = newFolder(parent, c.account)
 	if err != nil {
 		return nil, err
@@ -85,19 +88,23 @@ func (c *cluster) create(ctx context.Context, parent string, makeData func(conte
 			err = errors.Join(err, c.remove())
 		}
 	}()
+
 	if err := makeData(ctx); err != nil {
 		return nil, err
 	}
+
 	for range portTries {
 		c.port, err = freePort()
 		if err != nil {
 			return nil, err
 		}
+
 		err = c.start(ctx)
 		if !errors.Is(err, errPortTaken) {
 			break
 		}
 	}
+
 	return c, err
 }
 
@@ -109,12 +116,14 @@ func serverSettings(cfg Config) map[string]string {
 		"unix_socket_directories": "",
 		"logging_collector":       "off",
 	}
+
 	if cfg.Fast {
 		settings["fsync"] = "off"
 		settings["synchronous_commit"] = "off"
 		settings["full_page_writes"] = "off"
 		settings["wal_init_zero"] = "off"
 	}
+
 	maps.Copy(settings, cfg.Settings)
 	return settings
 }
@@ -142,6 +151,7 @@ func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
+
 	if err := p.wait(); err != nil {
 		if cmd.ProcessState != nil && uint32(cmd.ProcessState.ExitCode()) == exitMissingDLL {
 			err = fmt.Errorf("%w: a DLL is missing; install the Microsoft Visual C++ Redistributable for x64", err)
@@ -155,9 +165,11 @@ func (c *cluster) run(ctx context.Context, cmd *exec.Cmd) error {
 func (c *cluster) start(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.instance != nil && !c.instance.ended() {
 		return nil
 	}
+
 	for tries := 1; ; tries++ {
 		p, err := c.launch(ctx)
 		if err == nil {
@@ -167,9 +179,11 @@ func (c *cluster) start(ctx context.Context) error {
 		if tries == leftoverTries || !errors.Is(err, errLeftovers) {
 			return err
 		}
+
 		if tries >= leftoverPatience {
 			endLeftovers(c.data())
 		}
+
 		time.Sleep(leftoverPause)
 	}
 }
@@ -179,6 +193,7 @@ func (c *cluster) launch(ctx context.Context) (instance, error) {
 	if c.pgCtl {
 		start = c.startWithPgCtl
 	}
+
 	logOffset := len(c.log())
 	p, err := start(ctx)
 	switch {
@@ -191,6 +206,7 @@ func (c *cluster) launch(ctx context.Context) (instance, error) {
 	case !portFree(c.port):
 		err = fmt.Errorf("%w: %w", errPortTaken, err)
 	}
+
 	return nil, err
 }
 
@@ -200,19 +216,23 @@ func (c *cluster) startDirectly(ctx context.Context) (instance, error) {
 	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
 		args = append(args, "-c", name+"="+c.settings[name])
 	}
+
 	// The server must outlive ctx.
 	p, err := startProcess(c.command(context.WithoutCancel(ctx), "postgres", args...), c.logPath())
 	if err != nil {
 		return nil, err
 	}
+
 	return p, c.awaitReady(ctx, p)
 }
 
 func (c *cluster) awaitReady(ctx context.Context, p *process) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
+
 	tick := time.NewTicker(readyPoll)
 	defer tick.Stop()
+
 	for {
 		select {
 		case <-p.done:
@@ -241,9 +261,11 @@ func (c *cluster) ready(pid int) bool {
 func (c *cluster) halt(how shutdown) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.instance == nil {
 		return nil
 	}
+
 	err := c.instance.stop(how)
 	if err == nil {
 		c.instance = nil
@@ -279,6 +301,7 @@ func (c *cluster) command(ctx context.Context, name string, args ...string) *exe
 	if shell := os.Getenv("COMSPEC"); shell != "" { // on Windows, initdb and pg_ctl run the server through it
 		cmd.Env = append(cmd.Env, "COMSPEC="+shell)
 	}
+
 	cmd.SysProcAttr = processAttributes(c.account)
 	return cmd
 }

@@ -31,27 +31,35 @@ var ErrNotOurs = errors.New("devdb: only a server started from local binaries ca
 type Config struct {
 	// URL optionally names an existing server, which is used unchanged.
 	URL string
+
 	// Fast trades crash safety for speed: fsync, synchronous_commit and full_page_writes are
 	// off. An immediate stop may then lose the last commits, too, unless Settings turns synchronous_commit on again.
 	// The result of initdb is cached in the user's cache directory, under notifyq/initdb. If installed binaries
 	// fail, nothing is downloaded, so that the failure is not hidden. For tests only.
 	Fast bool
+
 	// Settings are server settings such as max_connections. They override those of Fast.
 	Settings map[string]string
+
 	// Fallbacks are tried in their order when no local binaries work.
 	Fallbacks []Fallback
+
 	// Dir is the parent of the cluster's temporary directory; empty means the system default. It must be accessible to
 	// the user that the server runs as.
 	Dir string
+
 	// Log records what was started. Nil disables logging.
 	Log *slog.Logger
 
 	// binaries overrides the search for binaries, so that tests can simulate having none.
 	binaries func(context.Context) []string
+
 	// download overrides the download in tests.
 	download func(context.Context) (string, error)
+
 	// cache overrides the user's cache directory in tests.
 	cache string
+
 	// pgCtl makes tests start the server as on Windows.
 	pgCtl bool
 }
@@ -60,6 +68,7 @@ type Config struct {
 type Fallback struct {
 	// Name identifies the fallback in errors.
 	Name string
+
 	// Start returns a superuser connection URL and a function that stops the server.
 	Start func(context.Context) (url string, stop func() error, err error)
 }
@@ -89,26 +98,31 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	if cfg.URL != "" {
 		return &Server{url: cfg.URL, stop: func() error { return nil }}, nil
 	}
+
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
+
 	removeStale(cfg.Dir, cfg.Log)
 	var tried attempts
 	installed := cfg.binaries(ctx)
 	if s := startLocal(ctx, cfg, installed, &tried); s != nil {
 		return s, nil
 	}
+
 	for _, f := range cfg.Fallbacks {
 		if ctx.Err() != nil {
 			break
 		}
+
 		s, err := f.start(ctx, cfg)
 		if err == nil {
 			return s, nil
 		}
 		tried.add(f.Name, err)
 	}
+
 	if ctx.Err() == nil && (len(installed) == 0 || !cfg.Fast) {
 		s, err := startDownloaded(ctx, cfg)
 		if err == nil {
@@ -116,9 +130,11 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		}
 		tried.add("download", err)
 	}
+
 	if err := ctx.Err(); err != nil {
 		tried.add("start", err)
 	}
+
 	return nil, tried.error()
 }
 
@@ -129,9 +145,11 @@ func (cfg Config) withDefaults() (Config, error) {
 	if cfg.download == nil {
 		cfg.download = downloadBinaries
 	}
+
 	if cfg.binaries != nil {
 		return cfg, nil
 	}
+
 	switch os.Getenv(downloadVariable) {
 	case "":
 		cfg.binaries = localBinaries
@@ -149,6 +167,7 @@ func startDownloaded(ctx context.Context, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s, err := startCluster(ctx, bin, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", bin, err)
@@ -161,16 +180,19 @@ func startLocal(ctx context.Context, cfg Config, folders []string, tried *attemp
 		tried.add("local binaries", errors.New("initdb and postgres not found on PATH, in "+
 			strings.Join(binaryGlobs(), " or ")+", or in pg_config --bindir"))
 	}
+
 	for _, bin := range folders {
 		if ctx.Err() != nil {
 			return nil
 		}
+
 		s, err := startCluster(ctx, bin, cfg)
 		if err == nil {
 			return s
 		}
 		tried.add(bin, err)
 	}
+
 	return nil
 }
 

@@ -63,12 +63,14 @@ func downloadBinaries(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w; set %s to a directory", err, cacheVariable)
 	}
+
 	d := download{
 		repository: cmp.Or(os.Getenv(mirrorVariable), mavenCentral),
 		cache:      cache,
 		progress:   os.Stderr,
 		after:      time.After,
 	}
+
 	return d.binaries(ctx)
 }
 
@@ -77,11 +79,13 @@ func downloadCache() (string, error) {
 	if dir := os.Getenv(cacheVariable); dir != "" {
 		return filepath.Abs(dir)
 	}
+
 	base, err := os.UserCacheDir()
 	if os.Geteuid() == 0 {
 		base = "/var/cache"
 		err = nil
 	}
+
 	return filepath.Join(base, "notifyq", "postgresql"), err
 }
 
@@ -92,19 +96,24 @@ func (d download) binaries(ctx context.Context) (string, error) {
 	if exists(server) {
 		return bin, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, downloadTimeout)
 	defer cancel()
+
 	if err := makePublicDir(d.cache); err != nil {
 		return "", fmt.Errorf("%w; set %s to a writable directory", err, cacheVariable)
 	}
+
 	unlock, err := lockDir(ctx, d.cache)
 	if err != nil {
 		return "", fmt.Errorf("wait for another download to %s: %w", d.cache, err)
 	}
 	defer unlock()
+
 	if exists(server) {
 		return bin, nil
 	}
+
 	fmt.Fprintf(d.progress, "Downloading PostgreSQL %s to %s ...\n", downloadVersion, d.cache)
 	if err := d.install(ctx, server); err != nil {
 		return "", fmt.Errorf("PostgreSQL %s: %w", downloadVersion, err)
@@ -118,16 +127,19 @@ func (d download) install(ctx context.Context, server string) (err error) {
 	if err != nil {
 		return fmt.Errorf("%w; check the network, or set %s to a mirror of Maven Central", err, mirrorVariable)
 	}
+
 	removeStale(d.cache, slog.New(slog.DiscardHandler))
 	work, err := newFolder(d.cache, nil)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, work.remove()) }()
+
 	unpacked := filepath.Join(work.path, "server")
 	if err := unpack(ctx, jar, unpacked); err != nil {
 		return fmt.Errorf("unpack: %w", err)
 	}
+
 	return retryWhileInUse(func() error {
 		if exists(server) { // lockDir does not lock on every system
 			return nil
@@ -159,6 +171,7 @@ func (d download) fetchVerified(ctx context.Context, url string) ([]byte, error)
 	if err != nil {
 		return nil, err
 	}
+
 	sum := sha256.New()
 	published, err := d.fetch(ctx, url+".sha256")
 	if errors.Is(err, errNotFound) {
@@ -168,6 +181,7 @@ func (d download) fetchVerified(ctx context.Context, url string) ([]byte, error)
 	if err != nil {
 		return nil, fmt.Errorf("get the checksum: %w", err)
 	}
+
 	sum.Write(file)
 	if !strings.HasPrefix(strings.ToLower(string(published)), hex.EncodeToString(sum.Sum(nil))) { // a file name may follow
 		return nil, errors.New("the archive does not match its checksum")
@@ -191,8 +205,10 @@ func (d download) fetch(ctx context.Context, url string) ([]byte, error) {
 		if !ok || attempt == downloadAttempts || ctx.Err() != nil {
 			return file, err
 		}
+
 		wait := min(max(time.Second<<(attempt-1), temporary.retryAfter), maxRetryAfter)
 		fmt.Fprintf(d.progress, "%v; trying again in %v ...\n", err, wait)
+
 		select {
 		case <-d.after(wait):
 		case <-ctx.Done():
@@ -206,6 +222,7 @@ func fetchOnce(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, errors.New("the repository's address is not a URL") // err could contain a password
 	}
+
 	request.Close = true // an idle connection would look like a goroutine leak in tests
 	response, err := http.DefaultClient.Do(request)
 	if isBrokenConnection(err) {
@@ -214,6 +231,7 @@ func fetchOnce(ctx context.Context, url string) ([]byte, error) {
 		return nil, err
 	}
 	defer response.Body.Close()
+
 	switch status := response.StatusCode; {
 	case status == http.StatusOK:
 		file, broken := io.ReadAll(io.LimitReader(response.Body, maxDownloadSize)) // a larger archive fails its checksum
@@ -228,6 +246,7 @@ func fetchOnce(ctx context.Context, url string) ([]byte, error) {
 	default:
 		err = errors.New(response.Status)
 	}
+
 	return nil, fmt.Errorf("get %s: %w", request.URL.Redacted(), err)
 }
 
@@ -245,21 +264,26 @@ func unpack(ctx context.Context, jar []byte, dir string) error {
 	if err != nil {
 		return err
 	}
+
 	for _, f := range outer.File {
 		if path.Ext(f.Name) != ".txz" {
 			continue
 		}
+
 		compressed, err := f.Open()
 		if err != nil {
 			return err
 		}
 		defer compressed.Close()
+
 		plain, err := xz.NewReader(compressed, 0)
 		if err != nil {
 			return err
 		}
+
 		return extract(ctx, tar.NewReader(plain), dir)
 	}
+
 	return errors.New("the archive has no .txz file")
 }
 
@@ -268,16 +292,19 @@ func extract(ctx context.Context, archive *tar.Reader, dir string) error {
 	if err := makePublicDir(dir); err != nil {
 		return err
 	}
+
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
+
 	for ctx.Err() == nil {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return publish(dir)
 		}
+
 		if err == nil {
 			err = extractEntry(root, header, archive)
 		}
@@ -285,6 +312,7 @@ func extract(ctx context.Context, archive *tar.Reader, dir string) error {
 			return err
 		}
 	}
+
 	return ctx.Err()
 }
 
@@ -293,6 +321,7 @@ func extractEntry(root *os.Root, header *tar.Header, content io.Reader) error {
 	if err := root.MkdirAll(path.Dir(name), 0o700); err != nil {
 		return err
 	}
+
 	switch header.Typeflag {
 	case tar.TypeDir:
 		return root.MkdirAll(name, 0o700)
@@ -333,14 +362,17 @@ func makePublicDir(dir string) error {
 	if exists(dir) {
 		return nil
 	}
+
 	if parent := filepath.Dir(dir); parent != dir {
 		if err := makePublicDir(parent); err != nil {
 			return err
 		}
 	}
+
 	if err := os.Mkdir(dir, publicMode); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
+
 	return os.Chmod(dir, publicMode)
 }
 

@@ -27,10 +27,12 @@ func newFolder(parent string, who *account) (*folder, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	path, err = filepath.Abs(path)
 	if err != nil {
 		return nil, err
 	}
+
 	f := &folder{path: serverPath(path), account: who}
 	f.lock, err = lockFolder(path)
 	if err == nil {
@@ -79,11 +81,13 @@ func removeStale(parent string, log *slog.Logger) {
 	if parent == "" {
 		parent = os.TempDir()
 	}
+
 	folders, err := filepath.Glob(filepath.Join(parent, folderPattern))
 	if err != nil { // a parent with glob characters in its name
 		log.Warn("could not look for stale data directories", "error", err)
 		return
 	}
+
 	for _, path := range folders {
 		if !folderIsStale(path) {
 			continue

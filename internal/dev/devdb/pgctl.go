@@ -31,11 +31,13 @@ func (c *cluster) appendSettings() error {
 	if err != nil {
 		return err
 	}
+
 	escape := strings.NewReplacer(`'`, `''`, `\`, `\\`)
 	text := fmt.Appendf(nil, "port = %d\n", c.port)
 	for name, value := range c.settings {
 		text = fmt.Appendf(text, "%s = '%s'\n", name, escape.Replace(value))
 	}
+
 	_, err = file.Write(text)
 	return errors.Join(err, file.Close())
 }
@@ -56,6 +58,7 @@ func (s controlled) stop(how shutdown) error {
 	if how == fastShutdown && s.pgCtl(ctx, stopTimeout, "stop", "-m", "fast") == nil {
 		return nil
 	}
+
 	if err := s.pgCtl(ctx, stopTimeout, "stop", "-m", "immediate"); err != nil && !s.ended() {
 		return err
 	}

@@ -41,10 +41,13 @@ func startProcess(cmd *exec.Cmd, logPath string) (*process, error) {
 	started := make(chan error, 1)
 	go func() {
 		defer close(p.done)
+
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
+
 		err := cmd.Start()
 		started <- err
+
 		if err == nil {
 			p.err = cmd.Wait()
 		}
@@ -81,9 +84,11 @@ func (p *process) stop(how shutdown) error {
 	if p.end(immediateShutdown) {
 		return nil
 	}
+
 	if err := p.cmd.Process.Kill(); err != nil {
 		return fmt.Errorf("kill the server: %w", err)
 	}
+
 	<-p.done
 	return nil
 }
@@ -94,6 +99,7 @@ func (p *process) end(how shutdown) bool {
 	_ = askToEnd(p.cmd, how)
 	timeout := time.NewTimer(stopTimeout)
 	defer timeout.Stop()
+
 	select {
 	case <-p.done:
 		return true

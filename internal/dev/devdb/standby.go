@@ -15,6 +15,7 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 	if s.cluster == nil {
 		return nil, ErrNotOurs
 	}
+
 	primary := s.cluster
 	c := &cluster{
 		bin:      primary.bin,
@@ -22,10 +23,12 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 		settings: maps.Clone(primary.settings),
 		pgCtl:    primary.pgCtl,
 	}
+
 	c, err := c.create(ctx, filepath.Dir(primary.folder.path), func(ctx context.Context) error { return c.copy(ctx, primary, name) })
 	if err != nil {
 		return nil, err
 	}
+
 	return &Server{url: c.url(), cluster: c, stop: c.remove}, nil
 }
 

@@ -45,10 +45,12 @@ func serverPath(path string) string {
 	if err != nil || !strings.ContainsFunc(path, func(r rune) bool { return r > unicode.MaxASCII }) {
 		return path
 	}
+
 	var short [syscall.MAX_PATH]uint16
 	if n, err := syscall.GetShortPathName(long, &short[0], syscall.MAX_PATH); err != nil || n >= syscall.MAX_PATH {
 		return path
 	}
+
 	return syscall.UTF16ToString(short[:])
 }
 
@@ -64,6 +66,7 @@ func folderIsStale(path string) bool {
 	if err != nil {
 		return false
 	}
+
 	const noSharing = 0
 	lock, err := syscall.CreateFile(name, syscall.GENERIC_READ, noSharing, nil, syscall.OPEN_EXISTING, syscall.FILE_ATTRIBUTE_NORMAL, 0)
 	return err == nil && syscall.CloseHandle(lock) == nil

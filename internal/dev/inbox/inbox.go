@@ -21,6 +21,7 @@ const (
 type Refusal struct {
 	Providers []string
 	Reason    string
+
 	// All is true if every provider of the channel rejects the message, for this or another reason.
 	All bool
 }
@@ -29,10 +30,13 @@ type Refusal struct {
 type Inbox struct {
 	// Check returns the refusals of a message. It runs once, when the message is first displayed.
 	Check func(notifyq.Delivery) []Refusal
+
 	// Console enables links to the console's job pages.
 	Console bool
+
 	// Users enables the page that shows <notifyq-inbox>.
 	Users bool
+
 	// Templates are previewed if their FS is set.
 	Templates templates.Config
 
@@ -71,11 +75,14 @@ func (in *Inbox) Add(d notifyq.Delivery) {
 			return summary{Title: parse(d).title(), Refusals: in.Check(d)}
 		}),
 	}
+
 	in.mu.Lock()
 	defer in.mu.Unlock()
+
 	if slices.ContainsFunc(in.entries, func(e *entry) bool { return e.Key == d.Key }) {
 		return
 	}
+
 	in.entries = slices.Insert(in.entries, 0, added)
 	in.bytes += len(d.Payload)
 	for n := len(in.entries); n > maxMessages || in.bytes > maxBytes; n-- {

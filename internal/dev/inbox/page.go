@@ -87,10 +87,12 @@ func (p page) render(w http.ResponseWriter, name string) {
 		http.Error(w, "cannot render the preview: "+err.Error(), http.StatusInternalServerError)
 		return
 	}
+
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	if p.Missing {
 		w.WriteHeader(http.StatusNotFound)
 	}
+
 	_, _ = body.WriteTo(w)
 }
 
@@ -101,6 +103,7 @@ func serveAttachment(w http.ResponseWriter, c content, index string) {
 		http.Error(w, "attachment not found", http.StatusNotFound)
 		return
 	}
+
 	file := c.Mail.Attachments[i]
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Disposition", mime.FormatMediaType("attachment", map[string]string{"filename": file.Name}))

@@ -55,12 +55,15 @@ type directory struct {
 func (in *Inbox) checkTemplates() *directory {
 	in.checking.Lock()
 	defer in.checking.Unlock()
+
 	d := &directory{files: map[string]findings{}}
 	cfg := in.Templates
 	d.scan(cfg.FS, ".")
+
 	if last := in.checked; last != nil && last.checksum == d.checksum {
 		return last
 	}
+
 	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
 	d.set, d.err = templates.New(cfg)
 	if d.err == nil {
@@ -69,6 +72,7 @@ func (in *Inbox) checkTemplates() *directory {
 			d.files[f.File] = append(d.files[f.File], f)
 		}
 	}
+
 	in.checked = d
 	return d
 }
@@ -92,6 +96,7 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 		case !entry.Type().IsRegular() && strings.Count(name, "/") < maxDepth:
 			d.scan(fsys, name)
 		}
+
 		d.checksum = crc32.Update(d.checksum, crc32.IEEETable, append(source, name...))
 	}
 }
@@ -100,18 +105,22 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 func (p *page) showPreview(d *directory, selected string, digest bool) {
 	v := &preview{Files: d.files, Selected: selected, Digest: digest, Version: d.checksum, unused: d.unused}
 	p.Preview = v
+
 	if selected == "" && len(v.Files) > 0 {
 		v.Selected = slices.Min(slices.Collect(maps.Keys(v.Files)))
 	}
+
 	if _, listed := v.Files[v.Selected]; !listed {
 		p.Missing = selected != ""
 		v.Selected = ""
 		return
 	}
+
 	if d.err != nil {
 		v.Error = d.err.Error()
 		return
 	}
+
 	channel, payload, err := templateaccess.Of(d.set)(v.Selected, digest)
 	v.Renders = channel != ""
 	if err == nil {

@@ -14,26 +14,37 @@ import (
 type Options struct {
 	// Retry wraps the configured retry policy.
 	Retry func(engine.RetryPolicy) engine.RetryPolicy
+
 	// DisableBreaker turns off the circuit breaker.
 	DisableBreaker bool
+
 	// DisableHeartbeat keeps the worker out of the worker list and the per-minute rollups.
 	DisableHeartbeat bool
+
 	// DisableWaitlists keeps every job that waits for a category limit due at its next opening.
 	DisableWaitlists bool
+
 	// SharePool makes a worker use the caller's pool. New sessions would cost a short-lived worker more than its jobs.
 	SharePool bool
+
 	// Cooldown is the first wait before an open circuit is probed.
 	Cooldown time.Duration
+
 	// KeepPrefetched never releases a job because calls are slow, for tests that block their provider.
 	KeepPrefetched bool
+
 	// QuickHook is how long jobs at the Resolve hook keep lower priorities from overtaking them.
 	QuickHook time.Duration
+
 	// RecoveryGrace is how long recovery waits after a database outage.
 	RecoveryGrace time.Duration
+
 	// Advanced is added to the time by which quiet hours apply.
 	Advanced time.Duration
+
 	// Listener overrides the timeouts of a worker's LISTEN connection.
 	Listener listen.Times
+
 	// EndpointSync is how often a relay synchronizes endpoint state with the database.
 	EndpointSync time.Duration
 }

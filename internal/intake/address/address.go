@@ -52,6 +52,7 @@ func Clean(channel, recipient string) (clean, rule string) {
 	if !utf8.ValidString(recipient) {
 		return recipient, ""
 	}
+
 	recipient = strings.Trim(recipient, blanks+unseen+marks+lineEnds)
 	switch channel {
 	case email:
@@ -102,6 +103,7 @@ func cleanAddress(text string) (clean, rule string) {
 	if !strings.Contains(text, "@") || strings.ContainsAny(text, `"(),;<>`) {
 		return text, ""
 	}
+
 	var b strings.Builder
 	last, gap := '@', false // spaces next to the @ do not separate words
 	for i, r := range text {
@@ -115,10 +117,12 @@ func cleanAddress(text string) (clean, rule string) {
 		case gap && last != '@' && r != '@', unicode15.In(r, unicode.Cf):
 			return text, ruleBlank
 		}
+
 		b.WriteRune(r)
 		last = r
 		gap = false
 	}
+
 	clean = b.String()
 	if clean[0] == '@' || last == '@' {
 		return text, ruleParts
@@ -138,6 +142,7 @@ func cleanNumber(recipient string) (clean, rule string) {
 	digits := 0
 	numbers := 1
 	most := maxDigits
+
 	for _, r := range recipient {
 		switch {
 		case r >= '0' && r <= '9':
@@ -153,8 +158,10 @@ func cleanNumber(recipient string) (clean, rule string) {
 		default:
 			return recipient, ""
 		}
+
 		b.WriteRune(r)
 	}
+
 	switch {
 	case digits == 0:
 		return recipient, ""
@@ -164,6 +171,7 @@ func cleanNumber(recipient string) (clean, rule string) {
 	default:
 		return recipient, ruleNumber
 	}
+
 	// The first pair protects (0) from the other replacements.
 	return strings.NewReplacer("(0)", "(0)", "(", "", ")", "").Replace(b.String()), ""
 }
@@ -175,6 +183,7 @@ func Dialled(number string) (guesses []string) {
 	if !ok || len(digits) < 7 || len(digits) > maxDigits || strings.Trim(digits, "0123456789") != "" {
 		return nil
 	}
+
 	guesses = []string{digits, "00" + digits, "011" + digits}
 	for i := 1; i <= 3; i++ {
 		country := digits[:i]

@@ -18,16 +18,19 @@ func Canonical(channel, text string) string {
 	if isCanonicalMailbox(text) {
 		return text
 	}
+
 	text, _ = Clean("", text)
 	if strings.Contains(text, "@") {
 		mailbox := Mailbox(text)
 		if mailbox == "" && channel == email { // Mailbox takes an address with a slash for a URL
 			mailbox = unicode15.ToLower(Bare(text))
 		}
+
 		if local, domain, ok := strings.Cut(unicode15.NFC(mailbox), "@"); ok {
 			return local + "@" + asciiDomain(strings.TrimSuffix(domain, "."))
 		}
 	}
+
 	if channel == sms || strings.HasPrefix(text, "+") {
 		if number := Number(text); number != "" && number[0] > '0' {
 			return "+" + number
@@ -35,6 +38,7 @@ func Canonical(channel, text string) string {
 			return number
 		}
 	}
+
 	const shortestToken = 64
 	if len(text) >= shortestToken && strings.Trim(text, "0123456789abcdefABCDEF<> ") == "" {
 		return strings.ToLower(strings.ReplaceAll(strings.Trim(text, "<>"), " ", ""))
@@ -45,14 +49,17 @@ func Canonical(channel, text string) string {
 // SingleMailbox is like Canonical, but returns "" unless every mail parser would find exactly that address in text.
 func SingleMailbox(text string) string {
 	name, addr := mailsyntax.Split(text)
+
 	// Go lowercases U+0130 to i, but IDNA makes it another domain.
 	if valid, err := Email(addr); err != nil || valid != addr || strings.Contains(addr, "\u0130") || strings.ContainsAny(name, "\r\n") {
 		return ""
 	}
+
 	// Only quotes keep a lenient parser from reading "Ann @ Shop" as another address.
 	if strings.Contains(name, "@") && name != addr && (!strings.HasPrefix(text, `"`+name+`"`) || strings.ContainsAny(name, `"<>,;\`)) {
 		return ""
 	}
+
 	return Canonical(email, addr)
 }
 
@@ -93,13 +100,16 @@ func punycode(label []rune) string {
 			out = append(out, byte(r))
 		}
 	}
+
 	done := len(out)
 	delta := 0
 	bias := punyBias
 	damp := punyDamp
+
 	if done > 0 {
 		out = append(out, '-')
 	}
+
 	for from := rune(utf8.RuneSelf); done < len(label); delta++ {
 		next := utf8.MaxRune
 		for _, r := range label {
@@ -107,8 +117,10 @@ func punycode(label []rune) string {
 				next = min(next, r)
 			}
 		}
+
 		delta = delta + int(next-from)*(done+1)
 		from = next + 1
+
 		for _, r := range label {
 			if r < next {
 				delta++
@@ -121,6 +133,7 @@ func punycode(label []rune) string {
 			}
 		}
 	}
+
 	return string(out)
 }
 

@@ -38,11 +38,13 @@ func Email(recipient string) (string, error) {
 	case len(addr) > 254 || len(local) > 64:
 		return "", errLength
 	}
+
 	for atom := range strings.SplitSeq(local, ".") {
 		if !isWord(atom, "!#$%&'*+-/=?^_`{|}~") {
 			return "", errLocal
 		}
 	}
+
 	for label := range strings.SplitSeq(domain, ".") {
 		if !isWord(label, "-") || label[0] == '-' || label[len(label)-1] == '-' || utf8.RuneCountInString(label) > 63 {
 			return "", errDomain

@@ -41,10 +41,12 @@ func Number(text string) string {
 	if rest, ok := strings.CutPrefix(number, "00"); ok {
 		number = "+" + rest
 	}
+
 	trunk := "0"
 	if strings.HasPrefix(number, "+") {
 		trunk = ""
 	}
+
 	number = strings.ReplaceAll(strings.ReplaceAll(number, "(0)", trunk), "/", "")
 	digits := strings.TrimPrefix(number, "+")
 	if len(digits) < minDigits || len(digits) > maxDigits+3 || strings.Trim(digits, "0123456789") != "" {
@@ -67,12 +69,14 @@ func Formats(number string) []string {
 	if !ok {
 		return []string{number}
 	}
+
 	country := countryCode(digits)
 	national, trunk := digits[len(country):], trunkPrefix(country)
 	formats := []string{number, digits, "00" + digits, "011" + digits, trunk + national, national}
 	if trunk == "0" {
 		formats = append(formats, "+"+country+"0"+national, "00"+country+"0"+national)
 	}
+
 	return slices.DeleteFunc(formats, func(format string) bool { return len(format) < minDigits })
 }
 
@@ -100,6 +104,7 @@ func Nationals(channel, number string) (forms []string) {
 	if !strings.HasPrefix(number, "+") || Number(number) != number {
 		return nil
 	}
+
 	for _, format := range Formats(number) {
 		if form := Canonical(channel, format); IsNational(format) && form != number {
 			forms = append(forms, form)
@@ -115,6 +120,7 @@ func Internationals(digits string) (numbers []string) {
 			numbers = append(numbers, number)
 		}
 	}
+
 	add("+" + strings.TrimPrefix(digits, "011"))
 	for code := 1; code <= 999; code++ {
 		if country := strconv.Itoa(code); countryCode(country+"00") == country {
@@ -152,5 +158,6 @@ func trunkPrefix(country string) string {
 	case "375":
 		return "80"
 	}
+
 	return "0"
 }

@@ -36,8 +36,10 @@ func (w *Warnings) Add(warnings ...string) {
 	if w == nil {
 		return
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	earlier := w.texts
 	for _, text := range warnings {
 		if text != "" && !slices.Contains(earlier, text) {

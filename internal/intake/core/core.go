@@ -40,10 +40,13 @@ type Client[Policy any] struct {
 	Pool   *pgxpool.Pool
 	Log    *slog.Logger
 	Tenant *string // nil unless the client came from ForTenant
+
 	// ReportEvents is ClientConfig.ReportEvents.
 	ReportEvents bool
+
 	// Hooked means that results may depend on the values of the caller's context; see dbpool.HasAcquireHook.
 	Hooked bool
+
 	// Users is shared with the clients from ForTenant. Use StoredUsers and SetUsers.
 	Users *atomic.Pointer[Users]
 
@@ -80,9 +83,11 @@ var ErrUnknownUser = errors.New("this tenant has no such user")
 type Users struct {
 	// Directory is also a person.Directory, for the console.
 	Directory Restorer
+
 	// Templates renders messages for Reveal, and MissingFiles serves the health report. Both are nil without templates.
 	Templates    *templateaccess.Source
 	MissingFiles func(context.Context) ([]templateaccess.MissingFile, error)
+
 	// PlainTemplates returns the set that joins a chosen digest if the application has no templates.
 	PlainTemplates func() *templateaccess.Source
 }
@@ -115,6 +120,7 @@ func (c *Client[Policy]) SetUsers(u Users) {
 			merged.Templates = earlier.Templates
 			merged.MissingFiles = earlier.MissingFiles
 		}
+
 		if c.Users.CompareAndSwap(earlier, &merged) {
 			return
 		}

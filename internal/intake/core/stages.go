@@ -45,10 +45,13 @@ func IsProviderCheck[T any](check func(T) error) bool {
 // WorkerStages is what this module's other packages add to a notifyq.WorkerConfig.
 type WorkerStages[Queue, Target, Delivery any] struct {
 	// Users is set by users.Client.Attach, which must be called only once.
-	Users       *UserStages[Queue, Target, Delivery]
+	Users *UserStages[Queue, Target, Delivery]
+
 	AttachCalls int
+
 	// KeepsRefusedMailboxes exempts undeliverable mailboxes from AutoSuppress; see users.Setup.
 	KeepsRefusedMailboxes bool
+
 	// ListsReviewed is set if the caller has reported the mistakes in the lists of allowed recipients.
 	ListsReviewed bool
 }
@@ -57,12 +60,16 @@ type WorkerStages[Queue, Target, Delivery any] struct {
 type UserStages[Queue, Target, Delivery any] struct {
 	Queue   *Queue // the default of WorkerConfig.Client
 	Resolve func(context.Context, []*Target) error
+
 	// SkipRead cancels a job whose inbox item was read. Render renders a job's template.
 	SkipRead, Render func(context.Context, *Delivery) error
+
 	// OffersQuietHours reports whether Resolve may give the job its user's quiet hours.
 	OffersQuietHours func(context.Context, *store.Claimed) (bool, error)
+
 	// NeedsPrepare reports whether SkipRead or Render has anything to do. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
+
 	// PrepareOnly is the hook that Attach sets if the application has none. It is a method value, so that it can be recognized.
 	PrepareOnly func(context.Context, *Delivery) error
 }

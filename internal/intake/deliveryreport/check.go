@@ -16,10 +16,13 @@ import (
 type Check struct {
 	Store *store.Store
 	Pool  *pgxpool.Pool
+
 	// Wait returns how long after an unknown outcome a retry waits. expected is true if the channel receives reports.
 	Wait func(job *store.Claimed, expected bool) time.Duration
+
 	// Every is the interval of Task while no reports arrive.
-	Every  time.Duration
+	Every time.Duration
+
 	Events bool // the worker records events
 }
 
@@ -37,10 +40,12 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	for i, j := range jobs {
 		ids[i] = j.ID
 	}
+
 	evidence, err := c.Evidence(ctx, ids)
 	if err != nil {
 		return err
 	}
+
 	var proven []store.Settlement
 	for _, j := range jobs {
 		e := evidence[j.ID]
@@ -53,9 +58,11 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForReport, Delay: delay}
 		}
 	}
+
 	if len(proven) == 0 {
 		return nil
 	}
+
 	var settled []uuid.UUID
 	err = store.InTx(ctx, c.Pool, func(tx store.Querier) (err error) {
 		if _, settled, err = c.Store.Settle(ctx, tx, proven); err != nil {
@@ -63,6 +70,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 		}
 		return c.Store.SettleFallbacksOf(ctx, tx, settled...)
 	})
+
 	for _, j := range jobs {
 		if err == nil && slices.Contains(settled, j.ID) {
 			j.Verdict = presend.Verdict{Action: presend.Done}

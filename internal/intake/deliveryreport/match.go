@@ -37,13 +37,16 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 			recipients = append(recipients, r.RecipientKey, r.Address)
 		}
 	}
+
 	if len(ids) == 0 {
 		return nil
 	}
+
 	found, err := b.store.FindMessages(ctx, b.tx, ids, recipients, latest)
 	byID := make(map[string][]*store.SentMessage)
 	inFlight := make(map[string][]*store.SentMessage)
 	seen := make(map[uuid.UUID]bool)
+
 	for i := range found {
 		switch m := &found[i]; {
 		case seen[m.JobID]:
@@ -55,6 +58,7 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 		}
 		seen[found[i].JobID] = true
 	}
+
 	for _, r := range unnamed {
 		r.match(r.candidates(byID[r.ProviderID], inFlight[r.Address]))
 	}
@@ -67,9 +71,11 @@ func (r *Report) candidates(withID, inFlight []*store.SentMessage) []*store.Sent
 	jobs := slices.DeleteFunc(slices.Concat(withID, inFlight), func(m *store.SentMessage) bool {
 		return !r.allows(m.Tenant) || (r.Channel != "" && !store.Covers(r.Channel, m.Channel)) || (!unique && r.contradicts(m))
 	})
+
 	if unique {
 		jobs = prefer(jobs, func(m *store.SentMessage) bool { return !m.InFlight })
 	}
+
 	jobs = prefer(jobs, func(m *store.SentMessage) bool { return strings.EqualFold(m.Provider, r.Provider) })
 	return prefer(prefer(jobs, r.isTo), func(m *store.SentMessage) bool { return m.Channel == r.Channel })
 }
@@ -100,6 +106,7 @@ func (r *Report) match(candidates []*store.SentMessage) {
 		r.recheck = false
 		return
 	}
+
 	r.recheck = true
 	r.LikelyTenants = nil
 	for _, m := range candidates {
@@ -115,10 +122,12 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 	for i, r := range b.reports {
 		ids[i] = r.JobID
 	}
+
 	locked, err := b.store.LockReportedJobs(ctx, b.tx, ids)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	jobs := make(map[uuid.UUID]*store.ReportedJob, len(locked))
 	owners := make(map[uuid.UUID]*store.Owner, len(locked))
 	for i := range locked {
@@ -130,6 +139,7 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 			Category: j.Category,
 		}
 	}
+
 	kept, err := b.store.Owners(ctx, b.tx, slices.DeleteFunc(ids, func(id uuid.UUID) bool { return id == uuid.Nil || jobs[id] != nil }))
 	for i := range kept {
 		owners[kept[i].JobID] = &kept[i]
@@ -143,12 +153,14 @@ func (b *batch) attach(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	copies := make(map[uuid.UUID][]string) // so that a payload is read once
 	for _, r := range b.reports {
 		r.attach(jobs[r.JobID], owners[r.JobID])
 		if r.Result == Ignored || r.Authenticated || !r.copy {
 			continue
 		}
+
 		if _, read := copies[r.JobID]; !read {
 			payload, err := b.store.ReportedPayload(ctx, b.tx, r.job)
 			if err != nil {
@@ -156,10 +168,12 @@ func (b *batch) attach(ctx context.Context) error {
 			}
 			copies[r.JobID] = suppression.Copies(payload)
 		}
+
 		if !slices.ContainsFunc(copies[r.JobID], func(cc string) bool { return address.Canonical(r.Channel, cc) == r.Address }) {
 			r.Result = Ignored
 		}
 	}
+
 	b.reports = slices.DeleteFunc(b.reports, func(r *Report) bool { return r.Result == Ignored })
 	return nil
 }
@@ -171,6 +185,7 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 		r.Result = Ignored
 		return
 	}
+
 	r.job = job
 	r.owner = owner
 	r.named = r.JobID != uuid.Nil
@@ -203,20 +218,24 @@ func (r *Report) resolveAddress(job *store.ReportedJob) {
 	if job.TriedElsewhere && r.Address == "" && (r.ProviderID == "" || r.ProviderID != job.ProviderID) {
 		return // it may be about the job's old address, so it suppresses none
 	}
+
 	recipient := address.Canonical(job.Channel, job.Recipient)
 	if r.Authenticated && address.IsNational(job.Recipient) {
 		if r.Address == "" && r.International != nil {
 			r.Address = r.International(job.Channel, job.Recipient)
 		}
+
 		if r.Address == "" || (r.Address != recipient && address.Same(r.Address, job.Recipient)) {
 			r.Address = cmp.Or(r.Address, recipient)
 			r.national = recipient
 			return
 		}
 	}
+
 	if r.Address == "" || address.Same(r.Address, recipient) {
 		r.Address = recipient
 	}
+
 	// If the recipient is a user ID that the provider resolves, an authenticated report names its address.
 	r.copy = r.Address != recipient && (!r.Authenticated || strings.Contains(recipient, "@") || job.TriedElsewhere)
 }

@@ -13,21 +13,25 @@ func (b *batch) markPurged(ctx context.Context) error {
 	if !b.rules.Has(store.RuleTenantLimits) { // every purge leaves a row of limits
 		return nil
 	}
+
 	var tenants []string
 	for _, r := range b.reports {
 		if r.job == nil && r.tenant() != nil {
 			tenants = append(tenants, *r.tenant())
 		}
 	}
+
 	purges, err := b.store.Purges(ctx, b.tx, tenants...)
 	if err != nil {
 		return err
 	}
+
 	for _, p := range purges {
 		data, err := b.store.TenantData(ctx, b.tx, p.Tenant)
 		if err != nil {
 			return err
 		}
+
 		returned := !p.Running() && data[p.Tenant]&store.HasJobs != 0
 		for _, r := range b.reports {
 			if r.job == nil && r.tenant() != nil && *r.tenant() == p.Tenant {
@@ -35,6 +39,7 @@ func (b *batch) markPurged(ctx context.Context) error {
 			}
 		}
 	}
+
 	b.reports = slices.DeleteFunc(b.reports, (*Report).dropIfPurged)
 	return nil
 }
@@ -44,6 +49,7 @@ func (r *Report) dropIfPurged() bool {
 	if !r.purged {
 		return false
 	}
+
 	r.Events, r.counted = false, true // without its row, a duplicate would be counted again
 	if r.Kind != complained && !r.isReversible() {
 		r.Result = Ignored

@@ -29,6 +29,7 @@ func (c *recheckCursor) advance(now time.Time, interval time.Duration) {
 	if c.from.IsZero() {
 		c.restartedAt = now
 	}
+
 	c.from = now.Add(-recheckLookBack)
 	if now.Sub(c.restartedAt).Abs() >= interval {
 		c.from = time.Time{}
@@ -51,18 +52,23 @@ func (c Check) Task(db maintenance.Database, _ func()) maintenance.Task {
 					}
 					announced = true
 				}
+
 				due, err = c.Store.ClaimRechecks(ctx, c.Pool, cursor.from, recheckBatch)
 				if err != nil {
 					return err
 				}
+
 				if len(due.Reports) < recheckBatch {
 					cursor.advance(due.Now, min(c.Every, recheckRestart))
 				}
+
 				if len(due.Reports) == 0 {
 					return nil
 				}
+
 				return c.recheck(ctx, due)
 			})
+
 			switch {
 			case err != nil:
 				db.Logger.Warn("worker.reports_failed", "error", store.Describe(err))
@@ -88,6 +94,7 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 			counted:   r.Channel != "",
 		}
 	}
+
 	var matched []Report
 	var abandoned []*Report
 	var replaced, done []store.Report
@@ -99,6 +106,7 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 		if err := b.settle(ctx); err != nil {
 			return err
 		}
+
 		for i, r := range reports {
 			switch {
 			case r.rematch && r.JobID != uuid.Nil:
@@ -111,15 +119,18 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 				}
 			}
 		}
+
 		if err := c.Store.EndRechecks(ctx, tx, done); err != nil {
 			return err
 		}
 		if err := (&batch{store: c.Store, tx: tx, reports: abandoned}).suppress(ctx); err != nil {
 			return err
 		}
+
 		for i := range done {
 			b.changed = append(b.changed, done[i].JobID)
 		}
+
 		return b.conclude(ctx) // last, because it can ask for another recheck
 	})
 	if err != nil {
@@ -128,6 +139,7 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 	if len(matched) == 0 {
 		return nil
 	}
+
 	return store.InTx(ctx, c.Pool, func(tx store.Querier) error {
 		if err := Record(ctx, c.Store, tx, matched); err != nil {
 			return err

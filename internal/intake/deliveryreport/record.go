@@ -43,6 +43,7 @@ func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Rep
 			return err
 		}
 	}
+
 	return b.conclude(ctx)
 }
 
@@ -54,9 +55,11 @@ func (b *batch) conclude(ctx context.Context) error {
 			drops[r.JobID] = true
 		}
 	}
+
 	if err := b.store.DropAttempts(ctx, b.tx, slices.Collect(maps.Keys(drops))); err != nil {
 		return err
 	}
+
 	return b.store.SettleFallbacksOf(ctx, b.tx, b.changed...)
 }
 
@@ -68,12 +71,14 @@ func (b *batch) begin(ctx context.Context) error {
 		if r.rematch {
 			continue
 		}
+
 		r.Key = r.eventKey()
 		r.ReceivedAt = now.Add(time.Duration(i) * time.Microsecond)
 		if r.At.IsZero() || r.At.After(now) {
 			r.At = now
 		}
 	}
+
 	return err
 }
 
@@ -86,13 +91,16 @@ func (b *batch) settle(ctx context.Context) error {
 			evidence[r.JobID] = append(evidence[r.JobID], r)
 		}
 	}
+
 	if len(evidence) == 0 {
 		return nil
 	}
+
 	open, err := b.store.Unsettled(ctx, b.tx, slices.Collect(maps.Keys(evidence)))
 	if err != nil {
 		return err
 	}
+
 	proofs := make(map[uuid.UUID]*Report)
 	var settlements []store.Settlement
 	for _, job := range open {
@@ -106,14 +114,17 @@ func (b *batch) settle(ctx context.Context) error {
 				r.recheck = true
 			}
 		}
+
 		if proof := proofs[job.ID]; proof != nil && !job.Processing {
 			settlements = append(settlements, store.Settlement{ID: job.ID, ProviderID: proof.ProviderID})
 		}
 	}
+
 	proven, sent, err := b.store.Settle(ctx, b.tx, settlements)
 	for _, id := range proven {
 		proofs[id].Settled, proofs[id].recheck = slices.Contains(sent, id), false
 	}
+
 	b.changed = append(b.changed, proven...)
 	return err
 }
@@ -126,6 +137,7 @@ func (b *batch) insert(ctx context.Context) error {
 		rows[i] = r.row()
 		r.Key = rows[i].Key
 	}
+
 	inserted, err := b.store.InsertReports(ctx, b.tx, rows)
 	for _, r := range stored {
 		if !inserted[r.ReportID] {
@@ -133,6 +145,7 @@ func (b *batch) insert(ctx context.Context) error {
 		}
 		delete(inserted, r.ReportID)
 	}
+
 	// A rematched duplicate must still narrow its suppression.
 	b.reports = slices.DeleteFunc(b.reports, func(r *Report) bool { return r.Result == Duplicate && !r.rematch })
 	return err
@@ -145,12 +158,14 @@ func (b *batch) countBounces(ctx context.Context) error {
 		if r.job == nil || r.copy || r.Result != Stored || (r.Kind != bounced && r.Kind != complained) {
 			continue
 		}
+
 		source := store.Source{
 			Tenant:   r.job.Tenant,
 			Channel:  r.job.Channel,
 			Group:    r.job.Group,
 			Category: r.job.Category,
 		}
+
 		c := counts[source]
 		c.Source = source
 		if r.Kind == bounced {
@@ -158,9 +173,11 @@ func (b *batch) countBounces(ctx context.Context) error {
 		} else {
 			c.Complained++
 		}
+
 		c.Include(r.JobID)
 		counts[source] = c
 	}
+
 	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)))
 }
 
@@ -171,11 +188,13 @@ func (b *batch) count(ctx context.Context) error {
 		if r.Channel == "" || r.counted || r.Result != Stored {
 			continue
 		}
+
 		i := slices.IndexFunc(counts, func(c store.ReportCounts) bool { return c.Channel == r.Channel })
 		if i < 0 {
 			i = len(counts)
 			counts = append(counts, store.ReportCounts{Channel: r.Channel})
 		}
+
 		counts[i].Expected = counts[i].Expected || r.proves()
 		switch r.Kind {
 		case delivered:
@@ -186,5 +205,6 @@ func (b *batch) count(ctx context.Context) error {
 			counts[i].Complained++
 		}
 	}
+
 	return b.store.CountReports(ctx, b.tx, counts)
 }

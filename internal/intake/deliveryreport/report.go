@@ -15,6 +15,7 @@ import (
 type Report struct {
 	store.Report
 	EventID string
+
 	// International, if set, returns the canonical international form of a national phone number, or "".
 	International func(channel, recipient string) string
 
@@ -72,6 +73,7 @@ func (r *Report) tenant() *string {
 func (r *Report) eventKey() uuid.UUID {
 	event := r.EventID
 	tenant := "all"
+
 	switch {
 	case event != "":
 	case r.At.IsZero() && effects[r.Kind].repeatable: // a second opt-out must not be taken for a duplicate
@@ -79,12 +81,14 @@ func (r *Report) eventKey() uuid.UUID {
 	default:
 		event = r.At.UTC().Format(time.RFC3339Nano)
 	}
+
 	if r.Tenant != nil {
 		tenant = "=" + *r.Tenant
 	}
 	if r.List != "" {
 		event += "\n" + r.List
 	}
+
 	return hash(tenant, r.Provider, event, r.Kind, r.JobID.String(), r.ProviderID, r.Channel, r.Address)
 }
 
@@ -95,16 +99,19 @@ func (r *Report) row() store.Report {
 	if r.recheck {
 		row.RecheckAt = row.ReceivedAt.Add(recheckEvery)
 	}
+
 	if r.job == nil {
 		row.Tenant = r.tenant()
 	} else if !r.copy && effects[r.Kind].lifts == "" { // a late opt-out finds an opt-in by its address
 		row.Address = ""
 	}
+
 	if r.erased {
 		row.Address = ""
 		row.ProviderID = ""
 		row.RecipientKey = ""
 	}
+
 	switch {
 	case r.job != nil && (!effects[r.Kind].repeatable || !r.Authenticated):
 		row.Key = hash(r.Kind, row.Address, fmt.Sprint(r.Authenticated))

@@ -20,9 +20,11 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		if r.job == nil || state == "" || r.Result != Stored {
 			continue
 		}
+
 		if r.job.HasFallback {
 			b.changed = append(b.changed, r.JobID)
 		}
+
 		switch {
 		case r.copy:
 		case rank(state) > rank(r.job.State):
@@ -32,13 +34,16 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce always gets an event
 			continue
 		}
+
 		if r.Events || b.rules.Has(store.RuleWebhookEndpoints) {
 			events = append(events, r.event(state))
 		}
 	}
+
 	if err := b.store.SetDeliveryStates(ctx, b.tx, slices.Collect(maps.Values(changed))); err != nil {
 		return err
 	}
+
 	return b.store.PublishJobEvents(ctx, b.tx, events)
 }
 
@@ -65,6 +70,7 @@ func (r *Report) event(state string) store.DetailedEvent {
 		RecipientKey: r.job.RecipientKey,
 		Outbox:       r.Events,
 	}
+
 	e.Body, _ = json.Marshal(eventBody{ // these types always encode
 		EventID:       e.ID,
 		Type:          e.Topic,
@@ -76,5 +82,6 @@ func (r *Report) event(state string) store.DetailedEvent {
 		Code:          r.Code,
 		Timestamp:     r.At.UTC().Format("2006-01-02T15:04:05.000Z"),
 	})
+
 	return e
 }

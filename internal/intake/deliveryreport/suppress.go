@@ -17,11 +17,13 @@ func (b *batch) suppress(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var entries, superseded []store.Suppression
 	for _, r := range reports {
 		if r.Address == "" || r.Channel == "" || ((r.job == nil || r.copy) && !r.hasValidAddress()) {
 			continue
 		}
+
 		if reason := effects[r.Kind].lifts; reason != "" {
 			filter := store.SuppressionFilter{
 				Tenant:    r.tenant(),
@@ -29,6 +31,7 @@ func (b *batch) suppress(ctx context.Context) error {
 				Addresses: []string{r.Address},
 				Reason:    reason,
 			}
+
 			removal := store.Removal{
 				SuppressionFilter: filter,
 				Nationals:         address.Nationals(r.Channel, r.Address),
@@ -36,11 +39,14 @@ func (b *batch) suppress(ctx context.Context) error {
 				At:                r.At,
 				Event:             r.Events,
 			}
+
 			if _, err := b.store.RemoveSuppressions(ctx, b.tx, removal); err != nil {
 				return err
 			}
+
 			continue
 		}
+
 		reason, err := b.reason(ctx, r)
 		if err != nil {
 			return err
@@ -48,16 +54,20 @@ func (b *batch) suppress(ctx context.Context) error {
 		if reason == "" {
 			continue
 		}
+
 		own := r.suppressions(reason)
 		r.Widened = r.Kind == unsubscribed && r.List != "" && len(own) > 0 && own[0].Category == ""
 		entries = append(entries, own...)
+
 		if r.rematch && r.Tenant == nil {
 			superseded = append(superseded, r.onArrival().suppressions(reason)...)
 		}
 	}
+
 	if err := b.store.WithdrawSuppressions(ctx, b.tx, superseded); err != nil {
 		return err
 	}
+
 	_, err = b.store.AddSuppressions(ctx, b.tx, entries)
 	return err
 }
@@ -84,6 +94,7 @@ func (b *batch) reason(ctx context.Context, r *Report) (string, error) {
 		}
 		return store.SuppressBounce, nil
 	}
+
 	return effects[r.Kind].suppresses, nil
 }
 
@@ -105,6 +116,7 @@ func keepsFailing(history []store.Report) bool {
 			failed = append(failed, r.At)
 		}
 	}
+
 	return len(failed) >= lastingFailures && failed[len(failed)-1].Sub(failed[0]) >= lastingFor
 }
 
@@ -131,9 +143,11 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 		Event:     r.Events,
 		Erased:    r.purged || (r.job != nil && r.job.Erased),
 	}
+
 	if e.Undeliverable() && r.SuppressFor > 0 {
 		e.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)
 	}
+
 	fromList := r.Kind == unsubscribed && r.List != ""
 	switch {
 	case r.owner != nil:
@@ -157,6 +171,7 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 	default:
 		e.AllTenants = true
 	}
+
 	return []store.Suppression{e}
 }
 
@@ -173,6 +188,7 @@ func (r *Report) withNational(e store.Suppression) []store.Suppression {
 		national.HashOnly = true
 		return []store.Suppression{e, national}
 	}
+
 	return []store.Suppression{e}
 }
 
@@ -192,21 +208,26 @@ func (b *batch) withoutReversed(ctx context.Context) ([]*Report, error) {
 		if !r.isReversible() {
 			continue
 		}
+
 		other := r.Report
 		other.Tenant = r.tenant()
 		addresses = append(addresses, r.Address)
 		others[r.Address] = append(others[r.Address], other)
+
 		if opposite := effects[r.Kind].opposite; !slices.Contains(kinds, opposite) {
 			kinds = append(kinds, opposite)
 		}
 	}
+
 	if len(addresses) == 0 {
 		return b.reports, nil
 	}
+
 	stored, err := b.store.ReportsAbout(ctx, b.tx, addresses, kinds)
 	for _, r := range stored {
 		others[r.Address] = append(others[r.Address], r)
 	}
+
 	return slices.DeleteFunc(slices.Clone(b.reports), func(r *Report) bool { return slices.ContainsFunc(others[r.Address], r.reversedBy) }), err
 }
 

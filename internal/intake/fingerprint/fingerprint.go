@@ -31,6 +31,7 @@ func Add(jobs []store.NewJob) {
 			}
 		})
 	}
+
 	all.Wait()
 }
 
@@ -42,6 +43,7 @@ func Of(n *store.NewJob) []byte {
 	if n.Park {
 		policy = "park"
 	}
+
 	b := make([]byte, 0, 256+len(n.Payload))
 	b = append(b, version)
 	b = append(b, `{"channel":`...)
@@ -50,6 +52,7 @@ func Of(n *store.NewJob) []byte {
 		b = append(b, `,"delay":`...)
 		b = strconv.AppendInt(b, n.Delay.Microseconds(), 10)
 	}
+
 	b = appendTime(b, `,"expiresAt":`, n.ExpiresAt)
 	b = append(b, `,"maxAttempts":`...)
 	b = strconv.AppendInt(b, int64(n.MaxAttempts), 10)
@@ -65,6 +68,7 @@ func Of(n *store.NewJob) []byte {
 	if n.HasOptions() || n.Fallback != nil {
 		b = appendOptions(b, n)
 	}
+
 	b = append(b, '}')
 	sum := sha256.Sum256(b)
 	return sum[:]
@@ -77,6 +81,7 @@ func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 	if existing.Same(job.Fingerprint) {
 		return true
 	}
+
 	as := *job
 	if job.AttemptsLeftOut {
 		as.MaxAttempts = existing.MaxAttempts
@@ -84,12 +89,15 @@ func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 	if job.ParkLeftOut {
 		as.Park = existing.Park
 	}
+
 	if clean, _ := address.Clean(job.Channel, existing.Recipient); clean == job.Recipient || clean == job.GivenRecipient {
 		as.GivenRecipient = existing.Recipient
 	}
+
 	if as.MaxAttempts == job.MaxAttempts && as.Park == job.Park && as.GivenRecipient == job.GivenRecipient {
 		return false
 	}
+
 	return existing.Same(Of(&as))
 }
 
@@ -118,12 +126,14 @@ func appendOptions(b []byte, n *store.NewJob) []byte {
 			b = appendQuoted(append(b, o[0]...), o[1])
 		}
 	}
+
 	if n.Sensitive {
 		b = append(b, `,"sensitive":true`...)
 	}
 	if n.Replace {
 		b = append(b, `,"replace":true`...)
 	}
+
 	if f := n.Fallback; f != nil {
 		b = strconv.AppendInt(append(b, `,"fallback":{"after":`...), f.After.Microseconds(), 10)
 		b = appendQuoted(append(b, `,"channel":`...), f.Channel)
@@ -132,6 +142,7 @@ func appendOptions(b []byte, n *store.NewJob) []byte {
 		b = appendQuoted(append(b, `,"recipient":`...), cmp.Or(f.GivenRecipient, f.Recipient))
 		b = append(b, '}')
 	}
+
 	if n.DigestWindow > 0 {
 		b = appendQuoted(append(b, `,"digest":{"key":`...), n.DigestKey)
 		b = strconv.AppendInt(append(b, `,"window":`...), n.DigestWindow.Microseconds(), 10)

@@ -46,11 +46,14 @@ type Group[Q, A any] struct {
 	// of these separately, so that its failure or delay affects no other call.
 	Run   func(ctx context.Context, calls []*Call[Q, A]) (separate []*Call[Q, A])
 	Alone func(ctx context.Context, call *Call[Q, A])
+
 	// Size returns a request's size in bytes. If it is nil, sizes are ignored.
 	Size func(ask Q) int
+
 	// Unshared makes each call a batch of its own. Set it if a call's result can depend on its context's values, because a
 	// batch has only those of its first call.
 	Unshared bool
+
 	// Logger records a panic in Run or Alone under Name. The panic fails the calls.
 	Logger *slog.Logger
 	Name   string
@@ -68,20 +71,25 @@ func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (result A, err error) {
 	if err := ctx.Err(); err != nil {
 		return result, err
 	}
+
 	call := &Call[Q, A]{Request: ask, ctx: ctx, done: make(chan struct{})}
 	g.start(call) //nolint:contextcheck // the call has the context
+
 	select {
 	case <-call.done:
 		return call.Result, call.Err
 	case <-ctx.Done():
 	}
+
 	g.mu.Lock()
 	call.gone = true
 	leave := call.leave
 	g.mu.Unlock()
+
 	if leave != nil {
 		leave()
 	}
+
 	return result, ctx.Err()
 }
 
@@ -90,8 +98,10 @@ func (g *Group[Q, A]) start(call *Call[Q, A]) {
 		go g.run([]*Call[Q, A]{call})
 		return
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.waiting = append(g.waiting, call)
 	if calls := g.take(); len(calls) > 0 {
 		go g.runAll(calls)
@@ -104,9 +114,11 @@ func (g *Group[Q, A]) runAll(calls []*Call[Q, A]) {
 		late := time.AfterFunc(maxWait, g.more)
 		g.run(calls)
 		late.Stop()
+
 		if len(calls) > 1 {
 			g.gather()
 		}
+
 		g.mu.Lock()
 		g.running--
 		g.underWay -= len(calls)
@@ -121,12 +133,14 @@ func (g *Group[Q, A]) gather() {
 		maxIdle = 100                    // consecutive yields without a new call; about 20 µs
 		most    = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
 	)
+
 	came := 0
 	for idle, began := 0, time.Now(); idle < maxIdle && time.Since(began) < most; idle++ {
 		runtime.Gosched()
 		g.mu.Lock()
 		waiting := len(g.waiting)
 		g.mu.Unlock()
+
 		if waiting > came {
 			came = waiting
 			idle = 0
@@ -149,6 +163,7 @@ func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
 	if g.running == maxRunning || (busy && len(g.waiting) < worthwhile) {
 		return nil
 	}
+
 	size := 0
 	n := 0
 	for ; n < len(g.waiting) && len(calls) < maxCalls; n++ {
@@ -156,14 +171,17 @@ func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
 		if call.gone {
 			continue
 		}
+
 		if g.Size != nil {
 			size += g.Size(call.Request)
 			if size > maxSize && len(calls) > 0 {
 				break
 			}
 		}
+
 		calls = append(calls, call)
 	}
+
 	rest := copy(g.waiting, g.waiting[n:])
 	clear(g.waiting[rest:])
 	g.waiting = g.waiting[:rest]
@@ -178,6 +196,7 @@ func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
 func (g *Group[Q, A]) run(calls []*Call[Q, A]) {
 	var separate []*Call[Q, A]
 	g.execute(calls, func(ctx context.Context) { separate = g.Run(ctx, calls) })
+
 	for _, call := range calls {
 		if slices.Contains(separate, call) {
 			go g.runAlone(call)
@@ -197,6 +216,7 @@ func (g *Group[Q, A]) runAlone(call *Call[Q, A]) {
 func (g *Group[Q, A]) execute(calls []*Call[Q, A], do func(ctx context.Context)) {
 	ctx, cancel := g.contextOf(calls[0].ctx, calls)
 	defer cancel()
+
 	if err := guard.Call(g.Logger, g.Name, func() error { do(ctx); return nil }); err != nil {
 		for _, call := range calls {
 			call.Err = err
@@ -217,8 +237,10 @@ func (g *Group[Q, A]) contextOf(ctx context.Context, calls []*Call[Q, A]) (conte
 			cancel()
 		}
 	}
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	for _, call := range calls {
 		call.leave = leave
 		if call.gone {

@@ -34,6 +34,7 @@ type Shared struct {
 func (p *Shared) Responds(ctx context.Context, s *store.Store, pool *pgxpool.Pool, timeout time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if time.Since(p.at) > timeout {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		defer cancel()

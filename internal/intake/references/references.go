@@ -60,15 +60,19 @@ func (r *Reader) AddSizes(ctx context.Context, job *store.NewJob) error {
 			if err != nil {
 				return err
 			}
+
 			for _, hash := range job.Packed.References {
 				r.sizes[reference{job.Tenant, hash}] = sizes[hash]
 			}
 		}
+
 		if r.sizes[ref] == 0 {
 			return content.ErrMissing
 		}
+
 		job.Packed.Bytes += r.sizes[ref]
 	}
+
 	return nil
 }
 
@@ -77,6 +81,7 @@ func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte,
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInterrupted, err)
 	}
+
 	if need := int64(min(job.Packed.Bytes, budget)); need > max(r.held, smallBytes) {
 		r.Close()
 		if err := r.memory.Acquire(ctx, need); err != nil {
@@ -84,12 +89,14 @@ func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte,
 		}
 		r.held = need
 	}
+
 	if slices.ContainsFunc(job.Packed.References, func(hash string) bool { return r.last[hash] == nil }) {
 		r.last, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References)
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	contents := maps.Clone(job.Packed.Own)
 	maps.Copy(contents, r.last)
 	return job.Packed.Unpack(contents)

@@ -23,6 +23,7 @@ type Claim struct {
 type Config struct {
 	// Release releases the rows held by these claims.
 	Release func(ctx context.Context, lost []Claim) error
+
 	// Random is uniform in [0, 1).
 	Random func() float64
 }
@@ -61,11 +62,13 @@ func (q *Queue) Failed(c Claim, err error) {
 	if !store.InPart(err) {
 		return
 	}
+
 	q.mu.Lock()
 	if len(q.claims) < maxClaims {
 		q.claims[c.Token] = &entry{Claim: c}
 	}
 	q.mu.Unlock()
+
 	select {
 	case q.signal <- struct{}{}:
 	default:
@@ -80,14 +83,17 @@ func (q *Queue) Loop(ctx context.Context) {
 			q.wait(ctx, wait)
 			continue
 		}
+
 		if err := q.cfg.Release(ctx, due); err != nil {
 			failures++
 			timing.Sleep(ctx, timing.Backoff(failures, q.cfg.Random()))
 			continue
 		}
+
 		failures = 0
 		q.checked(due, time.Now())
 	}
+
 	if left, _ := q.due(time.Now().Add(time.Hour)); len(left) > 0 {
 		_ = q.cfg.Release(context.WithoutCancel(ctx), left) // on failure, the leases expire
 	}
@@ -97,6 +103,7 @@ func (q *Queue) Loop(ctx context.Context) {
 func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	wait = time.Hour
 	for _, s := range q.claims {
 		if s.due.After(then) {
@@ -112,12 +119,14 @@ func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
 func (q *Queue) checked(claims []Claim, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	for _, c := range claims {
 		s := q.claims[c.Token]
 		if s.checks == len(checkIntervals()) {
 			delete(q.claims, c.Token)
 			continue
 		}
+
 		s.due = now.Add(checkIntervals()[s.checks])
 		s.checks++
 	}
@@ -126,6 +135,7 @@ func (q *Queue) checked(claims []Claim, now time.Time) {
 func (q *Queue) wait(ctx context.Context, wait time.Duration) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
+
 	select {
 	case <-ctx.Done():
 	case <-q.signal:

@@ -29,6 +29,7 @@ func NewWritten(ids []uuid.UUID, size int) Written {
 	if len(ids) == size {
 		return Written{all: true}
 	}
+
 	w := Written{ids: make(map[uuid.UUID]bool, len(ids))}
 	for _, id := range ids {
 		w.ids[id] = true
@@ -43,20 +44,26 @@ func (w Written) Has(id uuid.UUID) bool { return w.all || w.ids[id] }
 type Config[T any] struct {
 	// Write writes a batch in one transaction.
 	Write func(ctx context.Context, batch []T) (Written, error)
+
 	// Done is called after a batch is written. If uncertain is true, an earlier attempt may have committed, so a
 	// missing claim does not imply a lost lease.
 	Done func(batch []T, written Written, uncertain bool)
+
 	// Strip removes externally supplied text from a row that the database rejects, and reports whether there was any.
 	Strip func(item *T) bool
+
 	// Unstorable is called when a row is dropped because the database rejects it even after Strip.
 	Unstorable func(item *T, cause error)
+
 	// Failed is called when a write will be retried after wait. Responded is called when the database responds, with the
 	// number of preceding failures.
 	Failed    func(items int, cause error, wait time.Duration)
 	Responded func(items, failures int)
+
 	// MayWait, if set, reports whether the queued items may wait for further ones. They wait for at most MaxWait.
 	MayWait func(queued []T) bool
 	MaxWait time.Duration
+
 	// Random is uniform in [0, 1).
 	Random func() float64
 }
@@ -91,10 +98,12 @@ func (w *Writer[T]) Add(item T) {
 		w.batches = append(w.batches, w.spare)
 		w.spare = nil
 	}
+
 	last := &w.batches[len(w.batches)-1]
 	*last = append(*last, item)
 	w.pending++
 	w.mu.Unlock()
+
 	select {
 	case w.signal <- struct{}{}:
 	default:
@@ -107,12 +116,15 @@ func (w *Writer[T]) take(previous []T) []T {
 	w.gather()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	if cap(previous) > cap(w.spare) {
 		w.spare = previous[:0]
 	}
+
 	if len(w.batches) == 0 {
 		return nil
 	}
+
 	batch := w.batches[0]
 	w.batches = slices.Delete(w.batches, 0, 1)
 	return batch
@@ -123,6 +135,7 @@ func (w *Writer[T]) gather() {
 	if !w.mayWait() {
 		return
 	}
+
 	for timeout := time.After(w.cfg.MaxWait); w.mayWait(); {
 		select {
 		case <-w.signal:
@@ -135,10 +148,12 @@ func (w *Writer[T]) gather() {
 func (w *Writer[T]) mayWait() bool {
 	var queued []T
 	w.mu.Lock()
+
 	if len(w.batches) == 1 {
 		queued = w.batches[0]
 	}
 	w.mu.Unlock()
+
 	return len(queued) > 0 && w.cfg.MayWait != nil && w.cfg.MayWait(queued)
 }
 
@@ -156,6 +171,7 @@ func (w *Writer[T]) retryLater(item T) {
 		w.mu.Lock()
 		w.retries = append(w.retries, item)
 		w.mu.Unlock()
+
 		select {
 		case w.signal <- struct{}{}:
 		default:
@@ -171,9 +187,11 @@ func (w *Writer[T]) Loop(ctx context.Context) {
 			return
 		case <-w.signal:
 		}
+
 		for batch := w.take(nil); len(batch) > 0 && ctx.Err() == nil; batch = w.take(batch) {
 			w.write(ctx, batch, false)
 		}
+
 		for _, item := range w.takeRetries() {
 			w.write(ctx, []T{item}, true)
 		}
@@ -187,17 +205,22 @@ func (w *Writer[T]) Drain(deadline time.Time) int {
 		w.mu.Unlock()
 		return 0
 	}
+
 	w.empty = make(chan struct{})
 	empty := w.empty
 	w.mu.Unlock()
+
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
+
 	select {
 	case <-empty:
 	case <-timer.C:
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	return w.pending
 }
 
@@ -205,6 +228,7 @@ func (w *Writer[T]) Drain(deadline time.Time) int {
 func (w *Writer[T]) finished(items int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.pending -= items
 	if w.pending == 0 && w.empty != nil {
 		close(w.empty)
@@ -231,10 +255,12 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 			failures++
 			continue
 		}
+
 		failures++
 		wait := timing.Backoff(failures, w.cfg.Random())
 		w.cfg.Failed(len(batch), err, wait)
 		timing.Sleep(ctx, wait)
+
 		if ctx.Err() != nil {
 			return
 		}

@@ -27,11 +27,13 @@ func Open(keys *keyring.Ring, e *store.TenantEndpoint) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if e.PreviousUntil.After(e.ReadAt) {
 		if previous, _, err := keys.Open(e.PreviousSecret, secretContext(e)); err == nil {
 			return []string{string(current), string(previous)}, nil
 		}
 	}
+
 	return []string{string(current)}, nil
 }
 
@@ -56,6 +58,7 @@ func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task
 		if err != nil {
 			return err
 		}
+
 		for _, e := range page {
 			if _, err := Open(keys, &e); err != nil {
 				unreadable++
@@ -67,6 +70,7 @@ func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task
 			}
 			last = e
 		}
+
 		if len(page) < pageSize {
 			db.Logger.Info("webhook.secrets_reencrypted", "endpoints", changed, "unreadable", unreadable)
 			last = store.TenantEndpoint{}
@@ -75,6 +79,7 @@ func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task
 		}
 		return nil
 	}
+
 	return maintenance.Task{
 		Name:  "re-encryption",
 		Every: 5 * time.Minute,

@@ -26,6 +26,7 @@ type Config struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
+
 	// Call runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
 
@@ -34,8 +35,10 @@ type Config struct {
 	Channels []string
 	Hooks    store.Hooks
 	Settings []registration.Setting
+
 	// OpenCircuits returns the channels whose circuits are open on this worker.
 	OpenCircuits func() []store.OpenCircuit
+
 	// Claimed returns the number of jobs claimed so far.
 	Claimed func() int64
 }
@@ -85,9 +88,11 @@ func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
 	if err := store.HoldLock(ctx, conn, e.lockKey); err != nil {
 		return func() {}
 	}
+
 	e.held.Add(1)
 	_ = store.Heartbeat(ctx, conn) // Ping repeats it and reports errors
 	e.Changed()
+
 	return func() {
 		e.held.Add(-1)
 		e.Changed()
@@ -105,6 +110,7 @@ func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) error {
 // Run writes the row until ctx ends, and then removes it.
 func (e *Entry) Run(ctx context.Context) {
 	defer e.remove(ctx)
+
 	var last store.WorkerRow
 	var at time.Time
 	var lastClaimed int64
@@ -126,9 +132,11 @@ func (e *Entry) Run(ctx context.Context) {
 				e.written = true
 			}
 		}
+
 		if failures == 0 {
 			wait = store.HeartbeatInterval
 		}
+
 		e.await(ctx, wait)
 	}
 }
@@ -192,6 +200,7 @@ type Process struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
+
 	// Call, if set, runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
 	Row  store.Process // Run sets the ID
@@ -213,8 +222,10 @@ func (p Process) Run(ctx context.Context) {
 			}
 			wait = timing.Backoff(failures, rand.Float64())
 		}
+
 		timing.Sleep(ctx, wait)
 	}
+
 	if written {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
 		defer cancel()
@@ -227,9 +238,11 @@ func (p *Process) write(ctx context.Context) error {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(farewell/2, cancel) })()
+
 	write := func(ctx context.Context) error { return p.Store.WriteProcess(ctx, p.Pool, &p.Row) }
 	if p.Call == nil {
 		return write(call)
 	}
+
 	return p.Call(call, write)
 }

@@ -28,6 +28,7 @@ type Policy struct {
 	ParkedEvents time.Duration
 	Reservations time.Duration
 	Audit        time.Duration
+
 	// Archive, if set, receives jobs in the transaction that deletes them, which runs under ArchiveCall.
 	Archive     func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
 	ArchiveCall maintenance.Call
@@ -39,6 +40,7 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 	if p.Archive != nil {
 		jobs.db.Call, jobs.prune = p.ArchiveCall, p.archive(db.Store)
 	}
+
 	for _, s := range []*scan{
 		jobs,
 		{db: db, table: "reservations", keep: p.Reservations, prune: db.Store.PruneReservations},
@@ -56,6 +58,7 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 			tasks = append(tasks, maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step})
 		}
 	}
+
 	contents := &scan{db: db, table: "contents", prune: db.Store.PruneContents}
 	return append(tasks, maintenance.Task{Name: "retention of contents", Every: every, Step: contents.step})
 }
@@ -87,6 +90,7 @@ func byTime(prune timedPruneFunc) pruneFunc {
 		if after == uuid.Nil {
 			from = time.Time{}
 		}
+
 		done.Deleted, from, err = prune(ctx, pool, from, keep, limit)
 		done.Read = done.Deleted
 		done.Last = uuid.Max
@@ -112,16 +116,19 @@ func (s *scan) step(ctx context.Context) time.Duration {
 		s.cursor = uuid.Nil
 		s.denied = false
 	}
+
 	deleted := 0
 	defer func() {
 		if deleted > 0 {
 			s.db.Logger.Info("housekeeping.pruned", "table", s.table, "rows", deleted)
 		}
 	}()
+
 	for range stepBatches {
 		if s.denied || ctx.Err() != nil {
 			return maintenance.Idle
 		}
+
 		var done store.Pruned
 		err := s.db.Call(ctx, func(ctx context.Context) (err error) {
 			done, err = s.prune(ctx, s.db.Pool, s.cursor, s.keep, batch)
@@ -132,13 +139,16 @@ func (s *scan) step(ctx context.Context) time.Duration {
 			s.denied = store.Code(err) == "42501"
 			return maintenance.Idle
 		}
+
 		if done.Read > 0 {
 			s.cursor = done.Last
 		}
+
 		deleted += done.Deleted
 		if done.Read < batch {
 			return maintenance.Idle
 		}
 	}
+
 	return 0
 }

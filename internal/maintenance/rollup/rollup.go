@@ -19,10 +19,13 @@ type Config struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
+
 	// Call runs a background database call.
 	Call func(ctx context.Context, call func(ctx context.Context) error) error
+
 	// Worker identifies one run of a worker.
 	Worker uuid.UUID
+
 	// Tallies returns the counts since the previous call.
 	Tallies func() []store.Tally
 }
@@ -58,6 +61,7 @@ func (w *Writer) Run(ctx context.Context) {
 		}
 		w.complain(w.write(ctx))
 	}
+
 	if w.take() {
 		_ = w.send(ctx, farewell) // on failure, these counts are lost
 	}
@@ -102,6 +106,7 @@ func (w *Writer) keep(t *store.Tally) {
 func (w *Writer) send(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	defer cancel()
+
 	err := w.cfg.Store.AddOutcomes(ctx, w.cfg.Pool, w.cfg.Worker, w.kept)
 	if err == nil {
 		w.kept = w.kept[:0]

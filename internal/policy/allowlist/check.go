@@ -29,8 +29,10 @@ func Variable(channel string) string {
 type Check struct {
 	Lists   map[string]List // by channel; the general list has the key ""
 	Mailbox Mailbox
+
 	// WithoutTrunk returns the number that a vendor dials for one such as +4402079460123.
 	WithoutTrunk func(number string) string
+
 	// Convert, if set, applies the application's conversion to a national phone number. It returns other text unchanged.
 	Convert func(channel, recipient string) string
 }
@@ -54,6 +56,7 @@ func (c Check) Decide(_ context.Context, _ time.Time, jobs []*presend.Job) error
 		if j.Unprepared {
 			payload = nil
 		}
+
 		if why := c.Refusal(j.Channel, j.Recipient, payload); why != "" {
 			j.Verdict = presend.Verdict{Action: presend.Fail, Reason: store.ReasonNotAllowed, Error: why}
 		}
@@ -72,11 +75,13 @@ func (c Check) Refusal(channel, recipient string, payload []byte) string {
 		if c.Lists[key] == nil {
 			continue
 		}
+
 		m := matcher{c, c.Lists[key], channel}
 		name := "the allowed recipients"
 		if key != "" {
 			name += " of " + key
 		}
+
 		switch {
 		case !m.allows(recipient):
 			return "the recipient is not among " + name
@@ -89,6 +94,7 @@ func (c Check) Refusal(channel, recipient string, payload []byte) string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -103,6 +109,7 @@ func (c Check) Settings(channels []string) []registration.Setting {
 		}
 		return registration.Secret(key, lists...)()
 	}
+
 	all := []registration.Setting{setting(Key, "")}
 	for _, channel := range channels {
 		key := registration.Key{Name: Variable(channel), Field: ChannelField, Channel: channel}
@@ -124,10 +131,12 @@ func (m matcher) allows(text string) bool {
 	if mailbox := m.Mailbox(text); mailbox != "" {
 		return m.list.allows(mailbox, true)
 	}
+
 	number := m.number(text)
 	if number != "" && (m.list.hasPrefix(excluded, number) || m.list.hasPrefix(excluded, m.WithoutTrunk(number))) {
 		return false
 	}
+
 	return (number != "" && m.list.allows(number, false)) || (!strings.HasPrefix(text, "+") && m.list.allows(text, false))
 }
 
@@ -136,10 +145,12 @@ func (m matcher) number(text string) string {
 	if m.Convert != nil {
 		text = m.Convert(m.channel, text)
 	}
+
 	text = separators.Replace(text)
 	if rest, ok := strings.CutPrefix(text, "00"); ok && m.on("SMS") && !strings.HasPrefix(rest, "11") { // 0011 is Australia's 00
 		text = "+" + rest
 	}
+
 	if !e164.MatchString(text) {
 		return ""
 	}
@@ -167,10 +178,12 @@ func (m matcher) refusedMember(object []byte, top bool) string {
 			_ = json.Unmarshal(value, &s) // as the provider reads it; any other form is the application's own data
 			ok = s.Endpoint == "" || m.on("EMAIL") || m.on("SMS") || m.allows(s.Endpoint)
 		}
+
 		if !ok {
 			return name
 		}
 	}
+
 	return ""
 }
 
@@ -181,10 +194,12 @@ func (m matcher) allowsAll(value []byte, strict bool, depth int) bool {
 	if value[0] == '"' {
 		return m.allowsText(string(strictjson.Unquote(value)), strict)
 	}
+
 	ok := depth < maxDepth
 	for _, element := range strictjson.Elements(value) {
 		ok = ok && m.allowsAll(element, strict, depth+1)
 	}
+
 	for name, member := range strictjson.Members(value) {
 		ok = ok && (name == "name" || (m.allowsText(name, false) && m.allowsAll(member, false, depth+1)))
 	}
@@ -203,6 +218,7 @@ func (m matcher) allowsText(text string, strict bool) bool {
 			return false
 		}
 	}
+
 	return true
 }
 

@@ -44,6 +44,7 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 	if len(entries) > maxEntries {
 		return nil, errors.New("must have at most 1,000 entries")
 	}
+
 	list := List{}
 	allows := false
 	for i, entry := range entries {
@@ -52,11 +53,13 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 			return nil, fmt.Errorf("must have only domains such as @shop.example, number prefixes such as +44, and single recipients "+
 				"of at most 2,048 bytes; entry %d is none of these", i+1)
 		}
+
 		for _, r := range rules {
 			list[r] = true
 			allows = allows || r.kind != excluded
 		}
 	}
+
 	if !allows {
 		return nil, errors.New("must allow at least one recipient; leave it unset to allow all")
 	}
@@ -76,6 +79,7 @@ func parseEntry(entry string, mailbox Mailbox) []rule {
 	default:
 		return []rule{{exact, m[2]}}
 	}
+
 	_, host, _ := strings.Cut(mailbox("a@"+strings.TrimPrefix(strings.TrimPrefix(entry, "*@"), "@")), "@")
 	switch isURL := strings.Contains(entry, "://"); {
 	case strings.Contains(host, ".") && strings.Contains(entry, "@"):
@@ -90,6 +94,7 @@ func parseEntry(entry string, mailbox Mailbox) []rule {
 		!isURL && (strings.ContainsAny(entry, `,;"<>`) || strings.ContainsAny(entry[1:], "@!") || entry[0] == '+'):
 		return nil
 	}
+
 	return []rule{{exact, entry}}
 }
 

@@ -72,25 +72,30 @@ func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds)
 			}
 		}
 	}
+
 	for _, entry := range entries {
 		entry = strings.TrimSpace(entry)
 		r.listed |= r.kindsOf(entry)
 		r.hasShortIDs = r.hasShortIDs || (shortNumber.MatchString(entry) && !callingCode.MatchString(entry))
 	}
+
 	var mistakes []string
 	for _, entry := range entries {
 		mistakes = append(mistakes, r.mistake(strings.TrimSpace(entry)))
 	}
+
 	for i, mistake := range mistakes {
 		if mistake == "" || slices.Index(mistakes, mistake) < i {
 			continue
 		}
+
 		text := fmt.Sprintf("entry %d %s", i+1, mistake)
 		if others := len(slices.DeleteFunc(slices.Clone(mistakes), func(m string) bool { return m != mistake })) - 1; others > 0 {
 			text += fmt.Sprintf(" (and %d more like it)", others)
 		}
 		all = append(all, text)
 	}
+
 	return all
 }
 
@@ -117,6 +122,7 @@ func (r review) kindsOf(entry string) (kinds Kinds) {
 			kinds |= IDs
 		}
 	}
+
 	return kinds
 }
 
@@ -143,6 +149,7 @@ func (r review) mistake(entry string) string {
 	case r.expected&Numbers != 0:
 		return notNumber
 	}
+
 	return notID
 }
 

@@ -111,21 +111,26 @@ func (b *Breaker) suspects(c *Call, stated store.ScopeKind) (states []*scopeStat
 	case stated == store.ScopeDestination, stated == store.ScopeProvider:
 		from--
 	}
+
 	if len(b.scopes) >= maxScopes {
 		b.evict()
 	}
+
 	for scope := range c.Scopes {
 		if scope.Kind < from || scope.Kind > to {
 			continue
 		}
+
 		s := b.scopes[scope]
 		if s == nil {
 			s = &scopeState{Scope: scope}
 			b.scopes[scope] = s
 		}
+
 		s.touched = c.Ended
 		states = append(states, s)
 	}
+
 	return states
 }
 
@@ -144,6 +149,7 @@ func (b *Breaker) restrict(s *scopeState) bool {
 		}
 		s.listed, b.restricted = true, append(b.restricted, s)
 	}
+
 	b.version++
 	return true
 }
@@ -157,6 +163,7 @@ func (b *Breaker) Tick(now time.Time) {
 		s.listed = s.circuit.open || s.throttle.active() || s.slowness.slow || s.circuit.ramp.limit(now) < b.cfg.Concurrency
 		return !s.listed
 	})
+
 	if now.Sub(b.sweptAt) > time.Minute {
 		b.sweptAt = now
 		maps.DeleteFunc(b.scopes, func(_ store.Scope, s *scopeState) bool { return !s.listed && now.Sub(s.touched) > forgetScopeAfter })

@@ -69,10 +69,12 @@ const (
 type circuit struct {
 	failures  evidence
 	succeeded time.Time // start of the latest successful call
+
 	// falseAlarms counts openings that ended within the first cooldown. Such failures have no scope in common, and holding
 	// back only delays the good jobs among them.
 	falseAlarms int
-	ramp        ramp
+
+	ramp ramp
 
 	open     bool
 	wide     bool // see store.Hold
@@ -99,6 +101,7 @@ func (b *Breaker) Succeeded(c *Call) {
 	b.answers.add(false, c.Ended)
 	b.fleet.succeeded(c)
 	throttled := false
+
 	for s := range b.statesOf(c.Traits) {
 		throttled = throttled || s.throttle.active()
 		s.throttle.succeeded(c)
@@ -107,13 +110,16 @@ func (b *Breaker) Succeeded(c *Call) {
 		if k.open && !c.Started.After(k.openedAt) && stale {
 			continue
 		}
+
 		if k.open {
 			b.close(s, c)
 		}
+
 		k.failures = evidence{}
 		k.aloneUntil = time.Time{}
 		k.succeeded = latest(k.succeeded, c.Started)
 	}
+
 	if !throttled {
 		b.unthrottledAt = c.Ended
 	}
@@ -129,10 +135,12 @@ func (b *Breaker) close(s *scopeState, c *Call) {
 		k.falseAlarms = 0
 		k.ramp = ramp{since: c.Ended}
 	}
+
 	b.fleet.close(s.Scope)
 	if c.Started.After(k.openedAt) { // an earlier call suggests that only some calls hang
 		b.clearSlowDebt(s, c.Ended)
 	}
+
 	b.emit(Closed, s, 0)
 }
 
@@ -142,18 +150,21 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Consequence) {
 	if f.Cause == Misconfigured {
 		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)
 	}
+
 	b.noteFailure(c)
 	b.answers.add(f.Cause == Unanswered, c.Ended)
 	suspects := b.suspects(c, f.Scope)
 	if f.Cause == Throttled {
 		b.throttled(suspects, c, &f)
 	}
+
 	var widest *scopeState
 	for _, s := range suspects {
 		k := &s.circuit
 		if f.Cause == Unanswered {
 			s.timeouts.add(c)
 		}
+
 		switch {
 		case held != nil && s.Kind > held.Kind && f.Scope == 0: // already explained
 		case c.Started.Before(k.succeeded) && c.Ended.Sub(c.Started) > minFailing: // it hung from before the recovery
@@ -168,10 +179,12 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Consequence) {
 			}
 		}
 	}
+
 	if widest != nil && b.restrict(widest) {
 		b.open(widest, c, &f)
 		held = widest
 	}
+
 	v.CircuitOpen = held != nil
 	v.Outage = v.CircuitOpen && (held.Kind >= store.ScopeTenant || !b.successes.latest.After(held.circuit.failures.since))
 	return v
@@ -236,6 +249,7 @@ func (b *Breaker) shouldOpen(s *scopeState, c *Call, f *Failure) bool {
 	if floor == 0 && f.account() && (len(e.targets) > 1 || !b.successes.elsewhere(c.Destination)) {
 		floor = store.ScopeTenant
 	}
+
 	calls := openAfter << s.circuit.falseAlarms
 	lasted := c.Ended.Sub(e.since)
 	sparse := lasted >= sparseRun && len(e.recipients) >= sparseOpenAfter && b.successes.latest.After(e.since)
@@ -261,6 +275,7 @@ func (b *Breaker) shouldOpen(s *scopeState, c *Call, f *Failure) bool {
 	case sparse:
 		calls = sparseOpenAfter << s.circuit.falseAlarms
 	}
+
 	return e.calls >= calls && lasted >= minFailing && (len(e.jobs) >= minDistinct || (f.account() && s.Kind > store.ScopeRecipient))
 }
 
@@ -288,6 +303,7 @@ func (b *Breaker) failedAgain(s *scopeState, c *Call, f *Failure) {
 	strict := k.strict
 	k.failures.add(c)
 	b.extend(s, c, f)
+
 	if k.failures.priority != priority || k.strict != strict {
 		b.version++
 	}
@@ -312,11 +328,13 @@ func (b *Breaker) extend(s *scopeState, c *Call, f *Failure) {
 	default:
 		wait = min(f.Wait, maxJobWait)
 	}
+
 	k.cause = f.Cause
 	k.job = c.Job
 	k.strict = refusedLogin || f.statedWait()
 	k.dirty = true
 	k.waitEnd = latest(k.waitEnd, c.Ended.Add(wait))
+
 	// With exponential backoff, the failed jobs are due again within about as long as they have been failing.
 	k.idleAt = latest(k.waitEnd, c.Ended.Add(min(c.Ended.Sub(k.failures.since), MaxHeldBackoff))).Add(idleAfter)
 }
@@ -368,6 +386,7 @@ func (e *evidence) add(c *Call) {
 	if e.calls == 1 {
 		e.since = c.Started
 	}
+
 	e.last = c.Ended
 	e.priority = max(e.priority, c.Priority)
 	e.jobs.add(c.key())

@@ -60,6 +60,7 @@ func (f *fleet) succeeded(c *Call) {
 	if len(f.open) == 0 {
 		return
 	}
+
 	for scope := range c.Scopes {
 		if row, ok := f.open[scope]; ok && !c.Started.Before(row.seenAt) {
 			f.close(scope)
@@ -97,6 +98,7 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 	if b.fleet.wide && !b.successes.latest.IsZero() {
 		c.SucceededAgo = now.Sub(b.successes.latest)
 	}
+
 	var probing []*scopeState
 	for _, s := range b.restricted {
 		if t := &s.throttle; t.active() && t.refusedAt.After(t.publishedAt) && now.Sub(t.publishedAt) >= reportRateEvery {
@@ -108,16 +110,19 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 				ExpiresIn: reportRateFor,
 			})
 		}
+
 		k := &s.circuit
 		if !k.open {
 			continue
 		}
+
 		needed = true
 		d, waiting := demand[s.Scope]
 		if waiting && k.idleAt.Sub(now) < idleAfter/2 {
 			k.idleAt = now.Add(idleAfter)
 			k.dirty = true
 		}
+
 		h := store.Hold{
 			Scope:     s.Scope,
 			Open:      true,
@@ -127,6 +132,7 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 			ProbeIn:   k.waitEnd.Sub(now),
 			ExpiresIn: k.idleAt.Sub(now),
 		}
+
 		switch {
 		case !k.published && !k.alone(now):
 			h.RetryIn = b.cooldown(k)
@@ -139,10 +145,12 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 			c.Renewed = append(c.Renewed, h)
 			k.dirty = false
 		}
+
 		if d.CanProbe && !now.Before(latest(k.probeAt, k.waitEnd)) {
 			probing = append(probing, s)
 		}
 	}
+
 	c.Probing = b.probeRequests(probing, demand)
 	return c, needed || b.Shared() || len(c.Opened) > 0
 }
@@ -159,6 +167,7 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 		}
 		return s.circuit.probedAt
 	}
+
 	slices.SortStableFunc(due, func(x, y *scopeState) int { return order(x).Compare(order(y)) })
 	for _, s := range due[:min(len(due), 1+b.cfg.Concurrency/20, 8)] {
 		next := b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random())
@@ -176,6 +185,7 @@ func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.
 		if !k.open || k.openedAt.After(sent) {
 			continue
 		}
+
 		row, shared := b.fleet.open[s.Scope]
 		switch {
 		case shared:
@@ -188,6 +198,7 @@ func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.
 			own = append(own, store.ProbeGrant{Scope: s.Scope, Retry: true, Round: k.cooldowns / 2})
 		}
 	}
+
 	return own
 }
 
@@ -196,10 +207,12 @@ func (f *fleet) update(rows []store.Hold, closed int, now time.Time) {
 	f.open = make(map[store.Scope]sharedCircuit, len(rows))
 	f.closing = f.closing[closed:]
 	f.wide = false
+
 	for _, h := range rows {
 		f.open[h.Scope] = sharedCircuit{Hold: h, seenAt: cmp.Or(before[h.Scope].seenAt, now)}
 		f.wide = f.wide || h.Wide
 	}
+
 	for _, h := range f.closing { // succeeded during the sync
 		delete(f.open, h.Scope)
 	}
@@ -210,12 +223,14 @@ func (b *Breaker) adoptShared(s *scopeState, row *sharedCircuit, now time.Time) 
 	k.published = true
 	k.aloneUntil = time.Time{}
 	k.probeAt = now.Add(row.ProbeIn)
+
 	k.cooldowns = row.Cooldowns
 	if k.wide && !row.Wide { // the provider works after all, and only this scope fails
 		b.emit(Closed, s, 0)
 		k.wide = false
 		b.emit(Opened, s, b.cooldown(k))
 	}
+
 	if k.wide && !k.confirmed && now.Sub(row.seenAt) >= confirmAfter {
 		k.confirmed = true
 		b.emit(Confirmed, s, 0)
@@ -230,6 +245,7 @@ func (b *Breaker) closeWithoutSuccess(s *scopeState, now time.Time) {
 		k.aloneUntil = now.Add(aloneFor)
 		b.clearSlowDebt(s, now)
 	}
+
 	k.open = false
 	k.ramp = ramp{since: now}
 	s.throttle.next = latest(now, s.throttle.pausedUntil)

@@ -41,15 +41,18 @@ func (b *Breaker) Rank(g store.ProbeGrant, candidates []store.Candidate, now tim
 	if s == nil || !s.circuit.open {
 		return nil
 	}
+
 	all := make([]ranked, 0, len(candidates))
 	for _, c := range candidates {
 		if r, ok := b.rank(c, g, now); ok {
 			all = append(all, r)
 		}
 	}
+
 	if !g.Retry && !slices.ContainsFunc(all, func(r ranked) bool { return !r.Tried }) {
 		all = slices.DeleteFunc(all, func(r ranked) bool { return r.Priority != high })
 	}
+
 	slices.SortStableFunc(all, func(x, y ranked) int { return compareProbes(&x, &y, g.Round) })
 	for i := range all {
 		best = append(best, all[i].Candidate)
@@ -62,17 +65,20 @@ func (b *Breaker) rank(c store.Candidate, g store.ProbeGrant, now time.Time) (r 
 	if c.Recipient != "" {
 		t = TraitsOf(c.Tenant, c.Recipient)
 	}
+
 	r = ranked{Candidate: c, newHigh: c.Priority == high && !c.Tried && g.At.Sub(c.At).Abs() < newFor}
 	for s := range b.statesOf(t) {
 		k := &s.circuit
 		if k.open && now.Before(k.waitEnd) {
 			return r, false
 		}
+
 		if s.Kind != g.Kind {
 			r.similarity += k.failures.calls
 		}
 		r.tenantFailed = r.tenantFailed || (s.Kind == store.ScopeTenant && k.failures.calls > 0)
 	}
+
 	return r, true
 }
 
@@ -86,6 +92,7 @@ func compareProbes(x, y *ranked, round int) int {
 	if x.newHigh && y.newHigh {
 		newHigh = cmp.Or(unlike, newest)
 	}
+
 	switch round % 3 {
 	case 0:
 		return cmp.Or(tenant, newHigh, unlike, untried, priority, newest)
@@ -123,6 +130,7 @@ func (b *Breaker) TakeProbe(t Traits, priority int, now time.Time) bool {
 	if now.Before(latest(s.circuit.probedAt.Add(b.probeEvery()), s.circuit.waitEnd)) {
 		return false
 	}
+
 	s.circuit.probedAt = now
 	return true
 }

@@ -25,28 +25,34 @@ func (b *Breaker) Restriction(t Traits, priority int, now time.Time) (r Restrict
 	if !b.Restricted() {
 		return r
 	}
+
 	var slowest store.ScopeKind
 	isHigh := priority == high
 	for s := range b.statesOf(t) {
 		if !s.listed {
 			continue
 		}
+
 		if s.slowness.applies(isHigh) {
 			r.Slow = true
 			slowest = s.Kind
 		}
+
 		open := s.circuit.holds(priority)
 		ramp := s.circuit.ramp.limit(now)
 		if open || s.throttle.active() || ramp < b.cfg.Concurrency {
 			r.narrowest = cmp.Or(r.narrowest, s.Kind)
 		}
+
 		r.Open = r.Open || open
 		r.Ineffective = r.Ineffective || (s.Kind > store.ScopeRecipient && s.throttle.ineffective())
 		r.Wait = r.Wait || !s.throttle.ready(isHigh, now) || !s.circuit.ramp.ready(isHigh, now)
 	}
+
 	if r.narrowest == 0 || (r.Slow && slowest < r.narrowest) {
 		r.narrowest = slowest
 	}
+
 	r.Restricted = r.narrowest != 0
 	return r
 }
@@ -56,6 +62,7 @@ func (b *Breaker) Acquire(t Traits, now time.Time) {
 	if !b.Restricted() {
 		return
 	}
+
 	for s := range b.statesOf(t) {
 		s.throttle.take(now)
 		s.circuit.ramp.running++
@@ -67,6 +74,7 @@ func (b *Breaker) Release(t Traits, acquired time.Time, called bool) {
 	if !b.Restricted() {
 		return
 	}
+
 	for s := range b.statesOf(t) {
 		if !acquired.Before(s.circuit.ramp.since) {
 			s.circuit.ramp.running--
@@ -116,12 +124,14 @@ func (u *Budget) Left(t Traits, priority int) int {
 		if s.circuit.holds(priority) {
 			return 0
 		}
+
 		starts := min(s.throttle.within(u.horizon, priority == high, u.now), 2*s.circuit.ramp.limit(u.now))
 		if s.Kind >= store.ScopeTenant { // the jobs of narrower restrictions are not batched
 			starts *= u.perCall
 		}
 		n = min(n, starts-u.used[s])
 	}
+
 	return max(n, 0)
 }
 

@@ -53,6 +53,7 @@ func destinationOf(recipient string) string {
 	} else if at := strings.LastIndexByte(recipient, '@'); at > 0 {
 		host = strings.TrimRight(recipient[at+1:], "> .")
 	}
+
 	host = unicode15.ToLower(host)
 	if len(host) > maxDestination || strings.Contains(host, "#") {
 		return ""

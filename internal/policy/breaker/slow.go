@@ -31,9 +31,11 @@ type latency struct {
 type slowness struct {
 	calls evidence
 	fast  time.Time // start of the latest call that was not slow
+
 	// debt is the excess time of a destination's slow calls, which fast ones pay off. It catches a destination that hangs
 	// on only some calls. A tenant that is already slow has a small, fixed debt.
-	debt        time.Duration
+	debt time.Duration
+
 	suspectedAt time.Time
 	slow        bool
 }
@@ -64,26 +66,32 @@ func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
 		if succeeded {
 			l.usual += (took - l.usual) / 16
 		}
+
 		for s := range b.statesOf(c.Traits) {
 			s.slowness.debt -= b.SlowAfter()
 			if s.slowness.debt > 0 {
 				continue
 			}
+
 			if s.slowness.slow {
 				b.version++
 			}
 			s.slowness = slowness{fast: latest(s.slowness.fast, c.Started)}
 		}
+
 		return
 	}
+
 	if succeeded {
 		b.raiseUsualLatency(c.Ended)
 	}
+
 	for s := range b.statesOf(c.Traits) {
 		if c.Started.Before(s.circuit.closedAt) {
 			return
 		}
 	}
+
 	for _, s := range b.suspects(c, 0) {
 		k := &s.slowness
 		if s.Kind == store.ScopeRoute || s.Kind == store.ScopeDestination {
@@ -91,12 +99,15 @@ func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
 		} else if s.Kind == store.ScopeTenant && k.slow && !succeeded {
 			k.debt = minDistinct * b.SlowAfter() // one lucky call must not clear a tenant that hangs on most
 		}
+
 		if k.debt == 0 && c.Started.Before(k.fast) {
 			continue
 		}
+
 		if k.slow && c.Priority == high && k.calls.priority < high {
 			b.version++
 		}
+
 		k.calls.add(c)
 		if k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
 			k.suspectedAt = c.Ended
@@ -111,6 +122,7 @@ func (b *Breaker) clearSlowDebt(s *scopeState, now time.Time) {
 	if s.Kind < store.ScopeTenant || s.circuit.cause != Unanswered {
 		return
 	}
+
 	s.circuit.closedAt = now
 	for _, o := range b.scopes {
 		if s.Kind == store.ScopeProvider || (o.Kind <= store.ScopeRoute && o.Tenant == s.Tenant) {
@@ -142,6 +154,7 @@ func (b *Breaker) confirmSlow(now time.Time) {
 		if now.Sub(k.suspectedAt) < confirmSlowAfter {
 			return false
 		}
+
 		k.slow = b.restrict(s)
 		return true
 	})

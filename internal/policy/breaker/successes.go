@@ -25,6 +25,7 @@ type success struct {
 type tenantHealth struct {
 	succeeded    time.Time
 	newlyRefused int // jobs that have had their first account error since then
+
 	// blames is how many more attempts may be blamed on their jobs, so that one stray success cannot fail a whole backlog.
 	blames int
 }
@@ -39,6 +40,7 @@ func (s *successes) add(c *Call) {
 	s.latest = latest(s.latest, c.Started)
 	s.recent[s.count%len(s.recent)] = success{c.Traits, c.Started, c.Ended}
 	s.count++
+
 	t := s.tenants[c.Tenant]
 	if t == nil {
 		if s.tenants == nil || len(s.tenants) >= maxTenants {
@@ -47,6 +49,7 @@ func (s *successes) add(c *Call) {
 		t = new(tenantHealth)
 		s.tenants[c.Tenant] = t
 	}
+
 	*t = tenantHealth{succeeded: latest(t.succeeded, c.Started), blames: min(max(t.blames+blamesPerSuccess, minBlames), unlimited)}
 }
 
@@ -57,17 +60,20 @@ func (s *successes) blame(c *Call, f *Failure) bool {
 	if t == nil {
 		return false
 	}
+
 	if f.RefusedAt.IsZero() {
 		t.newlyRefused++
 		if t.newlyRefused >= 2*openAfter {
 			t.blames = 0
 		}
 	}
+
 	// One recipient's first refusal says nothing about the account.
 	brokenAgain := t.newlyRefused > 0 && f.Scope != ScopeMessage && f.Scope != store.ScopeRecipient
 	if f.RefusedAt.IsZero() || f.Scope == store.ScopeProvider || brokenAgain || t.blames == 0 || !t.succeeded.After(f.RefusedAt) {
 		return false
 	}
+
 	t.blames--
 	return true
 }
@@ -84,6 +90,7 @@ func (s *successes) perSecond(scope store.Scope, now time.Time) (n int) {
 			n++
 		}
 	}
+
 	covered := min(max(now.Sub(s.recent[s.count%len(s.recent)].ended), 10*time.Millisecond), time.Second)
 	return int(time.Duration(n) * time.Second / covered)
 }
@@ -116,6 +123,7 @@ func (b *Breaker) ResumeOn(t Traits, failingSince time.Time, resumed, last bool)
 	if !ok {
 		scope, _ = t.scope(store.ScopeTenant)
 	}
+
 	outage := !b.successes.latest.After(failingSince)
 	switch {
 	case resumed:
@@ -128,11 +136,13 @@ func (b *Breaker) ResumeOn(t Traits, failingSince time.Time, resumed, last bool)
 	case outage && !last:
 		return store.AnySuccess
 	}
+
 	for s := range b.statesOf(t) {
 		if s.Kind > scope.Kind && (outage || !last) && s.circuit.failures.spans(s.Kind, 0, minDistinct, openAfter) {
 			scope = s.Scope
 		}
 	}
+
 	return resumeKey(scope)
 }
 
@@ -146,6 +156,7 @@ func (b *Breaker) Successes(from int, now time.Time) (found []store.Success, tot
 	if from == s.count {
 		return nil, from
 	}
+
 	found = []store.Success{{Scope: store.AnySuccess, StartedAgo: now.Sub(s.latest)}}
 	seen := make(map[store.Scope]bool)
 	for i := s.count - 1; i >= max(from, s.count-len(s.recent)); i-- {
@@ -160,5 +171,6 @@ func (b *Breaker) Successes(from int, now time.Time) (found []store.Success, tot
 			}
 		}
 	}
+
 	return found, s.count
 }

@@ -36,8 +36,10 @@ type throttle struct {
 	refusals    evidence
 	consecutive int
 	passed      int // successes since the first of refusals
+
 	// balance is recent refusals less successes. If it stays high, an inferred rate does not explain the refusals.
-	balance      int
+	balance int
+
 	next         time.Time
 	pausedUntil  time.Time // see refusalShare
 	earlyStartAt time.Time
@@ -98,16 +100,19 @@ func (t *throttle) succeeded(c *Call) {
 	if !t.active() {
 		return
 	}
+
 	if blackout { // while every call was refused, the rate sank for no reason
 		t.slowStart = true
 		t.next = c.Ended
 		t.set(max(t.rate, restartRate), c.Ended)
 	}
+
 	if c.Priority == high && c.Started.Sub(t.earlyStartAt) < maxHighWait {
 		t.earlyStartAt = time.Time{} // the early start did no harm
 		t.earlyStarts++
 		t.slowStart = t.slowStart || t.earlyStarts >= minDistinct
 	}
+
 	t.balance = max(t.balance-1, 0)
 	t.accepted(c.Ended)
 }
@@ -130,11 +135,13 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 				b.charge(wider, c, f)
 			}
 		}
+
 		charged = suspects[limited]
 		suspects = suspects[:limited]
 	} else {
 		b.unthrottledAt = time.Time{} // the limit may be the whole account's
 	}
+
 	for _, s := range suspects {
 		t := &s.throttle
 		s.noteRefusal(c)
@@ -143,11 +150,13 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 		if b.failStreak < t.consecutive && t.refusals.calls >= 2*t.passed {
 			targets = fewTargets
 		}
+
 		// Under a wider rate, every scope sees an occasional refusal.
 		if t.refusals.spans(s.Kind, f.Scope, minDistinct, targets) && (limited < 0 || t.consecutive >= minDistinct) {
 			charged = s
 		}
 	}
+
 	if charged != nil {
 		b.charge(charged, c, f)
 	}
@@ -163,6 +172,7 @@ func (s *scopeState) noteRefusal(c *Call) {
 		t.refusals = evidence{}
 		t.passed = 0
 	}
+
 	t.refusals.add(c)
 }
 
@@ -178,12 +188,14 @@ func (b *Breaker) charge(charged *scopeState, c *Call, f *Failure) {
 	if f.Scope == 0 {
 		t.balance = min(t.balance+1, openAfter)
 	}
+
 	if t.active() {
 		t.consecutive++
 		t.refused(c.Ended)
 	} else if t.begin(b.successes.perSecond(charged.Scope, c.Ended), c.Ended) && !b.restrict(charged) {
 		t.adaptiveRate = adaptiveRate{}
 	}
+
 	if t.active() && f.Cost > 0 && c.Ended.Sub(b.unthrottledAt) < competesFor {
 		b.pausedUntil = c.Ended.Add(min(max(b.pausedUntil.Sub(c.Ended), 0)+refusalShare*f.Cost, maxPause))
 		t.pausedUntil, t.next = b.pausedUntil, latest(t.next, b.pausedUntil)
@@ -222,9 +234,11 @@ const (
 func (l *adaptiveRate) begin(accepted int, now time.Time) bool {
 	l.advance(now)
 	l.current.refused++
+
 	if refused := max(l.previous.refused, l.current.refused); refused*fewRefused < refused+accepted {
 		return false
 	}
+
 	l.previous.accepted = accepted
 	l.slowStart = true
 	l.set(float64(max(accepted, 1)), now)
@@ -236,6 +250,7 @@ func (l *adaptiveRate) accepted(now time.Time) {
 	l.current.accepted++
 	passed := min(now.Sub(l.raised), time.Second)
 	l.raised = now
+
 	switch calm := now.Sub(l.lowered); {
 	case calm > 2*forgetAfter, l.rate > unlimited:
 		l.rate = 0
@@ -245,6 +260,7 @@ func (l *adaptiveRate) accepted(now time.Time) {
 	case calm > accelerateAfter:
 		l.step = l.rate * 4 * increase
 	}
+
 	l.rate += l.step * passed.Seconds()
 }
 
@@ -252,14 +268,17 @@ func (l *adaptiveRate) accepted(now time.Time) {
 func (l *adaptiveRate) refused(now time.Time) {
 	l.advance(now)
 	l.current.refused++
+
 	refused := l.previous.refused + l.current.refused
 	if refused*fewRefused < refused+l.previous.accepted+l.current.accepted || now.Sub(l.lowered).Seconds() < max(1, 1/l.rate) {
 		return
 	}
+
 	factor := decrease
 	if l.slowStart || l.rate > 2*float64(max(l.previous.accepted, l.current.accepted)) {
 		factor = 0.5
 	}
+
 	l.slowStart = false
 	l.set(max(l.rate*factor, minRate), now)
 }

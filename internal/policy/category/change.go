@@ -48,14 +48,17 @@ func (p *Policy) Merge(next Rules) string {
 			json.Unmarshal(stored[name], &storedEntries) != nil || len(storedEntries) != len(knownEntries) {
 			continue
 		}
+
 		for i, entry := range entries {
 			if at := slices.IndexFunc(knownEntries, func(e json.RawMessage) bool { return bytes.Equal(e, entry) }); at >= 0 {
 				entries[i] = storedEntries[at]
 				knownEntries[at] = nil
 			}
 		}
+
 		merged[name], _ = json.Marshal(entries)
 	}
+
 	maps.Copy(merged, p.unknown())
 	text, _ := json.Marshal(merged)
 	return string(text)

@@ -35,12 +35,16 @@ type Check struct {
 	Store  *store.Store
 	Pool   *pgxpool.Pool
 	Logger *slog.Logger
+
 	// Advanced is the simulated time that has passed in a test.
 	Advanced time.Duration
+
 	// DisableWaitlists is for workers that stop as soon as no job is due, and might not release the next jobs.
 	DisableWaitlists bool
+
 	// UnsubscribeURL is the base of unsubscribe links.
 	UnsubscribeURL string
+
 	// Canonical normalizes the address that a link suppresses.
 	Canonical func(channel, address string) string
 
@@ -48,6 +52,7 @@ type Check struct {
 
 	used     atomic.Bool // a policy was applied since the last step of Task
 	refusals refusals
+
 	// waitlistDueSoon is false while no waitlist is near its opening, which saves keepOrder its read.
 	waitlistDueSoon atomic.Bool
 
@@ -65,6 +70,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 	if err != nil {
 		return err
 	}
+
 	type kind struct {
 		tenant    string
 		category  string
@@ -74,6 +80,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 		hasUser   bool
 		quiet     presend.QuietHours
 	}
+
 	verdicts := make(map[kind]presend.Verdict)
 	for _, j := range jobs {
 		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != "", usersQuietHours(j)}
@@ -84,10 +91,12 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 				j.Warning = strings.TrimPrefix(j.Warning+"; "+warning, "; ")
 			}
 		}
+
 		p := found.policy
 		if p == nil && k.quiet != (presend.QuietHours{}) {
 			p = &Policy{}
 		}
+
 		if !known && p != nil && !p.Essential {
 			v, err = p.verdict(j.Claimed, k.quiet, now.Add(c.Advanced))
 			if p.Unsubscribe && k.needsLink && c.UnsubscribeURL == "" {
@@ -101,31 +110,38 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 					Delay:  unusableFor,
 				}
 			}
+
 			if !v.Until.IsZero() {
 				v.Until = v.Until.Add(-c.Advanced)
 			}
 			if v.Quota != nil && !c.DisableWaitlists {
 				v.Quota.Refused = c.refusals.note
 			}
+
 			verdicts[k] = v
 			c.used.Store(true)
 		}
+
 		if !v.Until.IsZero() && (j.ExpiresIn == 0 || j.ExpiresIn > v.Delay+2*MaxJitter) {
 			v.Until = v.Until.Add(jitter(j.RecipientKey))
 			v.Delay = v.Until.Sub(now)
 		}
+
 		if p != nil && p.Unsubscribe && v.Action == presend.Pass {
 			v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j)
 			if err != nil {
 				return err
 			}
 		}
+
 		if p != nil {
 			v.Essential = p.Essential
 			v.PolicyZone = p.TimeZone
 		}
+
 		j.Verdict = v
 	}
+
 	return c.keepOrder(ctx, now, jobs)
 }
 
@@ -149,6 +165,7 @@ func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy,
 			categorized = append(categorized, &presend.Job{Claimed: j})
 		}
 	}
+
 	found, err := c.policies(ctx, categorized)
 	policies := make([]*Policy, len(jobs))
 	for i, j := range jobs {
@@ -167,10 +184,12 @@ func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.Po
 	found := make(map[store.PolicyKey]match)
 	var missing []store.PolicyKey
 	c.mu.Lock()
+
 	if time.Since(c.cachedAt) > presend.CacheFor {
 		c.cache = make(map[store.PolicyKey]match)
 		c.cachedAt = time.Now()
 	}
+
 	cache := c.cache // a slow read must not fill a newer cache
 	for _, j := range jobs {
 		k := Key(j.Tenant, j.Category)
@@ -181,13 +200,16 @@ func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.Po
 		}
 	}
 	c.mu.Unlock()
+
 	if missing == nil {
 		return found, nil
 	}
+
 	loaded, err := loadMatches(ctx, c.Store, c.Pool, missing)
 	maps.Copy(found, loaded)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	maps.Copy(cache, loaded)
 	return found, err
 }
@@ -201,6 +223,7 @@ func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time
 		if zone == nil {
 			return v, fmt.Errorf("unknown time zone %q: install zone data or import time/tzdata", name)
 		}
+
 		for _, t := range []time.Time{now, now.Add(margin)} {
 			if opening, reason := openingWith(periods, own, j.Channel, t.In(zone)); opening.After(t) {
 				return presend.Verdict{
@@ -212,6 +235,7 @@ func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time
 			}
 		}
 	}
+
 	if len(limits) > 0 {
 		v.Quota = &ratelimit.Quota{
 			Category: p.Row.Category,

@@ -35,10 +35,12 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 	if ids == nil {
 		return nil
 	}
+
 	expiries, err := c.Store.Expiries(ctx, c.Pool, ids)
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		switch expiry := expiries[j.ID]; {
 		case expiry.At.IsZero():
@@ -53,11 +55,13 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 				Reason: store.WaitsForPolicy,
 				Delay:  time.Second,
 			}
+
 			if j.FallbackFor != uuid.Nil { // its primary's call may still make it unused
 				j.Reason = store.WaitsForFallback
 			}
 		}
 	}
+
 	return c.Store.MarkExpired(ctx, c.Pool, stale)
 }
 
@@ -67,6 +71,7 @@ func CountExpired(ctx context.Context, s *store.Store, pool *pgxpool.Pool, propo
 	for i := range jobs {
 		keys[i] = Key(jobs[i].Tenant, jobs[i].Category)
 	}
+
 	rows, err := s.Policies(ctx, pool, withDefaults(keys), false)
 	policies := inEffect(keys, append(rows, proposed))
 	for i := range jobs {

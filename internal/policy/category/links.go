@@ -29,6 +29,7 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 	if !needsLink(j) {
 		return j.Resolved.UnsubscribeURL, nil
 	}
+
 	key := c.linkKey.Load()
 	if key == nil || time.Since(key.readAt) > presend.MaxAge {
 		secret, err := c.Store.Secret(ctx, c.Pool)
@@ -38,6 +39,7 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 		key = &linkKey{optout.NewKey(secret), secret, time.Now()}
 		c.linkKey.Store(key)
 	}
+
 	return c.UnsubscribeURL + "/" + key.Seal(optout.Token{
 		JobID:       j.ID,
 		AddressHash: key.secret.Hash(c.Canonical(j.Channel, j.Recipient)),
@@ -66,18 +68,22 @@ func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job)
 			held = append(held, j)
 		}
 	}
+
 	if held == nil {
 		return nil
 	}
+
 	policies, err := c.Categories.policies(ctx, held)
 	if err != nil {
 		return err
 	}
+
 	for _, j := range held {
 		revision := revisionOf(policies[Key(j.Tenant, j.Category)].policy)
 		wait := Wait{Reason: WaitLink, Tenant: j.Tenant, Category: j.Category, revision: revision}
 		j.Verdict = presend.Verdict{Action: presend.Wait, Reason: wait.encode(), Delay: unusableFor}
 	}
+
 	c.Categories.used.Store(true)
 	c.Categories.Logger.Warn("job.link_missing", "jobId", held[0].ID, "category", held[0].Category, "jobs", len(held))
 	return nil

@@ -24,8 +24,10 @@ type Rules struct {
 	Limits      []ratelimit.QuotaLimit `json:"limits,omitempty"`
 	QuietHours  []Period               `json:"quietHours,omitempty"`
 	TimeZone    string                 `json:"timeZone,omitempty"`
+
 	// The SQL function fallback_verdict reads this and Essential.
 	FallbackOnUndeliveredSeconds int64 `json:"fallbackOnUndeliveredSeconds,omitempty"`
+
 	// ExpireAfterSeconds is stored in its own column, so it is not part of the revision.
 	ExpireAfterSeconds int64 `json:"expireAfterSeconds,omitempty"`
 }
@@ -35,6 +37,7 @@ type Policy struct {
 	Rules
 	Row store.Policy
 	Err error // the row is malformed, which affects only its own jobs
+
 	// revision is a hash of the rules, so storing the same policy on every deployment wakes no jobs.
 	revision string
 }
@@ -47,6 +50,7 @@ func Decode(row store.Policy) *Policy {
 		p.Rules = Rules{}
 		p.Err = fmt.Errorf("the stored policy of category %s is malformed", row.Category)
 	}
+
 	p.ExpireAfterSeconds = row.ExpireAfterSeconds
 	return p
 }
@@ -67,6 +71,7 @@ func (p *Policy) skippedRules(j *store.Claimed) string {
 	if p == nil || p.Essential || j.User != "" || !strings.Contains(j.Channel, ".") {
 		return ""
 	}
+
 	periods, limits := p.rulesFor(j)
 	if (periods == nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) })) ||
 		(limits == nil && slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) })) {
@@ -83,10 +88,12 @@ func (p *Policy) rulesFor(j *store.Claimed) (periods []Period, limits []ratelimi
 			periods = append(periods, q)
 		}
 	}
+
 	for _, l := range p.Limits {
 		if !selects(l.Channel, j) {
 			continue
 		}
+
 		if l.Channel != "" {
 			l.Channel = j.Channel
 		}
@@ -129,6 +136,7 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 	if err != nil {
 		return nil, err
 	}
+
 	found := inEffect(keys, rows)
 	matches := make(map[store.PolicyKey]match)
 	for _, k := range keys {
@@ -149,6 +157,7 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 			similar = append(similar, row)
 		}
 	}
+
 	slices.SortFunc(similar, func(a, b store.Policy) int { return cmp.Compare(b.Category, a.Category) })
 	for _, row := range similar {
 		other := Key(k.Tenant, row.Category)
@@ -163,8 +172,10 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 			}
 			return match{p, "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
 		}
+
 		m.warning = cmp.Or(m.warning, "no policy applied, "+reason)
 	}
+
 	return m
 }
 
@@ -179,6 +190,7 @@ func inEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*
 	for _, row := range rows {
 		found[row.PolicyKey] = Decode(row)
 	}
+
 	for _, k := range keys {
 		if def := found[store.PolicyKey{Category: k.Category}]; def != nil && (def.Essential || found[k] == nil) {
 			found[k] = def

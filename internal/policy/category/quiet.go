@@ -21,6 +21,7 @@ func MinuteOfDay(text string) int {
 	if text == "24:00" || text == "24:00:00" {
 		return MinutesPerDay
 	}
+
 	for _, layout := range []string{"15:04", "15:04:00"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t.Hour()*60 + t.Minute()
@@ -71,6 +72,7 @@ func (p *Period) left(t time.Time) time.Duration {
 	if until < from {
 		until += day
 	}
+
 	switch {
 	case clock >= from && p.startsOn(t.Weekday()):
 		return max(until-clock, 0)
@@ -92,14 +94,18 @@ func Opening(periods []Period, channel string, t time.Time) (_ time.Time, ok boo
 				left = max(left, p.left(t))
 			}
 		}
+
 		if left == 0 {
 			return t, true
 		}
+
 		if _, change := t.ZoneBounds(); change.After(t) {
 			left = min(left, change.Sub(t))
 		}
+
 		t = t.Add(left)
 	}
+
 	return t, false
 }
 
@@ -110,6 +116,7 @@ func openingWith(periods []Period, own presend.QuietHours, channel string, t tim
 	if own == (presend.QuietHours{}) {
 		return opening, WaitQuiet
 	}
+
 	if both, ok := Opening(append(slices.Clip(periods), Daily(own)), channel, t); ok && both.After(opening) {
 		return both, WaitUser
 	}

@@ -82,20 +82,25 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 	if !canWaitlist(j) {
 		return
 	}
+
 	key := opening{waitlist: store.WaitlistKey(j), at: until.UnixMicro()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	// An opening moves when a slot is taken again, for example after a slow admission. The jobs that wait for its earlier time
 	// are still ahead of j, unless that time has come or they are being refused again.
 	last := r.latest[key.waitlist]
 	if ahead := r.byOpening[last]; ahead != nil && last.at > now.UnixMicro() && ahead.WaitsFor == q.WaitsFor && !ahead.inFront(j.ID) {
 		key = last
 	}
+
 	jobs := r.entry(key, q, j)
 	r.latest[key.waitlist] = key
+
 	if i, known := slices.BinarySearchFunc(jobs.front, j.ID, compareIDs); !known {
 		jobs.front = slices.Insert(jobs.front, i, j.ID)
 	}
+
 	if size := 2 * jobs.Batch; len(jobs.front) > size {
 		jobs.front, jobs.IDs = jobs.front[:size], append(jobs.IDs, jobs.front[size])
 		jobs.First = jobs.front[jobs.Batch]
@@ -108,11 +113,13 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *presend.Job, joining ...uuid.UUID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	jobs := r.entry(opening{
 		waitlist:  waitlist,
 		at:        now.Truncate(idleEvery).UnixMicro(),
 		fromCheck: true,
 	}, j.Quota, j.Claimed)
+
 	jobs.First = uuid.Max
 	jobs.IDs = append(jobs.IDs, joining...)
 	jobs.changed = true
@@ -126,6 +133,7 @@ func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *ref
 		r.latest = make(map[uuid.UUID]opening)
 		r.noted = 1
 	}
+
 	jobs := r.byOpening[key]
 	if jobs == nil {
 		jobs = &refused{quota: q}
@@ -137,6 +145,7 @@ func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *ref
 		}
 		r.byOpening[key] = jobs
 	}
+
 	jobs.WaitsFor = q.WaitsFor
 	jobs.notedAt = time.Now()
 	jobs.total++
@@ -149,6 +158,7 @@ func compareIDs(a, b uuid.UUID) int { return slices.Compare(a[:], b[:]) }
 func (r *refusals) take() (all []store.WaitlistJobs) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.noted = 0
 	for key, jobs := range r.byOpening {
 		switch {
@@ -166,8 +176,10 @@ func (r *refusals) take() (all []store.WaitlistJobs) {
 			}
 			continue
 		}
+
 		r.noted += len(jobs.front) + len(jobs.IDs)
 	}
+
 	slices.SortFunc(all, func(a, b store.WaitlistJobs) int { return compareIDs(a.Key, b.Key) })
 	return all
 }
@@ -178,6 +190,7 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Jo
 	if c.DisableWaitlists || !c.waitlistDueSoon.Load() {
 		return nil
 	}
+
 	var candidates []*presend.Job
 	var keys []uuid.UUID
 	for _, j := range jobs {
@@ -186,13 +199,16 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Jo
 			candidates, keys = append(candidates, j), append(keys, store.WaitlistKey(j.Claimed))
 		}
 	}
+
 	if len(keys) == 0 {
 		return nil
 	}
+
 	oldest, err := c.Store.OldestWaitlisted(ctx, c.Pool, slices.Compact(slices.Clone(keys)), maxCheckGap)
 	if err != nil {
 		return err
 	}
+
 	for i, j := range candidates {
 		switch id, ok := oldest[keys[i]]; {
 		case !ok:
@@ -209,6 +225,7 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Jo
 			c.refusals.checkSoon(keys[i], now, j)
 		}
 	}
+
 	return nil
 }
 
@@ -221,28 +238,34 @@ func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (r
 			return 0, 0, err
 		}
 	}
+
 	next, exists, err := db.Store.NextWaitlistCheck(ctx, db.Pool)
 	if err != nil {
 		return 0, 0, err
 	}
+
 	c.waitlistDueSoon.Store(exists && next <= maxCheckGap)
 	if !exists {
 		return 0, maintenance.Idle, nil
 	}
+
 	var due []store.DueWaitlist
 	if next <= 0 {
 		due, err = db.Store.DueWaitlists(ctx, db.Pool, waitlistsPerStep)
 	}
+
 	if err == nil && len(due) > 0 {
 		refills := make([]store.Refill, len(due))
 		for i := range due {
 			refills[i] = refillOf(&due[i])
 		}
+
 		released, err = db.Store.RefillFromWaitlists(ctx, db.Pool, refills)
 		if err == nil {
 			next, _, err = db.Store.NextWaitlistCheck(ctx, db.Pool)
 		}
 	}
+
 	switch {
 	case max(len(joining), len(due)) == waitlistsPerStep:
 		next = scanEvery / 100
@@ -270,6 +293,7 @@ func refillOf(w *store.DueWaitlist) store.Refill {
 	default:
 		r.Jobs, r.NextCheck = max(w.Batch, skipBatch), w.Now.Add(minCheckGap)
 	}
+
 	if w.LastDue.After(w.Now) {
 		r.Due = w.LastDue // jobs with the same due time are claimed in ID order
 	}

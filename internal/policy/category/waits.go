@@ -83,22 +83,27 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 		w.after = ""
 		return 0, err
 	}
+
 	var next string
 	if len(waits) == scanBatch {
 		next = waits[scanBatch-1]
 	}
+
 	keys := make([]store.PolicyKey, len(waits))
 	for i := range waits {
 		keys[i] = ParseWait(waits[i]).key()
 	}
+
 	matches, err := loadMatches(ctx, s, pool, keys)
 	if err != nil {
 		return 0, err
 	}
+
 	outdated := slices.DeleteFunc(waits, func(waitsFor string) bool {
 		wait := ParseWait(waitsFor)
 		return wait.Reason != "" && revisionOf(matches[wait.key()].policy) == wait.revision
 	})
+
 	if len(outdated) > 0 {
 		woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)
 	}
@@ -120,9 +125,11 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 			if c.used.Swap(false) || sweep.found {
 				usedAt = time.Now()
 			}
+
 			if time.Since(usedAt) > idleEvery && time.Since(sweptAt) < idleEvery {
 				return maintenance.Idle
 			}
+
 			var woken, released int
 			next := maintenance.Idle
 			err := db.Call(ctx, func(ctx context.Context) (err error) {
@@ -131,14 +138,17 @@ func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
 					woken, err = sweep.Step(ctx, db.Store, db.Pool)
 					unfinished = woken == wakeBatch || sweep.after != ""
 				}
+
 				if err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
 					released, next, err = c.updateWaitlists(ctx, db)
 				}
 				return err
 			})
+
 			if woken+released > 0 {
 				wake()
 			}
+
 			switch {
 			case err != nil:
 				db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))

@@ -39,6 +39,7 @@ func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window)
 			err = c.tryClose(ctx, open)
 		}
 	}
+
 	switch {
 	case err == nil:
 		for _, w := range open {
@@ -64,8 +65,10 @@ func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (
 				continue
 			}
 		}
+
 		w.decideItems()
 	}
+
 	return again, nil
 }
 
@@ -75,6 +78,7 @@ func (w *window) decideItems() {
 	if w.skipped {
 		return
 	}
+
 	for _, j := range w.jobs {
 		switch {
 		case slices.Contains(w.ended, j.ID) || !slices.Contains(w.held, j.ID):
@@ -106,6 +110,7 @@ func (c Check) tryClose(ctx context.Context, batch []*window) error {
 		if !ok {
 			return fmt.Errorf("%T is not a transaction", q)
 		}
+
 		open, err := c.lockBuckets(ctx, tx, batch)
 		if err == nil {
 			open, err = c.admit(ctx, tx, open)
@@ -116,12 +121,14 @@ func (c Check) tryClose(ctx context.Context, batch []*window) error {
 		if len(open) == 0 {
 			return nil
 		}
+
 		if err := c.lockItems(ctx, tx, open); err != nil {
 			return err
 		}
 		if err := c.keepSplitDigests(ctx, tx, open); err != nil {
 			return err
 		}
+
 		return c.build(ctx, tx, open)
 	})
 }
@@ -145,10 +152,12 @@ func (c Check) lockBuckets(ctx context.Context, tx pgx.Tx, batch []*window) ([]*
 			owners[j.ID] = w
 		}
 	}
+
 	held, err := c.Store.LockDigests(ctx, tx, bucketsOf(batch), claims)
 	for _, id := range held {
 		owners[id].held = append(owners[id].held, id)
 	}
+
 	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.held) == 0 }), err
 }
 
@@ -158,16 +167,19 @@ func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
 	if err != nil {
 		return err
 	}
+
 	found, windows := fit(found, len(open))
 	for _, w := range open[windows:] {
 		w.skipped = true
 	}
+
 	ids := make([]uuid.UUID, len(found))
 	owners := make(map[uuid.UUID]*window, len(found))
 	for i, item := range found {
 		ids[i] = item.ID
 		owners[item.ID] = open[item.Bucket]
 	}
+
 	items, err := c.Store.LockDigestItems(ctx, tx, ids)
 	for _, item := range items {
 		owners[item.ID].items = append(owners[item.ID].items, item)
@@ -190,6 +202,7 @@ func fit(found []store.FoundItem, windows int) ([]store.FoundItem, int) {
 			return found[:slices.IndexFunc(found, func(o store.FoundItem) bool { return o.Bucket == item.Bucket })], item.Bucket
 		}
 	}
+
 	return found, windows
 }
 
@@ -201,14 +214,17 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 		if len(w.items) == 0 {
 			continue
 		}
+
 		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
 		if !w.admission.Drop {
 			w.items = renderable(w.items)
 		}
+
 		ids := make([]uuid.UUID, len(w.items))
 		for i := range w.items {
 			ids[i] = w.items[i].ID
 		}
+
 		switch job := newJob(w.DigestBucket, w.items); {
 		case c.Category != nil && w.Category != "" && w.User == "" && !slices.Contains(w.zones, job.TimeZone): // a user has one zone
 			w.zone = new(job.TimeZone)
@@ -219,6 +235,7 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 			if err := setPayload(&job, w.DigestBucket, w.items); err != nil {
 				return err
 			}
+
 			job.ID = newID(w.items)
 			w.digest = &store.NewDigest{
 				Job:     job,
@@ -227,14 +244,17 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 				Reserve: w.admission.Reserve,
 				Use:     w.admission.Use,
 			}
+
 			digests = append(digests, w.digest)
 		}
 	}
+
 	if len(dropped) > 0 {
 		if err := c.Store.DropDigestItems(ctx, tx, dropped); err != nil {
 			return err
 		}
 	}
+
 	err := c.Store.InsertDigests(ctx, tx, digests)
 	for _, w := range open {
 		w.items = nil

@@ -68,10 +68,12 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) (
 			j.Quota = withoutDrop(j.Quota)
 		}
 	}
+
 	if len(items) == 0 {
 		return nil
 	}
 	defer c.Wake()
+
 	items, first = c.withinTenantQuotas(ctx, items)
 	for began, open := time.Now(), windowsOf(items); len(open) > 0; {
 		batch, rest := c.nextBatch(open)
@@ -85,8 +87,10 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) (
 		if time.Since(began) > buildFor {
 			break
 		}
+
 		open = append(slices.DeleteFunc(batch, func(w *window) bool { return !w.skipped }), rest...)
 	}
+
 	return first
 }
 
@@ -97,10 +101,12 @@ func (c Check) nextBatch(open []*window) (batch, rest []*window) {
 		if len(batch) == batchWindows {
 			return batch, append(rest, open[i:]...)
 		}
+
 		name := w.LockName()
 		if c.limited(w) {
 			name = w.Tenant + "\n" + w.RecipientKey
 		}
+
 		if taken[name] {
 			rest = append(rest, w)
 		} else {
@@ -108,6 +114,7 @@ func (c Check) nextBatch(open []*window) (batch, rest []*window) {
 			batch = append(batch, w)
 		}
 	}
+
 	return batch, rest
 }
 
@@ -131,6 +138,7 @@ func windowsOf(items []*presend.Job) (windows []*window) {
 		store.DigestBucket
 		endpoint string
 	}
+
 	byKey := make(map[key]*window)
 	for _, j := range items {
 		k := key{bucketOfJob(j.Claimed), endpointOf(j.Payload)}
@@ -141,10 +149,12 @@ func windowsOf(items []*presend.Job) (windows []*window) {
 			byKey[k] = w
 			windows = append(windows, w)
 		}
+
 		w.jobs = append(w.jobs, j)
 		w.zones = append(w.zones, j.TimeZone)
 		j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest}
 	}
+
 	return windows
 }
 
@@ -176,6 +186,7 @@ func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestIte
 	if len(job.Payload) <= packAbove {
 		return nil
 	}
+
 	parsed, err := content.Parse(job.Payload)
 	if err == nil {
 		job.Packed = new(content.Packer).Pack(b.Tenant, parsed)
@@ -204,12 +215,14 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 		Fingerprint:   []byte("digest"), // no request matches it
 		LimitsChecked: true,             // its items were checked, and it does not add to the backlog
 	}
+
 	for i := range items {
 		item := &items[i]
 		job.Priority = max(job.Priority, item.Priority)
 		job.MaxAttempts = max(job.MaxAttempts, item.MaxAttempts)
 		job.Park = job.Park || item.Park
 		job.TimeZone = cmp.Or(item.TimeZone, job.TimeZone)
+
 		job.Templated = job.Templated || item.Templated
 		if item.Group != job.Group {
 			job.Group = ""
@@ -218,5 +231,6 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 			job.ExpiresAt = item.ExpiresAt
 		}
 	}
+
 	return job
 }

@@ -28,12 +28,14 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 	if len(limited) == 0 {
 		return open, nil
 	}
+
 	var requests []ratelimit.Request
 	var locks []int64
 	var readings []store.Reading
 	for _, w := range limited {
 		key := limits.Key(w.Tenant, w.RecipientKey)
 		locks, readings = append(locks, store.RecipientLock(key)), append(readings, limits.Readings(key)...)
+
 		requests = append(requests, ratelimit.Request{
 			JobID:     w.Item,
 			Key:       key,
@@ -44,11 +46,13 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 			Quota:     w.quota,
 		})
 	}
+
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
 	now, reserved, err := c.Store.LockDigestRecipients(ctx, tx, locks, readings, &usage)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, r := range requests {
 		// Items store no booking. They are treated as if they had missed one, or newer jobs could book every slot ahead of them.
 		reserved = append(reserved, store.Reservation{
@@ -59,6 +63,7 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 			Booked:  true,
 		})
 	}
+
 	for i, d := range limits.Decide(now, reserved, requests, usage.Found...) {
 		w := limited[i]
 		w.admission, w.opensIn = d, d.At.Sub(now)
@@ -66,6 +71,7 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 			w.waitForSlot()
 		}
 	}
+
 	return slices.DeleteFunc(open, func(w *window) bool { return w.wait.Action == presend.Wait }), nil
 }
 
@@ -76,6 +82,7 @@ func (w *window) waitForSlot() {
 		Until:  w.admission.At,
 		Delay:  w.opensIn,
 	}
+
 	if w.admission.OverQuota {
 		w.wait.Reason = w.quota.WaitsFor
 	}
@@ -93,9 +100,11 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 			byOldest[b.Item] = w
 		}
 	}
+
 	if buckets == nil {
 		return nil
 	}
+
 	split, err := c.Store.SplitBuckets(ctx, tx, buckets)
 	for _, item := range split {
 		byOldest[item].waitForSlot()
@@ -122,6 +131,7 @@ func withoutDrop(q *ratelimit.Quota) *ratelimit.Quota {
 	if q == nil {
 		return nil
 	}
+
 	waiting := *q // other jobs share q
 	waiting.Limits = slices.Clone(q.Limits)
 	for i := range waiting.Limits {
@@ -154,6 +164,7 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*presend.Job) ([]
 		channel  string
 		priority int16
 	}
+
 	verdicts := make(map[partition]presend.Verdict)
 	var first error
 	items = slices.DeleteFunc(items, func(j *presend.Job) bool {
@@ -165,11 +176,13 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*presend.Job) ([]
 			verdicts[f] = v
 			first = cmp.Or(first, err)
 		}
+
 		if v.Action != presend.Pass {
 			j.Verdict = v
 		}
 		return v.Action != presend.Pass
 	})
+
 	return items, first
 }
 
@@ -178,11 +191,13 @@ func (c Check) quotaVerdict(ctx context.Context, j *presend.Job) (presend.Verdic
 	if r.Budgets == nil && !r.Limits.HasQuota(j.Channel) {
 		return presend.Verdict{}, nil
 	}
+
 	requests := []tenant.Request{r}
 	state := tenant.StateFor(requests...)
 	if err := c.Store.ReadTenantState(ctx, c.Pool, state); err != nil {
 		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}, err
 	}
+
 	tenant.Decide(state, requests, 0)
 	switch left := requests[0].RetryAt.Sub(state.Now); {
 	case !requests[0].OverQuota:

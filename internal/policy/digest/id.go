@@ -30,12 +30,14 @@ func newID(items []store.DigestItem) uuid.UUID {
 		if created := store.TimeOf(item.ID); created.After(at) { // retention needs a digest to follow its items
 			at = created
 		}
+
 		for _, t := range []time.Time{closed, item.ScheduledAt} {
 			if t.After(at) && !t.After(item.LockedAt) { // SendNow can end the wait early
 				at = t
 			}
 		}
 	}
+
 	id := store.FirstIDAt(at.Truncate(time.Millisecond).Add(time.Millisecond + time.Duration(len(items)-1)*time.Microsecond))
 	copy(id[8:], tailOf(ids...))
 	return id
@@ -56,6 +58,7 @@ func tailOf(items ...uuid.UUID) []byte {
 	for _, id := range items {
 		all.Write(id[:])
 	}
+
 	sum := all.Sum(nil)
 	oldest := sha256.Sum256(items[0][:])
 	return append([]byte{0x80 | sum[0]&0x3f, sum[1]}, oldest[26:]...)
@@ -95,6 +98,7 @@ func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (b store.DigestBucket, 
 	if oldest := r.byHash[[6]byte(id[10:])]; oldest != nil && len(named) < sizeOf(id) {
 		named = slices.Concat(named, r.infer(id, oldest))
 	}
+
 	for _, item := range named {
 		if found := r.waiting[item]; found != nil && (items == nil || found.Tenant == b.Tenant) {
 			b = found.DigestBucket
@@ -110,16 +114,19 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	var due, unpaused []uuid.UUID
 	at := store.TimeOf(id)
 	size := sizeOf(id)
+
 	for _, item := range r.buckets[bucketOf(oldest)] {
 		joined := item.ScheduledAt.Before(at) && store.TimeOf(item.Item).Before(at) && (item.ExpiresAt.IsZero() || !item.ExpiresAt.Before(at))
 		if r.waiting[item.Item] == nil || bytes.Compare(item.Item[:], oldest.Item[:]) < 0 || !joined {
 			continue
 		}
+
 		due = append(due, item.Item)
 		if item.Group == "" || item.Group == oldest.Group { // another group may have been paused
 			unpaused = append(unpaused, item.Item)
 		}
 	}
+
 	switch {
 	case len(due) >= size && bytes.Equal(tailOf(due[:size]...), id[8:]):
 		return due[:size]
@@ -139,12 +146,14 @@ func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID
 	if len(items) == 0 || (onlyAtMostOnce && !newJob(b, items).Park) {
 		return nil
 	}
+
 	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})
 	if err == nil && len(stored) == 0 {
 		job := newJob(b, items)
 		job.ID = id
 		job.SendAt = store.TimeOf(id)
 		job.ExpiresAt = time.Time{}
+
 		err = setPayload(&job, b, items)
 		if err == nil {
 			_, err = s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0})
@@ -153,5 +162,6 @@ func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID
 	if err != nil {
 		return err
 	}
+
 	return s.EndDigestItems(ctx, tx, id, items)
 }

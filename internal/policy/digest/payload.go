@@ -59,6 +59,7 @@ func Items(stored []byte) ([]Item, error) {
 	if !strictjson.Valid(stored) {
 		return nil, errors.New("the digest is not valid JSON")
 	}
+
 	var items []Item
 	for _, object := range strictjson.Elements(strictjson.Member(strictjson.Member(stored, "digest"), "items")) {
 		m := maps.Collect(strictjson.Members(object))
@@ -76,6 +77,7 @@ func HasTemplates(payload []byte) bool {
 	if !content.MayBeTemplate(payload) {
 		return false
 	}
+
 	for _, object := range strictjson.Elements(strictjson.Member(membersOf(payload)["digest"], "items")) {
 		if content.IsTemplate(strictjson.Member(object, "payload")) {
 			return true
@@ -98,16 +100,19 @@ func Attachments(lists [][]byte) (files [][]byte, n int) {
 			if seen[string(file)] {
 				continue
 			}
+
 			m := membersOf(file)
 			id := strings.TrimPrefix(strings.Trim(cmp.Or(m.line("contentId"), m.line("content_id"), m.line("cid")), "<>"), "cid:")
 			if len(files) >= maxAttachments || (id != "" && ids[id]) {
 				n = min(n, max(i, 1))
 			}
+
 			files = append(files, file)
 			seen[string(file)] = true
 			ids[id] = true
 		}
 	}
+
 	return files, n
 }
 
@@ -117,10 +122,12 @@ func renderable(items []store.DigestItem) []store.DigestItem {
 	if !slices.ContainsFunc(items, func(item store.DigestItem) bool { return item.Templated }) {
 		return items
 	}
+
 	lists := make([][]byte, len(items))
 	for i := range items {
 		lists[i] = membersOf(items[i].Payload)["attachments"]
 	}
+
 	_, n := Attachments(lists)
 	return items[:n]
 }
@@ -181,6 +188,7 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	for i := range items {
 		payloads[i] = items[i].Payload
 	}
+
 	title, text := texts(b.Channel, payloads, english{})
 	newest := membersOf(items[len(items)-1].Payload)
 	p := payload{
@@ -192,18 +200,22 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 		Headers:      newest["headers"],
 		Subscription: newest["subscription"],
 	}
+
 	if p.ReplyTo == nil {
 		p.ReplyTo = newest["reply_to"]
 	}
+
 	if len(CopyHeaders(p.Headers)) > 0 {
 		for _, other := range payloads {
 			p.Headers = CommonHeaders(p.Headers, membersOf(other)["headers"])
 		}
 	}
+
 	p.Digest.Key = b.Key
 	for i := range items {
 		p.Digest.Items = append(p.Digest.Items, Item{items[i].ID, encodable(items[i].ScheduledAt), items[i].Payload})
 	}
+
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
@@ -257,12 +269,15 @@ func summary(items []json.RawMessage, limit limits, words Words) string {
 		texts[i] = string(optout.Fill([]byte(membersOf(items[i]).summary()), unsubscribeLink))
 		links += strings.Count(texts[i], unsubscribeLink)
 	}
+
 	if text := list(texts, limit, words); links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
 		return text
 	}
+
 	for i := range texts {
 		texts[i] = strings.TrimSpace(strings.ReplaceAll(texts[i], unsubscribeLink, ""))
 	}
+
 	return strings.TrimSpace(list(texts, limit, words) + "\n" + words.Text("digest.unsubscribe", "link", unsubscribeLink))
 }
 
@@ -274,6 +289,7 @@ func list(texts []string, limit limits, words Words) string {
 		if line == "" {
 			continue
 		}
+
 		line = "- " + line
 		if len(line) > limit.line {
 			// The channel's name does not tell whether Slack reads the text.
@@ -284,15 +300,19 @@ func list(texts []string, limit limits, words Words) string {
 				line = short + size.Excerpt(line[len(short):], fits/2, size.SlackMarkup, "...")
 			}
 		}
+
 		used += len(line) + 1
 		if used > limit.text {
 			break
 		}
+
 		lines = append(lines, line)
 	}
+
 	if more := len(texts) - len(lines); more > 0 && len(lines) > 0 {
 		lines = append(lines, words.Count("digest.more", more))
 	}
+
 	return strings.Join(lines, "\n")
 }
 
@@ -311,12 +331,14 @@ var slackElement = regexp.MustCompile(`<([!@#]|\w+:)`)
 
 func (m members) summary() string {
 	text := cmp.Or(m.line("text"), m.line("body"))
+
 	// The summary has no parse_mode, because one item's invalid markup would fail it for all.
 	if mode := membersOf(m["telegram"]).line("parse_mode"); mode != "" {
 		// The same payload may go to Slack, where text that was escaped must not become a mention.
 		text = slackElement.ReplaceAllString(size.TelegramText(text, mode, true), "< $1")
 		text = strings.Join(strings.FieldsFunc(text, isBreak), " ")
 	}
+
 	parts := []string{cmp.Or(m.line("subject"), m.line("title")), text}
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
 }

@@ -22,6 +22,7 @@ type Splitter struct {
 	store *store.Store
 	pool  *pgxpool.Pool
 	wake  func()
+
 	// turn limits the splits to one connection, because every slot of the worker can have one at the same time.
 	turn *semaphore.Weighted
 }

@@ -52,22 +52,26 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			ids = append(ids, j.ID)
 		}
 	}
+
 	verdicts, err := c.Store.DecideFallbacks(ctx, c.Pool, ids)
 	if err != nil {
 		return err
 	}
+
 	var pairs []pair
 	for _, j := range jobs {
 		if !j.Superseded() {
 			pairs = append(pairs, pair{j, verdicts[j.ID]})
 		}
 	}
+
 	for _, step := range []func(context.Context, time.Time, []pair) error{c.applyOptOuts, applyUsersQuietHours, c.applyLimits, c.applyDeadlines} {
 		if err := step(ctx, now, pairs); err != nil {
 			return err
 		}
 		pairs = slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != presend.Pass })
 	}
+
 	for _, p := range pairs {
 		p.Verdict.Displaces = p.FallbackVerdict.Displaces
 		if !p.MayStart {
@@ -107,9 +111,11 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 			}
 		}
 	}
+
 	if len(primaries) == 0 {
 		return nil
 	}
+
 	stopped, err := c.Suppressions.StopFallbacks(ctx, primaries)
 	for i := range stopped {
 		if stopped[i] {
@@ -138,16 +144,20 @@ func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.J
 			pairs = append(pairs, pair{Job: j})
 		}
 	}
+
 	if ids == nil {
 		return nil
 	}
+
 	verdicts, err := c.Store.DecideFallbacks(ctx, c.Pool, ids)
 	if err != nil {
 		return err
 	}
+
 	for i := range pairs {
 		pairs[i].FallbackVerdict = verdicts[pairs[i].ID]
 	}
+
 	return applyUsersQuietHours(ctx, now, pairs)
 }
 
@@ -167,6 +177,7 @@ func applyUsersQuietHours(_ context.Context, _ time.Time, pairs []pair) error {
 			p.Verdict = wait(p.grace(-p.Primary.TriedFor))
 		}
 	}
+
 	return nil
 }
 
@@ -188,22 +199,27 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 		if p.Quota == nil || !p.FallbackVerdict.Displaces || category.ParseWait(p.Primary.WaitsFor).Reason != category.WaitLimit {
 			continue
 		}
+
 		quota := *p.Quota
 		quota.Limits = slices.DeleteFunc(slices.Clone(quota.Limits), func(l ratelimit.QuotaLimit) bool { return l.Channel != "" })
 		limited = append(limited, p)
+
 		requests = append(requests, ratelimit.Request{
 			JobID: p.Primary.ID,
 			Key:   none.Key(p.Tenant, p.Primary.RecipientKey),
 			Quota: &quota,
 		})
 	}
+
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
 	if len(usage.Readings) == 0 {
 		return nil
 	}
+
 	if err := c.Store.ReadUsage(ctx, c.Pool, &usage); err != nil {
 		return err
 	}
+
 	for i, d := range none.Decide(now, nil, requests, usage.Found...) {
 		if p := limited[i]; d.OverQuota {
 			p.Verdict = wait(p.grace(max(d.At.Sub(now), p.Primary.DueIn)))
@@ -224,9 +240,11 @@ func (c Check) applyDeadlines(ctx context.Context, _ time.Time, pairs []pair) er
 			yielding = append(yielding, p.Primary.ID, p.ID)
 		}
 	}
+
 	if len(yielding) == 0 {
 		return nil
 	}
+
 	return c.Store.RecordYields(ctx, c.Pool, yielding)
 }
 

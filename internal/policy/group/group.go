@@ -36,10 +36,12 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 		groups[keyOf(j)] = true
 		ids[i] = j.ID
 	}
+
 	stops, err := c.Store.Stops(ctx, c.Pool, slices.Collect(maps.Keys(groups)), ids)
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		switch {
 		case j.Withdrawn != "":
@@ -50,6 +52,7 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 			j.Verdict = presend.Verdict{Action: presend.Wait, Reason: store.WaitsForGroup, Delay: recheckAfter}
 		}
 	}
+
 	return nil
 }
 

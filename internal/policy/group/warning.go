@@ -31,8 +31,10 @@ func WithoutAdvice(ctx context.Context) context.Context {
 // Target is the group that a caller addressed.
 type Target struct {
 	store.GroupKey
+
 	// SeesAll means that the caller has access to all tenants. Other callers learn nothing about other tenants.
 	SeesAll bool
+
 	// Defaulted means that such a caller chose no tenant, and so got the default tenant.
 	Defaulted bool
 }
@@ -40,6 +42,7 @@ type Target struct {
 // Match describes what a target selects.
 type Match struct {
 	store.GroupState
+
 	// Tenants is the number of tenants with jobs, if the target is all tenants.
 	Tenants int
 
@@ -60,6 +63,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 	if err != nil {
 		return m, err
 	}
+
 	var tenants []store.GroupTenant
 	switch {
 	case t.Tenant == store.AllTenants:
@@ -69,10 +73,12 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 	case t.SeesAll && (t.Defaulted || !m.HasJobs):
 		tenants, err = s.GroupTenants(ctx, q, t.Name, namesShown+2)
 	}
+
 	for _, tenant := range tenants {
 		if t.Tenant == store.AllTenants {
 			m.all = append(m.all, tenant.Name)
 		}
+
 		switch {
 		case t.Tenant != store.AllTenants && tenant.Name != t.Tenant:
 			m.others = append(m.others, tenant.Name)
@@ -80,6 +86,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 			m.ownPauses = append(m.ownPauses, tenant.Name)
 		}
 	}
+
 	m.found = m.HasJobs
 	if err != nil {
 		return m, err
@@ -87,6 +94,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 	if m.found {
 		return m, nil
 	}
+
 	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: t.GroupKey}, 1)
 	m.found = items > 0
 	if err != nil {
@@ -95,10 +103,12 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 	if m.found {
 		return m, nil
 	}
+
 	scope := t.GroupKey
 	if t.SeesAll {
 		scope.Tenant = store.AllTenants
 	}
+
 	m.spellings, err = s.GroupSpellings(ctx, q, scope)
 	m.spellings = slices.DeleteFunc(m.spellings, func(name string) bool { return name == t.Name })
 	return m, err
@@ -120,8 +130,10 @@ func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool
 	if m.PausedAt.IsZero() || m.StaysPaused() {
 		return ""
 	}
+
 	f := store.Filter{Group: m.target.Name}
 	tenants := []string{m.target.Tenant}
+
 	f.Created.Since = time.Now().Add(-recently)
 	if m.PausedAt.After(f.Created.Since) {
 		f.Created.Since = m.PausedAt
@@ -129,6 +141,7 @@ func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool
 	if m.target.Tenant == store.AllTenants {
 		tenants = m.all[:min(len(m.all), maxSearched)]
 	}
+
 	for _, tenant := range tenants {
 		f.Tenant = &tenant
 		if page, _ := s.List(ctx, pool, f, uuid.Max, 1, time.Second); len(page.Jobs) > 0 {
@@ -149,6 +162,7 @@ func (m *Match) Warning(action store.GroupAction) string {
 			sentences = append(sentences, sentence)
 		}
 	}
+
 	resumes := action == store.ResumeGroup
 	say(!m.found, "Nothing matched: the group has no jobs"+m.place()+".")
 	say(!m.found && action == store.PauseGroup, "The pause applies to jobs that are scheduled there later.")
@@ -160,6 +174,7 @@ func (m *Match) Warning(action store.GroupAction) string {
 	say(len(m.spellings) > 0, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
 	say(m.ownPauses != nil && (resumes || action == ""),
 		"These tenants have their own pause, which must be resumed in each tenant: "+list(m.ownPauses)+".")
+
 	return strings.Join(sentences, " ")
 }
 
@@ -191,8 +206,10 @@ func list(names []string) string {
 			shown[i] = "the default tenant"
 		}
 	}
+
 	if len(names) > namesShown {
 		return strings.Join(shown, ", ") + " and more"
 	}
+
 	return strings.Join(shown, ", ")
 }

@@ -25,6 +25,7 @@ func (h Hold) Jobs() string {
 	case !h.AllTenants:
 		jobs += " without a tenant"
 	}
+
 	switch h.Scope {
 	case "recipient":
 		jobs += " to one recipient"
@@ -43,6 +44,7 @@ func (h Hold) Summary() string {
 	if h.Provider != "" {
 		text += " on provider " + h.Provider
 	}
+
 	text += because[h.Cause]
 	if h.FailedOver {
 		text += ", so another provider is taking them"

@@ -52,14 +52,17 @@ func (f Format) Ignored(payload []byte) string {
 			found.addChatAttachments(value)
 		}
 	}
+
 	all := append(found.misspelled, found.custom...)
 	named := all[:min(len(all), maxNamed)]
 	if others := len(all) - len(named) + found.unnamed; others > 0 {
 		named = append(named, fmt.Sprintf("%d not shown", others))
 	}
+
 	if len(named) == 0 {
 		return ""
 	}
+
 	return store.WarningIgnored + strings.Join(named, ", ")
 }
 
@@ -68,11 +71,13 @@ func LeftOut(summary []byte) string {
 	var p struct {
 		Items []struct{ Payload json.RawMessage }
 	}
+
 	for name, value := range strictjson.Members(summary) {
 		if name == "digest" {
 			_ = json.Unmarshal(value, &p) // the application's own member may have any form
 		}
 	}
+
 	var found []string
 	for _, item := range p.Items {
 		for name, value := range strictjson.Members(item.Payload) {
@@ -81,9 +86,11 @@ func LeftOut(summary []byte) string {
 			}
 		}
 	}
+
 	if found == nil {
 		return ""
 	}
+
 	return "the digest's default summary left out its items' " + strings.Join(found, ", ")
 }
 
@@ -100,6 +107,7 @@ func (f Format) misspelled(name string, object []byte) string {
 	if !identifier.MatchString(name) { // it could be very long
 		return ""
 	}
+
 	given := stem(name)
 	for _, member := range f {
 		if isTypo(given, stem(member)) && !Has(object, member) {
@@ -127,6 +135,7 @@ func isTypo(given, known string) bool {
 			return true
 		}
 	}
+
 	for i := 1; i < len(known); i++ {
 		if given == known[:i-1]+known[i:i+1]+known[i-1:i]+known[i+1:] {
 			return true
@@ -159,6 +168,7 @@ func (found *ignored) addNested(path string, object []byte, known ...string) {
 	if object[0] != '{' {
 		return
 	}
+
 	for name, value := range strictjson.Members(object) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
 			found.add(path, name, value, Format(known).misspelled(name, object))

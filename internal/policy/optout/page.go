@@ -18,9 +18,11 @@ func WritePageHeader(w http.ResponseWriter, status int) (nonce string) {
 	h.Set("Referrer-Policy", "no-referrer")
 	h.Set("Cache-Control", "no-store")
 	h.Add("Vary", "Accept-Language")
+
 	if status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests {
 		h.Set("Retry-After", "60")
 	}
+
 	w.WriteHeader(status)
 	return nonce
 }

@@ -38,6 +38,7 @@ func Fill(payload []byte, link string) []byte {
 	if !MayHavePlaceholder(payload) {
 		return payload
 	}
+
 	for _, p := range placeholders {
 		if bytes.Contains(payload, []byte(p)) {
 			pieces := bytes.SplitN(payload, []byte(p), maxLinks+1)
@@ -50,9 +51,11 @@ func Fill(payload []byte, link string) []byte {
 			payload = bytes.Join(pieces, []byte(link))
 		}
 	}
+
 	if !bytes.Contains(payload, []byte(name)) {
 		return payload
 	}
+
 	var filled []byte
 	done := 0
 	for _, at := range inHref().FindAllSubmatchIndex(payload, maxLinks) {
@@ -61,6 +64,7 @@ func Fill(payload []byte, link string) []byte {
 			done = at[3]
 		}
 	}
+
 	return append(filled, payload[done:]...)
 }
 

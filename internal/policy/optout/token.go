@@ -62,6 +62,7 @@ func (k Key) Seal(t Token) string {
 	for (tagBytes+len(text))%3 != 1 { // base64 then ends in a letter; mail clients leave a final - or _ out of a link
 		text = append(text, 0)
 	}
+
 	tag := sum(k.mac, text)[:tagBytes]
 	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
 	return base64.RawURLEncoding.EncodeToString(append(tag, text...))
@@ -72,16 +73,20 @@ func (k Key) Open(encoded string) (t Token, ok bool) {
 	if len(encoded) > maxEncoded {
 		return t, false
 	}
+
 	sealed, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
 	if err != nil || len(sealed) < tagBytes+fixedBytes {
 		return t, false
 	}
+
 	tag := sealed[:tagBytes]
 	text := sealed[tagBytes:]
 	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
+
 	if !hmac.Equal(tag, sum(k.mac, text)[:tagBytes]) {
 		return t, false
 	}
+
 	t.JobID, t.AddressHash = uuid.UUID(text), int64(binary.BigEndian.Uint64(text[len(t.JobID):]))
 	var rest string
 	t.Channel, rest, _ = strings.Cut(string(bytes.TrimRight(text[fixedBytes:], "\x00")), " ")

@@ -37,6 +37,7 @@ type Job struct {
 	*store.Claimed
 	Token    uuid.UUID
 	Resolved *Resolution // nil unless the Resolve hook has seen the job
+
 	// Unprepared is set while the payload is yet to be loaded or rendered.
 	Unprepared bool
 	Verdict
@@ -62,21 +63,29 @@ type Verdict struct {
 	Code   string // the ErrorCode of a cancelled job
 	Error  string // the LastError of a failed job
 	Delay  time.Duration
+
 	// Until, if set, is the exact end of Delay by the database's clock. Jobs with the same value stay in order.
 	// With Done, it is the due time of a job that has taken this job's place in the queue.
 	Until time.Time
+
 	// Premise, if set on a job that waits, cuts the wait short if it no longer holds when the wait is stored.
 	Premise *store.Premise
+
 	// Recorded, if set, is called once the verdict is stored. It must not block.
 	Recorded func()
+
 	// Quota, if set on a job that passes, is applied together with the worker's rate limits.
 	Quota *ratelimit.Quota
+
 	// UnsubscribeURL is set on a job that passes if its recipient may opt out.
 	UnsubscribeURL string
+
 	// Essential is set on a job that passes if its category is essential.
 	Essential bool
+
 	// PolicyZone is the time zone of the policy of a job that passes.
 	PolicyZone string
+
 	// Displaces is set on a fallback that passes if its call will cancel a pending primary.
 	Displaces bool
 }
@@ -119,16 +128,20 @@ func (cs Checks) Decide(ctx context.Context, now time.Time, jobs []Job) (first e
 				open = append(open, j)
 			}
 		}
+
 		if len(open) == 0 {
 			continue
 		}
+
 		err := c.Decide(ctx, now, open)
 		for _, j := range open {
 			if err != nil && j.Action == Pass {
 				j.Verdict = Verdict{Action: Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}
 			}
 		}
+
 		first = cmp.Or(first, err)
 	}
+
 	return first
 }

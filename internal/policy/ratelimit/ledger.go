@@ -14,8 +14,10 @@ import (
 type ledger struct {
 	now   int64
 	lines []line
+
 	// searched is where each channel's next search starts. No earlier slot is free.
 	searched map[string]int64
+
 	// firm is the same ledger with the reserves, and without the bookings that a HIGH job displaces. It is nil unless the
 	// recipient has a HIGH job or booking.
 	firm *ledger
@@ -35,6 +37,7 @@ func (g *ledger) add(r *store.Reservation) {
 	if e.slot > g.now+maxLead.Microseconds() {
 		e.booked = true // if it was an admission, the database's clock has been set back since
 	}
+
 	for i := range g.lines {
 		if g.lines[i].counts(r.Channel) {
 			g.lines[i].entries = append(g.lines[i].entries, e)
@@ -46,6 +49,7 @@ func (g *ledger) sort() {
 	for i := range g.lines {
 		g.lines[i].sort(g.now)
 	}
+
 	for i := range g.lines {
 		if slices.ContainsFunc(g.lines[i].entries, func(e entry) bool { return e.booked && e.high }) {
 			g.buildFirm()
@@ -58,6 +62,7 @@ func (g *ledger) buildFirm() {
 	if g.firm != nil {
 		return
 	}
+
 	g.firm = &ledger{now: g.now, lines: slices.Clone(g.lines), searched: make(map[string]int64)}
 	for i := range g.firm.lines {
 		l := &g.firm.lines[i]
@@ -73,15 +78,18 @@ func (g *ledger) decide(a *Request, own *store.Reservation) Decision {
 	if delivered && !a.Recount && g.windowsWith(own) == len(g.linesOf(a.Channel)) {
 		return Decision{Admitted: true} // a retry keeps its slot
 	}
+
 	counts := delivered && g.windowsWith(own) > 0
 	if own != nil {
 		g.remove(own.Channel, own.JobID)
 	}
+
 	plan := g
 	if a.High {
 		g.buildFirm()
 		plan = g.firm
 	}
+
 	slot := plan.slotFor(a, own)
 	switch {
 	case slot > g.now:
@@ -128,6 +136,7 @@ func (g *ledger) slotFor(a *Request, own *store.Reservation) int64 {
 			return slot
 		}
 	}
+
 	slot := g.freeSlot(a.Channel, max(opens, g.searched[a.Channel]))
 	g.searched[a.Channel] = slot
 	return slot
@@ -148,6 +157,7 @@ func (g *ledger) slotInLine(a *Request, own *store.Reservation, opens int64) (sl
 	goesFirst := func(e entry) bool { // IDs are time-ordered
 		return !e.booked || (e.high && !a.High) || (own.Booked && bytes.Compare(e.job[:], a.JobID[:]) < 0)
 	}
+
 	booked := own.At.UnixMicro()
 	late := time.Duration(g.now-booked) * time.Microsecond
 	if own.Booked && opens <= g.now && late >= 0 && late+a.StartsIn <= Slack {
@@ -155,6 +165,7 @@ func (g *ledger) slotInLine(a *Request, own *store.Reservation, opens int64) (sl
 			return booked, true
 		}
 	}
+
 	return g.slotBehind(a.Channel, opens, goesFirst)
 }
 
@@ -167,16 +178,19 @@ func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bo
 		if g.firm != nil {
 			slot = g.firm.freeSlot(channel, slot)
 		}
+
 		for _, l := range lines {
 			if next := l.slotBehind(slot, goesFirst); next > slot {
 				slot = next
 				settled = false
 			}
+
 			if slot > l.known {
 				return 0, false
 			}
 		}
 	}
+
 	return slot, true
 }
 
@@ -197,6 +211,7 @@ func (g *ledger) freeSlot(channel string, slot int64) int64 {
 			}
 		}
 	}
+
 	return slot
 }
 
@@ -244,6 +259,7 @@ func (g *ledger) insert(channel string, e entry) {
 	if g.firm != nil && e.firm() {
 		g.firm.insert(channel, e)
 	}
+
 	for i := range g.lines {
 		if l := &g.lines[i]; l.counts(channel) {
 			l.insert(e)
@@ -255,6 +271,7 @@ func (g *ledger) remove(channel string, job uuid.UUID) {
 	if g.firm != nil {
 		g.firm.remove(channel, job)
 	}
+
 	clear(g.searched)
 	for i := range g.lines {
 		if l := &g.lines[i]; l.counts(channel) {

@@ -55,11 +55,13 @@ func (l *line) opensAt() int64 {
 		if e.booked {
 			continue
 		}
+
 		admitted++
 		if admitted == l.allowed {
 			return e.slot + l.window
 		}
 	}
+
 	return math.MinInt64
 }
 
@@ -74,11 +76,13 @@ func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 		if !goesFirst(e) {
 			continue
 		}
+
 		first++
 		if first == l.allowed {
 			return e.slot + l.window
 		}
 	}
+
 	return slot
 }
 
@@ -110,6 +114,7 @@ func (l *line) pastFull(slot int64) int64 {
 			return last // skip the fully booked range
 		}
 	}
+
 	return slot
 }
 
@@ -125,6 +130,7 @@ func (l *line) span(i, index int, slot int64) (first, last int64) {
 			return l.entries[k-1].slot
 		}
 	}
+
 	return slotAt(i), slotAt(i + l.allowed)
 }
 

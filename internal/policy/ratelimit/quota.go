@@ -25,6 +25,7 @@ type Quota struct {
 	Category string
 	Limits   []QuotaLimit
 	WaitsFor string // stored with the jobs that wait
+
 	// Refused, if set, is told of each job that waits for the opening at until, once that wait is stored. Both times are by the
 	// database's clock.
 	Refused func(q *Quota, job *store.Claimed, now, until time.Time)
@@ -97,6 +98,7 @@ func UsageReadings(requests []Request) (readings []store.UsageReading) {
 		if a.Quota == nil {
 			continue
 		}
+
 		for _, l := range a.Quota.Limits {
 			r := store.UsageReading{Key: a.Quota.key(a.Key), Channel: l.Channel, Window: l.span(), Latest: l.Max + 2}
 			if !seen[r] {
@@ -105,6 +107,7 @@ func UsageReadings(requests []Request) (readings []store.UsageReading) {
 			}
 		}
 	}
+
 	return readings
 }
 
@@ -139,13 +142,16 @@ func (used usage) decide(now time.Time, a *Request, g *ledger, own *store.Reserv
 			}
 		}
 	}
+
 	if decision.OverQuota {
 		return decision
 	}
+
 	decision.Admitted = true
 	if len(g.linesOf(a.Channel)) > 0 {
 		decision = g.decide(a, own)
 	}
+
 	if decision.Admitted && a.CanStart {
 		slot.At, decision.Use = now.Add(leadOf(a.StartsIn)), slot // never before the slot under the worker's limits
 		others := slices.DeleteFunc(used[slot.Key], func(u store.Usage) bool { return u.JobID == a.JobID })

@@ -90,6 +90,7 @@ func New(limits []Limit) *Limits {
 	if len(limits) == 0 {
 		return nil
 	}
+
 	l := &Limits{}
 	for _, c := range limits {
 		l.rules = append(l.rules, rule{
@@ -100,6 +101,7 @@ func New(limits []Limit) *Limits {
 			shift:   min(c.Window/4, maxShift).Microseconds(),
 		})
 	}
+
 	return l
 }
 
@@ -121,13 +123,17 @@ type Request struct {
 // Decision is the result for one job: start, keep waiting in memory, or defer.
 type Decision struct {
 	Admitted bool
+
 	// At is an admitted job's slot or a deferred job's due time. An admitted job must start within Slack of it or be
 	// checked again. Zero means that it may start at any time.
 	At time.Time
+
 	// Reserve is the admission or booking to store, if any.
 	Reserve *store.Reservation
+
 	// Use is the slot to store for the job's quota, if any. The job must also start within QuotaSlack of it.
 	Use *store.Usage
+
 	// OverQuota means that the job's quota is full until At. With Drop, the job is cancelled instead of deferred.
 	OverQuota, Drop bool
 }
@@ -143,6 +149,7 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, requests []
 		}
 		own[requests[i].JobID] = nil
 	}
+
 	enter(reserved, ledgers, own)
 	used := newUsage(found)
 	decisions := make([]Decision, len(requests))
@@ -152,10 +159,12 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, requests []
 			if a.High != high {
 				continue
 			}
+
 			r := own[a.JobID]
 			if r != nil && r.Key != a.Key {
 				r = nil // the recipient's key has changed
 			}
+
 			if a.Quota != nil {
 				decisions[i] = used.decide(now, a, ledgers[a.Key], r)
 			} else {
@@ -163,6 +172,7 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, requests []
 			}
 		}
 	}
+
 	return decisions
 }
 
@@ -174,6 +184,7 @@ func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[
 		if _, twice := seen[r.JobID]; twice {
 			continue // returned by more than one range
 		}
+
 		seen[r.JobID] = struct{}{}
 		if g := ledgers[r.Key]; g != nil {
 			g.add(r)
@@ -182,6 +193,7 @@ func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[
 			own[r.JobID] = r
 		}
 	}
+
 	for _, g := range ledgers {
 		g.sort()
 	}
@@ -202,6 +214,7 @@ func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 			Last:    r.max,
 		}
 	}
+
 	return readings
 }
 

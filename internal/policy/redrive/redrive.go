@@ -38,17 +38,21 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			late = append(late, j.ID)
 		}
 	}
+
 	if len(late) == 0 {
 		return nil
 	}
+
 	due, err := c.Store.CatchUp(ctx, c.Pool, late)
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		if _, booked := due[j.ID]; booked {
 			j.RedriveLimited = false // a second check must not book another start
 		}
+
 		if delay := due[j.ID].Sub(now); delay > burst && (j.ExpiresIn == 0 || delay+lateAfter < j.ExpiresIn) {
 			j.Verdict = presend.Verdict{
 				Action: presend.Wait,
@@ -58,5 +62,6 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			}
 		}
 	}
+
 	return nil
 }

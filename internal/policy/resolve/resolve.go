@@ -63,8 +63,10 @@ type Check struct {
 	Categories *category.Check
 	Canonical  func(channel, address string) string
 	Hooks      store.Hooks // that the worker has
+
 	// Hook fills in the targets' results. It may panic, exit its goroutine or ignore ctx.
 	Hook func(ctx context.Context, targets []Target) error
+
 	// OffersQuietHours, unless it is nil, reports whether users' own quiet hours apply to a job's category and channel.
 	OffersQuietHours func(ctx context.Context, job *store.Claimed) (bool, error)
 	Timeout          time.Duration
@@ -80,6 +82,7 @@ type Check struct {
 func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Resolution {
 	call, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+
 	var needed []bool
 	policies, err := c.Categories.Policies(call, jobs)
 	if err == nil {
@@ -91,6 +94,7 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Re
 		}
 		return slices.Repeat([]presend.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
 	}
+
 	results := c.resolveJobs(ctx, call, jobs, policies, needed)
 	c.joinBuckets(ctx, call, jobs, policies, results)
 	return results
@@ -109,6 +113,7 @@ func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*c
 			}
 		}
 	}
+
 	return needed, nil
 }
 
@@ -124,9 +129,11 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 			positions = append(positions, i)
 		}
 	}
+
 	if len(targets) == 0 {
 		return results
 	}
+
 	refused, err := c.refusedPrimaries(call, jobs, policies)
 	if err == nil {
 		err = c.call(call, targets)
@@ -134,6 +141,7 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 	if err != nil && ctx.Err() == nil {
 		c.logFailure(err, len(positions))
 	}
+
 	for n, i := range positions {
 		if err != nil {
 			results[i].Verdict, results[i].CallFailed = c.wait(ctx, store.WaitsForResolve), true
@@ -158,6 +166,7 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 			}
 		}
 	}
+
 	delay := func(targets []Target, reason string) {
 		for i := range targets {
 			for _, n := range items[anyAddress(&targets[i].Job)] {
@@ -165,6 +174,7 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 			}
 		}
 	}
+
 	failed := func(targets []Target, err error) bool {
 		if err != nil && ctx.Err() == nil {
 			c.Logger.Warn("worker.gate_failed", "jobs", len(targets), "error", store.Describe(err))
@@ -174,10 +184,12 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 		}
 		return err != nil
 	}
+
 	targets, err := c.withOtherAddresses(call, claimed)
 	if failed(claimed, err) {
 		return
 	}
+
 	for chunk := range slices.Chunk(targets, maxTargets) {
 		given := slices.Clone(chunk) // the hook may be abandoned
 		if err := c.call(call, given); err != nil {
@@ -189,17 +201,20 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 		}
 		copy(chunk, given)
 	}
+
 	targets = slices.DeleteFunc(targets, func(t Target) bool { return t.Recipient == "" || t.Invalid != "" })
 	moves := make([]store.BucketMove, len(targets))
 	for i := range targets {
 		t := &targets[i]
 		moves[i] = store.BucketMove{From: bucketOf(&t.Job), Recipient: t.Recipient, RecipientKey: t.RecipientKey}
+
 		for _, n := range items[anyAddress(&t.Job)] {
 			if jobs[n].Recipient == t.Job.Recipient { // its next claim has the new address
 				results[n].Recipient, results[n].RecipientKey = t.Recipient, t.RecipientKey
 			}
 		}
 	}
+
 	if len(moves) > 0 {
 		failed(targets, c.Store.MoveBuckets(call, c.Pool, moves))
 	}
@@ -210,22 +225,26 @@ func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targe
 	if len(claimed) == 0 {
 		return nil, nil
 	}
+
 	buckets := make([]store.DigestBucket, len(claimed))
 	for i := range claimed {
 		buckets[i] = bucketOf(&claimed[i].Job)
 	}
+
 	others, err := c.Store.OtherAddresses(ctx, c.Pool, buckets)
 	for i, item := range others {
 		t := claimed[item.Bucket]
 		if i == 0 || others[i-1].Bucket != item.Bucket {
 			targets = append(targets, t)
 		}
+
 		t.Job.ID = item.ID
 		t.Job.IdempotencyKey = item.IdempotencyKey
 		t.Job.Recipient = item.Recipient
 		t.Job.RecipientKey = item.RecipientKey
 		targets = append(targets, t)
 	}
+
 	return targets, err
 }
 
@@ -259,9 +278,11 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 			policyOf[j.FallbackFor] = policies[i]
 		}
 	}
+
 	if len(policyOf) == 0 {
 		return nil, nil
 	}
+
 	primaries, err := c.Store.Jobs(ctx, c.Pool, nil, slices.Collect(maps.Keys(policyOf))...)
 	var targets []Target
 	for i := range primaries {
@@ -278,12 +299,14 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 			}, policyOf[p.ID]))
 		}
 	}
+
 	if err == nil && targets != nil {
 		err = c.call(ctx, targets)
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	refused := map[uuid.UUID]bool{}
 	for i := range targets {
 		t := &targets[i]
@@ -304,6 +327,7 @@ func (c *Check) call(ctx context.Context, targets []Target) error {
 		running.Add(-1)
 		return errStuck
 	}
+
 	done := make(chan error, 1)
 	go func() {
 		err := errCrashed
@@ -315,8 +339,10 @@ func (c *Check) call(ctx context.Context, targets []Target) error {
 			running.Add(-1)
 			done <- err
 		}()
+
 		err = c.Hook(ctx, targets)
 	}()
+
 	select {
 	case err := <-done:
 		return err
@@ -349,12 +375,14 @@ func (c *Check) wait(ctx context.Context, reason string) presend.Verdict {
 func (c *Check) resultOf(t *Target) presend.Resolution {
 	j := &t.Job
 	r := t.Resolution
+
 	if (t.Invalid != "" || t.InvalidZone) && logNow(&c.invalidLog) {
 		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(t.Invalid, "TimeZone"))
 	}
 	if j.Sensitive || j.Priority == store.HighPriority { // a login code never waits for its user's choice
 		r.QuietHours = presend.QuietHours{}
 	}
+
 	switch {
 	case j.DigestWindow > 0:
 		return presend.Resolution{TimeZone: r.TimeZone, QuietHours: r.QuietHours}
@@ -373,6 +401,7 @@ func (c *Check) resultOf(t *Target) presend.Resolution {
 			Code:   store.CodeAddressChanged,
 		}
 	}
+
 	return r
 }
 
@@ -387,6 +416,7 @@ func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) presend.Verdic
 	if logNow(&c.unrenderedLog) {
 		c.Logger.Warn("job.unrendered", "jobId", j.ID, "channel", j.Channel)
 	}
+
 	v := c.wait(ctx, store.WaitsForTemplate)
 	age := time.Since(time.Unix(j.ID.Time().UnixTime()))
 	v.Delay *= min(max(age/time.Minute, 1), maxSlowdown)
@@ -436,13 +466,16 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) er
 			j.SetTimeZone(r.TimeZone)
 		}
 	}
+
 	if len(moves) == 0 {
 		return nil
 	}
+
 	moved, err := c.Store.MoveJobs(ctx, c.Pool, moves)
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		switch {
 		case j.Action != presend.Pass || j.Resolved.Recipient == "":
@@ -453,5 +486,6 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) er
 			j.Verdict = presend.Verdict{Action: presend.Release, Delay: time.Millisecond}
 		}
 	}
+
 	return nil
 }

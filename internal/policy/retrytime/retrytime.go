@@ -39,10 +39,12 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			overdue[i].TenantUntil = until
 		}
 	}
+
 	refunds, err := c.Store.RefundHolds(ctx, c.Pool, overdue)
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		j.TriedFor, j.RefusedFor = shorten(j.TriedFor, refunds[j.ID]), shorten(j.RefusedFor, refunds[j.ID])
 		if !j.RedriveLimited { // whose check follows, and reads it

@@ -31,6 +31,7 @@ func Normalize(entries []string) (list []string, field, rule string) {
 	if len(entries) > MaxEntries {
 		return nil, "Senders", fmt.Sprintf("must have at most %d entries", MaxEntries)
 	}
+
 	list = make([]string, len(entries))
 	for i, entry := range entries {
 		entry = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(entry), "*@"), "@")
@@ -43,6 +44,7 @@ func Normalize(entries []string) (list []string, field, rule string) {
 		}
 		list[i] = strings.ToLower(parsed)
 	}
+
 	slices.Sort(list)
 	return slices.Compact(list), "", ""
 }
@@ -53,9 +55,11 @@ func MayName(payload []byte) bool { return bytes.Contains(payload, []byte(`"from
 // Cache keeps the lists that scheduling has read for presend.CacheFor, so that a burst of requests shares one read.
 type Cache struct {
 	Store *store.Store
+
 	// Disabled is for a pool on which one caller may not see the list that another needs.
 	Disabled bool
-	current  atomic.Pointer[generation]
+
+	current atomic.Pointer[generation]
 }
 
 type generation struct {
@@ -73,22 +77,27 @@ func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (m
 		g = &generation{began: time.Now()}
 		c.current.Store(g)
 	}
+
 	if _, own := q.(*pgxpool.Pool); !own || c.Disabled { // a transaction may have an old snapshot, which others must not get
 		return c.Store.SendersOfTenants(ctx, q, tenants)
 	}
+
 	lists := make(map[string][]string, len(tenants))
 	for _, tenant := range tenants {
 		if list, ok := g.lists.Load(tenant); ok {
 			lists[tenant] = list.([]string)
 		}
 	}
+
 	if len(lists) == len(tenants) {
 		return lists, nil
 	}
+
 	lists, err := c.Store.SendersOfTenants(ctx, q, tenants)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, tenant := range tenants {
 		g.lists.Store(tenant, lists[tenant])
 	}
@@ -113,10 +122,12 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 	for i, j := range jobs {
 		tenants[i] = j.Tenant
 	}
+
 	lists, err := c.Store.SendersOfTenants(ctx, c.Pool, slices.Compact(tenants))
 	if err != nil {
 		return err
 	}
+
 	for _, j := range jobs {
 		j.Senders = lists[j.Tenant]
 	}

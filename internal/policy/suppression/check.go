@@ -32,6 +32,7 @@ type Check struct {
 	Logger    *slog.Logger
 	WarnedAt  *atomic.Pointer[time.Time] // of the last suppression.not_applied
 	Canonical func(channel, address string) string
+
 	// International returns the canonical international form of a national phone number, or "".
 	International func(channel, address string) string
 }
@@ -50,6 +51,7 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 	if len(l.entries) == 0 || err != nil {
 		return err
 	}
+
 	for i, j := range jobs {
 		s := l.spans[i]
 		if reason, _ := l.reason(j, j.User, l.addresses[s.start:s.copies]...); reason != "" {
@@ -57,10 +59,12 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 		} else if reason, _ := l.reason(j, "", l.addresses[s.copies:s.end]...); reason != "" {
 			c.dropCopies(j, &l)
 		}
+
 		if j.Action == presend.Pass && j.Tenant != "" {
 			c.warnOfTenantless(j, &l, l.addresses[s.start:s.end])
 		}
 	}
+
 	return nil
 }
 
@@ -72,11 +76,13 @@ func (c Check) warnOfTenantless(j *presend.Job, l *list, addresses []string) {
 	if last != nil && time.Since(*last) < time.Minute {
 		return
 	}
+
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
 			if e.Tenant != "" || e.AllTenants || e.JobID != uuid.Nil || e.Provider == store.FromPreference {
 				continue
 			}
+
 			e.AllTenants = true
 			if Blocks(&e, j.Claimed, false) && c.WarnedAt.CompareAndSwap(last, new(time.Now())) {
 				c.Logger.Warn("suppression.not_applied", "jobId", j.ID, "tenant", j.Tenant, "suppressionId", e.ID)
@@ -92,6 +98,7 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]b
 	if err != nil {
 		return nil, err
 	}
+
 	stopped := make([]bool, len(primaries))
 	for i, j := range primaries {
 		_, stopped[i] = l.reason(j, j.User, l.addresses[l.spans[i].start:l.spans[i].copies]...)
@@ -112,25 +119,31 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (l list, err err
 		if endpoint != "" {
 			l.addresses = append(l.addresses, c.Canonical(j.Channel, endpoint))
 		}
+
 		l.spans[i].copies = len(l.addresses)
 		for _, address := range copies {
 			l.addresses = append(l.addresses, c.Canonical(j.Channel, address))
 		}
+
 		l.spans[i].end = len(l.addresses)
 	}
+
 	l.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, l.addresses)
 	if err == nil {
 		err = c.addUserOptOuts(ctx, &l, jobs)
 	}
+
 	if len(l.entries) == 0 || err != nil {
 		return l, err
 	}
+
 	var keys []store.PolicyKey
 	for i, j := range jobs {
 		if reason, _ := l.reason(j, "", l.addresses[l.spans[i].start:l.spans[i].end]...); reason != "" && j.Category != "" {
 			keys = append(keys, category.Key(j.Tenant, j.Category))
 		}
 	}
+
 	if keys != nil {
 		l.policies, err = category.Load(ctx, c.Store, c.Pool, keys)
 	}
@@ -149,10 +162,12 @@ func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job)
 			f.Addresses = append(f.Addresses, l.addresses[s.start:s.end]...)
 		}
 	}
+
 	derived, err := c.Store.UserOptOuts(ctx, c.Pool, f)
 	if l.entries == nil && len(derived) > 0 {
 		l.entries = map[string][]store.Suppression{}
 	}
+
 	for _, e := range derived {
 		l.entries[e.Address] = append(l.entries[e.Address], e)
 	}
@@ -192,6 +207,7 @@ func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason 
 			}
 		}
 	}
+
 	return reason, stopsFallback
 }
 
@@ -204,6 +220,7 @@ func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
 	if slices.ContainsFunc(e.Except, func(name string) bool { return strings.EqualFold(name, j.Category) }) {
 		return false
 	}
+
 	switch e.Reason {
 	case store.SuppressBounce, store.SuppressInvalid, store.SuppressUnsubscribe:
 		return !essential

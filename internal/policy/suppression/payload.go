@@ -44,6 +44,7 @@ func addressesIn(payload []byte) (endpoint string, copies []string) {
 				Endpoint string
 				Keys     json.RawMessage
 			}
+
 			if json.Unmarshal(value, &s) == nil && s.Keys != nil {
 				endpoint = s.Endpoint
 			}
@@ -55,6 +56,7 @@ func addressesIn(payload []byte) (endpoint string, copies []string) {
 			}
 		}
 	}
+
 	return endpoint, copies
 }
 
@@ -99,6 +101,7 @@ func addressOf(value []byte) string {
 	if value[0] == '"' {
 		return string(strictjson.Unquote(value))
 	}
+
 	for name, member := range strictjson.Members(value) {
 		if (name == "email" || name == "address") && member[0] == '"' && len(member) > len(`""`) {
 			return string(strictjson.Unquote(member))
@@ -121,6 +124,7 @@ func WithoutCopies(payload []byte, drop func(member string, index int, address s
 				}
 				all++
 			}
+
 			switch {
 			case len(kept) == all:
 			case len(kept) == 0:
@@ -131,9 +135,11 @@ func WithoutCopies(payload []byte, drop func(member string, index int, address s
 				value = []byte("[" + strings.Join(kept, ",") + "]")
 			}
 		}
+
 		quoted, _ := json.Marshal(name)
 		out = append(append(out, quoted...), ':')
 		out = append(append(out, value...), ',')
 	}
+
 	return append(bytes.TrimSuffix(out, []byte(",")), '}')
 }

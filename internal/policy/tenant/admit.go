@@ -20,9 +20,11 @@ type Request struct {
 	Limits  *store.TenantLimits
 	Budgets *store.TenantLimits // nil unless a budget covers the channel
 	High    bool
+
 	// Early marks a job that is still waiting for a slot. It is admitted only if its tenant is far from its limits, so that
 	// it takes nothing from a job that could start sooner.
 	Early bool
+
 	// Copies is the number of the job's further addresses, if its quota counts them.
 	Copies int64
 
@@ -31,6 +33,7 @@ type Request struct {
 	OverQuota  bool      // a quota or budget refused the job, not the rate
 	overBudget bool      // it was a budget
 	retryDue   bool      // that budget has reserved a unit for a due job, which may be another tenant's
+
 	// WaitsFor is set if the quota has room for smaller jobs. Only this job waits, and its tenant is not held.
 	WaitsFor string
 }
@@ -55,12 +58,14 @@ func Copies(job *store.Claimed) int64 {
 		_, address := mailsyntax.Split(strings.TrimSpace(text))
 		return strings.ToLower(address)
 	}
+
 	seen := map[string]bool{mailbox(job.Recipient): true}
 	for _, address := range suppression.Copies(job.Payload) {
 		if strings.Contains(address, "@") { // on other channels, cc can be a country code
 			seen[mailbox(address)] = true
 		}
 	}
+
 	return int64(len(seen) - 1)
 }
 
@@ -71,11 +76,13 @@ func StateFor(requests ...Request) *store.TenantState {
 		if r.Limits.Rate > 0 {
 			state.Rates[r.Tenant] = &store.RateBucket{}
 		}
+
 		addQuotas(state, r.Limits, r.Claimed, r.Copies)
 		if r.Budgets != nil {
 			addQuotas(state, r.Budgets, r.Claimed, 0)
 		}
 	}
+
 	return state
 }
 
@@ -116,6 +123,7 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 		if r.Limits.Rate > 0 && buckets[r.Tenant] == nil {
 			buckets[r.Tenant] = newBucket(state.Rates[r.Tenant], r.Limits.Rate, state.Now)
 		}
+
 		if i == 0 || r.quotaKey() != requests[i-1].quotaKey() {
 			covering = covering[:0]
 			keys := append(quotasOf(state, r.quotaKey()), budgetsOf(state, r.Channel)...)
@@ -131,12 +139,14 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 				covering = append(covering, quotas[key])
 			}
 		}
+
 		if b := buckets[r.Tenant]; r.Early && ((b != nil && !b.ample()) || slices.ContainsFunc(covering, func(q *quota) bool { return !q.ample })) {
 			r.RetryAt = state.Now
 		} else {
 			r.decide(b, covering, random)
 		}
 	}
+
 	for _, q := range quotas {
 		q.promote(&changes)
 		q.markIdle()
@@ -150,6 +160,7 @@ func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
 		if r.WaitsFor != "" {
 			return
 		}
+
 		if p := q.full(r.ID, r.High); p != nil {
 			r.RetryAt = q.refuse(r, p)
 			r.OverQuota = true
@@ -157,9 +168,11 @@ func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
 			return
 		}
 	}
+
 	if b != nil {
 		r.RetryAt = b.take(r.High, random)
 	}
+
 	if r.RetryAt.IsZero() {
 		for _, q := range quotas {
 			q.reserve(r)

@@ -20,6 +20,7 @@ func (ls *Limits) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) 
 	if err := ls.refreshFor(ctx, jobs); err != nil {
 		return err
 	}
+
 	local := time.Now()
 	for _, j := range jobs {
 		if ls.Held(j.Tenant, j.Channel, j.Priority, local) {

@@ -22,11 +22,13 @@ func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, l *store.
 	if !Metered(l, job.Channel) {
 		return d, nil
 	}
+
 	r := Request{Claimed: &store.Claimed{ID: job.ID, Tenant: l.Tenant, Channel: job.Channel}, Limits: l}
 	state := StateFor(r)
 	if err := s.ReadTenantState(ctx, pool, state); err != nil {
 		return d, err
 	}
+
 	for _, key := range quotasOf(state, r.quotaKey()) {
 		p := newQuota(state.Quotas[key], state.Now, &store.QuotaChanges{}).full(job.ID, job.Priority == store.HighPriority)
 		if p != nil && (d.Quota == nil || p.End.After(d.Quota.End)) {
@@ -34,6 +36,7 @@ func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, l *store.
 			d.QuotaChannel = key.Channel
 		}
 	}
+
 	if stored := state.Rates[l.Tenant]; stored != nil {
 		b := newBucket(stored, l.Rate, state.Now)
 		if until := latest(b.availableAt(ahead+1), b.RetryAt); until.After(state.Now) {
@@ -62,6 +65,7 @@ func QuotasUsed(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits 
 	if err != nil {
 		return nil, err
 	}
+
 	used := make(map[store.QuotaKey]Used, len(state.Quotas))
 	for key, use := range state.Quotas {
 		units := func(p Period) int64 { return p.Sent + p.Reserved + use.IdleSince(p.first) }
@@ -81,9 +85,11 @@ func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits [
 			state.Quotas[store.QuotaKey{Tenant: l.Tenant, Channel: channel}] = &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies}
 		}
 	}
+
 	if len(state.Rates)+len(state.Quotas) == 0 {
 		return state, nil
 	}
+
 	return state, s.ReadTenantState(ctx, pool, state)
 }
 

@@ -32,29 +32,37 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, parti
 			tenants = append(tenants, f.Tenant)
 		}
 	}
+
 	if len(tenants) == 0 {
 		return nil, nil
 	}
+
 	limits, err := s.LimitsOfTenants(ctx, pool, append(slices.Compact(tenants), store.AllTenants))
 	if err != nil {
 		return nil, err
 	}
+
 	state, err := readState(ctx, s, pool, limits)
 	if err != nil {
 		return nil, err
 	}
+
 	paused := make(map[string]bool)
 	overRate := make(map[string]bool)
 	overQuota := make(map[store.FullQuota]bool)
+
 	for i := range limits {
 		paused[limits[i].Tenant] = limits[i].Paused()
 	}
+
 	for tenant, stored := range state.Rates {
 		overRate[tenant] = (&bucket{RateBucket: stored}).saturated(state.Now)
 	}
+
 	for _, full := range fullQuotas(state) {
 		overQuota[full] = true
 	}
+
 	for i, f := range partitions {
 		w := Wait{Tenant: f.Tenant, Channel: f.Channel, Paused: paused[f.Tenant], For: f.Lag}
 		for _, key := range quotasOf(state, store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}) {
@@ -66,15 +74,18 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, parti
 			}
 			partitions[i].Lag = min(partitions[i].Lag, sinceReset(limit, state.Now))
 		}
+
 		for _, key := range budgetsOf(state, f.Channel) {
 			w.Budget = w.Budget || overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}]
 			partitions[i].Lag = min(partitions[i].Lag, sinceReset(state.Quotas[key].Limit, state.Now))
 		}
+
 		if w.Paused || w.Quota || w.Budget || overRate[f.Tenant] {
 			waits = append(waits, w)
 			partitions[i].Lag = 0
 		}
 	}
+
 	return waits, nil
 }
 

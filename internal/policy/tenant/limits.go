@@ -54,6 +54,7 @@ func (ls *Limits) entry(tenant string) *entry {
 	if ls == nil || tenant == "" {
 		return nil
 	}
+
 	for {
 		found, _ := ls.tenants.Load(tenant)
 		e, _ := found.(*entry)
@@ -164,22 +165,27 @@ func (e *entry) held(s scope, now time.Time) bool {
 func (ls *Limits) Refresh(ctx context.Context) error {
 	ls.refreshing.Lock()
 	defer ls.refreshing.Unlock()
+
 	began := time.Now()
 	if began.Sub(ls.readAt) < presend.CacheFor {
 		return nil
 	}
+
 	if began.Sub(ls.reloadedAt) >= reloadEvery {
 		ls.since = time.Time{}
 	}
+
 	changed, now, err := ls.Store.ChangedTenantLimits(ctx, ls.Pool, ls.since)
 	if err != nil {
 		return err
 	}
+
 	ls.Put(changed...)
 	if ls.since.IsZero() {
 		ls.keepOnly(changed)
 		ls.reloadedAt = began
 	}
+
 	ls.readAt = began
 	ls.since = now.Add(-commitMargin)
 	return nil
@@ -191,17 +197,21 @@ func (ls *Limits) refreshFor(ctx context.Context, jobs []*presend.Job) error {
 	if err := ls.Refresh(ctx); err != nil {
 		return err
 	}
+
 	ls.refreshing.Lock()
 	defer ls.refreshing.Unlock()
+
 	var tenants []string
 	for _, j := range jobs {
 		if j.NextAttemptAt.After(ls.since.Add(commitMargin)) {
 			tenants = append(tenants, j.Tenant)
 		}
 	}
+
 	if len(tenants) == 0 {
 		return nil
 	}
+
 	current, err := ls.Store.OwnLimits(ctx, ls.Pool, slices.Compact(tenants)...)
 	for _, l := range current {
 		ls.Put(*l)
@@ -215,6 +225,7 @@ func (ls *Limits) Put(limits ...store.TenantLimits) {
 		if l.Tenant == store.AllTenants {
 			ls.hasBudgets.Store(len(l.Quotas) > 0)
 		}
+
 		defaults := ls.defaults.Load()
 		if l.Tenant == store.DefaultLimits {
 			if defaults == nil || !defaults.UpdatedAt.Equal(l.UpdatedAt) {
@@ -231,9 +242,11 @@ func (ls *Limits) keepOnly(all []store.TenantLimits) {
 	for i := range all {
 		exists[all[i].Tenant] = true
 	}
+
 	if !exists[store.DefaultLimits] {
 		ls.defaults.Store(nil)
 	}
+
 	for tenant := range ls.tenants.Range {
 		if !exists[tenant.(string)] {
 			ls.tenants.Delete(tenant)

@@ -73,14 +73,17 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 			{Name: "daily", Limit: limit.Daily, HighOnly: limit.Reserve, first: today, End: (today + 1).Start()},
 		},
 	}
+
 	for day, sent := range use.Sent {
 		q.addSent(day, sent)
 	}
+
 	for _, r := range use.Reservations {
 		if q.periods[0].counts(&r) {
 			q.put(&r)
 			continue
 		}
+
 		changes.Delete = append(changes.Delete, r)
 		if r.Copies > 0 && r.SentOn != 0 {
 			r.Day = r.SentOn
@@ -88,6 +91,7 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 			q.addSent(r.Day, r.Copies)
 		}
 	}
+
 	return q
 }
 
@@ -120,10 +124,12 @@ func (q *quota) without(units int64, job uuid.UUID, high bool) *Period {
 		if own < units && !high {
 			used += p.HighOnly
 		}
+
 		if p.Limit > 0 && used+units > p.Limit {
 			return p
 		}
 	}
+
 	return nil
 }
 
@@ -135,17 +141,20 @@ func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
 	if p == nil || r.Copies == 0 || q.budget {
 		return time.Time{}, ""
 	}
+
 	usable := func(p *Period) int64 {
 		if r.High {
 			return p.Limit
 		}
 		return p.Limit - p.HighOnly
 	}
+
 	for i := range q.periods {
 		if p := &q.periods[i]; p.Limit > 0 && units > usable(p) {
 			return q.now.Add(copiesRecheck), store.WaitsForLargerQuota
 		}
 	}
+
 	wait := copiesRecheck
 	switch {
 	case q.full(r.ID, r.High) != nil:
@@ -153,6 +162,7 @@ func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
 	case p.Sent+units <= usable(p): // reservations may be released
 		wait = maxRecheck
 	}
+
 	return q.now.Add(min(wait, p.End.Sub(q.now))), store.WaitsForQuota
 }
 
@@ -169,10 +179,12 @@ func (q *quota) reserve(r *Request) {
 		High:         r.High,
 		Copies:       r.Copies,
 	}
+
 	if q.budget {
 		next.Tenant = store.AllTenants
 		next.Copies = 0
 	}
+
 	if old := q.reserved[r.ID]; old != nil {
 		if old.InFlight && old.Copies >= next.Copies {
 			return
@@ -181,6 +193,7 @@ func (q *quota) reserve(r *Request) {
 		next.RedriveCount, next.Attempt = old.RedriveCount, old.Attempt // the earlier outcome stays unknown
 		q.changes.Delete = append(q.changes.Delete, *old)
 	}
+
 	q.changes.Insert = append(q.changes.Insert, next)
 	q.put(&next)
 }
@@ -201,9 +214,11 @@ func (q *quota) refuse(r *Request, p *Period) time.Time {
 	if p.Sent >= p.Limit || (!r.High && p.Sent >= p.Limit-p.HighOnly && !q.hasOrdinaryHolder(p)) {
 		return p.End
 	}
+
 	if q.refused.IsZero() || r.NextAttemptAt.Before(q.refused) {
 		q.refused = r.NextAttemptAt
 	}
+
 	// Wait until the next retry is due, or for as long as the newest call has already taken.
 	wait := min(maxRecheck, p.End.Sub(q.now))
 	for _, other := range q.reserved {
@@ -216,6 +231,7 @@ func (q *quota) refuse(r *Request, p *Period) time.Time {
 			wait = min(wait, -age)
 		}
 	}
+
 	return q.now.Add(max(wait, minRecheck))
 }
 
@@ -239,12 +255,14 @@ func (q *quota) promote(changes *store.QuotaChanges) {
 	if q.refused.IsZero() {
 		return
 	}
+
 	p := store.Promotion{To: q.refused.Add(-time.Microsecond)}
 	for id, r := range q.reserved {
 		if q.awaitsRetry(r) && r.ActiveAt.After(p.To) {
 			p.Jobs = append(p.Jobs, id)
 		}
 	}
+
 	if len(p.Jobs) > 0 {
 		changes.Promote = append(changes.Promote, p)
 	}

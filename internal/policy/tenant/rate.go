@@ -28,6 +28,7 @@ func newBucket(b *store.RateBucket, rate float64, now time.Time) *bucket {
 		b.RetryAt = time.Time{}
 		b.HighUntil = time.Time{}
 	}
+
 	earned := max(now.Sub(b.FilledAt).Seconds(), 0) * rate
 	b.Rate = rate
 	b.Tokens = min(b.Tokens+earned, 1+rate*burst.Seconds())
@@ -69,7 +70,9 @@ func (b *bucket) take(high bool, random float64) time.Time {
 	case high && !kept:
 		b.RetryAt = now // ahead of the workers that wait with other jobs
 	}
+
 	b.RetryAt = now.Add(min(max(b.RetryAt.Sub(now), 0), maxRetryDelay-retryGap) + retryGap)
+
 	// At a low rate, the jitter keeps one worker, and so one channel, from taking every token.
 	b.retryAt = latest(b.RetryAt, b.nextChance().Add(time.Duration(random*float64(retryGap/2))))
 	if high {

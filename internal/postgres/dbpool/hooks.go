@@ -36,32 +36,38 @@ func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog
 			return guard.Call(log, "BeforeConnect", func() error { return hook(ctx, c) })
 		}
 	}
+
 	if hook := cfg.AfterConnect; hook != nil {
 		cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
 			return guard.Call(log, "AfterConnect", func() error { return hook(ctx, conn) })
 		}
 	}
+
 	if hook := acquireHook(cfg); hook != nil {
 		cfg.PrepareConn = guardAcquire(hook, log)
 	}
+
 	if hook := cfg.ShouldPing; hook != nil {
 		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) (ping bool) {
 			guard.Run(log, "ShouldPing", func() { ping = hook(ctx, p) })
 			return ping
 		}
 	}
+
 	if hook := cfg.AfterRelease; hook != nil {
 		cfg.AfterRelease = func(conn *pgx.Conn) (keep bool) {
 			guard.Run(log, "AfterRelease", func() { keep = hook(conn) })
 			return keep
 		}
 	}
+
 	if hook := cfg.BeforeClose; hook != nil {
 		cfg.BeforeClose = func(conn *pgx.Conn) { guard.Run(log, "BeforeClose", func() { hook(conn) }) }
 	}
 	if next := cfg.ConnConfig.Tracer; next != nil {
 		cfg.ConnConfig.Tracer = &tracer{next, log}
 	}
+
 	return openOwn(ctx, cfg, conns)
 }
 
@@ -73,10 +79,12 @@ func guardAcquire(hook func(context.Context, *pgx.Conn) (bool, error), log *slog
 			ok, err = hook(ctx, conn)
 			return err
 		})
+
 		data := conn.PgConn().CustomData()
 		if !ok && err == nil && data[usedKey] == nil {
 			return false, store.ErrRefused
 		}
+
 		data[usedKey] = true
 		return ok, err
 	}
@@ -116,15 +124,18 @@ func (b *Background) Do(in string, call func() error) error {
 	if err := b.suspended(); err != nil {
 		return err
 	}
+
 	err := guard.Call(b.log, in, call)
 	_, panicked := errors.AsType[*guard.PanicError](err)
 	if !panicked && (!b.hooked || !store.IsRefused(err)) {
 		return err
 	}
+
 	permanent := panicked && b.hooked
 	b.log.Warn("pool.background_suspended", "in", in, "permanent", permanent)
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if permanent {
 		b.failure = err
 		b.until = time.Time{}
@@ -155,6 +166,7 @@ func (b *Background) WithoutContext(start func(ctx context.Context)) {
 		b.nextTrial = time.Now().Add(refusalPause)
 	}
 	b.mu.Unlock()
+
 	if accepted {
 		start(context.Background())
 	} else if due {
@@ -165,6 +177,7 @@ func (b *Background) WithoutContext(start func(ctx context.Context)) {
 func (b *Background) try(start func(ctx context.Context)) {
 	ctx, cancel := context.WithTimeout(context.Background(), trialTimeout)
 	defer cancel()
+
 	own, err := GuardedPool(ctx, b.pool, 1, b.log)
 	if err == nil {
 		defer own.Close()
@@ -174,8 +187,10 @@ func (b *Background) try(start func(ctx context.Context)) {
 		b.log.Warn("pool.wake_skipped", "error", store.Describe(err))
 		return
 	}
+
 	b.mu.Lock()
 	b.accepted = true
 	b.mu.Unlock()
+
 	start(context.Background())
 }

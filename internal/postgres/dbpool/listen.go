@@ -28,10 +28,12 @@ func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *liste
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, askListener)
 	l = listen.New(cfg)
 	done := make(chan struct{})
+
 	go func() {
 		defer close(done)
 		l.Run(ctx)
 	}()
+
 	return l, func() { Within(time.Second, func() { <-done }) }
 }
 
@@ -76,11 +78,14 @@ func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error
 				return nil, err
 			}
 		}
+
 		c.OnNotification = nil // otherwise pgx would bypass WaitForNotification
+
 		// Waits are cancelled frequently, and the pool's handler might open a connection for each cancel request.
 		c.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
 			return &pgconn.DeadlineContextWatcherHandler{Conn: conn.Conn()}
 		}
+
 		conn, err := pgx.ConnectConfig(ctx, c)
 		if err != nil {
 			return conn, err
@@ -88,6 +93,7 @@ func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error
 		if cfg.AfterConnect == nil {
 			return conn, nil
 		}
+
 		if err := cfg.AfterConnect(ctx, conn); err != nil {
 			_ = conn.Close(ctx)
 			return nil, err

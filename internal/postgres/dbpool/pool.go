@@ -51,8 +51,10 @@ func Within(d time.Duration, do func()) {
 		do()
 		close(done)
 	}()
+
 	timer := time.NewTimer(d)
 	defer timer.Stop()
+
 	select {
 	case <-done:
 	case <-timer.C:
@@ -73,12 +75,15 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 		case isFinal(err):
 			return err
 		}
+
 		wait := timing.Backoff(tries, rand.Float64())
 		log.Warn(retryEvent, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 		timing.Sleep(ctx, wait)
+
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
+
 		limit = min(2*limit, time.Minute)
 	}
 }
@@ -87,6 +92,7 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 func logWarnings(ctx context.Context, pool *pgxpool.Pool, name string, log *slog.Logger, version int) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // the host may have vanished since the check
 	defer cancel()
+
 	if version > schema.Version {
 		log.Warn("schema.ahead", "found", version, "known", schema.Version)
 	}
@@ -100,10 +106,12 @@ func logWarnings(ctx context.Context, pool *pgxpool.Pool, name string, log *slog
 func checkSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, limit time.Duration) (version int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	version, err = schema.Check(ctx, pool, s.Schema())
 	if err != nil {
 		return version, err
 	}
+
 	return version, s.Detect(ctx, pool)
 }
 
@@ -114,6 +122,7 @@ func isFinal(err error) bool {
 	if errors.As(err, &incompatible) || store.IsMismatch(err) || store.IsPooled(err) || errors.As(err, new(*guard.PanicError)) {
 		return true
 	}
+
 	switch store.Code(err) {
 	case "28P01", "28000", "3D000", "42704":
 		return true

@@ -23,16 +23,19 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 	if cfg.ConnectTimeout != 0 {
 		return
 	}
+
 	cfg.ConnectTimeout = loginTimeout
 	dial := cfg.DialFunc
 	silent := new(atomic.Int32)
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
+
 		conn, err := dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
+
 		timeout := min(minResponseTimeout<<min(silent.Load(), 8), maxResponseTimeout)
 		return &watchedConn{
 			Conn:   conn,

@@ -24,6 +24,7 @@ func adopt(c *pgx.ConnConfig) error {
 	for _, p := range clientParameters {
 		value, given := c.RuntimeParams[p.name]
 		delete(c.RuntimeParams, p.name)
+
 		if !given || value == "" { // empty selects the default, as in psql
 			continue
 		}
@@ -31,9 +32,11 @@ func adopt(c *pgx.ConnConfig) error {
 			return broken(p.name, err.Error())
 		}
 	}
+
 	if a.dialer != nil {
 		c.DialFunc = a.dialer.DialContext
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
 		if err := judge(name); err != nil {
 			return err
@@ -135,11 +138,13 @@ func (a *adopter) mostTLS(value string) error {
 	if version < tls.VersionTLS12 {
 		return errors.New("must be TLSv1.2 or TLSv1.3")
 	}
+
 	fits := true
 	a.eachTLS(func(t *tls.Config) {
 		t.MaxVersion = version
 		fits = fits && t.MinVersion <= version
 	})
+
 	if !fits {
 		return errors.New("must be at least ssl_min_protocol_version")
 	}
@@ -151,6 +156,7 @@ func (a *adopter) eachTLS(change func(*tls.Config)) {
 	if a.TLSConfig != nil {
 		change(a.TLSConfig)
 	}
+
 	for _, f := range a.Fallbacks {
 		if f.TLSConfig != nil && f.TLSConfig != a.TLSConfig {
 			change(f.TLSConfig)

@@ -17,10 +17,12 @@ func Parse(text string) (*pgxpool.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg, err := pgxpool.ParseConfig(text)
 	if err != nil {
 		return nil, explain(err)
 	}
+
 	if err := adopt(cfg.ConnConfig); err != nil {
 		return nil, err
 	}
@@ -36,17 +38,20 @@ func explain(err error) error {
 	if !errors.As(err, &refused) {
 		return errors.New(form)
 	}
+
 	bare := *refused
 	bare.ConnString = "" // leaves only pgx's text and the value
 	message := bare.Error()
 	if strings.Contains(message, "failed to parse as") {
 		return errors.New(form)
 	}
+
 	for _, p := range pgxParameters {
 		if strings.Contains(message, p.sign) {
 			return broken(p.name, p.rule)
 		}
 	}
+
 	return errors.New(form + "; any files it refers to must be readable")
 }
 

@@ -32,6 +32,7 @@ func judge(given string) error {
 	if strings.Contains(name, ".") || slices.Contains(serverSettings, name) || given == "options" || name == "client_encoding" {
 		return nil
 	}
+
 	if rule := foreign[name]; rule != "" {
 		return broken(given, rule)
 	}
@@ -51,17 +52,21 @@ func nearest(name string) (found string) {
 			found = known
 		}
 	}
+
 	for _, p := range clientParameters {
 		consider(p.name)
 	}
+
 	for _, p := range pgxParameters {
 		consider(p.name)
 	}
+
 	for _, known := range [...]string{
 		"host", "dbname", "user", "password", "passfile", "options", "sslkey", "sslsni", "sslpassword", "sslnegotiation", "krbsrvname",
 	} {
 		consider(known)
 	}
+
 	for _, known := range serverSettings {
 		consider(known)
 	}

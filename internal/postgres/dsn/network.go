@@ -63,6 +63,7 @@ func (a *adopter) userTimeout(value string) error {
 			if !strings.HasPrefix(network, "tcp") {
 				return nil
 			}
+
 			var failed error
 			if err := c.Control(func(fd uintptr) { failed = setUserTimeout(fd, n) }); err != nil {
 				return err
@@ -70,6 +71,7 @@ func (a *adopter) userTimeout(value string) error {
 			return failed
 		}
 	}
+
 	return err
 }
 
@@ -78,14 +80,17 @@ func (a *adopter) address(value string) error {
 	if _, err := netip.ParseAddr(value); err != nil {
 		return errors.New("must be one IP address")
 	}
+
 	for _, f := range a.Fallbacks {
 		if f.Host != a.Host {
 			return errors.New("cannot be used with multiple hosts")
 		}
 	}
+
 	if strings.HasPrefix(a.Host, "/") { // a Unix socket, which is also the default host
 		return errors.New("must be set together with host")
 	}
+
 	a.LookupFunc = func(context.Context, string) ([]string, error) { return []string{value}, nil }
 	return nil
 }

@@ -24,13 +24,16 @@ func unwrap(text string) (string, error) {
 		}
 		text = strings.TrimLeftFunc(inner[1:len(inner)-1], invisible)
 	}
+
 	if strings.TrimFunc(text, invisible) == "" {
 		return "", errors.New("must not be blank")
 	}
+
 	url := scheme.FindStringSubmatch(text)
 	if url == nil {
 		return text, nil // in key=value form, a trailing space may belong to the last value
 	}
+
 	name := strings.ToLower(url[2])
 	switch {
 	case url[1] != "":
@@ -40,6 +43,7 @@ func unwrap(text string) (string, error) {
 	case url[3] != "":
 		return "", errors.New("must begin with postgres://, without a +driver suffix")
 	}
+
 	return name + strings.TrimRightFunc(text[len(name):], invisible), nil
 }
 

@@ -18,22 +18,30 @@ import (
 type Config struct {
 	Store  *store.Store
 	Logger *slog.Logger
+
 	// Connect opens the connection to listen on.
 	Connect func(ctx context.Context) (*pgx.Conn, error)
+
 	// Send sends a notification from another connection, for the self-test.
 	Send func(ctx context.Context, kind string) error
+
 	// Needed reports whether the loops have been unable to connect since the previous call. If so, the listener
 	// releases its connection.
 	Needed func() bool
+
 	// Settled, if set, is called once a connection is listening. The function it returns is called when the session
 	// ends.
 	Settled func(ctx context.Context, conn *pgx.Conn) (over func())
+
 	// Ping, if set, replaces the connection's own ping.
 	Ping func(ctx context.Context, conn *pgx.Conn) error
+
 	// Wake maps each kind of work to the function that wakes its loop.
 	Wake map[string]func()
+
 	// Random is uniform in [0, 1).
 	Random func() float64
+
 	// Times is set only in tests.
 	Times Times
 }
@@ -100,16 +108,20 @@ func (l *Listener) Run(ctx context.Context) {
 			p.Wait()
 		}
 	}()
+
 	for failures := 0; ; {
 		began := time.Now()
 		err := l.session(ctx)
 		l.listening.Store(false)
+
 		if ctx.Err() != nil {
 			return
 		}
+
 		if time.Since(began) > l.cfg.Times.Check {
 			failures = 0 // reset only after a stable session, so that a flapping connection backs off
 		}
+
 		failures++
 		wait := timing.BackoffTo(l.cfg.Times.Retry, failures, l.cfg.Random())
 		switch {
@@ -118,6 +130,7 @@ func (l *Listener) Run(ctx context.Context) {
 		case errors.Is(err, errNeeded):
 			wait = timing.Jitter(l.cfg.Times.Retry, l.cfg.Random()) // let the loops connect first
 		}
+
 		l.logFailure(err, wait)
 		timing.Sleep(ctx, wait)
 	}

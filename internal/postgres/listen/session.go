@@ -25,26 +25,32 @@ func (l *Listener) session(ctx context.Context) error {
 		return err
 	}
 	defer hangUp(ctx, conn)
+
 	for _, wake := range l.wake {
 		wake.Trigger() // earlier notifications were missed
 	}
+
 	switch err := l.selfTest(ctx, conn); {
 	case errors.Is(err, errSelfTest): // a dead connection is silent too, but must be replaced promptly
 		return cmp.Or(l.ping(ctx, conn), err)
 	case err != nil:
 		return err
 	}
+
 	l.markListening() // a direct session, not a pooled one
 	setup, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
 	defer cancel()
+
 	if l.cfg.Settled != nil {
 		defer l.cfg.Settled(setup, conn)()
 	}
+
 	store.StayIdle(setup, conn)
 	ctx, end := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer end(nil)
+
 	watching.Go(func() { l.yield(ctx, end) })
 	for {
 		if err := l.next(ctx, conn); err != nil {
@@ -70,10 +76,12 @@ func (l *Listener) yield(ctx context.Context, end context.CancelCauseFunc) {
 func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
 	defer cancel()
+
 	conn, err := l.cfg.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	_, events := l.wake[store.KindEvents]
 	if err := l.cfg.Store.Listen(ctx, conn, events); err != nil {
 		hangUp(ctx, conn)
@@ -87,9 +95,11 @@ func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 func hangUp(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
 	defer cancel()
+
 	if !conn.IsClosed() {
 		_ = store.Unlisten(ctx, conn)
 	}
+
 	_ = conn.Close(ctx)
 	select {
 	case <-conn.PgConn().CleanupDone():
@@ -105,6 +115,7 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	defer end(nil)
+
 	sending.Go(func() {
 		// The notification can arrive before Send returns. Cancelling Send then would close a healthy pooled connection.
 		if err := l.cfg.Send(ctx, test); err != nil {
@@ -114,6 +125,7 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 		timing.Sleep(waiting, l.cfg.Times.Timeout)
 		end(errSelfTest)
 	})
+
 	for {
 		kind, err := l.receive(waiting, conn)
 		switch {
@@ -131,6 +143,7 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
 	interval, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
+
 	for {
 		_, err := l.receive(interval, conn)
 		switch {
@@ -158,10 +171,12 @@ func (l *Listener) receive(ctx context.Context, conn *pgx.Conn) (kind string, er
 	if err != nil {
 		return "", err
 	}
+
 	kind, ours := l.cfg.Store.NotifiedKind(notification.Payload)
 	if !ours {
 		return "", nil
 	}
+
 	if wake := l.wake[kind]; wake != nil {
 		wake.Trigger()
 	}

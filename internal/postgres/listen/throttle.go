@@ -61,10 +61,12 @@ func (n *Notifier) notify() {
 	if n.cause.Load() == nil { // the previous notification covered the trigger
 		return
 	}
+
 	time.Sleep(time.Until(n.pace.Next()))
 	n.pace.Take(time.Now())
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(*n.cause.Swap(nil)), sendTimeout)
 	defer cancel()
+
 	if err := n.send(ctx, n.kind); err != nil {
 		n.log.Debug("notify.failed", "kind", n.kind, "error", store.Describe(err))
 	}
@@ -74,10 +76,12 @@ func (n *Notifier) notify() {
 func (t *Throttle) Trigger() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	if t.running {
 		t.again = true
 		return
 	}
+
 	t.running = true
 	t.ended.Go(t.run)
 }

@@ -27,9 +27,11 @@ func (b *bound) written(at time.Time, lsn int64) {
 		b.marks = b.marks[:maxMarks/2]
 		b.spaces = 2 * max(b.spaces, interval)
 	}
+
 	if n := len(b.marks); n > 1 && at.Sub(b.marks[n-2].at) < b.spaces {
 		b.marks = b.marks[:n-1]
 	}
+
 	b.marks = append(b.marks, mark{at, lsn})
 }
 
@@ -39,9 +41,11 @@ func (b *bound) replayed(lsn int64) bool {
 		b.asOf = b.marks[0].at
 		b.marks = b.marks[1:]
 	}
+
 	if len(b.marks) > 0 {
 		return false
 	}
+
 	b.spaces = 0
 	return true
 }

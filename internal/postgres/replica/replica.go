@@ -41,6 +41,7 @@ const (
 type Server struct {
 	Pool    *pgxpool.Pool
 	Standby bool
+
 	// AsOf is the time up to which the standby is known to be current, or zero if unknown.
 	AsOf time.Time
 }
@@ -92,6 +93,7 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 		_, err := ask(ctx, primary)
 		return err
 	}
+
 	r.look(ctx)
 	standby, unavailable := r.server()
 	slow := false
@@ -102,14 +104,17 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 		}
 		slow = isSlow(err)
 	}
+
 	_, err := ask(ctx, primary)
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
+
 	var unreachable *pgconn.ConnectError
 	if errors.As(err, &unreachable) {
 		limit = max(limit, withoutPrimary)
 	}
+
 	if unavailable || (slow && unreachable != nil) {
 		if complete, failed := r.try(ctx, limit, standby, ask); failed == nil && complete {
 			return nil
@@ -124,6 +129,7 @@ func (r *Reads) try(
 ) (complete bool, err error) {
 	within, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	complete, err = ask(within, standby)
 	if store.MayRepeat(err) {
 		complete, err = ask(within, standby)
@@ -158,6 +164,7 @@ func (r *Reads) recordRead(err error) {
 		r.markUnavailable(reasonOf(err))
 		return
 	}
+
 	r.served++
 	if r.logged {
 		r.logged = false
@@ -182,13 +189,17 @@ func (r *Reads) look(ctx context.Context) {
 		r.looking = make(chan struct{})
 		go r.run(context.WithoutCancel(ctx), r.looking)
 	}
+
 	looking := r.looking
 	r.mu.Unlock()
+
 	if looking == nil || since < idle {
 		return
 	}
+
 	patience := time.NewTimer(idleWait)
 	defer patience.Stop()
+
 	select {
 	case <-looking:
 	case <-patience.C:
@@ -198,14 +209,18 @@ func (r *Reads) look(ctx context.Context) {
 
 func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	defer close(done)
+
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
+
 	r.mu.Lock()
 	served := r.served
 	r.mu.Unlock()
+
 	err := r.compare(ctx)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	r.looking = nil
 	r.lookedAt = time.Now()
 	switch {
@@ -229,6 +244,7 @@ func (r *Reads) compare(ctx context.Context) error {
 	if written.Valid {
 		r.learn(func(b *bound) { b.written(begun, written.Int64) })
 	}
+
 	for pause := firstPause; ; pause *= 2 {
 		replayed, err := r.replayed(ctx)
 		switch {
@@ -237,6 +253,7 @@ func (r *Reads) compare(ctx context.Context) error {
 		case !replayed.Standby && written.Valid:
 			return errNoStandby
 		}
+
 		caughtUp := !replayed.LSN.Valid
 		behind := false
 		r.learn(func(b *bound) {
@@ -248,6 +265,7 @@ func (r *Reads) compare(ctx context.Context) error {
 				b.asOf = time.Now().Add(-replayed.Since)
 			}
 		})
+
 		switch {
 		case caughtUp:
 			return nil
@@ -256,6 +274,7 @@ func (r *Reads) compare(ctx context.Context) error {
 		case pause > lastPause:
 			return nil
 		}
+
 		time.Sleep(pause) // recent writes usually arrive shortly
 	}
 }
@@ -265,6 +284,7 @@ func (r *Reads) compare(ctx context.Context) error {
 func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 	ctx, cancel := context.WithTimeout(ctx, writtenTimeout)
 	defer cancel()
+
 	var lsn pgtype.Int8
 	err := r.checksPrimary.Do("replica check", func() error {
 		return store.Read(ctx, r.primary, func(conn *pgx.Conn) (err error) {
@@ -275,6 +295,7 @@ func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 	if err != nil {
 		return pgtype.Int8{}
 	}
+
 	return lsn
 }
 

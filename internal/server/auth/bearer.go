@@ -15,9 +15,11 @@ func Presented(r *http.Request) string {
 	if len(given) != 1 {
 		return ""
 	}
+
 	scheme, key, _ := strings.Cut(given[0], " ")
 	if !strings.EqualFold(scheme, "Bearer") {
 		return ""
 	}
+
 	return strings.TrimLeft(key, " ")
 }

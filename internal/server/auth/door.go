@@ -9,8 +9,10 @@ import (
 type Door struct {
 	// Keys are the keys from the settings.
 	Keys []Key
+
 	// Stored holds the keys from the database. It may be nil.
 	Stored *Ring
+
 	// Public means that other machines can reach the server, so a key is required even if none exists yet.
 	Public bool
 }
@@ -21,10 +23,12 @@ func (d *Door) Find(ctx context.Context, presented string) (Key, error) {
 	if known {
 		return key, nil
 	}
+
 	needed := len(d.Keys) > 0 || d.Public
 	if needed && presented == "" {
 		return Key{}, ErrUnknownKey
 	}
+
 	key, err := d.Stored.Find(ctx, presented)
 	if needed && errors.Is(err, ErrNoKeys) {
 		err = ErrUnknownKey

@@ -62,6 +62,7 @@ func ParseKeys(text string) ([]Key, error) {
 	if strings.TrimSpace(text) == "" {
 		return nil, nil
 	}
+
 	var keys []Key
 	positions := make(map[[sha256.Size]byte]int)
 	for i, part := range strings.Split(text, ",") {
@@ -70,12 +71,15 @@ func ParseKeys(text string) ([]Key, error) {
 		if err != nil {
 			return nil, fmt.Errorf("key %d %w", position, err)
 		}
+
 		if first, ok := positions[key.hash]; ok {
 			return nil, fmt.Errorf("key %d is the same as key %d", position, first)
 		}
+
 		positions[key.hash] = position
 		keys = append(keys, key)
 	}
+
 	return keys, nil
 }
 
@@ -84,6 +88,7 @@ func parseKey(text string) (Key, error) {
 	if len(parts) != 3 {
 		return Key{}, errors.New("must have the form key:tenant:scope+scope")
 	}
+
 	secret := parts[0]
 	tenant := parts[1]
 	wrong := wrongTenant(tenant)
@@ -95,10 +100,12 @@ func parseKey(text string) (Key, error) {
 	case wrong != "":
 		return Key{}, errors.New("must have a tenant " + wrong)
 	}
+
 	scopes, err := parseScopes(parts[2])
 	if scopes[ScopeTenants] && tenant != everyTenant {
 		return Key{}, errors.New("must have the tenant * to have the scope tenants")
 	}
+
 	return Key{hash: sha256.Sum256([]byte(secret)), tenant: tenant, scopes: scopes}, err
 }
 
@@ -136,6 +143,7 @@ func parseScopes(text string) (map[Scope]bool, error) {
 			return nil, errors.New("must list one or more of the scopes schedule, read, reveal, operate, users and tenants, joined by +")
 		}
 	}
+
 	return scopes, nil
 }
 
@@ -147,6 +155,7 @@ func Find(keys []Key, presented string) (Key, bool) {
 		equal := subtle.ConstantTimeCompare(hash[:], keys[i].hash[:])
 		found = subtle.ConstantTimeSelect(equal, i, found)
 	}
+
 	if found < 0 {
 		return Key{}, false
 	}

@@ -65,6 +65,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 	if r == nil {
 		return Key{}, ErrNoKeys
 	}
+
 	earlier := r.begun()
 	known, err := r.at(ctx, waitAfter)
 	key, found := known.find(presented)
@@ -72,6 +73,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 		known, err = r.at(ctx, refreshPause)
 		key, found = known.find(presented)
 	}
+
 	if !found && err != nil && (known == nil || (known.Ever && presented != "")) {
 		r.awaitAfter(ctx, earlier)
 		r.mu.Lock()
@@ -79,6 +81,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 		r.mu.Unlock()
 		key, found = known.find(presented)
 	}
+
 	switch {
 	case found:
 		return key, nil
@@ -116,6 +119,7 @@ func (r *Ring) begun() int {
 func (r *Ring) awaitAfter(ctx context.Context, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	for r.ended <= n && ctx.Err() == nil {
 		var paused <-chan time.Time
 		switch pause := retryPause - time.Since(r.began); {
@@ -125,13 +129,16 @@ func (r *Ring) awaitAfter(ctx context.Context, n int) {
 		default:
 			r.refresh() //nolint:contextcheck // shared with other callers
 		}
+
 		refreshing := r.refreshing
 		r.mu.Unlock()
+
 		select {
 		case <-refreshing:
 		case <-paused:
 		case <-ctx.Done():
 		}
+
 		r.mu.Lock()
 	}
 }
@@ -140,6 +147,7 @@ func (k *Known) find(presented string) (Key, bool) {
 	if k == nil {
 		return Key{}, false
 	}
+
 	key, found := Find(k.Keys, presented)
 	if !found || (!key.until.IsZero() && !time.Now().Before(key.until)) {
 		return Key{}, false
@@ -152,9 +160,11 @@ func (k *Known) find(presented string) (Key, bool) {
 func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.age() >= min(most, renewAfter) && r.refreshing == nil && time.Since(r.began) >= refreshPause {
 		r.refresh() //nolint:contextcheck // shared with other callers
 	}
+
 	failing := r.failed != nil && time.Since(r.failedAt) < waitAfter
 	if refreshing := r.refreshing; refreshing != nil && r.age() >= most && (r.known == nil || !failing) {
 		r.mu.Unlock()
@@ -164,6 +174,7 @@ func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 		}
 		r.mu.Lock()
 	}
+
 	return r.cached(most)
 }
 
@@ -194,18 +205,22 @@ func (r *Ring) refresh() {
 	done := make(chan struct{})
 	r.began = began
 	r.refreshing = done
+
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), refreshTimeout)
 		defer cancel()
+
 		known, err := r.read(ctx)
 		r.mu.Lock()
 		defer r.mu.Unlock()
+
 		r.failed = err
 		r.failedAt = time.Now()
 		if err == nil {
 			r.known = &known
 			r.seen = began
 		}
+
 		r.refreshing = nil
 		r.ended++
 		close(done)

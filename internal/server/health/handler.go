@@ -25,10 +25,12 @@ func (c *Checker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type readiness struct {
 	Status  string   `json:"status"` // ready or unready
 	Failing []string `json:"failing"`
+
 	// Impaired lists failing checks that do not make the process unready.
 	Impaired []string `json:"impaired,omitempty"`
-	Reason   string   `json:"reason,omitempty"` // human-readable
-	Note     string   `json:"note,omitempty"`
+
+	Reason string `json:"reason,omitempty"` // human-readable
+	Note   string `json:"note,omitempty"`
 }
 
 func (c *Checker) ready(w http.ResponseWriter, r *http.Request) {
@@ -37,6 +39,7 @@ func (c *Checker) ready(w http.ResponseWriter, r *http.Request) {
 		write(w, http.StatusOK, readiness{"ready", []string{}, s.impaired, s.reason(), c.cfg.Note})
 		return
 	}
+
 	w.Header().Set("Retry-After", "1")
 	write(w, http.StatusServiceUnavailable, readiness{"unready", s.failing, s.impaired, s.reason(), c.cfg.Note})
 }
@@ -60,6 +63,7 @@ func (c *Checker) health(w http.ResponseWriter, r *http.Request) {
 		write(w, http.StatusOK, report{"ok", up, map[string]component{}, up})
 		return
 	}
+
 	down := map[string]component{"database": {"down"}}
 	w.Header().Set("Retry-After", "1")
 	write(w, http.StatusServiceUnavailable, report{"error", map[string]component{}, down, down})

@@ -42,16 +42,22 @@ const (
 // Config requires Database.
 type Config struct {
 	Database Server
+
 	// Replica, if set, serves reads. The process is ready if either server is available.
 	Replica Server
+
 	// Schema is the schema to check. Default "notifyq".
 	Schema string
+
 	// Beating reports whether the process's background loops are alive. Nil if it has none.
 	Beating func() bool
+
 	// MigrateCommand is the command that the log suggests for a missing or outdated schema.
 	MigrateCommand string
+
 	// Note is an informational message for /readyz. It does not affect readiness.
 	Note string
+
 	// Logger records readiness changes. Nil disables logging.
 	Logger *slog.Logger
 }
@@ -76,6 +82,7 @@ func New(cfg Config) *Checker {
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	database := &server{Server: cfg.Database, schema: cfg.Schema}
 	c := &Checker{cfg: cfg, look: newLook(database.ask)}
 	if cfg.Replica.Pool != nil {
@@ -116,6 +123,7 @@ func (c *Checker) state(ctx context.Context) (s state) {
 	if replica.fit { // stay in the load balancer, because reads still work
 		fail = s.impair
 	}
+
 	switch {
 	case !database.up:
 		fail(CheckDatabase, database.reason)
@@ -123,6 +131,7 @@ func (c *Checker) state(ctx context.Context) (s state) {
 		fail(CheckSchema, database.reason)
 		s.unfit = database.unfit
 	}
+
 	if c.replica != nil && !replica.fit {
 		s.impair(CheckReplica, "replica: "+replica.reason)
 	}
@@ -135,6 +144,7 @@ func (c *Checker) state(ctx context.Context) (s state) {
 	if completed {
 		c.logChange(s)
 	}
+
 	return s
 }
 
@@ -144,6 +154,7 @@ func (c *Checker) servers(ctx context.Context) (database, replica found, complet
 	if c.replica != nil {
 		wg.Go(func() { replica, _ = c.replica.at(ctx) })
 	}
+
 	database, completed = c.look.at(ctx)
 	wg.Wait()
 	return database, replica, completed
@@ -153,17 +164,20 @@ func (c *Checker) servers(ctx context.Context) (database, replica found, complet
 func (c *Checker) logChange(s state) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	now := strings.Join(append(slices.Clone(s.failing), s.impaired...), ",")
 	starting := !c.known && now == CheckLoops // expected before the worker's first poll
 	if c.draining.Load() || starting || (c.known && now == c.failing) {
 		return
 	}
+
 	c.known = true
 	c.failing = now
 	attrs := []any{"failing", s.failing, "reason", s.reason()}
 	if len(s.impaired) > 0 {
 		attrs = append(attrs, "impaired", s.impaired)
 	}
+
 	switch {
 	case now == "":
 		c.cfg.Logger.Info("health.ready")
@@ -180,6 +194,7 @@ func (c *Checker) logChange(s state) {
 func (c *Checker) AwaitReady(ctx context.Context) bool {
 	tick := time.NewTicker(10 * time.Millisecond) // cheap, because the database check is cached
 	defer tick.Stop()
+
 	for len(c.state(ctx).failing) > 0 {
 		select {
 		case <-ctx.Done():
@@ -187,6 +202,7 @@ func (c *Checker) AwaitReady(ctx context.Context) bool {
 		case <-tick.C:
 		}
 	}
+
 	return ctx.Err() == nil
 }
 
@@ -197,6 +213,7 @@ const watchInterval = 5 * time.Second
 func (c *Checker) Watch(ctx context.Context) {
 	tick := time.NewTicker(watchInterval)
 	defer tick.Stop()
+
 	for {
 		c.state(ctx)
 		select {

@@ -28,22 +28,28 @@ func (l *look) at(ctx context.Context) (found, bool) {
 		defer l.mu.Unlock()
 		return l.last, true
 	}
+
 	if l.pending == nil {
 		l.pending = make(chan struct{})
 		go l.run(l.pending)
 	}
+
 	pending := l.pending
 	l.mu.Unlock()
+
 	patience := time.NewTimer(Timeout)
 	defer patience.Stop()
+
 	select {
 	case <-pending:
 	case <-patience.C:
 	case <-ctx.Done():
 		return found{}, false
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	return l.last, true
 }
 
@@ -54,5 +60,6 @@ func (l *look) run(done chan struct{}) {
 	l.askedAt = time.Now()
 	l.pending = nil
 	l.mu.Unlock()
+
 	close(done)
 }

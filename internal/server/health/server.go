@@ -46,6 +46,7 @@ func (q question) Scan(into ...any) error { return q(into...) }
 type Server struct {
 	// Pool serves requests.
 	Pool Database
+
 	// Own is a dedicated pool for health checks, because requests can exhaust Pool. If it is nil, Pool is used.
 	Own Database
 }
@@ -91,6 +92,7 @@ func (s *server) ask() found {
 		s.guarded = false
 		s.giveUp(s.Pool)
 	}
+
 	return s.checkSchema(db)
 }
 
@@ -102,14 +104,17 @@ func (s *server) state() (db Database, standby, guarded bool, err error) {
 		defer cancel()
 		return db.QueryRow(ctx, stateSQL).Scan(&standby, &guarded)
 	}
+
 	if s.Own == nil {
 		err = ask(s.Pool)
 		return s.Pool, standby, guarded, err
 	}
+
 	err = ask(s.Own)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		err = ask(s.Own)
 	}
+
 	if err != nil && ask(s.Pool) == nil {
 		return s.Pool, standby, guarded, nil
 	}
@@ -120,8 +125,10 @@ func (s *server) checkSchema(db Database) found {
 	if time.Now().Before(s.fitUntil) {
 		return found{up: true, fit: true}
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), unavailableAfter)
 	defer cancel()
+
 	_, err := schema.Check(ctx, db, s.schema)
 	var unfit *schema.Error
 	switch {

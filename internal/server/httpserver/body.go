@@ -67,9 +67,11 @@ func ReadBodyStart(w http.ResponseWriter, r *http.Request, keep, limit int64, me
 	} else {
 		body, err = read(http.MaxBytesReader(w, r.Body, limit), r.ContentLength, keep, memory)
 	}
+
 	if err == nil {
 		return body, nil
 	}
+
 	w.Header().Set("Connection", "close")
 	_, large := errors.AsType[*http.MaxBytesError](err)
 	switch network, ok := errors.AsType[net.Error](err); {
@@ -92,27 +94,34 @@ func read(from io.Reader, announced, keep int64, memory *quota.Part) (body []byt
 			_, err = io.Copy(io.Discard, from)
 			return body[:keep], err
 		}
+
 		if full := int64(cap(body)); len(body) == cap(body) {
 			expected := keep
 			if announced >= full { // a chunked body announces nothing, and middleware may have decompressed the body
 				expected = min(announced, keep)
 			}
+
 			size := max(2*full, least)
 			if size >= expected {
 				size = expected + 1
 			}
+
 			if err := memory.Take(size - full); err != nil {
 				return nil, err
 			}
+
 			body = append(make([]byte, 0, size), body...)
 		}
+
 		var n int
 		n, err = from.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
 	}
+
 	if !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+
 	return body[:min(int64(len(body)), keep)], nil
 }
 

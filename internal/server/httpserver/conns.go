@@ -27,6 +27,7 @@ func (l listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetWriteBuffer(sendBuffer) // on failure, the default applies
 	}
@@ -67,6 +68,7 @@ func (c *conn) Write(b []byte) (written int, err error) {
 		if err != nil {
 			return written, err
 		}
+
 		n, err := c.Conn.Write(b[written:])
 		written += n
 		if n == 0 || last || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -79,11 +81,13 @@ func (c *conn) Write(b []byte) (written int, err error) {
 func (c *conn) allow() (last bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	until := time.Now().Add(c.stall)
 	last = !c.deadline.IsZero() && c.deadline.Before(until)
 	if last {
 		until = c.deadline
 	}
+
 	return last, c.Conn.SetWriteDeadline(until)
 }
 
@@ -114,13 +118,16 @@ func (c *crowd) tight() bool {
 func (c *crowd) changed(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	waited, known := c.all[conn]
 	if !known && state != http.StateNew {
 		return // already evicted
 	}
+
 	if waited != nil {
 		c.waiting.Remove(waited)
 	}
+
 	switch state {
 	case http.StateNew, http.StateIdle:
 		c.all[conn] = c.waiting.PushBack(conn)
@@ -168,6 +175,7 @@ func (c *crowd) makeRoom() {
 		longest := c.waiting.Remove(c.waiting.Front()).(net.Conn)
 		delete(c.all, longest)
 		_ = longest.Close() // the server notices by itself
+
 		if c.logger != nil && time.Since(c.loggedAt) > time.Minute {
 			c.loggedAt = time.Now()
 			c.logger.Warn("http.connections_full", "connections", c.most)

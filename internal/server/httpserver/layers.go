@@ -31,9 +31,11 @@ func withPromptEnd(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		sent := &Recorder{ResponseWriter: w}
 		next.ServeHTTP(sent, r)
+
 		if r.ContentLength == 0 {
 			return
 		}
+
 		control := http.NewResponseController(w)
 		bounded := control.SetReadDeadline(time.Now().Add(lateTime)) == nil
 		closes := w.Header().Get("Connection") == "close" || (r.Close && sent.Status >= http.StatusBadRequest)
@@ -75,14 +77,17 @@ func recoverPanic(logger *slog.Logger, w *Recorder, r *http.Request) {
 	if reason == nil {
 		return
 	}
+
 	if reason == http.ErrAbortHandler { //nolint:errorlint // the panic value is never wrapped
 		panic(reason)
 	}
+
 	logger.ErrorContext(r.Context(), "http.panic", "requestId", RequestID(r.Context()),
 		"type", fmt.Sprintf("%T", reason), "stack", string(debug.Stack()))
 	if w.Status != 0 {
 		panic(http.ErrAbortHandler)
 	}
+
 	w.Header().Del("Content-Encoding")
 	WriteProblem(w, r, Problem{
 		Status: http.StatusInternalServerError,

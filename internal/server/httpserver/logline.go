@@ -81,6 +81,7 @@ func (l *line) write(r *http.Request) {
 	if status == http.StatusOK && r.URL.Path == "/inbox" {
 		return // the page polls, which would flood the terminal of -dev
 	}
+
 	attrs := []slog.Attr{
 		slog.String("requestId", RequestID(r.Context())),
 		slog.String("method", loggedMethod(r.Method)),
@@ -88,12 +89,14 @@ func (l *line) write(r *http.Request) {
 		slog.Int("status", status),
 		slog.Int64("durationMs", time.Since(l.begun).Milliseconds()),
 	}
+
 	if l.code != "" {
 		attrs = append(attrs, slog.String("code", l.code))
 	}
 	if l.cause != "" {
 		attrs = append(attrs, slog.String("error", l.cause))
 	}
+
 	l.logger.LogAttrs(r.Context(), levelOf(status), "http.request", attrs...)
 }
 
@@ -122,6 +125,7 @@ func loggedMethod(method string) string {
 		http.MethodGet, http.MethodHead, http.MethodPost, http.MethodPut, http.MethodPatch, http.MethodDelete,
 		http.MethodConnect, http.MethodOptions, http.MethodTrace,
 	}
+
 	if slices.Contains(known, method) {
 		return method
 	}
@@ -135,6 +139,7 @@ func loggedPath(pattern, path string) string {
 	if !found {
 		return "*"
 	}
+
 	segments := strings.Split(route, "/")
 	given := strings.Split(path, "/")
 	for i, segment := range segments {
@@ -142,6 +147,7 @@ func loggedPath(pattern, path string) string {
 			segments[i] = given[i]
 		}
 	}
+
 	return strings.Join(segments, "/")
 }
 

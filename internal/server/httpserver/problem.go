@@ -27,9 +27,11 @@ type Problem struct {
 	Code      string       `json:"code" doc:"Machine-readable error code" example:"invalid_request"`
 	Errors    []FieldError `json:"errors" nullable:"false" doc:"The fields that failed validation; may be empty"`
 	RequestID string       `json:"requestId" doc:"The value of the X-Request-ID response header" example:"r-17"`
+
 	// CurrentStatus is the status of the job that caused a conflict.
 	CurrentStatus string `json:"currentStatus,omitempty" doc:"The job's current status, if that caused a conflict" example:"SENT"`
-	Warning       string `json:"warning,omitempty" doc:"The probable mistake behind a 404, such as a missing tenant"`
+
+	Warning string `json:"warning,omitempty" doc:"The probable mistake behind a 404, such as a missing tenant"`
 }
 
 // FieldError is a validation error.
@@ -47,14 +49,17 @@ func WriteProblem(w http.ResponseWriter, r *http.Request, p Problem) {
 	if p.Errors == nil {
 		p.Errors = []FieldError{}
 	}
+
 	if entry := entryOf(r.Context()); entry != nil {
 		entry.code = p.Code
 	}
+
 	body, err := json.Marshal(p)
 	if err != nil { // strings and numbers only
 		w.WriteHeader(http.StatusInternalServerError)
 		return
 	}
+
 	h := w.Header()
 	h.Set("Content-Type", ContentTypeProblem)
 	h.Set("Content-Length", strconv.Itoa(len(body)))

@@ -29,6 +29,7 @@ func withRequestID(next http.Handler) http.Handler {
 		} else {
 			id = newRequestID()
 		}
+
 		w.Header().Set(HeaderRequestID, id)
 		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestIDKey{}, id)))
 	})
@@ -38,6 +39,7 @@ func validRequestID(id string) bool {
 	if id == "" || len(id) > maxRequestIDBytes {
 		return false
 	}
+
 	for i := range len(id) {
 		b := id[i]
 		letter := b|0x20 >= 'a' && b|0x20 <= 'z'

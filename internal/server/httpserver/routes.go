@@ -39,14 +39,17 @@ func Routes(mux *http.ServeMux) http.Handler {
 			mux.ServeHTTP(w, r)
 			return
 		}
+
 		refusal := statusOnly{header: http.Header{}, status: http.StatusOK}
 		if clean(r) {
 			mux.ServeHTTP(&refusal, r)
 		}
+
 		if refusal.status != http.StatusMethodNotAllowed {
 			NotFound(w, r)
 			return
 		}
+
 		w.Header()["Allow"] = refusal.header["Allow"]
 		WriteProblem(w, r, Problem{
 			Status: http.StatusMethodNotAllowed,
@@ -74,6 +77,7 @@ func LabelDisabled(patterns []string, next http.Handler) http.Handler {
 	for _, pattern := range patterns {
 		all.Handle(pattern, http.NotFoundHandler())
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r)
 		if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok && route.Load() == nil {

@@ -34,24 +34,33 @@ var ErrGrace = errors.New("graceful shutdown timed out with requests still in pr
 type Config struct {
 	// Listener comes from Listen. Run closes it.
 	Listener net.Listener
+
 	// Logger receives the server's own events. Nil disables logging.
 	Logger *slog.Logger
+
 	// ReadHeaderTimeout limits reading the request header. Default 5 s.
 	ReadHeaderTimeout time.Duration
+
 	// ReadTimeout limits reading the header and body. Default 30 s.
 	ReadTimeout time.Duration
+
 	// WriteTimeout limits the time from the end of the request header to the end of the response. Default 60 s.
 	WriteTimeout time.Duration
+
 	// IdleTimeout limits the wait for a connection's next request. It must exceed the load balancer's idle timeout: 60
 	// s on AWS, 600 s on Google Cloud. Default 620 s.
 	IdleTimeout time.Duration
+
 	// StallTimeout closes a connection whose client reads nothing for this long, or twice as long at first. The default
 	// of 5 s keeps that within the shutdown grace period.
 	StallTimeout time.Duration
+
 	// MaxConnections limits open connections. Beyond it, the longest idle connection is closed. Default 4096.
 	MaxConnections int
+
 	// MaxHeaderBytes limits the request header. Default 32 KiB.
 	MaxHeaderBytes int
+
 	// Grace is how long a graceful shutdown waits for running requests. Default 10 s.
 	Grace time.Duration
 }
@@ -62,6 +71,7 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	if err == nil {
 		return ln, nil
 	}
+
 	setting := "HOST"
 	var addrError *net.AddrError
 	const windowsInUse, windowsDenied = syscall.Errno(10048), syscall.Errno(10013) // WSAEADDRINUSE, WSAEACCES
@@ -71,6 +81,7 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 	case errors.As(err, &addrError) && strings.Contains(addrError.Err, "port"):
 		setting = "PORT"
 	}
+
 	return nil, fmt.Errorf("%s: cannot listen: %w", setting, err)
 }
 
@@ -80,24 +91,30 @@ func Listen(ctx context.Context, addr string) (net.Listener, error) {
 func Run(ctx context.Context, h http.Handler, cfg Config) error {
 	base, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
+
 	server := cfg.server(h, base)
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener{cfg.Listener, cmp.Or(cfg.StallTimeout, DefaultStallTimeout)}) }()
+
 	select {
 	case err := <-failed:
 		return fmt.Errorf("serve HTTP: %w", err)
 	case <-ctx.Done():
 	}
+
 	graceful, cancel := context.WithTimeout(base, cmp.Or(cfg.Grace, DefaultGrace))
 	defer cancel()
+
 	err := server.Shutdown(graceful)
 	if err != nil {
 		cut()
 		_ = server.Close() // closes the connections even if it returns an error
 	}
+
 	if served := <-failed; !errors.Is(served, http.ErrServerClosed) {
 		err = errors.Join(err, served)
 	}
+
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return ErrGrace
@@ -144,6 +161,7 @@ func (l lineCounter) Write(b []byte) (int, error) {
 	case strings.HasPrefix(string(b), "http: TLS"):
 		kind = "tls"
 	}
+
 	l.logger.Warn("http.server_error", "kind", kind)
 	return len(b), nil
 }

@@ -62,6 +62,7 @@ func filter(body string) string {
 		default: // comments and doctypes
 		}
 	}
+
 	return out.String()
 }
 
@@ -81,11 +82,13 @@ func inlineImages(body string, files []message.Attachment) string {
 		if err != nil || i < 0 {
 			return ref
 		}
+
 		prefix := "data:" + imageType.FindString(files[i].Type) + ";base64,"
 		size := len(prefix) + base64.StdEncoding.EncodedLen(len(files[i].Content))
 		if size > budget {
 			return ref
 		}
+
 		budget -= size
 		return prefix + base64.StdEncoding.EncodeToString(files[i].Content)
 	})
@@ -100,9 +103,11 @@ func (m Mail) Links() []string {
 		if token.Data != "a" || i < 0 {
 			continue
 		}
+
 		if link := strings.TrimSpace(token.Attr[i].Val); webURL.MatchString(link) && !slices.Contains(links, link) {
 			links = append(links, link)
 		}
 	}
+
 	return links
 }

@@ -33,6 +33,7 @@ func Parse(payload json.RawMessage) (Mail, error) {
 	if err != nil {
 		return Mail{}, err
 	}
+
 	m := Mail{
 		Subject:     e.Subject,
 		From:        e.From.String(),
@@ -43,6 +44,7 @@ func Parse(payload json.RawMessage) (Mail, error) {
 		HTML:        e.HTML,
 		Attachments: e.Attachments,
 	}
+
 	if e.Template != nil {
 		m.Template = e.Template.ID
 	}

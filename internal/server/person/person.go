@@ -18,10 +18,13 @@ import (
 type ListParams struct {
 	// Search is a user's ID, or a current or past address or device token.
 	Search string
+
 	// AllTenants includes every tenant. A client from ForTenant refuses it.
 	AllTenants bool
+
 	// Limit is at most 1,000.
 	Limit int
+
 	// Cursor is the NextCursor of the previous page.
 	Cursor string
 }
@@ -66,6 +69,7 @@ type Contact struct {
 type ExplainParams struct {
 	// Limit is at most 50, and defaults to 10.
 	Limit int
+
 	// Cursor is the NextCursor of the previous page.
 	Cursor string
 }
@@ -117,6 +121,7 @@ func Origin(c Choice) string {
 	if c.WholeChannel {
 		text += ", for the whole channel"
 	}
+
 	return text
 }
 

@@ -78,9 +78,11 @@ func (t *Total) Part(key string, within ...string) *Part {
 func (p *Part) Take(n int64) error {
 	p.of.mu.Lock()
 	defer p.of.mu.Unlock()
+
 	if err := p.refusal(n); err != nil {
 		return err
 	}
+
 	p.add(n)
 	return nil
 }
@@ -91,6 +93,7 @@ func (p *Part) refusal(n int64) (err error) {
 	if !t.allows(p.key, n) {
 		err = t.reason(p.key, n)
 	}
+
 	outer := t.held[p.key]
 	share := (t.size - t.used + outer) / 2
 	for _, path := range p.paths {
@@ -103,6 +106,7 @@ func (p *Part) refusal(n int64) (err error) {
 		}
 		outer = held
 	}
+
 	return err
 }
 
@@ -133,6 +137,7 @@ func (p *Part) Wait(ctx context.Context, n int64) error {
 	t.enqueue(p.key, w)
 	t.serve()
 	t.mu.Unlock()
+
 	select {
 	case <-w.ready:
 	case <-ctx.Done():
@@ -140,6 +145,7 @@ func (p *Part) Wait(ctx context.Context, n int64) error {
 			return err
 		}
 	}
+
 	p.held += w.n
 	return nil
 }
@@ -149,8 +155,10 @@ func (p *Part) Release() {
 	if p.held == 0 {
 		return
 	}
+
 	p.of.mu.Lock()
 	defer p.of.mu.Unlock()
+
 	p.add(-p.held)
 	p.of.serve()
 }
@@ -168,6 +176,7 @@ func (t *Total) allows(key string, n int64) bool {
 	case !t.turns:
 		return held+n <= free
 	}
+
 	keys := t.keys(key)
 	return free >= t.spare && held+n <= (t.size-t.spare+keys-1)/keys
 }
@@ -178,11 +187,13 @@ func (t *Total) keys(asks string) int64 {
 	if t.held[asks] == 0 {
 		n++
 	}
+
 	for _, l := range t.lines {
 		if l.key != asks && t.held[l.key] == 0 {
 			n++
 		}
 	}
+
 	return int64(n)
 }
 
@@ -243,18 +254,22 @@ func (t *Total) serve() {
 func (t *Total) leave(ctx context.Context, key string, w *waiter) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	select {
 	case <-w.ready:
 		return nil
 	default:
 	}
+
 	i := t.lineOf(key)
 	l := t.lines[i]
 	l.waiting = slices.DeleteFunc(l.waiting, func(other *waiter) bool { return other == w })
 	alone := len(l.waiting) == 0 && t.held[key] == 0
+
 	if len(l.waiting) == 0 {
 		t.lines = slices.Delete(t.lines, i, i+1)
 	}
+
 	t.serve() // this call may have blocked others
 	switch {
 	case !errors.Is(ctx.Err(), context.DeadlineExceeded):

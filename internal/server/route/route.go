@@ -45,39 +45,52 @@ type Route struct {
 
 	// Also lists further scopes that the caller needs.
 	Also []auth.Scope
+
 	// AllTenants rejects callers that are restricted to a tenant.
 	AllTenants bool
+
 	// SharedWithTenants is like AllTenants, unless tenants can have webhook endpoints.
 	SharedWithTenants bool
+
 	// AnyTenant adds the parameter tenant, with which a caller that has the tenants scope acts as any tenant.
 	AnyTenant bool
 
 	// MaxBodyBytes replaces the limit of 128 KiB.
 	MaxBodyBytes int64
+
 	// Batch allows a body as large as a batch of notifications.
 	Batch bool
+
 	// SeparateItems admits a body that is well-formed but not strict JSON, so that one bad item does not fail the others.
 	SeparateItems bool
+
 	// Channels lists those that the body may name, in addition to the server's.
 	Channels []notifyq.Channel
+
 	// UnknownLast reports an unknown member after the invalid ones, instead of in its place.
 	UnknownLast bool
 
 	// Transfer marks an import or export, which streams rows and may take minutes.
 	Transfer bool
+
 	// Slow gives a change that cannot be split the timeout of a transfer.
 	Slow bool
+
 	// HealthCheck reports every timeout as database_unavailable, which `notifyq check` treats as CRITICAL.
 	HealthCheck bool
+
 	// Grouped marks calls that the client batches, so they need no connection slot.
 	Grouped bool
+
 	// Warns adds the library's warnings to the response. An operator action always has them.
 	Warns bool
+
 	// DryRun marks a route that takes an operator action's body, but needs no reason.
 	DryRun bool
 
 	// Handler replaces Serve. It does its own authentication, validation and limiting, and the other fields only document it.
 	Handler http.Handler
+
 	// EndUser marks a Handler whose credential is a user's token.
 	EndUser bool
 }
@@ -174,7 +187,8 @@ func Status[T any](status int, doc string, headers ...Header) []Success {
 // and size, JSON syntax, and the reason for an operator action.
 type Call struct {
 	// Client is restricted to the caller's tenant, or to the one that it named with Route.AnyTenant.
-	Client   *notifyq.Client
+	Client *notifyq.Client
+
 	Actor    string
 	Query    url.Values
 	Body     []byte // strict JSON or a file. It is empty only where the route allows that
@@ -188,21 +202,28 @@ type Call struct {
 	// defaults first. Decode applies the tags enum, maxItems, maxProperties and, to an optional member, minLength:"1". It ignores
 	// members tagged readOnly. The other tags only document rules, which the library or Serve must check.
 	Decode func(into any, channels ...notifyq.Channel) error
+
 	// Limit returns the parameter limit, which must be from 1 to 1,000, or 0 if it is absent.
 	Limit func() (int, error)
+
 	// Bool returns a parameter from [Boolean], or false if it is absent.
 	Bool func(name string) (bool, error)
 
 	// Tenant is the one that the caller is restricted to. The default tenant is empty.
 	Tenant string
+
 	// AllTenants means that the caller is not restricted to a tenant.
 	AllTenants bool
+
 	// ActsForTenants means that the caller has the tenants scope.
 	ActsForTenants bool
+
 	// ListsUsers means that the caller has the read and users scopes.
 	ListsUsers bool
+
 	// ChangesUsers means that the caller has the users scope.
 	ChangesUsers bool
+
 	// CheckItems means that the body is well-formed, but not strict JSON; see Route.SeparateItems.
 	CheckItems bool
 }
@@ -238,6 +259,7 @@ func Refusals(err error) (all []*notifyq.InvalidError) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		parts = joined.Unwrap()
 	}
+
 	for _, part := range parts {
 		if broken, ok := errors.AsType[*notifyq.InvalidError](part); ok {
 			all = append(all, broken)

@@ -47,8 +47,10 @@ func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 		unavailable(w, r, "The metrics are stale because the database has been unavailable for over a minute.")
 		return
 	}
+
 	jobs := last.Stats.Jobs
 	w.Header().Set("Age", strconv.Itoa(int(last.Age().Seconds())))
+
 	text, _ := json.Marshal(overview{ // numbers and booleans
 		Jobs: jobCounts{
 			Pending:      jobs[notifyq.StatusPending],
@@ -66,6 +68,7 @@ func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 		},
 		Estimated: last.Stats.Estimated || last.Stats.Outbox.Estimated,
 	})
+
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	_, _ = w.Write(append(text, '\n'))
@@ -84,6 +87,7 @@ func prefersJSON(accept []string) bool {
 			text = max(text, q)
 		}
 	}
+
 	return asked > 0 && asked >= text
 }
 
@@ -93,10 +97,12 @@ func quality(parameters string) float64 {
 		if !strings.EqualFold(strings.TrimSpace(name), "q") {
 			continue
 		}
+
 		if q, err := strconv.ParseFloat(strings.TrimSpace(value), 64); err == nil && q >= 0 && q <= 1 {
 			return q
 		}
 		return 0
 	}
+
 	return 1
 }

@@ -32,6 +32,7 @@ func New(cfg metrics.Config) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	registry := prometheus.NewPedanticRegistry()
 	for _, c := range []prometheus.Collector{
 		collector, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
@@ -40,6 +41,7 @@ func New(cfg metrics.Config) (*Handler, error) {
 			return nil, err
 		}
 	}
+
 	return &Handler{
 		Collector: collector,
 		sampler:   shared,
@@ -55,6 +57,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveJSON(w, r)
 		return
 	}
+
 	h.sampler.Fresh(r.Context()) // a scrape that only waits does not count towards maxScrapes
 	select {
 	case h.scrapes <- struct{}{}:

@@ -68,13 +68,16 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
 	if err := pageTemplate.Execute(&body, p); err != nil {
 		panic(err) // the template is static and its data cannot fail to render
 	}
+
 	head := w.Header()
 	head.Set("Content-Type", "text/html; charset=utf-8")
 	head.Set("Content-Security-Policy", policy)
 	head.Set("Referrer-Policy", "same-origin")
+
 	if p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests {
 		head.Set("Retry-After", "5")
 	}
+
 	w.WriteHeader(p.Status)
 	if r.Method != http.MethodHead {
 		_, _ = body.WriteTo(w) // fails only if the client has disconnected

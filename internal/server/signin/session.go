@@ -66,23 +66,28 @@ const storeTimeout = 5 * time.Second
 func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
+
 	select {
 	case <-s.lock:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 	defer func() { s.lock <- struct{}{} }()
+
 	if *s.box != nil {
 		return *s.box, nil
 	}
+
 	secret, err := s.secret(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	block, err := aes.NewCipher(secret)
 	if err != nil {
 		return nil, err
 	}
+
 	*s.box, err = cipher.NewGCMWithRandomNonce(block)
 	return *s.box, err
 }
@@ -95,6 +100,7 @@ func (s *seal) encrypt(ctx context.Context, of session) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	text := binary.BigEndian.AppendUint64(nil, uint64(of.end.Unix()))  //nolint:gosec // long after 1970
 	text = binary.BigEndian.AppendUint64(text, uint64(of.last.Unix())) //nolint:gosec // the same
 	text = append(text, of.id[:]...)
@@ -108,25 +114,30 @@ func (s *seal) decrypt(r *http.Request) (*session, error) {
 	if len(given) == 0 {
 		return nil, nil
 	}
+
 	box, err := s.ready(r.Context())
 	if err != nil {
 		return nil, err
 	}
+
 	for _, c := range given {
 		sealed, err := base64.RawURLEncoding.DecodeString(c.Value)
 		if err != nil {
 			continue
 		}
+
 		text, err := box.Open(nil, nil, sealed, purpose)
 		if err != nil || len(text) < 32 {
 			continue
 		}
+
 		at := func(b []byte) time.Time { return time.Unix(int64(binary.BigEndian.Uint64(b)), 0) } //nolint:gosec // as it was sealed
 		found := &session{id: uuid.UUID(text[16:32]), key: string(text[32:]), end: at(text), last: at(text[8:])}
 		if time.Now().Before(found.end) {
 			return found, nil
 		}
 	}
+
 	return nil, nil
 }
 

@@ -22,15 +22,20 @@ import (
 // Config configures New.
 type Config struct {
 	Client *notifyq.Client
+
 	// Door looks up API keys.
 	Door *auth.Door
+
 	// Sessions stores the cookie encryption key and the sign-outs.
 	Sessions *store.ConsoleSessions
+
 	// Share serves a request within the key's concurrency quota, or returns an error.
 	Share func(w http.ResponseWriter, r *http.Request, key string, next http.Handler) error
+
 	// RequireReason rejects changes that have no reason.
 	RequireReason bool
-	Logger        *slog.Logger
+
+	Logger *slog.Logger
 }
 
 // AnonymousKey is the quota key for sign-in requests. No API key has this name.
@@ -41,6 +46,7 @@ type handler struct {
 	seal  seal
 	cross http.CrossOriginProtection
 	mux   *http.ServeMux
+
 	// Only signedIn shows a sign-out button.
 	signedIn, anonymous http.Handler
 }
@@ -73,6 +79,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type user struct {
 	console.Viewer
 	session *session // nil where no key is needed
+
 	// onlyDefaultUsers mirrors the API, in which a key for all tenants needs the scope tenants to name one.
 	onlyDefaultUsers bool
 }
@@ -98,6 +105,7 @@ func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, er
 	if s == nil {
 		return h.userForKey(r, nil, "")
 	}
+
 	v, err := h.userForKey(r, s, s.key)
 	if err != nil {
 		return v, err
@@ -105,6 +113,7 @@ func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, er
 	if v.session == nil {
 		return v, nil
 	}
+
 	return v, h.query(w, r, v.Actor, func(ctx context.Context) error {
 		ended, err := h.cfg.Sessions.Ended(ctx, s.id)
 		if ended {
@@ -141,12 +150,14 @@ func (h *handler) userForKey(r *http.Request, s *session, presented string) (use
 	case !key.Allows(auth.ScopeRead):
 		return user{}, errNoRead
 	}
+
 	viewer := console.Viewer{
 		Actor:      key.Name(),
 		MayOperate: key.Allows(auth.ScopeOperate),
 		Tenant:     key.Tenant(),
 		NoReveal:   !key.MayReveal(),
 	}
+
 	viewer.MayViewUsers = key.Allows(auth.ScopeUsers)
 	viewer.AllTenants = viewer.Tenant == nil
 	return user{viewer, s, key.WholeSystem() && !key.Allows(auth.ScopeTenants)}, nil
@@ -181,6 +192,7 @@ func (h *handler) share(w http.ResponseWriter, r *http.Request, v user, next htt
 	if v.onlyDefaultUsers {
 		ctx = person.WithDefaultTenant(ctx)
 	}
+
 	r = r.WithContext(ctx)
 	if err := h.cfg.Share(w, r, v.Actor, next); err != nil {
 		h.fail(w, r, err)
@@ -205,6 +217,7 @@ func (h *handler) serveForm(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Sec-Fetch-Site") == "cross-site" && !query.Has("again") {
 			w.Header().Set("Refresh", "0; url="+form(to)+"&again=1")
 		}
+
 		prompt := page{Status: http.StatusOK, Title: "Sign in", Form: true, To: to}
 		if query.Has("undone") {
 			prompt.Text = "Your session has ended. Nothing was changed."
@@ -230,6 +243,7 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 			h.show(w, r, unreadable)
 			return
 		}
+
 		_ = control.SetReadDeadline(time.Time{})
 		h.startSession(w, r, strings.TrimSpace(r.PostForm.Get("key")), within(r.PostForm.Get("to")))
 	}))
@@ -242,6 +256,7 @@ func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to string) {
 	s := begin(key, time.Now())
 	v, err := h.userForKey(r, &s, key)
+
 	again := page{
 		Status:  http.StatusUnauthorized,
 		Title:   "Sign in",
@@ -250,6 +265,7 @@ func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to s
 		Invalid: true,
 		Text:    "This API key is invalid, expired or revoked.",
 	}
+
 	switch {
 	case errors.Is(err, errNoRead):
 		again.Status = http.StatusForbidden
@@ -276,11 +292,13 @@ func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
 	if s := v.session; err == nil && s != nil {
 		err = h.query(w, r, v.Actor, func(ctx context.Context) error { return h.cfg.Sessions.End(ctx, s.id, s.last) })
 	}
+
 	if err != nil && !refused(err) {
 		httpserver.Explain(r.Context(), store.Describe(err))
 		h.show(w, r, stillSignedIn)
 		return
 	}
+
 	http.SetCookie(w, cookie(r, "", -1))
 	w.Header().Set("Clear-Site-Data", `"cache"`) // the browser cache may hold search results
 	redirect(w, r, "signin")
@@ -293,6 +311,7 @@ func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) b
 		httpserver.Explain(r.Context(), store.Describe(err))
 		return false
 	}
+
 	http.SetCookie(w, cookie(r, sealed, int(time.Until(s.end)/time.Second)))
 	return true
 }

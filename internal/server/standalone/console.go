@@ -23,10 +23,12 @@ func (h *Handler) addConsole(keys *auth.Door) {
 		RequireReason: h.cfg.RequireReason,
 		Logger:        cmp.Or(h.cfg.Logger, slog.New(slog.DiscardHandler)),
 	}))
+
 	h.Add(route.Hidden(http.MethodGet, consolePath, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", "console/") // relative, because a proxy may have stripped a prefix
 		w.WriteHeader(http.StatusSeeOther)
 	}))
+
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		h.Add(route.Hidden(method, consolePath+"/{page...}", console.ServeHTTP))
 	}

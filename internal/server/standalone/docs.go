@@ -29,9 +29,11 @@ func (h *Handler) addDocs() {
 			http.Error(w, "the OpenAPI document could not be encoded", http.StatusInternalServerError)
 			return
 		}
+
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(document)
 	}))
+
 	own := map[string]string{"/docs": "index.html", "/docs/start.js": "start.js", "/docs/frame.css": "frame.css"}
 	for path, file := range own {
 		h.Add(route.Hidden(http.MethodGet, path, func(w http.ResponseWriter, r *http.Request) {
@@ -39,6 +41,7 @@ func (h *Handler) addDocs() {
 			http.ServeFileFS(w, r, pageFiles, "page/"+file)
 		}))
 	}
+
 	bundle := v5emb.New("notifyq", "/openapi.json", "/docs")
 	for _, file := range []string{"swagger-ui.css", "swagger-ui-bundle.js", "favicon-32x32.png"} {
 		h.Add(route.Hidden(http.MethodGet, "/docs/"+file, func(w http.ResponseWriter, r *http.Request) {

@@ -25,12 +25,14 @@ func authenticate(keys *auth.Door, r *http.Request) (httpapi.Identity, error) {
 	case err != nil:
 		return httpapi.Identity{}, fmt.Errorf("%w: %w", auth.ErrKeysUnavailable, err)
 	}
+
 	scopes = append(scopes, httpapi.ScopeTenants) // never without a key
 	id := httpapi.Identity{
 		Actor:      key.Name(),
 		AllTenants: key.WholeSystem(),
 		Scopes:     slices.DeleteFunc(scopes, func(s httpapi.Scope) bool { return !key.Allows(auth.Scope(s)) }),
 	}
+
 	if tenant := key.Tenant(); tenant != nil {
 		id.Tenant = *tenant
 	}

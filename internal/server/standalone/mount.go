@@ -75,6 +75,7 @@ func (h *Handler) mount() {
 			Tags:        []string{"health"},
 		}
 	}
+
 	for _, r := range []route.Route{{
 		Op:        op("get-health", "/health", "Check database connectivity", ""),
 		Successes: healthResponses[healthCheckBody](),

@@ -57,6 +57,7 @@ func (h *Handler) addReports() {
 			},
 		}},
 	})
+
 	r.Successes[0].File = "text/xml"
 	r.Handler = h.cfg.Reports
 	h.Add(r)
@@ -73,12 +74,14 @@ func (h *Handler) documentOwnReports() {
 		Scheme:      "bearer",
 		Description: "A token from the provider's REPORTS_* setting. It is not an API key.",
 	}
+
 	security := []map[string][]string{{reportScheme: {}}}
 	report := document.Components.Schemas.Schema(reflect.TypeFor[genericReportBody](), true, "")
 	document.Components.Schemas.Map()["GenericReports"] = &huma.Schema{
 		Description: "One report, or an array of them",
 		OneOf:       []*huma.Schema{report, {Type: huma.TypeArray, Items: report, MaxItems: new(10_000)}},
 	}
+
 	h.Add(reportsRoute(huma.Operation{
 		OperationID: "receive-generic-reports",
 		Path:        "/reports/generic",
@@ -93,6 +96,7 @@ func (h *Handler) documentOwnReports() {
 			}},
 		},
 	}))
+
 	h.Add(reportsRoute(huma.Operation{
 		OperationID: "receive-report-mail",
 		Path:        "/reports/smtp",

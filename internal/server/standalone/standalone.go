@@ -24,25 +24,35 @@ type Config struct {
 
 	// Keys are the keys from API_KEYS. With no keys here or in Stored, local callers have full access.
 	Keys []auth.Key
+
 	// Stored holds the keys from the database. It may be nil.
 	Stored *auth.Ring
+
 	// Public means that other machines can reach the server, so a key is required even if none exists yet.
 	Public bool
+
 	// Docs enables /openapi.json and /docs.
 	Docs bool
+
 	// Console stores the console's sessions. Nil disables /console.
 	Console *store.ConsoleSessions
+
 	// Health serves /health, /livez and /readyz, Metrics serves /metrics, and Demo serves POST /webhooks/mock. A nil
 	// handler disables its routes.
 	Health, Metrics, Demo http.Handler
+
 	// Inbox serves /inbox in -dev mode. It may be nil.
 	Inbox http.Handler
+
 	// Reports serves /reports/{provider}. It may be nil.
 	Reports http.Handler
+
 	// Users serves the routes of package users/api. If it is nil, they say how to enable them.
 	Users *users.Client
+
 	// Templates has the words of the unsubscribe page. It may be nil.
 	Templates *templates.Set
+
 	// SenderName returns the name on the unsubscribe page. It may be nil.
 	SenderName func(ctx context.Context, tenant string) string
 }
@@ -72,10 +82,12 @@ func New(cfg Config) (*Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
 	h.OnKeysChanged(cfg.Stored.Reload)
 	h.mount()
 	h.addUnsubscribe()
+
 	if cfg.Reports != nil {
 		h.addReports()
 	}
@@ -88,6 +100,7 @@ func New(cfg Config) (*Handler, error) {
 	if cfg.Docs {
 		h.addDocs()
 	}
+
 	return h, nil
 }
 
@@ -106,5 +119,6 @@ func Patterns() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return h.Patterns(), nil
 }

@@ -18,6 +18,7 @@ func (h *Handler) addUnsubscribe() {
 		Templates:  h.cfg.Templates,
 		SenderName: h.cfg.SenderName,
 	})
+
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		h.Add(route.Hidden(method, UnsubscribePath+"/{token}", page.ServeHTTP))
 	}

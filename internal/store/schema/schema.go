@@ -71,6 +71,7 @@ func rights() (tables, privileges []string) {
 		if table == apiKeys || table == consoleSeals || table == consoleSignouts {
 			continue
 		}
+
 		for _, privilege := range Rights(table) {
 			if table == redrives && privilege == "DELETE" {
 				continue
@@ -79,6 +80,7 @@ func rights() (tables, privileges []string) {
 			privileges = append(privileges, privilege)
 		}
 	}
+
 	return tables, privileges
 }
 
@@ -108,6 +110,7 @@ func ValidName(name string) bool {
 	if name == "" || len(name) > maxNameBytes || strings.HasPrefix(name, "pg_") || name == "information_schema" {
 		return false
 	}
+
 	for i := range len(name) {
 		switch c := name[i]; {
 		case c >= 'a' && c <= 'z', c == '_':
@@ -148,6 +151,7 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 	if !ValidName(name) {
 		return 0, &Error{Problem: NameInvalid, Schema: name}
 	}
+
 	p, err := lookUp(ctx, db, name)
 	if err != nil {
 		return 0, err
@@ -158,6 +162,7 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 	if p.clientEncoding != "UTF8" {
 		return 0, &Error{Problem: ClientEncodingNotUTF8, Schema: name, Encoding: p.clientEncoding}
 	}
+
 	switch {
 	case !p.schemaExists:
 		return 0, &Error{Problem: SchemaMissing, Schema: name}
@@ -168,6 +173,7 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 	case !p.mayRead:
 		return 0, &Error{Problem: RightMissing, Schema: name, Role: p.role, Right: "SELECT", Object: VersionTable}
 	}
+
 	// The table is empty only after a manual change; tern then starts from 0.
 	sql := strings.Replace(versionSQL, "@", Quote(name)+".", 1)
 	if err := db.QueryRow(ctx, sql).Scan(&version); err != nil {
@@ -196,6 +202,7 @@ func lookUp(ctx context.Context, db Querier, name string) (p preconditions, err 
 		  left join pg_catalog.pg_namespace n on n.nspname = $1
 		  left join pg_catalog.pg_class c on c.relnamespace = n.oid and c.relname = $2 and c.relkind = 'r'
 		 where d.datname = pg_catalog.current_database()`
+
 	err = db.QueryRow(ctx, sql, name, VersionTable).
 		Scan(&p.encoding, &p.clientEncoding, &p.role, &p.schemaExists, &p.mayUse, &p.versionExists, &p.mayRead)
 	if err != nil {
@@ -231,10 +238,12 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 			 where p.oid is null or not pg_catalog.has_function_privilege(p.oid, 'EXECUTE')
 		)
 		select f.name, f.missing, f.privilege, current_user::text from found f order by f.missing desc, f.name limit 1`
+
 	e := &Error{Schema: name}
 	tables, privileges := rights()
 	var missing bool
 	err := db.QueryRow(ctx, sql, name, tables, Views(), Functions(), privileges).Scan(&e.Object, &missing, &e.Right, &e.Role)
+
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil
@@ -250,6 +259,7 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 	default:
 		e.Problem = RightMissing
 	}
+
 	return e
 }
 

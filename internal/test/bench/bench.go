@@ -37,32 +37,39 @@ func (o options) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	b, err := o.start(ctx)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = b.server.Stop() }()
+
 	folder, err := os.MkdirTemp("", "notifyq-bench-")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(folder) }()
+
 	if err := b.prepare(ctx, folder, selected); err != nil {
 		return err
 	}
+
 	at, err := b.conditions(ctx)
 	if err != nil {
 		return err
 	}
+
 	fmt.Println(at)
 	for _, m := range selected {
 		if err := b.measure(ctx, m); err != nil {
 			return err
 		}
 	}
+
 	if o.json == "" {
 		return nil
 	}
+
 	return writeJSON(o.json, at, b.results)
 }
 
@@ -80,6 +87,7 @@ func (o options) selected() ([]measurement, error) {
 	if o.only == "" {
 		return all, nil
 	}
+
 	var out []measurement
 	for name := range strings.SplitSeq(o.only, ",") {
 		i := slices.IndexFunc(all, func(m measurement) bool { return m.name == strings.TrimSpace(name) })
@@ -96,10 +104,12 @@ func (b *bench) prepare(ctx context.Context, folder string, selected []measureme
 	if !slices.Contains(names(selected), "http") && !slices.Contains(names(selected), "idle") {
 		return nil
 	}
+
 	b.binaries = os.Getenv("NOTIFYQ_TEST_BINARIES")
 	if b.binaries != "" {
 		return nil
 	}
+
 	b.binaries = folder
 	return binaries.Build(ctx, folder)
 }
@@ -112,6 +122,7 @@ func (b *bench) measure(ctx context.Context, m measurement) error {
 	if m.atMost > 0 {
 		rounds = min(rounds, m.atMost)
 	}
+
 	for round := range rounds {
 		for _, c := range m.contenders {
 			fmt.Fprintf(os.Stderr, "\r\033[K%s, round %d of %d: %s …", m.name, round+1, rounds, c.name)
@@ -123,6 +134,7 @@ func (b *bench) measure(ctx context.Context, m measurement) error {
 			r.rounds[c.name] = append(r.rounds[c.name], f)
 		}
 	}
+
 	r.print(os.Stdout)
 	return nil
 }
@@ -134,11 +146,13 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 		return nil, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+
 	name := fmt.Sprintf("bench_%d", time.Now().UnixNano())
 	from, err := b.past(ctx, conn, c.task)
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := conn.Exec(ctx, "create database "+name+from); err != nil {
 		return nil, err
 	}
@@ -146,12 +160,14 @@ func (b *bench) contend(ctx context.Context, m measurement, c contender) (f figu
 		_, dropped := conn.Exec(context.WithoutCancel(ctx), "drop database "+name+" with (force)")
 		err = errors.Join(err, dropped)
 	}()
+
 	t := c.task
 	t.DSN = b.dsn(name)
 	t.Binaries = b.binaries
 	if b.profiles != "" && t.build == "" {
 		t.Profile = profilePath(b.profiles, m, c)
 	}
+
 	return runWithServers(ctx, t)
 }
 
@@ -165,12 +181,14 @@ func runWithServers(ctx context.Context, t task) (figures, error) {
 			return nil, err
 		}
 		defer proxy.Close()
+
 		t.DSN = dsn
 		out["ping ms"], err = pingTime(ctx, dsn)
 		if err != nil {
 			return nil, err
 		}
 	}
+
 	sink := newMailSink(t)
 	if t.SMTP {
 		relay, err := startRelay(ctx, false, 0, sink.receive)
@@ -180,10 +198,12 @@ func runWithServers(ctx context.Context, t task) (figures, error) {
 		defer relay.Close()
 		t.SMTPPort = relay.client.Port
 	}
+
 	f, err := runChild(ctx, t)
 	if err != nil {
 		return nil, err
 	}
+
 	maps.Copy(out, f)
 	delete(out, mailsScheduled)
 	return out, sink.verify(int(f[mailsScheduled]))
@@ -194,11 +214,13 @@ func (b *bench) past(ctx context.Context, conn *pgx.Conn, t task) (from string, 
 	if t.Finished+t.Tomorrow == 0 {
 		return "", nil
 	}
+
 	name := fmt.Sprintf("past_%d_%d", t.Finished, t.Tomorrow)
 	if !b.pasts[name] {
 		if _, err := conn.Exec(ctx, "create database "+name); err != nil {
 			return "", err
 		}
+
 		t.Do = "notifyq past"
 		t.DSN = b.dsn(name)
 		if _, err := runChild(ctx, t); err != nil {
@@ -206,6 +228,7 @@ func (b *bench) past(ctx context.Context, conn *pgx.Conn, t task) (from string, 
 		}
 		b.pasts[name] = true
 	}
+
 	from = " template " + name
 	if conn.PgConn().ParameterStatus("server_version") >= "15" {
 		from += " strategy file_copy" // bypasses the WAL, as versions before 15 do

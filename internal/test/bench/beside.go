@@ -20,14 +20,17 @@ func (o options) runBeside(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("-beside: %w", err)
 	}
+
 	all, err := o.comparisons()
 	if err != nil {
 		return err
 	}
+
 	at, err := o.besideConditions(ctx)
 	if err != nil {
 		return err
 	}
+
 	fmt.Printf("%s\nthis: built with %s; other: %s, built with %s\n%s\n", at, runtime.Version(), o.beside, version, legend)
 	err = takeTurns(ctx, o.rounds, all, func(ctx context.Context, ofOther bool, m measurement, c contender) (figures, error) {
 		if ofOther {
@@ -35,11 +38,13 @@ func (o options) runBeside(ctx context.Context) error {
 		}
 		return o.alone(ctx, m, c)
 	})
+
 	// Report partial results after an error or Ctrl-C: they may have taken an hour.
 	all = slices.DeleteFunc(all, func(c *comparison) bool { return len(c.rounds) == 0 })
 	for _, c := range all {
 		c.print(os.Stdout)
 	}
+
 	if o.json != "" && len(all) > 0 {
 		err = errors.Join(err, writeComparisons(o.json, at, version, all))
 	}
@@ -52,9 +57,11 @@ func findBuild(path string) (program, version string, err error) {
 	if err != nil { // a bare name would be looked up in PATH
 		return "", "", err
 	}
+
 	if _, err := exec.LookPath(program); err != nil {
 		return "", "", err
 	}
+
 	info, err := buildinfo.ReadFile(program)
 	if err != nil {
 		return "", "", fmt.Errorf("not a build of internal/test/bench: %w", err)
@@ -71,6 +78,7 @@ func (o options) comparisons() ([]*comparison, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var all []*comparison
 	for _, m := range selected {
 		found := len(all)
@@ -80,10 +88,12 @@ func (o options) comparisons() ([]*comparison, error) {
 				all = append(all, &comparison{measurement: m, contender: c})
 			}
 		}
+
 		if len(all) == found && o.only != "" {
 			return nil, fmt.Errorf("-beside does not support %s", m.name)
 		}
 	}
+
 	return all, nil
 }
 
@@ -123,6 +133,7 @@ func takeTurns(ctx context.Context, rounds int, all []*comparison, run runner) e
 			c.rounds = append(c.rounds, p)
 		}
 	}
+
 	return nil
 }
 
@@ -135,14 +146,18 @@ func (c *comparison) measure(ctx context.Context, otherFirst bool, run runner) (
 			build = "the other build"
 			into = &p.Other
 		}
+
 		f, err := run(ctx, ofOther, c.measurement, c.contender)
 		if err != nil {
 			return p, fmt.Errorf("%s, %s: %w", c.name, build, err)
 		}
+
 		if _, ok := f[c.figure]; !ok {
 			return p, fmt.Errorf("%s, %s: no %q in the results %q", c.name, build, c.figure, slices.Sorted(maps.Keys(f)))
 		}
+
 		*into = f
 	}
+
 	return p, nil
 }

@@ -33,6 +33,7 @@ func notifyCalls(o options) []measurement {
 	articles.ArticleBytes = 200
 	pdf.PDFBytes = 1_000_000
 	var calls []contender
+
 	for _, c := range []contender{{"pgx", task{Do: "notifyq call"}}, {"database/sql", task{Do: "notifyq call", SQL: true}}, {"river", task{Do: "river call"}}} {
 		c.task.Jobs = o.n(10_000, 100)
 		c.task.Inbox = true
@@ -41,6 +42,7 @@ func notifyCalls(o options) []measurement {
 		far.Far = true
 		calls = append(calls, c, contender{c.name + ", far", far})
 	}
+
 	return []measurement{
 		{
 			name:       "notices",
@@ -76,6 +78,7 @@ func measureNotices(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer a.pool.Close()
+
 	handler, err := api.New(api.Config{
 		Users: a.people,
 		Config: httpapi.Config{
@@ -88,33 +91,40 @@ func measureNotices(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := settle(ctx, a.pool, t, ""); err != nil {
 		return nil, err
 	}
+
 	var took []float64
 	var stored int
 	startProfile()
+
 	for end := time.Now().Add(t.Lasting); time.Now().Before(end); {
 		w := httptest.NewRecorder()
 		r := a.noticeRequest(ctx, t)
 		began := time.Now()
 		handler.ServeHTTP(w, r)
 		took = append(took, milliseconds(time.Since(began)))
+
 		if w.Code < http.StatusMultipleChoices {
 			stored++
 		} else if w.Code != http.StatusServiceUnavailable {
 			return nil, fmt.Errorf("POST /notices: %d: %.300s", w.Code, w.Body)
 		}
 	}
+
 	stopProfile()
 	out := figures{
 		"ms":        median(took),
 		"max ms":    slices.Max(took),
 		unavailable: 100 * float64(len(took)-stored) / float64(len(took)),
 	}
+
 	if stored < len(took) { // a request that timed out may have been stored
 		return out, nil
 	}
+
 	return out, a.expect(ctx, "notification_queue", stored*t.Jobs)
 }
 
@@ -126,6 +136,7 @@ func (a *audience) noticeRequest(ctx context.Context, t task) *http.Request {
 	if extra := n.Extra[notifyq.ChannelEmail]; extra != nil {
 		text = fmt.Appendf(text, `,"extra":{"EMAIL":%s}`, extra)
 	}
+
 	r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/notices", bytes.NewReader(append(text, '}')))
 	r.Header.Set("Content-Type", "application/json")
 	return r
@@ -153,13 +164,16 @@ func (c *caller) repeat(ctx context.Context, t task, transaction func(user int) 
 	if _, err := settle(ctx, c.pool, t, ""); err != nil {
 		return nil, err
 	}
+
 	startProfile()
 	defer stopProfile()
+
 	for i, began := 0, time.Now(); i < 2*warmUp || (i < t.Jobs && time.Since(began) < t.Lasting); i++ {
 		if err := transaction(i); err != nil {
 			return nil, err
 		}
 	}
+
 	return figures{"ms": median(c.ms[warmUp:]), "round trips": median(c.trips[warmUp:])}, nil
 }
 
@@ -176,25 +190,31 @@ func callNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer a.pool.Close()
+
 	c, err := openCaller(ctx, t)
 	if err != nil {
 		return nil, err
 	}
 	defer c.pool.Close()
+
 	db := stdlib.OpenDBFromPool(c.pool)
 	defer db.Close()
+
 	out, err := c.repeat(ctx, t, func(i int) error {
 		if !t.SQL {
 			return pgx.BeginFunc(ctx, c.pool, func(tx pgx.Tx) error {
 				return c.time(func() error { return notifyOne(ctx, a.people.In(tx), i) })
 			})
 		}
+
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
 		}
+
 		return errors.Join(c.time(func() error { return notifyOne(ctx, a.people.InSQL(tx), i) }), tx.Commit())
 	})
+
 	return out, errors.Join(err, a.expect(ctx, "notification_queue", len(c.ms)), a.expect(ctx, "user_notices where content is not null", len(c.ms)))
 }
 
@@ -205,8 +225,10 @@ func callRiver(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.pool = app.pool
 	defer c.pool.Close()
+
 	return c.repeat(ctx, t, func(i int) error {
 		return pgx.BeginFunc(ctx, c.pool, func(tx pgx.Tx) error {
 			return c.time(func() error { return app.scheduleOne(ctx, tx, i) })
@@ -222,22 +244,28 @@ func measureRollback(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	conn, err := pgx.Connect(ctx, t.DSN)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	enqueue := q.enqueuer(t)
+
 	// A committed job prepares the statements.
 	if err := errors.Join(pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return enqueue(ctx, tx, 0) }), pause(ctx, 500*time.Millisecond)); err != nil {
 		return nil, err
 	}
+
 	tx, err := conn.Begin(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	startProfile()
 	defer stopProfile()
+
 	t.roundTrips.Store(0)
 	err = errors.Join(enqueue(ctx, tx, 1), tx.Rollback(ctx), pause(ctx, t.Lasting))
 	return figures{"queries": float64(t.roundTrips.Load())}, err

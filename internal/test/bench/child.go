@@ -56,6 +56,7 @@ type task struct {
 	// Worker settings. 0 selects the high-throughput value.
 	Concurrency int `json:",omitempty"`
 	BatchSize   int `json:",omitempty"`
+
 	// Untuned uses the adaptive batch size, or River's default fetch settings.
 	Untuned bool `json:",omitempty"`
 
@@ -113,10 +114,12 @@ func runChild(ctx context.Context, t task) (figures, error) {
 		}
 		program = self
 	}
+
 	input, err := json.Marshal(t)
 	if err != nil {
 		return nil, err
 	}
+
 	var output, stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, program, childArg)
 	cmd.Stdin = bytes.NewReader(input)
@@ -127,6 +130,7 @@ func runChild(ctx context.Context, t task) (figures, error) {
 	if err := cmd.Run(); err != nil {
 		return nil, errors.Join(ctx.Err(), fmt.Errorf("%s: %w\n%s", t.Do, err, tail(stderr.Bytes())))
 	}
+
 	_, _ = os.Stderr.Write(stderr.Bytes())
 	f, err := readFigures(output.Bytes())
 	if err != nil {
@@ -155,16 +159,20 @@ func beChild(ctx context.Context) error {
 	var t task
 	decoder := json.NewDecoder(os.Stdin)
 	decoder.DisallowUnknownFields() // an older build must not silently run a different workload
+
 	if err := decoder.Decode(&t); err != nil {
 		return err
 	}
+
 	do, ok := children()[t.Do]
 	if !ok {
 		return fmt.Errorf("no task %q", t.Do)
 	}
+
 	f, err := profiled(t.Profile, func() (figures, error) { return do(ctx, t) })
 	if err != nil {
 		return err
 	}
+
 	return json.NewEncoder(os.Stdout).Encode(f)
 }

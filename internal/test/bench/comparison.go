@@ -68,9 +68,11 @@ For latency, CPU, memory and other costs, a ratio below 1 is better.`
 func (c *comparison) print(w io.Writer) {
 	fmt.Fprintf(w, "\n%s: %s; %s, rounds: %d\n", c.name, c.what, c.contender.name, len(c.rounds))
 	fmt.Fprintf(w, "  %-20s %10s %10s   %-12s   %-9s   %-17s   %s\n", "", "this", "other", "this / other", "better if", "lowest to highest", "quartiles")
+
 	for _, figure := range c.figures() {
 		f := c.compare(figure)
 		fmt.Fprintf(w, "  %-20s %10s %10s", figure, number(f.This), number(f.Other))
+
 		if r := f.Ratio; r != nil {
 			all := fmt.Sprintf("%.2f to %.2f", r.Lowest, r.Highest)
 			fmt.Fprintf(w, "   %-12.2f   %-9s   %-17s   %.2f to %.2f", r.Median, f.Better, all, r.LowerQuartile, r.UpperQuartile)
@@ -89,12 +91,14 @@ func writeComparisons(path string, at conditions, otherGo string, all []*compari
 		Compared  map[string]compared `json:"compared"`
 		Rounds    []pair              `json:"rounds"`
 	}
+
 	out := struct {
 		At          time.Time  `json:"at"`
 		Conditions  conditions `json:"conditions"`
 		OtherGo     string     `json:"otherGo"`
 		Comparisons []measured `json:"comparisons"`
 	}{At: time.Now().UTC(), Conditions: at, OtherGo: otherGo}
+
 	for _, c := range all {
 		m := measured{c.name, c.what, c.contender.name, c.figure, make(map[string]compared), c.rounds}
 		for _, figure := range c.figures() {
@@ -102,5 +106,6 @@ func writeComparisons(path string, at conditions, otherGo string, all []*compari
 		}
 		out.Comparisons = append(out.Comparisons, m)
 	}
+
 	return writeFile(path, out)
 }

@@ -33,20 +33,24 @@ func (b *bench) conditions(ctx context.Context) (conditions, error) {
 		Settings: make(map[string]string),
 		Rounds:   b.rounds,
 	}
+
 	conn, err := pgx.Connect(ctx, b.server.URL())
 	if err != nil {
 		return at, err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+
 	if err := conn.QueryRow(ctx, "show server_version").Scan(&at.PostgreSQL); err != nil {
 		return at, err
 	}
+
 	rows, err := conn.Query(ctx, `select name, setting from pg_settings where source in ('command line', 'configuration file')
 		and setting is distinct from boot_val and context <> 'internal'
 		and name !~ '^(lc_|log_|listen_|unix_|port$|TimeZone|DateStyle|default_text|config_|data_|hba_|ident_)'`)
 	if err != nil {
 		return at, err
 	}
+
 	var name, value string
 	_, err = pgx.ForEachRow(rows, []any{&name, &value}, func() error {
 		at.Settings[name] = value
@@ -60,6 +64,7 @@ func (at conditions) String() string {
 	for name, value := range at.Settings {
 		settings = append(settings, name+" "+value)
 	}
+
 	text := fmt.Sprintf("%s: %d cores (%s), load %s, %s, PostgreSQL %s with default settings except %s",
 		at.Date, at.Cores, at.CPU, at.Load, at.Go, at.PostgreSQL, strings.Join(settings, ", "))
 	if at.Rounds > 0 {

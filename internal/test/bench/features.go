@@ -30,8 +30,10 @@ type feature struct {
 	notice    func(*users.Notice)
 	worker    func(*notifyq.WorkerConfig)
 	task      func(*task)
+
 	// parts are further definitions for the email's template.
 	parts string
+
 	// readsContent means that its cost grows with the size of the mail.
 	readsContent bool
 }
@@ -62,6 +64,7 @@ func clientFeatures() []feature {
 			cfg.Payloads = map[notifyq.Channel]func(json.RawMessage) error{notifyq.ChannelEmail: check}
 		}
 	}
+
 	return []feature{
 		{name: "ValidateRecipient", client: validateRecipients},
 		{name: "Validate", readsContent: true, client: func(cfg *notifyq.ClientConfig) { cfg.Validate = accept }},
@@ -210,10 +213,12 @@ func featureCosts(o options) []measurement {
 			figure: cpuPerMail,
 			least:  true,
 		}
+
 		for _, f := range features() {
 			if base.Articles > 0 && !f.readsContent {
 				continue
 			}
+
 			t := base
 			t.Do = "notifyq mailing"
 			t.Feature = f.name
@@ -225,8 +230,10 @@ func featureCosts(o options) []measurement {
 				m.targets = append(m.targets, target{of: f.name, to: plainFeature, atMost: 2})
 			}
 		}
+
 		return m
 	}
+
 	small := costs("features", "a small mail", task{Jobs: o.n(5000, 20)})
 	small.targets = append(small.targets, target{
 		of:     "ValidateRecipient",
@@ -234,6 +241,7 @@ func featureCosts(o options) []measurement {
 		figure: notifyAllocations,
 		atMost: 1.2,
 	})
+
 	return []measurement{small, costs("features-large", "the newsletter", task{Jobs: o.n(2000, 20), Articles: 40, ArticleBytes: 1000})}
 }
 
@@ -242,11 +250,14 @@ func (a *audience) storeRules(ctx context.Context, t task, channel notifyq.Chann
 	f := featureOf(t)
 	via := []users.Via{{Channel: channel}}
 	apply(f.via, &via[0])
+
 	if t.Inbox {
 		via = append(via, users.Via{Channel: users.Inbox})
 	}
+
 	policy := notifyq.Policy{Unsubscribe: true}
 	apply(f.policy, &policy)
+
 	err := errors.Join(a.root.SetCategory(ctx, "news", users.Category{Via: via}), a.client.Policies().Set(ctx, "news", policy, notifyq.Operation{}))
 	if err != nil {
 		return err
@@ -254,5 +265,6 @@ func (a *audience) storeRules(ctx context.Context, t task, channel notifyq.Chann
 	if f.store == nil {
 		return nil
 	}
+
 	return f.store(ctx, a.queue)
 }

@@ -28,16 +28,19 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	if err := q.past(ctx, task{Finished: t.Jobs}); err != nil {
 		return nil, err
 	}
 	if _, err := settle(ctx, q.pool, t, ""); err != nil {
 		return nil, err
 	}
+
 	api, err := startBinary(ctx, t, "notifyq-api")
 	if err != nil {
 		return nil, err
 	}
+
 	out := figures{"MB idle": api.resident()}
 	l := &load{api: api, t: t, client: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: t.Clients}}}
 	steps := []struct {
@@ -49,6 +52,7 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 		{"batch", 100, l.batch},
 		{"GET", 1, l.get},
 	}
+
 	for _, s := range steps {
 		perSecond, p99, err := l.run(ctx, s.do)
 		if err != nil {
@@ -56,10 +60,12 @@ func loadHTTP(ctx context.Context, t task) (figures, error) {
 		}
 		out[s.name+"/s"], out[s.name+" p99 ms"] = perSecond*s.each, p99
 	}
+
 	out["MB under load"] = api.resident()
 	if err := l.pages(ctx, out); err != nil {
 		return nil, err
 	}
+
 	return out, api.stop()
 }
 
@@ -74,6 +80,7 @@ func startBinary(ctx context.Context, t task, name string, settings ...string) (
 	if err != nil {
 		return nil, err
 	}
+
 	port := listener.Addr().(*net.TCPAddr).Port
 	_ = listener.Close()
 	a := &process{base: "http://127.0.0.1:" + strconv.Itoa(port), cmd: exec.CommandContext(ctx, filepath.Join(t.Binaries, name))}
@@ -83,6 +90,7 @@ func startBinary(ctx context.Context, t task, name string, settings ...string) (
 	if err := a.cmd.Start(); err != nil {
 		return nil, err
 	}
+
 	ready := &load{api: a, client: http.DefaultClient}
 	for range 100 {
 		time.Sleep(50 * time.Millisecond)
@@ -91,6 +99,7 @@ func startBinary(ctx context.Context, t task, name string, settings ...string) (
 			return a, nil
 		}
 	}
+
 	return nil, fmt.Errorf("%s did not become ready: %w", name, err)
 }
 
@@ -122,6 +131,7 @@ func (l *load) run(ctx context.Context, do func(ctx context.Context, i int) erro
 	errs := make(chan error, l.t.Clients)
 	took := make([][]time.Duration, l.t.Clients)
 	began := time.Now()
+
 	for c := range l.t.Clients {
 		wg.Go(func() {
 			for time.Since(began) < l.t.Lasting && ctx.Err() == nil {
@@ -134,12 +144,15 @@ func (l *load) run(ctx context.Context, do func(ctx context.Context, i int) erro
 			}
 		})
 	}
+
 	wg.Wait()
 	lasted := time.Since(began).Seconds()
 	close(errs)
+
 	if err := <-errs; err != nil {
 		return 0, 0, err
 	}
+
 	all := slices.Concat(took...)
 	slices.Sort(all)
 	return float64(len(all)) / lasted, percentile(all, 0.99), ctx.Err()
@@ -159,9 +172,11 @@ func (l *load) post(ctx context.Context, i int) error {
 	if err := l.request(ctx, http.MethodPost, "/notifications", body("one-"+strconv.Itoa(i)), http.StatusCreated, &job); err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	l.ids = append(l.ids, job.ID)
 	l.mu.Unlock()
+
 	return nil
 }
 
@@ -170,9 +185,11 @@ func (l *load) batch(ctx context.Context, i int) error {
 	for j := range many {
 		many[j] = body(fmt.Sprintf("batch-%d-%d", i, j))
 	}
+
 	var answer struct {
 		Results []struct{ Error any }
 	}
+
 	err := l.request(ctx, http.MethodPost, "/notifications/batch", map[string]any{"notifications": many}, http.StatusOK, &answer)
 	for _, r := range answer.Results {
 		if r.Error != nil {
@@ -198,9 +215,11 @@ func (l *load) pages(ctx context.Context, out figures) error {
 		}
 		cursor = "&cursor=" + page.NextCursor
 	}
+
 	for name, at := range map[string]string{"page 1 ms": path, "page 1,000 ms": path + cursor} {
 		const times = 200
 		began := time.Now()
+
 		for range times {
 			if err := l.request(ctx, http.MethodGet, at, nil, http.StatusOK, nil); err != nil {
 				return err
@@ -208,6 +227,7 @@ func (l *load) pages(ctx context.Context, out figures) error {
 		}
 		out[name] = float64(time.Since(began).Microseconds()) / 1000 / times
 	}
+
 	return nil
 }
 
@@ -220,18 +240,22 @@ func (l *load) request(ctx context.Context, method, path string, in any, want in
 		}
 		reader = bytes.NewReader(text)
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, l.api.base+path, reader)
 	if err != nil {
 		return err
 	}
+
 	if in != nil {
 		r.Header.Set("Content-Type", "application/json")
 	}
+
 	answer, err := l.client.Do(r)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = answer.Body.Close() }()
+
 	text, err := io.ReadAll(answer.Body)
 	switch {
 	case err != nil:
@@ -241,5 +265,6 @@ func (l *load) request(ctx context.Context, method, path string, in any, want in
 	case out == nil:
 		return nil
 	}
+
 	return json.Unmarshal(text, out)
 }

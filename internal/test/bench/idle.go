@@ -47,10 +47,12 @@ func idleNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	w, err := q.worker(task{Concurrency: 10, BatchSize: 100}, &counting{})
 	if err != nil {
 		return nil, err
 	}
+
 	stop := running(ctx, w)
 	out, err := measureIdle(ctx, t)
 	return out, errors.Join(err, stop())
@@ -64,9 +66,11 @@ func idleRiver(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer pool.Close()
+
 	if err := client.Start(ctx); err != nil {
 		return nil, err
 	}
+
 	out, err := measureIdle(ctx, t)
 	return out, errors.Join(err, client.Stop(ctx))
 }
@@ -77,6 +81,7 @@ func idleBinaries(ctx context.Context, t task) (out figures, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	q.pool.Close()
 	t.roundTrips = &roundTrips{}
 	proxy, dsn, err := startProxy(ctx, t.DSN, 0, t.roundTrips)
@@ -84,20 +89,24 @@ func idleBinaries(ctx context.Context, t task) (out figures, err error) {
 		return nil, err
 	}
 	defer proxy.Close()
+
 	proxied := t
 	proxied.DSN = dsn
 	measuring, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	for _, name := range []string{"notifyq-api", "notifyq-worker"} {
 		p, failed := startBinary(ctx, proxied, name, "PROVIDER=mock")
 		if failed != nil {
 			return nil, failed
 		}
 		defer func() { err = errors.Join(err, p.stop()) }()
+
 		if t.ScrapeEvery > 0 {
 			go func() { fail(p.scrape(measuring, t.ScrapeEvery)) }()
 		}
 	}
+
 	out, err = measureIdle(measuring, t)
 	delete(out, "CPU %") // these are the proxy's
 	delete(out, "peak MB")
@@ -120,6 +129,7 @@ func measureIdle(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer pool.Close()
+
 	if _, err := pool.Exec(ctx, "alter system set autovacuum = off"); err != nil { // its writes are not the worker's
 		return nil, err
 	}
@@ -130,29 +140,36 @@ func measureIdle(ctx context.Context, t task) (figures, error) {
 		_, _ = pool.Exec(context.WithoutCancel(ctx), "alter system reset autovacuum")
 		_, _ = pool.Exec(context.WithoutCancel(ctx), "select pg_reload_conf()")
 	}()
+
 	if err := pause(ctx, 3*time.Second); err != nil {
 		return nil, err
 	}
 	if _, err := pool.Exec(ctx, "checkpoint"); err != nil {
 		return nil, err
 	}
+
 	// The server logs its running transactions to the WAL within 15 s of the last change. Wait until that has happened.
 	if err := pause(ctx, min(20*time.Second, t.Lasting)); err != nil {
 		return nil, err
 	}
+
 	const used = `select pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0')::bigint, pg_snapshot_xmax(pg_current_snapshot())::text::bigint`
 	var wal, xid, walAfter, xidAfter int64
 	if err := pool.QueryRow(ctx, used).Scan(&wal, &xid); err != nil {
 		return nil, err
 	}
+
 	startProfile()
 	defer stopProfile()
+
 	cpu := cpuTime()
 	t.roundTrips.Store(0)
 	t.roundTrips.received.Store(0)
+
 	if err := pause(ctx, t.Lasting); err != nil {
 		return nil, err
 	}
+
 	const month = 30 * 24 * time.Hour
 	out := figures{
 		idleTrips: float64(t.roundTrips.Load()) / t.Lasting.Seconds(),
@@ -160,9 +177,11 @@ func measureIdle(ctx context.Context, t task) (figures, error) {
 		"CPU %":   100 * float64(cpuTime()-cpu) / float64(t.Lasting),
 		"peak MB": peakMemory(),
 	}
+
 	if err := pool.QueryRow(ctx, used).Scan(&walAfter, &xidAfter); err != nil {
 		return nil, err
 	}
+
 	out["WAL bytes"], out["transaction ids"] = float64(walAfter-wal), float64(xidAfter-xid)
 	return out, nil
 }

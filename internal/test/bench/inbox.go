@@ -56,15 +56,19 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer a.pool.Close()
+
 	if _, err := a.pool.Exec(ctx, itemsSQL, t.Jobs, len(a.ids)); err != nil {
 		return nil, err
 	}
+
 	m, err := settle(ctx, a.pool, t, "")
 	if err != nil {
 		return nil, err
 	}
+
 	startProfile()
 	defer stopProfile()
+
 	var pages []time.Duration
 	for i := range 301 {
 		id := a.ids[i%2*i%len(a.ids)] // every other page is u0's
@@ -74,14 +78,17 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 		}
 		pages = append(pages, time.Since(began))
 	}
+
 	first := pages[0] // it also opens a connection and plans the statements
 	pages = pages[1:]
 	slices.Sort(pages)
+
 	out := figures{
 		"first page ms":  milliseconds(first),
 		"median page ms": percentile(pages, 0.5),
 		slowestInbox:     percentile(pages, 1),
 	}
+
 	return out, errors.Join(a.measureStreams(ctx, m, a.ids[1:1+t.Clients], out), a.expect(ctx, "user_notices", t.Jobs+t.Clients))
 }
 
@@ -89,36 +96,45 @@ func measureInbox(ctx context.Context, t task) (figures, error) {
 func (a *audience) measureStreams(ctx context.Context, m *meter, ids []string, out figures) error {
 	server := httptest.NewServer(a.people.Handler())
 	defer server.Close()
+
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 	defer cancel()
+
 	streams := make([]*bufio.Scanner, len(ids))
 	for i, id := range ids {
 		token, err := a.people.Token(ctx, id, 0)
 		if err != nil {
 			return err
 		}
+
 		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, server.URL+"/me/stream", http.NoBody)
 		req.Header.Set("Authorization", "Bearer "+token)
+
 		resp, err := server.Client().Do(req) //nolint:bodyclose // cancel closes it
 		if err != nil {
 			return err
 		}
+
 		streams[i] = bufio.NewScanner(resp.Body)
 	}
+
 	if err := nextEvents(streams); err != nil {
 		return err
 	}
+
 	m.start(ctx)
 	time.Sleep(time.Duration(len(ids)) * time.Millisecond)
 	cpu := cpuTime() - m.cpu
 	for pid, used := range m.backends(ctx) {
 		cpu += used - m.server[pid]
 	}
+
 	out["CPU % of idle streams"] = 100 * cpu.Seconds() / time.Since(m.began).Seconds()
 	err := pgx.BeginFunc(ctx, a.pool, func(tx pgx.Tx) error { return notify(ctx, a.people.In(tx), news("live", task{}), ids) })
 	if err != nil {
 		return err
 	}
+
 	committed := time.Now()
 	err = nextEvents(streams)
 	out[slowestArrival] = milliseconds(time.Since(committed))
@@ -138,5 +154,6 @@ func nextEvents(streams []*bufio.Scanner) error {
 			return fmt.Errorf("a stream ended: %w", lines.Err())
 		})
 	}
+
 	return g.Wait()
 }

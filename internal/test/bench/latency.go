@@ -33,9 +33,11 @@ func (s *stopwatch) start(i int) {
 func (s *stopwatch) stop(i int) {
 	now := time.Now()
 	s.mu.Lock()
+
 	if asked, ok := s.asked[i]; ok && i >= s.warming {
 		s.took = append(s.took, now.Sub(asked))
 	}
+
 	delete(s.asked, i)
 	s.mu.Unlock()
 }
@@ -46,6 +48,7 @@ func (s *stopwatch) wait(ctx context.Context) error {
 		s.mu.Lock()
 		left := len(s.asked)
 		s.mu.Unlock()
+
 		if left == 0 {
 			break
 		}
@@ -63,6 +66,7 @@ func (s *stopwatch) reset() {
 func (s *stopwatch) figures() figures {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	slices.Sort(s.took)
 	return figures{
 		"p50 ms": percentile(s.took, 0.5),
@@ -94,11 +98,13 @@ func openTimed(ctx context.Context, t task) (q *queue, watch *stopwatch, done fu
 	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	watch = newStopwatch()
 	w, err := q.worker(t, timed{watch})
 	if err != nil {
 		return nil, nil, nil, err
 	}
+
 	stop := running(ctx, w)
 	return q, watch, func() error {
 		defer q.pool.Close()
@@ -113,6 +119,7 @@ func latencyNotifyq(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	watch.warming = t.warming()
 	err = paced(ctx, t, func(i int) error {
 		watch.start(i)
@@ -122,6 +129,7 @@ func latencyNotifyq(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return watch.figures(), done()
 }
 
@@ -132,14 +140,17 @@ func latencyRiver(ctx context.Context, t task) (figures, error) {
 		i, _ := strconv.Atoi(job.Args.Recipient)
 		watch.stop(i)
 	}}
+
 	pool, client, err := openRiver(ctx, t, w)
 	if err != nil {
 		return nil, err
 	}
 	defer pool.Close()
+
 	if err := client.Start(ctx); err != nil {
 		return nil, err
 	}
+
 	err = paced(ctx, t, func(i int) error {
 		m := newMessage(t, i)
 		m.Recipient = strconv.Itoa(i)
@@ -150,6 +161,7 @@ func latencyRiver(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return watch.figures(), client.Stop(ctx)
 }
 
@@ -166,6 +178,7 @@ func paced(ctx context.Context, t task, one func(i int) error) error {
 	errs := make(chan error, jobs)
 	startProfile()
 	defer stopProfile()
+
 	began := time.Now()
 	for i := range jobs {
 		time.Sleep(time.Until(began.Add(time.Duration(float64(i) / t.PerSecond * float64(time.Second)))))
@@ -174,13 +187,16 @@ func paced(ctx context.Context, t task, one func(i int) error) error {
 		}
 		wg.Go(func() { errs <- one(i) })
 	}
+
 	wg.Wait()
 	time.Sleep(time.Second)
 	close(errs)
+
 	for err := range errs {
 		if err != nil {
 			return err
 		}
 	}
+
 	return ctx.Err()
 }

@@ -57,6 +57,7 @@ func listCases(start time.Time) map[string]listCase {
 	sent := notifyq.StatusSent
 	failed := notifyq.StatusFailed
 	pending := notifyq.StatusPending
+
 	return map[string]listCase{
 		"all": {notifyq.ListParams{}, fullPage},
 		"sent SMS of a tenant": {notifyq.ListParams{
@@ -89,6 +90,7 @@ func measureLists(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	start := time.Now().Add(-time.Duration(t.Jobs) * 100 * time.Millisecond).Truncate(time.Second)
 	if _, err := q.pool.Exec(ctx, activitySQL, t.Jobs, start); err != nil {
 		return nil, err
@@ -96,9 +98,11 @@ func measureLists(ctx context.Context, t task) (figures, error) {
 	if _, err := settle(ctx, q.pool, t, ""); err != nil {
 		return nil, err
 	}
+
 	out := figures{}
 	startProfile()
 	defer stopProfile()
+
 	for name, c := range listCases(start) {
 		found := 0
 		for more := true; more && found < fullPage; {
@@ -107,15 +111,19 @@ func measureLists(ctx context.Context, t task) (figures, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: %w", name, err)
 			}
+
 			out[name] = max(out[name], milliseconds(time.Since(began)))
 			found += len(page.Jobs)
 			c.filter.Cursor = page.Next
 			more = page.Next != ""
 		}
+
 		if min(found, fullPage) != c.want {
 			return nil, fmt.Errorf("%s: found %d jobs, want %d", name, found, c.want)
 		}
+
 		out["slowest filter"] = max(out["slowest filter"], out[name])
 	}
+
 	return out, nil
 }

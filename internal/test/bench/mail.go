@@ -26,12 +26,14 @@ func mailings(o options) []measurement {
 		t.Do, byHand.Do = "notifyq "+do, "river "+do
 		return []contender{{"notifyq", t}, {"river", byHand}}
 	}
+
 	orders := both("orders", task{
 		Jobs:      warmUpJobs + o.n(3000, 100),
 		Inbox:     true,
 		PerSecond: 300,
 		Lasting:   o.lasting(8*time.Second, 200*time.Millisecond),
 	})
+
 	mailOnly := orders[0].task
 	mailOnly.Inbox = false
 	batched := func(size int) task { return task{Do: "notifyq batches", Jobs: 100, Articles: 1, ArticleBytes: size} }
@@ -122,8 +124,10 @@ func withMailer(
 	return func(ctx context.Context, t task) (figures, error) {
 		ctx, cancel := context.WithTimeout(ctx, mailTimeout)
 		defer cancel()
+
 		ctx, fail := context.WithCancelCause(ctx)
 		defer fail(nil)
+
 		var app *mailer
 		app, err := open(ctx, t, func(address string, err error) {
 			if err != nil {
@@ -136,11 +140,13 @@ func withMailer(
 			return nil, err
 		}
 		defer app.pool.Close()
+
 		app.watch = newStopwatch()
 		out, err := measure(ctx, t, app)
 		if err := errors.Join(context.Cause(ctx), err); err != nil {
 			return nil, err
 		}
+
 		out[cpuPerMail] = (out["client CPU µs/job"] + out["server CPU µs/job"]) / 1000
 		return out, nil
 	}
@@ -154,10 +160,12 @@ func measureMailing(ctx context.Context, t task, app *mailer) (figures, error) {
 			return nil, err
 		}
 	}
+
 	m, err := settle(ctx, app.pool, t, "")
 	if err != nil {
 		return nil, err
 	}
+
 	m.start(ctx)
 	if t.Scheduling {
 		before := allocations()
@@ -167,18 +175,22 @@ func measureMailing(ctx context.Context, t task, app *mailer) (figures, error) {
 		out["scheduled/s"] = float64(t.Jobs) / time.Since(m.began).Seconds()
 		out[notifyAllocations] = float64(allocations()-before) / float64(t.Jobs)
 	}
+
 	began := time.Now()
 	stop, err := app.start(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	// The clock stops at the last mail, because River stores its last outcomes on a timer.
 	for app.sent.Load() < int64(t.Jobs) && err == nil {
 		err = pause(ctx, 5*time.Millisecond)
 	}
+
 	if t.Scheduling {
 		out["sent/s"] = float64(t.Jobs) / time.Since(began).Seconds()
 	}
+
 	err = errors.Join(err, m.stop(ctx, t.Jobs, out), emptied(ctx, app.pool, app.unfinished, func() bool { return true }), stop())
 	out["mails/s"] = out["jobs/s"]
 	delete(out, "jobs/s")
@@ -191,12 +203,14 @@ func measureOrders(ctx context.Context, t task, app *mailer) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var scheduled atomic.Int64
 	s := &shop{pool: app.pool, enqueue: app.scheduleOne, watch: app.watch, committed: func() { scheduled.Add(1) }}
 	out, err := s.trade(ctx, t)
 	if err := errors.Join(err, stop()); err != nil {
 		return nil, err
 	}
+
 	out[mailsScheduled] = float64(scheduled.Load())
 	return out, nil
 }
@@ -216,18 +230,22 @@ func (b *batching) DeliverBatch(_ context.Context, batch []notifyq.Delivery) []n
 func measureBatches(ctx context.Context, t task) (figures, error) {
 	ctx, cancel := context.WithTimeout(ctx, mailTimeout)
 	defer cancel()
+
 	a, err := openAudience(ctx, t, t.Jobs, notifyq.ChannelEmail, notifyq.ClientConfig{})
 	if err != nil {
 		return nil, err
 	}
 	defer a.pool.Close()
+
 	p := &batching{}
 	w, err := a.worker(task{Concurrency: 10, Untuned: true}, p, func(cfg *notifyq.WorkerConfig) {
 		cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{Provider: p, RatePerSecond: 5}
 	}, a.attach)
+
 	if err := errors.Join(err, notify(ctx, a.people, news("news", t), a.ids)); err != nil {
 		return nil, err
 	}
+
 	startProfile()
 	began := time.Now()
 	stop := running(ctx, w)

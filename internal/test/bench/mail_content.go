@@ -107,15 +107,18 @@ func newMailSink(t task) *mailSink {
 func (s *mailSink) receive(to string, data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.mails == 0 {
 		s.recipients = map[string]bool{}
 		s.links = map[string]bool{}
 	}
+
 	if s.mails%50 == 0 && s.err == nil {
 		if err := s.checkContent(to, data); err != nil {
 			s.err = fmt.Errorf("the mail to %s: %w", to, err)
 		}
 	}
+
 	s.mails++
 	s.recipients[to] = true
 }
@@ -125,11 +128,13 @@ func (s *mailSink) checkContent(to string, data []byte) error {
 	if err != nil {
 		return err
 	}
+
 	parts := map[string]string{}
 	err = readParts(textproto.MIMEHeader(m.Header), m.Body, parts)
 	html := parts["text/html"]
 	name := userName(userNumber(to))
 	link := strings.Trim(m.Header.Get("List-Unsubscribe"), "<>")
+
 	switch {
 	case err != nil:
 		return err
@@ -144,10 +149,12 @@ func (s *mailSink) checkContent(to string, data []byte) error {
 	case len(parts["application/pdf"]) != s.pdfBytes:
 		return fmt.Errorf("does not have a PDF of %d bytes", s.pdfBytes)
 	}
+
 	text := parts["text/plain"]
 	if s.text && (!strings.HasPrefix(text, "Hello "+name+",") || !strings.Contains(text, link) || strings.Count(text, "Article ") != s.articles) {
 		return errors.New("lacks the text of its HTML")
 	}
+
 	s.links[link] = true
 	return nil
 }
@@ -158,6 +165,7 @@ func readParts(header textproto.MIMEHeader, body io.Reader, found map[string]str
 	if err != nil {
 		return err
 	}
+
 	switch header.Get("Content-Transfer-Encoding") {
 	case "quoted-printable":
 		body = quotedprintable.NewReader(body)
@@ -166,6 +174,7 @@ func readParts(header textproto.MIMEHeader, body io.Reader, found map[string]str
 	default:
 		return readMultipart(multipart.NewReader(body, parameters["boundary"]), found)
 	}
+
 	decoded, err := io.ReadAll(body)
 	found[mediaType] = string(decoded)
 	return err
@@ -179,6 +188,7 @@ func readMultipart(parts *multipart.Reader, found map[string]string) error {
 		} else if err != nil {
 			return err
 		}
+
 		if err := readParts(part.Header, part, found); err != nil {
 			return err
 		}

@@ -16,6 +16,7 @@ func main() {
 	err := run(ctx, os.Args[1:])
 	interrupted := ctx.Err() != nil
 	stop()
+
 	switch {
 	case err == nil, errors.Is(err, flag.ErrHelp):
 	case interrupted:
@@ -30,6 +31,7 @@ func run(ctx context.Context, args []string) error {
 	if len(args) == 1 && args[0] == childArg {
 		return beChild(ctx)
 	}
+
 	var o options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	flags.BoolVar(&o.quick, "quick", false, "run one small round as a smoke test")
@@ -39,6 +41,7 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.profiles, "cpuprofile", "", "write a CPU profile of each contender's timed part, in its last round, to this `directory`")
 	flags.StringVar(&o.beside, "beside", "", "compare with `program`, another build of this command (see .ci/bench-compare);\n"+
 		"skips River and the http measurement")
+
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -48,17 +51,21 @@ func run(ctx context.Context, args []string) error {
 	if o.rounds < 1 {
 		return errors.New("-rounds must be at least 1")
 	}
+
 	if o.quick {
 		_ = os.Setenv(quickVariable, "1")
 		o.rounds = 1
 	}
+
 	if o.profiles != "" {
 		if err := os.MkdirAll(o.profiles, 0o750); err != nil {
 			return fmt.Errorf("-cpuprofile: %w", err)
 		}
 	}
+
 	if o.beside != "" {
 		return o.runBeside(ctx)
 	}
+
 	return o.run(ctx)
 }

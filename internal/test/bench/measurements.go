@@ -14,8 +14,10 @@ type measurement struct {
 	contenders []contender
 	targets    []target
 	atMost     int // maximum rounds, for slow measurements; 0: no limit
+
 	// yardstick names a contender that serves only as a baseline for the others. Comparisons of two builds skip it.
 	yardstick string
+
 	// table prints all figures as a table, with no primary figure.
 	table bool
 }
@@ -140,6 +142,7 @@ func schedules(o options) []measurement {
 		t.Jobs = o.n(20_000, 500)
 		t.Clients = 16
 	}
+
 	return []measurement{
 		{
 			name:       "schedule16",

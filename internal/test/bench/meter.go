@@ -33,14 +33,17 @@ func settle(ctx context.Context, pool *pgxpool.Pool, t task, table string) (*met
 			return nil, err
 		}
 	}
+
 	if !t.Held {
 		return m, nil
 	}
+
 	var err error
 	m.holder, err = pool.BeginTx(ctx, pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
 	if err != nil {
 		return nil, err
 	}
+
 	_, err = m.holder.Exec(ctx, "select count(*) from "+table)
 	return m, err
 }
@@ -63,12 +66,14 @@ func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 	if err != nil {
 		return used
 	}
+
 	pids, _ := pgx.CollectRows(rows, pgx.RowTo[int32])
 	for _, pid := range pids {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 		if err != nil {
 			continue
 		}
+
 		_, rest, _ := strings.Cut(string(stat), ") ")
 		if fields := strings.Fields(rest); len(fields) > 12 {
 			user, _ := strconv.Atoi(fields[11])
@@ -76,6 +81,7 @@ func (m *meter) backends(ctx context.Context) map[int]time.Duration {
 			used[int(pid)] = time.Duration(user+system) * (time.Second / 100) // clock ticks, which Linux fixes at 100 per second
 		}
 	}
+
 	return used
 }
 
@@ -98,15 +104,18 @@ func (m *meter) stop(ctx context.Context, jobs int, out figures) error {
 	for pid, used := range m.backends(ctx) {
 		server += used - m.server[pid]
 	}
+
 	stopProfile()
 	if m.holder != nil {
 		defer func() { _ = m.holder.Rollback(ctx) }()
 	}
+
 	letSettle(1100 * time.Millisecond) // backends report their commit counts once per second
 	var wal, commits int64
 	if err := m.pool.QueryRow(ctx, meterSQL).Scan(&wal, &commits); err != nil {
 		return err
 	}
+
 	n := float64(jobs)
 	out["jobs/s"] = n / took.Seconds()
 	out["WAL bytes/job"] = float64(wal-m.wal) / n
@@ -131,6 +140,7 @@ func emptied(ctx context.Context, pool *pgxpool.Pool, left string, done func() b
 				return nil
 			}
 		}
+
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -165,6 +175,7 @@ func peakMemory() float64 {
 	if err != nil {
 		return 0
 	}
+
 	for line := range strings.Lines(string(status)) {
 		if kB, ok := strings.CutPrefix(line, "VmHWM:"); ok {
 			n, _ := strconv.ParseFloat(strings.TrimSuffix(strings.TrimSpace(kB), " kB"), 64)

@@ -21,24 +21,30 @@ func startProxy(ctx context.Context, dsn string, delay time.Duration, counter *r
 	if err != nil {
 		return nil, "", err
 	}
+
 	ln, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, "", err
 	}
+
 	database := u.Host
 	go acceptAll(ln, func(client net.Conn) {
 		client = delayWrites(client, delay)
 		defer client.Close()
+
 		server, err := counter.dial(ctx, "tcp", database)
 		if err != nil {
 			return
 		}
+
 		go func() {
 			defer server.Close()
 			_, _ = io.Copy(server, client)
 		}()
+
 		_, _ = io.Copy(client, server)
 	})
+
 	u.Host = ln.Addr().String()
 	return ln, u.String(), nil
 }
@@ -50,6 +56,7 @@ func pingTime(ctx context.Context, dsn string) (float64, error) {
 		return 0, err
 	}
 	defer func() { _ = conn.Close(ctx) }()
+
 	took := make([]time.Duration, 101)
 	for i := range took {
 		began := time.Now()
@@ -58,6 +65,7 @@ func pingTime(ctx context.Context, dsn string) (float64, error) {
 		}
 		took[i] = time.Since(began)
 	}
+
 	slices.Sort(took)
 	return percentile(took, 0.5), nil
 }

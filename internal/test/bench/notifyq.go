@@ -32,9 +32,11 @@ func openQueue(ctx context.Context, t task) (*queue, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return nil, err
 	}
+
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
 	if err != nil {
 		return nil, err
@@ -47,11 +49,14 @@ func openPool(ctx context.Context, t task) (*pgxpool.Pool, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg.MaxConns = 20
 	apply(featureOf(t).pool, cfg)
+
 	if t.roundTrips != nil {
 		cfg.ConnConfig.DialFunc = t.roundTrips.dial
 	}
+
 	return pgxpool.NewWithConfig(ctx, cfg)
 }
 
@@ -63,9 +68,11 @@ func notification(t task, i int) notifyq.Notification {
 		Channel:        notifyq.ChannelEmail,
 		Payload:        []byte(`{"subject":"hi","body":"` + bodyText(t) + `"}`),
 	}
+
 	if t.Tenants > 0 {
 		n.Tenant = fmt.Sprintf("tenant-%d", i%t.Tenants)
 	}
+
 	if t.Gated {
 		n.Group = "campaign"
 		n.Category = "marketing"
@@ -89,16 +96,19 @@ func (q *queue) fill(ctx context.Context, t task) error {
 		for j := range ns {
 			ns[j] = notification(t, i+j)
 		}
+
 		many, err := q.client.ScheduleMany(ctx, ns)
 		if err != nil {
 			return err
 		}
+
 		for _, s := range many {
 			if s.Err != nil {
 				return s.Err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -119,6 +129,7 @@ func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.Worker
 		RecordEvents: true,
 		Logger:       slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
+
 	if t.Concurrency > 0 {
 		cfg.Concurrency = t.Concurrency
 	}
@@ -131,9 +142,11 @@ func (q *queue) worker(t task, p notifyq.Provider, edits ...func(*notifyq.Worker
 	if t.Limited {
 		cfg.RateLimits = []notifyq.RateLimit{{Max: 5, Window: time.Hour}}
 	}
+
 	for _, edit := range edits {
 		edit(&cfg)
 	}
+
 	return notifyq.NewWorker(q.pool, cfg)
 }
 
@@ -142,6 +155,7 @@ func running(ctx context.Context, w *notifyq.Worker) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan error, 1)
 	go func() { done <- w.Run(ctx) }()
+
 	return func() error {
 		cancel()
 		return <-done
@@ -155,30 +169,37 @@ func drainNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	if err := q.fill(ctx, t); err != nil {
 		return nil, err
 	}
 	if err := q.setRules(ctx, t); err != nil {
 		return nil, err
 	}
+
 	m, err := settle(ctx, q.pool, t, "notifyq.notification_queue")
 	if err != nil {
 		return nil, err
 	}
+
 	p := &counting{}
 	w, err := q.worker(t, p)
 	if err != nil {
 		return nil, err
 	}
+
 	m.start(ctx)
 	stop := running(ctx, w)
+
 	// This query uses the indexes: scanning the jobs that are due tomorrow would take a tenth of the measured time.
 	const left = `select exists (select from notifyq.notification_queue
 		                          where status = 0 and channel = 'EMAIL' and priority = 2 and next_attempt_at <= now())
 		or exists (select from notifyq.notification_queue where status = 1)`
+
 	if err := emptied(ctx, q.pool, left, func() bool { return p.n.Load() >= int64(t.Jobs) }); err != nil {
 		return nil, err
 	}
+
 	out := figures{}
 	if err := m.stop(ctx, t.Jobs, out); err != nil {
 		return nil, err
@@ -186,6 +207,7 @@ func drainNotifyq(ctx context.Context, t task) (figures, error) {
 	if err := stop(); err != nil {
 		return nil, err
 	}
+
 	return out, q.check(ctx, t)
 }
 
@@ -196,9 +218,11 @@ func makePast(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	if err := q.past(ctx, t); err != nil {
 		return nil, err
 	}
+
 	_, err = q.pool.Exec(ctx, "vacuum analyze")
 	return nil, err
 }
@@ -253,6 +277,7 @@ func (q *queue) check(ctx context.Context, t task) error {
 	err := q.pool.QueryRow(ctx, `select (select count(*) from notifyq.notification_outcomes where status = 2),
 		(select count(*) from notifyq.outbox_events),
 		case when $1 then 0 else (select count(*) from notifyq.check_invariants()) end`, t.Finished+t.Tomorrow > 0).Scan(&outcomes, &events, &broken)
+
 	if want := t.Jobs + t.Finished; err == nil && (outcomes != want || events != want || broken != 0) {
 		err = fmt.Errorf("%d outcomes and %d events for %d jobs, %d invariant violations", outcomes, events, want, broken)
 	}

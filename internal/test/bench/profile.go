@@ -25,6 +25,7 @@ func profiled(path string, run func() (figures, error)) (figures, error) {
 	if path == "" {
 		return run()
 	}
+
 	cpuProfile = new(bytes.Buffer)
 	f, err := run()
 	stopProfile()
@@ -34,6 +35,7 @@ func profiled(path string, run func() (figures, error)) (figures, error) {
 	if cpuProfile.Len() == 0 { // the http task times another process
 		return f, nil
 	}
+
 	return f, os.WriteFile(path, cpuProfile.Bytes(), 0o644)
 }
 

@@ -35,11 +35,13 @@ func (q *queue) setRules(ctx context.Context, t task) error {
 	if err := q.fillSuppressions(ctx, t.Suppressions); err != nil {
 		return err
 	}
+
 	if t.Gated {
 		if err := q.setPolicy(ctx); err != nil {
 			return err
 		}
 	}
+
 	for i := 0; t.TenantLimits && i < t.Tenants; i++ {
 		if err := q.client.Limits().Set(ctx, fmt.Sprintf("tenant-%d", i), unreachedLimits(), notifyq.Operation{}); err != nil {
 			return err
@@ -74,6 +76,7 @@ func (q *queue) fillSuppressions(ctx context.Context, n int) error {
 	if n == 0 {
 		return nil
 	}
+
 	_, err := q.pool.Exec(ctx, `
 		with secret as (insert into notifyq.suppression_secret (secret) values (sha256('bench')))
 		insert into notifyq.suppressions (id, address_hash, created_at, tenant, channel, category, reason, address)

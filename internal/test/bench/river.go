@@ -54,26 +54,32 @@ func openRiver[T river.JobArgs](ctx context.Context, t task, w river.Worker[T]) 
 	if err != nil {
 		return nil, nil, err
 	}
+
 	migrator, err := rivermigrate.New(riverpgxv5.New(pool), nil)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
 		return nil, nil, err
 	}
+
 	workers := river.NewWorkers()
 	if err := river.AddWorkerSafely(workers, w); err != nil {
 		return nil, nil, err
 	}
+
 	cfg := &river.Config{
 		Queues:  map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 2000}},
 		Workers: workers,
 		Logger:  slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 	}
+
 	if !t.Untuned {
 		cfg.FetchCooldown = 2 * time.Millisecond
 		cfg.FetchPollInterval = 20 * time.Millisecond
 	}
+
 	client, err := river.NewClient(riverpgxv5.New(pool), cfg)
 	return pool, client, err
 }
@@ -85,10 +91,12 @@ func fillRiver(ctx context.Context, t task, client *river.Client[pgx.Tx]) error 
 		for j := range batch {
 			batch[j].Args = newMessage(t, i+j)
 		}
+
 		if _, err := client.InsertManyFast(ctx, batch); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -101,14 +109,17 @@ func drainRiver(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer pool.Close()
+
 	if err := fillRiver(ctx, t, client); err != nil {
 		return nil, err
 	}
+
 	out := figures{}
 	m, err := settle(ctx, pool, t, "river_job")
 	if err != nil {
 		return nil, err
 	}
+
 	m.start(ctx)
 	if err := client.Start(ctx); err != nil {
 		return nil, err
@@ -119,5 +130,6 @@ func drainRiver(ctx context.Context, t task) (figures, error) {
 	if err := m.stop(ctx, t.Jobs, out); err != nil {
 		return nil, err
 	}
+
 	return out, client.Stop(ctx)
 }

@@ -55,6 +55,7 @@ func (w *mailWorker) Work(ctx context.Context, job *river.Job[mailArgs]) error {
 	if err == nil && enabled {
 		err = w.send(ctx, address, &view)
 	}
+
 	w.sent(address, err)
 	return err
 }
@@ -73,22 +74,27 @@ func (w *mailWorker) send(ctx context.Context, address string, view *mailView) e
 		return err
 	}
 	defer func() { w.connections <- conn }()
+
 	m := mail.NewMsg(mail.WithNoDefaultUserAgent())
 	m.Subject(mailSubject + view.User.Name)
 	m.SetGenHeader("Auto-Submitted", "auto-generated")
 	m.SetGenHeader(mail.HeaderListUnsubscribe, "<"+view.UnsubscribeURL+">")
 	m.SetGenHeader(mail.HeaderListUnsubscribePost, "List-Unsubscribe=One-Click")
+
 	if err := errors.Join(m.From(smtpSender), m.To(address), m.SetBodyHTMLTemplate(w.html, view)); err != nil {
 		return err
 	}
+
 	if w.text != nil {
 		if err := m.AddAlternativeTextTemplate(w.text, view); err != nil {
 			return err
 		}
 	}
+
 	if w.pdf != nil {
 		m.AttachReadSeeker(pdfName, bytes.NewReader(w.pdf))
 	}
+
 	return conn.Send(m)
 }
 
@@ -99,11 +105,13 @@ func (w *mailWorker) connect(ctx context.Context, port int) error {
 		if err != nil {
 			return err
 		}
+
 		if err := conn.DialWithContext(ctx); err != nil {
 			return err
 		}
 		w.connections <- conn
 	}
+
 	return nil
 }
 
@@ -114,21 +122,25 @@ func openRiverMailer(ctx context.Context, t task, sent sentFunc) (*mailer, error
 		connections: make(chan *mail.Client, mailConnections),
 		sent:        sent,
 	}
+
 	if t.Feature == textFeature {
 		w.text = texttemplate.Must(texttemplate.New("").Parse(mailText()))
 	}
 	if t.PDFBytes > 0 {
 		w.pdf = newPDF(t.PDFBytes)
 	}
+
 	t.Untuned = true // the default cooldown allows 20,000 jobs/s, with fewer and larger fetches
 	pool, client, err := openRiver(ctx, t, w)
 	if err != nil {
 		return nil, err
 	}
+
 	w.pool = pool
 	if _, err := pool.Exec(ctx, riverUsersSQL); err != nil {
 		return nil, err
 	}
+
 	_, err = pool.CopyFrom(ctx, pgx.Identifier{"users"}, []string{"id", "name", "email"},
 		pgx.CopyFromSlice(t.Jobs, func(i int) ([]any, error) { return []any{userID(i), userName(i), userAddress(i)}, nil }))
 	return &mailer{

@@ -14,6 +14,7 @@ func scheduleNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	return schedule(ctx, t, func() error { return q.fill(ctx, t) }, func(ctx context.Context, i int) error {
 		_, err := q.client.Schedule(ctx, notification(t, i))
 		return err
@@ -27,6 +28,7 @@ func scheduleRiver(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer pool.Close()
+
 	return schedule(ctx, t, func() error { return fillRiver(ctx, t, client) }, func(ctx context.Context, i int) error {
 		_, err := client.Insert(ctx, newMessage(t, i), nil)
 		return err
@@ -36,8 +38,10 @@ func scheduleRiver(ctx context.Context, t task) (figures, error) {
 func schedule(ctx context.Context, t task, bulk func() error, one func(ctx context.Context, i int) error) (figures, error) {
 	startProfile()
 	defer stopProfile()
+
 	began := time.Now()
 	cpu := cpuTime()
+
 	if t.Clients == 0 {
 		if err := bulk(); err != nil {
 			return nil, err
@@ -45,6 +49,7 @@ func schedule(ctx context.Context, t task, bulk func() error, one func(ctx conte
 	} else if err := each(ctx, t, one); err != nil {
 		return nil, err
 	}
+
 	n := float64(t.Jobs)
 	return figures{"scheduled/s": n / time.Since(began).Seconds(), "client CPU µs/job": float64((cpuTime() - cpu).Microseconds()) / n}, nil
 }
@@ -64,6 +69,7 @@ func each(ctx context.Context, t task, one func(ctx context.Context, i int) erro
 			}
 		})
 	}
+
 	wg.Wait()
 	close(errs)
 	return <-errs

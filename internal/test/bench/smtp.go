@@ -39,6 +39,7 @@ func smtpCampaigns(o options) []measurement {
 			targets:   []target{{to: "net/smtp", atLeast: 1.8}, {figure: "connections", atMost: smtpConnections}},
 		}
 	}
+
 	return []measurement{campaign("smtp", "unencrypted", false), campaign("smtp-tls", "with STARTTLS and AUTH", true)}
 }
 
@@ -48,18 +49,22 @@ func smtpNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	if err := q.fill(ctx, t); err != nil {
 		return nil, err
 	}
+
 	return measureSMTP(ctx, t, func(relay *smtpRelay) error {
 		p, err := smtp.New(relay.client)
 		if err != nil {
 			return err
 		}
+
 		w, err := q.worker(t, p)
 		if err != nil {
 			return err
 		}
+
 		stop := running(ctx, w)
 		err = emptied(ctx, q.pool, anyJobLeft, func() bool { return relay.mails.Load() >= int64(t.Jobs) })
 		return errors.Join(err, stop())
@@ -83,8 +88,10 @@ func measureSMTP(ctx context.Context, t task, send func(*smtpRelay) error) (figu
 		return nil, err
 	}
 	defer relay.Close()
+
 	startProfile()
 	defer stopProfile()
+
 	began := time.Now()
 	if err := send(relay); err != nil {
 		return nil, err
@@ -92,6 +99,7 @@ func measureSMTP(ctx context.Context, t task, send func(*smtpRelay) error) (figu
 	if got := relay.mails.Load(); got != int64(t.Jobs) {
 		return nil, fmt.Errorf("the relay received %d mails, want %d", got, t.Jobs)
 	}
+
 	return figures{"mails/s": float64(t.Jobs) / time.Since(began).Seconds(), "connections": float64(relay.connections.Load())}, nil
 }
 
@@ -102,24 +110,29 @@ func sendPlain(relay *smtpRelay, t task) error {
 		return err
 	}
 	defer c.Close()
+
 	if cfg := relay.client; t.Secure {
 		if err := errors.Join(c.StartTLS(cfg.TLSConfig), c.Auth(netsmtp.PlainAuth("", cfg.Username, cfg.Password, cfg.Host))); err != nil {
 			return err
 		}
 	}
+
 	for i := range t.Jobs / smtpConnections {
 		to := notification(t, i).Recipient
 		if err := errors.Join(c.Mail(smtpSender), c.Rcpt(to)); err != nil {
 			return err
 		}
+
 		w, err := c.Data()
 		if err != nil {
 			return err
 		}
+
 		_, err = fmt.Fprintf(w, "From: %s\nTo: %s\nSubject: hi\n\n%s\n", smtpSender, to, bodyText(t))
 		if err := errors.Join(err, w.Close()); err != nil {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -32,6 +32,7 @@ func startRelay(ctx context.Context, secure bool, delay time.Duration, receive f
 	if err != nil {
 		return nil, err
 	}
+
 	r := &smtpRelay{Listener: ln, delay: delay, receive: receive}
 	r.client = smtp.Config{Host: "127.0.0.1", Port: ln.Addr().(*net.TCPAddr).Port, From: smtpSender}
 	if secure {
@@ -45,6 +46,7 @@ func startRelay(ctx context.Context, secure bool, delay time.Duration, receive f
 		r.client.Username = "bench"
 		r.client.Password = "password"
 	}
+
 	go acceptAll(ln, r.serve)
 	return r, nil
 }
@@ -55,6 +57,7 @@ func (r *smtpRelay) serve(conn net.Conn) {
 		conn = delayWrites(conn, r.delay)
 	}
 	defer conn.Close()
+
 	in := bufio.NewReaderSize(conn, 64<<10)
 	out := bufio.NewWriter(conn)
 	reply := func(line string) { // the next read reports a failure
@@ -63,14 +66,17 @@ func (r *smtpRelay) serve(conn net.Conn) {
 			_ = out.Flush()
 		}
 	}
+
 	var to string
 	var data []byte
 	reply("220 relay")
+
 	for {
 		line, err := in.ReadString('\n')
 		if err != nil {
 			return
 		}
+
 		switch verb, argument, _ := strings.Cut(strings.TrimSpace(line), " "); verb {
 		case "EHLO":
 			reply("250-relay\r\n250-PIPELINING\r\n250-STARTTLS\r\n250 AUTH PLAIN")
@@ -90,6 +96,7 @@ func (r *smtpRelay) serve(conn net.Conn) {
 			if err != nil {
 				return
 			}
+
 			r.receive(to, data)
 			r.mails.Add(1)
 			reply("250 queued")
@@ -111,9 +118,11 @@ func appendData(data []byte, in *bufio.Reader) ([]byte, error) {
 		if string(line) == ".\r\n" {
 			return data, nil
 		}
+
 		if line[0] == '.' {
 			line = line[1:]
 		}
+
 		data = append(data, line...)
 	}
 }

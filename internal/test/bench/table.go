@@ -29,6 +29,7 @@ func (r *result) print(w io.Writer) {
 	} else {
 		r.printContenders(w)
 	}
+
 	for _, t := range r.targets {
 		if line := r.judge(t); line != "" {
 			fmt.Fprintln(w, "  "+line)
@@ -43,12 +44,14 @@ func (r *result) printContenders(w io.Writer) {
 		if len(rounds) == 0 {
 			continue
 		}
+
 		var rest []string
 		for _, figure := range slices.Sorted(maps.Keys(rounds[0])) {
 			if figure != r.figure {
 				rest = append(rest, number(r.median(c.name, figure))+" "+figure)
 			}
 		}
+
 		fmt.Fprintf(w, "  %-34s %10s %s   (%s)\n", c.name, number(r.median(c.name, r.figure)), r.figure, strings.Join(rest, ", "))
 	}
 }
@@ -59,6 +62,7 @@ func (r *result) printTable(w io.Writer) {
 	for _, c := range r.contenders {
 		fmt.Fprintf(w, " %10s", c.name)
 	}
+
 	fmt.Fprintln(w)
 	for _, figure := range slices.Sorted(maps.Keys(r.rounds[r.contenders[0].name][0])) {
 		fmt.Fprintf(w, "  %-34s", figure)
@@ -75,6 +79,7 @@ func (r *result) judge(t target) string {
 	if of == "" {
 		of = r.contenders[0].name
 	}
+
 	if t.to == "" {
 		got := r.median(of, t.figure)
 		if t.atLeast > 0 {
@@ -82,23 +87,28 @@ func (r *result) judge(t target) string {
 		}
 		return fmt.Sprintf("%s: %s %s, target at most %s%s", of, number(got), t.figure, number(t.atMost), missed(got > t.atMost))
 	}
+
 	figure := cmp.Or(t.figure, r.figure)
 	mine := r.median(of, figure)
 	other := r.median(t.to, figure)
 	if other == 0 || mine == 0 {
 		return ""
 	}
+
 	ratio := mine / other
 	name := of + " / " + t.to
 	if t.figure != "" {
 		name += ", " + t.figure
 	}
+
 	if t.atMost > 0 {
 		return fmt.Sprintf("%s: %.2f, target at most %.2f%s", name, ratio, t.atMost, missed(ratio > t.atMost))
 	}
+
 	if r.least {
 		ratio = other / mine
 	}
+
 	return fmt.Sprintf("%s: %.2f, target at least %.2f%s", name, ratio, t.atLeast, missed(ratio < t.atLeast))
 }
 
@@ -119,6 +129,7 @@ func number(v float64) string {
 	case v < 100:
 		return fmt.Sprintf("%.1f", v)
 	}
+
 	digits := fmt.Sprintf("%.0f", v)
 	for i := len(digits) - 3; i > 0; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
@@ -134,14 +145,17 @@ func writeJSON(path string, at conditions, results []*result) error {
 		Figure string               `json:"figure"`
 		Rounds map[string][]figures `json:"rounds"`
 	}
+
 	out := struct {
 		At           time.Time  `json:"at"`
 		Conditions   conditions `json:"conditions"`
 		Measurements []measured `json:"measurements"`
 	}{At: time.Now().UTC(), Conditions: at}
+
 	for _, r := range results {
 		out.Measurements = append(out.Measurements, measured{r.name, r.what, r.figure, r.rounds})
 	}
+
 	return writeFile(path, out)
 }
 

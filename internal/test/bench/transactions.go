@@ -26,6 +26,7 @@ func inTransactions(o options) []measurement {
 		}
 		return contender{name, t}
 	}
+
 	inRiver := func(t *task) { t.Do = strings.Replace(t.Do, "notifyq", "river", 1) }
 	tuned := func(t *task) { t.Untuned = false }
 	apart := func(t *task) { t.Apart = true }
@@ -46,6 +47,7 @@ func inTransactions(o options) []measurement {
 	slow := steady
 	slow.PerSecond = 300
 	slow.Lasting = o.lasting(time.Minute, steady.Lasting)
+
 	return []measurement{
 		{
 			name:   "commit",
@@ -130,8 +132,10 @@ func (s *shop) order(ctx context.Context, i int, timed bool) error {
 		if _, err := tx.Exec(ctx, "insert into orders (email) values ($1)", "user"+strconv.Itoa(i)+"@example.test"); err != nil {
 			return err
 		}
+
 		began := time.Now()
 		err := s.enqueue(ctx, tx, i)
+
 		if timed {
 			s.enqueuing.Add(int64(time.Since(began)))
 			s.watch.start(i)
@@ -141,6 +145,7 @@ func (s *shop) order(ctx context.Context, i int, timed bool) error {
 	if err == nil && s.committed != nil {
 		s.committed()
 	}
+
 	return err
 }
 
@@ -164,16 +169,20 @@ func (s *shop) trade(ctx context.Context, t task) (figures, error) {
 	if err := s.warmUp(ctx, t); err != nil {
 		return nil, err
 	}
+
 	m, err := settle(ctx, s.pool, t, "orders")
 	if err != nil {
 		return nil, err
 	}
+
 	if err := pause(ctx, t.Idle); err != nil {
 		return nil, err
 	}
+
 	var next, jobs atomic.Int64
 	var callers errgroup.Group
 	m.start(ctx)
+
 	for range max(t.Clients, 16) {
 		callers.Go(func() error {
 			for ctx.Err() == nil {
@@ -182,21 +191,27 @@ func (s *shop) trade(ctx context.Context, t task) (figures, error) {
 				if t.PerSecond > 0 {
 					at = max(at, time.Duration(float64(i)/t.PerSecond*float64(time.Second)))
 				}
+
 				if at >= t.Lasting {
 					return nil
 				}
+
 				time.Sleep(time.Until(m.began.Add(at)))
 				jobs.Add(1)
+
 				if err := s.order(ctx, warmUpJobs+i, at >= t.Lasting-timedFor); err != nil {
 					return err
 				}
 			}
+
 			return ctx.Err()
 		})
 	}
+
 	if err := errors.Join(callers.Wait(), s.watch.wait(ctx)); err != nil {
 		return nil, err
 	}
+
 	out := s.watch.figures()
 	out["enqueue ms"] = milliseconds(time.Duration(s.enqueuing.Load())) / out["jobs"]
 	return out, m.stop(ctx, int(jobs.Load()), out)
@@ -209,6 +224,7 @@ func (s *shop) warmUp(ctx context.Context, t task) error {
 	if err := s.open(ctx); err != nil {
 		return err
 	}
+
 	t.Jobs = warmUpJobs - 1
 	t.Clients = 16
 	err := errors.Join(each(ctx, t, func(ctx context.Context, i int) error { return s.order(ctx, i, true) }), s.watch.wait(ctx))
@@ -237,13 +253,16 @@ func commitNotifyq(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	if err := q.setRules(ctx, t); err != nil {
 		return nil, err
 	}
+
 	s := &shop{pool: q.pool, enqueue: q.enqueuer(t), watch: newStopwatch()}
 	if t.Wake {
 		s.committed = q.client.Wake
 	}
+
 	w, err := q.worker(t, s, func(cfg *notifyq.WorkerConfig) {
 		if t.Apart {
 			cfg.Client = nil
@@ -252,6 +271,7 @@ func commitNotifyq(ctx context.Context, t task) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	stop := running(ctx, w)
 	out, err := s.trade(ctx, t)
 	return out, errors.Join(err, stop())
@@ -264,9 +284,11 @@ func commitRiver(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer pool.Close()
+
 	if err := client.Start(ctx); err != nil {
 		return nil, err
 	}
+
 	s.pool = pool
 	s.enqueue = riverEnqueuer(client, t)
 	out, err := s.trade(ctx, t)
@@ -280,23 +302,29 @@ func enqueueInterleaved(ctx context.Context, t task) (figures, error) {
 		return nil, err
 	}
 	defer q.pool.Close()
+
 	pool, client, err := openRiver(ctx, t, &messenger{})
 	if err != nil {
 		return nil, err
 	}
 	defer pool.Close()
+
 	withRules := t
 	realistic(&withRules)
+
 	shops := map[string]*shop{
 		"plain":     {pool: q.pool, enqueue: q.enqueuer(t), watch: newStopwatch()},
 		"realistic": {pool: q.pool, enqueue: q.enqueuer(withRules), watch: newStopwatch()},
 		"river":     {pool: q.pool, enqueue: riverEnqueuer(client, t), watch: newStopwatch()},
 	}
+
 	if err := errors.Join(q.setRules(ctx, withRules), shops["plain"].open(ctx)); err != nil {
 		return nil, err
 	}
+
 	startProfile()
 	defer stopProfile()
+
 	for i := range t.Jobs {
 		for name, s := range shops {
 			if err := s.order(ctx, i, true); err != nil {
@@ -304,10 +332,12 @@ func enqueueInterleaved(ctx context.Context, t task) (figures, error) {
 			}
 		}
 	}
+
 	out := figures{}
 	for name, s := range shops {
 		out[name+" ms"] = milliseconds(time.Duration(s.enqueuing.Load())) / float64(t.Jobs)
 	}
+
 	out["plain / river"], out["realistic / plain"] = out["plain ms"]/out["river ms"], out["realistic ms"]/out["plain ms"]
 	return out, nil
 }

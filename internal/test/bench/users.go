@@ -36,6 +36,7 @@ func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel
 	if err != nil {
 		return nil, err
 	}
+
 	f := featureOf(t)
 	email := `{{define "subject"}}` + mailSubject + `{{.User.Name}}{{end}}{{define "html"}}` + mailHTML() + `{{end}}` + f.parts
 	files := templates.Config{FS: fstest.MapFS{
@@ -43,25 +44,31 @@ func openAudience(ctx context.Context, t task, size int, channel notifyq.Channel
 		"news/inbox.tmpl": {Data: []byte(`{{define "title"}}News{{end}}{{define "body"}}Read edition {{.Data.Edition}}.{{end}}`)},
 		"news/sms.tmpl":   {Data: []byte(`Read edition {{.Data.Edition}}.`)},
 	}}
+
 	apply(f.templates, &files)
 	set, err := templates.New(files)
 	if err != nil {
 		return nil, err
 	}
+
 	apply(f.client, &cfg)
 	set.Attach(&cfg)
+
 	q.client, err = notifyq.NewClient(q.pool, cfg)
 	if err != nil {
 		return nil, err
 	}
+
 	people, err := users.New(q.pool, q.client, users.Config{URL: siteURL, Templates: set})
 	if err != nil {
 		return nil, err
 	}
+
 	a := &audience{queue: q, root: people, people: people, attach: people.Attach}
 	if t.Inbox {
 		a.people = people.ForTenant(audienceTenant)
 	}
+
 	var via users.Via
 	apply(f.via, &via)
 	return a, errors.Join(a.putUsers(ctx, size, via.Fallback), a.storeRules(ctx, t, channel))
@@ -76,11 +83,13 @@ func (a *audience) putUsers(ctx context.Context, size int, fallback notifyq.Chan
 			Name:      userName(i),
 			Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: userAddress(i)},
 		}
+
 		if fallback != "" {
 			all[i].Addresses[fallback] = fmt.Sprintf("+1202%07d", i)
 		}
 		a.ids = append(a.ids, all[i].ID)
 	}
+
 	for page := range slices.Chunk(all, usersPerCall) {
 		if err := a.people.Put(ctx, page...); err != nil {
 			return err
@@ -112,6 +121,7 @@ func news(key string, t task) users.Notice {
 		extra, _ := json.Marshal(notifyqmessage.Email{Attachments: []notifyqmessage.Attachment{{Name: pdfName, Content: newPDF(t.PDFBytes)}}})
 		n.Extra = map[notifyq.Channel]json.RawMessage{notifyq.ChannelEmail: extra}
 	}
+
 	apply(featureOf(t).notice, &n)
 	return n
 }
@@ -133,10 +143,12 @@ func openNotifyqMailer(ctx context.Context, t task, sent sentFunc) (*mailer, err
 	if err != nil {
 		return nil, err
 	}
+
 	p, err := smtp.New(smtp.Config{Host: "127.0.0.1", Port: t.SMTPPort, TLS: smtp.TLSNone, From: smtpSender})
 	if err != nil {
 		return nil, err
 	}
+
 	w, err := a.worker(task{Concurrency: mailConnections, Untuned: true}, observedSMTP{p, sent},
 		func(cfg *notifyq.WorkerConfig) { apply(featureOf(t).worker, cfg) }, a.attach)
 	return &mailer{

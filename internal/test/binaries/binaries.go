@@ -23,6 +23,7 @@ func build(ctx context.Context, dir string, race bool) error {
 	if err != nil {
 		return fmt.Errorf("find the notifyq module: %w", err)
 	}
+
 	// Omitting debug information shortens the link step. Stack traces do not need it.
 	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags=-w", fmt.Sprint("-race=", race), "-o", dir,
 		"./cmd/notifyq-api", "./cmd/notifyq-worker", "./cmd/notifyq")
@@ -66,8 +67,10 @@ func (b *sharedBuild) acquire(t testing.TB) string {
 	if dir := os.Getenv("NOTIFYQ_TEST_BINARIES"); dir != "" {
 		return dir
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.users++
 	if b.users == 1 {
 		b.dir, b.err = os.MkdirTemp("", "notifyq-binaries-")
@@ -75,6 +78,7 @@ func (b *sharedBuild) acquire(t testing.TB) string {
 			b.err = build(t.Context(), b.dir, b.race)
 		}
 	}
+
 	t.Cleanup(b.release)
 	if b.err != nil {
 		t.Fatal(b.err)

@@ -49,11 +49,13 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 	if err != nil {
 		return nil, err
 	}
+
 	m := &incident{client: client, pool: pool, schema: schema}
 	m.people, err = users.New(pool, client, users.Config{})
 	if err != nil {
 		return nil, err
 	}
+
 	working, stop := context.WithCancel(context.WithoutCancel(ctx))
 	m.stop = stop
 	limits := []notifyq.RateLimit{{Max: 3, Window: time.Hour, Channel: notifyq.ChannelSMS}}
@@ -72,14 +74,17 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 			Retry:          notifyq.RetryPolicy{BaseDelay: 10 * time.Millisecond, MaxDelay: 20 * time.Millisecond},
 			TenantWebhooks: tenantWebhooks(),
 		}
+
 		m.people.Attach(&cfg)
 		worker, err := notifyq.NewWorker(pool, cfg)
 		if err != nil {
 			stop()
 			return nil, err
 		}
+
 		m.working.Go(func() { _ = worker.Run(working) })
 	}
+
 	relay, err := notifyq.NewRelay(pool, notifyq.RelayConfig{
 		Schema:      schema,
 		Client:      client,
@@ -92,6 +97,7 @@ func begin(ctx context.Context, pool *pgxpool.Pool, schema string) (*incident, e
 		stop()
 		return nil, err
 	}
+
 	m.working.Go(func() { _ = relay.Run(working) })
 	if err := m.fill(ctx); err != nil {
 		m.end()
@@ -120,6 +126,7 @@ func (m *incident) service() http.Handler {
 			},
 		})))
 	}
+
 	return mux
 }
 

@@ -36,6 +36,7 @@ func main() {
 	err := run(ctx, *address, *pictures, *only)
 	interrupted := ctx.Err() != nil
 	stop()
+
 	if err != nil && !interrupted {
 		log.Fatal(err)
 	}

@@ -20,14 +20,17 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 	if err := os.MkdirAll(folder, 0o755); err != nil { //nolint:gosec // screenshots are public
 		return err
 	}
+
 	ctx, end := openBrowser(ctx)
 	defer end()
+
 	capture := chromedp.FullScreenshot(100)
 	height := int64(800)
 	if only != "" {
 		capture = chromedp.CaptureScreenshot()
 		height = 1088
 	}
+
 	for name, s := range m.scenes() {
 		open := s.open(base)
 		for _, scheme := range []string{"light", "dark"} {
@@ -36,20 +39,24 @@ func takePictures(ctx context.Context, base, folder, only string, m *incident) e
 				if only != "" && !slices.Contains(strings.Split(only, ","), file) {
 					continue
 				}
+
 				if err := chromedp.Do(ctx, inScheme(scheme), chromedp.EmulateViewport(width, height), open); err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
+
 				open = chromedp.Steps() // the page stays open for its other looks
 				picture, err := chromedp.Run(ctx, capture)
 				if err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
+
 				if err := os.WriteFile(filepath.Join(folder, file+".png"), picture, 0o644); err != nil { //nolint:gosec // screenshots are public
 					return err
 				}
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -86,6 +93,7 @@ func (s *scene) open(base string) chromedp.Action[chromedp.Void] {
 	if s.presses != "" {
 		steps = append(steps, loads(chromedp.Click(s.presses)), chromedp.WaitVisible(s.comes))
 	}
+
 	return chromedp.Steps(steps...)
 }
 
@@ -183,6 +191,7 @@ func openBrowser(ctx context.Context) (browser context.Context, end func()) {
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox)
 	}
+
 	ctx, stop := chromedp.NewExecAllocator(ctx, options...)
 	browser, closeTab := chromedp.NewContext(ctx)
 	return browser, func() {

@@ -37,6 +37,7 @@ func (s sample) notification(order int) notifyq.Notification {
 		Channel:        s.channel,
 		Payload:        []byte(`{"text":"Your parcel arrives today."}`),
 	}
+
 	if s.channel == notifyq.ChannelEmail {
 		n.Payload = []byte(letter)
 		n.Group = "spring-sale"
@@ -52,15 +53,18 @@ func (m *incident) fill(ctx context.Context) error {
 	if err := m.seedEndpoints(ctx); err != nil {
 		return err
 	}
+
 	long := sample{
 		name:      strings.Repeat("<long>", 40),
 		channel:   notifyq.ChannelEmail,
 		recipient: "a@example.com",
 	}.notification(0)
+
 	long.Tenant = longTenant
 	if _, err := m.client.Schedule(ctx, long); err != nil {
 		return err
 	}
+
 	for order := range 40 {
 		for _, s := range []sample{
 			{"confirmed", notifyq.ChannelEmail, "ann#.lee@example.com", 0, nil},
@@ -78,9 +82,11 @@ func (m *incident) fill(ctx context.Context) error {
 			}
 		}
 	}
+
 	if err := m.settled(ctx); err != nil {
 		return err
 	}
+
 	return errors.Join(m.seedUser(ctx), m.seedHistory(ctx), m.seedMail(ctx), m.seedRoutine(ctx), m.seedOptions(ctx), m.seedLimits(ctx), m.operate(ctx))
 }
 
@@ -88,6 +94,7 @@ func (m *incident) schedule(ctx context.Context, s sample, order int) error {
 	if order < s.from {
 		return nil
 	}
+
 	made, err := m.client.Schedule(ctx, s.notification(order))
 	if s.id != nil {
 		*s.id = made.ID
@@ -100,16 +107,19 @@ func (m *incident) operate(ctx context.Context) error {
 	if err := m.client.PauseChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "ops", Reason: "provider maintenance"}); err != nil {
 		return err
 	}
+
 	for _, recipient := range []string{"bob39@example.org", "dana38@example.net"} {
 		if _, err := m.client.EraseRecipient(ctx, recipient); err != nil {
 			return err
 		}
 	}
+
 	redrive, err := m.client.StartRedrive(ctx, notifyq.StartRedriveParams{
 		Status:    notifyq.StatusFailed,
 		PerSecond: 0.01,
 		Operation: notifyq.Operation{Actor: "ops", Reason: "mailboxes restored"},
 	})
+
 	m.redrive = redrive.ID
 	return errors.Join(err, m.schedule(ctx, sample{"pickup-code", notifyq.ChannelSMS, "+15550123", 0, &m.waiting}, 39))
 }
@@ -127,6 +137,7 @@ select date_trunc('minute', now()) - i * interval '1 minute', gen_random_uuid(),
 insert into @workers (id, lock_key, started_at, seen_at, beats, draining, name, version, channels, left_alone, left_until, left_for)
 select gen_random_uuid(), 1, now() - interval '3 days', now() - interval '9 minutes', true, false, 'print-91ac-1', version, '{LETTER}', '{}', '{}', '{}'
   from @workers limit 1`, "@", m.schema+"."))
+
 	return err
 }
 
@@ -140,6 +151,7 @@ func seedSent(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 	if err != nil {
 		return err
 	}
+
 	for batch := range 18 {
 		jobs := make([]notifyq.Notification, 1000)
 		for i := range jobs {
@@ -149,10 +161,12 @@ func seedSent(ctx context.Context, pool *pgxpool.Pool, schema string) error {
 				recipient: "user#@example.com",
 			}.notification(i)
 		}
+
 		if _, err := client.ScheduleMany(ctx, jobs); err != nil {
 			return err
 		}
 	}
+
 	_, err = pool.Exec(ctx, strings.ReplaceAll(`
 with sent as (delete from @notification_queue returning id, tenant)
 insert into @notification_outcomes (id, tenant, finished_at, first_attempt_at, status, attempt_count, max_attempts)
@@ -164,6 +178,7 @@ select id, tenant, now(), now(), 2, 1, 2 from sent`, "@", schema+"."))
 func (m *incident) settled(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
+
 	for {
 		stats, err := m.client.Stats(ctx)
 		if err != nil {
@@ -172,6 +187,7 @@ func (m *incident) settled(ctx context.Context) error {
 		if stats.Jobs[notifyq.StatusDeadLettered] == 40 && stats.Jobs[notifyq.StatusFailed] == 40 && stats.Jobs[notifyq.StatusSent] >= 120 {
 			return nil
 		}
+
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("email jobs did not finish: %v: %w", stats.Jobs, ctx.Err())

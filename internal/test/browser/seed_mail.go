@@ -28,23 +28,28 @@ func (m *incident) seedMail(ctx context.Context) error {
 			n.Category = "a-category-with-a-very-long-name-that-cannot-fit"
 			n.Group = strings.Repeat("<b>wide</b>", 5)
 		}
+
 		made, err := m.client.Schedule(ctx, n)
 		if err != nil {
 			return err
 		}
+
 		r := notifyq.Report{Provider: "ses", JobID: made.ID, Kind: kinds[i%len(kinds)]}
 		if r.Kind == notifyq.ReportBounced {
 			r.Code = "5.1.1"
 			r.Detail = "550 5.1.1 <" + n.Recipient + ">: no such mailbox"
 			m.bounced = made.ID
 		}
+
 		reports = append(reports, r)
 	}
+
 	for _, r := range reports {
 		if err := m.waitUntilSent(ctx, r.JobID); err != nil {
 			return err
 		}
 	}
+
 	m.delivered = reports[10].JobID
 	_, err := m.client.RecordReports(ctx, reports)
 	return errors.Join(err, m.seedAudit(ctx))

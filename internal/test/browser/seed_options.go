@@ -35,12 +35,14 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		n.Recipient = "eve@example.com"
 		n.Payload = text
 		n.Delay = time.Hour
+
 		made, err := retail.Schedule(ctx, n)
 		if err != nil {
 			return err
 		}
 		*id = made.ID
 	}
+
 	for _, s := range []notifyq.Suppression{
 		{
 			Channel:  notifyq.ChannelEmail,
@@ -67,6 +69,7 @@ func (m *incident) seedOptions(ctx context.Context) error {
 			return err
 		}
 	}
+
 	marketing := notifyq.Policy{
 		Unsubscribe: true,
 		Limits: []notifyq.CategoryLimit{{Max: 3, Window: 7 * 24 * time.Hour, Drop: true}, {
@@ -80,6 +83,7 @@ func (m *incident) seedOptions(ctx context.Context) error {
 		},
 		TimeZone: "Europe/Berlin",
 	}
+
 	return errors.Join(
 		m.client.Policies().Set(ctx, "security", notifyq.Policy{Essential: true}, op),
 		m.client.Policies().Set(ctx, "marketing", marketing, op),
@@ -117,15 +121,18 @@ func (m *incident) seedRoutine(ctx context.Context) error {
 		n.Channel = notifyq.ChannelEmail
 		n.Recipient = "ida@example.com"
 		n.Payload = text
+
 		made, err := m.client.Schedule(ctx, n)
 		if err != nil {
 			return err
 		}
+
 		last = made.Job
 		if n.Fallback != nil {
 			m.unusedFallback = last.FallbackID
 		}
 	}
+
 	_, err := m.client.SendNow(ctx, last.ID, notifyq.Operation{Actor: "ops"})
 	return err
 }

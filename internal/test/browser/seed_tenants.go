@@ -50,6 +50,7 @@ func (m *incident) seedEndpoints(ctx context.Context) error {
 			return err
 		}
 	}
+
 	return nil
 }
 
@@ -57,11 +58,13 @@ func (m *incident) seedEndpoints(ctx context.Context) error {
 func (m *incident) seedLimits(ctx context.Context) error {
 	op := notifyq.Operation{Actor: "ops", Reason: "unpaid invoice"}
 	quotas := map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Daily: 1}, notifyq.ChannelPush: {Daily: 2000, Monthly: 25_000}}
+
 	_, err := m.client.Limits().UpdateDefaults(ctx, func(l *notifyq.TenantLimits) {
 		l.Backlog = 100_000
 		l.Caps = notifyq.Caps{ContentBytes: 100_000_000, WebhookEndpoints: 10}
 		l.Quotas = map[notifyq.Channel]notifyq.Quota{notifyq.ChannelEmail: {Monthly: 1_000_000}}
 	}, notifyq.Operation{Actor: "ops", Reason: "standard plan"})
+
 	err = errors.Join(
 		err,
 		m.client.Limits().Set(ctx, "outlet", notifyq.TenantLimits{Paused: true}, op),
@@ -71,6 +74,7 @@ func (m *incident) seedLimits(ctx context.Context) error {
 			Quotas:        quotas,
 		}, op),
 	)
+
 	for order := range 2 {
 		n := sample{name: "offer", channel: notifyq.ChannelEmail, recipient: "finn#@example.com"}.notification(order)
 		n.Tenant = "outlet"

@@ -15,9 +15,11 @@ import (
 func (m *incident) seedUser(ctx context.Context) error {
 	const email, sms = notifyq.ChannelEmail, notifyq.ChannelSMS
 	retail := m.people.ForTenant("retail")
+
 	declare := func(name string, via ...users.Via) error {
 		return m.people.SetCategory(ctx, name, users.Category{Via: via})
 	}
+
 	put := func(address string) error {
 		return retail.Put(ctx, users.User{
 			ID:          "u42",
@@ -28,6 +30,7 @@ func (m *incident) seedUser(ctx context.Context) error {
 			Preferences: []users.Preference{{Category: "offers", Channel: email}},
 		})
 	}
+
 	notify := func(key, category string) error {
 		text := json.RawMessage(`{"title":"Hello","subject":"Hello","text":"Hello"}`)
 		_, err := retail.Notify(ctx, users.Notice{
@@ -41,8 +44,10 @@ func (m *incident) seedUser(ctx context.Context) error {
 				notifyq.ChannelPush: text,
 			},
 		})
+
 		return err
 	}
+
 	// handled waits until the newest notice's email has ended.
 	handled := func() error {
 		for {
@@ -56,6 +61,7 @@ func (m *incident) seedUser(ctx context.Context) error {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
+
 	err := errors.Join(
 		declare("mentions", users.Via{Channel: users.Inbox}, users.Via{Channel: email, Digest: time.Hour}, users.Via{Channel: notifyq.ChannelPush}),
 		declare("invoices", users.Via{Channel: email, Fallback: sms}),
@@ -66,6 +72,7 @@ func (m *incident) seedUser(ctx context.Context) error {
 		retail.AddDevice(ctx, "u42", users.Device{Channel: "PUSH.ios", Token: strings.Repeat("a1f0", 16)}),
 		notify("comment-31", "mentions"), notify("spring-sale", "offers"),
 	)
+
 	_, retracted := retail.Retract(ctx, users.Retraction{Key: "comment-30"})
 	_, blocked := m.client.Suppressions().Add(ctx, notifyq.Suppression{
 		Tenant:  "retail",
@@ -73,5 +80,6 @@ func (m *incident) seedUser(ctx context.Context) error {
 		Address: "gone.ann@example.org",
 		Reason:  "bounce",
 	}, notifyq.Operation{Actor: "on-call"})
+
 	return errors.Join(err, retracted, blocked)
 }

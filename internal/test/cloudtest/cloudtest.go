@@ -35,6 +35,7 @@ func Isolate() {
 			_ = os.Unsetenv(name)
 		}
 	}
+
 	for _, entry := range Environ() {
 		name, value, _ := strings.Cut(entry, "=")
 		_ = os.Setenv(name, value)

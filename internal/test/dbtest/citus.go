@@ -58,10 +58,12 @@ func (db *DB) connectToNode(t testing.TB) *node {
 	if err := db.admin.QueryRow(t.Context(), sql, db.Schema+".").Scan(&n.shards); err != nil {
 		t.Fatalf("dbtest: list the shards: %v", err)
 	}
+
 	u, err := url.Parse(db.URL)
 	if err != nil {
 		t.Fatal("dbtest: the server's URL must be in the form postgres://…")
 	}
+
 	u.Host = db.Node(t)
 	n.pool, err = connect(t.Context(), u.String(), func(cfg *pgxpool.Config) {
 		cfg.ConnConfig.RuntimeParams["citus.enable_manual_changes_to_shards"] = "on"
@@ -69,6 +71,7 @@ func (db *DB) connectToNode(t testing.TB) *node {
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	t.Cleanup(func() { (&DB{Pool: n.pool}).closePool(t, cleanupTimeout) })
 	return n
 }
@@ -109,6 +112,7 @@ func (db *DB) Node(t testing.TB) (address string) {
 	const sql = `
 		select p.nodename || ':' || p.nodeport
 		  from pg_dist_shard s join pg_dist_shard_placement p using (shardid) where s.logicalrelid = $1::text::regclass`
+
 	if err := db.admin.QueryRow(t.Context(), sql, db.Schema+".notifications").Scan(&address); err != nil {
 		t.Fatalf("dbtest: find the schema's node: %v", err)
 	}
@@ -128,10 +132,12 @@ func (p *schemaPool) createDistributed(ctx context.Context) (s pooledSchema, err
 	if _, err := p.admin.Exec(ctx, "create schema "+s.name); err != nil {
 		return s, err
 	}
+
 	const distribute = `select oid from pg_namespace, citus_schema_distribute($1::text::regnamespace) where nspname = $1`
 	if err := p.admin.QueryRow(ctx, distribute, s.name).Scan(&s.oid); err != nil {
 		return s, err
 	}
+
 	_, err = migrate.Up(ctx, p.admin, migrate.Options{Schema: s.name, LockTimeout: startTimeout}) // migrations run one at a time
 	return s, err
 }

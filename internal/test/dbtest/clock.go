@@ -16,13 +16,16 @@ func NewAhead(t testing.TB, ahead time.Duration) *DB {
 	if OnCitus(t) {
 		t.Skip("on Citus, the test cannot replace the clock of the nodes")
 	}
+
 	db := New(t)
+
 	// These functions shadow PostgreSQL's through search_path.
 	var sql string
 	for _, name := range []string{"now", "statement_timestamp", "clock_timestamp"} {
 		sql += fmt.Sprintf(`create function %s.%s() returns timestamptz language sql stable as
 			$$select pg_catalog.%[2]s() + %[3]d * interval '1 microsecond'$$;`, db.Schema, name, ahead.Microseconds())
 	}
+
 	// pg_get_expr locks its table. In a condition, it could run on other tests' tables before the schema is compared.
 	sql += fmt.Sprintf(`do $$
 		declare c record;
@@ -36,9 +39,11 @@ func NewAhead(t testing.TB, ahead time.Duration) *DB {
 				execute format('alter table %%s alter %%I set default %[1]s.statement_timestamp()', c.relation, c.attname);
 			end loop;
 		end $$`, db.Schema)
+
 	if _, err := db.admin.Exec(t.Context(), sql); err != nil {
 		t.Fatalf("dbtest: set the clock: %v", err)
 	}
+
 	cfg := db.Pool.Config()
 	cfg.ConnConfig.RuntimeParams["search_path"] = db.Schema + ", pg_catalog"
 	db.Pool.Close()

@@ -24,14 +24,17 @@ func startContainer(ctx context.Context) (url string, stop func() error, err err
 	if err != nil {
 		return "", nil, fmt.Errorf("find the notifyq module: %w", err)
 	}
+
 	args := []string{
 		"run", "-C", strings.TrimSpace(string(root)), "-buildvcs=false", "-tags=container", "./internal/test/dbtest/container",
 		"-c", "synchronous_commit=off", "-c", "full_page_writes=off",
 	}
+
 	all := settings()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		args = append(args, "-c", name+"="+all[name])
 	}
+
 	return startProgram(ctx, exec.CommandContext(context.WithoutCancel(ctx), "go", args...))
 }
 
@@ -44,13 +47,16 @@ func startProgram(ctx context.Context, cmd *exec.Cmd) (url string, stop func() e
 	if err != nil {
 		return "", nil, err
 	}
+
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return "", nil, err
 	}
+
 	if err := cmd.Start(); err != nil {
 		return "", nil, err
 	}
+
 	stop = func() error {
 		_ = stdin.Close()
 		if err := cmd.Wait(); err != nil {
@@ -59,10 +65,12 @@ func startProgram(ctx context.Context, cmd *exec.Cmd) (url string, stop func() e
 		return nil
 	}
 	defer context.AfterFunc(ctx, func() { _ = stdin.Close() })()
+
 	for lines := bufio.NewScanner(stdout); lines.Scan(); {
 		if strings.HasPrefix(lines.Text(), "postgres://") {
 			return lines.Text(), stop, nil
 		}
 	}
+
 	return "", nil, errors.Join(errors.New("no server was started"), stop(), ctx.Err())
 }

@@ -20,6 +20,7 @@ func NewDatabase(t testing.TB, options ...string) string {
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
 		defer cancel()
@@ -60,18 +61,22 @@ func (p *databasePool) lend(t testing.TB) (d *database, err error) {
 	if p.root.citus { // a new database would not be part of the cluster
 		return &p.root, nil
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	d = p.lent[t]
 	if d != nil {
 		return d, nil
 	}
+
 	if last := len(p.idle) - 1; last >= 0 {
 		d = p.idle[last]
 		p.idle = p.idle[:last]
 	} else if d, err = p.create(t.Context()); err != nil {
 		return nil, err
 	}
+
 	p.lent[t] = d
 	t.Cleanup(func() {
 		p.mu.Lock()
@@ -87,10 +92,12 @@ func (p *databasePool) create(ctx context.Context, options ...string) (*database
 	if err != nil || u.Scheme == "" {
 		return nil, errors.New("the server's URL must be in the form postgres://…")
 	}
+
 	d := &database{name: uniqueName("d")}
 	if _, err := p.root.admin.Exec(ctx, "create database "+d.name+" template template0 "+strings.Join(options, " ")); err != nil {
 		return nil, err
 	}
+
 	u.Path = "/" + d.name
 	d.url = u.String()
 	d.admin, err = connect(ctx, d.url, withoutJIT)

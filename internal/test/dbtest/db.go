@@ -31,14 +31,17 @@ type DB struct {
 func New(t testing.TB) *DB {
 	t.Helper()
 	skipIfExcluded(t)
+
 	d, err := shared.start(t).lend(t)
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	s, err := d.acquire(t.Context())
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
 		defer cancel()
@@ -46,10 +49,12 @@ func New(t testing.TB) *DB {
 			t.Errorf("release schema %s: %v", s.name, err)
 		}
 	})
+
 	db := newDB(t, d.url, s.name, d.admin)
 	if d.citus {
 		db.node = db.connectToNode(t)
 	}
+
 	t.Cleanup(func() { db.CheckInvariants(t) })
 	return db
 }
@@ -61,6 +66,7 @@ func newDB(t testing.TB, url, schema string, admin *pgxpool.Pool) *DB {
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	db := &DB{Pool: pool, Schema: schema, URL: url, admin: admin}
 	t.Cleanup(func() { db.closePool(t, cleanupTimeout) })
 	return db
@@ -71,16 +77,19 @@ func (db *DB) CheckInvariants(t testing.TB) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), cleanupTimeout)
 	defer cancel()
+
 	sql := fmt.Sprintf("select invariant, job_id::text, detail from %s.check_invariants()", db.Schema)
 	rows, err := db.admin.Query(ctx, sql, pgx.QueryExecModeExec) // not cached: the text is new for each test
 	if err != nil {
 		t.Errorf("check the invariants: %v", err)
 		return
 	}
+
 	broken, err := pgx.CollectRows(rows, pgx.RowToStructByPos[violation])
 	if err != nil {
 		t.Errorf("check the invariants: %v", err)
 	}
+
 	for _, v := range broken {
 		t.Errorf("broken invariant: %s: job %s: %s", v.Invariant, v.Job, v.Detail)
 	}
@@ -100,6 +109,7 @@ func (db *DB) closePool(t testing.TB, timeout time.Duration) {
 		defer close(closed)
 		db.Pool.Close()
 	}()
+
 	select {
 	case <-closed:
 	case <-time.After(timeout):

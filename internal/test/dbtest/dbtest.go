@@ -65,6 +65,7 @@ func Main(m *testing.M) {
 	shared.mu.Lock()
 	shared.main = true
 	shared.mu.Unlock()
+
 	AtOnce(minParallel)
 	level.Select()
 	timing.WarningTimeout = 20 * time.Second // a stall of the machine would otherwise lose a warning that a test expects
@@ -73,12 +74,14 @@ func Main(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "dbtest: stop the server:", err)
 		code = max(code, 1)
 	}
+
 	if code == 0 {
 		if err := goleak.Find(); err != nil {
 			fmt.Fprintln(os.Stderr, "dbtest: goroutines are left:", err)
 			code = 1
 		}
 	}
+
 	os.Exit(code)
 }
 
@@ -88,6 +91,7 @@ func AtOnce(n int) {
 	if current, _ := strconv.Atoi(parallel.String()); current >= n || flag.Parsed() {
 		return
 	}
+
 	if err := parallel.Set(strconv.Itoa(n)); err != nil {
 		panic(err)
 	}
@@ -98,9 +102,11 @@ func (b *binary) start(t testing.TB) *databasePool {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if !b.main {
 		t.Fatal("dbtest: the package needs func TestMain(m *testing.M) { dbtest.Main(m) }")
 	}
+
 	if b.server == nil && b.err == nil {
 		var admin *pgxpool.Pool
 		b.server, admin, b.err = startShared()
@@ -108,6 +114,7 @@ func (b *binary) start(t testing.TB) *databasePool {
 			b.databases, b.err = newDatabasePool(b.server.URL(), admin)
 		}
 	}
+
 	if b.err != nil {
 		t.Fatal(b.err)
 	}
@@ -117,6 +124,7 @@ func (b *binary) start(t testing.TB) *databasePool {
 func startShared() (*devdb.Server, *pgxpool.Pool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
+
 	server, err := devdb.Start(ctx, devdb.Config{
 		URL:       os.Getenv(urlVariable),
 		Fast:      true,
@@ -127,6 +135,7 @@ func startShared() (*devdb.Server, *pgxpool.Pool, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+
 	admin, err := connect(ctx, server.URL(), withoutJIT)
 	if err == nil {
 		err = checkMajor(ctx, admin)
@@ -162,15 +171,19 @@ func settings() map[string]string {
 func (b *binary) stop() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	if b.server == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 	defer cancel()
+
 	var err error
 	if os.Getenv(urlVariable) != "" { // any other server is deleted with its databases
 		err = b.databases.dropIdle(ctx)
 	}
+
 	b.databases.disconnect()
 	return errors.Join(err, b.server.Stop())
 }
@@ -183,9 +196,11 @@ func connect(ctx context.Context, url string, edits ...func(*pgxpool.Config)) (*
 	if err != nil {
 		return nil, errors.New("the database's URL is not a connection string") // err could contain the password
 	}
+
 	cfg.MaxConns = maxConns
 	for _, edit := range edits {
 		edit(cfg)
 	}
+
 	return pgxpool.NewWithConfig(ctx, cfg)
 }

@@ -51,15 +51,18 @@ func explain(ctx context.Context, conn *pgx.Conn, options, sql string, args []an
 		return p, err
 	}
 	defer func() { err = errors.Join(err, conn.Deallocate(ctx, name)) }()
+
 	values, err := literals(conn.TypeMap(), prepared.ParamOIDs, args)
 	if err != nil {
 		return p, err
 	}
+
 	execute := "explain (" + options + ", format json) execute " + name + values
 	var text string
 	if err = conn.QueryRow(ctx, execute, pgx.QueryExecModeSimpleProtocol).Scan(&text); err != nil {
 		return p, err
 	}
+
 	var roots []struct{ Plan PlanNode }
 	if err = json.Unmarshal([]byte(text), &roots); err != nil {
 		return p, err
@@ -72,17 +75,20 @@ func literals(types *pgtype.Map, oids []uint32, args []any) (string, error) {
 	if len(args) == 0 {
 		return "", nil
 	}
+
 	all := make([]string, len(args))
 	for i, arg := range args {
 		text, err := types.Encode(oids[i], pgtype.TextFormatCode, arg, []byte{}) // with nil, "" would look like NULL
 		if err != nil {
 			return "", fmt.Errorf("parameter %d: %w", i+1, err)
 		}
+
 		all[i] = "null"
 		if text != nil {
 			all[i] = "'" + string(text) + "'"
 		}
 	}
+
 	return "(" + strings.Join(all, ", ") + ")", nil
 }
 
@@ -167,13 +173,16 @@ func (n *PlanNode) write(b *strings.Builder, depth int) {
 	if n.CTE != "" {
 		b.WriteString(n.CTE + ": ")
 	}
+
 	b.WriteString(n.Type)
 	if n.Relation != "" {
 		fmt.Fprintf(b, " %s of %s %s", n.Index, n.Relation, n.Alias)
 	}
+
 	if cond := n.Bound(); cond != "" {
 		b.WriteString(" by " + cond)
 	}
+
 	fmt.Fprintf(b, " (%g + %g rows, %g loops, %d pages)\n", n.Rows, n.Removed, n.Loops, n.Hit+n.Read)
 	for i := range n.Parts {
 		n.Parts[i].write(b, depth+1)

@@ -52,10 +52,12 @@ func StartPooler(t testing.TB, address string, conns int) *Pooler {
 	if err != nil {
 		t.Skip("needs PgBouncer on PATH")
 	}
+
 	server, err := url.Parse(address)
 	if err != nil {
 		t.Fatal("dbtest: the server's URL must be in the form postgres://…")
 	}
+
 	port := freePort(t)
 	password, _ := server.User.Password()
 	text := fmt.Sprintf(poolerConfig, server.Hostname(), server.Port(), server.User.Username(), password, port, conns)
@@ -63,10 +65,12 @@ func StartPooler(t testing.TB, address string, conns int) *Pooler {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	p := &Pooler{args: []string{program, "-q", config}}
 	if os.Geteuid() == 0 { // PgBouncer refuses to run as root; it reads its configuration before switching users
 		p.args = append(p.args, "-u", unprivileged(t))
 	}
+
 	u := *server
 	u.Host = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	p.url = u.String()
@@ -87,6 +91,7 @@ func (p *Pooler) Kill() {
 // Start starts the pooler again, at the same address.
 func (p *Pooler) Start(t testing.TB) {
 	t.Helper()
+
 	// The pooler must outlive the test's context, because its clients need it while they shut down.
 	p.cmd = exec.CommandContext(context.WithoutCancel(t.Context()), p.args[0], p.args[1:]...)
 	if err := p.cmd.Start(); err != nil {
@@ -102,6 +107,7 @@ func unprivileged(t testing.TB) string {
 			return name
 		}
 	}
+
 	t.Skip("PgBouncer refuses to run as root, and there is no user postgres or nobody to run it as")
 	return ""
 }
@@ -114,6 +120,7 @@ func freePort(t testing.TB) int {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
+
 	return l.Addr().(*net.TCPAddr).Port
 }
 
@@ -129,5 +136,6 @@ func awaitPooler(t testing.TB, address string) {
 		}
 		time.Sleep(25 * time.Millisecond)
 	}
+
 	t.Fatalf("dbtest: PgBouncer does not respond: %v", err)
 }

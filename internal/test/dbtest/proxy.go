@@ -23,11 +23,13 @@ func NewProxy(t testing.TB, address string) *Proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(proxy.Close)
 	if query := u.Query(); query.Get("sslmode") != "disable" {
 		query.Set("sslmode", "disable")
 		u.RawQuery = query.Encode()
 	}
+
 	u.Host = proxy.Addr()
 	return &Proxy{proxy, u.String()}
 }

@@ -20,10 +20,12 @@ func (db *DB) TablesWith(ctx context.Context, text string) (tables []string, err
 		if err := db.Pool.QueryRow(ctx, sql, text).Scan(&found); err != nil {
 			return nil, err
 		}
+
 		if found {
 			tables = append(tables, table)
 		}
 	}
+
 	return tables, nil
 }
 

@@ -87,15 +87,18 @@ func (p *schemaPool) acquire(ctx context.Context) (s pooledSchema, err error) {
 	if err == nil && !reused {
 		s.fingerprint, err = p.fingerprint(ctx, s)
 	}
+
 	return s, err
 }
 
 func (p *schemaPool) pop() (s pooledSchema, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if len(p.idle) == 0 {
 		return s, false
 	}
+
 	s = p.idle[0]
 	p.idle = p.idle[1:]
 	return s, true
@@ -105,13 +108,16 @@ func (p *schemaPool) create(ctx context.Context) (s pooledSchema, err error) {
 	if p.citus {
 		return p.createDistributed(ctx)
 	}
+
 	s.name, err = createSchema(ctx, p.admin)
 	if err != nil {
 		return s, err
 	}
+
 	if err := p.admin.QueryRow(ctx, `select oid from pg_namespace where nspname = $1`, s.name).Scan(&s.oid); err != nil {
 		return s, err
 	}
+
 	err = p.admin.QueryRow(ctx, `select array_agg(relname::text) `+filledSQL, s.oid).Scan(&s.seeded)
 	return s, err
 }
@@ -121,6 +127,7 @@ func (p *schemaPool) fingerprint(ctx context.Context, s pooledSchema) (sum strin
 	if err := p.admin.QueryRow(ctx, fingerprintSQL, s.oid, s.nextXID).Scan(&sum); err != nil {
 		return "", err
 	}
+
 	for _, table := range s.seeded {
 		var versions string
 		sql := "select array(select xmin from " + pgx.Identifier{s.name, table}.Sanitize() + ")::text"
@@ -137,6 +144,7 @@ func (p *schemaPool) release(ctx context.Context, s pooledSchema) error {
 	if sum, err := p.fingerprint(ctx, s); err != nil || sum != s.fingerprint {
 		return p.drop(ctx, s) // the fingerprint fails if the test dropped a seeded table
 	}
+
 	name := uniqueName("t")
 	var reset string
 	if p.citus {
@@ -144,12 +152,15 @@ func (p *schemaPool) release(ctx context.Context, s pooledSchema) error {
 	} else if err := p.admin.QueryRow(ctx, resetSQL, s.oid, s.seeded, s.name, name).Scan(&reset); err != nil {
 		return err
 	}
+
 	if _, err := p.admin.Exec(ctx, reset); err != nil {
 		return p.drop(ctx, s) // TRUNCATE can deadlock with a statement that the test abandoned
 	}
+
 	s.name = name
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.idle = append(p.idle, s)
 	return nil
 }
@@ -180,6 +191,7 @@ func createSchema(ctx context.Context, admin *pgxpool.Pool) (name string, err er
 	if err != nil {
 		return "", err
 	}
+
 	if _, err := admin.Exec(ctx, strings.ReplaceAll(sql, placeholder, name)); err != nil {
 		return "", fmt.Errorf("create schema %s: %w", name, err)
 	}

@@ -29,15 +29,18 @@ type Server struct {
 func NewServer(t testing.TB, pairs ...string) *Server {
 	t.Helper()
 	cfg := devdb.Config{Fast: true, Dir: dataDir(), Settings: settings()}
+
 	// An acknowledged commit must survive Crash.
 	cfg.Settings["synchronous_commit"] = "on"
 	for i := 0; i < len(pairs); i += 2 {
 		cfg.Settings[pairs[i]] = pairs[i+1]
 	}
+
 	server, err := devdb.Start(t.Context(), cfg)
 	if err != nil {
 		t.Skipf("needs a server of its own: %v", err)
 	}
+
 	t.Cleanup(func() {
 		if err := server.Stop(); err != nil {
 			t.Errorf("stop the server: %v", err)
@@ -53,14 +56,17 @@ func (s *Server) New(t testing.TB) *DB {
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	t.Cleanup(admin.Close)
 	if err := checkMajor(t.Context(), admin); err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	schema, err := createSchema(t.Context(), admin)
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	db := newDB(t, s.URL(), schema, admin)
 	t.Cleanup(func() {
 		if err := s.server.Start(context.WithoutCancel(t.Context())); err != nil {
@@ -122,6 +128,7 @@ func (s *Server) Occupy(t testing.TB) (release func()) {
 			_ = conn.Close(context.WithoutCancel(t.Context()))
 		}
 	})
+
 	t.Cleanup(release)
 	for {
 		conn, err := pgx.Connect(t.Context(), s.URL())

@@ -24,6 +24,7 @@ func (s *Server) Standby(t testing.TB) *Server {
 	if err != nil {
 		t.Fatalf("dbtest: %v", err)
 	}
+
 	t.Cleanup(func() {
 		if err := server.Stop(); err != nil {
 			t.Errorf("stop the standby: %v", err)
@@ -38,6 +39,7 @@ func (s *Server) Synchronous(t testing.TB) (release func()) {
 	s.primary.exec(t, `alter system set synchronous_standby_names to '`+s.name+`'`)
 	s.primary.exec(t, `select pg_reload_conf()`)
 	s.primary.await(t, `select exists (select from pg_stat_replication where application_name = $1 and sync_state = 'sync')`, s.name)
+
 	return sync.OnceFunc(func() {
 		s.primary.exec(t, `alter system reset synchronous_standby_names`)
 		s.primary.exec(t, `select pg_reload_conf()`)

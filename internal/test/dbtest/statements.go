@@ -85,9 +85,11 @@ func parseDeclared(file string) *declared {
 			all.builders = append(all.builders, regexp.MustCompile(`(?s)^`+pattern+`$`))
 			continue
 		}
+
 		all.byName[name] = text
 		all.fixed[text] = true
 	}
+
 	return all
 }
 
@@ -124,6 +126,7 @@ func CheckStatements(t testing.TB) pgx.QueryTracer {
 	if _, ok := t.(*testing.B); ok {
 		return nil
 	}
+
 	c := &statementChecker{declared: declaredStatements(t), undeclared: map[string]string{}}
 	t.Cleanup(func() {
 		c.mu.Lock()
@@ -139,11 +142,13 @@ func (c *statementChecker) check(sql string) {
 	if _, ok := c.accepted.Load(sql); ok {
 		return
 	}
+
 	text := inDefaultSchema(sql)
 	if c.declared.fixed[text] {
 		c.accepted.Store(sql, true)
 		return
 	}
+
 	sender, checked := findSender()
 	if !checked {
 		return
@@ -152,8 +157,10 @@ func (c *statementChecker) check(sql string) {
 		c.accepted.Store(sql, true)
 		return
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.undeclared[text] = sender
 }
 
@@ -163,17 +170,20 @@ func findSender() (position string, checked bool) {
 	frames := runtime.CallersFrames(callers[:runtime.Callers(1, callers[:])])
 	frame, more := frames.Next()
 	root := strings.TrimSuffix(frame.File, thisFile)
+
 	for more {
 		frame, more = frames.Next()
 		if strings.HasSuffix(frame.File, "_test.go") {
 			break
 		}
+
 		file, ours := strings.CutPrefix(frame.File, root)
 		isDependency := !ours || strings.Contains(file, "@") // a module cache may be inside the checkout
 		if !isDependency && !isUnder(file, forwarders) {
 			return fmt.Sprintf("%s:%d", file, frame.Line), !isUnder(file, uncheckedSenders)
 		}
 	}
+
 	return "", false
 }
 

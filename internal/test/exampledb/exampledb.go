@@ -23,6 +23,7 @@ func Empty(ctx context.Context) (pool *pgxpool.Pool, cleanup func()) {
 	if err != nil {
 		panic(err)
 	}
+
 	t.Cleanup(pool.Close)
 	return pool, t.close
 }
@@ -33,6 +34,7 @@ func Open(ctx context.Context) (pool *pgxpool.Pool, client *notifyq.Client, clea
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		panic(err)
 	}
+
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)

@@ -27,11 +27,13 @@ type conn struct {
 
 func (c *conn) serve(ctx context.Context) {
 	defer c.close()
+
 	target, ok := c.register()
 	if !ok {
 		return
 	}
 	defer c.proxy.locked(func() { delete(c.proxy.conns, c) })
+
 	if !c.blackhole.Load() {
 		server, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, "tcp", target)
 		if err != nil && !c.blackhole.Load() {
@@ -39,13 +41,16 @@ func (c *conn) serve(ctx context.Context) {
 		}
 		c.proxy.locked(func() { c.server = server })
 	}
+
 	var both sync.WaitGroup
 	both.Go(func() {
 		defer c.close()
 		c.forwardRequests()
 	})
+
 	both.Go(func() {
 		defer c.close()
+
 		if !c.blackhole.Load() {
 			c.forwardResponses()
 		}
@@ -53,6 +58,7 @@ func (c *conn) serve(ctx context.Context) {
 			<-c.closed
 		}
 	})
+
 	both.Wait()
 }
 
@@ -61,9 +67,11 @@ func (c *conn) register() (target string, ok bool) {
 	p := c.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.closed || p.refusals > 0 {
 		return "", false
 	}
+
 	c.blackhole.Store(p.vanished)
 	p.conns[c] = struct{}{}
 	return p.target, true
@@ -74,6 +82,7 @@ func (c *conn) close() {
 	_ = c.client.Close()
 	c.proxy.mu.Lock()
 	defer c.proxy.mu.Unlock()
+
 	if c.server != nil { // on every call, because the dial may finish after the first
 		_ = c.server.Close()
 	}
@@ -89,12 +98,15 @@ func (c *conn) wait(fresh bool) bool {
 		stalled := p.stalls > 0
 		changed := p.changed
 		p.mu.Unlock()
+
 		if !stalled {
 			return delay == 0 || !fresh || receive(time.After(delay), c.closed)
 		}
+
 		p.locked(func() { p.stalled++ })
 		open := receive(changed, c.closed)
 		p.locked(func() { p.stalled-- })
+
 		if !open {
 			return false
 		}
@@ -120,6 +132,7 @@ func (c *conn) forwardRequests() {
 		if c.blackhole.Load() {
 			continue
 		}
+
 		c.inspect(buffer[:n])
 		if _, err := c.server.Write(buffer[:n]); err != nil && !c.blackhole.Load() {
 			return
@@ -132,6 +145,7 @@ func (c *conn) inspect(request []byte) {
 	p := c.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.dropMatch != nil && p.dropMatch(request) {
 		p.dropMatch = nil
 		c.dropResponse.Store(true)
@@ -146,6 +160,7 @@ func (c *conn) forwardResponses() {
 	in := bufio.NewReaderSize(c.server, bufferSize)
 	out := bufio.NewWriterSize(c.client, bufferSize)
 	defer out.Flush()
+
 	var tx transaction
 	var m message
 	for {
@@ -153,6 +168,7 @@ func (c *conn) forwardResponses() {
 		if fresh && out.Flush() != nil {
 			return
 		}
+
 		err := m.read(in)
 		switch {
 		case !c.wait(fresh) || err != nil || c.blackhole.Load():
@@ -167,6 +183,7 @@ func (c *conn) forwardResponses() {
 		case m.kind() == errorResponse:
 			p.locked(func() { p.errors[m.sqlState()]++ })
 		}
+
 		if _, err := out.Write(m); err != nil {
 			return
 		}
@@ -178,9 +195,11 @@ func (c *conn) takeCommit() bool {
 	p := c.proxy
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.commitsToDrop == 0 || (p.commitText != "" && !c.sentText) {
 		return false
 	}
+
 	p.commitsToDrop--
 	return true
 }

@@ -29,10 +29,12 @@ func (m *message) read(in *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	size := 1 + int(binary.BigEndian.Uint32(header[1:]))
 	if size < headerLength {
 		return errors.New("invalid message length")
 	}
+
 	*m = slices.Grow((*m)[:0], size)[:size]
 	_, err = io.ReadFull(in, *m)
 	return err
@@ -79,5 +81,6 @@ func (t *transaction) commits(m message) bool {
 			return !t.open
 		}
 	}
+
 	return false
 }

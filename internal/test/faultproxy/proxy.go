@@ -50,6 +50,7 @@ func Start(ctx context.Context, target string) (*Proxy, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Proxy{
 		listener: listener,
 		target:   target,
@@ -57,6 +58,7 @@ func Start(ctx context.Context, target string) (*Proxy, error) {
 		errors:   map[string]int{},
 		changed:  make(chan struct{}),
 	}
+
 	p.running.Go(func() { p.accept(context.WithoutCancel(ctx)) })
 	return p, nil
 }
@@ -97,6 +99,7 @@ func (p *Proxy) Close() {
 func (p *Proxy) Stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	return Stats{
 		Conns:          len(p.conns),
 		Stalled:        p.stalled,
@@ -109,6 +112,7 @@ func (p *Proxy) Stats() Stats {
 func (p *Proxy) UsesPort(port int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for c := range p.conns {
 		if c.server == nil || c.blackhole.Load() {
 			continue
@@ -173,6 +177,7 @@ func (p *Proxy) inject(do, undo func()) func() {
 		close(p.changed)
 		p.changed = make(chan struct{})
 	}
+
 	apply(do)
 	return sync.OnceFunc(func() { apply(undo) })
 }

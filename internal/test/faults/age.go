@@ -14,6 +14,7 @@ func (s *system) ageFor(ctx context.Context, f fault) error {
 		if f.Ages == 0 {
 			continue
 		}
+
 		if _, err := s.server.admin.Exec(ctx, `
 			update notifyq.notification_queue
 			   set next_attempt_at = next_attempt_at - $1::interval, first_attempt_at = first_attempt_at - $1::interval,
@@ -22,5 +23,6 @@ func (s *system) ageFor(ctx context.Context, f fault) error {
 			return err
 		}
 	}
+
 	return nil
 }

@@ -26,6 +26,7 @@ func (s *system) failedAttempts(ctx context.Context) (attempts, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := attempts{}
 	var id uuid.UUID
 	var a attempt

@@ -49,6 +49,7 @@ func (f *fallbackRequest) option() *notifyq.Fallback {
 	if f == nil {
 		return nil
 	}
+
 	return &notifyq.Fallback{
 		After:     time.Duration(f.AfterSeconds) * time.Second,
 		Channel:   f.Channel,
@@ -90,6 +91,7 @@ func inScenario(i int, r request, random *rand.Rand) request {
 			r.OnAmbiguous = notifyq.AmbiguousPark
 		}
 	}
+
 	if item {
 		// Without a text, workers with and without templates send the same default summary. The members are sorted, as in textPayload.
 		r.Channel = notifyq.ChannelEmail
@@ -98,11 +100,13 @@ func inScenario(i int, r request, random *rand.Rand) request {
 		r.Digest = &digestRequest{Key: fmt.Sprint("post-", i%2), WindowSeconds: int(digestWindow.Seconds())}
 		return r
 	}
+
 	text := "hello"
 	r.Sensitive = r.DelaySeconds == 0 && oneIn(2)
 	if r.Sensitive {
 		text = secretMark
 	}
+
 	r.Payload = textPayload(i, text)
 	if oneIn(50) {
 		r.Channel = notifyq.ChannelEmail
@@ -145,6 +149,7 @@ func bookingPlan(seed uint64, over time.Duration) []fault {
 		{Kind: apiKilled},
 		{Kind: databaseCrashed},
 	}
+
 	random := rand.New(rand.NewPCG(seed, 3))
 	plan := []fault{{Kind: providerIll, Day: booking, For: over}}
 	n := max(len(cycle), int(over/interval))

@@ -54,28 +54,34 @@ func (s *system) addScenarios(jobs int) {
 func (s *system) runScenarios(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	patience := s.cfg.For + s.cfg.Settle
 	stalled := time.AfterFunc(patience, cancel)
 	defer stalled.Stop()
+
 	pool, err := pgxpool.New(ctx, urlAt(s.api.link.Addr())+"&pool_max_conns=16")
 	if err != nil {
 		s.problem("connect: %v", err)
 		return
 	}
 	defer pool.Close()
+
 	s.stops = make([]stop, s.callers.scenarios)
 	c := bookingCallers{s.callers, pool, s.stops}
 	var all sync.WaitGroup
 	slots := make(chan struct{}, maxScenarios)
+
 	for n := range c.scenarios {
 		pause(ctx, time.Until(c.began.Add(s.cfg.For*time.Duration(n)/time.Duration(c.scenarios))))
 		slots <- struct{}{}
+
 		all.Go(func() {
 			c.runScenario(ctx, n)
 			stalled.Reset(patience)
 			<-slots
 		})
 	}
+
 	all.Wait()
 }
 
@@ -86,6 +92,7 @@ func (c bookingCallers) runScenario(ctx context.Context, n int) {
 	c.wave(ctx, first)
 	jitter := time.Duration(rand.New(rand.NewPCG(c.seed, uint64(n))).Int64N(int64(2 * pollInterval)))
 	pause(ctx, jitter)
+
 	switch kind := scenarioOf(first); kind {
 	case movedReminder:
 		c.wave(ctx, second)
@@ -94,11 +101,13 @@ func (c bookingCallers) runScenario(ctx context.Context, n int) {
 		c.changeGroup(ctx, groupOf(first), "pause")
 		c.stops[n].from = time.Now()
 		c.wave(ctx, second)
+
 		if kind == cancelledCampaign {
 			pause(ctx, pollInterval)
 			c.changeGroup(ctx, groupOf(first), "cancel")
 			return
 		}
+
 		pause(ctx, stopsWithin+time.Second)
 		c.stops[n].to = time.Now()
 		c.changeGroup(ctx, groupOf(first), "resume")
@@ -125,6 +134,7 @@ func (c bookingCallers) wave(ctx context.Context, first int) {
 			})
 		})
 	}
+
 	all.Wait()
 }
 
@@ -133,6 +143,7 @@ func (c bookingCallers) retry(ctx context.Context, what string, do func(context.
 		attempt, cancel := context.WithTimeout(ctx, c.patience)
 		err := do(attempt)
 		cancel()
+
 		switch {
 		case err == nil:
 			return
@@ -140,6 +151,7 @@ func (c bookingCallers) retry(ctx context.Context, what string, do func(context.
 			c.problem("%s: %v", what, err)
 			return
 		}
+
 		c.lost.Add(1)
 		pause(ctx, pollInterval)
 	}
@@ -167,9 +179,11 @@ func (c bookingCallers) submitSQL(ctx context.Context, i int) (id uuid.UUID, err
 	err = pgx.BeginFunc(ctx, c.pool, func(tx pgx.Tx) error {
 		var detail *string
 		err := tx.QueryRow(ctx, `select id, coalesce(detail, error) from notifyq.schedule_json($1)`, r.body()).Scan(&id, &detail)
+
 		if detail != nil {
 			return fmt.Errorf("%w: %s", errRejected, *detail)
 		}
+
 		// A late item commits after the digest of the previous item with its key was built.
 		for built := !commitsLate(i); err == nil && !built; {
 			pause(ctx, pollInterval)
@@ -179,6 +193,7 @@ func (c bookingCallers) submitSQL(ctx context.Context, i int) (id uuid.UUID, err
 		}
 		return err
 	})
+
 	return id, err
 }
 

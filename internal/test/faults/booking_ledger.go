@@ -33,11 +33,14 @@ func (l bookingLedger) check(ctx context.Context) error {
 		if !stored {
 			continue // reported as lost or rejected
 		}
+
 		if e.Status == statusPending {
 			live[i/scenarioSize]++
 		}
+
 		l.checkState(i, e)
 		l.checkStop(i, e)
+
 		r := l.callers.at(i)
 		if r.Fallback != nil {
 			l.checkFallback(i, e, r.Fallback)
@@ -46,6 +49,7 @@ func (l bookingLedger) check(ctx context.Context) error {
 			l.count("sensitive", "requests", 1)
 		}
 	}
+
 	for n, jobs := range live {
 		switch first := n * scenarioSize; {
 		case scenarioOf(first) != movedReminder:
@@ -55,6 +59,7 @@ func (l bookingLedger) check(ctx context.Context) error {
 			l.violate("replace", "%s has %d live jobs", groupOf(first), jobs)
 		}
 	}
+
 	return errors.Join(l.checkDigests(ctx), l.checkTables(ctx), l.checkLogs())
 }
 
@@ -67,9 +72,11 @@ func (l bookingLedger) checkState(i int, e entry) {
 	if kind == cancelledCampaign && inSecondWave(i) && e.Reason != notifyq.ReasonGroupCancelled {
 		l.violate("group", "job %s of cancelled %s has status %d (%s)", e.ID, groupOf(i), e.Status, e.Reason)
 	}
+
 	if e.Status != statusCancelled {
 		return
 	}
+
 	var expected bool
 	switch e.Reason {
 	case notifyq.ReasonReplaced:
@@ -85,6 +92,7 @@ func (l bookingLedger) checkState(i int, e entry) {
 	default:
 		expected = kind == commentDigest && i%scenarioSize == 0
 	}
+
 	if !expected {
 		l.violate("lost", "job %s of %s was cancelled as %q without a cause", e.ID, key(i), e.Reason)
 	}
@@ -100,10 +108,12 @@ func (l bookingLedger) checkStop(i int, e entry) {
 	if e.Redrives > 0 && stop.to.IsZero() {
 		return // cancellations do not affect a job that had already failed
 	}
+
 	for _, c := range l.gateway.calls[e.ID] {
 		if !stop.covers(c.time()) || (!inSecondWave(i) && l.wasHeldUp(c)) {
 			continue
 		}
+
 		if after := c.time().Sub(stop.from); !inFlight || after > stopsWithin+arrivalSlack {
 			l.violate("group", "job %s of %s reached the provider %v after %s was stopped", e.ID, key(i), after, groupOf(i))
 		}
@@ -117,21 +127,26 @@ func (l bookingLedger) checkFallback(i int, primary entry, want *fallbackRequest
 		l.violate("fallback", "%s has no fallback", key(i))
 		return
 	}
+
 	l.checkState(i, fallback)
 	l.checkStop(i, fallback)
+
 	if (primary.Status == statusPending) != (fallback.Status == statusPending) {
 		l.violate("fallback", "%s has status %d, but its fallback has status %d", key(i), primary.Status, fallback.Status)
 	}
+
 	failed := primary.Status == statusFailed || primary.Status == statusDead
 	parked := primary.Park && (primary.Reason == notifyq.ReasonAmbiguous || primary.Redrives > 0)
 	needed := primary.Reason == notifyq.ReasonFallbackStarted || (failed && !parked)
 	if needed && fallback.Reason == notifyq.ReasonFallbackUnused {
 		l.violate("fallback", "%s ended as %s, but its fallback was not used", key(i), primary.Reason)
 	}
+
 	calls := l.gateway.calls[fallback.ID]
 	if len(calls) == 0 {
 		return
 	}
+
 	l.count("fallbacks", "called after "+primary.Reason, 1)
 	deadline := primary.Scheduled.Add(time.Duration(want.AfterSeconds) * time.Second)
 	switch {
@@ -142,6 +157,7 @@ func (l bookingLedger) checkFallback(i int, primary entry, want *fallbackRequest
 	case l.gateway.subjects[fallback.ID].content != contentOf(want.Recipient, string(want.Channel), want.Payload):
 		l.violate("content", "the fallback of %s differs from the request", key(i))
 	}
+
 	if slices.ContainsFunc(calls, func(c call) bool { return c.ending.accepts() }) {
 		l.checkBoth(primary)
 	}
@@ -169,6 +185,7 @@ func (l bookingLedger) checkDigests(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	digestsOf := map[uuid.UUID][]uuid.UUID{}
 	var o order
 	_, err = pgx.ForEachRow(rows, []any{&o.DeliveryKey, &o.Recipient, &o.Channel, (*[]byte)(&o.Payload)}, func() error {
@@ -177,6 +194,7 @@ func (l bookingLedger) checkDigests(ctx context.Context) error {
 		}
 		return nil
 	})
+
 	for i, w := range l.callers.wishes {
 		e := l.jobs[w.id]
 		found := digestsOf[w.id]
@@ -197,6 +215,7 @@ func (l bookingLedger) checkDigests(ctx context.Context) error {
 			l.count("digest items", "in one digest", 1)
 		}
 	}
+
 	return err
 }
 
@@ -208,6 +227,7 @@ func (l bookingLedger) checkDigest(stored order) (items []uuid.UUID) {
 			Items []notifyq.DigestItem
 		}
 	}
+
 	e := l.jobs[stored.DeliveryKey]
 	if json.Unmarshal(stored.Payload, &payload) != nil || len(payload.Digest.Items) == 0 {
 		l.violate("digest", "digest %s has no items", e.ID)
@@ -215,6 +235,7 @@ func (l bookingLedger) checkDigest(stored order) (items []uuid.UUID) {
 	if e.Status == statusPending || e.Status == statusCancelled || l.gateway.subjects[e.ID] != stored.subject() {
 		l.violate("digest", "digest %s (status %d) did not reach the provider as stored", e.ID, e.Status)
 	}
+
 	for _, item := range payload.Digest.Items {
 		i, known := wishOf(l.jobs[item.ID].Key)
 		if r := l.callers.at(i); !known || r.Digest == nil || r.Digest.Key != payload.Digest.Key ||
@@ -222,9 +243,11 @@ func (l bookingLedger) checkDigest(stored order) (items []uuid.UUID) {
 			l.violate("digest", "item %s of digest %s differs from its request", item.ID, e.ID)
 			continue
 		}
+
 		l.checkStop(i, e)
 		items = append(items, item.ID)
 	}
+
 	l.count("jobs", "created as digests", 1)
 	return items
 }
@@ -235,6 +258,7 @@ func (l bookingLedger) checkTables(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	tables, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	for _, table := range tables {
 		var found int
@@ -244,6 +268,7 @@ func (l bookingLedger) checkTables(ctx context.Context) error {
 			l.violate("sensitive", "%d rows of %s contain a sensitive payload", found, table)
 		}
 	}
+
 	l.count("sensitive", "tables searched", len(tables))
 	return err
 }
@@ -253,15 +278,18 @@ func (l bookingLedger) checkLogs() error {
 	for _, p := range l.processes() {
 		journals = append(journals, p.journal)
 	}
+
 	for _, j := range journals {
 		text, err := os.ReadFile(j.file.Name())
 		if err != nil {
 			return err
 		}
+
 		if bytes.Contains(text, []byte(secretMark)) {
 			l.violate("sensitive", "%s contains a sensitive payload", j.file.Name())
 		}
 	}
+
 	l.count("sensitive", "logs searched", len(journals))
 	return nil
 }

@@ -45,8 +45,10 @@ type wish struct {
 type callers struct {
 	requests
 	base func() string // returns the API's base URL
+
 	// library schedules with the client of the library worker, if there is one.
-	library  func(ctx context.Context, n notifyq.Notification) (notifyq.Scheduled, error)
+	library func(ctx context.Context, n notifyq.Notification) (notifyq.Scheduled, error)
+
 	workload func(context.Context) // if set, makes the requests before next
 	began    time.Time
 	ended    time.Time
@@ -91,6 +93,7 @@ func (c *callers) work(ctx context.Context) {
 	if c.workload != nil {
 		schedulers.Go(func() { c.workload(ctx) })
 	}
+
 	if c.campaign > 0 || c.routed {
 		schedulers.Go(func() { c.scheduleMixed(ctx) })
 	} else {
@@ -98,13 +101,17 @@ func (c *callers) work(ctx context.Context) {
 			schedulers.Go(func() { c.schedule(ctx) })
 		}
 	}
+
 	disturbing, done := context.WithCancel(ctx)
 	defer done()
+
 	others.Go(func() { c.every(disturbing, 10*time.Millisecond, c.cancelOne) })
 	others.Go(func() { c.every(disturbing, 50*time.Millisecond, c.readOne) })
+
 	if !c.plain || c.scenarios > 0 {
 		others.Go(func() { c.every(disturbing, time.Second, c.redrive) })
 	}
+
 	schedulers.Wait()
 	c.ended = time.Now()
 	done()
@@ -147,6 +154,7 @@ func (c *callers) schedule(ctx context.Context) {
 		if first == end {
 			return
 		}
+
 		batch := first / batchSize
 		pause(ctx, time.Until(c.began.Add(time.Duration(float64(first-c.scenarios*scenarioSize)/c.rate*float64(time.Second)))))
 		random := rand.New(rand.NewPCG(c.seed, uint64(batch)))
@@ -156,17 +164,20 @@ func (c *callers) schedule(ctx context.Context) {
 			}
 			continue
 		}
+
 		if batch%libraryEvery == 1 && c.library != nil {
 			for i := first; i < end && ctx.Err() == nil; i++ {
 				c.askLibrary(ctx, random, i)
 			}
 			continue
 		}
+
 		indices := make([]int, 0, batchSize)
 		bodies := make([]string, 0, batchSize)
 		for i := first; i < end; i++ {
 			indices, bodies = append(indices, i), append(bodies, c.at(i).body())
 		}
+
 		c.askFor(ctx, random, "/notifications/batch", indices, `{"notifications":[`+strings.Join(bodies, ",")+`]}`)
 	}
 }
@@ -208,6 +219,7 @@ func (c *callers) askLibrary(ctx context.Context, random *rand.Rand, i int) {
 		told, err := c.library(call, n)
 		cancel()
 		var invalid *notifyq.InvalidError
+
 		switch {
 		case err == nil:
 			c.accept([]int{i}, []uuid.UUID{told.ID})
@@ -219,11 +231,13 @@ func (c *callers) askLibrary(ctx context.Context, random *rand.Rand, i int) {
 			c.problem("a valid notification was rejected: %v", err)
 			return
 		}
+
 		c.lost.Add(1)
 		if impatient {
 			c.giveUp(1)
 			return
 		}
+
 		pause(ctx, askPause)
 	}
 }
@@ -237,10 +251,12 @@ func (c *callers) learn(indices []int, answer []byte) {
 			Error json.RawMessage
 		}
 	}
+
 	if err := json.Unmarshal(answer, &told); err != nil {
 		c.problem("response is not JSON: %v", err)
 		return
 	}
+
 	ids := []uuid.UUID{told.ID}
 	if told.Results != nil {
 		ids = ids[:0]
@@ -251,10 +267,12 @@ func (c *callers) learn(indices []int, answer []byte) {
 			ids = append(ids, r.ID)
 		}
 	}
+
 	if len(ids) != len(indices) {
 		c.problem("%d results for %d notifications", len(ids), len(indices))
 		return
 	}
+
 	c.accept(indices, ids)
 }
 
@@ -262,11 +280,13 @@ func (c *callers) learn(indices []int, answer []byte) {
 func (c *callers) accept(indices []int, ids []uuid.UUID) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for n, i := range indices {
 		if ids[n] == uuid.Nil {
 			c.wishes[i].refused = true
 			continue
 		}
+
 		c.accepted.Add(1)
 		c.wishes[i].id = ids[n]
 		c.latest = max(c.latest, i)
@@ -304,14 +324,17 @@ func (c *callers) ask(ctx context.Context, method, path, body string) (status in
 	if err != nil {
 		return 0, nil, err
 	}
+
 	if body != "" {
 		request.Header.Set("Content-Type", "application/json")
 	}
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer response.Body.Close()
+
 	answer, err = io.ReadAll(response.Body)
 	return response.StatusCode, answer, err
 }
@@ -324,10 +347,12 @@ func (c *callers) cancelOne(ctx context.Context) {
 		c.mu.Unlock()
 		return
 	}
+
 	last := len(c.unwanted) - 1
 	index := c.unwanted[last]
 	c.unwanted = c.unwanted[:last]
 	c.mu.Unlock()
+
 	c.cancelJob(ctx, index)
 }
 
@@ -335,6 +360,7 @@ func (c *callers) cancelJob(ctx context.Context, index int) {
 	c.mu.Lock()
 	id := c.wishes[index].id
 	c.mu.Unlock()
+
 	status, answer, err := c.ask(ctx, http.MethodDelete, "/notifications/"+id.String(), "")
 	switch {
 	case err != nil || c.retryable(status) || status == http.StatusConflict:
@@ -354,9 +380,11 @@ func (c *callers) readOne(ctx context.Context) {
 	c.mu.Lock()
 	id := c.wishes[c.latest].id
 	c.mu.Unlock()
+
 	if id == uuid.Nil {
 		return
 	}
+
 	status, answer, err := c.ask(ctx, http.MethodGet, "/notifications/"+id.String(), "")
 	if err == nil && status != http.StatusOK && !c.retryable(status) {
 		c.problem("reading an accepted job returned %d: %.200s", status, answer)
@@ -370,8 +398,10 @@ func (c *callers) again(ctx context.Context) bool {
 	for i > 0 && (c.wishes[i].id == uuid.Nil || c.hasTenant(i) || !c.at(i).SendAt.IsZero()) { // SendAt changes on each call
 		i--
 	}
+
 	id := c.wishes[i].id
 	c.mu.Unlock()
+
 	status, answer, err := c.ask(ctx, http.MethodPost, "/notifications", c.at(i).body())
 	switch {
 	case err != nil || c.retryable(status):
@@ -388,18 +418,22 @@ func (c *callers) again(ctx context.Context) bool {
 func (c *callers) redrive(ctx context.Context) {
 	status := "DEAD_LETTERED"
 	c.redrives++
+
 	if c.redrives%3 == 0 {
 		status = "FAILED"
 	}
+
 	code, answer, err := c.ask(ctx, http.MethodPost, "/notifications/retry", fmt.Sprintf(`{"status":%q,"limit":50}`, status))
 	if err != nil || c.retryable(code) {
 		return
 	}
+
 	var told struct{ Retried int64 }
 	if code != http.StatusOK || json.Unmarshal(answer, &told) != nil {
 		c.problem("redrive returned %d: %.200s", code, answer)
 		return
 	}
+
 	c.redriven.Add(told.Retried)
 }
 

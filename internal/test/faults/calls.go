@@ -20,9 +20,11 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 			r.violate("calls", "the provider was called for unknown job %s", id)
 			continue
 		}
+
 		if i, ok := wishOf(e.Key); ok && s.callers.at(i).content() != s.gateway.subjects[id].content {
 			r.violate("content", "the provider was called for %s with a recipient, channel or payload that differs from request %s", id, e.Key)
 		}
+
 		acceptances := 0
 		for i, c := range calls {
 			if c.ending.accepts() {
@@ -41,6 +43,7 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 				s.explain(r, e, calls[i-1], c, attempts)
 			}
 		}
+
 		r.count("calls", "total", len(calls))
 		if acceptances > 1 {
 			r.count("keys", "duplicates at a provider without idempotency keys", 1)
@@ -48,9 +51,11 @@ func (s *system) accountForCalls(r *report, jobs map[uuid.UUID]entry, attempts a
 				r.violate("duplicated", "a provider that honours keys accepted %s %d times", id, acceptances)
 			}
 		}
+
 		checkUnanswered(r, e, calls, attempts)
 		s.checkEnd(r, e, calls, acceptances, attempts)
 	}
+
 	for id, e := range jobs {
 		if e.Status == statusSent && len(s.gateway.calls[id]) == 0 {
 			r.violate("lost", "job %s is marked sent, but the provider was never called", id)
@@ -66,15 +71,18 @@ func checkUnanswered(r *report, e entry, calls []call, attempts attempts) {
 	if e.Asked < notifyq.DefaultMaxAttempts {
 		return
 	}
+
 	lost := 0
 	for _, c := range calls {
 		if a, _ := attempts.of(e.ID, c); (c.ending == unheard || c.ending == unanswered) && (a.Class == "timeout" || a.Class == "ambiguous") {
 			lost++
 		}
 	}
+
 	if lost > maxUnanswered*int(e.Redrives+1) {
 		r.violate("duplicated", "job %s had %d unanswered calls and %d redrives", e.ID, lost, e.Redrives)
 	}
+
 	refused := slices.ContainsFunc(calls, func(c call) bool { return c.ending == refusedOnce })
 	if e.Reason == notifyq.ReasonAmbiguous && !e.Park && !e.Expires && !refused && e.Attempts < maxUnanswered {
 		r.violate("lost", "job %s was dead-lettered as ambiguous after only %d attempts", e.ID, e.Attempts)
@@ -86,6 +94,7 @@ func checkRefund(r *report, e entry, first, again call) {
 	if first.attempt != again.attempt || e.Redrives > 0 {
 		return
 	}
+
 	r.count("calls", "refunded", 1)
 	if first.ending != blamedOnce {
 		r.violate("attempts", "job %s made attempt %d at %v and again at %v without an account error",
@@ -138,6 +147,7 @@ func (s *system) explain(r *report, e entry, first, again call, attempts attempt
 	if first.ending != unheard {
 		reason = s.unrecorded(e.ID, first, attempts)
 	}
+
 	if reason == "" {
 		record, _ := attempts.of(e.ID, first)
 		r.violate("repeated", "%s was accepted from %s as attempt %d at %v and resent by %s as attempt %d at %v: recorded as %q at %v",
@@ -145,6 +155,7 @@ func (s *system) explain(r *report, e entry, first, again call, attempts attempt
 			record.Class, record.Ended)
 		return
 	}
+
 	r.count("calls", "repeated because: "+reason, 1)
 	if e.Park && e.Redrives == 0 {
 		r.violate("parked", "job %s was resent despite the park policy: %s", e.ID, reason)

@@ -42,12 +42,14 @@ func (s *system) parts() []part {
 		{"API requests", func(ctx context.Context, _ time.Time) bool { return s.callers.again(ctx) }},
 		{"operator requests", func(ctx context.Context, _ time.Time) bool { return s.operate(ctx) }},
 	}
+
 	for _, p := range s.workers {
 		parts = append(parts,
 			part{p.name, func(ctx context.Context, since time.Time) bool { return p.polled(ctx, "worker", since) }},
 			part{p.name + "'s relay", func(ctx context.Context, since time.Time) bool { return p.polled(ctx, "relay", since) }},
 			part{p.name + "'s listener", func(ctx context.Context, _ time.Time) bool { return s.listens(ctx, p.link) }})
 	}
+
 	return append(parts, part{rogueName + "'s listener", func(ctx context.Context, _ time.Time) bool { return s.listens(ctx, s.rogue.link) }})
 }
 
@@ -56,6 +58,7 @@ func (s *system) awaitComeback(ctx context.Context, f fault) {
 	since := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, comebackPatience)
 	defer cancel()
+
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	var told []string
@@ -64,15 +67,19 @@ func (s *system) awaitComeback(ctx context.Context, f fault) {
 			for !p.works(ctx, since) && ctx.Err() == nil {
 				pause(ctx, 50*time.Millisecond)
 			}
+
 			took := time.Since(since)
 			mu.Lock()
 			told = append(told, fmt.Sprintf("%s %.1f s", p.name, took.Seconds()))
 			mu.Unlock()
+
 			s.mu.Lock()
 			defer s.mu.Unlock()
+
 			s.comebacks = append(s.comebacks, resumed{p.name, f.Kind, took, s.history.during(since.Add(time.Millisecond), time.Now())})
 		})
 	}
+
 	all.Wait()
 	s.say("%s; recovery times: %s", f.Kind, strings.Join(told, ", "))
 }
@@ -95,6 +102,7 @@ func (p *process) polled(ctx context.Context, loop string, since time.Time) bool
 	if err != nil {
 		return false
 	}
+
 	age, err := seconds(text, "notifyq_"+loop+"_poll_age_seconds")
 	return err == nil && asked.Add(-age).After(since)
 }

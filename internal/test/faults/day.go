@@ -88,6 +88,7 @@ type today struct {
 func (c *calendar) begin(d day) (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	t := today{d, time.Now()}
 	c.current = append(c.current, t)
 	return func() {
@@ -108,6 +109,7 @@ type treatment struct {
 func (c *calendar) treat(now time.Time, wish, draw uint64) treatment {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	for _, t := range c.current {
 		switch {
 		case t.day == restarting, t.day == flapping && now.Sub(t.since)/flapEvery%2 == 0:
@@ -128,6 +130,7 @@ func (c *calendar) treat(now time.Time, wish, draw uint64) treatment {
 			return treatment{mood: slow}
 		}
 	}
+
 	return treatment{}
 }
 
@@ -167,9 +170,11 @@ func parseDays(text string) (chosen []day, err error) {
 	for _, d := range days() {
 		all = append(all, d.day)
 	}
+
 	if text == "all" {
 		return all, nil
 	}
+
 	for name := range strings.SplitSeq(text, ",") {
 		if !slices.Contains(all, day(name)) {
 			return nil, errors.New("must be all or a comma-separated list of the names in -help")

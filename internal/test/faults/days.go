@@ -25,9 +25,11 @@ func daysHelp() string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "simulate only provider incidents, one per run: all, or comma-separated `names`.\n"+
 		"The defaults become -jobs %d -for %v. During each incident, the provider:", dayJobs, dayFor)
+
 	for _, d := range days() {
 		fmt.Fprintf(&text, "\n%-9s %s", d.day, d.what)
 	}
+
 	return text.String()
 }
 
@@ -47,6 +49,7 @@ func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day,
 	if !given["for"] {
 		c.For = over
 	}
+
 	c.Calm = true
 	c.Faults = 0
 	switch {
@@ -64,6 +67,7 @@ func commandCalm(ctx context.Context, c config, flags *flag.FlagSet, days []day,
 		}
 		return nil
 	}
+
 	return c.withBinaries(ctx, func() error {
 		if poisoned > 0 {
 			return runPoisoned(ctx, c, poisoned)
@@ -79,9 +83,11 @@ func (c *config) withBinaries(ctx context.Context, do func() error) (err error) 
 		return err
 	}
 	defer func() { _ = os.RemoveAll(c.Binaries) }()
+
 	if err := binaries.Build(ctx, c.Binaries); err != nil {
 		return errors.Join(ctx.Err(), err)
 	}
+
 	return do()
 }
 
@@ -94,10 +100,12 @@ func runDays(ctx context.Context, c config, days []day) error {
 		c.Takes = usualAnswer
 		c.Faults = len(c.plan())
 		fmt.Fprintf(c.Out, "incident %d of %d, %s: %s\n", i+1, len(days), d, d.meaning())
+
 		r, err := run(ctx, c)
 		if err != nil {
 			return fmt.Errorf("seed %d, incident %s: %w", c.Seed, d, err)
 		}
+
 		broken = broken || len(r.Violations) > 0
 		if len(r.Violations) > 0 || r.Diary == nil {
 			fmt.Fprint(c.Out, r)
@@ -106,10 +114,12 @@ func runDays(ctx context.Context, c config, days []day) error {
 			told = append(told, r.Diary.String())
 		}
 	}
+
 	fmt.Fprintln(c.Out, strings.Join(told, "\n"))
 	if broken {
 		return errViolated
 	}
+
 	fmt.Fprintln(c.Out, "passed: no messages lost and no guarantees violated")
 	return nil
 }

@@ -23,6 +23,7 @@ func (c config) plan() []fault {
 	case c.Day == "":
 		return nil
 	}
+
 	return []fault{{At: c.For / 8, Kind: providerIll, For: c.For * 5 / 8, Day: c.Day, Ages: c.Ages}}
 }
 
@@ -53,6 +54,7 @@ func (s *system) accountForDay(r *report, jobs map[uuid.UUID]entry) {
 	d := s.gateway.diary(from, to)
 	d.Day = s.cfg.Day
 	d.Jobs = len(jobs)
+
 	d.Sent = s.checkSent(r, jobs)
 	if s.cfg.Timed && d.First > comeback+lateness {
 		r.violate("recovery", "nothing was delivered for %v after the provider recovered", d.First)
@@ -60,6 +62,7 @@ func (s *system) accountForDay(r *report, jobs map[uuid.UUID]entry) {
 	if d.Day == mixed {
 		d.Waits = s.accountForWaits(r, jobs)
 	}
+
 	r.Diary = d
 }
 
@@ -80,6 +83,7 @@ func (s *system) checkSent(r *report, jobs map[uuid.UUID]entry) (sent int) {
 func (g *gateway) diary(from, to time.Time) *diary {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	var before, during, after []time.Time
 	first := time.Time{}
 	for _, calls := range g.calls {
@@ -97,6 +101,7 @@ func (g *gateway) diary(from, to time.Time) *diary {
 			}
 		}
 	}
+
 	return &diary{
 		Lasted:     to.Sub(from),
 		Calls:      len(during),

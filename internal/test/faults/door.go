@@ -29,15 +29,18 @@ func newDoor(ctx context.Context, handler http.Handler) (*door, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := &door{handler: handler, keeper: fd}
 	err = errors.Join(
 		syscall.SetsockoptInt(fd, syscall.SOL_SOCKET, syscall.SO_REUSEADDR, 1), // lets the server bind the same port
 		syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}),
 	)
+
 	bound, nameErr := syscall.Getsockname(fd)
 	if err = errors.Join(err, nameErr); err != nil {
 		return nil, errors.Join(err, syscall.Close(fd))
 	}
+
 	d.address = (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: bound.(*syscall.SockaddrInet4).Port}).String()
 	if err := d.open(ctx); err != nil {
 		return nil, errors.Join(err, syscall.Close(fd))
@@ -63,12 +66,15 @@ func (d *door) isOpen() bool {
 func (d *door) shutFor(ctx context.Context, duration time.Duration) error {
 	d.turn.Lock()
 	defer d.turn.Unlock()
+
 	d.mu.Lock()
 	server := d.server
 	d.server = nil
 	d.mu.Unlock()
+
 	answered, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*providerTimeout)
 	defer cancel()
+
 	until := time.Now().Add(duration)
 	_ = server.Shutdown(answered)
 	_ = server.Close()

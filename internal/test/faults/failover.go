@@ -12,18 +12,22 @@ import (
 func (s *system) inflictOnPair(ctx context.Context, f fault) error {
 	s.server.mu.Lock()
 	defer s.server.mu.Unlock()
+
 	end := sync.OnceFunc(s.history.begin(database, f.Kind))
 	defer end()
+
 	if f.Kind == standbyAway {
 		return s.missStandby(ctx, f)
 	}
 	if err := errors.Join(s.losePrimary(ctx, f), s.server.promote(ctx)); err != nil {
 		return err
 	}
+
 	gone := s.server.mistrust(ctx)
 	for _, l := range s.links {
 		l.Redirect(s.server.address())
 	}
+
 	end()
 	var back sync.WaitGroup
 	back.Go(func() { s.awaitComeback(ctx, f) })
@@ -66,9 +70,11 @@ func (s *system) missStandby(ctx context.Context, f fault) error {
 	if err := s.server.standby.Shutdown(); err != nil {
 		return err
 	}
+
 	pause(ctx, f.For)
 	if err := s.server.standby.Start(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}
+
 	return s.server.seeWait(ctx)
 }

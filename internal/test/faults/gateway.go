@@ -113,11 +113,13 @@ func newGateway(ctx context.Context, seed uint64) (*gateway, error) {
 		calls:    map[uuid.UUID][]call{},
 		subjects: map[uuid.UUID]subject{},
 	}
+
 	var err error
 	g.door, err = newDoor(ctx, g)
 	if err != nil {
 		return nil, err
 	}
+
 	g.url = "http://" + g.door.address
 	return g, nil
 }
@@ -131,6 +133,7 @@ func serve(ctx context.Context, address string, handler http.Handler) (*http.Ser
 	if err != nil {
 		return nil, "", err
 	}
+
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Second}
 	go func() { _ = server.Serve(listener) }()
 	return server, "http://" + listener.Addr().String(), nil
@@ -142,14 +145,17 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if json.NewDecoder(r.Body).Decode(&o) != nil {
 		return // the worker was killed mid-request
 	}
+
 	_, _ = io.Copy(io.Discard, r.Body)
 	if header := r.Header.Get("Idempotency-Key"); header != o.DeliveryKey.String() {
 		g.problem("a call for %s has the key %q in its header", o.DeliveryKey, header)
 	}
+
 	place, t := g.arrive(strings.TrimPrefix(r.URL.Path, "/"), o)
 	if g.hangs(r.Context()) {
 		return
 	}
+
 	pause(r.Context(), g.takes)
 	answer := map[string]string{"id": "g-" + o.DeliveryKey.String()}
 	switch t.mood {
@@ -198,9 +204,11 @@ func (g *gateway) hangs(ctx context.Context) bool {
 	g.mu.Lock()
 	hang := g.hang
 	g.mu.Unlock()
+
 	if hang == nil {
 		return false
 	}
+
 	select {
 	case <-hang:
 		return false
@@ -231,13 +239,16 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 	subject := o.subject()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	g.total++
 	calls := g.calls[o.DeliveryKey]
+
 	if first, known := g.subjects[o.DeliveryKey]; !known {
 		g.subjects[o.DeliveryKey] = subject
 	} else if first != subject {
 		g.problems = append(g.problems, fmt.Sprintf("%s was delivered with two different contents", o.DeliveryKey))
 	}
+
 	g.calls[o.DeliveryKey] = append(calls, call{
 		at:      now,
 		who:     g.caller(who),
@@ -245,6 +256,7 @@ func (g *gateway) arrive(who string, o order) (place, treatment) {
 		primary: o.primary,
 		moved:   strings.HasPrefix(o.Recipient, movedPrefix),
 	})
+
 	return place{o.DeliveryKey, len(calls)}, g.treatment(subject.wish, len(calls))
 }
 
@@ -255,9 +267,11 @@ func (g *gateway) treatment(wish uint64, times int) treatment {
 	if wish < uint64(g.scenarios*scenarioSize) && alwaysRefused(int(wish)) {
 		return treatment{mood: refusing}
 	}
+
 	if t := g.calendar.treat(time.Now(), wish, g.temper.draw(wish, times)); t.mood != "" {
 		return t
 	}
+
 	return treatment{mood: g.temper.towards(wish, times)}
 }
 
@@ -279,6 +293,7 @@ func (g *gateway) caller(name string) uint8 {
 			return uint8(i)
 		}
 	}
+
 	g.callers = append(g.callers, name)
 	return uint8(len(g.callers) - 1)
 }
@@ -287,11 +302,13 @@ func (g *gateway) caller(name string) uint8 {
 func (g *gateway) end(p place, e ending) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+
 	calls := g.calls[p.key]
 	acceptedHere := func(c call) bool { return c.ending.accepts() && c.primary == calls[p.n].primary }
 	if e.accepts() && !g.subjects[p.key].ignored && slices.ContainsFunc(calls, acceptedHere) {
 		e = map[ending]ending{accepted: recognized, unheard: unanswered}[e]
 	}
+
 	calls[p.n].ending = e
 	if e.accepts() && g.onAccepted != nil {
 		g.onAccepted(p.key, g.subjects[p.key].wish)

@@ -43,6 +43,7 @@ type history struct {
 func (h *history) begin(who string, what kind) (end func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	d := &disturbance{who: who, what: what, from: time.Now()}
 	h.past = append(h.past, d)
 	return func() {
@@ -78,6 +79,7 @@ func (h *history) forget(who string) {
 func (h *history) started(who string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for i, l := range h.losses {
 		if l.who == who && l.replaced.IsZero() {
 			h.losses[i].replaced = time.Now()
@@ -96,6 +98,7 @@ func (h *history) absent(who string, at time.Time) bool {
 func (h *history) during(from, to time.Time, names ...string) (found []kind) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, d := range h.past {
 		if (len(names) == 0 || slices.Contains(names, d.who)) && !d.from.After(to) && (d.to.IsZero() || !d.to.Before(from)) {
 			found = append(found, d.what)
@@ -108,6 +111,7 @@ func (h *history) during(from, to time.Time, names ...string) (found []kind) {
 func (h *history) died(who string, from, to time.Time) (at time.Time, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, l := range h.losses {
 		if l.who == who && l.at.After(from) && l.at.Before(to) {
 			return l.at, true
@@ -120,6 +124,7 @@ func (h *history) died(who string, from, to time.Time) (at time.Time, ok bool) {
 func (h *history) returns() (past []disturbance) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, d := range h.past {
 		if d.who == database && !d.to.IsZero() {
 			past = append(past, *d)
@@ -132,6 +137,7 @@ func (h *history) returns() (past []disturbance) {
 func (h *history) last(who string) (from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	for _, d := range h.past {
 		if d.who == who {
 			from = d.from
@@ -164,14 +170,18 @@ func (h *history) barred(who string, from, until time.Time) (by string) {
 	if h.absent(who, from) { // the provider can read a request after its sender has died
 		return death
 	}
+
 	if died, ok := h.died(who, from, until); ok {
 		until = died
 		by = death
 	}
+
 	h.mu.Lock()
 	defer h.mu.Unlock()
+
 	idle := from // start of the current undisturbed period
 	slices.SortFunc(h.past, func(a, b *disturbance) int { return a.from.Compare(b.from) })
+
 	for _, d := range h.past {
 		end := d.aftermath(until)
 		if !slices.Contains([]string{who, database, machine}, d.who) || d.from.After(until) || end.Before(idle) {
@@ -183,11 +193,13 @@ func (h *history) barred(who string, from, until time.Time) (by string) {
 		if d.from.Sub(idle) > writing {
 			return ""
 		}
+
 		idle = end
 		if by == "" {
 			by = string(d.what)
 		}
 	}
+
 	if until.Sub(idle) > writing {
 		return ""
 	}

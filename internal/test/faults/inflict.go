@@ -41,6 +41,7 @@ func (s *system) inflict(ctx context.Context, f fault) error {
 		pause(ctx, f.For)
 	case providerIll:
 		defer s.history.begin(provider, f.Kind)()
+
 		if f.Day == failingOver {
 			return s.failPrimary(ctx, f)
 		}
@@ -48,6 +49,7 @@ func (s *system) inflict(ctx context.Context, f fault) error {
 			return s.gateway.door.shutFor(ctx, f.For)
 		}
 		defer s.gateway.calendar.begin(f.Day)()
+
 		return s.ageFor(ctx, f)
 	case receiverMoody:
 		defer s.receiver.temper.take(f.Mood)()
@@ -55,11 +57,13 @@ func (s *system) inflict(ctx context.Context, f fault) error {
 	default:
 		return s.inflictOnDatabase(ctx, f)
 	}
+
 	return nil
 }
 
 func (s *system) inflictOnAPI(ctx context.Context, f fault) error {
 	defer s.history.begin(s.api.name, f.Kind)()
+
 	switch f.Kind {
 	case apiKilled:
 		return s.api.kill(ctx, f.For/4)
@@ -75,6 +79,7 @@ func (s *system) inflictOnDatabase(ctx context.Context, f fault) error {
 	s.server.mu.Lock()
 	defer s.server.mu.Unlock()
 	defer s.history.begin(database, f.Kind)()
+
 	switch f.Kind {
 	case databaseRestarted:
 		return s.server.restart(ctx, s.server.db.Shutdown, 0)
@@ -107,6 +112,7 @@ func (s *system) inflictOnDatabase(ctx context.Context, f fault) error {
 
 func (s *system) inflictOnLink(ctx context.Context, f fault, l *faultproxy.Proxy) {
 	defer s.history.begin(s.ownerOf(l), f.Kind)()
+
 	switch f.Kind {
 	case linkDelayed:
 		defer l.Delay(time.Duration(f.Count) * 10 * time.Millisecond)()
@@ -120,6 +126,7 @@ func (s *system) inflictOnLink(ctx context.Context, f fault, l *faultproxy.Proxy
 		l.Cut()
 		return
 	}
+
 	pause(ctx, f.For)
 }
 

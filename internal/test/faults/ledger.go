@@ -66,23 +66,28 @@ func (s *system) account(ctx context.Context, r *report) error {
 			r.violate("said", "%s", text)
 		}
 	}
+
 	for _, p := range s.processes() {
 		for _, text := range p.problems {
 			r.violate("ended", "%s", text)
 		}
 	}
+
 	s.accountForFaults(r)
 	jobs, err := s.accountForJobs(ctx, r)
 	if err != nil {
 		return err
 	}
+
 	attempts, err := s.failedAttempts(ctx)
 	if err != nil {
 		return err
 	}
+
 	s.accountForCalls(r, jobs, attempts)
 	s.accountForLimits(r, jobs)
 	s.accountForRecoveries(r, jobs, attempts)
+
 	switch {
 	case s.cfg.Day == failingOver:
 		s.accountForDay(r, jobs)
@@ -96,14 +101,17 @@ func (s *system) account(ctx context.Context, r *report) error {
 	case s.cfg.Calm:
 		s.accountForPoison(r, jobs)
 	}
+
 	if s.cfg.Features {
 		if err := errors.Join(tenantLedger{s, r, jobs, attempts}.check(ctx), userLedger{s, r, jobs, attempts}.check(ctx)); err != nil {
 			return err
 		}
 	}
+
 	if err := s.accountForEvents(ctx, r); err != nil {
 		return err
 	}
+
 	return s.accountForInvariants(ctx, r)
 }
 
@@ -112,15 +120,18 @@ func (s *system) accountForFaults(r *report) {
 	for what, n := range s.inflicted {
 		r.count("faults", string(what), n)
 	}
+
 	for _, l := range s.links {
 		r.count("commits", "with a dropped response", l.Stats().DroppedCommits)
 		for state, n := range l.Stats().Errors {
 			r.count("database errors", state, n)
 		}
 	}
+
 	if busy := s.history.during(s.callers.began, time.Now(), machine); len(busy) > 0 {
 		r.count("machine", "scheduling stalls", len(busy))
 	}
+
 	r.count("requests", "with a dropped response", int(s.callers.lost.Load()))
 	r.count("jobs", "redriven", int(s.callers.redriven.Load()))
 }
@@ -131,6 +142,7 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 	if err != nil {
 		return nil, err
 	}
+
 	jobs := make(map[uuid.UUID]entry, len(s.callers.wishes))
 	made := make([]uuid.UUID, len(s.callers.wishes)) // by request index
 	var e entry
@@ -143,11 +155,13 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 			s.checkJob(r, e)
 			return nil
 		}
+
 		i, ok := wishOf(e.Key)
 		if !ok || i >= len(made) || !s.callers.wishes[i].sent {
 			r.violate("jobs", "job %s was never requested: its key is %q", e.ID, e.Key)
 			return nil
 		}
+
 		made[i] = e.ID
 		s.checkJob(r, e)
 		return nil
@@ -155,6 +169,7 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range s.callers.wishes {
 		w := &s.callers.wishes[i]
 		switch {
@@ -171,10 +186,12 @@ func (s *system) accountForJobs(ctx context.Context, r *report) (map[uuid.UUID]e
 		case w.sent:
 			r.count("requests", "unsuccessful", 1)
 		}
+
 		if !w.cancelled.IsZero() {
 			s.checkCancel(r, i, w, jobs[w.id])
 		}
 	}
+
 	return jobs, nil
 }
 
@@ -199,9 +216,11 @@ func (s *system) checkJob(r *report, e entry) {
 	case statusCancelled:
 		r.count("jobs", "cancelled", 1)
 	}
+
 	if e.Attempts > e.Max || e.Max > e.Asked+1 {
 		r.violate("attempts", "job %s used %d of %d attempts, but the request allowed %d", e.ID, e.Attempts, e.Max, e.Asked)
 	}
+
 	// Each generation before a redrive ended with an event. The last one has an event if it finished and was not canceled.
 	events := int64(e.Redrives)
 	if e.Status >= statusSent && e.Status <= statusDead {
@@ -221,6 +240,7 @@ func (s *system) checkCancel(r *report, i int, w *wish, e entry) {
 	if e.Status != statusCancelled {
 		r.violate("cancel", "%s was cancelled and has status %d", key(i), e.Status)
 	}
+
 	for _, c := range s.gateway.calls[w.id] {
 		if c.time().After(w.cancelled) && !s.wasHeldUp(c) {
 			r.violate("cancel", "%s was cancelled at %v but sent to the provider at %v", key(i), w.cancelled, c.time())
@@ -238,10 +258,12 @@ func (s *system) accountForEvents(ctx context.Context, r *report) error {
 	if err != nil {
 		return err
 	}
+
 	var id uuid.UUID
 	var published, parked bool
 	var body []byte
 	events := 0
+
 	_, err = pgx.ForEachRow(rows, []any{&id, &published, &parked, &body}, func() error {
 		events++
 		got := s.receiver.events[id]
@@ -255,14 +277,17 @@ func (s *system) accountForEvents(ctx context.Context, r *report) error {
 		case [8]byte(body) != got.body:
 			r.violate("content", "event %s was received with a different body", id)
 		}
+
 		return nil
 	})
 	if err != nil {
 		return err
 	}
+
 	if extra := len(s.receiver.events) - events; extra > 0 {
 		r.violate("events", "%d unknown events were received", extra)
 	}
+
 	r.count("events", "published", events)
 	r.count("events", "received again", s.receiver.repeats)
 	return nil
@@ -273,6 +298,7 @@ func (s *system) accountForInvariants(ctx context.Context, r *report) error {
 	if err != nil {
 		return err
 	}
+
 	var invariant, job, detail string
 	_, err = pgx.ForEachRow(rows, []any{&invariant, &job, &detail}, func() error {
 		r.violate("invariants", "%s: job %s: %s", invariant, job, detail)

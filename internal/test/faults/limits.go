@@ -21,14 +21,17 @@ func (s *system) accountForLimits(r *report, jobs map[uuid.UUID]entry) {
 		if !ok {
 			continue
 		}
+
 		if recipient := s.callers.at(i).Recipient; strings.HasPrefix(recipient, hotPrefix) {
 			recipients[recipient] = append(recipients[recipient], s.admissions(calls)...)
 		}
 	}
+
 	waited := 0 // deliveries that came as soon as the limit allowed
 	for recipient, admitted := range recipients {
 		slices.SortFunc(admitted, time.Time.Compare)
 		r.count("rate limit", "deliveries", len(admitted))
+
 		for i := limitMax; i < len(admitted); i++ {
 			took := admitted[i].Sub(admitted[i-limitMax])
 			if took < limitWindow-arrivalSlack {
@@ -39,10 +42,12 @@ func (s *system) accountForLimits(r *report, jobs map[uuid.UUID]entry) {
 			}
 		}
 	}
+
 	deferred := s.rogue.journal.count("job.rate_limited")
 	for _, p := range s.workers {
 		deferred += p.journal.count("job.rate_limited")
 	}
+
 	r.count("rate limit", "deferrals", deferred)
 	if deferred == 0 && waited > limitMax {
 		r.violate("limit", "%d deliveries reached the rate limit, but none was deferred", waited)

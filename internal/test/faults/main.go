@@ -17,6 +17,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := command(ctx, os.Args[1:])
 	stop()
+
 	switch {
 	case errors.Is(err, flag.ErrHelp):
 	case errors.Is(err, context.Canceled):
@@ -43,39 +44,48 @@ func command(ctx context.Context, args []string) error {
 	flags.BoolVar(&cfg.Features, "features", false, "add groups, digests, fallbacks, users, templates, and tenants with limits, suppressions, reports and webhooks")
 	plan := flags.Bool("plan", false, "print the fault plan and exit")
 	var days []day
+
 	flags.Func("day", daysHelp(), func(text string) (err error) {
 		days, err = parseDays(text)
 		return err
 	})
+
 	flags.DurationVar(&cfg.Ages, "age", 0, "with -day, backdate pending jobs as if the incident had lasted this much longer")
 	poisoned := flags.Int("poisoned", 0, poisonHelp)
+
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
+
 	if len(days) > 0 || *poisoned != 0 {
 		if cfg.Features {
 			return errors.New("-features cannot be combined with -day or -poisoned")
 		}
 		return commandCalm(ctx, cfg, flags, days, *poisoned, *plan)
 	}
+
 	if flags.NArg() > 0 || cfg.Ages != 0 || cfg.Jobs < 1 || cfg.Faults < 0 || cfg.Failovers < 0 || cfg.For <= 0 || cfg.Workers < 1 || cfg.Every <= 0 {
 		return errors.New("invalid arguments; see -help")
 	}
+
 	if *plan {
 		for _, f := range cfg.plan() {
 			fmt.Fprintln(cfg.Out, f)
 		}
 		return nil
 	}
+
 	began := time.Now()
 	r, err := run(ctx, cfg)
 	if err != nil {
 		return fmt.Errorf("seed %d: %w", cfg.Seed, err)
 	}
+
 	fmt.Fprint(cfg.Out, r)
 	if len(r.Violations) > 0 {
 		return fmt.Errorf("%w; to repeat this plan, use %s", errViolated, cfg.arguments())
 	}
+
 	fmt.Fprintf(cfg.Out, "passed in %v: %s\n", time.Since(began).Round(time.Second), cfg.arguments())
 	return nil
 }

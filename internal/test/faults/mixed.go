@@ -70,6 +70,7 @@ func (q requests) mix(i int, r request) request {
 			r.ExpiresAt = time.Now().Add(5 * time.Minute).UTC()
 		}
 	}
+
 	if i < q.campaign {
 		r.Priority = "LOW"
 	}
@@ -82,15 +83,18 @@ func (c *callers) scheduleMixed(ctx context.Context) {
 	jobs := c.wanted
 	c.next = jobs
 	c.mu.Unlock()
+
 	over := time.Duration(float64(jobs) / c.rate * float64(time.Second))
 	var campaign sync.WaitGroup
 	defer campaign.Wait()
+
 	campaign.Go(func() {
 		pause(ctx, over/8)
 		for i := 0; i < c.campaign; i += batchSize {
 			c.scheduleRange(ctx, i, min(i+batchSize, c.campaign))
 		}
 	})
+
 	for i := c.campaign; i < jobs; i += trafficCycle {
 		pause(ctx, time.Until(c.began.Add(over/time.Duration(jobs-c.campaign)*time.Duration(i-c.campaign))))
 		c.scheduleRange(ctx, i, min(i+trafficCycle, jobs))
@@ -110,6 +114,7 @@ func (c *callers) scheduleRange(ctx context.Context, first, end int) {
 			c.askLibrary(ctx, random, i)
 		}
 	}
+
 	if len(indices) > 0 {
 		c.askFor(ctx, random, "/notifications/batch", indices, `{"notifications":[`+strings.Join(bodies, ",")+`]}`)
 	}
@@ -130,6 +135,7 @@ func (s *system) accountForWaits(r *report, jobs map[uuid.UUID]entry) string {
 			mails = append(mails, wait)
 		}
 	}
+
 	return checkWaits(r, "login codes", codes, codeTarget) + checkWaits(r, "healthy mails", mails, mailTarget)
 }
 
@@ -138,11 +144,13 @@ func checkWaits(r *report, what string, waits []time.Duration, target time.Durat
 		r.violate("isolation", "no %s were delivered", what)
 		return ""
 	}
+
 	slices.Sort(waits)
 	p99 := waits[len(waits)*99/100]
 	if p99 > target {
 		r.violate("isolation", "%s waited %v (p99); the target is %v", what, p99, target)
 	}
+
 	return fmt.Sprintf("; %d %s waited %.2f s (median), %.2f s (p99), %.2f s (max)",
 		len(waits), what, waits[len(waits)/2].Seconds(), p99.Seconds(), waits[len(waits)-1].Seconds())
 }

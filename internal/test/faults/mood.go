@@ -57,6 +57,7 @@ func newTemper(seed uint64, moods []mood) *temper {
 func (t *temper) take(m mood) (leave func()) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.current[m]++
 	return func() {
 		t.mu.Lock()
@@ -85,11 +86,13 @@ func (t *temper) towards(wish uint64, times int) mood {
 	draw := t.draw(wish, times)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	for i, m := range t.moods {
 		if t.current[m] > 0 && (draw>>(8*(i%6)))&0xff < affected {
 			return m
 		}
 	}
+
 	if !t.even && (draw>>20)%everyNth == 0 {
 		return t.moods[draw%uint64(len(t.moods))]
 	}

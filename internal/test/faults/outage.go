@@ -19,10 +19,12 @@ func (s *server) restart(ctx context.Context, end func() error, away time.Durati
 	if err := end(); err != nil {
 		return err
 	}
+
 	pause(ctx, away)
 	if err := s.db.Start(context.WithoutCancel(ctx)); err != nil {
 		return err
 	}
+
 	return s.up(ctx)
 }
 
@@ -33,6 +35,7 @@ func (s *server) killBackend(ctx context.Context, f fault) error {
 		return err
 	}
 	defer ours.Release()
+
 	f.Count = 1
 	killed, err := s.signal(ctx, syscall.SIGKILL, f)
 	for last := time.Now(); len(killed) > 0 && ours.Ping(ctx) == nil; time.Sleep(time.Millisecond) {
@@ -41,6 +44,7 @@ func (s *server) killBackend(ctx context.Context, f fault) error {
 			last = time.Now()
 		}
 	}
+
 	return errors.Join(err, s.up(ctx))
 }
 
@@ -51,12 +55,15 @@ func (s *server) failOver(ctx context.Context, duration time.Duration) error {
 	if err := s.admin.QueryRow(ctx, `show data_directory`).Scan(&data); err != nil {
 		return err
 	}
+
 	demote := func() error {
 		return errors.Join(s.db.Shutdown(), os.WriteFile(filepath.Join(data, "standby.signal"), nil, 0o600))
 	}
+
 	if err := s.restart(ctx, demote, 0); err != nil {
 		return err
 	}
+
 	pause(ctx, duration)
 	return s.insist(ctx, `select pg_promote()`)
 }
@@ -70,15 +77,18 @@ func (s *server) fill(ctx context.Context, duration time.Duration) error {
 	if err != nil {
 		return err
 	}
+
 	rows, err := s.admin.Query(ctx, `select relname from pg_class where relnamespace = 'notifyq'::regnamespace and relkind = 'r'`)
 	if err != nil {
 		return err
 	}
+
 	tables, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	for _, table := range tables {
 		on := fmt.Sprintf("no_room before insert on notifyq.%s for each row execute function public.no_room()", table)
 		err = errors.Join(err, s.insist(ctx, "create or replace trigger "+on))
 	}
+
 	pause(ctx, duration)
 	for _, table := range tables {
 		err = errors.Join(err, s.insist(ctx, "drop trigger if exists no_room on notifyq."+table))
@@ -90,6 +100,7 @@ func (s *server) fill(ctx context.Context, duration time.Duration) error {
 func (s *server) insist(ctx context.Context, sql string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), startPatience)
 	defer cancel()
+
 	for {
 		_, err := s.admin.Exec(ctx, sql)
 		if err == nil || ctx.Err() != nil {
@@ -113,6 +124,7 @@ func (s *server) throttle(ctx context.Context, duration time.Duration) error {
 		if err != nil {
 			return err
 		}
+
 		for range 10 {
 			signalAll(pids, syscall.SIGSTOP)
 			time.Sleep(slowStop)
@@ -120,6 +132,7 @@ func (s *server) throttle(ctx context.Context, duration time.Duration) error {
 			time.Sleep(slowRun)
 		}
 	}
+
 	return nil
 }
 

@@ -127,6 +127,7 @@ func makePlan(seed uint64, n int, over time.Duration) []fault {
 			For:   200*time.Millisecond + time.Duration(random.ExpFloat64()*float64(1500*time.Millisecond)),
 			Count: 1 + random.IntN(20),
 		}
+
 		// Some faults must outlast a lease, but longer ones would turn the run into one outage.
 		plan[i].For = min(plan[i].For, longestFault)
 		switch plan[i].Kind {
@@ -139,6 +140,7 @@ func makePlan(seed uint64, n int, over time.Duration) []fault {
 		default:
 		}
 	}
+
 	slices.SortStableFunc(plan, func(a, b fault) int { return int(a.At - b.At) })
 	return plan
 }
@@ -150,6 +152,7 @@ func makeFailovers(seed uint64, n int, over time.Duration) []fault {
 	kinds := pairKinds()
 	first := random.IntN(len(kinds))
 	plan := make([]fault, n)
+
 	for i := range plan {
 		plan[i] = fault{
 			At:   over * time.Duration(2*i+1) / time.Duration(2*n+1),
@@ -172,6 +175,7 @@ func shuffledKinds(random *rand.Rand, n int) []kind {
 	for _, w := range weights() {
 		deck = append(deck, slices.Repeat([]kind{w.kind}, w.weight)...)
 	}
+
 	for len(kinds) < n {
 		random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		kinds = append(kinds, deck...)

@@ -42,22 +42,27 @@ func runPoisoned(ctx context.Context, c config, poisoned int) error {
 		if n > 0 {
 			c.Poison = c.Jobs / n
 		}
+
 		fmt.Fprintf(c.Out, "%d of %d notifications are poisoned\n", n, c.Jobs)
 		r, err := run(ctx, c)
 		if err != nil {
 			return fmt.Errorf("seed %d: %w", c.Seed, err)
 		}
+
 		if len(r.Violations) > 0 {
 			broken = true
 			fmt.Fprint(c.Out, r)
 		}
+
 		rates = append(rates, r.Rate)
 	}
+
 	with := rates[1]
 	without := (rates[0].PerSecond + rates[2].PerSecond) / 2
 	fmt.Fprintf(c.Out, "healthy jobs per second: %.0f with %d poisoned jobs, %.0f and %.0f without: %.1f %%\n",
 		with.PerSecond, with.Poisoned, rates[0].PerSecond, rates[2].PerSecond, 100*with.PerSecond/without)
 	fmt.Fprintf(c.Out, "poisoned jobs took %d calls in total and at most %.0f s each\n", with.Calls, with.Longest.Seconds())
+
 	if broken {
 		return errViolated
 	}
@@ -70,12 +75,14 @@ func (s *system) trickle(ctx context.Context) {
 	const left = `
 		select exists (select from notifyq.notification_queue q join notifyq.notifications n on n.id = q.id
 		                where substr(n.idempotency_key, 6)::int < $1 and substr(n.idempotency_key, 6)::int % $2 = $2 - 1)`
+
 	some := true
 	for deadline := time.Now().Add(s.cfg.Settle); some && ctx.Err() == nil && time.Now().Before(deadline); {
 		for range 10 {
 			s.callers.oneMore(ctx)
 			pause(ctx, 50*time.Millisecond)
 		}
+
 		if err := s.server.admin.QueryRow(ctx, left, s.cfg.Jobs, s.cfg.Poison).Scan(&some); err != nil {
 			s.problem("count poisoned jobs: %v", err)
 			return
@@ -97,6 +104,7 @@ func (s *system) accountForPoison(r *report, jobs map[uuid.UUID]entry) {
 			accepted = append(accepted, calls[len(calls)-1].time())
 		}
 	}
+
 	slices.SortFunc(accepted, time.Time.Compare)
 	first := len(accepted) / 20
 	last := len(accepted) * 9 / 10

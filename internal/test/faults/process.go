@@ -61,17 +61,21 @@ func (p *process) begin(ctx context.Context) error {
 	l := &life{cmd: exec.CommandContext(context.WithoutCancel(ctx), p.path), exited: make(chan struct{})}
 	l.cmd.Env = p.environ
 	l.cmd.Stderr = &l.stderr
+
 	// Ctrl-C reaches only this process, which then stops its children. They are killed if it dies for any reason.
 	l.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	stdout, err := l.cmd.StdoutPipe()
 	if err != nil {
 		return err
 	}
+
 	started := make(chan error, 1)
 	go l.run(stdout, p.journal, started)
+
 	if err := <-started; err != nil {
 		return err
 	}
+
 	p.life.Store(l)
 	deadline := time.After(startPatience)
 	for l.base() == "" {
@@ -83,6 +87,7 @@ func (p *process) begin(ctx context.Context) error {
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
+
 	p.history.started(p.name)
 	return nil
 }
@@ -92,13 +97,16 @@ func (l *life) run(stdout io.Reader, log io.Writer, started chan<- error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer close(l.exited)
+
 	err := l.cmd.Start()
 	started <- err
 	if err != nil {
 		return
 	}
+
 	lines := bufio.NewScanner(stdout)
 	lines.Buffer(nil, 1<<20)
+
 	for lines.Scan() {
 		_, _ = log.Write(append(lines.Bytes(), '\n'))
 		var line struct{ Msg, Address string }
@@ -108,6 +116,7 @@ func (l *life) run(stdout io.Reader, log io.Writer, started chan<- error) {
 			l.mu.Unlock()
 		}
 	}
+
 	_ = l.cmd.Wait()
 }
 
@@ -133,6 +142,7 @@ func (p *process) base() string {
 func (p *process) kill(ctx context.Context, after time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	l := p.present()
 	_ = l.cmd.Process.Kill()
 	<-l.exited
@@ -167,9 +177,11 @@ func (p *process) freeze(ctx context.Context, duration time.Duration) {
 func (p *process) restart(ctx context.Context, after time.Duration) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.end() != 0 {
 		p.history.forget(p.name)
 	}
+
 	pause(ctx, after)
 	return p.begin(ctx)
 }
@@ -178,9 +190,11 @@ func (p *process) restart(ctx context.Context, after time.Duration) error {
 func (p *process) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if p.life.Load() == nil {
 		return
 	}
+
 	if code := p.end(); code != 0 {
 		p.problems = append(p.problems, fmt.Sprintf("%s exited with status %d although no fault was injected", p.name, code))
 	}
@@ -192,6 +206,7 @@ func (p *process) abandon() {
 	if l == nil {
 		return
 	}
+
 	_ = l.cmd.Process.Kill()
 	<-l.exited
 	_ = p.journal.file.Close()
@@ -209,6 +224,7 @@ func (p *process) end() int {
 		_ = l.cmd.Process.Kill()
 		<-l.exited
 	}
+
 	return l.cmd.ProcessState.ExitCode()
 }
 

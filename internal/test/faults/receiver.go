@@ -47,6 +47,7 @@ func newReceiver(ctx context.Context, seed uint64, wish func(job uuid.UUID) uint
 		wish:   wish,
 		events: map[uuid.UUID]*received{},
 	}
+
 	var err error
 	r.server, r.url, err = serve(ctx, anyPort, r)
 	return r, err
@@ -57,12 +58,14 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, request *http.Request) {
 	if err != nil {
 		return // the sender was killed
 	}
+
 	text, err := notifyq.VerifyWebhook(request.Header, body, []string{r.secret}, time.Hour)
 	id, parsed := uuid.Parse(text)
 	if err != nil || parsed != nil {
 		r.problem(fmt.Sprintf("webhook verification failed: %v", err))
 		return
 	}
+
 	switch m := r.arrive(id, body); m {
 	case failing:
 		w.WriteHeader(http.StatusInternalServerError)
@@ -99,6 +102,7 @@ func (r *receiver) arrive(id uuid.UUID, body []byte) mood {
 	wish := r.wish(about.JobID)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	e := r.events[id]
 	switch {
 	case e == nil:
@@ -109,6 +113,7 @@ func (r *receiver) arrive(id uuid.UUID, body []byte) mood {
 	case e.taken:
 		r.repeats++
 	}
+
 	e.times++
 	return r.temper.towards(wish, e.times)
 }

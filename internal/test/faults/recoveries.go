@@ -30,16 +30,19 @@ func (s *system) accountForRecoveries(r *report, jobs map[uuid.UUID]entry, attem
 			}
 		}
 	}
+
 	s.accountForComebacks(r)
 	if s.callers.rate < batchSize {
 		return // requests are too infrequent to measure resumption
 	}
+
 	starts := s.starts(jobs)
 	for _, back := range s.history.returns() {
 		within := resumption
 		if slices.Contains(pairKinds(), back.what) {
 			within = takeover
 		}
+
 		within += lateness
 		if back.to.Add(within).Before(s.callers.ended) {
 			s.checkResumption(r, starts, back.to, within)
@@ -54,6 +57,7 @@ func (s *system) checkRelease(r *report, id uuid.UUID, c call, a attempt) {
 	if !ok || len(s.history.during(died.Add(lease/2), a.Ended)) > 0 {
 		return
 	}
+
 	took := a.Ended.Sub(died)
 	r.worst("until a dead worker's jobs were recovered", took)
 	due := died.Add(lease)
@@ -62,6 +66,7 @@ func (s *system) checkRelease(r *report, id uuid.UUID, c call, a attempt) {
 			due = resumed
 		}
 	}
+
 	if s.cfg.Timed && a.Ended.Sub(due) > recoveryInterval+lateness {
 		r.violate("recovery", "job %s was recovered %v after its worker died", id, took)
 	}
@@ -93,9 +98,11 @@ func (s *system) checkResumption(r *report, starts []start, back time.Time, with
 			went = s.called
 		}
 	}
+
 	if len(s.history.during(back.Add(time.Millisecond), went)) > 0 || len(s.history.during(back.Add(-comeback), went, provider)) > 0 {
 		return
 	}
+
 	r.worst("until deliveries resumed after a database outage", went.Sub(back))
 	if s.cfg.Timed && went.Equal(latest) {
 		r.violate("recovery", "the database recovered at %v, but no new job was delivered for %v", back, went.Sub(back))

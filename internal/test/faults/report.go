@@ -54,14 +54,17 @@ func (r *report) String() string {
 		names := slices.Sorted(maps.Keys(sorts))
 		slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(sorts[b], sorts[a]) })
 		parts := make([]string, len(names))
+
 		for i, name := range names {
 			parts[i] = fmt.Sprintf("%d %s", sorts[name], name)
 		}
 		fmt.Fprintf(&text, "%s: %s\n", what, strings.Join(parts, ", "))
 	}
+
 	for _, what := range slices.Sorted(maps.Keys(r.Worst)) {
 		fmt.Fprintf(&text, "at most %.1f s %s\n", r.Worst[what].Seconds(), what)
 	}
+
 	for _, kind := range slices.Sorted(maps.Keys(r.Violations)) {
 		all := r.Violations[kind]
 		fmt.Fprintf(&text, "VIOLATED, %s: %d\n", kind, len(all))
@@ -69,5 +72,6 @@ func (r *report) String() string {
 			text.WriteString("  " + violation + "\n")
 		}
 	}
+
 	return text.String()
 }

@@ -73,24 +73,29 @@ func (q requests) at(i int) request {
 		Priority:       []string{"LOW", "NORMAL", "HIGH"}[random.IntN(3)],
 		Payload:        fmt.Appendf(nil, `{"n":%d,"digits":%d.%030d,"text":"Grüße \u00e4 👋 \\\"%x"}`, i, i, i, random.Uint64()),
 	}
+
 	if r.Recipient == "" || q.plain {
 		r.Recipient = fmt.Sprintf("r%d@example.test", i)
 	}
+
 	if q.campaign > 0 {
 		return q.mix(i, r)
 	}
 	if i < q.scenarios*scenarioSize {
 		return inScenario(i, r, random)
 	}
+
 	if q.hasTenant(i) {
 		r = ofTenant(i, r)
 	}
 	if q.routed {
 		r.Channel = routedChannel
 	}
+
 	if q.plain {
 		return r
 	}
+
 	switch chance := random.IntN(1000); {
 	case chance < 80:
 		r.DelaySeconds = 1 + random.IntN(4)
@@ -100,12 +105,14 @@ func (q requests) at(i int) request {
 		r.SendAt = time.Now().Add(time.Second).UTC()
 		r.ExpiresAt = r.SendAt.Add(time.Duration(1+random.IntN(3000)) * time.Millisecond)
 	}
+
 	if random.IntN(50) == 0 {
 		r.OnAmbiguous = notifyq.AmbiguousPark
 	}
 	if random.IntN(10) == 0 {
 		r.MaxAttempts = 1 + random.IntN(6)
 	}
+
 	r.cancel = random.IntN(20) == 0 || (r.DelaySeconds > 0 && random.IntN(3) == 0)
 	return r
 }

@@ -51,14 +51,17 @@ func (r *rogue) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Logger: r.log})
 	if err != nil {
 		pool.Close()
 		return err
 	}
+
 	provider := notifyq.ProviderConfig{Provider: r, Timeout: providerTimeout}
 	providers := map[notifyq.Channel]notifyq.ProviderConfig{"EMAIL": provider, "SMS": provider, "PUSH": provider}
 	delete(providers, r.without)
+
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		ID:               rogueName,
 		Client:           client,
@@ -78,11 +81,13 @@ func (r *rogue) begin(ctx context.Context) error {
 		pool.Close()
 		return err
 	}
+
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	ended := make(chan error, 1)
 	r.stop = stop
 	r.ended = ended
 	r.client = client
+
 	go pprof.Do(running, pprof.Labels(goroutineLabel, r.link.Addr()), func(running context.Context) {
 		err := worker.Run(running)
 		pool.Close()
@@ -119,11 +124,14 @@ func (r *rogue) restart(ctx context.Context, after time.Duration) error {
 func (r *rogue) quit() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.stop == nil {
 		return
 	}
+
 	r.end()
 	r.deaf.Wait()
+
 	if left := r.goroutines(); left != "" {
 		r.problems = append(r.problems, "the library worker leaked goroutines:\n"+left)
 	}
@@ -144,10 +152,12 @@ func (r *rogue) goroutines() (left string) {
 				left += group + "\n"
 			}
 		}
+
 		if left == "" {
 			return ""
 		}
 	}
+
 	return left
 }
 
@@ -164,6 +174,7 @@ func (r *rogue) end() {
 	case <-time.After(stopPatience):
 		r.problems = append(r.problems, "the library worker did not stop")
 	}
+
 	r.stop = nil
 }
 
@@ -172,13 +183,16 @@ func (r *rogue) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receip
 	if !r.gateway.door.isOpen() {
 		return notifyq.Receipt{}, notifyq.Unavailable(errors.New("no connection"))
 	}
+
 	o := order{DeliveryKey: d.Key, Attempt: d.Attempt, Recipient: d.Recipient, Channel: d.Channel, Payload: d.Payload}
 	at, t := r.gateway.arrive(rogueName, o)
 	pause(ctx, r.gateway.takes)
+
 	draw := r.gateway.temper.draw(^o.subject().wish, at.n)
 	if t.mood == accepting && draw%200 == 0 && !r.gateway.temper.isEven() {
 		return r.misbehave(ctx, at, draw/200%6)
 	}
+
 	switch t.mood {
 	case turnedAway:
 		r.gateway.end(at, t.ending())
@@ -220,6 +234,7 @@ func (r *rogue) misbehave(ctx context.Context, at place, how uint64) (notifyq.Re
 		r.gateway.end(at, failedOnce)
 		return notifyq.Receipt{}, errors.New("\x00\xff" + strings.Repeat("garbage \x00", 100_000))
 	}
+
 	r.gateway.end(at, accepted)
 	return notifyq.Receipt{ProviderID: "\x00\xff" + strings.Repeat("id", 100_000)}, nil
 }

@@ -33,6 +33,7 @@ type primaryProvider struct {
 	gateway *gateway
 	door    *door
 	status  atomic.Int32
+
 	// It refused connections and then credentials during this period.
 	refusedFrom, refusedTo time.Time
 }
@@ -40,6 +41,7 @@ type primaryProvider struct {
 func newPrimaryProvider(ctx context.Context, g *gateway) (p *primaryProvider, err error) {
 	p = &primaryProvider{gateway: g}
 	p.status.Store(http.StatusOK)
+
 	p.door, err = newDoor(ctx, p)
 	if err != nil {
 		return nil, err
@@ -52,6 +54,7 @@ func (p *primaryProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if json.NewDecoder(r.Body).Decode(&o) != nil {
 		return // the worker was killed
 	}
+
 	status := int(p.status.Load())
 	place, _ := p.gateway.arrive(strings.TrimPrefix(r.URL.Path, "/"), o)
 	p.gateway.end(place, map[int]ending{
@@ -59,6 +62,7 @@ func (p *primaryProvider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.StatusUnauthorized:        blamedOnce,
 		http.StatusInternalServerError: unheard,
 	}[status])
+
 	pause(r.Context(), primaryLatency)
 	w.WriteHeader(status)
 }
@@ -77,11 +81,13 @@ func (s *system) failPrimary(ctx context.Context, f fault) error {
 	phase := f.For / 3
 	kill := func(who int) error { return s.inflict(ctx, fault{Kind: workerKilled, Who: who}) }
 	err := kill(0)
+
 	runPhase := func(who int) {
 		pause(ctx, phase/3)
 		err = errors.Join(err, kill(who))
 		pause(ctx, phase*2/3)
 	}
+
 	p.refusedFrom = time.Now()
 	reopened := make(chan error, 1)
 	go func() { reopened <- p.door.shutFor(ctx, phase) }()
@@ -107,6 +113,7 @@ func (s *system) accountForRoute(r *report, jobs map[uuid.UUID]entry, attempts a
 				atPrimary[c.ending]++
 			}
 		}
+
 		e := jobs[id]
 		i, _ := wishOf(e.Key)
 		first := slices.IndexFunc(calls, func(c call) bool { return c.ending.accepts() })
@@ -114,6 +121,7 @@ func (s *system) accountForRoute(r *report, jobs map[uuid.UUID]entry, attempts a
 			e.Scheduled.Before(s.primary.refusedFrom) || e.Scheduled.After(s.primary.refusedTo) {
 			continue
 		}
+
 		switch wait := calls[first].time().Sub(e.Scheduled); {
 		case wait <= failoverTarget:
 			if !calls[first].primary {
@@ -125,9 +133,11 @@ func (s *system) accountForRoute(r *report, jobs map[uuid.UUID]entry, attempts a
 			r.violate("failover", "code %s was accepted after %v; the target is %v", id, wait, failoverTarget)
 		}
 	}
+
 	if atPrimary[blamedOnce] == 0 || atPrimary[unheard] == 0 {
 		r.violate("failover", "the primary was not called in every phase; increase -for")
 	}
+
 	return checkWaits(r, "codes at the secondary", waits, failoverTarget) +
 		fmt.Sprintf("; %d more were late after a crash or a lost response; the primary refused %d calls with 401 and accepted %d with 500",
 			interrupted, atPrimary[blamedOnce], atPrimary[unheard])

@@ -46,24 +46,31 @@ type config struct {
 	For     time.Duration // over which jobs and faults are spread
 	Settle  time.Duration // time allowed for the queue to drain
 	Workers int
+
 	// Features adds the scenarios of the booking day, tenants and users to the usual requests.
 	Features bool
+
 	// Failovers is the number of additional faults that involve a synchronous standby. With 0, no standby is started.
 	Failovers int
+
 	// CallTimeout is the provider timeout of the worker processes. The default is providerTimeout.
 	CallTimeout time.Duration
+
 	// Timed enforces the time limits on recovery, which need a quiet machine. Otherwise a run only requires that it happens.
 	Timed bool
+
 	// A Calm run has only provider faults: the incident in Day, or one always-failing job in every Poison jobs.
 	Calm   bool
 	Day    day
 	Poison int
 	Takes  time.Duration // the provider's response time
 	Ages   time.Duration // how far pending jobs are backdated during the Day
+
 	// Binaries is a directory of prebuilt binaries. If it is empty, the run builds them.
 	Binaries string
-	Out      io.Writer
-	Every    time.Duration // interval between progress lines
+
+	Out   io.Writer
+	Every time.Duration // interval between progress lines
 }
 
 // system holds the components of a run.
@@ -100,28 +107,36 @@ func run(ctx context.Context, cfg config) (_ *report, err error) {
 	s := newSystem(cfg)
 	r := &report{}
 	defer func() { s.leave(ctx.Err() == nil && (err != nil || len(r.Violations) > 0)) }()
+
 	if err := s.assemble(ctx); err != nil {
 		return nil, err
 	}
+
 	s.say("%d jobs and %d faults over %v, seed %d", cfg.Jobs, cfg.Faults+cfg.Failovers, cfg.For, cfg.Seed)
 	finished := s.progress(ctx)
 	s.work(ctx)
+
 	if cfg.Poison > 0 {
 		s.trickle(ctx)
 	}
+
 	if cfg.Features {
 		if err := s.liftQuota(ctx, r); err != nil {
 			s.problem("lift the quota: %v", err)
 		}
 	}
+
 	settled := s.settle(ctx)
 	finished()
+
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+
 	if !settled {
 		r.violate("drain", "the queue did not drain within %v: %s", cfg.Settle, s.standing(ctx))
 	}
+
 	s.checkUsage(ctx, r)
 	s.stopAll()
 	s.checkGone(ctx, r)
@@ -134,11 +149,13 @@ func (s *system) leave(wanted bool) {
 	if s.folder == "" {
 		return
 	}
+
 	if wanted && s.api != nil {
 		s.say("process logs are saved in %s", s.logs())
 		_ = os.RemoveAll(s.binaries())
 		return
 	}
+
 	_ = os.RemoveAll(s.folder)
 }
 
@@ -152,67 +169,82 @@ func (s *system) assemble(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if err = errors.Join(os.Mkdir(s.logs(), 0o700), os.Mkdir(s.binaries(), 0o700), s.writeTemplates()); err != nil {
 		return err
 	}
+
 	if s.cfg.Binaries == "" {
 		s.cfg.Binaries = s.binaries()
 		if err = binaries.Build(ctx, s.cfg.Binaries); err != nil {
 			return err
 		}
 	}
+
 	watching, unwatch := context.WithCancel(context.WithoutCancel(ctx))
 	s.unwatch = unwatch
 	go s.history.pulse(watching)
+
 	s.server, err = startServer(ctx)
 	if err != nil {
 		return err
 	}
+
 	s.gateway, err = newGateway(ctx, s.cfg.Seed)
 	if err != nil {
 		return err
 	}
+
 	if s.cfg.Day == failingOver {
 		s.primary, err = newPrimaryProvider(ctx, s.gateway)
 		if err != nil {
 			return err
 		}
 	}
+
 	s.receiver, err = newReceiver(ctx, s.cfg.Seed, s.gateway.wish)
 	if err != nil {
 		return err
 	}
+
 	if err = s.migrate(ctx); err != nil {
 		return err
 	}
+
 	if s.cfg.Failovers > 0 {
 		if err = s.server.addStandby(ctx); err != nil {
 			return err
 		}
 	}
+
 	s.api, err = s.newProcess(ctx, "api", "notifyq-api")
 	if err != nil {
 		return err
 	}
+
 	if err = s.api.start(ctx); err != nil {
 		return err
 	}
+
 	for i := range s.cfg.Workers {
 		worker, err := s.newProcess(ctx, fmt.Sprintf("worker-%d", i+1), "notifyq-worker")
 		if err != nil {
 			return err
 		}
+
 		s.workers = append(s.workers, worker)
 		if err := worker.start(ctx); err != nil {
 			return err
 		}
 	}
+
 	if err = s.startRogue(ctx); err != nil {
 		return err
 	}
 	if err = s.addCallers(ctx); err != nil {
 		return err
 	}
+
 	return s.measureBaseline(ctx)
 }
 
@@ -225,15 +257,19 @@ func (s *system) addCallers(ctx context.Context) error {
 	if s.cfg.Calm {
 		s.soften()
 	}
+
 	if !s.cfg.Features {
 		return nil
 	}
+
 	const scenarioShare = 20
 	s.callers.features = true
 	s.addScenarios(s.cfg.Jobs / scenarioShare / batchSize * batchSize)
+
 	if err := s.addTenants(ctx); err != nil {
 		return err
 	}
+
 	return s.addUsers(ctx)
 }
 
@@ -249,9 +285,11 @@ func (s *system) soften() {
 	if s.cfg.Day == booking {
 		s.addScenarios(s.cfg.Jobs)
 	}
+
 	if n := uint64(s.cfg.Poison); n > 0 {
 		s.gateway.poisoned = func(wish uint64) bool { return wish < uint64(s.cfg.Jobs) && wish%n == n-1 }
 	}
+
 	s.gateway.temper.calm()
 	s.receiver.temper.calm()
 }
@@ -287,10 +325,12 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 	if err != nil {
 		return nil, err
 	}
+
 	log, err := newJournal(filepath.Join(s.logs(), name+".log"))
 	if err != nil {
 		return nil, err
 	}
+
 	milliseconds := func(d time.Duration) int64 { return d.Milliseconds() }
 	base, most := s.cfg.retries()
 	return &process{
@@ -322,10 +362,12 @@ func (s *system) startRogue(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	log, err := newJournal(filepath.Join(s.logs(), rogueName+".log"))
 	if err != nil {
 		return err
 	}
+
 	s.rogue = &rogue{
 		gateway: s.gateway,
 		link:    l,
@@ -333,10 +375,12 @@ func (s *system) startRogue(ctx context.Context) error {
 		journal: log,
 		log:     slog.New(slog.NewJSONHandler(log, nil)),
 	}
+
 	s.rogue.retry.BaseDelay, s.rogue.retry.MaxDelay = s.cfg.retries()
 	if s.primary != nil {
 		s.rogue.without = routedChannel
 	}
+
 	return s.rogue.start(ctx)
 }
 
@@ -353,23 +397,29 @@ func (s *system) work(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
+
 			if err := s.inflict(ctx, f); err != nil && ctx.Err() == nil {
 				s.problem("%s: %v", f, err)
 			}
+
 			s.mu.Lock()
 			defer s.mu.Unlock()
+
 			s.inflicted[f.Kind]++
 		})
 	}
+
 	calling, done := context.WithCancel(ctx)
 	all.Go(func() {
 		defer done()
 		s.callers.work(ctx)
 	})
+
 	if s.cfg.Features {
 		all.Go(func() { s.callers.every(calling, pollInterval, s.sendReports) })
 		all.Go(func() { s.sendNotices(ctx) })
 	}
+
 	all.Wait()
 	for _, l := range s.links {
 		l.DropCommits(0, "")
@@ -409,6 +459,7 @@ func (s *system) settle(ctx context.Context) bool {
 		}
 		pause(ctx, 250*time.Millisecond)
 	}
+
 	return false
 }
 
@@ -425,18 +476,22 @@ func (s *system) skipBackoff(ctx context.Context) bool {
 func (s *system) standing(ctx context.Context) string {
 	inflicted := 0
 	s.mu.Lock()
+
 	for _, n := range s.inflicted {
 		inflicted += n
 	}
 	s.mu.Unlock()
+
 	text := fmt.Sprintf("%d of %d jobs accepted, %d of %d faults, %d provider calls",
 		s.callers.accepted.Load(), s.cfg.Jobs, inflicted, s.cfg.Faults+s.cfg.Failovers, s.gateway.count())
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+
 	left, err := s.backlog(ctx)
 	if err != nil {
 		return text + "; the database is unavailable"
 	}
+
 	return fmt.Sprintf("%s; %d pending, %d processing, %d events to publish", text, left.Pending, left.Processing, left.Events)
 }
 
@@ -450,6 +505,7 @@ func (s *system) progress(ctx context.Context) (finished func()) {
 			s.say("%6.0fs %s", time.Since(began).Seconds(), s.standing(ctx))
 		}
 	})
+
 	return func() {
 		cancel()
 		done.Wait()
@@ -473,19 +529,23 @@ func (s *system) takeDown() {
 	if s.unwatch != nil {
 		s.unwatch()
 	}
+
 	var all sync.WaitGroup
 	for _, p := range append(s.workers, s.api) {
 		if p != nil {
 			all.Go(p.abandon)
 		}
 	}
+
 	all.Wait()
 	if s.rogue != nil {
 		s.rogue.quit()
 	}
+
 	for _, l := range s.links {
 		l.Close()
 	}
+
 	if s.gateway != nil {
 		s.gateway.door.close()
 	}
@@ -495,11 +555,13 @@ func (s *system) takeDown() {
 	if s.receiver != nil {
 		_ = s.receiver.server.Close()
 	}
+
 	if s.tenancy != nil {
 		for _, r := range s.tenancy.receivers {
 			_ = r.server.Close()
 		}
 	}
+
 	if s.server != nil {
 		s.server.close()
 	}

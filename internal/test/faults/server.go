@@ -51,22 +51,27 @@ func startServer(ctx context.Context) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	cfg, err := pgxpool.ParseConfig(db.URL())
 	if err != nil {
 		return nil, errors.Join(err, db.Stop())
 	}
+
 	cfg.ConnConfig.RuntimeParams["application_name"] = "faults"
 	cfg.MaxConns = 3 // as many as superuser_reserved_connections
 	s := &server{db: db}
 	s.port.Store(uint32(cfg.ConnConfig.Port))
+
 	cfg.BeforeConnect = func(_ context.Context, c *pgx.ConnConfig) error {
 		c.Port = uint16(s.port.Load())
 		return nil
 	}
+
 	admin, err := pgxpool.NewWithConfig(ctx, cfg)
 	if err != nil {
 		return nil, errors.Join(err, db.Stop())
 	}
+
 	s.admin = admin
 	_, err = admin.Exec(ctx, fmt.Sprintf(`create role %s login password '%s'`, role, rolePassword))
 	if err == nil {
@@ -125,6 +130,7 @@ func (s *server) signal(ctx context.Context, signal syscall.Signal, f fault) ([]
 	if len(pids) == 0 {
 		return nil, err
 	}
+
 	first := f.Who % len(pids)
 	pids = append(pids[first:], pids[:first]...)
 	pids = pids[:min(f.Count, len(pids))]

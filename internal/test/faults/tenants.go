@@ -67,6 +67,7 @@ func (s *system) addTenants(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	client, err := notifyq.NewClient(s.server.admin, notifyq.ClientConfig{
 		Logger:         s.rogue.log,
 		TenantWebhooks: &notifyq.TenantWebhooks{EncryptionKeys: []string{encryptionKey()}, Sender: sender},
@@ -74,11 +75,13 @@ func (s *system) addTenants(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.tenancy = &tenancy{
 		client:    client,
 		receivers: map[string]*receiver{},
 		recorded:  map[uuid.UUID]notifyq.ReportKind{},
 	}
+
 	s.gateway.onAccepted = s.queueReport
 	var op notifyq.Operation
 	for _, tenant := range tenants() {
@@ -86,17 +89,20 @@ func (s *system) addTenants(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		s.tenancy.receivers[tenant] = r
 		outcomes := notifyq.WebhookSettings{URL: r.url, Events: []string{"notification.sent", "notification.failed", "notification.dead_lettered"}}
 		if _, r.secret, err = client.ForTenant(tenant).WebhookEndpoints().Create(ctx, "main", outcomes, op); err != nil {
 			return err
 		}
 	}
+
 	_, err = client.Suppressions().Add(ctx, notifyq.Suppression{
 		AllTenants: true,
 		Channel:    notifyq.ChannelEmail,
 		Address:    suppressedRecipient,
 	}, op)
+
 	quotas := map[notifyq.Channel]notifyq.Quota{keysIgnored: {Monthly: s.quota()}}
 	return errors.Join(err,
 		client.Policies().Set(ctx, tenantCategory, notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 3, Window: time.Minute}}}, op),
@@ -117,12 +123,15 @@ func (s *system) queueReport(job uuid.UUID, request uint64) {
 	if !s.isTenants(request) {
 		return
 	}
+
 	report := notifyq.Report{Provider: "gateway", EventID: job.String(), JobID: job, Kind: notifyq.ReportDelivered}
 	if request%10 == 1 {
 		report.Kind = notifyq.ReportBounced
 	}
+
 	s.tenancy.mu.Lock()
 	defer s.tenancy.mu.Unlock()
+
 	s.tenancy.unsent = append(s.tenancy.unsent, report)
 }
 
@@ -132,13 +141,17 @@ func (s *system) sendReports(ctx context.Context) {
 	t.mu.Lock()
 	batch := t.unsent[:min(len(t.unsent), batchSize)]
 	t.mu.Unlock()
+
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
+
 	if _, err := s.rogue.currentClient().RecordReports(ctx, batch); err != nil {
 		return
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.unsent = t.unsent[len(batch):]
 	for _, r := range batch {
 		t.recorded[r.JobID] = r.Kind
@@ -149,6 +162,7 @@ func (s *system) sendReports(ctx context.Context) {
 func (s *system) liftQuota(ctx context.Context, r *report) error {
 	used := 0
 	s.gateway.mu.Lock()
+
 	for id, subject := range s.gateway.subjects {
 		if subject.ignored && s.isTenants(subject.wish) && s.callers.at(int(subject.wish)).tenant == cappedTenant &&
 			slices.ContainsFunc(s.gateway.calls[id], func(c call) bool { return c.ending == accepted }) {
@@ -156,10 +170,12 @@ func (s *system) liftQuota(ctx context.Context, r *report) error {
 		}
 	}
 	s.gateway.mu.Unlock()
+
 	r.count("tenants", fmt.Sprintf("jobs accepted under a quota of %d", s.quota()), used)
 	if int64(used) > s.quota() && s.callers.began.UTC().Month() == time.Now().UTC().Month() {
 		r.violate("quota", "the provider accepted %d jobs under a quota of %d", used, s.quota())
 	}
+
 	return s.tenancy.client.Limits().Set(ctx, cappedTenant, notifyq.TenantLimits{}, notifyq.Operation{})
 }
 

@@ -70,6 +70,7 @@ func (l tenantLedger) billable() map[string]int64 {
 			l.count("reports", "that billed a cancelled job of "+e.Tenant, 1)
 		}
 	}
+
 	return sent
 }
 
@@ -78,11 +79,13 @@ func (l tenantLedger) checkBilling(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	billed := map[string]int64{}
 	for _, day := range page.Items {
 		billed[day.Tenant] += day.Sent
 		l.count("tenants", "jobs billed", int(day.Sent))
 	}
+
 	sent := l.billable()
 	for _, tenant := range tenants() {
 		if billed[tenant] != sent[tenant] {
@@ -99,6 +102,7 @@ func (l tenantLedger) checkWebhooks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var id uuid.UUID
 	var tenant string
 	own := map[string]int{}
@@ -109,6 +113,7 @@ func (l tenantLedger) checkWebhooks(ctx context.Context) error {
 		}
 		return nil
 	})
+
 	for tenant, r := range l.tenancy.receivers {
 		l.count("tenants", "events received", len(r.events))
 		if len(r.events) > own[tenant] || len(r.problems) > 0 {

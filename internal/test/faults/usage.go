@@ -27,14 +27,17 @@ func usageOf(ctx context.Context, p *process) (usage, error) {
 	if err != nil {
 		return usage{}, err
 	}
+
 	text, err := metricsOf(ctx, p)
 	if err != nil {
 		return usage{}, err
 	}
+
 	goroutines, err := figure(text, "go_goroutines")
 	if err != nil {
 		return usage{}, err
 	}
+
 	heap, err := figure(text, "go_memstats_next_gc_bytes")
 	return usage{goroutines, len(files), heap}, err
 }
@@ -48,16 +51,19 @@ func metricsOf(ctx context.Context, p *process) ([]byte, error) {
 func (p *process) get(ctx context.Context, path string) (status int, body []byte, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, p.base()+path, nil)
 	if err != nil {
 		return 0, nil, err
 	}
+
 	request.Close = true
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return 0, nil, err
 	}
 	defer response.Body.Close()
+
 	body, err = io.ReadAll(response.Body)
 	return response.StatusCode, body, err
 }
@@ -65,11 +71,13 @@ func (p *process) get(ctx context.Context, path string) (status int, body []byte
 func (p *process) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startPatience)
 	defer cancel()
+
 	for ; ctx.Err() == nil; pause(ctx, 20*time.Millisecond) {
 		if status, _, _ := p.get(ctx, "/readyz"); status == http.StatusOK {
 			return nil
 		}
 	}
+
 	return fmt.Errorf("%s did not become ready: %w", p.name, ctx.Err())
 }
 
@@ -99,12 +107,14 @@ func (s *system) measureBaseline(ctx context.Context) error {
 		if err := p.awaitReady(ctx); err != nil {
 			return err
 		}
+
 		u, err := usageOf(ctx, p)
 		if err != nil {
 			return err
 		}
 		s.baseline[p] = u
 	}
+
 	return nil
 }
 
@@ -128,11 +138,13 @@ func (s *system) highUsage(ctx context.Context) string {
 		if err != nil {
 			return err.Error()
 		}
+
 		was := s.baseline[p]
 		if u.files > was.files+slack || u.goroutines > was.goroutines+2*slack {
 			return fmt.Sprintf("%s used %+v at startup and uses %+v when idle", p.name, was, u)
 		}
 	}
+
 	connections := s.connections(ctx)
 	perWorker := poolSize + ownConnections
 	if s.callers.scenarios > 0 {
@@ -141,6 +153,7 @@ func (s *system) highUsage(ctx context.Context) string {
 	if s.cfg.Features {
 		perWorker += 2 // to publish tenants' events
 	}
+
 	// The API has a pool. Workers, including the library worker, also have dedicated connections.
 	if allowed := poolSize + (len(s.workers)+1)*perWorker; connections > allowed {
 		return fmt.Sprintf("%d connections exceed the documented limit of %d", connections, allowed)
@@ -163,6 +176,7 @@ func (s *system) checkGone(ctx context.Context, r *report) {
 	for ; n != 0 && time.Now().Before(deadline); n = s.connections(ctx) {
 		pause(ctx, 50*time.Millisecond)
 	}
+
 	if n != 0 {
 		r.violate("baseline", "%d connections remain after the processes exited", n)
 	}

@@ -62,14 +62,17 @@ func (s *system) addUsers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.members = make([]member, s.cfg.Jobs/jobsPerNotice*usersPerNotice)
 	all := make([]users.User, len(s.members))
 	for i := range all {
 		all[i] = users.User{ID: userID(i), Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: firstAddress(i)}}
 	}
+
 	for page := range slices.Chunk(all, 1000) {
 		err = errors.Join(err, people.Put(ctx, page...))
 	}
+
 	via := []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelEmail, Delay: noticeDelay}}
 	return errors.Join(err, people.SetCategory(ctx, noticeCategory, users.Category{Via: via}))
 }
@@ -78,15 +81,18 @@ func (s *system) addUsers(ctx context.Context) error {
 func (s *system) sendNotices(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.For+s.cfg.Settle)
 	defer cancel()
+
 	c := bookingCallers{callers: s.callers}
 	began := time.Now()
 	notices := len(s.members) / usersPerNotice
+
 	post := func(path, body string) {
 		c.retry(ctx, "POST "+path, func(ctx context.Context) error {
 			_, err := c.post(ctx, path, body)
 			return err
 		})
 	}
+
 	var all sync.WaitGroup
 	for n := range notices {
 		pause(ctx, time.Until(began.Add(s.cfg.For*time.Duration(n)/time.Duration(notices))))
@@ -100,15 +106,18 @@ func (s *system) sendNotices(ctx context.Context) {
 					changes = append(changes, fmt.Sprintf(`{"id":%q,"addresses":{"EMAIL":%q}}`, userID(i), movedPrefix+firstAddress(i)))
 				}
 			}
+
 			post("/notices", fmt.Sprintf(`{"idempotencyKey":"notice-%d","category":%q,"to":[%s],"data":{"n":%[1]d}}`,
 				n, noticeCategory, strings.Join(to, ",")))
 			changing := time.Now()
 			post("/users/batch", `{"users":[`+strings.Join(changes, ",")+`]}`)
+
 			for i := first; i < end; i += 2 {
 				s.members[i] = member{changing, time.Now()}
 			}
 		})
 	}
+
 	all.Wait()
 }
 
@@ -128,6 +137,7 @@ func (l userLedger) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	var i int
 	var ids []uuid.UUID
 	var items []string
@@ -143,6 +153,7 @@ func (l userLedger) check(ctx context.Context) error {
 	if err == nil && found.RowsAffected() != int64(len(l.members)) {
 		l.violate("lost", "%d of %d users are stored", found.RowsAffected(), len(l.members))
 	}
+
 	return err
 }
 
@@ -153,6 +164,7 @@ func (l userLedger) checkMail(i int, e entry, text string) {
 	if len(calls) > 0 && l.gateway.subjects[e.ID].content != contentOf(firstAddress(i), string(notifyq.ChannelEmail), payload) {
 		l.violate("content", "job %s of user %s reached the provider with another address or text", e.ID, userID(i))
 	}
+
 	for n, c := range calls {
 		switch {
 		case c.moved && (m.changing.IsZero() || c.time().Before(m.changing)):
@@ -163,6 +175,7 @@ func (l userLedger) checkMail(i int, e entry, text string) {
 			l.violate("address", "job %s went to the old address %v after the change", e.ID, c.time().Sub(m.changed))
 		}
 	}
+
 	mayHaveBeenSent := func(a attempt) bool { return a.Class != "permanent" }
 	switch {
 	case e.Status == statusSent && len(calls) > 0 && calls[len(calls)-1].moved:

@@ -41,6 +41,7 @@ func (g Tables) Check(t *testing.T, update bool) {
 		require.NoError(t, os.WriteFile(g.Page, []byte(head+marker+wanted+end+tail), 0o600))
 		return
 	}
+
 	require.Equal(t, wanted, current, "run: %s", g.Command)
 }
 

@@ -29,6 +29,7 @@ func Split(s string) iter.Seq[string] {
 				complete = false
 			}
 		}
+
 		if strings.TrimSpace(s[start:]) != "" {
 			yield(s[start:])
 		}

@@ -54,16 +54,19 @@ func matchingFields(body, source reflect.Type) (pairs []fieldPair) {
 	if cached, ok := fieldPairs.Load(key); ok {
 		return cached.([]fieldPair)
 	}
+
 	for to := range body.Fields() {
 		if !to.IsExported() || to.Tag.Get("copy") == "-" {
 			continue
 		}
+
 		from, ok := source.FieldByName(to.Name)
 		if !ok || len(from.Index) != 1 {
 			panic(fmt.Sprintf("api: %s does not declare the field %s", source, to.Name))
 		}
 		pairs = append(pairs, fieldPair{to.Index[0], from.Index[0]})
 	}
+
 	fieldPairs.Store(key, pairs)
 	return pairs
 }

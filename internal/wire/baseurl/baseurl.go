@@ -18,14 +18,17 @@ func Parse(text string) (string, error) {
 	if len(text) > MaxBytes {
 		return "", fmt.Errorf("must be at most %d bytes", MaxBytes)
 	}
+
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~:/[]%"
 	u, err := url.Parse(text)
 	if err == nil && u.Port() != "" {
 		_, err = strconv.ParseUint(u.Port(), 10, 16)
 	}
+
 	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || strings.Trim(text, allowed) != "" {
 		return "", errors.New("must be an ASCII URL such as https://notify.example.com, without credentials, a query or a fragment")
 	}
+
 	return strings.TrimRight(u.Scheme+text[len(u.Scheme):], "/"), nil
 }
 
@@ -34,6 +37,7 @@ func IsHostname(host string) bool {
 	if len(host) > 253 {
 		return false
 	}
+
 	for _, r := range host {
 		letter := ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9')
 		if !letter && r != '-' && r != '_' && r != '.' {

@@ -62,10 +62,13 @@ type patterns struct {
 	otherCause    *regexp.Regexp
 	unknownUser   *regexp.Regexp
 	unknownDomain *regexp.Regexp
+
 	// supposition is a clause such as "if the user does not exist", which is no evidence.
 	supposition *regexp.Regexp
+
 	// These count only against a stated hard bounce that has no evidence.
 	likelyOtherCause, refusal, recipient, blocklistURL *regexp.Regexp
+
 	// likelyDead confirms a stated hard bounce, but is too weak to infer one.
 	likelyDead *regexp.Regexp
 }
@@ -127,6 +130,7 @@ func (f Failure) Hard(statedHard bool) bool {
 	text := f.text()
 	code := f.Code()
 	words := p.name.ReplaceAllString(text, "")
+
 	switch {
 	case strings.HasPrefix(f.Status, "4"):
 		return false
@@ -147,6 +151,7 @@ func (f Failure) Hard(statedHard bool) bool {
 	case !statedHard || !slices.Contains(inconclusive, code):
 		return false
 	}
+
 	refusesMessage := p.refusal.MatchString(words) && !p.recipient.MatchString(words)
 	likelyOther := p.likelyOtherCause.MatchString(words) || p.likelyOtherCause.MatchString(f.Status)
 	return !refusesMessage && !likelyOther && !p.blocklistURL.MatchString(text)

@@ -24,10 +24,12 @@ func URL(subscription []byte) string {
 	if len(subscription) == 0 || !strictjson.Valid(subscription) {
 		return ""
 	}
+
 	value := strictjson.Member(subscription, "url")
 	if value == nil || value[0] != '"' || strictjson.Member(subscription, "keys") != nil {
 		return ""
 	}
+
 	return strings.TrimFunc(string(strictjson.Unquote(value)), isInvisible)
 }
 

@@ -7,6 +7,7 @@ func Inline(payload Parsed) *Packed {
 		Own:        Set{},
 		References: payload.References,
 	}
+
 	for _, text := range payload.texts {
 		packed.Texts = append(packed.Texts, string(text))
 		packed.Bytes = packed.Bytes + len(text)

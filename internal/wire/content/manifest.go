@@ -58,6 +58,7 @@ func (m *Manifest) Unpack(contents Set) ([]byte, error) {
 	for i, hash := range m.Contents {
 		payload = append(append(payload, contents[hash]...), m.Texts[i+1]...)
 	}
+
 	if len(payload) != m.Bytes {
 		return nil, ErrMissing
 	}

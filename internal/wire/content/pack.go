@@ -23,23 +23,27 @@ func (p *Packer) Pack(tenant string, payload Parsed) *Packed {
 		Own:        Set{},
 		References: payload.References,
 	}
+
 	for i, text := range payload.texts {
 		for len(packed.Contents) < maxContents {
 			start, end := longString(text)
 			if start == end {
 				break
 			}
+
 			packed.addText(tenant, text[:start])
 			for _, piece := range p.split(tenant, text[start:end]) {
 				packed.addText(tenant, piece)
 			}
 			text = text[end:]
 		}
+
 		packed.addText(tenant, text)
 		if i < len(payload.References) {
 			packed.addContent(payload.References[i])
 		}
 	}
+
 	return packed
 }
 
@@ -49,6 +53,7 @@ func (p *Packed) addText(tenant string, text []byte) {
 		p.Texts[len(p.Texts)-1] += string(text)
 		return
 	}
+
 	hash := Hash(tenant, text)
 	p.Own[hash] = text
 	p.addContent(hash)
@@ -66,6 +71,7 @@ func longString(text []byte) (start, end int) {
 		if i < 0 {
 			return 0, 0
 		}
+
 		end += i
 		if backslashes := end - len(bytes.TrimRight(text[:end], `\`)); backslashes%2 == 1 {
 			continue
@@ -73,6 +79,7 @@ func longString(text []byte) (start, end int) {
 		if end-start >= minBytes {
 			return start, end
 		}
+
 		start = end + 1
 	}
 }

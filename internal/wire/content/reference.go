@@ -31,10 +31,12 @@ func findReference(payload []byte) int {
 		if i < 0 {
 			return -1
 		}
+
 		before, quoted := bytes.CutSuffix(payload[:from+i], []byte(`"`))
 		from += i + len(name)
 		before = bytes.TrimRight(before, whitespace)
 		after := bytes.TrimLeft(payload[from:], whitespace)
+
 		last := len(before) - 1
 		if quoted && last >= 0 && (before[last] == '{' || before[last] == ',') && bytes.HasPrefix(after, []byte(":")) {
 			return last
@@ -53,6 +55,7 @@ func Parse(payload []byte) (Parsed, error) {
 	if !HasReference(payload) {
 		return Parsed{texts: [][]byte{payload}}, nil
 	}
+
 	var p Parsed
 	var text []byte
 	for at := findReference(payload); at >= 0; at = findReference(payload) {
@@ -63,6 +66,7 @@ func Parse(payload []byte) (Parsed, error) {
 		} else if json.Unmarshal(value, &items) != nil || len(items) == 0 {
 			return Parsed{}, errMalformed
 		}
+
 		text = append(append(text, payload[:at]...), '"')
 		for _, item := range items {
 			if id, ok := unquote(item); ok && isHash(string(id)) {
@@ -71,19 +75,24 @@ func Parse(payload []byte) (Parsed, error) {
 				text = nil
 				continue
 			}
+
 			quoted, _ := onlyMember(item, "text")
 			literal, ok := unquote(quoted)
 			if !ok {
 				return Parsed{}, errMalformed
 			}
+
 			text = append(text, literal...)
 		}
+
 		if len(p.References) > maxReferences {
 			return Parsed{}, errTooMany
 		}
+
 		text = append(text, '"')
 		payload = payload[at+size:]
 	}
+
 	p.texts = append(p.texts, append(text, payload...))
 	return p, nil
 }

@@ -39,6 +39,7 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 	if len(text) > maxSampleBytes {
 		return [][]byte{text}
 	}
+
 	chunks := chunksOf(text)
 	best, shared := p.closest(tenant, chunks)
 	if shared >= minBytes {
@@ -47,25 +48,30 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 	if len(text)-shared >= minBytes { // the new part may recur
 		p.remember(newSample(tenant, chunks))
 	}
+
 	if shared < minBytes {
 		return [][]byte{text}
 	}
+
 	var pieces [][]byte
 	start := 0
 	end := 0
 	run := 0
+
 	for i, c := range chunks {
 		end += c.size
 		if !best.chunks[c.hash] {
 			run = end
 			continue
 		}
+
 		endsRun := i+1 == len(chunks) || !best.chunks[chunks[i+1].hash]
 		if endsRun && end-run >= minBytes && len(pieces) < maxContents {
 			pieces = append(pieces, text[start:run], text[run:end])
 			start = end
 		}
 	}
+
 	return append(pieces, text[start:])
 }
 
@@ -74,21 +80,25 @@ func (p *Packer) closest(tenant string, chunks []chunk) (best *sample, shared in
 	p.mu.Lock()
 	samples := slices.Clone(p.samples)
 	p.mu.Unlock()
+
 	for _, s := range samples {
 		if s.tenant != tenant {
 			continue
 		}
+
 		n := 0
 		for _, c := range chunks {
 			if s.chunks[c.hash] {
 				n += c.size
 			}
 		}
+
 		if n > shared {
 			best = s
 			shared = n
 		}
 	}
+
 	return best, shared
 }
 
@@ -116,6 +126,7 @@ func chunksOf(text []byte) []chunk {
 		minChunk   = 8
 		multiplier = 0x9e3779b97f4a7c15 // Fibonacci hashing
 	)
+
 	chunks := make([]chunk, 0, len(text)/32)
 	var window uint64
 	start := 0
@@ -126,5 +137,6 @@ func chunksOf(text []byte) []chunk {
 		}
 		window = window<<8 | uint64(b)
 	}
+
 	return append(chunks, chunk{maphash.Bytes(seed, text[start:]), len(text) - start})
 }

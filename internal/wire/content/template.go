@@ -52,6 +52,7 @@ type Warnings struct {
 type Choice struct {
 	Title string      // of the category; it may be empty
 	Items []uuid.UUID // before the application's hook
+
 	// Plain is the payload that the hook of an application without templates gets: the joined items, or the default summary
 	// if they could not be joined because of JoinErr.
 	Plain   []byte
@@ -152,8 +153,10 @@ func PolicyZone(ctx context.Context) string {
 	if !ok {
 		return ""
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	w.usedZone = true
 	return w.PolicyZone
 }
@@ -190,6 +193,7 @@ func Unread(ctx context.Context) func() (int, error) {
 type User struct {
 	ID   string `json:"id"`
 	Name string `json:"name"`
+
 	// Lenient means that Notify has checked the variables. Scheduling then accepts the job even if it cannot be rendered for
 	// this user, so that the notice reaches the others.
 	Lenient bool `json:"lenient,omitempty"`
@@ -249,6 +253,7 @@ func IsTemplate(payload []byte) bool {
 	if !MayBeTemplate(payload) || !strictjson.Valid(payload) {
 		return false
 	}
+
 	for name := range strictjson.Members(payload) {
 		if name == TemplateMember {
 			return true

@@ -63,16 +63,19 @@ func (g Guard) Allows(addr netip.Addr) bool {
 	if !addr.IsValid() {
 		return false
 	}
+
 	behind := translated(addr)
 	for _, prefix := range g.Allow {
 		if prefix.Contains(addr) || prefix.Contains(behind) {
 			return true
 		}
 	}
+
 	addr = behind
 	if addr.Is6() && !global6.Contains(addr) {
 		return false
 	}
+
 	for _, prefix := range special {
 		if prefix.Contains(addr) {
 			return false

@@ -43,6 +43,7 @@ func Reason(ctx context.Context, err error) error {
 		timeout     net.Error
 		proxy       proxyError
 	)
+
 	switch {
 	case errors.As(err, &certificate):
 		return untrusted(certificate.Err)
@@ -77,6 +78,7 @@ func untrusted(err error) error {
 		name      x509.HostnameError
 		invalid   x509.CertificateInvalidError
 	)
+
 	switch {
 	case errors.As(err, &authority):
 		return errors.New("the certificate is signed by an unknown authority")
@@ -108,6 +110,7 @@ func TLS(cfg *tls.Config) *tls.Config {
 	if cfg == nil {
 		return &tls.Config{MinVersion: tls.VersionTLS12}
 	}
+
 	cfg = cfg.Clone()
 	if cfg.MinVersion == 0 {
 		cfg.MinVersion = tls.VersionTLS12

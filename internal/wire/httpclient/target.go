@@ -35,10 +35,12 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 	if len(rawURL) > maxURLBytes {
 		return nil, "must be at most 2,048 bytes"
 	}
+
 	u, err := url.Parse(rawURL)
 	if err != nil { // the parser's own error quotes the URL
 		return nil, "is malformed"
 	}
+
 	switch {
 	case u.Scheme != "https" && u.Scheme != "http":
 		return nil, "must begin with https:// or http://"
@@ -51,6 +53,7 @@ func (g Guard) Target(rawURL string) (target *url.URL, rule string) {
 	case !validPort(u):
 		return nil, "must not use an invalid or blocked port"
 	}
+
 	if rule := g.brokenHostRule(u.Hostname()); rule != "" {
 		return nil, rule
 	}
@@ -87,9 +90,11 @@ func (g Guard) brokenHostRule(host string) string {
 		}
 		return ""
 	}
+
 	if !baseurl.IsHostname(host) {
 		return "must have a host of letters, digits, '-', '_' and '.'"
 	}
+
 	labels := strings.Split(strings.ToLower(strings.TrimSuffix(host, ".")), ".")
 	last := labels[len(labels)-1]
 	switch {
@@ -106,6 +111,7 @@ func (g Guard) brokenHostRule(host string) string {
 			return RuleNotPublic
 		}
 	}
+
 	return ""
 }
 
@@ -117,9 +123,11 @@ func isNumber(label string) bool {
 		digits = rest
 		base = 16
 	}
+
 	if digits == "" {
 		return true
 	}
+
 	return strings.IndexFunc(digits, func(r rune) bool {
 		_, err := strconv.ParseUint(string(r), base, 8)
 		return err != nil

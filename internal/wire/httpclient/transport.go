@@ -58,11 +58,13 @@ func Send(ctx context.Context, t http.RoundTripper, req *http.Request) (_ *http.
 	if err := ctx.Err(); err != nil {
 		return nil, false, err
 	}
+
 	if _, standard := t.(*http.Transport); standard {
 		var tracker SendTracker
 		response, err := t.RoundTrip(req.WithContext(tracker.Watch(ctx)))
 		return response, tracker.Begun(), err
 	}
+
 	// Other transports may retry or ignore the trace, so the request counts as sent unless there is evidence against it.
 	var traced, connected atomic.Bool
 	response, err := t.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
@@ -72,6 +74,7 @@ func Send(ctx context.Context, t http.RoundTripper, req *http.Request) (_ *http.
 	if err == nil && response.Body == nil { // http.Client tolerates this too
 		response.Body = http.NoBody
 	}
+
 	return response, connected.Load() || (!traced.Load() && !isDialError(err)), err
 }
 

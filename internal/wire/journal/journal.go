@@ -78,6 +78,7 @@ type Event struct {
 	ExpiresAt     time.Time `json:"expiresAt,omitzero"`
 	Enabled       bool      `json:"enabled,omitempty"`
 	Removed       bool      `json:"removed,omitempty"`
+
 	// WholeCategory marks the opt-out of a category, or its removal. Channel is one of its channels, whose row stores the opt-out.
 	WholeCategory bool `json:"wholeCategory,omitempty"`
 
@@ -89,6 +90,7 @@ type Event struct {
 	AddressHashes []string `json:"addressHashes,omitempty"`
 	TenantHash    string   `json:"tenantHash,omitempty"` // keeps another installation's purge from applying
 	UserHash      string   `json:"userHash,omitempty"`
+
 	// ProfileHash differs between a stored user and a later one with the same ID.
 	ProfileHash string `json:"profileHash,omitempty"`
 
@@ -97,6 +99,7 @@ type Event struct {
 
 	NoticeHashes []string `json:"noticeHashes,omitempty"`
 	GroupHash    string   `json:"groupHash,omitempty"`
+
 	// DueFrom limits a withdrawal to the inbox items that were scheduled for this time or later. A retraction has none.
 	DueFrom time.Time `json:"dueFrom,omitzero"`
 }
@@ -120,6 +123,7 @@ func (e *Event) Hashes() []string {
 type History struct {
 	Events  []Event
 	Ignored int // records that say nothing to apply
+
 	// Unclear has the jobs whose status in a vendor's log is not understood, with a description that is safe to log.
 	Unclear map[uuid.UUID]string
 }
@@ -132,6 +136,7 @@ func (h *History) Sort() {
 		y := b.Subject()
 		return cmp.Or(bytes.Compare(x[:], y[:]), a.At.Compare(b.At), bytes.Compare(a.ID[:], b.ID[:]))
 	})
+
 	h.Events = slices.CompactFunc(h.Events, func(a, b Event) bool { return a.ID == b.ID && a.ID != uuid.Nil })
 	last := map[contactKey]uuid.UUID{}
 	for i := range h.Events {
@@ -142,6 +147,7 @@ func (h *History) Sort() {
 			last[e.contact()] = e.ID
 		}
 	}
+
 	before := len(h.Events)
 	h.Events = slices.DeleteFunc(h.Events, func(e Event) bool { return e.Type == ContactChanged && last[e.contact()] != e.ID })
 	h.Ignored += before - len(h.Events)
@@ -186,6 +192,7 @@ func (h *History) Read(r io.Reader, vendorLog bool) error {
 	case bytes.IndexByte(text, 0) >= 0:
 		return errors.New("must be uncompressed UTF-8 text")
 	}
+
 	text = bytes.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
 	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	log := newLogReader(h)
@@ -194,6 +201,7 @@ func (h *History) Read(r io.Reader, vendorLog bool) error {
 		if len(trimmed) == 0 {
 			break
 		}
+
 		blank := rest[:len(rest)-len(trimmed)]
 		rest = rest[bytes.LastIndexByte(blank, '\n')+1:] // a leading tab can be an empty cell
 		record, _, _ := bytes.Cut(trimmed, []byte("\n"))
@@ -205,6 +213,7 @@ func (h *History) Read(r io.Reader, vendorLog bool) error {
 			}
 			record = value
 		}
+
 		after := trimmed[len(record):]
 		switch {
 		case err != nil:
@@ -218,8 +227,10 @@ func (h *History) Read(r io.Reader, vendorLog bool) error {
 		if err != nil {
 			return fmt.Errorf("%w (line %d)", err, 1+bytes.Count(text[:len(text)-len(rest)], []byte("\n")))
 		}
+
 		rest = after
 	}
+
 	log.finish()
 	return nil
 }
@@ -231,8 +242,10 @@ func (h *History) count(add func([]byte, int) error, record []byte, depth int) e
 	if depth > maxDepth {
 		return errTooDeep
 	}
+
 	before := len(h.Events) + h.Ignored
 	err := add(record, depth)
+
 	if len(h.Events)+h.Ignored == before {
 		h.Ignored++
 	}
@@ -257,6 +270,7 @@ func (h *History) addEvents(record []byte, depth int) (err error) {
 				parts = append(parts, value)
 			}
 		}
+
 		if parts == nil {
 			return h.addEvent(record)
 		}
@@ -268,15 +282,18 @@ func (h *History) addEvents(record []byte, depth int) (err error) {
 		if bytes.HasPrefix(record, []byte(`{""`)) {
 			record = bytes.ReplaceAll(record, []byte(`""`), []byte(`"`))
 		}
+
 		var value json.RawMessage
 		if json.NewDecoder(bytes.NewReader(record)).Decode(&value) != nil {
 			return errors.New("must have complete event bodies")
 		}
+
 		parts = append(parts, value)
 		if bytes.Contains(record[len(value):], []byte("eventId")) {
 			parts = append(parts, record[len(value):])
 		}
 	}
+
 	for _, part := range parts {
 		err = cmp.Or(err, h.count(h.addEvents, part, depth+1))
 	}
@@ -290,9 +307,11 @@ func (h *History) addEvent(body []byte) error {
 		JobID        string
 		AttemptCount *int
 	}
+
 	_ = json.Unmarshal(body, &kind) // an application's event can have any members
 	var e Event
 	err := json.Unmarshal(body, &e)
+
 	switch e.Type = kind.Type; e.Type {
 	case "":
 		if kind.JobID != "" && kind.Status == "SENT" {
@@ -307,6 +326,7 @@ func (h *History) addEvent(body []byte) error {
 			return nil
 		}
 	}
+
 	var complete bool
 	switch e.Type {
 	case Sent, DeadLettered:
@@ -338,9 +358,11 @@ func (h *History) addEvent(body []byte) error {
 	default:
 		return nil
 	}
+
 	if err != nil || !complete || e.ID == uuid.Nil || e.At.IsZero() {
 		return fmt.Errorf("must have the whole, unchanged body of each %s event", e.Type)
 	}
+
 	h.Events = append(h.Events, e)
 	return nil
 }

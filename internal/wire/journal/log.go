@@ -37,6 +37,7 @@ type logReader struct {
 	offered map[string][]Event // by the mail server's queue ID
 	queued  map[uuid.UUID]bool // only the mail server decides about these keys, although its filters log them too
 	records []logRecord
+
 	// proven has the ambiguous names, such as "type", that hold a status somewhere in this log.
 	proven map[string]bool
 
@@ -69,10 +70,12 @@ func (h *logReader) addRow(text []byte) (rest []byte, err error) {
 		h.readHeader(line)
 		return rest, h.add(line, statusOfLine(line))
 	}
+
 	cells, rest, closed := cutRow(text, h.delimiter)
 	if !closed {
 		return nil, errors.New("must close every quoted cell")
 	}
+
 	row := text[:len(text)-len(rest)]
 	found := h.statusOfRow(cells)
 	if deliveryKey.Match(row) {
@@ -80,6 +83,7 @@ func (h *logReader) addRow(text []byte) (rest []byte, err error) {
 	} else if !h.hasRows || found.verdict == unclear { // a title can look like a header, and files can be concatenated
 		h.readHeader(line)
 	}
+
 	return rest, h.add(row, found)
 }
 
@@ -88,12 +92,14 @@ func (h *logReader) readHeader(line []byte) {
 	if dataRow.Match(line) || deliveryKey.Match(line) {
 		return
 	}
+
 	most := 1
 	for _, delimiter := range strings.Split(delimiters, "") {
 		names, _, _ := cutRow(line, delimiter)
 		for i, name := range names {
 			names[i] = fieldName(name)
 		}
+
 		if len(names) > most && slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus }) {
 			h.header = names
 			h.delimiter = delimiter
@@ -111,6 +117,7 @@ func (h *logReader) statusOfRow(cells []string) status {
 			fields[i].value = cells[i]
 		}
 	}
+
 	found := statusOf(fields)
 	if len(cells) > len(h.header) { // an unquoted delimiter has shifted the cells
 		found.verdict = unclear
@@ -152,6 +159,7 @@ func cutRow(text []byte, delimiters string) (cells []string, rest []byte, closed
 			wasQuoted = false
 		}
 	}
+
 	return append(cells, string(cell)), nil, !quoted
 }
 
@@ -160,10 +168,12 @@ func (h *logReader) addJSON(value []byte, depth int) (err error) {
 	if depth > maxDepth {
 		return errTooDeep
 	}
+
 	parts := recordsIn(value, depth)
 	if len(parts) == 0 {
 		return h.add(value, statusOfJSON(value, depth))
 	}
+
 	for _, part := range parts {
 		err = cmp.Or(err, h.addJSON(part, depth+1))
 	}
@@ -177,10 +187,12 @@ func recordsIn(value []byte, depth int) (records []json.RawMessage) {
 	if json.Unmarshal(value, &records) == nil || depth > maxDepth {
 		return records
 	}
+
 	hasStatus := func(record json.RawMessage) bool {
 		found := statusOfJSON(record, depth)
 		return found.verdict != absent && found.ambiguous == "" && deliveryKey.Match(record)
 	}
+
 	for _, m := range membersOf(value) {
 		switch {
 		case m.value[0] != '[' && !envelopeName.MatchString(m.name), !deliveryKey.Match(m.value):
@@ -192,6 +204,7 @@ func recordsIn(value []byte, depth int) (records []json.RawMessage) {
 			}
 		}
 	}
+
 	return records
 }
 
@@ -206,6 +219,7 @@ func membersOf(value []byte) (members []member) {
 	if bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil {
 		value = []byte(text)
 	}
+
 	var object map[string]json.RawMessage
 	_ = json.NewDecoder(bytes.NewReader(value)).Decode(&object) // other values have no members
 	for _, name := range slices.Sorted(maps.Keys(object)) {
@@ -224,20 +238,24 @@ func (h *logReader) add(record []byte, found status) error {
 		}
 		return nil
 	}
+
 	if bytes.Contains(record, []byte("eventId")) && ownEvent.Match(record) {
 		return errors.New("must be a vendor's log, but has notifyq's events")
 	}
+
 	r := logRecord{keys: slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })}
 	if len(r.keys) == 0 {
 		h.Ignored++
 		return nil
 	}
+
 	r.status = found
 	if r.status.verdict > unclear {
 		h.proven[r.status.ambiguous] = true
 	} else {
 		r.guess = guessFrom(record)
 	}
+
 	h.records = append(h.records, r)
 	return nil
 }
@@ -251,6 +269,7 @@ func (h *logReader) finish() {
 		if s := &r.status; s.verdict == absent || (s.ambiguous != "" && !h.proven[s.ambiguous]) {
 			s.verdict = r.guess
 		}
+
 		for _, e := range r.keys {
 			sent[e.JobID] = sent[e.JobID] || r.status.verdict == wentOut
 			if last := latest[e.JobID]; r.status.verdict != postponed && (last == nil || r.follows(last)) {
@@ -258,6 +277,7 @@ func (h *logReader) finish() {
 			}
 		}
 	}
+
 	for id, r := range latest {
 		sent[id] = sent[id] || r.status.verdict == accepted
 		if !sent[id] && r.status.verdict == unclear {
@@ -267,6 +287,7 @@ func (h *logReader) finish() {
 			h.Unclear[id] = r.status.text
 		}
 	}
+
 	for _, r := range h.records {
 		used := false
 		for _, e := range r.keys {
@@ -276,6 +297,7 @@ func (h *logReader) finish() {
 			}
 			used = used || (r.status.verdict == unclear && h.Unclear[e.JobID] != "")
 		}
+
 		if !used {
 			h.Ignored++
 		}
@@ -298,15 +320,18 @@ func (h *History) ListUnclear() (ids uuid.UUIDs, warning string) {
 	if len(h.Unclear) == 0 {
 		return nil, ""
 	}
+
 	counts := map[string]int{}
 	for _, text := range h.Unclear {
 		counts[text]++
 	}
+
 	texts := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
 	texts = texts[:min(len(texts), 20)]
 	for i, text := range texts {
 		texts[i] = fmt.Sprintf("%s (%d)", text, counts[text])
 	}
+
 	ids = slices.SortedFunc(maps.Keys(h.Unclear), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
 	return ids, "Some messages have an unknown status, so workers would send them again: " + strings.Join(texts, ", ") +
 		". Change each status to sent or failed, and repeat the replay."

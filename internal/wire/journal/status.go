@@ -46,6 +46,7 @@ var verdicts = func() map[string]verdict {
 			all[word] = v
 		}
 	}
+
 	return all
 }()
 
@@ -70,6 +71,7 @@ func verdictOf(value string) verdict {
 	if len(value) > 1000 {
 		return unclear
 	}
+
 	value = topicPrefix.ReplaceAllString(value, "")
 	if v, known := verdicts[letters(value)]; known {
 		return v
@@ -107,6 +109,7 @@ func rankOf(name string) int {
 	case "type", "notificationtype", "state", "result", "outcome", "action":
 		return ambiguousName
 	}
+
 	if strings.HasSuffix(name, "status") {
 		return ambiguousName
 	}
@@ -124,10 +127,12 @@ type status struct {
 func statusOf(fields []field) status {
 	severity := slices.IndexFunc(fields, func(f field) bool { return f.name == "severity" })
 	temporary := severity >= 0 && letters(fields[severity].value) == "temporary" // Mailgun is still trying
+
 	fields = slices.DeleteFunc(fields, func(f field) bool { return rankOf(f.name) == notStatus })
 	if len(fields) == 0 {
 		return status{}
 	}
+
 	order := func(f field) int {
 		switch rank := rankOf(f.name); {
 		case rank == ambiguousName && verdictOf(f.value) == unclear:
@@ -140,18 +145,21 @@ func statusOf(fields []field) status {
 			return rank
 		}
 	}
+
 	slices.SortStableFunc(fields, func(a, b field) int { return order(a) - order(b) })
 	best := fields[0]
 	found := status{verdict: verdictOf(best.value), text: describe(best.value)}
 	if rankOf(best.name) == ambiguousName && !topicPrefix.MatchString(best.value) {
 		found.ambiguous = best.name
 	}
+
 	for _, other := range fields[1:] {
 		rival := order(other) == order(best) || (order(best) == plainName && order(other) == eventName)
 		if rival && found.verdict >= accepted && verdictOf(other.value) == notSent {
 			return status{verdict: unclear, text: found.text + " beside " + describe(other.value)}
 		}
 	}
+
 	if found.verdict == notSent && temporary {
 		found.verdict = postponed
 	}
@@ -180,6 +188,7 @@ func statusOfJSON(value []byte, depth int) status {
 	if depth > maxDepth {
 		return status{}
 	}
+
 	var fields []field
 	var nested status
 	for _, m := range membersOf(value) {
@@ -200,6 +209,7 @@ func statusOfJSON(value []byte, depth int) status {
 			fields = append(fields, f)
 		}
 	}
+
 	own := statusOf(fields)
 	if own.verdict == absent || (!own.isCertain() && own.verdict == unclear && nested.verdict != absent) {
 		return nested
@@ -219,15 +229,18 @@ func statusOfLine(line []byte) status {
 		if bytes.HasPrefix(line, []byte(`{""`)) {
 			line = bytes.ReplaceAll(line, []byte(`""`), []byte(`"`))
 		}
+
 		if deliveryKey.Match(line) && len(recordsIn(line, 0)) == 0 {
 			return statusOfJSON(line, 0)
 		}
 		return status{}
 	}
+
 	var fields []field
 	for _, m := range statusPair.FindAllSubmatch(line, -1) {
 		fields = append(fields, field{fieldName(string(m[1])), strings.Trim(string(m[2]), `"`)})
 	}
+
 	return statusOf(fields)
 }
 
@@ -245,9 +258,11 @@ func guessFrom(record []byte) verdict {
 	if !jsonStart.Match(record) {
 		values, _, _ = cutRow(record, delimiters)
 	}
+
 	for _, m := range jsonString.FindAllSubmatch(record, -1) {
 		values = append(values, string(m[1]))
 	}
+
 	if serverLine.Match(record) {
 		words := strings.FieldsFunc(quotedText.ReplaceAllString(string(record), " "), func(r rune) bool { return strings.ContainsRune(" ()[]=:,", r) })
 		values = append(values, words...)
@@ -255,6 +270,7 @@ func guessFrom(record []byte) verdict {
 			values = append(values, words[i-1]+words[i]) // "not sent"
 		}
 	}
+
 	for _, value := range values {
 		value = strings.Trim(topicPrefix.ReplaceAllString(value, ""), ` "`)
 		if v := verdicts[letters(value)]; (v == notSent || v == postponed) && plainStatus.MatchString(value) {

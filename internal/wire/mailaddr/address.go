@@ -28,12 +28,14 @@ func ASCIIDomain(domain string) (string, error) {
 				return "", mailsyntax.ErrDomain
 			}
 		}
+
 		var ok bool
 		ascii, ok = ToASCII(idna.Lookup, domain)
 		if !ok {
 			return "", mailsyntax.ErrDomain
 		}
 	}
+
 	return mailsyntax.Domain(ascii)
 }
 
@@ -50,6 +52,7 @@ func ToASCII(profile *idna.Profile, domain string) (ascii string, ok bool) {
 	if !strings.Contains(ascii, "xn--") {
 		return ascii, true
 	}
+
 	// Punycode and normalization can produce characters that domain does not show.
 	decoded, err := idna.Punycode.ToUnicode(ascii)
 	return ascii, err == nil && !strings.ContainsFunc(decoded, wasDisallowed)
@@ -80,6 +83,7 @@ func IsHeaderSafe(s string) bool {
 	if !utf8.ValidString(s) {
 		return false
 	}
+
 	for _, r := range s {
 		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' {
 			return false

@@ -31,14 +31,17 @@ func Sender(text string) (name, address string) {
 	if address != text {
 		return name, address
 	}
+
 	parsed, err := mail.ParseAddress(text)
 	if err != nil {
 		return "", text
 	}
+
 	written, ok := strings.CutSuffix(text, "<"+parsed.Address+">")
 	if !ok {
 		return "", text
 	}
+
 	return shownName(text, strings.TrimSpace(written)), parsed.Address
 }
 
@@ -58,9 +61,11 @@ func shownName(text, name string) string {
 	if strings.HasPrefix(name, `"`) && strings.HasPrefix(strings.TrimSpace(text), name) && requoted.MatchString(name) {
 		name = name[1 : len(name)-1]
 	}
+
 	if !strings.Contains(text[:strings.LastIndexByte(text, '<')], "=?") { // also if it is escaped, as in "=\?"
 		return name
 	}
+
 	// Like mail clients, and unlike RFC 2047, it also decodes within quotes.
 	decoded, err := (&mime.WordDecoder{CharsetReader: singleByteCharset}).DecodeHeader(name)
 	if err != nil || !IsHeaderSafe(decoded) || strings.ContainsRune(decoded, '\ufffd') {

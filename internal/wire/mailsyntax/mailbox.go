@@ -15,15 +15,18 @@ func Split(text string) (name, addr string) {
 	if !ok {
 		return "", text
 	}
+
 	open := strings.LastIndexByte(rest, '<')
 	if open < 0 {
 		return "", text
 	}
+
 	name = strings.TrimFunc(rest[:open], isBlank)
 	addr = strings.Trim(rest[open+1:], " ")
 	if !hasAddress(addr) || strings.Contains(addr, ">") {
 		return "", text
 	}
+
 	if unquoted, ok := unquote(name); ok {
 		return unquoted, addr
 	}
@@ -50,6 +53,7 @@ func unquote(text string) (string, bool) {
 	if !strings.HasPrefix(text, `"`) {
 		return "", false
 	}
+
 	var b strings.Builder
 	for i := 1; i < len(text); i++ {
 		switch {
@@ -60,5 +64,6 @@ func unquote(text string) (string, bool) {
 		}
 		b.WriteByte(text[i])
 	}
+
 	return "", false
 }

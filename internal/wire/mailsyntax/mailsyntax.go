@@ -40,10 +40,12 @@ func Parse(s string, parseDomain func(string) (string, error)) (string, error) {
 	if !isDotAtom(local) {
 		return "", errAddressLocal
 	}
+
 	ascii, err := parseDomain(domain)
 	if err != nil {
 		return "", err
 	}
+
 	a := local + "@" + ascii
 	if len(a) > maxAddressBytes {
 		return "", errAddressLength
@@ -57,6 +59,7 @@ func isDotAtom(local string) bool {
 	if local[0] == '.' || local[len(local)-1] == '.' || strings.Contains(local, "..") {
 		return false
 	}
+
 	for _, r := range local {
 		if r < utf8.RuneSelf {
 			if !isAtext(byte(r)) && r != '.' {
@@ -64,10 +67,12 @@ func isDotAtom(local string) bool {
 			}
 			continue
 		}
+
 		if !unicode15.In(r, unicode.L, unicode.M, unicode.N, unicode.S) || r == utf8.RuneError {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -81,6 +86,7 @@ func Domain(ascii string) (string, error) {
 	if ascii == "" || len(ascii) > MaxDomainBytes {
 		return "", ErrDomain
 	}
+
 	for label := range strings.SplitSeq(ascii, ".") {
 		if !isLabel(label) {
 			return "", ErrDomain
@@ -94,6 +100,7 @@ func isLabel(label string) bool {
 	if label == "" || len(label) > maxLabelBytes || label[0] == '-' || label[len(label)-1] == '-' {
 		return false
 	}
+
 	for i := range len(label) {
 		b := label[i]
 		if !(('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') || b == '-') {

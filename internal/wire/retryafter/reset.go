@@ -20,6 +20,7 @@ func Reset(header http.Header, now time.Time) time.Duration {
 	if seconds >= 1e9 {
 		seconds -= float64(now.Unix())
 	}
+
 	if err == nil && seconds > 0 {
 		return time.Duration(min(seconds, Max.Seconds()) * float64(time.Second)).Round(time.Millisecond)
 	}

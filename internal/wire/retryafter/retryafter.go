@@ -17,16 +17,20 @@ func Of(header http.Header, now time.Time) time.Duration {
 	if len(values) != 1 {
 		return 0
 	}
+
 	if seconds, ok := digits(values[0]); ok {
 		return min(time.Duration(seconds)*time.Second, Max)
 	}
+
 	date, err := http.ParseTime(values[0])
 	if err != nil {
 		return 0
 	}
+
 	if sent, err := http.ParseTime(header.Get("Date")); err == nil {
 		now = sent
 	}
+
 	// Sub saturates, so that no year overflows.
 	return min(max(date.Sub(now), 0), Max)
 }
@@ -36,11 +40,13 @@ func digits(text string) (seconds int64, ok bool) {
 	if text == "" {
 		return 0, false
 	}
+
 	for i := range len(text) {
 		if text[i] < '0' || text[i] > '9' {
 			return 0, false
 		}
 	}
+
 	seconds, err := strconv.ParseInt(text, 10, 32)
 	if err != nil {
 		return int64(Max / time.Second), true

@@ -33,6 +33,7 @@ func ParseSecrets(secrets []string) ([]Key, error) {
 	if len(secrets) > maxSecrets {
 		return nil, fmt.Errorf("must contain at most %d secrets", maxSecrets)
 	}
+
 	keys := make([]Key, len(secrets))
 	for i, secret := range secrets {
 		key, err := parseSecret(secret)
@@ -50,6 +51,7 @@ func parseSecret(secret string) (Key, error) {
 	if encoded == "" {
 		return Key{}, errors.New("must not contain an empty secret")
 	}
+
 	raw, err := base64.StdEncoding.Strict().DecodeString(encoded)
 	// The decoder skips line breaks, which would silently join two secrets.
 	if err != nil || strings.ContainsAny(encoded, "\r\n") {

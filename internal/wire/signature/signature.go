@@ -59,14 +59,17 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 		// Otherwise ID "a.1" at time 2, and ID "a" at time 1 with a body that starts with "2.", would sign the same text.
 		return &HeaderError{HeaderID, "must not contain a dot"}
 	}
+
 	at, ok := parseTimestamp(m.Timestamp)
 	if !ok {
 		return &HeaderError{HeaderTimestamp, "must be a Unix timestamp in seconds"}
 	}
+
 	// The signature is checked first, so that only a sender with a valid key learns about clock skew.
 	if !matches(keys, m) {
 		return errors.New("no signature matches")
 	}
+
 	switch age := now.Sub(at); {
 	case age > tolerance:
 		return &HeaderError{HeaderTimestamp, "is too old"}
@@ -91,20 +94,24 @@ func matches(keys []Key, m Message) bool {
 	for i, key := range keys {
 		sums[i] = key.sum(m.ID, m.Timestamp, m.Body)
 	}
+
 	matched := false
 	for word := range strings.FieldsSeq(m.Signatures) {
 		encoded, ok := strings.CutPrefix(word, version)
 		if !ok {
 			continue // another signature scheme
 		}
+
 		got, err := base64.StdEncoding.Strict().DecodeString(encoded)
 		if err != nil {
 			continue
 		}
+
 		for _, sum := range sums {
 			matched = hmac.Equal(got, sum) || matched
 		}
 	}
+
 	return matched
 }
 

@@ -82,14 +82,17 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 			break
 		}
 	}
+
 	if runes <= max(n, 0) {
 		return s
 	}
+
 	var open []string // what closes the open tags or spans, innermost first
 	kept := ""
 	keptClosers := ""
 	closers := ""
 	ahead := links(head)
+
 	for i, room := 0, n-utf8.RuneCountInString(ellipsis); room > 0; {
 		depth := len(open)
 		token := nextToken(head[i:], s[i:], m, &open)
@@ -99,10 +102,12 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 				ahead[0][1] += len(token)
 			}
 		}
+
 		i, room = i+len(token), room-utf8.RuneCountInString(token)
 		for len(ahead) > 0 && ahead[0][1] < i {
 			ahead = ahead[1:]
 		}
+
 		next, _ := utf8.DecodeRuneInString(s[i:])
 		switch {
 		case len(closers) > room, extends(next), len(ahead) > 0 && ahead[0][0] < i:
@@ -113,6 +118,7 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 			keptClosers = closers
 		}
 	}
+
 	return kept + keptClosers + ellipsis
 }
 
@@ -123,11 +129,13 @@ func Excerpt(s string, n int, m Markup, ellipsis string) string {
 	if short == s || hasWord(short) {
 		return short
 	}
+
 	for range maxLinks {
 		s = afterLink(s, m)
 		if s == "" {
 			break
 		}
+
 		if rest := Cut(s, n-utf8.RuneCountInString(ellipsis), m, ellipsis); hasWord(rest) {
 			return ellipsis + rest
 		}
@@ -146,11 +154,13 @@ func afterLink(s string, m Markup) string {
 	if len(found) == 0 {
 		return ""
 	}
+
 	start := found[0][0]
 	end := found[0][1]
 	if end > len(head)-utf8.UTFMax && len(head) < len(s) {
 		end = len(s) - len(strings.TrimLeftFunc(s[end:], func(r rune) bool { return !unicode.IsSpace(r) }))
 	}
+
 	var open []string
 	i := 0
 	for i < len(s) && (i < end || len(open) > 0) {
@@ -167,10 +177,12 @@ func nextToken(head, s string, m Markup, open *[]string) (token string) {
 	if tokens[m] != nil && strings.ContainsAny(head[:1], markupCharacters+"!") {
 		token = tokens[m]().FindString(head)
 	}
+
 	inner := ""
 	if len(*open) > 0 {
 		inner = (*open)[0]
 	}
+
 	switch {
 	case token == "", strings.HasPrefix(inner, "`") && token[0] != '\\' && !strings.HasPrefix(token, inner):
 		return firstCharacter(head)
@@ -188,6 +200,7 @@ func nextToken(head, s string, m Markup, open *[]string) (token string) {
 	case strings.Contains(s[len(token):], token): // otherwise it is text, like ~ in the older version
 		*open = slices.Insert(*open, 0, token)
 	}
+
 	return token
 }
 
@@ -205,6 +218,7 @@ func firstCharacter(s string) string {
 			return s[:n]
 		}
 	}
+
 	var previous rune
 	var afterVirama, halfFlag bool
 	for i, r := range s {
@@ -216,10 +230,12 @@ func firstCharacter(s string) string {
 		default:
 			return s[:i]
 		}
+
 		previous = r
 		halfFlag = flag && !halfFlag
 		afterVirama = strings.ContainsRune(viramas, r) || (afterVirama && extends(r))
 	}
+
 	return s
 }
 

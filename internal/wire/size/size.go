@@ -41,6 +41,7 @@ func OfSubscription(subscription []byte) Format {
 	case hook == "":
 		return Push
 	}
+
 	return [...]Format{
 		chathook.Discord: Discord,
 		chathook.Slack:   Slack,
@@ -93,8 +94,10 @@ const (
 type Excess struct {
 	// Field is a path that is stable while texts get shorter, such as "slack.blocks[2].text.text".
 	Field string
+
 	// Rule is like "must be at most 3000 characters", without the value.
 	Rule string
+
 	// Texts are the decoded strings that count towards the limit. It is nil if shortening is no remedy, as with too many blocks.
 	Texts []string
 }
@@ -109,13 +112,16 @@ func Check(f Format, payload []byte) []Excess {
 	var p object
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.UseNumber()
+
 	if decoder.Decode(&p) != nil {
 		return nil
 	}
+
 	field := "text"
 	if p[field] == nil || p[field] == "" {
 		field = "body"
 	}
+
 	text, _ := p[field].(string)
 	var e excesses
 	switch f {
@@ -146,6 +152,7 @@ func Check(f Format, payload []byte) []Excess {
 		e.telegram(field, text, mode)
 		e.telegram("telegram.text", override, mode)
 	}
+
 	return e
 }
 
@@ -172,6 +179,7 @@ func (e *excesses) push(shared, p object) {
 		jobID = len(`,"data":{"notifyq":""}`) + 36
 		aps   = len(`"aps":{"alert":{},"content-available":1},`)
 	)
+
 	encoded := encodedBytes(shared)
 	counted := []any{shared}
 	limit := 0
@@ -181,9 +189,11 @@ func (e *excesses) push(shared, p object) {
 			limit = most
 		}
 	}
+
 	measure("fcm", FCMSize(shared)+FCMSize(p["fcm"]), FCMBytes)
 	measure("apns", encoded+aps+encodedBytes(p["apns"]), APNsBytes)
 	measure("webpush", encoded+encodedBytes(p["webpush"]), WebPushBytes)
+
 	if limit > 0 {
 		e.add("body", "must keep the push message within %d bytes", limit, texts(counted)...)
 	}
@@ -222,6 +232,7 @@ func texts(value any) (all []string) {
 			all = append(all, texts(value[name])...)
 		}
 	}
+
 	return all
 }
 
@@ -284,6 +295,7 @@ func (e *excesses) slack(path, key string, value any) {
 		if limit := slackLimits[key+"[]"]; limit > 0 && len(value) > limit {
 			e.add(path, "must have at most %d elements", limit)
 		}
+
 		var markdown []string
 		for i, element := range value {
 			e.slack(fmt.Sprintf("%s[%d]", path, i), key, element)
@@ -291,6 +303,7 @@ func (e *excesses) slack(path, key string, value any) {
 				markdown = append(markdown, texts(block["text"])...)
 			}
 		}
+
 		if utf8.RuneCountInString(strings.Join(markdown, "")) > slackMarkdown {
 			e.add(path, "must have at most %d characters in markdown blocks", slackMarkdown, markdown...)
 		}
@@ -300,6 +313,7 @@ func (e *excesses) slack(path, key string, value any) {
 			e.text(path+".text", text, utf8.RuneCountInString(text), cmp.Or(slackLimits[key], slackTextObject))
 			return
 		}
+
 		kind = cmp.Or(kind, key[strings.LastIndexByte(key, '.')+1:])
 		for _, name := range slices.Sorted(maps.Keys(value)) {
 			e.slack(path+"."+name, kind+"."+name, value[name])
@@ -341,6 +355,7 @@ func (e *excesses) discord(path, key string, value any) (limited []string) {
 			limited = append(limited, e.discord(path+"."+name, kind+"."+name, value[name])...)
 		}
 	}
+
 	return limited
 }
 
@@ -371,6 +386,7 @@ func TelegramText(s, mode string, urls bool) string {
 	if telegramMarkup[mode] == nil {
 		return s
 	}
+
 	switch s = strip(s, telegramMarkup[mode](), urls); mode {
 	case "html":
 		return telegramEntity().ReplaceAllStringFunc(s, html.UnescapeString)
@@ -391,6 +407,7 @@ func strip(s string, markup *regexp.Regexp, urls bool) string {
 			out = fmt.Appendf(out, " (%s)", url)
 		}
 	}
+
 	return string(out) + s[done:]
 }
 
@@ -413,6 +430,7 @@ func Segments(text string) int {
 		single = 160
 		part = 153
 	}
+
 	total := 0
 	parts := 0
 	free := 0
@@ -425,9 +443,11 @@ func Segments(text string) int {
 			parts = parts + 1
 			free = part
 		}
+
 		total = total + width
 		free = free - width
 	}
+
 	if total <= single {
 		return min(parts, 1)
 	}

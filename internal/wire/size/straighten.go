@@ -30,6 +30,7 @@ func Straighten(s string) string {
 	if IsGSM(s) {
 		return s
 	}
+
 	plain, ok := substitute(s)
 	if !ok || strings.TrimSpace(plain) == "" || Segments(plain) > Segments(s) || !slices.Equal(targets(s), targets(plain)) {
 		return s
@@ -46,6 +47,7 @@ next:
 			b.WriteRune(r)
 			continue
 		}
+
 		for _, group := range straight {
 			if strings.ContainsRune(group.marks, r) {
 				b.WriteString(group.with)
@@ -54,6 +56,7 @@ next:
 		}
 		return "", false
 	}
+
 	return b.String(), true
 }
 
@@ -64,6 +67,7 @@ func targets(s string) (all []string) {
 		if strings.Contains(word, ".") {
 			all = append(all, bareHost().FindAllString(word, -1)...)
 		}
+
 		for _, at := range links(word) {
 			all = append(all, word[at[0]:at[1]], strings.TrimRightFunc(word[at[1]:], isMark))
 			if strings.Contains(word, "@") { // as in o’neil@shop.example
@@ -71,5 +75,6 @@ func targets(s string) (all []string) {
 			}
 		}
 	}
+
 	return all
 }

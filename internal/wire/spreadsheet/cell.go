@@ -37,6 +37,7 @@ func Unescape(cell string) string {
 			escaped = true
 		}
 	}
+
 	if escaped {
 		return strings.Join(parts, ";")
 	}

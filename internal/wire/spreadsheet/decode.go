@@ -19,9 +19,11 @@ func Decode(r io.Reader) (io.Reader, error) {
 	} else if err != nil {
 		return nil, err
 	}
+
 	start := string(peeked)
 	if start == "PK\x03\x04" || start == "\xd0\xcf\x11\xe0" || strings.HasPrefix(start, "\x1f\x8b") {
 		return nil, &SyntaxError{1, "must be text; save the workbook as CSV, or extract the archive"}
 	}
+
 	return textfile.Decode(in, start), nil
 }

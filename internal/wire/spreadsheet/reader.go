@@ -48,6 +48,7 @@ func (r *Reader) Read() ([]string, error) {
 		r.size = 0
 		var row []string
 		var err error
+
 		for more := true; more; {
 			var cell []byte
 			cell, more, err = r.cell()
@@ -56,6 +57,7 @@ func (r *Reader) Read() ([]string, error) {
 			}
 			row = append(row, string(cell))
 		}
+
 		if (err == nil || errors.Is(err, io.EOF)) && !Blank(row) {
 			return row, nil
 		} else if err != nil {
@@ -109,11 +111,13 @@ func (r *Reader) next() (byte, error) {
 	if r.afterCR && c == '\n' {
 		c, err = r.in.ReadByte()
 	}
+
 	r.afterCR = c == '\r'
 	if r.afterCR || c == '\n' {
 		c = '\n'
 		r.lines++
 	}
+
 	r.size++
 	if r.size > maxRowBytes {
 		return 0, &SyntaxError{r.Line, "must be at most 64 KiB and close every quoted cell"}

@@ -26,6 +26,7 @@ type canonizer struct {
 	in  []byte
 	pos int
 	out []byte
+
 	// scratch holds the members of an object while they are put in order.
 	scratch []byte
 }
@@ -70,6 +71,7 @@ func (c *canonizer) array() {
 		}
 		c.value()
 	}
+
 	c.pos++
 	c.out = append(c.out, ']')
 }
@@ -88,6 +90,7 @@ func (c *canonizer) object() {
 	c.out = append(c.out, '{')
 	var few [fewNames]member
 	members := few[:0]
+
 	for c.token() != '}' {
 		if c.in[c.pos] == ',' {
 			c.pos++
@@ -96,10 +99,12 @@ func (c *canonizer) object() {
 		}
 		members = append(members, c.member())
 	}
+
 	c.pos++
 	if !slices.IsSortedFunc(members, compareMembers) {
 		c.sort(members)
 	}
+
 	c.out = append(c.out, '}')
 }
 
@@ -119,6 +124,7 @@ func (c *canonizer) sort(members []member) {
 	c.scratch = append(c.scratch[:0], c.out[start:]...)
 	c.out = c.out[:start]
 	slices.SortFunc(members, compareMembers)
+
 	for i, m := range members {
 		if i > 0 {
 			c.out = append(c.out, ',')
@@ -137,6 +143,7 @@ func (c *canonizer) text() []byte {
 		c.out = appendQuoted(c.out, content)
 		return content
 	}
+
 	c.out = append(c.out, '"')
 	c.out = append(c.out, content...)
 	c.out = append(c.out, '"')
@@ -159,6 +166,7 @@ func appendQuoted(dst, content []byte) []byte {
 			dst = append(dst, '\\', 'u', '0', '0', hex[b>>4], hex[b&0xf])
 		}
 	}
+
 	return append(dst, '"')
 }
 

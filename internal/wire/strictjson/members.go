@@ -81,20 +81,24 @@ func Quote(s string) []byte {
 		for i+8 < len(s) && specialBytes(binary.LittleEndian.Uint64([]byte(s[i:i+8]))) == 0 {
 			i += 8
 		}
+
 		for end := min(i+8, len(s)); i < end; {
 			r, size := utf8.DecodeRuneInString(s[i:])
 			if r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' || (r == utf8.RuneError && size == 1) {
 				out = append(out, s[copied:i]...)
 				copied = i + size
+
 				if k := strings.IndexByte("\"\\\b\f\n\r\t", s[i]); k >= 0 {
 					out = append(out, '\\', `"\bfnrt`[k])
 				} else {
 					out = fmt.Appendf(out, `\u%04x`, r)
 				}
 			}
+
 			i += size
 		}
 	}
+
 	return append(append(out, s[copied:]...), '"')
 }
 
@@ -111,6 +115,7 @@ func cutValue(b []byte) (value, rest []byte) {
 	if b[0] != '"' && b[0] != '{' && b[0] != '[' {
 		end = bytes.IndexAny(b, ",]} \t\r\n")
 	}
+
 	for depth := 0; end == 0 || depth > 0; end++ {
 		switch b[end] {
 		case '"':
@@ -121,6 +126,7 @@ func cutValue(b []byte) (value, rest []byte) {
 			depth--
 		}
 	}
+
 	return b[:end:end], skipSeparators(b[end:])
 }
 
@@ -132,6 +138,7 @@ func closingQuote(b []byte, i int) int {
 		for k := i - 1; b[k] == '\\'; k-- { // the opening quote ends the loop
 			escaped = !escaped
 		}
+
 		if !escaped {
 			return i
 		}

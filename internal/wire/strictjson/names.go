@@ -26,6 +26,7 @@ func isName(raw, name []byte) bool {
 		if raw[0] == '"' {
 			return len(name) == 0
 		}
+
 		next := raw[:1]
 		size := 1
 		if raw[0] == '\\' {
@@ -33,9 +34,11 @@ func isName(raw, name []byte) bool {
 			r, size = unescape(raw)
 			next = utf8.AppendRune(make([]byte, 0, utf8.UTFMax), r)
 		}
+
 		name, same = bytes.CutPrefix(name, next)
 		raw = raw[size:]
 	}
+
 	return false
 }
 
@@ -43,24 +46,29 @@ func isName(raw, name []byte) bool {
 func (s *nameSet) add(b []byte, at uint32, name []byte) bool {
 	hash := uint32(maphash.Bytes(nameSeed, name))
 	s.count++
+
 	if s.count <= fewNames {
 		for _, known := range s.few[:s.count-1] {
 			if known.hash == hash && isName(b[known.at:], name) {
 				return false
 			}
 		}
+
 		s.few[s.count-1].at, s.few[s.count-1].hash = at, hash
 		return true
 	}
+
 	if 4*s.count > 3*len(s.many) {
 		s.grow(b)
 	}
+
 	i := s.slot(hash)
 	for ; s.many[i] != 0; i = s.slot(i + 1) {
 		if isName(b[s.many[i]:], name) {
 			return false
 		}
 	}
+
 	s.many[i] = at
 	return true
 }
@@ -75,6 +83,7 @@ func (s *nameSet) grow(b []byte) {
 			s.place(known.at, known.hash)
 		}
 	}
+
 	var name []byte
 	for _, at := range old {
 		if at != 0 {
@@ -99,11 +108,13 @@ func appendUnescaped(dst, raw []byte) []byte {
 		if plainUntil < 0 {
 			return append(dst, raw...)
 		}
+
 		dst = append(dst, raw[:plainUntil]...)
 		r, size := unescape(raw[plainUntil:])
 		dst = utf8.AppendRune(dst, r)
 		raw = raw[plainUntil+size:]
 	}
+
 	return dst
 }
 

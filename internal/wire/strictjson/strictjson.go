@@ -22,6 +22,7 @@ type Limits struct {
 	// MaxBytes limits the input length, including surrounding white space. Zero means 2 GiB, which is also the most
 	// that Check supports.
 	MaxBytes int
+
 	// MaxDepth is how deep values may be nested. The root is depth 1, whether scalar, array or object, and each array
 	// or object inside another adds one: 1, [] and [1] have depth 1, [[]] has depth 2. Zero means DefaultMaxDepth.
 	// Above 10,000 encoding/json refuses what Check accepts.
@@ -49,6 +50,7 @@ const (
 type Error struct {
 	// Rule is a sentence without its subject, the same for every input that breaks it.
 	Rule string
+
 	// Offset is the zero-based byte offset at which the violation was detected, or the input's length if it is truncated.
 	Offset int
 }
@@ -70,17 +72,21 @@ func Check(b []byte, limits Limits) error {
 	if bytes.HasPrefix(b, []byte("\xef\xbb\xbf")) {
 		return &Error{Rule: RuleBOM}
 	}
+
 	c := checker{b: b, maxDepth: limits.MaxDepth}
 	if c.maxDepth == 0 {
 		c.maxDepth = DefaultMaxDepth
 	}
+
 	c.space()
 	if c.pos == len(b) {
 		return c.fail(RuleEmpty, c.pos)
 	}
+
 	if err := c.value(); err != nil {
 		return err
 	}
+
 	c.space()
 	if c.pos < len(b) {
 		return c.fail(RuleTrailing, c.pos)
@@ -146,6 +152,7 @@ func (c *checker) value() error {
 			open = append(open, container{end: end})
 			more = true
 		}
+
 		for err == nil && !more && len(open) > 0 {
 			more, err = c.next(open[len(open)-1].end)
 			if !more {
@@ -158,6 +165,7 @@ func (c *checker) value() error {
 		if !more {
 			return nil
 		}
+
 		if inner := &open[len(open)-1]; inner.end == '}' {
 			if err := c.name(&inner.names); err != nil {
 				return err
@@ -170,9 +178,11 @@ func (c *checker) value() error {
 func (c *checker) begin(end byte) bool {
 	c.pos++
 	c.space()
+
 	if c.peek() != end {
 		return true
 	}
+
 	c.pos++
 	return false
 }
@@ -209,21 +219,26 @@ func (c *checker) name(names *nameSet) error {
 	if c.peek() != '"' {
 		return c.fail(RuleSyntax, start)
 	}
+
 	escaped, err := c.text()
 	if err != nil {
 		return err
 	}
+
 	name := c.b[start+1 : c.pos-1]
 	if escaped {
 		name = appendUnescaped(nil, name)
 	}
+
 	if !names.add(c.b, uint32(start+1), name) {
 		return c.fail(RuleDuplicate, start)
 	}
+
 	c.space()
 	if c.peek() != ':' {
 		return c.fail(RuleSyntax, c.pos)
 	}
+
 	c.pos++
 	c.space()
 	return nil
@@ -256,6 +271,7 @@ func (c *checker) number() error {
 	if c.peek() == '-' {
 		c.pos++
 	}
+
 	whole := c.digits()
 	if len(whole) == 0 {
 		return c.fail(RuleSyntax, c.pos)
@@ -263,6 +279,7 @@ func (c *checker) number() error {
 	if whole[0] == '0' && len(whole) > 1 {
 		return c.fail(RuleSyntax, c.pos-len(whole)+1)
 	}
+
 	var fraction []byte
 	if c.peek() == '.' {
 		c.pos++
@@ -271,6 +288,7 @@ func (c *checker) number() error {
 			return c.fail(RuleSyntax, c.pos)
 		}
 	}
+
 	exponent, err := c.exponent()
 	if err != nil {
 		return err
@@ -281,6 +299,7 @@ func (c *checker) number() error {
 	if !inRange(whole, fraction, exponent, c.b[start:c.pos]) {
 		return c.fail(RuleNumber, start)
 	}
+
 	return nil
 }
 
@@ -299,19 +318,23 @@ func (c *checker) exponent() (int, error) {
 	if c.peek()|0x20 != 'e' {
 		return 0, nil
 	}
+
 	c.pos++
 	sign := c.peek()
 	if sign == '-' || sign == '+' {
 		c.pos++
 	}
+
 	digits := c.digits()
 	if len(digits) == 0 {
 		return 0, c.fail(RuleSyntax, c.pos)
 	}
+
 	exponent := 0
 	for _, d := range digits {
 		exponent = min(exponent*10+int(d-'0'), exponentCap)
 	}
+
 	if sign == '-' {
 		exponent = -exponent
 	}
@@ -329,9 +352,11 @@ func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 		}
 		position = exponent - zeros - 1
 	}
+
 	if position != 308 {
 		return position < 308
 	}
+
 	_, err := strconv.ParseFloat(string(literal), 64)
 	return err == nil
 }
@@ -365,6 +390,7 @@ func (c *checker) text() (escaped bool, err error) {
 			c.pos += size
 		}
 	}
+
 	return false, c.fail(RuleSyntax, c.pos)
 }
 
@@ -379,13 +405,16 @@ func (c *checker) skipPlain() (escaped bool) {
 			i += 8
 			continue
 		}
+
 		i += bits.TrailingZeros64(special) / 8
 		if b[i] != '\\' || (b[i+1] != '"' && b[i+1] != 'n') {
 			break
 		}
+
 		i = i + 2
 		escaped = true
 	}
+
 	c.pos = i
 	return escaped
 }
@@ -401,6 +430,7 @@ func specialBytes(w uint64) uint64 {
 func (c *checker) escape() error {
 	start := c.pos
 	c.pos++
+
 	switch c.peek() {
 	case '"', '\\', '/', 'b', 'f', 'n', 'r', 't':
 		c.pos++
@@ -410,10 +440,12 @@ func (c *checker) escape() error {
 	default:
 		return c.fail(RuleSyntax, c.pos)
 	}
+
 	unit, err := c.hex()
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case unit == 0:
 		return c.fail(RuleNUL, start)
@@ -422,6 +454,7 @@ func (c *checker) escape() error {
 	case unit >= 0xdc00 || !bytes.HasPrefix(c.b[c.pos:], []byte(`\u`)):
 		return c.fail(RuleSurrogate, start)
 	}
+
 	c.pos += len(`\u`)
 	low, err := c.hex()
 	if err != nil {

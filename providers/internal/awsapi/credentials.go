@@ -53,12 +53,14 @@ func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc
 		key, err := retrieve(ctx, api.RoundTripper(), region)
 		return key, key.Expires, err
 	}}
+
 	api.Refused = func(r vendorapi.Refusal) error {
 		if slices.Contains(strings.Split(BadCredentials.Codes, ", "), r.Code) {
 			cache.Invalidate()
 		}
 		return &r
 	}
+
 	return func(ctx context.Context) (aws.Credentials, error) {
 		// The SDK prefers these variables too, but would fail on an unrelated invalid profile and miss later changes.
 		if id, key := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); id != "" && key != "" {
@@ -78,17 +80,21 @@ func retrieve(ctx context.Context, transport http.RoundTripper, region string) (
 	if err != nil {
 		return aws.Credentials{}, notifyq.Misconfigured(errors.New("invalid AWS configuration: check the AWS_* variables and the profile"))
 	}
+
 	key, err := cfg.Credentials.Retrieve(ctx)
 	if err == nil {
 		return key, nil
 	}
+
 	var code string
 	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
 		code = refusal.ErrorCode()
 	}
+
 	if failure := exchange.Failure(code); failure != nil {
 		return aws.Credentials{}, fmt.Errorf("%w: %w", errNoChain, failure)
 	}
+
 	return aws.Credentials{}, notifyq.Misconfigured(errNoChain)
 }
 

@@ -55,15 +55,18 @@ func (s Signer) sign(ctx context.Context, req *http.Request, key aws.Credentials
 	if err != nil {
 		return err
 	}
+
 	hash := sha256.New()
 	if _, err := io.Copy(hash, body); err != nil {
 		return err
 	}
+
 	// The signature covers only the required headers, because a proxy may change the others.
 	covered := &http.Request{Method: req.Method, URL: req.URL, Host: req.Host, Header: http.Header{}}
 	if contentType := req.Header.Get("Content-Type"); contentType != "" {
 		covered.Header.Set("Content-Type", contentType)
 	}
+
 	err = v4.NewSigner().SignHTTP(ctx, key, covered, hex.EncodeToString(hash.Sum(nil)), s.service, s.region, now)
 	maps.Copy(req.Header, covered.Header)
 	req.Host = covered.Host // the signer removes a default port

@@ -42,6 +42,7 @@ func (c *Cache[T]) Get(ctx context.Context) (value T, err error) {
 	if current != nil {
 		return *current, nil
 	}
+
 	select {
 	case result := <-refreshed:
 		value, _ = result.Val.(T)
@@ -55,6 +56,7 @@ func (c *Cache[T]) Get(ctx context.Context) (value T, err error) {
 func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan singleflight.Result) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	expiresWithin := func(d time.Duration) bool { return !c.expiry.IsZero() && time.Until(c.expiry) < d }
 	if expiresWithin(expiryMargin) {
 		c.current = nil
@@ -70,6 +72,7 @@ func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan sin
 func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
+
 	var value T
 	var expiry time.Time
 	done := make(chan error, 1)
@@ -78,6 +81,7 @@ func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
 		value, expiry, err = c.Fetch(ctx)
 		done <- err
 	}()
+
 	select {
 	case err := <-done:
 		if err != nil {
@@ -86,8 +90,10 @@ func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
 	case <-ctx.Done():
 		return none, notifyq.Unavailable(errors.New("the request for credentials timed out"))
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.current = &value
 	c.expiry = expiry
 	return value, nil

@@ -42,6 +42,7 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	if req.URL.Scheme == "http" && req.Method != http.MethodPost { // token servers use POST; metadata services never do
 		transport = direct
 	}
+
 	ctx, cancel := context.WithCancel(req.Context())
 	context.AfterFunc(e.ctx, cancel) //nolint:contextcheck // ends with the request or with the exchange
 	req = req.WithContext(ctx)
@@ -49,6 +50,7 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	response, err := transport.RoundTrip(req)
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	e.status = 0
 	e.err = err
 	if err == nil {
@@ -62,6 +64,7 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 func (e *Exchange) Failure(code string) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	reason := httpclient.Reason(e.ctx, e.err)
 	switch {
 	case httpclient.IsMisconfigured(e.err):
@@ -73,13 +76,16 @@ func (e *Exchange) Failure(code string) error {
 	case e.status < 300:
 		return nil
 	}
+
 	err := fmt.Errorf("the token server returned status %d", e.status)
 	if codeForm.MatchString(code) {
 		err = notifyq.WithCode(fmt.Errorf("%w: %s", err, code), code)
 	}
+
 	if e.status >= 500 || e.status == http.StatusTooManyRequests {
 		return notifyq.Unavailable(err)
 	}
+
 	return notifyq.Misconfigured(err)
 }
 

@@ -19,12 +19,16 @@ import (
 type Message struct {
 	message.Email
 	To message.Address
+
 	// Key is the delivery key.
 	Key string
+
 	// Warning is meant for notifyq.Receipt.Warning.
 	Warning string
+
 	// Dropped counts the calls of Drop.
 	Dropped int
+
 	// Legacy is copied from the delivery.
 	Legacy bool
 
@@ -43,21 +47,26 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if err != nil {
 		return Message{}, errors.New("recipient " + err.Error())
 	}
+
 	if d.Legacy {
 		d.Payload = without(d.Payload, ignoredInLegacy)
 	}
+
 	m.Email, err = parse(d.Payload)
 	if err != nil {
 		return Message{}, err
 	}
+
 	configured := message.Address{Name: sender.From.Name, Email: sender.From.Address}
 	m.From, m.Warning, err = sender.Allowed.With(d.Tenant, d.Senders).Choose(d.Tenant, m.From, configured)
 	if err != nil {
 		return Message{}, payload.Wrap(err)
 	}
+
 	if d.UnsubscribeURL != "" {
 		m.addUnsubscribe(d.UnsubscribeURL)
 	}
+
 	m.deduplicate()
 	if len(m.Cc) > 0 && m.hasLink(d) { // a bcc is usually an archive
 		m.Warn("the cc readers got the recipient's unsubscribe link, so schedule one job for each reader")
@@ -65,12 +74,14 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
 		m.Warn("html refers to a cid: image that is not among the attachments")
 	}
+
 	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
 		m.Warn(ignored)
 	}
 	if leftOut := members.LeftOut(d.Payload); leftOut != "" {
 		m.Warn(leftOut)
 	}
+
 	m.findEncoded(d.Payload)
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = mediaType(a, d.Legacy)
@@ -83,6 +94,7 @@ func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 	if d.Legacy {
 		d.Payload = without(d.Payload, ignoredInLegacySMTP)
 	}
+
 	m, err := Prepare(d, sender, ParseForSMTP)
 	if err == nil && members.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
 		m.Warn("template is not supported by SMTP: the payload's subject and body were sent")
@@ -111,6 +123,7 @@ func (m *Message) deduplicate() {
 		}
 		return kept
 	}
+
 	m.Cc = unique("cc", m.Cc)
 	m.Bcc = unique("bcc", m.Bcc)
 }
@@ -147,6 +160,7 @@ func (m *Message) Warn(text string) {
 	if slices.Contains(strings.Split(m.Warning, "; "), text) {
 		return
 	}
+
 	if m.Warning != "" {
 		m.Warning += "; "
 	}

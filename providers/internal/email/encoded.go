@@ -22,6 +22,7 @@ func (m *Message) findEncoded(payload []byte) {
 	if len(m.Attachments) == 0 {
 		return
 	}
+
 	m.encoded = map[*byte][]byte{}
 	files := m.Attachments
 	for _, object := range strictjson.Elements(strictjson.Member(payload, "attachments")) {
@@ -29,6 +30,7 @@ func (m *Message) findEncoded(payload []byte) {
 		if value == nil { // a chat's attachment
 			continue
 		}
+
 		if content := files[0].Content; isStandardBase64(value, len(content)) {
 			m.encoded[&content[0]] = value[1 : len(value)-1]
 		}

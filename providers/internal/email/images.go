@@ -15,14 +15,17 @@ func lacksImage(e message.Email) bool {
 		if !found {
 			return false
 		}
+
 		html = rest
 		if before == "" || !strings.Contains(`"'=(`, before[len(before)-1:]) {
 			continue
 		}
+
 		end := strings.IndexAny(rest, "\"')> \t\r\n")
 		if end < 0 {
 			return false
 		}
+
 		id, _ := url.PathUnescape(rest[:end])
 		if !slices.ContainsFunc(e.Attachments, func(a message.Attachment) bool { return a.ContentID == id }) {
 			return true

@@ -74,11 +74,13 @@ func mediaType(a message.Attachment, legacy bool) string {
 	if legacy {
 		return cmp.Or(a.Type, unknownType)
 	}
+
 	full := cmp.Or(a.Type, typeOfName(a.Name), unknownType)
 	base, params, _ := mime.ParseMediaType(full)
 	if !strings.HasPrefix(base, "text/") {
 		return full
 	}
+
 	// Mail clients recognize an invitation only if its type repeats the calendar's method (RFC 6047, section 2.4).
 	if base == calendarType && params["method"] == "" {
 		if method := calendarMethod.FindSubmatch(a.Content[:min(len(a.Content), 4096)]); method != nil {
@@ -86,6 +88,7 @@ func mediaType(a message.Attachment, legacy bool) string {
 			full = mime.FormatMediaType(base, params)
 		}
 	}
+
 	// Text without a charset is read as ASCII (RFC 2046, section 4.1.2), or in the reader's local encoding.
 	if params["charset"] == "" && NeedsUTF8Charset(a.Content) {
 		params["charset"] = "utf-8"
@@ -111,9 +114,11 @@ func (m *Message) MatchTypesToNames() {
 		if m.Legacy || a.Type == "" || a.Type == base {
 			continue
 		}
+
 		if charset := params["charset"]; charset != "" && strings.HasPrefix(a.Type, "text/") {
 			a.Type = mime.FormatMediaType(a.Type, map[string]string{"charset": charset})
 		}
+
 		m.Attachments[i].Type = mediaType(a, false)
 		if base != unknownType {
 			m.Warn(fmt.Sprintf("attachments[%d].type was replaced with the type of the file extension", i))

@@ -76,6 +76,7 @@ func edited(object []byte, edit func(name string, value []byte) []byte) []byte {
 	if !strictjson.Valid(object) || bytes.TrimSpace(object)[0] != '{' {
 		return object
 	}
+
 	kept := []byte{'{'}
 	for name, value := range strictjson.Members(object) {
 		value = edit(name, value)
@@ -85,5 +86,6 @@ func edited(object []byte, edit func(name string, value []byte) []byte) []byte {
 			kept = append(append(kept, value...), ',')
 		}
 	}
+
 	return append(bytes.TrimSuffix(kept, []byte(",")), '}')
 }

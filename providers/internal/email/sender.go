@@ -23,6 +23,7 @@ func ParseSender(s string) (mail.Address, error) {
 	if !mailaddr.IsHeaderSafe(s) {
 		return mail.Address{}, errors.New("must be UTF-8 without control characters")
 	}
+
 	name, bare := mailaddr.Sender(s)
 	if strings.Count(bare, "@") != 1 || (s[0] == '"' && strings.Count(s, `"`) == 1) { // a setting's quotes were cut
 		return mail.Address{}, errors.New("must be one address, with or without a name")
@@ -30,6 +31,7 @@ func ParseSender(s string) (mail.Address, error) {
 	if bare == s && strings.ContainsAny(s, "<>() ") {
 		return mail.Address{}, errors.New("must end in a plain <address>")
 	}
+
 	addr, err := mailaddr.Parse(bare)
 	if err != nil {
 		return mail.Address{}, err
@@ -40,5 +42,6 @@ func ParseSender(s string) (mail.Address, error) {
 	if mailaddr.HidesControl(s) {
 		return mail.Address{}, errors.New("must not have encoded control characters in the display name")
 	}
+
 	return mail.Address{Name: name, Address: addr}, nil
 }

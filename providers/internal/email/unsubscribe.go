@@ -15,15 +15,18 @@ const maxUnsubscribeBytes = 870
 func (m *Message) addUnsubscribe(link string) {
 	own := m.Headers["List-Unsubscribe"]
 	value := "<" + link + ">"
+
 	if strings.Contains(strings.ToLower(own), "<http") {
 		return
 	}
+
 	if both := value + ", " + own; strings.HasPrefix(own, "<") && len(both) <= maxUnsubscribeBytes {
 		value = both
 	}
 	if m.Headers == nil {
 		m.Headers = map[string]string{}
 	}
+
 	m.Headers["List-Unsubscribe"], m.Headers["List-Unsubscribe-Post"] = value, "List-Unsubscribe=One-Click"
 }
 

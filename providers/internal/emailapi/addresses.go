@@ -44,14 +44,17 @@ func refusedCopies(body []byte, m *email.Message) (refused []string) {
 	if Mentions(text, m.To.Email) || Mentions(text, m.From.Email) {
 		return nil
 	}
+
 	for _, address := range m.Recipients()[1:] {
 		if Mentions(text, address) {
 			refused = append(refused, address)
 		}
 	}
+
 	if refused != nil {
 		return refused
 	}
+
 	lists := map[string][]message.Address{"cc": m.Cc, "bcc": m.Bcc}
 	if match := indexedCopy.FindSubmatch(body); match != nil {
 		list := lists[string(match[1])]
@@ -59,6 +62,7 @@ func refusedCopies(body []byte, m *email.Message) (refused []string) {
 			return []string{list[i].Email}
 		}
 	}
+
 	if match := namedCopy.FindStringSubmatch(text); match != nil && len(lists[match[1]]) == 1 {
 		return []string{lists[match[1]][0].Email}
 	}

@@ -25,10 +25,13 @@ const (
 type Batches struct {
 	// Size is the configured batch size, and MaxSize is the vendor's limit.
 	Size, MaxSize int
+
 	// Path returns the path of the batch endpoint that accepts m, or "" if m must be sent alone.
 	Path func(m *email.Message) string
+
 	// Request returns the request that sends a batch of at least two emails with the same path.
 	Request func(ctx context.Context, url string, batch []*email.Message) (*http.Request, error)
+
 	// Split converts a successful response into the n responses that single requests would have had.
 	Split func(body []byte, n int) []Item
 }
@@ -65,11 +68,13 @@ func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 			byPath[path] = append(byPath[path], entry{d, m, &results[i]})
 		}
 	}
+
 	for path, entries := range byPath {
 		// The same jobs must produce the same request, for vendors that deduplicate batches.
 		slices.SortStableFunc(entries, func(a, b entry) int { return strings.Compare(a.message.Key, b.message.Key) })
 		c.sendBatch(ctx, path, entries)
 	}
+
 	for i := range results {
 		results[i].Err = c.markIfBatching(results[i].Err)
 	}
@@ -83,10 +88,12 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 		}
 		return
 	}
+
 	messages := make([]*email.Message, len(entries))
 	for i, e := range entries {
 		messages[i] = e.message
 	}
+
 	reply, err := c.api.Send(ctx, maxBatchResponseBytes, func(ctx context.Context) (*http.Request, error) {
 		return c.vendor.Batches.Request(ctx, c.baseURL()+path, messages)
 	})
@@ -94,14 +101,17 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 		c.finishBatch(ctx, entries, reply)
 		return
 	}
+
 	if err == nil {
 		err = c.batchError(reply, entries)
 	}
+
 	if mayConcernOne(err, messages) { // nothing was sent, so bisect to find the email at fault
 		c.sendBatch(ctx, path, entries[:len(entries)/2])
 		c.sendBatch(ctx, path, entries[len(entries)/2:])
 		return
 	}
+
 	for _, e := range entries {
 		e.result.Err = err
 	}
@@ -128,6 +138,7 @@ func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
 	for _, e := range entries {
 		all.Payload = fmt.Appendf(all.Payload, "%s,%s,", strconv.Quote(e.delivery.Recipient), e.delivery.Payload)
 	}
+
 	all.Payload[len(all.Payload)-1] = ']'
 	_, err := c.classify(reply, all)
 	return withoutDeduplication(err, reply.Status)

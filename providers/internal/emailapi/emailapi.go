@@ -28,12 +28,16 @@ type Account struct {
 // Vendor describes an email API.
 type Vendor struct {
 	Limits Limits
+
 	// Request returns the request that sends m. It may add warnings to m.
 	Request func(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error)
+
 	// Accepted optionally checks a successful response for recipients that the vendor skipped.
 	Accepted func(body []byte, m *email.Message) error
+
 	// NoCodes is set if the vendor has no error codes, so that the HTTP status is stored instead.
 	NoCodes bool
+
 	Batches Batches
 }
 
@@ -51,13 +55,16 @@ func New(api *vendorapi.API, account Account, vendor Vendor) (*Client, error) {
 	if err != nil {
 		return nil, api.Invalid("From", err.Error())
 	}
+
 	baseURL, err := api.Endpoint(account.URL, account.DefaultURL)
 	if err != nil {
 		return nil, err
 	}
+
 	if b := vendor.Batches; b.Size < 0 || b.Size > b.MaxSize {
 		return nil, api.Invalid("BatchSize", fmt.Sprintf("must be between 0 and %d", b.MaxSize))
 	}
+
 	api.Message = vendorapi.ErrorMessage
 	return &Client{api, vendor, email.Sender{From: from, Allowed: account.Senders}, func() string { return baseURL }}, nil
 }
@@ -80,6 +87,7 @@ func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
 	if d.Legacy { // scheduling did not apply the other limits, so the vendor decides
 		limits = Limits{Vendor: limits.Vendor, ASCII: limits.ASCII}
 	}
+
 	m, err := email.Prepare(d, c.sender, limits.Parse)
 	if err == nil && limits.ASCII && !mailaddr.IsASCII(m.To.Email) {
 		err = fmt.Errorf("recipient %s", limits.asciiRule())
@@ -109,6 +117,7 @@ func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Messag
 			return notifyq.Receipt{}, err
 		}
 	}
+
 	if err == nil {
 		receipt.Warning = m.Warning
 		return receipt, nil
@@ -116,6 +125,7 @@ func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Messag
 	if c.MaxBatch() > 1 && notifyq.IsTransient(err) {
 		return notifyq.Receipt{}, withoutDeduplication(err, reply.Status)
 	}
+
 	// The SES sandbox reports an unverified recipient as a configuration error.
 	if notifyq.IsPermanent(err) || (notifyq.IsMisconfigured(err) && reply.Status == http.StatusBadRequest) {
 		if refused := refusedCopies(reply.Body, m); len(refused) > 0 {

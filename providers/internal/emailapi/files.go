@@ -43,15 +43,18 @@ func (f *Files) PostJSON(ctx context.Context, url string, value any) (*http.Requ
 	if len(f.contents) == 0 {
 		return vendorapi.PostJSON(ctx, url, value)
 	}
+
 	skeleton, err := vendorapi.JSON(value)
 	parts := bytes.Split(skeleton, base64.StdEncoding.AppendEncode(nil, f.placeholder))
 	if err != nil || len(parts) != len(f.contents)+1 {
 		return nil, errors.New("cannot build the request")
 	}
+
 	size := len(skeleton)
 	for _, content := range f.contents {
 		size += base64.StdEncoding.EncodedLen(len(content))
 	}
+
 	body := append(make([]byte, 0, size), parts[0]...)
 	for i, content := range f.contents {
 		if f.encoded[i] != nil {
@@ -61,5 +64,6 @@ func (f *Files) PostJSON(ctx context.Context, url string, value any) (*http.Requ
 		}
 		body = append(body, parts[i+1]...)
 	}
+
 	return vendorapi.Post(ctx, url, "application/json", bytes.NewReader(body))
 }

@@ -26,12 +26,16 @@ var Executables = strings.Fields(`adp app asp bas bat cer chm cmd com cpl crt cs
 type Limits struct {
 	// Vendor is the name used in errors.
 	Vendor string
+
 	// MaxMB limits the bodies and base64-encoded attachments together. It is read as MiB, the more generous meaning.
 	MaxMB int
+
 	// ASCII is set if the vendor does not support SMTPUTF8.
 	ASCII bool
+
 	// Blocked lists file extensions, in lower case and without the dot.
 	Blocked []string
+
 	// Other applies any remaining rules.
 	Other func(message.Email) error
 }
@@ -42,11 +46,13 @@ func (l Limits) Parse(raw json.RawMessage) (message.Email, error) {
 	if err != nil {
 		return e, err
 	}
+
 	for i, list := range [][]message.Address{e.Cc, e.Bcc, e.ReplyTo} {
 		if l.ASCII && slices.ContainsFunc(list, func(a message.Address) bool { return !mailaddr.IsASCII(a.Email) }) {
 			return e, payload.Invalid([]string{"cc", "bcc", "replyTo"}[i], l.asciiRule())
 		}
 	}
+
 	size := len(e.Text) + len(e.HTML)
 	field := ""
 	for i, a := range e.Attachments {
@@ -56,9 +62,11 @@ func (l Limits) Parse(raw json.RawMessage) (message.Email, error) {
 		size = size + base64.StdEncoding.EncodedLen(len(a.Content))
 		field = "attachments"
 	}
+
 	if l.MaxMB > 0 && size > l.MaxMB<<20 {
 		return e, payload.Invalid(field, fmt.Sprintf("must fit in %s's limit of %d MB per email, after base64 encoding", l.Vendor, l.MaxMB))
 	}
+
 	if l.Other != nil {
 		err = l.Other(e)
 	}

@@ -22,14 +22,17 @@ func ParseKey(text string) (*ecdsa.PrivateKey, error) {
 	if der == nil {
 		return nil, errors.New("must be a PEM-encoded private key")
 	}
+
 	if parsed, err := x509.ParsePKCS8PrivateKey(der); err == nil {
 		if key, ok := parsed.(*ecdsa.PrivateKey); ok && key.Curve == elliptic.P256() {
 			return key, nil
 		}
 	}
+
 	if key, err := x509.ParseECPrivateKey(der); err == nil && key.Curve == elliptic.P256() {
 		return key, nil
 	}
+
 	return nil, errors.New("must be a P-256 private key")
 }
 
@@ -42,20 +45,24 @@ func Token(key *ecdsa.PrivateKey, header, claims map[string]any) (string, error)
 		if err != nil {
 			return "", errors.New("cannot encode the token")
 		}
+
 		if i > 0 {
 			signed += "."
 		}
 		signed += base64.RawURLEncoding.EncodeToString(text)
 	}
+
 	digest := sha256.Sum256([]byte(signed))
 	der, err := key.Sign(nil, digest[:], crypto.SHA256)
 	if err != nil {
 		return "", errors.New("cannot sign the token")
 	}
+
 	var pair struct{ R, S *big.Int }
 	if _, err := asn1.Unmarshal(der, &pair); err != nil {
 		return "", errors.New("cannot sign the token")
 	}
+
 	signature := make([]byte, 64)
 	pair.R.FillBytes(signature[:32])
 	pair.S.FillBytes(signature[32:])

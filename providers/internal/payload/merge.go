@@ -11,12 +11,15 @@ func Merge(into map[string]any, name string, own json.RawMessage) error {
 	if len(own) == 0 || string(own) == "null" {
 		return nil
 	}
+
 	decoder := json.NewDecoder(bytes.NewReader(own))
 	decoder.UseNumber()
+
 	var members map[string]any
 	if decoder.Decode(&members) != nil {
 		return Invalid(name, "must be an object")
 	}
+
 	merge(into, members)
 	return nil
 }

@@ -47,16 +47,19 @@ func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage)
 	if token, err := dec.Token(); err != nil || token != json.Delim('{') {
 		return ErrForm
 	}
+
 	seen := map[string]bool{}
 	for dec.More() {
 		token, err := dec.Token()
 		if err != nil {
 			return ErrForm
 		}
+
 		name, _ := token.(string) // member names are always strings
 		if seen[name] {
 			return ErrDuplicate
 		}
+
 		seen[name] = true
 		var value json.RawMessage
 		if err := dec.Decode(&value); err != nil {
@@ -66,6 +69,7 @@ func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage)
 			return err
 		}
 	}
+
 	if token, err := dec.Token(); err != nil || token != json.Delim('}') {
 		return ErrForm
 	}

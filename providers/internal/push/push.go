@@ -23,6 +23,7 @@ func Parse(raw json.RawMessage, vendor string) (Payload, error) {
 	if err != nil {
 		return Payload{}, payload.Wrap(err)
 	}
+
 	own := map[string]json.RawMessage{"fcm": p.FCM, "apns": p.APNs, "webpush": p.WebPush}[vendor]
 	if p.Title == "" && p.Body == "" && len(p.Data) == 0 && own == nil {
 		return Payload{}, payload.Invalid("body", "is required")

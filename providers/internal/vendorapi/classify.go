@@ -16,6 +16,7 @@ import (
 type Reply struct {
 	Status int
 	Header http.Header
+
 	// Body is nil if reading it failed.
 	Body []byte
 
@@ -35,6 +36,7 @@ func (a *API) Match(status int, id, code string, d notifyq.Delivery, now time.Ti
 			return a.Responses[i]
 		}
 	}
+
 	row := a.Responses[a.Responses.Row(status, code, d, now)]
 	if row.Outcome == Permanent && row.Codes == "" {
 		if i := accountResponses.Row(status, code, d, now); i >= 0 {
@@ -60,23 +62,28 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	case needsTLS(r):
 		return notifyq.Receipt{}, notifyq.Misconfigured(a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://"))
 	}
+
 	if row.Outcome == Throttled && row.Scope == notifyq.ScopeRecipient && a.throttled.add(d.Recipient, now) {
 		row.Scope = ""
 	}
+
 	suppress := cmp.Or(row.Suppress[code], row.Suppress[AnyCode])
 	stored, _, _ := strings.Cut(code, ".") // a table may refine the vendor's code, as in "300.Sender"
 	if !a.Responses.list(code) {
 		code = withoutPersonal(code, d)
 		stored = code
 	}
+
 	refusal := Refusal{API: a.Name, Status: r.Status, Code: code}
 	if a.Message != nil {
 		refusal.Message = redact(a.Message(r.Body), d, secretsOf(r.request))
 	}
+
 	err := a.refused(refusal)
 	if row.Status == WrongURL.Status || isFromWebServer(r) {
 		err = &endpointError{err}
 	}
+
 	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(stored, strconv.Itoa(r.Status)))
 	if suppress != "" {
 		if a.InvalidSince != nil {
@@ -87,6 +94,7 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 		}
 		return notifyq.Receipt{}, notifyq.Suppress(err, suppress)
 	}
+
 	wait := a.wait(r, now)
 	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
 		wait = retryafter.Reset(r.Header, now)
@@ -95,6 +103,7 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 		// The idempotency key makes a retry safe, but not a failover.
 		err = notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
 	}
+
 	return notifyq.Receipt{}, row.mark(err, wait)
 }
 
@@ -134,8 +143,10 @@ func (a *API) wait(r Reply, now time.Time) time.Duration {
 			return min(wait, retryafter.Max)
 		}
 	}
+
 	if a.Wait != nil {
 		return a.Wait(r.Header, now)
 	}
+
 	return retryafter.Of(r.Header, now)
 }

@@ -28,6 +28,7 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 	if given == "" {
 		return fallback, nil
 	}
+
 	u, err := url.Parse(given)
 	switch {
 	case err != nil, u.Opaque != "", u.Hostname() == "", u.User != nil, strings.ContainsAny(given, "?#"):
@@ -35,9 +36,11 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 	case u.Scheme != "https" && (u.Scheme != "http" || !httpclient.IsLoopback(u.Hostname())):
 		return "", a.Invalid("URL", "must begin with https:// so that credentials are not sent in cleartext")
 	}
+
 	if own, err := url.Parse(fallback); err == nil && isSameAPI(strings.ToLower(u.Hostname()), own.Hostname()) {
 		return u.Scheme + "://" + u.Host + own.Path, nil
 	}
+
 	return strings.TrimRight(given, "/"), nil
 }
 
@@ -94,6 +97,7 @@ func (a *API) Secret(field string, value *string) error {
 	if scheme, token, ok := strings.Cut(*value, " "); ok && strings.EqualFold(scheme, "Bearer") {
 		*value = secret.Clean(token)
 	}
+
 	switch {
 	case *value == "":
 		return a.Invalid(field, "is required")

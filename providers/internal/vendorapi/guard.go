@@ -23,6 +23,7 @@ func (a *API) Guard(allow []netip.Prefix, custom http.RoundTripper, byName func(
 			return guard, a.Invalid("AllowCIDRs", "must contain valid IPv4 or IPv6 prefixes")
 		}
 	}
+
 	a.Transport.DialContext = (&net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: guard.Control}).DialContext
 	if custom != nil {
 		a.UseTransport(&GuardedTransport{
@@ -50,8 +51,10 @@ func (g *GuardedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	if g.byName(host) {
 		return g.next.RoundTrip(req)
 	}
+
 	ctx, cancel := context.WithTimeout(req.Context(), httpclient.ConnectTimeout)
 	defer cancel()
+
 	addresses, err := g.Lookup(ctx, "ip", host)
 	if err != nil {
 		return nil, err
@@ -59,9 +62,11 @@ func (g *GuardedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	if len(addresses) == 0 || slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !g.guard.Allows(a) }) {
 		return nil, httpclient.ErrAddress
 	}
+
 	if standard, ok := g.next.(*http.Transport); ok && req.URL.Scheme == "https" { // only loopback endpoints use http
 		return roundTripTo(addresses[0].Unmap(), standard.Clone(), req)
 	}
+
 	return g.next.RoundTrip(req)
 }
 
@@ -72,6 +77,7 @@ func roundTripTo(address netip.Addr, t *http.Transport, req *http.Request) (*htt
 		if err != nil {
 			return nil, &net.OpError{Op: "proxyconnect", Err: err}
 		}
+
 		t.Proxy = http.ProxyURL(proxy)
 		if proxy != nil && proxy.Scheme == "https" && t.DialTLSContext == nil { // ServerName must not apply to the proxy
 			dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: httpclient.ConnectTimeout}, Config: httpclient.TLS(t.TLSClientConfig)}
@@ -79,6 +85,7 @@ func roundTripTo(address netip.Addr, t *http.Transport, req *http.Request) (*htt
 			t.DialTLSContext = dialer.DialContext
 		}
 	}
+
 	t.TLSClientConfig = httpclient.TLS(t.TLSClientConfig)
 	t.TLSClientConfig.ServerName = req.URL.Hostname()
 	t.DisableKeepAlives = true

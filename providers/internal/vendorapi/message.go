@@ -41,10 +41,12 @@ func jsonMessage(value json.RawMessage, depth int) (text string) {
 	if depth == 0 || len(value) == 0 || json.Unmarshal(value, &text) == nil {
 		return text
 	}
+
 	var list []json.RawMessage
 	if json.Unmarshal(value, &list) == nil && len(list) > 0 {
 		return jsonMessage(list[0], depth-1)
 	}
+
 	var o struct{ Detail, Message, Description, Error, Errors, Title json.RawMessage }
 	_ = json.Unmarshal(value, &o)
 	for _, member := range []json.RawMessage{o.Detail, o.Message, o.Description, o.Error, o.Errors, o.Title} {
@@ -58,6 +60,7 @@ func secretsOf(req *http.Request) (words []string) {
 	if req == nil {
 		return nil
 	}
+
 	_, password, _ := req.BasicAuth()
 	all := []string{password, req.URL.Path}
 	for segment := range strings.FieldsFuncSeq(req.URL.Path, func(r rune) bool { return r == '/' || r == ':' }) {
@@ -65,14 +68,17 @@ func secretsOf(req *http.Request) (words []string) {
 			all = append(all, segment)
 		}
 	}
+
 	for _, values := range req.URL.Query() {
 		all = append(all, values...)
 	}
+
 	for name, values := range req.Header {
 		if name != "Accept" && name != "Content-Type" && name != "User-Agent" {
 			all = append(all, values...)
 		}
 	}
+
 	for word := range strings.FieldsSeq(strings.ToLower(strings.Join(all, " "))) {
 		if len(word) > 3 && word != "basic" && word != "bearer" {
 			words = append(words, word)
@@ -87,6 +93,7 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 	if len(words) == 0 {
 		return ""
 	}
+
 	words = words[:min(len(words), maxMessageWords)]
 	personal := inNumbers(words)
 	lower := make([]string, len(words))
@@ -94,11 +101,14 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 		lower[i] = strings.ToLower(word)
 		personal[i] = personal[i] || looksPersonal(word) || containsAny(lower[i], secrets)
 	}
+
 	markQuoted(personal, lower, d.Recipient)
 	markQuoted(personal, lower, d.Tenant)
+
 	for text := range stringValues(d.Payload) {
 		markQuoted(personal, lower, text)
 	}
+
 	var kept []string
 	for i, word := range words {
 		switch {
@@ -108,10 +118,12 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 			kept = append(kept, hidden)
 		}
 	}
+
 	text := strings.ToValidUTF8(strings.Join(kept, " "), "")
 	if text == hidden {
 		return ""
 	}
+
 	if len(text) > maxMessageBytes {
 		text = strings.ToValidUTF8(text[:maxMessageBytes], "") + hidden
 	}
@@ -147,11 +159,13 @@ func inNumbers(words []string) []bool {
 		for ; end < len(words) && digits(words[end]) > 0 && !strings.ContainsFunc(words[end], unicode.IsLetter); end++ {
 			all += digits(words[end])
 		}
+
 		for i := begin; i < end; i++ {
 			marks[i] = all > maxGroupedDigits
 		}
 		begin = max(begin, end-1)
 	}
+
 	return marks
 }
 
@@ -170,15 +184,18 @@ func markQuoted(marks []bool, words []string, text string) {
 	if len(text) < 3 {
 		return
 	}
+
 	punctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 	for i, word := range words {
 		bare := strings.TrimFunc(word, punctuation)
 		if strings.Contains(word, text) || (digits(bare) == maxDigits && strings.Contains(text, bare)) {
 			marks[i] = true
 		}
+
 		if i == 0 || bare == "" {
 			continue
 		}
+
 		previous := cmp.Or(strings.TrimLeftFunc(words[i-1], punctuation), words[i-1])
 		if strings.Contains(text, previous+" "+bare) {
 			marks[i-1], marks[i] = true, true
@@ -200,10 +217,12 @@ func stringValues(document []byte) iter.Seq[string] {
 			case c == '"':
 				literal := document[start : i+1]
 				start = -1
+
 				isName := bytes.HasPrefix(bytes.TrimSpace(document[i+1:]), []byte(":"))
 				if isName || (len(literal) > 4<<10 && bytes.IndexByte(literal, ' ') < 0) {
 					continue
 				}
+
 				var text string
 				if json.Unmarshal(literal, &text) == nil && !yield(text) {
 					return

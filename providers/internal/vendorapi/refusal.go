@@ -14,6 +14,7 @@ import (
 type Refusal struct {
 	API    string
 	Status int
+
 	// Code and Message are the vendor's error code and redacted message. Either may be empty.
 	Code, Message string
 }
@@ -32,6 +33,7 @@ func (e *Refusal) Error() string {
 	if e.Message != "" && e.Message != e.Code && e.Message != http.StatusText(e.Status) {
 		text += ": " + e.Message
 	}
+
 	return text
 }
 

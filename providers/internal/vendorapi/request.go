@@ -39,6 +39,7 @@ func Post(ctx context.Context, url, contentType string, body io.Reader) (*http.R
 	if err != nil {
 		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
+
 	req.Header.Set("Content-Type", contentType)
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("User-Agent", "notifyq")

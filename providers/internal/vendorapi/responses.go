@@ -38,20 +38,27 @@ const Others = "any other"
 type Response struct {
 	// Status has codes, classes such as 5xx, or Others.
 	Status string
+
 	// Codes is a comma-separated list of vendor error codes. Empty matches any code.
 	Codes string
+
 	// Later restricts the row to retries.
 	Later bool
+
 	// After restricts the row to attempts at least this long after the first, when the idempotency key may have
 	// expired.
 	After time.Duration
 	Outcome
+
 	// Scope is set only if every matching response proves it. Permanent errors need none: they hold nothing back.
-	Scope  notifyq.Scope
+	Scope notifyq.Scope
+
 	Why    string
 	Source string
+
 	// Suppress lists the codes of a Permanent row that are definite refusals of the recipient.
 	Suppress Suppress
+
 	// MayBeOptOut is true if the vendor uses those codes for opt-outs too.
 	MayBeOptOut bool
 }
@@ -94,6 +101,7 @@ func (a Response) fits(status int, code string) bool {
 	if a.Codes != "" && !slices.Contains(strings.Split(a.Codes, ", "), code) {
 		return false
 	}
+
 	text := strconv.Itoa(status)
 	return a.Status == Others || slices.ContainsFunc(strings.Split(a.Status, ", "), func(listed string) bool {
 		return listed == text || listed == text[:1]+"xx"
@@ -109,6 +117,7 @@ func (t Responses) list(code string) bool {
 func (t Responses) Markdown(who string) string {
 	var table strings.Builder
 	fmt.Fprintf(&table, "| %s response | Outcome | Scope | Meaning | Source |\n|---|---|---|---|---|\n", who)
+
 	for _, a := range t {
 		when := a.Status
 		if a.Codes != "" {
@@ -120,12 +129,15 @@ func (t Responses) Markdown(who string) string {
 		if a.After > 0 {
 			when += fmt.Sprintf(", %d h or more after the first attempt", int(a.After.Hours()))
 		}
+
 		scope := cmp.Or(a.Scope, "inferred")
 		if a.Outcome == Accepted || a.Outcome == Permanent {
 			scope = "–"
 		}
+
 		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s |\n", when, a.Outcome, scope, a.Why, a.Source)
 	}
+
 	return table.String()
 }
 

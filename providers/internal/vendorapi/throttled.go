@@ -32,6 +32,7 @@ func (t *throttledRecipients) add(recipient string, now time.Time) (many bool) {
 	hash := maphash.String(recipientSeed, recipient)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	t.recent = slices.DeleteFunc(t.recent, func(r throttledRecipient) bool { return r.hash == hash || now.Sub(r.at) > throttledWindow })
 	t.recent = append(t.recent, throttledRecipient{hash, now})
 	many = len(t.recent) == manyRecipients

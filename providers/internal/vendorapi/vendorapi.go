@@ -38,30 +38,41 @@ type Reader func(header http.Header, body []byte) (id, code string)
 type API struct {
 	// Name is the prefix of errors.
 	Name string
+
 	// Build creates an attempt's request. Its errors are permanent unless they are marked by notifyq.Misconfigured, Unavailable
 	// or NotSent, as for a missing access token. It can hold secrets, because functions print as addresses.
 	Build func(context.Context, notifyq.Delivery) (*http.Request, error)
+
 	// Responses classifies the vendor's responses.
 	Responses Responses
-	Read      Reader
+
+	Read Reader
+
 	// Wait returns the retry delay that a response requests. Nil reads Retry-After.
 	Wait func(header http.Header, now time.Time) time.Duration
+
 	// WaitInBody reads the delay from the body. If it is nil or returns 0, Wait applies.
 	WaitInBody func(body []byte) time.Duration
+
 	// InvalidSince optionally reads when a refused recipient became invalid.
 	InvalidSince func(body []byte) time.Time
+
 	// Message optionally extracts the vendor's error message, which is redacted and added to the error.
 	Message func(body []byte) string
+
 	// Refused optionally converts a Refusal to the provider's own error type.
 	Refused func(Refusal) error
+
 	// HostScope is the scope of every transport error, for an API whose host depends on the notification. If it is empty,
 	// a failed connection has the provider scope, and a request without a response has none.
 	HostScope notifyq.Scope
+
 	// AcceptsPages is set if the server may confirm a notification with a web page. The receipt then has a warning.
 	AcceptsPages bool
 
 	// Transport is the default transport.
 	Transport *http.Transport
+
 	custom    http.RoundTripper
 	throttled throttledRecipients
 }
@@ -101,8 +112,10 @@ func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Conte
 	if err := ctx.Err(); err != nil {
 		return Reply{}, a.notSent(err)
 	}
+
 	ctx, cancel := bounded(ctx)
 	defer cancel()
+
 	req, err := build(ctx)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", a.Name, err)
@@ -111,14 +124,17 @@ func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Conte
 		}
 		return Reply{}, scoped(err, notifyq.ScopeProvider) // no credentials
 	}
+
 	response, sent, err := httpclient.Send(ctx, a.RoundTripper(), req)
 	if err != nil {
 		return Reply{}, &endpointError{a.failure(ctx, sent, err)}
 	}
 	defer func() { _ = response.Body.Close() }()
+
 	if maxBytes <= MaxResponseBytes { // the results of a batch are in its body, so it gets the whole timeout
 		defer time.AfterFunc(maxReadTime, cancel).Stop()
 	}
+
 	reply := Reply{Status: response.StatusCode, Header: response.Header, request: req}
 	if reply.Status != http.StatusSwitchingProtocols { // whose body is the connection
 		if body, err := io.ReadAll(io.LimitReader(response.Body, maxBytes)); err == nil {

@@ -25,6 +25,7 @@ func main() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		cancel()
 	}()
+
 	if err := run(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
@@ -35,15 +36,18 @@ func run(ctx context.Context) (err error) {
 	if err := checkEngine(ctx); err != nil {
 		return err
 	}
+
 	c, err := postgres.Run(ctx, image, postgres.BasicWaitStrategies(), testcontainers.WithCmdArgs(os.Args[1:]...))
 	defer func() { err = errors.Join(err, testcontainers.TerminateContainer(c)) }() //nolint:contextcheck // ctx has ended
 	if err != nil {
 		return err
 	}
+
 	url, err := c.ConnectionString(ctx, "sslmode=disable")
 	if err != nil {
 		return err
 	}
+
 	fmt.Println(url)
 	<-ctx.Done()
 	return nil
@@ -56,10 +60,12 @@ func checkEngine(ctx context.Context) (err error) {
 			err = fmt.Errorf("no engine: %v", r)
 		}
 	}()
+
 	provider, err := testcontainers.ProviderDefault.GetProvider()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = provider.Close() }()
+
 	return provider.Health(ctx)
 }

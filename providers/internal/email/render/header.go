@@ -16,6 +16,7 @@ func writeFolded(b *bytes.Buffer, name, value string) {
 	if value == "" {
 		return
 	}
+
 	b.WriteString(name + ":")
 	column := len(name) + 1
 	for i, word := range strings.Split(value, " ") {
@@ -26,6 +27,7 @@ func writeFolded(b *bytes.Buffer, name, value string) {
 		b.WriteString(" " + word)
 		column += 1 + len(word)
 	}
+
 	b.WriteString("\r\n")
 }
 
@@ -47,6 +49,7 @@ func Address(a message.Address) string {
 	if strings.Contains(a.Name, "=?") || (strings.Contains(a.Name, `\`) && !isPlainHeader(a.Name)) {
 		return encodeName(a.Name) + " <" + a.Email + ">"
 	}
+
 	s := (&mail.Address{Name: a.Name, Address: a.Email}).String()
 	if strings.Contains(s, "?= =?") {
 		return encodeName(a.Name) + " <" + a.Email + ">"
@@ -81,12 +84,15 @@ func encodeWords(s string, atSpaces bool) string {
 			}
 			end += size
 		}
+
 		if space := strings.LastIndexByte(s[:end], ' '); atSpaces && space > 0 && end < len(s) {
 			end = space + 1
 		}
+
 		words = append(words, "=?UTF-8?B?"+base64.StdEncoding.EncodeToString([]byte(s[:end]))+"?=")
 		s = s[end:]
 	}
+
 	return strings.Join(words, " ")
 }
 
@@ -94,11 +100,13 @@ func isPlainHeader(s string) bool {
 	if strings.Contains(s, "=?") || strings.TrimSpace(s) != s || strings.Contains(s, "  ") {
 		return false
 	}
+
 	for i := range len(s) {
 		if s[i] < ' ' || s[i] > '~' {
 			return false
 		}
 	}
+
 	for word := range strings.SplitSeq(s, " ") {
 		if len(word) > encodedWordBytes {
 			return false

@@ -38,13 +38,16 @@ func Append(buf []byte, id string, m email.Message) []byte {
 	writeFolded(b, "Reply-To", addressList(m.ReplyTo...))
 	writeFolded(b, "Subject", encodeHeader(m.Subject))
 	b.WriteString("Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n")
+
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
 		b.WriteString(name + ": " + m.Headers[name] + "\r\n")
 	}
+
 	body(m)(b)
 	if m.HTML != "" && !m.Legacy && !bytes.HasSuffix(b.Bytes(), []byte("\r\n")) {
 		b.WriteString("=\r\n") // a soft line break, so that SMTP's final CRLF does not become part of the HTML
 	}
+
 	return b.Bytes()
 }
 
@@ -69,6 +72,7 @@ func body(m email.Message) part {
 	if m.HTML != "" {
 		texts = append(texts, text("text/html", m.HTML))
 	}
+
 	for _, a := range m.Attachments {
 		if a.ContentID != "" {
 			inline = append(inline, file("inline", a, &m))
@@ -76,6 +80,7 @@ func body(m email.Message) part {
 			files = append(files, file("attachment", a, &m))
 		}
 	}
+
 	if invitation, ok := m.Invitation(); ok {
 		// Outlook looks for the calendar among the top-level alternatives. Other clients use the attached copy.
 		last := len(texts) - 1
@@ -83,6 +88,7 @@ func body(m email.Message) part {
 		inline = nil
 		texts = append(texts, binary(invitation.Type, invitation, &m))
 	}
+
 	return multipart("mixed", multipart("related", multipart("alternative", texts[0], texts[1:]), inline), files)
 }
 
@@ -91,9 +97,11 @@ func multipart(subtype string, first part, rest []part) part {
 	if len(rest) == 0 {
 		return first
 	}
+
 	return func(b *bytes.Buffer) {
 		boundary := rand.Text()
 		b.WriteString("Content-Type: multipart/" + subtype + ";\r\n boundary=" + boundary + "\r\n")
+
 		for _, write := range append([]part{first}, rest...) {
 			b.WriteString("\r\n--" + boundary + "\r\n")
 			write(b)
@@ -125,9 +133,11 @@ func appendQuotedPrintable(b []byte, s string) []byte {
 		b = append(b, s[:n]...)
 		s = s[n:]
 		room -= n
+
 		if s == "" {
 			break
 		}
+
 		switch c := s[0]; {
 		case c == '\r' && len(s) > 1 && s[1] == '\n':
 			s = s[1:]
@@ -144,6 +154,7 @@ func appendQuotedPrintable(b []byte, s string) []byte {
 			room -= len("=00")
 		}
 	}
+
 	return b
 }
 
@@ -153,9 +164,11 @@ func literalPrefix(s string, limit int) (n int) {
 	for h := head; len(h) >= 4 && isLiteral[h[0]] && isLiteral[h[1]] && isLiteral[h[2]] && isLiteral[h[3]]; h = h[4:] {
 		n += 4
 	}
+
 	for n < len(head) && isLiteral[head[n]] {
 		n++
 	}
+
 	if n > 0 && s[n-1] <= ' ' && (n == len(s) || s[n] == '\r' || s[n] == '\n') {
 		n--
 	}
@@ -170,11 +183,14 @@ func file(disposition string, a message.Attachment, m *email.Message) part {
 		if encoded != a.Name {
 			header = mime.FormatMediaType(disposition, map[string]string{"filename": a.Name})
 		}
+
 		b.WriteString("Content-Disposition: " + header + "\r\n")
 		if a.ContentID != "" {
 			b.WriteString("Content-ID: <" + a.ContentID + ">\r\n")
 		}
+
 		name := `; name="` + encoded + `"`
+
 		// An attached email must not be base64-encoded (RFC 2046, section 5.2.1), and many parsers do not decode it.
 		switch base, _, _ := mime.ParseMediaType(a.Type); {
 		case base != "message/rfc822" || m.Legacy:
@@ -210,6 +226,7 @@ func binary(mediaType string, a message.Attachment, m *email.Message) part {
 			}
 			return
 		}
+
 		for line := range slices.Chunk(a.Content, base64LineBytes) {
 			b.Write(base64.StdEncoding.AppendEncode(b.AvailableBuffer(), line))
 			b.WriteString("\r\n")

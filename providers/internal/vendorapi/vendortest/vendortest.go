@@ -28,20 +28,28 @@ type Recorded struct {
 	Status int
 	Header http.Header
 	Body   string
+
 	// Attempt is the delivery's. 0 is 1.
 	Attempt int
+
 	// Age is how long ago the first attempt was.
 	Age time.Duration
+
 	// Outcome is the expected classification.
 	Outcome vendorapi.Outcome
+
 	// Scope is the expected stated scope, if any.
 	Scope notifyq.Scope
+
 	// Want is the expected ProviderID, or the error text without the vendor's name.
 	Want string
+
 	// Code is the expected error code, if it is not the one in the table.
 	Code string
+
 	// Wait is the expected retry delay.
 	Wait time.Duration
+
 	// Suppress is the expected reason for a suppression, if any.
 	Suppress notifyq.SuppressionReason
 }
@@ -59,10 +67,12 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 			w.WriteHeader(r.Status)
 			_, _ = io.WriteString(w, r.Body)
 		}))
+
 		p, err := open(server.URL)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		d.Key = uuid.New()
 		d.Attempt = max(r.Attempt, 1)
 		d.FirstAttemptAt = time.Now().Add(-r.Age)
@@ -71,21 +81,26 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		id, code := api.Read(r.Header, []byte(r.Body))
 		row := api.Match(r.Status, id, code, d, time.Now())
 		met[fmt.Sprint(row)] = true
+
 		if row.Outcome != r.Outcome {
 			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
 		}
+
 		// A code that was derived from the message is stored as the vendor's own code, or as the status if there is none.
 		if own, _, _ := strings.Cut(code, "."); notifyq.CodeOf(err) == own {
 			code = own
 		} else if r.Code != "" {
 			code = r.Code
 		}
+
 		if got := notifyq.CodeOf(err); err != nil && (got == "" || (row.Codes != "" && got != code)) {
 			t.Errorf("%d %s: the error code is %q, want %q", r.Status, r.Body, got, code)
 		}
+
 		server.CloseClientConnections()
 		server.Close()
 	}
+
 	for _, a := range api.Responses {
 		if !met[fmt.Sprint(a)] {
 			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", a.Status, a.Codes)
@@ -105,6 +120,7 @@ func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, er
 	if strings.Contains(got, notifyqtest.Canary) {
 		t.Errorf("%d: the error repeats the vendor's message", r.Status)
 	}
+
 	if wait, _ := notifyq.RetryDelay(err); wait != r.Wait {
 		t.Errorf("%d %s: retry delay is %v, want %v", r.Status, r.Body, wait, r.Wait)
 	}
@@ -163,6 +179,7 @@ func DocumentedTable(t *testing.T, page, table string) {
 		Command: fmt.Sprintf("go test ./providers/%s -run %s -update", strings.TrimSuffix(page, ".md"), t.Name()),
 		Text:    table,
 	}.Check(t, *update)
+
 	if all, _ := os.ReadFile("../../docs/providers.md"); !strings.Contains(string(all), "](providers/"+page+")") {
 		t.Errorf("the list of packages in docs/providers.md has no link to providers/%s", page)
 	}
