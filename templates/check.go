@@ -330,7 +330,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 	return j, rendered, err
 }
 
-// preview is the Set's sample.Renderer.
+// preview is the Set's templateaccess.Renderer.
 func (s *Set) preview(name string, digest bool) (channel string, payload []byte, err error) {
 	l, err := s.current()
 	if err != nil {

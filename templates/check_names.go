@@ -77,7 +77,7 @@ func (l *library) findUnused() {
 	}
 }
 
-// unusedNames implements sample.Unused.
+// unusedNames implements templateaccess.Unused.
 func (s *Set) unusedNames() []string {
 	l, _ := s.current() // while a file is broken, it is the previous version
 	return l.unused

@@ -54,7 +54,7 @@ type library struct {
 	files   map[string]*file
 	layouts map[string]trees
 	names   map[string]bool
-	stems   map[string][]string // by template; see sample.Files
+	stems   map[string][]string // by template; see templateaccess.Files
 
 	// locales has the endings of the keys by what precedes them, as in "mention/email": {"de", "fr"}.
 	locales map[string][]string
@@ -64,7 +64,7 @@ type library struct {
 	// warnings are the mistakes that did not stop loading. Each starts with its file's path and a colon.
 	warnings []string
 
-	unused []string // see sample.Unused
+	unused []string // see templateaccess.Unused
 	cache  cache
 }
 
