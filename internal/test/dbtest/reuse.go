@@ -141,6 +141,11 @@ func (p *schemaPool) fingerprint(ctx context.Context, s pooledSchema) (sum strin
 
 // release keeps the schema for another test if it is unaltered, and drops it otherwise.
 func (p *schemaPool) release(ctx context.Context, s pooledSchema) error {
+	// notifyqtest.Advance creates this table, and alters nothing else.
+	if _, err := p.admin.Exec(ctx, "drop table if exists "+s.name+".notifyqtest_advances"); err != nil {
+		return p.drop(ctx, s)
+	}
+
 	if sum, err := p.fingerprint(ctx, s); err != nil || sum != s.fingerprint {
 		return p.drop(ctx, s) // the fingerprint fails if the test dropped a seeded table
 	}
