@@ -18,11 +18,15 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/console"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	level.Only(quick)
+	dbtest.Main(m)
+}
 
 // browser is an HTTP client for a console under test.
 type browser struct {

@@ -22,6 +22,7 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/standalone"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/internal/test/webhooktest"
 )
 
@@ -188,4 +189,7 @@ func keys(t *testing.T, text string) func(*standalone.Config) {
 	return func(c *standalone.Config) { c.Keys = parsed }
 }
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	level.Only(quick)
+	dbtest.Main(m)
+}

@@ -13,11 +13,13 @@ import (
 
 	"github.com/notifyq/notifyq/internal/store/schema"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/migrate"
 )
 
 func TestMain(m *testing.M) {
 	migrate.ShortenWaits()
+	level.Only(quick)
 	dbtest.Main(m)
 }
 

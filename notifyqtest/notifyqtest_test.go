@@ -12,10 +12,14 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	level.Only(quick)
+	dbtest.Main(m)
+}
 
 func TestRunDueCompletesAllJobsInOrder(t *testing.T) {
 	t.Parallel()

@@ -19,6 +19,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/notifyqtest"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
@@ -29,6 +30,7 @@ func TestMain(m *testing.M) {
 		"transaction settings do not reach the nodes":                     {"TestStreamsUseTheirOwnContextsUnderRowLevelSecurity"},
 		"a node takes its snapshot when the transaction first reaches it": {"TestRetractAndNotifyTakeTurns"},
 	})
+	level.Only(quick)
 	dbtest.Main(m)
 }
 

@@ -17,12 +17,16 @@ import (
 	"github.com/notifyq/notifyq/httpapi"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	"github.com/notifyq/notifyq/internal/test/level"
 	"github.com/notifyq/notifyq/templates"
 	"github.com/notifyq/notifyq/users"
 	"github.com/notifyq/notifyq/users/api"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	level.Only(quick)
+	dbtest.Main(m)
+}
 
 const (
 	// ann is a UUID, because the request log fills in other IDs of that form.

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq/internal/test/dbtest"
+	testlevel "github.com/notifyq/notifyq/internal/test/level"
 )
 
 const testKey = "canary-0123456789abcdef"
@@ -135,4 +136,7 @@ func (f *fake) call(t *testing.T, p Program) output {
 	return output{out.String(), err.String(), code}
 }
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	testlevel.Only(quick)
+	dbtest.Main(m)
+}

@@ -4,7 +4,7 @@
 //	go test -run . ./...                             # every test
 //	NOTIFYQ_TEST_LEVEL=release go test -run . ./...  # every test, with all seeds and versions
 //
-// A test is quick unless its name starts with TestSystem. The -run flag can select any test.
+// A test is quick unless its name starts with TestSystem, or its package omits it with [Only]. The -run flag can select any test.
 package level
 
 import (
@@ -24,10 +24,11 @@ func Select() {
 	}
 }
 
-// Only runs just the named tests, unless -run is set. It is for a package in which few tests are quick.
+// Only runs just the named tests and the examples, unless -run is set. It is for a package with many database tests.
+// Keep the list in quick_test.go, where CI reads it.
 func Only(tests []string) {
 	if !chosen() {
-		set("test.run", "^("+strings.Join(tests, "|")+")$")
+		set("test.run", "^(Example.*|"+strings.Join(tests, "|")+")$")
 	}
 }
 
