@@ -17,7 +17,7 @@ import (
 )
 
 // authorize checks that the caller may use the route, and restricts the call's client to the caller's tenant.
-func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) error {
+func (a *apiHandler) authorize(c *route.Call, r *http.Request, rt *route.Route) error {
 	id, err := a.cfg.Authenticate(r)
 	if err != nil {
 		return authenticationProblem(r.Context(), err)
@@ -28,51 +28,49 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, e *route.Route) e
 		return internalError()
 	}
 
-	scope := Scope(e.Scope)
-	named := ""
-	if e.AnyTenant && r.URL.RawQuery != "" {
-		named = r.URL.Query().Get("tenant")
-	}
-
-	// ScopeTenants replaces only ScopeSchedule. Any other scope is required in addition.
-	if named != "" && id.AllTenants && (scope == ScopeSchedule || id.allows(scope)) {
-		scope = ScopeTenants
-	}
-
-	for _, further := range e.Also {
-		if id.allows(scope) {
-			scope = Scope(further)
+	if auth.Presented(r) == "" {
+		var protection http.CrossOriginProtection
+		if err := protection.Check(r); err != nil {
+			return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
 		}
 	}
 
-	switch {
-	case auth.Presented(r) == "" && new(http.CrossOriginProtection).Check(r) != nil:
-		return forbidden(codeCrossOrigin, "Cross-origin browser requests must use a bearer token.")
-	case !id.allows(scope) && scope == ScopeTenants:
-		return forbidden(codeMissingScope, "This request requires the tenants scope, which only a key for all tenants can have.")
-	case !id.allows(scope):
-		return forbidden(codeMissingScope, "This request requires the "+string(scope)+" scope.")
-	case named == "*":
+	var namedTenant string
+	if rt.AnyTenant && r.URL.RawQuery != "" {
+		namedTenant = r.URL.Query().Get("tenant")
+	}
+
+	if err := id.checkScopes(rt, namedTenant); err != nil {
+		return err
+	}
+	if namedTenant == "*" {
 		return invalidRequest("tenant", "must name one tenant")
-	case !id.AllTenants && (e.AllTenants || (e.SharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available())):
+	}
+	if !id.AllTenants && a.requiresAllTenants(rt) {
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 
-	c.Client = a.cfg.Client
 	c.Actor = id.Actor
 	c.AllTenants = id.AllTenants
 	c.ActsForTenants = id.allows(ScopeTenants)
 	c.ChangesUsers = id.allows(ScopeUsers)
 	c.ListsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
+
+	c.Client = a.cfg.Client
 	if !id.AllTenants {
 		c.Client = c.Client.ForTenant(id.Tenant)
 		c.Tenant = id.Tenant
 	}
-	if named != "" { // a tenant's caller that names another tenant gets a client that refuses every call
-		c.Client = c.Client.ForTenant(named)
+	if namedTenant != "" {
+		// A tenant's caller that names another tenant gets a client that refuses every call.
+		c.Client = c.Client.ForTenant(namedTenant)
 	}
 
 	return nil
+}
+
+func (a *apiHandler) requiresAllTenants(rt *route.Route) bool {
+	return rt.AllTenants || (rt.SharedWithTenants && !a.cfg.Client.WebhookEndpoints().Available())
 }
 
 // visibleUser returns the ID of a stored user, or "" if the caller could not list that user.
@@ -159,6 +157,34 @@ func (id *Identity) allows(scope Scope) bool {
 	return slices.Contains(id.Scopes, scope) || (scope == ScopeReveal && slices.Contains(id.Scopes, ScopeOperate))
 }
 
+// checkScopes reports the first scope that the route requires and the caller lacks.
+func (id *Identity) checkScopes(rt *route.Route, namedTenant string) error {
+	scope := Scope(rt.Scope)
+
+	// ScopeTenants replaces only ScopeSchedule. Any other scope is required in addition.
+	actsAsTenant := namedTenant != "" && id.AllTenants
+	if actsAsTenant && (scope == ScopeSchedule || id.allows(scope)) {
+		scope = ScopeTenants
+	}
+	if !id.allows(scope) {
+		return missingScope(scope)
+	}
+
+	for _, additional := range rt.Also {
+		if !id.allows(Scope(additional)) {
+			return missingScope(Scope(additional))
+		}
+	}
+	return nil
+}
+
+func missingScope(scope Scope) *problem {
+	if scope == ScopeTenants {
+		return forbidden(codeMissingScope, "This request requires the tenants scope, which only a key for all tenants can have.")
+	}
+	return forbidden(codeMissingScope, "This request requires the "+string(scope)+" scope.")
+}
+
 const maxActorBytes = 255
 
 func (id *Identity) validate() error {
@@ -181,38 +207,38 @@ func validName(name string, maxBytes int) bool {
 }
 
 // changes reports whether the route is an operator action.
-func changes(e *route.Route) bool {
-	return (e.Scope == auth.ScopeOperate || e.Scope == auth.ScopeTenants) && e.Op.Method != http.MethodGet
+func changes(rt *route.Route) bool {
+	return (rt.Scope == auth.ScopeOperate || rt.Scope == auth.ScopeTenants) && rt.Op.Method != http.MethodGet
 }
 
 // requiresReason reports whether this server refuses the route's requests without a reason.
-func (a *apiHandler) requiresReason(e *route.Route) bool {
-	return a.cfg.RequireReason && changes(e) && takesReason(e) && !e.DryRun
+func (a *apiHandler) requiresReason(rt *route.Route) bool {
+	return a.cfg.RequireReason && changes(rt) && takesReason(rt) && !rt.DryRun
 }
 
-func takesReason(e *route.Route) bool {
-	if slices.Contains(names(e.Query), "reason") {
+func takesReason(rt *route.Route) bool {
+	if slices.Contains(names(rt.Query), "reason") {
 		return true
 	}
-	return e.Body != nil && e.Body.Type != nil && slices.Contains(modelOf(e.Body.Type).names, "reason")
+	return rt.Body != nil && rt.Body.Type != nil && slices.Contains(modelOf(rt.Body.Type).names, "reason")
 }
 
 // requireReason rejects an action without a reason. A reason of the wrong type is left to the decoder.
 func requireReason(reason string, body []byte) error {
 	if len(body) > 0 {
-		if body[0] != '{' {
+		if !isObject(body) {
 			return nil
 		}
 
 		for name, value := range strictjson.Members(body) {
-			if value[0] == 'n' { // null is the same as absent
+			if isNull(value) { // the same as absent
 				continue
 			}
 
 			var d decoder
 			switch name {
 			case "dryRun":
-				if string(value) == "true" { // which changes nothing
+				if string(value) == "true" { // a dry run changes nothing
 					return nil
 				}
 			case "reason":

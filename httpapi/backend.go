@@ -112,64 +112,98 @@ func encodeKey(k *notifyq.TenantKey, secret string) api.TenantKey {
 	}
 }
 
-// afterKeyChange makes a successful change apply to this server's next request.
-func (a *apiHandler) afterKeyChange(ctx context.Context, err error) error {
-	if err == nil && a.keysChanged != nil {
+// afterKeyChange makes a change apply to this server's next request.
+func (a *apiHandler) afterKeyChange(ctx context.Context) {
+	if a.keysChanged != nil {
 		a.keysChanged(ctx)
 	}
-	return err
 }
 
 func (a *apiHandler) createKey(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var b createKeyBody
-	if err := c.Decode(&b); err != nil {
+	var req createKeyBody
+	if err := c.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
-	key, secret, err := c.Client.TenantKeys().Create(ctx, c.Request.PathValue("tenant"), b.Name, b.Scopes, b.LifetimeSeconds.Duration(), c.Operation(b.Reason))
-	return route.Reply{Status: http.StatusCreated, Body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
+
+	tenant := c.Request.PathValue("tenant")
+	lifetime := req.LifetimeSeconds.Duration()
+	key, secret, err := c.Client.TenantKeys().Create(ctx, tenant, req.Name, req.Scopes, lifetime, c.Operation(req.Reason))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	a.afterKeyChange(ctx)
+	return route.Reply{Status: http.StatusCreated, Body: encodeKey(&key, secret)}, nil
 }
 
 func (a *apiHandler) rotateKey(ctx context.Context, c *route.Call) (route.Reply, error) {
-	b := rotateKeyBody{GraceSeconds: route.InSeconds(24 * time.Hour)}
-	if err := c.Decode(&b); err != nil {
+	req := rotateKeyBody{GraceSeconds: route.InSeconds(24 * time.Hour)}
+	if err := c.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
 	tenant := c.Request.PathValue("tenant")
 	name := c.Request.PathValue("name")
-	key, secret, err := c.Client.TenantKeys().Rotate(ctx, tenant, name, b.GraceSeconds.Duration(), c.Operation(b.Reason))
-	return route.Reply{Body: encodeKey(&key, secret)}, a.afterKeyChange(ctx, err)
+	key, secret, err := c.Client.TenantKeys().Rotate(ctx, tenant, name, req.GraceSeconds.Duration(), c.Operation(req.Reason))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	a.afterKeyChange(ctx)
+	return route.Reply{Body: encodeKey(&key, secret)}, nil
 }
 
 func (a *apiHandler) revokeKey(ctx context.Context, c *route.Call) (route.Reply, error) {
-	err := c.Client.TenantKeys().Revoke(ctx, c.Request.PathValue("tenant"), c.Request.PathValue("name"), c.Operation(c.Query.Get("reason")))
-	return route.Reply{Body: api.RevokedKey{Revoked: true}}, a.afterKeyChange(ctx, err)
+	tenant := c.Request.PathValue("tenant")
+	name := c.Request.PathValue("name")
+	if err := c.Client.TenantKeys().Revoke(ctx, tenant, name, queryOperation(c)); err != nil {
+		return route.Reply{}, err
+	}
+
+	a.afterKeyChange(ctx)
+	return route.Reply{Body: api.RevokedKey{Revoked: true}}, nil
 }
 
 func listKeys(ctx context.Context, c *route.Call) (route.Reply, error) {
 	keys, err := c.Client.TenantKeys().List(ctx, c.Request.PathValue("tenant"))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	body := api.TenantKeys{Items: make([]api.TenantKey, len(keys))}
 	for i := range keys {
 		body.Items[i] = encodeKey(&keys[i], "")
 	}
-	return route.Reply{Body: body}, err
+	return route.Reply{Body: body}, nil
 }
 
 func setSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var b setSendersBody
-	if err := c.Decode(&b); err != nil {
+	var req setSendersBody
+	if err := c.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
-	list, err := c.Client.TenantSenders().Set(ctx, c.Request.PathValue("tenant"), b.Senders, c.Operation(b.Reason))
-	return route.Reply{Body: api.TenantSenders{Senders: list}}, err
+
+	list, err := c.Client.TenantSenders().Set(ctx, c.Request.PathValue("tenant"), req.Senders, c.Operation(req.Reason))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: api.TenantSenders{Senders: list}}, nil
 }
 
 func getSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
 	list, err := c.Client.TenantSenders().Get(ctx, c.Request.PathValue("tenant"))
-	return route.Reply{Body: api.TenantSenders{Senders: list}}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: api.TenantSenders{Senders: list}}, nil
 }
 
 func deleteSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
-	err := c.Client.TenantSenders().Delete(ctx, c.Request.PathValue("tenant"), c.Operation(c.Query.Get("reason")))
-	return route.Reply{Body: api.DeletedSenders{Deleted: true}}, err
+	if err := c.Client.TenantSenders().Delete(ctx, c.Request.PathValue("tenant"), queryOperation(c)); err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: api.DeletedSenders{Deleted: true}}, nil
 }

@@ -40,28 +40,37 @@ func allFaults(errs ...error) error {
 // checkIdentity checks a read-only member that names the resource, so that the body of one resource cannot change another.
 func checkIdentity(body []byte, field, want, hint string) error {
 	for name, value := range strictjson.Members(body) {
-		if name == field && value[0] != 'n' && (value[0] != '"' || string(strictjson.Unquote(value)) != want) {
+		if name != field || isNull(value) {
+			continue
+		}
+		if !isString(value) || string(strictjson.Unquote(value)) != want {
 			return invalidRequest(field, "must be omitted or match the request's "+field+hint)
 		}
 	}
 	return nil
 }
 
-// is reports whether a value is of the kind that rule asks for.
-func (d *decoder) is(kind bool, field string, value []byte, rule string) bool {
-	switch {
-	case kind:
+// The first byte of a well-formed JSON value determines its type.
+func isNull(value []byte) bool   { return value[0] == 'n' }
+func isString(value []byte) bool { return value[0] == '"' }
+func isArray(value []byte) bool  { return value[0] == '[' }
+func isObject(value []byte) bool { return value[0] == '{' }
+
+// expect records that the value breaks rule, unless ok is true. It returns ok.
+func (d *decoder) expect(ok bool, field string, value []byte, rule string) bool {
+	if ok {
 		return true
-	case value[0] == 'n':
-		d.fault(field, "must not be null")
-	default:
-		d.fault(field, rule)
 	}
+
+	if isNull(value) {
+		rule = "must not be null"
+	}
+	d.fault(field, rule)
 	return false
 }
 
 func (d *decoder) text(field string, value []byte) string {
-	if !d.is(value[0] == '"', field, value, "must be a string") {
+	if !d.expect(isString(value), field, value, "must be a string") {
 		return ""
 	}
 	return string(strictjson.Unquote(value))
@@ -69,14 +78,14 @@ func (d *decoder) text(field string, value []byte) string {
 
 // texts decodes an array of strings, which errors call kind. A set may repeat its entries, so only the body's size limits it.
 func (d *decoder) texts(field string, array []byte, kind string) []string {
-	if !d.is(array[0] == '[', field, array, "must be an array of "+kind) {
+	if !d.expect(isArray(array), field, array, "must be an array of "+kind) {
 		return nil
 	}
 
 	count := 0
 	for i, value := range strictjson.Elements(array) {
-		if value[0] != '"' {
-			d.text(fmt.Sprintf("%s[%d]", field, i), value)
+		if !isString(value) {
+			d.text(fmt.Sprintf("%s[%d]", field, i), value) // records the error
 			return nil
 		}
 		count++
@@ -91,39 +100,39 @@ func (d *decoder) texts(field string, array []byte, kind string) []string {
 
 func (d *decoder) integer(field string, value []byte) int64 {
 	number, whole := wholeNumber(string(value))
-	d.is(whole, field, value, numberRule(value, "must be a whole number"))
+	d.expect(whole, field, value, numberRule(value, "must be a whole number"))
 	return number
 }
 
 func numberRule(value []byte, rule string) string {
-	if value[0] == '"' {
+	if isString(value) {
 		return rule + ", without quotes"
 	}
 	return rule
 }
 
 // count decodes a positive integer. It maps 0 to an invalid value, because the library would apply its default.
-func (d *decoder) count(field string, value []byte, most int) int {
+func (d *decoder) count(field string, value []byte, limit int) int {
 	number := d.integer(field, value)
 	if number < 1 {
 		return -1
 	}
-	return int(min(number, int64(most)+1))
+	return int(min(number, int64(limit)+1))
 }
 
 func (d *decoder) boolean(field string, value []byte) bool {
-	d.is(value[0] == 't' || value[0] == 'f', field, value, "must be true or false")
+	d.expect(value[0] == 't' || value[0] == 'f', field, value, "must be true or false")
 	return value[0] == 't'
 }
 
 func (d *decoder) number(field string, value []byte) float64 {
 	number, err := strconv.ParseFloat(string(value), 64)
-	d.is(err == nil, field, value, numberRule(value, "must be a number"))
+	d.expect(err == nil, field, value, numberRule(value, "must be a number"))
 	return number
 }
 
 func (d *decoder) time(field string, value []byte) time.Time {
-	if !d.is(value[0] == '"', field, value, timeRule) {
+	if !d.expect(isString(value), field, value, timeRule) {
 		return time.Time{}
 	}
 
@@ -176,13 +185,21 @@ func unknownRule(kind, name string, known []string) string {
 
 // didYouMean suggests the known name that was most likely intended, if there is one.
 func didYouMean(name string, known []string) string {
-	name = strings.ToLower(strings.NewReplacer("_", "", "-", "", " ", "").Replace(name[:min(len(name), 64)]))
+	const (
+		maxNameBytes = 64
+		maxTypos     = 2
+	)
+
+	name = name[:min(len(name), maxNameBytes)]
+	name = strings.NewReplacer("_", "", "-", "", " ", "").Replace(name)
+	name = strings.ToLower(name)
+
 	best := synonyms[name]
-	least := min(2, len(name)/3) + 1
-	for _, k := range known {
-		if distance := suggest.Distance(name, strings.ToLower(k)); distance < least {
-			best = k
-			least = distance
+	bestDistance := min(maxTypos, len(name)/3) + 1
+	for _, candidate := range known {
+		if distance := suggest.Distance(name, strings.ToLower(candidate)); distance < bestDistance {
+			best = candidate
+			bestDistance = distance
 		}
 	}
 
@@ -204,7 +221,8 @@ func normalize[T ~string](text string, known []T) T {
 	}
 
 	same := func(word T) bool {
-		return len(word) == len(bare) && strings.EqualFold(string(word), bare) // the length check keeps a Kelvin sign from matching K
+		// The length check keeps a Kelvin sign from matching K.
+		return len(word) == len(bare) && strings.EqualFold(string(word), bare)
 	}
 
 	first := slices.IndexFunc(known, same)
@@ -222,15 +240,18 @@ func wholeNumber(text string) (int64, bool) {
 		return number, true
 	}
 
-	const edge = 1 << 63
 	number, err := strconv.ParseFloat(text, 64)
-	switch {
-	case err != nil || !numberForm.MatchString(text):
+	if err != nil {
 		return 0, false
-	case number >= edge:
-		return edge - 1, true
-	case number < -edge:
-		return -edge, true
+	}
+
+	switch {
+	case !numberForm.MatchString(text):
+		return 0, false
+	case number >= math.MaxInt64+1:
+		return math.MaxInt64, true
+	case number < math.MinInt64:
+		return math.MinInt64, true
 	default:
 		return int64(number), number == float64(int64(number))
 	}
@@ -269,6 +290,7 @@ func timeOf[Text ~string](text Text) time.Time {
 
 // seconds is clamped to the range of a Duration. The library enforces a much lower limit.
 func seconds[N int | int64](n N) time.Duration {
-	const most = int64(math.MaxInt64 / time.Second)
-	return time.Duration(max(-most, min(int64(n), most))) * time.Second
+	const maxSeconds = int64(math.MaxInt64 / time.Second)
+	clamped := max(-maxSeconds, min(int64(n), maxSeconds))
+	return time.Duration(clamped) * time.Second
 }

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 
@@ -57,9 +56,13 @@ func (a *apiHandler) deliverabilityRoutes() []route.Route {
 }
 
 func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.Reply, error) {
-	since, sinceErr := queryTime(c, "since")
-	until, untilErr := queryTime(c, "until")
-	if err := cmp.Or(sinceErr, untilErr); err != nil {
+	since, err := queryTime(c, "since")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	until, err := queryTime(c, "until")
+	if err != nil {
 		return route.Reply{}, err
 	}
 
@@ -79,6 +82,9 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 		ByCategory: by == "category",
 		Cursor:     c.Query.Get("cursor"),
 	})
+	if err != nil {
+		return route.Reply{}, err
+	}
 
 	body := api.Deliverability{
 		Items:      make([]api.DeliverabilityCounts, len(page.Items)),
@@ -105,5 +111,5 @@ func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.R
 		})
 	}
 
-	return route.Reply{Body: body}, err
+	return route.Reply{Body: body}, nil
 }

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"encoding/json"
 	"fmt"
-	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -94,36 +93,36 @@ func (timeSchema) Schema(huma.Registry) *huma.Schema {
 }
 
 // document builds the OpenAPI operation of a route for API keys.
-func (a *apiHandler) document(e *route.Route) *huma.Operation {
-	op := e.Op
-	scopes := string(e.Scope)
-	for _, further := range e.Also {
-		scopes += " and " + string(further)
+func (a *apiHandler) document(rt *route.Route) *huma.Operation {
+	op := rt.Op
+	scopes := string(rt.Scope)
+	for _, additional := range rt.Also {
+		scopes += " and " + string(additional)
 	}
 
 	op.Description = strings.TrimSpace(op.Description + " Required scope: " + scopes + ".")
-	if e.AllTenants {
+	if rt.AllTenants {
 		op.Description += " Requires a key with access to all tenants."
 	}
-	if a.requiresReason(e) {
+	if a.requiresReason(rt) {
 		op.Description += " This server requires a reason."
 	}
 
 	op.Security = []map[string][]string{{securityScheme: {}}}
-	op.Parameters = append(a.pathParameters(op.Path), queryParameters(e.Query)...)
-	if e.Body != nil {
-		op.RequestBody = a.documentBody(e.Body)
+	op.Parameters = append(a.pathParameters(op.Path), queryParameters(rt.Query)...)
+	if rt.Body != nil {
+		op.RequestBody = a.documentBody(rt.Body)
 	}
 
 	op.Responses = map[string]*huma.Response{}
-	for _, s := range e.Successes {
+	for _, s := range rt.Successes {
 		op.Responses[statusText(s.Status)] = a.documentSuccess(s)
-		if changes(e) || e.Warns {
+		if changes(rt) || rt.Warns {
 			a.documentWarning(s.Type)
 		}
 	}
 
-	for _, status := range allProblems(e) {
+	for _, status := range allProblems(rt) {
 		op.Responses[statusText(status)] = a.problemResponse(status)
 	}
 	return &op
@@ -132,75 +131,75 @@ func (a *apiHandler) document(e *route.Route) *huma.Operation {
 const userScheme = "userToken"
 
 // documentForEndUsers is like document, for a route whose credential is a user's token.
-func (a *apiHandler) documentForEndUsers(e *route.Route) *huma.Operation {
+func (a *apiHandler) documentForEndUsers(rt *route.Route) *huma.Operation {
 	a.huma.OpenAPI().Components.SecuritySchemes[userScheme] = &huma.SecurityScheme{
 		Type:        "http",
 		Scheme:      "bearer",
 		Description: "An expiring token for one user. It is not an API key.",
 	}
 
-	op := a.document(e)
-	op.Description = e.Op.Description
+	op := a.document(rt)
+	op.Description = rt.Op.Description
 	op.Security = []map[string][]string{{userScheme: {}}}
 	return op
 }
 
 // documentHandler adds only the responses to a route's operation, because its handler has none of the common checks.
-func (a *apiHandler) documentHandler(e *route.Route) *huma.Operation {
-	op := e.Op
+func (a *apiHandler) documentHandler(rt *route.Route) *huma.Operation {
+	op := rt.Op
 	if op.Security == nil {
 		op.Security = []map[string][]string{}
 	}
 
 	op.Responses = map[string]*huma.Response{}
-	for _, s := range e.Successes {
+	for _, s := range rt.Successes {
 		op.Responses[statusText(s.Status)] = &huma.Response{Description: s.Doc, Content: a.content(&s)}
 	}
 
-	for _, status := range slices.Concat(e.Problems, []int{http.StatusInternalServerError}) {
+	for _, status := range slices.Concat(rt.Problems, []int{http.StatusInternalServerError}) {
 		op.Responses[statusText(status)] = a.problemResponse(status)
 	}
 	return &op
 }
 
-func (a *apiHandler) documentBody(t *route.Body) *huma.RequestBody {
-	if t.File != "" {
+func (a *apiHandler) documentBody(body *route.Body) *huma.RequestBody {
+	if body.File != "" {
 		file := &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString}}
-		if t.Example != "" {
-			file.Example = t.Example
+		if body.Example != "" {
+			file.Example = body.Example
 		}
-		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{t.File: file}}
+		return &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{body.File: file}}
 	}
 
-	reference := a.schemaOf(t.Type)
-	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(reference.Ref)
-	documentOptional(a.huma.OpenAPI().Components.Schemas, schema)
+	reference := a.schemaOf(body.Type)
+	schema := a.schemas().SchemaFromRef(reference.Ref)
+	documentOptional(a.schemas(), schema)
 
-	if t.Response != nil {
-		a.documentReadOnly(schema, t.Response)
+	if body.Response != nil {
+		a.documentReadOnly(schema, body.Response)
 	}
 
 	return &huma.RequestBody{
-		Required: !t.Optional,
+		Required: !body.Optional,
 		Content: map[string]*huma.MediaType{
-			"application/json": {Schema: reference, Example: json.RawMessage(t.Example)},
+			"application/json": {Schema: reference, Example: json.RawMessage(body.Example)},
 		},
 	}
 }
 
 // allProblems returns every error status of the route.
-func allProblems(e *route.Route) []int {
+func allProblems(rt *route.Route) []int {
 	statuses := []int{
 		http.StatusBadRequest, http.StatusUnauthorized, http.StatusForbidden, http.StatusTooManyRequests,
 		http.StatusInternalServerError, http.StatusServiceUnavailable,
 	}
 
-	if e.Body != nil {
+	if rt.Body != nil {
 		statuses = append(statuses, http.StatusRequestTimeout, http.StatusRequestEntityTooLarge,
 			http.StatusUnsupportedMediaType)
 	}
 
-	statuses = append(statuses, e.Problems...)
+	statuses = append(statuses, rt.Problems...)
 	slices.Sort(statuses)
 	return slices.Compact(statuses)
 }
@@ -208,13 +207,16 @@ func allProblems(e *route.Route) []int {
 // documentReadOnly adds a response's other members to a request's schema, so that a validating client can send it back.
 func (a *apiHandler) documentReadOnly(request *huma.Schema, response reflect.Type) {
 	a.documentWarning(response)
-	for name, property := range a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(response).Ref).Properties {
-		if request.Properties[name] == nil && name != "secret" {
-			readOnly := *property
-			readOnly.ReadOnly = true
-			readOnly.Nullable = property.Ref == ""
-			request.Properties[name] = &readOnly
+
+	for name, property := range a.definitionOf(response).Properties {
+		if request.Properties[name] != nil || name == "secret" {
+			continue
 		}
+
+		readOnly := *property
+		readOnly.ReadOnly = true
+		readOnly.Nullable = property.Ref == ""
+		request.Properties[name] = &readOnly
 	}
 
 	request.PrecomputeMessages()
@@ -245,7 +247,7 @@ func (a *apiHandler) content(s *route.Success) map[string]*huma.MediaType {
 
 // documentWarning adds the optional member that response.encode writes.
 func (a *apiHandler) documentWarning(body reflect.Type) {
-	schema := a.huma.OpenAPI().Components.Schemas.SchemaFromRef(a.schemaOf(body).Ref)
+	schema := a.definitionOf(body)
 	if schema != nil && schema.Properties != nil && schema.Properties["warning"] == nil {
 		schema.Properties["warning"] = &huma.Schema{
 			Type:        huma.TypeString,
@@ -287,8 +289,18 @@ func stringHeader(doc string) *huma.Header {
 	return &huma.Header{Description: doc, Schema: headerSchema}
 }
 
+// schemaOf registers a type's schema and returns a reference to it.
 func (a *apiHandler) schemaOf(t reflect.Type) *huma.Schema {
-	return a.huma.OpenAPI().Components.Schemas.Schema(t, true, t.Name())
+	return a.schemas().Schema(t, true, t.Name())
+}
+
+// definitionOf returns the schema that schemaOf refers to.
+func (a *apiHandler) definitionOf(t reflect.Type) *huma.Schema {
+	return a.schemas().SchemaFromRef(a.schemaOf(t).Ref)
+}
+
+func (a *apiHandler) schemas() huma.Registry {
+	return a.OpenAPI().Components.Schemas
 }
 
 // pathParameters documents the wildcards in path.
@@ -350,7 +362,8 @@ func documentOptional(r huma.Registry, s *huma.Schema) {
 
 func allowNull(s *huma.Schema) {
 	if s.Ref != "" {
-		s.Ref, s.AnyOf = "", []*huma.Schema{{Ref: s.Ref}}
+		s.AnyOf = []*huma.Schema{{Ref: s.Ref}}
+		s.Ref = ""
 	}
 	if s.AnyOf != nil && s.AnyOf[len(s.AnyOf)-1].Type != "null" {
 		s.AnyOf = append(s.AnyOf, &huma.Schema{Type: "null"})
@@ -410,9 +423,16 @@ func walk(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
 	}
 
 	visit(s)
-	values, _ := s.AdditionalProperties.(*huma.Schema)
-	for _, inner := range slices.Concat(slices.Collect(maps.Values(s.Properties)), s.AnyOf, s.OneOf, []*huma.Schema{s.Items, values}) {
-		walk(r, inner, visit)
+
+	for _, property := range s.Properties {
+		walk(r, property, visit)
+	}
+	for _, alternative := range slices.Concat(s.AnyOf, s.OneOf) {
+		walk(r, alternative, visit)
+	}
+	walk(r, s.Items, visit)
+	if values, ok := s.AdditionalProperties.(*huma.Schema); ok {
+		walk(r, values, visit)
 	}
 }
 
@@ -425,51 +445,61 @@ func (a *apiHandler) documentWebhooks() {
 	job := a.schemaOf(reflect.TypeFor[api.JobWebhook]())
 	report := a.schemaOf(reflect.TypeFor[api.ReportWebhook]())
 	suppression := a.schemaOf(reflect.TypeFor[api.SuppressionWebhook]())
+	request := a.schemaOf(reflect.TypeFor[api.RequestWebhook]())
+	restore := a.schemaOf(reflect.TypeFor[api.RestoreWebhook]())
+	test := a.schemaOf(reflect.TypeFor[api.TestWebhook]())
+
+	const (
+		aboutRestore = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
+		aboutTest    = "Sent only to the tenant's endpoint that is being tested."
+	)
+
 	webhooks := map[string]*huma.PathItem{}
-
-	add := func(topic, summary string, body *huma.Schema) {
-		webhooks[topic] = &huma.PathItem{Post: &huma.Operation{
-			OperationID: "on-" + strings.NewReplacer(".", "-", "_", "-").Replace(topic),
-			Summary:     summary,
-			Description: aboutWebhooks,
-			Tags:        []string{tagWebhooks},
-			Parameters:  webhookHeaders(),
-			Security:    []map[string][]string{}, // the signature takes the place of a credential
-			RequestBody: &huma.RequestBody{Required: true, Content: map[string]*huma.MediaType{"application/json": {Schema: body}}},
-			Responses: map[string]*huma.Response{
-				statusText(http.StatusOK):   {Description: "Any 2xx status acknowledges the event. After other statuses, it is sent again"},
-				statusText(http.StatusGone): {Description: "Disables the endpoint"},
-			},
-		}}
+	add := func(topic, summary, description string, body *huma.Schema) {
+		webhooks[topic] = &huma.PathItem{Post: webhookOperation(topic, summary, description, body)}
 	}
 
-	add(notifyq.TopicSent, "A provider accepted a notification", job)
-	add(notifyq.TopicFailed, "A job was rejected permanently or expired", job)
-	add(notifyq.TopicDeadLettered, "A job was dead-lettered", job)
-	add(notifyq.TopicDelivered, "A notification was delivered", report)
-	add(notifyq.TopicBounced, "A notification bounced", report)
-	add(notifyq.TopicComplained, "A recipient reported spam", report)
-	add(notifyq.TopicDropped, "A provider discarded a notification", report)
-	add(notifyq.TopicRequestFinished, "An idempotency key has an outcome", a.schemaOf(reflect.TypeFor[api.RequestWebhook]()))
-	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", suppression)
-	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", suppression)
+	add(notifyq.TopicSent, "A provider accepted a notification", aboutWebhooks, job)
+	add(notifyq.TopicFailed, "A job was rejected permanently or expired", aboutWebhooks, job)
+	add(notifyq.TopicDeadLettered, "A job was dead-lettered", aboutWebhooks, job)
+	add(notifyq.TopicDelivered, "A notification was delivered", aboutWebhooks, report)
+	add(notifyq.TopicBounced, "A notification bounced", aboutWebhooks, report)
+	add(notifyq.TopicComplained, "A recipient reported spam", aboutWebhooks, report)
+	add(notifyq.TopicDropped, "A provider discarded a notification", aboutWebhooks, report)
+	add(notifyq.TopicRequestFinished, "An idempotency key has an outcome", aboutWebhooks, request)
+	add(notifyq.TopicSuppressionAdded, "An address was suppressed automatically, or unsubscribed", aboutWebhooks, suppression)
+	add(notifyq.TopicSuppressionRemoved, "An opt-out ended", aboutWebhooks, suppression)
 
-	for topic, summary := range map[string]string{
-		notifyq.TopicSuppressionChanged: "An opt-out or a manual suppression was added or removed",
-		notifyq.TopicTenantPurged:       "A purge started",
-		notifyq.TopicPreferenceChanged:  "A stored user's preference changed",
-		notifyq.TopicRecipientErased:    "An address or a user was erased",
-		notifyq.TopicNoticeWithdrawn:    "Notices were retracted, or their scheduled inbox items were removed",
-		notifyq.TopicTimingChanged:      "A stored user's frequency or quiet hours changed",
-		notifyq.TopicContactChanged:     "A stored user's device or address was added or removed",
-	} {
-		add(topic, summary, a.schemaOf(reflect.TypeFor[api.RestoreWebhook]()))
-		webhooks[topic].Post.Description = "Sent only to the operator's webhook, and only with RESTORE_EVENTS. Store the body for POST /replay."
-	}
+	add(notifyq.TopicSuppressionChanged, "An opt-out or a manual suppression was added or removed", aboutRestore, restore)
+	add(notifyq.TopicTenantPurged, "A purge started", aboutRestore, restore)
+	add(notifyq.TopicPreferenceChanged, "A stored user's preference changed", aboutRestore, restore)
+	add(notifyq.TopicRecipientErased, "An address or a user was erased", aboutRestore, restore)
+	add(notifyq.TopicNoticeWithdrawn, "Notices were retracted, or their scheduled inbox items were removed", aboutRestore, restore)
+	add(notifyq.TopicTimingChanged, "A stored user's frequency or quiet hours changed", aboutRestore, restore)
+	add(notifyq.TopicContactChanged, "A stored user's device or address was added or removed", aboutRestore, restore)
 
-	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", a.schemaOf(reflect.TypeFor[api.TestWebhook]()))
-	webhooks[notifyq.TopicWebhookTest].Post.Description = "Sent only to the tenant's endpoint that is being tested."
+	add(notifyq.TopicWebhookTest, "A tenant tested its endpoint", aboutTest, test)
+
 	a.huma.OpenAPI().Webhooks = webhooks
+}
+
+func webhookOperation(topic, summary, description string, body *huma.Schema) *huma.Operation {
+	return &huma.Operation{
+		OperationID: "on-" + strings.NewReplacer(".", "-", "_", "-").Replace(topic),
+		Summary:     summary,
+		Description: description,
+		Tags:        []string{tagWebhooks},
+		Parameters:  webhookHeaders(),
+		Security:    []map[string][]string{}, // the signature takes the place of a credential
+		RequestBody: &huma.RequestBody{
+			Required: true,
+			Content:  map[string]*huma.MediaType{"application/json": {Schema: body}},
+		},
+		Responses: map[string]*huma.Response{
+			statusText(http.StatusOK):   {Description: "Any 2xx status acknowledges the event. After other statuses, it is sent again"},
+			statusText(http.StatusGone): {Description: "Disables the endpoint"},
+		},
+	}
 }
 
 func webhookHeaders() []*huma.Param {

@@ -27,67 +27,79 @@ type response struct {
 
 // pathID parses the {id} of a job or a redrive.
 func pathID(c *route.Call) (uuid.UUID, error) {
+	const rule = "must be a UUID"
+
+	// uuid.Parse also accepts braces, urn:uuid: and no hyphens.
 	text := c.Request.PathValue("id")
+	if len(text) != len(uuid.Nil.String()) {
+		return uuid.Nil, invalidRequest("id", rule)
+	}
+
 	id, err := uuid.Parse(text)
-	if err != nil || len(text) != len(uuid.UUID{}.String()) { // uuid.Parse also accepts braces, urn:uuid: and no hyphens
-		return uuid.Nil, invalidRequest("id", "must be a UUID")
+	if err != nil {
+		return uuid.Nil, invalidRequest("id", rule)
 	}
 	return id, nil
 }
 
 // add registers and documents a route that has Serve. huma generates the document but does not parse requests, because it accepts
 // duplicate members, case-insensitive names and invalid UTF-8, and echoes submitted values in its errors.
-func (a *apiHandler) add(e route.Route) {
-	e.MaxBodyBytes = cmp.Or(e.MaxBodyBytes, maxBodyBytes)
-	if e.Batch {
-		e.MaxBodyBytes = max(maxBatchBytes, a.maxScheduleBytes())
+func (a *apiHandler) add(rt route.Route) {
+	rt.MaxBodyBytes = cmp.Or(rt.MaxBodyBytes, maxBodyBytes)
+	if rt.Batch {
+		rt.MaxBodyBytes = max(maxBatchBytes, a.maxScheduleBytes())
 	}
 
-	if e.AnyTenant {
+	if rt.AnyTenant {
 		how := "too"
-		if e.Scope == auth.ScopeSchedule {
+		if rt.Scope == auth.ScopeSchedule {
 			how = "instead"
 		}
-		e.Query = append(e.Query, route.Text("tenant", "Act as this tenant, which requires the tenants scope "+how+". Defaults to the key's tenant, "+
-			"or to the default tenant for a key with access to all tenants"))
+		doc := "Act as this tenant, which requires the tenants scope " + how + ". Defaults to the key's tenant, " +
+			"or to the default tenant for a key with access to all tenants"
+		rt.Query = append(rt.Query, route.Text("tenant", doc))
 	}
 
-	a.register(a.document(&e), func(w http.ResponseWriter, r *http.Request) {
-		c := a.newCall(&e, r)
-		if err := a.authorize(c, r, &e); err != nil {
-			a.fail(w, r, err)
-			return
-		}
-
-		q := a.quotas.forRequest(c.Actor)
-		defer q.end()
-
-		done, err := a.respond(w, r, &e, c, q)
-		if err != nil {
-			a.fail(w, r, err)
-			return
-		}
-
-		if !done.Sent {
-			done.send(w)
-		}
+	a.register(a.document(&rt), func(w http.ResponseWriter, r *http.Request) {
+		a.serveRoute(w, r, &rt)
 	})
 }
 
-func (a *apiHandler) newCall(e *route.Route, r *http.Request) *route.Call {
+func (a *apiHandler) serveRoute(w http.ResponseWriter, r *http.Request, rt *route.Route) {
+	c := a.newCall(rt, r)
+	if err := a.authorize(c, r, rt); err != nil {
+		a.fail(w, r, err)
+		return
+	}
+
+	q := a.quotas.forRequest(c.Actor)
+	defer q.end()
+
+	resp, err := a.respond(w, r, rt, c, q)
+	if err != nil {
+		a.fail(w, r, err)
+		return
+	}
+
+	if !resp.Sent {
+		resp.send(w)
+	}
+}
+
+func (a *apiHandler) newCall(rt *route.Route, r *http.Request) *route.Call {
 	c := &route.Call{Request: r}
 	c.Limit = func() (int, error) { return readLimit(c.Query) }
 	c.Bool = func(name string) (bool, error) { return readBool(c.Query, name) }
 	c.Decode = func(into any, channels ...notifyq.Channel) error {
-		if reflect.TypeOf(into).Elem() != e.Body.Type {
-			panic("httpapi: " + e.Op.OperationID + " decodes another type than it declares")
+		if reflect.TypeOf(into).Elem() != rt.Body.Type {
+			panic("httpapi: " + rt.Op.OperationID + " decodes another type than it declares")
 		}
 
 		d := decoder{
 			api:         a,
-			channels:    slices.Concat(e.Channels, channels),
-			response:    e.Body.Response,
-			unknownLast: e.UnknownLast,
+			channels:    slices.Concat(rt.Channels, channels),
+			response:    rt.Body.Response,
+			unknownLast: rt.UnknownLast,
 		}
 
 		return d.decode(c.Body, into)
@@ -97,21 +109,21 @@ func (a *apiHandler) newCall(e *route.Route, r *http.Request) *route.Call {
 }
 
 // respond validates and serves an authorized request.
-func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *route.Route, c *route.Call, q *requestQuota) (*response, error) {
-	if err := a.admit(w, r, e, c, q); err != nil {
+func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.Route, c *route.Call, q *requestQuota) (*response, error) {
+	if err := a.admit(w, r, rt, c, q); err != nil {
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout+a.cfg.Timeout/10*time.Duration(len(c.Body)>>20))
+	ctx, cancel := context.WithTimeout(r.Context(), a.timeoutFor(c.Body))
 	defer cancel()
 
 	served := a.served.Load()
-	if err := q.acquireSlot(ctx, e, c.Body); err != nil {
-		return nil, a.waitError(ctx, served, e.HealthCheck, err)
+	if err := q.acquireSlot(ctx, rt, c.Body); err != nil {
+		return nil, a.waitError(ctx, served, rt.HealthCheck, err)
 	}
 	defer q.releaseSlot()
 
-	if e.Transfer || e.Slow {
+	if rt.Transfer || rt.Slow {
 		ctx, cancel = context.WithTimeout(r.Context(), transferTimeout)
 		defer cancel()
 		c.Response = w
@@ -120,30 +132,36 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, e *route.Ro
 
 	ctx, age := notifyq.WithReadAge(ctx)
 	warnings := func() string { return "" }
-	if changes(e) || e.Warns {
+	if changes(rt) || rt.Warns {
 		ctx, warnings = c.Client.WithWarnings(ctx)
 	}
 
-	result, err := e.Serve(ctx, c)
-	if err == nil || problemFor(err).code != codeUnavailable {
-		a.served.Add(1)
-	}
+	result, err := rt.Serve(ctx, c)
 	if err != nil {
-		return nil, withWarning(a.timeoutError(ctx, e.HealthCheck, err), warnings())
+		if problemFor(err).code != codeUnavailable {
+			a.served.Add(1)
+		}
+		err = a.timeoutError(ctx, rt.HealthCheck, err)
+		return nil, withWarning(err, warnings())
 	}
+	a.served.Add(1)
 
-	done := response{Reply: result}
-	done.Warning = strings.TrimSpace(done.Warning + " " + warnings())
-	if done.Sent {
-		return &done, nil
+	resp := response{Reply: result}
+	resp.Warning = strings.TrimSpace(resp.Warning + " " + warnings())
+	if resp.Sent {
+		return &resp, nil
 	}
 
 	if age.FromReplica() {
-		done.Header = append(done.Header, [2]string{headerReplicaAge, replicaAge(age)})
+		resp.Header = append(resp.Header, [2]string{headerReplicaAge, replicaAge(age)})
 	}
 
-	done.encode()
-	return &done, q.keep(r.Method, done.encoded.Cap())
+	resp.encode()
+	if err := q.keep(r.Method, resp.encoded.Cap()); err != nil {
+		return nil, err
+	}
+
+	return &resp, nil
 }
 
 // headerReplicaAge is on every response that came from a replica.
@@ -155,16 +173,16 @@ var replicaAgeHeader = route.Header{
 }
 
 func replicaAge(age *notifyq.ReadAge) string {
-	most, known := age.Max()
+	maxAge, known := age.Max()
 	if !known {
 		return "unknown"
 	}
-	up := most.Truncate(time.Millisecond) + time.Millisecond // round up
+	up := maxAge.Truncate(time.Millisecond) + time.Millisecond // round up
 	return strconv.FormatFloat(up.Seconds(), 'f', 3, 64)
 }
 
 // admit takes a request slot, then reads the query and the body.
-func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, e *route.Route, c *route.Call, q *requestQuota) (err error) {
+func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, rt *route.Route, c *route.Call, q *requestQuota) error {
 	if err := q.request.Take(1); err != nil {
 		if r.ContentLength != 0 {
 			return quotaProblem(err, closing()...)
@@ -172,57 +190,73 @@ func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, e *route.Rout
 		return quotaProblem(err)
 	}
 
-	c.Query, err = readQuery(r.URL.RawQuery, e.Query)
+	var err error
+	c.Query, err = readQuery(r.URL.RawQuery, rt.Query)
 	if err != nil {
 		return err
 	}
 
-	c.Body, err = readBody(w, r, e, q)
+	c.Body, err = readBody(w, r, rt, q)
 	if err != nil {
 		return err
 	}
 
-	var object []byte
-	if e.Body == nil || e.Body.File == "" {
-		err = checkJSON(c, e)
-		object = c.Body
+	var jsonBody []byte
+	if rt.Body == nil || rt.Body.File == "" {
+		if err := checkJSON(c, rt); err != nil {
+			return err
+		}
+		jsonBody = c.Body
 	}
-	if err == nil && a.requiresReason(e) && c.Query.Get("dryRun") != "true" {
-		err = requireReason(c.Query.Get("reason"), object)
+
+	if a.requiresReason(rt) && c.Query.Get("dryRun") != "true" {
+		return requireReason(c.Query.Get("reason"), jsonBody)
 	}
-	return err
+	return nil
 }
 
-func (done *response) encode() {
-	encoder := json.NewEncoder(&done.encoded)
+func (resp *response) encode() {
+	encoder := json.NewEncoder(&resp.encoded)
 	encoder.SetEscapeHTML(false)
-
-	if err := encoder.Encode(done.Body); err != nil {
+	if err := encoder.Encode(resp.Body); err != nil {
 		panic(err) // the bodies are structs of strings, numbers and times
 	}
 
-	done.encoded.Truncate(done.encoded.Len() - 1) // drop the trailing newline
-	done.Body = nil
-	var has struct{ Warning json.RawMessage }
-	if done.Warning != "" && json.Unmarshal(done.encoded.Bytes(), &has) == nil && has.Warning == nil {
-		text, _ := json.Marshal(done.Warning)
-		done.encoded.Truncate(done.encoded.Len() - 1)
-		done.encoded.WriteString(`,"warning":` + string(text) + "}")
+	resp.encoded.Truncate(resp.encoded.Len() - 1) // drop the trailing newline
+	resp.Body = nil
+
+	if resp.Warning != "" {
+		resp.appendWarning()
 	}
 }
 
-func (done *response) send(w http.ResponseWriter) {
+// appendWarning adds the member "warning" to the encoded body, if that is an object without one.
+func (resp *response) appendWarning() {
+	var existing struct{ Warning json.RawMessage }
+	if err := json.Unmarshal(resp.encoded.Bytes(), &existing); err != nil {
+		return
+	}
+	if existing.Warning != nil {
+		return
+	}
+
+	text, _ := json.Marshal(resp.Warning)
+	resp.encoded.Truncate(resp.encoded.Len() - 1) // drop the closing brace
+	resp.encoded.WriteString(`,"warning":` + string(text) + "}")
+}
+
+func (resp *response) send(w http.ResponseWriter) {
 	h := w.Header()
-	for _, line := range done.Header {
+	for _, line := range resp.Header {
 		h.Set(line[0], line[1])
 	}
 
 	h.Set("Content-Type", "application/json")
-	h.Set("Content-Length", strconv.Itoa(done.encoded.Len()))
+	h.Set("Content-Length", strconv.Itoa(resp.encoded.Len()))
 
-	if done.Status != 0 {
-		w.WriteHeader(done.Status)
+	if resp.Status != 0 {
+		w.WriteHeader(resp.Status)
 	}
 
-	_, _ = w.Write(done.encoded.Bytes()) // a failed write means that the client is gone
+	_, _ = w.Write(resp.encoded.Bytes()) // a failed write means that the client is gone
 }

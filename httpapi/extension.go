@@ -31,9 +31,10 @@ func (a *apiHandler) Add(routes ...route.Route) {
 // addHandler adds a route that does its own authentication, if any. A request is evictable at least until its body is read, so
 // that slow senders cannot occupy the connections that API keys need.
 func (a *apiHandler) addHandler(r *route.Route) {
-	op := &r.Op
+	var op *huma.Operation
 	switch {
-	case op.Hidden:
+	case r.Op.Hidden:
+		op = &r.Op
 	case r.EndUser:
 		op = a.documentForEndUsers(r)
 	default:
@@ -52,17 +53,21 @@ func (a *apiHandler) addHandler(r *route.Route) {
 
 // Disable implements route.Table.
 func (a *apiHandler) Disable(detail string, routes ...route.Route) {
+	refuse := func(w http.ResponseWriter, r *http.Request) {
+		a.fail(w, r, conflict(codeNotConfigured, detail))
+	}
+
 	for _, r := range routes {
-		a.Add(route.Hidden(r.Op.Method, r.Op.Path, func(w http.ResponseWriter, r *http.Request) {
-			a.fail(w, r, &problem{status: http.StatusConflict, code: codeNotConfigured, detail: detail})
-		}))
+		a.Add(route.Hidden(r.Op.Method, r.Op.Path, refuse))
 	}
 }
 
 // evictable keeps end users, who may be anybody, from occupying the connections that API keys need.
 func evictable(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		defer httpserver.Evictable(r.Context())()
+		end := httpserver.Evictable(r.Context())
+		defer end()
+
 		next.ServeHTTP(w, r)
 	}
 }

@@ -32,9 +32,11 @@ func groupQuery() []route.Parameter {
 func selectedGroup(c *route.Call) (notifyq.Group, error) {
 	g := c.Client.Group(c.Request.PathValue("group"))
 	all, err := c.Bool("allTenants")
-	switch {
-	case err != nil:
+	if err != nil {
 		return g, err
+	}
+
+	switch {
 	case all && !c.AllTenants:
 		return g, forbidden(codeTenantKey, "allTenants requires access to all tenants, but your credentials are restricted to one.")
 	case all && c.Query.Has("tenant"):
@@ -105,6 +107,9 @@ func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
 		Limit:  limit,
 		Cursor: c.Query.Get("cursor"),
 	})
+	if err != nil {
+		return route.Reply{}, err
+	}
 
 	page := api.GroupPage{Items: make([]api.GroupSummary, len(groups)), NextCursor: api.Text(next)}
 	for i, g := range groups {
@@ -115,7 +120,7 @@ func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
 			PausedAt:  api.At(g.PausedAt),
 		}
 	}
-	return route.Reply{Body: page}, err
+	return route.Reply{Body: page}, nil
 }
 
 func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -125,6 +130,10 @@ func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
 	}
 
 	p, err := g.Progress(ctx)
+	if err != nil {
+		return route.Reply{}, withWarning(err, p.Warning) // ErrNotFound can come with a warning
+	}
+
 	return route.Reply{Body: api.GroupProgress{
 		Total:              p.Total,
 		Pending:            p.Pending,
@@ -141,26 +150,34 @@ func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
 		Tenants:            p.Tenants,
 		InboxItems:         p.InboxItems,
 		Warning:            p.Warning,
-	}}, withWarning(err, p.Warning)
+	}}, nil
 }
 
 func setGroupPaused(paused bool) groupAction[api.GroupPaused] {
 	return func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupPaused, error) {
-		done, err := g.SetPaused(ctx, paused, op)
-		return api.GroupPaused{Paused: done.Paused, Tenants: done.Tenants, Warning: done.Warning}, err
+		result, err := g.SetPaused(ctx, paused, op)
+		if err != nil {
+			return api.GroupPaused{}, err
+		}
+
+		return api.GroupPaused{Paused: result.Paused, Tenants: result.Tenants, Warning: result.Warning}, nil
 	}
 }
 
 func cancelGroup(ctx context.Context, g notifyq.Group, op notifyq.Operation) (api.GroupCancelled, error) {
-	done, err := g.Cancel(ctx, op)
+	result, err := g.Cancel(ctx, op)
+	if err != nil {
+		return api.GroupCancelled{}, err
+	}
+
 	return api.GroupCancelled{
-		Cancelled:  done.Cancelled,
-		InFlight:   done.InFlight,
-		More:       done.More,
-		InboxItems: done.InboxItems,
-		Tenants:    done.Tenants,
-		Warning:    done.Warning,
-	}, err
+		Cancelled:  result.Cancelled,
+		InFlight:   result.InFlight,
+		More:       result.More,
+		InboxItems: result.InboxItems,
+		Tenants:    result.Tenants,
+		Warning:    result.Warning,
+	}, nil
 }
 
 type groupAction[Body any] = func(context.Context, notifyq.Group, notifyq.Operation) (Body, error)
@@ -192,7 +209,11 @@ func groupActionRoute[Body any](action, summary, description string, act groupAc
 			}
 
 			body, err := act(ctx, g, c.Operation(reason))
-			return route.Reply{Body: body}, err
+			if err != nil {
+				return route.Reply{}, err
+			}
+
+			return route.Reply{Body: body}, nil
 		},
 	}
 }

@@ -107,10 +107,12 @@ func newAPI(cfg Config) *apiHandler {
 	cfg.MaxMemoryBytes = cmp.Or(cfg.MaxMemoryBytes, defaultMaxMemoryBytes)
 	cfg.MaxRequests = cmp.Or(cfg.MaxRequests, defaultMaxRequests)
 	cfg.PoolSize = cmp.Or(cfg.PoolSize, defaultPoolSize)
+
 	a := &apiHandler{cfg: cfg, mux: http.NewServeMux(), quotas: newQuotas(&cfg)}
 	a.Handler = httpserver.Wrap(cfg.Logger, httpserver.Routes(a.mux))
 	a.huma = humago.New(a.mux, huma.Config{OpenAPI: newDocument()})
 	a.problemSchema = a.schemaOf(reflect.TypeFor[httpserver.Problem]())
+
 	a.Add(a.routes()...)
 	a.documentNotification()
 	a.documentCodes()
@@ -122,10 +124,25 @@ func newAPI(cfg Config) *apiHandler {
 // routes joins the lists that stand beside their handlers.
 func (a *apiHandler) routes() []route.Route {
 	return slices.Concat(
-		a.scheduleRoutes(), a.jobRoutes(), a.operatorRoutes(), groupRoutes(), a.channelRoutes(),
-		a.redriveRoutes(), eventRoutes(), a.statusRoutes(), a.deliverabilityRoutes(), a.replayRoutes(),
-		a.tenantRoutes(), webhookRoutes(), tenantWebhookRoutes(), a.backendRoutes(), policyRoutes(),
-		a.suppressionRoutes(), limitRoutes(), defaultLimitRoutes(), a.purgeRoutes(),
+		a.scheduleRoutes(),
+		a.jobRoutes(),
+		a.operatorRoutes(),
+		groupRoutes(),
+		a.channelRoutes(),
+		a.redriveRoutes(),
+		eventRoutes(),
+		a.statusRoutes(),
+		a.deliverabilityRoutes(),
+		a.replayRoutes(),
+		a.tenantRoutes(),
+		webhookRoutes(),
+		tenantWebhookRoutes(),
+		a.backendRoutes(),
+		policyRoutes(),
+		a.suppressionRoutes(),
+		limitRoutes(),
+		defaultLimitRoutes(),
+		a.purgeRoutes(),
 	)
 }
 
@@ -187,7 +204,8 @@ func (a *apiHandler) ServePage(w http.ResponseWriter, r *http.Request, actor str
 		defer cancel()
 
 		served := a.served.Load()
-		if err := q.database.Wait(ctx, int64(min(pageConnections, max(1, a.cfg.PoolSize/2)))); err != nil {
+		connections := min(pageConnections, max(1, a.cfg.PoolSize/2))
+		if err := q.database.Wait(ctx, int64(connections)); err != nil {
 			return a.waitError(ctx, served, false, err)
 		}
 	}
@@ -204,13 +222,13 @@ type pageWriter struct {
 	held *requestQuota
 }
 
-func (a *pageWriter) WriteHeader(status int) {
+func (w *pageWriter) WriteHeader(status int) {
 	if status < http.StatusInternalServerError {
-		a.api.served.Add(1)
+		w.api.served.Add(1)
 	}
-	a.held.releaseSlot()
-	a.ResponseWriter.WriteHeader(status)
+	w.held.releaseSlot()
+	w.ResponseWriter.WriteHeader(status)
 }
 
 // Unwrap is for http.ResponseController.
-func (a *pageWriter) Unwrap() http.ResponseWriter { return a.ResponseWriter }
+func (w *pageWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -102,13 +102,18 @@ type (
 )
 
 func (payloadSchema) Schema(r huma.Registry) *huma.Schema {
-	return anyOf(component[emailMessageBody](r), component[smsMessageBody](r), component[pushMessageBody](r), component[templatedMessageBody](r))
+	return anyOf(
+		component[emailMessageBody](r),
+		component[smsMessageBody](r),
+		component[pushMessageBody](r),
+		component[templatedMessageBody](r),
+	)
 }
 
 // documentCustomPayloads lets payloads be any JSON value. Each has its own schema for that, to keep the Go name that
 // oapi-codegen gave it in earlier releases.
 func (a *apiHandler) documentCustomPayloads() {
-	schemas := a.huma.OpenAPI().Components.Schemas.Map()
+	schemas := a.schemas().Map()
 	for _, owner := range []string{"Notification", "Fallback"} {
 		name := "Custom" + owner + "Payload"
 		schemas[name] = &huma.Schema{

@@ -75,9 +75,13 @@ func modelOf(t reflect.Type) *model {
 }
 
 func newMember(f *reflect.StructField, optional bool) member {
-	m := member{index: f.Index, tag: f.Tag, readOnly: f.Tag.Get("readOnly") != ""}
-	m.isTime = f.Type == reflect.TypeFor[api.TimeText]()
-	m.nonempty = optional && f.Tag.Get("minLength") == "1" // an empty filter would match everything
+	m := member{
+		index:    f.Index,
+		tag:      f.Tag,
+		readOnly: f.Tag.Get("readOnly") != "",
+		isTime:   f.Type == reflect.TypeFor[api.TimeText](),
+		nonempty: optional && f.Tag.Get("minLength") == "1", // an empty filter would match everything
+	}
 	if enum := f.Tag.Get("enum"); enum != "" {
 		m.enum = strings.Split(enum, ",")
 	}
@@ -124,50 +128,67 @@ func decodeQuery(query url.Values, into any) error {
 // maxMembers is more than any body type has, so a larger object has unknown members.
 const maxMembers = 100
 
-// object decodes into a struct, and returns the names of the members that it was given. Errors call the object whole, and
-// put prefix before the names of its members.
-func (d *decoder) object(whole, prefix string, object []byte, into reflect.Value) (given []string) {
-	if object[0] != '{' {
-		d.fault(whole, "must be an object")
+// object decodes into a struct, and returns the names of the members that it was given. Errors refer to the object as
+// field, and put prefix before the names of its members.
+func (d *decoder) object(field, prefix string, object []byte, into reflect.Value) []string {
+	if !isObject(object) {
+		d.fault(field, "must be an object")
 		return nil
 	}
 
 	known := modelOf(into.Type())
-	given = make([]string, 0, 8)
+	given := make([]string, 0, 8)
 	faults := len(d.broken)
-	unknown := "" // the rule for the first one. Reporting all would let a small request cause a large response
-	count := 0
 
+	// Only the first unknown member is reported, so that a small request cannot cause a large response.
+	var unknown string
+	count := 0
 	for name, value := range strictjson.Members(object) {
 		count++
 		if count > maxMembers {
 			break
 		}
 
-		if i := slices.Index(known.names, name); i >= 0 {
-			if m := &known.members[i]; !m.readOnly && (m.required || value[0] != 'n') {
-				given = append(given, name)
-				d.value(prefix+name, value, m, into.FieldByIndex(m.index))
+		i := slices.Index(known.names, name)
+		if i < 0 {
+			if unknown == "" && !d.ignores(prefix+name) {
+				unknown = unknownRule("field", name, known.names)
+				if !d.unknownLast {
+					d.fault(field, unknown)
+				}
 			}
-		} else if unknown == "" && !d.ignores(prefix+name) {
-			unknown = unknownRule("field", name, known.names)
-			if !d.unknownLast {
-				d.fault(whole, unknown)
-			}
+			continue
 		}
+
+		m := &known.members[i]
+		if m.readOnly || (!m.required && isNull(value)) {
+			continue
+		}
+
+		given = append(given, name)
+		d.value(prefix+name, value, m, into.FieldByIndex(m.index))
 	}
 
 	if unknown != "" && d.unknownLast {
-		d.fault(whole, unknown)
+		d.fault(field, unknown)
 	}
 
-	valid := len(d.broken) == faults
+	othersValid := len(d.broken) == faults
+	d.reportMissing(prefix, known, given, othersValid)
+	return given
+}
+
+// reportMissing records the required members that an object lacks.
+func (d *decoder) reportMissing(prefix string, known *model, given []string, othersValid bool) {
 	for i, name := range known.names {
-		if m := &known.members[i]; m.required && (valid || !m.requiredLast) && !slices.Contains(given, name) {
+		m := &known.members[i]
+		if !m.required || slices.Contains(given, name) {
+			continue
+		}
+		if othersValid || !m.requiredLast {
 			d.fault(prefix+name, "is required")
 		}
 	}
-	return given
 }
 
 // ignores reports whether a field belongs to the response. Any response can have a warning, so generated types have that member.
@@ -194,7 +215,8 @@ func (d *decoder) value(field string, value []byte, m *member, into reflect.Valu
 			*target = api.TimeText(strictjson.Unquote(value))
 		}
 	case *notifyq.Channel:
-		if name := d.text(field, value); name == m.tag.Get("wildcard") { // without that tag, this is the empty name
+		name := d.text(field, value)
+		if name == m.tag.Get("wildcard") { // without that tag, this is the empty name
 			*target = notifyq.Channel(name)
 		} else if name != "" {
 			*target = d.channel(field, name)
@@ -218,13 +240,15 @@ func (d *decoder) byKind(field string, value []byte, m *member, into reflect.Val
 	case reflect.Bool:
 		into.SetBool(d.boolean(field, value))
 	case reflect.Int:
-		into.SetInt(max(math.MinInt, min(d.integer(field, value), math.MaxInt)))
+		number := d.integer(field, value)
+		into.SetInt(max(math.MinInt, min(number, math.MaxInt)))
 	case reflect.Int64:
 		into.SetInt(d.integer(field, value))
 	case reflect.Float64:
 		into.SetFloat(d.number(field, value))
 	default:
-		if text := d.text(field, value); value[0] == '"' {
+		text := d.text(field, value)
+		if isString(value) {
 			into.SetString(d.checkText(field, text, m))
 		}
 	}
@@ -234,8 +258,8 @@ func (d *decoder) byKind(field string, value []byte, m *member, into reflect.Val
 func (d *decoder) formatted(field string, value []byte, m *member, into reflect.Value) bool {
 	switch m.format {
 	case "count":
-		most, _ := strconv.Atoi(m.tag.Get("maximum"))
-		into.SetInt(int64(d.count(field, value, most)))
+		limit, _ := strconv.Atoi(m.tag.Get("maximum"))
+		into.SetInt(int64(d.count(field, value, limit)))
 	case "overlap":
 		into.SetInt(d.overlap(field, value))
 	case "strings":
@@ -291,11 +315,14 @@ func (d *decoder) checkText(field, text string, m *member) string {
 // choice returns the word of the member's enum that text spells. The format "either" only words the error differently.
 func (d *decoder) choice(field, text string, m *member) string {
 	word := normalize(text, m.enum)
-	switch last := len(m.enum) - 1; {
-	case slices.Contains(m.enum, word):
-	case m.format == "either":
+	if slices.Contains(m.enum, word) {
+		return word
+	}
+
+	if m.format == "either" {
+		last := len(m.enum) - 1
 		d.fault(field, "must be "+strings.Join(m.enum[:last], ", ")+" or "+m.enum[last])
-	default:
+	} else {
 		d.fault(field, "must be one of "+strings.Join(m.enum, ", "))
 	}
 	return word
@@ -315,7 +342,7 @@ func (d *decoder) channel(field, name string) notifyq.Channel {
 
 // array stops at the first invalid element, so that a request cannot cause a larger response.
 func (d *decoder) array(field string, array []byte, m *member, into reflect.Value) {
-	if !d.is(array[0] == '[', field, array, "must be an array") || !d.fits(field, array, m) {
+	if !d.expect(isArray(array), field, array, "must be an array") || !d.fits(field, array, m) {
 		return
 	}
 
@@ -332,9 +359,13 @@ func (d *decoder) array(field string, array []byte, m *member, into reflect.Valu
 
 // fits checks an array against the member's maxItems. Call it before allocating the elements.
 func (d *decoder) fits(field string, array []byte, m *member) bool {
-	most, err := strconv.Atoi(m.tag.Get("maxItems"))
-	if err == nil && strictjson.LongerThan(array, most) {
-		d.fault(field, "must have at most "+strconv.Itoa(most)+" entries")
+	maxItems, err := strconv.Atoi(m.tag.Get("maxItems"))
+	if err != nil {
+		return true // the member has no limit
+	}
+
+	if strictjson.LongerThan(array, maxItems) {
+		d.fault(field, "must have at most "+strconv.Itoa(maxItems)+" entries")
 		return false
 	}
 	return true
@@ -342,7 +373,7 @@ func (d *decoder) fits(field string, array []byte, m *member) bool {
 
 // byChannel decodes an object whose names are channels. A null value is the same as none.
 func (d *decoder) byChannel(field string, object []byte, m *member, into reflect.Value) {
-	if !d.is(object[0] == '{', field, object, "must be an object") {
+	if !d.expect(isObject(object), field, object, "must be an object") {
 		return
 	}
 
@@ -350,21 +381,30 @@ func (d *decoder) byChannel(field string, object []byte, m *member, into reflect
 	faults := len(d.broken)
 	for name, value := range strictjson.Members(object) {
 		channel := d.channel(field, name)
+		if len(d.broken) > faults {
+			return
+		}
+		if isNull(value) {
+			continue
+		}
+
 		entry := field
 		if identifier.MatchString(string(channel)) { // another name could be an address
 			entry += "." + string(channel)
 		}
 
-		switch key := reflect.ValueOf(channel); {
-		case value[0] == 'n', len(d.broken) > faults:
-		case into.MapIndex(key).IsValid():
+		key := reflect.ValueOf(channel)
+		if into.MapIndex(key).IsValid() {
 			d.fault(entry, "must not be repeated in another spelling")
-		case d.hasRoom(field, into.Len(), m.tag.Get("maxProperties")):
-			element := reflect.New(into.Type().Elem()).Elem()
-			d.value(entry, value, &member{}, element)
-			into.SetMapIndex(key, element)
+			return
+		}
+		if !d.hasRoom(field, into.Len(), m.tag.Get("maxProperties")) {
+			return
 		}
 
+		element := reflect.New(into.Type().Elem()).Elem()
+		d.value(entry, value, &member{}, element)
+		into.SetMapIndex(key, element)
 		if len(d.broken) > faults {
 			return
 		}

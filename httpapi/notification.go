@@ -47,7 +47,7 @@ func (a *apiHandler) documentNotification() {
 			"must be at most 64 KiB and reference no content. Cannot be combined with sensitive or fallback",
 	}
 
-	schema := a.huma.OpenAPI().Components.Schemas.Map()["Notification"]
+	schema := a.schemas().Map()["Notification"]
 	for name, doc := range docs {
 		schema.Properties[name].Description = doc
 	}
@@ -59,32 +59,33 @@ var priorities = map[string]notifyq.Priority{
 	notifyq.PriorityHigh.String():   notifyq.PriorityHigh,
 }
 
-// decodeNotification decodes one notification, named whole in errors. The payload aliases value.
-func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Notification, error) {
-	var b api.Notification
+// decodeNotification decodes one notification, which errors refer to as field. The payload aliases value.
+func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Notification, error) {
+	var req api.Notification
 	d := decoder{api: a}
-	given := d.object(whole, "", value, reflect.ValueOf(&b).Elem())
+	given := d.object(field, "", value, reflect.ValueOf(&req).Elem())
 
 	n := notifyq.Notification{
-		IdempotencyKey: b.IdempotencyKey,
-		Recipient:      b.Recipient,
-		Channel:        a.channel(b.Channel),
-		Payload:        b.Payload.RawMessage,
-		Priority:       priorities[b.Priority],
-		SendAt:         timeOf(b.SendAt),
-		Delay:          seconds(b.DelaySeconds),
-		ExpiresAt:      timeOf(b.ExpiresAt),
-		MaxAttempts:    b.MaxAttempts,
-		OnAmbiguous:    normalize(b.OnAmbiguous, ambiguousPolicies),
-		User:           b.User,
-		Group:          b.Group,
-		Replace:        b.Replace,
-		Category:       b.Category,
-		TimeZone:       b.TimeZone,
-		Sensitive:      b.Sensitive,
+		IdempotencyKey: req.IdempotencyKey,
+		Recipient:      req.Recipient,
+		Channel:        a.channel(req.Channel),
+		Payload:        req.Payload.RawMessage,
+		Priority:       priorities[req.Priority],
+		SendAt:         timeOf(req.SendAt),
+		Delay:          seconds(req.DelaySeconds),
+		ExpiresAt:      timeOf(req.ExpiresAt),
+		MaxAttempts:    req.MaxAttempts,
+		OnAmbiguous:    normalize(req.OnAmbiguous, ambiguousPolicies),
+		User:           req.User,
+		Group:          req.Group,
+		Replace:        req.Replace,
+		Category:       req.Category,
+		TimeZone:       req.TimeZone,
+		Sensitive:      req.Sensitive,
 	}
 
-	if f := &b.Fallback; slices.Contains(given, "fallback") {
+	if slices.Contains(given, "fallback") {
+		f := &req.Fallback
 		n.Fallback = &notifyq.Fallback{
 			After:     seconds(f.AfterSeconds),
 			Recipient: f.Recipient,
@@ -95,20 +96,24 @@ func (a *apiHandler) decodeNotification(whole string, value []byte) (notifyq.Not
 	}
 
 	if slices.Contains(given, "digest") {
-		n.Digest = &notifyq.Digest{Key: b.Digest.Key, Window: seconds(b.Digest.WindowSeconds)}
+		n.Digest = &notifyq.Digest{Key: req.Digest.Key, Window: seconds(req.Digest.WindowSeconds)}
 	}
 
-	switch {
-	case slices.Contains(given, "sendAt") && slices.Contains(given, "delaySeconds"):
+	if slices.Contains(given, "sendAt") && slices.Contains(given, "delaySeconds") {
 		d.fault("delaySeconds", "must not be combined with sendAt")
-	case d.broken != nil:
-	case !a.serves(n.Channel):
-		d.fault("channel", "must be one of "+a.channelNames())
-	case n.Fallback != nil && !a.serves(n.Fallback.Channel):
-		d.fault("fallback.channel", "must be one of "+a.channelNames())
+	}
+	if err := d.err(); err != nil {
+		return n, err
 	}
 
-	return n, d.err()
+	if !a.serves(n.Channel) {
+		return n, invalidRequest("channel", "must be one of "+a.channelNames())
+	}
+	if n.Fallback != nil && !a.serves(n.Fallback.Channel) {
+		return n, invalidRequest("fallback.channel", "must be one of "+a.channelNames())
+	}
+
+	return n, nil
 }
 
 var ambiguousPolicies = []notifyq.AmbiguousPolicy{notifyq.AmbiguousRetry, notifyq.AmbiguousPark}
@@ -137,34 +142,39 @@ type batchBody struct {
 const maxBatch = 1000
 
 // splitBatch returns a batch's undecoded notifications. It cannot use the decoder, which needs strict JSON; see checkJSON.
-func splitBatch(body []byte) (items [][]byte, err error) {
+func splitBatch(body []byte) ([][]byte, error) {
 	const field = "notifications"
-	if body[0] != '{' {
+	if !isObject(body) {
 		return nil, invalidRequest("body", "must be an object")
 	}
 
-	var d decoder
-	var found, unknown bool
+	var (
+		d               decoder
+		items           [][]byte
+		found           bool
+		reportedUnknown bool
+	)
 	for name, value := range strictjson.Members(body) {
-		switch {
-		case name != field:
-			if !unknown {
+		if name != field {
+			if !reportedUnknown {
 				d.fault("body", unknownRule("field", name, []string{field}))
+				reportedUnknown = true
 			}
-			unknown = true
-		case found:
-			return nil, invalidJSON("body", strictjson.RuleDuplicate, "The request body has more than one notifications member.")
-		default:
-			found = true
-			d.is(value[0] == '[', field, value, "must be an array")
+			continue
+		}
 
-			for i, item := range strictjson.Elements(value) {
-				if i == maxBatch {
-					d.fault(field, fmt.Sprintf("must be at most %d", maxBatch))
-					break
-				}
-				items = append(items, item)
+		if found {
+			return nil, invalidJSON("body", strictjson.RuleDuplicate, "The request body has more than one notifications member.")
+		}
+		found = true
+
+		d.expect(isArray(value), field, value, "must be an array")
+		for i, item := range strictjson.Elements(value) {
+			if i == maxBatch {
+				d.fault(field, fmt.Sprintf("must be at most %d", maxBatch))
+				break
 			}
+			items = append(items, item)
 		}
 	}
 
@@ -193,6 +203,9 @@ type resultErrorBody struct {
 }
 
 func refusedResult(err error) resultBody {
-	f := problemFor(err)
-	return resultBody{Error: &resultErrorBody{Code: f.code, Errors: append([]httpserver.FieldError{}, f.errors...)}}
+	p := problemFor(err)
+	return resultBody{Error: &resultErrorBody{
+		Code:   p.code,
+		Errors: append([]httpserver.FieldError{}, p.errors...), // never null
+	}}
 }

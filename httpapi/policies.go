@@ -136,40 +136,66 @@ func policiesOf(c *route.Call) notifyq.Policies {
 
 func listPolicies(ctx context.Context, c *route.Call) (route.Reply, error) {
 	page, next, err := policiesOf(c).List(ctx, c.Query.Get("cursor"))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	body := api.Policies{Items: make([]api.StoredPolicy, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		body.Items[i] = encodePolicy(&page[i])
 	}
-	return route.Reply{Body: body}, err
+	return route.Reply{Body: body}, nil
 }
 
 func getPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 	p, err := policiesOf(c).Get(ctx, c.Request.PathValue("category"))
-	return route.Reply{Body: encodePolicy(&p)}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: encodePolicy(&p)}, nil
 }
 
 func setPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (route.Reply, error) {
-		var p notifyq.Policy
-		apply(&p)
-		if err := policiesOf(c).Set(ctx, c.Request.PathValue("category"), p, c.Operation(reason)); err != nil {
-			return route.Reply{}, err
-		}
-		return getPolicy(ctx, c)
-	})
+	apply, reason, err := readPolicyChange(ctx, c)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	var p notifyq.Policy
+	apply(&p)
+
+	category := c.Request.PathValue("category")
+	if err := policiesOf(c).Set(ctx, category, p, c.Operation(reason)); err != nil {
+		return route.Reply{}, policyError(c, err)
+	}
+
+	stored, err := policiesOf(c).Get(ctx, category)
+	if err != nil {
+		return route.Reply{}, policyError(c, err)
+	}
+
+	return route.Reply{Body: encodePolicy(&stored)}, nil
 }
 
 func updatePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), reason string) (route.Reply, error) {
-		name := c.Request.PathValue("category")
-		if err := policiesOf(c).Update(ctx, name, apply, c.Operation(reason)); err != nil {
-			return route.Reply{}, err
-		}
+	apply, reason, err := readPolicyChange(ctx, c)
+	if err != nil {
+		return route.Reply{}, err
+	}
 
-		p, err := policiesOf(c).Get(ctx, name)
-		stored := encodePolicy(&p)
-		return route.Reply{Body: stored, Warning: ignoredNulls(c.Body, &stored)}, err
-	})
+	category := c.Request.PathValue("category")
+	if err := policiesOf(c).Update(ctx, category, apply, c.Operation(reason)); err != nil {
+		return route.Reply{}, policyError(c, err)
+	}
+
+	p, err := policiesOf(c).Get(ctx, category)
+	if err != nil {
+		return route.Reply{}, policyError(c, err)
+	}
+
+	stored := encodePolicy(&p)
+	return route.Reply{Body: stored, Warning: ignoredNulls(c.Body, &stored)}, nil
 }
 
 // ignoredNulls warns of the null members that still have a value, because null removes one in a JSON merge patch.
@@ -178,7 +204,7 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 	var ignored []string
 	for name, value := range strictjson.Members(body) {
 		for stored := range strictjson.Members(text) {
-			if value[0] == 'n' && name == stored {
+			if isNull(value) && name == stored {
 				ignored = append(ignored, name)
 			}
 		}
@@ -197,58 +223,87 @@ func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 		return route.Reply{}, err
 	}
 
-	return withPolicy(ctx, c, func(apply func(*notifyq.Policy), _ string) (route.Reply, error) {
-		name := c.Request.PathValue("category")
-		var p notifyq.Policy
-		if update {
-			stored, err := policiesOf(c).Get(ctx, name)
-			if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
-				return route.Reply{}, err
-			}
+	apply, _, err := readPolicyChange(ctx, c)
+	if err != nil {
+		return route.Reply{}, err
+	}
 
-			p = stored.Policy
-			if !stored.Override && !actsAsOperator(c) { // a first override does not copy these
-				p.Essential = false
-				p.ExpireAfter = 0
-			}
+	category := c.Request.PathValue("category")
+	var p notifyq.Policy
+	if update {
+		stored, err := policiesOf(c).Get(ctx, category)
+		if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
+			return route.Reply{}, policyError(c, err)
 		}
 
-		apply(&p)
-		count, next, err := policiesOf(c).CountExpired(ctx, name, p, c.Query.Get("cursor"))
-		return route.Reply{Body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, err
-	})
+		p = stored.Policy
+		if !stored.Override && !actsAsOperator(c) { // a first override does not copy these
+			p.Essential = false
+			p.ExpireAfter = 0
+		}
+	}
+	apply(&p)
+
+	count, next, err := policiesOf(c).CountExpired(ctx, category, p, c.Query.Get("cursor"))
+	if err != nil {
+		return route.Reply{}, policyError(c, err)
+	}
+
+	return route.Reply{Body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, nil
 }
 
-// withPolicy calls use, and translates its validation errors. apply sets the fields that the request contains.
-func withPolicy(ctx context.Context, c *route.Call, use func(apply func(*notifyq.Policy), reason string) (route.Reply, error)) (done route.Reply, _ error) {
+// readPolicyChange validates the request's body. apply sets the fields that the body contains.
+func readPolicyChange(ctx context.Context, c *route.Call) (apply func(*notifyq.Policy), reason string, err error) {
 	var channels []notifyq.Channel
-	reason, err := decodePolicy(c, new(notifyq.Policy))
-	if err != nil { // the stored policy may name channels that only other servers have
-		if stored, readErr := policiesOf(c).Get(ctx, c.Request.PathValue("category")); readErr == nil {
-			channels = policyChannels(&stored.Policy)
-			reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
+	reason, err = decodePolicy(c, new(notifyq.Policy))
+	if err != nil {
+		// The stored policy may name channels that only other servers have. Try again with those.
+		stored, readErr := policiesOf(c).Get(ctx, c.Request.PathValue("category"))
+		if readErr != nil {
+			return nil, "", err
+		}
+
+		channels = policyChannels(&stored.Policy)
+		reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
+		if err != nil {
+			return nil, "", err
 		}
 	}
 
-	err = cmp.Or(err, checkPolicyIdentity(c))
-	if err == nil {
-		done, err = use(func(p *notifyq.Policy) { _, _ = decodePolicy(c, p, channels...) }, reason)
+	if err := checkPolicyIdentity(c); err != nil {
+		return nil, "", err
 	}
 
-	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		if e.Field == "Essential" && !c.Query.Has("tenant") {
-			return route.Reply{}, forbidden(codeTenantKey, "Marking a category as essential requires access to all tenants.")
-		}
-		if list, member, nested := strings.Cut(e.Field, "]."); nested {
-			e.Field = list + "]." + strings.ToLower(member)
-		}
+	apply = func(p *notifyq.Policy) {
+		_, _ = decodePolicy(c, p, channels...) // validated above
 	}
-	return done, err
+	return apply, reason, nil
+}
+
+// policyError translates the library's error for an invalid policy. For example, Limits[0].Max becomes Limits[0].max.
+func policyError(c *route.Call, err error) error {
+	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok {
+		return err
+	}
+
+	if invalid.Field == "Essential" && !c.Query.Has("tenant") {
+		return forbidden(codeTenantKey, "Marking a category as essential requires access to all tenants.")
+	}
+
+	if list, member, nested := strings.Cut(invalid.Field, "]."); nested {
+		invalid.Field = list + "]." + strings.ToLower(member)
+	}
+	return err
 }
 
 func deletePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 	category := c.Request.PathValue("category")
-	return route.Reply{Body: api.DeletedPolicy{Category: category}}, policiesOf(c).Delete(ctx, category, c.Operation(c.Query.Get("reason")))
+	if err := policiesOf(c).Delete(ctx, category, queryOperation(c)); err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: api.DeletedPolicy{Category: category}}, nil
 }
 
 // dayNames is indexed by time.Weekday, modulo 7.
@@ -305,7 +360,8 @@ func checkPolicyIdentity(c *route.Call) error {
 	)
 }
 
-func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
+func policyChannels(p *notifyq.Policy) []notifyq.Channel {
+	var channels []notifyq.Channel
 	for _, l := range p.Limits {
 		channels = append(channels, l.Channel)
 	}
@@ -319,19 +375,19 @@ func policyChannels(p *notifyq.Policy) (channels []notifyq.Channel) {
 // decodePolicy overwrites the fields of p that the body contains. The body may name the stored channels.
 func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
 	current := encodePolicy(&notifyq.StoredPolicy{Policy: *p})
-	b := current.Policy()
-	if err := c.Decode(&b, stored...); err != nil {
+	req := current.Policy()
+	if err := c.Decode(&req, stored...); err != nil {
 		return "", err
 	}
 
-	p.Essential = b.Essential
-	p.Unsubscribe = b.Unsubscribe
-	p.TimeZone = b.TimeZone
-	p.FallbackOnUndelivered = seconds(b.FallbackOnUndeliveredSeconds)
-	p.ExpireAfter = seconds(b.ExpireAfterSeconds)
-	p.Limits = nil
+	p.Essential = req.Essential
+	p.Unsubscribe = req.Unsubscribe
+	p.TimeZone = req.TimeZone
+	p.FallbackOnUndelivered = seconds(req.FallbackOnUndeliveredSeconds)
+	p.ExpireAfter = seconds(req.ExpireAfterSeconds)
 
-	for _, l := range b.Limits {
+	p.Limits = nil
+	for _, l := range req.Limits {
 		p.Limits = append(p.Limits, notifyq.CategoryLimit{
 			Max:     l.Max,
 			Window:  seconds(l.WindowSeconds),
@@ -341,14 +397,14 @@ func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (
 	}
 
 	p.QuietHours = nil
-	for _, q := range b.QuietHours {
+	for _, q := range req.QuietHours {
 		hours := notifyq.QuietHours{From: q.From, Until: q.Until, Channel: notifyq.Channel(q.Channel)}
 		for _, day := range q.Days {
 			hours.Days = append(hours.Days, time.Weekday(slices.Index(dayNames, day)%7))
 		}
 		p.QuietHours = append(p.QuietHours, hours)
 	}
-	return b.Reason, nil
+	return req.Reason, nil
 }
 
 // ruleChannel reports whether a policy or limit may name a channel, because a misspelled one would silently disable its rule.
@@ -369,16 +425,22 @@ func (d *decoder) categoryLimit(field string, object []byte, l *api.CategoryLimi
 }
 
 // days returns elements of dayNames. It refuses an empty array, which the library would take as every day.
-func (d *decoder) days(field string, array []byte, m *member) (days []string) {
+func (d *decoder) days(field string, array []byte, m *member) []string {
 	if !d.fits(field, array, m) {
 		return nil
 	}
 
+	var days []string
 	for _, value := range strictjson.Elements(array) {
-		days = append(days, normalize(new(decoder).text(field, value), dayNames))
+		var day string
+		if isString(value) {
+			day = normalize(string(strictjson.Unquote(value)), dayNames)
+		}
+		days = append(days, day)
 	}
 
-	if days == nil || slices.ContainsFunc(days, func(day string) bool { return !slices.Contains(dayNames, day) }) {
+	unknown := func(day string) bool { return !slices.Contains(dayNames, day) }
+	if len(days) == 0 || slices.ContainsFunc(days, unknown) {
 		d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
 	}
 	return days

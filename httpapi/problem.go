@@ -68,12 +68,12 @@ func withWarning(err error, warning string) error {
 	if warning == "" || !errors.Is(err, notifyq.ErrNotFound) {
 		return err
 	}
-	f := *problemFor(err)
-	f.warning = warning
-	return &f
+	p := *problemFor(err)
+	p.warning = warning
+	return &p
 }
 
-func (f *problem) Error() string { return f.code }
+func (p *problem) Error() string { return p.code }
 
 func invalidRequest(field, rule string) *problem {
 	return invalidFields([]httpserver.FieldError{{Field: field, Rule: rule}})
@@ -95,44 +95,43 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		return
 	}
 
-	f := problemFor(err)
-	if f.status >= http.StatusInternalServerError && !errors.Is(err, f) {
+	p := problemFor(err)
+	if p.status >= http.StatusInternalServerError && !errors.Is(err, p) {
 		httpserver.Explain(r.Context(), store.Describe(err))
 	}
 
-	for _, line := range f.header {
+	for _, line := range p.header {
 		w.Header().Set(line[0], line[1])
 	}
 
 	httpserver.WriteProblem(w, r, httpserver.Problem{
-		Status:        f.status,
-		Code:          f.code,
-		Detail:        f.detail,
-		Errors:        f.errors,
-		CurrentStatus: string(f.current),
-		Warning:       f.warning,
+		Status:        p.status,
+		Code:          p.code,
+		Detail:        p.detail,
+		Errors:        p.errors,
+		CurrentStatus: string(p.current),
+		Warning:       p.warning,
 	})
 }
 
 // problemFor maps library errors to HTTP responses.
 func problemFor(err error) *problem {
-	var known *problem
-	var capped *store.CapError
-	switch {
-	case errors.As(err, &known):
+	if known, ok := errors.AsType[*problem](err); ok {
 		return known
-	case route.Refusals(err) != nil:
+	}
+
+	if refusals := route.Refusals(err); refusals != nil {
 		var fields []httpserver.FieldError
-		for _, broken := range route.Refusals(err) {
-			fields = append(fields, fieldError(broken))
+		for _, refusal := range refusals {
+			fields = append(fields, fieldError(refusal))
 		}
 		return invalidFields(fields)
+	}
+
+	var capped *store.CapError
+	switch {
 	case errors.Is(err, notifyq.ErrKeyReused):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeKeyReused,
-			detail: "The idempotency key was already used for a different request.",
-		}
+		return conflict(codeKeyReused, "The idempotency key was already used for a different request.")
 	case errors.Is(err, notifyq.ErrBacklogFull):
 		return &problem{
 			status: http.StatusTooManyRequests,
@@ -141,11 +140,7 @@ func problemFor(err error) *problem {
 			detail: "The tenant has reached its limit of unfinished notifications. Nothing was stored.",
 		}
 	case errors.Is(err, notifyq.ErrTenantPurging):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeTenantPurging,
-			detail: "The tenant is being purged. Nothing was stored.",
-		}
+		return conflict(codeTenantPurging, "The tenant is being purged. Nothing was stored.")
 	case errors.As(err, &capped):
 		return capProblem(capped)
 	case errors.Is(err, core.ErrUnknownUser):
@@ -158,56 +153,26 @@ func problemFor(err error) *problem {
 			detail: "The requested resource does not exist.",
 		}
 	case errors.Is(err, notifyq.ErrNotCancellable):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNotCancellable,
-			detail: "Only a pending notification can be cancelled.",
-		}
+		return conflict(codeNotCancellable, "Only a pending notification can be cancelled.")
 	case errors.Is(err, notifyq.ErrNotRedrivable):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNotRedrivable,
-			detail: "Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased. " +
-				"It must not be sensitive or have a fallback that has started.",
-		}
+		return conflict(codeNotRedrivable,
+			"Only a failed or dead-lettered notification can be redriven, and only if it has not expired or been erased. "+
+				"It must not be sensitive or have a fallback that has started.")
 	case errors.Is(err, notifyq.ErrEndpointExists):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNameTaken,
-			detail: "The tenant already has a webhook endpoint with this name.",
-		}
+		return conflict(codeNameTaken, "The tenant already has a webhook endpoint with this name.")
 	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNotConfigured,
-			detail: "Tenant webhooks require the operator to set ENCRYPTION_KEYS.",
-		}
+		return conflict(codeNotConfigured, "Tenant webhooks require the operator to set ENCRYPTION_KEYS.")
 	case errors.Is(err, notifyq.ErrKeyNameTaken):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNameTaken,
-			detail: "The name belongs to another API key. Names are shared by all tenants.",
-		}
+		return conflict(codeNameTaken, "The name belongs to another API key. Names are shared by all tenants.")
 	case errors.Is(err, notifyq.ErrKeysNotGranted):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNotConfigured,
-			detail: "The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.",
-		}
+		return conflict(codeNotConfigured,
+			"The server's database role may not change API keys. The operator must run notifyq-api keys grant ROLE as the schema owner.")
 	case errors.Is(err, notifyq.ErrNotParked):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNotParked,
-			detail: "Only a parked event can be redriven.",
-		}
+		return conflict(codeNotParked, "Only a parked event can be redriven.")
 	case errors.Is(err, notifyq.ErrNotPending):
-		return &problem{
-			status: http.StatusConflict,
-			code:   codeNotPending,
-			detail: "Only a pending notification can be sent now, and only until it expires.",
-		}
+		return conflict(codeNotPending, "Only a pending notification can be sent now, and only until it expires.")
 	case errors.Is(err, notifyq.ErrRedriveOver):
-		return &problem{status: http.StatusConflict, code: codeRedriveOver, detail: "The redrive has already ended."}
+		return conflict(codeRedriveOver, "The redrive has already ended.")
 	case errors.Is(err, notifyq.ErrSchema):
 		return unavailable(codeUnavailable, "The database schema is missing or incompatible, or the server lacks a privilege on it.")
 	case store.IsGuarded(err):
@@ -217,6 +182,10 @@ func problemFor(err error) *problem {
 	default:
 		return internalError()
 	}
+}
+
+func conflict(code, detail string) *problem {
+	return &problem{status: http.StatusConflict, code: code, detail: detail}
 }
 
 func unavailable(code, detail string) *problem {
@@ -236,30 +205,36 @@ func internalError() *problem {
 	}
 }
 
-// fieldError translates a library field name to its JSON name.
+// fieldError translates a library validation error to the API's terms.
 func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
-	if object, member, _ := strings.Cut(e.Field, "."); member != "" && (object == "Fallback" || object == "Digest") {
-		inner := fieldError(&notifyq.InvalidError{Field: member})
-		return httpserver.FieldError{Field: strings.ToLower(object) + "." + inner.Field, Rule: e.Rule}
+	rule := e.Rule
+	if e.Field == "Cursor" {
+		rule = "must be the nextCursor of a previous page with the same filters"
+	}
+	return httpserver.FieldError{Field: jsonFieldName(e.Field), Rule: rule}
+}
+
+// jsonFieldName translates the name of a library field. For example, Fallback.After becomes fallback.afterSeconds.
+func jsonFieldName(field string) string {
+	object, member, _ := strings.Cut(field, ".")
+	if member != "" && (object == "Fallback" || object == "Digest") {
+		return strings.ToLower(object) + "." + jsonFieldName(member)
 	}
 
-	switch e.Field {
-	case "Delay", "After", "Window", "Horizon", "FallbackOnUndelivered", "ExpireAfter":
-		return httpserver.FieldError{Field: strings.ToLower(e.Field[:1]) + e.Field[1:] + "Seconds", Rule: e.Rule}
-	case "Lifetime", "Grace":
-		return httpserver.FieldError{Field: strings.ToLower(e.Field) + "Seconds", Rule: e.Rule}
+	camelCase := strings.ToLower(field[:1]) + field[1:]
+	switch field {
+	case "Delay", "After", "Window", "Horizon", "FallbackOnUndelivered", "ExpireAfter", "Lifetime", "Grace":
+		return camelCase + "Seconds"
 	case "RecipientKey":
-		return httpserver.FieldError{Field: "recipient", Rule: e.Rule}
+		return "recipient"
 	case "URL":
-		return httpserver.FieldError{Field: "url", Rule: e.Rule}
+		return "url"
 	case "Search":
-		return httpserver.FieldError{Field: "query", Rule: e.Rule}
+		return "query"
 	case "ProviderID":
-		return httpserver.FieldError{Field: "providerId", Rule: e.Rule}
-	case "Cursor":
-		return httpserver.FieldError{Field: "cursor", Rule: "must be the nextCursor of a previous page with the same filters"}
+		return "providerId"
 	default:
-		return httpserver.FieldError{Field: strings.ToLower(e.Field[:1]) + e.Field[1:], Rule: e.Rule}
+		return camelCase
 	}
 }
 
@@ -327,17 +302,18 @@ func (a *apiHandler) documentCodes() {
 		known.Enum = append(known.Enum, c.code)
 		known.Description += fmt.Sprintf("\n- `%s` (%d): %s", c.code, c.status, c.meaning)
 	}
+	a.schemas().Map()["ProblemCode"] = known
 
-	schemas := a.huma.OpenAPI().Components.Schemas
-	schemas.Map()["ProblemCode"] = known
+	a.documentCodeMember(reflect.TypeFor[httpserver.Problem]())
+	a.documentCodeMember(reflect.TypeFor[resultErrorBody]())
+}
 
-	for _, body := range []*huma.Schema{a.schemaOf(reflect.TypeFor[httpserver.Problem]()), a.schemaOf(reflect.TypeFor[resultErrorBody]())} {
-		code := schemas.SchemaFromRef(body.Ref).Properties["code"]
-		code.Description = "A ProblemCode. Future versions may add codes, so accept any string"
-		code.AnyOf = []*huma.Schema{{Ref: "#/components/schemas/ProblemCode"}, {Type: huma.TypeString}}
-		code.Extensions = map[string]any{"x-go-type": "string"} // oapi-codegen would generate a union
-		documentGeneralType(code)
-	}
+func (a *apiHandler) documentCodeMember(body reflect.Type) {
+	code := a.definitionOf(body).Properties["code"]
+	code.Description = "A ProblemCode. Future versions may add codes, so accept any string"
+	code.AnyOf = []*huma.Schema{{Ref: "#/components/schemas/ProblemCode"}, {Type: huma.TypeString}}
+	code.Extensions = map[string]any{"x-go-type": "string"} // oapi-codegen would generate a union
+	documentGeneralType(code)
 }
 
 func capProblem(e *store.CapError) *problem {
@@ -345,5 +321,5 @@ func capProblem(e *store.CapError) *problem {
 	if e.Refused > 0 {
 		detail = fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries. All other entries were stored.", e.Refused)
 	}
-	return &problem{status: http.StatusConflict, code: codeCapReached, detail: detail}
+	return conflict(codeCapReached, detail)
 }

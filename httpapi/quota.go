@@ -47,8 +47,13 @@ type requestQuota struct {
 	database *quota.Part
 }
 
-func (s *quotas) forRequest(key string) *requestQuota {
-	return &requestQuota{s.requests.Part(key), s.memory.Part(key), s.storing.Part(key), s.database.Part(key)}
+func (s *quotas) forRequest(actor string) *requestQuota {
+	return &requestQuota{
+		request:  s.requests.Part(actor),
+		memory:   s.memory.Part(actor),
+		storing:  s.storing.Part(actor),
+		database: s.database.Part(actor),
+	}
 }
 
 func (q *requestQuota) end() {
@@ -59,18 +64,22 @@ func (q *requestQuota) end() {
 
 // acquireSlot waits for storing memory and then for a connection, so that no request holds a connection while it waits
 // for memory.
-func (q *requestQuota) acquireSlot(ctx context.Context, e *route.Route, body []byte) error {
-	if e.Grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) { // others are stored alone
+func (q *requestQuota) acquireSlot(ctx context.Context, rt *route.Route, body []byte) error {
+	// Grouped calls share a connection, but a body that is large or refers to content is stored alone.
+	if rt.Grouped && len(body) <= notifyq.MaxPayloadBytes && !content.HasReference(body) {
 		return nil
 	}
 
-	if len(body) > smallBatchBytes && !e.Transfer {
+	if len(body) > smallBatchBytes && !rt.Transfer {
 		if err := q.storing.Wait(ctx, int64(len(body))*storingFactor); err != nil {
 			return quotaProblem(err)
 		}
 	}
 
-	return quotaProblem(q.database.Wait(ctx, 1))
+	if err := q.database.Wait(ctx, 1); err != nil {
+		return quotaProblem(err)
+	}
+	return nil
 }
 
 func (q *requestQuota) releaseSlot() {
@@ -85,7 +94,11 @@ func (q *requestQuota) keep(method string, size int) error {
 		q.memory.Add(int64(size))
 		return nil
 	}
-	return quotaProblem(q.memory.Take(int64(size)))
+
+	if err := q.memory.Take(int64(size)); err != nil {
+		return quotaProblem(err)
+	}
+	return nil
 }
 
 // quotaProblem maps a quota error to a 429 or 503. Quota is usually released within two seconds.

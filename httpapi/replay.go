@@ -50,16 +50,23 @@ func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
 		return route.Reply{}, err
 	}
 
-	p := notifyq.ReplayParams{Events: bytes.NewReader(c.Body), Operation: c.Operation(c.Query.Get("reason"))}
+	params := notifyq.ReplayParams{Operation: queryOperation(c)}
 	if vendorLog {
-		p.Events, p.VendorLog = nil, p.Events
-	} else if err := mayReplay(c); err != nil {
-		return route.Reply{}, err
+		params.VendorLog = bytes.NewReader(c.Body)
+	} else {
+		if err := mayReplay(c); err != nil {
+			return route.Reply{}, err
+		}
+		params.Events = bytes.NewReader(c.Body)
 	}
 
-	r, err := c.Client.Replay(ctx, p)
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && (broken.Field == "Events" || broken.Field == "VendorLog") {
-		err = invalidRequest("body", broken.Rule)
+	r, err := c.Client.Replay(ctx, params)
+	if err != nil {
+		invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+		if ok && (invalid.Field == "Events" || invalid.Field == "VendorLog") {
+			return route.Reply{}, invalidRequest("body", invalid.Rule)
+		}
+		return route.Reply{}, err
 	}
 
 	return route.Reply{Body: api.ReplayedHistory{
@@ -75,7 +82,7 @@ func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
 		Ignored:      r.Ignored,
 		Unmatched:    uuid.UUIDs(r.Unmatched).Strings(),
 		Failed:       uuid.UUIDs(r.Failed).Strings(),
-	}}, err
+	}}, nil
 }
 
 // mayReplay refuses events whose changes the caller could not make directly, because anyone can write an event.
@@ -86,10 +93,13 @@ func mayReplay(c *route.Call) error {
 	}
 
 	for i := range h.Events {
-		switch e := &h.Events[i]; {
-		case e.AboutUsers() && !c.ChangesUsers:
+		e := &h.Events[i]
+		if e.AboutUsers() && !c.ChangesUsers {
 			return forbidden(codeMissingScope, "Events about stored users require the users scope.")
-		case (e.Type == journal.TenantPurged || (e.AboutUsers() && e.Tenant != "")) && !c.ActsForTenants:
+		}
+
+		changesTenant := e.Type == journal.TenantPurged || (e.AboutUsers() && e.Tenant != "")
+		if changesTenant && !c.ActsForTenants {
 			return forbidden(codeMissingScope, "Purges, and events about a tenant's stored users, require the tenants scope.")
 		}
 	}

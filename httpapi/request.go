@@ -24,29 +24,35 @@ const (
 )
 
 // readBody reads a body, which may be empty if the route allows it.
-func readBody(w http.ResponseWriter, r *http.Request, e *route.Route, q *requestQuota) ([]byte, error) {
-	t := e.Body
-	if t == nil {
+func readBody(w http.ResponseWriter, r *http.Request, rt *route.Route, q *requestQuota) ([]byte, error) {
+	if rt.Body == nil {
 		return nil, refuseBody(w, r, q)
 	}
 
-	body, err := readAll(w, r, e.MaxBodyBytes, q)
-	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
-	switch {
-	case err != nil:
+	body, err := readAll(w, r, rt.MaxBodyBytes, q)
+	if err != nil {
 		return nil, err
-	case t.File == route.PlainText:
+	}
+	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
+
+	switch rt.Body.File {
+	case route.PlainText:
 		return body, nil
-	case t.File == route.CSV:
-		return body, checkCSVType(r)
-	case len(body) == 0 && t.Optional && !typed(r):
-		return nil, nil
+	case route.CSV:
+		if err := checkCSVType(r); err != nil {
+			return nil, err
+		}
+		return body, nil
 	}
 
-	if err := checkType(r); err != nil {
-		return nil, err
+	omitted := len(body) == 0 && rt.Body.Optional
+	if !omitted || declaresType(r) {
+		if err := checkType(r); err != nil {
+			return nil, err
+		}
 	}
-	if len(body) == 0 && t.Optional {
+
+	if omitted {
 		return nil, nil
 	}
 	return body, nil
@@ -66,8 +72,8 @@ func refuseBody(w http.ResponseWriter, r *http.Request, q *requestQuota) error {
 	return refused
 }
 
-// typed reports whether the request declares a content type or encoding.
-func typed(r *http.Request) bool {
+// declaresType reports whether the request declares a content type or encoding.
+func declaresType(r *http.Request) bool {
 	return len(r.Header.Values("Content-Type"))+len(r.Header.Values("Content-Encoding")) > 0
 }
 
@@ -86,12 +92,16 @@ func checkType(r *http.Request) error {
 	}
 
 	mediaType, params, err := mime.ParseMediaType(given[0])
-	if err != nil || mediaType != "application/json" {
+	if err != nil {
+		return refused
+	}
+	if mediaType != "application/json" {
 		return refused
 	}
 
 	for name, value := range params {
-		if name != "charset" || (!strings.EqualFold(value, "utf-8") && !strings.EqualFold(value, "utf8")) {
+		isUTF8 := strings.EqualFold(value, "utf-8") || strings.EqualFold(value, "utf8")
+		if name != "charset" || !isUTF8 {
 			return refused
 		}
 	}
@@ -99,12 +109,12 @@ func checkType(r *http.Request) error {
 }
 
 // unsupported returns a 415 with a header that names the accepted value.
-func unsupported(detail, header, taken string) error {
+func unsupported(detail, header, accepted string) error {
 	return &problem{
 		status: http.StatusUnsupportedMediaType,
 		code:   codeUnsupportedMediaType,
 		detail: detail,
-		header: [][2]string{{header, taken}},
+		header: [][2]string{{header, accepted}},
 	}
 }
 
@@ -131,7 +141,8 @@ const (
 
 // checkCSVType rejects only the types that indicate a mistake, because clients label CSV files inconsistently.
 func checkCSVType(r *http.Request) error {
-	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind == "multipart/form-data" || kind == "application/json" {
+	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	if mediaType == "multipart/form-data" || mediaType == "application/json" {
 		return unsupported("The request body must be the CSV file itself, sent with Content-Type: text/csv.", "Accept", "text/csv")
 	}
 	return nil

@@ -58,31 +58,45 @@ func (a *apiHandler) statusRoutes() []route.Route {
 	}}
 }
 
-func (a *apiHandler) getStatus(ctx context.Context, c *route.Call) (_ route.Reply, err error) {
-	var p notifyq.HealthParams
-	p.LagWarning, err = readLag(c.Query, "lagWarningSeconds")
+func (a *apiHandler) getStatus(ctx context.Context, c *route.Call) (route.Reply, error) {
+	lagWarning, err := readLag(c.Query, "lagWarningSeconds")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	p.LagCritical, err = readLag(c.Query, "lagCriticalSeconds")
+	lagCritical, err := readLag(c.Query, "lagCriticalSeconds")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	p.Timeout = a.cfg.Timeout
-	h, err := c.Client.Health(ctx, p)
-	return route.Reply{Body: newQueueStatusBody(&h)}, err
+	health, err := c.Client.Health(ctx, notifyq.HealthParams{
+		LagWarning:  lagWarning,
+		LagCritical: lagCritical,
+		Timeout:     a.cfg.Timeout,
+	})
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: newQueueStatusBody(&health)}, nil
 }
 
 func readLag(query url.Values, name string) (time.Duration, error) {
 	if !query.Has(name) {
 		return 0, nil
 	}
-	if seconds, err := strconv.ParseFloat(query.Get(name), 64); err == nil && seconds >= 0.001 && seconds <= 1e9 {
-		return time.Duration(seconds * float64(time.Second)), nil
+
+	const rule = "must be a number between 0.001 and 1,000,000,000"
+	seconds, err := strconv.ParseFloat(query.Get(name), 64)
+	if err != nil {
+		return 0, invalidRequest(name, rule)
 	}
-	return 0, invalidRequest(name, "must be a number between 0.001 and 1,000,000,000")
+
+	inRange := seconds >= 0.001 && seconds <= 1e9 // false for NaN
+	if !inRange {
+		return 0, invalidRequest(name, rule)
+	}
+	return time.Duration(seconds * float64(time.Second)), nil
 }
 
 func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
@@ -124,11 +138,15 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 
 func listWorkers(ctx context.Context, c *route.Call) (route.Reply, error) {
 	known, err := c.Client.Workers(ctx)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	items := make([]api.Worker, len(known))
 	for i := range known {
 		items[i] = newWorkerBody(&known[i])
 	}
-	return route.Reply{Body: api.Workers{Items: items}}, err
+	return route.Reply{Body: api.Workers{Items: items}}, nil
 }
 
 func newWorkerBody(w *notifyq.KnownWorker) api.Worker {

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"net/http"
 	"net/url"
@@ -156,16 +155,19 @@ func (a *apiHandler) listSuppressions(ctx context.Context, c *route.Call) (route
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	filter := notifyq.SuppressionFilter{Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel"))}
-	return suppressionPage(c.Client.Suppressions().List(ctx, filter, limit, c.Query.Get("cursor")))
+	return suppressionPage(ctx, c, filter, limit, c.Query.Get("cursor"))
 }
 
 func (a *apiHandler) searchSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var b searchSuppressionsBody
-	if err := c.Decode(&b); err != nil {
+	var req searchSuppressionsBody
+	if err := c.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
-	return suppressionPage(c.Client.Suppressions().List(ctx, a.suppressionFilter(&b.SuppressionFilter), b.Limit, b.Cursor))
+
+	filter := a.suppressionFilter(&req.SuppressionFilter)
+	return suppressionPage(ctx, c, filter, req.Limit, req.Cursor)
 }
 
 func (a *apiHandler) suppressionFilter(f *api.SuppressionFilter) notifyq.SuppressionFilter {
@@ -188,61 +190,80 @@ func suppressionType(given, reason string) notifyq.SuppressionReason {
 	return notifyq.SuppressionReason(given)
 }
 
-func suppressionPage(page []notifyq.Suppression, next string, err error) (route.Reply, error) {
+func suppressionPage(ctx context.Context, c *route.Call, f notifyq.SuppressionFilter, limit int, cursor string) (route.Reply, error) {
+	page, next, err := c.Client.Suppressions().List(ctx, f, limit, cursor)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	body := api.Suppressions{Items: make([]api.Suppression, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		body.Items[i] = encodeSuppression(&page[i])
 	}
-	return route.Reply{Body: body}, err
+	return route.Reply{Body: body}, nil
 }
 
 func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var b addSuppressionBody
-	if err := c.Decode(&b); err != nil {
+	var req addSuppressionBody
+	if err := c.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
-	channel := a.channel(b.Channel)
+	channel := a.channel(req.Channel)
 	if !a.serves(channel) { // a misspelled name would silently suppress nothing
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
 	stored, err := c.Client.Suppressions().Add(ctx, notifyq.Suppression{
-		Tenant:     b.Tenant,
-		AllTenants: b.AllTenants,
+		Tenant:     req.Tenant,
+		AllTenants: req.AllTenants,
 		Channel:    channel,
-		Address:    b.Address,
-		Category:   b.Category,
-		Reason:     suppressionType(b.Type, b.Reason),
-		ExpiresAt:  b.ExpiresAt,
-	}, c.Operation(b.Reason))
-
-	return route.Reply{Body: encodeSuppression(&stored)}, err
-}
-
-func (a *apiHandler) removeSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var b removeSuppressionsBody
-	if err := c.Decode(&b); err != nil {
+		Address:    req.Address,
+		Category:   req.Category,
+		Reason:     suppressionType(req.Type, req.Reason),
+		ExpiresAt:  req.ExpiresAt,
+	}, c.Operation(req.Reason))
+	if err != nil {
 		return route.Reply{}, err
 	}
 
-	filter := a.suppressionFilter(&b.SuppressionFilter)
-	filter.Reason = suppressionType(b.Type, b.Reason)
-	removed, err := c.Client.Suppressions().Remove(ctx, filter, c.Operation(b.Reason))
-	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, err
+	return route.Reply{Body: encodeSuppression(&stored)}, nil
+}
+
+func (a *apiHandler) removeSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
+	var req removeSuppressionsBody
+	if err := c.Decode(&req); err != nil {
+		return route.Reply{}, err
+	}
+
+	filter := a.suppressionFilter(&req.SuppressionFilter)
+	filter.Reason = suppressionType(req.Type, req.Reason)
+	removed, err := c.Client.Suppressions().Remove(ctx, filter, c.Operation(req.Reason))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, nil
 }
 
 func deleteSuppression(ctx context.Context, c *route.Call) (route.Reply, error) {
 	id, err := pathID(c)
+	if err != nil {
+		return route.Reply{}, err
+	}
 	if id == uuid.Nil {
-		return route.Reply{}, cmp.Or(err, notifyq.ErrNotFound)
+		return route.Reply{}, notifyq.ErrNotFound
 	}
 
-	removed, err := c.Client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, c.Operation(c.Query.Get("reason")))
-	if removed == 0 {
-		return route.Reply{}, cmp.Or(err, notifyq.ErrNotFound)
+	removed, err := c.Client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, queryOperation(c))
+	if err != nil {
+		return route.Reply{}, err
 	}
-	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, err
+	if removed == 0 {
+		return route.Reply{}, notifyq.ErrNotFound
+	}
+
+	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, nil
 }
 
 // A notifyq.SuppressionReason is named type here, because reason is the audit log's text in every request.
@@ -291,22 +312,31 @@ func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 }
 
 func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
-	o := suppressioncsv.Options{
+	opts := suppressioncsv.Options{
 		Channel:   a.channel(c.Query.Get("channel")),
 		Channels:  a.cfg.Channels,
 		Category:  c.Query.Get("category"),
 		Country:   c.Query.Get("country"),
-		Operation: c.Operation(c.Query.Get("reason")),
+		Operation: queryOperation(c),
 	}
 
-	err := readSuppressionType(c.Query, &o.Reason)
-	var allTenantsErr, dryRunErr error
-	o.AllTenants, allTenantsErr = c.Bool("allTenants")
-	o.DryRun, dryRunErr = c.Bool("dryRun")
-	if err := cmp.Or(err, allTenantsErr, dryRunErr); err != nil {
+	var err error
+	opts.Reason, err = readSuppressionType(c.Query)
+	if err != nil {
 		return route.Reply{}, err
 	}
-	if o.Channel != "" && !a.serves(o.Channel) {
+
+	opts.AllTenants, err = c.Bool("allTenants")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	opts.DryRun, err = c.Bool("dryRun")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	if opts.Channel != "" && !a.serves(opts.Channel) {
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
@@ -318,44 +348,55 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 		ctx = store.WithoutCaps(ctx)
 	}
 
-	r, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.Body), o)
+	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.Body), opts)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	return route.Reply{Body: api.ImportedSuppressions{
-		Rows:    r.Rows,
-		Added:   r.Added,
-		Skipped: r.Skipped,
-		Undated: r.Undated,
-	}}, err
+		Rows:    result.Rows,
+		Added:   result.Added,
+		Skipped: result.Skipped,
+		Undated: result.Undated,
+	}}, nil
 }
 
 func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
-	f := notifyq.SuppressionFilter{
-		Tenant:   c.Query.Get("tenant"),
-		Channel:  a.channel(c.Query.Get("channel")),
-		Category: c.Query.Get("category"),
+	reason, err := readSuppressionType(c.Query)
+	if err != nil {
+		return route.Reply{}, err
 	}
 
-	err := readSuppressionType(c.Query, &f.Reason)
-	if err := cmp.Or(err, readTimeParameter(c.Query, "since", &f.Since), readTimeParameter(c.Query, "until", &f.Until)); err != nil {
+	since, err := queryTime(c, "since")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	until, err := queryTime(c, "until")
+	if err != nil {
 		return route.Reply{}, err
 	}
 
 	file := &httpserver.Download{To: c.Response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
-	return route.Reply{Sent: true}, file.End(ctx, suppressioncsv.Export(ctx, c.Client, file, f))
+	exportErr := suppressioncsv.Export(ctx, c.Client, file, notifyq.SuppressionFilter{
+		Tenant:   c.Query.Get("tenant"),
+		Channel:  a.channel(c.Query.Get("channel")),
+		Category: c.Query.Get("category"),
+		Reason:   reason,
+		Since:    since,
+		Until:    until,
+	})
+	if err := file.End(ctx, exportErr); err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Sent: true}, nil
 }
 
-func readSuppressionType(query url.Values, into *notifyq.SuppressionReason) error {
-	*into = normalize(query.Get("type"), suppressionTypes)
-	if query.Has("type") && !slices.Contains(suppressionTypes, *into) {
-		return invalidRequest("type", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
+func readSuppressionType(query url.Values) (notifyq.SuppressionReason, error) {
+	reason := normalize(query.Get("type"), suppressionTypes)
+	if query.Has("type") && !slices.Contains(suppressionTypes, reason) {
+		return "", invalidRequest("type", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
 	}
-	return nil
-}
-
-func readTimeParameter(query url.Values, name string, into *time.Time) error {
-	var ok bool
-	*into, ok = parseTime(query.Get(name))
-	if query.Has(name) && !ok {
-		return invalidRequest(name, timeRule)
-	}
-	return nil
+	return reason, nil
 }

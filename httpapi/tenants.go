@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"net/http"
@@ -51,13 +50,15 @@ func limitRoutes() []route.Route {
 		Successes: route.OK[api.LimitsPage]("A page of limits"),
 		Serve:     listLimits,
 	}, {
-		Op:        op("get-limits", http.MethodGet, "Get a tenant's limits", "Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
+		Op: op("get-limits", http.MethodGet, "Get a tenant's limits",
+			"Returns the tenant's own limits, where 0 means that the default applies, and its effective limits."),
 		Scope:     auth.ScopeRead,
 		Successes: current,
 		Problems:  []int{http.StatusNotFound},
 		Serve:     getLimits,
 	}, {
-		Op:         op("set-limits", http.MethodPut, "Replace a tenant's limits", "Omitted limits are removed, including a pause. A GET response is a valid body."),
+		Op: op("set-limits", http.MethodPut, "Replace a tenant's limits",
+			"Omitted limits are removed, including a pause. A GET response is a valid body."),
 		Scope:      auth.ScopeOperate,
 		AllTenants: true,
 		Body:       body,
@@ -65,7 +66,8 @@ func limitRoutes() []route.Route {
 		Problems:   []int{http.StatusConflict},
 		Serve:      changeLimits,
 	}, {
-		Op:         op("update-limits", http.MethodPatch, "Change some of a tenant's limits", "Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
+		Op: op("update-limits", http.MethodPatch, "Change some of a tenant's limits",
+			"Omitted and null values stay unchanged, and 0 removes a limit with its reserve, so that the default applies."),
 		Scope:      auth.ScopeOperate,
 		AllTenants: true,
 		Body:       body,
@@ -85,7 +87,7 @@ func limitRoutes() []route.Route {
 
 // defaultLimitRoutes share their handlers with the limits of a tenant. Their path has no tenant.
 func defaultLimitRoutes() []route.Route {
-	one := func(verb, method, summary, description string, serve route.Serve) route.Route {
+	newRoute := func(verb, method, summary, description string, serve route.Serve) route.Route {
 		return route.Route{
 			Op: huma.Operation{
 				OperationID: verb + "-default-limits",
@@ -102,29 +104,45 @@ func defaultLimitRoutes() []route.Route {
 		}
 	}
 
-	get := one("get", http.MethodGet, "Get the default limits", "Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
-	set := one("set", http.MethodPut, "Replace the default limits", "Omitted limits are removed. paused and exempt must not be set.", changeLimits)
-	update := one("update", http.MethodPatch, "Change some default limits", "Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
-	remove := one("delete", http.MethodDelete, "Remove the default limits", "Tenants keep their own limits.", deleteLimits)
+	get := newRoute("get", http.MethodGet, "Get the default limits",
+		"Each applies to every tenant that has no value of its own and is not exempt.", getLimits)
 	get.Scope = auth.ScopeRead
+
+	set := newRoute("set", http.MethodPut, "Replace the default limits",
+		"Omitted limits are removed. paused and exempt must not be set.", changeLimits)
 	set.Body = route.Resource[tenantLimitsBody, api.StoredLimits](limitsExample)
+
+	update := newRoute("update", http.MethodPatch, "Change some default limits",
+		"Omitted and null values stay unchanged, and 0 removes a limit.", changeLimits)
 	update.Body = set.Body
+
+	remove := newRoute("delete", http.MethodDelete, "Remove the default limits",
+		"Tenants keep their own limits.", deleteLimits)
 	remove.Query = []route.Parameter{reasonParameter()}
+
 	return []route.Route{get, set, update, remove}
 }
 
 func listLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	page, next, err := c.Client.Limits().List(ctx, c.Query.Get("cursor"))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	body := api.LimitsPage{Items: make([]api.StoredLimits, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
 		body.Items[i] = encodeLimits(&page[i])
 	}
-	return route.Reply{Body: body}, err
+	return route.Reply{Body: body}, nil
 }
 
 func getLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	l, err := storedLimits(ctx, c)
-	return route.Reply{Body: encodeLimits(&l)}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: encodeLimits(&l)}, nil
 }
 
 func storedLimits(ctx context.Context, c *route.Call) (notifyq.StoredLimits, error) {
@@ -138,41 +156,55 @@ func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	given := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{}}
 	var channels []notifyq.Channel
 	reason, err := decodeLimits(c, &given)
-	if err != nil { // the stored quotas may name channels that only other servers have
-		if stored, readErr := storedLimits(ctx, c); readErr == nil {
-			channels = slices.Collect(maps.Keys(stored.Effective.Quotas))
-			reason, err = decodeLimits(c, &given, channels...)
+	if err != nil {
+		// The stored quotas may name channels that only other servers have. Try again with those.
+		stored, readErr := storedLimits(ctx, c)
+		if readErr != nil {
+			return route.Reply{}, err
+		}
+
+		channels = slices.Collect(maps.Keys(stored.Effective.Quotas))
+		reason, err = decodeLimits(c, &given, channels...)
+		if err != nil {
+			return route.Reply{}, err
 		}
 	}
 
-	if err := cmp.Or(err, checkIdentity(c.Body, "tenant", c.Request.PathValue("tenant"), "")); err != nil {
+	if err := checkIdentity(c.Body, "tenant", c.Request.PathValue("tenant"), ""); err != nil {
 		return route.Reply{}, err
 	}
 
 	var warning string
-	done, err := updateLimits(ctx, c, reason, func(l *notifyq.TenantLimits) {
+	updated, err := updateLimits(ctx, c, reason, func(l *notifyq.TenantLimits) {
 		if c.Request.Method == http.MethodPut {
 			warning = settingdiff.Replace("all limits", l, given)
 		} else {
 			_, _ = decodeLimits(c, l, channels...) // validated above
 		}
 	})
+	if err != nil {
+		return route.Reply{}, err
+	}
 
-	done.Warning = warning
-	return done, err
+	return route.Reply{Body: encodeLimits(&updated), Warning: warning}, nil
 }
 
 func deleteLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
-	return updateLimits(ctx, c, c.Query.Get("reason"), func(l *notifyq.TenantLimits) { *l = notifyq.TenantLimits{} })
+	updated, err := updateLimits(ctx, c, c.Query.Get("reason"), func(l *notifyq.TenantLimits) {
+		*l = notifyq.TenantLimits{}
+	})
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: encodeLimits(&updated)}, nil
 }
 
-func updateLimits(ctx context.Context, c *route.Call, reason string, change func(*notifyq.TenantLimits)) (route.Reply, error) {
+func updateLimits(ctx context.Context, c *route.Call, reason string, change func(*notifyq.TenantLimits)) (notifyq.StoredLimits, error) {
 	if tenant := c.Request.PathValue("tenant"); tenant != "" {
-		l, err := c.Client.Limits().Update(ctx, tenant, change, c.Operation(reason))
-		return route.Reply{Body: encodeLimits(&l)}, err
+		return c.Client.Limits().Update(ctx, tenant, change, c.Operation(reason))
 	}
-	l, err := c.Client.Limits().UpdateDefaults(ctx, change, c.Operation(reason))
-	return route.Reply{Body: encodeLimits(&l)}, err
+	return c.Client.Limits().UpdateDefaults(ctx, change, c.Operation(reason))
 }
 
 type tenantLimitsBody struct {
@@ -230,7 +262,7 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 // decodeLimits overwrites the fields of l that the body contains. The body may name the stored channels.
 func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
 	v := limitValues(l)
-	b := tenantLimitsBody{
+	req := tenantLimitsBody{
 		RatePerSecond:    v.RatePerSecond,
 		Quotas:           v.Quotas,
 		Backlog:          v.Backlog,
@@ -250,45 +282,46 @@ func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Chan
 		InboxItems:       v.InboxItems,
 	}
 
-	if err := c.Decode(&b, stored...); err != nil {
+	if err := c.Decode(&req, stored...); err != nil {
 		return "", err
 	}
 
-	l.RatePerSecond = b.RatePerSecond
-	l.Backlog = b.Backlog
-	l.BacklogReserve = b.BacklogReserve
-	l.Horizon = seconds(b.HorizonSeconds)
-	l.Weight = b.Weight
-	l.Paused = b.Paused
-	l.CountCopies = b.CountCopies
-	l.Exempt = b.Exempt
+	l.RatePerSecond = req.RatePerSecond
+	l.Backlog = req.Backlog
+	l.BacklogReserve = req.BacklogReserve
+	l.Horizon = seconds(req.HorizonSeconds)
+	l.Weight = req.Weight
+	l.Paused = req.Paused
+	l.CountCopies = req.CountCopies
+	l.Exempt = req.Exempt
 
 	l.Caps = notifyq.Caps{
-		ContentBytes:     b.ContentBytes,
-		Policies:         b.Policies,
-		PausedGroups:     b.PausedGroups,
-		Redrives:         b.Redrives,
-		Suppressions:     b.Suppressions,
-		WebhookEndpoints: b.WebhookEndpoints,
-		Users:            b.Users,
-		InboxItems:       b.InboxItems,
+		ContentBytes:     req.ContentBytes,
+		Policies:         req.Policies,
+		PausedGroups:     req.PausedGroups,
+		Redrives:         req.Redrives,
+		Suppressions:     req.Suppressions,
+		WebhookEndpoints: req.WebhookEndpoints,
+		Users:            req.Users,
+		InboxItems:       req.InboxItems,
 	}
 
-	for channel, q := range b.Quotas {
+	for channel, q := range req.Quotas {
 		l.Quotas[notifyq.Channel(channel)] = notifyq.Quota(q)
 	}
-	return b.Reason, nil
+	return req.Reason, nil
 }
 
 // exempt spells channels as quotas do. An unknown one is allowed, because an exemption can precede its default.
-func (d *decoder) exempt(field string, array []byte, m *member) (names []string) {
+func (d *decoder) exempt(field string, array []byte, m *member) []string {
 	const rule = "must be an array of strings"
-	if !d.is(array[0] == '[', field, array, rule) || !d.fits(field, array, m) {
+	if !d.expect(isArray(array), field, array, rule) || !d.fits(field, array, m) {
 		return nil
 	}
 
+	var names []string
 	for _, value := range strictjson.Elements(array) {
-		if !d.is(value[0] == '"', field, value, rule) {
+		if !d.expect(isString(value), field, value, rule) {
 			return nil
 		}
 
@@ -307,7 +340,7 @@ func (d *decoder) exempt(field string, array []byte, m *member) (names []string)
 
 // quotas overwrites the values that the object contains, and keeps the others.
 func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
-	if !d.is(object[0] == '{', "quotas", object, "must be an object with a member for each channel") {
+	if !d.expect(isObject(object), "quotas", object, "must be an object with a member for each channel") {
 		return
 	}
 
@@ -326,7 +359,7 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 		}
 
 		seen[channel] = true
-		if value[0] != 'n' {
+		if !isNull(value) {
 			q := quotas[string(channel)]
 			d.value("quotas."+string(channel), value, &member{}, reflect.ValueOf(&q).Elem())
 			quotas[string(channel)] = q
@@ -339,10 +372,18 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 }
 
 func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, error) {
-	from, fromErr := readDate(c.Query, "from")
-	to, toErr := readDate(c.Query, "to")
-	limit, limitErr := c.Limit()
-	if err := cmp.Or(fromErr, toErr, limitErr); err != nil {
+	from, err := readDate(c.Query, "from")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	to, err := readDate(c.Query, "to")
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	limit, err := c.Limit()
+	if err != nil {
 		return route.Reply{}, err
 	}
 
@@ -354,6 +395,9 @@ func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, err
 		Limit:   limit,
 		Cursor:  c.Query.Get("cursor"),
 	})
+	if err != nil {
+		return route.Reply{}, err
+	}
 
 	items := make([]api.DailyUsage, len(page.Items))
 	for i, u := range page.Items {
@@ -365,15 +409,24 @@ func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, err
 		}
 	}
 
-	return route.Reply{Body: api.Usage{Items: items, NextCursor: api.Text(page.Next)}}, err
+	return route.Reply{Body: api.Usage{Items: items, NextCursor: api.Text(page.Next)}}, nil
 }
 
 // readDate returns a date parameter, or the zero time if it is absent.
 func readDate(query url.Values, name string) (time.Time, error) {
-	date, err := time.Parse(time.DateOnly, query.Get(name))
-	if query.Has(name) && (err != nil || date.IsZero()) {
-		return time.Time{}, invalidRequest(name, "must be a date such as 2026-01-31")
+	if !query.Has(name) {
+		return time.Time{}, nil
 	}
+
+	const rule = "must be a date such as 2026-01-31"
+	date, err := time.Parse(time.DateOnly, query.Get(name))
+	if err != nil {
+		return time.Time{}, invalidRequest(name, rule)
+	}
+	if date.IsZero() {
+		return time.Time{}, invalidRequest(name, rule)
+	}
+
 	return date, nil
 }
 
@@ -431,6 +484,9 @@ func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
 		Limit:  limit,
 		Cursor: c.Query.Get("cursor"),
 	})
+	if err != nil {
+		return route.Reply{}, err
+	}
 
 	body := api.Tenants{Items: make([]api.TenantSummary, len(page)), NextCursor: api.Text(next)}
 	for i := range page {
@@ -447,7 +503,7 @@ func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
 		}
 	}
 
-	return route.Reply{Body: body}, err
+	return route.Reply{Body: body}, nil
 }
 
 func encodeSent(sent map[notifyq.Channel]int64) map[string]int64 {
@@ -481,7 +537,8 @@ func (a *apiHandler) purgeRoutes() []route.Route {
 		Successes:  route.Status[api.Purge](http.StatusAccepted, "The running purge"),
 		Serve:      a.purgeTenant,
 	}, {
-		Op:         op("get-purge", http.MethodGet, "Get a tenant's purge", "Returns the progress of the tenant's latest purge."),
+		Op: op("get-purge", http.MethodGet, "Get a tenant's purge",
+			"Returns the progress of the tenant's latest purge."),
 		Scope:      auth.ScopeTenants,
 		AllTenants: true,
 		Problems:   []int{http.StatusNotFound},
@@ -495,13 +552,23 @@ func (a *apiHandler) purgeTenant(ctx context.Context, c *route.Call) (route.Repl
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	p, err := c.Client.PurgeTenant(ctx, c.Request.PathValue("tenant"), c.Operation(reason))
-	return route.Reply{Status: http.StatusAccepted, Body: encodePurge(p)}, a.afterKeyChange(ctx, err)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	a.afterKeyChange(ctx) // a purge revokes the tenant's keys
+	return route.Reply{Status: http.StatusAccepted, Body: encodePurge(p)}, nil
 }
 
 func getPurge(ctx context.Context, c *route.Call) (route.Reply, error) {
 	p, err := c.Client.GetPurge(ctx, c.Request.PathValue("tenant"))
-	return route.Reply{Body: encodePurge(p)}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: encodePurge(p)}, nil
 }
 
 func encodePurge(p notifyq.Purge) api.Purge {

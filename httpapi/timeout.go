@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/intake/probe"
@@ -17,9 +18,13 @@ func (a *apiHandler) databaseResponds(ctx context.Context) bool {
 
 // timeoutError returns err, unless the request ran out of time although the database responds.
 func (a *apiHandler) timeoutError(ctx context.Context, healthCheck bool, err error) error {
-	if healthCheck || !probe.TimedOut(ctx, err) || problemFor(err).code != codeUnavailable || !a.databaseResponds(ctx) {
+	if healthCheck || !probe.TimedOut(ctx, err) {
 		return err
 	}
+	if problemFor(err).code != codeUnavailable || !a.databaseResponds(ctx) {
+		return err
+	}
+
 	httpserver.Explain(ctx, "the request timed out, but the database responds")
 	return unavailable(codeOverloaded, "The server did not finish the request in time. Try again, or send a smaller batch.")
 }
@@ -27,8 +32,19 @@ func (a *apiHandler) timeoutError(ctx context.Context, healthCheck bool, err err
 // waitError explains why a request got no connection slot. The actor's quota is not the cause if the database has served
 // no request in the meantime and does not respond.
 func (a *apiHandler) waitError(ctx context.Context, served int64, healthCheck bool, err error) error {
-	if errors.Is(ctx.Err(), context.Canceled) || (a.served.Load() == served && (healthCheck || !a.databaseResponds(ctx))) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ctx.Err()
+	}
+
+	stalled := a.served.Load() == served
+	if stalled && (healthCheck || !a.databaseResponds(ctx)) {
 		return cmp.Or(ctx.Err(), err)
 	}
 	return err
+}
+
+// timeoutFor extends Config.Timeout by a tenth for each MiB of the body.
+func (a *apiHandler) timeoutFor(body []byte) time.Duration {
+	mebibytes := len(body) >> 20
+	return a.cfg.Timeout + a.cfg.Timeout/10*time.Duration(mebibytes)
 }
