@@ -76,7 +76,10 @@ type Config struct {
 // String returns the scheme and host of the URL.
 func (c Config) String() string {
 	u, err := url.Parse(c.URL)
-	if err != nil || u.Host == "" {
+	if err != nil {
+		return name
+	}
+	if u.Host == "" {
 		return name
 	}
 	return u.Scheme + "://" + u.Host
@@ -155,6 +158,16 @@ func (c Config) validate() error {
 		return invalid("MaxIdle", "must not be negative")
 	}
 
+	if err := c.validateHeader(); err != nil {
+		return err
+	}
+	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
+		return invalid("TLS", rule)
+	}
+	return nil
+}
+
+func (c Config) validateHeader() error {
 	for name, values := range c.Header {
 		if !httpguts.ValidHeaderFieldName(name) {
 			return invalid("Header", "must have names of letters, digits and '-'")
@@ -165,19 +178,20 @@ func (c Config) validate() error {
 		if len(c.Secrets) > 0 && slices.Contains(signed, strings.ToLower(name)) {
 			return invalid("Header", "must not set "+strings.ToLower(name)+" when Secrets is set")
 		}
-		if slices.ContainsFunc(values, func(value string) bool { return !httpguts.ValidHeaderFieldValue(value) }) {
-			return invalid("Header", "must have values without control characters")
-		}
-	}
 
-	if rule := httpclient.BrokenTLSRule(c.URL, c.TLS); rule != "" {
-		return invalid("TLS", rule)
+		for _, value := range values {
+			if !httpguts.ValidHeaderFieldValue(value) {
+				return invalid("Header", "must have values without control characters")
+			}
+		}
 	}
 	return nil
 }
 
+// headerSafe reports whether text is printable ASCII without surrounding spaces.
 func headerSafe(text string) bool {
-	return text == strings.TrimSpace(text) && strings.IndexFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) < 0
+	unprintable := func(r rune) bool { return r < ' ' || r > '~' }
+	return text == strings.TrimSpace(text) && !strings.ContainsFunc(text, unprintable)
 }
 
 func invalid(field, rule string) error {

@@ -25,6 +25,8 @@ import (
 // name is the prefix of errors.
 const name = "http provider"
 
+var errNotJSON = errors.New("the payload is not JSON")
+
 // Provider posts notifications to one endpoint. It is safe for concurrent use.
 type Provider struct {
 	name   string // what it prints as
@@ -46,10 +48,10 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
+	cfg = cfg.withDefaults()
 
 	var keys []signature.Key
 	if len(cfg.Secrets) > 0 {
@@ -59,55 +61,71 @@ func New(cfg Config) (*Provider, error) {
 		}
 	}
 
-	cfg = cfg.withDefaults()
+	header, err := commonHeader(cfg, target.User)
+	if err != nil {
+		return nil, err
+	}
+	target.User = nil // the credentials are now in the header
+
 	p := &Provider{
-		keys:    keys,
 		name:    cfg.String(),
 		url:     target,
-		header:  http.Header{},
+		header:  header,
+		keys:    keys,
 		senders: cfg.Senders,
 		rawBody: cfg.RawBody,
-		api: &vendorapi.API{
-			Name:         name,
-			Responses:    responses,
-			Read:         read,
-			Message:      vendorapi.ErrorMessage,
-			Refused:      statusError,
-			AcceptsPages: true,
-			Transport:    httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
-		},
 	}
-
-	for name, values := range cfg.Header {
-		for _, value := range values {
-			p.header.Add(name, value)
-		}
+	p.api = &vendorapi.API{
+		Name:         name,
+		Responses:    responses,
+		Build:        p.request,
+		Read:         read,
+		Message:      vendorapi.ErrorMessage,
+		Refused:      statusError,
+		AcceptsPages: true,
+		Transport:    httpclient.NewTransport(cfg.ConnectTimeout, cfg.MaxIdle, cfg.TLS),
 	}
-
-	password, _ := target.User.Password()
-	if target.User != nil {
-		if p.header.Get("Authorization") != "" {
-			return nil, invalid("Header", "must not set Authorization when the URL contains credentials")
-		}
-		req := http.Request{Header: p.header}
-		req.SetBasicAuth(target.User.Username(), password)
-		target.User = nil
-	}
-
-	p.header.Set("Content-Type", "application/json")
-	p.header.Set("User-Agent", cfg.UserAgent)
-	p.api.Build = p.request
 	p.api.UseTransport(cfg.Transport)
 	return p, nil
+}
+
+// commonHeader returns the headers of every request. user is nil if the URL has no credentials.
+func commonHeader(cfg Config, user *url.Userinfo) (http.Header, error) {
+	header := http.Header{}
+	for name, values := range cfg.Header {
+		for _, value := range values {
+			header.Add(name, value)
+		}
+	}
+
+	if user != nil {
+		if header.Get("Authorization") != "" {
+			return nil, invalid("Header", "must not set Authorization when the URL contains credentials")
+		}
+
+		password, _ := user.Password()
+		req := http.Request{Header: header}
+		req.SetBasicAuth(user.Username(), password)
+	}
+
+	header.Set("Content-Type", "application/json")
+	header.Set("User-Agent", cfg.UserAgent)
+	return header, nil
 }
 
 // Deliver posts one notification. See the package documentation for how errors are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.api.Deliver(ctx, d)
-	if refusal, ok := errors.AsType[*StatusError](err); ok && refusal.Status/100 == 5 && vendorapi.MayBeAccepted(refusal.Status) {
-		err = declared.Mark(err, declared.ErrKeyMayBeIgnored)
+	if mayBeAccepted(err) {
+		return receipt, declared.Mark(err, declared.ErrKeyMayBeIgnored)
 	}
 	return receipt, err
+}
+
+// mayBeAccepted reports whether err is a server error despite which the endpoint may have accepted the notification.
+func mayBeAccepted(err error) bool {
+	refusal, ok := errors.AsType[*StatusError](err)
+	return ok && refusal.Status/100 == 5 && vendorapi.MayBeAccepted(refusal.Status)
 }
 
 // Check accepts any valid JSON payload. Otherwise it returns a *notifyq.InvalidError.
@@ -161,6 +179,7 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 	if !d.ExpiresAt.IsZero() {
 		req.Header.Set("Notifyq-Expires-At", d.ExpiresAt.UTC().Format(time.RFC3339))
 	}
+
 	if len(p.keys) > 0 {
 		p.sign(req.Header, d.Key.String(), text)
 	}
@@ -185,25 +204,39 @@ func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 	if len(payload) == 0 {
 		payload = json.RawMessage("null")
 	}
-
-	var b bytes.Buffer
-	encoder := json.NewEncoder(&b)
-	encoder.SetEscapeHTML(false)
-
-	err := encoder.Encode(struct {
-		DeliveryKey    string          `json:"deliveryKey"`
-		Attempt        int             `json:"attempt"`
-		Recipient      string          `json:"recipient"`
-		Channel        notifyq.Channel `json:"channel"`
-		UnsubscribeURL string          `json:"unsubscribeUrl,omitempty"`
-	}{d.Key.String(), d.Attempt, d.Recipient, d.Channel, d.UnsubscribeURL})
-	if err != nil || Check(payload) != nil {
-		return nil, errors.New("the payload is not JSON") // the encoder's error would quote it
+	if err := Check(payload); err != nil {
+		return nil, errNotJSON
 	}
+
+	var buf bytes.Buffer
+	encoder := json.NewEncoder(&buf)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(envelope{
+		DeliveryKey:    d.Key.String(),
+		Attempt:        d.Attempt,
+		Recipient:      d.Recipient,
+		Channel:        d.Channel,
+		UnsubscribeURL: d.UnsubscribeURL,
+	})
+	if err != nil {
+		return nil, errNotJSON // the encoder's error would quote the data
+	}
+
 	if p.rawBody {
 		return payload, nil
 	}
 
-	head := bytes.TrimSuffix(b.Bytes(), []byte("}\n"))
-	return append(append(append(head, `,"payload":`...), payload...), '}'), nil
+	body := bytes.TrimSuffix(buf.Bytes(), []byte("}\n"))
+	body = append(body, `,"payload":`...)
+	body = append(body, payload...)
+	return append(body, '}'), nil
+}
+
+// envelope is the body of a request, without its payload.
+type envelope struct {
+	DeliveryKey    string          `json:"deliveryKey"`
+	Attempt        int             `json:"attempt"`
+	Recipient      string          `json:"recipient"`
+	Channel        notifyq.Channel `json:"channel"`
+	UnsubscribeURL string          `json:"unsubscribeUrl,omitempty"`
 }

@@ -22,11 +22,11 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	text := (&vendorapi.Refusal{API: name, Status: e.Status, Code: e.Code}).Error()
-	if e.Words != "" {
-		text += ": " + e.Words
+	refusal := vendorapi.Refusal{API: name, Status: e.Status, Code: e.Code}
+	if e.Words == "" {
+		return refusal.Error()
 	}
-	return text
+	return refusal.Error() + ": " + e.Words
 }
 
 func statusError(r vendorapi.Refusal) error {
@@ -49,10 +49,15 @@ func read(_ http.Header, body []byte) (id, code string) {
 }
 
 // scalar returns the text of a JSON string or number, and "" for any other value.
-func scalar(value json.RawMessage) (text string) {
+func scalar(value json.RawMessage) string {
+	var text string
+	if json.Unmarshal(value, &text) == nil {
+		return text
+	}
+
 	var number json.Number
-	if json.Unmarshal(value, &text) != nil && json.Unmarshal(value, &number) == nil {
+	if json.Unmarshal(value, &number) == nil {
 		return number.String()
 	}
-	return text
+	return ""
 }

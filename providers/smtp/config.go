@@ -1,6 +1,7 @@
 package smtp
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -128,6 +129,14 @@ func (c Config) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(c.String()))
 // LogValue implements slog.LogValuer and returns the same text as String.
 func (c Config) LogValue() slog.Value { return slog.StringValue(c.String()) }
 
+func (c Config) withDefaults() Config {
+	c.TLS = c.mode()
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, DefaultConnectTimeout)
+	c.CommandTimeout = cmp.Or(c.CommandTimeout, DefaultCommandTimeout)
+	c.DataTimeout = cmp.Or(c.DataTimeout, DefaultDataTimeout)
+	return c
+}
+
 func (c Config) mode() TLSMode {
 	if c.TLS != TLSDefault {
 		return c.TLS
@@ -139,13 +148,12 @@ func (c Config) mode() TLSMode {
 }
 
 func (c Config) addr() string {
-	port := c.Port
-	if port == 0 {
-		port = DefaultPort
-		if c.mode() == TLSImplicit {
-			port = DefaultPortImplicit
-		}
+	defaultPort := DefaultPort
+	if c.mode() == TLSImplicit {
+		defaultPort = DefaultPortImplicit
 	}
+
+	port := cmp.Or(c.Port, defaultPort)
 	return net.JoinHostPort(c.Host, strconv.Itoa(port))
 }
 
@@ -169,7 +177,7 @@ func (c Config) tlsConfig() *tls.Config {
 	return tlsConfig
 }
 
-// validate returns the first invalid field. sender checks From and the fields that default to its domain.
+// validate returns the first invalid field. New checks From and the fields that default to its domain.
 func (c Config) validate() error {
 	switch {
 	case c.Host == "":
@@ -192,18 +200,15 @@ func (c Config) validate() error {
 		return err
 	}
 
-	for _, t := range []struct {
-		field string
-		value time.Duration
-	}{
-		{"ConnectTimeout", c.ConnectTimeout},
-		{"CommandTimeout", c.CommandTimeout},
-		{"DataTimeout", c.DataTimeout},
-		{"RetryDelay", c.RetryDelay},
-	} {
-		if t.value < 0 {
-			return invalid(t.field, "must not be negative")
-		}
+	switch {
+	case c.ConnectTimeout < 0:
+		return invalid("ConnectTimeout", "must not be negative")
+	case c.CommandTimeout < 0:
+		return invalid("CommandTimeout", "must not be negative")
+	case c.DataTimeout < 0:
+		return invalid("DataTimeout", "must not be negative")
+	case c.RetryDelay < 0:
+		return invalid("RetryDelay", "must not be negative")
 	}
 
 	return nil
@@ -228,7 +233,7 @@ func (c Config) validateTLS() error {
 	return nil
 }
 
-// domainOr is the value of a field that holds a domain, or the fallback.
+// domainOr returns the ASCII form of a field that holds a domain, or fallback if the field is empty.
 func domainOr(field, value, fallback string) (string, error) {
 	if value == "" {
 		return fallback, nil
@@ -243,13 +248,6 @@ func domainOr(field, value, fallback string) (string, error) {
 
 func isLoopback(host string) bool {
 	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-}
-
-func durationOr(value, fallback time.Duration) time.Duration {
-	if value == 0 {
-		return fallback
-	}
-	return value
 }
 
 func invalid(field, rule string) error {

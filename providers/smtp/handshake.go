@@ -27,18 +27,10 @@ const addStartTLS = "the connection is not encrypted: add ?tls=starttls to the U
 func (s *session) handshake(ctx context.Context) error {
 	var stream net.Conn = &s.conn.socket
 	if s.p.cfg.TLS == TLSImplicit {
-		s.at = stageTLS
 		secured := tls.Client(stream, s.p.tls)
-		err := s.conn.within(s.p.cfg.ConnectTimeout, func() error { return secured.HandshakeContext(ctx) })
-		switch {
-		case answersWith(err, "220"):
-			return notifyq.Misconfigured(errNoImplicitTLS)
-		case answersWith(err, "HTTP/"):
-			return notifyq.Misconfigured(errNotSMTP)
-		case err != nil:
+		if err := s.implicitTLS(ctx, secured); err != nil {
 			return err
 		}
-
 		stream = secured
 	}
 
@@ -48,63 +40,101 @@ func (s *session) handshake(ctx context.Context) error {
 	}
 
 	s.at = stageEHLO
-	if err := s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.client.Hello(s.p.helo) }); err != nil {
+	err := s.conn.within(s.p.cfg.CommandTimeout, func() error {
+		return s.conn.client.Hello(s.p.helo)
+	})
+	if err != nil {
 		return err
 	}
 
 	if s.p.cfg.TLS == TLSStartTLS {
-		s.at = stageSTARTTLS
-		if !s.conn.offers("STARTTLS") {
-			return notifyq.Misconfigured(errNoStartTLS)
-		}
-
-		if err := s.conn.within(s.p.cfg.ConnectTimeout, func() error { return s.conn.client.StartTLS(s.p.tls) }); err != nil {
+		if err := s.startTLS(); err != nil {
 			return err
 		}
 	}
-
 	s.conn.limitMails(s.conn.announcedMailMax())
+
 	if s.p.cfg.Username == "" {
 		return nil
 	}
+	return s.authenticate(ctx)
+}
 
+// implicitTLS runs the TLS handshake before the greeting, and recognizes a port that speaks another protocol.
+func (s *session) implicitTLS(ctx context.Context, secured *tls.Conn) error {
+	s.at = stageTLS
+	err := s.conn.within(s.p.cfg.ConnectTimeout, func() error {
+		return secured.HandshakeContext(ctx)
+	})
+	if answersWith(err, "220") {
+		return notifyq.Misconfigured(errNoImplicitTLS)
+	}
+	if answersWith(err, "HTTP/") {
+		return notifyq.Misconfigured(errNotSMTP)
+	}
+	return err
+}
+
+func (s *session) startTLS() error {
+	s.at = stageSTARTTLS
+	if !s.conn.offers("STARTTLS") {
+		return notifyq.Misconfigured(errNoStartTLS)
+	}
+
+	return s.conn.within(s.p.cfg.ConnectTimeout, func() error {
+		return s.conn.client.StartTLS(s.p.tls)
+	})
+}
+
+func (s *session) authenticate(ctx context.Context) error {
 	s.at = stageAUTH
 	auth, err := s.credentials(ctx)
 	if err != nil {
 		return err
 	}
 
-	return s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.client.Auth(auth) })
+	return s.conn.within(s.p.cfg.CommandTimeout, func() error {
+		return s.conn.client.Auth(auth)
+	})
 }
 
 // credentials selects the best mechanism that the server offers.
 func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
 	_, offered := s.conn.client.Extension("AUTH")
 	mechanisms := strings.Fields(strings.ToUpper(offered))
+
 	if s.p.cfg.Tokens != nil {
 		if !slices.Contains(mechanisms, "XOAUTH2") {
 			return nil, s.noMechanism(errNoXOAUTH2, mechanisms)
 		}
-
-		ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
-		defer cancel()
-
-		token, err := s.p.cfg.Tokens.Token(ctx)
-		if err != nil || token == "" {
-			return nil, withoutToken(err)
-		}
-
-		s.conn.token = token
-		return smtp.XOAuth2Auth(s.p.cfg.Username, token), nil
+		return s.tokenAuth(ctx)
 	}
 
-	for _, mechanism := range []string{"PLAIN", "LOGIN"} {
-		if slices.Contains(mechanisms, mechanism) {
-			return s.p.auth(mechanism), nil
-		}
+	switch {
+	case slices.Contains(mechanisms, "PLAIN"):
+		return s.p.auth("PLAIN"), nil
+	case slices.Contains(mechanisms, "LOGIN"):
+		return s.p.auth("LOGIN"), nil
+	default:
+		return nil, s.noMechanism(errNoAuth, mechanisms)
+	}
+}
+
+// tokenAuth obtains an access token for XOAUTH2.
+func (s *session) tokenAuth(ctx context.Context) (smtp.Auth, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
+	defer cancel()
+
+	token, err := s.p.cfg.Tokens.Token(ctx)
+	if err != nil {
+		return nil, withoutToken(err)
+	}
+	if token == "" {
+		return nil, errNoToken
 	}
 
-	return nil, s.noMechanism(errNoAuth, mechanisms)
+	s.conn.token = token
+	return smtp.XOAuth2Auth(s.p.cfg.Username, token), nil
 }
 
 // noMechanism explains why the server offers no usable login. Most servers offer one only after STARTTLS.

@@ -29,7 +29,7 @@ var messageBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 const maxReusedBytes = 256 << 10
 
-// release ends the use of m.content.
+// release returns m.content to messageBuffers. It must not be used afterwards.
 func (m *outgoing) release() {
 	if cap(m.content) <= maxReusedBytes {
 		messageBuffers.Put(new(m.content[:0]))
@@ -50,7 +50,13 @@ func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	m.Headers = withJobTag(m.Headers, p.cfg.Host, m.Key)
 	id := m.Key + "@" + p.idDomain
 	buf, _ := messageBuffers.Get().(*[]byte)
-	return &outgoing{Message: m, id: id, given: address.Bare(d.Recipient), content: render.Append(*buf, id, m)}, nil
+
+	return &outgoing{
+		Message: m,
+		id:      id,
+		given:   address.Bare(d.Recipient),
+		content: render.Append(*buf, id, m),
+	}, nil
 }
 
 // downgrade drops the cc and bcc addresses that need SMTPUTF8, and reports whether the email can now be sent without it.

@@ -41,9 +41,14 @@ func (p *pool) get() *conn {
 
 // accepts reports whether c may carry another message.
 func (p *pool) accepts(c *conn) bool {
-	unsolicited := c.client.Text.R.Buffered() > 0
+	if p.idleTimeout <= 0 {
+		return false
+	}
+
+	tooOld := time.Since(c.opened) >= maxConnAge
 	exhausted := c.maxMails > 0 && c.mails >= c.maxMails
-	return p.idleTimeout > 0 && time.Since(c.opened) < maxConnAge && c.refusals < maxRefusals && !unsolicited && !exhausted
+	unreadReply := c.client.Text.R.Buffered() > 0
+	return !tooOld && !exhausted && !unreadReply && c.refusals < maxRefusals
 }
 
 func (p *pool) put(c *conn) {
@@ -64,16 +69,18 @@ func (p *pool) remove(c *conn) bool {
 	defer p.mu.Unlock()
 
 	i := slices.Index(p.idle, c)
-	if i >= 0 {
-		p.idle = slices.Delete(p.idle, i, i+1)
+	if i < 0 {
+		return false
 	}
-	return i >= 0
+
+	p.idle = slices.Delete(p.idle, i, i+1)
+	return true
 }
 
 func (p *pool) closeIdle() {
-	var closing sync.WaitGroup
+	var wg sync.WaitGroup
 	for c := p.get(); c != nil; c = p.get() {
-		closing.Go(c.quit)
+		wg.Go(c.quit)
 	}
-	closing.Wait()
+	wg.Wait()
 }

@@ -47,33 +47,40 @@ func newPort() *port { return &port{patience: probeAfter, turn: make(chan struct
 
 // readGreeting waits for the greeting, unless the port turns out to speak another protocol.
 func (s *session) readGreeting(ctx context.Context, stream net.Conn) error {
-	greet := func() error {
-		err := s.conn.within(s.p.cfg.CommandTimeout, func() error { return s.conn.greet(stream, s.p.cfg.Host) })
-		if err == nil || isRefusal(err) {
-			s.p.port.greeted.Store(true)
-		}
-		return err
-	}
 	if s.p.port.greeted.Load() {
-		return greet()
+		return s.awaitGreeting(stream)
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	closed := make(chan struct{})
 	fault := make(chan error, 1)
 	go func() { fault <- s.watchPort(ctx, closed) }()
 
-	err := greet()
-	_, garbled := errors.AsType[textproto.ProtocolError](err)
+	greetErr := s.awaitGreeting(stream)
+	_, garbled := errors.AsType[textproto.ProtocolError](greetErr)
 	if garbled || s.p.port.greeted.Load() {
-		cancel()
+		cancel() // the server has spoken, so no probe is needed
 	}
 	close(closed)
+
 	if err := <-fault; err != nil {
 		return notifyq.Misconfigured(err)
 	}
 	if garbled {
 		return notifyq.Misconfigured(errNotSMTP)
+	}
+	return greetErr
+}
+
+// awaitGreeting reads the greeting and records that the port speaks SMTP. A refusal shows that too.
+func (s *session) awaitGreeting(stream net.Conn) error {
+	err := s.conn.within(s.p.cfg.CommandTimeout, func() error {
+		return s.conn.greet(stream, s.p.cfg.Host)
+	})
+	if err == nil || isRefusal(err) {
+		s.p.port.greeted.Store(true)
 	}
 	return err
 }
@@ -153,17 +160,26 @@ func (p *Provider) probe(ctx context.Context) error {
 	}
 
 	err = tls.Client(socket, cfg).HandshakeContext(ctx)
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	network, _ := errors.AsType[*net.OpError](err)
-	alert := network != nil && network.Op == "remote error"
-
-	switch {
-	case err == nil, untrusted, alert:
+	if speaksTLS(err) {
 		return errImplicitTLS
-	case answersWith(err, "HTTP/"):
+	}
+	if answersWith(err, "HTTP/") {
 		return errNotSMTP
 	}
 	return nil
+}
+
+// speaksTLS reports whether a handshake succeeded, or failed with an untrusted certificate or a TLS alert.
+func speaksTLS(handshakeErr error) bool {
+	if handshakeErr == nil {
+		return true
+	}
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](handshakeErr); ok {
+		return true
+	}
+
+	opErr, ok := errors.AsType[*net.OpError](handshakeErr)
+	return ok && opErr.Op == "remote error"
 }
 
 // answersWith reports whether a TLS handshake failed because the server sent plain text with this prefix.

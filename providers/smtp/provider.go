@@ -51,31 +51,34 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, invalid("From", err.Error())
 	}
+	_, fromDomain, _ := strings.Cut(from.Address, "@")
 
-	_, domain, _ := strings.Cut(from.Address, "@")
-	p := &Provider{cfg: cfg, from: from, tls: cfg.tlsConfig(), dial: (&net.Dialer{}).DialContext}
-	p.idDomain, err = domainOr("MessageIDDomain", cfg.MessageIDDomain, domain)
+	idDomain, err := domainOr("MessageIDDomain", cfg.MessageIDDomain, fromDomain)
 	if err != nil {
 		return nil, err
 	}
 
-	p.helo, err = domainOr("HELO", cfg.HELO, domain)
+	helo, err := domainOr("HELO", cfg.HELO, fromDomain)
 	if err != nil {
 		return nil, err
 	}
 
-	p.cfg.TLS = cfg.mode()
-	p.cfg.ConnectTimeout = durationOr(cfg.ConnectTimeout, DefaultConnectTimeout)
-	p.cfg.CommandTimeout = durationOr(cfg.CommandTimeout, DefaultCommandTimeout)
-	p.cfg.DataTimeout = durationOr(cfg.DataTimeout, DefaultDataTimeout)
+	p := &Provider{
+		cfg:      cfg.withDefaults(),
+		from:     from,
+		idDomain: idDomain,
+		helo:     helo,
+		pool:     &pool{idleTimeout: cmp.Or(cfg.IdleTimeout, defaultIdleTimeout)},
+		port:     newPort(),
+		history:  newHistory(),
+		tls:      cfg.tlsConfig(),
+		auth:     authOf(cfg),
+		conceal:  concealerOf(cfg),
+		dial:     (&net.Dialer{}).DialContext,
+	}
 
-	// Only these two closures keep the password, and functions print as addresses.
-	p.auth = authOf(cfg)
-	p.conceal = concealerOf(cfg)
+	// Only auth and conceal keep the password, and functions print as addresses.
 	p.cfg.Password = ""
-	p.port = newPort()
-	p.history = newHistory()
-	p.pool = &pool{idleTimeout: cmp.Or(cfg.IdleTimeout, defaultIdleTimeout)}
 
 	// A program that creates a provider for each email would otherwise accumulate connections until they time out.
 	runtime.AddCleanup(p, func(idle *pool) { go idle.closeIdle() }, p.pool)
@@ -134,13 +137,13 @@ func concealerOf(cfg Config) func(string) string {
 		return func(text string) string { return text }
 	}
 
-	b64 := base64.StdEncoding.EncodeToString
-	var pairs []string
-	for _, secret := range []string{
-		b64([]byte("\x00" + cfg.Username + "\x00" + cfg.Password)), b64([]byte(cfg.Password)), cfg.Password,
-	} {
-		pairs = append(pairs, secret, "[password]")
-	}
+	authPlain := base64.StdEncoding.EncodeToString([]byte("\x00" + cfg.Username + "\x00" + cfg.Password))
+	authLogin := base64.StdEncoding.EncodeToString([]byte(cfg.Password))
 
-	return strings.NewReplacer(pairs...).Replace
+	replacer := strings.NewReplacer(
+		authPlain, "[password]",
+		authLogin, "[password]",
+		cfg.Password, "[password]",
+	)
+	return replacer.Replace
 }

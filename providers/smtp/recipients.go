@@ -15,6 +15,15 @@ type refusedCopy struct {
 	reply   *ReplyError
 }
 
+// bounced reports whether the refusal proves that the mailbox does not exist.
+func (r refusedCopy) bounced(known *history) bool {
+	err := classify(r.reply, "", 0)
+	if notifyq.SuppressionOf(err) == "" {
+		return false
+	}
+	return r.reply.hasEnhancedCode() || known.admits(r.address)
+}
+
 // receipt describes the accepted message. The warning names every refused field before quoting the first reply, so
 // that truncation does not hide a field.
 func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history) notifyq.Receipt {
@@ -23,8 +32,7 @@ func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history
 		fields := make([]string, len(refused))
 		for i, r := range refused {
 			fields[i] = r.field + " (" + r.reply.code() + ")"
-			unknown := notifyq.SuppressionOf(classify(r.reply, "", 0)) != ""
-			if unknown && (r.reply.hasEnhancedCode() || known.admits(r.address)) {
+			if r.bounced(known) {
 				bounced = append(bounced, r.address)
 			}
 		}

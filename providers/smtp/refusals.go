@@ -33,7 +33,11 @@ type history struct {
 }
 
 func newHistory() *history {
-	return &history{seed: maphash.MakeSeed(), accepted: map[string]time.Time{}, refused: map[outcome][]uint64{}}
+	return &history{
+		seed:     maphash.MakeSeed(),
+		accepted: map[string]time.Time{},
+		refused:  map[outcome][]uint64{},
+	}
 }
 
 func (h *history) accept(address string) {
@@ -75,7 +79,7 @@ func (h *history) admits(address string) bool {
 	return found && time.Since(at) < acceptedFor
 }
 
-// forget is for a server that may have restarted with other rules.
+// forget drops the accepted domains, because the server may have restarted with other rules.
 func (h *history) forget() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -139,6 +143,8 @@ const (
 func (s *session) remedyFor(reply *ReplyError) string {
 	wantsSecurity := reply.Code == codeAuthRequired || reply.Code == codeEncryptionRequired
 	usesPassword := s.p.cfg.Username != "" && s.p.cfg.Tokens == nil
+	beforeRCPT := !s.at.inMessage() || s.at == stageMAIL
+
 	switch {
 	case wantsSecurity && s.couldStartTLS():
 		return addStartTLS
@@ -146,7 +152,7 @@ func (s *session) remedyFor(reply *ReplyError) string {
 		return addLogin
 	case usesPassword && reply.EnhancedCode == "5.7.139": // Microsoft also gives it for a wrong password
 		return "if the login is right, the server requires OAuth: " + useOAuth
-	case usesPassword && reply.EnhancedCode == "5.7.30" && (!s.at.inMessage() || s.at == stageMAIL): // later, Gmail means DKIM
+	case usesPassword && reply.EnhancedCode == "5.7.30" && beforeRCPT: // at later stages, Gmail uses it for DKIM
 		return "the server requires OAuth: " + useOAuth
 	case s.p.cfg.Tokens == nil && reply.Code == codeBadCredentials:
 		return checkLogin
@@ -162,9 +168,12 @@ func withRemedy(err error, remedy string) error {
 	return fmt.Errorf("%w; %s", err, remedy)
 }
 
-// deniesAccess excludes Exchange's 5.4.1, which has the same words for a mailbox that does not exist.
+// deniesAccess reports whether the server refused RCPT with "5.7.1 access denied". It excludes Exchange's 5.4.1, which
+// has the same words for a mailbox that does not exist.
 func (e *ReplyError) deniesAccess() bool {
-	return e.Stage == string(stageRCPT) && e.EnhancedCode == "5.7.1" && strings.Contains(strings.ToLower(e.Text), "access denied")
+	return e.Stage == string(stageRCPT) &&
+		e.EnhancedCode == "5.7.1" &&
+		strings.Contains(strings.ToLower(e.Text), "access denied")
 }
 
 // isUnknownMailbox reports whether a permanent refusal says that the recipient's mailbox does not exist. A reply after

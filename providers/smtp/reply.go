@@ -32,9 +32,9 @@ func (s stage) inMessage() bool {
 	switch s {
 	case stageMAIL, stageRCPT, stageDATA, stageContent, stageDot:
 		return true
-	case stageConnect, stageTLS, stageGreeting, stageEHLO, stageSTARTTLS, stageAUTH:
+	default:
+		return false
 	}
-	return false
 }
 
 // moment maps the stage to the response table. utf8 is true if MAIL requested SMTPUTF8.
@@ -75,10 +75,11 @@ func (e *ReplyError) code() string { return cmp.Or(e.EnhancedCode, strconv.Itoa(
 
 func (e *ReplyError) line() string {
 	text := strconv.Itoa(e.Code)
-	for _, part := range []string{e.EnhancedCode, e.Text} {
-		if part != "" {
-			text += " " + part
-		}
+	if e.EnhancedCode != "" {
+		text += " " + e.EnhancedCode
+	}
+	if e.Text != "" {
+		text += " " + e.Text
 	}
 	return text
 }
@@ -113,7 +114,8 @@ func replyError(at stage, err error, clean func(string) string) *ReplyError {
 		enhanced = found[1]
 	}
 
-	for i, line := range lines { // each of which may begin with the code
+	// Every line may repeat the enhanced code.
+	for i, line := range lines {
 		lines[i] = strings.TrimSpace(strings.TrimPrefix(line, enhanced))
 	}
 

@@ -297,76 +297,90 @@ var responses = []response{
 
 const others = "any other"
 
-// rowOf returns the first matching row.
+// rowOf returns the first matching row. The last row matches every reply.
 func rowOf(reply *ReplyError, when moment) response {
-	return responses[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, when) })]
+	i := slices.IndexFunc(responses, func(row response) bool { return row.fits(reply, when) })
+	return responses[i]
 }
 
 // classify attaches the outcome, code and scope to a reply. wait is the configured minimum retry delay.
 func classify(reply *ReplyError, when moment, wait time.Duration) error {
 	row := rowOf(reply, when)
+
+	// A stated delay overrides a row in which only the code suggests that the refusal is final.
 	stated := statedDelay(reply.Text, time.Now())
-	if row.outcome == permanent && row.moment == "" && stated > 0 { // only the code suggests that the refusal is final
+	if row.outcome == permanent && row.moment == "" && stated > 0 {
 		row.outcome = throttled
 	}
 
-	err := row.mark(notifyq.WithCode(reply, reply.code()), max(wait, stated))
+	err := notifyq.WithCode(reply, reply.code())
+	err = row.mark(err, max(wait, stated))
 	if row.outcome == permanent && reply.isUnknownMailbox() {
 		return notifyq.Suppress(err, notifyq.SuppressionBounce)
 	}
 
 	delay, _ := notifyq.RetryDelay(err)
 	switch {
-	case when == beforeMail: // the server knows nothing about the message yet
+	case when == beforeMail:
+		// The server knows nothing about the message yet.
 		return notifyq.WithScope(err, notifyq.ScopeProvider)
-	case row.scope == "",
-		when == toMail && row.scope != notifyq.ScopeProvider,  // the server has not seen the recipient
-		delay > stated && row.scope != notifyq.ScopeRecipient: // the configured delay is meant for one job, but would pause the scope
+	case row.scope == "":
 		return err
+	case when == toMail && row.scope != notifyq.ScopeProvider:
+		// The server has not seen the recipient.
+		return err
+	case delay > stated && row.scope != notifyq.ScopeRecipient:
+		// The configured delay is meant for one job, but would pause the whole scope.
+		return err
+	default:
+		return notifyq.WithScope(err, row.scope)
 	}
-
-	return notifyq.WithScope(err, row.scope)
 }
 
-func (a response) fits(reply *ReplyError, when moment) bool {
-	if !a.fitsMoment(when) || !a.fitsCode(strconv.Itoa(reply.Code)) {
+func (r response) fits(reply *ReplyError, when moment) bool {
+	if !r.fitsMoment(when) || !r.fitsCode(strconv.Itoa(reply.Code)) {
 		return false
 	}
-	if a.enhanced == "" && len(a.texts) == 0 {
+	if r.enhanced == "" && len(r.texts) == 0 {
 		return true
 	}
 
 	text := strings.ToLower(reply.Text)
-	return a.fitsEnhanced(reply.EnhancedCode) ||
-		slices.ContainsFunc(a.texts, func(part string) bool { return strings.Contains(text, part) })
+	return r.fitsEnhanced(reply.EnhancedCode) ||
+		slices.ContainsFunc(r.texts, func(part string) bool { return strings.Contains(text, part) })
 }
 
-func (a response) fitsMoment(when moment) bool {
-	if a.moment == afterMail {
+func (r response) fitsMoment(when moment) bool {
+	if r.moment == afterMail {
 		return when != beforeMail && when != toMail
 	}
-	return a.moment == "" || a.moment == when
+	return r.moment == "" || r.moment == when
 }
 
-func (a response) fitsCode(code string) bool {
+func (r response) fitsCode(code string) bool {
 	class := code[:1] + "yz"
-	switch a.code {
+	switch r.code {
 	case others:
 		return true
 	case "":
 		return class == "4yz" || class == "5yz"
 	default:
-		return slices.ContainsFunc(strings.Split(a.code, ", "), func(listed string) bool { return listed == code || listed == class })
+		listed := strings.Split(r.code, ", ")
+		return slices.Contains(listed, code) || slices.Contains(listed, class)
 	}
 }
 
-func (a response) fitsEnhanced(code string) bool {
-	if code == "" || a.enhanced == "" {
+// fitsEnhanced reports whether the row lists a code such as 5.2.1, either as x.2.1 or as x.2.z.
+func (r response) fitsEnhanced(code string) bool {
+	if code == "" || r.enhanced == "" {
 		return false
 	}
-	code = "x" + code[1:]
-	subject := code[:strings.LastIndexByte(code, '.')+1] + "z"
-	return slices.ContainsFunc(strings.Split(a.enhanced, ", "), func(listed string) bool { return listed == code || listed == subject })
+
+	exact := "x" + code[1:]
+	subject := exact[:strings.LastIndexByte(exact, '.')+1] + "z"
+
+	listed := strings.Split(r.enhanced, ", ")
+	return slices.Contains(listed, exact) || slices.Contains(listed, subject)
 }
 
 // mark classifies err. wait is the minimum retry delay.
@@ -384,12 +398,11 @@ func (o outcome) mark(err error, wait time.Duration) error {
 		return notifyq.SlowDown(err, wait)
 	case accepted:
 		return nil
-	case retried:
+	default: // retried
+		err = notifyq.Rejected(err)
+		if wait > 0 {
+			return notifyq.RetryAfter(err, wait) // delays only this job
+		}
+		return err
 	}
-
-	err = notifyq.Rejected(err)
-	if wait > 0 {
-		return notifyq.RetryAfter(err, wait) // delays only this job
-	}
-	return err
 }

@@ -112,24 +112,20 @@ func (s *session) exchange(ctx context.Context) error {
 }
 
 // finish reports whether the connection can be reused after err. If not, it sends QUIT where that is safe.
-func (s *session) finish(err error) (reusable bool) {
+func (s *session) finish(err error) bool {
+	var reusable bool
 	switch {
 	case err == nil:
 		s.conn.refusals = 0
 		reusable = true
+
 	case isRefusal(err):
-		if s.conn.within(cleanupTimeout, s.drain) != nil {
+		if drainErr := s.conn.within(cleanupTimeout, s.drain); drainErr != nil {
 			return false
 		}
-
 		s.conn.refusals++
-		reply := replyError(s.at, err, s.clean)
+		reusable = s.resetAfter(replyError(s.at, err, s.clean))
 
-		// Other outcomes close the connection: the server may be limiting connections, and a new login picks up
-		// corrected permissions.
-		result := rowOf(reply, "").outcome
-		reusable = s.at.inMessage() && !s.blamesConnection(reply) && (result == permanent || result == retried) &&
-			s.conn.within(cleanupTimeout, s.conn.client.Reset) == nil
 	case !notifyq.IsMisconfigured(err) && !notifyq.IsPermanent(err):
 		return false // QUIT could become part of the message
 	}
@@ -142,12 +138,28 @@ func (s *session) finish(err error) (reusable bool) {
 	return false
 }
 
+// resetAfter sends RSET if a refusal concerns only this message, and reports whether the connection is ready for another.
+func (s *session) resetAfter(reply *ReplyError) bool {
+	if !s.at.inMessage() || s.blamesConnection(reply) {
+		return false
+	}
+
+	// Other outcomes close the connection: the server may be limiting connections, and a new login picks up
+	// corrected permissions.
+	result := rowOf(reply, "").outcome
+	if result != permanent && result != retried {
+		return false
+	}
+
+	return s.conn.within(cleanupTimeout, s.conn.client.Reset) == nil
+}
+
 // stale reports whether err may be caused by reusing the connection, and the server cannot have accepted the message.
 func (s *session) stale(err error) bool {
-	switch {
-	case !s.reused || s.dotSent || notifyq.IsPermanent(err):
+	if !s.reused || s.dotSent || notifyq.IsPermanent(err) {
 		return false
-	case !isRefusal(err):
+	}
+	if !isRefusal(err) {
 		return true
 	}
 
@@ -158,7 +170,10 @@ func (s *session) stale(err error) bool {
 // blamesConnection reports whether a new connection might avoid the refusal. Any refusal of MAIL qualifies, because
 // servers report idle timeouts, expired logins and per-connection limits there with many different codes.
 func (s *session) blamesConnection(reply *ReplyError) bool {
-	return s.at == stageMAIL || reply.Code == codeClosing || reply.Code == codeAuthRequired || sessionLimit.MatchString(reply.Text)
+	return s.at == stageMAIL ||
+		reply.Code == codeClosing ||
+		reply.Code == codeAuthRequired ||
+		sessionLimit.MatchString(reply.Text)
 }
 
 // failure classifies and redacts an error.
@@ -167,29 +182,32 @@ func (s *session) failure(ctx context.Context, err error) error {
 		return s.refusal(reply)
 	}
 
-	var certificate *tls.CertificateVerificationError
-	switch {
-	case notifyq.IsMisconfigured(err) || errors.As(err, &certificate):
+	_, badCertificate := errors.AsType[*tls.CertificateVerificationError](err)
+	if badCertificate || notifyq.IsMisconfigured(err) {
 		err = withRemedy(s.described(err), certificateRemedy(err))
 		return notifyq.WithScope(notifyq.Misconfigured(err), notifyq.ScopeProvider)
-	case notifyq.IsPermanent(err):
+	}
+	if notifyq.IsPermanent(err) {
 		return notifyq.Permanent(s.described(err))
 	}
 
 	if ctx.Err() != nil {
 		err = context.Cause(ctx) // rather than "use of closed network connection"
 	}
+	err = s.described(err)
 
-	switch err = s.described(err); {
-	case s.dotSent:
+	if s.dotSent {
 		return notifyq.Ambiguous(err)
-	case s.at.inMessage():
+	}
+	if s.at.inMessage() {
 		return notifyq.NotSent(err)
-	case !s.p.port.greeted.Load():
-		err = withRemedy(err, "check the host and the port in the URL, and that no firewall blocks them")
 	}
 
-	return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider) // the server knows nothing about the message yet
+	// The server knows nothing about the message yet, so the failure concerns the whole provider.
+	if !s.p.port.greeted.Load() {
+		err = withRemedy(err, "check the host and the port in the URL, and that no firewall blocks them")
+	}
+	return notifyq.WithScope(notifyq.Unavailable(err), notifyq.ScopeProvider)
 }
 
 // described adds the stage. An error that quotes a secret or an address is replaced by its redacted text.

@@ -9,8 +9,10 @@ import (
 // withJobTag adds the header that makes a vendor's SMTP relay return the job's ID in its webhooks. Other servers would
 // only pass it on to the recipient. A header of the same name in the payload takes precedence.
 func withJobTag(headers map[string]string, host, key string) map[string]string {
+	host = strings.TrimSuffix(strings.ToLower(host), ".")
+
 	var name, value string
-	switch host = strings.TrimSuffix(strings.ToLower(host), "."); {
+	switch {
 	case strings.HasPrefix(host, "email-smtp") && strings.HasSuffix(host, ".amazonaws.com"):
 		name = "X-SES-MESSAGE-TAGS"
 		value = "notifyq=" + key

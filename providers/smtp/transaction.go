@@ -21,6 +21,13 @@ const (
 	codeEncryptionRequired = 538
 )
 
+// Expected replies, as textproto takes them: a code or its first digits.
+const (
+	expect2yz = 2
+	expect25z = 25
+	expect250 = 250
+)
+
 var errNoSMTPUTF8 = errors.New("an address needs SMTPUTF8, which the server does not offer")
 
 // command is one line of the envelope.
@@ -48,7 +55,7 @@ func (s *session) transact(firstReply time.Duration) error {
 	}
 
 	s.dotSent = true
-	_, reply, err := s.conn.client.Text.ReadResponse(2)
+	_, reply, err := s.conn.client.Text.ReadResponse(expect2yz)
 	s.queued = queueID(reply)
 	if s.conn.mails <= eximMaxMails && eximAccepted.MatchString(reply) {
 		s.conn.limitMails(eximMaxMails)
@@ -63,7 +70,8 @@ func (s *session) checkExtensions() error {
 	}
 
 	_, size := s.conn.client.Extension("SIZE")
-	if limit, _ := strconv.Atoi(size); limit > 0 && len(s.msg.content) > limit {
+	limit, _ := strconv.Atoi(size) // 0 if the server announces none
+	if limit > 0 && len(s.msg.content) > limit {
 		err := fmt.Errorf("the encoded message has %d bytes, but the server accepts at most %d", len(s.msg.content), limit)
 		return notifyq.WithCode(err, "5.3.4")
 	}
@@ -82,9 +90,9 @@ func (s *session) envelope() []command {
 		mail += " ENVID=" + s.msg.Key
 	}
 
-	commands := []command{{stage: stageMAIL, line: mail, expect: 250}}
+	commands := []command{{stage: stageMAIL, line: mail, expect: expect250}}
 	for i, to := range s.msg.Recipients() {
-		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: 25}
+		rcpt := command{stage: stageRCPT, line: "RCPT TO:<" + to + ">", expect: expect25z}
 		if i > 0 {
 			rcpt.field = s.msg.Field(to)
 			rcpt.to = to
@@ -152,7 +160,7 @@ func (s *session) skipCopy(c command, err error) bool {
 		return false
 	}
 
-	s.refused = append(s.refused, refusedCopy{c.field, c.to, reply})
+	s.refused = append(s.refused, refusedCopy{field: c.field, address: c.to, reply: reply})
 	return true
 }
 
@@ -164,7 +172,10 @@ func (s *session) sendContent() error {
 	defer contentWriters.Put(w)
 	defer w.Reset(nil)
 
-	if err := s.conn.within(s.p.cfg.DataTimeout, func() error { return writeStuffed(w, s.msg.content) }); err != nil {
+	err := s.conn.within(s.p.cfg.DataTimeout, func() error {
+		return writeStuffed(w, s.msg.content)
+	})
+	if err != nil {
 		return err
 	}
 
@@ -182,9 +193,10 @@ func (s *session) sendContent() error {
 var contentWriters = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 64<<10) }}
 
 // writeStuffed ends each line with CRLF and doubles a leading dot. textproto's DotWriter does that a byte at a time.
-func writeStuffed(w *bufio.Writer, content []byte) (err error) {
-	written, end := 0, 0                     // the lines between them need no change
-	for line := range bytes.Lines(content) { // w keeps its first error
+func writeStuffed(w *bufio.Writer, content []byte) error {
+	// content[written:end] needs no change, and is written in one piece later.
+	var written, end int
+	for line := range bytes.Lines(content) {
 		start := end
 		end += len(line)
 
@@ -194,14 +206,15 @@ func writeStuffed(w *bufio.Writer, content []byte) (err error) {
 			written = start
 		}
 
-		if n := len(line); n < 2 || string(line[n-2:]) != "\r\n" {
-			_, _ = w.Write(content[written : start+len(bytes.TrimRight(line, "\r\n"))])
+		if !bytes.HasSuffix(line, []byte("\r\n")) {
+			textEnd := start + len(bytes.TrimRight(line, "\r\n"))
+			_, _ = w.Write(content[written:textEnd])
 			_, _ = w.WriteString("\r\n")
 			written = end
 		}
 	}
 
-	_, err = w.Write(content[written:])
+	_, err := w.Write(content[written:]) // also reports the error of an earlier write
 	return err
 }
 
@@ -211,7 +224,7 @@ func (s *session) earlyRefusal(writeErr error) error {
 	defer s.conn.close()
 
 	err := s.conn.within(cleanupTimeout, func() error {
-		_, _, err := s.conn.client.Text.ReadResponse(2)
+		_, _, err := s.conn.client.Text.ReadResponse(expect2yz)
 		return err
 	})
 	if isRefusal(err) {
@@ -224,7 +237,7 @@ func (s *session) earlyRefusal(writeErr error) error {
 // the connection then aborts the message.
 func (s *session) drain() error {
 	for s.pending > 0 {
-		if err := s.read(2); err != nil && !isRefusal(err) {
+		if err := s.read(expect2yz); err != nil && !isRefusal(err) {
 			return err
 		}
 	}

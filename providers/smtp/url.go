@@ -1,7 +1,6 @@
 package smtp
 
 import (
-	"cmp"
 	"net/url"
 	"strconv"
 	"time"
@@ -38,9 +37,9 @@ func ParseURL(rawURL string) (Config, error) {
 	cfg := Config{Host: u.Hostname(), Username: u.User.Username()}
 	cfg.Password, _ = u.User.Password()
 	if port := u.Port(); port != "" {
-		cfg.Port, err = strconv.Atoi(port)
-		if err != nil || cfg.Port < 1 {
-			return Config{}, invalid("URL", "must have a port from 1 to 65535, or none")
+		cfg.Port, err = parsePort(port)
+		if err != nil {
+			return Config{}, err
 		}
 	}
 
@@ -63,35 +62,73 @@ func (c *Config) setParameters(scheme, rawQuery string) error {
 		if len(values) != 1 {
 			return invalid("URL", "must not repeat a parameter")
 		}
-
-		value := values[0]
-		switch name {
-		case "tls":
-			c.TLS = TLSMode(value)
-			if c.TLS == TLSDefault {
-				return invalid("URL", "must have tls=starttls or tls=none, or no tls")
-			}
-		case "helo":
-			c.HELO = value
-		case "messageIdDomain":
-			c.MessageIDDomain = value
-		case "retryDelay":
-			c.RetryDelay, err = time.ParseDuration(value)
-			if err != nil {
-				return invalid("URL", "must have a retryDelay like 5m or 90s")
-			}
-		case "idleTimeout":
-			c.IdleTimeout, err = time.ParseDuration(value)
-			if err != nil || c.IdleTimeout < 0 {
-				return invalid("URL", "must have an idleTimeout like 30s, or 0 to disable connection reuse")
-			}
-			c.IdleTimeout = cmp.Or(c.IdleTimeout, -1)
-		default:
-			return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain, retryDelay and idleTimeout")
+		if err := c.setParameter(name, values[0]); err != nil {
+			return err
 		}
 	}
 
 	return c.setScheme(scheme)
+}
+
+func (c *Config) setParameter(name, value string) error {
+	switch name {
+	case "tls":
+		if TLSMode(value) == TLSDefault {
+			return invalid("URL", "must have tls=starttls or tls=none, or no tls")
+		}
+		c.TLS = TLSMode(value)
+
+	case "helo":
+		c.HELO = value
+
+	case "messageIdDomain":
+		c.MessageIDDomain = value
+
+	case "retryDelay":
+		delay, err := time.ParseDuration(value)
+		if err != nil {
+			return invalid("URL", "must have a retryDelay like 5m or 90s")
+		}
+		c.RetryDelay = delay
+
+	case "idleTimeout":
+		timeout, ok := parseIdleTimeout(value)
+		if !ok {
+			return invalid("URL", "must have an idleTimeout like 30s, or 0 to disable connection reuse")
+		}
+		c.IdleTimeout = timeout
+
+	default:
+		return invalid("URL", "has an unknown parameter; valid parameters are tls, helo, messageIdDomain, retryDelay and idleTimeout")
+	}
+
+	return nil
+}
+
+// parseIdleTimeout returns a value for Config.IdleTimeout. A URL disables reuse with 0, but Config with a negative value.
+func parseIdleTimeout(text string) (time.Duration, bool) {
+	timeout, err := time.ParseDuration(text)
+	if err != nil {
+		return 0, false
+	}
+	if timeout == 0 {
+		return -1, true
+	}
+	return timeout, timeout > 0
+}
+
+// parsePort leaves the upper limit to Config.validate.
+func parsePort(text string) (int, error) {
+	const rule = "must have a port from 1 to 65535, or none"
+
+	port, err := strconv.Atoi(text)
+	if err != nil {
+		return 0, invalid("URL", rule)
+	}
+	if port < 1 {
+		return 0, invalid("URL", rule)
+	}
+	return port, nil
 }
 
 func (c *Config) setScheme(scheme string) error {

@@ -40,9 +40,17 @@ type link struct {
 
 // dial opens a connection. If no server responds, it returns and keeps connecting in the background.
 func dial(cfg Config, inFlight int) (*link, error) {
-	l := &link{log: cfg.Logger, dead: make(chan struct{}), lost: make(chan struct{})}
+	l := &link{
+		log:  cfg.Logger,
+		dead: make(chan struct{}),
+		lost: make(chan struct{}),
+	}
+
+	// Later options win, so the caller can override the defaults but not the rules.
 	options := append(l.defaults(), cfg.Options...)
-	conn, err := natsgo.Connect(cfg.URL, append(options, l.rules)...)
+	options = append(options, l.rules)
+
+	conn, err := natsgo.Connect(cfg.URL, options...)
 	if err != nil {
 		var malformed *url.Error
 		if errors.As(err, &malformed) { // it quotes the URL
@@ -53,13 +61,16 @@ func dial(cfg Config, inFlight int) (*link, error) {
 
 	l.conn = conn
 	l.js, err = jetstream.New(conn,
-		jetstream.WithPublishAsyncTimeout(cfg.AckTimeout), jetstream.WithPublishAsyncMaxPending(inFlight))
+		jetstream.WithPublishAsyncTimeout(cfg.AckTimeout),
+		jetstream.WithPublishAsyncMaxPending(inFlight),
+	)
 	if err != nil {
 		conn.Close()
 		return nil, fmt.Errorf("nats: %w", err)
 	}
 
-	if conn.IsConnected() { // before the client calls back
+	// The client's callback may not have run yet.
+	if conn.IsConnected() {
 		l.up.Store(true)
 	}
 	return l, nil
@@ -78,7 +89,7 @@ func (l *link) defaults() []natsgo.Option {
 		natsgo.FlusherTimeout(writeTimeout),
 		natsgo.PingInterval(pingInterval),
 		natsgo.ErrorHandler(func(_ *natsgo.Conn, _ *natsgo.Subscription, err error) {
-			l.log.Warn("nats.error", "error", plain(err))
+			l.log.Warn("nats.error", "error", withoutAddresses(err))
 		}),
 	}
 }
@@ -92,11 +103,18 @@ func (l *link) rules(o *natsgo.Options) error {
 	o.IgnoreAuthErrorAbort = true    // or two auth errors in a row, as in a credential rotation, are fatal
 	o.ReconnectOnFlusherError = true // or a failed write is detected only by a timeout
 
+	l.wrapHandlers(o)
+	return nil
+}
+
+// wrapHandlers makes the link see each change of the connection before the caller's handlers do.
+func (l *link) wrapHandlers(o *natsgo.Options) {
 	connected := o.ConnectedCB
 	reconnected := o.ReconnectedCB
 	disconnected := o.DisconnectedErrCB
 	failed := o.ReconnectErrCB
 	closed := o.ClosedCB
+
 	o.ConnectedCB = func(c *natsgo.Conn) {
 		l.connected()
 		call(connected, c)
@@ -117,7 +135,6 @@ func (l *link) rules(o *natsgo.Options) error {
 		l.closed(c.LastError())
 		call(closed, c)
 	}
-	return nil
 }
 
 func (l *link) connected() {
@@ -137,8 +154,9 @@ func (l *link) failed(err error) {
 		return // we closed the connection
 	}
 
-	err = plain(err)
-	if last := l.cause.Swap(&err); last == nil || (*last).Error() != err.Error() {
+	err = withoutAddresses(err)
+	last := l.cause.Swap(&err)
+	if last == nil || (*last).Error() != err.Error() {
 		l.log.Warn("nats.not_connected", "error", err)
 	}
 }
@@ -146,7 +164,7 @@ func (l *link) failed(err error) {
 func (l *link) closed(err error) {
 	l.up.Store(false)
 	select {
-	case <-l.lost: // it was our own doing
+	case <-l.lost: // we closed the connection
 	default:
 		l.failed(err)
 	}

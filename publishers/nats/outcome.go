@@ -24,8 +24,8 @@ var (
 func startError(err error, limit func() int64) error {
 	switch {
 	case errors.Is(err, natsgo.ErrMaxPayload):
-		return notifyq.Permanent(notifyq.Rejected(
-			fmt.Errorf("%w: the message and its headers exceed the server's limit of %d bytes", err, limit())))
+		err = fmt.Errorf("%w: the message and its headers exceed the server's limit of %d bytes", err, limit())
+		return notifyq.Permanent(notifyq.Rejected(err))
 	case errors.Is(err, jetstream.ErrTooManyStalledMsgs):
 		return notifyq.NotSent(err)
 	case errors.Is(err, natsgo.ErrReconnectBufExceeded), // buffering is off, so this means disconnected
@@ -36,24 +36,26 @@ func startError(err error, limit func() int64) error {
 		return notifyq.Unavailable(err)
 	}
 
-	return fmt.Errorf("nats: publish: %w", plain(err)) // a write may have failed after the last byte
+	return fmt.Errorf("nats: publish: %w", withoutAddresses(err)) // a write may have failed after the last byte
 }
 
 // ackError classifies a failed acknowledgement.
 func ackError(err error) error {
-	var refusal *jetstream.APIError
-	switch {
-	case errors.As(err, &refusal) && refusal.ErrorCode == jetstream.JSErrCodeStreamMessageExceedsMaximum:
-		return notifyq.Permanent(notifyq.Rejected(refusal))
-	case errors.As(err, &refusal):
+	if refusal, ok := errors.AsType[*jetstream.APIError](err); ok {
+		if refusal.ErrorCode == jetstream.JSErrCodeStreamMessageExceedsMaximum {
+			return notifyq.Permanent(notifyq.Rejected(refusal))
+		}
 		return notifyq.Rejected(refusal)
+	}
+
+	switch {
 	case errors.Is(err, jetstream.ErrNoStreamResponse):
 		return notifyq.Rejected(errNoStream)
 	case errors.Is(err, jetstream.ErrAsyncPublishTimeout):
 		return errNoAck
+	default:
+		return err // disconnected or invalid acknowledgement: the message may be stored
 	}
-
-	return err // disconnected or invalid acknowledgement: the message may be stored
 }
 
 // pending is a message awaiting its acknowledgement.
@@ -95,8 +97,8 @@ func (p *pending) accepted(ack *jetstream.PubAck) error {
 	return nil
 }
 
-// plain removes hosts and addresses from a network error.
-func plain(err error) error {
+// withoutAddresses removes hosts and addresses from a network error.
+func withoutAddresses(err error) error {
 	var lookup *net.DNSError
 	if errors.As(err, &lookup) {
 		return fmt.Errorf("lookup: %s", lookup.Err)

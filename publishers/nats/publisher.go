@@ -12,7 +12,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/notifyq/notifyq"
-
 	"github.com/notifyq/notifyq/internal/base/guard"
 )
 
@@ -40,11 +39,7 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 	}
 
 	cfg.AckTimeout = cmp.Or(cfg.AckTimeout, DefaultAckTimeout)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
-
-	cfg.Logger = guard.Logger(cfg.Logger)
+	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
 	if cfg.Subject == nil {
 		cfg.Subject = func(e notifyq.Event) string { return e.Topic }
 	}
@@ -54,10 +49,16 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 		return nil, err
 	}
 
-	p := &Publisher{cfg: cfg, inFlight: inFlight, stopped: make(chan struct{}), done: make(chan struct{})}
+	p := &Publisher{
+		cfg:      cfg,
+		inFlight: inFlight,
+		stopped:  make(chan struct{}),
+		done:     make(chan struct{}),
+	}
 	p.stop = sync.OnceFunc(func() { close(p.stopped) })
 	p.link.Store(l)
-	go p.keep(l)
+
+	go p.keepConnected(l)
 	return p, nil
 }
 
@@ -113,9 +114,9 @@ func (p *Publisher) Close() {
 // String returns the server URLs without credentials.
 func (p *Publisher) String() string { return p.cfg.String() }
 
-// keep replaces the connection when the client closes it permanently. The client does so on any server error it does
+// keepConnected replaces the connection when the client closes it permanently. The client does so on any server error it does
 // not know to be harmless, such as exceeding a lowered max_payload.
-func (p *Publisher) keep(l *link) {
+func (p *Publisher) keepConnected(l *link) {
 	defer close(p.done)
 
 	for l != nil {
@@ -143,11 +144,12 @@ func (p *Publisher) redial(l *link) *link {
 		}
 
 		next, err := dial(p.cfg, p.inFlight)
-		if err == nil {
-			p.link.Store(next)
-			return next
+		if err != nil {
+			l.failed(err)
+			continue
 		}
 
-		l.failed(err)
+		p.link.Store(next)
+		return next
 	}
 }

@@ -29,6 +29,11 @@ const (
 	DefaultDisableAfter   = 5 * 24 * time.Hour
 )
 
+const (
+	maxNameBytes   = 255
+	maxConcurrency = 10_000
+)
+
 // Config configures a Publisher. URL and Secrets are required. Printing a Config omits the secrets and the URL's path
 // and query.
 type Config struct {
@@ -83,7 +88,10 @@ type Config struct {
 // String returns the endpoint's name and the scheme and host of its URL.
 func (c Config) String() string {
 	u, err := url.Parse(c.URL)
-	if err != nil || u.Host == "" {
+	if err != nil {
+		return c.name()
+	}
+	if u.Host == "" {
 		return c.name()
 	}
 	return fmt.Sprintf("%s (%s://%s)", c.name(), u.Scheme, u.Host)
@@ -105,7 +113,6 @@ func (c Config) withDefaults() Config {
 	c.Timeout = cmp.Or(c.Timeout, DefaultTimeout)
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, DefaultConnectTimeout)
 	c.Concurrency = cmp.Or(c.Concurrency, DefaultConcurrency)
-
 	c.MaxAttempts = cmp.Or(c.MaxAttempts, DefaultMaxAttempts)
 	if !c.NeverDisable {
 		c.DisableAfter = cmp.Or(c.DisableAfter, DefaultDisableAfter)
@@ -116,37 +123,26 @@ func (c Config) withDefaults() Config {
 // validate returns the first invalid field. It does not check URL or Secrets.
 func (c Config) validate() error {
 	switch {
-	case len(c.Name) > 255:
+	case len(c.Name) > maxNameBytes:
 		return invalid("Name", "must be at most 255 bytes")
 	case c.Name != "" && !headerSafe(c.Name):
 		return invalid("Name", "must be UTF-8 without control characters or surrounding spaces")
 	case c.UserAgent != "" && (!headerSafe(c.UserAgent) || !isASCII(c.UserAgent)):
 		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
-	case c.Concurrency < 0 || c.Concurrency > 10_000:
+	case c.Concurrency < 0 || c.Concurrency > maxConcurrency:
 		return invalid("Concurrency", "must be between 0 and 10,000")
 	case c.MaxAttempts < 0 || c.MaxAttempts > notifyq.MaxAttemptsLimit:
 		return invalid("MaxAttempts", fmt.Sprintf("must be between 0 and %d", notifyq.MaxAttemptsLimit))
 	case c.NeverDisable && c.DisableAfter != 0:
 		return invalid("DisableAfter", "must be zero with NeverDisable")
-	}
-
-	if c.ContentType != "" {
-		if _, _, err := mime.ParseMediaType(c.ContentType); err != nil || !headerSafe(c.ContentType) || !isASCII(c.ContentType) {
-			return invalid("ContentType", "must be a media type")
-		}
-	}
-
-	for _, t := range []struct {
-		field string
-		value time.Duration
-	}{
-		{"Timeout", c.Timeout},
-		{"ConnectTimeout", c.ConnectTimeout},
-		{"DisableAfter", c.DisableAfter},
-	} {
-		if t.value < 0 {
-			return invalid(t.field, "must not be negative")
-		}
+	case c.ContentType != "" && !isMediaType(c.ContentType):
+		return invalid("ContentType", "must be a media type")
+	case c.Timeout < 0:
+		return invalid("Timeout", "must not be negative")
+	case c.ConnectTimeout < 0:
+		return invalid("ConnectTimeout", "must not be negative")
+	case c.DisableAfter < 0:
+		return invalid("DisableAfter", "must not be negative")
 	}
 
 	for _, prefix := range c.AllowCIDRs {
@@ -166,11 +162,18 @@ func headerSafe(text string) bool {
 	if text == "" || text != strings.TrimSpace(text) || !utf8.ValidString(text) {
 		return false
 	}
-	return strings.IndexFunc(text, unicode.IsControl) < 0
+	return !strings.ContainsFunc(text, unicode.IsControl)
 }
 
 func isASCII(text string) bool {
-	return strings.IndexFunc(text, func(r rune) bool { return r > unicode.MaxASCII }) < 0
+	return !strings.ContainsFunc(text, func(r rune) bool { return r > unicode.MaxASCII })
+}
+
+func isMediaType(text string) bool {
+	if _, _, err := mime.ParseMediaType(text); err != nil {
+		return false
+	}
+	return headerSafe(text) && isASCII(text)
 }
 
 func invalid(field, rule string) error {

@@ -19,7 +19,25 @@ const (
 // withoutEchoes redacts the parts of text that also occur in sources, because receivers often quote the request in
 // errors.
 func withoutEchoes(text []byte, sources ...[]byte) string {
+	echoed := findEchoes(text, sources)
+
+	var kept strings.Builder
+	for i, b := range text {
+		switch {
+		case !echoed[i]:
+			kept.WriteByte(b)
+		case i == 0 || !echoed[i-1]:
+			kept.WriteString(echoMark)
+		}
+	}
+	return kept.String()
+}
+
+// findEchoes reports for each byte of text whether it is part of an echo.
+func findEchoes(text []byte, sources [][]byte) []bool {
 	echoed := make([]bool, len(text))
+
+	// The keys are all runs of echoBytes in text. A value becomes true if a source has the same run.
 	windows := make(map[uint64]bool)
 	for i := range len(text) - echoBytes + 1 {
 		windows[binary.NativeEndian.Uint64(text[i:])] = false
@@ -45,31 +63,25 @@ func withoutEchoes(text []byte, sources ...[]byte) string {
 		}
 	}
 
-	var kept strings.Builder
-	for i, b := range text {
-		switch {
-		case !echoed[i]:
-			kept.WriteByte(b)
-		case i == 0 || !echoed[i-1]:
-			kept.WriteString(echoMark)
-		}
-	}
-
-	return kept.String()
+	return echoed
 }
 
+// markShort marks every occurrence of a source that is shorter than echoBytes.
 func markShort(echoed []bool, text, source []byte) {
 	if len(source) < shortEchoBytes {
 		return
 	}
 
-	for at := 0; ; {
-		i := bytes.Index(text[at:], source)
+	offset := 0
+	for {
+		i := bytes.Index(text[offset:], source)
 		if i < 0 {
 			return
 		}
-		mark(echoed[at+i : at+i+len(source)])
-		at += i + 1
+
+		start := offset + i
+		mark(echoed[start : start+len(source)])
+		offset = start + 1
 	}
 }
 

@@ -57,26 +57,29 @@ func New(cfg Config) (*Publisher, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 
-	signatures := make([]string, len(p.keys)) // unlike the secrets' text, they have only one spelling
-	for i := range p.keys {
-		signatures[i] = signature.Sign(p.keys[i:i+1], "settings", time.Unix(0, 0), nil)
-	}
-
-	p.settings = registration.NewSlot(
-		registration.Secret(registration.Key{
-			Name:  "WEBHOOK_SECRET",
-			Field: "webhook.Config.Secrets",
-			Rule:  registration.Overlap,
-		}, signatures...))
-
+	p.settings = secretSettings(p.keys)
 	p.dialer = newDialer(p.cfg)
 	p.transport = newTransport(p.cfg, p.dialer)
 	return p, nil
+}
+
+// secretSettings identifies each key by a signature, because the same key can be written in several ways.
+func secretSettings(keys []signature.Key) settings {
+	signatures := make([]string, len(keys))
+	for i := range keys {
+		signatures[i] = signature.Sign(keys[i:i+1], "settings", time.Unix(0, 0), nil)
+	}
+
+	key := registration.Key{
+		Name:  "WEBHOOK_SECRET",
+		Field: "webhook.Config.Secrets",
+		Rule:  registration.Overlap,
+	}
+	return registration.NewSlot(registration.Secret(key, signatures...))
 }
 
 // parseEndpoint validates the URL and secrets, and returns a Publisher without a transport. cfg has its defaults applied.
@@ -126,8 +129,8 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 		return nil, notifyq.NotSent(fmt.Errorf("webhook: %w", err))
 	}
 
-	w := &httpclient.SendTracker{}
-	ctx, cancel := context.WithTimeout(w.Watch(ctx), p.cfg.Timeout)
+	tracker := &httpclient.SendTracker{}
+	ctx, cancel := context.WithTimeout(tracker.Watch(ctx), p.cfg.Timeout)
 
 	if e.AttemptedAt.IsZero() { // it does not come from a relay
 		e.AttemptedAt = time.Now()
@@ -142,7 +145,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	a := &attempt{cancel: cancel, done: make(chan error, 1)}
 	go func() {
 		defer cancel()
-		a.done <- p.post(req, w, e)
+		a.done <- p.post(req, tracker, e)
 	}()
 	return a, nil
 }
@@ -160,13 +163,13 @@ func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name))
 func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.name) }
 
 // post sends a request and reads the response.
-func (p *Publisher) post(req *http.Request, w *httpclient.SendTracker, e notifyq.Event) error {
+func (p *Publisher) post(req *http.Request, tracker *httpclient.SendTracker, e notifyq.Event) error {
 	p.inFlight.Add(1)
 	defer p.inFlight.Add(-1)
 
 	response, err := p.transport.RoundTrip(req)
 	if err != nil {
-		return failure(req.Context(), w.Begun(), err)
+		return failure(req.Context(), tracker.Begun(), err)
 	}
 
 	if accepted(response) {

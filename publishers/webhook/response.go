@@ -58,21 +58,21 @@ func drain(body io.Reader) { _, _ = io.Copy(io.Discard, io.LimitReader(body, max
 
 // refusal reads a response that is not a 2xx and gives it its class.
 func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.Time) error {
-	found := &AnswerError{Status: response.StatusCode}
+	answer := &AnswerError{Status: response.StatusCode}
 	if response.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
-		found.Text = p.text(response.Body, e)
+		answer.Text = p.text(response.Body, e)
 	}
 
 	var err error
 	switch response.StatusCode {
 	case http.StatusGone:
-		return notifyq.Gone(found)
+		return notifyq.Gone(answer)
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
-		err = overloadError{found} // the receiver behind the gateway may have accepted
+		err = overloadError{answer} // the receiver behind the gateway may have accepted
 	case http.StatusTooManyRequests:
-		err = notifyq.Rejected(overloadError{found})
+		err = notifyq.Rejected(overloadError{answer})
 	default:
-		err = notifyq.Rejected(found)
+		err = notifyq.Rejected(answer)
 	}
 
 	if wait := retryafter.Of(response.Header, now); wait > 0 {
@@ -84,18 +84,24 @@ func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.T
 // text returns the sanitized and redacted response body.
 func (p *Publisher) text(body io.Reader, e notifyq.Event) string {
 	raw, _ := io.ReadAll(io.LimitReader(body, maxTextBytes)) // keep what was read before an error
-	repeated := append([][]byte{e.Body, []byte(e.Key)}, p.private...)
-	text := strings.ToValidUTF8(withoutEchoes(raw, repeated...), "\uFFFD")
-	text = strings.Join(strings.Fields(text), " ")
 
-	text = strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' || unicode.Is(unicode.Bidi_Control, r) {
-			return '\uFFFD'
-		}
-		return r
-	}, text)
+	private := append([][]byte{e.Body, []byte(e.Key)}, p.private...)
+	text := withoutEchoes(raw, private...)
+
+	text = strings.ToValidUTF8(text, "\uFFFD")
+	text = strings.Join(strings.Fields(text), " ")
+	text = strings.Map(replaceControl, text)
 
 	return cut(text, maxTextBytes) // a replacement may be longer than the original
+}
+
+// replaceControl replaces the characters that could break or reorder a line.
+func replaceControl(r rune) rune {
+	isSeparator := r == '\u2028' || r == '\u2029'
+	if isSeparator || unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) {
+		return unicode.ReplacementChar
+	}
+	return r
 }
 
 // cut shortens a valid text to at most maxBytes.

@@ -50,7 +50,9 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	transport := newTransport(shared, newDialer(shared))
 	transport.MaxIdleConns = maxSharedIdle
 	transport.MaxIdleConnsPerHost = maxSharedIdle / 4
-	allowed := registration.Unordered(registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}, cfg.AllowCIDRs...)
+
+	key := registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}
+	allowed := registration.Unordered(key, cfg.AllowCIDRs...)
 
 	return &Sender{
 		cfg:       shared,
