@@ -18,18 +18,19 @@ import (
 func newRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 	table := store.NewAPIKeys(schema)
 	var failing atomic.Bool
-	return auth.NewRing(func(ctx context.Context) (known auth.Known, err error) {
+	return auth.NewRing(func(ctx context.Context) (auth.Known, error) {
 		began := time.Now()
 		keys, ever, err := table.Valid(ctx, pool)
 		if err != nil {
 			if !failing.Swap(true) {
 				log.WarnContext(ctx, "keys.unreadable", "error", store.Describe(err))
 			}
-			return known, err
+			return auth.Known{}, err
 		}
 
 		failing.Store(false)
-		known.Ever = ever
+
+		known := auth.Known{Ever: ever}
 		for _, k := range keys {
 			known.Keys = append(known.Keys, auth.Stored(k.Name, k.Tenant, k.Scopes, k.Hash, began.Add(k.Left)))
 		}

@@ -32,8 +32,12 @@ func newDirArchive(dir string, now func() time.Time) (notifyq.Archive, error) {
 		return nil, err
 	}
 
-	a := dirArchive{dir: dir, suffix: rand.Text()[:10], now: now}
-	return a.write, errors.Join(probe.Close(), os.Remove(probe.Name()))
+	if err := errors.Join(probe.Close(), os.Remove(probe.Name())); err != nil {
+		return nil, err
+	}
+
+	archive := dirArchive{dir: dir, suffix: rand.Text()[:10], now: now}
+	return archive.write, nil
 }
 
 // write opens the file for each batch, so that jobs never go to a file that was deleted earlier.

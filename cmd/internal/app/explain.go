@@ -13,15 +13,10 @@ import (
 // explain describes a database error safely. PostgreSQL's messages can quote values, and connection errors name users
 // and hosts.
 func explain(err error) string {
-	var (
-		unfit  *schema.Error
-		errno  syscall.Errno
-		lookup *net.DNSError
-	)
-
+	var schemaErr *schema.Error
 	switch {
-	case errors.As(err, &unfit):
-		return unfit.Error()
+	case errors.As(err, &schemaErr):
+		return schemaErr.Error()
 	case errors.Is(err, migrate.ErrPooled):
 		return "DATABASE_URL: points to a connection pooler such as PgBouncer; migrations require a direct connection"
 	case errors.Is(err, migrate.ErrLocked):
@@ -36,12 +31,21 @@ func explain(err error) string {
 	case "42501":
 		return "the role lacks the privilege to create the schema or alter its tables (" + code + ")"
 	case "":
+		return explainClientError(err)
 	default:
 		return store.Describe(err)
 	}
+}
+
+// explainClientError describes an error that has no SQLSTATE code.
+func explainClientError(err error) string {
+	var (
+		errno  syscall.Errno
+		dnsErr *net.DNSError
+	)
 
 	switch {
-	case errors.As(err, &lookup):
+	case errors.As(err, &dnsErr):
 		return "DATABASE_URL: cannot resolve the host name"
 	case errors.As(err, &errno):
 		return "DATABASE_URL: cannot connect to the server: " + errno.Error()

@@ -24,7 +24,7 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 	}
 
 	if !slices.Contains([]string{"/livez", "/readyz", "/health"}, path) {
-		return p.misused("the healthcheck path must be /livez, /readyz or /health")
+		return p.usageError("the healthcheck path must be /livez, /readyz or /health")
 	}
 
 	s, ok := p.load(settings.Options{Only: settings.PartHTTP})
@@ -35,14 +35,20 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 	ctx, cancel := context.WithTimeout(ctx, healthcheckTimeout)
 	defer cancel()
 
-	return p.ended(get(ctx, "http://"+net.JoinHostPort(Reachable(s.Host), strconv.Itoa(s.Port))+path))
+	address := net.JoinHostPort(Reachable(s.Host), strconv.Itoa(s.Port))
+	err := get(ctx, "http://"+address+path)
+	return p.finish(err)
 }
 
 // Reachable maps a wildcard address to a loopback address.
 func Reachable(host string) string {
 	addr, err := netip.ParseAddr(host)
+	if err != nil {
+		return host
+	}
+
 	switch {
-	case err != nil || !addr.IsUnspecified():
+	case !addr.IsUnspecified():
 		return host
 	case addr.Is4():
 		return "127.0.0.1"

@@ -25,11 +25,12 @@ const keysTimeout = 30 * time.Second
 
 // keyArgs holds the arguments of a keys subcommand.
 type keyArgs struct {
-	name           string
-	tenant         string
-	scopes         []string
-	expires, grace time.Duration // 0 means no expiry and no grace period, respectively
-	json           bool
+	name    string
+	tenant  string
+	scopes  []string
+	expires time.Duration // 0 means no expiry
+	grace   time.Duration // 0 means no grace period
+	json    bool
 }
 
 // keyCommand is a keys subcommand.
@@ -57,7 +58,7 @@ var keyCommands = map[string]keyCommand{
 				a.scopes, err = auth.ParseScopes(text)
 				return err
 			})
-			f.Func("expires", "", lasting(&a.expires, "1m", "3650d"))
+			f.Func("expires", "", durationFlag(&a.expires, "1m", "3650d"))
 		},
 	},
 	"list": {
@@ -79,21 +80,26 @@ var keyCommands = map[string]keyCommand{
 		run:  (*keyTool).rotate,
 		flags: func(f *flag.FlagSet, a *keyArgs) {
 			a.grace = day
-			f.Func("grace", "", lasting(&a.grace, "0", "90d"))
+			f.Func("grace", "", durationFlag(&a.grace, "0", "90d"))
 		},
 	},
 	"grant":  {help: grantHelp, ofRole: true, run: (*keyTool).grant, flags: func(*flag.FlagSet, *keyArgs) {}},
 	"revoke": {help: revokeHelp, run: (*keyTool).revoke, flags: func(*flag.FlagSet, *keyArgs) {}},
 }
 
-// lasting parses a duration, which may be given in days.
-func lasting(into *time.Duration, least, most string) func(text string) error {
+// durationFlag returns a flag parser for a duration within the given range. It may be given in days.
+func durationFlag(into *time.Duration, least, most string) func(text string) error {
+	shortest, _ := parseDuration(least)
+	longest, _ := parseDuration(most)
+	errInvalid := fmt.Errorf("must be a duration from %s to %s, such as 90d, 12h or 30m", least, most)
+
 	return func(text string) error {
-		d, err := parseLasting(text)
-		shortest, _ := parseLasting(least)
-		longest, _ := parseLasting(most)
-		if err != nil || d < shortest || d > longest {
-			return fmt.Errorf("must be a duration from %s to %s, such as 90d, 12h or 30m", least, most)
+		d, err := parseDuration(text)
+		if err != nil {
+			return errInvalid
+		}
+		if d < shortest || d > longest {
+			return errInvalid
 		}
 
 		*into = d
@@ -101,45 +107,51 @@ func lasting(into *time.Duration, least, most string) func(text string) error {
 	}
 }
 
-func parseLasting(text string) (time.Duration, error) {
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		n, err := strconv.ParseUint(days, 10, 16)
-		return time.Duration(n) * day, err
+func parseDuration(text string) (time.Duration, error) {
+	number, inDays := strings.CutSuffix(text, "d")
+	if !inDays {
+		return time.ParseDuration(text)
 	}
-	return time.ParseDuration(text)
+
+	days, err := strconv.ParseUint(number, 10, 16)
+	if err != nil {
+		return 0, err
+	}
+	return time.Duration(days) * day, nil
 }
 
-// keys is the subcommand.
+// keys runs the keys command and returns its exit code.
 func (p Process) keys(ctx context.Context, args []string) int {
-	what := ""
+	var action string
 	if len(args) > 0 {
-		what = args[0]
+		action = args[0]
 	}
 
-	command, known := keyCommands[what]
-	switch {
-	case known:
-	case what == "help" || strings.TrimLeft(what, "-") == "help" || what == "-h":
+	if strings.TrimLeft(action, "-") == "help" || action == "-h" {
 		_, _ = io.WriteString(p.Stdout, keysHelp)
 		return exitOK
-	default:
-		hint := typo.Hint(what, slices.Sorted(maps.Keys(keyCommands))...)
-		return p.misusedKeys("", errors.New("expected keys create, list, rotate, revoke or grant"+hint))
 	}
 
-	a := &keyArgs{}
-	switch err := command.parse(a, args[1:]); {
-	case errors.Is(err, flag.ErrHelp):
+	command, ok := keyCommands[action]
+	if !ok {
+		hint := typo.Hint(action, slices.Sorted(maps.Keys(keyCommands))...)
+		return p.keysUsageError("", errors.New("expected keys create, list, rotate, revoke or grant"+hint))
+	}
+
+	var parsed keyArgs
+	err := command.parse(&parsed, args[1:])
+	if errors.Is(err, flag.ErrHelp) {
 		_, _ = io.WriteString(p.Stdout, command.help)
 		return exitOK
-	case err != nil:
-		return p.misusedKeys(what+" ", err)
+	}
+	if err != nil {
+		return p.keysUsageError(action+" ", err)
 	}
 
-	return p.changeKeys(ctx, what, command, a)
+	return p.changeKeys(ctx, action, command, &parsed)
 }
 
-func (p Process) misusedKeys(what string, err error) int {
+func (p Process) keysUsageError(what string, err error) int {
 	_, _ = fmt.Fprintf(p.Stderr, "%s: %s\nTry %[1]s keys %[3]s-help.\n", p.name(), err, what)
 	return exitSettings
 }
@@ -149,8 +161,8 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // the caller prints errors
 	c.flags(flags, a)
-	var names []string
 
+	var names []string
 	for {
 		if err := flags.Parse(args); err != nil {
 			return fmt.Errorf("%w%s", err, typo.FlagHint(flags, args))
@@ -158,11 +170,10 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 		if flags.NArg() == 0 {
 			break
 		}
-		names, args = append(names, flags.Arg(0)), flags.Args()[1:]
-	}
 
-	given := map[string]bool{}
-	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+		names = append(names, flags.Arg(0))
+		args = flags.Args()[1:]
+	}
 
 	switch {
 	case c.unnamed && len(names) > 0:
@@ -174,10 +185,14 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	}
 
 	a.name = names[0]
-	if err := apikey.CheckName(a.name); err != nil && !c.ofRole {
-		return fmt.Errorf("NAME: %w", err)
+	if !c.ofRole {
+		if err := apikey.CheckName(a.name); err != nil {
+			return fmt.Errorf("NAME: %w", err)
+		}
 	}
 
+	given := map[string]bool{}
+	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
 	for _, name := range c.required {
 		if !given[name] {
 			return fmt.Errorf("-%s: is required", name)
@@ -194,7 +209,7 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 var errNoSuchKey = errors.New("no API key has this name")
 
 // changeKeys connects to the database and runs the command.
-func (p Process) changeKeys(ctx context.Context, what string, command keyCommand, a *keyArgs) int {
+func (p Process) changeKeys(ctx context.Context, action string, command keyCommand, a *keyArgs) int {
 	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
 	if !ok {
 		return exitSettings
@@ -206,23 +221,33 @@ func (p Process) changeKeys(ctx context.Context, what string, command keyCommand
 	s.DatabasePoolMax = 1
 	pool, err := openPool(ctx, s, p.name())
 	if err != nil {
-		return p.ended(err)
+		return p.finish(err)
 	}
 	defer closePools(pool)
 
 	version, err := schema.Installed(ctx, pool, s.DatabaseSchema)
-	if err == nil && version < schema.Version {
-		err = &schema.Error{Problem: schema.Outdated, Schema: s.DatabaseSchema, Found: version}
+	if err != nil {
+		return p.keysFailed(action, err)
 	}
-	if err == nil {
-		err = command.run(&keyTool{p, pool, store.NewAPIKeys(s.DatabaseSchema), store.New(s.DatabaseSchema, store.Guards{})}, ctx, a)
-	}
-
-	if err == nil {
-		return exitOK
+	if version < schema.Version {
+		return p.keysFailed(action, &schema.Error{Problem: schema.Outdated, Schema: s.DatabaseSchema, Found: version})
 	}
 
-	_, _ = fmt.Fprintf(p.Stderr, "%s: keys %s: %s\n", p.name(), what, explainKeys(err))
+	tool := &keyTool{
+		p:     p,
+		pool:  pool,
+		table: store.NewAPIKeys(s.DatabaseSchema),
+		queue: store.New(s.DatabaseSchema, store.Guards{}),
+	}
+	if err := command.run(tool, ctx, a); err != nil {
+		return p.keysFailed(action, err)
+	}
+	return exitOK
+}
+
+// keysFailed prints the error of a keys subcommand and returns its exit code.
+func (p Process) keysFailed(action string, err error) int {
+	_, _ = fmt.Fprintf(p.Stderr, "%s: keys %s: %s\n", p.name(), action, explainKeys(err))
 	if errors.Is(err, errNoSuchKey) {
 		return exitNotFound
 	}

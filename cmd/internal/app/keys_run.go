@@ -46,15 +46,15 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 	secret := apikey.NewSecret()
 	key := store.APIKey{Hash: apikey.Hash(secret), Name: a.name, Tenant: a.tenant, Scopes: a.scopes}
 	expires, taken, err := k.table.Create(ctx, k.pool, key, a.expires)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case taken:
+	}
+	if taken {
 		return keyRefusal("a key named " + a.name + " already exists: rotate it, or revoke it first")
 	}
 
 	key.ExpiresAt = expires
-	if err := k.hand(secret, &key); err != nil {
+	if err := k.printKey(secret, &key); err != nil {
 		return err
 	}
 	if a.tenant == "*" {
@@ -62,7 +62,8 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 	}
 
 	// The key exists, so a failed check must not fail the command.
-	warnings, _ := diagnose.Reader{Store: k.queue, Pool: k.pool}.Warnings(ctx, diagnose.Target{Tenants: []string{a.tenant}})
+	reader := diagnose.Reader{Store: k.queue, Pool: k.pool}
+	warnings, _ := reader.Warnings(ctx, diagnose.Target{Tenants: []string{a.tenant}})
 	for _, text := range warnings {
 		k.say("Warning: %s", text)
 	}
@@ -72,14 +73,14 @@ func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
 func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
 	secret := apikey.NewSecret()
 	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, a.name, apikey.Hash(secret), a.grace)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case !found:
-		return k.absent(ctx, a.name)
+	}
+	if !found {
+		return k.missingKeyError(ctx, a.name)
 	}
 
-	if err := k.hand(secret, &key); err != nil {
+	if err := k.printKey(secret, &key); err != nil {
 		return err
 	}
 
@@ -87,8 +88,8 @@ func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
 	return nil
 }
 
-// absent returns an error that explains why there is no key to rotate.
-func (k *keyTool) absent(ctx context.Context, name string) error {
+// missingKeyError returns an error that explains why there is no key to rotate.
+func (k *keyTool) missingKeyError(ctx context.Context, name string) error {
 	all, err := k.table.List(ctx, k.pool)
 	if err != nil {
 		return err
@@ -102,8 +103,8 @@ func (k *keyTool) absent(ctx context.Context, name string) error {
 	return errNoSuchKey
 }
 
-// hand prints a new key. Standard output gets only the secret.
-func (k *keyTool) hand(secret string, key *store.APIKey) error {
+// printKey prints a new key. Standard output gets only the secret.
+func (k *keyTool) printKey(secret string, key *store.APIKey) error {
 	if _, err := fmt.Fprintln(k.p.Stdout, secret); err != nil {
 		return keyRefusal("key " + key.Name + " was created but could not be printed: rotate it")
 	}
@@ -113,7 +114,8 @@ func (k *keyTool) hand(secret string, key *store.APIKey) error {
 		until = "until " + key.ExpiresAt.UTC().Format(time.RFC3339)
 	}
 
-	k.say("Created key %s: tenant %s, scopes %s, valid %s. Save it now; it will not be shown again.", key.Name, tenantWord(key.Tenant), strings.Join(key.Scopes, "+"), until)
+	k.say("Created key %s: tenant %s, scopes %s, valid %s. Save it now; it will not be shown again.",
+		key.Name, formatTenant(key.Tenant), strings.Join(key.Scopes, "+"), until)
 	return nil
 }
 
@@ -122,28 +124,32 @@ func (k *keyTool) say(format string, args ...any) {
 }
 
 func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
-	ended, known, err := k.table.Revoke(ctx, k.pool, a.name)
-	switch {
-	case err != nil:
+	revoked, found, err := k.table.Revoke(ctx, k.pool, a.name)
+	if err != nil {
 		return err
-	case !known:
+	}
+	if !found {
 		return errNoSuchKey
-	case ended == 0:
-		k.say("%s was already revoked.", a.name)
-	default:
-		k.say("%s is revoked. All API servers will reject it within 5 seconds.", a.name)
 	}
 
+	if revoked == 0 {
+		k.say("%s was already revoked.", a.name)
+		return nil
+	}
+
+	k.say("%s is revoked. All API servers will reject it within 5 seconds.", a.name)
 	return nil
 }
 
 func (k *keyTool) grant(ctx context.Context, a *keyArgs) error {
-	switch found, err := k.table.Grant(ctx, k.pool, a.name); {
-	case errors.Is(err, store.ErrKeysNotGranted):
+	found, err := k.table.Grant(ctx, k.pool, a.name)
+	if errors.Is(err, store.ErrKeysNotGranted) {
 		return keyRefusal("the role is not allowed to grant this; use the role that runs migrations")
-	case err != nil:
+	}
+	if err != nil {
 		return err
-	case !found:
+	}
+	if !found {
 		return keyRefusal("no database role has this name")
 	}
 
@@ -151,8 +157,8 @@ func (k *keyTool) grant(ctx context.Context, a *keyArgs) error {
 	return nil
 }
 
-// tenantWord formats a tenant name, making the empty tenant visible.
-func tenantWord(tenant string) string {
+// formatTenant formats a tenant name, making the empty tenant visible.
+func formatTenant(tenant string) string {
 	if tenant == "" {
 		return "''"
 	}
@@ -179,7 +185,7 @@ func (k *keyTool) list(ctx context.Context, a *keyArgs) error {
 		return k.listJSON(all)
 	}
 
-	moment := func(t time.Time) string {
+	formatTime := func(t time.Time) string {
 		if t.IsZero() {
 			return "-"
 		}
@@ -190,10 +196,16 @@ func (k *keyTool) list(ctx context.Context, a *keyArgs) error {
 	_, _ = fmt.Fprintln(table, "NAME\tTENANT\tSCOPES\tCREATED\tREPLACED\tEXPIRES\tREVOKED")
 	for i := range all {
 		key := &all[i]
-		_, _ = fmt.Fprintln(table, strings.Join([]string{
-			key.Name, tenantWord(key.Tenant), strings.Join(key.Scopes, "+"), moment(key.CreatedAt), moment(key.ReplacedAt),
-			moment(key.ExpiresAt), moment(key.RevokedAt),
-		}, "\t"))
+		cells := []string{
+			key.Name,
+			formatTenant(key.Tenant),
+			strings.Join(key.Scopes, "+"),
+			formatTime(key.CreatedAt),
+			formatTime(key.ReplacedAt),
+			formatTime(key.ExpiresAt),
+			formatTime(key.RevokedAt),
+		}
+		_, _ = fmt.Fprintln(table, strings.Join(cells, "\t"))
 	}
 
 	return table.Flush()
@@ -213,9 +225,16 @@ func (k *keyTool) listJSON(all []store.APIKey) error {
 
 	for i := range all {
 		key := &all[i]
-		if err := lines.Encode(listedKey{
-			key.Name, key.Tenant, key.Scopes, key.CreatedAt.UTC(), optional(key.ExpiresAt), optional(key.ReplacedAt), optional(key.RevokedAt),
-		}); err != nil {
+		listed := listedKey{
+			Name:       key.Name,
+			Tenant:     key.Tenant,
+			Scopes:     key.Scopes,
+			CreatedAt:  key.CreatedAt.UTC(),
+			ExpiresAt:  optional(key.ExpiresAt),
+			ReplacedAt: optional(key.ReplacedAt),
+			RevokedAt:  optional(key.RevokedAt),
+		}
+		if err := lines.Encode(listed); err != nil {
 			return err
 		}
 	}

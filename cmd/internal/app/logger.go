@@ -23,14 +23,14 @@ func redact(_ []string, a slog.Attr) slog.Attr {
 		return slog.String(a.Key, "[redacted]")
 	}
 
-	if err, ok := a.Value.Any().(error); ok && ofDatabase(err) {
+	if err, ok := a.Value.Any().(error); ok && isDatabaseError(err) {
 		return slog.String(a.Key, store.Describe(err))
 	}
 	return a
 }
 
-// ofDatabase reports whether err may quote values, hosts, users or part of a connection string.
-func ofDatabase(err error) bool {
+// isDatabaseError reports whether err may quote values, hosts, users or part of a connection string.
+func isDatabaseError(err error) bool {
 	var (
 		server  *pgconn.PgError
 		connect *pgconn.ConnectError

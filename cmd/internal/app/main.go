@@ -57,27 +57,39 @@ func Main(p Process) int {
 func (p Process) main(ctx context.Context) int {
 	flags := flag.NewFlagSet(p.name(), flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // errors are printed here
-	version := flags.Bool("version", false, "")
-	dev := new(bool)
+
+	var version, dev bool
+	flags.BoolVar(&version, "version", false, "")
 	if p.Dev != nil {
-		dev = flags.Bool("dev", false, "")
+		flags.BoolVar(&dev, "dev", false, "")
 	}
 
-	switch err := flags.Parse(p.Args); {
-	case errors.Is(err, flag.ErrHelp):
+	err := flags.Parse(p.Args)
+	if errors.Is(err, flag.ErrHelp) {
 		p.usage(p.Stdout)
 		return exitOK
-	case err != nil:
-		return p.misused(err.Error() + typo.FlagHint(flags, p.Args))
-	case *version:
-		_, _ = fmt.Fprintln(p.Stdout, p.name(), Version())
-		return exitOK
+	}
+	if err != nil {
+		return p.usageError(err.Error() + typo.FlagHint(flags, p.Args))
 	}
 
-	switch command := flags.Arg(0); {
-	case command == "":
-	case *dev:
-		return p.misused("-dev takes no command")
+	switch {
+	case version:
+		_, _ = fmt.Fprintln(p.Stdout, p.name(), Version())
+		return exitOK
+	case flags.Arg(0) == "":
+		return p.run(ctx, dev)
+	case dev:
+		return p.usageError("-dev takes no command")
+	default:
+		return p.runCommand(ctx, flags)
+	}
+}
+
+// runCommand runs the command that follows the flags, and returns its exit code.
+func (p Process) runCommand(ctx context.Context, flags *flag.FlagSet) int {
+	command := flags.Arg(0)
+	switch {
 	case command == "migrate" && flags.Arg(1) == "sql":
 		return p.migrateSQL(flags.Args()[2:]) //nolint:contextcheck // it only renders embedded files
 	case command == "migrate" && flags.NArg() == 2:
@@ -95,10 +107,8 @@ func (p Process) main(ctx context.Context) int {
 		settingsHelp(p.Stdout)
 		return exitOK
 	default:
-		return p.misused("unknown command: " + strings.Join(flags.Args(), " ") + p.commandHint(command, flags.Arg(1)))
+		return p.usageError("unknown command: " + strings.Join(flags.Args(), " ") + p.commandHint(command, flags.Arg(1)))
 	}
-
-	return p.run(ctx, *dev)
 }
 
 // commandHint suggests a correction for the first two words of an unknown command.
@@ -114,8 +124,8 @@ func (p Process) commandHint(command, next string) string {
 	return typo.Hint(command, "migrate", "healthcheck", "help", "send-test")
 }
 
-// misused prints a usage error and returns its exit code.
-func (p Process) misused(what string) int {
+// usageError prints a usage error and returns its exit code.
+func (p Process) usageError(what string) int {
 	_, _ = fmt.Fprintf(p.Stderr, "%s: %s\nTry %s -help.\n", p.name(), what, p.name())
 	return exitSettings
 }
@@ -144,7 +154,9 @@ func (p Process) run(ctx context.Context, dev bool) int {
 		log := NewLogger(p.Stderr, s.LogLevel)
 		redirectStray(log)
 		warnUnknown(ctx, log, s)
-		return p.ended(p.Dev(ctx, Development{s, p.Stdout, p.Stderr}))
+
+		err := p.Dev(ctx, Development{Settings: s, Stdout: p.Stdout, Stderr: p.Stderr})
+		return p.finish(err)
 	}
 
 	log := NewLogger(p.Stdout, s.LogLevel)
@@ -174,17 +186,16 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	listener, err := node.Listen(ctx)
 	if err != nil {
 		node.Close()
-		return p.ended(err)
+		return p.finish(err)
 	}
 
-	err = node.Run(ctx, listener)
-	if err != nil {
+	if err := node.Run(ctx, listener); err != nil {
 		log.ErrorContext(ctx, "process.failed", "name", p.name(), "error", safe(err))
-	} else {
-		log.InfoContext(ctx, "process.stopped", "name", p.name())
+		return p.finish(err)
 	}
 
-	return p.ended(err)
+	log.InfoContext(ctx, "process.stopped", "name", p.name())
+	return exitOK
 }
 
 func warnUnknown(ctx context.Context, log *slog.Logger, s settings.Settings) {
@@ -218,8 +229,8 @@ func (p Process) warnUnchecked(ctx context.Context, log *slog.Logger, s settings
 	}
 }
 
-// ended returns the exit code for err.
-func (p Process) ended(err error) int {
+// finish prints err, if it is not nil, and returns the exit code.
+func (p Process) finish(err error) int {
 	if err == nil {
 		return exitOK
 	}
@@ -229,7 +240,7 @@ func (p Process) ended(err error) int {
 
 // safe returns err's text, or a redacted description of a database error.
 func safe(err error) string {
-	if !errors.Is(err, notifyq.ErrDrainTimeout) && ofDatabase(err) {
+	if !errors.Is(err, notifyq.ErrDrainTimeout) && isDatabaseError(err) {
 		return explain(err)
 	}
 	return err.Error()

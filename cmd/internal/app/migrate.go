@@ -27,10 +27,11 @@ import (
 
 var migrateActions = []string{"up", "status", "sql"}
 
-// migrate is the subcommand.
+// migrate runs migrate up or migrate status, and returns the exit code.
 func (p Process) migrate(ctx context.Context, what string) int {
 	if what != "up" && what != "status" {
-		return p.misused("unknown command: migrate " + what + cmp.Or(typo.Hint(what, migrateActions...), "; expected up, status or sql"))
+		hint := cmp.Or(typo.Hint(what, migrateActions...), "; expected up, status or sql")
+		return p.usageError("unknown command: migrate " + what + hint)
 	}
 
 	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
@@ -41,7 +42,7 @@ func (p Process) migrate(ctx context.Context, what string) int {
 	s.DatabasePoolMax = 1
 	pool, err := openPool(ctx, s, p.name())
 	if err != nil {
-		return p.ended(err)
+		return p.finish(err)
 	}
 	defer closePools(pool)
 
@@ -75,7 +76,7 @@ func (p Process) migrateSQL(args []string) int {
 
 	flags.BoolVar(&opts.Online, "online", false, "")
 	if flags.Parse(args) != nil || flags.NArg() > 0 {
-		return p.misused("migrate sql takes only -from N, where N is the version that migrate status shows, and -online" +
+		return p.usageError("migrate sql takes only -from N, where N is the version that migrate status shows, and -online" +
 			typo.FlagHint(flags, args))
 	}
 
@@ -87,42 +88,44 @@ func (p Process) migrateSQL(args []string) int {
 	opts.Schema = s.DatabaseSchema
 	sql, err := migrate.UpgradeSQL(opts)
 	if err != nil {
-		return p.misused(err.Error())
+		return p.usageError(err.Error())
 	}
 
 	_, err = io.WriteString(p.Stdout, sql)
-	return p.ended(err)
+	return p.finish(err)
 }
 
 func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, out io.Writer) error {
-	patient, err := dbpool.OwnPool(ctx, pool, 1) // times out on an unresponsive host, so that it can retry
+	ownPool, err := dbpool.OwnPool(ctx, pool, 1) // times out on an unresponsive host, so that it can retry
 	if err != nil {
 		return err
 	}
-	defer closePools(patient)
+	defer closePools(ownPool)
 
-	done, err := upWhenThere(ctx, patient, opts)
+	result, err := migrateWithRetry(ctx, ownPool, opts)
 	if err != nil {
 		return err
 	}
-	if done.From == done.To && opts.GrantTo != "" {
-		_, _ = fmt.Fprintf(out, "schema %s is at version %d; granted privileges to %s\n", opts.Schema, done.To, opts.GrantTo)
-		return nil
-	}
-	if done.From == done.To {
-		_, _ = fmt.Fprintf(out, "schema %s is at version %d; nothing to do\n", opts.Schema, done.To)
-		return nil
-	}
 
-	_, _ = fmt.Fprintf(out, "schema %s: version %d -> %d\n", opts.Schema, done.From, done.To)
+	switch {
+	case result.From != result.To:
+		_, _ = fmt.Fprintf(out, "schema %s: version %d -> %d\n", opts.Schema, result.From, result.To)
+	case opts.GrantTo != "":
+		_, _ = fmt.Fprintf(out, "schema %s is at version %d; granted privileges to %s\n", opts.Schema, result.To, opts.GrantTo)
+	default:
+		_, _ = fmt.Fprintf(out, "schema %s is at version %d; nothing to do\n", opts.Schema, result.To)
+	}
 	return nil
 }
 
-// upWhenThere migrates, retrying until ctx is done while the database is unavailable.
-func upWhenThere(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) (migrate.Result, error) {
+// migrateWithRetry migrates, retrying until ctx is done while the database is unavailable.
+func migrateWithRetry(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) (migrate.Result, error) {
 	for tries := 1; ; tries++ {
 		done, err := migrate.Up(ctx, pool, opts)
-		if err == nil || ctx.Err() != nil || !databaseUnavailable(err) {
+		if err == nil {
+			return done, nil
+		}
+		if ctx.Err() != nil || !databaseUnavailable(err) {
 			return done, err
 		}
 
@@ -148,10 +151,11 @@ func databaseUnavailable(err error) bool {
 	case "":
 		return errors.As(err, &errno) || errors.As(err, &lookup) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
 			pgconn.Timeout(err)
-	case "53300", "57P01", "57P02", "57P03":
+	case "53300", "57P01", "57P02", "57P03": // too_many_connections, admin_shutdown, crash_shutdown, cannot_connect_now
 		return true
 	default:
-		return strings.HasPrefix(code, "08") && !errors.Is(err, migrate.ErrPooled)
+		isConnectionException := strings.HasPrefix(code, "08")
+		return isConnectionException && !errors.Is(err, migrate.ErrPooled)
 	}
 }
 

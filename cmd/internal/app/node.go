@@ -46,7 +46,7 @@ type NodeConfig struct {
 	// API serves the API routes in addition to health and metrics.
 	API bool
 
-	// Worker delivers.
+	// Worker delivers notifications.
 	Worker bool
 
 	// Inbox serves the messages of the mock provider at /inbox. It needs API and Worker. It also reloads and previews templates.
@@ -64,7 +64,7 @@ type Node struct {
 	pools   []*pgxpool.Pool // every pool to close
 	client  *notifyq.Client
 	keys    *auth.Ring // nil without the API
-	worker  *worker    // nil without
+	worker  *worker    // nil without the worker
 	health  *health.Checker
 	metrics *scrape.Handler
 	handler http.Handler
@@ -88,63 +88,21 @@ func NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	return n, nil
 }
 
-func (n *Node) assemble(ctx context.Context) (err error) {
+// assemble creates the node's components, in the order of their dependencies.
+func (n *Node) assemble(ctx context.Context) error {
 	s := n.cfg.Settings
 	replica, err := n.openReplica(ctx)
 	if err != nil {
 		return err
 	}
 
-	webhooks, err := tenantWebhooks(s)
-	if err != nil {
+	if err := n.initClients(replica); err != nil {
 		return err
 	}
 
-	n.templates, err = n.loadTemplates()
+	checks, err := n.healthConfig(ctx, replica)
 	if err != nil {
 		return err
-	}
-
-	n.client, err = notifyq.NewClient(n.pool, n.withChecks(notifyq.ClientConfig{
-		Reads:          replica,
-		Schema:         s.DatabaseSchema,
-		Logger:         n.log,
-		MaxAttempts:    s.MaxRetries + 1,
-		OnAmbiguous:    s.AmbiguousPolicy,
-		Channels:       s.Channels,
-		PayloadLimits:  s.PayloadLimits(),
-		ReportEvents:   s.ReportEvents,
-		RestoreEvents:  s.RestoreEvents,
-		TraceContext:   traceContext,
-		RecipientKey:   recipientKey(s),
-		TenantWebhooks: webhooks,
-	}))
-	if err != nil {
-		return err
-	}
-
-	n.users, err = n.newUsers()
-	if err != nil {
-		return err
-	}
-
-	database, err := n.probed(ctx, n.pool)
-	if err != nil {
-		return err
-	}
-
-	checks := health.Config{
-		Database:       database,
-		Schema:         s.DatabaseSchema,
-		Logger:         n.log,
-		MigrateCommand: n.cfg.Name + " migrate up",
-	}
-
-	if replica != nil {
-		checks.Replica, err = n.probed(ctx, replica)
-		if err != nil {
-			return err
-		}
 	}
 
 	n.metrics, err = scrape.New(metrics.Config{Client: n.client, Pool: n.pool, Binary: n.cfg.Name, Logger: n.log})
@@ -159,20 +117,79 @@ func (n *Node) assemble(ctx context.Context) (err error) {
 		}
 
 		checks.Beating = n.worker.beating
-		if by := s.NamedBy(settings.ProviderMock); by != "" {
-			checks.Note = by + "=mock delivers nothing"
+		if setting := s.NamedBy(settings.ProviderMock); setting != "" {
+			checks.Note = setting + "=mock delivers nothing"
 			n.log.Warn("worker.delivers_nothing", "provider", settings.ProviderMock)
 		}
 	}
-
 	n.health = health.New(checks)
-	inner, err := n.routes() //nolint:contextcheck // simulated reports outlive this call
+
+	routes, err := n.routes() //nolint:contextcheck // simulated reports outlive this call
 	if err != nil {
 		return err
 	}
 
-	n.handler = n.metrics.InstrumentHandler(withTrace(inner))
+	n.handler = n.metrics.InstrumentHandler(withTrace(routes))
 	return nil
+}
+
+// initClients loads the templates, and creates the clients for the queue and for users. replica may be nil.
+func (n *Node) initClients(replica *pgxpool.Pool) error {
+	s := n.cfg.Settings
+	webhooks, err := tenantWebhooks(s)
+	if err != nil {
+		return err
+	}
+
+	n.templates, err = n.loadTemplates()
+	if err != nil {
+		return err
+	}
+
+	cfg := notifyq.ClientConfig{
+		Reads:          replica,
+		Schema:         s.DatabaseSchema,
+		Logger:         n.log,
+		MaxAttempts:    s.MaxRetries + 1,
+		OnAmbiguous:    s.AmbiguousPolicy,
+		Channels:       s.Channels,
+		PayloadLimits:  s.PayloadLimits(),
+		ReportEvents:   s.ReportEvents,
+		RestoreEvents:  s.RestoreEvents,
+		TraceContext:   traceContext,
+		RecipientKey:   recipientKey(s),
+		TenantWebhooks: webhooks,
+	}
+	n.client, err = notifyq.NewClient(n.pool, n.withChecks(cfg))
+	if err != nil {
+		return err
+	}
+
+	n.users, err = n.newUsers()
+	return err
+}
+
+// healthConfig returns the health checks for the database and its replica, which may be nil.
+func (n *Node) healthConfig(ctx context.Context, replica *pgxpool.Pool) (health.Config, error) {
+	database, err := n.healthServer(ctx, n.pool)
+	if err != nil {
+		return health.Config{}, err
+	}
+
+	cfg := health.Config{
+		Database:       database,
+		Schema:         n.cfg.Settings.DatabaseSchema,
+		Logger:         n.log,
+		MigrateCommand: n.cfg.Name + " migrate up",
+	}
+
+	if replica != nil {
+		cfg.Replica, err = n.healthServer(ctx, replica)
+		if err != nil {
+			return health.Config{}, err
+		}
+	}
+	return cfg, nil
 }
 
 // recipientKey returns nil to select the library's default. Workers use the stored keys.
@@ -201,8 +218,8 @@ func (n *Node) openReplica(ctx context.Context) (*pgxpool.Pool, error) {
 	return pool, nil
 }
 
-// probed gives the health check a dedicated connection to the pool's server.
-func (n *Node) probed(ctx context.Context, pool *pgxpool.Pool) (health.Server, error) {
+// healthServer gives the health check a dedicated connection to the pool's server.
+func (n *Node) healthServer(ctx context.Context, pool *pgxpool.Pool) (health.Server, error) {
 	own, err := dbpool.OwnPool(ctx, pool, 1)
 	if err != nil {
 		return health.Server{}, err
@@ -213,21 +230,26 @@ func (n *Node) probed(ctx context.Context, pool *pgxpool.Pool) (health.Server, e
 
 // routes returns the API's handler, or only health checks and metrics for a worker.
 func (n *Node) routes() (http.Handler, error) {
-	if !n.cfg.API {
-		mux := http.NewServeMux()
-		for _, pattern := range []string{"GET /health", "GET /livez", "GET /readyz"} {
-			mux.Handle(pattern, n.health)
-		}
-
-		if n.cfg.Settings.MetricsPort == nil {
-			mux.Handle("GET /metrics", n.metrics)
-		}
-
-		return httpserver.Wrap(n.log, httpserver.Routes(mux)), nil
+	if n.cfg.API {
+		return n.apiRoutes()
 	}
 
+	mux := http.NewServeMux()
+	mux.Handle("GET /health", n.health)
+	mux.Handle("GET /livez", n.health)
+	mux.Handle("GET /readyz", n.health)
+
+	if n.cfg.Settings.MetricsPort == nil {
+		mux.Handle("GET /metrics", n.metrics)
+	}
+
+	return httpserver.Wrap(n.log, httpserver.Routes(mux)), nil
+}
+
+func (n *Node) apiRoutes() (http.Handler, error) {
 	s := n.cfg.Settings
 	n.keys = newRing(n.pool, s.DatabaseSchema, n.log)
+
 	webhooks, err := n.reportsHandler()
 	if err != nil {
 		return nil, err
@@ -269,7 +291,8 @@ func (n *Node) routes() (http.Handler, error) {
 
 	if n.cfg.Inbox {
 		inbox := provider.NewInbox(s, n.worker.providers, n.client, n.log)
-		inbox.Users, cfg.Inbox = s.Users, inbox
+		inbox.Users = s.Users
+		cfg.Inbox = inbox
 	}
 
 	api, err := standalone.New(cfg)
@@ -296,58 +319,72 @@ func (n *Node) Listen(ctx context.Context) (net.Listener, error) {
 // httpserver.ErrGrace. Run closes ln and the pools.
 func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 	defer n.Close()
+
 	metricsLn, err := n.listenForMetrics(ctx)
 	if err != nil {
 		_ = ln.Close()
 		return err
 	}
-	debug.FreeOSMemory() // startup leaves garbage, which an idle process would keep for minutes
-	n.log.InfoContext(ctx, "process.started", "name", n.cfg.Name, "version", Version(), "address", ln.Addr().String(),
-		"metricsAddress", cmp.Or(metricsLn, ln).Addr().String(), "settings", n.cfg.Settings)
 
-	// If the worker or a server fails, the others stop too.
-	work, stopWork := context.WithCancel(ctx)
+	debug.FreeOSMemory() // startup leaves garbage, which an idle process would keep for minutes
+	n.log.InfoContext(ctx, "process.started",
+		"name", n.cfg.Name,
+		"version", Version(),
+		"address", ln.Addr().String(),
+		"metricsAddress", cmp.Or(metricsLn, ln).Addr().String(),
+		"settings", n.cfg.Settings,
+	)
+
+	// The servers outlive ctx, so that they answer probes while the worker drains.
+	workCtx, stopWork := context.WithCancel(ctx)
 	defer stopWork()
-	serve, stopServing := context.WithCancel(context.WithoutCancel(ctx))
+	serveCtx, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
-	var background sync.WaitGroup
-	background.Go(func() {
-		<-work.Done()
+
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		<-workCtx.Done()
 		if ctx.Err() != nil {
 			n.health.Drain()
 			n.log.InfoContext(ctx, "process.stopping", "name", n.cfg.Name)
 		}
 	})
-	background.Go(func() { n.metrics.Run(serve) })
-	background.Go(func() { n.health.Watch(serve) })
-	background.Go(func() { n.expectReports(serve) })
-	background.Go(func() { n.register(work) })
+
+	wg.Go(func() { n.metrics.Run(serveCtx) })
+	wg.Go(func() { n.health.Watch(serveCtx) })
+	wg.Go(func() { n.expectReports(serveCtx) })
+	wg.Go(func() { n.register(workCtx) })
+
 	if n.cfg.OnReady != nil {
-		background.Go(func() {
-			if n.health.AwaitReady(work) {
+		wg.Go(func() {
+			if n.health.AwaitReady(workCtx) {
 				n.cfg.OnReady()
 			}
 		})
 	}
 	if n.users != nil && n.worker != nil {
-		background.Go(func() { _ = n.users.Run(work) }) // fails only for a scoped client
+		wg.Go(func() { _ = n.users.Run(workCtx) }) // fails only for a scoped client
 	}
-	var served, scraped error
+
+	// If the worker or a server fails, the others stop too.
+	var serveErr, metricsErr error
 	if metricsLn != nil {
-		background.Go(func() {
-			scraped = n.serveMetrics(serve, metricsLn)
+		wg.Go(func() {
+			metricsErr = n.serveMetrics(serveCtx, metricsLn)
 			stopWork()
 		})
 	}
-	background.Go(func() {
-		served = n.serve(serve, ln)
+	wg.Go(func() {
+		serveErr = n.serve(serveCtx, ln)
 		stopWork()
 	})
-	worked := n.work(work)
+
+	workErr := n.work(workCtx)
+
 	stopWork()
 	stopServing()
-	background.Wait()
-	return errors.Join(worked, served, scraped)
+	wg.Wait()
+	return errors.Join(workErr, serveErr, metricsErr)
 }
 
 // register lets the health report compare the API's settings with the workers', until ctx ends.
@@ -361,12 +398,15 @@ func (n *Node) register(ctx context.Context) {
 }
 
 // listenForMetrics returns nil without METRICS_PORT.
-func (n *Node) listenForMetrics(ctx context.Context) (ln net.Listener, err error) {
-	if address := n.cfg.Settings.MetricsAddress(); address != "" {
-		ln, err = httpserver.Listen(ctx, address)
-		if err != nil {
-			return nil, fmt.Errorf("METRICS_%w", err) // the error starts with HOST or PORT
-		}
+func (n *Node) listenForMetrics(ctx context.Context) (net.Listener, error) {
+	address := n.cfg.Settings.MetricsAddress()
+	if address == "" {
+		return nil, nil
+	}
+
+	ln, err := httpserver.Listen(ctx, address)
+	if err != nil {
+		return nil, fmt.Errorf("METRICS_%w", err) // the error starts with HOST or PORT
 	}
 	return ln, nil
 }
@@ -376,7 +416,8 @@ func (n *Node) serveMetrics(ctx context.Context, ln net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", n.metrics)
 
-	err := httpserver.Run(ctx, httpserver.Wrap(n.log, httpserver.Routes(mux)), httpserver.Config{Listener: ln, Logger: n.log, Grace: probeGrace})
+	handler := httpserver.Wrap(n.log, httpserver.Routes(mux))
+	err := httpserver.Run(ctx, handler, httpserver.Config{Listener: ln, Logger: n.log, Grace: probeGrace})
 	if errors.Is(err, httpserver.ErrGrace) { // an interrupted scrape is not a failure
 		return nil
 	}

@@ -51,7 +51,7 @@ func (n *Node) loadTemplates() (*templates.Set, error) {
 		return nil, nil
 	}
 
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+	if !isDir(dir) {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %s is not a readable directory", dir)
 	}
 
@@ -63,6 +63,11 @@ func (n *Node) loadTemplates() (*templates.Set, error) {
 		return nil, fmt.Errorf("TEMPLATES_DIR: %w", err)
 	}
 	return set, nil
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }
 
 // withChecks adds the providers' validators to cfg, and makes them see rendered payloads.

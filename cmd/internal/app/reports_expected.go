@@ -11,17 +11,25 @@ import (
 // expectReports makes workers wait for reports from the configured sources, so that they need no settings of their own.
 // It retries until the database is ready, which the health checks report, and then renews the declaration daily.
 func (n *Node) expectReports(ctx context.Context) {
+	const callTimeout = 10 * time.Second
+
 	channels := n.cfg.Settings.ReportChannels()
-	for failures := 0; len(channels) > 0 && ctx.Err() == nil; {
-		call, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := n.client.ExpectReports(call, channels...)
+	if len(channels) == 0 {
+		return
+	}
+
+	failures := 0
+	for ctx.Err() == nil {
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		err := n.client.ExpectReports(callCtx, channels...)
 		cancel()
 		if err != nil {
 			failures++
 			timing.Sleep(ctx, timing.Backoff(failures, rand.Float64()))
-		} else {
-			failures = 0
-			timing.Sleep(ctx, 24*time.Hour)
+			continue
 		}
+
+		failures = 0
+		timing.Sleep(ctx, day)
 	}
 }

@@ -45,12 +45,13 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	flags.SetOutput(io.Discard)
 	chosen := flags.String("provider", "", "")
 
-	switch err := flags.Parse(args); {
-	case errors.Is(err, flag.ErrHelp):
+	err := flags.Parse(args)
+	if errors.Is(err, flag.ErrHelp) {
 		_, _ = fmt.Fprint(p.Stdout, sendTestUsage)
 		return exitOK
-	case err != nil:
-		return p.misused(err.Error() + typo.FlagHint(flags, args))
+	}
+	if err != nil {
+		return p.usageError(err.Error() + typo.FlagHint(flags, args))
 	}
 
 	args = flags.Args()
@@ -59,7 +60,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	}
 
 	if len(args) != 3 || args[0] == "" || strings.TrimSpace(args[1]) == "" {
-		return p.misused("usage: send-test CHANNEL RECIPIENT [PAYLOAD], with any -provider NAME before CHANNEL")
+		return p.usageError("usage: send-test CHANNEL RECIPIENT [PAYLOAD], with any -provider NAME before CHANNEL")
 	}
 
 	s, ok := p.load(settings.Options{Channel: notifyq.Channel(args[0])})
@@ -75,7 +76,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	names := s.ProvidersOf(channel)
 	name := cmp.Or(*chosen, names[0])
 	if !slices.Contains(names, name) {
-		return p.misused(fmt.Sprintf("-provider must be one of the providers of %s: %s", channel, strings.Join(names, ", ")))
+		return p.usageError(fmt.Sprintf("-provider must be one of the providers of %s: %s", channel, strings.Join(names, ", ")))
 	}
 
 	s = s.WithOnly(channel, name)
@@ -87,7 +88,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 
 	providers, err := provider.New(s, nil, NewLogger(p.Stderr, s.LogLevel))
 	if err != nil {
-		return p.ended(err)
+		return p.finish(err)
 	}
 	defer providers.Close()
 
@@ -95,49 +96,36 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 }
 
 // testDelivery applies the provider's checks, as scheduling does.
-func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given string) (d notifyq.Delivery, err error) {
+func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, payloadArg string) (notifyq.Delivery, error) {
 	if s.NamedBy(settings.ProviderMock) != "" {
-		return d, fmt.Errorf("%s uses the mock provider, which sends nothing", channel)
+		return notifyq.Delivery{}, fmt.Errorf("%s uses the mock provider, which sends nothing", channel)
 	}
 
-	payload, err := readTestPayload(given)
+	payload, err := readTestPayload(payloadArg)
 	if err != nil {
-		return d, fmt.Errorf("PAYLOAD: %w", err)
+		return notifyq.Delivery{}, fmt.Errorf("PAYLOAD: %w", err)
 	}
 
 	checks := provider.WithChecks(s, notifyq.ClientConfig{})
 	if check := checks.Payloads[channel]; check != nil {
 		if err := check(payload); err != nil {
-			return d, fmt.Errorf("%w (see send-test -help)", err)
+			return notifyq.Delivery{}, fmt.Errorf("%w (see send-test -help)", err)
 		}
 	}
 
 	if convert := checks.Recipients[channel]; convert != nil {
 		recipient, err = convert(recipient)
 		if err != nil {
-			return d, err
+			return notifyq.Delivery{}, err
 		}
 	}
 
-	if err := checks.Validate(notifyq.Notification{Channel: channel, Recipient: recipient, Payload: payload}); err != nil {
-		return d, err
+	notification := notifyq.Notification{Channel: channel, Recipient: recipient, Payload: payload}
+	if err := checks.Validate(notification); err != nil {
+		return notifyq.Delivery{}, err
 	}
-
-	allowed := allowlist.Check{
-		Lists:        map[string]allowlist.List{},
-		Mailbox:      address.SingleMailbox,
-		WithoutTrunk: address.WithoutTrunk,
-	}
-
-	for name, entries := range s.AllowedRecipients {
-		allowed.Lists[name], err = allowlist.Parse(entries, allowed.Mailbox)
-		if err != nil {
-			return d, err
-		}
-	}
-
-	if why := allowed.Refusal(string(channel), recipient, payload); why != "" {
-		return d, errors.New(why)
+	if err := checkAllowed(s, notification); err != nil {
+		return notifyq.Delivery{}, err
 	}
 
 	return notifyq.Delivery{
@@ -149,6 +137,28 @@ func testDelivery(s settings.Settings, channel notifyq.Channel, recipient, given
 		Recipient:      recipient,
 		Payload:        payload,
 	}, nil
+}
+
+// checkAllowed applies the lists of allowed recipients, as a worker does.
+func checkAllowed(s settings.Settings, n notifyq.Notification) error {
+	allowed := allowlist.Check{
+		Lists:        map[string]allowlist.List{},
+		Mailbox:      address.SingleMailbox,
+		WithoutTrunk: address.WithoutTrunk,
+	}
+
+	for name, entries := range s.AllowedRecipients {
+		list, err := allowlist.Parse(entries, allowed.Mailbox)
+		if err != nil {
+			return err
+		}
+		allowed.Lists[name] = list
+	}
+
+	if reason := allowed.Refusal(string(n.Channel), n.Recipient, n.Payload); reason != "" {
+		return errors.New(reason)
+	}
+	return nil
 }
 
 // readTestPayload also accepts @FILE, because an attachment can exceed the operating system's limit for an argument.
@@ -183,54 +193,58 @@ const noticeSilenceAfter = 25 * time.Second
 
 // deliverTest makes one attempt, prints its outcome and returns the exit code.
 func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
-	line := func(label, value string) {
-		if value != "" {
-			_, _ = fmt.Fprintf(p.Stdout, "%-12s %s\n", label+":", strings.Map(printableRune, value))
-		}
-	}
+	p.printField("Provider", name)
 
-	line("Provider", name)
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 
 	noticed := make(chan struct{})
 	notice := time.AfterFunc(noticeSilenceAfter, func() {
 		defer close(noticed)
-		line("Waiting", "no response yet, for up to "+cfg.Timeout.String()+"; check the provider's host and port")
+		p.printField("Waiting", "no response yet, for up to "+cfg.Timeout.String()+"; check the provider's host and port")
 	})
 
 	receipt, err := cfg.Provider.Deliver(ctx, d)
 	if !notice.Stop() {
 		<-noticed
 	}
-
-	if err == nil {
-		outcome := "accepted"
-		code := exitOK
-		remedy := vendors.Unconfirmed(name, receipt)
-		if remedy != "" {
-			outcome = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered"
-			code = exitFailed
-		}
-
-		line("Outcome", outcome)
-		line("Message ID", receipt.ProviderID)
-		line("Warning", receipt.Warning)
-		line("Remedy", remedy)
-		return code
+	if err != nil {
+		p.printTestFailure(name, err)
+		return exitFailed
 	}
 
-	remedy := vendors.Remedy(name, err)
-	line("Outcome", testOutcome(err, remedy != ""))
-	line("Error code", notifyq.CodeOf(err))
-	line("Response", err.Error())
+	outcome := "accepted"
+	code := exitOK
+	remedy := vendors.Unconfirmed(name, receipt)
+	if remedy != "" {
+		outcome = "unconfirmed; a worker would mark the job as sent, but probably nothing was delivered"
+		code = exitFailed
+	}
 
+	p.printField("Outcome", outcome)
+	p.printField("Message ID", receipt.ProviderID)
+	p.printField("Warning", receipt.Warning)
+	p.printField("Remedy", remedy)
+	return code
+}
+
+func (p Process) printTestFailure(providerName string, err error) {
+	remedy := vendors.Remedy(providerName, err)
+
+	p.printField("Outcome", testOutcome(err, remedy != ""))
+	p.printField("Error code", notifyq.CodeOf(err))
+	p.printField("Response", err.Error())
 	if delay, ok := notifyq.RetryDelay(err); ok {
-		line("Retry after", delay.String())
+		p.printField("Retry after", delay.String())
 	}
+	p.printField("Remedy", remedy)
+}
 
-	line("Remedy", remedy)
-	return exitFailed
+// printField prints a labelled value, unless it is empty.
+func (p Process) printField(label, value string) {
+	if value != "" {
+		_, _ = fmt.Fprintf(p.Stdout, "%-12s %s\n", label+":", strings.Map(printableRune, value))
+	}
 }
 
 // printableRune drops characters with which a response could control the terminal.

@@ -41,29 +41,29 @@ type worker struct {
 }
 
 // newWorker validates everything that the worker needs to run.
-func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, attach func(*notifyq.WorkerConfig), collector *metrics.Collector, log *slog.Logger) (*worker, error) {
+func newWorker(
+	s settings.Settings,
+	pool *pgxpool.Pool,
+	client *notifyq.Client,
+	attach func(*notifyq.WorkerConfig),
+	collector *metrics.Collector,
+	log *slog.Logger,
+) (*worker, error) {
 	providers, err := provider.New(s, pool, log)
 	if err != nil {
 		return nil, err
 	}
 
-	w := &worker{pool: pool, log: log, providers: providers}
 	providers.Wrap(collector.InstrumentProvider)
+
+	w := &worker{pool: pool, log: log, providers: providers}
 	w.cfg = workerConfig(s)
 	w.cfg.Providers = providers.Channels
 	w.cfg.Logger = log
 	w.cfg.Client = client
 	w.cfg.Settings = s.Compared(settings.RoleWorker)
 	w.cfg.AllowedRecipients = s.AllowedRecipients[""]
-	w.cfg.AllowedRecipientsByChannel = map[notifyq.Channel][]string{}
-
-	for channel := range providers.Channels { // other lists are for other workers
-		for name := range store.Covering(string(channel)) {
-			if entries := s.AllowedRecipients[name]; entries != nil {
-				w.cfg.AllowedRecipientsByChannel[notifyq.Channel(name)] = entries
-			}
-		}
-	}
+	w.cfg.AllowedRecipientsByChannel = allowedByChannel(s, providers)
 
 	core.Of(&w.cfg).ListsReviewed = true // by settings.Load, which knows the providers
 	attach(&w.cfg)
@@ -97,6 +97,19 @@ func newWorker(s settings.Settings, pool *pgxpool.Pool, client *notifyq.Client, 
 		log.Warn("worker.channels_left", "channels", providers.Unserved, "provider", s.Provider)
 	}
 	return w, nil
+}
+
+// allowedByChannel returns the allowed recipients of the channels that providers serves. Other lists are for other workers.
+func allowedByChannel(s settings.Settings, providers provider.Set) map[notifyq.Channel][]string {
+	lists := map[notifyq.Channel][]string{}
+	for channel := range providers.Channels {
+		for name := range store.Covering(string(channel)) {
+			if entries := s.AllowedRecipients[name]; entries != nil {
+				lists[notifyq.Channel(name)] = entries
+			}
+		}
+	}
+	return lists
 }
 
 func workerConfig(s settings.Settings) notifyq.WorkerConfig {
@@ -204,12 +217,12 @@ func (w *worker) closeIdle() {
 // beating reports whether the worker and its relay, if any, have polled recently. It is false before the first poll.
 func (w *worker) beating() bool {
 	stats := w.current.Load().Stats()
-	if w.cfg.Publisher != nil && !beats(stats.Relay.PolledAt, w.cfg.Relay.PollInterval) {
+	if w.cfg.Publisher != nil && !polledRecently(stats.Relay.PolledAt, w.cfg.Relay.PollInterval) {
 		return false
 	}
-	return beats(stats.PolledAt, w.cfg.PollInterval)
+	return polledRecently(stats.PolledAt, w.cfg.PollInterval)
 }
 
-func beats(polled time.Time, interval time.Duration) bool {
+func polledRecently(polled time.Time, interval time.Duration) bool {
 	return !polled.IsZero() && time.Since(polled) < interval+beatMargin
 }

@@ -2,7 +2,6 @@ package dev
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -50,9 +49,12 @@ func prepare(ctx context.Context, s settings.Settings, own bool, show screen) er
 // would mark jobs as sent without delivering them.
 func refuseForeign(ctx context.Context, pool *pgxpool.Pool, s settings.Settings) error {
 	foreign, err := demo.Foreign(ctx, pool, s.DatabaseSchema)
-	if foreign {
-		err = errors.New("DATABASE_URL: the schema " + s.DatabaseSchema + " has unfinished notifications or events that -dev did not create but would deliver; unset " +
-			"DATABASE_URL or choose a different DATABASE_SCHEMA")
+	if err != nil {
+		return err
 	}
-	return err
+	if foreign {
+		return fmt.Errorf("DATABASE_URL: the schema %s has unfinished notifications or events that -dev did not create "+
+			"but would deliver; unset DATABASE_URL or choose a different DATABASE_SCHEMA", s.DatabaseSchema)
+	}
+	return nil
 }

@@ -22,7 +22,7 @@ import (
 // logs to d.Stderr.
 func Run(ctx context.Context, d app.Development) error {
 	s := d.Settings
-	show := screen{d.Stdout}
+	show := screen{w: d.Stdout}
 
 	// Listen first: if the port is in use, there is no need to start a database.
 	listener, err := httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
@@ -38,12 +38,12 @@ func Run(ctx context.Context, d app.Development) error {
 
 	db, err := devdb.Start(ctx, devdb.Config{URL: s.DatabaseURL})
 	if err != nil {
-		return stopped(ctx, err)
+		return ignoreInterrupt(ctx, err)
 	}
 
 	s.DatabaseURL = db.URL()
 	if err = prepare(ctx, s, own, show); err != nil {
-		err = stopped(ctx, err)
+		err = ignoreInterrupt(ctx, err)
 	} else {
 		err = serve(ctx, d, s, listener)
 	}
@@ -56,9 +56,11 @@ func Run(ctx context.Context, d app.Development) error {
 // serve runs everything on a database that is ready.
 func serve(ctx context.Context, d app.Development, s settings.Settings, listener net.Listener) error {
 	address := ownAddress(s.Host, listener.Addr())
-	receive(&s, address)
+	useDemoWebhook(&s, address)
 	allowTenantWebhooks(&s, listener.Addr())
-	s.PublicURL = cmp.Or(s.PublicURL, "http://"+address.String())
+
+	baseURL := "http://" + address.String()
+	s.PublicURL = cmp.Or(s.PublicURL, baseURL)
 
 	node, err := app.NewNode(ctx, app.NodeConfig{
 		Name:     "notifyq-api",
@@ -67,7 +69,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 		API:      true,
 		Worker:   true,
 		Inbox:    true,
-		OnReady:  func() { screen{d.Stdout}.welcome(s, "http://"+address.String()) },
+		OnReady:  func() { screen{w: d.Stdout}.welcome(s, baseURL) },
 	})
 	if err != nil {
 		return err
@@ -91,8 +93,8 @@ func ownAddress(host string, listening net.Addr) netip.AddrPort {
 
 const ownWebhook = "/webhooks/mock"
 
-// receive points the webhook at this process, unless one is configured.
-func receive(s *settings.Settings, own netip.AddrPort) {
+// useDemoWebhook points the webhook at this process, unless one is configured.
+func useDemoWebhook(s *settings.Settings, own netip.AddrPort) {
 	s.Demo = true
 	if s.WebhookURL != "" {
 		return
@@ -118,8 +120,8 @@ func allowTenantWebhooks(s *settings.Settings, listening net.Addr) {
 	}
 }
 
-// stopped returns nil if Ctrl-C caused the error.
-func stopped(ctx context.Context, err error) error {
+// ignoreInterrupt returns nil if Ctrl-C caused the error.
+func ignoreInterrupt(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}

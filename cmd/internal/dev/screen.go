@@ -29,7 +29,7 @@ func (s screen) database(at *pgx.ConnConfig, schema string) {
 
 // welcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
 func (s screen) welcome(set settings.Settings, base string) {
-	s.say("\nnotifyq is running, with %s and %s. Try:\n", deliverer(set), receiver(set, base))
+	s.say("\nnotifyq is running, with %s and %s. Try:\n", deliverer(set), describeWebhook(set, base))
 	if runtime.GOOS == "windows" {
 		s.say("  # Use a POSIX shell such as Git Bash. cmd.exe and Windows PowerShell treat the quotes differently.")
 	}
@@ -86,8 +86,9 @@ func deliverer(set settings.Settings) string {
 
 	names = slices.DeleteFunc(names, func(name string) bool { return name == "" || name == settings.ProviderMock })
 	slices.Sort(names)
+	names = slices.Compact(names)
 
-	switch names = slices.Compact(names); len(names) {
+	switch len(names) {
 	case 0:
 		return "a mock provider"
 	case 1:
@@ -97,7 +98,7 @@ func deliverer(set settings.Settings) string {
 	}
 }
 
-func receiver(set settings.Settings, base string) string {
+func describeWebhook(set settings.Settings, base string) string {
 	if set.WebhookURL == base+ownWebhook {
 		return "a demo webhook endpoint"
 	}
@@ -107,11 +108,13 @@ func receiver(set settings.Settings, base string) string {
 // farewell reports whether the data was kept. It prints nothing after an error, because the server may still be
 // running.
 func (s screen) farewell(own bool, err error) {
-	switch {
-	case err != nil:
-	case own:
+	if err != nil {
+		return
+	}
+
+	if own {
 		s.say("Stopped. The temporary database was deleted.")
-	default:
+	} else {
 		s.say("Stopped. The data remains in the database at DATABASE_URL.")
 	}
 }

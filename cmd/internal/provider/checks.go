@@ -33,16 +33,21 @@ func WithChecks(s settings.Settings, cfg notifyq.ClientConfig) notifyq.ClientCon
 
 	core.Of(&cfg).AcceptsRecipient = func(tenant, channel, recipient string) bool {
 		check := withoutPayload[channel]
-		return check == nil || check(notifyq.Notification{
-			Tenant:    tenant,
-			Channel:   notifyq.Channel(channel),
-			Recipient: recipient,
-		}) == nil
+		if check == nil {
+			return true
+		}
+
+		n := notifyq.Notification{Tenant: tenant, Channel: notifyq.Channel(channel), Recipient: recipient}
+		return check(n) == nil
 	}
 
 	cfg.ValidateSender = func(n notifyq.Notification, stored []string) error {
-		listed := stored != nil && n.Channel == notifyq.ChannelEmail // also with a gateway, or if only the workers name the provider
-		if isEmail := emails[n.Channel]; !listed && (isEmail == nil || !isEmail(n.Tenant)) {
+		isEmail := emails[n.Channel]
+		hasEmailProvider := isEmail != nil && isEmail(n.Tenant)
+
+		// A stored list also applies with a gateway, or if only the workers name the provider.
+		hasStoredList := stored != nil && n.Channel == notifyq.ChannelEmail
+		if !hasStoredList && !hasEmailProvider {
 			return nil
 		}
 		return s.EmailSenders.With(n.Tenant, stored).Check(n.Tenant, n.Payload)
@@ -79,27 +84,38 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 		}
 	}
 
-	tenants, names := s.Own[channel].Tenants, s.ProvidersOf(channel)
+	tenants := s.Own[channel].Tenants
 	if tenants == nil {
 		shared.withoutPayload = shared.notification
 		return shared
 	}
 
+	names := s.ProvidersOf(channel)
 	byName := map[string]checks{"": shared}
 	for _, name := range names {
 		byName[name] = checksOf(s, settings.KindOf(name))
 	}
 
-	// Only the notification check sees the tenant. Recipients are converted only if all providers use the same form.
-	c := checks{notification: func(n notifyq.Notification) error { return byName[tenants[n.Tenant]].validate(n) }}
-	c.withoutPayload = func(n notifyq.Notification) error {
-		own := byName[tenants[n.Tenant]]
-		own.payload = nil
-		return own.validate(n)
+	// Only the notification check sees the tenant, so it runs the others.
+	c := checks{
+		notification: func(n notifyq.Notification) error {
+			return byName[tenants[n.Tenant]].validate(n)
+		},
+		withoutPayload: func(n notifyq.Notification) error {
+			own := byName[tenants[n.Tenant]]
+			own.payload = nil
+			return own.validate(n)
+		},
+		isEmail: func(tenant string) bool {
+			return byName[tenants[tenant]].isEmail != nil
+		},
 	}
 
-	c.isEmail = func(tenant string) bool { return byName[tenants[tenant]].isEmail != nil }
-	if !slices.ContainsFunc(names, func(name string) bool { return settings.RecipientsOf(name) != settings.RecipientsOf(names[0]) }) {
+	// Recipients are converted only if all providers use the same form.
+	mixedForms := slices.ContainsFunc(names, func(name string) bool {
+		return settings.RecipientsOf(name) != settings.RecipientsOf(names[0])
+	})
+	if !mixedForms {
 		c.recipient = shared.recipient
 	}
 	return c
@@ -114,7 +130,8 @@ func (c checks) and(other checks) checks {
 		c.isEmail = other.isEmail
 	}
 
-	c.payload, c.notification = both(c.payload, other.payload), both(c.notification, other.notification)
+	c.payload = both(c.payload, other.payload)
+	c.notification = both(c.notification, other.notification)
 	return c
 }
 
@@ -130,26 +147,34 @@ func both[T any](a, b func(T) error) func(T) error {
 }
 
 // validate returns the error of the first check that n fails.
-func (c checks) validate(n notifyq.Notification) (err error) {
+func (c checks) validate(n notifyq.Notification) error {
 	if c.recipient != nil {
-		_, err = c.recipient(n.Recipient)
+		if _, err := c.recipient(n.Recipient); err != nil {
+			return err
+		}
 	}
-	if err == nil && c.payload != nil {
-		err = c.payload(n.Payload)
+
+	if c.payload != nil {
+		if err := c.payload(n.Payload); err != nil {
+			return err
+		}
 	}
-	if err == nil && c.notification != nil {
-		err = c.notification(n)
+
+	if c.notification != nil {
+		return c.notification(n)
 	}
-	return err
+	return nil
 }
 
-func checksOf(s settings.Settings, name string) (c checks) {
+func checksOf(s settings.Settings, name string) checks {
+	var c checks
 	var medium notifyq.Channel
 	if name == settings.ProviderSMTP {
 		medium = notifyq.ChannelEmail
 		c.payload = smtp.Check
 	} else if vendor := vendors.Find(name); vendor != nil {
-		medium, c = vendor.Channel, checks{
+		medium = vendor.Channel
+		c = checks{
 			payload:      vendor.Payload,
 			recipient:    vendor.Recipient,
 			notification: vendor.Notification,
@@ -182,4 +207,6 @@ func (p convertingSMS) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq
 	return p.Provider.Deliver(ctx, d)
 }
 
-func (p convertingSMS) CloseIdleConnections() { Set{made: []notifyq.Provider{p.Provider}}.Close() }
+func (p convertingSMS) CloseIdleConnections() {
+	closeIdleConnections(p.Provider)
+}

@@ -32,9 +32,13 @@ type Set struct {
 // Close releases the providers' resources. They must not be used afterwards.
 func (s Set) Close() {
 	for _, p := range s.made {
-		if kept, ok := p.(interface{ CloseIdleConnections() }); ok {
-			kept.CloseIdleConnections()
-		}
+		closeIdleConnections(p)
+	}
+}
+
+func closeIdleConnections(p notifyq.Provider) {
+	if closer, ok := p.(interface{ CloseIdleConnections() }); ok {
+		closer.CloseIdleConnections()
 	}
 }
 
@@ -84,7 +88,8 @@ func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string
 		}
 	}
 
-	own, failover := s.Own[channel], s.FailoverOf(channel)
+	failover := s.FailoverOf(channel)
+	own := s.Own[channel]
 	own.Timeout = s.TimeoutOf(channel)
 	if s.Routes[channel] == nil {
 		return config(failover[0], own.Limits)
@@ -140,10 +145,11 @@ func (s Set) Wrap(wrap func(notifyq.Channel, notifyq.Provider) notifyq.Provider)
 			continue
 		}
 
-		for _, members := range [][]notifyq.ProviderConfig{cfg.Route.Failover, cfg.Route.Accounts} {
-			for i := range members {
-				members[i].Provider = wrap(channel, members[i].Provider)
-			}
+		for i, member := range cfg.Route.Failover {
+			cfg.Route.Failover[i].Provider = wrap(channel, member.Provider)
+		}
+		for i, member := range cfg.Route.Accounts {
+			cfg.Route.Accounts[i].Provider = wrap(channel, member.Provider)
 		}
 	}
 }
@@ -152,47 +158,63 @@ func (s Set) Wrap(wrap func(notifyq.Channel, notifyq.Provider) notifyq.Provider)
 func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (notifyq.Provider, error) {
 	switch name {
 	case settings.ProviderMock:
-		mock, err := demo.NewProvider(pool, demo.ProviderConfig{
-			Schema:      s.DatabaseSchema,
-			FailureRate: s.MockFailureRate,
-			Logger:      logger,
-		})
-		if err != nil {
-			return nil, err
-		}
-		return mock, nil
+		return newMockProvider(s, pool, logger)
 	case settings.ProviderSMTP:
-		cfg, err := smtp.ParseURL(s.SMTPURL)
-		if err != nil {
-			return nil, fmt.Errorf("SMTP_URL: %w", err)
-		}
-
-		cfg.From = s.SMTPFrom
-		cfg.Senders = s.EmailSenders
-		if s.SMTPTokenURL != "" {
-			cfg.Tokens = newTokens(s)
-		}
-
-		mail, err := smtp.New(cfg)
-		if err != nil {
-			return nil, fmt.Errorf("SMTP_FROM: %w", err)
-		}
-		return mail, nil
+		return newSMTPProvider(s)
 	case settings.ProviderHTTP:
-		gateway, err := httpprovider.New(httpprovider.Config{
-			URL:       s.ProviderURL,
-			MaxIdle:   s.WorkerConcurrency,
-			Transport: Transport(s),
-			Senders:   s.EmailSenders,
-			RawBody:   s.ProviderURLRawBody,
-		})
-		if err != nil {
-			return nil, fmt.Errorf("PROVIDER_URL: %w", err)
-		}
+		return newHTTPProvider(s)
+	default:
+		return newVendorProvider(name, s)
+	}
+}
 
-		return gateway, nil
+func newMockProvider(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (notifyq.Provider, error) {
+	mock, err := demo.NewProvider(pool, demo.ProviderConfig{
+		Schema:      s.DatabaseSchema,
+		FailureRate: s.MockFailureRate,
+		Logger:      logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return mock, nil
+}
+
+func newSMTPProvider(s settings.Settings) (notifyq.Provider, error) {
+	cfg, err := smtp.ParseURL(s.SMTPURL)
+	if err != nil {
+		return nil, fmt.Errorf("SMTP_URL: %w", err)
 	}
 
+	cfg.From = s.SMTPFrom
+	cfg.Senders = s.EmailSenders
+	if s.SMTPTokenURL != "" {
+		cfg.Tokens = newTokens(s)
+	}
+
+	mail, err := smtp.New(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("SMTP_FROM: %w", err)
+	}
+	return mail, nil
+}
+
+func newHTTPProvider(s settings.Settings) (notifyq.Provider, error) {
+	gateway, err := httpprovider.New(httpprovider.Config{
+		URL:       s.ProviderURL,
+		MaxIdle:   s.WorkerConcurrency,
+		Transport: Transport(s),
+		Senders:   s.EmailSenders,
+		RawBody:   s.ProviderURLRawBody,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("PROVIDER_URL: %w", err)
+	}
+
+	return gateway, nil
+}
+
+func newVendorProvider(name string, s settings.Settings) (notifyq.Provider, error) {
 	vendor := vendors.Find(name)
 	if vendor == nil {
 		return nil, errors.New("unknown provider")
@@ -208,7 +230,7 @@ func newProvider(name string, s settings.Settings, pool *pgxpool.Pool, logger *s
 	}
 
 	if vendor.Channel == notifyq.ChannelSMS {
-		made = convertingSMS{made, checksOf(s, name).recipient}
+		made = convertingSMS{Provider: made, e164: checksOf(s, name).recipient}
 	}
 	return made, nil
 }

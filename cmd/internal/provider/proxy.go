@@ -3,7 +3,6 @@ package provider
 import (
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/notifyq/notifyq/cmd/internal/settings"
@@ -30,8 +29,10 @@ func proxy(s settings.Settings) func(*http.Request) (*url.URL, error) {
 	direct := strings.Fields(strings.ToLower(strings.ReplaceAll(s.NoProxy, ",", " ")))
 	return func(r *http.Request) (*url.URL, error) {
 		host := "." + strings.ToLower(r.URL.Hostname())
-		if slices.ContainsFunc(direct, func(domain string) bool { return strings.HasSuffix(host, "."+strings.TrimPrefix(domain, ".")) }) {
-			return nil, nil
+		for _, domain := range direct {
+			if strings.HasSuffix(host, "."+strings.TrimPrefix(domain, ".")) {
+				return nil, nil
+			}
 		}
 		return address, err
 	}

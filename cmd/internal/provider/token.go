@@ -75,34 +75,42 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 
 	t.asked = time.Now()
 	fresh, err := t.request(context.WithValue(ctx, oauth2.HTTPClient, t.client))
-	switch {
-	case err == nil:
-		t.last = fresh
-		if fresh.RefreshToken != "" && t.cfg.EndpointParams.Has("refresh_token") { // the old one may be revoked (RFC 6749, 6)
-			t.cfg.EndpointParams.Set("refresh_token", fresh.RefreshToken)
+	if err != nil {
+		if t.last.Valid() {
+			return t.last.AccessToken, nil
 		}
-	case !t.last.Valid():
 		return "", tokenError(ctx, err)
 	}
 
-	return t.last.AccessToken, nil
+	t.last = fresh
+	if fresh.RefreshToken != "" && t.cfg.EndpointParams.Has("refresh_token") { // the old one may be revoked (RFC 6749, 6)
+		t.cfg.EndpointParams.Set("refresh_token", fresh.RefreshToken)
+	}
+	return fresh.AccessToken, nil
 }
 
 // request gets a new token. Quotes around the client secret may be part of it or left over from an environment file, so
 // it retries a refused request without them, and keeps the form that works.
 func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
 	token, err := t.cfg.Token(ctx)
+	if err == nil {
+		return token, nil
+	}
+
 	unquoted := t.cfg
 	unquoted.ClientSecret = secret.Clean(t.cfg.ClientSecret)
-	if err == nil || unquoted.ClientSecret == t.cfg.ClientSecret || !notifyq.IsMisconfigured(tokenError(ctx, err)) {
-		return token, err
+	wasQuoted := unquoted.ClientSecret != t.cfg.ClientSecret
+	if !wasQuoted || !notifyq.IsMisconfigured(tokenError(ctx, err)) {
+		return nil, err
 	}
 
 	token, err = unquoted.Token(ctx)
-	if err == nil {
-		t.cfg = unquoted
+	if err != nil {
+		return nil, err
 	}
-	return token, err
+
+	t.cfg = unquoted
+	return token, nil
 }
 
 var tokenErrorCode = lazyregexp.New(`^[a-z_]{1,64}$`)

@@ -36,9 +36,9 @@ const (
 )
 
 // All is every vendor, in the order of the help. To add one, add an entry.
-func All() []Vendor { return slices.Concat(mails(), texts(), pushes(), chats()) }
+func All() []Vendor { return slices.Concat(emailVendors(), smsVendors(), pushVendors(), chatVendors()) }
 
-func mails() []Vendor {
+func emailVendors() []Vendor {
 	return []Vendor{
 		{
 			Name:         "resend",
@@ -192,7 +192,7 @@ func amazonSES() Vendor {
 	}
 }
 
-func texts() []Vendor {
+func smsVendors() []Vendor {
 	return []Vendor{
 		{
 			Name:    "sns",
@@ -308,7 +308,7 @@ func texts() []Vendor {
 	}
 }
 
-func pushes() []Vendor {
+func pushVendors() []Vendor {
 	return []Vendor{
 		{
 			Name:    "fcm",
@@ -426,7 +426,7 @@ func pushes() []Vendor {
 	}
 }
 
-func chats() []Vendor {
+func chatVendors() []Vendor {
 	return []Vendor{
 		{
 			Name:    "slack",

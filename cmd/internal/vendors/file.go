@@ -31,7 +31,7 @@ func fixJSON(text string) string {
 		c := text[i]
 		next := text[min(i+1, len(text)-1)]
 		switch {
-		case c == '\\' && quoted: // with what it escapes
+		case c == '\\' && quoted: // copy the whole escape sequence
 			fixed.WriteByte(c)
 			fixed.WriteByte(next)
 			i++
@@ -40,9 +40,12 @@ func fixJSON(text string) string {
 			i++
 		case c == '\n' && quoted:
 			fixed.WriteString(`\n`)
-		case c == '\r': // of Windows
+		case c == '\r':
+		// Drop the carriage returns of Windows line endings.
+		case c == '"':
+			quoted = !quoted
+			fixed.WriteByte(c)
 		default:
-			quoted = quoted != (c == '"')
 			fixed.WriteByte(c)
 		}
 	}

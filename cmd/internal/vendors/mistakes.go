@@ -61,6 +61,7 @@ func (s Setting) mistake(value string) string {
 
 	switch {
 	case value == "":
+		return ""
 	case value == testValues[s.Name]:
 		return "is the vendor's test value, with which nothing is delivered; use your account's own"
 	case s.Secret && s.Open == nil && isFile(value):
@@ -216,14 +217,17 @@ var remedies = map[string][]remedy{
 const noCode = "-"
 
 func (r remedy) fits(err error) bool {
-	switch {
-	case r.codes != "" && !slices.Contains(strings.Fields(r.codes), cmp.Or(notifyq.CodeOf(err), noCode)):
+	code := cmp.Or(notifyq.CodeOf(err), noCode)
+	if r.codes != "" && !slices.Contains(strings.Fields(r.codes), code) {
 		return false
-	case r.permanent:
-		return notifyq.IsPermanent(err)
-	default: // outside a cloud, missing credentials look like an unreachable metadata service
-		return notifyq.IsMisconfigured(err) || (r.codes == noCode && notifyq.IsUnavailable(err))
 	}
+	if r.permanent {
+		return notifyq.IsPermanent(err)
+	}
+
+	// Outside a cloud, missing credentials look like an unreachable metadata service.
+	mayLackCredentials := r.codes == noCode && notifyq.IsUnavailable(err)
+	return notifyq.IsMisconfigured(err) || mayLackCredentials
 }
 
 // inURL has the settings that are part of a provider's URL, besides its URL setting.

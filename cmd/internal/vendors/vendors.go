@@ -99,16 +99,16 @@ func Find(name string) *Vendor {
 // Read converts and validates one setting, independently of the others.
 func (v *Vendor) Read(s Setting, given string) (string, error) {
 	value, err := v.read(s, given)
-	if err == nil {
-		return value, nil
+	if err != nil {
+		if mistake := cmp.Or(s.mistake(given), s.mistake(value)); mistake != "" {
+			return "", fmt.Errorf("%w; it %s", err, mistake)
+		}
+		return "", err
 	}
-
-	if mistake := cmp.Or(s.mistake(given), s.mistake(value)); mistake != "" {
-		err = fmt.Errorf("%w; it %s", err, mistake)
-	}
-	return "", err
+	return value, nil
 }
 
+// read returns the converted value even if the provider rejects it, so that Read can recognize common mistakes.
 func (v *Vendor) read(s Setting, given string) (value string, err error) {
 	// Non-secret values are logged at startup.
 	if !s.Secret && strings.ContainsFunc(given, func(r rune) bool { return !unicode.IsPrint(r) }) {
@@ -129,6 +129,7 @@ func (v *Vendor) read(s Setting, given string) (value string, err error) {
 		}
 	}
 
+	// Build the provider with valid examples for its other settings, so that an error must concern this one.
 	with := Values{s.Name: value}
 	for _, other := range v.Settings {
 		if !other.Optional && other.Name != s.Name {
