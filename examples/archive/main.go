@@ -43,55 +43,70 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, server.Stop()) }()
+
 	pool, err := pgxpool.New(ctx, server.URL())
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
+
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return err
 	}
+	if err := createOldJobs(ctx, pool); err != nil {
+		return err
+	}
+
+	// Open a new file on each start, because a crash can leave a partial last line.
+	today := time.Now().UTC().Format(time.DateOnly)
+	file, err := os.CreateTemp("", "notifyq-"+today+"-*.jsonl")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, file.Close()) }()
+
+	if err := archive(ctx, pool, file); err != nil {
+		return err
+	}
+
+	text, err := os.ReadFile(file.Name())
+	if err != nil {
+		return err
+	}
+
+	count := strings.Count(string(text), "\n")
+	first := strings.SplitAfter(string(text), "\n")[0]
+	fmt.Printf("Retention deleted the jobs. The archive %s has %d lines, starting with:\n%s", file.Name(), count, first)
+	return nil
+}
+
+// createOldJobs stores three jobs that finished a month ago.
+func createOldJobs(ctx context.Context, pool *pgxpool.Pool) error {
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
-	for _, who := range []string{"ann", "bob", "cleo"} {
+
+	for _, name := range []string{"ann", "bob", "cleo"} {
 		scheduled, err := client.Schedule(ctx, notifyq.Notification{
-			IdempotencyKey: "welcome-" + who,
-			Recipient:      who + "@example.test",
+			IdempotencyKey: "welcome-" + name,
+			Recipient:      name + "@example.test",
 			Channel:        notifyq.ChannelEmail,
-			Payload:        []byte(`{"subject":"Welcome","text":"Hello ` + who + `"}`),
+			Payload:        []byte(`{"subject":"Welcome","text":"Hello ` + name + `"}`),
 		})
 		if err != nil {
 			return err
 		}
 
 		// Retention applies only to finished jobs: sent, failed, dead-lettered or cancelled.
-		if _, err := client.Cancel(ctx, scheduled.ID, notifyq.Operation{Reason: "campaign ended"}); err != nil {
+		if _, err := client.Cancel(ctx, scheduled.ID, notifyq.Operation{Reason: "campaign workerDone"}); err != nil {
 			return err
 		}
 	}
-	fmt.Println("Scheduled and cancelled three emails. Backdating them by 31 days.")
-	if _, err := pool.Exec(ctx, monthSQL); err != nil {
-		return err
-	}
 
-	// Open a new file on each start, because a crash can leave a partial last line.
-	file, err := os.CreateTemp("", "notifyq-"+time.Now().UTC().Format("2006-01-02")+"-*.jsonl")
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	if err := archive(ctx, pool, file); err != nil {
-		return err
-	}
-	text, err := os.ReadFile(file.Name())
-	if err != nil {
-		return err
-	}
-	fmt.Printf("Retention deleted the jobs. The archive %s has %d lines, starting with:\n%s", file.Name(), strings.Count(string(text), "\n"),
-		strings.SplitAfter(string(text), "\n")[0])
-	return nil
+	fmt.Println("Scheduled and cancelled three emails. Backdating them by 31 days.")
+	_, err = pool.Exec(ctx, monthSQL)
+	return err
 }
 
 // archive runs a worker without providers until all jobs are archived and deleted.
@@ -106,11 +121,11 @@ func archive(ctx context.Context, pool *pgxpool.Pool, file *os.File) error {
 		return err
 	}
 
-	working, stop := context.WithCancel(ctx)
+	workerCtx, stop := context.WithCancel(ctx)
 	defer stop()
 
-	ended := make(chan error, 1)
-	go func() { ended <- worker.Run(working) }()
+	workerDone := make(chan error, 1)
+	go func() { workerDone <- worker.Run(workerCtx) }()
 
 	for done := false; !done; {
 		if err := pool.QueryRow(ctx, `select count(*) = 0 from notifyq.notifications`).Scan(&done); err != nil {
@@ -118,14 +133,14 @@ func archive(ctx context.Context, pool *pgxpool.Pool, file *os.File) error {
 		}
 
 		select {
-		case err := <-ended:
+		case err := <-workerDone:
 			return errors.Join(errors.New("the worker stopped unexpectedly"), err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 
 	stop()
-	return <-ended
+	return <-workerDone
 }
 
 // monthSQL backdates all jobs and their time-based IDs by 31 days. Never run it on real data.

@@ -52,8 +52,8 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() {
-		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
-		err = errors.Join(err, dropped)
+		_, dropErr := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
+		err = errors.Join(err, dropErr)
 	}()
 
 	return play(ctx, pool, schema, log.New(os.Stdout, "", 0))

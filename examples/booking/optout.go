@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -25,8 +24,11 @@ func (t *tour) bounce(ctx context.Context) error {
 		JobID:    t.last.Key,
 		Code:     "5.1.1",
 	}})
+	if err != nil {
+		return err
+	}
 
-	return errors.Join(err, t.sendIssue(ctx, "news-14", reader))
+	return t.sendIssue(ctx, "news-14", reader)
 }
 
 // unsubscribe sends the request of a mail client's unsubscribe button.
@@ -36,21 +38,31 @@ func (t *tour) unsubscribe(ctx context.Context) error {
 		return err
 	}
 
-	click := httptest.NewRequestWithContext(ctx, http.MethodPost, t.last.UnsubscribeURL, strings.NewReader("List-Unsubscribe=One-Click"))
+	body := strings.NewReader("List-Unsubscribe=One-Click")
+	click := httptest.NewRequestWithContext(ctx, http.MethodPost, t.last.UnsubscribeURL, body)
 	t.site.ServeHTTP(httptest.NewRecorder(), click)
 	return t.sendIssue(ctx, "news-16", guest)
 }
 
 // sendIssue delivers a newsletter to one reader, or prints why it was not sent.
 func (t *tour) sendIssue(ctx context.Context, issue string, reader customer) error {
-	sent, err := t.sendNewsletter(ctx, issue, []byte(`{"subject":"News","text":"Unsubscribe: {{unsubscribe_url}}"}`), []customer{reader})
-	if err := errors.Join(err, t.after(ctx, time.Second)); err != nil {
+	payload := []byte(`{"subject":"News","text":"Unsubscribe: {{unsubscribe_url}}"}`)
+	sent, err := t.sendNewsletter(ctx, issue, payload, []customer{reader})
+	if err != nil {
+		return err
+	}
+
+	if err := t.after(ctx, time.Second); err != nil {
 		return err
 	}
 
 	job, err := t.queue.Get(ctx, sent[0].ID)
+	if err != nil {
+		return err
+	}
+
 	if job.Status == notifyq.StatusCancelled {
 		t.out.Printf("  %s cancelled: %s", issue, job.Reason)
 	}
-	return err
+	return nil
 }

@@ -24,7 +24,8 @@ type (
 	}
 )
 
-func prepare(_ context.Context, d *notifyq.Delivery) (err error) {
+func prepare(_ context.Context, d *notifyq.Delivery) error {
+	var err error
 	switch {
 	case d.Items != nil:
 		d.Payload, err = renderComments(d.Items)

@@ -19,7 +19,14 @@ import (
 // studio is one tenant of the booking service. Its client comes from Client.ForTenant.
 type studio struct{ queue *notifyq.Client }
 
-type customer struct{ id, email, phone, device, zone, language string }
+type customer struct {
+	id       string
+	email    string
+	phone    string
+	device   string
+	zone     string
+	language string
+}
 
 type booking struct {
 	id       string
@@ -65,7 +72,7 @@ func (s studio) cancelReminder(ctx context.Context, tx pgx.Tx, b booking) error 
 }
 
 // sendNewsletter is safe to repeat with the same list after an error.
-func (s studio) sendNewsletter(ctx context.Context, issue string, payload json.RawMessage, to []customer) (all []notifyq.Scheduled, err error) {
+func (s studio) sendNewsletter(ctx context.Context, issue string, payload json.RawMessage, to []customer) ([]notifyq.Scheduled, error) {
 	mails := make([]notifyq.Notification, len(to))
 	for i, c := range to {
 		mails[i] = notifyq.Notification{
@@ -79,12 +86,18 @@ func (s studio) sendNewsletter(ctx context.Context, issue string, payload json.R
 		}
 	}
 
+	// An error in one batch does not stop the others.
+	var all []notifyq.Scheduled
+	var errs []error
 	for batch := range slices.Chunk(mails, notifyq.MaxBatch) {
-		scheduled, batchErr := s.queue.ScheduleMany(ctx, batch)
+		scheduled, err := s.queue.ScheduleMany(ctx, batch)
+		if err != nil {
+			errs = append(errs, err)
+		}
 		all = append(all, scheduled...)
-		err = errors.Join(err, batchErr)
 	}
-	return all, err
+
+	return all, errors.Join(errs...)
 }
 
 func (s studio) stopNewsletter(ctx context.Context, issue string) (notifyq.GroupProgress, error) {

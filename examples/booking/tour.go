@@ -45,12 +45,16 @@ func play(ctx context.Context, pool *pgxpool.Pool, schema string, out *log.Logge
 	}
 
 	zone, err := time.LoadLocation(guest.zone)
-	if err := errors.Join(err, setPolicies(ctx, operator)); err != nil {
+	if err != nil {
+		return err
+	}
+
+	if err := setPolicies(ctx, operator); err != nil {
 		return err
 	}
 
 	t := &tour{
-		studio: studio{operator.ForTenant("yoga")},
+		studio: studio{queue: operator.ForTenant("yoga")},
 		pool:   pool,
 		schema: schema,
 		out:    out,
@@ -58,9 +62,18 @@ func play(ctx context.Context, pool *pgxpool.Pool, schema string, out *log.Logge
 		site:   publicRoutes(operator),
 	}
 
-	for _, scene := range []func(context.Context) error{
-		t.move, t.cancel, t.newsletter, t.bounce, t.unsubscribe, t.night, t.fallback, t.digest, t.report,
-	} {
+	scenes := []func(context.Context) error{
+		t.move,
+		t.cancel,
+		t.newsletter,
+		t.bounce,
+		t.unsubscribe,
+		t.night,
+		t.fallback,
+		t.digest,
+		t.report,
+	}
+	for _, scene := range scenes {
 		if err := scene(ctx); err != nil {
 			return err
 		}
@@ -102,23 +115,43 @@ func (t *tour) Deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, 
 
 func (t *tour) move(ctx context.Context) error {
 	t.out.Print("A class moves from 10:00 to 15:00 and back: one reminder")
+
 	tomorrow := next(time.Now().In(t.zone), 0)
 	for version, hour := range []int{10, 15, 10} {
 		b := booking{id: "1", version: version, customer: guest, startsAt: next(tomorrow, hour)}
-		if err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error { return t.remind(ctx, tx, b) }); err != nil {
+		if err := t.book(ctx, b); err != nil {
 			return err
 		}
 	}
-	return errors.Join(t.after(ctx, time.Until(next(tomorrow, 9))), t.after(ctx, 5*time.Hour))
+
+	if err := t.after(ctx, time.Until(next(tomorrow, 9))); err != nil {
+		return err
+	}
+	return t.after(ctx, 5*time.Hour)
+}
+
+// book stands for the transaction that creates or changes a booking.
+func (t *tour) book(ctx context.Context, b booking) error {
+	return pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
+		return t.remind(ctx, tx, b)
+	})
 }
 
 func (t *tour) cancel(ctx context.Context) error {
 	t.out.Print("A booking is cancelled during an attempt: no retry")
+
 	b := booking{id: "2", customer: guest, startsAt: time.Now().Add(time.Hour)}
 	t.fault = func() error {
-		return errors.Join(errors.New("503"), pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error { return t.cancelReminder(ctx, tx, b) }))
+		err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
+			return t.cancelReminder(ctx, tx, b)
+		})
+		return errors.Join(errors.New("503"), err)
 	}
-	return errors.Join(pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error { return t.remind(ctx, tx, b) }), t.after(ctx, time.Second))
+
+	if err := t.book(ctx, b); err != nil {
+		return err
+	}
+	return t.after(ctx, time.Second)
 }
 
 func (t *tour) newsletter(ctx context.Context) error {
@@ -133,14 +166,23 @@ func (t *tour) newsletter(ctx context.Context) error {
 	}
 
 	progress, err := t.stopNewsletter(ctx, "news-12")
+	if err != nil {
+		return err
+	}
+
 	t.out.Printf("  %d of %d cancelled", progress.Cancelled, progress.Total)
-	return errors.Join(err, t.after(ctx, time.Second))
+	return t.after(ctx, time.Second)
 }
 
 func (t *tour) night(ctx context.Context) error {
 	t.out.Print("At 23:00, two offers wait and a login code does not")
 	now, err := notifyqtest.Now(ctx, t.pool, t.schema)
-	if err := errors.Join(err, t.after(ctx, next(now.In(t.zone), 23).Sub(now))); err != nil {
+	if err != nil {
+		return err
+	}
+
+	tonight := next(now.In(t.zone), 23)
+	if err := t.after(ctx, tonight.Sub(now)); err != nil {
 		return err
 	}
 
@@ -156,8 +198,11 @@ func (t *tour) night(ctx context.Context) error {
 		customer:  guest,
 		expiresAt: time.Now().Add(5 * time.Minute),
 	})
+	if err != nil {
+		return err
+	}
 
-	if err := errors.Join(err, t.after(ctx, time.Second)); err != nil {
+	if err := t.after(ctx, time.Second); err != nil {
 		return err
 	}
 
@@ -168,14 +213,19 @@ func (t *tour) night(ctx context.Context) error {
 func (t *tour) fallback(ctx context.Context) error {
 	t.out.Print("Push, else SMS")
 	t.fault = func() error { return notifyq.Permanent(errors.New("the app was uninstalled")) }
-	_, err := t.offerPlace(ctx, "place-1", guest)
-	return errors.Join(err, t.after(ctx, time.Second))
+	if _, err := t.offerPlace(ctx, "place-1", guest); err != nil {
+		return err
+	}
+
+	return t.after(ctx, time.Second)
 }
 
 func (t *tour) digest(ctx context.Context) error {
 	t.out.Print("Twenty comments, one mail")
 	for id := 1; id <= 20; id++ {
-		err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error { return t.notifyOfComment(ctx, tx, id, guest, fmt.Sprint("comment ", id)) })
+		err := pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
+			return t.notifyOfComment(ctx, tx, id, guest, fmt.Sprint("comment ", id))
+		})
 		if err != nil {
 			return err
 		}
@@ -185,7 +235,12 @@ func (t *tour) digest(ctx context.Context) error {
 
 func (t *tour) report(ctx context.Context) error {
 	t.out.Print("The weekly report")
+
 	report, err := t.scheduleReport(ctx, guest, time.Now().In(t.zone))
+	if err != nil {
+		return err
+	}
+
 	t.out.Print("  due on ", report.Job.ScheduledAt.In(t.zone).Format("Monday at 15:04"))
-	return errors.Join(err, t.after(ctx, 8*24*time.Hour))
+	return t.after(ctx, 8*24*time.Hour)
 }

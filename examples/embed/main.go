@@ -43,14 +43,29 @@ func main() {
 	defer stop()
 
 	var lc net.ListenConfig
-	public, errPublic := lc.Listen(ctx, "tcp", "127.0.0.1:8080")
-	private, errPrivate := lc.Listen(ctx, "tcp", "127.0.0.1:8081")
-	if err := errors.Join(errPublic, errPrivate); err != nil {
+	public, err := lc.Listen(ctx, "tcp", "127.0.0.1:8080")
+	if err != nil {
 		log.Fatal(err)
 	}
+
+	private, err := lc.Listen(ctx, "tcp", "127.0.0.1:8081")
+	if err != nil {
+		log.Fatal(err)
+	}
+
 	if err := run(ctx, os.Getenv, public, private); err != nil {
 		log.Fatal(err)
 	}
+}
+
+var requiredEnv = []string{
+	"DATABASE_URL",
+	"SMTP_URL",
+	"PUBLIC_URL",
+	"REPORTS_SMTP_TOKEN",
+	"WEBHOOK_URL",
+	"WEBHOOK_SECRET",
+	"CONSOLE_PASSWORD",
 }
 
 type service struct {
@@ -61,11 +76,12 @@ type service struct {
 }
 
 func run(ctx context.Context, env func(string) string, public, private net.Listener) error {
-	for _, name := range []string{"DATABASE_URL", "SMTP_URL", "PUBLIC_URL", "REPORTS_SMTP_TOKEN", "WEBHOOK_URL", "WEBHOOK_SECRET", "CONSOLE_PASSWORD"} {
+	for _, name := range requiredEnv {
 		if env(name) == "" {
 			return fmt.Errorf("set %s", name)
 		}
 	}
+
 	pool, err := connect(ctx, env("DATABASE_URL"))
 	if err != nil {
 		return err
@@ -76,11 +92,15 @@ func run(ctx context.Context, env func(string) string, public, private net.Liste
 	if err := s.setUp(ctx); err != nil {
 		return err
 	}
+
 	worker, err := s.newWorker()
 	if err != nil {
 		return err
 	}
-	defer s.metrics.AddWorker(worker.Stats)()
+
+	removeWorker := s.metrics.AddWorker(worker.Stats)
+	defer removeWorker()
+
 	publicRoutes, err := s.publicRoutes()
 	if err != nil {
 		return err
@@ -108,13 +128,14 @@ func connect(ctx context.Context, url string) (*pgxpool.Pool, error) {
 	return pgxpool.NewWithConfig(ctx, cfg)
 }
 
-func (s *service) setUp(ctx context.Context) (err error) {
+func (s *service) setUp(ctx context.Context) error {
 	if _, err := migrate.Up(ctx, s.pool, migrate.Options{}); err != nil {
 		return err
 	}
 
 	// This stands for your own migrations.
-	if _, err := s.pool.Exec(ctx, `create table if not exists orders (id text primary key, email text not null)`); err != nil {
+	_, err := s.pool.Exec(ctx, `create table if not exists orders (id text primary key, email text not null)`)
+	if err != nil {
 		return err
 	}
 
@@ -215,8 +236,16 @@ func (s *service) newWorker() (*notifyq.Worker, error) {
 
 // A receiver on a private address must be listed in WEBHOOK_ALLOW_CIDRS.
 func (s *service) newPublisher() (notifyq.Publisher, error) {
-	cfg := webhook.Config{URL: s.env("WEBHOOK_URL"), Secrets: strings.Split(s.env("WEBHOOK_SECRET"), ",")}
-	for cidr := range strings.FieldsFuncSeq(s.env("WEBHOOK_ALLOW_CIDRS"), func(r rune) bool { return r == ',' }) {
+	cfg := webhook.Config{
+		URL:     s.env("WEBHOOK_URL"),
+		Secrets: strings.Split(s.env("WEBHOOK_SECRET"), ","),
+	}
+
+	for cidr := range strings.SplitSeq(s.env("WEBHOOK_ALLOW_CIDRS"), ",") {
+		if cidr == "" {
+			continue
+		}
+
 		prefix, err := netip.ParsePrefix(cidr)
 		if err != nil {
 			return nil, err
@@ -246,7 +275,19 @@ func (s *service) publicRoutes() (http.Handler, error) {
 
 func (s *service) privateRoutes() http.Handler {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(s.metrics, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(
+		s.metrics,
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+
+	queueConsole := console.Handler(s.client, console.Options{
+		Viewer: s.viewer,
+		Refused: func(w http.ResponseWriter, _ *http.Request, _ error) {
+			w.Header().Set("WWW-Authenticate", `Basic realm="queue"`)
+			http.Error(w, "sign in", http.StatusUnauthorized)
+		},
+	})
 
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders", s.postOrder)
@@ -254,13 +295,7 @@ func (s *service) privateRoutes() http.Handler {
 	mux.HandleFunc("GET /livez", func(http.ResponseWriter, *http.Request) {})
 	mux.HandleFunc("GET /readyz", s.ready)
 	mux.HandleFunc("GET /status", s.status)
-	mux.Handle("/queue/", http.StripPrefix("/queue", console.Handler(s.client, console.Options{
-		Viewer: s.viewer,
-		Refused: func(w http.ResponseWriter, _ *http.Request, _ error) {
-			w.Header().Set("WWW-Authenticate", `Basic realm="queue"`)
-			http.Error(w, "sign in", http.StatusUnauthorized)
-		},
-	})))
+	mux.Handle("/queue/", http.StripPrefix("/queue", queueConsole))
 	return mux
 }
 
@@ -279,14 +314,16 @@ func (s *service) postOrder(w http.ResponseWriter, r *http.Request) {
 func (s *service) ready(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
-	if s.pool.Ping(ctx) != nil {
+
+	if err := s.pool.Ping(ctx); err != nil {
 		http.Error(w, "the database is unavailable", http.StatusServiceUnavailable)
 	}
 }
 
 func (s *service) status(w http.ResponseWriter, r *http.Request) {
 	health, err := s.client.Health(r.Context(), notifyq.HealthParams{})
-	if err != nil || health.Level == notifyq.HealthCritical {
+	healthy := err == nil && health.Level != notifyq.HealthCritical
+	if !healthy {
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}
 

@@ -21,48 +21,51 @@ type broker struct {
 	stream jetstream.Stream
 }
 
-func startBroker(ctx context.Context) (_ *broker, err error) {
+func startBroker(ctx context.Context) (*broker, error) {
 	b := &broker{}
-	defer func() {
-		if err != nil {
-			b.stop()
-		}
-	}()
+	if err := b.start(ctx); err != nil {
+		b.stop()
+		return nil, err
+	}
+	return b, nil
+}
 
+func (b *broker) start(ctx context.Context) error {
+	var err error
 	b.folder, err = os.MkdirTemp("", "notifyq-nats-")
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	b.server, err = server.NewServer(&server.Options{
 		Host:      "127.0.0.1",
-		Port:      -1,
+		Port:      server.RANDOM_PORT,
 		JetStream: true,
 		StoreDir:  b.folder,
 		NoLog:     true,
 		NoSigs:    true,
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	b.server.Start()
 	if !b.server.ReadyForConnections(10 * time.Second) {
-		return nil, errors.New("the NATS server did not start")
+		return errors.New("the NATS server did not start")
 	}
 
 	b.conn, err = natsgo.Connect(b.url())
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	js, err := jetstream.New(b.conn)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	b.stream, err = js.CreateStream(ctx, jetstream.StreamConfig{Name: streamName, Subjects: []string{"shop.>"}})
-	return b, err
+	return err
 }
 
 func (b *broker) url() string { return b.server.ClientURL() }

@@ -22,31 +22,35 @@ type database struct {
 	orders string
 }
 
-func openDatabase(ctx context.Context) (_ *database, err error) {
+func openDatabase(ctx context.Context) (*database, error) {
 	server, err := devdb.Start(ctx, devdb.Config{URL: os.Getenv("DATABASE_URL")})
 	if err != nil {
 		return nil, err
 	}
 
-	db := &database{server: server, schema: fmt.Sprintf("notifyq_nats_%d", os.Getpid())}
-	db.orders = db.schema + ".orders"
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, db.close())
-		}
-	}()
+	schema := fmt.Sprintf("notifyq_nats_%d", os.Getpid())
+	db := &database{server: server, schema: schema, orders: schema + ".orders"}
+	if err := db.setUp(ctx); err != nil {
+		return nil, errors.Join(err, db.close())
+	}
 
-	db.pool, err = pgxpool.New(ctx, server.URL())
+	return db, nil
+}
+
+// setUp connects to the server and creates the tables.
+func (db *database) setUp(ctx context.Context) error {
+	pool, err := pgxpool.New(ctx, db.server.URL())
 	if err != nil {
-		return nil, err
+		return err
+	}
+	db.pool = pool
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: db.schema}); err != nil {
+		return err
 	}
 
-	if _, err = migrate.Up(ctx, db.pool, migrate.Options{Schema: db.schema}); err != nil {
-		return nil, err
-	}
-
-	_, err = db.pool.Exec(ctx, "create table "+db.orders+" (id bigint primary key, item text not null)")
-	return db, err
+	_, err = pool.Exec(ctx, "create table "+db.orders+" (id bigint primary key, item text not null)")
+	return err
 }
 
 // close drops the schema and stops the server if the example started it.

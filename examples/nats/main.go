@@ -45,6 +45,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.close()) }()
+
 	broker, err := startBroker(ctx)
 	if err != nil {
 		return err
@@ -56,6 +57,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
+
 	publisher, err := nats.New(nats.Config{
 		URL:           broker.url(),
 		SubjectPrefix: "shop.",
@@ -66,6 +68,7 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer publisher.Close()
+
 	relay, err := notifyq.NewRelay(db.pool, notifyq.RelayConfig{
 		Publisher: publisher,
 		Schema:    db.schema,
@@ -75,18 +78,20 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	if err != nil {
 		return err
 	}
-	work, drain := context.WithCancel(ctx)
-	drained := make(chan error, 1)
-	go func() { drained <- relay.Run(work) }()
+
+	relayCtx, stopRelay := context.WithCancel(ctx)
+	done := make(chan error, 1)
+	go func() { done <- relay.Run(relayCtx) }()
 	defer func() {
-		drain()
-		err = errors.Join(err, <-drained)
+		stopRelay()
+		err = errors.Join(err, <-done)
 	}()
 
 	shop := &shop{db: db, client: client}
 	if err := shop.sell(ctx, out); err != nil {
 		return err
 	}
+
 	return receive(ctx, broker, out, 2)
 }
 
@@ -100,16 +105,18 @@ var errOutOfStock = errors.New("out of stock")
 
 // sell places three orders. The third rolls back after its event is written.
 func (s *shop) sell(ctx context.Context, out io.Writer) error {
-	for id, item := range []string{"tea", "cups", "a kettle"} {
-		err := s.placeOrder(ctx, id+1, item)
-		switch {
-		case errors.Is(err, errOutOfStock):
-			fmt.Fprintf(out, "order %d: %s, %v: the order and its event were rolled back\n", id+1, item, err)
-		case err != nil:
-			return err
-		default:
-			fmt.Fprintf(out, "order %d: %s\n", id+1, item)
+	for i, item := range []string{"tea", "cups", "a kettle"} {
+		id := i + 1
+		err := s.placeOrder(ctx, id, item)
+		if errors.Is(err, errOutOfStock) {
+			fmt.Fprintf(out, "order %d: %s, %v: the order and its event were rolled back\n", id, item, err)
+			continue
 		}
+		if err != nil {
+			return err
+		}
+
+		fmt.Fprintf(out, "order %d: %s\n", id, item)
 	}
 
 	return nil
@@ -131,14 +138,19 @@ func (s *shop) placeOrder(ctx context.Context, id int, item string) error {
 			Key:   fmt.Sprintf("order-%d", id),
 			Body:  body,
 		})
-		if err == nil && item == "a kettle" {
+		if err != nil {
+			return err
+		}
+
+		if item == "a kettle" {
 			return errOutOfStock
 		}
-		return err
+		return nil
 	})
-	if err == nil {
-		s.client.Wake() // publish now instead of at the next poll
+	if err != nil {
+		return err
 	}
 
-	return err
+	s.client.Wake() // publish now instead of at the next poll
+	return nil
 }

@@ -17,7 +17,8 @@ func receive(ctx context.Context, b *broker, out io.Writer, events int) error {
 	}
 
 	handled := make(map[string]bool) // in production, store IDs in the transaction that handles the event
-	for again := 0; len(handled) < events || again == 0; {
+	sawDuplicate := false
+	for len(handled) < events || !sawDuplicate {
 		msg, err := consumer.Next(jetstream.FetchContext(ctx))
 		if err != nil {
 			return err
@@ -26,7 +27,7 @@ func receive(ctx context.Context, b *broker, out io.Writer, events int) error {
 		id := msg.Headers().Get(jetstream.MsgIDHeader)
 		if handled[id] {
 			fmt.Fprintf(out, "%s: duplicate ignored\n", msg.Subject())
-			again++
+			sawDuplicate = true
 			if err := msg.Ack(); err != nil {
 				return err
 			}
@@ -35,12 +36,13 @@ func receive(ctx context.Context, b *broker, out io.Writer, events int) error {
 
 		handled[id] = true
 		fmt.Fprintf(out, "%s: %s\n", msg.Subject(), msg.Data())
-		acknowledge := msg.Ack
-		if len(handled) == 1 {
-			acknowledge = msg.Nak // simulate a crash before the acknowledgement
-		}
 
-		if err := acknowledge(); err != nil {
+		if len(handled) == 1 {
+			err = msg.Nak() // simulate a crash before the acknowledgement
+		} else {
+			err = msg.Ack()
+		}
+		if err != nil {
 			return err
 		}
 	}

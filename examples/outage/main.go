@@ -13,7 +13,6 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -58,8 +57,8 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() {
-		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
-		err = errors.Join(err, dropped)
+		_, dropErr := pool.Exec(context.WithoutCancel(ctx), "drop schema "+schema+" cascade")
+		err = errors.Join(err, dropErr)
 	}()
 
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema, Logger: slog.New(slog.DiscardHandler)})
@@ -85,7 +84,8 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 	if err := client.PauseChannel(ctx, notifyq.ChannelSMS, ann); err != nil {
 		return err
 	}
-	code, err := client.Schedule(ctx, notifyq.Notification{
+
+	job, err := client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "code-1",
 		Recipient:      "+15550100",
 		Channel:        notifyq.ChannelSMS,
@@ -94,18 +94,27 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 	if err != nil {
 		return err
 	}
-	await := func(what string, cause notifyq.CauseCode) error { return await(ctx, client, code.ID, what, cause) }
 
-	if err := await("A customer reports that a login code did not arrive.", notifyq.CauseChannelPaused); err != nil {
-		return err
-	}
-	if err := client.ResumeChannel(ctx, notifyq.ChannelSMS, notifyq.Operation{Actor: "bob", Reason: "migration finished"}); err != nil {
-		return err
-	}
-	if err := await("Bob resumes the channel.", notifyq.CauseNoWorker); err != nil {
+	fmt.Println("A customer reports that a login code did not arrive.")
+	if err := await(ctx, client, job.ID, notifyq.CauseChannelPaused); err != nil {
 		return err
 	}
 
+	bob := notifyq.Operation{Actor: "bob", Reason: "migration finished"}
+	if err := client.ResumeChannel(ctx, notifyq.ChannelSMS, bob); err != nil {
+		return err
+	}
+
+	fmt.Println("Bob resumes the channel.")
+	if err := await(ctx, client, job.ID, notifyq.CauseNoWorker); err != nil {
+		return err
+	}
+
+	return deliver(ctx, pool, client, schema, job.ID)
+}
+
+// deliver starts a worker with a wrong password, and then corrects the password.
+func deliver(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schema string, id uuid.UUID) (err error) {
 	sms := &gateway{}
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Schema:    schema,
@@ -116,26 +125,27 @@ func play(ctx context.Context, pool *pgxpool.Pool, client *notifyq.Client, schem
 	if err != nil {
 		return err
 	}
-	working, stop := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() { err = worker.Run(working) })
-	defer running.Wait()
-	defer stop()
-	if err := await("Bob starts a worker.", notifyq.CauseProviderLeftAlone); err != nil {
+
+	workerCtx, stopWorker := context.WithCancel(ctx)
+	done := make(chan error, 1)
+	go func() { done <- worker.Run(workerCtx) }()
+	defer func() {
+		stopWorker()
+		err = errors.Join(err, <-done)
+	}()
+
+	fmt.Println("Bob starts a worker.")
+	if err := await(ctx, client, id, notifyq.CauseProviderLeftAlone); err != nil {
 		return err
 	}
+
 	sms.fixed.Store(true)
-	if err := await("Bob corrects the password.", notifyq.CauseSent); err != nil {
-		return err
-	}
-	stop()
-	running.Wait()
-	return err
+	fmt.Println("Bob corrects the password.")
+	return await(ctx, client, id, notifyq.CauseSent)
 }
 
 // await polls Explain until it reports the expected cause, and prints the explanation.
-func await(ctx context.Context, client *notifyq.Client, id uuid.UUID, what string, want notifyq.CauseCode) error {
-	fmt.Println(what)
+func await(ctx context.Context, client *notifyq.Client, id uuid.UUID, want notifyq.CauseCode) error {
 	for {
 		why, err := client.Explain(ctx, id)
 		if err != nil {

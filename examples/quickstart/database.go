@@ -22,33 +22,39 @@ type database struct {
 	shop   string // schema of the orders table
 }
 
-func openDatabase(ctx context.Context, url string) (_ *database, err error) {
+func openDatabase(ctx context.Context, url string) (*database, error) {
 	server, err := devdb.Start(ctx, devdb.Config{URL: url})
 	if err != nil {
-		return nil, fmt.Errorf("%w\nSet DATABASE_URL, or install the PostgreSQL server (Debian and Ubuntu: apt-get install postgresql)", err)
+		const hint = "Set DATABASE_URL, or install the PostgreSQL server (Debian and Ubuntu: apt-get install postgresql)"
+		return nil, fmt.Errorf("%w\n%s", err, hint)
 	}
 
-	db := &database{server: server, schema: fmt.Sprintf("notifyq_quickstart_%d", os.Getpid())}
-	db.shop = db.schema + "_shop"
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, db.close())
-		}
-	}()
+	schema := fmt.Sprintf("notifyq_quickstart_%d", os.Getpid())
+	db := &database{server: server, schema: schema, shop: schema + "_shop"}
+	if err := db.setUp(ctx); err != nil {
+		return nil, errors.Join(err, db.close())
+	}
 
-	db.pool, err = pgxpool.New(ctx, server.URL())
+	return db, nil
+}
+
+// setUp connects to the server and creates the tables.
+func (db *database) setUp(ctx context.Context) error {
+	pool, err := pgxpool.New(ctx, db.server.URL())
 	if err != nil {
-		return nil, err
+		return err
+	}
+	db.pool = pool
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: db.schema}); err != nil {
+		return err
 	}
 
-	if _, err = migrate.Up(ctx, db.pool, migrate.Options{Schema: db.schema}); err != nil {
-		return nil, err
-	}
-
-	_, err = db.pool.Exec(ctx, fmt.Sprintf(`
+	const createShop = `
 		create schema %[1]s;
-		create table %[1]s.orders (id bigint primary key, customer text not null, placed_at timestamptz not null default now())`, db.shop))
-	return db, err
+		create table %[1]s.orders (id bigint primary key, customer text not null, placed_at timestamptz not null default now())`
+	_, err = pool.Exec(ctx, fmt.Sprintf(createShop, db.shop))
+	return err
 }
 
 // close drops the schemas and stops the server if the example started it.

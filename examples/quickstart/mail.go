@@ -43,19 +43,27 @@ func openMail(ctx context.Context, url string) (*mailing, error) {
 
 	cfg.From = "The shop <no-reply@shop.example>"
 	m.provider, err = smtp.New(cfg)
-	return m, err
+	if err != nil {
+		return nil, err
+	}
+
+	return m, nil
 }
 
-func (m *mailing) ours() bool { return m.server != nil }
+func (m *mailing) inProcess() bool { return m.server != nil }
 
 // serve starts the SMTP server on a free loopback port.
 func (m *mailing) serve(ctx context.Context) (address string, err error) {
-	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
+	var lc net.ListenConfig
+	listener, err := lc.Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", err
 	}
 
-	m.server = gosmtp.NewServer(gosmtp.BackendFunc(func(*gosmtp.Conn) (gosmtp.Session, error) { return &session{mailing: m}, nil }))
+	backend := gosmtp.BackendFunc(func(*gosmtp.Conn) (gosmtp.Session, error) {
+		return &session{mailing: m}, nil
+	})
+	m.server = gosmtp.NewServer(backend)
 	m.server.Domain = "mail.shop.example"
 	m.server.ErrorLog = log.New(io.Discard, "", 0) // client disconnects are expected
 	go func() {
@@ -92,11 +100,7 @@ func (m *mailing) respond(to string) error {
 	case to == "nobody@example.test":
 		return &gosmtp.SMTPError{Code: 550, EnhancedCode: gosmtp.EnhancedCode{5, 1, 1}, Message: "no such user here"}
 	case to == "outage@example.test" && !m.repaired:
-		return &gosmtp.SMTPError{
-			Code:         421,
-			EnhancedCode: gosmtp.EnhancedCode{4, 3, 2},
-			Message:      "service not available",
-		}
+		return &gosmtp.SMTPError{Code: 421, EnhancedCode: gosmtp.EnhancedCode{4, 3, 2}, Message: "service not available"}
 	}
 
 	return nil

@@ -75,26 +75,31 @@ func run(ctx context.Context, databaseURL, smtpURL string) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if err := shop.placeOrders(ctx); err != nil {
 		return err
 	}
+
 	stopWorker, err := startWorker(db, mails, shop.client, show)
 	if err != nil {
 		return err
 	}
+
 	operateErr := shop.operate(ctx, mails)
-	if err := stopWorker(); err != nil {
-		return errors.Join(operateErr, err)
+	stopErr := stopWorker()
+	if err := errors.Join(operateErr, stopErr); err != nil {
+		return err
 	}
-	if operateErr != nil {
-		return operateErr
-	}
+
 	if err := showTable(ctx, db); err != nil {
 		return err
 	}
+
 	if err := shop.check(ctx, mails); err != nil {
 		return err
 	}
-	fmt.Printf("\nDone in %.1f s. The code is in examples/quickstart; examples/embed is a production service.\n", time.Since(began).Seconds())
+
+	seconds := time.Since(began).Seconds()
+	fmt.Printf("\nDone in %.1f s. The code is in examples/quickstart; examples/embed is a production service.\n", seconds)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -49,7 +50,7 @@ type events struct {
 func (e *events) Enabled(context.Context, slog.Level) bool { return true }
 
 func (e *events) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &events{screen: e.screen, attrs: append(append([]slog.Attr{}, e.attrs...), attrs...)}
+	return &events{screen: e.screen, attrs: slices.Concat(e.attrs, attrs)}
 }
 
 func (e *events) WithGroup(string) slog.Handler { return e }

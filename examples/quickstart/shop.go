@@ -23,7 +23,11 @@ type shop struct {
 
 func openShop(db *database, show *screen) (*shop, error) {
 	client, err := notifyq.NewClient(db.pool, notifyq.ClientConfig{Schema: db.schema, Logger: show.logger()})
-	return &shop{db: db, client: client, show: show, jobs: make(map[string]uuid.UUID)}, err
+	if err != nil {
+		return nil, err
+	}
+
+	return &shop{db: db, client: client, show: show, jobs: make(map[string]uuid.UUID)}, nil
 }
 
 // mail describes an email. Its idempotency key makes scheduling safe to retry.
@@ -37,7 +41,12 @@ type mail struct {
 }
 
 func (m mail) notification() notifyq.Notification {
-	payload, _ := json.Marshal(map[string]string{"subject": m.subject, "text": m.subject + ".\n\nThank you for your order!\n"})
+	// A map of strings always encodes.
+	payload, _ := json.Marshal(map[string]string{
+		"subject": m.subject,
+		"text":    m.subject + ".\n\nThank you for your order!\n",
+	})
+
 	return notifyq.Notification{
 		IdempotencyKey: m.key,
 		Recipient:      m.to,
@@ -51,11 +60,12 @@ func (m mail) notification() notifyq.Notification {
 
 var errChangedMind = errors.New("the customer changed their mind")
 
-// placeOrder stores the order and its email in one transaction, which rolls back if then is not nil.
-func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error {
+// placeOrder stores the order and its email in one transaction, which rolls back if failure is not nil.
+func (s *shop) placeOrder(ctx context.Context, id int, m mail, failure error) error {
 	var scheduled notifyq.Scheduled
-	err := pgx.BeginFunc(ctx, s.db.pool, func(tx pgx.Tx) (err error) {
-		if _, err = tx.Exec(ctx, "insert into "+s.db.shop+".orders (id, customer) values ($1, $2)", id, m.to); err != nil {
+	err := pgx.BeginFunc(ctx, s.db.pool, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, "insert into "+s.db.shop+".orders (id, customer) values ($1, $2)", id, m.to)
+		if err != nil {
 			return err
 		}
 
@@ -63,22 +73,26 @@ func (s *shop) placeOrder(ctx context.Context, id int, m mail, then error) error
 		if err != nil {
 			return err
 		}
-		return then
+
+		return failure
 	})
-	if err == nil {
-		s.remember(m, scheduled)
+	if err != nil {
+		return err
 	}
 
-	return err
+	s.remember(m, scheduled)
+	return nil
 }
 
 // send schedules an email outside a transaction.
 func (s *shop) send(ctx context.Context, m mail) error {
 	scheduled, err := s.client.Schedule(ctx, m.notification())
-	if err == nil {
-		s.remember(m, scheduled)
+	if err != nil {
+		return err
 	}
-	return err
+
+	s.remember(m, scheduled)
+	return nil
 }
 
 func (s *shop) remember(m mail, scheduled notifyq.Scheduled) {
@@ -102,25 +116,42 @@ func (s *shop) remember(m mail, scheduled notifyq.Scheduled) {
 // placeOrders schedules all emails before the worker starts, so that the effect of priorities is visible.
 func (s *shop) placeOrders(ctx context.Context) error {
 	s.show.title("The shop places orders and schedules each email in the order's transaction")
-	order := func(id int, to string) mail {
-		return mail{key: fmt.Sprintf("order-%d", id), to: to, subject: fmt.Sprintf("Order %d is confirmed", id)}
-	}
-	if err := s.placeOrder(ctx, 1001, order(1001, "ada@example.test"), nil); err != nil {
+
+	first := mail{key: "order-1001", to: "ada@example.test", subject: "Order 1001 is confirmed"}
+	if err := s.placeOrder(ctx, 1001, first, nil); err != nil {
 		return err
 	}
-	if err := s.placeOrder(ctx, 1002, order(1002, "ben@example.test"), errChangedMind); !errors.Is(err, errChangedMind) {
+
+	// A rollback also removes the email.
+	second := mail{key: "order-1002", to: "ben@example.test", subject: "Order 1002 is confirmed"}
+	if err := s.placeOrder(ctx, 1002, second, errChangedMind); !errors.Is(err, errChangedMind) {
 		return fmt.Errorf("expected the order to roll back: %w", err)
 	}
-	s.show.line("rolled back", "order-1002", "  (no email is sent)")
-	if err := s.send(ctx, order(1001, "ada@example.test")); err != nil { // simulate a retried request
+	s.show.line("rolled back", second.key, "  (no email is sent)")
+
+	// A retried request returns the same job.
+	if err := s.send(ctx, first); err != nil {
 		return err
 	}
-	_, err := s.client.Schedule(ctx, mail{key: "order-1001", to: "eve@example.test", subject: "Other"}.notification())
-	if !errors.Is(err, notifyq.ErrKeyReused) {
+
+	// A different request cannot use the same key.
+	other := mail{key: first.key, to: "eve@example.test", subject: "Other"}
+	if _, err := s.client.Schedule(ctx, other.notification()); !errors.Is(err, notifyq.ErrKeyReused) {
 		return fmt.Errorf("expected the reused key to be rejected: %w", err)
 	}
-	s.show.line("rejected", "order-1001", "  (idempotency key reused for a different request)")
+	s.show.line("rejected", other.key, "  (idempotency key reused for a different request)")
 
+	for _, m := range otherMails() {
+		if err := s.send(ctx, m); err != nil {
+			return err
+		}
+	}
+
+	return s.cancel(ctx, "withdrawn")
+}
+
+// otherMails returns emails that show priorities, delays, retries and the rate limit.
+func otherMails() []mail {
 	mails := []mail{
 		{key: "newsletter-1", to: "ada@example.test", subject: "News", priority: notifyq.PriorityLow},
 		{key: "newsletter-2", to: "ben@example.test", subject: "News", priority: notifyq.PriorityLow},
@@ -130,25 +161,29 @@ func (s *shop) placeOrders(ctx context.Context) error {
 		{key: "outage", to: "outage@example.test", subject: "Your invoice", attempts: 3},
 		{key: "withdrawn", to: "cy@example.test", subject: "Come back", delay: time.Hour},
 	}
+
 	for i := range 5 {
 		mails = append(mails, mail{key: fmt.Sprintf("alert-%d", i+1), to: "busy@example.test", subject: "Price alert"})
 	}
-	mails = append(mails, mail{
+
+	return append(mails, mail{
 		key:      "password-reset",
 		to:       "dan@example.test",
 		subject:  "Reset your password",
 		priority: notifyq.PriorityHigh,
 	})
-	for _, m := range mails {
-		if err := s.send(ctx, m); err != nil {
-			return err
-		}
+}
+
+func (s *shop) cancel(ctx context.Context, key string) error {
+	job, err := s.client.Cancel(ctx, s.jobs[key], notifyq.Operation{Actor: "quickstart", Reason: "campaign ended"})
+	if err != nil {
+		return err
 	}
-	job, err := s.client.Cancel(ctx, s.jobs["withdrawn"], notifyq.Operation{Actor: "quickstart", Reason: "campaign ended"})
-	if err == nil && job.Status != notifyq.StatusCancelled {
-		err = fmt.Errorf("withdrawn is %s", job.Status)
+
+	if job.Status != notifyq.StatusCancelled {
+		return fmt.Errorf("%s is %s", key, job.Status)
 	}
-	return err
+	return nil
 }
 
 // operate waits until the outage job is dead-lettered, ends the outage, redrives the job and waits for all jobs.
@@ -188,12 +223,13 @@ func (s *shop) await(ctx context.Context, id uuid.UUID) error {
 
 	for {
 		job, err := s.client.Get(ctx, id)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
-		case err != nil:
+		}
+		if err != nil {
 			return err
-		case job.Status.Terminal():
+		}
+		if job.Status.Terminal() {
 			return nil
 		}
 
@@ -207,7 +243,7 @@ func (s *shop) await(ctx context.Context, id uuid.UUID) error {
 
 // check verifies each job's final status. It is skipped for an external mail server, whose responses may differ.
 func (s *shop) check(ctx context.Context, mails *mailing) error {
-	if !mails.ours() {
+	if !mails.inProcess() {
 		return nil
 	}
 

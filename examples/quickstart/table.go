@@ -22,11 +22,13 @@ func showTable(ctx context.Context, db *database) error {
 
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "  KEY\tRECIPIENT\tPRIORITY\tSTATUS\tATTEMPTS\tREDRIVES\tREASON\tLAST ERROR")
+
 	var key, recipient, priority, status, reason, lastError string
 	var attempts, redrives int
-
-	_, err = pgx.ForEachRow(rows, []any{&key, &recipient, &priority, &status, &attempts, &redrives, &reason, &lastError}, func() error {
-		_, err := fmt.Fprintf(table, "  %s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n", key, recipient, priority, status, attempts, redrives, reason, lastError)
+	targets := []any{&key, &recipient, &priority, &status, &attempts, &redrives, &reason, &lastError}
+	_, err = pgx.ForEachRow(rows, targets, func() error {
+		_, err := fmt.Fprintf(table, "  %s\t%s\t%s\t%s\t%d\t%d\t%s\t%s\n",
+			key, recipient, priority, status, attempts, redrives, reason, lastError)
 		return err
 	})
 	if err != nil {

@@ -62,73 +62,70 @@ func run(ctx context.Context) (err error) {
 			err = errors.Join(err, s.stop())
 		}
 	}()
+
 	var starts errgroup.Group
 	for _, s := range shards {
 		starts.Go(func() error { return s.start(ctx) })
 	}
+
 	if err := starts.Wait(); err != nil {
 		return err
 	}
-	where := clients{}
+
+	byTenant := clients{}
 	for _, s := range shards {
 		for _, tenant := range s.tenants {
-			where[tenant] = s.client
+			byTenant[tenant] = s.client
 		}
 	}
 
 	// Each tenant schedules continuously and retries failed calls with the same idempotency key.
-	scheduling, enough := context.WithCancel(ctx)
-	defer enough()
+	scheduleCtx, cancel := context.WithCancel(ctx)
 	var tenants errgroup.Group
-	defer func() { err = errors.Join(err, tenants.Wait()) }()
-	defer enough()
+	stopTenants := func() error {
+		cancel()
+		return tenants.Wait()
+	}
+	defer func() { err = errors.Join(err, stopTenants()) }()
+
 	for _, s := range shards {
 		for _, tenant := range s.tenants {
-			client, err := where.of(tenant)
+			client, err := byTenant.of(tenant)
 			if err != nil {
 				return err
 			}
-			tenants.Go(func() error { return s.schedule(scheduling, client, tenant) })
+			tenants.Go(func() error { return s.schedule(scheduleCtx, client, tenant) })
 		}
 	}
-	return play(ctx, shards, func() error {
-		enough()
-		return tenants.Wait()
-	})
+
+	return play(ctx, shards, stopTenants)
 }
 
 // play stops and restarts the south shard.
-func play(ctx context.Context, shards []*shard, enough func() error) error {
+func play(ctx context.Context, shards []*shard, stopTenants func() error) error {
+	const perShard = 200
 	south := shards[2]
-	fmt.Printf("\n%-32s", "deliveries by shard")
 
-	for _, s := range shards {
-		fmt.Printf("%12s", s.name)
-	}
-
-	fmt.Printf("\n%-32s", "")
-	for _, s := range shards {
-		fmt.Printf("%12s", strings.Join(s.tenants, ","))
-	}
-
-	fmt.Println()
-	const each = 200
-	if err := deliver(ctx, "all shards up", shards, each, nil); err != nil {
+	printHeader(shards)
+	if err := deliver(ctx, "all shards up", shards, perShard, nil); err != nil {
 		return err
 	}
+
 	if err := south.server.Shutdown(); err != nil {
 		return err
 	}
-	if err := deliver(ctx, "south down", shards, each, south); err != nil {
+	if err := deliver(ctx, "south down", shards, perShard, south); err != nil {
 		return err
 	}
+
 	if err := south.server.Start(ctx); err != nil {
 		return err
 	}
-	if err := deliver(ctx, "south restarted", shards, each, nil); err != nil {
+	if err := deliver(ctx, "south restarted", shards, perShard, nil); err != nil {
 		return err
 	}
-	if err := enough(); err != nil {
+
+	if err := stopTenants(); err != nil {
 		return err
 	}
 
@@ -140,9 +137,23 @@ func play(ctx context.Context, shards []*shard, enough func() error) error {
 		fmt.Printf("%12d", s.accepted.Load())
 	}
 
+	failedElsewhere := shards[0].failed.Load() + shards[1].failed.Load() + shards[3].failed.Load()
 	fmt.Printf("\n\n%d Schedule calls failed on south and were retried. %d failed on the other shards.\n",
-		south.failed.Load(), shards[0].failed.Load()+shards[1].failed.Load()+shards[3].failed.Load())
+		south.failed.Load(), failedElsewhere)
 	return nil
+}
+
+func printHeader(shards []*shard) {
+	fmt.Printf("\n%-32s", "deliveries by shard")
+	for _, s := range shards {
+		fmt.Printf("%12s", s.name)
+	}
+
+	fmt.Printf("\n%-32s", "")
+	for _, s := range shards {
+		fmt.Printf("%12s", strings.Join(s.tenants, ","))
+	}
+	fmt.Println()
 }
 
 // deliver waits for a number of further deliveries on every shard except skip, and prints the counts.

@@ -32,7 +32,8 @@ type shard struct {
 	keys      sync.Map
 }
 
-func (s *shard) start(ctx context.Context) (err error) {
+func (s *shard) start(ctx context.Context) error {
+	var err error
 	s.server, err = devdb.Start(ctx, devdb.Config{})
 	if err != nil {
 		return err
@@ -60,26 +61,29 @@ func (s *shard) start(ctx context.Context) (err error) {
 	}
 
 	worker, err := notifyq.NewWorker(s.pool, notifyq.WorkerConfig{
-		Client:    s.client,
-		Logger:    quiet,
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(s.deliver)}},
+		Client: s.client,
+		Logger: quiet,
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			notifyq.ChannelEmail: {Provider: notifyq.ProviderFunc(s.deliver)},
+		},
 	})
 	if err != nil {
 		return err
 	}
 
-	working, stop := context.WithCancel(context.WithoutCancel(ctx))
-	ended := make(chan error, 1)
-	go func() { ended <- worker.Run(working) }()
+	workerCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
+	workerDone := make(chan error, 1)
+	go func() { workerDone <- worker.Run(workerCtx) }()
 
 	s.drain = func() error {
 		stop()
-		return <-ended
+		return <-workerDone
 	}
 	return nil
 }
 
-func (s *shard) stop() (err error) {
+func (s *shard) stop() error {
+	var err error
 	if s.drain != nil {
 		err = s.drain()
 	}
@@ -103,30 +107,14 @@ func (s *shard) deliver(_ context.Context, d notifyq.Delivery) (notifyq.Receipt,
 // schedule enqueues notifications until ctx is done.
 func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant string) error {
 	for i := 0; ctx.Err() == nil; i++ {
-		n := notifyq.Notification{
+		err := s.scheduleWithRetry(ctx, client, notifyq.Notification{
 			IdempotencyKey: fmt.Sprintf("mail-%d", i),
 			Recipient:      "ann@example.test",
 			Channel:        notifyq.ChannelEmail,
 			Payload:        []byte(`{"text":"Hello"}`),
-		}
-
-		for {
-			call, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-			_, err := client.Schedule(call, n)
-			cancel()
-
-			if err == nil {
-				s.accepted.Add(1)
-				break
-			}
-			if errors.Is(err, notifyq.ErrInvalid) || errors.Is(err, notifyq.ErrSchema) {
-				return fmt.Errorf("%s: %w", tenant, err)
-			}
-
-			s.failed.Add(1)
-			if !pause(ctx, 100*time.Millisecond) {
-				return nil
-			}
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", tenant, err)
 		}
 
 		pause(ctx, 10*time.Millisecond)
@@ -135,7 +123,30 @@ func (s *shard) schedule(ctx context.Context, client *notifyq.Client, tenant str
 	return nil
 }
 
-func pause(ctx context.Context, d time.Duration) (goOn bool) {
+// scheduleWithRetry repeats the call until it succeeds or ctx is done. It returns only errors that a retry cannot fix.
+func (s *shard) scheduleWithRetry(ctx context.Context, client *notifyq.Client, n notifyq.Notification) error {
+	for {
+		callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		_, err := client.Schedule(callCtx, n)
+		cancel()
+
+		if err == nil {
+			s.accepted.Add(1)
+			return nil
+		}
+		if errors.Is(err, notifyq.ErrInvalid) || errors.Is(err, notifyq.ErrSchema) {
+			return err
+		}
+
+		s.failed.Add(1)
+		if !pause(ctx, 100*time.Millisecond) {
+			return nil
+		}
+	}
+}
+
+// pause waits for d. It returns false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false

@@ -54,8 +54,8 @@ func run(ctx context.Context) (err error) {
 	}
 	defer pool.Close()
 	defer func() {
-		_, dropped := pool.Exec(context.WithoutCancel(ctx), "drop schema if exists "+schema+" cascade")
-		err = errors.Join(err, dropped)
+		_, dropErr := pool.Exec(context.WithoutCancel(ctx), "drop schema if exists "+schema+" cascade")
+		err = errors.Join(err, dropErr)
 	}()
 
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: schema}); err != nil {
@@ -76,18 +76,22 @@ func connect(ctx context.Context, url, schema string) (*pgxpool.Pool, error) {
 }
 
 func serve(ctx context.Context, pool *pgxpool.Pool, schema string) error {
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", "127.0.0.1:0")
+	var lc net.ListenConfig
+	listener, err := lc.Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
 	defer listener.Close()
+
 	t, err := newTracker(ctx, pool, schema, "http://"+listener.Addr().String(), notifyq.ProviderFunc(printMessage))
 	if err != nil {
 		return err
 	}
+
 	if err := t.seed(ctx); err != nil {
 		return err
 	}
+
 	server := &http.Server{Handler: t.routes(), ReadHeaderTimeout: 10 * time.Second}
 	fmt.Printf("Open %s to use the tracker as Ann. Her messages are printed here. Ctrl-C stops it.\n", t.url)
 
@@ -113,8 +117,10 @@ func printMessage(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error
 
 func readable(payload []byte) string {
 	var m struct{ Subject, Title, Text, Body string }
-	if json.Unmarshal(payload, &m) != nil {
+	if err := json.Unmarshal(payload, &m); err != nil {
 		return string(payload)
 	}
-	return "  " + strings.ReplaceAll(strings.TrimSpace(m.Subject+m.Title+"\n"+m.Text+m.Body), "\n", "\n  ")
+
+	text := strings.TrimSpace(m.Subject + m.Title + "\n" + m.Text + m.Body)
+	return "  " + strings.ReplaceAll(text, "\n", "\n  ")
 }

@@ -21,7 +21,10 @@ var mentions = users.Declaration{
 	Title:  "Mentions",
 	Policy: optional,
 	Via: []users.Via{
-		{Channel: users.Inbox}, {Channel: slack}, {Channel: push}, emailIfUnread,
+		{Channel: users.Inbox},
+		{Channel: slack},
+		{Channel: push},
+		emailIfUnread,
 	},
 }
 
@@ -56,13 +59,18 @@ func (t *tracker) syncUser(ctx context.Context, tx pgx.Tx, a account) error {
 
 func (t *tracker) openPreferences(w http.ResponseWriter, r *http.Request) error {
 	link, err := t.people.PreferencesURL(r.Context(), signedIn)
-	if err == nil {
-		http.Redirect(w, r, link, http.StatusSeeOther)
+	if err != nil {
+		return err
 	}
-	return err
+
+	http.Redirect(w, r, link, http.StatusSeeOther)
+	return nil
 }
 
-var optional, essential = &notifyq.Policy{Unsubscribe: true}, &notifyq.Policy{Essential: true}
+var (
+	optional  = &notifyq.Policy{Unsubscribe: true}
+	essential = &notifyq.Policy{Essential: true}
+)
 
 // Need: a bell with an unread count, and email only if unread.
 // With this token, web/bell.js reads the inbox and its stream from users.Client.Handler.
@@ -71,10 +79,12 @@ var emailIfUnread = users.Via{Channel: email, Delay: wait, UnlessRead: true}
 
 func (t *tracker) bellToken(w http.ResponseWriter, r *http.Request) error {
 	token, err := t.people.Token(r.Context(), signedIn, time.Hour)
-	if err == nil {
-		fmt.Fprint(w, token)
+	if err != nil {
+		return err
 	}
-	return err
+
+	fmt.Fprint(w, token)
+	return nil
 }
 
 // Need: delete a user.
@@ -82,10 +92,14 @@ func (t *tracker) bellToken(w http.ResponseWriter, r *http.Request) error {
 
 func (t *tracker) eraseUser(ctx context.Context, id string) error {
 	erased, err := t.people.Erase(ctx, id, notifyq.Operation{Actor: "tracker", Reason: "account deleted"})
-	if err == nil && erased.InFlight > 0 {
+	if err != nil {
+		return err
+	}
+
+	if erased.InFlight > 0 {
 		return errors.New("a message is being sent; try again in a moment")
 	}
-	return err
+	return nil
 }
 
 // Need: a daily summary at 08:00 in each user's time zone.
@@ -96,13 +110,14 @@ var summaries = users.Declaration{Title: "Daily summary", Policy: optional, Via:
 func (t *tracker) scheduleSummary(ctx context.Context, day time.Time, everyone []string) error {
 	eight := time.Date(day.Year(), day.Month(), day.Day(), 8, 0, 0, 0, time.UTC)
 	for page := range slices.Chunk(everyone, 1000) {
-		if _, err := t.people.Notify(ctx, users.Notice{
+		_, err := t.people.Notify(ctx, users.Notice{
 			Key:      "summary-" + eight.Format(time.DateOnly),
 			Category: "summary",
 			To:       page,
 			SendAt:   eight,
 			Local:    true,
-		}); err != nil {
+		})
+		if err != nil {
 			return err
 		}
 	}

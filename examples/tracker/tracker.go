@@ -4,7 +4,6 @@ import (
 	"context"
 	"embed"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io/fs"
 	"time"
@@ -37,8 +36,14 @@ create table issues (id serial primary key, title text not null);
 create table comments (id serial primary key, issue int not null references issues, text text not null)`
 
 type (
-	account struct{ ID, Name, Email, Slack, Zone string }
-	issue   struct {
+	account struct {
+		ID    string
+		Name  string
+		Email string
+		Slack string
+		Zone  string
+	}
+	issue struct {
 		ID    int
 		Title string
 		URL   string
@@ -94,20 +99,24 @@ func newTracker(ctx context.Context, pool *pgxpool.Pool, schema, url string, pro
 		return nil, err
 	}
 
-	_, err = pool.Exec(ctx, tables)
-	return &tracker{pool: pool, app: app, people: app.Users, schema: schema, url: url}, err
+	if _, err := pool.Exec(ctx, tables); err != nil {
+		return nil, err
+	}
+
+	return &tracker{pool: pool, app: app, people: app.Users, schema: schema, url: url}, nil
 }
 
 // sample returns the nth sample account. The first is Ann's.
 func sample(n int) account {
+	zones := []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo"}
 	a := account{
 		ID:    fmt.Sprint("u", n),
 		Name:  fmt.Sprint("Watcher ", n),
 		Email: fmt.Sprintf("watcher%d@example.com", n),
+		Slack: fmt.Sprintf("U%08d", n),
+		Zone:  zones[n%len(zones)],
 	}
 
-	a.Slack = fmt.Sprintf("U%08d", n)
-	a.Zone = []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo"}[n%3]
 	if a.ID == signedIn {
 		a.Name = "Ann"
 		a.Email = "ann@example.com"
@@ -120,12 +129,21 @@ func (t *tracker) seed(ctx context.Context) error {
 	var everyone []string
 	for n := range 50 {
 		a := sample(n + 1)
-		if err := errors.Join(t.saveAccount(ctx, a), t.addDevice(ctx, a.ID, "phone-"+a.ID), t.addDevice(ctx, a.ID, "tablet-"+a.ID)); err != nil {
+		if err := t.saveAccount(ctx, a); err != nil {
 			return err
 		}
+		if err := t.addDevice(ctx, a.ID, "phone-"+a.ID); err != nil {
+			return err
+		}
+		if err := t.addDevice(ctx, a.ID, "tablet-"+a.ID); err != nil {
+			return err
+		}
+
 		everyone = append(everyone, a.ID)
 	}
-	return t.scheduleSummary(ctx, time.Now().UTC().AddDate(0, 0, 1), everyone)
+
+	tomorrow := time.Now().UTC().AddDate(0, 0, 1)
+	return t.scheduleSummary(ctx, tomorrow, everyone)
 }
 
 func (t *tracker) saveAccount(ctx context.Context, a account) error {
@@ -165,12 +183,14 @@ func (t *tracker) openIssue(ctx context.Context, title string) error {
 }
 
 func (t *tracker) addComment(ctx context.Context, c comment) error {
+	const insert = `insert into comments (issue, text) select id, $2 from issues where id = $1::bigint returning id, ` + allWatchers
+
 	return pgx.BeginFunc(ctx, t.pool, func(tx pgx.Tx) error {
 		var watchers []string
-		row := tx.QueryRow(ctx, `insert into comments (issue, text) select id, $2 from issues where id = $1::bigint returning id, `+allWatchers, c.Issue, c.Text)
-		if err := row.Scan(&c.ID, &watchers); err != nil {
+		if err := tx.QueryRow(ctx, insert, c.Issue, c.Text).Scan(&c.ID, &watchers); err != nil {
 			return err
 		}
+
 		return t.announceComment(ctx, tx, c, watchers)
 	})
 }

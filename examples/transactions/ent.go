@@ -18,7 +18,11 @@ func placeWithEnt(ctx context.Context, db *sql.DB, client *notifyq.Client, order
 	}
 	defer tx.Rollback()
 
-	insert, args := entsql.Dialect(dialect.Postgres).Insert("orders").Columns("id", "email").Values(order.ID, order.Email).Query()
+	insert, args := entsql.Dialect(dialect.Postgres).
+		Insert("orders").
+		Columns("id", "email").
+		Values(order.ID, order.Email).
+		Query()
 	if err := tx.Exec(ctx, insert, args, nil); err != nil {
 		return err
 	}

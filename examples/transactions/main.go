@@ -68,7 +68,8 @@ func run() (err error) {
 	defer db.Close()
 
 	for _, name := range slices.Sorted(maps.Keys(libraries)) {
-		if err := libraries[name](ctx, db, client, Order{ID: name, Email: "ann@example.com"}); err != nil {
+		placeOrder := libraries[name]
+		if err := placeOrder(ctx, db, client, Order{ID: name, Email: "ann@example.com"}); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 

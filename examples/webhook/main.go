@@ -49,19 +49,21 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Stop()) }()
+
 	pool, err := pgxpool.New(ctx, db.URL())
 	if err != nil {
 		return err
 	}
 	defer pool.Close()
-	_, err = migrate.Up(ctx, pool, migrate.Options{})
-	if err != nil {
+
+	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return err
 	}
 
 	receiver := &receiver{seen: map[string]int{}, done: make(chan struct{})}
 	server := httptest.NewServer(receiver)
 	defer server.Close()
+
 	publisher, err := webhook.New(webhook.Config{
 		URL:        server.URL,
 		Secrets:    []string{secret},
@@ -72,25 +74,33 @@ func run(ctx context.Context) (err error) {
 	}
 	defer publisher.CloseIdleConnections()
 
+	return send(ctx, pool, publisher, receiver.done)
+}
+
+// send schedules one SMS, and runs a worker until received is closed.
+func send(ctx context.Context, pool *pgxpool.Pool, publisher notifyq.Publisher, received <-chan struct{}) (err error) {
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
 	if err != nil {
 		return err
 	}
+
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Client:    client,
 		Publisher: publisher, // enables outcome events and runs a relay
-		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: notifyq.ProviderFunc(
-			func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, nil })}},
+		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
+			notifyq.ChannelSMS: {Provider: notifyq.ProviderFunc(acceptSMS)},
+		},
 	})
 	if err != nil {
 		return err
 	}
-	work, drain := context.WithCancel(ctx)
-	drained := make(chan error, 1)
-	go func() { drained <- worker.Run(work) }()
+
+	workerCtx, stopWorker := context.WithCancel(ctx)
+	done := make(chan error, 1)
+	go func() { done <- worker.Run(workerCtx) }()
 	defer func() {
-		drain()
-		err = errors.Join(err, <-drained)
+		stopWorker()
+		err = errors.Join(err, <-done)
 	}()
 
 	_, err = client.Schedule(ctx, notifyq.Notification{
@@ -102,11 +112,18 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
 	select {
-	case <-receiver.done:
+	case <-received:
 	case <-ctx.Done():
 	}
+
 	return nil
+}
+
+// acceptSMS stands in for an SMS provider.
+func acceptSMS(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
+	return notifyq.Receipt{}, nil
 }
 
 // receiver is the service that receives the webhooks.
@@ -132,7 +149,8 @@ func (r *receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	switch r.seen[id]++; r.seen[id] {
+	r.seen[id]++
+	switch r.seen[id] {
 	case 1:
 		fmt.Printf("received %s\n", body)
 		w.WriteHeader(http.StatusServiceUnavailable) // simulate a failure after handling the event
