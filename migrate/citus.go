@@ -33,9 +33,12 @@ end $$;`
 const onCitusSQL = "select pg_catalog.current_setting('citus.version', true) is not null"
 
 // onCitus reports whether the server runs Citus.
-func onCitus(ctx context.Context, conn *pgx.Conn) (citus bool, err error) {
-	err = conn.QueryRow(ctx, onCitusSQL).Scan(&citus)
-	return citus, err
+func onCitus(ctx context.Context, conn *pgx.Conn) (bool, error) {
+	var citus bool
+	if err := conn.QueryRow(ctx, onCitusSQL).Scan(&citus); err != nil {
+		return false, err
+	}
+	return citus, nil
 }
 
 // runOnCitus rewrites the migrations into statements that Citus supports.
@@ -53,13 +56,16 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 				s.sql = inOneTransaction(s.sql)
 			}
 			if !concurrently.MatchString(s.sql) {
-				s.alone = forCitus(s.sql)
+				s.separateStatements = forCitus(s.sql)
 			}
 			steps[i] = s
 		}
 
 		if migration.Sequence == schema.Version {
-			steps = append(steps, step{what: "make check_invariants() run on Citus", sql: fmt.Sprintf(inPLpgSQL, schema.Quote(opts.Schema))})
+			steps = append(steps, step{
+				description: "make check_invariants() run on Citus",
+				sql:         fmt.Sprintf(inPLpgSQL, schema.Quote(opts.Schema)),
+			})
 		}
 
 		runSteps(migration, opts, steps)
@@ -70,7 +76,7 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 // statement must be sent separately. Adding a constraint or dropping an index must be the only action in its statement.
 // A DO block is no alternative, because tables created in it stay on the coordinator. A step that contains $$ is
 // already a single statement.
-func forCitus(sql string) (statements []string) {
+func forCitus(sql string) []string {
 	if strings.Contains(sql, "$$") {
 		return []string{droppedPair.ReplaceAllString(sql, "drop index if exists $1; drop index if exists $2;")}
 	}

@@ -33,8 +33,8 @@ func grantsSQL(schemaName, role string) (string, error) {
 		return "", errors.New("migrate: role name must not be empty or contain NUL")
 	}
 
-	to := pgx.Identifier{role}.Sanitize()
-	within := func(names []string) string {
+	grantee := pgx.Identifier{role}.Sanitize()
+	qualify := func(names []string) string {
 		qualified := make([]string, len(names))
 		for i, name := range names {
 			qualified[i] = schema.Quote(opts.Schema) + "." + name
@@ -42,16 +42,19 @@ func grantsSQL(schemaName, role string) (string, error) {
 		return strings.Join(qualified, ", ")
 	}
 
+	readOnly := append(schema.Views(), schema.VersionTable)
+	functions := append(schema.Functions(), schema.ServiceFunctions()...)
+
 	var b strings.Builder
-	fmt.Fprintf(&b, "grant usage on schema %s to %s;\n", schema.Quote(opts.Schema), to)
-	fmt.Fprintf(&b, "grant select on %s to %s;\n", within(append(schema.Views(), schema.VersionTable)), to)
+	fmt.Fprintf(&b, "grant usage on schema %s to %s;\n", schema.Quote(opts.Schema), grantee)
+	fmt.Fprintf(&b, "grant select on %s to %s;\n", qualify(readOnly), grantee)
 
 	for _, table := range schema.Tables() {
 		rights := strings.ToLower(strings.Join(schema.Rights(table), ", "))
-		fmt.Fprintf(&b, "grant %s on %s to %s;\n", rights, within([]string{table}), to)
+		fmt.Fprintf(&b, "grant %s on %s to %s;\n", rights, qualify([]string{table}), grantee)
 	}
 
-	fmt.Fprintf(&b, "grant execute on function %s to %s;\n", within(append(schema.Functions(), schema.ServiceFunctions()...)), to)
+	fmt.Fprintf(&b, "grant execute on function %s to %s;\n", qualify(functions), grantee)
 	return b.String(), nil
 }
 
@@ -64,11 +67,13 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	}
 
 	var exists bool
-	err := conn.QueryRow(ctx, roleExistsSQL, opts.GrantTo).Scan(&exists)
-	if err == nil && !exists {
-		err = &schema.Error{Problem: schema.RoleMissing, Schema: opts.Schema, Role: opts.GrantTo}
+	if err := conn.QueryRow(ctx, roleExistsSQL, opts.GrantTo).Scan(&exists); err != nil {
+		return err
 	}
-	return err
+	if !exists {
+		return &schema.Error{Problem: schema.RoleMissing, Schema: opts.Schema, Role: opts.GrantTo}
+	}
+	return nil
 }
 
 // grant runs the grants. The caller must hold the lock, because concurrent grants on one table fail.

@@ -46,31 +46,37 @@ const tryLockSQL = "select pg_catalog.pg_try_advisory_lock($1)"
 // poll tries to acquire an advisory lock until the deadline.
 func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
 	pause := firstPoll
-	notice := time.Now()
+	nextNotice := time.Now()
 	for {
-		var taken bool
-		if err := conn.QueryRow(ctx, tryLockSQL, key).Scan(&taken); err != nil {
+		var acquired bool
+		if err := conn.QueryRow(ctx, tryLockSQL, key).Scan(&acquired); err != nil {
 			return fmt.Errorf("acquire the lock: %w", err)
+		}
+		if acquired {
+			return nil
 		}
 
 		now := time.Now()
-		switch {
-		case taken:
-			return nil
-		case now.After(deadline):
-			return fmt.Errorf("%w: backend %d held the lock for longer than LockTimeout (%s)", ErrLocked,
-				holder(ctx, conn, key), opts.LockTimeout)
-		case now.After(notice):
-			opts.Logger.InfoContext(ctx, "waiting for another migration", "schema", opts.Schema,
-				"backend", holder(ctx, conn, key), "secondsLeft", int(deadline.Sub(now).Seconds()))
-			notice = now.Add(noticeEvery)
+		if now.After(deadline) {
+			pid := holder(ctx, conn, key)
+			return fmt.Errorf("%w: backend %d held the lock for longer than LockTimeout (%s)", ErrLocked, pid, opts.LockTimeout)
+		}
+
+		remaining := deadline.Sub(now)
+		if now.After(nextNotice) {
+			opts.Logger.InfoContext(ctx, "waiting for another migration",
+				"schema", opts.Schema,
+				"backend", holder(ctx, conn, key),
+				"secondsLeft", int(remaining.Seconds()),
+			)
+			nextNotice = now.Add(noticeEvery)
 		}
 
 		// Jitter keeps waiting processes from polling in lockstep.
-		if err := sleep(ctx, min(pause/2+rand.N(pause), deadline.Sub(now)+time.Millisecond)); err != nil {
+		jittered := pause/2 + rand.N(pause)
+		if err := sleep(ctx, min(jittered, remaining+time.Millisecond)); err != nil {
 			return err
 		}
-
 		pause = min(2*pause, lastPoll)
 	}
 }

@@ -122,13 +122,18 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	defer disconnect(ctx, conn)
 
 	result, err := upgrade(ctx, conn, opts)
-	if err == nil {
-		err = revokePublic(ctx, conn, opts)
+	if err != nil {
+		return Result{}, err
 	}
-	if err == nil {
-		err = warnOfCopied(ctx, conn, opts)
+
+	if err := revokePublic(ctx, conn, opts); err != nil {
+		return Result{}, err
 	}
-	return result, err
+	if err := warnOfCopied(ctx, conn, opts); err != nil {
+		return Result{}, err
+	}
+
+	return result, nil
 }
 
 func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) {
@@ -163,12 +168,14 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 	} else {
 		err = run(ctx, conn, opts, version)
 	}
-
-	if err == nil && opts.GrantTo != "" {
-		err = grant(ctx, conn, opts)
-	}
 	if err != nil {
 		return Result{}, err
+	}
+
+	if opts.GrantTo != "" {
+		if err := grant(ctx, conn, opts); err != nil {
+			return Result{}, err
+		}
 	}
 	return result, nil
 }
@@ -177,8 +184,7 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 // application's. It ignores missing privileges, because the application may use a different role.
 func settled(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Result, error) {
 	_, err := schema.Check(ctx, conn, opts.Schema)
-	var unfit *schema.Error
-	if err != nil && (!errors.As(err, &unfit) || unfit.Problem != schema.RightMissing) {
+	if err != nil && !hasProblem(err, schema.RightMissing) {
 		return Result{}, err
 	}
 
@@ -225,8 +231,12 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 		return explain(err)
 	}
 
-	opts.Logger.InfoContext(ctx, "schema migrated", "schema", opts.Schema, "from", from, "to", schema.Version,
-		"seconds", time.Since(started).Seconds())
+	opts.Logger.InfoContext(ctx, "schema migrated",
+		"schema", opts.Schema,
+		"from", from,
+		"to", schema.Version,
+		"seconds", time.Since(started).Seconds(),
+	)
 	return nil
 }
 
@@ -235,11 +245,14 @@ const schemaExistsSQL = "select exists (select from pg_catalog.pg_namespace wher
 // createSchema checks for the schema first, because even CREATE SCHEMA IF NOT EXISTS requires the CREATE privilege.
 func createSchema(ctx context.Context, conn *pgx.Conn, name string) error {
 	var exists bool
-	err := conn.QueryRow(ctx, schemaExistsSQL, name).Scan(&exists)
-	if err == nil && !exists {
-		_, err = conn.Exec(ctx, "create schema if not exists "+schema.Quote(name))
+	if err := conn.QueryRow(ctx, schemaExistsSQL, name).Scan(&exists); err != nil {
+		return fmt.Errorf("create the schema: %w", err)
 	}
-	if err != nil {
+	if exists {
+		return nil
+	}
+
+	if _, err := conn.Exec(ctx, "create schema if not exists "+schema.Quote(name)); err != nil {
 		return fmt.Errorf("create the schema: %w", err)
 	}
 	return nil

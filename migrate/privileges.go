@@ -86,14 +86,22 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		return nil
 	}
 	if !owner {
-		opts.Logger.WarnContext(ctx, "every role may execute privileged functions", "schema", opts.Schema, "remedy", "run migrate up as the schema's owner")
+		opts.Logger.WarnContext(ctx, "every role may execute privileged functions",
+			"schema", opts.Schema,
+			"remedy", "run migrate up as the schema's owner",
+		)
 		return nil
 	}
 
 	if err := lock(ctx, conn, opts); err != nil { // concurrent grants on one function fail
 		return err
 	}
-	if err := execEach(ctx, conn, []string{fmt.Sprintf(keepErasureSQL, schema.Quote(opts.Schema)), revokePublicSQL(opts.Schema)}); err != nil {
+
+	statements := []string{
+		fmt.Sprintf(keepErasureSQL, schema.Quote(opts.Schema)),
+		revokePublicSQL(opts.Schema),
+	}
+	if err := execEach(ctx, conn, statements); err != nil {
 		return explain(fmt.Errorf("revoke the functions from PUBLIC: %w", err))
 	}
 

@@ -22,38 +22,52 @@ const progressSQL = `
 func logProgress(ctx context.Context, conn *pgx.Conn, opts Options, s step) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	cfg := conn.Config()
-	builder := conn.PgConn().PID()
-	done := make(chan struct{})
+	pid := conn.PgConn().PID()
 
+	done := make(chan struct{})
 	go guard.Run(guard.Logger(opts.Logger), "migration progress", func() {
 		defer close(done)
-
-		if sleep(ctx, progressEvery) != nil {
-			return
-		}
-
-		onlooker, err := pgx.ConnectConfig(ctx, cfg)
-		if err != nil {
-			return
-		}
-		defer disconnect(ctx, onlooker)
-
-		for {
-			var phase string
-			var percent, waitsFor int
-			if onlooker.QueryRow(ctx, progressSQL, builder).Scan(&phase, &percent, &waitsFor) == nil {
-				opts.Logger.InfoContext(ctx, "an index is being built", "schema", opts.Schema, "step", s.what, "phase", phase,
-					"percent", percent, "waitsForBackend", waitsFor)
-			}
-
-			if sleep(ctx, progressEvery) != nil {
-				return
-			}
-		}
+		watchIndexBuild(ctx, cfg, pid, opts, s)
 	})
 
 	return func() {
 		cancel()
 		<-done
 	}
+}
+
+// watchIndexBuild logs the progress of the backend pid until ctx ends. It does not connect for a quick build.
+func watchIndexBuild(ctx context.Context, cfg *pgx.ConnConfig, pid uint32, opts Options, s step) {
+	if err := sleep(ctx, progressEvery); err != nil {
+		return
+	}
+
+	conn, err := pgx.ConnectConfig(ctx, cfg)
+	if err != nil {
+		return
+	}
+	defer disconnect(ctx, conn)
+
+	for {
+		logIndexBuild(ctx, conn, pid, opts, s)
+		if err := sleep(ctx, progressEvery); err != nil {
+			return
+		}
+	}
+}
+
+func logIndexBuild(ctx context.Context, conn *pgx.Conn, pid uint32, opts Options, s step) {
+	var phase string
+	var percent, blockerPID int
+	if err := conn.QueryRow(ctx, progressSQL, pid).Scan(&phase, &percent, &blockerPID); err != nil {
+		return
+	}
+
+	opts.Logger.InfoContext(ctx, "an index is being built",
+		"schema", opts.Schema,
+		"step", s.description,
+		"phase", phase,
+		"percent", percent,
+		"waitsForBackend", blockerPID,
+	)
 }

@@ -32,16 +32,22 @@ var definition = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|^create (?:or replace |unique )?(?:table|view|index|function) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)`)
 
 // createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds.
-func createdObjects(m *migrate.Migration) (names []string) {
+func createdObjects(m *migrate.Migration) []string {
+	var names []string
 	var table string
 	for _, match := range definition.FindAllStringSubmatch(m.UpSQL, -1) {
-		switch altered, column := match[1], match[2]; {
+		altered := match[1]
+		column := match[2]
+		constraint := match[3]
+		created := match[4]
+
+		switch {
 		case altered != "":
 			table = altered
 		case column != "":
 			names = append(names, table+"."+column)
 		default:
-			names = append(names, cmp.Or(match[3], match[4]))
+			names = append(names, cmp.Or(constraint, created))
 		}
 	}
 
@@ -50,7 +56,7 @@ func createdObjects(m *migrate.Migration) (names []string) {
 
 // restoreVersion records and returns the version of a schema that has lost it. It returns 0 for a new schema. The caller
 // must hold the lock.
-func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version int, err error) {
+func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
 	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema))
 	objects, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
@@ -65,8 +71,11 @@ func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version 
 		return 0, err
 	}
 
-	for ; version < len(all); version++ {
-		missing := slices.DeleteFunc(createdObjects(all[version]), func(name string) bool { return slices.Contains(objects, name) })
+	// The version is that of the last migration before the first incomplete one.
+	exists := func(name string) bool { return slices.Contains(objects, name) }
+	version := 0
+	for _, m := range all {
+		missing := slices.DeleteFunc(createdObjects(m), exists)
 		if len(missing) > 0 && version == 0 {
 			return 0, fmt.Errorf("%w: schema %s has no version and lacks %s, so it was probably loaded from an incomplete dump "+
 				"such as Rails's schema.rb; load a pg_dump (structure.sql) instead, or drop the schema if it holds no jobs and migrate again",
@@ -76,6 +85,7 @@ func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (version 
 		if len(missing) > 0 {
 			break
 		}
+		version++
 	}
 
 	if _, err := conn.Exec(ctx, setVersionSQL(opts.Schema, version)); err != nil {

@@ -48,28 +48,29 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 
-	var b strings.Builder
+	pending := all[opts.From:]
 	title := fmt.Sprintf("Upgrades notifyq's schema from version %d to %d.", opts.From, schema.Version)
-	first := requireVersionSQL(valid.Schema, all[:opts.From])
-	last := setVersionSQL(valid.Schema, schema.Version)
+	prologue := requireVersionSQL(valid.Schema, all[:opts.From])
+	epilogue := setVersionSQL(valid.Schema, schema.Version)
 	if opts.From >= usersVersion {
-		last += "\n" + forCopiedSQL(valid.Schema, "raise warning '"+copiedWarning+": %; to remove it, run: %', g.role, g.remedy")
+		epilogue += "\n" + forCopiedSQL(valid.Schema, "raise warning '"+copiedWarning+": %; to remove it, run: %', g.role, g.remedy")
 	}
 
+	var b strings.Builder
 	if opts.Online {
 		b.WriteString("-- " + title + " Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
-		writeSteps(&b, first)
-		for _, m := range all[opts.From:] {
+		writeSteps(&b, prologue)
+		for _, m := range pending {
 			writeSteps(&b, onlineSteps(valid.Schema, m)...)
 		}
-		writeSteps(&b, last, "reset lock_timeout;")
+		writeSteps(&b, epilogue, "reset lock_timeout;")
 	} else {
 		fmt.Fprintf(&b, "/* %s Run it in one transaction, which blocks the queue until it commits. */\n", title) // see SQL
-		fmt.Fprintf(&b, "\n%s\n\nset local %s;\n", first, shortLockWait)
-		for _, m := range all[opts.From:] {
+		fmt.Fprintf(&b, "\n%s\n\nset local %s;\n", prologue, shortLockWait)
+		for _, m := range pending {
 			fmt.Fprintf(&b, "\n-- %s\n\n%s\n", m.Name, inOneTransaction(m.UpSQL))
 		}
-		fmt.Fprintf(&b, "\n%s\nset local lock_timeout to default;\n", last)
+		fmt.Fprintf(&b, "\n%s\nset local lock_timeout to default;\n", epilogue)
 	}
 
 	return withGrants(&b, valid.Schema)
@@ -85,7 +86,8 @@ func writeSteps(b *strings.Builder, steps ...string) {
 }
 
 // onlineSteps returns a migration as idempotent steps.
-func onlineSteps(schemaName string, m *migrate.Migration) (steps []string) {
+func onlineSteps(schemaName string, m *migrate.Migration) []string {
+	var steps []string
 	for _, s := range stepsOf(m) {
 		if m.Sequence < firstInSteps {
 			s.sql = strings.ReplaceAll(s.sql, "add column ", "add column if not exists ")

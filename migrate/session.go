@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 	"time"
@@ -38,7 +39,7 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, 
 	}
 
 	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
-	for name, value := range map[string]string{
+	maps.Copy(cfg.RuntimeParams, map[string]string{
 		"search_path":                         "pg_catalog",
 		"statement_timeout":                   "0",
 		"lock_timeout":                        strconv.FormatInt(opts.LockTimeout.Milliseconds(), 10),
@@ -47,9 +48,7 @@ func connect(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Conn, 
 		"default_transaction_isolation":       "read committed",
 		"client_encoding":                     "UTF8",
 		"client_min_messages":                 "warning",
-	} {
-		cfg.RuntimeParams[name] = value
-	}
+	})
 
 	if cfg.OnNotice == nil { // an unauthorized GRANT raises only a warning
 		cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) {
@@ -83,16 +82,16 @@ func connConfig(ctx context.Context, pool *pgxpool.Pool, opts Options) (*pgx.Con
 }
 
 func explainConnect(err error) error {
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) {
+	var pgErr *pgconn.PgError
+	if !errors.As(err, &pgErr) {
 		return err
 	}
 
 	switch {
 	// PgBouncer rejects unknown startup parameters.
-	case pg.Code == codeProtocolViolation && strings.Contains(pg.Message, "startup parameter"):
+	case pgErr.Code == codeProtocolViolation && strings.Contains(pgErr.Message, "startup parameter"):
 		return fmt.Errorf("%w: %w", ErrPooled, err)
-	case pg.Code == codeUndefinedObject:
+	case pgErr.Code == codeUndefinedObject:
 		return fmt.Errorf("%w: PostgreSQL 14 or later is required: %w", ErrSchema, err)
 	}
 	return err
@@ -116,7 +115,7 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 
 	version, err = installed(ctx, conn, opts.Schema)
 	if err != nil {
-		return version, err
+		return 0, err
 	}
 	if version >= schema.Version {
 		return version, nil
@@ -125,8 +124,11 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 	if err := checkOwnVersion(ctx, conn, opts.Schema, version); err != nil {
 		return 0, err
 	}
+	if err := checkMayCreate(ctx, conn, opts.Schema); err != nil {
+		return 0, err
+	}
 
-	return version, checkMayCreate(ctx, conn, opts.Schema)
+	return version, nil
 }
 
 // checkOwnVersion keeps migrations from raising the version in another application's table of the same name.
@@ -183,18 +185,24 @@ func checkMayCreate(ctx context.Context, conn *pgx.Conn, schemaName string) erro
 		 where d.datname = pg_catalog.current_database()`
 
 	var (
-		database, role                       string
-		exists, onDatabase, within, readOnly bool
+		database   string
+		role       string
+		exists     bool
+		onDatabase bool
+		onSchema   bool
+		readOnly   bool
 	)
 
-	err := conn.QueryRow(ctx, sql, schemaName).Scan(&database, &role, &exists, &onDatabase, &within, &readOnly)
-	switch {
-	case err != nil:
+	err := conn.QueryRow(ctx, sql, schemaName).Scan(&database, &role, &exists, &onDatabase, &onSchema, &readOnly)
+	if err != nil {
 		return err
+	}
+
+	switch {
 	case readOnly:
 		return fmt.Errorf("%w: cannot migrate schema %s because the session is read-only: the server is a standby, or "+
 			"default_transaction_read_only is set", ErrSchema, schemaName)
-	case exists && !within:
+	case exists && !onSchema:
 		return &schema.Error{Problem: schema.RightMissing, Schema: schemaName, Role: role, Right: "CREATE"}
 	case !exists && !onDatabase:
 		return fmt.Errorf("%w: schema %s does not exist, and role %s lacks the CREATE privilege on database %s",
@@ -215,16 +223,16 @@ func disableTransactionTimeout(ctx context.Context, conn *pgx.Conn) error {
 
 // explain adds context to PostgreSQL errors.
 func explain(err error) error {
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) {
+	var pgErr *pgconn.PgError
+	if !errors.As(err, &pgErr) {
 		return err
 	}
 
-	switch pg.Code {
+	switch pgErr.Code {
 	case codeLockNotAvailable:
 		return fmt.Errorf("%w, or another session held a lock for longer than LockTimeout: %w", ErrLocked, err)
 	case codeFeatureRefused: // for example, altering a column that a user's view depends on
-		return fmt.Errorf("%w (%s)", err, pg.Detail)
+		return fmt.Errorf("%w (%s)", err, pgErr.Detail)
 	case codeInsufficientRights:
 		return fmt.Errorf("%w: the role must own the schema's tables: %w", ErrSchema, err)
 	}

@@ -81,17 +81,24 @@ func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 // installed returns the schema version, or 0 if the schema does not exist.
 func installed(ctx context.Context, db schema.Querier, name string) (int, error) {
 	version, err := schema.Installed(ctx, db, name)
-	var unfit *schema.Error
-	if errors.As(err, &unfit) && (unfit.Problem == schema.SchemaMissing || unfit.Problem == schema.VersionMissing) {
+	if hasProblem(err, schema.SchemaMissing) || hasProblem(err, schema.VersionMissing) {
 		return 0, nil
 	}
 	return version, err
+}
+
+func hasProblem(err error, problem schema.Problem) bool {
+	schemaErr, ok := errors.AsType[*schema.Error](err)
+	return ok && schemaErr.Problem == problem
 }
 
 func logAhead(ctx context.Context, opts Options, version int) {
 	if version <= schema.Version {
 		return
 	}
-	opts.Logger.WarnContext(ctx, "the schema is ahead of this release", "schema", opts.Schema, "version", version,
-		"known", schema.Version)
+	opts.Logger.WarnContext(ctx, "the schema is ahead of this release",
+		"schema", opts.Schema,
+		"version", version,
+		"known", schema.Version,
+	)
 }

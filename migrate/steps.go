@@ -34,26 +34,31 @@ var (
 	building     = regexp.MustCompile(`(?m)^create index concurrently if not exists (\w+) `)
 )
 
-// step is an idempotent part of a migration. If alone is set, it holds the statements to send separately.
+// step is an idempotent part of a migration.
 type step struct {
-	what  string
-	sql   string
-	alone []string
+	description        string
+	sql                string
+	separateStatements []string // if set, these are sent one by one instead of sql
 }
 
 // stepsOf splits a migration at its step markers. A migration without markers is a single step.
-func stepsOf(m *migrate.Migration) (steps []step) {
+func stepsOf(m *migrate.Migration) []step {
 	marks := stepMark.FindAllStringSubmatchIndex(m.UpSQL, -1)
 	if len(marks) == 0 {
-		return []step{{what: m.Name, sql: m.UpSQL}}
+		return []step{{description: m.Name, sql: m.UpSQL}}
 	}
 
-	for i, at := range marks {
+	var steps []step
+	for i, mark := range marks {
+		// A step's SQL runs from the end of its marker to the start of the next.
+		start := mark[1]
 		end := len(m.UpSQL)
 		if i+1 < len(marks) {
 			end = marks[i+1][0]
 		}
-		steps = append(steps, step{what: m.UpSQL[at[2]:at[3]], sql: m.UpSQL[at[1]:end]})
+
+		title := m.UpSQL[mark[2]:mark[3]]
+		steps = append(steps, step{description: title, sql: m.UpSQL[start:end]})
 	}
 	return steps
 }
@@ -67,7 +72,7 @@ func runInSteps(m *migrate.Migrator, opts Options, from int) {
 	for _, migration := range m.Migrations[firstInSteps-1:] {
 		steps := stepsOf(migration)
 		if from == 0 {
-			steps = []step{{what: migration.Name, sql: inOneTransaction(migration.UpSQL)}}
+			steps = []step{{description: migration.Name, sql: inOneTransaction(migration.UpSQL)}}
 		}
 		runSteps(migration, opts, steps)
 	}
@@ -79,14 +84,18 @@ func runSteps(migration *migrate.Migration, opts Options, steps []step) {
 	migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error {
 		for _, s := range steps {
 			started := time.Now()
-			opts.Logger.InfoContext(ctx, "migration step starts", "schema", opts.Schema, "name", migration.Name, "step", s.what)
+			opts.Logger.InfoContext(ctx, "migration step starts", "schema", opts.Schema, "name", migration.Name, "step", s.description)
 
 			if err := runStep(ctx, conn, opts, s); err != nil {
-				return fmt.Errorf("%s: %s: %w", migration.Name, s.what, err)
+				return fmt.Errorf("%s: %s: %w", migration.Name, s.description, err)
 			}
 
-			opts.Logger.InfoContext(ctx, "migration step done", "schema", opts.Schema, "name", migration.Name, "step", s.what,
-				"seconds", time.Since(started).Seconds())
+			opts.Logger.InfoContext(ctx, "migration step done",
+				"schema", opts.Schema,
+				"name", migration.Name,
+				"step", s.description,
+				"seconds", time.Since(started).Seconds(),
+			)
 		}
 		return nil
 	}
@@ -99,24 +108,33 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 	}
 
 	const sql = `select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout'`
-	var vacuumStays int64 // in milliseconds
-	if err := conn.QueryRow(ctx, sql).Scan(&vacuumStays); err != nil {
+	var deadlockTimeoutMillis int64
+	if err := conn.QueryRow(ctx, sql).Scan(&deadlockTimeoutMillis); err != nil {
 		return err
 	}
 
-	try := time.Duration(vacuumStays)*time.Millisecond + lockTry
+	maxWait := time.Duration(deadlockTimeoutMillis)*time.Millisecond + lockTry
 	deadline := time.Now().Add(opts.LockTimeout)
 	for {
-		err := tryStep(ctx, conn, opts, s, max(min(try, time.Until(deadline)), time.Millisecond))
-		if !lockedOut(err) || time.Now().After(deadline) {
+		wait := min(maxWait, time.Until(deadline))
+		wait = max(wait, time.Millisecond) // 0 would disable lock_timeout
+
+		err := tryStep(ctx, conn, opts, s, wait)
+		if !isLockConflict(err) || time.Now().After(deadline) {
 			return err
 		}
 
-		pid, age := oldestUser(ctx, conn, opts.Schema)
-		opts.Logger.InfoContext(ctx, "waiting for a lock on a table", "schema", opts.Schema, "step", s.what, "backend", pid,
-			"transactionSeconds", age, "secondsLeft", int(time.Until(deadline).Seconds()))
+		pid, age := oldestTransaction(ctx, conn, opts.Schema)
+		opts.Logger.InfoContext(ctx, "waiting for a lock on a table",
+			"schema", opts.Schema,
+			"step", s.description,
+			"backend", pid,
+			"transactionSeconds", age,
+			"secondsLeft", int(time.Until(deadline).Seconds()),
+		)
 
-		if err := sleep(ctx, min(lockPause, max(time.Until(deadline), 0))); err != nil {
+		remaining := max(time.Until(deadline), 0)
+		if err := sleep(ctx, min(lockPause, remaining)); err != nil {
 			return err
 		}
 	}
@@ -131,21 +149,26 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 
 	if index := building.FindStringSubmatch(s.sql); index != nil {
 		// On Citus, IF NOT EXISTS on an existing index is treated as a failed build.
-		if done, err := built(ctx, conn, opts.Schema, index[1]); done || err != nil {
+		exists, err := built(ctx, conn, opts.Schema, index[1])
+		if err != nil {
 			return err
+		}
+		if exists {
+			return nil
 		}
 	}
 
 	if concurrently.MatchString(s.sql) {
-		defer logProgress(ctx, conn, opts, s)()
+		stop := logProgress(ctx, conn, opts, s)
+		defer stop()
 	}
 
-	if s.alone == nil {
+	if s.separateStatements == nil {
 		_, err := conn.Exec(ctx, s.sql)
 		return err
 	}
 
-	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return execEach(ctx, tx.Conn(), s.alone) })
+	return pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return execEach(ctx, tx.Conn(), s.separateStatements) })
 }
 
 // built reports whether a valid index exists. It drops an invalid index left by a failed build.
@@ -161,25 +184,25 @@ func built(ctx context.Context, conn *pgx.Conn, schemaName, index string) (valid
 		return false, nil
 	}
 	if err != nil {
-		return valid, err
+		return false, err
 	}
 	if valid {
-		return valid, nil
+		return true, nil
 	}
 
 	_, err = conn.Exec(ctx, "drop index concurrently if exists "+schema.Quote(schemaName)+"."+schema.Quote(index))
 	return false, err
 }
 
-// lockedOut reports whether err is a lock timeout or deadlock, after which the step can be retried.
-func lockedOut(err error) bool {
-	var pg *pgconn.PgError
-	return errors.As(err, &pg) && (pg.Code == codeLockNotAvailable || pg.Code == codeDeadlock)
+// isLockConflict reports whether err is a lock timeout or deadlock, after which the step can be retried.
+func isLockConflict(err error) bool {
+	var pgErr *pgconn.PgError
+	return errors.As(err, &pgErr) && (pgErr.Code == codeLockNotAvailable || pgErr.Code == codeDeadlock)
 }
 
-// oldestUser returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
+// oldestTransaction returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
 // none, and the age is 0 if the role cannot see it.
-func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int) {
+func oldestTransaction(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int) {
 	const sql = `
 		select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int
 		  from pg_catalog.pg_locks l
