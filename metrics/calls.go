@@ -28,49 +28,50 @@ func (c *Collector) InstrumentProvider(channel notifyq.Channel, p notifyq.Provid
 		return nil
 	}
 
+	wrapped := timedProvider{Provider: p, took: took}
 	if batches, ok := p.(notifyq.BatchProvider); ok {
-		return timedBatches{timed{p, took}, batches}
+		return timedBatchProvider{timedProvider: wrapped, batches: batches}
 	}
-	return timed{p, took}
+	return wrapped
 }
 
-type timed struct {
+type timedProvider struct {
 	notifyq.Provider
 	took prometheus.Observer
 }
 
 // Deliver implements notifyq.Provider.
-func (t timed) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	begun := time.Now()
+func (t timedProvider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
+	start := time.Now()
 	receipt, err := t.Provider.Deliver(ctx, d)
-	t.took.Observe(time.Since(begun).Seconds())
+	t.took.Observe(time.Since(start).Seconds())
 	return receipt, err
 }
 
 // Deduplicates forwards the wrapped provider's declaration.
-func (t timed) Deduplicates() bool {
+func (t timedProvider) Deduplicates() bool {
 	d, ok := t.Provider.(interface{ Deduplicates() bool })
 	return ok && d.Deduplicates()
 }
 
 // DefaultTimeout forwards the wrapped provider's declaration.
-func (t timed) DefaultTimeout() time.Duration { return declared.Timeout(t.Provider) }
+func (t timedProvider) DefaultTimeout() time.Duration { return declared.Timeout(t.Provider) }
 
 // CheckPayload forwards to the wrapped provider's validator.
-func (t timed) CheckPayload(payload json.RawMessage) error {
+func (t timedProvider) CheckPayload(payload json.RawMessage) error {
 	return declared.CheckPayload(t.Provider, payload)
 }
 
-type timedBatches struct {
-	timed
+type timedBatchProvider struct {
+	timedProvider
 	batches notifyq.BatchProvider
 }
 
-func (t timedBatches) MaxBatch() int                    { return t.batches.MaxBatch() }
-func (t timedBatches) CanBatch(d notifyq.Delivery) bool { return t.batches.CanBatch(d) }
+func (t timedBatchProvider) MaxBatch() int                    { return t.batches.MaxBatch() }
+func (t timedBatchProvider) CanBatch(d notifyq.Delivery) bool { return t.batches.CanBatch(d) }
 
 // DeliverBatch implements notifyq.BatchProvider.
-func (t timedBatches) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
+func (t timedBatchProvider) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
 	defer prometheus.NewTimer(t.took).ObserveDuration()
 	return t.batches.DeliverBatch(ctx, batch)
 }

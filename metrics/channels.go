@@ -30,33 +30,52 @@ func newChannelCollector(s *sampler.Sampler) *channelCollector {
 		paused:  desc("channel_paused", "1 if an operator has paused the channel.", "channel"),
 		circuitOpen: desc("channel_provider_left_alone",
 			"1 if a circuit is open and nothing else on the channel succeeds.", "channel"),
-		due:       desc("channel_due_jobs", "Due jobs waiting to be claimed, capped at 10,001 per channel.", "channel"),
-		oldestDue: desc("channel_oldest_due_seconds", "How long the channel's oldest due job has been waiting, even if the channel is paused.", "channel"),
+		due: desc("channel_due_jobs", "Due jobs waiting to be claimed, capped at 10,001 per channel.", "channel"),
+		oldestDue: desc("channel_oldest_due_seconds",
+			"How long the channel's oldest due job has been waiting, even if the channel is paused.",
+			"channel"),
 		oldestReady: desc("channel_oldest_ready_seconds",
-			"How long the channel's oldest due job has been waiting, ignoring tenants, destinations and recipients that are held back.", "channel"),
+			"How long the channel's oldest due job has been waiting, ignoring tenants, destinations and recipients that are held back.",
+			"channel"),
 		limited: desc("channel_rate_limited_jobs",
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
 		workers: desc("channel_workers", "Running workers that serve the channel.", "channel"),
-		holds:   desc("channel_holds", "Open circuits and lowered rates, counted up to 1,000 in total. Absent if there are none.", "channel", "scope", "cause"),
+		holds: desc("channel_holds",
+			"Open circuits and lowered rates, counted up to 1,000 in total. Absent if there are none.",
+			"channel", "scope", "cause"),
 
-		bounceRatio:    desc("channel_bounce_ratio", "Hard bounces per sent message over the last 24 to 25 hours. Absent without reports.", "channel"),
-		complaintRatio: desc("channel_complaint_ratio", "Spam complaints per sent message over the last 24 to 25 hours. Absent without reports.", "channel"),
-		reports:        desc("channel_reports", "Reports over the last 24 to 25 hours, by kind: bounced or complained.", "channel", "kind"),
+		bounceRatio: desc("channel_bounce_ratio",
+			"Hard bounces per sent message over the last 24 to 25 hours. Absent without reports.",
+			"channel"),
+		complaintRatio: desc("channel_complaint_ratio",
+			"Spam complaints per sent message over the last 24 to 25 hours. Absent without reports.",
+			"channel"),
+		reports: desc("channel_reports",
+			"Reports over the last 24 to 25 hours, by kind: bounced or complained.",
+			"channel", "kind"),
 
 		budget: desc("channel_budget_used_ratio",
-			"Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait. Absent without a budget.", "channel"),
+			"Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait. Absent without a budget.",
+			"channel"),
 	}
 }
 
-func (c *channelCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		c.paused, c.circuitOpen, c.due, c.oldestDue, c.oldestReady, c.limited, c.workers, c.holds, c.bounceRatio, c.complaintRatio, c.reports, c.budget,
-	} {
-		to <- d
-	}
+func (c *channelCollector) Describe(ch chan<- *prometheus.Desc) {
+	ch <- c.paused
+	ch <- c.circuitOpen
+	ch <- c.due
+	ch <- c.oldestDue
+	ch <- c.oldestReady
+	ch <- c.limited
+	ch <- c.workers
+	ch <- c.holds
+	ch <- c.bounceRatio
+	ch <- c.complaintRatio
+	ch <- c.reports
+	ch <- c.budget
 }
 
-func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
+func (c *channelCollector) Collect(ch chan<- prometheus.Metric) {
 	last, _ := c.sampler.Current()
 	if last == nil {
 		return
@@ -65,34 +84,36 @@ func (c *channelCollector) Collect(to chan<- prometheus.Metric) {
 	for i := range last.Channels {
 		s := &last.Channels[i]
 		name := string(s.Channel)
-		to <- gauge(c.paused, truth(!s.PausedAt.IsZero()), name)
-		to <- gauge(c.circuitOpen, truth(!s.DoubtedAt.IsZero()), name)
-		to <- gauge(c.due, float64(s.Due), name)
-		to <- gauge(c.oldestDue, s.Lag.Seconds(), name)
-		to <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
-		to <- gauge(c.limited, float64(s.Limited), name)
-		to <- gauge(c.workers, float64(s.Workers), name)
+		ch <- gauge(c.paused, boolToFloat(!s.PausedAt.IsZero()), name)
+		ch <- gauge(c.circuitOpen, boolToFloat(!s.DoubtedAt.IsZero()), name)
+		ch <- gauge(c.due, float64(s.Due), name)
+		ch <- gauge(c.oldestDue, s.Lag.Seconds(), name)
+		ch <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
+		ch <- gauge(c.limited, float64(s.Limited), name)
+		ch <- gauge(c.workers, float64(s.Workers), name)
 
 		if b := s.Budget; b.Daily > 0 {
-			to <- gauge(c.budget, float64(s.BudgetUsed)/float64(b.Daily-b.Reserve), name)
+			ch <- gauge(c.budget, float64(s.BudgetUsed)/float64(b.Daily-b.Reserve), name)
 		}
 
 		if r := s.Reports; r.Sent > 0 {
-			to <- gauge(c.bounceRatio, float64(r.Bounced)/float64(r.Sent), name)
-			to <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)
-			to <- gauge(c.reports, float64(r.Bounced), name, "bounced")
-			to <- gauge(c.reports, float64(r.Complained), name, "complained")
+			ch <- gauge(c.bounceRatio, float64(r.Bounced)/float64(r.Sent), name)
+			ch <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)
+			ch <- gauge(c.reports, float64(r.Bounced), name, "bounced")
+			ch <- gauge(c.reports, float64(r.Complained), name, "complained")
 		}
 	}
 
 	// Tenants and destinations are not labels: they are unbounded and may be personal data.
-	holds := map[[3]string]float64{}
+	type holdLabels struct{ channel, scope, cause string }
+	holds := map[holdLabels]float64{}
 	for i := range last.Holds {
 		h := &last.Holds[i]
-		holds[[3]string{string(h.Channel), string(h.Scope), h.Cause}]++
+		labels := holdLabels{channel: string(h.Channel), scope: string(h.Scope), cause: h.Cause}
+		holds[labels]++
 	}
 
 	for labels, n := range holds {
-		to <- gauge(c.holds, n, labels[:]...)
+		ch <- gauge(c.holds, n, labels.channel, labels.scope, labels.cause)
 	}
 }

@@ -60,7 +60,8 @@ type Collector struct {
 
 // New returns a collector. It does not query the database.
 func New(cfg Config) (*Collector, error) {
-	if client, ok := cfg.Client.(*notifyq.Client); cfg.Client == nil || (ok && client == nil) {
+	client, isClient := cfg.Client.(*notifyq.Client)
+	if cfg.Client == nil || (isClient && client == nil) {
 		return nil, errors.New("metrics: Client is required")
 	}
 
@@ -75,8 +76,13 @@ func New(cfg Config) (*Collector, error) {
 	_, c.shared = cfg.Client.(*sampler.Sampler)
 	c.parts = []prometheus.Collector{
 		buildInfo(cmp.Or(cfg.Binary, "embedded"), buildinfo.Version()),
-		newQueueCollector(c.sampler), newChannelCollector(c.sampler), newWorkerCollector(c.running),
-		c.requests.total, c.requests.duration, c.calls, c.skipped,
+		newQueueCollector(c.sampler),
+		newChannelCollector(c.sampler),
+		newWorkerCollector(c.running),
+		c.requests.total,
+		c.requests.duration,
+		c.calls,
+		c.skipped,
 	}
 
 	if cfg.Pool != nil {

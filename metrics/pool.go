@@ -10,7 +10,7 @@ type poolCollector struct {
 	pool *pgxpool.Pool
 
 	connections *prometheus.Desc
-	most        *prometheus.Desc
+	maxConns    *prometheus.Desc
 	acquired    *prometheus.Desc
 	waited      *prometheus.Desc
 	wait        *prometheus.Desc
@@ -21,7 +21,7 @@ func newPoolCollector(pool *pgxpool.Pool) *poolCollector {
 	return &poolCollector{
 		pool:        pool,
 		connections: desc("db_pool_connections", "Connections in the pool, by state: acquired, idle or connecting.", "state"),
-		most:        desc("db_pool_max_connections", "Maximum size of the connection pool."),
+		maxConns:    desc("db_pool_max_connections", "Maximum size of the connection pool."),
 		acquired:    desc("db_pool_acquires_total", "Connections acquired from the pool."),
 		waited:      desc("db_pool_waits_total", "Acquires that had to wait because no connection was idle."),
 		wait:        desc("db_pool_wait_seconds_total", "Total time spent waiting for a connection."),
@@ -29,20 +29,23 @@ func newPoolCollector(pool *pgxpool.Pool) *poolCollector {
 	}
 }
 
-func (c *poolCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.connections, c.most, c.acquired, c.waited, c.wait, c.cancelled} {
-		to <- d
-	}
+func (c *poolCollector) Describe(ch chan<- *prometheus.Desc) {
+	ch <- c.connections
+	ch <- c.maxConns
+	ch <- c.acquired
+	ch <- c.waited
+	ch <- c.wait
+	ch <- c.cancelled
 }
 
-func (c *poolCollector) Collect(to chan<- prometheus.Metric) {
+func (c *poolCollector) Collect(ch chan<- prometheus.Metric) {
 	s := c.pool.Stat()
-	to <- gauge(c.connections, float64(s.AcquiredConns()), "acquired")
-	to <- gauge(c.connections, float64(s.IdleConns()), "idle")
-	to <- gauge(c.connections, float64(s.ConstructingConns()), "connecting")
-	to <- gauge(c.most, float64(s.MaxConns()))
-	to <- counter(c.acquired, float64(s.AcquireCount()))
-	to <- counter(c.waited, float64(s.EmptyAcquireCount()))
-	to <- counter(c.wait, s.EmptyAcquireWaitTime().Seconds())
-	to <- counter(c.cancelled, float64(s.CanceledAcquireCount()))
+	ch <- gauge(c.connections, float64(s.AcquiredConns()), "acquired")
+	ch <- gauge(c.connections, float64(s.IdleConns()), "idle")
+	ch <- gauge(c.connections, float64(s.ConstructingConns()), "connecting")
+	ch <- gauge(c.maxConns, float64(s.MaxConns()))
+	ch <- counter(c.acquired, float64(s.AcquireCount()))
+	ch <- counter(c.waited, float64(s.EmptyAcquireCount()))
+	ch <- counter(c.wait, s.EmptyAcquireWaitTime().Seconds())
+	ch <- counter(c.cancelled, float64(s.CanceledAcquireCount()))
 }

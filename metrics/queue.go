@@ -75,64 +75,76 @@ func newQueueCollector(s *sampler.Sampler) *queueCollector {
 		snapshotAge: desc("db_oldest_snapshot_transactions",
 			"Age, in transactions, of the oldest snapshot that can prevent vacuum from removing dead rows."),
 		events: desc("outbox_events",
-			"Outbox events by state. Parked events are no longer retried; held counts events that are parked because their endpoint is disabled.", "state"),
-		oldestPending:     desc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
-		oldestDue:         desc("outbox_oldest_due_seconds", "How long the oldest due event, or delivery to a tenant's endpoint, has waited to be claimed."),
-		failing:           desc("outbox_failing_events", "Pending events that have failed at least the given number of times.", "at_least"),
+			"Outbox events by state. Parked events are no longer retried; held counts events that are parked because their endpoint is disabled.",
+			"state"),
+		oldestPending: desc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
+		oldestDue: desc("outbox_oldest_due_seconds",
+			"How long the oldest due event, or delivery to a tenant's endpoint, has waited to be claimed."),
+		failing: desc("outbox_failing_events",
+			"Pending events that have failed at least the given number of times.",
+			"at_least"),
 		disabledEndpoints: desc("outbox_disabled_endpoints", "Disabled webhook endpoints."),
-		age:               desc("sample_age_seconds", "Age of the database sample behind the job, queue, channel and outbox metrics."),
-		duration:          desc("sample_duration_seconds", "Duration of the last successful database sample."),
-		failedCount:       desc("sample_failures_total", "Failed attempts to sample the database."),
+		age: desc("sample_age_seconds",
+			"Age of the database sample behind the job, queue, channel and outbox metrics."),
+		duration:    desc("sample_duration_seconds", "Duration of the last successful database sample."),
+		failedCount: desc("sample_failures_total", "Failed attempts to sample the database."),
 	}
 }
 
-func (c *queueCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		c.jobs, c.lag, c.estimated, c.deadRows, c.snapshotAge, c.events, c.oldestPending, c.oldestDue, c.failing, c.disabledEndpoints, c.age, c.duration,
-		c.failedCount,
-	} {
-		to <- d
-	}
+func (c *queueCollector) Describe(ch chan<- *prometheus.Desc) {
+	ch <- c.jobs
+	ch <- c.lag
+	ch <- c.estimated
+	ch <- c.deadRows
+	ch <- c.snapshotAge
+	ch <- c.events
+	ch <- c.oldestPending
+	ch <- c.oldestDue
+	ch <- c.failing
+	ch <- c.disabledEndpoints
+	ch <- c.age
+	ch <- c.duration
+	ch <- c.failedCount
 }
 
-func (c *queueCollector) Collect(to chan<- prometheus.Metric) {
+func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 	last, failures := c.sampler.Current()
-	to <- counter(c.failedCount, float64(failures))
+	ch <- counter(c.failedCount, float64(failures))
 
 	if last == nil {
 		return // zeros would look like an empty queue
 	}
 
-	to <- gauge(c.age, last.Age().Seconds())
-	to <- gauge(c.duration, last.Took.Seconds())
+	ch <- gauge(c.age, last.Age().Seconds())
+	ch <- gauge(c.duration, last.Took.Seconds())
 
 	for status, label := range statusLabels {
-		to <- gauge(c.jobs, float64(last.Stats.Jobs[status]), label)
+		ch <- gauge(c.jobs, float64(last.Stats.Jobs[status]), label)
 	}
 
-	to <- gauge(c.lag, last.Stats.QueueLag.Seconds())
+	ch <- gauge(c.lag, last.Stats.QueueLag.Seconds())
 	if last.Stats.DeadRows >= 0 { // unknown on a replica
-		to <- gauge(c.deadRows, float64(last.Stats.DeadRows))
-		to <- gauge(c.snapshotAge, float64(last.Stats.SnapshotAge))
+		ch <- gauge(c.deadRows, float64(last.Stats.DeadRows))
+		ch <- gauge(c.snapshotAge, float64(last.Stats.SnapshotAge))
 	}
 
 	o := last.Stats.Outbox
-	to <- gauge(c.estimated, truth(last.Stats.Estimated || o.Estimated))
-	to <- gauge(c.events, float64(o.Pending), "pending")
-	to <- gauge(c.events, float64(o.Parked-o.Held), "parked")
-	to <- gauge(c.events, float64(o.Held), "held")
-	to <- gauge(c.events, float64(o.Published), "published")
-	to <- gauge(c.oldestPending, o.OldestPending.Seconds())
-	to <- gauge(c.oldestDue, o.OldestDue.Seconds())
+	ch <- gauge(c.estimated, boolToFloat(last.Stats.Estimated || o.Estimated))
+	ch <- gauge(c.events, float64(o.Pending), "pending")
+	ch <- gauge(c.events, float64(o.Parked-o.Held), "parked")
+	ch <- gauge(c.events, float64(o.Held), "held")
+	ch <- gauge(c.events, float64(o.Published), "published")
+	ch <- gauge(c.oldestPending, o.OldestPending.Seconds())
+	ch <- gauge(c.oldestDue, o.OldestDue.Seconds())
 
-	for least, n := range o.Failing {
-		to <- gauge(c.failing, float64(n), strconv.Itoa(least))
+	for atLeast, n := range o.Failing {
+		ch <- gauge(c.failing, float64(n), strconv.Itoa(atLeast))
 	}
 
-	to <- gauge(c.disabledEndpoints, float64(o.DisabledEndpoints))
+	ch <- gauge(c.disabledEndpoints, float64(o.DisabledEndpoints))
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -38,7 +38,7 @@ func newRequests() *requests {
 // that match no API route are labelled "other".
 func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		begun := time.Now()
+		start := time.Now()
 		response := &httpserver.Recorder{ResponseWriter: w}
 		ctx, route := httpserver.WithRoute(r.Context())
 		returned := false
@@ -46,7 +46,7 @@ func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 			if !returned && response.Status == 0 {
 				response.Status = http.StatusInternalServerError // a panic
 			}
-			c.requests.count(route(), response.Status, time.Since(begun))
+			c.requests.count(route(), response.Status, time.Since(start))
 		}()
 
 		next.ServeHTTP(response, r.WithContext(ctx))

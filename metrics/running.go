@@ -25,7 +25,10 @@ func (c *Collector) AddWorker(stats func() notifyq.WorkerStats) (remove func()) 
 // AddRelay exports the metrics of a relay created with [notifyq.NewRelay]. Pass the relay's Stats method. Relays are
 // combined and removed as described for [Collector.AddWorker].
 func (c *Collector) AddRelay(stats func() notifyq.RelayStats) (remove func()) {
-	return c.running.add(&member{stats: func() notifyq.WorkerStats { return notifyq.WorkerStats{Relay: stats()} }})
+	workerStats := func() notifyq.WorkerStats {
+		return notifyq.WorkerStats{Relay: stats()}
+	}
+	return c.running.add(&member{stats: workerStats})
 }
 
 // member is a worker or a standalone relay.
@@ -46,14 +49,22 @@ func (r *running) add(m *member) (remove func()) {
 	defer r.mu.Unlock()
 
 	r.members = append(r.members, m)
-	r.removed.hasWorker = r.removed.hasWorker || m.worker
-	r.removed.hasRelay = true
-	return sync.OnceFunc(func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.members = slices.DeleteFunc(r.members, func(other *member) bool { return other == m })
-		r.removed.addCounters(new(m.stats()))
-	})
+	r.removed.hasRelay = true // a worker has one too
+	if m.worker {
+		r.removed.hasWorker = true
+	}
+
+	return sync.OnceFunc(func() { r.remove(m) })
+}
+
+func (r *running) remove(m *member) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.members = slices.DeleteFunc(r.members, func(other *member) bool { return other == m })
+
+	final := m.stats()
+	r.removed.addCounters(&final)
 }
 
 func (r *running) totals() *totals {
@@ -63,9 +74,9 @@ func (r *running) totals() *totals {
 	t := r.removed
 	t.Deliveries = maps.Clone(t.Deliveries)
 	t.Doubted = map[notifyq.Channel]bool{}
+
 	var draining []*notifyq.WorkerStats
 	active := false
-
 	for _, m := range r.members {
 		s := new(m.stats())
 		t.addCounters(s)

@@ -40,106 +40,108 @@ func newWorkerCollector(running *running) *workerCollector {
 		isolated: desc("worker_isolated_failures_total",
 			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one chat webhook's repeated failures."),
 		jobs: desc("worker_jobs",
-			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).", "state"),
-		polled:      desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
-		draining:    desc("worker_draining", "1 if the worker is draining for a graceful shutdown."),
-		circuitOpen: desc("worker_provider_doubted", "1 if this process has an open circuit and nothing else on the channel succeeds.", "channel"),
+			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).",
+			"state"),
+		polled:   desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
+		draining: desc("worker_draining", "1 if the worker is draining for a graceful shutdown."),
+		circuitOpen: desc("worker_provider_doubted",
+			"1 if this process has an open circuit and nothing else on the channel succeeds.",
+			"channel"),
 		deliveries: desc("worker_deliveries_total",
 			"Delivery attempts made by this process, by channel and outcome.", "channel", "outcome"),
 		late: desc("worker_late_seconds_total",
 			"Total delay between jobs becoming due and their delivery attempts starting.", "channel"),
 		relayClaimed: desc("relay_claimed_total", "Outbox events claimed by this process."),
 		relayEvents: desc("relay_outcomes_total",
-			"Outcomes of the events claimed by this process: published, failed, parked, released or lease_lost. Parked events are also counted as failed.", "outcome"),
+			"Outcomes of the events claimed by this process: published, failed, parked, released or lease_lost. Parked events are also counted as failed.",
+			"outcome"),
 		tenantWebhooks: desc("tenant_webhook_outcomes_total",
-			"Outcomes of this process's deliveries to tenants' webhook endpoints. Parked deliveries are also counted as failed.", "outcome"),
+			"Outcomes of this process's deliveries to tenants' webhook endpoints. Parked deliveries are also counted as failed.",
+			"outcome"),
 		relaySending: desc("relay_sending", "Events currently being published."),
 		relayPolled:  desc("relay_poll_age_seconds", "Time since the relay last polled for due events."),
 	}
 }
 
-func (c *workerCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{
-		c.claimed, c.outcomes, c.recovered, c.jobs, c.polled, c.draining, c.circuitOpen, c.deliveries, c.late, c.relayClaimed,
-		c.relayEvents, c.relaySending, c.relayPolled, c.tenantWebhooks, c.isolated,
-	} {
-		to <- d
-	}
+func (c *workerCollector) Describe(ch chan<- *prometheus.Desc) {
+	ch <- c.claimed
+	ch <- c.outcomes
+	ch <- c.recovered
+	ch <- c.jobs
+	ch <- c.polled
+	ch <- c.draining
+	ch <- c.circuitOpen
+	ch <- c.deliveries
+	ch <- c.late
+	ch <- c.relayClaimed
+	ch <- c.relayEvents
+	ch <- c.relaySending
+	ch <- c.relayPolled
+	ch <- c.tenantWebhooks
+	ch <- c.isolated
 }
 
-func (c *workerCollector) Collect(to chan<- prometheus.Metric) {
+func (c *workerCollector) Collect(ch chan<- prometheus.Metric) {
 	t := c.running.totals()
 	if t.hasWorker {
-		c.collectWorker(to, &t.WorkerStats)
+		c.collectWorker(ch, &t.WorkerStats)
 	}
 	if t.hasRelay {
-		c.collectRelay(to, &t.Relay)
+		c.collectRelay(ch, &t.Relay)
 	}
 	if t.hasWorker {
-		collectRelayOutcomes(to, c.tenantWebhooks, &t.TenantWebhooks)
+		collectRelayOutcomes(ch, c.tenantWebhooks, &t.TenantWebhooks)
 	}
 }
 
-func (c *workerCollector) collectWorker(to chan<- prometheus.Metric, s *notifyq.WorkerStats) {
-	to <- counter(c.claimed, float64(s.Claimed))
-	for outcome, n := range map[string]int64{
-		"sent":          s.Sent,
-		"retried":       s.Retried,
-		"failed":        s.Failed,
-		"dead_lettered": s.DeadLettered,
-		"released":      s.Released,
-		"deferred":      s.Deferred,
-		"lease_lost":    s.LeaseLost,
-		"suppressed":    s.Suppressed,
-	} {
-		to <- counter(c.outcomes, float64(n), outcome)
-	}
+func (c *workerCollector) collectWorker(ch chan<- prometheus.Metric, s *notifyq.WorkerStats) {
+	ch <- counter(c.claimed, float64(s.Claimed))
+	ch <- counter(c.outcomes, float64(s.Sent), "sent")
+	ch <- counter(c.outcomes, float64(s.Retried), "retried")
+	ch <- counter(c.outcomes, float64(s.Failed), "failed")
+	ch <- counter(c.outcomes, float64(s.DeadLettered), "dead_lettered")
+	ch <- counter(c.outcomes, float64(s.Released), "released")
+	ch <- counter(c.outcomes, float64(s.Deferred), "deferred")
+	ch <- counter(c.outcomes, float64(s.LeaseLost), "lease_lost")
+	ch <- counter(c.outcomes, float64(s.Suppressed), "suppressed")
 
-	to <- counter(c.recovered, float64(s.Recovered))
-	to <- counter(c.isolated, float64(s.IsolatedFailures))
-	to <- gauge(c.jobs, float64(s.Waiting), "waiting")
-	to <- gauge(c.jobs, float64(s.Running), "running")
-	to <- gauge(c.jobs, float64(s.Unrecorded), "unrecorded")
-	to <- gauge(c.draining, truth(s.Draining))
+	ch <- counter(c.recovered, float64(s.Recovered))
+	ch <- counter(c.isolated, float64(s.IsolatedFailures))
+	ch <- gauge(c.jobs, float64(s.Waiting), "waiting")
+	ch <- gauge(c.jobs, float64(s.Running), "running")
+	ch <- gauge(c.jobs, float64(s.Unrecorded), "unrecorded")
+	ch <- gauge(c.draining, boolToFloat(s.Draining))
 
 	for channel, circuitOpen := range s.Doubted {
-		to <- gauge(c.circuitOpen, truth(circuitOpen), string(channel))
+		ch <- gauge(c.circuitOpen, boolToFloat(circuitOpen), string(channel))
 	}
 
 	for channel, d := range s.Deliveries {
-		for outcome, n := range map[string]int64{
-			"sent":          d.Sent,
-			"retried":       d.Retried,
-			"failed":        d.Failed,
-			"dead_lettered": d.DeadLettered,
-		} {
-			to <- counter(c.deliveries, float64(n), string(channel), outcome)
-		}
-		to <- counter(c.late, d.LateSeconds, string(channel))
+		ch <- counter(c.deliveries, float64(d.Sent), string(channel), "sent")
+		ch <- counter(c.deliveries, float64(d.Retried), string(channel), "retried")
+		ch <- counter(c.deliveries, float64(d.Failed), string(channel), "failed")
+		ch <- counter(c.deliveries, float64(d.DeadLettered), string(channel), "dead_lettered")
+		ch <- counter(c.late, d.LateSeconds, string(channel))
 	}
 
 	if !s.PolledAt.IsZero() {
-		to <- gauge(c.polled, time.Since(s.PolledAt).Seconds())
+		ch <- gauge(c.polled, time.Since(s.PolledAt).Seconds())
 	}
 }
 
-func (c *workerCollector) collectRelay(to chan<- prometheus.Metric, r *notifyq.RelayStats) {
-	to <- counter(c.relayClaimed, float64(r.Claimed))
-	collectRelayOutcomes(to, c.relayEvents, r)
-	to <- gauge(c.relaySending, float64(r.Sending))
+func (c *workerCollector) collectRelay(ch chan<- prometheus.Metric, r *notifyq.RelayStats) {
+	ch <- counter(c.relayClaimed, float64(r.Claimed))
+	collectRelayOutcomes(ch, c.relayEvents, r)
+	ch <- gauge(c.relaySending, float64(r.Sending))
 	if !r.PolledAt.IsZero() {
-		to <- gauge(c.relayPolled, time.Since(r.PolledAt).Seconds())
+		ch <- gauge(c.relayPolled, time.Since(r.PolledAt).Seconds())
 	}
 }
 
-func collectRelayOutcomes(to chan<- prometheus.Metric, desc *prometheus.Desc, r *notifyq.RelayStats) {
-	for outcome, n := range map[string]int64{
-		"published":  r.Published,
-		"failed":     r.Failed,
-		"parked":     r.Parked,
-		"released":   r.Released,
-		"lease_lost": r.LeaseLost,
-	} {
-		to <- counter(desc, float64(n), outcome)
-	}
+func collectRelayOutcomes(ch chan<- prometheus.Metric, desc *prometheus.Desc, r *notifyq.RelayStats) {
+	ch <- counter(desc, float64(r.Published), "published")
+	ch <- counter(desc, float64(r.Failed), "failed")
+	ch <- counter(desc, float64(r.Parked), "parked")
+	ch <- counter(desc, float64(r.Released), "released")
+	ch <- counter(desc, float64(r.LeaseLost), "lease_lost")
 }
