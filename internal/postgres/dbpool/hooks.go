@@ -21,12 +21,22 @@ func HasAcquireHook(pool *pgxpool.Pool) bool {
 }
 
 // acquireHook returns the hook that pgx would use, or nil.
-func acquireHook(cfg *pgxpool.Config) func(context.Context, *pgx.Conn) (bool, error) {
-	if before := cfg.BeforeAcquire; cfg.PrepareConn == nil && before != nil { //nolint:staticcheck // applications still set it
-		return func(ctx context.Context, conn *pgx.Conn) (bool, error) { return before(ctx, conn), nil }
+func acquireHook(cfg *pgxpool.Config) prepareFunc {
+	if cfg.PrepareConn != nil {
+		return cfg.PrepareConn
 	}
-	return cfg.PrepareConn
+
+	before := cfg.BeforeAcquire //nolint:staticcheck // applications still set it
+	if before == nil {
+		return nil
+	}
+	return func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+		return before(ctx, conn), nil
+	}
 }
+
+// prepareFunc is the type of pgxpool.Config.PrepareConn.
+type prepareFunc = func(context.Context, *pgx.Conn) (bool, error)
 
 // GuardedPool is OwnPool for an application's pool. Panics in its hooks become errors, and its tracer's are only logged.
 func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog.Logger) (*pgxpool.Pool, error) {
@@ -62,26 +72,33 @@ func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog
 	}
 
 	if hook := cfg.BeforeClose; hook != nil {
-		cfg.BeforeClose = func(conn *pgx.Conn) { guard.Run(log, "BeforeClose", func() { hook(conn) }) }
+		cfg.BeforeClose = func(conn *pgx.Conn) {
+			guard.Run(log, "BeforeClose", func() { hook(conn) })
+		}
 	}
+
 	if next := cfg.ConnConfig.Tracer; next != nil {
-		cfg.ConnConfig.Tracer = &tracer{next, log}
+		cfg.ConnConfig.Tracer = &tracer{next: next, log: log}
 	}
 
 	return openOwn(ctx, cfg, conns)
 }
 
 // guardAcquire also stops pgx from replacing a new connection that the hook refuses, which it would do MaxConns times.
-func guardAcquire(hook func(context.Context, *pgx.Conn) (bool, error), log *slog.Logger) func(context.Context, *pgx.Conn) (bool, error) {
+func guardAcquire(hook prepareFunc, log *slog.Logger) prepareFunc {
 	const usedKey = "notifyq: used"
-	return func(ctx context.Context, conn *pgx.Conn) (ok bool, err error) {
-		err = guard.Call(log, "PrepareConn or BeforeAcquire", func() (err error) {
+
+	return func(ctx context.Context, conn *pgx.Conn) (bool, error) {
+		var ok bool
+		err := guard.Call(log, "PrepareConn or BeforeAcquire", func() error {
+			var err error
 			ok, err = hook(ctx, conn)
 			return err
 		})
 
 		data := conn.PgConn().CustomData()
-		if !ok && err == nil && data[usedKey] == nil {
+		refused := err == nil && !ok
+		if refused && data[usedKey] == nil {
 			return false, store.ErrRefused
 		}
 
@@ -127,23 +144,29 @@ func (b *Background) Do(in string, call func() error) error {
 
 	err := guard.Call(b.log, in, call)
 	_, panicked := errors.AsType[*guard.PanicError](err)
-	if !panicked && (!b.hooked || !store.IsRefused(err)) {
-		return err
+	refused := b.hooked && store.IsRefused(err)
+	if panicked || refused {
+		permanent := panicked && b.hooked
+		b.log.Warn("pool.background_suspended", "in", in, "permanent", permanent)
+		b.suspend(err, permanent)
 	}
 
-	permanent := panicked && b.hooked
-	b.log.Warn("pool.background_suspended", "in", in, "permanent", permanent)
+	return err
+}
+
+func (b *Background) suspend(cause error, permanent bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	if permanent {
-		b.failure = err
+	alreadyPermanent := b.failure != nil && b.until.IsZero()
+	switch {
+	case permanent:
+		b.failure = cause
 		b.until = time.Time{}
-	} else if b.failure == nil || !b.until.IsZero() {
-		b.failure = err
+	case !alreadyPermanent:
+		b.failure = cause
 		b.until = time.Now().Add(refusalPause)
 	}
-	return err
 }
 
 func (b *Background) suspended() error {
@@ -161,7 +184,8 @@ func (b *Background) suspended() error {
 //nolint:contextcheck // or the linter would report every caller of Client.Wake
 func (b *Background) WithoutContext(start func(ctx context.Context)) {
 	b.mu.Lock()
-	accepted, due := b.accepted, !b.accepted && time.Now().After(b.nextTrial)
+	accepted := b.accepted
+	due := !accepted && time.Now().After(b.nextTrial)
 	if due {
 		b.nextTrial = time.Now().Add(refusalPause)
 	}
@@ -179,10 +203,13 @@ func (b *Background) try(start func(ctx context.Context)) {
 	defer cancel()
 
 	own, err := GuardedPool(ctx, b.pool, 1, b.log)
-	if err == nil {
-		defer own.Close()
-		err = own.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil })
+	if err != nil {
+		b.log.Warn("pool.wake_skipped", "error", store.Describe(err))
+		return
 	}
+	defer own.Close()
+
+	err = own.AcquireFunc(ctx, func(*pgxpool.Conn) error { return nil })
 	if err != nil {
 		b.log.Warn("pool.wake_skipped", "error", store.Describe(err))
 		return

@@ -15,9 +15,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// askListener is the ping interval of an idle LISTEN connection. A host can fail silently, and failover must finish
+// listenerPingInterval is the ping interval of an idle LISTEN connection. A host can fail silently, and failover must finish
 // within 10 s, including the ping timeout and closing the connection.
-const askListener = 3 * time.Second
+const listenerPingInterval = 3 * time.Second
 
 // Listen completes cfg and runs a listener with the pool's connection settings until ctx ends. wait returns when the
 // listener stops, or after one second if a pool hook blocks it.
@@ -25,16 +25,19 @@ func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *liste
 	cfg.Connect = connectLike(own)
 	cfg.Needed = without(own)
 	cfg.Random = rand.Float64
-	cfg.Times.Check = cmp.Or(cfg.Times.Check, askListener)
+	cfg.Times.Check = cmp.Or(cfg.Times.Check, listenerPingInterval)
 	l = listen.New(cfg)
-	done := make(chan struct{})
 
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		l.Run(ctx)
 	}()
 
-	return l, func() { Within(time.Second, func() { <-done }) }
+	wait = func() {
+		Within(time.Second, func() { <-done })
+	}
+	return l, wait
 }
 
 // notifyTimeout limits a NOTIFY, which shares connections with lease renewal and outcome recording.
@@ -43,7 +46,9 @@ const notifyTimeout = time.Second
 // Notifier returns a notifier for one kind of work. background serializes calls, so that one connection stays free for
 // leases and outcomes.
 func Notifier(
-	background func(ctx context.Context, call func(ctx context.Context) error) error, queue *store.Store, own *pgxpool.Pool,
+	background func(ctx context.Context, call func(ctx context.Context) error) error,
+	queue *store.Store,
+	own *pgxpool.Pool,
 ) func(ctx context.Context, kind string) error {
 	return func(ctx context.Context, kind string) error {
 		return background(ctx, func(ctx context.Context) error {
@@ -57,13 +62,15 @@ func Notifier(
 // without returns a function that reports whether the pool is empty and has failed to connect since the previous call.
 // A connection that was opened and then lost shows that the server has capacity.
 func without(pool *pgxpool.Pool) func() bool {
-	var tried, lent int64
+	var lastDials, lastAcquires int64
 	return func() bool {
-		s := pool.Stat()
-		vain := s.NewConnsCount() > tried && s.AcquireCount() == lent
-		tried = s.NewConnsCount()
-		lent = s.AcquireCount()
-		return vain && s.AcquiredConns()+s.IdleConns() == 0
+		stat := pool.Stat()
+		failedToConnect := stat.NewConnsCount() > lastDials && stat.AcquireCount() == lastAcquires
+		empty := stat.AcquiredConns()+stat.IdleConns() == 0
+
+		lastDials = stat.NewConnsCount()
+		lastAcquires = stat.AcquireCount()
+		return failedToConnect && empty
 	}
 }
 
@@ -88,7 +95,7 @@ func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error
 
 		conn, err := pgx.ConnectConfig(ctx, c)
 		if err != nil {
-			return conn, err
+			return nil, err
 		}
 		if cfg.AfterConnect == nil {
 			return conn, nil

@@ -33,11 +33,11 @@ func openOwn(ctx context.Context, cfg *pgxpool.Config, conns int32) (*pgxpool.Po
 
 // Taken returns the maximum number of connections used by a dedicated pool and its optional listener.
 func Taken(own *pgxpool.Pool, listens bool) int {
-	most := int(own.Config().MaxConns)
+	conns := int(own.Config().MaxConns)
 	if listens {
-		most++
+		conns++
 	}
-	return most
+	return conns
 }
 
 // ClosePool closes a pool, waiting at most d. pgx waits up to 15 s for each unresponsive connection, which could exceed
@@ -68,11 +68,11 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 	limit := 15 * time.Second
 	for tries := 1; ; tries++ {
 		version, err := checkSchema(ctx, pool, s, limit)
-		switch {
-		case err == nil:
+		if err == nil {
 			logWarnings(ctx, pool, s.Schema(), log, version)
 			return nil
-		case isFinal(err):
+		}
+		if isFinal(err) {
 			return err
 		}
 
@@ -96,7 +96,12 @@ func logWarnings(ctx context.Context, pool *pgxpool.Pool, name string, log *slog
 	if version > schema.Version {
 		log.Warn("schema.ahead", "found", version, "known", schema.Version)
 	}
-	if tables, err := schema.Unlogged(ctx, pool, name); err == nil && len(tables) > 0 {
+
+	tables, err := schema.Unlogged(ctx, pool, name)
+	if err != nil {
+		return // the warning is optional
+	}
+	if len(tables) > 0 {
 		log.Warn("schema.unlogged", "tables", tables, "risk", "unlogged tables lose their data if the server crashes")
 	}
 }
@@ -109,22 +114,29 @@ func checkSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, limit 
 
 	version, err = schema.Check(ctx, pool, s.Schema())
 	if err != nil {
-		return version, err
+		return 0, err
 	}
 
-	return version, s.Detect(ctx, pool)
+	if err := s.Detect(ctx, pool); err != nil {
+		return 0, err
+	}
+	return version, nil
 }
 
 // isFinal reports whether retrying cannot fix err: an incompatible schema or pooler, invalid credentials, a panic in
 // one of the pool's hooks, or an unknown database, role or parameter.
 func isFinal(err error) bool {
-	var incompatible *schema.Error
-	if errors.As(err, &incompatible) || store.IsMismatch(err) || store.IsPooled(err) || errors.As(err, new(*guard.PanicError)) {
+	_, incompatible := errors.AsType[*schema.Error](err)
+	_, panicked := errors.AsType[*guard.PanicError](err)
+	if incompatible || panicked || store.IsMismatch(err) || store.IsPooled(err) {
 		return true
 	}
 
 	switch store.Code(err) {
-	case "28P01", "28000", "3D000", "42704":
+	case "28P01", // invalid_password
+		"28000", // invalid_authorization_specification
+		"3D000", // invalid_catalog_name
+		"42704": // undefined_object
 		return true
 	default:
 		return false
@@ -132,12 +144,14 @@ func isFinal(err error) bool {
 }
 
 // RetryConflicts retries do a few times after transaction conflicts, and once if the server is no longer the primary.
-func RetryConflicts(ctx context.Context, do func() error) (err error) {
-	const tries = 5
-	for try := range tries {
+func RetryConflicts(ctx context.Context, do func() error) error {
+	const maxAttempts = 5
+
+	var err error
+	for attempt := range maxAttempts {
 		err = do()
-		again := store.MayRepeat(err) || (try == 0 && store.NewConnectionMayWrite(err))
-		if !again || ctx.Err() != nil {
+		retryable := store.MayRepeat(err) || (attempt == 0 && store.NewConnectionMayWrite(err))
+		if !retryable || ctx.Err() != nil {
 			return err
 		}
 	}

@@ -36,11 +36,12 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 			return nil, err
 		}
 
-		timeout := min(minResponseTimeout<<min(silent.Load(), 8), maxResponseTimeout)
+		doublings := min(silent.Load(), 8) // bounded, so that the shift cannot overflow
+		timeout := min(minResponseTimeout<<doublings, maxResponseTimeout)
 		return &watchedConn{
 			Conn:   conn,
 			silent: silent,
-			hangUp: time.AfterFunc(timeout, func() {
+			closeTimer: time.AfterFunc(timeout, func() {
 				silent.Add(1)
 				_ = conn.Close()
 			}),
@@ -51,18 +52,26 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 // watchedConn is a connection that closes if the server never responds.
 type watchedConn struct {
 	net.Conn
-	silent *atomic.Int32 // consecutive connections without a response
-	hangUp *time.Timer   // nil after the first response; needs no lock, because reads are sequential
+	silent     *atomic.Int32 // consecutive connections without a response
+	closeTimer *time.Timer   // nil after the first response; needs no lock, because reads are sequential
 }
 
-func (c *watchedConn) Read(b []byte) (n int, err error) {
-	n, err = c.Conn.Read(b)
-	if c.hangUp != nil && (n > 0 || err != nil) {
-		c.hangUp.Stop()
-		c.hangUp = nil
-		if n > 0 {
-			c.silent.Store(0)
-		}
+func (c *watchedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.closeTimer == nil {
+		return n, err
+	}
+
+	if n > 0 {
+		c.stopWatching()
+		c.silent.Store(0)
+	} else if err != nil {
+		c.stopWatching()
 	}
 	return n, err
+}
+
+func (c *watchedConn) stopWatching() {
+	c.closeTimer.Stop()
+	c.closeTimer = nil
 }

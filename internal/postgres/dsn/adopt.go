@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -28,8 +27,8 @@ func adopt(c *pgx.ConnConfig) error {
 		if !given || value == "" { // empty selects the default, as in psql
 			continue
 		}
-		if err := p.take(a, value); err != nil {
-			return broken(p.name, err.Error())
+		if err := p.apply(a, value); err != nil {
+			return parameterError(p.name, err.Error())
 		}
 	}
 
@@ -48,12 +47,12 @@ func adopt(c *pgx.ConnConfig) error {
 // clientParameters lists the parameters that libpq 14 to 18 supports and pgx does not. The first invalid one is
 // reported.
 var clientParameters = []struct {
-	name string
-	take func(a *adopter, value string) error
+	name  string
+	apply func(a *adopter, value string) error
 }{
 	// Security parameters are enforced or rejected.
-	{"ssl_min_protocol_version", (*adopter).leastTLS},
-	{"ssl_max_protocol_version", (*adopter).mostTLS},
+	{"ssl_min_protocol_version", (*adopter).minTLS},
+	{"ssl_max_protocol_version", (*adopter).maxTLS},
 	{"gssencmode", only("must be disable or prefer: GSSAPI encryption is not supported", "disable", "prefer")},
 	{"requirepeer", refuse("is not supported: the server's operating system user is not checked")},
 	{"requiressl", only("is deprecated: use sslmode=require", "0")},
@@ -71,8 +70,8 @@ var clientParameters = []struct {
 	{"load_balance_hosts", only("must be disable: hosts are always tried in order", "disable")},
 	{"replication", only("must be false", "false", "off", "no", "0")},
 	{"keepalives", (*adopter).keepalives},
-	{"keepalives_idle", seconds(func(k *net.KeepAliveConfig) *time.Duration { return &k.Idle })},
-	{"keepalives_interval", seconds(func(k *net.KeepAliveConfig) *time.Duration { return &k.Interval })},
+	{"keepalives_idle", (*adopter).keepaliveIdle},
+	{"keepalives_interval", (*adopter).keepaliveInterval},
 	{"keepalives_count", (*adopter).keepaliveCount},
 	{"tcp_user_timeout", (*adopter).userTimeout},
 	{"fallback_application_name", (*adopter).fallbackName},
@@ -116,16 +115,16 @@ func (a *adopter) encoding(value string) error {
 	return errors.New("must be UTF8")
 }
 
-var versionsOfTLS = map[string]uint16{
+var tlsVersions = map[string]uint16{
 	"tlsv1":   tls.VersionTLS10,
 	"tlsv1.1": tls.VersionTLS11,
 	"tlsv1.2": tls.VersionTLS12,
 	"tlsv1.3": tls.VersionTLS13,
 }
 
-// leastTLS sets the minimum TLS version, but never below Go's default.
-func (a *adopter) leastTLS(value string) error {
-	version, known := versionsOfTLS[strings.ToLower(value)]
+// minTLS sets the minimum TLS version, but never below Go's default.
+func (a *adopter) minTLS(value string) error {
+	version, known := tlsVersions[strings.ToLower(value)]
 	if !known {
 		return errors.New("must be TLSv1.2 or TLSv1.3")
 	}
@@ -133,8 +132,8 @@ func (a *adopter) leastTLS(value string) error {
 	return nil
 }
 
-func (a *adopter) mostTLS(value string) error {
-	version := versionsOfTLS[strings.ToLower(value)]
+func (a *adopter) maxTLS(value string) error {
+	version := tlsVersions[strings.ToLower(value)]
 	if version < tls.VersionTLS12 {
 		return errors.New("must be TLSv1.2 or TLSv1.3")
 	}

@@ -47,18 +47,18 @@ func explain(err error) error {
 	}
 
 	for _, p := range pgxParameters {
-		if strings.Contains(message, p.sign) {
-			return broken(p.name, p.rule)
+		if strings.Contains(message, p.fragment) {
+			return parameterError(p.name, p.rule)
 		}
 	}
 
 	return errors.New(form + "; any files it refers to must be readable")
 }
 
-func broken(name, rule string) error { return errors.New("parameter " + name + " " + rule) }
+func parameterError(name, rule string) error { return errors.New("parameter " + name + " " + rule) }
 
 // pgxParameters maps fragments of pgx's error messages to parameters and their rules.
-var pgxParameters = []struct{ sign, name, rule string }{
+var pgxParameters = []struct{ fragment, name, rule string }{
 	{"sslmode is invalid", "sslmode", "must be disable, allow, prefer, require, verify-ca or verify-full"},
 	{"CA file", "sslrootcert", "must be system or a readable file"},
 	{"CA to cert pool", "sslrootcert", "must name a PEM certificate file"},

@@ -29,46 +29,47 @@ var foreign = map[string]string{
 // that contains an unescaped question mark.
 func judge(given string) error {
 	name := strings.ToLower(given) // as the server does
-	if strings.Contains(name, ".") || slices.Contains(serverSettings, name) || given == "options" || name == "client_encoding" {
+	isCustom := strings.Contains(name, ".")
+	isBuiltIn := slices.Contains(serverSettings, name) || name == "client_encoding"
+	if isCustom || isBuiltIn || given == "options" {
 		return nil
 	}
 
 	if rule := foreign[name]; rule != "" {
-		return broken(given, rule)
+		return parameterError(given, rule)
 	}
 	if meant := nearest(name); meant != "" {
-		return broken(given, "is unknown; did you mean "+meant+"?")
+		return parameterError(given, "is unknown; did you mean "+meant+"?")
 	}
 	return nil
 }
 
 // nearest returns a known name within two edits, or one edit for very short names.
-func nearest(name string) (found string) {
-	const most = 2
-	least := min(most, len(name)/2) + 1
-	consider := func(known string) {
-		if d := suggest.Distance(name, known); d < least {
-			least = d
-			found = known
+func nearest(name string) string {
+	const maxEdits = 2
+
+	var best string
+	bestDistance := min(maxEdits, len(name)/2) + 1
+	for _, known := range knownNames() {
+		if distance := suggest.Distance(name, known); distance < bestDistance {
+			best = known
+			bestDistance = distance
 		}
 	}
+	return best
+}
 
+// knownNames returns the parameters to suggest, in order of preference.
+func knownNames() []string {
+	var names []string
 	for _, p := range clientParameters {
-		consider(p.name)
+		names = append(names, p.name)
 	}
-
 	for _, p := range pgxParameters {
-		consider(p.name)
+		names = append(names, p.name)
 	}
 
-	for _, known := range [...]string{
-		"host", "dbname", "user", "password", "passfile", "options", "sslkey", "sslsni", "sslpassword", "sslnegotiation", "krbsrvname",
-	} {
-		consider(known)
-	}
-
-	for _, known := range serverSettings {
-		consider(known)
-	}
-	return found
+	names = append(names, "host", "dbname", "user", "password", "passfile", "options")
+	names = append(names, "sslkey", "sslsni", "sslpassword", "sslnegotiation", "krbsrvname")
+	return append(names, serverSettings...)
 }

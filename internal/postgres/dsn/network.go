@@ -20,59 +20,91 @@ func (a *adopter) dial() *net.Dialer {
 	return a.dialer
 }
 
-func whole(value string) (int, error) {
+func parseWholeNumber(value string) (int, error) {
+	const rule = "must be a whole number"
+
 	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 32)
-	if err != nil || n < 0 {
-		return 0, errors.New("must be a whole number")
+	if err != nil {
+		return 0, errors.New(rule)
+	}
+	if n < 0 {
+		return 0, errors.New(rule)
 	}
 	return int(n), nil
 }
 
 func (a *adopter) keepalives(value string) error {
-	n, err := whole(value)
-	if err == nil && n == 0 {
-		a.dial().KeepAlive, a.dial().KeepAliveConfig.Enable = -1, false
-	}
-	return err
-}
-
-// seconds sets a keepalive duration. 0 selects the system default, which Go represents as a negative value.
-func seconds(of func(*net.KeepAliveConfig) *time.Duration) func(*adopter, string) error {
-	return func(a *adopter, value string) error {
-		n, err := whole(value)
-		if err == nil {
-			*of(&a.dial().KeepAliveConfig) = cmp.Or(time.Duration(n)*time.Second, -1)
-		}
+	n, err := parseWholeNumber(value)
+	if err != nil {
 		return err
 	}
+
+	if n == 0 {
+		dialer := a.dial()
+		dialer.KeepAlive = -1
+		dialer.KeepAliveConfig.Enable = false
+	}
+	return nil
+}
+
+// systemDefault selects the operating system's value in a net.KeepAliveConfig. A connection string uses 0 for that.
+const systemDefault = -1
+
+func (a *adopter) keepaliveIdle(value string) error {
+	seconds, err := parseWholeNumber(value)
+	if err != nil {
+		return err
+	}
+
+	a.dial().KeepAliveConfig.Idle = cmp.Or(time.Duration(seconds)*time.Second, systemDefault)
+	return nil
+}
+
+func (a *adopter) keepaliveInterval(value string) error {
+	seconds, err := parseWholeNumber(value)
+	if err != nil {
+		return err
+	}
+
+	a.dial().KeepAliveConfig.Interval = cmp.Or(time.Duration(seconds)*time.Second, systemDefault)
+	return nil
 }
 
 func (a *adopter) keepaliveCount(value string) error {
-	n, err := whole(value)
-	if err == nil {
-		a.dial().KeepAliveConfig.Count = cmp.Or(n, -1)
+	count, err := parseWholeNumber(value)
+	if err != nil {
+		return err
 	}
-	return err
+
+	a.dial().KeepAliveConfig.Count = cmp.Or(count, systemDefault)
+	return nil
 }
 
 // userTimeout sets how many milliseconds data may remain unacknowledged. 0 selects the system default.
 func (a *adopter) userTimeout(value string) error {
-	n, err := whole(value)
-	if err == nil && n > 0 {
-		a.dial().Control = func(network, _ string, c syscall.RawConn) error {
-			if !strings.HasPrefix(network, "tcp") {
-				return nil
-			}
-
-			var failed error
-			if err := c.Control(func(fd uintptr) { failed = setUserTimeout(fd, n) }); err != nil {
-				return err
-			}
-			return failed
-		}
+	millis, err := parseWholeNumber(value)
+	if err != nil {
+		return err
+	}
+	if millis == 0 {
+		return nil
 	}
 
-	return err
+	a.dial().Control = func(network, _ string, conn syscall.RawConn) error {
+		if !strings.HasPrefix(network, "tcp") {
+			return nil
+		}
+
+		var setErr error
+		err := conn.Control(func(fd uintptr) {
+			setErr = setUserTimeout(fd, millis)
+		})
+		if err != nil {
+			return err
+		}
+		return setErr
+	}
+	return nil
 }
 
 // address bypasses the DNS lookup. Certificates are still verified against the host name.

@@ -18,29 +18,34 @@ var (
 func unwrap(text string) (string, error) {
 	text = strings.TrimLeftFunc(text, invisible)
 	text = before.ReplaceAllString(text, "$1")
-	if inner := strings.TrimRightFunc(text, invisible); len(inner) > 1 && (inner[0] == '"' || inner[0] == '\'') {
-		if inner[len(inner)-1] != inner[0] {
+
+	trimmed := strings.TrimRightFunc(text, invisible)
+	quoted := len(trimmed) > 1 && (trimmed[0] == '"' || trimmed[0] == '\'')
+	if quoted {
+		if trimmed[len(trimmed)-1] != trimmed[0] {
 			return "", errors.New("must not begin with a quotation mark")
 		}
-		text = strings.TrimLeftFunc(inner[1:len(inner)-1], invisible)
+		text = strings.TrimLeftFunc(trimmed[1:len(trimmed)-1], invisible)
 	}
 
 	if strings.TrimFunc(text, invisible) == "" {
 		return "", errors.New("must not be blank")
 	}
 
-	url := scheme.FindStringSubmatch(text)
-	if url == nil {
+	match := scheme.FindStringSubmatch(text)
+	if match == nil {
 		return text, nil // in key=value form, a trailing space may belong to the last value
 	}
 
-	name := strings.ToLower(url[2])
+	jdbcPrefix := match[1]
+	name := strings.ToLower(match[2])
+	driverSuffix := match[3]
 	switch {
-	case url[1] != "":
+	case jdbcPrefix != "":
 		return "", errors.New("must begin with postgres://, not with jdbc:, and have user and password before the host")
 	case name != "postgres" && name != "postgresql":
 		return "", errors.New("must begin with postgres://")
-	case url[3] != "":
+	case driverSuffix != "":
 		return "", errors.New("must begin with postgres://, without a +driver suffix")
 	}
 

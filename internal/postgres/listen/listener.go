@@ -104,13 +104,14 @@ func (l *Listener) Listening() bool { return l.listening.Load() }
 // Run listens until ctx ends. No loop is woken after it returns.
 func (l *Listener) Run(ctx context.Context) {
 	defer func() {
-		for _, p := range l.wake {
-			p.Wait()
+		for _, throttle := range l.wake {
+			throttle.Wait()
 		}
 	}()
 
-	for failures := 0; ; {
-		began := time.Now()
+	failures := 0
+	for {
+		start := time.Now()
 		err := l.session(ctx)
 		l.listening.Store(false)
 
@@ -118,7 +119,7 @@ func (l *Listener) Run(ctx context.Context) {
 			return
 		}
 
-		if time.Since(began) > l.cfg.Times.Check {
+		if time.Since(start) > l.cfg.Times.Check {
 			failures = 0 // reset only after a stable session, so that a flapping connection backs off
 		}
 
@@ -138,20 +139,24 @@ func (l *Listener) Run(ctx context.Context) {
 
 // logFailure logs why listening failed, once per problem.
 func (l *Listener) logFailure(err error, wait time.Duration) {
-	switch {
-	case !errors.Is(err, errSelfTest):
-		if l.problem == none {
-			l.problem = lost
-			why := store.Describe(err)
-			if errors.Is(err, errNeeded) {
-				why = errNeeded.Error()
-			}
-			l.cfg.Logger.Warn("listener.lost", "error", why, "retryInMs", wait.Milliseconds())
+	if errors.Is(err, errSelfTest) {
+		if l.problem != selfTestFailed {
+			l.problem = selfTestFailed
+			l.cfg.Logger.Warn("listener.deaf", "meanwhile", "only polling is used", "retryInMs", wait.Milliseconds())
 		}
-	case l.problem != selfTestFailed:
-		l.problem = selfTestFailed
-		l.cfg.Logger.Warn("listener.deaf", "meanwhile", "only polling is used", "retryInMs", wait.Milliseconds())
+		return
 	}
+
+	if l.problem != none {
+		return
+	}
+	l.problem = lost
+
+	reason := store.Describe(err)
+	if errors.Is(err, errNeeded) {
+		reason = errNeeded.Error()
+	}
+	l.cfg.Logger.Warn("listener.lost", "error", reason, "retryInMs", wait.Milliseconds())
 }
 
 // markListening records that notifications are arriving.

@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// farewell limits the time to close a connection cleanly.
-const farewell = time.Second
+// closeTimeout limits the time to close a connection cleanly.
+const closeTimeout = time.Second
 
 // session listens on one connection until it fails or ctx ends.
 func (l *Listener) session(ctx context.Context) error {
@@ -24,34 +24,45 @@ func (l *Listener) session(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 
 	for _, wake := range l.wake {
 		wake.Trigger() // earlier notifications were missed
 	}
 
-	switch err := l.selfTest(ctx, conn); {
-	case errors.Is(err, errSelfTest): // a dead connection is silent too, but must be replaced promptly
-		return cmp.Or(l.ping(ctx, conn), err)
-	case err != nil:
+	if err := l.selfTest(ctx, conn); err != nil {
+		if errors.Is(err, errSelfTest) {
+			// A dead connection is silent too, but must be replaced promptly.
+			if pingErr := l.ping(ctx, conn); pingErr != nil {
+				return pingErr
+			}
+		}
 		return err
 	}
-
 	l.markListening() // a direct session, not a pooled one
-	setup, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
+
+	setupCtx, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
 	defer cancel()
 
 	if l.cfg.Settled != nil {
-		defer l.cfg.Settled(setup, conn)()
+		onEnd := l.cfg.Settled(setupCtx, conn)
+		defer onEnd()
 	}
+	store.StayIdle(setupCtx, conn)
 
-	store.StayIdle(setup, conn)
-	ctx, end := context.WithCancelCause(ctx)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	defer end(nil)
+	return l.receiveLoop(ctx, conn)
+}
 
-	watching.Go(func() { l.yield(ctx, end) })
+// receiveLoop handles notifications until the connection fails, the loops need it, or ctx ends.
+func (l *Listener) receiveLoop(ctx context.Context, conn *pgx.Conn) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	wg.Go(func() { l.yield(ctx, cancel) })
+
 	for {
 		if err := l.next(ctx, conn); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
@@ -60,14 +71,15 @@ func (l *Listener) session(ctx context.Context) error {
 }
 
 // yield ends the session when the loops need its connection.
-func (l *Listener) yield(ctx context.Context, end context.CancelCauseFunc) {
+func (l *Listener) yield(ctx context.Context, cancel context.CancelCauseFunc) {
 	for {
 		timing.Sleep(ctx, l.cfg.Times.Needed)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return
-		case l.cfg.Needed != nil && l.cfg.Needed():
-			end(errNeeded)
+		}
+
+		if l.cfg.Needed != nil && l.cfg.Needed() {
+			cancel(errNeeded)
 			return
 		}
 	}
@@ -84,16 +96,16 @@ func (l *Listener) connect(ctx context.Context) (*pgx.Conn, error) {
 
 	_, events := l.wake[store.KindEvents]
 	if err := l.cfg.Store.Listen(ctx, conn, events); err != nil {
-		hangUp(ctx, conn)
+		closeConn(ctx, conn)
 		return nil, err
 	}
 	return conn, nil
 }
 
-// hangUp closes a connection. It first tries UNLISTEN, because a pooler's server connection would otherwise keep
+// closeConn closes a connection. It first tries UNLISTEN, because a pooler's server connection would otherwise keep
 // listening for its next client. That works only if the pooler picks the same connection.
-func hangUp(ctx context.Context, conn *pgx.Conn) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
+func closeConn(ctx context.Context, conn *pgx.Conn) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 
 	if !conn.IsClosed() {
@@ -111,47 +123,48 @@ func hangUp(ctx context.Context, conn *pgx.Conn) {
 // notifications during a query. This NOTIFY uses the only transaction ID that an idle worker consumes.
 func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	test := "test " + rand.Text()
-	waiting, end := context.WithCancelCause(ctx)
-	var sending sync.WaitGroup
-	defer sending.Wait()
-	defer end(nil)
+	waitCtx, cancel := context.WithCancelCause(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel(nil)
 
-	sending.Go(func() {
+	wg.Go(func() {
 		// The notification can arrive before Send returns. Cancelling Send then would close a healthy pooled connection.
 		if err := l.cfg.Send(ctx, test); err != nil {
-			end(err)
+			cancel(err)
 			return
 		}
-		timing.Sleep(waiting, l.cfg.Times.Timeout)
-		end(errSelfTest)
+		timing.Sleep(waitCtx, l.cfg.Times.Timeout)
+		cancel(errSelfTest)
 	})
 
 	for {
-		kind, err := l.receive(waiting, conn)
-		switch {
-		case kind == test:
+		kind, err := l.receive(waitCtx, conn)
+		if err != nil {
+			return cmp.Or(context.Cause(waitCtx), err)
+		}
+
+		if kind == test {
 			return nil
-		case waiting.Err() != nil:
-			return context.Cause(waiting)
-		case err != nil:
-			return err
+		}
+		if waitCtx.Err() != nil {
+			return context.Cause(waitCtx)
 		}
 	}
 }
 
 // next handles notifications for one interval, and then pings because a connection can fail silently.
 func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
-	interval, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
+	intervalCtx, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
 
 	for {
-		_, err := l.receive(interval, conn)
-		switch {
-		case err == nil:
-		case ctx.Err() != nil, conn.IsClosed(), !pgconn.Timeout(err):
+		if _, err := l.receive(intervalCtx, conn); err != nil {
+			intervalOver := ctx.Err() == nil && !conn.IsClosed() && pgconn.Timeout(err)
+			if intervalOver {
+				return l.ping(ctx, conn)
+			}
 			return err
-		default:
-			return l.ping(ctx, conn)
 		}
 	}
 }

@@ -64,7 +64,9 @@ func (n *Notifier) notify() {
 
 	time.Sleep(time.Until(n.pace.Next()))
 	n.pace.Take(time.Now())
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(*n.cause.Swap(nil)), sendTimeout)
+
+	triggerCtx := *n.cause.Swap(nil)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(triggerCtx), sendTimeout)
 	defer cancel()
 
 	if err := n.send(ctx, n.kind); err != nil {

@@ -8,9 +8,9 @@ const maxMarks = 128
 // bound tracks a standby's maximum staleness: the latest time for which it has replayed all earlier writes. It uses the
 // monotonic clock.
 type bound struct {
-	marks  []mark        // the oldest first
-	spaces time.Duration // interval between marks, except the last, which is always the newest sample
-	asOf   time.Time
+	marks   []mark        // the oldest first
+	spacing time.Duration // interval between marks, except the last, which is always the newest sample
+	asOf    time.Time
 }
 
 // mark records that the WAL had not passed lsn at a given time.
@@ -25,14 +25,14 @@ func (b *bound) written(at time.Time, lsn int64) {
 			b.marks[i] = b.marks[2*i]
 		}
 		b.marks = b.marks[:maxMarks/2]
-		b.spaces = 2 * max(b.spaces, interval)
+		b.spacing = 2 * max(b.spacing, interval)
 	}
 
-	if n := len(b.marks); n > 1 && at.Sub(b.marks[n-2].at) < b.spaces {
+	if n := len(b.marks); n > 1 && at.Sub(b.marks[n-2].at) < b.spacing {
 		b.marks = b.marks[:n-1]
 	}
 
-	b.marks = append(b.marks, mark{at, lsn})
+	b.marks = append(b.marks, mark{at: at, lsn: lsn})
 }
 
 // replayed reports whether the standby has replayed all known writes.
@@ -46,7 +46,7 @@ func (b *bound) replayed(lsn int64) bool {
 		return false
 	}
 
-	b.spaces = 0
+	b.spacing = 0
 	return true
 }
 

@@ -20,16 +20,17 @@ import (
 const (
 	// interval is how often the servers' WAL positions are checked while there are reads.
 	interval = time.Second
-	// lookTimeout limits a check. A standby that also serves no read in that time is unavailable.
-	lookTimeout = 3 * time.Second
-	// writtenTimeout is the primary's share of lookTimeout.
+	// checkTimeout limits a check. A standby that also serves no read in that time is unavailable.
+	checkTimeout = 3 * time.Second
+	// writtenTimeout is the primary's share of checkTimeout.
 	writtenTimeout = time.Second
 	// idle is the age at which a check is stale, so that the next read waits for a new one.
 	idle = 2 * interval
 	// idleWait bounds this wait.
 	idleWait = 100 * time.Millisecond
 	// firstPause and lastPause bound the polling interval for a slightly lagging standby.
-	firstPause, lastPause = 5 * time.Millisecond, 20 * time.Millisecond
+	firstPause = 5 * time.Millisecond
+	lastPause  = 20 * time.Millisecond
 	// maxBehind is the maximum lag while the primary is available. Without it, a standby with broken replication would
 	// serve stale data forever.
 	maxBehind = time.Minute
@@ -59,7 +60,7 @@ type Reads struct {
 	mu          sync.Mutex
 	bound       bound
 	lookedAt    time.Time
-	looking     chan struct{} // closed when the running check ends
+	checking    chan struct{} // closed when the running check ends
 	unavailable bool          // reads go to the primary until a check of the standby succeeds
 	served      int           // reads served by the standby
 	logged      bool          // the standby's outage was logged
@@ -94,29 +95,37 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 		return err
 	}
 
-	r.look(ctx)
+	r.checkIfDue(ctx)
 	standby, unavailable := r.server()
 	slow := false
 	if !unavailable {
 		complete, err := r.try(ctx, limit, standby, ask)
-		if (err == nil && complete) || ctx.Err() != nil {
+		if err == nil && complete {
+			return nil
+		}
+		if ctx.Err() != nil {
 			return err
 		}
 		slow = isSlow(err)
 	}
 
 	_, err := ask(ctx, primary)
-	if err == nil || ctx.Err() != nil {
+	if err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
 		return err
 	}
 
-	var unreachable *pgconn.ConnectError
-	if errors.As(err, &unreachable) {
+	// The primary failed. Use the standby after all if it was skipped, or if more time may help.
+	_, unreachable := errors.AsType[*pgconn.ConnectError](err)
+	if unreachable {
 		limit = max(limit, withoutPrimary)
 	}
 
-	if unavailable || (slow && unreachable != nil) {
-		if complete, failed := r.try(ctx, limit, standby, ask); failed == nil && complete {
+	if unavailable || (slow && unreachable) {
+		complete, standbyErr := r.try(ctx, limit, standby, ask)
+		if standbyErr == nil && complete {
 			return nil
 		}
 	}
@@ -127,12 +136,12 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 func (r *Reads) try(
 	ctx context.Context, limit time.Duration, standby Server, ask func(ctx context.Context, s Server) (bool, error),
 ) (complete bool, err error) {
-	within, cancel := context.WithTimeout(ctx, limit)
+	readCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	complete, err = ask(within, standby)
+	complete, err = ask(readCtx, standby)
 	if store.MayRepeat(err) {
-		complete, err = ask(within, standby)
+		complete, err = ask(readCtx, standby)
 	}
 	if ctx.Err() == nil && !isBenign(err) {
 		r.recordRead(err)
@@ -181,28 +190,28 @@ func (r *Reads) markUnavailable(reason string) {
 	}
 }
 
-// look starts a check if one is due. The first read after an idle period waits briefly for it.
-func (r *Reads) look(ctx context.Context) {
+// checkIfDue starts a check if one is due. The first read after an idle period waits briefly for it.
+func (r *Reads) checkIfDue(ctx context.Context) {
 	r.mu.Lock()
 	since := time.Since(r.lookedAt)
-	if r.looking == nil && since >= interval {
-		r.looking = make(chan struct{})
-		go r.run(context.WithoutCancel(ctx), r.looking)
+	if r.checking == nil && since >= interval {
+		r.checking = make(chan struct{})
+		go r.run(context.WithoutCancel(ctx), r.checking)
 	}
 
-	looking := r.looking
+	checking := r.checking
 	r.mu.Unlock()
 
-	if looking == nil || since < idle {
+	if checking == nil || since < idle {
 		return
 	}
 
-	patience := time.NewTimer(idleWait)
-	defer patience.Stop()
+	timer := time.NewTimer(idleWait)
+	defer timer.Stop()
 
 	select {
-	case <-looking:
-	case <-patience.C:
+	case <-checking:
+	case <-timer.C:
 	case <-ctx.Done():
 	}
 }
@@ -210,7 +219,7 @@ func (r *Reads) look(ctx context.Context) {
 func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	defer close(done)
 
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
 	r.mu.Lock()
@@ -218,17 +227,22 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	r.mu.Unlock()
 
 	err := r.compare(ctx)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.looking = nil
+	r.checking = nil
 	r.lookedAt = time.Now()
-	switch {
-	case err == nil:
-		r.unavailable = false
-	case unfit(err) || r.served == served: // otherwise the standby is only busy
-		r.markUnavailable(reasonOf(err))
+
+	if err != nil {
+		onlyBusy := !unfit(err) && r.served != served
+		if !onlyBusy {
+			r.markUnavailable(reasonOf(err))
+		}
+		return
 	}
+
+	r.unavailable = false
 }
 
 // Reasons to avoid a reachable standby while the primary is available.
@@ -239,44 +253,52 @@ var (
 
 // compare checks both servers' WAL positions. It returns only the standby's errors.
 func (r *Reads) compare(ctx context.Context) error {
-	begun := time.Now()
+	start := time.Now()
 	written := r.written(ctx)
 	if written.Valid {
-		r.learn(func(b *bound) { b.written(begun, written.Int64) })
+		r.updateBound(func(b *bound) { b.written(start, written.Int64) })
 	}
 
 	for pause := firstPause; ; pause *= 2 {
 		replayed, err := r.replayed(ctx)
-		switch {
-		case err != nil:
+		if err != nil {
 			return err
-		case !replayed.Standby && written.Valid:
+		}
+		if !replayed.Standby && written.Valid {
 			return errNoStandby
 		}
 
-		caughtUp := !replayed.LSN.Valid
-		behind := false
-		r.learn(func(b *bound) {
-			if replayed.LSN.Valid {
-				caughtUp = b.replayed(replayed.LSN.Int64)
-				behind = written.Valid && b.behind() > r.maxBehind
-			}
-			if replayed.Since > 0 && (b.asOf.IsZero() || !replayed.LSN.Valid) {
-				b.asOf = time.Now().Add(-replayed.Since)
-			}
-		})
-
-		switch {
-		case caughtUp:
+		caughtUp, tooFarBehind := r.recordReplayed(replayed)
+		if caughtUp {
 			return nil
-		case pause > lastPause && behind:
-			return errBehind
-		case pause > lastPause:
+		}
+
+		if pause > lastPause {
+			if tooFarBehind && written.Valid {
+				return errBehind
+			}
 			return nil
 		}
 
 		time.Sleep(pause) // recent writes usually arrive shortly
 	}
+}
+
+// recordReplayed updates the standby's staleness. A standby that reports no position counts as caught up.
+func (r *Reads) recordReplayed(replayed store.Replayed) (caughtUp, tooFarBehind bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	caughtUp = true
+	if replayed.LSN.Valid {
+		caughtUp = r.bound.replayed(replayed.LSN.Int64)
+		tooFarBehind = r.bound.behind() > r.maxBehind
+	}
+
+	if replayed.Since > 0 && (r.bound.asOf.IsZero() || !replayed.LSN.Valid) {
+		r.bound.asOf = time.Now().Add(-replayed.Since)
+	}
+	return caughtUp, tooFarBehind
 }
 
 // written returns the primary's WAL position, leaving time to query the standby. The result is invalid if there is no
@@ -287,7 +309,8 @@ func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 
 	var lsn pgtype.Int8
 	err := r.checksPrimary.Do("replica check", func() error {
-		return store.Read(ctx, r.primary, func(conn *pgx.Conn) (err error) {
+		return store.Read(ctx, r.primary, func(conn *pgx.Conn) error {
+			var err error
 			lsn, err = r.probe.Written(ctx, conn)
 			return err
 		})
@@ -299,9 +322,11 @@ func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 	return lsn
 }
 
-func (r *Reads) replayed(ctx context.Context) (replayed store.Replayed, err error) {
-	err = r.checksStandby.Do("replica check", func() error {
-		return store.Read(ctx, r.standby, func(conn *pgx.Conn) (err error) {
+func (r *Reads) replayed(ctx context.Context) (store.Replayed, error) {
+	var replayed store.Replayed
+	err := r.checksStandby.Do("replica check", func() error {
+		return store.Read(ctx, r.standby, func(conn *pgx.Conn) error {
+			var err error
 			replayed, err = r.probe.Replayed(ctx, conn)
 			return err
 		})
@@ -309,10 +334,10 @@ func (r *Reads) replayed(ctx context.Context) (replayed store.Replayed, err erro
 	return replayed, err
 }
 
-func (r *Reads) learn(what func(b *bound)) {
+func (r *Reads) updateBound(update func(b *bound)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	what(&r.bound)
+	update(&r.bound)
 }
 
 func unfit(err error) bool { return errors.Is(err, errNoStandby) || errors.Is(err, errBehind) }
