@@ -31,7 +31,7 @@ func (d *Door) Find(ctx context.Context, presented string) (Key, error) {
 
 	key, err := d.Stored.Find(ctx, presented)
 	if needed && errors.Is(err, ErrNoKeys) {
-		err = ErrUnknownKey
+		return Key{}, ErrUnknownKey
 	}
 	return key, err
 }

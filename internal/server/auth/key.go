@@ -90,23 +90,27 @@ func parseKey(text string) (Key, error) {
 	}
 
 	secret := parts[0]
-	tenant := parts[1]
-	wrong := wrongTenant(tenant)
-	switch {
-	case len(secret) < MinKeyBytes || len(secret) > MaxKeyBytes:
+	if len(secret) < MinKeyBytes || len(secret) > MaxKeyBytes {
 		return Key{}, fmt.Errorf("must be %d to %d bytes", MinKeyBytes, MaxKeyBytes)
-	case strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }):
+	}
+	if strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return Key{}, errors.New("must be visible ASCII")
-	case wrong != "":
-		return Key{}, errors.New("must have a tenant " + wrong)
+	}
+
+	tenant := parts[1]
+	if rule := wrongTenant(tenant); rule != "" {
+		return Key{}, errors.New("must have a tenant " + rule)
 	}
 
 	scopes, err := parseScopes(parts[2])
+	if err != nil {
+		return Key{}, err
+	}
 	if scopes[ScopeTenants] && tenant != everyTenant {
 		return Key{}, errors.New("must have the tenant * to have the scope tenants")
 	}
 
-	return Key{hash: sha256.Sum256([]byte(secret)), tenant: tenant, scopes: scopes}, err
+	return Key{hash: sha256.Sum256([]byte(secret)), tenant: tenant, scopes: scopes}, nil
 }
 
 // wrongTenant returns the rule that a tenant name violates, or "".
@@ -208,7 +212,9 @@ func (k Key) MarshalText() ([]byte, error) { return []byte(k.Name()), nil }
 // RequireKeys returns an error naming HOST and API_KEYS if there are no keys and host is neither localhost nor a
 // loopback address. An empty host means all addresses.
 func RequireKeys(host string, keys []Key) error {
-	if len(keys) > 0 || isLoopback(strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")) {
+	host = strings.TrimPrefix(host, "[")
+	host = strings.TrimSuffix(host, "]")
+	if len(keys) > 0 || isLoopback(host) {
 		return nil
 	}
 	return errors.New("HOST: must be a loopback address unless API_KEYS is set")

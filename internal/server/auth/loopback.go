@@ -19,8 +19,8 @@ var (
 // a loopback address or a single label, such as localhost or a container name, with any port. A public site cannot own
 // a single label, because it resolves only on the machine or its local network.
 func RequireLoopback(r *http.Request) error {
-	called := url.URL{Host: r.Host}
-	if host := called.Hostname(); !isLoopback(host) && !isLabel(host) {
+	target := url.URL{Host: r.Host}
+	if host := target.Hostname(); !isLoopback(host) && !isLabel(host) {
 		return ErrUnknownHost
 	}
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
@@ -31,15 +31,24 @@ func RequireLoopback(r *http.Request) error {
 
 // isLoopback rejects IPv6 zones, which can contain any text, including a domain name.
 func isLoopback(host string) bool {
+	if strings.EqualFold(host, "localhost") {
+		return true
+	}
+
 	addr, err := netip.ParseAddr(host)
-	return strings.EqualFold(host, "localhost") || (err == nil && addr.Zone() == "" && addr.Unmap().IsLoopback())
+	if err != nil {
+		return false
+	}
+	return addr.Zone() == "" && addr.Unmap().IsLoopback()
 }
 
 // isLabel reports whether host is a single DNS label. It rejects IP addresses and dots, including non-ASCII dots.
 func isLabel(host string) bool {
 	for i := range len(host) {
 		b := host[i]
-		if (b|0x20 < 'a' || b|0x20 > 'z') && (b < '0' || b > '9') && b != '-' && b != '_' {
+		letter := (b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z')
+		digit := b >= '0' && b <= '9'
+		if !letter && !digit && b != '-' && b != '_' {
 			return false
 		}
 	}

@@ -66,25 +66,36 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 		return Key{}, ErrNoKeys
 	}
 
-	earlier := r.begun()
-	known, err := r.at(ctx, waitAfter)
-	key, found := known.find(presented)
-	if !found && presented != "" {
-		known, err = r.at(ctx, refreshPause)
-		key, found = known.find(presented)
+	earlier := r.refreshesStarted()
+
+	// Cached keys stay usable while refreshes fail, so err matters only if the key is not among them.
+	known, err := r.load(ctx, waitAfter)
+	if key, ok := known.find(presented); ok {
+		return key, nil
 	}
 
-	if !found && err != nil && (known == nil || (known.Ever && presented != "")) {
+	// The key may just have been created.
+	if presented != "" {
+		known, err = r.load(ctx, refreshPause)
+		if key, ok := known.find(presented); ok {
+			return key, nil
+		}
+	}
+
+	// The failed read may be older than this request, so wait for a new one.
+	if err != nil && known.inconclusive(presented) {
 		r.awaitAfter(ctx, earlier)
+
 		r.mu.Lock()
 		known, err = r.cached(0)
 		r.mu.Unlock()
-		key, found = known.find(presented)
+
+		if key, ok := known.find(presented); ok {
+			return key, nil
+		}
 	}
 
 	switch {
-	case found:
-		return key, nil
 	case known == nil:
 		return Key{}, err
 	case !known.Ever:
@@ -102,11 +113,11 @@ func (r *Ring) Reload(ctx context.Context) {
 	if r == nil {
 		return
 	}
-	r.awaitAfter(ctx, r.begun())
+	r.awaitAfter(ctx, r.refreshesStarted())
 }
 
-// begun returns the number of refreshes that have started.
-func (r *Ring) begun() int {
+// refreshesStarted returns the number of refreshes that have started.
+func (r *Ring) refreshesStarted() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.refreshing != nil {
@@ -122,12 +133,13 @@ func (r *Ring) awaitAfter(ctx context.Context, n int) {
 
 	for r.ended <= n && ctx.Err() == nil {
 		var paused <-chan time.Time
-		switch pause := retryPause - time.Since(r.began); {
-		case r.refreshing != nil:
-		case r.failed != nil && pause > 0:
-			paused = time.After(pause)
-		default:
-			r.refresh() //nolint:contextcheck // shared with other callers
+		if r.refreshing == nil {
+			pause := retryPause - time.Since(r.began)
+			if r.failed != nil && pause > 0 {
+				paused = time.After(pause)
+			} else {
+				r.refresh() //nolint:contextcheck // shared with other callers
+			}
 		}
 
 		refreshing := r.refreshing
@@ -149,24 +161,33 @@ func (k *Known) find(presented string) (Key, bool) {
 	}
 
 	key, found := Find(k.Keys, presented)
-	if !found || (!key.until.IsZero() && !time.Now().Before(key.until)) {
+	expired := !key.until.IsZero() && !time.Now().Before(key.until)
+	if !found || expired {
 		return Key{}, false
 	}
 	return key, true
 }
 
-// at returns keys that are no older than most. If the refresh fails, it returns the error and, for up to heldFor, the
+// inconclusive reports whether stale keys that lack the presented one are not enough to answer the request.
+func (k *Known) inconclusive(presented string) bool {
+	return k == nil || (k.Ever && presented != "")
+}
+
+// load returns keys that are no older than maxAge. If the refresh fails, it returns the error and, for up to heldFor, the
 // cached keys. Callers do not wait while refreshes are failing and cached keys exist.
-func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
+func (r *Ring) load(ctx context.Context, maxAge time.Duration) (*Known, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.age() >= min(most, renewAfter) && r.refreshing == nil && time.Since(r.began) >= refreshPause {
+	due := r.age() >= min(maxAge, renewAfter)
+	if due && r.refreshing == nil && time.Since(r.began) >= refreshPause {
 		r.refresh() //nolint:contextcheck // shared with other callers
 	}
 
 	failing := r.failed != nil && time.Since(r.failedAt) < waitAfter
-	if refreshing := r.refreshing; refreshing != nil && r.age() >= most && (r.known == nil || !failing) {
+	mustWait := r.age() >= maxAge && (r.known == nil || !failing)
+	if r.refreshing != nil && mustWait {
+		refreshing := r.refreshing
 		r.mu.Unlock()
 		select {
 		case <-refreshing:
@@ -175,13 +196,13 @@ func (r *Ring) at(ctx context.Context, most time.Duration) (*Known, error) {
 		r.mu.Lock()
 	}
 
-	return r.cached(most)
+	return r.cached(maxAge)
 }
 
 // cached is like at, but starts no refresh. The caller must hold the lock.
-func (r *Ring) cached(most time.Duration) (*Known, error) {
+func (r *Ring) cached(maxAge time.Duration) (*Known, error) {
 	switch {
-	case r.age() < most:
+	case r.age() < maxAge:
 		return r.known, nil
 	case r.age() < heldFor:
 		return r.known, r.failed
@@ -211,6 +232,7 @@ func (r *Ring) refresh() {
 		defer cancel()
 
 		known, err := r.read(ctx)
+
 		r.mu.Lock()
 		defer r.mu.Unlock()
 

@@ -19,8 +19,8 @@ func Stored(name, tenant string, scopes []string, hash []byte, until time.Time) 
 
 // CheckTenant validates a key's tenant.
 func CheckTenant(tenant string) error {
-	if wrong := wrongTenant(tenant); wrong != "" {
-		return errors.New("must be a name " + wrong)
+	if rule := wrongTenant(tenant); rule != "" {
+		return errors.New("must be a name " + rule)
 	}
 	return nil
 }

@@ -35,13 +35,23 @@ type readiness struct {
 
 func (c *Checker) ready(w http.ResponseWriter, r *http.Request) {
 	s := c.state(r.Context())
-	if len(s.failing) == 0 {
-		write(w, http.StatusOK, readiness{"ready", []string{}, s.impaired, s.reason(), c.cfg.Note})
+	body := readiness{
+		Status:   "ready",
+		Failing:  []string{},
+		Impaired: s.impaired,
+		Reason:   s.reason(),
+		Note:     c.cfg.Note,
+	}
+
+	if len(s.failing) > 0 {
+		body.Status = "unready"
+		body.Failing = s.failing
+		w.Header().Set("Retry-After", "1")
+		write(w, http.StatusServiceUnavailable, body)
 		return
 	}
 
-	w.Header().Set("Retry-After", "1")
-	write(w, http.StatusServiceUnavailable, readiness{"unready", s.failing, s.impaired, s.reason(), c.cfg.Note})
+	write(w, http.StatusOK, body)
 }
 
 // report is the body of /health.
@@ -57,16 +67,18 @@ type component struct {
 }
 
 func (c *Checker) health(w http.ResponseWriter, r *http.Request) {
+	none := map[string]component{}
+
 	database, _ := c.look.at(r.Context())
-	if database.up {
-		up := map[string]component{"database": {"up"}}
-		write(w, http.StatusOK, report{"ok", up, map[string]component{}, up})
+	if !database.up {
+		down := map[string]component{"database": {Status: "down"}}
+		w.Header().Set("Retry-After", "1")
+		write(w, http.StatusServiceUnavailable, report{Status: "error", Info: none, Error: down, Details: down})
 		return
 	}
 
-	down := map[string]component{"database": {"down"}}
-	w.Header().Set("Retry-After", "1")
-	write(w, http.StatusServiceUnavailable, report{"error", map[string]component{}, down, down})
+	up := map[string]component{"database": {Status: "up"}}
+	write(w, http.StatusOK, report{Status: "ok", Info: up, Error: none, Details: up})
 }
 
 func write(w http.ResponseWriter, status int, body any) {

@@ -67,7 +67,7 @@ type Checker struct {
 	cfg      Config
 	draining atomic.Bool
 	look     look
-	replica  *look // nil without
+	replica  *look // nil without a replica
 
 	mu      sync.Mutex
 	failing string // failing checks as last logged
@@ -86,9 +86,8 @@ func New(cfg Config) *Checker {
 	database := &server{Server: cfg.Database, schema: cfg.Schema}
 	c := &Checker{cfg: cfg, look: newLook(database.ask)}
 	if cfg.Replica.Pool != nil {
-		replica := &server{Server: cfg.Replica, schema: cfg.Schema, reads: true}
-		look := newLook(replica.ask)
-		c.replica = &look
+		replica := &server{Server: cfg.Replica, schema: cfg.Schema, isReplica: true}
+		c.replica = new(newLook(replica.ask))
 	}
 	return c
 }
@@ -98,10 +97,10 @@ func (c *Checker) Drain() { c.draining.Store(true) }
 
 // state is the result that /readyz reports.
 type state struct {
-	failing  []string // names of the checks that fail, none if the process is ready
-	impaired []string // failing checks that do not affect readiness
-	reasons  []string
-	unfit    *schema.Error // the primary's schema error, if any
+	failing   []string // names of the checks that fail, none if the process is ready
+	impaired  []string // failing checks that do not affect readiness
+	reasons   []string
+	schemaErr *schema.Error // the primary's schema error, if any
 }
 
 func (s *state) fail(check, reason string) {
@@ -117,8 +116,10 @@ func (s *state) impair(check, reason string) {
 func (s *state) reason() string { return strings.Join(s.reasons, "; ") }
 
 // state runs the checks and logs any change.
-func (c *Checker) state(ctx context.Context) (s state) {
+func (c *Checker) state(ctx context.Context) state {
 	database, replica, completed := c.servers(ctx)
+
+	var s state
 	fail := s.fail
 	if replica.fit { // stay in the load balancer, because reads still work
 		fail = s.impair
@@ -129,7 +130,7 @@ func (c *Checker) state(ctx context.Context) (s state) {
 		fail(CheckDatabase, database.reason)
 	case !database.fit:
 		fail(CheckSchema, database.reason)
-		s.unfit = database.unfit
+		s.schemaErr = database.schemaErr
 	}
 
 	if c.replica != nil && !replica.fit {
@@ -165,26 +166,28 @@ func (c *Checker) logChange(s state) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	now := strings.Join(append(slices.Clone(s.failing), s.impaired...), ",")
-	starting := !c.known && now == CheckLoops // expected before the worker's first poll
-	if c.draining.Load() || starting || (c.known && now == c.failing) {
+	current := strings.Join(slices.Concat(s.failing, s.impaired), ",")
+	starting := !c.known && current == CheckLoops // expected before the worker's first poll
+	unchanged := c.known && current == c.failing
+	if c.draining.Load() || starting || unchanged {
 		return
 	}
 
 	c.known = true
-	c.failing = now
+	c.failing = current
+
 	attrs := []any{"failing", s.failing, "reason", s.reason()}
 	if len(s.impaired) > 0 {
 		attrs = append(attrs, "impaired", s.impaired)
 	}
 
 	switch {
-	case now == "":
+	case current == "":
 		c.cfg.Logger.Info("health.ready")
 	case len(s.failing) == 0:
 		c.cfg.Logger.Warn("health.ready", "impaired", s.impaired, "reason", s.reason())
-	case s.unfit != nil && slices.Contains(s.failing, CheckSchema) && c.cfg.MigrateCommand != "":
-		c.cfg.Logger.Error("health.not_ready", append(attrs, "run", s.unfit.Command(c.cfg.MigrateCommand))...)
+	case s.schemaErr != nil && slices.Contains(s.failing, CheckSchema) && c.cfg.MigrateCommand != "":
+		c.cfg.Logger.Error("health.not_ready", append(attrs, "run", s.schemaErr.Command(c.cfg.MigrateCommand))...)
 	default:
 		c.cfg.Logger.Error("health.not_ready", attrs...)
 	}
@@ -192,14 +195,14 @@ func (c *Checker) logChange(s state) {
 
 // AwaitReady waits until the process is ready. It returns false if ctx ends first.
 func (c *Checker) AwaitReady(ctx context.Context) bool {
-	tick := time.NewTicker(10 * time.Millisecond) // cheap, because the database check is cached
-	defer tick.Stop()
+	ticker := time.NewTicker(10 * time.Millisecond) // cheap, because the database check is cached
+	defer ticker.Stop()
 
 	for len(c.state(ctx).failing) > 0 {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-tick.C:
+		case <-ticker.C:
 		}
 	}
 
@@ -211,15 +214,15 @@ const watchInterval = 5 * time.Second
 
 // Watch runs the checks until ctx is done, so that outages and recoveries are logged even without probes.
 func (c *Checker) Watch(ctx context.Context) {
-	tick := time.NewTicker(watchInterval)
-	defer tick.Stop()
+	ticker := time.NewTicker(watchInterval)
+	defer ticker.Stop()
 
 	for {
 		c.state(ctx)
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-ticker.C:
 		}
 	}
 }

@@ -37,12 +37,12 @@ func (l *look) at(ctx context.Context) (found, bool) {
 	pending := l.pending
 	l.mu.Unlock()
 
-	patience := time.NewTimer(Timeout)
-	defer patience.Stop()
+	timer := time.NewTimer(Timeout)
+	defer timer.Stop()
 
 	select {
 	case <-pending:
-	case <-patience.C:
+	case <-timer.C:
 	case <-ctx.Done():
 		return found{}, false
 	}

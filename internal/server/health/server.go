@@ -32,15 +32,17 @@ type Pool struct{ *pgxpool.Pool }
 
 // QueryRow defers the query until the row is scanned.
 func (p Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
-	return question(func(into ...any) error {
-		return store.Read(ctx, p.Pool, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, sql, args...).Scan(into...) })
+	return rowFunc(func(dest ...any) error {
+		return store.Read(ctx, p.Pool, func(conn *pgx.Conn) error {
+			return conn.QueryRow(ctx, sql, args...).Scan(dest...)
+		})
 	})
 }
 
-type question func(into ...any) error
+type rowFunc func(into ...any) error
 
 // Scan implements pgx.Row.
-func (q question) Scan(into ...any) error { return q(into...) }
+func (q rowFunc) Scan(dest ...any) error { return q(dest...) }
 
 // Server holds the pools for one database server.
 type Server struct {
@@ -53,17 +55,17 @@ type Server struct {
 
 // found is the result of checking a server.
 type found struct {
-	up     bool
-	fit    bool
-	reason string // safe to expose: an error class, a SQLSTATE, or a server or schema problem
-	unfit  *schema.Error
+	up        bool
+	fit       bool
+	reason    string // safe to expose: an error class, a SQLSTATE, or a server or schema problem
+	schemaErr *schema.Error
 }
 
 // server checks one database server. It is not safe for concurrent use.
 type server struct {
 	Server
-	schema string
-	reads  bool // it needs no writes
+	schema    string
+	isReplica bool // it needs no writes
 
 	guarded  bool
 	fitUntil time.Time
@@ -75,22 +77,28 @@ const stateSQL = `select pg_catalog.pg_is_in_recovery(), pg_catalog.current_sett
 
 func (s *server) ask() found {
 	db, standby, guarded, err := s.state()
-	switch {
-	case err != nil:
+	if err != nil {
 		s.fitUntil = time.Time{}
 		return found{reason: store.Describe(err)}
-	case s.reads:
+	}
+
+	if s.isReplica {
+		return s.checkSchema(db)
+	}
+
+	switch {
 	case standby:
 		// Reconnect in case the URL now leads to a primary. An unready process gets no requests that would detect it.
-		s.giveUp(s.Own, s.Pool)
+		s.resetPools(s.Own, s.Pool)
 		return found{reason: "the server is a standby and cannot accept writes"}
 	case guarded:
 		s.guarded = true
-		s.giveUp(s.Own) // a role or database setting persists until the session ends
+		s.resetPools(s.Own) // a role or database setting persists until the session ends
 		return found{reason: "the database is read-only: default_transaction_read_only is on"}
 	case s.guarded:
+		// The database is writable again, but the pool's sessions may still be read-only.
 		s.guarded = false
-		s.giveUp(s.Pool)
+		s.resetPools(s.Pool)
 	}
 
 	return s.checkSchema(db)
@@ -115,10 +123,14 @@ func (s *server) state() (db Database, standby, guarded bool, err error) {
 		err = ask(s.Own)
 	}
 
-	if err != nil && ask(s.Pool) == nil {
+	if err != nil {
+		if poolErr := ask(s.Pool); poolErr != nil {
+			return nil, false, false, err
+		}
 		return s.Pool, standby, guarded, nil
 	}
-	return s.Own, standby, guarded, err
+
+	return s.Own, standby, guarded, nil
 }
 
 func (s *server) checkSchema(db Database) found {
@@ -130,21 +142,20 @@ func (s *server) checkSchema(db Database) found {
 	defer cancel()
 
 	_, err := schema.Check(ctx, db, s.schema)
-	var unfit *schema.Error
-	switch {
-	case err == nil:
-		s.fitUntil = time.Now().Add(schemaKeptFor)
-		return found{up: true, fit: true}
-	case errors.As(err, &unfit):
-		redacted := *unfit
+	if schemaErr, ok := errors.AsType[*schema.Error](err); ok {
+		redacted := *schemaErr
 		redacted.Role = "in the database URL" // probes are unauthenticated
-		return found{up: true, reason: redacted.Error(), unfit: unfit}
-	default: // the server failed after the first query
+		return found{up: true, reason: redacted.Error(), schemaErr: schemaErr}
+	}
+	if err != nil { // the server failed after the first query
 		return found{reason: store.Describe(err)}
 	}
+
+	s.fitUntil = time.Now().Add(schemaKeptFor)
+	return found{up: true, fit: true}
 }
 
-func (s *server) giveUp(all ...Database) {
+func (s *server) resetPools(all ...Database) {
 	for _, db := range all {
 		if db != nil {
 			db.Reset()

@@ -61,68 +61,96 @@ func ReadSmallBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 }
 
 // ReadBodyStart is like ReadBody, but discards all except the first keep bytes.
-func ReadBodyStart(w http.ResponseWriter, r *http.Request, keep, limit int64, memory *quota.Part) (body []byte, err error) {
+func ReadBodyStart(w http.ResponseWriter, r *http.Request, keep, limit int64, memory *quota.Part) ([]byte, error) {
 	if r.ContentLength > limit {
-		err = &http.MaxBytesError{Limit: limit}
-	} else {
-		body, err = read(http.MaxBytesReader(w, r.Body, limit), r.ContentLength, keep, memory)
+		w.Header().Set("Connection", "close")
+		return nil, bodyTooLarge(limit)
 	}
 
-	if err == nil {
-		return body, nil
+	body, err := read(http.MaxBytesReader(w, r.Body, limit), r.ContentLength, keep, memory)
+	if err != nil {
+		w.Header().Set("Connection", "close")
+		return nil, readError(err, limit)
 	}
 
-	w.Header().Set("Connection", "close")
-	_, large := errors.AsType[*http.MaxBytesError](err)
-	switch network, ok := errors.AsType[net.Error](err); {
-	case errors.Is(err, quota.ErrShare), errors.Is(err, quota.ErrFull):
-		return nil, err
-	case large:
-		return nil, &BodyError{http.StatusRequestEntityTooLarge, "body_too_large", "The request body must be at most " + strconv.FormatInt(limit, 10) + " bytes."}
-	case ok && network.Timeout():
-		return nil, &BodyError{http.StatusRequestTimeout, "request_timeout", "Timed out reading the request body."}
-	default: // the client disconnected or sent malformed chunks
-		return nil, &BodyError{http.StatusBadRequest, "incomplete_body", "The request body is incomplete."}
+	return body, nil
+}
+
+// readError maps the error of a failed read to one that ReadBody documents.
+func readError(err error, limit int64) error {
+	if errors.Is(err, quota.ErrShare) || errors.Is(err, quota.ErrFull) {
+		return err
+	}
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return bodyTooLarge(limit)
+	}
+	if netErr, ok := errors.AsType[net.Error](err); ok && netErr.Timeout() {
+		return &BodyError{
+			Status: http.StatusRequestTimeout,
+			Code:   "request_timeout",
+			Detail: "Timed out reading the request body.",
+		}
+	}
+
+	// The client disconnected or sent malformed chunks.
+	return &BodyError{
+		Status: http.StatusBadRequest,
+		Code:   "incomplete_body",
+		Detail: "The request body is incomplete.",
 	}
 }
 
-// read doubles its buffer up to the expected length, plus one byte to detect the end.
-func read(from io.Reader, announced, keep int64, memory *quota.Part) (body []byte, err error) {
-	const least = 4 << 10
-	for err == nil {
-		if int64(len(body)) > keep {
-			_, err = io.Copy(io.Discard, from)
-			return body[:keep], err
-		}
+func bodyTooLarge(limit int64) error {
+	return &BodyError{
+		Status: http.StatusRequestEntityTooLarge,
+		Code:   "body_too_large",
+		Detail: "The request body must be at most " + strconv.FormatInt(limit, 10) + " bytes.",
+	}
+}
 
-		if full := int64(cap(body)); len(body) == cap(body) {
-			expected := keep
-			if announced >= full { // a chunked body announces nothing, and middleware may have decompressed the body
-				expected = min(announced, keep)
-			}
-
-			size := max(2*full, least)
-			if size >= expected {
-				size = expected + 1
-			}
-
-			if err := memory.Take(size - full); err != nil {
+// read returns the first keep bytes of r, and discards the rest. announced is the Content-Length.
+func read(r io.Reader, announced, keep int64, memory *quota.Part) ([]byte, error) {
+	var body []byte
+	for int64(len(body)) <= keep {
+		if len(body) == cap(body) {
+			current := int64(cap(body))
+			size := nextBufferSize(current, announced, keep)
+			if err := memory.Take(size - current); err != nil {
 				return nil, err
 			}
-
 			body = append(make([]byte, 0, size), body...)
 		}
 
-		var n int
-		n, err = from.Read(body[len(body):cap(body)])
+		n, err := r.Read(body[len(body):cap(body)])
 		body = body[:len(body)+n]
+		if errors.Is(err, io.EOF) {
+			return body[:min(int64(len(body)), keep)], nil
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 
-	if !errors.Is(err, io.EOF) {
+	if _, err := io.Copy(io.Discard, r); err != nil {
 		return nil, err
 	}
+	return body[:keep], nil
+}
 
-	return body[:min(int64(len(body)), keep)], nil
+// nextBufferSize doubles a buffer up to the expected length, plus one byte to detect the end.
+func nextBufferSize(current, announced, keep int64) int64 {
+	const minSize = 4 << 10
+
+	expected := keep
+	if announced >= current { // a chunked body announces nothing, and middleware may have decompressed the body
+		expected = min(announced, keep)
+	}
+
+	size := max(2*current, minSize)
+	if size >= expected {
+		return expected + 1
+	}
+	return size
 }
 
 // Download is a response body that is streamed. It sets its headers on the first write, so that an earlier error still gets an

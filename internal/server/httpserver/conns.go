@@ -62,23 +62,26 @@ func (c *conn) CloseWrite() error {
 	return nil
 }
 
-func (c *conn) Write(b []byte) (written int, err error) {
+func (c *conn) Write(b []byte) (int, error) {
+	written := 0
 	for {
-		last, err := c.allow()
+		last, err := c.extendDeadline()
 		if err != nil {
 			return written, err
 		}
 
 		n, err := c.Conn.Write(b[written:])
 		written += n
-		if n == 0 || last || !errors.Is(err, os.ErrDeadlineExceeded) {
+
+		slowButReading := n > 0 && errors.Is(err, os.ErrDeadlineExceeded)
+		if last || !slowButReading {
 			return written, err
 		}
 	}
 }
 
-// allow sets the next write's deadline and reports whether it is the server's final deadline.
-func (c *conn) allow() (last bool, err error) {
+// extendDeadline sets the next write's deadline and reports whether it is the server's final deadline.
+func (c *conn) extendDeadline() (last bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -94,8 +97,8 @@ func (c *conn) allow() (last bool, err error) {
 // crowd limits the number of connections. At the limit, it closes the connection that has waited longest for a complete
 // request header.
 type crowd struct {
-	most   int
-	logger *slog.Logger // nil is silent
+	maxConns int
+	logger   *slog.Logger // nil is silent
 
 	mu       sync.Mutex
 	all      map[net.Conn]*list.Element // nil while serving a request
@@ -103,15 +106,15 @@ type crowd struct {
 	loggedAt time.Time                  // when an eviction was last logged
 }
 
-func newCrowd(most int, logger *slog.Logger) *crowd {
-	return &crowd{most: most, logger: logger, all: make(map[net.Conn]*list.Element)}
+func newCrowd(maxConns int, logger *slog.Logger) *crowd {
+	return &crowd{maxConns: maxConns, logger: logger, all: make(map[net.Conn]*list.Element)}
 }
 
-// tight reports whether more than three quarters of the limit is in use.
-func (c *crowd) tight() bool {
+// nearlyFull reports whether more than three quarters of the limit is in use.
+func (c *crowd) nearlyFull() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return 4*len(c.all) > 3*c.most
+	return 4*len(c.all) > 3*c.maxConns
 }
 
 // changed is for http.Server.ConnState.
@@ -139,31 +142,31 @@ func (c *crowd) changed(conn net.Conn, state http.ConnState) {
 	}
 }
 
-type crowdKey struct{}
+type trackedConnKey struct{}
 
-// place links a connection to the crowd that tracks it.
-type place struct {
-	in   *crowd
-	conn net.Conn
+// trackedConn links a connection to the crowd that tracks it.
+type trackedConn struct {
+	limiter *crowd
+	conn    net.Conn
 }
 
 // with is for http.Server.ConnContext.
 func (c *crowd) with(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, crowdKey{}, place{c, conn})
+	return context.WithValue(ctx, trackedConnKey{}, trackedConn{limiter: c, conn: conn})
 }
 
-// spare marks a request's connection as evictable after the response is sent.
-func spare(ctx context.Context) {
-	if p, ok := ctx.Value(crowdKey{}).(place); ok {
-		p.in.changed(p.conn, http.StateIdle)
+// markIdle marks a request's connection as evictable after the response is sent.
+func markIdle(ctx context.Context) {
+	if p, ok := ctx.Value(trackedConnKey{}).(trackedConn); ok {
+		p.limiter.changed(p.conn, http.StateIdle)
 	}
 }
 
-// withRoom disables keep-alive near the connection limit, because evicting an idle connection later could drop a
+// withKeepAliveLimit disables keep-alive near the connection limit, because evicting an idle connection later could drop a
 // request in transit.
-func withRoom(next http.Handler) http.Handler {
+func withKeepAliveLimit(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if p, ok := r.Context().Value(crowdKey{}).(place); ok && p.in.tight() {
+		if p, ok := r.Context().Value(trackedConnKey{}).(trackedConn); ok && p.limiter.nearlyFull() {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)
@@ -171,14 +174,14 @@ func withRoom(next http.Handler) http.Handler {
 }
 
 func (c *crowd) makeRoom() {
-	for len(c.all) > c.most && c.waiting.Len() > 0 {
+	for len(c.all) > c.maxConns && c.waiting.Len() > 0 {
 		longest := c.waiting.Remove(c.waiting.Front()).(net.Conn)
 		delete(c.all, longest)
 		_ = longest.Close() // the server notices by itself
 
 		if c.logger != nil && time.Since(c.loggedAt) > time.Minute {
 			c.loggedAt = time.Now()
-			c.logger.Warn("http.connections_full", "connections", c.most)
+			c.logger.Warn("http.connections_full", "connections", c.maxConns)
 		}
 	}
 }

@@ -10,10 +10,10 @@ import (
 // Evictable lets the server close the request's connection at the connection limit, until done is called. Use it while
 // reading an unauthenticated body, so that slow senders cannot occupy every connection.
 func Evictable(ctx context.Context) (done func()) {
-	spare(ctx)
+	markIdle(ctx)
 	return func() {
-		if p, ok := ctx.Value(crowdKey{}).(place); ok {
-			p.in.changed(p.conn, http.StateActive)
+		if p, ok := ctx.Value(trackedConnKey{}).(trackedConn); ok {
+			p.limiter.changed(p.conn, http.StateActive)
 		}
 	}
 }
@@ -26,7 +26,7 @@ func EvictableUntilRead(next http.HandlerFunc) http.HandlerFunc {
 			done := Evictable(r.Context())
 			defer done()
 			r = r.WithContext(r.Context()) // a copy, because the server inspects the original's body
-			r.Body = watchedBody{r.Body, done}
+			r.Body = watchedBody{ReadCloser: r.Body, atEnd: done}
 		}
 		next(w, r)
 	}
@@ -48,8 +48,8 @@ func (b watchedBody) Read(p []byte) (int, error) {
 // Uncounted exempts the request's connection from the connection limit, and closes it after the response. It is for streams,
 // which have their own limit and would otherwise leave no room for other requests.
 func Uncounted(w http.ResponseWriter, r *http.Request) {
-	if p, ok := r.Context().Value(crowdKey{}).(place); ok {
+	if p, ok := r.Context().Value(trackedConnKey{}).(trackedConn); ok {
 		w.Header().Set("Connection", "close")
-		p.in.changed(p.conn, http.StateHijacked)
+		p.limiter.changed(p.conn, http.StateHijacked)
 	}
 }

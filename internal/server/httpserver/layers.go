@@ -14,35 +14,50 @@ func Wrap(logger *slog.Logger, next http.Handler) http.Handler {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	return withPromptEnd(withRoom(withRequestID(withLogLine(logger, withSecurityHeaders(withRecovery(logger, next))))))
+
+	// The innermost layer comes first.
+	handler := withRecovery(logger, next)
+	handler = withSecurityHeaders(handler)
+	handler = withLogLine(logger, handler)
+	handler = withRequestID(handler)
+	handler = withKeepAliveLimit(handler)
+	return withBodyDrain(handler)
 }
 
 // Limits for discarding an unread body. They allow for the largest batch at 34 Mbit/s.
 const (
-	lateTime  = 2 * time.Second
-	lateBytes = 16 << 20
+	drainTimeout  = 2 * time.Second
+	maxDrainBytes = 16 << 20
 )
 
-// withPromptEnd limits the time spent on a body that the handler did not read. net/http would wait for it until the
+// withBodyDrain limits the time spent on a body that the handler did not read. net/http would wait for it until the
 // read timeout, letting unauthenticated clients hold connections. A response that closes the connection is flushed
 // immediately. The rest of the body is then discarded, because a client that is cut off while sending would miss the
 // response.
-func withPromptEnd(next http.Handler) http.Handler {
+func withBodyDrain(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		sent := &Recorder{ResponseWriter: w}
-		next.ServeHTTP(sent, r)
+		recorder := &Recorder{ResponseWriter: w}
+		next.ServeHTTP(recorder, r)
 
 		if r.ContentLength == 0 {
 			return
 		}
 
 		control := http.NewResponseController(w)
-		bounded := control.SetReadDeadline(time.Now().Add(lateTime)) == nil
-		closes := w.Header().Get("Connection") == "close" || (r.Close && sent.Status >= http.StatusBadRequest)
-		if bounded && closes && control.Flush() == nil {
-			spare(r.Context())
-			_, _ = io.CopyN(io.Discard, r.Body, lateBytes)
+		if err := control.SetReadDeadline(time.Now().Add(drainTimeout)); err != nil {
+			return
 		}
+
+		closes := w.Header().Get("Connection") == "close" || (r.Close && recorder.Status >= http.StatusBadRequest)
+		if !closes {
+			return
+		}
+		if err := control.Flush(); err != nil {
+			return
+		}
+
+		markIdle(r.Context())
+		_, _ = io.CopyN(io.Discard, r.Body, maxDrainBytes)
 	})
 }
 

@@ -48,7 +48,9 @@ func withLogLine(logger *slog.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		l := line{logger: logger, begun: time.Now(), recorder: Recorder{ResponseWriter: w}}
 		defer l.write(r)
-		next.ServeHTTP(&l.recorder, r.WithContext(context.WithValue(r.Context(), entryKey{}, &l.entry)))
+
+		ctx := context.WithValue(r.Context(), entryKey{}, &l.entry)
+		next.ServeHTTP(&l.recorder, r.WithContext(ctx))
 		l.returned = true
 	})
 }
@@ -75,7 +77,8 @@ func (l *line) status() int {
 
 func (l *line) write(r *http.Request) {
 	status := l.status()
-	if expected := status < http.StatusBadRequest || status == http.StatusServiceUnavailable; expected && isProbe(r) {
+	expected := status < http.StatusBadRequest || status == http.StatusServiceUnavailable
+	if expected && isProbe(r) {
 		return
 	}
 	if status == http.StatusOK && r.URL.Path == "/inbox" {
@@ -143,7 +146,8 @@ func loggedPath(pattern, path string) string {
 	segments := strings.Split(route, "/")
 	given := strings.Split(path, "/")
 	for i, segment := range segments {
-		if strings.HasPrefix(segment, "{") && segment != "{user}" && i < len(given) && isID(given[i]) {
+		loggable := strings.HasPrefix(segment, "{") && segment != "{user}"
+		if loggable && i < len(given) && isID(given[i]) {
 			segments[i] = given[i]
 		}
 	}

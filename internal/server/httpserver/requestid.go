@@ -23,7 +23,7 @@ func RequestID(ctx context.Context) string {
 // withRequestID uses the caller's request ID if it is safe to log, generates one otherwise, and echoes it.
 func withRequestID(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		id := ""
+		var id string
 		if given := r.Header.Values(HeaderRequestID); len(given) == 1 && validRequestID(given[0]) {
 			id = given[0]
 		} else {
@@ -31,7 +31,8 @@ func withRequestID(next http.Handler) http.Handler {
 		}
 
 		w.Header().Set(HeaderRequestID, id)
-		next.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), requestIDKey{}, id)))
+		ctx := context.WithValue(r.Context(), requestIDKey{}, id)
+		next.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 
@@ -42,8 +43,9 @@ func validRequestID(id string) bool {
 
 	for i := range len(id) {
 		b := id[i]
-		letter := b|0x20 >= 'a' && b|0x20 <= 'z'
-		if !letter && (b < '0' || b > '9') && b != '.' && b != '_' && b != '-' {
+		letter := (b >= 'a' && b <= 'z') || (b >= 'A' && b <= 'Z')
+		digit := b >= '0' && b <= '9'
+		if !letter && !digit && b != '.' && b != '_' && b != '-' {
 			return false
 		}
 	}

@@ -31,31 +31,37 @@ func clean(r *http.Request) bool {
 // Routes serves mux's patterns. Other requests get problem details: 404, or 405 with Allow.
 func Routes(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if pattern := match(mux, r); pattern != "" {
-			routed(r.Context(), pattern)
-			if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok {
-				route.Store(pattern)
-			}
-			mux.ServeHTTP(w, r)
+		pattern := match(mux, r)
+		if pattern == "" {
+			serveUnmatched(mux, w, r)
 			return
 		}
 
-		refusal := statusOnly{header: http.Header{}, status: http.StatusOK}
-		if clean(r) {
-			mux.ServeHTTP(&refusal, r)
+		routed(r.Context(), pattern)
+		if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok {
+			route.Store(pattern)
 		}
+		mux.ServeHTTP(w, r)
+	})
+}
 
-		if refusal.status != http.StatusMethodNotAllowed {
-			NotFound(w, r)
-			return
-		}
+// serveUnmatched lets the mux choose between 404 and 405, and sends that status as a problem.
+func serveUnmatched(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
+	refusal := statusOnly{header: http.Header{}, status: http.StatusOK}
+	if clean(r) {
+		mux.ServeHTTP(&refusal, r)
+	}
 
-		w.Header()["Allow"] = refusal.header["Allow"]
-		WriteProblem(w, r, Problem{
-			Status: http.StatusMethodNotAllowed,
-			Code:   CodeMethodNotAllowed,
-			Detail: "This path does not support the request method.",
-		})
+	if refusal.status != http.StatusMethodNotAllowed {
+		NotFound(w, r)
+		return
+	}
+
+	w.Header()["Allow"] = refusal.header["Allow"]
+	WriteProblem(w, r, Problem{
+		Status: http.StatusMethodNotAllowed,
+		Code:   CodeMethodNotAllowed,
+		Detail: "This path does not support the request method.",
 	})
 }
 

@@ -67,65 +67,79 @@ type Config struct {
 
 // Listen opens the server's port. Its errors name the settings HOST and PORT.
 func Listen(ctx context.Context, addr string) (net.Listener, error) {
-	ln, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
-	if err == nil {
-		return ln, nil
+	var config net.ListenConfig
+	ln, err := config.Listen(ctx, "tcp", addr)
+	if err != nil {
+		setting := "HOST"
+		if isPortError(err) {
+			setting = "PORT"
+		}
+		return nil, fmt.Errorf("%s: cannot listen: %w", setting, err)
 	}
 
-	setting := "HOST"
-	var addrError *net.AddrError
-	const windowsInUse, windowsDenied = syscall.Errno(10048), syscall.Errno(10013) // WSAEADDRINUSE, WSAEACCES
-	switch {
-	case errors.Is(err, syscall.EADDRINUSE), errors.Is(err, syscall.EACCES), errors.Is(err, windowsInUse), errors.Is(err, windowsDenied):
-		setting = "PORT"
-	case errors.As(err, &addrError) && strings.Contains(addrError.Err, "port"):
-		setting = "PORT"
+	return ln, nil
+}
+
+// isPortError reports whether the port is in use, forbidden or invalid.
+func isPortError(err error) bool {
+	const (
+		windowsInUse  = syscall.Errno(10048) // WSAEADDRINUSE
+		windowsDenied = syscall.Errno(10013) // WSAEACCES
+	)
+
+	inUse := errors.Is(err, syscall.EADDRINUSE) || errors.Is(err, windowsInUse)
+	denied := errors.Is(err, syscall.EACCES) || errors.Is(err, windowsDenied)
+	if inUse || denied {
+		return true
 	}
 
-	return nil, fmt.Errorf("%s: cannot listen: %w", setting, err)
+	addrErr, ok := errors.AsType[*net.AddrError](err)
+	return ok && strings.Contains(addrErr.Err, "port")
 }
 
 // Run serves h until ctx is done. It then stops accepting, closes idle connections and gives running requests Grace to
 // finish, without cancelling their contexts. It returns nil after a clean shutdown, ErrGrace if requests were aborted,
 // or the error that stopped the server. It adds no middleware; see Wrap.
 func Run(ctx context.Context, h http.Handler, cfg Config) error {
-	base, cut := context.WithCancel(context.WithoutCancel(ctx))
-	defer cut()
+	baseCtx, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
 
-	server := cfg.server(h, base)
-	failed := make(chan error, 1)
-	go func() { failed <- server.Serve(listener{cfg.Listener, cmp.Or(cfg.StallTimeout, DefaultStallTimeout)}) }()
+	server := cfg.server(h, baseCtx)
+	ln := listener{Listener: cfg.Listener, stall: cmp.Or(cfg.StallTimeout, DefaultStallTimeout)}
+
+	serveDone := make(chan error, 1)
+	go func() { serveDone <- server.Serve(ln) }()
 
 	select {
-	case err := <-failed:
+	case err := <-serveDone:
 		return fmt.Errorf("serve HTTP: %w", err)
 	case <-ctx.Done():
 	}
 
-	graceful, cancel := context.WithTimeout(base, cmp.Or(cfg.Grace, DefaultGrace))
+	shutdownCtx, cancel := context.WithTimeout(baseCtx, cmp.Or(cfg.Grace, DefaultGrace))
 	defer cancel()
 
-	err := server.Shutdown(graceful)
+	err := server.Shutdown(shutdownCtx)
 	if err != nil {
-		cut()
+		abort()
 		_ = server.Close() // closes the connections even if it returns an error
 	}
 
-	if served := <-failed; !errors.Is(served, http.ErrServerClosed) {
-		err = errors.Join(err, served)
+	if serveErr := <-serveDone; !errors.Is(serveErr, http.ErrServerClosed) {
+		err = errors.Join(err, serveErr)
 	}
 
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
+	if errors.Is(err, context.DeadlineExceeded) {
 		return ErrGrace
-	case err != nil:
+	}
+	if err != nil {
 		return fmt.Errorf("stop serving HTTP: %w", err)
 	}
 	return nil
 }
 
-func (c Config) server(h http.Handler, base context.Context) *http.Server {
-	crowd := newCrowd(cmp.Or(c.MaxConnections, DefaultMaxConnections), c.Logger)
+func (c Config) server(h http.Handler, baseCtx context.Context) *http.Server {
+	conns := newCrowd(cmp.Or(c.MaxConnections, DefaultMaxConnections), c.Logger)
 	return &http.Server{
 		Handler:                      h,
 		ReadHeaderTimeout:            cmp.Or(c.ReadHeaderTimeout, DefaultReadHeaderTimeout),
@@ -133,9 +147,9 @@ func (c Config) server(h http.Handler, base context.Context) *http.Server {
 		WriteTimeout:                 cmp.Or(c.WriteTimeout, DefaultWriteTimeout),
 		IdleTimeout:                  cmp.Or(c.IdleTimeout, DefaultIdleTimeout),
 		MaxHeaderBytes:               cmp.Or(c.MaxHeaderBytes, DefaultMaxHeaderBytes),
-		BaseContext:                  func(net.Listener) context.Context { return base },
-		ConnState:                    crowd.changed,
-		ConnContext:                  crowd.with,
+		BaseContext:                  func(net.Listener) context.Context { return baseCtx },
+		ConnState:                    conns.changed,
+		ConnContext:                  conns.with,
 		DisableGeneralOptionsHandler: true, // OPTIONS * gets a 404 like any unknown route
 		ErrorLog:                     serverLog(c.Logger),
 	}
@@ -146,12 +160,12 @@ func serverLog(logger *slog.Logger) *log.Logger {
 	if logger == nil {
 		return log.New(io.Discard, "", 0)
 	}
-	return log.New(lineCounter{logger}, "", 0)
+	return log.New(errorLogWriter{logger: logger}, "", 0)
 }
 
-type lineCounter struct{ logger *slog.Logger }
+type errorLogWriter struct{ logger *slog.Logger }
 
-func (l lineCounter) Write(b []byte) (int, error) {
+func (l errorLogWriter) Write(b []byte) (int, error) {
 	kind := "connection"
 	switch {
 	case strings.HasPrefix(string(b), "http: panic"):

@@ -40,8 +40,10 @@ var (
 func filter(body string) string {
 	var out strings.Builder
 	var opened string // the element that the previous token opened
-	for z := html.NewTokenizer(strings.NewReader(body)); z.Next() != html.ErrorToken; {
-		token := z.Token()
+
+	tokenizer := html.NewTokenizer(strings.NewReader(body))
+	for tokenizer.Next() != html.ErrorToken {
+		token := tokenizer.Token()
 		parent := opened
 		opened = ""
 		switch token.Type {
@@ -78,8 +80,12 @@ func inlineImages(body string, files []message.Attachment) string {
 	budget := maxImageBytes
 	return cidURL.ReplaceAllStringFunc(body, func(ref string) string {
 		id, err := url.PathUnescape(ref[len("cid:"):])
+		if err != nil {
+			return ref
+		}
+
 		i := slices.IndexFunc(files, func(a message.Attachment) bool { return a.ContentID == id })
-		if err != nil || i < 0 {
+		if i < 0 {
 			return ref
 		}
 
@@ -97,14 +103,16 @@ func inlineImages(body string, files []message.Attachment) string {
 // Links returns the first 100 distinct web links of the HTML body, which cannot be clicked in the frame.
 func (m Mail) Links() []string {
 	var links []string
-	for z := html.NewTokenizer(strings.NewReader(m.HTML)); len(links) < maxLinks && z.Next() != html.ErrorToken; {
-		token := z.Token()
+	tokenizer := html.NewTokenizer(strings.NewReader(m.HTML))
+	for len(links) < maxLinks && tokenizer.Next() != html.ErrorToken {
+		token := tokenizer.Token()
 		i := slices.IndexFunc(token.Attr, func(a html.Attribute) bool { return a.Key == "href" })
 		if token.Data != "a" || i < 0 {
 			continue
 		}
 
-		if link := strings.TrimSpace(token.Attr[i].Val); webURL.MatchString(link) && !slices.Contains(links, link) {
+		link := strings.TrimSpace(token.Attr[i].Val)
+		if webURL.MatchString(link) && !slices.Contains(links, link) {
 			links = append(links, link)
 		}
 	}

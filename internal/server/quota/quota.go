@@ -57,7 +57,7 @@ func NewTurns(size, spare int64) *Total {
 
 // Part is what one request of a key holds. It is for one goroutine.
 type Part struct {
-	of    *Total
+	total *Total
 	key   string
 	paths []string // below key, outermost first
 	held  int64
@@ -66,7 +66,7 @@ type Part struct {
 // Part returns an empty allocation for key. Further names, such as a tenant and its user, divide the key's share by the same
 // rule: a lone user gets half of the tenant's half. Such a Part must not Wait.
 func (t *Total) Part(key string, within ...string) *Part {
-	p := &Part{of: t, key: key}
+	p := &Part{total: t, key: key}
 	for _, name := range within {
 		key += "\x00" + name
 		p.paths = append(p.paths, key)
@@ -76,8 +76,8 @@ func (t *Total) Part(key string, within ...string) *Part {
 
 // Take acquires n more without waiting, or returns ErrShare or ErrFull.
 func (p *Part) Take(n int64) error {
-	p.of.mu.Lock()
-	defer p.of.mu.Unlock()
+	p.total.mu.Lock()
+	defer p.total.mu.Unlock()
 
 	if err := p.refusal(n); err != nil {
 		return err
@@ -88,12 +88,15 @@ func (p *Part) Take(n int64) error {
 }
 
 // refusal applies the limit of each level. Only the innermost one is the caller's own share.
-func (p *Part) refusal(n int64) (err error) {
-	t := p.of
+func (p *Part) refusal(n int64) error {
+	t := p.total
+
+	var err error
 	if !t.allows(p.key, n) {
 		err = t.reason(p.key, n)
 	}
 
+	// Each level may hold half of what the others at that level leave of their parent's share.
 	outer := t.held[p.key]
 	share := (t.size - t.used + outer) / 2
 	for _, path := range p.paths {
@@ -112,18 +115,18 @@ func (p *Part) refusal(n int64) (err error) {
 
 // Add acquires n more regardless of the limit, for work that can no longer be rejected.
 func (p *Part) Add(n int64) {
-	p.of.mu.Lock()
-	defer p.of.mu.Unlock()
+	p.total.mu.Lock()
+	defer p.total.mu.Unlock()
 	p.add(n)
 }
 
 func (p *Part) add(n int64) {
-	p.of.hold(p.key, n)
+	p.total.hold(p.key, n)
 	p.held += n
 	for _, path := range p.paths {
-		p.of.inner[path] += n
-		if p.of.inner[path] == 0 {
-			delete(p.of.inner, path)
+		p.total.inner[path] += n
+		if p.total.inner[path] == 0 {
+			delete(p.total.inner, path)
 		}
 	}
 }
@@ -131,8 +134,9 @@ func (p *Part) add(n int64) {
 // Wait blocks until it acquires n more, capped at the total size. It returns context.Canceled if ctx is cancelled, and
 // ErrShare or ErrFull at its deadline.
 func (p *Part) Wait(ctx context.Context, n int64) error {
-	t := p.of
-	w := &waiter{min(n, p.of.size), make(chan struct{})}
+	t := p.total
+	w := &waiter{n: min(n, t.size), ready: make(chan struct{})}
+
 	t.mu.Lock()
 	t.enqueue(p.key, w)
 	t.serve()
@@ -156,11 +160,11 @@ func (p *Part) Release() {
 		return
 	}
 
-	p.of.mu.Lock()
-	defer p.of.mu.Unlock()
+	p.total.mu.Lock()
+	defer p.total.mu.Unlock()
 
 	p.add(-p.held)
-	p.of.serve()
+	p.total.serve()
 }
 
 // allows reports whether key may take n more. A key that holds nothing may take all free capacity, so that fairness
@@ -178,18 +182,19 @@ func (t *Total) allows(key string, n int64) bool {
 	}
 
 	keys := t.keys(key)
-	return free >= t.spare && held+n <= (t.size-t.spare+keys-1)/keys
+	share := (t.size - t.spare + keys - 1) / keys // rounded up
+	return free >= t.spare && held+n <= share
 }
 
 // keys counts the keys that hold or await capacity, including the requesting key.
-func (t *Total) keys(asks string) int64 {
+func (t *Total) keys(requester string) int64 {
 	n := len(t.held)
-	if t.held[asks] == 0 {
+	if t.held[requester] == 0 {
 		n++
 	}
 
 	for _, l := range t.lines {
-		if l.key != asks && t.held[l.key] == 0 {
+		if l.key != requester && t.held[l.key] == 0 {
 			n++
 		}
 	}
@@ -200,7 +205,8 @@ func (t *Total) keys(asks string) int64 {
 // reason returns the error for a rejection: ErrFull if the key is within its fair share, and ErrShare otherwise.
 func (t *Total) reason(key string, n int64) error {
 	held := t.held[key]
-	if held == 0 || (held+n)*int64(len(t.held)+1) <= t.size {
+	withinFairShare := (held+n)*int64(len(t.held)+1) <= t.size
+	if held == 0 || withinFairShare {
 		return ErrFull
 	}
 	return ErrShare

@@ -112,22 +112,22 @@ type Parameter struct {
 
 // Text returns a parameter that is a string.
 func Text(name, doc string) Parameter {
-	return Parameter{name, doc, &huma.Schema{Type: huma.TypeString}}
+	return Parameter{Name: name, Doc: doc, Schema: &huma.Schema{Type: huma.TypeString}}
 }
 
 // Integer returns a parameter that is a whole number.
 func Integer(name, doc string) Parameter {
-	return Parameter{name, doc, &huma.Schema{Type: huma.TypeInteger}}
+	return Parameter{Name: name, Doc: doc, Schema: &huma.Schema{Type: huma.TypeInteger}}
 }
 
 // Boolean returns a parameter that is true or false. Call.Bool reads it.
 func Boolean(name, doc string) Parameter {
-	return Parameter{name, doc, &huma.Schema{Type: huma.TypeBoolean}}
+	return Parameter{Name: name, Doc: doc, Schema: &huma.Schema{Type: huma.TypeBoolean}}
 }
 
 // Time returns a parameter that is a timestamp.
 func Time(name, doc string) Parameter {
-	return Parameter{name, doc, &huma.Schema{Type: huma.TypeString, Format: "date-time"}}
+	return Parameter{Name: name, Doc: doc, Schema: &huma.Schema{Type: huma.TypeString, Format: "date-time"}}
 }
 
 // Body describes a request's body, which is either JSON or a file.
@@ -254,12 +254,13 @@ func (s Seconds) Duration() time.Duration {
 }
 
 // Refusals returns the validation error in err, or one for each error that it joins.
-func Refusals(err error) (all []*notifyq.InvalidError) {
+func Refusals(err error) []*notifyq.InvalidError {
 	parts := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		parts = joined.Unwrap()
 	}
 
+	var all []*notifyq.InvalidError
 	for _, part := range parts {
 		if broken, ok := errors.AsType[*notifyq.InvalidError](part); ok {
 			all = append(all, broken)

@@ -39,19 +39,17 @@ const maxAge = time.Minute
 // serveJSON responds to stale values with a 503, because few callers read the Age header.
 func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	last := h.sampler.Fresh(r.Context())
-	switch {
-	case last == nil:
+	if last == nil {
 		unavailable(w, r, "No metrics have been read from the database yet.")
 		return
-	case time.Since(last.At) > maxAge:
+	}
+	if time.Since(last.At) > maxAge {
 		unavailable(w, r, "The metrics are stale because the database has been unavailable for over a minute.")
 		return
 	}
 
 	jobs := last.Stats.Jobs
-	w.Header().Set("Age", strconv.Itoa(int(last.Age().Seconds())))
-
-	text, _ := json.Marshal(overview{ // numbers and booleans
+	text, _ := json.Marshal(overview{ // encoding numbers and booleans cannot fail
 		Jobs: jobCounts{
 			Pending:      jobs[notifyq.StatusPending],
 			Processing:   jobs[notifyq.StatusProcessing],
@@ -69,6 +67,7 @@ func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 		Estimated: last.Stats.Estimated || last.Stats.Outbox.Estimated,
 	})
 
+	w.Header().Set("Age", strconv.Itoa(int(last.Age().Seconds())))
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	_, _ = w.Write(append(text, '\n'))
@@ -76,19 +75,19 @@ func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 
 // prefersJSON reports whether Accept names JSON and ranks no Prometheus format higher. */* selects text.
 func prefersJSON(accept []string) bool {
-	var asked, text float64
+	var jsonQuality, textQuality float64
 	for part := range strings.SplitSeq(strings.Join(accept, ","), ",") {
 		name, parameters, _ := strings.Cut(part, ";")
 		q := quality(parameters)
 		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "application/json":
-			asked = max(asked, q)
+			jsonQuality = max(jsonQuality, q)
 		case "text/plain", "application/openmetrics-text", "text/*":
-			text = max(text, q)
+			textQuality = max(textQuality, q)
 		}
 	}
 
-	return asked > 0 && asked >= text
+	return jsonQuality > 0 && jsonQuality >= textQuality
 }
 
 func quality(parameters string) float64 {
@@ -98,7 +97,11 @@ func quality(parameters string) float64 {
 			continue
 		}
 
-		if q, err := strconv.ParseFloat(strings.TrimSpace(value), 64); err == nil && q >= 0 && q <= 1 {
+		q, err := strconv.ParseFloat(strings.TrimSpace(value), 64)
+		if err != nil {
+			return 0
+		}
+		if q >= 0 && q <= 1 {
 			return q
 		}
 		return 0

@@ -34,9 +34,12 @@ func New(cfg metrics.Config) (*Handler, error) {
 	}
 
 	registry := prometheus.NewPedanticRegistry()
-	for _, c := range []prometheus.Collector{
-		collector, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-	} {
+	all := []prometheus.Collector{
+		collector,
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	}
+	for _, c := range all {
 		if err := registry.Register(c); err != nil {
 			return nil, err
 		}

@@ -20,12 +20,13 @@ const policy = "default-src 'none'; style-src 'self'; img-src 'self'; form-actio
 
 // page is the sign-in form or an error page.
 type page struct {
-	Status        int
-	Title         string
-	Text          string
-	Form, Invalid bool   // show the form; mark the submitted key as invalid
-	To            string // the page to return to after sign-in
-	Root          string // relative URL of the console's root
+	Status  int
+	Title   string
+	Text    string
+	Form    bool   // show the form
+	Invalid bool   // mark the submitted key as invalid
+	To      string // the page to return to after sign-in
+	Root    string // relative URL of the console's root
 }
 
 var (
@@ -69,13 +70,13 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
 		panic(err) // the template is static and its data cannot fail to render
 	}
 
-	head := w.Header()
-	head.Set("Content-Type", "text/html; charset=utf-8")
-	head.Set("Content-Security-Policy", policy)
-	head.Set("Referrer-Policy", "same-origin")
+	header := w.Header()
+	header.Set("Content-Type", "text/html; charset=utf-8")
+	header.Set("Content-Security-Policy", policy)
+	header.Set("Referrer-Policy", "same-origin")
 
 	if p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests {
-		head.Set("Retry-After", "5")
+		header.Set("Retry-After", "5")
 	}
 
 	w.WriteHeader(p.Status)
@@ -86,7 +87,8 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
 
 // root returns the relative URL of the console's root.
 func root(r *http.Request) string {
-	return "./" + strings.Repeat("../", strings.Count(strings.TrimPrefix(r.URL.Path, "/"), "/"))
+	depth := strings.Count(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	return "./" + strings.Repeat("../", depth)
 }
 
 // atRoot reports whether the page is directly below the console's root.
@@ -118,11 +120,20 @@ func requestedPage(r *http.Request) string {
 // prefix the result with "./", so it cannot name another host.
 func within(to string) string {
 	u, err := url.Parse("/" + to)
-	if err != nil || u.Host != "" || (u.Path != "/" && strings.TrimSuffix(u.Path, "/") != path.Clean(u.Path)) ||
-		strings.ContainsFunc(u.Path, func(c rune) bool { return c < ' ' || c == '\\' || c == 0x7f }) {
+	if err != nil {
 		return ""
 	}
+
+	clean := u.Path == "/" || strings.TrimSuffix(u.Path, "/") == path.Clean(u.Path)
+	if u.Host != "" || !clean || strings.ContainsFunc(u.Path, isControlOrBackslash) {
+		return ""
+	}
+
 	return strings.TrimPrefix(u.EscapedPath(), "/") + query(u)
+}
+
+func isControlOrBackslash(r rune) bool {
+	return r < ' ' || r == 0x7f || r == '\\'
 }
 
 func query(u *url.URL) string {

@@ -24,9 +24,10 @@ const (
 
 // session is the content of the cookie.
 type session struct {
-	id        uuid.UUID // kept when the cookie is renewed
-	key       string
-	end, last time.Time // idle and absolute expiry
+	id   uuid.UUID // kept when the cookie is renewed
+	key  string
+	end  time.Time // idle expiry
+	last time.Time // absolute expiry
 }
 
 func begin(key string, now time.Time) session {
@@ -44,6 +45,33 @@ func (s session) renewed(now time.Time) session {
 
 func (s session) renewable(now time.Time) bool {
 	return s.renewed(now).end.Sub(s.end) >= renewAfter
+}
+
+// marshal returns the idle and the absolute expiry in Unix seconds (8 bytes each), the ID (16 bytes) and the key.
+func (s session) marshal() []byte {
+	text := binary.BigEndian.AppendUint64(nil, uint64(s.end.Unix()))  //nolint:gosec // long after 1970
+	text = binary.BigEndian.AppendUint64(text, uint64(s.last.Unix())) //nolint:gosec // the same
+	text = append(text, s.id[:]...)
+	return append(text, s.key...)
+}
+
+// unmarshalSession reverses marshal. It returns nil if text is too short.
+func unmarshalSession(text []byte) *session {
+	const keyOffset = 32
+	if len(text) < keyOffset {
+		return nil
+	}
+
+	unixTime := func(b []byte) time.Time {
+		return time.Unix(int64(binary.BigEndian.Uint64(b)), 0) //nolint:gosec // as it was sealed
+	}
+
+	return &session{
+		end:  unixTime(text[0:8]),
+		last: unixTime(text[8:16]),
+		id:   uuid.UUID(text[16:keyOffset]),
+		key:  string(text[keyOffset:]),
+	}
 }
 
 // seal encrypts and decrypts cookies with a secret that all processes share.
@@ -88,23 +116,26 @@ func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
 		return nil, err
 	}
 
-	*s.box, err = cipher.NewGCMWithRandomNonce(block)
-	return *s.box, err
+	box, err := cipher.NewGCMWithRandomNonce(block)
+	if err != nil {
+		return nil, err
+	}
+
+	*s.box = box
+	return box, nil
 }
 
 // purpose is authenticated data that stops other values encrypted with this secret from being used as sessions.
 var purpose = []byte("session 2")
 
-func (s *seal) encrypt(ctx context.Context, of session) (string, error) {
+func (s *seal) encrypt(ctx context.Context, sess session) (string, error) {
 	box, err := s.ready(ctx)
 	if err != nil {
 		return "", err
 	}
 
-	text := binary.BigEndian.AppendUint64(nil, uint64(of.end.Unix()))  //nolint:gosec // long after 1970
-	text = binary.BigEndian.AppendUint64(text, uint64(of.last.Unix())) //nolint:gosec // the same
-	text = append(text, of.id[:]...)
-	return base64.RawURLEncoding.EncodeToString(box.Seal(nil, nil, append(text, of.key...), purpose)), nil
+	sealed := box.Seal(nil, nil, sess.marshal(), purpose)
+	return base64.RawURLEncoding.EncodeToString(sealed), nil
 }
 
 // decrypt returns the request's session, or nil if it has no valid one. It tries every cookie with the name, because
@@ -127,13 +158,12 @@ func (s *seal) decrypt(r *http.Request) (*session, error) {
 		}
 
 		text, err := box.Open(nil, nil, sealed, purpose)
-		if err != nil || len(text) < 32 {
+		if err != nil {
 			continue
 		}
 
-		at := func(b []byte) time.Time { return time.Unix(int64(binary.BigEndian.Uint64(b)), 0) } //nolint:gosec // as it was sealed
-		found := &session{id: uuid.UUID(text[16:32]), key: string(text[32:]), end: at(text), last: at(text[8:])}
-		if time.Now().Before(found.end) {
+		found := unmarshalSession(text)
+		if found != nil && time.Now().Before(found.end) {
 			return found, nil
 		}
 	}

@@ -47,18 +47,20 @@ type handler struct {
 	cross http.CrossOriginProtection
 	mux   *http.ServeMux
 
-	// Only signedIn shows a sign-out button.
-	signedIn, anonymous http.Handler
+	signedIn  http.Handler // the console with a sign-out button
+	anonymous http.Handler // the console without one
 }
 
 // New returns a handler for the console, /signin and /signout. All links are relative, because a proxy may strip a
 // path prefix.
 func New(cfg Config) http.Handler {
 	h := &handler{cfg: cfg, seal: newSeal(cfg.Sessions.Secret), mux: http.NewServeMux()}
-	o := console.Options{Viewer: viewerOf, RequireReason: cfg.RequireReason, Logger: cfg.Logger}
-	h.anonymous = console.Handler(cfg.Client, o)
-	o.SignOut = "signout"
-	h.signedIn = console.Handler(cfg.Client, o)
+
+	opts := console.Options{Viewer: viewerOf, RequireReason: cfg.RequireReason, Logger: cfg.Logger}
+	h.anonymous = console.Handler(cfg.Client, opts)
+	opts.SignOut = "signout"
+	h.signedIn = console.Handler(cfg.Client, opts)
+
 	h.mux.Handle("GET /assets/{file}", h.anonymous) // for the form, too
 	h.mux.HandleFunc("GET /signin", h.serveForm)
 	h.mux.HandleFunc("POST /signin", h.signIn)
@@ -106,124 +108,163 @@ func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, er
 		return h.userForKey(r, nil, "")
 	}
 
-	v, err := h.userForKey(r, s, s.key)
+	u, err := h.userForKey(r, s, s.key)
 	if err != nil {
-		return v, err
+		return user{}, err
 	}
-	if v.session == nil {
-		return v, nil
+	if u.session == nil {
+		return u, nil
 	}
 
-	return v, h.query(w, r, v.Actor, func(ctx context.Context) error {
+	err = h.query(w, r, u.Actor, func(ctx context.Context) error {
 		ended, err := h.cfg.Sessions.Ended(ctx, s.id)
 		if ended {
 			return auth.ErrUnknownKey
 		}
 		return err
 	})
+	if err != nil {
+		return user{}, err
+	}
+
+	return u, nil
 }
 
 // query calls the session store within the key's quota.
 func (h *handler) query(w http.ResponseWriter, r *http.Request, key string, call func(ctx context.Context) error) error {
-	var failed error
-	rejected := h.cfg.Share(w, r, key, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	var callErr error
+	quotaErr := h.cfg.Share(w, r, key, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), storeTimeout)
 		defer cancel()
-		failed = call(ctx)
+		callErr = call(ctx)
 	}))
-	return errors.Join(rejected, failed)
+	return errors.Join(quotaErr, callErr)
 }
 
 // userForKey returns the key's user. If no keys exist, local requests get an anonymous operator.
 func (h *handler) userForKey(r *http.Request, s *session, presented string) (user, error) {
 	key, err := h.cfg.Door.Find(r.Context(), presented)
-	switch {
-	case errors.Is(err, auth.ErrNoKeys):
-		return user{Viewer: console.Viewer{
-			Actor:        auth.Anonymous,
-			AllTenants:   true,
-			MayOperate:   true,
-			MayViewUsers: true,
-		}}, auth.RequireLoopback(r)
-	case err != nil:
+	if errors.Is(err, auth.ErrNoKeys) {
+		return anonymousUser(r)
+	}
+	if err != nil {
 		return user{}, err
-	case !key.Allows(auth.ScopeRead):
+	}
+	if !key.Allows(auth.ScopeRead) {
 		return user{}, errNoRead
 	}
 
-	viewer := console.Viewer{
-		Actor:      key.Name(),
-		MayOperate: key.Allows(auth.ScopeOperate),
-		Tenant:     key.Tenant(),
-		NoReveal:   !key.MayReveal(),
+	return user{
+		Viewer: console.Viewer{
+			Actor:        key.Name(),
+			Tenant:       key.Tenant(),
+			AllTenants:   key.WholeSystem(),
+			MayOperate:   key.Allows(auth.ScopeOperate),
+			MayViewUsers: key.Allows(auth.ScopeUsers),
+			NoReveal:     !key.MayReveal(),
+		},
+		session:          s,
+		onlyDefaultUsers: key.WholeSystem() && !key.Allows(auth.ScopeTenants),
+	}, nil
+}
+
+func anonymousUser(r *http.Request) (user, error) {
+	if err := auth.RequireLoopback(r); err != nil {
+		return user{}, err
 	}
 
-	viewer.MayViewUsers = key.Allows(auth.ScopeUsers)
-	viewer.AllTenants = viewer.Tenant == nil
-	return user{viewer, s, key.WholeSystem() && !key.Allows(auth.ScopeTenants)}, nil
+	return user{Viewer: console.Viewer{
+		Actor:        auth.Anonymous,
+		AllTenants:   true,
+		MayOperate:   true,
+		MayViewUsers: true,
+	}}, nil
 }
 
 // serveConsole serves authenticated users and redirects others to the sign-in form.
 func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
-	v, err := h.authenticate(w, r)
-	switch {
-	case err != nil && !refused(err):
-		h.fail(w, r, err)
-	case err != nil && r.Method != http.MethodGet && r.Method != http.MethodHead:
-		redirect(w, r, form(requestedPage(r))+"&undone=1")
-	case err != nil:
-		redirect(w, r, formFor(r))
-	case v.session == nil:
-		h.share(w, r, v, h.anonymous)
-	case !v.session.renewable(time.Now()):
-		h.share(w, r, v, h.signedIn)
-	case atRoot(r):
-		h.setCookie(w, r, v.session.renewed(time.Now()))
-		h.share(w, r, v, h.signedIn)
-	case r.Method == http.MethodGet:
-		redirect(w, r, formFor(r)) // renews the cookie and redirects back
-	default:
-		h.share(w, r, v, h.signedIn)
+	u, err := h.authenticate(w, r)
+	if refused(err) {
+		redirectToForm(w, r)
+		return
 	}
+	if err != nil {
+		h.fail(w, r, err)
+		return
+	}
+
+	if u.session == nil {
+		h.share(w, r, u, h.anonymous)
+		return
+	}
+
+	// Only a page at the console's root may set the cookie.
+	if u.session.renewable(time.Now()) {
+		if atRoot(r) {
+			h.setCookie(w, r, u.session.renewed(time.Now()))
+		} else if r.Method == http.MethodGet {
+			redirect(w, r, formFor(r)) // renews the cookie and redirects back
+			return
+		}
+	}
+
+	h.share(w, r, u, h.signedIn)
 }
 
-func (h *handler) share(w http.ResponseWriter, r *http.Request, v user, next http.Handler) {
-	ctx := context.WithValue(r.Context(), viewerKey{}, v.Viewer)
-	if v.onlyDefaultUsers {
+// redirectToForm asks the user to sign in. If the request was a change, the form says that it was not made.
+func redirectToForm(w http.ResponseWriter, r *http.Request) {
+	if r.Method == http.MethodGet || r.Method == http.MethodHead {
+		redirect(w, r, formFor(r))
+		return
+	}
+	redirect(w, r, form(requestedPage(r))+"&undone=1")
+}
+
+func (h *handler) share(w http.ResponseWriter, r *http.Request, u user, next http.Handler) {
+	ctx := context.WithValue(r.Context(), viewerKey{}, u.Viewer)
+	if u.onlyDefaultUsers {
 		ctx = person.WithDefaultTenant(ctx)
 	}
 
 	r = r.WithContext(ctx)
-	if err := h.cfg.Share(w, r, v.Actor, next); err != nil {
+	if err := h.cfg.Share(w, r, u.Actor, next); err != nil {
 		h.fail(w, r, err)
 	}
 }
 
 // serveForm shows the sign-in form. If the user is already signed in, it renews the cookie and redirects.
 func (h *handler) serveForm(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	to := within(query.Get("to"))
-	v, err := h.authenticate(w, r)
-	switch {
-	case err == nil:
-		if v.session != nil {
-			h.setCookie(w, r, v.session.renewed(time.Now()))
-		}
-		redirect(w, r, to)
-	case !refused(err):
-		h.fail(w, r, err)
-	default:
-		// Browsers omit a SameSite=Strict cookie after a cross-site link. Reloading from this page makes them send it.
-		if r.Header.Get("Sec-Fetch-Site") == "cross-site" && !query.Has("again") {
-			w.Header().Set("Refresh", "0; url="+form(to)+"&again=1")
-		}
+	to := within(r.URL.Query().Get("to"))
 
-		prompt := page{Status: http.StatusOK, Title: "Sign in", Form: true, To: to}
-		if query.Has("undone") {
-			prompt.Text = "Your session has ended. Nothing was changed."
-		}
-		h.show(w, r, prompt)
+	u, err := h.authenticate(w, r)
+	if refused(err) {
+		h.showForm(w, r, to)
+		return
 	}
+	if err != nil {
+		h.fail(w, r, err)
+		return
+	}
+
+	if u.session != nil {
+		h.setCookie(w, r, u.session.renewed(time.Now()))
+	}
+	redirect(w, r, to)
+}
+
+func (h *handler) showForm(w http.ResponseWriter, r *http.Request, to string) {
+	query := r.URL.Query()
+
+	// Browsers omit a SameSite=Strict cookie after a cross-site link. Reloading from this page makes them send it.
+	if r.Header.Get("Sec-Fetch-Site") == "cross-site" && !query.Has("again") {
+		w.Header().Set("Refresh", "0; url="+form(to)+"&again=1")
+	}
+
+	prompt := page{Status: http.StatusOK, Title: "Sign in", Form: true, To: to}
+	if query.Has("undone") {
+		prompt.Text = "Your session has ended. Nothing was changed."
+	}
+	h.show(w, r, prompt)
 }
 
 // The form is unauthenticated, so its size and read time are tightly limited.
@@ -232,68 +273,72 @@ const (
 	formTime = 5 * time.Second
 )
 
-// signIn handles the submitted form.
+// signIn handles the submitted form, within the quota of anonymous requests.
 func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
-	err := h.cfg.Share(w, r, AnonymousKey, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		control := http.NewResponseController(w)
-		_ = control.SetReadDeadline(time.Now().Add(formTime)) // on failure, the server's timeout applies
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		if err := r.ParseForm(); err != nil {
-			w.Header().Set("Connection", "close")
-			h.show(w, r, unreadable)
-			return
-		}
-
-		_ = control.SetReadDeadline(time.Time{})
-		h.startSession(w, r, strings.TrimSpace(r.PostForm.Get("key")), within(r.PostForm.Get("to")))
-	}))
-	if err != nil {
+	if err := h.cfg.Share(w, r, AnonymousKey, http.HandlerFunc(h.submitForm)); err != nil {
 		h.fail(w, r, err)
 	}
 }
 
-// startSession signs in a user with a valid key. A rejection is logged without the key.
+func (h *handler) submitForm(w http.ResponseWriter, r *http.Request) {
+	control := http.NewResponseController(w)
+	_ = control.SetReadDeadline(time.Now().Add(formTime)) // on failure, the server's timeout applies
+	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	if err := r.ParseForm(); err != nil {
+		w.Header().Set("Connection", "close")
+		h.show(w, r, unreadable)
+		return
+	}
+	_ = control.SetReadDeadline(time.Time{})
+
+	key := strings.TrimSpace(r.PostForm.Get("key"))
+	to := within(r.PostForm.Get("to"))
+	h.startSession(w, r, key, to)
+}
+
+// startSession signs in a user with a valid key.
 func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to string) {
 	s := begin(key, time.Now())
-	v, err := h.userForKey(r, &s, key)
-
-	again := page{
-		Status:  http.StatusUnauthorized,
-		Title:   "Sign in",
-		Form:    true,
-		To:      to,
-		Invalid: true,
-		Text:    "This API key is invalid, expired or revoked.",
+	u, err := h.userForKey(r, &s, key)
+	if refused(err) {
+		h.refuseKey(w, r, to, err)
+		return
 	}
-
-	switch {
-	case errors.Is(err, errNoRead):
-		again.Status = http.StatusForbidden
-		again.Text = "This API key does not have the read scope."
-		fallthrough
-	case errors.Is(err, auth.ErrUnknownKey):
-		httpserver.Explain(r.Context(), "sign-in refused")
-		if again.Status == http.StatusUnauthorized {
-			w.Header().Set("WWW-Authenticate", auth.Challenge)
-		}
-		h.show(w, r, again)
-	case err != nil:
+	if err != nil {
 		h.fail(w, r, err)
-	case v.session == nil || h.setCookie(w, r, s):
-		redirect(w, r, to)
-	default:
-		h.show(w, r, unavailable)
+		return
 	}
+
+	if u.session != nil {
+		if ok := h.setCookie(w, r, s); !ok {
+			h.show(w, r, unavailable)
+			return
+		}
+	}
+
+	redirect(w, r, to)
+}
+
+// refuseKey shows the form again. The rejection is logged without the key.
+func (h *handler) refuseKey(w http.ResponseWriter, r *http.Request, to string, err error) {
+	httpserver.Explain(r.Context(), "sign-in refused")
+
+	prompt := page{Title: "Sign in", Form: true, To: to, Invalid: true}
+	if errors.Is(err, errNoRead) {
+		prompt.Status = http.StatusForbidden
+		prompt.Text = "This API key does not have the read scope."
+	} else {
+		prompt.Status = http.StatusUnauthorized
+		prompt.Text = "This API key is invalid, expired or revoked."
+		w.Header().Set("WWW-Authenticate", auth.Challenge)
+	}
+
+	h.show(w, r, prompt)
 }
 
 // signOut ends the session. If that fails, the browser keeps its cookie so that the user can try again.
 func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
-	v, err := h.authenticate(w, r)
-	if s := v.session; err == nil && s != nil {
-		err = h.query(w, r, v.Actor, func(ctx context.Context) error { return h.cfg.Sessions.End(ctx, s.id, s.last) })
-	}
-
-	if err != nil && !refused(err) {
+	if err := h.endSession(w, r); err != nil && !refused(err) {
 		httpserver.Explain(r.Context(), store.Describe(err))
 		h.show(w, r, stillSignedIn)
 		return
@@ -304,6 +349,20 @@ func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
 	redirect(w, r, "signin")
 }
 
+func (h *handler) endSession(w http.ResponseWriter, r *http.Request) error {
+	u, err := h.authenticate(w, r)
+	if err != nil {
+		return err
+	}
+	if u.session == nil {
+		return nil
+	}
+
+	return h.query(w, r, u.Actor, func(ctx context.Context) error {
+		return h.cfg.Sessions.End(ctx, u.session.id, u.session.last)
+	})
+}
+
 // setCookie sends the session cookie. It returns false if encryption fails.
 func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) bool {
 	sealed, err := h.seal.encrypt(r.Context(), s)
@@ -312,7 +371,8 @@ func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) b
 		return false
 	}
 
-	http.SetCookie(w, cookie(r, sealed, int(time.Until(s.end)/time.Second)))
+	maxAge := int(time.Until(s.end) / time.Second)
+	http.SetCookie(w, cookie(r, sealed, maxAge))
 	return true
 }
 

@@ -29,7 +29,6 @@ func (h *Handler) addConsole(keys *auth.Door) {
 		w.WriteHeader(http.StatusSeeOther)
 	}))
 
-	for _, method := range []string{http.MethodGet, http.MethodPost} {
-		h.Add(route.Hidden(method, consolePath+"/{page...}", console.ServeHTTP))
-	}
+	h.Add(route.Hidden(http.MethodGet, consolePath+"/{page...}", console.ServeHTTP))
+	h.Add(route.Hidden(http.MethodPost, consolePath+"/{page...}", console.ServeHTTP))
 }

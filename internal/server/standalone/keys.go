@@ -12,7 +12,14 @@ import (
 
 // authenticate maps a request's API key to an identity.
 func authenticate(keys *auth.Door, r *http.Request) (httpapi.Identity, error) {
-	scopes := []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeReveal, httpapi.ScopeOperate, httpapi.ScopeUsers}
+	scopes := []httpapi.Scope{
+		httpapi.ScopeSchedule,
+		httpapi.ScopeRead,
+		httpapi.ScopeReveal,
+		httpapi.ScopeOperate,
+		httpapi.ScopeUsers,
+	}
+
 	key, err := keys.Find(r.Context(), auth.Presented(r))
 	switch {
 	case errors.Is(err, auth.ErrNoKeys):

@@ -76,7 +76,7 @@ func (h *Handler) mount() {
 		}
 	}
 
-	for _, r := range []route.Route{{
+	routes := []route.Route{{
 		Op:        op("get-health", "/health", "Check database connectivity", ""),
 		Successes: healthResponses[healthCheckBody](),
 		Handler:   h.cfg.Health,
@@ -114,7 +114,9 @@ func (h *Handler) mount() {
 			http.StatusTooManyRequests, http.StatusServiceUnavailable,
 		},
 		Handler: h.cfg.Demo,
-	}} {
+	}}
+
+	for _, r := range routes {
 		if r.Handler != nil {
 			h.Add(r)
 		}

@@ -37,9 +37,14 @@ type Config struct {
 	// Console stores the console's sessions. Nil disables /console.
 	Console *store.ConsoleSessions
 
-	// Health serves /health, /livez and /readyz, Metrics serves /metrics, and Demo serves POST /webhooks/mock. A nil
-	// handler disables its routes.
-	Health, Metrics, Demo http.Handler
+	// Health serves /health, /livez and /readyz. Nil disables them.
+	Health http.Handler
+
+	// Metrics serves /metrics. Nil disables it.
+	Metrics http.Handler
+
+	// Demo serves POST /webhooks/mock. Nil disables it.
+	Demo http.Handler
 
 	// Inbox serves /inbox in -dev mode. It may be nil.
 	Inbox http.Handler

@@ -19,7 +19,6 @@ func (h *Handler) addUnsubscribe() {
 		SenderName: h.cfg.SenderName,
 	})
 
-	for _, method := range []string{http.MethodGet, http.MethodPost} {
-		h.Add(route.Hidden(method, UnsubscribePath+"/{token}", page.ServeHTTP))
-	}
+	h.Add(route.Hidden(http.MethodGet, UnsubscribePath+"/{token}", page.ServeHTTP))
+	h.Add(route.Hidden(http.MethodPost, UnsubscribePath+"/{token}", page.ServeHTTP))
 }
