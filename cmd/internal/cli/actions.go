@@ -26,9 +26,12 @@ func sendNowCommand() command {
 				if len(args) == 0 {
 					return usageError("expected job IDs")
 				}
-				return s.changeEach(ctx, args, reason, jobAction{"send-now", "made due", func(j *job) string {
-					return j.ID + " is due. To check on it: notifyq explain " + j.ID
-				}})
+
+				return s.changeEach(ctx, args, reason, jobAction{
+					route:      "send-now",
+					participle: "made due",
+					result:     func(j *job) string { return j.ID + " is due. To check on it: notifyq explain " + j.ID },
+				})
 			}
 		},
 	}
@@ -54,23 +57,26 @@ func (s *session) changeEach(ctx context.Context, ids []string, reason *string, 
 	for _, id := range ids {
 		var after job
 		raw, err := s.post(ctx, "/notifications/"+url.PathEscape(id)+"/"+action.route, api.Reason{Reason: *reason}, &after)
-		switch {
-		case err != nil && len(ids) == 1:
-			return err
-		case err != nil:
-			failed++
-			s.warn(id + ": " + err.Error())
-		case s.json:
-			if err := s.object(raw); err != nil {
+		if err != nil {
+			if len(ids) == 1 {
 				return err
 			}
-		default:
-			s.println(action.result(&after))
+
+			failed++
+			s.warn(id + ": " + err.Error())
+			continue
+		}
+
+		if err := s.printResult(raw, action.result(&after)); err != nil {
+			return err
 		}
 	}
 
 	if failed > 0 {
-		return &failure{exitRemain, fmt.Sprintf("%d of %d jobs could not be %s", failed, len(ids), action.participle)}
+		return &failure{
+			code: exitRemain,
+			text: fmt.Sprintf("%d of %d jobs could not be %s", failed, len(ids), action.participle),
+		}
 	}
 	return nil
 }
@@ -96,7 +102,8 @@ func (s *session) approve(ctx context.Context, question string, reason *string, 
 }
 
 // rejectEmpty stops an unset shell variable from widening a bulk change.
-func rejectEmpty(flags *flag.FlagSet, names ...string) (err error) {
+func rejectEmpty(flags *flag.FlagSet, names ...string) error {
+	var err error
 	flags.Visit(func(f *flag.Flag) {
 		if f.Value.String() == "" && slices.Contains(names, f.Name) {
 			err = usageError("-%s must not be empty", f.Name)
@@ -118,31 +125,48 @@ func cancelCommand() command {
 			var r cancelRequest
 			r.bind(flags)
 			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`, as it was scheduled")
-			flags.StringVar(&r.Status, "status", "", "filter by `status`, which must be PENDING; use it alone to cancel all pending jobs")
+			flags.StringVar(&r.Status, "status", "",
+				"filter by `status`, which must be PENDING; use it alone to cancel all pending jobs")
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without cancelling them")
 			key := flags.String("key", "", "cancel the job with this idempotency `key`; a job in flight gets no further attempt")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
-				if err := cmp.Or(rejectEmpty(flags, "recipient", "status", "key"), rejectEmpty(flags, filterFlags...), r.parseTimes(s)); err != nil {
+				if err := rejectEmpty(flags, "recipient", "status", "key"); err != nil {
+					return err
+				}
+				if err := rejectEmpty(flags, filterFlags...); err != nil {
+					return err
+				}
+				if err := r.parseTimes(s); err != nil {
 					return err
 				}
 
-				switch many := r != (cancelRequest{}); {
-				case *key != "" && (len(args) > 0 || r != cancelRequest{filter: filter{JobFilter: api.JobFilter{Tenant: r.Tenant}}}):
-					return usageError("-key cannot be combined with job IDs, -dry-run or filters other than -tenant")
-				case *key != "":
+				if *key != "" {
+					var onlyTenant cancelRequest
+					onlyTenant.Tenant = r.Tenant
+					if len(args) > 0 || r != onlyTenant {
+						return usageError("-key cannot be combined with job IDs, -dry-run or filters other than -tenant")
+					}
 					return s.cancelByKey(ctx, r.Tenant, *key, reason)
-				case many && len(args) > 0:
+				}
+
+				bulk := r != cancelRequest{}
+				switch {
+				case bulk && len(args) > 0:
 					return usageError("job IDs cannot be combined with filters or -dry-run")
-				case many:
+				case bulk:
 					return s.cancelMany(ctx, r, reason, *yes)
 				case len(args) == 0:
 					return usageError("expected job IDs or a filter such as -channel EMAIL")
 				}
 
-				return s.changeEach(ctx, args, reason, jobAction{"cancel", "cancelled", func(j *job) string { return j.ID + " is CANCELLED." }})
+				return s.changeEach(ctx, args, reason, jobAction{
+					route:      "cancel",
+					participle: "cancelled",
+					result:     func(j *job) string { return j.ID + " is CANCELLED." },
+				})
 			}
 		},
 	}
@@ -154,19 +178,16 @@ func (s *session) cancelByKey(ctx context.Context, tenant, key string, reason *s
 	}
 
 	var j job
-	raw, err := s.post(ctx, "/notifications/cancel-by-key"+ownerQuery(tenant), api.CancelByKey{IdempotencyKey: key, Reason: *reason}, &j)
-	switch {
-	case err != nil:
+	body := api.CancelByKey{IdempotencyKey: key, Reason: *reason}
+	raw, err := s.post(ctx, "/notifications/cancel-by-key"+ownerQuery(tenant), body, &j)
+	if err != nil {
 		return err
-	case s.json:
-		return s.object(raw)
-	case j.Status == "PROCESSING":
-		s.println(j.ID + " is in flight. It may still be sent, but gets no further attempt.")
-	default:
-		s.println(j.ID + " is CANCELLED.")
 	}
 
-	return nil
+	if j.Status == "PROCESSING" {
+		return s.printResult(raw, j.ID+" is in flight. It may still be sent, but gets no further attempt.")
+	}
+	return s.printResult(raw, j.ID+" is CANCELLED.")
 }
 
 // cancelRequest is the body of POST /notifications/cancel.
@@ -192,7 +213,10 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 		r.Reason = *reason
 		total, err = s.cancelPages(ctx, r)
 		if err != nil {
-			return &failure{exitRemain, fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", total.describe("job"), err)}
+			return &failure{
+				code: exitRemain,
+				text: fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", total.describe("job"), err),
+			}
 		}
 	}
 
@@ -200,7 +224,7 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 	case s.json:
 		total.Until = until
 		text, _ := json.Marshal(total) // it has only numbers and a string
-		return s.object(text)
+		return s.printJSON(text)
 	case r.DryRun:
 		s.println(total.describe("pending job") + " would be cancelled.")
 	default:
@@ -224,23 +248,26 @@ func (t cancelTotal) describe(job string) string {
 	return count(t.Count, job) + " and " + count(t.InboxItems, "scheduled inbox item")
 }
 
-// cancelPages repeats the request until nothing remains.
-func (s *session) cancelPages(ctx context.Context, r cancelRequest) (total cancelTotal, err error) {
+// cancelPages repeats the request until nothing remains. With an error, it returns the total so far.
+func (s *session) cancelPages(ctx context.Context, r cancelRequest) (cancelTotal, error) {
+	var total cancelTotal
 	for {
 		var page struct {
 			cancelTotal
 			NextCursor string
 		}
-
-		_, err = s.post(ctx, "/notifications/cancel", r, &page)
-		total = cancelTotal{total.Count + page.Count, total.InboxItems + page.InboxItems, cmp.Or(total.Until, page.Until)}
-		r.Cursor = page.NextCursor
-		if err != nil {
+		if _, err := s.post(ctx, "/notifications/cancel", r, &page); err != nil {
 			return total, err
 		}
-		if r.Cursor == "" {
+
+		total.Count += page.Count
+		total.InboxItems += page.InboxItems
+		total.Until = cmp.Or(total.Until, page.Until)
+
+		if page.NextCursor == "" {
 			return total, nil
 		}
+		r.Cursor = page.NextCursor
 	}
 }
 
@@ -257,20 +284,30 @@ func eraseCommand() command {
 		access:  "the scope operate",
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.Erase
-			flags.StringVar(&r.Tenant, "tenant", "", "erase only the jobs of this `tenant`; by default, of all that the key can access, but a user has no tenant")
+			flags.StringVar(&r.Tenant, "tenant", "",
+				"erase only the jobs of this `tenant`; by default, of all that the key can access, but a user has no tenant")
 			flags.StringVar(&r.User, "user", "", "erase the jobs of one of the tenant's users, by `ID`")
 			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without erasing them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
-			return func(s *session, ctx context.Context, args []string) (err error) {
-				if r.User == "" {
-					r.Recipient, err = one(args, "recipient")
-				} else if len(args) > 0 {
-					err = usageError("-user cannot be combined with a recipient")
+			return func(s *session, ctx context.Context, args []string) error {
+				if err := rejectEmpty(flags, "user"); err != nil {
+					return err
+				}
+				if r.User != "" && len(args) > 0 {
+					return usageError("-user cannot be combined with a recipient")
 				}
 
-				if err := cmp.Or(rejectEmpty(flags, "user"), err, rejectEmpty(flags, "tenant")); err != nil {
+				if r.User == "" {
+					recipient, err := singleArg(args, "recipient")
+					if err != nil {
+						return err
+					}
+					r.Recipient = recipient
+				}
+
+				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
 				}
 
@@ -281,17 +318,19 @@ func eraseCommand() command {
 }
 
 // erase continues even if no jobs match, because reasons in the audit log outlive jobs.
-func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bool) (err error) {
+func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bool) error {
 	var result api.Erased
 	if !r.DryRun && !yes {
-		if _, err := s.post(ctx, "/recipients/erase", api.Erase{Recipient: r.Recipient, User: r.User, Tenant: r.Tenant, DryRun: true}, &result); err != nil {
+		dryRun := api.Erase{Recipient: r.Recipient, User: r.User, Tenant: r.Tenant, DryRun: true}
+		if _, err := s.post(ctx, "/recipients/erase", dryRun, &result); err != nil {
 			return explainMissingRoute(err)
 		}
 	}
 
 	verb := " would be erased"
 	if !r.DryRun {
-		if err := s.approve(ctx, "Permanently erase "+count(result.Erased+result.InFlight, "job")+"?", reason, yes); err != nil {
+		question := "Permanently erase " + count(result.Erased+result.InFlight, "job") + "?"
+		if err := s.approve(ctx, question, reason, yes); err != nil {
 			return err
 		}
 		r.Reason = *reason
@@ -299,21 +338,23 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 	}
 
 	raw, err := s.post(ctx, "/recipients/erase", r, &result)
-	switch {
-	case err != nil:
+	if err != nil {
 		return explainMissingRoute(err)
-	case s.json:
-		err = s.object(raw)
-	default:
-		s.println(count(result.Erased, "job") + verb + ", including " + count(result.Cancelled, "pending job") + ".")
 	}
 
-	return cmp.Or(err, stillInFlight(result))
+	summary := count(result.Erased, "job") + verb + ", including " + count(result.Cancelled, "pending job") + "."
+	if err := s.printResult(raw, summary); err != nil {
+		return err
+	}
+	return stillInFlight(result)
 }
 
 func stillInFlight(result api.Erased) error {
 	if result.InFlight > 0 {
-		return &failure{exitRemain, "workers are still processing " + count(result.InFlight, "job") + "; run the command again in a minute"}
+		return &failure{
+			code: exitRemain,
+			text: "workers are still processing " + count(result.InFlight, "job") + "; run the command again in a minute",
+		}
 	}
 	return nil
 }

@@ -20,14 +20,11 @@ func auditCommand() command {
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
-			for _, name := range []string{"tenant", "action", "actor"} {
-				flags.Func(name, "filter by `"+name+"`", func(value string) error {
-					query.Set(name, value)
-					return nil
-				})
-			}
-
+			bindQuery(flags, query, "tenant", "filter by `tenant`")
+			bindQuery(flags, query, "action", "filter by `action`")
+			bindQuery(flags, query, "actor", "filter by `actor`")
 			limit := flags.Int("limit", 50, "maximum `number` of entries to list")
+
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
 				case len(args) > 0:
@@ -42,29 +39,39 @@ func auditCommand() command {
 }
 
 var auditColumns = []column{
-	{name: "TIME"}, {name: "ACTION"}, {name: "TENANT", minWidth: 12}, {name: "SUBJECT"}, {name: "ACTOR", minWidth: 12}, {name: "REASON", minWidth: 16},
+	{name: "TIME"},
+	{name: "ACTION"},
+	{name: "TENANT", minWidth: 12},
+	{name: "SUBJECT"},
+	{name: "ACTOR", minWidth: 12},
+	{name: "REASON", minWidth: 16},
 }
 
 func (s *session) listAudit(ctx context.Context, query url.Values, limit int) error {
-	var found []json.RawMessage
-	for more := true; more && len(found) <= limit; { // one more entry shows whether the list is complete
-		var page items[json.RawMessage]
-		query.Set("limit", strconv.Itoa(min(limit-len(found), maxPage-1)+1))
+	// Read one entry beyond the limit, which shows whether the list is complete.
+	var entries []json.RawMessage
+	for len(entries) <= limit {
+		pageSize := min(limit-len(entries), maxPage-1) + 1
+		query.Set("limit", strconv.Itoa(pageSize))
 
+		var page items[json.RawMessage]
 		if _, err := s.get(ctx, "/audit-log?"+query.Encode(), &page); err != nil {
 			return err
 		}
 
-		found = append(found, page.Items...)
-		more = page.NextCursor != ""
+		entries = append(entries, page.Items...)
+		if page.NextCursor == "" {
+			break
+		}
 		query.Set("cursor", page.NextCursor)
 	}
 
-	err := printItems(s, found[:min(limit, len(found))], "No entries found. Filters are case-sensitive.", auditColumns, s.auditRow)
-	if len(found) > limit {
-		s.warn("More entries match. Use a higher -limit to list them.")
+	if len(entries) > limit {
+		entries = entries[:limit]
+		defer s.warn("More entries match. Use a higher -limit to list them.")
 	}
-	return err
+
+	return printItems(s, entries, "No entries found. Filters are case-sensitive.", auditColumns, s.auditRow)
 }
 
 func (s *session) auditRow(e *api.AuditEntry) []string {

@@ -24,14 +24,15 @@ func bounceCommand() command {
 		name:    "bounce",
 		summary: "record a bounce or complaint email from standard input",
 		more: "The input is one raw DSN or ARF message. Other mail is skipped.\n" +
-			"" +
 			"The exit code is 65 if the input is not an email message. After any other error\n" +
 			"it is 75, so that a mail server keeps the message and retries.",
 		example: "notifyq bounce < bounce.eml",
 		access:  "the API's REPORTS_SMTP_TOKEN takes its place",
 		prepare: func(*flag.FlagSet) run { return (*session).bounce },
 		ended: func(s *session, err error) int {
-			switch s.ended("notifyq bounce", err); {
+			s.ended("notifyq bounce", err) // only prints err, because mail servers need other exit codes
+
+			switch {
 			case err == nil:
 				return exitDone
 			case hasStatus(err, http.StatusBadRequest):
@@ -49,10 +50,12 @@ func (s *session) bounce(ctx context.Context, args []string) error {
 	}
 
 	mail, err := io.ReadAll(io.LimitReader(s.Stdin, maxReportMailBytes))
-	if err == nil {
-		_, err = io.Copy(io.Discard, s.Stdin) // some mail servers treat a closed pipe as a failure
-	}
 	if err != nil {
+		return fmt.Errorf("read standard input: %w", err)
+	}
+
+	// Read the rest too, because some mail servers treat a closed pipe as a failure.
+	if _, err := io.Copy(io.Discard, s.Stdin); err != nil {
 		return fmt.Errorf("read standard input: %w", err)
 	}
 
@@ -65,8 +68,10 @@ func (s *session) bounce(ctx context.Context, args []string) error {
 		return errors.New("the token is missing or wrong: pass the API's REPORTS_SMTP_TOKEN in -key-file or " + envKey)
 	case err != nil:
 		return err
-	case s.json:
-		return s.object(raw)
+	}
+
+	if s.json {
+		return s.printJSON(raw)
 	}
 
 	s.println(fmt.Sprintf("Reports: %d stored, %d already known, %d skipped.", counts.Stored, counts.Duplicates, counts.Skipped))

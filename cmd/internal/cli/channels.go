@@ -40,7 +40,7 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 	return func(flags *flag.FlagSet) run {
 		reason := bindReason(flags)
 		return func(s *session, ctx context.Context, args []string) error {
-			channel, err := one(args, "channel")
+			channel, err := singleArg(args, "channel")
 			if err != nil {
 				return err
 			}
@@ -49,26 +49,33 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 				return err
 			}
 
-			var after api.Channel
-			raw, err := s.post(ctx, "/channels/"+url.PathEscape(channel)+"/"+change, api.Reason{Reason: *reason}, &after)
-			switch {
-			case hasStatus(err, http.StatusNotFound):
-				return &failure{exitNotFound, "unknown channel " + channel + ": see notifyq status"}
-			case err != nil:
-				return err
-			case s.json:
-				return s.object(raw)
-			case after.Paused && change == "resume":
-				s.println(after.Channel + " is still paused.")
-			case after.Paused:
-				s.println(after.Channel + " is paused. To resume: notifyq resume " + after.Channel)
-			default:
-				s.println(after.Channel + " is active.")
-			}
-
-			return nil
+			return s.postChannelChange(ctx, channel, change, *reason)
 		}
 	}
+}
+
+func (s *session) postChannelChange(ctx context.Context, channel, change, reason string) error {
+	var after api.Channel
+	raw, err := s.post(ctx, "/channels/"+url.PathEscape(channel)+"/"+change, api.Reason{Reason: reason}, &after)
+	if hasStatus(err, http.StatusNotFound) {
+		return &failure{code: exitNotFound, text: "unknown channel " + channel + ": see notifyq status"}
+	}
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case s.json:
+		return s.printJSON(raw)
+	case after.Paused && change == "resume":
+		s.println(after.Channel + " is still paused.")
+	case after.Paused:
+		s.println(after.Channel + " is paused. To resume: notifyq resume " + after.Channel)
+	default:
+		s.println(after.Channel + " is active.")
+	}
+
+	return nil
 }
 
 type budgetRequest struct {
@@ -94,11 +101,16 @@ func budgetsCommand() command {
 			return func(s *session, ctx context.Context, args []string) error {
 				given := map[string]bool{}
 				flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
-				plain := !given["daily"] && !given["reserve"]
-				switch {
-				case len(args) == 0 && plain:
+
+				hasAmount := given["daily"] || given["reserve"]
+				if len(args) == 0 && !hasAmount {
 					return s.listBudgets(ctx)
-				case len(args) != 2 || args[1] == "" || ((args[0] != "set" || !given["daily"]) && (args[0] != "delete" || !plain)):
+				}
+
+				hasChannel := len(args) == 2 && args[1] != ""
+				isSet := hasChannel && args[0] == "set" && given["daily"]
+				isDelete := hasChannel && args[0] == "delete" && !hasAmount
+				if !isSet && !isDelete {
 					return usageError("expected set CHANNEL -daily NUMBER, or delete CHANNEL")
 				}
 
@@ -107,7 +119,7 @@ func budgetsCommand() command {
 				}
 
 				b.Reason = *reason
-				if plain {
+				if isDelete {
 					return s.changeBudget(ctx, http.MethodDelete, args[1], "?reason="+url.QueryEscape(*reason), nil)
 				}
 
@@ -128,29 +140,40 @@ func wholeNumber(into *int64) func(string) error {
 	}
 }
 
-func (s *session) budgets(ctx context.Context) (all []*api.Budget, err error) {
+func (s *session) budgets(ctx context.Context) ([]*api.Budget, error) {
 	var channels api.ChannelStates
-	_, err = s.get(ctx, "/channels", &channels)
+	if _, err := s.get(ctx, "/channels", &channels); err != nil {
+		return nil, err
+	}
 
+	var budgets []*api.Budget
 	for i := range channels.Items {
 		if b := channels.Items[i].Budget; b != nil {
-			all = append(all, b)
+			budgets = append(budgets, b)
 		}
 	}
-	return all, err
+	return budgets, nil
 }
 
 func (s *session) listBudgets(ctx context.Context) error {
-	all, err := s.budgets(ctx)
-	if err == nil && len(all) == 0 && !s.json {
+	budgets, err := s.budgets(ctx)
+	if err != nil {
+		return err
+	}
+
+	if len(budgets) == 0 && !s.json {
 		s.println("No channel has a budget.")
 	}
 
-	for _, b := range all {
-		raw, failed := json.Marshal(b)
-		err = errors.Join(err, failed, s.printBudget(b, raw))
+	var errs []error
+	for _, b := range budgets {
+		raw, err := json.Marshal(b)
+		if err != nil {
+			return err
+		}
+		errs = append(errs, s.printBudget(b, raw))
 	}
-	return err
+	return errors.Join(errs...)
 }
 
 func (s *session) setBudget(ctx context.Context, channel string, b budgetRequest, keepReserve bool) error {
@@ -175,9 +198,12 @@ func (s *session) changeBudget(ctx context.Context, method, channel, query strin
 	raw, err := s.request(ctx, method, "/channels/"+url.PathEscape(channel)+"/budget"+query, body, &after)
 	switch {
 	case hasStatus(err, http.StatusNotFound) && body == nil:
-		return &failure{exitNotFound, channel + " has no budget: see notifyq budgets"}
+		return &failure{code: exitNotFound, text: channel + " has no budget: see notifyq budgets"}
 	case hasStatus(err, http.StatusNotFound):
-		return &failure{exitNotFound, "unknown channel " + channel + ": see notifyq status, or add it to the API's CHANNELS"}
+		return &failure{
+			code: exitNotFound,
+			text: "unknown channel " + channel + ": see notifyq status, or add it to the API's CHANNELS",
+		}
 	case err != nil:
 		return err
 	}
@@ -189,7 +215,7 @@ func (s *session) printBudget(b *api.Budget, raw json.RawMessage) error {
 	text := b.Channel + ": " + number(int(b.Daily)) + " a day, " + number(int(b.Reserve)) + " reserved for HIGH jobs"
 	switch {
 	case s.json:
-		return s.object(raw)
+		return s.printJSON(raw)
 	case b.Daily == 0:
 		text = "Deleted the budget of " + b.Channel + "."
 	case b.Used != nil:

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,10 +27,12 @@ func checkCommand() command {
 			flags.DurationVar(&l.warning, "warning", time.Minute, "report WARNING when a job has been due for this `duration`")
 			flags.DurationVar(&l.critical, "critical", 10*time.Minute, "report CRITICAL when a job has been due for this `duration`")
 			flags.Func("paused", "`level` for a paused channel: ok, warning (the default) or critical", l.override("channel_paused"))
-			flags.Func("no-worker", "`level` when no worker is running, at all or for a channel with due jobs (default critical)", l.override("no_worker"))
+			flags.Func("no-worker", "`level` when no worker is running, at all or for a channel with due jobs (default critical)",
+				l.override("no_worker"))
 			flags.Func("provider", "`level` for a channel whose circuit is open (default warning)", l.override("circuit_open"))
 			flags.UintVar(&l.failures, "failures", 100, "report WARNING when this `number` of jobs have failed in the last hour")
 			flags.Func("ignore", "comma-separated problem `codes` to ignore, such as jobs_failed,workers_offline", l.ignore)
+
 			return func(s *session, ctx context.Context, args []string) error { return s.check(ctx, args, &l) }
 		},
 		ended: (*session).checked,
@@ -49,9 +50,12 @@ type thresholds struct {
 func (t *thresholds) override(code string) func(string) error {
 	return func(text string) error {
 		var l level
-		err := l.Set(text)
+		if err := l.Set(text); err != nil {
+			return err
+		}
+
 		t.levels[code] = l
-		return err
+		return nil
 	}
 }
 
@@ -77,34 +81,43 @@ type verdict struct {
 
 func (v *verdict) Error() string { return v.Text }
 
-func (s *session) check(ctx context.Context, args []string, l *thresholds) error {
+func (s *session) check(ctx context.Context, args []string, t *thresholds) error {
 	if len(args) > 0 {
 		return usageError("check takes no arguments")
 	}
 
-	lag := func(d time.Duration) string { return decimal(max(d, time.Millisecond).Seconds()) }
+	warningLag := decimal(max(t.warning, time.Millisecond).Seconds())
+	criticalLag := decimal(max(t.critical, time.Millisecond).Seconds())
+
 	var h health
-	raw, err := s.get(ctx, "/status?lagWarningSeconds="+lag(l.warning)+"&lagCriticalSeconds="+lag(l.critical), &h)
+	raw, err := s.get(ctx, "/status?lagWarningSeconds="+warningLag+"&lagCriticalSeconds="+criticalLag, &h)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
 
-	v := &verdict{}
-	v.Channels, err = channelList(raw)
+	channels, err := channelList(raw)
 	if err != nil {
 		return err
 	}
 
-	var texts []string
+	v := s.evaluate(&h, t)
+	v.Channels = channels
+	return v
+}
+
+// evaluate applies the thresholds to a health report.
+func (s *session) evaluate(h *health, t *thresholds) *verdict {
 	summary := "no problems"
-	if failed := h.failedJobs(); failed > 0 && uint(failed) < l.failures { // a few bad addresses must not alert anyone
-		l.levels["jobs_failed"] = fine
+	if failed := h.failedJobs(); failed > 0 && uint(failed) < t.failures { // a few bad addresses must not alert anyone
+		t.levels["jobs_failed"] = fine
 		summary = count(failed, "failed job") + " in the last hour"
 	}
 
+	v := &verdict{}
+	var texts []string
 	problems, _ := h.listed()
 	for _, p := range problems {
-		if level, ok := l.levels[p.Code]; ok {
+		if level, ok := t.levels[p.Code]; ok {
 			p.Level = level
 		}
 		if p.Level != fine {
@@ -113,15 +126,19 @@ func (s *session) check(ctx context.Context, args []string, l *thresholds) error
 		}
 	}
 
-	v.Text = cmp.Or(strings.Join(texts, "; "), count(len(h.Channels), "channel")+", "+summary)
+	v.Text = strings.Join(texts, "; ")
+	if v.Text == "" {
+		v.Text = count(len(h.Channels), "channel") + ", " + summary
+	}
+
 	for _, r := range h.Reminders {
-		if _, ignored := l.levels[r.Code]; !ignored {
+		if _, ignored := t.levels[r.Code]; !ignored {
 			v.Text += "; " + strings.TrimSuffix(r.Text, ".")
 		}
 	}
 
 	for i := range h.Channels {
-		v.performance += l.performance(&h.Channels[i])
+		v.performance += t.performance(&h.Channels[i])
 	}
 	return v
 }
@@ -140,7 +157,7 @@ func (s *session) checked(err error) int {
 	v.Name = v.Level.String()
 	if s.json {
 		if line, err := json.Marshal(v); err == nil {
-			_ = s.object(line)
+			_ = s.printJSON(line)
 		}
 		return int(v.Level)
 	}
@@ -157,7 +174,8 @@ func (s *session) checked(err error) int {
 // performance formats Nagios performance data: 'label'=value;warning;critical;min.
 func (t *thresholds) performance(c *api.ChannelState) string {
 	name := strings.NewReplacer("'", "", "=", "", "|", "").Replace(c.Channel)
-	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0", name, decimal(c.WaitSeconds), decimal(t.warning.Seconds()), decimal(t.critical.Seconds()), name, c.Due)
+	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0",
+		name, decimal(c.WaitSeconds), decimal(t.warning.Seconds()), decimal(t.critical.Seconds()), name, c.Due)
 }
 
 func decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
@@ -188,9 +206,29 @@ func (l *level) UnmarshalText(text []byte) error {
 	return nil
 }
 
-func (l level) String() string { return [...]string{"OK", "WARNING", "CRITICAL", "UNKNOWN"}[l] }
+func (l level) String() string {
+	switch l {
+	case fine:
+		return "OK"
+	case warning:
+		return "WARNING"
+	case critical:
+		return "CRITICAL"
+	default:
+		return "UNKNOWN"
+	}
+}
 
-func (l level) colour() colour { return [...]colour{green, yellow, red, yellow}[l] }
+func (l level) colour() colour {
+	switch l {
+	case fine:
+		return green
+	case critical:
+		return red
+	default:
+		return yellow
+	}
+}
 
 // Set implements flag.Value.
 func (l *level) Set(text string) error {

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,29 +40,44 @@ const (
 func newClient(address, keyFile string, env func(string) string) (*client, error) {
 	from := "-url"
 	if address == "" {
-		address = env(envURL)
+		address = cmp.Or(env(envURL), defaultURL)
 		from = envURL
 	}
-	if address == "" {
-		address = defaultURL
-	}
 
-	base, err := url.Parse(strings.TrimRight(strings.TrimSpace(address), "/"))
-	if err != nil || (base.Scheme != "http" && base.Scheme != "https") || base.Host == "" || base.RawQuery != "" || base.User != nil {
+	base, ok := parseBaseURL(address)
+	if !ok {
 		return nil, usageError("%s must be a URL such as http://notifyq.example.com:3000", from)
 	}
 
-	c := &client{
-		base: base,
+	key, keyFrom, err := readKey(keyFile, env)
+	if err != nil {
+		return nil, err
+	}
+
+	return &client{
+		base:    base,
+		key:     key,
+		keyFrom: keyFrom,
 		http: &http.Client{
 			Timeout: requestTimeout,
 			// A redirect could turn a POST into a GET or send the key to another server.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
+	}, nil
+}
+
+// parseBaseURL accepts an HTTP or HTTPS URL without credentials or a query.
+func parseBaseURL(address string) (*url.URL, bool) {
+	base, err := url.Parse(strings.TrimRight(strings.TrimSpace(address), "/"))
+	if err != nil {
+		return nil, false
 	}
 
-	c.key, c.keyFrom, err = readKey(keyFile, env)
-	return c, err
+	isHTTP := base.Scheme == "http" || base.Scheme == "https"
+	if !isHTTP || base.Host == "" || base.RawQuery != "" || base.User != nil {
+		return nil, false
+	}
+	return base, true
 }
 
 func readKey(file string, env func(string) string) (key, from string, err error) {
@@ -145,8 +162,17 @@ func (c *client) exchange(ctx context.Context, method, path, mediaType string, b
 
 // noteWarning passes on a response's warning. A job's own warning is part of the command's output instead.
 func (c *client) noteWarning(response []byte) {
+	if c.onWarning == nil {
+		return
+	}
+
 	var body struct{ Warning, IdempotencyKey string }
-	if c.onWarning != nil && json.Unmarshal(response, &body) == nil && body.Warning != "" && body.IdempotencyKey == "" {
+	if err := json.Unmarshal(response, &body); err != nil {
+		return
+	}
+
+	isJob := body.IdempotencyKey != ""
+	if body.Warning != "" && !isJob {
 		c.onWarning(body.Warning)
 	}
 }
@@ -182,7 +208,7 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 		return nil, c.unreachable(ctx, err)
 	}
 
-	return nil, c.refused(r, response, text)
+	return nil, c.responseError(r, response, text)
 }
 
 func (c *client) unreachable(ctx context.Context, err error) error {
@@ -194,14 +220,15 @@ func (c *client) unreachable(ctx context.Context, err error) error {
 	if errors.As(err, &wrapped) {
 		err = wrapped.Err // drop the URL, which may contain personal data
 		if wrapped.Timeout() {
-			err = fmt.Errorf("timed out after %s", span(c.http.Timeout))
+			err = fmt.Errorf("timed out after %s", formatDuration(c.http.Timeout))
 		}
 	}
 
-	return &apiError{detail: fmt.Sprintf("cannot reach the API at %s: %s. Check that it is running and that %s or -url is correct", c.base, err, envURL)}
+	detail := fmt.Sprintf("cannot reach the API at %s: %s. Check that it is running and that %s or -url is correct", c.base, err, envURL)
+	return &apiError{detail: detail}
 }
 
-func (c *client) refused(r *http.Request, response *http.Response, text []byte) error {
+func (c *client) responseError(r *http.Request, response *http.Response, text []byte) error {
 	p := &apiError{
 		status:     response.StatusCode,
 		client:     c,
@@ -246,18 +273,15 @@ func (p *apiError) Error() string {
 	switch {
 	case p.status == 0:
 		return p.detail
-	case p.status == http.StatusUnauthorized && p.client.key == "":
-		return "an API key is required: set " + envKey + " or use -key-file"
-	case p.status == http.StatusUnauthorized && strings.Count(p.client.key, ":") >= 2: // an entry of API_KEYS
-		return "the API rejected the key in " + p.client.keyFrom + ": use only the part before the first colon"
 	case p.status == http.StatusUnauthorized:
-		return "the API rejected the key in " + p.client.keyFrom + ": it is invalid, revoked or expired"
+		return p.client.unauthorizedMessage()
 	case p.code == "missing_scope":
 		return strings.TrimSuffix(p.detail, ".") + ": use a key with that scope (the current key is in " + p.client.keyFrom + ")"
 	case p.code == "tenant_key":
 		return "the key in " + p.client.keyFrom + " is limited to one tenant: this command needs a key for all tenants (*)"
 	case p.code == "":
-		return fmt.Sprintf("unexpected response from %s (%d %s): check that the URL points to notifyq-api", p.client.base, p.status, http.StatusText(p.status))
+		return fmt.Sprintf("unexpected response from %s (%d %s): check that the URL points to notifyq-api",
+			p.client.base, p.status, http.StatusText(p.status))
 	case len(p.errors) > 0:
 		rules := make([]string, len(p.errors))
 		for i, e := range p.errors {
@@ -270,6 +294,17 @@ func (p *apiError) Error() string {
 		return p.detail + " (retry in " + p.retryAfter + " s)"
 	default:
 		return p.detail
+	}
+}
+
+func (c *client) unauthorizedMessage() string {
+	switch {
+	case c.key == "":
+		return "an API key is required: set " + envKey + " or use -key-file"
+	case strings.Count(c.key, ":") >= 2: // an entry of API_KEYS
+		return "the API rejected the key in " + c.keyFrom + ": use only the part before the first colon"
+	default:
+		return "the API rejected the key in " + c.keyFrom + ": it is invalid, revoked or expired"
 	}
 }
 
@@ -297,15 +332,8 @@ func isTemporary(err error) bool {
 }
 
 func hasStatus(err error, statuses ...int) bool {
-	var p *apiError
-	if errors.As(err, &p) {
-		for _, status := range statuses {
-			if p.status == status {
-				return true
-			}
-		}
-	}
-	return false
+	var apiErr *apiError
+	return errors.As(err, &apiErr) && slices.Contains(statuses, apiErr.status)
 }
 
 // explainMissingRoute turns the error for an unknown route into advice to upgrade the API. Use it only where a 404 cannot mean
@@ -313,7 +341,11 @@ func hasStatus(err error, statuses ...int) bool {
 func explainMissingRoute(err error) error {
 	var p *apiError
 	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) && errors.As(err, &p) {
-		return &failure{exitFailed, "the API at " + p.client.base.String() + " does not support " + p.route + ": use a notifyq-api version at least as new as this CLI (notifyq -version)"}
+		return &failure{
+			code: exitFailed,
+			text: "the API at " + p.client.base.String() + " does not support " + p.route +
+				": use a notifyq-api version at least as new as this CLI (notifyq -version)",
+		}
 	}
 	return err
 }
@@ -325,7 +357,8 @@ type items[T any] struct {
 }
 
 // allPages returns the items of every page of a list.
-func (s *session) allPages(ctx context.Context, path string, query url.Values) (all []json.RawMessage, err error) {
+func (s *session) allPages(ctx context.Context, path string, query url.Values) ([]json.RawMessage, error) {
+	var all []json.RawMessage
 	for {
 		var page items[json.RawMessage]
 		if _, err := s.get(ctx, path+"?"+query.Encode(), &page); err != nil {
@@ -349,7 +382,7 @@ func printItems[T any](s *session, list []json.RawMessage, none string, header [
 	var rows [][]string
 	for _, raw := range list {
 		if s.json {
-			if err := s.object(raw); err != nil {
+			if err := s.printJSON(raw); err != nil {
 				return err
 			}
 			continue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"net/url"
 	"strings"
 	"unicode"
 )
@@ -30,6 +31,14 @@ func (c *command) actions() []string {
 	return strings.FieldsFunc(c.args, func(r rune) bool { return !unicode.IsLower(r) })
 }
 
+// bindQuery registers a flag that sets the query parameter of the same name.
+func bindQuery(flags *flag.FlagSet, query url.Values, name, usage string) {
+	flags.Func(name, usage, func(value string) error {
+		query.Set(name, value)
+		return nil
+	})
+}
+
 // task is a group of commands in the help and the reference.
 type task struct {
 	title    string
@@ -39,22 +48,60 @@ type task struct {
 func tasks() []task {
 	return []task{
 		{"Investigate", []command{
-			statusCommand(), explainCommand(), showCommand(), historyCommand(), listCommand(), failuresCommand(), tailCommand(),
-			deliverabilityCommand(), workersCommand(),
+			statusCommand(),
+			explainCommand(),
+			showCommand(),
+			historyCommand(),
+			listCommand(),
+			failuresCommand(),
+			tailCommand(),
+			deliverabilityCommand(),
+			workersCommand(),
 		}},
 		{"Send and control jobs", []command{
-			sendCommand(), sendNowCommand(), cancelCommand(), redriveCommand(), redrivesCommand(), groupCommand(), pauseCommand(),
+			sendCommand(),
+			sendNowCommand(),
+			cancelCommand(),
+			redriveCommand(),
+			redrivesCommand(),
+			groupCommand(),
+			pauseCommand(),
 			resumeCommand(),
 		}},
-		{"Users and personal data", []command{usersCommand(), revealCommand(), eraseCommand(), auditCommand()}},
-		{"Limits and rules", []command{policiesCommand(), budgetsCommand(), suppressionsCommand()}},
-		{"Tenants", []command{tenantsCommand(), usageCommand(), limitsCommand(), sendersCommand(), purgeCommand()}},
-		{"Events and webhooks", []command{webhooksCommand(), eventsCommand(), enableCommand()}},
-		{"Set up and restore", []command{templatesCommand(), checkCommand(), bounceCommand(), replayCommand()}},
+		{"Users and personal data", []command{
+			usersCommand(),
+			revealCommand(),
+			eraseCommand(),
+			auditCommand(),
+		}},
+		{"Limits and rules", []command{
+			policiesCommand(),
+			budgetsCommand(),
+			suppressionsCommand(),
+		}},
+		{"Tenants", []command{
+			tenantsCommand(),
+			usageCommand(),
+			limitsCommand(),
+			sendersCommand(),
+			purgeCommand(),
+		}},
+		{"Events and webhooks", []command{
+			webhooksCommand(),
+			eventsCommand(),
+			enableCommand(),
+		}},
+		{"Set up and restore", []command{
+			templatesCommand(),
+			checkCommand(),
+			bounceCommand(),
+			replayCommand(),
+		}},
 	}
 }
 
-func commands() (all []command) {
+func commands() []command {
+	var all []command
 	for _, t := range tasks() {
 		all = append(all, t.commands...)
 	}
@@ -66,8 +113,8 @@ func (s *session) overview() {
 	s.println("notifyq inspects and manages a notification queue through its HTTP API.")
 	s.println("")
 	s.println("Usage: notifyq COMMAND [flags]")
-	width := 0
 
+	width := 0
 	for _, c := range commands() {
 		width = max(width, len(c.name))
 	}
@@ -114,7 +161,7 @@ Exit codes:
 // help prints the help for one command.
 func (s *session) help(c *command, flags *flag.FlagSet) {
 	s.println(strings.TrimSpace("Usage: notifyq "+c.name+" "+c.args) + " [flags]")
-	s.print("\n" + upper(c.summary) + ".\n")
+	s.print("\n" + upperFirst(c.summary) + ".\n")
 
 	if c.more != "" {
 		s.print(c.more + "\n")
@@ -122,6 +169,7 @@ func (s *session) help(c *command, flags *flag.FlagSet) {
 
 	s.print("\nAPI key: " + c.access + ".\n")
 	s.print("\nExample:\n  " + c.example + "\n")
+
 	var names []string
 	flags.VisitAll(func(f *flag.Flag) {
 		value, usage := flag.UnquoteUsage(f)

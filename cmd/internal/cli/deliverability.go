@@ -21,20 +21,13 @@ func deliverabilityCommand() command {
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
-			for name, help := range map[string]string{
-				"by":       "count by `field`: tenant (the default), group or category",
-				"tenant":   "filter by `tenant`",
-				"channel":  "filter by `channel`",
-				"group":    "filter by group `name`, in all tenants unless -tenant is set",
-				"category": "filter by `category`",
-				"since":    "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z",
-				"until":    "only jobs created before this `time`",
-			} {
-				flags.Func(name, help, func(value string) error {
-					query.Set(name, value)
-					return nil
-				})
-			}
+			bindQuery(flags, query, "by", "count by `field`: tenant (the default), group or category")
+			bindQuery(flags, query, "tenant", "filter by `tenant`")
+			bindQuery(flags, query, "channel", "filter by `channel`")
+			bindQuery(flags, query, "group", "filter by group `name`, in all tenants unless -tenant is set")
+			bindQuery(flags, query, "category", "filter by `category`")
+			bindQuery(flags, query, "since", "only jobs created since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+			bindQuery(flags, query, "until", "only jobs created before this `time`")
 
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {
@@ -46,9 +39,11 @@ func deliverabilityCommand() command {
 				}
 
 				for _, name := range []string{"since", "until"} {
-					if at, err := s.moment("-"+name, api.TimeText(query.Get(name))); err != nil {
+					at, err := s.parseTime("-"+name, api.TimeText(query.Get(name)))
+					if err != nil {
 						return err
-					} else if at != "" {
+					}
+					if at != "" {
 						query.Set(name, string(at))
 					}
 				}
@@ -87,8 +82,15 @@ func (s *session) deliverability(ctx context.Context, query url.Values) error {
 	const none = "No sent jobs match. Names are case-sensitive, and -since selects older jobs."
 	return printItems(s, sums, none, deliverabilityColumns, func(c *api.DeliverabilityCounts) []string {
 		return []string{
-			c.Tenant, string(c.Group), string(c.Category), c.Channel, number(c.Sent), number(c.Delivered), number(c.Dropped),
-			number(c.Bounced - c.HardBounced), fmt.Sprintf("%s (%.2f%%)", number(c.HardBounced), 100*c.BounceRate),
+			c.Tenant,
+			string(c.Group),
+			string(c.Category),
+			c.Channel,
+			number(c.Sent),
+			number(c.Delivered),
+			number(c.Dropped),
+			number(c.Bounced - c.HardBounced),
+			fmt.Sprintf("%s (%.2f%%)", number(c.HardBounced), 100*c.BounceRate),
 			fmt.Sprintf("%s (%.2f%%)", number(c.Complained), 100*c.ComplaintRate),
 		}
 	})
@@ -96,33 +98,41 @@ func (s *session) deliverability(ctx context.Context, query url.Values) error {
 
 // sumDeliveries adds up the items of all pages, because each page counts another range of jobs.
 func sumDeliveries(items []json.RawMessage) ([]json.RawMessage, error) {
+	type rowKey struct{ tenant, channel, group, category string }
+
 	var sums []*api.DeliverabilityCounts
-	byName := map[[4]string]*api.DeliverabilityCounts{}
+	byKey := map[rowKey]*api.DeliverabilityCounts{}
 	for _, raw := range items {
 		c := new(api.DeliverabilityCounts)
 		if err := json.Unmarshal(raw, c); err != nil {
 			return nil, err
 		}
 
-		if name := [4]string{c.Tenant, c.Channel, string(c.Group), string(c.Category)}; byName[name] != nil {
-			byName[name].Add(c)
-		} else {
-			byName[name] = c
-			sums = append(sums, c)
+		key := rowKey{tenant: c.Tenant, channel: c.Channel, group: string(c.Group), category: string(c.Category)}
+		if sum, ok := byKey[key]; ok {
+			sum.Add(c)
+			continue
 		}
+
+		byKey[key] = c
+		sums = append(sums, c)
 	}
 
+	// The worst rows come first.
 	slices.SortStableFunc(sums, func(a, b *api.DeliverabilityCounts) int {
-		return cmp.Or(b.HardBounced+b.Complained-a.HardBounced-a.Complained, b.Sent-a.Sent)
+		return cmp.Or(
+			cmp.Compare(b.HardBounced+b.Complained, a.HardBounced+a.Complained),
+			cmp.Compare(b.Sent, a.Sent),
+		)
 	})
 
 	lines := make([]json.RawMessage, len(sums))
-	for i, c := range sums {
-		var err error
-		lines[i], err = json.Marshal(c)
+	for i, sum := range sums {
+		line, err := json.Marshal(sum)
 		if err != nil {
 			return nil, err
 		}
+		lines[i] = line
 	}
 	return lines, nil
 }

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"net/url"
+	"strconv"
 
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
@@ -22,27 +23,30 @@ func eventsCommand() command {
 		prepare: func(flags *flag.FlagSet) run {
 			var r api.RetryEvents
 			flags.StringVar(&r.Endpoint, "endpoint", "", "filter by webhook endpoint `name`")
-			flags.StringVar(&r.ParkedReason, "parked-reason", "", "redrive only events parked for this `reason`: exhausted, refused or disabled")
-			bindTime(flags, &r.Since, "since", "redrive only events parked since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+			flags.StringVar(&r.ParkedReason, "parked-reason", "",
+				"redrive only events parked for this `reason`: exhausted, refused or disabled")
+			bindTime(flags, &r.Since, "since",
+				"redrive only events parked since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 			flags.Float64Var(&r.PerSecond, "per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
 			all := flags.Bool("all", false, "list or redrive all matching events")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
-			return func(s *session, ctx context.Context, args []string) (err error) {
-				switch bulk := *all || r != (api.RetryEvents{}); {
+			return func(s *session, ctx context.Context, args []string) error {
+				bulk := *all || r != api.RetryEvents{}
+				hasIDs := len(args) > 1
+				switch {
 				case len(args) == 0 && r != api.RetryEvents{Endpoint: r.Endpoint}:
 					return usageError("-parked-reason, -since and -per-second apply only to notifyq events redrive")
 				case len(args) == 0:
 					return s.listEvents(ctx, r.Endpoint, *all)
 				case args[0] != "redrive":
 					return usageError("unknown action %s: expected redrive", args[0])
-				case bulk == (len(args) > 1):
+				case bulk == hasIDs:
 					return usageError("pass either event IDs, or filters or -all")
 				}
 
-				r.Since, err = s.moment("-since", r.Since)
-				if err != nil {
+				if err := s.resolveTime("-since", &r.Since); err != nil {
 					return err
 				}
 
@@ -51,7 +55,7 @@ func eventsCommand() command {
 				}
 
 				r.Reason = *reason
-				if len(args) > 1 {
+				if hasIDs {
 					return s.redriveEachEvent(ctx, args[1:], r.Reason)
 				}
 
@@ -67,7 +71,7 @@ func (s *session) listEvents(ctx context.Context, endpoint string, all bool) err
 		query.Set("endpoint", endpoint)
 	}
 	if all {
-		query.Set("limit", "1000")
+		query.Set("limit", strconv.Itoa(maxPage))
 	}
 
 	var found []json.RawMessage
@@ -85,7 +89,14 @@ func (s *session) listEvents(ctx context.Context, endpoint string, all bool) err
 		}
 	}
 
-	header := []column{{name: "ID"}, {name: "PARKED"}, {name: "TOPIC", dropOrder: 1}, {name: "ENDPOINT", minWidth: 8}, {name: "REASON", dropOrder: 2}, {name: "ERROR", minWidth: 16}}
+	header := []column{
+		{name: "ID"},
+		{name: "PARKED"},
+		{name: "TOPIC", dropOrder: 1},
+		{name: "ENDPOINT", minWidth: 8},
+		{name: "REASON", dropOrder: 2},
+		{name: "ERROR", minWidth: 16},
+	}
 	err := printItems(s, found, "No events are parked.", header, func(e *api.ParkedEvent) []string {
 		return []string{e.ID, s.ago(e.ParkedAt.Time), e.Topic, string(e.Endpoint), e.ParkedReason, string(e.LastError)}
 	})
@@ -107,28 +118,28 @@ func (s *session) redriveEachEvent(ctx context.Context, ids []string, reason str
 	failed := 0
 	for _, id := range ids {
 		raw, err := s.post(ctx, "/events/"+id+"/retry", api.Reason{Reason: reason}, &api.EventRetried{})
-		switch {
-		case err != nil && len(ids) == 1:
-			return err
-		case err != nil:
-			failed++
-			s.warn(id + ": " + err.Error())
-		case !s.json:
-			s.println("Event " + id + " is pending again.")
-		default:
-			if err := s.object(raw); err != nil {
+		if err != nil {
+			if len(ids) == 1 {
 				return err
 			}
+
+			failed++
+			s.warn(id + ": " + err.Error())
+			continue
+		}
+
+		if err := s.printResult(raw, "Event "+id+" is pending again."); err != nil {
+			return err
 		}
 	}
 
 	if failed > 0 {
-		return &failure{exitRemain, fmt.Sprintf("%d of %d events could not be redriven", failed, len(ids))}
+		return &failure{code: exitRemain, text: fmt.Sprintf("%d of %d events could not be redriven", failed, len(ids))}
 	}
 	return nil
 }
 
-// redriveEvents stops after as many events as matched at first, because events that fail are parked again.
+// redriveEvents redrives all matching events and reports the result.
 func (s *session) redriveEvents(ctx context.Context, r api.RetryEvents, yes bool) error {
 	if !yes {
 		if err := s.confirm(ctx, "Redrive all matching parked events?"); err != nil {
@@ -136,34 +147,49 @@ func (s *session) redriveEvents(ctx context.Context, r api.RetryEvents, yes bool
 		}
 	}
 
-	const batch = 1000
-	var step api.EventsRetried
-	done := 0
-	for total := batch; done < total; done += step.Retried {
-		r.Limit = min(batch, total-done)
-		raw, err := s.post(ctx, "/events/retry", r, &step)
-		if err == nil && s.json {
-			err = s.object(raw)
+	done, remaining, err := s.redriveEventBatches(ctx, r)
+	if err != nil {
+		if done > 0 {
+			return &failure{code: exitRemain, text: count(done, "event") + " redriven before an error: " + err.Error()}
 		}
-
-		switch {
-		case err != nil && done > 0:
-			return &failure{exitRemain, count(done, "event") + " redriven before an error: " + err.Error()}
-		case err != nil:
-			return explainMissingRoute(err)
-		case step.Retried == 0:
-			total = done
-		case done == 0:
-			total = step.Retried + step.Remaining
-		}
+		return explainMissingRoute(err)
 	}
 
 	if !s.json {
 		s.println(count(done, "event") + " redriven.")
 	}
 
-	if step.Remaining > 0 {
-		return &failure{exitRemain, count(step.Remaining, "event") + " still parked: see notifyq events"}
+	if remaining > 0 {
+		return &failure{code: exitRemain, text: count(remaining, "event") + " still parked: see notifyq events"}
 	}
 	return nil
+}
+
+// redriveEventBatches stops after as many events as matched at first, because events that fail are parked again. With an
+// error, done counts the earlier batches.
+func (s *session) redriveEventBatches(ctx context.Context, r api.RetryEvents) (done, remaining int, err error) {
+	const batchSize = 1000
+
+	var batch api.EventsRetried
+	total := batchSize // until the first response gives the real number
+	for done < total {
+		r.Limit = min(batchSize, total-done)
+		raw, err := s.post(ctx, "/events/retry", r, &batch)
+		if err != nil {
+			return done, 0, err
+		}
+		if err := s.printResult(raw); err != nil {
+			return done, 0, err
+		}
+
+		if batch.Retried == 0 {
+			break
+		}
+		if done == 0 {
+			total = batch.Retried + batch.Remaining
+		}
+		done += batch.Retried
+	}
+
+	return done, batch.Remaining, nil
 }

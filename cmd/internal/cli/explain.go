@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -45,65 +44,83 @@ func explainCommand() command {
 const explainedNotices = 3
 
 func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoice) error {
-	f, noJob := s.findIn(ctx, args, *tenant)
-	if noJob != nil && codeOf(noJob) != exitNotFound {
-		return noJob
+	// A term that matches no job may still match a user.
+	f, jobErr := s.findIn(ctx, args, *tenant)
+	if jobErr != nil && codeOf(jobErr) != exitNotFound {
+		return jobErr
 	}
 	if f.notice != "" && len(f.others) > 0 && !s.json {
 		return s.explainNotice(ctx, &f)
 	}
 
-	users, err := s.usersOf(ctx, &f)
-	if len(users) > 1 && (f.job == nil || (users[0].ID == f.given && f.job.IdempotencyKey != f.given)) {
+	// Most errors about users are not fatal, because the jobs can still be explained.
+	users, userErr := s.usersOf(ctx, &f)
+	if f.isAmbiguous(users) {
 		several := severalUsers(f.given, users)
-		if noJob != nil {
-			several.error = &failure{exitNotFound, several.error.Error()}
+		if jobErr != nil {
+			several.error = &failure{code: exitNotFound, text: several.error.Error()}
 		}
 		return several
 	}
 
-	if len(users) == 1 && err == nil {
-		var p person.Profile
-		p, err = s.profile(ctx, users[0], explainedNotices)
-		if err == nil && f.isAbout(&p) {
-			if noJob != nil { // scripts rely on the exit code
-				noJob = &failure{exitNotFound, "a user matches " + f.given + ", but no job does"}
+	if len(users) == 1 && userErr == nil {
+		var profile person.Profile
+		profile, userErr = s.profile(ctx, users[0], explainedNotices)
+		if userErr == nil && f.isAbout(&profile) {
+			if err := s.explainUser(ctx, &f, &profile); err != nil {
+				return err
 			}
-			return cmp.Or(s.explainUser(ctx, &f, &p), noJob)
+			if jobErr != nil { // scripts rely on the exit code
+				return &failure{code: exitNotFound, text: "a user matches " + f.given + ", but no job does"}
+			}
+			return nil
 		}
 	}
 
+	mayHaveUser := f.job == nil || f.job.User != ""
 	switch {
-	case isTemporary(err):
-		return err
-	case hasStatus(err, http.StatusForbidden) && (f.job == nil || f.job.User != ""):
-		s.warn("Warning: only jobs were searched, so a notice that skipped its channels is not shown. " + err.Error())
-	case err == nil && !s.json:
+	case isTemporary(userErr):
+		return userErr
+	case hasStatus(userErr, http.StatusForbidden) && mayHaveUser:
+		s.warn("Warning: only jobs were searched, so a notice that skipped its channels is not shown. " + userErr.Error())
+	case userErr == nil && !s.json:
 		for _, u := range users {
 			defer s.println("A user also matches: notifyq users show " + u.arguments())
 		}
 	}
 
-	if noJob != nil {
-		return noJob
+	if jobErr != nil {
+		return jobErr
 	}
-
 	return s.explainJob(ctx, &f)
 }
 
-// usersOf returns the users that the search term names. The jobs show those that are not stored, or that the key cannot read.
-func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err error) {
+// isAmbiguous reports whether the caller must select one of several matching users.
+func (f *found) isAmbiguous(users []userKey) bool {
+	if len(users) < 2 {
+		return false
+	}
+	if f.job == nil {
+		return true
+	}
+	return users[0].ID == f.given && f.job.IdempotencyKey != f.given
+}
+
+// usersOf returns the users that the search term names. The jobs show those that are not stored, or that the key cannot read,
+// so it can return users with an error.
+func (s *session) usersOf(ctx context.Context, f *found) ([]userKey, error) {
 	if f.given == "" { // it is a job's ID
 		return nil, nil
 	}
 
-	users, err = s.matchUsers(ctx, f.given, &f.tenant)
+	users, err := s.matchUsers(ctx, f.given, &f.tenant)
 	if f.job == nil {
 		return users, err
 	}
 
 	for _, j := range f.jobs() {
-		if u := (userKey{j.Tenant, string(j.User)}); u.ID == f.given && !slices.Contains(users, u) {
+		u := userKey{Tenant: j.Tenant, ID: string(j.User)}
+		if u.ID == f.given && !slices.Contains(users, u) {
 			users = append(users, u)
 		}
 	}
@@ -112,28 +129,53 @@ func (s *session) usersOf(ctx context.Context, f *found) (users []userKey, err e
 
 // isAbout reports whether a user's notices answer the question better than the latest matching job.
 func (f *found) isAbout(p *person.Profile) bool {
-	j, horizon := f.job, time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
-	newer := func(n person.NoticeRecord) bool { return n.At.After(j.CreatedAt.Time) && n.At.Before(horizon) }
-	return j == nil || (j.IdempotencyKey != f.given && len(p.Notices) > 0 &&
-		((string(j.User) == p.User.ID && j.Tenant == p.User.Tenant) || slices.ContainsFunc(p.Notices, newer)))
+	if f.job == nil {
+		return true
+	}
+	if f.job.IdempotencyKey == f.given || len(p.Notices) == 0 {
+		return false
+	}
+	if f.job.belongsTo(p) {
+		return true
+	}
+
+	// The job is not this user's, so only a newer notice is a better answer.
+	horizon := time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
+	return slices.ContainsFunc(p.Notices, func(n person.NoticeRecord) bool {
+		return n.At.After(f.job.CreatedAt.Time) && n.At.Before(horizon)
+	})
 }
 
-// explainUser keeps the latest job's members in its JSON, because scripts read them.
-func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) (err error) {
-	if !s.json {
-		s.printProfile(p)
-		if f.job != nil {
-			jobs := f.jobs()
-			if i := slices.IndexFunc(jobs, func(j job) bool { return string(j.User) != p.User.ID || j.Tenant != p.User.Tenant }); i >= 0 {
-				s.println("")
-				s.println("Jobs without this user also match. The latest is " + jobs[i].shownStatus() + ": notifyq explain " + jobs[i].ID)
-			}
-		}
+func (j *job) belongsTo(p *person.Profile) bool {
+	return string(j.User) == p.User.ID && j.Tenant == p.User.Tenant
+}
+
+// explainUser prints a user's profile, and points to the latest matching job that is not theirs.
+func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) error {
+	if s.json {
+		return s.explainUserJSON(ctx, f, p)
+	}
+
+	s.printProfile(p)
+	if f.job == nil {
 		return nil
 	}
 
+	for _, j := range f.jobs() {
+		if !j.belongsTo(p) {
+			s.println("")
+			s.println("Jobs without this user also match. The latest is " + j.shownStatus() + ": notifyq explain " + j.ID)
+			break
+		}
+	}
+	return nil
+}
+
+// explainUserJSON keeps the latest job's members, because scripts read them.
+func (s *session) explainUserJSON(ctx context.Context, f *found, p *person.Profile) error {
 	raw := json.RawMessage(`{}`)
 	if f.job != nil {
+		var err error
 		raw, err = s.get(ctx, "/notifications/"+f.job.ID+"/explain", new(api.Explanation))
 		if err != nil {
 			return err
@@ -141,18 +183,19 @@ func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) 
 	}
 
 	profile, _ := json.Marshal(p) // it came from JSON
-	return s.object(strictjson.WithMember(raw, "profile", profile))
+	return s.printJSON(strictjson.WithMember(raw, "profile", profile))
 }
 
 func (s *session) explainJob(ctx context.Context, f *found) error {
 	var e api.Explanation
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/explain", &e)
-	switch {
-	case err != nil:
+	if err != nil {
 		return explainMissingRoute(err)
-	case s.json:
-		return s.object(raw)
-	case len(e.Causes) == 0:
+	}
+	if s.json {
+		return s.printJSON(raw)
+	}
+	if len(e.Causes) == 0 {
 		return fmt.Errorf("the API returned no cause for job %s", e.Job.ID)
 	}
 
@@ -160,15 +203,15 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 		line := s.sentence(ctx, &e.Job, &e.Causes[i])
 		if i == 0 {
 			status := (&job{Job: e.Job}).shownStatus()
-			s.headline(colourOf(status), status, ": "+lower(line))
-			s.spelling(f)
+			s.headline(colourOf(status), status, ": "+lowerFirst(line))
+			s.printSpelling(f)
 			continue
 		}
 		s.println("Also: " + line)
 	}
 
 	s.println("")
-	s.jobFacts(&job{Job: e.Job})
+	s.printJobFacts(&job{Job: e.Job})
 
 	if len(f.others) == 0 {
 		return nil
@@ -187,48 +230,14 @@ func (s *session) explainJob(ctx context.Context, f *found) error {
 
 // sentence formats a cause and its advice, adding a command where one applies.
 func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string {
-	text := s.clocks(strings.TrimSuffix(c.Text, "."))
-	do := withCommand(string(c.Do), c.Command)
-	switch c.Code {
-	case "channel_paused", "cancelled":
-		text += by(c.By, c.Reason)
-	case "delivering", "worker_gone":
-		if c.By != "" {
-			text += ". Worker: " + string(c.By)
-		}
-	case "sent":
-		if j.Warning != "" {
-			text += `. Warning: "` + string(j.Warning) + `"`
-		}
-		if j.ProviderID != "" && j.DeliveryState == "" {
-			do = "Search the provider's logs for " + string(j.ProviderID)
-		}
-	case "failed", "dead_lettered":
-		text += lastError(j.LastError)
-	case "retry":
-		text += lastError(j.LastError)
-		expiresFirst := !j.ExpiresAt.IsZero() && !c.Until.Before(j.ExpiresAt.Time)
-		if c.Command == "" && !expiresFirst { // the advice only refers to the last error
-			do = ""
-		}
-	case "provider_left_alone", "circuit_open", "throttled":
-		if string(c.JobID) == j.ID && j.LastError != "" {
-			text = text + lastError(j.LastError)
-			do = adviceAfterError(c)
-		}
-	case "event_waiting", "event_parked", "receiver_disabled":
-		text += lastError(c.Reason)
-	default:
-		if c.By != "" {
-			text += " (" + string(c.By) + ")"
-		}
-	}
+	text, advice := s.describeCause(j, c)
 
+	// Another job's error may be the reason for the wait. It is omitted if that job cannot be read.
 	if id := string(c.JobID); id != "" && id != j.ID {
 		var other job
 		if _, err := s.get(ctx, "/notifications/"+id, &other); err == nil && other.LastError != "" {
-			text = text + lastError(other.LastError)
-			do = adviceAfterError(c) + " See also: notifyq explain " + id
+			text += lastError(other.LastError)
+			advice = adviceAfterError(c) + " See also: notifyq explain " + id
 		}
 	}
 
@@ -239,7 +248,50 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 		text += "."
 	}
 
-	return strings.TrimSpace(text + " " + do)
+	return strings.TrimSpace(text + " " + advice)
+}
+
+// describeCause adds the job's details to a cause. The text has no final period.
+func (s *session) describeCause(j *api.Job, c *api.Cause) (text, advice string) {
+	text = s.localizeTimes(strings.TrimSuffix(c.Text, "."))
+	advice = withCommand(string(c.Do), c.Command)
+
+	switch c.Code {
+	case "channel_paused", "cancelled":
+		text += attribution(c.By, c.Reason)
+	case "delivering", "worker_gone":
+		if c.By != "" {
+			text += ". Worker: " + string(c.By)
+		}
+	case "sent":
+		if j.Warning != "" {
+			text += `. Warning: "` + string(j.Warning) + `"`
+		}
+		if j.ProviderID != "" && j.DeliveryState == "" {
+			advice = "Search the provider's logs for " + string(j.ProviderID)
+		}
+	case "failed", "dead_lettered":
+		text += lastError(j.LastError)
+	case "retry":
+		text += lastError(j.LastError)
+		expiresFirst := !j.ExpiresAt.IsZero() && !c.Until.Before(j.ExpiresAt.Time)
+		if c.Command == "" && !expiresFirst { // the advice only refers to the last error
+			advice = ""
+		}
+	case "provider_left_alone", "circuit_open", "throttled":
+		if string(c.JobID) == j.ID && j.LastError != "" {
+			text += lastError(j.LastError)
+			advice = adviceAfterError(c)
+		}
+	case "event_waiting", "event_parked", "receiver_disabled":
+		text += lastError(c.Reason)
+	default:
+		if c.By != "" {
+			text += " (" + string(c.By) + ")"
+		}
+	}
+
+	return text, advice
 }
 
 const providerAdvice = "Check your provider credentials and account, then the provider's status page."
@@ -262,8 +314,8 @@ func lastError(text api.Text) string {
 	return `. Last error: "` + string(text) + `"`
 }
 
-// by formats an actor and a reason, either of which may be empty.
-func by(who, reason api.Text) string {
+// attribution formats an actor and a reason, either of which may be empty.
+func attribution(who, reason api.Text) string {
 	text := ""
 	if who != "" {
 		text = " by " + string(who)
@@ -274,13 +326,13 @@ func by(who, reason api.Text) string {
 	return text
 }
 
-// lower lowercases the first letter of a sentence.
-func lower(sentence string) string {
+// lowerFirst lowercases the first letter of a sentence.
+func lowerFirst(sentence string) string {
 	r, size := utf8.DecodeRuneInString(sentence)
 	return string(unicode.ToLower(r)) + sentence[size:]
 }
 
-func upper(sentence string) string {
+func upperFirst(sentence string) string {
 	r, size := utf8.DecodeRuneInString(sentence)
 	return string(unicode.ToUpper(r)) + sentence[size:]
 }
@@ -305,8 +357,8 @@ func (f *found) listing() string {
 	return ""
 }
 
-// others summarizes the other jobs that matched the search.
-func (s *session) others(f *found) {
+// printOthers summarizes the other jobs that matched the search.
+func (s *session) printOthers(f *found) {
 	if len(f.others) == 0 {
 		return
 	}
@@ -325,7 +377,8 @@ func (s *session) others(f *found) {
 	s.println("")
 	s.println(f.position() + ". Earlier jobs: " + strings.Join(parts, ", ") + f.listing())
 
-	if i := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" && j.DigestID == "" }); i >= 0 && f.job.Status == "SENT" {
-		s.println("Latest unsent job: notifyq explain " + f.others[i].ID)
+	unsent := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" && j.DigestID == "" })
+	if unsent >= 0 && f.job.Status == "SENT" {
+		s.println("Latest unsent job: notifyq explain " + f.others[unsent].ID)
 	}
 }

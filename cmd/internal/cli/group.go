@@ -31,9 +31,11 @@ func groupCommand() command {
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
-				switch err := rejectEmpty(flags, "tenant"); {
-				case err != nil:
+				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
+				}
+
+				switch {
 				case *all && *tenant != "":
 					return usageError("-all-tenants cannot be combined with -tenant")
 				case len(args) > 0 && len(args) <= 2 && args[0] == "list":
@@ -47,11 +49,17 @@ func groupCommand() command {
 					return usageError("expected an action and a group name")
 				}
 
-				switch action, g := args[0], (groupRef{*tenant, args[1], *all}); action {
+				g := groupRef{tenant: *tenant, name: args[1], allTenants: *all}
+				switch action := args[0]; action {
 				case "show":
 					return s.showGroup(ctx, g)
-				case "pause", "resume", "cancel":
-					if err := s.approve(ctx, "Cancel all unfinished jobs of "+g.name+g.place()+"?", reason, *yes || action != "cancel"); err != nil {
+				case "pause", "resume":
+					if err := s.needReason(ctx, reason); err != nil {
+						return err
+					}
+					return s.changeGroup(ctx, g, action, *reason)
+				case "cancel":
+					if err := s.approve(ctx, "Cancel all unfinished jobs of "+g.name+g.place()+"?", reason, *yes); err != nil {
 						return err
 					}
 					return s.changeGroup(ctx, g, action, *reason)
@@ -105,11 +113,14 @@ func (s *session) listGroups(ctx context.Context, parameters map[string]string) 
 		}
 		return row
 	})
-	if err == nil && page.NextCursor != "" {
-		s.warn("More groups follow. To list them, repeat the command with -cursor=" + page.NextCursor)
+	if err != nil {
+		return err
 	}
 
-	return err
+	if page.NextCursor != "" {
+		s.warn("More groups follow. To list them, repeat the command with -cursor=" + page.NextCursor)
+	}
+	return nil
 }
 
 func ownerQuery(tenant string) string {
@@ -126,7 +137,7 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 		return err
 	}
 	if s.json {
-		return s.object(raw)
+		return s.printJSON(raw)
 	}
 
 	line := fmt.Sprintf("%s: %d of %s finished.", g.name, p.Total-p.Pending-p.Processing, count(p.Total, "job"))
@@ -150,14 +161,21 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 	}
 
 	s.println(line)
+
 	digested := ""
 	if p.Digested > 0 {
 		digested = strconv.Itoa(p.Digested)
 	}
 
-	s.facts("Pending", strconv.Itoa(p.Pending), "Processing", strconv.Itoa(p.Processing), "Sent", strconv.Itoa(p.Sent),
-		"Failed", strconv.Itoa(p.Failed), "Dead-lettered", strconv.Itoa(p.DeadLettered),
-		"In digests", digested, "Cancelled", strconv.Itoa(p.Cancelled-p.Digested))
+	s.facts(
+		"Pending", strconv.Itoa(p.Pending),
+		"Processing", strconv.Itoa(p.Processing),
+		"Sent", strconv.Itoa(p.Sent),
+		"Failed", strconv.Itoa(p.Failed),
+		"Dead-lettered", strconv.Itoa(p.DeadLettered),
+		"In digests", digested,
+		"Cancelled", strconv.Itoa(p.Cancelled-p.Digested),
+	)
 	return nil
 }
 
@@ -168,11 +186,13 @@ func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason st
 	}
 
 	raw, err := s.post(ctx, g.path("/"+action), api.Reason{Reason: reason}, &done)
-	switch {
-	case err != nil:
+	if err != nil {
 		return explainMissingRoute(err)
+	}
+
+	switch {
 	case s.json:
-		return s.object(raw)
+		return s.printJSON(raw)
 	case action == "resume" && done.Paused:
 		s.println(g.name + " is still paused.")
 	case action != "cancel":

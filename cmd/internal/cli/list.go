@@ -22,9 +22,11 @@ func listCommand() command {
 		prepare: func(flags *flag.FlagSet) run {
 			var f filter
 			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`, in any spelling")
-			flags.StringVar(&f.Status, "status", "", "filter by `status`: PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
+			flags.StringVar(&f.Status, "status", "",
+				"filter by `status`: PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
 			f.bind(flags)
-			flags.StringVar(&f.Query, "search", "", "search for `text`: a job ID, recipient, user, idempotency key, key prefix or provider ID")
+			flags.StringVar(&f.Query, "search", "",
+				"search for `text`: a job ID, recipient, user, idempotency key, key prefix or provider ID")
 			flags.StringVar(&f.ProviderID, "provider-id", "", "filter by the provider's message `ID`")
 			flags.StringVar(&f.IdempotencyKey, "key", "", "filter by idempotency `key`")
 			limit := flags.Int("limit", 50, "maximum `number` of jobs to list")
@@ -50,15 +52,20 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 		return err
 	}
 
-	if hasSpellings(f.Recipient) && f.Query+f.ProviderID == "" {
+	if hasSpellings(f.Recipient) && f.Query == "" && f.ProviderID == "" {
 		f.Query = f.Recipient
 		f.Recipient = ""
 	}
 
-	found, more, err := s.listExactly(ctx, f, limit)
-	switch {
-	case err != nil || s.json:
+	found, more, err := s.printMatches(ctx, f, limit)
+	if err != nil {
 		return err
+	}
+	if s.json {
+		return nil
+	}
+
+	switch {
 	case more:
 		s.warn("More jobs match. Use -all or a higher -limit to list them.")
 	case found == 0 && strings.ContainsAny(f.ErrorContains, "@0123456789"):
@@ -70,32 +77,32 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 	return nil
 }
 
-func (s *session) listExactly(ctx context.Context, f filter, limit int) (found int, more bool, err error) {
+func (s *session) printMatches(ctx context.Context, f filter, limit int) (found int, more bool, err error) {
 	var jobs []job
-	print := func() {
+	flush := func() {
 		if len(jobs) > 0 {
 			s.table(jobColumns, s.jobRows(jobs))
 		}
 		jobs = nil
 	}
 
-	var failed error
+	var printErr error
 	more, err = s.search(ctx, f, limit, func(j *job) bool {
 		found++
 		if s.json {
-			failed = s.object(j.raw)
-			return failed == nil
+			printErr = s.printJSON(j.raw)
+			return printErr == nil
 		}
 
 		jobs = append(jobs, *j)
 		if len(jobs) == maxPage { // print page by page so that output starts early
-			print()
+			flush()
 		}
 		return true
 	})
 
-	print()
-	return found, more, cmp.Or(failed, err)
+	flush()
+	return found, more, cmp.Or(printErr, err)
 }
 
 var jobColumns = []column{
@@ -110,12 +117,13 @@ var jobColumns = []column{
 }
 
 // jobRows gives a fallback the key of its primary, if that is listed too. A request for each would slow down the list.
-func (s *session) jobRows(jobs []job) (rows [][]string) {
+func (s *session) jobRows(jobs []job) [][]string {
 	keys := map[string]string{}
 	for i := range jobs {
 		keys[jobs[i].ID] = jobs[i].callerKey()
 	}
 
+	var rows [][]string
 	for i := range jobs {
 		j := &jobs[i]
 		rows = append(rows, s.jobRow(j, cmp.Or(keys[string(j.FallbackFor)], keys[j.ID])))
@@ -174,6 +182,7 @@ func tailCommand() command {
 			statuses := flags.String("status", "FAILED,DEAD_LETTERED", "comma-separated final `statuses` to follow")
 			channel := flags.String("channel", "", "filter by `channel`")
 			every := flags.Duration("every", 2*time.Second, "polling `interval`")
+
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 || *every < 100*time.Millisecond {
 					return usageError("tail takes no arguments, and -every must be at least 100ms")
@@ -212,12 +221,13 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 	first := true
 	for {
 		fresh, err := t.poll(ctx)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return nil // interrupted
-		case err != nil && (first || !isTemporary(err)):
-			return err
-		case err != nil:
+		}
+		if err != nil {
+			if first || !isTemporary(err) {
+				return err
+			}
 			t.warn(err.Error())
 		}
 
@@ -244,7 +254,8 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 }
 
 // poll returns newly finished jobs, oldest first.
-func (t *tail) poll(ctx context.Context) (fresh []job, err error) {
+func (t *tail) poll(ctx context.Context) ([]job, error) {
+	var fresh []job
 	for _, f := range t.filters {
 		looked := 0
 		_, err := t.search(ctx, f, 0, func(j *job) bool {
@@ -273,7 +284,7 @@ func (t *tail) poll(ctx context.Context) (fresh []job, err error) {
 
 func (t *tail) printJob(j *job) error {
 	if t.json {
-		return t.object(j.raw)
+		return t.printJSON(j.raw)
 	}
 
 	line := " " + j.Channel + " " + j.ID + " " + j.Recipient

@@ -42,7 +42,9 @@ func policiesCommand() command {
 					query.Set("tenant", *tenant)
 				}
 
-				if (len(args) > 0 && policyMethods[args[0]] != "") != (*given != "") {
+				takesPolicy := len(args) > 0 && policyMethods[args[0]] != ""
+				hasPolicy := *given != ""
+				if takesPolicy != hasPolicy {
 					return usageError("update and set need -policy, and other actions do not take it")
 				}
 				if *dryRun {
@@ -79,81 +81,139 @@ func (s *session) listPolicies(ctx context.Context, query url.Values) error {
 		return err
 	}
 
-	header := []column{{name: "CATEGORY"}, {name: "POLICY"}, {name: "LIMITS"}, {name: "QUIET PERIODS"}, {name: "UNSUBSCRIBE"}, {name: "UPDATED"}, {name: "EXPIRY"}}
+	header := []column{
+		{name: "CATEGORY"},
+		{name: "POLICY"},
+		{name: "LIMITS"},
+		{name: "QUIET PERIODS"},
+		{name: "UNSUBSCRIBE"},
+		{name: "UPDATED"},
+		{name: "EXPIRY"},
+	}
 	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
 		var expiry string
 		if p.ExpireAfterSeconds > 0 {
 			expiry = (time.Duration(p.ExpireAfterSeconds) * time.Second).String()
 		}
-		return []string{p.Category, p.kind(), strconv.Itoa(len(p.Limits)), strconv.Itoa(len(p.QuietHours)), strconv.FormatBool(p.Unsubscribe), s.ago(p.UpdatedAt.Time), expiry}
+		return []string{
+			p.Category,
+			p.kind(),
+			strconv.Itoa(len(p.Limits)),
+			strconv.Itoa(len(p.QuietHours)),
+			strconv.FormatBool(p.Unsubscribe),
+			s.ago(p.UpdatedAt.Time),
+			expiry,
+		}
 	})
 }
 
-func (s *session) policyAction(ctx context.Context, args []string, query url.Values, given string, reason *string) (err error) {
+func (s *session) policyAction(ctx context.Context, args []string, query url.Values, given string, reason *string) error {
 	if len(args) != 2 || args[1] == "" {
 		return usageError("expected show, update, set or delete, and one category")
 	}
 
-	action, path := args[0], "/policies/"+url.PathEscape(args[1])+"?"
-	var p storedPolicy
-	var raw json.RawMessage
+	action := args[0]
+	category := args[1]
+
+	var err error
 	switch action {
 	case "show":
-		raw, err = s.get(ctx, path+query.Encode(), &p)
+		err = s.showPolicy(ctx, category, query)
 	case "update", "set":
-		raw, err = s.policyRequest(ctx, given, reason)
-		if err == nil {
-			raw, err = s.request(ctx, policyMethods[action], path+query.Encode(), raw, &p)
-		}
-		if err == nil {
-			s.warnOfUnusedCategory(ctx, args[1], query)
-		}
+		err = s.storePolicy(ctx, policyMethods[action], category, query, given, reason)
 	case "delete":
-		if err := s.needReason(ctx, reason); err != nil {
-			return err
-		}
-		query.Set("reason", *reason)
-		raw, err = s.request(ctx, http.MethodDelete, path+query.Encode(), nil, &p)
+		err = s.deletePolicy(ctx, category, query, reason)
 	default:
 		return usageError("unknown action %s: expected show, update, set or delete", action)
 	}
 
-	switch {
-	case hasStatus(err, http.StatusNotFound):
-		return &failure{exitNotFound, "no such policy for " + args[1] + ": see notifyq policies"}
-	case err != nil:
-		return err
-	case s.json:
-		return s.object(raw)
-	case policyMethods[action] != "":
-		s.println("Policy stored. " + p.Category + " now uses the " + p.kind() + ".")
-		if seconds := p.ExpireAfterSeconds + p.InheritedExpireAfterSeconds; seconds > 0 { // shows a wrong unit
-			s.println("Its jobs expire after " + (time.Duration(seconds) * time.Second).String() + ".")
-		}
-	case action == "delete":
-		s.println("Policy deleted.")
-	default:
-		if p.InheritedExpireAfterSeconds > 0 {
-			s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
-		}
+	if hasStatus(err, http.StatusNotFound) {
+		return &failure{code: exitNotFound, text: "no such policy for " + category + ": see notifyq policies"}
+	}
+	return err
+}
 
-		raw, err = json.Marshal((*api.StoredPolicy)(&p).Policy())
-		if err == nil {
-			err = s.object(raw)
-		}
+func policyPath(category string, query url.Values) string {
+	return "/policies/" + url.PathEscape(category) + "?" + query.Encode()
+}
+
+func (s *session) showPolicy(ctx context.Context, category string, query url.Values) error {
+	var p storedPolicy
+	raw, err := s.get(ctx, policyPath(category, query), &p)
+	if err != nil {
+		return err
+	}
+	if s.json {
+		return s.printJSON(raw)
 	}
 
-	return err
+	if p.InheritedExpireAfterSeconds > 0 {
+		s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
+	}
+
+	editable, err := json.Marshal((*api.StoredPolicy)(&p).Policy())
+	if err != nil {
+		return err
+	}
+	return s.printJSON(editable)
+}
+
+func (s *session) storePolicy(ctx context.Context, method, category string, query url.Values, given string, reason *string) error {
+	body, err := s.policyRequest(ctx, given, reason)
+	if err != nil {
+		return err
+	}
+
+	var p storedPolicy
+	raw, err := s.request(ctx, method, policyPath(category, query), body, &p)
+	if err != nil {
+		return err
+	}
+
+	s.warnOfUnusedCategory(ctx, category, query)
+	if s.json {
+		return s.printJSON(raw)
+	}
+
+	s.println("Policy stored. " + p.Category + " now uses the " + p.kind() + ".")
+
+	// Printing the expiry reveals a number that was given in the wrong unit.
+	if seconds := p.ExpireAfterSeconds + p.InheritedExpireAfterSeconds; seconds > 0 {
+		expiry := time.Duration(seconds) * time.Second
+		s.println("Its jobs expire after " + expiry.String() + ".")
+	}
+	return nil
+}
+
+func (s *session) deletePolicy(ctx context.Context, category string, query url.Values, reason *string) error {
+	if err := s.needReason(ctx, reason); err != nil {
+		return err
+	}
+
+	query.Set("reason", *reason)
+	raw, err := s.request(ctx, http.MethodDelete, policyPath(category, query), nil, &storedPolicy{})
+	if err != nil {
+		return err
+	}
+	return s.printResult(raw, "Policy deleted.")
 }
 
 // warnOfUnusedCategory warns if jobs exist, but none that a bounded search finds has the category. The policy is already
 // stored, so a failed search is ignored.
 func (s *session) warnOfUnusedCategory(ctx context.Context, category string, scope url.Values) {
-	var matching, newest api.Page
-	if _, err := s.get(ctx, "/notifications?limit=1&category="+url.QueryEscape(category)+"&"+scope.Encode(), &matching); err != nil || len(matching.Items) > 0 {
+	var matching api.Page
+	if _, err := s.get(ctx, "/notifications?limit=1&category="+url.QueryEscape(category)+"&"+scope.Encode(), &matching); err != nil {
 		return
 	}
-	if _, err := s.get(ctx, "/notifications?limit=200&"+scope.Encode(), &newest); err != nil || len(newest.Items) == 0 {
+	if len(matching.Items) > 0 {
+		return
+	}
+
+	var newest api.Page
+	if _, err := s.get(ctx, "/notifications?limit=200&"+scope.Encode(), &newest); err != nil {
+		return
+	}
+	if len(newest.Items) == 0 {
 		return
 	}
 
@@ -180,19 +240,26 @@ func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Val
 	}
 
 	body, err := s.policyRequest(ctx, given, new("dry run"))
-	total := 0
-	for more := true; more && err == nil; {
-		var page api.PolicyDryRun
-		_, err = s.request(ctx, http.MethodPost, "/policies/"+url.PathEscape(args[1])+"/dry-run?"+query.Encode(), body, &page)
-		total = total + page.Expired
-		more = page.NextCursor != ""
-		query.Set("cursor", string(page.NextCursor))
-	}
 	if err != nil {
 		return err
 	}
+
+	total := 0
+	for {
+		var page api.PolicyDryRun
+		if _, err := s.post(ctx, "/policies/"+url.PathEscape(args[1])+"/dry-run?"+query.Encode(), body, &page); err != nil {
+			return err
+		}
+
+		total += page.Expired
+		if page.NextCursor == "" {
+			break
+		}
+		query.Set("cursor", string(page.NextCursor))
+	}
+
 	if s.json {
-		return s.object(fmt.Appendf(nil, `{"expired":%d}`, total))
+		return s.printJSON(fmt.Appendf(nil, `{"expired":%d}`, total))
 	}
 
 	s.println("Pending jobs that would expire at once: " + number(total) + ". The policy was not stored.")
@@ -224,9 +291,12 @@ func (s *session) policyRequest(ctx context.Context, given string, reason *strin
 	}
 
 	quoted, err := json.Marshal(*reason)
+	if err != nil {
+		return nil, err
+	}
 	if len(members) > 0 {
 		quoted = append(quoted, ',')
 	}
 
-	return json.RawMessage(`{"reason":` + string(quoted) + string(text[1:])), err
+	return json.RawMessage(`{"reason":` + string(quoted) + string(text[1:])), nil
 }

@@ -40,7 +40,7 @@ type Program struct {
 
 // Width returns the terminal width of file in columns, or 0 if file is not a terminal.
 func Width(file *os.File) int {
-	const usual = 80
+	const defaultWidth = 80
 	fd := int(file.Fd())
 	if !term.IsTerminal(fd) {
 		return 0
@@ -49,7 +49,7 @@ func Width(file *os.File) int {
 	if width, _, err := term.GetSize(fd); err == nil && width > 0 {
 		return width
 	}
-	return usual
+	return defaultWidth
 }
 
 // Main runs the command and returns its exit code.
@@ -65,14 +65,17 @@ func (p Program) main(ctx context.Context) int {
 	common := flag.NewFlagSet("notifyq", flag.ContinueOnError)
 	version := common.Bool("version", false, "")
 	s.bind(common)
-	args, err := parse(common, p.Args, false)
 
-	switch {
-	case errors.Is(err, flag.ErrHelp):
+	args, err := parse(common, p.Args, false)
+	if errors.Is(err, flag.ErrHelp) {
 		s.overview()
 		return exitDone
-	case err != nil:
+	}
+	if err != nil {
 		return s.ended("notifyq", err)
+	}
+
+	switch {
 	case *version:
 		s.println("notifyq " + buildinfo.Version())
 		return exitDone
@@ -98,48 +101,54 @@ func (p Program) main(ctx context.Context) int {
 	return s.do(ctx, &all[i], args[1:])
 }
 
-// do runs one command.
+// do runs one command and returns its exit code.
 func (s *session) do(ctx context.Context, c *command, args []string) int {
 	flags := flag.NewFlagSet("notifyq "+c.name, flag.ContinueOnError)
-	run := c.prepare(flags)
-	s.bind(flags)
-
-	args, err := parse(flags, args, true)
+	err := s.parseAndRun(ctx, c, flags, args)
 	if errors.Is(err, flag.ErrHelp) {
 		s.help(c, flags)
 		return exitDone
 	}
 
-	if err == nil && len(args) > 0 {
-		if hint := typo.Hint(args[0], c.actions()...); hint != "" { // the command itself refuses other words
-			err = usageError("unknown action%s", hint)
-		}
-	}
-
-	if err == nil {
-		err = s.connect(c.local)
-	}
-	if err == nil {
-		err = run(s, ctx, args)
-	}
-
 	if c.ended != nil {
 		return c.ended(s, err)
 	}
-
 	return s.ended(flags.Name(), err)
 }
 
+func (s *session) parseAndRun(ctx context.Context, c *command, flags *flag.FlagSet, args []string) error {
+	run := c.prepare(flags)
+	s.bind(flags)
+
+	args, err := parse(flags, args, true)
+	if err != nil {
+		return err
+	}
+
+	if len(args) > 0 {
+		if hint := typo.Hint(args[0], c.actions()...); hint != "" { // the command itself refuses other words
+			return usageError("unknown action%s", hint)
+		}
+	}
+
+	if err := s.connect(c.local); err != nil {
+		return err
+	}
+	return run(s, ctx, args)
+}
+
 // parse parses flags. If interspersed is set, flags may follow arguments, as in `pause SMS -reason x`.
-func parse(flags *flag.FlagSet, args []string, interspersed bool) (others []string, err error) {
+func parse(flags *flag.FlagSet, args []string, interspersed bool) ([]string, error) {
 	flags.SetOutput(io.Discard) // errors are printed by ended
 	flags.Usage = func() {}
 
 	var literal []string
 	if i := slices.Index(args, "--"); i >= 0 && interspersed {
-		args, literal = args[:i], args[i+1:]
+		literal = args[i+1:]
+		args = args[:i]
 	}
 
+	var others []string
 	for {
 		if err := flags.Parse(args); err != nil {
 			if errors.Is(err, flag.ErrHelp) {
@@ -149,10 +158,11 @@ func parse(flags *flag.FlagSet, args []string, interspersed bool) (others []stri
 		}
 
 		if flags.NArg() == 0 || !interspersed {
-			return append(append(others, flags.Args()...), literal...), nil
+			return slices.Concat(others, flags.Args(), literal), nil
 		}
 
-		others, args = append(others, flags.Arg(0)), flags.Args()[1:]
+		others = append(others, flags.Arg(0))
+		args = flags.Args()[1:]
 	}
 }
 
@@ -182,7 +192,7 @@ func (s *session) bind(flags *flag.FlagSet) {
 }
 
 // connect applies the global flags and creates the API client, unless the command is local.
-func (s *session) connect(local bool) (err error) {
+func (s *session) connect(local bool) error {
 	switch s.form {
 	case "", "table":
 	case "json":
@@ -195,6 +205,7 @@ func (s *session) connect(local bool) (err error) {
 		return nil
 	}
 
+	var err error
 	s.client, err = newClient(s.url, s.keyFile, s.env)
 	if err != nil {
 		return err
@@ -211,7 +222,8 @@ func (s *session) connect(local bool) (err error) {
 }
 
 // env returns an environment variable. If it is set twice, the last value wins.
-func (p *Program) env(name string) (value string) {
+func (p *Program) env(name string) string {
+	var value string
 	for _, setting := range p.Environ {
 		if rest, ok := strings.CutPrefix(setting, name+"="); ok {
 			value = rest
@@ -227,9 +239,8 @@ func (s *session) ended(name string, err error) int {
 	}
 
 	s.warn(name + ": " + err.Error())
-	var may *hinted
-	if errors.As(err, &may) {
-		for _, hint := range may.hints {
+	if withHints, ok := errors.AsType[*hinted](err); ok {
+		for _, hint := range withHints.hints {
 			s.warn("  - " + hint)
 		}
 	}
@@ -278,7 +289,7 @@ type hinted struct {
 func (h *hinted) Unwrap() error { return h.error }
 
 func usageError(format string, args ...any) error {
-	return &failure{exitUsage, fmt.Sprintf(format, args...)}
+	return &failure{code: exitUsage, text: fmt.Sprintf(format, args...)}
 }
 
 func codeOf(err error) int {
@@ -305,7 +316,7 @@ func (s *session) prompt(ctx context.Context, text string) (string, error) {
 	done := make(chan reply, 1)
 	go func() {
 		line, err := readLine(s.Stdin)
-		done <- reply{line, err}
+		done <- reply{line: line, err: err}
 	}()
 
 	select {
@@ -320,7 +331,8 @@ func (s *session) prompt(ctx context.Context, text string) (string, error) {
 // readLine reads without buffering, because another prompt may follow.
 func readLine(from io.Reader) (string, error) {
 	var line []byte
-	for b := make([]byte, 1); ; {
+	b := make([]byte, 1)
+	for {
 		n, err := from.Read(b)
 		switch {
 		case n > 0 && b[0] == '\n', errors.Is(err, io.EOF):

@@ -27,7 +27,8 @@ func redriveCommand() command {
 			flags.StringVar(&r.Status, "status", "", "filter by `status`: DEAD_LETTERED (the default) or FAILED")
 			flags.StringVar(&r.Channel, "channel", "", "filter by `channel`")
 			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`")
-			bindTime(flags, &r.Since, "since", "only jobs that finished since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
+			bindTime(flags, &r.Since, "since",
+				"only jobs that finished since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
 			bindTime(flags, &r.Until, "until", "only jobs that finished before this `time`")
 			flags.StringVar(&r.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
 			flags.StringVar(&r.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
@@ -39,11 +40,12 @@ func redriveCommand() command {
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
-			return func(s *session, ctx context.Context, args []string) (err error) {
+			return func(s *session, ctx context.Context, args []string) error {
 				many := false
 				flags.Visit(func(f *flag.Flag) {
 					switch f.Name {
-					case "status", "channel", "recipient", "since", "until", "error", "per-second", "error-contains", "tenant", "created-since", "created-until":
+					case "status", "channel", "recipient", "since", "until", "error", "per-second",
+						"error-contains", "tenant", "created-since", "created-until":
 						many = true
 					}
 				})
@@ -56,25 +58,27 @@ func redriveCommand() command {
 				case !many && !r.DryRun && len(args) == 0:
 					return usageError("expected job IDs or a filter such as -status DEAD_LETTERED")
 				case len(args) > 0:
-					return s.changeEach(ctx, args, reason, jobAction{"retry", "redriven", func(j *job) string {
-						return j.ID + " is " + j.Status + " again. To check on it: notifyq explain " + j.ID
-					}})
+					return s.changeEach(ctx, args, reason, jobAction{
+						route:      "retry",
+						participle: "redriven",
+						result: func(j *job) string {
+							return j.ID + " is " + j.Status + " again. To check on it: notifyq explain " + j.ID
+						},
+					})
 				}
 
 				if err := rejectEmpty(flags, "error-contains", "tenant", "created-since", "created-until"); err != nil {
 					return err
 				}
 
-				for name, text := range map[string]*api.TimeText{
-					"-since":         &r.Since,
-					"-until":         &r.Until,
-					"-created-since": &r.CreatedSince,
-					"-created-until": &r.CreatedUntil,
-				} {
-					*text, err = s.moment(name, *text)
-					if err != nil {
-						return err
-					}
+				err := cmp.Or(
+					s.resolveTime("-since", &r.Since),
+					s.resolveTime("-until", &r.Until),
+					s.resolveTime("-created-since", &r.CreatedSince),
+					s.resolveTime("-created-until", &r.CreatedUntil),
+				)
+				if err != nil {
+					return err
 				}
 
 				return s.redriveMany(ctx, &r, reason, *yes)
@@ -85,8 +89,12 @@ func redriveCommand() command {
 
 // suggestStatus prints a hint if the filters would match jobs in the other redrivable status.
 func (s *session) suggestStatus(ctx context.Context, r api.StartRedrive) {
-	r.Status = map[string]string{"DEAD_LETTERED": "FAILED", "FAILED": "DEAD_LETTERED"}[r.Status]
-	if r.Status == "" {
+	switch r.Status {
+	case "DEAD_LETTERED":
+		r.Status = "FAILED"
+	case "FAILED":
+		r.Status = "DEAD_LETTERED"
+	default:
 		return
 	}
 
@@ -102,16 +110,18 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 		r.Status = "DEAD_LETTERED"
 	}
 
-	count := *r
-	count.DryRun = true
+	dryRun := *r
+	dryRun.DryRun = true
+
 	var counted redrive
-	raw, err := s.post(ctx, "/redrives", count, &counted)
+	raw, err := s.post(ctx, "/redrives", dryRun, &counted)
+	if err != nil {
+		return explainMissingRoute(err)
+	}
 
 	switch {
-	case err != nil:
-		return explainMissingRoute(err)
 	case r.DryRun && s.json:
-		return s.object(raw)
+		return s.printJSON(raw)
 	case r.DryRun:
 		s.println(counted.jobs(r.Status) + " would be redriven.")
 	case counted.Total == 0:
@@ -119,12 +129,13 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	}
 
 	if counted.Total == 0 {
-		s.suggestStatus(ctx, count)
-	}
-
-	if counted.Total == 0 || r.DryRun {
+		s.suggestStatus(ctx, dryRun)
 		return nil
 	}
+	if r.DryRun {
+		return nil
+	}
+
 	if err := s.needReason(ctx, reason); err != nil {
 		return err
 	}
@@ -138,10 +149,10 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	r.Reason = *reason
 	var started redrive
 	raw, err = s.post(ctx, "/redrives", r, &started)
-	switch {
-	case err != nil && (ctx.Err() != nil || isTemporary(err)):
-		return fmt.Errorf("%w. The redrive may still have started: see notifyq redrives", err)
-	case err != nil:
+	if err != nil {
+		if ctx.Err() != nil || isTemporary(err) {
+			return fmt.Errorf("%w. The redrive may still have started: see notifyq redrives", err)
+		}
 		return err
 	}
 
@@ -170,66 +181,70 @@ func redrivesCommand() command {
 					return usageError("expected follow, pause, resume or cancel, and a redrive ID")
 				}
 
-				path := "/redrives/" + url.PathEscape(args[1])
-				var r redrive
-				switch args[0] {
-				case "follow":
-					raw, err := s.get(ctx, path, &r)
-					if err != nil {
-						return err
-					}
-					return s.follow(ctx, &r, raw)
-				case "pause", "resume", "cancel":
-					if err := s.needReason(ctx, reason); err != nil {
-						return err
-					}
-
-					raw, err := s.post(ctx, path+"/"+args[0], api.Reason{Reason: *reason}, &r)
-					if err == nil && s.json {
-						return s.object(raw)
-					}
-
-					if err == nil {
-						s.println(r.progress())
-					}
-					return err
-				default:
-					return usageError("unknown action %s: expected follow, pause, resume or cancel", args[0])
-				}
+				return s.redriveAction(ctx, args[0], args[1], reason)
 			}
 		},
 	}
 }
 
-func (s *session) redrives(ctx context.Context) error {
-	var known items[json.RawMessage]
-	if _, err := s.get(ctx, "/redrives", &known); err != nil {
-		return explainMissingRoute(err)
-	}
+func (s *session) redriveAction(ctx context.Context, action, id string, reason *string) error {
+	path := "/redrives/" + url.PathEscape(id)
 
-	var rows [][]string
-	for _, raw := range known.Items {
-		if s.json {
-			if err := s.object(raw); err != nil {
-				return err
-			}
-			continue
+	var r redrive
+	switch action {
+	case "follow":
+		raw, err := s.get(ctx, path, &r)
+		if err != nil {
+			return err
 		}
-
-		var r redrive
-		if err := json.Unmarshal(raw, &r); err != nil {
+		return s.follow(ctx, &r, raw)
+	case "pause", "resume", "cancel":
+		if err := s.needReason(ctx, reason); err != nil {
 			return err
 		}
 
-		rows = append(rows, []string{string(r.ID), r.State, number(r.Done), r.total(), s.ago(r.StartedAt.Time), string(r.StartedBy), string(r.Reason)})
+		raw, err := s.post(ctx, path+"/"+action, api.Reason{Reason: *reason}, &r)
+		if err != nil {
+			return err
+		}
+		return s.printResult(raw, r.progress())
+	default:
+		return usageError("unknown action %s: expected follow, pause, resume or cancel", action)
+	}
+}
+
+func (s *session) redrives(ctx context.Context) error {
+	var page items[json.RawMessage]
+	if _, err := s.get(ctx, "/redrives", &page); err != nil {
+		return explainMissingRoute(err)
 	}
 
-	switch {
-	case rows != nil:
-		s.table([]column{{name: "ID"}, {name: "STATE"}, {name: "REQUEUED"}, {name: "TOTAL"}, {name: "STARTED", dropOrder: 2}, {name: "BY", minWidth: 6}, {name: "REASON", minWidth: 8, dropOrder: 1}}, rows)
+	header := []column{
+		{name: "ID"},
+		{name: "STATE"},
+		{name: "REQUEUED"},
+		{name: "TOTAL"},
+		{name: "STARTED", dropOrder: 2},
+		{name: "BY", minWidth: 6},
+		{name: "REASON", minWidth: 8, dropOrder: 1},
+	}
+	err := printItems(s, page.Items, "No redrives found.", header, func(r *redrive) []string {
+		return []string{
+			string(r.ID),
+			r.State,
+			number(r.Done),
+			r.total(),
+			s.ago(r.StartedAt.Time),
+			string(r.StartedBy),
+			string(r.Reason),
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	if len(page.Items) > 0 && !s.json {
 		s.warn(queuedAgain)
-	case len(known.Items) == 0:
-		s.warn("No redrives found.")
 	}
 	return nil
 }
@@ -264,47 +279,52 @@ const (
 
 // follow shows a redrive's progress until it stops running.
 func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) error {
-	for misses := 0; r.State == "running"; {
+	misses := 0
+	for r.State == "running" {
 		s.showProgress(r.progress())
 		if !wait(ctx, cmp.Or(s.followEvery, followEvery)) {
 			s.showProgress("")
-			return &failure{exitRemain, fmt.Sprintf("the redrive continues on the server (%s of %s so far). To follow it: notifyq redrives follow %s. To stop it: notifyq redrives cancel %[3]s",
-				number(r.Done), r.total(), r.ID)}
+			text := fmt.Sprintf("the redrive continues on the server (%s of %s so far). "+
+				"To follow it: notifyq redrives follow %s. To stop it: notifyq redrives cancel %[3]s",
+				number(r.Done), r.total(), r.ID)
+			return &failure{code: exitRemain, text: text}
 		}
 
 		var now redrive
 		text, err := s.get(ctx, "/redrives/"+url.PathEscape(string(r.ID)), &now)
-		switch {
-		case err == nil:
-			*r = now
-			raw = text
-			misses = 0
-		case ctx.Err() == nil && (!isTemporary(err) || misses == followMisses):
-			s.showProgress("")
-			return err
-		default:
+		if err != nil {
+			giveUp := !isTemporary(err) || misses == followMisses
+			if giveUp && ctx.Err() == nil { // the next wait reports an interruption
+				s.showProgress("")
+				return err
+			}
+
 			misses++
+			continue
 		}
+
+		*r = now
+		raw = text
+		misses = 0
 	}
 
 	s.showProgress("")
-	if s.json {
-		if err := s.object(raw); err != nil {
-			return err
-		}
-	} else {
-		s.println(r.progress())
+	if err := s.printResult(raw, r.progress()); err != nil {
+		return err
 	}
 
 	switch r.State {
 	case "done":
 		return nil
 	case "paused":
-		return &failure{exitRemain, "the redrive is paused. To continue: notifyq redrives resume " + string(r.ID)}
+		return &failure{code: exitRemain, text: "the redrive is paused. To continue: notifyq redrives resume " + string(r.ID)}
 	case "failed":
-		return &failure{exitRemain, "the redrive failed: " + string(r.Failure) + ". To continue: notifyq redrives resume " + string(r.ID)}
+		return &failure{
+			code: exitRemain,
+			text: "the redrive failed: " + string(r.Failure) + ". To continue: notifyq redrives resume " + string(r.ID),
+		}
 	default:
-		return &failure{exitRemain, "some jobs remain: start a new redrive with the same filters"}
+		return &failure{code: exitRemain, text: "some jobs remain: start a new redrive with the same filters"}
 	}
 }
 
@@ -324,47 +344,42 @@ func (s *session) failures(ctx context.Context, args []string) error {
 		return usageError("unexpected argument: %s", args[0])
 	}
 
-	var known items[json.RawMessage]
-	if _, err := s.get(ctx, "/failures", &known); err != nil {
+	var page items[json.RawMessage]
+	if _, err := s.get(ctx, "/failures", &page); err != nil {
 		return explainMissingRoute(err)
 	}
 
-	var rows [][]string
-	command := ""
-	for _, raw := range known.Items {
-		if s.json {
-			if err := s.object(raw); err != nil {
-				return err
-			}
-			continue
-		}
-
-		var f api.FailureKind
-		if err := json.Unmarshal(raw, &f); err != nil {
-			return err
-		}
-
-		if rows == nil {
-			command = redriving(&f)
-		}
-
-		rows = append(rows, []string{number(f.Count), f.Status, f.Channel, s.ago(f.LatestAt.Time), f.Error, f.JobID})
+	header := []column{
+		{name: "COUNT"},
+		{name: "STATUS"},
+		{name: "CHANNEL", minWidth: 7},
+		{name: "LATEST"},
+		{name: "ERROR", minWidth: 24},
+		{name: "LATEST JOB", dropOrder: 1},
 	}
 
-	switch {
-	case rows != nil:
-		s.table([]column{{name: "COUNT"}, {name: "STATUS"}, {name: "CHANNEL", minWidth: 7}, {name: "LATEST"}, {name: "ERROR", minWidth: 24}, {name: "LATEST JOB", dropOrder: 1}}, rows)
-		if command != "" {
-			s.warn("After fixing the cause, redrive the first group with: " + command)
+	var first *api.FailureKind // stays nil unless a table is printed
+	err := printItems(s, page.Items, "No failures found.", header, func(f *api.FailureKind) []string {
+		if first == nil {
+			first = f
 		}
-	case len(known.Items) == 0:
-		s.warn("No failures found.")
+		return []string{number(f.Count), f.Status, f.Channel, s.ago(f.LatestAt.Time), f.Error, f.JobID}
+	})
+	if err != nil {
+		return err
+	}
+	if first == nil {
+		return nil
+	}
+
+	if command := redriveCommandLine(first); command != "" {
+		s.warn("After fixing the cause, redrive the first group with: " + command)
 	}
 	return nil
 }
 
-// redriving returns the command that redrives the group, or "" if there is none that is safe to paste.
-func redriving(f *api.FailureKind) string {
+// redriveCommandLine returns the command that redrives the group, or "" if there is none that is safe to paste.
+func redriveCommandLine(f *api.FailureKind) string {
 	switch f.Error {
 	case "expired", "refused", "exhausted", "ambiguous", "lease_expired": // a reason: the jobs expired or were erased
 		return ""

@@ -35,6 +35,7 @@ func replayCommand() command {
 			vendorLog := flags.Bool("vendor-log", false, "the files are a vendor's log of sent messages")
 			reason := flags.String("reason", "", "`text` for the audit log")
 			yes := flags.Bool("yes", false, "do not ask for confirmation")
+
 			return func(s *session, ctx context.Context, paths []string) error {
 				var h journal.History
 				for _, path := range paths {
@@ -50,7 +51,8 @@ func replayCommand() command {
 
 				if len(h.Events) == 0 && len(h.Unclear) > 0 {
 					return s.replayHistory(ctx, &h, *vendorLog, *reason) // sends nothing, and lists them
-				} else if len(h.Events) == 0 {
+				}
+				if len(h.Events) == 0 {
 					return usageError("found nothing to replay; pass files of events, or -vendor-log and files with delivery keys")
 				}
 
@@ -66,8 +68,6 @@ func replayCommand() command {
 
 func (s *session) readHistory(h *journal.History, path string, vendorLog bool) error {
 	from := s.Stdin
-	before := len(h.Events) + len(h.Unclear)
-
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
@@ -78,22 +78,44 @@ func (s *session) readHistory(h *journal.History, path string, vendorLog bool) e
 	}
 
 	text, err := spreadsheet.Decode(from)
-	if err == nil {
-		err = h.Read(text, vendorLog)
+	if err != nil {
+		return err
 	}
-	if err == nil && len(h.Events)+len(h.Unclear) == before {
+
+	before := len(h.Events) + len(h.Unclear)
+	if err := h.Read(text, vendorLog); err != nil {
+		return err
+	}
+
+	if len(h.Events)+len(h.Unclear) == before {
 		s.warn(path + " has nothing to replay.")
 	}
-	return err
+	return nil
 }
 
 var replayKinds = []string{
-	"sent jobs", "cancelled jobs", "dead letters", "suppressions", "preferences", "withdrawals", "contacts", "erasures", "purges",
+	"sent jobs",
+	"cancelled jobs",
+	"dead letters",
+	"suppressions",
+	"preferences",
+	"withdrawals",
+	"contacts",
+	"erasures",
+	"purges",
 }
 
 func countsByKind(r *api.ReplayedHistory) []*api.ReplayCounts {
 	return []*api.ReplayCounts{
-		&r.Sent, &r.Cancelled, &r.DeadLettered, &r.Suppressions, &r.Preferences, &r.Withdrawals, &r.Contacts, &r.Erasures, &r.Purges,
+		&r.Sent,
+		&r.Cancelled,
+		&r.DeadLettered,
+		&r.Suppressions,
+		&r.Preferences,
+		&r.Withdrawals,
+		&r.Contacts,
+		&r.Erasures,
+		&r.Purges,
 	}
 }
 
@@ -105,72 +127,103 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 		query.Set("reason", reason)
 	}
 
-	total := api.ReplayedHistory{Ignored: h.Ignored, Unmatched: []string{}, Failed: []string{}}
 	unclear, _ := h.ListUnclear()
-	total.Sent.Failed, total.Failed = len(unclear), append(total.Failed, unclear.Strings()...)
-	for rest := h.Events; len(rest) > 0; {
-		n := min(len(rest), replayPart)
-		if others := slices.IndexFunc(rest[:n], func(e journal.Event) bool { return !e.AboutJob() }); others > 0 && n < len(rest) {
-			n = others // events about people stay together if they fit
-		}
+	total := api.ReplayedHistory{Ignored: h.Ignored, Unmatched: []string{}, Failed: []string{}}
+	total.Sent.Failed = len(unclear)
+	total.Failed = append(total.Failed, unclear.Strings()...)
 
-		for n < len(rest) && rest[n].AboutJob() && rest[n].Subject() == rest[n-1].Subject() {
-			n++
-		}
-
-		var body bytes.Buffer
-		for _, e := range rest[:n] {
-			if vendorLog {
-				fmt.Fprintln(&body, e.JobID, e.At.Format(time.RFC3339))
-			} else if err := json.NewEncoder(&body).Encode(e); err != nil {
-				return err
-			}
+	rest := h.Events
+	for len(rest) > 0 {
+		n := nextPartSize(rest)
+		body, err := encodeReplayPart(rest[:n], vendorLog)
+		if err != nil {
+			return err
 		}
 
 		var part api.ReplayedHistory
-		if _, err := s.exchange(ctx, http.MethodPost, "/replay?"+query.Encode(), "text/plain", &body, &part); err != nil {
+		if _, err := s.exchange(ctx, http.MethodPost, "/replay?"+query.Encode(), "text/plain", body, &part); err != nil {
 			s.warn("The replay is incomplete. Repeat it before workers start.")
 			return explainMissingRoute(err)
 		}
 
-		for i, c := range countsByKind(&part) {
-			t := countsByKind(&total)[i]
-			t.Applied += c.Applied
-			t.Unchanged += c.Unchanged
-			t.Unmatched += c.Unmatched
-			t.Failed += c.Failed
-		}
-
-		total.Unmatched = append(total.Unmatched, part.Unmatched...)
-		total.Failed = append(total.Failed, part.Failed...)
-		total.Ignored = total.Ignored + part.Ignored
+		addReplayed(&total, &part)
 		rest = rest[n:]
 	}
 
 	return s.printReplayed(&total)
 }
 
-func (s *session) printReplayed(r *api.ReplayedHistory) (err error) {
+// nextPartSize returns how many of the sorted events go into the next request.
+func nextPartSize(events []journal.Event) int {
+	if len(events) <= replayPart {
+		return len(events)
+	}
+
+	// Events about people stay together if they fit.
+	n := replayPart
+	if i := slices.IndexFunc(events[:n], func(e journal.Event) bool { return !e.AboutJob() }); i > 0 {
+		n = i
+	}
+
+	// The events of one job always stay together.
+	for n < len(events) && events[n].AboutJob() && events[n].Subject() == events[n-1].Subject() {
+		n++
+	}
+	return n
+}
+
+func encodeReplayPart(events []journal.Event, vendorLog bool) (*bytes.Buffer, error) {
+	var body bytes.Buffer
+	for _, e := range events {
+		if vendorLog {
+			fmt.Fprintln(&body, e.JobID, e.At.Format(time.RFC3339))
+			continue
+		}
+
+		if err := json.NewEncoder(&body).Encode(e); err != nil {
+			return nil, err
+		}
+	}
+	return &body, nil
+}
+
+func addReplayed(total, part *api.ReplayedHistory) {
+	sums := countsByKind(total)
+	for i, c := range countsByKind(part) {
+		sums[i].Applied += c.Applied
+		sums[i].Unchanged += c.Unchanged
+		sums[i].Unmatched += c.Unmatched
+		sums[i].Failed += c.Failed
+	}
+
+	total.Unmatched = append(total.Unmatched, part.Unmatched...)
+	total.Failed = append(total.Failed, part.Failed...)
+	total.Ignored += part.Ignored
+}
+
+func (s *session) printReplayed(r *api.ReplayedHistory) error {
 	var lines []string
 	matched := 0
 	for i, c := range countsByKind(r) {
 		matched += c.Applied + c.Unchanged
-		lines = append(lines, replayKinds[i],
-			fmt.Sprintf("%s applied, %s unchanged, %s unmatched, %s failed", number(c.Applied), number(c.Unchanged), number(c.Unmatched), number(c.Failed)))
+		counts := fmt.Sprintf("%s applied, %s unchanged, %s unmatched, %s failed",
+			number(c.Applied), number(c.Unchanged), number(c.Unmatched), number(c.Failed))
+		lines = append(lines, replayKinds[i], counts)
 	}
 
+	var err error
 	if s.json {
 		raw, _ := json.Marshal(r) // numbers and strings always encode
-		err = s.object(raw)
+		err = s.printJSON(raw)
 	} else {
 		s.facts(append(lines, "ignored", count(r.Ignored, "record"))...)
 	}
 
 	switch {
 	case len(r.Failed) > 0:
-		return &failure{exitRemain, "some records could not be applied; -o json lists them"}
+		return &failure{code: exitRemain, text: "some records could not be applied; -o json lists them"}
 	case matched == 0:
-		return &failure{exitNotFound, "nothing matches this database"}
+		return &failure{code: exitNotFound, text: "nothing matches this database"}
 	}
 	return err
 }

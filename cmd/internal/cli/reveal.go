@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,9 +23,13 @@ func revealCommand() command {
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			message := flags.Bool("message", false, "print the rendered message instead of the stored payload")
+
 			return func(s *session, ctx context.Context, args []string) error {
-				id, err := one(args, "job ID")
-				if err := cmp.Or(err, checkIDs(id)); err != nil {
+				id, err := singleArg(args, "job ID")
+				if err != nil {
+					return err
+				}
+				if err := checkIDs(id); err != nil {
 					return err
 				}
 				return s.reveal(ctx, id, reason, *message)
@@ -42,12 +45,13 @@ func (s *session) reveal(ctx context.Context, id string, reason *string, message
 
 	var revealed api.Revealed
 	raw, err := s.post(ctx, "/notifications/"+url.PathEscape(id)+"/reveal", api.Reveal{Reason: *reason, Message: message}, &revealed)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case s.json:
-		return s.object(raw)
-	case revealed.Message != nil:
+	}
+	if s.json {
+		return s.printJSON(raw)
+	}
+	if revealed.Message != nil {
 		return s.printMessage(revealed.Message)
 	}
 

@@ -95,14 +95,31 @@ func (s *screen) showProgress(line string) {
 	}
 }
 
-// object prints a JSON object on one line.
-func (s *screen) object(raw json.RawMessage) error {
+// printJSON prints a JSON object on one line.
+func (s *screen) printJSON(raw json.RawMessage) error {
 	line, err := plainJSON(raw)
-	if err == nil {
-		_, err = fmt.Fprintln(s.out, line)
+	if err != nil {
+		return err
 	}
+
+	_, err = fmt.Fprintln(s.out, line)
 	return err
 }
+
+// printResult prints the raw response with -o json, and the given lines otherwise.
+func (s *screen) printResult(raw json.RawMessage, lines ...string) error {
+	if s.json {
+		return s.printJSON(raw)
+	}
+
+	for _, line := range lines {
+		s.println(line)
+	}
+	return nil
+}
+
+// columnGap is the number of spaces between two columns.
+const columnGap = 2
 
 // column describes a table column.
 type column struct {
@@ -116,9 +133,9 @@ type column struct {
 }
 
 // table prints rows under a header, omits empty columns and tries to fit the terminal.
-func (s *screen) table(of []column, rows [][]string) {
-	widths := make([]int, len(of))
-	for i, c := range of {
+func (s *screen) table(header []column, rows [][]string) {
+	widths := make([]int, len(header))
+	for i, c := range header {
 		for _, row := range rows {
 			row[i] = plain(row[i])
 			widths[i] = max(widths[i], columns(row[i]))
@@ -130,11 +147,11 @@ func (s *screen) table(of []column, rows [][]string) {
 	}
 
 	if s.width > 0 {
-		fit(of, widths, s.width)
+		fit(header, widths, s.width)
 	}
 
-	head := make([]string, len(of))
-	for i, c := range of {
+	head := make([]string, len(header))
+	for i, c := range header {
 		head[i] = c.name
 	}
 
@@ -157,35 +174,36 @@ func (s *screen) row(widths []int, cells []string) {
 			line.WriteString(strings.Repeat(" ", gap) + s.paint(colourOf(cell), cell))
 			gap = 0
 		}
-		gap += widths[i] - columns(cell) + 2
+		gap += widths[i] - columns(cell) + columnGap
 	}
 
 	_, _ = fmt.Fprintln(s.out, line.String())
 }
 
 // fit shrinks widths to fit room. A dropped column gets width 0.
-func fit(of []column, widths []int, room int) {
+func fit(header []column, widths []int, room int) {
 	for {
-		over := -2 - room
+		total := 0
 		for _, w := range widths {
 			if w > 0 {
-				over += w + 2
+				total += w + columnGap
 			}
 		}
 
+		over := total - columnGap - room // no gap follows the last column
 		if over <= 0 {
 			return
 		}
-		if !narrow(of, widths, over) && !dropColumn(of, widths) {
+		if !narrow(header, widths, over) && !dropColumn(header, widths) {
 			return
 		}
 	}
 }
 
 // narrow truncates the widest columns by a total of over. If that is impossible, it changes nothing and returns false.
-func narrow(of []column, widths []int, over int) bool {
+func narrow(header []column, widths []int, over int) bool {
 	slack := 0
-	for i, c := range of {
+	for i, c := range header {
 		if c.minWidth > 0 {
 			slack += max(0, widths[i]-c.minWidth)
 		}
@@ -195,10 +213,11 @@ func narrow(of []column, widths []int, over int) bool {
 		return false
 	}
 
-	for ; over > 0; over-- {
+	for range over {
 		widest := -1
-		for i, c := range of {
-			if c.minWidth > 0 && widths[i] > c.minWidth && (widest < 0 || widths[i] > widths[widest]) {
+		for i, c := range header {
+			canShrink := c.minWidth > 0 && widths[i] > c.minWidth
+			if canShrink && (widest < 0 || widths[i] > widths[widest]) {
 				widest = i
 			}
 		}
@@ -207,10 +226,11 @@ func narrow(of []column, widths []int, over int) bool {
 	return true
 }
 
-func dropColumn(of []column, widths []int) bool {
+func dropColumn(header []column, widths []int) bool {
 	drop := -1
-	for i, c := range of {
-		if c.dropOrder > 0 && widths[i] > 0 && (drop < 0 || c.dropOrder > of[drop].dropOrder) {
+	for i, c := range header {
+		canDrop := c.dropOrder > 0 && widths[i] > 0
+		if canDrop && (drop < 0 || c.dropOrder > header[drop].dropOrder) {
 			drop = i
 		}
 	}
@@ -239,9 +259,10 @@ func (s *screen) facts(pairs ...string) {
 	}
 }
 
-// span formats a duration in a single unit.
-func span(d time.Duration) string {
-	switch d = d.Abs(); {
+// formatDuration formats a duration in a single unit.
+func formatDuration(d time.Duration) string {
+	d = d.Abs()
+	switch {
 	case d < time.Second:
 		return "0 s"
 	case d < 2*time.Minute:
@@ -257,13 +278,14 @@ func span(d time.Duration) string {
 
 // ago formats t relative to now.
 func (s *screen) ago(t time.Time) string {
-	switch now := s.now(); {
+	now := s.now()
+	switch {
 	case t.IsZero():
 		return ""
 	case t.After(now):
-		return "in " + span(t.Sub(now))
+		return "in " + formatDuration(t.Sub(now))
 	default:
-		return span(now.Sub(t)) + " ago"
+		return formatDuration(now.Sub(t)) + " ago"
 	}
 }
 
@@ -288,8 +310,8 @@ func (s *screen) exact(t time.Time) string {
 
 var timeOfAPI = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
-// clocks converts the UTC timestamps in a message from the API to local time.
-func (s *screen) clocks(sentence string) string {
+// localizeTimes converts the UTC timestamps in a message from the API to local time.
+func (s *screen) localizeTimes(sentence string) string {
 	return timeOfAPI.ReplaceAllStringFunc(sentence, func(text string) string {
 		t, err := time.Parse("2006-01-02 15:04:05 UTC", text)
 		if err != nil {
@@ -301,20 +323,34 @@ func (s *screen) clocks(sentence string) string {
 
 func seconds(f float64) time.Duration { return time.Duration(f * float64(time.Second)) }
 
-// bindTime registers a flag whose value is a time. It is parsed later, by moment or by the API.
+// bindTime registers a flag whose value is a time. It is parsed later, by parseTime or by the API.
 func bindTime(flags *flag.FlagSet, value *api.TimeText, name, usage string) {
 	flags.StringVar((*string)(value), name, "", usage)
 }
 
-// moment parses an RFC 3339 time, or a duration before now.
-func (s *screen) moment(name string, given api.TimeText) (api.TimeText, error) {
+// resolveTime converts the value of a time flag to the API's format, in place.
+func (s *screen) resolveTime(name string, value *api.TimeText) error {
+	resolved, err := s.parseTime(name, *value)
+	if err != nil {
+		return err
+	}
+
+	*value = resolved
+	return nil
+}
+
+// parseTime parses an RFC 3339 time, or a duration before now.
+func (s *screen) parseTime(name string, given api.TimeText) (api.TimeText, error) {
 	text := string(given)
 	if text == "" {
 		return "", nil
 	}
 
-	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
-		text = fmt.Sprint(24*days, "h")
+	// time.ParseDuration has no unit for days.
+	if digits, ok := strings.CutSuffix(text, "d"); ok {
+		if days, err := strconv.ParseUint(digits, 10, 16); err == nil {
+			text = fmt.Sprint(24*days, "h")
+		}
 	}
 
 	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {

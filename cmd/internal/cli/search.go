@@ -37,12 +37,28 @@ func (j *job) endedAt() time.Time {
 type filter api.Search
 
 // filterFlags are the flags that bind registers.
-var filterFlags = []string{"channel", "tenant", "user", "group", "category", "no-tenant", "no-category", "priority", "delivery-state", "since", "until", "scheduled-until", "error", "error-contains"}
+var filterFlags = []string{
+	"channel",
+	"tenant",
+	"user",
+	"group",
+	"category",
+	"no-tenant",
+	"no-category",
+	"priority",
+	"delivery-state",
+	"since",
+	"until",
+	"scheduled-until",
+	"error",
+	"error-contains",
+}
 
 // bind registers the filters that list and cancel share.
 func (f *filter) bind(flags *flag.FlagSet) {
 	flags.StringVar(&f.Channel, "channel", "", "filter by `channel`")
-	flags.StringVar(&f.Tenant, "tenant", "", "filter by `tenant`; the default is all, but the empty tenant for -user, -group and cancel -key")
+	flags.StringVar(&f.Tenant, "tenant", "",
+		"filter by `tenant`; the default is all, but the empty tenant for -user, -group and cancel -key")
 	flags.StringVar(&f.User, "user", "", "filter by one of the tenant's users, by `ID`")
 	flags.StringVar(&f.Group, "group", "", "filter by one of the tenant's groups, by `name`")
 	flags.StringVar(&f.Category, "category", "", "filter by `category`")
@@ -58,15 +74,12 @@ func (f *filter) bind(flags *flag.FlagSet) {
 }
 
 // parseTimes converts the time flags to the API's format.
-func (f *filter) parseTimes(s *session) (err error) {
-	f.Since, err = s.moment("-since", f.Since)
-	if err == nil {
-		f.Until, err = s.moment("-until", f.Until)
-	}
-	if err == nil {
-		f.ScheduledUntil, err = s.moment("-scheduled-until", f.ScheduledUntil)
-	}
-	return err
+func (f *filter) parseTimes(s *session) error {
+	return cmp.Or(
+		s.resolveTime("-since", &f.Since),
+		s.resolveTime("-until", &f.Until),
+		s.resolveTime("-scheduled-until", &f.ScheduledUntil),
+	)
 }
 
 // maxPage is the largest limit that the API takes.
@@ -79,7 +92,10 @@ const longScan = 20
 // jobs match. f.Limit sets the page size.
 func (s *session) search(ctx context.Context, f filter, limit int, each func(*job) bool) (more bool, err error) {
 	size := cmp.Or(f.Limit, maxPage)
-	for left, short := limit, 0; ; {
+	left := limit
+	shortPages := 0
+
+	for {
 		f.Limit = size
 		if limit > 0 {
 			f.Limit = min(left, size)
@@ -107,8 +123,8 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 		}
 
 		if len(page.Items) < f.Limit && !page.ScannedTo.IsZero() {
-			short++
-			if short == longScan {
+			shortPages++
+			if shortPages == longScan {
 				s.warn("Searched back to " + s.clock(page.ScannedTo) + ", and still searching. To narrow the search, use notifyq list -since.")
 			}
 		}
@@ -138,8 +154,9 @@ func (s *session) find(ctx context.Context, args []string) (found, error) {
 	return s.findIn(ctx, args, tenantChoice{})
 }
 
-func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice) (f found, err error) {
-	given, err := one(args, "job ID, recipient or idempotency key")
+func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice) (found, error) {
+	given, err := singleArg(args, "job ID, recipient or idempotency key")
+	var f found
 	if err != nil {
 		return f, err
 	}
@@ -165,22 +182,29 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 		}
 	}
 
-	if f.job != nil || (err != nil && !hasStatus(err, http.StatusBadRequest)) { // a 400 means that no job can match the term
+	if f.job != nil {
+		return f, err
+	}
+	if err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that no job can match the term
 		return f, err
 	}
 
-	return f, &hinted{&failure{exitNotFound, "NOT FOUND: no job has the " + what + " " + given}, []string{
-		"Check the spelling. An idempotency key must match in full",
-		"The application may not have scheduled the notification",
-		"The job may have been deleted after its retention period",
-		"Your API key may be limited to a different tenant",
-	}}
+	return f, &hinted{
+		error: &failure{code: exitNotFound, text: "NOT FOUND: no job has the " + what + " " + given},
+		hints: []string{
+			"Check the spelling. An idempotency key must match in full",
+			"The application may not have scheduled the notification",
+			"The job may have been deleted after its retention period",
+			"Your API key may be limited to a different tenant",
+		},
+	}
 }
 
 // findBy replaces the matches in f.
-func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
+func (s *session) findBy(ctx context.Context, f *found, by filter) error {
 	var jobs []job
 	f.job = nil
+	var err error
 	f.more, err = s.search(ctx, f.tenant.narrow(by), maxOthers, func(j *job) bool {
 		jobs = append(jobs, *j)
 		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
@@ -197,8 +221,11 @@ func (s *session) findBy(ctx context.Context, f *found, by filter) (err error) {
 // findNotice replaces the matches in f with the jobs of the notice whose key is the search term.
 func (s *session) findNotice(ctx context.Context, f *found) error {
 	prefix := f.given + api.NoticeInfix
-	if err := s.findBy(ctx, f, filter{Query: prefix}); f.job == nil || err != nil {
+	if err := s.findBy(ctx, f, filter{Query: prefix}); err != nil {
 		return err
+	}
+	if f.job == nil {
+		return nil
 	}
 
 	f.notice = f.given
@@ -223,15 +250,15 @@ func isID(text string) bool {
 	return err == nil && len(text) == len(uuid.UUID{}.String()) // uuid.Parse also accepts braces, urn:uuid: and no hyphens
 }
 
-// spelling prints a note if the job matched a different spelling of the search term.
-func (s *session) spelling(f *found) {
+// printSpelling prints a note if the job matched a different spelling of the search term.
+func (s *session) printSpelling(f *found) {
 	if f.job.Recipient != f.given && address.Same(f.job.Recipient, f.given) {
 		s.println("The latest job for " + f.given + " is addressed to " + f.job.Recipient + ".")
 	}
 }
 
-// one returns a command's single argument.
-func one(args []string, what string) (string, error) {
+// singleArg returns a command's single argument.
+func singleArg(args []string, what string) (string, error) {
 	if whole, ok := shellQuote(strings.Join(args, " ")); ok && len(args) > 1 {
 		return "", usageError("expected one %s. Quote a value that contains spaces: %s", what, whole)
 	}

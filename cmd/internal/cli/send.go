@@ -9,7 +9,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net/url"
 	"os"
 	"strings"
 	"time"
@@ -65,7 +64,7 @@ func sendCommand() command {
 			r.register(flags)
 
 			return func(s *session, ctx context.Context, args []string) (err error) {
-				r.Recipient, err = one(args, "recipient")
+				r.Recipient, err = singleArg(args, "recipient")
 				if err != nil {
 					return err
 				}
@@ -79,14 +78,19 @@ func sendCommand() command {
 					return usageError("-delay must be a whole number of seconds and not negative")
 				}
 
-				switch {
-				case !utf8.ValidString(r.Recipient + r.IdempotencyKey + text.Subject + text.Text):
+				if !utf8.ValidString(r.Recipient + r.IdempotencyKey + text.Subject + text.Text) {
 					return usageError("the recipient, -key, -subject and -text must be UTF-8")
-				case (*payload == "") == (text == textPayload{}):
+				}
+
+				hasText := text != textPayload{}
+				hasPayload := *payload != ""
+				if hasText == hasPayload {
 					return usageError("pass either -text (and -subject for email) or -payload")
-				case *payload == "":
+				}
+
+				if hasText {
 					r.Payload.RawMessage, err = json.Marshal(text)
-				default:
+				} else {
 					r.Payload.RawMessage, err = s.readPayload(*payload)
 				}
 				if err != nil {
@@ -99,7 +103,7 @@ func sendCommand() command {
 	}
 }
 
-func (s *session) readPayload(given string) (payload json.RawMessage, err error) {
+func (s *session) readPayload(given string) (json.RawMessage, error) {
 	var from io.Reader = strings.NewReader(given)
 	switch {
 	case given == "-", given == "@-":
@@ -121,6 +125,7 @@ func (s *session) readPayload(given string) (payload json.RawMessage, err error)
 		return nil, fmt.Errorf("must be UTF-8 and at most %d MiB", maxPayloadBytes>>20)
 	}
 
+	var payload json.RawMessage
 	if err := json.Unmarshal(bytes.TrimPrefix(text, []byte("\ufeff")), &payload); err != nil {
 		return nil, fmt.Errorf("must be JSON, or @FILE to read a file: %w", err)
 	}
@@ -133,20 +138,18 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 	}
 
 	r.IdempotencyKey = cmp.Or(r.IdempotencyKey, "cli-"+rand.Text())
-	var j job
-	path := "/notifications"
-	if r.tenant != "" {
-		path += "?tenant=" + url.QueryEscape(r.tenant)
-	}
 
-	raw, err := s.post(ctx, path, r, &j)
-	switch {
-	case err != nil && (ctx.Err() != nil || isTemporary(err)):
-		return &hinted{err, []string{"The notification may have been scheduled. To retry without a duplicate, use -key " + r.IdempotencyKey}}
-	case err != nil:
+	var j job
+	raw, err := s.post(ctx, "/notifications"+ownerQuery(r.tenant), r, &j)
+	if err != nil {
+		if ctx.Err() != nil || isTemporary(err) {
+			hint := "The notification may have been scheduled. To retry without a duplicate, use -key " + r.IdempotencyKey
+			return &hinted{error: err, hints: []string{hint}}
+		}
 		return err
-	case s.json:
-		return s.object(raw)
+	}
+	if s.json {
+		return s.printJSON(raw)
 	}
 
 	s.println(j.ID + " is " + j.Status + ". To check on it: notifyq explain " + j.ID)
@@ -179,7 +182,7 @@ func (r *sendRequest) register(flags *flag.FlagSet) {
 }
 
 // complete converts the parsed flags. The server validates the result.
-func (r *sendRequest) complete(s *session) (err error) {
+func (r *sendRequest) complete(s *session) error {
 	r.Digest.WindowSeconds = int64(r.window / time.Second)
 	switch {
 	case !utf8.ValidString(r.Group) || !utf8.ValidString(r.Digest.Key):
@@ -196,6 +199,7 @@ func (r *sendRequest) complete(s *session) (err error) {
 		return nil
 	}
 
+	var err error
 	r.Fallback, err = s.readPayload(r.fallbackFlag)
 	if err != nil {
 		return usageError("-fallback: %s", err)

@@ -27,7 +27,7 @@ func sendersCommand() command {
 
 				err := s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)
 				if args[0] != "set" && hasStatus(err, http.StatusNotFound) {
-					return &failure{exitNotFound, "the tenant has no stored list of senders"}
+					return &failure{code: exitNotFound, text: "the tenant has no stored list of senders"}
 				}
 
 				return explainMissingRoute(err)
@@ -36,42 +36,40 @@ func sendersCommand() command {
 	}
 }
 
-func (s *session) senders(ctx context.Context, action, path string, senders []string, reason *string) (err error) {
+// sendersRequest is the body of PUT /tenants/{tenant}/senders.
+type sendersRequest struct {
+	Senders []string `json:"senders"`
+	Reason  string   `json:"reason"`
+}
+
+func (s *session) senders(ctx context.Context, action, path string, senders []string, reason *string) error {
 	var list api.TenantSenders
 	var raw json.RawMessage
 	none := "The stored list is empty."
+	var err error
 	switch action {
 	case "show":
 		raw, err = s.get(ctx, path, &list)
 	case "set":
-		err = s.needReason(ctx, reason)
-		if err == nil {
-			raw, err = s.request(ctx, http.MethodPut, path, struct {
-				Senders []string `json:"senders"`
-				Reason  string   `json:"reason"`
-			}{senders, *reason}, &list)
+		if err := s.needReason(ctx, reason); err != nil {
+			return err
 		}
+		raw, err = s.request(ctx, http.MethodPut, path, sendersRequest{Senders: senders, Reason: *reason}, &list)
 	case "delete":
 		none = "Deleted the stored list."
-		err = s.needReason(ctx, reason)
-		if err == nil {
-			raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &list)
+		if err := s.needReason(ctx, reason); err != nil {
+			return err
 		}
+		raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &list)
 	default:
 		return usageError("unknown action %s: expected show, set or delete", action)
 	}
-
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case s.json:
-		return s.object(raw)
-	case len(list.Senders) == 0:
-		s.println(none)
 	}
 
-	for _, sender := range list.Senders {
-		s.println(sender)
+	if len(list.Senders) == 0 {
+		return s.printResult(raw, none)
 	}
-	return nil
+	return s.printResult(raw, list.Senders...)
 }

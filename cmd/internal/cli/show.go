@@ -44,43 +44,32 @@ func (s *session) show(ctx context.Context, args []string) error {
 		if err := json.Unmarshal(raw, &list); err != nil {
 			return err
 		}
-		whole := bytes.TrimSuffix(bytes.TrimSpace(f.job.raw), []byte("}"))
-		return s.object(append(append(append(whole, `,"attempts":`...), list.Items...), '}'))
+
+		unclosed := bytes.TrimSuffix(bytes.TrimSpace(f.job.raw), []byte("}"))
+		return s.printJSON(fmt.Appendf(unclosed, `,"attempts":%s}`, []byte(list.Items)))
 	}
 
 	s.headline(colourOf(f.job.shownStatus()), f.job.shownStatus(), "")
-	s.spelling(&f)
-	s.jobFacts(f.job)
+	s.printSpelling(&f)
+	s.printJobFacts(f.job)
 
 	if len(attempts.Items) > 0 {
 		s.println("")
 		s.attempts(attempts.Items)
 	}
 
-	s.others(&f)
+	s.printOthers(&f)
 	return nil
 }
 
 // endless is the MaxAttempts of a job whose retries are limited by time instead of by count.
 const endless = 1000
 
-// jobFacts prints a job's details.
-func (s *session) jobFacts(j *job) {
+// printJobFacts prints a job's details.
+func (s *session) printJobFacts(j *job) {
 	due := ""
-	next := ""
-
 	if !j.ScheduledAt.Equal(j.CreatedAt.Time) {
 		due = s.exact(j.ScheduledAt.Time)
-	}
-
-	switch {
-	case j.Status != "PENDING":
-	case j.Group != "" && j.NextAttemptAt.UTC().Year() == 9999:
-		next = "when the group is resumed"
-	case j.FallbackFor != "" && !j.FallbackStarted:
-		next = "if the primary job fails or misses its deadline"
-	case !j.NextAttemptAt.Equal(j.ScheduledAt.Time):
-		next = s.exact(j.NextAttemptAt.Time)
 	}
 
 	attempts := number(j.AttemptCount)
@@ -92,32 +81,70 @@ func (s *session) jobFacts(j *job) {
 	}
 
 	notice := jobtext.CallerKey(j.IdempotencyKey)
-	why := j.cancellation()
-
 	if notice == j.IdempotencyKey {
 		notice = ""
 	}
+
+	why := j.cancellation()
 	if why == string(j.Reason) {
 		why = ""
 	}
 
 	facts := []string{
-		"id", j.ID, "tenant", j.Tenant, "notice", notice, "key", j.IdempotencyKey, "user", string(j.User),
-		"recipient", j.Recipient, "channel", j.Channel, "priority", j.Priority,
-		"created", s.exact(j.CreatedAt.Time), "due", due, "next attempt", next, "expires", s.exact(j.ExpiresAt.Time),
-		"finished", s.exact(j.endedAt()), "attempts", attempts, "last error", string(j.LastError), "error code", string(j.ErrorCode),
-		"warning", string(j.Warning), "reason", string(j.Reason), "cancelled", why,
-		"provider", string(j.Provider), "provider id", string(j.ProviderID), "delivery", string(j.DeliveryState),
+		"id", j.ID,
+		"tenant", j.Tenant,
+		"notice", notice,
+		"key", j.IdempotencyKey,
+		"user", string(j.User),
+		"recipient", j.Recipient,
+		"channel", j.Channel,
+		"priority", j.Priority,
+		"created", s.exact(j.CreatedAt.Time),
+		"due", due,
+		"next attempt", s.nextAttempt(j),
+		"expires", s.exact(j.ExpiresAt.Time),
+		"finished", s.exact(j.endedAt()),
+		"attempts", attempts,
+		"last error", string(j.LastError),
+		"error code", string(j.ErrorCode),
+		"warning", string(j.Warning),
+		"reason", string(j.Reason),
+		"cancelled", why,
+		"provider", string(j.Provider),
+		"provider id", string(j.ProviderID),
+		"delivery", string(j.DeliveryState),
 	}
 
 	s.facts(append(facts, j.optionFacts()...)...)
 }
 
+// nextAttempt says when a pending job is tried next. It returns "" if that is the job's due time.
+func (s *session) nextAttempt(j *job) string {
+	const pausedYear = 9999 // the jobs of a paused group are deferred to this year
+
+	switch {
+	case j.Status != "PENDING":
+		return ""
+	case j.Group != "" && j.NextAttemptAt.UTC().Year() == pausedYear:
+		return "when the group is resumed"
+	case j.FallbackFor != "" && !j.FallbackStarted:
+		return "if the primary job fails or misses its deadline"
+	case j.NextAttemptAt.Equal(j.ScheduledAt.Time):
+		return ""
+	default:
+		return s.exact(j.NextAttemptAt.Time)
+	}
+}
+
 // optionFacts returns labels and values for the job's options. The value of an unused option is empty.
 func (j *job) optionFacts() []string {
 	facts := []string{
-		"group", string(j.Group), "category", string(j.Category), "time zone", string(j.TimeZone),
-		"fallback", string(j.FallbackID), "fallback for", string(j.FallbackFor), "digest", string(j.DigestID),
+		"group", string(j.Group),
+		"category", string(j.Category),
+		"time zone", string(j.TimeZone),
+		"fallback", string(j.FallbackID),
+		"fallback for", string(j.FallbackFor),
+		"digest", string(j.DigestID),
 	}
 
 	if d := j.Digest; d != nil {
@@ -153,7 +180,15 @@ func (s *session) attempts(all []api.Attempt) {
 		rows[i] = []string{fmt.Sprint(i + 1), s.ago(a.EndedAt.Time), took, a.Class, string(a.Error), string(a.Worker)}
 	}
 
-	s.table([]column{{name: "ATTEMPT"}, {name: "FINISHED"}, {name: "DURATION", dropOrder: 1}, {name: "CLASS"}, {name: "ERROR", minWidth: 20}, {name: "WORKER", dropOrder: 2, minWidth: 8}}, rows)
+	header := []column{
+		{name: "ATTEMPT"},
+		{name: "FINISHED"},
+		{name: "DURATION", dropOrder: 1},
+		{name: "CLASS"},
+		{name: "ERROR", minWidth: 20},
+		{name: "WORKER", dropOrder: 2, minWidth: 8},
+	}
+	s.table(header, rows)
 }
 
 func historyCommand() command {
@@ -176,16 +211,19 @@ func (s *session) history(ctx context.Context, args []string) error {
 
 	var history api.History
 	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/history", &history)
-	switch {
-	case err != nil:
+	if err != nil {
 		return explainMissingRoute(err)
-	case s.json:
-		return s.object(raw)
+	}
+	if s.json {
+		return s.printJSON(raw)
 	}
 
-	s.println("Job " + f.job.ID + " has " + count(len(history.Operations), "operator action") + " and " + count(len(history.Events), "event") + ".")
+	actions := count(len(history.Operations), "operator action")
+	events := count(len(history.Events), "event")
+	s.println("Job " + f.job.ID + " has " + actions + " and " + events + ".")
+
 	for _, o := range history.Operations {
-		s.println(s.clock(o.At.Time) + ": " + o.Action + by(o.Actor, o.Reason))
+		s.println(s.clock(o.At.Time) + ": " + o.Action + attribution(o.Actor, o.Reason))
 	}
 
 	for _, e := range history.Events {
@@ -200,10 +238,14 @@ func (s *session) history(ctx context.Context, args []string) error {
 	}
 
 	for _, r := range history.Reports {
-		line := s.clock(r.At.Time) + ": " + r.Provider + " reported " + r.Kind + " for " + cmp.Or(string(r.Address), "an erased recipient")
-		s.println(line + by("", api.Text(strings.TrimSpace(string(r.Code+" "+r.Detail)))))
+		recipient := cmp.Or(string(r.Address), "an erased recipient")
+		line := s.clock(r.At.Time) + ": " + r.Provider + " reported " + r.Kind + " for " + recipient
+		if detail := strings.TrimSpace(string(r.Code + " " + r.Detail)); detail != "" {
+			line += `: "` + detail + `"`
+		}
+		s.println(line)
 	}
 
-	s.others(&f)
+	s.printOthers(&f)
 	return nil
 }

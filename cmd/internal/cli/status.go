@@ -51,13 +51,14 @@ type details struct {
 	reports  api.Deliverability
 }
 
-func (s *session) status(ctx context.Context, args []string) (err error) {
+func (s *session) status(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}
 
 	var raw overview
 	var h health
+	var err error
 	raw.Health, err = s.get(ctx, "/status", &h)
 	if err != nil {
 		return explainMissingRoute(err)
@@ -83,25 +84,31 @@ func (s *session) status(ctx context.Context, args []string) (err error) {
 		return err
 	}
 
-	return s.object(line)
+	return s.printJSON(line)
 }
+
+var errUnexpectedStatus = errors.New("unexpected response from GET /status: check that the URL points to notifyq-api")
 
 // channelList returns the channels of a GET /status response in the format of GET /channels.
 func channelList(status json.RawMessage) (json.RawMessage, error) {
 	var members struct{ Channels json.RawMessage }
-	if err := json.Unmarshal(status, &members); err != nil || members.Channels == nil {
-		return nil, errors.New("unexpected response from GET /status: check that the URL points to notifyq-api")
+	if err := json.Unmarshal(status, &members); err != nil {
+		return nil, errUnexpectedStatus
+	}
+	if members.Channels == nil {
+		return nil, errUnexpectedStatus
 	}
 	return fmt.Appendf(nil, `{"items":%s}`, members.Channels), nil
 }
 
 // loadDetails skips what the key may not read, and warns about other errors.
-func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
+func (s *session) loadDetails(ctx context.Context, raw *overview) details {
+	var d details
 	load := func(path string, into any) json.RawMessage {
 		body, err := s.get(ctx, path, into)
-		var refused *apiError
-		d.tenant = d.tenant || (errors.As(err, &refused) && refused.code == "tenant_key")
-
+		if apiErr, ok := errors.AsType[*apiError](err); ok && apiErr.code == "tenant_key" {
+			d.tenant = true
+		}
 		if err != nil && !hasStatus(err, http.StatusForbidden) {
 			s.warn("Could not load " + path + ": " + err.Error())
 		}
@@ -112,7 +119,8 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) (d details) {
 	raw.Holds = load("/holds", &d.holds)
 	raw.Redrives = load("/redrives", &d.redrives)
 	if s.json {
-		raw.Failures, raw.Endpoints = load("/failures", &struct{}{}), load("/webhook-endpoints", &struct{}{})
+		raw.Failures = load("/failures", &struct{}{})
+		raw.Endpoints = load("/webhook-endpoints", &struct{}{})
 	} else {
 		d.reports = s.recentReports(ctx)
 	}
@@ -158,10 +166,11 @@ func (s *session) printStatus(h *health, d *details) {
 }
 
 // recentReports reads only one page, because each can take a second.
-func (s *session) recentReports(ctx context.Context) (page api.Deliverability) {
+func (s *session) recentReports(ctx context.Context) api.Deliverability {
 	since := s.now().Add(-24 * time.Hour).UTC().Format(time.RFC3339)
+	var page api.Deliverability
 	_, err := s.get(ctx, "/deliverability"+queryOf("since", since), &page)
-	if err != nil && !hasStatus(err, http.StatusForbidden) && !hasStatus(err, http.StatusNotFound) {
+	if err != nil && !hasStatus(err, http.StatusForbidden, http.StatusNotFound) {
 		s.warn("Could not load /deliverability: " + err.Error())
 	}
 	return page
@@ -213,11 +222,13 @@ func (s *session) printDraining(workers []api.Worker) {
 }
 
 // recentRedrives returns running and recently finished redrives, whose jobs may be failing again now.
-func (s *session) recentRedrives(redrives []redrive) (recent []redrive) {
+func (s *session) recentRedrives(redrives []redrive) []redrive {
 	const limit = 3
+	var recent []redrive
 	for i := range redrives {
 		r := &redrives[i]
-		if (r.State == "running" || s.now().Sub(r.EndedAt.Time) < 10*time.Minute) && len(recent) < limit {
+		isRecent := r.State == "running" || s.now().Sub(r.EndedAt.Time) < 10*time.Minute
+		if isRecent && len(recent) < limit {
 			recent = append(recent, *r)
 		}
 	}
@@ -227,7 +238,8 @@ func (s *session) recentRedrives(redrives []redrive) (recent []redrive) {
 func (s *session) printRedrives(recent []redrive) {
 	for i := range recent {
 		r := &recent[i]
-		line := ": started at " + s.clock(r.StartedAt.Time) + by(r.StartedBy, r.Reason) + ". " + number(r.Done) + " of " + r.jobs(r.Status) + " requeued"
+		line := ": started at " + s.clock(r.StartedAt.Time) + attribution(r.StartedBy, r.Reason) + ". " +
+			number(r.Done) + " of " + r.jobs(r.Status) + " requeued"
 		if r.State == "running" {
 			line += ". To stop it: notifyq redrives cancel " + string(r.ID)
 		}
@@ -257,32 +269,44 @@ func (m *metrics) line() string {
 func (s *session) channelTable(h *health, workersKnown bool) {
 	rows := make([][]string, len(h.Channels))
 	for i, c := range h.Channels {
-		state := "active"
 		workers := "-"
-		oldest := ""
-
 		if workersKnown {
 			workers = number(c.Workers)
 		}
 
-		open := slices.ContainsFunc(h.Problems, func(p problem) bool { return p.Code == "circuit_open" && string(p.Channel) == c.Channel })
-		switch {
-		case c.Paused:
-			state = "paused"
-		case open:
-			state = "circuit open"
-		case c.Budget != nil && c.Budget.Used != nil && *c.Budget.Used >= c.Budget.Daily-c.Budget.Reserve:
-			state = "budget used"
-		}
-
+		lag := ""
 		if c.WaitSeconds > 0 { // jobs that wait for tenant limits are due, but have no lag
-			oldest = span(seconds(c.WaitSeconds))
+			lag = formatDuration(seconds(c.WaitSeconds))
 		}
 
-		rows[i] = []string{c.Channel, state, workers, number(c.Due), oldest}
+		rows[i] = []string{c.Channel, h.channelState(&c), workers, number(c.Due), lag}
 	}
 
-	s.table([]column{{name: "CHANNEL", minWidth: 8}, {name: "STATE"}, {name: "WORKERS"}, {name: "DUE"}, {name: "LAG"}}, rows)
+	header := []column{
+		{name: "CHANNEL", minWidth: 8},
+		{name: "STATE"},
+		{name: "WORKERS"},
+		{name: "DUE"},
+		{name: "LAG"},
+	}
+	s.table(header, rows)
+}
+
+func (h *health) channelState(c *api.ChannelState) string {
+	circuitOpen := slices.ContainsFunc(h.Problems, func(p problem) bool {
+		return p.Code == "circuit_open" && string(p.Channel) == c.Channel
+	})
+
+	switch {
+	case c.Paused:
+		return "paused"
+	case circuitOpen:
+		return "circuit open"
+	case c.Budget != nil && c.Budget.Used != nil && *c.Budget.Used >= c.Budget.Daily-c.Budget.Reserve:
+		return "budget used"
+	default:
+		return "active"
+	}
 }
 
 // maxListed limits the failure groups that status and check print.
@@ -303,7 +327,8 @@ type problem struct {
 }
 
 // failedJobs returns the size of all reported failure groups.
-func (h *health) failedJobs() (n int) {
+func (h *health) failedJobs() int {
+	var n int
 	for _, p := range h.Problems {
 		if p.Code == "jobs_failed" {
 			n += p.Count
@@ -336,7 +361,9 @@ func (s *screen) printProblems(h *health, recent []redrive) {
 
 	for _, p := range problems {
 		s.headline(p.Level.colour(), p.Level.String(), ": "+s.describe(&p)+".")
-		if p.Code == "jobs_failed" && slices.ContainsFunc(recent, func(r redrive) bool { return r.Channel == "" || r.Channel == p.Channel }) {
+
+		redriven := slices.ContainsFunc(recent, func(r redrive) bool { return r.Channel == "" || r.Channel == p.Channel })
+		if p.Code == "jobs_failed" && redriven {
 			s.println("  These may be redriven jobs failing again; see REDRIVE below.")
 		}
 		if p.JobID != "" {
@@ -397,10 +424,15 @@ func (s *session) holdTable(holds []api.Hold) {
 			Destination: string(h.Destination),
 		}
 
-		rows[i] = []string{scope.Jobs(), state, h.Cause, span(s.now().Sub(h.Since.Time))}
+		rows[i] = []string{scope.Jobs(), state, h.Cause, formatDuration(s.now().Sub(h.Since.Time))}
 	}
 
-	s.table([]column{{name: "HELD BACK", minWidth: 24}, {name: "STATE"}, {name: "CAUSE"}, {name: "FOR"}}, rows)
+	s.table([]column{
+		{name: "HELD BACK", minWidth: 24},
+		{name: "STATE"},
+		{name: "CAUSE"},
+		{name: "FOR"},
+	}, rows)
 	if len(holds) > maxHolds {
 		s.println(count(len(holds)-maxHolds, "more hold") + " not shown. To list them: notifyq status -o json")
 	}
@@ -442,14 +474,21 @@ func (s *session) workers(ctx context.Context, args []string) error {
 		for _, l := range w.LeftAlone {
 			open = append(open, l.Channel)
 		}
-		return []string{w.Name, s.stateOf(w), strings.Join(w.Channels, ","), s.ago(w.StartedAt.Time), w.Version, strings.Join(open, ",")}
+		return []string{
+			w.Name,
+			s.stateOf(w),
+			strings.Join(w.Channels, ","),
+			s.ago(w.StartedAt.Time),
+			w.Version,
+			strings.Join(open, ","),
+		}
 	})
 }
 
 func (s *screen) stateOf(w *api.Worker) string {
 	switch {
 	case w.Unresponsive:
-		return "offline (unresponsive for " + span(s.now().Sub(w.SeenAt.Time)) + ")"
+		return "offline (unresponsive for " + formatDuration(s.now().Sub(w.SeenAt.Time)) + ")"
 	case !w.Alive && !w.GoneAt.IsZero():
 		return "offline (" + s.ago(w.GoneAt.Time) + ")"
 	case !w.Alive && !w.SeenAt.IsZero():

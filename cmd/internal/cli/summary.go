@@ -37,7 +37,7 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 		j := &jobs[i]
 		tenants[j.Tenant] = true
 		if j.User != "" {
-			users[userKey{j.Tenant, string(j.User)}] = true
+			users[userKey{Tenant: j.Tenant, ID: string(j.User)}] = true
 		}
 	}
 
@@ -77,8 +77,11 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 
 	for _, period := range f.noticePeriods() {
 		more, err := s.search(ctx, f.tenant.narrow(period), maxScanned, func(j *job) bool {
+			if known[j.ID] {
+				return true
+			}
+
 			switch {
-			case known[j.ID]:
 			case strings.HasPrefix(j.IdempotencyKey, f.given):
 				known[j.ID] = true
 				jobs = append(jobs, *j)
@@ -94,7 +97,8 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 		complete = complete && !more
 	}
 
-	for i := 0; i < len(jobs); i++ { // the list grows
+	// Add each job's fallback. The loop also visits the jobs that it appends.
+	for i := 0; i < len(jobs); i++ {
 		id := string(jobs[i].FallbackID)
 		if id == "" || known[id] {
 			continue
@@ -102,9 +106,11 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 
 		fallback, scanned := others[id]
 		if !scanned {
-			if _, err := s.get(ctx, "/notifications/"+id, &fallback); hasStatus(err, http.StatusNotFound) {
+			_, err := s.get(ctx, "/notifications/"+id, &fallback)
+			if hasStatus(err, http.StatusNotFound) {
 				continue // retention has deleted it
-			} else if err != nil {
+			}
+			if err != nil {
 				return nil, false, err
 			}
 		}
@@ -152,7 +158,16 @@ type summaryRow struct {
 
 // outcomeOrder runs from the best outcome to the worst.
 var outcomeOrder = []string{
-	"SENT", "IN_DIGEST", "CANCELLED", "PROCESSING", "PENDING", "SENT (complained)", "SENT (dropped)", "SENT (bounced)", "DEAD_LETTERED", "FAILED",
+	"SENT",
+	"IN_DIGEST",
+	"CANCELLED",
+	"PROCESSING",
+	"PENDING",
+	"SENT (complained)",
+	"SENT (dropped)",
+	"SENT (bounced)",
+	"DEAD_LETTERED",
+	"FAILED",
 }
 
 func (k summaryKey) severity() int {
@@ -187,13 +202,25 @@ func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, erro
 			}
 		}
 
-		rows[key] = summaryRow{key, rows[key].jobs + 1, cmp.Or(rows[key].example, j.ID)}
+		row, ok := rows[key]
+		if !ok {
+			row = summaryRow{summaryKey: key, example: j.ID}
+		}
+		row.jobs++
+		rows[key] = row
 	}
 
-	return slices.SortedFunc(maps.Values(rows), func(a, b summaryRow) int {
-		return cmp.Or(cmp.Compare(a.channel, b.channel), a.severity()-b.severity(), b.jobs-a.jobs,
-			cmp.Compare(a.outcome, b.outcome), cmp.Compare(a.reason, b.reason))
-	}), nil
+	return slices.SortedFunc(maps.Values(rows), compareSummaryRows), nil
+}
+
+func compareSummaryRows(a, b summaryRow) int {
+	return cmp.Or(
+		cmp.Compare(a.channel, b.channel),
+		cmp.Compare(a.severity(), b.severity()),
+		cmp.Compare(b.jobs, a.jobs),
+		cmp.Compare(a.outcome, b.outcome),
+		cmp.Compare(a.reason, b.reason),
+	)
 }
 
 // ending says why a job failed or was cancelled, in words that similar jobs share.
@@ -211,10 +238,13 @@ func (j *job) ending() string {
 func (s *session) lookUp(ctx context.Context, j *job, key *summaryKey) error {
 	if j.DigestID != "" {
 		var digest job
-		_, err := s.get(ctx, "/notifications/"+string(j.DigestID), &digest)
+		if _, err := s.get(ctx, "/notifications/"+string(j.DigestID), &digest); err != nil {
+			return err
+		}
+
 		key.digest = digest.shownStatus()
 		key.reason = "Its digest is " + key.digest
-		return err
+		return nil
 	}
 
 	var e api.Explanation
@@ -257,7 +287,7 @@ var waitReasons = map[string]string{
 func waitReason(e *api.Explanation) string {
 	i := slices.IndexFunc(e.Causes, func(c api.Cause) bool { return c.Code != "not_due" && c.Code != "retry" })
 	code := e.Causes[max(i, 0)].Code
-	reason := cmp.Or(waitReasons[code], upper(strings.ReplaceAll(code, "_", " ")))
+	reason := cmp.Or(waitReasons[code], upperFirst(strings.ReplaceAll(code, "_", " ")))
 	if code == "retry" && e.Job.LastError != "" {
 		reason += ": " + errorkind.Of(string(e.Job.LastError))
 	}
@@ -272,7 +302,12 @@ func (s *session) printSummary(rows []summaryRow, otherwise string) {
 		cells[i] = []string{r.channel, r.outcome, number(r.jobs), r.reason}
 	}
 	s.println("")
-	s.table([]column{{name: "CHANNEL"}, {name: "OUTCOME"}, {name: "JOBS"}, {name: "REASON", minWidth: 20}}, cells)
+	s.table([]column{
+		{name: "CHANNEL"},
+		{name: "OUTCOME"},
+		{name: "JOBS"},
+		{name: "REASON", minWidth: 20},
+	}, cells)
 
 	slices.SortStableFunc(rows, func(a, b summaryRow) int { return b.severity() - a.severity() })
 	var examples []string
@@ -285,6 +320,7 @@ func (s *session) printSummary(rows []summaryRow, otherwise string) {
 			examples = append(examples, label, "notifyq explain "+r.example)
 		}
 	}
+
 	switch {
 	case examples != nil:
 		s.println("")

@@ -38,7 +38,8 @@ type suppressionRequest struct {
 
 func (r *suppressionRequest) bind(flags *flag.FlagSet) {
 	flags.StringVar(&r.Channel, "channel", "", "the `channel`; required by add")
-	flags.StringVar(&r.Tenant, "tenant", "", "only this `tenant`; without it, add and import use the empty tenant, and other actions cover all tenants")
+	flags.StringVar(&r.Tenant, "tenant", "",
+		"only this `tenant`; without it, add and import use the empty tenant, and other actions cover all tenants")
 	flags.BoolVar(&r.AllTenants, "all-tenants", false, "add the entry for every tenant")
 	flags.StringVar(&r.Category, "category", "", "only this `category`")
 	flags.StringVar(&r.Type, "type", "", "the `type`: bounce, invalid, complaint, unsubscribe, stop or manual")
@@ -65,14 +66,17 @@ func suppressionsCommand() command {
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
-			return func(s *session, ctx context.Context, args []string) (err error) {
+			return func(s *session, ctx context.Context, args []string) error {
 				action := "list"
 				if len(args) > 0 {
 					action = args[0]
 					args = args[1:]
 				}
 
-				if err := cmp.Or(rejectEmpty(flags, "channel", "tenant", "category", "type", "since", "until", "expires"), r.parse(s, args)); err != nil {
+				if err := rejectEmpty(flags, "channel", "tenant", "category", "type", "since", "until", "expires"); err != nil {
+					return err
+				}
+				if err := r.parse(s, args); err != nil {
 					return err
 				}
 
@@ -93,7 +97,7 @@ func suppressionsCommand() command {
 	}
 }
 
-func (r *suppressionRequest) parse(s *session, args []string) (err error) {
+func (r *suppressionRequest) parse(s *session, args []string) error {
 	if len(args) > 0 {
 		r.Address = args[0]
 		if len(args) > 1 || r.Address == "" {
@@ -101,23 +105,35 @@ func (r *suppressionRequest) parse(s *session, args []string) (err error) {
 		}
 	}
 
-	r.Since, err = s.moment("-since", r.Since)
-	if err == nil {
-		r.Until, err = s.moment("-until", r.Until)
+	if err := s.resolveTime("-since", &r.Since); err != nil {
+		return err
 	}
-	return err
+	return s.resolveTime("-until", &r.Until)
 }
 
 func (s *session) printSuppressions(list ...json.RawMessage) error {
-	header := []column{{name: "ADDRESS"}, {name: "CHANNEL"}, {name: "TENANT"}, {name: "CATEGORY"}, {name: "TYPE"}, {name: "ADDED"}, {name: "EXPIRES"}}
+	header := []column{
+		{name: "ADDRESS"},
+		{name: "CHANNEL"},
+		{name: "TENANT"},
+		{name: "CATEGORY"},
+		{name: "TYPE"},
+		{name: "ADDED"},
+		{name: "EXPIRES"},
+	}
 	return printItems(s, list, "No suppressions match.", header, func(e *api.Suppression) []string {
 		if e.AllTenants {
 			e.Tenant = "(all)"
 		}
 
 		return []string{
-			cmp.Or(string(e.Address), "(hashed)"), e.Channel, cmp.Or(string(e.Tenant), "(none)"), cmp.Or(string(e.Category), "(all)"), e.Type,
-			s.ago(e.CreatedAt.Time), cmp.Or(s.ago(e.ExpiresAt.Time), "never"),
+			cmp.Or(string(e.Address), "(hashed)"),
+			e.Channel,
+			cmp.Or(string(e.Tenant), "(none)"),
+			cmp.Or(string(e.Category), "(all)"),
+			e.Type,
+			s.ago(e.CreatedAt.Time),
+			cmp.Or(s.ago(e.ExpiresAt.Time), "never"),
 		}
 	})
 }
@@ -156,20 +172,24 @@ func (s *session) removeSuppressions(ctx context.Context, r *suppressionRequest,
 	if r.Address == "" && (r.Since == "" || r.Type == "") {
 		return usageError("remove needs an address, or -since and -type")
 	}
-	if err := s.approve(ctx, "Remove every matching "+r.Type+" entry since "+string(r.Since)+"?", reason, yes || r.Address != ""); err != nil {
+
+	// Only a bulk removal needs confirmation.
+	question := "Remove every matching " + r.Type + " entry since " + string(r.Since) + "?"
+	if err := s.approve(ctx, question, reason, yes || r.Address != ""); err != nil {
 		return err
 	}
 
 	r.Reason = *reason
 	var result api.RemovedSuppressions
 	raw, err := s.post(ctx, "/suppressions/remove", r, &result)
-	switch {
-	case err != nil:
+	if err != nil {
 		return explainMissingRoute(err)
-	case result.Removed == 0:
-		return &failure{exitNotFound, "no suppressions match"}
-	case s.json:
-		return s.object(raw)
+	}
+	if result.Removed == 0 {
+		return &failure{code: exitNotFound, text: "no suppressions match"}
+	}
+	if s.json {
+		return s.printJSON(raw)
 	}
 
 	s.println(count(result.Removed, "suppression") + " removed.")
@@ -199,10 +219,11 @@ func (r *suppressionRequest) query() string {
 		}
 	}
 
-	for name, set := range map[string]bool{"allTenants": r.AllTenants, "dryRun": r.DryRun} {
-		if set {
-			query.Set(name, "true")
-		}
+	if r.AllTenants {
+		query.Set("allTenants", "true")
+	}
+	if r.DryRun {
+		query.Set("dryRun", "true")
 	}
 
 	return query.Encode()
@@ -211,7 +232,8 @@ func (r *suppressionRequest) query() string {
 // transferSuppressions runs import or export, whose argument is a file instead of an address.
 func (s *session) transferSuppressions(ctx context.Context, action string, r *suppressionRequest, reason *string) error {
 	s.http.Timeout = transferTimeout
-	switch file := r.Address; {
+	file := r.Address
+	switch {
 	case r.ExpiresAt != "" || r.Limit != 0:
 		return usageError("-expires and -limit do not apply to %s", action)
 	case action == "export":
@@ -235,12 +257,13 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 	}
 
 	text, err := io.ReadAll(io.LimitReader(from, maxImportBytes+1))
-	switch {
-	case err != nil:
+	if err != nil {
 		return usageError("%v", err)
-	case len(text) > maxImportBytes:
+	}
+	if len(text) > maxImportBytes {
 		return usageError("the file must be at most %d MiB; split it and repeat the header in each part", maxImportBytes>>20)
-	case !r.DryRun:
+	}
+	if !r.DryRun {
 		if err := s.needReason(ctx, reason); err != nil {
 			return err
 		}
@@ -249,11 +272,11 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 	r.Reason = *reason
 	var result api.ImportedSuppressions
 	raw, err := s.exchange(ctx, http.MethodPost, "/suppressions/import?"+r.query(), "text/csv", bytes.NewReader(text), &result)
-	switch {
-	case err != nil:
+	if err != nil {
 		return explainMissingRoute(err)
-	case s.json:
-		return s.object(raw)
+	}
+	if s.json {
+		return s.printJSON(raw)
 	}
 
 	s.printImport(result, r.DryRun)

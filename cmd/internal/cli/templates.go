@@ -52,7 +52,11 @@ func templatesCommand() command {
 					return usageError("expected check, and at most one directory")
 				}
 
-				dir := append(args, s.env("TEMPLATES_DIR"))[1]
+				dir := s.env("TEMPLATES_DIR")
+				if len(args) == 2 {
+					dir = args[1]
+				}
+
 				findings, err := s.checkTemplates(dir)
 				if err != nil {
 					return err
@@ -73,7 +77,7 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 	if dir == "" {
 		return nil, usageError("pass the directory, or set TEMPLATES_DIR")
 	}
-	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
+	if !isDir(dir) {
 		return nil, fmt.Errorf("%s is not a readable directory", dir)
 	}
 
@@ -83,11 +87,11 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 		Locale:     s.env("TEMPLATES_LOCALE"),
 		URLSchemes: strings.Fields(strings.ReplaceAll(strings.ToLower(s.env("TEMPLATES_URL_SCHEMES")), ",", " ")),
 	})
-
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		field, _, _ := strings.Cut(invalid.Field, "[")
 		return nil, usageError("%s %s", cmp.Or(templateSettings[field], field), invalid.Rule)
-	} else if err != nil {
+	}
+	if err != nil {
 		text := strings.TrimPrefix(err.Error(), "templates: ")
 		finding := templates.Finding{Severity: slog.LevelError, Message: text}
 		if !errors.Is(err, content.ErrNoTemplates) { // every other error starts with its file
@@ -99,14 +103,31 @@ func (s *session) checkTemplates(dir string) ([]templates.Finding, error) {
 	return set.Check(), nil
 }
 
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+var severityColours = map[slog.Level]colour{slog.LevelError: red, slog.LevelWarn: yellow}
+
+func (s *session) printFinding(f templates.Finding) error {
+	if !s.json {
+		s.headline(severityColours[f.Severity], fmt.Sprintf("%-6s", f.Severity), f.Message)
+		return nil
+	}
+
+	raw, err := json.Marshal(f)
+	if err != nil {
+		return err
+	}
+	return s.printJSON(raw)
+}
+
 func (s *session) printFindings(dir string, findings []templates.Finding, strict bool) error {
 	counts := map[slog.Level]int{}
-	colours := map[slog.Level]colour{slog.LevelError: red, slog.LevelWarn: yellow}
 	for _, f := range findings {
 		counts[f.Severity]++
-		if !s.json {
-			s.headline(colours[f.Severity], fmt.Sprintf("%-6s", f.Severity), f.Message)
-		} else if raw, err := json.Marshal(f); err != nil || s.object(raw) != nil {
+		if err := s.printFinding(f); err != nil {
 			return errors.New("cannot write the findings")
 		}
 	}

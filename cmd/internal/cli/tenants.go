@@ -34,9 +34,11 @@ func limitsCommand() command {
 			change := bindLimits(flags)
 			reason := bindReason(flags)
 			defaults := flags.Bool("defaults", false, "show, set or delete the default limits, instead of one tenant's")
+
 			return func(s *session, ctx context.Context, args []string) error {
+				isSet := len(args) > 0 && args[0] == "set"
 				switch {
-				case (len(args) > 0 && args[0] == "set") != change.given:
+				case isSet != change.given:
 					return usageError("set needs at least one limit, and other actions take none")
 				case *defaults && (len(args) != 1 || args[0] == "pause" || args[0] == "resume"):
 					return usageError("-defaults needs show, set or delete, and takes no tenant")
@@ -58,17 +60,28 @@ func limitsCommand() command {
 
 type storedLimits api.StoredLimits
 
-var limitColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "RATE"}, {name: "BACKLOG"}, {name: "HORIZON"}, {name: "WEIGHT"}, {name: "QUOTAS"}}
+var limitColumns = []column{
+	{name: "TENANT"},
+	{name: "STATE"},
+	{name: "RATE"},
+	{name: "BACKLOG"},
+	{name: "HORIZON"},
+	{name: "WEIGHT"},
+	{name: "QUOTAS"},
+}
 
 // effective falls back on the tenant's own limits, because the member is optional in the API's schema.
 func (l *storedLimits) effective() *api.LimitValues { return cmp.Or(l.Effective, &l.LimitValues) }
 
 func (l *storedLimits) cells() []string {
-	state := "active"
+	return append([]string{l.Tenant, l.state()}, limitCells(l.effective())...)
+}
+
+func (l *storedLimits) state() string {
 	if l.Paused {
-		state = "paused"
+		return "paused"
 	}
-	return append([]string{l.Tenant, state}, limitCells(l.effective())...)
+	return "active"
 }
 
 func limitCells(l *api.LimitValues) []string {
@@ -117,9 +130,10 @@ func quotasText(l *api.LimitValues) string {
 
 func capsText(l *api.LimitValues) string {
 	var all []string
+	caps := store.Caps(l.Caps)
 	for _, name := range store.AllCaps() {
-		if most := *(*store.Caps)(&l.Caps).Of(name); most > 0 {
-			all = append(all, fmt.Sprintf("%s %d", name, most))
+		if limit := *caps.Of(name); limit > 0 {
+			all = append(all, fmt.Sprintf("%s %d", name, limit))
 		}
 	}
 	return cmp.Or(strings.Join(all, ", "), "none")
@@ -127,17 +141,19 @@ func capsText(l *api.LimitValues) string {
 
 // facts returns the effective limits as labels and values, and marks those that come from the defaults.
 func (l *storedLimits) facts() []string {
-	facts := []string{"Tenant", l.Tenant, "State", l.cells()[1]}
+	facts := []string{"Tenant", l.Tenant, "State", l.state()}
 	if l.Tenant == "" {
 		facts = []string{"Tenant", "all (default limits)"}
 	}
 
 	own := append(limitCells(&l.LimitValues), capsText(&l.LimitValues))
-	for i, value := range append(limitCells(l.effective()), capsText(l.effective())) {
+	effective := append(limitCells(l.effective()), capsText(l.effective()))
+	labels := []string{"Rate", "Backlog", "Horizon", "Weight", "Quotas", "Caps"}
+	for i, value := range effective {
 		if value != own[i] {
 			value += " (with defaults; own: " + own[i] + ")"
 		}
-		facts = append(facts, [...]string{"Rate", "Backlog", "Horizon", "Weight", "Quotas", "Caps"}[i], value)
+		facts = append(facts, labels[i], value)
 	}
 
 	if len(l.Exempt) > 0 {
@@ -158,10 +174,12 @@ func (s *session) listLimits(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return printItems(s, all, "No tenant has limits. For the default limits, run: notifyq limits show -defaults", limitColumns, (*storedLimits).cells)
+
+	const none = "No tenant has limits. For the default limits, run: notifyq limits show -defaults"
+	return printItems(s, all, none, limitColumns, (*storedLimits).cells)
 }
 
-func (s *session) limitsAction(ctx context.Context, action, tenant string, change *limitsChange, reason *string) (err error) {
+func (s *session) limitsAction(ctx context.Context, action, tenant string, change *limitsChange, reason *string) error {
 	path := "/tenants/" + url.PathEscape(tenant) + "/limits"
 	if tenant == "" {
 		path = "/limits/defaults"
@@ -169,6 +187,7 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 
 	var l storedLimits
 	var raw json.RawMessage
+	var err error
 	switch action {
 	case "show":
 		raw, err = s.get(ctx, path, &l)
@@ -177,25 +196,25 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 			change.Paused = new(action == "pause")
 		}
 
-		err = s.needReason(ctx, reason)
-		if err == nil {
-			change.Reason = *reason
-			raw, err = s.request(ctx, http.MethodPatch, path, change, &l)
+		if err := s.needReason(ctx, reason); err != nil {
+			return err
 		}
+		change.Reason = *reason
+		raw, err = s.request(ctx, http.MethodPatch, path, change, &l)
 	case "delete":
-		err = s.needReason(ctx, reason)
-		if err == nil {
-			raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &l)
+		if err := s.needReason(ctx, reason); err != nil {
+			return err
 		}
+		raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &l)
 	default:
 		return usageError("unknown action %s: expected show, set, pause, resume or delete", action)
 	}
 
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case s.json:
-		return s.object(raw)
+	}
+	if s.json {
+		return s.printJSON(raw)
 	}
 
 	s.facts(l.facts()...)
@@ -231,94 +250,127 @@ type limitsChange struct {
 
 func bindLimits(flags *flag.FlagSet) *limitsChange {
 	c := &limitsChange{Quotas: map[string]map[string]int64{}}
-	bind := func(name, usage, want string, parse func(text string) bool) {
-		flags.Func(name, usage, func(text string) error {
-			c.given = true
-			if !parse(strings.TrimSpace(text)) {
-				return errors.New("must be " + want)
-			}
-			return nil
-		})
-	}
 
-	integer := func(to **int64) func(string) bool {
-		return func(text string) bool {
-			n, err := strconv.ParseInt(text, 10, 64)
-			*to = &n
-			return err == nil
-		}
-	}
+	c.bind(flags, "rate", "maximum `number` of notifications per second", "a number per second, such as 50 or 0.5", c.setRate)
+	c.bind(flags, "horizon", "how far ahead jobs can be scheduled, as a `duration` such as 730d",
+		"a duration such as 12h or 730d", c.setHorizon)
+	c.bind(flags, "exempt", "comma-separated `names` of the defaults that do not apply, such as backlog; replaces the list",
+		"names", c.setExempt)
 
-	bind("rate", "maximum `number` of notifications per second", "a number per second, such as 50 or 0.5", c.setRate)
-	bind("backlog", "maximum `number` of unfinished jobs", "a whole number", integer(&c.Backlog))
-	bind("backlog-reserve", "`number` of jobs in the backlog that are kept for HIGH jobs", "a whole number", integer(&c.Reserve))
-	bind("weight", "relative `share` of sending, from 1 to 100", "a whole number", integer(&c.Weight))
-	bind("horizon", "how far ahead jobs can be scheduled, as a `duration` such as 730d", "a duration such as 12h or 730d", c.setHorizon)
-	bind("content-bytes", "maximum `number` of bytes of stored content", "a whole number", integer(&c.ContentBytes))
-	bind("policies", "maximum `number` of policy overrides", "a whole number", integer(&c.Policies))
-	bind("paused-groups", "maximum `number` of paused groups", "a whole number", integer(&c.PausedGroups))
-	bind("redrives", "maximum `number` of unfinished redrives", "a whole number", integer(&c.Redrives))
-	bind("suppressions", "maximum `number` of manual suppressions", "a whole number", integer(&c.Suppressions))
-	bind("webhook-endpoints", "maximum `number` of webhook endpoints", "a whole number", integer(&c.WebhookEndpoints))
-	bind("users", "maximum `number` of users", "a whole number", integer(&c.Users))
-	bind("inbox-items", "maximum `number` of inbox items", "a whole number", integer(&c.InboxItems))
+	c.bindInt(flags, &c.Backlog, "backlog", "maximum `number` of unfinished jobs")
+	c.bindInt(flags, &c.Reserve, "backlog-reserve", "`number` of jobs in the backlog that are kept for HIGH jobs")
+	c.bindInt(flags, &c.Weight, "weight", "relative `share` of sending, from 1 to 100")
+	c.bindInt(flags, &c.ContentBytes, "content-bytes", "maximum `number` of bytes of stored content")
+	c.bindInt(flags, &c.Policies, "policies", "maximum `number` of policy overrides")
+	c.bindInt(flags, &c.PausedGroups, "paused-groups", "maximum `number` of paused groups")
+	c.bindInt(flags, &c.Redrives, "redrives", "maximum `number` of unfinished redrives")
+	c.bindInt(flags, &c.Suppressions, "suppressions", "maximum `number` of manual suppressions")
+	c.bindInt(flags, &c.WebhookEndpoints, "webhook-endpoints", "maximum `number` of webhook endpoints")
+	c.bindInt(flags, &c.Users, "users", "maximum `number` of users")
+	c.bindInt(flags, &c.InboxItems, "inbox-items", "maximum `number` of inbox items")
 
-	bind("exempt", "comma-separated `names` of the defaults that do not apply, such as backlog; replaces the list", "names", func(text string) bool {
-		c.Exempt = new(append([]string{}, strings.Fields(strings.ReplaceAll(text, ",", " "))...))
-		return true
-	})
+	c.bindQuota(flags, "daily", "daily quota")
+	c.bindQuota(flags, "monthly", "monthly quota")
+	c.bindQuota(flags, "reserve", "part of a quota kept for HIGH jobs,")
+	flags.BoolFunc("count-copies", "make quotas count each cc and bcc address; -count-copies=false stops that", c.setCountCopies)
 
-	flags.BoolFunc("count-copies", "make quotas count each cc and bcc address; -count-copies=false stops that", func(text string) error {
-		on, err := strconv.ParseBool(text)
+	return c
+}
+
+// bind registers the flag for a limit. set reports whether the value is valid, and want describes a valid value.
+func (c *limitsChange) bind(flags *flag.FlagSet, name, usage, want string, set func(text string) bool) {
+	flags.Func(name, usage, func(text string) error {
 		c.given = true
-		c.CountCopies = &on
-		if err != nil {
-			return errors.New("must be true or false")
+		if !set(strings.TrimSpace(text)) {
+			return errors.New("must be " + want)
 		}
 		return nil
 	})
+}
 
-	for member, what := range map[string]string{
-		"daily":   "daily quota",
-		"monthly": "monthly quota",
-		"reserve": "part of a quota kept for HIGH jobs,",
-	} {
-		bind(member, what+" as `CHANNEL=N`; can be repeated", "CHANNEL=N, such as SMS=1000; repeat the flag for each channel", func(text string) bool {
-			return c.setQuota(member, text)
-		})
+func (c *limitsChange) bindInt(flags *flag.FlagSet, field **int64, name, usage string) {
+	c.bind(flags, name, usage, "a whole number", func(text string) bool {
+		n, err := strconv.ParseInt(text, 10, 64)
+		if err != nil {
+			return false
+		}
+
+		*field = &n
+		return true
+	})
+}
+
+func (c *limitsChange) bindQuota(flags *flag.FlagSet, member, meaning string) {
+	const want = "CHANNEL=N, such as SMS=1000; repeat the flag for each channel"
+	c.bind(flags, member, meaning+" as `CHANNEL=N`; can be repeated", want, func(text string) bool {
+		return c.setQuota(member, text)
+	})
+}
+
+func (c *limitsChange) setExempt(text string) bool {
+	names := strings.Fields(strings.ReplaceAll(text, ",", " "))
+	c.Exempt = new(append([]string{}, names...)) // an empty list must not be encoded as null
+	return true
+}
+
+func (c *limitsChange) setCountCopies(text string) error {
+	on, err := strconv.ParseBool(text)
+	if err != nil {
+		return errors.New("must be true or false")
 	}
-	return c
+
+	c.given = true
+	c.CountCopies = &on
+	return nil
 }
 
 func (c *limitsChange) setRate(text string) bool {
 	rate, err := strconv.ParseFloat(strings.TrimSuffix(text, "/s"), 64)
+	if err != nil {
+		return false
+	}
+
 	c.Rate = &rate
-	return err == nil && !math.IsNaN(rate) && !math.IsInf(rate, 0)
+	return !math.IsNaN(rate) && !math.IsInf(rate, 0)
 }
 
 func (c *limitsChange) setHorizon(text string) bool {
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		n, err := strconv.ParseInt(days, 10, 32)
-		c.Horizon = new(n * secondsPerDay)
-		return err == nil
+	if digits, ok := strings.CutSuffix(text, "d"); ok {
+		days, err := strconv.ParseInt(digits, 10, 32)
+		if err != nil {
+			return false
+		}
+
+		c.Horizon = new(days * secondsPerDay)
+		return true
 	}
 
 	d, err := time.ParseDuration(text)
+	if err != nil {
+		return false
+	}
+
 	c.Horizon = new(int64(d / time.Second))
-	return err == nil && d%time.Second == 0
+	return d%time.Second == 0
 }
 
 func (c *limitsChange) setQuota(member, text string) bool {
 	channel, value, _ := strings.Cut(text, "=")
-	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-
 	channel = strings.TrimSpace(channel)
+	if channel == "" {
+		return false
+	}
+
+	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+	if err != nil {
+		return false
+	}
+
 	if c.Quotas[channel] == nil {
 		c.Quotas[channel] = map[string]int64{}
 	}
-
 	c.Quotas[channel][member] = n
-	return err == nil && channel != ""
+	return true
 }
 
 func usageCommand() command {
@@ -330,17 +382,10 @@ func usageCommand() command {
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
-			for name, help := range map[string]string{
-				"tenant":  "filter by `tenant`",
-				"channel": "filter by `channel`",
-				"from":    "first `day` to show, such as 2026-01-15",
-				"to":      "last `day` to show",
-			} {
-				flags.Func(name, help, func(value string) error {
-					query.Set(name, value)
-					return nil
-				})
-			}
+			bindQuery(flags, query, "tenant", "filter by `tenant`")
+			bindQuery(flags, query, "channel", "filter by `channel`")
+			bindQuery(flags, query, "from", "first `day` to show, such as 2026-01-15")
+			bindQuery(flags, query, "to", "last `day` to show")
 
 			month := flags.String("month", "", "`month` to show, such as 2026-01")
 			return func(s *session, ctx context.Context, args []string) error {
@@ -359,7 +404,8 @@ func usageCommand() command {
 // selectMonth sets the range of days in query, unless it has one.
 func selectMonth(query url.Values, month string) error {
 	const layout = "2006-01"
-	switch ranged := query.Has("from") || query.Has("to"); {
+	ranged := query.Has("from") || query.Has("to")
+	switch {
 	case ranged && month != "":
 		return usageError("-month cannot be combined with -from or -to")
 	case ranged:
@@ -385,7 +431,12 @@ func (s *session) listUsage(ctx context.Context, query url.Values) error {
 		return explainMissingRoute(err)
 	}
 
-	header := []column{{name: "DAY"}, {name: "TENANT", minWidth: 12}, {name: "CHANNEL", minWidth: 7}, {name: "SENT"}}
+	header := []column{
+		{name: "DAY"},
+		{name: "TENANT", minWidth: 12},
+		{name: "CHANNEL", minWidth: 7},
+		{name: "SENT"},
+	}
 	return printItems(s, found, "No usage found.", header, func(u *api.DailyUsage) []string {
 		return []string{u.Day, u.Tenant, u.Channel, number(int(u.Sent))}
 	})
@@ -400,10 +451,7 @@ func tenantsCommand() command {
 		access:  "the scope read",
 		prepare: func(flags *flag.FlagSet) run {
 			query := url.Values{}
-			flags.Func("tenant", "show only this `tenant`", func(value string) error {
-				query.Set("tenant", value)
-				return nil
-			})
+			bindQuery(flags, query, "tenant", "show only this `tenant`")
 
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) > 0 {
@@ -421,7 +469,13 @@ func tenantsCommand() command {
 	}
 }
 
-var tenantColumns = []column{{name: "TENANT"}, {name: "STATE"}, {name: "BACKLOG"}, {name: "SENT TODAY", minWidth: 16}, {name: "SENT THIS MONTH", minWidth: 16}}
+var tenantColumns = []column{
+	{name: "TENANT"},
+	{name: "STATE"},
+	{name: "BACKLOG"},
+	{name: "SENT TODAY", minWidth: 16},
+	{name: "SENT THIS MONTH", minWidth: 16},
+}
 
 func tenantRow(t *api.TenantSummary) []string {
 	state := "active"
@@ -436,7 +490,9 @@ func tenantRow(t *api.TenantSummary) []string {
 
 	limits := (*storedLimits)(&t.Limits).effective()
 	return []string{
-		t.Tenant, state, backlog + ofLimit(int64(limits.Backlog)),
+		t.Tenant,
+		state,
+		backlog + ofLimit(int64(limits.Backlog)),
 		sentByChannel(t.SentToday, t.QuotaUsedToday, limits.Quotas, func(q api.Quota) int64 { return q.Daily }),
 		sentByChannel(t.SentThisMonth, t.QuotaUsedThisMonth, limits.Quotas, func(q api.Quota) int64 { return q.Monthly }),
 	}
@@ -448,7 +504,9 @@ func sentByChannel(sent, used map[string]int64, quotas map[string]api.Quota, per
 	slices.Sort(channels)
 	var all []string
 	for _, channel := range slices.Compact(channels) {
-		switch n, quota := sent[channel], period(quotas[channel]); {
+		n := sent[channel]
+		quota := period(quotas[channel])
+		switch {
 		case quota > 0 && used[channel] > n:
 			all = append(all, channel+" "+number(int(n))+" (quota: "+number(int(used[channel]))+ofLimit(quota)+")")
 		case n > 0 || quota > 0:
@@ -482,7 +540,7 @@ func purgeCommand() command {
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
-				tenant, err := one(args, "tenant")
+				tenant, err := singleArg(args, "tenant")
 				if err != nil {
 					return err
 				}
@@ -503,30 +561,34 @@ func purgeCommand() command {
 	}
 }
 
-func (s *session) showPurge(ctx context.Context, path string, follow bool) (err error) {
+func (s *session) showPurge(ctx context.Context, path string, follow bool) error {
 	var p api.Purge
-	var raw json.RawMessage
 	for {
-		raw, err = s.get(ctx, path, &p)
+		raw, err := s.get(ctx, path, &p)
 		if err != nil {
 			return err
 		}
 		if p.State == api.PurgeDone || !follow {
-			break
+			return s.printPurge(&p, raw)
 		}
+
 		if !wait(ctx, time.Second) {
 			return errors.New("stopped waiting; the purge continues")
 		}
 	}
+}
 
-	if s.json {
-		err = s.object(raw)
-	} else if p.State == api.PurgeDone {
-		s.println(p.Tenant + " was purged at " + s.clock(p.FinishedAt.Time) + ", with " + count(p.Jobs, "job") + ".")
+func (s *session) printPurge(p *api.Purge, raw json.RawMessage) error {
+	jobs := count(p.Jobs, "job")
+	if p.State == api.PurgeDone {
+		return s.printResult(raw, p.Tenant+" was purged at "+s.clock(p.FinishedAt.Time)+", with "+jobs+".")
 	}
 
-	if err == nil && p.State != api.PurgeDone {
-		return &failure{exitRemain, "the purge is running, and workers have deleted " + count(p.Jobs, "job") + "; follow it with -show -wait"}
+	if err := s.printResult(raw); err != nil {
+		return err
 	}
-	return err
+	return &failure{
+		code: exitRemain,
+		text: "the purge is running, and workers have deleted " + jobs + "; follow it with -show -wait",
+	}
 }

@@ -60,7 +60,8 @@ func plainJSON(object json.RawMessage) (string, error) {
 }
 
 // columns returns the display width of text.
-func columns(text string) (n int) {
+func columns(text string) int {
+	var n int
 	for _, r := range text {
 		n += columnsOf(r)
 	}

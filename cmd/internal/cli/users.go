@@ -46,20 +46,20 @@ func usersCommand() command {
 				}
 
 				u, err := s.oneUser(ctx, args[1:], tenant)
-				if err == nil && args[0] != "show" {
-					err = s.requireExact(ctx, u, args[1], tenant)
-				}
-
-				switch {
-				case err != nil:
+				if err != nil {
 					return err
-				case args[0] == "export":
-					return s.exportUser(ctx, u, reason)
-				case args[0] == "erase":
-					return s.eraseUser(ctx, u, reason, *yes)
+				}
+				if args[0] == "show" {
+					return s.showUser(ctx, u, cmp.Or(*limit, 10))
 				}
 
-				return s.showUser(ctx, u, cmp.Or(*limit, 10))
+				if err := s.requireExact(ctx, u, args[1], tenant); err != nil {
+					return err
+				}
+				if args[0] == "export" {
+					return s.exportUser(ctx, u, reason)
+				}
+				return s.eraseUser(ctx, u, reason, *yes)
 			}
 		},
 	}
@@ -74,7 +74,7 @@ type tenantChoice struct {
 func bindTenantChoice(flags *flag.FlagSet) *tenantChoice {
 	t := new(tenantChoice)
 	flags.Func("tenant", "search only this `tenant`; '' is the default tenant", func(name string) error {
-		*t = tenantChoice{name, true}
+		*t = tenantChoice{name: name, given: true}
 		return nil
 	})
 	return t
@@ -121,44 +121,61 @@ func (u userKey) arguments() string {
 }
 
 // searchUsers returns up to limit users, and whether there are more. An empty term matches all.
-func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) (found []person.UserSummary, more bool, err error) {
-	for cursor := ""; ; {
-		var page person.UserPage
-		if size := min(limit-len(found), maxPage); term == "" {
-			_, err = s.get(ctx, "/users"+queryOf("tenant", tenant.name, "cursor", cursor, "limit", strconv.Itoa(size)), &page)
-		} else {
-			_, err = s.post(ctx, "/users/search"+queryOf("tenant", tenant.name), filter{
-				JobFilter: api.JobFilter{Cursor: cursor},
-				Query:     term,
-				Limit:     size,
-			}, &page)
+func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) ([]person.UserSummary, bool, error) {
+	var users []person.UserSummary
+	var cursor string
+	for {
+		size := min(limit-len(users), maxPage)
+		page, err := s.usersPage(ctx, term, tenant.name, cursor, size)
+		if err != nil {
+			return users, false, err
 		}
 
 		for _, u := range page.Items {
 			if tenant.excludes(u.Tenant) { // the default tenant comes first
-				return found, false, nil
+				return users, false, nil
 			}
-			found = append(found, u)
+			users = append(users, u)
 		}
 
 		cursor = page.NextCursor
-		if err != nil {
-			return found, cursor != "", err
-		}
-		if cursor == "" || len(found) == limit {
-			return found, cursor != "", nil
+		if cursor == "" || len(users) == limit {
+			return users, cursor != "", nil
 		}
 	}
 }
 
-// matchUsers returns the users with the ID, or else those with the address.
-func (s *session) matchUsers(ctx context.Context, term string, tenant *tenantChoice) ([]userKey, error) {
-	found, _, err := s.searchUsers(ctx, term, tenant, maxOthers)
-	byID := map[bool][]userKey{}
-	for _, u := range found {
-		byID[u.ID == term] = append(byID[u.ID == term], userKey{u.Tenant, u.ID})
+func (s *session) usersPage(ctx context.Context, term, tenant, cursor string, size int) (person.UserPage, error) {
+	var page person.UserPage
+	if term == "" {
+		query := queryOf("tenant", tenant, "cursor", cursor, "limit", strconv.Itoa(size))
+		_, err := s.get(ctx, "/users"+query, &page)
+		return page, err
 	}
-	return byID[byID[true] != nil], err
+
+	body := filter{JobFilter: api.JobFilter{Cursor: cursor}, Query: term, Limit: size}
+	_, err := s.post(ctx, "/users/search"+queryOf("tenant", tenant), body, &page)
+	return page, err
+}
+
+// matchUsers returns the users with the ID, or else those with the address. With an error, it returns those found so far.
+func (s *session) matchUsers(ctx context.Context, term string, tenant *tenantChoice) ([]userKey, error) {
+	users, _, err := s.searchUsers(ctx, term, tenant, maxOthers)
+
+	var byID, byAddress []userKey
+	for _, u := range users {
+		key := userKey{Tenant: u.Tenant, ID: u.ID}
+		if u.ID == term {
+			byID = append(byID, key)
+		} else {
+			byAddress = append(byAddress, key)
+		}
+	}
+
+	if len(byID) > 0 {
+		return byID, err
+	}
+	return byAddress, err
 }
 
 func severalUsers(term string, all []userKey) *hinted {
@@ -170,18 +187,24 @@ func severalUsers(term string, all []userKey) *hinted {
 }
 
 func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoice) (userKey, error) {
-	term, err := one(args, "user ID or address")
+	term, err := singleArg(args, "user ID or address")
 	if err != nil {
 		return userKey{}, err
 	}
 
-	switch found, err := s.matchUsers(ctx, term, tenant); {
-	case err != nil:
+	found, err := s.matchUsers(ctx, term, tenant)
+	if err != nil {
 		return userKey{}, explainMissingRoute(err)
+	}
+
+	switch {
 	case len(found) == 0:
-		return userKey{}, &hinted{&failure{exitNotFound, "NOT FOUND: no user has the ID or address " + term}, []string{
-			"The application may not have stored the user, or they were erased", needsTenantsScope,
-		}}
+		return userKey{}, &hinted{
+			error: &failure{code: exitNotFound, text: "NOT FOUND: no user has the ID or address " + term},
+			hints: []string{
+				"The application may not have stored the user, or they were erased", needsTenantsScope,
+			},
+		}
 	case len(found) > 1:
 		return userKey{}, severalUsers(term, found)
 	default:
@@ -205,28 +228,41 @@ func (s *session) requireExact(ctx context.Context, u userKey, term string, tena
 		return nil
 	}
 
-	return &hinted{&failure{exitNotFound, "NOT FOUND: export and erase need the user's ID and tenant"}, []string{
-		"A search for " + term + " finds user " + u.String() + ". If that is the right person, pass " + u.arguments(),
-	}}
+	return &hinted{
+		error: &failure{code: exitNotFound, text: "NOT FOUND: export and erase need the user's ID and tenant"},
+		hints: []string{
+			"A search for " + term + " finds user " + u.String() + ". If that is the right person, pass " + u.arguments(),
+		},
+	}
 }
 
 const needsTenantsScope = "A key for all tenants finds the users of a tenant only with the scope tenants"
 
 func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) error {
 	found, more, err := s.searchUsers(ctx, term, tenant, limit)
-	list := make([]json.RawMessage, len(found))
-	for i := 0; i < len(found) && err == nil; i++ {
-		list[i], err = json.Marshal(found[i])
-	}
 	if err != nil {
 		return explainMissingRoute(err)
+	}
+
+	list := make([]json.RawMessage, len(found))
+	for i, u := range found {
+		list[i], err = json.Marshal(u)
+		if err != nil {
+			return err
+		}
 	}
 
 	if more {
 		defer s.warn("More users match. Use a higher -limit to list them.")
 	}
 
-	header := []column{{name: "ID"}, {name: "TENANT", minWidth: 12}, {name: "NAME", minWidth: 12}, {name: "ADDRESSES", minWidth: 20}, {name: "DEVICES"}}
+	header := []column{
+		{name: "ID"},
+		{name: "TENANT", minWidth: 12},
+		{name: "NAME", minWidth: 12},
+		{name: "ADDRESSES", minWidth: 20},
+		{name: "DEVICES"},
+	}
 	return printItems(s, list, "No users found. "+needsTenantsScope+".", header, func(u *person.UserSummary) []string {
 		var addresses []string
 		for _, k := range u.Contacts {
@@ -246,17 +282,23 @@ func nameOf(u *person.UserSummary) string {
 }
 
 // profile returns a user with up to limit notices.
-func (s *session) profile(ctx context.Context, u userKey, limit int) (p person.Profile, err error) {
+func (s *session) profile(ctx context.Context, u userKey, limit int) (person.Profile, error) {
+	const maxNoticesPerPage = 50
+
+	var profile person.Profile
 	for {
+		size := min(limit-len(profile.Notices), maxNoticesPerPage)
+		path := u.path("explain", "cursor", profile.NextCursor, "limit", strconv.Itoa(size))
+
 		var page person.Profile
-		_, err = s.get(ctx, u.path("explain", "cursor", p.NextCursor, "limit", strconv.Itoa(min(limit-len(p.Notices), 50))), &page)
-		page.Notices = slices.Insert(page.Notices, 0, p.Notices...)
-		p = page
-		if err != nil {
-			return p, err
+		if _, err := s.get(ctx, path, &page); err != nil {
+			return person.Profile{}, err
 		}
-		if p.NextCursor == "" || len(p.Notices) >= limit {
-			return p, nil
+
+		page.Notices = slices.Insert(page.Notices, 0, profile.Notices...)
+		profile = page
+		if profile.NextCursor == "" || len(profile.Notices) >= limit {
+			return profile, nil
 		}
 	}
 }
@@ -268,7 +310,7 @@ func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
 	}
 	if s.json {
 		raw, _ := json.Marshal(p) // it came from JSON
-		return s.object(raw)
+		return s.printJSON(raw)
 	}
 
 	s.printProfile(&p)
@@ -276,7 +318,7 @@ func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
 }
 
 func (s *session) printProfile(p *person.Profile) {
-	u := userKey{p.User.Tenant, p.User.ID}
+	u := userKey{Tenant: p.User.Tenant, ID: p.User.ID}
 	if len(p.Notices) == 0 {
 		s.println("User " + u.String() + " has no notices. The application has sent none, or they were deleted after their retention period.")
 		s.println("")
@@ -295,7 +337,7 @@ func (s *session) printProfile(p *person.Profile) {
 				line += " fallback"
 			}
 
-			line += ": " + lower(s.clocks(o.Text))
+			line += ": " + lowerFirst(s.localizeTimes(o.Text))
 			if o.JobID != uuid.Nil {
 				line += " Job " + o.JobID.String()
 			}
@@ -315,7 +357,16 @@ func (s *session) printProfile(p *person.Profile) {
 
 func (s *session) userFacts(p *person.Profile) []string {
 	u := &p.User
-	facts := []string{"User", userKey{u.Tenant, u.ID}.String(), "Name", nameOf(u), "Locale", u.Locale, "Time zone", u.TimeZone, "Quiet hours", p.QuietHours}
+	facts := []string{
+		"User", userKey{
+			Tenant: u.Tenant,
+			ID:     u.ID,
+		}.String(),
+		"Name", nameOf(u),
+		"Locale", u.Locale,
+		"Time zone", u.TimeZone,
+		"Quiet hours", p.QuietHours,
+	}
 	for _, k := range u.Contacts {
 		if k.Dead {
 			k.Address += " (unregistered)"
@@ -341,7 +392,9 @@ func (s *session) userFacts(p *person.Profile) []string {
 	}
 
 	for _, b := range p.Blocks {
-		facts = append(facts, "Blocked", fmt.Sprintf("%s: %s, for %s, since %s", b.Address, b.Reason, cmp.Or(b.Category, "all categories"), s.clock(b.CreatedAt)))
+		category := cmp.Or(b.Category, "all categories")
+		text := fmt.Sprintf("%s: %s, for %s, since %s", b.Address, b.Reason, category, s.clock(b.CreatedAt))
+		facts = append(facts, "Blocked", text)
 	}
 	return facts
 }
@@ -366,17 +419,24 @@ func (s *session) exportUser(ctx context.Context, u userKey, reason *string) err
 }
 
 func (s *session) eraseUser(ctx context.Context, u userKey, reason *string, yes bool) error {
-	if err := s.approve(ctx, "Permanently erase user "+u.String()+", with their contacts, inbox and jobs?", reason, yes); err != nil {
+	question := "Permanently erase user " + u.String() + ", with their contacts, inbox and jobs?"
+	if err := s.approve(ctx, question, reason, yes); err != nil {
 		return err
 	}
 
 	var result api.Erased
 	raw, err := s.post(ctx, u.path("erase"), api.Reason{Reason: *reason}, &result)
-	if err == nil && s.json {
-		err = s.object(raw)
-	} else if err == nil && result.InFlight == 0 {
-		s.println("Erased user " + u.String() + " and " + count(result.Erased, "job") + ", including " + count(result.Cancelled, "pending job") + ".")
+	if err != nil {
+		return err
 	}
 
-	return cmp.Or(err, stillInFlight(result))
+	if result.InFlight > 0 {
+		if err := s.printResult(raw); err != nil {
+			return err
+		}
+		return stillInFlight(result)
+	}
+
+	jobs := count(result.Erased, "job") + ", including " + count(result.Cancelled, "pending job")
+	return s.printResult(raw, "Erased user "+u.String()+" and "+jobs+".")
 }

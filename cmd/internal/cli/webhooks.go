@@ -5,9 +5,10 @@ import (
 	"context"
 	"encoding/json"
 	"flag"
+	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -80,41 +81,59 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 	}
 
 	action := "list"
-	switch {
-	case len(args) == 0 || (len(args) == 1 && args[0] == action):
-	case actions[args[0]] == nil || args[0] == action:
-		return usageError("unexpected argument: %s", args[0])
-	case len(args) != 2 || args[1] == "":
-		return usageError("%s needs one endpoint name", args[0])
-	default:
+	if len(args) > 0 {
 		action = args[0]
+	}
+	if actions[action] == nil || (action == "list" && len(args) > 1) {
+		return usageError("unexpected argument: %s", action)
+	}
+
+	if action != "list" {
+		if len(args) != 2 || args[1] == "" {
+			return usageError("%s needs one endpoint name", action)
+		}
 		c.name = args[1]
 	}
 
-	err := cmp.Or(rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until"), checkWebhookFlags(flags, action))
-	if err == nil && !slices.Contains([]string{"list", "show", "deliveries"}, action) {
-		err = c.needReason(ctx, c.reason)
-	}
-	if err != nil {
+	if err := rejectEmpty(flags, "tenant", "to", "events", "event", "state", "since", "until"); err != nil {
 		return err
+	}
+	if err := checkWebhookFlags(flags, action); err != nil {
+		return err
+	}
+
+	readOnly := action == "list" || action == "show" || action == "deliveries"
+	if !readOnly {
+		if err := c.needReason(ctx, c.reason); err != nil {
+			return err
+		}
 	}
 
 	if c.tenant != "" {
 		c.query.Set("tenant", c.tenant)
 	}
 
-	switch err = actions[action](ctx); {
-	case !hasStatus(err, http.StatusNotFound) || action == "list" || action == "create":
-		return err
-	case c.event != "":
-		return &failure{exitNotFound, "unknown webhook endpoint or event: see notifyq webhooks deliveries"}
+	err := actions[action](ctx)
+	if hasStatus(err, http.StatusNotFound) && action != "list" && action != "create" {
+		return c.notFound()
 	}
-	return &failure{exitNotFound, "the tenant has no webhook endpoint " + c.name + ": see notifyq webhooks -all"}
+	return err
+}
+
+func (c *webhookCall) notFound() error {
+	if c.event != "" {
+		return &failure{code: exitNotFound, text: "unknown webhook endpoint or event: see notifyq webhooks deliveries"}
+	}
+	return &failure{code: exitNotFound, text: "the tenant has no webhook endpoint " + c.name + ": see notifyq webhooks -all"}
 }
 
 // checkWebhookFlags rejects the flags that an action would ignore.
-func checkWebhookFlags(flags *flag.FlagSet, action string) (err error) {
-	const settings, filter = "create and update", "deliveries and replay"
+func checkWebhookFlags(flags *flag.FlagSet, action string) error {
+	const (
+		settings = "create and update"
+		filter   = "deliveries and replay"
+	)
+
 	usedBy := map[string]string{
 		"all":     "list",
 		"to":      settings,
@@ -127,6 +146,7 @@ func checkWebhookFlags(flags *flag.FlagSet, action string) (err error) {
 		"until":   filter,
 	}
 
+	var err error
 	flags.Visit(func(f *flag.Flag) {
 		if actions := usedBy[f.Name]; actions != "" && !strings.Contains(actions, action) {
 			err = usageError("-%s applies only to %s", f.Name, actions)
@@ -141,21 +161,6 @@ func withWebhookQuery(path string, query url.Values) string {
 
 func (c *webhookCall) path(action string) string {
 	return withWebhookQuery("/"+url.PathEscape(c.name)+action, c.query)
-}
-
-// result prints a successful response as JSON, or as the given lines.
-func (c *webhookCall) result(raw json.RawMessage, err error, lines ...string) error {
-	switch {
-	case err != nil:
-		return err
-	case c.json:
-		return c.object(raw)
-	}
-
-	for _, line := range lines {
-		c.println(line)
-	}
-	return nil
 }
 
 type webhookEndpoint api.Receiver
@@ -191,7 +196,13 @@ func (c *webhookCall) listAll(ctx context.Context) error {
 		return err
 	}
 
-	header := []column{{name: "NAME"}, {name: "STATE"}, {name: "FAILURES"}, {name: "FAILING SINCE"}, {name: "OWNER"}}
+	header := []column{
+		{name: "NAME"},
+		{name: "STATE"},
+		{name: "FAILURES"},
+		{name: "FAILING SINCE"},
+		{name: "OWNER"},
+	}
 	return printItems(c.session, all, "No webhook endpoints found.", header, func(e *webhookEndpoint) []string {
 		return []string{e.Name, c.stateOf(e), number(int(e.Failures)), c.ago(e.FailingSince.Time), e.owner()}
 	})
@@ -200,11 +211,23 @@ func (c *webhookCall) listAll(ctx context.Context) error {
 func (c *webhookCall) describe(ctx context.Context) error {
 	var e webhookEndpoint
 	raw, err := c.get(ctx, c.path(""), &e)
-	if err == nil && !c.json {
-		c.facts("Name", e.Name, "ID", e.ID, "Owner", e.owner(), "URL", e.URL, "Events", e.topics(),
-			"State", c.stateOf(&e), "Failures", number(int(e.Failures)))
+	if err != nil {
+		return err
 	}
-	return c.result(raw, err)
+	if c.json {
+		return c.printJSON(raw)
+	}
+
+	c.facts(
+		"Name", e.Name,
+		"ID", e.ID,
+		"Owner", e.owner(),
+		"URL", e.URL,
+		"Events", e.topics(),
+		"State", c.stateOf(&e),
+		"Failures", number(int(e.Failures)),
+	)
+	return nil
 }
 
 type webhookRequest struct {
@@ -230,7 +253,10 @@ func (c *webhookCall) create(ctx context.Context) error {
 	body := c.body()
 	body.Name = c.name
 	raw, err := c.post(ctx, withWebhookQuery("", c.query), body, &e)
-	return c.result(raw, err, "Endpoint created. "+storeSecret, e.Secret)
+	if err != nil {
+		return err
+	}
+	return c.printResult(raw, "Endpoint created. "+storeSecret, e.Secret)
 }
 
 func (c *webhookCall) update(ctx context.Context) error {
@@ -238,7 +264,10 @@ func (c *webhookCall) update(ctx context.Context) error {
 		return usageError("update needs -to or -events")
 	}
 	raw, err := c.request(ctx, http.MethodPatch, c.path(""), c.body(), &struct{}{})
-	return c.result(raw, err, "Endpoint updated.")
+	if err != nil {
+		return err
+	}
+	return c.printResult(raw, "Endpoint updated.")
 }
 
 func (c *webhookCall) remove(ctx context.Context) error {
@@ -247,7 +276,10 @@ func (c *webhookCall) remove(ctx context.Context) error {
 	}
 	c.query.Set("reason", *c.reason)
 	raw, err := c.request(ctx, http.MethodDelete, c.path(""), nil, &struct{}{})
-	return c.result(raw, err, "Endpoint deleted.")
+	if err != nil {
+		return err
+	}
+	return c.printResult(raw, "Endpoint deleted.")
 }
 
 func (c *webhookCall) enableOne(ctx context.Context) error {
@@ -256,38 +288,50 @@ func (c *webhookCall) enableOne(ctx context.Context) error {
 
 func (c *webhookCall) disable(ctx context.Context) error {
 	raw, err := c.post(ctx, c.path("/disable"), c.body(), &struct{}{})
-	return c.result(raw, err, "Endpoint disabled. Its events are parked until you enable it.")
+	if err != nil {
+		return err
+	}
+	return c.printResult(raw, "Endpoint disabled. Its events are parked until you enable it.")
 }
 
 func (c *webhookCall) rotate(ctx context.Context) error {
 	var e api.WebhookSecret
 	raw, err := c.post(ctx, c.path("/rotate-secret"), webhookRequest{OverlapSeconds: new(c.overlap.Seconds()), Reason: *c.reason}, &e)
-	return c.result(raw, err, "Secret rotated. "+storeSecret, e.Secret)
+	if err != nil {
+		return err
+	}
+	return c.printResult(raw, "Secret rotated. "+storeSecret, e.Secret)
 }
 
 func (c *webhookCall) test(ctx context.Context) error {
 	var d api.WebhookTest
 	raw, err := c.post(ctx, c.path("/test"), c.body(), &d)
-	return c.result(raw, err, "Test event "+d.EventID+" queued. notifyq webhooks deliveries shows the result.")
+	if err != nil {
+		return err
+	}
+	return c.printResult(raw, "Test event "+d.EventID+" queued. notifyq webhooks deliveries shows the result.")
 }
 
 // filter returns the parameters that select deliveries.
 func (c *webhookCall) filter() (map[string]string, error) {
-	since, sinceErr := c.moment("-since", c.since)
-	until, untilErr := c.moment("-until", c.until)
-	given := map[string]string{}
-	for name, value := range map[string]string{
+	since, err := c.parseTime("-since", c.since)
+	if err != nil {
+		return nil, err
+	}
+
+	until, err := c.parseTime("-until", c.until)
+	if err != nil {
+		return nil, err
+	}
+
+	params := map[string]string{
 		"eventId": c.event,
 		"state":   c.state,
 		"since":   string(since),
 		"until":   string(until),
-	} {
-		if value != "" {
-			given[name] = value
-		}
 	}
-
-	return given, cmp.Or(sinceErr, untilErr)
+	maps.DeleteFunc(params, func(_, value string) bool { return value == "" })
+	return params, nil
 }
 
 func (c *webhookCall) deliveries(ctx context.Context) error {
@@ -310,7 +354,14 @@ func (c *webhookCall) deliveries(ctx context.Context) error {
 		defer c.warn("More deliveries match. Raise -limit, or use -until.")
 	}
 
-	header := []column{{name: "EVENT"}, {name: "TOPIC"}, {name: "STATE"}, {name: "FAILURES"}, {name: "CREATED"}, {name: "LAST ERROR"}}
+	header := []column{
+		{name: "EVENT"},
+		{name: "TOPIC"},
+		{name: "STATE"},
+		{name: "FAILURES"},
+		{name: "CREATED"},
+		{name: "LAST ERROR"},
+	}
 	return printItems(c.session, page.Items, "No deliveries match.", header, func(d *api.WebhookDelivery) []string {
 		return []string{d.EventID, d.Topic, d.State, number(d.Failures), c.ago(d.CreatedAt.Time), cut(string(d.LastError), 80)}
 	})
@@ -321,25 +372,35 @@ func (c *webhookCall) replay(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.event+c.state == "" && c.since == "" {
+	if c.event == "" && c.state == "" && c.since == "" {
 		return usageError("replay needs -event, -state or -since")
 	}
-
 	body["reason"] = *c.reason
-	for total := 0; ; {
+
+	total := 0
+	for {
 		var step api.ReplayedWebhook
-		_, err := c.post(ctx, c.path("/replay"), body, &step)
-		switch total += step.Replayed; {
-		case err != nil && total > 0:
-			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " queued to be resent so far"}
-		case err != nil:
+		if _, err := c.post(ctx, c.path("/replay"), body, &step); err != nil {
+			if total > 0 {
+				return partialFailure(err, count(total, "event")+" queued to be resent so far")
+			}
 			return err
-		case step.NextCursor == "":
-			return c.result(json.RawMessage(`{"replayed":`+strconv.Itoa(total)+`}`), nil, count(total, "event")+" queued to be resent.")
 		}
 
+		total += step.Replayed
+		if step.NextCursor == "" {
+			break
+		}
 		body["cursor"] = string(step.NextCursor)
 	}
+
+	raw := fmt.Appendf(nil, `{"replayed":%d}`, total)
+	return c.printResult(raw, count(total, "event")+" queued to be resent.")
+}
+
+// partialFailure adds to err what was done before it occurred.
+func partialFailure(err error, progress string) error {
+	return &failure{code: exitRemain, text: strings.TrimSuffix(err.Error(), ".") + ". " + progress}
 }
 
 func enableCommand() command {
@@ -353,8 +414,9 @@ func enableCommand() command {
 		prepare: func(flags *flag.FlagSet) run {
 			reason := bindReason(flags)
 			perSecond := flags.Float64("per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
+
 			return func(s *session, ctx context.Context, args []string) error {
-				name, err := one(args, "endpoint name")
+				name, err := singleArg(args, "endpoint name")
 				if err != nil {
 					return err
 				}
@@ -371,31 +433,32 @@ func enableCommand() command {
 
 // enable repeats the request until the API has redriven every parked event.
 func (s *session) enable(ctx context.Context, name string, query url.Values, r api.Enable) error {
-	for total := 0; ; {
+	path := withWebhookQuery("/"+url.PathEscape(name)+"/enable", query)
+
+	total := 0
+	for {
 		var step api.Enabled
-		raw, err := s.post(ctx, withWebhookQuery("/"+url.PathEscape(name)+"/enable", query), r, &step)
-		total += step.Retried
-		switch {
-		case hasStatus(err, http.StatusNotFound):
-			return &failure{exitNotFound, "unknown webhook endpoint " + name + ": see notifyq webhooks"}
-		case err != nil && total > 0:
-			s.showProgress("")
-			return &failure{exitRemain, strings.TrimSuffix(err.Error(), ".") + ". " + count(total, "event") + " redriven so far; run the same command to continue"}
-		case err != nil:
-			return err
-		case s.json:
-			if err := s.object(raw); err != nil {
-				return err
+		raw, err := s.post(ctx, path, r, &step)
+		if hasStatus(err, http.StatusNotFound) {
+			return &failure{code: exitNotFound, text: "unknown webhook endpoint " + name + ": see notifyq webhooks"}
+		}
+		if err != nil {
+			if total > 0 {
+				s.showProgress("")
+				return partialFailure(err, count(total, "event")+" redriven so far; run the same command to continue")
 			}
-		case !step.More:
-			s.showProgress("")
-			s.println(name + " is enabled. " + count(total, "event") + " redriven.")
-		default:
-			s.showProgress(count(total, "event") + " redriven so far")
+			return err
 		}
 
+		total += step.Retried
 		if !step.More {
-			return nil
+			s.showProgress("")
+			return s.printResult(raw, name+" is enabled. "+count(total, "event")+" redriven.")
 		}
+
+		if err := s.printResult(raw); err != nil {
+			return err
+		}
+		s.showProgress(count(total, "event") + " redriven so far")
 	}
 }

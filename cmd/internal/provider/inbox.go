@@ -33,8 +33,9 @@ func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Lo
 }
 
 // refusals runs the scheduling checks of every real provider for d's channel, and groups the providers by reason.
-func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
+func refusals(s settings.Settings, d notifyq.Delivery) []inbox.Refusal {
 	all := true
+	var found []inbox.Refusal
 	for _, name := range realProviders(d.Channel) {
 		reasons := checksOf(s, name).reasons(d, s.EmailSenders)
 		all = all && len(reasons) > 0
@@ -55,7 +56,8 @@ func refusals(s settings.Settings, d notifyq.Delivery) (found []inbox.Refusal) {
 	return found
 }
 
-func realProviders(channel notifyq.Channel) (names []string) {
+func realProviders(channel notifyq.Channel) []string {
+	var names []string
 	if channel == notifyq.ChannelEmail {
 		names = append(names, settings.ProviderSMTP)
 	}
@@ -69,7 +71,8 @@ func realProviders(channel notifyq.Channel) (names []string) {
 }
 
 // reasons returns the distinct errors of the checks that d fails.
-func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) (reasons []string) {
+func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) []string {
+	var reasons []string
 	note := func(err error) {
 		if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 			reasons = append(reasons, invalid.Field+" "+invalid.Rule)

@@ -76,7 +76,8 @@ func isFile(path string) bool {
 }
 
 // Warnings describes the valid settings of a provider, such as ses or eu_ses, that are probably wrong.
-func (v *Vendor) Warnings(provider string, set Values) (found []string) {
+func (v *Vendor) Warnings(provider string, set Values) []string {
+	var found []string
 	for _, s := range v.Settings {
 		if text := s.mistake(set[s.Name]); text != "" {
 			found = append(found, labelled(provider, s.Name+" "+text))

@@ -109,13 +109,14 @@ func (v *Vendor) Read(s Setting, given string) (string, error) {
 }
 
 // read returns the converted value even if the provider rejects it, so that Read can recognize common mistakes.
-func (v *Vendor) read(s Setting, given string) (value string, err error) {
+func (v *Vendor) read(s Setting, given string) (string, error) {
 	// Non-secret values are logged at startup.
 	if !s.Secret && strings.ContainsFunc(given, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return "", errors.New("must be printable and on one line")
 	}
 
-	value = given
+	value := given
+	var err error
 	if s.Open != nil {
 		value, err = s.Open(given)
 		if err != nil {
