@@ -15,9 +15,15 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
+const (
+	minSecretBytes = 16
+	maxSecretBytes = 256
+)
+
 func checkSecrets(secrets []string) error {
+	invisible := func(r rune) bool { return r <= ' ' || r > '~' }
 	for _, s := range secrets {
-		if len(s) < 16 || len(s) > 256 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		if len(s) < minSecretBytes || len(s) > maxSecretBytes || strings.ContainsFunc(s, invisible) {
 			return errors.New("must contain values of 16 to 256 visible ASCII characters")
 		}
 	}
@@ -27,10 +33,14 @@ func checkSecrets(secrets []string) error {
 // hasToken reports whether the request's bearer token or basic authentication password is one of tokens.
 func hasToken(r *http.Request, tokens []string) bool {
 	_, given, _ := r.BasicAuth()
-	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		given = strings.TrimSpace(token)
+	scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if strings.EqualFold(scheme, "Bearer") {
+		given = strings.TrimSpace(bearer)
 	}
-	return slices.ContainsFunc(tokens, func(token string) bool { return hmac.Equal([]byte(token), []byte(given)) })
+
+	return slices.ContainsFunc(tokens, func(token string) bool {
+		return hmac.Equal([]byte(token), []byte(given))
+	})
 }
 
 // validHMAC reports whether signature is the HMAC of message under one of the secrets.
@@ -47,9 +57,13 @@ func validHMAC(algorithm func() hash.Hash, secrets []string, message string, sig
 // limit could lose reports, because these vendors do not promise to sign a retry again.
 func (r *request) checkAge(timestamp string, retryPeriod time.Duration) error {
 	seconds, err := strconv.ParseInt(timestamp, 10, 64)
+	if err != nil {
+		return errTimestamp
+	}
+
 	age := r.now.Sub(time.Unix(seconds, 0))
-	if err != nil || age > retryPeriod+time.Hour || age < -notifyq.DefaultWebhookTolerance {
-		return unauthorized("the signature's timestamp is missing, too old or in the future")
+	if age > retryPeriod+time.Hour || age < -notifyq.DefaultWebhookTolerance {
+		return errTimestamp
 	}
 	return nil
 }
@@ -78,8 +92,8 @@ type authState struct {
 	rejected    bool // according to the last write
 }
 
-// due notes a request and reports whether to record it. A rejection is ended at once, and otherwise once a minute, because
-// another process may have recorded it.
+// due notes a request and reports whether to record it. An authentic request is recorded at once after a rejection.
+// Otherwise it is recorded once a minute, because another process may have recorded a rejection.
 func (l *authLog) due(provider string, authentic bool, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -25,12 +25,18 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, memory *quota
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
 		return nil, errCompressed
 	}
-	defer httpserver.Evictable(r.Context())()
+
+	done := httpserver.Evictable(r.Context())
+	defer done()
 
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(readTimeout)) // otherwise the server's timeout applies
 	body, err := httpserver.ReadBodyStart(w, r, min(limit, maxBodyBytes), limit, memory)
 	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok {
-		return nil, &statusError{broken.Status, broken.Code, strings.ToLower(strings.TrimSuffix(broken.Detail, "."))}
+		return nil, &statusError{
+			status: broken.Status,
+			code:   broken.Code,
+			text:   strings.ToLower(strings.TrimSuffix(broken.Detail, ".")),
+		}
 	}
 	if err != nil {
 		return nil, errOverloaded

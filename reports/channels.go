@@ -46,7 +46,8 @@ func (h *handler) copies(ctx context.Context, provider string, home notifyq.Chan
 		if !namesNoMessage(r) {
 			continue
 		}
-		for _, r.Channel = range channels {
+		for _, channel := range channels {
+			r.Channel = channel
 			copies = append(copies, r)
 		}
 	}
@@ -57,27 +58,36 @@ func (h *handler) copies(ctx context.Context, provider string, home notifyq.Chan
 func namesNoMessage(r notifyq.Report) bool { return r.JobID == uuid.Nil && r.ProviderID == "" }
 
 // otherChannels returns the provider's listed channels, and the subchannels of home that no other provider lists.
-func (h *handler) otherChannels(ctx context.Context, provider string, home notifyq.Channel) (channels []notifyq.Channel, err error) {
-	channels = slices.Clone(h.channels)
-	if client, ok := h.client.(*notifyq.Client); ok {
-		var known []string
-		known, err = core.Of(client).KnownChannels(ctx)
-		if err != nil {
-			err = fmt.Errorf("find subchannels: %w", err)
-		}
-
-		for _, name := range known {
-			channels = append(channels, notifyq.Channel(name))
-		}
-	}
-
+// After an error, it returns those that it knows.
+func (h *handler) otherChannels(ctx context.Context, provider string, home notifyq.Channel) ([]notifyq.Channel, error) {
+	channels, err := h.knownChannels(ctx)
 	channels = slices.DeleteFunc(channels, func(c notifyq.Channel) bool {
 		return !store.Covers(string(home), string(c)) || h.isListed(c)
 	})
 
 	channels = append(channels, h.served[provider]...)
+	channels = slices.DeleteFunc(channels, func(c notifyq.Channel) bool { return c == home })
+
 	slices.Sort(channels)
-	return slices.DeleteFunc(slices.Compact(channels), func(c notifyq.Channel) bool { return c == home }), err
+	return slices.Compact(channels), err
+}
+
+// knownChannels returns the configured channels and those that the client knows. After an error, the list is incomplete.
+func (h *handler) knownChannels(ctx context.Context) ([]notifyq.Channel, error) {
+	channels := slices.Clone(h.channels)
+	client, ok := h.client.(*notifyq.Client)
+	if !ok {
+		return channels, nil
+	}
+
+	known, err := core.Of(client).KnownChannels(ctx)
+	for _, name := range known {
+		channels = append(channels, notifyq.Channel(name))
+	}
+	if err != nil {
+		return channels, fmt.Errorf("find subchannels: %w", err)
+	}
+	return channels, nil
 }
 
 func (h *handler) isListed(channel notifyq.Channel) bool {

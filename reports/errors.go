@@ -20,18 +20,40 @@ type statusError struct {
 func (e *statusError) Error() string { return e.text }
 
 var (
-	errMethod     = &statusError{http.StatusMethodNotAllowed, httpserver.CodeMethodNotAllowed, "this path does not support the request method"}
-	errCompressed = &statusError{http.StatusUnsupportedMediaType, "unsupported_media_type", "compressed request bodies are not supported"}
-	errOverloaded = &statusError{http.StatusServiceUnavailable, "overloaded", "too many reports are being received"}
-	errTimedOut   = &statusError{http.StatusServiceUnavailable, "overloaded", "the reports were not stored in time, although the database responds"}
-	errSignature  = unauthorized("the signature is missing or does not match")
+	errMethod = &statusError{
+		status: http.StatusMethodNotAllowed,
+		code:   httpserver.CodeMethodNotAllowed,
+		text:   "this path does not support the request method",
+	}
+	errCompressed = &statusError{
+		status: http.StatusUnsupportedMediaType,
+		code:   codeUnsupportedMediaType,
+		text:   "compressed request bodies are not supported",
+	}
+	errOverloaded = &statusError{
+		status: http.StatusServiceUnavailable,
+		code:   codeOverloaded,
+		text:   "too many reports are being received",
+	}
+	errTimedOut = &statusError{
+		status: http.StatusServiceUnavailable,
+		code:   codeOverloaded,
+		text:   "the reports were not stored in time, although the database responds",
+	}
+
+	errSignature = unauthorized("the signature is missing or does not match")
+	errTimestamp = unauthorized("the signature's timestamp is missing, too old or in the future")
 )
 
-const codeUnauthorized = "unauthorized"
+const (
+	codeUnauthorized         = "unauthorized"
+	codeUnsupportedMediaType = "unsupported_media_type"
+	codeOverloaded           = "overloaded"
+)
 
 // unauthorized returns a 401. Most vendors retry it, so reports survive a wrong secret; see source.dropsUnauthorized.
 func unauthorized(text string) error {
-	return &statusError{http.StatusUnauthorized, codeUnauthorized, text}
+	return &statusError{status: http.StatusUnauthorized, code: codeUnauthorized, text: text}
 }
 
 // inRequest rewrites a field in an error of RecordReports, such as reports[3].EventID, with its JSON name and its position
@@ -53,16 +75,24 @@ func inRequest(err error, positions []int) error {
 }
 
 func writeError(w http.ResponseWriter, r *http.Request, err error) {
-	p := httpserver.Problem{
-		Status: http.StatusServiceUnavailable,
-		Code:   "database_unavailable",
-		Detail: "The reports could not be stored. Retry the request.",
+	problem := problemOf(err)
+	if problem.Status == http.StatusServiceUnavailable || problem.Status == http.StatusTooManyRequests {
+		w.Header().Set("Retry-After", "5")
+	}
+	httpserver.WriteProblem(w, r, problem)
+}
+
+func problemOf(err error) httpserver.Problem {
+	if e, ok := errors.AsType[*statusError](err); ok {
+		return httpserver.Problem{
+			Status: e.status,
+			Code:   e.code,
+			Detail: strings.ToUpper(e.text[:1]) + e.text[1:] + ".",
+		}
 	}
 
-	if e, ok := errors.AsType[*statusError](err); ok {
-		p = httpserver.Problem{Status: e.status, Code: e.code, Detail: strings.ToUpper(e.text[:1]) + e.text[1:] + "."}
-	} else if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		p = httpserver.Problem{
+	if e, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return httpserver.Problem{
 			Status: http.StatusBadRequest,
 			Code:   "invalid_request",
 			Detail: "The request is invalid.",
@@ -70,9 +100,9 @@ func writeError(w http.ResponseWriter, r *http.Request, err error) {
 		}
 	}
 
-	if p.Status == http.StatusServiceUnavailable || p.Status == http.StatusTooManyRequests {
-		w.Header().Set("Retry-After", "5")
+	return httpserver.Problem{
+		Status: http.StatusServiceUnavailable,
+		Code:   "database_unavailable",
+		Detail: "The reports could not be stored. Retry the request.",
 	}
-
-	httpserver.WriteProblem(w, r, p)
 }

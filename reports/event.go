@@ -38,15 +38,25 @@ func skip() []notifyq.Report { return make([]notifyq.Report, 1) }
 // about returns a copy of r for each address. An unusable address is skipped: it must neither fail the rest of a batch
 // nor default to the job's recipient, who may not be the one that bounced.
 func about(r notifyq.Report, addresses ...string) []notifyq.Report {
-	reports := make([]notifyq.Report, max(1, len(addresses)))
+	if len(addresses) == 0 {
+		return skip()
+	}
+
+	reports := make([]notifyq.Report, len(addresses))
 	for i, given := range addresses {
-		a := address.Bare(strings.TrimSpace(given))
-		if a != "" && len(a) <= maxAddressBytes && utf8.ValidString(a) && !strings.ContainsFunc(a, unicode.IsControl) {
-			r.Address = a
+		r.Address = address.Bare(strings.TrimSpace(given))
+		if isUsableAddress(r.Address) {
 			reports[i] = r
 		}
 	}
 	return reports
+}
+
+func isUsableAddress(addr string) bool {
+	if addr == "" || len(addr) > maxAddressBytes {
+		return false
+	}
+	return utf8.ValidString(addr) && !strings.ContainsFunc(addr, unicode.IsControl)
 }
 
 // jobID returns uuid.Nil for anything but a UUID, because other applications may share the vendor account.
@@ -61,7 +71,9 @@ func jobID(text string) uuid.UUID {
 // eventTime parses a vendor's time, which is Unix seconds or defaults to UTC. An unreadable time is zero, because the report
 // is useful without it.
 func eventTime(text string) time.Time {
-	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 && seconds < 1e11 {
+	const maxUnixSeconds = 1e11
+
+	if seconds, err := strconv.ParseFloat(text, 64); err == nil && seconds > 0 && seconds < maxUnixSeconds {
 		return time.UnixMilli(int64(seconds * 1000)).UTC()
 	}
 	if t := zonedTime(text); !t.IsZero() {
@@ -86,10 +98,11 @@ func (s *scalar) UnmarshalJSON(data []byte) error {
 	case '"':
 		return json.Unmarshal(data, (*string)(s))
 	case 'n', '[', '{':
+		return nil
 	default:
 		*s = scalar(data)
+		return nil
 	}
-	return nil
 }
 
 // tags finds the job's ID in a message's metadata, which is an object or an array of name and value pairs.
@@ -103,8 +116,15 @@ func (t *tags) UnmarshalJSON(data []byte) error {
 	}
 
 	for _, element := range strictjson.Elements(data) { // metadata of any other shape has no job ID
+		if len(element) <= len(jobTag) {
+			continue
+		}
+
 		var pair struct{ Name, Value scalar }
-		if len(element) > len(jobTag) && json.Unmarshal(element, &pair) == nil && pair.Name == jobTag {
+		if err := json.Unmarshal(element, &pair); err != nil {
+			continue
+		}
+		if pair.Name == jobTag {
 			t.job = jobID(string(pair.Value))
 		}
 	}
@@ -115,8 +135,10 @@ func (t *tags) UnmarshalJSON(data []byte) error {
 func trim(body []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))) }
 
 // decode parses a vendor's JSON. Unlike the errors of encoding/json, its errors never quote the input.
-func decode[T any](body []byte) (v T, err error) {
-	err = json.Unmarshal(trim(body), &v)
+// If a field has the wrong type, it returns the other fields with the error.
+func decode[T any](body []byte) (T, error) {
+	var v T
+	err := json.Unmarshal(trim(body), &v)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return v, invalid(cmp.Or(wrong.Field, "body"), "has the wrong JSON type")
 	}
@@ -127,11 +149,13 @@ func decode[T any](body []byte) (v T, err error) {
 }
 
 // decodeLists is decode for an event with lists, such as its recipients. It counts their entries before it allocates them.
-func decodeLists[T any](body []byte) (v T, err error) {
+func decodeLists[T any](body []byte) (T, error) {
 	const depth = 3 // of the deepest list that is decoded
+
 	body = trim(body)
 	if json.Valid(body) && hasLongList(body, depth) {
-		return v, invalid("body", fmt.Sprintf("must have at most %d entries in a list", notifyq.MaxReports))
+		var zero T
+		return zero, invalid("body", fmt.Sprintf("must have at most %d entries in a list", notifyq.MaxReports))
 	}
 	return decode[T](body)
 }
@@ -165,9 +189,14 @@ func decodeBatch(body []byte) ([][]byte, error) {
 }
 
 func decodeForm(text string) (url.Values, error) {
+	const rule = "must be a URL-encoded form of at most 64 KiB"
+	if len(text) > maxFormBytes {
+		return nil, invalid("body", rule)
+	}
+
 	form, err := url.ParseQuery(text)
-	if err != nil || len(text) > maxFormBytes {
-		return nil, invalid("body", "must be a URL-encoded form of at most 64 KiB")
+	if err != nil {
+		return nil, invalid("body", rule)
 	}
 	return form, nil
 }

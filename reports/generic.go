@@ -22,18 +22,20 @@ const maxSuppressSeconds = int(notifyq.Horizon / time.Second)
 type generic struct{ channels []notifyq.Channel }
 
 func (c Config) newGeneric(tokens []string) (source, error) {
-	return source{
-		maxBytes: maxBodyBytes,
-		tokens:   tokens,
-		parse:    generic{slices.Clone(c.Channels)}.parse,
-	}, checkSecrets(tokens)
+	if err := checkSecrets(tokens); err != nil {
+		return source{}, err
+	}
+
+	g := generic{channels: slices.Clone(c.Channels)}
+	return source{maxBytes: maxBodyBytes, tokens: tokens, parse: g.parse}, nil
 }
 
 // parse reads one report or an array of them. It rejects unknown fields, because a misspelled address field would
 // suppress the job's recipient instead of a copy.
 func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	body := trim(r.body)
-	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
+	err := strictjson.Check(body, strictjson.Limits{})
+	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
 		return nil, invalid("body", broken.Rule)
 	}
 
@@ -56,13 +58,11 @@ func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) 
 	return reports, nil
 }
 
-func (g generic) report(path string, object []byte) (r notifyq.Report, err error) {
-	if object[0] != '{' {
-		return r, invalid(path, "must be an object")
-	}
-
+// report converts one JSON object. path is its name in errors.
+func (g generic) report(path string, object []byte) (notifyq.Report, error) {
+	var r notifyq.Report
 	var kind, job, at, seconds string
-	members := map[string]*string{
+	err := decodeMembers(path, object, map[string]*string{
 		"kind":               &kind,
 		"jobId":              &job,
 		"providerId":         &r.ProviderID,
@@ -75,22 +75,15 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 		"suppressForSeconds": &seconds,
 		"provider":           &r.Provider,
 		"list":               &r.List,
-	}
-
-	for name, raw := range strictjson.Members(object) {
-		if members[name] == nil {
-			return r, invalid(path,
-				"must have only the fields kind, jobId, providerId, provider, address, channel, list, eventId, at, code, detail and suppressForSeconds")
-		}
-		if strings.ContainsRune("[{tf", rune(raw[0])) || (*scalar)(members[name]).UnmarshalJSON(raw) != nil {
-			return r, invalid(path+"."+name, "must be a string or a number")
-		}
-		*members[name] = strings.TrimSpace(*members[name])
+	})
+	if err != nil {
+		return r, err
 	}
 
 	if kind == "" {
 		return r, invalid(path+".kind", "is required")
 	}
+	r.Kind = genericKind(kind)
 
 	r.JobID = jobID(job)
 	if job != "" && r.JobID == uuid.Nil {
@@ -102,28 +95,78 @@ func (g generic) report(path string, object []byte) (r notifyq.Report, err error
 		return r, invalid(path+".at", "must be an RFC 3339 time, such as 2030-01-31T09:00:00Z")
 	}
 
-	n, err := strconv.ParseFloat(cmp.Or(seconds, "0"), 64) // some languages write 60 as 60.0
-	if err != nil || n != math.Trunc(n) || n < 0 || n > float64(maxSuppressSeconds) {
+	period, ok := parseSuppressSeconds(seconds)
+	if !ok {
 		return r, invalid(path+".suppressForSeconds", fmt.Sprintf("must be a whole number from 0 to %d", maxSuppressSeconds))
 	}
+	r.SuppressFor = period
 
-	r.Kind = genericKind(kind)
-	r.SuppressFor = time.Duration(n) * time.Second
-	switch {
-	case r.Kind == "", job != "":
-	case r.Address == "" && r.ProviderID == "":
-		return r, invalid(path, "must have a jobId, a providerId or an address")
-	case r.Address != "" && r.Channel == "":
-		return r, invalid(path, "must have a channel if it has an address but no jobId")
-	case r.Channel != "" && !g.serves(r.Channel):
-		return r, invalid(path+".channel", "must be one of the configured channels")
+	if r.Kind != "" && job == "" {
+		if err := g.checkWithoutJob(path, r); err != nil {
+			return r, err
+		}
 	}
-
 	return r, nil
 }
 
+// decodeMembers stores each member of a report in the string of the same name, without surrounding whitespace.
+func decodeMembers(path string, object []byte, targets map[string]*string) error {
+	if object[0] != '{' {
+		return invalid(path, "must be an object")
+	}
+
+	for name, raw := range strictjson.Members(object) {
+		target, ok := targets[name]
+		if !ok {
+			return invalid(path, "must have only the fields kind, jobId, providerId, provider, address, channel, list, "+
+				"eventId, at, code, detail and suppressForSeconds")
+		}
+
+		const rule = "must be a string or a number"
+		switch raw[0] {
+		case '[', '{', 't', 'f': // an array, an object or a boolean
+			return invalid(path+"."+name, rule)
+		}
+		if err := (*scalar)(target).UnmarshalJSON(raw); err != nil {
+			return invalid(path+"."+name, rule)
+		}
+
+		*target = strings.TrimSpace(*target)
+	}
+	return nil
+}
+
+func parseSuppressSeconds(text string) (time.Duration, bool) {
+	seconds, err := strconv.ParseFloat(cmp.Or(text, "0"), 64) // some languages write 60 as 60.0
+	if err != nil {
+		return 0, false
+	}
+	if seconds != math.Trunc(seconds) || seconds < 0 || seconds > float64(maxSuppressSeconds) {
+		return 0, false
+	}
+	return time.Duration(seconds) * time.Second, true
+}
+
+// checkWithoutJob requires a report that has no job ID to identify its message or recipient in another way.
+func (g generic) checkWithoutJob(path string, r notifyq.Report) error {
+	switch {
+	case r.Address == "" && r.ProviderID == "":
+		return invalid(path, "must have a jobId, a providerId or an address")
+	case r.Address != "" && r.Channel == "":
+		return invalid(path, "must have a channel if it has an address but no jobId")
+	case r.Channel != "" && !g.serves(r.Channel):
+		return invalid(path+".channel", "must be one of the configured channels")
+	}
+	return nil
+}
+
 func (g generic) serves(name notifyq.Channel) bool {
-	return len(g.channels) == 0 || slices.ContainsFunc(g.channels, func(c notifyq.Channel) bool { return strings.EqualFold(string(c), string(name)) })
+	if len(g.channels) == 0 {
+		return true
+	}
+	return slices.ContainsFunc(g.channels, func(c notifyq.Channel) bool {
+		return strings.EqualFold(string(c), string(name))
+	})
 }
 
 func genericKind(text string) notifyq.ReportKind {

@@ -81,30 +81,42 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	counts, err := h.receive(w, r, provider, s)
-	if e, ok := errors.AsType[*statusError](err); ok && e.code == codeUnauthorized {
-		h.noteAuth(r.Context(), provider, false)
-		if s.dropsUnauthorized {
-			err = &statusError{http.StatusTooManyRequests, e.code, e.text}
-		}
-	} else if counts != (result{}) { // a request without events may be a vendor's unsigned check of the URL
+	if err != nil {
+		h.fail(w, r, provider, s, err)
+		return
+	}
+
+	// A request without events may be a vendor's unsigned check of the URL.
+	if counts != (result{}) {
 		h.noteAuth(r.Context(), provider, true)
 	}
 
-	switch {
-	case err != nil:
-		h.log.WarnContext(r.Context(), "reports.request_failed", "provider", provider, "error", err)
-		writeError(w, r, err)
-	case s.twiML:
+	if s.twiML {
 		w.Header().Set("Content-Type", "text/xml")
 		_, _ = io.WriteString(w, "<Response/>")
-	default:
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(counts) // a failed write means that the client is gone
+		return
 	}
+
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(counts) // a failed write means that the client is gone
+}
+
+// fail logs a failed request and responds to it.
+func (h *handler) fail(w http.ResponseWriter, r *http.Request, provider string, s source, err error) {
+	if e, ok := errors.AsType[*statusError](err); ok && e.code == codeUnauthorized {
+		h.noteAuth(r.Context(), provider, false)
+		if s.dropsUnauthorized {
+			err = &statusError{status: http.StatusTooManyRequests, code: e.code, text: e.text}
+		}
+	}
+
+	h.log.WarnContext(r.Context(), "reports.request_failed", "provider", provider, "error", err)
+	writeError(w, r, err)
 }
 
 func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider string, s source) (result, error) {
-	if r.Method != http.MethodPost && (r.Method != http.MethodGet || !s.allowGET) {
+	methodAllowed := r.Method == http.MethodPost || (r.Method == http.MethodGet && s.allowGET)
+	if !methodAllowed {
 		w.Header().Set("Allow", http.MethodPost)
 		if s.allowGET {
 			w.Header().Add("Allow", http.MethodGet)
@@ -118,7 +130,8 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 		return result{}, unauthorized("the token is missing or wrong")
 	}
 
-	memory := httpserver.Memory(r.Context(), h.memory).Part(httpserver.Anonymous, provider) // most signatures cover the body
+	// The sender counts as anonymous, because most signatures can be verified only after the body is read.
+	memory := httpserver.Memory(r.Context(), h.memory).Part(httpserver.Anonymous, provider)
 	defer memory.Release()
 
 	body, err := readBody(w, r, s.maxBytes, memory)
@@ -131,7 +144,7 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), recordTimeout)
 	defer cancel()
 
-	if s.parsing.Acquire(ctx, int64(len(body))) != nil {
+	if err := s.parsing.Acquire(ctx, int64(len(body))); err != nil {
 		return result{}, errOverloaded
 	}
 	defer s.parsing.Release(int64(len(body)))
@@ -148,20 +161,25 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 	reports := events[:0]
 	var positions []int
 	for i, r := range events {
-		if r.Kind != "" {
-			r.Provider = cmp.Or(r.Provider, provider)
-			r.Channel = cmp.Or(r.Channel, channel)
-			reports = append(reports, r)
-			positions = append(positions, i)
+		if r.Kind == "" {
+			continue
 		}
-	}
 
+		r.Provider = cmp.Or(r.Provider, provider)
+		r.Channel = cmp.Or(r.Channel, channel)
+		reports = append(reports, r)
+		positions = append(positions, i)
+	}
 	counts := result{Skipped: len(events) - len(reports)}
-	copies, incomplete := h.copies(ctx, provider, channel, reports)
-	for batch := range slices.Chunk(append(reports, copies...), notifyq.MaxReports) {
+
+	// If some channels are unknown, store the other reports before failing. The vendor's retry adds the rest.
+	copies, copiesErr := h.copies(ctx, provider, channel, reports)
+	reports = append(reports, copies...)
+
+	for batch := range slices.Chunk(reports, notifyq.MaxReports) {
 		recorded, err := h.client.RecordReports(ctx, batch)
 		if err != nil {
-			if client, ok := h.client.(*notifyq.Client); ok && probe.TimedOut(ctx, err) && h.databaseResponds(ctx, client) {
+			if probe.TimedOut(ctx, err) && h.databaseResponds(ctx) {
 				return result{}, errTimedOut
 			}
 			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
@@ -172,8 +190,8 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 		counts.Skipped += recorded.Ignored
 	}
 
-	if incomplete != nil { // the vendor's retry adds the remaining channels
-		return result{}, incomplete
+	if copiesErr != nil {
+		return result{}, copiesErr
 	}
 
 	if counts.Skipped > 0 && h.onSkip != nil {
@@ -182,7 +200,13 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 	return counts, nil
 }
 
-func (h *handler) databaseResponds(ctx context.Context, client *notifyq.Client) bool {
+// databaseResponds probes the database. It returns false for a custom Recorder.
+func (h *handler) databaseResponds(ctx context.Context) bool {
+	client, ok := h.client.(*notifyq.Client)
+	if !ok {
+		return false
+	}
+
 	c := core.Of(client)
 	return h.probe.Responds(ctx, c.Store, c.Pool, probe.Timeout)
 }

@@ -60,22 +60,34 @@ func ParseMail(r io.Reader) ([]notifyq.Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reports: read mail: %w", err)
 	}
+
 	reports, err := parseMail(data)
-	return slices.DeleteFunc(reports, func(r notifyq.Report) bool { return r.Kind == "" }), err
+	if err != nil {
+		return nil, err
+	}
+
+	return slices.DeleteFunc(reports, func(r notifyq.Report) bool { return r.Kind == "" }), nil
 }
 
 func newSMTP(tokens []string) (source, error) {
-	parse := func(_ context.Context, r *request) ([]notifyq.Report, error) { return parseMail(r.body) }
-	return source{maxBytes: maxMailBytes, tokens: tokens, parse: parse}, checkSecrets(tokens)
+	if err := checkSecrets(tokens); err != nil {
+		return source{}, err
+	}
+
+	parse := func(_ context.Context, r *request) ([]notifyq.Report, error) {
+		return parseMail(r.body)
+	}
+	return source{maxBytes: maxMailBytes, tokens: tokens, parse: parse}, nil
 }
 
 // mailReport holds the parts of a report.
 type mailReport struct {
-	header     fields
-	original   fields
-	status     string
-	feedback   string
-	text, html string // the first part, which is meant for people
+	header   fields
+	original fields
+	status   string
+	feedback string
+	text     string // the first part, which is meant for people
+	html     string // the same in HTML
 }
 
 func parseMail(data []byte) ([]notifyq.Report, error) {
@@ -95,13 +107,16 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 		m.original = notice.original
 	}
 
+	// The hash limits the length, and identifies a report without a Message-ID.
+	identity := cmp.Or(m.header["message-id"], m.status+m.feedback, message.body)
+	hash := sha256.Sum256([]byte(identity))
+
 	common := notifyq.Report{
 		Provider:        "smtp",
 		Channel:         notifyq.ChannelEmail,
 		Unauthenticated: true,
 		JobID:           m.job(),
-		// The hash limits the length, and identifies a report without a Message-ID.
-		EventID: fmt.Sprintf("%.16x", sha256.Sum256([]byte(cmp.Or(m.header["message-id"], m.status+m.feedback, message.body)))),
+		EventID:         fmt.Sprintf("%.16x", hash),
 	}
 
 	if at, err := mail.ParseDate(m.header["date"]); err == nil {
@@ -119,19 +134,23 @@ func parseMail(data []byte) ([]notifyq.Report, error) {
 }
 
 func (m *mailReport) addPart(part entity) {
-	switch mediaType := part.header.word("content-type"); mediaType {
-	case "message/delivery-status", "message/global-delivery-status":
+	mediaType := part.header.word("content-type")
+	isPlainText := mediaType == "" || mediaType == "text/plain"
+
+	// The original follows the report, under many different media types.
+	mayBeOriginal := m.status != "" || m.feedback != "" || strings.Contains(mediaType, "/rfc822")
+
+	switch {
+	case mediaType == "message/delivery-status", mediaType == "message/global-delivery-status":
 		m.status = cmp.Or(m.status, part.content())
-	case "message/feedback-report":
+	case mediaType == "message/feedback-report":
 		m.feedback = cmp.Or(m.feedback, part.content())
-	default: // the original follows the report, under many different media types
-		if m.original["message-id"] == "" && (m.status != "" || m.feedback != "" || strings.Contains(mediaType, "/rfc822")) {
-			m.original = parseEntity(part.content()).header
-		} else if m.text == "" && m.original == nil && (mediaType == "" || mediaType == "text/plain") {
-			m.text = part.content()
-		} else if m.html == "" && m.original == nil && mediaType == "text/html" {
-			m.html = part.content()
-		}
+	case mayBeOriginal && m.original["message-id"] == "":
+		m.original = parseEntity(part.content()).header
+	case isPlainText && m.text == "" && m.original == nil:
+		m.text = part.content()
+	case mediaType == "text/html" && m.html == "" && m.original == nil:
+		m.html = part.content()
 	}
 }
 
@@ -139,10 +158,17 @@ func (m *mailReport) addPart(part entity) {
 func (m *mailReport) job() uuid.UUID {
 	envelope := parseEntity(cmp.Or(m.feedback, m.status)).header
 	references := m.header["references"]
-	for _, text := range []string{
-		envelope["original-envelope-id"], m.original["message-id"], m.original["x-google-original-message-id"],
-		envelope["x-original-message-id"], m.header["in-reply-to"], references[strings.LastIndexByte(references, '<')+1:],
-	} {
+	lastReference := references[strings.LastIndexByte(references, '<')+1:]
+
+	candidates := []string{
+		envelope["original-envelope-id"],
+		m.original["message-id"],
+		m.original["x-google-original-message-id"],
+		envelope["x-original-message-id"],
+		m.header["in-reply-to"],
+		lastReference,
+	}
+	for _, text := range candidates {
 		local, _, _ := strings.Cut(strings.Trim(text, "<> "), "@")
 		if id := jobID(local); id.Version() == 7 { // relays use other versions for their own IDs
 			return id
@@ -155,10 +181,13 @@ func (m *mailReport) job() uuid.UUID {
 // bounces converts the delivery status, or else the plain-text notice.
 func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report, error) {
 	reports := m.statusReports(common, n)
-	if !slices.ContainsFunc(reports, func(r notifyq.Report) bool { return r.Address != "" }) && len(n.failures) > 0 {
+
+	hasAddress := slices.ContainsFunc(reports, func(r notifyq.Report) bool { return r.Address != "" })
+	if !hasAddress && len(n.failures) > 0 {
 		reports = nil
 		for _, f := range n.failures {
-			reports = append(reports, recipientStatus(common, fields{"action": n.action, "final-recipient": f.address}, f)...)
+			group := fields{"action": n.action, "final-recipient": f.address}
+			reports = append(reports, recipientStatus(common, group, f)...)
 		}
 	}
 
@@ -172,18 +201,32 @@ func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report,
 }
 
 // statusReports converts the delivery status.
-func (m *mailReport) statusReports(common notifyq.Report, n notice) (reports []notifyq.Report) {
+func (m *mailReport) statusReports(common notifyq.Report, n notice) []notifyq.Report {
 	groups := recipientGroups(m.status)
-	replies := sync.OnceValue(func() []listedFailure { return noticeReplies(withoutSubject(m.text, m.original["subject"]), groups) })
+
+	// The notice is searched only if a recipient lacks a diagnostic.
+	replies := sync.OnceValue(func() []listedFailure {
+		text := withoutSubject(m.text, m.original["subject"])
+		return noticeReplies(text, groups)
+	})
+
+	var reports []notifyq.Report
 	for i, group := range groups {
+		action := group.word("action")
+		undelivered := action == "failed" || action == "expired" || action == "delayed"
+
 		var listed listedFailure
-		if group["diagnostic-code"] == "" && slices.Contains([]string{"failed", "expired", "delayed"}, group.word("action")) {
+		if undelivered && group["diagnostic-code"] == "" {
 			listed = replies()[i]
 			listed.diagnostic = withExtension(listed.diagnostic, group[extensionFields])
 			listed.behindAlias = listed.behindAlias || namesOtherMailbox(listed.diagnostic, listed.address)
 		}
 
-		listed.behindAlias = listed.behindAlias || n.failureOf(statusAddress(group["final-recipient"])).behindAlias
+		final := statusAddress(group["final-recipient"])
+		if n.failureOf(final).behindAlias {
+			listed.behindAlias = true
+		}
+
 		reports = append(reports, recipientStatus(common, group, listed)...)
 	}
 
@@ -194,9 +237,12 @@ func (m *mailReport) statusReports(common notifyq.Report, n notice) (reports []n
 const extensionFields = "x-"
 
 // recipientGroups returns the fields about each recipient. It stops when it has exceeded maxMailRecipients.
-func recipientGroups(status string) (groups []fields) {
-	group := fields{}
+func recipientGroups(status string) []fields {
+	var groups []fields
 	var replies []string
+	group := fields{}
+
+	// finish ends the current group, if it has an action.
 	finish := func() {
 		if group["action"] != "" {
 			group[extensionFields] = strings.Join(replies, " ")
@@ -252,7 +298,8 @@ func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []not
 	case "failed", "expired":
 		r.Kind = mailBounceKind(f)
 		// An alias such as team@ remains valid when one of its members bounces.
-		if listed.behindAlias || (original != "" && final != "" && !sameMailbox(original, final)) {
+		forwarded := original != "" && final != "" && !sameMailbox(original, final)
+		if listed.behindAlias || forwarded {
 			r.Kind = notifyq.ReportSoftBounced
 		}
 	case "delayed":
@@ -279,8 +326,14 @@ func mailBounceKind(f bounce.Failure) notifyq.ReportKind {
 
 // sameMailbox compares the local parts of two addresses without their +tags.
 func sameMailbox(a, b string) bool {
-	mailbox := func(addr string) string { return addr[:strings.IndexAny(addr+"@", "+@")] }
-	return strings.EqualFold(mailbox(a), mailbox(b))
+	return strings.EqualFold(untaggedLocalPart(a), untaggedLocalPart(b))
+}
+
+func untaggedLocalPart(addr string) string {
+	if end := strings.IndexAny(addr, "+@"); end >= 0 {
+		return addr[:end]
+	}
+	return addr
 }
 
 var unicodeEscape = lazyRegexp(`\\x\{[0-9A-Fa-f]{2,6}\}`) // RFC 6533
@@ -292,7 +345,8 @@ func statusAddress(field string) string {
 		return ""
 	}
 
-	return unicodeEscape().ReplaceAllStringFunc(address.Bare(strings.TrimSpace(text)), func(escape string) string {
+	addr := address.Bare(strings.TrimSpace(text))
+	return unicodeEscape().ReplaceAllStringFunc(addr, func(escape string) string {
 		code, _ := strconv.ParseInt(strings.Trim(escape, `\x{}`), 16, 32)
 		return string(rune(code))
 	})

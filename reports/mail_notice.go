@@ -41,15 +41,19 @@ type listedFailure struct {
 }
 
 // parseNotice returns an empty notice unless a mail server wrote the text. People and automatic replies quote bounces too.
-func parseNotice(header fields, text string) (n notice) {
+func parseNotice(header fields, text string) notice {
 	failed := header["x-failed-recipients"]
-	if (failed == "" && !daemonSender().MatchString(header["from"])) || replySubject().MatchString(header["subject"]) {
-		return n
+	fromServer := failed != "" || daemonSender().MatchString(header["from"])
+	if !fromServer || replySubject().MatchString(header["subject"]) {
+		return notice{}
 	}
+
+	var n notice
 
 	// The original's content must never be read as a list of failures.
 	if at := originalStart().FindStringIndex(text); at != nil {
-		text, n.original = text[:at[0]], parseEntity(text[at[0]:]).header
+		n.original = parseEntity(text[at[0]:]).header
+		text = text[:at[0]]
 	}
 	if at := noticeEnd().FindStringIndex(text); at != nil {
 		text = text[:at[0]]
@@ -71,32 +75,49 @@ func parseNotice(header fields, text string) (n notice) {
 
 // cutAnnouncement returns the action that the text announces, and the text from that line on.
 func cutAnnouncement(text string) (action, rest string) {
-	action, at := "failed", failureSentence().FindStringIndex(text)
-	if delay := delaySentence().FindStringIndex(text); delay != nil && (at == nil || delay[0] < at[0]) {
-		action = "delayed"
-		at = delay
-	}
+	failure := failureSentence().FindStringIndex(text)
+	delay := delaySentence().FindStringIndex(text)
 
-	if at == nil {
+	var start int
+	switch {
+	case delay != nil && (failure == nil || delay[0] < failure[0]):
+		action = "delayed"
+		start = delay[0]
+	case failure != nil:
+		action = "failed"
+		start = failure[0]
+	default:
 		return "", ""
 	}
 
-	return action, text[strings.LastIndexByte(text[:at[0]], '\n')+1:]
+	lineStart := strings.LastIndexByte(text[:start], '\n') + 1
+	return action, text[lineStart:]
 }
 
 // listFailures splits the text at each line that starts an entry. It stops when it has exceeded maxMailRecipients.
-func listFailures(text string) (failures []listedFailure) {
+func listFailures(text string) []listedFailure {
+	var failures []listedFailure
 	var indent, addr string
 	start := -1 // before the first entry
 	end := 0
 	afterBlank := true
 
-	for line := range strings.Lines(text) {
-		match := entryStart().FindStringSubmatch(line)
+	startsEntry := func(line, lineIndent, lineAddr string) bool {
+		if start < 0 {
+			return true
+		}
+		if addr != "" && lineAddr == addr {
+			return false
+		}
 
 		// A wrapped diagnostic can also start with an address, but it is indented further or has angle brackets.
-		sibling := match != nil && match[1] == indent && !strings.HasPrefix(line[len(indent):], "<")
-		if match != nil && (start < 0 || ((afterBlank || sibling) && (addr == "" || match[2] != addr))) {
+		sibling := lineIndent == indent && !strings.HasPrefix(line[len(indent):], "<")
+		return afterBlank || sibling
+	}
+
+	for line := range strings.Lines(text) {
+		match := entryStart().FindStringSubmatch(line)
+		if match != nil && startsEntry(line, match[1], match[2]) {
 			if start >= 0 {
 				failures = append(failures, newListedFailure(addr, text[start:end]))
 			}
@@ -110,7 +131,7 @@ func listFailures(text string) (failures []listedFailure) {
 			start = end + len(match[0]) - len(match[3])
 		}
 
-		end = end + len(line)
+		end += len(line)
 		afterBlank = strings.TrimSpace(line) == ""
 	}
 
@@ -123,7 +144,8 @@ func listFailures(text string) (failures []listedFailure) {
 func newListedFailure(addr, text string) listedFailure {
 	f := listedFailure{address: addr, diagnostic: strings.Join(strings.Fields(text), " ")}
 	if parent := generatedFrom().FindStringSubmatch(f.diagnostic); parent != nil {
-		f.address, f.behindAlias = parent[1], !sameMailbox(parent[1], addr)
+		f.address = parent[1]
+		f.behindAlias = !sameMailbox(parent[1], addr)
 	}
 	f.diagnostic = serverWords(f.diagnostic)
 	return f

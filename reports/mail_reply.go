@@ -72,11 +72,13 @@ func extensionReply(name, value string) string {
 }
 
 // noticeLines returns the lines before the returned message.
-func noticeLines(text string) (lines []string) {
+func noticeLines(text string) []string {
 	if len(text) > maxNoticeBytes {
-		text = text[:strings.LastIndexByte(text[:maxNoticeBytes], '\n')+1]
+		lastNewline := strings.LastIndexByte(text[:maxNoticeBytes], '\n')
+		text = text[:lastNewline+1]
 	}
 
+	var lines []string
 	var inSummary, afterAddress bool
 	for line := range strings.Lines(text) {
 		words := strings.TrimSpace(line)
@@ -89,14 +91,10 @@ func noticeLines(text string) (lines []string) {
 			continue
 		}
 
-		isRule := strings.HasPrefix(words, "---")
-		switch {
-		case isRule && (sectionTitle().MatchString(words) || (!afterAddress && strings.Trim(words, "-") == "")):
+		if isSectionBreak(words, afterAddress) {
 			line = "\n"
-		case replyFollows().MatchString(words):
-		case strings.HasPrefix(words, "From:") && strings.Contains(words, " RCPT: "): // some versions of qmail list the envelope
-		case isRule, returnedStart().MatchString(words):
-			return lines
+		} else if startsReturnedMessage(words) {
+			break
 		}
 
 		lines = append(lines, line)
@@ -104,6 +102,25 @@ func noticeLines(text string) (lines []string) {
 	}
 
 	return lines
+}
+
+// isSectionBreak reports whether a line is a rule that divides the notice instead of ending it.
+func isSectionBreak(words string, afterAddress bool) bool {
+	if !strings.HasPrefix(words, "---") {
+		return false
+	}
+
+	untitled := strings.Trim(words, "-") == ""
+	return sectionTitle().MatchString(words) || (untitled && !afterAddress)
+}
+
+func startsReturnedMessage(words string) bool {
+	// Some versions of qmail list the envelope.
+	isEnvelope := strings.HasPrefix(words, "From:") && strings.Contains(words, " RCPT: ")
+	if isEnvelope || replyFollows().MatchString(words) {
+		return false
+	}
+	return strings.HasPrefix(words, "---") || returnedStart().MatchString(words)
 }
 
 func indentOf(line string) int { return len(line) - len(strings.TrimLeft(line, " \t")) }
@@ -139,8 +156,8 @@ type passageReader struct {
 	recipients map[string]int // the index of each address's report
 	several    bool
 
-	// only is the recipient's address, unless there are several.
-	only, localPart string
+	only      string // the recipient's address, unless there are several
+	localPart string // of that address
 
 	passages []*passage
 	last     *passage // the latest passage, or nil after advice
@@ -153,71 +170,135 @@ type passageReader struct {
 	received []string // the replies in Sendmail's transcript, which precede its verdict on an address
 }
 
+func newPassageReader(groups []fields) *passageReader {
+	r := &passageReader{recipients: map[string]int{}, several: len(groups) > 1}
+
+	// If an address is in both fields, the final recipient wins.
+	for _, name := range []string{"original-recipient", "final-recipient"} {
+		for i, group := range groups {
+			if addr := statusAddress(group[name]); addr != "" {
+				r.recipients[strings.ToLower(addr)] = i
+			}
+		}
+	}
+
+	if len(groups) == 1 {
+		r.only = groupAddress(groups[0])
+		r.localPart, _, _ = strings.Cut(r.only, "@")
+	}
+	return r
+}
+
+// read adds a line to the latest passage, starts a new passage with it, or drops it.
 func (r *passageReader) read(line string) {
 	words := strings.TrimSpace(line)
-	indent := indentOf(line)
-	at := r.findAddress(words)
-	isEntry := at != nil && entryLabel().MatchString(words[:at[0]]) && !strings.HasPrefix(words, "<<<")
-
-	switch {
-	case words == "":
+	if words == "" {
 		r.adjacent = false
 		r.inAdvice = false
+		return
+	}
+	indent := indentOf(line)
+
+	var addr, afterAddr string
+	var isEntry bool // the line starts with its address, or with a label for it
+	if at := r.findAddress(words); at != nil {
+		addr = words[at[0]:at[1]]
+		afterAddr = words[at[1]:]
+		isEntry = entryLabel().MatchString(words[:at[0]]) && !strings.HasPrefix(words, "<<<")
+	}
+	repeatsAddress := r.adjacent && strings.EqualFold(addr, r.last.address)
+
+	switch {
 	case r.localPart != "" && indent > 0 && strings.EqualFold(words, r.localPart): // Exim omits its own domain
 		r.start(r.only, "", indent)
+
 	case r.adjacent && indent > r.last.indent && !r.namesOther(words, r.last.address):
 		r.extend(words)
-		r.last.closed = r.last.closed || r.several
-	case isEntry && r.adjacent && r.replied && strings.EqualFold(words[at[0]:at[1]], r.last.address): // a wrapped reply
-		r.extend(words)
-	case isEntry:
-		r.start(words[at[0]:at[1]], strings.TrimLeft(words[at[1]:], `>"'*:;.- `), indent)
-	case r.inAdvice || advice().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
-		r.adjacent = false
-		r.listing = false
-		r.inAdvice = true
-		if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) { // a list of possible replies may follow
-			r.last = nil
-			r.leading = r.leading || (len(r.passages) == 0 && !r.several)
+		if r.several {
+			r.last.closed = true
 		}
-	case at != nil && sendmailVerdict().MatchString(words):
-		r.readVerdict(words[at[0]:at[1]], words, indent)
-	case at != nil && !(r.adjacent && !r.last.closed && strings.EqualFold(words[at[0]:at[1]], r.last.address)):
-		r.start(words[at[0]:at[1]], quotedSubject().ReplaceAllString(words, "$1"), indent)
-		// In a transcript, the next reply may be for the next recipient.
-		r.last.closed = r.last.closed || (r.several && strings.ContainsAny(words[:1], "45<"))
-		r.listing = strings.HasPrefix(words, ">>>") // pipelined commands are a list too
+
+	case isEntry && repeatsAddress && r.replied: // a wrapped reply
+		r.extend(words)
+
+	case isEntry:
+		r.start(addr, strings.TrimLeft(afterAddr, `>"'*:;.- `), indent)
+
+	case r.inAdvice || advice().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
+		r.readAdvice(words)
+
+	case addr != "" && sendmailVerdict().MatchString(words):
+		r.readVerdict(addr, words, indent)
+
+	case addr != "" && (!repeatsAddress || r.last.closed):
+		r.readMention(addr, words, indent)
+
 	default:
 		r.readUnaddressed(words, indent)
 	}
 }
 
+// readAdvice drops a line that is not about any recipient.
+func (r *passageReader) readAdvice(words string) {
+	r.adjacent = false
+	r.listing = false
+	r.inAdvice = true
+
+	// A list of possible replies may follow a colon.
+	if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) {
+		r.last = nil
+		if len(r.passages) == 0 && !r.several {
+			r.leading = true
+		}
+	}
+}
+
+// readMention starts a passage with a line that has an address within its text.
+func (r *passageReader) readMention(addr, words string, indent int) {
+	r.start(addr, quotedSubject().ReplaceAllString(words, "$1"), indent)
+
+	// In a transcript, the next reply may be for the next recipient.
+	if r.several && strings.ContainsAny(words[:1], "45<") {
+		r.last.closed = true
+	}
+	r.listing = strings.HasPrefix(words, ">>>") // pipelined commands are a list too
+}
+
 // findAddress returns the position of the address that a line is about, or nil. It skips the sender's.
 func (r *passageReader) findAddress(words string) []int {
-	all := anyAddress().FindAllStringIndex(words, 2)
-	if len(all) == 0 {
+	matches := anyAddress().FindAllStringIndex(words, 2)
+	if len(matches) == 0 {
 		return nil
 	}
 
-	_, isRecipient := r.recipients[strings.ToLower(words[all[0][0]:all[0][1]])]
+	first := matches[0]
+	_, isRecipient := r.recipients[strings.ToLower(words[first[0]:first[1]])]
+	isSender := !isRecipient && attribution().MatchString(words[:first[1]])
+
 	switch {
-	case isRecipient || !attribution().MatchString(words[:all[0][1]]):
-		return all[0]
-	case len(all) == 2:
-		return all[1]
+	case !isSender:
+		return first
+	case len(matches) == 2:
+		return matches[1]
 	case replyCode().MatchString(words):
-		return all[0]
+		return first
+	default:
+		return nil
 	}
-	return nil
 }
 
 // namesOther reports whether the text names a recipient other than addr. An alias that led to addr does not count.
 func (r *passageReader) namesOther(text, addr string) bool {
 	own, known := r.recipients[addr]
-	return slices.ContainsFunc(anyAddress().FindAllString(aliasOf().ReplaceAllString(text, ""), -1), func(other string) bool {
+
+	text = aliasOf().ReplaceAllString(text, "")
+	for _, other := range anyAddress().FindAllString(text, -1) {
 		index, found := r.recipients[strings.ToLower(other)]
-		return found && (!known || index != own)
-	})
+		if found && (!known || index != own) {
+			return true
+		}
+	}
+	return false
 }
 
 func (r *passageReader) start(addr, words string, indent int) {
@@ -252,72 +333,91 @@ func (r *passageReader) readVerdict(addr, words string, indent int) {
 func (r *passageReader) extend(words string) {
 	r.adjacent = true
 	r.strayed = false
-	if words != "" {
-		r.last.lines = append(r.last.lines, words)
-		r.listing, r.replied = false, r.replied || replyCode().MatchString(words)
+	if words == "" {
+		return
 	}
+
+	r.last.lines = append(r.last.lines, words)
+	r.listing = false
+	r.replied = r.replied || replyCode().MatchString(words)
 }
 
 // readUnaddressed handles a line that names no new address.
 func (r *passageReader) readUnaddressed(words string, indent int) {
-	hasCode := replyCode().MatchString(words)
-	isReply := hasCode || replyLabel().MatchString(words)
+	var lastAddress string
+	if r.last != nil {
+		lastAddress = r.last.address
+	}
 	open := r.last != nil && !r.last.closed
-	isReply = isReply || (r.listing && indent > r.last.indent)
+
+	hasCode := replyCode().MatchString(words)
+	underAddress := r.listing && indent > r.last.indent
+	isReply := hasCode || underAddress || replyLabel().MatchString(words)
 	r.listing = false
 
+	inTranscript := strings.HasPrefix(words, "<<<")
+	mayConcernNext := r.several && r.replied // the latest recipient already has a reply
+	expectedReply := open && !r.replied && !r.strayed && (isReply || r.last.awaitsReply())
+
 	switch {
-	case r.namesOther(words, cmp.Or(r.last, &passage{}).address):
+	case r.namesOther(words, lastAddress):
 		r.start("", words, indent)
+
 	case r.adjacent && unfinishedReply().MatchString(r.last.lastLine()):
 		r.extend(words)
-	case r.several && r.replied && strings.HasPrefix(words, "<<<"):
+
+	case inTranscript && mayConcernNext:
 		r.adjacent = false
 		r.received = append(r.received, words)
-	case open && r.adjacent && indent >= r.last.indent && !(r.several && r.replied && hasCode):
+
+	case open && r.adjacent && indent >= r.last.indent && !(hasCode && mayConcernNext):
 		r.extend(words)
-	case open && !r.replied && (hasCode || (!r.strayed && (isReply || r.last.awaitsReply()))):
+
+	case open && !r.replied && (hasCode || expectedReply):
 		r.last.indent = indent
 		r.extend(words)
-	case strings.HasPrefix(words, "<<<"):
+
+	case inTranscript:
 		r.adjacent = false
 		r.received = append(r.received, words)
+
 	case len(r.passages) == 0 && isReply && !r.several && !r.leading:
 		r.start(r.only, words, indent)
+
 	default:
 		r.adjacent = false
 		r.strayed = true
-		r.leading = r.leading || (len(r.passages) == 0 && isReply)
+		if len(r.passages) == 0 && isReply {
+			r.leading = true
+		}
 	}
+}
+
+// recipientOf returns the index of the recipient that a passage is about, directly or through an alias.
+func (r *passageReader) recipientOf(p *passage) (int, bool) {
+	if index, found := r.recipients[p.address]; found {
+		return index, true
+	}
+
+	alias := aliasOf().FindStringSubmatch(p.text())
+	if alias == nil {
+		return 0, false
+	}
+
+	index, found := r.recipients[strings.ToLower(alias[1])]
+	return index, found
 }
 
 // noticeReplies returns what a notice says about each recipient of a delivery status.
 func noticeReplies(text string, groups []fields) []listedFailure {
-	r := passageReader{recipients: map[string]int{}, several: len(groups) > 1}
-	for _, name := range []string{"original-recipient", "final-recipient"} {
-		for i, group := range groups {
-			if addr := statusAddress(group[name]); addr != "" {
-				r.recipients[strings.ToLower(addr)] = i
-			}
-		}
-	}
-
-	if len(groups) == 1 {
-		r.only = groupAddress(groups[0])
-		r.localPart, _, _ = strings.Cut(r.only, "@")
-	}
-
+	r := newPassageReader(groups)
 	for _, line := range noticeLines(text) {
 		r.read(line)
 	}
 
 	passages := make([][]*passage, len(groups))
 	for _, p := range r.passages {
-		index, found := r.recipients[p.address]
-		if parent := aliasOf().FindStringSubmatch(p.text()); !found && parent != nil {
-			index, found = r.recipients[strings.ToLower(parent[1])]
-		}
-		if found {
+		if index, found := r.recipientOf(p); found {
 			passages[index] = append(passages[index], p)
 		}
 	}
@@ -326,13 +426,14 @@ func noticeReplies(text string, groups []fields) []listedFailure {
 	for i, group := range groups {
 		failures[i] = joinPassages(passages[i], groupAddress(group))
 	}
+	if !r.listing {
+		return failures
+	}
 
-	if r.listing {
-		// The last address has no text, so each reason may stand before its address.
-		if index, found := r.recipients[r.last.address]; found && failures[index].diagnostic == "" {
-			for i := range failures {
-				failures[i].diagnostic = ""
-			}
+	// The last address has no text, so each reason may stand before its address.
+	if index, found := r.recipients[r.last.address]; found && failures[index].diagnostic == "" {
+		for i := range failures {
+			failures[i].diagnostic = ""
 		}
 	}
 	return failures
@@ -400,7 +501,11 @@ func withoutSubject(text, subject string) string {
 
 // namesOtherMailbox reports whether a reply may concern the sender, or a destination that addr forwards to.
 func namesOtherMailbox(reply, addr string) bool {
-	return slices.ContainsFunc(anyAddress().FindAllString(attribution().ReplaceAllString(reply, ""), -1), func(other string) bool {
-		return !sameMailbox(other, addr) && !helpAddress().MatchString(other)
-	})
+	reply = attribution().ReplaceAllString(reply, "")
+	for _, other := range anyAddress().FindAllString(reply, -1) {
+		if !sameMailbox(other, addr) && !helpAddress().MatchString(other) {
+			return true
+		}
+	}
+	return false
 }

@@ -18,17 +18,24 @@ import (
 // maxMailgunTokens is the size of one generation of remembered tokens.
 const maxMailgunTokens = 100_000
 
+const mailgunRetryPeriod = 8 * time.Hour
+
 type mailgun struct {
 	keys []string
 	seed maphash.Seed
 
-	mu            sync.Mutex
-	recent, older map[uint64]uint64 // event hashes by token hash
+	mu     sync.Mutex
+	recent map[uint64]uint64 // event hashes by token hash
+	older  map[uint64]uint64 // the previous generation of recent
 }
 
 func newMailgun(keys []string) (source, error) {
+	if err := checkSecrets(keys); err != nil {
+		return source{}, err
+	}
+
 	v := &mailgun{keys: keys, seed: maphash.MakeSeed(), recent: map[uint64]uint64{}}
-	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, parse: v.parse}, checkSecrets(keys)
+	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, parse: v.parse}, nil
 }
 
 type mailgunRequest struct {
@@ -41,27 +48,39 @@ func (v *mailgun) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 	if err != nil {
 		return nil, err
 	}
-
-	s := body.Signature
-	signature, err := hex.DecodeString(string(s.Signature))
-	if err != nil || !validHMAC(sha256.New, v.keys, string(s.Timestamp+s.Token), signature) {
-		return nil, errSignature
-	}
-
-	if err := r.checkAge(string(s.Timestamp), 8*time.Hour); err != nil {
+	if err := v.verify(r, body); err != nil {
 		return nil, err
 	}
 
-	switch e, err := decode[mailgunEvent](body.Event); {
-	case e.Event == "":
+	// An unknown type may have fields of any shape, so a decoding error counts only for known types.
+	event, decodeErr := decode[mailgunEvent](body.Event)
+	if event.Event == "" {
 		return nil, invalid("event-data", "must be an object with an event type")
-	case err != nil && e.report().Kind != "": // an unknown type may have fields of any shape
-		return nil, err
-	case !v.bind(string(s.Token), e):
-		return nil, unauthorized("the signature was already used for a different event")
-	default:
-		return about(e.report(), cmp.Or(e.Recipient, e.rejectedRecipient())), nil
 	}
+	report := event.report()
+	if decodeErr != nil && report.Kind != "" {
+		return nil, decodeErr
+	}
+
+	if !v.bind(string(body.Signature.Token), event) {
+		return nil, unauthorized("the signature was already used for a different event")
+	}
+
+	recipient := cmp.Or(event.Recipient, event.rejectedRecipient())
+	return about(report, recipient), nil
+}
+
+func (v *mailgun) verify(r *request, body mailgunRequest) error {
+	signed := body.Signature
+	signature, err := hex.DecodeString(string(signed.Signature))
+	if err != nil {
+		return errSignature
+	}
+	if !validHMAC(sha256.New, v.keys, string(signed.Timestamp+signed.Token), signature) {
+		return errSignature
+	}
+
+	return r.checkAge(string(signed.Timestamp), mailgunRetryPeriod)
 }
 
 // bind ties a token to the first event that used it, because Mailgun's signature does not cover the event. It accepts
@@ -69,6 +88,7 @@ func (v *mailgun) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 func (v *mailgun) bind(token string, e mailgunEvent) bool {
 	key := maphash.String(v.seed, token)
 	event := maphash.Comparable(v.seed, e)
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 
@@ -77,7 +97,8 @@ func (v *mailgun) bind(token string, e mailgunEvent) bool {
 	}
 
 	if len(v.recent) == maxMailgunTokens {
-		v.recent, v.older = map[uint64]uint64{}, v.recent
+		v.older = v.recent
+		v.recent = map[uint64]uint64{}
 	}
 
 	v.recent[key] = event
@@ -123,6 +144,7 @@ func (e *mailgunEvent) report() notifyq.Report {
 	}
 
 	r.EventID = r.At.Format(time.DateOnly) + "/" + e.ID // IDs are unique only within a day
+
 	switch e.Event {
 	case "accepted":
 		r.Kind = notifyq.ReportAccepted

@@ -25,8 +25,11 @@ type fields map[string]string
 
 // word returns a field's value in lower case, without parameters or comments.
 func (f fields) word(name string) string {
-	value := f[name] + " "
-	return strings.ToLower(value[:strings.IndexAny(value, " ;(")])
+	value := f[name]
+	if end := strings.IndexAny(value, " ;("); end >= 0 {
+		value = value[:end]
+	}
+	return strings.ToLower(value)
 }
 
 // eachField yields the lower-case names and unfolded values of a header block.
@@ -37,7 +40,9 @@ func eachField(block string) iter.Seq2[string, string] {
 		for line := range strings.Lines(block) {
 			next, value, found := strings.Cut(line, ":")
 			next = strings.TrimRight(next, " ")
-			if !found || next == "" || strings.ContainsAny(next, " \t") {
+
+			isContinuation := !found || next == "" || strings.ContainsAny(next, " \t")
+			if isContinuation {
 				value = line
 			} else {
 				if name != "" && !yield(name, strings.Join(words, " ")) {
@@ -104,7 +109,8 @@ func (e entity) content() string {
 
 // mailText converts line endings to LF and replaces invalid UTF-8.
 func mailText(data []byte) string {
-	return strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n").Replace(strings.ToValidUTF8(string(trim(data)), "\ufffd"))
+	text := strings.ToValidUTF8(string(trim(data)), "\ufffd")
+	return strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n").Replace(text)
 }
 
 var (
@@ -137,7 +143,10 @@ var (
 
 // htmlText returns the lines that a notice in HTML shows, up to its first quotation.
 func htmlText(page string) string {
-	page = htmlHidden().ReplaceAllString(page[:min(len(page), maxNoticeBytes)], "") + "<br>"
+	page = page[:min(len(page), maxNoticeBytes)]
+	page = htmlHidden().ReplaceAllString(page, "")
+	page += "<br>" // the loop reads only text that precedes a tag
+
 	var text strings.Builder
 	end := 0
 	preformatted := false
@@ -164,7 +173,9 @@ func htmlText(page string) string {
 		preformatted = tag == "pre" || (preformatted && tag != "/pre")
 	}
 
-	return mailText([]byte(strings.ReplaceAll(html.UnescapeString(text.String()), "\u00a0", " ")))
+	plain := html.UnescapeString(text.String())
+	plain = strings.ReplaceAll(plain, "\u00a0", " ")
+	return mailText([]byte(plain))
 }
 
 // walk visits the parts of a message in order. It does not enter attached messages, whose reports concern other mail.
@@ -180,9 +191,10 @@ func (e entity) walk(depth int, visit func(entity)) {
 	}
 
 	delimiter := "--" + cmp.Or(boundary[1], boundary[2])
-	start, end := 0, 0 // start is 0 in the preamble
+	var start, end int // start is 0 in the preamble
 	for line := range strings.Lines(e.body) {
-		if rest, ok := strings.CutPrefix(strings.TrimSpace(line), delimiter); ok && (rest == "" || rest == "--") {
+		rest, ok := strings.CutPrefix(strings.TrimSpace(line), delimiter)
+		if ok && (rest == "" || rest == "--") {
 			if start > 0 {
 				parseEntity(e.body[start:end]).walk(depth+1, visit)
 			}

@@ -11,14 +11,17 @@ import (
 )
 
 func newPostmark(tokens []string) (source, error) {
-	s := source{
+	if err := checkSecrets(tokens); err != nil {
+		return source{}, err
+	}
+
+	return source{
 		channel:           notifyq.ChannelEmail,
 		maxBytes:          maxBodyBytes,
 		tokens:            tokens,
 		dropsUnauthorized: true,
 		parse:             parsePostmark,
-	}
-	return s, checkSecrets(tokens)
+	}, nil
 }
 
 type postmarkEvent struct {
@@ -40,7 +43,30 @@ type postmarkEvent struct {
 }
 
 func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
-	e, err := decode[postmarkEvent](req.body)
+	// An unknown type may have fields of any shape, so it is skipped even after a decoding error.
+	event, err := decode[postmarkEvent](req.body)
+	report, known := event.report()
+	if !known && event.RecordType != "" {
+		return skip(), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if event.RecordType == "" {
+		return nil, invalid("RecordType", "is required")
+	}
+
+	recipient := cmp.Or(event.Email, event.Recipient)
+	var reports []notifyq.Report
+	for _, list := range event.lists(report.Kind) {
+		report.List = list
+		reports = append(reports, about(report, recipient)...)
+	}
+	return reports, nil
+}
+
+// report converts the event. It returns false if the record type is unknown.
+func (e *postmarkEvent) report() (notifyq.Report, bool) {
 	r := notifyq.Report{
 		EventID:    string(e.ID),
 		JobID:      e.Metadata.job,
@@ -49,8 +75,6 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	}
 
 	switch e.RecordType {
-	case "":
-		return nil, cmp.Or(err, invalid("RecordType", "is required"))
 	case "Delivery":
 		r.Kind = notifyq.ReportDelivered
 	case "Bounce":
@@ -61,35 +85,38 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	case "SpamComplaint":
 		r.Kind = notifyq.ReportComplained
 	case "SubscriptionChange":
-		switch {
-		case e.SuppressSending == nil:
-		case !*e.SuppressSending:
-			r.Kind = notifyq.ReportResubscribed
-		case e.SuppressionReason == "ManualSuppression": // bounces and complaints have their own events
-			r.Kind = notifyq.ReportUnsubscribed
-		}
-	default: // an unknown type may have fields of any shape
-		return skip(), nil
-	}
-	if err != nil {
-		return nil, err
+		r.Kind = e.subscriptionKind()
+	default:
+		return notifyq.Report{}, false
 	}
 
-	var reports []notifyq.Report
-	for _, r.List = range e.lists(r.Kind) {
-		reports = append(reports, about(r, cmp.Or(e.Email, e.Recipient))...)
+	return r, true
+}
+
+func (e *postmarkEvent) subscriptionKind() notifyq.ReportKind {
+	switch {
+	case e.SuppressSending == nil:
+		return ""
+	case !*e.SuppressSending:
+		return notifyq.ReportResubscribed
+	case e.SuppressionReason == "ManualSuppression":
+		return notifyq.ReportUnsubscribed
+	default:
+		return "" // bounces and complaints have their own events
 	}
-	return reports, nil
 }
 
 // lists returns the lists that an event is about. Postmark keeps suppressions by stream. One that is added by hand to the
 // default transactional stream has no message, and means all mail.
 func (e *postmarkEvent) lists(kind notifyq.ReportKind) []string {
+	changesSubscription := kind == notifyq.ReportUnsubscribed || kind == notifyq.ReportResubscribed
+	if !changesSubscription || e.MessageStream == "" {
+		return []string{""}
+	}
+
 	stream := string(e.ServerID + "/" + e.MessageStream)
 	transactional := e.MessageStream == "outbound"
 	switch {
-	case kind != notifyq.ReportUnsubscribed && kind != notifyq.ReportResubscribed, e.MessageStream == "":
-		return []string{""}
 	case transactional && kind == notifyq.ReportResubscribed:
 		return []string{stream, ""}
 	case transactional && e.MessageID == "" && e.Metadata.job == uuid.Nil:

@@ -73,9 +73,15 @@ type Config struct {
 	// VonageSecrets are signature secrets. All of Vonage's SMS signature methods are accepted.
 	VonageSecrets []string `json:"-"`
 
-	// PostmarkTokens, SMTPTokens and GenericTokens are random values of at least 16 characters that you choose. The sender
-	// presents one as a bearer token or as the password of basic authentication.
-	PostmarkTokens, SMTPTokens, GenericTokens []string `json:"-"`
+	// PostmarkTokens are random values of at least 16 characters that you choose. The sender presents one as a bearer
+	// token or as the password of basic authentication.
+	PostmarkTokens []string `json:"-"`
+
+	// SMTPTokens are like PostmarkTokens, for bounce and complaint mail.
+	SMTPTokens []string `json:"-"`
+
+	// GenericTokens are like PostmarkTokens, for a custom provider.
+	GenericTokens []string `json:"-"`
 
 	// Transport replaces the default transport for requests to SNS, for example to use a proxy.
 	Transport http.RoundTripper `json:"-"`
@@ -111,50 +117,66 @@ func New(cfg Config) (http.Handler, error) {
 		auth:    authLog{providers: map[string]authState{}},
 	}
 
-	for _, p := range []struct {
-		name    string
-		field   string
-		secrets []string
-		build   func(secrets []string) (source, error)
-	}{
-		{"ses", "SESTopics", cfg.SESTopics, cfg.newSES},
-		{"resend", "ResendSecrets", cfg.ResendSecrets, newResend},
-		{"sendgrid", "SendGridKeys", cfg.SendGridKeys, newSendGrid},
-		{"postmark", "PostmarkTokens", cfg.PostmarkTokens, newPostmark},
-		{"mailgun", "MailgunKeys", cfg.MailgunKeys, newMailgun},
-		{"twilio", "TwilioTokens", cfg.TwilioTokens, cfg.newTwilio},
-		{"vonage", "VonageSecrets", cfg.VonageSecrets, newVonage},
-		{"smtp", "SMTPTokens", cfg.SMTPTokens, newSMTP},
-		{"generic", "GenericTokens", cfg.GenericTokens, cfg.newGeneric},
-	} {
-		if len(p.secrets) == 0 {
+	for _, provider := range cfg.providers() {
+		if len(provider.secrets) == 0 {
 			continue
 		}
-		if len(p.secrets) > maxSecrets {
-			return nil, invalid(p.field, fmt.Sprintf("must contain at most %d values", maxSecrets))
-		}
 
-		secrets := slices.Clone(p.secrets)
-		for i := range secrets {
-			secrets[i] = secret.Clean(secrets[i])
-		}
-
-		s, err := p.build(secrets)
-		if _, named := errors.AsType[*notifyq.InvalidError](err); named {
+		s, err := provider.newSource()
+		if err != nil {
 			return nil, err
 		}
-		if err != nil {
-			return nil, invalid(p.field, err.Error())
-		}
-
-		s.parsing = semaphore.NewWeighted(maxParsingBytes)
-		h.sources[p.name] = s
+		h.sources[provider.name] = s
 	}
 
 	if err := h.setChannels(cfg); err != nil {
 		return nil, err
 	}
 	return h, nil
+}
+
+// providerConfig is the part of a Config that concerns one provider.
+type providerConfig struct {
+	name    string
+	field   string // the name of secrets in Config
+	secrets []string
+	build   func(secrets []string) (source, error)
+}
+
+func (c Config) providers() []providerConfig {
+	return []providerConfig{
+		{"ses", "SESTopics", c.SESTopics, c.newSES},
+		{"resend", "ResendSecrets", c.ResendSecrets, newResend},
+		{"sendgrid", "SendGridKeys", c.SendGridKeys, newSendGrid},
+		{"postmark", "PostmarkTokens", c.PostmarkTokens, newPostmark},
+		{"mailgun", "MailgunKeys", c.MailgunKeys, newMailgun},
+		{"twilio", "TwilioTokens", c.TwilioTokens, c.newTwilio},
+		{"vonage", "VonageSecrets", c.VonageSecrets, newVonage},
+		{"smtp", "SMTPTokens", c.SMTPTokens, newSMTP},
+		{"generic", "GenericTokens", c.GenericTokens, c.newGeneric},
+	}
+}
+
+func (p providerConfig) newSource() (source, error) {
+	if len(p.secrets) > maxSecrets {
+		return source{}, invalid(p.field, fmt.Sprintf("must contain at most %d values", maxSecrets))
+	}
+
+	secrets := slices.Clone(p.secrets)
+	for i := range secrets {
+		secrets[i] = secret.Clean(secrets[i])
+	}
+
+	s, err := p.build(secrets)
+	if err != nil {
+		if _, namesField := errors.AsType[*notifyq.InvalidError](err); namesField {
+			return source{}, err
+		}
+		return source{}, invalid(p.field, err.Error())
+	}
+
+	s.parsing = semaphore.NewWeighted(maxParsingBytes)
+	return s, nil
 }
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }

@@ -41,18 +41,26 @@ func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 		return nil, unauthorized(err.Error())
 	}
 
-	if e, _ := decode[struct{ Type string }](r.body); e.Type != "" && (&resendEvent{Type: e.Type}).kind() == "" {
-		return skip(), nil // an unknown type may have data of any shape
+	if hasUnknownResendType(r.body) {
+		return skip(), nil
 	}
 
-	switch e, err := decodeLists[resendEvent](r.body); {
-	case err != nil:
+	event, err := decodeLists[resendEvent](r.body)
+	if err != nil {
 		return nil, err
-	case e.Type == "":
-		return nil, invalid("type", "is required")
-	default:
-		return e.reports(m.ID), nil
 	}
+	if event.Type == "" {
+		return nil, invalid("type", "is required")
+	}
+
+	return event.reports(m.ID), nil
+}
+
+// hasUnknownResendType decodes only the type, because an unknown type may have data of any shape.
+func hasUnknownResendType(body []byte) bool {
+	head, _ := decode[struct{ Type string }](body) // decoding the whole event reports the error
+	event := resendEvent{Type: head.Type}
+	return event.Type != "" && event.kind() == ""
 }
 
 type resendEvent struct {
@@ -111,12 +119,15 @@ func (e *resendEvent) reports(id string) []notifyq.Report {
 	f := bounce.Failure{Diagnostic: strings.Join(d.Bounce.DiagnosticCode, " ")}
 
 	// The message is usually Resend's own advice, which mentions the sender's reputation whatever the cause.
-	if message := (bounce.Failure{Diagnostic: d.Bounce.Message}); f.Diagnostic == "" && message.Code() != "" {
+	message := bounce.Failure{Diagnostic: d.Bounce.Message}
+	if f.Diagnostic == "" && message.Code() != "" {
 		f = message
 	}
 
 	describe(&r, f)
-	if r.Kind == notifyq.ReportBounced && f.Diagnostic == "" && !(bounce.Failure{Diagnostic: r.Detail}).Hard(true) {
+
+	detail := bounce.Failure{Diagnostic: r.Detail}
+	if r.Kind == notifyq.ReportBounced && f.Diagnostic == "" && !detail.Hard(true) {
 		r.Detail = "" // RecordReports would take the advice for the cause
 	}
 

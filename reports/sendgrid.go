@@ -9,7 +9,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -19,6 +18,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/secret"
 	"github.com/notifyq/notifyq/internal/wire/bounce"
 )
+
+const sendGridRetryPeriod = 24 * time.Hour
 
 type sendGrid struct{ keys []*ecdsa.PublicKey }
 
@@ -43,17 +44,23 @@ func newSendGrid(keys []string) (source, error) {
 }
 
 func (v sendGrid) verify(r *request) error {
-	timestamp := r.header.Get("X-Twilio-Email-Event-Webhook-Timestamp")
 	signature, err := base64.StdEncoding.DecodeString(r.header.Get("X-Twilio-Email-Event-Webhook-Signature"))
-	h := sha256.New()
-	h.Write([]byte(timestamp))
-	h.Write(r.body)
-
-	if err != nil || !slices.ContainsFunc(v.keys, func(key *ecdsa.PublicKey) bool { return ecdsa.VerifyASN1(key, h.Sum(nil), signature) }) {
+	if err != nil {
 		return errSignature
 	}
 
-	return r.checkAge(timestamp, 24*time.Hour)
+	timestamp := r.header.Get("X-Twilio-Email-Event-Webhook-Timestamp")
+	h := sha256.New()
+	h.Write([]byte(timestamp))
+	h.Write(r.body)
+	digest := h.Sum(nil)
+
+	for _, key := range v.keys {
+		if ecdsa.VerifyASN1(key, digest, signature) {
+			return r.checkAge(timestamp, sendGridRetryPeriod)
+		}
+	}
+	return errSignature
 }
 
 func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
@@ -68,8 +75,8 @@ func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 
 	reports := make([]notifyq.Report, 0, len(events))
 	for i, raw := range events {
-		e, err := decode[sendGridEvent](raw)
-		if err != nil || e["event"] == "" {
+		e, ok := decodeSendGridEvent(raw)
+		if !ok {
 			return nil, invalid(fmt.Sprintf("body[%d]", i), "must be an object with an event type")
 		}
 		reports = append(reports, about(e.report(), string(e["email"]))...)
@@ -80,6 +87,28 @@ func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 // sendGridEvent is a map because custom arguments share the object, and a struct would take "Email" for "email".
 type sendGridEvent map[string]scalar
 
+// decodeSendGridEvent returns false unless raw is an object with an event type.
+func decodeSendGridEvent(raw []byte) (sendGridEvent, bool) {
+	e, err := decode[sendGridEvent](raw)
+	if err != nil {
+		return nil, false
+	}
+	return e, e["event"] != ""
+}
+
+func (e sendGridEvent) bounceKind() notifyq.ReportKind {
+	if cmp.Or(e["type"], e["event"]) != "bounce" {
+		return notifyq.ReportSoftBounced
+	}
+
+	switch e["bounce_classification"] {
+	case "Technical", "Technical Failure", "Content", "Reputation", "Frequency/Volume", "Frequency or Volume Too High":
+		return notifyq.ReportSoftBounced // the address is not the cause
+	default:
+		return notifyq.ReportBounced
+	}
+}
+
 func (e sendGridEvent) report() notifyq.Report {
 	r := notifyq.Report{
 		EventID: string(e["sg_event_id"]),
@@ -89,6 +118,7 @@ func (e sendGridEvent) report() notifyq.Report {
 
 	r.ProviderID, _, _ = strings.Cut(string(e["sg_message_id"]), ".") // the rest names SendGrid's server
 	f := bounce.Failure{Status: string(e["status"]), Diagnostic: string(cmp.Or(e["reason"], e["response"]))}
+
 	switch e["event"] {
 	case "processed":
 		r.Kind = notifyq.ReportAccepted
@@ -97,16 +127,13 @@ func (e sendGridEvent) report() notifyq.Report {
 	case "dropped":
 		r.Kind = notifyq.ReportDropped
 		r.Detail = f.Diagnostic
-		r.MayBeOptOut = strings.Contains(strings.ToLower(r.Detail), "unsubscribe") || strings.Contains(strings.ToLower(r.Detail), "spam report")
+		reason := strings.ToLower(r.Detail)
+		r.MayBeOptOut = strings.Contains(reason, "unsubscribe") || strings.Contains(reason, "spam report")
 	case "deferred":
 		r.Kind = notifyq.ReportDelayed
 		describe(&r, f)
 	case "bounce", "blocked":
-		r.Kind = notifyq.ReportBounced
-		notAddress := []scalar{"Technical", "Technical Failure", "Content", "Reputation", "Frequency/Volume", "Frequency or Volume Too High"}
-		if cmp.Or(e["type"], e["event"]) != "bounce" || slices.Contains(notAddress, e["bounce_classification"]) {
-			r.Kind = notifyq.ReportSoftBounced
-		}
+		r.Kind = e.bounceKind()
 		describe(&r, f)
 	case "spamreport":
 		r.Kind = notifyq.ReportComplained

@@ -10,32 +10,46 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/bounce"
 )
 
+type ses struct{ sns *sns }
+
 func (c Config) newSES(topics []string) (source, error) {
-	topic, err := newSNS(topics, c.Transport)
-	parse := func(ctx context.Context, r *request) ([]notifyq.Report, error) {
-		m, err := decode[snsMessage](r.body)
-		if err != nil {
-			return nil, err
-		}
-
-		switch err := topic.verify(ctx, &m, r.now); {
-		case err != nil:
-			return nil, err
-		case m.Type == "SubscriptionConfirmation":
-			return nil, topic.confirm(ctx, &m)
-		case m.Type != "Notification", !strings.HasPrefix(strings.TrimSpace(m.Message), "{"): // SES tests a topic with plain text
-			return skip(), nil
-		}
-
-		event, err := decodeLists[sesEvent]([]byte(m.Message))
-		if err != nil {
-			return nil, err
-		}
-
-		return event.reports(&m), nil
+	verifier, err := newSNS(topics, c.Transport)
+	if err != nil {
+		return source{}, err
 	}
 
-	return source{channel: notifyq.ChannelEmail, maxBytes: maxBodyBytes, dropsUnauthorized: true, parse: parse}, err
+	v := ses{sns: verifier}
+	return source{
+		channel:           notifyq.ChannelEmail,
+		maxBytes:          maxBodyBytes,
+		dropsUnauthorized: true,
+		parse:             v.parse,
+	}, nil
+}
+
+func (v ses) parse(ctx context.Context, r *request) ([]notifyq.Report, error) {
+	m, err := decode[snsMessage](r.body)
+	if err != nil {
+		return nil, err
+	}
+	if err := v.sns.verify(ctx, &m, r.now); err != nil {
+		return nil, err
+	}
+
+	if m.Type == "SubscriptionConfirmation" {
+		return nil, v.sns.confirm(ctx, &m)
+	}
+
+	isJSON := strings.HasPrefix(strings.TrimSpace(m.Message), "{") // SES tests a topic with plain text
+	if m.Type != "Notification" || !isJSON {
+		return skip(), nil
+	}
+
+	event, err := decodeLists[sesEvent]([]byte(m.Message))
+	if err != nil {
+		return nil, err
+	}
+	return event.reports(&m), nil
 }
 
 // sesEvent is a configuration set's event, or an identity's notification, which has no tags.
@@ -80,11 +94,12 @@ const sesGlobalListPeriod = 14 * 24 * time.Hour
 type sesRecipient struct{ EmailAddress, Status, DiagnosticCode string }
 
 func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
+	timestamp := cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)
 	r := notifyq.Report{
 		EventID:    m.MessageID,
 		JobID:      jobID(e.Mail.Tags.Notifyq[0]),
 		ProviderID: e.Mail.MessageID,
-		At:         eventTime(cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)),
+		At:         eventTime(timestamp),
 	}
 
 	switch cmp.Or(e.EventType, e.NotificationType) {
@@ -94,13 +109,7 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 		r.Kind = notifyq.ReportDropped
 		r.Detail = cmp.Or(e.Reject.Reason, e.Failure.ErrorMessage)
 	case "Subscription":
-		switch {
-		case len(e.Mail.Destination) != 1:
-		case e.Subscription.NewTopicPreferences.UnsubscribeAll:
-			r.Kind = notifyq.ReportUnsubscribed
-		case e.Subscription.OldTopicPreferences.UnsubscribeAll:
-			r.Kind = notifyq.ReportResubscribed
-		}
+		r.Kind = e.subscriptionKind()
 	case "Delivery":
 		r.Kind = notifyq.ReportDelivered
 		return about(r, e.Delivery.Recipients...)
@@ -129,14 +138,29 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 	return about(r, e.Mail.Destination...)
 }
 
-func sesReports(common notifyq.Report, recipients []sesRecipient) (reports []notifyq.Report) {
+func (e *sesEvent) subscriptionKind() notifyq.ReportKind {
+	switch {
+	case len(e.Mail.Destination) != 1:
+		return ""
+	case e.Subscription.NewTopicPreferences.UnsubscribeAll:
+		return notifyq.ReportUnsubscribed
+	case e.Subscription.OldTopicPreferences.UnsubscribeAll:
+		return notifyq.ReportResubscribed
+	default:
+		return ""
+	}
+}
+
+func sesReports(common notifyq.Report, recipients []sesRecipient) []notifyq.Report {
 	if len(recipients) == 0 {
 		return skip()
 	}
 
+	var reports []notifyq.Report
 	for _, to := range recipients {
 		r := common
-		if r.Kind == notifyq.ReportSoftBounced && r.Code == "General" && to.Status+to.DiagnosticCode == "" {
+		unexplained := to.Status == "" && to.DiagnosticCode == ""
+		if r.Kind == notifyq.ReportSoftBounced && r.Code == "General" && unexplained {
 			r.Kind = "" // an automatic reply, such as an out-of-office message
 		}
 

@@ -13,7 +13,8 @@ const deadNumberPeriod = 30 * 24 * time.Hour
 
 // keyword returns an inbound text in upper case, without surrounding spaces and punctuation.
 func keyword(text string) string {
-	return strings.ToUpper(strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsPunct(r) }))
+	text = strings.TrimFunc(text, func(r rune) bool { return unicode.IsSpace(r) || unicode.IsPunct(r) })
+	return strings.ToUpper(text)
 }
 
 // replyKind recognizes a reply that consists of an opt-out or opt-in keyword.

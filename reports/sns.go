@@ -1,7 +1,6 @@
 package reports
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/rsa"
@@ -31,7 +30,11 @@ var (
 	topicARN       = lazyRegexp(`^arn:(aws|aws-us-gov|aws-cn|aws-eusc):sns:(` + awsRegion + `):\d{12}:[\w-]{1,256}$`)
 	certificateURL = lazyRegexp(`^https://sns\.` + awsRegion + `\.amazonaws\.(com|com\.cn|eu)/SimpleNotificationService-[0-9A-Za-z]{1,64}\.pem$`)
 
-	errSNSUnavailable = &statusError{http.StatusServiceUnavailable, httpserver.CodeUnavailable, "the request to Amazon SNS failed"}
+	errSNSUnavailable = &statusError{
+		status: http.StatusServiceUnavailable,
+		code:   httpserver.CodeUnavailable,
+		text:   "the request to Amazon SNS failed",
+	}
 )
 
 // snsMessage is the envelope that Amazon SNS posts.
@@ -53,23 +56,22 @@ type snsMessage struct {
 func (m *snsMessage) digest(algorithm crypto.Hash) []byte {
 	h := algorithm.New()
 	add := func(name, value string) { _, _ = io.WriteString(h, name+"\n"+value+"\n") }
-	notification := m.Type == "Notification"
+
 	add("Message", m.Message)
 	add("MessageId", m.MessageID)
-
-	if !notification {
+	if m.Type == "Notification" {
+		if m.Subject != nil {
+			add("Subject", *m.Subject)
+		}
+		add("Timestamp", m.Timestamp)
+	} else {
 		add("SubscribeURL", m.SubscribeURL)
-	} else if m.Subject != nil {
-		add("Subject", *m.Subject)
-	}
-
-	add("Timestamp", m.Timestamp)
-	if !notification {
+		add("Timestamp", m.Timestamp)
 		add("Token", m.Token)
 	}
-
 	add("TopicArn", m.TopicARN)
 	add("Type", m.Type)
+
 	return h.Sum(nil)
 }
 
@@ -95,23 +97,47 @@ func newSNS(topics []string, transport http.RoundTripper) (*sns, error) {
 		if parts == nil {
 			return nil, errors.New("must contain topic ARNs such as arn:aws:sns:eu-central-1:123456789012:ses-events")
 		}
-		domain := cmp.Or(map[string]string{"aws-cn": "com.cn", "aws-eusc": "eu"}[parts[1]], "com")
-		s.endpoints[topic] = "https://sns." + parts[2] + ".amazonaws." + domain + "/"
+		s.endpoints[topic] = snsEndpoint(parts[1], parts[2])
 	}
 	return s, nil
 }
 
+func snsEndpoint(partition, region string) string {
+	domain := "amazonaws.com"
+	switch partition {
+	case "aws-cn":
+		domain = "amazonaws.com.cn"
+	case "aws-eusc":
+		domain = "amazonaws.eu"
+	}
+	return "https://sns." + region + "." + domain + "/"
+}
+
 func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
-	algorithm, known := map[string]crypto.Hash{"1": crypto.SHA1, "2": crypto.SHA256}[m.SignatureVersion]
-	signature, err := base64.StdEncoding.DecodeString(m.Signature)
-	switch {
-	case m.Signature == "":
+	if m.Signature == "" {
 		return unauthorized("the message is not signed; disable raw message delivery on the SNS subscription")
-	case err != nil, !known:
+	}
+
+	signature, err := base64.StdEncoding.DecodeString(m.Signature)
+	if err != nil {
 		return errSignature
-	case s.endpoints[m.TopicARN] == "": // SNS signs every customer's messages with the same key
+	}
+
+	var algorithm crypto.Hash
+	switch m.SignatureVersion {
+	case "1":
+		algorithm = crypto.SHA1
+	case "2":
+		algorithm = crypto.SHA256
+	default:
+		return errSignature
+	}
+
+	// SNS signs every customer's messages with the same key.
+	if s.endpoints[m.TopicARN] == "" {
 		return unauthorized("the SNS topic is not on the allow-list")
-	case !certificateURL().MatchString(m.SigningCertURL):
+	}
+	if !certificateURL().MatchString(m.SigningCertURL) {
 		return unauthorized("SigningCertURL is not the URL of an SNS certificate")
 	}
 
@@ -124,7 +150,10 @@ func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
 	}
 
 	key, ok := certificate.PublicKey.(*rsa.PublicKey)
-	if !ok || rsa.VerifyPKCS1v15(key, algorithm, m.digest(algorithm), signature) != nil {
+	if !ok {
+		return errSignature
+	}
+	if err := rsa.VerifyPKCS1v15(key, algorithm, m.digest(algorithm), signature); err != nil {
 		return errSignature
 	}
 	return nil
@@ -156,8 +185,12 @@ func (s *sns) certificate(ctx context.Context, location string) (*x509.Certifica
 		return certificate, nil
 	})
 
+	if err != nil {
+		return nil, err
+	}
+
 	certificate, _ := found.(*x509.Certificate)
-	return certificate, err
+	return certificate, nil
 }
 
 // confirm accepts a verified subscription. It builds the URL from the configured topic and never visits SubscribeURL.
@@ -180,11 +213,15 @@ func (s *sns) get(ctx context.Context, location string) ([]byte, error) {
 	}
 	defer response.Body.Close()
 
+	// The body is read whatever the status, so that the connection can be reused.
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxSNSResponseBytes))
-	switch {
-	case response.StatusCode == http.StatusNotFound:
+	if response.StatusCode == http.StatusNotFound {
 		return nil, unauthorized("the certificate or subscription does not exist at SNS")
-	case err != nil, response.StatusCode != http.StatusOK:
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: status %d", errSNSUnavailable, response.StatusCode)
+	}
+	if response.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%w: status %d", errSNSUnavailable, response.StatusCode)
 	}
 	return body, nil

@@ -21,20 +21,46 @@ type twilio struct {
 }
 
 func (c Config) newTwilio(tokens []string) (source, error) {
-	u, err := url.Parse(strings.TrimRight(c.URL, "/") + "/twilio")
-	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.User != nil || strings.ContainsAny(c.URL, "?#") {
+	urls, ok := twilioURLs(c.URL)
+	if !ok {
 		return source{}, invalid("URL", "must be the handler's public URL, such as https://shop.example/reports, if TwilioTokens is set")
 	}
+	if err := checkSecrets(tokens); err != nil {
+		return source{}, err
+	}
 
-	port := ":" + cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
-	origin := u.Scheme + "://" + strings.TrimSuffix(u.Host, port)
-	v := twilio{tokens, []string{origin + u.EscapedPath(), origin + port + u.EscapedPath()}}
+	v := twilio{tokens: tokens, urls: urls}
 	return source{
 		channel:  notifyq.ChannelSMS,
 		maxBytes: maxFormBytes,
 		twiML:    true,
 		parse:    v.parse,
-	}, checkSecrets(tokens)
+	}, nil
+}
+
+// twilioURLs returns the route's URL without and with a port. It returns false if the handler's URL is invalid.
+func twilioURLs(handlerURL string) ([]string, bool) {
+	u, err := url.Parse(strings.TrimRight(handlerURL, "/") + "/twilio")
+	if err != nil {
+		return nil, false
+	}
+	if u.Hostname() == "" || u.User != nil || strings.ContainsAny(handlerURL, "?#") {
+		return nil, false
+	}
+
+	var defaultPort string
+	switch u.Scheme {
+	case "http":
+		defaultPort = "80"
+	case "https":
+		defaultPort = "443"
+	default:
+		return nil, false
+	}
+
+	port := ":" + cmp.Or(u.Port(), defaultPort)
+	origin := u.Scheme + "://" + strings.TrimSuffix(u.Host, port)
+	return []string{origin + u.EscapedPath(), origin + port + u.EscapedPath()}, true
 }
 
 func (v twilio) verify(r *request, form url.Values) bool {
@@ -44,13 +70,20 @@ func (v twilio) verify(r *request, form url.Values) bool {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(form)) {
-		for _, value := range slices.Compact(slices.Sorted(slices.Values(form[name]))) {
+		values := slices.Sorted(slices.Values(form[name]))
+		for _, value := range slices.Compact(values) {
 			signed.WriteString(name + value)
 		}
 	}
 
 	signature, err := base64.StdEncoding.DecodeString(r.header.Get("X-Twilio-Signature"))
-	return err == nil && slices.ContainsFunc(v.urls, func(u string) bool { return validHMAC(sha1.New, v.tokens, u+signed.String(), signature) })
+	if err != nil {
+		return false
+	}
+
+	return slices.ContainsFunc(v.urls, func(u string) bool {
+		return validHMAC(sha1.New, v.tokens, u+signed.String(), signature)
+	})
 }
 
 func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error) {
@@ -63,13 +96,14 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 	}
 
 	sid := cmp.Or(form.Get("MessageSid"), form.Get("SmsSid"))
-	status := cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
-
 	if sid == "" {
 		return nil, invalid("MessageSid", "is required")
 	}
+
+	status := cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
 	if status == "received" || status == "" {
-		return about(notifyq.Report{EventID: sid, Kind: twilioReplyKind(form)}, phoneNumber(form.Get("From"))), nil
+		reply := notifyq.Report{EventID: sid, Kind: twilioReplyKind(form)}
+		return about(reply, phoneNumber(form.Get("From"))), nil
 	}
 
 	query, _ := url.ParseQuery(req.query) // other parameters are the caller's and may be malformed

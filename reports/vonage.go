@@ -20,15 +20,22 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
+const vonageRetryPeriod = 24 * time.Hour
+
 type vonage struct{ secrets []string }
 
 func newVonage(secrets []string) (source, error) {
+	if err := checkSecrets(secrets); err != nil {
+		return source{}, err
+	}
+
+	v := vonage{secrets: secrets}
 	return source{
 		channel:  notifyq.ChannelSMS,
 		maxBytes: maxFormBytes,
 		allowGET: true,
-		parse:    vonage{secrets}.parse,
-	}, checkSecrets(secrets)
+		parse:    v.parse,
+	}, nil
 }
 
 // vonageFields reads a query, a form or a JSON object; an account setting chooses among them.
@@ -39,45 +46,69 @@ func vonageFields(r *request) (url.Values, error) {
 	}
 
 	object, err := decode[map[string]scalar](body)
+	if err != nil {
+		return nil, err
+	}
+
 	fields := url.Values{}
 	for name, value := range object {
 		fields.Set(name, string(value))
 	}
-	return fields, err
+	return fields, nil
 }
 
 // verify infers the account's signature method from the signature's length.
 func (v vonage) verify(fields url.Values) bool {
-	var signed strings.Builder
+	signature, err := hex.DecodeString(fields.Get("sig"))
+	if err != nil {
+		return false
+	}
+
+	var algorithm func() hash.Hash
+	switch len(signature) {
+	case md5.Size:
+		algorithm = md5.New
+	case sha1.Size:
+		algorithm = sha1.New
+	case sha256.Size:
+		algorithm = sha256.New
+	case sha512.Size:
+		algorithm = sha512.New
+	default:
+		return false
+	}
+
+	signed := vonageSignedText(fields)
+	if validHMAC(algorithm, v.secrets, signed, signature) {
+		return true
+	}
+
+	// The default method, "MD5 hash", is not an HMAC.
+	return slices.ContainsFunc(v.secrets, func(secret string) bool {
+		sum := md5.Sum([]byte(signed + secret))
+		return hmac.Equal(sum[:], signature)
+	})
+}
+
+func vonageSignedText(fields url.Values) string {
 	escape := strings.NewReplacer("&", "_", "=", "_")
+
+	var signed strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if name != "sig" {
 			signed.WriteString("&" + escape.Replace(name) + "=" + escape.Replace(fields.Get(name)))
 		}
 	}
-
-	signature, err := hex.DecodeString(fields.Get("sig"))
-	algorithm := map[int]func() hash.Hash{
-		md5.Size:    md5.New,
-		sha1.Size:   sha1.New,
-		sha256.Size: sha256.New,
-		sha512.Size: sha512.New,
-	}[len(signature)]
-	if err != nil || algorithm == nil {
-		return false
-	}
-
-	return validHMAC(algorithm, v.secrets, signed.String(), signature) || slices.ContainsFunc(v.secrets, func(secret string) bool {
-		sum := md5.Sum([]byte(signed.String() + secret)) // the default method, "MD5 hash"
-		return hmac.Equal(sum[:], signature)
-	})
+	return signed.String()
 }
 
 func (v vonage) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	fields, err := vonageFields(r)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+
+	switch {
 	case len(fields) == 0 && len(r.body) == 0: // Vonage checks that a new webhook URL returns 200
 		return nil, nil
 	case !fields.Has("sig"):
@@ -88,7 +119,7 @@ func (v vonage) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 		return nil, invalid("messageId", "is required")
 	}
 
-	if err := r.checkAge(fields.Get("timestamp"), 24*time.Hour); err != nil {
+	if err := r.checkAge(fields.Get("timestamp"), vonageRetryPeriod); err != nil {
 		return nil, err
 	}
 
@@ -100,7 +131,8 @@ func vonageReports(fields url.Values) []notifyq.Report {
 	number := phoneNumber(fields.Get("msisdn"))
 	status := fields.Get("status")
 	r := notifyq.Report{EventID: fields.Get("messageId"), At: eventTime(fields.Get("message-timestamp"))}
-	if status == "" {
+
+	if status == "" { // an inbound message
 		r.Kind = replyKind(fields.Get("text"))
 		return about(r, number)
 	}

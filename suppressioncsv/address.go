@@ -15,39 +15,59 @@ import (
 	"github.com/notifyq/notifyq/recipients"
 )
 
-// address is stricter than Suppressions.Add, because a damaged cell would be stored and then match nobody.
-func (r row) address(o *Options) (channel notifyq.Channel, text string, err error) {
-	channel = cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel)
-	text = r.value(colAddress)
+// address returns the row's channel and address. It is stricter than Suppressions.Add, because a damaged cell would be
+// stored and then match nobody.
+func (r row) address(o *Options) (notifyq.Channel, string, error) {
+	channel := cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel)
+	text := r.value(colAddress)
+
 	if r.exported() && channel != "" {
 		// Export escapes every number, so a bare one was changed by a spreadsheet.
-		if channel != notifyq.ChannelSMS || !startsWithDigit(strings.TrimSpace(r.cells[r.at[colAddress][0]])) {
+		cell := r.cells[r.at[colAddress][0]]
+		changed := channel == notifyq.ChannelSMS && startsWithDigit(strings.TrimSpace(cell))
+		if !changed {
 			return channel, text, nil
 		}
 	}
 
-	channel, err = o.knownChannel(channel)
+	channel, err := o.knownChannel(channel)
 	if err != nil {
 		return "", "", err
 	}
-
-	switch text = strings.Trim(text, "'"); {
-	case text == "":
-		return "", "", invalid("Address", "is required")
-	case strings.ContainsRune(text, '\ufffd'):
-		return "", "", invalid("Address", "has a damaged character; export the file again as UTF-8")
-	case channel == notifyq.ChannelEmail, channel == "" && (strings.Contains(text, "@") || r.has(colEmail)):
-		if !isMailbox(text) {
-			return "", "", invalid("Address", "must be a single email address")
+	if channel == "" {
+		channel = notifyq.ChannelSMS
+		if strings.Contains(text, "@") || r.has(colEmail) {
+			channel = notifyq.ChannelEmail
 		}
-		return notifyq.ChannelEmail, address.Mailbox(text), nil
-	case channel == notifyq.ChannelSMS, channel == "":
-		text, err = phoneNumber(text, o.Country)
-		return notifyq.ChannelSMS, text, err
 	}
 
-	text, err = expandExponent(text)
-	return channel, text, err
+	addr, err := parseAddress(text, channel, o.Country)
+	if err != nil {
+		return "", "", err
+	}
+	return channel, addr, nil
+}
+
+func parseAddress(text string, channel notifyq.Channel, country string) (string, error) {
+	text = strings.Trim(text, "'")
+	if text == "" {
+		return "", invalid("Address", "is required")
+	}
+	if strings.ContainsRune(text, '\ufffd') {
+		return "", invalid("Address", "has a damaged character; export the file again as UTF-8")
+	}
+
+	switch channel {
+	case notifyq.ChannelEmail:
+		if !isMailbox(text) {
+			return "", invalid("Address", "must be a single email address")
+		}
+		return address.Mailbox(text), nil
+	case notifyq.ChannelSMS:
+		return phoneNumber(text, country)
+	default:
+		return expandExponent(text)
+	}
 }
 
 // knownChannel corrects the spelling of a channel's name.
@@ -61,8 +81,9 @@ func (o *Options) knownChannel(name notifyq.Channel) (notifyq.Channel, error) {
 		return name, nil
 	}
 
+	withoutHyphens := func(c notifyq.Channel) string { return strings.ReplaceAll(string(c), "-", "") }
 	for _, channel := range known {
-		if strings.EqualFold(strings.ReplaceAll(string(channel), "-", ""), strings.ReplaceAll(string(name), "-", "")) {
+		if strings.EqualFold(withoutHyphens(channel), withoutHyphens(name)) {
 			return channel, nil
 		}
 	}
@@ -120,8 +141,11 @@ func phoneNumber(text, country string) (string, error) {
 		return digits, nil
 	}
 
-	national, _ := recipients.E164(recipients.Config{Country: country})(digits)
-	switch international := withPlus(digits); {
+	toE164 := recipients.E164(recipients.Config{Country: country})
+	national, _ := toE164(digits)
+	international := withPlus(digits)
+
+	switch {
 	case national == "" && international == "":
 		return "", invalid("Address", "must start with + and a country code, or be a valid number in the import's country")
 	case national != "" && international != "" && national != international:
@@ -134,9 +158,21 @@ func phoneNumber(text, country string) (string, error) {
 // withPlus returns "" unless digits are evidently an international number. National numbers commonly have up to 10 digits,
 // and 11 in a few countries.
 func withPlus(digits string) string {
-	number, err := phonenumbers.Parse("+"+digits, "")
-	if err != nil || len(digits) < 11 || (len(digits) == 11 && !phonenumbers.IsValidNumber(number)) || !phonenumbers.IsPossibleNumber(number) {
+	const maxNationalDigits = 11
+	if len(digits) < maxNationalDigits {
 		return ""
 	}
+
+	number, err := phonenumbers.Parse("+"+digits, "")
+	if err != nil {
+		return ""
+	}
+	if len(digits) == maxNationalDigits && !phonenumbers.IsValidNumber(number) {
+		return ""
+	}
+	if !phonenumbers.IsPossibleNumber(number) {
+		return ""
+	}
+
 	return "+" + digits
 }

@@ -80,44 +80,28 @@ var headers = sync.OnceValue(func() headerPatterns {
 
 // asConsent returns false unless the header is about consent, a status or a block.
 func asConsent(index int, header string) (consentColumn, bool) {
-	c := consentColumn{index: index, name: fold(header)}
-	roles := map[string]bool{}
-	spelled := strings.Replace(c.name, "subscribedate", "subscribeddate", 1) // or the longest match would take the d of "date"
-	unread := len(spelled)
-	_, note, _ := strings.Cut(header, "(")
-
-	for _, word := range headers().word.FindAllString(spelled, -1) {
-		unread -= len(word)
-		for role, names := range headerWords {
-			roles[role] = roles[role] || listed(names, word)
-		}
+	name := fold(header)
+	roles, allKnown := headerRoles(name)
+	c := consentColumn{
+		index:   index,
+		name:    name,
+		channel: headerChannel(header, roles),
+		dated:   roles["time"] || name == "cleantime",
+		explain: roles["reason"],
+		topic:   roles["topic"],
+		unsure:  !allKnown,
 	}
-
-	c.unsure = unread > 0
-	c.dated = roles["time"] || c.name == "cleantime"
-	c.explain = roles["reason"]
-	c.topic = roles["topic"]
-
-	switch note = fold(note); {
-	case roles["email"], listed(headerWords["email"], note):
-		c.channel = notifyq.ChannelEmail
-	case roles["sms"], listed(headerWords["sms"], note):
-		c.channel = notifyq.ChannelSMS
-	case roles["other"]:
-		c.channel = "other"
-	}
-
-	if !c.interpret(roles) || headers().detail.MatchString(c.name) {
+	if !c.interpret(roles) || headers().detail.MatchString(name) {
 		return c, false
 	}
 
 	if c.unsure {
-		// An unknown word can reverse or narrow the meaning, as in "Consent refused" or "Opted out of email: Blog".
-		endsWith := func(word string) bool { return strings.HasSuffix(c.name, word) }
+		endsWith := func(word string) bool { return strings.HasSuffix(name, word) }
 		if slices.ContainsFunc([]string{"edat", "date", "time", "timestamp"}, endsWith) {
 			return c, false
 		}
 
+		// An unknown word can reverse or narrow the meaning, as in "Consent refused" or "Opted out of email: Blog".
 		c.meaning = meansStatus
 		c.reason = ""
 		c.dated = false
@@ -125,14 +109,54 @@ func asConsent(index int, header string) (consentColumn, bool) {
 		return c, !roles["reason"]
 	}
 
-	c.unsure = c.meaning == meansAllowed && !roles["allowed"] && !roles["verb"] && c.channel == "" // "Newsletter" may hold a title
+	// A column that is only called "Newsletter" may hold a title.
+	onlyTopic := !roles["allowed"] && !roles["verb"] && c.channel == ""
+	c.unsure = c.meaning == meansAllowed && onlyTopic
+
 	return c, !c.explain || c.meaning == meansBlocked
+}
+
+// headerRoles returns the roles of the words in a folded header, and whether it consists only of known words.
+func headerRoles(name string) (roles map[string]bool, allKnown bool) {
+	// Without this, the longest match would take the d of "date".
+	name = strings.Replace(name, "subscribedate", "subscribeddate", 1)
+
+	roles = map[string]bool{}
+	matched := 0
+	for _, word := range headers().word.FindAllString(name, -1) {
+		matched += len(word)
+		for role, words := range headerWords {
+			if listed(words, word) {
+				roles[role] = true
+			}
+		}
+	}
+
+	return roles, matched == len(name)
+}
+
+// headerChannel returns the channel that a header names in its words or in a note such as "(SMS)", or "".
+func headerChannel(header string, roles map[string]bool) notifyq.Channel {
+	_, note, _ := strings.Cut(header, "(")
+	note = fold(note)
+
+	switch {
+	case roles["email"], listed(headerWords["email"], note):
+		return notifyq.ChannelEmail
+	case roles["sms"], listed(headerWords["sms"], note):
+		return notifyq.ChannelSMS
+	case roles["other"]:
+		return "other"
+	default:
+		return ""
+	}
 }
 
 // interpret sets the meaning from the roles of the header's words.
 func (c *consentColumn) interpret(roles map[string]bool) bool {
-	allowed := roles["allowed"] || (!c.unsure && ((roles["topic"] && !roles["status"]) || (roles["verb"] && c.channel != "" && !c.dated))) ||
-		(roles["verb"] && roles["topic"])
+	allowed := c.namesPermission(roles)
+	refusesChannel := c.channel != "" && !c.unsure && !strings.HasSuffix(c.name, "no") // "Phone no" is a number
+
 	switch {
 	case roles["complaint"]:
 		c.meaning = meansBlocked
@@ -145,7 +169,7 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 		c.reason = notifyq.SuppressionBounce
 	case roles["blocked"]:
 		c.meaning = meansBlocked
-	case roles["not"] && (allowed || (c.channel != "" && !c.unsure && !strings.HasSuffix(c.name, "no"))): // "Phone no" is a number
+	case roles["not"] && (allowed || refusesChannel):
 		c.meaning = meansBlocked
 		c.reason = notifyq.SuppressionUnsubscribe
 		return true
@@ -161,7 +185,28 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 	return true
 }
 
-// refuse names the column but not the value, which may be personal.
+// namesPermission reports whether the header, apart from any negation, says that a contact may be written to.
+func (c *consentColumn) namesPermission(roles map[string]bool) bool {
+	switch {
+	case roles["allowed"]: // "Subscribed"
+		return true
+	case roles["verb"] && roles["topic"]: // "Accepts Marketing"
+		return true
+	case c.unsure:
+		return false
+	case roles["topic"] && !roles["status"]: // "Newsletter"
+		return true
+	default: // "Can Email"
+		return roles["verb"] && c.channel != "" && !c.dated
+	}
+}
+
+// hasOnlyDates reports whether the column holds dates that do not imply a block, such as those of an opt-in.
+func (c *consentColumn) hasOnlyDates() bool {
+	return c.dated && c.meaning != meansBlocked
+}
+
+// refuse returns an error about a column. It omits the value, which may be personal.
 func (l *layout) refuse(index int, rule string) error {
 	return invalid("column", fmt.Sprintf("%.80q %s", strings.TrimSpace(l.header[index]), rule))
 }
@@ -211,36 +256,40 @@ var listedReasons = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCom
 // read adds one cell, and returns false if its value is unreadable.
 func (v *consent) read(c consentColumn, text string, r row) bool {
 	word := fold(text)
-	yes, err := parseBool("", text)
-	v.lifted = v.lifted || (!r.vendor && err == nil && !yes && listed("suppressed inactive", c.name))
+	yes, isBool := parseBool(text)
+	if isBool && !yes && !r.vendor && listed("suppressed inactive", c.name) {
+		v.lifted = true
+	}
+
 	switch {
 	case isNull(text), text == "[]":
-		undated := c.dated && (c.meaning != meansBlocked || r.value(colReason) != "") // a row with a reason is a block even without a date
-		v.decisive = v.decisive || r.contacts || (c.name != "status" && !c.explain && !c.unsure && !undated)
-	case c.dated && c.meaning != meansBlocked:
+		if r.decidesWhenEmpty(c) {
+			v.decisive = true
+		}
+
+	case c.hasOnlyDates():
 		v.changed = cmp.Or(v.changed, text)
-	case err == nil && c.meaning == meansAllowed:
-		v.decisive = true
-		v.declined = v.declined || !yes
-		v.subscribed = v.subscribed || (yes && listed("subscribed issubscribed", c.name))
-	case err == nil && c.meaning == meansBlocked && yes:
-		v.stated = append(v.stated, c.reason)
-	case err == nil && c.meaning == meansBlocked:
-		v.decisive = true
-		v.denied = append(v.denied, c.reason)
+
+	case isBool && c.meaning != meansStatus:
+		v.readFlag(c, yes)
+
 	case c.reason == notifyq.SuppressionBounce && (c.explain || listed("portalbounce globalbounce", c.name)):
 		v.stated = append(v.stated, c.reason)
 		v.diagnostics = append(v.diagnostics, strings.ReplaceAll(text, "_", " ")) // HubSpot writes MAILBOX_FULL
+
 	case strings.HasPrefix(text, "["):
-		matches := listedReasons().FindAllStringSubmatch(text, -1)
-		return matches != nil && !slices.ContainsFunc(matches, func(m []string) bool { return !v.readState(c, fold(m[1])) })
+		return v.readList(c, text)
+
 	case c.explain:
 		v.stated = append(v.stated, cmp.Or(c.reason, reasonNamed(word)))
+
 	case c.meaning == meansBlocked && looksLikeTime(text):
 		v.dated = append(v.dated, c.reason)
 		v.date = text
+
 	case c.meaning == meansAllowed && looksLikeTime(text):
 		v.decisive = true
+
 	default:
 		return v.readState(c, word)
 	}
@@ -248,10 +297,58 @@ func (v *consent) read(c consentColumn, text string, r row) bool {
 	return true
 }
 
+// decidesWhenEmpty reports whether an empty cell in a column shows that the contact is not blocked.
+func (r row) decidesWhenEmpty(c consentColumn) bool {
+	if r.contacts {
+		return true
+	}
+	if c.name == "status" || c.explain || c.unsure || c.hasOnlyDates() {
+		return false
+	}
+
+	// A row with a reason is a block even without a date.
+	return !c.dated || r.value(colReason) == ""
+}
+
+// readFlag adds a yes or no in a column that means allowed or blocked.
+func (v *consent) readFlag(c consentColumn, yes bool) {
+	switch {
+	case c.meaning == meansBlocked && yes:
+		v.stated = append(v.stated, c.reason)
+	case c.meaning == meansBlocked:
+		v.decisive = true
+		v.denied = append(v.denied, c.reason)
+	case yes:
+		v.decisive = true
+		v.subscribed = v.subscribed || listed("subscribed issubscribed", c.name)
+	default:
+		v.decisive = true
+		v.declined = true
+	}
+}
+
+// readList adds a JSON list of suppressions. It returns false if the list has no reason, or an unreadable one.
+func (v *consent) readList(c consentColumn, text string) bool {
+	matches := listedReasons().FindAllStringSubmatch(text, -1)
+	for _, match := range matches {
+		if !v.readState(c, fold(match[1])) {
+			return false
+		}
+	}
+	return len(matches) > 0
+}
+
+// readState adds a folded word such as "unsubscribed", and returns false if it is unknown.
 func (v *consent) readState(c consentColumn, word string) bool {
 	plain := c.name == "status" && !c.unsure
-	v.soft = v.soft || (plain && listed(deliverableNames, word))
-	switch reason := reasonNamed(word); {
+	if plain && listed(deliverableNames, word) {
+		v.soft = true
+	}
+
+	reason := reasonNamed(word)
+	aboutBlock := c.meaning == meansBlocked && c.reason != notifyq.SuppressionBounce
+
+	switch {
 	case reason != "" && plain:
 		v.named = reason
 	case reason != "":
@@ -260,7 +357,7 @@ func (v *consent) readState(c consentColumn, word string) bool {
 		v.stated = append(v.stated, notifyq.SuppressionUnsubscribe)
 	case listed(blockedNames, word):
 		v.stated = append(v.stated, "")
-	case c.meaning == meansBlocked && c.reason != notifyq.SuppressionBounce && !listed(subscribedNames+" "+undecidedNames+" softbounce", word):
+	case aboutBlock && !listed(subscribedNames+" "+undecidedNames+" softbounce", word):
 		return false // "active" would describe the block
 	case listed(activeNames, word) && plain:
 		v.active = true

@@ -30,49 +30,79 @@ func (l *layout) find(names string) int {
 
 // findConsent finds the consent columns, and decides whether the file lists contacts.
 func (l *layout) findConsent(head []byte) error {
-	l.mailchimp, l.audience = l.find(mailchimpHeaders) >= 0 || slices.Contains(l.header, "OPTIN_TIME"), l.find(audienceHeaders)
+	l.mailchimp = l.find(mailchimpHeaders) >= 0 || slices.Contains(l.header, "OPTIN_TIME")
 	l.vendor = l.mailchimp || l.find(vendorHeaders) >= 0
+	l.audience = l.find(audienceHeaders)
 	l.unknownFlag = -1
+
 	if l.vendor {
 		l.ignoreAudienceFields()
 	} else if l.has(colHash) {
-		return nil
+		return nil // Export wrote the file
 	}
 
 	for i, s := range l.sampleColumns(head) {
-		c, ok := asConsent(i, l.header[i])
-		holdsStates := c.name == "status" || (s.hasSubscribers() && slices.Contains(l.at[colType], i))
-		switch {
-		case l.reserved(i) && !holdsStates && (!ok || !c.dated):
-			continue
-		case !ok && (s.hasSubscribers() || (c.topic && (s.yes || s.no) && !s.other)):
-			c = consentColumn{index: i, name: c.name, channel: c.channel, unsure: true}
-		case !ok:
-			l.noteUnknown(c, s)
-			continue
-		}
-
-		if c.dated && c.meaning != meansBlocked && !strings.Contains(c.name, "marketingconsent") && !strings.Contains(c.name, "status") {
-			l.audience = i // the date of an opt-in
-		} else if !l.vendor || l.adopt(&c) {
-			l.consent = append(l.consent, c)
-			l.contacts = l.contacts || s.hasSubscribers()
-		}
+		l.classifyColumn(i, s)
 	}
 
-	l.contacts = l.contacts || l.vendor
-	profile := max(l.audience, l.find(nameHeaders))
-	if l.vendor || profile < 0 || !slices.ContainsFunc(l.consent, func(c consentColumn) bool { return !c.unsure && !c.explain }) {
+	if l.vendor {
+		l.contacts = true
 		return nil
 	}
 
+	hasConsent := slices.ContainsFunc(l.consent, func(c consentColumn) bool { return !c.unsure && !c.explain })
+	if !hasConsent || !l.hasProfileColumn() {
+		return nil
+	}
 	l.contacts = true
-	if ambiguous := slices.Concat(l.at[colCategory], l.at[colExpires]); ambiguous != nil && !l.hasOurScope() {
+
+	ambiguous := slices.Concat(l.at[colCategory], l.at[colExpires])
+	if ambiguous != nil && !l.hasOurScope() {
 		return l.refuse(ambiguous[0], "could be a contact's own field; remove it, or remove the columns that describe contacts, such as names")
 	}
 	return nil
 }
 
+// classifyColumn adds a column to l.consent if its header or its values are about consent.
+func (l *layout) classifyColumn(index int, s sample) {
+	c, isConsent := asConsent(index, l.header[index])
+
+	holdsStates := c.name == "status" || (s.hasSubscribers() && slices.Contains(l.at[colType], index))
+	holdsConsentDates := isConsent && c.dated
+	if l.reserved(index) && !holdsStates && !holdsConsentDates {
+		return
+	}
+
+	if !isConsent {
+		isTopicFlag := c.topic && (s.yes || s.no) && !s.other
+		if !s.hasSubscribers() && !isTopicFlag {
+			l.noteUnknown(c, s)
+			return
+		}
+		c = consentColumn{index: index, name: c.name, channel: c.channel, unsure: true}
+	}
+
+	isOptInDate := c.hasOnlyDates() && !strings.Contains(c.name, "marketingconsent") && !strings.Contains(c.name, "status")
+	if isOptInDate {
+		l.audience = index
+		return
+	}
+	if l.vendor && !l.adopt(&c) {
+		return
+	}
+
+	l.consent = append(l.consent, c)
+	if s.hasSubscribers() {
+		l.contacts = true
+	}
+}
+
+// hasProfileColumn reports whether a column describes contacts, such as their names or orders.
+func (l *layout) hasProfileColumn() bool {
+	return l.audience >= 0 || l.find(nameHeaders) >= 0
+}
+
+// reserved reports whether the header at index is one of columnNames, and is read as such.
 func (l *layout) reserved(index int) bool {
 	return slices.ContainsFunc(l.at[:], func(positions []int) bool { return slices.Contains(positions, index) })
 }
@@ -80,11 +110,16 @@ func (l *layout) reserved(index int) bool {
 // ignoreAudienceFields keeps only the address and our scope, because the account's owner chose the names of the other fields.
 func (l *layout) ignoreAudienceFields() {
 	for c, positions := range l.at {
-		l.at[c] = nil
-		if column(c) <= colPhone && positions != nil {
+		isAddress := column(c) <= colPhone
+		switch {
+		case isAddress && positions != nil:
 			l.at[c] = positions[:1]
-		} else if l.hasOurScope() {
-			l.at[c] = slices.DeleteFunc(positions, func(i int) bool { return !listed("tenant all_tenants category", l.header[i]) })
+		case l.hasOurScope():
+			l.at[c] = slices.DeleteFunc(positions, func(i int) bool {
+				return !listed("tenant all_tenants category", l.header[i])
+			})
+		default:
+			l.at[c] = nil
 		}
 	}
 
@@ -102,7 +137,11 @@ func (l *layout) adopt(c *consentColumn) bool {
 		if l.mailchimp && (c.meaning != meansStatus || c.unsure) {
 			return false
 		}
-		c.unsure = c.unsure || l.mailchimp || (c.channel == "" && (c.meaning != meansBlocked || c.name == "inactive"))
+
+		clearlyBlocks := c.meaning == meansBlocked && c.name != "inactive"
+		if l.mailchimp || (c.channel == "" && !clearlyBlocks) {
+			c.unsure = true
+		}
 	}
 
 	c.channel = cmp.Or(c.channel, notifyq.ChannelEmail)
@@ -125,15 +164,27 @@ func (s *sample) hasSubscribers() bool { return s.subscribed || (s.active && s.g
 
 func (s *sample) add(cell string) {
 	word := fold(cell)
+	if listed("subscribed neversubscribed notsubscribed nonsubscribed optedin", word) {
+		s.subscribed = true
+	}
+	if listed(activeNames, word) || listed(subscribedNames, word) {
+		s.active = true
+	}
+
 	reason := reasonNamed(word)
-	s.subscribed = s.subscribed || listed("subscribed neversubscribed notsubscribed nonsubscribed optedin", word)
-	s.active = s.active || listed(activeNames, word) || listed(subscribedNames, word)
-	s.gone = s.gone || reason == notifyq.SuppressionUnsubscribe || reason == notifyq.SuppressionBounce ||
-		(s.holdsStatus && (reason != "" || word == "inactive" || listed(optOutNames, word)))
-	if yes, err := parseBool("", cell); word != "" && err == nil { // 0 and 1 may be numbers
-		s.yes = s.yes || yes
-		s.no = s.no || !yes
-	} else if !isNull(cell) {
+	blockedStatus := s.holdsStatus && (reason != "" || word == "inactive" || listed(optOutNames, word))
+	if blockedStatus || reason == notifyq.SuppressionUnsubscribe || reason == notifyq.SuppressionBounce {
+		s.gone = true
+	}
+
+	yes, isBool := parseBool(cell)
+	isFlag := isBool && word != "" // 0 and 1 may be numbers
+	switch {
+	case isFlag && yes:
+		s.yes = true
+	case isFlag:
+		s.no = true
+	case !isNull(cell):
 		s.other = true
 	}
 }
@@ -145,10 +196,15 @@ func (l *layout) sampleColumns(head []byte) []sample {
 	}
 
 	rows := spreadsheet.NewReader(bytes.NewReader(head), l.delimiter)
-	for cells, err := rows.Read(); err == nil; cells, err = rows.Read() {
+	for {
+		cells, err := rows.Read()
+		if err != nil {
+			break // the sample may end within a row
+		}
 		if rows.Line <= l.headerLine || slices.Equal(cells, l.header) {
 			continue
 		}
+
 		for i, cell := range cells[:min(len(cells), len(samples))] {
 			samples[i].add(spreadsheet.Unescape(cell))
 		}
@@ -158,11 +214,16 @@ func (l *layout) sampleColumns(head []byte) []sample {
 
 // noteUnknown records what a column that is not read suggests about the file.
 func (l *layout) noteUnknown(c consentColumn, s sample) {
-	switch {
-	case strings.Contains(c.name, "consent"), strings.HasPrefix(c.name, "optin"): // such as "Consent source"
+	if strings.Contains(c.name, "consent") || strings.HasPrefix(c.name, "optin") { // such as "Consent source"
 		l.audience = c.index
-	case listed("transactional nontransactional expired", c.name): // SparkPost's and Mandrill's lists of blocks
-	case s.yes && s.no && !s.other, s.holdsStatus && s.active:
+		return
+	}
+	if listed("transactional nontransactional expired", c.name) { // SparkPost's and Mandrill's lists of blocks
+		return
+	}
+
+	isFlag := s.yes && s.no && !s.other
+	if isFlag || (s.holdsStatus && s.active) {
 		l.unknownFlag = c.index
 	}
 }
@@ -178,47 +239,53 @@ func (l *layout) onlyAboutEmail() bool {
 }
 
 // consentFor returns the columns that decide about a channel. Unsure ones are returned only if there are no others.
-func (l *layout) consentFor(channel notifyq.Channel) (columns []consentColumn) {
-	specific := l.has(colEmail) && channel != notifyq.ChannelEmail &&
-		slices.ContainsFunc(l.consent, func(c consentColumn) bool { return c.channel == channel && !c.unsure })
+func (l *layout) consentFor(channel notifyq.Channel) []consentColumn {
+	// In a file with email addresses, another channel's own column replaces those that name no channel.
+	isOwn := func(c consentColumn) bool { return c.channel == channel && !c.unsure }
+	onlyOwn := l.has(colEmail) && channel != notifyq.ChannelEmail && slices.ContainsFunc(l.consent, isOwn)
+
+	var columns []consentColumn
 	for _, c := range l.consent {
-		if c.channel == channel || (c.channel == "" && !specific) || (c.channel == "other" && strings.Contains(c.name, fold(string(channel)))) {
+		general := c.channel == "" && !onlyOwn
+		namesChannel := c.channel == "other" && strings.Contains(c.name, fold(string(channel)))
+		if c.channel == channel || general || namesChannel {
 			columns = append(columns, c)
 		}
 	}
 
-	if slices.ContainsFunc(columns, func(c consentColumn) bool { return !c.unsure && (!c.dated || c.meaning == meansBlocked) }) {
+	decides := func(c consentColumn) bool { return !c.unsure && !c.hasOnlyDates() }
+	if slices.ContainsFunc(columns, decides) {
 		return slices.DeleteFunc(columns, func(c consentColumn) bool { return c.unsure })
 	}
 	return columns
 }
 
 // readConsent reads the row's consent columns. explained says that the row has a reason or an SMTP status elsewhere.
-func (r row) readConsent(o *Options, explained bool) (v consent, err error) {
-	channel, err := o.knownChannel(cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel))
-	if err != nil && r.consent != nil {
-		return v, err
+func (r row) readConsent(o *Options, explained bool) (consent, error) {
+	channel := cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel)
+	channel, err := o.knownChannel(channel)
+	if err != nil && r.consent != nil { // without consent columns, the channel does not matter here
+		return consent{}, err
 	}
-
 	if r.isEmail() || (channel == "" && r.has(colEmail)) {
 		channel = notifyq.ChannelEmail
 	}
 
 	columns := r.consentFor(cmp.Or(channel, notifyq.ChannelSMS))
-	if columns == nil && r.consent != nil && !explained && (!r.mailchimp || channel != notifyq.ChannelEmail) {
-		return v, r.refuse(r.consent[0].index, "is about another channel, and no column shows who opted out of this one")
+	onlyOtherChannels := columns == nil && r.consent != nil
+	mailchimpEmail := r.mailchimp && channel == notifyq.ChannelEmail
+	if onlyOtherChannels && !explained && !mailchimpEmail {
+		return consent{}, r.refuse(r.consent[0].index, "is about another channel, and no column shows who opted out of this one")
 	}
 
-	v.decisive = r.mailchimp // its file of subscribers has no such column
+	v := consent{decisive: r.mailchimp} // Mailchimp's file of subscribers has no consent column
 	for _, c := range columns {
 		text := spreadsheet.Unescape(r.cells[c.index])
-		switch {
-		case c.unsure && explained:
-		case c.unsure && r.mailchimp && !listed("unsubscribed cleaned", fold(text)):
-		case c.meaning == meansStatus && isStatusCode(text):
-		case c.meaning == meansStatus && !r.contacts && listed(failedNames, fold(text)) && (explained || o.Reason != ""):
-		case !v.read(c, text, r):
-			return v, r.refuse(c.index, unreadableRule)
+		if r.ignoresCell(c, text, o, explained) {
+			continue
+		}
+		if !v.read(c, text, r) {
+			return consent{}, r.refuse(c.index, unreadableRule)
 		}
 	}
 
@@ -227,6 +294,23 @@ func (r row) readConsent(o *Options, explained bool) (v consent, err error) {
 		v.decisive = true
 	}
 	return v, nil
+}
+
+// ignoresCell reports whether a cell in a consent column is about something else, such as a failed delivery.
+func (r row) ignoresCell(c consentColumn, text string, o *Options, explained bool) bool {
+	switch {
+	case c.unsure && explained:
+		return true
+	case c.unsure && r.mailchimp && !listed("unsubscribed cleaned", fold(text)):
+		return true
+	case c.meaning != meansStatus:
+		return false
+	case isStatusCode(text):
+		return true
+	default:
+		hasReason := explained || o.Reason != ""
+		return hasReason && !r.contacts && listed(failedNames, fold(text))
+	}
 }
 
 // resubscribedAfter ignores a plain subscription date, which may be the date of an earlier import.

@@ -28,13 +28,19 @@ var exportHeader = []string{
 func Export(ctx context.Context, client *notifyq.Client, w io.Writer, f notifyq.SuppressionFilter) error {
 	out := csv.NewWriter(w)
 	out.UseCRLF = true
-	for cursor := ""; ; {
+
+	var cursor string
+	for {
 		page, next, err := client.Suppressions().List(ctx, f, exportPage, cursor)
-		if err == nil && cursor == "" {
-			_, err = io.WriteString(w, spreadsheet.BOM+strings.Join(exportHeader, ",")+"\r\n")
-		}
 		if err != nil {
 			return err
+		}
+
+		if cursor == "" {
+			header := spreadsheet.BOM + strings.Join(exportHeader, ",") + "\r\n"
+			if _, err := io.WriteString(w, header); err != nil {
+				return err
+			}
 		}
 
 		rows := make([][]string, len(page))
@@ -62,10 +68,19 @@ func exportRow(s *notifyq.Suppression) []string {
 		jobID = s.JobID.String()
 	}
 
-	text := spreadsheet.Escape
 	return []string{
-		text(s.Address), text(string(s.Channel)), string(s.Reason), text(s.Category), text(s.Tenant), allTenants,
-		formatTime(s.CreatedAt), formatTime(s.ExpiresAt), text(s.Provider), text(s.Code), jobID, s.AddressHash,
+		spreadsheet.Escape(s.Address),
+		spreadsheet.Escape(string(s.Channel)),
+		string(s.Reason),
+		spreadsheet.Escape(s.Category),
+		spreadsheet.Escape(s.Tenant),
+		allTenants,
+		formatTime(s.CreatedAt),
+		formatTime(s.ExpiresAt),
+		spreadsheet.Escape(s.Provider),
+		spreadsheet.Escape(s.Code),
+		jobID,
+		s.AddressHash,
 	}
 }
 

@@ -114,18 +114,22 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 	}
 
 	added, err := client.Suppressions().AddMany(ctx, f.entries, o.Operation)
-	switch f.result.Added = added; {
-	case errors.Is(err, errDryRun):
+	if errors.Is(err, errDryRun) {
 		err = nil
-	case err != nil && !errors.Is(err, notifyq.ErrCapReached):
+	}
+	if err != nil && !errors.Is(err, notifyq.ErrCapReached) {
 		return Result{}, atLine(f.rows.Line, err)
 	}
+	f.result.Added = added
 
 	if f.untyped > 0 {
-		core.Warn(ctx, core.Of(client).Log, "import suppressions", fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
-			"which also blocks essential messages such as login codes. Set a type for the import, such as bounce or unsubscribe.", f.untyped))
+		warning := fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
+			"which also blocks essential messages such as login codes. "+
+			"Set a type for the import, such as bounce or unsubscribe.", f.untyped)
+		core.Warn(ctx, core.Of(client).Log, "import suppressions", warning)
 	}
-	return f.result, err
+
+	return f.result, err // nil or ErrCapReached
 }
 
 func (o *Options) check() error {
@@ -150,8 +154,12 @@ type file struct {
 
 // noteStatus collects the evidence for checkActive.
 func (f *file) noteStatus(v *consent, reason notifyq.SuppressionReason) {
-	f.otherState = f.otherState || v.subscribed || v.optedIn || v.undecided || v.denied != nil || v.stated != nil ||
-		v.named != "" || v.declined
+	allowed := v.subscribed || v.optedIn || v.undecided || v.denied != nil
+	blocked := v.stated != nil || v.named != "" || v.declined
+	if allowed || blocked {
+		f.otherState = true
+	}
+
 	if v.active && reason == "" && f.activeLine == 0 {
 		f.activeLine = f.rows.Line
 	}
@@ -176,26 +184,32 @@ func (f *file) entries(yield func(notifyq.Suppression, error) bool) {
 			}
 			return
 		}
+		if err != nil {
+			yield(s, err)
+			return
+		}
 
-		if !yield(s, err) || err != nil {
+		if !yield(s, nil) {
 			return
 		}
 	}
 }
 
+// next returns the next row that suppresses somebody, or io.EOF.
 func (f *file) next() (notifyq.Suppression, error) {
 	for {
 		cells, err := f.rows.Read()
-		switch {
-		case errors.Is(err, io.EOF):
+		if errors.Is(err, io.EOF) {
 			return notifyq.Suppression{}, cmp.Or(f.checkActive(), err)
-		case err != nil:
+		}
+		if err != nil {
 			return notifyq.Suppression{}, err
-		case f.rows.Line < f.headerLine && looksLikeAddress(cells[0]):
+		}
+
+		if f.rows.Line < f.headerLine && looksLikeAddress(cells[0]) {
 			return notifyq.Suppression{}, invalid("Address", "must be below the header row")
-		case f.rows.Line <= f.headerLine, slices.Equal(cells, f.header): // concatenated files repeat the header
-			continue
-		case strings.HasPrefix(cells[0], "```") && spreadsheet.Blank(cells[1:]): // copied from Markdown
+		}
+		if !f.isDataRow(cells) {
 			continue
 		}
 
@@ -204,12 +218,22 @@ func (f *file) next() (notifyq.Suppression, error) {
 		if err != nil {
 			return s, err
 		}
-		if s.Reason != "" && !expired(&s) {
-			return s, nil
+		if s.Reason == "" || expired(&s) {
+			f.result.Skipped++
+			continue
 		}
 
-		f.result.Skipped++
+		return s, nil
 	}
+}
+
+func (f *file) isDataRow(cells []string) bool {
+	if f.rows.Line <= f.headerLine || slices.Equal(cells, f.header) { // concatenated files repeat the header
+		return false
+	}
+
+	isMarkdownFence := strings.HasPrefix(cells[0], "```") && spreadsheet.Blank(cells[1:])
+	return !isMarkdownFence
 }
 
 func expired(s *notifyq.Suppression) bool {

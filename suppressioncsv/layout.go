@@ -115,7 +115,10 @@ func open(r io.Reader, o Options) (*file, error) {
 	}
 
 	f.applyDefaults()
-	return f, f.chooseAddressColumn(f.options.Channel)
+	if err := f.chooseAddressColumn(f.options.Channel); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 // applyDefaults supplies the options that the kind of file implies.
@@ -125,10 +128,13 @@ func (f *file) applyDefaults() {
 		o.Channel = notifyq.ChannelEmail
 	}
 
-	if i := f.find("sms smsnumber smsphonenumber"); i >= 0 && f.vendor && (o.Channel == notifyq.ChannelSMS || !f.has(colEmail)) {
+	wantsPhone := o.Channel == notifyq.ChannelSMS || !f.has(colEmail)
+	if i := f.find("sms smsnumber smsphonenumber"); i >= 0 && f.vendor && wantsPhone {
 		f.at[colPhone] = []int{i}
 	}
-	if f.contacts && !f.vendor && max(f.audience, f.find(nameHeaders)) >= 0 && len(o.Channels) == 0 { // "channel" may be a contact's field
+
+	// A column named "channel" may be a contact's own field, so restrict its values.
+	if f.contacts && !f.vendor && f.hasProfileColumn() && len(o.Channels) == 0 {
 		o.Channels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush, o.Channel}
 	}
 
@@ -187,7 +193,10 @@ func asHeader(cells []string) layout {
 	return l
 }
 
-func listed(names, name string) bool { return strings.Contains(" "+names+" ", " "+name+" ") }
+// listed reports whether name is in a space-separated list.
+func listed(names, name string) bool {
+	return strings.Contains(" "+names+" ", " "+name+" ")
+}
 
 func looksLikeAddress(cell string) bool {
 	text := spreadsheet.Unescape(cell)
@@ -200,22 +209,34 @@ func (l *layout) hasAddress() bool {
 	return l.has(colAddress) || l.has(colEmail) || l.has(colPhone)
 }
 
-// chooseAddressColumn prefers the specific headers, because "address" next to them is a postal address.
+// chooseAddressColumn decides which column holds the addresses, and rejects repeated columns.
 func (l *layout) chooseAddressColumn(channel notifyq.Channel) error {
-	switch {
-	case channel == "" && l.has(colEmail) && l.has(colPhone):
+	if channel == "" && l.has(colEmail) && l.has(colPhone) {
 		return invalid("Channel", "is required, because the file has both an email and a phone column")
-	case l.has(colAddress) && channel == notifyq.ChannelPush:
-	case l.has(colPhone) && (!l.has(colEmail) || channel != notifyq.ChannelEmail):
-		l.at[colAddress] = l.at[colPhone]
-	case l.has(colEmail):
-		l.at[colAddress] = l.at[colEmail]
 	}
+	l.at[colAddress] = l.at[l.addressColumn(channel)]
 
 	for _, c := range []column{colAddress, colChannel, colCategory, colTenant, colAllTenants, colExpires} {
 		if len(l.at[c]) > 1 {
-			return invalid("header", "must have only one "+strings.Fields(columnNames[c])[0]+" column")
+			name, _, _ := strings.Cut(columnNames[c], " ")
+			return invalid("header", "must have only one "+name+" column")
 		}
 	}
 	return nil
+}
+
+// addressColumn prefers the specific headers, because "address" next to them is a postal address.
+func (l *layout) addressColumn(channel notifyq.Channel) column {
+	switch {
+	case l.has(colAddress) && channel == notifyq.ChannelPush:
+		return colAddress
+	case l.has(colEmail) && channel == notifyq.ChannelEmail:
+		return colEmail
+	case l.has(colPhone):
+		return colPhone
+	case l.has(colEmail):
+		return colEmail
+	default:
+		return colAddress
+	}
 }

@@ -41,47 +41,58 @@ var precedence = []notifyq.SuppressionReason{
 	notifyq.SuppressionBounce, notifyq.SuppressionManual,
 }
 
-// reason returns "" if the row suppresses nobody. Vendors' bounce lists include soft bounces and blocks of the sender.
+// reason returns why the row is suppressed, or "" if it is not, and what its consent columns say.
 func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 	named, deliverable := r.namedReason()
 	status := r.smtpStatus()
-	v, err := r.readConsent(o, named != "" || deliverable || status != "")
-	if err != nil {
-		return "", v, err
-	}
+	explained := named != "" || deliverable || status != ""
 
-	reasons := v.reasons()
-	lifted := v.lifted
+	v, err := r.readConsent(o, explained)
+	if err != nil {
+		return "", consent{}, err
+	}
 	named = cmp.Or(v.named, named)
 	deliverable = deliverable || v.soft
-	if reasons != nil && cmp.Or(reasons...) == "" {
+
+	reasons := v.reasons()
+	blockedWithoutCause := reasons != nil && cmp.Or(reasons...) == ""
+	if blockedWithoutCause {
 		reasons = []notifyq.SuppressionReason{cmp.Or(named, o.Reason, r.unexplainedBlock(status))}
 		v.untyped = named == "" && o.Reason == ""
 		deliverable = deliverable && v.stated == nil // a vendor may block an address after repeated soft bounces
 	}
-
-	if named != "" && !lifted {
+	if named != "" && !v.lifted {
 		reasons = append(reasons, named)
 	}
 
 	if reasons == nil && !v.decisive && !deliverable {
 		reason, err := r.defaultReason(o.Reason, status)
+		if err != nil {
+			return "", consent{}, err
+		}
+
 		v.untyped = o.Reason == ""
-		if reason != notifyq.SuppressionBounce || o.Reason == "" {
-			return reason, v, err
+		if o.Reason != notifyq.SuppressionBounce {
+			return reason, v, nil
 		}
 		reasons = append(reasons, reason)
 	}
 
-	if slices.Contains(reasons, notifyq.SuppressionBounce) && (deliverable || lifted || !r.hard(status, v.diagnostics, true)) {
-		reasons = slices.DeleteFunc(reasons, func(reason notifyq.SuppressionReason) bool { return reason == notifyq.SuppressionBounce })
+	// Vendors' bounce lists include soft bounces and blocks of the sender.
+	isBounce := func(reason notifyq.SuppressionReason) bool { return reason == notifyq.SuppressionBounce }
+	if slices.ContainsFunc(reasons, isBounce) {
+		if deliverable || v.lifted || !r.hard(status, v.diagnostics, true) {
+			reasons = slices.DeleteFunc(reasons, isBounce)
+		}
 	}
+
 	if cmp.Or(reasons...) == "" && v.declined && !v.undecided {
 		reasons = append(reasons, notifyq.SuppressionUnsubscribe)
 	}
 
 	reason := strongest(reasons, named)
-	if reason == notifyq.SuppressionUnsubscribe && named == "" && o.Reason == notifyq.SuppressionStop && !r.isEmail() {
+	impliedOptOut := reason == notifyq.SuppressionUnsubscribe && named == ""
+	if impliedOptOut && o.Reason == notifyq.SuppressionStop && !r.isEmail() {
 		reason = o.Reason // the caller knows how they opted out
 	}
 	return reason, v, nil
@@ -113,26 +124,48 @@ func (r row) unexplainedBlock(status string) notifyq.SuppressionReason {
 
 // defaultReason decides a row that states no reason.
 func (r row) defaultReason(fallback notifyq.SuppressionReason, status string) (notifyq.SuppressionReason, error) {
-	const setType = "; keep only the rows to block, and set a type for the import"
-	explain := slices.IndexFunc(r.consent, func(c consentColumn) bool { return c.explain })
-	switch {
-	case fallback != "":
+	if fallback != "" {
 		return fallback, nil
-	case r.isEmail() && r.hard(status, nil, slices.ContainsFunc(r.values(colCode, colStatus), isStatusCode)): // as in a list of bounces
-		return notifyq.SuppressionBounce, nil
-	case status != "", r.isEmail() && r.value(colDiagnostic) != "":
-		return "", nil
-	case fold(r.value(colType)) != "":
-		return "", invalid("type", "is not a known reason; remove the row, or set a default for the import")
-	case r.audience >= 0 && !r.exported():
-		return "", r.refuse(r.audience, "suggests a list of all contacts, and no column shows who opted out"+setType)
-	case r.unknownFlag >= 0 && !r.has(colReason) && !r.exported():
-		return "", r.refuse(r.unknownFlag, "may show who opted out, but its name is not known; rename it to subscribed or unsubscribed, or"+setType[1:])
-	case explain >= 0:
-		return "", r.refuse(r.consent[explain].index, "is empty"+setType)
 	}
 
+	if r.isEmail() {
+		inBounceList := slices.ContainsFunc(r.values(colCode, colStatus), isStatusCode)
+		if r.hard(status, nil, inBounceList) {
+			return notifyq.SuppressionBounce, nil
+		}
+	}
+
+	softFailure := status != "" || (r.isEmail() && r.value(colDiagnostic) != "")
+	if softFailure {
+		return "", nil
+	}
+
+	if err := r.checkManual(); err != nil {
+		return "", err
+	}
 	return notifyq.SuppressionManual, nil
+}
+
+// checkManual refuses a row without a reason if the file suggests that it is not meant as a block.
+func (r row) checkManual() error {
+	const remedy = "keep only the rows to block, and set a type for the import"
+
+	switch {
+	case fold(r.value(colType)) != "":
+		return invalid("type", "is not a known reason; remove the row, or set a default for the import")
+	case r.audience >= 0 && !r.exported():
+		return r.refuse(r.audience, "suggests a list of all contacts, and no column shows who opted out; "+remedy)
+	case r.unknownFlag >= 0 && !r.has(colReason) && !r.exported():
+		return r.refuse(r.unknownFlag,
+			"may show who opted out, but its name is not known; rename it to subscribed or unsubscribed, or "+remedy)
+	}
+
+	for _, c := range r.consent {
+		if c.explain {
+			return r.refuse(c.index, "is empty; "+remedy)
+		}
+	}
+	return nil
 }
 
 func (r row) isEmail() bool { return strings.Contains(r.value(colAddress), "@") }
@@ -144,11 +177,14 @@ func (r row) hard(status string, diagnostics []string, stated bool) bool {
 		return stated
 	}
 
-	texts := slices.DeleteFunc(r.values(colDiagnostic, colReason, colDetails, colType, colStatus, colCode), func(text string) bool {
+	texts := r.values(colDiagnostic, colReason, colDetails, colType, colStatus, colCode)
+	texts = slices.DeleteFunc(texts, func(text string) bool {
 		return reasonNamed(fold(text)) == notifyq.SuppressionBounce // a label is not the server's reply
 	})
+	texts = append(texts, diagnostics...)
 
-	return bounce.Failure{Status: status, Diagnostic: strings.Join(append(texts, diagnostics...), "  ")}.Hard(stated)
+	failure := bounce.Failure{Status: status, Diagnostic: strings.Join(texts, "  ")}
+	return failure.Hard(stated)
 }
 
 func (r row) namedReason() (reason notifyq.SuppressionReason, deliverable bool) {

@@ -16,7 +16,8 @@ type row struct {
 }
 
 // values returns the non-empty cells of the given columns.
-func (r row) values(columns ...column) (found []string) {
+func (r row) values(columns ...column) []string {
+	var found []string
 	for _, c := range columns {
 		for _, i := range r.at[c] {
 			if text := spreadsheet.Unescape(r.cells[i]); text != "" {
@@ -33,68 +34,100 @@ func (r row) value(c column) string { return cmp.Or(r.values(c)...) }
 func (r row) exported() bool { return r.has(colHash) }
 
 // parse converts a row. The result has no Reason if the row suppresses nobody.
-func (f *file) parse(cells []string) (s notifyq.Suppression, err error) {
-	width := max(len(f.header), 1)
-	r := row{&f.layout, append(cells, make([]string, max(width-len(cells), 0))...)}
-	o := &f.options
-
-	if !spreadsheet.Blank(r.cells[width:]) {
-		if f.header == nil {
-			return s, invalid("row", "has several cells, so the file needs a header row with a column named address, email or phone")
-		}
-		return s, invalid("row", "has more cells than the header; put quotes around cells that contain the delimiter")
+func (f *file) parse(cells []string) (notifyq.Suppression, error) {
+	r, err := f.newRow(cells)
+	if err != nil {
+		return notifyq.Suppression{}, err
 	}
-
 	if r.contacts && r.value(colAddress) == "" { // a contact may have an address on another channel only
-		return s, nil
+		return notifyq.Suppression{}, nil
 	}
 
-	reason, v, err := r.reason(o)
+	reason, v, err := r.reason(&f.options)
+	if err != nil {
+		return notifyq.Suppression{}, err
+	}
+
 	f.noteStatus(&v, reason)
-
 	if reason == "" {
-		return s, err
+		return notifyq.Suppression{}, nil
 	}
 
-	s.Reason = reason
-	s.Tenant = r.value(colTenant)
-	s.Category = cmp.Or(r.value(colCategory), o.Category)
-	s.AddressHash = r.value(colHash)
-
-	s.AllTenants, err = parseBool("AllTenants", r.value(colAllTenants))
+	s, err := r.suppression(reason, &f.options)
 	if err != nil {
-		return s, err
+		return notifyq.Suppression{}, err
 	}
-
-	s.AllTenants = s.AllTenants || (o.AllTenants && s.Tenant == "")
-	s.Channel, s.Address, err = r.address(o)
-	if err != nil {
-		return s, err
-	}
-
-	var ok bool
-	s.ExpiresAt, ok = parseTime(r.value(colExpires))
-	if !ok {
-		return s, invalid("ExpiresAt", "must be an unambiguous time, such as 2030-01-31T12:00:00Z")
-	}
-
 	if v.untyped && reason == notifyq.SuppressionManual && !expired(&s) {
 		f.untyped++
 	}
-	if reason == notifyq.SuppressionUnsubscribe {
-		v.date = cmp.Or(v.date, v.changed)
-	}
 
-	s.CreatedAt, ok = parseTime(cmp.Or(v.date, r.value(colCreated)))
+	date := v.date
+	if reason == notifyq.SuppressionUnsubscribe {
+		date = cmp.Or(date, v.changed)
+	}
+	createdAt, ok := parseTime(cmp.Or(date, r.value(colCreated)))
 	if !ok {
 		f.result.Undated++
 	}
+	s.CreatedAt = createdAt
 
-	return s, r.source(&s)
+	return s, nil
 }
 
-// source keeps only the status code from other systems' files, because their free text may contain personal data.
-func (r row) source(s *notifyq.Suppression) (err error) {
+// newRow pads cells to the width of the header.
+func (l *layout) newRow(cells []string) (row, error) {
+	width := max(len(l.header), 1)
+	if missing := width - len(cells); missing > 0 {
+		cells = append(cells, make([]string, missing)...)
+	}
+
+	if !spreadsheet.Blank(cells[width:]) {
+		if l.header == nil {
+			return row{}, invalid("row", "has several cells, so the file needs a header row with a column named address, email or phone")
+		}
+		return row{}, invalid("row", "has more cells than the header; put quotes around cells that contain the delimiter")
+	}
+
+	return row{layout: l, cells: cells}, nil
+}
+
+// suppression returns the row's entry, without its creation time.
+func (r row) suppression(reason notifyq.SuppressionReason, o *Options) (notifyq.Suppression, error) {
+	allTenants, ok := parseBool(r.value(colAllTenants))
+	if !ok {
+		return notifyq.Suppression{}, invalid("AllTenants", "must be true or false")
+	}
+
+	channel, addr, err := r.address(o)
+	if err != nil {
+		return notifyq.Suppression{}, err
+	}
+
+	expiresAt, ok := parseTime(r.value(colExpires))
+	if !ok {
+		return notifyq.Suppression{}, invalid("ExpiresAt", "must be an unambiguous time, such as 2030-01-31T12:00:00Z")
+	}
+
+	tenant := r.value(colTenant)
+	s := notifyq.Suppression{
+		Channel:     channel,
+		Address:     addr,
+		AddressHash: r.value(colHash),
+		Reason:      reason,
+		Category:    cmp.Or(r.value(colCategory), o.Category),
+		Tenant:      tenant,
+		AllTenants:  allTenants || (o.AllTenants && tenant == ""),
+		ExpiresAt:   expiresAt,
+	}
+	if err := r.setSource(&s); err != nil {
+		return notifyq.Suppression{}, err
+	}
+	return s, nil
+}
+
+// setSource sets the provider, code and job. It keeps only the status code from other systems' files, because their free
+// text may contain personal data.
+func (r row) setSource(s *notifyq.Suppression) error {
 	if !r.exported() {
 		s.Code = r.smtpStatus()
 		return nil
@@ -102,22 +135,25 @@ func (r row) source(s *notifyq.Suppression) (err error) {
 
 	s.Provider = r.value(colProvider)
 	s.Code = r.value(colCode)
-	if id := r.value(colJobID); id != "" {
-		s.JobID, err = uuid.Parse(id)
+
+	if text := r.value(colJobID); text != "" {
+		id, err := uuid.Parse(text)
 		if err != nil {
 			return invalid("JobID", "must be a UUID")
 		}
+		s.JobID = id
 	}
 	return nil
 }
 
 // parseBool also accepts the translations that spreadsheets substitute for true and false.
-func parseBool(field, text string) (bool, error) {
+func parseBool(text string) (value, ok bool) {
 	switch strings.ToLower(text) {
 	case "true", "t", "yes", "y", "1", "x", "wahr", "vrai", "verdadero", "ja", "oui", "sí", "sì", "si", "sim", "vero":
-		return true, nil
+		return true, true
 	case "false", "f", "no", "n", "0", "", "falsch", "faux", "falso", "nein", "non", "nee", "não":
-		return false, nil
+		return false, true
+	default:
+		return false, false
 	}
-	return false, invalid(field, "must be true or false")
 }

@@ -38,34 +38,40 @@ func looksLikeTime(text string) bool {
 
 // parseTime reads a time in UTC unless it has an offset. It returns false for a date such as 1/2/2030, whose meaning
 // depends on the locale.
-func parseTime(text string) (t time.Time, ok bool) {
+func parseTime(text string) (time.Time, bool) {
 	if isNull(text) {
+		return time.Time{}, true
+	}
+	if t := parseTimestamp(text); !t.IsZero() {
 		return t, true
 	}
-
-	t = parseTimestamp(text)
-	if !t.IsZero() {
-		return t, true
+	if t, ok := timing.Parse(text); ok && !t.IsZero() {
+		return t.UTC(), true
 	}
 
-	if zoned, ok := timing.Parse(text); ok && !zoned.IsZero() {
-		return zoned.UTC(), true
+	text = strings.TrimSuffix(text, " UTC")
+	text = strings.TrimSuffix(text, " GMT")
+	if slash := strings.IndexByte(text, '/'); slash == 1 || slash == 2 {
+		return parseSlashedDate(text)
 	}
 
-	text = strings.TrimSuffix(strings.TrimSuffix(text, " UTC"), " GMT")
-	if slash := strings.IndexByte(text, '/'); slash != 1 && slash != 2 {
-		t = parseDate(text, dateLayouts...)
-		return t, !t.IsZero()
-	}
-
-	switch monthFirst, dayFirst := parseDate(text, "1/2/2006", "1/2/06"), parseDate(text, "2/1/2006", "2/1/06"); {
-	case monthFirst.IsZero():
-		t = dayFirst
-	case dayFirst.IsZero(), dayFirst.Equal(monthFirst):
-		t = monthFirst
-	}
-
+	t := parseDate(text, dateLayouts...)
 	return t, !t.IsZero()
+}
+
+// parseSlashedDate reads a date such as 31/1/2030 or 1/31/2030, if it has only one meaning.
+func parseSlashedDate(text string) (time.Time, bool) {
+	monthFirst := parseDate(text, "1/2/2006", "1/2/06")
+	dayFirst := parseDate(text, "2/1/2006", "2/1/06")
+
+	switch {
+	case monthFirst.IsZero():
+		return dayFirst, !dayFirst.IsZero()
+	case dayFirst.IsZero(), dayFirst.Equal(monthFirst):
+		return monthFirst, true
+	default:
+		return time.Time{}, false
+	}
 }
 
 func parseDate(text string, layouts ...string) time.Time {
@@ -81,14 +87,25 @@ func parseDate(text string, layouts ...string) time.Time {
 
 // parseTimestamp reads a spreadsheet's day number, Unix seconds or Unix milliseconds. Their plausible ranges do not overlap.
 func parseTimestamp(text string) time.Time {
-	const unixEpochDay, secondsPerDay = 25569, 24 * 60 * 60
-	switch n, _ := strconv.ParseFloat(strings.Replace(text, ",", ".", 1), 64); {
-	case n > 3e4 && n < 1e5:
-		return time.Unix(int64(math.Round((n-unixEpochDay)*secondsPerDay)), 0).UTC()
-	case n > 5e8 && n < 1e10:
-		return time.Unix(int64(n), 0).UTC()
-	case n > 5e11 && n < 1e13:
-		return time.UnixMilli(int64(n)).UTC()
+	const (
+		unixEpochDay  = 25569
+		secondsPerDay = 24 * 60 * 60
+	)
+
+	n, err := strconv.ParseFloat(strings.Replace(text, ",", ".", 1), 64)
+	if err != nil {
+		return time.Time{}
 	}
-	return time.Time{}
+
+	switch {
+	case n > 3e4 && n < 1e5: // days, from 1982 to 2173
+		seconds := math.Round((n - unixEpochDay) * secondsPerDay)
+		return time.Unix(int64(seconds), 0).UTC()
+	case n > 5e8 && n < 1e10: // seconds, from 1985 to 2286
+		return time.Unix(int64(n), 0).UTC()
+	case n > 5e11 && n < 1e13: // milliseconds, in the same years
+		return time.UnixMilli(int64(n)).UTC()
+	default:
+		return time.Time{}
+	}
 }
