@@ -39,16 +39,19 @@ func (o *output) endAddresses() error {
 	var texts []string
 	for _, item := range o.addressItems() {
 		text := item.withQuotedName()
-		several := len(slices.Collect(addresslist.Split(text))) > 1
-		switch whole := strings.Trim(item.shape, variableByte+" ") == ""; {
-		case item.source == "":
-		case whole && !several:
-			o.job.addressLists = append(o.job.addressLists, item.source)
-		case !whole && several:
-			return problem(item.source + " must not add another address to " + o.key)
+		texts = append(texts, text)
+		if item.source == "" {
+			continue
 		}
 
-		texts = append(texts, text)
+		several := len(slices.Collect(addresslist.Split(text))) > 1
+		onlyVariables := strings.Trim(item.shape, variableByte+" ") == ""
+		if several && !onlyVariables {
+			return problem(item.source + " must not add another address to " + o.key)
+		}
+		if onlyVariables && !several {
+			o.job.addressLists = append(o.job.addressLists, item.source)
+		}
 	}
 
 	o.text = o.text[:o.stringStart]
@@ -58,31 +61,42 @@ func (o *output) endAddresses() error {
 
 // addressItems splits the open string. Each separator is an item too.
 func (o *output) addressItems() []addressItem {
-	items := []addressItem{{}}
-	quoted := false
 	at := o.stringStart
-	decode := func(end int) (s string) {
-		_ = json.Unmarshal(slices.Concat([]byte(`"`), o.text[at:end], []byte(`"`)), &s) // the caller has checked the whole string
+	decodeUpTo := func(end int) string {
+		var s string
+		encoded := slices.Concat([]byte(`"`), o.text[at:end], []byte(`"`))
+		_ = json.Unmarshal(encoded, &s) // the caller has checked the whole string
 		at = end
 		return s
 	}
 
-	for _, v := range append(o.addresses, addressVariable{start: len(o.text), end: len(o.text)}) {
-		for literal := decode(v.start); literal != ""; {
-			n := max(strings.IndexAny(literal+",", `",;`), 1)
+	// An empty variable at the end makes the loop read the last literal text too.
+	variables := append(o.addresses, addressVariable{start: len(o.text), end: len(o.text)})
+
+	items := []addressItem{{}}
+	quoted := false
+	for _, v := range variables {
+		literal := decodeUpTo(v.start)
+		for literal != "" {
+			n := max(strings.IndexAny(literal+",", `",;`), 1) // one delimiter, or the text before the next
 			piece := literal[:n]
 			literal = literal[n:]
 
-			quoted = quoted != (piece == `"`)
-			if last := &items[len(items)-1]; quoted || (piece != "," && piece != ";") {
-				last.text = last.text + piece
-				last.shape = last.shape + piece
-			} else {
-				items = append(items, addressItem{text: piece, shape: piece}, addressItem{})
+			if piece == `"` {
+				quoted = !quoted
 			}
+			if !quoted && (piece == "," || piece == ";") {
+				items = append(items, addressItem{text: piece, shape: piece}, addressItem{})
+				continue
+			}
+
+			last := &items[len(items)-1]
+			last.text += piece
+			last.shape += piece
 		}
 
-		if value, last := decode(v.end), &items[len(items)-1]; value != "" {
+		if value := decodeUpTo(v.end); value != "" {
+			last := &items[len(items)-1]
 			last.text += value
 			last.shape += strings.Repeat(variableByte, len(value))
 			last.source = v.source
@@ -97,7 +111,11 @@ func (a addressItem) withQuotedName() string {
 	end := strings.LastIndexByte(a.shape, '<')
 	unsafe := false
 	for i := range max(end, 0) {
-		unsafe = unsafe || (a.shape[i] == variableByte[0] && strings.IndexByte(`@"<\`, a.text[i]) >= 0)
+		inVariable := a.shape[i] == variableByte[0]
+		if inVariable && strings.IndexByte(`@"<\`, a.text[i]) >= 0 {
+			unsafe = true
+			break
+		}
 	}
 
 	if !unsafe {

@@ -46,7 +46,8 @@ func chatOf(subscription []byte) chat {
 		return otherChat
 	}
 
-	switch service := chathook.OfHost(u.Hostname()); {
+	service := chathook.OfHost(u.Hostname())
+	switch {
 	case service == chathook.Slack:
 		return slackChat
 	case service == chathook.Discord:
@@ -73,7 +74,7 @@ func (c chat) dialect(m markup) markup {
 	return commonMark
 }
 
-// hasOwnEscapes reports whether those of the dialect alone would be wrong.
+// hasOwnEscapes reports whether the chat needs other escapes than the usual ones of the markup.
 func (c chat) hasOwnEscapes(m markup) bool {
 	return c != noChat && c != slackChat && (m == slack || m == commonMark)
 }
@@ -173,7 +174,9 @@ func (c chat) escape(m markup, s string) string {
 
 // slackValue returns a value for the markup slack, in which the text before it shows its place.
 func (c chat) slackValue(before, s string, inURL, item bool) string {
-	inLabel := openLabel.MatchString(before[max(strings.LastIndexByte(before, '<'), 0):])
+	linkStart := max(strings.LastIndexByte(before, '<'), 0)
+	inLabel := openLabel.MatchString(before[linkStart:])
+
 	switch {
 	case item && inLabel:
 		return c.label(slack, s)
@@ -196,7 +199,10 @@ func (c chat) markdownLabel(v markdownValue) string {
 	if v.item {
 		return c.label(commonMark, v.text)
 	}
-	return c.label(commonMark, c.words(commonMark, c.lines(commonMark, unescape(v.text))))
+
+	s := c.lines(commonMark, unescape(v.text))
+	s = c.words(commonMark, s)
+	return c.label(commonMark, s)
 }
 
 // label keeps an escaped value from ending the label of a link.
@@ -221,7 +227,8 @@ func hasStrayBracket(s string) bool {
 
 // prose escapes a value outside code and links. URLs and email addresses stay as they are, because chats find no escaped link.
 func (c chat) prose(m markup, before, s string) string {
-	switch isName := strings.HasSuffix(before, "@"); {
+	isName := strings.HasSuffix(before, "@")
+	switch {
 	case isName && broadcast.MatchString(s):
 		s = wordJoiner + s
 	case isName && userName.MatchString(s): // an escape would end the template's own mention
@@ -336,7 +343,9 @@ func (c chat) code(s string, inLabel bool) string {
 		s = c.label(commonMark, s)
 	}
 	if c == teamsChat { // cards have no code
-		return c.withoutEmphasis(breakUp(c.lines(commonMark, s), backslash, labelEnd, entityStart, cardFunction))
+		s = c.lines(commonMark, s)
+		s = breakUp(s, backslash, labelEnd, entityStart, cardFunction)
+		return c.withoutEmphasis(s)
 	}
 	if c == rocketChat && strings.Contains(s, "`") { // any backtick ends its code spans
 		s = c.withoutMentions(s)
@@ -347,7 +356,7 @@ func (c chat) code(s string, inLabel bool) string {
 	return s
 }
 
-// withoutMentions leaves out the chats in which a plain @name pings nobody.
+// withoutMentions breaks up each @name that would ping somebody in this chat.
 func (c chat) withoutMentions(s string) string {
 	if c == teamsChat {
 		return s

@@ -57,56 +57,56 @@ var (
 // unsubscribe link, and as a digest. It also finds wrong calls and date layouts in the branches that the sample does not reach.
 // It returns its findings in the order of their files. It needs no database.
 func (s *Set) Check() []Finding {
-	// A second copy of the files records the optional variables, so that jobs do not pay for it.
+	supplied := map[string]bool{}
+	l, err := s.loadForCheck(supplied)
+	if err != nil {
+		return []Finding{{Severity: slog.LevelError, Message: err.Error()}}
+	}
+	clear(supplied) // loading runs the HTML without variables
+
 	c := &checker{
+		library:      l,
 		fs:           s.cfg.FS,
 		reached:      map[*parse.Tree]bool{},
 		tried:        map[string]note{},
 		blamesSample: map[Finding]bool{},
 	}
-
-	cfg := s.cfg
-	supplied := map[string]bool{}
-	cfg.Funcs = map[string]any{"_optional": func(source string, value any, names ...string) any {
-		found := optional(source, value, names...)
-		supplied[source] = supplied[source] || found != nil
-		return found
-	}}
-
-	maps.Copy(cfg.Funcs, s.cfg.Funcs)
-	l, err := s.current()
-	if err == nil {
-		c.library, err = load(cfg, l.sources)
-	}
-	if err != nil {
-		return []Finding{{Severity: slog.LevelError, Message: err.Error()}}
-	}
-
-	clear(supplied) // loading runs the HTML without variables
 	for _, key := range slices.Sorted(maps.Keys(c.files)) {
-		if path.Dir(key) != combined {
-			before := len(c.findings)
-			c.checkFile(c.files[key])
-			c.inspect(key, c.findings[before:])
+		if path.Dir(key) == combined {
+			continue
 		}
+
+		before := len(c.findings)
+		c.checkFile(c.files[key])
+		c.inspect(key, c.findings[before:])
 	}
 
 	c.inspectUnreached()
 	c.checkSources()
-	warnings := slices.Clone(c.warnings)
-	for _, source := range slices.Sorted(maps.Keys(supplied)) {
-		if !supplied[source] {
-			warnings = append(warnings, source+" is optional and not in "+sampleName+"; it may be misspelled, and its use is not checked")
-		}
-	}
-
-	for _, warning := range warnings {
-		name, _, _ := strings.Cut(warning, ":")
-		c.add(slog.LevelWarn, name, warning)
-	}
+	c.addWarnings(supplied)
 
 	slices.SortStableFunc(c.findings, func(a, b Finding) int { return cmp.Compare(a.File, b.File) })
 	return c.findings
+}
+
+// loadForCheck loads a copy of the files that records in supplied whether each optional variable ever had a value. The copy
+// spares jobs that work.
+func (s *Set) loadForCheck(supplied map[string]bool) (*library, error) {
+	current, err := s.current()
+	if err != nil {
+		return nil, err
+	}
+
+	recordOptional := func(source string, value any, names ...string) any {
+		found := optional(source, value, names...)
+		supplied[source] = supplied[source] || found != nil
+		return found
+	}
+
+	cfg := s.cfg
+	cfg.Funcs = map[string]any{"_optional": recordOptional}
+	maps.Copy(cfg.Funcs, s.cfg.Funcs)
+	return load(cfg, current.sources)
 }
 
 type checker struct {
@@ -125,7 +125,7 @@ func (c *checker) add(severity slog.Level, name, text string) Finding {
 		text = name + ": " + text
 	}
 
-	found := Finding{name, severity, text}
+	found := Finding{File: name, Severity: severity, Message: text}
 	if !slices.Contains(c.findings, found) {
 		c.findings = append(c.findings, found)
 	}
@@ -136,13 +136,31 @@ func (c *checker) checkSources() {
 	for name, source := range c.sources {
 		for i, line := range strings.Split(source, "\n") {
 			if encodedAction.MatchString(line) {
-				c.add(slog.LevelError, name, fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1))
+				fault := fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1)
+				c.add(slog.LevelError, name, fault)
 			}
 		}
 
-		if rest, ok := strings.CutPrefix(name, "templates/"); ok && isTemplate(name) && strings.Contains(rest, "/") {
+		rest, nested := strings.CutPrefix(name, "templates/")
+		if nested && isTemplate(name) && strings.Contains(rest, "/") {
 			c.add(slog.LevelWarn, "templates", `is part of the templates' names, so this is probably the parent of the right directory`)
 		}
+	}
+}
+
+// addWarnings adds the warnings from loading, and one for each optional variable that no sample has supplied.
+func (c *checker) addWarnings(supplied map[string]bool) {
+	warnings := slices.Clone(c.warnings)
+	for _, source := range slices.Sorted(maps.Keys(supplied)) {
+		if !supplied[source] {
+			warning := source + " is optional and not in " + sampleName + "; it may be misspelled, and its use is not checked"
+			warnings = append(warnings, warning)
+		}
+	}
+
+	for _, warning := range warnings {
+		name, _, _ := strings.Cut(warning, ":")
+		c.add(slog.LevelWarn, name, warning)
 	}
 }
 
@@ -202,12 +220,16 @@ func (c *checker) addErrors(f *file, data members, unsubscribe link, err error) 
 
 // missingVariable returns the name of the variable in .Data whose absence caused err, or "".
 func missingVariable(err error) string {
-	if missing, ok := errors.AsType[*missingError](err); ok {
-		if found := topVariable.FindStringSubmatch(missing.source); found != nil {
-			return found[1]
-		}
+	missing, ok := errors.AsType[*missingError](err)
+	if !ok {
+		return ""
 	}
-	return ""
+
+	match := topVariable.FindStringSubmatch(missing.source)
+	if match == nil {
+		return ""
+	}
+	return match[1]
 }
 
 func (c *checker) addNotes(f *file, notes []note) {
@@ -222,16 +244,31 @@ func (c *checker) addNotes(f *file, notes []note) {
 
 func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 	j, rendered, err := c.renderSample(f, data, unsubscribe, true)
-	switch {
-	case err != nil && strings.HasPrefix(err.Error(), digestTemplate+"/"): // this template may never be part of a digest
-		c.add(slog.LevelWarn, f.path, "cannot be an item of a digest: "+err.Error())
-	case err != nil:
-		c.add(slog.LevelError, f.path, err.Error()+" in a digest")
-	case f.language != "" && !c.catalogue.Has(f.language) && bytes.Contains(rendered.encode(), []byte(c.catalogue.In().Count("digest.title", sampleItems))):
+	if err != nil {
+		c.addDigestError(f, err)
+	} else if c.hasUntranslatedTitle(f, rendered) {
 		c.add(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
 
-	c.addNotes(f, slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest }))
+	notes := slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest })
+	c.addNotes(f, notes)
+}
+
+func (c *checker) addDigestError(f *file, err error) {
+	if strings.HasPrefix(err.Error(), digestTemplate+"/") { // this template may never be part of a digest
+		c.add(slog.LevelWarn, f.path, "cannot be an item of a digest: "+err.Error())
+		return
+	}
+	c.add(slog.LevelError, f.path, err.Error()+" in a digest")
+}
+
+func (c *checker) hasUntranslatedTitle(f *file, digest members) bool {
+	if f.language == "" || c.catalogue.Has(f.language) {
+		return false
+	}
+
+	title := c.catalogue.In().Count("digest.title", sampleItems)
+	return bytes.Contains(digest.encode(), []byte(title))
 }
 
 func (c *checker) checkMessage(f *file, j *job, m members) {
@@ -276,7 +313,8 @@ func (c *checker) checkSMS(f *file, sms string) {
 		severity = slog.LevelWarn
 	}
 
-	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %c (%[3]U)", n, unit, others[max(letter, 0)]))
+	example := others[max(letter, 0)]
+	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %c (%[3]U)", n, unit, example))
 }
 
 // readSample returns the variables in a sample.
@@ -291,7 +329,8 @@ func readSample(fsys fs.FS, name string) (members, error) {
 		return nil, err
 	}
 
-	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(source, strictjson.Limits{})); ok { // as for a payload
+	err = strictjson.Check(source, strictjson.Limits{}) // as for a payload
+	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
 		return nil, textfile.At(name, source, broken.Offset, broken.Rule)
 	}
 
@@ -301,33 +340,51 @@ func readSample(fsys fs.FS, name string) (members, error) {
 // renderSample renders f for a job that selects it. The job has the notes, also after an error.
 func (l *library) renderSample(f *file, data members, unsubscribe link, digest bool) (*job, members, error) {
 	channel := strings.TrimSuffix(path.Base(f.path), path.Ext(f.path))
-	wanted := ""
+	language := ""
 	if ending := path.Ext(channel); ending != "" && locale.IsLanguage(ending[1:]) {
 		channel = strings.TrimSuffix(channel, ending)
-		wanted = ending[1:]
+		language = ending[1:]
 	}
 
-	j := &job{library: l, channel: notifyq.Channel(strings.ToUpper(channel)), link: unsubscribe}
-	j.sampleChat = chatsByFile[baseOf(channel)]
-	m := templated{name: path.Dir(f.path), locale: wanted, data: data.encode(), user: user{"ann", "Ann Example"}}
+	j := &job{
+		library:    l,
+		channel:    notifyq.Channel(strings.ToUpper(channel)),
+		link:       unsubscribe,
+		sampleChat: chatsByFile[baseOf(channel)],
+	}
+	m := templated{
+		name:   path.Dir(f.path),
+		locale: language,
+		data:   data.encode(),
+		user:   user{ID: "ann", Name: "Ann Example"},
+	}
 	now := time.Now().Truncate(time.Minute)
 	v := j.view(m, now)
+
 	if m.name == digestTemplate { // it shows other templates' messages, and a worker would skip it if it failed
 		item := j.view(m, now)
 		item.show("A sample item", "The text of the item.", "")
 		v.items = slices.Repeat([]*view{item}, sampleItems)
 	} else if digest {
-		reference := members{"name": quote(m.name), "locale": quote(wanted), "data": m.data}
-		payload := content.WithTemplate([]byte(`{}`), reference.encode(), content.User{ID: m.user.ID, Name: m.user.Name})
-		rendered, err := j.digest("", slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems))
+		rendered, err := j.digest("", sampleDigestItems(m, now))
 		return j, rendered, err
 	}
 
 	rendered, excess, err := j.fit(f, v, nil, allSteps)
-	if refusal := j.tooLong(f, excess); err == nil && refusal != nil {
+	if err != nil {
+		return j, nil, err
+	}
+	if refusal := j.tooLong(f, excess); refusal != nil {
 		j.add(note{text: refusal.Error(), refused: true})
 	}
-	return j, rendered, err
+
+	return j, rendered, nil
+}
+
+func sampleDigestItems(m templated, now time.Time) []notifyq.DigestItem {
+	reference := members{"name": quote(m.name), "locale": quote(m.locale), "data": m.data}
+	payload := content.WithTemplate([]byte(`{}`), reference.encode(), content.User{ID: m.user.ID, Name: m.user.Name})
+	return slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems)
 }
 
 // preview is the Set's templateaccess.Renderer.
@@ -337,7 +394,7 @@ func (s *Set) preview(name string, digest bool) (channel string, payload []byte,
 		return "", nil, err
 	}
 
-	f := l.files[path.Join(path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension))]
+	f := l.files[fileKey(name)]
 	if f == nil { // a layout, a sample or an unused file
 		return "", nil, nil
 	}
@@ -348,5 +405,8 @@ func (s *Set) preview(name string, digest bool) (channel string, payload []byte,
 	}
 
 	j, rendered, err := l.renderSample(f, data, sampleLink, digest)
-	return string(j.channel), rendered.payload(), err
+	if err != nil {
+		return string(j.channel), nil, err // the channel shows that the file is a message
+	}
+	return string(j.channel), rendered.payload(), nil
 }

@@ -57,24 +57,41 @@ func (l *library) findUnused() {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(l.sources)) {
-		key := path.Join(path.Dir(name), strings.TrimSuffix(normalize(path.Base(name)), extension))
-		var warning string
-		switch right, chosen := l.rightName(name, present), l.nearest(key, "", true); {
-		case isTemplate(name) && chosen != key:
-			warning = fmt.Sprintf("%s: is unused, because %s has the default language; add its language to its name, as in %s",
-				name, chosen+extension, key+".en"+extension)
-		case right == "":
-		case isTemplate(name) && !isStrayLayout(name):
-			warning = name + ": is unused, unless a job names exactly this template and channel; did you mean " + right + "?"
-		case isTemplate(name) || !isTemplate(right) || !isCopy(right, present):
-			warning = name + ": is unused; did you mean " + right + "?"
-		}
-
-		if warning != "" {
+		if warning := l.unusedWarning(name, present); warning != "" {
 			l.unused = append(l.unused, name)
 			l.warnings = append(l.warnings, warning)
 		}
 	}
+}
+
+// unusedWarning explains why a file is probably unused, or returns "".
+func (l *library) unusedWarning(name string, present map[string]bool) string {
+	key := fileKey(name)
+	chosen := l.nearest(key, "", true)
+	if isTemplate(name) && chosen != key {
+		return fmt.Sprintf("%s: is unused, because %s has the default language; add its language to its name, as in %s",
+			name, chosen+extension, key+".en"+extension)
+	}
+
+	right := l.rightName(name, present)
+	if right == "" {
+		return ""
+	}
+	if isTemplate(name) && !isStrayLayout(name) {
+		return name + ": is unused, unless a job names exactly this template and channel; did you mean " + right + "?"
+	}
+
+	isSourceOfTemplate := !isTemplate(name) && isTemplate(right) && isCopy(right, present)
+	if isSourceOfTemplate {
+		return ""
+	}
+	return name + ": is unused; did you mean " + right + "?"
+}
+
+// fileKey returns the key in library.files for a path, such as "welcome/email.pt-br" for "welcome/email.pt_BR.tmpl".
+func fileKey(name string) string {
+	stem := strings.TrimSuffix(normalize(path.Base(name)), extension)
+	return path.Join(path.Dir(name), stem)
 }
 
 // unusedNames implements templateaccess.Unused.
@@ -104,7 +121,7 @@ func isStrayLayout(name string) bool {
 func isCopy(right string, present map[string]bool) bool {
 	dirs := strings.Split(normalize(right), "/")
 	for i := range dirs {
-		if present[path.Join(slices.Delete(slices.Clone(dirs), i, i+1)...)] {
+		if present[joinWithout(dirs, i)] {
 			return true
 		}
 	}
@@ -113,20 +130,20 @@ func isCopy(right string, present map[string]bool) bool {
 
 // rightName returns the path that a misnamed file was probably meant to have, or "".
 func (l *library) rightName(name string, present map[string]bool) string {
-	dir := path.Dir(name)
-	base := normalize(path.Base(name))
-	if stem, ok := strings.CutSuffix(base, ".json"); ok && !locale.IsCatalogue(name) {
-		if word, tag := splitStem(stem, []string{"messages"}, nil); word != "" {
-			return "messages." + cmp.Or(tag, "LOCALE") + ".json"
-		} else if dir == "." && languageOf(stem) == stem { // the usual name in translation tools
-			return "messages." + stem + ".json"
-		}
+	if right := rightCatalogueName(name); right != "" {
+		return right
 	}
 
+	dir := path.Dir(name)
+	base := normalize(path.Base(name))
 	stem := otherExtensions.ReplaceAllString(base, "")
+	if stem == base {
+		return ""
+	}
+
 	exists := func(channel string) bool { return present[normalize(path.Join(dir, channel+extension))] }
 	channel, tag := splitStem(stem, usualStems, exists)
-	if stem == base || (channel == "" && !strings.Contains(base, extension)) {
+	if channel == "" && !strings.Contains(base, extension) {
 		return ""
 	}
 
@@ -137,56 +154,108 @@ func (l *library) rightName(name string, present map[string]bool) string {
 		tag = stem
 	}
 
-	dirs := strings.Split(dir, "/")
-	for i, d := range dirs {
-		// "hr" and "it" are also departments, so the language alone is not enough.
-		rest := path.Join(slices.Delete(slices.Clone(dirs), i, i+1)...)
-		if found := languageOf(normalize(d)); found != "" && (l.names[rest] || l.catalogue.Has(found)) {
-			dir = rest
-			tag = cmp.Or(tag, found)
-			break
-		}
-	}
-
+	dir, dirTag := l.cutLanguageDir(dir)
+	tag = cmp.Or(tag, dirTag)
 	if path.Clean(dir) == "." && channel != layout {
 		dir = "NAME"
 	}
 
-	if right := path.Join(dir, strings.TrimSuffix(channel+"."+tag, ".")+extension); normalize(right) != normalize(name) {
-		return right
+	right := path.Join(dir, strings.TrimSuffix(channel+"."+tag, ".")+extension)
+	if normalize(right) == normalize(name) {
+		return ""
+	}
+	return right
+}
+
+// rightCatalogueName is rightName for a JSON file that was probably meant to be a catalogue.
+func rightCatalogueName(name string) string {
+	stem, isJSON := strings.CutSuffix(normalize(path.Base(name)), ".json")
+	if !isJSON || locale.IsCatalogue(name) {
+		return ""
+	}
+
+	if word, tag := splitStem(stem, []string{"messages"}, nil); word != "" {
+		return "messages." + cmp.Or(tag, "LOCALE") + ".json"
+	}
+	if path.Dir(name) == "." && languageOf(stem) == stem { // the usual name in translation tools
+		return "messages." + stem + ".json"
 	}
 	return ""
+}
+
+// cutLanguageDir splits "de/welcome" into "welcome" and "de". The tag is empty if no directory stands for a language.
+func (l *library) cutLanguageDir(dir string) (rest, tag string) {
+	dirs := strings.Split(dir, "/")
+	for i, name := range dirs {
+		rest = joinWithout(dirs, i)
+		tag = languageOf(normalize(name))
+
+		// "hr" and "it" are also departments, so the language alone is not enough.
+		if tag != "" && (l.names[rest] || l.catalogue.Has(tag)) {
+			return rest, tag
+		}
+	}
+	return dir, ""
+}
+
+// joinWithout returns the path of all elements except the i-th.
+func joinWithout(elements []string, i int) string {
+	return path.Join(slices.Concat(elements[:i], elements[i+1:])...)
 }
 
 // splitStem finds a channel and an optional language in a stem, in either order. The channel is one of known, perhaps misspelled,
 // or one that has a file.
 func splitStem(stem string, known []string, exists func(string) bool) (channel, tag string) {
-	usual := func(word string) string {
-		near := suggest.Closest(word, known)
-		// Names such as sns, gmail, email2 and telegram.a are deliberate.
-		if near == "" || (strings.TrimSuffix(word, "s") != strings.TrimSuffix(near, "s") && (len(word) <= 3 || near[0] != word[0] || strings.HasPrefix(word, near))) {
-			return ""
-		}
-		return near
-	}
-
 	for i, r := range stem {
 		if !strings.ContainsRune(".- ", r) {
 			continue
 		}
 
-		for _, words := range [][2]string{{stem[:i], stem[i+1:]}, {stem[i+1:], stem[:i]}} {
-			switch channel, tag = words[0], languageOf(words[1]); {
-			case tag == "", channel == "sms" && tag != words[1] && len(words[1]) == 2: // SMS.cn may be a route
-			case usual(channel) != "":
-				return usual(channel), tag
-			case exists != nil && exists(channel):
-				return channel, tag
-			}
+		before := stem[:i]
+		after := stem[i+1:]
+		if channel, tag := matchStem(before, after, known, exists); tag != "" {
+			return channel, tag
+		}
+		if channel, tag := matchStem(after, before, known, exists); tag != "" {
+			return channel, tag
 		}
 	}
 
-	return usual(stem), ""
+	return correctSpelling(stem, known), ""
+}
+
+// matchStem is splitStem for one order of two words. The tag is empty unless they are a channel and a language.
+func matchStem(word, language string, known []string, exists func(string) bool) (channel, tag string) {
+	tag = languageOf(language)
+	mayBeRoute := word == "sms" && tag != language && len(language) == 2 // such as SMS.cn
+	if tag == "" || mayBeRoute {
+		return "", ""
+	}
+
+	if corrected := correctSpelling(word, known); corrected != "" {
+		return corrected, tag
+	}
+	if exists != nil && exists(word) {
+		return word, tag
+	}
+	return "", ""
+}
+
+// correctSpelling returns the known name that word is or misspells, or "".
+func correctSpelling(word string, known []string) string {
+	closest := suggest.Closest(word, known)
+	if closest == "" {
+		return ""
+	}
+	if strings.TrimSuffix(word, "s") == strings.TrimSuffix(closest, "s") {
+		return closest
+	}
+
+	// Names such as sns, gmail, email2 and telegram.a are deliberate.
+	if len(word) <= 3 || closest[0] != word[0] || strings.HasPrefix(word, closest) {
+		return ""
+	}
+	return closest
 }
 
 // languageOf returns the tag that a word in a file's name stands for, or "".

@@ -31,8 +31,23 @@ type known struct {
 	literal parse.Node
 }
 
-// bindings have the variables by name, and the dot under ".".
+// bindings have the variables by name, and the dot under ".". A variable $x that is reassigned also has the key "=$x".
 type bindings map[string]known
+
+// declare binds the variables that a pipeline declares, if any.
+func (b bindings) declare(pipe *parse.PipeNode, result known) {
+	if pipe == nil {
+		return
+	}
+
+	for i, v := range pipe.Decl {
+		if i == len(pipe.Decl)-1 {
+			b[v.Ident[0]] = result
+		} else {
+			b[v.Ident[0]] = known{} // a loop's index
+		}
+	}
+}
 
 // inspection finds the mistakes in a file's source, also in the branches that its sample does not reach.
 type inspection struct {
@@ -54,11 +69,18 @@ func (c *checker) inspect(key string, ofSample []Finding) {
 	f := c.files[key]
 	own, _ := c.parseFile(f.path, c.sources[f.path]) // it has loaded
 	shared := c.layoutOf(key)
-	in := &inspection{checker: c, file: f, all: trees{}, ofSample: ofSample, visited: map[visit]bool{}}
+
+	in := &inspection{
+		checker:  c,
+		file:     f,
+		all:      trees{},
+		ofSample: ofSample,
+		visited:  map[visit]bool{},
+	}
 	maps.Copy(in.all, shared)
 	maps.Copy(in.all, own)
-	in.definition(own[f.path], viewType)
 
+	in.definition(own[f.path], viewType)
 	for _, part := range partNames {
 		in.definition(own[part], viewType)
 		if f.mail && f.parts[part] != nil {
@@ -71,22 +93,27 @@ func (c *checker) inspect(key string, ofSample []Finding) {
 func (c *checker) inspectUnreached() {
 	for _, key := range slices.Sorted(maps.Keys(c.layouts)) {
 		for _, name := range slices.Sorted(maps.Keys(c.layouts[key])) {
-			if tree := c.layouts[key][name]; !c.reached[tree] {
-				// Its language is that of the file that will call it. Arabic has every plural form.
-				f := &file{path: tree.ParseName, language: "ar", markup: plain}
-				(&inspection{checker: c, file: f, visited: map[visit]bool{}}).definition(tree, nil)
+			tree := c.layouts[key][name]
+			if c.reached[tree] {
+				continue
 			}
+
+			// Its language is that of the file that will call it. Arabic has every plural form.
+			f := &file{path: tree.ParseName, language: "ar", markup: plain}
+			in := &inspection{checker: c, file: f, visited: map[visit]bool{}}
+			in.definition(tree, nil)
 		}
 	}
 }
 
 func (in *inspection) definition(tree *parse.Tree, dot reflect.Type) {
-	if tree == nil || in.visited[visit{tree, dot}] {
+	key := visit{tree: tree, dot: dot}
+	if tree == nil || in.visited[key] {
 		return
 	}
-
-	in.visited[visit{tree, dot}] = true
+	in.visited[key] = true
 	in.reached[tree] = true
+
 	s := bindings{".": {kind: dot}, "$": {kind: dot}}
 	walk(tree.Root, func(node parse.Node) {
 		if pipe := pipeOf(node); pipe != nil && pipe.IsAssign {
@@ -118,12 +145,7 @@ func (in *inspection) list(list *parse.ListNode, outer bindings) {
 			result = known{kind: elementOf(result.kind)}
 		}
 
-		for i := 0; pipe != nil && i < len(pipe.Decl); i++ {
-			inner[pipe.Decl[i].Ident[0]] = known{}
-			if i == len(pipe.Decl)-1 { // an earlier one is a loop's index
-				inner[pipe.Decl[i].Ident[0]] = result
-			}
-		}
+		inner.declare(pipe, result)
 
 		otherwise := maps.Clone(inner)
 		switch node := node.(type) {
@@ -148,9 +170,13 @@ func elementOf(list reflect.Type) reflect.Type {
 	return nil
 }
 
-func (in *inspection) pipe(pipe *parse.PipeNode, s bindings) (result known) {
-	for i := 0; pipe != nil && i < len(pipe.Cmds); i++ {
-		command := pipe.Cmds[i]
+func (in *inspection) pipe(pipe *parse.PipeNode, s bindings) known {
+	if pipe == nil {
+		return known{}
+	}
+
+	var result known
+	for i, command := range pipe.Cmds {
 		var args []known
 		for _, arg := range command.Args[1:] {
 			args = append(args, in.value(arg, nil, arg, s))
@@ -177,17 +203,14 @@ func (in *inspection) value(node parse.Node, args []known, whole parse.Node, s b
 	case *parse.FieldNode:
 		return in.members(s["."], node.Ident, args, whole)
 	case *parse.ChainNode:
-		return in.members(in.value(node.Node, nil, node.Node, s), node.Field, args, whole)
+		receiver := in.value(node.Node, nil, node.Node, s)
+		return in.members(receiver, node.Field, args, whole)
 	case *parse.VariableNode:
 		if _, changes := s["="+node.Ident[0]]; !changes {
 			return in.members(s[node.Ident[0]], node.Ident[1:], args, whole)
 		}
 	case *parse.IdentifierNode:
-		if own := in.funcs[node.Ident]; own != nil { // a stand-in may not suit the application's function
-			in.checkCount(reflect.TypeOf(own), len(args), whole)
-		} else if !slices.Contains([]string{"call", "index", "slice"}, node.Ident) { // nor these, which need a function or a collection
-			in.try(node.Ident, args, whole)
-		}
+		in.checkCall(node.Ident, args, whole)
 	}
 
 	return known{}
@@ -242,9 +265,25 @@ func (in *inspection) member(of reflect.Type, name string, args []known, whole p
 }
 
 func (in *inspection) checkCount(function reflect.Type, given int, whole parse.Node) {
-	if given != function.NumIn() && (!function.IsVariadic() || given < function.NumIn()-1) {
+	fitsVariadic := function.IsVariadic() && given >= function.NumIn()-1
+	if given != function.NumIn() && !fitsVariadic {
 		in.report(slog.LevelError, whole, "has the wrong number of arguments")
 	}
+}
+
+func (in *inspection) checkCall(name string, args []known, whole parse.Node) {
+	// A stand-in may not suit the application's own function.
+	if own := in.funcs[name]; own != nil {
+		in.checkCount(reflect.TypeOf(own), len(args), whole)
+		return
+	}
+
+	// These need a function or a collection, for which there is no stand-in.
+	if name == "call" || name == "index" || name == "slice" {
+		return
+	}
+
+	in.try(name, args, whole)
 }
 
 func (in *inspection) checkLayout(layout known, isDate bool, whole parse.Node) {
@@ -255,7 +294,11 @@ func (in *inspection) checkLayout(layout known, isDate bool, whole parse.Node) {
 
 	if fault := layoutNote(text, isDate); fault != "" {
 		in.add(slog.LevelWarn, in.file.path, fault)
-	} else if !isDate && showsHour(text.Text) && !namesZone(text.Text) && !slices.Contains(in.inUTC, text) {
+		return
+	}
+
+	hidesZone := !isDate && showsHour(text.Text) && !namesZone(text.Text)
+	if hidesZone && !slices.Contains(in.inUTC, text) {
 		in.report(slog.LevelWarn, whole, "prints the time in UTC, and does not say so; use $.Date for the reader's time zone")
 	}
 }
@@ -306,7 +349,7 @@ func (in *inspection) try(function string, args []known, whole parse.Node) {
 }
 
 // probe runs an action with every combination of stand-ins. It returns the most telling fault, or none if one combination works.
-func (in *inspection) probe(action string, unknown int) (fault note) {
+func (in *inspection) probe(action string, unknown int) note {
 	const name = "probe"
 	defined, err := in.parseFile(name, "{{"+action+"}}")
 	if err != nil {
@@ -320,23 +363,26 @@ func (in *inspection) probe(action string, unknown int) (fault note) {
 	}
 
 	combinations := 1
-	best := 0
-
 	for range unknown {
 		combinations *= len(standIns)
 	}
 
+	var fault note
+	best := 0
 	for n := range combinations {
 		j := &job{library: in.library, file: f}
-		left := maxRenderedBytes
 		v := &view{job: j, Data: map[string]any{}}
 		for i := range unknown {
 			v.Data[fmt.Sprint("v", i)] = standIns[n%len(standIns)]
 			n /= len(standIns)
 		}
 
-		_, err := (&output{draft: &draft{}, job: j, part: "text", file: f, left: &left}).execute(part, v)
-		found, rank := probeFault(err, slices.DeleteFunc(j.notes, func(n note) bool { return !strings.Contains(n.text, action) }), action)
+		left := maxRenderedBytes
+		out := &output{draft: &draft{}, job: j, part: "text", file: f, left: &left}
+		_, err := out.execute(part, v)
+
+		notes := slices.DeleteFunc(j.notes, func(n note) bool { return !strings.Contains(n.text, action) })
+		found, rank := probeFault(err, notes, action)
 		if found.text == "" {
 			return note{}
 		}

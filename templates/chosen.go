@@ -129,19 +129,23 @@ type joiner func([]item) (members, error)
 // tryTemplate returns nil if the template does not apply, fails or favors some items. Its only error is errTooLarge.
 func (j *job) tryTemplate(items []item, join joiner) (members, error) {
 	joined, err := join(items)
-	switch {
-	case errors.Is(err, errTooLarge):
+	if errors.Is(err, errTooLarge) {
 		return nil, err
-	case err != nil:
+	}
+	if err != nil {
 		j.add(note{text: "the digest did not use a template, because of " + err.Error()})
-	case joined == nil, joined.printsNoLink():
-	case favorsSome(items, joined, join):
-		j.add(note{text: "the digest did not use a template that shows a variable only for some items"})
-	default:
-		return joined, nil
+		return nil, nil
 	}
 
-	return nil, nil
+	if joined == nil || joined.printsNoLink() {
+		return nil, nil
+	}
+	if favorsSome(items, joined, join) {
+		j.add(note{text: "the digest did not use a template that shows a variable only for some items"})
+		return nil, nil
+	}
+
+	return joined, nil
 }
 
 func (j *job) joinWithOwnTemplate(items []item) (members, error) {
@@ -298,20 +302,27 @@ func (m members) options() members {
 func (m members) details() members {
 	details := m.options()
 	for name, value := range m {
-		switch {
-		case payloads.IsEmpty(value), strings.HasPrefix(name, "_"):
-		case slices.Contains(textMembers, name), slices.Contains(chatMembers, name):
-		case name == "attachments", name == "headers", name == "subscription":
-		case name == "from":
+		if payloads.IsEmpty(value) || !isDetail(name) {
+			continue
+		}
+
+		if name == "from" {
 			sender := membersOf(value)
 			written := cmp.Or(text(value), text(sender["email"]), text(sender["address"]))
 			details[name] = quote(address.Canonical("EMAIL", written))
-		default:
+		} else {
 			details[name] = strictjson.AppendCanonical(nil, value)
 		}
 	}
 
 	return details
+}
+
+func isDetail(name string) bool {
+	if strings.HasPrefix(name, "_") || slices.Contains(textMembers, name) || slices.Contains(chatMembers, name) {
+		return false
+	}
+	return name != "attachments" && name != "headers" && name != "subscription"
 }
 
 func haveSameDetails(items []item, of func(item) members) bool {
@@ -337,8 +348,8 @@ func shownWords(m members) map[shownWord]bool {
 	add := func(part, s string) {
 		for field := range strings.FieldsFuncSeq(strings.ReplaceAll(s, `\`, ""), isSeparator) {
 			if word := strings.TrimFunc(field, isPunctuation); word != "" {
-				shown[shownWord{part, word}] = true
-				shown[shownWord{"", word}] = true
+				shown[shownWord{part: part, word: word}] = true
+				shown[shownWord{word: word}] = true
 			}
 		}
 	}

@@ -44,12 +44,18 @@ var unfilled = rand.Text()
 
 // addCombined compiles the built-in digest mail for each top-level layout.
 func (l *library) addCombined() error {
-	for _, key := range append(slices.Collect(maps.Keys(l.layouts)), layout) {
+	sources := map[string]string{
+		"email":  combinedMail,
+		sections: strings.Replace(combinedMail, heading, "", 1),
+	}
+
+	keys := append(slices.Collect(maps.Keys(l.layouts)), layout)
+	for _, key := range keys {
 		if path.Dir(key) != "." {
 			continue
 		}
 
-		for channel, source := range map[string]string{"email": combinedMail, sections: strings.Replace(combinedMail, heading, "", 1)} {
+		for channel, source := range sources {
 			name := combined + "/" + channel + strings.TrimPrefix(key, layout)
 			own, err := l.parseFile(name, source)
 			if err != nil {
@@ -216,13 +222,20 @@ func (j *job) requestedDigest(key string, items []item) (members, error) {
 	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
 	rendered, err := j.combine(own, key, items, whole)
 
-	// Plain items were accepted without a template, so none may keep them from being sent.
-	holdsBack := arePlain(items) && (err != nil || rendered.printsNoLink())
-	if own != nil && (holdsBack || errors.Is(err, errTooLarge)) {
+	if own != nil && needsBuiltInDigest(items, rendered, err) {
 		j.notes = notes
 		return j.combine(nil, key, items, whole)
 	}
 	return rendered, err
+}
+
+// needsBuiltInDigest reports whether the outcome of the template "digest" must be discarded. Plain items were accepted without
+// a template, so none may keep them from being sent.
+func needsBuiltInDigest(items []item, rendered members, err error) bool {
+	if err != nil {
+		return arePlain(items) || errors.Is(err, errTooLarge)
+	}
+	return arePlain(items) && rendered.printsNoLink()
 }
 
 // wholeView returns the view of the digest itself, and sets its language.
@@ -265,33 +278,39 @@ func (j *job) listItems(items []item, whole *view) (members, error) {
 
 	j.usedItems = false
 	rendered, excess, err := j.fit(newest.file, whole, kept, digestSteps)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case !j.usedItems:
+	}
+	if !j.usedItems {
 		return nil, nil
-	case excess != nil:
+	}
+	if excess != nil {
 		return nil, errTooLarge
 	}
+
 	return rendered.with(kept), nil
 }
 
-func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) {
-	items = make([]item, len(stored))
+func (j *job) parseItems(stored []notifyq.DigestItem) ([]item, error) {
+	items := make([]item, len(stored))
 	for i := range stored {
 		it := &items[i]
 		it.DigestItem = stored[i]
 		if content.IsTemplate(it.Payload) {
+			var err error
 			it.templated, err = parsePayload(it.Payload)
-			if err == nil {
-				it.file, err = j.find(it.name, j.channel, it.locale)
+			if err != nil {
+				return nil, err
 			}
+
+			it.file, err = j.find(it.name, j.channel, it.locale)
 			if err != nil {
 				return nil, err
 			}
 		} else if strictjson.Valid(it.Payload) {
 			// Rendering hides placeholders, so those of a plain item are filled first.
-			it.kept = membersOf(optout.Fill(it.Payload, cmp.Or(string(j.link), unfilled)))
+			filled := optout.Fill(it.Payload, cmp.Or(string(j.link), unfilled))
+			it.kept = membersOf(filled)
 		}
 
 		it.view = j.view(it.templated, it.ScheduledAt)
@@ -303,36 +322,26 @@ func (j *job) parseItems(stored []notifyq.DigestItem) (items []item, err error) 
 // combine renders each item alone, and joins the results with the file own, which may be nil.
 func (j *job) combine(own *file, key string, items []item, whole *view) (members, error) {
 	j.digestFile = own
-	mail := true
-	hasText := true
-	hasHTML := false
-	hasBodies := true
-	allPlain := arePlain(items)
-
 	for i := range items {
-		it := &items[i]
-		if err := j.renderItem(it, lengths{}); err != nil {
+		if err := j.renderItem(&items[i], lengths{}); err != nil {
 			return nil, err
 		}
-
-		text := it.view.Text != ""
-		html := it.rendered["html"] != nil
-		mail = mail && it.rendered["subject"] != nil
-		hasText = hasText && text
-		hasHTML = hasHTML || html
-		hasBodies = hasBodies && (text || html)
 	}
 
 	directions := j.directions(items)
 	isolate(whole.items)
+
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
-	maySummarize := allPlain && !j.isChosen()
-	mail = baseOf(string(j.channel)) == "email" || (mail && !maySummarize && limits == unlimited)
+	maySummarize := arePlain(items) && !j.isChosen()
+	looksLikeMail := !slices.ContainsFunc(items, item.lacksSubject) && !maySummarize && limits == unlimited
+	mail := baseOf(string(j.channel)) == "email" || looksLikeMail
+
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
+	joinable := filesFit && !slices.ContainsFunc(items, item.lacksBody) && (mail || own != nil)
 
 	switch {
-	case maySummarize && (!hasBodies || !filesFit || (!mail && own == nil)):
+	case maySummarize && !joinable:
 		return nil, nil
 	case j.isChosen() && !filesFit:
 		return nil, errTooLarge
@@ -343,26 +352,44 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 			items[i].view.HTML = d.wrap(items[i].view.HTML)
 		}
 		return j.joinWith(own, items, whole)
-	case !mail:
+	case mail:
+		return j.combineMail(whole, items, directions)
+	default:
 		return j.summarize(key, items, limits)
 	}
+}
 
-	rendered, err := j.joinMail(whole, items, directions, allPlain)
+func (it item) hasHTML() bool { return it.rendered["html"] != nil }
+
+func (it item) lacksSubject() bool { return it.rendered["subject"] == nil }
+
+func (it item) lacksText() bool { return it.view.Text == "" }
+
+func (it item) lacksBody() bool { return it.lacksText() && !it.hasHTML() }
+
+// combineMail returns the built-in digest mail with its envelope. It abridges the items if a requested digest is too large.
+func (j *job) combineMail(whole *view, items []item, directions []direction) (members, error) {
+	lacksText := slices.ContainsFunc(items, item.lacksText) // before abridge derives one
+
+	rendered, err := j.joinMail(whole, items, directions)
 	if errors.Is(err, errTooLarge) && !j.isChosen() {
 		for _, it := range items {
 			it.view.abridge()
 		}
 		j.shortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
-		rendered, err = j.joinMail(whole, items, directions, allPlain)
+		rendered, err = j.joinMail(whole, items, directions)
+	}
+	if err != nil {
+		return nil, err
 	}
 
-	if !hasHTML {
+	if !slices.ContainsFunc(items, item.hasHTML) {
 		delete(rendered, "html")
-	} else if !hasText { // a client that prefers text would miss an item
+	} else if lacksText { // a client that prefers text would miss an item
 		delete(rendered, "text")
 	}
 
-	return j.shortenItems(items, step{}).with(rendered), err
+	return j.shortenItems(items, step{}).with(rendered), nil
 }
 
 // joinWith renders the application's digest file.
@@ -381,58 +408,83 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 			it.convert(to)
 		}
 		rendered, excess, err := j.fit(own, whole, kept, steps)
-		return kept.with(rendered), excess, err
+		if err != nil {
+			return nil, nil, err
+		}
+		return kept.with(rendered), excess, nil
 	}
 
 	rendered, excess, err := join(step{}, nil)
-	if excess != nil && !j.probing { // the items' variables come first, because a cut in .Text would remove its closing link
+	if err != nil {
+		return nil, err
+	}
+
+	// The items' variables are shortened first, because a cut in .Text would remove its closing link.
+	if excess != nil && !j.probing {
 		j.shortened(*excess)
 		n := longest(func(n int) bool {
-			_, excess, _ := join(step{itemText, n}, nil)
+			_, excess, _ := join(step{kinds: itemText, least: n}, nil)
 			return excess == nil
 		})
-		rendered, excess, err = join(step{itemText, n}, digestSteps)
+
+		rendered, excess, err = join(step{kinds: itemText, least: n}, digestSteps)
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	if excess != nil {
-		err = errTooLarge
+		return nil, errTooLarge
 	}
-	return rendered, err
+	return rendered, nil
 }
 
 // shortenItems renders the items again unless the step is zero, and returns their envelope.
 func (j *job) shortenItems(items []item, most step) members {
-	for i := 0; i < len(items) && most.kinds != 0; i++ {
-		_ = j.renderItem(&items[i], lengths{step: most}) // shortening cannot make an item fail
+	if most.kinds != 0 {
+		for i := range items {
+			_ = j.renderItem(&items[i], lengths{step: most}) // shortening cannot make an item fail
+		}
 	}
 	return envelope(items, func(it item) members { return it.rendered })
 }
 
 // joinMail renders the built-in digest mail.
-func (j *job) joinMail(whole *view, items []item, directions []direction, allPlain bool) (members, error) {
+func (j *job) joinMail(whole *view, items []item, directions []direction) (members, error) {
 	channel := notifyq.ChannelEmail
 	if directions != nil || slices.ContainsFunc(items, item.isMarkdown) {
 		channel = sections
 		whole = asSections(whole, items, directions)
 	}
+
 	f, err := j.find(combined, channel, j.language)
 	if err != nil {
 		return nil, err
 	}
-	whole.Subject = escaped(j.digestTitle(j.digestWords(j.language, len(whole.items)), len(whole.items)))
+
+	words := j.digestWords(j.language, len(whole.items))
+	whole.Subject = escaped(j.digestTitle(words, len(whole.items)))
+
 	parts := f.parts
 	if j.keepsLayouts {
 		parts = f.bare
 	}
-
-	d, err := j.run(f, parts, whole, lengths{})
-	if err != nil || ((allPlain || j.isChosen()) && d.printsNoLink()) { // the layout needs variables or a link that these items lack
-		d, err = j.run(f, f.bare, whole, lengths{})
+	if d, err := j.run(f, parts, whole, lengths{}); err == nil {
+		lacksLink := (arePlain(items) || j.isChosen()) && d.printsNoLink()
+		if !lacksLink {
+			return d.members, nil
+		}
 	}
-	return d.members, err
+
+	// The layout needs variables or a link that these items lack.
+	d, err := j.run(f, f.bare, whole, lengths{})
+	if err != nil {
+		return nil, err
+	}
+	return d.members, nil
 }
 
-func (j *job) renderItem(it *item, most lengths) (err error) {
+func (j *job) renderItem(it *item, most lengths) error {
 	var d draft
 	if it.file != nil {
 		parts := it.file.bare
@@ -441,6 +493,7 @@ func (j *job) renderItem(it *item, most lengths) (err error) {
 			it.view.Subject = "" // as in a single mail
 		}
 
+		var err error
 		d, err = j.run(it.file, parts, it.view, most)
 		if err != nil {
 			return err
@@ -464,9 +517,13 @@ func (j *job) renderItem(it *item, most lengths) (err error) {
 
 // show sets an item's rendered content. The HTML defaults to the text.
 func (v *view) show(subject, text, page string) {
+	if page == "" {
+		page = `<p style="white-space:pre-wrap">` + htmltemplate.HTMLEscapeString(text) + "</p>"
+	}
+
 	v.Subject = escaped(subject)
 	v.Text = escaped(text)
-	v.HTML = htmltemplate.HTML(cmp.Or(page, `<p style="white-space:pre-wrap">`+htmltemplate.HTMLEscapeString(text)+"</p>"))
+	v.HTML = htmltemplate.HTML(page)
 }
 
 // abridge keeps only the start of an item's subject and text. An item without a text gets the words of its HTML.
@@ -492,7 +549,8 @@ var telegramDialects = map[string]dialect{
 
 // dialect returns false for a plain payload that names none.
 func (it item) dialect() (dialect, bool) {
-	d, named := telegramDialects[strings.ToLower(text(membersOf(it.rendered["telegram"])["parse_mode"]))]
+	mode := text(membersOf(it.rendered["telegram"])["parse_mode"])
+	d, named := telegramDialects[strings.ToLower(mode)]
 	if !named && it.file != nil {
 		return dialect{markup: it.file.markup}, true
 	}
@@ -515,12 +573,14 @@ func (it item) convert(to dialect) {
 	if from == to || (!known && to.mode == "") { // the channel would have read a plain payload as markup too
 		return
 	}
-	if it.view.chat != noChat && it.file != nil && (it.isMarkdown() || it.file.markup == slack) { // it was rendered for that chat
+	renderedForChat := it.view.chat != noChat && it.file != nil && (it.isMarkdown() || it.file.markup == slack)
+	if renderedForChat {
 		return
 	}
 
 	for _, s := range texts {
-		*s = escaped(it.view.chat.escape(to.markup, size.TelegramText(string(*s), from.mode, true)))
+		shown := size.TelegramText(string(*s), from.mode, true)
+		*s = escaped(it.view.chat.escape(to.markup, shown))
 	}
 }
 
@@ -528,7 +588,8 @@ func (it item) convert(to dialect) {
 // who must not see the other items.
 func envelope(items []item, of func(item) members) members {
 	kept := members{}.with(of(items[len(items)-1]))
-	for _, name := range append([]string{"cc", "bcc", "template", "slack", "telegram", chathook.Member, "attachments"}, partNames...) {
+	omitted := []string{"cc", "bcc", "template", "slack", "telegram", chathook.Member, "attachments"}
+	for _, name := range append(omitted, partNames...) {
 		delete(kept, name)
 	}
 	if files, _ := attachments(items, of); files != nil {
@@ -538,7 +599,8 @@ func envelope(items []item, of func(item) members) members {
 	// Without this member, Discord would not ping a template's own mentions.
 	mentionsOf := func(it item) []byte { return strictjson.Member(of(it)[chathook.Member], "allowed_mentions") }
 	mentions := mentionsOf(items[0])
-	if mentions != nil && !slices.ContainsFunc(items, func(it item) bool { return !bytes.Equal(mentionsOf(it), mentions) }) {
+	differs := func(it item) bool { return !bytes.Equal(mentionsOf(it), mentions) }
+	if mentions != nil && !slices.ContainsFunc(items, differs) {
 		kept[chathook.Member] = members{"allowed_mentions": mentions}.encode()
 	}
 	return kept

@@ -10,7 +10,10 @@ import (
 )
 
 // A direction has the attributes dir and lang of a digest's item. Either may be empty.
-type direction struct{ dir, lang string }
+type direction struct {
+	dir  string
+	lang string
+}
 
 // directions returns nil if neither the digest nor an item is right-to-left. Otherwise every item needs its own direction,
 // because its layout is left out, and it would inherit that of the digest's layout or of another item's document.
@@ -33,30 +36,38 @@ func (j *job) directionOf(it item) direction {
 	if it.file != nil {
 		d.lang = cmp.Or(d.lang, it.file.language)
 	}
-
-	shown := string(cmp.Or(it.view.Text, escaped(it.view.HTML)))
-	switch {
-	case d.dir != "":
-	case d.lang != "" && (it.file != nil || locale.Direction(d.lang) == locale.RightToLeft): // editors write lang="en" by default
-		d.dir = locale.Direction(d.lang)
-	case !locale.MayBeRightToLeft(string(it.view.Subject)) && !locale.MayBeRightToLeft(shown):
-		d.dir = locale.LeftToRight
-	default:
-		if it.view.Text == "" {
-			shown = textOf(shown)
-		}
-		d.dir, d.lang = locale.Guess(string(it.view.Subject)+" "+shown, j.locale)
+	if d.dir != "" {
+		return d
 	}
 
+	// Editors write lang="en" by default, so a plain item's language counts only if it is right-to-left.
+	if d.lang != "" && (it.file != nil || locale.Direction(d.lang) == locale.RightToLeft) {
+		d.dir = locale.Direction(d.lang)
+		return d
+	}
+
+	subject := string(it.view.Subject)
+	body := cmp.Or(string(it.view.Text), string(it.view.HTML))
+	if !locale.MayBeRightToLeft(subject) && !locale.MayBeRightToLeft(body) {
+		d.dir = locale.LeftToRight
+		return d
+	}
+
+	if it.view.Text == "" {
+		body = textOf(body)
+	}
+	d.dir, d.lang = locale.Guess(subject+" "+body, j.locale)
 	return d
 }
 
 // declaredDirection reads the elements html and body.
-func declaredDirection(page string) (d direction) {
+func declaredDirection(page string) direction {
+	var d direction
 	for t := range tokens(page) {
 		if !t.starts() || t.Data == "head" || slices.Contains(headElements, t.Data) {
 			continue
-		} else if t.Data != "html" && t.Data != "body" {
+		}
+		if t.Data != "html" && t.Data != "body" {
 			break
 		}
 

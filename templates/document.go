@@ -23,7 +23,8 @@ var frame = []string{"!doctype", "html", "head", "body"}
 func (t token) rank() int {
 	if t.Type == html.DoctypeToken {
 		return 1
-	} else if t.starts() {
+	}
+	if t.starts() {
 		return slices.Index(frame, t.Data) + 1
 	}
 	return 0
@@ -31,29 +32,23 @@ func (t token) rank() int {
 
 // isNested reports whether a document starts inside or after other content. It usually tokenizes only the head.
 func isNested(page string) bool {
-	left := 0 // of the bytes before the last tag of the frame
-	for _, rest, found := strings.Cut(page, "<"); found; _, rest, found = strings.Cut(rest, "<") {
-		for _, name := range frame {
-			n := len(name)
-			if len(rest) > n && rest[0]|0x20 == name[0] && strings.EqualFold(rest[:n], name) && rest[n]|0x20 != 'e' { // not "header"
-				left = len(page) - len(rest) - 1
-			}
-		}
-	}
-
+	left := lastFrameTag(page)
 	if left == 0 {
 		return false
 	}
 
+	const htmlRank = 2
 	latest := 0
 	hasContent := false
 	for t := range tokens(page) {
 		switch rank := t.rank(); {
 		case rank == 0:
 			hasContent = hasContent || !t.isBlank()
-		case rank < latest, rank == latest && t.Data != "head": // authors add a second head for Yahoo, which removes the first
+		case rank < latest:
 			return true
-		case hasContent && (latest == 0 || rank <= 2):
+		case rank == latest && t.Data != "head": // authors add a second head for Yahoo, which removes the first
+			return true
+		case hasContent && (latest == 0 || rank <= htmlRank):
 			return true
 		default:
 			latest = rank
@@ -66,6 +61,25 @@ func isNested(page string) bool {
 	}
 
 	return false
+}
+
+// lastFrameTag returns the offset of the last text that looks like a start tag of the frame, or 0.
+func lastFrameTag(page string) int {
+	const lowerCaseBit = 0x20
+
+	offset := 0
+	_, rest, found := strings.Cut(page, "<")
+	for found {
+		for _, name := range frame {
+			n := len(name)
+			hasName := len(rest) > n && rest[0]|lowerCaseBit == name[0] && strings.EqualFold(rest[:n], name)
+			if hasName && rest[n]|lowerCaseBit != 'e' { // not "header"
+				offset = len(page) - len(rest) - 1
+			}
+		}
+		_, rest, found = strings.Cut(rest, "<")
+	}
+	return offset
 }
 
 var (
@@ -115,20 +129,32 @@ func flatten(page string) string {
 			if strings.HasPrefix(page, t.raw) {
 				d.prolog = t.raw + "\n"
 			}
-		case d.inHead && (d.openElement != "" || t.isBlank() || (t.Type != html.TextToken && slices.Contains(headElements, t.Data))):
+		case d.inHead && d.continuesHead(t):
 			d.addToHead(t)
 		default:
 			d.leaveHead()
-			d.body, d.hasContent = append(d.body, t.raw), d.hasContent || !t.isBlank()
+			d.body = append(d.body, t.raw)
+			d.hasContent = d.hasContent || !t.isBlank()
 		}
 	}
 
 	d.leaveHead()
 	slices.Reverse(d.closers)
 
-	return d.prolog + cmp.Or(d.doctype, "<!DOCTYPE html>") + "\n" + html.Token{Type: html.StartTagToken, Data: "html", Attr: d.root}.String() +
-		"\n<head>\n" + strings.Join(d.head, "\n") + "\n</head>\n" + cmp.Or(d.bodyTag, "<body>") +
-		strings.Join(d.body, "") + strings.Join(d.closers, "") + "</body>\n</html>"
+	root := html.Token{Type: html.StartTagToken, Data: "html", Attr: d.root}
+	return d.prolog +
+		cmp.Or(d.doctype, "<!DOCTYPE html>") + "\n" +
+		root.String() + "\n" +
+		"<head>\n" + strings.Join(d.head, "\n") + "\n</head>\n" +
+		cmp.Or(d.bodyTag, "<body>") + strings.Join(d.body, "") + strings.Join(d.closers, "") + "</body>\n" +
+		"</html>"
+}
+
+func (d *document) continuesHead(t token) bool {
+	if d.openElement != "" || t.isBlank() {
+		return true
+	}
+	return t.Type != html.TextToken && slices.Contains(headElements, t.Data)
 }
 
 func (d *document) open(t token) {
@@ -146,33 +172,44 @@ func (d *document) open(t token) {
 	case t.Type == html.DoctypeToken:
 		d.doctype = cmp.Or(d.doctype, t.raw)
 	case t.Data == "html":
-		d.language = ""
-		for _, name := range []string{"lang", "dir"} {
-			if value := t.attr(name); value != "" {
-				d.language += " " + name + `="` + html.EscapeString(value) + `"`
-			}
-		}
-
-		for _, a := range t.Attr {
-			if key := "html " + a.Key; !d.seen[key] && (!d.seen["html"] || strings.HasPrefix(a.Key, "xmlns")) {
-				d.root = append(d.root, a)
-				d.seen[key] = true
-			}
-		}
-
-		d.seen["html"] = true
+		d.openRoot(t)
 	case t.Data == "body":
-		if !d.hasContent {
-			d.outer = t.raw
-			d.outerAt = len(d.body)
-		}
-
-		// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
-		d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
-		d.closers = append(d.closers, "</td></tr></table>")
-		d.language = ""
-		d.hasContent = true
+		d.openBody(t)
 	}
+}
+
+// openRoot keeps the attributes of the first element html. Later ones add only namespaces.
+func (d *document) openRoot(t token) {
+	d.language = ""
+	for _, name := range []string{"lang", "dir"} {
+		if value := t.attr(name); value != "" {
+			d.language += " " + name + `="` + html.EscapeString(value) + `"`
+		}
+	}
+
+	for _, a := range t.Attr {
+		key := "html " + a.Key
+		wanted := !d.seen["html"] || strings.HasPrefix(a.Key, "xmlns")
+		if wanted && !d.seen[key] {
+			d.root = append(d.root, a)
+			d.seen[key] = true
+		}
+	}
+
+	d.seen["html"] = true
+}
+
+func (d *document) openBody(t token) {
+	if !d.hasContent {
+		d.outer = t.raw
+		d.outerAt = len(d.body)
+	}
+
+	// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
+	d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
+	d.closers = append(d.closers, "</td></tr></table>")
+	d.language = ""
+	d.hasContent = true
 }
 
 func (d *document) close(name string) {
@@ -195,7 +232,9 @@ func (d *document) addToHead(t token) {
 	case t.Type == html.TextToken && d.entry == nil:
 		return
 	case t.Type == html.CommentToken:
-		if starts, ends := revealedStart.MatchString(t.raw), revealedEnd.MatchString(t.raw); starts && !ends {
+		starts := revealedStart.MatchString(t.raw)
+		ends := revealedEnd.MatchString(t.raw)
+		if starts && !ends {
 			d.openRevealed++
 		} else if ends && !starts {
 			d.openRevealed = max(d.openRevealed-1, 0)
@@ -213,21 +252,30 @@ func (d *document) addToHead(t token) {
 
 	first := d.entry[0]
 	entry := d.takeEntry()
-	key := entry
-	switch equiv := strings.ToLower(first.attr("http-equiv")); {
-	case first.Data == "title", first.Data == "base":
-		key = first.Data
-	case first.Data != "meta":
-	case first.attr("charset") != "" || equiv == "content-type":
-		key = "charset"
-	case equiv+first.attr("name") != "":
-		key = "meta " + equiv + strings.ToLower(first.attr("name"))
-	}
-
+	key := headKey(first, entry)
 	if !d.seen[key] {
 		d.head = append(d.head, entry)
 		d.seen[key] = true
 	}
+}
+
+// headKey is equal for the entries of which a head keeps only one, such as two titles.
+func headKey(first token, entry string) string {
+	if first.Data == "title" || first.Data == "base" {
+		return first.Data
+	}
+	if first.Data != "meta" {
+		return entry
+	}
+
+	equiv := strings.ToLower(first.attr("http-equiv"))
+	if first.attr("charset") != "" || equiv == "content-type" {
+		return "charset"
+	}
+	if name := first.attr("name"); equiv != "" || name != "" {
+		return "meta " + equiv + strings.ToLower(name)
+	}
+	return entry
 }
 
 func (d *document) takeEntry() string {
@@ -292,21 +340,28 @@ func isolate(items []*view) {
 
 // scope limits a style sheet to the element that prefix selects, which also gets the rules for the whole page.
 func scope(css, prefix string) string {
-	return cssPiece.ReplaceAllStringFunc(cssComment.ReplaceAllString(css, ""), func(piece string) string {
+	css = cssComment.ReplaceAllString(css, "")
+	return cssPiece.ReplaceAllStringFunc(css, func(piece string) string {
 		selectors, opens := strings.CutSuffix(piece, "{")
 		if !opens || notSelector.MatchString(piece) {
 			return piece
 		}
 
-		return cssSelector.ReplaceAllStringFunc(selectors, func(s string) string {
-			root := cssRoot.FindStringSubmatchIndex(s)
-			switch {
-			case root == nil:
-				return prefix + " " + s
-			case strings.ContainsAny(s[root[2]:root[3]], ".#["): // flatten gives a cell the body's attributes
-				return prefix + " td" + s[root[2]:]
-			}
-			return prefix + s[root[2]:]
-		}) + "{"
+		scoped := cssSelector.ReplaceAllStringFunc(selectors, func(s string) string { return scopeSelector(s, prefix) })
+		return scoped + "{"
 	})
+}
+
+func scopeSelector(selector, prefix string) string {
+	root := cssRoot.FindStringSubmatchIndex(selector)
+	if root == nil {
+		return prefix + " " + selector
+	}
+
+	delimiter := selector[root[2]:root[3]]
+	rest := selector[root[2]:]
+	if strings.ContainsAny(delimiter, ".#[") { // flatten gives a cell the body's attributes
+		return prefix + " td" + rest
+	}
+	return prefix + rest
 }

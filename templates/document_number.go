@@ -38,7 +38,12 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	written := string(text[start:])
 	s := strings.TrimLeft(written, " \n")
 	space := written[:len(written)-len(s)]
-	if s == "" || (e.look&(raised|lowered) == 0 && (space != "" || !cents.MatchString(s))) {
+	if s == "" {
+		return text
+	}
+
+	onlySmaller := e.look&(raised|lowered) == 0
+	if onlySmaller && (space != "" || !cents.MatchString(s)) {
 		return text
 	}
 
@@ -47,7 +52,7 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	if separator, ok := w.centsSeparator(before, s); ok && touches && w.links == e.links {
 		return append(text[:start], separator+s...)
 	}
-	if e.look&(raised|lowered) == 0 {
+	if onlySmaller {
 		return text
 	}
 
@@ -59,7 +64,8 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 	}
 
 	afterDigit := space == "" && strings.TrimRightFunc(before, unicode.IsDigit) != before
-	switch first := []rune(s)[0]; {
+	first := []rune(s)[0]
+	switch {
 	case s == "TM":
 		s = "™"
 	case scriptNumber.MatchString(s):
@@ -80,14 +86,26 @@ func (w *textWriter) centsSeparator(before, s string) (string, bool) {
 	}
 
 	price := wholeUnits.FindStringSubmatch(before)
-	switch {
-	case price == nil, price[1] == "" && !currencyAhead.MatchString(s[2:]+html.UnescapeString(w.rest[:min(len(w.rest), nearby)])):
+	if price == nil {
 		return "", false
-	case price[3] != "":
+	}
+	currency := price[1]
+	units := price[2]
+	separator := price[3]
+
+	if currency == "" {
+		ahead := html.UnescapeString(w.rest[:min(len(w.rest), nearby)])
+		if !currencyAhead.MatchString(s[2:] + ahead) {
+			return "", false
+		}
+	}
+
+	switch {
+	case separator != "":
 		return "", true
-	case strings.Contains(price[2], ","):
+	case strings.Contains(units, ","):
 		return ".", true
-	case strings.Contains(price[2], "."):
+	case strings.Contains(units, "."):
 		return ",", true
 	}
 
@@ -99,8 +117,9 @@ func (w *textWriter) centsSeparator(before, s string) (string, bool) {
 
 // A counter numbers the items of a list.
 type counter struct {
-	next, step int    // the step is 0 if the list has no numbers
-	style      string // as in the attribute "type"
+	next  int
+	step  int    // 0 if the list has no numbers
+	style string // as in the attribute "type"
 }
 
 var (
@@ -143,11 +162,19 @@ func listLengths(page string) map[int]int {
 	left := len(page)
 	var open []int
 	for t := range tokens(page) {
-		switch left -= len(t.raw); {
-		case (t.Data == "ol" || t.Data == "ul") && t.starts():
+		left -= len(t.raw)
+
+		isList := t.Data == "ol" || t.Data == "ul"
+		if isList && t.starts() {
 			open = append(open, left)
-		case len(open) == 0:
-		case (t.Data == "ol" || t.Data == "ul") && t.Type == html.EndTagToken:
+			continue
+		}
+		if len(open) == 0 {
+			continue
+		}
+
+		switch {
+		case isList && t.Type == html.EndTagToken:
 			open = open[:len(open)-1]
 		case t.Data == "li" && t.starts() && !t.has("hidden") && styleOf(t.attr("style")).look&hidden == 0:
 			lengths[open[len(open)-1]]++
@@ -171,27 +198,46 @@ func (c *counter) bullet(item token) string {
 
 	c.set(item.attr("value"))
 	n := c.next
-	s := ""
-	style := cmp.Or(item.attr("type"), c.style)
 	c.next += c.step
 
+	var label string
+	style := cmp.Or(item.attr("type"), c.style)
 	switch {
 	case n > 0 && strings.EqualFold(style, "a"):
-		for ; n > 0; n = (n - 1) / 26 {
-			s = string(rune('a'+(n-1)%26)) + s
-		}
-	case n > 0 && n < 4000 && strings.EqualFold(style, "i"):
-		numerals := strings.Fields("m cm d cd c xc l xl x ix v iv i")
-		for i, value := range []int{1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1} {
-			s = s + strings.Repeat(numerals[i], n/value)
-			n = n % value
-		}
+		label = alphabeticNumeral(n)
+	case n > 0 && n <= maxRomanNumeral && strings.EqualFold(style, "i"):
+		label = romanNumeral(n)
 	default:
-		s = strconv.Itoa(n)
+		label = strconv.Itoa(n)
 	}
 
 	if style == "A" || style == "I" {
-		s = strings.ToUpper(s)
+		label = strings.ToUpper(label)
 	}
-	return s + ". "
+	return label + ". "
+}
+
+// alphabeticNumeral returns "a" for 1, "z" for 26 and "aa" for 27.
+func alphabeticNumeral(n int) string {
+	s := ""
+	for n > 0 {
+		n--
+		s = string(rune('a'+n%26)) + s
+		n /= 26
+	}
+	return s
+}
+
+const maxRomanNumeral = 3999
+
+func romanNumeral(n int) string {
+	numerals := []string{"m", "cm", "d", "cd", "c", "xc", "l", "xl", "x", "ix", "v", "iv", "i"}
+	values := []int{1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1}
+
+	s := ""
+	for i, value := range values {
+		s += strings.Repeat(numerals[i], n/value)
+		n %= value
+	}
+	return s
 }

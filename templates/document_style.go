@@ -57,17 +57,25 @@ func styleOf(css string) textStyle {
 		property, value, _ := strings.Cut(strings.ToLower(declaration), ":")
 		value, _, important := strings.Cut(value, "!")
 		property = strings.TrimSpace(property)
+		property = property[strings.LastIndexAny(property, spaces)+1:] // its last word
 		value = strings.TrimSpace(value)
 
-		switch property = property[strings.LastIndexAny(property, spaces)+1:]; property {
+		switch property {
 		case "display":
-			l |= displays[value] | displayed.when(value != "none") | staysHidden.when(value == "none" && important)
+			l |= displays[value]
+			if value != "none" {
+				l |= displayed
+			} else if important {
+				l |= staysHidden
+			}
 		case "visibility":
 			l |= (hidden | staysHidden).when(value == "hidden")
 		case "opacity", "max-height":
 			l |= (hidden | staysHidden).when(value == "0" || value == "0px")
 		case "text-decoration", "text-decoration-line":
-			l = l&^struck | struck.when(strings.Contains(value, "line-through")) | notStruck
+			l &^= struck
+			l |= notStruck // it overrides a style of lower priority
+			l |= struck.when(strings.Contains(value, "line-through"))
 		case "vertical-align":
 			l |= raised.when(value == "super") | lowered.when(value == "sub")
 		case "font-size":
@@ -87,7 +95,7 @@ func styleOf(css string) textStyle {
 		}
 	}
 
-	return textStyle{l, fontSize}
+	return textStyle{look: l, fontSize: fontSize}
 }
 
 func isPositive(length string) bool {
@@ -144,8 +152,16 @@ func (l look) when(condition bool) look {
 
 // with adds a style of higher priority.
 func (s textStyle) with(other textStyle) textStyle {
-	undone := struck.when(other.look&notStruck != 0) | hidden.when(other.look&displayed != 0 && s.look&staysHidden == 0)
-	return textStyle{s.look&^undone | other.look, cmp.Or(other.fontSize, s.fontSize)}
+	if other.look&notStruck != 0 {
+		s.look &^= struck
+	}
+	if other.look&displayed != 0 && s.look&staysHidden == 0 {
+		s.look &^= hidden
+	}
+
+	s.look |= other.look
+	s.fontSize = cmp.Or(other.fontSize, s.fontSize)
+	return s
 }
 
 // These keep the time for a page linear.
@@ -162,12 +178,17 @@ type rule struct {
 }
 
 // rulesOf reads a style sheet, without its media queries.
-func rulesOf(sheet string) (rules []rule) {
+func rulesOf(sheet string) []rule {
+	sheet = cssComment.ReplaceAllString(sheet, "")
+
+	var rules []rule
 	depth := 0
-	for text := range strings.SplitSeq(cssComment.ReplaceAllString(sheet, ""), "}") {
-		depth += strings.Count(text, "{")
-		if selectors, css, _ := strings.Cut(text, "{"); depth == 1 {
-			rules = appendRules(rules, selectors[strings.LastIndexByte(selectors, ';')+1:], styleOf(css))
+	for block := range strings.SplitSeq(sheet, "}") {
+		depth += strings.Count(block, "{")
+		if depth == 1 {
+			selectors, css, _ := strings.Cut(block, "{")
+			selectors = selectors[strings.LastIndexByte(selectors, ';')+1:] // after a statement such as @import
+			rules = appendRules(rules, selectors, styleOf(css))
 		}
 		depth = max(depth-1, 0)
 	}
@@ -182,10 +203,12 @@ func appendRules(rules []rule, selectors string, given textStyle) []rule {
 			continue
 		}
 
-		r := rule{path[:last], path[last], given}
+		r := rule{ancestors: path[:last], selector: path[last], style: given}
 
 		// A child selector would also match deeper elements here, whose text must not be lost.
-		r.style.look &^= hidden.when(strings.Contains(selector, ">"))
+		if strings.Contains(selector, ">") {
+			r.style.look &^= hidden
+		}
 		rules = append(rules, r)
 	}
 
@@ -227,7 +250,9 @@ func (s *cascade) read(sheet string) {
 
 		s.rules[r.selector] = append(s.rules[r.selector], r)
 		for _, ancestor := range r.ancestors {
-			s.open[ancestor] += 0
+			if _, counted := s.open[ancestor]; !counted {
+				s.open[ancestor] = 0
+			}
 		}
 	}
 }
@@ -251,7 +276,8 @@ func (s *cascade) enter(t token) (own textStyle, entered []string) {
 		s.open[selector]++
 	}
 
-	return own.with(parseOnce(t.attr("style"), styleOf, s.parsed.inline, s.parsed.recording)), entered
+	inline := parseOnce(t.attr("style"), styleOf, s.parsed.inline, s.parsed.recording)
+	return own.with(inline), entered
 }
 
 func (s *cascade) leave(entered []string) {

@@ -42,19 +42,20 @@ func (e element) omitted() bool { return e.look&(hidden|struck) != 0 }
 
 // textWriter keeps its own stack, because html.Parse refuses deep nesting and is not linear.
 type textWriter struct {
-	formats    formats
-	page, rest string // the rest follows the current token
-	text       []byte
-	space      bool            // is due before the next word
-	apart      func(rune) bool // a space is due between two such characters
-	afterURL   bool
-	pixels     float64 // of the last word
-	breaks     int     // are due before the next word
-	inRow      bool    // the next word continues a table row's line, although its cell may start with a paragraph
-	bullet     string
-	open       []element
-	depths     map[string]int // of open elements, by name
-	styles     cascade
+	formats  formats
+	page     string
+	rest     string // of the page, after the current token
+	text     []byte
+	space    bool            // is due before the next word
+	apart    func(rune) bool // a space is due between two such characters
+	afterURL bool
+	pixels   float64 // of the last word
+	breaks   int     // are due before the next word
+	inRow    bool    // the next word continues a table row's line, although its cell may start with a paragraph
+	bullet   string
+	open     []element
+	depths   map[string]int // of open elements, by name
+	styles   cascade
 
 	struck      []byte // is not written yet; see endStruck
 	links       int
@@ -77,8 +78,16 @@ type derivedText struct {
 
 // derivedSize estimates the memory for a derivedText. It has the page, its unescaped tokens and its text.
 func derivedSize(page string) int {
-	const perToken, perAttribute, perRule = 200, 100, 150
-	return 3*len(page) + 2*perToken*strings.Count(page, "<") + perAttribute*strings.Count(page, "=") + perRule*strings.Count(page, "{")
+	const (
+		perToken     = 200
+		perAttribute = 100
+		perRule      = 150
+	)
+
+	tokens := 2 * strings.Count(page, "<")
+	attributes := strings.Count(page, "=")
+	rules := strings.Count(page, "{")
+	return 3*len(page) + perToken*tokens + perAttribute*attributes + perRule*rules
 }
 
 func (f formats) derive(page string) *derivedText {
@@ -101,24 +110,19 @@ func (f formats) textLike(similar *derivedText, page string) string {
 		rest:    page,
 		open:    []element{{pixels: usualPixels}},
 		depths:  map[string]int{},
+		styles:  cascade{parsed: similar.styles, rules: map[string][]rule{}, open: map[string]int{}},
+		text:    make([]byte, 0, len(similar.text)*9/8),
 	}
 
-	w.styles = cascade{parsed: similar.styles, rules: map[string][]rule{}, open: map[string]int{}}
-	w.text = make([]byte, 0, len(similar.text)*9/8)
 	for t := range similar.tokensOf(page) {
 		w.rest = w.rest[len(t.raw):]
-		switch parent := w.parent(); {
+		switch {
 		case t.starts():
 			w.start(t)
 		case t.Type == html.EndTagToken:
 			w.end(t.Data)
-		case t.Type != html.TextToken:
-		case parent.name == "style":
-			w.styles.read(t.Data)
-		case !parent.omitted():
-			w.write(t.Data, parent.look&keepsLines != 0)
-		case parent.look&hidden == 0:
-			w.strike(t.Data)
+		case t.Type == html.TextToken:
+			w.characters(t.Data)
 		}
 	}
 
@@ -133,53 +137,21 @@ func (f formats) textLike(similar *derivedText, page string) string {
 func (w *textWriter) parent() *element { return &w.open[len(w.open)-1] }
 
 func (w *textWriter) start(t token) {
-	// These elements may omit their end tags.
-	if w.parent().name == "p" && (slices.Contains(paragraphs, t.Data) || slices.Contains(lineElements, t.Data)) {
-		w.end("p")
-	}
-	if t.Data == "a" || (w.parent().name == t.Data && slices.Contains([]string{"li", "td", "th", "tr"}, t.Data)) {
-		w.end(t.Data)
-	}
-
+	w.endImplied(t.Data)
 	w.endStruckAt(t.Data)
-	parent := w.parent()
-	e := element{name: t.Data, start: len(w.text), struckStart: len(w.struck), links: w.links}
-	own, selectors := w.styles.enter(t)
-	e.selectors = selectors
-	e.pixels = own.pixels(parent.pixels)
-	e.smaller = e.pixels > 0 && e.pixels < 0.85*w.pixels
 
-	e.look = own.look | parent.look&(hidden|struck|keepsLines) | ownLine.when(parent.look&spacesChildren != 0) |
-		hidden.when(slices.Contains(unseenElements, t.Data) || t.has("hidden"))
-	if e.look&(raised|lowered) != 0 && !e.omitted() { // it replaces nothing
+	e := w.newElement(t)
+	if e.look&(raised|lowered) != 0 && !e.omitted() { // it replaces no struck-out text
 		w.endStruck("")
 		e.start = len(w.text)
 	}
-
-	switch href := strings.TrimSpace(t.attr("href")); {
-	case e.look&hidden != 0:
-	case t.Data == "li":
-		w.bullet = parent.counter.bullet(t)
-	case t.Data == "br":
-		w.breaks++
-	case e.omitted():
-	case t.Data == "a":
-		w.links++
-		if !strings.HasPrefix(href, "#") && href != noLink {
-			e.href = href
-			w.space = w.space || bytes.HasSuffix(w.text, []byte(")"))
-		}
-	case t.Data == "td" || t.Data == "th":
-		row := w.text[parent.start:]
-		w.inRow = w.inRow || (len(row) > 0 && len(row) <= maxRowBytes && !bytes.Contains(bytes.TrimSpace(row), []byte("\n")))
-	case t.Data == "img":
-		w.write(" "+t.attr("alt")+" ", false)
-	case t.Data == "ol":
-		e.counter = w.counterOf(t)
+	if e.look&hidden == 0 {
+		w.startVisible(t, &e)
 	}
-
 	w.separate(e, spaceBefore)
-	if slices.Contains(voidElements, t.Data) || (t.Type != html.StartTagToken && e.omitted()) {
+
+	isEmpty := slices.Contains(voidElements, t.Data) || (t.Type != html.StartTagToken && e.omitted())
+	if isEmpty {
 		w.styles.leave(e.selectors)
 		return
 	}
@@ -188,56 +160,167 @@ func (w *textWriter) start(t token) {
 	w.depths[e.name]++
 }
 
+// endImplied ends the elements that may omit their end tags before the start tag next.
+func (w *textWriter) endImplied(next string) {
+	if w.parent().name == "p" && isBlockElement(next) {
+		w.end("p")
+	}
+
+	switch next {
+	case "a":
+		w.end(next)
+	case "li", "td", "th", "tr":
+		if w.parent().name == next {
+			w.end(next)
+		}
+	}
+}
+
+func isBlockElement(name string) bool {
+	return slices.Contains(paragraphs, name) || slices.Contains(lineElements, name)
+}
+
+func isCell(name string) bool { return name == "td" || name == "th" }
+
+// newElement enters the element that t starts in the cascade, and computes its style.
+func (w *textWriter) newElement(t token) element {
+	const smallerRatio = 0.85
+
+	parent := w.parent()
+	own, selectors := w.styles.enter(t)
+	pixels := own.pixels(parent.pixels)
+	inherited := parent.look & (hidden | struck | keepsLines)
+
+	e := element{
+		name:        t.Data,
+		selectors:   selectors,
+		look:        own.look | inherited,
+		pixels:      pixels,
+		smaller:     pixels > 0 && pixels < smallerRatio*w.pixels,
+		start:       len(w.text),
+		struckStart: len(w.struck),
+		links:       w.links,
+	}
+	if parent.look&spacesChildren != 0 {
+		e.look |= ownLine
+	}
+	if slices.Contains(unseenElements, t.Data) || t.has("hidden") {
+		e.look |= hidden
+	}
+	return e
+}
+
+// startVisible applies the start tag of an element that is not hidden.
+func (w *textWriter) startVisible(t token, e *element) {
+	// Struck-out text keeps only its bullets and line breaks.
+	if e.omitted() && t.Data != "li" && t.Data != "br" {
+		return
+	}
+
+	switch t.Data {
+	case "li":
+		w.bullet = w.parent().counter.bullet(t)
+	case "br":
+		w.breaks++
+	case "a":
+		w.links++
+		href := strings.TrimSpace(t.attr("href"))
+		if !strings.HasPrefix(href, "#") && href != noLink {
+			e.href = href
+			w.space = w.space || bytes.HasSuffix(w.text, []byte(")"))
+		}
+	case "td", "th":
+		row := w.text[w.parent().start:]
+		w.inRow = w.inRow || isDataRow(row)
+	case "img":
+		w.write(" "+t.attr("alt")+" ", false)
+	case "ol":
+		e.counter = w.counterOf(t)
+	}
+}
+
+// isDataRow reports whether the text of a table's row so far is one short line.
+func isDataRow(row []byte) bool {
+	return len(row) > 0 && len(row) <= maxRowBytes && !bytes.Contains(bytes.TrimSpace(row), []byte("\n"))
+}
+
+// characters handles the text between two tags.
+func (w *textWriter) characters(text string) {
+	switch parent := w.parent(); {
+	case parent.name == "style":
+		w.styles.read(text)
+	case !parent.omitted():
+		w.write(text, parent.look&keepsLines != 0)
+	case parent.look&hidden == 0:
+		w.strike(text)
+	}
+}
+
 // end ends the innermost element with that name, and those inside it.
 func (w *textWriter) end(name string) {
-	for depth := w.depths[name]; depth > 0 && w.depths[name] == depth; {
-		e := *w.parent()
-		w.endStruckAt(e.name)
+	depth := w.depths[name]
+	for depth > 0 && w.depths[name] == depth {
+		w.endInnermost()
+	}
+}
 
-		if e.href != "" {
-			w.endStruck("")
+func (w *textWriter) endInnermost() {
+	e := *w.parent()
+	w.endStruckAt(e.name)
+	if e.href != "" {
+		w.endStruck("")
+	}
+
+	w.open = w.open[:len(w.open)-1]
+	w.depths[e.name]--
+	w.styles.leave(e.selectors)
+
+	isScript := e.smaller || e.look&(raised|lowered) != 0
+	if isScript && !isCell(e.name) {
+		if e.look&struck != 0 {
+			w.struck = w.withScript(w.struck, min(e.struckStart, len(w.struck)), e)
+		} else {
+			w.text = w.withScript(w.text, e.start, e)
 		}
+	}
 
-		w.open = w.open[:len(w.open)-1]
-		w.depths[e.name]--
-		w.styles.leave(e.selectors)
+	switch {
+	case e.name == "li":
+		w.bullet = ""
+	case e.name == "tr":
+		w.inRow = w.inRow && len(w.text) == e.start
+	case e.href != "":
+		w.endLink(e)
+	}
 
-		if (e.smaller || e.look&(raised|lowered) != 0) && e.name != "td" && e.name != "th" {
-			if e.look&struck != 0 {
-				w.struck = w.withScript(w.struck, min(e.struckStart, len(w.struck)), e)
-			} else {
-				w.text = w.withScript(w.text, e.start, e)
-			}
-		}
+	w.separate(e, spaceAfter)
+}
 
-		switch label := bytes.TrimSpace(w.text[e.start:]); {
-		case e.name == "li":
-			w.bullet = ""
-		case e.name == "tr":
-			w.inRow = w.inRow && len(w.text) == e.start
-		case e.href == "":
-		case string(label) == e.href:
-			w.afterURL = true
-		case len(label) == 0:
-			w.space = true
-			w.word(e.href)
-			w.space = true
-		default:
-			w.text = append(w.text, " ("+e.href+")"...)
-		}
-
-		w.separate(e, spaceAfter)
+// endLink writes a link's URL, unless that is its label.
+func (w *textWriter) endLink(e element) {
+	switch label := bytes.TrimSpace(w.text[e.start:]); {
+	case string(label) == e.href:
+		w.afterURL = true
+	case len(label) == 0:
+		w.space = true
+		w.word(e.href)
+		w.space = true
+	default:
+		w.text = append(w.text, " ("+e.href+")"...)
 	}
 }
 
 func (w *textWriter) separate(e element, side look) {
+	if e.look&hidden != 0 {
+		return
+	}
+
 	switch {
-	case e.look&hidden != 0:
 	case slices.Contains(paragraphs, e.name):
 		w.breaks = 2
 	case slices.Contains(lineElements, e.name):
 		w.breaks = max(w.breaks, 1)
-	case e.name == "td" || e.name == "th":
+	case isCell(e.name):
 		w.space = true
 	case e.look&ownLine != 0:
 		w.apart = isAlphanumeric
@@ -250,16 +333,13 @@ func isAlphanumeric(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit
 
 func (w *textWriter) write(text string, pre bool) {
 	for {
-		run := 0 // ASCII words with single spaces between them are written as one
-		for run+1 < len(text) && (isGraphic(text[run]) || (run > 0 && text[run] == ' ' && isGraphic(text[run+1]))) {
-			run++
-		}
-
-		end := run + strings.IndexFunc(text[run:], unicode.IsSpace)
-		if end < run {
+		run := asciiRun(text)
+		space := strings.IndexFunc(text[run:], unicode.IsSpace)
+		if space < 0 {
 			w.word(text)
 			return
 		}
+		end := run + space
 
 		w.word(text[:end])
 		w.space = true
@@ -274,9 +354,26 @@ func (w *textWriter) write(text string, pre bool) {
 
 func isGraphic(b byte) bool { return b > ' ' && b <= '~' }
 
+// asciiRun returns the length of a prefix that can be written as one word: ASCII words with single spaces between them.
+func asciiRun(text string) int {
+	n := 0
+	for ; n+1 < len(text); n++ {
+		if isGraphic(text[n]) {
+			continue
+		}
+
+		isSingleSpace := n > 0 && text[n] == ' ' && isGraphic(text[n+1])
+		if !isSingleSpace {
+			break
+		}
+	}
+	return n
+}
+
 // word skips the invisible characters that pad a preheader. Inside a word they have a meaning, as in Persian and emoji.
 func (w *textWriter) word(s string) {
-	if s == "" || (s[0] >= utf8.RuneSelf && strings.Trim(s, "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF") == "") {
+	const invisible = "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF"
+	if s == "" || (s[0] >= utf8.RuneSelf && strings.Trim(s, invisible) == "") {
 		return
 	}
 
@@ -284,18 +381,25 @@ func (w *textWriter) word(s string) {
 	if w.apart != nil || w.afterURL {
 		last, _ := utf8.DecodeLastRune(w.text)
 		first, _ := utf8.DecodeRuneInString(s)
-		w.space = w.space || (w.afterURL && isAlphanumeric(first)) || (w.apart != nil && w.apart(last) && w.apart(first))
+		extendsURL := w.afterURL && isAlphanumeric(first)
+		joinsWords := w.apart != nil && w.apart(last) && w.apart(first)
+
+		w.space = w.space || extendsURL || joinsWords
 		w.apart = nil
 		w.afterURL = false
 	}
 
 	if len(w.text) > 0 && w.breaks > 0 && !w.inRow {
-		w.text = append(w.text, "\n\n"[:min(w.breaks, 2)]...)
+		for range min(w.breaks, 2) {
+			w.text = append(w.text, '\n')
+		}
 	} else if len(w.text) > 0 && w.space {
 		w.text = append(w.text, ' ')
 	}
 
-	w.text = append(append(w.text, w.bullet...), s...)
+	w.text = append(w.text, w.bullet...)
+	w.text = append(w.text, s...)
+
 	w.pixels = w.parent().pixels
 	w.space = false
 	w.inRow = false
@@ -339,7 +443,7 @@ func (w *textWriter) endStruckAt(name string) {
 	if len(w.struck) == 0 {
 		return
 	}
-	if name == "br" || name == "td" || name == "th" || slices.Contains(paragraphs, name) || slices.Contains(lineElements, name) {
+	if name == "br" || isCell(name) || isBlockElement(name) {
 		w.endStruck("")
 	}
 }

@@ -58,7 +58,8 @@ func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 	return func(yield func(token) bool) {
 		var z *html.Tokenizer // nil after a known token
 		var t token
-		for at, next := 0, 0; ; next++ {
+		at := 0
+		for next := 0; ; next++ {
 			if p.continues(next, t, page[at:]) {
 				t = p.tokens[next]
 				z = nil
@@ -72,9 +73,11 @@ func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 				}
 
 				raw := page[at : at+len(z.Raw())]
-				t = token{z.Token(), raw}
+				t = token{Token: z.Token(), raw: raw}
 
-				if i, known := p.indexes[raw]; known && (next >= len(p.tokens) || p.tokens[next].raw != raw) {
+				// If the pages have diverged, continue after the same token of the known page.
+				diverged := next >= len(p.tokens) || p.tokens[next].raw != raw
+				if i, known := p.indexes[raw]; known && diverged {
 					next = i
 				}
 			}

@@ -97,6 +97,7 @@ func mark(source string, value any) (string, error) {
 	case json.Number, bool, int, int64, float64:
 		kind = kindScalar
 	case fmt.Stringer:
+		// It is text, even if it is a map or a slice.
 	default:
 		if k := reflect.ValueOf(value).Kind(); k == reflect.Invalid || k == reflect.Map || k == reflect.Slice {
 			data, err := marshal(value)
@@ -126,18 +127,19 @@ type output struct {
 	chat           chat
 	markdownValues []markdownValue
 
-	// No URL that starts before textEnd is continued. linkEnd is the end of the latest value that is a link.
-	textEnd, linkEnd int
+	textEnd int // no URL that starts before it is continued
+	linkEnd int // the end of the latest value that is a link
 
 	placed    int // the number of variables whose containing text is known
 	lists     []openList
 	loopStart int // see startLoop
 
 	// The position in the part "json".
-	inString, afterBackslash bool
-	stringStart              int
-	key                      string   // the latest member name
-	path                     []string // the names of the open objects and arrays
+	inString       bool
+	afterBackslash bool
+	stringStart    int
+	key            string   // the latest member name
+	path           []string // the names of the open objects and arrays
 
 	addresses []addressVariable // of the open string
 	err       error             // of a string that has ended
@@ -155,16 +157,18 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 // execute returns what a part prints.
 func (o *output) execute(part executor, v *view) (string, error) {
 	buffer, _ := buffers.Get().(*[]byte)
-	o.text, o.job.out = (*buffer)[:0], o
+	o.text = (*buffer)[:0]
+	o.job.out = o
 	o.chat = v.chat
 	o.dialect = v.chat.dialect(o.file.dialect(v.forTelegram))
-	err := part.Execute(o, v)
 
+	err := part.Execute(o, v)
 	if o.part != "json" {
 		o.endMarkdown(0)
 	}
-
 	printed := string(o.text)
+
+	// The buffer is reused after an error too.
 	*buffer = o.text
 	o.text = nil
 	if !o.job.sensitive && cap(*buffer) <= maxSharedBytes {
@@ -177,12 +181,14 @@ func (o *output) Write(p []byte) (int, error) {
 	before := len(o.text)
 	written := len(p)
 	p = o.job.takeNotes(p)
-	switch value, ok := bytes.CutPrefix(p, []byte(valueMark)); {
-	case !ok || o.part == "html":
+
+	value, isValue := bytes.CutPrefix(p, []byte(valueMark))
+	switch {
+	case !isValue || o.part == "html":
 		o.literal(p)
 	case value[0] == kindListStart:
 		inURL, _ := o.inURL()
-		o.lists = append(o.lists, openList{len(o.text), o.job.itemRanges, inURL})
+		o.lists = append(o.lists, openList{start: len(o.text), itemRanges: o.job.itemRanges, inURL: inURL})
 	case value[0] == kindListEnd:
 		o.endList()
 	default:
@@ -203,6 +209,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return written, nil
 }
 
+// literal prints the template's own text. In the part "json", it also tracks the position.
 func (o *output) literal(p []byte) {
 	if o.part != "json" {
 		o.text = append(o.text, p...)
@@ -215,25 +222,13 @@ func (o *output) literal(p []byte) {
 			o.afterBackslash = false
 		case b == '\\':
 			o.afterBackslash = true
-		case b == '"' && o.inString:
-			if o.addresses != nil && o.decoded(o.stringStart) != "" {
-				o.err = cmp.Or(o.err, o.endAddresses())
-			}
-
-			o.addresses = nil
-			o.endMarkdown(o.stringStart)
-			o.textEnd = len(o.text)
-			o.linkEnd = 0
-			o.inString = false
-
-			o.key = string(o.text[o.stringStart:])
-			if o.placed < len(o.variables) {
-				o.place(o.decoded(o.stringStart))
+		case o.inString:
+			if b == '"' {
+				o.endString()
 			}
 		case b == '"':
 			o.inString = true
 			o.stringStart = len(o.text) + 1
-		case o.inString:
 		case b == ',':
 			o.key = ""
 		case b == '{' || b == '[':
@@ -246,7 +241,26 @@ func (o *output) literal(p []byte) {
 	}
 }
 
-func (o *output) value(kind rune, source, s string) (err error) {
+// endString finishes the open JSON string, before its closing quote is printed.
+func (o *output) endString() {
+	if o.addresses != nil && o.decoded(o.stringStart) != "" {
+		o.err = cmp.Or(o.err, o.endAddresses())
+	}
+	o.addresses = nil
+	o.endMarkdown(o.stringStart)
+
+	o.textEnd = len(o.text)
+	o.linkEnd = 0
+	o.inString = false
+	o.key = string(o.text[o.stringStart:])
+
+	if o.placed < len(o.variables) {
+		o.place(o.decoded(o.stringStart))
+	}
+}
+
+// value prints the result of an action. In the part "json", text outside a string becomes a string.
+func (o *output) value(kind rune, source, s string) error {
 	inJSON := o.part == "json"
 	switch {
 	case inJSON && o.afterBackslash:
@@ -263,8 +277,14 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		defer o.literal([]byte(`"`))
 	}
 
+	return o.textValue(kind, source, s)
+}
+
+// textValue shortens, escapes and prints a value inside text.
+func (o *output) textValue(kind rune, source, s string) error {
 	o.endLink(s)
 	o.dropScheme(s)
+
 	m := o.markup()
 	item := kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
 	if item && o.file.markup == markdown && m == plain && path.Dir(o.file.path) == digestTemplate {
@@ -277,6 +297,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 
 	switch {
 	case inURL && kind == kindText:
+		var err error
 		s, err = o.encode(source, o.variable(fixedText, s, plain), query)
 		if err != nil {
 			return err
@@ -293,7 +314,7 @@ func (o *output) value(kind rune, source, s string) (err error) {
 	if !trusted {
 		s = o.escape(m, s, inURL, item)
 	}
-	if inJSON && o.file.mail { // headers and addresses
+	if o.part == "json" && o.file.mail { // headers and addresses
 		s = oneLine(s)
 	}
 
@@ -309,16 +330,16 @@ func (o *output) value(kind rune, source, s string) (err error) {
 		})
 	}
 
-	switch {
-	case inURL || trusted:
-	case isLink:
-		o.linkEnd = len(o.text)
-	case hasLink: // a link at the end of a sentence is not the start of a longer one
-		o.textEnd = len(o.text)
+	if hasLink && !trusted {
+		if isLink {
+			o.linkEnd = len(o.text)
+		} else {
+			o.textEnd = len(o.text) // a link at the end of a sentence is not the start of a longer one
+		}
 	}
 
 	if kind != kindEscaped && o.inAddresses() {
-		o.addresses = append(o.addresses, addressVariable{source, start, len(o.text)})
+		o.addresses = append(o.addresses, addressVariable{source: source, start: start, end: len(o.text)})
 	}
 	return nil
 }
@@ -356,14 +377,16 @@ func (o *output) endLink(next string) {
 
 	between := o.text[o.linkEnd:]
 	o.linkEnd = 0
-	first, _ := utf8.DecodeRuneInString(next)
-	separates := len(between) > 0 && bytes.ContainsAny(between[:1], ",;:!()[]*~'") && !bytes.ContainsAny(between, "/?#=")
 
-	if string(between) == ":" && next != "" && strings.Trim(next, "0123456789") == "" { // a port
+	isPort := string(between) == ":" && next != "" && strings.Trim(next, "0123456789") == ""
+	if isPort {
 		return
 	}
 
-	if separates || (len(between) == 0 && unicode.IsSpace(first)) {
+	first, _ := utf8.DecodeRuneInString(next)
+	startsWithSpace := len(between) == 0 && unicode.IsSpace(first)
+	afterPunctuation := len(between) > 0 && bytes.ContainsAny(between[:1], ",;:!()[]*~'") && !bytes.ContainsAny(between, "/?#=")
+	if startsWithSpace || afterPunctuation {
 		o.textEnd = len(o.text)
 	}
 }
@@ -406,11 +429,14 @@ func (o *output) append(s string) {
 // decoded returns the text from an offset on, which in the part "json" must be within the open string.
 func (o *output) decoded(from int) string { return o.decode(o.text[from:]) }
 
-func (o *output) decode(text []byte) (s string) {
+func (o *output) decode(text []byte) string {
 	if o.part != "json" {
 		return string(text)
 	}
-	_ = json.Unmarshal(slices.Concat([]byte(`"`), text, []byte(`"`)), &s) // parseExtra reports invalid JSON
+
+	var s string
+	quoted := slices.Concat([]byte(`"`), text, []byte(`"`))
+	_ = json.Unmarshal(quoted, &s) // parseExtra reports invalid JSON
 	return s
 }
 
@@ -465,7 +491,10 @@ func (o *output) endList() {
 	list := o.lists[len(o.lists)-1]
 	o.lists = o.lists[:len(o.lists)-1]
 	start := list.start
-	if list.itemRanges != o.job.itemRanges || (o.part == "json" && (!o.inString || start < o.stringStart)) || o.inAddresses() {
+
+	listsItems := list.itemRanges != o.job.itemRanges
+	inOneText := o.part != "json" || (o.inString && start >= o.stringStart)
+	if listsItems || !inOneText || o.inAddresses() {
 		return
 	}
 
@@ -480,12 +509,19 @@ func (o *output) endList() {
 		m = markdown
 	}
 
-	if s := o.variable(kind, whole, m); s != whole {
-		o.text = o.text[:start]
-		o.append(s[:commonPrefix(s, whole)])
-		o.cutValues()
-		o.append(s[commonPrefix(s, whole):] + whole[len(strings.TrimRight(whole, " \n")):]) // the text after it may rely on its last line break
+	short := o.variable(kind, whole, m)
+	if short == whole {
+		return
 	}
+
+	kept := commonPrefix(short, whole)
+	o.text = o.text[:start]
+	o.append(short[:kept])
+	o.cutValues()
+
+	// The text after the list may rely on its last line break.
+	trailingSpace := whole[len(strings.TrimRight(whole, " \n")):]
+	o.append(short[kept:] + trailingSpace)
 }
 
 // cutValues forgets what was printed after the end of the text.
@@ -501,7 +537,9 @@ func (o *output) cutValues() {
 
 // word returns the end of the text that could be the start of a URL, and the text before it.
 func (o *output) word() (before []byte, word string) {
-	recent := o.text[max(len(o.text)-2048, o.textEnd):]
+	const maxWordBytes = 2048
+
+	recent := o.text[max(len(o.text)-maxWordBytes, o.textEnd):]
 	if o.file.markup == markdown {
 		recent = o.markdownWord(recent)
 	}
@@ -516,10 +554,12 @@ func (o *output) inURL() (inURL, query bool) {
 		return true, strings.ContainsAny(address, "?#")
 	}
 
-	inURL = o.isURL() || (o.dialect == slack && bytes.HasSuffix(before, []byte("<"))) ||
-		(o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`)))
+	inSlackLink := o.dialect == slack && bytes.HasSuffix(before, []byte("<"))
+	inTelegramLink := o.file.markup == telegram && bytes.HasSuffix(before, []byte(`href="`))
 
-	return inURL, strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#")
+	inURL = o.isURL() || inSlackLink || inTelegramLink
+	query = strings.ContainsAny(strings.TrimPrefix(word, "#"), "?#")
+	return inURL, query
 }
 
 var percentEscape = regexp.MustCompile(`^%[[:xdigit:]]{2}`)
@@ -527,8 +567,11 @@ var percentEscape = regexp.MustCompile(`^%[[:xdigit:]]{2}`)
 // encode percent-encodes a value in a URL. Like html/template, it keeps the delimiters and escapes of s unless s is in the
 // query or fragment.
 func (o *output) encode(source, s string, query bool) (string, error) {
-	switch before, word := o.word(); {
-	case o.dialect == slack && word == "" && bytes.HasSuffix(before, []byte("<")) && strings.IndexAny(s, "!@#") == 0: // a mention
+	before, word := o.word()
+	startsSlackLink := o.dialect == slack && word == "" && bytes.HasSuffix(before, []byte("<"))
+
+	switch {
+	case startsSlackLink && strings.IndexAny(s, "!@#") == 0: // a mention
 		return "", problem(source + " must be a URL")
 	case query:
 		return strings.ReplaceAll(url.QueryEscape(s), "+", "%20"), nil
@@ -542,7 +585,8 @@ func (o *output) encode(source, s string, query bool) (string, error) {
 func percentEncode(s, more string) string {
 	var b strings.Builder
 	for i, c := range []byte(s) {
-		if endsURL(rune(c)) || (c == '%' && !percentEscape.MatchString(s[i:])) || strings.IndexByte(more, c) >= 0 {
+		strayPercent := c == '%' && !percentEscape.MatchString(s[i:])
+		if endsURL(rune(c)) || strayPercent || strings.IndexByte(more, c) >= 0 {
 			fmt.Fprintf(&b, "%%%02X", c)
 		} else {
 			b.WriteByte(c)

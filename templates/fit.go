@@ -80,7 +80,8 @@ func cut(s string, n int, m markup, ellipsis string) string {
 }
 
 // commonPrefix returns the length of the whole characters with which a and b start.
-func commonPrefix(a, b string) (n int) {
+func commonPrefix(a, b string) int {
+	n := 0
 	for n < min(len(a), len(b)) && a[n] == b[n] {
 		n++
 	}
@@ -115,9 +116,11 @@ type lengths struct {
 }
 
 func (l lengths) of(index int, v variable) int {
-	switch n, ok := l.byIndex[index]; {
-	case ok:
+	if n, ok := l.byIndex[index]; ok {
 		return n
+	}
+
+	switch {
 	case v.kind&l.kinds == 0:
 		return v.length
 	case v.kind&(wholeLink|listText) != 0:
@@ -143,11 +146,15 @@ const (
 // allSteps are ordered by the harm that they do. Names, codes, amounts and ordinary links are shorter than their limits.
 var (
 	allSteps = []step{
-		{shownText, readableLength}, {shownText | pushData, readableLength}, {listText, 0}, {shownText | pushData, 30}, {wholeLink, longLink},
+		{kinds: shownText, least: readableLength},
+		{kinds: shownText | pushData, least: readableLength},
+		{kinds: listText, least: 0},
+		{kinds: shownText | pushData, least: 30},
+		{kinds: wholeLink, least: longLink},
 	}
 	digestSteps = allSteps[:2]
 	// A Slack header or button can be too short for an ordinary link, or for 30 escaped characters.
-	slackSteps = append(slices.Clip(allSteps), step{shownText | wholeLink, 0})
+	slackSteps = append(slices.Clip(allSteps), step{kinds: shownText | wholeLink, least: 0})
 )
 
 // fit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot, it returns
@@ -168,7 +175,8 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 	broken := j.measure(limits, whole.with(kept))
 	if len(broken) == 0 {
 		return j.cheapest(f, limits, whole.members, kept), nil, nil
-	} else if j.sensitive || j.probing {
+	}
+	if j.sensitive || j.probing {
 		return whole.members, &broken[0], nil
 	}
 
@@ -194,24 +202,7 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 		return d, j.overflow(f, limits, d.members, kept)
 	}
 
-	var d draft
-	left := broken
-	if j.known != nil {
-		d, left = try(j.known)
-	}
-
-	if len(left) > 0 {
-		d, left, j.chosen = apply(steps, map[int]int{}, try)
-
-		// The text that was cut before a link was omitted may fit now.
-		links := maps.Clone(j.chosen)
-		maps.DeleteFunc(links, func(i, n int) bool { return d.variables[i].kind != wholeLink || d.variables[i].length <= n })
-
-		if len(left) == 0 && len(links) > 0 {
-			d, left, j.chosen = apply(steps, links, try)
-		}
-	}
-
+	d, left := j.chooseLengths(steps, try)
 	if len(left) > 0 && len(j.measure(limits, d.with(kept))) > 0 { // an SMS may still fit with its own punctuation
 		return whole.members, &broken[0], nil
 	}
@@ -223,14 +214,41 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 // A trial renders a message with the given lengths, and measures it.
 type trial func(byIndex map[int]int) (draft, []size.Excess)
 
+// chooseLengths tries j.known, and otherwise searches for lengths and sets j.chosen. It returns the outcome of the last trial.
+func (j *job) chooseLengths(steps []step, try trial) (draft, []size.Excess) {
+	if j.known != nil {
+		if d, left := try(j.known); len(left) == 0 {
+			return d, nil
+		}
+	}
+
+	d, left, chosen := apply(steps, map[int]int{}, try)
+
+	// The text that was cut before a link was omitted may fit now.
+	omittedLinks := maps.Clone(chosen)
+	maps.DeleteFunc(omittedLinks, func(i, n int) bool {
+		return d.variables[i].kind != wholeLink || d.variables[i].length <= n
+	})
+	if len(left) == 0 && len(omittedLinks) > 0 {
+		d, left, chosen = apply(steps, omittedLinks, try)
+	}
+
+	j.chosen = chosen
+	return d, left
+}
+
 // apply takes steps until the message fits.
 func apply(steps []step, chosen map[int]int, try trial) (draft, []size.Excess, map[int]int) {
+	isCount := func(e size.Excess) bool { return e.Texts == nil } // shorter texts do not change it
+
 	d, left := try(chosen)
 	for _, s := range steps {
-		if len(left) > 0 && !slices.ContainsFunc(left, func(e size.Excess) bool { return e.Texts == nil }) { // no text changes a count
-			chosen = s.search(d.variables, left, chosen, try)
-			d, left = try(chosen)
+		if len(left) == 0 || slices.ContainsFunc(left, isCount) {
+			break
 		}
+
+		chosen = s.search(d.variables, left, chosen, try)
+		d, left = try(chosen)
 	}
 	return d, left, chosen
 }
@@ -257,7 +275,7 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 	type bounds struct {
 		indexes []int
 		fits    int
-		not     int
+		tooLong int
 		next    int
 	}
 
@@ -267,7 +285,7 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		for i, v := range all {
 			if v.kind&s.kinds != 0 && v.length > s.least && slices.Contains(e.Texts, v.in) {
 				b.indexes = append(b.indexes, i)
-				b.not = max(b.not, v.length)
+				b.tooLong = max(b.tooLong, v.length)
 			}
 		}
 		byField[e.Field] = b
@@ -277,9 +295,10 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		tried := maps.Clone(chosen)
 		done := true
 		for _, b := range byField {
-			done = done && b.not-b.fits <= 1
+			done = done && b.tooLong-b.fits <= 1
 			for _, i := range b.indexes {
-				tried[i] = min(lengths{byIndex: tried}.of(i, all[i]), b.next)
+				current := lengths{byIndex: tried}.of(i, all[i])
+				tried[i] = min(current, b.next)
 			}
 		}
 
@@ -290,11 +309,11 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		_, left := try(tried)
 		for field, b := range byField {
 			if slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
-				b.not = b.next
+				b.tooLong = b.next
 			} else {
 				b.fits = b.next
 			}
-			b.next = (b.fits + b.not) / 2
+			b.next = (b.fits + b.tooLong) / 2
 		}
 	}
 }
@@ -309,13 +328,15 @@ func fewerBlocks(m members, omit bool) members {
 
 	blocks = slices.DeleteFunc(blocks, func(block []byte) bool { return text(membersOf(block)["type"]) == "divider" })
 	if omit && len(blocks) > size.SlackBlocks {
-		blocks = slices.Replace(blocks, size.SlackBlocks-2, len(blocks)-1, []byte(`{"type":"section","text":{"type":"plain_text","text":"…"}}`))
+		ellipsis := []byte(`{"type":"section","text":{"type":"plain_text","text":"…"}}`)
+		blocks = slices.Replace(blocks, size.SlackBlocks-2, len(blocks)-1, ellipsis)
 	}
 
 	return m.with(members{"slack": members{"blocks": array(blocks)}.encode()})
 }
 
-func blocksOf(m members) (blocks [][]byte) {
+func blocksOf(m members) [][]byte {
+	var blocks [][]byte
 	for _, block := range strictjson.Elements(membersOf(m["slack"])["blocks"]) {
 		blocks = append(blocks, block)
 	}

@@ -66,11 +66,18 @@ func (f formats) number(args ...any) (string, error) {
 		places = int(given.Num().Int64())
 	}
 
-	return f.spell(cldr.For(f.tag()).Number(n, places)), checkDigits(n, places)
+	if err := checkDigits(n, places); err != nil {
+		return "", err
+	}
+
+	formatted := cldr.For(f.tag()).Number(n, places)
+	return f.spell(formatted), nil
 }
 
 func checkDigits(n *big.Rat, places int) error {
-	if len(new(big.Int).Quo(new(big.Int).Abs(n.Num()), n.Denom()).String())+places > maxDigits {
+	whole := new(big.Int).Abs(n.Num())
+	whole.Quo(whole, n.Denom())
+	if len(whole.String())+places > maxDigits {
 		return problem("needs a number of at most 39 digits")
 	}
 	return nil
@@ -98,8 +105,13 @@ func (f formats) money(code string, value any) (string, error) {
 		return "", doubt
 	}
 
-	n.Quo(n, number(fmt.Sprint("1e", digits)))
-	return f.amount(n, digits, code), checkDigits(n, digits)
+	minorPerMajor := number(fmt.Sprint("1e", digits))
+	n.Quo(n, minorPerMajor)
+	if err := checkDigits(n, digits); err != nil {
+		return "", err
+	}
+
+	return f.amount(n, digits, code), nil
 }
 
 // A doubt arises from a whole number that was written with decimals, and so is probably in major units. As an error, it stops a run,
@@ -147,7 +159,11 @@ func (f formats) moneyMajor(code string, value any) (string, error) {
 	n.SetString(n.FloatString(maxPricePlaces))
 	places, _ := n.FloatPrec()
 	places = max(places, digits)
-	return f.amount(n, places, code), checkDigits(n, places)
+	if err := checkDigits(n, places); err != nil {
+		return "", err
+	}
+
+	return f.amount(n, places, code), nil
 }
 
 func (f formats) amount(n *big.Rat, places int, code string) string {
@@ -185,19 +201,21 @@ func (f formats) spell(s string) string {
 
 func (f formats) plural(count any, first string, rest ...string) (string, error) {
 	n := number(count)
-	t := f.tag()
-	given := append([]string{first}, rest...)
-
 	if n == nil {
 		return "", problem("needs a number")
 	}
 
+	t := f.tag()
 	form := locale.Form(t, n)
 	forms := locale.Forms(t)
 	if f.english() || len(forms) == 1 { // in English, -1 is plural
-		form = map[bool]string{true: "one", false: "other"}[equal(count, 1)]
+		form = "other"
+		if equal(count, 1) {
+			form = "one"
+		}
 	}
 
+	given := append([]string{first}, rest...)
 	switch {
 	case len(given) > max(len(forms), 2):
 		return "", problem(fmt.Sprintf("has too many forms: the language %s has %s", t, strings.Join(forms, ", ")))

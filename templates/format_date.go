@@ -36,13 +36,12 @@ func isStyle(layout string) bool { return styles[layout] != style{} }
 // styled follows the reader's region, who must not take 3/5/30 for the wrong month.
 func (f formats) styled(t time.Time, s style) string {
 	tag := f.tag()
-	reader, _ := locale.Parse(f.reader)
-	switch {
-	case reader.IsRoot():
-	case !cldr.SameLanguage(tag, reader):
-		s.width = max(s.width, cldr.Long)
-	case cldr.HasRegion(reader):
-		tag = reader
+	if reader, _ := locale.Parse(f.reader); !reader.IsRoot() {
+		if !cldr.SameLanguage(tag, reader) {
+			s.width = max(s.width, cldr.Long)
+		} else if cldr.HasRegion(reader) {
+			tag = reader
+		}
 	}
 
 	l := cldr.For(tag)
@@ -60,7 +59,16 @@ var (
 	// dateWord matches the parts of a layout that have words. It also matches words such as "Monat", which package time leaves alone.
 	dateWord = regexp.MustCompile(`January|Monday|(?:Jan|Mon)[a-z]?|\b0?3(?::04(?::05)?)? ?(?:PM|pm)|(?:PM|pm)(?: ?0?3:04(?::05)?\b)?`)
 	// machineLayouts begin the layouts that programs read, which expect English.
-	machineLayouts = []string{time.ANSIC, time.UnixDate, time.Stamp, time.RubyDate, time.RFC822, time.RFC822Z, time.RFC850, "Mon, 02 Jan 2006 15:04:05 "}
+	machineLayouts = []string{
+		time.ANSIC,
+		time.UnixDate,
+		time.Stamp,
+		time.RubyDate,
+		time.RFC822,
+		time.RFC822Z,
+		time.RFC850,
+		"Mon, 02 Jan 2006 15:04:05 ",
+	}
 )
 
 // date formats t in a style, or else as t.Format does but with the words of the file's language.
@@ -74,9 +82,9 @@ func (f formats) date(t time.Time, layout string) string {
 
 	l := cldr.For(f.tag())
 	withoutDay := !strings.Contains(strings.ReplaceAll(layout, "2006", ""), "2")
+
 	var b strings.Builder
 	end := 0
-
 	for _, m := range dateWord.FindAllStringIndex(layout, -1) {
 		var word string
 		switch element := layout[m[0]:m[1]]; element {

@@ -32,7 +32,7 @@ func (f *file) functions(own map[string]any) template.FuncMap {
 		"default":    orDefault,
 		"linebreaks": linebreaks,
 		"raw":        func(s string) htmltemplate.HTML { return htmltemplate.HTML(s) },
-		"eq":         func(a any, b ...any) bool { return slices.ContainsFunc(b, func(b any) bool { return equal(a, b) }) },
+		"eq":         equalsAny,
 		"ne":         func(a, b any) bool { return !equal(a, b) },
 		"lt":         ordered(-1),
 		"le":         ordered(-1, 0),
@@ -127,6 +127,10 @@ func equal(a, b any) bool {
 	return (ok && order == 0) || reflect.DeepEqual(a, b)
 }
 
+func equalsAny(a any, others ...any) bool {
+	return slices.ContainsFunc(others, func(b any) bool { return equal(a, b) })
+}
+
 func ordered(accepted ...int) func(a, b any) (bool, error) {
 	return func(a, b any) (bool, error) {
 		order, ok := compare(a, b)
@@ -158,13 +162,15 @@ func (f *file) truncate(characters int, value any) (any, error) {
 		ellipsis = ""
 	}
 
-	switch _, rendered := value.(escaped); {
+	_, rendered := value.(escaped)
+	switch {
 	case utf8.RuneCountInString(s) <= characters, strings.Contains(s, noteMark):
 		return value, nil
 	case rendered:
 		return escaped(cut(s, characters, f.dialect(false), ellipsis)), nil
 	case size.IsLink(s): // the label of a link
-		return string([]rune(s)[:max(characters-utf8.RuneCountInString(ellipsis), 0)]) + ellipsis, nil
+		kept := max(characters-utf8.RuneCountInString(ellipsis), 0)
+		return string([]rune(s)[:kept]) + ellipsis, nil
 	}
 
 	return cut(s, characters, plain, ellipsis), nil

@@ -43,7 +43,9 @@ func guard(part string, statements *parse.ListNode) {
 		case *parse.TemplateNode:
 			guardPipe(node.Pipe, false)
 		case *parse.ActionNode:
-			if space := spaceOf(node.Pipe); space != "" && part != "html" && part != "url" && part != "json" { // as a value, it would continue a URL
+			// White space becomes literal text, because as a value it would continue a URL.
+			isProse := part != "html" && part != "url" && part != "json"
+			if space := spaceOf(node.Pipe); space != "" && isProse {
 				nodes[len(nodes)-1] = &parse.TextNode{NodeType: parse.NodeText, Pos: node.Pos, Text: []byte(space)}
 			}
 			guardAction(part, node.Pipe)
@@ -51,13 +53,7 @@ func guard(part string, statements *parse.ListNode) {
 			if part != "html" {
 				nodes = append(nodes[:len(nodes)-1], signal(kindListStart, node), node, signal(kindListEnd, node))
 			}
-
-			source := sourceOf(node.Pipe.Cmds[0])
-			guardPipe(node.Pipe, node.ElseList != nil)
-
-			if _, literal := node.Pipe.Cmds[0].Args[0].(*parse.NumberNode); !literal {
-				node.Pipe.Cmds = append(node.Pipe.Cmds, call("_list", source))
-			}
+			guardRange(node)
 		}
 
 		guard(part, branchOf(node).List)
@@ -80,18 +76,30 @@ func guardAction(part string, pipe *parse.PipeNode) {
 	source := sourceOf(pipe.Cmds[0])
 	last := functionOf(pipe, len(pipe.Cmds)-1)
 	warning := formatNote(pipe.Cmds[len(pipe.Cmds)-1])
-	guardPipe(pipe, false)
 
-	if warning != "" && len(pipe.Decl) == 0 { // only at the end, because another function could cut the note
+	guardPipe(pipe, false)
+	if len(pipe.Decl) > 0 { // an assignment prints nothing
+		return
+	}
+
+	if warning != "" { // only at the end, because another function could cut the note
 		pipe.Cmds = append(pipe.Cmds, call("_warned", literal(warning, pipe)))
 	}
 
 	switch {
-	case len(pipe.Decl) > 0: // an assignment prints nothing
 	case part != "html":
 		pipe.Cmds = append(pipe.Cmds, call("_mark", source))
 	case last != "html" && last != "urlquery": // html/template accepts these only at the end
 		pipe.Cmds = append(pipe.Cmds, call("_present", source))
+	}
+}
+
+func guardRange(loop *parse.RangeNode) {
+	source := sourceOf(loop.Pipe.Cmds[0])
+	guardPipe(loop.Pipe, loop.ElseList != nil)
+
+	if _, isLiteral := loop.Pipe.Cmds[0].Args[0].(*parse.NumberNode); !isLiteral {
+		loop.Pipe.Cmds = append(loop.Pipe.Cmds, call("_list", source))
 	}
 }
 
@@ -108,7 +116,12 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 		command := pipe.Cmds[i]
 		function := functionOf(pipe, i)
 		source := sourceOf(pipe.Cmds[0])
-		prints, count := slices.Contains(printers, function), len(command.Args)+min(i, 1) // a piped value is the last argument
+		prints := slices.Contains(printers, function)
+
+		count := len(command.Args)
+		if i > 0 {
+			count++ // a piped value is the last argument
+		}
 
 		for k, arg := range command.Args {
 			argSource := sourceOf(arg)
@@ -117,7 +130,8 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 				command.Args[k] = guardArgument(arg, tested && count == 1)
 			case prints:
 				command.Args[k] = group(call("_printable", argSource, guardArgument(arg, false)))
-			case (function == "eq" || function == "ne") && endsInPrinter(arg): // no reader sees it, as in eq (print .Data.a) "<nil>"
+			case (function == "eq" || function == "ne") && endsInPrinter(arg):
+				// It stays as it is, because no reader sees it, as in eq (print .Data.a) "<nil>".
 			case function == "len" && tested:
 				command.Args[k] = group(call("or", guardArgument(arg, true), literal("", arg)))
 			default:
@@ -165,11 +179,12 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 		from = &parse.DotNode{NodeType: parse.NodeDot, Pos: arg.Pos}
 		names = arg.Ident
 	case *parse.VariableNode:
-		from, names = &parse.VariableNode{
+		from = &parse.VariableNode{
 			NodeType: parse.NodeVariable,
 			Pos:      arg.Pos,
 			Ident:    arg.Ident[:1],
-		}, arg.Ident[1:]
+		}
+		names = arg.Ident[1:]
 	case *parse.ChainNode:
 		from = arg.Node.Copy()
 		names = arg.Field
@@ -184,7 +199,8 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 		args = append(args, literal(name, arg))
 	}
 
-	return group(call("and", group(call("_optional", args...)), arg))
+	exists := group(call("_optional", args...))
+	return group(call("and", exists, arg))
 }
 
 // functionOf returns the name of the function that a pipeline's command calls, or "".
@@ -227,16 +243,16 @@ func optional(_ string, value any, names ...string) any {
 		case nil:
 			return nil
 		case *view:
-			value = v.Data
 			if name != "Data" {
 				return true
 			}
+			value = v.Data
 		case map[string]any:
 			member, found := v[name]
-			value = member
 			if !found {
 				return nil
 			}
+			value = member
 		default: // text/template reads the field, or reports the mistake
 			return true
 		}
@@ -263,7 +279,8 @@ func present(source string, value any) (any, error) {
 	case nil:
 		return nil, problem(source + nullRule)
 	case lines:
-		return htmltemplate.HTML(lineBreak.ReplaceAllString(htmltemplate.HTMLEscapeString(string(value)), "<br>")), nil
+		safe := htmltemplate.HTMLEscapeString(string(value))
+		return htmltemplate.HTML(lineBreak.ReplaceAllString(safe, "<br>")), nil
 	}
 	return printable(source, value), nil
 }
@@ -277,13 +294,14 @@ const (
 func printable(source string, value any) any {
 	switch value.(type) {
 	case nil:
-		return unprintable{source + nullRule, nil}
+		return unprintable{reason: source + nullRule}
 	case fmt.Stringer, error, []byte:
 		return value
 	}
 
-	if k := reflect.Indirect(reflect.ValueOf(value)).Kind(); k == reflect.Map || k == reflect.Slice || k == reflect.Struct {
-		return unprintable{source + objectRule, value}
+	kind := reflect.Indirect(reflect.ValueOf(value)).Kind()
+	if kind == reflect.Map || kind == reflect.Slice || kind == reflect.Struct {
+		return unprintable{reason: source + objectRule, value: value}
 	}
 	return value
 }
@@ -307,6 +325,7 @@ func spell(value any) string {
 	var values []string
 	switch value := value.(type) {
 	case nil, *view, []*view:
+		return ""
 	case reader:
 		return value.Name
 	case []any:

@@ -20,35 +20,50 @@ import (
 // it, with signs in place of those markers.
 func buildHTML(all trees, funcs template.FuncMap, own []string) (executor, error) {
 	allowed := schemes(slices.Concat(usualSchemes, own))
-	try := func(dropped ...string) (executor, []string) {
-		p := &protector{source: all, protected: trees{}, ends: map[string]bool{}, schemes: allowed, dropped: dropped}
-		_, unclosed := p.definition("html", false)
-		t, err := escapeHTML(p.protected, funcs, allowed)
-		if err != nil || unclosed || slices.ContainsFunc(p.closers, misplaced) {
-			t = nil
-		}
-		return t, p.opened
-	}
 
-	t, dropped := try()
+	t, comments := buildProtected(all, funcs, allowed, nil)
 	if t != nil {
 		return t, nil
 	}
 
-	// Remove only those conditional comments whose variables cannot be escaped.
-	t, _ = try(dropped...)
+	// The variables of some conditional comment may be impossible to escape, so try without any of those comments.
+	dropped := comments
+	t, _ = buildProtected(all, funcs, allowed, dropped)
 	if t == nil {
 		return escapeHTML(all, funcs, allowed) // its error quotes the source without signs
 	}
 
-	for _, at := range dropped {
+	// Bring back each comment that is not at fault.
+	for _, at := range comments {
 		fewer := slices.DeleteFunc(slices.Clone(dropped), func(s string) bool { return s == at })
-		if better, _ := try(fewer...); better != nil {
+		if better, _ := buildProtected(all, funcs, allowed, fewer); better != nil {
 			t = better
 			dropped = fewer
 		}
 	}
 	return t, nil
+}
+
+// buildProtected builds the part without the conditional comments at the dropped locations, or returns nil if it cannot be
+// escaped. In both cases, it returns the locations of the other conditional comments that contain actions.
+func buildProtected(all trees, funcs template.FuncMap, allowed schemes, dropped []string) (executor, []string) {
+	p := &protector{
+		source:    all,
+		protected: trees{},
+		ends:      map[string]bool{},
+		schemes:   allowed,
+		dropped:   dropped,
+	}
+	_, unclosed := p.definition("html", false)
+
+	t, err := escapeHTML(p.protected, funcs, allowed)
+	if err != nil {
+		return nil, p.opened
+	}
+	if unclosed || slices.ContainsFunc(p.closers, misplaced) {
+		return nil, p.opened
+	}
+	return t, p.opened
 }
 
 func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, error) {
@@ -61,8 +76,9 @@ func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, e
 
 	// html/template analyzes a template on its first run. Errors that the missing data causes have another type.
 	t := set.Lookup("html")
-	if err, broken := errors.AsType[*htmltemplate.Error](t.Execute(io.Discard, &view{job: &job{}})); broken {
-		return nil, err
+	err := t.Execute(io.Discard, &view{job: &job{}})
+	if escapeErr, ok := errors.AsType[*htmltemplate.Error](err); ok {
+		return nil, escapeErr
 	}
 
 	for _, tree := range all {
@@ -85,8 +101,12 @@ func fuse(node parse.Node) {
 	}
 
 	pipe := action.Pipe
-	at := len(action.Pipe.Cmds) - 3
-	if at > 0 && functionOf(pipe, at) == "_present" && functionOf(pipe, at+1) == "_locate" && functionOf(pipe, at+2) == "_html_template_htmlescaper" {
+	at := len(pipe.Cmds) - 3
+	printsText := at > 0 &&
+		functionOf(pipe, at) == "_present" &&
+		functionOf(pipe, at+1) == "_locate" &&
+		functionOf(pipe, at+2) == "_html_template_htmlescaper"
+	if printsText {
 		pipe.Cmds = append(pipe.Cmds[:at], call("_text", pipe.Cmds[at].Args[1]))
 	}
 }
@@ -130,9 +150,11 @@ func escapeText(s string) string {
 
 func elementText(source string, value any) (string, error) {
 	value, err := present(source, value)
-	switch value := value.(type) {
-	case nil:
+	if err != nil {
 		return "", err
+	}
+
+	switch value := value.(type) {
 	case string:
 		return escapeText(value), nil
 	case htmltemplate.HTML:
@@ -173,6 +195,9 @@ var (
 	schemeAhead = regexp.MustCompile(`(?i)(?:^|[\s"'<>(]|\s[\w:-]+=)https?://$`)
 )
 
+// schemeLookBehind is how many bytes before an action are searched for schemeAhead.
+const schemeLookBehind = 64
+
 // protector copies definitions, and adds signs to their text.
 type protector struct {
 	source    trees
@@ -180,9 +205,9 @@ type protector struct {
 	ends      map[string]bool // whether a protected definition ends inside a conditional comment
 	schemes   schemes
 
-	// The locations of the conditional comments that contain actions, and of those among them that are to be removed.
-	opened, dropped []string
-	closers         []*parse.TextNode
+	opened  []string // the locations of the conditional comments that contain actions
+	dropped []string // the locations of those that are to be removed
+	closers []*parse.TextNode
 }
 
 // definition returns the name of a definition's copy for a call inside or outside a conditional comment, and where it ends.
@@ -194,7 +219,8 @@ func (p *protector) definition(name string, inside bool) (string, bool) {
 
 	if tree != nil && p.protected[name] == nil {
 		tree = tree.Copy()
-		p.protected[name], p.ends[name] = tree, inside // for a recursive call
+		p.protected[name] = tree
+		p.ends[name] = inside // for a recursive call
 		p.ends[name] = p.list(tree, tree.Root, inside)
 	}
 	return name, p.ends[name]
@@ -216,7 +242,9 @@ func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bo
 		}
 
 		branch := branchOf(node)
-		if a, b := p.list(tree, branch.List, inside), p.list(tree, branch.ElseList, inside); a != inside || b != inside {
+		afterThen := p.list(tree, branch.List, inside)
+		afterElse := p.list(tree, branch.ElseList, inside)
+		if afterThen != inside || afterElse != inside {
 			inside = !inside
 		}
 	}
@@ -240,11 +268,16 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 		p.closers = append(p.closers, node)
 	}
 
-	for start := conditional.FindStringIndex(rest); start != nil && !inside; start = conditional.FindStringIndex(rest) {
-		out = out + protectMarkup(rest[:start[0]])
+	for !inside {
+		start := conditional.FindStringIndex(rest)
+		if start == nil {
+			break
+		}
+
+		out += protectMarkup(rest[:start[0]])
 		rest = rest[start[0]:]
 		if end := commentEnd.FindStringIndex(rest); end != nil { // without actions, its content does not matter
-			out = out + span(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->")
+			out += span(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->")
 			rest = rest[end[1]:]
 			continue
 		}
@@ -266,7 +299,7 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 		out += protectMarkup(rest)
 	}
 
-	if schemeAhead.MatchString(rest[max(len(rest)-64, 0):]) {
+	if schemeAhead.MatchString(rest[max(len(rest)-schemeLookBehind, 0):]) {
 		out += signScheme.with(strings.Join(p.schemes, " "))
 	}
 
@@ -312,7 +345,7 @@ func restore(printed string) string {
 	for i := 1; i < len(pieces); i++ {
 		code, text, _ := strings.Cut(pieces[i][1:], "z")
 		argument, _ := hex.DecodeString(code) // sign.with wrote it
-		tail := string(page[max(len(page)-len("https://"), 0):])
+
 		switch s := sign(pieces[i][0]); s {
 		case signText, signSpan:
 			if s == signSpan && i+1 < len(pieces) && sign(pieces[i+1][0]) == signEnd {
@@ -322,16 +355,16 @@ func restore(printed string) string {
 		case signOpen, signClose:
 			inComment = s == signOpen
 		case signAngle:
-			if stem := strings.TrimSuffix(tail, "!"); strings.HasSuffix(stem, "--") {
-				page = append(page[:len(page)-len(tail)+len(stem)-1], "&#45;"+tail[len(stem):]...)
-			}
+			page = escapeCommentEnd(page)
 		case signScheme:
-			if at := strings.LastIndexAny(tail, "hH"); at >= 0 && schemes(strings.Fields(string(argument))).start(text) {
-				page = page[:len(page)-len(tail)+at]
+			allowed := schemes(strings.Fields(string(argument)))
+			if allowed.start(text) {
+				page = trimScheme(page)
 			}
 		case signEmpty:
 			needsValue = endsWithEquals(page)
-		default:
+		case signEnd, signProbe:
+			// They only mark a place.
 		}
 
 		if inComment { // the job may have been accepted when this comment was still removed
@@ -346,6 +379,27 @@ func restore(printed string) string {
 	}
 
 	return string(page)
+}
+
+// escapeCommentEnd escapes the last hyphen of a page if a following ">" would end a comment.
+func escapeCommentEnd(page []byte) []byte {
+	if before, ok := bytes.CutSuffix(page, []byte("--")); ok {
+		return append(before, "-&#45;"...)
+	}
+	if before, ok := bytes.CutSuffix(page, []byte("--!")); ok {
+		return append(before, "-&#45;!"...)
+	}
+	return page
+}
+
+// trimScheme removes the "http://" or "https://" with which a page ends.
+func trimScheme(page []byte) []byte {
+	tailStart := max(len(page)-len("https://"), 0)
+	at := bytes.LastIndexAny(page[tailStart:], "hH")
+	if at < 0 {
+		return page
+	}
+	return page[:tailStart+at]
 }
 
 const spaces = " \t\n\f\r"
@@ -381,8 +435,13 @@ func isHTML(tree *parse.Tree, defined ...trees) bool {
 		}
 
 		source = append(source, 0)
+		call, ok := node.(*parse.TemplateNode)
+		if !ok {
+			return
+		}
+
 		for _, in := range defined {
-			if call, ok := node.(*parse.TemplateNode); ok && in[call.Name] != nil && !called[call.Name] {
+			if in[call.Name] != nil && !called[call.Name] {
 				called[call.Name] = true
 				walk(in[call.Name].Root, read)
 			}

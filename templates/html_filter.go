@@ -63,8 +63,12 @@ func (s schemes) allow(url string) bool {
 
 // start reports whether text starts with a whole URL.
 func (s schemes) start(text string) bool {
+	if strings.HasPrefix(text, noLink) {
+		return true
+	}
+
 	scheme, rest, found := strings.Cut(text, ":")
-	return (found && s.has(html.UnescapeString(scheme)) && !strings.HasPrefix(rest, " ")) || strings.HasPrefix(text, noLink)
+	return found && s.has(html.UnescapeString(scheme)) && !strings.HasPrefix(rest, " ")
 }
 
 // dropScheme does for the other parts what signScheme does for HTML: a whole URL replaces the "https://" before it.
@@ -73,25 +77,44 @@ func (o *output) dropScheme(value string) {
 		return
 	}
 
-	tail := o.text[max(len(o.text)-64, 0):]
+	tail := o.text[max(len(o.text)-schemeLookBehind, 0):]
 	start := len(o.text) - len(tail) + bytes.LastIndexAny(tail, "hH")
 	inList := len(o.lists) > 0 && o.lists[len(o.lists)-1].start > start
-	if !inList && start >= o.textEnd && schemeAhead.Match(tail) && schemes(slices.Concat(usualSchemes, o.job.schemes)).start(value) {
+	if inList || start < o.textEnd || !schemeAhead.Match(tail) {
+		return
+	}
+
+	allowed := schemes(slices.Concat(usualSchemes, o.job.schemes))
+	if allowed.start(value) {
 		o.text = o.text[:start]
 		o.cutValues()
 	}
 }
 
 // located is a string that knows the action that prints it.
-type located struct{ source, text string }
+type located struct {
+	source string
+	text   string
+}
 
 func (l located) String() string { return l.text }
 
 func locate(source string, value any) any {
 	if text, ok := value.(string); ok {
-		return located{source, text}
+		return located{source: source, text: text}
 	}
 	return value
+}
+
+// asLocated returns the text of any value, with its source if that is known.
+func asLocated(value any) located {
+	if v, ok := value.(located); ok {
+		return v
+	}
+	if l, ok := value.(link); ok && !strings.Contains(string(l), "\x00") {
+		return located{source: "a variable", text: l.String()}
+	}
+	return located{source: "a variable", text: html.UnescapeString(stockText(value))}
 }
 
 // addLocation makes an action pass its source to the filters, if guard has recorded it.
@@ -109,7 +132,7 @@ func stock(before, after string) func(value any) string {
 
 	return func(value any) string {
 		var out strings.Builder
-		if parsed().Execute(&out, value) != nil {
+		if err := parsed().Execute(&out, value); err != nil {
 			return failsafe
 		}
 		return out.String()[len(before) : out.Len()-len(after)]
@@ -130,30 +153,42 @@ var (
 func (s schemes) filters() template.FuncMap {
 	const notAllowed = "is not a URL with an allowed scheme"
 	return template.FuncMap{
-		"_html_template_urlfilter": filter("#", notAllowed, func(value any, text string) (string, bool) {
-			_, trusted := value.(htmltemplate.URL)
-			return text, trusted || s.allow(text)
-		}),
-		"_html_template_srcsetescaper": filter("#", notAllowed, s.srcset),
-		"_html_template_cssvaluefilter": filter("", "is not a simple CSS value or a colour", func(value any, text string) (string, bool) {
-			if rest := numericColour.ReplaceAllString(text, " "); rest != text && stockCSS(rest) == rest {
-				return text, true
-			}
-			out := stockCSS(value)
-			return out, out != failsafe || text == failsafe
-		}),
+		"_html_template_urlfilter":      filter("#", notAllowed, s.url),
+		"_html_template_srcsetescaper":  filter("#", notAllowed, s.srcset),
+		"_html_template_cssvaluefilter": filter("", "is not a simple CSS value or a colour", cssValue),
+		"_html_template_nospaceescaper": filter("", "", unquotedValue),
+
 		// Without a name, a value that follows would belong to the previous attribute.
-		"_html_template_htmlnamefilter": filter("data-removed", "is not a harmless attribute name", func(value any, _ string) (string, bool) {
-			out := stockName(value)
-			return out, out != failsafe
-		}),
-		"_html_template_nospaceescaper": filter("", "", func(value any, text string) (string, bool) {
-			if out := stockUnquoted(value); text != "" && out != "" {
-				return out, true
-			}
-			return signEmpty.with(""), true
-		}),
+		"_html_template_htmlnamefilter": filter("data-removed", "is not a harmless attribute name", attributeName),
 	}
+}
+
+func cssValue(value any, text string) (string, bool) {
+	withoutColours := numericColour.ReplaceAllString(text, " ")
+	if withoutColours != text && stockCSS(withoutColours) == withoutColours {
+		return text, true
+	}
+
+	out := stockCSS(value)
+	return out, out != failsafe || text == failsafe
+}
+
+func unquotedValue(value any, text string) (string, bool) {
+	out := stockUnquoted(value)
+	if text == "" || out == "" {
+		return signEmpty.with(""), true
+	}
+	return out, true
+}
+
+func attributeName(value any, _ string) (string, bool) {
+	out := stockName(value)
+	return out, out != failsafe
+}
+
+func (s schemes) url(value any, text string) (string, bool) {
+	_, trusted := value.(htmltemplate.URL)
+	return text, trusted || s.allow(text)
 }
 
 func (s schemes) srcset(value any, text string) (string, bool) {
@@ -177,14 +212,9 @@ func (s schemes) srcset(value any, text string) (string, bool) {
 // filter returns a function that prints harmless and a warning for a value that fails check. It keeps the value's notes.
 func filter(harmless, fault string, check func(value any, text string) (string, bool)) func(any) string {
 	return func(value any) string {
-		v, ok := value.(located)
-		if l, isLink := value.(link); isLink && !strings.Contains(string(l), "\x00") {
-			v = located{"a variable", l.String()}
-		} else if !ok {
-			v = located{"a variable", html.UnescapeString(stockText(value))}
-		}
+		v := asLocated(value)
 
-		var found job
+		var found job // it only collects notes
 		if text := string(found.takeNotes([]byte(v.text))); text != v.text {
 			value = text
 			v.text = text

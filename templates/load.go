@@ -120,22 +120,7 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 		if strings.HasPrefix(entry.Name(), ".") {
 			continue
 		}
-
-		name := path.Join(dir, entry.Name())
-		info, err := fs.Stat(fsys, name)
-		if err == nil && info.IsDir() {
-			err = readSources(fsys, name, into)
-		} else if err == nil && (isTemplate(name) || locale.IsCatalogue(name)) {
-			var source []byte
-			source, err = fs.ReadFile(fsys, name)
-			into[name] = string(source)
-			if isTemplate(name) { // a catalogue may be UTF-16
-				into[name] = strings.ReplaceAll(strings.TrimPrefix(into[name], "\uFEFF"), "\r\n", "\n")
-			}
-		} else if err == nil {
-			into[name] = "" // it may be a misnamed template
-		}
-		if err != nil {
+		if err := readEntry(fsys, path.Join(dir, entry.Name()), into); err != nil {
 			return err
 		}
 	}
@@ -143,12 +128,39 @@ func readSources(fsys fs.FS, dir string, into map[string]string) error {
 	return nil
 }
 
-func load(cfg Config, sources map[string]string) (l *library, err error) {
+func readEntry(fsys fs.FS, name string, into map[string]string) error {
+	info, err := fs.Stat(fsys, name)
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		return readSources(fsys, name, into)
+	}
+	if !isTemplate(name) && !locale.IsCatalogue(name) {
+		into[name] = "" // it may be a misnamed template
+		return nil
+	}
+
+	data, err := fs.ReadFile(fsys, name)
+	if err != nil {
+		return err
+	}
+
+	source := string(data)
+	if isTemplate(name) { // a catalogue may be UTF-16
+		source = strings.TrimPrefix(source, "\uFEFF")
+		source = strings.ReplaceAll(source, "\r\n", "\n")
+	}
+	into[name] = source
+	return nil
+}
+
+func load(cfg Config, sources map[string]string) (*library, error) {
 	if err := checkFunctions(cfg.Funcs); err != nil {
 		return nil, err
 	}
 
-	l = &library{
+	l := &library{
 		sources:      sources,
 		locale:       cfg.Locale,
 		funcs:        cfg.Funcs,
@@ -159,45 +171,18 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 		names:        map[string]bool{},
 		locales:      map[string][]string{},
 	}
-
-	parsed := map[string]trees{}
-	paths := map[string]string{}
-	catalogues := map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(sources)) {
-		if locale.IsCatalogue(name) {
-			catalogues[name] = sources[name]
-		}
-
-		if !isTemplate(name) || isStrayLayout(name) {
-			continue
-		}
-
-		dir := path.Dir(name)
-		stem := strings.TrimSuffix(normalize(path.Base(name)), extension)
-		key := path.Join(dir, stem)
-		if paths[key] != "" {
-			return nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
-		}
-
-		paths[key] = name
-		l.addLocale(key)
-		defined, err := l.parseFile(name, sources[name])
-		switch {
-		case err != nil:
-			return nil, err
-		case baseOf(stem) == layout && defined[name] != nil:
-			return nil, fmt.Errorf(`%s: a layout must have its text inside {{define "html"}} or {{define "text"}}`, name)
-		case baseOf(stem) == layout:
-			l.layouts[key] = defined
-		case len(dir) > maxNameBytes || !validName.MatchString(dir):
-			return nil, fmt.Errorf("%s: must be in a directory, as in welcome/email.tmpl, whose name %s", name, nameRule)
-		default:
-			parsed[key] = defined
-			l.names[dir] = true
-		}
+	parsed, paths, err := l.parseSources()
+	if err != nil {
+		return nil, err
 	}
 
-	if len(parsed)+len(catalogues) == 0 && !cfg.Reload {
+	catalogues := map[string]string{}
+	for name, source := range sources {
+		if locale.IsCatalogue(name) {
+			catalogues[name] = source
+		}
+	}
+	if len(parsed) == 0 && len(catalogues) == 0 && !cfg.Reload {
 		return nil, content.ErrNoTemplates
 	}
 
@@ -205,14 +190,59 @@ func load(cfg Config, sources map[string]string) (l *library, err error) {
 	l.findUnused()
 
 	for _, key := range slices.Sorted(maps.Keys(parsed)) {
-		l.files[key], err = l.compile(paths[key], key, parsed[key], l.layoutOf(key))
+		f, err := l.compile(paths[key], key, parsed[key], l.layoutOf(key))
 		if err != nil {
 			return nil, l.withRightName(paths[key], err)
 		}
+		l.files[key] = f
+	}
+	l.listStems()
+
+	if err := l.addCombined(); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// parseSources adds the layouts, names and locales to l. It returns the other files' definitions and all paths, by key.
+func (l *library) parseSources() (parsed map[string]trees, paths map[string]string, err error) {
+	parsed = map[string]trees{}
+	paths = map[string]string{}
+
+	for _, name := range slices.Sorted(maps.Keys(l.sources)) {
+		if !isTemplate(name) || isStrayLayout(name) {
+			continue
+		}
+
+		key := fileKey(name)
+		if paths[key] != "" {
+			return nil, nil, fmt.Errorf("%s and %s are for the same channel and locale", paths[key], name)
+		}
+		paths[key] = name
+		l.addLocale(key)
+
+		defined, err := l.parseFile(name, l.sources[name])
+		if err != nil {
+			return nil, nil, err
+		}
+
+		if baseOf(path.Base(name)) == layout {
+			if defined[name] != nil {
+				return nil, nil, fmt.Errorf(`%s: a layout must have its text inside {{define "html"}} or {{define "text"}}`, name)
+			}
+			l.layouts[key] = defined
+			continue
+		}
+
+		dir := path.Dir(name)
+		if len(dir) > maxNameBytes || !validName.MatchString(dir) {
+			return nil, nil, fmt.Errorf("%s: must be in a directory, as in welcome/email.tmpl, whose name %s", name, nameRule)
+		}
+		parsed[key] = defined
+		l.names[dir] = true
 	}
 
-	l.listStems()
-	return l, l.addCombined()
+	return parsed, paths, nil
 }
 
 // normalize makes file names, channels and locales comparable.
@@ -232,7 +262,8 @@ func (l *library) parseFile(name, source string) (trees, error) {
 		}
 	}
 
-	t, err := template.New(name).Funcs(new(file).functions(l.funcs)).Parse(source)
+	funcs := new(file).functions(l.funcs) // parsing needs only their names
+	t, err := template.New(name).Funcs(funcs).Parse(source)
 	if err != nil {
 		return nil, errors.New(strings.TrimPrefix(err.Error(), "template: "))
 	}
@@ -256,7 +287,7 @@ func (l *library) listStems() {
 		name := path.Dir(key)
 		stem := path.Base(key)
 		stems := l.stems[name]
-		if l.files[l.nearest(key, "", l.files[key] != nil)] != nil && !slices.Contains(stems, stem) {
+		if l.nearestFile(key, "") != nil && !slices.Contains(stems, stem) {
 			stems = append(stems, stem)
 		}
 
@@ -282,7 +313,8 @@ func (l *library) nearest(stem, wanted string, stemExists bool) string {
 	// A file without a locale is in the default language, and may be nearer than a regional one.
 	all := named
 	usual := normalize(cmp.Or(l.locale, "en"))
-	if stemExists && !slices.ContainsFunc(named, func(tag string) bool { return strings.HasPrefix(usual+"-", tag+"-") }) {
+	coversUsual := func(tag string) bool { return strings.HasPrefix(usual+"-", tag+"-") }
+	if stemExists && !slices.ContainsFunc(named, coversUsual) {
 		all = append(slices.Clip(named), usual)
 	}
 
@@ -299,21 +331,35 @@ func (l *library) nearest(stem, wanted string, stemExists bool) string {
 
 // layoutOf returns the nearest layout in the file's own language, so that a message never mixes two.
 func (l *library) layoutOf(key string) trees {
+	language := strings.TrimPrefix(path.Ext(key), ".")
 	for dir := path.Dir(key); ; dir = path.Dir(dir) {
 		stem := path.Join(dir, layout)
-		if found := l.layouts[l.nearest(stem, strings.TrimPrefix(path.Ext(key), "."), l.layouts[stem] != nil)]; found != nil || dir == "." {
+		nearest := l.nearest(stem, language, l.layouts[stem] != nil)
+		if found := l.layouts[nearest]; found != nil || dir == "." {
 			return found
 		}
 	}
 }
 
+// nearestFile returns the file that nearest chooses, or nil.
+func (l *library) nearestFile(stem, wanted string) *file {
+	key := l.nearest(stem, wanted, l.files[stem] != nil)
+	return l.files[key]
+}
+
 // find tries every locale for PUSH.ios, and then for PUSH.
 func (l *library) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
-	for stem := normalize(string(channel)); stem != ""; stem = strings.TrimSuffix(stem, cmp.Or(path.Ext(stem), stem)) {
-		key := name + "/" + stem
-		if f := l.files[l.nearest(key, wanted, l.files[key] != nil)]; f != nil {
+	stem := normalize(string(channel))
+	for stem != "" {
+		if f := l.nearestFile(name+"/"+stem, wanted); f != nil {
 			return f.forReader(wanted)
 		}
+
+		route := path.Ext(stem)
+		if route == "" {
+			break
+		}
+		stem = strings.TrimSuffix(stem, route)
 	}
 
 	if !l.names[name] {
@@ -324,7 +370,7 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 }
 
 // compile turns the definitions of the named file into its parts.
-func (l *library) compile(name, key string, own, shared trees) (f *file, err error) {
+func (l *library) compile(name, key string, own, shared trees) (*file, error) {
 	base := baseOf(path.Base(name))
 	outside := own[name]
 	if outside == nil {
@@ -333,13 +379,16 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 
 	delete(own, name)
 	m, _ := markupOf(base, own) // compileParts reports its error
-	if mail := base == "email" || (own["subject"] != nil && m == plain && defaultMarkup[base] == ""); mail && own["html"] == nil && isHTML(outside, own, shared) {
+	isMail := base == "email" || (own["subject"] != nil && m == plain && defaultMarkup[base] == "")
+	if isMail && own["html"] == nil && isHTML(outside, own, shared) {
 		asHTML := maps.Clone(own)
 		asHTML["html"] = outside
-		f, err = l.compileParts(name, key, asHTML, shared)
 		if own["text"] != nil {
-			return f, err
-		} else if err == nil {
+			return l.compileParts(name, key, asHTML, shared)
+		}
+
+		f, err := l.compileParts(name, key, asHTML, shared)
+		if err == nil {
 			f.wasText = true
 			return f, nil
 		}
@@ -360,20 +409,27 @@ func (l *library) compile(name, key string, own, shared trees) (f *file, err err
 	return l.compileParts(name, key, own, shared)
 }
 
-func (l *library) compileParts(name, key string, own, shared trees) (f *file, err error) {
+func (l *library) compileParts(name, key string, own, shared trees) (*file, error) {
 	base := baseOf(path.Base(name))
-	f = &file{path: name, language: l.locale, mail: own["subject"] != nil, push: base == "push"}
-	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
-		f.language = ending
-	}
-
-	f.markup, err = markupOf(base, own)
+	m, err := markupOf(base, own)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 
-	f.limits = declaredLimits(base, f.markup, own)
-	f.wrapsText = f.mail && shared["text"] != nil
+	isMail := own["subject"] != nil
+	f := &file{
+		path:      name,
+		language:  l.locale,
+		markup:    m,
+		limits:    declaredLimits(base, m, own),
+		mail:      isMail,
+		push:      base == "push",
+		wrapsText: isMail && shared["text"] != nil,
+	}
+	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
+		f.language = ending
+	}
+
 	all := trees{}
 	maps.Copy(all, shared)
 	maps.Copy(all, own)
@@ -400,28 +456,33 @@ func (l *library) compileParts(name, key string, own, shared trees) (f *file, er
 }
 
 // buildParts sets f.parts and f.bare.
-func (l *library) buildParts(f *file, own, shared, all trees) (err error) {
+func (l *library) buildParts(f *file, own, shared, all trees) error {
 	funcs := f.functions(l.funcs)
 	f.parts = map[string]executor{}
 	f.bare = map[string]executor{}
+
 	for _, part := range partNames {
 		if own[part] == nil {
 			continue
 		}
 
-		f.bare[part], err = l.build(part, all, funcs)
+		bare, err := l.build(part, all, funcs)
 		if err != nil {
 			return err
 		}
+		f.bare[part] = bare
 
-		f.parts[part] = f.bare[part]
-		if f.mail && shared[part] != nil {
-			wrapped := maps.Clone(all)
-			wrapped[part], wrapped["content"] = shared[part], own[part]
-			f.parts[part], err = l.build(part, wrapped, funcs)
-			if err != nil {
-				return err
-			}
+		if !f.mail || shared[part] == nil {
+			f.parts[part] = bare
+			continue
+		}
+
+		withLayout := maps.Clone(all)
+		withLayout[part] = shared[part]
+		withLayout["content"] = own[part]
+		f.parts[part], err = l.build(part, withLayout, funcs)
+		if err != nil {
+			return err
 		}
 	}
 
@@ -466,17 +527,22 @@ func markupOf(base string, own trees) (markup, error) {
 	return m, nil
 }
 
-// checkCalls finds misspelled names, which Go reports only when a branch runs, or not at all.
-func checkCalls(own, all, shared trees) (err error) {
+// checkCalls finds misspelled names, which Go reports only when a branch runs, or not at all. It returns the last mistake.
+func checkCalls(own, all, shared trees) error {
+	var err error
 	called := map[string]bool{"markup": true, "limits": declaration(own["limits"]) != ""}
 	for _, defined := range []trees{all, shared} {
 		for name, tree := range defined {
+			inLayout := tree == shared[name]
 			wrapsContent := false
 			walk(tree.Root, func(node parse.Node) {
 				call, ok := node.(*parse.TemplateNode)
+				if !ok {
+					return
+				}
+
 				switch {
-				case !ok:
-				case call.Name == "content" && tree == shared[name]:
+				case call.Name == "content" && inLayout:
 					wrapsContent = true
 				case all[call.Name] == nil:
 					err = fmt.Errorf("%s: %q is not defined", location(tree, call), call.Name)
@@ -485,19 +551,22 @@ func checkCalls(own, all, shared trees) (err error) {
 				}
 			})
 
-			if tree == shared[name] && slices.Contains(partNames, name) && !wrapsContent {
+			if inLayout && slices.Contains(partNames, name) && !wrapsContent {
 				err = fmt.Errorf(`%s: a layout's %q must contain {{template "content" .}}`, location(tree, tree.Root), name)
 			}
 		}
 	}
 
 	for name, tree := range own {
-		switch {
-		case called[name] || slices.Contains(partNames, name):
-		case name == "limits":
-			err = fmt.Errorf(`%s: "limits" must be sms, push, inbox, slack, telegram or none`, location(tree, tree.Root))
-		default:
-			err = fmt.Errorf("%s: %q is never used, and is not one of %s", location(tree, tree.Root), name, strings.Join(partNames, ", "))
+		if called[name] || slices.Contains(partNames, name) {
+			continue
+		}
+
+		at := location(tree, tree.Root)
+		if name == "limits" {
+			err = fmt.Errorf(`%s: "limits" must be sms, push, inbox, slack, telegram or none`, at)
+		} else {
+			err = fmt.Errorf("%s: %q is never used, and is not one of %s", at, name, strings.Join(partNames, ", "))
 		}
 	}
 	return err

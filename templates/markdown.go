@@ -52,7 +52,8 @@ func (o *output) isMarkdown() bool {
 	case "headers", "attachments":
 		return !o.file.mail
 	case chathook.Member: // Discord shows these as they are
-		return o.key != "username" && o.key != "thread_name" && !slices.Contains(o.path, "footer") && !slices.Contains(o.path, "author")
+		isName := o.key == "username" || o.key == "thread_name"
+		return !isName && !slices.Contains(o.path, "footer") && !slices.Contains(o.path, "author")
 	case "data":
 		return !o.file.push && o.file.limits != size.Inbox
 	}
@@ -91,7 +92,10 @@ type markdownValue struct {
 func (o *output) endMarkdown(from int) {
 	values := o.markdownValues
 	o.markdownValues = nil
-	if len(values) == 0 || (o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/")) { // it has no code and no link
+	if len(values) == 0 {
+		return
+	}
+	if o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/") { // it has no code and no link
 		return
 	}
 
@@ -104,7 +108,8 @@ func (o *output) endMarkdown(from int) {
 		done = v.end
 
 		// An empty value matters only where it separates two delimiters.
-		if v.text != "" || (v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`"))) {
+		betweenBackticks := v.start > 0 && o.text[v.start-1] == '`' && bytes.HasPrefix(o.text[v.end:], []byte("`"))
+		if v.text != "" || betweenBackticks {
 			source.WriteString(valueMark)
 			kept = append(kept, v)
 		}
@@ -119,8 +124,9 @@ func (o *output) endMarkdown(from int) {
 		o.lists[i].start = min(o.lists[i].start, from-1)
 	}
 
+	w := &markdownWriter{values: kept, chat: o.chat}
 	o.text = o.text[:from]
-	o.append((&markdownWriter{values: kept, chat: o.chat}).rewrite(source.String()))
+	o.append(w.rewrite(source.String()))
 }
 
 var (
@@ -139,11 +145,13 @@ var (
 	bareLink  = regexp.MustCompile(`(?:^|\s)https?\\:\\/\\/\S+`)
 )
 
+func isASCIIPunctuation(c byte) bool { return isGraphic(c) && !isAlphanumeric(rune(c)) }
+
 // escapePunctuation puts a backslash before each ASCII punctuation mark.
 func escapePunctuation(s string) string {
 	var b strings.Builder
 	for _, c := range []byte(s) {
-		if isGraphic(c) && !isAlphanumeric(rune(c)) {
+		if isASCIIPunctuation(c) {
 			b.WriteByte('\\')
 		}
 		b.WriteByte(c)
@@ -155,7 +163,7 @@ func escapePunctuation(s string) string {
 func unescape(s string) string {
 	typed := make([]byte, 0, len(s))
 	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+1 < len(s) && isGraphic(s[i+1]) && !isAlphanumeric(rune(s[i+1])) {
+		if s[i] == '\\' && i+1 < len(s) && isASCIIPunctuation(s[i+1]) {
 			i++
 		}
 		typed = append(typed, s[i])
@@ -165,14 +173,17 @@ func unescape(s string) string {
 
 // code is a code span or a fenced block.
 type code struct {
-	start, end int // around its delimiters
-	from, to   int // around its content, which in a block starts with the info string
-	fenced     bool
-	prefix     string // continues the quotes and lists that contain a block
+	start  int // before its opening delimiter
+	end    int // after its closing delimiter
+	from   int // before its content, which in a block starts with the info string
+	to     int // after its content
+	fenced bool
+	prefix string // continues the quotes and lists that contain a block
 }
 
 // codeIn returns the code in CommonMark text. Where parsers could disagree it finds none, so values stay escaped.
-func codeIn(s string) (all []code) {
+func codeIn(s string) []code {
+	var all []code
 	paragraph := 0
 	inHTML := false
 	for at := 0; at < len(s); {
@@ -213,7 +224,13 @@ func codeIn(s string) (all []code) {
 
 // blockAt returns the block whose opening fence follows a prefix at an offset. A fence right after a value also closes it.
 func blockAt(s string, at int, prefix, fence string) code {
-	c := code{start: at + len(prefix), from: at + len(prefix) + len(fence), to: len(s), end: len(s), fenced: true}
+	c := code{
+		start:  at + len(prefix),
+		from:   at + len(prefix) + len(fence),
+		to:     len(s),
+		end:    len(s),
+		fenced: true,
+	}
 	c.prefix = strings.Map(func(r rune) rune {
 		if r == '>' || r == '\t' {
 			return r
@@ -249,7 +266,8 @@ func appendSpans(all []code, s string, at int) []code {
 
 	for len(runs) > 0 && at < len(s) {
 		n := backticks(s[at:])
-		switch closer, _ := slices.BinarySearch(runs[n], at+1); {
+		closer, _ := slices.BinarySearch(runs[n], at+1)
+		switch {
 		case s[at] == '\\':
 			at += 2
 		case closer < len(runs[n]):
@@ -305,7 +323,8 @@ func (w *markdownWriter) rewrite(source string) string {
 			line = source[done+i+1:]
 		}
 
-		switch done = c.end; {
+		done = c.end
+		switch {
 		case !strings.Contains(source[c.from:c.to], valueMark):
 			w.out.WriteString(source[c.start:c.end])
 		case c.fenced:
@@ -338,7 +357,8 @@ func (w *markdownWriter) findLabels(source string) {
 func (w *markdownWriter) asTyped(source string, change func(string) string) string {
 	pieces := strings.Split(source, valueMark)
 	for i, v := range w.values[:len(pieces)-1] {
-		pieces[i] += change(w.chat.code(unescape(v.text), v.inLabel))
+		typed := w.chat.code(unescape(v.text), v.inLabel)
+		pieces[i] += change(typed)
 	}
 	w.values = w.values[len(pieces)-1:]
 	return strings.Join(pieces, "")
@@ -466,38 +486,52 @@ func (w *markdownWriter) autolink(source string) (link, rest string, ok bool) {
 func (w *markdownWriter) value(inDestination bool, after string) {
 	v := w.values[0]
 	w.values = w.values[1:]
+
+	typed := unescape(v.text)
+	inURL := inDestination || v.inURL
+	hasLink := strings.Contains(typed, "://")
+	beforeBacktick := strings.HasPrefix(after, "`") // a chat would take the backtick into a link
+
 	s := v.text
-	switch typed := unescape(s); {
+	switch {
 	case v.inLabel && !inDestination:
 		s = w.chat.markdownLabel(v)
 	case v.item:
 		startsLine := w.out.Len() == 0 || strings.HasSuffix(w.out.String(), "\n")
-		s = withOwnLines(s, !startsLine, after != "" && after[0] != '\n')
+		endsLine := after == "" || after[0] == '\n'
+		s = withOwnLines(s, !startsLine, !endsLine)
 	case inDestination && scriptURL.MatchString(typed):
 		s = percentEncode(typed, ":()&*_[]")
-	case w.chat != noChat && (inDestination || v.inURL):
+
+	case w.chat != noChat && inURL:
 		s = w.chat.inURL(typed)
-	case w.chat != noChat && strings.HasPrefix(after, "`") && strings.Contains(typed, "://"): // a link would take the backtick
+	case w.chat != noChat && hasLink && beforeBacktick:
 		s = w.chat.words(commonMark, w.chat.lines(commonMark, wordJoiner+typed))
 	case w.chat != noChat:
-		s = w.chat.prose(commonMark, w.out.String()[max(w.out.Len()-maxLookBehind, 0):], typed)
-	case (inDestination || v.inURL) && inertURL.MatchString(typed):
+		before := w.out.String()[max(w.out.Len()-maxLookBehind, 0):]
+		s = w.chat.prose(commonMark, before, typed)
+
+	case inURL && inertURL.MatchString(typed):
 		s = typed
 	case inDestination:
-		s = strings.ReplaceAll(markdown.escape(percentEncode(typed, "")), `\%`, "%")
+		s = markdown.escape(percentEncode(typed, ""))
+		s = strings.ReplaceAll(s, `\%`, "%")
 	case v.inURL:
 		s = percentEncode(typed, "*_~[]()!;")
-	case strings.Contains(typed, "://") && !strings.HasPrefix(after, "`"): // a chat would take the backtick into the link
-		s = bareLink.ReplaceAllStringFunc(s, func(link string) string {
-			typed := unescape(link)
-			if inertURL.MatchString(strings.TrimSpace(typed)) && !strings.Contains(typed, "@") { // it could be a mention
-				return typed
-			}
-			return link
-		})
+	case hasLink && !beforeBacktick:
+		s = bareLink.ReplaceAllStringFunc(s, unescapeInertLink)
 	}
 
 	w.out.WriteString(s)
+}
+
+// unescapeInertLink removes a link's escapes, unless a part of it could be read as markup or as a mention.
+func unescapeInertLink(link string) string {
+	typed := unescape(link)
+	if inertURL.MatchString(strings.TrimSpace(typed)) && !strings.Contains(typed, "@") {
+		return typed
+	}
+	return link
 }
 
 // withOwnLines separates a fence at either end of s from the text before or after it.
@@ -524,8 +558,10 @@ func cutCommonMark(s string, n int, ellipsis string) string {
 		if c.fenced { // nothing may follow on the line of its fence
 			c.end = min(c.end+1, len(s))
 		}
-		// Cut never splits the label of a link.
-		b.WriteString(s[done:c.start] + "[" + strings.Repeat("-", utf8.RuneCountInString(s[c.start:c.end])-2) + "]")
+
+		// Cut never splits the label of a link, so a label of the same length stands for the code.
+		length := utf8.RuneCountInString(s[c.start:c.end])
+		b.WriteString(s[done:c.start] + "[" + strings.Repeat("-", length-len("[]")) + "]")
 		done = c.end
 	}
 

@@ -56,11 +56,24 @@ func (j *job) takeNotes(p []byte) []byte {
 
 	var rest []byte
 	for i, piece := range bytes.Split(p, []byte(noteMark)) {
-		if decoded, err := hex.AppendDecode(nil, piece); i%2 == 1 && err == nil && len(decoded) > 0 {
-			j.add(note{text: string(decoded[1:]), refused: decoded[0] == 'r'})
+		betweenMarks := i%2 == 1
+		if n, ok := parseNote(piece); ok && betweenMarks {
+			j.add(n)
 		} else {
 			rest = append(rest, piece...)
 		}
 	}
 	return rest
+}
+
+// parseNote reads what note.String prints between its marks.
+func parseNote(printed []byte) (note, bool) {
+	decoded, err := hex.AppendDecode(nil, printed)
+	if err != nil {
+		return note{}, false
+	}
+	if len(decoded) == 0 {
+		return note{}, false
+	}
+	return note{text: string(decoded[1:]), refused: decoded[0] == 'r'}, true
 }

@@ -52,7 +52,10 @@ func Payload(name, locale string, data any) (json.RawMessage, error) {
 	return payload, nil
 }
 
-type user struct{ ID, Name string }
+type user struct {
+	ID   string
+	Name string
+}
 
 // templated is a parsed payload.
 type templated struct {
@@ -71,7 +74,8 @@ func invalid(member, rule string) error {
 }
 
 // parsePayload accepts any bytes, because SQL can schedule a job without validation.
-func parsePayload(payload []byte) (m templated, err error) {
+func parsePayload(payload []byte) (templated, error) {
+	var m templated
 	if strictjson.Valid(payload) {
 		m.kept = membersOf(payload)
 	}
@@ -98,36 +102,56 @@ func parsePayload(payload []byte) (m templated, err error) {
 }
 
 func (m *templated) parseMember(name string, value []byte) error {
-	switch {
-	case string(value) == "null", name == "data" && string(value) == "[]": // PHP encodes an empty map as []
-	case name == "name" && value[0] == '"':
+	if string(value) == "null" {
+		return nil
+	}
+	isString := value[0] == '"'
+
+	switch name {
+	case "name":
+		if !isString {
+			return invalid(name, "must be a string")
+		}
 		m.name = text(value)
-	case name == "locale" && value[0] == '"':
+
+	case "locale":
+		if !isString {
+			return invalid(name, "must be a string")
+		}
 		m.locale = text(value)
-	case name == "name", name == "locale":
-		return invalid(name, "must be a string")
-	case name == "data" && isObject(value):
+
+	case "data":
+		if string(value) == "[]" { // PHP encodes an empty map as []
+			return nil
+		}
+		if !isObject(value) {
+			return invalid(name, "must be a JSON object")
+		}
 		m.data = value
-	case name == "data":
-		return invalid(name, "must be a JSON object")
-	case name == "dataJSON":
-		if value[0] == '"' {
+
+	case "dataJSON":
+		if isString {
 			m.data = []byte(strings.TrimSpace(text(value)))
 		}
-		if !isObject(m.data) || strictjson.Check(m.data, strictjson.Limits{MaxBytes: len(m.data), MaxDepth: notifyq.MaxPayloadDepth}) != nil {
+		limits := strictjson.Limits{MaxBytes: len(m.data), MaxDepth: notifyq.MaxPayloadDepth}
+		if !isObject(m.data) || strictjson.Check(m.data, limits) != nil {
 			return invalid(name, "must be a string that contains a JSON object")
 		}
-	case name == "user":
+
+	case "user":
 		var u content.User
-		if json.Unmarshal(value, &u) != nil {
+		if err := json.Unmarshal(value, &u); err != nil {
 			return invalid(name, "must be a JSON object with the strings id and name")
 		}
-
-		m.user = user{u.ID, u.Name}
+		m.user = user{ID: u.ID, Name: u.Name}
 		m.lenient = u.Lenient
 		m.userJSON = value
+
 	default:
-		return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must contain only name, locale, data, dataJSON and user"}
+		return &notifyq.InvalidError{
+			Field: "Payload." + content.TemplateMember,
+			Rule:  "must contain only name, locale, data, dataJSON and user",
+		}
 	}
 
 	return nil
@@ -154,8 +178,13 @@ func variables(value []byte) any {
 		return value[0] == 't'
 	case 'n':
 		return nil
+	default:
+		return decodeNumber(value)
 	}
+}
 
+// decodeNumber returns an int or a json.Number.
+func decodeNumber(value []byte) any {
 	if n, err := strconv.Atoi(string(value)); err == nil {
 		return n
 	}
@@ -216,7 +245,9 @@ func (m members) encode() []byte {
 		if i > 0 {
 			object = append(object, ',')
 		}
-		object = append(append(append(object, quote(name)...), ':'), m[name]...)
+		object = append(object, quote(name)...)
+		object = append(object, ':')
+		object = append(object, m[name]...)
 	}
 
 	return append(object, '}')
@@ -225,7 +256,9 @@ func (m members) encode() []byte {
 // payload is the last step of rendering. It is the only one that writes the unsubscribe placeholder.
 func (m members) payload() json.RawMessage {
 	const placeholder = "{{unsubscribe_url}}"
-	return replace(replace(m.encode(), noLink, placeholder), unfilled, placeholder)
+
+	payload := replace(m.encode(), noLink, placeholder)
+	return replace(payload, unfilled, placeholder)
 }
 
 // replace is bytes.ReplaceAll without a copy if nothing changes.
@@ -250,6 +283,8 @@ func marshal(value any) ([]byte, error) {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(value)
-	return bytes.TrimSpace(out.Bytes()), err
+	if err := encoder.Encode(value); err != nil {
+		return nil, err
+	}
+	return bytes.TrimSpace(out.Bytes()), nil
 }

@@ -73,8 +73,8 @@ type job struct {
 	keepsLayouts bool  // each section of the digest has its own
 	digestFile   *file // the application's, if it has joined the items
 
-	// known are lengths that made the same variables fit for another user. chosen are those that fit searched for.
-	known, chosen map[int]int
+	known  map[int]int // the lengths that made the same variables fit for another user
+	chosen map[int]int // the lengths that chooseLengths has found
 
 	dependencies []string // see dependOn
 
@@ -96,8 +96,11 @@ type job struct {
 	lastHTML printedHTML // in this run of the file
 
 	// What the templates have read.
-	usedUser, usedZone, usedLink, usedItems bool
-	itemRanges                              int // how often they have ranged over .Items
+	usedUser   bool
+	usedZone   bool
+	usedLink   bool
+	usedItems  bool
+	itemRanges int // how often they have ranged over .Items
 }
 
 // view is what a template receives. It describes a notification, a digest or one of its items.
@@ -108,8 +111,9 @@ type view struct {
 	ScheduledAt time.Time
 
 	// The rendered content of an item, for the template "digest".
-	Subject, Text escaped
-	HTML          htmltemplate.HTML
+	Subject escaped
+	Text    escaped
+	HTML    htmltemplate.HTML
 
 	job   *job
 	user  user
@@ -124,18 +128,17 @@ type view struct {
 
 func (j *job) view(m templated, scheduledAt time.Time) *view {
 	v := &view{
+		Data:        m.variables(j.modifiesData),
 		Template:    m.name,
 		Locale:      cmp.Or(m.locale, j.locale),
 		ScheduledAt: scheduledAt.UTC(),
 		job:         j,
 		user:        m.user,
+		forTelegram: m.kept["telegram"] != nil,
+		chat:        cmp.Or(chatOf(m.kept["subscription"]), j.sampleChat),
+		shared:      m.shared,
 	}
-
-	v.Data = m.variables(j.modifiesData)
-	v.shared = m.shared
 	v.items = []*view{v}
-	v.forTelegram = m.kept["telegram"] != nil
-	v.chat = cmp.Or(chatOf(m.kept["subscription"]), j.sampleChat)
 	return v
 }
 
@@ -160,7 +163,8 @@ func (r reader) Unread() (int, error) {
 	n, err := r.job.unread()
 	if errors.Is(err, content.ErrNoInbox) {
 		return 0, problem("needs a job with a user, and a worker with package users")
-	} else if err != nil {
+	}
+	if err != nil {
 		return 0, problem("could not be read from the database")
 	}
 	return n, nil
@@ -181,8 +185,6 @@ func (v *view) Items() []*view {
 // TextFromHTML returns the text and links of the part "html".
 func (v *view) TextFromHTML() (string, error) {
 	j := v.job
-	left := maxRenderedBytes
-
 	page := j.page
 	if page == nil {
 		return "", problem(`needs the part "html", and cannot be used in it`)
@@ -191,11 +193,13 @@ func (v *view) TextFromHTML() (string, error) {
 	j.page = nil
 	defer func() { j.page = page }()
 
+	left := maxRenderedBytes
 	out := &output{job: j, part: "html", file: j.file, left: &left}
 	printed, err := j.executeOnce(out, page, v)
 	if errors.Is(err, errTooLarge) {
 		return "", errTooLarge
-	} else if err != nil {
+	}
+	if err != nil {
 		return "", nil //nolint:nilerr // the part "html" reports it, with its place
 	}
 
@@ -217,10 +221,14 @@ func (j *job) executeOnce(out *output, part executor, v *view) (string, error) {
 	}
 
 	printed, err := out.execute(part, v)
-	if err == nil && out.part == "html" && !j.modifiesData {
-		j.lastHTML = printedHTML{part, v, printed}
+	if err != nil {
+		return "", err
 	}
-	return printed, err
+
+	if out.part == "html" && !j.modifiesData {
+		j.lastHTML = printedHTML{part: part, view: v, text: printed}
+	}
+	return printed, nil
 }
 
 func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, error) {
@@ -241,8 +249,13 @@ func (j *job) single(m templated, scheduledAt time.Time) (members, error) {
 	if err != nil {
 		return nil, err
 	}
-	rendered, _, err := j.fit(f, j.view(m, scheduledAt), m.kept, allSteps) // the provider may accept more than the limits say
-	return rendered.with(m.kept), err
+
+	// A message that is still too long is sent, because the provider may accept more than the limits say.
+	rendered, _, err := j.fit(f, j.view(m, scheduledAt), m.kept, allSteps)
+	if err != nil {
+		return nil, err
+	}
+	return rendered.with(m.kept), nil
 }
 
 // A draft is the result of running a file once.
@@ -263,14 +276,25 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 			continue
 		}
 
-		switch j.file, j.page = f, parts["html"]; {
+		j.file = f
+		switch {
 		case part == "html":
 			j.page = nil
 		case f.wrapsText: // it has its own header and footer
 			j.page = f.bare["html"]
+		default:
+			j.page = parts["html"]
 		}
 
-		out := &output{draft: &d, placed: len(d.variables), job: j, part: part, file: f, lengths: most, left: &left}
+		out := &output{
+			draft:   &d,
+			placed:  len(d.variables),
+			job:     j,
+			part:    part,
+			file:    f,
+			lengths: most,
+			left:    &left,
+		}
 		s, err := j.executeOnce(out, parts[part], v)
 		if doubt, ok := errors.AsType[doubt](err); ok && f.variants != nil {
 			return j.runTolerating(doubt, err, f, parts, v, most)
@@ -301,8 +325,11 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 }
 
 func (j *job) setPart(d *draft, f *file, part, s string) error {
+	if s == "" {
+		return nil
+	}
+
 	switch {
-	case s == "":
 	case part == "json":
 		extra, err := parseExtra([]byte(s))
 		if err != nil {
@@ -327,11 +354,15 @@ func shorten(s string, maxBytes int) string {
 	if len(s) <= maxBytes {
 		return s
 	}
-	return cut(s, utf8.RuneCountInString(strings.ToValidUTF8(s[:maxBytes-len("…")], ""))+1, plain, "…")
+
+	kept := strings.ToValidUTF8(s[:maxBytes-len("…")], "")
+	characters := utf8.RuneCountInString(kept) + 1 // with the ellipsis
+	return cut(s, characters, plain, "…")
 }
 
 func parseExtra(object []byte) (members, error) {
-	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(object, strictjson.Limits{})); ok {
+	err := strictjson.Check(object, strictjson.Limits{})
+	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
 		return nil, problem(broken.Rule)
 	}
 

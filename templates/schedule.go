@@ -33,7 +33,6 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
 	}
-
 	f, err := j.find(m.name, n.Channel, m.locale)
 	if err != nil {
 		return checked{}, err
@@ -41,26 +40,7 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 
 	now := time.Now().Truncate(time.Minute)
 	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := cacheKey{
-		tenant:    n.Tenant,
-		file:      f,
-		locale:    m.locale,
-		minute:    now.Unix(),
-		item:      n.Digest != nil,
-		sensitive: n.Sensitive,
-	}
-
-	key.policyZone = options.policyZone
-	key.chat = chatOf(m.kept["subscription"])
-	if !n.Sensitive { // it is never cached
-		key.data = m.dataHash()
-	}
-
-	// Kept members count towards the limits, and reveal Telegram's Markdown. Each device has its own subscription.
-	if f.limits != unlimited || f.markup == markdown {
-		key.kept = string(m.kept.with(members{"subscription": quote(string(size.OfSubscription(m.kept["subscription"])))}).encode())
-	}
-
+	key := newCacheKey(&n, &m, f, options.policyZone, now)
 	result, ok := l.cache.get(key, m.user, n.TimeZone)
 	if ok {
 		return result, nil
@@ -68,38 +48,28 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 
 	j.policyZone = func() string { return options.policyZone }
 	v := j.view(m, now)
-	item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
-	try := func() (alone, whole members, err error) {
-		j.known = result.lengths // the search would take most of the caller's transaction
-		j.usedItems = false
-		alone, excess, err := j.fit(f, v, m.kept, allSteps)
-		result.listsItems = j.usedItems
-		if j.chosen != nil {
-			result.lengths = j.chosen
-		}
-
-		if err == nil && key.item {
-			j.probing = true
-			whole, err = j.digest("", []notifyq.DigestItem{item, item})
-			j.probing = false
-		}
-
-		result.tooLong = cmp.Or(result.tooLong, j.tooLong(f, cmp.Or(excess, j.cutSubject)))
-		return alone, whole, cmp.Or(err, j.refusal())
+	var items []notifyq.DigestItem
+	if n.Digest != nil {
+		item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
+		items = []notifyq.DigestItem{item, item}
 	}
 
-	alone, whole, err := try()
-	result.rendered, result.needsLink = alone, j.usedLink && (alone.printsNoLink() || whole.printsNoLink())
-	switch {
-	case err != nil:
-	case result.needsLink && strings.EqualFold(string(n.Channel), "INBOX"):
-		err = fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
-	case j.usedLink:
-		j.link = "https://example.com/unsubscribe"
-		_, _, err = try()
-	}
+	alone, digest, err := j.dryRun(f, v, m.kept, items, &result)
 	if err != nil {
 		return checked{}, err
+	}
+
+	result.rendered = alone
+	result.needsLink = j.usedLink && (alone.printsNoLink() || digest.printsNoLink())
+	if result.needsLink && strings.EqualFold(string(n.Channel), "INBOX") {
+		return checked{}, fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
+	}
+
+	if j.usedLink {
+		j.link = sampleLink
+		if _, _, err := j.dryRun(f, v, m.kept, items, &result); err != nil {
+			return checked{}, err
+		}
 	}
 
 	if !n.Sensitive {
@@ -108,7 +78,39 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 	return result, nil
 }
 
-// tooLong returns nil if excess is.
+// dryRun renders a job alone, and as a digest if there are items. It updates the result's listsItems, lengths and tooLong.
+func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem, result *checked) (alone, digest members, err error) {
+	j.known = result.lengths // the search would take most of the caller's transaction
+	j.usedItems = false
+	alone, excess, err := j.fit(f, v, kept, allSteps)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	result.listsItems = j.usedItems
+	if j.chosen != nil {
+		result.lengths = j.chosen
+	}
+
+	if len(items) > 0 {
+		j.probing = true
+		digest, err = j.digest("", items)
+		j.probing = false
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+
+	if err := j.refusal(); err != nil {
+		return nil, nil, err
+	}
+	if result.tooLong == nil {
+		result.tooLong = j.tooLong(f, cmp.Or(excess, j.cutSubject))
+	}
+	return alone, digest, nil
+}
+
+// tooLong returns the error for a message that breaks a limit, or nil if excess is nil.
 func (j *job) tooLong(f *file, excess *size.Excess) error {
 	switch {
 	case excess == nil:
@@ -148,6 +150,34 @@ type cacheKey struct {
 	zone       string
 }
 
+// newCacheKey returns a job's key without its user and zone.
+func newCacheKey(n *notifyq.Notification, m *templated, f *file, policyZone string, now time.Time) cacheKey {
+	key := cacheKey{
+		tenant:     n.Tenant,
+		file:       f,
+		chat:       chatOf(m.kept["subscription"]),
+		locale:     m.locale,
+		policyZone: policyZone,
+		minute:     now.Unix(),
+		item:       n.Digest != nil,
+		sensitive:  n.Sensitive,
+	}
+	if !n.Sensitive { // a sensitive job is never cached
+		key.data = m.dataHash()
+	}
+
+	// Kept members count towards the limits, and reveal Telegram's Markdown. Each device has its own subscription, so the key
+	// has only its format.
+	if f.limits != unlimited || f.markup == markdown {
+		format := size.OfSubscription(m.kept["subscription"])
+		kept := m.kept.with(members{"subscription": quote(string(format))})
+		key.kept = string(kept.encode())
+	}
+
+	return key
+}
+
+// and returns k with the user and the zone, if they were used.
 func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKey {
 	if usedUser {
 		k.usedUser = true
@@ -194,7 +224,9 @@ func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
 
 // put empties a full cache. It keeps the newest entry at any size, because the next job probably needs it.
 func (c *cache) put(key cacheKey, result checked) {
-	weight := 512 + len(key.kept) + len(key.user.ID) + len(key.user.Name)
+	const entryOverhead = 512
+
+	weight := entryOverhead + len(key.kept) + len(key.user.ID) + len(key.user.Name)
 	for _, value := range result.rendered {
 		weight += len(value)
 	}

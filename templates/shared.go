@@ -67,11 +67,11 @@ var sharedSeed = maphash.MakeSeed()
 type ownMemory struct{ used int }
 
 func (m *ownMemory) Reserve(bytes int) bool {
-	fits := m.used+bytes <= ownMemoryBytes
-	if fits {
-		m.used += bytes
+	if m.used+bytes > ownMemoryBytes {
+		return false
 	}
-	return fits
+	m.used += bytes
+	return true
 }
 
 func (m *ownMemory) Release(bytes int) { m.used -= bytes }
@@ -79,7 +79,7 @@ func (m *ownMemory) Release(bytes int) { m.used -= bytes }
 // parse is parsePayload for a payload that may have no template. memory is nil outside a worker.
 func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []byte, sensitive bool) (m templated, isTemplate bool, err error) {
 	if !content.MayBeTemplate(payload) {
-		return m, false, nil
+		return templated{}, false, nil
 	}
 	if sensitive || len(payload) > maxSharedBytes {
 		return parseAny(payload)
@@ -88,37 +88,71 @@ func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []b
 	if memory == nil {
 		memory = &s.own
 	}
-
 	common, user := content.CutUser(payload)
-	key := sharedKey{tenant, maphash.Bytes(sharedSeed, common), user != nil, memory}
-	e, repeated := s.find(key)
-	if e != nil && bytes.Equal(e.common, common) {
-		m = e.parsed
-		m.shared = e
-		if user != nil {
-			err = m.parseMember("user", user)
-		}
-		return m, true, err
+	key := sharedKey{
+		tenant:  tenant,
+		hash:    maphash.Bytes(sharedSeed, common),
+		hasUser: user != nil,
+		memory:  memory,
 	}
 
-	if !repeated {
+	entry, repeated := s.find(key)
+	if repeated {
+		return s.parseAndAdd(key, payload)
+	}
+	if entry == nil || !bytes.Equal(entry.common, common) {
 		return parseAny(payload)
 	}
 
-	payload = bytes.Clone(payload) // the caller may reuse it
-	common, user = content.CutUser(payload)
-	m, isTemplate, err = parseAny(payload)
-	if isTemplate && err == nil && (user == nil || (m.userJSON != nil && &m.userJSON[0] == &user[0])) { // not a kept member's "user"
-		m.shared = &sharedPayload{common: common, parsed: m, variables: m.variables(false), cache: s, memory: memory}
-		m.shared.dataHash = sync.OnceValue(m.shared.parsed.dataHash)
-		s.add(key, m.shared, len(payload)+decodedSize(m.data))
+	m = entry.parsed
+	m.shared = entry
+	if user != nil {
+		if err := m.parseMember("user", user); err != nil {
+			return m, true, err
+		}
 	}
-	return m, isTemplate, err
+	return m, true, nil
+}
+
+// parseAndAdd parses a payload, and keeps the result for other jobs.
+func (s *sharedPayloads) parseAndAdd(key sharedKey, payload []byte) (m templated, isTemplate bool, err error) {
+	payload = bytes.Clone(payload) // the caller may reuse it
+	m, isTemplate, err = parseAny(payload)
+	if err != nil {
+		return m, isTemplate, err
+	}
+	if !isTemplate {
+		return m, false, nil
+	}
+
+	// CutUser may have found the "user" of a kept member, which jobs must not share.
+	common, user := content.CutUser(payload)
+	if user != nil && (m.userJSON == nil || &m.userJSON[0] != &user[0]) {
+		return m, true, nil
+	}
+
+	entry := &sharedPayload{
+		common:    common,
+		parsed:    m,
+		variables: m.variables(false),
+		cache:     s,
+		memory:    key.memory,
+	}
+	entry.dataHash = sync.OnceValue(entry.parsed.dataHash)
+	s.add(key, entry, len(payload)+decodedSize(m.data))
+
+	m.shared = entry
+	return m, true, nil
 }
 
 // decodedSize estimates the memory for an entry with these variables. Commas and brackets in strings make it too high.
 func decodedSize(data []byte) int {
-	const perEntry, perObject, perValue = 1024, 400, 64
+	const (
+		perEntry  = 1024
+		perObject = 400
+		perValue  = 64
+	)
+
 	count := func(b byte) int { return bytes.Count(data, []byte{b}) }
 	return perEntry + 2*len(data) + perObject*count('{') + perValue*(count(',')+count('['))
 }
@@ -201,15 +235,19 @@ func (e *sharedPayload) grow(size int, keep func() bool) {
 
 // textOf derives the text of a page once if all jobs have that page. Otherwise, it parses only what differs. e may be nil.
 func (e *sharedPayload) textOf(f formats, page string) string {
-	if e != nil && e.text.Load() == nil {
-		e.grow(derivedSize(page), func() bool { return e.text.CompareAndSwap(nil, f.derive(page)) })
-	}
-
-	if e == nil || e.text.Load() == nil {
+	if e == nil {
 		return f.textOf(page)
 	}
 
-	return f.textLike(e.text.Load(), page)
+	if e.text.Load() == nil {
+		e.grow(derivedSize(page), func() bool { return e.text.CompareAndSwap(nil, f.derive(page)) })
+	}
+
+	similar := e.text.Load()
+	if similar == nil { // there was no memory for it
+		return f.textOf(page)
+	}
+	return f.textLike(similar, page)
 }
 
 func parseAny(payload []byte) (m templated, isTemplate bool, err error) {
@@ -221,9 +259,13 @@ func parseAny(payload []byte) (m templated, isTemplate bool, err error) {
 }
 
 // variables returns the decoded data. Other jobs may read the result, unless it is to be writable.
-func (m *templated) variables(writable bool) (all map[string]any) {
+func (m *templated) variables(writable bool) map[string]any {
+	if m.data == nil {
+		return nil
+	}
+
+	var all map[string]any
 	switch {
-	case m.data == nil:
 	case m.shared == nil:
 		all, _ = variables(m.data).(map[string]any)
 	case writable:
@@ -296,8 +338,11 @@ func deepCopy(value any) any {
 // shareLoops lets a loop in escaped HTML run once for all users, if it can read only the notice's variables. It becomes
 // {{if _startLoop id .}}{{range …}}…{{end}}{{_endLoop id .}}{{end}}.
 func shareLoops(list *parse.ListNode) {
-	for i := 0; list != nil && i < len(list.Nodes); i++ {
-		node := list.Nodes[i]
+	if list == nil {
+		return
+	}
+
+	for i, node := range list.Nodes {
 		if loop, ok := node.(*parse.RangeNode); !ok || !readsOnlyData(loop) {
 			shareLoops(branchOf(node).List)
 			shareLoops(branchOf(node).ElseList)
@@ -307,7 +352,8 @@ func shareLoops(list *parse.ListNode) {
 		id := literal(rand.Text(), node)
 		dot := &parse.DotNode{NodeType: parse.NodeDot}
 		start, end := blankIf()
-		start.Pipe, end.Pipe = group(call("_startLoop", id, dot)), group(call("_endLoop", id, dot))
+		start.Pipe = group(call("_startLoop", id, dot))
+		end.Pipe = group(call("_endLoop", id, dot))
 		start.List.Nodes = []parse.Node{node, end}
 		list.Nodes[i] = start
 	}
@@ -325,20 +371,29 @@ var variableName = regexp.MustCompile(`\$[\w[:^ascii:]]*`)
 
 // readsOnlyData reports whether a loop is over a member of .Data, and names no variables but its own, not even $.
 func readsOnlyData(loop *parse.RangeNode) bool {
-	over, only := loop.Pipe.Cmds[0].Args[0].(*parse.FieldNode)
-	only = only && over.Ident[0] == "Data" && len(loop.Pipe.Cmds) == 2 && !loop.Pipe.IsAssign && loop.ElseList == nil // guard added a command
+	over, ok := loop.Pipe.Cmds[0].Args[0].(*parse.FieldNode)
+	if !ok || over.Ident[0] != "Data" {
+		return false
+	}
+	if len(loop.Pipe.Cmds) != 2 || loop.Pipe.IsAssign || loop.ElseList != nil { // guard has added the second command
+		return false
+	}
+
+	onlyOwn := true
 	walk(loop.List, func(node parse.Node) {
+		if node.Type() == parse.NodeText {
+			return
+		}
 		if pipe := branchOf(node).Pipe; pipe != nil {
 			node = pipe
 		}
 
 		for _, name := range variableName.FindAllString(node.String(), -1) {
 			own := slices.ContainsFunc(loop.Pipe.Decl, func(v *parse.VariableNode) bool { return v.Ident[0] == name })
-			only = only && (own || node.Type() == parse.NodeText)
+			onlyOwn = onlyOwn && own
 		}
 	})
-
-	return only
+	return onlyOwn
 }
 
 // startLoop prints what a loop printed for another user, or else reports that it must run.
@@ -351,19 +406,24 @@ func startLoop(id string, dot any) (run bool, err error) {
 	found, _ := v.shared.loops.Load(id)
 	printed, known := found.([]byte)
 	v.job.out.loopStart = len(v.job.out.text)
-	_, err = v.job.out.Write(printed)
-	return !known, err
+	if _, err := v.job.out.Write(printed); err != nil {
+		return false, err
+	}
+	return !known, nil
 }
 
 // endLoop keeps what a loop has printed, unless other users would then miss a warning.
 func endLoop(id string, dot any) string {
-	if v, _ := dot.(*view); v.sharesLoops() && len(v.job.notes) == 0 {
-		printed := v.job.out.text[v.job.out.loopStart:]
-		v.shared.grow(len(printed), func() bool {
-			_, known := v.shared.loops.LoadOrStore(id, bytes.Clone(printed))
-			return !known
-		})
+	v, _ := dot.(*view)
+	if !v.sharesLoops() || len(v.job.notes) > 0 {
+		return ""
 	}
+
+	printed := v.job.out.text[v.job.out.loopStart:]
+	v.shared.grow(len(printed), func() bool {
+		_, known := v.shared.loops.LoadOrStore(id, bytes.Clone(printed))
+		return !known
+	})
 	return ""
 }
 

@@ -57,17 +57,19 @@ func (s *splitter) classify() (ready, alone, waiting []int) {
 	byKind := map[string][]int{}
 	for i := range s.digest.Items {
 		kind, needsOwnMessage, err := s.kindOf(i)
-		switch {
-		case err != nil:
+		if err != nil {
 			waiting = append(waiting, i)
-		case needsOwnMessage:
-			alone = append(alone, i)
-		default:
-			if byKind[kind] == nil {
-				kinds = append(kinds, kind)
-			}
-			byKind[kind] = append(byKind[kind], i)
+			continue
 		}
+		if needsOwnMessage {
+			alone = append(alone, i)
+			continue
+		}
+
+		if byKind[kind] == nil {
+			kinds = append(kinds, kind)
+		}
+		byKind[kind] = append(byKind[kind], i)
 	}
 
 	for _, kind := range kinds {
@@ -79,8 +81,11 @@ func (s *splitter) classify() (ready, alone, waiting []int) {
 func (s *splitter) kindOf(i int) (kind string, needsOwnMessage bool, err error) {
 	stored, _ := parsePayload(s.digest.Items[i].Payload) // a plain item has no name
 	if !s.job.isChosen() {
-		_, err := s.render(i, i) // a broken template "digest" must not cause a message for each item
-		return stored.name, false, err
+		// It is tried as a digest of two, because a broken template "digest" must not cause a message for each item.
+		if _, err := s.render(i, i); err != nil {
+			return "", false, err
+		}
+		return stored.name, false, nil
 	}
 
 	payload, err := s.render(i)
@@ -135,8 +140,10 @@ func (s *splitter) render(items ...int) ([]byte, error) {
 		part.Items = append(part.Items, s.digest.Items[i])
 	}
 
-	_, err := s.job.prepareInAnyLanguage(&part, nil)
-	return part.Payload, err
+	if _, err := s.job.prepareInAnyLanguage(&part, nil); err != nil {
+		return nil, err
+	}
+	return part.Payload, nil
 }
 
 func (s *splitter) ids(items ...int) []uuid.UUID {

@@ -23,8 +23,10 @@ func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
 	m := membersOf(d.Payload)
 	changed := false
 	for _, name := range []string{"subject", "title", "text"} {
-		if own := cmp.Or(translations[text(m[name])], text(m[name])); own != text(m[name]) {
-			m[name], _ = marshal(own) // unlike quote, it keeps the unsubscribe placeholder
+		original := text(m[name])
+		translated := translations[original]
+		if translated != "" && translated != original {
+			m[name], _ = marshal(translated) // unlike quote, it keeps the unsubscribe placeholder
 			changed = true
 		}
 	}
@@ -51,7 +53,9 @@ func (j *job) summarize(key string, items []item, limits size.Format) (members, 
 	s := summary{job: j, items: items, limits: limits, dialect: dialect{markup: plain}}
 	all := digestMember(key, items) // before they are shortened
 	for _, it := range items {
-		if d, known := it.dialect(); known && (s.markup == plain || (d.mode != "" && s.markup != telegram)) {
+		d, known := it.dialect()
+		preferred := s.markup == plain || (d.mode != "" && s.markup != telegram)
+		if known && preferred {
 			s.dialect = d
 		}
 	}
@@ -85,37 +89,39 @@ func (s *summary) fit() members {
 	if len(broken) == 0 || s.probing {
 		return whole
 	}
-
 	s.shortened(broken[0])
-	fits := func(lines []string) bool { return len(s.measure(s.limits, s.message(lines))) == 0 }
+
 	kinds := itemText
-	lines := s.lines(step{kinds, readableLength})
+	linesOf := func(length int) []string { return s.lines(step{kinds: kinds, least: length}) }
+	fits := func(lines []string) bool { return len(s.measure(s.limits, s.message(lines))) == 0 }
+
+	lines := linesOf(readableLength)
 	if !fits(lines[:min(len(lines), 1)]) { // the newest item's data leaves no room
 		kinds |= pushData
-		lines = s.lines(step{kinds, readableLength})
+		lines = linesOf(readableLength)
 	}
 
 	if !fits(lines) {
-		return s.message(lines[:sort.Search(len(lines), func(n int) bool { return !fits(lines[:n+1]) })])
+		count := sort.Search(len(lines), func(n int) bool { return !fits(lines[:n+1]) })
+		return s.message(lines[:count])
 	}
 
-	return s.message(s.lines(step{kinds, longest(func(n int) bool { return fits(s.lines(step{kinds, n})) })}))
+	length := longest(func(n int) bool { return fits(linesOf(n)) })
+	return s.message(linesOf(length))
 }
 
 // lines returns the items that have a text.
-func (s *summary) lines(most step) (lines []string) {
+func (s *summary) lines(most step) []string {
 	s.kept = s.shortenItems(s.items, most)
+
+	var lines []string
 	for _, it := range s.items {
 		if s.usedItems { // the text of such a file is about all items, and only its blocks tell them apart
 			it.view.Text = cmp.Or(escaped(sectionsOf(it.rendered)), it.view.Text)
 		}
-
 		it.convert(s.dialect)
-		texts := slices.DeleteFunc([]string{string(it.view.Subject), string(it.view.Text)}, func(s string) bool { return s == "" })
-		line := strings.Join(texts, ": ")
-		if len(texts) == 2 && s.dialect == (dialect{markup: markdown}) && withOwnLines(texts[1], true, false) != texts[1] {
-			line = strings.Join(texts, ":\n")
-		}
+
+		line := s.line(string(it.view.Subject), string(it.view.Text))
 		if it.file == nil && most.kinds != 0 {
 			line = cut(line, most.least, s.markup, ellipsisOf(s.limits))
 		}
@@ -125,6 +131,19 @@ func (s *summary) lines(most step) (lines []string) {
 	}
 
 	return lines
+}
+
+// line joins an item's subject and text, either of which may be empty.
+func (s *summary) line(subject, text string) string {
+	if subject == "" || text == "" {
+		return subject + text
+	}
+
+	startsWithFence := s.dialect == (dialect{markup: markdown}) && withOwnLines(text, true, false) != text
+	if startsWithFence {
+		return subject + ":\n" + text
+	}
+	return subject + ": " + text
 }
 
 func sectionsOf(m members) string {
@@ -142,7 +161,9 @@ func (s *summary) message(lines []string) members {
 	words := s.digestWords(s.language, len(s.items))
 	title := s.digestTitle(words, len(s.items))
 	to := s.items[len(s.items)-1].view.chat
-	if more := len(s.items) - len(lines); len(lines) == 0 {
+
+	more := len(s.items) - len(lines)
+	if len(lines) == 0 {
 		lines = []string{to.escape(s.markup, title)}
 	} else if more > 0 {
 		lines = append(slices.Clip(lines), to.escape(s.markup, words.Count("digest.more", more)))

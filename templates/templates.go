@@ -88,15 +88,8 @@ func New(cfg Config) (*Set, error) {
 	}
 
 	s := &Set{cfg: cfg}
-	s.samples = templateaccess.NewSource(s.preview, func() map[string][]string {
-		l, _ := s.current() // while a file is broken, it is the previous version
-		return l.stems
-	}, s.unusedNames, s.display, s.renderItem)
-
-	s.words = locale.NewSource(func() (*locale.Catalogue, string) {
-		l, _ := s.current()
-		return l.catalogue, l.locale
-	})
+	s.samples = templateaccess.NewSource(s.preview, s.currentStems, s.unusedNames, s.display, s.renderItem)
+	s.words = locale.NewSource(s.currentCatalogue)
 
 	if _, err := s.current(); err != nil {
 		return nil, fmt.Errorf("templates: %w", err)
@@ -104,30 +97,51 @@ func New(cfg Config) (*Set, error) {
 	return s, nil
 }
 
-// current returns the parsed files, and first reloads them if that is due.
+// current returns the parsed files, and first reloads them if that is due. While a file is broken, it returns the previous
+// version with the error.
 func (s *Set) current() (*library, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.library != nil && (!s.cfg.Reload || time.Since(s.readAt) < reloadEvery) {
-		return s.library, s.err
+	due := s.library == nil || (s.cfg.Reload && time.Since(s.readAt) >= reloadEvery)
+	if due {
+		s.err = s.reload()
 	}
-
-	sources := map[string]string{}
-	s.err = readSources(s.cfg.FS, ".", sources)
-	s.readAt = time.Now()
-	if s.err == nil && (s.library == nil || !maps.Equal(sources, s.library.sources)) {
-		var loaded *library
-		loaded, s.err = load(s.cfg, sources)
-		if s.err == nil {
-			s.library = loaded
-			for _, warning := range loaded.warnings {
-				s.cfg.Logger.Warn("template.load_warning", "warning", warning)
-			}
-		}
-	}
-
 	return s.library, s.err
+}
+
+// reload replaces s.library if the files have changed. The caller must hold s.mu.
+func (s *Set) reload() error {
+	sources := map[string]string{}
+	err := readSources(s.cfg.FS, ".", sources)
+	s.readAt = time.Now() // a failure also delays the next read
+	if err != nil {
+		return err
+	}
+	if s.library != nil && maps.Equal(sources, s.library.sources) {
+		return nil
+	}
+
+	loaded, err := load(s.cfg, sources)
+	if err != nil {
+		return err
+	}
+
+	s.library = loaded
+	for _, warning := range loaded.warnings {
+		s.cfg.Logger.Warn("template.load_warning", "warning", warning)
+	}
+	return nil
+}
+
+func (s *Set) currentStems() map[string][]string {
+	l, _ := s.current() // the previous version will do
+	return l.stems
+}
+
+func (s *Set) currentCatalogue() (*locale.Catalogue, string) {
+	l, _ := s.current() // the previous version will do
+	return l.catalogue, l.locale
 }
 
 // Attach makes a client refuse a job whose template, file or variable is missing. This covers every channel, fallbacks and
@@ -155,12 +169,13 @@ func (s *Set) wrapValidators(cfg *notifyq.ClientConfig) {
 		})
 	}
 
-	cfg.Validate = markedLike(validate, func(n notifyq.Notification) (err error) {
+	cfg.Validate = markedLike(validate, func(n notifyq.Notification) error {
 		if content.IsTemplate(n.Payload) {
-			n.Payload, err = s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User))
+			rendered, err := s.renderValid(n, store.EntryFor(payloads, n.Channel, n.User))
 			if err != nil {
 				return err
 			}
+			n.Payload = rendered
 		}
 
 		if validate == nil {
@@ -187,19 +202,32 @@ func (s *Set) renderValid(n notifyq.Notification, check func(json.RawMessage) er
 		return nil, asInvalid(err)
 	}
 
-	err = checkPayload(check, rendered)
-	if err == nil {
-		return rendered, nil
-	}
-
-	if m, _ := parsePayload(n.Payload); m.lenient { // render has parsed it
-		reference := members{"name": quote(m.name), "data": []byte(cmp.Or(string(m.data), "{}"))}
-		n.Payload = content.WithTemplate(m.kept.encode(), reference.encode(), content.User{ID: m.user.ID, Name: "Any Body"})
-		if other, failed := s.renderValid(n, check); failed == nil {
+	if err := checkPayload(check, rendered); err != nil {
+		if other, ok := s.renderLenient(n, check); ok {
 			return other, nil
 		}
+		return nil, err
 	}
-	return nil, err
+	return rendered, nil
+}
+
+// renderLenient renders a job with an ordinary name and in the default language. It reports false if the job is not lenient,
+// or is still invalid.
+func (s *Set) renderLenient(n notifyq.Notification, check func(json.RawMessage) error) (json.RawMessage, bool) {
+	m, _ := parsePayload(n.Payload) // render has parsed it
+	if !m.lenient {
+		return nil, false
+	}
+
+	data := cmp.Or(string(m.data), "{}")
+	reference := members{"name": quote(m.name), "data": []byte(data)}
+	n.Payload = content.WithTemplate(m.kept.encode(), reference.encode(), content.User{ID: m.user.ID, Name: "Any Body"})
+
+	rendered, err := s.renderValid(n, check)
+	if err != nil {
+		return nil, false
+	}
+	return rendered, true
 }
 
 // checkPayload runs a validator, which may be nil. Like the client, it blames the payload unless the error names a field.
@@ -209,15 +237,13 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 	}
 
 	err := check(payload)
-	if err == nil {
-		return nil
-	}
-
 	if known, ok := errors.AsType[*notifyq.InvalidError](err); ok {
 		return &notifyq.InvalidError{Field: cmp.Or(known.Field, "Payload"), Rule: known.Rule}
 	}
-
-	return &notifyq.InvalidError{Field: "Payload", Rule: err.Error()}
+	if err != nil {
+		return &notifyq.InvalidError{Field: "Payload", Rule: err.Error()}
+	}
+	return nil
 }
 
 // Render returns n's payload as it would be sent without an unsubscribe link. It reads n's Channel, Payload, User, TimeZone,
@@ -227,7 +253,10 @@ func checkPayload(check func(json.RawMessage) error, payload json.RawMessage) er
 // Results are cached, so a batch of jobs with the same variables is rendered once. Sensitive jobs are not cached.
 func (s *Set) Render(n notifyq.Notification) (json.RawMessage, error) {
 	rendered, err := s.render(n, itemOptions{}, false)
-	return rendered, asInvalid(err)
+	if err != nil {
+		return nil, asInvalid(err)
+	}
+	return rendered, nil
 }
 
 // itemOptions are what a worker would supply, which an inbox item does not have.
@@ -250,7 +279,8 @@ func (s *Set) renderItem(i *templateaccess.Item) ([]byte, error) {
 		n.Digest = &notifyq.Digest{}
 	}
 
-	return s.render(n, itemOptions{i.PolicyZone, i.Untranslated, i.Chosen}, false)
+	options := itemOptions{policyZone: i.PolicyZone, untranslated: i.Untranslated, chosen: i.Chosen}
+	return s.render(n, options, false)
 }
 
 var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a job without a category never has; " +
@@ -259,39 +289,53 @@ var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a jo
 // render is Render. For validators, it also refuses a template that prints a link that the job can never have.
 func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators bool) (json.RawMessage, error) {
 	m, isTemplate, err := s.shared.parse(nil, n.Tenant, n.Payload, n.Sensitive)
+	if err != nil {
+		return nil, err
+	}
 	if !isTemplate {
 		if options.chosen && !canJoin(membersOf(n.Payload), nil, false) {
 			return nil, errNotJoined
 		}
 		return n.Payload, nil
 	}
-	if err != nil {
-		return nil, err
-	}
 
-	l, err := s.current()
-	var result checked
-	if err == nil {
-		result, err = l.check(n, m, options)
-	}
-
-	rendered := result.rendered.with(m.kept)
-	switch {
-	case result.tooLong != nil && (n.Sensitive || !m.lenient):
-		err = result.tooLong
-	case forValidators && m.lenient && cmp.Or(err, result.tooLong) != nil:
-		return standIn(m.kept), nil
-	// A kept member can replace the part that prints the link, but a digest does not keep it.
-	case forValidators && n.Category == "" && !n.Sensitive && result.needsLink && (n.Digest != nil || rendered.printsNoLink()):
-		err = errNeverLinked
-	case options.chosen && !canJoin(rendered, m.kept, result.listsItems):
-		err = errNotJoined
-	}
+	result, err := s.checkJob(n, m, options)
 	if err != nil {
+		if forValidators && m.lenient {
+			return standIn(m.kept), nil
+		}
 		return nil, &content.RenderError{Cause: err}
 	}
 
+	if result.tooLong != nil {
+		if n.Sensitive || !m.lenient {
+			return nil, &content.RenderError{Cause: result.tooLong}
+		}
+		if forValidators {
+			return standIn(m.kept), nil
+		}
+	}
+
+	// A kept member can replace the part that prints the link, but a digest does not keep it.
+	rendered := result.rendered.with(m.kept)
+	refusesLink := forValidators && n.Category == "" && !n.Sensitive
+	if refusesLink && result.needsLink && (n.Digest != nil || rendered.printsNoLink()) {
+		return nil, &content.RenderError{Cause: errNeverLinked}
+	}
+
+	if options.chosen && !canJoin(rendered, m.kept, result.listsItems) {
+		return nil, &content.RenderError{Cause: errNotJoined}
+	}
 	return rendered.payload(), nil
+}
+
+// checkJob is library.check with the current files.
+func (s *Set) checkJob(n notifyq.Notification, m templated, options itemOptions) (checked, error) {
+	l, err := s.current()
+	if err != nil {
+		return checked{}, err
+	}
+	return l.check(n, m, options)
 }
 
 // standIn lets validators check the rest of a job that is accepted without a valid message.
@@ -308,7 +352,7 @@ func standIn(kept members) json.RawMessage {
 // keeps the job pending without using an attempt. For a digest, that error makes the worker send the items that do render, so
 // a hook that calls Prepare must return or wrap it.
 func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
-	p, err := s.prepare(d, content.MemoryOf(ctx), job{
+	result, err := s.prepare(d, content.MemoryOf(ctx), job{
 		unread:      content.Unread(ctx),
 		policyZone:  func() string { return content.PolicyZone(ctx) },
 		chosenTitle: chosenTitleOf(ctx, d),
@@ -316,21 +360,26 @@ func (s *Set) Prepare(ctx context.Context, d *notifyq.Delivery) error {
 	if split, ok := errors.AsType[*content.SplitError](err); ok && errors.Is(split.Cause, errNotJoined) {
 		return err // no template is at fault
 	}
-
-	if p.untranslated != nil && s.shouldLog(p.untranslated.Error()) {
-		s.cfg.Logger.WarnContext(ctx, "template.translation_failed", "jobId", d.Key, "channel", d.Channel, "error", p.untranslated.Error())
-	}
-	if err == nil {
-		content.SetVersion(ctx, p.version)
-		for _, n := range p.notes[:min(len(p.notes), maxWarnings)] {
-			content.Warn(ctx, n.text)
+	if err != nil {
+		if s.shouldLog(err.Error()) {
+			s.cfg.Logger.WarnContext(ctx, "template.render_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
 		}
-		return nil
+		return fmt.Errorf("%w: %w", content.ErrUnrendered, err)
 	}
-	if s.shouldLog(err.Error()) {
-		s.cfg.Logger.WarnContext(ctx, "template.render_failed", "jobId", d.Key, "channel", d.Channel, "error", err.Error())
+
+	if result.untranslated != nil && s.shouldLog(result.untranslated.Error()) {
+		s.cfg.Logger.WarnContext(ctx, "template.translation_failed",
+			"jobId", d.Key,
+			"channel", d.Channel,
+			"error", result.untranslated.Error(),
+		)
 	}
-	return fmt.Errorf("%w: %w", content.ErrUnrendered, err)
+
+	content.SetVersion(ctx, result.version)
+	for _, n := range result.notes[:min(len(result.notes), maxWarnings)] {
+		content.Warn(ctx, n.text)
+	}
+	return nil
 }
 
 func (s *Set) shouldLog(reason string) bool {
@@ -363,15 +412,20 @@ func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (pr
 	var malformed error
 	if !isSummary(d) {
 		parsed, isTemplate, err := s.shared.parse(memory, d.Tenant, d.Payload, d.Sensitive)
-		m = &parsed
-		malformed = err
 		if !isTemplate {
 			return prepared{}, nil
 		}
+		m = &parsed
+		malformed = err
 	}
+
+	// A broken file is reported before a malformed payload.
 	l, err := s.current()
-	if err = cmp.Or(err, malformed); err != nil {
+	if err != nil {
 		return prepared{}, err
+	}
+	if malformed != nil {
+		return prepared{}, malformed
 	}
 
 	start.library = l
@@ -408,39 +462,59 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *templated) (prepared,
 
 	again := *j
 	again.untranslated = true
-	if again.prepare(&other, m) != nil || (err == nil && again.refusal() != nil) {
+	if againErr := again.prepare(&other, m); againErr != nil {
 		return result, err
+	}
+	if err == nil && again.refusal() != nil { // the default language is no better
+		return result, nil
 	}
 
 	d.Payload = other.Payload
-	notes := append([]note{{text: "the default language was used, because of " + fault.Error()}}, again.notes...)
-	return prepared{notes, versionOf(again.dependencies), again.usedZone, fault}, nil
+	reason := note{text: "the default language was used, because of " + fault.Error()}
+	return prepared{
+		notes:        append([]note{reason}, again.notes...),
+		version:      versionOf(again.dependencies),
+		usedZone:     again.usedZone,
+		untranslated: fault,
+	}, nil
 }
 
-// prepare leaves d unchanged if it fails.
-func (j *job) prepare(d *notifyq.Delivery, m *templated) (err error) {
-	var rendered members
-	if m == nil {
-		rendered, err = j.digest(d.DigestKey, d.Items)
-		if rendered == nil && err == nil {
-			d.Payload = j.translate(d)
+// prepare renders m into d, or d's items if m is nil. It leaves d unchanged if it fails.
+func (j *job) prepare(d *notifyq.Delivery, m *templated) error {
+	if m != nil {
+		rendered, err := j.single(*m, d.FirstAttemptAt)
+		if err != nil {
+			return err
 		}
-	} else {
-		rendered, err = j.single(*m, d.FirstAttemptAt)
+		return j.setPayload(d, rendered)
 	}
 
-	switch {
-	case err != nil || rendered == nil:
+	rendered, err := j.digest(d.DigestKey, d.Items)
+	if err != nil {
 		return err
-	case j.link != "": // nothing stands for the link, so attachments need not be searched
+	}
+	if rendered == nil { // the default summary remains
+		d.Payload = j.translate(d)
+		return nil
+	}
+	return j.setPayload(d, rendered)
+}
+
+// setPayload fails if the message needs an unsubscribe link that the job lacks.
+func (j *job) setPayload(d *notifyq.Delivery, rendered members) error {
+	if j.link != "" { // nothing stands for the link, so attachments need not be searched
 		d.Payload = rendered.encode()
 		return nil
-	case !j.usedLink || !rendered.printsNoLink():
-	case d.Essential || d.Sensitive: // a shared layout's footer must not hold back a password reset
+	}
+
+	if j.usedLink && rendered.printsNoLink() {
+		if !d.Essential && !d.Sensitive {
+			return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
+				"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
+		}
+
+		// A shared layout's footer must not hold back a password reset.
 		rendered = rendered.withoutNoLink()
-	default:
-		return fmt.Errorf("a template prints .UnsubscribeURL, but the category %q has no unsubscribe links; "+
-			"set unsubscribe in its policy, or print the link inside {{with .UnsubscribeURL}}", d.Category)
 	}
 
 	d.Payload = rendered.payload()

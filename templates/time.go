@@ -53,30 +53,38 @@ func printedLayout(node parse.Node) (layout *parse.StringNode, method string) {
 }
 
 // labelledUTC returns the layouts in statements such as {{.Date "15:04" .Data.start}} UTC.
-func labelledUTC(list *parse.ListNode) (layouts []*parse.StringNode) {
+func labelledUTC(list *parse.ListNode) []*parse.StringNode {
+	var layouts []*parse.StringNode
 	for i, node := range list.Nodes {
 		layout, _ := printedLayout(node)
 		if layout == nil || namesZone(layout.Text) {
 			continue
 		}
 
-		var after strings.Builder
-		for _, next := range list.Nodes[i+1 : min(i+1+labelNodes, len(list.Nodes))] {
-			if text, ok := next.(*parse.TextNode); ok {
-				after.Write(text.Text)
-			} else if other, _ := printedLayout(next); other != nil {
-				after.WriteByte(1)
-			} else {
-				after.WriteByte(0)
-			}
-		}
-
-		if utcLabel.MatchString(tagOrSpace().ReplaceAllString(after.String(), " ")) {
+		if utcLabel.MatchString(labelText(list.Nodes[i+1:])) {
 			layouts = append(layouts, layout)
 		}
 	}
 
 	return layouts
+}
+
+// labelText returns the statements after a time in the form that utcLabel reads.
+func labelText(nodes []parse.Node) string {
+	var b strings.Builder
+	for _, node := range nodes[:min(len(nodes), labelNodes)] {
+		if text, ok := node.(*parse.TextNode); ok {
+			b.Write(text.Text)
+			continue
+		}
+
+		if layout, _ := printedLayout(node); layout != nil {
+			b.WriteByte('\x01')
+		} else {
+			b.WriteByte('\x00')
+		}
+	}
+	return tagOrSpace().ReplaceAllString(b.String(), " ")
 }
 
 // markUTC tells Date which of its results the template calls UTC.
@@ -91,7 +99,8 @@ func markUTC(list *parse.ListNode) {
 
 // Date formats a time in the zone that inZone chooses. A date without a time is the same in every zone.
 func (v *view) Date(layout string, value any) (string, error) {
-	j, f := v.job, v.job.file.formats()
+	j := v.job
+	f := j.file.formats()
 	f.reader = v.Locale
 
 	t, hasClock := value.(time.Time)
@@ -108,7 +117,9 @@ func (v *view) Date(layout string, value any) (string, error) {
 	j.checkLayout(layout)
 
 	if hasClock {
-		return f.date(j.inZone(t, layout, labelled || saysUTC.MatchString(layout)), layout), nil
+		literalUTC := labelled || saysUTC.MatchString(layout)
+		local := j.inZone(t, layout, literalUTC)
+		return f.date(local, layout), nil
 	}
 
 	printed := f.date(t, layout)
@@ -150,7 +161,8 @@ type dateCalls struct {
 	faults map[string]string
 }
 
-func dateCallsIn(all trees) (calls dateCalls) {
+func dateCallsIn(all trees) dateCalls {
+	var calls dateCalls
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		calls.addList(all[name].Root, "")
 	}
@@ -159,11 +171,14 @@ func dateCallsIn(all trees) (calls dateCalls) {
 
 // addList also notes where the dot comes from, because {{$.Date "date" .}} names no variable.
 func (c *dateCalls) addList(list *parse.ListNode, within string) {
-	for i := 0; list != nil && i < len(list.Nodes); i++ {
-		node := list.Nodes[i]
-		inner := within
+	if list == nil {
+		return
+	}
+
+	for _, node := range list.Nodes {
 		c.addPipe(pipeOf(node), within)
 
+		inner := within
 		if node.Type() == parse.NodeWith || node.Type() == parse.NodeRange {
 			inner = " in " + pipeOf(node).String()
 		}
@@ -174,8 +189,12 @@ func (c *dateCalls) addList(list *parse.ListNode, within string) {
 }
 
 func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
-	for i := 0; pipe != nil && i < len(pipe.Cmds); i++ {
-		args := pipe.Cmds[i].Args
+	if pipe == nil {
+		return
+	}
+
+	for i, command := range pipe.Cmds {
+		args := command.Args
 		for _, arg := range args {
 			inner, _ := arg.(*parse.PipeNode)
 			c.addPipe(inner, within)
@@ -191,7 +210,8 @@ func (c *dateCalls) addPipe(pipe *parse.PipeNode, within string) {
 			c.faults = map[string]string{}
 		}
 
-		c.texts[location(nil, args[0])] = (&parse.PipeNode{Cmds: pipe.Cmds[:i+1]}).String() + within
+		upToCall := &parse.PipeNode{Cmds: pipe.Cmds[:i+1]}
+		c.texts[location(nil, args[0])] = upToCall.String() + within
 		if !isDate {
 			continue
 		}
@@ -222,14 +242,15 @@ func (j *job) checkLayout(layout string) {
 }
 
 func (j *job) isWrongLayout(layout string) bool {
-	wrong, known := j.wrongLayouts[layout]
-	if !known {
-		if j.wrongLayouts == nil {
-			j.wrongLayouts = map[string]bool{}
-		}
-		wrong = layoutFault(layout, true) != ""
-		j.wrongLayouts[layout] = wrong
+	if wrong, known := j.wrongLayouts[layout]; known {
+		return wrong
 	}
+
+	if j.wrongLayouts == nil {
+		j.wrongLayouts = map[string]bool{}
+	}
+	wrong := layoutFault(layout, true) != ""
+	j.wrongLayouts[layout] = wrong
 	return wrong
 }
 

@@ -177,7 +177,8 @@ var (
 
 // meantLayout returns the Go layout that was probably meant. It returns a correct layout unchanged.
 func meantLayout(layout string) string {
-	if named := namedLayouts[strings.ToLower(strings.NewReplacer("time.", "", " ", "", "-", "").Replace(layout))]; named != "" {
+	name := strings.NewReplacer("time.", "", " ", "", "-", "").Replace(layout)
+	if named := namedLayouts[strings.ToLower(name)]; named != "" {
 		return named
 	}
 
@@ -191,12 +192,15 @@ func meantLayout(layout string) string {
 	s = seasonZone().ReplaceAllString(s, "MST")
 
 	s = layoutName().ReplaceAllStringFunc(s, func(word string) string { return meantName(word, c.expand(s)) })
-	if !monthElement.MatchString(c.expand(s)) && !slices.Contains(strings.Fields(s), "01") && !slices.Contains(strings.Fields(s), "1") {
+	words := strings.Fields(s)
+	hasMonth := monthElement.MatchString(c.expand(s)) || slices.Contains(words, "01") || slices.Contains(words, "1")
+	if !hasMonth {
 		s = namedMonth().ReplaceAllString(s, "${1}January$3")
 	}
 
 	whole := c.expand(s)
-	return c.expand(digitRun().ReplaceAllStringFunc(s, func(digits string) string { return meantDigits(digits, whole) }))
+	s = digitRun().ReplaceAllStringFunc(s, func(digits string) string { return meantDigits(digits, whole) })
+	return c.expand(s)
 }
 
 // A correction holds the parts of a layout that are settled. Private characters stand for them, so that no later rule sees them.
@@ -284,11 +288,12 @@ func translateWord(list, word string) string {
 		after := strings.TrimLeft(rest, rest[:1])
 		run := rest[:len(rest)-len(after)]
 		element, ok := goElement(list, run)
-		if !ok || (len(run) == 1 && list != phpElements && !strings.Contains("TZAa", run)) { // "at" and "de" are words
+		isOrdinaryLetter := len(run) == 1 && list != phpElements && !strings.Contains("TZAa", run) // "at" and "de" are words
+		if !ok || isOrdinaryLetter {
 			return word
 		}
 
-		meant = meant + element
+		meant += element
 		rest = after
 	}
 
@@ -304,90 +309,148 @@ func hasPeriod(layout string) bool {
 
 // meantClock corrects a match of layoutClock.
 func meantClock(m []string, layout string) string {
-	hour := m[1]
-	minute := m[3]
-	separator := m[2]
-	second := m[4]
-	fraction := m[5]
-	period := m[7]
-	offset := m[8]
-	if m[6] != "" {
-		period = m[0][len(m[6]) : len(m[0])-len(m[7])-len(offset)]
-		hour, minute, _ = strings.Cut(m[6], ".")
-		if minute != "" {
-			separator = "."
-		}
-	}
+	given := clockPartsOf(m)
 
-	given := []string{hour, minute}
-	if isVerbatim(m[0]) || (hour+minute == "0405" && second == "" && !showsDay(layout)) || hour+minute == "0700" { // a fixed time, minutes and seconds, or an offset
+	digits := given.hour + given.minute
+	isMinutesAndSeconds := digits == "0405" && given.second == "" && !showsDay(layout)
+	isOffset := digits == "0700"
+	if isVerbatim(m[0]) || isMinutesAndSeconds || isOffset {
 		return m[0]
 	}
 
-	if period != "" && !hasPeriod(period) {
-		period = strings.Replace(period, strings.TrimSpace(period), map[bool]string{true: "PM", false: "pm"}[period == strings.ToUpper(period)], 1)
-	}
-
-	switch twelve := period != "" || hasPeriod(layout); {
-	case !twelve || (period == "" && hour == "15"):
-		hour = "15"
-	case hour != "03":
+	period := meantPeriod(given.period)
+	hour := "15"
+	if period != "" || (hasPeriod(layout) && given.hour != "15") {
 		hour = "3"
+		if given.hour == "03" {
+			hour = "03"
+		}
 	}
 
-	if minute != "" && (minute != "00" || hour != given[0]) {
+	// A "00" is deliberate if the elements before it are right.
+	minute := given.minute
+	if minute != "" && (minute != "00" || hour != given.hour) {
 		minute = "04"
 	}
-	if second != "" && (second != "00" || minute != given[1] || hour != given[0]) {
+	second := given.second
+	if second != "" && (second != "00" || minute != given.minute || hour != given.hour) {
 		second = "05"
 	}
 
-	if digits := strings.TrimLeft(fraction, ".,"); strings.Trim(digits, "9") != "" {
-		fraction = fraction[:1] + strings.Repeat("0", len(digits))
+	clock := hour + given.separator + minute
+	if second != "" {
+		clock += ":" + second
 	}
-	if (!isVerbatim(offset) && !strings.Contains(offset, "-07")) || strings.Contains(offset, "+07") {
-		offset = offset[:strings.IndexAny(offset, "+-")] + map[bool]string{true: "-07:00", false: "-0700"}[strings.Contains(offset, ":")]
+	return clock + meantFraction(given.fraction) + period + meantOffset(given.offset)
+}
+
+// clockParts are the pieces of a text such as "03:04:05.000 PM -0700". Only the hour is never empty.
+type clockParts struct {
+	hour      string
+	separator string
+	minute    string
+	second    string
+	fraction  string
+	period    string
+	offset    string
+}
+
+// clockPartsOf reads a match of layoutClock.
+func clockPartsOf(m []string) clockParts {
+	c := clockParts{
+		hour:      m[1],
+		separator: m[2],
+		minute:    m[3],
+		second:    m[4],
+		fraction:  m[5],
+		period:    m[7],
+		offset:    m[8],
 	}
 
-	return hour + separator + minute + strings.TrimSuffix(":"+second, ":") + fraction + period + offset
+	if short := m[6]; short != "" { // as in "3 pm" or "3.04pm"
+		end := len(m[0]) - len(c.period) - len(c.offset)
+		c.period = m[0][len(short):end]
+		c.hour, c.minute, _ = strings.Cut(short, ".")
+		if c.minute != "" {
+			c.separator = "."
+		}
+	}
+	return c
+}
+
+func meantPeriod(period string) string {
+	if period == "" || hasPeriod(period) {
+		return period
+	}
+
+	element := "pm"
+	if period == strings.ToUpper(period) {
+		element = "PM"
+	}
+	return strings.Replace(period, strings.TrimSpace(period), element, 1)
+}
+
+func meantFraction(fraction string) string {
+	digits := strings.TrimLeft(fraction, ".,")
+	if strings.Trim(digits, "9") == "" {
+		return fraction
+	}
+	return fraction[:1] + strings.Repeat("0", len(digits))
+}
+
+func meantOffset(offset string) string {
+	isRight := isVerbatim(offset) || strings.Contains(offset, "-07")
+	if isRight && !strings.Contains(offset, "+07") {
+		return offset
+	}
+
+	space := offset[:strings.IndexAny(offset, "+-")]
+	if strings.Contains(offset, ":") {
+		return space + "-07:00"
+	}
+	return space + "-0700"
 }
 
 // meantDate corrects three numbers with separators.
 func meantDate(date string) string {
 	n := digitRun().FindAllString(date, 3)
-	separator := date[len(n[0]) : len(n[0])+(len(date)-len(n[0]+n[1]+n[2]))/2]
-	has := func(i int, elements ...string) bool { return slices.Contains(elements, n[i]) }
+	separatorLength := (len(date) - len(n[0]) - len(n[1]) - len(n[2])) / 2
+	separator := date[len(n[0]) : len(n[0])+separatorLength]
+
+	isDay := func(s string) bool { return s == "2" || s == "02" }
+	isMonth := func(s string) bool { return s == "1" || s == "01" }
+	isYear := func(s string) bool { return s == "2006" || s == "06" }
+
+	// No language has the day between the year and the month, or the month first with dots.
+	yearFirst := isYear(n[0]) && isMonth(n[1]) && isDay(n[2])
+	monthFirst := isMonth(n[0]) && isDay(n[1]) && isYear(n[2]) && separator[0] != '.'
+	dayFirst := isDay(n[0]) && isMonth(n[1]) && isYear(n[2])
+	isClock := slices.Contains([]string{"15", "3", "03"}, n[0]) && n[1] == "04" && n[2] == "05"
+	if yearFirst || monthFirst || dayFirst || isClock {
+		return date
+	}
+
 	day := "02"
 	month := "01"
-	year := "06"
-
 	if len(n[1]) == 1 || len(n[0]) == 1 {
 		day = "2"
 		month = "1"
 	}
+	year := "06"
 	if len(n[0]) == 4 || len(n[2]) == 4 {
 		year = "2006"
 	}
 
 	first, _ := strconv.Atoi(n[0])
 	second, _ := strconv.Atoi(n[1])
-
-	// No language has the day between the year and the month, or the month first with dots.
-	monthFirst := has(0, "1", "01") && has(1, "2", "02") && separator[0] != '.'
 	switch {
-	case has(0, "15", "3", "03") && has(1, "04") && has(2, "05"),
-		has(0, "2006", "06") && has(1, "1", "01") && has(2, "2", "02"),
-		(monthFirst || (has(0, "2", "02") && has(1, "1", "01"))) && has(2, "2006", "06"):
-		return date
-	case len(n[0]) == 4 || (has(0, "06") && has(1, "02")):
-		n = []string{year, month, day}
-	case second > 12 || (first <= 12 && separator == "/" && !has(0, "2", "02")):
-		n = []string{month, day, year}
+	case len(n[0]) == 4 || (n[0] == "06" && n[1] == "02"):
+		return year + separator + month + separator + day
+	case second > 12 || (first <= 12 && separator == "/" && !isDay(n[0])):
+		return month + separator + day + separator + year
 	default:
-		n = []string{day, month, year}
+		return day + separator + month + separator + year
 	}
-
-	return strings.Join(n, separator)
 }
 
 // meantPair corrects a day and month such as 31.12 or 12/31.
@@ -406,22 +469,22 @@ func meantPair(m []string) string {
 
 // meantUnit corrects a number that a Chinese, Japanese or Korean unit follows.
 func meantUnit(digits, unit, layout string) string {
-	right := map[string][]string{
-		"年년": {"2006", "06"},
-		"月월": {"1", "01"},
-		"日일": {"2", "02"},
-		"分분": {"04", "4", "00"},
-		"秒초": {"05", "5", "00"},
-	}
-
-	elements := []string{"15"}
-	if hasPeriod(layout) {
-		elements = []string{"3", "03", "15"}
-	}
-
-	for units, own := range right {
-		if strings.Contains(units, unit) {
-			elements = own
+	var elements []string
+	switch unit {
+	case "年", "년":
+		elements = []string{"2006", "06"}
+	case "月", "월":
+		elements = []string{"1", "01"}
+	case "日", "일":
+		elements = []string{"2", "02"}
+	case "分", "분":
+		elements = []string{"04", "4", "00"}
+	case "秒", "초":
+		elements = []string{"05", "5", "00"}
+	default: // an hour
+		elements = []string{"15"}
+		if hasPeriod(layout) {
+			elements = []string{"3", "03", "15"}
 		}
 	}
 
@@ -437,26 +500,43 @@ func meantName(word, layout string) string {
 		return word
 	}
 
-	isMonth, isWeekday := januaries.MatchString(word), mondays.MatchString(word) && word != "mon" // French for "my"
-	for i := range 12 {
-		month := time.Month(i + 1).String()
-		weekday := time.Weekday(i % 7).String()
-		isMonth = isMonth || word == month || word == month[:3] || word == strings.ToUpper(month[:3])
-		isWeekday = isWeekday || word == weekday || (word == weekday[:3] && showsMonth(layout)) || (word == weekday[:3] && strings.HasPrefix(layout, word+","))
-	}
-
-	name := ""
-	if isMonth && !monthElement.MatchString(layout) {
+	var name string
+	switch {
+	case isMonthName(word) && !monthElement.MatchString(layout):
 		name = "January"
-	} else if isWeekday && !weekdayElement.MatchString(layout) {
+	case isWeekdayName(word, layout) && !weekdayElement.MatchString(layout):
 		name = "Monday"
+	default:
+		return word
 	}
 
-	if name != "" && len(word) == 3 && word != "May" {
+	if len(word) == 3 && word != "May" {
 		return name[:3]
 	}
+	return name
+}
 
-	return cmp.Or(name, word)
+func isMonthName(word string) bool {
+	for month := time.January; month <= time.December; month++ {
+		name := month.String()
+		if word == name || word == name[:3] || word == strings.ToUpper(name[:3]) {
+			return true
+		}
+	}
+	return januaries.MatchString(word)
+}
+
+func isWeekdayName(word, layout string) bool {
+	for day := time.Sunday; day <= time.Saturday; day++ {
+		name := day.String()
+		if word == name {
+			return true
+		}
+		if word == name[:3] && (showsMonth(layout) || strings.HasPrefix(layout, word+",")) {
+			return true
+		}
+	}
+	return mondays.MatchString(word) && word != "mon" // French for "my"
 }
 
 // meantDigits corrects a number that is part of no date or clock.
@@ -476,7 +556,8 @@ func meantDigits(digits, layout string) string {
 
 	// Beside the name of a month, it is the day. Go reads the 2 in 25 as one.
 	others := strings.Replace(layout, "2006", "", 1)
-	hasDay := slices.ContainsFunc(digitRun().FindAllString(others, -1), func(run string) bool { return run == "2" || run == "02" })
+	runs := digitRun().FindAllString(others, -1)
+	hasDay := slices.Contains(runs, "2") || slices.Contains(runs, "02")
 	if (strings.Contains(layout, "Jan") && !hasDay) || !rightDigits.MatchString(digits) {
 		return "2"
 	}

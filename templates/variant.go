@@ -2,7 +2,6 @@ package templates
 
 import (
 	"maps"
-	"slices"
 	"sync"
 	"text/template/parse"
 
@@ -42,23 +41,24 @@ func (f *file) with(v variant) (*file, error) {
 		return f, nil
 	}
 
-	found, ok := f.variants.built.Load(v)
-	if !ok {
-		other := *f
-		other.variant = v
-		if err := f.variants.build(&other); err != nil {
-			return nil, err
-		}
-		found, _ = f.variants.built.LoadOrStore(v, &other)
+	if found, ok := f.variants.built.Load(v); ok {
+		return found.(*file), nil
 	}
 
+	other := *f
+	other.variant = v
+	if err := f.variants.build(&other); err != nil {
+		return nil, err
+	}
+
+	found, _ := f.variants.built.LoadOrStore(v, &other)
 	return found.(*file), nil
 }
 
 // runTolerating notes the error with which a doubt stopped a run, and repeats the run.
 func (j *job) runTolerating(d doubt, stop error, f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
 	j.add(note{text: describe(f, stop).Error(), refused: d == decimalString})
-	tolerant, err := f.with(variant{f.clarify, d})
+	tolerant, err := f.with(variant{clarify: f.clarify, tolerates: d})
 	if err != nil {
 		return draft{}, err
 	}
@@ -68,12 +68,15 @@ func (j *job) runTolerating(d doubt, stop error, f *file, parts map[string]execu
 	return j.run(tolerant, tolerant.parts, v, most)
 }
 
-func printsMoney(all trees) (found bool) {
+func printsMoney(all trees) bool {
+	found := false
 	for _, tree := range all {
 		walk(tree.Root, func(node parse.Node) {
 			eachCommand(pipeOf(node), func(command *parse.CommandNode) {
 				function, ok := command.Args[0].(*parse.IdentifierNode)
-				found = found || (ok && slices.Contains([]string{"money", "moneyMajor"}, function.Ident))
+				if ok && (function.Ident == "money" || function.Ident == "moneyMajor") {
+					found = true
+				}
 			})
 		})
 	}

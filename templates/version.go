@@ -25,14 +25,16 @@ func versionOf(texts []string) string {
 // setVersion covers only the definitions that f can reach, so that a new email footer does not change an SMS.
 func (f *file) setVersion(own, shared, all trees) {
 	texts := []string{f.language}
-	seen := map[*parse.Tree]bool{nil: true}
+	seen := map[*parse.Tree]bool{}
+
 	var add func(name string, tree *parse.Tree)
 	add = func(name string, tree *parse.Tree) {
-		if seen[tree] {
+		if tree == nil || seen[tree] {
 			return
 		}
 
-		seen[tree], texts = true, append(texts, name, sourceText(tree))
+		seen[tree] = true
+		texts = append(texts, name, sourceText(tree))
 		walk(tree.Root, func(node parse.Node) {
 			if call, ok := node.(*parse.TemplateNode); ok {
 				add(call.Name, all[call.Name])
@@ -56,7 +58,9 @@ func sourceText(tree *parse.Tree) string {
 	walk(tree.Root, func(node parse.Node) {
 		if call, ok := node.(*parse.TemplateNode); ok {
 			const start = "{{template %q"
-			text = strings.ReplaceAll(text, fmt.Sprintf(start, call.Name), string(unicode15.Appendf(nil, start, call.Name)))
+			printed := fmt.Sprintf(start, call.Name)
+			stable := string(unicode15.Appendf(nil, start, call.Name))
+			text = strings.ReplaceAll(text, printed, stable)
 		}
 	})
 	return text
@@ -78,7 +82,7 @@ func (j *job) digestWords(language string, n int) locale.Words {
 	return w
 }
 
-// display renders a stored job as a worker does, but logs nothing.
+// display renders a stored job as a worker does, but logs nothing. The version and j.UsedZone are also set after an error.
 func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, err error) {
 	d := notifyq.Delivery{
 		Channel:        notifyq.Channel(j.Channel),
