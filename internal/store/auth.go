@@ -13,22 +13,33 @@ import (
 
 // APIKeys holds the API key statements for one schema. They are separate from Store, because queue roles may not create
 // keys and workers need not read them.
-type APIKeys struct{ hold, any, list, create, lock, replace, revoke, function, revokePublic, grant string }
+type APIKeys struct {
+	hold         string
+	any          string
+	list         string
+	create       string
+	lock         string
+	replace      string
+	revoke       string
+	function     string
+	revokePublic string
+	grant        string
+}
 
 // NewAPIKeys renders the statements. The schema name must satisfy schema.ValidName.
 func NewAPIKeys(name string) *APIKeys {
-	q := newExpander(name, Guards{}).Replace
+	expand := newExpander(name, Guards{}).Replace
 	return &APIKeys{
-		hold:         q(validKeysSQL),
-		any:          q(anyKeySQL),
-		list:         q(listKeysSQL),
-		create:       q(createKeySQL),
-		lock:         q(lockKeysTableSQL),
-		replace:      q(replaceKeySQL),
-		revoke:       q(revokeKeySQL),
-		function:     q("@change_tenant_key"),
-		revokePublic: q(revokePublicKeysSQL),
-		grant:        q(grantKeysSQL),
+		hold:         expand(validKeysSQL),
+		any:          expand(anyKeySQL),
+		list:         expand(listKeysSQL),
+		create:       expand(createKeySQL),
+		lock:         expand(lockKeysTableSQL),
+		replace:      expand(replaceKeySQL),
+		revoke:       expand(revokeKeySQL),
+		function:     expand("@change_tenant_key"),
+		revokePublic: expand(revokePublicKeysSQL),
+		grant:        expand(grantKeysSQL),
 	}
 }
 
@@ -41,7 +52,9 @@ type APIKey struct {
 	CreatedAt time.Time
 
 	// Each is zero if it does not apply.
-	ExpiresAt, ReplacedAt, RevokedAt time.Time
+	ExpiresAt  time.Time
+	ReplacedAt time.Time
+	RevokedAt  time.Time
 }
 
 // ValidKey is a valid key with its remaining lifetime, capped at one day.
@@ -65,20 +78,21 @@ const anyKeySQL = `select exists(select from @api_keys)`
 // Valid returns the valid keys and reports whether any key was ever stored.
 func (s *APIKeys) Valid(ctx context.Context, pool *pgxpool.Pool) (keys []ValidKey, ever bool, err error) {
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.hold).Query(func(rows pgx.Rows) (err error) {
-			keys, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (k ValidKey, err error) {
-				var left int64
-				err = row.Scan(&k.Hash, &k.Name, &k.Tenant, &k.Scopes, &left)
-				k.Left = fromMicros(left)
-				return k, err
-			})
-			return err
-		})
-
-		b.Queue(s.any).QueryRow(func(row pgx.Row) error { return row.Scan(&ever) })
+		b.Queue(s.hold).Query(collectInto(&keys, scanValidKey))
+		b.Queue(s.any).QueryRow(scanInto(&ever))
 	})
-
 	return keys, ever, err
+}
+
+func scanValidKey(row pgx.CollectableRow) (ValidKey, error) {
+	var k ValidKey
+	var left int64
+	if err := row.Scan(&k.Hash, &k.Name, &k.Tenant, &k.Scopes, &left); err != nil {
+		return ValidKey{}, err
+	}
+
+	k.Left = fromMicros(left)
+	return k, nil
 }
 
 // A replaced key is omitted once it expires, because its successor has the same name.
@@ -89,19 +103,26 @@ select k.name, k.tenant, k.scopes, k.created_at, k.expires_at, k.replaced_at, k.
  order by k.name, k.created_at, k.hash`
 
 // List returns valid keys, revoked keys, and expired keys that were not replaced.
-func (s *APIKeys) List(ctx context.Context, pool *pgxpool.Pool) (keys []APIKey, err error) {
-	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.list).Query(func(rows pgx.Rows) (err error) {
-			keys, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (k APIKey, err error) {
-				err = row.Scan(&k.Name, &k.Tenant, &k.Scopes, timeScanner{&k.CreatedAt}, timeScanner{&k.ExpiresAt}, timeScanner{&k.ReplacedAt},
-					timeScanner{&k.RevokedAt})
-				return k, err
-			})
-			return err
-		})
+func (s *APIKeys) List(ctx context.Context, pool *pgxpool.Pool) ([]APIKey, error) {
+	var keys []APIKey
+	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		b.Queue(s.list).Query(collectInto(&keys, scanAPIKey))
 	})
-
 	return keys, err
+}
+
+func scanAPIKey(row pgx.CollectableRow) (APIKey, error) {
+	var k APIKey
+	err := row.Scan(
+		&k.Name,
+		&k.Tenant,
+		&k.Scopes,
+		timeScanner{&k.CreatedAt},
+		timeScanner{&k.ExpiresAt},
+		timeScanner{&k.ReplacedAt},
+		timeScanner{&k.RevokedAt},
+	)
+	return k, err
 }
 
 const createKeySQL = `
@@ -112,7 +133,9 @@ returning expires_at`
 
 // Create stores a key that expires after lasting, or never if lasting is 0. A name stays taken until its key is
 // revoked, even if the key has expired.
-func (s *APIKeys) Create(ctx context.Context, pool *pgxpool.Pool, k APIKey, lasting time.Duration) (expires time.Time, taken bool, err error) {
+func (s *APIKeys) Create(
+	ctx context.Context, pool *pgxpool.Pool, k APIKey, lasting time.Duration,
+) (expires time.Time, taken bool, err error) {
 	lasts := pgtype.Int8{Int64: micros(lasting), Valid: lasting > 0}
 	scopes := column(k.Scopes, func(scope *string) pgtype.Text { return text(*scope) })
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
@@ -124,7 +147,6 @@ func (s *APIKeys) Create(ctx context.Context, pool *pgxpool.Pool, k APIKey, last
 			return rows.Scan(timeScanner{&expires})
 		})
 	})
-
 	return expires, taken, err
 }
 
@@ -149,8 +171,10 @@ select m.tenant, m.scopes, m.expires_at, r.until from made m, replaced r where r
 
 // Replace rotates the named key, giving the new key the same lifetime. Earlier keys stay valid for at most grace. It
 // returns false if the key does not exist or is revoked.
-func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, hash []byte, grace time.Duration) (made APIKey, oldUntil time.Time, found bool, err error) {
-	made = APIKey{Hash: hash, Name: name}
+func (s *APIKeys) Replace(
+	ctx context.Context, pool *pgxpool.Pool, name string, hash []byte, grace time.Duration,
+) (created APIKey, oldUntil time.Time, found bool, err error) {
+	created = APIKey{Hash: hash, Name: name}
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
 		b.Queue(s.lock)
 		b.Queue(s.replace, text(name), hash, micros(grace)).Query(func(rows pgx.Rows) error {
@@ -158,11 +182,10 @@ func (s *APIKeys) Replace(ctx context.Context, pool *pgxpool.Pool, name string, 
 			if !found {
 				return rows.Err()
 			}
-			return rows.Scan(&made.Tenant, &made.Scopes, timeScanner{&made.ExpiresAt}, timeScanner{&oldUntil})
+			return rows.Scan(&created.Tenant, &created.Scopes, timeScanner{&created.ExpiresAt}, timeScanner{&oldUntil})
 		})
 	})
-
-	return made, oldUntil, found, err
+	return created, oldUntil, found, err
 }
 
 // Replaced keys that have already expired are not modified.
@@ -178,7 +201,7 @@ select (select count(*) from revoked), exists(select from @api_keys k where k.na
 // existed.
 func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name string) (ended int, known bool, err error) {
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.revoke, text(name)).QueryRow(func(row pgx.Row) error { return row.Scan(&ended, &known) })
+		b.Queue(s.revoke, text(name)).QueryRow(scanInto(&ended, &known))
 	})
 	return ended, known, err
 }
@@ -195,14 +218,14 @@ type ConsoleSessions struct {
 
 // NewConsoleSessions renders the statements. The schema name must satisfy schema.ValidName.
 func NewConsoleSessions(pool *pgxpool.Pool, name string) *ConsoleSessions {
-	q := newExpander(name, Guards{}).Replace
+	expand := newExpander(name, Guards{}).Replace
 	return &ConsoleSessions{
 		pool:  pool,
-		read:  q(readCookieSecretSQL),
-		make:  q(createCookieSecretSQL),
-		ended: q(sessionEndedSQL),
-		end:   q(endSessionSQL),
-		prune: q(pruneSignoutsSQL),
+		read:  expand(readCookieSecretSQL),
+		make:  expand(createCookieSecretSQL),
+		ended: expand(sessionEndedSQL),
+		end:   expand(endSessionSQL),
+		prune: expand(pruneSignoutsSQL),
 	}
 }
 
@@ -213,18 +236,23 @@ const (
 )
 
 // Secret returns the secret shared by all processes, creating it if none exists.
-func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error) {
+func (s *ConsoleSessions) Secret(ctx context.Context) ([]byte, error) {
+	var secret []byte
 	read := func(b *pgx.Batch) {
 		b.Queue(s.read).Query(func(rows pgx.Rows) error {
 			found, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
+			if err != nil {
+				return err
+			}
+
 			if len(found) > 0 {
 				secret = found[0]
 			}
-			return err
+			return nil
 		})
 	}
 
-	err = pipeline(ctx, s.pool, beginReadSQL, prelude{}, read)
+	err := pipeline(ctx, s.pool, beginReadSQL, prelude{}, read)
 	if err != nil {
 		return secret, err
 	}
@@ -232,11 +260,11 @@ func (s *ConsoleSessions) Secret(ctx context.Context) (secret []byte, err error)
 		return secret, nil
 	}
 
-	offered := make([]byte, 32)
-	_, _ = rand.Read(offered) // never fails
+	candidate := make([]byte, 32)
+	_, _ = rand.Read(candidate) // never fails
 
 	err = pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.make, offered)
+		b.Queue(s.make, candidate)
 		read(b)
 	})
 	return secret, err
@@ -260,7 +288,7 @@ func (s *ConsoleSessions) End(ctx context.Context, session uuid.UUID, expires ti
 // Ended reports whether the session's user has signed out.
 func (s *ConsoleSessions) Ended(ctx context.Context, session uuid.UUID) (ended bool, err error) {
 	err = poolRead(ctx, s.pool, func(b *pgx.Batch) {
-		b.Queue(s.ended, pgUUID(session)).QueryRow(func(row pgx.Row) error { return row.Scan(&ended) })
+		b.Queue(s.ended, pgUUID(session)).QueryRow(scanInto(&ended))
 	})
 	return ended, err
 }

@@ -78,33 +78,70 @@ select ` + redriveColumns + ` from new r`)
 // StartRedrive stores a redrive for workers to run.
 func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redrive, error) {
 	scope := r.scope() // status, tenant, keys, channels, since
-	return readRedrive(q.QueryRow(ctx, s.sql(startRedriveSQL), uuid.NewString(), r.Owner, scope[0], scope[1], optional(r.Channel), scope[2], scope[3], scope[4],
-		optionalTime(r.Before), optional(r.Kind), r.PerSecond, r.Total, r.More, r.By.Actor, r.By.Reason,
-		optionalTime(r.Created.Since), optionalTime(r.Created.Until), optional(r.Contains)))
+	row := q.QueryRow(ctx, s.sql(startRedriveSQL),
+		uuid.NewString(),
+		r.Owner,
+		scope[0],
+		scope[1],
+		optional(r.Channel),
+		scope[2],
+		scope[3],
+		scope[4],
+		optionalTime(r.Before),
+		optional(r.Kind),
+		r.PerSecond,
+		r.Total,
+		r.More,
+		r.By.Actor,
+		r.By.Reason,
+		optionalTime(r.Created.Since),
+		optionalTime(r.Created.Until),
+		optional(r.Contains),
+	)
+	return readRedrive(row)
 }
 
-func readRedrive(row pgx.Row, more ...any) (r Redrive, err error) {
+func readRedrive(row pgx.Row, more ...any) (Redrive, error) {
+	var r Redrive
 	var keys, channels []string
-	err = row.Scan(append([]any{
-		&r.ID, &r.Owner, &r.Status, &r.Tenant, &r.Channel, &keys, &channels,
+	targets := []any{
+		&r.ID,
+		&r.Owner,
+		&r.Status,
+		&r.Tenant,
+		&r.Channel,
+		&keys,
+		&channels,
 		timeScanner{&r.Since},
 		timeScanner{&r.Before},
-		&r.Kind, &r.PerSecond, &r.State, &r.Failure,
-		&r.Total, &r.More, &r.Done,
+		&r.Kind,
+		&r.PerSecond,
+		&r.State,
+		&r.Failure,
+		&r.Total,
+		&r.More,
+		&r.Done,
 		timeScanner{&r.StartedAt},
 		timeScanner{&r.EndedAt},
-		&r.By.Actor, &r.By.Reason, &r.ChangedBy.Actor, &r.ChangedBy.Reason,
-		&r.passed, &r.missed,
+		&r.By.Actor,
+		&r.By.Reason,
+		&r.ChangedBy.Actor,
+		&r.ChangedBy.Reason,
+		&r.passed,
+		&r.missed,
 		timeScanner{&r.next},
 		timeScanner{&r.Created.Since},
 		timeScanner{&r.Created.Until},
 		&r.Contains,
-	}, more...)...)
+	}
+	if err := row.Scan(append(targets, more...)...); err != nil {
+		return Redrive{}, err
+	}
 
 	for i := range keys {
-		r.RecipientKeys = append(r.RecipientKeys, RecipientKey{keys[i], channels[i]})
+		r.RecipientKeys = append(r.RecipientKeys, RecipientKey{Key: keys[i], Channel: channels[i]})
 	}
-	return r, err
+	return r, nil
 }
 
 var redriveByIDSQL = register(`
@@ -116,7 +153,10 @@ select ` + redriveColumns + `
 
 // RedriveByID returns a redrive started by owner, or by any tenant if owner is nil. ok is false if it does not exist.
 func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner *string) (r Redrive, ok bool, err error) {
-	found, err := collect(ctx, q, s.sql(redriveByIDSQL), []any{pgUUID(id), owner}, func(row pgx.CollectableRow) (Redrive, error) { return readRedrive(row) })
+	args := []any{pgUUID(id), owner}
+	found, err := collect(ctx, q, s.sql(redriveByIDSQL), args, func(row pgx.CollectableRow) (Redrive, error) {
+		return readRedrive(row)
+	})
 	if err != nil {
 		return r, false, err
 	}
@@ -127,12 +167,17 @@ func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner 
 }
 
 // Redrives returns up to 1,000 redrives, newest first.
-func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string) (all []Redrive, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string) ([]Redrive, error) {
+	var all []Redrive
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(redrivesSQL), []any{owner}, func(row pgx.CollectableRow) error {
 			r, err := readRedrive(row)
+			if err != nil {
+				return err
+			}
+
 			all = append(all, r)
-			return err
+			return nil
 		})
 	})
 	return all, err
@@ -147,9 +192,14 @@ update @redrives r
  where r.id = $1 and ($2::text is null or r.owner = $2) and r.state = any($4::text[])`)
 
 // ChangeRedrive changes a redrive's state if the current state is in from, and reports whether it did.
-func (s *Store) ChangeRedrive(ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by By) (bool, error) {
+func (s *Store) ChangeRedrive(
+	ctx context.Context, q Querier, id uuid.UUID, owner *string, from []string, to string, by By,
+) (bool, error) {
 	tag, err := q.Exec(ctx, s.sql(changeRedriveSQL), pgUUID(id), owner, to, from, by.Actor, by.Reason)
-	return tag.RowsAffected() > 0, err
+	if err != nil {
+		return false, err
+	}
+	return tag.RowsAffected() > 0, nil
 }
 
 // An erased recipient has no redrivable jobs and must be removed from stored filters.
@@ -202,12 +252,21 @@ func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql
 		st = findMatchingOfTenantSQL
 	}
 
-	return s.sql(st),
-		append(c.scope(), pgUUID(after), limit, optional(c.Channel), optionalTime(c.Before), optionalTime(by), c.ErrorFilter != ErrorFilter{}, ErrorLength)
+	args = append(c.scope(),
+		pgUUID(after),
+		limit,
+		optional(c.Channel),
+		optionalTime(c.Before),
+		optionalTime(by),
+		c.ErrorFilter.isSet(),
+		ErrorLength,
+	)
+	return s.sql(st), args
 }
 
 // readScan scans the result of the statement from chosen.
-func (c *Choice) readScan(row pgx.Row) (found scanResult, err error) {
+func (c *Choice) readScan(row pgx.Row) (scanResult, error) {
+	var found scanResult
 	var last pgtype.UUID
 	var ids []pgtype.UUID
 	var failures, codes []string
@@ -229,10 +288,14 @@ func (c *Choice) readScan(row pgx.Row) (found scanResult, err error) {
 }
 
 // CountChosen counts matching jobs within a time limit. more reports whether the count is incomplete.
-func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration) (total RedriveCount, more bool, err error) {
+func (s *Store) CountChosen(
+	ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration,
+) (total RedriveCount, more bool, err error) {
 	began := time.Now()
 	after := uuid.Nil
-	for entries := searchBatch; time.Since(began) < within; {
+	entries := searchBatch
+
+	for time.Since(began) < within {
 		var found scanResult
 		sql, args := s.chosen(c, time.Time{}, after, entries)
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
@@ -241,16 +304,15 @@ func (s *Store) CountChosen(ctx context.Context, pool *pgxpool.Pool, c *Choice, 
 				return err
 			})
 		})
-
-		switch {
-		case TookTooLong(err) && entries > 1 && ctx.Err() == nil:
+		if mayRetrySmaller(ctx, err, entries) {
 			entries = max(1, entries/10)
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return RedriveCount{}, false, err
 		}
 
-		total.Add(RedriveCount{len(found.chosen), found.mayBeDelivered})
+		total.Add(RedriveCount{Jobs: len(found.chosen), MayBeDelivered: found.mayBeDelivered})
 		if found.n < entries {
 			return total, false, nil
 		}
@@ -273,18 +335,21 @@ type RunningRedrive struct {
 }
 
 // RunningRedrives returns the running redrives, oldest first.
-func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) (running []RunningRedrive, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) ([]RunningRedrive, error) {
+	var running []RunningRedrive
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(runningRedrivesSQL), nil, func(row pgx.CollectableRow) error {
 			var r RunningRedrive
 			var wait int64
-			err := row.Scan(&r.ID, &wait)
+			if err := row.Scan(&r.ID, &wait); err != nil {
+				return err
+			}
+
 			r.Wait = fromMicros(wait)
 			running = append(running, r)
-			return err
+			return nil
 		})
 	})
-
 	return running, err
 }
 
@@ -335,8 +400,9 @@ type RedriveStep struct {
 }
 
 // StepRedrive sends up to limit jobs of a redrive back to the queue.
-func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, limit int) (step RedriveStep, err error) {
-	err = InTx(ctx, pool, func(q Querier) (err error) {
+func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, limit int) (RedriveStep, error) {
+	var step RedriveStep
+	err := InTx(ctx, pool, func(q Querier) (err error) {
 		step = RedriveStep{}
 		r := &step.Redrive
 		var room int
@@ -352,7 +418,6 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 		r.room = room
 		return s.stepRedrive(ctx, q, &step, limit)
 	})
-
 	return step, err
 }
 
@@ -363,48 +428,68 @@ func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, l
 		return err
 	}
 
-	matched := len(found.chosen)
-	found.chosen, err = s.unblocked(ctx, q, r, found.chosen)
+	jobs, err := s.unblocked(ctx, q, r, found.chosen)
 	if err != nil {
 		return err
 	}
+	blocked := len(jobs) < len(found.chosen)
 
-	blocked := len(found.chosen) < matched
+	// Take only as many jobs as the rate allows. The next step continues after them.
 	passed := found.last
 	atEnd := found.n < limit
-	if len(found.chosen) > r.room {
-		found.chosen = found.chosen[:r.room]
-		passed = found.chosen[r.room-1]
+	if len(jobs) > r.room {
+		jobs = jobs[:r.room]
+		passed = jobs[r.room-1]
 		atEnd = false
 	}
 
-	missed := r.missed || blocked
 	var next pgtype.Timestamptz
-	if n := len(found.chosen); n > 0 {
-		step.LastTried = found.chosen[n-1]
-		var every time.Duration
-		if r.PerSecond > 0 {
-			every = time.Duration(float64(time.Second) / r.PerSecond)
-		}
-
-		args := append(r.scope(), uuids(found.chosen), micros(every), optionalTime(r.StartedAt), optionalTime(r.next), r.By.Actor, r.By.Reason, pgUUID(r.ID))
-		if err := q.QueryRow(ctx, s.sql(stepRedriveSQL), args...).Scan(&step.Redriven, &next); err != nil {
+	if len(jobs) > 0 {
+		step.LastTried = jobs[len(jobs)-1]
+		row := q.QueryRow(ctx, s.sql(stepRedriveSQL), r.stepArgs(jobs)...)
+		if err := row.Scan(&step.Redriven, &next); err != nil {
 			return err
 		}
-
-		missed = missed || step.Redriven < n
 	}
 
-	again := atEnd && missed
-	if again {
+	// A pass that has skipped jobs is followed by another from the beginning.
+	missed := r.missed || blocked || step.Redriven < len(jobs)
+	restart := atEnd && missed
+	if restart {
 		passed = uuid.Nil
 		missed = false
 	}
 
-	step.Ended = atEnd && !again
-	wait := again || (blocked && step.Redriven == 0)
-	_, err = q.Exec(ctx, s.sql(saveRedriveProgressSQL), pgUUID(r.ID), step.Redriven, pgUUID(passed), missed, wait, next, step.Ended)
+	step.Ended = atEnd && !restart
+	wait := restart || (blocked && step.Redriven == 0)
+	_, err = q.Exec(ctx, s.sql(saveRedriveProgressSQL),
+		pgUUID(r.ID),
+		step.Redriven,
+		pgUUID(passed),
+		missed,
+		wait,
+		next,
+		step.Ended,
+	)
 	return err
+}
+
+// stepArgs returns the arguments of stepRedriveSQL.
+func (r *Redrive) stepArgs(jobs []uuid.UUID) []any {
+	var every time.Duration
+	if r.PerSecond > 0 {
+		every = time.Duration(float64(time.Second) / r.PerSecond)
+	}
+
+	return append(r.scope(),
+		uuids(jobs),
+		micros(every),
+		optionalTime(r.StartedAt),
+		optionalTime(r.next),
+		r.By.Actor,
+		r.By.Reason,
+		pgUUID(r.ID),
+	)
 }
 
 // nextMatches scans until it finds a match. The scan is bounded, because the redrive's row is locked.
@@ -471,7 +556,8 @@ func (s *Store) unblocked(ctx context.Context, q Querier, r *Redrive, jobs []uui
 	if r.PerSecond == 0 || r.Done == 0 || len(jobs) == 0 {
 		return jobs, nil
 	}
-	return collect(ctx, q, s.sql(unblockedSQL), []any{uuids(jobs), optionalTime(r.StartedAt), AheadCap}, pgx.RowTo[uuid.UUID])
+	args := []any{uuids(jobs), optionalTime(r.StartedAt), AheadCap}
+	return collect(ctx, q, s.sql(unblockedSQL), args, pgx.RowTo[uuid.UUID])
 }
 
 // Keeps the gaps between jobs, except for idle time between redrives. Running redrives continue after the last job. That
@@ -503,7 +589,9 @@ update @redrives r
 
 // Restagger restarts the schedule of the redriven jobs that a channel's pause covers, from now. It scans all pending jobs that it covers.
 func (s *Store) Restagger(ctx context.Context, pool *pgxpool.Pool, channel string) error {
-	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(restaggerSQL), channel) })
+	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(restaggerSQL), channel)
+	})
 }
 
 // Redrives are locked in ID order, so that workers cannot deadlock.
@@ -531,11 +619,13 @@ func (s *Store) CatchUp(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUI
 		each(b, s.sql(catchUpSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var at time.Time
-			err := row.Scan(&id, timeScanner{&at})
+			if err := row.Scan(&id, timeScanner{&at}); err != nil {
+				return err
+			}
+
 			due[id] = at
-			return err
+			return nil
 		})
 	})
-
 	return due, err
 }

@@ -51,22 +51,23 @@ var setBudgetsSQL = register(`update @tenant_limits l set budgets = $1::text::js
 // SetBudgets replaces all budgets and audits the change of one. The first budget also counts the jobs that were sent earlier
 // today. The caller must have locked the limits of AllTenants.
 func (s *Store) SetBudgets(ctx context.Context, tx Querier, budgets map[string]Quota, changed string, by By) error {
+	encoded, err := json.Marshal(budgets)
+	if err != nil {
+		return err
+	}
+
+	if _, err := tx.Exec(ctx, s.sql(startBudgetsSQL)); err != nil {
+		return err
+	}
+	if _, err := tx.Exec(ctx, s.sql(setBudgetsSQL), string(encoded)); err != nil {
+		return err
+	}
+
 	what := "set_budget"
 	if budgets[changed].Daily == 0 {
 		what = "delete_budget"
 	}
-
-	encoded, err := json.Marshal(budgets)
-	if err == nil {
-		_, err = tx.Exec(ctx, s.sql(startBudgetsSQL))
-	}
-	if err == nil {
-		_, err = tx.Exec(ctx, s.sql(setBudgetsSQL), string(encoded))
-	}
-	if err == nil {
-		_, err = tx.Exec(ctx, s.sql(operationSQL), what, nil, changed, by.Actor, by.Reason, budgets[changed].Daily)
-	}
-
+	_, err = tx.Exec(ctx, s.sql(operationSQL), what, nil, changed, by.Actor, by.Reason, budgets[changed].Daily)
 	return err
 }
 
@@ -108,16 +109,16 @@ select q.tenant, coalesce(n.category, ''), c.channel, p.priority, count(*)
  group by 1, 2, 3, 4 order by 5 desc, 4, 1, 2, 3 limit 1`, "{sample}", strconv.Itoa(WaitingSample))
 
 // BudgetSources returns who has used the most of a budget today, and who has the most due jobs on the held channels. Either can be zero.
-func (s *Store) BudgetSources(ctx context.Context, pool *pgxpool.Pool, channel string, held []string) (spender, waiting JobSource, err error) {
-	into := func(to *JobSource) func(pgx.CollectableRow) error {
-		return func(row pgx.CollectableRow) error {
-			return row.Scan(&to.Tenant, &to.Category, &to.Channel, &to.Priority, &to.Jobs)
-		}
-	}
-
+func (s *Store) BudgetSources(
+	ctx context.Context, pool *pgxpool.Pool, channel string, held []string,
+) (spender, waiting JobSource, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(topSpenderSQL), []any{channel}, into(&spender))
-		each(b, s.sql(topWaitingSQL), []any{held}, into(&waiting))
+		each(b, s.sql(topSpenderSQL), []any{channel}, spender.scan)
+		each(b, s.sql(topWaitingSQL), []any{held}, waiting.scan)
 	})
 	return spender, waiting, err
+}
+
+func (s *JobSource) scan(row pgx.CollectableRow) error {
+	return row.Scan(&s.Tenant, &s.Category, &s.Channel, &s.Priority, &s.Jobs)
 }

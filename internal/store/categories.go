@@ -75,8 +75,9 @@ const (
 	selectPoliciesSQL = `select ` + policyColumnsSQL + ` from @category_policies p`
 )
 
-func scanPolicy(row pgx.CollectableRow) (p Policy, err error) {
-	err = row.Scan(&p.Override, &p.Tenant, &p.Category, &p.Rules, timeScanner{&p.UpdatedAt}, &p.ExpireAfterSeconds)
+func scanPolicy(row pgx.CollectableRow) (Policy, error) {
+	var p Policy
+	err := row.Scan(&p.Override, &p.Tenant, &p.Category, &p.Rules, timeScanner{&p.UpdatedAt}, &p.ExpireAfterSeconds)
 	return p, err
 }
 
@@ -97,11 +98,15 @@ func (s *Store) LockPolicy(ctx context.Context, tx Querier, k PolicyKey) (p Poli
 
 // DefaultPolicy returns a category's default policy. Its Rules are empty if there is none.
 func (s *Store) DefaultPolicy(ctx context.Context, q Querier, category string) (Policy, error) {
-	found, err := collectWithForcedPlan(ctx, q, s.sql(policiesSQL), policyKeyColumns.args([]PolicyKey{{Category: category}}, false), scanPolicy)
-	if len(found) == 0 {
+	args := policyKeyColumns.args([]PolicyKey{{Category: category}}, false)
+	found, err := collectWithForcedPlan(ctx, q, s.sql(policiesSQL), args, scanPolicy)
+	if err != nil {
 		return Policy{}, err
 	}
-	return found[0], err
+	if len(found) == 0 {
+		return Policy{}, nil
+	}
+	return found[0], nil
 }
 
 var policyKeyColumns = columns[PolicyKey]{
@@ -132,16 +137,16 @@ var listPoliciesSQL = register(selectPoliciesSQL + `
  order by p.override, p.tenant, p.category limit $5`)
 
 // ListPolicies returns up to limit policies after a key: the defaults, then the overrides of one tenant or all.
-func (s *Store) ListPolicies(ctx context.Context, pool *pgxpool.Pool, tenant *string, after PolicyKey, limit int) ([]Policy, error) {
+func (s *Store) ListPolicies(
+	ctx context.Context, pool *pgxpool.Pool, tenant *string, after PolicyKey, limit int,
+) ([]Policy, error) {
 	return s.readPolicies(ctx, pool, listPoliciesSQL, after.Override, after.Tenant, after.Category, tenant, limit)
 }
 
-func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) (found []Policy, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), args...).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, scanPolicy)
-			return err
-		})
+func (s *Store) readPolicies(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) ([]Policy, error) {
+	var found []Policy
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), args...).Query(collectInto(&found, scanPolicy))
 	})
 	return found, err
 }
@@ -160,8 +165,9 @@ select c.name, jsonb_path_exists(c.definition, '$.Via[*].OfferDigestAt'), jsonb_
 
 // CategoryRules returns the categories of package users, and the first page of ListPolicies.
 func (s *Store) CategoryRules(ctx context.Context, q Querier, tenant *string, limit int) ([]UserCategory, []Policy, error) {
-	declared, err := collect(ctx, q, s.sql(userCategoriesSQL), nil, func(row pgx.CollectableRow) (c UserCategory, err error) {
-		err = row.Scan(&c.Name, &c.OffersDigests, &c.OffersQuietHours)
+	declared, err := collect(ctx, q, s.sql(userCategoriesSQL), nil, func(row pgx.CollectableRow) (UserCategory, error) {
+		var c UserCategory
+		err := row.Scan(&c.Name, &c.OffersDigests, &c.OffersQuietHours)
 		return c, err
 	})
 	if err != nil {
@@ -182,17 +188,15 @@ var (
 )
 
 // RecentCategories returns the categories of the latest jobs, of which it reads up to limit. A nil tenant means all tenants.
-func (s *Store) RecentCategories(ctx context.Context, pool *pgxpool.Pool, tenant *string, limit int) (names []string, err error) {
+func (s *Store) RecentCategories(ctx context.Context, pool *pgxpool.Pool, tenant *string, limit int) ([]string, error) {
 	st := recentCategoriesSQL
 	if hasName(tenant) {
 		st = recentCategoriesOfTenantSQL
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), tenant, limit).Query(func(rows pgx.Rows) (err error) {
-			names, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+	var names []string
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), tenant, limit).Query(collectInto(&names, pgx.RowTo[string]))
 	})
 	return names, err
 }
@@ -214,12 +218,10 @@ with recursive walk (waits_for, n) as (
 select waits_for from walk where n > 0 and waits_for is not null`)
 
 // PolicyWaits returns up to limit distinct values of waits_for that start with WaitsForCategory, in ascending order.
-func (s *Store) PolicyWaits(ctx context.Context, pool *pgxpool.Pool, after string, limit int) (waits []string, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(policyWaitsSQL), after, limit).Query(func(rows pgx.Rows) (err error) {
-			waits, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+func (s *Store) PolicyWaits(ctx context.Context, pool *pgxpool.Pool, after string, limit int) ([]string, error) {
+	var waits []string
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(policyWaitsSQL), after, limit).Query(collectInto(&waits, pgx.RowTo[string]))
 	})
 	return waits, err
 }
@@ -257,7 +259,7 @@ select count(*) from woken`, "{fallback}", WaitsForFallback)
 // EndPolicyWaits makes up to limit jobs with the given values of waits_for due, and returns their number.
 func (s *Store) EndPolicyWaits(ctx context.Context, pool *pgxpool.Pool, waits []string, limit int) (n int, err error) {
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(endPolicyWaitsSQL), waits, limit).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
+		b.Queue(s.sql(endPolicyWaitsSQL), waits, limit).QueryRow(scanInto(&n))
 	})
 	return n, err
 }
@@ -314,21 +316,27 @@ func (s *Store) queueUsageRead(b *pgx.Batch, c *UsageCheck) {
 		return
 	}
 
-	b.Queue(s.sql(usageSQL), usageReadingColumns.args(c.Readings)...).Query(func(rows pgx.Rows) (err error) {
-		c.Found, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (u Usage, err error) {
-			var job, key pgtype.UUID
-			err = row.Scan(&job, &key, &u.Channel, timeScanner{&u.At})
-			u.JobID = job.Bytes
-			u.Key = key.Bytes
-			return u, err
-		})
-		return err
-	})
+	args := usageReadingColumns.args(c.Readings)
+	b.Queue(s.sql(usageSQL), args...).Query(collectInto(&c.Found, scanUsage))
+}
+
+func scanUsage(row pgx.CollectableRow) (Usage, error) {
+	var u Usage
+	var job, key pgtype.UUID
+	if err := row.Scan(&job, &key, &u.Channel, timeScanner{&u.At}); err != nil {
+		return Usage{}, err
+	}
+
+	u.JobID = job.Bytes
+	u.Key = key.Bytes
+	return u, nil
 }
 
 // ReadUsage fills in c.Found without taking locks.
 func (s *Store) ReadUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCheck) error {
-	return workerRead(ctx, pool, func(b *pgx.Batch) { s.queueUsageRead(b, c) })
+	return workerRead(ctx, pool, func(b *pgx.Batch) {
+		s.queueUsageRead(b, c)
+	})
 }
 
 var usageColumns = columns[Usage]{
@@ -431,6 +439,8 @@ with walk as materialized (
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneUsage deletes the slots that left their longest window more than keep ago.
-func (s *Store) PruneUsage(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneUsage(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneUsageSQL), after, keep, limit)
 }

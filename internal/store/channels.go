@@ -30,7 +30,8 @@ func Covering(channel string) iter.Seq[string] {
 }
 
 // NearestEntry returns the most specific channel that covers channel and is a key of m, or "".
-func NearestEntry[C ~string, V any](m map[C]V, channel C) (nearest C) {
+func NearestEntry[C ~string, V any](m map[C]V, channel C) C {
+	var nearest C
 	for name := range Covering(string(channel)) {
 		if _, ok := m[C(name)]; ok {
 			nearest = C(name)
@@ -72,16 +73,17 @@ func joinPauseSQL(channel string) string {
 
 // ChannelRow is the state of a channel.
 type ChannelRow struct {
-	Name                     string
-	PausedAt                 time.Time // zero if not paused
-	PausedBy                 By
-	PausedWith               string    // the more general channel whose pause this is, or empty
-	CircuitOpenedAt, ProbeAt time.Time // when the circuit opened, and the time of the next probe
-	Due                      int       // jobs, up to AheadCap+1
-	Lag                      time.Duration
-	Limited                  int // rate-limited jobs among the next limitedCap of each priority
-	Reports                  ReportRates
-	Budget                   Quota // its own, not that of a more general channel
+	Name            string
+	PausedAt        time.Time // zero if not paused
+	PausedBy        By
+	PausedWith      string // the more general channel whose pause this is, or empty
+	CircuitOpenedAt time.Time
+	ProbeAt         time.Time // the time of the next probe
+	Due             int       // jobs, up to AheadCap+1
+	Lag             time.Duration
+	Limited         int // rate-limited jobs among the next limitedCap of each priority
+	Reports         ReportRates
+	Budget          Quota // its own, not that of a more general channel
 }
 
 // limitedCap limits reservation lookups. Rate-limited jobs have no index, because it would slow every admission. With a
@@ -127,23 +129,39 @@ select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''
  limit 1000`, "{due}", dueJobsSQL(`q.status = {pending} and q.channel = n.channel and q.priority = of.priority`, `$1::int`))
 
 // ChannelStates returns all known channels. Their report rates are optional, because those read a day of each worker's counts.
-func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withReports bool) (known []ChannelRow, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withReports bool) ([]ChannelRow, error) {
+	var known []ChannelRow
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
 			var c ChannelRow
 			var lag int64
-			err := row.Scan(&c.Name, timeScanner{&c.PausedAt}, &c.PausedWith, &c.PausedBy.Actor, &c.PausedBy.Reason,
-				timeScanner{&c.CircuitOpenedAt}, timeScanner{&c.ProbeAt}, &c.Due, &lag, &c.Limited, &c.Budget.Daily, &c.Budget.Reserve)
+			err := row.Scan(
+				&c.Name,
+				timeScanner{&c.PausedAt},
+				&c.PausedWith,
+				&c.PausedBy.Actor,
+				&c.PausedBy.Reason,
+				timeScanner{&c.CircuitOpenedAt},
+				timeScanner{&c.ProbeAt},
+				&c.Due,
+				&lag,
+				&c.Limited,
+				&c.Budget.Daily,
+				&c.Budget.Reserve,
+			)
+			if err != nil {
+				return err
+			}
+
 			c.Lag = fromMicros(lag)
 			known = append(known, c)
-			return err
+			return nil
 		})
 
 		if withReports {
 			s.queueReportRates(b, &known)
 		}
 	})
-
 	return known, err
 }
 
@@ -162,17 +180,18 @@ var (
 
 // Channels returns the channels of the latest jobs, both the tenant's and overall, and channels that were ever paused
 // or had an open circuit. The tenant may have old jobs in a channel that only other tenants use now.
-func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string) (channels []string, err error) {
+func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]string, error) {
 	sql, args := s.channels(tenant)
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
-			channels, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+	var channels []string
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(sql, args...).Query(collectInto(&channels, pgx.RowTo[string]))
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	slices.Sort(channels)
-	return slices.Compact(channels), err
+	return slices.Compact(channels), nil
 }
 
 func (s *Store) channels(tenant *string) (sql string, args []any) {
@@ -234,7 +253,11 @@ select (extract(epoch from r.next_start - statement_timestamp()) * 1000000)::big
 
 var (
 	reserveStartsSQL         = register(reserveStartsTemplate, "{table}", `@channel_states`, "{key}", `channel`, "{values}", `$1`)
-	reserveProviderStartsSQL = register(reserveStartsTemplate, "{table}", `@provider_rates`, "{key}", `channel, provider`, "{values}", `$1, $4`)
+	reserveProviderStartsSQL = register(reserveStartsTemplate,
+		"{table}", `@provider_rates`,
+		"{key}", `channel, provider`,
+		"{values}", `$1, $4`,
+	)
 )
 
 // Starts requests N starts, Gap apart, of a rate that all workers share. The first must be at most Within from now.
@@ -257,11 +280,14 @@ func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want Star
 
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		each(b, sql, args, func(row pgx.CollectableRow) error {
-			var in int64
-			err := row.Scan(&in)
-			first = max(0, fromMicros(in))
+			var wait int64
+			if err := row.Scan(&wait); err != nil {
+				return err
+			}
+
+			first = max(0, fromMicros(wait))
 			ok = true
-			return err
+			return nil
 		})
 	})
 	return first, ok, err

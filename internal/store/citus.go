@@ -40,12 +40,16 @@ func (s *Store) Detect(ctx context.Context, q Querier) error {
 }
 
 // citusRegistry rewrites the registry once per process.
-var citusRegistry = sync.OnceValue(func() (texts []string) {
+var citusRegistry = sync.OnceValue(func() []string {
+	var texts []string
 	for _, text := range registry {
 		texts = append(texts, forCitus(text))
 	}
 	return texts
 })
+
+// onCitus reports whether Detect has found Citus.
+func (s *Store) onCitus() bool { return s.citusTexts.Load() != nil }
 
 func (s *Store) useCitus() {
 	texts := make([]string, len(registry))
@@ -75,10 +79,16 @@ var (
 // avoidCopy adds RETURNING to an insert that Citus would run as a plain COPY. If the transaction has already read from
 // the node, Citus 13.2 does not count that COPY as a write, and reports success even if the node fails to commit.
 func avoidCopy(text string) string {
-	if at := mainInsert.FindStringIndex(text); at != nil && at[1]+queryEnd(text[at[1]:]) == len(text) {
-		return text + "\nreturning 1"
+	match := mainInsert.FindStringIndex(text)
+	if match == nil {
+		return text
 	}
-	return text
+
+	rest := text[match[1]:]
+	if queryEnd(rest) < len(rest) { // another clause follows the query
+		return text
+	}
+	return text + "\nreturning 1"
 }
 
 // splitInsertTemplate replaces a nestedInsert up to the end of its query.
@@ -118,19 +128,26 @@ func routeNestedInserts(text string) string {
 	alias := m[3]
 	given := m[4]
 	overriding := m[5]
+
 	columns := strings.Fields(strings.ReplaceAll(given, ",", " "))
 	defaults := ""
-
 	for _, d := range computedDefaults[table] {
 		if !slices.Contains(columns, d.column) {
 			columns = append(columns, d.column)
-			defaults = defaults + ", " + d.call
+			defaults += ", " + d.call
 		}
 	}
 
 	end := queryEnd(after)
-	split := strings.NewReplacer("{name}", name, "{table}", table+alias, "{given}", given, "{overriding}", overriding,
-		"{columns}", strings.Join(columns, ", "), "{defaults}", defaults, "{query}", after[:end])
+	split := strings.NewReplacer(
+		"{name}", name,
+		"{table}", table+alias,
+		"{given}", given,
+		"{overriding}", overriding,
+		"{columns}", strings.Join(columns, ", "),
+		"{defaults}", defaults,
+		"{query}", after[:end],
+	)
 
 	return before + split.Replace(splitInsertTemplate) + routeNestedInserts(after[end:])
 }
@@ -141,13 +158,22 @@ var materializedQuery = regexp.MustCompile(`as materialized \(\s*select\b`)
 // updates and deletes. Otherwise, each query that runs on the node would have a time of its own.
 func shareClock(text string) string {
 	var shared strings.Builder
-	for at := materializedQuery.FindStringIndex(text); at != nil; at = materializedQuery.FindStringIndex(text) {
-		end := at[1] + queryEnd(text[at[1]:])
-		shared.WriteString(text[:at[1]])
-		shared.WriteString(strings.ReplaceAll(text[at[1]:end], "statement_timestamp()", "(select now from shared_clock)"))
+	for {
+		match := materializedQuery.FindStringIndex(text)
+		if match == nil {
+			break
+		}
+
+		start := match[1]
+		end := start + queryEnd(text[start:])
+		shared.WriteString(text[:start])
+		shared.WriteString(strings.ReplaceAll(text[start:end], "statement_timestamp()", "(select now from shared_clock)"))
 		text = text[end:]
 	}
-	return strings.Replace(shared.String()+text, "with", "with shared_clock as materialized (select statement_timestamp() as now),", 1)
+	shared.WriteString(text)
+
+	const withClock = "with shared_clock as materialized (select statement_timestamp() as now),"
+	return strings.Replace(shared.String(), "with", withClock, 1)
 }
 
 var queryToken = regexp.MustCompile(`'[^']*'|--.*|[()]|\bon conflict\b|\breturning\b`)
@@ -156,8 +182,12 @@ var queryToken = regexp.MustCompile(`'[^']*'|--.*|[()]|\bon conflict\b|\breturni
 func queryEnd(text string) int {
 	depth := 0
 	for _, at := range queryToken.FindAllStringIndex(text, -1) {
-		switch c := text[at[0]]; {
-		case c == '\'', c == '-': // a literal or comment
+		c := text[at[0]]
+		if c == '\'' || c == '-' { // a literal or comment
+			continue
+		}
+
+		switch {
 		case c == '(':
 			depth++
 		case depth == 0:

@@ -208,7 +208,9 @@ var (
 	withoutPartitions = []string{"{scan}", claimScanWholeSQL, "{whole}", `true`, "{flow_arrays}", ``, "{flow_columns}", ``}
 	withPartitions    = []string{
 		"{scan}", `select * from (` + claimScanWholeSQL + `) w union all select * from (` + claimScanPartitionSQL + `) f`,
-		"{whole}", `p.tenant is null`, "{flow_arrays}", `, $12::text[], $13::text[]`, "{flow_columns}", `, tenant, subqueue`,
+		"{whole}", `p.tenant is null`,
+		"{flow_arrays}", `, $12::text[], $13::text[]`,
+		"{flow_columns}", `, tenant, subqueue`,
 		"{in partition}", inPartition(partitionKey("l.channel", "p.priority", "p.tenant", "p.subqueue")),
 	}
 
@@ -222,11 +224,15 @@ var (
 // LEAST is equivalent unless the server's clock was set back.
 var (
 	withCTID = []string{
-		"{place}", `q.ctid`, "{location}", `q.ctid`, "{found}", `q.ctid = any(array(select location from due))`,
+		"{place}", `q.ctid`,
+		"{location}", `q.ctid`,
+		"{found}", `q.ctid = any(array(select location from due))`,
 		"{first}", `coalesce(q.first_attempt_at, statement_timestamp())`,
 	}
 	withoutCTID = []string{
-		"{place}", `null`, "{location}", `null::tid`, "{found}", `q.id = any(array(select id from due))`,
+		"{place}", `null`,
+		"{location}", `null::tid`,
+		"{found}", `q.id = any(array(select id from due))`,
 		"{first}", `least(q.first_attempt_at, statement_timestamp())`,
 	}
 )
@@ -325,7 +331,9 @@ func (s *Store) ClaimWithLock(
 	return jobs, locked, err
 }
 
-func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes []Lane, first func(b *pgx.Batch)) ([]Claimed, error) {
+func (s *Store) claim(
+	ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes []Lane, first func(b *pgx.Batch),
+) ([]Claimed, error) {
 	sql, err := s.claimText(ctx, pool, namesPartitions(lanes))
 	if err != nil {
 		return nil, err
@@ -343,9 +351,14 @@ func (s *Store) claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lane
 }
 
 func namesPartitions(lanes []Lane) bool {
-	return slices.ContainsFunc(lanes, func(l Lane) bool {
-		return slices.ContainsFunc(l.Ranges, func(r Range) bool { return r.Partition != nil })
-	})
+	for _, lane := range lanes {
+		for _, r := range lane.Ranges {
+			if r.Partition != nil {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func claimArgs(by Claimant, lanes []Lane) []any {
@@ -366,7 +379,9 @@ func claimArgs(by Claimant, lanes []Lane) []any {
 		column(ranges, func(r *Range) pgtype.Timestamptz { return lowAt(r.low()) }),
 		column(ranges, func(r *Range) pgtype.UUID { return pgUUID(r.low().ID) }),
 		column(ranges, (*Range).limit),
-		pgUUID(by.Token), by.Worker, micros(by.Lease),
+		pgUUID(by.Token),
+		by.Worker,
+		micros(by.Lease),
 		column(ranges, (*Range).lowSince),
 	}
 
@@ -394,12 +409,22 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	)
 
 	targets := []any{
-		(*[16]byte)(&row.ID), &tenant, &channel, &row.Recipient, &key, &row.Payload, &counts,
+		(*[16]byte)(&row.ID),
+		&tenant,
+		&channel,
+		&row.Recipient,
+		&key,
+		&row.Payload,
+		&counts,
 		timeScanner{&row.NextAttemptAt},
 		timeScanner{&row.FirstAttemptAt},
-		&trace, &row.Location, &subqueue, &userKey,
+		&trace,
+		&row.Location,
+		&subqueue,
+		&userKey,
 		optionsScanner{&row.Options},
-		&row.Rules, &facts,
+		&row.Rules,
+		&facts,
 	}
 
 	for rows.Next() {
@@ -416,12 +441,14 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		row.TraceContext = trace.String
 		row.Subqueue = subqueue.String
 		row.IdempotencyKey = userKey.String
-		row.Channel, row.RecipientKey = coalesce(channel, lanes[0].Channel), coalesce(key, row.Recipient)
+		row.Channel = coalesce(channel, lanes[0].Channel)
+		row.RecipientKey = coalesce(key, row.Recipient)
 
 		// counts packs three smallints.
 		row.Priority = int16(counts >> 32)
 		row.AttemptCount = int16(counts >> 16)
 		row.MaxAttempts = int16(counts)
+
 		row.decodeFacts(facts)
 		jobs = append(jobs, row)
 	}
@@ -452,11 +479,15 @@ select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_time
 
 // claimLockTimeout returns a claim's lock timeout, which leaves time to claim without the lock.
 func claimLockTimeout(ctx context.Context) time.Duration {
-	const most = 3 * time.Second
-	if end, ok := ctx.Deadline(); ok {
-		return max(min(most, time.Until(end)/3), time.Millisecond) // 0 would be no limit
+	const maxTimeout = 3 * time.Second
+
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return maxTimeout
 	}
-	return most
+
+	timeout := min(maxTimeout, time.Until(deadline)/3)
+	return max(timeout, time.Millisecond) // 0 would be no limit
 }
 
 // queueClaimLocks queues the statement that locks the lanes' channels in ascending key order.
@@ -465,15 +496,19 @@ func (s *Store) queueClaimLocks(ctx context.Context, b *pgx.Batch, lanes []Lane,
 	for i, l := range lanes {
 		keys[i] = s.claimLockKey(l.Channel)
 	}
-
 	slices.Sort(keys)
-	b.Queue(statementTimeoutSQL, strconv.FormatInt(claimLockTimeout(ctx).Milliseconds(), 10))
+
+	timeout := claimLockTimeout(ctx)
+	b.Queue(statementTimeoutSQL, strconv.FormatInt(timeout.Milliseconds(), 10))
 
 	b.Queue(s.sql(claimLocksSQL), keys).QueryRow(func(row pgx.Row) error {
 		var micros, locks int64
-		err := row.Scan(&locked.At, &micros, &locks, nil)
+		if err := row.Scan(&locked.At, &micros, &locks, nil); err != nil {
+			return err
+		}
+
 		locked.Waited = time.Duration(micros) * time.Microsecond
-		return err
+		return nil
 	})
 }
 
@@ -503,7 +538,7 @@ select case when ` + isCitusSQL + ` then 'citus'
                             where c.oid = to_regclass('@notification_queue') and a.amname <> 'heap'), '') end`)
 
 // SetCTIDMode overrides engine detection.
-func (s *Store) SetCTIDMode(h CTIDMode) { s.ctidMode.Store(int32(h)) }
+func (s *Store) SetCTIDMode(mode CTIDMode) { s.ctidMode.Store(int32(mode)) }
 
 // Engine returns the database engine's name, or "" for PostgreSQL. The result selects the ctid fast path unless
 // SetCTIDMode has overridden it.

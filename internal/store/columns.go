@@ -90,7 +90,11 @@ func (c columns[Item]) parts(first int) []string {
 	scalar := func(i int) string { return single(i) + " as " + name(i) }
 
 	return []string{
-		"{columns}", c.list(name), "{arrays}", c.list(array), "{unnested}", c.list(unnested), "{parameters}", c.list(single), "{scalars}", c.list(scalar),
+		"{columns}", c.list(name),
+		"{arrays}", c.list(array),
+		"{unnested}", c.list(unnested),
+		"{parameters}", c.list(single),
+		"{scalars}", c.list(scalar),
 	}
 }
 
@@ -125,6 +129,9 @@ func uuids(ids []uuid.UUID) pgtype.FlatArray[*pgtype.UUID] {
 }
 
 func pgUUID(id uuid.UUID) pgtype.UUID { return pgtype.UUID{Bytes: id, Valid: true} }
+
+// optionalUUID turns uuid.Nil into NULL.
+func optionalUUID(id uuid.UUID) pgtype.UUID { return pgtype.UUID{Bytes: id, Valid: id != uuid.Nil} }
 
 func text(s string) pgtype.Text { return pgtype.Text{String: s, Valid: true} }
 
@@ -191,8 +198,8 @@ func stored(t time.Time) pgtype.Timestamptz {
 // fromMicros converts microseconds to a duration. It saturates, because database intervals can exceed Go's limit of 292
 // years.
 func fromMicros(micros int64) time.Duration {
-	const most = math.MaxInt64 / int64(time.Microsecond)
-	return time.Duration(min(max(micros, -most), most)) * time.Microsecond
+	const maxMicros = math.MaxInt64 / int64(time.Microsecond)
+	return time.Duration(min(max(micros, -maxMicros), maxMicros)) * time.Microsecond
 }
 
 // lowAt returns a cursor's time, or -infinity.

@@ -26,15 +26,15 @@ const (
 
 // poolState is the state of a pool configured by MonitorPool.
 type poolState struct {
-	most      int32 // pool size
-	discarded atomic.Int32
-	closes    func(*pgx.Conn) // the pool's hook, or nil
+	maxConns    int32
+	discarded   atomic.Int32
+	beforeClose func(*pgx.Conn) // the pool's hook, or nil
 }
 
 // connState is the per-connection state in a pool configured by MonitorPool.
 type connState struct {
-	of   *poolState
-	used time.Time
+	pool   *poolState
+	usedAt time.Time
 }
 
 const connStateKey = "notifyq: life"
@@ -42,34 +42,34 @@ const connStateKey = "notifyq: life"
 // MonitorPool makes this package check the health of a pool's connections. pgx would hold an unresponsive connection's slot
 // for another 15 s, and a worker's pool has only two or three. MonitorPool also captures the server's warnings about commits.
 func MonitorPool(cfg *pgxpool.Config) {
-	pool := &poolState{most: cfg.MaxConns, closes: cfg.BeforeClose}
-	connected := cfg.AfterConnect
-	noted := cfg.ConnConfig.OnNotice
-
 	if cfg.ShouldPing == nil {
+		// Direct users of the pool get pgx's default.
 		cfg.ShouldPing = func(ctx context.Context, p pgxpool.ShouldPingParams) bool {
-			return ctx.Value(checksOwnConn{}) == nil && p.IdleDuration > pingAfterIdle // pgx's default, for direct users of the pool
+			return ctx.Value(checksOwnConn{}) == nil && p.IdleDuration > pingAfterIdle
 		}
 		cfg.PingTimeout = cmp.Or(cfg.PingTimeout, pingTimeout)
 	}
 
+	pool := &poolState{maxConns: cfg.MaxConns, beforeClose: cfg.BeforeClose}
+	afterConnect := cfg.AfterConnect
 	cfg.AfterConnect = func(ctx context.Context, conn *pgx.Conn) error {
-		if connected != nil { // may be this same hook, if the configuration was copied
-			if err := connected(ctx, conn); err != nil {
+		if afterConnect != nil { // may be this same hook, if the configuration was copied
+			if err := afterConnect(ctx, conn); err != nil {
 				return err
 			}
 		}
 
-		conn.PgConn().CustomData()[connStateKey] = &connState{of: pool, used: time.Now()}
+		conn.PgConn().CustomData()[connStateKey] = &connState{pool: pool, usedAt: time.Now()}
 		return nil
 	}
 
+	onNotice := cfg.ConnConfig.OnNotice
 	cfg.ConnConfig.OnNotice = func(conn *pgconn.PgConn, n *pgconn.Notice) {
 		if n.Routine == "SyncRepWaitForLSN" {
 			conn.CustomData()[unconfirmedKey] = true
 		}
-		if noted != nil {
-			noted(conn, n)
+		if onNotice != nil {
+			onNotice(conn, n)
 		}
 	}
 }
@@ -77,9 +77,10 @@ func MonitorPool(cfg *pgxpool.Config) {
 // checksOwnConn is a context key that marks callers that check the connection themselves.
 type checksOwnConn struct{}
 
+// connStateOf returns nil unless MonitorPool has configured the connection's pool.
 func connStateOf(conn *pgx.Conn) *connState {
-	l, _ := conn.PgConn().CustomData()[connStateKey].(*connState)
-	return l
+	state, _ := conn.PgConn().CustomData()[connStateKey].(*connState)
+	return state
 }
 
 // onConn runs do on a pooled connection.
@@ -124,10 +125,11 @@ func (s *Store) Probe(ctx context.Context, pool *pgxpool.Pool) error {
 func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 	for {
 		conn, err := pool.Acquire(context.WithValue(ctx, checksOwnConn{}, true))
-		began := time.Now()
 		if err != nil {
-			return conn, err
+			return nil, err
 		}
+
+		began := time.Now()
 		if responds(ctx, conn.Conn()) {
 			return conn, nil
 		}
@@ -140,8 +142,8 @@ func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 }
 
 func responds(ctx context.Context, conn *pgx.Conn) bool {
-	l := connStateOf(conn)
-	if l == nil || time.Since(l.used) < pingAfterIdle {
+	state := connStateOf(conn)
+	if state == nil || time.Since(state.usedAt) < pingAfterIdle {
 		return true
 	}
 
@@ -155,45 +157,56 @@ func responds(ctx context.Context, conn *pgx.Conn) bool {
 // each of the others would cost another timeout.
 func discardIdle(ctx context.Context, pool *pgxpool.Pool, since time.Time) {
 	for _, conn := range pool.AcquireAllIdle(ctx) {
-		if l := connStateOf(conn.Conn()); l == nil || l.used.After(since) || !discard(ctx, conn) {
-			conn.Release()
+		state := connStateOf(conn.Conn())
+		idle := state != nil && !state.usedAt.After(since)
+		if idle && discard(ctx, conn) {
+			continue
 		}
+		conn.Release()
 	}
 }
 
 // releaseConn releases a connection. A pool configured by MonitorPool drops a broken one immediately.
 func releaseConn(ctx context.Context, conn *pgxpool.Conn) {
-	l := connStateOf(conn.Conn())
-	switch {
-	case l == nil:
-	case !conn.Conn().IsClosed():
-		l.used = time.Now()
-	case discard(ctx, conn):
+	state := connStateOf(conn.Conn())
+	if state == nil {
+		conn.Release()
 		return
 	}
+
+	if conn.Conn().IsClosed() {
+		if !discard(ctx, conn) {
+			conn.Release()
+		}
+		return
+	}
+
+	state.usedAt = time.Now()
 	conn.Release()
 }
 
 // discard removes a connection from its pool, unless too many removed connections may still be active on the server.
 // Without that limit, they would accumulate on a slow server.
 func discard(ctx context.Context, conn *pgxpool.Conn) bool {
-	pool := connStateOf(conn.Conn()).of
-	if pool.discarded.Add(1) > pool.most {
+	pool := connStateOf(conn.Conn()).pool
+	if pool.discarded.Add(1) > pool.maxConns {
 		pool.discarded.Add(-1)
 		return false
 	}
 
-	gone := conn.Hijack()
-	if pool.closes != nil {
-		pool.closes(gone)
+	hijacked := conn.Hijack()
+	if pool.beforeClose != nil {
+		pool.beforeClose(hijacked)
 	}
 
 	go func() {
 		defer pool.discarded.Add(-1)
+
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
 		defer cancel()
-		_ = gone.Close(ctx)
-		<-gone.PgConn().CleanupDone()
+
+		_ = hijacked.Close(ctx)
+		<-hijacked.PgConn().CleanupDone()
 	}()
 	return true
 }
@@ -255,23 +268,22 @@ const traitsKey = "notifyq: traits"
 
 func traitsOf(conn *pgx.Conn) connTraits {
 	data := conn.PgConn().CustomData()
-	is, known := data[traitsKey].(connTraits)
-	if !known {
-		mode := conn.Config().DefaultQueryExecMode
-		is = connTraits{
-			textual: mode == pgx.QueryExecModeExec || mode == pgx.QueryExecModeSimpleProtocol,
-			since17: major(conn.PgConn().ParameterStatus("server_version")) >= 17,
-			since:   time.Now(),
-		}
-
-		if mode == pgx.QueryExecModeCacheStatement {
-			is.prepared = map[string]bool{}
-		}
-
-		data[traitsKey] = is
+	if traits, ok := data[traitsKey].(connTraits); ok {
+		return traits
 	}
 
-	return is
+	mode := conn.Config().DefaultQueryExecMode
+	traits := connTraits{
+		textual: mode == pgx.QueryExecModeExec || mode == pgx.QueryExecModeSimpleProtocol,
+		since17: major(conn.PgConn().ParameterStatus("server_version")) >= 17,
+		since:   time.Now(),
+	}
+	if mode == pgx.QueryExecModeCacheStatement {
+		traits.prepared = map[string]bool{}
+	}
+
+	data[traitsKey] = traits
+	return traits
 }
 
 // major is the first number of a version such as 17.2 (Debian 17.2-1) or 18beta1.
@@ -356,19 +368,20 @@ func unsupported(err error) bool {
 	}
 
 	switch Code(err) {
-	case featureCode, "42501", "42883", "55000": // no privilege, no such function, Aurora's wal_level
+	case featureCode, noPrivilegeCode, "42883", "55000": // no such function, Aurora's wal_level
 		return true
 	}
 	return false
 }
 
 // Written returns the server's WAL write position, which is invalid on a standby or if the server does not report it.
-func (p *WALProbe) Written(ctx context.Context, q Querier) (lsn pgtype.Int8, err error) {
+func (p *WALProbe) Written(ctx context.Context, q Querier) (pgtype.Int8, error) {
+	var lsn pgtype.Int8
 	if time.Now().Before(p.writtenAt) {
 		return lsn, nil
 	}
 
-	err = q.QueryRow(ctx, writtenSQL).Scan(&lsn)
+	err := q.QueryRow(ctx, writtenSQL).Scan(&lsn)
 	if unsupported(err) {
 		p.writtenAt = time.Now().Add(unsupportedFor)
 	}
@@ -388,12 +401,13 @@ type Replayed struct {
 func (p *WALProbe) Replayed(ctx context.Context, q Querier) (r Replayed, err error) {
 	var since pgtype.Int8
 	for i, sql := range replayedSQL {
-		if i < len(replayedSQL)-1 && time.Now().Before(p.replayedAt[i]) {
+		isLastResort := i == len(replayedSQL)-1
+		if !isLastResort && time.Now().Before(p.replayedAt[i]) {
 			continue
 		}
 
 		err = q.QueryRow(ctx, sql).Scan(&r.LSN, &r.Standby, &since)
-		if Code(err) == "" {
+		if Code(err) == "" { // only a refusal by the server is a reason to try the next statement
 			break
 		}
 

@@ -27,11 +27,12 @@ select distinct u.tenant, u.id from (select k.ref from @user_contacts k where k.
  where not u.erasing and coalesce(u.tenant = $2::text, true) order by 1, 2 limit $3`)
 
 // UsersOfAddresses returns the users who have or had one of the canonical addresses.
-func (s *Store) UsersOfAddresses(ctx context.Context, q Querier, addresses []string, tenant *string, limit int) (all []UserKey, err error) {
-	err = Query(ctx, q, s.sql(usersOfAddressesSQL), []any{addresses, tenant, limit}, func(rows pgx.Rows) (err error) {
-		all, err = pgx.CollectRows(rows, pgx.RowToStructByPos[UserKey])
-		return err
-	})
+func (s *Store) UsersOfAddresses(
+	ctx context.Context, q Querier, addresses []string, tenant *string, limit int,
+) ([]UserKey, error) {
+	var all []UserKey
+	args := []any{addresses, tenant, limit}
+	err := Query(ctx, q, s.sql(usersOfAddressesSQL), args, collectInto(&all, pgx.RowToStructByPos[UserKey]))
 	return all, err
 }
 
@@ -43,16 +44,19 @@ delete from @user_contacts c
 // and so do the addresses.
 func (s *Store) EraseContacts(ctx context.Context, q Querier, addresses []string, tenant *string) error {
 	derived, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: addresses, Tenant: tenant})
-	if err == nil {
-		err = s.keepOptOuts(ctx, q, addresses, tenant, func(uuid.UUID, *Suppression) bool { return true })
-	}
-	if err == nil {
-		err = s.hashOptOuts(ctx, q, derived)
-	}
-	if err == nil {
-		_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant, optionalTime(ReplayedAt(ctx)))
+	if err != nil {
+		return err
 	}
 
+	selectAll := func(uuid.UUID, *Suppression) bool { return true }
+	if err := s.keepOptOuts(ctx, q, addresses, tenant, selectAll); err != nil {
+		return err
+	}
+	if err := s.hashOptOuts(ctx, q, derived); err != nil {
+		return err
+	}
+
+	_, err = q.Exec(ctx, s.sql(eraseContactsSQL), addresses, tenant, optionalTime(ReplayedAt(ctx)))
 	return err
 }
 
@@ -68,7 +72,9 @@ func (s *Store) ShareOptOuts(ctx context.Context, q Querier, addresses []string,
 	if len(ids) == 0 {
 		return nil
 	}
-	return s.keepOptOuts(ctx, q, addresses, &tenant, func(_ uuid.UUID, e *Suppression) bool { return slices.Contains(ids, e.ID) })
+	return s.keepOptOuts(ctx, q, addresses, &tenant, func(_ uuid.UUID, e *Suppression) bool {
+		return slices.Contains(ids, e.ID)
+	})
 }
 
 var pastAddressesSQL = register(`
@@ -96,12 +102,16 @@ func (s *Store) KeepPastOptOuts(ctx context.Context, q Querier, tenant string, r
 // IsOptOutOf reports whether an entry of a contact's address is that user's own choice, and when they last made it. Entries
 // and repeats from until on are another owner's. until is zero if there is none.
 func (e *Suppression) IsOptOutOf(ref uuid.UUID, tenant, channel string, until time.Time) (at time.Time, ok bool) {
+	whileOwned := func(t time.Time) bool { return until.IsZero() || t.Before(until) }
+
 	at = e.CreatedAt
-	if e.repeatedAt.After(at) && (until.IsZero() || e.repeatedAt.Before(until)) {
+	if e.repeatedAt.After(at) && whileOwned(e.repeatedAt) {
 		at = e.repeatedAt
 	}
-	return at, e.Reason == SuppressUnsubscribe && e.Channel == channel && (e.Tenant == tenant || e.AllTenants) &&
-		(until.IsZero() || e.CreatedAt.Before(until)) && !e.Spares(ref)
+
+	inScope := e.Channel == channel && (e.Tenant == tenant || e.AllTenants)
+	isOwn := whileOwned(e.CreatedAt) && !e.Spares(ref)
+	return at, e.Reason == SuppressUnsubscribe && inScope && isOwn
 }
 
 var (
@@ -134,23 +144,8 @@ returning 1`)
 func (s *Store) keepOptOuts(
 	ctx context.Context, q Querier, addresses []string, tenant *string, selects func(ref uuid.UUID, e *Suppression) bool,
 ) error {
-	type owner struct {
-		Tenant  string
-		Channel string
-		Address string
-		Ref     uuid.UUID
-		Until   pgtype.Timestamptz
-	}
-
-	var owners []owner
-	err := Query(ctx, q, s.sql(addressOwnersSQL), []any{addresses, tenant, selects != nil}, func(rows pgx.Rows) error {
-		var o owner
-		_, err := pgx.ForEachRow(rows, []any{&o.Tenant, (*[16]byte)(&o.Ref), &o.Channel, &o.Address, &o.Until}, func() error {
-			owners = append(owners, o)
-			return nil
-		})
-		return err
-	})
+	args := []any{addresses, tenant, selects != nil}
+	owners, err := collectWithForcedPlan(ctx, q, s.sql(addressOwnersSQL), args, scanAddressOwner)
 	if err != nil {
 		return err
 	}
@@ -159,24 +154,48 @@ func (s *Store) keepOptOuts(
 	}
 
 	entries, err := s.ReadSuppressions(ctx, q, addresses)
-	var refs, categories, channels, times []string
-	for _, o := range owners {
-		for _, e := range entries[o.Address] {
-			at, ok := e.IsOptOutOf(o.Ref, o.Tenant, o.Channel, o.Until.Time)
-			if ok && (selects == nil || selects(o.Ref, &e)) && e.ExpiresAt.IsZero() { // a preference cannot expire
-				refs = append(refs, o.Ref.String())
-				categories = append(categories, strings.ToLower(e.Category))
-				channels = append(channels, o.Channel)
-				times = append(times, at.UTC().Format(time.RFC3339Nano))
-			}
-		}
-	}
 	if err != nil {
 		return err
+	}
+
+	var refs, categories, channels, times []string
+	for _, owner := range owners {
+		for _, e := range entries[owner.address] {
+			at, ok := e.IsOptOutOf(owner.ref, owner.tenant, owner.channel, owner.until.Time)
+			if !ok {
+				continue
+			}
+			if selects != nil && !selects(owner.ref, &e) {
+				continue
+			}
+			if !e.ExpiresAt.IsZero() { // a preference cannot expire
+				continue
+			}
+
+			refs = append(refs, owner.ref.String())
+			categories = append(categories, strings.ToLower(e.Category))
+			channels = append(channels, owner.channel)
+			times = append(times, at.UTC().Format(time.RFC3339Nano))
+		}
 	}
 	if refs == nil {
 		return nil
 	}
 
-	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, discardRows)
+	return Query(ctx, q, s.sql(keepOptOutsSQL), []any{refs, categories, channels, times}, skipRows)
+}
+
+// addressOwner is a user who has or had an address.
+type addressOwner struct {
+	tenant  string
+	channel string
+	address string
+	ref     uuid.UUID
+	until   pgtype.Timestamptz
+}
+
+func scanAddressOwner(row pgx.CollectableRow) (addressOwner, error) {
+	var o addressOwner
+	err := row.Scan(&o.tenant, (*[16]byte)(&o.ref), &o.channel, &o.address, &o.until)
+	return o, err
 }

@@ -50,13 +50,15 @@ var (
 // Contents reads a tenant's contents. It omits unknown hashes.
 func (s *Store) Contents(ctx context.Context, q Querier, tenant string, hashes []string) (content.Set, error) {
 	found := content.Set{}
-	return found, query(ctx, q, s.sql(contentsSQL), []any{distinct(hashes), tenant}, byHash(found))
+	err := query(ctx, q, s.sql(contentsSQL), []any{distinct(hashes), tenant}, byHash(found))
+	return found, err
 }
 
 // ContentSizes is like Contents, but reads only the sizes.
 func (s *Store) ContentSizes(ctx context.Context, q Querier, tenant string, hashes []string) (map[string]int, error) {
 	found := map[string]int{}
-	return found, query(ctx, q, s.sql(contentSizesSQL), []any{distinct(hashes), tenant}, byHash(found))
+	err := query(ctx, q, s.sql(contentSizesSQL), []any{distinct(hashes), tenant}, byHash(found))
+	return found, err
 }
 
 func byHash[T any](into map[string]T) func(pgx.Rows) error {
@@ -79,8 +81,9 @@ func distinct(hashes []string) []string {
 // are no longer stored.
 func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant string, hashes []string, found content.Set) error {
 	known := slices.Collect(maps.Keys(found))
-	stored := map[string]int{}
 	missing := slices.DeleteFunc(distinct(hashes), func(hash string) bool { return found[hash] != nil })
+
+	stored := map[string]int{}
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		if len(known) > 0 {
 			b.Queue(s.sql(contentSizesSQL), known, tenant).Query(byHash(stored))
@@ -90,6 +93,7 @@ func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant str
 		}
 	})
 
+	// Even after an error, found keeps only the contents that were confirmed.
 	for _, hash := range known {
 		if stored[hash] != len(found[hash]) {
 			delete(found, hash)
@@ -165,6 +169,7 @@ func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, re
 		return nil, err
 	}
 
+	// Discard the new contents that no inserted job uses. For example, a replay must not restore erased content.
 	for i, packed := range packedPayloads(jobs) {
 		if inserted[resultIndexes[i]].ID != uuid.Nil {
 			for hash := range packed.Own {
@@ -172,11 +177,14 @@ func (s *Store) InsertInSteps(ctx context.Context, tx Querier, jobs []NewJob, re
 			}
 		}
 	}
-
-	if len(added) > 0 { // for example, a replay must not restore erased content
-		_, err = tx.Exec(ctx, s.sql(discardContentsSQL), uuids(slices.Collect(maps.Values(added))))
+	if len(added) > 0 {
+		unused := slices.Collect(maps.Values(added))
+		if _, err := tx.Exec(ctx, s.sql(discardContentsSQL), uuids(unused)); err != nil {
+			return nil, err
+		}
 	}
-	return inserted, err
+
+	return inserted, nil
 }
 
 // packedPayloads iterates over the packed payloads of jobs and their fallbacks, with the job's index.
@@ -193,41 +201,44 @@ func packedPayloads(jobs []NewJob) iter.Seq2[int, *content.Packed] {
 }
 
 // addContents locks the jobs' existing contents and uploads the others. It returns the new rows' IDs by hash.
-func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (added map[string]uuid.UUID, err error) {
+func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (map[string]uuid.UUID, error) {
 	needed := map[string]newContent{}
 	for i, packed := range packedPayloads(jobs) {
 		for _, hash := range packed.Contents {
 			needed[hash] = newContent{tenant: jobs[i].Tenant, hash: hash, data: packed.Own[hash]}
 		}
 	}
-
 	if len(needed) == 0 {
-		return added, nil
+		return nil, nil
 	}
 
+	hashes := slices.Collect(maps.Keys(needed))
 	stored := map[string]bool{}
-	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{slices.Collect(maps.Keys(needed))}, byHash(stored)); err != nil {
+	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{hashes}, byHash(stored)); err != nil {
 		return nil, err
 	}
 
 	var rows []newContent
-	added = map[string]uuid.UUID{}
+	added := map[string]uuid.UUID{}
 	for hash, c := range needed {
-		switch {
-		case stored[hash]:
-		case c.data == nil:
-			return nil, content.ErrMissing
-		default:
-			c.id = uuid.New()
-			rows = append(rows, c)
-			added[hash] = c.id
+		if stored[hash] {
+			continue
 		}
+		if c.data == nil {
+			return nil, content.ErrMissing
+		}
+
+		c.id = uuid.New()
+		rows = append(rows, c)
+		added[hash] = c.id
 	}
 
 	if len(rows) > 0 {
-		_, err = tx.Exec(ctx, s.sql(insertContentsSQL), newContentColumns.args(rows)...)
+		if _, err := tx.Exec(ctx, s.sql(insertContentsSQL), newContentColumns.args(rows)...); err != nil {
+			return nil, err
+		}
 	}
-	return added, err
+	return added, nil
 }
 
 // A sensitive payload is stored only in the job's queue row, so every statement that ends the job erases it.
@@ -257,7 +268,7 @@ update @notification_queue q set sensitive_payload = p.payload
  where q.id = any(array[p.id])`)
 
 // addSensitive stores the payloads of the sensitive jobs that were inserted.
-func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) (err error) {
+func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) error {
 	var ids []uuid.UUID
 	var payloads []json.RawMessage
 	for i, index := range resultIndexes {
@@ -266,10 +277,11 @@ func (s *Store) addSensitive(ctx context.Context, tx Querier, jobs []NewJob, res
 			payloads = append(payloads, jobs[i].Payload)
 		}
 	}
-
-	if len(ids) > 0 {
-		_, err = tx.Exec(ctx, s.sql(addSensitiveSQL), uuids(ids), payloads)
+	if len(ids) == 0 {
+		return nil
 	}
+
+	_, err := tx.Exec(ctx, s.sql(addSensitiveSQL), uuids(ids), payloads)
 	return err
 }
 
@@ -279,7 +291,9 @@ var sensitivePayloadSQL = register(`select q.sensitive_payload from @notificatio
 func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Claimed, size int) ([]byte, error) {
 	var payload []byte
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(sensitivePayloadSQL), []any{pgUUID(job.ID)}, func(row pgx.CollectableRow) error { return row.Scan(&payload) })
+		each(b, s.sql(sensitivePayloadSQL), []any{pgUUID(job.ID)}, func(row pgx.CollectableRow) error {
+			return row.Scan(&payload)
+		})
 	})
 	if err != nil {
 		return payload, err
@@ -339,7 +353,10 @@ func (s *Store) deleteUnused(ctx context.Context, tx Querier, hashes []string, e
 	}
 
 	_, err = tx.Exec(ctx, bitmapsSQL, "off")
-	return int(tag.RowsAffected()), err
+	if err != nil {
+		return 0, err
+	}
+	return int(tag.RowsAffected()), nil
 }
 
 // '+ 0' rules out a scan of the whole partial index.
@@ -359,10 +376,13 @@ const maxPrunedBytes = 256 << 20
 
 // PruneContents scans up to limit contents after the given ID and deletes the unused ones. Contents have no retention
 // period of their own. Read equals limit if the scan is incomplete.
-func (s *Store) PruneContents(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, _ time.Duration, limit int) (done Pruned, err error) {
+func (s *Store) PruneContents(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, _ time.Duration, limit int,
+) (Pruned, error) {
 	var hashes []string
 	total := 0
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+	var done Pruned
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(scanContentsSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
 			if total >= maxPrunedBytes {
 				done.Read = limit
@@ -371,11 +391,14 @@ func (s *Store) PruneContents(ctx context.Context, pool *pgxpool.Pool, after uui
 
 			var hash string
 			var size int
-			err := row.Scan((*[16]byte)(&done.Last), &hash, &size)
+			if err := row.Scan((*[16]byte)(&done.Last), &hash, &size); err != nil {
+				return err
+			}
+
 			hashes = append(hashes, hash)
 			total += size
 			done.Read++
-			return err
+			return nil
 		})
 	})
 	if err != nil {

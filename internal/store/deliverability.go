@@ -17,12 +17,21 @@ import (
 )
 
 // Source says whose jobs are counted.
-type Source struct{ Tenant, Channel, Group, Category string }
+type Source struct {
+	Tenant   string
+	Channel  string
+	Group    string
+	Category string
+}
 
 // Compare orders sources by their fields.
 func (s Source) Compare(other Source) int {
-	return cmp.Or(cmp.Compare(s.Tenant, other.Tenant), cmp.Compare(s.Channel, other.Channel), cmp.Compare(s.Group, other.Group),
-		cmp.Compare(s.Category, other.Category))
+	return cmp.Or(
+		cmp.Compare(s.Tenant, other.Tenant),
+		cmp.Compare(s.Channel, other.Channel),
+		cmp.Compare(s.Group, other.Group),
+		cmp.Compare(s.Category, other.Category),
+	)
 }
 
 // DeliveryCounts counts sent jobs by delivery state. The fields are documented on notifyq.DeliverabilityCounts.
@@ -38,8 +47,12 @@ type DeliveryCounts struct {
 // Plus returns the sum of two counts.
 func (c DeliveryCounts) Plus(d DeliveryCounts) DeliveryCounts {
 	return DeliveryCounts{
-		c.Sent + d.Sent, c.Delivered + d.Delivered, c.Bounced + d.Bounced, c.HardBounced + d.HardBounced,
-		c.Complained + d.Complained, c.Dropped + d.Dropped,
+		Sent:        c.Sent + d.Sent,
+		Delivered:   c.Delivered + d.Delivered,
+		Bounced:     c.Bounced + d.Bounced,
+		HardBounced: c.HardBounced + d.HardBounced,
+		Complained:  c.Complained + d.Complained,
+		Dropped:     c.Dropped + d.Dropped,
 	}
 }
 
@@ -90,12 +103,15 @@ select last.*, (select (array_agg(j.id))[count(*)::integer] from job j), counts.
   left join counts on true`
 
 // deliveryScan holds the statements that count the jobs before and after an ID.
-type deliveryScan struct{ older, newer statement }
+type deliveryScan struct {
+	older statement
+	newer statement
+}
 
-func registerDeliveryScan(w indexScan) deliveryScan {
+func registerDeliveryScan(scan indexScan) deliveryScan {
 	return deliveryScan{
-		older: register(countDeliveriesTemplate, "{bounds}", w.older("x", "$1::uuid"), "{order}", w.newestFirst("x")),
-		newer: register(countDeliveriesTemplate, "{bounds}", w.newer("x", "$1::uuid"), "{order}", w.order("x")),
+		older: register(countDeliveriesTemplate, "{bounds}", scan.older("x", "$1::uuid"), "{order}", scan.newestFirst("x")),
+		newer: register(countDeliveriesTemplate, "{bounds}", scan.newer("x", "$1::uuid"), "{order}", scan.order("x")),
 	}
 }
 
@@ -106,7 +122,8 @@ var (
 
 	groupDeliveriesOfAllSQL = register(countDeliveriesTemplate,
 		"{bounds}", `x.group_name = any(array[$4::text]) and (x.tenant, x.id) < ($9::text, $1::uuid) and x.group_name is not null`,
-		"{order}", `x.group_name desc, x.tenant desc, x.id desc`)
+		"{order}", `x.group_name desc, x.tenant desc, x.id desc`,
+	)
 )
 
 func (f *CountFilter) scan() deliveryScan {
@@ -123,8 +140,17 @@ func (f *CountFilter) scan() deliveryScan {
 
 func (f *CountFilter) args(from DeliveryCursor, entries int) []any {
 	return []any{
-		pgUUID(from.ID), entries, f.Tenant, f.Group, f.Category, f.Channel, pgUUID(f.Created.start()), pgUUID(f.Created.end()),
-		from.Tenant, f.ByGroup, f.ByCategory,
+		pgUUID(from.ID),
+		entries,
+		f.Tenant,
+		f.Group,
+		f.Category,
+		f.Channel,
+		pgUUID(f.Created.start()),
+		pgUUID(f.Created.end()),
+		from.Tenant,
+		f.ByGroup,
+		f.ByCategory,
 	}
 }
 
@@ -142,12 +168,27 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 	var last, lastMatch pgtype.UUID
 	var s Source
 	var c DeliveryCounts
-	counts := []any{&s.Tenant, &s.Channel, &s.Group, &s.Category, &c.Sent, &c.Delivered, &c.Bounced, &c.HardBounced, &c.Complained, &c.Dropped}
-	if row.RawValues()[3] == nil {
+	counts := []any{
+		&s.Tenant,
+		&s.Channel,
+		&s.Group,
+		&s.Category,
+		&c.Sent,
+		&c.Delivered,
+		&c.Bounced,
+		&c.HardBounced,
+		&c.Complained,
+		&c.Dropped,
+	}
+	isPlaceholder := row.RawValues()[3] == nil // the source's tenant
+	if isPlaceholder {
 		clear(counts) // pgx skips nil destinations
 	}
 
-	err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...)
+	if err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...); err != nil {
+		return err
+	}
+
 	p.Last.ID = last.Bytes
 	p.More = last.Valid
 	if lastMatch.Valid {
@@ -156,7 +197,7 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 	if c.Sent > 0 {
 		p.Counts[s] = p.Counts[s].Plus(c)
 	}
-	return err
+	return nil
 }
 
 // afterAllTenants sorts after every tenant's name.
@@ -164,23 +205,33 @@ var afterAllTenants = strings.Repeat(string(unicode.MaxRune), 17)
 
 // CountDeliveries counts the jobs before a cursor, newest first. Pass the zero cursor for the first page. It stops after about
 // the given time, or once it has searchBatch sources.
-func (s *Store) CountDeliveries(ctx context.Context, pool *pgxpool.Pool, f CountFilter, before DeliveryCursor, within time.Duration) (DeliveryPage, error) {
+func (s *Store) CountDeliveries(
+	ctx context.Context, pool *pgxpool.Pool, f CountFilter, before DeliveryCursor, within time.Duration,
+) (DeliveryPage, error) {
 	if before == (DeliveryCursor{}) {
-		before = DeliveryCursor{afterAllTenants, f.Created.end()}
+		before = DeliveryCursor{Tenant: afterAllTenants, ID: f.Created.end()}
 	}
 
 	page := DeliveryPage{Counts: map[Source]DeliveryCounts{}, Last: before, More: true, lastMatch: before.ID}
-	for entries, began := searchBatch, time.Now(); page.More && len(page.Counts) < searchBatch; {
+	entries := searchBatch
+	began := time.Now()
+
+	for page.More && len(page.Counts) < searchBatch {
 		// The counts are materialized, so a statement that times out has added no row.
-		err := poolRead(ctx, pool, func(b *pgx.Batch) { each(b, s.sql(f.scan().older), f.args(page.Last, entries), page.add) })
-		if TookTooLong(err) && entries > 1 && ctx.Err() == nil {
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
+			each(b, s.sql(f.scan().older), f.args(page.Last, entries), page.add)
+		})
+		if mayRetrySmaller(ctx, err, entries) {
 			entries = max(1, entries/10)
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return DeliveryPage{}, err
 		}
 
-		page.More = page.More && (f.acrossTenants() || !isOlder(page.Last.ID, f.Created.start()))
+		if !f.acrossTenants() && isOlder(page.Last.ID, f.Created.start()) {
+			page.More = false
+		}
 		if time.Since(began) >= within {
 			break
 		}
@@ -268,11 +319,10 @@ select exists (select from @report_counts c where c.channel >= ''), coalesce(sum
          where c.tenant = any(array[$1::text]) and c.hour >= ` + thisHourSQL + ` - 24 order by c.tenant desc, c.hour desc limit $2) c`)
 
 // RecentReports reads only hourly counters. If tenant is nil, it sets only InUse, because [Store.ChannelStates] has the counts.
-func (s *Store) RecentReports(ctx context.Context, pool *pgxpool.Pool, tenant *string) (r RecentReports, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(recentReportsSQL), tenant, maxBounceRows).QueryRow(func(row pgx.Row) error {
-			return row.Scan(&r.InUse, &r.Bounced, &r.Complained)
-		})
+func (s *Store) RecentReports(ctx context.Context, pool *pgxpool.Pool, tenant *string) (RecentReports, error) {
+	var r RecentReports
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(recentReportsSQL), tenant, maxBounceRows).QueryRow(scanInto(&r.InUse, &r.Bounced, &r.Complained))
 	})
 	return r, err
 }
@@ -314,8 +364,14 @@ select s.tenant, s.channel, s.group_name, s.kind, s.first_job, s.last_job, s.com
  limit $5`
 
 var (
-	bouncingScopesSQL         = register(bouncingScopesTemplate, "{filter}", `$1::text is null and c.shard >= 0`, "{order}", `c.hour desc`)
-	bouncingScopesOfTenantSQL = register(bouncingScopesTemplate, "{filter}", `c.tenant = any(array[$1::text])`, "{order}", `c.tenant desc, c.hour desc`)
+	bouncingScopesSQL = register(bouncingScopesTemplate,
+		"{filter}", `$1::text is null and c.shard >= 0`,
+		"{order}", `c.hour desc`,
+	)
+	bouncingScopesOfTenantSQL = register(bouncingScopesTemplate,
+		"{filter}", `c.tenant = any(array[$1::text])`,
+		"{order}", `c.tenant desc, c.hour desc`,
+	)
 )
 
 // Reputation holds the counts of a scope that has had bounces or complaints in the last day.
@@ -331,31 +387,46 @@ type Reputation struct {
 	lastJob uuid.UUID
 }
 
-func scanReputation(row pgx.CollectableRow) (r Reputation, err error) {
+func scanReputation(row pgx.CollectableRow) (Reputation, error) {
+	var r Reputation
 	var first uuid.UUID
-	err = row.Scan(&r.Tenant, &r.Channel, &r.Group, &r.Category, &first, &r.lastJob, &r.RecentComplaints, &r.InGroups.HardBounced, &r.InGroups.Complained)
+	err := row.Scan(
+		&r.Tenant,
+		&r.Channel,
+		&r.Group,
+		&r.Category,
+		&first,
+		&r.lastJob,
+		&r.RecentComplaints,
+		&r.InGroups.HardBounced,
+		&r.InGroups.Complained,
+	)
+	if err != nil {
+		return Reputation{}, err
+	}
 
 	if r.Category != nil && *r.Category == "" {
 		r.Group = new("")
 	}
 
 	r.Created.Since = TimeOf(first).Add(-24 * time.Hour)
-	return r, err
+	return r, nil
 }
 
 // Reputations counts the jobs of the scopes that have had at least the given number of bounces or complaints. It reads the
 // jobs around the newest one that was reported, because a campaign's newer jobs may all be pending.
-func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *string, bounces, complaints int) (all []Reputation, err error) {
-	sql := bouncingScopesSQL
+func (s *Store) Reputations(
+	ctx context.Context, pool *pgxpool.Pool, tenant *string, bounces, complaints int,
+) ([]Reputation, error) {
+	st := bouncingScopesSQL
 	if tenant != nil {
-		sql = bouncingScopesOfTenantSQL
+		st = bouncingScopesOfTenantSQL
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(sql), tenant, bounces, complaints, maxBounceRows, maxReputations).Query(func(rows pgx.Rows) (err error) {
-			all, err = pgx.CollectRows(rows, scanReputation)
-			return err
-		})
+	var all []Reputation
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		args := []any{tenant, bounces, complaints, maxBounceRows, maxReputations}
+		b.Queue(s.sql(st), args...).Query(collectInto(&all, scanReputation))
 	})
 	if err != nil {
 		return nil, err
@@ -364,21 +435,35 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 		return nil, nil
 	}
 
+	if err := s.countReputations(ctx, pool, all); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// countReputations sets the DeliveryCounts of each scope, from the jobs on both sides of its last reported one.
+func (s *Store) countReputations(ctx context.Context, pool *pgxpool.Pool, all []Reputation) error {
 	entries := min(reputationReads/len(all), maxReputationReads) / 2
 	older := make([]DeliveryPage, len(all))
 	newer := make([]DeliveryPage, len(all))
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		for i := range all {
-			from := DeliveryCursor{ID: all[i].lastJob} // both scans exclude their start, so move it off the job
-			binary.BigEndian.PutUint64(from.ID[8:], binary.BigEndian.Uint64(from.ID[8:])+1)
+			r := &all[i]
+
+			// Both scans exclude their start, so move it off the job.
+			from := DeliveryCursor{ID: r.lastJob}
+			tail := binary.BigEndian.Uint64(from.ID[8:])
+			binary.BigEndian.PutUint64(from.ID[8:], tail+1)
+
 			older[i].Counts = map[Source]DeliveryCounts{}
 			newer[i].Counts = map[Source]DeliveryCounts{}
-			each(b, s.sql(all[i].scan().older), all[i].args(from, entries), older[i].add)
-			each(b, s.sql(all[i].scan().newer), all[i].args(from, entries), newer[i].add)
+			each(b, s.sql(r.scan().older), r.args(from, entries), older[i].add)
+			each(b, s.sql(r.scan().newer), r.args(from, entries), newer[i].add)
 		}
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 
 	for i := range all {
@@ -387,5 +472,5 @@ func (s *Store) Reputations(ctx context.Context, pool *pgxpool.Pool, tenant *str
 		r.DeliveryCounts = older[i].Counts[source].Plus(newer[i].Counts[source])
 		r.Sampled = newer[i].More || (older[i].More && r.Created.contains(older[i].Last.ID))
 	}
-	return all, nil
+	return nil
 }

@@ -84,7 +84,7 @@ values ({id}, $1::uuid, $2::text, $3, $3, $4, '', $5)`, "{id}", deliveryIDSQL, "
 
 // InsertTestDelivery queues a test event for one endpoint.
 func (s *Store) InsertTestDelivery(ctx context.Context, q Querier, e *TenantEndpoint, id uuid.UUID, topic string) error {
-	body := fmt.Appendf(nil, `{"eventId":"%s","type":"%s","timestamp":"%s"}`, id, topic, e.ReadAt.UTC().Format("2006-01-02T15:04:05.000Z"))
+	body := fmt.Appendf(nil, `{"eventId":"%s","type":"%s","timestamp":"%s"}`, id, topic, eventTimestamp(e.ReadAt))
 	_, err := q.Exec(ctx, s.sql(testDeliverySQL), pgUUID(id), e.ID, e.ReadAt, topic, body)
 	return err
 }
@@ -100,7 +100,12 @@ with matched as materialized (
       from matched
 )
 select`,
-	append(detailedEventColumns.parts(3), "{subscribers}", subscribersSQL, "{id}", deliveryIDSQL, "{event}", "id", "{endpoint}", "endpoint_id")...)
+	append(detailedEventColumns.parts(3),
+		"{subscribers}", subscribersSQL,
+		"{id}", deliveryIDSQL,
+		"{event}", "id",
+		"{endpoint}", "endpoint_id",
+	)...)
 
 // fanOutEvents adds the deliveries of events that have a stored body. Each event must belong to one tenant.
 func (s *Store) fanOutEvents(ctx context.Context, q Querier, events []DetailedEvent) error {
@@ -120,13 +125,27 @@ delete from @webhook_deliveries e
 // webhook_deliveries is a second outbox, for tenants' endpoints. Its claims end by the same statements as those of
 // outbox_events, with other table names.
 var deliveryStatements = func() map[statement]statement {
+	shared := []statement{
+		renewEventsSQL,
+		eventFailedSQL,
+		eventReleasedSQL,
+		releaseOrphanedEventsSQL,
+		eventBacklogsSQL,
+		resumeEventsSQL,
+		resumeProbeEventSQL,
+		publishedSQL,
+		reportEndpointSQL,
+	}
+
 	all := map[statement]statement{}
-	for _, st := range []statement{
-		renewEventsSQL, eventFailedSQL, eventReleasedSQL, releaseOrphanedEventsSQL, eventBacklogsSQL, resumeEventsSQL, resumeProbeEventSQL,
-		publishedSQL, reportEndpointSQL,
-	} {
-		all[st] = register(registry[st], "@outbox_events", "@webhook_deliveries", "@webhook_endpoints", "@tenant_endpoints",
-			"order by w.name, w.target", "order by w.id", "w.name", "w.id", "d.name", "d.id")
+	for _, st := range shared {
+		all[st] = register(registry[st],
+			"@outbox_events", "@webhook_deliveries",
+			"@webhook_endpoints", "@tenant_endpoints",
+			"order by w.name, w.target", "order by w.id",
+			"w.name", "w.id",
+			"d.name", "d.id",
+		)
 	}
 	return all
 }()
@@ -171,14 +190,13 @@ type ClaimedDelivery struct {
 
 // ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
 // URL or secret.
-func (s *Store) ClaimDeliveries(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) ClaimDeliveries(
+	ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int,
+) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(claimDeliveriesSQL), lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)).
-			Query(func(rows pgx.Rows) (err error) {
-				events, err = pgx.CollectRows(rows, scanDelivery)
-				return err
-			})
+		args := []any{lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)}
+		b.Queue(s.sql(claimDeliveriesSQL), args...).Query(collectInto(&events, scanDelivery))
 	})
 	if err != nil {
 		return nil, err
@@ -207,18 +225,41 @@ func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
 	e := ClaimedEvent{Delivery: new(ClaimedDelivery)}
 	var job pgtype.UUID
 	var status, attempts int16
-	err := row.Scan(&e.ID, &e.Delivery.EventID, &e.Delivery.endpointID, &job, &status, &attempts, &e.Topic, &e.Key, &e.Body,
-		timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At},
-		&e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.Reason)
+	err := row.Scan(
+		&e.ID,
+		&e.Delivery.EventID,
+		&e.Delivery.endpointID,
+		&job,
+		&status,
+		&attempts,
+		&e.Topic,
+		&e.Key,
+		&e.Body,
+		timeScanner{&e.CreatedAt},
+		&e.ClaimedAt,
+		&e.Failures,
+		timeScanner{&e.Due.At},
+		&e.Channel,
+		&e.IdempotencyKey,
+		&e.Group,
+		&e.Category,
+		&e.User,
+		&e.Reason,
+	)
+	if err != nil {
+		return ClaimedEvent{}, err
+	}
 
 	e.Due.ID = e.ID
-	if err == nil && status != 0 {
+	if status != 0 {
 		e.Body = eventBody(e.Delivery.EventID, job.Bytes, status, attempts, e.CreatedAt)
 	}
-	return e, err
+	return e, nil
 }
 
-func (s *Store) endpointsOfDeliveries(ctx context.Context, pool *pgxpool.Pool, events []ClaimedEvent) (map[string]*TenantEndpoint, error) {
+func (s *Store) endpointsOfDeliveries(
+	ctx context.Context, pool *pgxpool.Pool, events []ClaimedEvent,
+) (map[string]*TenantEndpoint, error) {
 	ids := make([]string, len(events))
 	for i := range events {
 		ids[i] = events[i].Delivery.endpointID
@@ -229,8 +270,12 @@ func (s *Store) endpointsOfDeliveries(ctx context.Context, pool *pgxpool.Pool, e
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(tenantEndpointsByIDSQL), []any{slices.Compact(ids)}, func(row pgx.CollectableRow) error {
 			e, err := scanTenantEndpoint(row)
+			if err != nil {
+				return err
+			}
+
 			byID[e.ID] = &e
-			return err
+			return nil
 		})
 	})
 	return byID, err
@@ -292,15 +337,29 @@ var loggedDeliverySQL = register(selectDeliveriesSQL+`
 // DeliveryLog returns the matching deliveries, newest first.
 func (s *Store) DeliveryLog(ctx context.Context, q Querier, f DeliveryFilter) ([]LoggedDelivery, error) {
 	st := deliveryLogSQL
-	args := []any{f.Endpoint, f.States, lowAt(Cursor{At: f.Since}), f.Before.At, pgUUID(f.Before.ID), f.Limit}
+	args := []any{f.Endpoint, f.States, lowAt(Cursor{At: f.Since}), f.Before.At, pgUUID(f.Before.ID)}
 	if f.EventID != uuid.Nil {
 		st = loggedDeliverySQL
-		args[5] = pgUUID(f.EventID)
+		args = append(args, pgUUID(f.EventID))
+	} else {
+		args = append(args, f.Limit)
 	}
 
-	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (d LoggedDelivery, err error) {
-		err = row.Scan(&d.ID, &d.EventID, &d.JobID, &d.Topic, &d.State, &d.Failures, &d.ParkedReason, &d.LastError,
-			timeScanner{&d.CreatedAt}, timeScanner{&d.NextAttemptAt}, timeScanner{&d.EndedAt})
+	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (LoggedDelivery, error) {
+		var d LoggedDelivery
+		err := row.Scan(
+			&d.ID,
+			&d.EventID,
+			&d.JobID,
+			&d.Topic,
+			&d.State,
+			&d.Failures,
+			&d.ParkedReason,
+			&d.LastError,
+			timeScanner{&d.CreatedAt},
+			timeScanner{&d.NextAttemptAt},
+			timeScanner{&d.EndedAt},
+		)
 		return d, err
 	})
 }
@@ -321,7 +380,10 @@ func (s *Store) ReplayDeliveries(ctx context.Context, q Querier, deliveries []Lo
 		ids[i] = deliveries[i].ID
 	}
 	tag, err := q.Exec(ctx, s.sql(replayDeliveriesSQL), uuids(ids))
-	return int(tag.RowsAffected()), err
+	if err != nil {
+		return 0, err
+	}
+	return int(tag.RowsAffected()), nil
 }
 
 var pruneDeliveriesSQL = register(`
@@ -336,7 +398,9 @@ with mine as materialized (
 select (select count(*) from gone), (select max(ended_at) from mine)`)
 
 // PruneDeliveries is like PruneOwnEvents, for deliveries that were published or parked more than keep ago.
-func (s *Store) PruneDeliveries(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+func (s *Store) PruneDeliveries(
+	ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int,
+) (deleted int, last time.Time, err error) {
 	return pruneFrom(ctx, pool, s.sql(pruneDeliveriesSQL), from, keep, limit)
 }
 
@@ -373,13 +437,17 @@ select w.tenant, w.name, d.deliveries, d.since
  order by w.tenant, w.name limit 20`)
 
 // UnreadableEndpoints examines up to 10,000 deliveries and returns up to 20 endpoints. tenant may be nil.
-func (s *Store) UnreadableEndpoints(ctx context.Context, pool *pgxpool.Pool, tenant *string) (all []UnreadableEndpoint, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) UnreadableEndpoints(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]UnreadableEndpoint, error) {
+	var all []UnreadableEndpoint
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(unreadableEndpointsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
 			var e UnreadableEndpoint
-			err := row.Scan(&e.Tenant, &e.Name, &e.Deliveries, timeScanner{&e.Since})
+			if err := row.Scan(&e.Tenant, &e.Name, &e.Deliveries, timeScanner{&e.Since}); err != nil {
+				return err
+			}
+
 			all = append(all, e)
-			return err
+			return nil
 		})
 	})
 	return all, err

@@ -45,7 +45,8 @@ const deviceOfDeathSQL = `c.canonical = x.address and c.channel || '' = x.channe
        and c.device::int = 1 and c.removed_at is null`
 
 // datedDeaths returns the entries of invalid addresses that are dated before a time.
-func datedDeaths(entries []Suppression, before time.Time) (deaths []Suppression) {
+func datedDeaths(entries []Suppression, before time.Time) []Suppression {
+	var deaths []Suppression
 	for _, e := range entries {
 		if e.Reason == SuppressInvalid && !e.CreatedAt.IsZero() && e.CreatedAt.Before(before) {
 			deaths = append(deaths, e)
@@ -70,8 +71,14 @@ func (s *Store) withoutRevivedDevices(ctx context.Context, q Querier, entries []
 		entries[i].identify(&secret)
 	}
 
-	revived, err := collect(ctx, q, s.sql(revivedDevicesSQL), deathColumns.args(datedDeaths(entries, lastTime)), pgx.RowTo[uuid.UUID])
-	return slices.DeleteFunc(entries, func(e Suppression) bool { return slices.Contains(revived, e.ID) }), err
+	deaths := datedDeaths(entries, lastTime)
+	revived, err := collect(ctx, q, s.sql(revivedDevicesSQL), deathColumns.args(deaths), pgx.RowTo[uuid.UUID])
+	if err != nil {
+		return nil, err
+	}
+
+	isRevived := func(e Suppression) bool { return slices.Contains(revived, e.ID) }
+	return slices.DeleteFunc(entries, isRevived), nil
 }
 
 // hideLongDeadDevices hides the devices of new entries that the sweep in package users would miss.
@@ -81,10 +88,7 @@ func (s *Store) hideLongDeadDevices(ctx context.Context, q Querier, added []Supp
 		return nil
 	}
 
-	return Query(ctx, q, s.sql(hideDevicesSQL), deathColumns.args(deaths), func(rows pgx.Rows) error {
-		rows.Close()
-		return rows.Err()
-	})
+	return Query(ctx, q, s.sql(hideDevicesSQL), deathColumns.args(deaths), skipRows)
 }
 
 // WebhookDevicePrefix starts the name of a user's chat webhook, which is the recipient of its jobs.

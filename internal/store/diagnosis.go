@@ -34,8 +34,8 @@ type Situation struct {
 	Resumable   bool // a success can end the current wait
 	LastUnknown bool // the last attempt timed out or was ambiguous, and OnAmbiguous allows retries
 
-	// Proven is true if a report has shown that an attempt sent the job. Otherwise InDoubt is true if one may have.
-	Proven, InDoubt bool
+	Proven  bool // a report has shown that an attempt sent the job
+	InDoubt bool // it is not Proven, but an attempt may have sent it
 
 	LastActionBy By // the latest operator action
 	LastActionAt time.Time
@@ -46,13 +46,15 @@ type Situation struct {
 
 // JobEvent is the publication state of a job's event.
 type JobEvent struct {
-	ID                          uuid.UUID
-	PublishedAt                 time.Time
-	ParkedAt                    time.Time
-	NextAttemptAt               time.Time
-	Failures                    int32
-	Reason, Endpoint, LastError string // why it is parked, and for which endpoint
-	DeferredFor                 string // the endpoint that it waits for
+	ID            uuid.UUID
+	PublishedAt   time.Time
+	ParkedAt      time.Time
+	NextAttemptAt time.Time
+	Failures      int32
+	Reason        string // why it is parked
+	Endpoint      string // for which it is parked
+	LastError     string
+	DeferredFor   string // the endpoint that it waits for
 }
 
 // AheadCap bounds the count of jobs ahead.
@@ -90,10 +92,14 @@ select statement_timestamp(), j.locked_at, pause.paused_at, coalesce(nullif(paus
   ` + joinPauseSQL("j.channel")
 
 var (
-	situationSQL = register(situationTemplate, "{own}", inPartition(partitionOf("j")),
-		"{higher}", "q.status = {pending} and q.channel = j.channel and q.priority = higher.priority")
-	situationForTenantSQL = register(situationTemplate, "{own}", inPartition(partitionOf("j")),
-		"{higher}", inPartition(partitionKey("j.channel", "higher.priority", "j.tenant", "''")))
+	situationSQL = register(situationTemplate,
+		"{own}", inPartition(partitionOf("j")),
+		"{higher}", "q.status = {pending} and q.channel = j.channel and q.priority = higher.priority",
+	)
+	situationForTenantSQL = register(situationTemplate,
+		"{own}", inPartition(partitionOf("j")),
+		"{higher}", inPartition(partitionKey("j.channel", "higher.priority", "j.tenant", "''")),
+	)
 )
 
 var lastUnknownSQL = register(`
@@ -115,55 +121,84 @@ select e.id, e.published_at, e.parked_at, e.next_attempt_at, e.failure_count, co
 
 // Situation reads a job and the state that explains it. ok is false if the job does not exist or belongs to another
 // tenant. If tenant is set, only that tenant's jobs count as ahead.
-func (s *Store) Situation(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (at Situation, ok bool, err error) {
+func (s *Store) Situation(
+	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
+) (sit Situation, ok bool, err error) {
 	sql := s.sql(situationSQL)
 	args := []any{pgUUID(id), AheadCap + 1}
 
 	if tenant != nil {
 		sql = s.sql(situationForTenantSQL)
-		at.ForTenant = true
+		sit.ForTenant = true
 	}
 
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
-			return row.Scan(at.Job.targets()...)
+			return row.Scan(sit.Job.targets()...)
 		})
 
 		each(b, sql, args, func(row pgx.CollectableRow) error {
-			return row.Scan(&at.Now, timeScanner{&at.LockedAt}, timeScanner{&at.PausedAt}, &at.PausedWith, &at.PausedBy.Actor, &at.PausedBy.Reason,
-				timeScanner{&at.SlotAt}, &at.Ahead, &at.Unanswered, &at.Resumable, &at.Subqueue)
+			return row.Scan(
+				&sit.Now,
+				timeScanner{&sit.LockedAt},
+				timeScanner{&sit.PausedAt},
+				&sit.PausedWith,
+				&sit.PausedBy.Actor,
+				&sit.PausedBy.Reason,
+				timeScanner{&sit.SlotAt},
+				&sit.Ahead,
+				&sit.Unanswered,
+				&sit.Resumable,
+				&sit.Subqueue,
+			)
 		})
 
-		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) { at.setExpiry(e) })
+		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) { sit.setExpiry(e) })
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
-			return row.Scan(&at.LastUnknown, &at.Proven, &at.InDoubt)
+			return row.Scan(&sit.LastUnknown, &sit.Proven, &sit.InDoubt)
 		})
 
 		each(b, s.sql(lastOperationSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
-			return row.Scan(&at.What, &at.LastActionAt, &at.LastActionBy.Actor, &at.LastActionBy.Reason)
+			return row.Scan(&sit.What, &sit.LastActionAt, &sit.LastActionBy.Actor, &sit.LastActionBy.Reason)
 		})
 
 		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
-			at.Event = &JobEvent{}
-			return row.Scan((*[16]byte)(&at.Event.ID), timeScanner{&at.Event.PublishedAt}, timeScanner{&at.Event.ParkedAt}, timeScanner{&at.Event.NextAttemptAt}, &at.Event.Failures,
-				&at.Event.Reason, &at.Event.Endpoint, &at.Event.LastError, &at.Event.DeferredFor)
+			sit.Event = &JobEvent{}
+			return row.Scan(
+				(*[16]byte)(&sit.Event.ID),
+				timeScanner{&sit.Event.PublishedAt},
+				timeScanner{&sit.Event.ParkedAt},
+				timeScanner{&sit.Event.NextAttemptAt},
+				&sit.Event.Failures,
+				&sit.Event.Reason,
+				&sit.Event.Endpoint,
+				&sit.Event.LastError,
+				&sit.Event.DeferredFor,
+			)
 		})
 
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
-			at.Workers = append(at.Workers, w)
-			return err
+			if err != nil {
+				return err
+			}
+
+			sit.Workers = append(sit.Workers, w)
+			return nil
 		})
 	})
-
-	return at, ok, err
+	return sit, ok, err
 }
 
-func (at *Situation) setExpiry(e Expiry) {
-	if j := &at.Job; j.ExpiresAt.IsZero() && j.Status != StatusSent && j.Status != StatusCancelled {
-		j.ExpiresAt, at.ExpiresByPolicy = e.At, !e.At.IsZero()
+func (sit *Situation) setExpiry(e Expiry) {
+	j := &sit.Job
+	if !j.ExpiresAt.IsZero() || j.Status == StatusSent || j.Status == StatusCancelled {
+		return
 	}
+
+	j.ExpiresAt = e.At
+	sit.ExpiresByPolicy = !e.At.IsZero()
 }
 
 var situationsSQL = register(`
@@ -173,20 +208,25 @@ select n.id, statement_timestamp(), (select max(c.paused_at)` + coveringStatesSQ
 
 // Situations is [Store.Situation] for a list of jobs, in one round trip. It sets only the jobs, their expiries, Now, Workers,
 // ForTenant, PausedAt and SlotAt.
-func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID, tenant *string) (all []Situation, err error) {
+func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID, tenant *string) ([]Situation, error) {
+	var all []Situation
 	var workers []KnownWorker
-	of := func(id uuid.UUID) *Situation {
-		if i := slices.IndexFunc(all, func(at Situation) bool { return at.Job.ID == id }); i >= 0 {
+	situationOf := func(id uuid.UUID) *Situation {
+		if i := slices.IndexFunc(all, func(sit Situation) bool { return sit.Job.ID == id }); i >= 0 {
 			return &all[i]
 		}
 		return new(Situation) // another tenant's job
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
+			if err != nil {
+				return err
+			}
+
 			workers = append(workers, w)
-			return err
+			return nil
 		})
 
 		each(b, s.sql(jobsSQL), []any{uuids(ids), tenant}, func(row pgx.CollectableRow) error {
@@ -197,25 +237,30 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 		each(b, s.sql(situationsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var now, pausedAt, slotAt time.Time
-			err := row.Scan((*[16]byte)(&id), &now, timeScanner{&pausedAt}, timeScanner{&slotAt})
-			at := of(id)
-			at.Now = now
-			at.PausedAt = pausedAt
-			at.SlotAt = slotAt
-			return err
+			if err := row.Scan((*[16]byte)(&id), &now, timeScanner{&pausedAt}, timeScanner{&slotAt}); err != nil {
+				return err
+			}
+
+			sit := situationOf(id)
+			sit.Now = now
+			sit.PausedAt = pausedAt
+			sit.SlotAt = slotAt
+			return nil
 		})
 
-		s.queueExpiries(b, ids, func(id uuid.UUID, e Expiry) { of(id).setExpiry(e) })
+		s.queueExpiries(b, ids, func(id uuid.UUID, e Expiry) { situationOf(id).setExpiry(e) })
 	})
-
 	return all, err
 }
 
 // Redrivable reports whether a redrive would accept the job, provided that it has failed or was dead-lettered.
-func (at *Situation) Redrivable() bool {
-	j := &at.Job
-	return j.Reason != "expired" && j.ErasedAt.IsZero() && !j.Sensitive && !j.Superseded() && j.Withdrawn == "" &&
-		j.RedriveCount < maxRedrives && (j.ExpiresAt.IsZero() || j.ExpiresAt.After(at.Now))
+func (sit *Situation) Redrivable() bool {
+	j := &sit.Job
+	expired := j.Reason == "expired" || (!j.ExpiresAt.IsZero() && !j.ExpiresAt.After(sit.Now))
+	hasPayload := j.ErasedAt.IsZero() && !j.Sensitive
+	wanted := !j.Superseded() && j.Withdrawn == ""
+
+	return !expired && hasPayload && wanted && j.RedriveCount < maxRedrives
 }
 
 // dueJobsSQL selects the due times of up to limit jobs that match a condition on q, oldest first. It skips the fallbacks that
@@ -253,9 +298,10 @@ select statement_timestamp(), pg_catalog.pg_is_in_recovery() or current_setting(
               order by 1)`)
 
 // Writability checks for table locks and read-only mode.
-func (s *Store) Writability(ctx context.Context, pool *pgxpool.Pool) (w Writability, err error) {
-	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.sql(writabilitySQL)).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&w.Now}, &w.ReadOnly, &w.Locked) })
+func (s *Store) Writability(ctx context.Context, pool *pgxpool.Pool) (Writability, error) {
+	var w Writability
+	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		b.Queue(s.sql(writabilitySQL)).QueryRow(scanInto(timeScanner{&w.Now}, &w.ReadOnly, &w.Locked))
 	})
 	return w, err
 }
@@ -278,13 +324,19 @@ select q.channel, count(*), min(q.locked_at), min(q.id::text)::uuid, bool_or(q.l
  group by q.channel`)
 
 // Stalled finds jobs whose lease expired, or that were claimed, longer ago than the given durations.
-func (s *Store) Stalled(ctx context.Context, pool *pgxpool.Pool, tenant *string, expired, claimed time.Duration) (all []Stalled, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) Stalled(
+	ctx context.Context, pool *pgxpool.Pool, tenant *string, expired, claimed time.Duration,
+) ([]Stalled, error) {
+	var all []Stalled
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
 			var c Stalled
-			err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased)
+			if err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased); err != nil {
+				return err
+			}
+
 			all = append(all, c)
-			return err
+			return nil
 		})
 	})
 	return all, err
@@ -385,22 +437,38 @@ var (
 )
 
 // Results samples the latest jobs, ignoring jobs that finished before the window.
-func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string, window time.Duration) (all []Results, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string, window time.Duration) ([]Results, error) {
+	var all []Results
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
 			var r Results
 			var failedUsers []string // counted here, because count(distinct) would sort all rows
-			err := row.Scan(&r.Channel, &r.Sent, &r.Retrying, &r.Failed, &r.Replaced, &failedUsers, &r.Unlinked,
-				&r.Ignored.Jobs, (*[16]byte)(&r.Ignored.Job), &r.Ignored.Warning,
-				&r.WrongCategory.Jobs, (*[16]byte)(&r.WrongCategory.Job), &r.WrongCategory.Warning,
-				&r.Refused, (*[16]byte)(&r.RetryingJob))
+			err := row.Scan(
+				&r.Channel,
+				&r.Sent,
+				&r.Retrying,
+				&r.Failed,
+				&r.Replaced,
+				&failedUsers,
+				&r.Unlinked,
+				&r.Ignored.Jobs,
+				(*[16]byte)(&r.Ignored.Job),
+				&r.Ignored.Warning,
+				&r.WrongCategory.Jobs,
+				(*[16]byte)(&r.WrongCategory.Job),
+				&r.WrongCategory.Warning,
+				&r.Refused,
+				(*[16]byte)(&r.RetryingJob),
+			)
+			if err != nil {
+				return err
+			}
 
 			r.Repeated = len(failedUsers) - len(distinct(failedUsers))
 			all = append(all, r)
-			return err
+			return nil
 		})
 	})
-
 	return all, err
 }
 
@@ -430,12 +498,11 @@ var (
 
 // TenantProviders returns the providers that were called for a tenant's latest jobs on a channel, with repeats. It examines
 // up to AheadCap jobs. The result is empty if the channel has no route.
-func (s *Store) TenantProviders(ctx context.Context, pool *pgxpool.Pool, tenant, channel string) (providers []string, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.tenantProvidersText(tenant), tenant, channel, AheadCap, providersSample).Query(func(rows pgx.Rows) (err error) {
-			providers, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+func (s *Store) TenantProviders(ctx context.Context, pool *pgxpool.Pool, tenant, channel string) ([]string, error) {
+	var providers []string
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		args := []any{tenant, channel, AheadCap, providersSample}
+		b.Queue(s.tenantProvidersText(tenant), args...).Query(collectInto(&providers, pgx.RowTo[string]))
 	})
 	return providers, err
 }
@@ -452,7 +519,7 @@ var requestEventsOverdueSQL = register(`select ` + requestEventsOnSQL + ` and ` 
 // RequestEventsOverdue reports whether a finished request has waited a minute for its event.
 func (s *Store) RequestEventsOverdue(ctx context.Context, pool *pgxpool.Pool) (overdue bool, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(requestEventsOverdueSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&overdue) })
+		b.Queue(s.sql(requestEventsOverdueSQL)).QueryRow(scanInto(&overdue))
 	})
 	return overdue, err
 }

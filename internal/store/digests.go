@@ -79,11 +79,12 @@ func (b *DigestBucket) LockName() string {
 
 // LockDigests serializes the builders of the buckets until tx ends, and returns the claims that are still held. Other items
 // may be in a previous builder's digest.
-func (s *Store) LockDigests(ctx context.Context, tx pgx.Tx, buckets []DigestBucket, claims Claims) (held []uuid.UUID, err error) {
+func (s *Store) LockDigests(ctx context.Context, tx pgx.Tx, buckets []DigestBucket, claims Claims) ([]uuid.UUID, error) {
 	b := &pgx.Batch{}
 	s.queueDigestLocks(b, buckets)
+	var held []uuid.UUID
 	b.Queue(s.sql(heldClaimsSQL), claims.args()...).Query(collectIDs(&held))
-	err = tx.SendBatch(ctx, b).Close()
+	err := tx.SendBatch(ctx, b).Close()
 	return held, err
 }
 
@@ -109,7 +110,8 @@ func (s *Store) LockDigestRecipients(
 	s.queueStripes(b, shareStripesSQL, locks)
 	b.Queue(s.sql(lockKeysSQL), locks)
 
-	b.Queue(s.sql(reservationsSQL), append(readingArgs(readings), uuids([]uuid.UUID{}))...).Query(func(rows pgx.Rows) (err error) {
+	args := append(readingArgs(readings), uuids([]uuid.UUID{}))
+	b.Queue(s.sql(reservationsSQL), args...).Query(func(rows pgx.Rows) (err error) {
 		now, reserved, err = collectReservations(rows)
 		return err
 	})
@@ -177,8 +179,10 @@ type FoundItem struct {
 
 // FindDigestItems returns up to limit items in total, by bucket and then oldest first.
 func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []DigestBucket, limit int) ([]FoundItem, error) {
-	return collect(ctx, tx, s.sql(findDigestItemsSQL), digestBucketColumns.args(buckets, limit), func(row pgx.CollectableRow) (i FoundItem, err error) {
-		err = row.Scan(&i.Bucket, (*[16]byte)(&i.ID), &i.Bytes)
+	args := digestBucketColumns.args(buckets, limit)
+	return collect(ctx, tx, s.sql(findDigestItemsSQL), args, func(row pgx.CollectableRow) (FoundItem, error) {
+		var i FoundItem
+		err := row.Scan(&i.Bucket, (*[16]byte)(&i.ID), &i.Bytes)
 		return i, err
 	})
 }
@@ -208,12 +212,11 @@ type AddressItem struct {
 }
 
 // OtherAddresses returns one item of each bucket that differs from a given user's bucket only in its address.
-func (s *Store) OtherAddresses(ctx context.Context, pool *pgxpool.Pool, buckets []DigestBucket) (items []AddressItem, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(otherAddressesSQL), digestBucketColumns.args(buckets)...).Query(func(rows pgx.Rows) (err error) {
-			items, err = pgx.CollectRows(rows, pgx.RowToStructByPos[AddressItem])
-			return err
-		})
+func (s *Store) OtherAddresses(ctx context.Context, pool *pgxpool.Pool, buckets []DigestBucket) ([]AddressItem, error) {
+	var items []AddressItem
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		args := digestBucketColumns.args(buckets)
+		b.Queue(s.sql(otherAddressesSQL), args...).Query(collectInto(&items, pgx.RowToStructByPos[AddressItem]))
 	})
 	return items, err
 }
@@ -267,12 +270,14 @@ select b.item
       where n.digest_size > 0 and n.moved_at is not null and n.channel = b.channel and coalesce(n.category, '') = b.category
         and coalesce(n.digest_key, '') = b.digest_key and n.scheduled_at > (select i.created_at from @notifications i where i.id = b.item)
       limit 1) moved`, append(digestBucketColumns.parts(1),
-	"{older}", jobsFor("b.user_id", "b.tenant").older("n", "b.item"), "{order}", jobsFor("b.user_id", "b.tenant").newestFirst("n"))...)
+	"{older}", jobsFor("b.user_id", "b.tenant").older("n", "b.item"),
+	"{order}", jobsFor("b.user_id", "b.tenant").newestFirst("n"))...)
 
 // SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest was
 // built after the item was created, and has moved.
-func (s *Store) SplitBuckets(ctx context.Context, tx Querier, buckets []DigestBucket) (items []uuid.UUID, err error) {
-	err = query(ctx, tx, s.sql(splitBucketsSQL), digestBucketColumns.args(buckets), collectIDs(&items))
+func (s *Store) SplitBuckets(ctx context.Context, tx Querier, buckets []DigestBucket) ([]uuid.UUID, error) {
+	var items []uuid.UUID
+	err := query(ctx, tx, s.sql(splitBucketsSQL), digestBucketColumns.args(buckets), collectIDs(&items))
 	return items, err
 }
 
@@ -288,10 +293,24 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
 
 // LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.
 func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID) ([]DigestItem, error) {
-	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (i DigestItem, err error) {
-		err = row.Scan((*[16]byte)(&i.ID), &i.Payload, &i.Recipient, &i.Group, &i.TimeZone, &i.TraceContext,
-			&i.Priority, &i.MaxAttempts, &i.Park, &i.Templated, timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt},
-			timeScanner{&i.WindowEnd}, timeScanner{&i.LockedAt})
+	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (DigestItem, error) {
+		var i DigestItem
+		err := row.Scan(
+			(*[16]byte)(&i.ID),
+			&i.Payload,
+			&i.Recipient,
+			&i.Group,
+			&i.TimeZone,
+			&i.TraceContext,
+			&i.Priority,
+			&i.MaxAttempts,
+			&i.Park,
+			&i.Templated,
+			timeScanner{&i.ScheduledAt},
+			timeScanner{&i.ExpiresAt},
+			timeScanner{&i.WindowEnd},
+			timeScanner{&i.LockedAt},
+		)
 		return i, err
 	})
 }
@@ -435,23 +454,33 @@ func (s *Store) insertDigests(ctx context.Context, tx Querier, digests []*NewDig
 	jobs := make([]NewJob, len(digests))
 	indexes := make([]int, len(digests))
 	for i, d := range digests {
-		jobs[i], indexes[i] = d.Job, i // their keys are random, so they need no order
+		jobs[i] = d.Job // their keys are random, so they need no order
+		indexes[i] = i
 	}
+
 	inserted, err := s.InsertInSteps(ctx, tx, jobs, indexes)
 	if err != nil {
 		return err
 	}
+
 	var items, owners []uuid.UUID
 	for i, d := range digests {
 		d.ID = inserted[i].ID
-		if d.ID != uuid.Nil {
-			items, owners = append(items, d.Items...), append(owners, slices.Repeat([]uuid.UUID{d.ID}, len(d.Items))...)
+		if d.ID == uuid.Nil {
+			continue
+		}
+
+		for _, item := range d.Items {
+			items = append(items, item)
+			owners = append(owners, d.ID)
 		}
 	}
 	if _, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), uuids(items), uuids(owners)); err != nil {
 		return err
 	}
-	return s.placeDigests(ctx, tx, slices.DeleteFunc(digests, func(d *NewDigest) bool { return d.ID == uuid.Nil }))
+
+	stored := slices.DeleteFunc(digests, func(d *NewDigest) bool { return d.ID == uuid.Nil })
+	return s.placeDigests(ctx, tx, stored)
 }
 
 // Each tail is a whole ID here. Filters by creation time read IDs, so created_at is the time in the ID; see FirstIDAt.
@@ -462,24 +491,30 @@ var insertWithIDsSQL = registerInsert(jobWithOptionsColumns, "false", "null", "{
 
 // insertWithIDs is Insert for digests. Its results have only IDs.
 func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
-	const tails = 4
+	const tailsIndex = 4 // of idTails in insertArgs
 	args := insertArgs(jobs, resultIndexes, Handoff{})
-	args[tails] = column(jobs, func(j *NewJob) pgtype.Text { return text(j.ID.String()) })
+	args[tailsIndex] = column(jobs, func(j *NewJob) pgtype.Text { return text(j.ID.String()) })
+
 	var stored pgtype.FlatArray[pgtype.UUID]
 	err := tx.QueryRow(ctx, s.sql(insertWithIDsSQL), args...).Scan(nil, &stored, nil, nil, nil, nil)
-	out := make([]Inserted, len(jobs))
+	if err != nil {
+		return nil, err
+	}
 
+	out := make([]Inserted, len(jobs))
 	for i := range jobs {
 		if slices.Contains(stored, pgUUID(jobs[i].ID)) {
 			out[resultIndexes[i]].ID = jobs[i].ID
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // withLiveGroups locks the digests' groups in order, and returns a copy of digests without those of cancelled groups. source
 // returns the oldest job that a digest replaces.
-func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDigest, source func(*NewDigest) uuid.UUID) ([]*NewDigest, error) {
+func (s *Store) withLiveGroups(
+	ctx context.Context, tx Querier, digests []*NewDigest, source func(*NewDigest) uuid.UUID,
+) ([]*NewDigest, error) {
 	through := make(map[GroupKey]uuid.UUID)
 	for _, d := range digests {
 		if d.Job.Group != "" {
@@ -491,7 +526,9 @@ func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDi
 		return slices.Clone(digests), nil
 	}
 
-	keys := slices.SortedFunc(maps.Keys(through), func(a, b GroupKey) int { return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Name, b.Name)) })
+	keys := slices.SortedFunc(maps.Keys(through), func(a, b GroupKey) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Name, b.Name))
+	})
 	err := queryDirectly(ctx, tx, s.sql(lockDigestGroupsSQL), groupArgs(keys), func(rows pgx.Rows) error {
 		var key GroupKey
 		var id pgtype.UUID
@@ -501,19 +538,22 @@ func (s *Store) withLiveGroups(ctx context.Context, tx Querier, digests []*NewDi
 		})
 		return err
 	})
+	if err != nil {
+		return nil, err
+	}
 
-	return slices.DeleteFunc(slices.Clone(digests), func(d *NewDigest) bool {
-		last := through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
-		oldest := source(d)
-		return slices.Compare(oldest[:], last[:]) <= 0
-	}), err
+	isCancelled := func(d *NewDigest) bool {
+		lastCancelled := through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
+		return !isOlder(lastCancelled, source(d))
+	}
+	return slices.DeleteFunc(slices.Clone(digests), isCancelled), nil
 }
 
 // placeDigests gives new digests their due times and slots.
 //
 // A digest's ID takes the place of a claim's token, so the category slot outlasts claims that end without a call. See
 // usageSQL for a digest that never gets one.
-func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDigest) (err error) {
+func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDigest) error {
 	var moved []uuid.UUID
 	var due []time.Time
 	var reserve []Reservation
@@ -537,13 +577,23 @@ func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDige
 	}
 
 	if len(moved) > 0 {
-		_, err = tx.Exec(ctx, s.sql(placeDigestsSQL), uuids(moved), column(due, func(t *time.Time) pgtype.Timestamptz { return optionalTime(*t) }))
+		times := column(due, func(t *time.Time) pgtype.Timestamptz { return optionalTime(*t) })
+		if _, err := tx.Exec(ctx, s.sql(placeDigestsSQL), uuids(moved), times); err != nil {
+			return err
+		}
 	}
-	if err == nil && len(reserve) > 0 {
-		_, err = tx.Exec(ctx, s.sql(reserveSQL), reserveArgs(reserve)...)
+
+	if len(reserve) > 0 {
+		if _, err := tx.Exec(ctx, s.sql(reserveSQL), reserveArgs(reserve)...); err != nil {
+			return err
+		}
 	}
-	if err == nil && len(use) > 0 {
-		_, err = tx.Exec(ctx, s.sql(takeUsageSQL), usageColumns.args(use)...)
+
+	if len(use) > 0 {
+		if _, err := tx.Exec(ctx, s.sql(takeUsageSQL), usageColumns.args(use)...); err != nil {
+			return err
+		}
 	}
-	return err
+
+	return nil
 }

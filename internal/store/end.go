@@ -129,20 +129,27 @@ func (e ending) ctes() string {
 	}
 
 	template := endTemplate
-	onConflict := ""
-
 	if e.freeSlot != "" {
 		template += endSlotTemplate
 	}
 	if e.eventIf != "" {
 		template += endEventTemplate
 	}
+
+	onConflict := ""
 	if e.skipExistingEvent {
 		onConflict = " on conflict do nothing"
 	}
 
 	return strings.NewReplacer(
-		"{rows}", e.rows, "{returned}", strings.Join(returned, ", "), "{columns}", strings.Join(names, ", "), "{values}", strings.Join(values, ", "),
-		"{free_slot}", e.freeSlot, "{event_if}", e.eventIf, "{status}", selected["status"], "{reason}", selected["reason"], "{on_conflict}", onConflict,
+		"{rows}", e.rows,
+		"{returned}", strings.Join(returned, ", "),
+		"{columns}", strings.Join(names, ", "),
+		"{values}", strings.Join(values, ", "),
+		"{free_slot}", e.freeSlot,
+		"{event_if}", e.eventIf,
+		"{status}", selected["status"],
+		"{reason}", selected["reason"],
+		"{on_conflict}", onConflict,
 	).Replace(template)
 }

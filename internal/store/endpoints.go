@@ -10,14 +10,19 @@ import (
 )
 
 // EndpointKey identifies a webhook endpoint by name and address.
-type EndpointKey struct{ Name, Target string }
+type EndpointKey struct {
+	Name   string
+	Target string
+}
 
-// Endpoint is the stored state of a webhook endpoint.
+// Endpoint is the stored state of a webhook endpoint. Times that do not apply are zero.
 type Endpoint struct {
 	EndpointKey
-	Failures                            int64
-	FailingSince, DisabledAt, EnabledAt time.Time // zero if not applicable
-	Reason                              string
+	Failures     int64
+	FailingSince time.Time
+	DisabledAt   time.Time
+	EnabledAt    time.Time
+	Reason       string
 }
 
 const endpointColumns = ` w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason`
@@ -25,9 +30,21 @@ const endpointColumns = ` w.name, w.target, w.failures, w.failing_since, w.disab
 func scanEndpoint(row pgx.CollectableRow) (Endpoint, error) {
 	var e Endpoint
 	var reason pgtype.Text
-	err := row.Scan(&e.Name, &e.Target, &e.Failures, timeScanner{&e.FailingSince}, timeScanner{&e.DisabledAt}, timeScanner{&e.EnabledAt}, &reason)
+	err := row.Scan(
+		&e.Name,
+		&e.Target,
+		&e.Failures,
+		timeScanner{&e.FailingSince},
+		timeScanner{&e.DisabledAt},
+		timeScanner{&e.EnabledAt},
+		&reason,
+	)
+	if err != nil {
+		return Endpoint{}, err
+	}
+
 	e.Reason = reason.String
-	return e, err
+	return e, nil
 }
 
 // Each endpoint is listed with its most recently registered address.
@@ -65,14 +82,12 @@ func (s *Store) RegisterEndpoints(ctx context.Context, pool *pgxpool.Pool, keys 
 	return s.endpoints(ctx, pool, s.sql(registerEndpointsSQL), keys)
 }
 
-func (s *Store) endpoints(ctx context.Context, pool *pgxpool.Pool, sql string, keys []EndpointKey) (found []Endpoint, err error) {
+func (s *Store) endpoints(ctx context.Context, pool *pgxpool.Pool, sql string, keys []EndpointKey) ([]Endpoint, error) {
 	names := column(keys, func(k *EndpointKey) pgtype.Text { return text(k.Name) })
 	targets := column(keys, func(k *EndpointKey) pgtype.Text { return text(k.Target) })
-	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(sql, names, targets).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, scanEndpoint)
-			return err
-		})
+	var found []Endpoint
+	err := pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
+		b.Queue(sql, names, targets).Query(collectInto(&found, scanEndpoint))
 	})
 	return found, err
 }
@@ -113,11 +128,8 @@ const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
 func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r EndpointReport) (e Endpoint, found bool, err error) {
 	var rows []Endpoint
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.sql(reportEndpointSQL), r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)).
-			Query(func(got pgx.Rows) (err error) {
-				rows, err = pgx.CollectRows(got, scanEndpoint)
-				return err
-			})
+		args := []any{r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)}
+		b.Queue(s.sql(reportEndpointSQL), args...).Query(collectInto(&rows, scanEndpoint))
 	})
 	if err != nil {
 		return Endpoint{}, false, err
@@ -149,7 +161,10 @@ select count(*), min(missed_since) from enabled`)
 func (s *Store) EnableEndpoint(ctx context.Context, q Querier, name string, by By) (since time.Time, found bool, err error) {
 	var n int
 	err = q.QueryRow(ctx, s.sql(enableEndpointSQL), name, by.Actor, by.Reason).Scan(&n, timeScanner{&since})
-	return since, n > 0, err
+	if err != nil {
+		return time.Time{}, false, err
+	}
+	return since, n > 0, nil
 }
 
 var clearMissedSinceSQL = register(`update @webhook_endpoints set missed_since = null where name = $1 and missed_since = $2`)
@@ -171,12 +186,10 @@ select n.name
       order by e.endpoint limit 1) e`)
 
 // Held returns the named endpoints whose events have been parked as disabled for some time.
-func (s *Store) Held(ctx context.Context, pool *pgxpool.Pool, names []string) (found []string, err error) {
-	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(heldSQL), names).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+func (s *Store) Held(ctx context.Context, pool *pgxpool.Pool, names []string) ([]string, error) {
+	var found []string
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(heldSQL), names).Query(collectInto(&found, pgx.RowTo[string]))
 	})
 	return found, err
 }

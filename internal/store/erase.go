@@ -77,7 +77,10 @@ const unerasedSQL = `select x.id from {jobs} order by {order} limit $4`
 
 // eventErasure clears what events and webhook deliveries have copied from a recipient's jobs. Its parameters are those of
 // Erasure.args.
-type eventErasure struct{ outbox, deliveries statement }
+type eventErasure struct {
+	outbox     statement
+	deliveries statement
+}
 
 // A deleted endpoint's tenant is unknown, so its deliveries are erased for any tenant.
 func newEventErasure(events, deliveries string) eventErasure {
@@ -110,10 +113,11 @@ var (
 )
 
 func (s *Store) eraseEvents(ctx context.Context, q Querier, which eventErasure, e *Erasure) error {
-	_, err := q.Exec(ctx, s.sql(which.deliveries), e.args()...)
-	if err == nil {
-		_, err = q.Exec(ctx, s.sql(which.outbox), e.args()...)
+	if _, err := q.Exec(ctx, s.sql(which.deliveries), e.args()...); err != nil {
+		return err
 	}
+
+	_, err := q.Exec(ctx, s.sql(which.outbox), e.args()...)
 	return err
 }
 
@@ -138,7 +142,8 @@ type Erasure struct {
 // Recipients returns the distinct recipients of the jobs that were erased.
 func (e *Erasure) Recipients() []string { return e.recipientsOf(slices.Collect(maps.Keys(e.keys))) }
 
-func (e *Erasure) recipientsOf(keys []string) (recipients []string) {
+func (e *Erasure) recipientsOf(keys []string) []string {
+	var recipients []string
 	for _, key := range keys {
 		recipients = append(recipients, e.keys[key]...)
 	}
@@ -155,22 +160,25 @@ func (e *Erasure) note(key, recipient, recipientKey, user string) string {
 		e.keys[recipientKey] = append(e.keys[recipientKey], recipient)
 	}
 
-	for _, personal := range []string{recipient, user} {
-		if e.masks[personal] == nil {
-			e.masks[personal] = mask.Keys(personal)
-		}
-		key = e.masks[personal](key)
+	key = e.maskKey(key, recipient)
+	return e.maskKey(key, user)
+}
+
+// maskKey hides a recipient or a user in an idempotency key.
+func (e *Erasure) maskKey(key, personal string) string {
+	if e.masks[personal] == nil {
+		e.masks[personal] = mask.Keys(personal)
 	}
-	return key
+	return e.masks[personal](key)
 }
 
 // text renders a statement that scans the jobs after an ID.
 func (e *Erasure) text(s *Store, sql, after string) string {
-	w := jobsTo(e.Tenant, "$2", "$1")
+	scan := jobsTo(e.Tenant, "$2", "$1")
 	if e.ByAddress {
-		w = jobsAt(e.Tenant, "$2", "$1")
+		scan = jobsAt(e.Tenant, "$2", "$1")
 	} else if e.ByUser {
-		w = jobsFor("$1", "$2")
+		scan = jobsFor("$1", "$2")
 	}
 
 	filters := ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
@@ -178,7 +186,7 @@ func (e *Erasure) text(s *Store, sql, after string) string {
 		filters += ` and (x.id < '` + FirstIDAt(e.Before).String() + `') is true`
 	}
 
-	return s.expand(sql, "{jobs}", w.table+" x where "+w.newer("x", after)+filters, "{order}", w.order("x"))
+	return s.expand(sql, "{jobs}", scan.table+" x where "+scan.newer("x", after)+filters, "{order}", scan.order("x"))
 }
 
 func (e *Erasure) args(more ...any) []any {
@@ -186,7 +194,9 @@ func (e *Erasure) args(more ...any) []any {
 }
 
 // Withdrawable returns up to limit jobs after an ID that are unfinished, have failed or have a fallback.
-func (s *Store) Withdrawable(ctx context.Context, pool *pgxpool.Pool, e *Erasure, after uuid.UUID, limit int) ([]uuid.UUID, error) {
+func (s *Store) Withdrawable(
+	ctx context.Context, pool *pgxpool.Pool, e *Erasure, after uuid.UUID, limit int,
+) ([]uuid.UUID, error) {
 	sql := e.text(s, findWithdrawableSQL, "$4")
 	return search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
 		return sql, e.args(pgUUID(after), entries)
@@ -194,56 +204,80 @@ func (s *Store) Withdrawable(ctx context.Context, pool *pgxpool.Pool, e *Erasure
 }
 
 // EraseFinished erases up to limit finished jobs after an ID, and returns their number and the last ID.
-func (s *Store) EraseFinished(ctx context.Context, q Querier, e *Erasure, after uuid.UUID, limit int) (n int, last uuid.UUID, err error) {
-	rows, err := q.Query(ctx, e.text(s, lockFinishedSQL, "$4"), e.args(pgUUID(after), limit)...)
+func (s *Store) EraseFinished(
+	ctx context.Context, q Querier, e *Erasure, after uuid.UUID, limit int,
+) (n int, last uuid.UUID, err error) {
+	ids, maskedKeys, err := s.lockFinished(ctx, q, e, after, limit)
 	if err != nil {
-		return 0, last, err
-	}
-
-	var maskedKeys []string
-	ids, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (id pgtype.UUID, err error) {
-		var key, recipient, recipientKey, user string
-		err = row.Scan(&id, &key, &recipient, &recipientKey, &user)
-		maskedKeys = append(maskedKeys, e.note(key, recipient, recipientKey, user))
-		return id, err
-	})
-	if err != nil {
-		return 0, last, err
+		return 0, uuid.Nil, err
 	}
 	if len(ids) == 0 {
-		return 0, last, nil
+		return 0, uuid.Nil, nil
 	}
 
-	if _, err = q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
-		return 0, last, err
+	if err := s.eraseRelatedRows(ctx, q, e, ids); err != nil {
+		return 0, uuid.Nil, err
+	}
+
+	// An erased job has no manifest, so its contents must be listed first.
+	hashes, err := s.contentsOf(ctx, q, ids)
+	if err != nil {
+		return 0, uuid.Nil, err
+	}
+
+	last = ids[len(ids)-1].Bytes
+	if err := q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n); err != nil {
+		return n, last, err
+	}
+
+	_, err = s.deleteUnused(ctx, q, hashes, true)
+	return n, last, err
+}
+
+// lockFinished locks up to limit finished jobs after an ID, and returns them with their masked idempotency keys.
+func (s *Store) lockFinished(
+	ctx context.Context, q Querier, e *Erasure, after uuid.UUID, limit int,
+) (ids []pgtype.UUID, maskedKeys []string, err error) {
+	rows, err := q.Query(ctx, e.text(s, lockFinishedSQL, "$4"), e.args(pgUUID(after), limit)...)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	ids, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (pgtype.UUID, error) {
+		var id pgtype.UUID
+		var key, recipient, recipientKey, user string
+		if err := row.Scan(&id, &key, &recipient, &recipientKey, &user); err != nil {
+			return pgtype.UUID{}, err
+		}
+
+		maskedKeys = append(maskedKeys, e.note(key, recipient, recipientKey, user))
+		return id, nil
+	})
+	return ids, maskedKeys, err
+}
+
+// eraseRelatedRows erases what other rows have derived from the jobs' recipients.
+func (s *Store) eraseRelatedRows(ctx context.Context, q Querier, e *Erasure, ids []pgtype.UUID) error {
+	if _, err := q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
+		return err
 	}
 
 	// A drop that arrived during a claim may still await its recheck, and is about to be deleted.
-	if _, err = q.Exec(ctx, s.sql(dropAttemptsSQL), ids); err != nil {
-		return 0, last, err
+	if _, err := q.Exec(ctx, s.sql(dropAttemptsSQL), ids); err != nil {
+		return err
 	}
 
-	for _, erase := range []statement{eraseUsageSQL, eraseWaitlistsSQL, erasePrimariesSQL} {
-		if _, err = q.Exec(ctx, s.sql(erase), ids); err != nil {
-			return 0, last, err
-		}
+	if _, err := q.Exec(ctx, s.sql(eraseUsageSQL), ids); err != nil {
+		return err
+	}
+	if _, err := q.Exec(ctx, s.sql(eraseWaitlistsSQL), ids); err != nil {
+		return err
+	}
+	if _, err := q.Exec(ctx, s.sql(erasePrimariesSQL), ids); err != nil {
+		return err
 	}
 
-	if err = s.eraseSubscriptions(ctx, q, ids, e); err != nil {
-		return 0, last, err
-	}
-
-	hashes, err := s.contentsOf(ctx, q, ids)
-	if err != nil {
-		return 0, last, err
-	}
-
-	err = q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n)
-	if err == nil {
-		_, err = s.deleteUnused(ctx, q, hashes, true)
-	}
-
-	return n, ids[len(ids)-1].Bytes, err
+	return s.eraseSubscriptions(ctx, q, ids, e)
 }
 
 // EraseHolds deletes the holds on the recipient with the given hash.
@@ -292,7 +326,7 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, addresses
 }
 
 // eraseEventsOf erases the events that have the keys of e's jobs. It returns the keys that no other address still uses.
-func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) (keys []string, err error) {
+func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
 	switch {
 	case e.ByUser:
 		if err := s.eraseEvents(ctx, q, eraseEventsOfUser, e); err != nil {
@@ -300,12 +334,16 @@ func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) (keys 
 		}
 	case e.ByAddress:
 		for _, key := range slices.Sorted(maps.Keys(e.keys)) {
-			if err := s.eraseEvents(ctx, q, eraseEventsWithoutHash, &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}); err != nil {
+			ofKey := &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}
+			if err := s.eraseEvents(ctx, q, eraseEventsWithoutHash, ofKey); err != nil {
 				return nil, err
 			}
 		}
 	default:
-		return []string{e.Of.Key}, s.eraseEvents(ctx, q, eraseEventsOfKey, e)
+		if err := s.eraseEvents(ctx, q, eraseEventsOfKey, e); err != nil {
+			return nil, err
+		}
+		return []string{e.Of.Key}, nil
 	}
 
 	return s.unsharedKeys(ctx, q, e)
@@ -314,10 +352,14 @@ func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) (keys 
 // UnsharedRecipients is like e.Recipients, but omits those whose key a remaining job has.
 func (s *Store) UnsharedRecipients(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
 	keys, err := s.unsharedKeys(ctx, q, e)
-	return e.recipientsOf(keys), err
+	if err != nil {
+		return nil, err
+	}
+	return e.recipientsOf(keys), nil
 }
 
-func (s *Store) unsharedKeys(ctx context.Context, q Querier, e *Erasure) (keys []string, err error) {
+func (s *Store) unsharedKeys(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
+	var keys []string
 	for _, key := range slices.Sorted(maps.Keys(e.keys)) {
 		others, err := s.unerased(ctx, q, &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}, new(1))
 		if err != nil {
@@ -340,7 +382,7 @@ var recordErasureSQL = register(`select @record_erasure($1::text[], $2::text, $3
 // q must be a transaction from InTx. On Citus it commits first, because record_erasure runs as its owner, and two roles
 // cannot write to a node in one transaction.
 func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string, tenant *string, by By, erased int) error {
-	if s.citusTexts.Load() != nil {
+	if s.onCitus() {
 		if _, err := q.Exec(ctx, commitAndChainSQL); err != nil {
 			return err
 		}
@@ -363,11 +405,14 @@ with page as materialized (
 )
 select (select count(*) from page), (select min(id::text)::uuid from page), array(select page.id from page where page.copied order by page.id desc)`
 
-func findCopiesIn(w indexScan) statement {
-	return register(findCopiesSQL, "{older}", w.older("x", "$1::uuid"), "{order}", w.newestFirst("x"))
+func findCopiesIn(scan indexScan) statement {
+	return register(findCopiesSQL, "{older}", scan.older("x", "$1::uuid"), "{order}", scan.newestFirst("x"))
 }
 
-var findCopiesOfAll, findCopiesOfTenant = findCopiesIn(jobsOf(nil, "")), findCopiesIn(jobsOf(new("named"), "$2::text"))
+var (
+	findCopiesOfAll    = findCopiesIn(jobsOf(nil, ""))
+	findCopiesOfTenant = findCopiesIn(jobsOf(new("named"), "$2::text"))
+)
 
 // CopySearch looks for addresses in the payloads of jobs to other recipients.
 type CopySearch struct {
@@ -408,27 +453,29 @@ func inJSON(r rune) string {
 
 // FindCopies returns the matching jobs, newest first, and whether it has read all jobs. After an error, it returns those so far.
 func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch) (jobs []uuid.UUID, complete bool, err error) {
-	const page = 500
-	sql := findCopiesOfAll
-	pattern := c.pattern()
-	before := pgUUID(uuid.Max)
+	const pageSize = 500
 
+	st := findCopiesOfAll
 	if hasName(c.Tenant) {
-		sql = findCopiesOfTenant
+		st = findCopiesOfTenant
 	}
 
-	for left, began := c.MaxJobs, time.Now(); left > 0 && time.Since(began) < c.Within; left -= page {
+	pattern := c.pattern()
+	before := pgUUID(uuid.Max)
+	began := time.Now()
+	for left := c.MaxJobs; left > 0 && time.Since(began) < c.Within; left -= pageSize {
 		var read int
 		var found []uuid.UUID
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(sql), before, c.Tenant, page, pattern, c.User).QueryRow(func(row pgx.Row) error {
-				return row.Scan(&read, &before, &found)
-			})
+			b.Queue(s.sql(st), before, c.Tenant, pageSize, pattern, c.User).QueryRow(scanInto(&read, &before, &found))
 		})
-
 		jobs = append(jobs, found...)
-		if err != nil || read < page {
-			return jobs, err == nil, err
+		if err != nil {
+			return jobs, false, err
+		}
+
+		if read < pageSize {
+			return jobs, true, nil
 		}
 	}
 

@@ -17,9 +17,11 @@ import (
 // Code returns the SQLSTATE of a server error, or "".
 func Code(err error) string {
 	var pg *pgconn.PgError
-	switch {
-	case !errors.As(err, &pg):
+	if !errors.As(err, &pg) {
 		return ""
+	}
+
+	switch {
 	case pg.Routine == "ErrorIfPostCommitFailedShardPlacements": // Citus reports a node lost during the commit as XX000
 		return "08007" // transaction_resolution_unknown
 	case pg.Code == "CIINF": // Citus moved the schema between two parts of a statement
@@ -41,8 +43,17 @@ var ErrRefused = errors.New("the pool's PrepareConn or BeforeAcquire hook refuse
 // IsRefused reports whether one of the pool's hooks withheld a connection. Such errors have no type, so it excludes the other causes.
 func IsRefused(err error) bool {
 	unsent, ok := errors.AsType[*unsentError](err)
-	return ok && !errors.As(err, new(*pgconn.ConnectError)) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) &&
-		unsent.Error() != "closed pool"
+	if !ok {
+		return false
+	}
+
+	if _, connecting := errors.AsType[*pgconn.ConnectError](err); connecting {
+		return false
+	}
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return false
+	}
+	return unsent.Error() != "closed pool"
 }
 
 // mayHaveCommitted reports whether the transaction may have committed despite err. Severity ERROR implies a rollback. An error
@@ -74,8 +85,10 @@ func InPart(err error) bool {
 }
 
 const (
-	readOnlyCode = "25006"
-	featureCode  = "0A000"
+	readOnlyCode    = "25006"
+	featureCode     = "0A000"
+	noPrivilegeCode = "42501"
+	lockTimeoutCode = "55P03"
 )
 
 // readOnlyError is a rejected write with its cause.
@@ -117,7 +130,7 @@ func IsDataError(err error) bool {
 // IsRowError reports whether a single row may have caused err, through its values, a lock or a user's trigger.
 func IsRowError(err error) bool {
 	switch Code(err) {
-	case "55P03", "P0001":
+	case lockTimeoutCode, "P0001": // raise_exception
 		return true
 	default:
 		return IsDataError(err)
@@ -128,10 +141,19 @@ func IsRowError(err error) bool {
 // may succeed.
 func TookTooLong(err error) bool { return Code(err) == "57014" }
 
+// mayRetrySmaller reports whether a batch of the given size has timed out, and a smaller one can still be tried.
+func mayRetrySmaller(ctx context.Context, err error, size int) bool {
+	return TookTooLong(err) && size > 1 && ctx.Err() == nil
+}
+
 // IsTransientState reports whether an SQLSTATE means that the database cannot serve the request for now.
 func IsTransientState(code string) bool {
 	switch code {
-	case "0A000", "25P03", "25P04", "28000", "28P01", "3D000", "40001", "40P01", "55P03": // stale plan, timeout, login rejected, conflict, lock
+	case featureCode, // stale plan
+		"25P03", "25P04", // timeout
+		"28000", "28P01", "3D000", // login rejected
+		"40001", "40P01", // conflict
+		lockTimeoutCode:
 		return true
 	}
 
@@ -157,26 +179,36 @@ func MayRepeat(err error) bool {
 // Describe returns the parts of a database error that are safe to log: class, SQLSTATE and constraint. The message,
 // detail and parameters can contain row data.
 func Describe(err error) string {
+	if notArchived, ok := errors.AsType[*ArchiveError](err); ok {
+		_, unsent := errors.AsType[*unsentError](notArchived.Err)
+		if unsent || Code(notArchived.Err) != "" {
+			return "not archived: " + Describe(notArchived.Err)
+		}
+		return "not archived: " + notArchived.Err.Error()
+	}
+
+	if unsent, ok := errors.AsType[*unsentError](err); ok {
+		return Describe(unsent.error)
+	}
+	if panicked, ok := errors.AsType[*guard.PanicError](err); ok {
+		return panicked.Error()
+	}
+	if errors.Is(err, ErrRefused) {
+		return ErrRefused.Error()
+	}
+	if incompatible, ok := errors.AsType[*schema.Error](err); ok {
+		return incompatible.Error()
+	}
+
+	return describeCallError(err)
+}
+
+// describeCallError is Describe for an error from the server, the connection or the driver.
+func describeCallError(err error) string {
 	var pg *pgconn.PgError
-	var incompatible *schema.Error
-	var unsent *unsentError
 	var refused *readOnlyError
-	var notArchived *ArchiveError
-	var panicked *guard.PanicError
 
 	switch {
-	case errors.As(err, &notArchived) && (Code(notArchived.Err) != "" || errors.As(notArchived.Err, &unsent)):
-		return "not archived: " + Describe(notArchived.Err)
-	case errors.As(err, &notArchived):
-		return "not archived: " + notArchived.Err.Error()
-	case errors.As(err, &unsent):
-		return Describe(unsent.error)
-	case errors.As(err, &panicked):
-		return panicked.Error()
-	case errors.Is(err, ErrRefused):
-		return ErrRefused.Error()
-	case errors.As(err, &incompatible):
-		return incompatible.Error()
 	case errors.As(err, &refused) && refused.standby:
 		return "the server is a standby, which can't write (database error " + readOnlyCode + ")"
 	case errors.As(err, &refused):
@@ -217,9 +249,15 @@ func IsMismatch(err error) bool {
 		return true
 	}
 
+	prefixes := []string{
+		"failed to encode args[",
+		"mismatched param and argument count",
+		"number of field descriptions",
+		"simple protocol queries must",
+	}
 	for ; err != nil; err = errors.Unwrap(err) {
 		text := err.Error()
-		for _, prefix := range []string{"failed to encode args[", "mismatched param and argument count", "number of field descriptions", "simple protocol queries must"} {
+		for _, prefix := range prefixes {
 			if strings.HasPrefix(text, prefix) {
 				return true
 			}

@@ -23,10 +23,8 @@ returning id`)
 
 // Publish writes an application event. If id is uuid.Nil, one is generated.
 func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, tenant, topic, key string, body []byte) (uuid.UUID, error) {
-	given := pgUUID(id)
-	given.Valid = id != uuid.Nil
 	random := uuid.New()
-	args := []any{given, topic, key, body, idTail(0, random[:6]), tenant}
+	args := []any{optionalUUID(id), topic, key, body, idTail(0, random[:idRandomBytes]), tenant}
 
 	err := query(ctx, q, s.sql(publishSQL), args, func(rows pgx.Rows) (err error) {
 		id, err = pgx.CollectExactlyOneRow(rows, pgx.RowTo[uuid.UUID])
@@ -42,15 +40,28 @@ func (s *Store) Publish(ctx context.Context, q Querier, id uuid.UUID, tenant, to
 // (2 bits) and the redrive count (10 bits).
 func eventID(job uuid.UUID, status int16, redrives int32) uuid.UUID {
 	bits := uint16(status-StatusSent)<<10 | uint16(redrives) //nolint:gosec // a CHECK bounds both
-	job[6], job[7] = 0x80|byte(bits>>8), byte(bits)
+	job[6] = 0x80 | byte(bits>>8)
+	job[7] = byte(bits)
 	return job
 }
 
 // eventBody builds the webhook body. It uses only immutable columns, so every attempt sends the same bytes.
 func eventBody(id, job uuid.UUID, status, attempts int16, at time.Time) []byte {
-	word := [...]string{StatusSent: "SENT", StatusFailed: "FAILED", StatusDeadLettered: "DEAD_LETTERED"}[status]
-	return fmt.Appendf(make([]byte, 0, 192), `{"eventId":"%s","jobId":"%s","status":"%s","attemptCount":%d,"timestamp":"%s"}`,
-		id, job, word, attempts, at.UTC().Format("2006-01-02T15:04:05.000Z"))
+	const format = `{"eventId":"%s","jobId":"%s","status":"%s","attemptCount":%d,"timestamp":"%s"}`
+
+	body := make([]byte, 0, 192)
+	return fmt.Appendf(body, format, id, job, eventStatusNames[status], attempts, eventTimestamp(at))
+}
+
+var eventStatusNames = [...]string{
+	StatusSent:         "SENT",
+	StatusFailed:       "FAILED",
+	StatusDeadLettered: "DEAD_LETTERED",
+}
+
+// eventTimestamp formats a time for the body of an event.
+func eventTimestamp(t time.Time) string {
+	return t.UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
 // EventDetails holds the attributes by which an event can be routed.
@@ -109,7 +120,7 @@ const hashedEventsSQL = `(
 
 func hashedEventArgs(events []DetailedEvent) []any {
 	reasons := column(events, func(e *DetailedEvent) pgtype.Text { return optional(e.Reason) })
-	jobs := column(events, func(e *DetailedEvent) pgtype.UUID { return pgtype.UUID{Bytes: e.JobID, Valid: e.JobID != uuid.Nil} })
+	jobs := column(events, func(e *DetailedEvent) pgtype.UUID { return optionalUUID(e.JobID) })
 	return detailedEventColumns.args(events, reasons, jobs)
 }
 
@@ -201,7 +212,9 @@ var (
 
 // ClaimEvents claims up to limit due events after a cursor, stopping once their bodies total maxBytes. The result is
 // unordered.
-func (s *Store) ClaimEvents(ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) ClaimEvents(
+	ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int,
+) ([]ClaimedEvent, error) {
 	return s.claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
 }
 
@@ -210,14 +223,22 @@ func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, by Cla
 	return s.claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Cursor{}, 1, 1)
 }
 
-func (s *Store) claimEvents(ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Cursor, limit, maxBytes int) ([]ClaimedEvent, error) {
+func (s *Store) claimEvents(
+	ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Cursor, limit, maxBytes int,
+) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease), s.DetailedEvents).
-			Query(func(rows pgx.Rows) (err error) {
-				events, err = pgx.CollectRows(rows, scanEvent)
-				return err
-			})
+		args := []any{
+			lowAt(low),
+			pgUUID(low.ID),
+			limit,
+			maxBytes,
+			pgUUID(by.Token),
+			by.Worker,
+			micros(by.Lease),
+			s.DetailedEvents,
+		}
+		b.Queue(sql, args...).Query(collectInto(&events, scanEvent))
 	})
 	return events, err
 }
@@ -228,21 +249,45 @@ func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
 	var status, attempts pgtype.Int2
 	var topic, key pgtype.Text
 	var detailed bool
-	err := row.Scan(&e.ID, &job, &status, &attempts, &topic, &key, &e.Body, timeScanner{&e.CreatedAt}, &e.ClaimedAt, &e.Failures, timeScanner{&e.Due.At},
-		&detailed, &e.Tenant, &e.Channel, &e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.Reason)
+	err := row.Scan(
+		&e.ID,
+		&job,
+		&status,
+		&attempts,
+		&topic,
+		&key,
+		&e.Body,
+		timeScanner{&e.CreatedAt},
+		&e.ClaimedAt,
+		&e.Failures,
+		timeScanner{&e.Due.At},
+		&detailed,
+		&e.Tenant,
+		&e.Channel,
+		&e.IdempotencyKey,
+		&e.Group,
+		&e.Category,
+		&e.User,
+		&e.Reason,
+	)
+	if err != nil {
+		return ClaimedEvent{}, err
+	}
+
 	e.JobID = job.Bytes
 	e.Status = status.Int16
 	e.Topic = topic.String
 	e.Key = key.String
 	e.Due.ID = e.ID
-	if err == nil && job.Valid {
+
+	if job.Valid {
 		e.Body = eventBody(e.ID, e.JobID, e.Status, attempts.Int16, e.CreatedAt)
 	}
 	if detailed {
 		e.Body = e.appendTo(e.Body)
 	}
 
-	return e, err
+	return e, nil
 }
 
 // See renewSQL for SKIP LOCKED.
@@ -336,6 +381,7 @@ returning e.id`)
 func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *EventBatch) ([]uuid.UUID, error) {
 	slices.SortFunc(batch.Failed, func(a, b EventFailed) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 	slices.SortFunc(batch.Released, func(a, b EventReleased) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+
 	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Failed)+len(batch.Released))
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(batch.Released) > 0 { // first, because endpoints are locked before events
@@ -397,7 +443,9 @@ returning e.id`)
 
 // ReleaseOrphanedEvents releases the events claimed with these tokens, without counting a failure. ago is the age of the
 // oldest claim.
-func (s *Store) ReleaseOrphanedEvents(ctx context.Context, pool *pgxpool.Pool, tokens []uuid.UUID, lease, ago time.Duration) ([]uuid.UUID, error) {
+func (s *Store) ReleaseOrphanedEvents(
+	ctx context.Context, pool *pgxpool.Pool, tokens []uuid.UUID, lease, ago time.Duration,
+) ([]uuid.UUID, error) {
 	return s.releaseOrphans(ctx, pool, s.sql(releaseOrphanedEventsSQL), uuids(tokens), micros(lease), micros(ago))
 }
 
@@ -423,12 +471,10 @@ with recursive backlog(endpoint, untried) as (
 select endpoint, untried from backlog where endpoint <> ''`)
 
 // EventBacklogs lists the endpoints that have deferred events.
-func (s *Store) EventBacklogs(ctx context.Context, pool *pgxpool.Pool) (backlogs []EventBacklog, err error) {
-	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(eventBacklogsSQL)).Query(func(rows pgx.Rows) (err error) {
-			backlogs, err = pgx.CollectRows(rows, pgx.RowToStructByPos[EventBacklog])
-			return err
-		})
+func (s *Store) EventBacklogs(ctx context.Context, pool *pgxpool.Pool) ([]EventBacklog, error) {
+	var backlogs []EventBacklog
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(eventBacklogsSQL)).Query(collectInto(&backlogs, pgx.RowToStructByPos[EventBacklog]))
 	})
 	return backlogs, err
 }
@@ -470,9 +516,11 @@ with chosen as materialized (
 // ResumeEvents makes up to limit of an endpoint's deferred events due, oldest first. A probe takes the newest untried event
 // instead, which is the least likely to share the cause of earlier failures.
 func (s *Store) ResumeEvents(ctx context.Context, pool *pgxpool.Pool, endpoint string, limit int, probe bool) error {
-	sql := resumeEventsSQL
+	st := resumeEventsSQL
 	if probe {
-		sql = resumeProbeEventSQL
+		st = resumeProbeEventSQL
 	}
-	return poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(sql), endpoint, limit) })
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), endpoint, limit)
+	})
 }

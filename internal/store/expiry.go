@@ -50,22 +50,33 @@ select n.id, ` + expirySQL + `, q.locked_at, statement_timestamp()
   from @notifications n left join @notification_queue q on q.id = any(array[n.id]) where n.id = any($1::uuid[])`)
 
 // Expiry is a job's own expiry, or else that of its policy. At is zero if it has neither.
-type Expiry struct{ At, ClaimedAt, Now time.Time }
+type Expiry struct {
+	At        time.Time
+	ClaimedAt time.Time
+	Now       time.Time
+}
 
 func (s *Store) queueExpiries(b *pgx.Batch, jobs []uuid.UUID, take func(uuid.UUID, Expiry)) {
 	each(b, s.sql(expiriesSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 		var id uuid.UUID
 		var e Expiry
 		err := row.Scan((*[16]byte)(&id), timeScanner{&e.At}, timeScanner{&e.ClaimedAt}, timeScanner{&e.Now})
+		if err != nil {
+			return err
+		}
+
 		take(id, e)
-		return err
+		return nil
 	})
 }
 
 // Expiries returns the expiries of jobs.
 func (s *Store) Expiries(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]Expiry, error) {
 	found := make(map[uuid.UUID]Expiry, len(jobs))
-	return found, workerRead(ctx, pool, func(b *pgx.Batch) { s.queueExpiries(b, jobs, func(id uuid.UUID, e Expiry) { found[id] = e }) })
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		s.queueExpiries(b, jobs, func(id uuid.UUID, e Expiry) { found[id] = e })
+	})
+	return found, err
 }
 
 // Fallbacks are marked with their primaries, or removing the policy would let them replace an expired job.
@@ -88,7 +99,9 @@ func (s *Store) MarkExpired(ctx context.Context, pool *pgxpool.Pool, jobs []uuid
 	if len(jobs) == 0 {
 		return nil
 	}
-	return poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markExpiredSQL), uuids(jobs)) })
+	return poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(markExpiredSQL), uuids(jobs))
+	})
 }
 
 var findStaleSQL = register(`
@@ -98,21 +111,27 @@ select q.id, case when q.status = {pending} and q.expires_at is null and q.on_am
 
 // FindStale reads up to limit unfinished jobs after an ID, and returns the pending ones that need MarkExpired. next is zero
 // at the end of the queue.
-func (s *Store) FindStale(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int) (stale []uuid.UUID, next uuid.UUID, err error) {
+func (s *Store) FindStale(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int,
+) (stale []uuid.UUID, next uuid.UUID, err error) {
 	read := 0
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(findStaleSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
 			var isStale bool
-			err := row.Scan((*[16]byte)(&next), &isStale)
+			if err := row.Scan((*[16]byte)(&next), &isStale); err != nil {
+				return err
+			}
+
 			read++
 
 			if isStale {
 				stale = append(stale, next)
 			}
-			return err
+			return nil
 		})
 	})
 
+	// The caller continues from next even after an error.
 	if read < limit {
 		next = uuid.Nil
 	}
@@ -126,13 +145,14 @@ select n.tenant, n.category, coalesce(`+expireAfterSQL+`, 0) from unnest({arrays
 // ExpireAfters returns the ExpireAfter in effect for the keys of overrides. It is empty only if no policy at all has one.
 func (s *Store) ExpireAfters(ctx context.Context, q Querier, keys []PolicyKey) (map[PolicyKey]time.Duration, error) {
 	found := make(map[PolicyKey]time.Duration)
-	return found, query(ctx, q, s.sql(expireAftersSQL), policyKeyColumns.args(keys), func(rows pgx.Rows) error {
+	err := query(ctx, q, s.sql(expireAftersSQL), policyKeyColumns.args(keys), func(rows pgx.Rows) error {
 		key := PolicyKey{Override: true}
-		seconds := int64(0)
+		var seconds int64
 		_, err := pgx.ForEachRow(rows, []any{&key.Tenant, &key.Category, &seconds}, func() error {
 			found[key] = time.Duration(seconds) * time.Second
 			return nil
 		})
 		return err
 	})
+	return found, err
 }

@@ -26,12 +26,13 @@ type FailureRow struct {
 	// FallbackEndedAt is zero unless the job has a fallback that has finished.
 	FallbackEndedAt time.Time
 
-	// Ambiguous means that the job may have been delivered. Redrivable means that a redrive by Error would requeue it.
-	Ambiguous, Redrivable bool
+	Ambiguous  bool // the job may have been delivered
+	Redrivable bool // a redrive by Error would requeue it
 
 	// Covered means that the failure is not its request's outcome. If the job is Paired with a fallback or a primary, the
 	// state of that job can make it true too.
-	Covered, Paired bool
+	Covered bool
+	Paired  bool
 
 	NotAllowed bool // it has ReasonNotAllowed
 }
@@ -52,32 +53,63 @@ var (
 
 // LatestFailures returns up to limit jobs with the highest IDs in the given statuses. A nil tenant means all tenants.
 // It returns fewer if statement_timeout is too short.
-func (s *Store) LatestFailures(ctx context.Context, pool *pgxpool.Pool, tenant *string, statuses []int16, limit int) (all []FailureRow, err error) {
-	for {
-		all = all[:0]
-		err = poolRead(ctx, pool, func(b *pgx.Batch) {
-			for _, status := range statuses {
-				sql, args := s.latestFailures(tenant, status, limit)
-				each(b, sql, args, func(row pgx.CollectableRow) error {
-					var f FailureRow
-					var id pgtype.UUID
-					err := row.Scan(&id, &f.Status, &f.Channel, &f.Error, timeScanner{&f.EndedAt}, &f.Ambiguous, &f.Redrivable, &f.Covered, &f.Paired,
-						timeScanner{&f.FallbackEndedAt}, &f.NotAllowed)
-					f.ID = id.Bytes
-					all = append(all, f)
-					return err
-				})
-			}
-		})
-		if !TookTooLong(err) || limit == 1 || ctx.Err() != nil {
-			break
+func (s *Store) LatestFailures(
+	ctx context.Context, pool *pgxpool.Pool, tenant *string, statuses []int16, limit int,
+) ([]FailureRow, error) {
+	var all []FailureRow
+	add := func(row pgx.CollectableRow) error {
+		f, err := scanFailure(row)
+		if err != nil {
+			return err
 		}
 
-		limit = max(1, limit/4)
+		all = append(all, f)
+		return nil
 	}
 
-	slices.SortFunc(all, func(a, b FailureRow) int { return bytes.Compare(b.ID[:], a.ID[:]) })
-	return all[:min(limit, len(all))], err
+	for {
+		all = all[:0]
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
+			for _, status := range statuses {
+				sql, args := s.latestFailures(tenant, status, limit)
+				each(b, sql, args, add)
+			}
+		})
+		if mayRetrySmaller(ctx, err, limit) {
+			limit = max(1, limit/4)
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		slices.SortFunc(all, func(a, b FailureRow) int { return bytes.Compare(b.ID[:], a.ID[:]) })
+		return all[:min(limit, len(all))], nil
+	}
+}
+
+func scanFailure(row pgx.CollectableRow) (FailureRow, error) {
+	var f FailureRow
+	var id pgtype.UUID
+	err := row.Scan(
+		&id,
+		&f.Status,
+		&f.Channel,
+		&f.Error,
+		timeScanner{&f.EndedAt},
+		&f.Ambiguous,
+		&f.Redrivable,
+		&f.Covered,
+		&f.Paired,
+		timeScanner{&f.FallbackEndedAt},
+		&f.NotAllowed,
+	)
+	if err != nil {
+		return FailureRow{}, err
+	}
+
+	f.ID = id.Bytes
+	return f, nil
 }
 
 func (s *Store) latestFailures(tenant *string, status int16, limit int) (sql string, args []any) {

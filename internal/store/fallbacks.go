@@ -45,7 +45,9 @@ var fallbackColumns = columns[fallbackRow]{
 	{"recipient", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Recipient) })},
 	{"recipient_key", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.RecipientKey) })},
 	{"payload", "text", of(func(f *fallbackRow) pgtype.Text { return text(string(f.storedPayload())) })},
-	{"sensitive_payload", "text", of(func(f *fallbackRow) pgtype.Text { return pgtype.Text{String: f.sensitivePayload(), Valid: f.Sensitive} })},
+	{"sensitive_payload", "text", of(func(f *fallbackRow) pgtype.Text {
+		return pgtype.Text{String: f.sensitivePayload(), Valid: f.Sensitive}
+	})},
 	{"packed", "boolean", of(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Packed != nil, Valid: true} })},
 	{"templated", "boolean", of(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Templated, Valid: f.Templated} })},
 	{"expiry", "timestamptz", of(func(f *fallbackRow) pgtype.Timestamptz { return optionalTime(f.ExpiresAt) })},
@@ -100,7 +102,7 @@ func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, res
 	var fallbacks []fallbackRow
 	for i, index := range resultIndexes {
 		if id := inserted[index].ID; jobs[i].Fallback != nil && id != uuid.Nil {
-			fallbacks = append(fallbacks, fallbackRow{jobs[i].Fallback, id})
+			fallbacks = append(fallbacks, fallbackRow{NewFallback: jobs[i].Fallback, primary: id})
 		}
 	}
 
@@ -173,8 +175,11 @@ select x.id, n.id, n.tenant, n.channel, n.recipient, n.recipient_key,
                        from @notification_queue f where f.id = x.id offset 0) f
   join @notifications n on n.id = any(coalesce(own.shared_primaries, array[own.fallback_for]))
   left join @notification_queue q on q.id = any(array[n.id])`,
-	"{due_in}", microsUntil("q.next_attempt_at"), "{expires_in}", microsUntil("q.expires_at"), "{lateness}", microsUntil("f.deadline"),
-	"{tried_since}", microsUntil("q.tried_since"), "{scheduled}", microsUntil("greatest(own.scheduled_at, own.created_at)"))
+	"{due_in}", microsUntil("q.next_attempt_at"),
+	"{expires_in}", microsUntil("q.expires_at"),
+	"{lateness}", microsUntil("f.deadline"),
+	"{tried_since}", microsUntil("q.tried_since"),
+	"{scheduled}", microsUntil("greatest(own.scheduled_at, own.created_at)"))
 
 // microsUntil returns an expression for the time until a column's value, which is 0 if that is NULL or infinite.
 func microsUntil(column string) string {
@@ -183,52 +188,90 @@ func microsUntil(column string) string {
 
 func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, p Primary, err error) {
 	var dueIn, expiresIn, lateness, after, triedFor int64
-	err = row.Scan(&fallback, &p.ID, &p.Tenant, &p.Channel, &p.Recipient, &p.RecipientKey, &p.Payload, &p.queued, &p.WaitsFor, &p.Untried, &p.Served,
-		&dueIn, &expiresIn, &lateness, &after, &triedFor)
+	err = row.Scan(
+		&fallback,
+		&p.ID,
+		&p.Tenant,
+		&p.Channel,
+		&p.Recipient,
+		&p.RecipientKey,
+		&p.Payload,
+		&p.queued,
+		&p.WaitsFor,
+		&p.Untried,
+		&p.Served,
+		&dueIn,
+		&expiresIn,
+		&lateness,
+		&after,
+		&triedFor,
+	)
+	if err != nil {
+		return uuid.Nil, Primary{}, err
+	}
+
 	p.DueIn = fromMicros(dueIn)
 	p.ExpiresIn = fromMicros(expiresIn)
 	p.Lateness = fromMicros(lateness)
 	p.After = fromMicros(after)
 	p.TriedFor = fromMicros(triedFor)
-	return fallback, p, err
+	return fallback, p, nil
 }
 
-func (s *Store) queueFallbackVerdicts(b *pgx.Batch, claimed []uuid.UUID, occasion string, verdicts map[uuid.UUID]FallbackVerdict) {
+func (s *Store) queueFallbackVerdicts(
+	b *pgx.Batch, claimed []uuid.UUID, occasion string, verdicts map[uuid.UUID]FallbackVerdict,
+) {
 	each(b, s.sql(decideFallbacksSQL), []any{uuids(claimed), occasion}, func(row pgx.CollectableRow) error {
 		var id uuid.UUID
 		var verdict string
 		var v FallbackVerdict
-		err := row.Scan(&id, &verdict, timeScanner{&v.Until}, &v.Displaces)
+		if err := row.Scan(&id, &verdict, timeScanner{&v.Until}, &v.Displaces); err != nil {
+			return err
+		}
+
 		v.Unused = verdict == "unused"
 		v.MayStart = verdict == "pending" || verdict == "needed" || verdict == "started"
 		verdicts[id] = v
-		return err
+		return nil
 	})
 }
 
 // DecideFallbacks returns the verdicts on claimed fallbacks. It leaves their primaries as they are.
-func (s *Store) DecideFallbacks(ctx context.Context, pool *pgxpool.Pool, claimed []uuid.UUID) (map[uuid.UUID]FallbackVerdict, error) {
+func (s *Store) DecideFallbacks(
+	ctx context.Context, pool *pgxpool.Pool, claimed []uuid.UUID,
+) (map[uuid.UUID]FallbackVerdict, error) {
 	verdicts := make(map[uuid.UUID]FallbackVerdict, len(claimed))
-	return verdicts, recording(ctx, pool, func(b *pgx.Batch) {
+	err := recording(ctx, pool, func(b *pgx.Batch) {
 		s.queueFallbackVerdicts(b, claimed, fallbackClaimed, verdicts)
-		each(b, s.sql(primariesSQL), []any{uuids(claimed)}, func(row pgx.CollectableRow) (err error) {
+		each(b, s.sql(primariesSQL), []any{uuids(claimed)}, func(row pgx.CollectableRow) error {
 			id, primary, err := scanPrimary(row)
+			if err != nil {
+				return err
+			}
+
 			v := verdicts[id]
-			if v.Primaries == nil || (primary.queued && !v.Primary.queued) || (primary.Untried && !v.Primary.Untried) {
+			preferred := (primary.queued && !v.Primary.queued) || (primary.Untried && !v.Primary.Untried)
+			if v.Primaries == nil || preferred {
 				v.Primary = primary
 			}
 
 			v.Primaries = append(v.Primaries, primary.Claimed)
 			verdicts[id] = v
-			return err
+			return nil
 		})
 	})
+	return verdicts, err
 }
 
 // StartFallbacks is like DecideFallbacks, but each fallback that may start takes over from its primary.
-func (s *Store) StartFallbacks(ctx context.Context, pool *pgxpool.Pool, claimed []uuid.UUID) (map[uuid.UUID]FallbackVerdict, error) {
+func (s *Store) StartFallbacks(
+	ctx context.Context, pool *pgxpool.Pool, claimed []uuid.UUID,
+) (map[uuid.UUID]FallbackVerdict, error) {
 	verdicts := make(map[uuid.UUID]FallbackVerdict, len(claimed))
-	return verdicts, recording(ctx, pool, func(b *pgx.Batch) { s.queueFallbackVerdicts(b, claimed, fallbackStarting, verdicts) })
+	err := recording(ctx, pool, func(b *pgx.Batch) {
+		s.queueFallbackVerdicts(b, claimed, fallbackStarting, verdicts)
+	})
+	return verdicts, err
 }
 
 var (
@@ -277,9 +320,14 @@ func (s *Store) fallbacksOf(ctx context.Context, q Querier, jobs []uuid.UUID) ([
 // SettleFallbacksOf cancels or wakes the fallbacks of jobs that the transaction has changed.
 func (s *Store) SettleFallbacksOf(ctx context.Context, q Querier, jobs ...uuid.UUID) error {
 	ids, err := s.fallbacksOf(ctx, q, jobs)
-	if err == nil && len(ids) > 0 {
-		_, err = q.Exec(ctx, s.sql(decideFallbacksSQL), uuids(ids), primaryChanged)
+	if err != nil {
+		return err
 	}
+	if len(ids) == 0 {
+		return nil
+	}
+
+	_, err = q.Exec(ctx, s.sql(decideFallbacksSQL), uuids(ids), primaryChanged)
 	return err
 }
 

@@ -16,17 +16,9 @@ import (
 const AllTenants = "\n"
 
 // collectWithForcedPlan returns the rows of a statement with a forced plan. With a pool, the statement must be read-only.
-func collectWithForcedPlan[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) (out []T, err error) {
-	take := func(rows pgx.Rows) (err error) {
-		out, err = pgx.CollectRows(rows, scan)
-		return err
-	}
-
-	if pool, ok := q.(*pgxpool.Pool); ok {
-		err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(take) })
-	} else {
-		err = queryWithForcedPlan(ctx, q, sql, args, take)
-	}
+func collectWithForcedPlan[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) ([]T, error) {
+	var out []T
+	err := Query(ctx, q, sql, args, collectInto(&out, scan))
 	return out, err
 }
 
@@ -44,9 +36,10 @@ select (select n.group_name from @notifications n where n.group_name = any(array
        (select g.paused_at from @groups g where g.tenant = chr(10) and g.name = $2)`)
 
 // GroupState reads the state of a group.
-func (s *Store) GroupState(ctx context.Context, q Querier, g GroupKey) (state GroupState, err error) {
-	_, err = collectWithForcedPlan(ctx, q, s.sql(groupStateSQL), []any{g.Tenant, g.Name}, func(row pgx.CollectableRow) (struct{}, error) {
-		return struct{}{}, row.Scan(&state.HasJobs, timeScanner{&state.PausedAt}, timeScanner{&state.PausedInAllTenantsAt})
+func (s *Store) GroupState(ctx context.Context, q Querier, g GroupKey) (GroupState, error) {
+	var state GroupState
+	err := Query(ctx, q, s.sql(groupStateSQL), []any{g.Tenant, g.Name}, func(rows pgx.Rows) error {
+		return scanOptional(rows, &state.HasJobs, timeScanner{&state.PausedAt}, timeScanner{&state.PausedInAllTenantsAt})
 	})
 	return state, err
 }
@@ -73,8 +66,10 @@ select f.tenant, (select g.paused_at from @groups g where g.tenant = f.tenant an
 
 // GroupTenants returns the first tenants that have jobs in a group, in name order.
 func (s *Store) GroupTenants(ctx context.Context, q Querier, name string, limit int) ([]GroupTenant, error) {
-	return collectWithForcedPlan(ctx, q, s.sql(groupTenantsSQL), []any{name, limit}, func(row pgx.CollectableRow) (t GroupTenant, err error) {
-		err = row.Scan(&t.Name, &t.Paused)
+	args := []any{name, limit}
+	return collectWithForcedPlan(ctx, q, s.sql(groupTenantsSQL), args, func(row pgx.CollectableRow) (GroupTenant, error) {
+		var t GroupTenant
+		err := row.Scan(&t.Name, &t.Paused)
 		return t, err
 	})
 }
@@ -143,10 +138,15 @@ select f.tenant, f.name,
   from found f where f.position > 0`
 
 var (
-	listGroupsSQL = register(listGroupsTemplate, "{next}", nextGroupSQL,
-		"{name}", "f.name", "{tenant}", "f.tenant || case when f.position > 0 then chr(1) else '' end")
-	listTenantGroupsSQL = register(listGroupsTemplate, "{next}", nextGroupOfTenantSQL,
-		"{name}", "f.name || case when f.position > 0 then chr(1) else '' end")
+	listGroupsSQL = register(listGroupsTemplate,
+		"{next}", nextGroupSQL,
+		"{name}", "f.name",
+		"{tenant}", "f.tenant || case when f.position > 0 then chr(1) else '' end",
+	)
+	listTenantGroupsSQL = register(listGroupsTemplate,
+		"{next}", nextGroupOfTenantSQL,
+		"{name}", "f.name || case when f.position > 0 then chr(1) else '' end",
+	)
 )
 
 // ListedGroup is a tenant's group that has jobs.
@@ -158,7 +158,9 @@ type ListedGroup struct {
 
 // ListGroups returns the groups of a tenant or of AllTenants whose names have a prefix, ordered by name and tenant. after is
 // the last group of the previous page, or zero.
-func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, prefix string, after GroupKey, limit int) ([]ListedGroup, error) {
+func (s *Store) ListGroups(
+	ctx context.Context, pool *pgxpool.Pool, tenant, prefix string, after GroupKey, limit int,
+) ([]ListedGroup, error) {
 	st := listTenantGroupsSQL
 	from := GroupKey{Name: after.Name + "\x01"}
 	if tenant == AllTenants {
@@ -169,8 +171,10 @@ func (s *Store) ListGroups(ctx context.Context, pool *pgxpool.Pool, tenant, pref
 		from = GroupKey{Name: prefix}
 	}
 
-	return collectWithForcedPlan(ctx, pool, s.sql(st), []any{tenant, from.Name, from.Tenant, prefix, limit}, func(row pgx.CollectableRow) (g ListedGroup, err error) {
-		err = row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
+	args := []any{tenant, from.Name, from.Tenant, prefix, limit}
+	return collectWithForcedPlan(ctx, pool, s.sql(st), args, func(row pgx.CollectableRow) (ListedGroup, error) {
+		var g ListedGroup
+		err := row.Scan(&g.Tenant, &g.Name, (*[16]byte)(&g.LastJob), timeScanner{&g.PausedAt})
 		return g, err
 	})
 }
@@ -203,22 +207,17 @@ values ({operation_id}, $1, $2, $3, $4, $5)`)
 
 // changeInAllTenants writes one row for a pause, so that it covers tenants that have no jobs yet and waits for no tenant's
 // lock. Resuming and cancelling start a sweep in each tenant.
-func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by By) (done Swept, err error) {
-	var ended []string
-	if action == PauseGroup {
-		_, err = tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
-	} else { // This lock comes before the list of tenants, because a worker holds it while it defers a job.
-		ended, err = collectWithForcedPlan(ctx, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
-	}
+func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string, action GroupAction, by By) (Swept, error) {
+	// The pause is locked before the tenants are listed, because a worker holds that lock while it defers a job.
+	pauseEnded, err := s.setPauseInAllTenants(ctx, tx, name, action == PauseGroup)
 	if err != nil {
-		return done, err
+		return Swept{}, err
 	}
 
 	found, err := s.GroupTenants(ctx, tx, name, math.MaxInt32)
 	if err != nil {
-		return done, err
+		return Swept{}, err
 	}
-
 	tenants := make([]string, len(found))
 	for i := range found {
 		tenants[i] = found[i].Name
@@ -228,50 +227,67 @@ func (s *Store) changeInAllTenants(ctx context.Context, tx Querier, name string,
 	switch {
 	case action == CancelGroup:
 		steps = []statement{lockTenantsSQL, cancelTenantsSQL}
-	case len(ended) > 0:
+	case pauseEnded:
 		steps = []statement{resumeTenantsSQL}
 	}
-
 	for _, step := range steps {
 		if _, err := collectWithForcedPlan(ctx, tx, s.sql(step), []any{tenants, name}, pgx.RowTo[string]); err != nil {
-			return done, err
+			return Swept{}, err
 		}
 	}
 
-	_, err = tx.Exec(ctx, s.sql(allTenantsOperationSQL), string(action)+"_in_all_tenants", name, by.Actor, by.Reason, len(tenants))
-	var items int
-	if err == nil && action == CancelGroup {
-		items, err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
+	what := string(action) + "_in_all_tenants"
+	if _, err := tx.Exec(ctx, s.sql(allTenantsOperationSQL), what, name, by.Actor, by.Reason, len(tenants)); err != nil {
+		return Swept{}, err
 	}
-	if err != nil {
-		return done, err
-	}
-	if steps == nil {
-		return done, nil
+	if steps == nil { // no sweep was started
+		return Swept{}, nil
 	}
 
-	done, err = s.sweepTenants(ctx, tx, name, action, tenants)
+	var items int
+	if action == CancelGroup {
+		items, err = s.DropScheduledItems(ctx, tx, GroupKey{Tenant: AllTenants, Name: name}, "")
+		if err != nil {
+			return Swept{}, err
+		}
+	}
+
+	done, err := s.sweepTenants(ctx, tx, name, action, tenants)
 	done.Items = items
 	return done, err
 }
 
+// setPauseInAllTenants starts or ends a group's pause, and reports whether it has ended one.
+func (s *Store) setPauseInAllTenants(ctx context.Context, tx Querier, name string, paused bool) (bool, error) {
+	if paused {
+		_, err := tx.Exec(ctx, s.sql(pauseGroupSQL), AllTenants, name)
+		return false, err
+	}
+
+	ended, err := collectWithForcedPlan(ctx, tx, s.sql(endPauseInAllTenantsSQL), []any{name}, pgx.RowTo[string])
+	if err != nil {
+		return false, err
+	}
+	return len(ended) > 0, nil
+}
+
 // sweepTenants divides one batch among the first tenants. Workers sweep the rest.
-func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, action GroupAction, tenants []string) (done Swept, err error) {
-	const inCall = 20
-	first := tenants[:min(len(tenants), inCall)]
-	done.More = len(first) < len(tenants)
+func (s *Store) sweepTenants(ctx context.Context, tx Querier, name string, action GroupAction, tenants []string) (Swept, error) {
+	const maxTenants = 20
+	first := tenants[:min(len(tenants), maxTenants)]
+
+	done := Swept{More: len(first) < len(tenants)}
 	for _, tenant := range first {
 		var part Swept
-		if err := s.sweepFirst(ctx, tx, GroupKey{tenant, name}, action, sweepBatch/len(first), &part); err != nil {
+		group := GroupKey{Tenant: tenant, Name: name}
+		if err := s.sweepFirst(ctx, tx, group, action, sweepBatch/len(first), &part); err != nil {
 			return done, err
 		}
 
-		done = Swept{
-			Cancelled: done.Cancelled + part.Cancelled,
-			InFlight:  done.InFlight + part.InFlight,
-			Resumed:   done.Resumed + part.Resumed,
-			More:      done.More || part.More,
-		}
+		done.Cancelled += part.Cancelled
+		done.InFlight += part.InFlight
+		done.Resumed += part.Resumed
+		done.More = done.More || part.More
 	}
 
 	return done, nil

@@ -15,7 +15,10 @@ import (
 )
 
 // GroupKey identifies a group.
-type GroupKey struct{ Tenant, Name string }
+type GroupKey struct {
+	Tenant string
+	Name   string
+}
 
 // GroupAction is a change to a group, named as in the audit log.
 type GroupAction string
@@ -95,30 +98,43 @@ func (w *Swept) scan(row pgx.Row) error {
 }
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
-func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action GroupAction, by By) (done Swept, err error) {
+func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action GroupAction, by By) (Swept, error) {
 	if g.Tenant == AllTenants {
 		return s.changeInAllTenants(ctx, q, g.Name, action, by)
 	}
 
-	steps := map[GroupAction][]statement{
-		PauseGroup:  {pauseGroupSQL},
-		ResumeGroup: {resumeGroupSQL},
-		CancelGroup: {lockGroupSQL, cancelGroupSQL},
+	var steps []statement
+	switch action {
+	case PauseGroup:
+		steps = []statement{pauseGroupSQL}
+	case ResumeGroup:
+		steps = []statement{resumeGroupSQL}
+	case CancelGroup:
+		steps = []statement{lockGroupSQL, cancelGroupSQL}
+	}
+	for _, step := range steps {
+		if _, err := q.Exec(ctx, s.sql(step), g.Tenant, g.Name); err != nil {
+			return Swept{}, err
+		}
 	}
 
-	for _, step := range steps[action] {
-		if _, err := q.Exec(ctx, s.sql(step), g.Tenant, g.Name); err != nil {
+	_, err := q.Exec(ctx, s.sql(groupOperationSQL), string(action), g.Tenant, g.Name, by.Actor, by.Reason)
+	if err != nil {
+		return Swept{}, err
+	}
+	if action == PauseGroup {
+		return Swept{}, nil
+	}
+
+	var done Swept
+	if action == CancelGroup {
+		done.Items, err = s.DropScheduledItems(ctx, q, g, "")
+		if err != nil {
 			return done, err
 		}
 	}
 
-	_, err = q.Exec(ctx, s.sql(groupOperationSQL), string(action), g.Tenant, g.Name, by.Actor, by.Reason)
-	if err == nil && action == CancelGroup {
-		done.Items, err = s.DropScheduledItems(ctx, q, g, "")
-	}
-	if err == nil && action != PauseGroup {
-		err = s.sweepFirst(ctx, q, g, action, sweepBatch, &done)
-	}
+	err = s.sweepFirst(ctx, q, g, action, sweepBatch, &done)
 	return done, err
 }
 
@@ -153,7 +169,8 @@ select d.id::text
 // MixedDigestsInFlight counts the claimed digests that combine one of a group's first jobs with items from outside the group.
 // Such a digest has no group, so a cancellation does not find it.
 func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, g GroupKey, jobs int) (int, error) {
-	ids, err := collectWithForcedPlan(ctx, q, s.sql(mixedDigestsInFlightSQL), []any{g.Tenant, g.Name, jobs}, pgx.RowTo[string])
+	args := []any{g.Tenant, g.Name, jobs}
+	ids, err := collectWithForcedPlan(ctx, q, s.sql(mixedDigestsInFlightSQL), args, pgx.RowTo[string])
 	if err != nil {
 		return 0, err
 	}
@@ -161,8 +178,11 @@ func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, g GroupKey,
 }
 
 // SweepGroup continues a cancellation or resumption. It waits only briefly for a locked job.
-func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (done Swept, err error) {
-	err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(sweepGroupSQL), g.Tenant, g.Name, sweepBatch).QueryRow(done.scan) })
+func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (Swept, error) {
+	var done Swept
+	err := recording(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sweepGroupSQL), g.Tenant, g.Name, sweepBatch).QueryRow(done.scan)
+	})
 	return done, err
 }
 
@@ -175,17 +195,10 @@ var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_a
 // Sweeps returns the groups that have waited longest for SweepGroup, and the tenants that have waited longest for ContinuePurge.
 func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupKey, purges []string, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(sweepingGroupsSQL)).Query(func(rows pgx.Rows) (err error) {
-			groups, err = pgx.CollectRows(rows, pgx.RowToStructByPos[GroupKey])
-			return err
-		})
+		b.Queue(s.sql(sweepingGroupsSQL)).Query(collectInto(&groups, pgx.RowToStructByPos[GroupKey]))
 
-		b.Queue(s.sql(runningPurgesSQL)).Query(func(rows pgx.Rows) (err error) {
-			purges, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+		b.Queue(s.sql(runningPurgesSQL)).Query(collectInto(&purges, pgx.RowTo[string]))
 	})
-
 	return groups, purges, err
 }
 
@@ -210,7 +223,7 @@ select count(*) from idle`)
 // PruneGroups deletes up to limit rows of groups that are neither paused nor being swept.
 func (s *Store) PruneGroups(ctx context.Context, pool *pgxpool.Pool, limit int) (deleted int, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(pruneGroupsSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&deleted) })
+		b.Queue(s.sql(pruneGroupsSQL), limit).QueryRow(scanInto(&deleted))
 	})
 	return deleted, err
 }
@@ -270,7 +283,7 @@ func (s Stops) PausedAt(g GroupKey) time.Time {
 
 // PausedInAllTenants reports whether a group is paused in all tenants.
 func (s Stops) PausedInAllTenants(name string) bool {
-	return !s.groups[GroupKey{AllTenants, name}].pausedAt.IsZero()
+	return !s.groups[GroupKey{Tenant: AllTenants, Name: name}].pausedAt.IsZero()
 }
 
 // Cancelled reports whether a job of group g must get no further attempt.
@@ -294,18 +307,24 @@ func (s *Store) Stops(ctx context.Context, pool *pgxpool.Pool, groups []GroupKey
 		each(b, s.sql(groupStatesSQL), groupArgs(groups), func(row pgx.CollectableRow) error {
 			var g GroupKey
 			var state groupState
-			err := row.Scan(&g.Tenant, &g.Name, timeScanner{&state.pausedAt}, &state.cancelThrough)
+			if err := row.Scan(&g.Tenant, &g.Name, timeScanner{&state.pausedAt}, &state.cancelThrough); err != nil {
+				return err
+			}
+
 			stops.groups[g] = state
-			return err
+			return nil
 		})
 
 		each(b, s.sql(cancelRequestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			id, err := pgx.RowTo[uuid.UUID](row)
+			if err != nil {
+				return err
+			}
+
 			stops.cancelled[id] = true
-			return err
+			return nil
 		})
 	})
-
 	return stops, err
 }
 
@@ -339,9 +358,12 @@ func registerGroupProgress(jobs string, allTenants bool) statement {
 		member = `$1::text is not null`
 	}
 
-	return register(groupProgressTemplate, "{jobs}", jobs,
+	return register(groupProgressTemplate,
+		"{jobs}", jobs,
 		"{group}", `from @groups g where {row} and g.name = $2`,
-		"{members}", `from @notifications n where {member} and n.group_name = $2`, "{row}", row, "{member}", member,
+		"{members}", `from @notifications n where {member} and n.group_name = $2`,
+		"{row}", row,
+		"{member}", member,
 		"{expected}", `q.waits_for is distinct from '`+WaitsForFallback+`'`,
 		// An operator's reason always has a private_reason. Reading digest_id instead would rule out the index-only scan.
 		"{digested}", `o.reason = '`+ReasonDigested+`' and o.private_reason is null`,
@@ -386,45 +408,65 @@ const (
 )
 
 // GroupProgress counts the jobs of a group that retention has not deleted.
-func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (p GroupProgress, err error) {
+func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (GroupProgress, error) {
+	var p GroupProgress
 	var members int
-	targets := []any{&members}
-	for status := range p.ByStatus {
-		targets = append(targets, &p.ByStatus[status])
-	}
-
-	targets = append(targets, &p.Now, &p.Cancelling, &p.Left, timeScanner{&p.LastDue}, &p.Recent, timeScanner{&p.RecentSince},
-		&p.Digested)
 	scan := func(row pgx.Row) error {
 		p = GroupProgress{}
-		return row.Scan(targets...)
+		return row.Scan(p.targets(&members)...)
 	}
-
 	lookUp := func(st statement, limit int64) error {
-		return poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan) })
+		return poolRead(ctx, pool, func(b *pgx.Batch) {
+			b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan)
+		})
 	}
 
-	if g.Tenant == AllTenants { // no index has these jobs in ID order, which the scan of a dense group needs
-		err = lookUp(allTenantsProgressSQL, math.MaxInt64)
+	// No index has the jobs of all tenants in ID order, which the scan of a dense group needs.
+	if g.Tenant == AllTenants {
+		err := lookUp(allTenantsProgressSQL, math.MaxInt64)
 		return p, err
 	}
 
-	err = lookUp(groupProgressSQL, denseFrom)
-	if err != nil {
+	if err := lookUp(groupProgressSQL, denseFrom); err != nil {
 		return p, err
 	}
 	if members < denseFrom {
 		return p, nil
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+	// The group is large, so try to scan its range of IDs.
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(mergedSQL)
 		b.Queue(s.sql(denseGroupProgressSQL), g.Tenant, g.Name).QueryRow(scan)
 	})
-	if err == nil && p.Total() < members {
-		err = lookUp(groupProgressSQL, math.MaxInt64)
+	if err != nil {
+		return p, err
 	}
+	if p.Total() >= members {
+		return p, nil
+	}
+
+	// The group is too sparse for that scan to reach all of its jobs.
+	err = lookUp(groupProgressSQL, math.MaxInt64)
 	return p, err
+}
+
+// targets returns the scan destinations for groupProgressTemplate.
+func (p *GroupProgress) targets(members *int) []any {
+	targets := []any{members}
+	for status := range p.ByStatus {
+		targets = append(targets, &p.ByStatus[status])
+	}
+
+	return append(targets,
+		&p.Now,
+		&p.Cancelling,
+		&p.Left,
+		timeScanner{&p.LastDue},
+		&p.Recent,
+		timeScanner{&p.RecentSince},
+		&p.Digested,
+	)
 }
 
 // Total returns the number of jobs.

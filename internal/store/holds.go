@@ -41,8 +41,9 @@ type Hold struct {
 	Job        uuid.UUID // its last error explains the hold
 	Cooldowns  int
 
-	// An untried or HIGH job may probe after ProbeIn, and any other job after RetryIn.
-	ProbeIn, RetryIn, ExpiresIn time.Duration
+	ProbeIn   time.Duration // until an untried or HIGH job may probe
+	RetryIn   time.Duration // until any other job may probe
+	ExpiresIn time.Duration
 }
 
 // HoldChanges is what a worker has learned about a provider since its last sync.
@@ -150,46 +151,60 @@ delete from @holds h using old g
 // SyncHolds writes a worker's changes and returns the provider's open circuits and the probes that the worker was granted.
 // Syncs of a channel are serialized, so that they cannot deadlock. The commit is asynchronous: workers learn again
 // whatever a crash loses.
-func (s *Store) SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c HoldChanges) (open []Hold, grants []ProbeGrant, err error) {
+func (s *Store) SyncHolds(
+	ctx context.Context, pool *pgxpool.Pool, channel string, c HoldChanges,
+) (open []Hold, grants []ProbeGrant, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		write := func(st statement, holds []Hold) {
-			if len(holds) > 0 {
-				b.Queue(s.sql(st), holdColumns.args(holds, channel, c.Provider)...)
-			}
-		}
-
 		b.Queue(lockTimeoutSQL, "500")
 		b.Queue(s.sql(lockKeysSQL), []int64{s.claimLockKey(channel + "\x00holds")})
-		b.Queue(s.sql(expireHoldsSQL), channel)
-		write(closeHoldsSQL, c.Closed)
-		write(openHoldsSQL, c.Opened)
-		write(renewHoldsSQL, c.Renewed)
-
-		if c.SucceededAgo > 0 {
-			b.Queue(s.sql(narrowHoldsSQL), channel, c.Provider, micros(c.SucceededAgo))
-		}
+		s.queueHoldChanges(b, channel, c)
 
 		if len(c.Probing) > 0 {
-			each(b, s.sql(takeProbesSQL), holdColumns.args(c.Probing, channel, c.Provider), func(row pgx.CollectableRow) error {
+			args := holdColumns.args(c.Probing, channel, c.Provider)
+			each(b, s.sql(takeProbesSQL), args, func(row pgx.CollectableRow) error {
 				var g ProbeGrant
-				err := row.Scan(&g.Kind, &g.Tenant, &g.Destination, &g.Recipient, &g.Retry, &g.Round, &g.At)
+				if err := row.Scan(&g.Kind, &g.Tenant, &g.Destination, &g.Recipient, &g.Retry, &g.Round, &g.At); err != nil {
+					return err
+				}
+
 				grants = append(grants, g)
-				return err
+				return nil
 			})
 		}
 
 		b.Queue(s.sql(summarizeHoldsSQL), channel)
 		each(b, s.sql(openCircuitsSQL), []any{channel, c.Provider}, func(row pgx.CollectableRow) error {
 			h := Hold{Open: true}
-			probeIn := int64(0)
+			var probeIn int64
 			err := row.Scan(&h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Wide, &h.Cooldowns, &probeIn)
+			if err != nil {
+				return err
+			}
+
 			h.ProbeIn = fromMicros(probeIn)
 			open = append(open, h)
-			return err
+			return nil
 		})
 	})
-
 	return open, grants, err
+}
+
+// queueHoldChanges deletes a channel's expired holds, and writes all changes except the probes.
+func (s *Store) queueHoldChanges(b *pgx.Batch, channel string, c HoldChanges) {
+	b.Queue(s.sql(expireHoldsSQL), channel)
+
+	if len(c.Closed) > 0 {
+		b.Queue(s.sql(closeHoldsSQL), holdColumns.args(c.Closed, channel, c.Provider)...)
+	}
+	if len(c.Opened) > 0 {
+		b.Queue(s.sql(openHoldsSQL), holdColumns.args(c.Opened, channel, c.Provider)...)
+	}
+	if len(c.Renewed) > 0 {
+		b.Queue(s.sql(renewHoldsSQL), holdColumns.args(c.Renewed, channel, c.Provider)...)
+	}
+	if c.SucceededAgo > 0 {
+		b.Queue(s.sql(narrowHoldsSQL), channel, c.Provider, micros(c.SucceededAgo))
+	}
 }
 
 // PruneHolds deletes up to limit expired holds.
@@ -256,14 +271,33 @@ func (s *Store) HoldsOn(ctx context.Context, pool *pgxpool.Pool, channel string,
 		column(scopes, func(s *Scope) pgtype.Int8 { return pgInt8(s.Recipient) }))
 }
 
-func readHolds(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (holds []HoldRow, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func readHolds(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) ([]HoldRow, error) {
+	var holds []HoldRow
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, sql, args, func(row pgx.CollectableRow) error {
 			var h HoldRow
-			err := row.Scan(&h.Channel, &h.Open, &h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Cause, &h.Wide,
-				(*[16]byte)(&h.Job), timeScanner{&h.Since}, timeScanner{&h.ProbeAt}, timeScanner{&h.RetryAt}, &h.Provider, &h.FailedOver)
+			err := row.Scan(
+				&h.Channel,
+				&h.Open,
+				&h.Kind,
+				&h.Tenant,
+				&h.Destination,
+				&h.Recipient,
+				&h.Cause,
+				&h.Wide,
+				(*[16]byte)(&h.Job),
+				timeScanner{&h.Since},
+				timeScanner{&h.ProbeAt},
+				timeScanner{&h.RetryAt},
+				&h.Provider,
+				&h.FailedOver,
+			)
+			if err != nil {
+				return err
+			}
+
 			holds = append(holds, h)
-			return err
+			return nil
 		})
 	})
 	return holds, err

@@ -28,7 +28,8 @@ const hooksShift = 12
 func (h Hooks) Has(hooks Hooks) bool { return h&hooks == hooks }
 
 // Hooks returns the hooks without which the job cannot be sent.
-func (o *Options) Hooks() (h Hooks) {
+func (o *Options) Hooks() Hooks {
+	var h Hooks
 	if o.User != "" {
 		h |= HookResolve
 	}
@@ -159,9 +160,12 @@ with back as (
 select id from back`, moveColumns.parts(1)...)
 
 // MoveJobs returns claimed jobs to the queue with new addresses, and returns their IDs. It skips cancelled jobs and lost claims.
-func (s *Store) MoveJobs(ctx context.Context, pool *pgxpool.Pool, moves []Move) (moved []uuid.UUID, err error) {
+func (s *Store) MoveJobs(ctx context.Context, pool *pgxpool.Pool, moves []Move) ([]uuid.UUID, error) {
 	moves = sortedByID(moves, func(m *Move) *uuid.UUID { return &m.Job.ID })
-	err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(moveSQL), moveColumns.args(moves)...).Query(collectIDs(&moved)) })
+	var moved []uuid.UUID
+	err := recording(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(moveSQL), moveColumns.args(moves)...).Query(collectIDs(&moved))
+	})
 	return moved, err
 }
 
@@ -189,7 +193,7 @@ select f.channel, q.waits_for, q.id
  where q.waits_for in ('`+WaitsForResolve+`', '`+WaitsForTemplate+`')`, "{in partition}", inPartition(partitionOf("f")))
 
 // HookWaits returns one job of the partitions for each channel and failing hook.
-func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []Backlog) (waits []HookWait, err error) {
+func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []Backlog) ([]HookWait, error) {
 	args := []any{
 		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Channel) }),
 		column(partitions, func(f *Backlog) pgtype.Int2 { return int2(f.Priority) }),
@@ -198,13 +202,19 @@ func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []
 		micros(longestHookWait), hookWaitSample,
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+	var waits []HookWait
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(hookWaitsSQL), args, func(row pgx.CollectableRow) error {
 			w, err := pgx.RowToStructByPos[HookWait](row)
-			if !slices.ContainsFunc(waits, func(o HookWait) bool { return o.Channel == w.Channel && o.WaitsFor == w.WaitsFor }) {
+			if err != nil {
+				return err
+			}
+
+			sameHook := func(o HookWait) bool { return o.Channel == w.Channel && o.WaitsFor == w.WaitsFor }
+			if !slices.ContainsFunc(waits, sameHook) {
 				waits = append(waits, w)
 			}
-			return err
+			return nil
 		})
 	})
 	return waits, err

@@ -28,27 +28,31 @@ type indexScan struct {
 // changes.
 
 // older returns the conditions for entries before id, using the table alias x.
-func (w indexScan) older(x, id string) string { return w.bounds(x, "<", id, ">=") }
+func (scan indexScan) older(x, id string) string { return scan.bounds(x, "<", id, ">=") }
 
 // newer returns the conditions for entries after id.
-func (w indexScan) newer(x, id string) string { return w.bounds(x, ">", id, "<=") }
+func (scan indexScan) newer(x, id string) string { return scan.bounds(x, ">", id, "<=") }
 
-func (w indexScan) bounds(x, beyond, id, within string) string {
+// bounds returns conditions such as "(x.tenant, x.id) < ($1, $2) and x.tenant >= $1". beyond and within are the two operators.
+func (scan indexScan) bounds(x, beyond, id, within string) string {
 	var all []string
-	last := len(w.columns) - 1
-	for i, column := range w.columns {
+	last := len(scan.columns) - 1
+	for i, column := range scan.columns {
 		if i < last {
-			all = append(all, x+"."+column+" = any(array["+w.values[i]+"])")
+			all = append(all, x+"."+column+" = any(array["+scan.values[i]+"])")
 			continue
 		}
-		all = append(all, "("+x+"."+column+", "+x+".id) "+beyond+" ("+w.values[i]+", "+id+")", x+"."+column+" "+within+" "+w.values[i])
+
+		start := "(" + x + "." + column + ", " + x + ".id) " + beyond + " (" + scan.values[i] + ", " + id + ")"
+		stop := x + "." + column + " " + within + " " + scan.values[i]
+		all = append(all, start, stop)
 	}
 
 	if last < 0 {
 		all = append(all, x+".id "+beyond+" "+id)
 	}
 
-	for _, condition := range w.only {
+	for _, condition := range scan.only {
 		all = append(all, x+"."+condition)
 	}
 
@@ -56,13 +60,13 @@ func (w indexScan) bounds(x, beyond, id, within string) string {
 }
 
 // entry returns the index columns.
-func (w indexScan) entry(x string) []string { return append(prefixed(x, w.columns), x+".id") }
+func (scan indexScan) entry(x string) []string { return append(prefixed(x, scan.columns), x+".id") }
 
 // order returns the index order, and newestFirst its reverse.
-func (w indexScan) order(x string) string { return strings.Join(w.entry(x), ", ") }
+func (scan indexScan) order(x string) string { return strings.Join(scan.entry(x), ", ") }
 
-func (w indexScan) newestFirst(x string) string {
-	return strings.Join(w.entry(x), " desc, ") + " desc"
+func (scan indexScan) newestFirst(x string) string {
+	return strings.Join(scan.entry(x), " desc, ") + " desc"
 }
 
 // No job's id comes before firstID or after lastID.
@@ -72,13 +76,13 @@ const (
 )
 
 // latest returns the SQL to scan from newest to oldest, using the table alias x.
-func (w indexScan) latest(x string) string {
-	return w.table + " " + x + " where " + w.older(x, lastID) + " order by " + w.newestFirst(x)
+func (scan indexScan) latest(x string) string {
+	return scan.table + " " + x + " where " + scan.older(x, lastID) + " order by " + scan.newestFirst(x)
 }
 
 // after returns the SQL to scan from id to the newest entry.
-func (w indexScan) after(x, id string) string {
-	return w.table + " " + x + " where " + w.newer(x, id) + " order by " + w.order(x)
+func (scan indexScan) after(x, id string) string {
+	return scan.table + " " + x + " where " + scan.newer(x, id) + " order by " + scan.order(x)
 }
 
 func prefixed(by string, columns []string) []string {
@@ -128,7 +132,7 @@ func jobsFor(userParameter, tenantParameter string) indexScan {
 
 // jobsTo is like jobsOf, for one recipient.
 func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
-	w := indexScan{
+	scan := indexScan{
 		table:   "@notifications",
 		columns: []string{"recipient_key"},
 		values:  []string{keyParameter},
@@ -137,27 +141,27 @@ func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
 	}
 
 	if hasName(tenant) {
-		w.columns = []string{"tenant", "recipient_key"}
-		w.values = []string{tenantParameter, keyParameter}
-		w.only = append(w.only, "tenant <> ''")
-		w.shared = false
+		scan.columns = []string{"tenant", "recipient_key"}
+		scan.values = []string{tenantParameter, keyParameter}
+		scan.only = append(scan.only, "tenant <> ''")
+		scan.shared = false
 	}
-	return w
+	return scan
 }
 
 // jobsAt is like jobsTo, for the jobs to an address that have another key. The tenant is the index's last column, so other
 // tenants' entries are skipped inside the index.
 func jobsAt(tenant *string, tenantParameter, addressParameter string) indexScan {
-	w := indexScan{table: addressedJobsSQL, columns: []string{"address"}, values: []string{addressParameter}}
+	scan := indexScan{table: addressedJobsSQL, columns: []string{"address"}, values: []string{addressParameter}}
 	if tenant != nil {
-		w.only = []string{"tenant = " + tenantParameter}
+		scan.only = []string{"tenant = " + tenantParameter}
 	}
-	return w
+	return scan
 }
 
 // endedAs is like jobsOf, for one final status other than SENT.
 func endedAs(tenant *string, tenantParameter, statusParameter string) indexScan {
-	w := indexScan{
+	scan := indexScan{
 		table:   "@notification_outcomes",
 		columns: []string{"status"},
 		values:  []string{statusParameter},
@@ -165,35 +169,39 @@ func endedAs(tenant *string, tenantParameter, statusParameter string) indexScan 
 	}
 
 	if tenant != nil {
-		w.columns = []string{"tenant", "status"}
-		w.values = []string{tenantParameter, statusParameter}
+		scan.columns = []string{"tenant", "status"}
+		scan.values = []string{tenantParameter, statusParameter}
 	}
-	return w
+	return scan
 }
 
 // searchBatch is the number of index entries scanned per statement.
 const searchBatch = 5000
 
+// batchStatement returns the statement that scans a number of index entries after an ID.
+type batchStatement func(after uuid.UUID, entries int) (sql string, args []any)
+
 // search scans an index after an ID and returns up to limit matching jobs. Most entries may not match, so it scans in
 // batches that fit the role's statement_timeout. Each batch returns its entry count, its last entry and its matches.
 func search(
-	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int, batch func(after uuid.UUID, entries int) (sql string, args []any),
-) (found []uuid.UUID, err error) {
-	for entries := searchBatch; len(found) < limit; {
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int, batch batchStatement,
+) ([]uuid.UUID, error) {
+	entries := searchBatch
+	var found []uuid.UUID
+	for len(found) < limit {
 		var n int
 		var last pgtype.UUID
 		var more []pgtype.UUID
 		sql, args := batch(after, entries)
 
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n, &last, &more) })
+			b.Queue(sql, args...).QueryRow(scanInto(&n, &last, &more))
 		})
-
-		switch {
-		case TookTooLong(err) && entries > 1 && ctx.Err() == nil:
+		if mayRetrySmaller(ctx, err, entries) {
 			entries = max(1, entries/10)
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return nil, err
 		}
 
@@ -221,21 +229,21 @@ const (
 
 // countRemaining counts in batches, each of which returns a count and its last ID. A failed batch counts as one row instead
 // of returning an error, because rows may remain and the operation itself succeeded.
-func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, batch func(after uuid.UUID, limit int) (sql string, args []any)) (total int) {
+func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, batch batchStatement) int {
+	total := 0
 	limit := remainingBatch
 	for total < remainingCap {
 		var n int
 		var last pgtype.UUID
 		sql, args := batch(after, min(limit, remainingCap-total))
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(sql, args...).QueryRow(func(row pgx.Row) error { return row.Scan(&n, &last) })
+			b.Queue(sql, args...).QueryRow(scanInto(&n, &last))
 		})
-
-		switch {
-		case TookTooLong(err) && limit > 1:
+		if TookTooLong(err) && limit > 1 {
 			limit = max(1, limit/10)
 			continue
-		case err != nil:
+		}
+		if err != nil {
 			return total + 1
 		}
 

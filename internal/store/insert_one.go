@@ -35,29 +35,44 @@ select id, tenant, channel, priority, greatest(scheduled_at, created_at){window}
 returning id, updated_at, subqueue, ` + transactionSQL
 
 // insertKind is what a single job needs from its statement.
-type insertKind struct{ tenant, hasOptions bool }
+type insertKind struct {
+	tenant     bool
+	hasOptions bool
+}
 
 var insertOneSQL = func() map[insertKind]statement {
 	all := make(map[insertKind]statement)
 	for _, kind := range []insertKind{{false, false}, {true, false}, {false, true}, {true, true}} {
 		c := newJobColumns
 		limits := ""
-		parts := []string{"{materialized}", "not materialized", "{subqueue}", "$5::text", "{its subqueue}", "''", "{options}", "", "{window}", ""}
+		parts := []string{
+			"{materialized}", "not materialized",
+			"{subqueue}", "$5::text",
+			"{its subqueue}", "''",
+			"{options}", "",
+			"{window}", "",
+		}
 
 		if kind.tenant {
 			limits = ` and ($4::boolean or ` + withinLimitsSQL + `)`
 		}
 
 		if kind.hasOptions {
-			c, parts = jobWithOptionsColumns, []string{
+			c = jobWithOptionsColumns
+			parts = []string{
 				"{materialized}", "materialized", // the group is counted before the insert
 				"{subqueue}", `coalesce($5::text, @group_subqueue(j.tenant, j.group_name))`,
-				"{its subqueue}", `(select subqueue || ` + hookSuffixesSQL + ` from i n)`, "{options}", ", n.digest_window_us", "{window}", digestWindowSQL,
+				"{its subqueue}", `(select subqueue || ` + hookSuffixesSQL + ` from i n)`,
+				"{options}", ", n.digest_window_us",
+				"{window}", digestWindowSQL,
 			}
 		}
 
 		all[kind] = register(insertOneTemplate, slices.Concat(parts, c.parts(6), []string{
-			"{limits}", limits, "{wanted}", "coalesce(l.backlog_reserve, 0) + 2", "{fault}", faultOf, "{checked}", "$4::boolean",
+			"{limits}", limits,
+			"{wanted}", "coalesce(l.backlog_reserve, 0) + 2",
+			"{fault}", faultOf,
+			"{checked}", "$4::boolean",
 		})...)
 	}
 
@@ -67,16 +82,17 @@ var insertOneSQL = func() map[insertKind]statement {
 // InsertChecksLimits reports whether Insert stores the jobs without LimitsChecked if they are within their tenants' limits.
 // Citus cannot call the necessary function from an insert.
 func (s *Store) InsertChecksLimits(jobs []NewJob) bool {
-	return len(jobs) == 1 && !jobs[0].NeedsLimitsChecked && s.citusTexts.Load() == nil
+	return len(jobs) == 1 && !jobs[0].NeedsLimitsChecked && !s.onCitus()
 }
 
 func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index int) ([]Inserted, error) {
 	out := make([]Inserted, index+1)
 	in := &out[index]
-	subqueue := ""
+	var subqueue string
+
 	sql, args := s.insertOneStatement(jobs, index)
 
-	return out, query(ctx, q, sql, args, func(rows pgx.Rows) error {
+	err := query(ctx, q, sql, args, func(rows pgx.Rows) error {
 		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&in.ID), &in.CreatedAt, &subqueue, &in.Transaction}, func() error {
 			in.setTimes(&jobs[0])
 			s.largeGroups.note(&jobs[0], subqueue)
@@ -84,6 +100,7 @@ func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index i
 		})
 		return err
 	})
+	return out, err
 }
 
 func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args []any) {
@@ -93,8 +110,10 @@ func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args [
 		c = jobWithOptionsColumns
 	}
 
-	return s.sql(insertOneSQL[insertKind{j.Tenant != "", j.HasOptions()}]),
-		c.scalarArgs(j, newIDTail(index), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, s.largeGroups.subqueue(j))
+	kind := insertKind{tenant: j.Tenant != "", hasOptions: j.HasOptions()}
+	subqueue := s.largeGroups.subqueue(j)
+	args = c.scalarArgs(j, newIDTail(index), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, subqueue)
+	return s.sql(insertOneSQL[kind]), args
 }
 
 // Citus plans a statement with CTEs on every call, and copies their results between servers. It only forwards an
@@ -123,15 +142,17 @@ on conflict (tenant, idempotency_key) do nothing returning 1`
 // insertValues is insertOne for Citus. Like insertTemplate, it stores nothing if the tenant's limits must be checked first.
 func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index int) ([]Inserted, error) {
 	out := make([]Inserted, index+1)
+
 	if j.Tenant != "" && !j.LimitsChecked {
-		if limits, err := collect(ctx, q, s.sql(isLimitedSQL), []any{j.Tenant}, pgx.RowTo[bool]); err != nil || len(limits) > 0 {
-			return out, err
+		limits, err := collect(ctx, q, s.sql(isLimitedSQL), []any{j.Tenant}, pgx.RowTo[bool])
+		if err != nil {
+			return nil, err
+		}
+		if len(limits) > 0 {
+			return out, nil
 		}
 	}
 
-	var in Inserted
-	var subqueue string
-	var iso bool
 	before := beforeGroupValuesSQL
 	args := []any{j.Tenant, j.Group}
 	if known := s.largeGroups.subqueue(j); known.Valid {
@@ -139,20 +160,22 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 		args = []any{known}
 	}
 
+	var in Inserted
+	var subqueue string
+	var isoDates bool
 	err := query(ctx, q, s.sql(before), args, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{&in.CreatedAt, &subqueue, &iso, &in.Transaction}, func() error { return nil })
-		return err
+		return scanOptional(rows, &in.CreatedAt, &subqueue, &isoDates, &in.Transaction)
 	})
-	if err == nil && !iso { // Citus sends parameters as text, and the node would misread our times
+	if err != nil {
+		return nil, err
+	}
+	if !isoDates { // Citus sends parameters as text, and the node would misread our times
 		return s.insertBatch(ctx, q, []NewJob{*j}, []int{index})
 	}
 
 	limits := SchedulingLimits{Now: in.CreatedAt, Horizon: 8760 * time.Hour} // as in faultOf
 	if j.LimitsChecked {
 		limits.Horizon = math.MaxInt64
-	}
-	if err != nil {
-		return out, err
 	}
 	if limits.Fault(j) != 0 {
 		return out, nil
@@ -161,14 +184,28 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	in.setTimes(j)
 	in.ID = FirstIDAt(in.CreatedAt)
 	_, _ = hex.Decode(in.ID[8:], []byte(newIDTail(index))) // it is valid
-	sql := jobValuesSQL
+
+	inserted, err := s.insertJobRows(ctx, q, j, &in, subqueue)
+	if err != nil {
+		return nil, err
+	}
+	if inserted {
+		out[index] = in
+	}
+	return out, nil
+}
+
+// insertJobRows stores the notification and the queue row for insertValues. It reports false if the job's key is taken.
+func (s *Store) insertJobRows(ctx context.Context, q Querier, j *NewJob, in *Inserted, subqueue string) (bool, error) {
+	st := jobValuesSQL
 	c := newJobColumns
 	if j.HasOptions() {
-		sql = jobWithOptionsValuesSQL
+		st = jobWithOptionsValuesSQL
 		c = jobWithOptionsColumns
 	}
 
-	stored, err := collect(ctx, q, s.sql(sql), c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt), pgx.RowTo[int])
+	jobArgs := c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt)
+	stored, err := collect(ctx, q, s.sql(st), jobArgs, pgx.RowTo[int])
 	inserted := len(stored) > 0
 	interrupted := err != nil && ctx.Err() != nil && Code(err) == ""
 
@@ -177,24 +214,29 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 	defer cancel()
 
 	if interrupted { // database/sql also reports a cancellation that came after the statement
-		if found, failed := s.ReadBack(ctx, q, []NewJob{*j}); failed == nil && found[0].ID == in.ID {
+		found, readErr := s.ReadBack(ctx, q, []NewJob{*j})
+		if readErr == nil && found[0].ID == in.ID {
 			inserted = true
 		}
 	}
-
 	if !inserted {
-		return out, err
+		return false, err
 	}
 
-	_, err = collect(ctx, q, s.sql(queueValuesSQL),
-		uniformJobColumns.scalarArgs(j, pgUUID(in.ID), in.NextAttemptAt, in.CreatedAt, optionalTime(j.ExpiresAt), j.Hooks().AppendTo(subqueue)), pgx.RowTo[int])
+	queueArgs := uniformJobColumns.scalarArgs(j,
+		pgUUID(in.ID),
+		in.NextAttemptAt,
+		in.CreatedAt,
+		optionalTime(j.ExpiresAt),
+		j.Hooks().AppendTo(subqueue),
+	)
+	_, err = collect(ctx, q, s.sql(queueValuesSQL), queueArgs, pgx.RowTo[int])
 	s.largeGroups.note(j, subqueue)
-	out[index] = in
-	return out, err
+	return true, err
 }
 
 func newIDTail(index int) string {
-	var random [6]byte
+	var random [idRandomBytes]byte
 	_, _ = rand.Read(random[:]) // never fails
 	return idTail(index, random[:])
 }
@@ -216,7 +258,7 @@ func (g *largeGroups) subqueue(j *NewJob) pgtype.Text {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return optional(g.subqueues[GroupKey{j.Tenant, j.Group}])
+	return optional(g.subqueues[GroupKey{Tenant: j.Tenant, Name: j.Group}])
 }
 
 func (g *largeGroups) note(j *NewJob, subqueue string) {
@@ -232,7 +274,7 @@ func (g *largeGroups) note(j *NewJob, subqueue string) {
 		g.subqueues = make(map[GroupKey]string)
 	}
 
-	g.subqueues[GroupKey{j.Tenant, j.Group}] = subqueue
+	g.subqueues[GroupKey{Tenant: j.Tenant, Name: j.Group}] = subqueue
 }
 
 // transactionSQL is the ID of the top-level transaction. A bigint works with every driver.
@@ -243,7 +285,9 @@ select x, status is distinct from 'aborted' from unnest($1::bigint[]) x, pg_xact
  where status is distinct from 'in progress'`)
 
 // EndedTransactions returns those of the transactions that have ended, and whether one of them has committed.
-func (s *Store) EndedTransactions(ctx context.Context, pool *pgxpool.Pool, ids []int64) (ended []int64, anyCommitted bool, err error) {
+func (s *Store) EndedTransactions(
+	ctx context.Context, pool *pgxpool.Pool, ids []int64,
+) (ended []int64, anyCommitted bool, err error) {
 	err = query(ctx, pool, s.sql(endedTransactionsSQL), []any{ids}, func(rows pgx.Rows) error {
 		var id int64
 		var committed bool
@@ -254,6 +298,5 @@ func (s *Store) EndedTransactions(ctx context.Context, pool *pgxpool.Pool, ids [
 		})
 		return err
 	})
-
 	return ended, anyCommitted, err
 }

@@ -132,9 +132,24 @@ func collectJobs(ctx context.Context, q Querier, sql string, args ...any) ([]Job
 // targets returns the scan destinations for jobColumns.
 func (j *Job) targets() []any {
 	return []any{
-		&j.ID, &j.Status, &j.Tenant, &j.Key, &j.Recipient, &j.Channel, &j.Priority,
-		&j.AttemptCount, &j.MaxAttempts, &j.RedriveCount, &j.Granted,
-		&j.LastError, &j.Reason, &j.ProviderID, &j.LockedBy, &j.ErrorCode, &j.Provider, &j.Warning,
+		&j.ID,
+		&j.Status,
+		&j.Tenant,
+		&j.Key,
+		&j.Recipient,
+		&j.Channel,
+		&j.Priority,
+		&j.AttemptCount,
+		&j.MaxAttempts,
+		&j.RedriveCount,
+		&j.Granted,
+		&j.LastError,
+		&j.Reason,
+		&j.ProviderID,
+		&j.LockedBy,
+		&j.ErrorCode,
+		&j.Provider,
+		&j.Warning,
 		&j.PrivateReason,
 		optionsScanner{&j.Options},
 		&j.WaitsFor,
@@ -170,7 +185,17 @@ const attemptColumnsSQL = `a.redrive_count, a.number, a.started_at, a.ended_at, 
 
 // targets returns the scan destinations for attemptColumnsSQL.
 func (a *Attempt) targets() []any {
-	return []any{&a.RedriveCount, &a.Number, timeScanner{&a.StartedAt}, timeScanner{&a.EndedAt}, &a.Class, &a.Error, &a.Worker, &a.ErrorCode, &a.Provider}
+	return []any{
+		&a.RedriveCount,
+		&a.Number,
+		timeScanner{&a.StartedAt},
+		timeScanner{&a.EndedAt},
+		&a.Class,
+		&a.Error,
+		&a.Worker,
+		&a.ErrorCode,
+		&a.Provider,
+	}
 }
 
 var attemptsSQL = register(`
@@ -222,7 +247,9 @@ select o.actor, o.reason from @operations o
 
 // Operations returns the operator actions on a job, oldest first. ok is false if the job does not exist. Bulk actions
 // have no per-job row, so only the latest of each kind is found, by its timestamp.
-func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (done []Operation, ok bool, err error) {
+func (s *Store) Operations(
+	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
+) (done []Operation, ok bool, err error) {
 	var job Job
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
@@ -232,9 +259,12 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 
 		each(b, s.sql(jobOperationsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
 			var o Operation
-			err := row.Scan(timeScanner{&o.At}, &o.What, &o.By.Actor, &o.By.Reason)
+			if err := row.Scan(timeScanner{&o.At}, &o.What, &o.By.Actor, &o.By.Reason); err != nil {
+				return err
+			}
+
 			done = append(done, o)
-			return err
+			return nil
 		})
 	})
 	if err != nil {
@@ -244,30 +274,43 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 		return nil, false, nil
 	}
 
+	done, err = s.addBulkOperations(ctx, pool, &job, done)
+	if err != nil {
+		return nil, false, err
+	}
+
+	slices.Reverse(done)
+	slices.SortStableFunc(done, func(a, b Operation) int { return a.At.Compare(b.At) })
+	if len(done) > historyCap {
+		done = done[len(done)-historyCap:]
+	}
+	return done, true, nil
+}
+
+// addBulkOperations appends the job's last redrive and its cancellation to done, if they were part of a bulk action.
+func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *Job, done []Operation) ([]Operation, error) {
 	isLastRedrive := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
 	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, isLastRedrive) {
 		by, _, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
 		done = append(done, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
 	}
 
-	cancelled := slices.ContainsFunc(done, func(o Operation) bool { return o.What == "cancel" })
-	if job.Status == StatusCancelled && job.Reason != "erased" && !cancelled && len(done) < historyCap {
+	cancelled := job.Status == StatusCancelled && job.Reason != "erased"
+	listed := slices.ContainsFunc(done, func(o Operation) bool { return o.What == "cancel" })
+	if cancelled && !listed && len(done) < historyCap {
 		by, found, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
 		if err != nil {
-			return nil, false, err
+			return nil, err
 		}
-
 		if found { // workers and replacements also cancel jobs
 			done = append(done, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
 		}
 	}
 
-	slices.Reverse(done)
-	slices.SortStableFunc(done, func(a, b Operation) int { return a.At.Compare(b.At) })
-	return done[max(0, len(done)-historyCap):], true, nil
+	return done, nil
 }
 
 // bulkOperation returns the actor and reason of the bulk action at the given time, if it is unambiguous. ok is false if
@@ -275,19 +318,25 @@ func (s *Store) Operations(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID
 func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, ok bool, err error) {
 	var found []By
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(bulkOperationSQL), []any{at.UnixMicro() << 11, stored(at), what}, func(row pgx.CollectableRow) error {
+		lowestID := at.UnixMicro() << 11 // see operationID
+		each(b, s.sql(bulkOperationSQL), []any{lowestID, stored(at), what}, func(row pgx.CollectableRow) error {
 			var by By
-			err := row.Scan(&by.Actor, &by.Reason)
+			if err := row.Scan(&by.Actor, &by.Reason); err != nil {
+				return err
+			}
+
 			found = append(found, by)
-			return err
+			return nil
 		})
 	})
-
-	if len(found) == 1 {
-		by = found[0]
+	if err != nil {
+		return By{}, false, err
 	}
 
-	return by, len(found) > 0, err
+	if len(found) == 1 {
+		return found[0], true, nil
+	}
+	return By{}, len(found) > 0, nil
 }
 
 // PastEvent is an event for one of a job's outcomes, including outcomes before a redrive.
@@ -317,7 +366,9 @@ select e.id, e.status, e.redrive_count, e.created_at, coalesce(e.last_error, '')
  order by e.redrive_count, e.status desc`)
 
 // JobEvents reads the events of a job, oldest first; ok is false if there is no such job.
-func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string) (events []PastEvent, ok bool, err error) {
+func (s *Store) JobEvents(
+	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
+) (events []PastEvent, ok bool, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
 			ok = true
@@ -326,17 +377,35 @@ func (s *Store) JobEvents(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID,
 
 		each(b, s.sql(jobEventsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
 			var e PastEvent
-			err := row.Scan((*[16]byte)(&e.ID), &e.Status, &e.RedriveCount, timeScanner{&e.CreatedAt}, &e.LastError,
-				timeScanner{&e.PublishedAt}, timeScanner{&e.ParkedAt}, timeScanner{&e.NextAttemptAt}, &e.Failures, &e.Reason, &e.Endpoint)
+			err := row.Scan(
+				(*[16]byte)(&e.ID),
+				&e.Status,
+				&e.RedriveCount,
+				timeScanner{&e.CreatedAt},
+				&e.LastError,
+				timeScanner{&e.PublishedAt},
+				timeScanner{&e.ParkedAt},
+				timeScanner{&e.NextAttemptAt},
+				&e.Failures,
+				&e.Reason,
+				&e.Endpoint,
+			)
+			if err != nil {
+				return err
+			}
+
 			events = append(events, e)
-			return err
+			return nil
 		})
 	})
-
-	if !ok {
-		events = nil
+	if err != nil {
+		return nil, false, err
 	}
-	return events, ok, err
+	if !ok {
+		return nil, false, nil
+	}
+
+	return events, true, nil
 }
 
 var auditRevealSQL = register(`
@@ -379,7 +448,11 @@ func (s *Store) JobWithPayload(ctx context.Context, q Querier, id uuid.UUID) ([]
 		err := row.Scan(append(r.Job.targets(), &r.Payload, &packed)...)
 		return r, err
 	})
-	if err == nil && packed {
+	if err != nil {
+		return nil, err
+	}
+
+	if packed {
 		found[0].Payload, err = s.unpack(ctx, q, found[0].Job.Tenant, found[0].Payload)
 	}
 	return found, err

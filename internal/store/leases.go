@@ -20,7 +20,10 @@ type Claims struct {
 
 // Claim identifies one claim on a row. The ID is not enough: after an outage longer than the lease, a process may hold
 // both an old and a new claim on the same row.
-type Claim struct{ ID, Token uuid.UUID }
+type Claim struct {
+	ID    uuid.UUID
+	Token uuid.UUID
+}
 
 // Add appends one claim.
 func (c *Claims) Add(id, token uuid.UUID) {
@@ -132,7 +135,6 @@ func renewing(ctx context.Context, pool *pgxpool.Pool, sql string, args []any) (
 			return err
 		})
 	})
-
 	return done, err
 }
 
@@ -159,9 +161,12 @@ func (s *Store) ReleaseOrphans(ctx context.Context, pool *pgxpool.Pool, tokens [
 	return s.releaseOrphans(ctx, pool, s.sql(releaseOrphansSQL), uuids(tokens))
 }
 
-func (s *Store) releaseOrphans(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (back []uuid.UUID, err error) {
-	err = poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectIDs(&back)) })
-	return back, err
+func (s *Store) releaseOrphans(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) ([]uuid.UUID, error) {
+	var released []uuid.UUID
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(sql, args...).Query(collectIDs(&released))
+	})
+	return released, err
 }
 
 // leaseExpired is stored as the last error when a lease expires. The next claim compares it to detect an unknown
@@ -243,36 +248,33 @@ type DeadLetter struct {
 
 // Recover ends up to limit expired claims of any worker.
 func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (Recovered, error) {
-	var r Recovered
+	var recovered Recovered
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(recoverSQL), limit, events).Query(func(rows pgx.Rows) error {
-			defer rows.Close()
-
-			for rows.Next() {
-				var d DeadLetter
-				var status int16
-				if err := rows.Scan(&d.ID, &status, &d.Attempt, &d.Reason); err != nil {
-					return err
-				}
-
-				switch status {
-				case StatusPending:
-					r.Requeued = append(r.Requeued, d.ID)
-				case StatusCancelled:
-					r.Cancelled++
-				default:
-					r.DeadLettered = append(r.DeadLettered, d)
-				}
-			}
-
-			return rows.Err()
-		})
+		each(b, s.sql(recoverSQL), []any{limit, events}, recovered.add)
 	})
 	if err != nil {
 		return Recovered{}, err
 	}
+	return recovered, nil
+}
 
-	return r, nil
+// add reads a row of recoverSQL.
+func (r *Recovered) add(row pgx.CollectableRow) error {
+	var job DeadLetter
+	var status int16
+	if err := row.Scan(&job.ID, &status, &job.Attempt, &job.Reason); err != nil {
+		return err
+	}
+
+	switch status {
+	case StatusPending:
+		r.Requeued = append(r.Requeued, job.ID)
+	case StatusCancelled:
+		r.Cancelled++
+	default:
+		r.DeadLettered = append(r.DeadLettered, job)
+	}
+	return nil
 }
 
 // Expires pending jobs on all channels without claiming them. The index contains only jobs with an expiry.
@@ -325,9 +327,11 @@ type Expired struct {
 
 // Expire ends up to limit waiting jobs that have expired, and returns those that have failed. byPolicy reports
 // whether any policy has an expiry, which saves a statement while none does.
-func (s *Store) Expire(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (failed Expired, byPolicy bool, err error) {
+func (s *Store) Expire(
+	ctx context.Context, pool *pgxpool.Pool, limit int, events bool,
+) (failed Expired, byPolicy bool, err error) {
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(expireSQL), limit, events).QueryRow(func(row pgx.Row) error { return row.Scan(&failed.IDs, &failed.Isolated, &byPolicy) })
+		b.Queue(s.sql(expireSQL), limit, events).QueryRow(scanInto(&failed.IDs, &failed.Isolated, &byPolicy))
 	})
 	return failed, byPolicy, err
 }

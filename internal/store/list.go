@@ -29,7 +29,8 @@ type Filter struct {
 	Created       Period
 	Error         ErrorFilter
 	ProviderID    string
-	Group, User   string // require Tenant
+	Group         string // requires Tenant
+	User          string // requires Tenant
 	Category      string
 	NoCategory    bool
 	Priority      int16
@@ -48,13 +49,39 @@ type Filter struct {
 
 // matches checks all filters except the tenant and recipient.
 func (f Filter) matches(j *Job) bool {
-	return (f.Status == nil || *f.Status == j.Status) && (f.Channel == nil || *f.Channel == j.Channel) &&
-		(f.Group == "" || f.Group == j.Group) && (f.User == "" || f.User == j.User) && f.Created.contains(j.ID) && f.Error.matches(j.failure()) &&
-		(f.Error == ErrorFilter{} || j.Status != StatusSent || f.Status != nil) &&
-		(f.Category == "" || f.Category == j.Category) && (f.DeliveryState == "" || f.DeliveryState == j.DeliveryState) &&
-		(!f.NoCategory || j.Category == "") && (f.Priority == 0 || f.Priority == j.Priority) &&
-		(f.ScheduledUntil.IsZero() || j.ScheduledAt.Before(f.ScheduledUntil)) &&
-		(f.ProviderID == "" || slices.Contains(f.providerIDs(), j.ProviderID))
+	if f.Status != nil && *f.Status != j.Status {
+		return false
+	}
+	if f.Channel != nil && *f.Channel != j.Channel {
+		return false
+	}
+	if f.NoCategory && j.Category != "" {
+		return false
+	}
+	if !f.ScheduledUntil.IsZero() && !j.ScheduledAt.Before(f.ScheduledUntil) {
+		return false
+	}
+	if f.ProviderID != "" && !slices.Contains(f.providerIDs(), j.ProviderID) {
+		return false
+	}
+
+	// An error filter matches the warnings of sent jobs only if that status was asked for.
+	if f.Error.isSet() && f.Status == nil && j.Status == StatusSent {
+		return false
+	}
+
+	return unsetOrEqual(f.Group, j.Group) &&
+		unsetOrEqual(f.User, j.User) &&
+		unsetOrEqual(f.Category, j.Category) &&
+		unsetOrEqual(f.DeliveryState, j.DeliveryState) &&
+		unsetOrEqual(f.Priority, j.Priority) &&
+		f.Created.contains(j.ID) &&
+		f.Error.matches(j.failure())
+}
+
+func unsetOrEqual[T comparable](filter, value T) bool {
+	var unset T
+	return filter == unset || filter == value
 }
 
 // byJobRow reports whether f has a filter that no index covers and only the table of notifications can check.
@@ -72,42 +99,59 @@ func (f Filter) providerIDs() []string {
 }
 
 // parts splits f into filters that each scan one index range.
-func (f Filter) parts() (parts []Filter) {
+func (f Filter) parts() []Filter {
+	isSearch := len(f.RecipientKeys) > 0 || len(f.Addresses) > 0 || len(f.Found) > 0 || len(f.FoundUsers) > 0
+
 	switch {
-	case len(f.RecipientKeys)+len(f.Addresses)+len(f.Found)+len(f.FoundUsers) > 0:
-		for _, user := range f.FoundUsers {
-			if part := f; f.User == "" || f.User == user.ID {
-				part.Tenant = &user.Tenant
-				part.User = user.ID
-				parts = append(parts, part)
-			}
-		}
+	case isSearch:
+		return f.searchParts()
 
-		for i, key := range slices.Concat(f.RecipientKeys, f.Addresses) {
-			part := f
-			part.RecipientKey = &key.Key
-			part.byAddress = i >= len(f.RecipientKeys)
-			if key.Channel != "" {
-				part.Channel = &key.Channel
-			}
-			if f.Channel == nil || *f.Channel == *part.Channel {
-				parts = append(parts, part)
-			}
-		}
-
-		return parts
-	case f.Status != nil:
-	case f.ProviderID != "":
+	case f.Status == nil && f.ProviderID != "":
 		f.Status = new(StatusSent)
-	case f.Error != ErrorFilter{}: // skips the sent jobs, which are nearly all of the history
+		return []Filter{f}
+
+	case f.Status == nil && f.Error.isSet():
+		// Skip the sent jobs, which are nearly all of the history.
+		var parts []Filter
 		for _, status := range []int16{StatusPending, StatusProcessing, StatusFailed, StatusDeadLettered, StatusCancelled} {
 			f.Status = &status
 			parts = append(parts, f)
 		}
 		return parts
+
+	default:
+		return []Filter{f}
+	}
+}
+
+// searchParts returns one filter for each of FoundUsers, RecipientKeys and Addresses that can match.
+func (f Filter) searchParts() []Filter {
+	var parts []Filter
+	for _, user := range f.FoundUsers {
+		if !unsetOrEqual(f.User, user.ID) {
+			continue
+		}
+
+		part := f
+		part.Tenant = &user.Tenant
+		part.User = user.ID
+		parts = append(parts, part)
 	}
 
-	return []Filter{f}
+	for i, key := range slices.Concat(f.RecipientKeys, f.Addresses) {
+		part := f
+		part.RecipientKey = &key.Key
+		part.byAddress = i >= len(f.RecipientKeys)
+		if key.Channel != "" {
+			part.Channel = &key.Channel
+		}
+
+		if f.Channel == nil || *f.Channel == *part.Channel {
+			parts = append(parts, part)
+		}
+	}
+
+	return parts
 }
 
 // failure returns the error or warning that filters match. For failed jobs it agrees with latestFailuresSQL.
@@ -128,17 +172,24 @@ type ErrorFilter struct {
 }
 
 func (e ErrorFilter) matches(text, code string) bool {
-	if e == (ErrorFilter{}) {
+	if !e.isSet() {
 		return true
 	}
+
 	kind := errorkind.Of(text)
-	return (e.Kind == "" || kind == e.Kind) &&
-		(strings.Contains(strings.ToLower(kind), strings.ToLower(e.Contains)) || strings.EqualFold(code, e.Contains))
+	if !unsetOrEqual(e.Kind, kind) {
+		return false
+	}
+
+	inKind := strings.Contains(strings.ToLower(kind), strings.ToLower(e.Contains))
+	return inKind || strings.EqualFold(code, e.Contains)
 }
+
+func (e ErrorFilter) isSet() bool { return e != ErrorFilter{} }
 
 // like returns an ILIKE pattern for a superset of the matching errors, or "" if there is no filter.
 func (e ErrorFilter) like() string {
-	if e == (ErrorFilter{}) {
+	if !e.isSet() {
 		return ""
 	}
 
@@ -151,7 +202,10 @@ func (e ErrorFilter) like() string {
 
 // Period is a range of creation times, including Since and excluding Until. A zero time is no bound. IDs start with the
 // creation time, so a period needs no index of its own.
-type Period struct{ Since, Until time.Time }
+type Period struct {
+	Since time.Time
+	Until time.Time
+}
 
 func (p Period) start() uuid.UUID { return FirstIDAt(p.Since) }
 
@@ -169,16 +223,25 @@ func (p Period) contains(id uuid.UUID) bool {
 func isOlder(a, b uuid.UUID) bool { return bytes.Compare(a[:], b[:]) < 0 }
 
 // FirstIDAt returns a lower bound for the IDs created from t on; see insertTemplate.
-func FirstIDAt(t time.Time) (id uuid.UUID) {
-	if us := t.Add(time.Microsecond - 1).UnixMicro(); us > 0 {
-		binary.BigEndian.PutUint64(id[:], uint64(us/1000)<<16|uint64(0x7000+us%1000*4096/1000))
+func FirstIDAt(t time.Time) uuid.UUID {
+	us := t.Add(time.Microsecond - 1).UnixMicro() // rounded up
+	if us <= 0 {
+		return uuid.Nil
 	}
+
+	const version7 = 0x7000
+	millis := uint64(us / 1000)
+	fraction := uint64(us % 1000 * 4096 / 1000) // of a millisecond, in 12 bits
+
+	var id uuid.UUID
+	binary.BigEndian.PutUint64(id[:], millis<<16|version7|fraction)
 	return id
 }
 
 // TimeOf returns the creation time in an ID, to the millisecond.
 func TimeOf(id uuid.UUID) time.Time {
-	return time.UnixMilli(min(int64(binary.BigEndian.Uint64(id[:])>>16), farFuture.UnixMilli())).UTC()
+	millis := int64(binary.BigEndian.Uint64(id[:]) >> 16)
+	return time.UnixMilli(min(millis, farFuture.UnixMilli())).UTC()
 }
 
 // Page is one page of jobs, newest first. If More is true, the next page starts at Last.
@@ -234,31 +297,39 @@ select case when (select count(*) from job) < $3 then (select x.id from {walk} o
  order by job.id desc`
 
 // indexScan picks the most selective index. exact reports whether it covers the whole filter.
-func (f Filter) indexScan() (w indexScan, exact bool) {
-	const tenant, recipient, status, group, user = "$4", "$5", "$6", "$10", "$13"
+func (f Filter) indexScan() (scan indexScan, exact bool) {
+	// The parameters of listSQL.
+	const (
+		tenant    = "$4"
+		recipient = "$5"
+		status    = "$6"
+		group     = "$10"
+		user      = "$13"
+	)
+
 	switch {
 	case f.byAddress:
-		w = jobsAt(f.Tenant, tenant, recipient)
-		exact = f.Status == nil && f.Group+f.User == ""
+		scan = jobsAt(f.Tenant, tenant, recipient)
+		exact = f.Status == nil && f.Group == "" && f.User == ""
 	case f.RecipientKey != nil:
-		w = jobsTo(f.Tenant, tenant, recipient)
-		exact = f.Status == nil && f.Group+f.User == ""
+		scan = jobsTo(f.Tenant, tenant, recipient)
+		exact = f.Status == nil && f.Group == "" && f.User == ""
 	case f.User != "":
-		w = jobsFor(user, tenant)
+		scan = jobsFor(user, tenant)
 		exact = f.Status == nil && f.Group == ""
 	case f.Group != "":
-		w = jobsIn(group, tenant)
+		scan = jobsIn(group, tenant)
 		exact = f.Status == nil
-	case f.Status == nil, *f.Status == StatusSent && (hasName(f.Tenant) || (f.ProviderID == "" && (f.Tenant != nil || f.Channel != nil || f.byJobRow()))):
-		w = jobsOf(f.Tenant, tenant)
+	case f.Status == nil, *f.Status == StatusSent && f.prefersNotifications():
+		scan = jobsOf(f.Tenant, tenant)
 		exact = f.Status == nil
 	case *f.Status == StatusSent:
-		w = indexScan{table: "@notification_outcomes", shared: f.Tenant != nil}
+		scan = indexScan{table: "@notification_outcomes", shared: f.Tenant != nil}
 	case *f.Status != StatusPending && *f.Status != StatusProcessing:
-		w = endedAs(f.Tenant, tenant, status)
+		scan = endedAs(f.Tenant, tenant, status)
 		exact = true
 	case hasName(f.Tenant):
-		w = indexScan{
+		scan = indexScan{
 			table:   "@notification_queue",
 			columns: []string{"tenant", "status"},
 			values:  []string{tenant, status},
@@ -266,65 +337,91 @@ func (f Filter) indexScan() (w indexScan, exact bool) {
 		}
 		exact = true
 	case *f.Status == StatusPending:
-		w = indexScan{table: "@notification_queue", shared: f.Tenant != nil}
+		scan = indexScan{table: "@notification_queue", shared: f.Tenant != nil}
 	default:
-		w, exact = indexScan{
+		scan = indexScan{
 			table:  "@notification_queue",
 			only:   []string{"status = {processing}"},
 			shared: f.Tenant != nil,
-		}, true
+		}
+		exact = true
 	}
 
-	return w, exact && !w.shared && f.Channel == nil && f.Error == ErrorFilter{} && f.ProviderID == "" && !f.byJobRow()
+	hasUnindexed := f.Channel != nil || f.Error.isSet() || f.ProviderID != "" || f.byJobRow()
+	return scan, exact && !scan.shared && !hasUnindexed
+}
+
+// prefersNotifications reports whether a list of sent jobs should scan the notifications instead of the outcomes.
+func (f Filter) prefersNotifications() bool {
+	if hasName(f.Tenant) {
+		return true
+	}
+	if f.ProviderID != "" {
+		return false
+	}
+	return f.Tenant != nil || f.Channel != nil || f.byJobRow()
 }
 
 // candidate returns the conditions that the scanned table can check by itself, which saves three lookups for each entry
 // that does not match.
-func (f Filter) candidate(w indexScan) string {
-	queue := w.table == "@notification_queue"
-	outcomes := w.table == "@notification_outcomes"
-	all := []string{"true"}
+func (f Filter) candidate(scan indexScan) string {
+	notifications := scan.table == "@notifications"
+	queue := scan.table == "@notification_queue"
+	outcomes := scan.table == "@notification_outcomes"
+
+	conditions := []string{"true"}
 	add := func(applies bool, condition string) {
 		if applies {
-			all = append(all, condition)
+			conditions = append(conditions, condition)
 		}
 	}
 
-	add(w.shared, "x.tenant = $4::text")
+	add(scan.shared, "x.tenant = $4::text")
 	add(f.Channel != nil && !outcomes, "x.channel = $7::text")
-	add(f.Category != "" && w.table == "@notifications", "x.category = $11::text")
-	add(f.NoCategory && w.table == "@notifications", "x.category is null")
-	add(f.Priority != 0 && (queue || w.table == "@notifications"), "x.priority = $16::smallint")
-	add(f.DeliveryState != "" && w.table == "@notifications", "x.delivery_state = $12::text")
-	add(!f.ScheduledUntil.IsZero() && w.table == "@notifications", "x.scheduled_at <= $14::timestamptz")
-	add(f.Error != ErrorFilter{} && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
-	add(f.Error != ErrorFilter{} && outcomes, `concat(x.last_error, x.error_code, x.reason, x.warning) collate "C" ilike $8::text`)
+	add(f.Category != "" && notifications, "x.category = $11::text")
+	add(f.NoCategory && notifications, "x.category is null")
+	add(f.Priority != 0 && (queue || notifications), "x.priority = $16::smallint")
+	add(f.DeliveryState != "" && notifications, "x.delivery_state = $12::text")
+	add(!f.ScheduledUntil.IsZero() && notifications, "x.scheduled_at <= $14::timestamptz")
+	add(f.Error.isSet() && queue, `concat(x.last_error, x.error_code) collate "C" ilike $8::text`)
+	add(f.Error.isSet() && outcomes, `concat(x.last_error, x.error_code, x.reason, x.warning) collate "C" ilike $8::text`)
 	add(f.ProviderID != "" && outcomes, "x.provider_id = any($9::text[])")
-	return strings.Join(all, " and ")
+
+	return strings.Join(conditions, " and ")
 }
 
 // needsLookups reports whether candidate lacks one of f's conditions, so that every entry may cost three lookups.
-func (f Filter) needsLookups(w indexScan) bool {
-	if w.table == "@notifications" || f.byAddress {
-		return f.Status != nil || f.Error != ErrorFilter{} || f.ProviderID != "" || (f.byAddress && f.byJobRow())
+func (f Filter) needsLookups(scan indexScan) bool {
+	if scan.table == "@notifications" || f.byAddress {
+		return f.Status != nil || f.Error.isSet() || f.ProviderID != "" || (f.byAddress && f.byJobRow())
 	}
-	return (w.table == "@notification_outcomes" && f.Channel != nil) || f.byJobRow()
+	return (scan.table == "@notification_outcomes" && f.Channel != nil) || f.byJobRow()
 }
 
 // List returns up to limit jobs older than before. Pass uuid.Max for the first page. It stops scanning after about the
 // given time, so a page can be short or empty without being the last.
-func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration) (Page, error) {
+func (s *Store) List(
+	ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration,
+) (Page, error) {
 	if end := f.Created.end(); isOlder(end, before) {
 		before = end
 	}
 
-	found := slices.DeleteFunc(slices.Clone(f.Found), func(j Job) bool { return !isOlder(j.ID, before) || !f.matches(&j) })
+	found := slices.DeleteFunc(slices.Clone(f.Found), func(j Job) bool {
+		return !isOlder(j.ID, before) || !f.matches(&j)
+	})
 	all := Page{}.merge(Page{Jobs: found}, limit)
+
 	parts := f.parts()
 	deadline := time.Now().Add(within)
-
 	for i, part := range parts {
-		page, err := s.scan(ctx, pool, part, before, limit, time.Until(deadline)/time.Duration(min(2, len(parts)-i)))
+		// Each part leaves half of the remaining time to those after it.
+		budget := time.Until(deadline)
+		if i < len(parts)-1 {
+			budget /= 2
+		}
+
+		page, err := s.scan(ctx, pool, part, before, limit, budget)
 		if err != nil {
 			return Page{}, err
 		}
@@ -334,22 +431,29 @@ func (s *Store) List(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 }
 
 // scan is List for one index range. It always runs at least one statement.
-func (s *Store) scan(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration) (Page, error) {
+func (s *Store) scan(
+	ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration,
+) (Page, error) {
 	page := Page{Last: before, More: true}
-	for began := time.Now(); page.More && len(page.Jobs) <= limit; {
+	began := time.Now()
+	for page.More && len(page.Jobs) <= limit {
 		next, err := s.listOne(ctx, pool, f, page.Last, limit)
 		if err != nil {
 			return Page{}, err
 		}
 
-		page.Jobs = append(page.Jobs, slices.DeleteFunc(next.Jobs, func(j Job) bool { return !f.matches(&j) })...)
-		page.Last, page.More = next.Last, next.More && !isOlder(next.Last, f.Created.start())
-		if time.Since(began) >= within || (f.ProviderID != "" && len(page.Jobs) > 0) { // provider IDs rarely repeat
+		matching := slices.DeleteFunc(next.Jobs, func(j Job) bool { return !f.matches(&j) })
+		page.Jobs = append(page.Jobs, matching...)
+		page.Last = next.Last
+		page.More = next.More && !isOlder(next.Last, f.Created.start())
+
+		foundProviderID := f.ProviderID != "" && len(page.Jobs) > 0 // provider IDs rarely repeat
+		if foundProviderID || time.Since(began) >= within {
 			break
 		}
 	}
 
-	if w, _ := f.indexScan(); w.shared && page.More {
+	if scan, _ := f.indexScan(); scan.shared && page.More {
 		page.Last = page.coarseCursor(before)
 	}
 
@@ -358,16 +462,19 @@ func (s *Store) scan(ctx context.Context, pool *pgxpool.Pool, f Filter, before u
 
 // merge combines two pages. Jobs older than the end of either are left for the next page.
 func (p Page) merge(other Page, limit int) Page {
-	newestFirst := func(a, b uuid.UUID) int { return bytes.Compare(b[:], a[:]) }
-	all := Page{Jobs: slices.Concat(p.Jobs, other.Jobs), Last: p.Last, More: p.More || other.More}
-	if other.More && (!p.More || newestFirst(other.Last, p.Last) < 0) {
+	all := Page{
+		Jobs: slices.Concat(p.Jobs, other.Jobs),
+		Last: p.Last,
+		More: p.More || other.More,
+	}
+	if other.More && (!p.More || isOlder(p.Last, other.Last)) {
 		all.Last = other.Last
 	}
 
-	slices.SortFunc(all.Jobs, func(a, b Job) int { return newestFirst(a.ID, b.ID) })
+	slices.SortFunc(all.Jobs, func(a, b Job) int { return bytes.Compare(b.ID[:], a.ID[:]) })
 	all.Jobs = slices.CompactFunc(all.Jobs, func(a, b Job) bool { return a.ID == b.ID })
 	if all.More {
-		all.Jobs = slices.DeleteFunc(all.Jobs, func(j Job) bool { return newestFirst(all.Last, j.ID) < 0 })
+		all.Jobs = slices.DeleteFunc(all.Jobs, func(j Job) bool { return isOlder(j.ID, all.Last) })
 	}
 
 	return all.cut(limit)
@@ -382,19 +489,19 @@ func (p Page) cut(limit int) Page {
 }
 
 // readCap returns how many entries one statement may scan, unless a page needs more.
-func (f Filter) readCap(w indexScan, exact bool) int {
+func (f Filter) readCap(scan indexScan, exact bool) int {
 	// Search and erasure judge a recipient by its first page, so that must not be short.
-	scattered := len(w.columns) > 0 && f.RecipientKey == nil
+	scattered := len(scan.columns) > 0 && f.RecipientKey == nil
 	switch {
-	case w.shared:
+	case scan.shared:
 		return readCapShared
 	case exact:
 		return 0
-	case scattered && f.needsLookups(w):
+	case scattered && f.needsLookups(scan):
 		return readCapScatteredLookup
 	case scattered:
 		return readCapScattered
-	case f.needsLookups(w):
+	case f.needsLookups(scan):
 		return readCapLookup
 	}
 
@@ -402,32 +509,33 @@ func (f Filter) readCap(w indexScan, exact bool) int {
 }
 
 // listOne runs one statement of scan. It scans fewer entries if statement_timeout is too short.
-func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (page Page, err error) {
-	w, exact := f.indexScan()
-	read := max(limit+1, f.readCap(w, exact))
+func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (Page, error) {
+	scan, exact := f.indexScan()
+	entries := max(limit+1, f.readCap(scan, exact))
+
 	for {
-		sql, args := s.list(f, w, before, read, limit)
-		err = poolRead(ctx, pool, func(b *pgx.Batch) {
+		var page Page
+		sql, args := s.list(f, scan, before, entries, limit)
+		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
 				page, err = collectPage(rows)
 				return err
 			})
 		})
-		if !TookTooLong(err) || read == 1 || ctx.Err() != nil {
-			break
+		if mayRetrySmaller(ctx, err, entries) {
+			entries = max(1, entries/4)
+			continue
+		}
+		if err != nil {
+			return Page{}, err
 		}
 
-		read = max(1, read/4)
+		if len(page.Jobs) > limit {
+			page.Last = page.Jobs[limit].ID
+			page.More = true
+		}
+		return page, nil
 	}
-	if err != nil {
-		return Page{}, err
-	}
-
-	if len(page.Jobs) > limit {
-		page.Last = page.Jobs[limit].ID
-		page.More = true
-	}
-	return page, nil
 }
 
 // coarseCursor returns a cursor to replace Last, which may be the ID of another tenant's job and reveal its creation time.
@@ -443,7 +551,7 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 			cursor[i] = 0xff
 		}
 
-		if bytes.Compare(cursor[:], before[:]) < 0 {
+		if isOlder(cursor, before) {
 			return cursor
 		}
 	}
@@ -451,32 +559,45 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 }
 
 // list returns the SQL and arguments for a page that scans up to read entries.
-func (s *Store) list(f Filter, w indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
-	return s.listText(w, f.candidate(w)), []any{
-		pgUUID(before), read, limit + 1, f.Tenant, f.RecipientKey, f.Status, f.Channel, optional(f.Error.like()), f.providerIDs(),
-		optional(f.Group), optional(f.Category), optional(f.DeliveryState), optional(f.User), optionalTime(f.ScheduledUntil),
-		f.NoCategory, f.Priority,
+func (s *Store) list(f Filter, scan indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
+	return s.listText(scan, f.candidate(scan)), []any{
+		pgUUID(before),
+		read,
+		limit + 1,
+		f.Tenant,
+		f.RecipientKey,
+		f.Status,
+		f.Channel,
+		optional(f.Error.like()),
+		f.providerIDs(),
+		optional(f.Group),
+		optional(f.Category),
+		optional(f.DeliveryState),
+		optional(f.User),
+		optionalTime(f.ScheduledUntil),
+		f.NoCategory,
+		f.Priority,
 	}
 }
 
 // collectPage reads the rows of listSQL.
-func collectPage(rows pgx.Rows) (page Page, err error) {
+func collectPage(rows pgx.Rows) (Page, error) {
 	defer rows.Close()
 
+	var page Page
 	var last pgtype.UUID // NULL if there are fewer entries, or if the page is full
 	for rows.Next() {
 		var j Job
-		job := j.targets()
-		nothing := rows.RawValues()[1] == nil // the job's id
-		if nothing {
-			clear(job) // pgx skips nil destinations
+		targets := j.targets()
+		isPlaceholder := rows.RawValues()[1] == nil // the job's id
+		if isPlaceholder {
+			clear(targets) // pgx skips nil destinations
 		}
 
-		if err := rows.Scan(append([]any{&last}, job...)...); err != nil {
+		if err := rows.Scan(append([]any{&last}, targets...)...); err != nil {
 			return Page{}, err
 		}
-
-		if !nothing {
+		if !isPlaceholder {
 			page.Jobs = append(page.Jobs, j)
 		}
 	}
@@ -486,13 +607,18 @@ func collectPage(rows pgx.Rows) (page Page, err error) {
 	return page, rows.Err()
 }
 
-func (s *Store) listText(w indexScan, candidate string) string {
-	from := w.table + " x where " + w.older("x", "$1") + " order by " + w.newestFirst("x")
+func (s *Store) listText(scan indexScan, candidate string) string {
+	from := scan.table + " x where " + scan.older("x", "$1") + " order by " + scan.newestFirst("x")
 	recipient := "n.recipient_key"
-	if w.table == addressedJobsSQL {
+	if scan.table == addressedJobsSQL {
 		recipient = addressSQL
 	}
 
-	return s.expand(listSQL, "{recipient}", recipient, "{walk}", from,
-		"{candidate}", candidate, "{entry}", strings.Join(w.entry("x"), ", "), "{order}", w.newestFirst("page"))
+	return s.expand(listSQL,
+		"{recipient}", recipient,
+		"{walk}", from,
+		"{candidate}", candidate,
+		"{entry}", strings.Join(scan.entry("x"), ", "),
+		"{order}", scan.newestFirst("page"),
+	)
 }

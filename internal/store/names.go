@@ -76,11 +76,8 @@ func (s *Store) TenantData(ctx context.Context, q Querier, tenants ...string) (m
 		return err
 	}
 
-	if pool, own := q.(*pgxpool.Pool); own {
-		return found, poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, tenants).Query(read) })
-	}
-
-	return found, queryWithForcedPlan(ctx, q, sql, []any{tenants}, read)
+	err := Query(ctx, q, sql, []any{tenants}, read)
+	return found, err
 }
 
 // Takes one index descent per tenant, however many jobs it has.
@@ -121,12 +118,10 @@ func (s *Store) ServedChannels(ctx context.Context, pool *pgxpool.Pool) ([]strin
 	return s.readNames(ctx, pool, servedChannelsSQL, 10*MaxWorkers)
 }
 
-func (s *Store) readNames(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) (names []string, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), args...).Query(func(rows pgx.Rows) (err error) {
-			names, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+func (s *Store) readNames(ctx context.Context, pool *pgxpool.Pool, st statement, args ...any) ([]string, error) {
+	var names []string
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), args...).Query(collectInto(&names, pgx.RowTo[string]))
 	})
 	return names, err
 }

@@ -59,11 +59,16 @@ select count(*) from (
      order by {order} limit $8::bigint) n`
 
 var (
-	countGroupItemsSQL     = register(countItemsTemplate, "{scope}", ofItemGroupSQL+` and `+ofItemTenantSQL, "{order}", `n.group_name`)
+	countGroupItemsSQL = register(countItemsTemplate,
+		"{scope}", ofItemGroupSQL+` and `+ofItemTenantSQL,
+		"{order}", `n.group_name`,
+	)
 	countEveryGroupItemSQL = register(countItemsTemplate, "{scope}", ofItemGroupSQL, "{order}", `n.group_name`)
 	countAnyItemsSQL       = register(countItemsTemplate, "{scope}", `$1::text in (chr(10), n.tenant)`, "{order}", `n.group_name`)
-	countUserItemsSQL      = register(countItemsTemplate, "{order}", `n.created_at`, "{scope}",
-		`n.ref = (select u.ref from @users u where u.tenant = $1 and u.id = $7) and $2::text in ('', n.group_name)`)
+	countUserItemsSQL      = register(countItemsTemplate,
+		"{order}", `n.created_at`,
+		"{scope}", `n.ref = (select u.ref from @users u where u.tenant = $1 and u.id = $7) and $2::text in ('', n.group_name)`,
+	)
 )
 
 // CountWaitingItems counts up to limit items. Without a group or a user, it may read the scheduled items of all tenants.
@@ -114,7 +119,9 @@ func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, g GroupKey, 
 }
 
 // dropItems runs a form of dropScheduledTemplate, and writes the restore events.
-func (s *Store) dropItems(ctx context.Context, tx Querier, st statement, f ItemFilter, keep string, limit int) (total int, err error) {
+func (s *Store) dropItems(
+	ctx context.Context, tx Querier, st statement, f ItemFilter, keep string, limit int,
+) (total int, err error) {
 	type dropped struct {
 		tenant  string
 		items   int
@@ -122,18 +129,22 @@ func (s *Store) dropItems(ctx context.Context, tx Querier, st statement, f ItemF
 		dueFrom time.Time
 	}
 
-	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (d dropped, err error) {
-		err = row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
+	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (dropped, error) {
+		var d dropped
+		err := row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
 		return d, err
 	})
+	if err != nil {
+		return 0, err
+	}
 
 	for _, d := range byTenant {
-		total += d.items
-		if err == nil {
-			err = s.WriteWithdrawal(ctx, tx, d.tenant, f.Name, d.keys, d.dueFrom)
+		if err := s.WriteWithdrawal(ctx, tx, d.tenant, f.Name, d.keys, d.dueFrom); err != nil {
+			return 0, err
 		}
+		total += d.items
 	}
-	return total, err
+	return total, nil
 }
 
 var auditItemsSQL = register(`
@@ -143,9 +154,14 @@ values ({operation_id}, 'cancel_items', $1, $2, $3::integer, $4, $5)`)
 // CancelItems removes up to limit waiting items of one tenant's group that were stored before a time, and audits that.
 func (s *Store) CancelItems(ctx context.Context, tx Querier, g GroupKey, before time.Time, limit int, by By) (int, error) {
 	n, err := s.dropItems(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: g, StoredBefore: before}, "", limit)
-	if err == nil && n > 0 {
-		_, err = tx.Exec(ctx, s.sql(auditItemsSQL), g.Tenant, g.Name, n, by.Actor, by.Reason)
+	if err != nil {
+		return 0, err
 	}
+	if n == 0 {
+		return 0, nil
+	}
+
+	_, err = tx.Exec(ctx, s.sql(auditItemsSQL), g.Tenant, g.Name, n, by.Actor, by.Reason)
 	return n, err
 }
 
@@ -155,7 +171,10 @@ select true from @user_notices n where n.key = any(array[$2::text]) and n.tenant
 // IsNotice reports whether a user of the tenant has a notice with the key.
 func (s *Store) IsNotice(ctx context.Context, tx Querier, tenant, key string) (bool, error) {
 	found, err := collectWithForcedPlan(ctx, tx, s.sql(isNoticeSQL), []any{tenant, key}, pgx.RowTo[bool])
-	return len(found) > 0, err
+	if err != nil {
+		return false, err
+	}
+	return len(found) > 0, nil
 }
 
 var auditRetractionSQL = register(`

@@ -37,7 +37,8 @@ type NewJob struct {
 	ExpiresAt    time.Time
 
 	// AttemptsLeftOut and ParkLeftOut mean that MaxAttempts and Park come from the client's defaults.
-	AttemptsLeftOut, ParkLeftOut bool
+	AttemptsLeftOut bool
+	ParkLeftOut     bool
 
 	// Packed, if set, is stored in place of Payload; see InsertInSteps.
 	Packed *content.Packed
@@ -186,9 +187,21 @@ func registerInsert(c columns[NewJob], handedOff, committing string, parts ...st
 
 	others := c[len(uniformJobColumns):]
 	values := uniformJobValues + ", " + others.list(func(i int) string { return others[i].name })
-	return register(insertTemplate, append(slices.Concat(parts, c.parts(9)), "{id}", "(c.prefix || i.tail)::uuid", "{created_at}", "statement_timestamp()",
-		"{values}", values, "{rules}", rules, "{options}", options, "{window}", window, "{subqueue}", subqueue,
-		"{fault}", faultOf, "{checked}", "$8::boolean", "{handed_off}", handedOff, "{committing}", committing)...)
+
+	common := []string{
+		"{id}", "(c.prefix || i.tail)::uuid",
+		"{created_at}", "statement_timestamp()",
+		"{values}", values,
+		"{rules}", rules,
+		"{options}", options,
+		"{window}", window,
+		"{subqueue}", subqueue,
+		"{fault}", faultOf,
+		"{checked}", "$8::boolean",
+		"{handed_off}", handedOff,
+		"{committing}", committing,
+	}
+	return register(insertTemplate, slices.Concat(parts, c.parts(9), common)...)
 }
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
@@ -205,7 +218,7 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 	if s.InsertChecksLimits(jobs) {
 		return s.insertOne(ctx, q, jobs, resultIndexes[0])
 	}
-	if len(jobs) == 1 && s.citusTexts.Load() != nil {
+	if len(jobs) == 1 && s.onCitus() {
 		return s.insertValues(ctx, q, &jobs[0], resultIndexes[0])
 	}
 
@@ -213,7 +226,6 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 }
 
 func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
-	var out []Inserted
 	sql := s.sql(insertSQL)
 	run := query
 	if AnyHasOptions(jobs) { // it counts the jobs of groups
@@ -221,6 +233,7 @@ func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resul
 		run = queryWithForcedPlan
 	}
 
+	var out []Inserted
 	err := run(ctx, q, sql, insertArgs(jobs, resultIndexes, Handoff{}), func(rows pgx.Rows) (err error) {
 		out, err = collectInserted(rows, jobs, resultIndexes)
 		return err
@@ -230,7 +243,9 @@ func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resul
 
 // InsertCommitted is like Insert, but commits its own transaction in one round trip and supports handoff. A nonzero
 // lockWait bounds the wait for another transaction's uncommitted key.
-func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []NewJob, resultIndexes []int, handoff Handoff, lockWait time.Duration) ([]Inserted, error) {
+func (s *Store) InsertCommitted(
+	ctx context.Context, pool *pgxpool.Pool, jobs []NewJob, resultIndexes []int, handoff Handoff, lockWait time.Duration,
+) ([]Inserted, error) {
 	if err := s.Detect(ctx, pool); err != nil {
 		return nil, err
 	}
@@ -254,7 +269,6 @@ func (s *Store) InsertCommitted(ctx context.Context, pool *pgxpool.Pool, jobs []
 			return err
 		})
 	})
-
 	return out, err
 }
 
@@ -273,10 +287,16 @@ const uniformJobValues = `coalesce(tenant, ($9::text[])[1]), coalesce(channel, (
 // newJobColumns lists the notification columns that are copied from every request. Optional ones belong in jobOptions.
 var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
 	{"idempotency_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.Key) })},
-	{"request_fingerprint", "bytea", parameter[NewJob]{fingerprints, func(j *NewJob) any { return j.Fingerprint }}},
+	{"request_fingerprint", "bytea", parameter[NewJob]{
+		array:  fingerprints,
+		scalar: func(j *NewJob) any { return j.Fingerprint },
+	}},
 	{"recipient", "text", of(func(j *NewJob) pgtype.Text { return text(j.Recipient) })},
 	{"recipient_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.RecipientKey) })},
-	{"payload", "json", parameter[NewJob]{payloads, func(j *NewJob) any { return string(j.storedPayload()) }}},
+	{"payload", "json", parameter[NewJob]{
+		array:  payloads,
+		scalar: func(j *NewJob) any { return string(j.storedPayload()) },
+	}},
 	{"expires_at", "timestamptz", sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.ExpiresAt) })},
 	{"trace_context", "text", sparse(func(j *NewJob) pgtype.Text { return optional(j.TraceContext) })},
 })
@@ -293,7 +313,10 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	}
 
 	return c.args(jobs,
-		append([]string{}, handoff.Channels...), token, handoff.Worker, micros(handoff.Lease),
+		append([]string{}, handoff.Channels...), // never NULL
+		token,
+		handoff.Worker,
+		micros(handoff.Lease),
 		idTails(resultIndexes),
 		sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.SendAt) }).array(jobs),
 		sparse(func(j *NewJob) pgtype.Int8 { return optionalInt(micros(j.Delay)) }).array(jobs),
@@ -301,14 +324,17 @@ func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	)
 }
 
+// idRandomBytes is the length of the random part of an ID.
+const idRandomBytes = 6
+
 // idTails generates the idTail of each new job.
 func idTails(resultIndexes []int) any {
-	random := make([]byte, 6*len(resultIndexes))
+	random := make([]byte, idRandomBytes*len(resultIndexes))
 	_, _ = rand.Read(random) // never fails
 
 	return column(resultIndexes, func(index *int) pgtype.Text {
-		tail := idTail(*index, random[:6])
-		random = random[6:]
+		tail := idTail(*index, random[:idRandomBytes])
+		random = random[idRandomBytes:]
 		return text(tail)
 	})
 }
@@ -353,7 +379,8 @@ func (j *NewJob) policy() int16 {
 // idTail returns the last 64 bits of an ID in hex: the variant, 14 bits of result index and 48 random bits.
 func idTail(index int, random []byte) string {
 	var tail [8]byte
-	tail[0], tail[1] = 0x80|byte(index>>8)&0x3f, byte(index)
+	tail[0] = 0x80 | byte(index>>8)&0x3f
+	tail[1] = byte(index)
 	copy(tail[2:], random)
 	return hex.EncodeToString(tail[:])
 }
@@ -366,7 +393,7 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inser
 	var rules Rules
 	var transaction int64
 	var stored, handedOff pgtype.FlatArray[pgtype.UUID]
-	if _, err := pgx.ForEachRow(rows, []any{&created, &stored, &handedOff, &rules, nil, &transaction}, func() error { return nil }); err != nil {
+	if err := scanOptional(rows, &created, &stored, &handedOff, &rules, nil, &transaction); err != nil {
 		return nil, err
 	}
 
@@ -452,7 +479,8 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 		var maxAttempts pgtype.Int2
 		var park pgtype.Bool
 
-		_, err := pgx.ForEachRow(rows, []any{&index, &id, &e.Fingerprint, &recipient, &maxAttempts, &park, &e.Fault, nil}, func() error {
+		targets := []any{&index, &id, &e.Fingerprint, &recipient, &maxAttempts, &park, &e.Fault, nil}
+		_, err := pgx.ForEachRow(rows, targets, func() error {
 			e.ID = id.Bytes
 			e.Recipient = recipient.String
 			e.MaxAttempts = maxAttempts.Int16
@@ -468,7 +496,9 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 		return existing, queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
 	}
 
-	err := poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read) })
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(readBackSQL), readBackArgs(jobs)...).Query(read)
+	})
 	return existing, err
 }
 

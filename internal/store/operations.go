@@ -10,7 +10,10 @@ import (
 )
 
 // By is the actor and reason for the audit log.
-type By struct{ Actor, Reason string }
+type By struct {
+	Actor  string
+	Reason string
+}
 
 // operationID combines the time in microseconds with part of the transaction ID. The first release uses the column's
 // sequence, but logical replication does not copy sequences, so after a switchover it would repeat existing IDs.
@@ -54,11 +57,15 @@ select count(*) from gone`, "{end}", cancellation(`using mine where q.id = any(a
 
 // CancelMany cancels the given jobs that are still pending and returns their number. tenant is only for the audit log.
 // private hides the reason from tenants.
-func (s *Store) CancelMany(ctx context.Context, q Querier, jobs []uuid.UUID, tenant *string, by By, private bool) (n int, err error) {
+func (s *Store) CancelMany(
+	ctx context.Context, q Querier, jobs []uuid.UUID, tenant *string, by By, private bool,
+) (n int, err error) {
 	err = q.QueryRow(ctx, s.sql(cancelManySQL), uuids(jobs), tenant, by.Actor, by.Reason, private).Scan(&n)
-	if err == nil {
-		err = s.SettleFallbacksOf(ctx, q, jobs...)
+	if err != nil {
+		return 0, err
 	}
+
+	err = s.SettleFallbacksOf(ctx, q, jobs...)
 	return n, err
 }
 
@@ -67,7 +74,7 @@ var cutoffSQL = register(`select least(statement_timestamp(), $1::timestamptz)`)
 // Cutoff returns the database's current time, or until if that is set and earlier.
 func (s *Store) Cutoff(ctx context.Context, pool *pgxpool.Pool, until time.Time) (cutoff time.Time, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(cutoffSQL), optionalTime(until)).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&cutoff}) })
+		b.Queue(s.sql(cutoffSQL), optionalTime(until)).QueryRow(scanInto(timeScanner{&cutoff}))
 	})
 	return cutoff.UTC(), err
 }
@@ -88,19 +95,28 @@ select count(*) from due`)
 // SendNow makes a job due and reports whether it was pending and unexpired.
 func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
 	done, err := s.changed(ctx, q, sendNowSQL, pgUUID(id), tenant, by.Actor, by.Reason)
-	if done && err == nil {
-		_, err = q.Exec(ctx, s.sql(moveDeadlineSQL), pgUUID(id))
+	if err != nil {
+		return false, err
 	}
-	return done, err
+	if !done {
+		return false, nil
+	}
+
+	_, err = q.Exec(ctx, s.sql(moveDeadlineSQL), pgUUID(id))
+	return true, err
 }
 
+// changed runs a statement that returns a count, and reports whether that is positive.
 func (s *Store) changed(ctx context.Context, q Querier, st statement, args ...any) (bool, error) {
 	if err := s.Detect(ctx, q); err != nil {
 		return false, err
 	}
 	var n int
 	err := q.QueryRow(ctx, s.sql(st), args...).Scan(&n)
-	return n > 0, err
+	if err != nil {
+		return false, err
+	}
+	return n > 0, nil
 }
 
 // A claimed job belongs to its worker, so cancelling it only sets cancel_reason. endedSQL and retrySQL respect the mark, and
@@ -125,10 +141,11 @@ func (s *Store) LockJob(ctx context.Context, q Querier, id uuid.UUID) error {
 
 // RequestCancel is like LockJob, but also marks the job if it is claimed.
 func (s *Store) RequestCancel(ctx context.Context, q Querier, id uuid.UUID, by By) error {
-	err := s.LockJob(ctx, q, id)
-	if err == nil {
-		_, err = q.Exec(ctx, s.sql(requestCancelSQL), pgUUID(id), by.Actor, by.Reason)
+	if err := s.LockJob(ctx, q, id); err != nil {
+		return err
 	}
+
+	_, err := q.Exec(ctx, s.sql(requestCancelSQL), pgUUID(id), by.Actor, by.Reason)
 	return err
 }
 
@@ -142,9 +159,14 @@ func (s *Store) Withdraw(ctx context.Context, q Querier, jobs []uuid.UUID, reaso
 	}
 
 	fallbacks, err := s.fallbacksOf(ctx, q, jobs)
-	if err == nil && len(fallbacks) > 0 {
-		_, err = q.Exec(ctx, s.sql(cancelJobsSQL), uuids(fallbacks), ReasonFallbackUnused)
+	if err != nil {
+		return cancelled, err
 	}
+	if len(fallbacks) == 0 {
+		return cancelled, nil
+	}
+
+	_, err = q.Exec(ctx, s.sql(cancelJobsSQL), uuids(fallbacks), ReasonFallbackUnused)
 	return cancelled, err
 }
 
@@ -155,10 +177,19 @@ select q.id from @notification_queue q where q.cancel_reason is not null and q.s
 // CancelMarked cancels up to limit marked jobs that have returned to the queue, where no worker may claim them for a long time.
 func (s *Store) CancelMarked(ctx context.Context, pool *pgxpool.Pool, limit int) (int, error) {
 	var ids []uuid.UUID
-	err := poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(markedJobsSQL), limit).Query(collectIDs(&ids)) })
-	if err == nil && len(ids) > 0 {
-		err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(cancelJobsSQL), uuids(ids), nil) })
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(markedJobsSQL), limit).Query(collectIDs(&ids))
+	})
+	if err != nil {
+		return len(ids), err
 	}
+	if len(ids) == 0 {
+		return 0, nil
+	}
+
+	err = recording(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(cancelJobsSQL), uuids(ids), nil)
+	})
 	return len(ids), err
 }
 
@@ -203,23 +234,48 @@ var (
 	auditLogSQL = register(auditLogTemplate, "{older}", `$1::text is null and o.id < $2::bigint`, "{order}", `o.id desc`)
 	// indexScan explains the range on tenant.
 	auditLogOfTenantSQL = register(auditLogTemplate,
-		"{older}", `(o.tenant, o.id) < ($1::text, $2::bigint) and o.tenant >= $1::text and isfinite(o.at)`, "{order}", `o.tenant desc, o.id desc`)
+		"{older}", `(o.tenant, o.id) < ($1::text, $2::bigint) and o.tenant >= $1::text and isfinite(o.at)`,
+		"{order}", `o.tenant desc, o.id desc`,
+	)
 )
 
 // AuditLog returns up to limit entries with an ID below before, newest first. next is the before of the following page. It
 // is nil at the end of the log.
-func (s *Store) AuditLog(ctx context.Context, pool *pgxpool.Pool, f AuditFilter, before int64, limit int) (found []AuditEntry, next *int64, err error) {
-	sql := auditLogSQL
+func (s *Store) AuditLog(
+	ctx context.Context, pool *pgxpool.Pool, f AuditFilter, before int64, limit int,
+) (found []AuditEntry, next *int64, err error) {
+	st := auditLogSQL
 	if f.Tenant != nil {
-		sql = auditLogOfTenantSQL
+		st = auditLogOfTenantSQL
 	}
 
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(sql), []any{f.Tenant, before, f.What, f.Actor, limit + 1, AuditScan}, func(row pgx.CollectableRow) error {
+		args := []any{f.Tenant, before, f.What, f.Actor, limit + 1, AuditScan}
+		each(b, s.sql(st), args, func(row pgx.CollectableRow) error {
 			var e AuditEntry
 			var matches, endsScan bool
-			err := row.Scan(&matches, &endsScan, &e.ID, timeScanner{&e.At}, &e.What, &e.By.Actor, &e.By.Reason, &e.Tenant, &e.JobID, &e.EventID,
-				&e.Affected, &e.Channel, &e.Group, &e.Category, &e.Endpoint, &e.KeyName, &e.User)
+			err := row.Scan(
+				&matches,
+				&endsScan,
+				&e.ID,
+				timeScanner{&e.At},
+				&e.What,
+				&e.By.Actor,
+				&e.By.Reason,
+				&e.Tenant,
+				&e.JobID,
+				&e.EventID,
+				&e.Affected,
+				&e.Channel,
+				&e.Group,
+				&e.Category,
+				&e.Endpoint,
+				&e.KeyName,
+				&e.User,
+			)
+			if err != nil {
+				return err
+			}
 
 			if matches {
 				found = append(found, e)
@@ -227,12 +283,16 @@ func (s *Store) AuditLog(ctx context.Context, pool *pgxpool.Pool, f AuditFilter,
 			if endsScan {
 				next = &e.ID
 			}
-			return err
+			return nil
 		})
 	})
+	if err != nil {
+		return nil, nil, err
+	}
 
 	if len(found) > limit {
-		found, next = found[:limit], &found[limit-1].ID
+		found = found[:limit]
+		next = &found[limit-1].ID
 	}
-	return found, next, err
+	return found, next, nil
 }

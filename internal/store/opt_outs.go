@@ -101,51 +101,80 @@ func (s *Store) UserOptOuts(ctx context.Context, q Querier, f SuppressionFilter)
 	return s.listOptOuts(ctx, q, &f, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
 }
 
-func (s *Store) listOptOuts(ctx context.Context, q Querier, f *SuppressionFilter, before Cursor, limit int) ([]Suppression, error) {
-	st := optOutsByTimeSQL
-	keys := []string{}
-	switch {
-	case f.Hash != nil, f.Reason != "" && f.Reason != SuppressUnsubscribe:
+func (s *Store) listOptOuts(
+	ctx context.Context, q Querier, f *SuppressionFilter, before Cursor, limit int,
+) ([]Suppression, error) {
+	if f.Hash != nil || !unsetOrEqual(f.Reason, SuppressUnsubscribe) {
 		return nil, nil
-	case f.ID != uuid.Nil:
-		first := uuid.Nil
-		last := uuid.Max
-		copy(first[:10], f.ID[:])
-		copy(last[:10], f.ID[:])
-		all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, []string{first.String(), last.String()}, f, before, math.MaxInt32)
-
-		return slices.DeleteFunc(all, func(e Suppression) bool {
-			return e.ID != f.ID || (len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address))
-		}), err
-	case len(f.Addresses) > 0:
-		st = optOutsByAddressSQL
-		keys = f.Addresses
-	case f.Tenant != nil:
-		st = optOutsByTenantSQL
 	}
 
-	return s.readOptOuts(ctx, q, st, keys, f, before, limit)
+	switch {
+	case f.ID != uuid.Nil:
+		return s.optOutsByID(ctx, q, f, before)
+	case len(f.Addresses) > 0:
+		return s.readOptOuts(ctx, q, optOutsByAddressSQL, f.Addresses, f, before, limit)
+	case f.Tenant != nil:
+		return s.readOptOuts(ctx, q, optOutsByTenantSQL, []string{}, f, before, limit)
+	default:
+		return s.readOptOuts(ctx, q, optOutsByTimeSQL, []string{}, f, before, limit)
+	}
+}
+
+// optOutsByID finds the entry f.ID among those of the users whose refs start like it.
+func (s *Store) optOutsByID(ctx context.Context, q Querier, f *SuppressionFilter, before Cursor) ([]Suppression, error) {
+	const prefixBytes = 10
+	first := uuid.Nil
+	last := uuid.Max
+	copy(first[:prefixBytes], f.ID[:])
+	copy(last[:prefixBytes], f.ID[:])
+
+	refRange := []string{first.String(), last.String()}
+	all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, refRange, f, before, math.MaxInt32)
+	if err != nil {
+		return nil, err
+	}
+
+	isOther := func(e Suppression) bool {
+		return e.ID != f.ID || (len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address))
+	}
+	return slices.DeleteFunc(all, isOther), nil
 }
 
 func (s *Store) readOptOuts(
 	ctx context.Context, q Querier, st statement, keys []string, f *SuppressionFilter, before Cursor, limit int,
-) (all []Suppression, err error) {
+) ([]Suppression, error) {
 	if !f.Until.IsZero() && !f.Until.After(before.At) {
 		before = Cursor{At: f.Until}
 	}
 
-	args := []any{keys, f.Tenant, f.Channel, strings.ToLower(f.Category), lowAt(Cursor{At: f.Since}), stored(before.At), pgUUID(before.ID), limit}
-	err = Query(ctx, q, s.sql(st), args, func(rows pgx.Rows) (err error) {
-		all, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (Suppression, error) {
-			e := Suppression{Reason: SuppressUnsubscribe, Provider: FromPreference, Source: FromPreference}
-			err := row.Scan((*[16]byte)(&e.ID), (*[16]byte)(&e.Owner), &e.Tenant, &e.Channel, &e.Address, &e.device, &e.Category,
-				&e.chosenChannel, timeScanner{&e.CreatedAt}, &e.Except)
-			return e, err
-		})
-		return err
-	})
+	args := []any{
+		keys,
+		f.Tenant,
+		f.Channel,
+		strings.ToLower(f.Category),
+		lowAt(Cursor{At: f.Since}),
+		stored(before.At),
+		pgUUID(before.ID),
+		limit,
+	}
+	return collectWithForcedPlan(ctx, q, s.sql(st), args, scanOptOut)
+}
 
-	return all, err
+func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
+	e := Suppression{Reason: SuppressUnsubscribe, Provider: FromPreference, Source: FromPreference}
+	err := row.Scan(
+		(*[16]byte)(&e.ID),
+		(*[16]byte)(&e.Owner),
+		&e.Tenant,
+		&e.Channel,
+		&e.Address,
+		&e.device,
+		&e.Category,
+		&e.chosenChannel,
+		timeScanner{&e.CreatedAt},
+		&e.Except,
+	)
+	return e, err
 }
 
 // newestFirst is the order of the suppression list.
@@ -155,8 +184,17 @@ func newestFirst(a, b Suppression) int {
 
 // SameScope reports whether two entries say the same about the same known address.
 func (e *Suppression) SameScope(other *Suppression) bool {
-	return e.Address == other.Address && e.Tenant == other.Tenant && e.AllTenants == other.AllTenants && e.Channel == other.Channel &&
-		e.Reason == other.Reason && strings.EqualFold(e.Category, other.Category)
+	return e.Address == other.Address &&
+		e.Tenant == other.Tenant &&
+		e.AllTenants == other.AllTenants &&
+		e.Channel == other.Channel &&
+		e.Reason == other.Reason &&
+		strings.EqualFold(e.Category, other.Category)
+}
+
+// hasScopeOf reports whether one of the entries has the same scope as e.
+func hasScopeOf(entries []Suppression, e *Suppression) bool {
+	return slices.ContainsFunc(entries, func(other Suppression) bool { return other.SameScope(e) })
 }
 
 // WithoutUserOptOuts drops the exported entries that users' preferences still stand for. A stored copy would outlast an opt-in.
@@ -169,14 +207,19 @@ func (s *Store) WithoutUserOptOuts(ctx context.Context, q Querier, entries []Sup
 	}
 
 	derived, err := s.UserOptOuts(ctx, q, f)
+	if err != nil {
+		return nil, err
+	}
+
 	byAddress := map[string][]Suppression{}
 	for _, e := range derived {
 		byAddress[e.Address] = append(byAddress[e.Address], e)
 	}
 
-	return slices.DeleteFunc(entries, func(e Suppression) bool {
-		return e.isPreference() && slices.ContainsFunc(byAddress[e.Address], func(d Suppression) bool { return d.SameScope(&e) })
-	}), err
+	isDerived := func(e Suppression) bool {
+		return e.isPreference() && hasScopeOf(byAddress[e.Address], &e)
+	}
+	return slices.DeleteFunc(entries, isDerived), nil
 }
 
 func (e *Suppression) isPreference() bool {
@@ -207,7 +250,9 @@ returning true`)
 
 // ResetPreference returns a channel of a category to its default. It removes any choice from before at, or only an opt-out if at
 // is zero. If the whole category is off, a row must remain: it exempts this channel, and keeps the others off.
-func (s *Store) ResetPreference(ctx context.Context, q Querier, tenant string, ref uuid.UUID, category, channel string, at time.Time) (bool, error) {
+func (s *Store) ResetPreference(
+	ctx context.Context, q Querier, tenant string, ref uuid.UUID, category, channel string, at time.Time,
+) (bool, error) {
 	var off time.Time
 	if err := q.QueryRow(ctx, s.sql(categoryOffSQL), tenant, pgUUID(ref), category).Scan(timeScanner{&off}); err != nil {
 		return false, err
@@ -221,7 +266,10 @@ func (s *Store) ResetPreference(ctx context.Context, q Querier, tenant string, r
 	}
 
 	changed, err := collect(ctx, q, s.sql(st), args, pgx.RowTo[bool])
-	return len(changed) > 0, err
+	if err != nil {
+		return false, err
+	}
+	return len(changed) > 0, nil
 }
 
 // RemoveUserOptOuts resets the preferences behind the entries that r selects by ID or address, and returns the number of entries.
@@ -231,52 +279,58 @@ func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (in
 	if err != nil {
 		return 0, err
 	}
+	if r.ID == uuid.Nil {
+		found = slices.DeleteFunc(found, func(e Suppression) bool { return e.device })
+	}
 
-	found = slices.DeleteFunc(found, func(e Suppression) bool { return e.device && r.ID == uuid.Nil })
 	var events []Suppression
 	for _, e := range found {
-		_, err := s.ResetPreference(ctx, q, e.Tenant, e.Owner, e.Category, e.chosenChannel, time.Time{})
-		if err == nil {
-			err = s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
-				return []journal.Event{{
-					Type:        journal.PreferenceChanged,
-					Tenant:      e.Tenant,
-					ProfileHash: k.Pseudonym(NameProfile, e.Owner.String()),
-					Category:    e.Category,
-					Channel:     e.chosenChannel,
-					Removed:     true,
-				}}
-			})
-		}
-		if err != nil {
+		if err := s.resetOptOut(ctx, q, &e); err != nil {
 			return 0, err
 		}
 
+		// The address stays unsubscribed while another preference stands for the same entry.
 		others, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: []string{e.Address}})
 		if err != nil {
 			return 0, err
 		}
-
-		if !e.device && !r.Silent && !slices.ContainsFunc(others, func(o Suppression) bool { return o.SameScope(&e) }) {
-			e.Provider = ""
-			e.CreatedAt = r.time()
-			e.Automatic = true
-			e.Event = r.Event
-			events = append(events, e)
+		if e.device || r.Silent || hasScopeOf(others, &e) {
+			continue
 		}
+
+		e.Provider = ""
+		e.CreatedAt = r.time()
+		e.Automatic = true
+		e.Event = r.Event
+		events = append(events, e)
 	}
 
 	return len(found), s.AnnounceOptOuts(ctx, q, TopicSuppressionRemoved, events)
 }
 
-func discardRows(rows pgx.Rows) error {
-	rows.Close()
-	return rows.Err()
+// resetOptOut resets the preference from which e is derived, and writes the restore event.
+func (s *Store) resetOptOut(ctx context.Context, q Querier, e *Suppression) error {
+	if _, err := s.ResetPreference(ctx, q, e.Tenant, e.Owner, e.Category, e.chosenChannel, time.Time{}); err != nil {
+		return err
+	}
+
+	return s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
+		return []journal.Event{{
+			Type:        journal.PreferenceChanged,
+			Tenant:      e.Tenant,
+			ProfileHash: k.Pseudonym(NameProfile, e.Owner.String()),
+			Category:    e.Category,
+			Channel:     e.chosenChannel,
+			Removed:     true,
+		}}
+	})
 }
 
 // HashOptOutsOf stores the opt-outs of users as hashes of their addresses. Call it before deleting their preferences or contacts.
 func (s *Store) HashOptOutsOf(ctx context.Context, q Querier, tenant string, refs ...string) error {
-	found, err := s.readOptOuts(ctx, q, optOutsByUserSQL, refs, &SuppressionFilter{Tenant: &tenant}, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
+	filter := &SuppressionFilter{Tenant: &tenant}
+	before := Cursor{At: farFuture, ID: uuid.Max}
+	found, err := s.readOptOuts(ctx, q, optOutsByUserSQL, refs, filter, before, math.MaxInt32)
 	if err != nil {
 		return err
 	}
@@ -323,18 +377,21 @@ func (s *Store) findSpared(ctx context.Context, q Querier, byAddress map[string]
 	}
 
 	return Query(ctx, q, s.sql(contactsSinceSQL), []any{addresses}, func(rows pgx.Rows) error {
-		var k Suppression
-		var id string
-		_, err := pgx.ForEachRow(rows, []any{&k.Address, &k.Tenant, &k.Channel, timeScanner{&k.CreatedAt}, (*[16]byte)(&k.Owner), &id}, func() error {
-			for i := range byAddress[k.Address] {
-				e := &byAddress[k.Address][i]
-				if e.ofErasedUser() && e.Tenant == k.Tenant && e.Channel == k.Channel && k.CreatedAt.Before(e.CreatedAt) {
-					e.spared = append(e.spared, sparedUser{k.Owner, id})
+		var address, tenant, channel string
+		var since time.Time
+		var user sparedUser
+		targets := []any{&address, &tenant, &channel, timeScanner{&since}, (*[16]byte)(&user.ref), &user.id}
+
+		_, err := pgx.ForEachRow(rows, targets, func() error {
+			for i := range byAddress[address] {
+				e := &byAddress[address][i]
+				inScope := e.Tenant == tenant && e.Channel == channel
+				if e.ofErasedUser() && inScope && since.Before(e.CreatedAt) {
+					e.spared = append(e.spared, user)
 				}
 			}
 			return nil
 		})
-
 		return err
 	})
 }
@@ -355,5 +412,11 @@ func (e *Suppression) Spares(ref uuid.UUID) bool {
 
 // SparesJob is Spares for the user of a job. A derived entry spares every user, whose own preferences decide.
 func (e *Suppression) SparesJob(user string) bool {
-	return user != "" && (e.Owner != uuid.Nil || slices.ContainsFunc(e.spared, func(u sparedUser) bool { return u.id == user }))
+	if user == "" {
+		return false
+	}
+	if e.Owner != uuid.Nil {
+		return true
+	}
+	return slices.ContainsFunc(e.spared, func(u sparedUser) bool { return u.id == user })
 }

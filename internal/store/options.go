@@ -93,7 +93,8 @@ func writtenOption[T any, Value comparable](
 	column, sqlType string, encode func(T) Value, parse func(string) (T, error), field func(*Options) *T,
 ) jobOption {
 	o := readOnlyOption(column, parse, field)
-	o.sqlType, o.values = sqlType, sparse(func(j *NewJob) Value { return encode(*field(&j.Options)) })
+	o.sqlType = sqlType
+	o.values = sparse(func(j *NewJob) Value { return encode(*field(&j.Options)) })
 	return o
 }
 
@@ -102,20 +103,27 @@ func textOption(column string, field func(*Options) *string) jobOption {
 }
 
 func boolOption(column string, field func(*Options) *bool) jobOption {
-	return writtenOption(column, "boolean", func(b bool) pgtype.Bool { return pgtype.Bool{Bool: b, Valid: b} }, strconv.ParseBool, field)
+	encode := func(b bool) pgtype.Bool { return pgtype.Bool{Bool: b, Valid: b} }
+	return writtenOption(column, "boolean", encode, strconv.ParseBool, field)
 }
 
 func intOption(column string, field func(*Options) *int) jobOption {
-	return writtenOption(column, "integer", func(n int) pgtype.Int8 { return optionalInt(int64(n)) }, strconv.Atoi, field)
+	encode := func(n int) pgtype.Int8 { return optionalInt(int64(n)) }
+	return writtenOption(column, "integer", encode, strconv.Atoi, field)
 }
 
 // durationOption is stored in microseconds.
 func durationOption(column string, field func(*Options) *time.Duration) jobOption {
+	encode := func(d time.Duration) pgtype.Int8 { return optionalInt(micros(d)) }
 	parse := func(text string) (time.Duration, error) {
 		n, err := strconv.ParseInt(text, 10, 64)
-		return fromMicros(n), err
+		if err != nil {
+			return 0, err
+		}
+		return fromMicros(n), nil
 	}
-	return writtenOption(column, "bigint", func(d time.Duration) pgtype.Int8 { return optionalInt(micros(d)) }, parse, field)
+
+	return writtenOption(column, "bigint", encode, parse, field)
 }
 
 func parseText(text string) (string, error) { return text, nil }
@@ -123,7 +131,8 @@ func parseText(text string) (string, error) { return text, nil }
 func parseStarted(state string) (bool, error) { return state == "started", nil }
 
 // optionColumns returns the options that the insert writes.
-func optionColumns() (written columns[NewJob]) {
+func optionColumns() columns[NewJob] {
+	var written columns[NewJob]
 	for _, o := range jobOptions {
 		if o.values.array != nil {
 			written = append(written, columns[NewJob]{{o.column, o.sqlType, o.values}}...)
@@ -151,7 +160,8 @@ var optionsSQL = func() string {
 type optionsScanner struct{ *Options }
 
 func (o optionsScanner) ScanText(v pgtype.Text) error {
-	for i, rest := 0, v.String; rest != "" && i < len(jobOptions); i++ {
+	rest := v.String
+	for i := 0; rest != "" && i < len(jobOptions); i++ {
 		var line string
 		line, rest, _ = strings.Cut(rest, "\n")
 		if line == "" {

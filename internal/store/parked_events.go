@@ -48,7 +48,9 @@ var (
 )
 
 // Parked returns up to limit parked events after the given ID, in ID order. An empty endpoint means all endpoints.
-func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string, after uuid.UUID, limit int) (events []ParkedEvent, err error) {
+func (s *Store) Parked(
+	ctx context.Context, pool *pgxpool.Pool, endpoint string, after uuid.UUID, limit int,
+) ([]ParkedEvent, error) {
 	sql := s.sql(parkedSQL)
 	args := []any{pgUUID(after), limit}
 	if endpoint != "" {
@@ -56,27 +58,42 @@ func (s *Store) Parked(ctx context.Context, pool *pgxpool.Pool, endpoint string,
 		args = append(args, endpoint)
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
-			events, err = pgx.CollectRows(rows, scanParked)
-			return err
-		})
+	var events []ParkedEvent
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(sql, args...).Query(collectInto(&events, scanParked))
 	})
 	return events, err
 }
 
-func scanParked(row pgx.CollectableRow) (e ParkedEvent, err error) {
+func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
+	var e ParkedEvent
 	var job pgtype.UUID
 	var status pgtype.Int2
 	var topic, key, endpoint, lastError pgtype.Text
-	err = row.Scan(&e.ID, &job, &status, &topic, &key, &endpoint, &e.Reason, &lastError, &e.Failures, timeScanner{&e.CreatedAt}, timeScanner{&e.ParkedAt})
+	err := row.Scan(
+		&e.ID,
+		&job,
+		&status,
+		&topic,
+		&key,
+		&endpoint,
+		&e.Reason,
+		&lastError,
+		&e.Failures,
+		timeScanner{&e.CreatedAt},
+		timeScanner{&e.ParkedAt},
+	)
+	if err != nil {
+		return ParkedEvent{}, err
+	}
+
 	e.JobID = job.Bytes
 	e.Status = status.Int16
 	e.Topic = topic.String
 	e.Key = key.String
 	e.Endpoint = endpoint.String
 	e.LastError = lastError.String
-	return e, err
+	return e, nil
 }
 
 // A redriven event is due immediately, with a new retry budget. It keeps its last error.
@@ -94,9 +111,12 @@ select (select count(*) from back), (select count(*) from @outbox_events where i
 
 // RedriveEvent redrives one parked event. It reports whether it did and whether the event exists.
 func (s *Store) RedriveEvent(ctx context.Context, q Querier, id uuid.UUID, by By) (done, found bool, err error) {
-	var back, there int
-	err = q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason).Scan(&back, &there)
-	return back > 0, there > 0, err
+	var redriven, existing int
+	err = q.QueryRow(ctx, s.sql(redriveEventSQL), pgUUID(id), by.Actor, by.Reason).Scan(&redriven, &existing)
+	if err != nil {
+		return false, false, err
+	}
+	return redriven > 0, existing > 0, nil
 }
 
 // The filter and cursor conditions shared by the parked event statements.
@@ -153,7 +173,7 @@ var (
 // RedriveEvents redrives up to limit parked events, and returns their number and the last ID.
 func (s *Store) RedriveEvents(
 	ctx context.Context, q Querier, f ParkedFilter, limit int, every time.Duration, by By,
-) (back int, last uuid.UUID, err error) {
+) (redriven int, last uuid.UUID, err error) {
 	redrive := s.sql(redriveEventsSQL)
 	if f.Endpoint != "" {
 		redrive = s.sql(redriveEventsAtSQL)
@@ -166,8 +186,11 @@ func (s *Store) RedriveEvents(
 	}
 
 	var id pgtype.UUID
-	err = q.QueryRow(ctx, redrive, append(f.scope(f.After), limit, micros(every), by.Actor, by.Reason)...).Scan(&back, &id)
-	return back, id.Bytes, err
+	args := append(f.scope(f.After), limit, micros(every), by.Actor, by.Reason)
+	if err := q.QueryRow(ctx, redrive, args...).Scan(&redriven, &id); err != nil {
+		return 0, uuid.Nil, err
+	}
+	return redriven, id.Bytes, nil
 }
 
 // EventsLeft counts the parked events that match f.

@@ -6,7 +6,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -14,7 +13,10 @@ import (
 
 // Partition is a part of one channel and priority that a claim can reach directly, however many jobs are ahead of it: a
 // tenant's jobs, or those of them that workers have moved to a subqueue.
-type Partition struct{ Tenant, Subqueue string }
+type Partition struct {
+	Tenant   string
+	Subqueue string
+}
 
 // partitionKey returns the first column of notification_queue_flow for the given SQL expressions.
 func partitionKey(channel, priority, tenant, subqueue string) string {
@@ -89,17 +91,22 @@ var afterAllPartitions = Partition{Tenant: strings.Repeat(string(utf8.MaxRune), 
 
 // ScanPartitions finds the partitions of a channel and priority that have due jobs, ignoring those before lower bound. from is
 // nil or an earlier PartitionScan.Next. A partition may be listed twice, and a paused channel has none.
-func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *Partition) (found PartitionScan, err error) {
+func (s *Store) ScanPartitions(
+	ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *Partition,
+) (PartitionScan, error) {
 	if from == nil {
 		from = &afterAllPartitions
 	}
 
 	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Cursor{At: lowerBound})}
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+	var found PartitionScan
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
 			var f DuePartition
 			var last bool
-			err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last)
+			if err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last); err != nil {
+				return err
+			}
 
 			if last {
 				found.Next = &f.Partition
@@ -107,10 +114,9 @@ func (s *Store) ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel 
 			if !f.Newest.IsZero() {
 				found.Partitions = append(found.Partitions, f)
 			}
-			return err
+			return nil
 		})
 	})
-
 	return found, err
 }
 
@@ -138,14 +144,17 @@ func (s *Store) OldestDue(
 ) (all []Oldest, took time.Duration, err error) {
 	var began, ended time.Time
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(clockTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&began}) })
+		b.Queue(clockTimeSQL).QueryRow(scanInto(timeScanner{&began}))
 		each(b, s.sql(oldestDueSQL), []any{channels, micros(margin)}, func(row pgx.CollectableRow) error {
 			var o Oldest
-			err := row.Scan(&o.Channel, &o.Priority, timeScanner{&o.At})
+			if err := row.Scan(&o.Channel, &o.Priority, timeScanner{&o.At}); err != nil {
+				return err
+			}
+
 			all = append(all, o)
-			return err
+			return nil
 		})
-		b.Queue(clockTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&ended}) })
+		b.Queue(clockTimeSQL).QueryRow(scanInto(timeScanner{&ended}))
 	})
 	if err != nil {
 		return nil, 0, err
@@ -182,18 +191,26 @@ select f.tenant, f.subqueue, f.priority, q.next_attempt_at, q.id, q.last_error i
 	"{in partition}", inPartition(partitionKey("$1::text", "f.priority", "f.tenant", "f.subqueue")))
 
 // Candidates reads up to Limit due jobs from each end of each range's partition.
-func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []Range) (found []Candidate, err error) {
+func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []Range) ([]Candidate, error) {
 	args := []any{
-		channel, column(ranges, (*Range).priority), column(ranges, (*Range).tenant), column(ranges, (*Range).subqueue),
+		channel,
+		column(ranges, (*Range).priority),
+		column(ranges, (*Range).tenant),
+		column(ranges, (*Range).subqueue),
 		column(ranges, (*Range).limit),
 	}
 
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+	var found []Candidate
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(candidatesSQL), args, func(row pgx.CollectableRow) error {
 			var c Candidate
 			err := row.Scan(&c.Tenant, &c.Subqueue, &c.Priority, timeScanner{&c.At}, (*[16]byte)(&c.ID), &c.Tried, &c.Recipient)
+			if err != nil {
+				return err
+			}
+
 			found = append(found, c)
-			return err
+			return nil
 		})
 	})
 	return found, err
@@ -201,7 +218,8 @@ func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel stri
 
 // Before returns the position just before m, from which a claim finds m's job.
 func (m Cursor) Before() Cursor {
-	for i := len(uuid.Nil) - 1; i >= 0; i-- {
+	// Subtract one from the ID. A byte that wraps around borrows from the one before it.
+	for i := len(m.ID) - 1; i >= 0; i-- {
 		m.ID[i]--
 		if m.ID[i] != 0xff {
 			break
@@ -263,7 +281,7 @@ select w.channel, w.priority, w.tenant, w.subqueue, w.step = $5::int,
 	"{key}", partitionOf("q"), "{walked}", partitionOf("w"))
 
 // Backlogs returns the channels' partitions that have pending jobs, once per priority. A nil tenant means all tenants.
-func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) (all []Backlog, err error) {
+func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) ([]Backlog, error) {
 	if len(channels) == 0 {
 		return nil, nil
 	}
@@ -273,17 +291,20 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 		args = []any{channels, *tenant, *tenant, AheadCap + 1, maxScannedPartitions}
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+	var all []Backlog
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
 			var f Backlog
 			var lag int64
-			err := row.Scan(&f.Channel, &f.Priority, &f.Tenant, &f.Subqueue, &f.Truncated, &lag, &f.Due)
+			if err := row.Scan(&f.Channel, &f.Priority, &f.Tenant, &f.Subqueue, &f.Truncated, &lag, &f.Due); err != nil {
+				return err
+			}
+
 			f.Lag = fromMicros(lag)
 			all = append(all, f)
-			return err
+			return nil
 		})
 	})
-
 	return all, err
 }
 

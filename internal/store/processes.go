@@ -62,7 +62,9 @@ func (s *Store) WriteProcess(ctx context.Context, pool *pgxpool.Pool, p *Process
 
 // RemoveProcess deletes the row of a process that has stopped.
 func (s *Store) RemoveProcess(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
-	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) { b.Queue(s.sql(removeProcessSQL), pgUUID(id)) })
+	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
+		b.Queue(s.sql(removeProcessSQL), pgUUID(id))
+	})
 }
 
 var processesSQL = register(`
@@ -74,21 +76,23 @@ select p.role, p.name, p.settings::text from @processes p where p.seen_at > stat
  limit $1`)
 
 // Processes returns the running processes by role and name. It omits draining workers, which claim nothing more.
-func (s *Store) Processes(ctx context.Context, pool *pgxpool.Pool) (all []Process, err error) {
-	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+func (s *Store) Processes(ctx context.Context, pool *pgxpool.Pool) ([]Process, error) {
+	var all []Process
+	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		each(b, s.sql(processesSQL), []any{2 * MaxWorkers}, func(row pgx.CollectableRow) error {
 			var p Process
 			var settings pgtype.Text
-			err := row.Scan(&p.Role, &p.Name, &settings)
+			if err := row.Scan(&p.Role, &p.Name, &settings); err != nil {
+				return err
+			}
 
 			if json.Unmarshal([]byte(settings.String), &p.Settings) != nil { // null, or the format of a later release
 				p.Settings = nil
 			}
 
 			all = append(all, p)
-			return err
+			return nil
 		})
 	})
-
 	return all, err
 }

@@ -39,8 +39,9 @@ func (s *Store) Purges(ctx context.Context, q Querier, tenants ...string) ([]Pur
 		return nil, nil
 	}
 
-	return collect(ctx, q, s.sql(purgesSQL), []any{distinct(tenants)}, func(row pgx.CollectableRow) (p Purge, err error) {
-		err = row.Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
+	return collect(ctx, q, s.sql(purgesSQL), []any{distinct(tenants)}, func(row pgx.CollectableRow) (Purge, error) {
+		var p Purge
+		err := row.Scan(&p.Tenant, &p.Jobs, timeScanner{&p.StartedAt}, timeScanner{&p.FinishedAt})
 		return p, err
 	})
 }
@@ -48,19 +49,26 @@ func (s *Store) Purges(ctx context.Context, q Querier, tenants ...string) ([]Pur
 // Purge returns a tenant's latest purge.
 func (s *Store) Purge(ctx context.Context, q Querier, tenant string) (Purge, error) {
 	found, err := s.Purges(ctx, q, tenant)
-	if len(found) == 0 {
+	if err != nil {
 		return Purge{}, err
 	}
-	return found[0], err
+	if len(found) == 0 {
+		return Purge{}, nil
+	}
+	return found[0], nil
 }
 
 // CheckNotPurging returns ErrTenantPurging if one of the tenants is being purged.
 func (s *Store) CheckNotPurging(ctx context.Context, q Querier, tenants ...string) error {
 	found, err := s.Purges(ctx, q, tenants...)
+	if err != nil {
+		return err
+	}
+
 	if slices.ContainsFunc(found, Purge.Running) {
 		return ErrTenantPurging
 	}
-	return err
+	return nil
 }
 
 var startPurgeSQL = register(`
@@ -158,8 +166,11 @@ var purgeDeliveriesSQL = registerWalk("webhook_deliveries",
 	"{mine}", `$1::text <> '' and not exists (select from @tenant_endpoints w where w.id = x.endpoint_id offset 0)`)
 
 // An unmatched report also belongs to the tenants that it may be about, because its last recheck suppresses its address for them.
-var purgeUnmatchedReportsSQL = registerWalk("delivery_reports", "{id}", "key", "{part}", "x.job_id = '"+uuid.Nil.String()+"' and ",
-	"{mine}", `x.tenant = $1::text or $1::text = any(string_to_array(x.likely_tenants, chr(10)))`)
+var purgeUnmatchedReportsSQL = registerWalk("delivery_reports",
+	"{id}", "key",
+	"{part}", "x.job_id = '"+uuid.Nil.String()+"' and ",
+	"{mine}", `x.tenant = $1::text or $1::text = any(string_to_array(x.likely_tenants, chr(10)))`,
+)
 
 // Suppressions are treated as by an erasure: an opt-out must still apply if the tenant returns.
 var purgeSuppressionsSQL = register(`
@@ -194,13 +205,33 @@ var purgeSteps = []purgeStep{
 	{"contents", purgeContentsSQL, 50}, // each can have megabytes
 	{"redrives", registerWalk("redrives", "{mine}", "$1::text in (x.tenant, x.owner)"), walkBatch},
 	{"groups", register(byTenantTemplate, "{table}", "groups", "{name}", "name", "{part}", ""), purgeBatch},
-	{"policies", register(byTenantTemplate, "{table}", "category_policies", "{name}", "category", "{part}", "x.override and "), purgeBatch},
+	{"policies", register(byTenantTemplate,
+		"{table}", "category_policies",
+		"{name}", "category",
+		"{part}", "x.override and ",
+	), purgeBatch},
 	// Users precede their rows, because every writer of those rows locks the user.
 	{usersStep, register(byTenantTemplate, "{table}", "users", "{name}", "id", "{part}", ""), purgeBatch},
-	{contactsStep, register(byUserTemplate, "{table}", "user_contacts", "{key}", "x.ref, x.channel, x.canonical", "{found}", "w.ref, w.channel, w.canonical"), purgeBatch},
-	{"preferences", register(byUserTemplate, "{table}", "user_preferences", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
-	{"timings", register(byUserTemplate, "{table}", "user_timings", "{key}", "x.ref, x.category, x.channel", "{found}", "w.ref, w.category, w.channel"), purgeBatch},
-	{"notices", register(byUserTemplate, "{table}", "user_notices", "{key}", "x.ref, x.key", "{found}", "w.ref, w.key"), purgeBatch},
+	{contactsStep, register(byUserTemplate,
+		"{table}", "user_contacts",
+		"{key}", "x.ref, x.channel, x.canonical",
+		"{found}", "w.ref, w.channel, w.canonical",
+	), purgeBatch},
+	{"preferences", register(byUserTemplate,
+		"{table}", "user_preferences",
+		"{key}", "x.ref, x.category, x.channel",
+		"{found}", "w.ref, w.category, w.channel",
+	), purgeBatch},
+	{"timings", register(byUserTemplate,
+		"{table}", "user_timings",
+		"{key}", "x.ref, x.category, x.channel",
+		"{found}", "w.ref, w.category, w.channel",
+	), purgeBatch},
+	{"notices", register(byUserTemplate,
+		"{table}", "user_notices",
+		"{key}", "x.ref, x.key",
+		"{found}", "w.ref, w.key",
+	), purgeBatch},
 }
 
 // Nothing is deleted until every worker knows of the pause and has ended the tenant's attempts. Otherwise a fallback could be
@@ -229,7 +260,8 @@ func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant st
 		err := tx.QueryRow(ctx, s.sql(lockPurgeSQL), tenant).Scan(&c.step, timeScanner{&c.at}, (*[16]byte)(&c.id), &actor)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 
@@ -240,47 +272,66 @@ func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant st
 		advanced = true
 		return s.runPurgeStep(ctx, tx, tenant, c, actor)
 	})
+	if err != nil {
+		return false, err
+	}
 
-	return advanced && err == nil, err
+	return advanced, nil
 }
 
-func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c purgeCursor, actor string) (err error) {
-	i := max(0, slices.IndexFunc(purgeSteps, func(step purgeStep) bool { return step.name == c.step })) // another release may have other steps
-	step := purgeSteps[i]
-	read := 0
-	jobs := 0
-
-	if step.name != c.step {
-		c = purgeCursor{step: step.name}
+func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c purgeCursor, actor string) error {
+	i := slices.IndexFunc(purgeSteps, func(step purgeStep) bool { return step.name == c.step })
+	if i < 0 { // another release may have other steps
+		i = 0
+		c = purgeCursor{step: purgeSteps[0].name}
 	}
+	step := purgeSteps[i]
 
 	if err := s.keepPurgedOptOuts(ctx, tx, tenant, step); err != nil {
 		return err
 	}
 
-	if step.name == jobsStep {
-		jobs, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
-		read = jobs
-	} else {
-		var last pgtype.UUID
-		err = tx.QueryRow(ctx, s.sql(step.sql), tenant, lowAt(Cursor{At: c.at}), pgUUID(c.id), step.limit).Scan(&read, timeScanner{&c.at}, &last)
-		c.id = last.Bytes
-	}
+	read, err := s.purgeRows(ctx, tx, tenant, step, &c)
 	if err != nil {
 		return err
 	}
 
-	if read < step.limit {
-		c = purgeCursor{step: purgeSteps[(i+1)%len(purgeSteps)].name}
+	var jobs int
+	if step.name == jobsStep {
+		jobs = read
 	}
 
+	// The cursor wraps around after the last step, because finishPurge may find new rows.
+	stepDone := read < step.limit
+	if stepDone {
+		next := purgeSteps[(i+1)%len(purgeSteps)]
+		c = purgeCursor{step: next.name}
+	}
 	if _, err := tx.Exec(ctx, s.sql(advancePurgeSQL), tenant, c.step, optionalTime(c.at), pgUUID(c.id), jobs); err != nil {
 		return err
 	}
-	if i > 0 && c.step == jobsStep {
+
+	if stepDone && i == len(purgeSteps)-1 {
 		return s.finishPurge(ctx, tx, tenant, actor)
 	}
 	return nil
+}
+
+// purgeRows deletes one batch of a step and advances the cursor. It returns the number of rows read.
+func (s *Store) purgeRows(ctx context.Context, tx Querier, tenant string, step purgeStep, c *purgeCursor) (read int, err error) {
+	if step.name == jobsStep {
+		read, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
+		return read, err
+	}
+
+	var last pgtype.UUID
+	row := tx.QueryRow(ctx, s.sql(step.sql), tenant, lowAt(Cursor{At: c.at}), pgUUID(c.id), step.limit)
+	if err := row.Scan(&read, timeScanner{&c.at}, &last); err != nil {
+		return 0, err
+	}
+
+	c.id = last.Bytes
+	return read, nil
 }
 
 var (
@@ -291,13 +342,15 @@ var (
 // keepPurgedOptOuts keeps the opt-outs of the users or contacts that the step's next batch deletes. They are hashed only with the
 // contacts, when their users are gone and can add none.
 func (s *Store) keepPurgedOptOuts(ctx context.Context, tx Querier, tenant string, step purgeStep) error {
+	if step.name != usersStep && step.name != contactsStep {
+		return nil
+	}
+
 	next := nextUsersSQL
 	keep := s.KeepPastOptOuts
 	if step.name == contactsStep {
 		next = nextContactsSQL
 		keep = s.HashOptOutsOf
-	} else if step.name != usersStep {
-		return nil
 	}
 
 	refs, err := collect(ctx, tx, s.sql(next), []any{tenant, step.limit}, pgx.RowTo[string])
@@ -346,7 +399,10 @@ with mine as materialized (
 delete from @notifications n using mine where n.id = any(array[mine.id])`)
 
 // A job that waits for a retry may have been sent by an ambiguous attempt.
-var keepUnfinishedOwnersSQL = register(keepOwnersTemplate, "@notification_outcomes", "@notification_queue", "o.finished_at", "o.updated_at")
+var keepUnfinishedOwnersSQL = register(keepOwnersTemplate,
+	"@notification_outcomes", "@notification_queue",
+	"o.finished_at", "o.updated_at",
+)
 
 // purgeJobs deletes up to limit jobs after an ID, and returns their number and the last ID.
 func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int) (int, uuid.UUID, error) {
@@ -359,14 +415,17 @@ func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after 
 	}
 
 	// Without its owner, a late complaint would suppress the address for all tenants.
-	for _, st := range []statement{keepUnfinishedOwnersSQL, keepOwnersSQL} {
-		if _, err := tx.Exec(ctx, s.sql(st), ids); err != nil {
-			return 0, after, err
-		}
+	if _, err := tx.Exec(ctx, s.sql(keepUnfinishedOwnersSQL), ids); err != nil {
+		return 0, after, err
+	}
+	if _, err := tx.Exec(ctx, s.sql(keepOwnersSQL), ids); err != nil {
+		return 0, after, err
 	}
 
 	// A statement misses a job that expires or is redriven while it runs, so it is repeated with a new snapshot.
-	for left, tries := len(ids), 0; left > 0 && tries < 3; tries++ {
+	const maxTries = 3
+	left := len(ids)
+	for tries := 0; left > 0 && tries < maxTries; tries++ {
 		var deleted int
 		if err := tx.QueryRow(ctx, s.sql(purgeStatesSQL), ids).Scan(&deleted); err != nil {
 			return 0, after, err
@@ -374,10 +433,11 @@ func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after 
 		left -= deleted
 	}
 
-	for _, st := range []statement{eraseWaitlistsSQL, purgeJobsSQL} {
-		if _, err := tx.Exec(ctx, s.sql(st), ids); err != nil {
-			return 0, after, err
-		}
+	if _, err := tx.Exec(ctx, s.sql(eraseWaitlistsSQL), ids); err != nil {
+		return 0, after, err
+	}
+	if _, err := tx.Exec(ctx, s.sql(purgeJobsSQL), ids); err != nil {
+		return 0, after, err
 	}
 
 	return len(ids), ids[len(ids)-1].Bytes, nil
@@ -402,13 +462,20 @@ update @tenant_purges set finished_at = $2 where tenant = $1`)
 // finishPurge removes the pause. It does nothing if rows have been added since their step, so that the purge starts again.
 func (s *Store) finishPurge(ctx context.Context, tx Querier, tenant, actor string) error {
 	const deleted = HasJobs | HasPolicies | HasEndpoints | hasGroups | hasContents | hasRedrives | hasUsers
-	if data, err := s.TenantData(ctx, tx, tenant); err != nil || data[tenant]&deleted != 0 {
+
+	data, err := s.TenantData(ctx, tx, tenant)
+	if err != nil {
 		return err
+	}
+	if data[tenant]&deleted != 0 {
+		return nil
 	}
 
 	cleared, err := s.SetTenantLimits(ctx, tx, TenantLimits{Tenant: tenant}, "finish_purge", By{Actor: actor})
-	if err == nil {
-		_, err = tx.Exec(ctx, s.sql(finishPurgeSQL), tenant, cleared.UpdatedAt)
+	if err != nil {
+		return err
 	}
+
+	_, err = tx.Exec(ctx, s.sql(finishPurgeSQL), tenant, cleared.UpdatedAt)
 	return err
 }

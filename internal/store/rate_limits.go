@@ -179,27 +179,28 @@ func (s *Store) Admit(
 func (s *Store) admit(
 	ctx context.Context, conn *pgx.Conn, locks []int64, readings []Reading, jobs []uuid.UUID, usage *UsageCheck, decide Decide,
 ) ([]uuid.UUID, error) {
-	var now time.Time
-	var reserved []Reservation
 	read := &pgx.Batch{}
 	open(read, conn, beginSQL, writePrelude)
 	read.Queue(admissionTimeoutsSQL)
 	s.queueStripes(read, shareStripesSQL, locks)
 	read.Queue(s.sql(lockKeysSQL), locks)
 
-	read.Queue(s.sql(reservationsSQL), append(readingArgs(readings), uuids(jobs))...).Query(func(rows pgx.Rows) (err error) {
+	var now time.Time
+	var reserved []Reservation
+	args := append(readingArgs(readings), uuids(jobs))
+	read.Queue(s.sql(reservationsSQL), args...).Query(func(rows pgx.Rows) (err error) {
 		now, reserved, err = collectReservations(rows)
 		return err
 	})
-
 	s.queueUsageRead(read, usage)
-	sent := time.Now()
 
+	sent := time.Now()
 	if err := conn.SendBatch(ctx, read).Close(); err != nil {
 		return nil, err
 	}
 
 	reserve, deferrals := decide(now, sent, reserved)
+
 	var deferred []uuid.UUID
 	write := &pgx.Batch{}
 	if len(reserve) > 0 {
@@ -208,24 +209,21 @@ func (s *Store) admit(
 	if len(deferrals) > 0 {
 		write.Queue(s.sql(deferSQL), deferArgs(deferrals)...).Query(collectIDs(&deferred))
 	}
-
 	s.queueUsageWrite(write, usage, deferrals)
 	write.Queue(commitSQL)
+
 	err := conn.SendBatch(ctx, write).Close()
 	return deferred, err
 }
 
 // IsBusy reports whether Admit or ClaimWithLock timed out waiting for a lock.
-func IsBusy(err error) bool { return Code(err) == "55P03" || TookTooLong(err) }
+func IsBusy(err error) bool { return Code(err) == lockTimeoutCode || TookTooLong(err) }
 
 // BusyKeys returns the locks that other sessions hold.
 func (s *Store) BusyKeys(ctx context.Context, pool *pgxpool.Pool, locks []int64) ([]int64, error) {
 	var busy []int64
 	err := pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(busyKeysSQL, locks).Query(func(rows pgx.Rows) (err error) {
-			busy, err = pgx.CollectRows(rows, pgx.RowTo[int64])
-			return err
-		})
+		b.Queue(busyKeysSQL, locks).Query(collectInto(&busy, pgx.RowTo[int64]))
 	})
 	return busy, err
 }
@@ -261,7 +259,8 @@ func collectReservations(rows pgx.Rows) (now time.Time, out []Reservation, err e
 		if err := rows.Scan(&job, &key, &r.Channel, timeScanner{&r.At}, &r.Booked, &r.High); err != nil {
 			return now, nil, err
 		}
-		if !job.Valid {
+
+		if !job.Valid { // the row with the clock
 			now = r.At
 			continue
 		}
@@ -292,17 +291,17 @@ func deferArgs(all []Deferral) []any {
 		column(all, func(d *Deferral) pgtype.UUID { return pgUUID(d.ID) }),
 		column(all, func(d *Deferral) pgtype.UUID { return pgUUID(d.Token) }),
 		column(all, func(d *Deferral) pgtype.Timestamptz { return optionalTime(d.Due) }),
-		column(all, func(d *Deferral) (key pgtype.UUID) {
-			if d.Book != nil {
-				key = pgUUID(d.Book.Key)
+		column(all, func(d *Deferral) pgtype.UUID {
+			if d.Book == nil {
+				return pgtype.UUID{}
 			}
-			return key
+			return pgUUID(d.Book.Key)
 		}),
-		column(all, func(d *Deferral) (channel pgtype.Text) {
-			if d.Book != nil {
-				channel = text(d.Book.Channel)
+		column(all, func(d *Deferral) pgtype.Text {
+			if d.Book == nil {
+				return pgtype.Text{}
 			}
-			return channel
+			return text(d.Book.Channel)
 		}),
 	}
 }
@@ -362,7 +361,7 @@ func (s *Store) AdmitFirst(
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(stripeTimeoutsSQL)
 		s.queueStripes(b, lockStripesSQL, locks)
-		b.Queue(waitedSQL).QueryRow(func(row pgx.Row) error { return row.Scan(&waitedMicros, nil) })
+		b.Queue(waitedSQL).QueryRow(scanInto(&waitedMicros, nil))
 
 		if len(jobs) > 0 {
 			b.Queue(s.sql(admitFirstSQL), firstAdmissionArgs(jobs, window, lead)...).Query(collectIDs(&admitted))

@@ -11,7 +11,10 @@ import (
 )
 
 // RecipientKey is a recipient's key in one channel, or in all channels if Channel is empty.
-type RecipientKey struct{ Key, Channel string }
+type RecipientKey struct {
+	Key     string
+	Channel string
+}
 
 // addressSQL is the recipient of the job n without its display name, as in the index notifications_address.
 const addressSQL = `(case when n.recipient like '%' || chr(64) || '%>' then btrim(split_part(n.recipient, '<', -1), ' >')
@@ -64,7 +67,10 @@ select s.part, found.recipient
 var (
 	formsSQL         = register(formsTemplate, "{of_tenant}", "", "{found_in}", "", "{order}", "n.recipient_key")
 	formsOfTenantSQL = register(formsTemplate,
-		"{of_tenant}", " and n.tenant = any(array[$5::text]) and n.tenant <> ''", "{found_in}", "", "{order}", "n.tenant, n.recipient_key")
+		"{of_tenant}", " and n.tenant = any(array[$5::text]) and n.tenant <> ''",
+		"{found_in}", "",
+		"{order}", "n.tenant, n.recipient_key",
+	)
 
 	addressFormsSQL = registerAddressForms("")
 	// Only the last lookup has the tenant. In the range of a prefix, it could pass over most of the index.
@@ -75,13 +81,24 @@ var (
 )
 
 func registerAddressForms(foundIn string) statement {
-	return register(formsTemplate, "n.recipient_key", "n.address", "select n.recipient from", "select n.recipient_key as recipient from",
-		"@notifications", addressedJobsSQL, "{of_tenant}", "", "{found_in}", foundIn, "{order}", "n.address")
+	return register(formsTemplate,
+		"n.recipient_key", "n.address",
+		"select n.recipient from", "select n.recipient_key as recipient from",
+		"@notifications", addressedJobsSQL,
+		"{of_tenant}", "",
+		"{found_in}", foundIn,
+		"{order}", "n.address",
+	)
 }
 
 func registerEventForms(table string) statement {
-	return register(formsTemplate, "select n.recipient from", "select n.recipient_key as recipient from",
-		"@notifications", table, "{of_tenant}", "", "{found_in}", "", "{order}", "n.recipient_key")
+	return register(formsTemplate,
+		"select n.recipient from", "select n.recipient_key as recipient from",
+		"@notifications", table,
+		"{of_tenant}", "",
+		"{found_in}", "",
+		"{order}", "n.recipient_key",
+	)
 }
 
 // Form is a stored recipient key with one of its recipients.
@@ -93,8 +110,9 @@ type Form struct {
 	JobKey string
 }
 
-func scanForm(row pgx.CollectableRow) (f Form, err error) {
-	err = row.Scan(&f.Key, &f.Recipient)
+func scanForm(row pgx.CollectableRow) (Form, error) {
+	var f Form
+	err := row.Scan(&f.Key, &f.Recipient)
 	return f, err
 }
 
@@ -108,12 +126,10 @@ func (s *Store) Forms(
 	return readForms(ctx, pool, sql, args...)
 }
 
-func readForms(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) (forms []Form, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
-			forms, err = pgx.CollectRows(rows, scanForm)
-			return err
-		})
+func readForms(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) ([]Form, error) {
+	var forms []Form
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(sql, args...).Query(collectInto(&forms, scanForm))
 	})
 	return forms, err
 }
@@ -128,10 +144,14 @@ func (s *Store) AddressForms(
 	}
 
 	forms, err := readForms(ctx, pool, s.addressForms(tenant), args...)
+	if err != nil {
+		return nil, err
+	}
+
 	for i, f := range forms {
 		forms[i] = Form{Key: f.Key, Recipient: f.Key, JobKey: f.Recipient}
 	}
-	return forms, err
+	return forms, nil
 }
 
 func (s *Store) addressForms(tenant *string) string {
@@ -143,18 +163,22 @@ func (s *Store) addressForms(tenant *string) string {
 
 // EventForms is Forms for the keys that events and webhook deliveries have copied, which can outlive their jobs. It covers
 // all tenants and ignores case. Each Recipient equals its Key.
-func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dropped []string) (forms []Form, err error) {
+func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dropped []string) ([]Form, error) {
 	_, args := s.forms(nil, letters, dropped, true, 0)
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+	var forms []Form
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		for _, st := range []statement{eventFormsSQL, deliveryFormsSQL} {
 			each(b, s.sql(st), args, func(row pgx.CollectableRow) error {
 				form, err := scanForm(row)
+				if err != nil {
+					return err
+				}
+
 				forms = append(forms, form)
-				return err
+				return nil
 			})
 		}
 	})
-
 	return forms, err
 }
 
@@ -195,7 +219,10 @@ func otherCase(r rune) rune {
 }
 
 // UserKey identifies a user.
-type UserKey struct{ Tenant, ID string }
+type UserKey struct {
+	Tenant string
+	ID     string
+}
 
 // Each step descends notifications_user to the next tenant. See indexScan for '= any'.
 var findUsersSQL = register(`
@@ -210,12 +237,10 @@ with recursive found (tenant) as (
 select f.tenant, $1::text from found f where f.tenant = coalesce($2::text, f.tenant) limit $3`)
 
 // FindUsers returns up to limit users that have an ID and a job. A nil tenant means all tenants.
-func (s *Store) FindUsers(ctx context.Context, pool *pgxpool.Pool, tenant *string, id string, limit int) (users []UserKey, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(findUsersSQL), id, tenant, limit).Query(func(rows pgx.Rows) (err error) {
-			users, err = pgx.CollectRows(rows, pgx.RowToStructByPos[UserKey])
-			return err
-		})
+func (s *Store) FindUsers(ctx context.Context, pool *pgxpool.Pool, tenant *string, id string, limit int) ([]UserKey, error) {
+	var users []UserKey
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(findUsersSQL), id, tenant, limit).Query(collectInto(&users, pgx.RowToStructByPos[UserKey]))
 	})
 	return users, err
 }

@@ -258,19 +258,25 @@ update @notification_queue q set next_attempt_at = w.due
 // queueWaits queues the waits and the checks of their premises. After the batch has run, holds reports whether a wait stands.
 func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (holds func(Waiting) bool) {
 	b.Queue(s.sql(waitSQL), waitingColumns.args(waits)...).Query(collectIDs(done))
+
 	var tenants []string
 	var primaries []uuid.UUID
 	for i := range waits {
-		if p := waits[i].Premise; p != nil && p.Limits != nil {
-			tenants = append(tenants, p.Limits.Tenant)
-		} else if p != nil {
-			primaries = append(primaries, p.Primary)
+		premise := waits[i].Premise
+		if premise == nil {
+			continue
+		}
+
+		if premise.Limits != nil {
+			tenants = append(tenants, premise.Limits.Tenant)
+		} else {
+			primaries = append(primaries, premise.Primary)
 		}
 	}
 
-	var current func(*TenantLimits) bool
+	var limitsAreCurrent func(*TenantLimits) bool
 	if tenants != nil {
-		current = s.queueLimitsCheck(b, tenants)
+		limitsAreCurrent = s.queueLimitsCheck(b, tenants)
 	}
 
 	waitsFor := make(map[uuid.UUID]string)
@@ -278,33 +284,36 @@ func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (ho
 		each(b, s.sql(lockPrimariesSQL), []any{uuids(primaries)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var reason string
-			err := row.Scan(&id, &reason)
+			if err := row.Scan(&id, &reason); err != nil {
+				return err
+			}
+
 			waitsFor[id] = reason
-			return err
+			return nil
 		})
 	}
 
 	return func(w Waiting) bool {
-		if p := w.Premise; p != nil && p.Limits != nil {
-			return current(p.Limits)
+		switch {
+		case w.Premise == nil:
+			return true
+		case w.Premise.Limits != nil:
+			return limitsAreCurrent(w.Premise.Limits)
+		default:
+			return waitsFor[w.Premise.Primary] == w.Premise.PrimaryWaitsFor
 		}
-		return w.Premise == nil || waitsFor[w.Premise.Primary] == w.Premise.PrimaryWaitsFor
 	}
 }
 
 // Record writes a batch in one transaction and returns the IDs whose claims were still held. Nothing is written for
 // lost claims. Rows whose ctid has changed, and waits whose premise has, need a second transaction; see InPart.
 func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([]uuid.UUID, error) {
-	batch.Sent = sortedByID(batch.Sent, func(f *Sent) *uuid.UUID { return &f.ID })
-	batch.Ended = sortedByID(batch.Ended, func(f *Ended) *uuid.UUID { return &f.ID })
-	batch.Released = sortedByID(batch.Released, func(f *Released) *uuid.UUID { return &f.ID })
-	batch.Retried = sortedByID(batch.Retried, func(f *Retried) *uuid.UUID { return &f.ID })
-	batch.Waiting = sortedByID(batch.Waiting, func(f *Waiting) *uuid.UUID { return &f.ID })
+	batch.sortByID()
 	located, unlocated := byLocation(batch.Sent)
+
 	found := make([]uuid.UUID, 0, len(located))
 	done := make([]uuid.UUID, 0, batch.Len())
-	var holds func(Waiting) bool
-
+	var premiseHolds func(Waiting) bool
 	err := recording(ctx, pool, func(b *pgx.Batch) {
 		if len(unlocated) > 0 {
 			b.Queue(s.sql(sentByIDSQL), sentArgs(unlocated, batch.Events)...).Query(collectArray(&done))
@@ -319,13 +328,14 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 			b.Queue(s.sql(releaseSQL), releaseArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if len(batch.Waiting) > 0 {
-			holds = s.queueWaits(b, batch.Waiting, &done)
+			premiseHolds = s.queueWaits(b, batch.Waiting, &done)
 		}
 
 		s.queueUsageReturn(b, batch.Unused)
 		if len(batch.Fallbacks) > 0 {
 			b.Queue(s.sql(decideFallbacksSQL), uuids(batch.Fallbacks), primaryChanged)
 		}
+
 		if len(located) > 0 { // last, because it changes the transaction's join settings
 			b.Queue(hashedSQL)
 			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))
@@ -337,36 +347,66 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	if err != nil {
 		return nil, err
 	}
-
 	done = append(done, found...)
-	if moved := without(located, found); len(moved) > 0 {
-		err = recording(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(sentByIDSQL), sentArgs(moved, batch.Events)...).Query(collectArray(&done))
-			if batch.Webhooks {
-				s.queueFanOut(b, moved, nil)
-			}
-		})
-	}
 
-	if outdated := slices.DeleteFunc(slices.Clone(batch.Waiting), holds); err == nil && len(outdated) > 0 {
-		err = recording(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(shortenWaitsSQL), waitingColumns.args(outdated)...) })
-	}
-	if err != nil {
+	moved := without(located, found)
+	if err := s.recordMoved(ctx, pool, batch, moved, &done); err != nil {
 		return nil, &partError{err}
 	}
+
+	outdated := slices.DeleteFunc(slices.Clone(batch.Waiting), premiseHolds)
+	if err := s.shortenWaits(ctx, pool, outdated); err != nil {
+		return nil, &partError{err}
+	}
+
 	return done, nil
+}
+
+// recordMoved records the batch's sent jobs that were not found at their ctid, and adds their IDs to done.
+func (s *Store) recordMoved(ctx context.Context, pool *pgxpool.Pool, batch *Batch, moved []Sent, done *[]uuid.UUID) error {
+	if len(moved) == 0 {
+		return nil
+	}
+
+	return recording(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sentByIDSQL), sentArgs(moved, batch.Events)...).Query(collectArray(done))
+		if batch.Webhooks {
+			s.queueFanOut(b, moved, nil)
+		}
+	})
+}
+
+// shortenWaits makes jobs due soon, because the Premise of their waits no longer holds.
+func (s *Store) shortenWaits(ctx context.Context, pool *pgxpool.Pool, waits []Waiting) error {
+	if len(waits) == 0 {
+		return nil
+	}
+
+	return recording(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(shortenWaitsSQL), waitingColumns.args(waits)...)
+	})
+}
+
+// sortByID puts the outcomes in lock order.
+func (b *Batch) sortByID() {
+	b.Sent = sortedByID(b.Sent, func(f *Sent) *uuid.UUID { return &f.ID })
+	b.Ended = sortedByID(b.Ended, func(f *Ended) *uuid.UUID { return &f.ID })
+	b.Released = sortedByID(b.Released, func(f *Released) *uuid.UUID { return &f.ID })
+	b.Retried = sortedByID(b.Retried, func(f *Retried) *uuid.UUID { return &f.ID })
+	b.Waiting = sortedByID(b.Waiting, func(f *Waiting) *uuid.UUID { return &f.ID })
 }
 
 // sortedByID sorts positions rather than the items, which are expensive to swap.
 func sortedByID[T any](items []T, id func(*T) *uuid.UUID) []T {
 	order := make([]int, len(items))
-	sorted := make([]T, len(items))
-
 	for i := range order {
 		order[i] = i
 	}
+	slices.SortFunc(order, func(a, b int) int {
+		return bytes.Compare(id(&items[a])[:], id(&items[b])[:])
+	})
 
-	slices.SortFunc(order, func(a, b int) int { return bytes.Compare(id(&items[a])[:], id(&items[b])[:]) })
+	sorted := make([]T, len(items))
 	for i, from := range order {
 		sorted[i] = items[from]
 	}
@@ -390,7 +430,7 @@ func byLocation(all []Sent) (located, unlocated []Sent) {
 }
 
 // without returns the claims that are not in done.
-func without(all []Sent, done []uuid.UUID) (left []Sent) {
+func without(all []Sent, done []uuid.UUID) []Sent {
 	if len(all) == len(done) {
 		return nil
 	}
@@ -400,6 +440,7 @@ func without(all []Sent, done []uuid.UUID) (left []Sent) {
 		ids[id] = struct{}{}
 	}
 
+	var left []Sent
 	for _, f := range all {
 		if _, ok := ids[f.ID]; !ok {
 			left = append(left, f)

@@ -24,7 +24,10 @@ const mayBeDeliveredSQL = `(o.reason is not distinct from 'ambiguous'
        or exists (select from @notification_attempts a where a.id = o.id and ` + ambiguousClassSQL + ` and ` + unknownAttemptSQL + ` offset 0))`
 
 // RedriveCount counts the jobs of a bulk redrive.
-type RedriveCount struct{ Jobs, MayBeDelivered int }
+type RedriveCount struct {
+	Jobs           int
+	MayBeDelivered int
+}
 
 // Add adds other to c.
 func (c *RedriveCount) Add(other RedriveCount) {
@@ -140,7 +143,9 @@ select count(*), count(*) filter (where ` + mayBeDeliveredSQL + `) from gone o`)
 var lockRedriveRateSQL = register(`select pg_advisory_xact_lock(hashtextextended('@ pace ' || coalesce($1::text, '*'), 0))`)
 
 // RedriveMany requeues the given jobs that are still redrivable and returns their number.
-func (s *Store) RedriveMany(ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By) (retried RedriveCount, err error) {
+func (s *Store) RedriveMany(
+	ctx context.Context, q Querier, bulk *Bulk, jobs []uuid.UUID, by By,
+) (retried RedriveCount, err error) {
 	if bulk.Every > 0 {
 		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), bulk.Tenant); err != nil {
 			return retried, err
@@ -168,10 +173,10 @@ type redriveScan struct {
 	key    string
 }
 
-func registerRedriveScan(w indexScan) redriveScan {
+func registerRedriveScan(scan indexScan) redriveScan {
 	return redriveScan{
-		find:   register(findRedrivableTemplate, "{walk}", w.after("x", "$6")),
-		length: register(lengthTemplate, "{walk}", w.after("x", "$6")),
+		find:   register(findRedrivableTemplate, "{walk}", scan.after("x", "$6")),
+		length: register(lengthTemplate, "{walk}", scan.after("x", "$6")),
 	}
 }
 
@@ -190,57 +195,61 @@ func (b *Bulk) byStatus() redriveScan {
 }
 
 func (b *Bulk) byKey(key string) redriveScan {
-	w := redriveByKey
+	scan := redriveByKey
 	if hasName(b.Tenant) {
-		w = redriveTenantByKey
+		scan = redriveTenantByKey
 	}
-	w.key = key
-	return w
+	scan.key = key
+	return scan
 }
 
 // redriveScans picks the shorter scan, because either the recipient's jobs or the failed jobs can be far more numerous.
 func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk) ([]redriveScan, error) {
-	ended := []redriveScan{bulk.byStatus()}
+	byStatus := []redriveScan{bulk.byStatus()}
 	if bulk.RecipientKeys == nil {
-		return ended, nil
+		return byStatus, nil
 	}
 
-	own := make([]redriveScan, len(bulk.RecipientKeys))
+	byKey := make([]redriveScan, len(bulk.RecipientKeys))
 	for i, k := range bulk.RecipientKeys {
-		own[i] = bulk.byKey(k.Key)
+		byKey[i] = bulk.byKey(k.Key)
 	}
 
-	for most := searchBatch; most <= remainingCap; most *= 10 {
-		for _, scans := range [][]redriveScan{own, ended} {
-			n, err := s.length(ctx, pool, bulk, scans, most)
+	// Raise the limit until one of the candidates ends below it.
+	candidates := [][]redriveScan{byKey, byStatus}
+	for limit := searchBatch; limit <= remainingCap; limit *= 10 {
+		for _, scans := range candidates {
+			entries, err := s.length(ctx, pool, bulk, scans, limit)
 			if err != nil {
-				return scans, err
+				return nil, err
 			}
-			if n < most {
+			if entries < limit {
 				return scans, nil
 			}
 		}
 	}
 
-	return own, nil
+	return byKey, nil
 }
 
-// length counts the entries of the scans up to most.
-func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scans []redriveScan, most int) (total int, err error) {
-	for _, w := range scans {
+// length counts the entries of the scans up to limit.
+func (s *Store) length(
+	ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scans []redriveScan, limit int,
+) (total int, err error) {
+	for _, scan := range scans {
 		var n int
 		err = poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(w.length), bulk.scanArgs(w, uuid.Nil, most)...).QueryRow(func(row pgx.Row) error { return row.Scan(&n) })
+			b.Queue(s.sql(scan.length), bulk.scanArgs(scan, uuid.Nil, limit)...).QueryRow(scanInto(&n))
 		})
 		if TookTooLong(err) { // treat a timeout as a long scan
-			return most, nil
+			return limit, nil
+		}
+		if err != nil {
+			return 0, err
 		}
 
 		total += n
-		if err != nil {
-			return total, err
-		}
-		if total >= most {
+		if total >= limit {
 			return total, nil
 		}
 	}
@@ -248,26 +257,27 @@ func (s *Store) length(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scan
 	return total, nil
 }
 
-// scanArgs returns the arguments to scan up to limit entries of w after an ID.
-func (b *Bulk) scanArgs(w redriveScan, after uuid.UUID, limit int) []any {
-	return append(b.scope(), pgUUID(after), limit, w.key)
+// scanArgs returns the arguments to scan up to limit entries of a scan after an ID.
+func (b *Bulk) scanArgs(scan redriveScan, after uuid.UUID, limit int) []any {
+	return append(b.scope(), pgUUID(after), limit, scan.key)
 }
 
 // Redrivable returns up to limit matching jobs after an ID, oldest first. A short result means that there are no more.
-func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, after uuid.UUID, limit int) (found []uuid.UUID, err error) {
+func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, after uuid.UUID, limit int) ([]uuid.UUID, error) {
 	scans, err := s.redriveScans(ctx, pool, bulk)
 	if err != nil {
 		return nil, err
 	}
 
-	for _, w := range scans {
-		own, err := search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
-			return s.sql(w.find), bulk.scanArgs(w, after, entries)
+	var found []uuid.UUID
+	for _, scan := range scans {
+		matches, err := search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
+			return s.sql(scan.find), bulk.scanArgs(scan, after, entries)
 		})
 		if err != nil {
 			return nil, err
 		}
-		found = append(found, own...)
+		found = append(found, matches...)
 	}
 
 	slices.SortFunc(found, func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })

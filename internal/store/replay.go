@@ -76,9 +76,11 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 
 	var now time.Time
 	err = query(ctx, q, s.sql(eventTimeSQL), nil, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{timeScanner{&now}}, func() error { return nil })
-		return err
+		return scanOptional(rows, timeScanner{&now})
 	})
+	if err != nil {
+		return err
+	}
 
 	var ids, topics, bodies []string
 	for _, e := range build(&secret) {
@@ -93,10 +95,11 @@ func (s *Store) WriteRestoreEvents(ctx context.Context, q Querier, build func(*S
 		topics = append(topics, e.Type)
 		bodies = append(bodies, string(body))
 	}
-
-	if err == nil && ids != nil {
-		_, err = q.Exec(ctx, s.sql(restoreEventsSQL), ids, topics, bodies)
+	if ids == nil {
+		return nil
 	}
+
+	_, err = q.Exec(ctx, s.sql(restoreEventsSQL), ids, topics, bodies)
 	return err
 }
 
@@ -105,24 +108,27 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 		return nil
 	}
 
-	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
+	return s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
+		var events []journal.Event
 		for _, e := range entries {
-			if !e.Undeliverable() {
-				events = append(events, journal.Event{
-					Type:          journal.SuppressionChanged,
-					AddressHashes: []string{k.Format(e.Hash)},
-					Tenant:        e.Tenant,
-					AllTenants:    e.AllTenants,
-					Channel:       e.Channel,
-					Category:      e.Category,
-					Reason:        e.Reason,
-					Provider:      e.Provider,
-					Source:        e.Source,
-					JobCategory:   e.JobCategory,
-					ExpiresAt:     e.ExpiresAt.UTC(),
-					Removed:       removed,
-				})
+			if e.Undeliverable() {
+				continue
 			}
+
+			events = append(events, journal.Event{
+				Type:          journal.SuppressionChanged,
+				AddressHashes: []string{k.Format(e.Hash)},
+				Tenant:        e.Tenant,
+				AllTenants:    e.AllTenants,
+				Channel:       e.Channel,
+				Category:      e.Category,
+				Reason:        e.Reason,
+				Provider:      e.Provider,
+				Source:        e.Source,
+				JobCategory:   e.JobCategory,
+				ExpiresAt:     e.ExpiresAt.UTC(),
+				Removed:       removed,
+			})
 		}
 
 		return events
@@ -155,13 +161,14 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 		return nil
 	}
 
-	return s.WriteRestoreEvents(ctx, q, func(k *Secret) (events []journal.Event) {
+	return s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
 		block := k.tombstoneCipher()
 		keyed := func(hash uuid.UUID) string {
 			block.Encrypt(hash[:], hash[:])
 			return hex.EncodeToString(hash[:])
 		}
 
+		var events []journal.Event
 		for some := range slices.Chunk(keys, journal.MaxNoticeHashes) {
 			e := journal.Event{
 				Type:       journal.NoticeWithdrawn,
@@ -197,7 +204,9 @@ func (k *Secret) ReadWithdrawal(e *journal.Event) (w Withdrawal, ok bool) {
 	ok = e.TenantHash == k.Pseudonym(NameTenant, e.Tenant)
 	plain := func(text string) uuid.UUID {
 		hash, err := uuid.Parse(text)
-		ok = ok && err == nil
+		if err != nil {
+			ok = false
+		}
 		block.Decrypt(hash[:], hash[:])
 		return hash
 	}
@@ -326,15 +335,25 @@ select count(*) from gone`, "{end}", ending{
 )
 
 // ReplaySent makes jobs SENT and counts their usage. They must be locked, and not Billed. omitted is keyed by digest.
-func (s *Store) ReplaySent(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, omitted map[uuid.UUID]Omissions) error {
-	_, err := s.replayCalls(ctx, tx, ids, at, replaySentSQL, billReplayedSQL)
+func (s *Store) ReplaySent(
+	ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, omitted map[uuid.UUID]Omissions,
+) error {
+	if _, err := s.replayCalls(ctx, tx, ids, at, replaySentSQL, billReplayedSQL); err != nil {
+		return err
+	}
+
 	for _, id := range ids {
-		if items := omitted[id]; err == nil && items != nil {
-			r := Rendering{Omitted: slices.Collect(maps.Keys(items)), Omissions: items}
-			_, err = tx.Exec(ctx, s.sql(replayOmissionsSQL), pgUUID(id), r.Encode())
+		items := omitted[id]
+		if items == nil {
+			continue
+		}
+
+		r := Rendering{Omitted: slices.Collect(maps.Keys(items)), Omissions: items}
+		if _, err := tx.Exec(ctx, s.sql(replayOmissionsSQL), pgUUID(id), r.Encode()); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // ReplayUnknown dead-letters unfinished jobs as ambiguous, and returns those that it changed. They must be locked.
@@ -343,7 +362,9 @@ func (s *Store) ReplayUnknown(ctx context.Context, tx Querier, ids []uuid.UUID, 
 }
 
 // replayCalls ends jobs that have reached a provider, and settles their fallbacks and primaries.
-func (s *Store) replayCalls(ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, end statement, then ...statement) ([]uuid.UUID, error) {
+func (s *Store) replayCalls(
+	ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, end statement, then ...statement,
+) ([]uuid.UUID, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
@@ -361,14 +382,17 @@ func (s *Store) replayCalls(ctx context.Context, tx Querier, ids []uuid.UUID, at
 	}
 
 	primaries, err := collect(ctx, tx, s.sql(replayFallbacksSQL), []any{uuids(ended)}, pgx.RowTo[uuid.UUID])
-	if err == nil && len(primaries) > 0 {
-		_, err = tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started")
-		if err == nil {
-			err = s.EndLostClaims(ctx, tx, primaries)
-		}
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	if len(primaries) > 0 {
+		if _, err := tx.Exec(ctx, s.sql(cancelJobsSQL), uuids(primaries), "fallback_started"); err != nil {
+			return nil, err
+		}
+		if err := s.EndLostClaims(ctx, tx, primaries); err != nil {
+			return nil, err
+		}
 	}
 
 	return ended, s.SettleFallbacksOf(ctx, tx, append(ended, primaries...)...)
@@ -383,9 +407,10 @@ func (s *Store) EndLostClaims(ctx context.Context, tx Querier, ids []uuid.UUID) 
 // WaitingItem is an item that is in no digest yet.
 type WaitingItem struct {
 	DigestBucket
-	Address, Group string // Address is the same for the items of one bucket
-	ScheduledAt    time.Time
-	ExpiresAt      time.Time
+	Address     string // the same for the items of one bucket
+	Group       string
+	ScheduledAt time.Time
+	ExpiresAt   time.Time
 }
 
 var waitingItemsSQL = register(`
@@ -402,9 +427,21 @@ func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, er
 		return nil, err
 	}
 
-	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, func(row pgx.CollectableRow) (i WaitingItem, err error) {
-		err = row.Scan(&i.Item, &i.Tenant, &i.User, &i.Channel, &i.RecipientKey, &i.Category, &i.Key, &i.Address, &i.Group,
-			timeScanner{&i.ScheduledAt}, timeScanner{&i.ExpiresAt})
+	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, func(row pgx.CollectableRow) (WaitingItem, error) {
+		var i WaitingItem
+		err := row.Scan(
+			&i.Item,
+			&i.Tenant,
+			&i.User,
+			&i.Channel,
+			&i.RecipientKey,
+			&i.Category,
+			&i.Key,
+			&i.Address,
+			&i.Group,
+			timeScanner{&i.ScheduledAt},
+			timeScanner{&i.ExpiresAt},
+		)
 		return i, err
 	})
 }
@@ -439,7 +476,8 @@ select x.kind, x.name, u.tenant, u.id, null
 // EachName visits the names of stored users. With all, it also visits those in jobs and other data.
 func (s *Store) EachName(ctx context.Context, tx Querier, all bool, visit func(Name)) error {
 	var n Name
-	return s.scanAll(ctx, tx, namesSQL, []any{all}, []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}}, func() { visit(n) })
+	targets := []any{&n.Kind, &n.Text, &n.Tenant, &n.User, timeScanner{&n.Since}}
+	return s.scanAll(ctx, tx, namesSQL, []any{all}, targets, func() { visit(n) })
 }
 
 // Contact is a stored user's current address or device.
@@ -459,8 +497,9 @@ var (
 
 // EachContact visits the contacts of all tenants.
 func (s *Store) EachContact(ctx context.Context, tx Querier, visit func(Contact)) error {
-	var k Contact
-	return s.scanAll(ctx, tx, everyContactSQL, nil, []any{&k.Tenant, &k.Ref, &k.Channel, &k.Canonical, &k.Device}, func() { visit(k) })
+	var c Contact
+	targets := []any{&c.Tenant, &c.Ref, &c.Channel, &c.Canonical, &c.Device}
+	return s.scanAll(ctx, tx, everyContactSQL, nil, targets, func() { visit(c) })
 }
 
 // EachNoticeKey visits the keys of all tenants' notices.

@@ -11,12 +11,13 @@ import (
 
 // SentMessage is a job that a report with a provider's message ID may be about.
 type SentMessage struct {
-	JobID                uuid.UUID
-	ProviderID, Provider string // Provider is empty unless the channel has several
-	Tenant               string
-	Channel              string
-	Recipient            string
-	InFlight             bool // its ProviderID is not known yet
+	JobID      uuid.UUID
+	ProviderID string
+	Provider   string // empty unless the channel has several
+	Tenant     string
+	Channel    string
+	Recipient  string
+	InFlight   bool // its ProviderID is not known yet
 }
 
 // An index on provider_id would slow every delivery, so this searches each recipient's latest jobs, and the latest of all.
@@ -37,8 +38,11 @@ select o.id, coalesce(o.provider_id, ''), coalesce(o.provider, ''), n.tenant, n.
 
 // FindMessages looks for provider IDs among the recipients' recent jobs and the given number of latest finished jobs. It also
 // returns the recipients' jobs in flight. A job may be listed twice.
-func (s *Store) FindMessages(ctx context.Context, tx Querier, providerIDs, recipientKeys []string, latest int) ([]SentMessage, error) {
-	return collect(ctx, tx, s.sql(findMessagesSQL), []any{providerIDs, distinct(recipientKeys), latest}, pgx.RowToStructByPos[SentMessage])
+func (s *Store) FindMessages(
+	ctx context.Context, tx Querier, providerIDs, recipientKeys []string, latest int,
+) ([]SentMessage, error) {
+	args := []any{providerIDs, distinct(recipientKeys), latest}
+	return collect(ctx, tx, s.sql(findMessagesSQL), args, pgx.RowToStructByPos[SentMessage])
 }
 
 // Owner is what decides the scope of a job's reports. It outlives the job, because people complain weeks later.
@@ -74,8 +78,9 @@ func (s *Store) Owners(ctx context.Context, q Querier, jobs []uuid.UUID) ([]Owne
 		return nil, nil
 	}
 
-	return collect(ctx, q, s.sql(ownersSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) (o Owner, err error) {
-		err = row.Scan(&o.JobID, &o.Tenant, &o.Channel, &o.Category, timeScanner{&o.FinishedAt})
+	return collect(ctx, q, s.sql(ownersSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) (Owner, error) {
+		var o Owner
+		err := row.Scan(&o.JobID, &o.Tenant, &o.Channel, &o.Category, timeScanner{&o.FinishedAt})
 		return o, err
 	})
 }
@@ -97,6 +102,8 @@ with walk as materialized (
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneOwners deletes the owners of jobs that finished more than keep ago.
-func (s *Store) PruneOwners(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneOwners(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneOwnersSQL), after, keep, limit)
 }

@@ -25,11 +25,11 @@ on conflict (tenant, provider) do update set last_at = excluded.last_at where ex
 
 // RecordReportAuth starts, extends or ends a provider's Rejection.
 func (s *Store) RecordReportAuth(ctx context.Context, q Querier, tenant, provider string, authentic bool) error {
-	sql := addRejectionSQL
+	st := addRejectionSQL
 	if authentic {
-		sql = endRejectionSQL
+		st = endRejectionSQL
 	}
-	_, err := q.Exec(ctx, s.sql(sql), tenant, provider)
+	_, err := q.Exec(ctx, s.sql(st), tenant, provider)
 	return err
 }
 
@@ -40,13 +40,17 @@ select r.tenant, r.provider, r.since from @report_rejections r
  where ($1::text is null or r.tenant = $1) and not ` + staleRejectionSQL + ` order by r.tenant, r.provider limit 20`)
 
 // Rejections returns up to 20 rejections that were extended in the last day. tenant may be nil.
-func (s *Store) Rejections(ctx context.Context, pool *pgxpool.Pool, tenant *string) (all []Rejection, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) Rejections(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]Rejection, error) {
+	var all []Rejection
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(rejectionsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
 			var r Rejection
-			err := row.Scan(&r.Tenant, &r.Provider, timeScanner{&r.Since})
+			if err := row.Scan(&r.Tenant, &r.Provider, timeScanner{&r.Since}); err != nil {
+				return err
+			}
+
 			all = append(all, r)
-			return err
+			return nil
 		})
 	})
 	return all, err

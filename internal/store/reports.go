@@ -19,7 +19,10 @@ import (
 )
 
 // ReportID is a report's primary key. JobID is uuid.Nil if the report is unmatched.
-type ReportID struct{ JobID, Key uuid.UUID }
+type ReportID struct {
+	JobID uuid.UUID
+	Key   uuid.UUID
+}
 
 // Report is a row of delivery_reports.
 type Report struct {
@@ -89,18 +92,40 @@ const reportFieldsSQL = `r.job_id, r.key, r.occurred_at, r.received_at, coalesce
 // sameReportSQL finds report r by the primary key in x.
 const sameReportSQL = `r.job_id = any(array[x.job_id]) and r.key = any(array[x.key])`
 
-func scanReport(row pgx.CollectableRow) (r Report, err error) {
+func scanReport(row pgx.CollectableRow) (Report, error) {
+	var r Report
 	var suppressFor int64
 	var likely pgtype.Text
-	err = row.Scan(&r.JobID, &r.Key, timeScanner{&r.At}, timeScanner{&r.ReceivedAt}, &suppressFor, &r.Authenticated, &r.Events,
-		&r.Kind, &r.Provider, &r.ProviderID, &r.Address, &r.Code, &r.Detail, &r.Tenant, &r.Channel, &r.RecipientKey, &r.MayBeOptOut,
-		&r.List, &likely)
+	err := row.Scan(
+		&r.JobID,
+		&r.Key,
+		timeScanner{&r.At},
+		timeScanner{&r.ReceivedAt},
+		&suppressFor,
+		&r.Authenticated,
+		&r.Events,
+		&r.Kind,
+		&r.Provider,
+		&r.ProviderID,
+		&r.Address,
+		&r.Code,
+		&r.Detail,
+		&r.Tenant,
+		&r.Channel,
+		&r.RecipientKey,
+		&r.MayBeOptOut,
+		&r.List,
+		&likely,
+	)
+	if err != nil {
+		return Report{}, err
+	}
 
 	r.SuppressFor = fromMicros(suppressFor)
 	if likely.Valid {
 		r.LikelyTenants = strings.Split(likely.String, "\n")
 	}
-	return r, err
+	return r, nil
 }
 
 var beginReportsSQL = register(`
@@ -122,11 +147,15 @@ func (s *Store) InsertReports(ctx context.Context, tx Querier, reports []Report)
 	})
 
 	ids, err := collect(ctx, tx, s.sql(insertReportsSQL), reportColumns.args(reports), pgx.RowToStructByPos[ReportID])
+	if err != nil {
+		return nil, err
+	}
+
 	inserted := make(map[ReportID]bool, len(ids))
 	for _, id := range ids {
 		inserted[id] = true
 	}
-	return inserted, err
+	return inserted, nil
 }
 
 var reportsSQL = register(`
@@ -136,8 +165,14 @@ select ` + reportFieldsSQL + ` from unnest($1::uuid[]) x (id)
 // Reports returns up to 1,000 reports of each job, oldest first.
 func (s *Store) Reports(ctx context.Context, q Querier, jobs ...uuid.UUID) ([]Report, error) {
 	reports, err := collect(ctx, q, s.sql(reportsSQL), []any{uuids(jobs)}, scanReport)
-	slices.SortFunc(reports, func(a, b Report) int { return cmp.Or(a.At.Compare(b.At), a.ReceivedAt.Compare(b.ReceivedAt)) })
-	return reports, err
+	if err != nil {
+		return nil, err
+	}
+
+	slices.SortFunc(reports, func(a, b Report) int {
+		return cmp.Or(a.At.Compare(b.At), a.ReceivedAt.Compare(b.ReceivedAt))
+	})
+	return reports, nil
 }
 
 // The index holds a hash, because a push token can be too long for an index entry.
@@ -163,7 +198,8 @@ select ` + reportFieldsSQL + ` from unnest($1::text[]) k (key)
 
 // RecipientReports returns the reports on the latest jobs that have the same tenant, channel and recipient as job.
 func (s *Store) RecipientReports(ctx context.Context, q Querier, job *ReportedJob) ([]Report, error) {
-	return collect(ctx, q, s.sql(recipientReportsSQL), []any{[]string{job.RecipientKey}, job.Tenant, job.Channel, job.Recipient}, scanReport)
+	args := []any{[]string{job.RecipientKey}, job.Tenant, job.Channel, job.Recipient}
+	return collect(ctx, q, s.sql(recipientReportsSQL), args, scanReport)
 }
 
 // Each recheck triples the report's age at the next one, up to an interval of ten minutes, or 11 s if it has a job.
@@ -187,13 +223,11 @@ type Rechecks struct {
 }
 
 // ClaimRechecks returns reports whose recheck became due at from or later, and schedules their next one.
-func (s *Store) ClaimRechecks(ctx context.Context, pool *pgxpool.Pool, from time.Time, limit int) (due Rechecks, err error) {
-	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(claimRechecksSQL), limit, lowAt(Cursor{At: from})).Query(func(rows pgx.Rows) (err error) {
-			due.Reports, err = pgx.CollectRows(rows, scanReport)
-			return err
-		})
-		b.Queue(s.sql(reportsActiveSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&due.Now, &due.Active) })
+func (s *Store) ClaimRechecks(ctx context.Context, pool *pgxpool.Pool, from time.Time, limit int) (Rechecks, error) {
+	var due Rechecks
+	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(claimRechecksSQL), limit, lowAt(Cursor{At: from})).Query(collectInto(&due.Reports, scanReport))
+		b.Queue(s.sql(reportsActiveSQL)).QueryRow(scanInto(&due.Now, &due.Active))
 	})
 	return due, err
 }
@@ -248,13 +282,33 @@ select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''),
 
 // LockReportedJobs reads jobs, and locks them against erasure and other reports.
 func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUID) ([]ReportedJob, error) {
-	return collect(ctx, tx, s.sql(lockReportedJobsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (j ReportedJob, err error) {
-		err = row.Scan(&j.ID, &j.Tenant, &j.Channel, &j.IdempotencyKey, &j.Group, &j.Category, &j.User, &j.Recipient, &j.RecipientKey,
-			&j.Sensitive, &j.Erased, &j.HasFallback, &j.State, &j.TriedElsewhere, &j.ProviderID)
+	return collect(ctx, tx, s.sql(lockReportedJobsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (ReportedJob, error) {
+		var j ReportedJob
+		err := row.Scan(
+			&j.ID,
+			&j.Tenant,
+			&j.Channel,
+			&j.IdempotencyKey,
+			&j.Group,
+			&j.Category,
+			&j.User,
+			&j.Recipient,
+			&j.RecipientKey,
+			&j.Sensitive,
+			&j.Erased,
+			&j.HasFallback,
+			&j.State,
+			&j.TriedElsewhere,
+			&j.ProviderID,
+		)
+		if err != nil {
+			return ReportedJob{}, err
+		}
+
 		if j.Erased {
 			j.IdempotencyKey = "" // it may contain the address
 		}
-		return j, err
+		return j, nil
 	})
 }
 
@@ -280,9 +334,10 @@ func (s *Store) SetDeliveryStates(ctx context.Context, tx Querier, jobs []Report
 var reportedPayloadSQL = register(`select ` + visiblePayloadSQL + ` from @notifications n where n.id = $1`)
 
 // ReportedPayload returns the payload of a locked job. It is null if it is sensitive, erased or lost.
-func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJob) (payload []byte, err error) {
+func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJob) ([]byte, error) {
+	var payload []byte
 	var packed bool
-	err = tx.QueryRow(ctx, s.sql(reportedPayloadSQL), pgUUID(job.ID)).Scan(&payload, &packed)
+	err := tx.QueryRow(ctx, s.sql(reportedPayloadSQL), pgUUID(job.ID)).Scan(&payload, &packed)
 	if err != nil {
 		return payload, err
 	}
@@ -360,15 +415,19 @@ func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 	each(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
 		var name string
 		var rates ReportRates
-		err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained)
+		if err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained); err != nil {
+			return err
+		}
 
-		i, found := slices.BinarySearchFunc(*channels, name, func(c ChannelRow, name string) int { return cmp.Compare(c.Name, name) })
+		i, found := slices.BinarySearchFunc(*channels, name, func(c ChannelRow, name string) int {
+			return cmp.Compare(c.Name, name)
+		})
 		if !found {
 			*channels = slices.Insert(*channels, i, ChannelRow{Name: name})
 		}
 
 		(*channels)[i].Reports = rates
-		return err
+		return nil
 	})
 }
 
@@ -421,7 +480,9 @@ select (select count(*) from walk), (select count(*) from gone), (select max(id:
 
 // PruneReports deletes reports that have outlived their job, because an earlier release deleted it or they arrived during
 // its deletion.
-func (s *Store) PruneReports(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneReports(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneReportsSQL), after, keep, limit)
 }
 

@@ -93,15 +93,19 @@ var requestsSQL = register(`select ` + requestColumns + `, x.id from unnest($1::
 // Requests returns the request of each job that exists, by the job's ID. It does not check tenants.
 func (s *Store) Requests(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]Request, error) {
 	found := make(map[uuid.UUID]Request, len(jobs))
-	return found, poolRead(ctx, pool, func(b *pgx.Batch) {
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(requestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var r Request
-			err := row.Scan(append(r.fields(), &id)...)
+			if err := row.Scan(append(r.fields(), &id)...); err != nil {
+				return err
+			}
+
 			found[id] = r
-			return err
+			return nil
 		})
 	})
+	return found, err
 }
 
 // While worker_options has request_events, every transaction that may change an outcome adds its jobs to finished_jobs. The
@@ -148,15 +152,19 @@ type RequestBacklog struct {
 }
 
 // RequestEventsState looks for up to limit jobs that await their events, so it takes as long as the search of a batch.
-func (s *Store) RequestEventsState(ctx context.Context, pool *pgxpool.Pool, limit int) (state RequestBacklog, err error) {
+func (s *Store) RequestEventsState(ctx context.Context, pool *pgxpool.Pool, limit int) (RequestBacklog, error) {
+	var state RequestBacklog
 	var first pgtype.UUID
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(requestEventsStateSQL), limit).QueryRow(func(row pgx.Row) error { return row.Scan(&state.Started, &first) })
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(requestEventsStateSQL), limit).QueryRow(scanInto(&state.Started, &first))
 	})
+	if err != nil {
+		return RequestBacklog{}, err
+	}
 
 	state.Waiting = first.Valid
 	copy(state.After[:], first.Bytes[:6]) // its time, without the version that follows
-	return state, err
+	return state, nil
 }
 
 // RequestEventsDue reports whether a worker with the option has anything to do.
@@ -196,8 +204,11 @@ func (s *Store) ExpireRequestEvents(ctx context.Context, pool *pgxpool.Pool, lim
 			return nil
 		})
 	})
+	if err != nil {
+		return false, deleted, err
+	}
 
-	return stopped && err == nil, deleted, err
+	return stopped, deleted, nil
 }
 
 // finishedJob is a row of finished_jobs.
@@ -272,18 +283,36 @@ type requestEventBody struct {
 	Timestamp string    `json:"timestamp"`
 }
 
-func scanRequestEvent(row pgx.CollectableRow) (e DetailedEvent, err error) {
+func scanRequestEvent(row pgx.CollectableRow) (DetailedEvent, error) {
 	body := requestEventBody{EventID: uuid.Must(uuid.NewV7()), Type: TopicRequestFinished}
+	var e DetailedEvent
 	var at time.Time
-	err = row.Scan(&body.JobID, &body.Outcome, &body.DecidedBy, &body.Sequence, timeScanner{&at}, &e.Reason, &e.Tenant, &e.Channel,
-		&e.IdempotencyKey, &e.Group, &e.Category, &e.User, &e.RecipientKey)
-	body.Timestamp = at.UTC().Format("2006-01-02T15:04:05.000Z")
+	err := row.Scan(
+		&body.JobID,
+		&body.Outcome,
+		&body.DecidedBy,
+		&body.Sequence,
+		timeScanner{&at},
+		&e.Reason,
+		&e.Tenant,
+		&e.Channel,
+		&e.IdempotencyKey,
+		&e.Group,
+		&e.Category,
+		&e.User,
+		&e.RecipientKey,
+	)
+	if err != nil {
+		return DetailedEvent{}, err
+	}
+
+	body.Timestamp = eventTimestamp(at)
 	e.ID = body.EventID
 	e.Topic = body.Type
 	e.JobID = body.JobID
 	e.Key = body.JobID.String()
 	e.Body, _ = json.Marshal(body) // these types always encode
-	return e, err
+	return e, nil
 }
 
 // RequestBatch is the result of PublishRequestEvents.
@@ -295,58 +324,66 @@ type RequestBatch struct {
 
 // PublishRequestEvents writes the events for the finished jobs after an ID, in one transaction that waits for no lock. It
 // handles limit requests, or more to complete a digest. Tenants' endpoints get the events even if outbox is false.
-func (s *Store) PublishRequestEvents(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int, outbox bool) (RequestBatch, error) {
+func (s *Store) PublishRequestEvents(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int, outbox bool,
+) (RequestBatch, error) {
 	var done RequestBatch
-	err := InTx(ctx, pool, func(tx Querier) error {
-		if _, err := tx.Exec(ctx, beforeRequestEventsSQL); err != nil {
-			return err
-		}
-
-		jobs, err := collect(ctx, tx, s.sql(takeFinishedSQL), []any{pgUUID(after), limit}, pgx.RowToStructByPos[finishedJob])
-		if err != nil {
-			return err
-		}
-		if len(jobs) == 0 {
-			return nil
-		}
-
-		if last := jobs[len(jobs)-1]; last.More {
-			done.Next = last.ID
-		}
-
-		locked, complete, err := s.lockRequests(ctx, tx, jobs)
-		if err != nil {
-			return err
-		}
-
-		events, err := collect(ctx, tx, s.sql(changeOutcomesSQL), []any{uuids(locked)}, scanRequestEvent)
-		if err != nil {
-			return err
-		}
-
-		for i := range events {
-			events[i].Outbox = outbox
-		}
-
-		done.Events = len(events)
-		done.Skipped = len(complete) < len(jobs)
-
-		if err := s.PublishJobEvents(ctx, tx, events); err != nil {
-			return err
-		}
-
-		_, err = tx.Exec(ctx, s.sql(deleteFinishedSQL), finishedColumns.args(complete)...)
+	err := InTx(ctx, pool, func(tx Querier) (err error) {
+		done, err = s.publishRequestEvents(ctx, tx, after, limit, outbox)
 		return err
 	})
 	if err != nil {
 		return RequestBatch{}, err
 	}
+	return done, nil
+}
 
+func (s *Store) publishRequestEvents(
+	ctx context.Context, tx Querier, after uuid.UUID, limit int, outbox bool,
+) (RequestBatch, error) {
+	if _, err := tx.Exec(ctx, beforeRequestEventsSQL); err != nil {
+		return RequestBatch{}, err
+	}
+
+	jobs, err := collect(ctx, tx, s.sql(takeFinishedSQL), []any{pgUUID(after), limit}, pgx.RowToStructByPos[finishedJob])
+	if err != nil {
+		return RequestBatch{}, err
+	}
+	if len(jobs) == 0 {
+		return RequestBatch{}, nil
+	}
+
+	locked, complete, err := s.lockRequests(ctx, tx, jobs)
+	if err != nil {
+		return RequestBatch{}, err
+	}
+
+	events, err := collect(ctx, tx, s.sql(changeOutcomesSQL), []any{uuids(locked)}, scanRequestEvent)
+	if err != nil {
+		return RequestBatch{}, err
+	}
+	for i := range events {
+		events[i].Outbox = outbox
+	}
+
+	if err := s.PublishJobEvents(ctx, tx, events); err != nil {
+		return RequestBatch{}, err
+	}
+	if _, err := tx.Exec(ctx, s.sql(deleteFinishedSQL), finishedColumns.args(complete)...); err != nil {
+		return RequestBatch{}, err
+	}
+
+	done := RequestBatch{Events: len(events), Skipped: len(complete) < len(jobs)}
+	if last := jobs[len(jobs)-1]; last.More {
+		done.Next = last.ID
+	}
 	return done, nil
 }
 
 // lockRequests returns the requests that it could lock, and the jobs that have no others.
-func (s *Store) lockRequests(ctx context.Context, tx Querier, jobs []finishedJob) (locked []uuid.UUID, complete []finishedJob, err error) {
+func (s *Store) lockRequests(
+	ctx context.Context, tx Querier, jobs []finishedJob,
+) (locked []uuid.UUID, complete []finishedJob, err error) {
 	missing := make(map[uuid.UUID]bool, len(jobs))
 	for _, j := range jobs {
 		for _, id := range j.Requests {
@@ -354,7 +391,12 @@ func (s *Store) lockRequests(ctx context.Context, tx Querier, jobs []finishedJob
 		}
 	}
 
-	locked, err = collect(ctx, tx, s.sql(lockRequestsSQL), []any{uuids(slices.Collect(maps.Keys(missing)))}, pgx.RowTo[uuid.UUID])
+	requests := slices.Collect(maps.Keys(missing))
+	locked, err = collect(ctx, tx, s.sql(lockRequestsSQL), []any{uuids(requests)}, pgx.RowTo[uuid.UUID])
+	if err != nil {
+		return nil, nil, err
+	}
+
 	for _, id := range locked {
 		delete(missing, id)
 	}
@@ -364,5 +406,5 @@ func (s *Store) lockRequests(ctx context.Context, tx Querier, jobs []finishedJob
 			complete = append(complete, j)
 		}
 	}
-	return locked, complete, err
+	return locked, complete, nil
 }

@@ -92,11 +92,13 @@ select count(*) from outcome`)
 
 // PruneJobs scans up to limit jobs after the given ID and deletes each one that finished more than keep ago. The commit is
 // asynchronous.
-func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (done Pruned, err error) {
-	err = onConn(ctx, pool, func(conn *pgx.Conn) error {
+func (s *Store) PruneJobs(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
+	var done Pruned
+	err := onConn(ctx, pool, func(conn *pgx.Conn) error {
 		var ids []pgtype.UUID
 		take := &pgx.Batch{}
-		remove := &pgx.Batch{}
 		open(take, conn, beginSQL, asyncWritePrelude)
 		s.queueTakeOld(take, after, keep, limit, &done, &ids)
 
@@ -104,6 +106,7 @@ func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 			return rollBack(ctx, conn, err)
 		}
 
+		remove := &pgx.Batch{}
 		s.queueDeleteOld(remove, ids, keep, &done)
 		remove.Queue(commitSQL)
 
@@ -112,16 +115,18 @@ func (s *Store) PruneJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UU
 		}
 		return nil
 	})
-
 	return done, err
 }
 
 func (s *Store) queueTakeOld(b *pgx.Batch, after uuid.UUID, keep time.Duration, limit int, done *Pruned, ids *[]pgtype.UUID) {
 	b.Queue(s.sql(takeOldSQL), pgUUID(after), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 		var last pgtype.UUID
-		err := row.Scan(&done.Read, &last, ids)
+		if err := row.Scan(&done.Read, &last, ids); err != nil {
+			return err
+		}
+
 		done.Last = last.Bytes
-		return err
+		return nil
 	})
 }
 
@@ -135,7 +140,7 @@ func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Durati
 	}
 
 	b.Queue(s.sql(releaseUnsentCopiesSQL), ids)
-	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(func(row pgx.Row) error { return row.Scan(&done.Deleted) })
+	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(scanInto(&done.Deleted))
 }
 
 // Archived is a job about to be deleted, with its related data.
@@ -171,8 +176,9 @@ select ` + attemptColumnsSQL + `, a.id
 // is deleted if take fails.
 func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
 	take func(tx pgx.Tx, jobs []Archived) error,
-) (done Pruned, err error) {
-	err = InTx(ctx, pool, func(q Querier) error {
+) (Pruned, error) {
+	var done Pruned
+	err := InTx(ctx, pool, func(q Querier) error {
 		tx, ok := q.(pgx.Tx)
 		if !ok {
 			return fmt.Errorf("%T is not a transaction", q)
@@ -180,7 +186,6 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 
 		var ids []pgtype.UUID
 		lock := &pgx.Batch{}
-		remove := &pgx.Batch{}
 		s.queueTakeOld(lock, after, keep, limit, &done, &ids)
 
 		if err := tx.SendBatch(ctx, lock).Close(); err != nil {
@@ -201,15 +206,17 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 			done.Last = ids[n-1].Bytes
 		}
 
+		remove := &pgx.Batch{}
 		s.queueDeleteOld(remove, ids, keep, &done)
 		return tx.SendBatch(ctx, remove).Close()
 	})
-
 	return done, err
 }
 
 // archive passes the first n of the locked jobs to take.
-func (s *Store) archive(ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take func(pgx.Tx, []Archived) error) (n int, err error) {
+func (s *Store) archive(
+	ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take func(pgx.Tx, []Archived) error,
+) (n int, err error) {
 	jobs, err := s.archived(ctx, tx, ids)
 	if err != nil {
 		return 0, err
@@ -234,70 +241,91 @@ func (s *Store) archive(ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take 
 // maxArchivedBytes ends a batch of packed jobs early.
 const maxArchivedBytes = 8 << 20
 
-// unpackArchived loads the payloads of the first n jobs. A job whose content is lost gets a null payload, because an
-// error would stop retention permanently.
-func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) (n int, err error) {
-	for total := 0; n < len(jobs) && total < maxArchivedBytes; n++ {
-		a := &jobs[n]
+// unpackArchived loads payloads up to maxArchivedBytes, and returns how many of the jobs fit. A job whose content is lost
+// gets a null payload, because an error would stop retention permanently.
+func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) (int, error) {
+	var total int
+	for i := range jobs {
+		a := &jobs[i]
 		if !a.packed {
 			continue
 		}
 
-		a.Payload, err = s.unpack(ctx, q, a.Job.Tenant, a.Payload)
+		payload, err := s.unpack(ctx, q, a.Job.Tenant, a.Payload)
 		if errors.Is(err, content.ErrMissing) {
-			a.Payload = []byte("null")
+			payload = []byte("null")
 		} else if err != nil {
 			return 0, err
 		}
+		a.Payload = payload
 
-		total += len(a.Payload)
+		total += len(payload)
+		if total >= maxArchivedBytes {
+			return i + 1, nil
+		}
 	}
 
-	return n, nil
+	return len(jobs), nil
 }
 
 // archived reads jobs with their attempts, the oldest first.
 func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]Archived, error) {
-	found, err := collect(ctx, q, s.sql(archivedSQL), []any{ids}, func(row pgx.CollectableRow) (a Archived, err error) {
-		err = row.Scan(append(a.Job.targets(), &a.Payload, &a.packed)...)
+	jobs, err := collect(ctx, q, s.sql(archivedSQL), []any{ids}, func(row pgx.CollectableRow) (Archived, error) {
+		var a Archived
+		err := row.Scan(append(a.Job.targets(), &a.Payload, &a.packed)...)
 		return a, err
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	place := make(map[uuid.UUID]int, len(found))
-	for i := range found {
-		place[found[i].Job.ID] = i
+	indexOf := make(map[uuid.UUID]int, len(jobs))
+	for i := range jobs {
+		indexOf[jobs[i].Job.ID] = i
 	}
 
-	reports, err := s.Reports(ctx, q, slices.Collect(maps.Keys(place))...)
+	reports, err := s.Reports(ctx, q, slices.Collect(maps.Keys(indexOf))...)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range reports {
+		job := &jobs[indexOf[r.JobID]]
+		job.Reports = append(job.Reports, r)
+	}
+
+	attempts, err := s.attemptsByJob(ctx, q, ids)
+	if err != nil {
+		return nil, err
+	}
+	for i := range jobs {
+		jobs[i].Attempts = attempts[jobs[i].Job.ID]
+	}
+
+	return jobs, nil
+}
+
+// attemptsByJob reads the attempts of each job, the oldest first.
+func (s *Store) attemptsByJob(ctx context.Context, q Querier, ids []pgtype.UUID) (map[uuid.UUID][]Attempt, error) {
+	byJob := make(map[uuid.UUID][]Attempt, len(ids))
+	err := query(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(rows pgx.Rows) error {
+		var id uuid.UUID
+		var attempt Attempt
+		_, err := pgx.ForEachRow(rows, append(attempt.targets(), &id), func() error {
+			byJob[id] = append(byJob[id], attempt)
+			return nil
+		})
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
 
-	for _, r := range reports {
-		a := &found[place[r.JobID]]
-		a.Reports = append(a.Reports, r)
-	}
-
-	_, err = collect(ctx, q, s.sql(archivedAttemptsSQL), []any{ids}, func(row pgx.CollectableRow) (none struct{}, err error) {
-		var id uuid.UUID
-		var a Attempt
-		err = row.Scan(append(a.targets(), &id)...)
-
-		if i, ok := place[id]; ok {
-			found[i].Attempts = append(found[i].Attempts, a)
-		}
-		return none, err
-	})
-
-	for i := range found {
-		slices.SortFunc(found[i].Attempts, func(a, b Attempt) int {
+	for _, attempts := range byJob {
+		slices.SortFunc(attempts, func(a, b Attempt) int {
 			return cmp.Or(cmp.Compare(a.RedriveCount, b.RedriveCount), cmp.Compare(a.Number, b.Number))
 		})
 	}
-	return found, err
+	return byJob, nil
 }
 
 var pruneEventsSQL = register(`
@@ -331,7 +359,9 @@ with walk as materialized (
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneRedrives deletes redrives that ended longer than keep ago.
-func (s *Store) PruneRedrives(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneRedrives(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneRedrivesSQL), after, keep, limit)
 }
 
@@ -353,7 +383,9 @@ with walk as materialized (
 select (select count(*) from walk), (select count(*) from gone), (select lpad(to_hex(max(id)), 32, '0')::uuid from walk)`)
 
 // PruneAudit deletes audit entries that are older than keep.
-func (s *Store) PruneAudit(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneAudit(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneAuditSQL), after, keep, limit)
 }
 
@@ -362,11 +394,13 @@ func (s *Store) AuditIsProtected(ctx context.Context, pool *pgxpool.Pool) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	_, err := s.PruneAudit(ctx, pool, uuid.Nil, 0, 0)
-	return Code(err) == "42501"
+	return Code(err) == noPrivilegeCode
 }
 
 // PruneEvents deletes events published more than keep ago. It never deletes unpublished events.
-func (s *Store) PruneEvents(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneEvents(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneEventsSQL), after, keep, limit)
 }
 
@@ -390,7 +424,9 @@ with walk as materialized (
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneParked deletes events that were parked longer than keep ago.
-func (s *Store) PruneParked(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneParked(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneParkedSQL), after, keep, limit)
 }
 
@@ -407,17 +443,19 @@ with mine as materialized (
 select (select count(*) from gone), (select max(published_at) from mine)`)
 
 // PruneOwnEvents is PruneEvents for a service's own events. It starts at from and returns the next cursor as last.
-func (s *Store) PruneOwnEvents(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+func (s *Store) PruneOwnEvents(
+	ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int,
+) (deleted int, last time.Time, err error) {
 	return pruneFrom(ctx, pool, s.sql(pruneOwnEventsSQL), from, keep, limit)
 }
 
 // pruneFrom runs a deletion that scans an index on a time. The cursor skips the entries of the rows that are already
 // deleted, which an old snapshot keeps.
-func pruneFrom(ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+func pruneFrom(
+	ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int,
+) (deleted int, last time.Time, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, lowAt(Cursor{At: from}), micros(keep), limit).QueryRow(func(row pgx.Row) error {
-			return row.Scan(&deleted, timeScanner{&last})
-		})
+		b.Queue(sql, lowAt(Cursor{At: from}), micros(keep), limit).QueryRow(scanInto(&deleted, timeScanner{&last}))
 	})
 	if err != nil {
 		return 0, from, err
@@ -450,7 +488,9 @@ with walk as materialized (
 select (select count(*) from walk), (select count(*) from gone), (select max(id::text)::uuid from walk)`)
 
 // PruneReservations deletes reservations that have left every window of length keep.
-func (s *Store) PruneReservations(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) PruneReservations(
+	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	return s.prune(ctx, pool, s.sql(pruneReservationsSQL), after, keep, limit)
 }
 
@@ -480,14 +520,19 @@ func deleteUpTo(ctx context.Context, pool *pgxpool.Pool, sql string, limit int) 
 	return deleted, err
 }
 
-func (s *Store) prune(ctx context.Context, pool *pgxpool.Pool, sql string, after uuid.UUID, keep time.Duration, limit int) (Pruned, error) {
+func (s *Store) prune(
+	ctx context.Context, pool *pgxpool.Pool, sql string, after uuid.UUID, keep time.Duration, limit int,
+) (Pruned, error) {
 	var p Pruned
 	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, pgUUID(after), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 			var last pgtype.UUID
-			err := row.Scan(&p.Read, &p.Deleted, &last)
+			if err := row.Scan(&p.Read, &p.Deleted, &last); err != nil {
+				return err
+			}
+
 			p.Last = last.Bytes
-			return err
+			return nil
 		})
 	})
 	return p, err

@@ -55,13 +55,17 @@ returning q.id, (extract(epoch from mine.waited) * 1000000)::bigint`, overdueCol
 // RefundHolds extends the retry periods of claimed jobs by the time that they were held, and returns the extensions.
 func (s *Store) RefundHolds(ctx context.Context, pool *pgxpool.Pool, jobs []Overdue) (map[uuid.UUID]time.Duration, error) {
 	refunds := make(map[uuid.UUID]time.Duration, len(jobs))
-	return refunds, poolWrite(ctx, pool, func(b *pgx.Batch) {
+	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(refundHoldsSQL), overdueColumns.args(jobs), func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var waited int64
-			err := row.Scan(&id, &waited)
+			if err := row.Scan(&id, &waited); err != nil {
+				return err
+			}
+
 			refunds[id] = fromMicros(waited)
-			return err
+			return nil
 		})
 	})
+	return refunds, err
 }

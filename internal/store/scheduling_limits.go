@@ -54,7 +54,9 @@ select t.tenant, statement_timestamp(), l.horizon_us, l.room + case when l.backl
 
 // SchedulingLimits returns the limits of the given tenants that have a backlog limit or their own horizon. A Room
 // that exceeds Reserve by at least wanted may be an underestimate.
-func (s *Store) SchedulingLimits(ctx context.Context, q Querier, tenants []string, wanted int) (map[string]*SchedulingLimits, error) {
+func (s *Store) SchedulingLimits(
+	ctx context.Context, q Querier, tenants []string, wanted int,
+) (map[string]*SchedulingLimits, error) {
 	found := make(map[string]*SchedulingLimits)
 	read := func(rows pgx.Rows) error {
 		var tenant string
@@ -70,23 +72,28 @@ func (s *Store) SchedulingLimits(ctx context.Context, q Querier, tenants []strin
 			}
 			return nil
 		})
-
 		return err
 	}
 
 	if pool, own := q.(*pgxpool.Pool); own { // it may write a cached count
-		return found, poolWriteAsync(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(schedulingLimitsSQL), tenants, wanted).Query(read) })
+		return found, poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+			b.Queue(s.sql(schedulingLimitsSQL), tenants, wanted).Query(read)
+		})
 	}
 
-	return found, query(ctx, q, s.sql(schedulingLimitsSQL), []any{tenants, wanted}, read)
+	err := query(ctx, q, s.sql(schedulingLimitsSQL), []any{tenants, wanted}, read)
+	return found, err
 }
 
 // Fault is like faultOf, with the tenant's horizon.
 func (l *SchedulingLimits) Fault(j *NewJob) Fault {
-	switch due := j.dueAt(l.Now); {
-	case due.After(l.Now.Add(l.Horizon)):
+	due := j.dueAt(l.Now)
+	if due.After(l.Now.Add(l.Horizon)) {
 		return FaultHorizon
-	case !j.ExpiresAt.IsZero() && (!j.ExpiresAt.After(due) || !j.ExpiresAt.After(l.Now)):
+	}
+
+	sendable := j.ExpiresAt.IsZero() || (j.ExpiresAt.After(due) && j.ExpiresAt.After(l.Now))
+	if !sendable {
 		return FaultExpiry
 	}
 	return 0

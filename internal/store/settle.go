@@ -74,17 +74,23 @@ select x.id, r.proofs > 0, coalesce(r.provider_id, ''),
                       where r.job_id = x.id and r.authenticated and r.kind = any($2::text[])) r`)
 
 // Evidence returns the evidence for each job. proofs lists the kinds of report that count as proof.
-func (s *Store) Evidence(ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID, proofs []string) (map[uuid.UUID]Evidence, error) {
+func (s *Store) Evidence(
+	ctx context.Context, pool *pgxpool.Pool, ids []uuid.UUID, proofs []string,
+) (map[uuid.UUID]Evidence, error) {
 	found := make(map[uuid.UUID]Evidence, len(ids))
-	return found, workerRead(ctx, pool, func(b *pgx.Batch) {
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(evidenceSQL), []any{uuids(ids), proofs}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var e Evidence
-			err := row.Scan(&id, &e.Proven, &e.ProviderID, timeScanner{&e.UnknownAt}, &e.Expected)
+			if err := row.Scan(&id, &e.Proven, &e.ProviderID, timeScanner{&e.UnknownAt}, &e.Expected); err != nil {
+				return err
+			}
+
 			found[id] = e
-			return err
+			return nil
 		})
 	})
+	return found, err
 }
 
 // Settlement records that a report has proven a job's delivery. Token is set if the caller holds an unstarted claim on it.
@@ -96,7 +102,7 @@ type Settlement struct {
 
 var settlementColumns = columns[Settlement]{
 	{"id", "uuid", of(func(f *Settlement) pgtype.UUID { return pgUUID(f.ID) })},
-	{"token", "uuid", of(func(f *Settlement) pgtype.UUID { return pgtype.UUID{Bytes: f.Token, Valid: f.Token != uuid.Nil} })},
+	{"token", "uuid", of(func(f *Settlement) pgtype.UUID { return optionalUUID(f.Token) })},
 	{"provider_id", "text", of(func(f *Settlement) pgtype.Text { return optional(f.ProviderID) })},
 }
 
@@ -183,7 +189,9 @@ func (s *Store) Settle(ctx context.Context, tx Querier, jobs []Settlement) (prov
 		return nil, nil, nil
 	}
 
-	jobs = slices.DeleteFunc(slices.Clone(jobs), func(f Settlement) bool { return !slices.Contains(proven, f.ID) })
+	jobs = slices.DeleteFunc(slices.Clone(jobs), func(f Settlement) bool {
+		return !slices.Contains(proven, f.ID)
+	})
 	sent, err = collect(ctx, tx, s.sql(settleSQL), settlementColumns.args(jobs), pgx.RowTo[uuid.UUID])
 	if err != nil {
 		return nil, nil, err
@@ -237,17 +245,16 @@ var (
 // SetRecordEvents stores whether workers write events, which Settle follows in any process. With events, it also creates the
 // secret, so that backups have it before the first event with a hash.
 func (s *Store) SetRecordEvents(ctx context.Context, pool *pgxpool.Pool, on bool) error {
-	change := stopEventsSQL
-	if on {
-		change = startEventsSQL
-	}
-
 	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(change))
-		if on {
-			var k Secret
-			_, _ = rand.Read(k[:]) // never fails
-			b.Queue(s.sql(createSecretSQL), k[:])
+		if !on {
+			b.Queue(s.sql(stopEventsSQL))
+			return
 		}
+
+		var secret Secret
+		_, _ = rand.Read(secret[:]) // never fails
+
+		b.Queue(s.sql(startEventsSQL))
+		b.Queue(s.sql(createSecretSQL), secret[:])
 	})
 }

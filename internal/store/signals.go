@@ -47,9 +47,10 @@ func (r *Rules) ScanInt64(v pgtype.Int8) error {
 }
 
 // Rules returns the rules that are in use.
-func (s *Store) Rules(ctx context.Context, pool *pgxpool.Pool) (r Rules, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(readRulesSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&r) })
+func (s *Store) Rules(ctx context.Context, pool *pgxpool.Pool) (Rules, error) {
+	var r Rules
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(readRulesSQL)).QueryRow(scanInto(&r))
 	})
 	return r, err
 }
@@ -88,10 +89,13 @@ func (s *Store) queueSignals(b *pgx.Batch, lanes []Lane, locked *ClaimLock) {
 	}
 
 	each(b, s.sql(signalsSQL), []any{channels, micros(HighInUseFor)}, func(row pgx.CollectableRow) error {
-		var g Signals
-		err := row.Scan(&g.Channel, &g.Held, &g.Resumable, &g.HighInUse)
-		locked.Signals = append(locked.Signals, g)
-		return err
+		var signals Signals
+		if err := row.Scan(&signals.Channel, &signals.Held, &signals.Resumable, &signals.HighInUse); err != nil {
+			return err
+		}
+
+		locked.Signals = append(locked.Signals, signals)
+		return nil
 	})
 }
 
@@ -143,12 +147,12 @@ returning q.id`, "{any}", "'"+AnySuccess+"'")
 
 // ResumeJobs makes jobs due that wait after an unanswered call, if a later call in their scope has succeeded.
 func (s *Store) ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []Success) (int, error) {
+	scopes := column(successes, func(s *Success) pgtype.Text { return text(s.Scope) })
+	ages := column(successes, func(s *Success) pgtype.Int8 { return pgInt8(micros(s.StartedAgo)) })
+
 	var resumed []uuid.UUID
 	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(resumeJobsSQL), channel,
-			column(successes, func(s *Success) pgtype.Text { return text(s.Scope) }),
-			column(successes, func(s *Success) pgtype.Int8 { return pgInt8(micros(s.StartedAgo)) }),
-			ResumeBatch).Query(collectIDs(&resumed))
+		b.Queue(s.sql(resumeJobsSQL), channel, scopes, ages, ResumeBatch).Query(collectIDs(&resumed))
 	})
 	return len(resumed), err
 }

@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/google/uuid"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -58,30 +58,38 @@ func (s *Store) Advance(ctx context.Context, pool *pgxpool.Pool, d time.Duration
 	if err != nil {
 		return err
 	}
-
 	midnights := int32(DayOf(now.Add(total+d)) - DayOf(now.Add(total)))
-	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
-		shifts, err := collect(ctx, tx, shiftsSQL, []any{s.schema, schema.Tables()}, pgx.RowTo[string])
-		if err == nil {
-			_, err = tx.Exec(ctx, s.expand(createAdvancesSQL))
-		}
-		if err != nil {
-			return err
-		}
-		var b pgx.Batch
-		for _, sql := range append(shifts, s.expand(shiftItemsSQL)) {
-			b.Queue(sql, pgtype.Interval{Microseconds: micros(d), Valid: true})
-		}
-		if midnights != 0 {
-			s.shiftDays(&b, midnights)
-		}
-		b.Queue(s.expand(addAdvanceSQL), micros(d))
-		if err := tx.SendBatch(ctx, &b).Close(); err != nil {
-			return err
-		}
 
+	return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
+		if err := s.shiftTimes(ctx, tx, d, midnights); err != nil {
+			return err
+		}
 		return s.markExpiredWaits(ctx, tx)
 	})
+}
+
+// shiftTimes moves times back by d and dates by the number of midnights, and records the advance.
+func (s *Store) shiftTimes(ctx context.Context, tx pgx.Tx, d time.Duration, midnights int32) error {
+	shifts, err := collect(ctx, tx, shiftsSQL, []any{s.schema, schema.Tables()}, pgx.RowTo[string])
+	if err != nil {
+		return err
+	}
+	shifts = append(shifts, s.expand(shiftItemsSQL))
+
+	if _, err := tx.Exec(ctx, s.expand(createAdvancesSQL)); err != nil {
+		return err
+	}
+
+	b := &pgx.Batch{}
+	for _, sql := range shifts {
+		b.Queue(sql, pgtype.Interval{Microseconds: micros(d), Valid: true})
+	}
+	if midnights != 0 {
+		s.shiftDays(b, midnights)
+	}
+	b.Queue(s.expand(addAdvanceSQL), micros(d))
+
+	return tx.SendBatch(ctx, b).Close()
 }
 
 const waitingForCategorySQL = `select q.id from @notification_queue q where ` + waitsForCategorySQL
@@ -121,11 +129,10 @@ var shiftDaysSQL = []string{
 
 // shiftDays moves usage into the past. It takes a detour, because the keys of consecutive days would collide.
 func (s *Store) shiftDays(b *pgx.Batch, days int32) {
-	const detour = 1_000_000
+	const detour int32 = 1_000_000
 	for _, sql := range shiftDaysSQL {
-		for _, by := range []int32{detour, -detour - days} {
-			b.Queue(s.expand(sql), by)
-		}
+		b.Queue(s.expand(sql), detour)
+		b.Queue(s.expand(sql), -detour-days)
 	}
 }
 
@@ -133,13 +140,20 @@ func (s *Store) shiftDays(b *pgx.Batch, days int32) {
 func (s *Store) Advanced(ctx context.Context, q Querier) (now time.Time, total time.Duration, err error) {
 	const usedSQL = `
 select statement_timestamp(), to_regclass(format('%I.notifyqtest_advances', $1::text)) is not null`
+
 	var used bool
-	var sum int64
-	err = q.QueryRow(ctx, usedSQL, s.schema).Scan(timeScanner{&now}, &used)
-	if used {
-		err = q.QueryRow(ctx, s.expand(sumAdvancesSQL)).Scan(&sum)
+	if err := q.QueryRow(ctx, usedSQL, s.schema).Scan(timeScanner{&now}, &used); err != nil {
+		return now, 0, err
 	}
-	return now, fromMicros(sum), err
+	if !used {
+		return now, 0, nil
+	}
+
+	var sum int64
+	if err := q.QueryRow(ctx, s.expand(sumAdvancesSQL)).Scan(&sum); err != nil {
+		return now, 0, err
+	}
+	return now, fromMicros(sum), nil
 }
 
 var queuedTenantsSQL = register(`select distinct q.tenant from @notification_queue q`)
@@ -173,7 +187,9 @@ select count(*)
 // still change. That includes a fallback that waits a second because its primary was locked while it ended.
 // It omits paused tenants, the given full quotas, and jobs that need other hooks. It scans the whole queue, so use
 // it only in tests.
-func (s *Store) DueSoon(ctx context.Context, q Querier, channels []string, d time.Duration, full []FullQuota, hooks Hooks) (int, error) {
+func (s *Store) DueSoon(
+	ctx context.Context, q Querier, channels []string, d time.Duration, full []FullQuota, hooks Hooks,
+) (int, error) {
 	keys := []string{}
 	for _, k := range full {
 		for _, channel := range channels {

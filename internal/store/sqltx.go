@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/hex"
@@ -25,12 +26,13 @@ var ErrNoTransaction = errors.New("not an open transaction")
 func InSQLTx(ctx context.Context, tx SQLTx, do func(q Querier) error) error {
 	q := &sqlQuerier{tx: tx, types: pgtype.NewMap()}
 	err := do(q)
-	if q.keepsFormats {
-		if _, failed := q.run(ctx, restoreFormatsSQL); err == nil {
-			err = failed
-		}
+	if !q.keepsFormats {
+		return err
 	}
-	return err
+
+	// The caller may go on using the transaction, even after an error.
+	_, restoreErr := q.run(ctx, restoreFormatsSQL)
+	return cmp.Or(err, restoreErr)
 }
 
 type sqlQuerier struct {
@@ -63,7 +65,8 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 		return err
 	}
 
-	if _, sure := q.tx.(interface{ Rollback() error }); !sure { // a pool, or a connection that may be in a transaction
+	// Without a Rollback method, it is a pool or a connection that may be in a transaction.
+	if _, isTx := q.tx.(interface{ Rollback() error }); !isTx {
 		var marked bool
 		if err := q.read(ctx, markedSQL, &marked); err != nil {
 			return err
@@ -74,11 +77,13 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 	}
 
 	if !formatsFit {
-		for _, text := range []string{keepFormatsSQL, formatsSQL} {
-			if _, err := q.run(ctx, text); err != nil {
-				return err
-			}
-			q.keepsFormats = true
+		if _, err := q.run(ctx, keepFormatsSQL); err != nil {
+			return err
+		}
+		q.keepsFormats = true
+
+		if _, err := q.run(ctx, formatsSQL); err != nil {
+			return err
 		}
 	}
 
@@ -88,7 +93,10 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 
 func (q *sqlQuerier) Exec(ctx context.Context, text string, args ...any) (pgconn.CommandTag, error) {
 	_, err := q.execute(ctx, text, args)
-	return pgconn.CommandTag{}, err
+	if err != nil {
+		return pgconn.CommandTag{}, err
+	}
+	return pgconn.CommandTag{}, nil
 }
 
 func (q *sqlQuerier) Query(ctx context.Context, text string, args ...any) (pgx.Rows, error) {
@@ -101,7 +109,7 @@ func (q *sqlQuerier) Query(ctx context.Context, text string, args ...any) (pgx.R
 
 func (q *sqlQuerier) QueryRow(ctx context.Context, text string, args ...any) pgx.Row {
 	result, err := q.execute(ctx, text, args)
-	return firstRow{result, err}
+	return firstRow{of: result, err: err}
 }
 
 func (q *sqlQuerier) execute(ctx context.Context, text string, args []any) (*table, error) {
@@ -113,7 +121,10 @@ func (q *sqlQuerier) execute(ctx context.Context, text string, args []any) (*tab
 
 func (q *sqlQuerier) read(ctx context.Context, text string, targets ...any) error {
 	result, err := q.run(ctx, text)
-	return firstRow{result, err}.Scan(targets...)
+	if err != nil {
+		return err
+	}
+	return firstRow{of: result}.Scan(targets...)
 }
 
 // run executes a statement and buffers its rows, because some drivers allow only one active statement.
@@ -143,12 +154,14 @@ func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table,
 	}
 	defer rows.Close()
 
-	all, err := q.readAll(rows)
-	if err == nil {
-		err = rows.Err()
+	result, err := q.readAll(rows)
+	if err != nil {
+		return nil, withCode(err)
 	}
-
-	return all, withCode(err)
+	if err := rows.Err(); err != nil {
+		return nil, withCode(err)
+	}
+	return result, nil
 }
 
 // text encodes an argument in PostgreSQL's text format.
@@ -174,6 +187,7 @@ type preparer interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
 
+// plain reports whether the transaction is database/sql's own type, and not a library's wrapper.
 func (q *sqlQuerier) plain() bool {
 	switch q.tx.(type) {
 	case *sql.Tx, *sql.Conn, *sql.DB:
@@ -205,21 +219,12 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 	if err != nil {
 		return nil, err
 	}
+	result := &table{types: q.types, columns: q.describeColumns(types)}
 
-	all := &table{types: q.types, columns: make([]pgconn.FieldDescription, len(types))}
 	values := make([]any, len(types))
 	targets := make([]any, len(types))
-	for i, column := range types {
+	for i := range values {
 		targets[i] = &values[i]
-		all.columns[i] = pgconn.FieldDescription{
-			Name:        column.Name(),
-			DataTypeOID: pgtype.TextOID,
-			Format:      pgtype.TextFormatCode,
-		}
-
-		if known, ok := q.types.TypeForName(strings.ToLower(column.DatabaseTypeName())); ok {
-			all.columns[i].DataTypeOID = known.OID
-		}
 	}
 
 	for rows.Next() {
@@ -229,16 +234,33 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 
 		row := make([][]byte, len(values))
 		for i, value := range values {
-			row[i], err = q.written(value, all.columns[i].DataTypeOID)
+			row[i], err = q.written(value, result.columns[i].DataTypeOID)
 			if err != nil {
 				return nil, err
 			}
 		}
-
-		all.rows = append(all.rows, row)
+		result.rows = append(result.rows, row)
 	}
 
-	return all, nil
+	return result, nil
+}
+
+// describeColumns converts a driver's column types for pgx. An unknown type is read as text.
+func (q *sqlQuerier) describeColumns(types []*sql.ColumnType) []pgconn.FieldDescription {
+	fields := make([]pgconn.FieldDescription, len(types))
+	for i, column := range types {
+		fields[i] = pgconn.FieldDescription{
+			Name:        column.Name(),
+			DataTypeOID: pgtype.TextOID,
+			Format:      pgtype.TextFormatCode,
+		}
+
+		typeName := strings.ToLower(column.DatabaseTypeName())
+		if known, ok := q.types.TypeForName(typeName); ok {
+			fields[i].DataTypeOID = known.OID
+		}
+	}
+	return fields
 }
 
 // written converts a driver's value back to the text format.
@@ -288,12 +310,11 @@ type firstRow struct {
 }
 
 func (r firstRow) Scan(targets ...any) error {
-	switch {
-	case r.err != nil:
+	if r.err != nil {
 		return r.err
-	case len(r.of.rows) == 0:
-		return pgx.ErrNoRows
-	default:
-		return r.of.scan(0, targets)
 	}
+	if len(r.of.rows) == 0 {
+		return pgx.ErrNoRows
+	}
+	return r.of.scan(0, targets)
 }

@@ -22,7 +22,8 @@ type Stats struct {
 
 	// DeadRows counts queue rows awaiting vacuum. SnapshotAge is the age, in transactions, of the oldest snapshot that
 	// may block their removal. Both are zero in a tenant's statistics.
-	DeadRows, SnapshotAge int64
+	DeadRows    int64
+	SnapshotAge int64
 }
 
 // No count scans more than $1 entries. Unfinished and failed jobs are counted without reading other rows. Sent jobs
@@ -154,14 +155,20 @@ select {sent}::smallint, (select count(*) from latest l cross join lateral (
 
 var (
 	tenantStatsSQL = register(tenantStatsTemplate,
-		"{live}", `@notification_queue x where x.tenant = $1 and x.tenant <> ''`, "{latest}", jobsOf(new("any"), "$1").latest("x"))
-	emptyTenantStatsSQL = register(tenantStatsTemplate, "{live}", `@notification_queue x`, "{latest}", jobsOf(nil, "").latest("x"))
+		"{live}", `@notification_queue x where x.tenant = $1 and x.tenant <> ''`,
+		"{latest}", jobsOf(new("any"), "$1").latest("x"),
+	)
+	emptyTenantStatsSQL = register(tenantStatsTemplate,
+		"{live}", `@notification_queue x`,
+		"{latest}", jobsOf(nil, "").latest("x"),
+	)
 )
 
 // TenantStats is Stats for the jobs of a tenant.
-func (s *Store) TenantStats(ctx context.Context, pool *pgxpool.Pool, tenant string) (out Stats, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.tenantStatsText(tenant), tenant, CountCap+1, TenantCap+1).Query(func(rows pgx.Rows) error {
+func (s *Store) TenantStats(ctx context.Context, pool *pgxpool.Pool, tenant string) (Stats, error) {
+	var out Stats
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.tenantStatsText(tenant), tenant, CountCap+1, TenantCap+1).Query(func(rows pgx.Rows) (err error) {
 			out, err = collectCounts(rows)
 			return err
 		})
@@ -182,9 +189,10 @@ var UnneededReasons = []string{"replaced", "fallback_started", "fallback_unused"
 
 // Cancellations counts cancelled jobs by their reason.
 type Cancellations struct {
-	Total              int64
-	Digested, Unneeded int64 // parts of Total
-	Capped             bool  // there may be further cancelled jobs
+	Total    int64
+	Digested int64 // part of Total
+	Unneeded int64 // part of Total
+	Capped   bool  // there may be further cancelled jobs
 }
 
 // CancellationsCap is how many of the latest cancelled jobs are read. No index has their reasons.
@@ -232,15 +240,19 @@ func (s *Store) GroupCancellations(ctx context.Context, pool *pgxpool.Pool, g Gr
 	return s.countCancellations(ctx, pool, groupCancellationsSQL, CountCap, g.Tenant, g.Name)
 }
 
-func (s *Store) countCancellations(ctx context.Context, pool *pgxpool.Pool, st statement, limit int64, args ...any) (c Cancellations, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), append([]any{UnneededReasons, limit}, args...)...).QueryRow(func(row pgx.Row) error {
-			return row.Scan(&c.Total, &c.Digested, &c.Unneeded)
-		})
+func (s *Store) countCancellations(
+	ctx context.Context, pool *pgxpool.Pool, st statement, limit int64, args ...any,
+) (Cancellations, error) {
+	var c Cancellations
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), append([]any{UnneededReasons, limit}, args...)...).QueryRow(scanInto(&c.Total, &c.Digested, &c.Unneeded))
 	})
+	if err != nil {
+		return c, err
+	}
 
 	c.Capped = c.Total >= limit
-	return c, err
+	return c, nil
 }
 
 // EventCap caps each event count.
@@ -248,15 +260,17 @@ const EventCap = 100_000
 
 // Outbox holds outbox statistics.
 type Outbox struct {
-	Pending, Parked, Disabled int64 // Disabled: parked until their endpoint is enabled
-	Capped                    bool  // a count stopped at EventCap
-	Published                 int64
-	Estimated                 bool // Published is an estimate
-	OldestPending             time.Duration
-	OldestDue                 time.Duration
-	Failing                   []int64 // one count per requested threshold
-	DisabledEndpoints         int64
-	DeliveryLag               time.Duration // OldestDue for tenants' deliveries
+	Pending           int64
+	Parked            int64
+	Disabled          int64 // parked until their endpoint is enabled
+	Capped            bool  // a count stopped at EventCap
+	Published         int64
+	Estimated         bool // Published is an estimate
+	OldestPending     time.Duration
+	OldestDue         time.Duration
+	Failing           []int64 // one count per requested threshold
+	DisabledEndpoints int64
+	DeliveryLag       time.Duration // OldestDue for tenants' deliveries
 }
 
 // Pending events are never sorted or fully scanned: counts stop at $1, and ages come from the first index entries. The
@@ -301,24 +315,42 @@ select pending.n, parked.n, parked.disabled, pending.n >= $1 or parked.n >= $1, 
 
 // Outbox returns outbox statistics. Plans are forced because planner statistics are stale after a drain. thresholds are
 // failure counts of at least 1.
-func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (o Outbox, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (Outbox, error) {
+	var o Outbox
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
 			var pending, due pgtype.Int8
-			err := row.Scan(&o.Pending, &o.Parked, &o.Disabled, &o.Capped, &o.Published, &o.Estimated, &pending, &due, &o.Failing, &o.DisabledEndpoints)
+			err := row.Scan(
+				&o.Pending,
+				&o.Parked,
+				&o.Disabled,
+				&o.Capped,
+				&o.Published,
+				&o.Estimated,
+				&pending,
+				&due,
+				&o.Failing,
+				&o.DisabledEndpoints,
+			)
+			if err != nil {
+				return err
+			}
+
 			o.OldestPending = fromMicros(pending.Int64)
 			o.OldestDue = fromMicros(due.Int64)
-			return err
+			return nil
 		})
 
 		b.Queue(s.sql(deliveryLagSQL)).QueryRow(func(row pgx.Row) error {
 			var lag int64
-			err := row.Scan(&lag)
+			if err := row.Scan(&lag); err != nil {
+				return err
+			}
+
 			o.DeliveryLag = fromMicros(lag)
-			return err
+			return nil
 		})
 	})
-
 	return o, err
 }
 
@@ -349,12 +381,14 @@ on conflict (minute, channel, outcome, worker) do update
 // AddOutcomes adds a worker's counts to the current minute. The write may have committed despite an error.
 func (s *Store) AddOutcomes(ctx context.Context, pool *pgxpool.Pool, worker uuid.UUID, all []Tally) error {
 	return pipeline(ctx, pool, beginSQL, asyncPrelude, func(b *pgx.Batch) {
-		b.Queue(s.sql(addOutcomesSQL), pgUUID(worker),
+		b.Queue(s.sql(addOutcomesSQL),
+			pgUUID(worker),
 			column(all, func(t *Tally) pgtype.Int2 { return int2(t.Status) }),
 			column(all, func(t *Tally) pgtype.Text { return text(t.Channel) }),
 			column(all, func(t *Tally) pgtype.Int4 { return int4(int(min(t.Count, math.MaxInt32/2))) }),
 			column(all, func(t *Tally) pgtype.Int8 { return pgInt8(t.Late) }),
-			column(all, func(t *Tally) pgtype.Int8 { return pgInt8(t.MostLate) }))
+			column(all, func(t *Tally) pgtype.Int8 { return pgInt8(t.MostLate) }),
+		)
 	})
 }
 
@@ -397,20 +431,26 @@ type OutcomesStep struct {
 
 // Outcomes returns the non-empty buckets. until defaults to now, and since to three hours earlier. An empty channel
 // means all channels.
-func (s *Store) Outcomes(ctx context.Context, pool *pgxpool.Pool, since, until time.Time, step time.Duration, channel string) (steps []OutcomesStep, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) Outcomes(
+	ctx context.Context, pool *pgxpool.Pool, since, until time.Time, step time.Duration, channel string,
+) ([]OutcomesStep, error) {
+	var steps []OutcomesStep
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{optionalTime(since), optionalTime(until), micros(step), optional(channel), outcomesCap}
 		each(b, s.sql(outcomesSQL), args, func(row pgx.CollectableRow) error {
 			var o OutcomesStep
 			var mean, most int64
 			err := row.Scan(timeScanner{&o.At}, &o.Channel, &o.Sent, &o.Retried, &o.Failed, &o.DeadLettered, &mean, &most)
+			if err != nil {
+				return err
+			}
+
 			o.MeanLate = fromMicros(mean)
 			o.MostLate = fromMicros(most)
 			steps = append(steps, o)
-			return err
+			return nil
 		})
 	})
-
 	return steps, err
 }
 

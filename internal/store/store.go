@@ -81,18 +81,19 @@ func (s *Store) sql(st statement) string {
 
 // text renders a statement on its first use, because most programs use few of them.
 func (s *Store) text(st statement) string {
-	text := s.texts[st].Load()
-	if text == nil {
-		text = new(s.expander.Replace(registry[st]))
-		s.texts[st].Store(text)
+	if cached := s.texts[st].Load(); cached != nil {
+		return *cached
 	}
-	return *text
+
+	text := s.expander.Replace(registry[st])
+	s.texts[st].Store(&text)
+	return text
 }
 
 // expand renders a statement that is not registered. If its parts depend on the call, list it in the tests' builders.
 func (s *Store) expand(sql string, parts ...string) string {
 	text := strings.NewReplacer(parts...).Replace(sql)
-	if s.citusTexts.Load() != nil {
+	if s.onCitus() {
 		text = forCitus(text)
 	}
 	return s.expander.Replace(text)

@@ -22,23 +22,32 @@ type suppressionEvent struct {
 	topic string
 }
 
+type suppressionEventBody struct {
+	EventID       uuid.UUID `json:"eventId"`
+	Type          string    `json:"type"`
+	SuppressionID uuid.UUID `json:"suppressionId"`
+	Address       string    `json:"address,omitempty"`
+	JobID         uuid.UUID `json:"jobId,omitzero"`
+	Provider      string    `json:"provider,omitempty"`
+	Code          string    `json:"code,omitempty"`
+	Timestamp     string    `json:"timestamp"`
+}
+
 // body omits the EventDetails, which the relay appends.
 func (e *suppressionEvent) body() pgtype.Text {
-	body, _ := json.Marshal(struct {
-		EventID       uuid.UUID `json:"eventId"`
-		Type          string    `json:"type"`
-		SuppressionID uuid.UUID `json:"suppressionId"`
-		Address       string    `json:"address,omitempty"`
-		JobID         uuid.UUID `json:"jobId,omitzero"`
-		Provider      string    `json:"provider,omitempty"`
-		Code          string    `json:"code,omitempty"`
-		Timestamp     string    `json:"timestamp"`
-	}{
-		e.id, e.topic, e.ID, cmp.Or(e.Spelling, e.Address), e.JobID, e.Provider, e.Code,
-		e.CreatedAt.UTC().Format("2006-01-02T15:04:05.000Z"),
-	})
+	body := suppressionEventBody{
+		EventID:       e.id,
+		Type:          e.topic,
+		SuppressionID: e.ID,
+		Address:       cmp.Or(e.Spelling, e.Address),
+		JobID:         e.JobID,
+		Provider:      e.Provider,
+		Code:          e.Code,
+		Timestamp:     eventTimestamp(e.CreatedAt),
+	}
 
-	return text(string(body))
+	encoded, _ := json.Marshal(body) // these types always encode
+	return text(string(encoded))
 }
 
 // suppressionEventKey is the recipient_key by which erasure finds an address's events. No job's key has a line break.

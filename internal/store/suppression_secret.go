@@ -18,7 +18,10 @@ type Secret [32]byte
 // HMAC. The chance that an address collides with any of 5,000,000 others is below 1 in 10^12.
 func (k *Secret) Hash(address string) int64 {
 	var buffer [128]byte
-	sum := sha256.Sum256(append(append(buffer[:0], k[:]...), address...))
+	input := append(buffer[:0], k[:]...)
+	input = append(input, address...)
+
+	sum := sha256.Sum256(input)
 	return int64(binary.BigEndian.Uint64(sum[:]))
 }
 
@@ -32,9 +35,12 @@ func (k *Secret) hashes(addresses []string) []int64 {
 
 func (k *Secret) collect(rows pgx.Rows) error {
 	var stored []byte
-	_, err := pgx.ForEachRow(rows, []any{&stored}, func() error { return nil })
+	if err := scanOptional(rows, &stored); err != nil {
+		return err
+	}
+
 	copy(k[:], stored)
-	return err
+	return nil
 }
 
 var (
@@ -54,7 +60,9 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 
 	_, _ = rand.Read(k[:]) // never fails
 	if pool, ok := q.(*pgxpool.Pool); ok {
-		err = poolWrite(ctx, pool, func(b *pgx.Batch) { b.Queue(s.sql(createSecretSQL), k[:]) })
+		err = poolWrite(ctx, pool, func(b *pgx.Batch) {
+			b.Queue(s.sql(createSecretSQL), k[:])
+		})
 	} else {
 		_, err = q.Exec(ctx, s.sql(createSecretSQL), k[:])
 	}
@@ -66,7 +74,8 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 }
 
 // ReadSecret is like Secret, but never writes.
-func (s *Store) ReadSecret(ctx context.Context, q Querier) (k Secret, err error) {
-	err = query(ctx, q, s.sql(secretSQL), nil, k.collect)
+func (s *Store) ReadSecret(ctx context.Context, q Querier) (Secret, error) {
+	var k Secret
+	err := query(ctx, q, s.sql(secretSQL), nil, k.collect)
 	return k, err
 }

@@ -80,12 +80,20 @@ func (e *Suppression) isOptOut() bool { return !e.Undeliverable() && e.Reason !=
 // StopsFallback reports whether e, which blocks a primary, also applies to its fallback. A dead address does not say what the
 // person wants, and an essential message must still reach a person who has blocked one channel.
 func (e *Suppression) StopsFallback(essential bool) bool {
-	return e.Reason == SuppressManual || (!essential && (!e.Undeliverable() || e.MayBeOptOut))
+	if e.Reason == SuppressManual {
+		return true
+	}
+	if essential {
+		return false
+	}
+	return !e.Undeliverable() || e.MayBeOptOut
 }
 
 // Concerns reports whether a job of the category, in any case, caused e.
 func (e *Suppression) Concerns(category string) bool {
-	return slices.ContainsFunc(strings.Fields(e.JobCategory), func(c string) bool { return strings.EqualFold(c, category) })
+	return slices.ContainsFunc(strings.Fields(e.JobCategory), func(c string) bool {
+		return strings.EqualFold(c, category)
+	})
 }
 
 // NewID derives the ID from Hash and the scope.
@@ -112,7 +120,7 @@ var suppressionColumns = columns[Suppression]{
 	{"reason", "text", of(func(e *Suppression) pgtype.Text { return text(e.Reason) })},
 	{"provider", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Provider) })},
 	{"code", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Code) })},
-	{"job_id", "uuid", of(func(e *Suppression) pgtype.UUID { return pgtype.UUID{Bytes: e.JobID, Valid: e.JobID != uuid.Nil} })},
+	{"job_id", "uuid", of(func(e *Suppression) pgtype.UUID { return optionalUUID(e.JobID) })},
 	{"job_category", "text", of(func(e *Suppression) pgtype.Text { return optional(e.JobCategory) })},
 	{"created_at", "timestamptz", of(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
 	{"expires_at", "timestamptz", of(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.ExpiresAt) })},
@@ -148,24 +156,12 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if err != nil {
 		return 0, err
 	}
-
 	entries = storable(&secret, entries)
-	var added []Suppression
-	err = query(ctx, q, s.sql(addSuppressionsSQL), suppressionColumns.args(entries), func(rows pgx.Rows) (err error) {
-		added, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (e Suppression, err error) {
-			if err := row.Scan((*[16]byte)(&e.ID), timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}); err != nil {
-				return e, err
-			}
-			i, _ := slices.BinarySearchFunc(entries, e, bySuppressionID)
-			entries[i].CreatedAt, entries[i].ExpiresAt = e.CreatedAt, e.ExpiresAt
-			return entries[i], nil
-		})
-		return err
-	})
+
+	added, err := s.upsertSuppressions(ctx, q, entries)
 	if err != nil {
 		return 0, err
 	}
-
 	if err := s.hideLongDeadDevices(ctx, q, added); err != nil {
 		return 0, err
 	}
@@ -175,7 +171,6 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 		_, isNew := slices.BinarySearchFunc(added, e, bySuppressionID)
 		return isNew || !e.isOptOut()
 	})
-
 	if len(repeated) > 0 {
 		if _, err := q.Exec(ctx, s.sql(repeatOptOutsSQL), repeatedOptOutColumns.args(repeated)...); err != nil {
 			return 0, err
@@ -185,8 +180,23 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if err := s.writeSuppressionChanges(ctx, q, added, false); err != nil {
 		return 0, err
 	}
-
 	return len(added), s.writeSuppressionEvents(ctx, q, TopicSuppressionAdded, added)
+}
+
+// upsertSuppressions writes entries, which must be sorted by ID. It returns the new and extended ones, with their stored times.
+func (s *Store) upsertSuppressions(ctx context.Context, q Querier, entries []Suppression) ([]Suppression, error) {
+	args := suppressionColumns.args(entries)
+	return collect(ctx, q, s.sql(addSuppressionsSQL), args, func(row pgx.CollectableRow) (Suppression, error) {
+		var e Suppression
+		if err := row.Scan((*[16]byte)(&e.ID), timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}); err != nil {
+			return Suppression{}, err
+		}
+
+		i, _ := slices.BinarySearchFunc(entries, e, bySuppressionID)
+		entries[i].CreatedAt = e.CreatedAt
+		entries[i].ExpiresAt = e.ExpiresAt
+		return entries[i], nil
+	})
 }
 
 var repeatedOptOutColumns = columns[Suppression]{
@@ -211,9 +221,11 @@ func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entr
 		}
 
 		current, err := s.withoutRevivedDevices(ctx, q, entries)
-		if err == nil {
-			_, err = s.AddSuppressions(ctx, q, current)
+		if err != nil {
+			return err
 		}
+
+		_, err = s.AddSuppressions(ctx, q, current)
 		return err
 	})
 }
@@ -226,6 +238,10 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 	for i := range entries {
 		entries[i].identify(secret)
 		e := entries[i]
+		if e.Erased && e.Undeliverable() { // an erasure would delete it
+			continue
+		}
+
 		if e.isPreference() {
 			e.Source = FromPreference
 		}
@@ -236,9 +252,7 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 			e.JobID = uuid.Nil
 		}
 
-		if !e.Erased || !e.Undeliverable() {
-			kept = append(kept, e)
-		}
+		kept = append(kept, e)
 	}
 
 	slices.SortFunc(kept, func(a, b Suppression) int {
@@ -250,7 +264,9 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 
 	merged := kept[:0]
 	for _, e := range kept {
-		if last := len(merged) - 1; last < 0 || merged[last].ID != e.ID {
+		last := len(merged) - 1
+		isDuplicate := last >= 0 && merged[last].ID == e.ID
+		if !isDuplicate {
 			merged = append(merged, e)
 		} else if e.isOptOut() {
 			merged[last].merge(&e)
@@ -281,29 +297,51 @@ const (
 )
 
 func collectSuppressions(into *[]Suppression) func(rows pgx.Rows) error {
-	return func(rows pgx.Rows) (err error) {
-		*into, err = pgx.CollectRows(rows, func(row pgx.CollectableRow) (e Suppression, err error) {
-			var job pgtype.UUID
-			err = row.Scan((*[16]byte)(&e.ID), &e.Hash, &e.Address, &e.Tenant, &e.AllTenants, &e.Channel, &e.Category, &e.Reason,
-				&e.Provider, &e.Code, &job, &e.JobCategory, timeScanner{&e.CreatedAt}, timeScanner{&e.ExpiresAt}, &e.MayBeOptOut, timeScanner{&e.repeatedAt},
-				&e.Source)
-			e.JobID = job.Bytes
-			return e, err
-		})
-		return err
+	return collectInto(into, scanSuppression)
+}
+
+func scanSuppression(row pgx.CollectableRow) (Suppression, error) {
+	var e Suppression
+	var job pgtype.UUID
+	err := row.Scan(
+		(*[16]byte)(&e.ID),
+		&e.Hash,
+		&e.Address,
+		&e.Tenant,
+		&e.AllTenants,
+		&e.Channel,
+		&e.Category,
+		&e.Reason,
+		&e.Provider,
+		&e.Code,
+		&job,
+		&e.JobCategory,
+		timeScanner{&e.CreatedAt},
+		timeScanner{&e.ExpiresAt},
+		&e.MayBeOptOut,
+		timeScanner{&e.repeatedAt},
+		&e.Source,
+	)
+	if err != nil {
+		return Suppression{}, err
 	}
+
+	e.JobID = job.Bytes
+	return e, nil
 }
 
 var suppressionSQL = register(selectSuppressionsSQL + `s.id = $1::uuid`)
 
 // Suppression returns an entry, even if it has expired.
 func (s *Store) Suppression(ctx context.Context, q Querier, id uuid.UUID) (Suppression, error) {
-	var found []Suppression
-	err := query(ctx, q, s.sql(suppressionSQL), []any{pgUUID(id)}, collectSuppressions(&found))
-	if len(found) == 0 {
-		return Suppression{}, cmp.Or(err, pgx.ErrNoRows)
+	found, err := collect(ctx, q, s.sql(suppressionSQL), []any{pgUUID(id)}, scanSuppression)
+	if err != nil {
+		return Suppression{}, err
 	}
-	return found[0], err
+	if len(found) == 0 {
+		return Suppression{}, pgx.ErrNoRows
+	}
+	return found[0], nil
 }
 
 var suppressionsOfSQL = register(selectSuppressionsSQL + `s.address_hash = any($1::bigint[]) and ` + unexpiredSQL)
@@ -320,12 +358,13 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 		b.Queue(s.sql(secretSQL)).Query(secret.collect)
 		b.Queue(s.sql(suppressionsOfSQL), hashes).Query(collectSuppressions(&found))
 	})
-	if err == nil && secret != *cached {
-		s.secret.Store(&secret)
-		return s.SuppressionsOf(ctx, pool, addresses)
-	}
 	if err != nil {
 		return nil, err
+	}
+
+	if secret != *cached {
+		s.secret.Store(&secret)
+		return s.SuppressionsOf(ctx, pool, addresses)
 	}
 	if len(found) == 0 {
 		return nil, nil
@@ -361,12 +400,11 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 
 func suppressionsByAddress(found []Suppression, addresses []string, hashes []int64) map[string][]Suppression {
 	byHash := make(map[int64][]Suppression)
-	byAddress := make(map[string][]Suppression)
-
 	for _, e := range found {
 		byHash[e.Hash] = append(byHash[e.Hash], e)
 	}
 
+	byAddress := make(map[string][]Suppression)
 	for i, hash := range hashes {
 		if entries := byHash[hash]; entries != nil {
 			byAddress[addresses[i]] = entries
@@ -387,12 +425,15 @@ func (s *Store) AuditSuppressions(ctx context.Context, q Querier, what string, t
 
 // SuppressionFilter selects unexpired entries. A zero field matches all.
 type SuppressionFilter struct {
-	ID                        uuid.UUID
-	Tenant                    *string
-	Addresses                 []string  // canonical
-	Hash                      *int64    // replaces Addresses
-	Channel, Category, Reason string    // Category matches in any case
-	Since, Until              time.Time // of creation; Until is exclusive
+	ID        uuid.UUID
+	Tenant    *string
+	Addresses []string // canonical
+	Hash      *int64   // replaces Addresses
+	Channel   string
+	Category  string // matches in any case
+	Reason    string
+	Since     time.Time // created at or after
+	Until     time.Time // created before
 }
 
 // lookup reports whether f names a few rows.
@@ -438,14 +479,19 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, f *Suppression
 	and(&others, f.Reason != "", `s.reason = ?::text`, f.Reason)
 	and(&others, !f.Since.IsZero(), `s.created_at >= ?::timestamptz`, optionalTime(f.Since))
 	and(&others, !f.Until.IsZero(), `s.created_at < ?::timestamptz`, optionalTime(f.Until))
-	return `(select * from (select * from @suppressions s where true` + keys.String() + `) s where ` + unexpiredSQL + others.String() + `) s`, args, nil
+
+	source := `(select * from (select * from @suppressions s where true` + keys.String() +
+		`) s where ` + unexpiredSQL + others.String() + `) s`
+	return source, args, nil
 }
 
 const listSuppressionsSQL = selectSuppressionsSQL + `(s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`
 
 // ListSuppressions returns up to limit entries, including users' opt-outs, newest first. before is the CreatedAt and ID of the
 // previous page's last entry, or zero.
-func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Cursor, limit int) (page []Suppression, err error) {
+func (s *Store) ListSuppressions(
+	ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Cursor, limit int,
+) ([]Suppression, error) {
 	if before == (Cursor{}) {
 		before = Cursor{At: farFuture, ID: uuid.Max}
 	}
@@ -456,7 +502,10 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 	}
 
 	sql := s.expand(listSuppressionsSQL, "@suppressions s", source)
-	err = poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collectSuppressions(&page)) })
+	var page []Suppression
+	err = poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(sql, args...).Query(collectSuppressions(&page))
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -466,9 +515,13 @@ func (s *Store) ListSuppressions(ctx context.Context, pool *pgxpool.Pool, f Supp
 	}
 
 	derived, err := s.listOptOuts(ctx, pool, &f, before, limit)
+	if err != nil {
+		return page, err
+	}
+
 	page = append(page, derived...)
 	slices.SortFunc(page, newestFirst)
-	return page[:min(limit, len(page))], err
+	return page[:min(limit, len(page))], nil
 }
 
 // Removal selects the entries that RemoveSuppressions deletes.
@@ -540,7 +593,7 @@ func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, r Removal) (i
 	return n + more, err
 }
 
-func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n int, err error) {
+func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (int, error) {
 	source, args, err := s.suppressionSource(ctx, q, &r.SuppressionFilter, optional(r.Source), optionalTime(r.until()))
 	if err != nil {
 		return 0, err
@@ -549,35 +602,53 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (n
 	if !r.lookup() {
 		// The hash of a user's opt-out has the time of the erasure, and not that of the choice.
 		source += ` where s.source is distinct from '` + FromPreference + `'`
-		err = q.QueryRow(ctx, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", "count(*)"), args...).Scan(&n)
-		return n, err
+		sql := s.expand(removeSuppressionsSQL, "{source}", source, "{result}", "count(*)")
+
+		var count int
+		err := q.QueryRow(ctx, sql, args...).Scan(&count)
+		return count, err
 	}
 
-	var gone, optOuts []Suppression
-	err = query(ctx, q, s.expand(removeSuppressionsSQL, "{source}", source, "{result}", suppressionFieldsSQL), args, collectSuppressions(&gone))
-
-	for _, e := range gone {
-		if e.isOptOut() && (e.Address != "" || r.Source != SourceNational) { // a HashOnly entry had no event either
-			e.CreatedAt = r.time()
-			e.Automatic = true
-			e.Event = r.Event
-			optOuts = append(optOuts, e)
-		}
-	}
-
-	r.countOptOuts(len(optOuts))
-	if err == nil && !r.Silent {
-		err = s.writeSuppressionChanges(ctx, q, gone, true)
-	}
-
-	if err != nil || len(optOuts) == 0 || r.Silent {
-		return len(gone), err
-	}
-	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction
+	sql := s.expand(removeSuppressionsSQL, "{source}", source, "{result}", suppressionFieldsSQL)
+	removed, err := collect(ctx, q, sql, args, scanSuppression)
+	if err != nil {
 		return 0, err
 	}
 
-	return len(gone), s.writeSuppressionEvents(ctx, q, TopicSuppressionRemoved, optOuts)
+	optOuts := r.optOutEvents(removed)
+	r.countOptOuts(len(optOuts))
+	if r.Silent {
+		return len(removed), nil
+	}
+
+	if err := s.writeSuppressionChanges(ctx, q, removed, true); err != nil {
+		return len(removed), err
+	}
+	if len(optOuts) == 0 {
+		return len(removed), nil
+	}
+
+	if err := s.Detect(ctx, q); err != nil { // q may be the caller's transaction
+		return 0, err
+	}
+	return len(removed), s.writeSuppressionEvents(ctx, q, TopicSuppressionRemoved, optOuts)
+}
+
+// optOutEvents returns the opt-outs among the removed entries, prepared for their events.
+func (r *Removal) optOutEvents(removed []Suppression) []Suppression {
+	var optOuts []Suppression
+	for _, e := range removed {
+		hashOnly := e.Address == "" && r.Source == SourceNational // it had no event when it was added either
+		if !e.isOptOut() || hashOnly {
+			continue
+		}
+
+		e.CreatedAt = r.time()
+		e.Automatic = true
+		e.Event = r.Event
+		optOuts = append(optOuts, e)
+	}
+	return optOuts
 }
 
 var withdrawSuppressionsSQL = register(`
@@ -642,22 +713,21 @@ func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype
 }
 
 func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tenant *string, keepBounces bool) error {
-	steps := []statement{eraseUndeliverableSQL, eraseOptOutsSQL}
-	if keepBounces {
-		steps = steps[1:]
-	}
-
-	for _, st := range steps {
-		if _, err := q.Exec(ctx, s.sql(st), hashes, tenant); err != nil {
+	if !keepBounces {
+		if _, err := q.Exec(ctx, s.sql(eraseUndeliverableSQL), hashes, tenant); err != nil {
 			return err
 		}
 	}
+	if _, err := q.Exec(ctx, s.sql(eraseOptOutsSQL), hashes, tenant); err != nil {
+		return err
+	}
 
 	keys := column(hashes, suppressionEventKey)
-	_, err := q.Exec(ctx, s.sql(eraseSuppressionEventsSQL), keys, tenant)
-	if err == nil {
-		_, err = q.Exec(ctx, s.sql(eraseDeliveriesSQL), keys, tenant)
+	if _, err := q.Exec(ctx, s.sql(eraseSuppressionEventsSQL), keys, tenant); err != nil {
+		return err
 	}
+
+	_, err := q.Exec(ctx, s.sql(eraseDeliveriesSQL), keys, tenant)
 	return err
 }
 
@@ -672,6 +742,8 @@ with expired as materialized (
 select (select count(*) from gone), (select max(expires_at) from expired)`)
 
 // PruneSuppressions is like PruneOwnEvents, for entries that expired more than keep ago.
-func (s *Store) PruneSuppressions(ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int) (deleted int, last time.Time, err error) {
+func (s *Store) PruneSuppressions(
+	ctx context.Context, pool *pgxpool.Pool, from time.Time, keep time.Duration, limit int,
+) (deleted int, last time.Time, err error) {
 	return pruneFrom(ctx, pool, s.sql(pruneSuppressionsSQL), from, keep, limit)
 }

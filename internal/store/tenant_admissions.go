@@ -31,7 +31,10 @@ type RateBucket struct {
 }
 
 // QuotaKey identifies a quota.
-type QuotaKey struct{ Tenant, Channel string }
+type QuotaKey struct {
+	Tenant  string
+	Channel string
+}
 
 // FullQuota is a quota that has no room for HIGH jobs or, if High is false, for the other jobs.
 type FullQuota struct {
@@ -89,7 +92,8 @@ func (u *QuotaUse) mayFill(today Day, more int) bool {
 }
 
 // IdleSince returns the units, from a day on, of the reservations that Reservations omits.
-func (u *QuotaUse) IdleSince(first Day) (units int64) {
+func (u *QuotaUse) IdleSince(first Day) int64 {
+	var units int64
 	for day, n := range u.idle {
 		if day >= first {
 			units += n
@@ -101,9 +105,17 @@ func (u *QuotaUse) IdleSince(first Day) (units int64) {
 // Ample reports whether the quota is far from full.
 func (u *QuotaUse) Ample(now time.Time) bool { return !u.mayFill(DayOf(now), ampleRoom) }
 
-// needsFullRead reports whether the skipped rows could matter. Since is in the future if the server's clock was set back.
+// needsFullRead reports whether the skipped rows could matter.
 func (u *QuotaUse) needsFullRead(now time.Time) bool {
-	return (len(u.idle) > 0 && u.mayFill(DayOf(now), 0)) || (!u.Since.IsZero() && (!u.Ample(now) || now.Before(u.Since)))
+	if len(u.idle) > 0 && u.mayFill(DayOf(now), 0) {
+		return true
+	}
+	if u.Since.IsZero() {
+		return false
+	}
+
+	clockWasSetBack := now.Before(u.Since)
+	return clockWasSetBack || !u.Ample(now)
 }
 
 // NextSince returns the Since for the next admission, after AdmitTenants has succeeded. Reservations are written under the
@@ -113,11 +125,11 @@ func (u *QuotaUse) NextSince(now time.Time) time.Time {
 		return time.Time{}
 	}
 
+	since := now
 	if !u.oldest.IsZero() && u.oldest.Before(now) {
-		now = u.oldest
+		since = u.oldest
 	}
-
-	return now.Add(-usageMargin)
+	return since.Add(-usageMargin)
 }
 
 // QuotaReservation is a job's share of a quota. Whether it still counts is derived from the job, so the statements that
@@ -232,8 +244,11 @@ const (
 )
 
 var (
-	fullQuotaUseSQL = register(quotaUseTemplate, "{reservations}", `select r.*`+ofQuotaSQL+` union all select r.*`+ofSubchannelsSQL, "{idle counts}", ``)
-	quotaUseSQL     = register(quotaUseTemplate, "{reservations}", `
+	fullQuotaUseSQL = register(quotaUseTemplate,
+		"{reservations}", `select r.*`+ofQuotaSQL+` union all select r.*`+ofSubchannelsSQL,
+		"{idle counts}", ``,
+	)
+	quotaUseSQL = register(quotaUseTemplate, "{reservations}", `
            (select r.*`+ofQuotaSQL+activeSinceSQL+` order by r.reserved_at)
            union all
            (select r.*`+ofSubchannelsSQL+activeSinceSQL+` order by r.channel, r.reserved_at)
@@ -251,7 +266,10 @@ var (
 type quotaRead struct {
 	QuotaKey
 	*QuotaUse
-	firstJob, lastJob int // the positions of Jobs in the statement's array, from 1
+
+	// The positions of Jobs in the statement's array, from 1.
+	firstJob int
+	lastJob  int
 }
 
 func quotaArgs(quotas []quotaRead, full bool) []any {
@@ -287,55 +305,76 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 		q.oldest = time.Time{}
 	}
 
-	var (
-		number            int
-		count             int64
-		job, token        pgtype.UUID
-		r                 QuotaReservation
-		written           time.Time
-		logID, subchannel pgtype.Text
-	)
-
-	targets := []any{
-		&number, (*int32)(&r.Day), &count, &r.Copies, (*int32)(&r.SentOn),
-		&job, &token, &r.RedriveCount, &r.Attempt, &r.InFlight, &r.Unknown,
-		timeScanner{&r.ActiveAt},
-		&r.High,
-		timeScanner{&written},
-		&logID, &subchannel,
-	}
-
-	_, err := pgx.ForEachRow(rows, targets, func() error {
-		q := quotas[number]
-		if q.CountCopies || q.Tenant == AllTenants {
-			count += r.Copies
-		} else {
-			r.Copies = 0
-		}
-
-		r.QuotaKey = q.QuotaKey
-		r.JobID = job.Bytes
-		r.Token = token.Bytes
-		switch {
-		case job.Valid:
-			r.Channel = cmp.Or(subchannel.String, q.Channel)
-			q.Reservations = append(q.Reservations, r)
-		case token.Valid:
-			q.idle[r.Day] = count
-		default:
-			q.Sent[r.Day] += count
-		}
-
-		if logID.Valid {
-			written = usageTime(uuid.MustParse(logID.String))
-		}
-		if !written.IsZero() && (q.oldest.IsZero() || written.Before(q.oldest)) {
-			q.oldest = written
-		}
+	var row quotaUseRow
+	_, err := pgx.ForEachRow(rows, row.targets(), func() error {
+		quotas[row.position].add(&row)
 		return nil
 	})
-
 	return err
+}
+
+// quotaUseRow is a row of quotaUseTemplate. With a job, it is a reservation. With only a token, it counts a day's idle
+// reservations. Otherwise it counts a day's usage.
+type quotaUseRow struct {
+	position    int // of its quota
+	count       int64
+	job         pgtype.UUID
+	token       pgtype.UUID
+	reservation QuotaReservation
+	reservedAt  time.Time
+	logID       pgtype.Text
+	subchannel  pgtype.Text
+}
+
+func (row *quotaUseRow) targets() []any {
+	r := &row.reservation
+	return []any{
+		&row.position,
+		(*int32)(&r.Day),
+		&row.count,
+		&r.Copies,
+		(*int32)(&r.SentOn),
+		&row.job,
+		&row.token,
+		&r.RedriveCount,
+		&r.Attempt,
+		&r.InFlight,
+		&r.Unknown,
+		timeScanner{&r.ActiveAt},
+		&r.High,
+		timeScanner{&row.reservedAt},
+		&row.logID,
+		&row.subchannel,
+	}
+}
+
+// add counts a row against the quota.
+func (q *quotaRead) add(row *quotaUseRow) {
+	r := row.reservation
+	if !q.CountCopies && q.Tenant != AllTenants {
+		r.Copies = 0
+	}
+
+	switch {
+	case row.job.Valid:
+		r.Tenant = q.Tenant
+		r.Channel = cmp.Or(row.subchannel.String, q.Channel)
+		r.JobID = row.job.Bytes
+		r.Token = row.token.Bytes
+		q.Reservations = append(q.Reservations, r)
+	case row.token.Valid:
+		q.idle[r.Day] = row.count + r.Copies
+	default:
+		q.Sent[r.Day] += row.count + r.Copies
+	}
+
+	written := row.reservedAt
+	if row.logID.Valid {
+		written = usageTime(uuid.MustParse(row.logID.String))
+	}
+	if !written.IsZero() && (q.oldest.IsZero() || written.Before(q.oldest)) {
+		q.oldest = written
+	}
 }
 
 // queueQuotas queues a read of all quotas, or a full read of those that need it. It reports whether there are any.
@@ -351,15 +390,18 @@ func (s *Store) queueQuotas(b *pgx.Batch, state *TenantState, full bool) bool {
 		}
 		quotas = append(quotas, quotaRead{QuotaKey: key, QuotaUse: use})
 	}
+	if quotas == nil {
+		return false
+	}
 
-	sql := quotaUseSQL
+	st := quotaUseSQL
 	if full {
-		sql = fullQuotaUseSQL
+		st = fullQuotaUseSQL
 	}
-	if quotas != nil {
-		b.Queue(s.sql(sql), quotaArgs(quotas, full)...).Query(func(rows pgx.Rows) error { return scanQuotas(quotas, rows) })
-	}
-	return quotas != nil
+	b.Queue(s.sql(st), quotaArgs(quotas, full)...).Query(func(rows pgx.Rows) error {
+		return scanQuotas(quotas, rows)
+	})
+	return true
 }
 
 func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
@@ -367,27 +409,40 @@ func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 		each(b, s.sql(rateBucketsSQL), []any{slices.Collect(maps.Keys(state.Rates))}, func(row pgx.CollectableRow) error {
 			var tenant string
 			var r RateBucket
-			err := row.Scan(&tenant, &r.Rate, &r.Tokens, timeScanner{&r.FilledAt}, timeScanner{&r.RetryAt}, timeScanner{&r.HighUntil})
-			if err == nil {
-				*state.Rates[tenant] = r
+			err := row.Scan(
+				&tenant,
+				&r.Rate,
+				&r.Tokens,
+				timeScanner{&r.FilledAt},
+				timeScanner{&r.RetryAt},
+				timeScanner{&r.HighUntil},
+			)
+			if err != nil {
+				return err
 			}
-			return err
+
+			*state.Rates[tenant] = r
+			return nil
 		})
 	}
 
 	s.queueQuotas(b, state, false)
-	b.Queue(statementTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&state.Now}) })
+	b.Queue(statementTimeSQL).QueryRow(scanInto(timeScanner{&state.Now}))
 }
 
 // ReadTenantState fills in state without taking locks.
 func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *TenantState) error {
-	if err := poolRead(ctx, pool, func(b *pgx.Batch) { s.queueTenantState(b, state) }); err != nil {
+	if err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		s.queueTenantState(b, state)
+	}); err != nil {
 		return err
 	}
 
 	for _, use := range state.Quotas {
 		if use.needsFullRead(state.Now) {
-			return poolRead(ctx, pool, func(b *pgx.Batch) { s.queueQuotas(b, state, true) })
+			return poolRead(ctx, pool, func(b *pgx.Batch) {
+				s.queueQuotas(b, state, true)
+			})
 		}
 	}
 	return nil
@@ -447,29 +502,19 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 	for tenant := range state.Rates {
 		locks = append(locks, s.TenantLock(tenant))
 	}
-
 	for key := range state.Quotas {
 		locks = append(locks, s.TenantLock(key.Tenant))
 	}
-
 	slices.Sort(locks)
 	locks = slices.Compact(locks)
-	return onConn(ctx, pool, func(conn *pgx.Conn) error {
-		read := &pgx.Batch{}
-		open(read, conn, beginSQL, writePrelude)
-		read.Queue(admissionTimeoutsSQL)
-		read.Queue(s.sql(lockKeysSQL), locks)
-		s.queueTenantState(read, state)
-		err := conn.SendBatch(ctx, read).Close()
 
-		read = new(pgx.Batch)
-		if err == nil && s.queueQuotas(read, state, true) {
-			err = conn.SendBatch(ctx, read).Close()
+	return onConn(ctx, pool, func(conn *pgx.Conn) error {
+		if err := s.beginAdmission(ctx, conn, locks, state); err != nil {
+			return rollBack(ctx, conn, err)
 		}
-		if err == nil {
-			err = conn.SendBatch(ctx, s.admissionWrites(state, decide())).Close()
-		}
-		if err != nil {
+
+		writes := s.admissionWrites(state, decide())
+		if err := conn.SendBatch(ctx, writes).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}
 
@@ -477,11 +522,29 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 	})
 }
 
+// beginAdmission opens the transaction of AdmitTenants, takes the locks and fills in state.
+func (s *Store) beginAdmission(ctx context.Context, conn *pgx.Conn, locks []int64, state *TenantState) error {
+	read := &pgx.Batch{}
+	open(read, conn, beginSQL, writePrelude)
+	read.Queue(admissionTimeoutsSQL)
+	read.Queue(s.sql(lockKeysSQL), locks)
+	s.queueTenantState(read, state)
+	if err := conn.SendBatch(ctx, read).Close(); err != nil {
+		return err
+	}
+
+	fullRead := &pgx.Batch{}
+	if !s.queueQuotas(fullRead, state, true) {
+		return nil
+	}
+	return conn.SendBatch(ctx, fullRead).Close()
+}
+
 func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	b := &pgx.Batch{}
 	var buckets []tenantBucket
 	for tenant, r := range state.Rates {
-		buckets = append(buckets, tenantBucket{tenant, r})
+		buckets = append(buckets, tenantBucket{tenant: tenant, RateBucket: r})
 	}
 
 	if buckets != nil {

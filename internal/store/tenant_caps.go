@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,15 +40,40 @@ const (
 
 // AllCaps lists the caps in the order of their fields.
 func AllCaps() []Cap {
-	return []Cap{CapContentBytes, CapPolicies, CapPausedGroups, CapRedrives, CapSuppressions, CapWebhookEndpoints, CapUsers, CapInboxItems}
+	return []Cap{
+		CapContentBytes,
+		CapPolicies,
+		CapPausedGroups,
+		CapRedrives,
+		CapSuppressions,
+		CapWebhookEndpoints,
+		CapUsers,
+		CapInboxItems,
+	}
 }
 
 // Of returns the field of a cap, or nil if the name is unknown.
 func (c *Caps) Of(name Cap) *int64 {
-	if i := slices.Index(AllCaps(), name); i >= 0 {
-		return [...]*int64{&c.ContentBytes, &c.Policies, &c.PausedGroups, &c.Redrives, &c.Suppressions, &c.WebhookEndpoints, &c.Users, &c.InboxItems}[i]
+	switch name {
+	case CapContentBytes:
+		return &c.ContentBytes
+	case CapPolicies:
+		return &c.Policies
+	case CapPausedGroups:
+		return &c.PausedGroups
+	case CapRedrives:
+		return &c.Redrives
+	case CapSuppressions:
+		return &c.Suppressions
+	case CapWebhookEndpoints:
+		return &c.WebhookEndpoints
+	case CapUsers:
+		return &c.Users
+	case CapInboxItems:
+		return &c.InboxItems
+	default:
+		return nil
 	}
-	return nil
 }
 
 // ErrCapReached matches every *CapError.
@@ -83,7 +107,9 @@ var capRoomSQL = register(`select @cap_room($1::text, $2::text)`)
 
 // capRooms locks a cap of those tenants that have it, in name order, and returns the room of each.
 func (s *Store) capRooms(ctx context.Context, tx Querier, name Cap, tenants []string) (map[string]int64, error) {
-	if ctx.Value(withoutCapsKey{}) != nil || !slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" }) {
+	exempt := ctx.Value(withoutCapsKey{}) != nil
+	anyNamed := slices.ContainsFunc(tenants, func(tenant string) bool { return tenant != "" })
+	if exempt || !anyNamed {
 		return nil, nil
 	}
 
@@ -147,7 +173,7 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 
 	var refusal error
 	for tenant, room := range after {
-		if room < min(before[tenant], 0) {
+		if room < 0 && room < before[tenant] {
 			refusal = &CapError{Cap: name}
 		}
 	}
@@ -158,17 +184,23 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 		}
 	}
 
-	_, err = tx.Exec(ctx, releaseCapSavepointSQL)
-	return cmp.Or(err, refusal)
+	if _, err := tx.Exec(ctx, releaseCapSavepointSQL); err != nil {
+		return err
+	}
+	return refusal
 }
 
 // CheckCap returns a *CapError if a tenant is above a cap. Call it after a write that has added items, and undo that on an error.
 func (s *Store) CheckCap(ctx context.Context, tx Querier, name Cap, tenant string) error {
 	rooms, err := s.capRooms(ctx, tx, name, []string{tenant})
+	if err != nil {
+		return err
+	}
+
 	if rooms[tenant] < 0 {
 		return &CapError{Cap: name}
 	}
-	return err
+	return nil
 }
 
 var unexpiredSuppressionsSQL = register(`
@@ -177,7 +209,9 @@ select s.id from unnest($1::uuid[]) x (id) join @suppressions s on s.id = any(ar
 
 // SuppressionsWithinCap removes the new manual entries that do not fit into a tenant's cap. Earlier entries get the room. Without
 // manual entries it takes no lock, so an opt-out never waits for the cap.
-func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant string, secret *Secret, entries []Suppression) ([]Suppression, error) {
+func (s *Store) SuppressionsWithinCap(
+	ctx context.Context, tx Querier, tenant string, secret *Secret, entries []Suppression,
+) ([]Suppression, error) {
 	if !slices.ContainsFunc(entries, func(e Suppression) bool { return e.Reason == SuppressManual }) {
 		return entries, nil
 	}
@@ -186,9 +220,13 @@ func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant st
 	}
 
 	rooms, err := s.capRooms(ctx, tx, CapSuppressions, []string{tenant})
+	if err != nil {
+		return entries, err
+	}
+
 	room, capped := rooms[tenant]
 	if !capped || room >= int64(len(entries)) {
-		return entries, err
+		return entries, nil
 	}
 
 	ids := make([]uuid.UUID, len(entries))
@@ -213,7 +251,7 @@ func (s *Store) SuppressionsWithinCap(ctx context.Context, tx Querier, tenant st
 			if room <= 0 {
 				continue
 			}
-			room = room - 1
+			room--
 			stored[e.ID] = true
 		}
 		fit = append(fit, e)
@@ -248,15 +286,15 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 	}
 
 	for _, j := range jobs {
-		room, capped := rooms[j.Tenant]
 		own := j.ownContents()
-		added := int64(0)
+		var added int64
 		for hash, data := range own {
 			if !stored[hash] {
 				added += int64(len(data))
 			}
 		}
 
+		room, capped := rooms[j.Tenant]
 		j.OverCap = capped && added > max(room, 0)
 		if capped && !j.OverCap {
 			rooms[j.Tenant] -= added

@@ -19,8 +19,9 @@ type TenantEndpoint struct {
 	CreatedAt time.Time
 
 	// Both secrets are encrypted. PreviousSecret also signs until PreviousUntil.
-	Secret, PreviousSecret []byte
-	PreviousUntil          time.Time
+	Secret         []byte
+	PreviousSecret []byte
+	PreviousUntil  time.Time
 
 	Failures     int64
 	FailingSince time.Time
@@ -48,9 +49,26 @@ select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret
        w.failures, w.failing_since, w.disabled_at, w.enabled_at, coalesce(w.reason, ''), statement_timestamp()
   from @tenant_endpoints w`
 
-func scanTenantEndpoint(row pgx.CollectableRow) (e TenantEndpoint, err error) {
-	err = row.Scan(&e.ID, &e.Tenant, &e.Name, &e.URL, &e.Target, &e.Topics, timeScanner{&e.CreatedAt}, &e.Secret, &e.PreviousSecret,
-		timeScanner{&e.PreviousUntil}, &e.Failures, timeScanner{&e.FailingSince}, timeScanner{&e.DisabledAt}, timeScanner{&e.EnabledAt}, &e.Reason, &e.ReadAt)
+func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
+	var e TenantEndpoint
+	err := row.Scan(
+		&e.ID,
+		&e.Tenant,
+		&e.Name,
+		&e.URL,
+		&e.Target,
+		&e.Topics,
+		timeScanner{&e.CreatedAt},
+		&e.Secret,
+		&e.PreviousSecret,
+		timeScanner{&e.PreviousUntil},
+		&e.Failures,
+		timeScanner{&e.FailingSince},
+		timeScanner{&e.DisabledAt},
+		timeScanner{&e.EnabledAt},
+		&e.Reason,
+		&e.ReadAt,
+	)
 	return e, err
 }
 
@@ -66,17 +84,20 @@ var (
 )
 
 // TenantEndpoint returns the tenant's endpoint with the given name or ID, or nil. With lock, it locks the row.
-func (s *Store) TenantEndpoint(ctx context.Context, q Querier, tenant, name string, lock bool) (e *TenantEndpoint, err error) {
+func (s *Store) TenantEndpoint(ctx context.Context, q Querier, tenant, name string, lock bool) (*TenantEndpoint, error) {
 	st := tenantEndpointSQL
 	if lock {
 		st = lockTenantEndpointSQL
 	}
 
 	found, err := collect(ctx, q, s.sql(st), []any{tenant, name}, scanTenantEndpoint)
-	if len(found) > 0 {
-		e = &found[0]
+	if err != nil {
+		return nil, err
 	}
-	return e, err
+	if len(found) == 0 {
+		return nil, nil
+	}
+	return &found[0], nil
 }
 
 // EndpointsOfTenant returns a tenant's endpoints, ordered by name.
@@ -104,7 +125,15 @@ returning created_at`)
 
 // InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
 func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
-	return q.QueryRow(ctx, s.sql(insertTenantEndpointSQL), e.ID, e.Tenant, e.Name, e.URL, e.Target, e.Topics, e.Secret).Scan(&e.CreatedAt)
+	return q.QueryRow(ctx, s.sql(insertTenantEndpointSQL),
+		e.ID,
+		e.Tenant,
+		e.Name,
+		e.URL,
+		e.Target,
+		e.Topics,
+		e.Secret,
+	).Scan(&e.CreatedAt)
 }
 
 var saveTenantEndpointSQL = register(`
@@ -115,9 +144,20 @@ update @tenant_endpoints
 
 // SaveTenantEndpoint writes an endpoint that the transaction has locked.
 func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
-	_, err := q.Exec(ctx, s.sql(saveTenantEndpointSQL), e.ID, e.URL, e.Target, e.Topics, e.Secret, e.PreviousSecret,
-		optionalTime(e.PreviousUntil), e.Failures, optionalTime(e.FailingSince), optionalTime(e.DisabledAt), optionalTime(e.EnabledAt),
-		optional(e.Reason))
+	_, err := q.Exec(ctx, s.sql(saveTenantEndpointSQL),
+		e.ID,
+		e.URL,
+		e.Target,
+		e.Topics,
+		e.Secret,
+		e.PreviousSecret,
+		optionalTime(e.PreviousUntil),
+		e.Failures,
+		optionalTime(e.FailingSince),
+		optionalTime(e.DisabledAt),
+		optionalTime(e.EnabledAt),
+		optional(e.Reason),
+	)
 	return err
 }
 
@@ -133,10 +173,11 @@ delete from @webhook_deliveries e using mine where e.id = any(array[mine.id])`, 
 // DeleteTenantEndpoint deletes an endpoint and up to 10,000 of its deliveries. Relays park the others unsent, and
 // retention deletes them.
 func (s *Store) DeleteTenantEndpoint(ctx context.Context, q Querier, id string) error {
-	_, err := q.Exec(ctx, s.sql(deleteTenantEndpointSQL), id)
-	if err == nil {
-		_, err = q.Exec(ctx, s.sql(deleteDeliveriesSQL), id)
+	if _, err := q.Exec(ctx, s.sql(deleteTenantEndpointSQL), id); err != nil {
+		return err
 	}
+
+	_, err := q.Exec(ctx, s.sql(deleteDeliveriesSQL), id)
 	return err
 }
 
@@ -155,7 +196,7 @@ var webhooksInUseSQL = register(`select exists (select from @tenant_endpoints) o
 // WebhooksInUse reports whether a tenant has an endpoint, or deliveries of a deleted endpoint remain.
 func (s *Store) WebhooksInUse(ctx context.Context, pool *pgxpool.Pool) (used bool, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(webhooksInUseSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&used) })
+		b.Queue(s.sql(webhooksInUseSQL)).QueryRow(scanInto(&used))
 	})
 	return used, err
 }

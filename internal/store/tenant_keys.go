@@ -48,9 +48,16 @@ select c.result, c.key_scopes, c.created, c.expires
 func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, c KeyChange) (key APIKey, result string, err error) {
 	key = APIKey{Tenant: c.Key.Tenant, Name: c.Key.Name}
 	err = tx.QueryRow(ctx, s.expand(changeTenantKeySQL),
-		c.Action, key.Tenant, key.Name, c.Key.Hash, c.Key.Scopes, micros(c.Duration), c.By.Actor, c.By.Reason,
+		c.Action,
+		key.Tenant,
+		key.Name,
+		c.Key.Hash,
+		c.Key.Scopes,
+		micros(c.Duration),
+		c.By.Actor,
+		c.By.Reason,
 	).Scan(&result, &key.Scopes, timeScanner{&key.CreatedAt}, timeScanner{&key.ExpiresAt})
-	if Code(err) == "42501" {
+	if Code(err) == noPrivilegeCode {
 		err = ErrKeysNotGranted
 	}
 	return key, result, err
@@ -112,8 +119,9 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 	}
 
 	var mayChange, mayRead bool
-	within := schema.Quote(s.schema)
-	if err := tx.QueryRow(ctx, keyRightsSQL, within+".change_tenant_key", within+".api_keys").Scan(&mayChange, &mayRead); err != nil {
+	quoted := schema.Quote(s.schema)
+	row := tx.QueryRow(ctx, keyRightsSQL, quoted+".change_tenant_key", quoted+".api_keys")
+	if err := row.Scan(&mayChange, &mayRead); err != nil {
 		return false, 0, err
 	}
 
@@ -126,10 +134,16 @@ func (s *Store) RevokeTenantKeys(ctx context.Context, tx Querier, tenant string,
 	}
 
 	_, result, err := s.ChangeTenantKey(ctx, tx, KeyChange{Action: revokeAllKeys, Key: APIKey{Tenant: tenant}, By: by})
-	if err == nil && s.citusTexts.Load() != nil {
-		_, err = tx.Exec(ctx, commitAndChainSQL)
+	if err != nil {
+		return false, 0, err
 	}
-	return result != KeyMissing, 0, err
+
+	if s.onCitus() {
+		if _, err := tx.Exec(ctx, commitAndChainSQL); err != nil {
+			return false, 0, err
+		}
+	}
+	return result != KeyMissing, 0, nil
 }
 
 var usableKeysSQL = register(`

@@ -83,23 +83,30 @@ func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
 		*e.Of(c) = inherited(l, string(c), *e.Of(c), *defaults.Of(c))
 	}
 
-	e.Quotas = make(map[string]Quota, len(l.Quotas)+len(defaults.Quotas))
-	maps.Copy(e.Quotas, l.Quotas)
+	e.Quotas = l.inheritQuotas(defaults.Quotas)
+	return e
+}
 
-	for channel, d := range defaults.Quotas {
+// inheritQuotas returns the tenant's effective quotas, by channel.
+func (l *TenantLimits) inheritQuotas(defaults map[string]Quota) map[string]Quota {
+	quotas := make(map[string]Quota, len(l.Quotas)+len(defaults))
+	maps.Copy(quotas, l.Quotas)
+
+	for channel, d := range defaults {
 		q := l.Quotas[channel]
 		name := "quotas." + channel
-		q.Daily, q.Monthly = inherited(l, name+".daily", q.Daily, d.Daily), inherited(l, name+".monthly", q.Monthly, d.Monthly)
+		q.Daily = inherited(l, name+".daily", q.Daily, d.Daily)
+		q.Monthly = inherited(l, name+".monthly", q.Monthly, d.Monthly)
 		q.Reserve = inherited(l, name+".reserve", q.Reserve, d.Reserve)
 		if q.Reserve >= q.Smallest() {
 			q.Reserve = 0
 		}
 		if q != (Quota{}) {
-			e.Quotas[channel] = q
+			quotas[channel] = q
 		}
 	}
 
-	return e
+	return quotas
 }
 
 // Quota limits a tenant's deliveries on one channel and its subchannels.
@@ -111,7 +118,13 @@ type Quota struct {
 
 // Smallest returns the lower of the limits that are set, or 0.
 func (q Quota) Smallest() int64 {
-	return min(cmp.Or(q.Daily, q.Monthly), cmp.Or(q.Monthly, q.Daily))
+	if q.Daily == 0 {
+		return q.Monthly
+	}
+	if q.Monthly == 0 {
+		return q.Daily
+	}
+	return min(q.Daily, q.Monthly)
 }
 
 // Paused reports whether the tenant is paused.
@@ -138,53 +151,90 @@ const tenantLimitColumnsSQL = `l.tenant, l.rate, coalesce(l.budgets, l.quotas)::
        case when l.backlog_reserve < l.backlog then l.backlog_reserve else 0 end, l.weight, l.horizon_us, l.paused_at, l.updated_at,
        l.options::text`
 
-func scanTenantLimits(row pgx.CollectableRow) (l TenantLimits, err error) {
+func scanTenantLimits(row pgx.CollectableRow) (TenantLimits, error) {
+	var l TenantLimits
 	var quotas string
 	var options []byte
 	var horizon int64
-	err = row.Scan(&l.Tenant, &l.Rate, &quotas, &l.Backlog, &l.BacklogReserve, &l.Weight, &horizon,
-		timeScanner{&l.PausedAt}, timeScanner{&l.UpdatedAt}, &options)
-	if err == nil && options != nil {
-		err = json.Unmarshal(options, &l.LimitOptions)
+	err := row.Scan(
+		&l.Tenant,
+		&l.Rate,
+		&quotas,
+		&l.Backlog,
+		&l.BacklogReserve,
+		&l.Weight,
+		&horizon,
+		timeScanner{&l.PausedAt},
+		timeScanner{&l.UpdatedAt},
+		&options,
+	)
+	if err != nil {
+		return TenantLimits{}, err
+	}
+	l.Horizon = fromMicros(horizon)
+
+	if options != nil {
+		if err := json.Unmarshal(options, &l.LimitOptions); err != nil {
+			return TenantLimits{}, err
+		}
+	}
+	if quotas != "{}" {
+		if err := json.Unmarshal([]byte(quotas), &l.Quotas); err != nil {
+			return TenantLimits{}, err
+		}
 	}
 
-	l.Horizon = fromMicros(horizon)
-	if err == nil && quotas != "{}" {
-		err = json.Unmarshal([]byte(quotas), &l.Quotas)
-	}
-	return l, err
+	return l, nil
 }
 
 var tenantLimitsSQL = register(`select ` + tenantLimitColumnsSQL + ` from @tenant_limits l where l.tenant = any($1::text[])`)
 
 // OwnLimits returns the stored rows of the given tenants, of DefaultLimits and of AllTenants, by tenant.
 func (s *Store) OwnLimits(ctx context.Context, q Querier, tenants ...string) (map[string]*TenantLimits, error) {
-	rows, err := collect(ctx, q, s.sql(tenantLimitsSQL), []any{append([]string{DefaultLimits, AllTenants}, tenants...)}, scanTenantLimits)
+	names := append([]string{DefaultLimits, AllTenants}, tenants...)
+	rows, err := collect(ctx, q, s.sql(tenantLimitsSQL), []any{names}, scanTenantLimits)
+	if err != nil {
+		return nil, err
+	}
+
 	own := make(map[string]*TenantLimits, len(rows))
 	for i := range rows {
 		own[rows[i].Tenant] = &rows[i]
 	}
-	return own, err
+	return own, nil
 }
 
 // LimitsOfTenants returns the effective limits of the given tenants. It omits those to which no row applies.
-func (s *Store) LimitsOfTenants(ctx context.Context, q Querier, tenants []string) (effective []TenantLimits, err error) {
+func (s *Store) LimitsOfTenants(ctx context.Context, q Querier, tenants []string) ([]TenantLimits, error) {
 	own, err := s.OwnLimits(ctx, q, tenants...)
-	for _, tenant := range distinct(tenants) {
-		if defaults := own[DefaultLimits]; tenant != "" && (own[tenant] != nil || defaults != nil) {
-			effective = append(effective, cmp.Or(own[tenant], &TenantLimits{Tenant: tenant}).Inherit(defaults))
-		}
+	if err != nil {
+		return nil, err
 	}
-	return effective, err
+	defaults := own[DefaultLimits]
+
+	var effective []TenantLimits
+	for _, tenant := range distinct(tenants) {
+		hasRow := own[tenant] != nil || defaults != nil
+		if tenant == "" || !hasRow {
+			continue
+		}
+
+		limits := cmp.Or(own[tenant], &TenantLimits{Tenant: tenant})
+		effective = append(effective, limits.Inherit(defaults))
+	}
+	return effective, nil
 }
 
 // TenantLimits returns a tenant's effective limits.
 func (s *Store) TenantLimits(ctx context.Context, q Querier, tenant string) (TenantLimits, error) {
 	found, err := s.LimitsOfTenants(ctx, q, []string{tenant})
-	if len(found) == 0 {
+	if err != nil {
 		return TenantLimits{Tenant: tenant}, err
 	}
-	return found[0], err
+	if len(found) == 0 {
+		return TenantLimits{Tenant: tenant}, nil
+	}
+	return found[0], nil
 }
 
 // hasLimitsSQL is false for the row that remains when a tenant's limits are removed.
@@ -198,20 +248,21 @@ select ` + tenantLimitColumnsSQL + ` from @tenant_limits l
  order by l.tenant limit $2`)
 
 // ListTenantLimits returns up to limit tenants that have limits, in name order. A nil tenant means all tenants.
-func (s *Store) ListTenantLimits(ctx context.Context, q Querier, tenant *string, after string, limit int) ([]TenantLimits, error) {
+func (s *Store) ListTenantLimits(
+	ctx context.Context, q Querier, tenant *string, after string, limit int,
+) ([]TenantLimits, error) {
 	return collect(ctx, q, s.sql(listTenantLimitsSQL), []any{after, limit, tenant}, scanTenantLimits)
 }
 
 var changedTenantLimitsSQL = register(`select ` + tenantLimitColumnsSQL + ` from @tenant_limits l where l.updated_at >= $1`)
 
 // ChangedTenantLimits returns the limits that were set or cleared since a time, and the database's current time.
-func (s *Store) ChangedTenantLimits(ctx context.Context, pool *pgxpool.Pool, since time.Time) (changed []TenantLimits, now time.Time, err error) {
+func (s *Store) ChangedTenantLimits(
+	ctx context.Context, pool *pgxpool.Pool, since time.Time,
+) (changed []TenantLimits, now time.Time, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(statementTimeSQL).QueryRow(func(row pgx.Row) error { return row.Scan(timeScanner{&now}) })
-		b.Queue(s.sql(changedTenantLimitsSQL), lowAt(Cursor{At: since})).Query(func(rows pgx.Rows) (err error) {
-			changed, err = pgx.CollectRows(rows, scanTenantLimits)
-			return err
-		})
+		b.Queue(statementTimeSQL).QueryRow(scanInto(timeScanner{&now}))
+		b.Queue(s.sql(changedTenantLimitsSQL), lowAt(Cursor{At: since})).Query(collectInto(&changed, scanTenantLimits))
 	})
 	return changed, now, err
 }
@@ -257,14 +308,27 @@ func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, l TenantLimits,
 		return l, err
 	}
 
-	args := []any{l.Tenant, l.Rate, string(quotas), l.Backlog, l.Weight, micros(l.Horizon), optionalTime(l.PausedAt), l.BacklogReserve, string(options)}
+	args := []any{
+		l.Tenant,
+		l.Rate,
+		string(quotas),
+		l.Backlog,
+		l.Weight,
+		micros(l.Horizon),
+		optionalTime(l.PausedAt),
+		l.BacklogReserve,
+		string(options),
+	}
 	stored, err := collect(ctx, tx, s.sql(setTenantLimitsSQL), args, scanTenantLimits)
 	if err != nil {
 		return l, err
 	}
 
 	_, err = tx.Exec(ctx, s.sql(auditTenantLimitsSQL), operation, l.Tenant, by.Actor, by.Reason)
-	return stored[0], err
+	if err != nil {
+		return TenantLimits{}, err
+	}
+	return stored[0], nil
 }
 
 // The waits of a job whose addresses do not fit into a quota that has room for smaller jobs.
@@ -328,19 +392,32 @@ func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*
 
 	each(b, changingLimitsSQL, []any{locks}, func(row pgx.CollectableRow) error {
 		lock, err := pgx.RowTo[int64](row)
+		if err != nil {
+			return err
+		}
+
 		changing[lock] = true
-		return err
+		return nil
 	})
 
 	each(b, s.sql(tenantLimitsSQL), []any{tenants}, func(row pgx.CollectableRow) error { // its snapshot follows the locks
 		l, err := scanTenantLimits(row)
+		if err != nil {
+			return err
+		}
+
 		rows[l.Tenant] = &l
-		return err
+		return nil
 	})
 
 	return func(l *TenantLimits) bool {
-		stored := cmp.Or(rows[l.Tenant], &TenantLimits{}).Inherit(rows[DefaultLimits])
-		return stored.SameVersion(l) && !changing[s.limitsLock(l.Tenant)] && !changing[s.limitsLock(DefaultLimits)]
+		if changing[s.limitsLock(l.Tenant)] || changing[s.limitsLock(DefaultLimits)] {
+			return false
+		}
+
+		own := cmp.Or(rows[l.Tenant], &TenantLimits{})
+		stored := own.Inherit(rows[DefaultLimits])
+		return stored.SameVersion(l)
 	}
 }
 
@@ -365,12 +442,12 @@ type OversizedJobs struct {
 }
 
 // OversizedJobs searches the next 10,000 jobs of each channel and priority. A nil tenant means all tenants.
-func (s *Store) OversizedJobs(ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string) (found []OversizedJobs, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(oversizedJobsSQL), channels, tenant).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[OversizedJobs])
-			return err
-		})
+func (s *Store) OversizedJobs(
+	ctx context.Context, pool *pgxpool.Pool, channels []string, tenant *string,
+) ([]OversizedJobs, error) {
+	var found []OversizedJobs
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(oversizedJobsSQL), channels, tenant).Query(collectInto(&found, pgx.RowToStructByPos[OversizedJobs]))
 	})
 	return found, err
 }

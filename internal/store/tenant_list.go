@@ -25,16 +25,18 @@ select u.tenant from generate_series($3::int, $4::int) d
                       order by u.day, u.tenant limit $2::int) u`)
 
 // ActiveTenants returns, in order, up to limit tenants that have a stored job or usage in today's month. from is inclusive.
-func (s *Store) ActiveTenants(ctx context.Context, pool *pgxpool.Pool, from string, limit int, today Day) (names []string, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(activeTenantsSQL), from, limit, int32(today.FirstOfMonth()), int32(today)).Query(func(rows pgx.Rows) (err error) {
-			names, err = pgx.CollectRows(rows, pgx.RowTo[string])
-			return err
-		})
+func (s *Store) ActiveTenants(ctx context.Context, pool *pgxpool.Pool, from string, limit int, today Day) ([]string, error) {
+	var names []string
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		args := []any{from, limit, int32(today.FirstOfMonth()), int32(today)}
+		b.Queue(s.sql(activeTenantsSQL), args...).Query(collectInto(&names, pgx.RowTo[string]))
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	slices.Sort(names)
-	return names[:min(limit, len(names))], err
+	return names[:min(limit, len(names))], nil
 }
 
 var tenantBacklogsSQL = register(`
@@ -51,37 +53,50 @@ type TenantBacklog struct {
 
 // TenantBacklogs counts the unfinished jobs of tenants, and reads at most about twice budget jobs. Each tenant gets an equal
 // share of the budget. The tenants that exceed their share then divide a second budget.
-func (s *Store) TenantBacklogs(ctx context.Context, pool *pgxpool.Pool, tenants []string, budget int) (map[string]TenantBacklog, error) {
+func (s *Store) TenantBacklogs(
+	ctx context.Context, pool *pgxpool.Pool, tenants []string, budget int,
+) (map[string]TenantBacklog, error) {
 	found := make(map[string]TenantBacklog, len(tenants))
-	counted := 0
-	for range 2 {
-		if len(tenants) == 0 || len(tenants) == counted {
-			break
-		}
-
-		share := budget / len(tenants)
-		capped := []string(nil)
-		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			each(b, s.sql(tenantBacklogsSQL), []any{tenants, share + 1}, func(row pgx.CollectableRow) error {
-				var tenant string
-				var jobs int
-				err := row.Scan(&tenant, &jobs)
-				found[tenant] = (TenantBacklog{Jobs: min(jobs, share), Capped: jobs > share})
-
-				if jobs > share {
-					capped = append(capped, tenant)
-				}
-				return err
-			})
-		})
-		if err != nil {
-			return nil, err
-		}
-
-		tenants, counted = capped, len(tenants)
+	capped, err := s.countBacklogs(ctx, pool, tenants, budget, found)
+	if err != nil {
+		return nil, err
+	}
+	if len(capped) == len(tenants) { // a second round would give them the same shares
+		return found, nil
 	}
 
+	if _, err := s.countBacklogs(ctx, pool, capped, budget, found); err != nil {
+		return nil, err
+	}
 	return found, nil
+}
+
+// countBacklogs divides one budget among the tenants, and stores their counts in found. It returns those that exceed their share.
+func (s *Store) countBacklogs(
+	ctx context.Context, pool *pgxpool.Pool, tenants []string, budget int, found map[string]TenantBacklog,
+) ([]string, error) {
+	if len(tenants) == 0 {
+		return nil, nil
+	}
+	share := budget / len(tenants)
+
+	var capped []string
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		each(b, s.sql(tenantBacklogsSQL), []any{tenants, share + 1}, func(row pgx.CollectableRow) error {
+			var tenant string
+			var jobs int
+			if err := row.Scan(&tenant, &jobs); err != nil {
+				return err
+			}
+
+			found[tenant] = TenantBacklog{Jobs: min(jobs, share), Capped: jobs > share}
+			if jobs > share {
+				capped = append(capped, tenant)
+			}
+			return nil
+		})
+	})
+	return capped, err
 }
 
 // MonthUsage is the number of a tenant's jobs that were sent on one channel.
@@ -104,12 +119,11 @@ select t.tenant, u.channel, coalesce(sum(u.sent) filter (where u.day = date 'epo
  group by t.tenant, u.channel`)
 
 // MonthUsage returns the usage of tenants in today's month.
-func (s *Store) MonthUsage(ctx context.Context, pool *pgxpool.Pool, tenants []string, today Day) (found []MonthUsage, err error) {
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(monthUsageSQL), tenants, int32(today.FirstOfMonth()), int32(today)).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[MonthUsage])
-			return err
-		})
+func (s *Store) MonthUsage(ctx context.Context, pool *pgxpool.Pool, tenants []string, today Day) ([]MonthUsage, error) {
+	var found []MonthUsage
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		args := []any{tenants, int32(today.FirstOfMonth()), int32(today)}
+		b.Queue(s.sql(monthUsageSQL), args...).Query(collectInto(&found, pgx.RowToStructByPos[MonthUsage]))
 	})
 	return found, err
 }

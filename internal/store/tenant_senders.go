@@ -20,7 +20,6 @@ func (s *Store) SendersOfTenants(ctx context.Context, q Querier, tenants []strin
 		})
 		return err
 	})
-
 	return lists, err
 }
 
@@ -34,10 +33,11 @@ insert into @operations (id, what, tenant, actor, reason, affected) overriding s
 
 // SetSenders replaces a tenant's list, which must not be nil, and writes an audit entry.
 func (s *Store) SetSenders(ctx context.Context, tx Querier, tenant string, senders []string, by By) error {
-	_, err := tx.Exec(ctx, s.sql(setSendersSQL), tenant, senders)
-	if err == nil {
-		_, err = tx.Exec(ctx, s.sql(auditSendersSQL), "set_senders", tenant, by.Actor, by.Reason, len(senders))
+	if _, err := tx.Exec(ctx, s.sql(setSendersSQL), tenant, senders); err != nil {
+		return err
 	}
+
+	_, err := tx.Exec(ctx, s.sql(auditSendersSQL), "set_senders", tenant, by.Actor, by.Reason, len(senders))
 	return err
 }
 

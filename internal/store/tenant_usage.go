@@ -65,27 +65,26 @@ func (f *UsageFilter) args(limit int) []any {
 }
 
 // DailyUsage returns up to limit rows, ordered by day, tenant and channel.
-func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilter, limit int) (found []DailyUsage, err error) {
-	sql := dailyUsageSQL
+func (s *Store) DailyUsage(ctx context.Context, pool *pgxpool.Pool, f UsageFilter, limit int) ([]DailyUsage, error) {
+	st := dailyUsageSQL
 	if f.Tenant != nil {
-		sql = dailyUsageOfTenantSQL
+		st = dailyUsageOfTenantSQL
 	}
 
-	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(sql), f.args(limit)...).Query(func(rows pgx.Rows) (err error) {
-			found, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DailyUsage])
-			return err
-		})
+	var found []DailyUsage
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(st), f.args(limit)...).Query(collectInto(&found, pgx.RowToStructByPos[DailyUsage]))
 	})
 	return found, err
 }
 
 // An ID in the usage log begins with its time in milliseconds, so readers can skip the dead rows that an old snapshot keeps.
 // Citus cannot compute that default, and gets random IDs.
-func (s *Store) usageIsOrdered() bool { return s.detected.Load() && s.citusTexts.Load() == nil }
+func (s *Store) usageIsOrdered() bool { return s.detected.Load() && !s.onCitus() }
 
 // firstUsageID returns the lowest ID of a time.
-func firstUsageID(t time.Time) (id uuid.UUID) {
+func firstUsageID(t time.Time) uuid.UUID {
+	var id uuid.UUID
 	binary.BigEndian.PutUint64(id[:], uint64(max(t.UnixMilli(), 0))<<16)
 	return id
 }
@@ -115,9 +114,14 @@ const fullCompactionEvery = 5 * time.Minute
 
 // UsageCompaction is the progress of one worker's passes over the usage log. The zero value starts with a full pass.
 type UsageCompaction struct {
-	since, began, fullAt time.Time // by the database's clock
-	tenant               string
-	id                   uuid.UUID
+	// The times are by the database's clock.
+	since  time.Time // the current pass skips older rows; zero in a full pass
+	began  time.Time // of the current pass
+	fullAt time.Time // when the last full pass ended
+
+	// The last row that the current pass has moved.
+	tenant string
+	id     uuid.UUID
 }
 
 // CompactUsage moves up to limit rows of the usage log into the daily totals. A crash undoes all of the move or none.
@@ -126,7 +130,7 @@ func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCo
 	var last string
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(compactUsageSQL), limit, c.tenant, pgUUID(c.id), pgUUID(firstUsageID(c.since))).
-			QueryRow(func(row pgx.Row) error { return row.Scan(&moved, &now, &last) })
+			QueryRow(scanInto(&moved, &now, &last))
 	})
 	if err != nil {
 		*c = UsageCompaction{}
@@ -137,7 +141,8 @@ func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCo
 		c.began = now
 	}
 
-	if tenant, id, _ := strings.Cut(last, "\x01"); moved == limit {
+	if moved == limit { // the pass continues after the last row
+		tenant, id, _ := strings.Cut(last, "\x01")
 		c.tenant = tenant
 		c.id, err = uuid.Parse(id)
 		return moved, err

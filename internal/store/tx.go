@@ -101,7 +101,10 @@ const planModeSQL = `case when ` + isCitusSQL + ` then 'force_custom_plan' else 
 const noTransactionTimeoutSQL = `, set_config('transaction_timeout', '0', true)`
 
 // prelude holds the settings that start our own transactions, for servers before and since PostgreSQL 17.
-type prelude struct{ before17, since17 string }
+type prelude struct {
+	before17 string
+	since17  string
+}
 
 // Workers and relays set their own deadlines. A role's timeouts are meant for interactive use and could cancel a large
 // claim on every attempt.
@@ -271,18 +274,19 @@ func requireUTF8(server, client string) error {
 
 // open queues the statements that begin a transaction.
 func open(b *pgx.Batch, conn *pgx.Conn, begin string, first prelude) {
-	is := traitsOf(conn)
-	sql := first.before17
-	if is.since17 {
-		sql = first.since17
-	}
-
 	b.Queue(begin)
-	if is.textual {
+
+	traits := traitsOf(conn)
+	if traits.textual {
 		b.Queue(formatsSQL)
 	}
-	if sql != "" {
-		b.Queue(sql)
+
+	settings := first.before17
+	if traits.since17 {
+		settings = first.since17
+	}
+	if settings != "" {
+		b.Queue(settings)
 	}
 }
 
@@ -293,7 +297,9 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 	case *pgxpool.Pool:
 		return onConn(ctx, q, func(conn *pgx.Conn) error {
 			if traitsOf(conn).textual {
-				return runPipeline(ctx, conn, beginReadSQL, prelude{}, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collect) })
+				return runPipeline(ctx, conn, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+					b.Queue(sql, args...).Query(collect)
+				})
 			}
 			return queryDirectly(ctx, conn, sql, args, collect)
 		})
@@ -317,11 +323,9 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 }
 
 // collect runs a query and scans each row into a T.
-func collect[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) (out []T, err error) {
-	err = query(ctx, q, sql, args, func(rows pgx.Rows) (err error) {
-		out, err = pgx.CollectRows(rows, scan)
-		return err
-	})
+func collect[T any](ctx context.Context, q Querier, sql string, args []any, scan pgx.RowToFunc[T]) ([]T, error) {
+	var out []T
+	err := query(ctx, q, sql, args, collectInto(&out, scan))
 	return out, err
 }
 
@@ -368,7 +372,9 @@ func queryWithForcedPlan(ctx context.Context, q Querier, sql string, args []any,
 // Query runs another package's statement with forced plans. On a pool, the statement must be read-only.
 func Query(ctx context.Context, q Querier, sql string, args []any, collect func(rows pgx.Rows) error) error {
 	if pool, ok := q.(*pgxpool.Pool); ok {
-		return poolRead(ctx, pool, func(b *pgx.Batch) { b.Queue(sql, args...).Query(collect) })
+		return poolRead(ctx, pool, func(b *pgx.Batch) {
+			b.Queue(sql, args...).Query(collect)
+		})
 	}
 	return queryWithForcedPlan(ctx, q, sql, args, collect)
 }
@@ -380,10 +386,10 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 	}
 
 	// If ctx ended during this statement, it would be unknown whether there is anything to restore.
-	forcing, stop := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
-	defer stop()
+	forceCtx, cancelForce := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
+	defer cancelForce()
 
-	if _, err := q.Exec(forcing, forceSettingsSQL); err != nil {
+	if _, err := q.Exec(forceCtx, forceSettingsSQL); err != nil {
 		return err
 	}
 
@@ -395,8 +401,8 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
 	defer cancel()
 
-	_, failed := q.Exec(ctx, restoreSettingsSQL)
-	return cmp.Or(err, failed)
+	_, restoreErr := q.Exec(ctx, restoreSettingsSQL)
+	return cmp.Or(err, restoreErr)
 }
 
 // each queues a statement and calls take for each row.
@@ -414,6 +420,27 @@ func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow
 	})
 }
 
+// collectInto returns a callback that scans all rows of a query into a slice.
+func collectInto[T any](into *[]T, scan pgx.RowToFunc[T]) func(rows pgx.Rows) error {
+	return func(rows pgx.Rows) error {
+		var err error
+		*into, err = pgx.CollectRows(rows, scan)
+		return err
+	}
+}
+
+// scanInto returns a callback that scans the row of a queued QueryRow.
+func scanInto(targets ...any) func(row pgx.Row) error {
+	return func(row pgx.Row) error { return row.Scan(targets...) }
+}
+
+// scanOptional scans a result of at most one row. Without a row, it leaves the targets unchanged.
+func scanOptional(rows pgx.Rows, targets ...any) error {
+	_, err := pgx.ForEachRow(rows, targets, func() error { return nil })
+	return err
+}
+
+// collectIDs returns a callback that appends the ID in each row to a slice.
 func collectIDs(into *[]uuid.UUID) func(rows pgx.Rows) error {
 	return func(rows pgx.Rows) error {
 		defer rows.Close()

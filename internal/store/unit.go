@@ -60,7 +60,8 @@ func Atomically(ctx context.Context, q Querier, lock *Lock, do func(u *Unit) err
 	case *pgxpool.Pool:
 		return onConn(ctx, q, func(conn *pgx.Conn) error { return u.inOwnTx(ctx, conn, lock, do) })
 	case *sqlQuerier:
-		defer func(was bool) { q.begun = was }(q.begun)
+		wasBegun := q.begun
+		defer func() { q.begun = wasBegun }()
 		q.begun = true // the savepoint and beginUnitSQL make its checks
 	case *Unit:
 		// A cancellation can leave this savepoint behind. It must not hide the outer one.
@@ -89,12 +90,12 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 	u.q = conn
 	u.send = conn.SendBatch
 	u.savepoint = ""
-	err := u.run(ctx, beginSQL, lock, do)
-	if err == nil {
-		u.Defer(beforeCommitSQL, nil, nil)
-		err = u.query(ctx, commitSQL, nil, nil)
+	if err := u.run(ctx, beginSQL, lock, do); err != nil {
+		return rollBack(ctx, conn, err)
 	}
-	if err != nil {
+
+	u.Defer(beforeCommitSQL, nil, nil)
+	if err := u.query(ctx, commitSQL, nil, nil); err != nil {
 		return rollBack(ctx, conn, err)
 	}
 
@@ -105,9 +106,10 @@ func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) err
 	// The caller may commit after ctx has ended or do has panicked, so the savepoint must be resolved regardless.
 	defer u.undo(ctx)
 
-	if err := u.run(ctx, `savepoint `+u.savepoint, lock, do); Code(err) == noTransactionCode {
-		return ErrNoTransaction
-	} else if err != nil {
+	if err := u.run(ctx, `savepoint `+u.savepoint, lock, do); err != nil {
+		if Code(err) == noTransactionCode {
+			return ErrNoTransaction
+		}
 		return err
 	}
 
@@ -116,7 +118,7 @@ func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) err
 
 	u.Defer(restoreSettingsSQL, nil, nil)
 	err := u.query(ctx, `release savepoint `+u.savepoint, nil, nil)
-	u.open = err != nil
+	u.open = err != nil // after an error, undo must still roll back
 	return err
 }
 
@@ -129,12 +131,24 @@ func (u *Unit) undo(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
 
-	if _, err := u.q.Exec(ctx, `rollback to savepoint `+u.savepoint); err == nil {
-		_, _ = u.q.Exec(ctx, `release savepoint `+u.savepoint)
+	if _, err := u.q.Exec(ctx, `rollback to savepoint `+u.savepoint); err != nil {
+		return
 	}
+	_, _ = u.q.Exec(ctx, `release savepoint `+u.savepoint)
 }
 
 func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Unit) error) error {
+	u.deferOpening(begin, lock)
+	defer func() { _ = u.wait() }() // the connection must be free for a rollback
+
+	if err := do(u); err != nil {
+		return err
+	}
+	return u.Flush(ctx)
+}
+
+// deferOpening queues the statements that begin the unit, check the session and take the lock.
+func (u *Unit) deferOpening(begin string, lock *Lock) {
 	u.Defer(begin, nil, func(rows pgx.Rows) error {
 		err := skipRows(rows)
 		u.open = err == nil
@@ -158,13 +172,6 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 		u.Defer(beginUnitSQL, nil, check)
 		u.Defer(`select `+lock.SQL, lock.Args, nil)
 	}
-	defer func() { _ = u.wait() }() // the connection must be free for a rollback
-
-	if err := do(u); err != nil {
-		return err
-	}
-
-	return u.Flush(ctx)
 }
 
 func skipRows(rows pgx.Rows) error {
@@ -177,7 +184,7 @@ func (u *Unit) Defer(sql string, args []any, collect func(rows pgx.Rows) error) 
 	if collect == nil {
 		collect = skipRows
 	}
-	u.pending = append(u.pending, deferred{sql, args, collect})
+	u.pending = append(u.pending, deferred{sql: sql, args: args, collect: collect})
 }
 
 // background is the result of statements that run while the caller prepares the next one.
@@ -194,7 +201,7 @@ func (u *Unit) Start(ctx context.Context) error {
 		return u.Flush(ctx)
 	}
 
-	all := u.pending
+	pending := u.pending
 	b := &background{done: make(chan struct{})}
 	u.pending = nil
 	u.started = b
@@ -202,7 +209,7 @@ func (u *Unit) Start(ctx context.Context) error {
 	go func() {
 		defer close(b.done)
 		defer func() { b.panicked = recover() }()
-		b.err = u.execute(ctx, all)
+		b.err = u.execute(ctx, pending)
 	}()
 	return nil
 }
@@ -229,13 +236,13 @@ func (u *Unit) Flush(ctx context.Context) error {
 		return err
 	}
 
-	all := u.pending
+	pending := u.pending
 	u.pending = nil
-	if u.open || u.preparing == nil || len(all) <= openingStatements {
-		return u.execute(ctx, all)
+	if u.open || u.preparing == nil || len(pending) <= openingStatements {
+		return u.execute(ctx, pending)
 	}
 
-	return u.openSavepoint(ctx, all[:openingStatements], all[openingStatements:])
+	return u.openSavepoint(ctx, pending[:openingStatements], pending[openingStatements:])
 }
 
 // openingStatements is the number of statements that begin a unit. They use nothing of the schema.
@@ -246,13 +253,16 @@ const openingStatements = 2
 // They are prepared explicitly, because pgx's cache drops statements without notice.
 func (u *Unit) openSavepoint(ctx context.Context, opening, queries []deferred) error {
 	valid := traitsOf(u.preparing).prepared
-	ready := valid != nil
-	for i := 0; i < len(queries) && valid != nil; i++ {
-		queries[i].sql += "\n" // other uses of the query stay in pgx's cache
-		ready = ready && valid[queries[i].sql] && isPrepared(ctx, u.preparing, queries[i].sql)
+	if valid != nil {
+		for i := range queries {
+			queries[i].sql += "\n" // other uses of the query stay in pgx's cache
+		}
 	}
 
-	if !ready {
+	unprepared := func(d deferred) bool {
+		return !valid[d.sql] || !isPrepared(ctx, u.preparing, d.sql)
+	}
+	if valid == nil || slices.ContainsFunc(queries, unprepared) {
 		if err := u.execute(ctx, opening); err != nil {
 			return err
 		}
@@ -315,19 +325,24 @@ func closeFailedStatement(ctx context.Context, conn *pgx.Conn, sql string) {
 	_ = conn.PgConn().Deallocate(ctx, "stmt_"+hex.EncodeToString(digest[:24])) // the caller returns the earlier error
 }
 
-func (u *Unit) execute(ctx context.Context, all []deferred) (err error) {
-	if u.send == nil || len(all) == 0 {
-		for i := 0; i < len(all) && err == nil; i++ {
-			err = queryDirectly(ctx, u.q, all[i].sql, all[i].args, all[i].collect)
+func (u *Unit) execute(ctx context.Context, statements []deferred) error {
+	if len(statements) == 0 {
+		return nil
+	}
+
+	if u.send == nil {
+		for _, d := range statements {
+			if err := queryDirectly(ctx, u.q, d.sql, d.args, d.collect); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	}
 
 	b := &pgx.Batch{}
-	for _, d := range all {
+	for _, d := range statements {
 		b.Queue(d.sql, d.args...).Query(d.collect)
 	}
-
 	return u.send(ctx, b).Close()
 }
 
@@ -340,8 +355,9 @@ func (u *Unit) query(ctx context.Context, sql string, args []any, collect func(r
 func (*Unit) Conn() *pgx.Conn { return nil }
 
 // Exec implements Querier.
-func (u *Unit) Exec(ctx context.Context, sql string, args ...any) (tag pgconn.CommandTag, err error) {
-	err = u.query(ctx, sql, args, func(rows pgx.Rows) error {
+func (u *Unit) Exec(ctx context.Context, sql string, args ...any) (pgconn.CommandTag, error) {
+	var tag pgconn.CommandTag
+	err := u.query(ctx, sql, args, func(rows pgx.Rows) error {
 		rows.Close()
 		tag = rows.CommandTag()
 		return rows.Err()

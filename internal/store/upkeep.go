@@ -10,8 +10,12 @@ import (
 
 // Upkeep is the input to the health report's reminders.
 type Upkeep struct {
-	Jobs, Events, AuditEntries int      // the planner's estimates
-	ExpiringKeys               []APIKey // with only Name, Tenant and ExpiresAt
+	// The counts are the planner's estimates.
+	Jobs         int
+	Events       int
+	AuditEntries int
+
+	ExpiringKeys []APIKey // with only Name, Tenant and ExpiresAt
 }
 
 var upkeepSQL = register(`
@@ -30,10 +34,11 @@ select k.name, k.tenant, k.expires_at from @api_keys k
  order by k.tenant <> '*', k.expires_at, k.name limit $3`)
 
 // Upkeep returns the sizes of the history, and up to limit API keys that expire soon, if the role may read keys.
-func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, within time.Duration, limit int) (u Upkeep, err error) {
+func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, within time.Duration, limit int) (Upkeep, error) {
+	var u Upkeep
 	var readsKeys bool
-	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.sql(upkeepSQL)).QueryRow(func(row pgx.Row) error { return row.Scan(&u.Jobs, &u.Events, &u.AuditEntries, &readsKeys) })
+	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		b.Queue(s.sql(upkeepSQL)).QueryRow(scanInto(&u.Jobs, &u.Events, &u.AuditEntries, &readsKeys))
 	})
 	if err != nil {
 		return u, err
@@ -45,9 +50,12 @@ func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, 
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 		each(b, s.sql(expiringKeysSQL), []any{tenant, micros(within), limit}, func(row pgx.CollectableRow) error {
 			var k APIKey
-			err := row.Scan(&k.Name, &k.Tenant, timeScanner{&k.ExpiresAt})
+			if err := row.Scan(&k.Name, &k.Tenant, timeScanner{&k.ExpiresAt}); err != nil {
+				return err
+			}
+
 			u.ExpiringKeys = append(u.ExpiringKeys, k)
-			return err
+			return nil
 		})
 	})
 	return u, err

@@ -24,7 +24,8 @@ type Waitlist struct {
 	Batch    int // how many jobs a refill releases
 
 	// First and Last are the ends of the latest batch of jobs ahead of the waitlist.
-	First, Last uuid.UUID
+	First uuid.UUID
+	Last  uuid.UUID
 
 	End time.Time
 }
@@ -41,7 +42,10 @@ const (
 // address, so that an open circuit holds either all jobs of a waitlist or none.
 func WaitlistKey(j *Claimed) uuid.UUID {
 	zone := *cmp.Or(j.storedZone, &j.TimeZone) // waitlistKeySQL knows no other
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%s\n%d", j.Tenant, j.Category, j.RecipientKey, j.Recipient, zone, j.Channel, j.Priority))
+	name := fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%s\n%d",
+		j.Tenant, j.Category, j.RecipientKey, j.Recipient, zone, j.Channel, j.Priority)
+
+	sum := sha256.Sum256(name)
 	return uuid.UUID(sum[:16])
 }
 
@@ -70,7 +74,9 @@ var waitlistOpeningSQL = register(`select nullif(` + nextCheckSQL + `, q.next_at
 // WaitlistOpening returns when the next slot opens for a job's waitlist, or zero if the job is not on one.
 func (s *Store) WaitlistOpening(ctx context.Context, pool *pgxpool.Pool, job uuid.UUID) (at time.Time, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(waitlistOpeningSQL), []any{pgUUID(job)}, func(row pgx.CollectableRow) error { return row.Scan(timeScanner{&at}) })
+		each(b, s.sql(waitlistOpeningSQL), []any{pgUUID(job)}, func(row pgx.CollectableRow) error {
+			return row.Scan(timeScanner{&at})
+		})
 	})
 	return at, err
 }
@@ -110,7 +116,8 @@ func (s *Store) AddToWaitlists(ctx context.Context, pool *pgxpool.Pool, all []Wa
 	return poolWrite(ctx, pool, func(b *pgx.Batch) {
 		for _, w := range all {
 			details := fmt.Sprintf(waitlistFormat, w.Channel, w.Priority, w.Batch, w.Last)
-			b.Queue(s.sql(openWaitlistSQL), pgUUID(w.Key), pgUUID(w.First), details, w.End.Truncate(time.Second).Add(waitlistEndFraction))
+			end := w.End.Truncate(time.Second).Add(waitlistEndFraction)
+			b.Queue(s.sql(openWaitlistSQL), pgUUID(w.Key), pgUUID(w.First), details, end)
 			b.Queue(s.sql(joinWaitlistSQL), pgUUID(w.Key), uuids(w.IDs), w.WaitsFor)
 		}
 	})
@@ -123,7 +130,8 @@ type DueWaitlist struct {
 	CheckAt time.Time
 
 	// FirstDue and LastDue are zero unless the job is still ahead of the waitlist; see dueAheadSQL.
-	FirstDue, LastDue time.Time
+	FirstDue time.Time
+	LastDue  time.Time
 
 	FirstUsedSlot bool
 }
@@ -158,23 +166,43 @@ func (s *Store) NextWaitlistCheck(ctx context.Context, pool *pgxpool.Pool) (in t
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(nextWaitlistCheckSQL), nil, func(row pgx.CollectableRow) error {
 			us, err := pgx.RowTo[int64](row)
+			if err != nil {
+				return err
+			}
+
 			in = fromMicros(us)
 			exists = true
-			return err
+			return nil
 		})
 	})
 	return in, exists, err
 }
 
 // DueWaitlists returns up to limit waitlists whose checks are due.
-func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) (due []DueWaitlist, err error) {
-	err = workerRead(ctx, pool, func(b *pgx.Batch) {
+func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) ([]DueWaitlist, error) {
+	var due []DueWaitlist
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(dueWaitlistsSQL), []any{limit}, func(row pgx.CollectableRow) error {
 			var w DueWaitlist
-			err := row.Scan(&w.Key, &w.Channel, &w.Priority, &w.Batch, &w.First, timeScanner{&w.End}, timeScanner{&w.Now},
-				timeScanner{&w.CheckAt}, timeScanner{&w.FirstDue}, timeScanner{&w.LastDue}, &w.FirstUsedSlot)
+			err := row.Scan(
+				&w.Key,
+				&w.Channel,
+				&w.Priority,
+				&w.Batch,
+				&w.First,
+				timeScanner{&w.End},
+				timeScanner{&w.Now},
+				timeScanner{&w.CheckAt},
+				timeScanner{&w.FirstDue},
+				timeScanner{&w.LastDue},
+				&w.FirstUsedSlot,
+			)
+			if err != nil {
+				return err
+			}
+
 			due = append(due, w)
-			return err
+			return nil
 		})
 	})
 	return due, err
@@ -197,16 +225,22 @@ select k.id, q.id from unnest($1::uuid[]) k (id)
 	"{list_end}", `w.keep_until`)
 
 // OldestWaitlisted returns the oldest job of each of the given waitlists whose check is due within a period.
-func (s *Store) OldestWaitlisted(ctx context.Context, pool *pgxpool.Pool, keys []uuid.UUID, within time.Duration) (map[uuid.UUID]uuid.UUID, error) {
+func (s *Store) OldestWaitlisted(
+	ctx context.Context, pool *pgxpool.Pool, keys []uuid.UUID, within time.Duration,
+) (map[uuid.UUID]uuid.UUID, error) {
 	oldest := make(map[uuid.UUID]uuid.UUID)
-	return oldest, workerRead(ctx, pool, func(b *pgx.Batch) {
+	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		each(b, s.sql(oldestWaitlistedSQL), []any{uuids(keys), micros(within)}, func(row pgx.CollectableRow) error {
 			var key, job uuid.UUID
-			err := row.Scan(&key, &job)
+			if err := row.Scan(&key, &job); err != nil {
+				return err
+			}
+
 			oldest[key] = job
-			return err
+			return nil
 		})
 	})
+	return oldest, err
 }
 
 // The time of the check is also the row's version, so only one worker acts on each check. IS TRUE keeps the planner from
@@ -265,15 +299,18 @@ type Refill struct {
 func (s *Store) RefillFromWaitlists(ctx context.Context, pool *pgxpool.Pool, refills []Refill) (released int, err error) {
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
 		for _, r := range refills {
-			b.Queue(s.sql(refillSQL), pgUUID(r.Key), r.CheckAt, r.Channel, r.Priority, r.End, r.Jobs, r.Due, r.NextCheck).QueryRow(func(row pgx.Row) error {
+			args := []any{pgUUID(r.Key), r.CheckAt, r.Channel, r.Priority, r.End, r.Jobs, r.Due, r.NextCheck}
+			b.Queue(s.sql(refillSQL), args...).QueryRow(func(row pgx.Row) error {
 				var n int
-				err := row.Scan(&n)
+				if err := row.Scan(&n); err != nil {
+					return err
+				}
+
 				released += n
-				return err
+				return nil
 			})
 			b.Queue(s.sql(closeWaitlistSQL), pgUUID(r.Key), r.NextCheck, r.Channel, r.Priority, r.End)
 		}
 	})
-
 	return released, err
 }

@@ -56,23 +56,37 @@ var removeWorkerSQL = register(`delete from @workers where id = $1`)
 
 // WriteWorker inserts or updates a worker's row.
 func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRow) error {
-	named := func(l *OpenCircuit) pgtype.Text { return text(l.Channel) }
-	pause := func(l *OpenCircuit) pgtype.Int8 {
-		return pgtype.Int8{Int64: micros(time.Until(l.Until)), Valid: !l.Until.IsZero()}
-	}
-
-	job := func(l *OpenCircuit) pgtype.UUID { return pgtype.UUID{Bytes: l.Job, Valid: l.Job != uuid.Nil} }
 	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
+
 	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.sql(writeWorkerSQL), pgUUID(w.ID), w.LockKey, w.Beats, w.Draining, w.Name, w.Version, channels,
-			column(w.OpenCircuits, named), column(w.OpenCircuits, pause), column(w.OpenCircuits, job), int16(w.Hooks)<<hooksShift,
-			settingsJSON(w.Settings))
+		circuitChannels := column(w.OpenCircuits, func(c *OpenCircuit) pgtype.Text { return text(c.Channel) })
+		circuitJobs := column(w.OpenCircuits, func(c *OpenCircuit) pgtype.UUID { return optionalUUID(c.Job) })
+		circuitWaits := column(w.OpenCircuits, func(c *OpenCircuit) pgtype.Int8 {
+			return pgtype.Int8{Int64: micros(time.Until(c.Until)), Valid: !c.Until.IsZero()}
+		})
+
+		b.Queue(s.sql(writeWorkerSQL),
+			pgUUID(w.ID),
+			w.LockKey,
+			w.Beats,
+			w.Draining,
+			w.Name,
+			w.Version,
+			channels,
+			circuitChannels,
+			circuitWaits,
+			circuitJobs,
+			int16(w.Hooks)<<hooksShift,
+			settingsJSON(w.Settings),
+		)
 	})
 }
 
 // RemoveWorker deletes the row of a worker that has stopped.
 func (s *Store) RemoveWorker(ctx context.Context, pool *pgxpool.Pool, id uuid.UUID) error {
-	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) { b.Queue(s.sql(removeWorkerSQL), pgUUID(id)) })
+	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
+		b.Queue(s.sql(removeWorkerSQL), pgUUID(id))
+	})
 }
 
 // Server-side keepalives end the session, and so release the lock, if the worker's host fails.
@@ -94,11 +108,14 @@ func HoldLock(ctx context.Context, conn *pgx.Conn, key int64) error {
 		_, _ = conn.Exec(ctx, sql, pgx.QueryExecModeSimpleProtocol)
 	}
 
-	done, err := conn.Exec(ctx, holdLockSQL, key)
-	if err == nil && done.RowsAffected() == 0 {
+	tag, err := conn.Exec(ctx, holdLockSQL, key)
+	if err != nil {
+		return err
+	}
+	if tag.RowsAffected() == 0 {
 		return errLocksNotVisible
 	}
-	return err
+	return nil
 }
 
 // A frozen process keeps its locks, and an idle worker must not write. Its heartbeat is therefore a second lock, whose two
@@ -153,7 +170,7 @@ select ` + requestsOverdueSQL)
 // or 0. overdue reports whether finished jobs have waited a minute for their request events; see ExpireRequestEvents.
 func (s *Store) SweepFleet(ctx context.Context, pool *pgxpool.Pool, previous time.Duration) (overdue bool, err error) {
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.sql(sweepWorkersSQL), micros(previous)).QueryRow(func(row pgx.Row) error { return row.Scan(&overdue) })
+		b.Queue(s.sql(sweepWorkersSQL), micros(previous)).QueryRow(scanInto(&overdue))
 	})
 	return overdue, err
 }
@@ -172,6 +189,7 @@ type KnownWorker struct {
 func (w *KnownWorker) OfflineSince() time.Time {
 	switch {
 	case w.Alive:
+		return time.Time{}
 	case w.Connected, w.Beats: // its heartbeats stopped
 		return w.SeenAt
 	case w.GoneAt.Sub(w.SeenAt) <= HeartbeatInterval:
@@ -192,29 +210,47 @@ select w.id, w.name, w.version, w.draining, w.channels, w.started_at, w.alive, w
 const MaxWorkers = 1000
 
 // Workers returns the workers, with offline workers last.
-func (s *Store) Workers(ctx context.Context, pool *pgxpool.Pool) (known []KnownWorker, err error) {
-	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.sql(workersSQL), MaxWorkers).Query(func(rows pgx.Rows) (err error) {
-			known, err = pgx.CollectRows(rows, scanWorker)
-			return err
-		})
+func (s *Store) Workers(ctx context.Context, pool *pgxpool.Pool) ([]KnownWorker, error) {
+	var known []KnownWorker
+	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
+		b.Queue(s.sql(workersSQL), MaxWorkers).Query(collectInto(&known, scanWorker))
 	})
 	return known, err
 }
 
-func scanWorker(row pgx.CollectableRow) (w KnownWorker, err error) {
-	var left []string
-	var ends []pgtype.Timestamptz
-	var jobs []pgtype.UUID
+func scanWorker(row pgx.CollectableRow) (KnownWorker, error) {
+	var w KnownWorker
+	var circuitChannels []string
+	var circuitEnds []pgtype.Timestamptz
+	var circuitJobs []pgtype.UUID
 	var rules Rules
-	err = row.Scan((*[16]byte)(&w.ID), &w.Name, &w.Version, &w.Draining, &w.Channels, timeScanner{&w.StartedAt}, &w.Alive, timeScanner{&w.GoneAt},
-		&left, &ends, &jobs, &w.Connected, &w.Beats, timeScanner{&w.SeenAt}, &rules)
+	err := row.Scan(
+		(*[16]byte)(&w.ID),
+		&w.Name,
+		&w.Version,
+		&w.Draining,
+		&w.Channels,
+		timeScanner{&w.StartedAt},
+		&w.Alive,
+		timeScanner{&w.GoneAt},
+		&circuitChannels,
+		&circuitEnds,
+		&circuitJobs,
+		&w.Connected,
+		&w.Beats,
+		timeScanner{&w.SeenAt},
+		&rules,
+	)
+	if err != nil {
+		return KnownWorker{}, err
+	}
+
 	w.Hooks = Hooks(rules >> hooksShift) //nolint:gosec // three bits
 
-	for i := range left {
-		l := OpenCircuit{Channel: left[i], Job: jobs[i].Bytes}
-		_ = timeScanner{&l.Until}.ScanTimestamptz(ends[i])
-		w.OpenCircuits = append(w.OpenCircuits, l)
+	for i, channel := range circuitChannels {
+		circuit := OpenCircuit{Channel: channel, Job: circuitJobs[i].Bytes}
+		_ = timeScanner{&circuit.Until}.ScanTimestamptz(circuitEnds[i]) // never fails
+		w.OpenCircuits = append(w.OpenCircuits, circuit)
 	}
-	return w, err
+	return w, nil
 }

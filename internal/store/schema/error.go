@@ -42,32 +42,42 @@ func (e *Error) Error() string {
 	case NameInvalid:
 		return fmt.Sprintf("schema name %q must match [a-z_][a-z0-9_]*, be at most %d bytes and not begin with pg_",
 			e.Schema, maxNameBytes)
+
 	case EncodingNotUTF8:
 		return fmt.Sprintf("the database's encoding is %s, but UTF8 is required; create the database with "+
 			"ENCODING 'UTF8' TEMPLATE template0", e.Encoding)
+
 	case ClientEncodingNotUTF8:
 		return fmt.Sprintf("the connection's client_encoding is %s, but UTF8 is required; remove it from the connection "+
 			"string, or set it to UTF8 for the role and the database", e.Encoding)
+
 	case SchemaMissing:
 		return fmt.Sprintf("schema %s does not exist; run the migrations", e.Schema)
+
 	case RightMissing:
 		return e.rightMissing()
+
 	case VersionMissing:
 		return fmt.Sprintf("table %s.%s does not exist; run the migrations", e.Schema, VersionTable)
+
 	case Outdated:
 		if e.Found == 0 {
 			return fmt.Sprintf("schema %s has no version, as after loading a schema-only dump; run the migrations to restore it", e.Schema)
 		}
 		return fmt.Sprintf("schema %s has version %d, but at least %d is required; run the migrations", e.Schema, e.Found,
 			Version)
+
 	case ObjectMissing:
 		return fmt.Sprintf("%s.%s does not exist, although %s.%s lists its migration as applied; is the schema shared with "+
 			"another application?", e.Schema, e.Object, e.Schema, VersionTable)
+
 	case RowsHidden:
 		return fmt.Sprintf("row level security hides all rows of %s.%s from role %s; disable it for notifyq's tables or create a policy",
 			e.Schema, e.Object, e.Role)
+
 	case RoleMissing:
 		return fmt.Sprintf("role %s does not exist; create it before granting it access to schema %s", e.Role, e.Schema)
+
 	default:
 		return fmt.Sprintf("schema %s: problem %d", e.Schema, int(e.Problem))
 	}

@@ -112,10 +112,10 @@ func ValidName(name string) bool {
 	}
 
 	for i := range len(name) {
-		switch c := name[i]; {
-		case c >= 'a' && c <= 'z', c == '_':
-		case c >= '0' && c <= '9' && i > 0:
-		default:
+		c := name[i]
+		isLetter := (c >= 'a' && c <= 'z') || c == '_'
+		isLaterDigit := i > 0 && c >= '0' && c <= '9'
+		if !isLetter && !isLaterDigit {
 			return false
 		}
 	}
@@ -156,14 +156,12 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 	if err != nil {
 		return 0, err
 	}
-	if p.encoding != "UTF8" {
-		return 0, &Error{Problem: EncodingNotUTF8, Schema: name, Encoding: p.encoding}
-	}
-	if p.clientEncoding != "UTF8" {
-		return 0, &Error{Problem: ClientEncodingNotUTF8, Schema: name, Encoding: p.clientEncoding}
-	}
 
 	switch {
+	case p.encoding != "UTF8":
+		return 0, &Error{Problem: EncodingNotUTF8, Schema: name, Encoding: p.encoding}
+	case p.clientEncoding != "UTF8":
+		return 0, &Error{Problem: ClientEncodingNotUTF8, Schema: name, Encoding: p.clientEncoding}
 	case !p.schemaExists:
 		return 0, &Error{Problem: SchemaMissing, Schema: name}
 	case !p.mayUse:
@@ -239,28 +237,26 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 		)
 		select f.name, f.missing, f.privilege, current_user::text from found f order by f.missing desc, f.name limit 1`
 
-	e := &Error{Schema: name}
 	tables, privileges := rights()
-	var missing bool
-	err := db.QueryRow(ctx, sql, name, tables, Views(), Functions(), privileges).Scan(&e.Object, &missing, &e.Right, &e.Role)
 
-	switch {
-	case errors.Is(err, pgx.ErrNoRows):
+	var object, right, role string
+	var missing bool
+	err := db.QueryRow(ctx, sql, name, tables, Views(), Functions(), privileges).Scan(&object, &missing, &right, &role)
+	if errors.Is(err, pgx.ErrNoRows) {
 		return nil
-	case err != nil:
+	}
+	if err != nil {
 		return fmt.Errorf("check the schema's tables: %w", err)
-	case missing:
-		e.Problem = ObjectMissing
-		e.Right = ""
-		e.Role = ""
-	case e.Right == "policy":
-		e.Problem = RowsHidden
-		e.Right = ""
-	default:
-		e.Problem = RightMissing
 	}
 
-	return e
+	switch {
+	case missing:
+		return &Error{Problem: ObjectMissing, Schema: name, Object: object}
+	case right == "policy":
+		return &Error{Problem: RowsHidden, Schema: name, Object: object, Role: role}
+	default:
+		return &Error{Problem: RightMissing, Schema: name, Object: object, Right: right, Role: role}
+	}
 }
 
 // Unlogged lists the unlogged tables, which a server crash empties and standbys do not receive.
