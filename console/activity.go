@@ -68,11 +68,17 @@ func (req *request) usePrimaryKeys(ctx context.Context, jobs []notifyq.Job) {
 			continue
 		}
 
-		if listed := slices.IndexFunc(jobs, func(other notifyq.Job) bool { return other.ID == j.FallbackFor }); listed >= 0 {
+		listed := slices.IndexFunc(jobs, func(other notifyq.Job) bool { return other.ID == j.FallbackFor })
+		if listed >= 0 {
 			j.IdempotencyKey = jobRow{Job: jobs[listed]}.Key()
-		} else if primary, err := req.client.Get(ctx, j.FallbackFor); err == nil { // retention may have deleted it
-			j.IdempotencyKey = jobRow{Job: primary}.Key()
+			continue
 		}
+
+		primary, err := req.client.Get(ctx, j.FallbackFor)
+		if err != nil {
+			continue // retention may have deleted it
+		}
+		j.IdempotencyKey = jobRow{Job: primary}.Key()
 	}
 }
 
@@ -103,38 +109,54 @@ const (
 	longScan = 2 * time.Second
 )
 
-// list fills a page. One call to List scans for a limited time, so it can return a short page. ScannedTo is set only
-// if the page stays short. A search returns its first matches without waiting for more, because a provider ID usually has only one.
+// list returns a page of jobs, prepared for display.
 func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool) (notifyq.Page, error) {
-	started := time.Now()
 	budget := pageScan
 	if further {
 		budget = longScan
 	}
 
+	page, err := req.fillPage(ctx, p, budget)
+	if err != nil {
+		return notifyq.Page{}, err
+	}
+
+	for i := range page.Jobs {
+		req.hideFreeText(&page.Jobs[i])
+	}
+	req.usePrimaryKeys(ctx, page.Jobs)
+	return page, nil
+}
+
+// fillPage calls List until the page is full or the time budget is spent. One call scans for a limited time, so it can return
+// a short page. ScannedTo is set only if the page stays short.
+func (req *request) fillPage(ctx context.Context, p notifyq.ListParams, budget time.Duration) (notifyq.Page, error) {
+	started := time.Now()
+
 	var jobs []notifyq.Job
 	for {
 		p.Limit = perPage - len(jobs)
 		page, err := req.client.List(ctx, p)
+		if err != nil {
+			return notifyq.Page{}, err
+		}
+
 		jobs = append(jobs, page.Jobs...)
-		p.Cursor = page.Next
+		page.Jobs = jobs
+		if len(jobs) >= perPage {
+			page.ScannedTo = time.Time{}
+			return page, nil
+		}
+
+		// A search returns its first matches without waiting for more, because a provider ID usually has only one.
 		if len(jobs) > 0 && p.Search != "" {
 			budget = pageScan
 		}
-
-		if err != nil || page.Next == "" || len(jobs) >= perPage || time.Since(started) >= budget {
-			page.Jobs = jobs
-			if len(jobs) >= perPage {
-				page.ScannedTo = time.Time{}
-			}
-
-			for i := range jobs {
-				req.hideFreeText(&jobs[i])
-			}
-
-			req.usePrimaryKeys(ctx, jobs)
-			return page, err
+		if page.Next == "" || time.Since(started) >= budget {
+			return page, nil
 		}
+
+		p.Cursor = page.Next
 	}
 }
 

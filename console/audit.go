@@ -19,23 +19,23 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"cancel":                      {text: "Job cancelled"},
 	"redrive":                     {text: "Job redriven"},
 	"send_now":                    {text: "Job made due"},
-	"cancel_many":                 {"Jobs cancelled in bulk", "job"},
-	"redrive_many":                {"Jobs redriven in bulk", "job"},
-	"cancel_items":                {"Scheduled inbox items cancelled", "item"},
+	"cancel_many":                 {text: "Jobs cancelled in bulk", counts: "job"},
+	"redrive_many":                {text: "Jobs redriven in bulk", counts: "job"},
+	"cancel_items":                {text: "Scheduled inbox items cancelled", counts: "item"},
 	"reveal":                      {text: "Personal data revealed"},
-	"erase":                       {"Recipient erased", "job"},
+	"erase":                       {text: "Recipient erased", counts: "job"},
 	"reveal_user":                 {text: "User revealed"},
 	"export_user":                 {text: "User exported"},
 	"pause":                       {text: "Channel paused"},
 	"resume":                      {text: "Channel resumed"},
-	"set_budget":                  {"Daily budget set", "job"},
+	"set_budget":                  {text: "Daily budget set", counts: "job"},
 	"delete_budget":               {text: "Daily budget deleted"},
 	"pause_group":                 {text: "Group paused"},
 	"resume_group":                {text: "Group resumed"},
 	"cancel_group":                {text: "Group cancelled"},
-	"pause_group_in_all_tenants":  {"Group paused everywhere", "tenant"},
-	"resume_group_in_all_tenants": {"Group resumed everywhere", "tenant"},
-	"cancel_group_in_all_tenants": {"Group cancelled everywhere", "tenant"},
+	"pause_group_in_all_tenants":  {text: "Group paused everywhere", counts: "tenant"},
+	"resume_group_in_all_tenants": {text: "Group resumed everywhere", counts: "tenant"},
+	"cancel_group_in_all_tenants": {text: "Group cancelled everywhere", counts: "tenant"},
 	"create_key":                  {text: "API key created"},
 	"rotate_key":                  {text: "API key rotated"},
 	"revoke_key":                  {text: "API key revoked"},
@@ -43,7 +43,7 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"delete_senders":              {text: "Allowed senders deleted"},
 	"set_category":                {text: "Category set"},
 	"delete_category":             {text: "Category deleted"},
-	"retract":                     {"Notices retracted", "notice"},
+	"retract":                     {text: "Notices retracted", counts: "notice"},
 	"set_policy":                  {text: "Policy set"},
 	"delete_policy":               {text: "Policy deleted"},
 	"set_limits":                  {text: "Limits changed"},
@@ -53,10 +53,10 @@ var actionLabels = map[string]struct{ text, counts string }{
 
 	"purge_tenant":          {text: "Tenant purge started"},
 	"finish_purge":          {text: "Tenant purge finished"},
-	"add_suppressions":      {"Suppressions added", "suppression"},
-	"remove_suppressions":   {"Suppressions removed", "suppression"},
+	"add_suppressions":      {text: "Suppressions added", counts: "suppression"},
+	"remove_suppressions":   {text: "Suppressions removed", counts: "suppression"},
 	"redrive_event":         {text: "Event redriven"},
-	"redrive_events":        {"Events redriven in bulk", "event"},
+	"redrive_events":        {text: "Events redriven in bulk", counts: "event"},
 	"enable_endpoint":       {text: "Operator endpoint enabled"},
 	"create_webhook":        {text: "Webhook created"},
 	"update_webhook":        {text: "Webhook updated"},
@@ -68,10 +68,15 @@ var actionLabels = map[string]struct{ text, counts string }{
 	"rotate_webhook_secret": {text: "Webhook secret rotated"},
 }
 
-// actionLabel writes an action of a later release as words.
+// actionLabel returns an action's label. An action of a later release is written as words.
 func actionLabel(action string) string {
+	if label, ok := actionLabels[action]; ok {
+		return label.text
+	}
+
 	words := strings.ReplaceAll(action, "_", " ")
-	return cmp.Or(actionLabels[action].text, strings.ToUpper(first(words))+words[len(first(words)):])
+	initial := firstRune(words)
+	return strings.ToUpper(initial) + words[len(initial):]
 }
 
 type auditRow struct{ notifyq.AuditEntry }
@@ -125,7 +130,10 @@ func (p auditPage) Actions() []string {
 	for i := range p.Entries {
 		actions = append(actions, p.Entries[i].Action)
 	}
-	slices.SortFunc(actions, func(a, b string) int { return cmp.Or(cmp.Compare(actionLabel(a), actionLabel(b)), cmp.Compare(a, b)) })
+
+	slices.SortFunc(actions, func(a, b string) int {
+		return cmp.Or(cmp.Compare(actionLabel(a), actionLabel(b)), cmp.Compare(a, b))
+	})
 	return slices.DeleteFunc(slices.Compact(actions), func(action string) bool { return action == "" })
 }
 
@@ -136,7 +144,7 @@ func (p auditPage) Short() bool { return p.Next != "" && len(p.Entries) < perPag
 func (s *site) audit(req *request) error {
 	query := req.r.URL.Query()
 	page := auditPage{
-		filter: &filter{formData: formData{url.Values{}, map[string]string{}}},
+		filter: &filter{formData: newFormData(url.Values{})},
 		Next:   query.Get("cursor"),
 		Paged:  isLaterPage(query),
 	}
@@ -147,11 +155,14 @@ func (s *site) audit(req *request) error {
 		}
 	}
 
-	err := page.load(req)
-	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(strings.ToLower(invalid.Field)) {
+	if err := page.load(req); err != nil {
+		invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+		if !ok || !page.Has(strings.ToLower(invalid.Field)) {
+			return err
+		}
+
+		page.Next = ""
 		page.Errors[strings.ToLower(invalid.Field)] = invalid.Field + " " + invalid.Rule + "."
-	} else if err != nil {
-		return err
 	}
 
 	for i := range page.Entries {
@@ -165,7 +176,8 @@ func (s *site) audit(req *request) error {
 
 // load fills the page that starts at Next. One call to AuditLog examines a limited number of entries.
 func (p *auditPage) load(req *request) error {
-	for started := time.Now(); ; {
+	started := time.Now()
+	for {
 		found, next, err := req.client.AuditLog(req.ctx(), notifyq.AuditParams{
 			Tenant: p.Get("tenant"),
 			Action: p.Get("action"),
@@ -173,15 +185,15 @@ func (p *auditPage) load(req *request) error {
 			Limit:  perPage - len(p.Entries),
 			Cursor: p.Next,
 		})
+		if err != nil {
+			return err
+		}
 
 		for i := range found {
 			p.Entries = append(p.Entries, auditRow{found[i]})
 		}
 
 		p.Next = next
-		if err != nil {
-			return err
-		}
 		if !p.Short() || time.Since(started) >= longScan {
 			return nil
 		}

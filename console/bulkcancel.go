@@ -7,7 +7,11 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-var errNotCounted = &pageError{http.StatusBadRequest, "The jobs were not counted", "Filter the activity list by Pending, then select “Cancel all”."}
+var errNotCounted = &pageError{
+	status: http.StatusBadRequest,
+	title:  "The jobs were not counted",
+	Do:     "Filter the activity list by Pending, then select “Cancel all”.",
+}
 
 // cancelPage asks for confirmation, or reports the result.
 type cancelPage struct {
@@ -68,7 +72,12 @@ func (s *site) cancelMany(req *request) error {
 	f.Params.Cursor = form.Get("cursor")
 
 	f.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
-	if err != nil || len(f.Errors) > 0 || (f.Has("like") && f.Params.Error == "") {
+	if err != nil {
+		return errNotCounted
+	}
+
+	lacksGroup := f.Has("like") && f.Params.Error == ""
+	if len(f.Errors) > 0 || lacksGroup {
 		return errNotCounted
 	}
 

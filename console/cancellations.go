@@ -14,16 +14,20 @@ import (
 
 // statusBadge names a job's status.
 func statusBadge(status notifyq.Status, reason string, digestID uuid.UUID) badge {
-	switch {
-	case inDigest(digestID):
-		return badge{"In digest", "open"}
-	case status != notifyq.StatusCancelled:
-	case reason == notifyq.ReasonReplaced, reason == notifyq.ReasonFallbackStarted:
-		return badge{"Replaced", "off"}
-	case slices.Contains(store.UnneededReasons, reason):
-		return badge{"Not needed", "off"}
+	if inDigest(digestID) {
+		return badge{Text: "In digest", Class: "open"}
 	}
-	return badge{state(status), stateClass(status)}
+
+	if status == notifyq.StatusCancelled {
+		switch {
+		case reason == notifyq.ReasonReplaced, reason == notifyq.ReasonFallbackStarted:
+			return badge{Text: "Replaced", Class: "off"}
+		case slices.Contains(store.UnneededReasons, reason):
+			return badge{Text: "Not needed", Class: "off"}
+		}
+	}
+
+	return badge{Text: state(status), Class: stateClass(status)}
 }
 
 // isUnneeded reports whether a job was cancelled because it was replaced or is not needed.
@@ -43,7 +47,7 @@ type figure struct {
 func statusFigures(jobs map[notifyq.Status]int64) []figure {
 	all := make([]figure, len(states))
 	for i, s := range states {
-		all[i] = figure{badge: badge{state(s), stateClass(s)}, Status: s, Count: jobs[s]}
+		all[i] = figure{badge: badge{Text: state(s), Class: stateClass(s)}, Status: s, Count: jobs[s]}
 	}
 	return all
 }
@@ -54,10 +58,19 @@ func withRoutine(all []figure, digested, unneeded int64) []figure {
 	cancelled.Count = max(0, cancelled.Count-digested-unneeded) // the counts come from different queries
 
 	if digested > 0 {
-		all = append(all, figure{badge{"In digests", "open"}, notifyq.StatusCancelled, digested, ""})
+		all = append(all, figure{
+			badge:  badge{Text: "In digests", Class: "open"},
+			Status: notifyq.StatusCancelled,
+			Count:  digested,
+		})
 	}
 	if unneeded > 0 {
-		all = append(all, figure{badge{"Not needed", "off"}, notifyq.StatusCancelled, unneeded, "or replaced"})
+		all = append(all, figure{
+			badge:  badge{Text: "Not needed", Class: "off"},
+			Status: notifyq.StatusCancelled,
+			Count:  unneeded,
+			Note:   "or replaced",
+		})
 	}
 	return all
 }

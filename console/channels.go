@@ -52,20 +52,20 @@ func (o *overview) channelRows(viewer Viewer) []channelRow {
 			text = cmp.Or(text, tenantStates[p.Code])
 		}
 		if text != "" {
-			worst[p.Channel] = badge{text, levels[p.Level].Class}
+			worst[p.Channel] = badge{Text: text, Class: levels[p.Level].Class}
 		}
 	}
 
 	rows := make([]channelRow, len(o.Health.Channels))
 	for i, c := range o.Health.Channels {
-		fallback := badge{"active", "good"}
+		fallback := badge{Text: "active", Class: "good"}
 		switch {
 		case !c.PausedAt.IsZero():
-			fallback = badge{"paused", "warn"}
+			fallback = badge{Text: "paused", Class: "warn"}
 		case len(o.Health.Unchecked) > 0:
-			fallback = badge{"unknown", "off"}
+			fallback = badge{Text: "unknown", Class: "off"}
 		case c.Workers == 0 && viewer.Tenant == nil:
-			fallback = badge{"no worker", "off"}
+			fallback = badge{Text: "no worker", Class: "off"}
 		}
 
 		rows[i] = channelRow{ChannelState: c, State: cmp.Or(worst[c.Channel], worst[""], fallback)}
@@ -117,7 +117,11 @@ func (s *site) resumeChannel(req *request) error {
 	return s.changeChannel(req, req.client.ResumeChannel, "resumed")
 }
 
-func (s *site) changeChannel(req *request, change func(ctx context.Context, channel notifyq.Channel, op notifyq.Operation) error, notice string) error {
+func (s *site) changeChannel(
+	req *request,
+	change func(ctx context.Context, channel notifyq.Channel, op notifyq.Operation) error,
+	notice string,
+) error {
 	op, err := req.operation()
 	if err != nil {
 		return err

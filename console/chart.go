@@ -56,7 +56,9 @@ func (s *timeSeries) AttemptsChart() *chart {
 
 func attemptsLegend(t tally) []legendItem {
 	return []legendItem{
-		{"sent", number(t.Sent) + " sent"}, {"retried", number(t.Retried) + " retried"}, {"failed", number(t.Failed+t.DeadLettered) + " failed or dead-lettered"},
+		{Class: "sent", Text: number(t.Sent) + " sent"},
+		{Class: "retried", Text: number(t.Retried) + " retried"},
+		{Class: "failed", Text: number(t.Failed+t.DeadLettered) + " failed or dead-lettered"},
 	}
 }
 
@@ -74,7 +76,11 @@ func lagLegend(t tally) []legendItem {
 		size, unit := lagUnit(seconds)
 		return number(int(math.Round(seconds/size))) + unit
 	}
-	return []legendItem{{"mean", "mean " + format(t.meanLag())}, {"max", "maximum " + format(t.maxLag)}}
+
+	return []legendItem{
+		{Class: "mean", Text: "mean " + format(t.meanLag())},
+		{Class: "max", Text: "maximum " + format(t.maxLag)},
+	}
 }
 
 // lagUnit returns a readable unit for a delay, and the unit's size in seconds.
@@ -92,13 +98,14 @@ func lagUnit(seconds float64) (size float64, name string) {
 }
 
 // scale divides the value axis into at most the given number of round intervals, and returns its top value.
-func (c *chart) scale(peak, intervals float64, label func(float64) string) (top float64) {
+func (c *chart) scale(peak, intervals float64, label func(float64) string) float64 {
+	factors := []float64{2, 2.5, 2} // the steps are 1, 2, 5, 10, 20, ...
 	step := 1.0
 	for i := 0; step*intervals < peak; i++ {
-		step *= [...]float64{2, 2.5, 2}[i%3] // 1, 2, 5, 10, 20, ...
+		step *= factors[i%len(factors)]
 	}
 
-	top = step * max(math.Ceil(peak/step), 1)
+	top := step * max(math.Ceil(peak/step), 1)
 	for value := 0.0; value <= top; value += step {
 		c.YAxis = append(c.YAxis, tick{At: percent(1 - value/top), Text: label(value)})
 	}
@@ -133,7 +140,7 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 			if value > 0 {
 				height := max(percent(value/top), 0.01) // keeps a single failure visible
 				y -= height
-				b.Segments = append(b.Segments, segment{items[layer].Class, y, height})
+				b.Segments = append(b.Segments, segment{Class: items[layer].Class, Y: y, Height: height})
 			}
 		}
 
@@ -145,10 +152,10 @@ func shortNumber(n float64) string {
 	suffix := ""
 	switch {
 	case n >= 1e6:
-		n = n / 1e6
+		n /= 1e6
 		suffix = "M"
 	case n >= 1e3:
-		n = n / 1e3
+		n /= 1e3
 		suffix = "k"
 	}
 	return strconv.FormatFloat(n, 'f', -1, 64) + suffix

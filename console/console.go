@@ -331,8 +331,11 @@ func (s *site) viewer(r *http.Request) (Viewer, error) {
 	}
 
 	viewer, err := s.options.Viewer(r)
-	if err == nil && viewer.Actor == "" {
-		err = errNoActor
+	if err != nil {
+		return Viewer{}, err
 	}
-	return viewer, err
+	if viewer.Actor == "" {
+		return Viewer{}, errNoActor
+	}
+	return viewer, nil
 }

@@ -30,7 +30,7 @@ func (s *site) deliverability(req *request) error {
 		query.Del(name)
 	}
 
-	if query.Get("group")+query.Get("since")+query.Get("until") == "" {
+	if query.Get("group") == "" && query.Get("since") == "" && query.Get("until") == "" {
 		query.Set("since", time.Now().UTC().AddDate(0, 0, -deliverabilityDays).Format("2006-01-02T15:04"))
 	}
 
@@ -40,7 +40,8 @@ func (s *site) deliverability(req *request) error {
 		page.By = by
 	}
 
-	if p := page.Params; len(page.Errors) == 0 {
+	if len(page.Errors) == 0 {
+		p := page.Params
 		var err error
 		page.Counts, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.DeliverabilityPage, error) {
 			return req.client.Deliverability(ctx, notifyq.DeliverabilityParams{
@@ -61,10 +62,7 @@ func (s *site) deliverability(req *request) error {
 		}
 	}
 
-	if items := page.Counts.Value.Items; len(items) > maxDeliverabilityRows {
-		page.Counts.Value.Items = items[:maxDeliverabilityRows]
-		page.Omitted = len(items) - maxDeliverabilityRows
-	}
+	page.Counts.Value.Items, page.Omitted = truncate(page.Counts.Value.Items, maxDeliverabilityRows)
 
 	req.render(page.status(), "deliverability", "Deliverability", page)
 	return nil
@@ -77,7 +75,13 @@ func (p deliverabilityPage) Jobs(c notifyq.DeliverabilityCounts, state string) s
 	if (p.By == "group" && group == "") || (p.By == "category" && category == "") {
 		return ""
 	}
-	return p.URL("activity", "deliveryState", state, "tenant", c.Tenant, "channel", string(c.Channel), "group", group, "category", category)
+	return p.URL("activity",
+		"deliveryState", state,
+		"tenant", c.Tenant,
+		"channel", string(c.Channel),
+		"group", group,
+		"category", category,
+	)
 }
 
 // shownRate is a percentage, with a tone if it is high.
@@ -86,7 +90,7 @@ type shownRate struct{ Text, Tone string }
 // Rate describes the rate that an alarm watches.
 func (deliverabilityPage) Rate(alarm diagnose.ProblemCode, rate float64) shownRate {
 	tones := map[diagnose.Level]string{diagnose.LevelWarning: "warn", diagnose.LevelCritical: "bad"}
-	return shownRate{fmt.Sprintf("%.2f%%", 100*rate), tones[diagnose.RateLevel(alarm, rate)]}
+	return shownRate{Text: fmt.Sprintf("%.2f%%", 100*rate), Tone: tones[diagnose.RateLevel(alarm, rate)]}
 }
 
 // reputationLink returns the counts behind a bounce or complaint alarm.
@@ -95,8 +99,14 @@ func reputationLink(p *notifyq.Problem) string {
 	switch {
 	case p.Category != "":
 		by = "category"
-	case p.Tenant+p.Group != "":
+	case p.Tenant != "" || p.Group != "":
 		by = "group"
 	}
-	return new(filter).URL("deliverability", "by", by, "tenant", p.Tenant, "channel", string(p.Channel), "group", p.Group, "category", p.Category)
+	return new(filter).URL("deliverability",
+		"by", by,
+		"tenant", p.Tenant,
+		"channel", string(p.Channel),
+		"group", p.Group,
+		"category", p.Category,
+	)
 }

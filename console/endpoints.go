@@ -13,6 +13,15 @@ import (
 // endpoint adds template methods to a webhook endpoint's status.
 type endpoint struct{ notifyq.EndpointStatus }
 
+// endpointsPage is the template data for the list of webhook endpoints.
+type endpointsPage struct {
+	Unavailable bool
+	At          time.Time
+	Endpoints   []endpoint
+	Stats       part[notifyq.Stats]
+	Failed      int64
+}
+
 // endpoints serves the list of webhook endpoints, with disabled and failing ones first.
 func (s *site) endpoints(req *request) error {
 	o := req.overview()
@@ -27,13 +36,15 @@ func (s *site) endpoints(req *request) error {
 	}
 
 	slices.SortStableFunc(all, func(a, b endpoint) int { return cmp.Compare(a.urgency(), b.urgency()) })
-	req.render(http.StatusOK, "receivers", "Webhook endpoints", struct {
-		Unavailable bool
-		At          time.Time
-		Endpoints   []endpoint
-		Stats       part[notifyq.Stats]
-		Failed      int64
-	}{o.Endpoints.Unavailable, o.Endpoints.At, all, stats, max(0, stats.Value.Outbox.Parked-stats.Value.Outbox.Held)})
+
+	page := endpointsPage{
+		Unavailable: o.Endpoints.Unavailable,
+		At:          o.Endpoints.At,
+		Endpoints:   all,
+		Stats:       stats,
+		Failed:      max(0, stats.Value.Outbox.Parked-stats.Value.Outbox.Held),
+	}
+	req.render(http.StatusOK, "receivers", "Webhook endpoints", page)
 	return nil
 }
 
@@ -42,11 +53,19 @@ func (r endpoint) Disabled() bool { return !r.DisabledAt.IsZero() }
 
 func (r endpoint) urgency() int { return slices.Index([]string{"bad", "warn", "good"}, r.Class()) }
 
-// Label and Class return the text and CSS class of the state badge.
+// Label returns the text of the state badge.
 func (r endpoint) Label() string {
-	return map[string]string{"bad": "disabled", "warn": "enabled, failing", "good": "enabled"}[r.Class()]
+	switch {
+	case r.Disabled():
+		return "disabled"
+	case !r.FailingSince.IsZero():
+		return "enabled, failing"
+	default:
+		return "enabled"
+	}
 }
 
+// Class returns the CSS class of the state badge.
 func (r endpoint) Class() string {
 	switch {
 	case r.Disabled():
@@ -89,9 +108,15 @@ func (s *site) endpointFrom(req *request) (*endpoint, error) {
 // endpointName reads the name from the query, because names may contain characters that are unsafe in a path.
 func endpointName(req *request) string { return req.r.URL.Query().Get("of") }
 
-func eventsOf(name string) string { return "receivers/events?" + url.Values{"of": {name}}.Encode() }
+func parkedEventsURL(name string) string {
+	return "receivers/events?" + url.Values{"of": {name}}.Encode()
+}
 
-var errNoEndpoint = &pageError{http.StatusNotFound, "Webhook endpoint not found", "No relay has published to an endpoint with this name."}
+var errNoEndpoint = &pageError{
+	status: http.StatusNotFound,
+	title:  "Webhook endpoint not found",
+	Do:     "No relay has published to an endpoint with this name.",
+}
 
 // maxEnabled limits the events redriven when an endpoint is enabled. The HTTP API has the same limit.
 const maxEnabled = 10_000
@@ -109,19 +134,20 @@ func (s *site) enableEndpoint(req *request) error {
 		Operation: f.operation(req),
 	}
 
-	if len(f.Errors) == 0 {
-		back, err := req.client.EnableEndpoint(req.ctx(), p)
-		if err == nil {
-			if back == maxEnabled {
-				return req.done(eventsOf(p.Name), "enabled-partly")
-			}
-			return req.done(eventsOf(p.Name), "enabled")
-		}
-
-		if err := f.recordInvalid(err); err != nil {
-			return missing(err, errNoEndpoint)
-		}
+	if len(f.Errors) > 0 {
+		return s.showParkedEvents(req, f)
 	}
 
-	return s.showParkedEvents(req, f)
+	redriven, err := req.client.EnableEndpoint(req.ctx(), p)
+	if err != nil {
+		if err := f.recordInvalid(err); err != nil {
+			return replaceNotFound(err, errNoEndpoint)
+		}
+		return s.showParkedEvents(req, f)
+	}
+
+	if redriven == maxEnabled {
+		return req.done(parkedEventsURL(p.Name), "enabled-partly")
+	}
+	return req.done(parkedEventsURL(p.Name), "enabled")
 }

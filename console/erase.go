@@ -10,7 +10,11 @@ import (
 	"github.com/notifyq/notifyq/internal/server/person"
 )
 
-var errErased = &pageError{http.StatusConflict, "This job is already erased", "To erase the recipient's other jobs, select “Erase a recipient” on the Activity page."}
+var errErased = &pageError{
+	status: http.StatusConflict,
+	title:  "This job is already erased",
+	Do:     "To erase the recipient's other jobs, select “Erase a recipient” on the Activity page.",
+}
 
 // erasePage is the form, the preview or the result of an erasure.
 type erasePage struct {
@@ -88,9 +92,17 @@ func (s *site) eraseJobRecipient(req *request) error {
 func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool {
 	p := notifyq.EraseParams{Recipient: recipient, DryRun: true}
 	ctx := core.SkipCopies(req.ctx())
-	own, ownErr := tenant.Erase(ctx, p)
-	all, allErr := req.client.Erase(ctx, p)
-	return ownErr == nil && allErr == nil && own == all
+
+	own, err := tenant.Erase(ctx, p)
+	if err != nil {
+		return false
+	}
+
+	all, err := req.client.Erase(ctx, p)
+	if err != nil {
+		return false
+	}
+	return own == all
 }
 
 func tenantScope(tenant string) string {
@@ -101,9 +113,10 @@ func tenantScope(tenant string) string {
 }
 
 // erase only counts the jobs until the user has confirmed.
-func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page erasePage) (err error) {
+func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page erasePage) error {
 	title := "Erase this recipient?"
 	page.Done = page.Has("confirmed")
+	var err error
 	if page.Done {
 		p.Operation, err = req.operation()
 		if err != nil {
@@ -119,7 +132,9 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 	}
 
 	p.DryRun = !page.Done
-	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string { return mask.Key(req.visibleUser(tenant, id), p.Recipient) })
+	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string {
+		return mask.Key(req.visibleUser(tenant, id), p.Recipient)
+	})
 	erased, err := client.Erase(ctx, p)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule

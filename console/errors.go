@@ -21,60 +21,124 @@ func (f *pageError) Error() string { return f.title }
 func (f *pageError) NeedsReason() bool { return f == errNoReason || f == errLongReason }
 
 var (
-	errRefused      = &pageError{http.StatusForbidden, "Access denied", "Ask your administrator for access to the console."}
-	errNoPage       = &pageError{http.StatusNotFound, "Page not found", "Check the URL, or start from the overview."}
-	errTenantScoped = &pageError{http.StatusForbidden, "Access denied", "This page requires access to all tenants."}
-	errReadOnly     = &pageError{http.StatusForbidden, "You have read-only access", "Ask an operator to make this change."}
-	errCrossOrigin  = &pageError{
-		http.StatusForbidden, "Cross-origin request blocked",
-		"If you submitted this form, a proxy may be rewriting the Host header. Configure it to forward the header, or add the console's origin to Options.Origins.",
+	errRefused = &pageError{
+		status: http.StatusForbidden,
+		title:  "Access denied",
+		Do:     "Ask your administrator for access to the console.",
 	}
-	errNoReason   = &pageError{http.StatusBadRequest, "A reason is required", "It is recorded in the audit log with your name."}
-	errLongReason = &pageError{http.StatusBadRequest, "Invalid reason", "Enter a shorter reason on a single line."}
-	errNoJob      = &pageError{
-		http.StatusNotFound, "Job not found",
-		"Check the ID. The job may belong to another tenant, or may have been deleted after its retention period.",
+	errNoPage = &pageError{
+		status: http.StatusNotFound,
+		title:  "Page not found",
+		Do:     "Check the URL, or start from the overview.",
 	}
-	errNoReveal = &pageError{http.StatusForbidden, "You cannot reveal personal data", "Ask your administrator for access. An API key needs the reveal or operate scope."}
-	errNoGroup  = &pageError{
-		http.StatusNotFound, "Failure group not found",
-		"No recent failure has this error. The Failures page lists the current groups.",
+	errTenantScoped = &pageError{
+		status: http.StatusForbidden,
+		title:  "Access denied",
+		Do:     "This page requires access to all tenants.",
 	}
-	errSensitive = &pageError{http.StatusForbidden, "This job is sensitive", "Sensitive jobs cannot be revealed."}
-	errTimeout   = &pageError{http.StatusServiceUnavailable, "The database query timed out", "Try again in a moment."}
-	errDatabase  = &pageError{http.StatusServiceUnavailable, "The database request failed", "Try again in a moment. See the service logs for details."}
+	errReadOnly = &pageError{
+		status: http.StatusForbidden,
+		title:  "You have read-only access",
+		Do:     "Ask an operator to make this change.",
+	}
+	errCrossOrigin = &pageError{
+		status: http.StatusForbidden,
+		title:  "Cross-origin request blocked",
+		Do:     "If you submitted this form, a proxy may be rewriting the Host header. Configure it to forward the header, or add the console's origin to Options.Origins.",
+	}
+	errNoReason = &pageError{
+		status: http.StatusBadRequest,
+		title:  "A reason is required",
+		Do:     "It is recorded in the audit log with your name.",
+	}
+	errLongReason = &pageError{
+		status: http.StatusBadRequest,
+		title:  "Invalid reason",
+		Do:     "Enter a shorter reason on a single line.",
+	}
+	errNoJob = &pageError{
+		status: http.StatusNotFound,
+		title:  "Job not found",
+		Do:     "Check the ID. The job may belong to another tenant, or may have been deleted after its retention period.",
+	}
+	errNoReveal = &pageError{
+		status: http.StatusForbidden,
+		title:  "You cannot reveal personal data",
+		Do:     "Ask your administrator for access. An API key needs the reveal or operate scope.",
+	}
+	errNoGroup = &pageError{
+		status: http.StatusNotFound,
+		title:  "Failure group not found",
+		Do:     "No recent failure has this error. The Failures page lists the current groups.",
+	}
+	errSensitive = &pageError{
+		status: http.StatusForbidden,
+		title:  "This job is sensitive",
+		Do:     "Sensitive jobs cannot be revealed.",
+	}
+	errTimeout = &pageError{
+		status: http.StatusServiceUnavailable,
+		title:  "The database query timed out",
+		Do:     "Try again in a moment.",
+	}
+	errDatabase = &pageError{
+		status: http.StatusServiceUnavailable,
+		title:  "The database request failed",
+		Do:     "Try again in a moment. See the service logs for details.",
+	}
 )
 
 // fail renders the error page for err.
 func (s *site) fail(req *request, err error) {
-	var known *pageError
-	var invalid *notifyq.InvalidError
-	switch {
-	case errors.Is(err, context.Canceled):
+	if errors.Is(err, context.Canceled) {
 		return // the client has disconnected
-	case errors.As(err, &known):
-	case errors.Is(err, notifyq.ErrNotFound):
-		known = errNoJob
-	case errors.As(err, &invalid) && invalid.Field == "Reason":
-		known = errLongReason
-	case errors.As(err, &invalid):
-		known = &pageError{http.StatusBadRequest, "Invalid input", invalid.Field + ": " + invalid.Rule}
-	case isConflict(err):
-		known = &pageError{http.StatusConflict, "The state has changed", "This action is no longer possible: " + err.Error() + "."}
-	case errors.Is(err, context.DeadlineExceeded):
-		known = errTimeout
-	default:
-		s.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
-		known = errDatabase
 	}
 
-	req.render(known.status, "failure", known.title, known)
+	page := asPageError(err)
+	if page == nil {
+		s.options.Logger.Error("console.failed", "path", req.r.Pattern, "error", err)
+		page = errDatabase
+	}
+
+	req.render(page.status, "failure", page.title, page)
+}
+
+// asPageError returns the message for an expected error, or nil.
+func asPageError(err error) *pageError {
+	if page, ok := errors.AsType[*pageError](err); ok {
+		return page
+	}
+
+	var invalid *notifyq.InvalidError
+	switch {
+	case errors.Is(err, notifyq.ErrNotFound):
+		return errNoJob
+	case errors.As(err, &invalid):
+		if invalid.Field == "Reason" {
+			return errLongReason
+		}
+		return &pageError{
+			status: http.StatusBadRequest,
+			title:  "Invalid input",
+			Do:     invalid.Field + ": " + invalid.Rule,
+		}
+	case isConflict(err):
+		return &pageError{
+			status: http.StatusConflict,
+			title:  "The state has changed",
+			Do:     "This action is no longer possible: " + err.Error() + ".",
+		}
+	case errors.Is(err, context.DeadlineExceeded):
+		return errTimeout
+	default:
+		return nil
+	}
 }
 
 func isInvalid(err error) bool { return errors.Is(err, notifyq.ErrInvalid) }
 
-// missing replaces ErrNotFound with a more specific error.
-func missing(err error, what *pageError) error {
+// replaceNotFound replaces ErrNotFound with a more specific error.
+func replaceNotFound(err error, what *pageError) error {
 	if errors.Is(err, notifyq.ErrNotFound) {
 		return what
 	}
@@ -83,6 +147,9 @@ func missing(err error, what *pageError) error {
 
 // isConflict reports whether an action failed because the state changed after the page was loaded.
 func isConflict(err error) bool {
-	return errors.Is(err, notifyq.ErrNotCancellable) || errors.Is(err, notifyq.ErrNotRedrivable) || errors.Is(err, notifyq.ErrNotParked) ||
-		errors.Is(err, notifyq.ErrRedriveOver) || errors.Is(err, notifyq.ErrNotPending)
+	return errors.Is(err, notifyq.ErrNotCancellable) ||
+		errors.Is(err, notifyq.ErrNotRedrivable) ||
+		errors.Is(err, notifyq.ErrNotParked) ||
+		errors.Is(err, notifyq.ErrRedriveOver) ||
+		errors.Is(err, notifyq.ErrNotPending)
 }

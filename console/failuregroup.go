@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -46,28 +45,36 @@ func (req *request) findFailureGroup(token string) (string, notifyq.Channel, err
 		return "", "", errNoGroup
 	}
 
+	// A match among the job's attempts counts even if the latest failures cannot be read.
 	groups, err := req.knownFailureGroups(id)
 	if i := slices.IndexFunc(groups, matches); i >= 0 {
 		return groups[i], job.Channel, nil
 	}
-
-	return "", "", cmp.Or[error](err, errNoGroup)
+	if err != nil {
+		return "", "", err
+	}
+	return "", "", errNoGroup
 }
 
 // knownFailureGroups returns the groups of a job's attempts and of the latest failures.
-func (req *request) knownFailureGroups(id uuid.UUID) (groups []string, err error) {
+func (req *request) knownFailureGroups(id uuid.UUID) ([]string, error) {
 	attempts, err := req.client.Attempts(req.ctx(), id)
 	if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
 		return nil, err
 	}
 
+	var groups []string
 	for i := range attempts {
 		groups = append(groups, errorkind.Of(attempts[i].Error))
 	}
 
 	latest, err := req.client.Failures(req.ctx(), notifyq.FailuresParams{})
+	if err != nil {
+		return groups, err
+	}
+
 	for _, kind := range latest.Kinds {
 		groups = append(groups, kind.Error)
 	}
-	return groups, err
+	return groups, nil
 }

@@ -25,22 +25,36 @@ type failureKind struct {
 // Token identifies the group in URLs.
 func (k failureKind) Token() string { return failureToken(k.JobID, k.Error) }
 
+// failuresPage is the template data for the list of failure groups.
+type failuresPage struct {
+	Unavailable bool
+	At          time.Time
+	Kinds       []failureKind
+	LookedAt    int
+	More        int
+}
+
 // failures serves recent failures, grouped by error.
 func (s *site) failures(req *request) error {
 	found := s.latestFailures(req)
-	shown := found.Value.Kinds[:min(len(found.Value.Kinds), maxFailureKinds)]
+	shown, omitted := truncate(found.Value.Kinds, maxFailureKinds)
 	kinds := make([]failureKind, len(shown))
 	for i, kind := range shown {
-		kinds[i] = failureKind{kind, causeOf(kind.Error), req.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == ""}
+		kinds[i] = failureKind{
+			FailureKind: kind,
+			Cause:       causeOf(kind.Error),
+			Redrivable:  req.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == "",
+		}
 	}
 
-	req.render(http.StatusOK, "failures", "Failures", struct {
-		Unavailable bool
-		At          time.Time
-		Kinds       []failureKind
-		LookedAt    int
-		More        int
-	}{found.Unavailable, found.At, kinds, found.Value.LookedAt, len(found.Value.Kinds) - len(kinds)})
+	page := failuresPage{
+		Unavailable: found.Unavailable,
+		At:          found.At,
+		Kinds:       kinds,
+		LookedAt:    found.Value.LookedAt,
+		More:        omitted,
+	}
+	req.render(http.StatusOK, "failures", "Failures", page)
 	return nil
 }
 

@@ -12,7 +12,19 @@ import (
 )
 
 // filterFields are the parameters that select jobs. "like" is a failureToken.
-var filterFields = []string{"status", "channel", "tenant", "group", "category", "deliveryState", "error", "since", "until", "scheduledUntil", "like"}
+var filterFields = []string{
+	"status",
+	"channel",
+	"tenant",
+	"group",
+	"category",
+	"deliveryState",
+	"error",
+	"since",
+	"until",
+	"scheduledUntil",
+	"like",
+}
 
 // filter is the selection of the activity list, as entered and as parsed.
 type filter struct {
@@ -23,7 +35,7 @@ type filter struct {
 
 // parseFilter ignores "like", which needs a query.
 func parseFilter(values url.Values) *filter {
-	f := &filter{formData: formData{url.Values{}, map[string]string{}}}
+	f := &filter{formData: newFormData(url.Values{})}
 	for _, name := range filterFields {
 		if value := values.Get(name); value != "" {
 			f.Set(name, value)
@@ -58,7 +70,10 @@ func (req *request) filter() (*filter, error) {
 
 	var err error
 	f.Params.Error, f.groupChannel, err = req.findFailureGroup(f.text("like"))
-	return f, err
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 // failureGroup returns the job's FailureKind.Error.
@@ -75,13 +90,19 @@ func hasFailed(s notifyq.Status) bool {
 
 // recordInvalid attaches a validation error to its input. It returns any other error unchanged.
 func (f *filter) recordInvalid(err error) error {
-	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		if name := strings.ToLower(invalid.Field[:1]) + strings.TrimSuffix(invalid.Field[1:], "Contains"); f.Has(name) {
-			f.Errors[name] = rules[invalid.Field]
-			return nil
-		}
+	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+	if !ok {
+		return err
 	}
-	return err
+
+	// The field DeliveryState has the input deliveryState, and ErrorContains has error.
+	name := strings.ToLower(invalid.Field[:1]) + strings.TrimSuffix(invalid.Field[1:], "Contains")
+	if !f.Has(name) {
+		return err
+	}
+
+	f.Errors[name] = rules[invalid.Field]
+	return nil
 }
 
 // URL returns a page's URL with this filter, changed by name-value pairs.
@@ -91,10 +112,13 @@ func (f *filter) URL(page string, pairs ...string) string {
 		query.Set(name, f.Get(name))
 	}
 
-	for ; len(pairs) > 1; pairs = pairs[2:] {
-		query.Del(pairs[0])
-		if pairs[1] != "" {
-			query.Set(pairs[0], pairs[1])
+	for i := 0; i+1 < len(pairs); i += 2 {
+		name := pairs[i]
+		value := pairs[i+1]
+		if value == "" {
+			query.Del(name)
+		} else {
+			query.Set(name, value)
 		}
 	}
 
@@ -104,7 +128,9 @@ func (f *filter) URL(page string, pairs ...string) string {
 // Redrivable reports whether a bulk redrive can select the same jobs. It has no filter for a group, category, delivery state
 // or scheduled time.
 func (f *filter) Redrivable() bool {
-	return hasFailed(f.Params.Status) && f.Params.Group == "" && f.Params.Category == "" && f.Params.DeliveryState == "" && f.Params.ScheduledUntil.IsZero()
+	p := &f.Params
+	unsupported := p.Group != "" || p.Category != "" || p.DeliveryState != "" || !p.ScheduledUntil.IsZero()
+	return hasFailed(p.Status) && !unsupported
 }
 
 // RedriveForm returns the values of the bulk redrive form that select the same jobs.

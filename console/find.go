@@ -2,7 +2,6 @@ package console
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -32,13 +31,16 @@ func (s *site) find(req *request) error {
 		return err
 	}
 
-	f, cursor := found{Query: strings.TrimSpace(req.r.PostForm.Get("q")), Paged: isLaterPage(req.r.PostForm)}, req.r.PostForm.Get("cursor")
+	form := req.r.PostForm
+	cursor := form.Get("cursor")
+	f := found{Query: strings.TrimSpace(form.Get("q")), Paged: isLaterPage(form)}
 	if f.Query == "" {
 		return s.searchForm(req)
 	}
 
 	page, err := req.list(req.ctx(), notifyq.ListParams{Search: f.Query, Cursor: cursor}, cursor != "")
-	if err != nil && (cursor != "" || !isInvalid(err)) { // an invalid term matches no job
+	invalidTerm := isInvalid(err) && cursor == "" // it matches no job
+	if err != nil && !invalidTerm {
 		return err
 	}
 
@@ -49,7 +51,8 @@ func (s *site) find(req *request) error {
 		}
 	}
 
-	if len(f.Users) == 1 && !slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != f.Users[0].ID || j.Tenant != f.Users[0].Tenant }) {
+	// Go straight to the only user or job that matches.
+	if len(f.Users) == 1 && f.Users[0].ownsAll(page.Jobs) {
 		return req.redirect(f.Users[0].URL())
 	}
 	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && f.Users == nil {

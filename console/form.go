@@ -22,8 +22,14 @@ type formData struct {
 
 // formData parses a form so that it can be rendered again with its values.
 func (req *request) formData() (formData, error) {
-	err := req.form()
-	return formData{req.r.PostForm, map[string]string{}}, err
+	if err := req.form(); err != nil {
+		return formData{}, err
+	}
+	return newFormData(req.r.PostForm), nil
+}
+
+func newFormData(values url.Values) formData {
+	return formData{Values: values, Errors: map[string]string{}}
 }
 
 func (f formData) text(field string) string { return strings.TrimSpace(f.Get(field)) }

@@ -3,7 +3,6 @@ package console
 import (
 	"fmt"
 	"html/template"
-	"math"
 	"reflect"
 	"regexp"
 	"strconv"
@@ -85,7 +84,8 @@ var clocks = regexp.MustCompile(`( at )?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
 // markTimes escapes text and wraps its timestamps in time elements; "at" and a time become a relative time.
 func markTimes(text string) template.HTML {
-	return template.HTML(clocks.ReplaceAllStringFunc(template.HTMLEscapeString(text), func(found string) string { //nolint:gosec // escaped
+	escaped := template.HTMLEscapeString(text)
+	marked := clocks.ReplaceAllStringFunc(escaped, func(found string) string {
 		stamp, relative := strings.CutPrefix(found, " at ")
 		t, err := time.Parse(readable, stamp)
 		if err != nil {
@@ -95,16 +95,18 @@ func markTimes(text string) template.HTML {
 			return " " + string(when(t))
 		}
 		return string(clock(t))
-	}))
+	})
+
+	return template.HTML(marked) //nolint:gosec // escaped
 }
 
 func ago(now, t time.Time) string {
 	d := now.Sub(t)
 	switch {
-	case d < 0 && d > -time.Second, d >= 0 && d < time.Second:
+	case d.Abs() < time.Second:
 		return "just now"
 	case d < 0:
-		return "in " + span(-max(d, -math.MaxInt64)) // negating MinInt64 would overflow
+		return "in " + span(d.Abs())
 	default:
 		return span(d) + " ago"
 	}
@@ -156,7 +158,8 @@ func dueCount(n int) string {
 
 // share formats a percentage. It never rounds to 0% or 100%.
 func share(n, total int64) string {
-	switch p := 100 * float64(n) / float64(total); {
+	p := 100 * float64(n) / float64(total)
+	switch {
 	case n > 0 && p < 0.1:
 		return "<0.1%"
 	case n < total && p > 99.9:
@@ -168,7 +171,12 @@ func share(n, total int64) string {
 
 // states lists the statuses in lifecycle order.
 var states = []notifyq.Status{
-	notifyq.StatusPending, notifyq.StatusProcessing, notifyq.StatusSent, notifyq.StatusFailed, notifyq.StatusDeadLettered, notifyq.StatusCancelled,
+	notifyq.StatusPending,
+	notifyq.StatusProcessing,
+	notifyq.StatusSent,
+	notifyq.StatusFailed,
+	notifyq.StatusDeadLettered,
+	notifyq.StatusCancelled,
 }
 
 // state returns the display name of a status.
@@ -200,13 +208,13 @@ func stateClass(s notifyq.Status) string {
 		return "bad"
 	case notifyq.StatusPending, notifyq.StatusProcessing:
 		return "open"
-	case notifyq.StatusCancelled:
+	default:
+		return "off"
 	}
-	return "off"
 }
 
-// by formats an actor and a reason, either of which may be empty.
-func by(who, reason string) string {
+// attribution formats an actor and a reason, either of which may be empty.
+func attribution(who, reason string) string {
 	text := ""
 	if who != "" {
 		text = " by " + who

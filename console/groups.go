@@ -20,7 +20,8 @@ const (
 	// maxRefreshedJobs is the largest group whose page refreshes itself, because counting reads every job.
 	maxRefreshedJobs = 100_000
 	// Groups can number in the millions, and are indexed by name. The recent ones come from the latest recentJobs jobs.
-	recentJobs, maxRecentGroups = 1000, 10
+	recentJobs      = 1000
+	maxRecentGroups = 10
 )
 
 // groupPage is the template data for a group, or for the list of groups.
@@ -62,7 +63,11 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 	group := req.client.Group(page.Name)
 	switch {
 	case page.AllTenants && page.Tenant != "":
-		return group, nil, &pageError{http.StatusBadRequest, "Choose one tenant or all tenants", "Go back, and clear the tenant or the checkbox."}
+		return group, nil, &pageError{
+			status: http.StatusBadRequest,
+			title:  "Choose one tenant or all tenants",
+			Do:     "Go back, and clear the tenant or the checkbox.",
+		}
 	case page.AllTenants:
 		group = group.InAllTenants()
 	case page.Tenant != "":
@@ -97,8 +102,11 @@ func (s *site) group(req *request) error {
 
 // groupCancellations reads the group's jobs again, but only if the group is small and some reasons are unknown.
 func (req *request) groupCancellations(page *groupPage) part[store.Cancellations] {
-	if unknown := page.Cancelled > page.Digested; !unknown || page.Total > maxRefreshedJobs {
-		return part[store.Cancellations]{Unavailable: unknown}
+	if page.Cancelled <= page.Digested {
+		return part[store.Cancellations]{}
+	}
+	if page.Total > maxRefreshedJobs {
+		return part[store.Cancellations]{Unavailable: true}
 	}
 
 	key := store.GroupKey{Tenant: page.Tenant, Name: page.Name}
@@ -121,7 +129,7 @@ func (s *site) listGroups(req *request, page *groupPage) {
 		Cursor: query.Get("cursor"),
 	}
 
-	page.Browse = params.Prefix+params.Cursor+query.Get("tenant") != ""
+	page.Browse = params.Prefix != "" || params.Cursor != "" || query.Get("tenant") != ""
 	if !page.Browse {
 		page.Recent = loadOne(req.ctx(), s.options.Logger, req.recentGroups)
 	}
@@ -131,6 +139,9 @@ func (s *site) listGroups(req *request, page *groupPage) {
 		if isInvalid(err) { // no group has such a name
 			return nil, nil
 		}
+		if err != nil {
+			return nil, err
+		}
 
 		if next != "" {
 			page.Next = "?" + url.Values{
@@ -139,46 +150,68 @@ func (s *site) listGroups(req *request, page *groupPage) {
 				"cursor": {next},
 			}.Encode()
 		}
-		return groups, err
+		return groups, nil
 	})
 }
 
-func (req *request) recentGroups(ctx context.Context) (latest []notifyq.Job, err error) {
+// recentGroups returns the latest job of each recently used group.
+func (req *request) recentGroups(ctx context.Context) ([]notifyq.Job, error) {
 	page, err := req.client.List(ctx, notifyq.ListParams{Limit: recentJobs})
-	seen := map[[2]string]bool{}
+	if err != nil {
+		return nil, err
+	}
+
+	var latest []notifyq.Job
+	seen := map[store.GroupKey]bool{}
 	for _, j := range page.Jobs {
-		if key := [2]string{j.Tenant, j.Group}; j.Group != "" && !seen[key] && len(latest) < maxRecentGroups {
-			latest = append(latest, j)
-			seen[key] = true
+		key := store.GroupKey{Tenant: j.Tenant, Name: j.Group}
+		if j.Group == "" || seen[key] {
+			continue
+		}
+
+		seen[key] = true
+		latest = append(latest, j)
+		if len(latest) == maxRecentGroups {
+			break
 		}
 	}
-	return latest, err
+	return latest, nil
 }
 
 func (s *site) pauseGroup(req *request) error {
 	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
-		_, err := g.SetPaused(ctx, true, op)
-		return "group-paused", err
+		if _, err := g.SetPaused(ctx, true, op); err != nil {
+			return "", err
+		}
+		return "group-paused", nil
 	})
 }
 
 func (s *site) resumeGroup(req *request) error {
 	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
 		done, err := g.SetPaused(ctx, false, op)
-		if done.Paused {
-			return "group-held", err
+		if err != nil {
+			return "", err
 		}
-		return "group-resumed", err
+
+		if done.Paused {
+			return "group-held", nil
+		}
+		return "group-resumed", nil
 	})
 }
 
 func (s *site) cancelGroup(req *request) error {
 	return req.changeGroup(func(ctx context.Context, g notifyq.Group, op notifyq.Operation) (string, error) {
 		done, err := g.Cancel(ctx, op)
-		if done.Cancelled+done.InFlight+done.InboxItems == 0 && !done.More {
-			return "group-finished", err
+		if err != nil {
+			return "", err
 		}
-		return "group-cancelled", err
+
+		if done.Cancelled+done.InFlight+done.InboxItems == 0 && !done.More {
+			return "group-finished", nil
+		}
+		return "group-cancelled", nil
 	})
 }
 

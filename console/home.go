@@ -15,7 +15,11 @@ import (
 // maxChannels keeps the overview small, because it refreshes every ten seconds.
 const maxChannels = 12
 
-var errRange = &pageError{http.StatusBadRequest, "Invalid time range", "The range must be 1h, 6h, 24h or 7d."}
+var errRange = &pageError{
+	status: http.StatusBadRequest,
+	title:  "Invalid time range",
+	Do:     "The range must be 1h, 6h, 24h or 7d.",
+}
 
 type homePage struct {
 	*overview
@@ -47,8 +51,12 @@ func (s *site) home(req *request) error {
 		Charted:  notifyq.Channel(query.Get("channel")),
 	}
 
-	page.Stats.Unavailable, page.Outcomes.Unavailable = true, true
-	page.Reports.Unavailable, page.Cancellations.Unavailable = true, true
+	// Each part is unavailable unless it is loaded below.
+	page.Stats.Unavailable = true
+	page.Outcomes.Unavailable = true
+	page.Reports.Unavailable = true
+	page.Cancellations.Unavailable = true
+
 	status := http.StatusOK
 	switch {
 	case page.down:
@@ -70,7 +78,8 @@ func (s *site) home(req *request) error {
 
 // addShared adds the data of all tenants.
 func (p *homePage) addShared(ctx context.Context, cache *shared) {
-	p.Stats, p.Outcomes = cache.counts.latest(ctx), cache.outcomes[p.Range].latest(ctx)
+	p.Stats = cache.counts.latest(ctx)
+	p.Outcomes = cache.outcomes[p.Range].latest(ctx)
 	if p.Stats.Value.Jobs[notifyq.StatusCancelled] > 0 {
 		p.Cancellations = cache.cancellations.latest(ctx)
 	}
@@ -100,17 +109,23 @@ func (p *homePage) ComplaintRates() string {
 }
 
 func (p *homePage) highestRates(reports func(notifyq.ReportRates) int) string {
-	channels := slices.DeleteFunc(slices.Clone(p.Health.Channels), func(c notifyq.ChannelState) bool { return reports(c.Reports) == 0 })
-	rate := func(r notifyq.ReportRates) float64 { return float64(reports(r)) / float64(r.Sent) }
-	slices.SortStableFunc(channels, func(a, b notifyq.ChannelState) int { return cmp.Compare(rate(b.Reports), rate(a.Reports)) })
-	channels, _ = truncate(channels, maxRates)
-	texts := make([]string, len(channels))
-
-	for i := range channels {
-		c := &channels[i]
-		texts[i] = share(int64(reports(c.Reports)), int64(c.Reports.Sent)) + " on " + string(c.Channel)
+	var channels []notifyq.ChannelState
+	for _, c := range p.Health.Channels {
+		if reports(c.Reports) != 0 {
+			channels = append(channels, c)
+		}
 	}
 
+	rate := func(r notifyq.ReportRates) float64 { return float64(reports(r)) / float64(r.Sent) }
+	slices.SortStableFunc(channels, func(a, b notifyq.ChannelState) int {
+		return cmp.Compare(rate(b.Reports), rate(a.Reports))
+	})
+	channels, _ = truncate(channels, maxRates)
+
+	texts := make([]string, len(channels))
+	for i, c := range channels {
+		texts[i] = share(int64(reports(c.Reports)), int64(c.Reports.Sent)) + " on " + string(c.Channel)
+	}
 	return strings.Join(texts, ", ")
 }
 
@@ -145,11 +160,15 @@ func truncate[T any](all []T, n int) (first []T, more int) {
 // Figures returns the cards that count the jobs.
 func (p *homePage) Figures() []figure {
 	all := statusFigures(p.Stats.Value.Jobs)
+	all[0].Note = p.dueNote()     // Pending
+	all[1].Note = p.workersNote() // Processing
+
 	c := p.Cancellations.Value
-	all[0].Note, all[1].Note = p.dueNote(), p.workersNote()
-	if last := &all[len(all)-1]; last.Count > 0 && (p.Cancellations.Unavailable || c.Capped) {
-		last.Text = "Other"
-		last.Note = "in digests, not needed or cancelled"
+	cancelled := &all[len(all)-1]
+	reasonsUnknown := p.Cancellations.Unavailable || c.Capped
+	if cancelled.Count > 0 && reasonsUnknown {
+		cancelled.Text = "Other"
+		cancelled.Note = "in digests, not needed or cancelled"
 		return all
 	}
 
@@ -163,8 +182,11 @@ func (p *homePage) Figures() []figure {
 	for _, f := range finished {
 		total += f.Count
 	}
+	if total <= 0 {
+		return all
+	}
 
-	for i := 0; i < len(finished) && total > 0; i++ {
+	for i := range finished {
 		finished[i].Note = share(finished[i].Count, total) + " of finished"
 	}
 	return all

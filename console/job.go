@@ -47,12 +47,19 @@ type shortMessage struct{ Title, Text, Body string }
 
 type shownJSON struct{ Label, Text string }
 
-// Redrivable reports whether the job can be redriven. Explain has no advice for a job that was withdrawn or is not needed.
+// Redrivable reports whether the job can be redriven.
 func (p *jobPage) Redrivable() bool {
-	if p.Sensitive || (p.FallbackFor == uuid.Nil && p.FallbackStarted) || (len(p.Causes) > 0 && p.Causes[0].Do == "") {
+	if !hasFailed(p.Status) || p.Sensitive || !p.ErasedAt.IsZero() {
 		return false
 	}
-	return hasFailed(p.Status) && p.ErasedAt.IsZero() && p.Reason != notifyq.ReasonExpired && (p.ExpiresAt.IsZero() || p.ExpiresAt.After(time.Now()))
+
+	expired := p.Reason == notifyq.ReasonExpired || (!p.ExpiresAt.IsZero() && !p.ExpiresAt.After(time.Now()))
+	replacedByFallback := p.FallbackFor == uuid.Nil && p.FallbackStarted
+
+	// Explain has no advice for a job that was withdrawn or is not needed.
+	withdrawn := len(p.Causes) > 0 && p.Causes[0].Do == ""
+
+	return !expired && !replacedByFallback && !withdrawn
 }
 
 // addDelivery adds the cause for the job's delivery state. It replaces the provider's acceptance, unless that cause also
@@ -63,31 +70,39 @@ func (p *jobPage) addDelivery(c shownCause) {
 		return
 	}
 
-	p.Causes = slices.DeleteFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseSent && p.FallbackID == uuid.Nil })
+	if p.FallbackID == uuid.Nil {
+		p.Causes = slices.DeleteFunc(p.Causes, func(c shownCause) bool { return c.Code == notifyq.CauseSent })
+	}
+
 	c.Do = "" // the page shows the reports
 	p.Causes = slices.Insert(p.Causes, 0, c)
 }
 
 // ReportDetail returns the provider's explanation of a sent job's bad delivery state, or "".
-func (p *jobPage) ReportDetail() (detail string) {
-	for i := range p.Timeline.Value {
-		if e := &p.Timeline.Value[i]; e.IsOwnReport && e.Class == "bad" && p.Tone() == "bad" && p.Status == notifyq.StatusSent {
-			detail = cmp.Or(e.Detail, e.Code)
+func (p *jobPage) ReportDetail() string {
+	if p.Status != notifyq.StatusSent || !isBadDelivery(p.DeliveryState) {
+		return ""
+	}
+
+	for _, e := range slices.Backward(p.Timeline.Value) {
+		if e.IsOwnReport && e.Class == "bad" {
+			return cmp.Or(e.Detail, e.Code)
 		}
 	}
-	return detail
+	return ""
 }
 
 // Tone returns the CSS class of the first cause.
 func (p *jobPage) Tone() string {
+	sent := p.Status == notifyq.StatusSent
 	switch {
-	case p.Status != notifyq.StatusSent:
-	case isBadDelivery(p.DeliveryState):
+	case sent && isBadDelivery(p.DeliveryState):
 		return "bad"
-	case p.Warning != "":
+	case sent && p.Warning != "":
 		return "warn"
+	default:
+		return stateClass(p.Status)
 	}
-	return stateClass(p.Status)
 }
 
 // GroupPaused reports whether the job is waiting for its group to be resumed.
@@ -191,7 +206,10 @@ func (s *site) cancelJob(req *request) error {
 
 func (s *site) sendJobNow(req *request) error { return req.changeJob(req.client.SendNow, "due") }
 
-func (req *request) changeJob(change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Job, error), notice string) error {
+func (req *request) changeJob(
+	change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Job, error),
+	notice string,
+) error {
 	id, err := req.jobID()
 	if err != nil {
 		return err
@@ -224,28 +242,26 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 		return err
 	}
 
-	why, err := req.client.Explain(req.ctx(), id)
+	explanation, err := req.client.Explain(req.ctx(), id)
 	if err != nil {
 		return err
 	}
 
-	req.hideFreeText(&why.Job)
-	page := jobPage{Job: why.Job, Unmasked: why.Job.Recipient, Revealed: revealed != nil}
-	page.Similar = groupURL(page.Status, page.Channel, id, failureGroup(&why.Job))
-	for i := range why.Causes {
-		switch c := req.linked(&why.Causes[i], &why.Job); c.Code {
-		case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
-			page.Events = append(page.Events, c)
-		case notifyq.CauseBounced, notifyq.CauseComplained, notifyq.CauseDropped, notifyq.CauseDelivered:
-			page.addDelivery(c)
-		default:
-			page.Causes = append(page.Causes, c)
-		}
+	job := &explanation.Job
+	req.hideFreeText(job)
+
+	page := jobPage{
+		Job:      *job,
+		Unmasked: job.Recipient,
+		Similar:  groupURL(job.Status, job.Channel, id, failureGroup(job)),
+		Revealed: revealed != nil,
+	}
+	for i := range explanation.Causes {
+		page.addCause(req.withLink(&explanation.Causes[i], job))
 	}
 
-	keyed := []notifyq.Job{why.Job}
+	keyed := []notifyq.Job{*job}
 	req.usePrimaryKeys(req.ctx(), keyed)
-
 	if key := jobtext.CallerKey(keyed[0].IdempotencyKey); key != page.IdempotencyKey {
 		page.CallerKey = key
 	}
@@ -253,19 +269,40 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	if revealed != nil {
 		page.reveal(revealed, req.w.Header())
 	} else {
-		page.Recipient = maskedRecipient(page.Recipient)
-		page.LastError = maskedText(page.LastError)
-		page.IdempotencyKey = mask.Key(page.IdempotencyKey, why.Job.Recipient)
-		page.Warning, page.Digest.Key = maskedText(page.Warning), mask.Key(page.Digest.Key, why.Job.Recipient)
-		page.User, page.CallerKey = mask.Key(page.User, why.Job.Recipient), mask.Key(page.CallerKey, why.Job.Recipient)
+		page.maskPersonalData()
 	}
 
 	page.Timeline = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) ([]timelineEntry, error) {
-		return req.timeline(ctx, &why.Job, revealed != nil)
+		return req.timeline(ctx, job, revealed != nil)
 	})
 
-	req.render(http.StatusOK, "job", string(why.Job.Channel)+" to "+maskedRecipient(why.Job.Recipient), &page)
+	title := string(job.Channel) + " to " + maskedRecipient(job.Recipient)
+	req.render(http.StatusOK, "job", title, &page)
 	return nil
+}
+
+// addCause puts a cause into its section of the page.
+func (p *jobPage) addCause(c shownCause) {
+	switch c.Code {
+	case notifyq.CauseEventWaiting, notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
+		p.Events = append(p.Events, c)
+	case notifyq.CauseBounced, notifyq.CauseComplained, notifyq.CauseDropped, notifyq.CauseDelivered:
+		p.addDelivery(c)
+	default:
+		p.Causes = append(p.Causes, c)
+	}
+}
+
+func (p *jobPage) maskPersonalData() {
+	recipient := p.Recipient
+
+	p.Recipient = maskedRecipient(recipient)
+	p.LastError = maskedText(p.LastError)
+	p.Warning = maskedText(p.Warning)
+	p.IdempotencyKey = mask.Key(p.IdempotencyKey, recipient)
+	p.CallerKey = mask.Key(p.CallerKey, recipient)
+	p.Digest.Key = mask.Key(p.Digest.Key, recipient)
+	p.User = mask.Key(p.User, recipient)
 }
 
 // maxPayloadShown limits the JSON on the page, because attachments can take many megabytes.
@@ -276,40 +313,63 @@ func (m *shownMessage) reveal(r *notifyq.Revealed, header http.Header) {
 	m.HasMessage = r.Message != nil
 	m.TemplateState = r.TemplateState
 	m.Notes = r.Notes
-	switch {
-	case !r.Job.ErasedAt.IsZero():
-	case r.Message == nil || bytes.Equal(r.Message, r.Payload):
-		m.addSource("JSON", r.Payload)
-	default:
-		m.addSource("Rendered JSON", r.Message)
-		m.addSource("Stored JSON", r.Payload)
+
+	if r.Job.ErasedAt.IsZero() {
+		if r.Message == nil || bytes.Equal(r.Message, r.Payload) {
+			m.addSource("JSON", r.Payload)
+		} else {
+			m.addSource("Rendered JSON", r.Message)
+			m.addSource("Stored JSON", r.Payload)
+		}
 	}
 
-	var short shortMessage
-	channel, _, _ := strings.Cut(string(r.Job.Channel), ".") // a digest's summary is a valid email on every channel
-	if mail, err := mailpreview.Parse(r.Message); err == nil && !slices.Contains([]string{"SMS", "PUSH", "CHAT"}, channel) {
+	// The channel must be checked too, because a digest's summary is a valid email on every channel.
+	channel, _, _ := strings.Cut(string(r.Job.Channel), ".")
+	mayBeMail := channel != "SMS" && channel != "PUSH" && channel != "CHAT"
+	if mail, err := mailpreview.Parse(r.Message); err == nil && mayBeMail {
 		m.Mail = &mail
 		if mail.HTML != "" {
 			mailpreview.AllowFrame(header)
 		}
-	} else if len(r.Message) <= maxPayloadShown && json.Unmarshal(r.Message, &short) == nil && short != (shortMessage{}) {
-		m.Short = &short
-		if channel == "SMS" {
-			short.Title = ""
-		}
+		return
 	}
+
+	m.Short = parseShortMessage(r.Message, channel)
+}
+
+// parseShortMessage returns nil if the message is too large or has no text.
+func parseShortMessage(message json.RawMessage, channel string) *shortMessage {
+	if len(message) > maxPayloadShown {
+		return nil
+	}
+
+	var short shortMessage
+	if err := json.Unmarshal(message, &short); err != nil {
+		return nil
+	}
+	if short == (shortMessage{}) {
+		return nil
+	}
+
+	if channel == "SMS" {
+		short.Title = ""
+	}
+	return &short
 }
 
 func (m *shownMessage) addSource(label string, payload json.RawMessage) {
 	if len(payload) > maxPayloadShown {
-		m.Sources = append(m.Sources, shownJSON{label + " (first 256 KiB)", strings.ToValidUTF8(string(payload[:maxPayloadShown]), "")})
+		m.Sources = append(m.Sources, shownJSON{
+			Label: label + " (first 256 KiB)",
+			Text:  strings.ToValidUTF8(string(payload[:maxPayloadShown]), ""),
+		})
 	} else {
-		m.Sources = append(m.Sources, shownJSON{label, indented(payload)})
+		m.Sources = append(m.Sources, shownJSON{Label: label, Text: indented(payload)})
 	}
 }
 
-// linked adds the relevant link to a cause.
-func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
+// withLink adds the relevant link to a cause.
+func (req *request) withLink(c *notifyq.Cause, job *notifyq.Job) shownCause {
 	shown := shownCause{Cause: *c}
 	if c.Code == notifyq.CauseCancelled && c.By == "" && isUnneeded(job) { // the timeline has the reason in words
 		shown.Reason = ""
@@ -317,20 +377,20 @@ func (req *request) linked(c *notifyq.Cause, job *notifyq.Job) shownCause {
 
 	switch c.Code { //nolint:exhaustive // other causes need no link
 	case notifyq.CauseGroupPaused:
-		return shownCause{*c, "groups" + groupQuery(job.Tenant, job.Group), "View the group"}
+		return shownCause{Cause: *c, Link: "groups" + groupQuery(job.Tenant, job.Group), To: "View the group"}
 	case notifyq.CauseQuietHours, notifyq.CauseCategoryLimit:
-		return shownCause{*c, "policies", "View category policies"}
+		return shownCause{Cause: *c, Link: "policies", To: "View category policies"}
 	case notifyq.CauseTenantPaused, notifyq.CauseTenantRate, notifyq.CauseTenantQuota:
-		return shownCause{*c, "tenants" + tenantQuery(job.Tenant), "View the tenant's limits"}
+		return shownCause{Cause: *c, Link: "tenants" + tenantQuery(job.Tenant), To: "View the tenant's limits"}
 	case notifyq.CauseSuppressed:
-		return shownCause{*c, "suppressions", "View suppressions"}
+		return shownCause{Cause: *c, Link: "suppressions", To: "View suppressions"}
 	case notifyq.CauseDigested:
-		return shownCause{*c, "jobs/" + job.DigestID.String(), "View the digest"}
+		return shownCause{Cause: *c, Link: "jobs/" + job.DigestID.String(), To: "View the digest"}
 	case notifyq.CauseChannelPaused, notifyq.CauseChannelBudget, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
 		shown.Link = "channels"
 		shown.To = "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
-		shown.Link = eventsOf(c.By)
+		shown.Link = parkedEventsURL(c.By)
 		shown.To = "View parked events"
 	case notifyq.CauseProviderLeftAlone, notifyq.CauseCircuitOpen, notifyq.CauseThrottled:
 		if c.JobID != uuid.Nil && c.JobID != job.ID {

@@ -41,7 +41,9 @@ func newLimitsForm(l notifyq.TenantLimits) limitsForm {
 		f.Set("CountCopies", "on")
 	}
 
-	for i, channel := range append(slices.Sorted(maps.Keys(l.Quotas)), "") {
+	channels := slices.Sorted(maps.Keys(l.Quotas))
+	channels = append(channels, "") // an empty row for a new quota
+	for i, channel := range channels {
 		row := strconv.Itoa(i)
 		f.Set("Channel"+row, string(channel))
 		set("Daily"+row, float64(l.Quotas[channel].Daily))
@@ -77,7 +79,8 @@ func (limitsForm) CapFields(c notifyq.Caps) []capField { return capFields(&c) }
 func (c capField) Amount() int64 { return *c.Value }
 
 // QuotaRows returns the row numbers.
-func (f limitsForm) QuotaRows() (rows []string) {
+func (f limitsForm) QuotaRows() []string {
+	var rows []string
 	for f.Has("Channel" + strconv.Itoa(len(rows))) {
 		rows = append(rows, strconv.Itoa(len(rows)))
 	}
@@ -87,7 +90,7 @@ func (f limitsForm) QuotaRows() (rows []string) {
 func (f limitsForm) limits() notifyq.TenantLimits {
 	l := notifyq.TenantLimits{
 		RatePerSecond:  f.decimal("RatePerSecond", math.MaxInt32),
-		Quotas:         map[notifyq.Channel]notifyq.Quota{},
+		Quotas:         f.quotas(),
 		Backlog:        int(f.integer("Backlog", 32)),
 		BacklogReserve: int(f.integer("BacklogReserve", 32)),
 		Weight:         int(f.integer("Weight", 32)),
@@ -103,6 +106,11 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}
 
+	return l
+}
+
+func (f limitsForm) quotas() map[notifyq.Channel]notifyq.Quota {
+	quotas := map[notifyq.Channel]notifyq.Quota{}
 	rows := f.QuotaRows()
 	for i, row := range rows {
 		channel := notifyq.Channel(f.text("Channel" + row))
@@ -116,16 +124,18 @@ func (f limitsForm) limits() notifyq.TenantLimits {
 			Reserve: f.integer("Reserve"+row, 64),
 		}
 
-		switch {
-		case q == notifyq.Quota{}:
-		case channel == "" || l.Quotas[channel] != notifyq.Quota{}:
-			f.Errors["Channel"+row] = "Enter a channel that is not in another row."
-		default:
-			l.Quotas[channel] = q
+		if q == (notifyq.Quota{}) {
+			continue
 		}
+		if _, duplicate := quotas[channel]; duplicate || channel == "" {
+			f.Errors["Channel"+row] = "Enter a channel that is not in another row."
+			continue
+		}
+
+		quotas[channel] = q
 	}
 
-	return l
+	return quotas
 }
 
 // channel accepts the built-in channels in any case, because a quota for "sms" would have no effect.
@@ -148,7 +158,12 @@ func (f limitsForm) integer(field string, bits int) int64 {
 // decimal parses a number up to a bound that prevents overflow. The library checks the exact range.
 func (f limitsForm) decimal(field string, bound float64) float64 {
 	n, err := strconv.ParseFloat(cmp.Or(f.text(field), "0"), 64)
-	if err != nil || math.IsNaN(n) || n < 0 || n > bound {
+	if err != nil {
+		f.Errors[field] = rules[field]
+		return 0
+	}
+
+	if math.IsNaN(n) || n < 0 || n > bound {
 		f.Errors[field] = rules[field]
 	}
 	return n

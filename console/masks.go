@@ -18,32 +18,48 @@ var mailbox = regexp.MustCompile(`^[^@:/]+@[^@:/?#]+(\.\pL+)$`)
 
 // maskedRecipient keeps just enough of a recipient to recognize it.
 func maskedRecipient(recipient string) string {
-	if i := strings.LastIndexByte(recipient, '<'); i >= 0 && strings.HasSuffix(recipient, ">") && mailbox.MatchString(recipient[i+1:len(recipient)-1]) {
-		recipient = recipient[i+1 : len(recipient)-1] // drops the display name
+	const minRecognizable = 8 // a shorter recipient is masked entirely
+
+	if recipient == "" {
+		return "erased"
 	}
 
-	switch mail := mailbox.FindStringSubmatch(recipient); {
-	case recipient == "":
-		return "erased"
-	case mail != nil:
+	recipient = withoutDisplayName(recipient)
+	if match := mailbox.FindStringSubmatch(recipient); match != nil {
 		name, domain, _ := strings.Cut(recipient, "@")
-		return first(name) + dots + "@" + first(domain) + dots + mail[1]
-	case utf8.RuneCountInString(recipient) < 8:
-		return dots
-	default:
-		return first(recipient) + dots + recipient[len(recipient)-lastTwo(recipient):]
+		topLevelDomain := match[1]
+		return firstRune(name) + dots + "@" + firstRune(domain) + dots + topLevelDomain
 	}
+
+	if utf8.RuneCountInString(recipient) < minRecognizable {
+		return dots
+	}
+	return firstRune(recipient) + dots + lastTwoRunes(recipient)
 }
 
-func first(text string) string {
+// withoutDisplayName turns "Ann <ann@example.com>" into "ann@example.com". It returns other text unchanged.
+func withoutDisplayName(recipient string) string {
+	i := strings.LastIndexByte(recipient, '<')
+	if i < 0 {
+		return recipient
+	}
+
+	address, ok := strings.CutSuffix(recipient[i+1:], ">")
+	if !ok || !mailbox.MatchString(address) {
+		return recipient
+	}
+	return address
+}
+
+func firstRune(text string) string {
 	_, size := utf8.DecodeRuneInString(text)
 	return text[:size]
 }
 
-func lastTwo(text string) int {
+func lastTwoRunes(text string) string {
 	_, last := utf8.DecodeLastRuneInString(text)
 	_, before := utf8.DecodeLastRuneInString(text[:len(text)-last])
-	return last + before
+	return text[len(text)-last-before:]
 }
 
 // maskedText masks words that contain a digit or an @, except status codes.

@@ -40,18 +40,19 @@ func (s *site) startRedrive(req *request) error {
 
 	p := f.redrive()
 	p.Operation = f.operation(req)
-	if len(f.Errors) == 0 {
-		r, err := req.client.StartRedrive(req.ctx(), p)
-		if err == nil {
-			return req.done("redrives/"+r.ID.String(), "started")
-		}
+	if len(f.Errors) > 0 {
+		return offerRedrive(req, f, p)
+	}
 
+	started, err := req.client.StartRedrive(req.ctx(), p)
+	if err != nil {
 		if err := f.recordInvalid(err); err != nil {
 			return err
 		}
+		return offerRedrive(req, f, p)
 	}
 
-	return offerRedrive(req, f, p)
+	return req.done("redrives/"+started.ID.String(), "started")
 }
 
 // redrive converts the form to redrive parameters.
@@ -72,7 +73,8 @@ func (f formData) redrive() notifyq.StartRedriveParams {
 
 // offerRedrive counts the matching jobs if the filters are valid.
 func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error {
-	if wrong := len(f.Errors); wrong > 1 || (wrong == 1 && f.Errors["Reason"] == "") {
+	onlyReasonInvalid := len(f.Errors) == 1 && f.Errors["Reason"] != ""
+	if len(f.Errors) > 0 && !onlyReasonInvalid {
 		showNewRedrive(req, f, nil)
 		return nil
 	}
@@ -80,16 +82,24 @@ func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error 
 	p.DryRun = true
 	p.Operation = notifyq.Operation{}
 	counted, err := req.client.StartRedrive(req.ctx(), p)
-	switch refused := f.recordInvalid(err); {
-	case refused != nil:
-		return refused
-	case err != nil:
+	if err != nil {
+		if err := f.recordInvalid(err); err != nil {
+			return err
+		}
 		showNewRedrive(req, f, nil)
-	default:
-		showNewRedrive(req, f, &redrive{counted})
+		return nil
 	}
 
+	showNewRedrive(req, f, &redrive{counted})
 	return nil
+}
+
+// newRedrivePage is the template data for the bulk redrive form.
+type newRedrivePage struct {
+	formData
+	Counted *redrive
+	Problem string // the channel's current problem, if any
+	Now     string
 }
 
 // showNewRedrive renders the form, with a preview if counted is not nil.
@@ -104,14 +114,11 @@ func showNewRedrive(req *request, f formData, counted *redrive) {
 		title = "Correct the highlighted fields"
 	}
 
-	req.render(status, "newredrive", title, struct {
-		formData
-		Counted *redrive
-		Problem string // the channel's current problem, if any
-		Now     string
-	}{
-		f,
-		counted, req.channelProblem(notifyq.Channel(f.text("Channel"))),
-		time.Now().UTC().Format(readable),
-	})
+	page := newRedrivePage{
+		formData: f,
+		Counted:  counted,
+		Problem:  req.channelProblem(notifyq.Channel(f.text("Channel"))),
+		Now:      time.Now().UTC().Format(readable),
+	}
+	req.render(status, "newredrive", title, page)
 }

@@ -39,13 +39,15 @@ func checkHealth(ctx context.Context, client *notifyq.Client, log *slog.Logger) 
 
 func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger) *overview {
 	o := checkHealth(ctx, client, log)
-	if !o.down {
-		g := newLoader(log)
-		load(ctx, g, &o.Holds, client.Holds)
-		load(ctx, g, &o.Workers, client.Workers)
-		load(ctx, g, &o.Endpoints, client.Endpoints)
-		g.wait()
+	if o.down {
+		return o
 	}
+
+	g := newLoader(log)
+	load(ctx, g, &o.Holds, client.Holds)
+	load(ctx, g, &o.Workers, client.Workers)
+	load(ctx, g, &o.Endpoints, client.Endpoints)
+	g.wait()
 	return o
 }
 

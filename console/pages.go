@@ -19,7 +19,9 @@ type pages map[string]func() *template.Template
 
 // parsePages parses each page with the shared layout. The templates are embedded, so an error is a bug and panics.
 func parsePages() pages {
-	frame := template.Must(template.New("frame.html").Funcs(templateFuncs).ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/userlist.html"))
+	frame := template.New("frame.html").Funcs(templateFuncs)
+	template.Must(frame.ParseFS(files, "pages/frame.html", "pages/parts.html", "pages/userlist.html"))
+
 	entries, err := files.ReadDir("pages")
 	if err != nil {
 		panic(err)
@@ -30,7 +32,8 @@ func parsePages() pages {
 		name, _ := strings.CutSuffix(entry.Name(), ".html")
 		if name != "frame" && name != "parts" {
 			all[name] = sync.OnceValue(func() *template.Template {
-				return template.Must(template.Must(frame.Clone()).ParseFS(files, "pages/"+entry.Name()))
+				page := template.Must(frame.Clone())
+				return template.Must(page.ParseFS(files, "pages/"+entry.Name()))
 			})
 		}
 	}

@@ -18,7 +18,11 @@ const (
 	maxResent = 1000
 )
 
-var errNoEvent = &pageError{http.StatusNotFound, "Event not found", "It may have been published and deleted."}
+var errNoEvent = &pageError{
+	status: http.StatusNotFound,
+	title:  "Event not found",
+	Do:     "It may have been published and deleted.",
+}
 
 // parkedEvent adds template methods to a parked event.
 type parkedEvent struct{ notifyq.ParkedEvent }
@@ -26,6 +30,20 @@ type parkedEvent struct{ notifyq.ParkedEvent }
 // parkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.
 func (s *site) parkedEvents(req *request) error {
 	return s.showParkedEvents(req, formData{Values: url.Values{"PerSecond": {defaultRate}}})
+}
+
+// parkedEventsPage is the template data for the list of parked events.
+type parkedEventsPage struct {
+	formData
+	Name    string
+	From    string
+	Next    string
+	Address url.Values // the query that selects the endpoint
+	Of      *endpoint
+	Events  []parkedEvent
+	Parked  int
+	Left    int
+	More    bool // Parked is a lower bound
 }
 
 func (s *site) showParkedEvents(req *request, f formData) error {
@@ -60,27 +78,24 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 	}
 
 	left, _ := strconv.ParseUint(query.Get("left"), 10, 31) // untrusted, but only displayed as a number
-	status := http.StatusOK
 	title := "Parked events"
 	if p.Endpoint != "" {
 		title = "Parked events for " + p.Endpoint
 	}
-	if len(f.Errors) > 0 {
-		status = http.StatusBadRequest
-	}
 
-	req.render(status, "heldevents", title, struct {
-		formData
-		Name    string
-		From    string
-		Next    string
-		Address url.Values // the query that selects the endpoint
-		Of      *endpoint
-		Events  []parkedEvent
-		Parked  int
-		Left    int
-		More    bool // Parked is a lower bound
-	}{f, p.Endpoint, p.Cursor, page.Next, url.Values{"of": {p.Endpoint}}, of, events, parked, int(left), parked == parkedPerPage+parkedCounted})
+	pageData := parkedEventsPage{
+		formData: f,
+		Name:     p.Endpoint,
+		From:     p.Cursor,
+		Next:     page.Next,
+		Address:  url.Values{"of": {p.Endpoint}},
+		Of:       of,
+		Events:   events,
+		Parked:   parked,
+		Left:     int(left),
+		More:     parked == parkedPerPage+parkedCounted,
+	}
+	req.render(f.status(), "heldevents", title, pageData)
 
 	return nil
 }
@@ -97,10 +112,10 @@ func (s *site) redriveEvent(req *request) error {
 	}
 
 	if err := req.client.RedriveEvent(req.ctx(), id, op); err != nil {
-		return missing(err, errNoEvent)
+		return replaceNotFound(err, errNoEvent)
 	}
 
-	return req.done(eventsOf(endpointName(req)), "event-redriven")
+	return req.done(parkedEventsURL(endpointName(req)), "event-redriven")
 }
 
 func (s *site) redriveEvents(req *request) error {
@@ -123,18 +138,19 @@ func (s *site) redriveEvents(req *request) error {
 		}
 	}
 
-	if len(f.Errors) == 0 {
-		done, err := req.client.RedriveEvents(req.ctx(), p)
-		if err == nil {
-			return req.done(eventsOf(p.Endpoint)+"&left="+strconv.Itoa(done.Remaining), "events-redriven")
-		}
+	if len(f.Errors) > 0 {
+		return s.showParkedEvents(req, f)
+	}
 
+	result, err := req.client.RedriveEvents(req.ctx(), p)
+	if err != nil {
 		if err := f.recordInvalid(err); err != nil {
 			return err
 		}
+		return s.showParkedEvents(req, f)
 	}
 
-	return s.showParkedEvents(req, f)
+	return req.done(parkedEventsURL(p.Endpoint)+"&left="+strconv.Itoa(result.Remaining), "events-redriven")
 }
 
 // Job returns the ID of the event's job, or "" if it has none.

@@ -21,7 +21,7 @@ func (s *site) policies(req *request) error {
 	if err != nil {
 		return err
 	}
-	req.render(http.StatusOK, "policies", "Category policies", policiesPage{found, next})
+	req.render(http.StatusOK, "policies", "Category policies", policiesPage{Policies: found, Next: next})
 	return nil
 }
 

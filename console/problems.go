@@ -50,9 +50,10 @@ type problemGroup struct {
 }
 
 // ProblemGroups returns the problems by severity, most severe first.
-func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
+func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 	var g *problemGroup
 	var advice string // of the previous problem, if it is visible
+	var groups []*problemGroup
 	for _, p := range o.Health.Problems {
 		if g == nil || g.Level != levels[p.Level] {
 			g = &problemGroup{Level: levels[p.Level]}
@@ -72,7 +73,8 @@ func (o *overview) ProblemGroups(viewer Viewer) (groups []*problemGroup) {
 			advice = p.Do
 		}
 
-		switch g.Total++; {
+		g.Total++
+		switch {
 		case len(g.Shown) < problemsShown:
 			g.Shown = append(g.Shown, shown)
 		case len(g.Folded) < problemsFolded:
@@ -112,7 +114,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	case notifyq.ProblemRedriveFailed:
 		return "redrives"
 	case notifyq.ProblemEndpointDisabled, notifyq.ProblemEventsParked:
-		return eventsOf(p.Endpoint)
+		return parkedEventsURL(p.Endpoint)
 	case notifyq.ProblemEventsFailing, notifyq.ProblemEventsLagging:
 		return "receivers"
 	default:

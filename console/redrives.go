@@ -14,7 +14,11 @@ import (
 // maxRedrives limits the list of redrives.
 const maxRedrives = 50
 
-var errNoRedrive = &pageError{http.StatusNotFound, "Redrive not found", "Check the ID. The redrive may belong to another tenant."}
+var errNoRedrive = &pageError{
+	status: http.StatusNotFound,
+	title:  "Redrive not found",
+	Do:     "Check the ID. The redrive may belong to another tenant.",
+}
 
 // redrive adds template methods to a bulk redrive.
 type redrive struct{ notifyq.Redrive }
@@ -45,7 +49,7 @@ func (s *site) redrive(req *request) error {
 
 	r, err := req.client.GetRedrive(req.ctx(), id)
 	if err != nil {
-		return missing(err, errNoRedrive)
+		return replaceNotFound(err, errNoRedrive)
 	}
 
 	req.render(http.StatusOK, "redrive", "Redrive of "+redrive{r}.Chosen(), redrive{r})
@@ -64,7 +68,11 @@ func (s *site) cancelRedrive(req *request) error {
 	return changeRedrive(req, req.client.CancelRedrive, "redrive-cancelled")
 }
 
-func changeRedrive(req *request, change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Redrive, error), notice string) error {
+func changeRedrive(
+	req *request,
+	change func(ctx context.Context, id uuid.UUID, op notifyq.Operation) (notifyq.Redrive, error),
+	notice string,
+) error {
 	op, err := req.operation()
 	if err != nil {
 		return err
@@ -76,7 +84,7 @@ func changeRedrive(req *request, change func(ctx context.Context, id uuid.UUID, 
 	}
 
 	if _, err := change(req.ctx(), id, op); err != nil {
-		return missing(err, errNoRedrive)
+		return replaceNotFound(err, errNoRedrive)
 	}
 
 	return req.done("redrives/"+id.String(), notice)
@@ -115,7 +123,9 @@ func (r redrive) Takes() string {
 	if r.PerSecond == 0 || left <= 0 || !r.EndedAt.IsZero() {
 		return ""
 	}
-	return span(time.Duration(min(float64(left)/r.PerSecond, maxSeconds) * float64(time.Second)))
+
+	seconds := min(float64(left)/r.PerSecond, maxSeconds)
+	return span(time.Duration(seconds * float64(time.Second)))
 }
 
 // maxSeconds fits into a time.Duration.

@@ -26,7 +26,8 @@ func reportEntry(job *notifyq.Job, r notifyq.Report, revealed bool) timelineEntr
 	isCopy := r.Address != job.Recipient
 
 	if !revealed {
-		r.Address, r.Detail = maskedRecipient(r.Address), maskedText(r.Detail)
+		r.Address = maskedRecipient(r.Address)
+		r.Detail = maskedText(r.Detail)
 	}
 
 	e := timelineEntry{

@@ -166,9 +166,16 @@ func (req *request) warning() string {
 		return ""
 	}
 
+	if own := req.warnings(); own != "" {
+		return own
+	}
+	if !req.r.URL.Query().Has("done") {
+		return ""
+	}
+
 	cookie, err := req.r.Cookie(warningCookie)
-	if err != nil || !req.r.URL.Query().Has("done") || req.warnings() != "" {
-		return req.warnings()
+	if err != nil {
+		return ""
 	}
 
 	req.setWarningCookie("", -1)
@@ -201,7 +208,11 @@ func (req *request) redirect(to string) error {
 func (req *request) form() error {
 	req.r.Body = http.MaxBytesReader(req.w, req.r.Body, maxForm)
 	if err := req.r.ParseForm(); err != nil {
-		return &pageError{http.StatusBadRequest, "Invalid form data", "Go back and submit the form again."}
+		return &pageError{
+			status: http.StatusBadRequest,
+			title:  "Invalid form data",
+			Do:     "Go back and submit the form again.",
+		}
 	}
 	return nil
 }

@@ -10,7 +10,11 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-var errNoSuppression = &pageError{http.StatusNotFound, "Suppression not found", "It may have expired or already been removed."}
+var errNoSuppression = &pageError{
+	status: http.StatusNotFound,
+	title:  "Suppression not found",
+	Do:     "It may have expired or already been removed.",
+}
 
 // suppressionsPage is the list or the form for a new entry.
 type suppressionsPage struct {
@@ -22,8 +26,12 @@ type suppressionsPage struct {
 // Reasons returns the options of the reason menu.
 func (suppressionsPage) Reasons() []notifyq.SuppressionReason {
 	return []notifyq.SuppressionReason{
-		notifyq.SuppressionBounce, notifyq.SuppressionComplaint, notifyq.SuppressionInvalid, notifyq.SuppressionManual,
-		notifyq.SuppressionStop, notifyq.SuppressionUnsubscribe,
+		notifyq.SuppressionBounce,
+		notifyq.SuppressionComplaint,
+		notifyq.SuppressionInvalid,
+		notifyq.SuppressionManual,
+		notifyq.SuppressionStop,
+		notifyq.SuppressionUnsubscribe,
 	}
 }
 
@@ -43,19 +51,21 @@ func (s *site) suppressions(req *request) error {
 		return err
 	}
 
-	entries, next, err := req.client.Suppressions().List(req.ctx(), notifyq.SuppressionFilter{
+	filter := notifyq.SuppressionFilter{
 		Address:  f.text("Address"),
 		Channel:  notifyq.Channel(f.text("Channel")),
 		Category: f.text("Category"),
 		Tenant:   f.Get("Tenant"),
 		Reason:   notifyq.SuppressionReason(f.Get("Kind")),
-	}, 0, f.Get("Cursor"))
+	}
 
-	page := suppressionsPage{formData: f, Entries: entries}
+	page := suppressionsPage{formData: f}
+	entries, next, err := req.client.Suppressions().List(req.ctx(), filter, 0, f.Get("Cursor"))
 	if err := page.showInvalid(err); err != nil {
 		return err
 	}
 
+	page.Entries = entries
 	if next != "" {
 		page.Next = f.Values
 		page.Next.Set("Cursor", next)
@@ -67,7 +77,11 @@ func (s *site) suppressions(req *request) error {
 
 func (s *site) suppressionForm(req *request) error {
 	defaults := url.Values{"Channel": {string(notifyq.ChannelEmail)}, "Kind": {string(notifyq.SuppressionManual)}}
-	req.render(http.StatusOK, "suppress", "Suppress an address", suppressionsPage{formData: formData{Values: defaults}})
+	return req.showSuppressionForm(suppressionsPage{formData: formData{Values: defaults}})
+}
+
+func (req *request) showSuppressionForm(page suppressionsPage) error {
+	req.render(page.status(), "suppress", "Suppress an address", page)
 	return nil
 }
 
@@ -86,20 +100,20 @@ func (s *site) addSuppression(req *request) error {
 		Reason:     notifyq.SuppressionReason(f.Get("Kind")),
 	}
 
-	page, op := suppressionsPage{formData: f}, f.operation(req)
-	if len(f.Errors) == 0 {
-		_, err = req.client.Suppressions().Add(req.ctx(), entry, op)
-		if err == nil {
-			return req.done("suppressions", "suppressed")
+	page := suppressionsPage{formData: f}
+	op := f.operation(req)
+	if len(f.Errors) > 0 {
+		return req.showSuppressionForm(page)
+	}
+
+	if _, err := req.client.Suppressions().Add(req.ctx(), entry, op); err != nil {
+		if err := page.showInvalid(err); err != nil {
+			return err
 		}
+		return req.showSuppressionForm(page)
 	}
 
-	if err := page.showInvalid(err); err != nil {
-		return err
-	}
-
-	req.render(f.status(), "suppress", "Suppress an address", page)
-	return nil
+	return req.done("suppressions", "suppressed")
 }
 
 func (s *site) removeSuppression(req *request) error {
@@ -113,10 +127,11 @@ func (s *site) removeSuppression(req *request) error {
 		return err
 	}
 
-	switch removed, err := req.client.Suppressions().Remove(req.ctx(), notifyq.SuppressionFilter{ID: id}, op); {
-	case err != nil:
+	removed, err := req.client.Suppressions().Remove(req.ctx(), notifyq.SuppressionFilter{ID: id}, op)
+	if err != nil {
 		return err
-	case removed == 0:
+	}
+	if removed == 0 {
 		return errNoSuppression
 	}
 

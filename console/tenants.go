@@ -36,16 +36,25 @@ func (p *tenantPage) Input(kind, name, label string) input {
 		applied.Quotas[channel] = p.Limits.Effective.Quotas[channel]
 	}
 
-	if value := newLimitsForm(applied).Get(name); value != "" && newLimitsForm(p.Limits.TenantLimits).Get(name) == "" {
-		field.Placeholder = value + " (default)"
+	own := newLimitsForm(p.Limits.TenantLimits).Get(name)
+	effective := newLimitsForm(applied).Get(name)
+	if own == "" && effective != "" {
+		field.Placeholder = effective + " (default)"
 	}
 	return field
 }
 
 type channelUsage struct {
 	notifyq.Quota
-	Today, ThisMonth, LastMonth int64 // sent jobs
-	usedToday, usedThisMonth    int64 // what counts against the quota
+
+	// Sent jobs.
+	Today     int64
+	ThisMonth int64
+	LastMonth int64
+
+	// What counts against the quota.
+	usedToday     int64
+	usedThisMonth int64
 }
 
 // periodUsage is the template data for a channel's usage in a day or month.
@@ -53,12 +62,12 @@ type periodUsage struct{ Sent, Used, Quota int64 }
 
 // Day returns today's usage.
 func (u channelUsage) Day() periodUsage {
-	return periodUsage{u.Today, max(u.Today, u.usedToday), u.Daily}
+	return periodUsage{Sent: u.Today, Used: max(u.Today, u.usedToday), Quota: u.Daily}
 }
 
 // Month returns this month's usage.
 func (u channelUsage) Month() periodUsage {
-	return periodUsage{u.ThisMonth, max(u.ThisMonth, u.usedThisMonth), u.Monthly}
+	return periodUsage{Sent: u.ThisMonth, Used: max(u.ThisMonth, u.usedThisMonth), Quota: u.Monthly}
 }
 
 func addQuotaUse(usage map[notifyq.Channel]channelUsage, t *notifyq.TenantSummary) {
@@ -126,12 +135,16 @@ func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) erro
 	today := time.Now().UTC().Truncate(24 * time.Hour)
 	month := today.AddDate(0, 0, 1-today.Day())
 	params := notifyq.UsageParams{Tenant: p.Limits.Tenant, From: month.AddDate(0, -1, 0)}
-	for more := true; more; more = params.Cursor != "" {
+	for {
 		page, err := client.Usage(ctx, params)
 		if err != nil {
 			return err
 		}
+
 		p.Days = append(p.Days, page.Items...)
+		if page.Next == "" {
+			break
+		}
 		params.Cursor = page.Next
 	}
 
@@ -170,19 +183,19 @@ func (s *site) saveLimits(req *request) error {
 	form := limitsForm{data}
 	limits := form.limits()
 	op := form.operation(req)
+	if len(form.Errors) > 0 {
+		return req.showTenant(name, form)
+	}
 
 	var warning string
-	if len(form.Errors) == 0 {
-		_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
-			limits.Paused = l.Paused
-			warning = settingdiff.Replace("all limits", l, limits)
-		}, op)
-	}
-
-	if err := form.recordInvalid(err); err != nil {
-		return err
-	}
-	if len(form.Errors) > 0 {
+	_, err = req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) {
+		limits.Paused = l.Paused
+		warning = settingdiff.Replace("all limits", l, limits)
+	}, op)
+	if err != nil {
+		if err := form.recordInvalid(err); err != nil {
+			return err
+		}
 		return req.showTenant(name, form)
 	}
 
@@ -201,7 +214,8 @@ func setTenantPaused(paused bool, notice string) func(*request) error {
 		}
 
 		name := req.r.URL.Query().Get("name")
-		if _, err := req.client.Limits().Update(req.ctx(), name, func(l *notifyq.TenantLimits) { l.Paused = paused }, op); err != nil {
+		setPaused := func(l *notifyq.TenantLimits) { l.Paused = paused }
+		if _, err := req.client.Limits().Update(req.ctx(), name, setPaused, op); err != nil {
 			return err
 		}
 

@@ -13,23 +13,28 @@ import (
 
 // timelineEntry is one step in a job's history.
 type timelineEntry struct {
-	At                     time.Time
-	Class                  string // good, bad, warn or open
-	Text                   string
-	Detail                 string // masked unless it was revealed
-	By                     string // the actor and reason
-	Code, Provider, Worker string // of an attempt
-	SameSecond             bool   // as the previous entry, so the time is not repeated
-	IsOwnReport            bool   // a delivery report about the recipient, not about a copy
+	At     time.Time
+	Class  string // good, bad, warn or open
+	Text   string
+	Detail string // masked unless it was revealed
+	By     string // the actor and reason
+
+	// Details of an attempt or a report.
+	Code     string
+	Provider string
+	Worker   string
+
+	SameSecond  bool // as the previous entry, so the time is not repeated
+	IsOwnReport bool // a delivery report about the recipient, not about a copy
 }
 
 // timeline returns a job's history, oldest first.
 func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed bool) ([]timelineEntry, error) {
-	attempts, failed := req.client.Attempts(ctx, job.ID)
-	events, err := req.client.JobEvents(ctx, job.ID)
-	done, err2 := req.client.Operations(ctx, job.ID)
-	reports, err3 := req.client.Reports(ctx, job.ID)
-	if err := errors.Join(failed, err, err2, err3); err != nil {
+	attempts, attemptsErr := req.client.Attempts(ctx, job.ID)
+	events, eventsErr := req.client.JobEvents(ctx, job.ID)
+	operations, operationsErr := req.client.Operations(ctx, job.ID)
+	reports, reportsErr := req.client.Reports(ctx, job.ID)
+	if err := errors.Join(attemptsErr, eventsErr, operationsErr, reportsErr); err != nil {
 		return nil, err
 	}
 
@@ -38,53 +43,55 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 		show = func(text string) string { return text }
 	}
 
-	all := []timelineEntry{{At: job.CreatedAt, Text: createdText(job)}}
+	entries := []timelineEntry{{At: job.CreatedAt, Text: createdText(job)}}
 	for i := range attempts {
-		a := &attempts[i]
-		if a.Class == "sent" { // covered by finalEntries
-			continue
+		if attempts[i].Class != "sent" { // finalEntries covers a success
+			entries = append(entries, attemptEntry(&attempts[i], show))
 		}
-
-		all = append(all, timelineEntry{
-			At:       a.EndedAt,
-			Class:    "bad",
-			Text:     "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class],
-			Detail:   show(a.Error),
-			Code:     a.ErrorCode,
-			Provider: a.Provider,
-			Worker:   a.Worker,
-		})
 	}
 
-	cancelled := false
-	for _, d := range done {
-		cancelled = cancelled || d.What == "cancel" || d.What == "cancel_many"
+	cancelledByOperator := false
+	for _, op := range operations {
+		if op.What == "cancel" || op.What == "cancel_many" {
+			cancelledByOperator = true
+		}
 		if !revealed {
-			d.Reason = maskedReason(d.Reason)
+			op.Reason = maskedReason(op.Reason)
 		}
 
-		all = append(all, timelineEntry{
-			At:    d.At,
+		entries = append(entries, timelineEntry{
+			At:    op.At,
 			Class: "open",
-			Text:  cmp.Or(operationLabels[d.What], actionLabel(d.What)),
-			By:    by(d.Actor, d.Reason),
+			Text:  cmp.Or(operationLabels[op.What], actionLabel(op.What)),
+			By:    attribution(op.Actor, op.Reason),
 		})
 	}
 
-	all = append(all, finalEntries(job, cancelled)...)
+	entries = append(entries, finalEntries(job, cancelledByOperator)...)
 	for _, r := range reports {
-		all = append(all, reportEntry(job, r, revealed))
+		entries = append(entries, reportEntry(job, r, revealed))
 	}
-
 	for i := range events {
-		all = append(all, eventEntry(&events[i], show))
+		entries = append(entries, eventEntry(&events[i], show))
 	}
 
-	slices.SortStableFunc(all, func(a, b timelineEntry) int { return a.At.Compare(b.At) })
-	for i := 1; i < len(all); i++ {
-		all[i].SameSecond = all[i].At.Unix() == all[i-1].At.Unix()
+	slices.SortStableFunc(entries, func(a, b timelineEntry) int { return a.At.Compare(b.At) })
+	for i := 1; i < len(entries); i++ {
+		entries[i].SameSecond = entries[i].At.Unix() == entries[i-1].At.Unix()
 	}
-	return all, nil
+	return entries, nil
+}
+
+func attemptEntry(a *notifyq.Attempt, show func(string) string) timelineEntry {
+	return timelineEntry{
+		At:       a.EndedAt,
+		Class:    "bad",
+		Text:     "Attempt " + strconv.Itoa(a.Number) + " " + attemptResults[a.Class],
+		Detail:   show(a.Error),
+		Code:     a.ErrorCode,
+		Provider: a.Provider,
+		Worker:   a.Worker,
+	}
 }
 
 // attemptResults describes unsuccessful attempts by error class.
@@ -115,7 +122,8 @@ func createdText(job *notifyq.Job) string {
 }
 
 // finalEntries describes the job's latest outcome and its erasure.
-func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
+func finalEntries(job *notifyq.Job, cancelledByOperator bool) []timelineEntry {
+	var all []timelineEntry
 	add := func(at time.Time, class, text string) {
 		if !at.IsZero() {
 			all = append(all, timelineEntry{At: at, Class: class, Text: text})
@@ -131,11 +139,14 @@ func finalEntries(job *notifyq.Job, cancelled bool) (all []timelineEntry) {
 	add(job.FailedAt, "bad", "Failed: "+reasons[job.Reason])
 	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
 
-	if inDigest(job.DigestID) {
+	switch {
+	case inDigest(job.DigestID):
 		add(job.CancelledAt, "open", cancellation(job))
-	} else if isUnneeded(job) && !cancelled {
+	case cancelledByOperator:
+	// The operation has its own entry.
+	case isUnneeded(job):
 		add(job.CancelledAt, "", cancellation(job))
-	} else if !cancelled {
+	default:
 		add(job.CancelledAt, "", "Cancelled: "+cancellation(job))
 	}
 

@@ -32,11 +32,12 @@ func (r timeRange) start(now time.Time) time.Time {
 
 // tally counts delivery attempts by result.
 type tally struct {
-	Sent           int
-	Retried        int
-	Failed         int
-	DeadLettered   int
-	lagSum, maxLag float64 // in seconds
+	Sent         int
+	Retried      int
+	Failed       int
+	DeadLettered int
+	lagSum       float64 // in seconds
+	maxLag       float64 // in seconds
 }
 
 func (t *tally) add(o *notifyq.Outcomes) {
@@ -65,11 +66,15 @@ type timeSeries struct {
 func newTimeSeries(outcomes []notifyq.Outcomes, channel notifyq.Channel, period timeRange, now time.Time) *timeSeries {
 	s := &timeSeries{period: period, start: period.start(now), steps: make([]tally, period.span/period.step)}
 	for i := range outcomes {
-		if o := &outcomes[i]; (channel == "" || o.Channel == channel) && !o.At.Before(s.start) {
-			step := min(int(o.At.Sub(s.start)/period.step), len(s.steps)-1) // the database clock may be ahead
-			s.steps[step].add(o)
-			s.add(o)
+		o := &outcomes[i]
+		otherChannel := channel != "" && o.Channel != channel
+		if otherChannel || o.At.Before(s.start) {
+			continue
 		}
+
+		step := min(int(o.At.Sub(s.start)/period.step), len(s.steps)-1) // the database clock may be ahead
+		s.steps[step].add(o)
+		s.add(o)
 	}
 	return s
 }

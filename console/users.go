@@ -20,20 +20,25 @@ import (
 
 var (
 	errNoUsers = &pageError{
-		http.StatusForbidden, "You cannot view users", "Users must be enabled in this process. An API key needs the users scope, and a Viewer needs MayViewUsers.",
+		status: http.StatusForbidden,
+		title:  "You cannot view users",
+		Do:     "Users must be enabled in this process. An API key needs the users scope, and a Viewer needs MayViewUsers.",
 	}
 	errNoUser = &pageError{
-		http.StatusNotFound, "User not found",
-		"The user is not stored, was erased or belongs to another tenant. An API key for all tenants needs the tenants scope for a tenant's users.",
+		status: http.StatusNotFound,
+		title:  "User not found",
+		Do:     "The user is not stored, was erased or belongs to another tenant. An API key for all tenants needs the tenants scope for a tenant's users.",
 	}
 )
 
 // directory returns nil unless this process has users and the viewer may see them.
-func (req *request) directory() (d person.Directory) {
-	if req.viewer.MayViewUsers {
-		d, _ = core.Of(req.client).StoredUsers().Directory.(person.Directory)
+func (req *request) directory() person.Directory {
+	if !req.viewer.MayViewUsers {
+		return nil
 	}
-	return d
+
+	directory, _ := core.Of(req.client).StoredUsers().Directory.(person.Directory)
+	return directory
 }
 
 // usersTenant returns the tenant whose users the viewer may see, or nil for all.
@@ -56,7 +61,8 @@ func (req *request) visibleUser(tenant, id string) string {
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
 	d := req.directory()
 	own := req.usersTenant()
-	if d == nil || (tenant != nil && own != nil && *tenant != *own) {
+	otherTenant := tenant != nil && own != nil && *tenant != *own
+	if d == nil || otherTenant {
 		return nil, "", nil
 	}
 
@@ -67,14 +73,17 @@ func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userR
 
 	p.AllTenants = tenant == nil
 	page, err := d.List(req.ctx(), p)
+	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
+		return nil, "", nil
+	}
+	if err != nil {
+		return nil, "", err
+	}
+
 	for _, u := range page.Items {
 		rows = append(rows, userRow{UserSummary: u})
 	}
-
-	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
-		err = nil
-	}
-	return rows, page.NextCursor, err
+	return rows, page.NextCursor, nil
 }
 
 // userRow masks a user's personal data, unless it is revealed.
@@ -84,6 +93,16 @@ type userRow struct {
 }
 
 func (u userRow) URL() string { return "users/" + person.Ref(&u.UserSummary).String() }
+
+// ownsAll reports whether all the jobs belong to the user.
+func (u userRow) ownsAll(jobs []notifyq.Job) bool {
+	for i := range jobs {
+		if jobs[i].User != u.ID || jobs[i].Tenant != u.Tenant {
+			return false
+		}
+	}
+	return true
+}
 
 // Key masks the user's addresses and name in an ID or an idempotency key.
 func (u userRow) Key(key string) string {
@@ -121,10 +140,11 @@ func (u userRow) ShownName() string {
 	if u.Revealed || u.Name == "" {
 		return u.Name
 	}
-	return first(u.Name) + dots
+	return firstRune(u.Name) + dots
 }
 
-func (u userRow) Devices() (n int) {
+func (u userRow) Devices() int {
+	var n int
 	for _, k := range u.Contacts {
 		if k.Device && !k.Dead {
 			n++
@@ -141,18 +161,19 @@ type usersPage struct {
 }
 
 // listUsers takes its filters by POST, to keep personal data out of URLs.
-func listUsers(req *request) (err error) {
+func listUsers(req *request) error {
 	if req.directory() == nil {
 		return errNoUsers
 	}
 
-	page := usersPage{OnlyDefault: req.usersTenant() != req.viewer.Tenant}
-	page.formData, err = req.formData()
+	f, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	page.Users, page.Next, err = req.findUsers(optional(page.Get("tenant")), person.ListParams{Search: page.text("q"), Cursor: page.Get("cursor")})
+	page := usersPage{formData: f, OnlyDefault: req.usersTenant() != req.viewer.Tenant}
+	params := person.ListParams{Search: f.text("q"), Cursor: f.Get("cursor")}
+	page.Users, page.Next, err = req.findUsers(optional(f.Get("tenant")), params)
 	if err != nil {
 		return err
 	}
@@ -181,13 +202,17 @@ func userOfJob(req *request) error {
 	}
 
 	found, _, err := req.findUsers(&job.Tenant, person.ListParams{Search: job.User})
+	if err != nil {
+		return err
+	}
+
 	for _, u := range found {
 		if u.ID == job.User {
 			return req.redirect(u.URL())
 		}
 	}
 
-	return cmp.Or(err, error(errNoUser))
+	return errNoUser
 }
 
 // userRequest is a request about one user.
@@ -210,15 +235,15 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 		}
 
 		tenant, id, err := d.Locate(req.ctx(), ref)
-		if own := req.usersTenant(); err == nil && own != nil && *own != tenant {
+		if err != nil {
+			return replaceNotFound(err, errNoUser)
+		}
+		if own := req.usersTenant(); own != nil && *own != tenant {
 			return errNoUser
 		}
 
-		if err == nil {
-			err = serve(&userRequest{req, d.In(tenant), id})
-		}
-
-		return missing(err, errNoUser)
+		err = serve(&userRequest{request: req, users: d.In(tenant), id: id})
+		return replaceNotFound(err, errNoUser)
 	}
 }
 
@@ -274,7 +299,7 @@ func (u *userRequest) show(revealed bool) error {
 
 	page := &userPage{
 		Profile: p,
-		userRow: userRow{p.User, revealed},
+		userRow: userRow{UserSummary: p.User, Revealed: revealed},
 		Cursor:  cursor,
 		reasons: u.cancelReasons(p.Notices),
 	}
@@ -303,21 +328,25 @@ func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID
 // disclosure returns the operation for an access to personal data.
 func (u *userRequest) disclosure() (notifyq.Operation, error) {
 	op, err := u.operation()
-	switch {
-	case u.viewer.NoReveal:
-		return op, errNoReveal
-	case err == nil && op.Reason == "":
-		return op, errNoReason
+	if u.viewer.NoReveal { // takes precedence over an invalid form
+		return notifyq.Operation{}, errNoReveal
 	}
-	return op, err
+	if err != nil {
+		return notifyq.Operation{}, err
+	}
+	if op.Reason == "" {
+		return notifyq.Operation{}, errNoReason
+	}
+	return op, nil
 }
 
 func (u *userRequest) reveal() error {
 	op, err := u.disclosure()
-	if err == nil {
-		err = u.users.Reveal(u.ctx(), u.id, op)
-	}
 	if err != nil {
+		return err
+	}
+
+	if err := u.users.Reveal(u.ctx(), u.id, op); err != nil {
 		return err
 	}
 	return u.show(true)
@@ -336,7 +365,8 @@ func (u *userRequest) export() error {
 
 	_ = http.NewResponseController(u.w).SetWriteDeadline(time.Now().Add(exportTimeout)) // a host's writer may not support it
 	file := &httpserver.Download{To: u.w, Name: "export.json", MediaType: "application/json"}
-	return file.End(ctx, u.users.Export(ctx, u.id, file, op))
+	err = u.users.Export(ctx, u.id, file, op)
+	return file.End(ctx, err)
 }
 
 func (u *userRequest) eraseUser() error {
@@ -346,10 +376,11 @@ func (u *userRequest) eraseUser() error {
 	}
 	defer u.shared.invalidate()
 
-	switch erased, err := u.users.Erase(u.ctx(), u.id, op); {
-	case err != nil:
+	erased, err := u.users.Erase(u.ctx(), u.id, op)
+	if err != nil {
 		return err
-	case erased.InFlight > 0: // the page says that the erasure is incomplete
+	}
+	if erased.InFlight > 0 { // the page says that the erasure is incomplete
 		return redirectUp(1)(u.request)
 	}
 

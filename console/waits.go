@@ -56,12 +56,13 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 	if len(unfinished) > 0 {
 		waits = loadOne(req.ctx(), req.options.Logger, func(ctx context.Context) (map[uuid.UUID]diagnose.Wait, error) {
 			c := core.Of(req.client)
-			waits, err := diagnose.Reader{
+			reader := diagnose.Reader{
 				Store:  c.Store,
 				Pool:   c.Pool,
 				Tenant: c.Tenant,
 				Logger: c.Log,
-			}.Waits(ctx, unfinished)
+			}
+			waits, err := reader.Waits(ctx, unfinished)
 			return waits, c.DatabaseError("waits", err)
 		})
 	}
@@ -76,13 +77,17 @@ func (req *request) rowsOf(jobs []notifyq.Job) jobRows {
 // WaitsFor names the main reason why the job waits, or returns "". The job itself shows two reasons, which remain if
 // the others could not be loaded.
 func (j jobRow) WaitsFor() string {
-	code := notifyq.CauseCode(j.Wait.Code)
-	switch {
-	case waitLabels[code] != "", j.Status != notifyq.StatusPending:
-	case heldByGroup(&j.Job):
-		code = notifyq.CauseGroupPaused
-	case waitsForPrimary(&j.Job):
-		code = notifyq.CauseFallback
+	if label := waitLabels[notifyq.CauseCode(j.Wait.Code)]; label != "" {
+		return label
 	}
-	return waitLabels[code]
+
+	pending := j.Status == notifyq.StatusPending
+	switch {
+	case pending && heldByGroup(&j.Job):
+		return waitLabels[notifyq.CauseGroupPaused]
+	case pending && waitsForPrimary(&j.Job):
+		return waitLabels[notifyq.CauseFallback]
+	default:
+		return ""
+	}
 }

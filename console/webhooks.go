@@ -13,8 +13,16 @@ import (
 )
 
 var (
-	errNoWebhook      = &pageError{http.StatusNotFound, "Not found", "The webhook endpoint or event does not exist."}
-	errNoWebhookSetup = &pageError{http.StatusConflict, "Tenant webhooks are not configured", "An operator must set the encryption keys first."}
+	errNoWebhook = &pageError{
+		status: http.StatusNotFound,
+		title:  "Not found",
+		Do:     "The webhook endpoint or event does not exist.",
+	}
+	errNoWebhookSetup = &pageError{
+		status: http.StatusConflict,
+		title:  "Tenant webhooks are not configured",
+		Do:     "An operator must set the encryption keys first.",
+	}
 )
 
 // webhook adds template methods to a tenant's endpoint.
@@ -28,10 +36,11 @@ func (w webhook) Path(action string) string { return webhookPath(w.Tenant, w.Nam
 
 // Host omits the URL's path and query, which may contain a token.
 func (w webhook) Host() string {
-	if u, err := url.Parse(w.URL); err == nil {
-		return u.Host
+	u, err := url.Parse(w.URL)
+	if err != nil {
+		return ""
 	}
-	return ""
+	return u.Host
 }
 
 func webhookPath(tenant, name, action string) string {
@@ -53,6 +62,14 @@ func (req *request) webhooksOf(tenant string) notifyq.WebhookEndpoints {
 
 func (s *site) webhooks(req *request) error { return req.showWebhooks(formData{}) }
 
+// webhooksPage is the template data for the list of tenants' endpoints.
+type webhooksPage struct {
+	formData
+	Endpoints []webhook
+	Tenant    string
+	Next      string
+}
+
 func (req *request) showWebhooks(f formData) error {
 	query := req.r.URL.Query()
 	found, next, err := req.webhooksOf(query.Get("tenant")).List(req.ctx(), query.Get("cursor"))
@@ -65,12 +82,13 @@ func (req *request) showWebhooks(f formData) error {
 		list[i] = webhook{found[i]}
 	}
 
-	req.render(f.status(), "webhooks", "Tenant webhook endpoints", struct {
-		formData
-		Endpoints []webhook
-		Tenant    string
-		Next      string
-	}{f, list, query.Get("tenant"), next})
+	page := webhooksPage{
+		formData:  f,
+		Endpoints: list,
+		Tenant:    query.Get("tenant"),
+		Next:      next,
+	}
+	req.render(f.status(), "webhooks", "Tenant webhook endpoints", page)
 	return nil
 }
 
@@ -80,22 +98,22 @@ func (s *site) createWebhook(req *request) error {
 		return err
 	}
 
-	f := formData{req.r.PostForm, map[string]string{}}
+	f := newFormData(req.r.PostForm)
 	e, secret, err := req.webhooksOf(f.text("Tenant")).Create(req.ctx(), f.text("Name"), f.webhookSettings(), op)
-	if err == nil {
-		return req.showSecret(webhook{e}, secret)
+	if err != nil {
+		if err := f.recordWebhookError(err); err != nil {
+			return err
+		}
+		return req.showWebhooks(f)
 	}
 
-	if err := f.recordWebhookError(err); err != nil {
-		return err
-	}
-
-	return req.showWebhooks(f)
+	return req.showSecret(webhook{e}, secret)
 }
 
 // showSecret responds to the POST directly, so that the secret is never stored or put into a URL.
 func (req *request) showSecret(w webhook, secret string) error {
-	req.render(http.StatusOK, "webhooksecret", "Signing secret for "+w.Name, struct{ Secret, Path string }{secret, w.Path("")})
+	page := struct{ Secret, Path string }{Secret: secret, Path: w.Path("")}
+	req.render(http.StatusOK, "webhooksecret", "Signing secret for "+w.Name, page)
 	return nil
 }
 
@@ -106,7 +124,8 @@ func (f formData) webhookSettings() notifyq.WebhookSettings {
 
 // recordWebhookError attaches a validation error to its field, and returns any other error.
 func (f formData) recordWebhookError(err error) error {
-	switch invalid, ok := errors.AsType[*notifyq.InvalidError](err); {
+	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
+	switch {
 	case errors.Is(err, notifyq.ErrWebhooksNotConfigured):
 		return errNoWebhookSetup
 	case errors.Is(err, notifyq.ErrEndpointExists):
@@ -115,7 +134,7 @@ func (f formData) recordWebhookError(err error) error {
 		field, _, _ := strings.Cut(invalid.Field, "[")
 		f.Errors[field] = invalid.Rule + "."
 	default:
-		return missing(err, errNoWebhook)
+		return replaceNotFound(err, errNoWebhook)
 	}
 
 	return nil
@@ -132,14 +151,19 @@ type webhookRequest struct {
 
 // onWebhook loads the endpoint and calls serve. If a form field is invalid, it shows the endpoint's page again.
 func onWebhook(serve func(*webhookRequest) error) func(*request) error {
-	return func(req *request) (err error) {
-		w := &webhookRequest{request: req, endpoints: req.webhooksOf(req.r.URL.Query().Get("tenant"))}
-		w.hook.WebhookEndpoint, err = w.endpoints.Get(req.ctx(), req.r.PathValue("name"))
+	return func(req *request) error {
+		endpoints := req.webhooksOf(req.r.URL.Query().Get("tenant"))
+		endpoint, err := endpoints.Get(req.ctx(), req.r.PathValue("name"))
 		if err != nil {
-			return missing(err, errNoWebhook)
+			return replaceNotFound(err, errNoWebhook)
 		}
 
-		w.fields = formData{url.Values{}, map[string]string{}}
+		w := &webhookRequest{
+			request:   req,
+			endpoints: endpoints,
+			hook:      webhook{endpoint},
+			fields:    newFormData(url.Values{}),
+		}
 		if req.r.Method != http.MethodPost {
 			return serve(w)
 		}
@@ -150,7 +174,8 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 		}
 
 		w.fields.Values = req.r.PostForm
-		if err := w.fields.recordWebhookError(serve(w)); err != nil {
+		err = serve(w)
+		if err := w.fields.recordWebhookError(err); err != nil {
 			return err
 		}
 		if len(w.fields.Errors) == 0 {
@@ -161,12 +186,19 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 	}
 }
 
-// finish returns to the endpoint's page unless err is set.
-func (w *webhookRequest) finish(err error, notice string) error {
-	if err != nil {
-		return err
-	}
+// finish returns to the endpoint's page, which shows the notice.
+func (w *webhookRequest) finish(notice string) error {
 	return w.done(w.hook.Path(""), notice)
+}
+
+// webhookPage is the template data for a tenant's endpoint.
+type webhookPage struct {
+	formData
+	Endpoint   webhook
+	Deliveries []notifyq.WebhookDelivery
+	State      string
+	Next       string
+	NoJob      uuid.UUID
 }
 
 func showWebhook(w *webhookRequest) error {
@@ -174,7 +206,7 @@ func showWebhook(w *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookState(query.Get("state")), Cursor: query.Get("cursor")}
 	deliveries, next, err := w.endpoints.Deliveries(w.ctx(), w.hook.ID, filter)
 	if err != nil {
-		return missing(err, errNoWebhook)
+		return replaceNotFound(err, errNoWebhook)
 	}
 
 	if !w.fields.Has("URL") {
@@ -182,14 +214,15 @@ func showWebhook(w *webhookRequest) error {
 		w.fields.Set("Events", strings.Join(w.hook.Events, ", "))
 	}
 
-	w.render(w.fields.status(), "webhook", "Webhook endpoint "+w.hook.Name, struct {
-		formData
-		Endpoint   webhook
-		Deliveries []notifyq.WebhookDelivery
-		State      string
-		Next       string
-		NoJob      uuid.UUID
-	}{w.fields, w.hook, deliveries, query.Get("state"), next, uuid.Nil})
+	page := webhookPage{
+		formData:   w.fields,
+		Endpoint:   w.hook,
+		Deliveries: deliveries,
+		State:      query.Get("state"),
+		Next:       next,
+		NoJob:      uuid.Nil,
+	}
+	w.render(w.fields.status(), "webhook", "Webhook endpoint "+w.hook.Name, page)
 	return nil
 }
 
@@ -198,26 +231,37 @@ func updateWebhook(w *webhookRequest) error {
 	if settings.URL == "" {
 		return &notifyq.InvalidError{Field: "URL", Rule: "is required"}
 	}
-	_, err := w.endpoints.Update(w.ctx(), w.hook.ID, settings, w.op)
-	return w.finish(err, "webhook-updated")
+
+	if _, err := w.endpoints.Update(w.ctx(), w.hook.ID, settings, w.op); err != nil {
+		return err
+	}
+	return w.finish("webhook-updated")
 }
 
 func enableWebhook(w *webhookRequest) error {
 	_, more, err := w.endpoints.Enable(w.ctx(), w.hook.ID, w.op)
-	if more {
-		return w.finish(err, "enabled-partly")
+	if err != nil {
+		return err
 	}
-	return w.finish(err, "enabled")
+
+	if more {
+		return w.finish("enabled-partly")
+	}
+	return w.finish("enabled")
 }
 
 func disableWebhook(w *webhookRequest) error {
-	_, err := w.endpoints.Disable(w.ctx(), w.hook.ID, w.op)
-	return w.finish(err, "webhook-disabled")
+	if _, err := w.endpoints.Disable(w.ctx(), w.hook.ID, w.op); err != nil {
+		return err
+	}
+	return w.finish("webhook-disabled")
 }
 
 func testWebhook(w *webhookRequest) error {
-	_, err := w.endpoints.SendTest(w.ctx(), w.hook.ID, w.op)
-	return w.finish(err, "webhook-tested")
+	if _, err := w.endpoints.SendTest(w.ctx(), w.hook.ID, w.op); err != nil {
+		return err
+	}
+	return w.finish("webhook-tested")
 }
 
 func rotateWebhookSecret(w *webhookRequest) error {
@@ -239,19 +283,27 @@ func replayWebhook(w *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookParked}
 	if query := w.r.URL.Query(); query.Has("event") {
 		id, err := uuid.Parse(query.Get("event"))
-		if err != nil || id == uuid.Nil {
+		if err != nil {
+			return errNoWebhook
+		}
+		if id == uuid.Nil { // it would select every event
 			return errNoWebhook
 		}
 		filter = notifyq.WebhookDeliveryFilter{EventID: id}
 	}
 
-	switch replayed, next, err := w.endpoints.Replay(w.ctx(), w.hook.ID, filter, w.op); {
+	replayed, next, err := w.endpoints.Replay(w.ctx(), w.hook.ID, filter, w.op)
+	if err != nil {
+		return err
+	}
+
+	switch {
 	case next != "":
-		return w.finish(err, "replayed-partly")
+		return w.finish("replayed-partly")
 	case replayed == 0:
-		return w.finish(err, "replayed-none")
+		return w.finish("replayed-none")
 	default:
-		return w.finish(err, "webhook-replayed")
+		return w.finish("webhook-replayed")
 	}
 }
 
