@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/notifyq/notifyq/internal/base/apikey"
 	"github.com/notifyq/notifyq/internal/base/guard"
 	"github.com/notifyq/notifyq/internal/base/keyring"
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -123,6 +121,37 @@ type ClientConfig struct {
 	clientStages
 }
 
+func (cfg ClientConfig) withDefaults() ClientConfig {
+	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
+	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts)
+	cfg.OnAmbiguous = cmp.Or(cfg.OnAmbiguous, AmbiguousRetry)
+	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
+
+	if cfg.RecipientKey == nil {
+		cfg.RecipientKey = func(_ Channel, recipient string) string { return recipient }
+	}
+	return cfg
+}
+
+func (cfg *ClientConfig) validate() error {
+	switch {
+	case !schema.ValidName(cfg.Schema):
+		return invalid("Schema", schemaRule)
+	case cfg.MaxAttempts < 1 || cfg.MaxAttempts > MaxAttemptsLimit:
+		return invalid("MaxAttempts", fmt.Sprintf("must be between 1 and %d", MaxAttemptsLimit))
+	case cfg.OnAmbiguous != AmbiguousRetry && cfg.OnAmbiguous != AmbiguousPark:
+		return invalid("OnAmbiguous", `must be "retry" or "park"`)
+	}
+
+	for i, channel := range cfg.Channels {
+		if err := checkChannel(fmt.Sprintf("Channels[%d]", i), channel); err != nil {
+			return err
+		}
+	}
+
+	return checkPayloadLimits(cfg.PayloadLimits)
+}
+
 // Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It does not need to be
 // closed. It opens no connections outside its pools, except as [Client.Wake] describes.
 type Client struct {
@@ -132,7 +161,7 @@ type Client struct {
 	log      *slog.Logger
 	ownKeys  bool    // the caller supplied RecipientKey
 	tenant   *string // nil means all tenants
-	broken   error   // error from ForTenant, returned by every call
+	scopeErr error   // error from ForTenant, returned by every call
 	wakers   *wakers // for due jobs
 	relays   *wakers // for due events
 	redrives *wakers // for background redrives
@@ -196,35 +225,9 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, invalid("pool", "must not be nil")
 	}
 
-	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
-	cfg.MaxAttempts = cmp.Or(cfg.MaxAttempts, DefaultMaxAttempts)
-	cfg.OnAmbiguous = cmp.Or(cfg.OnAmbiguous, AmbiguousRetry)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
-
-	cfg.Logger = guard.Logger(cfg.Logger)
 	ownKeys := cfg.RecipientKey != nil
-	if !ownKeys {
-		cfg.RecipientKey = func(_ Channel, recipient string) string { return recipient }
-	}
-
-	switch {
-	case !schema.ValidName(cfg.Schema):
-		return nil, invalid("Schema", schemaRule)
-	case cfg.MaxAttempts < 1 || cfg.MaxAttempts > MaxAttemptsLimit:
-		return nil, invalid("MaxAttempts", fmt.Sprintf("must be between 1 and %d", MaxAttemptsLimit))
-	case cfg.OnAmbiguous != AmbiguousRetry && cfg.OnAmbiguous != AmbiguousPark:
-		return nil, invalid("OnAmbiguous", `must be "retry" or "park"`)
-	}
-
-	for i, channel := range cfg.Channels {
-		if err := checkChannel(fmt.Sprintf("Channels[%d]", i), channel); err != nil {
-			return nil, err
-		}
-	}
-
-	if err := checkPayloadLimits(cfg.PayloadLimits); err != nil {
+	cfg = cfg.withDefaults()
+	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 
@@ -233,22 +236,32 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 
-	c := &Client{pool: pool, store: newStore(cfg.Schema), cfg: cfg, log: cfg.Logger, ownKeys: ownKeys, keys: keys}
+	c := &Client{
+		pool:              pool,
+		store:             newStore(cfg.Schema),
+		cfg:               cfg,
+		log:               cfg.Logger,
+		ownKeys:           ownKeys,
+		workers:           engine.NewLocalWorkers(),
+		channels:          new(diagnose.ChannelCache),
+		background:        dbpool.NewBackground(pool, cfg.Logger),
+		hooked:            dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads),
+		packer:            new(content.Packer),
+		keys:              keys,
+		registrations:     new(atomic.Int32),
+		providerChecks:    cfg.findProviderChecks(),
+		ownValidators:     !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
+		unusedConversions: new(sync.Map),
+		warnedOfList:      new(atomic.Bool),
+		itemChecks:        new(itemChecks),
+		lastLogged:        new(lastLogged),
+	}
 	c.store.RestoreEvents = cfg.RestoreEvents
-	c.background = dbpool.NewBackground(pool, c.log)
-	c.hooked = dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads)
-	c.wakers, c.relays = c.newWakers(store.KindJobs), c.newWakers(store.KindEvents)
-	c.redrives = c.newWakers(store.KindRedrives)
-	c.registrations = new(atomic.Int32)
-	c.providerChecks = cfg.findProviderChecks()
-	c.ownValidators = !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil
-	c.unusedConversions = new(sync.Map)
-	c.warnedOfList = new(atomic.Bool)
-	c.itemChecks = new(itemChecks)
-	c.lastLogged = new(lastLogged)
 	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
-	c.packer = new(content.Packer)
-	c.workers = engine.NewLocalWorkers()
+
+	c.wakers = c.newWakers(store.KindJobs)
+	c.relays = c.newWakers(store.KindEvents)
+	c.redrives = c.newWakers(store.KindRedrives)
 
 	c.producer = producer.New(producer.Config{
 		Store:          c.store,
@@ -265,9 +278,10 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		ErrBacklogFull: ErrBacklogFull,
 	})
 
-	c.reads, c.reports = newReads(c), newReportCommits(c)
-	c.channels = &diagnose.ChannelCache{}
+	c.reads = newReads(c)
+	c.reports = newReportCommits(c)
 	c.servers = replica.New(pool, cfg.Reads, cfg.Logger)
+
 	*core.Of(c) = core.Client[Policy]{
 		Store:        c.store,
 		Pool:         pool,
@@ -275,7 +289,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		ReportEvents: cfg.ReportEvents,
 		Hooked:       c.hooked,
 		Users:        new(atomic.Pointer[core.Users]),
-		Methods:      coreMethods{c},
+		Methods:      coreMethods{c: c},
 	}
 
 	return c, nil
@@ -300,24 +314,30 @@ func newStore(name string) *store.Store {
 // contents, policies, paused groups, endpoints, redrives, suppressions or a purge. The kind of data that the action itself
 // stores does not count. A tenant-scoped caller gets no warnings about tenants.
 func (c *Client) ForTenant(tenant string) *Client {
-	limited := *c
-	limited.tenant = &tenant
-	internals := core.Of(&limited)
-	internals.Tenant = &tenant
-	internals.Methods = coreMethods{&limited}
+	scoped := *c
+	scoped.tenant = &tenant
+	scoped.scopeErr = c.checkScope(tenant)
 
-	switch {
-	case c.broken != nil: // keep the earlier error
-	case c.tenant != nil && *c.tenant != tenant:
-		limited.broken = invalid("Tenant", "must match the client's tenant")
-	default:
-		limited.broken = checkText("Tenant", tenant, MaxTenantBytes)
-	}
-	return &limited
+	internals := core.Of(&scoped)
+	internals.Tenant = &tenant
+	internals.Methods = coreMethods{c: &scoped}
+
+	return &scoped
 }
 
-// narrow returns the tenant filter for a call: the client's tenant, the requested tenant, or nil for all.
-func (c *Client) narrow(tenant string) (*string, error) {
+// checkScope returns an error unless c can be restricted to tenant.
+func (c *Client) checkScope(tenant string) error {
+	if c.scopeErr != nil {
+		return c.scopeErr
+	}
+	if c.tenant != nil && *c.tenant != tenant {
+		return invalid("Tenant", "must match the client's tenant")
+	}
+	return checkText("Tenant", tenant, MaxTenantBytes)
+}
+
+// tenantFilter returns the tenant filter for a call: the client's tenant, the requested tenant, or nil for all.
+func (c *Client) tenantFilter(tenant string) (*string, error) {
 	switch {
 	case tenant == "":
 		return c.tenant, nil
@@ -335,9 +355,17 @@ func (c *Client) tenantName() string {
 	return *c.tenant
 }
 
-// wholeOutbox returns an error for a tenant-scoped client.
-func (c *Client) wholeOutbox() error {
-	return c.checkWhole("the outbox is shared by all tenants")
+// tenantOrAll converts a tenant filter to the tenant of a store.GroupKey.
+func tenantOrAll(tenant *string) string {
+	if tenant == nil {
+		return store.AllTenants
+	}
+	return *tenant
+}
+
+// checkOutboxAccess returns an error for a tenant-scoped client.
+func (c *Client) checkOutboxAccess() error {
+	return c.checkUnscoped("the outbox is shared by all tenants")
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
@@ -430,8 +458,8 @@ func (w *wakers) wakeHere() {
 
 // Timeouts for a query on the replica before it falls back to the primary.
 const (
-	readLimit  = 2 * time.Second
-	statsLimit = 5 * time.Second
+	readTimeout  = 2 * time.Second
+	statsTimeout = 5 * time.Second
 )
 
 // ReadAge reports the staleness of reads made with a context from [WithReadAge]. It is safe for concurrent use.
@@ -469,14 +497,20 @@ func (a *ReadAge) FromReplica() bool {
 func (a *ReadAge) Max() (age time.Duration, known bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if !a.replica || a.unknown {
-		return 0, !a.unknown
+
+	if a.unknown {
+		return 0, false
 	}
-	return (*timing.Clock)(nil).Elapsed(a.asOf, time.Now()), true
+	if !a.replica {
+		return 0, true
+	}
+
+	var clock *timing.Clock // nil is the system clock
+	return clock.Elapsed(a.asOf, time.Now()), true
 }
 
-// noteAge updates the ReadAge in ctx, if there is one.
-func noteAge(ctx context.Context, from replica.Server) {
+// recordReadAge updates the ReadAge in ctx, if there is one.
+func recordReadAge(ctx context.Context, from replica.Server) {
 	a, ok := ctx.Value(readAgeKey{}).(*ReadAge)
 	if !ok || !from.Standby {
 		return
@@ -495,9 +529,11 @@ func noteAge(ctx context.Context, from replica.Server) {
 
 // read runs a query on the replica if possible. If query reports an incomplete result, it is called again with the
 // primary.
-func (c *Client) read(ctx context.Context, limit time.Duration, query func(ctx context.Context, from replica.Server) (complete bool, err error)) error {
-	if c.broken != nil {
-		return c.broken
+func (c *Client) read(
+	ctx context.Context, limit time.Duration, query func(ctx context.Context, from replica.Server) (complete bool, err error),
+) error {
+	if c.scopeErr != nil {
+		return c.scopeErr
 	}
 
 	var by replica.Server
@@ -505,158 +541,10 @@ func (c *Client) read(ctx context.Context, limit time.Duration, query func(ctx c
 		by = from
 		return query(ctx, from)
 	})
-	if err == nil {
-		noteAge(ctx, by)
-	}
-	return err
-}
-
-// TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants. Running
-// servers accept a new key within a second, and reject a revoked one within five.
-//
-// Changes return [ErrKeysNotGranted] unless the database role owns the schema or may execute its function change_tenant_key.
-// That function audits every change. It refuses the name of a key for all tenants, and the scope tenants.
-type TenantKeys struct{ c *Client }
-
-// TenantKeys returns a handle for tenants' API keys. It requires a client with access to all tenants.
-func (c *Client) TenantKeys() TenantKeys { return TenantKeys{c} }
-
-// TenantKey describes an API key, without its secret.
-type TenantKey struct {
-	Tenant string
-
-	// Name identifies the key in logs and in the audit log, and is unique across tenants. It has up to 64 lowercase letters,
-	// digits and ._- characters.
-	Name string
-
-	// Scopes has one or more of "schedule", "read", "reveal", "operate" and "users".
-	Scopes []string
-
-	CreatedAt  time.Time
-	ExpiresAt  time.Time // zero if the key is valid until it is revoked
-	ReplacedAt time.Time // zero unless a rotation has replaced the key
-}
-
-func tenantKey(k *store.APIKey) TenantKey {
-	return TenantKey{
-		Tenant:     k.Tenant,
-		Name:       k.Name,
-		Scopes:     k.Scopes,
-		CreatedAt:  utc(k.CreatedAt),
-		ExpiresAt:  utc(k.ExpiresAt),
-		ReplacedAt: utc(k.ReplacedAt),
-	}
-}
-
-// Create creates a key and returns its secret, which is not stored. lifetime is from a minute to 3,650 days, or 0 for no
-// expiry. A tenant can have 100 keys. A name stays taken, with [ErrKeyNameTaken], until its key is revoked.
-func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []string, lifetime time.Duration, op Operation) (key TenantKey, secret string, err error) {
-	unknown := func(scope string) bool {
-		return !slices.Contains([]string{"schedule", "read", "reveal", "operate", "users"}, scope)
-	}
-
-	switch {
-	case len(scopes) == 0 || slices.ContainsFunc(scopes, unknown):
-		err = invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
-	case lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour):
-		err = invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
-	}
-
-	return tk.change(ctx, store.KeyChange{
-		Action:   store.CreateKey,
-		Key:      store.APIKey{Tenant: tenant, Name: name, Scopes: scopes},
-		Duration: lifetime,
-	}, op, err)
-}
-
-// Rotate replaces a key by one with the same name, scopes and lifetime. Its earlier secrets stay valid for at most grace, which
-// is from 0 to 90 days. It returns [ErrNotFound] if the tenant has no such key.
-func (tk TenantKeys) Rotate(ctx context.Context, tenant, name string, grace time.Duration, op Operation) (key TenantKey, secret string, err error) {
-	if grace < 0 || grace > 90*24*time.Hour {
-		err = invalid("Grace", "must be from 0 to 90 days")
-	}
-
-	return tk.change(ctx, store.KeyChange{
-		Action:   store.RotateKey,
-		Key:      store.APIKey{Tenant: tenant, Name: name},
-		Duration: grace,
-	}, op, err)
-}
-
-// Revoke invalidates a key and those that it replaced. It returns [ErrNotFound] if the tenant has no such key.
-func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operation) error {
-	_, _, err := tk.change(ctx, store.KeyChange{Action: store.RevokeKey, Key: store.APIKey{Tenant: tenant, Name: name}}, op, nil)
-	return err
-}
-
-func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
-	c := tk.c
-	secret := apikey.NewSecret()
-
-	if err := apikey.CheckName(change.Key.Name); err != nil {
-		check = invalid("Name", err.Error())
-	}
-
-	change.Key.Hash = apikey.Hash(secret)
-	change.By = store.By(op)
-	key, err := perform(ctx, c, ownTx, action[TenantKey]{
-		name:  change.Action + " key",
-		op:    op,
-		check: cmp.Or(c.checkManaged(change.Key.Tenant), check),
-		run: func(q store.Querier) (TenantKey, error) {
-			made, result, err := c.store.ChangeTenantKey(ctx, q, change)
-			switch result {
-			case store.KeyTaken:
-				err = ErrKeyNameTaken
-			case store.KeyMissing:
-				err = ErrNotFound
-			case store.KeysPurged:
-				err = ErrTenantPurging
-			case store.KeysFull:
-				err = invalid("Tenant", "must have fewer than 100 keys; revoke one first")
-			}
-
-			return tenantKey(&made), err
-		},
-		done: func(k TenantKey) {
-			c.log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
-			if change.Action == store.CreateKey {
-				c.warn(ctx, "create key", c.target(k.Tenant, ""))
-			}
-		},
-	})
 	if err != nil {
-		return TenantKey{}, "", err
+		return err
 	}
 
-	return key, secret, nil
-}
-
-// List returns up to 1,000 of a tenant's keys in name order. It omits revoked keys, and replaced keys that have expired.
-func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, error) {
-	c := tk.c
-	if err := c.checkManaged(tenant); err != nil {
-		return nil, err
-	}
-
-	rows, err := c.store.TenantKeys(ctx, c.pool, tenant)
-	keys := make([]TenantKey, len(rows))
-	for i := range rows {
-		keys[i] = tenantKey(&rows[i])
-	}
-
-	return keys, databaseError("list keys", err)
-}
-
-// checkManaged returns an error unless the client may manage the tenant's keys and senders.
-func (c *Client) checkManaged(tenant string) error {
-	switch {
-	case c.broken != nil:
-		return c.broken
-	case c.tenant != nil:
-		return invalid("Tenant", "keys and senders can be managed only with access to all tenants")
-	case tenant == "" || tenant == "*":
-		return invalid("Tenant", "must name one tenant")
-	}
-	return checkText("Tenant", tenant, MaxTenantBytes)
+	recordReadAge(ctx, by)
+	return nil
 }

@@ -43,61 +43,84 @@ import (
 // prepare calls the Prepare hook.
 func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
 	given := deliveryOf(j)
-	d := given
 	warnings := &content.Warnings{PolicyZone: j.PolicyZone()}
+
 	items, err := digestItems(j.Claimed)
-	if err == nil {
-		d.DigestKey = j.DigestKey
-		d.Items = slices.Clone(items)
-		err = w.cfg.prepareDelivery(warnings.In(ctx), &d)
+	if err != nil {
+		return prepareFailure(j, err)
 	}
 
-	var snooze *snoozeError
-	var skip *skipError
-	var split *content.SplitError
-	switch {
-	case errors.As(err, &split):
-		return engine.Prepared{Verdict: w.splitDigest(ctx, j, split.Parts)}
-	case errors.Is(err, content.ErrUnrendered):
+	d := given
+	d.DigestKey = j.DigestKey
+	d.Items = slices.Clone(items)
+	if err := w.cfg.prepareDelivery(warnings.In(ctx), &d); err != nil {
+		return w.handlePrepareError(ctx, j, err)
+	}
+
+	// Limits were applied to the stored values.
+	redirected := d.Recipient != given.Recipient || d.Channel != given.Channel || d.Tenant != given.Tenant || d.Key != given.Key
+	if redirected {
+		return prepareFailure(j, Permanent(errors.New("the hook must change only the payload")))
+	}
+
+	unrendered := content.IsTemplate(d.Payload) || (j.Templated && j.DigestSize > 0 && digest.HasTemplates(d.Payload))
+	if unrendered {
 		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
-	case errors.As(err, &snooze):
-		delay := min(max(time.Until(snooze.until), time.Second), Horizon)
+	}
+
+	return engine.Prepared{
+		Payload:   d.Payload,
+		Warning:   cleanError(warnings.String()),
+		Rendering: renderingOf(j.Claimed, &d, items, warnings),
+	}
+}
+
+// handlePrepareError splits, postpones or cancels the job if the hook's error asks for that. Any other error fails the attempt.
+func (w *Worker) handlePrepareError(ctx context.Context, j *engine.Job, err error) engine.Prepared {
+	if split, ok := errors.AsType[*content.SplitError](err); ok {
+		return engine.Prepared{Verdict: w.splitDigest(ctx, j, split.Parts)}
+	}
+
+	if errors.Is(err, content.ErrUnrendered) {
+		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
+	}
+
+	if snooze, ok := errors.AsType[*snoozeError](err); ok {
+		delay := max(time.Until(snooze.until), time.Second)
 		return engine.Prepared{Verdict: presend.Verdict{
 			Action: presend.Wait,
 			Reason: store.WaitsForSnooze,
-			Delay:  delay,
+			Delay:  min(delay, Horizon),
 		}}
-	case errors.As(err, &skip) && j.Sensitive:
-		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: "skipped"}}
-	case errors.As(err, &skip):
-		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: skip.reason}}
-	case err != nil:
-	case d.Recipient != given.Recipient || d.Channel != given.Channel || d.Tenant != given.Tenant || d.Key != given.Key:
-		err = Permanent(errors.New("the hook must change only the payload")) // limits were applied to the stored values
-	case content.IsTemplate(d.Payload), j.Templated && j.DigestSize > 0 && digest.HasTemplates(d.Payload):
-		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
-	default:
-		return engine.Prepared{
-			Payload:   d.Payload,
-			Warning:   cleanError(warnings.String()),
-			Rendering: renderingOf(j.Claimed, &d, items, warnings),
+	}
+
+	if skip, ok := errors.AsType[*skipError](err); ok {
+		if j.Sensitive { // the reason could quote the payload
+			return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: "skipped"}}
 		}
+		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: skip.reason}}
 	}
 
-	r := engine.Result{
-		Class:     engine.ClassTransient,
-		Error:     cleanError("prepare: " + err.Error()),
-		ErrorCode: cleanText(CodeOf(err), 64),
+	return prepareFailure(j, err)
+}
+
+// prepareFailure turns err into a failed attempt.
+func prepareFailure(j *engine.Job, err error) engine.Prepared {
+	retryAfter, _ := RetryDelay(err)
+	result := engine.Result{
+		Class:      engine.ClassTransient,
+		Error:      cleanError("prepare: " + err.Error()),
+		ErrorCode:  cleanText(CodeOf(err), maxCodeBytes),
+		RetryAfter: retryAfter,
 	}
 
-	r.RetryAfter, _ = RetryDelay(err)
 	if IsPermanent(err) {
-		r.Class = engine.ClassPermanent
+		result.Class = engine.ClassPermanent
 	}
 	if j.Sensitive {
-		r.Error = "prepare: " + engine.Withheld
+		result.Error = "prepare: " + engine.Withheld
 	}
-	return engine.Prepared{Failure: &r}
+	return engine.Prepared{Failure: &result}
 }
 
 // splitDigest replaces a digest with its parts, or makes it wait.
@@ -122,7 +145,7 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 	given := make([]*Target, len(jobs))
 	for i := range jobs {
 		j := &jobs[i].Job
-		targets[i], given[i] = Target{
+		targets[i] = Target{
 			ID:             j.ID,
 			Tenant:         j.Tenant,
 			User:           j.User,
@@ -132,7 +155,8 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 			Essential:      jobs[i].Essential,
 			Recipient:      j.Recipient,
 			TimeZone:       j.TimeZone,
-		}, &targets[i]
+		}
+		given[i] = &targets[i]
 	}
 
 	if err := w.cfg.resolveTargets(ctx, given); err != nil {
@@ -147,13 +171,17 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 
 // applyTarget copies the hook's result to r, and returns the name of an invalid field or "".
 func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
-	r.TimeZone, r.QuietHours = t.TimeZone, *core.Of(&t.usersQuietHours)
+	r.TimeZone = t.TimeZone
+	r.QuietHours = *core.Of(&t.usersQuietHours)
+	r.Unreachable = t.Unreachable
+	r.UnsubscribeURL = t.UnsubscribeURL
+
 	if t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
 		r.TimeZone = r.Job.TimeZone
 		r.InvalidZone = true
 	}
 
-	switch r.Unreachable, r.UnsubscribeURL = t.Unreachable, t.UnsubscribeURL; {
+	switch {
 	case t.Unreachable != "" && !isCode(t.Unreachable):
 		return "Unreachable"
 	case t.Unreachable != "":
@@ -170,11 +198,14 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 	if err != nil {
 		return "Recipient"
 	}
-	if address.Canonical(r.Job.Channel, recipient) == address.Canonical(r.Job.Channel, c.bareRecipient(channel, r.Job.Recipient)) {
+
+	current := c.bareRecipient(channel, r.Job.Recipient)
+	if address.Canonical(r.Job.Channel, recipient) == address.Canonical(r.Job.Channel, current) {
 		return "" // another spelling or display name is no reason to move or cancel the job
 	}
 
-	r.Recipient, r.RecipientKey = recipient, c.cfg.RecipientKey(channel, address.Bare(recipient))
+	r.Recipient = recipient
+	r.RecipientKey = c.cfg.RecipientKey(channel, address.Bare(recipient))
 	if checkRecipient("RecipientKey", channel, r.RecipientKey) != nil {
 		return "Recipient"
 	}
@@ -182,7 +213,8 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 }
 
 func isCode(code string) bool {
-	return len(code) <= 64 && strings.Trim(code, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-") == ""
+	const alphabet = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-"
+	return len(code) <= maxCodeBytes && strings.Trim(code, alphabet) == ""
 }
 
 // maxLinkBytes keeps a List-Unsubscribe header within every vendor's limit.
@@ -191,13 +223,22 @@ const maxLinkBytes = 800
 // isLink reports whether link is a web address that can replace a placeholder in JSON, HTML and a header.
 func isLink(link string) bool {
 	unsafe := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"'<>\`, r) }
+	if len(link) > maxLinkBytes || strings.ContainsFunc(link, unsafe) {
+		return false
+	}
+
 	u, err := url.Parse(link)
-	return err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Host != "" && len(link) <= maxLinkBytes && !strings.ContainsFunc(link, unsafe)
+	if err != nil {
+		return false
+	}
+	return (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
 }
 
 // checks returns the pre-send checks, in the order in which they apply.
 func (w *Worker) checks(cfg *engine.Config) presend.Checks {
-	pool, suppressions := cfg.Pool, suppression.Check{
+	pool := cfg.Pool
+
+	suppressions := suppression.Check{
 		Store:         w.store,
 		Pool:          cfg.AdmitPool,
 		Canonical:     address.Canonical,
@@ -215,9 +256,9 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 		Canonical:        w.linkAddress,
 		DisableWaitlists: testmode.Get(&w.cfg).DisableWaitlists,
 	}
-
 	w.hooks.Categories = categories
 	w.hooks.Canonical = address.Canonical
+
 	fallbacks := fallback.Check{
 		Store:        w.store,
 		Pool:         pool,
@@ -259,8 +300,8 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 }
 
 // allowlists parses the lists of allowed recipients.
-func (w *Worker) allowlists() (c allowlist.Check, err error) {
-	c = allowlist.Check{
+func (w *Worker) allowlists() (allowlist.Check, error) {
+	c := allowlist.Check{
 		Lists:        map[string]allowlist.List{},
 		Mailbox:      address.SingleMailbox,
 		WithoutTrunk: address.WithoutTrunk,
@@ -268,10 +309,11 @@ func (w *Worker) allowlists() (c allowlist.Check, err error) {
 	}
 
 	if entries := w.cfg.AllowedRecipients; entries != nil {
-		c.Lists[""], err = allowlist.Parse(entries, c.Mailbox)
+		list, err := allowlist.Parse(entries, c.Mailbox)
 		if err != nil {
 			return c, invalid("AllowedRecipients", err.Error())
 		}
+		c.Lists[""] = list
 	}
 
 	served := slices.Collect(maps.Keys(w.cfg.Providers))
@@ -281,10 +323,11 @@ func (w *Worker) allowlists() (c allowlist.Check, err error) {
 			return c, invalid(field, "must cover a channel in Providers; names are case-sensitive")
 		}
 
-		c.Lists[string(channel)], err = allowlist.Parse(entries, c.Mailbox)
+		list, err := allowlist.Parse(entries, c.Mailbox)
 		if err != nil {
 			return c, invalid(field, err.Error())
 		}
+		c.Lists[string(channel)] = list
 	}
 
 	return c, nil
@@ -349,7 +392,10 @@ func (cfg *WorkerConfig) reportWait(job *store.Claimed, expected bool) time.Dura
 // pinDeduplicates reports whether a retry must go to a provider that recognizes the repeated key.
 func (cfg *WorkerConfig) pinDeduplicates(channel string, r store.Routing) bool {
 	route := cfg.Providers[Channel(channel)].Route
-	return r.Pinned && route != nil && !route.AllowDuplicates && cfg.byKey[providerKey{channel, r.Provider}].Deduplicates
+	if !r.Pinned || route == nil || route.AllowDuplicates {
+		return false
+	}
+	return cfg.byKey[providerKey{channel: channel, name: r.Provider}].Deduplicates
 }
 
 // digestItems returns nil unless job is a digest.
@@ -359,18 +405,26 @@ func digestItems(job *store.Claimed) ([]DigestItem, error) {
 	}
 
 	stored, err := digest.Items(job.Payload)
+	if err != nil {
+		return nil, err
+	}
+
 	items := make([]DigestItem, len(stored))
 	for i, item := range stored {
 		items[i] = DigestItem(item)
 	}
-	return items, err
+	return items, nil
 }
 
 // providerKey identifies a provider. The name is empty for a channel's only one.
 type providerKey struct{ channel, name string }
 
 func (cfg *WorkerConfig) providerOf(j *engine.Job) ProviderConfig {
-	return cfg.byKey[providerKey{j.Channel, j.Provider()}]
+	return cfg.byKey[providerKeyOf(j)]
+}
+
+func providerKeyOf(j *engine.Job) providerKey {
+	return providerKey{channel: j.Channel, name: j.Provider()}
 }
 
 func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.ChannelConfig {
@@ -507,7 +561,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	if err == nil {
 		return engine.Result{
 			Class:      engine.ClassSent,
-			ProviderID: cleanText(receipt.ProviderID, 255),
+			ProviderID: cleanText(receipt.ProviderID, maxTextBytes),
 			Warning:    cleanError(receipt.Warning),
 		}
 	}
@@ -515,7 +569,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	r := engine.Result{
 		Class:       engine.Class(classOf(err)),
 		Error:       cleanError(err.Error()),
-		ErrorCode:   cleanText(CodeOf(err), 64),
+		ErrorCode:   cleanText(CodeOf(err), maxCodeBytes),
 		Scope:       ScopeOf(err).kind(),
 		NotAccepted: IsNotSent(err) || IsRejected(err),
 	}
@@ -531,7 +585,8 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 	case IsUnavailable(err):
 		r.Class = engine.ClassUnavailable
 	case ctx.Err() != nil && !r.NotAccepted:
-		r.Class, r.Unanswered = engine.ClassTimeout, true // the request may have been sent
+		r.Class = engine.ClassTimeout
+		r.Unanswered = true // the request may have been sent
 	case errors.As(err, &network) && network.Op == "dial":
 		r.NotAccepted = true
 	}
@@ -574,15 +629,17 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		if j.Sensitive || j.Essential() {
 			warning = warningPlaceholderRemoved
 		}
-		j.Warning = strings.TrimSuffix(warning+"; "+j.Warning, "; ")
+		j.Warning = joinWarnings(warning, j.Warning)
 	}
 
 	if j.Warning != "" {
-		receipt.Warning = strings.TrimSuffix(j.Warning+"; "+receipt.Warning, "; ")
+		receipt.Warning = joinWarnings(j.Warning, receipt.Warning)
 	}
 
 	r := engineResult(ctx, receipt, err)
-	if j.Park && r.Class == engine.ClassTransient && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(j).Deduplicates {
+
+	retriesAtMostOnceJob := j.Park && r.Class == engine.ClassTransient
+	if retriesAtMostOnceJob && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(j).Deduplicates {
 		w.warnOnce(j, gatewayRetryWarning)
 	}
 	if r.Unanswered {
@@ -590,28 +647,45 @@ func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, e
 		w.warnOfDefaultTimeout(ctx, j)
 	}
 
-	if !w.cfg.AutoSuppress {
-		if SuppressionOf(err) != "" || (err == nil && receipt.Bounced != "") {
-			w.warnOnce(j, "A provider refused an address permanently, and later jobs will try it again. "+
-				"Set AUTO_SUPPRESS=true, or WorkerConfig.AutoSuppress, to suppress such addresses.")
-		}
-		return r
+	w.suppressRefused(&r, j, receipt, err)
+	return r
+}
+
+// joinWarnings joins two warnings, of which the second may be empty.
+func joinWarnings(first, second string) string {
+	return strings.TrimSuffix(first+"; "+second, "; ")
+}
+
+// suppressRefused adds a suppression to r for each address that the call refused. Without AutoSuppress, it only warns.
+func (w *Worker) suppressRefused(r *engine.Result, j *engine.Job, receipt Receipt, callErr error) {
+	reason := SuppressionOf(callErr)
+	copiesBounced := callErr == nil && receipt.Bounced != ""
+	if reason == "" && !copiesBounced {
+		return
 	}
 
-	if reason := SuppressionOf(err); reason != "" {
-		w.suppress(&r, j, cmp.Or(suppression.Endpoint(j.Payload), j.Recipient), reason, invalidSince(err))
-	} else if err == nil {
-		for bounced := range strings.FieldsSeq(receipt.Bounced) {
-			w.suppress(&r, j, bounced, SuppressionBounce, time.Time{})
-		}
+	if !w.cfg.AutoSuppress {
+		w.warnOnce(j, "A provider refused an address permanently, and later jobs will try it again. "+
+			"Set AUTO_SUPPRESS=true, or WorkerConfig.AutoSuppress, to suppress such addresses.")
+		return
 	}
-	return r
+
+	if copiesBounced {
+		for bounced := range strings.FieldsSeq(receipt.Bounced) {
+			w.suppress(r, j, bounced, SuppressionBounce, time.Time{})
+		}
+		return
+	}
+
+	refused := cmp.Or(suppression.Endpoint(j.Payload), j.Recipient)
+	w.suppress(r, j, refused, reason, invalidSince(callErr))
 }
 
 // warnOfDefaultTimeout warns if an unanswered call has reached a timeout that neither the provider nor the application chose.
 func (w *Worker) warnOfDefaultTimeout(ctx context.Context, j *engine.Job) {
 	deadline, limited := ctx.Deadline()
-	if limited && time.Until(deadline) < time.Second && w.cfg.undeclaredTimeouts[providerKey{j.Channel, j.Provider()}] {
+	timedOut := limited && time.Until(deadline) < time.Second
+	if timedOut && w.cfg.undeclaredTimeouts[providerKeyOf(j)] {
 		w.warnOnce(j, "A provider call timed out after the default of 10 s, so its retry may be a duplicate. "+
 			"Set ProviderConfig.Timeout. If the provider wraps another, forward the method DefaultTimeout.")
 	}

@@ -64,8 +64,8 @@ type Erased struct {
 }
 
 const (
-	eraseBatch    = 500         // jobs per transaction
-	eraseEndLimit = time.Minute // for the last transaction, which outlives the caller's context
+	eraseBatch      = 500         // jobs per transaction
+	eraseEndTimeout = time.Minute // for the last transaction, which outlives the caller's context
 )
 
 // EraseRecipient calls [Client.Erase] without an actor or reason for the audit log.
@@ -92,11 +92,11 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 // The work runs in small transactions, and the call is safe to repeat after an error. Once a job has changed, Erase
 // spends up to a minute on the audit log even if ctx is cancelled. Zero counts mean that no jobs matched.
 func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err error) {
-	if err := cmp.Or(c.broken, checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.scopeErr, checkOperation(p.Operation)); err != nil {
 		return total, err
 	}
 
-	tenant, err := c.narrow(p.Tenant)
+	tenant, err := c.tenantFilter(p.Tenant)
 	if err != nil {
 		return total, err
 	}
@@ -108,21 +108,26 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 	} else {
 		total, err = c.eraseByRecipient(ctx, &p, tenant)
 	}
-
-	if err == nil && total == (Erased{}) {
-		c.warn(ctx, "erase", c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0))
-	} else if err == nil {
-		c.warn(ctx, "erase", c.target(p.Tenant, ""))
+	if err != nil {
+		return total, databaseError("erase", err)
 	}
 
-	if err == nil && p.User != "" {
-		err = c.warnIfUserStored(ctx, *tenant, p.User)
+	target := c.target(p.Tenant, "")
+	if total == (Erased{}) {
+		target = c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0)
 	}
-	if err == nil && !core.SkipsCopies(ctx) && store.ReplayedAt(ctx).IsZero() {
+	c.warn(ctx, "erase", target)
+
+	if p.User != "" {
+		if err := c.warnIfUserStored(ctx, *tenant, p.User); err != nil {
+			return total, databaseError("erase", err)
+		}
+	}
+
+	if !core.SkipsCopies(ctx) && store.ReplayedAt(ctx).IsZero() {
 		total.Warning = c.warnOfCopies(ctx, tenant, p.User, addresses)
 	}
-
-	return total, databaseError("erase", err)
+	return total, nil
 }
 
 // The search for copies reads every payload, so it is bounded. The warning names maxNamedCopies jobs.
@@ -136,9 +141,9 @@ const (
 func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
 	// Any other recipient could be an ordinary word, or a guess at a payload's secret.
 	addresses := slices.DeleteFunc(writtenAs(recipients), func(text string) bool {
-		return address.Mailbox(text) == "" && (!strings.HasPrefix(text, "+") || address.Number(text) == "")
+		isPhoneNumber := strings.HasPrefix(text, "+") && address.Number(text) != ""
+		return address.Mailbox(text) == "" && !isPhoneNumber
 	})
-
 	if len(addresses) == 0 {
 		return ""
 	}
@@ -154,22 +159,7 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))
 	}
 
-	var sentences []string
-	if len(jobs) > 0 {
-		names := uuid.UUIDs(jobs[:min(len(jobs), maxNamedCopies)]).Strings()
-		if more := len(jobs) - len(names); more > 0 {
-			names = append(names, fmt.Sprintf("and %d more", more))
-		}
-		sentences = append(sentences, "Copies of the address remain in other people's jobs, for example as cc: "+strings.Join(names, ", ")+".",
-			"Erase the recipients of those jobs, or wait until retention deletes them. Suppress the address to keep pending jobs from sending to it.")
-	}
-
-	if !complete {
-		sentences = append(sentences, "Only the newest jobs were searched for the address. Any copies in other people's older jobs, "+
-			"for example as cc, remain until retention deletes them. The guide to personal data has a query that finds them.")
-	}
-
-	text := strings.Join(sentences, " ")
+	text := copiesWarning(jobs, complete)
 	if len(jobs) > 0 {
 		core.Warn(ctx, c.log, "erase", text)
 	} else if !complete { // as with every erasure in a large queue
@@ -178,26 +168,54 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 	return text
 }
 
+// copiesWarning describes the result of a search for copies. It is empty if a complete search found no job.
+func copiesWarning(jobs []uuid.UUID, complete bool) string {
+	var sentences []string
+	if len(jobs) > 0 {
+		names := uuid.UUIDs(jobs[:min(len(jobs), maxNamedCopies)]).Strings()
+		if more := len(jobs) - len(names); more > 0 {
+			names = append(names, fmt.Sprintf("and %d more", more))
+		}
+		sentences = append(sentences,
+			"Copies of the address remain in other people's jobs, for example as cc: "+strings.Join(names, ", ")+".",
+			"Erase the recipients of those jobs, or wait until retention deletes them. "+
+				"Suppress the address to keep pending jobs from sending to it.")
+	}
+
+	if !complete {
+		sentences = append(sentences, "Only the newest jobs were searched for the address. Any copies in other people's older jobs, "+
+			"for example as cc, remain until retention deletes them. The guide to personal data has a query that finds them.")
+	}
+
+	return strings.Join(sentences, " ")
+}
+
 // warnIfUserStored keeps the erasure of a user's jobs from being taken for that of all their data.
 func (c *Client) warnIfUserStored(ctx context.Context, tenant, user string) error {
 	stored, err := c.store.UserStored(ctx, c.pool, tenant, user)
-	if stored {
-		core.Warn(ctx, c.log, "erase", "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "+howToEraseUsers)
+	if err != nil {
+		return err
 	}
-	return err
+
+	if stored {
+		const text = "This erases only jobs. The user's name, contacts, preferences and inbox are still stored. "
+		core.Warn(ctx, c.log, "erase", text+howToEraseUsers)
+	}
+	return nil
 }
 
 const howToEraseUsers = "Erase them with notifyq users erase, on their page in the console, with POST /users/{user}/erase, or with Erase in package users."
 
 // warnOfUsers names the stored users of a recipient. It must precede the erasure, after which the address no longer finds them.
 func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *string) error {
-	const most = 20
-	var addresses, names []string
+	const maxNamed = 20
+
+	var addresses []string
 	for _, text := range spellings {
 		addresses = append(addresses, c.suppressionAddresses(text)...)
 	}
 
-	found, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, most+1)
+	found, err := c.store.UsersOfAddresses(ctx, c.pool, addresses, tenant, maxNamed+1)
 	if err != nil {
 		return err
 	}
@@ -205,6 +223,7 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		return nil
 	}
 
+	var names []string
 	var hidden string
 	for i, u := range found {
 		id := core.MaskUser(ctx, u.Tenant, u.ID)
@@ -214,7 +233,7 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 		}
 
 		name := strconv.Quote(mask.Key(id, ""))
-		if i == most {
+		if i == maxNamed {
 			name = "and more"
 		} else if u.Tenant != "" {
 			name += " in tenant " + strconv.Quote(u.Tenant)
@@ -234,10 +253,10 @@ func (c *Client) warnOfUsers(ctx context.Context, spellings []string, tenant *st
 
 func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *string) (Erased, error) {
 	found, err := c.findSpellings(ctx, c.pool, tenant, p.Recipient, 0)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Erased{}, err
-	case len(found.numbers) > 1:
+	}
+	if len(found.numbers) > 1 {
 		return Erased{}, invalid("Recipient", "matches phone numbers in several countries; use the international format, starting with +")
 	}
 
@@ -254,8 +273,9 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 
 // countErasable also returns the jobs' distinct recipients.
 func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, recipients []string, err error) {
-	for page := (store.Page{Last: uuid.Max, More: true}); page.More; {
-		page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScan)
+	page := store.Page{Last: uuid.Max, More: true}
+	for page.More {
+		page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScanTime)
 		if err != nil {
 			return Erased{}, nil, err
 		}
@@ -270,7 +290,7 @@ func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erase
 				total.InFlight++
 			case store.StatusPending:
 				total.Cancelled++
-				fallthrough
+				total.Erased++
 			default:
 				total.Erased++
 			}
@@ -294,33 +314,42 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 
 	all := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
 	total, err = c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
-		unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
-		if err == nil {
-			err = c.eraseAddresses(ctx, q, p, unshared, tenant)
-		}
-		if err == nil {
-			total.InFlight, err = c.store.EraseEnd(ctx, q, all, nil, tenant)
-		}
-		if err != nil {
-			return err
-		}
-
-		err = c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
-			return []journal.Event{{
-				Type:     TopicRecipientErased,
-				Tenant:   *tenant,
-				UserHash: k.Pseudonym(store.NameUser, p.User),
-			}}
-		})
-		if err != nil {
-			return err
-		}
-
-		spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
-		return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
+		return c.finishUserErasure(ctx, q, p, all, total)
 	})
 
 	return total, all[0].Recipients(), err
+}
+
+// finishUserErasure erases what remains after a user's jobs, and records the erasure. all has one element, for that user.
+func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *EraseParams, all []store.Erasure, total *Erased) error {
+	tenant := all[0].Tenant
+
+	unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
+	if err != nil {
+		return err
+	}
+	if err := c.eraseAddresses(ctx, q, p, unshared, tenant); err != nil {
+		return err
+	}
+
+	total.InFlight, err = c.store.EraseEnd(ctx, q, all, nil, tenant)
+	if err != nil {
+		return err
+	}
+
+	err = c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+		return []journal.Event{{
+			Type:     TopicRecipientErased,
+			Tenant:   *tenant,
+			UserHash: k.Pseudonym(store.NameUser, p.User),
+		}}
+	})
+	if err != nil {
+		return err
+	}
+
+	spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
+	return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
 }
 
 func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (Erased, error) {
@@ -342,7 +371,8 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 
 		// Vendors report a national number in international form, whose country no job shows.
 		if total.Erased > 0 && len(found.numbers) == 0 && address.IsNational(p.Recipient) {
-			if err := c.store.EraseSuppressions(ctx, q, address.Internationals(address.Number(p.Recipient)), tenant, false); err != nil {
+			numbers := address.Internationals(address.Number(p.Recipient))
+			if err := c.store.EraseSuppressions(ctx, q, numbers, tenant, false); err != nil {
 				return err
 			}
 		}
@@ -352,9 +382,11 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		for i := 0; i < len(recipients) && total.InFlight == 0; i++ { // package users needs the address to repeat its erasure
-			if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipients[i]), tenant); err != nil {
-				return err
+		if total.InFlight == 0 { // until then, package users needs the address to repeat its erasure
+			for _, recipient := range recipients {
+				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
+					return err
+				}
 			}
 		}
 
@@ -369,9 +401,14 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 // writeErasureEvent lists every spelling, because a backup may have only one. A replay erases the first that it finds.
 func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string) error {
 	return c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
-		e := journal.Event{Type: TopicRecipientErased, Tenant: *cmp.Or(tenant, new("")), AllTenants: tenant == nil}
+		e := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil}
+		if tenant != nil {
+			e.Tenant = *tenant
+		}
+
 		for _, text := range spellings {
-			if hash := k.Pseudonym(store.NameAddress, address.Canonical("", text)); !slices.Contains(e.AddressHashes, hash) {
+			hash := k.Pseudonym(store.NameAddress, address.Canonical("", text))
+			if !slices.Contains(e.AddressHashes, hash) {
 				e.AddressHashes = append(e.AddressHashes, hash)
 			}
 		}
@@ -382,26 +419,41 @@ func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellin
 // eraseAll erases jobs, and then runs finish in a transaction for the other data.
 func (c *Client) eraseAll(
 	ctx context.Context, p *EraseParams, all []store.Erasure, finish func(context.Context, store.Querier, *Erased) error,
-) (total Erased, err error) {
-	for i := 0; i < len(all) && err == nil; i++ {
+) (Erased, error) {
+	var total Erased
+	var eraseErr error
+	for i := range all {
 		all[i].Before = store.ReplayedAt(ctx)
-		err = c.erase(ctx, &all[i], &total)
+		eraseErr = c.erase(ctx, &all[i], &total)
+		if eraseErr != nil {
+			break
+		}
 	}
 
-	if total != (Erased{}) { // an interrupted erasure is audited too, and a repeat could not find the erased spellings
+	changed := total != (Erased{})
+	if eraseErr != nil && !changed {
+		return total, eraseErr
+	}
+
+	// An interrupted erasure is finished and audited too, because a repeat could not find the erased spellings.
+	if changed {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), eraseEndLimit)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), eraseEndTimeout)
 		defer cancel()
-	} else if err != nil {
+	}
+
+	finishErr := c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, &total) })
+	if err := cmp.Or(eraseErr, finishErr); err != nil {
 		return total, err
 	}
 
-	err = cmp.Or(err, c.inTx(ctx, func(q store.Querier) error { return finish(ctx, q, &total) }))
-	if err == nil {
-		c.log.Info("recipient.erased", "cancelled", total.Cancelled, "erased", total.Erased, "inFlight", total.InFlight,
-			"actor", p.Operation.Actor)
-	}
-	return total, err
+	c.log.Info("recipient.erased",
+		"cancelled", total.Cancelled,
+		"erased", total.Erased,
+		"inFlight", total.InFlight,
+		"actor", p.Operation.Actor,
+	)
+	return total, nil
 }
 
 // eraseAddresses erases the data that belongs to an address and not to a job.
@@ -438,7 +490,8 @@ func eventAddresses(recipients []string, stored recipientKeys) recipientKeys {
 }
 
 // writtenAs returns the ways in which an operator may have written the recipients in a reason.
-func writtenAs(recipients []string) (texts []string) {
+func writtenAs(recipients []string) []string {
+	var texts []string
 	for _, recipient := range recipients {
 		clean, _ := address.Clean("", recipient)
 		ways := []string{address.Bare(clean)}
@@ -476,7 +529,8 @@ func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) err
 }
 
 func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total *Erased) error {
-	for after := uuid.Nil; ; {
+	after := uuid.Nil
+	for {
 		found, err := c.store.Withdrawable(ctx, c.pool, e, after, eraseBatch)
 		if err != nil {
 			return err
@@ -489,10 +543,14 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
 			n, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
-			if err == nil && !e.Before.IsZero() {
-				err = c.store.EndLostClaims(ctx, q, found[:limit])
+			if err != nil {
+				return err
 			}
-			return err
+
+			if !e.Before.IsZero() { // this is a replay
+				return c.store.EndLostClaims(ctx, q, found[:limit])
+			}
+			return nil
 		})
 		if err != nil {
 			return err
@@ -503,7 +561,8 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 }
 
 func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Erased) error {
-	for after := uuid.Nil; ; {
+	after := uuid.Nil
+	for {
 		var n int
 		var last uuid.UUID
 		err := c.inPieces(ctx, eraseBatch, func(q store.Querier, limit int) (err error) {
@@ -517,7 +576,7 @@ func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Era
 			return nil
 		}
 
-		total.Erased = total.Erased + n
+		total.Erased += n
 		after = last
 	}
 }
@@ -552,38 +611,54 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 		wakes: c.redrives,
 		run: func(q store.Querier) (Purge, error) {
 			p, err := c.startPurge(ctx, q, tenant, op)
-			return purgeFromRow(p), err
+			if err != nil {
+				return Purge{}, err
+			}
+			return purgeFromRow(p), nil
 		},
 		done: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
 	})
-	if (err == nil && started.Jobs == 0) || errors.Is(err, ErrNotFound) { // an earlier mistake may have stored rows for a misspelled tenant
+	if errors.Is(err, ErrNotFound) {
 		c.warn(ctx, "purge tenant", c.target(tenant, ""))
 	}
-
-	return started, err
-}
-
-func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string, op Operation) (p store.Purge, err error) {
-	hadKeys, usable, err := c.store.RevokeTenantKeys(ctx, q, tenant, store.By(op))
-	if err != nil || usable > 0 {
-		return p, cmp.Or(err, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke"))
+	if err != nil {
+		return Purge{}, err
 	}
 
-	if data, err := c.store.TenantData(ctx, q, tenant); err != nil || (data[tenant] == 0 && !hadKeys) {
-		return p, cmp.Or(err, ErrNotFound)
+	if started.Jobs == 0 { // an earlier mistake may have stored rows for a misspelled tenant
+		c.warn(ctx, "purge tenant", c.target(tenant, ""))
+	}
+	return started, nil
+}
+
+func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string, op Operation) (store.Purge, error) {
+	hadKeys, usable, err := c.store.RevokeTenantKeys(ctx, q, tenant, store.By(op))
+	if err != nil {
+		return store.Purge{}, err
+	}
+	if usable > 0 {
+		return store.Purge{}, invalid("Tenant", "has API keys that the database role may not revoke; revoke them with notifyq-api keys revoke")
+	}
+
+	data, err := c.store.TenantData(ctx, q, tenant)
+	if err != nil {
+		return store.Purge{}, err
+	}
+	if data[tenant] == 0 && !hadKeys {
+		return store.Purge{}, ErrNotFound
 	}
 
 	limits, err := c.store.LockTenantLimits(ctx, q, tenant)
 	if err != nil {
-		return p, err
+		return store.Purge{}, err
 	}
 
-	p, err = c.store.Purge(ctx, q, tenant)
+	latest, err := c.store.Purge(ctx, q, tenant)
 	if err != nil {
-		return p, err
+		return store.Purge{}, err
 	}
-	if p.Running() {
-		return p, nil
+	if latest.Running() {
+		return latest, nil
 	}
 
 	return c.store.StartPurge(ctx, q, limits, store.By(op))
@@ -591,16 +666,19 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 
 // GetPurge returns a tenant's latest purge, or [ErrNotFound].
 func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
-	if err := cmp.Or(c.broken, c.checkPurged(tenant)); err != nil {
+	if err := cmp.Or(c.scopeErr, c.checkPurged(tenant)); err != nil {
 		return Purge{}, err
 	}
 
 	p, err := c.store.Purge(ctx, c.pool, tenant)
-	if err == nil && p.Tenant == "" {
+	if err != nil {
+		return purgeFromRow(p), databaseError("get purge", err)
+	}
+	if p.Tenant == "" {
 		return Purge{}, ErrNotFound
 	}
 
-	return purgeFromRow(p), databaseError("get purge", err)
+	return purgeFromRow(p), nil
 }
 
 func (c *Client) checkPurged(tenant string) error {
@@ -676,11 +754,13 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 // last line, so open a new file on each start. Multiple workers can share the returned Archive.
 func JSONLines(w io.Writer) Archive {
 	var mu sync.Mutex
-	torn := false
+	torn := false // the last write ended inside a line
+
 	return func(_ context.Context, _ pgx.Tx, jobs []ArchivedJob) error {
 		var lines bytes.Buffer
 		encoder := json.NewEncoder(&lines)
 		encoder.SetEscapeHTML(false)
+
 		mu.Lock()
 		defer mu.Unlock()
 

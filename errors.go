@@ -83,35 +83,38 @@ type dbError struct {
 }
 
 func (e *dbError) Error() string {
-	switch {
-	case errors.Is(e.err, references.ErrInterrupted):
-		return "notifyq: " + e.what + ": " + e.err.Error()
-	case !errors.Is(e.err, ErrSchema):
-	case store.Code(e.err) == "42501":
-		return "notifyq: " + e.what + ": the database role lacks a privilege on the schema (" + store.Describe(e.err) + ")"
-	case store.Code(e.err) != "":
-		return "notifyq: " + e.what + ": the schema does not exist or is too old; run the migrations (" + store.Describe(e.err) + ")"
+	prefix := "notifyq: " + e.what + ": "
+	if errors.Is(e.err, references.ErrInterrupted) {
+		return prefix + e.err.Error()
 	}
-	return "notifyq: " + e.what + ": " + store.Describe(e.err)
+
+	description := store.Describe(e.err)
+	code := store.Code(e.err)
+	if !errors.Is(e.err, ErrSchema) || code == "" {
+		return prefix + description
+	}
+
+	if code == "42501" { // insufficient_privilege
+		return prefix + "the database role lacks a privilege on the schema (" + description + ")"
+	}
+	return prefix + "the schema does not exist or is too old; run the migrations (" + description + ")"
 }
 
 func (e *dbError) Unwrap() error { return e.err }
 
 // databaseError maps a database error to this package's errors. Errors that are already mapped pass through.
 func databaseError(what string, err error) error {
-	for _, known := range []error{ErrInvalid, ErrKeyNameTaken, ErrKeysNotGranted, ErrKeyReused, ErrNotFound, ErrNotParked, ErrNotCancellable, ErrNotPending, ErrNotRedrivable, ErrRedriveOver, ErrEndpointExists, ErrCapReached, ErrTenantPurging, pgx.ErrTxClosed, sql.ErrTxDone} {
-		if errors.Is(err, known) {
-			return err
-		}
+	if err == nil {
+		return nil
+	}
+	if isSentinel(err) {
+		return err
 	}
 
-	var mapped *dbError
-	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &mapped) && store.IsReadOnly(err): // the read-only cause is added after the first mapping
-		return &dbError{mapped.what, err}
-	case mapped != nil:
+	if mapped, ok := errors.AsType[*dbError](err); ok {
+		if store.IsReadOnly(err) { // the read-only cause is added after the first mapping
+			return &dbError{what: mapped.what, err: err}
+		}
 		return err
 	}
 
@@ -122,7 +125,35 @@ func databaseError(what string, err error) error {
 
 	switch store.Code(err) {
 	case "3F000", "42P01", "42703", "42883", "42501": // schema, table, column, function, privilege
-		return &dbError{what, errors.Join(ErrSchema, err)}
+		return &dbError{what: what, err: errors.Join(ErrSchema, err)}
 	}
-	return &dbError{what, err}
+	return &dbError{what: what, err: err}
+}
+
+// isSentinel reports whether err matches one of the errors that callers get unchanged.
+func isSentinel(err error) bool {
+	sentinels := []error{
+		ErrInvalid,
+		ErrKeyNameTaken,
+		ErrKeysNotGranted,
+		ErrKeyReused,
+		ErrNotFound,
+		ErrNotParked,
+		ErrNotCancellable,
+		ErrNotPending,
+		ErrNotRedrivable,
+		ErrRedriveOver,
+		ErrEndpointExists,
+		ErrCapReached,
+		ErrTenantPurging,
+		pgx.ErrTxClosed,
+		sql.ErrTxDone,
+	}
+
+	for _, sentinel := range sentinels {
+		if errors.Is(err, sentinel) {
+			return true
+		}
+	}
+	return false
 }

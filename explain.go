@@ -140,15 +140,15 @@ const (
 //
 // For a client returned by [Client.ForTenant], the result omits details of other tenants, operators and workers.
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
-	if c.broken != nil {
-		return Explanation{}, c.broken
+	if c.scopeErr != nil {
+		return Explanation{}, c.scopeErr
 	}
 
 	row, found, err := c.diagnose().Explain(ctx, id)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Explanation{}, databaseError("explain", err)
-	case row == nil:
+	}
+	if row == nil {
 		return Explanation{}, ErrNotFound
 	}
 
@@ -215,7 +215,7 @@ type Hold struct {
 // Holds reads from the primary. It fails with a validation error on a client returned by [Client.ForTenant]; use
 // [Client.Explain] to check one of a tenant's jobs.
 func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
-	if err := c.checkWhole("holds can span tenants"); err != nil {
+	if err := c.checkUnscoped("holds can span tenants"); err != nil {
 		return nil, err
 	}
 
@@ -246,10 +246,10 @@ func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 	return holds, nil
 }
 
-// checkWhole rejects a tenant-scoped client for operations that span all tenants.
-func (c *Client) checkWhole(why string) error {
-	if c.broken != nil {
-		return c.broken
+// checkUnscoped rejects a tenant-scoped client for operations that span all tenants.
+func (c *Client) checkUnscoped(why string) error {
+	if c.scopeErr != nil {
+		return c.scopeErr
 	}
 	if c.tenant != nil {
 		return invalid("Tenant", "must not be set: "+why)
@@ -306,12 +306,23 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 }
 
 // lastLogged has the time at which each frequent warning was last logged.
-type lastLogged struct{ withdrawn, refused, future, unsearched atomic.Pointer[time.Time] }
+type lastLogged struct {
+	withdrawn  atomic.Pointer[time.Time]
+	refused    atomic.Pointer[time.Time]
+	future     atomic.Pointer[time.Time]
+	unsearched atomic.Pointer[time.Time]
+}
 
 // warnSparingly always passes text to a collector, but logs it at most once a minute.
 func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *atomic.Pointer[time.Time], text string) {
+	if core.WarningsOf(ctx) != nil {
+		core.Warn(ctx, c.log, action, text)
+		return
+	}
+
 	last := loggedAt.Load()
-	if core.WarningsOf(ctx) != nil || ((last == nil || time.Since(*last) > time.Minute) && loggedAt.CompareAndSwap(last, new(time.Now()))) {
+	due := last == nil || time.Since(*last) > time.Minute
+	if due && loggedAt.CompareAndSwap(last, new(time.Now())) {
 		core.Warn(ctx, c.log, action, text)
 	}
 }

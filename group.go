@@ -43,7 +43,7 @@ func (c *Client) Group(name string) Group {
 func (g Group) InTenant(tenant string) Group {
 	g.target.Tenant = tenant
 	g.target.Defaulted = false
-	g.err = g.c.ForTenant(tenant).broken
+	g.err = g.c.ForTenant(tenant).scopeErr
 	return g
 }
 
@@ -59,7 +59,7 @@ func (g Group) InTenant(tenant string) Group {
 func (g Group) InAllTenants() Group {
 	g.target.Tenant = store.AllTenants
 	g.target.Defaulted = false
-	g.err = g.c.checkWhole("this group covers all tenants")
+	g.err = g.c.checkUnscoped("this group covers all tenants")
 	return g
 }
 
@@ -97,8 +97,12 @@ func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupP
 	if paused {
 		change = store.PauseGroup
 	}
+
 	done, err := g.change(ctx, ownTx, change, op)
-	return GroupPause{Paused: done.paused, Tenants: done.Tenants, Warning: done.Warning}, err
+	if err != nil {
+		return GroupPause{}, err
+	}
+	return GroupPause{Paused: done.paused, Tenants: done.Tenants, Warning: done.Warning}, nil
 }
 
 // Pause stops the group's jobs, including jobs that are scheduled later, until the group is resumed or cancelled. No
@@ -158,7 +162,7 @@ func (g Group) CancelSQLTx(ctx context.Context, tx SQLTx, op Operation) (GroupCa
 }
 
 func (g Group) check() error {
-	return cmp.Or(g.c.broken, g.err, checkName("Group", g.target.Name, maxGroupBytes))
+	return cmp.Or(g.c.scopeErr, g.err, checkName("Group", g.target.Name, maxGroupBytes))
 }
 
 // find looks up the group. It names other tenants only if both the client and the collector of warnings may see them.
@@ -182,41 +186,25 @@ type groupChange struct {
 }
 
 func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
-	c, check := g.c, g.check()
-	if check == nil && tx != nil && g.target.Tenant == store.AllTenants {
-		check = invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
+	c := g.c
+	if err := g.check(); err != nil {
+		return groupChange{}, err
+	}
+	if tx != nil && g.target.Tenant == store.AllTenants {
+		return groupChange{}, invalid("tx", "must not be used with InAllTenants, because it would keep every tenant's group locked")
 	}
 
 	var match group.Match
 	result, err := perform(ctx, c, tx, action[groupChange]{
-		name:  "change group",
-		op:    op,
-		check: check,
-		run: func(q store.Querier) (_ groupChange, err error) {
+		name: "change group",
+		op:   op,
+		run: func(q store.Querier) (groupChange, error) {
+			var err error
 			match, err = g.find(ctx, q)
 			if err != nil {
 				return groupChange{}, err
 			}
-
-			var capped []string
-			if change == store.PauseGroup && c.tenant != nil { // no tenant's cap may stop the operator
-				capped = []string{g.target.Tenant}
-			}
-
-			var done store.Swept
-			err = c.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
-				done, err = c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
-				return err
-			})
-
-			return groupChange{GroupCancellation{
-				Cancelled:  done.Cancelled,
-				InFlight:   done.InFlight,
-				More:       done.More,
-				InboxItems: done.Items,
-				Tenants:    match.Tenants,
-				Warning:    match.Warning(change),
-			}, change == store.PauseGroup || match.StaysPaused(), match.Suspect()}, err
+			return g.apply(ctx, q, &match, change, op)
 		},
 		done: func(done groupChange) {
 			c.log.Info("group.changed", "action", string(change), "actor", op.Actor)
@@ -228,10 +216,15 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			}
 		},
 	})
-	if err == nil && change == store.CancelGroup && tx == nil { // a second connection could wait for the caller's
-		bounded, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
+	if err != nil {
+		return groupChange{}, err
+	}
+
+	if change == store.CancelGroup && tx == nil { // a second connection could wait for the caller's
+		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 		defer cancel()
-		if warning := match.CancelWarning(bounded, c.store, c.pool); warning != "" {
+
+		if warning := match.CancelWarning(checkCtx, c.store, c.pool); warning != "" {
 			result.Warning = strings.TrimSpace(result.Warning + " " + warning)
 			result.suspect = true
 		}
@@ -242,7 +235,39 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 	if result.Warning != "" && !routine {
 		core.Warn(ctx, c.log, "change group", result.Warning)
 	}
-	return result, err
+	return result, nil
+}
+
+// apply changes the group that match describes.
+func (g Group) apply(
+	ctx context.Context, q store.Querier, match *group.Match, change store.GroupAction, op Operation,
+) (groupChange, error) {
+	var capped []string
+	if change == store.PauseGroup && g.c.tenant != nil { // no tenant's cap may stop the operator
+		capped = []string{g.target.Tenant}
+	}
+
+	var swept store.Swept
+	err := g.c.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
+		swept, err = g.c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+		return err
+	})
+	if err != nil {
+		return groupChange{}, err
+	}
+
+	return groupChange{
+		GroupCancellation: GroupCancellation{
+			Cancelled:  swept.Cancelled,
+			InFlight:   swept.InFlight,
+			More:       swept.More,
+			InboxItems: swept.Items,
+			Tenants:    match.Tenants,
+			Warning:    match.Warning(change),
+		},
+		paused:  change == store.PauseGroup || match.StaysPaused(),
+		suspect: match.Suspect(),
+	}, nil
 }
 
 // GroupProgress counts a group's jobs by status. It excludes jobs that retention has deleted.
@@ -328,7 +353,9 @@ func estimateEnd(p *store.GroupProgress) time.Time {
 	wait := p.LastDue.Sub(p.Now)
 	if p.Recent > 0 {
 		perJob := float64(p.Now.Sub(p.RecentSince)) / float64(p.Recent)
-		wait = max(wait, time.Duration(min(max(perJob, 0)*float64(p.Left), float64(Horizon))))
+		remaining := max(perJob, 0) * float64(p.Left)
+		remaining = min(remaining, float64(Horizon))
+		wait = max(wait, time.Duration(remaining))
 	}
 
 	if wait <= 0 {
@@ -358,7 +385,10 @@ var groupCursor = cursorFormat[store.GroupKey]{
 	marshal: func(g store.GroupKey) []byte { return []byte(g.Name + "\n" + g.Tenant) },
 	unmarshal: func(b []byte) (g store.GroupKey, ok bool) {
 		g.Name, g.Tenant, ok = strings.Cut(string(b), "\n")
-		return g, ok && g.Name != "" && cmp.Or(checkText("", g.Name, maxGroupBytes), checkText("", g.Tenant, MaxTenantBytes)) == nil
+		if !ok || g.Name == "" {
+			return g, false
+		}
+		return g, checkText("", g.Name, maxGroupBytes) == nil && checkText("", g.Tenant, MaxTenantBytes) == nil
 	},
 }
 
@@ -366,20 +396,31 @@ var groupCursor = cursorFormat[store.GroupKey]{
 // page. The cost of a page does not depend on the number of groups or jobs.
 // The list omits a paused group that has no jobs.
 func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []GroupSummary, next string, err error) {
-	tenant, badTenant := c.narrow(p.Tenant)
-	after, badCursor := groupCursor.decode(p.Cursor)
-	if err := cmp.Or(c.broken, badTenant, checkText("Prefix", p.Prefix, maxGroupBytes), badCursor); err != nil {
+	if c.scopeErr != nil {
+		return nil, "", c.scopeErr
+	}
+
+	tenant, err := c.tenantFilter(p.Tenant)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := checkText("Prefix", p.Prefix, maxGroupBytes); err != nil {
 		return nil, "", err
 	}
 
-	p.Limit = cmp.Or(p.Limit, 50)
-	if p.Limit < 1 || p.Limit > 1000 {
-		return nil, "", invalid("Limit", "must be between 1 and 1,000")
+	after, err := groupCursor.decode(p.Cursor)
+	if err != nil {
+		return nil, "", err
+	}
+
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := checkPageSize(p.Limit); err != nil {
+		return nil, "", err
 	}
 
 	var rows []store.ListedGroup
-	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		rows, err = c.store.ListGroups(ctx, from.Pool, *cmp.Or(tenant, new(store.AllTenants)), p.Prefix, after, p.Limit+1)
+	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		rows, err = c.store.ListGroups(ctx, from.Pool, tenantOrAll(tenant), p.Prefix, after, p.Limit+1)
 		return true, err
 	})
 	if err != nil {

@@ -228,14 +228,18 @@ const (
 // name. If Route.ForTenant names a provider of the Failover list, that tenant sees the outage as a hold of its own, because its
 // jobs cannot fail over.
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
-	if err := cmp.Or(c.broken, p.check()); err != nil {
+	if err := cmp.Or(c.scopeErr, p.check()); err != nil {
 		return Health{Level: HealthUnknown}, err
 	}
 
 	p.LagCritical = cmp.Or(p.LagCritical, 10*time.Minute)
 	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
-	params := diagnose.HealthParams{LagWarning: p.LagWarning, LagCritical: p.LagCritical}
-	params.MissingFiles = core.Of(c).StoredUsers().MissingFiles
+
+	params := diagnose.HealthParams{
+		LagWarning:   p.LagWarning,
+		LagCritical:  p.LagCritical,
+		MissingFiles: core.Of(c).StoredUsers().MissingFiles,
+	}
 	if c.keys != nil && c.registrations.Load() == 0 {
 		params.Own = []registration.Setting{c.keys.Setting()}
 	}
@@ -244,7 +248,9 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, 3*time.Second))
 	defer cancel()
 
+	// The report is valid even with an error: it names the checks that did not complete.
 	report, err := c.diagnose().Health(ctx, params)
+
 	h := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {
 		h.Channels = channelStates(report.Channels)
@@ -309,18 +315,17 @@ func checkSettings(settings []Setting) error {
 	seen := make(map[Setting]bool, len(settings))
 	for i, s := range settings {
 		field := fmt.Sprintf("Settings[%d]", i)
-		err := checkName(field+".Name", s.Name, 255)
-		if s.Channel != "" {
-			err = cmp.Or(err, checkChannel(field+".Channel", s.Channel))
-		}
 
-		s.Value = ""
-		if seen[s] {
-			err = invalid(field, "must not repeat a Name and Channel")
+		key := Setting{Name: s.Name, Channel: s.Channel}
+		if seen[key] {
+			return invalid(field, "must not repeat a Name and Channel")
 		}
+		seen[key] = true
 
-		seen[s] = true
-		if err != nil {
+		if err := checkName(field+".Name", s.Name, maxTextBytes); err != nil {
+			return err
+		}
+		if err := checkOptionalName(field+".Channel", string(s.Channel)); err != nil {
 			return err
 		}
 	}
@@ -328,7 +333,13 @@ func checkSettings(settings []Setting) error {
 	return nil
 }
 
-func fingerprints(settings []Setting) (all []registration.Setting) {
+// registeredSetting describes a setting by the names of its environment variable and its Go field.
+func registeredSetting[T comparable](variable, field string, value T) registration.Setting {
+	return registration.New(registration.Key{Name: variable, Field: field}, value)
+}
+
+func fingerprints(settings []Setting) []registration.Setting {
+	var all []registration.Setting
 	for _, s := range settings {
 		all = append(all, registration.New(registration.Key{Name: s.Name, Channel: string(s.Channel)}, s.Value))
 	}
@@ -351,15 +362,17 @@ func fingerprints(settings []Setting) (all []registration.Setting) {
 // iterations. That makes guessing slow, and one wrong guess in 65,536 also matches. With the same chance, Health misses two
 // secrets that differ. Generate both randomly, because a short list of guesses can still be tested.
 func (c *Client) Register(ctx context.Context, settings ...Setting) error {
-	if err := cmp.Or(c.checkWhole("processes serve all tenants"), checkSettings(settings)); err != nil {
+	if err := cmp.Or(c.checkUnscoped("processes serve all tenants"), checkSettings(settings)); err != nil {
 		return err
 	}
 
-	all := append(fingerprints(settings), c.keys.Setting(),
-		registration.New(registration.Key{Name: "AMBIGUOUS_POLICY", Field: "OnAmbiguous"}, c.cfg.OnAmbiguous),
-		registration.New(registration.Key{Name: "MAX_RETRIES", Field: "MaxAttempts"}, c.cfg.MaxAttempts),
-		registration.New(registration.Key{Name: "RESTORE_EVENTS", Field: "RestoreEvents"}, c.cfg.RestoreEvents),
-		registration.New(registration.Key{Name: "REPORT_EVENTS", Field: "ReportEvents"}, c.cfg.ReportEvents))
+	all := append(fingerprints(settings),
+		c.keys.Setting(),
+		registeredSetting("AMBIGUOUS_POLICY", "OnAmbiguous", c.cfg.OnAmbiguous),
+		registeredSetting("MAX_RETRIES", "MaxAttempts", c.cfg.MaxAttempts),
+		registeredSetting("RESTORE_EVENTS", "RestoreEvents", c.cfg.RestoreEvents),
+		registeredSetting("REPORT_EVENTS", "ReportEvents", c.cfg.ReportEvents),
+	)
 
 	if t := c.cfg.TenantWebhooks; t != nil {
 		all = append(all, registration.Of(t.Sender)...)
@@ -368,12 +381,13 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	c.registrations.Add(1)
 	defer c.registrations.Add(-1)
 
-	heartbeat.Process{
+	process := heartbeat.Process{
 		Store:  c.store,
 		Pool:   c.pool,
 		Logger: c.log,
 		Row:    store.Process{Role: store.RoleAPI, Name: defaultID(), Settings: all},
-	}.Run(ctx)
+	}
+	process.Run(ctx)
 	return nil
 }
 
@@ -416,17 +430,12 @@ type LeftAlone struct {
 // Workers returns up to 1,000 registered workers, with offline workers last. It reads from the primary. It fails with
 // a validation error on a client returned by [Client.ForTenant].
 func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
-	if err := c.checkWhole("workers serve all tenants"); err != nil {
+	if err := c.checkUnscoped("workers serve all tenants"); err != nil {
 		return nil, err
 	}
 
 	rows, err := c.store.Workers(ctx, c.pool)
-	known := make([]KnownWorker, len(rows))
-	for i := range rows {
-		known[i] = workerFromRow(&rows[i])
-	}
-
-	return known, databaseError("workers", err)
+	return fromRows(rows, workerFromRow), databaseError("workers", err)
 }
 
 func workerFromRow(r *store.KnownWorker) KnownWorker {
@@ -507,7 +516,7 @@ type ReportRates struct {
 // ChannelStates returns every channel that is paused, or has a worker, a budget, pending jobs or recent reports. It reads from
 // the primary. It fails with a validation error on a client returned by [Client.ForTenant].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
-	if err := c.checkWhole("channels are shared by all tenants"); err != nil {
+	if err := c.checkUnscoped("channels are shared by all tenants"); err != nil {
 		return nil, err
 	}
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/base/mask"
 	"github.com/notifyq/notifyq/internal/intake/groupcommit"
@@ -21,24 +22,26 @@ import (
 // Get returns the job with the given ID. It returns [ErrNotFound] if the job does not exist or belongs to another
 // tenant. Concurrent calls are batched into one query, which always starts after each call began.
 func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
-	if c.broken != nil {
-		return Job{}, c.broken
+	if c.scopeErr != nil {
+		return Job{}, c.scopeErr
 	}
 
 	found, err := c.reads.Do(ctx, id)
-	switch {
-	case err != nil:
+	if err != nil {
 		return Job{}, databaseError("read", err)
-	case c.tenant != nil && found.job.Tenant != *c.tenant:
+	}
+	if c.tenant != nil && found.job.Tenant != *c.tenant {
 		return Job{}, ErrNotFound
 	}
 
-	noteAge(ctx, found.by)
+	recordReadAge(ctx, found.by)
 	return c.job(found.job), nil
 }
 
 // reads batches concurrent Get calls across tenants. Each call checks the tenant of its own result.
 type reads = groupcommit.Group[uuid.UUID, foundJob]
+
+type readCall = groupcommit.Call[uuid.UUID, foundJob]
 
 type foundJob struct {
 	job *store.Job
@@ -46,23 +49,25 @@ type foundJob struct {
 }
 
 func newReads(c *Client) *reads {
-	return &reads{Run: c.readTogether, Name: "Get", Logger: c.log, Unshared: c.hooked}
+	return &reads{Run: c.readBatch, Name: "Get", Logger: c.log, Unshared: c.hooked}
 }
 
-// readTogether completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
-func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uuid.UUID, foundJob]) (separate []*groupcommit.Call[uuid.UUID, foundJob]) {
+// readBatch completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
+func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*readCall) {
 	found := make(map[uuid.UUID]foundJob, len(calls))
 	missing := make(map[uuid.UUID]bool, len(calls))
 	for _, call := range calls {
 		missing[call.Request] = true
 	}
 
-	err := c.servers.Do(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		rows, err := c.store.Jobs(ctx, from.Pool, nil, slices.Collect(maps.Keys(missing))...)
+	err := c.servers.Do(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+		// Rows are valid even if their read-only transaction then fails to end.
+		ids := slices.Collect(maps.Keys(missing))
+		rows, err := c.store.Jobs(ctx, from.Pool, nil, ids...)
 		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 
 		for i := range rows {
-			found[rows[i].ID] = foundJob{&rows[i], from}
+			found[rows[i].ID] = foundJob{job: &rows[i], by: from}
 			delete(missing, rows[i].ID)
 		}
 
@@ -70,14 +75,10 @@ func (c *Client) readTogether(ctx context.Context, calls []*groupcommit.Call[uui
 	})
 
 	for _, call := range calls {
-		result, ok := found[call.Request]
-		switch {
-		case ok:
+		if result, ok := found[call.Request]; ok { // even if the primary then failed for other jobs
 			call.Result = result
-		case err != nil:
-			call.Err = err
-		default:
-			call.Err = ErrNotFound
+		} else {
+			call.Err = cmp.Or(err, ErrNotFound)
 		}
 	}
 
@@ -95,13 +96,9 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 		return Job{}, err
 	}
 
-	var rows []store.Job
-	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		rows, err = c.store.JobByKey(ctx, from.Pool, c.tenantName(), key)
-		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
-		return len(rows) > 0, err
+	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
+		return c.store.JobByKey(ctx, pool, c.tenantName(), key)
 	})
-
 	return c.only(rows, err)
 }
 
@@ -112,18 +109,9 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 		return nil, err
 	}
 
-	var rows []store.Job
-	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		if c.tenant != nil { // unaffected by how many other tenants use the key
-			rows, err = c.store.JobByKey(ctx, from.Pool, *c.tenant, key)
-		} else {
-			rows, err = c.store.JobsByKey(ctx, from.Pool, key)
-		}
-
-		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
-		return len(rows) > 0, err
+	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
+		return c.findByKey(ctx, pool, c.tenant, key)
 	})
-
 	return c.jobs(rows), databaseError("read", err)
 }
 
@@ -135,29 +123,32 @@ func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, err
 		return nil, err
 	}
 
-	var rows []store.Job
-	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
-		rows, err = c.findByKeyPrefix(ctx, from.Pool, c.tenant, prefix)
-		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
-		return len(rows) > 0, err
+	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
+		return c.findByKeyPrefix(ctx, pool, c.tenant, prefix)
 	})
-
 	return c.jobs(rows), databaseError("read", err)
 }
 
-func (c *Client) jobs(rows []store.Job) []Job {
-	jobs := make([]Job, len(rows))
-	for i := range rows {
-		jobs[i] = c.job(&rows[i])
-	}
-	return jobs
+// readJobs runs find on the replica, and on the primary if the replica has no such job. Rows that were read before an error
+// are returned with it.
+func (c *Client) readJobs(ctx context.Context, find func(context.Context, *pgxpool.Pool) ([]store.Job, error)) ([]store.Job, error) {
+	var rows []store.Job
+	err := c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
+		rows, err = find(ctx, from.Pool)
+		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
+		return len(rows) > 0, err
+	})
+	return rows, err
 }
 
+func (c *Client) jobs(rows []store.Job) []Job { return fromRows(rows, c.job) }
+
+// only converts the result of a query for one job.
 func (c *Client) only(rows []store.Job, err error) (Job, error) {
-	switch {
-	case err != nil:
+	if err != nil {
 		return Job{}, databaseError("read", err)
-	case len(rows) == 0:
+	}
+	if len(rows) == 0 {
 		return Job{}, ErrNotFound
 	}
 	return c.job(&rows[0]), nil
@@ -168,7 +159,7 @@ func (c *Client) only(rows []store.Job, err error) (Job, error) {
 func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) {
 	var jobs []store.Job
 	var rows []store.Attempt
-	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
+	err := c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
 		if err != nil {
 			return false, err
@@ -180,9 +171,11 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 		rows, err = c.store.Attempts(ctx, from.Pool, id)
 		return true, err
 	})
-
-	if _, err := c.only(jobs, err); err != nil {
-		return nil, err
+	if err != nil {
+		return nil, databaseError("read", err)
+	}
+	if len(jobs) == 0 {
+		return nil, ErrNotFound
 	}
 
 	return c.attempts(rows), nil
@@ -320,26 +313,26 @@ type JobOperation struct {
 //
 // It reads from the primary and returns [ErrNotFound] if the job does not exist or belongs to another tenant.
 func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, error) {
-	if c.broken != nil {
-		return nil, c.broken
+	if c.scopeErr != nil {
+		return nil, c.scopeErr
 	}
 
 	rows, ok, err := c.store.Operations(ctx, c.pool, id, c.tenant)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, databaseError("read", err)
-	case !ok:
+	}
+	if !ok {
 		return nil, ErrNotFound
 	}
 
-	done := make([]JobOperation, len(rows))
+	operations := make([]JobOperation, len(rows))
 	for i, r := range rows {
-		done[i] = JobOperation{At: utc(r.At), What: r.What}
+		operations[i] = JobOperation{At: utc(r.At), What: r.What}
 		if c.tenant == nil { // the actor may not belong to the job's tenant
-			done[i].Operation = Operation{Actor: r.By.Actor, Reason: r.By.Reason}
+			operations[i].Operation = Operation{Actor: r.By.Actor, Reason: r.By.Reason}
 		}
 	}
-	return done, nil
+	return operations, nil
 }
 
 // AuditEntry is an entry of the audit log.
@@ -399,27 +392,37 @@ var auditCursor = cursorFormat[int64]{
 // A client returned by [Client.ForTenant] gets only the entries of its tenant, without actors and reasons. AuditLog reads
 // from the primary.
 func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
-	if c.broken != nil {
-		return nil, "", c.broken
+	if c.scopeErr != nil {
+		return nil, "", c.scopeErr
 	}
 
-	tenant, badTenant := c.narrow(p.Tenant)
-	before, badCursor := auditCursor.decode(p.Cursor)
-
-	switch p.Limit = cmp.Or(p.Limit, 50); {
-	case p.Limit < 1 || p.Limit > 1000:
-		err = invalid("Limit", "must be between 1 and 1,000")
-	case !auditAction.MatchString(p.Action):
-		err = invalid("Action", "must be at most 40 lowercase letters and underscores, such as set_limits")
-	case p.Actor != "" && c.tenant != nil: // the results would confirm a guessed name
-		err = invalid("Actor", "can be used only with access to all tenants")
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := checkPageSize(p.Limit); err != nil {
+		return nil, "", err
+	}
+	if !auditAction.MatchString(p.Action) {
+		return nil, "", invalid("Action", "must be at most 40 lowercase letters and underscores, such as set_limits")
+	}
+	if p.Actor != "" && c.tenant != nil { // the results would confirm a guessed name
+		return nil, "", invalid("Actor", "can be used only with access to all tenants")
 	}
 
-	if err := cmp.Or(err, badTenant, badCursor, checkText("Actor", p.Actor, 255)); err != nil {
+	tenant, err := c.tenantFilter(p.Tenant)
+	if err != nil {
 		return nil, "", err
 	}
 
-	rows, last, err := c.store.AuditLog(ctx, c.pool, store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}, before, p.Limit)
+	before, err := auditCursor.decode(p.Cursor)
+	if err != nil {
+		return nil, "", err
+	}
+
+	if err := checkText("Actor", p.Actor, maxTextBytes); err != nil {
+		return nil, "", err
+	}
+
+	filter := store.AuditFilter{Tenant: tenant, What: p.Action, Actor: p.Actor}
+	rows, last, err := c.store.AuditLog(ctx, c.pool, filter, before, p.Limit)
 	if err != nil {
 		return nil, "", databaseError("read the audit log", err)
 	}
@@ -481,15 +484,15 @@ type JobEvent struct {
 // JobEvents returns the retained events for a job's latest 100 outcomes, oldest first. It reads from the primary and
 // returns [ErrNotFound] if the job does not exist or belongs to another tenant.
 func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
-	if c.broken != nil {
-		return nil, c.broken
+	if c.scopeErr != nil {
+		return nil, c.scopeErr
 	}
 
 	rows, ok, err := c.store.JobEvents(ctx, c.pool, id, c.tenant)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, databaseError("read", err)
-	case !ok:
+	}
+	if !ok {
 		return nil, ErrNotFound
 	}
 
@@ -511,7 +514,8 @@ func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error
 			events[i].NextAttemptAt = utc(r.NextAttemptAt)
 		}
 		if c.tenant == nil { // endpoints are shared by all tenants
-			events[i].Endpoint, events[i].LastError = r.Endpoint, r.LastError
+			events[i].Endpoint = r.Endpoint
+			events[i].LastError = r.LastError
 		}
 	}
 

@@ -86,8 +86,8 @@ type Page struct {
 	ScannedTo time.Time
 }
 
-// listScan is how long one page scans when no index covers the filter.
-const listScan = 100 * time.Millisecond
+// listScanTime is how long one page scans when no index covers the filter.
+const listScanTime = 100 * time.Millisecond
 
 // List returns one page of jobs, newest first. A job that matches the filters throughout the pagination appears exactly
 // once.
@@ -108,113 +108,144 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 
 	var rows store.Page
 	var refused error // invalid input, which must not count as a replica failure
-	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		resolved, err := c.resolve(ctx, from.Pool, &p, filter)
 		if errors.Is(err, ErrInvalid) {
 			refused = err
 			return true, nil
 		}
-
-		if err == nil {
-			rows, err = c.store.List(ctx, from.Pool, resolved, before, p.Limit, listScan)
-			rows.More = rows.More && !isUnknownRecipient(p.Search, resolved)
-			c.channels.AddWarnings(ctx, c.store, from.Pool, rows.Jobs)
+		if err != nil {
+			return true, err
 		}
-		return true, err
-	})
 
-	if err = cmp.Or(refused, err); err != nil {
+		rows, err = c.store.List(ctx, from.Pool, resolved, before, p.Limit, listScanTime)
+		if err != nil {
+			return true, err
+		}
+
+		rows.More = rows.More && !isUnknownRecipient(p.Search, resolved)
+		c.channels.AddWarnings(ctx, c.store, from.Pool, rows.Jobs)
+		return true, nil
+	})
+	if refused != nil {
+		return Page{}, refused
+	}
+	if err != nil {
 		return Page{}, databaseError("list", err)
 	}
 
-	page := Page{Jobs: make([]Job, len(rows.Jobs))}
-	for i := range rows.Jobs {
-		page.Jobs[i] = c.job(&rows.Jobs[i])
-	}
-
+	page := Page{Jobs: c.jobs(rows.Jobs)}
 	if rows.More {
 		page.Next = p.listCursor(filter).encode(rows.Last)
 		page.ScannedTo = store.TimeOf(rows.Last)
 	}
-	if p.Group+p.User != "" && len(page.Jobs) == 0 && p.Cursor+page.Next == "" && core.WarningsOf(ctx) != nil { // a read logs no warning
+
+	byGroupOrUser := p.Group != "" || p.User != ""
+	foundNothing := len(page.Jobs) == 0 && p.Cursor == "" && page.Next == ""
+	if byGroupOrUser && foundNothing && core.WarningsOf(ctx) != nil { // a read logs no warning
 		c.warn(ctx, "list", c.filterTarget(&p, 0))
 	}
 	return page, nil
 }
 
-func (c *Client) filter(p *ListParams) (f store.Filter, err error) {
-	if c.broken != nil {
-		return f, c.broken
+// filter validates p, fills in its defaults and returns the filters that need no database lookup.
+func (c *Client) filter(p *ListParams) (store.Filter, error) {
+	if c.scopeErr != nil {
+		return store.Filter{}, c.scopeErr
 	}
 
-	p.Limit = cmp.Or(p.Limit, 50)
-	if p.Limit < 1 || p.Limit > 1000 {
-		return f, invalid("Limit", "must be between 1 and 1,000")
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := checkPageSize(p.Limit); err != nil {
+		return store.Filter{}, err
 	}
 
+	f, err := p.jobFilter(c.tenantName())
+	if err != nil {
+		return store.Filter{}, err
+	}
+
+	f.Tenant, err = c.tenantFilter(p.Tenant)
+	if err != nil {
+		return store.Filter{}, err
+	}
+
+	if p.Group != "" {
+		if err := checkName("Group", p.Group, maxGroupBytes); err != nil {
+			return store.Filter{}, err
+		}
+	}
+
+	needsOneTenant := p.Group != "" || p.User != "" || p.NoTenant
+	if needsOneTenant && f.Tenant == nil {
+		f.Tenant = new("") // the default tenant
+	}
+
+	if p.Recipient != "" {
+		key := c.recipientKey(p.Channel, p.Recipient)
+		f.RecipientKey = &key // part of the cursor checksum
+	}
+	return f, nil
+}
+
+// jobFilter converts the filters other than the tenant and the recipient.
+func (p *ListParams) jobFilter(clientTenant string) (store.Filter, error) {
+	var status *int16
 	if p.Status != "" {
 		number, ok := p.Status.number()
 		if !ok {
-			return f, invalid("Status", "must be PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
+			return store.Filter{}, invalid("Status", "must be PENDING, PROCESSING, SENT, FAILED, DEAD_LETTERED or CANCELLED")
 		}
-		f.Status = &number
+		status = &number
 	}
 
+	var channel *string
 	if p.Channel != "" {
 		if err := checkChannel("Channel", p.Channel); err != nil {
-			return f, err
+			return store.Filter{}, err
 		}
-		channel := string(p.Channel)
-		f.Channel = &channel
+		channel = new(string(p.Channel))
 	}
 
-	f.Created, err = period("Since", "Until", p.Since, p.Until)
+	created, err := period("Since", "Until", p.Since, p.Until)
 	if err != nil {
-		return f, err
+		return store.Filter{}, err
 	}
 
-	f.Error, err = errorFilter(p.Error, p.ErrorContains)
+	byError, err := errorFilter(p.Error, p.ErrorContains)
 	if err != nil {
-		return f, err
+		return store.Filter{}, err
 	}
 
-	if err := cmp.Or(p.cleanSearch(), p.checkDelivery(), p.checkSource(c.tenantName()), checkOptionalUser(p.User), checkTime("ScheduledUntil", p.ScheduledUntil)); err != nil {
-		return f, err
-	}
-
-	f.ScheduledUntil = utc(p.ScheduledUntil)
-	f.NoCategory = p.NoCategory
-	f.Priority = int16(p.Priority)
-	f.ProviderID = p.ProviderID
-	f.Group = p.Group
-	f.Category = p.Category
-	f.DeliveryState = string(p.DeliveryState)
-
-	f.Tenant, err = c.narrow(p.Tenant)
-	if err == nil && p.Group != "" {
-		f.Tenant = cmp.Or(f.Tenant, new(""))
-		err = checkName("Group", p.Group, maxGroupBytes)
-	}
-
-	f.User = p.User
-	if f.User != "" || p.NoTenant {
-		f.Tenant = cmp.Or(f.Tenant, new(""))
-	}
+	err = cmp.Or(
+		p.cleanSearch(),
+		p.checkDelivery(),
+		p.checkSource(clientTenant),
+		checkOptionalUser(p.User),
+		checkTime("ScheduledUntil", p.ScheduledUntil),
+	)
 	if err != nil {
-		return f, err
-	}
-	if p.Recipient == "" {
-		return f, nil
+		return store.Filter{}, err
 	}
 
-	key := c.recipientKey(p.Channel, p.Recipient)
-	f.RecipientKey = &key // part of the cursor checksum
-	return f, nil
+	return store.Filter{
+		Status:         status,
+		Channel:        channel,
+		Created:        created,
+		Error:          byError,
+		ScheduledUntil: utc(p.ScheduledUntil),
+		NoCategory:     p.NoCategory,
+		Priority:       int16(p.Priority),
+		ProviderID:     p.ProviderID,
+		Group:          p.Group,
+		User:           p.User,
+		Category:       p.Category,
+		DeliveryState:  string(p.DeliveryState),
+	}, nil
 }
 
 func (p *ListParams) checkSource(clientTenant string) error {
 	switch {
-	case p.NoTenant && p.Tenant+clientTenant != "":
+	case p.NoTenant && (p.Tenant != "" || clientTenant != ""):
 		return invalid("NoTenant", "must not be combined with a tenant, or used by one")
 	case p.NoCategory && p.Category != "":
 		return invalid("NoCategory", "must not be combined with a category")
@@ -225,38 +256,50 @@ func (p *ListParams) checkSource(clientTenant string) error {
 }
 
 func (p *ListParams) checkDelivery() error {
-	if !slices.Contains([]DeliveryState{"", DeliveryDelivered, DeliveryBounced, DeliveryComplained, DeliveryDropped}, p.DeliveryState) {
+	states := []DeliveryState{DeliveryDelivered, DeliveryBounced, DeliveryComplained, DeliveryDropped}
+	if p.DeliveryState != "" && !slices.Contains(states, p.DeliveryState) {
 		return invalid("DeliveryState", "must be delivered, bounced, complained or dropped")
 	}
-	if p.Category == "" {
-		return nil
-	}
-	return checkCategory("Category", p.Category)
+	return checkOptionalName("Category", p.Category)
 }
 
 func period(sinceField, untilField string, since, until time.Time) (store.Period, error) {
-	err := cmp.Or(checkTime(sinceField, since), checkTime(untilField, until))
-	if err == nil && !until.IsZero() && !until.After(since) {
-		err = invalid(untilField, "must be after the start of the time range")
+	if err := cmp.Or(checkTime(sinceField, since), checkTime(untilField, until)); err != nil {
+		return store.Period{}, err
 	}
-	return store.Period{Since: utc(since), Until: utc(until)}, err
+	if !until.IsZero() && !until.After(since) {
+		return store.Period{}, invalid(untilField, "must be after the start of the time range")
+	}
+	return store.Period{Since: utc(since), Until: utc(until)}, nil
 }
 
-func errorFilter(similar, contains string) (f store.ErrorFilter, err error) {
-	f = store.ErrorFilter{Kind: errorkind.Of(similar), Contains: strings.Join(strings.Fields(contains), " ")}
+func errorFilter(similar, contains string) (store.ErrorFilter, error) {
+	f := store.ErrorFilter{
+		Kind:     errorkind.Of(similar),
+		Contains: strings.Join(strings.Fields(contains), " "),
+	}
+
 	if similar != "" {
-		err = checkName("Error", f.Kind, errorkind.MaxBytes)
+		if err := checkName("Error", f.Kind, errorkind.MaxBytes); err != nil {
+			return store.ErrorFilter{}, err
+		}
 	}
-	if err == nil && contains != "" {
-		err = checkName("ErrorContains", f.Contains, errorkind.MaxBytes)
+	if contains != "" {
+		if err := checkName("ErrorContains", f.Contains, errorkind.MaxBytes); err != nil {
+			return store.ErrorFilter{}, err
+		}
 	}
-	return f, err
+	return f, nil
 }
 
 // listCursor returns the format of a job list's cursors: a version, the last ID read, and a checksum of both and the
 // filters. It is not signed, because a forged cursor reveals only jobs that the caller can already list.
 func (p *ListParams) listCursor(f store.Filter) cursorFormat[uuid.UUID] {
-	const version, idEnd = 1, 1 + len(uuid.Nil)
+	const (
+		version = 1
+		idEnd   = 1 + len(uuid.Nil)
+	)
+
 	return cursorFormat[uuid.UUID]{
 		first: uuid.Max,
 		marshal: func(last uuid.UUID) []byte {
@@ -290,10 +333,12 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 	}
 
 	// Unused filters add nothing, so cursors stay valid across releases.
-	if f.Created != (store.Period{}) || p.Error+p.ErrorContains+p.ProviderID+p.Search+p.Group != "" {
-		h.Write(unicode15.Appendf(nil, "%d %d %q %q %q %q", p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
+	hasText := cmp.Or(p.Error, p.ErrorContains, p.ProviderID, p.Search, p.Group) != ""
+	if f.Created != (store.Period{}) || hasText {
+		h.Write(unicode15.Appendf(nil, "%d %d %q %q %q %q",
+			p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
 	}
-	if f.Category+f.DeliveryState != "" {
+	if f.Category != "" || f.DeliveryState != "" {
 		h.Write(unicode15.Appendf(nil, "%q %q", f.Category, f.DeliveryState))
 	}
 	if f.User != "" {
@@ -315,7 +360,7 @@ const maxSearchBytes = 2048
 // cleanSearch trims and validates the filters that users paste.
 func (p *ListParams) cleanSearch() error {
 	switch {
-	case p.Search != "" && p.Recipient+p.ProviderID != "":
+	case p.Search != "" && (p.Recipient != "" || p.ProviderID != ""):
 		return invalid("Search", "must not be combined with a recipient or provider ID")
 	case p.Search != "":
 		p.Search, _ = address.Clean("", p.Search)
@@ -329,10 +374,11 @@ func (p *ListParams) cleanSearch() error {
 }
 
 // resolve adds the filters that need database lookups to f.
-func (c *Client) resolve(ctx context.Context, server *pgxpool.Pool, p *ListParams, f store.Filter) (_ store.Filter, err error) {
+func (c *Client) resolve(ctx context.Context, server *pgxpool.Pool, p *ListParams, f store.Filter) (store.Filter, error) {
+	var err error
 	switch {
 	case p.Recipient != "":
-		f.RecipientKeys, err = c.recipientKeys(ctx, server, f.Tenant, p.Channel, p.Recipient, formsListed)
+		f.RecipientKeys, err = c.recipientKeys(ctx, server, f.Tenant, p.Channel, p.Recipient, maxSearchSteps)
 	case p.Search != "":
 		err = c.search(ctx, server, p.Search, &f)
 	}
@@ -352,7 +398,8 @@ func isUnknownRecipient(search string, resolved store.Filter) bool {
 const maxSearchedUsers = 50
 
 // search sets the fields of f that select the results for text.
-func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) (err error) {
+func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) error {
+	var err error
 	f.Found, err = c.findByIDOrKey(ctx, server, f.Tenant, text)
 	if err != nil {
 		return err
@@ -363,54 +410,81 @@ func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, 
 		return err
 	}
 
-	switch found, err := c.findSpellings(ctx, server, f.Tenant, text, formsListed); {
-	case errors.Is(err, ErrInvalid): // text is not a recipient
-	case err != nil:
+	isRecipient, err := c.searchRecipient(ctx, server, text, f)
+	if err != nil {
 		return err
-	default:
-		if job, err := found.latest(ctx, found.filter()); job != nil || err != nil {
-			f.RecipientKeys = found.keys
-			f.Addresses = found.addresses
-			return err
-		}
 	}
-
-	if len(f.Found)+len(f.FoundUsers) > 0 {
+	if isRecipient || len(f.Found) > 0 || len(f.FoundUsers) > 0 {
 		return nil
 	}
 
 	f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text)
+	if err != nil {
+		return err
+	}
+
 	if len(f.Found) == 0 {
 		f.ProviderID = text
 	}
-	return err
+	return nil
+}
+
+// searchRecipient reports whether text is the recipient of a job. If so, it makes f select that recipient's jobs.
+func (c *Client) searchRecipient(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) (bool, error) {
+	found, err := c.findSpellings(ctx, server, f.Tenant, text, maxSearchSteps)
+	if errors.Is(err, ErrInvalid) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+
+	job, err := found.latest(ctx, found.filter())
+	if err != nil {
+		return false, err
+	}
+	if job == nil {
+		return false, nil
+	}
+
+	f.RecipientKeys = found.keys
+	f.Addresses = found.addresses
+	return true, nil
 }
 
 // findByKeyPrefix omits erased jobs that match in the masked part of their key, which could otherwise be guessed letter
 // by letter.
 func (c *Client) findByKeyPrefix(ctx context.Context, server *pgxpool.Pool, tenant *string, prefix string) ([]store.Job, error) {
+	matchesMaskedPart := func(j store.Job) bool { return !strings.HasPrefix(visibleKey(&j), prefix) }
+
 	jobs, err := c.store.JobsByPrefix(ctx, server, prefix, tenant)
-	return slices.DeleteFunc(jobs, func(j store.Job) bool { return !strings.HasPrefix(visibleKey(&j), prefix) }), err
+	return slices.DeleteFunc(jobs, matchesMaskedPart), err
 }
 
-func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant *string, text string) (jobs []store.Job, err error) {
-	if tenant != nil {
-		jobs, err = c.store.JobByKey(ctx, server, *tenant, text)
-	} else {
-		jobs, err = c.store.JobsByKey(ctx, server, text)
+func (c *Client) findByIDOrKey(ctx context.Context, server *pgxpool.Pool, tenant *string, text string) ([]store.Job, error) {
+	byKey, err := c.findByKey(ctx, server, tenant, text)
+	if err != nil {
+		return nil, err
 	}
 
 	local, _, _ := strings.Cut(strings.TrimPrefix(text, "<"), "@") // an SMTP Message-ID starts with the job ID
-	id, notID := uuid.Parse(local)
+	id, err := uuid.Parse(local)
 	if err != nil {
-		return jobs, err
-	}
-	if notID != nil {
-		return jobs, nil
+		return byKey, nil // text is not an ID
 	}
 
 	byID, err := c.store.Jobs(ctx, server, tenant, id)
-	return append(jobs, byID...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(byKey, byID...), nil
+}
+
+func (c *Client) findByKey(ctx context.Context, server *pgxpool.Pool, tenant *string, key string) ([]store.Job, error) {
+	if tenant != nil { // unaffected by how many other tenants use the key
+		return c.store.JobByKey(ctx, server, *tenant, key)
+	}
+	return c.store.JobsByKey(ctx, server, key)
 }
 
 // TenantParams holds the filter and pagination options for [Client.Tenants].
@@ -448,26 +522,32 @@ const backlogBudget = 1_000_000
 // A backlog of up to 10,000 jobs is always exact. The larger backlogs of a page share a count of 1,000,000 jobs. Tenants
 // reads from the primary.
 func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSummary, next string, err error) {
-	if c.broken != nil {
-		return nil, "", c.broken
+	if c.scopeErr != nil {
+		return nil, "", c.scopeErr
 	}
-
-	only, badTenant := c.narrow(p.Tenant)
-	after, badCursor := limitsCursor.decode(p.Cursor)
 
 	limit := cmp.Or(p.Limit, limitsPage)
 	if limit < 1 || limit > limitsPage {
 		return nil, "", invalid("Limit", "must be between 1 and 100")
 	}
 
-	if err := cmp.Or(badTenant, badCursor); err != nil {
+	only, err := c.tenantFilter(p.Tenant)
+	if err != nil {
+		return nil, "", err
+	}
+
+	after, err := limitsCursor.decode(p.Cursor)
+	if err != nil {
 		return nil, "", err
 	}
 
 	today := store.DayOf(time.Now())
 	names, err := c.activeTenants(ctx, only, after, limit+1, today)
-	if err != nil || len(names) == 0 {
+	if err != nil {
 		return nil, "", databaseError("list tenants", err)
+	}
+	if len(names) == 0 {
+		return nil, "", nil
 	}
 
 	names, next = cutPage(names, limit, limitsCursor, func(name *string) string { return *name })
@@ -492,19 +572,34 @@ func (c *Client) activeTenants(ctx context.Context, only *string, after string, 
 	}
 
 	limited, err := c.store.ListTenantLimits(ctx, c.pool, only, after, limit)
+	if err != nil {
+		return nil, err
+	}
 	for i := range limited {
 		names = append(names, limited[i].Tenant)
 	}
 
+	if only != nil {
+		names = slices.DeleteFunc(names, func(name string) bool { return name != *only })
+	}
+
 	slices.Sort(names)
-	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return only != nil && name != *only }), err
+	return slices.Compact(names), nil
 }
 
 func (c *Client) summarizeTenants(ctx context.Context, names []string, today store.Day) ([]TenantSummary, error) {
-	backlogs, backlogErr := c.store.TenantBacklogs(ctx, c.pool, names, backlogBudget)
-	usage, usageErr := c.store.MonthUsage(ctx, c.pool, names, today)
-	limits, limitsErr := c.store.OwnLimits(ctx, c.pool, names...)
-	if err := cmp.Or(backlogErr, usageErr, limitsErr); err != nil {
+	backlogs, err := c.store.TenantBacklogs(ctx, c.pool, names, backlogBudget)
+	if err != nil {
+		return nil, err
+	}
+
+	usage, err := c.store.MonthUsage(ctx, c.pool, names, today)
+	if err != nil {
+		return nil, err
+	}
+
+	limits, err := c.store.OwnLimits(ctx, c.pool, names...)
+	if err != nil {
 		return nil, err
 	}
 
@@ -539,12 +634,29 @@ func (c *Client) summarizeTenants(ctx context.Context, names []string, today sto
 	}
 
 	quotas, err := tenantpolicy.QuotasUsed(ctx, c.store, c.pool, effective)
-	for key, used := range quotas {
-		t, channel := byName[key.Tenant], Channel(key.Channel)
-		t.QuotaUsedToday[channel] = used.Today
-		t.QuotaUsedThisMonth[channel] = used.ThisMonth
+	if err != nil {
+		return nil, err
 	}
-	return page, err
+
+	for key, used := range quotas {
+		t := byName[key.Tenant]
+		t.QuotaUsedToday[Channel(key.Channel)] = used.Today
+		t.QuotaUsedThisMonth[Channel(key.Channel)] = used.ThisMonth
+	}
+	return page, nil
+}
+
+// The page sizes of most lists.
+const (
+	defaultPageSize = 50
+	maxPageSize     = 1000
+)
+
+func checkPageSize(limit int) error {
+	if limit < 1 || limit > maxPageSize {
+		return invalid("Limit", "must be between 1 and 1,000")
+	}
+	return nil
 }
 
 // A cursorFormat converts between the key of a page's last row and the cursor of the next page. Callers keep cursors
@@ -566,15 +678,28 @@ func (f cursorFormat[K]) decode(cursor string) (K, error) {
 	}
 
 	b, err := base64.RawURLEncoding.DecodeString(cursor)
-	if last, ok := f.unmarshal(b); err == nil && ok && f.encode(last) == cursor {
-		return last, nil
+	if err != nil {
+		return f.first, errBadCursor()
 	}
 
-	return f.first, errBadCursor()
+	last, ok := f.unmarshal(b)
+	if !ok || f.encode(last) != cursor {
+		return f.first, errBadCursor()
+	}
+	return last, nil
 }
 
 func errBadCursor() error {
 	return invalid("Cursor", "must be a cursor returned by a previous page with the same filters")
+}
+
+// fromRows converts each row. The result is never nil.
+func fromRows[R, T any](rows []R, convert func(*R) T) []T {
+	values := make([]T, len(rows))
+	for i := range rows {
+		values[i] = convert(&rows[i])
+	}
+	return values
 }
 
 // cutPage takes the rows of a query for limit+1 rows, and returns the page and the next cursor.
@@ -592,7 +717,9 @@ var timeAndIDCursor = cursorFormat[store.Cursor]{
 		if len(b) != len(m.ID)+8 {
 			return m, false
 		}
-		m = store.Cursor{ID: uuid.UUID(b), At: time.UnixMicro(int64(binary.BigEndian.Uint64(b[len(m.ID):]))).UTC()}
+
+		micros := binary.BigEndian.Uint64(b[len(m.ID):])
+		m = store.Cursor{ID: uuid.UUID(b), At: time.UnixMicro(int64(micros)).UTC()}
 		return m, !m.At.IsZero() && checkTime("", m.At) == nil
 	},
 }

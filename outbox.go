@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -140,10 +141,19 @@ const ScheduleWebhooks RetrySchedule = "webhooks"
 // delay returns the retry delay after the given number of failures.
 func (s RetrySchedule) delay(failures int, random float64) time.Duration {
 	waits := [...]time.Duration{
-		5 * time.Second, 5 * time.Minute, 30 * time.Minute, 2 * time.Hour, 5 * time.Hour, 10 * time.Hour, 14 * time.Hour, 20 * time.Hour,
+		5 * time.Second,
+		5 * time.Minute,
+		30 * time.Minute,
+		2 * time.Hour,
+		5 * time.Hour,
+		10 * time.Hour,
+		14 * time.Hour,
+		20 * time.Hour,
 		24 * time.Hour,
 	}
-	return timing.Jitter(waits[min(failures, len(waits))-1], random)
+
+	step := min(failures, len(waits)) // the last wait repeats
+	return timing.Jitter(waits[step-1], random)
 }
 
 type publishError struct {
@@ -166,23 +176,23 @@ func (e *publishError) Unwrap() error { return e.err }
 
 // NotSent marks err as a failure that occurred before any data was sent. Both publishers and providers can use it. It
 // returns nil if err is nil.
-func NotSent(err error) error { return ofPublish(classNotSent, err) }
+func NotSent(err error) error { return classifyPublish(classNotSent, err) }
 
 // Rejected marks err as a negative response from the receiver, which is retried. Both publishers and providers can use
 // it. It returns nil if err is nil.
-func Rejected(err error) error { return ofPublish(classRejected, err) }
+func Rejected(err error) error { return classifyPublish(classRejected, err) }
 
 // Unavailable marks err as an outage in which no data was sent. The event is released without counting a failure, and
 // the relay backs off for up to 30 s. A [Provider] can use it when its gateway is unreachable; the attempt is then
 // refunded, unless other deliveries are succeeding. It returns nil if err is nil.
-func Unavailable(err error) error { return ofPublish(classUnavailable, err) }
+func Unavailable(err error) error { return classifyPublish(classUnavailable, err) }
 
 // Gone marks err as a request from the receiver to stop sending events. The endpoint is disabled, and the event is held
 // until it is enabled again. For a publisher without endpoints, Gone is equivalent to [Rejected]. It returns nil if err
 // is nil.
-func Gone(err error) error { return ofPublish(classGone, err) }
+func Gone(err error) error { return classifyPublish(classGone, err) }
 
-func ofPublish(class publishClass, err error) error {
+func classifyPublish(class publishClass, err error) error {
 	if err == nil {
 		return nil
 	}
@@ -234,14 +244,14 @@ func (c *Client) PublishSQLTx(ctx context.Context, tx SQLTx, e Event) (id uuid.U
 }
 
 func (c *Client) publish(ctx context.Context, tx callerTx, e Event) (uuid.UUID, error) {
-	tenant, err := c.narrow(e.Tenant)
+	tenant, tenantErr := c.tenantFilter(e.Tenant)
 	if tenant != nil {
 		e.Tenant = *tenant
 	}
 
 	return perform(ctx, c, tx, action[uuid.UUID]{
 		name:  "publish",
-		check: cmp.Or(e.check(), err),
+		check: cmp.Or(e.check(), tenantErr),
 		run: func(q store.Querier) (uuid.UUID, error) {
 			return c.store.Publish(ctx, q, e.ID, e.Tenant, e.Topic, e.Key, e.Body)
 		},
@@ -249,14 +259,19 @@ func (c *Client) publish(ctx context.Context, tx callerTx, e Event) (uuid.UUID, 
 }
 
 func (e *Event) check() error {
-	switch err := cmp.Or(checkName("Topic", e.Topic, MaxTopicBytes), checkText("Key", e.Key, MaxEventKeyBytes)); {
-	case e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered:
+	if e.Topic == TopicSent || e.Topic == TopicFailed || e.Topic == TopicDeadLettered {
 		return invalid("Topic", "must not be a topic reserved by notifyq")
-	case err != nil:
+	}
+	if err := checkName("Topic", e.Topic, MaxTopicBytes); err != nil {
 		return err
-	case len(e.Body) == 0 || len(e.Body) > MaxEventBodyBytes:
+	}
+	if err := checkText("Key", e.Key, MaxEventKeyBytes); err != nil {
+		return err
+	}
+	if len(e.Body) == 0 || len(e.Body) > MaxEventBodyBytes {
 		return invalid("Body", "must be 1 byte to 1 MiB")
-	case e.ID != uuid.Nil && e.ID.Version() == 8:
+	}
+	if e.ID != uuid.Nil && e.ID.Version() == 8 {
 		return invalid("ID", "must not be a version 8 UUID, which is reserved for notifyq events")
 	}
 
@@ -303,13 +318,13 @@ type ParkedPage struct {
 // ListParked returns one page of parked events. It returns [ErrInvalid] on a tenant-scoped client, because all tenants
 // share the outbox.
 func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, error) {
-	if err := c.wholeOutbox(); err != nil {
+	if err := c.checkOutboxAccess(); err != nil {
 		return ParkedPage{}, err
 	}
 
-	p.Limit = cmp.Or(p.Limit, 50)
-	if p.Limit < 1 || p.Limit > 1000 {
-		return ParkedPage{}, invalid("Limit", "must be between 1 and 1,000")
+	p.Limit = cmp.Or(p.Limit, defaultPageSize)
+	if err := checkPageSize(p.Limit); err != nil {
+		return ParkedPage{}, err
 	}
 
 	if err := checkText("Endpoint", p.Endpoint, maxEndpointBytes); err != nil {
@@ -326,11 +341,7 @@ func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, er
 		return ParkedPage{}, databaseError("list", err)
 	}
 
-	page := ParkedPage{Events: make([]ParkedEvent, len(rows))}
-	for i := range rows {
-		page.Events[i] = parkedFromRow(&rows[i])
-	}
-
+	page := ParkedPage{Events: fromRows(rows, parkedFromRow)}
 	if len(rows) == p.Limit {
 		page.Next = parkedCursor.encode(rows[len(rows)-1].ID)
 	}
@@ -374,17 +385,19 @@ func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) e
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name:  "redrive",
 		op:    op,
-		check: c.wholeOutbox(),
+		check: c.checkOutboxAccess(),
 		run: func(q store.Querier) (none, error) {
 			done, found, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
-			switch {
-			case err != nil:
-			case !found:
-				err = ErrNotFound
-			case !done:
-				err = ErrNotParked
+			if err != nil {
+				return none{}, err
 			}
-			return none{}, err
+			if !found {
+				return none{}, ErrNotFound
+			}
+			if !done {
+				return none{}, ErrNotParked
+			}
+			return none{}, nil
 		},
 		done:  func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
 		wakes: c.relays,
@@ -425,13 +438,12 @@ func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redr
 }
 
 func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, every time.Duration, err error) {
-	p.Limit = cmp.Or(p.Limit, 100)
-	switch p.Reason {
-	case "", ParkedExhausted, ParkedRefused, ParkedDisabled:
-	default:
+	reasons := []ParkedReason{ParkedExhausted, ParkedRefused, ParkedDisabled}
+	if p.Reason != "" && !slices.Contains(reasons, p.Reason) {
 		return f, 0, invalid("Reason", "must be exhausted, refused or disabled")
 	}
 
+	p.Limit = cmp.Or(p.Limit, defaultRedrive)
 	if p.Limit < 1 || p.Limit > maxRedrive {
 		return f, 0, invalid("Limit", "must be between 1 and 1,000")
 	}
@@ -441,11 +453,22 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, eve
 		return f, 0, err
 	}
 
-	err = cmp.Or(c.wholeOutbox(), checkText("Endpoint", p.Endpoint, maxEndpointBytes), checkTime("Since", p.Since), checkOperation(p.Operation))
-	return store.ParkedFilter{Endpoint: p.Endpoint, Reason: string(p.Reason), Since: p.Since}, every, err
+	err = cmp.Or(
+		c.checkOutboxAccess(),
+		checkText("Endpoint", p.Endpoint, maxEndpointBytes),
+		checkTime("Since", p.Since),
+		checkOperation(p.Operation),
+	)
+	if err != nil {
+		return f, 0, err
+	}
+
+	return store.ParkedFilter{Endpoint: p.Endpoint, Reason: string(p.Reason), Since: p.Since}, every, nil
 }
 
-func (c *Client) redriveEvents(ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation) (done Redriven, last uuid.UUID, err error) {
+func (c *Client) redriveEvents(
+	ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation,
+) (done Redriven, last uuid.UUID, err error) {
 	err = c.inPieces(ctx, limit, func(q store.Querier, limit int) (err error) {
 		done.Retried, last, err = c.store.RedriveEvents(ctx, q, f, limit, every, store.By(op))
 		return err
@@ -474,11 +497,11 @@ type EndpointStatus struct {
 
 // Endpoints returns up to 1,000 endpoints that relays have used, ordered by name.
 func (c *Client) Endpoints(ctx context.Context) ([]EndpointStatus, error) {
-	if err := c.wholeOutbox(); err != nil {
+	if err := c.checkOutboxAccess(); err != nil {
 		return nil, err
 	}
 
-	rows, err := c.store.ListEndpoints(ctx, c.pool, 1000)
+	rows, err := c.store.ListEndpoints(ctx, c.pool, maxPageSize)
 	if err != nil {
 		return nil, databaseError("list", err)
 	}
@@ -518,21 +541,30 @@ type EnableParams struct {
 //
 // After an error, call it again to continue. It returns [ErrNotFound] if no relay has used an endpoint with that name.
 func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error) {
+	if err := cmp.Or(c.checkOutboxAccess(), checkName("Name", p.Name, maxEndpointBytes)); err != nil {
+		return 0, err
+	}
+
 	every, err := redriveInterval(p.PerSecond)
-	if err == nil && (p.Limit < 0 || p.Limit > maxEnable) {
-		err = invalid("Limit", "must be between 0 and 1,000,000")
+	if err != nil {
+		return 0, err
+	}
+	if p.Limit < 0 || p.Limit > maxEnable {
+		return 0, invalid("Limit", "must be between 0 and 1,000,000")
 	}
 
 	since, err := perform(ctx, c, ownTx, action[time.Time]{
-		name:  "enable",
-		op:    p.Operation,
-		check: cmp.Or(c.wholeOutbox(), checkName("Name", p.Name, maxEndpointBytes), err),
+		name: "enable",
+		op:   p.Operation,
 		run: func(q store.Querier) (time.Time, error) {
 			since, found, err := c.store.EnableEndpoint(ctx, q, p.Name, store.By(p.Operation))
-			if err == nil && !found {
-				err = ErrNotFound
+			if err != nil {
+				return time.Time{}, err
 			}
-			return since, err
+			if !found {
+				return time.Time{}, ErrNotFound
+			}
+			return since, nil
 		},
 		done: func(time.Time) { c.log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor) },
 	})
@@ -556,23 +588,26 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 		return total, nil
 	}
 
-	return total, databaseError("enable", c.store.ClearMissedSince(ctx, c.pool, p.Name, since))
+	err = c.store.ClearMissedSince(ctx, c.pool, p.Name, since)
+	return total, databaseError("enable", err)
 }
 
 // maxEnable bounds EnableParams.Limit.
 const maxEnable = 1_000_000
 
 // redriveMissed redrives up to limit matching events in batches.
-func (c *Client) redriveMissed(ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation) (total int, err error) {
+func (c *Client) redriveMissed(ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation) (int, error) {
+	total := 0
 	for total < limit {
 		done, last, err := c.redriveEvents(ctx, f, min(limit-total, maxRedrive), every, op)
-		total += done.Retried
 		if err != nil {
 			return total, err
 		}
 		if done.Retried == 0 {
-			return total, nil
+			break
 		}
+
+		total += done.Retried
 		f.After = last
 	}
 

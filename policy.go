@@ -103,29 +103,21 @@ type QuietHours struct {
 
 // rules validates p and returns its stored form.
 func (p *Policy) rules() (category.Rules, error) {
-	r := category.Rules{Essential: p.Essential, Unsubscribe: p.Unsubscribe, TimeZone: p.TimeZone}
-	r.FallbackOnUndeliveredSeconds = int64(p.FallbackOnUndelivered / time.Second)
-	r.ExpireAfterSeconds = int64(p.ExpireAfter / time.Second)
-	switch {
-	case p.ExpireAfter < 0 || p.ExpireAfter > Horizon || p.ExpireAfter%time.Second != 0:
-		return r, invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
-	case p.FallbackOnUndelivered < 0 || p.FallbackOnUndelivered > 31*24*time.Hour || p.FallbackOnUndelivered%time.Second != 0:
-		return r, invalid("FallbackOnUndelivered", "must be a whole number of seconds, up to 31 days")
-	case p.Essential && p.Unsubscribe:
-		return r, invalid("Unsubscribe", "must not be set for an essential category")
-	case len(p.Limits) > 10:
-		return r, invalid("Limits", "must have at most 10 entries")
-	case len(p.QuietHours) > 50:
-		return r, invalid("QuietHours", "must have at most 50 entries")
-	case p.TimeZone == "" && len(p.QuietHours) > 0:
-		return r, invalid("TimeZone", "is required with quiet hours, for notifications that have no time zone")
-	case p.TimeZone != "" && timing.Zone(p.TimeZone) == nil:
-		return r, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+	r := category.Rules{
+		Essential:                    p.Essential,
+		Unsubscribe:                  p.Unsubscribe,
+		TimeZone:                     p.TimeZone,
+		FallbackOnUndeliveredSeconds: int64(p.FallbackOnUndelivered / time.Second),
+		ExpireAfterSeconds:           int64(p.ExpireAfter / time.Second),
+	}
+	if err := p.checkFields(); err != nil {
+		return r, err
 	}
 
 	for i, l := range p.Limits {
 		field := fmt.Sprintf("Limits[%d].", i)
-		if err := (RateLimit{Max: l.Max, Window: l.Window, Channel: l.Channel}).validateAs(field); err != nil {
+		limit := RateLimit{Max: l.Max, Window: l.Window, Channel: l.Channel}
+		if err := limit.validateAs(field); err != nil {
 			return r, err
 		}
 		if l.Window%time.Second != 0 {
@@ -156,6 +148,31 @@ func (p *Policy) rules() (category.Rules, error) {
 	return r, nil
 }
 
+// checkFields validates everything but the entries of Limits and QuietHours.
+func (p *Policy) checkFields() error {
+	switch {
+	case !isWholeSecondsUpTo(p.ExpireAfter, Horizon):
+		return invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
+	case !isWholeSecondsUpTo(p.FallbackOnUndelivered, 31*24*time.Hour):
+		return invalid("FallbackOnUndelivered", "must be a whole number of seconds, up to 31 days")
+	case p.Essential && p.Unsubscribe:
+		return invalid("Unsubscribe", "must not be set for an essential category")
+	case len(p.Limits) > 10:
+		return invalid("Limits", "must have at most 10 entries")
+	case len(p.QuietHours) > 50:
+		return invalid("QuietHours", "must have at most 50 entries")
+	case p.TimeZone == "" && len(p.QuietHours) > 0:
+		return invalid("TimeZone", "is required with quiet hours, for notifications that have no time zone")
+	case p.TimeZone != "" && timing.Zone(p.TimeZone) == nil:
+		return invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+	}
+	return nil
+}
+
+func isWholeSecondsUpTo(d, limit time.Duration) bool {
+	return d >= 0 && d <= limit && d%time.Second == 0
+}
+
 func (q QuietHours) period(field string) (category.Period, error) {
 	p := category.Period{
 		From:    category.MinuteOfDay(q.From),
@@ -164,6 +181,7 @@ func (q QuietHours) period(field string) (category.Period, error) {
 		Channel: string(q.Channel),
 	}
 
+	isInvalidDay := func(d time.Weekday) bool { return d < time.Sunday || d > time.Saturday }
 	switch {
 	case p.From < 0 || p.From == category.MinutesPerDay:
 		return p, invalid(field+"From", `must be a time from "00:00" to "23:59"`)
@@ -171,7 +189,7 @@ func (q QuietHours) period(field string) (category.Period, error) {
 		return p, invalid(field+"Until", `must be a time from "00:00" to "24:00"`)
 	case p.From == p.Until:
 		return p, invalid(field+"Until", `must differ from the start; a whole day is "00:00" to "24:00"`)
-	case len(q.Days) > 7 || slices.ContainsFunc(q.Days, func(d time.Weekday) bool { return d < time.Sunday || d > time.Saturday }):
+	case len(q.Days) > 7 || slices.ContainsFunc(q.Days, isInvalidDay):
 		return p, invalid(field+"Days", "must be at most 7 days of the week")
 	case q.Channel != "":
 		return p, checkChannel(field+"Channel", q.Channel)
@@ -181,9 +199,14 @@ func (q QuietHours) period(field string) (category.Period, error) {
 }
 
 func policyFromRules(r *category.Rules) Policy {
-	p := Policy{Essential: r.Essential, Unsubscribe: r.Unsubscribe, TimeZone: r.TimeZone}
-	p.FallbackOnUndelivered = time.Duration(r.FallbackOnUndeliveredSeconds) * time.Second
-	p.ExpireAfter = time.Duration(r.ExpireAfterSeconds) * time.Second
+	p := Policy{
+		Essential:             r.Essential,
+		Unsubscribe:           r.Unsubscribe,
+		TimeZone:              r.TimeZone,
+		FallbackOnUndelivered: time.Duration(r.FallbackOnUndeliveredSeconds) * time.Second,
+		ExpireAfter:           time.Duration(r.ExpireAfterSeconds) * time.Second,
+	}
+
 	for _, l := range r.Limits {
 		p.Limits = append(p.Limits, CategoryLimit{
 			Max:     l.Max,
@@ -209,7 +232,7 @@ type Policies struct{ c *Client }
 
 // Policies returns a handle that changes the default policies of all tenants. On a client returned by [Client.ForTenant],
 // it changes that tenant's overrides instead. An override replaces the whole default, unless the default is essential.
-func (c *Client) Policies() Policies { return Policies{c} }
+func (c *Client) Policies() Policies { return Policies{c: c} }
 
 // StoredPolicy is a category's default policy or, if Override is true, the override of Tenant.
 type StoredPolicy struct {
@@ -246,42 +269,46 @@ func (ps Policies) SetSQLTx(ctx context.Context, tx SQLTx, category string, p Po
 
 // row validates a policy and returns what Set stores.
 func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
-	key, keyErr := ps.key(name)
-	rules, err := p.rules()
-	if err == nil && key.Override && p.Essential {
-		err = invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
+	key, err := ps.key(name)
+	if err != nil {
+		return store.Policy{}, err
 	}
 
-	text, jsonErr := json.Marshal(rules)
+	rules, err := p.rules()
+	if err != nil {
+		return store.Policy{}, err
+	}
+	if key.Override && p.Essential {
+		return store.Policy{}, invalid("Essential", "can be set only in the category's default policy, by an operator with access to all tenants")
+	}
+
+	text, err := json.Marshal(rules)
+	if err != nil {
+		return store.Policy{}, err
+	}
+
 	return store.Policy{
 		PolicyKey:          key,
 		Rules:              string(text),
 		ExpireAfterSeconds: rules.ExpireAfterSeconds,
-	}, cmp.Or(keyErr, err, jsonErr)
+	}, nil
 }
 
 func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
 	row, err := ps.row(name, p)
-	warning, err := perform(ctx, ps.c, tx, action[string]{
-		name:  "change policy",
-		op:    op,
-		check: err,
-		run: func(q store.Querier) (warning string, _ error) {
-			err := ps.locked(ctx, q, row.PolicyKey, op, func(old, def *category.Policy) (string, error) {
-				next := category.Decode(row).Rules
-				next.Unsubscribe = next.Unsubscribe || def.Unsubscribe
-				subject := "the whole policy"
-				if old.Row.Override != row.Override {
-					subject = "the default policy for this tenant"
-				}
+	if err != nil {
+		return err
+	}
 
-				hidesNothing := def.Essential && old.Row.Override != row.Override
-				if lost := old.Lost(next, settingdiff.Removed); lost != nil && !hidesNothing {
-					warning = settingdiff.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
-				}
+	warning, err := perform(ctx, ps.c, tx, action[string]{
+		name: "change policy",
+		op:   op,
+		run: func(q store.Querier) (string, error) {
+			var warning string
+			err := ps.locked(ctx, q, row.PolicyKey, op, func(old, def *category.Policy) (string, error) {
+				warning = lostValuesWarning(row, old, def)
 				return row.Rules, nil
 			})
-
 			return warning, err
 		},
 		done: func(string) {
@@ -289,9 +316,34 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 			ps.warn(ctx, row.PolicyKey, p)
 		},
 	})
+	if err != nil {
+		return err
+	}
 
 	core.Warn(ctx, ps.c.log, "change policy", warning)
-	return err
+	return nil
+}
+
+// lostValuesWarning names the values of old that row removes or hides, or returns "". For old and def, see Policies.locked.
+func lostValuesWarning(row store.Policy, old, def *category.Policy) string {
+	firstOverride := old.Row.Override != row.Override
+	if firstOverride && def.Essential { // the default still applies
+		return ""
+	}
+
+	next := category.Decode(row).Rules
+	next.Unsubscribe = next.Unsubscribe || def.Unsubscribe
+
+	lost := old.Lost(next, settingdiff.Removed)
+	if lost == nil {
+		return ""
+	}
+
+	subject := "the whole policy"
+	if firstOverride {
+		subject = "the default policy for this tenant"
+	}
+	return settingdiff.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
 }
 
 // Update atomically changes some fields of a category's policy, which it creates if necessary. It calls change with the stored
@@ -301,38 +353,37 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 // follows the default's.
 func (ps Policies) Update(ctx context.Context, name string, change func(*Policy), op Operation) error {
 	key, err := ps.key(name)
-	if err == nil && change == nil {
-		err = invalid("change", "must not be nil")
+	if err != nil {
+		return err
+	}
+	if change == nil {
+		return invalid("change", "must not be nil")
 	}
 
 	var p Policy
 	var warning string
+	applyChange := func(old, def *category.Policy) (string, error) {
+		if old.Err != nil {
+			return "", invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
+		}
+
+		p = policyFromRules(&old.Rules)
+		p.Unsubscribe = p.Unsubscribe || def.Unsubscribe
+		change(&p)
+		warning = overrideWarning(&p, def)
+
+		row, err := ps.row(name, &p)
+		if err != nil {
+			return "", err
+		}
+		return old.Merge(category.Decode(row).Rules), nil
+	}
+
 	_, err = perform(ctx, ps.c, ownTx, action[none]{
-		name:  "change policy",
-		op:    op,
-		check: err,
+		name: "change policy",
+		op:   op,
 		run: func(q store.Querier) (none, error) {
-			return none{}, ps.locked(ctx, q, key, op, func(old, def *category.Policy) (string, error) {
-				if old.Err != nil {
-					return "", invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
-				}
-
-				p = policyFromRules(&old.Rules)
-				p.Unsubscribe = p.Unsubscribe || def.Unsubscribe
-				change(&p)
-
-				switch {
-				case def.Essential:
-					warning = "The override has no effect, because the default policy is essential."
-				case def.Unsubscribe && !p.Unsubscribe:
-					warning = "The unsubscribe links stay, because the default policy has them."
-				default:
-					warning = "" // the transaction may be retried
-				}
-
-				row, err := ps.row(name, &p)
-				return old.Merge(category.Decode(row).Rules), err
-			})
+			return none{}, ps.locked(ctx, q, key, op, applyChange)
 		},
 		done: func(none) {
 			ps.changed(ctx, name, op)
@@ -344,18 +395,35 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 	return err
 }
 
+// overrideWarning says what an override cannot change about its default, or returns "".
+func overrideWarning(override *Policy, def *category.Policy) string {
+	switch {
+	case def.Essential:
+		return "The override has no effect, because the default policy is essential."
+	case def.Unsubscribe && !override.Unsubscribe:
+		return "The unsubscribe links stay, because the default policy has them."
+	}
+	return ""
+}
+
 // locked locks a policy and stores the rules that next returns. old is the stored policy or, for a tenant's first override, a
 // copy of the default. def is the default of an override, and otherwise empty.
-func (ps Policies) locked(ctx context.Context, q store.Querier, key store.PolicyKey, op Operation, next func(old, def *category.Policy) (string, error)) error {
+func (ps Policies) locked(
+	ctx context.Context, q store.Querier, key store.PolicyKey, op Operation, next func(old, def *category.Policy) (string, error),
+) error {
 	s := ps.c.store
 	return s.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
-		var defaultRow store.Policy
 		row, existed, err := s.LockPolicy(ctx, q, key)
-		if err == nil && key.Override {
-			defaultRow, err = s.DefaultPolicy(ctx, q, key.Category)
-		}
 		if err != nil {
 			return err
+		}
+
+		var defaultRow store.Policy
+		if key.Override {
+			defaultRow, err = s.DefaultPolicy(ctx, q, key.Category)
+			if err != nil {
+				return err
+			}
 		}
 
 		old := category.Decode(row)
@@ -396,17 +464,27 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	}
 
 	filter.ScheduledUntil, err = c.store.Cutoff(ctx, c.pool, time.Time{})
-	for began := time.Now(); err == nil && page.More && time.Since(began) < countingFor; {
-		var n int
-		page, err = c.store.List(ctx, c.pool, filter, page.Last, cancelBatch, listScan)
-		if len(page.Jobs) > 0 {
-			n, err = category.CountExpired(ctx, c.store, c.pool, row, page.Jobs, filter.ScheduledUntil)
-		}
-		count += n
-	}
 	if err != nil {
 		return 0, "", databaseError("count expired jobs", err)
 	}
+
+	began := time.Now()
+	for page.More && time.Since(began) < maxScanTime {
+		page, err = c.store.List(ctx, c.pool, filter, page.Last, cancelBatch, listScanTime)
+		if err != nil {
+			return 0, "", databaseError("count expired jobs", err)
+		}
+		if len(page.Jobs) == 0 {
+			continue
+		}
+
+		expired, err := category.CountExpired(ctx, c.store, c.pool, row, page.Jobs, filter.ScheduledUntil)
+		if err != nil {
+			return 0, "", databaseError("count expired jobs", err)
+		}
+		count += expired
+	}
+
 	if page.More {
 		return count, format.encode(page.Last), nil
 	}
@@ -418,26 +496,35 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	return count, "", nil
 }
 
-// itemChecks has the times at which warnOfExpiringItems last found no policy with an expiry, and last logged.
-type itemChecks struct{ unusedAt, loggedAt atomic.Pointer[time.Time] }
+// itemChecks limits how often warnOfExpiringItems queries and logs.
+type itemChecks struct {
+	unusedAt atomic.Pointer[time.Time] // when it last found no policy with an expiry
+	loggedAt atomic.Pointer[time.Time]
+}
 
 // warnOfExpiringItems sets the Warning of new digest items that expire within their windows.
-func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) (err error) {
+func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) error {
 	const text = "The item expires before its digest window ends, so it is sent only if another item ends the window earlier. " +
 		"Shorten the window, or extend the expiry of the notification or its category."
 	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < 10*time.Second }
+
 	var items []int
 	var keys []store.PolicyKey
-
 	for i := range results {
-		if j := &results[i].Job; j.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed {
-			items = append(items, i)
-			if j.Category != "" && j.ExpiresAt.IsZero() {
-				keys = append(keys, category.Key(j.Tenant, j.Category))
-			}
+		j := &results[i].Job
+		isNewItem := j.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
+		if !isNewItem {
+			continue
+		}
+
+		items = append(items, i)
+		if j.Category != "" && j.ExpiresAt.IsZero() {
+			keys = append(keys, category.Key(j.Tenant, j.Category))
 		}
 	}
 
+	// If the query fails, items with their own ExpiresAt are still checked.
+	var err error
 	var after map[store.PolicyKey]time.Duration
 	if keys != nil && !recent(c.itemChecks.unusedAt.Load()) {
 		after, err = c.store.ExpireAfters(ctx, q, slices.Compact(keys))
@@ -448,8 +535,9 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 
 	for _, i := range items {
 		j := &results[i].Job
-		d := after[category.Key(j.Tenant, j.Category)]
-		if j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && (d == 0 || d > j.Digest.Window)) {
+		expireAfter := after[category.Key(j.Tenant, j.Category)]
+		policyAllowsWindow := expireAfter == 0 || expireAfter > j.Digest.Window
+		if j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && policyAllowsWindow) {
 			continue
 		}
 
@@ -489,7 +577,8 @@ func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 // default. Deleting a default keeps its overrides. Jobs that are waiting for the policy are checked again.
 func (ps Policies) Delete(ctx context.Context, category string, op Operation) error {
 	err := ps.delete(ctx, ownTx, category, op)
-	if key, _ := ps.key(category); errors.Is(err, ErrNotFound) {
+	if errors.Is(err, ErrNotFound) {
+		key, _ := ps.key(category) // delete has validated it
 		ps.warn(ctx, key, &Policy{})
 	}
 	return err
@@ -507,16 +596,22 @@ func (ps Policies) DeleteSQLTx(ctx context.Context, tx SQLTx, category string, o
 
 func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Operation) error {
 	key, err := ps.key(name)
+	if err != nil {
+		return err
+	}
+
 	_, err = perform(ctx, ps.c, tx, action[none]{
-		name:  "change policy",
-		op:    op,
-		check: err,
+		name: "change policy",
+		op:   op,
 		run: func(q store.Querier) (none, error) {
 			existed, err := ps.c.store.DeletePolicy(ctx, q, key, store.By(op))
-			if err == nil && !existed {
-				err = ErrNotFound
+			if err != nil {
+				return none{}, err
 			}
-			return none{}, err
+			if !existed {
+				return none{}, ErrNotFound
+			}
+			return none{}, nil
 		},
 		done: func(none) { ps.changed(ctx, name, op) },
 	})
@@ -530,9 +625,12 @@ func (ps Policies) changed(ctx context.Context, name string, op Operation) {
 	c.log.Info("policy.changed", "category", name, "actor", op.Actor)
 	c.itemChecks.unusedAt.Store(nil)
 
-	if woken, err := category.SweepFrom(name).Step(ctx, c.store, c.pool); err != nil {
+	woken, err := category.SweepFrom(name).Step(ctx, c.store, c.pool)
+	if err != nil {
 		c.log.Warn("policy.sweep_failed", "error", store.Describe(err))
-	} else if woken > 0 {
+		return
+	}
+	if woken > 0 {
 		c.wakers.wake(ctx)
 	}
 }
@@ -542,7 +640,7 @@ func (ps Policies) key(name string) (store.PolicyKey, error) {
 	if ps.c.tenant != nil {
 		key = category.Key(*ps.c.tenant, name)
 	}
-	return key, cmp.Or(ps.c.broken, checkCategory("Category", name))
+	return key, cmp.Or(ps.c.scopeErr, checkCategory("Category", name))
 }
 
 // Get returns the named category's default policy or, for a tenant-scoped client, the policy in effect for that tenant. It
@@ -554,15 +652,21 @@ func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
 	}
 
 	found, err := category.Load(ctx, ps.c.store, ps.c.pool, []store.PolicyKey{key})
-	if found[key] == nil {
-		return StoredPolicy{}, databaseError("get policy", cmp.Or(err, ErrNotFound))
+	if err != nil {
+		return StoredPolicy{}, databaseError("get policy", err)
 	}
 
-	p, err := storedPolicy(found[key])
-	if found[key].Row.ExpireAfterSeconds == 0 {
-		p.ExpireAfter, p.InheritedExpireAfter = 0, p.ExpireAfter
+	stored := found[key]
+	if stored == nil {
+		return StoredPolicy{}, ErrNotFound
 	}
-	return p, err
+
+	p := storedPolicy(stored)
+	if stored.Row.ExpireAfterSeconds == 0 {
+		p.InheritedExpireAfter = p.ExpireAfter
+		p.ExpireAfter = 0
+	}
+	return p, stored.Err // a malformed policy is returned with its error
 }
 
 const policyPage = 100
@@ -570,8 +674,12 @@ const policyPage = 100
 // List returns up to 100 policies: the defaults, then the overrides that the client can see. Pass an empty cursor for the
 // first page, and next for the following one. next is empty on the last page.
 func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy, next string, err error) {
+	if ps.c.scopeErr != nil {
+		return nil, "", ps.c.scopeErr
+	}
+
 	after, err := policyCursor.decode(cursor)
-	if err := cmp.Or(ps.c.broken, err); err != nil {
+	if err != nil {
 		return nil, "", err
 	}
 
@@ -583,10 +691,11 @@ func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy
 	rows, next = cutPage(rows, policyPage, policyCursor, func(r *store.Policy) store.PolicyKey { return r.PolicyKey })
 	page = make([]StoredPolicy, len(rows))
 	for i := range rows {
-		page[i], err = storedPolicy(category.Decode(rows[i]))
-		if err != nil {
-			return nil, "", err
+		stored := category.Decode(rows[i])
+		if stored.Err != nil {
+			return nil, "", stored.Err
 		}
+		page[i] = storedPolicy(stored)
 	}
 	return page, next, nil
 }
@@ -604,7 +713,7 @@ var policyCursor = cursorFormat[store.PolicyKey]{
 	},
 }
 
-func storedPolicy(p *category.Policy) (StoredPolicy, error) {
+func storedPolicy(p *category.Policy) StoredPolicy {
 	r := &p.Row
 	return StoredPolicy{
 		Policy:    policyFromRules(&p.Rules),
@@ -612,7 +721,7 @@ func storedPolicy(p *category.Policy) (StoredPolicy, error) {
 		Override:  r.Override,
 		Tenant:    r.Tenant,
 		UpdatedAt: utc(r.UpdatedAt),
-	}, p.Err
+	}
 }
 
 // TenantSenders manages the stored lists of addresses and domains that tenants' emails may use as their from. A stored list
@@ -621,23 +730,25 @@ func storedPolicy(p *category.Policy) (StoredPolicy, error) {
 type TenantSenders struct{ c *Client }
 
 // TenantSenders returns a handle for tenants' allowed senders. It requires a client with access to all tenants.
-func (c *Client) TenantSenders() TenantSenders { return TenantSenders{c} }
+func (c *Client) TenantSenders() TenantSenders { return TenantSenders{c: c} }
 
 // Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,
 // or a domain without its subdomains. An empty or nil list is stored too. A warning names the removed entries.
 func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
 	c := ts.c
-	err := c.checkManaged(tenant)
+	if err := c.checkManaged(tenant); err != nil {
+		return nil, err
+	}
+
 	list, field, rule := sender.Normalize(senders)
-	if err == nil && rule != "" {
-		err = invalid(field, rule)
+	if rule != "" {
+		return nil, invalid(field, rule)
 	}
 
 	var removed []string
 	return perform(ctx, c, ownTx, action[[]string]{
-		name:  "set senders",
-		op:    op,
-		check: err,
+		name: "set senders",
+		op:   op,
 		run: func(q store.Querier) ([]string, error) {
 			if err := c.store.CheckNotPurging(ctx, q, tenant); err != nil {
 				return nil, err
@@ -670,11 +781,14 @@ func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error
 	}
 
 	lists, err := c.store.SendersOfTenants(ctx, c.pool, []string{tenant})
-	if err == nil && lists[tenant] == nil {
-		err = ErrNotFound
+	if err != nil {
+		return lists[tenant], databaseError("get senders", err)
+	}
+	if lists[tenant] == nil {
+		return nil, ErrNotFound
 	}
 
-	return lists[tenant], databaseError("get senders", err)
+	return lists[tenant], nil
 }
 
 // Delete deletes a tenant's stored list, or returns [ErrNotFound]. Unless the provider has a list for the tenant, its emails
@@ -687,10 +801,13 @@ func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation)
 		check: c.checkManaged(tenant),
 		run: func(q store.Querier) (none, error) {
 			found, err := c.store.DeleteSenders(ctx, q, tenant, store.By(op))
-			if err == nil && !found {
-				err = ErrNotFound
+			if err != nil {
+				return none{}, err
 			}
-			return none{}, err
+			if !found {
+				return none{}, ErrNotFound
+			}
+			return none{}, nil
 		},
 		done: func(none) { c.sendersChanged(tenant, op) },
 	})
@@ -712,9 +829,13 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 	var tenants []string
 	for i := range ns {
 		n := &ns[i]
-		tenant := cmp.Or(c.tenantName(), ns[i].Tenant)
-		named := tenant != "" && (sender.MayName(n.Payload) || (n.Fallback != nil && sender.MayName(n.Fallback.Payload)))
-		if named && checkText("Tenant", tenant, MaxTenantBytes) == nil {
+		tenant := cmp.Or(c.tenantName(), n.Tenant)
+		if tenant == "" {
+			continue
+		}
+
+		mayNameSender := sender.MayName(n.Payload) || (n.Fallback != nil && sender.MayName(n.Fallback.Payload))
+		if mayNameSender && checkText("Tenant", tenant, MaxTenantBytes) == nil {
 			tenants = append(tenants, tenant)
 		}
 	}
@@ -725,7 +846,11 @@ func (c *Client) withSenders(ctx context.Context, q store.Querier, ns []Notifica
 
 	slices.Sort(tenants)
 	lists, err := c.senderCache.Lists(ctx, q, slices.Compact(tenants))
-	with := *c
-	with.senders = lists
-	return &with, databaseError("schedule", err)
+	if err != nil {
+		return nil, databaseError("schedule", err)
+	}
+
+	clone := *c
+	clone.senders = lists
+	return &clone, nil
 }

@@ -340,16 +340,17 @@ func Suppress(err error, reason SuppressionReason) error {
 	if err == nil {
 		return nil
 	}
-	return Permanent(&suppressError{err, reason})
+	return Permanent(&suppressError{error: err, reason: reason})
 }
 
 // SuppressionOf returns the reason that [Suppress] attached to err. It returns "" if there is no valid reason, or if an outer
 // wrapper has made err retryable.
 func SuppressionOf(err error) SuppressionReason {
-	if marked, ok := errors.AsType[*suppressError](err); ok && IsPermanent(err) && marked.reason.check() == nil {
-		return marked.reason
+	marked, ok := errors.AsType[*suppressError](err)
+	if !ok || !IsPermanent(err) || marked.reason.check() != nil {
+		return ""
 	}
-	return ""
+	return marked.reason
 }
 
 type suppressError struct {
@@ -361,11 +362,14 @@ func (e *suppressError) Unwrap() error { return e.error }
 
 // Snooze returns an error with which WorkerConfig.Prepare postpones a job, by at least a second and at most [Horizon]. That
 // uses no attempt, rate limit slot or retry time. The job still fails if it expires meanwhile.
-func Snooze(until time.Time) error { return &snoozeError{until} }
+func Snooze(until time.Time) error { return &snoozeError{until: until} }
 
 // Skip returns an error with which WorkerConfig.Prepare cancels a job. The reason becomes the job's Reason, truncated to
 // 255 bytes. It is "skipped" by default, and for every sensitive job.
-func Skip(reason string) error { return &skipError{cmp.Or(cleanText(reason, 255), "skipped")} }
+func Skip(reason string) error {
+	reason = cleanText(reason, maxTextBytes)
+	return &skipError{reason: cmp.Or(reason, "skipped")}
+}
 
 type snoozeError struct{ until time.Time }
 

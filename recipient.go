@@ -13,9 +13,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// formsListed limits the search for a recipient's spellings to about a second in interactive calls. Typical tables need
+// maxSearchSteps limits the search for a recipient's spellings to about a second in interactive calls. Typical tables need
 // a hundredth of that.
-const formsListed = 1000
+const maxSearchSteps = 1000
 
 // recipientKeys returns the keys under which the recipient's jobs may be stored. A nil tenant or an empty channel
 // matches all. Each job matches at most one key. For steps, see store.Forms.
@@ -82,7 +82,7 @@ func (k *recipientKeys) add(channel Channel, key string) {
 	}
 
 	if added == everywhere {
-		*k = slices.DeleteFunc(*k, func(there store.RecipientKey) bool { return there.Key == key })
+		*k = slices.DeleteFunc(*k, func(other store.RecipientKey) bool { return other.Key == key })
 	}
 	*k = append(*k, added)
 }
@@ -92,12 +92,14 @@ func isRecipientKey(key string) bool { return checkRecipient("RecipientKey", "",
 
 // letters returns the distinct search terms for the recipient's possible keys. Jobs stored before RecipientKey was
 // configured may use any spelling as their key. False matches are harmless, because the caller compares the results.
-func (c *Client) letters(found recipientKeys, channels []Channel, recipient string) (all []string) {
+func (c *Client) letters(found recipientKeys, channels []Channel, recipient string) []string {
+	var all []string
 	add := func(text string) {
 		text = address.Letters(text)
-		if !slices.ContainsFunc(all, func(there string) bool {
-			return there == text || (c.ownKeys && strings.EqualFold(there, text)) // the search covers both cases
-		}) {
+		covered := slices.ContainsFunc(all, func(other string) bool {
+			return other == text || (c.ownKeys && strings.EqualFold(other, text)) // the search covers both cases
+		})
+		if !covered {
 			all = append(all, text)
 		}
 	}
@@ -131,10 +133,14 @@ func (c *Client) channelsOf(ctx context.Context, server *pgxpool.Pool, tenant *s
 	}
 
 	used, err := c.store.Channels(ctx, server, tenant)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, ch := range used {
 		channels = append(channels, Channel(ch))
 	}
-	return channels, err
+	return channels, nil
 }
 
 func (c *Client) knownChannels() []Channel {
@@ -170,13 +176,15 @@ func (s *spellings) filter() store.Filter {
 	return store.Filter{Tenant: s.tenant, RecipientKeys: s.keys, Addresses: s.addresses}
 }
 
-func (c *Client) findSpellings(ctx context.Context, server *pgxpool.Pool, tenant *string, recipient string, steps int) (s *spellings, err error) {
-	s = &spellings{c: c, server: server, tenant: tenant, steps: steps}
-	s.keys, err = c.recipientKeys(ctx, server, tenant, "", recipient, steps)
+func (c *Client) findSpellings(
+	ctx context.Context, server *pgxpool.Pool, tenant *string, recipient string, steps int,
+) (*spellings, error) {
+	keys, err := c.recipientKeys(ctx, server, tenant, "", recipient, steps)
 	if err != nil {
 		return nil, err
 	}
 
+	s := &spellings{c: c, server: server, tenant: tenant, steps: steps, keys: keys}
 	if err := s.addAddress(ctx, recipient); err != nil {
 		return nil, err
 	}
@@ -201,6 +209,10 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 
 	slices.Sort(letters)
 	forms, err := s.c.store.AddressForms(ctx, s.server, s.tenant, slices.Compact(letters), address.Dropped(), false, s.steps)
+	if err != nil {
+		return err
+	}
+
 	for _, form := range forms {
 		for _, ch := range channels {
 			if s.c.bareRecipient(ch, form.Recipient) == s.c.bareRecipient(ch, recipient) {
@@ -208,7 +220,7 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 func (s *spellings) addMailbox(ctx context.Context, mailbox string) error {
@@ -221,17 +233,25 @@ func (s *spellings) addMailbox(ctx context.Context, mailbox string) error {
 	}
 
 	named, err := s.c.store.NamedForms(ctx, s.server, s.tenant, mailbox)
+	if err != nil {
+		return err
+	}
+
 	for _, form := range append(forms, named...) {
 		if address.Mailbox(form.Recipient) == mailbox {
 			s.add("", form)
 		}
 	}
-	return err
+	return nil
 }
 
-func (s *spellings) addNumber(ctx context.Context, typed, number string) (err error) {
-	if isID, err := s.isID(ctx, typed); isID || err != nil {
+func (s *spellings) addNumber(ctx context.Context, typed, number string) error {
+	isID, err := s.isID(ctx, typed)
+	if err != nil {
 		return err
+	}
+	if isID {
+		return nil
 	}
 
 	s.numbers, err = s.internationals(ctx, number)
@@ -246,18 +266,25 @@ func (s *spellings) addNumber(ctx context.Context, typed, number string) (err er
 	}
 
 	forms, err := s.forms(ctx, formats, append(address.Dropped(), "/"))
+	if err != nil {
+		return err
+	}
+
 	for _, form := range forms {
 		if slices.Contains(formats, address.Number(form.Key)) && !s.isForeign(form) {
 			s.add(phoneChannel(form.Key), form)
 		}
 	}
-	return err
+	return nil
 }
 
 // isForeign reports whether the key of a job shows that its national number belongs to another country than the recipient's.
 func (s *spellings) isForeign(form store.Form) bool {
 	key := address.Number(form.JobKey)
-	return strings.HasPrefix(key, "+") && !slices.Contains(s.numbers, key) && slices.Contains(address.Formats(key), address.Number(form.Key))
+	if !strings.HasPrefix(key, "+") || slices.Contains(s.numbers, key) {
+		return false
+	}
+	return slices.Contains(address.Formats(key), address.Number(form.Key))
 }
 
 // phoneChannel returns the channel on which key is a phone number, or "" for all channels. On other channels than SMS,
@@ -279,16 +306,21 @@ func (s *spellings) isID(ctx context.Context, text string) (bool, error) {
 	}
 
 	job, err := s.latestTo(ctx, store.RecipientKey{Key: text})
-	return job != nil && job.Channel != string(ChannelSMS), err
+	if err != nil {
+		return false, err
+	}
+	return job != nil && job.Channel != string(ChannelSMS), nil
 }
 
 // internationals returns number in international format. Unless the client's configuration converts a national number,
 // it looks for jobs under every country code.
-func (s *spellings) internationals(ctx context.Context, number string) (numbers []string, err error) {
-	for _, known := range []string{number, address.Number(s.c.recipientKey(ChannelSMS, number))} {
-		if strings.HasPrefix(known, "+") {
-			return []string{known}, nil
-		}
+func (s *spellings) internationals(ctx context.Context, number string) ([]string, error) {
+	converted := address.Number(s.c.recipientKey(ChannelSMS, number))
+	if strings.HasPrefix(number, "+") {
+		return []string{number}, nil
+	}
+	if strings.HasPrefix(converted, "+") {
+		return []string{converted}, nil
 	}
 
 	const shortestWithoutPlus = 11 // shorter numbers are probably national
@@ -306,6 +338,7 @@ func (s *spellings) internationals(ctx context.Context, number string) (numbers 
 		return nil, err
 	}
 
+	var numbers []string
 	for _, form := range forms {
 		job, err := s.latestTo(ctx, store.RecipientKey{Key: form.Key, Channel: string(phoneChannel(form.Key))})
 		if err != nil {
@@ -341,16 +374,20 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	}
 
 	addresses, err := s.c.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
-	forms = append(forms, addresses...)
 	if err != nil {
-		return forms, err
+		return nil, err
 	}
-	if steps > 0 {
+	forms = append(forms, addresses...)
+
+	if steps > 0 { // only an erasure searches the events
 		return forms, nil
 	}
 
 	copies, err := s.c.store.EventForms(ctx, s.server, letters, dropped)
-	return append(forms, copies...), err
+	if err != nil {
+		return nil, err
+	}
+	return append(forms, copies...), nil
 }
 
 // latestTo returns the tenant's newest job with the given key or address, or nil.
@@ -359,9 +396,12 @@ func (s *spellings) latestTo(ctx context.Context, to ...store.RecipientKey) (*st
 }
 
 func (s *spellings) latest(ctx context.Context, f store.Filter) (*store.Job, error) {
-	page, err := s.c.store.List(ctx, s.server, f, uuid.Max, 1, listScan)
-	if len(page.Jobs) == 0 {
+	page, err := s.c.store.List(ctx, s.server, f, uuid.Max, 1, listScanTime)
+	if err != nil {
 		return nil, err
+	}
+	if len(page.Jobs) == 0 {
+		return nil, nil
 	}
 	return &page.Jobs[0], nil
 }
@@ -373,8 +413,8 @@ func (s *spellings) latest(ctx context.Context, f store.Filter) (*store.Job, err
 // million. The tag is a keyed hash, so it cannot be computed from a guessed address. The key is that of the suppression
 // list, and is created on first use. An empty recipient has an empty tag.
 func (c *Client) RecipientTagger(ctx context.Context) (func(channel Channel, recipient string) string, error) {
-	if c.broken != nil {
-		return nil, c.broken
+	if c.scopeErr != nil {
+		return nil, c.scopeErr
 	}
 
 	secret, err := c.store.Secret(ctx, c.pool)
@@ -386,6 +426,7 @@ func (c *Client) RecipientTagger(ctx context.Context) (func(channel Channel, rec
 		if recipient == "" {
 			return ""
 		}
-		return mask.Tag(secret.Hash("tag\x00" + address.Canonical(string(channel), recipient)))
+		canonical := address.Canonical(string(channel), recipient)
+		return mask.Tag(secret.Hash("tag\x00" + canonical))
 	}, nil
 }

@@ -27,10 +27,13 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 
 			rows, err := c.store.Jobs(ctx, q, c.tenant, id)
 			job, err := c.only(rows, err)
-			if err == nil && !done {
-				err = notRedrivable(&rows[0])
+			if err != nil {
+				return Job{}, err
 			}
-			return job, err
+			if !done {
+				return job, notRedrivable(&rows[0])
+			}
+			return job, nil
 		},
 		done:    c.logJob("job.redriven", op),
 		refused: c.logRefusal("job.redriven_refused", op),
@@ -39,6 +42,8 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 }
 
 func notRedrivable(job *store.Job) error {
+	failed := job.Status == store.StatusFailed || job.Status == store.StatusDeadLettered
+
 	switch {
 	case job.Withdrawn != "":
 		return fmt.Errorf("%w, and this job was cancelled or replaced after it failed", ErrNotRedrivable)
@@ -46,7 +51,7 @@ func notRedrivable(job *store.Job) error {
 		return fmt.Errorf("%w, and a sensitive payload is erased when its job ends", ErrNotRedrivable)
 	case job.Superseded():
 		return fmt.Errorf("%w, and only until its fallback starts", ErrNotRedrivable)
-	case (job.Status == store.StatusFailed || job.Status == store.StatusDeadLettered) && job.Category != "" && job.ExpiresAt.IsZero() && job.ErasedAt.IsZero():
+	case failed && job.Category != "" && job.ExpiresAt.IsZero() && job.ErasedAt.IsZero():
 		return fmt.Errorf("%w, and only until the expiry that its category's policy sets", ErrNotRedrivable)
 	}
 
@@ -82,7 +87,11 @@ type Redriven struct {
 	Remaining int // items that still match the parameters, counted up to 100,000
 }
 
-const maxRedrive = 1000
+// The number of jobs or events that one call redrives.
+const (
+	defaultRedrive = 100
+	maxRedrive     = 1000
+)
 
 // RedriveMany redrives up to 1,000 failed or dead-lettered jobs, oldest first. Concurrent calls never redrive the same
 // job twice. For larger backlogs, see [Client.StartRedrive].
@@ -90,7 +99,7 @@ const maxRedrive = 1000
 // Under a short statement timeout, the work is split into several transactions. If a later one fails, RedriveMany
 // returns the partial result without an error.
 func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, error) {
-	p.Limit = cmp.Or(p.Limit, 100)
+	p.Limit = cmp.Or(p.Limit, defaultRedrive)
 	bulk, err := c.bulk(ctx, p)
 	if err != nil {
 		return Redriven{}, err
@@ -100,10 +109,13 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	var after uuid.UUID
 	for total.Jobs < p.Limit {
 		retried, last, err := c.redriveSome(ctx, &bulk, after, p.Limit-total.Jobs, p.Operation)
-		if err != nil && total.Jobs == 0 {
+		if err != nil {
+			if total.Jobs > 0 {
+				break // return the partial result
+			}
 			return Redriven{}, databaseError("redrive", err)
 		}
-		if err != nil || last == uuid.Nil {
+		if last == uuid.Nil {
 			break
 		}
 
@@ -113,8 +125,13 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 
 	c.warn(ctx, "redrive", diagnose.Target{Evident: duplicateWarning(total)})
 	done := Redriven{Retried: total.Jobs, Remaining: c.store.RedrivableLeft(ctx, c.pool, &bulk)}
-	c.log.Info("jobs.redriven", "status", cmp.Or(p.Status, StatusDeadLettered), "retried", done.Retried, "remaining", done.Remaining,
-		"byRecipient", p.Recipient != "", "actor", p.Operation.Actor)
+	c.log.Info("jobs.redriven",
+		"status", cmp.Or(p.Status, StatusDeadLettered),
+		"retried", done.Retried,
+		"remaining", done.Remaining,
+		"byRecipient", p.Recipient != "",
+		"actor", p.Operation.Actor,
+	)
 
 	if done.Retried > 0 {
 		c.wakers.wake(ctx)
@@ -132,15 +149,19 @@ func duplicateWarning(n store.RedriveCount) string {
 
 // redriveSome redrives up to limit jobs with IDs above after. It returns the count and the last ID tried, or uuid.Nil
 // if no jobs remain.
-func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, op Operation) (retried store.RedriveCount, last uuid.UUID, err error) {
+func (c *Client) redriveSome(
+	ctx context.Context, bulk *store.Bulk, after uuid.UUID, limit int, op Operation,
+) (retried store.RedriveCount, last uuid.UUID, err error) {
 	found, err := c.store.Redrivable(ctx, c.pool, bulk, after, limit)
-	if err == nil && len(found) == 0 && after == uuid.Nil { // report a read-only database even if nothing matches
+	if err != nil {
+		return retried, uuid.Nil, err
+	}
+
+	if len(found) == 0 && after == uuid.Nil { // report a read-only database even if nothing matches
 		err = c.inTx(ctx, func(q store.Querier) error {
 			_, err := c.store.RedriveMany(ctx, q, bulk, nil, store.By{})
 			return err
 		})
-	}
-	if err != nil {
 		return retried, uuid.Nil, err
 	}
 	if len(found) == 0 {
@@ -155,12 +176,13 @@ func (c *Client) redriveSome(ctx context.Context, bulk *store.Bulk, after uuid.U
 	return retried, last, err
 }
 
+// bulk validates p and converts it to the store's filter.
 func (c *Client) bulk(ctx context.Context, p RedriveParams) (store.Bulk, error) {
 	p.Status = cmp.Or(p.Status, StatusDeadLettered)
 	b := store.Bulk{Tenant: c.tenant, Since: p.Since}
 	switch {
-	case c.broken != nil:
-		return b, c.broken
+	case c.scopeErr != nil:
+		return b, c.scopeErr
 	case p.Status != StatusDeadLettered && p.Status != StatusFailed:
 		return b, invalid("Status", "must be DEAD_LETTERED or FAILED")
 	case p.Limit < 1 || p.Limit > maxRedrive:
@@ -181,17 +203,18 @@ func (c *Client) bulk(ctx context.Context, p RedriveParams) (store.Bulk, error) 
 	}
 
 	b.Status, _ = p.Status.number()
-	tenant, err := c.narrow(p.Tenant)
+	b.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
 		return b, err
 	}
 
-	b.Tenant = tenant
 	if p.Recipient != "" {
-		b.RecipientKeys, err = c.recipientKeys(ctx, c.pool, tenant, "", p.Recipient, 0)
+		b.RecipientKeys, err = c.recipientKeys(ctx, c.pool, b.Tenant, "", p.Recipient, 0)
+		if err != nil {
+			return b, databaseError("redrive", err)
+		}
 	}
-
-	return b, databaseError("redrive", err)
+	return b, nil
 }
 
 // redriveInterval validates a redrive rate and converts it to an interval.
@@ -292,8 +315,8 @@ const (
 	RedriveCancelled RedriveState = "cancelled"
 )
 
-// countingFor limits the initial count, which blocks the caller.
-const countingFor = 2 * time.Second
+// maxScanTime limits a count or a bulk cancellation, which blocks the caller.
+const maxScanTime = 2 * time.Second
 
 // StartRedrive counts the jobs that match p and starts a background redrive, which workers carry out. Use
 // [Client.GetRedrive] to follow its progress.
@@ -307,13 +330,14 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 		return Redrive{}, err
 	}
 
-	count, more, err := c.store.CountChosen(ctx, c.pool, &r.Choice, countingFor)
+	count, more, err := c.store.CountChosen(ctx, c.pool, &r.Choice, maxScanTime)
 	if err != nil {
 		return Redrive{}, databaseError("start a redrive", err)
 	}
 
 	r.Total = count.Jobs
 	r.More = more
+
 	target := c.target(p.Tenant, p.Channel)
 	target.Evident = duplicateWarning(count)
 	if p.Channel != "" {
@@ -342,7 +366,10 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 				started, err = c.store.StartRedrive(ctx, q, &r)
 				return err
 			})
-			return c.redriveFromRow(&started), err
+			if err != nil {
+				return Redrive{}, err
+			}
+			return c.redriveFromRow(&started), nil
 		},
 		done: func(r Redrive) {
 			c.log.Info("redrive.started", "redriveId", r.ID, "total", r.Total, "actor", p.Operation.Actor)
@@ -353,7 +380,7 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 }
 
 // newRedrive validates p and builds the redrive's row, without the count.
-func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store.Redrive, err error) {
+func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.Redrive, error) {
 	bulk, err := c.bulk(ctx, RedriveParams{
 		Status:    p.Status,
 		Recipient: p.Recipient,
@@ -364,22 +391,19 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (r store
 		Limit:     1,
 	})
 	if err != nil {
-		return r, err
+		return store.Redrive{}, err
 	}
 
-	r = store.Redrive{
+	r := store.Redrive{
 		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
 		Owner:     c.tenant,
 		PerSecond: p.PerSecond,
 		By:        store.By(p.Operation),
 	}
 
-	if p.Channel != "" {
-		if err := checkChannel("Channel", p.Channel); err != nil {
-			return r, err
-		}
+	if err := checkOptionalName("Channel", string(p.Channel)); err != nil {
+		return r, err
 	}
-
 	if err := checkTime("Until", p.Until); err != nil {
 		return r, err
 	}
@@ -430,8 +454,8 @@ func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
 // GetRedrive returns the redrive with the given ID, or [ErrNotFound]. A tenant-scoped client sees only redrives started
 // by clients of the same tenant.
 func (c *Client) GetRedrive(ctx context.Context, id uuid.UUID) (r Redrive, err error) {
-	if c.broken != nil {
-		return Redrive{}, c.broken
+	if c.scopeErr != nil {
+		return Redrive{}, c.scopeErr
 	}
 	r, err = c.redrive(ctx, c.pool, id)
 	return r, databaseError("get a redrive", err)
@@ -439,11 +463,11 @@ func (c *Client) GetRedrive(ctx context.Context, id uuid.UUID) (r Redrive, err e
 
 func (c *Client) redrive(ctx context.Context, q store.Querier, id uuid.UUID) (Redrive, error) {
 	row, ok, err := c.store.RedriveByID(ctx, q, id, c.tenant)
-	if err == nil && !ok {
-		err = ErrNotFound
-	}
 	if err != nil {
 		return Redrive{}, err
+	}
+	if !ok {
+		return Redrive{}, ErrNotFound
 	}
 	return c.redriveFromRow(&row), nil
 }
@@ -451,17 +475,12 @@ func (c *Client) redrive(ctx context.Context, q store.Querier, id uuid.UUID) (Re
 // Redrives returns up to 1,000 redrives, newest first. A tenant-scoped client sees only redrives started by clients of
 // the same tenant.
 func (c *Client) Redrives(ctx context.Context) ([]Redrive, error) {
-	if c.broken != nil {
-		return nil, c.broken
+	if c.scopeErr != nil {
+		return nil, c.scopeErr
 	}
 
 	rows, err := c.store.Redrives(ctx, c.pool, c.tenant)
-	all := make([]Redrive, len(rows))
-	for i := range rows {
-		all[i] = c.redriveFromRow(&rows[i])
-	}
-
-	return all, databaseError("list redrives", err)
+	return fromRows(rows, c.redriveFromRow), databaseError("list redrives", err)
 }
 
 // PauseRedrive pauses a redrive until [Client.ResumeRedrive] is called. Jobs that are already requeued are still
@@ -492,17 +511,21 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 	return perform(ctx, c, ownTx, action[Redrive]{
 		name: "change a redrive",
 		op:   op,
-		run: func(q store.Querier) (r Redrive, err error) {
+		run: func(q store.Querier) (Redrive, error) {
+			var err error
 			changed, err = c.store.ChangeRedrive(ctx, q, id, c.tenant, states, string(to), store.By(op))
 			if err != nil {
-				return r, err
+				return Redrive{}, err
 			}
 
-			r, err = c.redrive(ctx, q, id)
-			if err == nil && r.State != to && !r.EndedAt.IsZero() {
-				err = ErrRedriveOver
+			r, err := c.redrive(ctx, q, id)
+			if err != nil {
+				return Redrive{}, err
 			}
-			return r, err
+			if r.State != to && !r.EndedAt.IsZero() {
+				return r, ErrRedriveOver
+			}
+			return r, nil
 		},
 		done: func(r Redrive) {
 			if changed {

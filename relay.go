@@ -135,7 +135,14 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 
 	s := newStore(cfg.Schema)
 	s.DetailedEvents = cfg.EventDetails
-	return &Relay{cfg: cfg, pool: pool, store: s, log: cfg.Logger.With("relayId", cfg.ID), schedule: schedule}, nil
+
+	return &Relay{
+		cfg:      cfg,
+		pool:     pool,
+		store:    s,
+		log:      cfg.Logger.With("relayId", cfg.ID),
+		schedule: schedule,
+	}, nil
 }
 
 // defaultMaxEventDelay caps the backoff for events without a retry schedule.
@@ -144,11 +151,8 @@ const defaultMaxEventDelay = 5 * time.Minute
 func (cfg RelayConfig) withDefaults() RelayConfig {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
 
-	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Concurrency == 0 {
 		cfg.Concurrency = cmp.Or(onlyEndpoint(cfg.Publisher).Concurrency, 500)
 	}
@@ -165,13 +169,16 @@ func (cfg RelayConfig) withDefaults() RelayConfig {
 
 func (cfg *RelayConfig) validate() error {
 	const day = 24 * time.Hour
+	endpointLimit := onlyEndpoint(cfg.Publisher).Concurrency
+
 	switch {
 	case !schema.ValidName(cfg.Schema):
 		return invalid("Schema", schemaRule)
 	case cfg.Concurrency < 1 || cfg.Concurrency > 10_000:
 		return invalid("Concurrency", "must be between 1 and 10,000")
-	case onlyEndpoint(cfg.Publisher).Concurrency > 0 && cfg.Concurrency > onlyEndpoint(cfg.Publisher).Concurrency:
-		return invalid("Concurrency", fmt.Sprintf("must not exceed the concurrency of the publisher's only endpoint (%d)", onlyEndpoint(cfg.Publisher).Concurrency))
+	case endpointLimit > 0 && cfg.Concurrency > endpointLimit:
+		rule := fmt.Sprintf("must not exceed the concurrency of the publisher's only endpoint (%d)", endpointLimit)
+		return invalid("Concurrency", rule)
 	case cfg.MaxAttempts < 0 || cfg.MaxAttempts > MaxAttemptsLimit:
 		return invalid("MaxAttempts", fmt.Sprintf("must be between 0 and %d", MaxAttemptsLimit))
 	case cfg.EventRetention != 0 && cfg.EventRetention < time.Minute:
@@ -183,7 +190,7 @@ func (cfg *RelayConfig) validate() error {
 	}
 
 	return errors.Join(
-		checkName("ID", cfg.ID, 255),
+		checkName("ID", cfg.ID, maxTextBytes),
 		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
 		checkDuration("Timeout", cfg.Timeout, time.Millisecond, day/2),
 		checkDuration("Lease", cfg.Lease, max(time.Second, cfg.Timeout+LeaseMargin), day),
@@ -223,21 +230,23 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 	r.engine.Store(e)
 
 	if r.cfg.Client != nil {
-		defer r.cfg.Client.relays.add(e.Wake)()
+		removeWaker := r.cfg.Client.relays.add(e.Wake)
+		defer removeWaker()
 	}
 	if !r.cfg.PollOnly {
-		defer r.listen(ctx, own)()
+		waitForListener := r.listen(ctx, own)
+		defer waitForListener()
 	}
 	if !r.embedded && !testmode.Get(&r.cfg).DisableHeartbeat {
-		defer r.register(ctx, own)()
+		waitForHeartbeat := r.register(ctx, own)
+		defer waitForHeartbeat()
 	}
 
-	handedBack, unrecorded := e.Run(ctx)
-	if handedBack == 0 && unrecorded == 0 {
-		return nil
+	released, unrecorded := e.Run(ctx)
+	if released != 0 || unrecorded != 0 {
+		return fmt.Errorf("%w: %d unacknowledged events released, %d outcomes not recorded", ErrDrainTimeout, released, unrecorded)
 	}
-
-	return fmt.Errorf("%w: %d unacknowledged events released, %d outcomes not recorded", ErrDrainTimeout, handedBack, unrecorded)
+	return nil
 }
 
 // register keeps the relay's settings registered until ctx ends.
@@ -251,33 +260,34 @@ func (r *Relay) register(ctx context.Context, own *pgxpool.Pool) (wait func()) {
 		Row:    store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
 	}
 
-	var running sync.WaitGroup
-	running.Go(func() { process.Run(ctx) })
-	return func() { dbpool.Within(time.Second, running.Wait) }
+	var wg sync.WaitGroup
+	wg.Go(func() { process.Run(ctx) })
+	return func() { dbpool.Within(time.Second, wg.Wait) }
 }
 
 // settings returns what must match among the relays of the outbox.
 func (r *Relay) settings() []registration.Setting {
 	only := onlyEndpoint(r.cfg.Publisher)
 	all := []registration.Setting{
-		registration.New(registration.Key{Name: "WEBHOOK_EVENT_DETAILS", Field: "EventDetails"}, r.cfg.EventDetails),
-		registration.New(registration.Key{Name: "WEBHOOK_MAX_ATTEMPTS", Field: "MaxAttempts"}, cmp.Or(only.MaxAttempts, r.cfg.MaxAttempts)),
+		registeredSetting("WEBHOOK_EVENT_DETAILS", "EventDetails", r.cfg.EventDetails),
+		registeredSetting("WEBHOOK_MAX_ATTEMPTS", "MaxAttempts", cmp.Or(only.MaxAttempts, r.cfg.MaxAttempts)),
 	}
 
 	if only.Name != "" { // the target is not secret: webhook_endpoints stores it too
-		all = append(all, registration.New(registration.Key{Name: "WEBHOOK_URL", Field: "Publisher"}, only.Target))
+		all = append(all, registeredSetting("WEBHOOK_URL", "Publisher", only.Target))
 	}
 
 	return append(all, registration.Of(r.cfg.Publisher)...)
 }
 
 // eventRetentionSettings omits a zero retention, which leaves deletion to other processes.
-func eventRetentionSettings(published, parked time.Duration) (all []registration.Setting) {
+func eventRetentionSettings(published, parked time.Duration) []registration.Setting {
+	var all []registration.Setting
 	if published != 0 {
-		all = append(all, registration.New(registration.Key{Name: "EVENT_RETENTION_DAYS", Field: "EventRetention"}, published))
+		all = append(all, registeredSetting("EVENT_RETENTION_DAYS", "EventRetention", published))
 	}
 	if parked != 0 {
-		all = append(all, registration.New(registration.Key{Name: "PARKED_EVENT_RETENTION_DAYS", Field: "ParkedRetention"}, parked))
+		all = append(all, registeredSetting("PARKED_EVENT_RETENTION_DAYS", "ParkedRetention", parked))
 	}
 	return all
 }
@@ -366,7 +376,12 @@ func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
 	if ep.Name == "" {
 		return relay.Endpoint{}
 	}
-	if err := errors.Join(checkName("Endpoint.Name", ep.Name, maxEndpointBytes), checkText("Endpoint.Target", ep.Target, maxEndpointBytes)); err != nil {
+
+	err := errors.Join(
+		checkName("Endpoint.Name", ep.Name, maxEndpointBytes),
+		checkText("Endpoint.Target", ep.Target, maxEndpointBytes),
+	)
+	if err != nil {
 		r.log.Error("endpoint.invalid", "rule", err.Error())
 		return relay.Endpoint{}
 	}
@@ -421,15 +436,16 @@ func topicOf(status int16) string {
 
 // publish makes one attempt and classifies the result.
 func (r *Relay) publish(ctx context.Context, e *relay.Event) relay.Result {
-	return publishResult(publishOnce(ctx, r.cfg.Publisher, eventOf(e)))
+	err := publishOnce(ctx, r.cfg.Publisher, eventOf(e))
+	return publishResult(err)
 }
 
 func publishOnce(ctx context.Context, p Publisher, e Event) error {
 	pending, err := p.Start(ctx, e)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case pending == nil:
+	}
+	if pending == nil {
 		return errors.New("the publisher returned neither a Pending nor an error")
 	}
 	return pending.Wait(ctx)
@@ -571,6 +587,15 @@ func outboxStats(o store.Outbox) OutboxStats {
 	return stats
 }
 
+// Defaults and limits for deliveries to tenants' endpoints.
+const (
+	defaultWebhookConcurrency  = 2000
+	defaultWebhookAttempts     = 10
+	defaultWebhookRetention    = 30 * 24 * time.Hour
+	tenantEndpointConcurrency  = 10
+	tenantEndpointDisableAfter = 5 * 24 * time.Hour
+)
+
 // tenantRelay is a Relay that publishes tenants' deliveries instead of the outbox. It shares no capacity or connections
 // with the operator's relay, and starts only when the first endpoint exists.
 type tenantRelay struct {
@@ -580,16 +605,16 @@ type tenantRelay struct {
 	woken    chan struct{}
 }
 
-func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err error) {
-	t = &tenantRelay{webhooks: *cfg.TenantWebhooks, woken: make(chan struct{}, 1)}
-	t.keys, err = t.webhooks.keys()
+func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error) {
+	keys, err := cfg.TenantWebhooks.keys()
 	if err != nil {
 		return nil, err
 	}
+	t := &tenantRelay{webhooks: *cfg.TenantWebhooks, keys: keys, woken: make(chan struct{}, 1)}
 
 	r := t.webhooks.Relay
-	r.Concurrency = cmp.Or(r.Concurrency, 2000)
-	r.MaxAttempts = cmp.Or(r.MaxAttempts, 10)
+	r.Concurrency = cmp.Or(r.Concurrency, defaultWebhookConcurrency)
+	r.MaxAttempts = cmp.Or(r.MaxAttempts, defaultWebhookAttempts)
 	r, err = cfg.relayConfig("TenantWebhooks.Relay", r)
 	if err != nil {
 		return nil, err
@@ -607,20 +632,22 @@ func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (t *tenantRelay, err
 }
 
 func (t *tenantRelay) retention() time.Duration {
-	return cmp.Or(t.webhooks.Retention, 30*24*time.Hour)
+	return cmp.Or(t.webhooks.Retention, defaultWebhookRetention)
 }
 
 // settings returns what must match among the processes that use tenants' endpoints. t may be nil.
 func (t *tenantRelay) settings() []registration.Setting {
 	if t == nil {
-		return []registration.Setting{(*keyring.Ring)(nil).Setting()}
+		var noKeys *keyring.Ring
+		return []registration.Setting{noKeys.Setting()}
 	}
 
-	return append([]registration.Setting{
+	all := []registration.Setting{
 		t.keys.Setting(),
-		registration.New(registration.Key{Name: "TENANT_WEBHOOK_RETENTION_DAYS", Field: "TenantWebhooks.Retention"}, t.retention()),
-		registration.New(registration.Key{Name: "WEBHOOK_MAX_ATTEMPTS", Field: "TenantWebhooks.Relay.MaxAttempts"}, t.cfg.MaxAttempts),
-	}, registration.Of(t.webhooks.Sender)...)
+		registeredSetting("TENANT_WEBHOOK_RETENTION_DAYS", "TenantWebhooks.Retention", t.retention()),
+		registeredSetting("WEBHOOK_MAX_ATTEMPTS", "TenantWebhooks.Relay.MaxAttempts", t.cfg.MaxAttempts),
+	}
+	return append(all, registration.Of(t.webhooks.Sender)...)
 }
 
 // wake makes the relay poll or, if it has not started, check for endpoints.
@@ -635,26 +662,32 @@ func (t *tenantRelay) wake() {
 // run waits for an endpoint on the worker's connections, and then runs the relay. Creating an endpoint sends a NOTIFY, so
 // the wait needs to poll only while the worker is not listening.
 func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func() bool) error {
-	for check := true; ctx.Err() == nil; timing.Sleep(ctx, timing.Jitter(time.Second, rand.Float64())) {
+	mustCheck := true
+	for ctx.Err() == nil {
 		select {
 		case <-t.woken:
+			mustCheck = true
 		default:
-			if !check && listening() {
-				continue
+		}
+
+		if mustCheck || !listening() {
+			inUse, err := t.endpointsInUse(ctx, own)
+			if inUse {
+				return t.Relay.run(ctx, t.engineConfig)
 			}
+			mustCheck = err != nil // the worker logs database errors
 		}
 
-		call, cancel := context.WithTimeout(ctx, 3*time.Second)
-		used, err := t.store.WebhooksInUse(call, own)
-		cancel()
-		check = err != nil
-
-		if used { // the worker logs database errors
-			return t.Relay.run(ctx, t.engineConfig)
-		}
+		timing.Sleep(ctx, timing.Jitter(time.Second, rand.Float64()))
 	}
 
 	return nil
+}
+
+func (t *tenantRelay) endpointsInUse(ctx context.Context, own *pgxpool.Pool) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	return t.store.WebhooksInUse(ctx, own)
 }
 
 func (t *tenantRelay) engineConfig(own *pgxpool.Pool) relay.Config {
@@ -682,8 +715,8 @@ func tenantEndpointOf(e *relay.Event) relay.Endpoint {
 	return relay.Endpoint{
 		Name:         to.ID,
 		Target:       to.Target,
-		Concurrency:  10,
-		DisableAfter: 5 * 24 * time.Hour,
+		Concurrency:  tenantEndpointConcurrency,
+		DisableAfter: tenantEndpointDisableAfter,
 		Schedule:     string(ScheduleWebhooks),
 	}
 }
@@ -698,7 +731,8 @@ func (t *tenantRelay) publish(ctx context.Context, e *relay.Event) relay.Result 
 	if err != nil {
 		// The endpoint is not at fault, and another worker may have the key. The delay grows in case none does.
 		t.log.Error("webhook.secret_unreadable", "endpoint", to.ID)
-		delay := min(max(e.ClaimedAt.Sub(e.CreatedAt)/4, time.Second), 10*time.Minute)
+		age := e.ClaimedAt.Sub(e.CreatedAt)
+		delay := min(max(age/4, time.Second), 10*time.Minute)
 		return relay.Result{Class: relay.Skipped, Error: store.SecretUnreadable, RetryAfter: delay}
 	}
 

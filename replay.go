@@ -129,7 +129,7 @@ type Replayed struct {
 // happens if the backup has as many candidates as the digest had items, or more, because one was then cancelled or left out. Items
 // that moved to a user's new address, or that SendNow sent early, need request events.
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
-	if err := cmp.Or(c.checkWhole("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
+	if err := cmp.Or(c.checkUnscoped("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
 		return Replayed{}, err
 	}
 
@@ -143,56 +143,47 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		c:        c,
 		op:       p.Operation,
 		events:   h.Events,
+		users:    core.Of(c).StoredUsers().Directory,
 		warnings: map[string]bool{},
 	}
 
-	r.users = core.Of(c).StoredUsers().Directory
 	unclear, warning := h.ListUnclear()
 	for _, id := range unclear {
-		_ = r.note(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
+		_ = r.count(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
 	}
 
-	// The audit entry comes first, so that an interrupted replay has one too.
-	err = c.inTx(ctx, func(q store.Querier) (err error) {
-		r.secret, err = c.store.Secret(ctx, q)
-		if err != nil {
-			return err
-		}
-		return c.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
-	})
-
-	quiet, _ := c.WithWarnings(ctx) // an erasure's warnings name users
-
-	// Erasures and purges come last, because they delete what the others need or add.
-	for _, step := range []func(context.Context) error{r.jobs, r.withdrawals, r.preferences, r.suppressions, r.contacts, r.erasures, r.purges} {
-		if err == nil {
-			err = step(quiet)
-		}
-	}
-
-	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) {
+	err = r.run(ctx)
+	for _, warning := range slices.Sorted(maps.Keys(r.warnings)) { // an interrupted replay has warnings too
 		core.Warn(ctx, c.log, "replay", warning)
 	}
-
-	if err == nil {
-		c.log.Info("history.replayed", "actor", r.op.Actor)
+	if err != nil {
+		return r.Replayed, databaseError("replay", err)
 	}
 
-	return r.Replayed, databaseError("replay", err)
+	c.log.Info("history.replayed", "actor", r.op.Actor)
+	return r.Replayed, nil
 }
 
-func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
-	for i, input := range []io.Reader{p.Events, p.VendorLog} {
-		if input == nil {
-			continue
-		}
+// readHistory parses and validates the inputs.
+func (c *Client) readHistory(p *ReplayParams) (journal.History, error) {
+	var h journal.History
 
-		field := [...]string{"Events", "VendorLog"}[i]
+	if p.Events != nil {
+		if err := h.Read(p.Events, false); err != nil {
+			return h, invalid("Events", err.Error())
+		}
+		if len(h.Events)+len(h.Unclear) == 0 {
+			return h, invalid("Events", "must have an event that can be replayed")
+		}
+	}
+
+	if p.VendorLog != nil {
 		before := len(h.Events)
-		if err := h.Read(input, i == 1); err != nil {
-			return h, invalid(field, err.Error())
-		} else if len(h.Events)+len(h.Unclear) == before {
-			return h, invalid(field, "must have "+[...]string{"an event that can be replayed", "the delivery key of a sent message"}[i])
+		if err := h.Read(p.VendorLog, true); err != nil {
+			return h, invalid("VendorLog", err.Error())
+		}
+		if len(h.Events)+len(h.Unclear) == before {
+			return h, invalid("VendorLog", "must have the delivery key of a sent message")
 		}
 	}
 
@@ -203,20 +194,35 @@ func (c *Client) readHistory(p *ReplayParams) (h journal.History, err error) {
 
 	for i := range h.Events {
 		e := &h.Events[i]
-		err := cmp.Or(checkText("Tenant", e.Tenant, MaxTenantBytes), checkOptionalName("Channel", e.Channel), checkOptionalName("Category", e.Category),
-			checkText("Reason", e.Reason, 255), checkText("Source", e.Source, 255), checkText("JobCategory", e.JobCategory, 4096),
-			checkText("Provider", e.Provider, 64), checkText("Address", e.Address, maxReportAddressBytes))
-
-		if isSuppression(e) {
-			err = cmp.Or(err, SuppressionReason(e.Reason).check())
-		}
-
-		if broken, ok := errors.AsType[*InvalidError](err); ok {
-			return h, invalid("Events", "must be valid: in event "+e.ID.String()+", "+broken.Field+" "+broken.Rule)
+		err := checkReplayedEvent(e)
+		if cause, ok := errors.AsType[*InvalidError](err); ok {
+			return h, invalid("Events", "must be valid: in event "+e.ID.String()+", "+cause.Field+" "+cause.Rule)
 		}
 	}
-
 	return h, nil
+}
+
+func checkReplayedEvent(e *journal.Event) error {
+	const maxJobCategoryBytes = 4096
+
+	err := cmp.Or(
+		checkText("Tenant", e.Tenant, MaxTenantBytes),
+		checkOptionalName("Channel", e.Channel),
+		checkOptionalName("Category", e.Category),
+		checkText("Reason", e.Reason, maxTextBytes),
+		checkText("Source", e.Source, maxTextBytes),
+		checkText("JobCategory", e.JobCategory, maxJobCategoryBytes),
+		checkText("Provider", e.Provider, maxCodeBytes),
+		checkText("Address", e.Address, maxReportAddressBytes),
+	)
+	if err != nil {
+		return err
+	}
+
+	if isSuppression(e) {
+		return SuppressionReason(e.Reason).check()
+	}
+	return nil
 }
 
 func isSuppression(e *journal.Event) bool { return strings.HasPrefix(e.Type, "suppression.") }
@@ -235,7 +241,45 @@ type replay struct {
 	hasPreferences bool
 }
 
-const replayBatch, maxReplayedIDs = 500, 1000
+const (
+	replayBatch    = 500  // jobs per transaction
+	maxReplayedIDs = 1000 // of each kind, in Replayed.Unmatched and Replayed.Failed
+)
+
+// run applies the events, one kind after the other.
+func (r *replay) run(ctx context.Context) error {
+	// The audit entry comes first, so that an interrupted replay has one too.
+	err := r.c.inTx(ctx, func(q store.Querier) (err error) {
+		r.secret, err = r.c.store.Secret(ctx, q)
+		if err != nil {
+			return err
+		}
+		return r.c.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
+	})
+	if err != nil {
+		return err
+	}
+
+	// The steps' own warnings are discarded, because an erasure's warnings name users.
+	quietCtx, _ := r.c.WithWarnings(ctx)
+
+	// Erasures and purges come last, because they delete what the others need or add.
+	steps := []func(context.Context) error{
+		r.jobs,
+		r.withdrawals,
+		r.preferences,
+		r.suppressions,
+		r.contacts,
+		r.erasures,
+		r.purges,
+	}
+	for _, step := range steps {
+		if err := step(quietCtx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // replayFailure is the warning for an event that cannot be applied. It does not stop the others.
 type replayFailure string
@@ -243,13 +287,18 @@ type replayFailure string
 func (f replayFailure) Error() string { return string(f) }
 
 const (
-	errOtherKey  replayFailure = "Some events were hashed with a key that this database lacks. They are from another installation, or the backup is older than the key. Repeat those changes by hand."
-	errNoUsers   replayFailure = "Some events are about stored users. Repeat the replay with USERS=true, or with a client that was passed to package users."
-	errNewerJobs replayFailure = "A purged tenant has jobs that are newer than its purge, so it was not purged again. Purge it, or cancel its older jobs."
+	errOtherKey replayFailure = "Some events were hashed with a key that this database lacks. " +
+		"They are from another installation, or the backup is older than the key. Repeat those changes by hand."
+	errNoUsers replayFailure = "Some events are about stored users. " +
+		"Repeat the replay with USERS=true, or with a client that was passed to package users."
+	errNewerJobs replayFailure = "A purged tenant has jobs that are newer than its purge, so it was not purged again. " +
+		"Purge it, or cancel its older jobs."
+	errNoAddress replayFailure = "Some opt-outs have neither an address nor a hash, because restore events were off. " +
+		"Import a newer export of the suppression list."
 )
 
-// note counts one result. It returns err if the replay must stop.
-func (r *replay) note(counts *ReplayCounts, id uuid.UUID, changed bool, err error) error {
+// count records one result. It returns err if the replay must stop.
+func (r *replay) count(counts *ReplayCounts, id uuid.UUID, changed bool, err error) error {
 	_, failed := errors.AsType[replayFailure](err)
 	switch {
 	case errors.Is(err, ErrNotFound):
@@ -260,7 +309,8 @@ func (r *replay) note(counts *ReplayCounts, id uuid.UUID, changed bool, err erro
 	case failed || errors.Is(err, ErrInvalid) || errors.Is(err, ErrKeysNotGranted):
 		counts.Failed++
 		if counts.Failed <= maxReplayedIDs {
-			r.Failed, r.warnings[err.Error()] = append(r.Failed, id), true
+			r.Failed = append(r.Failed, id)
+			r.warnings[err.Error()] = true
 		}
 	case err != nil:
 		return err
@@ -273,7 +323,8 @@ func (r *replay) note(counts *ReplayCounts, id uuid.UUID, changed bool, err erro
 	return nil
 }
 
-func (r *replay) ofType(topics ...string) (events []*journal.Event) {
+func (r *replay) ofType(topics ...string) []*journal.Event {
+	var events []*journal.Event
 	for i := range r.events {
 		if slices.Contains(topics, r.events[i].Type) {
 			events = append(events, &r.events[i])
@@ -283,15 +334,19 @@ func (r *replay) ofType(topics ...string) (events []*journal.Event) {
 }
 
 // each applies events, oldest first.
-func (r *replay) each(ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply func(context.Context, *journal.Event) (bool, error)) error {
+func (r *replay) each(
+	ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply func(context.Context, *journal.Event) (bool, error),
+) error {
+	hasOtherKey := func(hash string) bool { return hash != r.secret.Format(parseAddressHash(hash)) }
+
 	for _, e := range events {
-		changed := false
-		err := error(errOtherKey)
-		if !slices.ContainsFunc(e.Hashes(), func(h string) bool { return h != r.secret.Format(parseAddressHash(h)) }) {
-			changed, err = apply(store.Replaying(ctx, e.At), e)
+		if slices.ContainsFunc(e.Hashes(), hasOtherKey) {
+			_ = r.count(counts, e.ID, false, errOtherKey) // does not stop the replay
+			continue
 		}
 
-		if err := r.note(counts, e.ID, changed, err); err != nil {
+		changed, err := apply(store.Replaying(ctx, e.At), e)
+		if err := r.count(counts, e.ID, changed, err); err != nil {
 			return err
 		}
 	}
@@ -338,63 +393,91 @@ func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omis
 	return all
 }
 
+// jobs ends the jobs that were cancelled, sent or dead-lettered after the backup.
 func (r *replay) jobs(ctx context.Context) error {
+	requests := r.latestRequests()
+	calls := r.findCalls()
+	calls.omitted = omissionsIn(requests)
+
+	reasons := map[uuid.UUID]string{}
+	for _, e := range requests {
+		_, called := calls.at[e.DecidedBy]
+		_, unknown := calls.unknown[e.DecidedBy]
+
+		switch {
+		case isCancellation(e) && (!called || unknown):
+			reason := cmp.Or(e.Reason, ReasonCancelRequested)
+			reasons[e.JobID] = reason
+			reasons[e.DecidedBy] = reason
+		case called:
+			calls.items[e.DecidedBy] = append(calls.items[e.DecidedBy], e.JobID)
+		}
+	}
+
+	// Cancellations come first, so that no cancelled item is taken for part of a digest.
+	if err := r.cancel(ctx, reasons); err != nil {
+		return err
+	}
+
+	if len(calls.at) == 0 {
+		return nil
+	}
+	return r.endCalls(ctx, calls)
+}
+
+// latestRequests returns each job's request event with the highest sequence number.
+func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
+	requests := map[uuid.UUID]*journal.Event{}
+	for _, e := range r.ofType(journal.RequestFinished) {
+		if last := requests[e.JobID]; last == nil || e.Sequence >= last.Sequence {
+			requests[e.JobID] = e
+		}
+	}
+	return requests
+}
+
+// findCalls returns the jobs that were sent or may have been. It counts the other failures as ignored.
+func (r *replay) findCalls() replayedCalls {
 	calls := replayedCalls{
 		at:      map[uuid.UUID]time.Time{},
 		unknown: map[uuid.UUID]bool{},
 		items:   map[uuid.UUID][]uuid.UUID{},
 	}
 
-	requests := map[uuid.UUID]*journal.Event{}
 	failures := map[uuid.UUID]*journal.Event{}
 	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
-		switch id := e.Subject(); {
-		case e.Type == journal.Sent || e.Outcome == store.RequestSent:
+		id := e.Subject()
+		if e.Type == journal.Sent || e.Outcome == store.RequestSent {
 			if calls.at[id].IsZero() {
 				calls.at[id] = e.At
 			}
 			if e.At.IsZero() {
 				r.warnings["Some records have no ISO 8601 or Unix time. Their jobs count as sent on the day they were due."] = true
 			}
-		case isCancellation(e):
-		case failures[id] == nil || e.Reason != "" || e.At.After(failures[id].At):
-			failures[id] = e
+			continue
 		}
 
-		if last := requests[e.JobID]; e.Type == journal.RequestFinished && (last == nil || e.Sequence >= last.Sequence) {
-			requests[e.JobID] = e
+		if isCancellation(e) {
+			continue
+		}
+		if last := failures[id]; last == nil || e.Reason != "" || e.At.After(last.At) {
+			failures[id] = e
 		}
 	}
 
 	for id, e := range failures {
-		if _, sent := calls.at[id]; !sent && (e.Reason == ReasonAmbiguous || (e.Reason == "" && e.Outcome != store.RequestFailed)) {
-			calls.at[id] = e.At
-			calls.unknown[id] = e.Reason != ""
-		} else {
+		_, sent := calls.at[id]
+		mayBeSent := e.Reason == ReasonAmbiguous || (e.Reason == "" && e.Outcome != store.RequestFailed)
+		if sent || !mayBeSent {
 			r.Ignored++
+			continue
 		}
+
+		calls.at[id] = e.At
+		calls.unknown[id] = e.Reason != ""
 	}
 
-	calls.omitted = omissionsIn(requests)
-	reasons := map[uuid.UUID]string{}
-	for _, e := range requests {
-		_, called := calls.at[e.DecidedBy]
-		if _, unknown := calls.unknown[e.DecidedBy]; isCancellation(e) && (!called || unknown) {
-			reason := cmp.Or(e.Reason, ReasonCancelRequested)
-			reasons[e.JobID], reasons[e.DecidedBy] = reason, reason
-		} else if called {
-			calls.items[e.DecidedBy] = append(calls.items[e.DecidedBy], e.JobID)
-		}
-	}
-
-	if err := r.cancel(ctx, reasons); err != nil {
-		return err
-	}
-	if len(calls.at) == 0 { // first, so that no cancelled item is taken for part of a digest
-		return nil
-	}
-
-	return r.endCalls(ctx, calls)
+	return calls
 }
 
 // isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
@@ -409,9 +492,15 @@ func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
 }
 
 // changeJobs runs change in a transaction, and counts its results. change sets an entry for each job that exists.
-func (r *replay) changeJobs(ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error) error {
+func (r *replay) changeJobs(
+	ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error,
+) error {
 	changed := map[uuid.UUID]bool{}
-	if err := r.c.inTx(ctx, func(q store.Querier) error { clear(changed); return change(q, changed) }); err != nil {
+	err := r.c.inTx(ctx, func(q store.Querier) error {
+		clear(changed) // the transaction may be retried
+		return change(q, changed)
+	})
+	if err != nil {
 		return err
 	}
 
@@ -420,7 +509,7 @@ func (r *replay) changeJobs(ctx context.Context, counts *ReplayCounts, ids []uui
 		if _, found := changed[id]; !found {
 			missing = ErrNotFound
 		}
-		_ = r.note(counts, id, changed[id], missing) // neither stops the replay
+		_ = r.count(counts, id, changed[id], missing) // neither stops the replay
 	}
 	return nil
 }
@@ -436,10 +525,12 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 			byReason := map[string][]uuid.UUID{}
 			for _, j := range jobs {
 				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
-				automatic := slices.Contains([]string{ReasonSuppressed, store.ReasonUnreachable, ReasonFallbackStarted}, reasons[j.ID])
+				reason := reasons[j.ID]
+				automatic := reason == ReasonSuppressed || reason == store.ReasonUnreachable || reason == ReasonFallbackStarted
+
 				changed[j.ID] = j.Queued && (!j.Follower || !automatic)
 				if changed[j.ID] {
-					byReason[reasons[j.ID]] = append(byReason[reasons[j.ID]], j.ID)
+					byReason[reason] = append(byReason[reason], j.ID)
 				}
 			}
 
@@ -459,22 +550,25 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 	return nil
 }
 
+// endCalls marks the jobs of calls as sent or dead-lettered.
 func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	var waiting []store.WaitingItem
-	s := r.c.store
-	if err := r.c.inTx(ctx, func(q store.Querier) (err error) { waiting, err = s.WaitingItems(ctx, q); return err }); err != nil {
+	err := r.c.inTx(ctx, func(q store.Querier) (err error) {
+		waiting, err = r.c.store.WaitingItems(ctx, q)
+		return err
+	})
+	if err != nil {
 		return err
 	}
 
-	digests := digest.NewRestorer(waiting)
+	restorer := digest.NewRestorer(waiting)
 	for _, ids := range replayBatches(calls.at) {
 		var sent, unknown []uuid.UUID
-		buckets := map[uuid.UUID]store.DigestBucket{}
-		items := map[uuid.UUID][]uuid.UUID{}
+		digests := lostDigests{}
 		for _, id := range ids {
-			if b, found := digests.Take(id, calls.items[id]); found != nil && !slices.Contains(found, id) {
-				buckets[id] = b
-				items[id] = found
+			bucket, items := restorer.Take(id, calls.items[id])
+			if items != nil && !slices.Contains(items, id) {
+				digests[id] = lostDigest{bucket: bucket, items: items}
 			}
 
 			if _, dead := calls.unknown[id]; dead {
@@ -484,48 +578,75 @@ func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 			}
 		}
 
-		lock := func(q store.Querier, ids []uuid.UUID) ([]store.ReplayedJob, error) {
-			for _, id := range ids {
-				if certain, dead := calls.unknown[id]; items[id] != nil {
-					if err := digest.Restore(ctx, s, q, id, buckets[id], items[id], dead && !certain); err != nil {
-						return nil, err
-					}
-				}
-			}
-
-			jobs, err := s.LockReplayedJobs(ctx, q, ids)
-			return slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }), err // an item's ID is no delivery key
+		if err := r.markSent(ctx, calls, sent, digests); err != nil {
+			return err
 		}
-
-		err := r.changeJobs(ctx, &r.Sent, sent, func(q store.Querier, changed map[uuid.UUID]bool) error {
-			jobs, err := lock(q, sent)
-			var unsent []uuid.UUID
-			for _, j := range jobs {
-				changed[j.ID] = !j.Billed || items[j.ID] != nil
-				if !j.Billed {
-					unsent = append(unsent, j.ID)
-				}
-			}
-			if err != nil {
+		if len(unknown) > 0 {
+			if err := r.deadLetter(ctx, calls, unknown, digests); err != nil {
 				return err
 			}
-
-			return s.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
-		})
-		if err == nil && unknown != nil {
-			err = r.deadLetter(ctx, calls, unknown, lock)
-		}
-		if err != nil {
-			return err
 		}
 	}
 
 	return nil
 }
 
-func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid.UUID, lock func(store.Querier, []uuid.UUID) ([]store.ReplayedJob, error)) error {
+// lostDigests has the digests that were built after the backup, by their IDs.
+type lostDigests map[uuid.UUID]lostDigest
+
+type lostDigest struct {
+	bucket store.DigestBucket
+	items  []uuid.UUID
+}
+
+// lockJobs stores the lost digests among ids again, and locks the jobs that then exist.
+func (r *replay) lockJobs(
+	ctx context.Context, q store.Querier, calls replayedCalls, ids []uuid.UUID, digests lostDigests,
+) ([]store.ReplayedJob, error) {
+	for _, id := range ids {
+		lost, ok := digests[id]
+		if !ok {
+			continue
+		}
+
+		certain, dead := calls.unknown[id]
+		if err := digest.Restore(ctx, r.c.store, q, id, lost.bucket, lost.items, dead && !certain); err != nil {
+			return nil, err
+		}
+	}
+
+	jobs, err := r.c.store.LockReplayedJobs(ctx, q, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	// An item's ID is not a delivery key.
+	return slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }), nil
+}
+
+func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
+	return r.changeJobs(ctx, &r.Sent, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+		jobs, err := r.lockJobs(ctx, q, calls, ids, digests)
+		if err != nil {
+			return err
+		}
+
+		var unsent []uuid.UUID
+		for _, j := range jobs {
+			_, restored := digests[j.ID]
+			changed[j.ID] = !j.Billed || restored
+			if !j.Billed {
+				unsent = append(unsent, j.ID)
+			}
+		}
+
+		return r.c.store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
+	})
+}
+
+func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
 	return r.changeJobs(ctx, &r.DeadLettered, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-		jobs, err := lock(q, ids)
+		jobs, err := r.lockJobs(ctx, q, calls, ids, digests)
 		if err != nil {
 			return err
 		}
@@ -539,10 +660,14 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 		}
 
 		dead, err = r.c.store.ReplayUnknown(ctx, q, dead, calls.at)
+		if err != nil {
+			return err
+		}
+
 		for _, id := range dead {
 			changed[id] = true
 		}
-		return err
+		return nil
 	})
 }
 
@@ -561,7 +686,7 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		return names, nil
 	}
 
-	return names, r.c.inTx(ctx, func(q store.Querier) error {
+	err := r.c.inTx(ctx, func(q store.Querier) error {
 		return r.c.store.EachName(ctx, q, all, func(n store.Name) {
 			text := n.Text
 			if n.Kind == store.NameAddress {
@@ -574,6 +699,7 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 			}
 		})
 	})
+	return names, err
 }
 
 // user returns the ID of the stored user with a hash, or "".
@@ -598,6 +724,22 @@ func (names hashedNames) erased(e *journal.Event, hashes ...string) string {
 	return ""
 }
 
+// preferenceKey identifies the setting that a preference or timing event changes.
+type preferenceKey struct {
+	topic    string
+	profile  string
+	category string
+	channel  string // empty for a whole category
+}
+
+func preferenceKeyOf(e *journal.Event) preferenceKey {
+	key := preferenceKey{topic: e.Type, profile: e.ProfileHash, category: e.Category}
+	if !e.WholeCategory {
+		key.channel = e.Channel
+	}
+	return key
+}
+
 func (r *replay) preferences(ctx context.Context) error {
 	events := r.ofType(journal.PreferenceChanged, journal.TimingChanged)
 	names, err := r.findNames(ctx, events, false)
@@ -605,36 +747,36 @@ func (r *replay) preferences(ctx context.Context) error {
 		return err
 	}
 
-	subject := func(e *journal.Event) [4]string {
-		if e.WholeCategory {
-			return [4]string{e.Type, e.ProfileHash, e.Category}
-		}
-		return [4]string{e.Type, e.ProfileHash, e.Category, e.Channel}
-	}
-
-	latest := map[[4]string]*journal.Event{}
-	erased := map[string]bool{}
-
+	latest := map[preferenceKey]*journal.Event{}
 	for _, e := range events {
-		latest[subject(e)] = e
+		latest[preferenceKeyOf(e)] = e
 	}
 
+	erased := map[string]bool{}
 	for _, e := range r.ofType(journal.RecipientErased) {
 		erased[e.ProfileHash] = true
 	}
 
 	return r.each(ctx, &r.Preferences, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		same := names.user(e.Tenant, e.ProfileHash)
-		switch id := cmp.Or(same, names.user(e.Tenant, e.UserHash)); { // the application may have stored a lost user again
-		case latest[subject(e)] != e, same == "" && erased[e.ProfileHash]:
+		if latest[preferenceKeyOf(e)] != e {
 			return false, nil
-		case id == "":
-			return false, ErrNotFound
-		case r.users == nil:
-			return false, errNoUsers
-		default:
-			return r.users.ReplayPreference(ctx, id, e)
 		}
+
+		id := names.user(e.Tenant, e.ProfileHash)
+		if id == "" {
+			if erased[e.ProfileHash] {
+				return false, nil
+			}
+			id = names.user(e.Tenant, e.UserHash) // the application may have stored a lost user again
+		}
+
+		if id == "" {
+			return false, ErrNotFound
+		}
+		if r.users == nil {
+			return false, errNoUsers
+		}
+		return r.users.ReplayPreference(ctx, id, e)
 	})
 }
 
@@ -681,11 +823,12 @@ func (r *replay) entryOf(e *journal.Event) store.Suppression {
 func (r *replay) suppressions(ctx context.Context) error {
 	events := r.ofType(journal.SuppressionChanged, journal.SuppressionAdded, journal.SuppressionRemoved)
 	r.hasPreferences = len(r.ofType(journal.PreferenceChanged)) > 0
+
 	removals := map[uuid.UUID]int{}
 	details := map[uuid.UUID]store.Suppression{}
-
 	for _, e := range events {
-		if s := r.entryOf(e); e.Removed {
+		s := r.entryOf(e)
+		if e.Removed {
 			removals[s.ID]++
 		} else if e.Type == journal.SuppressionChanged {
 			details[s.ID] = s
@@ -694,15 +837,14 @@ func (r *replay) suppressions(ctx context.Context) error {
 
 	return r.each(ctx, &r.Suppressions, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		s := r.entryOf(e)
-		apply := r.suppress
-		n := 0
-
-		if d := details[s.ID]; e.Type == journal.SuppressionAdded { // it has the address, but lacks these
+		if e.Type == journal.SuppressionAdded { // it has the address, but lacks these
+			d := details[s.ID]
 			s.Hash = cmp.Or(s.Hash, d.Hash)
 			s.Source = d.Source
 			s.JobCategory = d.JobCategory
 		}
 
+		apply := r.suppress
 		if e.Removed {
 			removals[s.ID]--
 			apply = r.unsuppress
@@ -710,26 +852,31 @@ func (r *replay) suppressions(ctx context.Context) error {
 			return false, nil
 		}
 
+		var count int
 		err := r.c.inTx(ctx, func(q store.Querier) (err error) {
-			n, err = apply(ctx, q, s)
+			count, err = apply(ctx, q, s)
 			return err
 		})
-		return n > 0, err
+		return count > 0, err
 	})
 }
 
 func (r *replay) suppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
-	switch stored, err := r.c.store.Suppression(ctx, q, s.ID); {
-	case err == nil: // a repeat must not reset the source, or bring back an erased address
+	stored, err := r.c.store.Suppression(ctx, q, s.ID)
+	isNew := errors.Is(err, pgx.ErrNoRows)
+	if err != nil && !isNew {
+		return 0, err
+	}
+	if isNew && s.Hash == 0 {
+		return 0, errNoAddress
+	}
+
+	if !isNew { // a repeat must not reset the source, or bring back an erased address
 		s.Hash = stored.Hash
 		s.Address = stored.Address
 		s.JobID = stored.JobID
 		s.Provider = stored.Provider
 		s.Source = stored.Source
-	case !errors.Is(err, pgx.ErrNoRows):
-		return 0, err
-	case s.Hash == 0:
-		return 0, replayFailure("Some opt-outs have neither an address nor a hash, because restore events were off. Import a newer export of the suppression list.")
 	}
 
 	fresh, err := r.c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{s})
@@ -751,14 +898,22 @@ func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppre
 	}
 
 	chosen, err := r.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{s.Address}, Until: s.CreatedAt})
-	for _, o := range chosen {
-		removal.ID = o.ID
-		if err == nil && o.SameScope(&s) {
-			_, err = r.c.store.RemoveUserOptOuts(ctx, q, removal)
-			n++
-		}
+	if err != nil {
+		return n, err
 	}
-	return n, err
+
+	for _, optOut := range chosen {
+		if !optOut.SameScope(&s) {
+			continue
+		}
+
+		removal.ID = optOut.ID
+		if _, err := r.c.store.RemoveUserOptOuts(ctx, q, removal); err != nil {
+			return n, err
+		}
+		n++
+	}
+	return n, nil
 }
 
 func (r *replay) withdrawals(ctx context.Context) error {
@@ -789,13 +944,18 @@ func (r *replay) withdrawals(ctx context.Context) error {
 
 	return r.each(ctx, &r.Withdrawals, events, func(ctx context.Context, e *journal.Event) (bool, error) {
 		w, ok := r.secret.ReadWithdrawal(e)
-		purge, err := r.c.store.Purge(ctx, r.c.pool, e.Tenant)
-		switch {
-		case !ok:
+		if !ok {
 			return false, errOtherKey
-		case err != nil || purge.Running() || purge.StartedAt.After(e.At): // a purged tenant must get no new rows
+		}
+
+		purge, err := r.c.store.Purge(ctx, r.c.pool, e.Tenant)
+		if err != nil {
 			return false, err
-		case r.users == nil:
+		}
+		if purge.Running() || purge.StartedAt.After(e.At) { // a purged tenant must get no new rows
+			return false, nil
+		}
+		if r.users == nil {
 			return false, errNoUsers
 		}
 
@@ -832,7 +992,8 @@ func (r *replay) contacts(ctx context.Context) error {
 		for _, k := range found[e.AddressHashes[0]] {
 			if !r.removes(e, k) {
 				continue
-			} else if r.users == nil {
+			}
+			if r.users == nil {
 				return false, errNoUsers
 			}
 
@@ -868,21 +1029,24 @@ func (r *replay) erasures(ctx context.Context) error {
 	}
 
 	return r.each(ctx, &r.Erasures, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		if id := names.user(e.Tenant, e.ProfileHash); id != "" && r.users == nil {
-			return false, errNoUsers
-		} else if id != "" {
+		if id := names.user(e.Tenant, e.ProfileHash); id != "" {
+			if r.users == nil {
+				return false, errNoUsers
+			}
 			return true, r.users.ReplayErasure(ctx, e.Tenant, id, store.By(r.op))
 		}
 
-		p, c := EraseParams{
+		p := EraseParams{
 			Recipient: names.erased(e, e.AddressHashes...),
 			User:      names.erased(e, e.UserHash),
 			Operation: r.op,
-		}, r.c
-
+		}
 		if p.Recipient == "" && p.User == "" {
 			return false, nil
-		} else if !e.AllTenants {
+		}
+
+		c := r.c
+		if !e.AllTenants {
 			c = c.ForTenant(e.Tenant)
 		}
 
@@ -892,21 +1056,38 @@ func (r *replay) erasures(ctx context.Context) error {
 }
 
 func (r *replay) purges(ctx context.Context) error {
+	return r.each(ctx, &r.Purges, r.ofType(journal.TenantPurged), r.purge)
+}
+
+// purge starts a purge again, unless the database already has it.
+func (r *replay) purge(ctx context.Context, e *journal.Event) (bool, error) {
 	c := r.c
-	return r.each(ctx, &r.Purges, r.ofType(journal.TenantPurged), func(ctx context.Context, e *journal.Event) (bool, error) {
-		if last, err := c.store.Purge(ctx, c.pool, e.Tenant); err != nil || last.Running() || !last.StartedAt.Before(e.At) {
-			return false, err
-		}
 
-		newer, err := c.store.List(ctx, c.pool, store.Filter{Tenant: &e.Tenant, Created: store.Period{Since: e.At}}, uuid.Max, 1, listScan)
-		if err != nil || len(newer.Jobs) > 0 {
-			return false, cmp.Or[error](err, errNewerJobs)
-		}
+	last, err := c.store.Purge(ctx, c.pool, e.Tenant)
+	if err != nil {
+		return false, err
+	}
+	if last.Running() || !last.StartedAt.Before(e.At) {
+		return false, nil
+	}
 
-		_, err = c.PurgeTenant(ctx, e.Tenant, r.op)
-		if errors.Is(err, ErrNotFound) {
-			err = cmp.Or(c.inTx(ctx, func(q store.Querier) error { return c.store.NotePurge(ctx, q, e.Tenant, r.op.Actor, e.At) }), err)
+	sincePurge := store.Filter{Tenant: &e.Tenant, Created: store.Period{Since: e.At}}
+	newer, err := c.store.List(ctx, c.pool, sincePurge, uuid.Max, 1, listScanTime)
+	if err != nil {
+		return false, err
+	}
+	if len(newer.Jobs) > 0 {
+		return false, errNewerJobs
+	}
+
+	_, err = c.PurgeTenant(ctx, e.Tenant, r.op)
+	if errors.Is(err, ErrNotFound) { // there is nothing to delete, so only record the purge
+		noteErr := c.inTx(ctx, func(q store.Querier) error {
+			return c.store.NotePurge(ctx, q, e.Tenant, r.op.Actor, e.At)
+		})
+		if noteErr != nil {
+			return false, noteErr
 		}
-		return true, err
-	})
+	}
+	return true, err
 }

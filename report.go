@@ -114,7 +114,7 @@ const ReasonReported = "reported"
 func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 	var jobs []store.Job
 	var rows []store.Report
-	err := c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (found bool, err error) {
+	err := c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (found bool, err error) {
 		jobs, err = c.store.Jobs(ctx, from.Pool, c.tenant, id)
 		if err != nil {
 			return false, err
@@ -166,6 +166,7 @@ const (
 	maxReportEventIDBytes = 512
 	maxReportAddressBytes = 4096
 	maxReportListBytes    = 128
+	maxReportDetailBytes  = 1024
 	maxSharedReports      = 10 // a call with more gets its own transaction
 )
 
@@ -179,10 +180,13 @@ const (
 // A report affects only its job's tenant, even if retention has deleted the job in the last 90 days. A report without a job
 // affects all tenants, or the tenant of a scoped client.
 func (c *Client) RecordReports(ctx context.Context, reports []Report) (total RecordedReports, err error) {
-	switch {
-	case c.broken != nil || len(reports) == 0:
-		return total, c.broken
-	case len(reports) > MaxReports:
+	if c.scopeErr != nil {
+		return total, c.scopeErr
+	}
+	if len(reports) == 0 {
+		return total, nil
+	}
+	if len(reports) > MaxReports {
 		return total, invalid("reports", "must have at most 10,000 items")
 	}
 
@@ -203,9 +207,11 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 		return total, databaseError("record reports", err)
 	}
 
-	if i := slices.IndexFunc(batch, func(r deliveryreport.Report) bool { return r.Widened }); i >= 0 && !c.warnedOfList.Swap(true) {
+	i := slices.IndexFunc(batch, func(r deliveryreport.Report) bool { return r.Widened })
+	if i >= 0 && !c.warnedOfList.Swap(true) {
 		c.log.Warn("operation.warning", "action", "record reports", "jobId", batch[i].JobID, "warning",
-			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. Give list mail a category.")
+			"A recipient left one of a vendor's lists, and is suppressed in all categories because the job has none. "+
+				"Give list mail a category.")
 	}
 
 	total = countRecorded(batch)
@@ -241,12 +247,12 @@ func (c *Client) normalizeReport(r *Report) deliveryreport.Report {
 		ReportID:      store.ReportID{JobID: r.JobID},
 		Kind:          string(r.Kind),
 		Provider:      r.Provider,
-		ProviderID:    cleanText(r.ProviderID, 255),
+		ProviderID:    cleanText(r.ProviderID, maxTextBytes),
 		Tenant:        c.tenant,
 		Channel:       string(channel),
 		At:            r.At,
-		Code:          cleanText(r.Code, 64),
-		Detail:        cleanText(r.Detail, 1024),
+		Code:          cleanText(r.Code, maxCodeBytes),
+		Detail:        cleanText(r.Detail, maxReportDetailBytes),
 		SuppressFor:   r.SuppressFor,
 		Authenticated: !r.Unauthenticated,
 		Events:        c.cfg.ReportEvents,
@@ -272,7 +278,8 @@ func (c *Client) knownChannel(name Channel) Channel {
 	return c.cfg.Channels[i]
 }
 
-func countRecorded(batch []deliveryreport.Report) (total RecordedReports) {
+func countRecorded(batch []deliveryreport.Report) RecordedReports {
+	var total RecordedReports
 	for i := range batch {
 		switch batch[i].Result {
 		case deliveryreport.Stored:
@@ -292,8 +299,9 @@ func countRecorded(batch []deliveryreport.Report) (total RecordedReports) {
 }
 
 // commitReports returns a copy of the batch with its results.
-func (c *Client) commitReports(ctx context.Context, batch []deliveryreport.Report) (done []deliveryreport.Report, err error) {
-	err = c.inTx(ctx, func(tx store.Querier) error {
+func (c *Client) commitReports(ctx context.Context, batch []deliveryreport.Report) ([]deliveryreport.Report, error) {
+	var done []deliveryreport.Report
+	err := c.inTx(ctx, func(tx store.Querier) error {
 		done = slices.Clone(batch)
 		return deliveryreport.Record(ctx, c.store, tx, done)
 	})
@@ -331,10 +339,12 @@ func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (se
 
 	for _, call := range calls {
 		call.Err = err
-		if err == nil {
-			call.Result = all[:len(call.Request)]
-			all = all[len(call.Request):]
+		if err != nil {
+			continue
 		}
+
+		call.Result = all[:len(call.Request)]
+		all = all[len(call.Request):]
 	}
 	return nil
 }
@@ -343,20 +353,23 @@ func (c *Client) commitReportCalls(ctx context.Context, calls []*reportCall) (se
 // 30 days; see WorkerConfig.ReportWait. Every authenticated report of a delivery has the same effect, so call it at
 // startup to cover the time before the first one. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
-	err := c.checkWhole("channels are shared by all tenants")
-	var counts []store.ReportCounts
-	for _, channel := range slices.Compact(slices.Sorted(slices.Values(channels))) {
-		err = cmp.Or(err, checkChannel("channels", channel))
-		counts = append(counts, store.ReportCounts{Channel: string(channel), Expected: true})
-	}
-	if err != nil {
+	if err := c.checkUnscoped("channels are shared by all tenants"); err != nil {
 		return err
 	}
-	if len(counts) == 0 {
+	if len(channels) == 0 {
 		return nil
 	}
 
-	_, err = perform(ctx, c, ownTx, action[none]{
+	var counts []store.ReportCounts
+	sorted := slices.Sorted(slices.Values(channels))
+	for _, channel := range slices.Compact(sorted) {
+		if err := checkChannel("channels", channel); err != nil {
+			return err
+		}
+		counts = append(counts, store.ReportCounts{Channel: string(channel), Expected: true})
+	}
+
+	_, err := perform(ctx, c, ownTx, action[none]{
 		name: "expect reports",
 		run:  func(q store.Querier) (none, error) { return none{}, c.store.CountReports(ctx, q, counts) },
 	})
@@ -367,12 +380,11 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 // [Client.Health] returns [ProblemReportsRejected] until an authentic one arrives, or for a day. The handler of package
 // reports calls it.
 func (c *Client) RecordReportAuth(ctx context.Context, provider string, authentic bool) error {
-	tenant := cmp.Or(c.tenant, new(""))
 	_, err := perform(ctx, c, ownTx, action[none]{
 		name:  "record report authentication",
 		check: checkChannel("provider", Channel(provider)),
 		run: func(q store.Querier) (none, error) {
-			return none{}, c.store.RecordReportAuth(ctx, q, *tenant, provider, authentic)
+			return none{}, c.store.RecordReportAuth(ctx, q, c.tenantName(), provider, authentic)
 		},
 	})
 	return err
@@ -453,7 +465,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 	}
 
 	var found store.DeliveryPage
-	err = c.read(ctx, readLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		found, err = c.store.CountDeliveries(ctx, from.Pool, f, before, deliverabilityScan)
 		return true, err
 	})
@@ -478,7 +490,10 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 	}
 
 	slices.SortStableFunc(page.Items, func(a, b DeliverabilityCounts) int {
-		return cmp.Or(b.HardBounced+b.Complained-a.HardBounced-a.Complained, b.Sent-a.Sent)
+		return cmp.Or(
+			cmp.Compare(b.HardBounced+b.Complained, a.HardBounced+a.Complained),
+			cmp.Compare(b.Sent, a.Sent),
+		)
 	})
 
 	if found.More {
@@ -499,6 +514,9 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 		Since:    p.Since,
 		Until:    p.Until,
 	})
+	if err != nil {
+		return store.CountFilter{}, err
+	}
 
 	f := store.CountFilter{
 		Tenant:     c.tenant,
@@ -517,7 +535,7 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 	if p.Category != "" {
 		f.Category = &p.Category
 	}
-	return f, err
+	return f, nil
 }
 
 var deliveryCursor = cursorFormat[store.DeliveryCursor]{

@@ -89,9 +89,9 @@ const (
 func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
 	unknown := r.Class == engine.ClassAmbiguous || r.Class == engine.ClassTimeout || r.Class == engine.ClassPanic
 	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && j.Blamed+1 >= blamedAttempts)
-	ownError := r.Scope == breaker.ScopeMessage || r.Scope == store.ScopeRecipient
+
 	switch {
-	case r.Refunded && ownError && j.RefusedFor >= p.GiveUpAfter:
+	case r.Refunded && isOwnError(r) && j.RefusedFor >= p.GiveUpAfter:
 		return stop(StatusDeadLettered, ReasonExhausted)
 	case r.Refunded:
 		tried = 0
@@ -103,10 +103,21 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 		return stop(StatusDeadLettered, ReasonExhausted)
 	}
 
+	return engine.Decision{Retry: true, Delay: p.nextDelay(j, r, tried, random)}
+}
+
+// isOwnError reports whether a failure concerns only the job's message or recipient.
+func isOwnError(r engine.Result) bool {
+	return r.Scope == breaker.ScopeMessage || r.Scope == store.ScopeRecipient
+}
+
+// nextDelay adjusts the backoff to the kind of failure, the job's deadlines and the provider's request.
+func (p RetryPolicy) nextDelay(j *engine.Job, r engine.Result, tried time.Duration, random float64) time.Duration {
 	delay := p.Delay(int(j.AttemptCount), random)
 	switch {
-	case r.Refunded && ownError: // no circuit limits these calls
-		delay = max(delay, min(3*min(j.RefusedFor, p.MaxDelay), p.MaxDelay))
+	case r.Refunded && isOwnError(r): // no circuit limits these calls
+		refusedFor := min(j.RefusedFor, p.MaxDelay)
+		delay = max(delay, min(3*refusedFor, p.MaxDelay))
 	case r.CircuitOpen && !r.Unanswered:
 		// The circuit limits the calls, and the job should be due when it closes. The attempts must still last.
 		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/500))
@@ -118,16 +129,21 @@ func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration,
 		delay = min(delay, p.GiveUpAfter-tried) // the last attempt comes when the time is up
 	}
 	if j.ExpiresIn != 0 {
-		delay = min(delay, max((j.ExpiresIn-r.SinceClaim)/2, time.Second))
+		timeLeft := j.ExpiresIn - r.SinceClaim
+		delay = min(delay, max(timeLeft/2, time.Second))
 	}
 
-	return engine.Decision{Retry: true, Delay: max(delay, min(r.RetryAfter, maxRetryAfter))}
+	requested := min(r.RetryAfter, maxRetryAfter)
+	return max(delay, requested)
 }
 
 // decide adds the bound on unanswered calls to the retry policy.
 func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
 	d := cfg.Retry.decide(j, r, tried, random)
-	if !r.Unanswered || !limitedByTime(j) || (cfg.providerOf(j).Deduplicates && !r.KeyMayChange) {
+	if !r.Unanswered || !limitedByTime(j) {
+		return d
+	}
+	if cfg.providerOf(j).Deduplicates && !r.KeyMayChange {
 		return d
 	}
 
@@ -141,8 +157,9 @@ func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Durat
 
 	end := cfg.Retry.GiveUpAfter
 	if j.ExpiresIn != 0 {
-		life := tried + min(j.ExpiresIn-r.SinceClaim, 2*end)
-		end = min(end, life-max(life/10, 2*time.Second))
+		lifetime := tried + min(j.ExpiresIn-r.SinceClaim, 2*end)
+		margin := max(lifetime/10, 2*time.Second)
+		end = min(end, lifetime-margin)
 	}
 
 	if delay := spread(tried, end, left); delay > d.Delay {
@@ -159,8 +176,10 @@ func spread(tried, end time.Duration, calls int) time.Duration {
 	if calls == 1 || end <= tried {
 		return end - tried
 	}
+
 	from := float64(max(tried, time.Millisecond))
-	return time.Duration(from*math.Pow(float64(end)/from, 1/float64(calls))) - tried
+	growth := math.Pow(float64(end)/from, 1/float64(calls))
+	return time.Duration(from*growth) - tried
 }
 
 // limitedByTime reports whether GiveUpAfter ends j's retries. Stored jobs cannot distinguish an unset MaxAttempts from

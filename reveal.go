@@ -48,29 +48,40 @@ type Revealed struct {
 //
 // It returns [ErrNotFound] if the job does not exist or belongs to another tenant.
 func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {
-	var err error
+	if c.scopeErr != nil {
+		return Revealed{}, c.scopeErr
+	}
 	if strings.TrimSpace(op.Reason) == "" {
-		err = invalid("Reason", "must not be blank")
+		return Revealed{}, invalid("Reason", "must not be blank")
 	}
 
 	var state store.RenderState // for an item, that of its digest
 	r, err := perform(ctx, c, ownTx, action[Revealed]{
-		name:  "reveal",
-		op:    op,
-		check: err,
+		name: "reveal",
+		op:   op,
 		run: func(q store.Querier) (Revealed, error) {
 			found, err := c.store.Reveal(ctx, q, id, c.tenant, store.By(op))
-			if err != nil || len(found) == 0 {
-				return Revealed{}, cmp.Or(err, ErrNotFound)
+			if err != nil {
+				return Revealed{}, err
 			}
-			state, err = c.store.RenderState(ctx, q, cmp.Or(found[0].Job.DigestID, id))
-			return Revealed{Job: c.job(&found[0].Job), Payload: found[0].Payload}, err
+			if len(found) == 0 {
+				return Revealed{}, ErrNotFound
+			}
+			row := &found[0]
+
+			state, err = c.store.RenderState(ctx, q, cmp.Or(row.Job.DigestID, id))
+			if err != nil {
+				return Revealed{}, err
+			}
+			return Revealed{Job: c.job(&row.Job), Payload: row.Payload}, nil
 		},
 		done: func(r Revealed) { c.logJob("job.revealed", op)(r.Job) },
 	})
+	if err != nil {
+		return Revealed{}, err
+	}
 
 	switch {
-	case err != nil:
 	case !r.Job.ErasedAt.IsZero():
 		r.note("The payload was erased with the recipient's data.")
 	case r.Job.Sensitive:
@@ -81,13 +92,15 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 		c.addMessage(ctx, &r, state) // after the commit, because a template cannot be interrupted
 	}
 
-	return r, err
+	return r, nil
 }
 
 func (r *Revealed) note(text string) { r.Notes = append(r.Notes, text) }
 
 func itemNote(item *Job, ofDigest store.RenderState) string {
-	switch id := item.DigestID.String(); {
+	id := item.DigestID.String()
+
+	switch {
 	case item.Status == StatusPending || item.Status == StatusProcessing:
 		return "It is waiting for its digest."
 	case item.DigestID == uuid.Nil:
@@ -97,18 +110,21 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 	case !ofDigest.Sent:
 		return "Its digest " + id + " is not recorded as sent."
 	case ofDigest.Rendering != nil && slices.Contains(ofDigest.Rendering.Omitted, item.ID):
-		return "Its digest " + id + " was sent without it, because " + store.WhyOmitted(ofDigest.Rendering.Omissions[item.ID].Reason) + "."
+		why := store.WhyOmitted(ofDigest.Rendering.Omissions[item.ID].Reason)
+		return "Its digest " + id + " was sent without it, because " + why + "."
 	default:
 		return "Reveal its digest " + id + " to see the message."
 	}
 }
 
+// addMessage sets r.Message, or adds a note that says why it cannot.
 func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.RenderState) {
 	j := &r.Job
 	set := cmp.Or(core.Of(c).StoredUsers().Templates, core.Of(&c.cfg).Templates)
 
 	sent := r.Job.Status == StatusSent
-	if !sent && j.AttemptCount+j.RedriveCount == 0 && j.LastError == "" {
+	neverTried := j.AttemptCount == 0 && j.RedriveCount == 0 && j.LastError == ""
+	if !sent && neverTried {
 		r.note("This message has not been sent.")
 	} else if !sent {
 		r.note("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
@@ -136,7 +152,8 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 			set = plain()
 		}
 	} else if set == nil {
-		r.note("This process does not have the templates, so it cannot show the message. Set TEMPLATES_DIR, or attach the templates to the client.")
+		r.note("This process does not have the templates, so it cannot show the message. " +
+			"Set TEMPLATES_DIR, or attach the templates to the client.")
 		return
 	}
 
@@ -150,7 +167,8 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.Rendering) *store.Rendering {
 	j := &r.Job
 	if j.Status == StatusSent {
-		r.note("It is unknown whether a template has changed since this message was sent. An earlier release sent it, or only a delivery report confirmed it.")
+		r.note("It is unknown whether a template has changed since this message was sent. " +
+			"An earlier release sent it, or only a delivery report confirmed it.")
 	}
 
 	assumed := &store.Rendering{TimeZone: j.TimeZone, PolicyZone: new("")}
@@ -169,8 +187,12 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 	}
 
 	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
-	p = cmp.Or(p, new(category.Policy))
-	if err != nil || p.Err != nil {
+	if p == nil {
+		p = new(category.Policy)
+	}
+
+	unreadable := err != nil || p.Err != nil
+	if unreadable {
 		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
 	}
 
@@ -184,60 +206,88 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 
 // render sets r.Message, and compares it with the record. set is nil if the job needs no templates.
 func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) error {
-	j := &r.Job
-	was := state.Rendering
-	var link, version string
-	if was.LinkBytes > 0 {
-		link = shownLink + strings.Repeat("x", max(was.LinkBytes-len(shownLink), 0))
+	record := state.Rendering
+
+	// The link keeps its recorded length, because a long message is shortened to fit.
+	var link string
+	if record.LinkBytes > 0 {
+		padding := max(record.LinkBytes-len(shownLink), 0)
+		link = shownLink + strings.Repeat("x", padding)
 	}
 
-	payload, err := r.withoutItems(was.Omitted)
-	if err == nil && set != nil {
-		job := &templateaccess.Job{
-			Channel:        string(j.Channel),
-			User:           j.User,
-			Category:       j.Category,
-			TimeZone:       was.TimeZone,
-			Link:           link,
-			Essential:      was.Essential,
-			FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)),
-			Payload:        payload,
-			IsDigest:       j.DigestSize > 0,
-			DigestKey:      j.Digest.Key,
-			PolicyZone:     *cmp.Or(was.PolicyZone, new("UTC")),
-			ChosenTitle:    was.ChosenTitle,
-			Unread: func() (int, error) {
-				if state.Unread == nil {
-					r.note("The number of unread items was not recorded, and is shown as 1.")
-					return 1, nil
-				}
-				return *state.Unread, nil
-			},
-		}
-
-		payload, version, err = templateaccess.Display(set, job)
-		if job.UsedZone && j.User != "" && was.Version == "" {
-			r.note("Times are shown in " + cmp.Or(was.TimeZone, job.PolicyZone, "UTC or with their own offset") + ", which may not be the user's time zone.")
-		}
+	payload, err := r.withoutItems(record.Omitted)
+	if err != nil {
+		return err
 	}
 
-	if err == nil {
-		r.Message = withShownLink(payload, link)
-	}
-
-	if version != "" && was.Version != "" {
-		if version != was.Version {
-			r.TemplateState = "changed"
-			r.note("The template has changed since this message was sent. What is shown uses the current template.")
+	if set != nil {
+		payload, err = r.renderTemplates(set, state, payload, link)
+		if err != nil {
 			return err
 		}
-		r.TemplateState = "unchanged"
 	}
+	r.Message = withShownLink(payload, link)
 
-	if err == nil && was.Checksum != nil && *was.Checksum != checksum(r.Message) {
+	differs := record.Checksum != nil && *record.Checksum != checksum(r.Message)
+	if differs && r.TemplateState != "changed" {
 		r.note("The sent message differed from this one, for example because of a Prepare hook or a template function.")
 	}
-	return err
+	return nil
+}
+
+// renderTemplates renders payload with the current templates. It sets r.TemplateState even if that fails.
+func (r *Revealed) renderTemplates(set *templateaccess.Source, state store.RenderState, payload []byte, link string) ([]byte, error) {
+	j := &r.Job
+	record := state.Rendering
+
+	job := &templateaccess.Job{
+		Channel:        string(j.Channel),
+		User:           j.User,
+		Category:       j.Category,
+		TimeZone:       record.TimeZone,
+		Link:           link,
+		Essential:      record.Essential,
+		FirstAttemptAt: utc(cmp.Or(state.FirstAttemptAt, j.ScheduledAt)),
+		Payload:        payload,
+		IsDigest:       j.DigestSize > 0,
+		DigestKey:      j.Digest.Key,
+		PolicyZone:     "UTC",
+		ChosenTitle:    record.ChosenTitle,
+		Unread: func() (int, error) {
+			if state.Unread == nil {
+				r.note("The number of unread items was not recorded, and is shown as 1.")
+				return 1, nil
+			}
+			return *state.Unread, nil
+		},
+	}
+	if record.PolicyZone != nil {
+		job.PolicyZone = *record.PolicyZone
+	}
+
+	rendered, version, err := templateaccess.Display(set, job)
+
+	if job.UsedZone && j.User != "" && record.Version == "" {
+		zone := cmp.Or(record.TimeZone, job.PolicyZone, "UTC or with their own offset")
+		r.note("Times are shown in " + zone + ", which may not be the user's time zone.")
+	}
+	r.compareVersions(record.Version, version)
+
+	return rendered, err
+}
+
+// compareVersions sets r.TemplateState if both versions of the templates are known.
+func (r *Revealed) compareVersions(recorded, current string) {
+	if recorded == "" || current == "" {
+		return
+	}
+	if recorded == current {
+		r.TemplateState = "unchanged"
+		return
+	}
+
+	r.TemplateState = "changed"
+	r.note("The template has changed since this message was sent. What is shown uses the current template.")
 }
 
 // withoutItems returns the payload without some items of its digest. A digest has copies of its items, so their jobs may be gone.
@@ -247,10 +297,11 @@ func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
 	}
 
 	items, err := digest.Items(r.Payload)
-	items = slices.DeleteFunc(items, func(item digest.Item) bool { return slices.Contains(omitted, item.ID) })
 	if err != nil {
-		return r.Payload, err
+		return nil, err
 	}
+
+	items = slices.DeleteFunc(items, func(item digest.Item) bool { return slices.Contains(omitted, item.ID) })
 	if len(items) == 0 { // the application's hook may have cleared Delivery.Items
 		return r.Payload, nil
 	}
@@ -277,9 +328,11 @@ func withShownLink(payload []byte, link string) []byte {
 // replaceLink is bytes.ReplaceAll with shownLink. This runs for every mail, and package bytes takes many times as long to find
 // a long string, or one that starts with a letter. So it searches for a short piece that starts at the scheme's colon.
 func replaceLink(payload, link []byte) []byte {
-	var out []byte
+	const pieceBytes = 24
 	skipped := max(bytes.IndexAny(link, ":%"), 0)
-	piece := link[skipped:min(skipped+24, len(link))]
+	piece := link[skipped:min(skipped+pieceBytes, len(link))]
+
+	var out []byte
 	for at := 0; at+len(link) <= len(payload); {
 		i := bytes.Index(payload[at+skipped:], piece)
 		if i < 0 {
@@ -292,7 +345,9 @@ func replaceLink(payload, link []byte) []byte {
 			continue
 		}
 
-		out = append(append(slices.Grow(out, len(payload)), payload[:at]...), shownLink...)
+		out = slices.Grow(out, len(payload))
+		out = append(out, payload[:at]...)
+		out = append(out, shownLink...)
 		payload = payload[at+len(link):]
 		at = 0
 	}
@@ -314,13 +369,14 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 		return ""
 	}
 
+	message := withShownLink(d.Payload, d.UnsubscribeURL)
 	r := store.Rendering{
 		Version:    version,
 		TimeZone:   d.TimeZone,
 		PolicyZone: notes.UsedPolicyZone(),
 		LinkBytes:  len(d.UnsubscribeURL),
 		Essential:  d.Essential,
-		Checksum:   new(checksum(withShownLink(d.Payload, d.UnsubscribeURL))),
+		Checksum:   new(checksum(message)),
 	}
 
 	if choice := notes.Choice(); choice != nil {
@@ -336,13 +392,16 @@ func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *conte
 	r.Omissions = map[uuid.UUID]store.Omission{}
 	for _, item := range items {
 		if why, ok := notes.Omitted(item.ID); ok {
-			r.Omissions[item.ID] = store.Omission{Reason: why.Reason, Always: j.RedriveCount == 0 && why.Since.Before(j.FirstAttemptAt)}
-		} else if byHook && !slices.ContainsFunc(d.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
-			r.Omissions[item.ID] = store.Omission{Reason: store.OmittedByHook}
-		} else {
+			inEveryAttempt := j.RedriveCount == 0 && why.Since.Before(j.FirstAttemptAt)
+			r.Omissions[item.ID] = store.Omission{Reason: why.Reason, Always: inEveryAttempt}
+			r.Omitted = append(r.Omitted, item.ID)
 			continue
 		}
-		r.Omitted = append(r.Omitted, item.ID)
+
+		if byHook && !slices.ContainsFunc(d.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
+			r.Omissions[item.ID] = store.Omission{Reason: store.OmittedByHook}
+			r.Omitted = append(r.Omitted, item.ID)
+		}
 	}
 
 	return r.Encode()

@@ -1,7 +1,6 @@
 package notifyq
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,8 +29,8 @@ import (
 // [ErrCapReached] or [ErrTenantPurging]. After any other error, the job may or may not have been stored, and it is safe
 // to repeat the call.
 func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error) {
-	if c.broken != nil {
-		return Scheduled{}, c.broken
+	if c.scopeErr != nil {
+		return Scheduled{}, c.scopeErr
 	}
 
 	large := len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload)
@@ -45,18 +44,23 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 
 	job, err := c.newJob(n)
-	if err != nil && job.Key != "" { // it may be a replay
-		return single(c.scheduleMany(ctx, []Notification{n}))
-	}
 	if err != nil {
+		if job.Key != "" { // it may repeat a request that was valid when it was stored
+			return single(c.scheduleMany(ctx, []Notification{n}))
+		}
 		return Scheduled{Err: err}, err
 	}
 
 	job.TraceContext = c.traceContext(ctx)
 	result, err := c.producer.Schedule(ctx, job)
+
 	all := []Scheduled{c.scheduled(&result)}
 	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the job is committed
-	return all[0], cmp.Or(result.Err, databaseError("schedule", err))
+
+	if result.Err != nil {
+		return all[0], result.Err
+	}
+	return all[0], databaseError("schedule", err)
 }
 
 // single returns the result of a batch with one item.
@@ -94,8 +98,12 @@ func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (S
 // The payloads can total [MaxBatchPayloadBytes], or 256 MiB after expanding references to stored content.
 func (c *Client) ScheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
 	results, err := c.scheduleMany(ctx, ns)
+	if err != nil {
+		return nil, err
+	}
+
 	c.warnOfRefusals(ctx, results)
-	return results, err
+	return results, nil
 }
 
 func (c *Client) scheduleMany(ctx context.Context, ns []Notification) ([]Scheduled, error) {
@@ -108,25 +116,38 @@ func (c *Client) scheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 		return nil, err
 	}
 
-	all, err := c.allScheduled(b.Commit(ctx))
+	results, err := b.Commit(ctx)
+	if err != nil {
+		return nil, databaseError("schedule", err)
+	}
+
+	all := fromRows(results, c.scheduled)
 	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the jobs are committed
-	return all, err
+	return all, nil
 }
 
 // ScheduleManyTx is like [Client.ScheduleMany] but runs in tx; see [Client.ScheduleTx].
 func (c *Client) ScheduleManyTx(ctx context.Context, tx pgx.Tx, ns []Notification) ([]Scheduled, error) {
 	results, err := c.scheduleIn(ctx, pgxTx(tx), ns)
-	if _, notice := tx.(*store.Unit); !notice { // Notify handles each refusal itself
+	if err != nil {
+		return nil, err
+	}
+
+	if _, isNotice := tx.(*store.Unit); !isNotice { // Notify handles each refusal itself
 		c.warnOfRefusals(ctx, results)
 	}
-	return results, err
+	return results, nil
 }
 
 // ScheduleManySQLTx is like [Client.ScheduleManyTx] but takes a database/sql transaction.
 func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notification) (results []Scheduled, err error) {
 	results, err = c.scheduleIn(ctx, sqlTx(tx), ns)
+	if err != nil {
+		return nil, err
+	}
+
 	c.warnOfRefusals(ctx, results)
-	return results, err
+	return results, nil
 }
 
 func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification) ([]Scheduled, error) {
@@ -140,11 +161,15 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 			}
 
 			results, err := b.StoreIn(ctx, q)
-			if err == nil && tx != nil && !store.IsOwnUnit(q) { // Notify wakes workers after its own commit
+			if err != nil {
+				return nil, databaseError("schedule", err)
+			}
+
+			if tx != nil && !store.IsOwnUnit(q) { // Notify wakes workers after its own commit
 				b.WakeAfterCommit(ctx)
 			}
 
-			all, err := c.allScheduled(results, err)
+			all := fromRows(results, c.scheduled)
 			for i := range all {
 				if ns[i].Replace && results[i].Replayed && wasWithdrawn(results[i].Existing) {
 					all[i].Job.Warning = withdrawnWarning
@@ -152,7 +177,10 @@ func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification)
 				}
 			}
 
-			return all, cmp.Or(err, c.warnOfExpiringItems(ctx, q, all))
+			if err := c.warnOfExpiringItems(ctx, q, all); err != nil {
+				return nil, err
+			}
+			return all, nil
 		},
 	})
 }
@@ -162,8 +190,15 @@ const withdrawnWarning = "The idempotency key belongs to a job that was cancelle
 
 // wasWithdrawn reports whether j, which may be nil, was cancelled or replaced. An operator's reason can be any text.
 func wasWithdrawn(j *store.Job) bool {
+	if j == nil {
+		return false
+	}
+	if j.Withdrawn != "" {
+		return true
+	}
+
 	handled := []string{ReasonDigested, ReasonFallbackStarted, ReasonSuppressed}
-	return j != nil && (j.Withdrawn != "" || (j.Status == store.StatusCancelled && !slices.Contains(handled, j.Reason)))
+	return j.Status == store.StatusCancelled && !slices.Contains(handled, j.Reason)
 }
 
 // warnOfRefusals counts the rejected items of a batch by their HTTP error codes, because the call itself succeeds.
@@ -186,8 +221,9 @@ func (c *Client) warnOfRefusals(ctx context.Context, results []Scheduled) {
 		parts = append(parts, fmt.Sprint(counts[code], " ", code))
 	}
 
-	c.warnSparingly(ctx, "schedule", &c.lastLogged.refused,
-		fmt.Sprintf("The batch did not store %d of its %d notifications: %s. Each result has its error.", total, len(results), strings.Join(parts, ", ")))
+	warning := fmt.Sprintf("The batch did not store %d of its %d notifications: %s. Each result has its error.",
+		total, len(results), strings.Join(parts, ", "))
+	c.warnSparingly(ctx, "schedule", &c.lastLogged.refused, warning)
 }
 
 func refusalCode(err error) string {
@@ -216,8 +252,8 @@ func anyReplaces(ns []Notification) bool {
 
 func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notification) (*producer.Batch, error) {
 	switch {
-	case c.broken != nil:
-		return nil, c.broken
+	case c.scopeErr != nil:
+		return nil, c.scopeErr
 	case len(ns) > MaxBatch:
 		return nil, invalid("Notifications", fmt.Sprintf("must be at most %d", MaxBatch))
 	}
@@ -249,18 +285,6 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 		job.TraceContext = trace
 		return job, err
 	}), nil
-}
-
-func (c *Client) allScheduled(results []producer.Result, err error) ([]Scheduled, error) {
-	if err != nil {
-		return nil, databaseError("schedule", err)
-	}
-
-	all := make([]Scheduled, len(results))
-	for i := range results {
-		all[i] = c.scheduled(&results[i])
-	}
-	return all, nil
 }
 
 func (c *Client) scheduled(r *producer.Result) Scheduled {
@@ -344,12 +368,13 @@ func (c *Client) StoreContent(ctx context.Context, text string) (id string, err 
 // PayloadLimit returns the size in bytes of the largest payload that the client accepts on a channel. For the empty
 // channel, it returns the highest limit of any channel.
 func (c *Client) PayloadLimit(channel Channel) int {
-	switch limit, configured := c.cfg.PayloadLimits[channel]; {
-	case configured:
+	if limit, ok := c.cfg.PayloadLimits[channel]; ok {
 		return limit
-	case channel == ChannelEmail:
+	}
+	if channel == ChannelEmail {
 		return defaultEmailPayloadBytes
-	case channel != "":
+	}
+	if channel != "" {
 		return MaxPayloadBytes
 	}
 
@@ -360,7 +385,8 @@ func (c *Client) PayloadLimit(channel Channel) int {
 	return highest
 }
 
-func checkPayloadLimits(limits map[Channel]int) (err error) {
+func checkPayloadLimits(limits map[Channel]int) error {
+	var err error
 	for channel, limit := range limits {
 		err = errors.Join(err, checkChannel("PayloadLimits", channel))
 		if limit < MaxPayloadBytes || limit > content.MaxBytes {

@@ -17,8 +17,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"maps"
-	"slices"
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
@@ -45,14 +43,15 @@ func (c *Client) validateRecipient(n Notification) error {
 }
 
 // validate runs the other stages at scheduling, which the similar jobs of a notice may share.
-func (c *Client) validate(n Notification) (err error) {
-	rendered := n
-	rendered.Payload, err = c.renderAndCheck(n)
+func (c *Client) validate(n Notification) error {
+	payload, err := c.renderAndCheck(n)
 	if err != nil {
 		return err
 	}
 
 	if c.cfg.Validate != nil {
+		rendered := n
+		rendered.Payload = payload
 		if err := c.cfg.Validate(rendered); err != nil {
 			return asInvalid("Notification", err)
 		}
@@ -83,18 +82,23 @@ func (c *Client) renderAndCheck(n Notification) (json.RawMessage, error) {
 		return n.Payload, nil
 	}
 
-	err := check(n.Payload)
-	switch {
-	case err == nil:
-		return n.Payload, nil
-	case !content.IsTemplate(n.Payload):
-		return nil, asInvalid("Payload", err)
-	case store.EntryFor(c.providerChecks, n.Channel, n.User):
-		return nil, invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
+	if err := check(n.Payload); err != nil {
+		return nil, c.payloadError(n, err)
+	}
+	return n.Payload, nil
+}
+
+// payloadError converts a validator's error about a payload that was not rendered.
+func (c *Client) payloadError(n Notification, err error) error {
+	if !content.IsTemplate(n.Payload) {
+		return asInvalid("Payload", err)
+	}
+	if store.EntryFor(c.providerChecks, n.Channel, n.User) {
+		return invalid("Payload", noTemplates) // a provider would blame a member that rendering adds
 	}
 
-	broken := asInvalid("Payload", err) // the application's validator may render the payload itself
-	return nil, invalid("Payload", noTemplates+" (its validator says: "+broken.Field+" "+broken.Rule+")")
+	cause := asInvalid("Payload", err) // the application's validator may render the payload itself
+	return invalid("Payload", noTemplates+" (its validator says: "+cause.Field+" "+cause.Rule+")")
 }
 
 // resolveTargets runs the stages after the claim.
@@ -175,7 +179,7 @@ func (m coreMethods) Wake(ctx context.Context) {
 }
 
 func (m coreMethods) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
-	err := m.c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := m.c.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		return true, query(ctx, from.Pool)
 	})
 	return databaseError(what, err)
@@ -201,18 +205,20 @@ func (m coreMethods) ServedChannels(ctx context.Context) []string {
 
 func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
 	c := m.c
-	if c.broken != nil {
-		return nil, c.broken
+	if c.scopeErr != nil {
+		return nil, c.scopeErr
 	}
 
+	// The configured channels are returned even if the query fails.
 	names, err := c.store.ServedChannels(ctx, c.pool)
-	for _, channel := range slices.AppendSeq(slices.Clone(c.cfg.Channels), maps.Keys(c.cfg.Recipients)) {
+	for _, channel := range c.cfg.Channels {
 		names = append(names, string(channel))
 	}
-	if err != nil {
-		return names, databaseError("read channels", err)
+	for channel := range c.cfg.Recipients {
+		names = append(names, string(channel))
 	}
-	return names, nil
+
+	return names, databaseError("read channels", err)
 }
 
 func (m coreMethods) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {

@@ -44,16 +44,17 @@ type Stats struct {
 func (c *Client) Stats(ctx context.Context) (Stats, error) {
 	var rows store.Stats
 	var outbox store.Outbox
-	err := c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := c.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		if c.tenant != nil {
 			rows, err = c.store.TenantStats(ctx, from.Pool, *c.tenant)
 		} else {
 			rows, err = c.store.Stats(ctx, from.Pool)
 		}
-
-		if err == nil {
-			rows.Lag, err = c.lagWithoutLimits(ctx, from.Pool, rows.Lag)
+		if err != nil {
+			return true, err
 		}
+
+		rows.Lag, err = c.lagWithoutLimits(ctx, from.Pool, rows.Lag)
 		if err != nil {
 			return true, err
 		}
@@ -107,8 +108,13 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 	if lag == 0 {
 		return 0, nil
 	}
-	if rules, err := c.store.Rules(ctx, pool); err != nil || !rules.Has(store.RuleTenantLimits) {
+
+	rules, err := c.store.Rules(ctx, pool)
+	if err != nil {
 		return lag, err
+	}
+	if !rules.Has(store.RuleTenantLimits) {
+		return lag, nil
 	}
 
 	rows, err := c.store.ChannelStates(ctx, pool, false)
@@ -123,8 +129,12 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 		}
 	}
 
-	partitions, err := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}.LongestBacklogs(ctx, channels, nil)
-	return diagnose.ReadyLag(partitions, nil, lag), err
+	reader := diagnose.Reader{Store: c.store, Pool: pool, Tenant: c.tenant}
+	partitions, err := reader.LongestBacklogs(ctx, channels, nil)
+	if err != nil {
+		return lag, err
+	}
+	return diagnose.ReadyLag(partitions, nil, lag), nil
 }
 
 // OutcomesParams selects the time series returned by [Client.Outcomes]. The zero value selects the last three hours in
@@ -158,7 +168,7 @@ const (
 // Outcomes returns a time series of delivery results and latency, ordered by time and channel. Data is kept for eight
 // days. Steps are aligned to 2000-01-01 UTC, and empty steps are omitted. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, error) {
-	if err := c.checkWhole("outcomes are counted for all tenants"); err != nil {
+	if err := c.checkUnscoped("outcomes are counted for all tenants"); err != nil {
 		return nil, err
 	}
 
@@ -168,7 +178,7 @@ func (c *Client) Outcomes(ctx context.Context, p OutcomesParams) ([]Outcomes, er
 	}
 
 	var rows []store.OutcomesStep
-	err := c.read(ctx, statsLimit, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := c.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		rows, err = c.store.Outcomes(ctx, from.Pool, p.Since, p.Until, p.Step, string(p.Channel))
 		return true, err
 	})
@@ -264,8 +274,8 @@ const (
 
 // Failures groups recently failed and dead-lettered jobs by error.
 func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, error) {
-	if c.broken != nil {
-		return Failures{}, c.broken
+	if c.scopeErr != nil {
+		return Failures{}, c.scopeErr
 	}
 
 	numbers := []int16{store.StatusFailed, store.StatusDeadLettered}
@@ -277,7 +287,7 @@ func (c *Client) Failures(ctx context.Context, p FailuresParams) (Failures, erro
 		numbers = []int16{number}
 	}
 
-	tenant, err := c.narrow(p.Tenant)
+	tenant, err := c.tenantFilter(p.Tenant)
 	if err != nil {
 		return Failures{}, err
 	}
@@ -298,15 +308,15 @@ func groupFailures(rows []store.FailureRow) Failures {
 		kind    string
 	}
 
-	places := map[key]int{}
+	indexes := map[key]int{}
 	out := Failures{LookedAt: len(rows)}
 	for i := range rows {
 		r := &rows[i]
-		k := key{r.Status, r.Channel, errorkind.Of(r.Error)}
-		place, known := places[k]
+		k := key{status: r.Status, channel: r.Channel, kind: errorkind.Of(r.Error)}
+		index, known := indexes[k]
 		if !known {
-			place = len(out.Kinds)
-			places[k] = place
+			index = len(out.Kinds)
+			indexes[k] = index
 
 			out.Kinds = append(out.Kinds, FailureKind{
 				Status:  statuses[r.Status],
@@ -315,7 +325,7 @@ func groupFailures(rows []store.FailureRow) Failures {
 			})
 		}
 
-		kind := &out.Kinds[place]
+		kind := &out.Kinds[index]
 		kind.Count++
 
 		if r.EndedAt.After(kind.LatestAt) || kind.Count == 1 {

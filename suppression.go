@@ -115,7 +115,7 @@ type Suppressions struct{ c *Client }
 
 // Suppressions returns a handle for the suppression list. On a client returned by [Client.ForTenant], it sees and changes
 // only that tenant's entries.
-func (c *Client) Suppressions() Suppressions { return Suppressions{c} }
+func (c *Client) Suppressions() Suppressions { return Suppressions{c: c} }
 
 // Add suppresses an address and returns the stored entry. If the entry exists, the one that expires later is kept. It
 // applies to every job claimed after the commit, and within two seconds to jobs that are already claimed.
@@ -134,56 +134,79 @@ func (ss Suppressions) AddSQLTx(ctx context.Context, tx SQLTx, s Suppression, op
 }
 
 func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op Operation) (Suppression, error) {
+	if ss.c.scopeErr != nil {
+		return Suppression{}, ss.c.scopeErr
+	}
+
 	e, err := ss.entry(&s)
-	if err == nil && !s.ExpiresAt.IsZero() && time.Until(s.ExpiresAt) < 0 { // AddMany accepts it, because an export may be old
-		err = invalid("ExpiresAt", "must be in the future")
+	if err != nil {
+		return Suppression{}, err
+	}
+	if !s.ExpiresAt.IsZero() && time.Until(s.ExpiresAt) < 0 { // AddMany accepts it, because an export may be old
+		return Suppression{}, invalid("ExpiresAt", "must be in the future")
 	}
 
 	return perform(ctx, ss.c, tx, action[Suppression]{
-		name:  "add suppression",
-		op:    op,
-		check: err,
+		name: "add suppression",
+		op:   op,
 		run: func(q store.Querier) (Suppression, error) {
 			secret, err := ss.c.store.Secret(ctx, q)
 			if err != nil {
 				return Suppression{}, err
 			}
 
-			_, refused, err := ss.addAll(ctx, q, &secret, func(yield func(Suppression, error) bool) { yield(s, nil) }, op)
-			if err != nil || refused > 0 {
-				return Suppression{}, cmp.Or[error](err, &store.CapError{Cap: store.CapSuppressions})
+			entries := func(yield func(Suppression, error) bool) { yield(s, nil) }
+			_, refused, err := ss.addAll(ctx, q, &secret, entries, op)
+			if err != nil {
+				return Suppression{}, err
+			}
+			if refused > 0 {
+				return Suppression{}, &store.CapError{Cap: store.CapSuppressions}
 			}
 
-			if e.Address != "" {
-				e.Hash = secret.Hash(e.Address)
-			}
-
-			stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
-			if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
-				derived, failed := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
-				if i := slices.IndexFunc(derived, func(d store.Suppression) bool { return d.SameScope(&e) }); i >= 0 {
-					stored = derived[i]
-					err = failed
-				}
-			}
-
-			return listedSuppression(&secret, &stored), err
+			return ss.readBack(ctx, q, &secret, e)
 		},
-		done: func(Suppression) {
-			var t diagnose.Target
-			ss.addTarget(&t, &s)
-
-			if e.Address != "" {
-				t.Exact = store.Filter{Channel: &e.Channel, RecipientKey: new(ss.c.recipientKey(s.Channel, s.Address))}
-				if !e.AllTenants {
-					t.Exact.Tenant = &e.Tenant
-				}
-				t.Entry = store.SuppressionFilter{Tenant: t.Exact.Tenant, Addresses: []string{e.Address}}
-			}
-
-			ss.c.warn(ctx, "add suppression", t)
-		},
+		done: func(Suppression) { ss.warnOfEntry(ctx, &s, &e) },
 	})
+}
+
+// readBack returns the entry that is in effect after e was added.
+func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *store.Secret, e store.Suppression) (Suppression, error) {
+	if e.Address != "" {
+		e.Hash = secret.Hash(e.Address)
+	}
+
+	stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
+	if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
+		optOuts, lookupErr := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
+		for _, optOut := range optOuts {
+			if optOut.SameScope(&e) {
+				return listedSuppression(secret, &optOut), lookupErr
+			}
+		}
+	}
+	if err != nil {
+		return Suppression{}, err
+	}
+
+	return listedSuppression(secret, &stored), nil
+}
+
+// warnOfEntry reports the probable mistakes in s, whose stored form is e.
+func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, e *store.Suppression) {
+	var t diagnose.Target
+	ss.addTarget(&t, s)
+
+	if e.Address != "" {
+		key := ss.c.recipientKey(s.Channel, s.Address)
+		t.Exact = store.Filter{Channel: &e.Channel, RecipientKey: &key}
+		if !e.AllTenants {
+			t.Exact.Tenant = &e.Tenant
+		}
+		t.Entry = store.SuppressionFilter{Tenant: t.Exact.Tenant, Addresses: []string{e.Address}}
+	}
+
+	ss.c.warn(ctx, "add suppression", t)
 }
 
 // addTarget adds an entry's tenant, channel and category to t.
@@ -192,7 +215,8 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 		t.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
 	}
 
-	switch isEmail := strings.Contains(s.Address, "@"); {
+	isEmail := strings.Contains(s.Address, "@")
+	switch {
 	case s.Channel == ChannelSMS && isEmail:
 		t.Evident = "An email address was suppressed on SMS, which blocks no email."
 	case s.Channel == ChannelEmail && !isEmail && strings.HasPrefix(s.Address, "+"):
@@ -220,7 +244,7 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 // If some manual entries do not fit into [Caps.Suppressions], it stores all the other entries and returns [ErrCapReached].
 func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppression, error], op Operation) (added int, err error) {
 	c := ss.c
-	if err := cmp.Or(c.broken, checkOperation(op)); err != nil {
+	if err := cmp.Or(c.scopeErr, checkOperation(op)); err != nil {
 		return 0, err
 	}
 
@@ -246,17 +270,20 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 		added, refused, err = ss.addAll(ctx, q, &secret, watched, op)
 		return err
 	})
-	if err == nil || yielded != nil { // a dry run yields an error to roll back
+	if yielded != nil { // a dry run yields an error to roll back, and still gets the warnings
 		c.warn(ctx, "add suppressions", target)
+		if refused > 0 {
+			warning := fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused)
+			core.Warn(ctx, c.log, "add suppressions", warning)
+		}
+		return 0, yielded
 	}
-	if yielded != nil && refused > 0 {
-		core.Warn(ctx, c.log, "add suppressions", fmt.Sprintf("The tenant's suppressions cap has no room for %d of the manual entries.", refused))
+	if err != nil {
+		return 0, databaseError("add suppressions", err)
 	}
 
-	switch {
-	case err != nil:
-		return 0, cmp.Or(yielded, databaseError("add suppressions", err))
-	case refused > 0:
+	c.warn(ctx, "add suppressions", target)
+	if refused > 0 {
 		return added, &store.CapError{Cap: store.CapSuppressions, Refused: refused}
 	}
 	return added, nil
@@ -265,40 +292,57 @@ func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppressio
 // suppressionBatch is the number of entries per statement.
 const suppressionBatch = 5000
 
+// suppressionWriter collects entries, and stores them a batch at a time.
+type suppressionWriter struct {
+	c      *Client
+	q      store.Querier
+	secret *store.Secret
+
+	batch   []store.Suppression
+	added   int
+	refused int // entries that did not fit into the cap
+}
+
+// applyCap removes the entries that do not fit into the tenant's cap from the batch. An operator's client has no cap.
+func (w *suppressionWriter) applyCap(ctx context.Context) error {
+	fitting, err := w.c.store.SuppressionsWithinCap(ctx, w.q, w.c.tenantName(), w.secret, w.batch)
+	w.refused += len(w.batch) - len(fitting)
+	w.batch = fitting
+	return err
+}
+
+func (w *suppressionWriter) flush(ctx context.Context) error {
+	if err := w.applyCap(ctx); err != nil {
+		return err
+	}
+
+	fresh, err := w.c.store.WithoutUserOptOuts(ctx, w.q, w.batch)
+	if err != nil {
+		return err
+	}
+
+	added, err := w.c.store.AddSuppressions(ctx, w.q, fresh)
+	if err != nil {
+		return err
+	}
+
+	w.added += added
+	w.batch = w.batch[:0]
+	return nil
+}
+
 // addAll skips the entries that do not fit into the cap, and counts them in refused.
 func (ss Suppressions) addAll(
 	ctx context.Context, q store.Querier, secret *store.Secret, entries iter.Seq2[Suppression, error], op Operation,
 ) (added, refused int, err error) {
-	var batch []store.Suppression
-	applyCap := func() (err error) {
-		all := len(batch)
-		batch, err = ss.c.store.SuppressionsWithinCap(ctx, q, ss.c.tenantName(), secret, batch) // an operator's client has no cap
-		refused += all - len(batch)
-		return err
-	}
-
-	flush := func() error {
-		if err := applyCap(); err != nil {
-			return err
-		}
-
-		fresh, err := ss.c.store.WithoutUserOptOuts(ctx, q, batch)
-		if err != nil {
-			return err
-		}
-
-		n, err := ss.c.store.AddSuppressions(ctx, q, fresh)
-		added = added + n
-		batch = batch[:0]
-		return err
-	}
+	w := suppressionWriter{c: ss.c, q: q, secret: secret}
 
 	var tenant *string // for the audit log, if all entries have the same
 	first := true
 	for s, yielded := range entries {
 		if yielded != nil {
-			_ = applyCap() // a dry run ends here, and warns about the cap
-			return 0, refused, yielded
+			_ = w.applyCap(ctx) // a dry run ends here, and warns about the cap
+			return 0, w.refused, yielded
 		}
 
 		e, err := ss.entry(&s)
@@ -314,24 +358,25 @@ func (ss Suppressions) addAll(
 		} else if tenant != nil && (e.AllTenants || e.Tenant != *tenant) {
 			tenant = nil
 		}
-
 		first = false
-		batch = append(batch, e)
-		if len(batch) == suppressionBatch {
-			if err := flush(); err != nil {
+
+		w.batch = append(w.batch, e)
+		if len(w.batch) == suppressionBatch {
+			if err := w.flush(ctx); err != nil {
 				return 0, 0, err
 			}
 		}
 	}
 
-	if err := flush(); err != nil {
-		return 0, refused, err
+	if err := w.flush(ctx); err != nil {
+		return 0, 0, err
 	}
-	if added == 0 {
-		return 0, refused, nil
+	if w.added == 0 {
+		return 0, w.refused, nil
 	}
 
-	return added, refused, ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), added)
+	err = ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), w.added)
+	return w.added, w.refused, err
 }
 
 // entry validates s and returns its stored form.
@@ -348,15 +393,28 @@ func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 		ExpiresAt:  s.ExpiresAt,
 	}
 
-	tenant, err := ss.c.narrow(s.Tenant)
-	err = cmp.Or(err, checkChannel("Channel", s.Channel), checkOptionalName("Category", s.Category), s.Reason.check(),
-		checkText("Provider", s.Provider, 64), checkText("Code", s.Code, 64), checkTime("CreatedAt", s.CreatedAt), checkTime("ExpiresAt", s.ExpiresAt))
-	switch {
-	case err != nil:
+	tenant, err := ss.c.tenantFilter(s.Tenant)
+	if err != nil {
 		return e, err
-	case tenant != nil && s.AllTenants:
-		return e, invalid("AllTenants", "must not be set together with a tenant")
-	case tenant != nil:
+	}
+
+	err = cmp.Or(
+		checkChannel("Channel", s.Channel),
+		checkOptionalName("Category", s.Category),
+		s.Reason.check(),
+		checkText("Provider", s.Provider, maxCodeBytes),
+		checkText("Code", s.Code, maxCodeBytes),
+		checkTime("CreatedAt", s.CreatedAt),
+		checkTime("ExpiresAt", s.ExpiresAt),
+	)
+	if err != nil {
+		return e, err
+	}
+
+	if tenant != nil {
+		if s.AllTenants {
+			return e, invalid("AllTenants", "must not be set together with a tenant")
+		}
 		e.Tenant = *tenant
 	}
 
@@ -372,9 +430,8 @@ func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 
 	e.Address = ss.c.suppressionAddress(s.Channel, clean)
 	if s.Channel == ChannelEmail && strings.Count(e.Address, "@") > 1 {
-		rule = "must be a single email address"
+		return e, invalid("Address", "must be a single email address")
 	}
-
 	if rule != "" {
 		return e, invalid("Address", rule)
 	}
@@ -430,7 +487,15 @@ type SuppressionFilter struct {
 }
 
 func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, error) {
-	tenant, err := ss.c.narrow(f.Tenant)
+	if ss.c.scopeErr != nil {
+		return store.SuppressionFilter{}, ss.c.scopeErr
+	}
+
+	tenant, err := ss.c.tenantFilter(f.Tenant)
+	if err != nil {
+		return store.SuppressionFilter{}, err
+	}
+
 	found := store.SuppressionFilter{
 		ID:       f.ID,
 		Tenant:   tenant,
@@ -441,8 +506,13 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 		Until:    f.Until,
 	}
 
-	err = cmp.Or(ss.c.broken, err, checkOptionalName("Channel", found.Channel), checkOptionalName("Category", f.Category), f.Reason.check(),
-		checkTime("Since", f.Since), checkTime("Until", f.Until))
+	err = cmp.Or(
+		checkOptionalName("Channel", found.Channel),
+		checkOptionalName("Category", f.Category),
+		f.Reason.check(),
+		checkTime("Since", f.Since),
+		checkTime("Until", f.Until),
+	)
 	if err != nil {
 		return found, err
 	}
@@ -464,7 +534,11 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 
 // suppressionAddresses returns the canonical forms that text has on any channel.
 func (c *Client) suppressionAddresses(text string) []string {
-	forms := []string{c.suppressionAddress("", text), c.suppressionAddress(ChannelEmail, text), c.suppressionAddress(ChannelSMS, text)}
+	forms := []string{
+		c.suppressionAddress("", text),
+		c.suppressionAddress(ChannelEmail, text),
+		c.suppressionAddress(ChannelSMS, text),
+	}
 	for channel := range c.cfg.Recipients {
 		forms = append(forms, c.suppressionAddress(channel, text))
 	}
@@ -474,15 +548,19 @@ func (c *Client) suppressionAddresses(text string) []string {
 // List returns a page of entries, newest first. limit is at most 1,000, and 0 means 50. Pass an empty cursor for the first
 // page, and next for the following one. next is empty on the last page.
 func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int, cursor string) (page []Suppression, next string, err error) {
-	filter, filterErr := ss.filter(&f)
-	before, err := timeAndIDCursor.decode(cursor)
-	if err := cmp.Or(filterErr, err); err != nil {
+	filter, err := ss.filter(&f)
+	if err != nil {
 		return nil, "", err
 	}
 
-	limit = cmp.Or(limit, 50)
-	if limit < 1 || limit > 1000 {
-		return nil, "", invalid("Limit", "must be between 1 and 1,000")
+	before, err := timeAndIDCursor.decode(cursor)
+	if err != nil {
+		return nil, "", err
+	}
+
+	limit = cmp.Or(limit, defaultPageSize)
+	if err := checkPageSize(limit); err != nil {
+		return nil, "", err
 	}
 
 	rows, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, filter, before, limit+1)
@@ -495,7 +573,10 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 		return nil, "", databaseError("list suppressions", err)
 	}
 
-	rows, next = cutPage(rows, limit, timeAndIDCursor, func(r *store.Suppression) store.Cursor { return store.Cursor{At: r.CreatedAt, ID: r.ID} })
+	rows, next = cutPage(rows, limit, timeAndIDCursor, func(r *store.Suppression) store.Cursor {
+		return store.Cursor{At: r.CreatedAt, ID: r.ID}
+	})
+
 	page = make([]Suppression, len(rows))
 	for i := range rows {
 		page[i] = listedSuppression(&secret, &rows[i])
@@ -523,38 +604,22 @@ func (ss Suppressions) RemoveSQLTx(ctx context.Context, tx SQLTx, f SuppressionF
 
 func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFilter, op Operation) (int, error) {
 	filter, err := ss.filter(f)
-	if err == nil && f.ID == uuid.Nil && f.Address == "" && (f.Since.IsZero() || f.Reason == "") {
-		err = invalid("Address", "is required, except to remove one type of entry since a given time")
+	if err != nil {
+		return 0, err
+	}
+
+	byTypeAndTime := !f.Since.IsZero() && f.Reason != ""
+	if f.ID == uuid.Nil && f.Address == "" && !byTypeAndTime {
+		return 0, invalid("Address", "is required, except to remove one type of entry since a given time")
 	}
 
 	var optOuts int
 	removed, err := perform(ctx, ss.c, tx, action[int]{
-		name:  "remove suppressions",
-		op:    op,
-		check: err,
-		run: func(q store.Querier) (int, error) {
-			optOuts = 0 // the transaction may be retried
-			removal := store.Removal{SuppressionFilter: filter, Event: ss.c.cfg.ReportEvents, OptOuts: &optOuts}
-			for _, number := range filter.Addresses {
-				removal.Nationals = append(removal.Nationals, address.Nationals(cmp.Or(filter.Channel, string(ChannelSMS)), number)...)
-			}
-
-			removed, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
-			if err != nil {
-				return 0, err
-			}
-
-			chosen, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
-			optOuts += chosen
-			removed += chosen
-			if err != nil {
-				return 0, err
-			}
-			if removed == 0 {
-				return 0, nil
-			}
-
-			return removed, ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed)
+		name: "remove suppressions",
+		op:   op,
+		run: func(q store.Querier) (removed int, err error) {
+			removed, optOuts, err = ss.removeMatching(ctx, q, filter, op)
+			return removed, err
 		},
 		done: func(removed int) {
 			if removed == 0 { // removing the entry of a misspelled tenant is no mistake
@@ -562,12 +627,45 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 			}
 		},
 	})
-	if err == nil && optOuts > 0 && f.ID == uuid.Nil && f.Reason == "" && f.Category == "" {
-		core.Warn(ctx, ss.c.log, "remove suppressions", fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
-			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts))
+	if err != nil {
+		return 0, err
 	}
 
-	return removed, err
+	if optOuts > 0 && f.ID == uuid.Nil && f.Reason == "" && f.Category == "" {
+		warning := fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
+			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts)
+		core.Warn(ctx, ss.c.log, "remove suppressions", warning)
+	}
+	return removed, nil
+}
+
+// removeMatching removes stored entries and users' opt-outs. It returns their number, and how many of them were opt-outs.
+func (ss Suppressions) removeMatching(
+	ctx context.Context, q store.Querier, filter store.SuppressionFilter, op Operation,
+) (removed, optOuts int, err error) {
+	removal := store.Removal{SuppressionFilter: filter, Event: ss.c.cfg.ReportEvents, OptOuts: &optOuts}
+	channel := cmp.Or(filter.Channel, string(ChannelSMS))
+	for _, number := range filter.Addresses {
+		removal.Nationals = append(removal.Nationals, address.Nationals(channel, number)...)
+	}
+
+	entries, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	preferences, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	removed = entries + preferences
+	if removed > 0 {
+		if err := ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed); err != nil {
+			return 0, 0, err
+		}
+	}
+	return removed, optOuts + preferences, nil
 }
 
 // Subscription is the subject of an unsubscribe link: one recipient's notifications of a category.
@@ -596,9 +694,12 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 // returns [ErrNotFound] if the token is invalid.
 func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscription, error) {
 	e, err := ss.optOut(ctx, token)
+	if err != nil {
+		return Subscription{}, err
+	}
+
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
-		name:  "unsubscribe",
-		check: err,
+		name: "unsubscribe",
 		run: func(q store.Querier) (Subscription, error) {
 			recipient, err := ss.c.store.LockRecipient(ctx, q, e.JobID)
 			if err != nil {
@@ -612,8 +713,10 @@ func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscript
 
 			e.Spelling = address.Bare(recipient)
 			e.Event = ss.c.cfg.ReportEvents
-			_, err = ss.c.store.AddSuppressions(ctx, q, []store.Suppression{e})
-			return subscriptionOf(&e, true), err
+			if _, err := ss.c.store.AddSuppressions(ctx, q, []store.Suppression{e}); err != nil {
+				return Subscription{}, err
+			}
+			return subscriptionOf(&e, true), nil
 		},
 	})
 }
@@ -626,27 +729,35 @@ func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, e *stor
 	}
 
 	secret, err := ss.c.store.ReadSecret(ctx, q)
-	for _, form := range []string{canonical, ss.c.international(e.Channel, recipient)} {
-		if secret.Hash(form) == e.Hash {
-			return form, err
-		}
+	if err != nil {
+		return "", err
 	}
-	return "", err
+
+	international := ss.c.international(e.Channel, recipient)
+	switch e.Hash {
+	case secret.Hash(canonical):
+		return canonical, nil
+	case secret.Hash(international):
+		return international, nil
+	}
+	return "", nil
 }
 
 // Resubscribe reverses [Suppressions.Unsubscribe], and is safe to repeat. It keeps the recipient's other suppressions, such
 // as a complaint. It also keeps the preferences of users with that address, and the result is then still Unsubscribed.
 func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscription, error) {
 	e, err := ss.optOut(ctx, token)
-	var stored []store.Suppression
-	if err == nil {
-		stored, err = ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
-		err = databaseError("resubscribe", err)
+	if err != nil {
+		return Subscription{}, err
+	}
+
+	stored, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
+	if err != nil {
+		return Subscription{}, databaseError("resubscribe", err)
 	}
 
 	return perform(ctx, ss.c, ownTx, action[Subscription]{
-		name:  "resubscribe",
-		check: err,
+		name: "resubscribe",
 		run: func(q store.Querier) (Subscription, error) {
 			kept, err := ss.userOptedOut(ctx, q, &e, stored)
 			if err != nil {
@@ -654,15 +765,19 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 			}
 
 			removal := store.Removal{SuppressionFilter: optOutsLike(&e), Event: ss.c.cfg.ReportEvents, Silent: kept}
-			_, err = ss.c.store.RemoveSuppressions(ctx, q, removal)
-			return subscriptionOf(&e, kept), err
+			if _, err := ss.c.store.RemoveSuppressions(ctx, q, removal); err != nil {
+				return Subscription{}, err
+			}
+			return subscriptionOf(&e, kept), nil
 		},
 	})
 }
 
 // userOptedOut reports whether a user's preference stops a link's category. The link has only a hash, so the address comes from
 // its job or its stored entry.
-func (ss Suppressions) userOptedOut(ctx context.Context, q store.Querier, e *store.Suppression, stored []store.Suppression) (bool, error) {
+func (ss Suppressions) userOptedOut(
+	ctx context.Context, q store.Querier, e *store.Suppression, stored []store.Suppression,
+) (bool, error) {
 	recipient, err := ss.c.store.LockRecipient(ctx, q, e.JobID)
 	if err != nil {
 		return false, err
@@ -673,24 +788,37 @@ func (ss Suppressions) userOptedOut(ctx context.Context, q store.Querier, e *sto
 		addresses = append(addresses, s.Address)
 	}
 
+	optOuts, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &e.Tenant, Addresses: addresses})
+	if err != nil {
+		return false, err
+	}
+
 	var job store.Claimed
 	job.Tenant = e.Tenant
 	job.Channel = e.Channel
 	job.Category = e.Category
-	chosen, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &e.Tenant, Addresses: addresses})
-	return slices.ContainsFunc(chosen, func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }), err
+
+	blocksJob := func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }
+	return slices.ContainsFunc(optOuts, blocksJob), nil
 }
 
 // optOut returns the entry that a token describes, without its address.
 func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppression, error) {
 	c := ss.c
+	if c.scopeErr != nil {
+		return store.Suppression{}, c.scopeErr
+	}
+
 	secret, err := c.store.ReadSecret(ctx, c.pool)
-	if err := cmp.Or(c.broken, databaseError("read subscription", err)); err != nil {
-		return store.Suppression{}, err
+	if err != nil {
+		return store.Suppression{}, databaseError("read subscription", err)
 	}
 
 	t, ok := optout.NewKey(secret).Open(token)
-	if !ok || secret == (store.Secret{}) || (c.tenant != nil && *c.tenant != t.Tenant) {
+	if !ok || secret == (store.Secret{}) {
+		return store.Suppression{}, ErrNotFound
+	}
+	if c.tenant != nil && *c.tenant != t.Tenant {
 		return store.Suppression{}, ErrNotFound
 	}
 

@@ -121,7 +121,6 @@ func (q Quota) validReserve() bool {
 }
 
 func (l *TenantLimits) check() error {
-	const maxQuota = 1_000_000_000_000
 	switch {
 	case l.RatePerSecond != 0 && !(l.RatePerSecond >= 0.001 && l.RatePerSecond <= 1e6): // also rejects NaN
 		return invalid("RatePerSecond", "must be between 0.001 and 1000000, or 0 for no limit")
@@ -129,15 +128,25 @@ func (l *TenantLimits) check() error {
 		return invalid("Backlog", "must be between 1 and 10000000, or 0 for no limit")
 	case l.BacklogReserve < 0 || l.BacklogReserve >= max(l.Backlog, 1):
 		return invalid("BacklogReserve", "must be less than the backlog limit, or 0 for no reserve")
-	case l.Horizon < 0 || l.Horizon > 10*Horizon || l.Horizon%time.Second != 0:
+	case !isWholeSecondsUpTo(l.Horizon, 10*Horizon):
 		return invalid("Horizon", "must be whole seconds up to 3650 days, or 0 for the default")
 	case l.Weight < 0 || l.Weight > 100:
 		return invalid("Weight", "must be between 1 and 100, or 0 for the default")
 	}
 
+	if err := l.checkQuotas(); err != nil {
+		return err
+	}
+	return l.checkOptions()
+}
+
+func (l *TenantLimits) checkQuotas() error {
+	const maxQuota = 1_000_000_000_000
+
 	channels := 0
 	for _, channel := range slices.Sorted(maps.Keys(l.Quotas)) {
-		switch q := l.Quotas[channel]; {
+		q := l.Quotas[channel]
+		switch {
 		case checkChannel("", channel) != nil:
 			return invalid("Quotas", "must have valid channel names")
 		case min(q.Daily, q.Monthly) < 0 || max(q.Daily, q.Monthly) > maxQuota:
@@ -153,15 +162,20 @@ func (l *TenantLimits) check() error {
 		return invalid("Quotas", "must have at most 100 channels")
 	}
 
-	return l.checkOptions()
+	return nil
 }
 
 func (l *TenantLimits) checkOptions() error {
-	const maxCap, maxExempt = 1_000_000_000_000_000, 400
+	const (
+		maxCap    = 1_000_000_000_000_000
+		maxExempt = 400
+	)
+
 	caps := store.Caps(l.Caps)
 	for _, name := range store.AllCaps() {
 		if n := *caps.Of(name); n < 0 || n > maxCap {
-			return invalid(strings.ToUpper(string(name[:1]))+string(name[1:]), fmt.Sprintf("must be between 1 and %d, or 0 for no cap", int64(maxCap)))
+			field := strings.ToUpper(string(name[:1])) + string(name[1:])
+			return invalid(field, fmt.Sprintf("must be between 1 and %d, or 0 for no cap", int64(maxCap)))
 		}
 	}
 
@@ -173,11 +187,25 @@ func (l *TenantLimits) checkOptions() error {
 
 func isLimitName(name string) bool {
 	if quota, ok := strings.CutPrefix(name, "quotas."); ok {
-		i := strings.LastIndexByte(quota, '.')
-		return i > 0 && checkChannel("", Channel(quota[:i])) == nil && slices.Contains([]string{"daily", "monthly", "reserve"}, quota[i+1:])
+		return isQuotaName(quota)
 	}
-	return slices.Contains([]string{"ratePerSecond", "backlog", "backlogReserve", "horizonSeconds", "weight", "countCopies"}, name) ||
-		slices.Contains(store.AllCaps(), store.Cap(name))
+
+	switch name {
+	case "ratePerSecond", "backlog", "backlogReserve", "horizonSeconds", "weight", "countCopies":
+		return true
+	}
+	return slices.Contains(store.AllCaps(), store.Cap(name))
+}
+
+// isQuotaName reports whether name has a form such as "EMAIL.daily".
+func isQuotaName(name string) bool {
+	dot := strings.LastIndexByte(name, '.')
+	if dot <= 0 || checkChannel("", Channel(name[:dot])) != nil {
+		return false
+	}
+
+	field := name[dot+1:]
+	return field == "daily" || field == "monthly" || field == "reserve"
 }
 
 // checkDefaults rejects the fields that have a meaning only for one tenant.
@@ -273,7 +301,7 @@ func limitsFromRow(row store.TenantLimits) TenantLimits {
 type Limits struct{ c *Client }
 
 // Limits returns a handle for tenant limits. A client returned by [Client.ForTenant] can only read its own tenant's limits.
-func (c *Client) Limits() Limits { return Limits{c} }
+func (c *Client) Limits() Limits { return Limits{c: c} }
 
 // StoredLimits is the current limits of one tenant.
 type StoredLimits struct {
@@ -288,19 +316,21 @@ type StoredLimits struct {
 // removed limits; see [Client.WithWarnings].
 func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op Operation) error {
 	var warning string
-	_, err := ls.Update(ctx, tenant, func(l *TenantLimits) { warning = settingdiff.Replace("all limits", l, limits) }, op)
-	if err == nil {
-		core.Warn(ctx, ls.c.log, "change limits", warning)
+	replaceAll := func(l *TenantLimits) { warning = settingdiff.Replace("all limits", l, limits) }
+	if _, err := ls.Update(ctx, tenant, replaceAll, op); err != nil {
+		return err
 	}
-	return err
+
+	core.Warn(ctx, ls.c.log, "change limits", warning)
+	return nil
 }
 
 // Update atomically changes some of a tenant's limits and returns the result. It calls change with the current limits,
 // whose Quotas map is not nil. change must not block, and may be called more than once. Removing a limit also removes
 // its reserve.
 func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
-	if err := checkLimitedTenant(tenant); err != nil {
-		return StoredLimits{}, cmp.Or(ls.c.broken, err)
+	if err := cmp.Or(ls.c.scopeErr, checkLimitedTenant(tenant)); err != nil {
+		return StoredLimits{}, err
 	}
 	return ls.update(ctx, tenant, change, op)
 }
@@ -314,18 +344,19 @@ func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits),
 
 func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
 	c := ls.c
-	var err error
-	switch {
-	case c.tenant != nil:
-		err = invalid("Tenant", "limits can be changed only by an operator with access to all tenants")
-	case change == nil:
-		err = invalid("change", "must not be nil")
+	if c.scopeErr != nil {
+		return StoredLimits{}, c.scopeErr
+	}
+	if c.tenant != nil {
+		return StoredLimits{}, invalid("Tenant", "limits can be changed only by an operator with access to all tenants")
+	}
+	if change == nil {
+		return StoredLimits{}, invalid("change", "must not be nil")
 	}
 
 	return perform(ctx, c, ownTx, action[StoredLimits]{
-		name:  "change limits",
-		op:    op,
-		check: err,
+		name: "change limits",
+		op:   op,
 		run: func(q store.Querier) (StoredLimits, error) {
 			old, err := c.store.LockTenantLimits(ctx, q, tenant)
 			if err != nil {
@@ -347,51 +378,68 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 			if err := limits.check(); err != nil {
 				return StoredLimits{}, err
 			}
-			if err := limits.checkDefaults(); err != nil && tenant == store.DefaultLimits {
-				return StoredLimits{}, err
+			if tenant == store.DefaultLimits {
+				if err := limits.checkDefaults(); err != nil {
+					return StoredLimits{}, err
+				}
 			}
 
 			return ls.replace(ctx, q, old, &limits, op)
 		},
 		done: func(stored StoredLimits) {
 			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
-			t := c.limitsTarget(tenant, stored.Quotas)
-			t.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
-			if stored.Paused {
-				t.Items.Tenant = tenant
-				t.ItemsWarning = "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
-			}
-
-			if tenant == store.DefaultLimits {
-				t.Waits = &diagnose.Waits{}
-			} else if stored.Effective.Backlog > 0 {
-				t.Waits = &diagnose.Waits{Tenant: &tenant}
-			}
-
-			c.warn(ctx, "change limits", t)
+			c.warnOfLimits(ctx, tenant, &stored)
 		},
 	})
 }
 
+// warnOfLimits reports the probable mistakes in a tenant's new limits.
+func (c *Client) warnOfLimits(ctx context.Context, tenant string, stored *StoredLimits) {
+	t := c.limitsTarget(tenant, stored.Quotas)
+	t.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
+	if stored.Paused {
+		t.Items.Tenant = tenant
+		t.ItemsWarning = "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
+	}
+
+	if tenant == store.DefaultLimits {
+		t.Waits = &diagnose.Waits{}
+	} else if stored.Effective.Backlog > 0 {
+		t.Waits = &diagnose.Waits{Tenant: &tenant}
+	}
+
+	c.warn(ctx, "change limits", t)
+}
+
 // replace stores limits in place of a locked row.
-func (ls Limits) replace(ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation) (StoredLimits, error) {
+func (ls Limits) replace(
+	ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation,
+) (StoredLimits, error) {
 	s := ls.c.store
-	stored, err := s.SetTenantLimits(ctx, q, limits.replacing(old), limitsOperation(old.Paused(), limits.Paused), store.By(op))
+	what := limitsOperation(old.Paused(), limits.Paused)
+	stored, err := s.SetTenantLimits(ctx, q, limits.replacing(old), what, store.By(op))
 	if err != nil {
 		return StoredLimits{}, err
 	}
 
 	own, err := s.OwnLimits(ctx, q)
+	if err != nil {
+		return StoredLimits{}, err
+	}
 	defaults := own[store.DefaultLimits]
 
 	// A pause leaves the recheck to the resumption, unless that will not know that copies were counted.
-	later := limits.Paused && stored.Inherit(defaults).CountCopies
-	// A tenant with its own CountCopies can wait for a default quota.
-	if err == nil && !later && (old.Tenant == store.DefaultLimits || old.Inherit(defaults).CountCopies) {
-		err = s.RecheckQuotaWaits(ctx, q, old.Tenant)
-	}
+	recheckLater := limits.Paused && stored.Inherit(defaults).CountCopies
 
-	return storedLimits(stored, defaults), err
+	// A tenant with its own CountCopies can wait for a default quota.
+	mayHaveWaits := old.Tenant == store.DefaultLimits || old.Inherit(defaults).CountCopies
+
+	if mayHaveWaits && !recheckLater {
+		if err := s.RecheckQuotaWaits(ctx, q, old.Tenant); err != nil {
+			return StoredLimits{}, err
+		}
+	}
+	return storedLimits(stored, defaults), nil
 }
 
 // limitsOperation names a change in the audit log.
@@ -408,7 +456,7 @@ func limitsOperation(wasPaused, paused bool) string {
 // Get returns a tenant's own and effective limits, also if it is new. A tenant-scoped client gets [ErrNotFound] for other tenants.
 func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 	c := ls.c
-	if err := cmp.Or(c.broken, checkLimitedTenant(tenant)); err != nil {
+	if err := cmp.Or(c.scopeErr, checkLimitedTenant(tenant)); err != nil {
 		return StoredLimits{}, err
 	}
 	if c.tenant != nil && *c.tenant != tenant {
@@ -419,8 +467,11 @@ func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 
 // Defaults returns the default limits, with an empty Tenant. A tenant-scoped client gets [ErrNotFound].
 func (ls Limits) Defaults(ctx context.Context) (StoredLimits, error) {
-	if c := ls.c; c.broken != nil || c.tenant != nil {
-		return StoredLimits{}, cmp.Or(c.broken, ErrNotFound)
+	if ls.c.scopeErr != nil {
+		return StoredLimits{}, ls.c.scopeErr
+	}
+	if ls.c.tenant != nil {
+		return StoredLimits{}, ErrNotFound
 	}
 	return ls.get(ctx, store.DefaultLimits)
 }
@@ -442,8 +493,12 @@ var limitsCursor = cursorFormat[string]{
 // next for the following one. next is empty on the last page.
 func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, next string, err error) {
 	c := ls.c
+	if c.scopeErr != nil {
+		return nil, "", c.scopeErr
+	}
+
 	after, err := limitsCursor.decode(cursor)
-	if err := cmp.Or(c.broken, err); err != nil {
+	if err != nil {
 		return nil, "", err
 	}
 
@@ -452,7 +507,9 @@ func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, 
 		return nil, "", databaseError("list limits", err)
 	}
 
+	// If the defaults cannot be read, the page is returned without them.
 	own, err := c.store.OwnLimits(ctx, c.pool)
+
 	rows, next = cutPage(rows, limitsPage, limitsCursor, func(r *store.TenantLimits) string { return r.Tenant })
 	for _, row := range rows {
 		page = append(page, storedLimits(row, own[store.DefaultLimits]))
@@ -489,14 +546,17 @@ type Budget struct {
 // SetBudget sets or replaces a channel's budget. Up to 100 channels can have one. It applies within two seconds, and counts the
 // jobs that were sent earlier in the day. It fails with a validation error on a client returned by [Client.ForTenant].
 func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Operation) error {
-	var err error
-	switch {
-	case b.Daily < 1 || b.Daily > 1_000_000_000:
-		err = invalid("Daily", "must be between 1 and 1000000000")
-	case b.Reserve < 0 || b.Reserve >= b.Daily:
-		err = invalid("Reserve", "must be less than the daily budget, or 0 for no reserve")
+	return c.changeBudget(ctx, channel, b, op, b.check())
+}
+
+func (b Budget) check() error {
+	if b.Daily < 1 || b.Daily > 1_000_000_000 {
+		return invalid("Daily", "must be between 1 and 1000000000")
 	}
-	return c.changeBudget(ctx, channel, b, op, err)
+	if b.Reserve < 0 || b.Reserve >= b.Daily {
+		return invalid("Reserve", "must be less than the daily budget, or 0 for no reserve")
+	}
+	return nil
 }
 
 // DeleteBudget removes a channel's budget, so the jobs that wait for it are sent. It returns [ErrNotFound] if there is none.
@@ -504,6 +564,7 @@ func (c *Client) DeleteBudget(ctx context.Context, channel Channel, op Operation
 	return c.changeBudget(ctx, channel, Budget{}, op, nil)
 }
 
+// changeBudget sets a channel's budget, or deletes it if b is zero. check is the result of validating b.
 func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op Operation, check error) error {
 	name := string(channel)
 	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
@@ -512,20 +573,24 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 		name:  "change budget",
 		op:    op,
 		wakes: c.wakers,
-		check: cmp.Or(c.checkWhole("a budget covers all tenants"), checkChannel("Channel", channel), check),
+		check: cmp.Or(c.checkUnscoped("a budget covers all tenants"), checkChannel("Channel", channel), check),
 		run: func(q store.Querier) (none, error) {
 			old, err := c.store.LockTenantLimits(ctx, q, store.AllTenants)
+			if err != nil {
+				return none{}, err
+			}
+			if _, exists := old.Quotas[name]; !exists && b.Daily == 0 {
+				return none{}, ErrNotFound
+			}
+
 			budgets := map[string]store.Quota{}
 			maps.Copy(budgets, old.Quotas)
-
-			switch delete(budgets, name); {
-			case err != nil:
-				return none{}, err
-			case b.Daily == 0 && len(budgets) == len(old.Quotas):
-				return none{}, ErrNotFound
-			case len(budgets) >= 100:
+			delete(budgets, name)
+			if len(budgets) >= 100 {
 				return none{}, invalid("Channel", "at most 100 channels can have a budget")
-			case b.Daily > 0:
+			}
+
+			if b.Daily > 0 {
 				budgets[name] = store.Quota{Daily: b.Daily, Reserve: b.Reserve}
 				removed = settingdiff.Of(old.Quotas[name], budgets[name], settingdiff.Removed)
 			}
@@ -580,8 +645,8 @@ const (
 // transaction that makes it SENT, and retention and erasure do not change the counts. Jobs without a tenant are not counted,
 // and days without usage are omitted. Usage reads from the primary.
 func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err error) {
-	if c.broken != nil {
-		return page, c.broken
+	if c.scopeErr != nil {
+		return page, c.scopeErr
 	}
 
 	f, err := p.filter()
@@ -589,7 +654,7 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 		return page, err
 	}
 
-	f.Tenant, err = c.narrow(p.Tenant)
+	f.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
 		return page, err
 	}
@@ -623,7 +688,6 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 		Last:    store.DayOf(p.To),
 	}
 
-	after, err := usageCursor.decode(p.Cursor)
 	switch {
 	case p.Limit < 0 || p.Limit > maxUsagePage:
 		return f, invalid("Limit", "must be between 1 and 1,000")
@@ -633,9 +697,13 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 		return f, invalid("To", "must be in the years 1 to 9999")
 	case f.Last < f.After.Day:
 		return f, invalid("To", "must not be before the first day")
-	case err != nil:
+	}
+
+	after, err := usageCursor.decode(p.Cursor)
+	if err != nil {
 		return f, err
-	case p.Cursor != "" && after.Day >= f.After.Day:
+	}
+	if p.Cursor != "" && after.Day >= f.After.Day {
 		f.After = after
 	}
 
@@ -656,7 +724,11 @@ var usageCursor = cursorFormat[store.DailyUsage]{
 		}
 
 		day, err := time.Parse(time.DateOnly, parts[0])
+		if err != nil {
+			return u, false
+		}
+
 		u = store.DailyUsage{Day: store.DayOf(day), Channel: parts[1], Tenant: parts[2]}
-		return u, cmp.Or(err, checkChannel("", Channel(u.Channel)), checkText("", u.Tenant, MaxTenantBytes)) == nil
+		return u, checkChannel("", Channel(u.Channel)) == nil && checkText("", u.Tenant, MaxTenantBytes) == nil
 	},
 }

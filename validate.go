@@ -19,6 +19,13 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
+// Size limits of stored text.
+const (
+	maxCodeBytes  = 64  // a vendor's name or error code
+	maxTextBytes  = 255 // an ID, a name or a reason
+	maxErrorBytes = 2048
+)
+
 // newJob validates n and applies defaults. It returns both a job and an error if the request is invalid here but may
 // have been stored by an older release or by a client without the same validators.
 func (c *Client) newJob(n Notification) (store.NewJob, error) {
@@ -31,6 +38,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 	n.Priority = cmp.Or(n.Priority, PriorityNormal)
 	n.MaxAttempts = cmp.Or(n.MaxAttempts, c.cfg.MaxAttempts)
 	n.OnAmbiguous = cmp.Or(n.OnAmbiguous, c.cfg.OnAmbiguous)
+
 	if c.tenant != nil {
 		if n.Tenant != "" && n.Tenant != *c.tenant {
 			return store.NewJob{}, invalid("Tenant", "must be empty or match the client's tenant")
@@ -38,7 +46,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		n.Tenant = *c.tenant
 	}
 
-	clean, broken := address.Clean(string(n.Channel), n.Recipient)
+	clean, brokenRule := address.Clean(string(n.Channel), n.Recipient)
 	n.Recipient = clean
 	if err := n.check(c.PayloadLimit(n.Channel)); err != nil {
 		return store.NewJob{}, err
@@ -49,7 +57,9 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		return store.NewJob{}, err
 	}
 
-	n.SendAt, n.ExpiresAt = wholeMicros(n.SendAt), wholeMicros(n.ExpiresAt)
+	n.SendAt = wholeMicros(n.SendAt)
+	n.ExpiresAt = wholeMicros(n.ExpiresAt)
+
 	job := store.NewJob{
 		Tenant:          n.Tenant,
 		Key:             n.IdempotencyKey,
@@ -68,8 +78,8 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		Replace:         n.Replace,
 	}
 
-	if broken != "" {
-		return job, invalid("Recipient", broken)
+	if brokenRule != "" {
+		return job, invalid("Recipient", brokenRule)
 	}
 
 	converted, err := c.convertRecipient(n.Channel, n.Recipient)
@@ -117,7 +127,10 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 	f := n.Fallback
 	n.Fallback = nil
 	job, primaryErr := c.newJob(n)
-	if err := f.checkTimes(n.ExpiresAt); err != nil || job.Key == "" {
+	if job.Key == "" { // no stored job can match the request
+		return store.NewJob{}, primaryErr
+	}
+	if err := f.checkTimes(n.ExpiresAt); err != nil {
 		return store.NewJob{}, cmp.Or(primaryErr, inFallback(err))
 	}
 
@@ -144,15 +157,16 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 		}
 	}
 
-	job.Fallback = &store.NewFallback{NewJob: second, After: (f.After + time.Microsecond - 1).Truncate(time.Microsecond)}
+	after := (f.After + time.Microsecond - 1).Truncate(time.Microsecond) // rounded up
+	job.Fallback = &store.NewFallback{NewJob: second, After: after}
 	return job, err
 }
 
 // inFallback attributes a validation error to the fallback.
 func inFallback(err error) error {
-	var broken *InvalidError
-	if errors.As(err, &broken) {
-		return invalid("Fallback."+broken.Field, broken.Rule)
+	var cause *InvalidError
+	if errors.As(err, &cause) {
+		return invalid("Fallback."+cause.Field, cause.Rule)
 	}
 	return err
 }
@@ -164,6 +178,7 @@ func (f *Fallback) checkTimes(primaryExpiresAt time.Time) error {
 	case f.After > Horizon:
 		return invalid("After", "must be at most 365 days")
 	case f.ExpiresAt.IsZero():
+		return nil
 	case primaryExpiresAt.IsZero():
 		return invalid("ExpiresAt", "requires an expiry on the notification")
 	case f.ExpiresAt.Before(primaryExpiresAt):
@@ -247,18 +262,19 @@ func (n *Notification) options() (store.Options, error) {
 		}
 	}
 
-	if n.Category != "" {
-		if err := checkCategory("Category", n.Category); err != nil {
-			return o, err
-		}
+	if err := checkOptionalName("Category", n.Category); err != nil {
+		return o, err
 	}
-
 	if n.TimeZone != "" && timing.Zone(n.TimeZone) == nil {
 		return o, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
 	}
+
 	if n.Digest != nil {
-		o.DigestKey, o.DigestWindow = n.Digest.Key, n.Digest.Window.Truncate(time.Microsecond)
-		return o, n.checkDigest()
+		if err := n.checkDigest(); err != nil {
+			return o, err
+		}
+		o.DigestKey = n.Digest.Key
+		o.DigestWindow = n.Digest.Window.Truncate(time.Microsecond)
 	}
 	return o, nil
 }
@@ -361,9 +377,9 @@ func (c *Client) withNotice(ctx context.Context, ns []Notification) *Client {
 		return c
 	}
 
-	with := *c
-	with.notice = &noticeChecks{renders, map[similarKey]*similarJobs{}}
-	return &with
+	clone := *c
+	clone.notice = &noticeChecks{renders: renders, similar: map[similarKey]*similarJobs{}}
+	return &clone
 }
 
 // similarTo returns nil if the validators must see n itself.
@@ -381,7 +397,7 @@ func (c *Client) similarTo(n *Notification, templated bool) *similarJobs {
 		}
 	}
 
-	key := similarKey{n.Channel, string(common), n.Digest != nil}
+	key := similarKey{channel: n.Channel, payload: string(common), digest: n.Digest != nil}
 	if c.notice.similar[key] == nil {
 		c.notice.similar[key] = &similarJobs{left: maxUnrendered, needsStandIn: templated}
 	}
@@ -412,7 +428,8 @@ func (cfg *ClientConfig) findProviderChecks() map[Channel]bool {
 func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 	if similar == nil {
 		return c.validate(n)
-	} else if known, err := similar.verdict(); known {
+	}
+	if known, err := similar.verdict(); known {
 		return err
 	}
 
@@ -441,12 +458,12 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 // NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after ClientConfig.Recipients.
 // It returns an [*InvalidError] if Schedule would reject the channel or the recipient.
 func (c *Client) NormalizeRecipient(channel Channel, recipient string) (string, error) {
-	clean, broken := address.Clean(string(channel), recipient)
-	if err := cmp.Or(c.broken, checkChannel("Channel", channel), checkRecipient("Recipient", channel, clean)); err != nil {
+	clean, brokenRule := address.Clean(string(channel), recipient)
+	if err := cmp.Or(c.scopeErr, checkChannel("Channel", channel), checkRecipient("Recipient", channel, clean)); err != nil {
 		return "", err
 	}
-	if broken != "" {
-		return "", invalid("Recipient", broken)
+	if brokenRule != "" {
+		return "", invalid("Recipient", brokenRule)
 	}
 
 	converted, err := c.convertRecipient(channel, clean)
@@ -466,10 +483,10 @@ func (c *Client) convertRecipient(channel Channel, recipient string) (string, er
 	}
 
 	converted, err := convert(recipient)
-	if err == nil {
-		err = checkRecipient("Recipient", channel, converted)
-	}
 	if err != nil {
+		return recipient, asInvalid("Recipient", err)
+	}
+	if err := checkRecipient("Recipient", channel, converted); err != nil {
 		return recipient, asInvalid("Recipient", err)
 	}
 	return converted, nil
@@ -484,8 +501,9 @@ func (c *Client) warnOfUnusedConversion(channel Channel) {
 	}
 
 	if _, warned := c.unusedConversions.LoadOrStore(general, true); !warned {
-		c.log.Warn("operation.warning", "action", "check recipient", "warning", fmt.Sprintf(
-			"ClientConfig.Recipients[%q] does not apply to %q. Give that channel its own entry, which may be nil.", general, channel))
+		warning := fmt.Sprintf("ClientConfig.Recipients[%q] does not apply to %q. Give that channel its own entry, which may be nil.",
+			general, channel)
+		c.log.Warn("operation.warning", "action", "check recipient", "warning", warning)
 	}
 }
 
@@ -551,9 +569,9 @@ func checkPayload(payload []byte, maxBytes int) error {
 	}
 
 	err := strictjson.Check(payload, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: MaxPayloadDepth})
-	var broken *strictjson.Error
-	if errors.As(err, &broken) {
-		return invalid("Payload", broken.Rule)
+	var cause *strictjson.Error
+	if errors.As(err, &cause) {
+		return invalid("Payload", cause.Rule)
 	}
 	return err
 }
@@ -574,14 +592,14 @@ func checkDuration(field string, d, least, most time.Duration) error {
 }
 
 func checkOperation(op Operation) error {
-	if err := checkText("Actor", op.Actor, 255); err != nil {
+	if err := checkText("Actor", op.Actor, maxTextBytes); err != nil {
 		return err
 	}
-	return checkText("Reason", op.Reason, 255)
+	return checkText("Reason", op.Reason, maxTextBytes)
 }
 
 // cleanError sanitizes external error text for storage: valid UTF-8 without NUL, at most 2 KB.
-func cleanError(text string) string { return cleanText(text, 2048) }
+func cleanError(text string) string { return cleanText(text, maxErrorBytes) }
 
 func cleanText(text string, maxBytes int) string {
 	text = cut(text, 2*maxBytes) // bounds the cost of the next steps

@@ -83,10 +83,10 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	}
 
 	cfg, err := cfg.withDefaults()
-	if err == nil {
-		err = cfg.validate()
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 
@@ -106,8 +106,8 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	w.warnOfListMistakes()
+
 	if cfg.Publisher != nil {
 		w.relay, err = cfg.newRelay(pool)
 		if err != nil {
@@ -158,18 +158,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		return invalid("Worker", "must be run only once")
 	}
 
-	conns := int32(2)
-	if len(w.cfg.RateLimits) > 0 {
-		conns++ // claims, admissions and outcomes run concurrently
-	}
-	if w.cfg.Archive != nil {
-		conns++
-	}
-	if w.cfg.RequestEvents {
-		conns++
-	}
-
-	own, closeOwn, err := w.openPool(ctx, conns)
+	own, closeOwn, err := w.openPool(ctx, w.poolSize())
 	if err != nil {
 		return err
 	}
@@ -183,10 +172,31 @@ func (w *Worker) Run(ctx context.Context) error {
 	}
 
 	if w.cfg.AuditRetention != 0 && w.store.AuditIsProtected(ctx, own) {
-		return invalid("AuditRetention", "needs a privilege; as the schema's owner, run: grant delete on "+w.store.Schema()+".operations to <the worker's role>")
+		grant := "grant delete on " + w.store.Schema() + ".operations to <the worker's role>"
+		return invalid("AuditRetention", "needs a privilege; as the schema's owner, run: "+grant)
 	}
 
 	w.detectEngine(ctx, own)
+	return w.workWithRelays(ctx, own)
+}
+
+// poolSize returns the number of connections in the worker's main pool.
+func (w *Worker) poolSize() int32 {
+	conns := int32(2)
+	if len(w.cfg.RateLimits) > 0 {
+		conns++ // claims, admissions and outcomes run concurrently
+	}
+	if w.cfg.Archive != nil {
+		conns++
+	}
+	if w.cfg.RequestEvents {
+		conns++
+	}
+	return conns
+}
+
+// workWithRelays runs the engine and the worker's relays. When one of them ends, the others stop too.
+func (w *Worker) workWithRelays(ctx context.Context, own *pgxpool.Pool) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 
@@ -206,7 +216,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		})
 	}
 
-	err = w.work(ctx, own)
+	err := w.work(ctx, own)
 	stop()
 	relays.Wait()
 	return errors.Join(err, relayErr, tenantErr)
@@ -217,8 +227,12 @@ func (w *Worker) openPool(ctx context.Context, conns int32) (*pgxpool.Pool, func
 	if testmode.Get(&w.cfg).SharePool {
 		return w.pool, func() {}, nil
 	}
+
 	pool, err := dbpool.GuardedPool(ctx, w.pool, conns, w.log)
-	return pool, func() { dbpool.ClosePool(pool, time.Second) }, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return pool, func() { dbpool.ClosePool(pool, time.Second) }, nil
 }
 
 // listening reports whether the worker's LISTEN connection is up.
@@ -247,7 +261,12 @@ func (w *Worker) detectEngine(ctx context.Context, own *pgxpool.Pool) {
 	default:
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
-		if engine, err := w.store.Engine(ctx, own); err == nil && engine != "" {
+
+		engine, err := w.store.Engine(ctx, own)
+		if err != nil {
+			return
+		}
+		if engine != "" {
 			w.log.Info("worker.engine", "engine", engine, "hints", string(HintsOff))
 		}
 	}
@@ -288,28 +307,41 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	cfg.Checks = w.checks(&cfg)
 	entry := w.newEntry(&cfg)
 	cfg.CircuitChanged = entry.Changed
+
 	e := engine.New(cfg)
 	w.engine.Store(e)
-	defer context.AfterFunc(ctx, func() { w.stopped.Store(true) })()
 
-	if w.cfg.Client != nil {
-		defer w.cfg.Client.wakers.add(e.Wake)()
-		defer w.cfg.Client.redrives.add(e.WakeRedrives)()
-		if w.cfg.Client.pool == w.pool { // a handoff needs both on the same database
-			defer w.cfg.Client.workers.Add(e)()
+	stopWatching := context.AfterFunc(ctx, func() { w.stopped.Store(true) })
+	defer stopWatching()
+
+	if client := w.cfg.Client; client != nil {
+		removeWaker := client.wakers.add(e.Wake)
+		defer removeWaker()
+
+		removeRedriveWaker := client.redrives.add(e.WakeRedrives)
+		defer removeRedriveWaker()
+
+		if client.pool == w.pool { // a handoff needs both on the same database
+			removeWorker := client.workers.Add(e)
+			defer removeWorker()
 		}
 	}
 
 	if !testmode.Get(&w.cfg).DisableHeartbeat {
-		defer report(ctx, entry, w.newRollup(own, entry))()
+		stopHeartbeat := startHeartbeat(ctx, entry, w.newRollup(own, entry))
+		defer stopHeartbeat()
 	}
 	if !w.cfg.PollOnly {
-		defer w.listen(ctx, own, notify, entry)()
+		waitForListener := w.listen(ctx, own, notify, entry)
+		defer waitForListener()
 	}
 	defer dbpool.Within(time.Second, events.Wait) // the drain records events too
-	defer publishRequests(ctx, requests)()
 
-	return drainError(e.Run(ctx))
+	stopRequestEvents := startRequestEvents(ctx, requests)
+	defer stopRequestEvents()
+
+	stuck, unrecorded := e.Run(ctx)
+	return drainError(stuck, unrecorded)
 }
 
 func drainError(stuck []uuid.UUID, unrecorded int) error {
@@ -317,12 +349,11 @@ func drainError(stuck []uuid.UUID, unrecorded int) error {
 		return nil
 	}
 
-	names := make([]string, 0, 10)
-	for _, id := range stuck[:min(len(stuck), 10)] {
-		names = append(names, id.String())
-	}
+	const maxNamed = 10
+	named := uuid.UUIDs(stuck[:min(len(stuck), maxNamed)])
 
-	return fmt.Errorf("%w: %d deliveries still running (%s), %d outcomes not recorded", ErrDrainTimeout, len(stuck), strings.Join(names, ", "), unrecorded)
+	return fmt.Errorf("%w: %d deliveries still running (%s), %d outcomes not recorded",
+		ErrDrainTimeout, len(stuck), strings.Join(named.Strings(), ", "), unrecorded)
 }
 
 // requestEvents returns the task that writes request events, or nil without the option. It makes the engine wake the task.
@@ -350,22 +381,23 @@ func (w *Worker) requestEvents(cfg *engine.Config, notifyRelays func()) *mainten
 	}
 }
 
-// publishRequests runs r, which may be nil, until end is called. end also writes the events of the last deliveries.
-func publishRequests(ctx context.Context, r *maintenance.RequestEvents) (end func()) {
-	if r == nil {
+// startRequestEvents runs task, which may be nil, until stop is called. stop also writes the events of the last deliveries.
+func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (stop func()) {
+	if task == nil {
 		return func() {}
 	}
 
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var running sync.WaitGroup
-	running.Go(func() { r.Run(life) })
+	runCtx, cancelRun := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { task.Run(runCtx) })
 
 	return func() {
-		stop()
-		running.Wait()
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		r.Step(last)
+		cancelRun()
+		wg.Wait()
+
+		stepCtx, cancelStep := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancelStep()
+		task.Step(stepCtx)
 	}
 }
 
@@ -407,17 +439,18 @@ func (w *Worker) newEntry(cfg *engine.Config) *heartbeat.Entry {
 // settings returns what Health compares between processes. It omits settings that affect only this worker's speed.
 func (w *Worker) settings() []registration.Setting {
 	cfg := &w.cfg
-	all := append(fingerprints(cfg.Settings), registration.New(registration.Key{Name: "WEBHOOK_URL", Field: "Publisher or RecordEvents"}, cfg.RecordEvents))
+	all := fingerprints(cfg.Settings)
+	all = append(all, registeredSetting("WEBHOOK_URL", "Publisher or RecordEvents", cfg.RecordEvents))
 	for channel, p := range cfg.Providers {
 		all = append(all, cfg.channelSettings(channel, p)...)
 	}
 
 	if cfg.Retention != 0 { // a worker without it leaves deletion to the others
-		all = append(all, registration.New(registration.Key{Name: "RETENTION_DAYS", Field: "Retention"}, cfg.Retention),
-			registration.New(registration.Key{Name: "ARCHIVE_DIR", Field: "Archive"}, cfg.Archive != nil))
+		all = append(all, registeredSetting("RETENTION_DAYS", "Retention", cfg.Retention),
+			registeredSetting("ARCHIVE_DIR", "Archive", cfg.Archive != nil))
 	}
 	if cfg.AuditRetention != 0 {
-		all = append(all, registration.New(registration.Key{Name: "AUDIT_RETENTION_DAYS", Field: "AuditRetention"}, cfg.AuditRetention))
+		all = append(all, registeredSetting("AUDIT_RETENTION_DAYS", "AuditRetention", cfg.AuditRetention))
 	}
 	if w.relay != nil {
 		all = append(all, w.relay.settings()...)
@@ -438,24 +471,31 @@ func (w *Worker) newRollup(own *pgxpool.Pool, entry *heartbeat.Entry) *rollup.Wr
 	})
 }
 
-// report writes the heartbeat and the rollups until end is called.
-func report(ctx context.Context, entry *heartbeat.Entry, counts *rollup.Writer) (end func()) {
-	life, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var kept sync.WaitGroup
-	kept.Go(func() { entry.Run(life) })
-	kept.Go(func() { counts.Run(life) })
-	release := context.AfterFunc(ctx, entry.Drain)
+// startHeartbeat writes the heartbeat and the rollups until stop is called.
+func startHeartbeat(ctx context.Context, entry *heartbeat.Entry, counts *rollup.Writer) (stop func()) {
+	runCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var wg sync.WaitGroup
+	wg.Go(func() { entry.Run(runCtx) })
+	wg.Go(func() { counts.Run(runCtx) })
+
+	stopWatching := context.AfterFunc(ctx, entry.Drain)
 
 	return func() {
-		release()
-		stop()
-		dbpool.Within(2*time.Second, kept.Wait)
+		stopWatching()
+		cancel()
+		dbpool.Within(2*time.Second, wg.Wait)
 	}
 }
 
 // listen wakes the worker and its relay on notifications from other processes.
-func (w *Worker) listen(ctx context.Context, own *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry) (wait func()) {
-	wake := map[string]func(){store.KindJobs: w.engine.Load().Wake, store.KindRedrives: w.engine.Load().WakeRedrives}
+func (w *Worker) listen(
+	ctx context.Context, own *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry,
+) (wait func()) {
+	e := w.engine.Load()
+	wake := map[string]func(){
+		store.KindJobs:     e.Wake,
+		store.KindRedrives: e.WakeRedrives,
+	}
 	if w.relay != nil || w.tenantRelay != nil {
 		wake[store.KindEvents] = w.wakeRelays
 	}
@@ -485,7 +525,7 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		ID:               w.cfg.ID,
 		Concurrency:      w.cfg.Concurrency,
 		BatchSize:        w.cfg.BatchSize,
-		MaxBatchSize:     w.cfg.batchMost,
+		MaxBatchSize:     w.cfg.maxAdaptiveBatch,
 		LowShare:         w.cfg.LowPriorityShare,
 		PollInterval:     w.cfg.PollInterval,
 		Lease:            w.cfg.Lease,
@@ -510,14 +550,26 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		Clock:            w.cfg.clock,
 		DisableBreaker:   test.DisableBreaker,
 		RecoveryGrace:    test.RecoveryGrace,
+		Evidence:         w.reportCheck(own).Evidence,
+		Tenants:          &tenant.Limits{Store: w.store, Pool: own},
+		Recorded:         func() { w.eventsWritten(notifyRelays) },
 	}
 
-	cfg.Evidence = w.reportCheck(own).Evidence
 	if w.cfg.Archive != nil {
 		cfg.Archive = w.cfg.Archive.take
 	}
+	w.installHooks(&cfg, own)
 
-	cfg.Tenants = &tenant.Limits{Store: w.store, Pool: own}
+	for channel, p := range w.cfg.Providers {
+		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, p))
+	}
+	slices.SortFunc(cfg.Channels, func(a, b engine.ChannelConfig) int { return cmp.Compare(a.Channel, b.Channel) })
+
+	return cfg
+}
+
+// installHooks connects the Prepare and Resolve hooks to the engine's configuration.
+func (w *Worker) installHooks(cfg *engine.Config, own *pgxpool.Pool) {
 	if w.cfg.prepares() {
 		cfg.Prepare = w.prepare
 		cfg.NeedsPrepare = w.cfg.needsPrepare()
@@ -541,28 +593,25 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 	}
 
 	w.hooks.Hooks = cfg.Hooks()
-	cfg.Recorded = func() { w.eventsWritten(notifyRelays) }
-	for channel, p := range w.cfg.Providers {
-		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, p))
-	}
-
-	slices.SortFunc(cfg.Channels, func(a, b engine.ChannelConfig) int { return cmp.Compare(a.Channel, b.Channel) })
-	return cfg
 }
 
 // awaitSchema waits until the database is available and has a compatible schema; see dbpool.AwaitSchema.
 func awaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, unavailableEvent string) error {
 	err := dbpool.AwaitSchema(ctx, pool, s, log, unavailableEvent)
+	if err == nil {
+		return nil
+	}
+
 	var incompatible *schema.Error
 	switch {
-	case err == nil || ctx.Err() != nil:
+	case ctx.Err() != nil:
 		return err
 	case errors.As(err, &incompatible):
 		return fmt.Errorf("notifyq: %w", err) // already matches ErrSchema
 	case store.IsMismatch(err):
 		return fmt.Errorf("notifyq: %w: %w", ErrSchema, err)
 	default:
-		return &dbError{"connect", err}
+		return &dbError{what: "connect", err: err}
 	}
 }
 
@@ -653,15 +702,21 @@ func (w *Worker) Stats() WorkerStats {
 	stats.PolledAt = c.PolledAt
 	stats.Suppressed = c.Suppressed
 	stats.IsolatedFailures = c.Isolated
-	stats.Doubted = make(map[Channel]bool, len(c.CircuitOpen))
 
+	stats.Doubted = make(map[Channel]bool, len(c.CircuitOpen))
 	for channel, open := range c.CircuitOpen {
 		stats.Doubted[Channel(channel)] = open
 	}
 
 	stats.Deliveries = make(map[Channel]DeliveryCounts, len(c.Deliveries))
 	for channel, d := range c.Deliveries {
-		stats.Deliveries[Channel(channel)] = DeliveryCounts{d.Sent, d.Retried, d.Failed, d.DeadLettered, d.StartDelay}
+		stats.Deliveries[Channel(channel)] = DeliveryCounts{
+			Sent:         d.Sent,
+			Retried:      d.Retried,
+			Failed:       d.Failed,
+			DeadLettered: d.DeadLettered,
+			LateSeconds:  d.StartDelay,
+		}
 	}
 	return stats
 }

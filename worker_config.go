@@ -250,9 +250,9 @@ type WorkerConfig struct {
 
 	undeclaredTimeouts map[providerKey]bool // true if the provider has the worker's default timeout
 
-	byKey     map[providerKey]ProviderConfig
-	batchMost int           // upper bound of the adaptive batch; 0 if BatchSize was set
-	clock     *timing.Clock // nil except in tests
+	byKey            map[providerKey]ProviderConfig
+	maxAdaptiveBatch int           // upper bound of the adaptive batch; 0 if BatchSize was set
+	clock            *timing.Clock // nil except in tests
 	testOptions
 	workerStages
 }
@@ -279,7 +279,15 @@ const maxTimeout = time.Hour
 
 // relayConfig completes the configuration of a relay that runs inside the worker.
 func (cfg *WorkerConfig) relayConfig(field string, r RelayConfig) (RelayConfig, error) {
-	if r.Publisher != nil || r.Schema != "" || r.ID != "" || r.Logger != nil || r.Client != nil || r.PollOnly || r.EventRetention != 0 || r.ParkedRetention != 0 {
+	setsInheritedField := r.Publisher != nil ||
+		r.Schema != "" ||
+		r.ID != "" ||
+		r.Logger != nil ||
+		r.Client != nil ||
+		r.PollOnly ||
+		r.EventRetention != 0 ||
+		r.ParkedRetention != 0
+	if setsInheritedField {
 		return r, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
 	}
 
@@ -301,13 +309,13 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 	}
 
 	r.Publisher = cfg.Publisher
-	made, err := NewRelay(pool, r)
+	relay, err := NewRelay(pool, r)
 	if err != nil {
 		return nil, fmt.Errorf("Relay: %w", err)
 	}
 
-	made.embedded = true
-	return made, nil
+	relay.embedded = true
+	return relay, nil
 }
 
 // maxBatch is the largest BatchSize.
@@ -327,7 +335,7 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 
 	if cfg.BatchSize == 0 {
 		cfg.BatchSize = max(100, cfg.Concurrency)
-		cfg.batchMost = maxBatch
+		cfg.maxAdaptiveBatch = maxBatch
 	}
 
 	cfg.PayloadMemoryBytes = cmp.Or(cfg.PayloadMemoryBytes, 32<<20)
@@ -337,13 +345,9 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.ShutdownTimeout = cmp.Or(cfg.ShutdownTimeout, 10*time.Second)
 	cfg.Retry = cfg.Retry.withDefaults()
 	cfg.MaxUnansweredCalls = cmp.Or(cfg.MaxUnansweredCalls, 5)
-
 	cfg.DatabaseHints = cmp.Or(cfg.DatabaseHints, HintsAuto)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.Default()
-	}
+	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
 
-	cfg.Logger = guard.Logger(cfg.Logger)
 	if cfg.Concurrency < 1 {
 		return cfg, invalid("Concurrency", "must be between 1 and 10,000")
 	}
@@ -357,7 +361,8 @@ func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	}
 
 	cfg.applyProviderDefaults()
-	cfg.RateLimits, cfg.Settings = slices.Clone(cfg.RateLimits), slices.Clone(cfg.Settings)
+	cfg.RateLimits = slices.Clone(cfg.RateLimits)
+	cfg.Settings = slices.Clone(cfg.Settings)
 	cfg.RecordEvents = cfg.RecordEvents || cfg.Publisher != nil
 	return cfg, nil
 }
@@ -369,9 +374,12 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 	cfg.Providers = maps.Clone(cfg.Providers)
 	cfg.byKey = make(map[providerKey]ProviderConfig)
 	cfg.undeclaredTimeouts = make(map[providerKey]bool)
+
 	for channel, p := range cfg.Providers {
-		for _, m := range p.members() {
-			cfg.undeclaredTimeouts[providerKey{string(channel), m.Name}] = cmp.Or(m.Timeout, p.Timeout, declared.Timeout(m.Provider)) <= 0
+		for _, member := range p.members() {
+			key := providerKey{channel: string(channel), name: member.Name}
+			timeout := cmp.Or(member.Timeout, p.Timeout, declared.Timeout(member.Provider))
+			cfg.undeclaredTimeouts[key] = timeout <= 0
 		}
 
 		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
@@ -382,9 +390,14 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 
 		p.Timeout = p.timeout() // after the route, whose providers inherit only a Timeout that was set
 		cfg.Providers[channel] = p
-		for _, m := range p.members() {
-			cfg.byKey[providerKey{string(channel), m.Name}] = m
-			if room := m.maxBatch() * (m.Concurrency + 2); room > 0 && cfg.batchMost > 0 {
+
+		for _, member := range p.members() {
+			key := providerKey{channel: string(channel), name: member.Name}
+			cfg.byKey[key] = member
+
+			// The default BatchSize grows, so that a BatchProvider can fill its batches.
+			room := member.maxBatch() * (member.Concurrency + 2)
+			if room > 0 && cfg.maxAdaptiveBatch > 0 {
 				cfg.BatchSize = min(cfg.BatchSize+room, maxBatch)
 			}
 		}
@@ -393,11 +406,24 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 
 // defaultID is unique across workers and names the host and process.
 func defaultID() string {
+	return fmt.Sprintf("%s-%d-%08x", hostName(), os.Getpid(), rand.Uint32())
+}
+
+// hostName returns the host's name, or a placeholder if that cannot be part of an ID.
+func hostName() string {
+	const (
+		placeholder = "worker"
+		maxBytes    = 200
+	)
+
 	host, err := os.Hostname()
-	if err != nil || checkText("ID", host, 200) != nil {
-		host = "worker"
+	if err != nil {
+		return placeholder
 	}
-	return fmt.Sprintf("%s-%d-%08x", host, os.Getpid(), rand.Uint32())
+	if checkText("ID", host, maxBytes) != nil {
+		return placeholder
+	}
+	return host
 }
 
 func (cfg *WorkerConfig) validate() error {
@@ -442,7 +468,7 @@ func (cfg *WorkerConfig) validate() error {
 	}
 
 	err := errors.Join(
-		checkName("ID", cfg.ID, 255),
+		checkName("ID", cfg.ID, maxTextBytes),
 		checkDuration("PollInterval", cfg.PollInterval, 10*time.Millisecond, time.Hour),
 		checkDuration("Lease", cfg.Lease, time.Second, day),
 		checkDuration("RecoveryInterval", cfg.RecoveryInterval, 100*time.Millisecond, day),
@@ -512,8 +538,12 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 		return registration.Key{Name: name, Field: field, Channel: string(channel)}
 	}
 
-	variable := "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
-	limits := slices.DeleteFunc(slices.Clone(cfg.RateLimits), func(l RateLimit) bool { return l.Channel != "" && !store.Covers(string(l.Channel), string(channel)) })
+	toUnderscores := strings.NewReplacer(".", "_", "-", "_")
+	variable := "PROVIDER_" + toUnderscores.Replace(strings.ToUpper(string(channel)))
+
+	limits := slices.DeleteFunc(slices.Clone(cfg.RateLimits), func(l RateLimit) bool {
+		return l.Channel != "" && !store.Covers(string(l.Channel), string(channel))
+	})
 
 	var route Route
 	if p.Route != nil {
@@ -588,18 +618,23 @@ var providerName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_.-]{0,63}$`)
 
 // withDefaults returns a copy whose providers inherit from their channel.
 func (r Route) withDefaults(channel ProviderConfig) *Route {
-	for _, list := range []*[]ProviderConfig{&r.Failover, &r.Accounts} {
-		*list = slices.Clone(*list)
-		for i := range *list {
-			p := &(*list)[i]
-			p.Timeout = cmp.Or(p.Timeout, channel.Timeout, p.timeout())
-			p.Concurrency = min(cmp.Or(p.Concurrency, channel.Concurrency), channel.Concurrency)
-			// One provider knows nothing of the keys that another has seen.
-			p.Deduplicates = p.deduplicates() && !r.AllowDuplicates
-		}
-	}
-
+	r.Failover = r.inherit(r.Failover, channel)
+	r.Accounts = r.inherit(r.Accounts, channel)
 	return &r
+}
+
+// inherit returns a copy of providers with their channel's defaults applied.
+func (r Route) inherit(providers []ProviderConfig, channel ProviderConfig) []ProviderConfig {
+	providers = slices.Clone(providers)
+	for i := range providers {
+		p := &providers[i]
+		p.Timeout = cmp.Or(p.Timeout, channel.Timeout, p.timeout())
+		p.Concurrency = min(cmp.Or(p.Concurrency, channel.Concurrency), channel.Concurrency)
+
+		// One provider knows nothing of the keys that another has seen.
+		p.Deduplicates = p.deduplicates() && !r.AllowDuplicates
+	}
+	return providers
 }
 
 func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {

@@ -1,0 +1,168 @@
+package notifyq
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/notifyq/notifyq/internal/base/apikey"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants. Running
+// servers accept a new key within a second, and reject a revoked one within five.
+//
+// Changes return [ErrKeysNotGranted] unless the database role owns the schema or may execute its function change_tenant_key.
+// That function audits every change. It refuses the name of a key for all tenants, and the scope tenants.
+type TenantKeys struct{ c *Client }
+
+// TenantKeys returns a handle for tenants' API keys. It requires a client with access to all tenants.
+func (c *Client) TenantKeys() TenantKeys { return TenantKeys{c: c} }
+
+// TenantKey describes an API key, without its secret.
+type TenantKey struct {
+	Tenant string
+
+	// Name identifies the key in logs and in the audit log, and is unique across tenants. It has up to 64 lowercase letters,
+	// digits and ._- characters.
+	Name string
+
+	// Scopes has one or more of "schedule", "read", "reveal", "operate" and "users".
+	Scopes []string
+
+	CreatedAt  time.Time
+	ExpiresAt  time.Time // zero if the key is valid until it is revoked
+	ReplacedAt time.Time // zero unless a rotation has replaced the key
+}
+
+func tenantKey(k *store.APIKey) TenantKey {
+	return TenantKey{
+		Tenant:     k.Tenant,
+		Name:       k.Name,
+		Scopes:     k.Scopes,
+		CreatedAt:  utc(k.CreatedAt),
+		ExpiresAt:  utc(k.ExpiresAt),
+		ReplacedAt: utc(k.ReplacedAt),
+	}
+}
+
+// Create creates a key and returns its secret, which is not stored. lifetime is from a minute to 3,650 days, or 0 for no
+// expiry. A tenant can have 100 keys. A name stays taken, with [ErrKeyNameTaken], until its key is revoked.
+func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []string, lifetime time.Duration, op Operation) (key TenantKey, secret string, err error) {
+	change := store.KeyChange{
+		Action:   store.CreateKey,
+		Key:      store.APIKey{Tenant: tenant, Name: name, Scopes: scopes},
+		Duration: lifetime,
+	}
+	return tk.change(ctx, change, op, checkNewKey(scopes, lifetime))
+}
+
+func checkNewKey(scopes []string, lifetime time.Duration) error {
+	known := []string{"schedule", "read", "reveal", "operate", "users"}
+	isUnknown := func(scope string) bool { return !slices.Contains(known, scope) }
+
+	if len(scopes) == 0 || slices.ContainsFunc(scopes, isUnknown) {
+		return invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
+	}
+	if lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour) {
+		return invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
+	}
+	return nil
+}
+
+// Rotate replaces a key by one with the same name, scopes and lifetime. Its earlier secrets stay valid for at most grace, which
+// is from 0 to 90 days. It returns [ErrNotFound] if the tenant has no such key.
+func (tk TenantKeys) Rotate(ctx context.Context, tenant, name string, grace time.Duration, op Operation) (key TenantKey, secret string, err error) {
+	var graceErr error
+	if grace < 0 || grace > 90*24*time.Hour {
+		graceErr = invalid("Grace", "must be from 0 to 90 days")
+	}
+
+	change := store.KeyChange{
+		Action:   store.RotateKey,
+		Key:      store.APIKey{Tenant: tenant, Name: name},
+		Duration: grace,
+	}
+	return tk.change(ctx, change, op, graceErr)
+}
+
+// Revoke invalidates a key and those that it replaced. It returns [ErrNotFound] if the tenant has no such key.
+func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operation) error {
+	change := store.KeyChange{
+		Action: store.RevokeKey,
+		Key:    store.APIKey{Tenant: tenant, Name: name},
+	}
+	_, _, err := tk.change(ctx, change, op, nil)
+	return err
+}
+
+func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
+	c := tk.c
+	secret := apikey.NewSecret()
+
+	if err := apikey.CheckName(change.Key.Name); err != nil {
+		check = invalid("Name", err.Error())
+	}
+
+	change.Key.Hash = apikey.Hash(secret)
+	change.By = store.By(op)
+	key, err := perform(ctx, c, ownTx, action[TenantKey]{
+		name:  change.Action + " key",
+		op:    op,
+		check: cmp.Or(c.checkManaged(change.Key.Tenant), check),
+		run: func(q store.Querier) (TenantKey, error) {
+			row, result, err := c.store.ChangeTenantKey(ctx, q, change)
+			if err != nil {
+				return TenantKey{}, err
+			}
+
+			switch result {
+			case store.KeyTaken:
+				return TenantKey{}, ErrKeyNameTaken
+			case store.KeyMissing:
+				return TenantKey{}, ErrNotFound
+			case store.KeysPurged:
+				return TenantKey{}, ErrTenantPurging
+			case store.KeysFull:
+				return TenantKey{}, invalid("Tenant", "must have fewer than 100 keys; revoke one first")
+			}
+			return tenantKey(&row), nil
+		},
+		done: func(k TenantKey) {
+			c.log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
+			if change.Action == store.CreateKey {
+				c.warn(ctx, "create key", c.target(k.Tenant, ""))
+			}
+		},
+	})
+	if err != nil {
+		return TenantKey{}, "", err
+	}
+
+	return key, secret, nil
+}
+
+// List returns up to 1,000 of a tenant's keys in name order. It omits revoked keys, and replaced keys that have expired.
+func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, error) {
+	c := tk.c
+	if err := c.checkManaged(tenant); err != nil {
+		return nil, err
+	}
+
+	rows, err := c.store.TenantKeys(ctx, c.pool, tenant)
+	return fromRows(rows, tenantKey), databaseError("list keys", err)
+}
+
+// checkManaged returns an error unless the client may manage the tenant's keys and senders.
+func (c *Client) checkManaged(tenant string) error {
+	switch {
+	case c.scopeErr != nil:
+		return c.scopeErr
+	case c.tenant != nil:
+		return invalid("Tenant", "keys and senders can be managed only with access to all tenants")
+	case tenant == "" || tenant == "*":
+		return invalid("Tenant", "must name one tenant")
+	}
+	return checkText("Tenant", tenant, MaxTenantBytes)
+}
