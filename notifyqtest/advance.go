@@ -25,11 +25,12 @@ func Advance(ctx context.Context, pool *pgxpool.Pool, schema string, d time.Dura
 	}
 
 	s := storeOf(schema)
-	err := s.Advance(ctx, pool, d)
-	if err == nil { // windows are slightly longer than configured, but advancing by exactly one must free its slots
-		err = s.AwaitUsage(ctx, pool, d+ratelimit.QuotaWindowSlack)
+	if err := s.Advance(ctx, pool, d); err != nil {
+		return fmt.Errorf("notifyqtest: advance time: %w", err)
 	}
-	if err != nil {
+
+	// Windows are slightly longer than configured, but advancing by exactly one must free its slots.
+	if err := s.AwaitUsage(ctx, pool, d+ratelimit.QuotaWindowSlack); err != nil {
 		return fmt.Errorf("notifyqtest: advance time: %w", err)
 	}
 	return nil

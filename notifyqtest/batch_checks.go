@@ -23,11 +23,14 @@ func withBatches(check func(batchTrial)) func(*providerTrial) {
 
 		if h, ok := tr.ProviderHarness.(*httpHarness); ok && h.Batch == nil {
 			tr.faultf("invalid harness: HTTPService.Batch is required for a notifyq.BatchProvider")
-		} else if !p.CanBatch(tr.notification("").Delivery) {
-			tr.faultf("invalid harness: CanBatch must accept the harness's notification")
-		} else {
-			check(batchTrial{tr, p})
+			return
 		}
+		if !p.CanBatch(tr.notification("").Delivery) {
+			tr.faultf("invalid harness: CanBatch must accept the harness's notification")
+			return
+		}
+
+		check(batchTrial{providerTrial: tr, provider: p})
 	}
 }
 
@@ -53,12 +56,11 @@ func (tr batchTrial) deliverBatch(ctx context.Context, batch []attempt) []notify
 	results, err := call(ctx.Done(), tr.limits.late, func() ([]notifyq.DeliveryResult, error) {
 		return tr.provider.DeliverBatch(ctx, deliveries), nil
 	})
-
-	switch {
-	case err != nil:
+	if err != nil {
 		tr.faultf("DeliverBatch: %w", err)
 		return nil
-	case len(results) != len(batch):
+	}
+	if len(results) != len(batch) {
 		tr.faultf("DeliverBatch returned %d results for %d deliveries", len(results), len(batch))
 		return nil
 	}
@@ -101,13 +103,16 @@ func checkBatchFailures(tr batchTrial) {
 			tr.expectRequests(batch[i], requests)
 		}
 	}
+
 	tr.Behave(Away)
 	expect(tr.ctx, "unavailable service", tr.batch(3), notifyq.IsNotSent, 0)
-	for b, is := range map[Behaviour]func(error) bool{
+
+	outcomes := map[Behaviour]func(error) bool{
 		Defers: isDeferred,
 		Bars:   notifyq.IsMisconfigured,
 		Cuts:   notifyq.IsAmbiguous,
-	} {
+	}
+	for b, is := range outcomes {
 		if tr.Behave(b) {
 			expect(tr.ctx, "behaviour "+b.String(), tr.batch(3), is, 1)
 		}
@@ -116,9 +121,10 @@ func checkBatchFailures(tr batchTrial) {
 	tr.Behave(Silent)
 	batch := tr.batch(3)
 	ctx, cancel := context.WithCancel(tr.ctx)
-	var waiting sync.WaitGroup
-	waiting.Go(func() { tr.cancelOnArrival(batch[len(batch)-1], cancel) })
+	var wg sync.WaitGroup
+	wg.Go(func() { tr.cancelOnArrival(batch[len(batch)-1], cancel) })
 	expect(ctx, "no response", batch, notifyq.IsAmbiguous, 1)
-	waiting.Wait()
+	wg.Wait()
+
 	expect(ctx, "cancelled context", tr.batch(3), notifyq.IsNotSent, 0)
 }

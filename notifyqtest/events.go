@@ -22,22 +22,24 @@ type Publisher struct {
 // Start implements notifyq.Publisher.
 func (p *Publisher) Start(_ context.Context, e notifyq.Event) (notifyq.Pending, error) {
 	e.Body = bytes.Clone(e.Body)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	p.events = append(p.events, e)
-	return pendingResult{p, e}, nil
+	return pendingResult{publisher: p, event: e}, nil
 }
 
 type pendingResult struct {
-	p *Publisher
-	e notifyq.Event
+	publisher *Publisher
+	event     notifyq.Event
 }
 
 func (r pendingResult) Wait(context.Context) error {
-	if r.p.Answer == nil {
+	if r.publisher.Answer == nil {
 		return nil
 	}
-	return r.p.Answer(r.e)
+	return r.publisher.Answer(r.event)
 }
 
 // Events returns a copy of the recorded events, including failed attempts.

@@ -15,12 +15,13 @@ func checkProviderResponses(tr *providerTrial) {
 		return
 	}
 
-	for b, is := range map[Behaviour]func(error) bool{
+	outcomes := map[Behaviour]func(error) bool{
 		Accepts: func(err error) bool { return err == nil },
 		Rejects: notifyq.IsPermanent,
 		Defers:  notifyq.IsTransient,
 		Bars:    notifyq.IsMisconfigured,
-	} {
+	}
+	for b, is := range outcomes {
 		responses := h.Variants[b]
 		if h.Answers[b].Code != "" {
 			responses = append([]HTTPAnswer{h.Answers[b]}, responses...)
@@ -28,10 +29,7 @@ func checkProviderResponses(tr *providerTrial) {
 
 		for _, response := range responses {
 			h.respondWith(b, response)
-			ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
-			err := tr.deliver(ctx, tr.notification(""))
-			cancel()
-
+			err := tr.deliverInTime(tr.notification(""))
 			if !is(err) {
 				tr.faultf("behaviour %v: wrong outcome for %d %s: %v", b, response.Status, response.Body, err)
 			}
@@ -67,7 +65,9 @@ func checkProviderToken(tr *providerTrial) {
 	}
 
 	a := tr.notification("")
-	_, err = call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) { return p.Deliver(ctx, a.Delivery) })
+	_, err = call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
+		return p.Deliver(ctx, a.Delivery)
+	})
 	tr.judge(a, err)
 
 	if !notifyq.IsNotSent(err) {

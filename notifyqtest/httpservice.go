@@ -106,12 +106,12 @@ type httpHarness struct {
 	provider notifyq.Provider
 	address  string
 
-	mu       sync.Mutex
-	now      Behaviour
-	variant  *HTTPAnswer // replaces the entry in Answers, if not nil
-	requests []Request
-	server   *http.Server // nil while stopped
-	done     chan struct{}
+	mu        sync.Mutex
+	behaviour Behaviour
+	variant   *HTTPAnswer // replaces the entry in Answers, if not nil
+	requests  []Request
+	server    *http.Server // nil while stopped
+	done      chan struct{}
 }
 
 func (h *httpHarness) Provider() notifyq.Provider { return h.provider }
@@ -127,15 +127,17 @@ func (h *httpHarness) Requests() []Request {
 
 func (h *httpHarness) Behave(b Behaviour) bool {
 	h.mu.Lock()
-	h.now = b
+	h.behaviour = b
 	h.variant = nil
 	stopped := h.server == nil
 	h.mu.Unlock()
 
-	switch {
-	case b == Away:
+	if b == Away {
 		h.stop()
-	case stopped:
+		return true
+	}
+
+	if stopped {
 		ln, err := listen(h.address)
 		if err != nil {
 			h.t.Errorf("cannot restart the test server: %v", err)
@@ -151,7 +153,7 @@ func (h *httpHarness) Behave(b Behaviour) bool {
 func (h *httpHarness) respondWith(b Behaviour, response HTTPAnswer) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.now = b
+	h.behaviour = b
 	h.variant = &response
 }
 
@@ -205,11 +207,11 @@ func (h *httpHarness) record(r *http.Request, body []byte) (Behaviour, HTTPAnswe
 	h.requests = append(h.requests, items...)
 	switch {
 	case h.variant != nil:
-		return h.now, *h.variant
-	case h.now == Accepts:
-		return h.now, accepted
+		return h.behaviour, *h.variant
+	case h.behaviour == Accepts:
+		return h.behaviour, accepted
 	default:
-		return h.now, h.Answers[h.now]
+		return h.behaviour, h.Answers[h.behaviour]
 	}
 }
 
@@ -219,8 +221,8 @@ func (h *httpHarness) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	now, response := h.record(r, body)
-	switch now {
+	behaviour, response := h.record(r, body)
+	switch behaviour {
 	case Silent:
 		<-r.Context().Done()
 		return
@@ -233,6 +235,7 @@ func (h *httpHarness) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	case Defers:
 		w.Header().Set("Retry-After", "7")
 	case Accepts, Rejects, Bars:
+		// These need only the canned response.
 	}
 
 	for name, values := range response.Header {

@@ -19,6 +19,7 @@ func withoutLeaks(f func()) string { return leaksWithin(leakTimeout, f) }
 func leaksWithin(timeout time.Duration, f func()) string {
 	mark := rand.Text()
 	pprof.Do(context.Background(), pprof.Labels("notifyqtest", mark), func(context.Context) { f() })
+
 	deadline := time.Now().Add(timeout)
 	for {
 		left := goroutinesOf(mark)

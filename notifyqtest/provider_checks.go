@@ -46,15 +46,20 @@ func (c providerCheck) run(ctx context.Context, h ProviderHarness, l limits) err
 }
 
 func checkProviderAccepts(tr *providerTrial) {
-	for _, text := range []string{
-		"plain", "Grüße, 你好, مرحبا, e\u0301, \U0001F600", `<b>&amp;</b> "quoted" \n %s %41 {{x}} a=b&c=d+e`, "one\n.\n\nfour",
-	} {
+	texts := []string{
+		"plain",
+		"Grüße, 你好, مرحبا, e\u0301, \U0001F600",
+		`<b>&amp;</b> "quoted" \n %s %41 {{x}} a=b&c=d+e`,
+		"one\n.\n\nfour",
+	}
+
+	for _, text := range texts {
 		a := tr.notification(text)
 		tr.expectAccepted(a)
 
 		for _, r := range tr.requests(a) {
-			if !strings.Contains(r.Text, a.words+text) {
-				tr.faultf("the service received the wrong text:\n got %q\nwant %q", head([]byte(r.Text)), a.words+text)
+			if !strings.Contains(r.Text, a.marker+text) {
+				tr.faultf("the service received the wrong text:\n got %q\nwant %q", head([]byte(r.Text)), a.marker+text)
 			}
 		}
 	}
@@ -74,10 +79,7 @@ func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*provid
 
 		a := tr.notification("")
 		for n := 1; n <= 2; n++ {
-			ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
-			err := tr.deliver(ctx, a)
-			cancel()
-
+			err := tr.deliverInTime(a)
 			switch {
 			case err == nil:
 				tr.faultf("behaviour %v: Deliver returned nil, want an error", b)
@@ -102,24 +104,27 @@ func isDeferred(err error) bool {
 func checkProviderSilent(tr *providerTrial) {
 	tr.expectAccepted(tr.notification(""))
 	tr.Behave(Silent)
+
 	a := tr.notification("")
 	ctx, cancel := context.WithCancel(tr.ctx)
-	var waiting sync.WaitGroup
-	waiting.Go(func() { tr.cancelOnArrival(a, cancel) })
+	var wg sync.WaitGroup
+	wg.Go(func() { tr.cancelOnArrival(a, cancel) })
+
 	err := tr.deliver(ctx, a)
 	cancel()
-	waiting.Wait()
-	unmarked := notifyq.IsTransient(err) && !notifyq.IsNotSent(err) && !notifyq.IsRejected(err) // treated as ambiguous at this point
+	wg.Wait()
 
+	// Once the context has ended, an unmarked error counts as ambiguous too.
+	unmarked := notifyq.IsTransient(err) && !notifyq.IsNotSent(err) && !notifyq.IsRejected(err)
+	alreadyReported := errors.Is(err, errStuck)
 	switch {
-	case errors.Is(err, errStuck):
 	case err == nil:
 		tr.faultf("Deliver returned nil without a response")
-	case !notifyq.IsAmbiguous(err) && !unmarked:
+	case !notifyq.IsAmbiguous(err) && !unmarked && !alreadyReported:
 		tr.faultf("the request got no response: want an ambiguous error, got: %w", err)
 	}
-
 	tr.expectRequests(a, 1)
+
 	tr.Behave(Accepts)
 	tr.expectAccepted(a.again())
 }
@@ -129,10 +134,7 @@ func checkProviderUnavailable(tr *providerTrial) {
 	tr.Behave(Away)
 	a := tr.notification("")
 	for n := 1; n <= 3; n++ {
-		ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
-		err := tr.deliver(ctx, a)
-		cancel()
-
+		err := tr.deliverInTime(a)
 		// The first may have gone out on the old connection just as that was cut.
 		unknown := n == 1 && notifyq.IsAmbiguous(err)
 		switch {
@@ -155,7 +157,8 @@ func checkProviderEnded(tr *providerTrial) {
 	ctx, cancel := context.WithCancel(tr.ctx)
 	cancel()
 
-	switch err := tr.deliver(ctx, a); {
+	err := tr.deliver(ctx, a)
+	switch {
 	case err == nil:
 		tr.faultf("Deliver returned nil for an already cancelled context")
 	case !notifyq.IsNotSent(err):
@@ -168,13 +171,13 @@ func checkProviderEnded(tr *providerTrial) {
 
 func checkProviderHundred(tr *providerTrial) {
 	all := make([]attempt, 100)
-	var group sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range all {
 		all[i] = tr.notification("")
-		group.Go(func() { tr.expectAccepted(all[i]) })
+		wg.Go(func() { tr.expectAccepted(all[i]) })
 	}
+	wg.Wait()
 
-	group.Wait()
 	for _, a := range all {
 		tr.expectRequests(a, 1)
 	}
@@ -188,16 +191,13 @@ func checkProviderLarge(tr *providerTrial) {
 	for _, size := range []int{200, 2_000, 50_000} {
 		text := strings.Repeat("Zeile für Zeile.\n", size/17) + "end"
 		a := tr.notification(text)
-		ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
-		err := tr.deliver(ctx, a)
-		cancel()
-
+		err := tr.deliverInTime(a)
 		if err != nil && !notifyq.IsPermanent(err) {
 			tr.faultf("text of %d bytes: want nil or notifyq.Permanent, got: %w", len(text), err)
 		}
 
 		for _, r := range tr.requests(a) {
-			if !strings.Contains(r.Text, a.words+text) {
+			if !strings.Contains(r.Text, a.marker+text) {
 				tr.faultf("sent a text of %d bytes, but the service received %d bytes that do not contain it", len(text), len(r.Text))
 			}
 		}
@@ -205,30 +205,8 @@ func checkProviderLarge(tr *providerTrial) {
 }
 
 func checkProviderPoison(tr *providerTrial) {
-	good := tr.notification("")
-	var bad []attempt
-	for _, payload := range []string{
-		``, `null`, `""`, `[]`, `{}`, `{"text":`, `{"text":{"a":"` + Canary + `"}}`, `"` + Canary, `{"` + Canary + `":1,"` + Canary + `":2}`,
-		`{"subject":"` + Canary + `\r\nBcc: eve@example.test","text":"` + Canary + `"}`, strings.Repeat(`[`, 10_000),
-	} {
-		a := good
-		a.Payload = []byte(payload)
-		bad = append(bad, a)
-	}
-
-	for _, recipient := range []string{
-		"", " ", "@", "+", Canary + "\r\nBcc: eve@example.test", Canary + "@example.test, eve@example.test", Canary + "\x00",
-		Canary + "@example.test <eve@example.test>", strings.Repeat(Canary, 20),
-	} {
-		a := good
-		a.Recipient = recipient
-		bad = append(bad, a)
-	}
-
-	for _, a := range bad {
-		ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
-		err := tr.deliver(ctx, a)
-		cancel()
+	for _, a := range malformedCopies(tr.notification("")) {
+		err := tr.deliverInTime(a)
 		if err != nil && !notifyq.IsPermanent(err) {
 			tr.faultf("invalid notification: want notifyq.Permanent, got: %w", err)
 		}
@@ -241,6 +219,47 @@ func checkProviderPoison(tr *providerTrial) {
 	}
 
 	tr.expectAccepted(tr.notification(""))
+}
+
+// malformedCopies returns copies of a valid attempt, each with a malformed payload or recipient.
+func malformedCopies(valid attempt) []attempt {
+	payloads := []string{
+		``,
+		`null`,
+		`""`,
+		`[]`,
+		`{}`,
+		`{"text":`,
+		`{"text":{"a":"` + Canary + `"}}`,
+		`"` + Canary,
+		`{"` + Canary + `":1,"` + Canary + `":2}`,
+		`{"subject":"` + Canary + `\r\nBcc: eve@example.test","text":"` + Canary + `"}`,
+		strings.Repeat(`[`, 10_000),
+	}
+	recipients := []string{
+		"",
+		" ",
+		"@",
+		"+",
+		Canary + "\r\nBcc: eve@example.test",
+		Canary + "@example.test, eve@example.test",
+		Canary + "\x00",
+		Canary + "@example.test <eve@example.test>",
+		strings.Repeat(Canary, 20),
+	}
+
+	var copies []attempt
+	for _, payload := range payloads {
+		a := valid
+		a.Payload = []byte(payload)
+		copies = append(copies, a)
+	}
+	for _, recipient := range recipients {
+		a := valid
+		a.Recipient = recipient
+		copies = append(copies, a)
+	}
+	return copies
 }
 
 func checkProviderPrints(tr *providerTrial) {

@@ -27,19 +27,20 @@ type providerTrial struct {
 // attempt is a delivery plus a unique marker that identifies its requests.
 type attempt struct {
 	notifyq.Delivery
-	words string
+	marker string
 }
 
 // notification returns a delivery whose message is a unique marker followed by text.
 func (tr *providerTrial) notification(text string) attempt {
 	key := uuid.Must(uuid.NewV7())
-	words := "[" + Canary + " " + key.String()[24:] + "]"
-	d := tr.Notification(words + text)
+	marker := "[" + Canary + " " + key.String()[24:] + "]"
+
+	d := tr.Notification(marker + text)
 	d.Key = key
 	d.Attempt = 1
 	d.FirstAttemptAt = time.Now()
 	d.Tenant = "tenant-" + Canary
-	return attempt{d, words}
+	return attempt{Delivery: d, marker: marker}
 }
 
 func (a attempt) again() attempt {
@@ -50,7 +51,9 @@ func (a attempt) again() attempt {
 // deliver makes one attempt and checks the rules that apply to every call.
 func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	payload := bytes.Clone(a.Payload)
-	_, err := call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) { return tr.Provider().Deliver(ctx, a.Delivery) })
+	_, err := call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
+		return tr.Provider().Deliver(ctx, a.Delivery)
+	})
 	tr.judge(a, err)
 
 	if !errors.Is(err, errStuck) && !bytes.Equal(payload, a.Payload) {
@@ -59,19 +62,29 @@ func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	return err
 }
 
+// judge reports hangs, panics and errors that leak notification data.
 func (tr *providerTrial) judge(a attempt, err error) {
-	var panicked *panicError
-	switch {
-	case err == nil:
-	case errors.Is(err, errStuck), errors.As(err, &panicked):
-		tr.faultf("Deliver: %w: a payload of %d bytes", err, len(a.Payload))
-	default:
-		text := fmt.Sprintf("%s %v %+v %s", err, err, err, notifyq.CodeOf(err))
-		personal := len(a.Recipient) > 3 && strings.Contains(text, a.Recipient)
-		if personal || strings.Contains(text, Canary) {
-			tr.faultf("the error leaks the recipient, the payload, a secret or the URL: %w", err)
-		}
+	if err == nil {
+		return
 	}
+	if isStuckOrPanic(err) {
+		tr.faultf("Deliver: %w: a payload of %d bytes", err, len(a.Payload))
+		return
+	}
+
+	text := fmt.Sprintf("%s %v %+v %s", err, err, err, notifyq.CodeOf(err))
+	personal := len(a.Recipient) > 3 && strings.Contains(text, a.Recipient)
+	if personal || strings.Contains(text, Canary) {
+		tr.faultf("the error leaks the recipient, the payload, a secret or the URL: %w", err)
+	}
+}
+
+// deliverInTime is deliver with the suite's timeout for a response.
+func (tr *providerTrial) deliverInTime(a attempt) error {
+	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
+	defer cancel()
+
+	return tr.deliver(ctx, a)
 }
 
 // expectAccepted delivers a and checks that the service received it once.
@@ -104,9 +117,10 @@ func (tr *providerTrial) expectRequests(a attempt, n int) {
 	}
 }
 
-func (tr *providerTrial) requests(a attempt) (found []Request) {
+func (tr *providerTrial) requests(a attempt) []Request {
+	var found []Request
 	for _, r := range tr.Requests() {
-		if strings.Contains(r.Text, a.words) {
+		if strings.Contains(r.Text, a.marker) {
 			found = append(found, r)
 		}
 	}
@@ -117,10 +131,12 @@ func (tr *providerTrial) requests(a attempt) (found []Request) {
 func (tr *providerTrial) cancelOnArrival(a attempt, cancel context.CancelFunc) {
 	defer cancel()
 
-	for deadline := time.Now().Add(tr.limits.accept); len(tr.requests(a)) == 0; time.Sleep(pollEvery) {
+	deadline := time.Now().Add(tr.limits.accept)
+	for len(tr.requests(a)) == 0 {
 		if time.Now().After(deadline) {
 			tr.faultf("no request has reached the service")
 			return
 		}
+		time.Sleep(pollEvery)
 	}
 }

@@ -88,6 +88,8 @@ type PublisherHarness interface {
 //   - no goroutines leak.
 func TestPublisher(t *testing.T, open func(t *testing.T) PublisherHarness) {
 	for _, check := range publisherChecks() {
-		runCheck(t, check.name, func(t *testing.T) error { return check.run(t.Context(), open(t), patient()) })
+		runCheck(t, check.name, func(t *testing.T) error {
+			return check.run(t.Context(), open(t), defaultLimits())
+		})
 	}
 }

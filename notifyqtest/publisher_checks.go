@@ -99,44 +99,47 @@ func checkSilent(tr *trial) {
 
 func checkCancelled(tr *trial) {
 	tr.deliver(uglyEvent())
-	ended, end := context.WithCancel(tr.ctx)
-	end()
 
-	for _, c := range []struct {
-		what   string
-		before Behaviour
-		then   Behaviour
-		wait   context.Context // nil for one that does not end
+	cases := []struct {
+		what       string
+		before     Behaviour
+		then       Behaviour
+		cancelWait bool
 	}{
-		{"a context cancelled after Start", Silent, Silent, nil},
-		{"a context cancelled after Start", Silent, Accepts, nil},
-		{"a context cancelled after Start", Accepts, Accepts, nil},
-		{"a Wait whose context has ended", Silent, Silent, ended},
-		{"a Wait whose context has ended", Accepts, Accepts, ended},
-	} {
+		{"a context cancelled after Start", Silent, Silent, false},
+		{"a context cancelled after Start", Silent, Accepts, false},
+		{"a context cancelled after Start", Accepts, Accepts, false},
+		{"a Wait whose context has ended", Silent, Silent, true},
+		{"a Wait whose context has ended", Accepts, Accepts, true},
+	}
+
+	cancelledCtx, cancel := context.WithCancel(tr.ctx)
+	cancel()
+
+	for _, c := range cases {
 		tr.Behave(c.before)
 		e := uglyEvent()
-		starting, cancel := context.WithCancel(tr.ctx)
-		pending, err := tr.start(starting, e)
-		cancel()
+		startCtx, cancelStart := context.WithCancel(tr.ctx)
+		pending, err := tr.start(startCtx, e)
+		cancelStart()
 		if err != nil {
 			tr.faultf("Start: %w", err)
 			return
 		}
 
 		tr.Behave(c.then)
-		waiting, done := tr.within(tr.limits.silence)
-		if c.wait != nil {
-			done()
-			waiting = c.wait
+		waitCtx, cancelWait := tr.within(tr.limits.silence)
+		if c.cancelWait {
+			waitCtx = cancelledCtx
+		}
+		err = tr.wait(waitCtx, e, pending)
+		cancelWait()
+		if err != nil {
+			continue
 		}
 
-		err = tr.wait(waiting, e, pending)
-		done()
-
-		if err == nil && (c.then == Silent || len(tr.copies(e)) == 0) {
-			tr.faultf("%s, behaviour %v then %v: Wait returned nil without an acknowledgement",
-				c.what, c.before, c.then)
+		if c.then == Silent || len(tr.copies(e)) == 0 {
+			tr.faultf("%s, behaviour %v then %v: Wait returned nil without an acknowledgement", c.what, c.before, c.then)
 		}
 	}
 
@@ -212,9 +215,10 @@ func checkEnded(tr *trial) {
 	tr.deliver(uglyEvent())
 	ctx, cancel := context.WithCancel(tr.ctx)
 	cancel()
-	e := uglyEvent()
 
-	switch err := tr.send(ctx, e); {
+	e := uglyEvent()
+	err := tr.send(ctx, e)
+	switch {
 	case err == nil:
 		tr.faultf("Start and Wait returned nil for an already cancelled context")
 	case !notifyq.IsNotSent(err):
@@ -229,13 +233,13 @@ func checkEnded(tr *trial) {
 
 func checkHundred(tr *trial) {
 	events := make([]event, 100)
-	var group sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range events {
 		events[i] = uglyEvent()
-		group.Go(func() { tr.deliver(events[i]) })
+		wg.Go(func() { tr.deliver(events[i]) })
 	}
+	wg.Wait()
 
-	group.Wait()
 	for _, e := range events {
 		if n := len(tr.copies(e)); n > 1 {
 			tr.faultf("an event that was sent once was accepted %d times", n)
@@ -249,22 +253,32 @@ func checkHundred(tr *trial) {
 
 // poison returns events with malformed or extreme topics, keys and bodies.
 func poison() []event {
-	body := []byte(canary)
+	topics := []string{
+		"", " ", "a b", "a..b", ".", "*", ">", "a.*", "$SYS.a",
+		strings.Repeat("a", 300),
+		"a\r\nX-Evil: 1", "a\x00b", "\xff", "é\u2028",
+	}
+	keys := []string{
+		"",
+		" ",
+		"k\r\nX-Evil: " + canary,
+		"k\x00" + canary,
+		canary + "\xff",
+		strings.Repeat(canary, 50),
+	}
+
+	filler := bytes.Repeat([]byte{0, 0xff, '\n', 'x'}, notifyq.MaxEventBodyBytes/4)
+	large := append([]byte(canary), filler...)
+	bodies := [][]byte{nil, {}, []byte("\r\n\r\n"), large[:notifyq.MaxEventBodyBytes]}
+
 	var events []event
-	for _, topic := range []string{
-		"", " ", "a b", "a..b", ".", "*", ">", "a.*", "$SYS.a", strings.Repeat("a", 300), "a\r\nX-Evil: 1", "a\x00b", "\xff", "é\u2028",
-	} {
-		events = append(events, newEvent(topic, "key-"+canary, body))
+	for _, topic := range topics {
+		events = append(events, newEvent(topic, "key-"+canary, []byte(canary)))
 	}
-
-	for _, key := range []string{
-		"", " ", "k\r\nX-Evil: " + canary, "k\x00" + canary, canary + "\xff", strings.Repeat(canary, 50),
-	} {
-		events = append(events, newEvent("test.event", key, body))
+	for _, key := range keys {
+		events = append(events, newEvent("test.event", key, []byte(canary)))
 	}
-
-	large := append([]byte(canary), bytes.Repeat([]byte{0, 0xff, '\n', 'x'}, notifyq.MaxEventBodyBytes/4)...)
-	for _, body := range [][]byte{nil, {}, []byte("\r\n\r\n"), large[:notifyq.MaxEventBodyBytes]} {
+	for _, body := range bodies {
 		events = append(events, newEvent("test.event", "key-"+canary, body))
 	}
 	return events
@@ -275,14 +289,14 @@ func checkPoison(tr *trial) {
 	defer cancel()
 
 	bad := poison()
-	var ending sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, e := range bad {
 		pending, err := tr.start(ctx, e)
 		if err != nil {
 			continue
 		}
 
-		ending.Go(func() {
+		wg.Go(func() {
 			if tr.wait(ctx, e, pending) == nil {
 				tr.expectReceived(e)
 			}
@@ -293,7 +307,7 @@ func checkPoison(tr *trial) {
 		tr.deliver(uglyEvent())
 	}
 
-	ending.Wait()
+	wg.Wait()
 	tr.deliver(uglyEvent())
 }
 

@@ -30,7 +30,7 @@ type limits struct {
 	recover     time.Duration // until a publisher delivers again
 }
 
-func patient() limits {
+func defaultLimits() limits {
 	return limits{
 		start:       5 * time.Second,
 		late:        5 * time.Second,
@@ -115,21 +115,29 @@ func (tr *trial) within(d time.Duration) (context.Context, context.CancelFunc) {
 
 // start calls Start and checks the rules that apply to every call.
 func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
+	// The time limit of Start runs from now, not from the end of its context.
 	now := make(chan struct{})
 	close(now)
-	pending, err := call(now, tr.limits.start, func() (notifyq.Pending, error) { return tr.publisher.Start(ctx, e.Event) })
-	tr.check("Start", e, err)
 
-	if err == nil && pending == nil {
+	pending, err := call(now, tr.limits.start, func() (notifyq.Pending, error) {
+		return tr.publisher.Start(ctx, e.Event)
+	})
+	if err != nil {
+		tr.check("Start", e, err)
+		return nil, err
+	}
+	if pending == nil {
 		tr.faultf("Start returned neither a Pending nor an error")
 		return nil, errStuck
 	}
-	return pending, err
+	return pending, nil
 }
 
 // wait calls Wait and then overwrites the body, to detect a publisher that retains it.
 func (tr *trial) wait(ctx context.Context, e event, pending notifyq.Pending) error {
-	_, err := call(ctx.Done(), tr.limits.late, func() (struct{}, error) { return struct{}{}, pending.Wait(ctx) })
+	_, err := call(ctx.Done(), tr.limits.late, func() (struct{}, error) {
+		return struct{}{}, pending.Wait(ctx)
+	})
 	tr.check("Wait", e, err)
 
 	if errors.Is(err, errStuck) {
@@ -168,14 +176,14 @@ func (tr *trial) deliver(e event) {
 
 // deliverAgain makes attempts until one is accepted, as a relay would.
 func (tr *trial) deliverAgain(e event) {
-	over, cancel := tr.within(tr.limits.recover)
+	recoverCtx, cancel := tr.within(tr.limits.recover)
 	defer cancel()
 
 	for {
 		e = e.again()
-		ctx, done := context.WithTimeout(over, tr.limits.unavailable)
+		ctx, cancelAttempt := context.WithTimeout(recoverCtx, tr.limits.unavailable)
 		err := tr.send(ctx, e)
-		done()
+		cancelAttempt()
 
 		if err == nil {
 			tr.expectReceived(e)
@@ -183,7 +191,7 @@ func (tr *trial) deliverAgain(e event) {
 		}
 
 		select {
-		case <-over.Done():
+		case <-recoverCtx.Done():
 			tr.faultf("the publisher did not recover after the receiver became available: %w", err)
 			return
 		case <-time.After(pollEvery):
@@ -204,7 +212,8 @@ func (tr *trial) expectReceived(e event) {
 	}
 }
 
-func (tr *trial) copies(e event) (found []notifyq.Event) {
+func (tr *trial) copies(e event) []notifyq.Event {
+	var found []notifyq.Event
 	for _, got := range tr.Received() {
 		if got.ID == e.ID {
 			found = append(found, got)
@@ -215,23 +224,30 @@ func (tr *trial) copies(e event) (found []notifyq.Event) {
 
 // check reports hangs, panics and errors that leak event data.
 func (tr *trial) check(method string, e event, err error) {
-	var panicked *panicError
-	switch {
-	case err == nil:
-	case errors.Is(err, errStuck):
+	if err == nil {
+		return
+	}
+	if isStuckOrPanic(err) {
 		tr.faultf("%s: %w: topic %q, %d bytes", method, err, head([]byte(e.Topic)), len(e.want))
-	case errors.As(err, &panicked):
-		tr.faultf("%s: %w: topic %q, %d bytes", method, err, head([]byte(e.Topic)), len(e.want))
-	case strings.Contains(fmt.Sprintf("%s %v %+v", err, err, err), canary):
+		return
+	}
+
+	text := fmt.Sprintf("%s %v %+v", err, err, err)
+	if strings.Contains(text, canary) {
 		tr.faultf("%s: the error leaks the event's body or key: %w", method, err)
 	}
+}
+
+func isStuckOrPanic(err error) bool {
+	var panicked *panicError
+	return errors.Is(err, errStuck) || errors.As(err, &panicked)
 }
 
 type panicError struct{ value any }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
 
-// call returns the result of f, or errStuck if f is still running late after ended is closed.
+// call returns the result of f. Once ended is closed, it waits at most the duration late, and then returns errStuck.
 func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error)) (T, error) {
 	type outcome struct {
 		value T
@@ -264,8 +280,8 @@ func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error))
 	case o := <-done:
 		return o.value, o.err
 	case <-timer.C:
-		var none T
-		return none, errStuck
+		var zero T
+		return zero, errStuck
 	}
 }
 

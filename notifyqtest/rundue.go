@@ -28,41 +28,23 @@ const (
 )
 
 // RunDue delivers every due job in the channels of cfg.Providers, one at a time and highest priority first, and returns
-// when none is due. Retries skip their backoff, so each job runs until it is SENT, FAILED or DEAD_LETTERED, or until a
-// provider or a rate limit postpones it. A job without MaxAttempts gets as many attempts as fit into
-// cfg.Retry.GiveUpAfter, about 40 by default. Jobs scheduled for later wait until they expire or [Advance] makes them
-// due. If cfg.Publisher is set, due events are published too, including those from PublishTx. The jobs of a tenant that
-// is paused or over its quota stay pending. So do jobs over a budget, jobs with a user unless cfg.Resolve succeeds, and
-// templated jobs unless cfg.Prepare renders them.
+// when none is due. If cfg.Publisher is set, due events are published too, including those from PublishTx. Give ctx a
+// deadline: jobs stay due as long as their provider returns Misconfigured.
 //
-// RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil. Give ctx
-// a deadline: jobs stay due as long as their provider returns Misconfigured.
+// Retries skip their backoff, so each job runs until it is SENT, FAILED or DEAD_LETTERED, or until a provider or a rate
+// limit postpones it. A job without MaxAttempts gets as many attempts as fit into cfg.Retry.GiveUpAfter, about 40 by
+// default.
+//
+// Jobs scheduled for later wait until they expire or [Advance] makes them due. The jobs of a tenant that is paused or
+// over its quota stay pending. So do jobs over a budget, jobs with a user unless cfg.Resolve succeeds, and templated
+// jobs unless cfg.Prepare renders them.
+//
+// RunDue overrides Concurrency, BatchSize, PollInterval and RecoveryInterval, and discards logs if Logger is nil.
 func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) error {
-	cfg.Schema = cmp.Or(cfg.Schema, notifyq.DefaultSchema)
-	cfg.Concurrency = 1
-	cfg.BatchSize = 1
-	cfg.PollInterval = pollEvery
-	cfg.PollOnly = true
-
-	cfg.RecoveryInterval = maintainEvery
-	if cfg.Publisher != nil {
-		cfg.Relay.PollInterval = pollEvery
-		cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
-	}
-
-	cfg.Providers = maps.Clone(cfg.Providers)
-	for channel, p := range cfg.Providers {
-		p.Concurrency = 0
-		cfg.Providers[channel] = p
-	}
-
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-
 	if pool == nil {
 		return &notifyq.InvalidError{Field: "pool", Rule: "must not be nil"}
 	}
+	cfg = sequentialConfig(cfg)
 
 	_, advanced, err := storeOf(cfg.Schema).Advanced(ctx, pool)
 	if err != nil {
@@ -83,28 +65,58 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 		return err
 	}
 
-	running, stop := context.WithCancel(ctx)
-	defer stop()
+	workerCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
 
 	done := make(chan error, 1)
-	go func() { done <- worker.Run(running) }()
+	go func() { done <- worker.Run(workerCtx) }()
+
 	err = awaitQuiet(ctx, pool, cfg, done)
-	stop()
+	cancel()
 	return errors.Join(err, <-done)
+}
+
+// sequentialConfig returns cfg for a worker that polls quickly and runs one job at a time.
+func sequentialConfig(cfg notifyq.WorkerConfig) notifyq.WorkerConfig {
+	cfg.Schema = cmp.Or(cfg.Schema, notifyq.DefaultSchema)
+	cfg.Concurrency = 1
+	cfg.BatchSize = 1
+	cfg.PollInterval = pollEvery
+	cfg.PollOnly = true
+	cfg.RecoveryInterval = maintainEvery
+
+	if cfg.Publisher != nil {
+		cfg.Relay.PollInterval = pollEvery
+		cfg.Relay.Retry = notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: time.Millisecond}
+	}
+
+	cfg.Providers = maps.Clone(cfg.Providers)
+	for channel, p := range cfg.Providers {
+		p.Concurrency = 0
+		cfg.Providers[channel] = p
+	}
+
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	return cfg
 }
 
 // skipBackoff retries immediately, but decides as if each attempt had waited for its backoff.
 func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPolicy {
+	const meanJitter = 0.5
+
 	p.BaseDelay = cmp.Or(p.BaseDelay, notifyq.DefaultBaseRetryDelay)
 	p.MaxDelay = cmp.Or(p.MaxDelay, max(notifyq.DefaultMaxRetryDelay, p.BaseDelay))
+
 	return func(decide engine.RetryPolicy) engine.RetryPolicy {
 		return func(j *engine.Job, r engine.Result, _ time.Duration, _ float64) engine.Decision {
 			var tried time.Duration
 			for n := 1; n < int(j.AttemptCount); n++ {
-				tried += p.Delay(n, 0.5)
+				tried += p.Delay(n, meanJitter)
 			}
 
-			d := decide(j, r, tried, 0.5)
+			d := decide(j, r, tried, meanJitter)
 			if d.Retry {
 				d.Delay = max(time.Millisecond, min(r.RetryAfter, d.Delay))
 			}
@@ -125,8 +137,12 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 		return 0, err
 	}
 
-	if left, err := queue.DueSoon(ctx, pool, channels, soon, full, hooks); err != nil || left > 0 || len(full) == 0 {
-		return left, err
+	count, err := queue.DueSoon(ctx, pool, channels, soon, full, hooks)
+	if err != nil {
+		return 0, err
+	}
+	if count > 0 || len(full) == 0 {
+		return count, nil
 	}
 
 	stillFull, err := tenant.FullQuotas(ctx, queue, pool, limits)
@@ -141,12 +157,71 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 // awaitQuiet returns when nothing is due and nothing is being delivered or published.
 func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, done chan error) error {
 	queue := storeOf(cfg.Schema)
+
+	ticker := time.NewTicker(pollEvery)
+	defer ticker.Stop()
+
+	for {
+		due, err := anythingDue(ctx, queue, pool, &cfg)
+		if err != nil {
+			if ctx.Err() != nil {
+				return fmt.Errorf("notifyqtest: jobs or events are still due: %w", ctx.Err())
+			}
+			return fmt.Errorf("notifyqtest: %s", store.Describe(err))
+		}
+		if !due {
+			return nil
+		}
+
+		select {
+		case err := <-done: // the worker gave up
+			done <- nil // the caller receives from it too
+			return err
+		case <-ctx.Done():
+			return fmt.Errorf("notifyqtest: jobs or events are still due: %w", ctx.Err())
+		case <-ticker.C:
+		}
+	}
+}
+
+// anythingDue reports whether a worker with cfg has a job or an event to work on.
+func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cfg *notifyq.WorkerConfig) (bool, error) {
 	channels := make([]string, 0, len(cfg.Providers))
 	for channel := range cfg.Providers {
 		channels = append(channels, string(channel))
 	}
 
-	hasUsers := core.Of(&cfg).Users != nil
+	jobs, err := dueJobs(ctx, queue, pool, channels, hooksOf(cfg))
+	if err != nil {
+		return false, err
+	}
+	if jobs > 0 {
+		return true, nil
+	}
+
+	if cfg.RequestEvents {
+		due, err := queue.RequestEventsDue(ctx, pool)
+		if err != nil {
+			return false, err
+		}
+		if due {
+			return true, nil
+		}
+	}
+
+	if cfg.Publisher == nil {
+		return false, nil
+	}
+	events, err := queue.EventsDueSoon(ctx, pool, soon)
+	if err != nil {
+		return false, err
+	}
+	return events > 0, nil
+}
+
+func hooksOf(cfg *notifyq.WorkerConfig) store.Hooks {
+	hasUsers := core.Of(cfg).Users != nil
+
 	var hooks store.Hooks
 	if cfg.Resolve != nil || hasUsers {
 		hooks |= store.HookResolve
@@ -154,40 +229,5 @@ func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfi
 	if cfg.Prepare != nil || hasUsers {
 		hooks |= store.HookPrepare
 	}
-
-	ticker := time.NewTicker(pollEvery)
-	defer ticker.Stop()
-
-	for {
-		left, err := dueJobs(ctx, queue, pool, channels, hooks)
-		if err == nil && left == 0 && cfg.RequestEvents {
-			var due bool
-			due, err = queue.RequestEventsDue(ctx, pool)
-			if due {
-				left = 1
-			}
-		}
-
-		if err == nil && left == 0 && cfg.Publisher != nil {
-			left, err = queue.EventsDueSoon(ctx, pool, soon)
-		}
-
-		switch {
-		case err != nil && ctx.Err() != nil:
-			return fmt.Errorf("notifyqtest: jobs or events are still due: %w", ctx.Err())
-		case err != nil:
-			return fmt.Errorf("notifyqtest: %s", store.Describe(err))
-		case left == 0:
-			return nil
-		}
-
-		select {
-		case err := <-done: // the worker gave up
-			done <- nil
-			return err
-		case <-ctx.Done():
-			return fmt.Errorf("notifyqtest: jobs or events are still due: %w", ctx.Err())
-		case <-ticker.C:
-		}
-	}
+	return hooks
 }

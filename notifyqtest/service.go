@@ -62,6 +62,8 @@ type ProviderHarness interface {
 //   - no goroutines leak.
 func TestProvider(t *testing.T, open func(t *testing.T) ProviderHarness) {
 	for _, check := range providerChecks() {
-		runCheck(t, check.name, func(t *testing.T) error { return check.run(t.Context(), open(t), patient()) })
+		runCheck(t, check.name, func(t *testing.T) error {
+			return check.run(t.Context(), open(t), defaultLimits())
+		})
 	}
 }

@@ -14,11 +14,13 @@ import (
 // Endpoint returns the regional URL of the service whose host names begin with prefix. The domain depends on the
 // region's partition. It comes from the resolver of STS, which the credential chain links anyway.
 func Endpoint(prefix, region string) string {
-	domain := region + ".amazonaws.com"
-	found, err := sts.NewDefaultEndpointResolverV2().ResolveEndpoint(context.Background(), sts.EndpointParameters{Region: &region})
-	if err == nil {
-		domain = strings.TrimPrefix(found.URI.Host, "sts.")
+	resolver := sts.NewDefaultEndpointResolverV2()
+	found, err := resolver.ResolveEndpoint(context.Background(), sts.EndpointParameters{Region: &region})
+	if err != nil {
+		return "https://" + prefix + "." + region + ".amazonaws.com"
 	}
+
+	domain := strings.TrimPrefix(found.URI.Host, "sts.")
 	return "https://" + prefix + "." + domain
 }
 

@@ -35,24 +35,36 @@ var (
 
 // validated checks the results of a Credentials function. It drops err, which may quote a secret.
 func validated(id, key, session string, err error) (aws.Credentials, error) {
+	if err != nil {
+		if notifyq.IsMisconfigured(err) {
+			return aws.Credentials{}, notifyq.Misconfigured(errNoKey)
+		}
+		return aws.Credentials{}, notifyq.Unavailable(errNoKey)
+	}
+
 	id = secret.Clean(id)
 	key = secret.Clean(key)
 	session = secret.Clean(session)
-	switch {
-	case err != nil && !notifyq.IsMisconfigured(err):
-		return aws.Credentials{}, notifyq.Unavailable(errNoKey)
-	case err != nil, !headerForm.MatchString(id), key == "", session != "" && !headerForm.MatchString(session):
+
+	validSession := session == "" || headerForm.MatchString(session)
+	if !headerForm.MatchString(id) || key == "" || !validSession {
 		return aws.Credentials{}, notifyq.Misconfigured(errNoKey)
 	}
+
 	return aws.Credentials{AccessKeyID: id, SecretAccessKey: key, SessionToken: session}, nil
 }
 
 // defaultChain returns the SDK's default credential chain, and makes api discard credentials that AWS rejects.
 func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc {
-	cache := &credentials.Cache[aws.Credentials]{Fetch: func(ctx context.Context) (aws.Credentials, time.Time, error) {
-		key, err := retrieve(ctx, api.RoundTripper(), region)
-		return key, key.Expires, err
-	}}
+	cache := &credentials.Cache[aws.Credentials]{
+		Fetch: func(ctx context.Context) (aws.Credentials, time.Time, error) {
+			key, err := retrieve(ctx, api.RoundTripper(), region)
+			if err != nil {
+				return aws.Credentials{}, time.Time{}, err
+			}
+			return key, key.Expires, nil
+		},
+	}
 
 	api.Refused = func(r vendorapi.Refusal) error {
 		if slices.Contains(strings.Split(BadCredentials.Codes, ", "), r.Code) {
@@ -63,7 +75,9 @@ func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc
 
 	return func(ctx context.Context) (aws.Credentials, error) {
 		// The SDK prefers these variables too, but would fail on an unrelated invalid profile and miss later changes.
-		if id, key := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"); id != "" && key != "" {
+		id := os.Getenv("AWS_ACCESS_KEY_ID")
+		key := os.Getenv("AWS_SECRET_ACCESS_KEY")
+		if id != "" && key != "" {
 			return validated(id, key, os.Getenv("AWS_SESSION_TOKEN"), nil)
 		}
 		return cache.Get(ctx)
@@ -74,7 +88,9 @@ func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc
 func retrieve(ctx context.Context, transport http.RoundTripper, region string) (aws.Credentials, error) {
 	exchange := credentials.NewExchange(ctx, transport)
 	cfg, err := config.LoadDefaultConfig(
-		ctx, config.WithRegion(region), config.WithLogger(logging.Nop{}),
+		ctx,
+		config.WithRegion(region),
+		config.WithLogger(logging.Nop{}),
 		config.WithAPIOptions([]func(*middleware.Stack) error{sendWith(exchange.Client())}),
 	)
 	if err != nil {
@@ -82,20 +98,23 @@ func retrieve(ctx context.Context, transport http.RoundTripper, region string) (
 	}
 
 	key, err := cfg.Credentials.Retrieve(ctx)
-	if err == nil {
-		return key, nil
+	if err != nil {
+		return aws.Credentials{}, chainError(exchange, err)
 	}
+	return key, nil
+}
 
+// chainError classifies a failure of the credential chain. Of the SDK's error, it keeps only the code.
+func chainError(exchange *credentials.Exchange, err error) error {
 	var code string
 	if refusal, ok := errors.AsType[smithy.APIError](err); ok {
 		code = refusal.ErrorCode()
 	}
 
 	if failure := exchange.Failure(code); failure != nil {
-		return aws.Credentials{}, fmt.Errorf("%w: %w", errNoChain, failure)
+		return fmt.Errorf("%w: %w", errNoChain, failure)
 	}
-
-	return aws.Credentials{}, notifyq.Misconfigured(errNoChain)
+	return notifyq.Misconfigured(errNoChain)
 }
 
 // sendWith makes every source in the chain use client. config.WithHTTPClient misses the container endpoint, and fails if

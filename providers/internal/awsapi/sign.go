@@ -32,10 +32,17 @@ func NewSigner(api *vendorapi.API, service, region string, given Credentials) (S
 	if !regionForm.MatchString(region) {
 		return Signer{}, api.Invalid("Region", "must be an AWS region, such as eu-central-1")
 	}
+
+	signer := Signer{service: service, region: region}
 	if given == nil {
-		return Signer{service, region, defaultChain(api, region)}, nil
+		signer.credentials = defaultChain(api, region)
+		return signer, nil
 	}
-	return Signer{service, region, func(ctx context.Context) (aws.Credentials, error) { return validated(given(ctx)) }}, nil
+
+	signer.credentials = func(ctx context.Context) (aws.Credentials, error) {
+		return validated(given(ctx))
+	}
+	return signer, nil
 }
 
 // Sign signs a complete request. Its errors mean that nothing was sent, and never contain credentials.
@@ -44,7 +51,7 @@ func (s Signer) Sign(ctx context.Context, req *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if s.sign(ctx, req, key, time.Now()) != nil {
+	if err := s.sign(ctx, req, key, time.Now()); err != nil {
 		return errors.New("cannot sign the request")
 	}
 	return nil
@@ -67,8 +74,12 @@ func (s Signer) sign(ctx context.Context, req *http.Request, key aws.Credentials
 		covered.Header.Set("Content-Type", contentType)
 	}
 
-	err = v4.NewSigner().SignHTTP(ctx, key, covered, hex.EncodeToString(hash.Sum(nil)), s.service, s.region, now)
+	bodyHash := hex.EncodeToString(hash.Sum(nil))
+	if err := v4.NewSigner().SignHTTP(ctx, key, covered, bodyHash, s.service, s.region, now); err != nil {
+		return err
+	}
+
 	maps.Copy(req.Header, covered.Header)
 	req.Host = covered.Host // the signer removes a default port
-	return err
+	return nil
 }

@@ -37,18 +37,23 @@ type Cache[T any] struct {
 }
 
 // Get returns valid credentials. It waits only if there are none, and concurrent callers share one request.
-func (c *Cache[T]) Get(ctx context.Context) (value T, err error) {
+func (c *Cache[T]) Get(ctx context.Context) (T, error) {
 	current, refreshed := c.lookup(ctx)
 	if current != nil {
 		return *current, nil
 	}
 
+	var zero T
 	select {
 	case result := <-refreshed:
-		value, _ = result.Val.(T)
-		return value, result.Err
+		if result.Err != nil {
+			return zero, result.Err
+		}
+		value, _ := result.Val.(T)
+		return value, nil
+
 	case <-ctx.Done():
-		return value, notifyq.Unavailable(fmt.Errorf("waiting for credentials: %w", ctx.Err()))
+		return zero, notifyq.Unavailable(fmt.Errorf("waiting for credentials: %w", ctx.Err()))
 	}
 }
 
@@ -61,7 +66,9 @@ func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan sin
 	if expiresWithin(expiryMargin) {
 		c.current = nil
 	}
-	if c.current == nil || (expiresWithin(renewBefore) && time.Since(c.renewed) >= renewEvery) {
+
+	renewalDue := expiresWithin(renewBefore) && time.Since(c.renewed) >= renewEvery
+	if c.current == nil || renewalDue {
 		c.renewed = time.Now()
 		refreshed = c.flight.DoChan("", func() (any, error) { return c.refresh(context.WithoutCancel(ctx)) })
 	}
@@ -69,7 +76,7 @@ func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan sin
 }
 
 // refresh returns after fetchTimeout even if Fetch ignores its context.
-func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
+func (c *Cache[T]) refresh(ctx context.Context) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 
@@ -82,13 +89,14 @@ func (c *Cache[T]) refresh(ctx context.Context) (none T, _ error) {
 		done <- err
 	}()
 
+	var zero T
 	select {
 	case err := <-done:
 		if err != nil {
-			return none, err
+			return zero, err
 		}
 	case <-ctx.Done():
-		return none, notifyq.Unavailable(errors.New("the request for credentials timed out"))
+		return zero, notifyq.Unavailable(errors.New("the request for credentials timed out"))
 	}
 
 	c.mu.Lock()

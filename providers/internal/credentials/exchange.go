@@ -33,7 +33,10 @@ func NewExchange(ctx context.Context, transport http.RoundTripper) *Exchange {
 
 // Client returns a client for the vendor's library. It does not follow redirects, which could leak a signed request.
 func (e *Exchange) Client() *http.Client {
-	return &http.Client{Transport: e, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{
+		Transport:     e,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -47,16 +50,23 @@ func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	context.AfterFunc(e.ctx, cancel) //nolint:contextcheck // ends with the request or with the exchange
 	req = req.WithContext(ctx)
 	req.Close = true // the next refresh is far off
+
 	response, err := transport.RoundTrip(req)
+	if err != nil {
+		e.record(0, err)
+		return response, err
+	}
+
+	e.record(response.StatusCode, nil)
+	return response, nil
+}
+
+func (e *Exchange) record(status int, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	e.status = 0
+	e.status = status
 	e.err = err
-	if err == nil {
-		e.status = response.StatusCode
-	}
-	return response, err
 }
 
 // Failure returns a classified error if the last request failed, and nil otherwise. code is the server's error code, if

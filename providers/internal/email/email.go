@@ -40,10 +40,8 @@ type Message struct {
 type Parser func(json.RawMessage) (message.Email, error)
 
 // Prepare validates a delivery. Its errors are permanent and contain no personal data.
-func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err error) {
-	m.Key = d.Key.String()
-	m.Legacy = d.Legacy
-	m.To, err = parseRecipient(d.Recipient)
+func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (Message, error) {
+	to, err := parseRecipient(d.Recipient)
 	if err != nil {
 		return Message{}, errors.New("recipient " + err.Error())
 	}
@@ -51,14 +49,15 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if d.Legacy {
 		d.Payload = without(d.Payload, ignoredInLegacy)
 	}
-
-	m.Email, err = parse(d.Payload)
+	parsed, err := parse(d.Payload)
 	if err != nil {
 		return Message{}, err
 	}
+	m := Message{Email: parsed, To: to, Key: d.Key.String(), Legacy: d.Legacy}
 
 	configured := message.Address{Name: sender.From.Name, Email: sender.From.Address}
-	m.From, m.Warning, err = sender.Allowed.With(d.Tenant, d.Senders).Choose(d.Tenant, m.From, configured)
+	allowed := sender.Allowed.With(d.Tenant, d.Senders)
+	m.From, m.Warning, err = allowed.Choose(d.Tenant, m.From, configured)
 	if err != nil {
 		return Message{}, payload.Wrap(err)
 	}
@@ -66,27 +65,30 @@ func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (m Message, err er
 	if d.UnsubscribeURL != "" {
 		m.addUnsubscribe(d.UnsubscribeURL)
 	}
-
 	m.deduplicate()
-	if len(m.Cc) > 0 && m.hasLink(d) { // a bcc is usually an archive
-		m.Warn("the cc readers got the recipient's unsubscribe link, so schedule one job for each reader")
-	}
-	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
-		m.Warn("html refers to a cid: image that is not among the attachments")
-	}
-
-	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
-		m.Warn(ignored)
-	}
-	if leftOut := members.LeftOut(d.Payload); leftOut != "" {
-		m.Warn(leftOut)
-	}
+	m.warnOfMistakes(d)
 
 	m.findEncoded(d.Payload)
 	for i, a := range m.Attachments {
 		m.Attachments[i].Type = mediaType(a, d.Legacy)
 	}
 	return m, nil
+}
+
+// warnOfMistakes adds warnings about a payload that is valid, but probably not what its author meant.
+func (m *Message) warnOfMistakes(d notifyq.Delivery) {
+	if len(m.Cc) > 0 && m.hasLink(d) { // a bcc is usually an archive
+		m.Warn("the cc readers got the recipient's unsubscribe link, so schedule one job for each reader")
+	}
+	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
+		m.Warn("html refers to a cid: image that is not among the attachments")
+	}
+	if ignored := members.Email.Ignored(d.Payload); ignored != "" && !d.Legacy {
+		m.Warn(ignored)
+	}
+	if leftOut := members.LeftOut(d.Payload); leftOut != "" {
+		m.Warn(leftOut)
+	}
 }
 
 // PrepareForSMTP is like [Prepare] with [ParseForSMTP].
@@ -96,10 +98,14 @@ func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 	}
 
 	m, err := Prepare(d, sender, ParseForSMTP)
-	if err == nil && members.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
+	if err != nil {
+		return Message{}, err
+	}
+
+	if members.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
 		m.Warn("template is not supported by SMTP: the payload's subject and body were sent")
 	}
-	return m, err
+	return m, nil
 }
 
 func parseRecipient(recipient string) (message.Address, error) {
@@ -107,14 +113,19 @@ func parseRecipient(recipient string) (message.Address, error) {
 	if !mailaddr.IsHeaderSafe(name) {
 		return message.Address{}, errors.New("must not have control characters")
 	}
-	bare, err := mailaddr.Parse(bare)
-	return message.Address{Name: name, Email: bare}, err
+
+	addr, err := mailaddr.Parse(bare)
+	if err != nil {
+		return message.Address{}, err
+	}
+	return message.Address{Name: name, Email: addr}, nil
 }
 
 // deduplicate keeps the first occurrence of each recipient. SendGrid rejects repeats, and others may deliver twice.
 func (m *Message) deduplicate() {
 	m.fields = map[string]string{strings.ToLower(m.To.Email): "recipient"}
-	unique := func(field string, list []message.Address) (kept []message.Address) {
+	unique := func(field string, list []message.Address) []message.Address {
+		var kept []message.Address
 		for i, a := range list {
 			if m.Field(a.Email) == "" {
 				m.fields[strings.ToLower(a.Email)] = fmt.Sprintf("%s[%d]", field, i)
@@ -134,7 +145,9 @@ func (m *Message) Field(address string) string { return m.fields[strings.ToLower
 // Drop removes a refused cc or bcc address and adds a warning. reason must not contain personal data.
 func (m *Message) Drop(address, reason string) {
 	refused := func(a message.Address) bool { return a.Email == address }
-	m.Cc, m.Bcc = slices.DeleteFunc(m.Cc, refused), slices.DeleteFunc(m.Bcc, refused)
+	m.Cc = slices.DeleteFunc(m.Cc, refused)
+	m.Bcc = slices.DeleteFunc(m.Bcc, refused)
+
 	m.Dropped++
 	m.Warn(m.Field(address) + " was refused: " + reason)
 }
@@ -150,7 +163,8 @@ func (m *Message) Recipients() []string {
 
 // NeedsUTF8 reports whether any address requires the SMTPUTF8 extension.
 func (m *Message) NeedsUTF8() bool {
-	return slices.ContainsFunc(slices.Concat([]message.Address{m.To}, m.Cc, m.Bcc, m.ReplyTo), func(a message.Address) bool {
+	all := slices.Concat([]message.Address{m.To}, m.Cc, m.Bcc, m.ReplyTo)
+	return slices.ContainsFunc(all, func(a message.Address) bool {
 		return !mailaddr.IsASCII(a.Email)
 	})
 }

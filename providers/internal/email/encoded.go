@@ -38,8 +38,15 @@ func (m *Message) findEncoded(payload []byte) {
 	}
 }
 
-// isStandardBase64 is given a JSON value that was decoded to size bytes. Line breaks or a prefix would make it longer.
+// isStandardBase64 reports whether a JSON value that was decoded to size bytes is a string of plain, standard base64.
 func isStandardBase64(value []byte, size int) bool {
+	// Line breaks or a prefix would make it longer.
+	wantLength := len(`""`) + base64.StdEncoding.EncodedLen(size)
+	if value[0] != '"' || len(value) != wantLength {
+		return false
+	}
+
+	// It must have no JSON escapes, and none of the URL-safe alphabet.
 	has := func(b byte) bool { return bytes.IndexByte(value, b) >= 0 }
-	return value[0] == '"' && len(value) == len(`""`)+base64.StdEncoding.EncodedLen(size) && !has('\\') && !has('-') && !has('_')
+	return !has('\\') && !has('-') && !has('_')
 }

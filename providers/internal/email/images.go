@@ -10,14 +10,16 @@ import (
 
 // lacksImage reports whether an attribute or a CSS url() in the HTML has a cid: URL that matches no attachment.
 func lacksImage(e message.Email) bool {
-	for html := e.HTML; ; {
+	html := e.HTML
+	for {
 		before, rest, found := strings.Cut(html, "cid:")
 		if !found {
 			return false
 		}
-
 		html = rest
-		if before == "" || !strings.Contains(`"'=(`, before[len(before)-1:]) {
+
+		startsURL := before != "" && strings.Contains(`"'=(`, before[len(before)-1:])
+		if !startsURL {
 			continue
 		}
 

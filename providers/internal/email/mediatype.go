@@ -67,6 +67,9 @@ var typeByExtension = map[string]string{
 	".odt":  "application/vnd.oasis.opendocument.text",
 }
 
+// calendarHeadBytes is how far into a calendar its method is searched for.
+const calendarHeadBytes = 4096
+
 var calendarMethod = regexp.MustCompile(`(?mi)^METHOD:([A-Z-]{1,32})\r?$`)
 
 // mediaType returns the type with which a is sent.
@@ -83,7 +86,8 @@ func mediaType(a message.Attachment, legacy bool) string {
 
 	// Mail clients recognize an invitation only if its type repeats the calendar's method (RFC 6047, section 2.4).
 	if base == calendarType && params["method"] == "" {
-		if method := calendarMethod.FindSubmatch(a.Content[:min(len(a.Content), 4096)]); method != nil {
+		head := a.Content[:min(len(a.Content), calendarHeadBytes)]
+		if method := calendarMethod.FindSubmatch(head); method != nil {
 			params["method"] = string(method[1])
 			full = mime.FormatMediaType(base, params)
 		}
@@ -101,8 +105,8 @@ func typeOfName(name string) string { return typeByExtension[strings.ToLower(pat
 
 // NeedsUTF8Charset reports whether content is UTF-8 text that is not ASCII. A NUL byte indicates UTF-16 or binary data.
 func NeedsUTF8Charset(content []byte) bool {
-	return slices.ContainsFunc(content, func(c byte) bool { return c >= utf8.RuneSelf }) &&
-		utf8.Valid(content) && bytes.IndexByte(content, 0) < 0
+	nonASCII := slices.ContainsFunc(content, func(c byte) bool { return c >= utf8.RuneSelf })
+	return nonASCII && utf8.Valid(content) && bytes.IndexByte(content, 0) < 0
 }
 
 // MatchTypesToNames gives each attachment with a known file extension that extension's type. It warns if this replaces a

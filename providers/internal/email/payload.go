@@ -16,7 +16,10 @@ import (
 // Parse parses a payload for a vendor that has templates.
 func Parse(raw json.RawMessage) (message.Email, error) {
 	e, err := message.ParseEmail(raw)
-	return e, payload.Wrap(err)
+	if err != nil {
+		return message.Email{}, payload.Wrap(err)
+	}
+	return e, nil
 }
 
 // ParseForSMTP parses a payload that must be complete without its template. It ignores a malformed template, which may
@@ -24,26 +27,36 @@ func Parse(raw json.RawMessage) (message.Email, error) {
 func ParseForSMTP(raw json.RawMessage) (message.Email, error) {
 	e, err := Parse(raw)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && strings.HasPrefix(invalid.Field, "Payload.template") {
-		return Parse(without(raw, func(name string, _ []byte) bool { return name == "template" }))
+		isTemplate := func(name string, _ []byte) bool { return name == "template" }
+		return Parse(without(raw, isTemplate))
 	}
-	if e.Template != nil && (strings.TrimSpace(e.Subject) == "" || (e.Text == "" && e.HTML == "")) {
+	if err != nil {
+		return message.Email{}, err
+	}
+
+	complete := strings.TrimSpace(e.Subject) != "" && (e.Text != "" || e.HTML != "")
+	if e.Template != nil && !complete {
 		return message.Email{}, payload.Invalid("template", "is not supported by SMTP: provide subject, and text or html")
 	}
-	return e, err
+	return e, nil
 }
 
 // CheckForSMTP returns the error of ParseForSMTP. No rule depends on the text of a body, so it does not decode the bodies.
 func CheckForSMTP(raw json.RawMessage) error {
-	_, err := ParseForSMTP(edited(raw, func(name string, value []byte) []byte {
-		if (name == "html" || name == "text" || name == "body") && value[0] == '"' && len(value) > len(`""`) {
+	shortened := edited(raw, func(name string, value []byte) []byte {
+		isBody := name == "html" || name == "text" || name == "body"
+		if isBody && value[0] == '"' && len(value) > len(`""`) {
 			return []byte(`"-"`)
 		}
 		return value
-	}))
-	if err != nil {
-		_, err = ParseForSMTP(raw) // editing can merge names that are not valid UTF-8
+	})
+
+	if _, err := ParseForSMTP(shortened); err != nil {
+		// The original decides, because editing can merge names that are not valid UTF-8.
+		_, err = ParseForSMTP(raw)
+		return err
 	}
-	return err
+	return nil
 }
 
 // ignoredInLegacy reports whether the releases that stored legacy jobs ignored a member.
@@ -56,9 +69,13 @@ func ignoredInLegacySMTP(name string, value []byte) bool {
 	if name != "attachments" {
 		return name == "template"
 	}
+
 	type file struct{ Content *string }
 	var files []file
-	return json.Unmarshal(value, &files) != nil || !slices.ContainsFunc(files, func(f file) bool { return f.Content != nil })
+	if err := json.Unmarshal(value, &files); err != nil {
+		return true
+	}
+	return !slices.ContainsFunc(files, func(f file) bool { return f.Content != nil })
 }
 
 // without returns a copy of a JSON object without the members that drop selects. It returns other input unchanged.
@@ -80,11 +97,15 @@ func edited(object []byte, edit func(name string, value []byte) []byte) []byte {
 	kept := []byte{'{'}
 	for name, value := range strictjson.Members(object) {
 		value = edit(name, value)
-		if value != nil {
-			quoted, _ := json.Marshal(name)
-			kept = append(append(kept, quoted...), ':')
-			kept = append(append(kept, value...), ',')
+		if value == nil {
+			continue
 		}
+
+		quoted, _ := json.Marshal(name)
+		kept = append(kept, quoted...)
+		kept = append(kept, ':')
+		kept = append(kept, value...)
+		kept = append(kept, ',')
 	}
 
 	return append(bytes.TrimSuffix(kept, []byte(",")), '}')

@@ -25,7 +25,8 @@ func ParseSender(s string) (mail.Address, error) {
 	}
 
 	name, bare := mailaddr.Sender(s)
-	if strings.Count(bare, "@") != 1 || (s[0] == '"' && strings.Count(s, `"`) == 1) { // a setting's quotes were cut
+	unclosedQuote := s[0] == '"' && strings.Count(s, `"`) == 1 // the setting was cut off
+	if strings.Count(bare, "@") != 1 || unclosedQuote {
 		return mail.Address{}, errors.New("must be one address, with or without a name")
 	}
 	if bare == s && strings.ContainsAny(s, "<>() ") {

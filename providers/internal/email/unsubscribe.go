@@ -14,24 +14,28 @@ const maxUnsubscribeBytes = 870
 // therefore takes precedence, and a mailto address is kept as an alternative.
 func (m *Message) addUnsubscribe(link string) {
 	own := m.Headers["List-Unsubscribe"]
-	value := "<" + link + ">"
-
 	if strings.Contains(strings.ToLower(own), "<http") {
 		return
 	}
 
-	if both := value + ", " + own; strings.HasPrefix(own, "<") && len(both) <= maxUnsubscribeBytes {
+	value := "<" + link + ">"
+	both := value + ", " + own
+	if strings.HasPrefix(own, "<") && len(both) <= maxUnsubscribeBytes {
 		value = both
 	}
+
 	if m.Headers == nil {
 		m.Headers = map[string]string{}
 	}
-
-	m.Headers["List-Unsubscribe"], m.Headers["List-Unsubscribe-Post"] = value, "List-Unsubscribe=One-Click"
+	m.Headers["List-Unsubscribe"] = value
+	m.Headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
 }
 
 // hasLink reports whether the headers or the payload contain the recipient's unsubscribe link.
 func (m *Message) hasLink(d notifyq.Delivery) bool {
 	link := d.UnsubscribeURL
-	return link != "" && (strings.Contains(m.Headers["List-Unsubscribe"], link) || bytes.Contains(d.Payload, []byte(link)))
+	if link == "" {
+		return false
+	}
+	return strings.Contains(m.Headers["List-Unsubscribe"], link) || bytes.Contains(d.Payload, []byte(link))
 }

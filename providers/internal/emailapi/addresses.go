@@ -13,7 +13,8 @@ import (
 )
 
 // Addresses formats each address for an API. One without a name has no angle brackets, as the vendors document it.
-func Addresses(list ...message.Address) (formatted []string) {
+func Addresses(list ...message.Address) []string {
+	var formatted []string
 	for _, a := range list {
 		if a.Name == "" {
 			formatted = append(formatted, a.Email)
@@ -30,7 +31,9 @@ func Join(list ...message.Address) string { return strings.Join(Addresses(list..
 // Mentions reports whether text contains address as a whole word, ignoring case.
 func Mentions(text, address string) bool {
 	words := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(" \t\r\n<>()[],;:\"", r) })
-	return slices.ContainsFunc(words, func(word string) bool { return strings.EqualFold(strings.Trim(word, "'`."), address) })
+	return slices.ContainsFunc(words, func(word string) bool {
+		return strings.EqualFold(strings.Trim(word, "'`."), address)
+	})
 }
 
 var (
@@ -39,12 +42,13 @@ var (
 )
 
 // refusedCopies returns the cc and bcc addresses that an error response identifies, by address or by field.
-func refusedCopies(body []byte, m *email.Message) (refused []string) {
+func refusedCopies(body []byte, m *email.Message) []string {
 	text := vendorapi.ErrorMessage(body)
 	if Mentions(text, m.To.Email) || Mentions(text, m.From.Email) {
 		return nil
 	}
 
+	var refused []string
 	for _, address := range m.Recipients()[1:] {
 		if Mentions(text, address) {
 			refused = append(refused, address)
@@ -63,8 +67,10 @@ func refusedCopies(body []byte, m *email.Message) (refused []string) {
 		}
 	}
 
-	if match := namedCopy.FindStringSubmatch(text); match != nil && len(lists[match[1]]) == 1 {
-		return []string{lists[match[1]][0].Email}
+	if match := namedCopy.FindStringSubmatch(text); match != nil {
+		if list := lists[match[1]]; len(list) == 1 {
+			return []string{list[0].Email}
+		}
 	}
 	return nil
 }

@@ -23,8 +23,11 @@ const (
 
 // Batches describes a vendor's batch endpoint.
 type Batches struct {
-	// Size is the configured batch size, and MaxSize is the vendor's limit.
-	Size, MaxSize int
+	// Size is the configured batch size.
+	Size int
+
+	// MaxSize is the vendor's limit.
+	MaxSize int
 
 	// Path returns the path of the batch endpoint that accepts m, or "" if m must be sent alone.
 	Path func(m *email.Message) string
@@ -62,11 +65,13 @@ func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 	byPath := map[string][]entry{}
 	for i, d := range batch {
 		m, err := c.prepare(d)
-		results[i].Err = err
-		if err == nil {
-			path := c.vendor.Batches.Path(m)
-			byPath[path] = append(byPath[path], entry{d, m, &results[i]})
+		if err != nil {
+			results[i].Err = err
+			continue
 		}
+
+		path := c.vendor.Batches.Path(m)
+		byPath[path] = append(byPath[path], entry{delivery: d, message: m, result: &results[i]})
 	}
 
 	for path, entries := range byPath {
@@ -94,39 +99,47 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 		messages[i] = e.message
 	}
 
+	fail := func(err error) {
+		// Nothing was sent in this case, so bisect to find the email at fault.
+		if mayConcernOne(err, messages) {
+			half := len(entries) / 2
+			c.sendBatch(ctx, path, entries[:half])
+			c.sendBatch(ctx, path, entries[half:])
+			return
+		}
+
+		for _, e := range entries {
+			e.result.Err = err
+		}
+	}
+
 	reply, err := c.api.Send(ctx, maxBatchResponseBytes, func(ctx context.Context) (*http.Request, error) {
 		return c.vendor.Batches.Request(ctx, c.baseURL()+path, messages)
 	})
-	if err == nil && reply.Status/100 == 2 {
-		c.finishBatch(ctx, entries, reply)
+	if err != nil {
+		fail(err)
+		return
+	}
+	if reply.Status/100 != 2 {
+		fail(c.batchError(reply, entries))
 		return
 	}
 
-	if err == nil {
-		err = c.batchError(reply, entries)
-	}
-
-	if mayConcernOne(err, messages) { // nothing was sent, so bisect to find the email at fault
-		c.sendBatch(ctx, path, entries[:len(entries)/2])
-		c.sendBatch(ctx, path, entries[len(entries)/2:])
-		return
-	}
-
-	for _, e := range entries {
-		e.result.Err = err
-	}
+	c.finishBatch(ctx, entries, reply)
 }
 
 func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendorapi.Reply) {
 	for i, item := range c.vendor.Batches.Split(reply.Body, len(entries)) {
 		e := entries[i]
-		reply.Status = item.Status
-		reply.Body = item.Body
 		if item.Status == 0 {
 			e.result.Err = notifyq.Ambiguous(errors.New(c.api.Name + ": the batch response has no result for this email"))
-		} else {
-			e.result.Receipt, e.result.Err = c.finish(ctx, e.delivery, e.message, reply)
+			continue
 		}
+
+		itemReply := reply
+		itemReply.Status = item.Status
+		itemReply.Body = item.Body
+		e.result.Receipt, e.result.Err = c.finish(ctx, e.delivery, e.message, itemReply)
 	}
 }
 
@@ -138,8 +151,8 @@ func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
 	for _, e := range entries {
 		all.Payload = fmt.Appendf(all.Payload, "%s,%s,", strconv.Quote(e.delivery.Recipient), e.delivery.Payload)
 	}
+	all.Payload[len(all.Payload)-1] = ']' // replaces the last comma
 
-	all.Payload[len(all.Payload)-1] = ']'
 	_, err := c.classify(reply, all)
 	return withoutDeduplication(err, reply.Status)
 }
@@ -158,8 +171,10 @@ func withoutDeduplication(err error, status int) error {
 	if !vendorapi.MayBeAccepted(status) {
 		return err
 	}
+
 	// The error is rebuilt to drop any mark that says nothing was accepted.
-	return notifyq.WithCode(notifyq.AmbiguousResponse(errors.New(err.Error())), notifyq.CodeOf(err))
+	unmarked := errors.New(err.Error())
+	return notifyq.WithCode(notifyq.AmbiguousResponse(unmarked), notifyq.CodeOf(err))
 }
 
 // mayConcernOne reports whether a single email may have caused the rejection of its batch.

@@ -2,7 +2,6 @@
 package emailapi
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -66,7 +65,12 @@ func New(api *vendorapi.API, account Account, vendor Vendor) (*Client, error) {
 	}
 
 	api.Message = vendorapi.ErrorMessage
-	return &Client{api, vendor, email.Sender{From: from, Allowed: account.Senders}, func() string { return baseURL }}, nil
+	return &Client{
+		api:     api,
+		vendor:  vendor,
+		sender:  email.Sender{From: from, Allowed: account.Senders},
+		baseURL: func() string { return baseURL },
+	}, nil
 }
 
 // CloseIdleConnections closes the idle connections of the default transport.
@@ -78,8 +82,12 @@ func (c *Client) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 	if err != nil {
 		return notifyq.Receipt{}, err
 	}
+
 	receipt, err := c.send(ctx, d, m)
-	return receipt, c.markIfBatching(err)
+	if err != nil {
+		return notifyq.Receipt{}, c.markIfBatching(err)
+	}
+	return receipt, nil
 }
 
 func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
@@ -89,12 +97,13 @@ func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
 	}
 
 	m, err := email.Prepare(d, c.sender, limits.Parse)
-	if err == nil && limits.ASCII && !mailaddr.IsASCII(m.To.Email) {
-		err = fmt.Errorf("recipient %s", limits.asciiRule())
-	}
 	if err != nil {
 		return nil, notifyq.Permanent(fmt.Errorf("%s: %w", c.api.Name, err))
 	}
+	if limits.ASCII && !mailaddr.IsASCII(m.To.Email) {
+		return nil, notifyq.Permanent(fmt.Errorf("%s: recipient %s", c.api.Name, limits.asciiRule()))
+	}
+
 	return &m, nil
 }
 
@@ -112,38 +121,50 @@ func (c *Client) send(ctx context.Context, d notifyq.Delivery, m *email.Message)
 // was sent, so finish sends it again without that address.
 func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Message, reply vendorapi.Reply) (notifyq.Receipt, error) {
 	receipt, err := c.classify(reply, d)
-	if err == nil && c.vendor.Accepted != nil {
+	if err != nil {
+		if c.MaxBatch() > 1 && notifyq.IsTransient(err) {
+			return notifyq.Receipt{}, withoutDeduplication(err, reply.Status)
+		}
+		if c.dropRefusedCopies(m, reply, err) {
+			return c.send(ctx, d, m)
+		}
+		return notifyq.Receipt{}, err
+	}
+
+	if c.vendor.Accepted != nil {
 		if err := c.vendor.Accepted(reply.Body, m); err != nil {
 			return notifyq.Receipt{}, err
 		}
 	}
 
-	if err == nil {
-		receipt.Warning = m.Warning
-		return receipt, nil
-	}
-	if c.MaxBatch() > 1 && notifyq.IsTransient(err) {
-		return notifyq.Receipt{}, withoutDeduplication(err, reply.Status)
+	receipt.Warning = m.Warning
+	return receipt, nil
+}
+
+// dropRefusedCopies removes the cc and bcc addresses that caused a refusal, and reports whether there were any.
+func (c *Client) dropRefusedCopies(m *email.Message, reply vendorapi.Reply, refusal error) bool {
+	// The SES sandbox reports an unverified recipient as a configuration error.
+	mayBeUnverified := notifyq.IsMisconfigured(refusal) && reply.Status == http.StatusBadRequest
+	if !notifyq.IsPermanent(refusal) && !mayBeUnverified {
+		return false
 	}
 
-	// The SES sandbox reports an unverified recipient as a configuration error.
-	if notifyq.IsPermanent(err) || (notifyq.IsMisconfigured(err) && reply.Status == http.StatusBadRequest) {
-		if refused := refusedCopies(reply.Body, m); len(refused) > 0 {
-			for _, address := range refused {
-				m.Drop(address, fmt.Sprintf("%s error %s", c.api.Name, notifyq.CodeOf(err)))
-			}
-			return c.send(ctx, d, m)
-		}
+	refused := refusedCopies(reply.Body, m)
+	for _, address := range refused {
+		m.Drop(address, fmt.Sprintf("%s error %s", c.api.Name, notifyq.CodeOf(refusal)))
 	}
-	return notifyq.Receipt{}, err
+	return len(refused) > 0
 }
 
 // classify stores the vendor's own code. A response table may use a more specific one, such as "300.Sender".
 func (c *Client) classify(reply vendorapi.Reply, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := c.api.Classify(reply, d, time.Now())
-	code, _, _ := strings.Cut(notifyq.CodeOf(err), ".")
-	if c.vendor.NoCodes {
-		code = ""
+	if err != nil {
+		code, _, _ := strings.Cut(notifyq.CodeOf(err), ".")
+		if code == "" || c.vendor.NoCodes {
+			code = strconv.Itoa(reply.Status)
+		}
+		return notifyq.Receipt{}, notifyq.WithCode(err, code)
 	}
-	return receipt, notifyq.WithCode(err, cmp.Or(code, strconv.Itoa(reply.Status)))
+	return receipt, nil
 }

@@ -45,8 +45,12 @@ func (f *Files) PostJSON(ctx context.Context, url string, value any) (*http.Requ
 	}
 
 	skeleton, err := vendorapi.JSON(value)
+	if err != nil {
+		return nil, errors.New("cannot build the request") // the encoder's error may quote the payload
+	}
+
 	parts := bytes.Split(skeleton, base64.StdEncoding.AppendEncode(nil, f.placeholder))
-	if err != nil || len(parts) != len(f.contents)+1 {
+	if len(parts) != len(f.contents)+1 {
 		return nil, errors.New("cannot build the request")
 	}
 

@@ -47,30 +47,56 @@ func (l Limits) Parse(raw json.RawMessage) (message.Email, error) {
 		return e, err
 	}
 
-	for i, list := range [][]message.Address{e.Cc, e.Bcc, e.ReplyTo} {
-		if l.ASCII && slices.ContainsFunc(list, func(a message.Address) bool { return !mailaddr.IsASCII(a.Email) }) {
-			return e, payload.Invalid([]string{"cc", "bcc", "replyTo"}[i], l.asciiRule())
-		}
+	if err := l.checkAddresses(e); err != nil {
+		return e, err
+	}
+	if err := l.checkContent(e); err != nil {
+		return e, err
+	}
+	if l.Other != nil {
+		return e, l.Other(e)
+	}
+	return e, nil
+}
+
+func (l Limits) checkAddresses(e message.Email) error {
+	if !l.ASCII {
+		return nil
 	}
 
+	needsUTF8 := func(a message.Address) bool { return !mailaddr.IsASCII(a.Email) }
+	switch {
+	case slices.ContainsFunc(e.Cc, needsUTF8):
+		return payload.Invalid("cc", l.asciiRule())
+	case slices.ContainsFunc(e.Bcc, needsUTF8):
+		return payload.Invalid("bcc", l.asciiRule())
+	case slices.ContainsFunc(e.ReplyTo, needsUTF8):
+		return payload.Invalid("replyTo", l.asciiRule())
+	}
+	return nil
+}
+
+// checkContent checks the file extensions and the total size.
+func (l Limits) checkContent(e message.Email) error {
 	size := len(e.Text) + len(e.HTML)
-	field := ""
 	for i, a := range e.Attachments {
-		if slices.Contains(l.Blocked, strings.ToLower(strings.TrimPrefix(path.Ext(a.Name), "."))) {
-			return e, InvalidAttachment(i, "name", "has a file extension that "+l.Vendor+" blocks")
+		extension := strings.TrimPrefix(path.Ext(a.Name), ".")
+		if slices.Contains(l.Blocked, strings.ToLower(extension)) {
+			return InvalidAttachment(i, "name", "has a file extension that "+l.Vendor+" blocks")
 		}
-		size = size + base64.StdEncoding.EncodedLen(len(a.Content))
-		field = "attachments"
+		size += base64.StdEncoding.EncodedLen(len(a.Content))
 	}
 
 	if l.MaxMB > 0 && size > l.MaxMB<<20 {
-		return e, payload.Invalid(field, fmt.Sprintf("must fit in %s's limit of %d MB per email, after base64 encoding", l.Vendor, l.MaxMB))
-	}
+		var field string
+		if len(e.Attachments) > 0 {
+			field = "attachments"
+		}
 
-	if l.Other != nil {
-		err = l.Other(e)
+		rule := fmt.Sprintf("must fit in %s's limit of %d MB per email, after base64 encoding", l.Vendor, l.MaxMB)
+		return payload.Invalid(field, rule)
 	}
-	return e, err
+	return nil
 }
 
 // CheckRecipient applies the limits to a job's recipient, whose display name and domain need not be ASCII.

@@ -39,32 +39,39 @@ func ParseKey(text string) (*ecdsa.PrivateKey, error) {
 // Token returns a signed JSON Web Token. The signature is deterministic (RFC 6979), so equal inputs give equal
 // tokens.
 func Token(key *ecdsa.PrivateKey, header, claims map[string]any) (string, error) {
-	signed := ""
-	for i, part := range []map[string]any{header, claims} {
-		text, err := json.Marshal(part)
-		if err != nil {
-			return "", errors.New("cannot encode the token")
-		}
-
-		if i > 0 {
-			signed += "."
-		}
-		signed += base64.RawURLEncoding.EncodeToString(text)
+	headerJSON, err := json.Marshal(header)
+	if err != nil {
+		return "", errors.New("cannot encode the token")
 	}
+	claimsJSON, err := json.Marshal(claims)
+	if err != nil {
+		return "", errors.New("cannot encode the token")
+	}
+	signed := base64.RawURLEncoding.EncodeToString(headerJSON) + "." + base64.RawURLEncoding.EncodeToString(claimsJSON)
 
-	digest := sha256.Sum256([]byte(signed))
-	der, err := key.Sign(nil, digest[:], crypto.SHA256)
+	signature, err := sign(key, signed)
 	if err != nil {
 		return "", errors.New("cannot sign the token")
+	}
+	return signed + "." + base64.RawURLEncoding.EncodeToString(signature), nil
+}
+
+// sign returns a signature in the form that a token needs: R and S, each with a fixed length.
+func sign(key *ecdsa.PrivateKey, text string) ([]byte, error) {
+	digest := sha256.Sum256([]byte(text))
+	der, err := key.Sign(nil, digest[:], crypto.SHA256)
+	if err != nil {
+		return nil, err
 	}
 
 	var pair struct{ R, S *big.Int }
 	if _, err := asn1.Unmarshal(der, &pair); err != nil {
-		return "", errors.New("cannot sign the token")
+		return nil, err
 	}
 
-	signature := make([]byte, 64)
-	pair.R.FillBytes(signature[:32])
-	pair.S.FillBytes(signature[32:])
-	return signed + "." + base64.RawURLEncoding.EncodeToString(signature), nil
+	const scalarBytes = 32
+	signature := make([]byte, 2*scalarBytes)
+	pair.R.FillBytes(signature[:scalarBytes])
+	pair.S.FillBytes(signature[scalarBytes:])
+	return signature, nil
 }

@@ -16,7 +16,7 @@ func Merge(into map[string]any, name string, own json.RawMessage) error {
 	decoder.UseNumber()
 
 	var members map[string]any
-	if decoder.Decode(&members) != nil {
+	if err := decoder.Decode(&members); err != nil {
 		return Invalid(name, "must be an object")
 	}
 
@@ -27,8 +27,8 @@ func Merge(into map[string]any, name string, own json.RawMessage) error {
 func merge(into, from map[string]any) {
 	for name, value := range from {
 		inner, isObject := value.(map[string]any)
-		if there, ok := into[name].(map[string]any); ok && isObject {
-			merge(there, inner)
+		if existing, ok := into[name].(map[string]any); ok && isObject {
+			merge(existing, inner)
 		} else {
 			into[name] = value
 		}

@@ -23,7 +23,8 @@ func (e brokenRule) Unwrap() error { return e.InvalidError }
 
 // Invalid is the error for a payload member ("" for the whole payload) that breaks a rule. It never contains a value.
 func Invalid(member, rule string) error {
-	return brokenRule{&notifyq.InvalidError{Field: strings.TrimSuffix("Payload."+member, "."), Rule: rule}}
+	field := strings.TrimSuffix("Payload."+member, ".")
+	return brokenRule{&notifyq.InvalidError{Field: field, Rule: rule}}
 }
 
 // Wrap formats an error from package message like those from Invalid. It returns other errors unchanged.
@@ -44,7 +45,7 @@ var (
 // "subject" and keep the last duplicate.
 func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage) error) error {
 	dec := json.NewDecoder(bytes.NewReader(raw))
-	if token, err := dec.Token(); err != nil || token != json.Delim('{') {
+	if !readDelim(dec, '{') {
 		return ErrForm
 	}
 
@@ -59,8 +60,8 @@ func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage)
 		if seen[name] {
 			return ErrDuplicate
 		}
-
 		seen[name] = true
+
 		var value json.RawMessage
 		if err := dec.Decode(&value); err != nil {
 			return ErrForm
@@ -70,11 +71,17 @@ func EachMember(raw json.RawMessage, do func(name string, value json.RawMessage)
 		}
 	}
 
-	if token, err := dec.Token(); err != nil || token != json.Delim('}') {
+	if !readDelim(dec, '}') {
 		return ErrForm
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return ErrForm
 	}
 	return nil
+}
+
+// readDelim reads a token and reports whether it is want.
+func readDelim(dec *json.Decoder, want json.Delim) bool {
+	token, err := dec.Token()
+	return err == nil && token == want
 }

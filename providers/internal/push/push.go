@@ -24,7 +24,16 @@ func Parse(raw json.RawMessage, vendor string) (Payload, error) {
 		return Payload{}, payload.Wrap(err)
 	}
 
-	own := map[string]json.RawMessage{"fcm": p.FCM, "apns": p.APNs, "webpush": p.WebPush}[vendor]
+	var own json.RawMessage
+	switch vendor {
+	case "fcm":
+		own = p.FCM
+	case "apns":
+		own = p.APNs
+	case "webpush":
+		own = p.WebPush
+	}
+
 	if p.Title == "" && p.Body == "" && len(p.Data) == 0 && own == nil {
 		return Payload{}, payload.Invalid("body", "is required")
 	}

@@ -16,10 +16,13 @@ import (
 // Parse returns the text of a payload. Its errors wrap a *notifyq.InvalidError.
 func Parse(raw json.RawMessage, maxCharacters int) (string, error) {
 	m, err := message.ParseSMS(raw)
+	if err != nil {
+		return "", payload.Wrap(err)
+	}
 	if utf8.RuneCountInString(m.Text) > maxCharacters {
 		return "", payload.Invalid("text", fmt.Sprintf("must have at most %d characters", maxCharacters))
 	}
-	return m.Text, payload.Wrap(err)
+	return m.Text, nil
 }
 
 // number matches E.164.

@@ -52,26 +52,67 @@ func (a *API) Match(status int, id, code string, d notifyq.Delivery, now time.Ti
 func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
 	id, code := a.Read(r.Header, r.Body)
 	row := a.Match(r.Status, id, code, d, now)
-	switch isPage := id == "" && isWebPage(r.Body); {
-	case row.Outcome == Accepted && (!isPage || (a.AcceptsPages && !wholeDocument.MatchString(string(r.Body)))):
+	if row.Outcome == Accepted {
+		return a.receipt(r, id)
+	}
+	if needsTLS(r) {
+		err := a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://")
+		return notifyq.Receipt{}, notifyq.Misconfigured(err)
+	}
+
+	if row.Outcome == Throttled && row.Scope == notifyq.ScopeRecipient {
+		if many := a.throttled.add(d.Recipient, now); many {
+			row.Scope = ""
+		}
+	}
+	err := a.describe(r, row, code, d)
+
+	if reason := cmp.Or(row.Suppress[code], row.Suppress[AnyCode]); reason != "" {
+		if a.InvalidSince != nil {
+			err = &datedError{error: err, at: a.InvalidSince(r.Body)}
+		}
+		if row.MayBeOptOut {
+			err = MayBeOptOut(err)
+		}
+		return notifyq.Receipt{}, notifyq.Suppress(err, reason)
+	}
+
+	wait := a.wait(r, now)
+	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
+		wait = retryafter.Reset(r.Header, now)
+	}
+
+	retried := row.Outcome == Retried || row.Outcome == ServerError
+	if retried && MayBeAccepted(r.Status) {
+		// The idempotency key makes a retry safe, but not a failover.
+		err = notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
+	}
+
+	return notifyq.Receipt{}, row.mark(err, wait)
+}
+
+// receipt converts a reply that the table accepts. It may still be a web page instead of the API's response.
+func (a *API) receipt(r Reply, id string) (notifyq.Receipt, error) {
+	if id != "" || !isWebPage(r.Body) {
 		return notifyq.Receipt{ProviderID: id}, nil
-	case row.Outcome == Accepted && a.AcceptsPages:
-		return notifyq.Receipt{Warning: pageInstead}, nil
-	case row.Outcome == Accepted: // a gateway may have sent it, so the retries must be bounded
+	}
+
+	if !a.AcceptsPages {
+		// A gateway may have sent the notification, so the retries must be bounded.
 		return notifyq.Receipt{}, notifyq.Ambiguous(a.wrongEndpoint(r, pageInstead))
-	case needsTLS(r):
-		return notifyq.Receipt{}, notifyq.Misconfigured(a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://"))
 	}
-
-	if row.Outcome == Throttled && row.Scope == notifyq.ScopeRecipient && a.throttled.add(d.Recipient, now) {
-		row.Scope = ""
+	if wholeDocument.MatchString(string(r.Body)) {
+		return notifyq.Receipt{Warning: pageInstead}, nil
 	}
+	return notifyq.Receipt{}, nil
+}
 
-	suppress := cmp.Or(row.Suppress[code], row.Suppress[AnyCode])
-	stored, _, _ := strings.Cut(code, ".") // a table may refine the vendor's code, as in "300.Sender"
+// describe returns the redacted error for a refusal, with its code and scope but without an outcome.
+func (a *API) describe(r Reply, row Response, code string, d notifyq.Delivery) error {
+	storedCode, _, _ := strings.Cut(code, ".") // a table may refine the vendor's code, as in "300.Sender"
 	if !a.Responses.list(code) {
 		code = withoutPersonal(code, d)
-		stored = code
+		storedCode = code
 	}
 
 	refusal := Refusal{API: a.Name, Status: r.Status, Code: code}
@@ -83,28 +124,8 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 	if row.Status == WrongURL.Status || isFromWebServer(r) {
 		err = &endpointError{err}
 	}
-
-	err = notifyq.WithCode(scoped(err, row.Scope), cmp.Or(stored, strconv.Itoa(r.Status)))
-	if suppress != "" {
-		if a.InvalidSince != nil {
-			err = &datedError{err, a.InvalidSince(r.Body)}
-		}
-		if row.MayBeOptOut {
-			err = MayBeOptOut(err)
-		}
-		return notifyq.Receipt{}, notifyq.Suppress(err, suppress)
-	}
-
-	wait := a.wait(r, now)
-	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
-		wait = retryafter.Reset(r.Header, now)
-	}
-	if (row.Outcome == Retried || row.Outcome == ServerError) && MayBeAccepted(r.Status) {
-		// The idempotency key makes a retry safe, but not a failover.
-		err = notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
-	}
-
-	return notifyq.Receipt{}, row.mark(err, wait)
+	err = scoped(err, row.Scope)
+	return notifyq.WithCode(err, cmp.Or(storedCode, strconv.Itoa(r.Status)))
 }
 
 func (a *API) refused(r Refusal) error {

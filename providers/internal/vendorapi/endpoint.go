@@ -29,11 +29,17 @@ func (a *API) Endpoint(given, fallback string) (string, error) {
 		return fallback, nil
 	}
 
+	const formRule = "must be an https:// URL with only a host and an optional path"
 	u, err := url.Parse(given)
-	switch {
-	case err != nil, u.Opaque != "", u.Hostname() == "", u.User != nil, strings.ContainsAny(given, "?#"):
-		return "", a.Invalid("URL", "must be an https:// URL with only a host and an optional path")
-	case u.Scheme != "https" && (u.Scheme != "http" || !httpclient.IsLoopback(u.Hostname())):
+	if err != nil {
+		return "", a.Invalid("URL", formRule)
+	}
+	if u.Opaque != "" || u.Hostname() == "" || u.User != nil || strings.ContainsAny(given, "?#") {
+		return "", a.Invalid("URL", formRule)
+	}
+
+	loopbackHTTP := u.Scheme == "http" && httpclient.IsLoopback(u.Hostname())
+	if u.Scheme != "https" && !loopbackHTTP {
 		return "", a.Invalid("URL", "must begin with https:// so that credentials are not sent in cleartext")
 	}
 
@@ -58,7 +64,8 @@ func (*endpointError) MayBeWrongURL() bool { return true }
 
 // wrongEndpoint returns the error for a reply that did not come from the API.
 func (a *API) wrongEndpoint(r Reply, message string) error {
-	var err error = &endpointError{a.refused(Refusal{API: a.Name, Status: r.Status, Message: message})}
+	err := a.refused(Refusal{API: a.Name, Status: r.Status, Message: message})
+	err = &endpointError{err}
 	err = scoped(err, cmp.Or(a.HostScope, notifyq.ScopeProvider))
 	return notifyq.WithCode(err, strconv.Itoa(r.Status))
 }
@@ -67,7 +74,8 @@ const pageInstead = "the response is a web page; check that the URL is the API's
 
 // isWebPage also recognizes the text that Mailgun returns, with status 200, for an unknown path.
 func isWebPage(body []byte) bool {
-	return strings.HasPrefix(http.DetectContentType(body), "text/html") || bytes.HasPrefix(body, []byte("Mailgun Magnificent API"))
+	isHTML := strings.HasPrefix(http.DetectContentType(body), "text/html")
+	return isHTML || bytes.HasPrefix(body, []byte("Mailgun Magnificent API"))
 }
 
 // wholeDocument excludes a fragment such as <p>OK</p>, with which a gateway may confirm a message.
@@ -75,7 +83,8 @@ var wholeDocument = lazyregexp.New(`(?i)<(!doctype|html|head)\b`)
 
 // isFromWebServer reports whether r is how a web site answers a POST. Other pages may come from the API's own proxy.
 func isFromWebServer(r Reply) bool {
-	return (r.Status/100 == 2 || r.Status == http.StatusBadRequest || r.Status == http.StatusNotImplemented) && isWebPage(r.Body)
+	typicalStatus := r.Status/100 == 2 || r.Status == http.StatusBadRequest || r.Status == http.StatusNotImplemented
+	return typicalStatus && isWebPage(r.Body)
 }
 
 // plainOnTLS matches what Go, nginx and Apache answer to plain HTTP on a TLS port. It is anchored, so that an error that
@@ -83,7 +92,10 @@ func isFromWebServer(r Reply) bool {
 var plainOnTLS = lazyregexp.New(`(?s)^(Client sent an HTTP request to an HTTPS server|<.*plain HTTP (request was sent to HTTPS port|to an SSL-enabled))`)
 
 func needsTLS(r Reply) bool {
-	return r.Status == http.StatusBadRequest && r.request != nil && r.request.URL.Scheme == "http" && plainOnTLS.MatchString(string(r.Body))
+	if r.Status != http.StatusBadRequest || r.request == nil {
+		return false
+	}
+	return r.request.URL.Scheme == "http" && plainOnTLS.MatchString(string(r.Body))
 }
 
 // Invalid is the error for a field of the vendor's Config. It never shows the value.
@@ -101,7 +113,7 @@ func (a *API) Secret(field string, value *string) error {
 	switch {
 	case *value == "":
 		return a.Invalid(field, "is required")
-	case strings.IndexFunc(*value, func(r rune) bool { return r <= ' ' || r > '~' }) >= 0:
+	case strings.ContainsFunc(*value, func(r rune) bool { return r <= ' ' || r > '~' }):
 		return a.Invalid(field, "must be printable ASCII without spaces")
 	}
 	return nil

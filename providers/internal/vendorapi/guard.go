@@ -24,7 +24,9 @@ func (a *API) Guard(allow []netip.Prefix, custom http.RoundTripper, byName func(
 		}
 	}
 
-	a.Transport.DialContext = (&net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: guard.Control}).DialContext
+	dialer := &net.Dialer{Timeout: httpclient.ConnectTimeout, ControlContext: guard.Control}
+	a.Transport.DialContext = dialer.DialContext
+
 	if custom != nil {
 		a.UseTransport(&GuardedTransport{
 			next:   custom,
@@ -59,7 +61,9 @@ func (g *GuardedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	if err != nil {
 		return nil, err
 	}
-	if len(addresses) == 0 || slices.ContainsFunc(addresses, func(a netip.Addr) bool { return !g.guard.Allows(a) }) {
+
+	blocked := func(a netip.Addr) bool { return !g.guard.Allows(a) }
+	if len(addresses) == 0 || slices.ContainsFunc(addresses, blocked) {
 		return nil, httpclient.ErrAddress
 	}
 
@@ -80,7 +84,10 @@ func roundTripTo(address netip.Addr, t *http.Transport, req *http.Request) (*htt
 
 		t.Proxy = http.ProxyURL(proxy)
 		if proxy != nil && proxy.Scheme == "https" && t.DialTLSContext == nil { // ServerName must not apply to the proxy
-			dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: httpclient.ConnectTimeout}, Config: httpclient.TLS(t.TLSClientConfig)}
+			dialer := tls.Dialer{
+				NetDialer: &net.Dialer{Timeout: httpclient.ConnectTimeout},
+				Config:    httpclient.TLS(t.TLSClientConfig),
+			}
 			dialer.Config.NextProtos = nil
 			t.DialTLSContext = dialer.DialContext
 		}
@@ -89,6 +96,7 @@ func roundTripTo(address netip.Addr, t *http.Transport, req *http.Request) (*htt
 	t.TLSClientConfig = httpclient.TLS(t.TLSClientConfig)
 	t.TLSClientConfig.ServerName = req.URL.Hostname()
 	t.DisableKeepAlives = true
+
 	req = req.Clone(req.Context())
 	req.URL.Host = net.JoinHostPort(address.String(), cmp.Or(req.URL.Port(), "443"))
 	return t.RoundTrip(req)

@@ -19,6 +19,12 @@ const (
 	maxMessageWords = 100
 	// maxWordBytes is the length above which a word is treated as a token.
 	maxWordBytes = 40
+	// maxMessageDepth is how many levels of a JSON response are searched for its message.
+	maxMessageDepth = 4
+	// minSecretSegmentBytes excludes the ordinary words in a URL's path, such as "messages".
+	minSecretSegmentBytes = 16
+	// maxUnspacedBytes is the length above which a payload's string without spaces is treated as an attachment.
+	maxUnspacedBytes = 4 << 10
 	// hidden replaces redacted text.
 	hidden = "…"
 )
@@ -30,15 +36,20 @@ func ErrorMessage(body []byte) string {
 	case len(body) == 0, body[0] == '<', body[0] == '[', body[0] == '"': // HTML is probably from a proxy
 		return ""
 	case body[0] == '{':
-		return jsonMessage(body, 4)
+		return jsonMessage(body, maxMessageDepth)
 	default:
 		return string(body)
 	}
 }
 
 // jsonMessage searches at most depth levels of value.
-func jsonMessage(value json.RawMessage, depth int) (text string) {
-	if depth == 0 || len(value) == 0 || json.Unmarshal(value, &text) == nil {
+func jsonMessage(value json.RawMessage, depth int) string {
+	if depth == 0 || len(value) == 0 {
+		return ""
+	}
+
+	var text string
+	if json.Unmarshal(value, &text) == nil {
 		return text
 	}
 
@@ -56,7 +67,7 @@ func jsonMessage(value json.RawMessage, depth int) (text string) {
 }
 
 // secretsOf returns the lowercase words of a request's URL and headers, any of which may be a credential.
-func secretsOf(req *http.Request) (words []string) {
+func secretsOf(req *http.Request) []string {
 	if req == nil {
 		return nil
 	}
@@ -64,7 +75,7 @@ func secretsOf(req *http.Request) (words []string) {
 	_, password, _ := req.BasicAuth()
 	all := []string{password, req.URL.Path}
 	for segment := range strings.FieldsFuncSeq(req.URL.Path, func(r rune) bool { return r == '/' || r == ':' }) {
-		if len(segment) >= 16 { // shorter segments are ordinary words, such as "messages"
+		if len(segment) >= minSecretSegmentBytes {
 			all = append(all, segment)
 		}
 	}
@@ -79,7 +90,9 @@ func secretsOf(req *http.Request) (words []string) {
 		}
 	}
 
-	for word := range strings.FieldsSeq(strings.ToLower(strings.Join(all, " "))) {
+	var words []string
+	text := strings.ToLower(strings.Join(all, " "))
+	for word := range strings.FieldsSeq(text) {
 		if len(word) > 3 && word != "basic" && word != "bearer" {
 			words = append(words, word)
 		}
@@ -93,22 +106,10 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 	if len(words) == 0 {
 		return ""
 	}
-
 	words = words[:min(len(words), maxMessageWords)]
-	personal := inNumbers(words)
-	lower := make([]string, len(words))
-	for i, word := range words {
-		lower[i] = strings.ToLower(word)
-		personal[i] = personal[i] || looksPersonal(word) || containsAny(lower[i], secrets)
-	}
 
-	markQuoted(personal, lower, d.Recipient)
-	markQuoted(personal, lower, d.Tenant)
-
-	for text := range stringValues(d.Payload) {
-		markQuoted(personal, lower, text)
-	}
-
+	// Each run of personal words becomes one mark.
+	personal := findPersonal(words, d, secrets)
 	var kept []string
 	for i, word := range words {
 		switch {
@@ -123,11 +124,30 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 	if text == hidden {
 		return ""
 	}
-
 	if len(text) > maxMessageBytes {
-		text = strings.ToValidUTF8(text[:maxMessageBytes], "") + hidden
+		return strings.ToValidUTF8(text[:maxMessageBytes], "") + hidden
 	}
 	return text
+}
+
+// findPersonal reports for each word whether it must be redacted.
+func findPersonal(words []string, d notifyq.Delivery, secrets []string) []bool {
+	personal := inNumbers(words)
+	lower := make([]string, len(words))
+	for i, word := range words {
+		lower[i] = strings.ToLower(word)
+		if looksPersonal(word) || containsAny(lower[i], secrets) {
+			personal[i] = true
+		}
+	}
+
+	markQuoted(personal, lower, d.Recipient)
+	markQuoted(personal, lower, d.Tenant)
+	for text := range stringValues(d.Payload) {
+		markQuoted(personal, lower, text)
+	}
+
+	return personal
 }
 
 // looksPersonal reports whether word resembles an address, a phone number or a token.
@@ -141,7 +161,8 @@ const (
 	maxGroupedDigits = 6
 )
 
-func digits(text string) (n int) {
+func digits(text string) int {
+	n := 0
 	for _, r := range text {
 		if unicode.IsDigit(r) {
 			n++
@@ -152,18 +173,21 @@ func digits(text string) (n int) {
 
 // inNumbers marks the words of phone numbers that are written in groups.
 func inNumbers(words []string) []bool {
+	isGroup := func(word string) bool { return digits(word) > 0 && !strings.ContainsFunc(word, unicode.IsLetter) }
+
 	marks := make([]bool, len(words))
-	for begin := 0; begin < len(words); begin++ {
+	for begin := 0; begin < len(words); {
 		end := begin
-		all := 0
-		for ; end < len(words) && digits(words[end]) > 0 && !strings.ContainsFunc(words[end], unicode.IsLetter); end++ {
-			all += digits(words[end])
+		total := 0
+		for end < len(words) && isGroup(words[end]) {
+			total += digits(words[end])
+			end++
 		}
 
 		for i := begin; i < end; i++ {
-			marks[i] = all > maxGroupedDigits
+			marks[i] = total > maxGroupedDigits
 		}
-		begin = max(begin, end-1)
+		begin = end + 1 // words[end] is not a group
 	}
 
 	return marks
@@ -198,7 +222,8 @@ func markQuoted(marks []bool, words []string, text string) {
 
 		previous := cmp.Or(strings.TrimLeftFunc(words[i-1], punctuation), words[i-1])
 		if strings.Contains(text, previous+" "+bare) {
-			marks[i-1], marks[i] = true, true
+			marks[i-1] = true
+			marks[i] = true
 		}
 	}
 }
@@ -219,12 +244,16 @@ func stringValues(document []byte) iter.Seq[string] {
 				start = -1
 
 				isName := bytes.HasPrefix(bytes.TrimSpace(document[i+1:]), []byte(":"))
-				if isName || (len(literal) > 4<<10 && bytes.IndexByte(literal, ' ') < 0) {
+				isAttachment := len(literal) > maxUnspacedBytes && bytes.IndexByte(literal, ' ') < 0
+				if isName || isAttachment {
 					continue
 				}
 
 				var text string
-				if json.Unmarshal(literal, &text) == nil && !yield(text) {
+				if err := json.Unmarshal(literal, &text); err != nil {
+					continue
+				}
+				if !yield(text) {
 					return
 				}
 			}

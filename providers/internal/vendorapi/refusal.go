@@ -15,8 +15,11 @@ type Refusal struct {
 	API    string
 	Status int
 
-	// Code and Message are the vendor's error code and redacted message. Either may be empty.
-	Code, Message string
+	// Code is the vendor's error code, if any.
+	Code string
+
+	// Message is the vendor's redacted message, if any.
+	Message string
 }
 
 func (e *Refusal) Error() string {

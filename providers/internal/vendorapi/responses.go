@@ -91,26 +91,43 @@ type Responses []Response
 
 // Row returns the index of the first matching row.
 func (t Responses) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
-	return slices.IndexFunc(t, func(a Response) bool {
-		return a.fits(status, code) && (!a.Later || d.Attempt > 1) &&
-			(a.After == 0 || (!d.FirstAttemptAt.IsZero() && now.Sub(d.FirstAttemptAt) >= a.After))
+	return slices.IndexFunc(t, func(r Response) bool {
+		return r.fits(status, code) && r.fitsAttempt(d, now)
 	})
 }
 
-func (a Response) fits(status int, code string) bool {
-	if a.Codes != "" && !slices.Contains(strings.Split(a.Codes, ", "), code) {
+func (r Response) fits(status int, code string) bool {
+	if r.Codes != "" && !r.hasCode(code) {
 		return false
 	}
+	if r.Status == Others {
+		return true
+	}
 
-	text := strconv.Itoa(status)
-	return a.Status == Others || slices.ContainsFunc(strings.Split(a.Status, ", "), func(listed string) bool {
-		return listed == text || listed == text[:1]+"xx"
-	})
+	exact := strconv.Itoa(status)
+	class := exact[:1] + "xx"
+	listed := strings.Split(r.Status, ", ")
+	return slices.Contains(listed, exact) || slices.Contains(listed, class)
+}
+
+// fitsAttempt applies Later and After.
+func (r Response) fitsAttempt(d notifyq.Delivery, now time.Time) bool {
+	if r.Later && d.Attempt <= 1 {
+		return false
+	}
+	if r.After == 0 {
+		return true
+	}
+	return !d.FirstAttemptAt.IsZero() && now.Sub(d.FirstAttemptAt) >= r.After
+}
+
+func (r Response) hasCode(code string) bool {
+	return r.Codes != "" && slices.Contains(strings.Split(r.Codes, ", "), code)
 }
 
 // list reports whether the table contains code, which is then known not to be personal data.
 func (t Responses) list(code string) bool {
-	return slices.ContainsFunc(t, func(a Response) bool { return a.Codes != "" && slices.Contains(strings.Split(a.Codes, ", "), code) })
+	return slices.ContainsFunc(t, func(r Response) bool { return r.hasCode(code) })
 }
 
 // Markdown is the table as the documentation shows it.
@@ -118,24 +135,24 @@ func (t Responses) Markdown(who string) string {
 	var table strings.Builder
 	fmt.Fprintf(&table, "| %s response | Outcome | Scope | Meaning | Source |\n|---|---|---|---|---|\n", who)
 
-	for _, a := range t {
-		when := a.Status
-		if a.Codes != "" {
-			when += " with `" + strings.ReplaceAll(a.Codes, ", ", "`, `") + "`"
+	for _, row := range t {
+		when := row.Status
+		if row.Codes != "" {
+			when += " with `" + strings.ReplaceAll(row.Codes, ", ", "`, `") + "`"
 		}
-		if a.Later {
+		if row.Later {
 			when += " on a retry"
 		}
-		if a.After > 0 {
-			when += fmt.Sprintf(", %d h or more after the first attempt", int(a.After.Hours()))
+		if row.After > 0 {
+			when += fmt.Sprintf(", %d h or more after the first attempt", int(row.After.Hours()))
 		}
 
-		scope := cmp.Or(a.Scope, "inferred")
-		if a.Outcome == Accepted || a.Outcome == Permanent {
+		scope := cmp.Or(row.Scope, "inferred")
+		if row.Outcome == Accepted || row.Outcome == Permanent {
 			scope = "–"
 		}
 
-		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s |\n", when, a.Outcome, scope, a.Why, a.Source)
+		fmt.Fprintf(&table, "| %s | %s | %s | %s | %s |\n", when, row.Outcome, scope, row.Why, row.Source)
 	}
 
 	return table.String()

@@ -28,16 +28,20 @@ type throttledRecipient struct {
 }
 
 // add records a throttled call, and reports whether many recipients were throttled recently.
-func (t *throttledRecipients) add(recipient string, now time.Time) (many bool) {
+func (t *throttledRecipients) add(recipient string, now time.Time) bool {
 	hash := maphash.String(recipientSeed, recipient)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	t.recent = slices.DeleteFunc(t.recent, func(r throttledRecipient) bool { return r.hash == hash || now.Sub(r.at) > throttledWindow })
-	t.recent = append(t.recent, throttledRecipient{hash, now})
-	many = len(t.recent) == manyRecipients
-	if many {
-		t.recent = slices.Delete(t.recent, 0, 1)
+	t.recent = slices.DeleteFunc(t.recent, func(r throttledRecipient) bool {
+		return r.hash == hash || now.Sub(r.at) > throttledWindow
+	})
+	t.recent = append(t.recent, throttledRecipient{hash: hash, at: now})
+	if len(t.recent) < manyRecipients {
+		return false
 	}
-	return many
+
+	t.recent = slices.Delete(t.recent, 0, 1)
+	return true
 }

@@ -90,7 +90,9 @@ func (a *API) RoundTripper() http.RoundTripper {
 
 // Deliver makes one attempt, which is one request.
 func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	reply, err := a.Send(ctx, MaxResponseBytes, func(ctx context.Context) (*http.Request, error) { return a.Build(ctx, d) })
+	reply, err := a.Send(ctx, MaxResponseBytes, func(ctx context.Context) (*http.Request, error) {
+		return a.Build(ctx, d)
+	})
 	if err != nil {
 		return notifyq.Receipt{}, err
 	}
@@ -100,10 +102,12 @@ func (a *API) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt,
 // DeliverMessage is Deliver for a provider that reads only a format's members. The receipt warns about the others.
 func (a *API) DeliverMessage(ctx context.Context, d notifyq.Delivery, format members.Format) (notifyq.Receipt, error) {
 	receipt, err := a.Deliver(ctx, d)
-	if err == nil {
-		receipt.Warning = strings.Trim(receipt.Warning+"; "+format.Ignored(d.Payload), "; ")
+	if err != nil {
+		return notifyq.Receipt{}, err
 	}
-	return receipt, err
+
+	receipt.Warning = strings.Trim(receipt.Warning+"; "+format.Ignored(d.Payload), "; ")
+	return receipt, nil
 }
 
 // Send sends the request that build returns, and reads up to maxBytes of the response. It returns a classified error if
@@ -132,16 +136,29 @@ func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Conte
 	defer func() { _ = response.Body.Close() }()
 
 	if maxBytes <= MaxResponseBytes { // the results of a batch are in its body, so it gets the whole timeout
-		defer time.AfterFunc(maxReadTime, cancel).Stop()
+		timer := time.AfterFunc(maxReadTime, cancel)
+		defer timer.Stop()
 	}
 
-	reply := Reply{Status: response.StatusCode, Header: response.Header, request: req}
-	if reply.Status != http.StatusSwitchingProtocols { // whose body is the connection
-		if body, err := io.ReadAll(io.LimitReader(response.Body, maxBytes)); err == nil {
-			reply.Body = body
-		}
+	return Reply{
+		Status:  response.StatusCode,
+		Header:  response.Header,
+		Body:    readBody(response, maxBytes),
+		request: req,
+	}, nil
+}
+
+// readBody returns nil if the body cannot be read. The status still decides the outcome.
+func readBody(response *http.Response, maxBytes int64) []byte {
+	if response.StatusCode == http.StatusSwitchingProtocols { // its body is the connection
+		return nil
 	}
-	return reply, nil
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBytes))
+	if err != nil {
+		return nil
+	}
+	return body
 }
 
 func bounded(ctx context.Context) (context.Context, context.CancelFunc) {

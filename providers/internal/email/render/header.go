@@ -35,8 +35,10 @@ func addressList(list ...message.Address) string {
 	encoded := make([]string, len(list))
 	for i, a := range list {
 		encoded[i] = Address(a)
+
 		// An encoded word of net/mail can fill a line, which leaves no room for the header's name.
-		if first, _, _ := strings.Cut(encoded[i], " "); strings.HasPrefix(first, "=?") && len("Reply-To: ")+len(first) > lineLength {
+		first, _, _ := strings.Cut(encoded[i], " ")
+		if strings.HasPrefix(first, "=?") && len("Reply-To: ")+len(first) > lineLength {
 			encoded[i] = encodeName(a.Name) + " <" + a.Email + ">"
 		}
 	}

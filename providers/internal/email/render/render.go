@@ -43,7 +43,8 @@ func Append(buf []byte, id string, m email.Message) []byte {
 		b.WriteString(name + ": " + m.Headers[name] + "\r\n")
 	}
 
-	body(m)(b)
+	writeBody := body(m)
+	writeBody(b)
 	if m.HTML != "" && !m.Legacy && !bytes.HasSuffix(b.Bytes(), []byte("\r\n")) {
 		b.WriteString("=\r\n") // a soft line break, so that SMTP's final CRLF does not become part of the HTML
 	}
@@ -89,7 +90,9 @@ func body(m email.Message) part {
 		texts = append(texts, binary(invitation.Type, invitation, &m))
 	}
 
-	return multipart("mixed", multipart("related", multipart("alternative", texts[0], texts[1:]), inline), files)
+	alternatives := multipart("alternative", texts[0], texts[1:])
+	related := multipart("related", alternatives, inline)
+	return multipart("mixed", related, files)
 }
 
 // multipart combines parts. If there is only the first, it needs no container.
@@ -127,8 +130,13 @@ var isLiteral = func() (table [256]bool) {
 
 // appendQuotedPrintable encodes like mime/quotedprintable, but copies whole runs. CR, LF and CRLF are each one line break.
 func appendQuotedPrintable(b []byte, s string) []byte {
-	const hex, width = "0123456789ABCDEF", lineLength - len("=")
-	for room := width; s != ""; {
+	const (
+		hex   = "0123456789ABCDEF"
+		width = lineLength - len("=")
+	)
+
+	room := width // left in the current line
+	for s != "" {
 		n := literalPrefix(s, room)
 		b = append(b, s[:n]...)
 		s = s[n:]
@@ -159,17 +167,22 @@ func appendQuotedPrintable(b []byte, s string) []byte {
 }
 
 // literalPrefix counts the leading bytes of s, up to limit, that need no escape. White space at the end of a line needs one.
-func literalPrefix(s string, limit int) (n int) {
+func literalPrefix(s string, limit int) int {
 	head := s[:min(limit, len(s))]
-	for h := head; len(h) >= 4 && isLiteral[h[0]] && isLiteral[h[1]] && isLiteral[h[2]] && isLiteral[h[3]]; h = h[4:] {
-		n += 4
-	}
+	n := 0
 
+	// For speed, check four bytes at a time first.
+	rest := head
+	for len(rest) >= 4 && isLiteral[rest[0]] && isLiteral[rest[1]] && isLiteral[rest[2]] && isLiteral[rest[3]] {
+		n += 4
+		rest = rest[4:]
+	}
 	for n < len(head) && isLiteral[head[n]] {
 		n++
 	}
 
-	if n > 0 && s[n-1] <= ' ' && (n == len(s) || s[n] == '\r' || s[n] == '\n') {
+	endsInSpace := n > 0 && s[n-1] <= ' '
+	if endsInSpace && (n == len(s) || s[n] == '\r' || s[n] == '\n') {
 		n--
 	}
 	return n
@@ -192,7 +205,8 @@ func file(disposition string, a message.Attachment, m *email.Message) part {
 		name := `; name="` + encoded + `"`
 
 		// An attached email must not be base64-encoded (RFC 2046, section 5.2.1), and many parsers do not decode it.
-		switch base, _, _ := mime.ParseMediaType(a.Type); {
+		base, _, _ := mime.ParseMediaType(a.Type)
+		switch {
 		case base != "message/rfc822" || m.Legacy:
 			binary(a.Type+name, a, m)(b)
 		case is7Bit(a.Content):

@@ -57,17 +57,10 @@ type Recorded struct {
 // Responses delivers d once for each response, over a real connection. Every row of the table must match one of them.
 func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.Provider, error), d notifyq.Delivery, all []Recorded) {
 	t.Helper()
-	met := map[string]bool{}
-	for _, r := range all {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-			_, _ = io.Copy(io.Discard, req.Body)
-			for name, values := range r.Header {
-				w.Header()[name] = values
-			}
-			w.WriteHeader(r.Status)
-			_, _ = io.WriteString(w, r.Body)
-		}))
 
+	matched := map[string]bool{}
+	for _, r := range all {
+		server := httptest.NewServer(http.HandlerFunc(r.serve))
 		p, err := open(server.URL)
 		if err != nil {
 			t.Fatal(err)
@@ -78,33 +71,50 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 		d.FirstAttemptAt = time.Now().Add(-r.Age)
 		receipt, err := p.Deliver(t.Context(), d)
 		r.compare(t, api.Name, receipt, err)
+
 		id, code := api.Read(r.Header, []byte(r.Body))
 		row := api.Match(r.Status, id, code, d, time.Now())
-		met[fmt.Sprint(row)] = true
-
+		matched[fmt.Sprint(row)] = true
 		if row.Outcome != r.Outcome {
 			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
 		}
-
-		// A code that was derived from the message is stored as the vendor's own code, or as the status if there is none.
-		if own, _, _ := strings.Cut(code, "."); notifyq.CodeOf(err) == own {
-			code = own
-		} else if r.Code != "" {
-			code = r.Code
-		}
-
-		if got := notifyq.CodeOf(err); err != nil && (got == "" || (row.Codes != "" && got != code)) {
-			t.Errorf("%d %s: the error code is %q, want %q", r.Status, r.Body, got, code)
+		if err != nil {
+			r.compareCode(t, row, notifyq.CodeOf(err), code)
 		}
 
 		server.CloseClientConnections()
 		server.Close()
 	}
 
-	for _, a := range api.Responses {
-		if !met[fmt.Sprint(a)] {
-			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", a.Status, a.Codes)
+	for _, row := range api.Responses {
+		if !matched[fmt.Sprint(row)] {
+			t.Errorf("row %s %s has no recorded response, or an earlier row shadows it", row.Status, row.Codes)
 		}
+	}
+}
+
+func (r Recorded) serve(w http.ResponseWriter, req *http.Request) {
+	_, _ = io.Copy(io.Discard, req.Body)
+
+	for name, values := range r.Header {
+		w.Header()[name] = values
+	}
+	w.WriteHeader(r.Status)
+	_, _ = io.WriteString(w, r.Body)
+}
+
+func (r Recorded) compareCode(t *testing.T, row vendorapi.Response, got, want string) {
+	t.Helper()
+
+	// A code that was derived from the message is stored as the vendor's own code, or as the status if there is none.
+	if own, _, _ := strings.Cut(want, "."); got == own {
+		want = own
+	} else if r.Code != "" {
+		want = r.Code
+	}
+
+	if got == "" || (row.Codes != "" && got != want) {
+		t.Errorf("%d %s: the error code is %q, want %q", r.Status, r.Body, got, want)
 	}
 }
 
