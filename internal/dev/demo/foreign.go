@@ -18,16 +18,23 @@ func Foreign(ctx context.Context, pool *pgxpool.Pool, name string) (bool, error)
 	}
 
 	quoted := schema.Quote(name)
-	if known, err := exists(ctx, pool, "select to_regclass('"+quoted+".demo_webhook_events') is not null"); err != nil || known {
+	isDemo, err := exists(ctx, pool, "select to_regclass('"+quoted+".demo_webhook_events') is not null")
+	if err != nil {
 		return false, err
 	}
-
-	for _, table := range []string{"notification_queue", "outbox_events where published_at is null"} {
-		if found, err := exists(ctx, pool, "select exists (select from "+quoted+"."+table+")"); err != nil || found {
-			return found, err
-		}
+	if isDemo {
+		return false, nil
 	}
-	return false, nil
+
+	hasJobs, err := exists(ctx, pool, "select exists (select from "+quoted+".notification_queue)")
+	if err != nil {
+		return false, err
+	}
+	if hasJobs {
+		return true, nil
+	}
+
+	return exists(ctx, pool, "select exists (select from "+quoted+".outbox_events where published_at is null)")
 }
 
 // exists runs a boolean query. It returns false if the schema, table or column does not exist.

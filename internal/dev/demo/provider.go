@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"strings"
 
@@ -67,7 +68,7 @@ func NewProvider(pool *pgxpool.Pool, cfg ProviderConfig) (*Provider, error) {
 	if !schema.ValidName(cfg.Schema) {
 		return nil, &schema.Error{Problem: schema.NameInvalid, Schema: cfg.Schema}
 	}
-	if !(cfg.FailureRate >= 0 && cfg.FailureRate <= 1) {
+	if math.IsNaN(cfg.FailureRate) || cfg.FailureRate < 0 || cfg.FailureRate > 1 {
 		return nil, errors.New("the failure rate must be between 0 and 1")
 	}
 
@@ -125,7 +126,8 @@ func (p *Provider) setup(ctx context.Context) error {
 }
 
 // Stats counts the deliveries.
-func (p *Provider) Stats(ctx context.Context) (stats ProviderStats, err error) {
+func (p *Provider) Stats(ctx context.Context) (ProviderStats, error) {
+	var stats ProviderStats
 	if err := p.pool.QueryRow(ctx, p.sql.stats).Scan(&stats.Deliveries, &stats.Repeats); err != nil {
 		return stats, fmt.Errorf("count the mock provider's deliveries: %s", store.Describe(err))
 	}
@@ -145,13 +147,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 		return notifyq.Receipt{}, errors.New("mock provider: simulated failure")
 	}
 
-	id, repeats, err := p.accept(ctx, d.Key)
-	if code := store.Code(err); code == codeUndefinedTable || code == codeUndefinedSchema {
-		err = p.setup(ctx)
-		if err == nil {
-			id, repeats, err = p.accept(ctx, d.Key)
-		}
-	}
+	id, repeats, err := p.acceptWithSetup(ctx, d.Key)
 	if err != nil {
 		failure := fmt.Errorf("mock provider: %s", store.Describe(err))
 		if store.Code(err) == codeInsufficientRights {
@@ -178,12 +174,29 @@ var formats = map[notifyq.Channel]members.Format{
 // which forwards them.
 func warning(d notifyq.Delivery) string {
 	base, _, _ := strings.Cut(string(d.Channel), ".")
-	if format := formats[notifyq.Channel(base)]; format != nil && strictjson.Valid(d.Payload) {
-		if text := format.Ignored(d.Payload); strings.Contains(text, store.WarningHint) {
-			return text
-		}
+	format := formats[notifyq.Channel(base)]
+	if format == nil || !strictjson.Valid(d.Payload) {
+		return ""
 	}
-	return ""
+
+	text := format.Ignored(d.Payload)
+	if !strings.Contains(text, store.WarningHint) {
+		return ""
+	}
+	return text
+}
+
+// acceptWithSetup is like accept, but creates the table if it is missing.
+func (p *Provider) acceptWithSetup(ctx context.Context, key uuid.UUID) (id string, repeats int64, err error) {
+	id, repeats, err = p.accept(ctx, key)
+	if code := store.Code(err); code != codeUndefinedTable && code != codeUndefinedSchema {
+		return id, repeats, err
+	}
+
+	if err := p.setup(ctx); err != nil {
+		return "", 0, err
+	}
+	return p.accept(ctx, key)
 }
 
 func (p *Provider) accept(ctx context.Context, key uuid.UUID) (id string, repeats int64, err error) {

@@ -136,7 +136,8 @@ func (r *Receiver) Setup(ctx context.Context) error {
 }
 
 // Stats counts the received events.
-func (r *Receiver) Stats(ctx context.Context) (stats ReceiverStats, err error) {
+func (r *Receiver) Stats(ctx context.Context) (ReceiverStats, error) {
+	var stats ReceiverStats
 	if err := r.pool.QueryRow(ctx, r.sql.stats).Scan(&stats.Events, &stats.Redeliveries); err != nil {
 		return stats, fmt.Errorf("count the demo receiver's events: %s", store.Describe(err))
 	}
@@ -168,34 +169,40 @@ func (r *Receiver) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, *problem) {
 	if req.Method != http.MethodPost {
 		w.Header().Set("Allow", http.MethodPost)
-		return uuid.Nil, &problem{http.StatusMethodNotAllowed, "the method must be POST"}
+		return uuid.Nil, &problem{status: http.StatusMethodNotAllowed, detail: "the method must be POST"}
 	}
-	if kind, _, err := mime.ParseMediaType(req.Header.Get("Content-Type")); err != nil || kind != "application/json" {
-		return uuid.Nil, &problem{http.StatusUnsupportedMediaType, "Content-Type must be application/json"}
+	if !isJSON(req.Header.Get("Content-Type")) {
+		return uuid.Nil, &problem{status: http.StatusUnsupportedMediaType, detail: "Content-Type must be application/json"}
 	}
 
 	memory := httpserver.Memory(req.Context(), r.memory).Part(httpserver.Anonymous, "demo")
 	defer memory.Release()
 
 	body, err := httpserver.ReadBody(w, req, maxBodyBytes, memory)
-	switch broken, ok := errors.AsType[*httpserver.BodyError](err); {
+	broken, ok := errors.AsType[*httpserver.BodyError](err)
+	switch {
 	case ok && broken.Status == http.StatusRequestEntityTooLarge:
-		return uuid.Nil, &problem{http.StatusRequestEntityTooLarge, "the body is too large"}
+		return uuid.Nil, &problem{status: http.StatusRequestEntityTooLarge, detail: "the body is too large"}
 	case ok:
-		return uuid.Nil, &problem{http.StatusBadRequest, "the body can't be read"}
+		return uuid.Nil, &problem{status: http.StatusBadRequest, detail: "the body can't be read"}
 	case err != nil:
 		w.Header().Set("Retry-After", retryAfter)
-		return uuid.Nil, &problem{http.StatusTooManyRequests, "too many events are being received"}
+		return uuid.Nil, &problem{status: http.StatusTooManyRequests, detail: "too many events are being received"}
 	}
 
 	if err := r.verify(req.Header, body); err != nil {
-		return uuid.Nil, &problem{http.StatusUnauthorized, err.Error()}
+		return uuid.Nil, &problem{status: http.StatusUnauthorized, detail: err.Error()}
 	}
 	if !json.Valid(body) {
-		return uuid.Nil, &problem{http.StatusBadRequest, "the body must be JSON"}
+		return uuid.Nil, &problem{status: http.StatusBadRequest, detail: "the body must be JSON"}
 	}
 
 	return eventID(req.Header)
+}
+
+func isJSON(contentType string) bool {
+	mediaType, _, err := mime.ParseMediaType(contentType)
+	return err == nil && mediaType == "application/json"
 }
 
 // verify duplicates the check in notifyq.VerifyWebhook.
@@ -218,24 +225,29 @@ func eventID(header http.Header) (uuid.UUID, *problem) {
 	plain := header.Get(headerEventID)
 	switch {
 	case signed == "" && plain == "":
-		return uuid.Nil, &problem{http.StatusBadRequest, "webhook-id or X-Webhook-Event-Id is required"}
+		return uuid.Nil, &problem{status: http.StatusBadRequest, detail: "webhook-id or X-Webhook-Event-Id is required"}
 	case signed == "":
 		signed = plain
 	case plain != "" && signed != plain:
-		return uuid.Nil, &problem{http.StatusBadRequest, "webhook-id and X-Webhook-Event-Id must be equal"}
+		return uuid.Nil, &problem{status: http.StatusBadRequest, detail: "webhook-id and X-Webhook-Event-Id must be equal"}
 	}
 
+	notUUID := &problem{status: http.StatusBadRequest, detail: "the event's id must be a UUID"}
 	id, err := uuid.Parse(signed)
-	if err != nil || len(signed) != len(id.String()) { // Parse also accepts the braced and URN forms
-		return uuid.Nil, &problem{http.StatusBadRequest, "the event's id must be a UUID"}
+	if err != nil {
+		return uuid.Nil, notUUID
+	}
+	if len(signed) != len(id.String()) { // Parse also accepts the braced and URN forms
+		return uuid.Nil, notUUID
 	}
 	return id, nil
 }
 
-func (r *Receiver) record(ctx context.Context, id uuid.UUID) (redeliveries int64, err error) {
+func (r *Receiver) record(ctx context.Context, id uuid.UUID) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, databaseTimeout)
 	defer cancel()
-	err = r.pool.QueryRow(ctx, r.sql.record, pgtype.UUID{Bytes: id, Valid: true}).Scan(&redeliveries)
+	var redeliveries int64
+	err := r.pool.QueryRow(ctx, r.sql.record, pgtype.UUID{Bytes: id, Valid: true}).Scan(&redeliveries)
 	return redeliveries, err
 }
 

@@ -20,11 +20,16 @@ func (c *cluster) initializeCached(ctx context.Context, root string) error {
 		return c.initialize(ctx)
 	}
 
-	if _, err := os.Stat(entry); err == nil {
-		if err := c.restore(ctx, entry); err == nil || ctx.Err() != nil {
+	if exists(entry) {
+		err := c.restore(ctx, entry)
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
 			return err
 		}
 
+		// The entry is damaged.
 		evict(entry)
 		if err := os.RemoveAll(c.data()); err != nil {
 			return err
@@ -42,16 +47,23 @@ func (c *cluster) initializeCached(ctx context.Context, root string) error {
 // cacheEntry returns a path that changes with the server's binary and with the arguments of initdb.
 func cacheEntry(root, bin string) (string, error) {
 	info, err := os.Stat(filepath.Join(bin, executable("postgres")))
-	if err == nil && root == "" {
-		root, err = os.UserCacheDir()
-	}
 	if err != nil {
 		return "", err
 	}
 
+	if root == "" {
+		root, err = os.UserCacheDir()
+		if err != nil {
+			return "", err
+		}
+	}
+
 	key := sha256.Sum256(fmt.Append(nil, bin, info.Size(), info.ModTime().UnixNano(), initdbArgs()))
 	entry := filepath.Join(root, "notifyq", "initdb", fmt.Sprintf("%x", key[:8]))
-	return entry, os.MkdirAll(filepath.Dir(entry), 0o700)
+	if err := os.MkdirAll(filepath.Dir(entry), 0o700); err != nil {
+		return "", err
+	}
+	return entry, nil
 }
 
 // restore copies a cache entry to the data directory and sets this cluster's password.
@@ -68,9 +80,10 @@ func (c *cluster) restore(ctx context.Context, entry string) error {
 // only means that the next start runs initdb again.
 func (c *cluster) save(entry string) {
 	withScratch(entry, func(scratch string) {
-		if copyTree(c.data(), scratch, nil) == nil {
-			_ = os.Rename(scratch, entry)
+		if err := copyTree(c.data(), scratch, nil); err != nil {
+			return
 		}
+		_ = os.Rename(scratch, entry)
 	})
 }
 
@@ -81,10 +94,13 @@ func evict(entry string) {
 
 // withScratch calls do with an unused path on the entry's file system, and removes that path afterwards.
 func withScratch(entry string, do func(scratch string)) {
-	if dir, err := os.MkdirTemp(filepath.Dir(entry), "tmp-"); err == nil {
-		do(filepath.Join(dir, "data"))
-		_ = os.RemoveAll(dir)
+	dir, err := os.MkdirTemp(filepath.Dir(entry), "tmp-")
+	if err != nil {
+		return
 	}
+
+	do(filepath.Join(dir, "data"))
+	_ = os.RemoveAll(dir)
 }
 
 // copyTree is like os.CopyFS, with the owner and permissions that PostgreSQL requires.

@@ -73,7 +73,8 @@ func newCluster(ctx context.Context, bin string, cfg Config) (*cluster, error) {
 }
 
 // create makes the cluster's directory in parent, initializes its data, and starts it.
-func (c *cluster) create(ctx context.Context, parent string, makeData func(context.Context) error) (_ *cluster, err error) {
+func (c *cluster) create(ctx context.Context, parent string, makeData func(context.Context) error) (*cluster, error) {
+	var err error
 	c.account, err = serverAccount()
 	if err != nil {
 		return nil, err
@@ -83,29 +84,29 @@ func (c *cluster) create(ctx context.Context, parent string, makeData func(conte
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, c.remove())
-		}
-	}()
 
 	if err := makeData(ctx); err != nil {
-		return nil, err
+		return nil, errors.Join(err, c.remove())
 	}
+	if err := c.startOnFreePort(ctx); err != nil {
+		return nil, errors.Join(err, c.remove())
+	}
+	return c, nil
+}
 
-	for range portTries {
-		c.port, err = freePort()
+func (c *cluster) startOnFreePort(ctx context.Context) error {
+	for tries := 1; ; tries++ {
+		port, err := freePort()
 		if err != nil {
-			return nil, err
+			return err
 		}
 
+		c.port = port
 		err = c.start(ctx)
-		if !errors.Is(err, errPortTaken) {
-			break
+		if !errors.Is(err, errPortTaken) || tries == portTries {
+			return err
 		}
 	}
-
-	return c, err
 }
 
 // serverSettings override what initdb wrote.
@@ -136,7 +137,9 @@ func (c *cluster) initialize(ctx context.Context) error {
 		return err
 	}
 	defer func() { _ = os.Remove(passwordFile) }() // on failure, it is removed with the directory
-	return c.run(ctx, c.command(ctx, "initdb", append(initdbArgs(), "-D", c.data(), "--pwfile="+passwordFile)...))
+
+	args := append(initdbArgs(), "-D", c.data(), "--pwfile="+passwordFile)
+	return c.run(ctx, c.command(ctx, "initdb", args...))
 }
 
 func initdbArgs() []string {
@@ -195,19 +198,27 @@ func (c *cluster) launch(ctx context.Context) (instance, error) {
 	}
 
 	logOffset := len(c.log())
-	p, err := start(ctx)
-	switch {
-	case err == nil || p == nil:
-		return p, err
-	case !p.ended():
-		err = errors.Join(err, p.stop(immediateShutdown))
-	case strings.Contains(c.log()[logOffset:], "is still in use"):
-		err = fmt.Errorf("%w: %w", errLeftovers, err)
-	case !portFree(c.port):
-		err = fmt.Errorf("%w: %w", errPortTaken, err)
+	server, err := start(ctx)
+	if err != nil {
+		return nil, c.launchFailed(server, logOffset, err)
 	}
+	return server, nil
+}
 
-	return nil, err
+// launchFailed stops a server that did not become ready. If the server has exited, it adds the cause to err.
+func (c *cluster) launchFailed(server instance, logOffset int, err error) error {
+	switch {
+	case server == nil:
+		return err
+	case !server.ended():
+		return errors.Join(err, server.stop(immediateShutdown))
+	case strings.Contains(c.log()[logOffset:], "is still in use"):
+		return fmt.Errorf("%w: %w", errLeftovers, err)
+	case !portFree(c.port):
+		return fmt.Errorf("%w: %w", errPortTaken, err)
+	default:
+		return err
+	}
 }
 
 // startDirectly also returns the instance if it started but did not become ready.
@@ -266,11 +277,12 @@ func (c *cluster) halt(how shutdown) error {
 		return nil
 	}
 
-	err := c.instance.stop(how)
-	if err == nil {
-		c.instance = nil
+	if err := c.instance.stop(how); err != nil {
+		return err
 	}
-	return err
+
+	c.instance = nil
+	return nil
 }
 
 // remove skips the shutdown checkpoint, because the data is deleted anyway.

@@ -123,7 +123,8 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 		tried.add(f.Name, err)
 	}
 
-	if ctx.Err() == nil && (len(installed) == 0 || !cfg.Fast) {
+	mayDownload := len(installed) == 0 || !cfg.Fast
+	if mayDownload && ctx.Err() == nil {
 		s, err := startDownloaded(ctx, cfg)
 		if err == nil {
 			return s, nil

@@ -80,13 +80,15 @@ func downloadCache() (string, error) {
 		return filepath.Abs(dir)
 	}
 
-	base, err := os.UserCacheDir()
 	if os.Geteuid() == 0 {
-		base = "/var/cache"
-		err = nil
+		return "/var/cache/notifyq/postgresql", nil
 	}
 
-	return filepath.Join(base, "notifyq", "postgresql"), err
+	base, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	return filepath.Join(base, "notifyq", "postgresql"), nil
 }
 
 // binaries downloads the server unless it is cached. Concurrent callers, in any process, wait for the first one.
@@ -161,7 +163,17 @@ func artifactPlatform(goos, goarch string) string {
 	if goos == "windows" {
 		return "windows-amd64" // the only build, which Windows 11 on Arm runs in emulation
 	}
-	return goos + "-" + cmp.Or(map[string]string{"arm64": "arm64v8", "arm": "arm32v7", "386": "i386"}[goarch], goarch)
+
+	switch goarch {
+	case "arm64":
+		return goos + "-arm64v8"
+	case "arm":
+		return goos + "-arm32v7"
+	case "386":
+		return goos + "-i386"
+	default:
+		return goos + "-" + goarch
+	}
 }
 
 // fetchVerified returns a file that matches its published checksum. Maven repositories must publish SHA-1, and may
@@ -183,7 +195,8 @@ func (d download) fetchVerified(ctx context.Context, url string) ([]byte, error)
 	}
 
 	sum.Write(file)
-	if !strings.HasPrefix(strings.ToLower(string(published)), hex.EncodeToString(sum.Sum(nil))) { // a file name may follow
+	actual := hex.EncodeToString(sum.Sum(nil))
+	if !strings.HasPrefix(strings.ToLower(string(published)), actual) { // a file name may follow
 		return nil, errors.New("the archive does not match its checksum")
 	}
 	return file, nil
@@ -206,7 +219,8 @@ func (d download) fetch(ctx context.Context, url string) ([]byte, error) {
 			return file, err
 		}
 
-		wait := min(max(time.Second<<(attempt-1), temporary.retryAfter), maxRetryAfter)
+		backoff := time.Second << (attempt - 1)
+		wait := min(max(backoff, temporary.retryAfter), maxRetryAfter)
 		fmt.Fprintf(d.progress, "%v; trying again in %v ...\n", err, wait)
 
 		select {
@@ -222,32 +236,43 @@ func fetchOnce(ctx context.Context, url string) ([]byte, error) {
 	if err != nil {
 		return nil, errors.New("the repository's address is not a URL") // err could contain a password
 	}
-
 	request.Close = true // an idle connection would look like a goroutine leak in tests
+
 	response, err := http.DefaultClient.Do(request)
-	if isBrokenConnection(err) {
-		return nil, temporaryError{error: err}
-	} else if err != nil {
+	if err != nil {
+		if isBrokenConnection(err) {
+			return nil, temporaryError{error: err}
+		}
 		return nil, err
 	}
 	defer response.Body.Close()
 
-	switch status := response.StatusCode; {
-	case status == http.StatusOK:
-		file, broken := io.ReadAll(io.LimitReader(response.Body, maxDownloadSize)) // a larger archive fails its checksum
-		if broken == nil {
-			return file, nil
-		}
-		err = temporaryError{error: broken}
+	file, err := readResponse(response)
+	if err != nil {
+		return nil, fmt.Errorf("get %s: %w", request.URL.Redacted(), err)
+	}
+	return file, nil
+}
+
+func readResponse(response *http.Response) ([]byte, error) {
+	status := response.StatusCode
+	switch {
 	case status == http.StatusNotFound:
-		err = errNotFound
+		return nil, errNotFound
 	case status == http.StatusTooManyRequests || status >= http.StatusInternalServerError:
-		err = temporaryError{errors.New(response.Status), retryafter.Of(response.Header, time.Now())}
-	default:
-		err = errors.New(response.Status)
+		return nil, temporaryError{
+			error:      errors.New(response.Status),
+			retryAfter: retryafter.Of(response.Header, time.Now()),
+		}
+	case status != http.StatusOK:
+		return nil, errors.New(response.Status)
 	}
 
-	return nil, fmt.Errorf("get %s: %w", request.URL.Redacted(), err)
+	file, err := io.ReadAll(io.LimitReader(response.Body, maxDownloadSize)) // a larger archive fails its checksum
+	if err != nil {
+		return nil, temporaryError{error: err}
+	}
+	return file, nil
 }
 
 // isBrokenConnection is false if no connection was made, so that a machine without a network fails at once.
@@ -304,11 +329,11 @@ func extract(ctx context.Context, archive *tar.Reader, dir string) error {
 		if errors.Is(err, io.EOF) {
 			return publish(dir)
 		}
-
-		if err == nil {
-			err = extractEntry(root, header, archive)
-		}
 		if err != nil {
+			return err
+		}
+
+		if err := extractEntry(root, header, archive); err != nil {
 			return err
 		}
 	}

@@ -35,10 +35,11 @@ func newFolder(parent string, who *account) (*folder, error) {
 
 	f := &folder{path: serverPath(path), account: who}
 	f.lock, err = lockFolder(path)
-	if err == nil {
-		err = who.own(path)
-	}
 	if err != nil {
+		return nil, errors.Join(err, f.remove())
+	}
+
+	if err := who.own(path); err != nil {
 		return nil, errors.Join(err, f.remove())
 	}
 	return f, nil
@@ -55,12 +56,14 @@ func (f *folder) write(name, text string) error {
 
 // remove closes the lock first, because Windows cannot remove an open file.
 func (f *folder) remove() error {
-	var err error
+	var closeErr error
 	if f.lock != nil {
-		err = f.lock.Close()
+		closeErr = f.lock.Close()
 		f.lock = nil
 	}
-	return errors.Join(err, retryWhileInUse(func() error { return os.RemoveAll(f.path) }))
+
+	removeErr := retryWhileInUse(func() error { return os.RemoveAll(f.path) })
+	return errors.Join(closeErr, removeErr)
 }
 
 // retryWhileInUse retries a change to a directory for 5 s. Exiting server processes may still be writing there. On

@@ -45,7 +45,9 @@ func (c *cluster) appendSettings() error {
 // pgCtl runs a command and waits for its effect. The server inherits pg_ctl's output, which is the log.
 func (s controlled) pgCtl(ctx context.Context, timeout time.Duration, args ...string) error {
 	c := s.cluster
-	return c.run(ctx, c.command(ctx, "pg_ctl", append(args, "-D", c.data(), "-w", "-t", strconv.Itoa(int(timeout.Seconds())))...))
+	seconds := strconv.Itoa(int(timeout.Seconds()))
+	args = append(args, "-D", c.data(), "-w", "-t", seconds)
+	return c.run(ctx, c.command(ctx, "pg_ctl", args...))
 }
 
 func (s controlled) ended() bool {

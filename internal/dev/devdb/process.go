@@ -47,11 +47,13 @@ func startProcess(cmd *exec.Cmd, logPath string) (*process, error) {
 
 		err := cmd.Start()
 		started <- err
-
-		if err == nil {
-			p.err = cmd.Wait()
+		if err != nil {
+			return
 		}
+
+		p.err = cmd.Wait()
 	}()
+
 	if err := <-started; err != nil {
 		<-p.done
 		return nil, err

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
-	"strconv"
 )
 
 // Standby starts a hot standby that streams from this server, which must be running. The standby has the same password
@@ -24,8 +23,8 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 		pgCtl:    primary.pgCtl,
 	}
 
-	c, err := c.create(ctx, filepath.Dir(primary.folder.path), func(ctx context.Context) error { return c.copy(ctx, primary, name) })
-	if err != nil {
+	copyPrimary := func(ctx context.Context) error { return c.copy(ctx, primary, name) }
+	if _, err := c.create(ctx, filepath.Dir(primary.folder.path), copyPrimary); err != nil {
 		return nil, err
 	}
 
@@ -34,7 +33,7 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 
 // copy clones the primary's data and creates a replication slot, so that the standby can catch up after a long outage.
 func (c *cluster) copy(ctx context.Context, primary *cluster, name string) error {
-	source := fmt.Sprintf("host=127.0.0.1 port=%s user=%s application_name=%s sslmode=disable", strconv.Itoa(primary.port), superuser, name)
+	source := fmt.Sprintf("host=127.0.0.1 port=%d user=%s application_name=%s sslmode=disable", primary.port, superuser, name)
 	cmd := c.command(ctx, "pg_basebackup", "-D", c.data(), "-d", source, "--write-recovery-conf", "--checkpoint=fast", "--no-sync",
 		"--create-slot", "--slot="+name)
 	cmd.Env = append(cmd.Env, "PGPASSWORD="+primary.password)

@@ -32,22 +32,31 @@ func askToEnd(*exec.Cmd, shutdown) error { return errors.ErrUnsupported }
 
 // killGroup kills a process and its children. initdb does its work in a child with fewer rights.
 func killGroup(cmd *exec.Cmd) error {
-	if exec.CommandContext(context.Background(), "taskkill", "/F", "/T", "/PID", strconv.Itoa(cmd.Process.Pid)).Run() == nil {
-		return nil
+	taskkill := exec.CommandContext(context.Background(), "taskkill", "/F", "/T", "/PID", strconv.Itoa(cmd.Process.Pid))
+	if err := taskkill.Run(); err != nil {
+		return cmd.Process.Kill()
 	}
-	return cmd.Process.Kill()
+	return nil
 }
 
 // serverPath returns the short (8.3) form of a path that is not ASCII, such as one under C:\Users\José. PostgreSQL reads
 // paths in the system's code page, and initdb then rejects them as invalid UTF-8.
 func serverPath(path string) string {
+	if !strings.ContainsFunc(path, func(r rune) bool { return r > unicode.MaxASCII }) {
+		return path
+	}
+
 	long, err := syscall.UTF16PtrFromString(path)
-	if err != nil || !strings.ContainsFunc(path, func(r rune) bool { return r > unicode.MaxASCII }) {
+	if err != nil {
 		return path
 	}
 
 	var short [syscall.MAX_PATH]uint16
-	if n, err := syscall.GetShortPathName(long, &short[0], syscall.MAX_PATH); err != nil || n >= syscall.MAX_PATH {
+	n, err := syscall.GetShortPathName(long, &short[0], syscall.MAX_PATH)
+	if err != nil {
+		return path
+	}
+	if n >= syscall.MAX_PATH {
 		return path
 	}
 

@@ -61,7 +61,8 @@ func truncate(text string, runes int) string {
 }
 
 func fileSize(content []byte) string {
-	switch n := float64(len(content)); {
+	n := float64(len(content))
+	switch {
 	case n < 1e3:
 		return fmt.Sprintf("%.0f B", n)
 	case n < 1e6:

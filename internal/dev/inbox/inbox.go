@@ -85,9 +85,11 @@ func (in *Inbox) Add(d notifyq.Delivery) {
 
 	in.entries = slices.Insert(in.entries, 0, added)
 	in.bytes += len(d.Payload)
-	for n := len(in.entries); n > maxMessages || in.bytes > maxBytes; n-- {
-		in.bytes -= len(in.entries[n-1].Payload)
-		in.entries = slices.Delete(in.entries, n-1, n)
+
+	for len(in.entries) > maxMessages || in.bytes > maxBytes {
+		oldest := len(in.entries) - 1
+		in.bytes -= len(in.entries[oldest].Payload)
+		in.entries = slices.Delete(in.entries, oldest, oldest+1)
 	}
 }
 

@@ -18,7 +18,10 @@ var pageSource string
 //go:embed bell.html
 var bellSource string
 
-var pageTemplate = template.Must(template.New("inbox").Funcs(template.FuncMap{"join": strings.Join, "size": fileSize}).Parse(pageSource + bellSource))
+var (
+	templateFuncs = template.FuncMap{"join": strings.Join, "size": fileSize}
+	pageTemplate  = template.Must(template.New("inbox").Funcs(templateFuncs).Parse(pageSource + bellSource))
+)
 
 // policy allows the inline styles and data: images that the mail preview needs.
 const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; " +
@@ -49,6 +52,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Nonce:        rand.Text(),
 		HasTemplates: in.Templates.FS != nil,
 	}
+
 	h := w.Header()
 	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -62,6 +66,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if i := slices.IndexFunc(p.Entries, func(e *entry) bool { return id == "" || e.Key.String() == id }); i >= 0 {
 		p.Selected = p.Entries[i]
 	}
+
 	switch {
 	case query.Has("template") && p.HasTemplates:
 		p.showPreview(in.checkTemplates(), query.Get("template"), query.Has("digest"))
@@ -76,7 +81,8 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case query.Has("attachment"):
 		serveAttachment(w, parse(p.Selected.Delivery), query.Get("attachment"))
 	default:
-		p.Content, p.Payload = parse(p.Selected.Delivery), truncate(string(p.Selected.Payload), maxPayloadRunes)
+		p.Content = parse(p.Selected.Delivery)
+		p.Payload = truncate(string(p.Selected.Payload), maxPayloadRunes)
 		p.render(w, "inbox")
 	}
 }
@@ -99,7 +105,11 @@ func (p page) render(w http.ResponseWriter, name string) {
 // serveAttachment always responds with a download, so that an HTML or SVG file cannot run in the API's origin.
 func serveAttachment(w http.ResponseWriter, c content, index string) {
 	i, err := strconv.Atoi(index)
-	if err != nil || c.Mail == nil || i < 0 || i >= len(c.Mail.Attachments) {
+	if err != nil {
+		http.Error(w, "attachment not found", http.StatusNotFound)
+		return
+	}
+	if c.Mail == nil || i < 0 || i >= len(c.Mail.Attachments) {
 		http.Error(w, "attachment not found", http.StatusNotFound)
 		return
 	}

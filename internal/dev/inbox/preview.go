@@ -30,7 +30,8 @@ type preview struct {
 type findings []templates.Finding
 
 // Of returns the messages of one severity.
-func (all findings) Of(severity string) (messages []string) {
+func (all findings) Of(severity string) []string {
+	var messages []string
 	for _, f := range all {
 		if f.Severity.String() == severity {
 			messages = append(messages, f.Message)
@@ -57,24 +58,32 @@ func (in *Inbox) checkTemplates() *directory {
 	defer in.checking.Unlock()
 
 	d := &directory{files: map[string]findings{}}
-	cfg := in.Templates
-	d.scan(cfg.FS, ".")
-
+	d.scan(in.Templates.FS, ".")
 	if last := in.checked; last != nil && last.checksum == d.checksum {
 		return last
 	}
 
-	cfg.Logger, cfg.Reload = slog.New(slog.DiscardHandler), true // an empty directory is no error here
-	d.set, d.err = templates.New(cfg)
-	if d.err == nil {
-		d.unused = templateaccess.Unused(d.set)
-		for _, f := range d.set.Check() {
-			d.files[f.File] = append(d.files[f.File], f)
-		}
-	}
-
+	d.err = d.check(in.Templates)
 	in.checked = d
 	return d
+}
+
+// check loads the templates and records their findings.
+func (d *directory) check(cfg templates.Config) error {
+	cfg.Logger = slog.New(slog.DiscardHandler)
+	cfg.Reload = true // an empty directory is no error here
+
+	set, err := templates.New(cfg)
+	if err != nil {
+		return err
+	}
+
+	d.set = set
+	d.unused = templateaccess.Unused(set)
+	for _, f := range set.Check() {
+		d.files[f.File] = append(d.files[f.File], f)
+	}
+	return nil
 }
 
 // scan lists the templates, also if they do not load. Like loading, it follows symbolic links and skips hidden files.
@@ -85,7 +94,8 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 		name := path.Join(dir, entry.Name())
 		base := strings.ToLower(entry.Name())
 		var source []byte
-		switch ext := path.Ext(base); {
+		ext := path.Ext(base)
+		switch {
 		case strings.HasPrefix(base, "."):
 			continue
 		case ext == ".tmpl" || ext == ".json":
@@ -123,13 +133,17 @@ func (p *page) showPreview(d *directory, selected string, digest bool) {
 
 	channel, payload, err := templateaccess.Of(d.set)(v.Selected, digest)
 	v.Renders = channel != ""
-	if err == nil {
-		p.Content = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})
-		p.Payload = truncate(string(payload), maxPayloadRunes)
-		if p.Content == (content{}) { // chats and inbox items look like a push message
-			p.Content.Push = ifValid(message.ParsePush(payload))
+	if err != nil {
+		alreadyShown := strings.Contains(fmt.Sprint(v.Files[v.Selected]), err.Error())
+		if !alreadyShown {
+			v.Error = err.Error()
 		}
-	} else if !strings.Contains(fmt.Sprint(v.Files[v.Selected]), err.Error()) {
-		v.Error = err.Error()
+		return
+	}
+
+	p.Content = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})
+	p.Payload = truncate(string(payload), maxPayloadRunes)
+	if p.Content == (content{}) { // chats and inbox items look like a push message
+		p.Content.Push = ifValid(message.ParsePush(payload))
 	}
 }
