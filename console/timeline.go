@@ -143,7 +143,7 @@ func finalEntries(job *notifyq.Job, cancelledByOperator bool) []timelineEntry {
 	case inDigest(job.DigestID):
 		add(job.CancelledAt, "open", cancellation(job))
 	case cancelledByOperator:
-	// The operation has its own entry.
+		// The operation has its own entry.
 	case isUnneeded(job):
 		add(job.CancelledAt, "", cancellation(job))
 	default:

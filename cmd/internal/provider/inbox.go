@@ -21,7 +21,7 @@ func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Lo
 		in.Templates = s.Templates()
 	}
 
-	for _, p := range set.made {
+	for _, p := range set.providers {
 		if mock, ok := p.(*demo.Provider); ok {
 			mock.Accepted = func(d notifyq.Delivery) {
 				in.Add(d)

@@ -26,12 +26,12 @@ type Set struct {
 	// Unserved are the configured channels that have no provider. Their jobs wait for another worker.
 	Unserved []notifyq.Channel
 
-	made []notifyq.Provider
+	providers []notifyq.Provider
 }
 
 // Close releases the providers' resources. They must not be used afterwards.
 func (s Set) Close() {
-	for _, p := range s.made {
+	for _, p := range s.providers {
 		closeIdleConnections(p)
 	}
 }
@@ -45,7 +45,7 @@ func closeIdleConnections(p notifyq.Provider) {
 // New creates each configured provider once and shares it among its channels. Only the mock uses pool.
 func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, error) {
 	set := Set{Channels: make(map[notifyq.Channel]notifyq.ProviderConfig, len(s.Channels))}
-	made := make(map[string]notifyq.Provider)
+	byName := make(map[string]notifyq.Provider)
 	for _, channel := range s.Channels {
 		if len(s.FailoverOf(channel)) == 0 {
 			set.Unserved = append(set.Unserved, channel)
@@ -53,7 +53,7 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 		}
 
 		for _, name := range s.ProvidersOf(channel) {
-			if made[name] != nil {
+			if byName[name] != nil {
 				continue
 			}
 
@@ -62,11 +62,11 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 				return Set{}, fmt.Errorf("%s: %w", s.NamedBy(name), err)
 			}
 
-			made[name] = p
-			set.made = append(set.made, p)
+			byName[name] = p
+			set.providers = append(set.providers, p)
 		}
 
-		set.Channels[channel] = channelConfig(s, channel, made, logger)
+		set.Channels[channel] = channelConfig(s, channel, byName, logger)
 	}
 
 	if len(set.Channels) == 0 {
@@ -76,10 +76,15 @@ func New(s settings.Settings, pool *pgxpool.Pool, logger *slog.Logger) (Set, err
 }
 
 // channelConfig returns a channel's only provider, or its route.
-func channelConfig(s settings.Settings, channel notifyq.Channel, made map[string]notifyq.Provider, log *slog.Logger) notifyq.ProviderConfig {
+func channelConfig(
+	s settings.Settings,
+	channel notifyq.Channel,
+	byName map[string]notifyq.Provider,
+	log *slog.Logger,
+) notifyq.ProviderConfig {
 	config := func(name string, l settings.Limits) notifyq.ProviderConfig {
 		return notifyq.ProviderConfig{
-			Provider:      made[name],
+			Provider:      byName[name],
 			Timeout:       l.Timeout,
 			Concurrency:   l.Concurrency,
 			RatePerSecond: l.RatePerSecond,
@@ -220,7 +225,7 @@ func newVendorProvider(name string, s settings.Settings) (notifyq.Provider, erro
 		return nil, errors.New("unknown provider")
 	}
 
-	made, err := vendor.New(s.Vendors, vendors.Env{
+	p, err := vendor.New(s.Vendors, vendors.Env{
 		Senders:         s.EmailSenders,
 		Transport:       Transport(s),
 		TwilioStatusURL: s.TwilioStatusURL(),
@@ -230,7 +235,7 @@ func newVendorProvider(name string, s settings.Settings) (notifyq.Provider, erro
 	}
 
 	if vendor.Channel == notifyq.ChannelSMS {
-		made = convertingSMS{Provider: made, e164: checksOf(s, name).recipient}
+		p = convertingSMS{Provider: p, e164: checksOf(s, name).recipient}
 	}
-	return made, nil
+	return p, nil
 }

@@ -27,6 +27,7 @@ func checkProviderName(name string) error {
 	case !slices.Contains(providers(), KindOf(name)):
 		return errors.New("must be " + oneOf(providers()) + ", with an optional label, as in backup_resend")
 	case !isLabelled(name):
+		return nil
 	case KindOf(name) == ProviderMock:
 		return errors.New("must not give mock a label")
 	case !accountForm.MatchString(name):
@@ -60,11 +61,13 @@ func (c *checker) variable(setting string) string {
 }
 
 // readAccounts reads every labelled account once, and returns the accounts' settings.
-func (c *checker) readAccounts() (rows []setting) {
+func (c *checker) readAccounts() []setting {
+	var rows []setting
 	for _, channel := range c.s.Channels {
 		for _, name := range c.s.ProvidersOf(channel) {
 			if isLabelled(name) && c.s.accounts[name] == nil {
-				rows = append(rows, c.readAccount(&account{name, c.s.selector(channel, name)})...)
+				a := &account{name: name, selector: c.s.selector(channel, name)}
+				rows = append(rows, c.readAccount(a)...)
 			}
 		}
 	}
@@ -86,10 +89,12 @@ func (c *checker) readAccount(a *account) []setting {
 		PublicURL:         s.PublicURL,
 		Reports:           s.Reports,
 	}
+
 	if s.accounts == nil {
 		s.accounts = make(map[string]*Settings)
 	}
 	s.accounts[a.name] = own
+
 	rows := slices.DeleteFunc(providerRows(own), func(row setting) bool { return row.group != groupOf(kind) })
 	rows = append(rows, vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...)
 
@@ -101,6 +106,8 @@ func (c *checker) readAccount(a *account) []setting {
 		broken:  map[string]bool{},
 		missing: map[string]bool{},
 	}
+
+	// The account's checker sees EU_SES_REGION as SES_REGION.
 	prefixed := slices.Clone(rows)
 	for i := range rows {
 		prefixed[i].name = sub.variable(rows[i].name)
@@ -110,13 +117,14 @@ func (c *checker) readAccount(a *account) []setting {
 			}
 		}
 	}
+
 	if c.o.delivers() {
 		sub.read(rows)
 		sub.checkProvider()
 		sub.checkVendors()
 		c.problems = append(c.problems, sub.problems...)
 		s.Warnings = append(s.Warnings, own.Warnings...)
-		s.more = append(s.more, shown(prefixed)...)
+		s.more = append(s.more, logAttrs(prefixed)...)
 	}
 	return prefixed
 }

@@ -16,34 +16,39 @@ import (
 
 // allowed reads the list of a channel, or the general one for "". Its entries are personal, so they are not shown.
 func allowed(s *Settings, channel string) value {
-	return value{"such as @shop.example,+44,ann@mail.example", func(text string) error {
-		entries := strings.Split(strings.Trim(joinLines(text), ", "), ",")
-		if _, err := allowlist.Parse(entries, address.SingleMailbox); err != nil {
-			return err
-		}
+	return value{
+		form: "such as @shop.example,+44,ann@mail.example",
+		read: func(text string) error {
+			entries := strings.Split(strings.Trim(joinLines(text), ", "), ",")
+			if _, err := allowlist.Parse(entries, address.SingleMailbox); err != nil {
+				return err
+			}
 
-		if s.AllowedRecipients == nil {
-			s.AllowedRecipients = map[string][]string{}
-		}
+			if s.AllowedRecipients == nil {
+				s.AllowedRecipients = map[string][]string{}
+			}
 
-		s.AllowedRecipients[channel] = entries
-		return nil
-	}, func() string {
-		if s.AllowedRecipients[channel] == nil {
-			return ""
-		}
-		return "(set)"
-	}}
+			s.AllowedRecipients[channel] = entries
+			return nil
+		},
+		show: func() string {
+			if s.AllowedRecipients[channel] == nil {
+				return ""
+			}
+			return "(set)"
+		},
+	}
 }
 
 // allowedRows returns the lists of the channels, and of the channels that cover them.
-func allowedRows(s *Settings, channels ...notifyq.Channel) (rows []setting) {
+func allowedRows(s *Settings, channels ...notifyq.Channel) []setting {
 	var names []string
 	for _, channel := range channels {
 		names = slices.AppendSeq(names, store.Covering(string(channel)))
 	}
 
 	slices.Sort(names)
+	var rows []setting
 	for _, name := range slices.Compact(names) {
 		if name != "" {
 			rows = append(rows, row(allowlist.Variable(name), "", allowed(s, name),
@@ -60,6 +65,10 @@ var likeAllowed = regexp.MustCompile(`(?i)^((NOTIFYQ|PROVIDER|EMAIL|SMS|PUSH)_(.
 func (c *checker) readAllowed(environ []string) []setting {
 	rows := allowedRows(c.s, slices.Concat(c.s.Channels, builtIn, []notifyq.Channel{c.o.Channel})...)
 	c.read(rows)
+	if !c.o.delivers() {
+		return rows
+	}
+
 	known := []string{allowlist.Key.Name}
 	for i := range rows {
 		known = append(known, rows[i].name)
@@ -67,9 +76,13 @@ func (c *checker) readAllowed(environ []string) []setting {
 
 	for _, entry := range environ {
 		name, _, _ := strings.Cut(entry, "=")
+		if len(name) > 2*maxNameBytes {
+			continue
+		}
+
 		near := func(other string) bool { return suggest.Distance(name, other) <= maxDistance }
-		switch isKnown := slices.Contains(known, name); {
-		case !c.o.delivers() || len(name) > 2*maxNameBytes:
+		isKnown := slices.Contains(known, name)
+		switch {
 		case isKnown && c.given[name] == "":
 			c.add(name, "must not be empty; remove the variable to allow all recipients")
 		case !isKnown && (likeAllowed.MatchString(name) || slices.ContainsFunc(known, near)):
@@ -102,13 +115,13 @@ func (c *checker) checkAllowed() {
 		}
 
 		for _, mistake := range check.Mistakes(key, s.AllowedRecipients[key], channels) {
-			s.Warnings = append(s.Warnings, name+": "+mistake)
+			c.warn(name + ": " + mistake)
 		}
 	}
 
 	for _, channel := range s.Channels {
 		if home := c.missedList(channel); home != "" {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("%s does not apply to the channel %s; set %s",
+			c.warn(fmt.Sprintf("%s does not apply to the channel %s; set %s",
 				allowlist.Variable(home), channel, allowlist.Variable(string(channel))))
 		}
 	}
@@ -116,7 +129,8 @@ func (c *checker) checkAllowed() {
 
 // kindsOf returns the recipients that a provider takes on a channel.
 func kindsOf(channel notifyq.Channel, provider string) allowlist.Kinds {
-	switch home := homeOf(provider); {
+	home := homeOf(provider)
+	switch {
 	case home == notifyq.ChannelEmail:
 		return allowlist.Addresses
 	case home == notifyq.ChannelSMS:
@@ -137,7 +151,8 @@ func (c *checker) missedList(channel notifyq.Channel) string {
 
 	for _, provider := range c.s.ProvidersOf(channel) {
 		home := homeOf(KindOf(provider))
-		if home != "" && c.s.AllowedRecipients[string(home)] != nil && !slices.Contains(c.s.Channels, home) && c.o.Channel == "" {
+		hasList := home != "" && c.s.AllowedRecipients[string(home)] != nil
+		if hasList && !slices.Contains(c.s.Channels, home) && c.o.Channel == "" {
 			return string(home)
 		}
 	}

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -37,8 +36,8 @@ func (c *checker) check() {
 		return
 	}
 
-	c.need(!c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase), "DATABASE_URL",
-		"is required: postgres://user:password@host:5432/name")
+	needsDatabase := !c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase)
+	c.need(needsDatabase, "DATABASE_URL", "is required: postgres://user:password@host:5432/name")
 	if c.o.Only != "" {
 		return
 	}
@@ -52,41 +51,48 @@ func (c *checker) check() {
 	c.checkPublicURL()
 	c.need(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
 
-	if c.whole("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
+	if c.valid("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
 		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")
 	}
-	if c.whole("MAX_RETRY_DELAY_MS", "BASE_RETRY_DELAY_MS") && s.MaxRetryDelay < s.BaseRetryDelay {
+	if c.valid("MAX_RETRY_DELAY_MS", "BASE_RETRY_DELAY_MS") && s.MaxRetryDelay < s.BaseRetryDelay {
 		c.add("MAX_RETRY_DELAY_MS", "must be at least BASE_RETRY_DELAY_MS")
 	}
-	if c.whole("RATE_LIMIT_RESERVE", "RATE_LIMIT_MAX") && s.RateLimitReserve >= max(s.RateLimitMax, 1) {
+	if c.valid("RATE_LIMIT_RESERVE", "RATE_LIMIT_MAX") && s.RateLimitReserve >= max(s.RateLimitMax, 1) {
 		c.add("RATE_LIMIT_RESERVE", "must be less than RATE_LIMIT_MAX")
 	}
 
-	if c.o.servesAPI() && c.o.Dev && c.whole("HOST", "API_KEYS") { // else the database may have keys
+	if c.o.servesAPI() && c.o.Dev && c.valid("HOST", "API_KEYS") { // else the database may have keys
 		if err := auth.RequireKeys(s.Host, s.APIKeys); err != nil {
 			c.problems = append(c.problems, err)
 		}
 	}
 
 	if c.o.delivers() {
-		c.checkProvider()
-		c.checkDelivery()
-		c.checkVendors()
-		c.checkProxy()
-		c.checkWebhook()
-		c.checkAllowed()
+		c.checkWorker()
+	}
+}
 
-		if s.RateLimitWindow != time.Hour && c.given["RATE_LIMIT_MAX"] == "" {
-			s.Warnings = append(s.Warnings, "RATE_LIMIT_WINDOW_SECONDS is ignored because RATE_LIMIT_MAX is not set")
-		}
-		if s.ArchiveDir != "" && s.RetentionDays == 0 && c.whole("RETENTION_DAYS") {
-			c.add("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
-		}
+// checkWorker validates the settings that only a worker uses.
+func (c *checker) checkWorker() {
+	s := c.s
+	c.checkProvider()
+	c.checkDelivery()
+	c.checkVendors()
+	c.checkProxy()
+	c.checkWebhook()
+	c.checkAllowed()
+
+	if s.RateLimitWindow != time.Hour && c.given["RATE_LIMIT_MAX"] == "" {
+		c.warn("RATE_LIMIT_WINDOW_SECONDS is ignored because RATE_LIMIT_MAX is not set")
+	}
+	if s.ArchiveDir != "" && s.RetentionDays == 0 && c.valid("RETENTION_DAYS") {
+		c.add("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
 	}
 }
 
 func (c *checker) checkTimeout(name string, timeout time.Duration) {
-	if c.whole(name, "JOB_VISIBILITY_TIMEOUT_SECONDS") && timeout > max(time.Hour, c.s.VisibilityTimeout-notifyq.LeaseMargin) {
+	limit := max(time.Hour, c.s.VisibilityTimeout-notifyq.LeaseMargin)
+	if c.valid(name, "JOB_VISIBILITY_TIMEOUT_SECONDS") && timeout > limit {
 		c.add(name, fmt.Sprintf("must be at most %d, or %d ms shorter than JOB_VISIBILITY_TIMEOUT_SECONDS if that is longer",
 			time.Hour.Milliseconds(), notifyq.LeaseMargin.Milliseconds()))
 	}
@@ -106,11 +112,21 @@ func (c *checker) checkProvider() {
 }
 
 func (c *checker) checkMetrics() {
-	switch s := c.s; {
-	case !c.whole("METRICS_PORT", "PORT"):
-	case s.MetricsPort == nil && s.MetricsHost != "":
-		c.s.Warnings = append(c.s.Warnings, "METRICS_HOST is ignored because METRICS_PORT is not set")
-	case s.MetricsPort != nil && s.Port != 0 && *s.MetricsPort == s.Port && cmp.Or(s.MetricsHost, s.Host) == s.Host:
+	if !c.valid("METRICS_PORT", "PORT") {
+		return
+	}
+
+	s := c.s
+	if s.MetricsPort == nil {
+		if s.MetricsHost != "" {
+			c.warn("METRICS_HOST is ignored because METRICS_PORT is not set")
+		}
+		return
+	}
+
+	samePort := s.Port != 0 && *s.MetricsPort == s.Port
+	sameHost := s.MetricsHost == "" || s.MetricsHost == s.Host
+	if samePort && sameHost {
 		c.add("METRICS_PORT", "must differ from PORT; leave it unset to serve /metrics on PORT")
 	}
 }
@@ -128,13 +144,16 @@ func (c *checker) checkTokens() {
 	}
 
 	if c.s.SMTPRefreshToken != "" && strings.Contains(strings.ToLower(c.s.SMTPTokenURL), ".microsoftonline.") {
-		c.s.Warnings = append(c.s.Warnings, c.variable("SMTP_REFRESH_TOKEN")+" expires after 90 days at Microsoft, and a restart loses its replacement; "+
+		c.warn(c.variable("SMTP_REFRESH_TOKEN") + " expires after 90 days at Microsoft, and a restart loses its replacement; " +
 			"unset it to use client credentials")
 	}
 
 	server, err := smtp.ParseURL(c.s.SMTPURL)
+	if err != nil {
+		return // an invalid or missing URL has already been reported
+	}
+
 	switch {
-	case err != nil: // reported, or not given
 	case tokens && (server.Username == "" || server.Password != ""):
 		c.add("SMTP_URL", "must have a user and no password with SMTP_TOKEN_URL: smtp://user@host:587")
 	case !tokens && server.Username != "" && server.Password == "":
@@ -145,22 +164,24 @@ func (c *checker) checkTokens() {
 func (c *checker) checkWebhook() {
 	urlGiven := c.given["WEBHOOK_URL"] != ""
 	secretGiven := c.given["WEBHOOK_SECRET"] != ""
+	noTenantWebhooks := c.valid("ENCRYPTION_KEYS") && len(c.s.EncryptionKeys) == 0
+
 	switch {
 	case urlGiven && !secretGiven:
 		c.add("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")
 	case secretGiven && !urlGiven && !c.o.Dev: // -dev's demo receiver uses it
 		c.add("WEBHOOK_URL", "is required with WEBHOOK_SECRET")
-	case c.s.RequestEvents && !urlGiven && c.whole("ENCRYPTION_KEYS") && len(c.s.EncryptionKeys) == 0 && !c.o.Dev:
+	case c.s.RequestEvents && !urlGiven && noTenantWebhooks && !c.o.Dev:
 		c.add("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, because nothing else publishes the events")
 	}
 
 	publishes := urlGiven || c.given["ENCRYPTION_KEYS"] != ""
 	if publishes && c.s.WebhooksUseJobBackoff() && c.given["WEBHOOK_JOB_BACKOFF"] == "" {
-		c.s.Warnings = append(c.s.Warnings, "webhooks are retried with the jobs' changed backoff, so events can be parked within minutes; "+
+		c.warn("webhooks are retried with the jobs' changed backoff, so events can be parked within minutes; " +
 			"set WEBHOOK_JOB_BACKOFF=false to retry them for three days, or true to accept this")
 	}
 
-	if !urlGiven || !c.whole("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS") {
+	if !urlGiven || !c.valid("WEBHOOK_URL", "WEBHOOK_ALLOW_CIDRS") {
 		return
 	}
 
@@ -181,11 +202,15 @@ func (c *checker) need(needed bool, name, rule string) {
 	}
 }
 
-// whole reports whether all the named settings are valid.
-func (c *checker) whole(names ...string) bool {
+// valid reports whether all the named settings are valid.
+func (c *checker) valid(names ...string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool { return c.broken[name] })
 }
 
 func (c *checker) add(name, rule string) {
 	c.problems = append(c.problems, errors.New(c.variable(name)+": "+rule))
+}
+
+func (c *checker) warn(text string) {
+	c.s.Warnings = append(c.s.Warnings, text)
 }

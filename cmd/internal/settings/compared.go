@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"cmp"
 	"maps"
 	"regexp"
 	"slices"
@@ -16,22 +15,19 @@ import (
 // Compared returns the settings that the health report compares between processes, in addition to those that the library
 // registers. They include no credential.
 func (s Settings) Compared(role Role) []notifyq.Setting {
-	all := append(s.apiDefaults(role), notifyq.Setting{Name: "TEMPLATES_DIR"})
-	if s.TemplatesDir != "" {
-		all[len(all)-1].Value = "set" // the path may differ between machines
-		all = append(all, notifyq.Setting{Name: "TEMPLATES_URL_SCHEMES", Value: commas(s.TemplatesURLSchemes)},
-			notifyq.Setting{Name: "TEMPLATES_LOCALE", Value: strings.ToLower(strings.ReplaceAll(s.TemplatesLocale, "_", "-"))})
-	}
+	all := append(s.apiDefaults(role), s.comparedTemplates()...)
 
 	if s.Users && role == RoleWorker {
 		all = append(all, notifyq.Setting{Name: "USERS_RETENTION_DAYS", Value: strconv.Itoa(s.UsersRetentionDays)})
 	}
 	if s.Users && role == RoleAPI {
 		keys, _ := keyring.Parse(s.UsersTokenKeys) // validated when they were read
-		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: commas(slices.Sorted(slices.Values(keys.Setting().Fingerprints)))})
+		fingerprints := slices.Sorted(slices.Values(keys.Setting().Fingerprints))
+		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: commas(fingerprints)})
 	}
 
-	for _, channel := range slices.Compact(slices.Sorted(slices.Values(s.Channels))) {
+	channels := slices.Sorted(slices.Values(s.Channels))
+	for _, channel := range slices.Compact(channels) {
 		if role == RoleWorker && len(s.FailoverOf(channel)) == 0 {
 			continue
 		}
@@ -47,11 +43,26 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 	return all
 }
 
+func (s Settings) comparedTemplates() []notifyq.Setting {
+	if s.TemplatesDir == "" {
+		return []notifyq.Setting{{Name: "TEMPLATES_DIR"}}
+	}
+
+	return []notifyq.Setting{
+		{Name: "TEMPLATES_DIR", Value: "set"}, // the path may differ between machines
+		{Name: "TEMPLATES_URL_SCHEMES", Value: commas(s.TemplatesURLSchemes)},
+		{Name: "TEMPLATES_LOCALE", Value: strings.ToLower(strings.ReplaceAll(s.TemplatesLocale, "_", "-"))},
+	}
+}
+
+var apiDefaultNames = []string{"AMBIGUOUS_POLICY", "MAX_RETRIES", "RECIPIENT_FORMS", "REPORT_EVENTS", "RESTORE_EVENTS"}
+
 // apiDefaults returns the settings that only the API applies. A worker that was given one registers it too, so that the
 // report shows if the API lacks it.
-func (s Settings) apiDefaults(role Role) (all []notifyq.Setting) {
+func (s Settings) apiDefaults(role Role) []notifyq.Setting {
+	var all []notifyq.Setting
 	for _, row := range table(&s) {
-		if !slices.Contains([]string{"AMBIGUOUS_POLICY", "MAX_RETRIES", "RECIPIENT_FORMS", "REPORT_EVENTS", "RESTORE_EVENTS"}, row.name) {
+		if !slices.Contains(apiDefaultNames, row.name) {
 			continue
 		}
 
@@ -77,9 +88,9 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 		variable:                 strings.Join(s.FailoverOf(channel), ","),
 		variable + tenantsSuffix: "",
 		"PUBLIC_URL":             s.PublicURL,
+		"USERS":                  "",
 	}
 
-	values["USERS"] = ""
 	if s.Users {
 		values["USERS"] = "true"
 	}
@@ -116,15 +127,19 @@ func (s Settings) accountValues(provider string) map[string]string {
 		prefix = strings.ToUpper(strings.TrimSuffix(provider, kind))
 	}
 
+	rows := providerRows(&own)
+	rows = append(rows, vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...)
+
 	values := map[string]string{}
-	for _, row := range append(providerRows(&own), vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...) {
+	for _, row := range rows {
 		if row.group == groupOf(kind) && !row.secret && identity.MatchString(row.name) {
 			values[prefix+row.name] = row.show()
 		}
 	}
 
 	if kind == "twilio" { // without a callback URL, Twilio sends no reports
-		values[prefix+"TWILIO_STATUS_URL or REPORTS_TWILIO_TOKEN"] = strconv.FormatBool(cmp.Or(own.Vendors["TWILIO_STATUS_URL"], own.TwilioStatusURL()) != "")
+		hasCallback := own.Vendors["TWILIO_STATUS_URL"] != "" || own.TwilioStatusURL() != ""
+		values[prefix+"TWILIO_STATUS_URL or REPORTS_TWILIO_TOKEN"] = strconv.FormatBool(hasCallback)
 	}
 	return values
 }

@@ -70,7 +70,11 @@ func (s Settings) FailoverOf(channel notifyq.Channel) []string {
 	if own := s.Own[channel].Provider; own != "" {
 		return strings.Split(own, ",")
 	}
-	if home := homeOf(s.Provider); s.Provider == "" || (home != "" && home != channel) {
+
+	if s.Provider == "" {
+		return nil
+	}
+	if home := homeOf(s.Provider); home != "" && home != channel {
 		return nil
 	}
 	return []string{s.Provider}
@@ -104,8 +108,9 @@ func (s Settings) NamedBy(provider string) string {
 
 // Unchecked returns the channels for which the settings name no provider, so that the API cannot validate their jobs. The
 // mock and the HTTP provider have no rules, so naming one of them is enough. s is the result of Load.
-func (s Settings) Unchecked(environ []string) (channels []notifyq.Channel) {
+func (s Settings) Unchecked(environ []string) []notifyq.Channel {
 	isDefault := lookup(environ)["PROVIDER"] == ""
+	var channels []notifyq.Channel
 	for _, channel := range s.Channels {
 		if s.Own[channel].Provider == "" && (isDefault || len(s.FailoverOf(channel)) == 0) {
 			channels = append(channels, channel)
@@ -138,8 +143,9 @@ func ownRows(name string, own *Own) []setting {
 			"providers for one channel, in failover order; write the channel name in upper case, with _ in place of . and -"),
 		row(name+"_ALLOW_DUPLICATES", "", unlessZero(&own.AllowDuplicates, boolean(&own.AllowDuplicates)),
 			"also fail over after a call that may have been accepted; recipients can then get two copies").readBy(RoleWorker),
-		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants), "the only provider that each listed tenant may use").keptSecret(),
-		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, whole(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
+		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants),
+			"the only provider that each listed tenant may use").keptSecret(),
+		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, integer(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
 			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
 	)
 
@@ -150,8 +156,9 @@ func ownRows(name string, own *Own) []setting {
 func limitRows(name, subject string, l *Limits) []setting {
 	rows := group(
 		groupProvider,
-		row(name+"_TIMEOUT_MS", "", unlessZero(&l.Timeout, millis(&l.Timeout, 1, maxDelayMs)), "overrides PROVIDER_TIMEOUT_MS for this "+subject),
-		row(name+"_CONCURRENCY", "", unlessZero(&l.Concurrency, whole(&l.Concurrency, 1, 10_000)),
+		row(name+"_TIMEOUT_MS", "", unlessZero(&l.Timeout, millis(&l.Timeout, 1, maxDelayMs)),
+			"overrides PROVIDER_TIMEOUT_MS for this "+subject),
+		row(name+"_CONCURRENCY", "", unlessZero(&l.Concurrency, integer(&l.Concurrency, 1, 10_000)),
 			"maximum concurrent calls for this "+subject+"; defaults to, and cannot exceed, WORKER_CONCURRENCY"),
 		row(name+"_RATE_PER_SECOND", "", unlessZero(&l.RatePerSecond, rate(&l.RatePerSecond)),
 			"maximum calls that a worker starts per second for this "+subject+"; unlimited if unset"),
@@ -214,23 +221,32 @@ func vendorRow(v *vendors.Vendor, s vendors.Setting, set vendors.Values) setting
 		meaning += "; optional"
 	}
 
-	made := row(s.Name, "", value{"such as " + s.Example, func(text string) error {
-		given, err := v.Read(s, text)
-		if err != nil {
-			return err
-		}
-		set[s.Name] = given
-		return nil
-	}, func() string { return set[s.Name] }}, meaning)
+	field := value{
+		form: "such as " + s.Example,
+		read: func(text string) error {
+			given, err := v.Read(s, text)
+			if err != nil {
+				return err
+			}
+			set[s.Name] = given
+			return nil
+		},
+		show: func() string { return set[s.Name] },
+	}
 
-	made.group = groupOf(v.Name)
-	made.secret = s.Secret
-	return made
+	return setting{
+		group:   groupOf(v.Name),
+		name:    s.Name,
+		meaning: meaning,
+		secret:  s.Secret,
+		value:   field,
+	}
 }
 
 // vendorRows returns the distinct settings of the vendors that keep selects.
-func vendorRows(set vendors.Values, keep func(vendor string) bool) (found []setting) {
+func vendorRows(set vendors.Values, keep func(vendor string) bool) []setting {
 	known := make(map[string]bool)
+	var found []setting
 	for _, v := range vendors.All() {
 		for _, s := range v.Settings {
 			if keep(v.Name) && !known[s.Name] {
@@ -247,27 +263,29 @@ func everyVendor(string) bool { return true }
 // checkDelivery validates each channel's provider and its required settings.
 func (c *checker) checkDelivery() {
 	s := c.s
-	own := s.hasOwnProvider() || slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.broken[channelSetting(ch)] })
+	invalidOverride := slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.broken[channelSetting(ch)] })
+	own := s.hasOwnProvider() || invalidOverride
 	if !own {
-		c.need(!c.o.Dev && c.whole("PROVIDER"), "PROVIDER",
+		c.need(!c.o.Dev && c.valid("PROVIDER"), "PROVIDER",
 			"is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which delivers nothing)")
 	}
 
 	served := 0
 	for _, channel := range s.Channels {
-		switch name := channelSetting(channel); {
+		name := channelSetting(channel)
+		switch {
 		case len(s.FailoverOf(channel)) > 0:
 			served++
 			c.checkRoute(channel)
-		case c.o.Channel != "" && c.whole(name, "PROVIDER"):
+		case c.o.Channel != "" && c.valid(name, "PROVIDER"):
 			c.add(name, fmt.Sprintf("is required: %s has no provider", channel))
 			return
-		case (own || s.Own[channel].Tenants != nil) && c.whole(name, "PROVIDER"):
+		case (own || s.Own[channel].Tenants != nil) && c.valid(name, "PROVIDER"):
 			c.add(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
 		}
 	}
 
-	if home := homeOf(s.Provider); served == 0 && !own && home != "" && c.whole("CHANNELS") {
+	if home := homeOf(s.Provider); served == 0 && !own && home != "" && c.valid("CHANNELS") {
 		c.add("CHANNELS", fmt.Sprintf("must include %s with PROVIDER=%s, which supports no other channel", home, s.Provider))
 	}
 }
@@ -308,11 +326,16 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 			c.missing[s.Name] = true
 			c.add(s.Name, "is required with "+by)
 		}
-		if c.given[s.Name] != "" && s.Requires != "" && c.given[s.Requires] == "" && !c.missing[s.Requires] {
+
+		lacksRequired := c.given[s.Name] != "" && s.Requires != "" && c.given[s.Requires] == ""
+		if lacksRequired && !c.missing[s.Requires] {
 			c.missing[s.Requires] = true
 			c.add(s.Requires, "is required with "+c.variable(s.Name))
 		}
-		complete = complete && !c.missing[s.Name] && !c.broken[s.Name]
+
+		if c.missing[s.Name] || c.broken[s.Name] {
+			complete = false
+		}
 	}
 
 	if !complete {
@@ -330,15 +353,17 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 func (c *checker) checkChannelSettings() {
 	seen := make(map[string]bool)
 	for _, channel := range c.s.Channels {
-		own, name := c.s.Own[channel], channelSetting(channel)
+		name := channelSetting(channel)
 		if seen[name] {
 			continue
 		}
-
 		seen[name] = true
+
+		own := c.s.Own[channel]
 		c.checkLimits(name, own.Limits)
 
-		if c.o.servesAPI() && c.whole("API_MEMORY_MB") && own.PayloadLimit >= c.s.APIMemoryMB<<20/2 {
+		memoryBytes := c.s.APIMemoryMB << 20
+		if c.o.servesAPI() && c.valid("API_MEMORY_MB") && own.PayloadLimit >= memoryBytes/2 {
 			c.add(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
 		}
 	}
@@ -346,10 +371,10 @@ func (c *checker) checkChannelSettings() {
 
 func (c *checker) checkLimits(name string, l Limits) {
 	c.checkTimeout(name+"_TIMEOUT_MS", l.Timeout)
-	if c.whole(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && l.Concurrency > c.s.WorkerConcurrency {
+	if c.valid(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && l.Concurrency > c.s.WorkerConcurrency {
 		c.add(name+"_CONCURRENCY", "must be at most WORKER_CONCURRENCY")
 	}
-	if c.whole(name+"_RATE_PER_SECOND") && l.RateShared && l.RatePerSecond == 0 {
+	if c.valid(name+"_RATE_PER_SECOND") && l.RateShared && l.RatePerSecond == 0 {
 		c.add(name+"_RATE_PER_SECOND", "is required with "+name+"_RATE_SHARED")
 	}
 }
@@ -371,8 +396,9 @@ func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
 	}
 }
 
-// shown returns the log attributes of rows that are not in the table.
-func shown(rows []setting) (attrs []slog.Attr) {
+// logAttrs returns the log attributes of rows that are not in the table.
+func logAttrs(rows []setting) []slog.Attr {
+	var attrs []slog.Attr
 	for i := range rows {
 		if a, ok := rows[i].attr(); ok {
 			attrs = append(attrs, a)

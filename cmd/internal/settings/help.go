@@ -36,7 +36,8 @@ var common = map[Role][]struct{ name, meaning string }{
 func CommonHelp(w io.Writer, role Role) {
 	rows := table(&Settings{})
 	for _, c := range common[role] {
-		row := &rows[slices.IndexFunc(rows, func(s setting) bool { return s.name == c.name })]
+		i := slices.IndexFunc(rows, func(s setting) bool { return s.name == c.name })
+		row := &rows[i]
 		if row.fallback != "" {
 			c.meaning += " (default " + row.fallback + ")"
 		}
@@ -47,11 +48,11 @@ func CommonHelp(w io.Writer, role Role) {
 // Help prints every environment variable with its default, the binary that reads it, its description and allowed values.
 func Help(w io.Writer) {
 	rows := everything()
-	names := 0
-	fallbacks := 0
+
+	var nameWidth, fallbackWidth int
 	for i := range rows {
-		names = max(names, len(rows[i].name))
-		fallbacks = max(fallbacks, len(rows[i].fallback))
+		nameWidth = max(nameWidth, len(rows[i].name))
+		fallbackWidth = max(fallbackWidth, len(rows[i].fallback))
 	}
 
 	group := ""
@@ -63,6 +64,7 @@ func Help(w io.Writer) {
 		}
 
 		fallback := cmp.Or(row.fallback, "-")
-		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %-6s  %s (%s)\n", names, row.name, fallbacks, fallback, row.readers(), row.description(), row.form)
+		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %-6s  %s (%s)\n",
+			nameWidth, row.name, fallbackWidth, fallback, row.readers(), row.description(), row.form)
 	}
 }

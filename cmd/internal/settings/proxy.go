@@ -23,28 +23,36 @@ func proxyRows(s *Settings) []setting {
 
 // checkProxy warns if vendors are called directly although the environment names a proxy. A gateway may be internal.
 func (c *checker) checkProxy() {
-	named := cmp.Or(c.given["HTTPS_PROXY"], c.given["https_proxy"]) != "" && cmp.Or(c.given["NO_PROXY"], c.given["no_proxy"]) != "*"
-	if !named || c.s.ProxyURL != "" {
+	proxy := cmp.Or(c.given["HTTPS_PROXY"], c.given["https_proxy"])
+	noProxy := cmp.Or(c.given["NO_PROXY"], c.given["no_proxy"])
+	if proxy == "" || noProxy == "*" || c.s.ProxyURL != "" {
 		return
 	}
 
 	for _, channel := range c.s.Channels {
 		if slices.ContainsFunc(c.s.ProvidersOf(channel), func(name string) bool { return vendors.Find(KindOf(name)) != nil }) {
-			c.s.Warnings = append(c.s.Warnings, "HTTPS_PROXY is ignored by providers; set PROVIDER_PROXY_URL")
+			c.warn("HTTPS_PROXY is ignored by providers; set PROVIDER_PROXY_URL")
 			return
 		}
 	}
 }
 
 func proxyURL(into *string) value {
-	return value{"http(s)://user:password@host:3128 or socks5://…", func(given string) error {
-		u, err := url.Parse(given)
-		if err != nil || !slices.Contains([]string{"http", "https", "socks5", "socks5h"}, u.Scheme) ||
-			httpRule("http://"+u.Host) != nil || len(u.Path) > 1 || u.RawQuery != "" || u.Fragment != "" {
+	return checkedString(into, "http(s)://user:password@host:3128 or socks5://…", func(given string) error {
+		if !isProxyURL(given) {
 			return errors.New("must be an http://, https:// or socks5:// URL without a path; percent-encode the password")
 		}
-
-		*into = given
 		return nil
-	}, func() string { return *into }}
+	})
+}
+
+func isProxyURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+
+	knownScheme := slices.Contains([]string{"http", "https", "socks5", "socks5h"}, u.Scheme)
+	endsAtHost := len(u.Path) <= 1 && u.RawQuery == "" && u.Fragment == ""
+	return knownScheme && endsAtHost && checkHTTPURL("http://"+u.Host) == nil
 }

@@ -33,7 +33,7 @@ func (s *setting) reader() Role {
 	switch {
 	case s.only != nil:
 		return *s.only
-	case strings.HasPrefix(s.group, groupOf("")):
+	case s.belongsToProvider():
 		return RoleWorker
 	}
 	return groupReaders[s.group]
@@ -59,26 +59,35 @@ type Ignored struct {
 
 // IgnoredBy returns the variables in environ that have no effect on the role's binary. It omits those that have their
 // default value. s is the result of Load.
-func (s Settings) IgnoredBy(role Role, environ []string) (found Ignored) {
+func (s Settings) IgnoredBy(role Role, environ []string) Ignored {
 	given := lookup(environ)
+
 	rows := table(&s)
-	own, _ := channelRows(&s, rows)
-	for _, row := range slices.Concat(rows, own, allowedRows(&s, s.Channels...),
-		vendorRows(vendors.Values{}, func(vendor string) bool { return s.NamedBy(vendor) != "" })) {
+	perChannel, _ := channelRows(&s, rows)
+	usedVendors := vendorRows(vendors.Values{}, func(vendor string) bool { return s.NamedBy(vendor) != "" })
+	rows = slices.Concat(rows, perChannel, allowedRows(&s, s.Channels...), usedVendors)
+
+	var ignored Ignored
+	for _, row := range rows {
 		text := given[row.name]
 		if row.secret && text == "" {
 			text = given[row.name+fileSuffix]
 		}
 
-		switch reader := row.reader(); {
-		case text == "" || reader == both || reader == role || s.readForUsers(row.name) || strings.HasPrefix(row.name, "AWS_"):
-		case row.name == "API_KEYS", row.secret && strings.HasPrefix(row.group, groupOf("")):
-			found.Shared = true
+		reader := row.reader()
+		isRead := reader == both || reader == role || s.readForUsers(row.name)
+		if text == "" || isRead || strings.HasPrefix(row.name, "AWS_") {
+			continue
+		}
+
+		switch {
+		case row.name == "API_KEYS", row.secret && row.belongsToProvider():
+			ignored.Shared = true
 		case text != row.fallback:
-			found.Names = append(found.Names, row.name)
-			found.Reader = reader
+			ignored.Names = append(ignored.Names, row.name)
+			ignored.Reader = reader
 		}
 	}
 
-	return found
+	return ignored
 }

@@ -13,31 +13,39 @@ import (
 func reportWait(into *time.Duration) value {
 	number := millis(into, 0, time.Hour.Milliseconds())
 	form := "auto, or " + number.form
-	return value{form, func(text string) error {
-		switch {
-		case text == "auto":
-			*into = 0
-		case number.read(text) != nil:
-			return errors.New("must be " + form)
-		case *into == 0:
-			*into = -1
-		}
-		return nil
-	}, func() string {
-		if *into == 0 {
-			return "auto"
-		}
-		return number.show()
-	}}
+	return value{
+		form: form,
+		read: func(text string) error {
+			if text == "auto" {
+				*into = 0
+				return nil
+			}
+
+			if err := number.read(text); err != nil {
+				return errors.New("must be " + form)
+			}
+			if *into == 0 {
+				*into = -1
+			}
+			return nil
+		},
+		show: func() string {
+			if *into == 0 {
+				return "auto"
+			}
+			return number.show()
+		},
+	}
 }
 
 // ReportChannels returns the channels that have a source of authenticated reports. The generic source can serve any.
-func (s Settings) ReportChannels() (channels []notifyq.Channel) {
+func (s Settings) ReportChannels() []notifyq.Channel {
 	r := &s.Reports
 	if len(r.GenericTokens) > 0 {
 		return s.Channels
 	}
 
+	var channels []notifyq.Channel
 	if len(r.SESTopics)+len(r.ResendSecrets)+len(r.SendGridKeys)+len(r.PostmarkTokens)+len(r.MailgunKeys) > 0 {
 		channels = append(channels, notifyq.ChannelEmail)
 	}

@@ -26,7 +26,11 @@ func reportSourceRows(s *Settings) []setting {
 		}
 
 		show := func() string { return count(len(*field(&s.Reports))) }
-		return row(name, "", value{"comma-separated " + form, read, show}, meaning).keptSecret()
+		return row(name, "", value{
+			form: "comma-separated " + form,
+			read: read,
+			show: show,
+		}, meaning).keptSecret()
 	}
 
 	const tokens = "random values of at least 16 characters"

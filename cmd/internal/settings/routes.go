@@ -24,7 +24,8 @@ const (
 func (s Settings) ProvidersOf(channel notifyq.Channel) []string {
 	failover := s.FailoverOf(channel)
 	assigned := slices.Compact(slices.Sorted(maps.Values(s.Own[channel].Tenants)))
-	return slices.Concat(failover, slices.DeleteFunc(assigned, func(name string) bool { return slices.Contains(failover, name) }))
+	others := slices.DeleteFunc(assigned, func(name string) bool { return slices.Contains(failover, name) })
+	return slices.Concat(failover, others)
 }
 
 // WithOnly returns settings that have one channel, which uses only the named one of its providers.
@@ -57,59 +58,70 @@ func (s Settings) selector(channel notifyq.Channel, name string) string {
 }
 
 func providerList(into *string) value {
-	return value{"such as ses,resend,backup_resend", func(text string) error {
-		var names []string
-		for name := range strings.SplitSeq(secrets.Clean(text), ",") {
-			name = strings.TrimSpace(name)
-			if err := checkProviderName(name); err != nil {
-				return err
+	return value{
+		form: "such as ses,resend,backup_resend",
+		read: func(text string) error {
+			var names []string
+			for name := range strings.SplitSeq(secrets.Clean(text), ",") {
+				name = strings.TrimSpace(name)
+				if err := checkProviderName(name); err != nil {
+					return err
+				}
+				if slices.Contains(names, name) {
+					return errors.New("must not repeat a provider; give a second account a label, as in resend,backup_resend")
+				}
+				names = append(names, name)
 			}
-			if slices.Contains(names, name) {
-				return errors.New("must not repeat a provider; give a second account a label, as in resend,backup_resend")
-			}
-			names = append(names, name)
-		}
 
-		*into = strings.Join(names, ",")
-		return nil
-	}, func() string { return *into }}
+			*into = strings.Join(names, ",")
+			return nil
+		},
+		show: func() string { return *into },
+	}
 }
 
 // tenantProviders reads TENANT=PROVIDER entries that are separated by commas, semicolons or line breaks.
 func tenantProviders(into *map[string]string) value {
-	return value{"such as acme=acme_resend,globex=ses", func(text string) error {
-		entries := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",;\r\n", r) })
-		entries = slices.DeleteFunc(entries, func(entry string) bool { return secrets.Trim(entry) == "" })
-		if len(entries) == 0 {
-			return errors.New("must contain at least one TENANT=PROVIDER entry")
-		}
-
-		found := make(map[string]string, len(entries))
-		for i, entry := range entries {
-			tenant, name, ok := strings.Cut(entry, "=")
-			tenant = secrets.Clean(tenant)
-			name = secrets.Clean(name)
-			switch err := checkProviderName(name); {
-			case !ok || tenant == "":
-				return fmt.Errorf("entry %d must have the form TENANT=PROVIDER", i+1)
-			case len(tenant) > notifyq.MaxTenantBytes || !utf8.ValidString(tenant) || strings.ContainsFunc(tenant, unicode.IsControl):
-				return fmt.Errorf("the tenant in entry %d must be at most %d bytes of UTF-8 text", i+1, notifyq.MaxTenantBytes)
-			case found[tenant] != "":
-				return fmt.Errorf("entry %d must not repeat a tenant", i+1)
-			case err != nil:
-				return fmt.Errorf("the provider in entry %d %w", i+1, err)
+	return value{
+		form: "such as acme=acme_resend,globex=ses",
+		read: func(text string) error {
+			entries := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",;\r\n", r) })
+			entries = slices.DeleteFunc(entries, func(entry string) bool { return secrets.Trim(entry) == "" })
+			if len(entries) == 0 {
+				return errors.New("must contain at least one TENANT=PROVIDER entry")
 			}
 
-			found[tenant] = name
-		}
+			found := make(map[string]string, len(entries))
+			for i, entry := range entries {
+				tenant, name, ok := strings.Cut(entry, "=")
+				tenant = secrets.Clean(tenant)
+				name = secrets.Clean(name)
 
-		*into = found
-		return nil
-	}, func() string { return count(len(*into)) }}
+				switch {
+				case !ok || tenant == "":
+					return fmt.Errorf("entry %d must have the form TENANT=PROVIDER", i+1)
+				case len(tenant) > notifyq.MaxTenantBytes || !utf8.ValidString(tenant) || strings.ContainsFunc(tenant, unicode.IsControl):
+					return fmt.Errorf("the tenant in entry %d must be at most %d bytes of UTF-8 text", i+1, notifyq.MaxTenantBytes)
+				case found[tenant] != "":
+					return fmt.Errorf("entry %d must not repeat a tenant", i+1)
+				}
+				if err := checkProviderName(name); err != nil {
+					return fmt.Errorf("the provider in entry %d %w", i+1, err)
+				}
+
+				found[tenant] = name
+			}
+
+			*into = found
+			return nil
+		},
+		show: func() string { return count(len(*into)) },
+	}
 }
 
 // readRoutes reads the per-provider limits of each channel that has several providers or a labelled one.
-func (c *checker) readRoutes() (all []setting) {
+func (c *checker) readRoutes() []setting {
+	var all []setting
 	for _, channel := range c.s.Channels {
 		names := c.s.ProvidersOf(channel)
 		if len(names) < 2 && !slices.ContainsFunc(names, isLabelled) {
@@ -156,7 +168,11 @@ func (c *checker) checkRoute(channel notifyq.Channel) {
 	}
 
 	typed := slices.DeleteFunc(c.s.FailoverOf(channel), func(name string) bool { return RecipientsOf(name) == "" })
-	if i := slices.IndexFunc(typed, func(name string) bool { return RecipientsOf(name) != RecipientsOf(typed[0]) }); i >= 0 {
-		c.add(channelSetting(channel), fmt.Sprintf("must not fail over from %s to %s, which accepts different recipients", typed[0], typed[i]))
+	for _, name := range typed {
+		if RecipientsOf(name) != RecipientsOf(typed[0]) {
+			rule := fmt.Sprintf("must not fail over from %s to %s, which accepts different recipients", typed[0], name)
+			c.add(channelSetting(channel), rule)
+			return
+		}
 	}
 }

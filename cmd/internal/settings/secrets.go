@@ -14,20 +14,25 @@ const fileSuffix = "_FILE"
 // readFile supplies a secret setting from its _FILE variable, if that is set. It returns false if the file is unusable.
 func (c *checker) readFile(name string) bool {
 	path := c.given[name+fileSuffix]
-	switch {
-	case path == "":
-	case c.given[name] != "": // not an error, because entrypoint scripts often export the file's contents
-		c.s.Warnings = append(c.s.Warnings, c.variable(name)+fileSuffix+" is ignored because "+c.variable(name)+" is set")
-	default:
-		text, err := secrets.ReadFile(secrets.Clean(path))
-		if err != nil {
-			c.add(name+fileSuffix, err.Error())
-			c.given[name], c.broken[name] = path, true // so that it is not also reported as missing
-			return false
-		}
-		c.given[name] = text
+	if path == "" {
+		return true
 	}
 
+	// Setting both is not an error, because entrypoint scripts often export the file's contents.
+	if c.given[name] != "" {
+		c.warn(c.variable(name) + fileSuffix + " is ignored because " + c.variable(name) + " is set")
+		return true
+	}
+
+	text, err := secrets.ReadFile(secrets.Clean(path))
+	if err != nil {
+		c.add(name+fileSuffix, err.Error())
+		c.given[name] = path // so that it is not also reported as missing
+		c.broken[name] = true
+		return false
+	}
+
+	c.given[name] = text
 	return true
 }
 
@@ -52,7 +57,7 @@ func (s *setting) parse(text string) error {
 // --env-file keeps the quotes of any value. Quotes around a role name may be SQL's instead.
 func (s *setting) cleans(text string) bool {
 	quoted := secrets.Trim(text) != secrets.Clean(text)
-	return s.secret || strings.HasPrefix(s.group, groupOf("")) || (quoted && s.name != "DATABASE_GRANT_TO")
+	return s.secret || s.belongsToProvider() || (quoted && s.name != "DATABASE_GRANT_TO")
 }
 
 // keptVerbatim marks a user-chosen secret, whose quotes may be part of it.
@@ -76,12 +81,16 @@ var lineBreak = regexp.MustCompile(`[\s,]*[\r\n][\s,]*`)
 func joinLines(text string) string { return lineBreak.ReplaceAllString(text, ",") }
 
 func encryptionKeys(into *[]string) value {
-	return value{"comma-separated keys of 32 random bytes in base64", func(given string) error {
-		keys := strings.Split(joinLines(given), ",")
-		if _, err := keyring.Parse(keys); err != nil {
-			return err
-		}
-		*into = keys
-		return nil
-	}, func() string { return count(len(*into)) }}
+	return value{
+		form: "comma-separated keys of 32 random bytes in base64",
+		read: func(given string) error {
+			keys := strings.Split(joinLines(given), ",")
+			if _, err := keyring.Parse(keys); err != nil {
+				return err
+			}
+			*into = keys
+			return nil
+		},
+		show: func() string { return count(len(*into)) },
+	}
 }

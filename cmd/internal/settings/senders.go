@@ -16,15 +16,19 @@ const sendersForm = "such as shop.example,billing@pay.example;acme=acme.example"
 
 // senders reads EMAIL_SENDERS. The value contains tenants' addresses, so it is not shown.
 func senders(into **message.Senders) value {
-	return value{sendersForm, func(text string) (err error) {
-		*into, err = parseSenders(text)
-		return err
-	}, func() string {
-		if *into == nil {
-			return ""
-		}
-		return "(set)"
-	}}
+	return value{
+		form: sendersForm,
+		read: func(text string) (err error) {
+			*into, err = parseSenders(text)
+			return err
+		},
+		show: func() string {
+			if *into == nil {
+				return ""
+			}
+			return "(set)"
+		},
+	}
 }
 
 // wrappedList matches a tenant's list that appears to continue on the next line, whose entries would otherwise apply to
@@ -48,7 +52,9 @@ func canonicalSenders(text string) string {
 
 	for tenant, entries := range lists {
 		for i, entry := range entries {
-			entries[i] = strings.TrimPrefix(strings.TrimPrefix(strings.ToLower(strings.TrimSpace(entry)), "*@"), "@")
+			entry = strings.ToLower(strings.TrimSpace(entry))
+			entry = strings.TrimPrefix(entry, "*@")
+			entries[i] = strings.TrimPrefix(entry, "@")
 		}
 		lists[tenant] = slices.Compact(slices.Sorted(slices.Values(entries)))
 	}

@@ -56,7 +56,7 @@ type Settings struct {
 	APIMaxConnections int
 
 	Channels        []notifyq.Channel
-	MaxRetries      int // attempts less one
+	MaxRetries      int // attempts after the first
 	AmbiguousPolicy notifyq.AmbiguousPolicy
 
 	RecipientForms   string // one of the Forms constants
@@ -129,11 +129,11 @@ type Settings struct {
 	TenantWebhookAllowCIDRs    []netip.Prefix
 	TenantWebhookRetentionDays int
 
-	RetentionDays            int // 0 keeps
+	RetentionDays            int // 0 keeps them forever
 	ArchiveDir               string
-	EventRetentionDays       int // 0 keeps
-	ParkedEventRetentionDays int // 0 keeps
-	AuditRetentionDays       int // 0 keeps
+	EventRetentionDays       int // 0 keeps them forever
+	ParkedEventRetentionDays int // 0 keeps them forever
+	AuditRetentionDays       int // 0 keeps them forever
 
 	// Warnings lists environment variables that are ignored or probably wrong, such as mistyped settings.
 	Warnings []string
@@ -213,7 +213,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	rows := table(s)
 	c := &checker{s: s, o: o, given: given, broken: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
-	s.fillIn(given)
+	s.deriveDefaults(given)
 
 	var lists []setting
 	if o.Only == "" {
@@ -226,7 +226,7 @@ func Load(environ []string, o Options) (Settings, error) {
 	}
 	if o.Only == "" {
 		rows = slices.Concat(rows, lists, c.readDelivery(rows))
-		s.more = append(s.more, shown(lists)...)
+		s.more = append(s.more, logAttrs(lists)...)
 	}
 
 	c.check()
@@ -234,7 +234,8 @@ func Load(environ []string, o Options) (Settings, error) {
 		return Settings{}, errors.Join(c.problems...)
 	}
 
-	s.Warnings = append(s.Warnings, unknownVariables(withoutChannels(given, configured, s.Channels), rows)...)
+	relevant := withoutChannels(given, configured, s.Channels)
+	s.Warnings = append(s.Warnings, unknownVariables(relevant, rows)...)
 	return *s, nil
 }
 
@@ -242,7 +243,10 @@ func Load(environ []string, o Options) (Settings, error) {
 func (c *checker) read(rows []setting) {
 	for i := range rows {
 		row := &rows[i]
-		if !c.o.reads(row.group) || (row.secret && !c.readFile(row.name)) {
+		if !c.o.reads(row.group) {
+			continue
+		}
+		if row.secret && !c.readFile(row.name) {
 			continue
 		}
 
@@ -286,7 +290,7 @@ func (c *checker) readDelivery(table []setting) []setting {
 	}
 
 	rows = append(rows, c.readRoutes()...)
-	s.more = shown(rows)
+	s.more = logAttrs(rows)
 	return append(rows, c.readAccounts()...)
 }
 
@@ -317,8 +321,8 @@ func lookup(environ []string) map[string]string {
 	return given
 }
 
-// fillIn derives defaults from related settings, as the library does, so that raising one does not invalidate another.
-func (s *Settings) fillIn(given map[string]string) {
+// deriveDefaults derives defaults from related settings, as the library does, so that raising one does not invalidate another.
+func (s *Settings) deriveDefaults(given map[string]string) {
 	set := func(name string) bool { return given[name] != "" }
 	s.senderLists = canonicalSenders(given["EMAIL_SENDERS"])
 	if s.anySenderName {

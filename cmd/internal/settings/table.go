@@ -2,6 +2,7 @@ package settings
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
@@ -42,27 +43,32 @@ const (
 
 // table has every setting, bound to the fields of s.
 func table(s *Settings) []setting {
-	var rows []setting
-	for _, part := range [][]setting{
-		databaseRows(s), httpRows(s), jobRows(s), workerRows(s), providerRows(s), webhookRows(s), reportSourceRows(s), retentionRows(s),
+	return slices.Concat(
+		databaseRows(s),
+		httpRows(s),
+		jobRows(s),
+		workerRows(s),
+		providerRows(s),
+		webhookRows(s),
+		reportSourceRows(s),
+		retentionRows(s),
 		userRows(s),
-	} {
-		rows = append(rows, part...)
-	}
-	return rows
+	)
 }
 
 func databaseRows(s *Settings) []setting {
 	return group(
 		groupDatabase,
-		row("DATABASE_URL", "", databaseURL(&s.DatabaseURL), "PostgreSQL connection string; required except with -dev, which starts its own server if this is unset").keptSecret(),
-		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL), "connection string of a read replica for notifyq-api").keptSecret().readBy(RoleAPI),
+		row("DATABASE_URL", "", databaseURL(&s.DatabaseURL),
+			"PostgreSQL connection string; required except with -dev, which starts its own server if this is unset").keptSecret(),
+		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL),
+			"connection string of a read replica for notifyq-api").keptSecret().readBy(RoleAPI),
 		row("DATABASE_SCHEMA", notifyq.DefaultSchema, schemaName(&s.DatabaseSchema), "schema that contains the notifyq tables"),
 		row("DATABASE_GRANT_TO", "", role(&s.DatabaseGrantTo),
 			"role that migrate up grants privileges to; set it if the API and workers do not use the migration role"),
-		row("DATABASE_HINTS", string(notifyq.HintsAuto), word(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
+		row("DATABASE_HINTS", string(notifyq.HintsAuto), enum(&s.DatabaseHints, notifyq.HintsAuto, notifyq.HintsOn, notifyq.HintsOff),
 			"whether workers use the ctid fast path; auto disables it on engines that store rows differently, such as Citus").readBy(RoleWorker),
-		row("DATABASE_POOL_MAX", "10", whole(&s.DatabasePoolMax, 1, 1000),
+		row("DATABASE_POOL_MAX", "10", integer(&s.DatabasePoolMax, 1, 1000),
 			"connection pool size; health checks open 1 more connection and a worker 3, plus 1 with RATE_LIMIT_MAX, 1 with REQUEST_EVENTS, 2 with WEBHOOK_URL and 2 once a tenant has a webhook endpoint"),
 	)
 }
@@ -71,7 +77,7 @@ func httpRows(s *Settings) []setting {
 	return group(
 		groupHTTP,
 		row("HOST", "127.0.0.1", host(&s.Host), "address to listen on; 0.0.0.0 or :: listens on all interfaces"),
-		row("PORT", "3000", whole(&s.Port, 0, 65535), "port to listen on; 0 picks a free port"),
+		row("PORT", "3000", integer(&s.Port, 0, 65535), "port to listen on; 0 picks a free port"),
 		row("METRICS_PORT", "", metricsPort(&s.MetricsPort), "port that serves /metrics instead of PORT; 0 picks a free port"),
 		row("METRICS_HOST", "", host(&s.MetricsHost), "address of METRICS_PORT; defaults to HOST"),
 		row("PUBLIC_URL", "", publicURL(&s.PublicURL),
@@ -81,10 +87,11 @@ func httpRows(s *Settings) []setting {
 		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys),
 			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret().readBy(RoleAPI),
-		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason), "reject operator actions that do not include a reason").readBy(RoleAPI),
-		row("API_MEMORY_MB", "128", whole(&s.APIMemoryMB, 16, 1<<20),
+		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason),
+			"reject operator actions that do not include a reason").readBy(RoleAPI),
+		row("API_MEMORY_MB", "128", integer(&s.APIMemoryMB, 16, 1<<20),
 			"memory limit in MiB for in-flight request and response bodies; one API key can use at most half").readBy(RoleAPI),
-		row("API_MAX_CONNECTIONS", "4096", whole(&s.APIMaxConnections, 16, 1<<20),
+		row("API_MAX_CONNECTIONS", "4096", integer(&s.APIMaxConnections, 16, 1<<20),
 			"maximum client connections; one API key can use a third, and the longest-idle connection is closed at the limit").readBy(RoleAPI),
 		row("DOCS", "true", boolean(&s.Docs), "serve /openapi.json and /docs").readBy(RoleAPI),
 		row("CONSOLE", "true", boolean(&s.Console), "serve the web console at /console").readBy(RoleAPI),
@@ -96,21 +103,22 @@ func jobRows(s *Settings) []setting {
 	return group(
 		groupJobs,
 		row("CHANNELS", "EMAIL,SMS,PUSH", channels(&s.Channels), "channels that the API accepts and the worker delivers"),
-		row("MAX_RETRIES", "999", whole(&s.MaxRetries, 0, notifyq.MaxAttemptsLimit-1),
+		row("MAX_RETRIES", "999", integer(&s.MaxRetries, 0, notifyq.MaxAttemptsLimit-1),
 			"default number of retries after the first attempt; at 999, retries stop after GIVE_UP_AFTER_HOURS").readBy(RoleAPI),
-		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry),
-			word(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
+		row("AMBIGUOUS_POLICY", string(notifyq.AmbiguousRetry), enum(&s.AmbiguousPolicy, notifyq.AmbiguousRetry, notifyq.AmbiguousPark),
 			"default action when the outcome of a delivery is unknown; park dead-letters the job").readBy(RoleAPI),
 		row("EMAIL_SENDERS", "", senders(&s.EmailSenders),
 			"addresses and domains allowed as an email's from; semicolons separate lists, and TENANT= starts a tenant's list"),
 		row("EMAIL_ANY_SENDER_NAME", "false", boolean(&s.anySenderName),
 			"let a tenant without a list of senders give the configured address any name").readBy(RoleWorker),
-		row("RECIPIENT_FORMS", FormsApart, word(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
+		row("RECIPIENT_FORMS", FormsApart, enum(&s.RecipientForms, FormsApart, FormsTogether, FormsAliases),
 			"recipient matching in notifyq-api, and in workers with USERS=true; together ignores email case and phone number formatting, and aliases also ignores +tags").readBy(RoleAPI),
-		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry), "country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
+		row("RECIPIENT_COUNTRY", "", country(&s.RecipientCountry),
+			"country of phone numbers without a country code, which the built-in SMS providers then receive in E.164"),
 		row("TEMPLATES_DIR", "", directory(&s.TemplatesDir),
 			"directory of templates, with which the API checks templated payloads and the worker renders them"),
-		row("TEMPLATES_LOCALE", "", templatesLocale(&s.TemplatesLocale), "default language of templates, which is also the language of files that name none"),
+		row("TEMPLATES_LOCALE", "", templatesLocale(&s.TemplatesLocale),
+			"default language of templates, which is also the language of files that name none"),
 		row("TEMPLATES_URL_SCHEMES", "", urlSchemes(&s.TemplatesURLSchemes),
 			"URL schemes that a template's variable may give a link, in addition to http, https, mailto, tel, sms, cid and webcal"),
 	)
@@ -119,10 +127,10 @@ func jobRows(s *Settings) []setting {
 func workerRows(s *Settings) []setting {
 	return group(
 		groupWorker,
-		row("WORKER_CONCURRENCY", "10", whole(&s.WorkerConcurrency, 1, 10_000), "maximum concurrent deliveries per worker"),
-		row("WORKER_BATCH_SIZE", "", whole(&s.WorkerBatchSize, 1, 10_000).ifSet(&s.WorkerBatchSize),
+		row("WORKER_CONCURRENCY", "10", integer(&s.WorkerConcurrency, 1, 10_000), "maximum concurrent deliveries per worker"),
+		row("WORKER_BATCH_SIZE", "", integer(&s.WorkerBatchSize, 1, 10_000).ifSet(&s.WorkerBatchSize),
 			"maximum jobs a worker holds, at least WORKER_CONCURRENCY; if unset, it starts at 100 and grows with throughput"),
-		row("WORKER_PAYLOAD_MEMORY_MB", "32", whole(&s.WorkerPayloadMemoryMB, 1, 2000),
+		row("WORKER_PAYLOAD_MEMORY_MB", "32", integer(&s.WorkerPayloadMemoryMB, 1, 2000),
 			"total size in MiB of the large payloads that a worker delivers concurrently; allow the process about six times as much"),
 		row("WORKER_POLL_INTERVAL_MS", "1000", millis(&s.WorkerPollInterval, 10, maxHourMs),
 			"how often an idle worker polls for due jobs"),
@@ -138,7 +146,7 @@ func workerRows(s *Settings) []setting {
 			"maximum backoff delay; at least BASE_RETRY_DELAY_MS"),
 		row("GIVE_UP_AFTER_HOURS", "24", hours(&s.GiveUpAfter, 1, 365*24),
 			"how long a job without an attempt limit is retried before it is dead-lettered"),
-		row("MAX_UNANSWERED_CALLS", "5", whole(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
+		row("MAX_UNANSWERED_CALLS", "5", integer(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
 		row("ALLOWED_RECIPIENTS", "", allowed(s, ""),
 			"the only domains, number prefixes and recipients that are sent to, on every channel; also holds back tenants' webhooks"),
@@ -152,18 +160,19 @@ func workerRows(s *Settings) []setting {
 			"let any job use every slot; by default one is reserved for HIGH jobs if they are in use and WORKER_CONCURRENCY is 5 or more"),
 		row("LOW_PRIORITY_SHARE", "0", fraction(&s.LowPriorityShare, 0.9),
 			"fraction of each claim offered to lower priorities first, to prevent starvation; 0 means strict priority"),
-		row("RATE_LIMIT_MAX", "0", whole(&s.RateLimitMax, 0, 10_000),
+		row("RATE_LIMIT_MAX", "0", integer(&s.RateLimitMax, 0, 10_000),
 			"maximum deliveries per recipient in the rate limit window; 0 disables the limit"),
-		row("RATE_LIMIT_RESERVE", "0", whole(&s.RateLimitReserve, 0, 9_999),
+		row("RATE_LIMIT_RESERVE", "0", integer(&s.RateLimitReserve, 0, 9_999),
 			"how many of those deliveries are kept for HIGH jobs, such as login codes; less than RATE_LIMIT_MAX"),
-		row("RATE_LIMIT_WINDOW_SECONDS", "3600", seconds(&s.RateLimitWindow, 1, 31*daySeconds), "length of the sliding rate limit window"),
+		row("RATE_LIMIT_WINDOW_SECONDS", "3600", seconds(&s.RateLimitWindow, 1, 31*daySeconds),
+			"length of the sliding rate limit window"),
 	)
 }
 
 func providerRows(s *Settings) []setting {
 	rows := group(
 		groupProvider,
-		row("PROVIDER", "", word(&s.Provider, providers()...),
+		row("PROVIDER", "", enum(&s.Provider, providers()...),
 			"default provider; notifyq-worker requires it unless every channel has its own, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
@@ -200,6 +209,9 @@ func providerRows(s *Settings) []setting {
 // groupOf returns the heading for a provider's settings.
 func groupOf(provider string) string { return groupProvider + " " + provider }
 
+// belongsToProvider reports whether the setting configures one provider, as SMTP_URL does.
+func (s *setting) belongsToProvider() bool { return strings.HasPrefix(s.group, groupOf("")) }
+
 // everything returns the table plus the per-channel and vendor settings.
 func everything() []setting {
 	rows := table(&Settings{})
@@ -225,7 +237,7 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
 			"how often an idle relay polls for due events"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
-		row("WEBHOOK_MAX_ATTEMPTS", "10", whole(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
+		row("WEBHOOK_MAX_ATTEMPTS", "10", integer(&s.WebhookMaxAttempts, 1, notifyq.MaxAttemptsLimit),
 			"number of failed attempts after which an event is parked"),
 		row("WEBHOOK_JOB_BACKOFF", "true", boolean(&s.WebhookJobBackoff),
 			"apply a changed BASE_RETRY_DELAY_MS or MAX_RETRY_DELAY_MS to webhooks too; false keeps their three-day schedule"),
@@ -235,7 +247,7 @@ func webhookRows(s *Settings) []setting {
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(both),
-		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", whole(&s.TenantWebhookRetentionDays, 1, 3650),
+		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, 3650),
 			"days for which tenants' published and parked deliveries can be listed and resent"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
 			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret().readBy(both),
@@ -245,15 +257,15 @@ func webhookRows(s *Settings) []setting {
 func retentionRows(s *Settings) []setting {
 	return group(
 		groupRetention,
-		row("RETENTION_DAYS", "0", whole(&s.RetentionDays, 0, maxKeepDays),
+		row("RETENTION_DAYS", "0", integer(&s.RetentionDays, 0, maxKeepDays),
 			"days until finished jobs and redrives are deleted; 0 keeps them forever"),
 		row("ARCHIVE_DIR", "", directory(&s.ArchiveDir),
 			"directory in which jobs are archived as JSON Lines before they are deleted; requires RETENTION_DAYS"),
-		row("EVENT_RETENTION_DAYS", "0", whole(&s.EventRetentionDays, 0, maxKeepDays),
+		row("EVENT_RETENTION_DAYS", "0", integer(&s.EventRetentionDays, 0, maxKeepDays),
 			"days until published events are deleted; 0 keeps them forever"),
-		row("PARKED_EVENT_RETENTION_DAYS", "0", whole(&s.ParkedEventRetentionDays, 0, maxKeepDays),
+		row("PARKED_EVENT_RETENTION_DAYS", "0", integer(&s.ParkedEventRetentionDays, 0, maxKeepDays),
 			"days until parked events are deleted, including events for a disabled endpoint; 0 keeps them forever"),
-		row("AUDIT_RETENTION_DAYS", "0", whole(&s.AuditRetentionDays, 0, maxKeepDays),
+		row("AUDIT_RETENTION_DAYS", "0", integer(&s.AuditRetentionDays, 0, maxKeepDays),
 			"days until audit entries are deleted, which needs the DELETE privilege on operations; 0 keeps them forever"),
 	)
 }

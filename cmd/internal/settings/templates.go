@@ -15,17 +15,25 @@ func (s Settings) Templates() templates.Config {
 }
 
 func templatesLocale(into *string) value {
-	return value{"a language tag, such as de-CH", func(given string) error {
-		*into = given
-		return checkTemplates(templates.Config{Locale: given})
-	}, func() string { return *into }}
+	return value{
+		form: "a language tag, such as de-CH",
+		read: func(given string) error {
+			*into = given
+			return checkTemplates(templates.Config{Locale: given})
+		},
+		show: func() string { return *into },
+	}
 }
 
 func urlSchemes(into *[]string) value {
-	return value{"comma-separated schemes, such as shop,whatsapp", func(given string) error {
-		*into = slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(strings.ToLower(given), ",", " ")))
-		return checkTemplates(templates.Config{URLSchemes: *into})
-	}, func() string { return commas(*into) }}
+	return value{
+		form: "comma-separated schemes, such as shop,whatsapp",
+		read: func(given string) error {
+			*into = slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(strings.ToLower(given), ",", " ")))
+			return checkTemplates(templates.Config{URLSchemes: *into})
+		},
+		show: func() string { return commas(*into) },
+	}
 }
 
 // checkTemplates validates cfg without reading a file.
@@ -41,7 +49,7 @@ func checkTemplates(cfg templates.Config) error {
 func (c *checker) checkTemplatesDir() {
 	for _, name := range []string{"TEMPLATES_LOCALE", "TEMPLATES_URL_SCHEMES"} {
 		if c.given[name] != "" && c.given["TEMPLATES_DIR"] == "" {
-			c.s.Warnings = append(c.s.Warnings, name+" is ignored because TEMPLATES_DIR is not set")
+			c.warn(name + " is ignored because TEMPLATES_DIR is not set")
 		}
 	}
 }

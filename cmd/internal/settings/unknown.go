@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"regexp"
 	"slices"
@@ -79,9 +78,18 @@ var safeguardNames = []struct {
 		safeguardName(`(ALLOWED|ALLOW)_(EMAILS|EMAIL_DOMAINS|NUMBERS|PHONE_NUMBERS|COUNTRIES|COUNTRY_CODES)|(EMAIL|SMS|RECIPIENTS?)_(ALLOW_?LIST|WHITELIST|ALLOWED_DOMAINS)`),
 		"use ALLOWED_RECIPIENTS or PROVIDER_<CHANNEL>_ALLOWED_RECIPIENTS",
 	},
-	{safeguardName(`(DAILY_)?BUDGETS?(_DAILY)?|DAILY_(LIMIT|QUOTA)`), "budgets are stored with: notifyq budgets set CHANNEL -daily NUMBER"},
-	{safeguardName(`(DEFAULT_)?TENANT_(LIMITS?|QUOTAS?|RATE(_LIMIT)?|BACKLOG|DAILY_(LIMIT|QUOTA))`), "tenant limits are stored with: notifyq limits set -defaults"},
-	{safeguardName(`(EXPIRES?_AFTER|(JOB|NOTIFICATION|MESSAGE)_(TTL|EXPIRY))`), "an expiry is stored with: notifyq policies set CATEGORY"},
+	{
+		safeguardName(`(DAILY_)?BUDGETS?(_DAILY)?|DAILY_(LIMIT|QUOTA)`),
+		"budgets are stored with: notifyq budgets set CHANNEL -daily NUMBER",
+	},
+	{
+		safeguardName(`(DEFAULT_)?TENANT_(LIMITS?|QUOTAS?|RATE(_LIMIT)?|BACKLOG|DAILY_(LIMIT|QUOTA))`),
+		"tenant limits are stored with: notifyq limits set -defaults",
+	},
+	{
+		safeguardName(`(EXPIRES?_AFTER|(JOB|NOTIFICATION|MESSAGE)_(TTL|EXPIRY))`),
+		"an expiry is stored with: notifyq policies set CATEGORY",
+	},
 	{
 		safeguardName(`(RECIPIENT_)?RATE_LIMIT(_MAX|_PER_(RECIPIENT|SECOND|MINUTE|HOUR|DAY))?`),
 		"use RATE_LIMIT_MAX for each recipient, or PROVIDER_<CHANNEL>_RATE_PER_SECOND for a channel",
@@ -152,7 +160,8 @@ func withoutChannels(given map[string]string, configured, loaded []notifyq.Chann
 }
 
 // prefixesOf returns how the variables of the channels and of their labelled accounts begin.
-func prefixesOf(given map[string]string, channels []notifyq.Channel) (found []string) {
+func prefixesOf(given map[string]string, channels []notifyq.Channel) []string {
+	var found []string
 	for _, channel := range channels {
 		setting := channelSetting(channel)
 		found = append(found, setting)
@@ -169,67 +178,96 @@ var providerLimit = regexp.MustCompile(`^(PROVIDER_[A-Z0-9]+)_\w+_(?:TIMEOUT_MS|
 // unknownVariables returns warnings for environment variables that look like mistyped or misnamed settings. It suggests only names
 // in rows, which excludes unused vendors.
 func unknownVariables(given map[string]string, rows []setting) []string {
-	known := make(map[string]bool, len(rows))
-	for i := range rows {
-		known[rows[i].name], known[rows[i].name+fileSuffix] = true, rows[i].secret
-	}
+	index := newSettingIndex(rows)
 
-	for _, row := range vendorRows(vendors.Values{}, everyVendor) {
-		known[row.name], known[row.name+fileSuffix] = true, row.secret
-	}
-
-	unserved := make(map[string]bool)
-	for _, channel := range builtIn { // another worker may serve it
-		name := channelSetting(channel)
-		unserved[name] = !known[name]
-		for _, row := range ownRows(name, &Own{}) {
-			known[row.name], known[row.name+fileSuffix] = true, row.secret
-		}
-	}
-
-	var found []string
-	for name := range given {
-		if known[name] || len(name) > maxNameBytes || isServiceLink(given[name]) || strings.HasPrefix(name, "AWS_") {
+	var warnings []string
+	for name, value := range given {
+		isForeign := isServiceLink(value) || strings.HasPrefix(name, "AWS_")
+		if index.known[name] || isForeign || len(name) > maxNameBytes {
 			continue
 		}
 
-		base, isFile := strings.CutSuffix(name, fileSuffix)
-		meant := misnamed(base, rows)
-		if meant == "" && byKubernetes(name) {
-			continue
-		}
-
-		meant = cmp.Or(meant, nearest(base, rows))
-		if isFile && known[meant+fileSuffix] {
-			meant += fileSuffix
-		}
-
-		switch limit := providerLimit.FindStringSubmatch(name); {
-		case limit != nil && unserved[limit[1]]:
-		case meant != "":
-			found = append(found, fmt.Sprintf("unknown environment variable %s; did you mean %s?", name, meant))
-		case safeguardRemedy(base) != "":
-			found = append(found, "unknown environment variable "+name+"; "+safeguardRemedy(base))
-		case limit != nil && known[limit[1]]:
-			found = append(found, "unknown environment variable "+name+"; per-provider limits apply only to the providers of a channel that has several")
-		case strings.HasPrefix(name, "PROVIDER_"):
-			found = append(found, "unknown environment variable "+name+"; per-channel settings apply only to channels listed in CHANNELS")
-		case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
-			found = append(found, "unknown environment variable "+name+"; the command help settings lists them")
+		if advice := index.advice(name); advice != "" {
+			warnings = append(warnings, "unknown environment variable "+name+"; "+advice)
 		}
 	}
 
-	slices.Sort(found)
-	return found[:min(len(found), maxWarnings)]
+	slices.Sort(warnings)
+	return warnings[:min(len(warnings), maxWarnings)]
 }
 
-// byKubernetes reports whether name looks like a Kubernetes service variable, such as WORKER_SERVICE_HOST.
-func byKubernetes(name string) bool {
+// settingIndex tells settings from other environment variables.
+type settingIndex struct {
+	rows     []setting       // the settings that may be suggested
+	known    map[string]bool // every valid name
+	unserved map[string]bool // the built-in channels that were not loaded, by channelSetting
+}
+
+func newSettingIndex(rows []setting) *settingIndex {
+	index := &settingIndex{rows: rows, known: map[string]bool{}, unserved: map[string]bool{}}
+	index.add(rows)
+	index.add(vendorRows(vendors.Values{}, everyVendor))
+
+	for _, channel := range builtIn { // another worker may serve it
+		name := channelSetting(channel)
+		index.unserved[name] = !index.known[name]
+		index.add(ownRows(name, &Own{}))
+	}
+	return index
+}
+
+func (x *settingIndex) add(rows []setting) {
+	for _, row := range rows {
+		x.known[row.name] = true
+		x.known[row.name+fileSuffix] = row.secret
+	}
+}
+
+// advice says what to do about an unknown variable. It returns "" if the variable is probably not meant for this process.
+func (x *settingIndex) advice(name string) string {
+	base, isFile := strings.CutSuffix(name, fileSuffix)
+	meant := misnamed(base, x.rows)
+	if meant == "" && isKubernetesVariable(name) {
+		return ""
+	}
+
+	limit := providerLimit.FindStringSubmatch(name)
+	if limit != nil && x.unserved[limit[1]] {
+		return ""
+	}
+
+	meant = cmp.Or(meant, nearest(base, x.rows))
+	if isFile && x.known[meant+fileSuffix] {
+		meant += fileSuffix
+	}
+	if meant != "" {
+		return "did you mean " + meant + "?"
+	}
+
+	if remedy := safeguardRemedy(base); remedy != "" {
+		return remedy
+	}
+
+	switch {
+	case limit != nil && x.known[limit[1]]:
+		return "per-provider limits apply only to the providers of a channel that has several"
+	case strings.HasPrefix(name, "PROVIDER_"):
+		return "per-channel settings apply only to channels listed in CHANNELS"
+	case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
+		return "the command help settings lists them"
+	default:
+		return ""
+	}
+}
+
+// isKubernetesVariable reports whether name looks like a Kubernetes service variable, such as WORKER_SERVICE_HOST.
+func isKubernetesVariable(name string) bool {
 	return strings.Contains(name, "_SERVICE_") || strings.HasSuffix(name, "_PORT") || strings.Contains(name, "_PORT_")
 }
 
-func nearest(name string, rows []setting) (found string) {
+func nearest(name string, rows []setting) string {
 	least := maxDistance + 1
+	var found string
 	for i := range rows {
 		known := rows[i].name
 		if min(len(name), len(known)) < minLength {

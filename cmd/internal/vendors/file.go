@@ -41,7 +41,7 @@ func fixJSON(text string) string {
 		case c == '\n' && quoted:
 			fixed.WriteString(`\n`)
 		case c == '\r':
-		// Drop the carriage returns of Windows line endings.
+			// Drop the carriage returns of Windows line endings.
 		case c == '"':
 			quoted = !quoted
 			fixed.WriteByte(c)

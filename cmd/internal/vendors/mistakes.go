@@ -108,8 +108,14 @@ var awsKeys = remedy{
 // remedies has a list for each kind of provider. The first match applies.
 var remedies = map[string][]remedy{
 	"smtp": {
-		{codes: "5.7.139", text: "Microsoft 365 needs OAuth: set SMTP_TOKEN_URL and SMTP_TOKEN_SCOPE, and allow SMTP AUTH for the user in SMTP_URL"},
-		{codes: "535 5.7.3 5.7.8", text: "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user"},
+		{
+			codes: "5.7.139",
+			text:  "Microsoft 365 needs OAuth: set SMTP_TOKEN_URL and SMTP_TOKEN_SCOPE, and allow SMTP AUTH for the user in SMTP_URL",
+		},
+		{
+			codes: "535 5.7.3 5.7.8",
+			text:  "check the login in SMTP_URL; with OAuth, check SMTP_TOKEN_SCOPE and that the application may send as that user",
+		},
 		// These replies have no enhanced code, so they may concern the client.
 		{
 			codes:     "550 553 554",
@@ -119,7 +125,10 @@ var remedies = map[string][]remedy{
 	},
 	"http": {{text: "check the user and password in PROVIDER_URL, and the gateway's account"}},
 	"resend": {
-		{codes: "401 missing_api_key invalid_api_key restricted_api_key suspended_api_key invalid_permission", text: "RESEND_API_KEY must be a key (re_…) with sending access"},
+		{
+			codes: "401 missing_api_key invalid_api_key restricted_api_key suspended_api_key invalid_permission",
+			text:  "RESEND_API_KEY must be a key (re_…) with sending access",
+		},
 		{codes: "daily_quota_exceeded monthly_quota_exceeded", text: "wait for the quota, or raise it in Resend"},
 		{text: "verify the domain of RESEND_FROM in Resend, and check that RESEND_API_KEY may send from it"},
 	},
@@ -130,45 +139,75 @@ var remedies = map[string][]remedy{
 		{text: "check that the account of POSTMARK_TOKEN is approved and may send"},
 	},
 	"sendgrid": {
-		{codes: "400 403", text: "verify SENDGRID_FROM under Sender Authentication, and give SENDGRID_API_KEY the Mail Send permission"},
+		{
+			codes: "400 403",
+			text:  "verify SENDGRID_FROM under Sender Authentication, and give SENDGRID_API_KEY the Mail Send permission",
+		},
 		{text: "SENDGRID_API_KEY must be the whole key (SG.…) of an account with credit; an EU subuser needs SENDGRID_URL=https://api.eu.sendgrid.com"},
 	},
 	"mailgun": {
-		{codes: "401 404", text: "check MAILGUN_API_KEY and MAILGUN_DOMAIN; MAILGUN_URL must be https://api.eu.mailgun.net for an EU domain, and unset for a US one"},
+		{
+			codes: "401 404",
+			text:  "check MAILGUN_API_KEY and MAILGUN_DOMAIN; MAILGUN_URL must be https://api.eu.mailgun.net for an EU domain, and unset for a US one",
+		},
 		{text: "check MAILGUN_FROM, and that MAILGUN_DOMAIN is verified; a sandbox domain sends only to its authorized recipients"},
 	},
 	"ses": {
 		noAWSKeys, awsKeys,
-		{codes: "MessageRejected MailFromDomainNotVerifiedException", text: "verify SES_FROM in the region SES_REGION; in the sandbox, verify the recipient too"},
-		{codes: "NotFoundException BadRequestException ConfigurationSetDoesNotExist", text: "SES_CONFIGURATION_SET and any template must exist in the region SES_REGION"},
+		{
+			codes: "MessageRejected MailFromDomainNotVerifiedException",
+			text:  "verify SES_FROM in the region SES_REGION; in the sandbox, verify the recipient too",
+		},
+		{
+			codes: "NotFoundException BadRequestException ConfigurationSetDoesNotExist",
+			text:  "SES_CONFIGURATION_SET and any template must exist in the region SES_REGION",
+		},
 		{text: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role must allow ses:SendEmail and ses:SendRawEmail"},
 	},
 	"sns": {
 		noAWSKeys, awsKeys,
-		{codes: "InvalidParameter UserError", text: "SNS_FROM must be one of the account's numbers or sender IDs in the region SNS_REGION"},
+		{
+			codes: "InvalidParameter UserError",
+			text:  "SNS_FROM must be one of the account's numbers or sender IDs in the region SNS_REGION",
+		},
 		{text: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role must allow sns:Publish"},
 	},
 	"twilio": {
-		{codes: "401 20003 20008", text: "TWILIO_SECRET must be the live auth token of TWILIO_ACCOUNT_SID, or the secret of TWILIO_API_KEY_SID if that is set"},
+		{
+			codes: "401 20003 20008",
+			text:  "TWILIO_SECRET must be the live auth token of TWILIO_ACCOUNT_SID, or the secret of TWILIO_API_KEY_SID if that is set",
+		},
 		{codes: "21609", text: "TWILIO_STATUS_URL, or else PUBLIC_URL, must be a public URL"},
 		{codes: "572006", text: "upgrade the account of TWILIO_ACCOUNT_SID; a trial cannot send your own text"},
-		{codes: "21408 21608 572002", text: "enable the country in Twilio's geo permissions; a trial account sends only to verified numbers"},
+		{
+			codes: "21408 21608 572002",
+			text:  "enable the country in Twilio's geo permissions; a trial account sends only to verified numbers",
+		},
 		{text: "check that the account is active, and that TWILIO_FROM is one of its senders; a number begins with + and the country code"},
 	},
 	"vonage": {
-		{codes: "4 401", text: "check VONAGE_API_KEY and VONAGE_API_SECRET; the key is the shorter one, and the signature secret does not work"},
+		{
+			codes: "4 401",
+			text:  "check VONAGE_API_KEY and VONAGE_API_SECRET; the key is the shorter one, and the signature secret does not work",
+		},
 		{codes: "15", text: "VONAGE_FROM must be one of the account's numbers, or a sender ID in a country that allows it"},
 		{codes: "29", text: "add the recipient to the trial account's test numbers, or add credit"},
 		{text: "check the account's balance, VONAGE_API_KEY, VONAGE_API_SECRET, VONAGE_FROM and VONAGE_STATUS_URL"},
 	},
 	"fcm": {
 		{codes: "SENDER_ID_MISMATCH", text: "FCM_SERVICE_ACCOUNT and FCM_PROJECT_ID must belong to the app's Firebase project"},
-		{codes: "THIRD_PARTY_AUTH_ERROR APNS_AUTH_ERROR", text: "upload the APNs key or the Web Push key in the Firebase project's settings"},
+		{
+			codes: "THIRD_PARTY_AUTH_ERROR APNS_AUTH_ERROR",
+			text:  "upload the APNs key or the Web Push key in the Firebase project's settings",
+		},
 		{
 			codes: "PERMISSION_DENIED SERVICE_DISABLED CONSUMER_INVALID RESOURCE_PROJECT_INVALID",
 			text:  "check FCM_PROJECT_ID, enable the Firebase Cloud Messaging API in that project, and allow FCM_SERVICE_ACCOUNT to use it",
 		},
-		{codes: noCode, text: "set FCM_SERVICE_ACCOUNT to a service account's key file, and check that the worker can reach Google"},
+		{
+			codes: noCode,
+			text:  "set FCM_SERVICE_ACCOUNT to a service account's key file, and check that the worker can reach Google",
+		},
 		{text: "FCM_SERVICE_ACCOUNT must have a key that has not been deleted; also check the clock"},
 	},
 	"apns": {
@@ -176,7 +215,10 @@ var remedies = map[string][]remedy{
 			codes: "BadDeviceToken BadEnvironmentKeyInToken BadEnvironmentKeyIdInToken",
 			text:  "APNS_URL must be https://api.sandbox.push.apple.com for a development build, and unset for TestFlight and the App Store; APNS_KEY must allow that environment",
 		},
-		{codes: "BadTopic TopicDisallowed DeviceTokenNotForTopic InvalidPushType", text: "APNS_TOPIC must be the app's bundle ID without the team ID, followed by .voip if APNS_TYPE is voip"},
+		{
+			codes: "BadTopic TopicDisallowed DeviceTokenNotForTopic InvalidPushType",
+			text:  "APNS_TOPIC must be the app's bundle ID without the team ID, followed by .voip if APNS_TYPE is voip",
+		},
 		{text: "APNS_KEY_ID must be the ID in the name of APNS_KEY's file, and APNS_TEAM_ID the team that owns it"},
 	},
 	"webpush": {
