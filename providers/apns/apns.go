@@ -104,9 +104,8 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("apns", responses, read)
 	api.InvalidSince = invalidSince
 	api.UseTransport(cfg.Transport)
-	cfg.Key = secret.Clean(cfg.Key)
 
-	key, err := es256.ParseKey(cfg.Key)
+	key, err := es256.ParseKey(secret.Clean(cfg.Key))
 	if err != nil {
 		return nil, api.Invalid("Key", err.Error())
 	}
@@ -132,7 +131,7 @@ func New(cfg Config) (*Provider, error) {
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 		return cfg.request(ctx, d, tokens)
 	}
-	return &Provider{api}, nil
+	return &Provider{api: api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -168,7 +167,7 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 		return message{}, err
 	}
 
-	m, body := message{Payload: p, kind: c.Type}, p.DataWith(d.Key.String())
+	body := p.DataWith(d.Key.String())
 	if _, taken := body["aps"]; taken {
 		return message{}, payload.Invalid("data", "must not have the member aps")
 	}
@@ -178,39 +177,48 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 		body["aps"] = map[string]any{"alert": shown}
 	}
 
+	// The payload's own members may replace anything but the delivery key.
 	if err := payload.Merge(body, "apns", p.APNs); err != nil {
 		return message{}, err
 	}
+	body[push.Key] = d.Key.String()
 
 	aps, ok := body["aps"].(map[string]any)
 	if !ok {
 		return message{}, payload.Invalid("apns", "must set aps to an object or omit it")
 	}
 
-	body[push.Key] = d.Key.String()
-	if m.kind == "" {
-		m.kind = Alert
-		if aps["alert"] == nil && aps["sound"] == nil && aps["badge"] == nil {
-			m.kind = Background
-		}
-	}
-
-	most := size.APNsBytes
-	if m.kind == Background {
+	kind := c.pushType(aps)
+	if kind == Background {
 		aps["content-available"] = 1
 	}
-	if m.kind == VoIP {
-		most = size.APNsVoIPBytes
-	}
 
-	m.body, err = vendorapi.JSON(body)
+	encoded, err := vendorapi.JSON(body)
 	if err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it
 	}
-	if len(m.body) > most {
-		return message{}, payload.Invalid("", fmt.Sprintf("must be at most %d bytes for Apple", most))
+
+	maxBytes := size.APNsBytes
+	if kind == VoIP {
+		maxBytes = size.APNsVoIPBytes
 	}
-	return m, nil
+	if len(encoded) > maxBytes {
+		return message{}, payload.Invalid("", fmt.Sprintf("must be at most %d bytes for Apple", maxBytes))
+	}
+
+	return message{Payload: p, body: encoded, kind: kind}, nil
+}
+
+func (c Config) pushType(aps map[string]any) string {
+	if c.Type != "" {
+		return c.Type
+	}
+
+	silent := aps["alert"] == nil && aps["sound"] == nil && aps["badge"] == nil
+	if silent {
+		return Background
+	}
+	return Alert
 }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*http.Request, error) {
@@ -234,19 +242,17 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*ht
 		return nil, err
 	}
 
-	for name, value := range map[string]string{
-		"authorization":    "bearer " + token,
-		"apns-topic":       c.Topic,
-		"apns-push-type":   m.kind,
-		"apns-id":          d.Key.String(),
-		"apns-collapse-id": m.Collapse(d.Key.String()),
-	} {
-		req.Header.Set(name, value)
-	}
+	req.Header.Set("authorization", "bearer "+token)
+	req.Header.Set("apns-topic", c.Topic)
+	req.Header.Set("apns-push-type", m.kind)
+	req.Header.Set("apns-id", d.Key.String())
+	req.Header.Set("apns-collapse-id", m.Collapse(d.Key.String()))
 
-	if m.kind == Background {
+	priority := push.UrgencyOf(d.Priority).APNs
+	switch {
+	case m.kind == Background:
 		req.Header.Set("apns-priority", "5") // required for background pushes
-	} else if priority := push.UrgencyOf(d.Priority).APNs; priority != "" && m.kind == Alert {
+	case m.kind == Alert && priority != "":
 		req.Header.Set("apns-priority", priority)
 	}
 
@@ -265,7 +271,10 @@ func read(header http.Header, body []byte) (id, code string) {
 // invalidSince reads the timestamp of a 410 response. A token that the device registered after it is valid again.
 func invalidSince(body []byte) time.Time {
 	var found struct{ Timestamp int64 }
-	if json.Unmarshal(body, &found) != nil || found.Timestamp <= 0 {
+	if err := json.Unmarshal(body, &found); err != nil {
+		return time.Time{}
+	}
+	if found.Timestamp <= 0 {
 		return time.Time{}
 	}
 	return time.UnixMilli(found.Timestamp).UTC()
@@ -274,8 +283,8 @@ func invalidSince(body []byte) time.Time {
 // Apple requires a new token every 20 to 60 minutes, shared by all users of a key.
 const (
 	renewEvery = 30 * time.Minute
-	// atLeast backdates tokens to tolerate a fast clock.
-	atLeast = 5 * time.Minute
+	// backdateBy tolerates a fast clock.
+	backdateBy = 5 * time.Minute
 )
 
 // tokens gives all workers the same token without coordination: the issue time is rounded and the signature is
@@ -291,7 +300,8 @@ type tokens struct {
 }
 
 func (t *tokens) get(now time.Time) (string, error) {
-	since := now.Add(-atLeast).Truncate(renewEvery)
+	since := now.Add(-backdateBy).Truncate(renewEvery)
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -299,7 +309,9 @@ func (t *tokens) get(now time.Time) (string, error) {
 		return t.last, nil
 	}
 
-	token, err := es256.Token(t.key, map[string]any{"alg": "ES256", "kid": t.keyID}, map[string]any{"iss": t.teamID, "iat": since.Unix()})
+	header := map[string]any{"alg": "ES256", "kid": t.keyID}
+	claims := map[string]any{"iss": t.teamID, "iat": since.Unix()}
+	token, err := es256.Token(t.key, header, claims)
 	if err != nil {
 		return "", notifyq.Misconfigured(err)
 	}

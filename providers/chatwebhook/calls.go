@@ -31,7 +31,30 @@ type webhookCalls struct {
 
 // begin waits for a call's turn. The caller must call end, unless there is an error.
 func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
+	hook := c.join(url)
+
+	select {
+	case hook.running <- struct{}{}:
+		return func() {
+			<-hook.running
+			c.leave(url, hook)
+		}, nil
+
+	case <-time.After(maxWait):
+		c.leave(url, hook)
+		return nil, notifyq.RetryAfter(notifyq.NotSent(errBusy), maxWait)
+
+	case <-ctx.Done():
+		c.leave(url, hook)
+		return nil, notifyq.NotSent(errors.Join(errBusy, ctx.Err()))
+	}
+}
+
+// join returns a webhook's entry, which exists until its last user leaves.
+func (c *calls) join(url string) *webhookCalls {
 	c.mu.Lock()
+	defer c.mu.Unlock()
+
 	hook := c.byURL[url]
 	if hook == nil {
 		hook = &webhookCalls{running: make(chan struct{}, maxCalls)}
@@ -39,29 +62,15 @@ func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
 	}
 
 	hook.users++
-	c.mu.Unlock()
+	return hook
+}
 
-	leave := func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		hook.users--
-		if hook.users == 0 {
-			delete(c.byURL, url)
-		}
+func (c *calls) leave(url string, hook *webhookCalls) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	hook.users--
+	if hook.users == 0 {
+		delete(c.byURL, url)
 	}
-
-	select {
-	case hook.running <- struct{}{}:
-		return func() {
-			<-hook.running
-			leave()
-		}, nil
-	case <-time.After(maxWait):
-		err = notifyq.RetryAfter(notifyq.NotSent(errBusy), maxWait)
-	case <-ctx.Done():
-		err = notifyq.NotSent(errors.Join(errBusy, ctx.Err()))
-	}
-
-	leave()
-	return nil, err
 }

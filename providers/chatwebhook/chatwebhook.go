@@ -15,8 +15,8 @@
 //
 // # Duplicates
 //
-// Chats ignore the delivery key in the Idempotency-Key header. If a request gets no response or a 5xx other than 503, the outcome is ambiguous: the job's
-// OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
+// Chats ignore the delivery key in the Idempotency-Key header. If a request gets no response or a 5xx other than 503, the
+// outcome is ambiguous: the job's OnAmbiguous policy either retries it, risking a duplicate, or dead-letters it.
 //
 // # SSRF protection
 //
@@ -43,6 +43,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/chathook"
+	"github.com/notifyq/notifyq/internal/wire/httpclient"
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
@@ -72,31 +73,38 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a *notifyq.InvalidError.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New(name, responses, read)
-	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, func(host string) bool { return chathook.OfHost(host) != chathook.Other })
+	api.WaitInBody = retryAfter
+
+	isKnownChat := func(host string) bool { return chathook.OfHost(host) != chathook.Other }
+	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, isKnownChat)
 	if err != nil {
 		return nil, err
 	}
 
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-		m, err := parse(d.Payload)
-		if err != nil {
-			return nil, err
-		}
+		return buildRequest(ctx, d, guard)
+	}
+	return &Provider{api: api, calls: calls{byURL: map[string]*webhookCalls{}}}, nil
+}
 
-		target, rule := guard.SecureTarget(m.url)
-		if rule != "" {
-			return nil, fmt.Errorf("the webhook's URL %s", rule)
-		}
-
-		req, err := m.request(ctx, target)
-		if err == nil {
-			vendorapi.SetKey(req, d.Key.String())
-		}
-		return req, err
+func buildRequest(ctx context.Context, d notifyq.Delivery, guard httpclient.Guard) (*http.Request, error) {
+	m, err := parse(d.Payload)
+	if err != nil {
+		return nil, err
 	}
 
-	api.WaitInBody = retryAfter
-	return &Provider{api: api, calls: calls{byURL: map[string]*webhookCalls{}}}, nil
+	target, rule := guard.SecureTarget(m.url)
+	if rule != "" {
+		return nil, fmt.Errorf("the webhook's URL %s", rule)
+	}
+
+	req, err := m.request(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+
+	vendorapi.SetKey(req, d.Key.String())
+	return req, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the rule but
@@ -112,13 +120,17 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 // Deliver posts one message. See docs/providers/chatwebhook.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.post(ctx, d)
-	// Many tenants share a host, and any of them can make their own webhooks fail.
-	return receipt, notifyq.WithScope(err, notifyq.ScopeRecipient)
+	if err != nil {
+		// Many tenants share a host, and any of them can make their own webhooks fail.
+		return notifyq.Receipt{}, notifyq.WithScope(err, notifyq.ScopeRecipient)
+	}
+	return receipt, nil
 }
 
 func (p *Provider) post(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	if ctx.Err() == nil && strictjson.Valid(d.Payload) { // otherwise the API reports the error
-		end, err := p.calls.begin(ctx, chathook.URL(strictjson.Member(d.Payload, "subscription")))
+		url := chathook.URL(strictjson.Member(d.Payload, "subscription"))
+		end, err := p.calls.begin(ctx, url)
 		if err != nil {
 			return notifyq.Receipt{}, err
 		}

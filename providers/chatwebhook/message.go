@@ -25,49 +25,52 @@ type message struct {
 	body    object
 }
 
-func parse(raw json.RawMessage) (m message, err error) {
+func parse(raw json.RawMessage) (message, error) {
 	given := map[string]json.RawMessage{}
-	err = payload.EachMember(raw, func(name string, value json.RawMessage) error {
+	err := payload.EachMember(raw, func(name string, value json.RawMessage) error {
 		given[name] = value
 		return nil
 	})
 	if err != nil {
-		return m, err
+		return message{}, err
 	}
 
-	m.url = chathook.URL(given["subscription"])
-	if m.url == "" {
-		return m, payload.Invalid("subscription", `must have the webhook's URL, as in {"url":"https://…"}`)
+	webhookURL := chathook.URL(given["subscription"])
+	if webhookURL == "" {
+		return message{}, payload.Invalid("subscription", `must have the webhook's URL, as in {"url":"https://…"}`)
 	}
-
-	if _, rule := httpclient.Anywhere.SecureTarget(m.url); rule != "" {
-		return m, payload.Invalid("subscription.url", rule)
+	if _, rule := httpclient.Anywhere.SecureTarget(webhookURL); rule != "" {
+		return message{}, payload.Invalid("subscription.url", rule)
 	}
+	service := chathook.Of(webhookURL)
 
-	m.service = chathook.Of(m.url)
-	text := ""
+	var text string
 	if !members.IsEmpty(given["text"]) || !members.IsEmpty(given["body"]) {
 		text, err = sms.Parse(raw, size.SlackCharacters)
 		if err != nil {
-			return m, err
+			return message{}, err
 		}
 	}
 
-	m.body = bodyOf(m.service, text)
-	if m.service == chathook.Slack || m.service == chathook.Other {
-		err = payload.Merge(m.body, "slack", given["slack"])
+	body := bodyOf(service, text)
+	if service == chathook.Slack || service == chathook.Other {
+		if err := payload.Merge(body, "slack", given["slack"]); err != nil {
+			return message{}, err
+		}
 	}
-	if err == nil {
-		err = payload.Merge(m.body, chathook.Member, given[chathook.Member])
+	if err := payload.Merge(body, chathook.Member, given[chathook.Member]); err != nil {
+		return message{}, err
 	}
-	if err == nil && len(m.body) == 0 {
-		err = payload.Invalid("text", "or "+chathook.Member+" is required")
-	}
-	if m.service == chathook.Discord && m.body["allowed_mentions"] == nil { // Discord has no escape for a mention
-		m.body["allowed_mentions"] = object{"parse": []string{}}
+	if len(body) == 0 {
+		return message{}, payload.Invalid("text", "or "+chathook.Member+" is required")
 	}
 
-	return m, err
+	// Discord has no escape for a mention, so they are off by default.
+	if service == chathook.Discord && body["allowed_mentions"] == nil {
+		body["allowed_mentions"] = object{"parse": []string{}}
+	}
+
+	return message{url: webhookURL, service: service, body: body}, nil
 }
 
 // bodyOf returns the request that shows a text, which may be empty.
@@ -84,7 +87,8 @@ func bodyOf(service chathook.Service, text string) object {
 			"version": "1.4",
 			"body":    []object{{"type": "TextBlock", "text": text, "wrap": true}},
 		}
-		return object{"type": "message", "attachments": []object{{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}}}
+		attachment := object{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}
+		return object{"type": "message", "attachments": []object{attachment}}
 	}
 
 	return object{"text": text}
@@ -96,8 +100,8 @@ func (m message) request(ctx context.Context, target *url.URL) (*http.Request, e
 		for _, suffix := range []string{"/", "/slack", "/github"} {
 			target.Path = strings.TrimSuffix(target.Path, suffix)
 		}
-
 		target.RawPath = ""
+
 		query := target.Query()
 		query.Set("wait", "true") // otherwise Discord responds before it has saved the message
 

@@ -24,7 +24,8 @@ const (
 	deleted  = "10015, no_service, WorkflowNotFound"
 	disabled = "no_active_hooks, WorkflowTriggerIsNotEnabled"
 
-	maxDiscordCode = 999_999
+	maxDiscordCode    = 999_999
+	maxSlackCodeBytes = 64
 )
 
 var dead = vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid}
@@ -107,9 +108,12 @@ func read(_ http.Header, body []byte) (id, code string) {
 		OK      *bool
 		Success *bool
 	}
-
 	_ = json.Unmarshal(body, &found) // it skips the members of other types
-	switch word := string(bytes.TrimSpace(body[:min(len(body), 64)])); {
+
+	head := body[:min(len(body), maxSlackCodeBytes)]
+	word := string(bytes.TrimSpace(head))
+
+	switch {
 	case slices.Contains(knownCodes, word): // Slack
 		return "", word
 	case slices.Contains(knownCodes, found.Error.Code):
@@ -131,5 +135,8 @@ func retryAfter(body []byte) time.Duration {
 		Seconds float64 `json:"retry_after"`
 	}
 	_ = json.Unmarshal(body, &found)
-	return time.Duration(min(max(found.Seconds, 0), (24*time.Hour).Seconds()) * float64(time.Second))
+
+	const maxDelay = 24 * time.Hour
+	seconds := min(max(found.Seconds, 0), maxDelay.Seconds())
+	return time.Duration(seconds * float64(time.Second))
 }

@@ -36,6 +36,7 @@ import (
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/policy/members"
 	"github.com/notifyq/notifyq/internal/wire/size"
+	"github.com/notifyq/notifyq/providers/internal/credentials"
 	"github.com/notifyq/notifyq/providers/internal/payload"
 	"github.com/notifyq/notifyq/providers/internal/push"
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
@@ -74,7 +75,8 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("fcm", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = vendorapi.ErrorMessage
-	url, err := api.Endpoint(cfg.URL, DefaultURL)
+
+	baseURL, err := api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
@@ -84,30 +86,8 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-		m, err := message(d)
-		if err != nil {
-			return nil, err
-		}
-
-		grant, err := grants.Get(ctx)
-		if err != nil {
-			return nil, err
-		}
-
-		req, err := vendorapi.PostJSON(ctx, url+"/v1/projects/"+grant.project+"/messages:send", map[string]any{"message": m})
-		if err != nil {
-			return nil, err
-		}
-
-		req.Header.Set("Authorization", "Bearer "+grant.token)
-		if grant.quotaProject != "" {
-			req.Header.Set("X-Goog-User-Project", grant.quotaProject)
-		}
-		return req, nil
-	}
-
-	return &Provider{api}, nil
+	api.Build = sender{baseURL: baseURL, grants: grants}.request
+	return &Provider{api: api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -131,6 +111,35 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
+type sender struct {
+	baseURL string
+	grants  *credentials.Cache[grant]
+}
+
+func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
+	m, err := message(d)
+	if err != nil {
+		return nil, err
+	}
+
+	grant, err := s.grants.Get(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	url := s.baseURL + "/v1/projects/" + grant.project + "/messages:send"
+	req, err := vendorapi.PostJSON(ctx, url, map[string]any{"message": m})
+	if err != nil {
+		return nil, err
+	}
+
+	req.Header.Set("Authorization", "Bearer "+grant.token)
+	if grant.quotaProject != "" {
+		req.Header.Set("X-Goog-User-Project", grant.quotaProject)
+	}
+	return req, nil
+}
+
 func message(d notifyq.Delivery) (map[string]any, error) {
 	p, err := push.Parse(d.Payload, "fcm")
 	if err != nil {
@@ -138,7 +147,8 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	}
 
 	for name := range p.Data {
-		if name == "from" || name == "message_type" || strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm") {
+		reservedPrefix := strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm")
+		if reservedPrefix || name == "from" || name == "message_type" {
 			return nil, payload.Invalid("data", "must not use reserved keys: from, message_type, or keys beginning with google or gcm")
 		}
 	}
@@ -146,7 +156,11 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	key := d.Key.String()
 	android := map[string]any{}
 	headers := map[string]any{"apns-collapse-id": p.Collapse(key)}
-	m := map[string]any{"data": p.DataWith(key), "android": android, "apns": map[string]any{"headers": headers}}
+	m := map[string]any{
+		"data":    p.DataWith(key),
+		"android": android,
+		"apns":    map[string]any{"headers": headers},
+	}
 	if shown := p.Shown(); len(shown) > 0 {
 		m["notification"] = shown
 		android["notification"] = map[string]any{"tag": p.Collapse(key)}
@@ -158,8 +172,8 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if err := payload.Merge(m, "fcm", p.FCM); err != nil {
 		return nil, err
 	}
-
 	addUrgency(m, p, d)
+
 	if m["topic"] != nil || m["condition"] != nil {
 		return nil, payload.Invalid("fcm", "must not have topic or condition: the recipient is a device")
 	}
@@ -168,9 +182,9 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	if !ok {
 		return nil, payload.Invalid("fcm", "must set data to an object or omit it")
 	}
-
 	data[push.Key] = key
 	m["token"] = d.Recipient
+
 	if size.FCMSize(m["notification"])+size.FCMSize(data) > size.FCMBytes {
 		return nil, payload.Invalid("", "must have at most 4,096 bytes of notification and data")
 	}
@@ -191,7 +205,6 @@ func read(_ http.Header, body []byte) (id, code string) {
 			}
 		}
 	}
-
 	_ = json.Unmarshal(body, &found)
 
 	// INVALID_ARGUMENT is also the code of a bad payload, and not every response names the field.

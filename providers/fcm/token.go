@@ -41,12 +41,16 @@ var projectForm = lazyregexp.New(`^[a-z0-9.:-]{1,64}$`)
 // unfold replaces line breaks with spaces, because a shell may have expanded the \n in the key, which JSON forbids.
 var unfold = strings.NewReplacer("\r", " ", "\n", " ")
 
-// parseAccount's errors never quote the file.
+// parseAccount parses a service account key file. Its errors never quote the file.
 func parseAccount(api *vendorapi.API, text string) (account, error) {
+	errNotKeyFile := errors.New("must be the contents of a service account key file")
+
 	var a account
-	text = unfold.Replace(text)
-	if json.Unmarshal([]byte(text), &a) != nil || a.ClientEmail == "" || !projectForm.MatchString(a.ProjectID) {
-		return account{}, errors.New("must be the contents of a service account key file")
+	if err := json.Unmarshal([]byte(unfold.Replace(text)), &a); err != nil {
+		return account{}, errNotKeyFile
+	}
+	if a.ClientEmail == "" || !projectForm.MatchString(a.ProjectID) {
+		return account{}, errNotKeyFile
 	}
 
 	der := secret.PEMKey(a.PrivateKey)
@@ -54,15 +58,19 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 		return account{}, errors.New("must have a PEM-encoded private_key")
 	}
 
-	if key, err := x509.ParsePKCS8PrivateKey(der); err != nil {
+	key, err := x509.ParsePKCS8PrivateKey(der)
+	if err != nil {
 		return account{}, errors.New("must have a private_key in PKCS #8 format")
-	} else if _, ok := key.(*rsa.PrivateKey); !ok {
+	}
+	if _, ok := key.(*rsa.PrivateKey); !ok {
 		return account{}, errors.New("must have an RSA key as its private_key")
 	}
 
-	a.PrivateKey = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})) // the library needs intact PEM
-	var err error
-	a.TokenURI, err = api.Endpoint(cmp.Or(a.TokenURI, "https://oauth2.googleapis.com/token"), "")
+	// The library needs intact PEM.
+	a.PrivateKey = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+
+	tokenURI := cmp.Or(a.TokenURI, "https://oauth2.googleapis.com/token")
+	a.TokenURI, err = api.Endpoint(tokenURI, "")
 	if err != nil {
 		return account{}, errors.New("must have a token_uri that begins with https://")
 	}
@@ -70,7 +78,11 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 }
 
 // grant is an access token and the projects to use it with.
-type grant struct{ token, project, quotaProject string }
+type grant struct {
+	token        string
+	project      string
+	quotaProject string
+}
 
 // newGrants validates the credentials in cfg, and makes api discard a token that FCM rejects.
 func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error) {
@@ -87,14 +99,15 @@ func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error
 		find = a.credentials
 	}
 
-	cache := &credentials.Cache[grant]{Fetch: func(ctx context.Context) (grant, time.Time, error) {
+	fetch := func(ctx context.Context) (grant, time.Time, error) {
 		exchange := credentials.NewExchange(ctx, api.RoundTripper())
 		found, err := find(context.WithValue(ctx, oauth2.HTTPClient, exchange.Client()))
 		if err != nil {
 			return grant{}, time.Time{}, notifyq.Misconfigured(err)
 		}
 		return authorize(found, cfg.ProjectID, exchange)
-	}}
+	}
+	cache := &credentials.Cache[grant]{Fetch: fetch}
 
 	api.Refused = func(r vendorapi.Refusal) error {
 		if r.Status == http.StatusUnauthorized && r.Code != "THIRD_PARTY_AUTH_ERROR" {
@@ -135,9 +148,12 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 
 	var file struct{ Type google.CredentialsType }
 	_ = json.Unmarshal([]byte(text), &file)
+	if file.Type == "" {
+		return nil, errors.New(variable + ": not a Google credentials file")
+	}
 
 	found, err := google.CredentialsFromJSONWithType(ctx, []byte(text), file.Type, scope)
-	if err != nil || file.Type == "" {
+	if err != nil {
 		return nil, errors.New(variable + ": not a Google credentials file")
 	}
 	return found, nil
@@ -146,23 +162,35 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 // authorize requests an access token.
 func authorize(found *google.Credentials, project string, exchange *credentials.Exchange) (grant, time.Time, error) {
 	token, err := found.TokenSource.Token()
-	if err != nil || token.AccessToken == "" {
-		var body struct{ Error string }
-		if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
-			_ = json.Unmarshal(refusal.Body, &body)
-		}
-		noToken := notifyq.Misconfigured(errors.New("the token server returned no token"))
-		return grant{}, time.Time{}, cmp.Or(exchange.Failure(body.Error), noToken)
+	if err != nil {
+		return grant{}, time.Time{}, tokenError(exchange, err)
+	}
+	if token.AccessToken == "" {
+		return grant{}, time.Time{}, tokenError(exchange, nil)
 	}
 
 	var file struct {
 		QuotaProject string `json:"quota_project_id"` // required with a user's credentials
 	}
-
 	_ = json.Unmarshal(found.JSON, &file)
+
 	project = cmp.Or(project, found.ProjectID, os.Getenv("GOOGLE_CLOUD_PROJECT"), file.QuotaProject)
 	if !projectForm.MatchString(project) {
 		return grant{}, time.Time{}, notifyq.Misconfigured(errors.New("the credentials name no project: set the project ID"))
 	}
-	return grant{token.AccessToken, project, file.QuotaProject}, token.Expiry, nil
+
+	return grant{token: token.AccessToken, project: project, quotaProject: file.QuotaProject}, token.Expiry, nil
+}
+
+// tokenError explains why there is no token. Of the library's error, which may be nil, it keeps only the code.
+func tokenError(exchange *credentials.Exchange, err error) error {
+	var body struct{ Error string }
+	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		_ = json.Unmarshal(refusal.Body, &body)
+	}
+
+	if failure := exchange.Failure(body.Error); failure != nil {
+		return failure
+	}
+	return notifyq.Misconfigured(errors.New("the token server returned no token"))
 }

@@ -79,6 +79,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("mailgun", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.WaitInBody = func(body []byte) time.Duration { return waitInBody(body, time.Now()) }
+
 	var err error
 	cfg.Domain, err = mailaddr.ASCIIDomain(cfg.Domain)
 	if err != nil {
@@ -94,7 +95,7 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Provider{client}, nil
+	return &Provider{client: client}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the

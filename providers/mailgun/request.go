@@ -17,6 +17,8 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
+const maxOptionsBytes = 16 << 10
+
 var limits = emailapi.Limits{Vendor: "Mailgun", MaxMB: 25, Other: checkOptions}
 
 // checkOptions applies Mailgun's limit for headers and template variables together.
@@ -32,7 +34,7 @@ func checkOptions(e message.Email) error {
 		size += len(name) + len(value)
 	}
 
-	if size > 16<<10 {
+	if size > maxOptionsBytes {
 		return payload.Invalid(field, "must fit in Mailgun's limit of 16 KB for headers and variables")
 	}
 	return nil
@@ -60,29 +62,7 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 }
 
 func fill(form *multipart.Writer, m *email.Message) error {
-	fields := map[string]string{
-		"from":       emailapi.Join(m.From),
-		"to":         emailapi.Join(m.To),
-		"cc":         emailapi.Join(m.Cc...),
-		"bcc":        emailapi.Join(m.Bcc...),
-		"subject":    m.Subject,
-		"text":       m.Text,
-		"html":       m.HTML,
-		"h:Reply-To": emailapi.Join(m.ReplyTo...),
-		"v:notifyq":  m.Key,
-	}
-
-	if t := m.Template; t != nil { // the template supplies the body, but may lack a subject
-		fields["template"] = t.ID
-		fields["t:variables"] = string(t.Variables)
-		fields["text"] = ""
-		fields["html"] = ""
-	}
-
-	for name, value := range m.Headers {
-		fields["h:"+name] = value
-	}
-
+	fields := formFields(m)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if fields[name] == "" {
 			continue
@@ -93,24 +73,55 @@ func fill(form *multipart.Writer, m *email.Message) error {
 	}
 
 	for _, a := range m.Attachments {
-		field := "attachment"
-		name := a.Name
-		if a.ContentID != "" {
-			field, name = "inline", a.ContentID // Mailgun uses the file name as the Content-ID
-		}
-
-		part, err := form.CreatePart(textproto.MIMEHeader{
-			"Content-Disposition": {multipart.FileContentDisposition(field, name)},
-			"Content-Type":        {a.Type},
-		})
-		if err != nil {
-			return err
-		}
-
-		if _, err := part.Write(a.Content); err != nil {
+		if err := writeAttachment(form, a); err != nil {
 			return err
 		}
 	}
 
 	return form.Close()
+}
+
+func formFields(m *email.Message) map[string]string {
+	fields := map[string]string{
+		"from":       emailapi.Join(m.From),
+		"to":         emailapi.Join(m.To),
+		"cc":         emailapi.Join(m.Cc...),
+		"bcc":        emailapi.Join(m.Bcc...),
+		"subject":    m.Subject,
+		"h:Reply-To": emailapi.Join(m.ReplyTo...),
+		"v:notifyq":  m.Key,
+	}
+
+	if m.Template != nil { // the template supplies the body, but may lack a subject
+		fields["template"] = m.Template.ID
+		fields["t:variables"] = string(m.Template.Variables)
+	} else {
+		fields["text"] = m.Text
+		fields["html"] = m.HTML
+	}
+
+	for name, value := range m.Headers {
+		fields["h:"+name] = value
+	}
+	return fields
+}
+
+func writeAttachment(form *multipart.Writer, a message.Attachment) error {
+	field := "attachment"
+	name := a.Name
+	if a.ContentID != "" {
+		field = "inline"
+		name = a.ContentID // Mailgun uses the file name as the Content-ID
+	}
+
+	part, err := form.CreatePart(textproto.MIMEHeader{
+		"Content-Disposition": {multipart.FileContentDisposition(field, name)},
+		"Content-Type":        {a.Type},
+	})
+	if err != nil {
+		return err
+	}
+
+	_, err = part.Write(a.Content)
+	return err
 }

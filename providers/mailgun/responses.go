@@ -68,7 +68,8 @@ var responses = vendorapi.Responses{
 }
 
 var (
-	limitMessage   = regexp.MustCompile(`(?i)(recipient|request|rate|bytes)s?[a-z-]* limit( \(\d+\))? exceeded|try again (after|later)|enabled in \d+ seconds|on probation`)
+	limitMessage = regexp.MustCompile(`(?i)(recipient|request|rate|bytes)s?[a-z-]* limit( \(\d+\))? exceeded|` +
+		`try again (after|later)|enabled in \d+ seconds|on probation`)
 	senderMessage  = regexp.MustCompile(`(?i)^'?from'? parameter`)
 	accountMessage = regexp.MustCompile(`(?i)not allowed to send|test purposes only|activate your|business verification|domain not found|` +
 		`(account|domain)\b.* (disabled|suspended|unverified)`)
@@ -86,7 +87,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 		return strings.Trim(found.ID, "<>"), ""
 	}
 
-	switch text := vendorapi.ErrorMessage(body); {
+	text := vendorapi.ErrorMessage(body)
+	switch {
 	case limitMessage.MatchString(text):
 		code = "limit"
 	case senderMessage.MatchString(text):

@@ -47,17 +47,21 @@ func (c Config) batchRequest(ctx context.Context, url string, batch []*email.Mes
 	}
 
 	if batch[0].Template != nil {
-		return c.authorize(files.PostJSON(ctx, url, struct{ Messages []requestBody }{bodies}))
+		return c.post(ctx, url, &files, struct{ Messages []requestBody }{Messages: bodies})
 	}
 
-	return c.authorize(files.PostJSON(ctx, url, bodies))
+	return c.post(ctx, url, &files, bodies)
 }
 
 // splitBatch reads a response that has one result per email, in order.
 func splitBatch(body []byte, n int) []emailapi.Item {
 	items := make([]emailapi.Item, n)
+
 	var results []json.RawMessage
-	if json.Unmarshal(body, &results) != nil || len(results) != n {
+	if err := json.Unmarshal(body, &results); err != nil {
+		return items
+	}
+	if len(results) != n {
 		return items
 	}
 

@@ -40,7 +40,8 @@ func checkBodies(e message.Email) error {
 type requestBody struct {
 	From          string
 	To            string
-	Cc, Bcc       string            `json:",omitempty"`
+	Cc            string            `json:",omitempty"`
+	Bcc           string            `json:",omitempty"`
 	Subject       string            `json:",omitempty"`
 	TextBody      string            `json:",omitempty"`
 	HTMLBody      string            `json:"HtmlBody,omitempty"`
@@ -75,7 +76,7 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
-		body.Headers = append(body.Headers, header{name, m.Headers[name]})
+		body.Headers = append(body.Headers, header{Name: name, Value: m.Headers[name]})
 	}
 
 	for _, a := range m.Attachments {
@@ -86,16 +87,18 @@ func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestB
 		body.Attachments = append(body.Attachments, file)
 	}
 
-	if t := m.Template; t == nil {
+	if m.Template == nil {
 		body.Subject = m.Subject
 		body.TextBody = m.Text
 		body.HTMLBody = m.HTML
-	} else if id, err := strconv.ParseInt(t.ID, 10, 64); err == nil {
+		return body
+	}
+
+	body.TemplateModel = m.Template.Variables
+	if id, err := strconv.ParseInt(m.Template.ID, 10, 64); err == nil {
 		body.TemplateID = id
-		body.TemplateModel = t.Variables
 	} else {
-		body.TemplateAlias = t.ID
-		body.TemplateModel = t.Variables
+		body.TemplateAlias = m.Template.ID
 	}
 
 	return body
@@ -106,13 +109,19 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 	if m.Template != nil {
 		path = "/email/withTemplate"
 	}
+
 	var files emailapi.Files
-	return c.authorize(files.PostJSON(ctx, baseURL+path, c.newRequestBody(m, &files)))
+	body := c.newRequestBody(m, &files)
+	return c.post(ctx, baseURL+path, &files, body)
 }
 
-func (c Config) authorize(req *http.Request, err error) (*http.Request, error) {
-	if err == nil {
-		req.Header.Set("X-Postmark-Server-Token", c.Token)
+// post builds an authorized request with body as its JSON.
+func (c Config) post(ctx context.Context, url string, files *emailapi.Files, body any) (*http.Request, error) {
+	req, err := files.PostJSON(ctx, url, body)
+	if err != nil {
+		return nil, err
 	}
-	return req, err
+
+	req.Header.Set("X-Postmark-Server-Token", c.Token)
+	return req, nil
 }

@@ -146,8 +146,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 		Message   string
 		ErrorCode json.Number
 	}
-
 	_ = json.Unmarshal(body, &found)
+
 	code = found.ErrorCode.String()
 	if code == "300" && senderMessage.MatchString(found.Message) {
 		code += ".Sender"
@@ -160,7 +160,8 @@ func checkInactive(body []byte, m *email.Message) error {
 	_, inactive, _ := strings.Cut(vendorapi.ErrorMessage(body), "inactive addresses")
 	if emailapi.Mentions(inactive, m.To.Email) {
 		err := errors.New("postmark: the recipient is inactive; only the active cc and bcc addresses got the email")
-		return notifyq.WithCode(notifyq.Suppress(vendorapi.MayBeOptOut(err), notifyq.SuppressionBounce), "406")
+		err = notifyq.Suppress(vendorapi.MayBeOptOut(err), notifyq.SuppressionBounce)
+		return notifyq.WithCode(err, "406")
 	}
 
 	for _, address := range m.Recipients()[1:] {

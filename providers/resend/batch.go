@@ -33,7 +33,10 @@ func (p *Provider) CanBatch(d notifyq.Delivery) bool {
 	}
 
 	var found struct{ Attachments []struct{} }
-	return json.Unmarshal(d.Payload, &found) == nil && len(found.Attachments) == 0
+	if err := json.Unmarshal(d.Payload, &found); err != nil {
+		return false
+	}
+	return len(found.Attachments) == 0
 }
 
 func (c Config) batches() emailapi.Batches {
@@ -84,7 +87,7 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 	}
 
 	items := make([]emailapi.Item, n)
-	if json.Unmarshal(body, &found) != nil {
+	if err := json.Unmarshal(body, &found); err != nil {
 		return items
 	}
 

@@ -66,16 +66,21 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 		HTML:    m.HTML,
 		ReplyTo: emailapi.Addresses(m.ReplyTo...),
 		Headers: m.Headers,
-		Tags:    []tag{{"notifyq", m.Key}},
+		Tags:    []tag{{Name: "notifyq", Value: m.Key}},
 	}
 
 	m.MatchTypesToNames() // Resend accepts an email with a mismatch, but never delivers it
 	for _, a := range m.Attachments {
-		body.Attachments = append(body.Attachments, attachment{a.Name, files.Attach(m, a), a.Type, a.ContentID})
+		body.Attachments = append(body.Attachments, attachment{
+			Filename:    a.Name,
+			Content:     files.Attach(m, a),
+			ContentType: a.Type,
+			ContentID:   a.ContentID,
+		})
 	}
 
 	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
-		body.Template = &template{t.ID, scalarVariables(m)}
+		body.Template = &template{ID: t.ID, Variables: scalarVariables(m)}
 		body.Text = ""
 		body.HTML = ""
 	}
@@ -87,30 +92,35 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 func scalarVariables(m *email.Message) json.RawMessage {
 	var variables map[string]json.RawMessage
 	_ = json.Unmarshal(m.Template.Variables, &variables) // the payload's parser has checked it
+
 	changed := false
 	for name, value := range variables {
 		switch value[0] {
-		case 'n': // the template's fallback value applies
+		case 'n': // null, so the template's fallback value applies
 			delete(variables, name)
+			changed = true
+		case 't', 'f':
+			variables[name] = asJSONString(value)
+			changed = true
 		case '[', '{':
 			m.Warn("template.variables has a list or an object, which Resend does not support: it was sent as JSON text")
-			fallthrough
-		case 't', 'f':
-			text, _ := vendorapi.JSON(value)
-			variables[name], _ = vendorapi.JSON(string(text))
-		default:
-			continue
+			variables[name] = asJSONString(value)
+			changed = true
 		}
-
-		changed = true
 	}
-
 	if !changed {
 		return m.Template.Variables
 	}
 
 	encoded, _ := vendorapi.JSON(variables)
 	return encoded
+}
+
+// asJSONString turns a valid JSON value such as [1, 2] into the string "[1,2]".
+func asJSONString(value json.RawMessage) json.RawMessage {
+	compact, _ := vendorapi.JSON(value)
+	quoted, _ := vendorapi.JSON(string(compact))
+	return quoted
 }
 
 func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {

@@ -15,8 +15,8 @@ const (
 	errorCodes = "[errors](https://resend.com/docs/api-reference/errors)"
 	rateLimits = "[limits](https://resend.com/docs/api-reference/rate-limit)"
 	keys       = "[idempotency keys](https://resend.com/docs/dashboard/emails/idempotency-keys)"
-	// forgotten is the age at which the key may expire before the next attempt, up to an hour later.
-	forgotten = 23 * time.Hour
+	// maxKeyAge is the age at which the key may expire before the next attempt, up to an hour later.
+	maxKeyAge = 23 * time.Hour
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/resend.md shows the same table.
@@ -109,7 +109,7 @@ var responses = vendorapi.Responses{
 	},
 	{
 		Status:  "5xx",
-		After:   forgotten,
+		After:   maxKeyAge,
 		Outcome: vendorapi.Ambiguous,
 		Why:     "idempotency keys expire after 24 h",
 		Source:  keys,

@@ -68,13 +68,25 @@ type attachment struct {
 }
 
 func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+	var files emailapi.Files
+	body := newRequestBody(m, &files)
+
+	req, err := files.PostJSON(ctx, baseURL+"/v3/mail/send", body)
+	if err != nil {
+		return nil, err
+	}
+
+	req.Header.Set("Authorization", "Bearer "+c.Key)
+	return req, nil
+}
+
+func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 	body := requestBody{From: m.From, ReplyToList: distinct(m.ReplyTo), Headers: m.Headers}
 	if len(body.ReplyToList) == 1 {
 		body.ReplyTo = &body.ReplyToList[0]
 		body.ReplyToList = nil
 	}
 
-	var files emailapi.Files
 	for i, a := range m.Attachments {
 		mediaType, complete := supportedType(a)
 		if !complete {
@@ -85,7 +97,13 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 		if a.ContentID != "" {
 			disposition = "inline"
 		}
-		body.Attachments = append(body.Attachments, attachment{files.Attach(m, a), mediaType, a.Name, disposition, a.ContentID})
+		body.Attachments = append(body.Attachments, attachment{
+			Content:     files.Attach(m, a),
+			Type:        mediaType,
+			Filename:    a.Name,
+			Disposition: disposition,
+			ContentID:   a.ContentID,
+		})
 	}
 
 	person := personalization{
@@ -99,23 +117,20 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 		body.TemplateID = t.ID
 		person.TemplateData = t.Variables
 	} else {
-		body.Subject, body.Content = m.Subject, contents(m)
+		body.Subject = m.Subject
+		body.Content = contents(m)
 	}
 
 	body.Personalizations = []personalization{person}
-	req, err := files.PostJSON(ctx, baseURL+"/v3/mail/send", body)
-	if err != nil {
-		return nil, err
-	}
-
-	req.Header.Set("Authorization", "Bearer "+c.Key)
-	return req, nil
+	return body
 }
 
 // distinct keeps the first occurrence of each address, because SendGrid's schema forbids repeats in reply_to_list.
-func distinct(list []address) (kept []address) {
+func distinct(list []address) []address {
+	var kept []address
 	for _, a := range list {
-		if !slices.ContainsFunc(kept, func(earlier address) bool { return strings.EqualFold(earlier.Email, a.Email) }) {
+		same := func(earlier address) bool { return strings.EqualFold(earlier.Email, a.Email) }
+		if !slices.ContainsFunc(kept, same) {
 			kept = append(kept, a)
 		}
 	}
@@ -123,17 +138,18 @@ func distinct(list []address) (kept []address) {
 }
 
 // contents returns the alternative bodies in the order that SendGrid requires.
-func contents(m *email.Message) (all []content) {
+func contents(m *email.Message) []content {
+	var all []content
 	if m.Text != "" {
-		all = append(all, content{"text/plain", m.Text})
+		all = append(all, content{Type: "text/plain", Value: m.Text})
 	}
 	if m.HTML != "" {
-		all = append(all, content{"text/html", m.HTML})
+		all = append(all, content{Type: "text/html", Value: m.HTML})
 	}
 
 	if invitation, ok := m.Invitation(); ok && utf8.Valid(invitation.Content) {
 		mediaType, _ := supportedType(invitation)
-		all = append(all, content{mediaType, string(invitation.Content)})
+		all = append(all, content{Type: mediaType, Value: string(invitation.Content)})
 	}
 	return all
 }

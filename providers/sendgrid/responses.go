@@ -93,8 +93,8 @@ func read(header http.Header, body []byte) (id, code string) {
 	var found struct {
 		Errors []struct{ Message, Field string }
 	}
-
 	_ = json.Unmarshal(body, &found)
+
 	for _, e := range found.Errors {
 		switch {
 		case accountMessage.MatchString(e.Message):

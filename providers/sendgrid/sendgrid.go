@@ -70,6 +70,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sendgrid", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Wait = wait
+
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
@@ -79,7 +80,7 @@ func New(cfg Config) (*Provider, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Provider{client}, nil
+	return &Provider{client: client}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the

@@ -25,7 +25,12 @@ var limits = emailapi.Limits{
 
 // checkTemplated applies the limits of API fields that only emails with a template use.
 func checkTemplated(e message.Email) error {
-	const maxHeaders, maxBytes, rule = 15, 78, "must be at most 78 bytes with an Amazon SES template"
+	const (
+		maxHeaders = 15
+		maxBytes   = 78
+		rule       = "must be at most 78 bytes with an Amazon SES template"
+	)
+
 	if e.Template == nil {
 		return nil
 	}
@@ -54,8 +59,9 @@ type requestBody struct {
 }
 
 type destination struct {
-	ToAddresses               []string
-	CcAddresses, BccAddresses []string `json:",omitempty"`
+	ToAddresses  []string
+	CcAddresses  []string `json:",omitempty"`
+	BccAddresses []string `json:",omitempty"`
 }
 
 type content struct {
@@ -90,8 +96,12 @@ type requester struct {
 
 func (r requester) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	body := requestBody{
-		Destination:          destination{emailapi.Addresses(m.To), emailapi.Addresses(m.Cc...), emailapi.Addresses(m.Bcc...)},
-		EmailTags:            []pair{{"notifyq", m.Key}},
+		Destination: destination{
+			ToAddresses:  emailapi.Addresses(m.To),
+			CcAddresses:  emailapi.Addresses(m.Cc...),
+			BccAddresses: emailapi.Addresses(m.Bcc...),
+		},
+		EmailTags:            []pair{{Name: "notifyq", Value: m.Key}},
 		ConfigurationSetName: r.configurationSet,
 	}
 
@@ -101,7 +111,9 @@ func (r requester) request(ctx context.Context, baseURL string, m *email.Message
 		body.ReplyToAddresses = emailapi.Addresses(m.ReplyTo...)
 		body.Content.Template = newTemplate(m, &files)
 	} else {
-		body.Content.Raw = &raw{files.Add(render.Message(m.Key+"@"+mailaddr.Domain(m.From.Email), *m))}
+		messageID := m.Key + "@" + mailaddr.Domain(m.From.Email)
+		rendered := render.Message(messageID, *m)
+		body.Content.Raw = &raw{Data: files.Add(rendered)}
 	}
 
 	req, err := files.PostJSON(ctx, baseURL+"/v2/email/outbound-emails", body)
@@ -109,14 +121,17 @@ func (r requester) request(ctx context.Context, baseURL string, m *email.Message
 		return nil, err
 	}
 
-	return req, r.signer.Sign(ctx, req)
+	if err := r.signer.Sign(ctx, req); err != nil {
+		return nil, err
+	}
+	return req, nil
 }
 
 // newTemplate omits the subject and body, which the template supplies.
 func newTemplate(m *email.Message, files *emailapi.Files) *template {
 	t := &template{TemplateName: m.Template.ID, TemplateData: string(m.Template.Variables)}
 	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
-		t.Headers = append(t.Headers, pair{name, m.Headers[name]})
+		t.Headers = append(t.Headers, pair{Name: name, Value: m.Headers[name]})
 	}
 
 	for _, a := range m.Attachments {
@@ -124,7 +139,14 @@ func newTemplate(m *email.Message, files *emailapi.Files) *template {
 		if a.ContentID != "" {
 			disposition = "INLINE"
 		}
-		t.Attachments = append(t.Attachments, attachment{files.Attach(m, a), a.Name, a.Type, disposition, a.ContentID, "BASE64"})
+		t.Attachments = append(t.Attachments, attachment{
+			RawContent:              files.Attach(m, a),
+			FileName:                a.Name,
+			ContentType:             a.Type,
+			ContentDisposition:      disposition,
+			ContentID:               a.ContentID,
+			ContentTransferEncoding: "BASE64",
+		})
 	}
 	return t
 }

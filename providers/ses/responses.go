@@ -104,11 +104,16 @@ func read(header http.Header, body []byte) (id, code string) {
 		Code      string
 		Type      string `json:"__type"`
 	}
-
 	_ = json.Unmarshal(body, &found)
-	code, _, _ = strings.Cut(cmp.Or(header.Get("X-Amzn-Errortype"), found.Code, found.Type), ":")
-	code = code[strings.Index(code, "#")+1:]
-	switch text := strings.ToLower(found.Message); {
+
+	errorType := cmp.Or(header.Get("X-Amzn-Errortype"), found.Code, found.Type)
+	code, _, _ = strings.Cut(errorType, ":")
+	if _, name, ok := strings.Cut(code, "#"); ok {
+		code = name
+	}
+
+	text := strings.ToLower(found.Message)
+	switch {
 	case code == "MessageRejected" && strings.Contains(text, "address is not verified"):
 		code = unverified
 	case code == "MessageRejected" && suspendedMessage.MatchString(text):

@@ -86,11 +86,13 @@ func New(cfg Config) (*Provider, error) {
 
 	defaultURL := awsapi.Endpoint("email", cfg.Region)
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: defaultURL}
-	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: requester{cfg.ConfigurationSet, signer}.request})
+	requests := requester{configurationSet: cfg.ConfigurationSet, signer: signer}
+
+	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: requests.request})
 	if err != nil {
 		return nil, err
 	}
-	return &Provider{client}, nil
+	return &Provider{client: client}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the

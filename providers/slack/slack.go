@@ -78,7 +78,10 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("slack", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = errorDetail
-	cfg.Token, cfg.WebhookURL = secret.Clean(cfg.Token), secret.Clean(cfg.WebhookURL)
+
+	cfg.Token = secret.Clean(cfg.Token)
+	cfg.WebhookURL = secret.Clean(cfg.WebhookURL)
+
 	if cfg.WebhookURL != "" {
 		if _, err := api.Endpoint(cfg.WebhookURL, ""); err != nil {
 			return nil, api.Invalid("WebhookURL", "must be the https:// URL of a Slack incoming webhook")
@@ -87,8 +90,10 @@ func New(cfg Config) (*Provider, error) {
 			return nil, api.Invalid("Token", "must be empty when WebhookURL is set")
 		}
 		api.Responses = webhookResponses()
-	} else if err := api.Secret("Token", &cfg.Token); err != nil {
-		return nil, err
+	} else {
+		if err := api.Secret("Token", &cfg.Token); err != nil {
+			return nil, err
+		}
 	}
 
 	var err error
@@ -98,7 +103,7 @@ func New(cfg Config) (*Provider, error) {
 	}
 
 	api.Build = cfg.request
-	return &Provider{api, cfg.WebhookURL != ""}, nil
+	return &Provider{api: api, webhook: cfg.WebhookURL != ""}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -117,11 +122,15 @@ func (*Provider) DefaultTimeout() time.Duration { return time.Minute }
 // Deliver sends one message. See docs/providers/slack.md for how responses are classified.
 func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	receipt, err := p.api.DeliverMessage(ctx, d, members.Text)
-	if err == nil && p.webhook && isUser(d.Recipient) {
+	if err != nil {
+		return notifyq.Receipt{}, err
+	}
+
+	if p.webhook && isUser(d.Recipient) {
 		const warning = "the recipient is a user, but the message went to the webhook's channel, so use a Token instead"
 		receipt.Warning = strings.TrimSuffix(warning+"; "+receipt.Warning, "; ")
 	}
-	return receipt, err
+	return receipt, nil
 }
 
 var userID = lazyregexp.New(`^[UW][A-Z0-9]{8,}$`)
@@ -139,8 +148,12 @@ func message(raw json.RawMessage) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	m := map[string]any{"text": text}
-	return m, payload.MergeFrom(m, "slack", raw)
+	if err := payload.MergeFrom(m, "slack", raw); err != nil {
+		return nil, err
+	}
+	return m, nil
 }
 
 func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
@@ -148,16 +161,21 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	if err != nil {
 		return nil, err
 	}
-	if c.WebhookURL != "" && chathook.URL(strictjson.Member(d.Payload, "subscription")) != "" { // the operator's channel must not get it
-		return nil, payload.Invalid("subscription", "names another webhook, which needs the provider chatwebhook")
-	}
+
 	if c.WebhookURL != "" {
+		// The operator's channel must not get a message that is meant for a user's webhook.
+		if chathook.URL(strictjson.Member(d.Payload, "subscription")) != "" {
+			return nil, payload.Invalid("subscription", "names another webhook, which needs the provider chatwebhook")
+		}
 		return vendorapi.PostJSON(ctx, c.WebhookURL, m)
 	}
 
 	m["channel"] = d.Recipient
 	if m["metadata"] == nil { // the payload's metadata must keep the schema that the workspace expects
-		m["metadata"] = map[string]any{"event_type": "notifyq", "event_payload": map[string]any{"notifyq": d.Key.String()}}
+		m["metadata"] = map[string]any{
+			"event_type":    "notifyq",
+			"event_payload": map[string]any{"notifyq": d.Key.String()},
+		}
 	}
 
 	req, err := vendorapi.PostJSON(ctx, c.URL+"/chat.postMessage", m)
@@ -174,25 +192,35 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 // may be truncated; the fields before that point are still used. Rocket.Chat's webhooks have "success" in place of "ok".
 func read(_ http.Header, body []byte) (id, code string) {
 	var ok, refused bool
-	members := map[string]any{"ok": &ok, "success": &ok, "error": &code, "ts": &id}
 	err := payload.EachMember(body, func(name string, value json.RawMessage) error {
-		if into := members[name]; into != nil {
-			_ = json.Unmarshal(value, into)
+		switch name {
+		case "ok", "success":
+			_ = json.Unmarshal(value, &ok)
+			refused = refused || !ok
+		case "error":
+			_ = json.Unmarshal(value, &code)
+		case "ts":
+			_ = json.Unmarshal(value, &id)
 		}
-		refused = refused || ((name == "ok" || name == "success") && !ok)
 		return nil
 	})
+	isJSON := err == nil
 
 	switch {
 	case ok, id != "" && code == "" && !refused:
 		return id, accepted
 	case refused && code != "":
 		return "", code
-	case err != nil && len(body) > 0 && len(body) < 64 && !strings.ContainsAny(string(body), "<{ "):
+	case !isJSON && isOneWord(body):
 		return "", strings.TrimSpace(string(body))
 	default:
 		return "", unreadable
 	}
+}
+
+func isOneWord(body []byte) bool {
+	const maxBytes = 63
+	return len(body) > 0 && len(body) <= maxBytes && !strings.ContainsAny(string(body), "<{ ")
 }
 
 // errorDetail returns the missing scope or the validation messages of an error response.
@@ -201,8 +229,8 @@ func errorDetail(body []byte) string {
 		Needed   string
 		Metadata struct{ Messages []string } `json:"response_metadata"`
 	}
-
 	_ = json.Unmarshal(body, &found)
+
 	if found.Needed != "" {
 		return "needs " + found.Needed
 	}

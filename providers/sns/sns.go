@@ -105,13 +105,15 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("sns", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = func(body []byte) string { return parse(body).Message }
+
 	signer, err := awsapi.NewSigner(api, "sns", cfg.Region, cfg.Credentials)
 	if err != nil {
 		return nil, err
 	}
 
+	isSenderID := name.MatchString(cfg.From) && letter.MatchString(cfg.From)
 	switch {
-	case cfg.From != "" && !number.MatchString(cfg.From) && (!name.MatchString(cfg.From) || !letter.MatchString(cfg.From)):
+	case cfg.From != "" && !number.MatchString(cfg.From) && !isSenderID:
 		return nil, api.Invalid("From", "must be a phone number, or a sender ID of 3 to 11 letters and digits")
 	case cfg.Type != "" && cfg.Type != Transactional && cfg.Type != Promotional:
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
@@ -122,8 +124,8 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	api.Build = sender{cfg, signer}.request
-	return &Provider{api}, nil
+	api.Build = sender{Config: cfg, signer: signer}.request
+	return &Provider{api: api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -170,10 +172,9 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 
 	switch {
-	case s.From == "":
 	case number.MatchString(s.From):
 		set("AWS.MM.SMS.OriginationNumber", s.From)
-	default:
+	case s.From != "":
 		set("AWS.SNS.SMS.SenderID", s.From)
 	}
 
@@ -190,7 +191,11 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 
 	req.Header.Del("Accept") // SNS documents only XML
 	req.Header.Set("Amz-Sdk-Invocation-Id", d.Key.String())
-	return req, s.signer.Sign(ctx, req)
+
+	if err := s.signer.Sign(ctx, req); err != nil {
+		return nil, err
+	}
+	return req, nil
 }
 
 type response struct {
@@ -199,7 +204,8 @@ type response struct {
 	Message string `xml:"Error>Message"`
 }
 
-func parse(body []byte) (r response) {
+func parse(body []byte) response {
+	var r response
 	_ = xml.Unmarshal(body, &r)
 	return r
 }

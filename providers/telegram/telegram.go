@@ -75,6 +75,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("telegram", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = description
+
 	cfg.Token = strings.TrimPrefix(secret.Clean(cfg.Token), "bot") // as in the API's URLs
 	if !tokenForm.MatchString(cfg.Token) {
 		return nil, api.Invalid("Token", "must be digits, a colon and the bot's secret")
@@ -88,7 +89,7 @@ func New(cfg Config) (*Provider, error) {
 
 	api.Build = cfg.request
 	api.WaitInBody = wait
-	return &Provider{api}, nil
+	return &Provider{api: api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -156,7 +157,7 @@ type response struct {
 }
 
 // descriptions maps Telegram's error texts to codes, since the API has none.
-var descriptions = [][2]string{
+var descriptions = []struct{ text, code string }{
 	{"blocked by the user", "blocked"},
 	{"user is deactivated", "deactivated"},
 	{"was kicked", "kicked"},
@@ -180,8 +181,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 	}
 
 	for _, d := range descriptions {
-		if strings.Contains(found.Description, d[0]) {
-			return "", d[1]
+		if strings.Contains(found.Description, d.text) {
+			return "", d.code
 		}
 	}
 
@@ -210,8 +211,14 @@ var retryText = regexp.MustCompile(`retry after (\d{1,9})`)
 func wait(body []byte) time.Duration {
 	var found response
 	_ = json.Unmarshal(body, &found)
-	if match := retryText.FindStringSubmatch(found.Description); match != nil && found.Parameters.RetryAfter == 0 {
-		found.Parameters.RetryAfter, _ = strconv.ParseInt(match[1], 10, 64)
+
+	seconds := found.Parameters.RetryAfter
+	if seconds == 0 {
+		if match := retryText.FindStringSubmatch(found.Description); match != nil {
+			seconds, _ = strconv.ParseInt(match[1], 10, 64)
+		}
 	}
-	return time.Duration(min(found.Parameters.RetryAfter, int64(retryafter.Max/time.Second))) * time.Second
+
+	const maxSeconds = int64(retryafter.Max / time.Second)
+	return time.Duration(min(seconds, maxSeconds)) * time.Second
 }

@@ -56,7 +56,7 @@ func Provider(p notifyq.Provider, cfg Config) notifyq.Provider {
 
 	t := &traced{provider: p, tracer: cfg.TracerProvider.Tracer(scope), parent: cfg.Parent}
 	if batches, ok := p.(notifyq.BatchProvider); ok {
-		return &tracedBatches{t, batches}
+		return &tracedBatches{traced: t, batches: batches}
 	}
 	return t
 }
@@ -71,6 +71,7 @@ type traced struct {
 func (t *traced) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	ctx, span := t.start(ctx, d)
 	defer span.End()
+
 	receipt, err := t.provider.Deliver(ctx, d)
 	recordError(span, err)
 	return receipt, err
@@ -141,7 +142,8 @@ func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context
 		),
 	}
 
-	scheduled := propagation.TraceContext{}.Extract(context.Background(), propagation.MapCarrier{header: d.TraceContext})
+	carrier := propagation.MapCarrier{header: d.TraceContext}
+	scheduled := propagation.TraceContext{}.Extract(context.Background(), carrier)
 	if from := trace.SpanContextFromContext(scheduled); from.IsValid() {
 		if t.parent {
 			ctx = trace.ContextWithRemoteSpanContext(ctx, from)

@@ -77,6 +77,15 @@ type Provider struct{ api *vendorapi.API }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
+// sidLength counts a SID's two letters and 32 digits.
+const sidLength = 34
+
+// The range of Twilio's ValidityPeriod.
+const (
+	minValidity = time.Second
+	maxValidity = 10 * time.Hour
+)
+
 var sid = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
@@ -86,6 +95,7 @@ func New(cfg Config) (*Provider, error) {
 	api.UseTransport(cfg.Transport)
 	api.Message = vendorapi.ErrorMessage
 	api.WaitInBody = wait
+
 	var err error
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
@@ -96,20 +106,31 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	status, err := url.Parse(cfg.StatusURL)
 	switch {
-	case !sid.MatchString(cfg.Account) || cfg.Account[:2] != "AC":
+	case !isSID(cfg.Account, "AC"):
 		return nil, api.Invalid("Account", "must be AC followed by 32 hexadecimal digits")
-	case cfg.KeySID != "" && (!sid.MatchString(cfg.KeySID) || cfg.KeySID[:2] != "SK"):
+	case cfg.KeySID != "" && !isSID(cfg.KeySID, "SK"):
 		return nil, api.Invalid("KeySID", "must be SK followed by 32 hexadecimal digits")
 	case cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From:
 		return nil, api.Invalid("From", "must be a phone number, short code, sender ID or messaging service SID")
-	case cfg.StatusURL != "" && (err != nil || (status.Scheme != "https" && status.Scheme != "http") || status.Hostname() == ""):
+	case cfg.StatusURL != "" && !isWebURL(cfg.StatusURL):
 		return nil, api.Invalid("StatusURL", "must be a URL that Twilio can reach")
 	}
 
 	api.Build = cfg.request
-	return &Provider{api}, nil
+	return &Provider{api: api}, nil
+}
+
+func isSID(text, prefix string) bool {
+	return sid.MatchString(text) && strings.HasPrefix(text, prefix)
+}
+
+func isWebURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	return (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != ""
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -140,13 +161,13 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 
 	form := url.Values{"To": {d.Recipient}, "Body": {text}}
-	if strings.HasPrefix(c.From, "MG") && len(c.From) == 34 {
+	if strings.HasPrefix(c.From, "MG") && len(c.From) == sidLength {
 		form.Set("MessagingServiceSid", c.From)
 	} else {
 		form.Set("From", c.From)
 	}
 
-	if seconds, ok := vendorapi.TTL(d, time.Second, 10*time.Hour); ok {
+	if seconds, ok := vendorapi.TTL(d, minValidity, maxValidity); ok {
 		form.Set("ValidityPeriod", strconv.Itoa(seconds))
 	}
 	if c.StatusURL != "" {

@@ -48,6 +48,12 @@ const (
 	maxStatusURLBytes = 100
 )
 
+// The range of Vonage's ttl parameter.
+const (
+	minTTL = 20 * time.Second
+	maxTTL = 7 * 24 * time.Hour
+)
+
 // Config configures a Provider. Key, Secret and From are required.
 type Config struct {
 	// Key is the account's API key.
@@ -83,6 +89,7 @@ func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("vonage", responses, read)
 	api.UseTransport(cfg.Transport)
 	api.Message = errorText
+
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
@@ -92,20 +99,28 @@ func New(cfg Config) (*Provider, error) {
 	if cfg.From == "" || strings.TrimSpace(cfg.From) != cfg.From {
 		return nil, api.Invalid("From", "must be a phone number or a sender ID")
 	}
-
-	status, err := url.Parse(cfg.StatusURL)
-	isWeb := err == nil && (status.Scheme == "https" || status.Scheme == "http") && status.Hostname() != ""
-	if cfg.StatusURL != "" && (!isWeb || len(cfg.StatusURL) > maxStatusURLBytes) {
+	if cfg.StatusURL != "" && !isStatusURL(cfg.StatusURL) {
 		return nil, api.Invalid("StatusURL", "must be a URL of at most 100 characters that Vonage can reach")
 	}
 
+	var err error
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
 	if err != nil {
 		return nil, err
 	}
 
 	api.Build = cfg.request
-	return &Provider{api}, nil
+	return &Provider{api: api}, nil
+}
+
+func isStatusURL(text string) bool {
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+
+	isWeb := u.Scheme == "https" || u.Scheme == "http"
+	return isWeb && u.Hostname() != "" && len(text) <= maxStatusURLBytes
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
@@ -143,7 +158,7 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		"client-ref": {d.Key.String()},
 	}
 
-	if seconds, ok := vendorapi.TTL(d, 20*time.Second, 7*24*time.Hour); ok {
+	if seconds, ok := vendorapi.TTL(d, minTTL, maxTTL); ok {
 		form.Set("ttl", strconv.Itoa(seconds*1000))
 	}
 	if c.StatusURL != "" {
@@ -188,23 +203,29 @@ var namesSetting = regexp.MustCompile(`(?i)\b(api_key|api_secret|username|passwo
 // read combines the statuses of all parts.
 func read(_ http.Header, body []byte) (id, code string) {
 	var found result
-	if json.Unmarshal(body, &found) != nil || len(found.Messages) == 0 {
+	if err := json.Unmarshal(body, &found); err != nil {
 		return "", ""
 	}
 
-	taken := 0
+	accepted := 0
 	for _, part := range found.Messages {
-		if part.Status == "0" || (part.Status == "" && part.ID != "" && part.Error == "") {
-			taken++
-		} else if code == "" {
+		onlyID := part.Status == "" && part.ID != "" && part.Error == ""
+		if part.Status == "0" || onlyID {
+			accepted++
+			continue
+		}
+
+		// The first refused part with a status gives the code.
+		if code == "" {
 			code = part.Status.String()
-			if (code == "2" || code == "3") && namesSetting.MatchString(part.Error) {
+			badParameter := code == "2" || code == "3"
+			if badParameter && namesSetting.MatchString(part.Error) {
 				code += ".setting"
 			}
 		}
 	}
 
-	switch taken {
+	switch accepted {
 	case 0:
 		return "", code
 	case len(found.Messages):

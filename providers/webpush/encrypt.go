@@ -17,6 +17,9 @@ const (
 	maxBytes = 4096
 	// lastRecord ends the text of the only record (RFC 8188, 2).
 	lastRecord = 2
+
+	saltBytes = 16
+	authBytes = 16
 )
 
 var errEncrypt = errors.New("cannot encrypt the message")
@@ -28,7 +31,7 @@ func encrypt(plain []byte, browser *ecdh.PublicKey, auth []byte) ([]byte, error)
 		return nil, errEncrypt
 	}
 
-	salt := make([]byte, 16)
+	salt := make([]byte, saltBytes)
 	_, _ = rand.Read(salt) // it never fails
 	return seal(plain, browser, auth, own, salt)
 }
@@ -39,15 +42,20 @@ func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, own *ecdh.PrivateK
 		return nil, errEncrypt
 	}
 
-	mine := own.PublicKey().Bytes()
-	cipher, nonce, err := cipherOf(shared, auth, salt, browser.Bytes(), mine)
+	ownPublic := own.PublicKey().Bytes()
+	aead, nonce, err := cipherOf(shared, auth, salt, browser.Bytes(), ownPublic)
 	if err != nil {
 		return nil, errEncrypt
 	}
 
-	body := binary.BigEndian.AppendUint32(slices.Clone(salt), maxBytes)
-	body = append(append(body, byte(len(mine))), mine...)
-	return cipher.Seal(body, nonce, append(slices.Clone(plain), lastRecord), nil), nil
+	// The header has the salt, the record size and our public key (RFC 8188, 2.1).
+	header := slices.Clone(salt)
+	header = binary.BigEndian.AppendUint32(header, maxBytes)
+	header = append(header, byte(len(ownPublic)))
+	header = append(header, ownPublic...)
+
+	record := append(slices.Clone(plain), lastRecord)
+	return aead.Seal(header, nonce, record, nil), nil
 }
 
 // cipherOf derives the key and nonce from the shared secrets (RFC 8291, 3.4).
@@ -73,5 +81,8 @@ func cipherOf(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, 
 	}
 
 	aead, err := cipher.NewGCM(block)
-	return aead, nonce, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return aead, nonce, nil
 }

@@ -18,41 +18,55 @@ type subscription struct {
 }
 
 func parseSubscription(raw json.RawMessage) (subscription, error) {
+	if len(raw) == 0 || string(raw) == "null" {
+		return subscription{}, payload.Invalid("subscription", "is required")
+	}
+
 	var found struct {
 		Endpoint string
 		Keys     struct{ P256dh, Auth string }
 	}
-
-	if len(raw) == 0 || string(raw) == "null" {
-		return subscription{}, payload.Invalid("subscription", "is required")
-	}
-	if json.Unmarshal(raw, &found) != nil {
+	if err := json.Unmarshal(raw, &found); err != nil {
 		return subscription{}, payload.Invalid("subscription", "must be a browser's PushSubscription in JSON")
 	}
 
-	s := subscription{endpoint: found.Endpoint}
-	if s.endpoint != "" {
-		if _, rule := httpclient.Anywhere.SecureTarget(s.endpoint); rule != "" {
+	if found.Endpoint != "" {
+		if _, rule := httpclient.Anywhere.SecureTarget(found.Endpoint); rule != "" {
 			return subscription{}, payload.Invalid("subscription.endpoint", rule)
 		}
 	}
 
-	point, err := decode(found.Keys.P256dh)
-	if err == nil {
-		s.key, err = ecdh.P256().NewPublicKey(point)
-	}
+	key, err := parsePublicKey(found.Keys.P256dh)
 	if err != nil {
 		return subscription{}, payload.Invalid("subscription", "must have a public key as keys.p256dh")
 	}
 
-	s.auth, err = decode(found.Keys.Auth)
-	if err != nil || len(s.auth) != 16 {
+	auth, ok := parseAuth(found.Keys.Auth)
+	if !ok {
 		return subscription{}, payload.Invalid("subscription", "must have a 16-byte secret as keys.auth")
 	}
-	return s, nil
+
+	return subscription{endpoint: found.Endpoint, key: key, auth: auth}, nil
+}
+
+func parsePublicKey(text string) (*ecdh.PublicKey, error) {
+	point, err := decode(text)
+	if err != nil {
+		return nil, err
+	}
+	return ecdh.P256().NewPublicKey(point)
+}
+
+func parseAuth(text string) ([]byte, bool) {
+	auth, err := decode(text)
+	if err != nil {
+		return nil, false
+	}
+	return auth, len(auth) == authBytes
 }
 
 // decode accepts both base64 alphabets, because libraries use either for these keys.
 func decode(text string) ([]byte, error) {
-	return base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text))
+	urlSafe := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text)
+	return base64.RawURLEncoding.DecodeString(urlSafe)
 }

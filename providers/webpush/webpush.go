@@ -113,35 +113,65 @@ var _ notifyq.Provider = (*Provider)(nil)
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
 	api := vendorapi.New("webpush", responses, read)
-	raw, err := decode(secret.Clean(cfg.Key))
-	var key *ecdsa.PrivateKey
-	if err == nil {
-		key, err = ecdsa.ParseRawPrivateKey(elliptic.P256(), raw)
-	}
-	if err != nil {
-		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
-	}
+	api.HostScope = notifyq.ScopeDestination
+	api.AcceptsPages = true
 
-	subject, err := url.Parse(cfg.Subject)
-	if err != nil || strings.ContainsAny(cfg.Subject, " <>") || ((subject.Scheme != "mailto" || !strings.Contains(subject.Opaque, "@")) && (subject.Scheme != "https" || subject.Host == "")) {
+	const keyRule = "must be a private VAPID key, 32 bytes in base64url"
+	key, err := parsePrivateKey(cfg.Key)
+	if err != nil {
+		return nil, api.Invalid("Key", keyRule)
+	}
+	if !isContactURL(cfg.Subject) {
 		return nil, api.Invalid("Subject", "must be a mailto: address or an https:// URL")
 	}
 
-	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, func(host string) bool { return inDomains(host, browserDomains) })
+	isBrowserVendor := func(host string) bool { return inDomains(host, browserDomains) }
+	guard, err := api.Guard(cfg.AllowCIDRs, cfg.Transport, isBrowserVendor)
 	if err != nil {
 		return nil, err
 	}
 
 	public, err := key.PublicKey.Bytes()
 	if err != nil {
-		return nil, api.Invalid("Key", "must be a private VAPID key, 32 bytes in base64url")
+		return nil, api.Invalid("Key", keyRule)
 	}
 
-	s := sender{key: key, public: base64.RawURLEncoding.EncodeToString(public), subject: cfg.Subject, guard: guard}
+	s := sender{
+		key:     key,
+		public:  base64.RawURLEncoding.EncodeToString(public),
+		subject: cfg.Subject,
+		guard:   guard,
+	}
 	api.Build = s.request
-	api.HostScope = notifyq.ScopeDestination
-	api.AcceptsPages = true
-	return &Provider{api, s.public}, nil
+	return &Provider{api: api, public: s.public}, nil
+}
+
+func parsePrivateKey(text string) (*ecdsa.PrivateKey, error) {
+	raw, err := decode(secret.Clean(text))
+	if err != nil {
+		return nil, err
+	}
+	return ecdsa.ParseRawPrivateKey(elliptic.P256(), raw)
+}
+
+func isContactURL(text string) bool {
+	if strings.ContainsAny(text, " <>") {
+		return false
+	}
+
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+
+	switch u.Scheme {
+	case "mailto":
+		return strings.Contains(u.Opaque, "@")
+	case "https":
+		return u.Host != ""
+	default:
+		return false
+	}
 }
 
 // PublicKey returns the VAPID public key, which browsers pass as applicationServerKey when subscribing.
@@ -172,7 +202,10 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 
 func recipientIsEndpoint(d notifyq.Delivery) bool {
 	m, err := parse(d)
-	return err == nil && (m.endpoint == "" || m.endpoint == d.Recipient)
+	if err != nil {
+		return false
+	}
+	return m.endpoint == "" || m.endpoint == d.Recipient
 }
 
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
@@ -246,12 +279,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		return nil, err
 	}
 
-	// The expiry is rounded and the signature is deterministic, so all workers send the same token.
-	token, err := es256.Token(s.key, map[string]any{"typ": "JWT", "alg": "ES256"}, map[string]any{
-		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"),
-		"exp": time.Now().Truncate(tokenEvery).Add(tokenLife).Unix(),
-		"sub": s.subject,
-	})
+	token, err := s.token(target)
 	if err != nil {
 		return nil, notifyq.Misconfigured(err)
 	}
@@ -261,10 +289,33 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
 
+	req.Header.Set("Authorization", "vapid t="+token+", k="+s.public)
+	req.Header.Set("Content-Encoding", "aes128gcm")
+	req.Header.Set("Content-Type", "application/octet-stream")
+	req.Header.Set("User-Agent", "notifyq")
+	setDeliveryHeaders(req, m, d)
+	return req, nil
+}
+
+// token returns the VAPID token for a push service. The expiry is rounded and the signature is deterministic, so all
+// workers send the same token.
+func (s sender) token(target *url.URL) (string, error) {
+	header := map[string]any{"typ": "JWT", "alg": "ES256"}
+	claims := map[string]any{
+		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"),
+		"exp": time.Now().Truncate(tokenEvery).Add(tokenLife).Unix(),
+		"sub": s.subject,
+	}
+	return es256.Token(s.key, header, claims)
+}
+
+// setDeliveryHeaders sets the message's lifetime, urgency and topic.
+func setDeliveryHeaders(req *http.Request, m message, d notifyq.Delivery) {
 	ttl, ok := m.Lifetime(d)
 	if !ok {
 		ttl = push.MaxLifetime
 	}
+	req.Header.Set("TTL", strconv.Itoa(int(ttl.Seconds())))
 	if ttl == 0 { // conflicts with Microsoft's default policy; other services ignore the header
 		req.Header.Set("X-WNS-Cache-Policy", "no-cache")
 	}
@@ -274,20 +325,9 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 
 	// Google uses the topic as a collapse key and keeps only four per browser, too few for delivery keys.
-	if m.CollapseID != "" || !inDomains(target.Hostname(), googleDomains) {
+	if m.CollapseID != "" || !inDomains(req.URL.Hostname(), googleDomains) {
 		req.Header.Set("Topic", topic(m.CollapseID, d))
 	}
-
-	for name, value := range map[string]string{
-		"Authorization":    "vapid t=" + token + ", k=" + s.public,
-		"Content-Encoding": "aes128gcm",
-		"Content-Type":     "application/octet-stream",
-		"TTL":              strconv.Itoa(int(ttl.Seconds())),
-		"User-Agent":       "notifyq",
-	} {
-		req.Header.Set(name, value)
-	}
-	return req, nil
 }
 
 // topic returns 32 base64url characters, the most that RFC 8030 allows. A key fits without its hyphens.
@@ -305,8 +345,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 		Reason string // Apple
 		Errno  uint8  // Mozilla
 	}
-
 	_ = json.Unmarshal(body, &found)
+
 	switch {
 	case slices.Contains(appleReasons, found.Reason):
 		return "", found.Reason
