@@ -10,14 +10,13 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants. Running
-// servers accept a new key within a second, and reject a revoked one within five.
+// TenantKeys manages the API keys with which tenants call notifyq-api. It cannot read or change keys for all tenants.
+// See docs/guides/run-service.md.
 //
-// Changes return [ErrKeysNotGranted] unless the database role owns the schema or may execute its function change_tenant_key.
-// That function audits every change. It refuses the name of a key for all tenants, and the scope tenants.
+// Changes return [ErrKeysNotGranted] unless the database role owns the schema or has been granted access.
 type TenantKeys struct{ c *Client }
 
-// TenantKeys returns a handle for tenants' API keys. It requires a client with access to all tenants.
+// TenantKeys returns a handle for tenants' API keys. It requires an unscoped client.
 func (c *Client) TenantKeys() TenantKeys { return TenantKeys{c: c} }
 
 // TenantKey describes an API key, without its secret.

@@ -39,8 +39,8 @@ type ClientConfig struct {
 	Logger *slog.Logger
 
 	// MaxAttempts is the default for Notification.MaxAttempts, from 1 to 1,000. At the default of 1,000, retries are
-	// limited by the worker's RetryPolicy.GiveUpAfter instead. Changing it does not affect idempotency: a repeated
-	// request returns the original job with its original limit.
+	// limited by the worker's RetryPolicy.GiveUpAfter instead. After a change, a repeated request still returns the job
+	// with its original limit.
 	MaxAttempts int
 
 	// OnAmbiguous is the default for Notification.OnAmbiguous, and itself defaults to AmbiguousRetry. Changing it does
@@ -48,43 +48,42 @@ type ClientConfig struct {
 	OnAmbiguous AmbiguousPolicy
 
 	// RecipientKey maps a normalized recipient to the key used for rate limits, listing and erasure, so that different
-	// spellings of an address count as one recipient. The key may depend on the channel. See recipients.Keys for an
-	// implementation. The function receives an address without its display name, which is also the default key.
+	// spellings of an address count as one recipient. See recipients.Keys for an implementation. The function receives
+	// an address without its display name, which is also the default key.
 	//
 	// A lookup without a channel calls the function for every known channel and for the empty channel. Lookups also
 	// call it with the unnormalized recipient, to find jobs stored by older releases.
 	//
-	// The key is stored with each job, and a job whose recipient differs from it takes one more index entry. Setting the
-	// function on an existing queue does not affect delivery or idempotency. Searches find the earlier jobs regardless of
-	// case or number format, but aliases and internationalized domains match only as they were written. After you remove
-	// or change the function, search and erasure still find jobs by their address, but a recipient filter needs their old key.
+	// A job whose recipient differs from its key takes one more index entry. Setting the function on an existing queue
+	// does not affect delivery or idempotency. Searches find the earlier jobs regardless of case or number format, but
+	// aliases and internationalized domains match only as they were written. After you remove or change the function,
+	// search and erasure still find jobs by their address, but a recipient filter needs their old key.
 	RecipientKey func(channel Channel, recipient string) string
 
 	// Channels lists the custom channels for which RecipientKey returns channel-specific keys. Lookups find an unlisted
 	// channel only if it occurs in the latest 5,000 jobs, was ever paused, or ever had an open circuit.
 	Channels []Channel
 
-	// Payloads holds an optional payload validator for each channel, such as ses.Check or twilio.Check. If validation
-	// fails, Schedule stores nothing and returns an *InvalidError; other error types are converted to one for the
-	// Payload field. Repeating an already stored request still returns its job. Without a validator, a job with an
-	// invalid payload fails at delivery time. A user's job on a subchannel without an entry, such as PUSH.ios, uses
-	// that of PUSH. An entry may be nil.
+	// Payloads holds an optional validator for each channel, such as ses.Check. Without one, an invalid payload fails
+	// at delivery. An entry may be nil. For subchannels, see docs/reference/jobs.md.
+	//
+	// If a validator fails, Schedule returns an *InvalidError, by default for the field Payload. A repeated request
+	// still returns its job. That also holds for Recipients and the Validate functions.
 	Payloads map[Channel]func(payload json.RawMessage) error
 
 	// Recipients holds an optional function for each channel that validates a normalized recipient and returns it in
 	// the form that the provider requires, such as recipients.Email or recipients.E164. The result is stored and
-	// delivered. Errors are handled as for Payloads. Each subchannel needs its own entry, as it needs its own provider.
-	// The client logs a warning if it has none. An entry may be nil.
+	// delivered. Each subchannel needs its own entry, or the client logs a warning. An entry may be nil.
 	Recipients map[Channel]func(recipient string) (string, error)
 
-	// ValidateRecipient, if set, checks who gets a notification. It runs after Recipients, and sees every field except Payload.
-	// Errors are handled as for Payloads, but their default field is Recipient, for which a notice skips only that contact.
-	// It can be ses.CheckRecipient, resend.CheckRecipient or postmark.CheckRecipient.
+	// ValidateRecipient, if set, checks who gets a notification. It runs after Recipients, and sees every field except
+	// Payload. An error's default field is Recipient, for which a notice skips only that contact. It can be
+	// ses.CheckRecipient, resend.CheckRecipient or postmark.CheckRecipient.
 	ValidateRecipient func(n Notification) error
 
 	// Validate, if set, checks rules that involve the payload and other fields, such as message.Senders.Check and
-	// webpush.CheckEndpoint. It runs after Payloads, with defaults applied. Errors are handled as for Payloads. A notice is
-	// then rendered for each of its users, so prefer ValidateRecipient if the payload does not matter.
+	// webpush.CheckEndpoint. It runs after Payloads, with defaults applied. A notice is then rendered for each of its
+	// users, so prefer ValidateRecipient if the payload does not matter.
 	Validate func(n Notification) error
 
 	// ValidateSender is like Validate and runs after it, but also receives the list that [TenantSenders] stores for the
@@ -100,19 +99,17 @@ type ClientConfig struct {
 	// 512 bytes or contains control characters.
 	TraceContext func(ctx context.Context) string
 
-	// Reads is an optional pool connected to a single read replica (hot standby). Get, GetByKey, ListByKey,
-	// ListByKeyPrefix, Attempts, List, Outcomes and Stats query it first. They fall back to the primary if the replica
-	// is unavailable or does not have the job yet. Use WithReadAge to measure staleness. The caller must close the
-	// pool.
+	// Reads is an optional pool for a single read replica, which the caller must close. Get, GetByKey, ListByKey,
+	// ListByKeyPrefix, Attempts, Reports, List, ListGroups, Deliverability, Outcomes and Stats query it first. All
+	// other methods read from the primary. See WithReadAge and docs/guides/database.md.
 	Reads *pgxpool.Pool
 
-	// ReportEvents makes RecordReports write events to the outbox: TopicDelivered, TopicBounced, TopicComplained,
-	// TopicDropped, and one for each suppression that it adds. It also enables TopicSuppressionRemoved.
+	// ReportEvents writes events about delivery reports and opt-outs to the outbox. docs/guides/events.md lists their
+	// topics.
 	ReportEvents bool
 
-	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, removals, erasures and purges:
-	// TopicSuppressionChanged, TopicPreferenceChanged, TopicTimingChanged, TopicNoticeWithdrawn, TopicContactChanged,
-	// TopicRecipientErased and TopicTenantPurged. Set it on every client, and run a relay.
+	// RestoreEvents writes the events from which [Client.Replay] repeats opt-outs, removals, erasures and purges. Set
+	// it on every client, and run a relay.
 	RestoreEvents bool
 
 	// TenantWebhooks is required to create tenants' webhook endpoints, change their URLs and rotate their secrets.
@@ -210,16 +207,16 @@ func TendPool(cfg *pgxpool.Config) {
 //
 // # Pool hooks
 //
-// An application with row-level security often selects its tenant in the pool's PrepareConn or BeforeAcquire hook. The hook gets
-// the values of the context that was passed to notifyq. So does the background work that a call causes, such as waking workers.
-// Pass [Client.ScheduleTx] the context that began the transaction. Workers and relays use the context of their Run.
+// A pool's PrepareConn or BeforeAcquire hook gets the values of the caller's context, also for background work such as
+// waking workers. See docs/guides/database.md. Pass [Client.ScheduleTx] the context that began the transaction. Workers
+// and relays use the context of their Run.
 //
-// With such a hook, concurrent Schedule, Get and RecordReports calls do not share a statement, and the console caches no data.
-// For the highest throughput, use [Client.ScheduleMany] or a pool without a hook. Use [Client.WakeTx] instead of [Client.Wake].
+// With such a hook, concurrent Schedule, Get and RecordReports calls do not share a statement, and the console caches
+// no data.
 //
-// If the hook refuses a connection for background work, that work pauses for a minute, and workers find the jobs by polling. If it
-// panics there, the client logs panic.recovered and stops that work until the process restarts. pgx loses one connection of the
-// pool with each panic, so return an error instead.
+// If the hook refuses a connection for background work, that work pauses for a minute, and workers find the jobs by
+// polling. If it panics there, the client logs panic.recovered and stops that work until the process restarts. pgx
+// loses one connection of the pool with each panic, so return an error instead.
 func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -310,9 +307,8 @@ func newStore(name string) *store.Store {
 // The name must be at most 64 bytes without control characters. If it is invalid, or c is already scoped to a different
 // tenant, every call on the returned client fails with [ErrInvalid].
 //
-// A tenant needs no registration. For warnings, it exists if it has jobs, users, API keys, senders, limits, usage,
-// contents, policies, paused groups, endpoints, redrives, suppressions or a purge. The kind of data that the action itself
-// stores does not count. A tenant-scoped caller gets no warnings about tenants.
+// For warnings, a tenant exists if it has jobs, users, API keys, senders, limits, usage, contents, policies, paused
+// groups, endpoints, redrives, suppressions or a purge.
 func (c *Client) ForTenant(tenant string) *Client {
 	scoped := *c
 	scoped.tenant = &tenant
@@ -369,14 +365,14 @@ func (c *Client) checkOutboxAccess() error {
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
-// transaction of your own that made work due, for example with [Client.PublishTx] or the SQL functions. Methods that commit
-// their own transaction do this automatically. So does [Client.ScheduleTx], if the transaction commits within five seconds.
+// transaction of your own that made work due, for example with [Client.PublishTx] or the SQL functions. Methods that
+// commit their own transaction do this automatically.
 //
 // Wake does not block. It directly wakes workers and relays configured with this client, and reaches other processes
 // with a NOTIFY on the client's pool. Calls are coalesced. If the NOTIFY fails, polling still finds the work.
 //
-// Wake has no context for a pool's PrepareConn or BeforeAcquire hook, so it first tries such a hook on a temporary connection.
-// If the hook fails there, Wake reaches only this process. Use [Client.WakeTx] with such a pool.
+// Wake has no context for a pool's PrepareConn or BeforeAcquire hook, so it first tries such a hook on a temporary
+// connection. If the hook fails there, Wake reaches only this process. Use [Client.WakeTx] with such a pool.
 func (c *Client) Wake() {
 	c.wakers.wakeHere()
 	c.relays.wakeHere()
@@ -389,14 +385,13 @@ func (c *Client) Wake() {
 // WakeTx is like [Client.Wake] but takes effect when tx commits, even if the process exits right afterwards. It has no
 // effect if tx rolls back, or on workers and relays that use PollOnly.
 //
-// Prefer Wake for frequent transactions. PostgreSQL serializes the commits of all transactions that use NOTIFY with a
-// server-wide lock, which is held until the commit reaches the disk and any synchronous standbys.
+// Prefer Wake for frequent transactions. NOTIFY holds a server-wide lock until the commit reaches the disk and any
+// synchronous standbys.
 func (c *Client) WakeTx(ctx context.Context, tx pgx.Tx) error {
 	return c.wakeIn(ctx, pgxTx(tx))
 }
 
-// WakeSQLTx is like [Client.WakeTx] but takes a database/sql transaction. Alternatively, call [Client.Wake] after the
-// commit.
+// WakeSQLTx is like [Client.WakeTx] but takes a database/sql transaction.
 func (c *Client) WakeSQLTx(ctx context.Context, tx SQLTx) error {
 	return c.wakeIn(ctx, sqlTx(tx))
 }

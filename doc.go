@@ -1,9 +1,8 @@
 // Package notifyq is a PostgreSQL-backed queue for email, SMS, push and other notifications.
 //
 // An application enqueues a notification in the same transaction as its own data. Workers, in the same process or in
-// others, deliver it through a [Provider]. The queue supports scheduled delivery, priorities, idempotency keys, retries
-// with exponential backoff, per-recipient rate limits, circuit breakers, tenant limits, a dead-letter queue and a
-// transactional outbox. It requires PostgreSQL 14 or later and no other infrastructure.
+// others, deliver it through a [Provider]. notifyq requires PostgreSQL 14 or later and no other infrastructure. The
+// manual starts at docs/README.md in this module.
 //
 // # Getting started
 //
@@ -44,10 +43,22 @@
 // Two optional packages build on the queue. [github.com/notifyq/notifyq/templates] renders messages from Go templates.
 // [github.com/notifyq/notifyq/users] notifies people instead of addresses, with their devices, preferences and inboxes.
 //
-// # Client methods by task
+// # Conventions
 //
 // A method whose name ends in Tx runs in your pgx transaction. One that ends in SQLTx runs in your database/sql
 // transaction.
+//
+// A paged list takes an empty cursor for its first page, and returns the next page's cursor. Continue until that is
+// empty.
+//
+// A tenant-scoped client is one that [Client.ForTenant] returned. Any other is unscoped, and has access to all tenants.
+//
+// Each function that marks an error, such as [Permanent], [NotSent] or [WithScope], returns nil for a nil error.
+//
+// Later releases may add codes, causes and actions. Texts for display, such as warnings, may change, so do not parse
+// them.
+//
+// # Client methods by task
 //
 // To schedule notifications:
 //
@@ -121,39 +132,15 @@
 //	   └─────────────────────────────┘        ├──▶ DEAD_LETTERED   retries exhausted, or outcome unknown
 //	    retry, deferral, release, recovery    └──▶ CANCELLED       stopped before sending, or cancelled in flight
 //
-//	PENDING ──▶ FAILED                        expired
-//	PENDING ──▶ CANCELLED                     cancelled, replaced, erased, added to a digest, or an unused fallback
-//	FAILED, DEAD_LETTERED ──▶ PENDING         redriven
-//	PENDING, FAILED, DEAD_LETTERED ──▶ SENT   a delivery report settles an unknown outcome
-//
-// A job starts as PROCESSING if a worker in the same process takes it at once. SENT and CANCELLED never change.
-//
-// # Guarantees
-//
-//   - A crash never loses a committed notification.
-//   - At most one worker holds the lease on a job at a time.
-//   - Every attempt uses the job ID as its delivery key, even after a crash or a redrive. A provider that supports
-//     idempotency keys therefore delivers the notification once.
-//   - A failing or rate-limited provider, tenant, domain or recipient does not block the others.
-//   - Due times, leases and rate limits use the database clock.
+// docs/reference/jobs.md lists every transition. Due times, leases and rate limits use the database clock.
 //
 // # Caveats
 //
-// Delivery is at least once. If a worker crashes after the provider accepts a notification but before the outcome is
-// recorded, the job is delivered again with the same key. If the provider ignores keys, the recipient gets a duplicate.
-// For at-most-once delivery, set Notification.OnAmbiguous to [AmbiguousPark]. Events are also published at least once,
-// so receivers must deduplicate them by ID.
+// A crash never loses a committed notification, but delivery is at least once. Unless the provider deduplicates by
+// Delivery.Key, a recipient can get a duplicate. For at-most-once delivery, use [AmbiguousPark]. Events are also
+// published at least once, and neither they nor jobs of equal priority are ordered. docs/concepts.md has the
+// guarantees.
 //
-// Neither events nor jobs of equal priority have a guaranteed order. Priority is strict unless
-// WorkerConfig.LowPriorityShare is set, so a steady stream of high-priority jobs can starve the rest.
-//
-// Rate limits count admitted jobs, not successful deliveries, and apply only to notifyq workers.
-//
-// A worker opens three connections in addition to the pool, and up to nine more for optional features. A standalone
-// [Relay] opens three. One of the three uses LISTEN to learn of new work from other processes. PollOnly saves that
-// connection at the cost of latency.
-//
-// Behind PgBouncer in transaction mode, LISTEN does not work, and workers fall back to polling. Set the pool's
-// DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe or pgx.QueryExecModeExec, and run migrations over a direct
-// connection.
+// A worker opens 3 to 12 connections in addition to the pool. Behind PgBouncer in transaction mode, set the pool's
+// DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe or pgx.QueryExecModeExec. See docs/guides/database.md.
 package notifyq

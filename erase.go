@@ -34,9 +34,9 @@ type EraseParams struct {
 	// phone number is rejected if it matches numbers in several countries.
 	Recipient string
 
-	// User selects the jobs of a Notification.User instead, whatever their recipients. Another user may have the same
-	// recipients, so their other jobs are kept, and their suppressions still apply, even those for dead addresses. A user
-	// that package users stores is kept, with a warning; call that package's Erase instead.
+	// User selects the jobs of a Notification.User instead, whatever their recipients. Those recipients keep their
+	// other jobs and their suppressions. A user that package users stores is kept, with a warning; call that package's
+	// Erase instead.
 	User string
 
 	// Tenant limits the erasure to one tenant. By default, a Recipient is erased in all tenants visible to the client, and a
@@ -58,8 +58,8 @@ type Erased struct {
 	// attempt. If it is not zero, repeat the call after the lease duration.
 	InFlight int
 
-	// Warning says that an email address or phone number remains in other people's jobs, for example as cc, and what to do. It
-	// is also set if there were too many jobs to search them all. The text is meant for display.
+	// Warning says that an email address or phone number remains in other people's jobs, for example as cc, and what to
+	// do. It is also set if there were too many jobs to search them all.
 	Warning string
 }
 
@@ -73,24 +73,17 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 	return c.Erase(ctx, EraseParams{Recipient: recipient})
 }
 
-// Erase removes a recipient's personal data (PII), for example to fulfil a GDPR erasure request. It cancels pending jobs
-// and clears the recipient, user, payload, errors, warning and provider ID of finished jobs. It also removes the recipient
-// from operators' reasons, and deletes any [Hold] on it. Neither the jobs nor their fallbacks are retried, or can be redriven.
+// Erase permanently removes a recipient's personal data, for example for a GDPR request, and cancels their pending
+// jobs. Repeat the call after an error, and until Erased.InFlight is zero. Zero counts mean that no jobs matched.
+// docs/guides/personal-data.md says what is removed and what remains.
 //
-// A [Suppression] for a dead address is deleted. Any other keeps only a keyed hash, so an opt-out still applies.
-// Once nothing is in flight, a Recipient is also removed from the contacts in package users. Its users remain, and a warning
-// names them; see [Client.WithWarnings].
+// Erase also clears the jobs' warnings, and deletes any [Hold] on the recipient. Statuses and events are kept. Neither
+// the jobs nor their fallbacks can be redriven. Stored users lose the address once nothing is in flight. An erasure by
+// User deletes an address's unmatched reports, and reduces its suppressions to hashes, only if the address has no other
+// jobs.
 //
-// An erasure by User deletes an address's unmatched reports, and reduces its suppressions to hashes, only if the address has no
-// other jobs.
-//
-// Other people's jobs are not changed. Erased.Warning names those whose payloads have the address.
-//
-// Statuses and events are kept. Idempotency keys stay in the database, so that a repeated request sends nothing, but the
-// recipient and the user are masked in Job.IdempotencyKey.
-//
-// The work runs in small transactions, and the call is safe to repeat after an error. Once a job has changed, Erase
-// spends up to a minute on the audit log even if ctx is cancelled. Zero counts mean that no jobs matched.
+// The work runs in small transactions. Once a job has changed, Erase spends up to a minute on the audit log even if ctx
+// is cancelled.
 func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err error) {
 	if err := cmp.Or(c.scopeErr, checkOperation(p.Operation)); err != nil {
 		return total, err
@@ -589,20 +582,18 @@ type Purge struct {
 	FinishedAt time.Time // zero while the purge is running
 }
 
-// PurgeTenant permanently deletes a tenant's data, including its unsent jobs and unpublished events. It keeps the tenant's
-// usage, its audit log and keyed hashes of its opt-outs. It returns [ErrNotFound] for an unknown tenant.
+// PurgeTenant permanently deletes a tenant's data, including its unsent jobs and unpublished events. Workers do the
+// deleting, which [Client.GetPurge] follows. Until they finish, a repeated call returns the same purge. See
+// docs/guides/tenants.md.
 //
-// The call revokes the tenant's stored API keys and pauses the tenant. Workers then do the deleting, which [Client.GetPurge]
-// follows. Until they finish, scheduling for the tenant returns [ErrTenantPurging], and a repeated call returns the same purge.
-//
-// If the database role may not revoke keys, the tenant must have no usable key. A role that cannot read the keys either gets
-// [ErrKeysNotGranted].
+// It returns [ErrNotFound] for an unknown tenant. A database role that may not revoke API keys gets [ErrInvalid] if the
+// tenant has a usable key, or [ErrKeysNotGranted] if it cannot read the keys either.
 //
 // Workers start after six seconds, or within their RecoveryInterval with PollOnly, and wait for the tenant's running
-// provider calls. Each small transaction records its progress. They delete the tenant's jobs with their attempts and
-// reports, and its contents, events, webhook endpoints and deliveries, groups, redrives, policy overrides, senders, limits,
-// bounce suppressions and users. Rows remain in the tables tenant_usage, tenant_usage_log, operations, tenant_purges,
-// suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
+// provider calls. They delete the tenant's jobs with their attempts and reports, and its contents, events, webhook
+// endpoints and deliveries, groups, redrives, policy overrides, senders, limits, bounce suppressions and users. Each
+// small transaction records its progress. Rows remain in the tables tenant_usage, tenant_usage_log, operations,
+// tenant_purges, suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
 		name:  "purge tenant",

@@ -26,17 +26,18 @@ type Explanation struct {
 type Cause struct {
 	Code CauseCode
 
-	// Text describes the cause, and Do suggests an action or is empty. Both are meant for display and may change between
-	// releases; programs should use Code.
-	Text, Do string
+	// Text describes the cause, and Do suggests an action or is empty. Programs should use Code.
+	Text string
+	Do   string
 
 	// Until is when the cause is expected to clear without intervention, or zero if that is unknown. If Text says "at
 	// least", it is only a lower bound.
 	Until time.Time
 
 	// By names the operator, worker or webhook endpoint involved. Reason is the operator's reason or the event's last
-	// error. Both are empty for a client returned by [Client.ForTenant].
-	By, Reason string
+	// error. Both are empty for a tenant-scoped client.
+	By     string
+	Reason string
 
 	// JobID identifies a job, possibly a different one, whose error led to the open circuit or lowered rate. For
 	// CauseDigested, it is the digest. It is uuid.Nil if there is none.
@@ -49,7 +50,7 @@ type Cause struct {
 	Command string
 }
 
-// CauseCode identifies the kind of a [Cause]. Later releases may add codes.
+// CauseCode identifies the kind of a [Cause].
 type CauseCode string
 
 // Causes for jobs that wait for the Prepare hook or their category's [Policy].
@@ -128,17 +129,15 @@ const (
 	CauseReceiverDisabled CauseCode = "receiver_disabled" // the event is parked until its endpoint is enabled
 )
 
-// Explain reports why a job is pending, which worker is processing it, or how it finished. It reads from the primary
-// and returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+// Explain reports why a job is pending, which worker is processing it, or how it finished. It returns [ErrNotFound] for
+// an unknown job.
 //
-// The codes describe the job. The texts and advice also take its fallback, primary or digest into account. For example, a
-// failed job whose fallback was sent has [CauseFailed], but no advice to send it again.
+// The codes describe the job. The texts and advice also take its fallback, primary or digest into account.
 //
-// A job under a [Hold] has the code "circuit_open" or "throttled". It has "provider_left_alone" instead if the circuit covers the
-// provider, or if nothing else on the channel succeeds. The holds of providers that the tenant's latest jobs did not use are
-// omitted.
+// A job under a [Hold] has [CauseProviderLeftAlone] if the circuit covers the provider, or if nothing else on the
+// channel succeeds. The holds of providers that the tenant's latest jobs did not use are omitted.
 //
-// For a client returned by [Client.ForTenant], the result omits details of other tenants, operators and workers.
+// For a tenant-scoped client, the result omits details of other tenants, operators and workers.
 func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error) {
 	if c.scopeErr != nil {
 		return Explanation{}, c.scopeErr
@@ -191,7 +190,7 @@ type Hold struct {
 	// each type.
 	CircuitOpen bool
 
-	// Cause is "failing", "unanswered", "misconfigured", "unavailable" or "throttled". Later releases may add causes.
+	// Cause is "failing", "unanswered", "misconfigured", "unavailable" or "throttled".
 	Cause string
 
 	// JobID identifies a job in the scope whose error led to the hold. For ScopeRecipient, it also identifies the
@@ -209,11 +208,10 @@ type Hold struct {
 	FailedOver bool
 }
 
-// Holds returns up to 1,000 current holds, widest scope first. A lowered rate is listed until about 20 seconds after the
-// last throttled call. Scopes that are only slow are not listed.
+// Holds returns up to 1,000 current holds, widest scope first. A lowered rate is listed until about 20 seconds after
+// the last throttled call. Scopes that are only slow are not listed.
 //
-// Holds reads from the primary. It fails with a validation error on a client returned by [Client.ForTenant]; use
-// [Client.Explain] to check one of a tenant's jobs.
+// A tenant-scoped client gets [ErrInvalid], and can use [Client.Explain] instead.
 func (c *Client) Holds(ctx context.Context) ([]Hold, error) {
 	if err := c.checkUnscoped("holds can span tenants"); err != nil {
 		return nil, err
@@ -257,26 +255,26 @@ func (c *Client) checkUnscoped(why string) error {
 	return nil
 }
 
-// WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as one
-// text, or "". An action gets a warning if it probably missed its target, for example because no job has the tenant that
-// it names. The text is meant for display. Without such a context, warnings are logged as operation.warning.
+// WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as
+// one text, or "". An action gets a warning if it probably missed its target, for example because no job has the tenant
+// that it names. Without such a context, warnings are logged as operation.warning.
 //
-// Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even those
-// of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
+// Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even
+// those of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
 //
-// These actions also get a warning:
+// These actions get a warning, in addition to those in docs/reference/jobs.md:
 //
 //   - One that names a channel which no registered worker serves.
 //   - A cancellation by filter or a background redrive that leaves similar jobs on a subchannel.
-//   - A cancellation whose group, user or category matches nothing, but exists in another tenant or case. Job lists get the
-//     warning about groups and users too, but it is never logged.
-//   - A cancellation whose Until is over 15 minutes ago and matches jobs that are scheduled for the future, unless it has
-//     Since, ScheduledUntil or a group.
-//   - A bulk redrive of jobs that may have been delivered, because an attempt had an unknown outcome.
+//   - A cancellation whose group, user or category matches nothing, but exists in another tenant or case. Job lists get
+//     the warning about groups and users too, but it is never logged.
+//   - A cancellation whose Until is over 15 minutes ago and matches jobs that are scheduled for the future, unless it
+//     has Since, ScheduledUntil or a group.
+//   - A bulk redrive of jobs that may have been delivered.
 //   - An erasure that leaves stored users. The warning names up to 20 whom the caller may list, and the log names none.
 //   - A new suppression of an email address on SMS, or of a phone number on EMAIL.
-//   - An import of suppressions whose rows have no type, and become manual. An import is checked for its first 100 tenants
-//     and channels.
+//   - An import of suppressions whose rows have no type, and become manual. An import is checked for its first 100
+//     tenants and channels.
 //   - A removal of suppressions by address that has no type and removed opt-outs, even in a caller's transaction.
 //   - Setting default limits while one of the newest 1,000 jobs has no tenant, so that only a budget can limit it.
 //   - Scheduling a batch of which some items were refused. This is logged at most once a minute.

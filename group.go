@@ -16,14 +16,13 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Group controls the jobs that have the same Notification.Group, in one tenant or in all.
+// Group controls the jobs that have the same Notification.Group, in one tenant or in all. See docs/guides/campaigns.md.
 //
-// Resuming or cancelling updates the first 1,000 jobs in the call, and workers update the rest. With PollOnly, they start
-// within RecoveryInterval. While a group is paused, workers set each job's next attempt to 9999-12-31 as it becomes due.
-// The job then no longer counts as lag.
+// Resuming or cancelling updates the first 1,000 jobs in the call, and workers update the rest. With PollOnly, they
+// start within RecoveryInterval.
 //
-// A group of more than 100 jobs takes turns with its tenant's other jobs. Two such groups of a tenant have a 1 in 256 chance
-// of sharing a turn, and their jobs are then claimed in order of due time.
+// Two of a tenant's groups with over 100 jobs have a 1 in 256 chance of sharing a turn, and their jobs are then claimed
+// in order of due time.
 type Group struct {
 	c      *Client
 	target group.Target
@@ -50,12 +49,8 @@ func (g Group) InTenant(tenant string) Group {
 // InAllTenants returns the group of the same name in every tenant, including the default tenant. Each change is one
 // transaction. Its Tx and SQLTx forms return [ErrInvalid], and so does every call of a tenant's client.
 //
-// A pause in all tenants also covers tenants that schedule their first jobs later. It is independent of a tenant's own
-// pause: resuming one leaves the other in force. Cancelling in all tenants ends both, except the own pause of a
-// tenant that has no jobs in the group.
-//
-// A change has one audit entry. Unless it is a pause, it waits for open transactions that changed the group. It divides its
-// first 1,000 jobs among the first 20 tenants. Its cost grows with the number of tenants, but not with their jobs.
+// A change has one audit entry. Unless it is a pause, it waits for open transactions that changed the group. It divides
+// its first 1,000 jobs among the first 20 tenants. Its cost grows with the number of tenants, but not with their jobs.
 func (g Group) InAllTenants() Group {
 	g.target.Tenant = store.AllTenants
 	g.target.Defaulted = false
@@ -87,7 +82,7 @@ type GroupPause struct {
 	Tenants int  // tenants that have jobs in the group; set only with [Group.InAllTenants]
 
 	// Warning says that nothing matched, or that the call did less than you may expect. It suggests a name that differs
-	// only in case. For an unscoped client, it also names up to three other tenants that have the group. Do not parse it.
+	// only in case. For an unscoped client, it also names up to three other tenants that have the group.
 	Warning string
 }
 
@@ -106,8 +101,7 @@ func (g Group) SetPaused(ctx context.Context, paused bool, op Operation) (GroupP
 }
 
 // Pause stops the group's jobs, including jobs that are scheduled later, until the group is resumed or cancelled. No
-// provider call starts more than two seconds after the commit. Paused jobs use no attempts or retry time, but can expire.
-// Inbox items that become due during the pause stay hidden until it ends.
+// provider call starts more than two seconds after the commit.
 func (g Group) Pause(ctx context.Context, op Operation) error {
 	_, err := g.change(ctx, ownTx, store.PauseGroup, op)
 	return err
@@ -300,8 +294,8 @@ type GroupProgress struct {
 	Warning            string // as in [GroupPause]; also set with ErrNotFound
 }
 
-// Progress returns the group's progress, or [ErrNotFound] if the group has no jobs or waiting inbox items, and is not paused.
-// It reads every job of the group from the primary, which takes a second or more for a million jobs.
+// Progress returns the group's progress, or [ErrNotFound] if the group has no jobs or waiting inbox items, and is not
+// paused. It reads every job of the group, which takes a second or more for a million jobs.
 func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 	if err := g.check(); err != nil {
 		return GroupProgress{}, err
@@ -370,7 +364,7 @@ type ListGroupsParams struct {
 	Tenant string // empty for every tenant that the client can see
 	Prefix string // the start of the name, case-sensitive; up to 255 bytes
 	Limit  int    // default 50, 1 to 1,000
-	Cursor string // next from the previous page; empty for the first page
+	Cursor string // next from the previous page
 }
 
 // GroupSummary describes one tenant's group. Use [Group.Progress] to count its jobs.
@@ -392,9 +386,8 @@ var groupCursor = cursorFormat[store.GroupKey]{
 	},
 }
 
-// ListGroups returns a page of the groups that have jobs, ordered by name and then by tenant. next is empty on the last
-// page. The cost of a page does not depend on the number of groups or jobs.
-// The list omits a paused group that has no jobs.
+// ListGroups returns a page of the groups that have jobs, ordered by name and then by tenant. The cost of a page does
+// not depend on the number of groups or jobs.
 func (c *Client) ListGroups(ctx context.Context, p ListGroupsParams) (page []GroupSummary, next string, err error) {
 	if c.scopeErr != nil {
 		return nil, "", c.scopeErr

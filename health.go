@@ -30,7 +30,8 @@ const (
 type HealthParams struct {
 	// LagWarning and LagCritical are how long a job can be due before it is reported at each level. The defaults are
 	// one minute and ten minutes.
-	LagWarning, LagCritical time.Duration
+	LagWarning  time.Duration
+	LagCritical time.Duration
 
 	// Timeout limits all checks together. The default is three seconds.
 	Timeout time.Duration
@@ -59,15 +60,17 @@ type Health struct {
 
 // Reminder is a task that is not urgent yet.
 type Reminder struct {
-	// Code is "key_expiring" for an API key that expires soon, or "no_retention" for a large history that no worker deletes.
-	// "no_reserve" is for a backlog limit that quiet hours can fill. Later releases may add codes.
+	// Code is "key_expiring" for an API key that expires soon, or "no_retention" for a large history that no worker
+	// deletes. "no_reserve" is for a backlog limit that quiet hours can fill.
 	//
-	// Up to 20 keys are listed, from 14 days before they expire. A short-lived key is listed only in the last third of its
-	// lifetime, or on its last day. A tenant sees its own keys, without their names. "no_retention" uses PostgreSQL's
-	// estimate of a table's rows, and does not appear on Citus.
+	// Up to 20 keys are listed, from 14 days before they expire. A short-lived key is listed only in the last third of
+	// its lifetime, or on its last day. A tenant sees its own keys, without their names. "no_retention" uses
+	// PostgreSQL's estimate of a table's rows, and does not appear on Citus.
 	Code string
 
-	Text, Do string // as in Problem
+	// Text and Do are as in Problem.
+	Text string
+	Do   string
 }
 
 // Problem is a condition that needs attention.
@@ -75,9 +78,9 @@ type Problem struct {
 	Code  ProblemCode
 	Level HealthLevel
 
-	// Text describes the problem, and Do suggests an action. Both are meant for display and may change between
-	// releases; programs should use Code.
-	Text, Do string
+	// Text describes the problem, and Do suggests an action. Programs should use Code.
+	Text string
+	Do   string
 
 	// Command is a notifyq command line that performs Do, quoted for a POSIX shell. It is empty if there is none.
 	Command string
@@ -99,36 +102,36 @@ type Problem struct {
 	JobID    uuid.UUID // a job that shows the problem
 }
 
-// ProblemCode identifies the kind of a [Problem]. Later releases may add codes. The runbook, docs/reference/alerts.md, says what
-// to do about each. These are the details of the checks:
+// ProblemCode identifies the kind of a [Problem]. The runbook, docs/reference/alerts.md, says what to do about each.
+// These are the details of the checks:
 //
 //   - Of channel_paused, no_worker, circuit_open and channel_lagging, a channel has only the first that applies.
 //   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case.
-//   - channel_lagging counts held jobs only in their tenant's report, and those of single recipients only from five recipients.
-//     Jobs that are deferred by a paused group, a recipient's rate limit or quiet hours are not due, so they raise no problem.
-//     Neither does a fallback until its primary has failed, unless more than 1,000 such fallbacks of one priority are overdue.
+//   - channel_lagging counts held jobs only in their tenant's report, and those of single recipients only from five
+//     recipients. Jobs that are deferred by a paused group, a recipient's rate limit or quiet hours are not due, so
+//     they raise no problem. Neither does a fallback until its primary has failed, unless more than 1,000 such
+//     fallbacks of one priority are overdue.
 //   - jobs_held needs an open circuit that is wider than one recipient, or a hold that has delayed a job for a minute.
-//   - channel_failing examines the latest 1,000 jobs, and needs three that have failed or are retrying. One is enough if it has
-//     an account error, none was sent and the channel has no other problem. It is critical from ten failed jobs that no fallback
-//     has replaced, unless they failed at the chat webhooks of fewer than five users. It ignores expiries in quiet hours, and
-//     the failures that jobs_failed never counts.
-//   - The texts of circuit_open, jobs_held, failed_over and channel_failing quote the last error of an example job, with its
-//     numbers and addresses masked.
+//   - channel_failing examines the latest 1,000 jobs. One failing job is enough if it has an account error, none was
+//     sent and the channel has no other problem. It is critical from ten failed jobs that no fallback has replaced,
+//     unless they failed at the chat webhooks of fewer than five users. It ignores expiries in quiet hours, and the
+//     failures that jobs_failed never counts.
+//   - The texts of circuit_open, jobs_held, failed_over and channel_failing quote the last error of an example job,
+//     with its numbers and addresses masked.
 //   - tenant_paused and tenant_limited list the 20 longest waits.
-//   - budget_exhausted is critical if jobs are due and the reserve is used too, or if one source has 5,000 due jobs or half a
-//     budget outside the reserve. A tenant sees it only while its own jobs wait, and without figures.
+//   - budget_exhausted is critical if jobs are due and the reserve is used too, or if one source has 5,000 due jobs or
+//     half a budget outside the reserve. A tenant sees it only while its own jobs wait, and without figures.
 //   - events_lagging also appears if a finished request has waited a minute for its event.
 //
-// jobs_failed counts each request once, when none of its jobs can still be sent. It examines the latest 10,000 failures and lists
-// the 20 largest groups. It recommends no redrive for jobs that expired, failed over an hour ago or may already have been
-// delivered. It never counts these failed jobs:
+// jobs_failed examines the latest 10,000 failures and lists the 20 largest groups. It recommends no redrive for jobs
+// that expired, failed over an hour ago or may already have been delivered. It never counts these failed jobs:
 //
 //   - a job that was cancelled, replaced or erased afterwards
 //   - a job that a list of allowed recipients refused
 //   - a fallback that expired without starting
 //
-// If a job's fallback has started, only the fallback can count. If the fallback ends without starting, the hour counts from
-// then. A fallback whose primary was sent counts only if the primary was reported undelivered.
+// If a job's fallback has started, only the fallback can count. If the fallback ends without starting, the hour counts
+// from then. A fallback whose primary was sent counts only if the primary was reported undelivered.
 type ProblemCode string
 
 // The problems that [Client.Health] reports.
@@ -215,18 +218,18 @@ const (
 	ProblemWebhooksHeld     ProblemCode = "webhooks_held"     // tenants' webhooks wait because of WorkerConfig.AllowedRecipients
 )
 
-// Health checks the queue and reports its problems. It reads from the primary, on two connections, and caches nothing.
-// A check that fails or times out is reported as a problem with the level [HealthUnknown]. If no check completes,
-// Health returns that report together with an error.
+// Health checks the queue and reports its problems. It uses two connections, and caches nothing. A check that fails or
+// times out is reported as a problem with the level [HealthUnknown]. If no check completes, Health returns that report
+// together with an error.
 //
-// For a client returned by [Client.ForTenant], the report covers the tenant's jobs and webhook endpoints. It omits the
-// outbox, endpoints that were disabled manually, and all details of other tenants, operators and workers. The operator's
-// report lists tenants' endpoints only for [ProblemSecretUnreadable].
+// For a tenant-scoped client, the report covers the tenant's jobs and webhook endpoints. It omits the outbox, endpoints
+// that were disabled manually, and all details of other tenants, operators and workers. The operator's report lists
+// tenants' endpoints only for [ProblemSecretUnreadable].
 //
-// On a channel with several providers, a tenant sees a provider's outage only if one of its last five called jobs used that
-// provider. If none of its latest 10,000 jobs was called on the channel, it sees every outage there, without the provider's
-// name. If Route.ForTenant names a provider of the Failover list, that tenant sees the outage as a hold of its own, because its
-// jobs cannot fail over.
+// On a channel with several providers, a tenant sees a provider's outage only if one of its last five called jobs used
+// that provider. If none of its latest 10,000 jobs was called on the channel, it sees every outage there, without the
+// provider's name. If Route.ForTenant names a provider of the Failover list, that tenant sees the outage as a hold of
+// its own, because its jobs cannot fail over.
 func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	if err := cmp.Or(c.scopeErr, p.check()); err != nil {
 		return Health{Level: HealthUnknown}, err
@@ -346,21 +349,21 @@ func fingerprints(settings []Setting) []registration.Setting {
 	return all
 }
 
-// Register lets [Client.Health] compare this client's configuration with that of other processes, until ctx ends. Run it in a
-// goroutine of each process that serves the API. Workers and relays register themselves.
+// Register lets [Client.Health] compare this client's configuration with that of other processes, until ctx ends. Run
+// it in a goroutine of each process that serves the API. Workers and relays register themselves.
 //
-// It registers OnAmbiguous, MaxAttempts, ReportEvents, RestoreEvents, TenantWebhooks and the given settings, and renews them every 10 s. It
-// keeps retrying while the database is unavailable. It returns an error only for invalid settings or a client returned by
-// [Client.ForTenant]. A client that does not call it compares only its encryption keys, in its own report.
+// It renews the client's and the given settings every 10 s; docs/reference/settings.md lists those that must agree. It
+// keeps retrying while the database is unavailable. It returns an error only for invalid settings or a tenant-scoped
+// client. A client that does not call it compares only its encryption keys, in its own report.
 //
-// [ProblemSettingsDiffer] names up to 20 settings. It clears when they agree, or when the process that differs starts to shut
-// down. A killed API or standalone relay is still compared for 30 s. The workers of a channel must also agree on whether they
-// have WorkerConfig.Prepare and WorkerConfig.Resolve.
+// [ProblemSettingsDiffer] names up to 20 settings. It clears when they agree, or when the process that differs starts
+// to shut down. A killed API or standalone relay is still compared for 30 s. The workers of a channel must also agree
+// on whether they have WorkerConfig.Prepare and WorkerConfig.Resolve.
 //
-// The database holds a 32-bit hash of each value. Passwords, tokens and providers' URLs are never registered, because a hash lets
-// its reader test guesses. For encryption keys and webhook secrets, it holds only 16 bits of a PBKDF2 hash with 100,000
-// iterations. That makes guessing slow, and one wrong guess in 65,536 also matches. With the same chance, Health misses two
-// secrets that differ. Generate both randomly, because a short list of guesses can still be tested.
+// The database holds a 32-bit hash of each value. Passwords, tokens and providers' URLs are never registered. For
+// encryption keys and webhook secrets, it holds only 16 bits of a PBKDF2 hash with 100,000 iterations. That makes
+// guessing slow, and one wrong guess in 65,536 also matches. With the same chance, Health misses two secrets that
+// differ. Generate both randomly, because a short list of guesses can still be tested.
 func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	if err := cmp.Or(c.checkUnscoped("processes serve all tenants"), checkSettings(settings)); err != nil {
 		return err
@@ -427,8 +430,7 @@ type LeftAlone struct {
 	JobID   uuid.UUID // a job whose LastError shows the failure; uuid.Nil if another worker opened the circuit
 }
 
-// Workers returns up to 1,000 registered workers, with offline workers last. It reads from the primary. It fails with
-// a validation error on a client returned by [Client.ForTenant].
+// Workers returns up to 1,000 registered workers, with offline workers last. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) Workers(ctx context.Context) ([]KnownWorker, error) {
 	if err := c.checkUnscoped("workers serve all tenants"); err != nil {
 		return nil, err
@@ -477,7 +479,8 @@ type ChannelState struct {
 
 	// DoubtedAt is when a circuit opened, if no call on the channel has succeeded since, and ProbeAt is the time of the
 	// next probe. Otherwise both are zero. [Client.Holds] lists all open circuits.
-	DoubtedAt, ProbeAt time.Time
+	DoubtedAt time.Time
+	ProbeAt   time.Time
 
 	// Workers is the number of running workers registered for the channel, excluding draining workers.
 	Workers int
@@ -509,12 +512,12 @@ type ReportRates struct {
 	// Sent is the number of sent jobs or of reported deliveries and bounces, whichever is larger.
 	Sent int
 
-	// Bounced excludes soft bounces.
-	Bounced, Complained int
+	Bounced    int // excludes soft bounces
+	Complained int
 }
 
-// ChannelStates returns every channel that is paused, or has a worker, a budget, pending jobs or recent reports. It reads from
-// the primary. It fails with a validation error on a client returned by [Client.ForTenant].
+// ChannelStates returns every channel that is paused, or has a worker, a budget, pending jobs or recent reports. A
+// tenant-scoped client gets [ErrInvalid].
 func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 	if err := c.checkUnscoped("channels are shared by all tenants"); err != nil {
 		return nil, err

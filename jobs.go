@@ -19,8 +19,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Get returns the job with the given ID. It returns [ErrNotFound] if the job does not exist or belongs to another
-// tenant. Concurrent calls are batched into one query, which always starts after each call began.
+// Get returns the job with the given ID, or [ErrNotFound]. Concurrent calls are batched into one query, which always
+// starts after each call began.
 func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 	if c.scopeErr != nil {
 		return Job{}, c.scopeErr
@@ -301,17 +301,15 @@ func visibleKey(r *store.Job) string {
 type JobOperation struct {
 	At time.Time
 
-	// What is "cancel", "cancel_many", "redrive", "redrive_many", "send_now" or "reveal". Later releases may add values.
+	// What is "cancel", "cancel_many", "redrive", "redrive_many", "send_now" or "reveal".
 	What string
 
-	// Operation holds the actor and the reason. It is empty for a client returned by [Client.ForTenant].
+	// Operation holds the actor and the reason. It is empty for a tenant-scoped client.
 	Operation
 }
 
-// Operations returns a job's latest 100 audit log entries, oldest first. Only the most recent bulk redrive is
-// included; Job.RedriveCount counts every redrive.
-//
-// It reads from the primary and returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+// Operations returns a job's latest 100 audit log entries, oldest first, or [ErrNotFound]. Only the most recent bulk
+// redrive is included; Job.RedriveCount counts every redrive.
 func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, error) {
 	if c.scopeErr != nil {
 		return nil, c.scopeErr
@@ -339,11 +337,11 @@ func (c *Client) Operations(ctx context.Context, id uuid.UUID) ([]JobOperation, 
 type AuditEntry struct {
 	At time.Time
 
-	// Action names what was done, such as "cancel", "reveal" or "set_limits". Later releases may add values.
+	// Action names what was done, such as "cancel", "reveal" or "set_limits".
 	Action string
 
-	// Operation holds the actor and the reason, which can contain personal data. It is empty for a client returned by
-	// [Client.ForTenant].
+	// Operation holds the actor and the reason, which can contain personal data. It is empty for a tenant-scoped
+	// client.
 	Operation
 
 	// AllTenants reports that the action was not limited to one tenant. Otherwise it applied to Tenant, which is empty for
@@ -355,22 +353,23 @@ type AuditEntry struct {
 	Affected int
 
 	// The remaining fields name the action's subject. Those that do not apply are zero.
-	JobID, EventID uuid.UUID
-	Channel        Channel
-	Group          string
-	Category       string
-	Endpoint       string
-	KeyName        string // of an API key
-	User           string // whose data was revealed or exported; empty once they are erased
+	JobID    uuid.UUID
+	EventID  uuid.UUID
+	Channel  Channel
+	Group    string
+	Category string
+	Endpoint string
+	KeyName  string // of an API key
+	User     string // whose data was revealed or exported; empty once they are erased
 }
 
 // AuditParams holds the filters and pagination options for [Client.AuditLog]. An entry must match all filters exactly.
 type AuditParams struct {
 	Tenant string // empty means all entries that the client can see
 	Action string
-	Actor  string // must be empty for a client returned by [Client.ForTenant]
+	Actor  string // must be empty for a tenant-scoped client
 	Limit  int    // default 50, 1 to 1,000
-	Cursor string // next from the previous page; empty for the first page
+	Cursor string // next from the previous page
 }
 
 var auditAction = regexp.MustCompile(`^[a-z_]{0,40}$`)
@@ -386,11 +385,8 @@ var auditCursor = cursorFormat[int64]{
 	},
 }
 
-// AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 entries, so with an Action or
-// an Actor, a page can be short or empty even though more results follow. Continue until next is empty.
-//
-// A client returned by [Client.ForTenant] gets only the entries of its tenant, without actors and reasons. AuditLog reads
-// from the primary.
+// AuditLog returns one page of the audit log, newest first. Each call examines at most 20,000 entries, so with an
+// Action or an Actor, a page can be short or empty even though more results follow.
 func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry, next string, err error) {
 	if c.scopeErr != nil {
 		return nil, "", c.scopeErr
@@ -471,18 +467,20 @@ type JobEvent struct {
 
 	// PublishedAt and ParkedAt are when the event was published or parked. NextAttemptAt is set only while the event is
 	// pending: it is when the event is due or, if a relay has claimed it, when the lease expires.
-	PublishedAt, ParkedAt, NextAttemptAt time.Time
+	PublishedAt   time.Time
+	ParkedAt      time.Time
+	NextAttemptAt time.Time
 
 	Reason   ParkedReason // why the event is parked
 	Failures int          // failed attempts since the event was created or redriven
 
 	// Endpoint names the webhook endpoint, if known, and LastError is the error from the last failed attempt. Both are
-	// empty for a client returned by [Client.ForTenant].
-	Endpoint, LastError string
+	// empty for a tenant-scoped client.
+	Endpoint  string
+	LastError string
 }
 
-// JobEvents returns the retained events for a job's latest 100 outcomes, oldest first. It reads from the primary and
-// returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+// JobEvents returns the retained events for a job's latest 100 outcomes, oldest first, or [ErrNotFound].
 func (c *Client) JobEvents(ctx context.Context, id uuid.UUID) ([]JobEvent, error) {
 	if c.scopeErr != nil {
 		return nil, c.scopeErr

@@ -33,24 +33,27 @@ type ListParams struct {
 	Channel   Channel
 	Tenant    string
 	Limit     int    // default 50, 1 to 1,000
-	Cursor    string // Page.Next from the previous page; empty for the first page
+	Cursor    string // Page.Next from the previous page
 
 	// Group selects the jobs of a [Group], and User those of a Notification.User. Both belong to a tenant, so an empty Tenant
 	// means the client's tenant or the default tenant.
-	Group, User string
+	Group string
+	User  string
 
 	// Category selects the jobs of a category, and DeliveryState those whose reports have led to that state.
 	Category      string
 	DeliveryState DeliveryState
 
 	// NoTenant and NoCategory select the jobs without one. An empty Tenant or Category matches every job.
-	NoTenant, NoCategory bool
+	NoTenant   bool
+	NoCategory bool
 
 	// Priority selects the jobs of one priority, unless it is zero.
 	Priority Priority
 
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
-	Since, Until time.Time
+	Since time.Time
+	Until time.Time
 
 	// ScheduledUntil selects jobs whose ScheduledAt is before this time. Retries and other waits do not change that.
 	ScheduledUntil time.Time
@@ -66,10 +69,9 @@ type ListParams struct {
 	// ProviderID selects jobs by the provider's message ID. These IDs are not indexed, so finding an old job takes many pages.
 	ProviderID string
 
-	// Search selects jobs by ID, idempotency key, user or recipient. A user matches in up to 50 tenants. An email address
-	// matches in any case and with any display name, and a phone number matches in national and international format. If
-	// nothing matches, Search is tried as a key prefix, for up to 50 jobs, and then as a ProviderID. Text that looks like a
-	// recipient is compared only with the provider IDs of recent jobs. Search cannot be combined with Recipient or ProviderID.
+	// Search selects jobs by ID, idempotency key, user or any spelling of a recipient, and otherwise by key prefix or
+	// provider ID; see docs/guides/investigate.md. A user matches in up to 50 tenants. Search cannot be combined with
+	// Recipient or ProviderID.
 	Search string
 }
 
@@ -77,8 +79,8 @@ type ListParams struct {
 type Page struct {
 	Jobs []Job
 
-	// Next is the cursor for the next page. Each call scans for a limited time, so a page can be short or empty
-	// even though more results follow. Continue until Next is empty.
+	// Next is the cursor for the next page. Each call scans for a limited time, so a page can be short or empty even
+	// though more results follow.
 	Next string
 
 	// ScannedTo is the creation time that the scan has reached. Older jobs have not been examined yet. It is zero on the
@@ -92,9 +94,8 @@ const listScanTime = 100 * time.Millisecond
 // List returns one page of jobs, newest first. A job that matches the filters throughout the pagination appears exactly
 // once.
 //
-// In ListParams.Search, only stored recipients with a plus sign count as phone numbers outside the SMS channel. Aliases and the
-// two forms of an internationalized domain match only through ClientConfig.RecipientKey. A search also finds jobs whose key was
-// computed by another client's function.
+// In a search, aliases and the two forms of an internationalized domain match only through ClientConfig.RecipientKey. A
+// search also finds jobs whose key was computed by another client's function.
 func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	filter, err := c.filter(&p)
 	if err != nil {
@@ -491,7 +492,7 @@ func (c *Client) findByKey(ctx context.Context, server *pgxpool.Pool, tenant *st
 type TenantParams struct {
 	Tenant string // empty means all tenants that the client can see
 	Limit  int    // default and maximum 100
-	Cursor string // next from the previous page; empty for the first page
+	Cursor string // next from the previous page
 }
 
 // TenantSummary is the current state of one tenant.
@@ -503,11 +504,13 @@ type TenantSummary struct {
 	BacklogCapped bool
 
 	// SentToday and SentThisMonth count jobs like [Client.Usage], in UTC. They omit the channels that sent nothing.
-	SentToday, SentThisMonth map[Channel]int64
+	SentToday     map[Channel]int64
+	SentThisMonth map[Channel]int64
 
 	// QuotaUsedToday and QuotaUsedThisMonth are what counts against each channel's quota. They add the jobs in flight, the jobs
 	// with unknown outcomes and, with [TenantLimits.CountCopies], the cc and bcc addresses. They omit the channels without a quota.
-	QuotaUsedToday, QuotaUsedThisMonth map[Channel]int64
+	QuotaUsedToday     map[Channel]int64
+	QuotaUsedThisMonth map[Channel]int64
 
 	// Limits are the limits in effect.
 	Limits StoredLimits
@@ -516,11 +519,10 @@ type TenantSummary struct {
 // backlogBudget is the number of jobs that the tenants of a page share for counting their backlogs.
 const backlogBudget = 1_000_000
 
-// Tenants returns one page of active tenants, in name order. next is empty on the last page. A tenant is active if it has
-// a stored job, its own limits or usage this month. Jobs without a tenant are not included.
+// Tenants returns one page of active tenants, in name order. A tenant is active if it has a stored job, its own limits
+// or usage this month. Jobs without a tenant are not included.
 //
-// A backlog of up to 10,000 jobs is always exact. The larger backlogs of a page share a count of 1,000,000 jobs. Tenants
-// reads from the primary.
+// A backlog of up to 10,000 jobs is always exact. The larger backlogs of a page share a count of 1,000,000 jobs.
 func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSummary, next string, err error) {
 	if c.scopeErr != nil {
 		return nil, "", c.scopeErr

@@ -8,9 +8,8 @@ import (
 	"github.com/google/uuid"
 )
 
-// Limits and defaults for notifications. A notification that exceeds a limit is not stored, and the call returns an
-// [*InvalidError] for the first violation. Horizon is how far ahead a notification can be scheduled, unless
-// [TenantLimits] sets another horizon.
+// Limits and defaults for notifications. Scheduling returns an [*InvalidError] for the first limit that is exceeded.
+// Horizon is how far ahead a notification can be scheduled, unless [TenantLimits] sets another horizon.
 const (
 	MaxIdempotencyKeyBytes = 255
 	MaxRecipientBytes      = 320      // RFC 5321: 64 for the local part, 255 for the domain, and the @
@@ -67,11 +66,9 @@ func (p Priority) String() string {
 type AmbiguousPolicy string
 
 const (
-	// AmbiguousRetry retries with the same delivery key (at-least-once delivery). A provider that supports idempotency
-	// keys discards the duplicate.
+	// AmbiguousRetry retries with the same delivery key (at-least-once delivery).
 	AmbiguousRetry AmbiguousPolicy = "retry"
-	// AmbiguousPark dead-letters the job with ReasonAmbiguous for an operator to review (at-most-once delivery). Use it
-	// when a duplicate is worse than a missed notification.
+	// AmbiguousPark dead-letters the job with ReasonAmbiguous for an operator to review (at-most-once delivery).
 	AmbiguousPark AmbiguousPolicy = "park"
 )
 
@@ -82,25 +79,16 @@ type Notification struct {
 	// ErrKeyReused. A repeat that omits MaxAttempts or OnAmbiguous matches any original value.
 	IdempotencyKey string
 
-	// Recipient is the address, phone number, device token or user ID: 1 to 320 bytes without control characters, or up
-	// to 2,048 for the URL of a Web Push endpoint. An address may have a display name: "Ann Lee <ann@example.com>". Rate
-	// limits apply per recipient, ignoring the name, or per ClientConfig.RecipientKey if that is set.
-	//
-	// The recipient is normalized before it is stored. Surrounding spaces and invisible characters are trimmed. For
-	// ChannelEmail they are also removed inside an address, but a space between two words is an error. For ChannelSMS,
-	// separators between digits are removed. IDs and tokens are only trimmed.
-	//
-	// The invisible characters are zero-width characters, byte order marks, soft hyphens and direction marks. The
-	// separators are spaces, hyphens, dots and parentheses, except "(0)". An email recipient without an @ and an SMS
-	// recipient with letters count as IDs. An empty local part or domain is an error. Quote a display name that contains
-	// an @, as in `"bob@example.com" <ann@example.com>`.
+	// Recipient is the address, phone number, device token or user ID, such as "Ann Lee <ann@example.com>". It has 1 to
+	// 320 bytes without control characters, or up to 2,048 for a URL such as a Web Push endpoint. See
+	// Client.NormalizeRecipient for its stored form.
 	Recipient string
 
 	// Channel selects the provider. If no worker serves the channel, the job stays pending.
 	Channel Channel
 
-	// Payload is any JSON value with up to 64 nesting levels. The default size limit is 10 MiB for EMAIL and 64 KiB for
-	// other channels. The provider receives it byte for byte, with references expanded; see Client.StoreContent.
+	// Payload is any JSON value with up to 64 nesting levels. ClientConfig.PayloadLimits limits its size. The provider
+	// receives it byte for byte, with references expanded; see Client.StoreContent.
 	Payload json.RawMessage
 
 	// Priority defaults to PriorityNormal.
@@ -116,13 +104,12 @@ type Notification struct {
 	// after the due time. Zero means no deadline.
 	ExpiresAt time.Time
 
-	// Tenant identifies the customer in a multi-tenant application. A client returned by Client.ForTenant sets it
-	// automatically.
+	// Tenant identifies the customer in a multi-tenant application. A tenant-scoped client sets it automatically.
 	Tenant string
 
 	// User optionally identifies the person behind Recipient within the tenant. It is an opaque ID of up to 255 bytes
-	// without control characters, and is compared byte for byte. Jobs can be listed, cancelled and erased by user.
-	// A job with a user is sent only by a worker that has WorkerConfig.Resolve.
+	// without control characters, and is compared byte for byte. A job with a user is sent only by a worker that has
+	// WorkerConfig.Resolve.
 	User string
 
 	// MaxAttempts is the number of attempts after which the job is dead-lettered, from 1 to 1,000. It defaults to
@@ -135,13 +122,11 @@ type Notification struct {
 	// Group names a set of the tenant's jobs, such as a campaign or one booking's reminders, in up to 255 bytes.
 	Group string
 
-	// Replace cancels the group's unfinished jobs from earlier calls, in the transaction that stores this job. A job in
-	// flight gets no further attempt, and a failed one cannot be redriven.
-	// A replayed or rejected request cancels nothing, so use a new IdempotencyKey.
+	// Replace cancels the group's unfinished jobs from earlier calls, in the transaction that stores this job. It needs
+	// a new IdempotencyKey: repeating the request of a cancelled or replaced job returns that job with a Warning. See
+	// docs/guides/campaigns.md.
 	//
-	// Concurrent replacements wait for each other, and the last one remains. At REPEATABLE READ and above, the second
-	// transaction gets a serialization failure. Repeating the request of a cancelled or replaced job returns that job
-	// with a Warning.
+	// At REPEATABLE READ and above, the second of two concurrent replacements gets a serialization failure.
 	Replace bool
 
 	// Category selects a stored policy, such as "marketing". It has the syntax of a channel name.
@@ -150,8 +135,8 @@ type Notification struct {
 	// TimeZone is the recipient's IANA time zone, for the category's quiet hours and the times in a template.
 	TimeZone string
 
-	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends. The job cannot be
-	// redriven, and error messages from its provider and from Prepare are not stored.
+	// Sensitive keeps the payload from being revealed or archived, and erases it when the job ends. See
+	// docs/guides/login-codes.md.
 	Sensitive bool
 
 	// Fallback is sent instead if this notification fails or misses a deadline.
@@ -162,7 +147,7 @@ type Notification struct {
 }
 
 // Values of Job.Reason, which explains why a job reached its terminal status. It can also be the text passed to [Skip],
-// which defaults to "skipped", or "payload_erased" for a sensitive job that an earlier release redrove.
+// or "payload_erased" for a sensitive job that an earlier release redrove.
 const (
 	ReasonExpired      = "expired"       // FAILED: ExpiresAt or Policy.ExpireAfter passed before delivery; ErrorCode may name quiet hours
 	ReasonRefused      = "refused"       // FAILED: the provider returned a permanent error
@@ -183,17 +168,6 @@ const (
 
 // Job is the current state of a notification, without its payload. It corresponds to a row of the notification_jobs
 // view. Times come from the database clock and are in UTC; times that do not apply are zero.
-//
-// A sent job has a Warning if, for example, its message was shortened, its template has a wrong date layout, cc readers
-// got its unsubscribe link, or a digest's default summary left out its items' HTML or attachments. It also has one if
-// a variable was not allowed in its template's HTML, a Slack webhook got a message for one user, or it has no user and is on
-// a subchannel whose policy has rules only for the parent channel.
-//
-// Warning also names up to five payload members that a built-in provider ignored, starting with the misspelled ones. It
-// omits names that could be an address, a number or a token. A member is misspelled if it is one typo away from a member
-// that the provider reads and the payload lacks. Case, '_', '-' and a final 's' are not compared. Only misspelled members
-// are a health problem, and the mock provider reports no others. The HTTP provider forwards the whole payload, and never
-// warns. A sensitive job's provider warning is withheld, so [Client.Health] does not count it.
 type Job struct {
 	ID             uuid.UUID // also the delivery key of every attempt
 	Status         Status
@@ -212,7 +186,11 @@ type Job struct {
 	Reason         string // a Reason constant, or the reason supplied by an operator
 	ProviderID     string // message ID assigned by the provider
 	Provider       string // name of the provider last called, if the channel has several
-	Warning        string // see [Receipt]; a pending job has one if no worker serves its channel, and a result of Schedule after a probable mistake
+
+	// Warning describes a probable mistake, or a part of the request that was not followed. A result of Schedule can
+	// have one too. docs/reference/jobs.md lists the cases.
+	Warning string
+
 	LockedBy       string // ID of the worker that holds the lease; informational only
 	LeasedUntil    time.Time
 	SentAt         time.Time
@@ -236,7 +214,8 @@ type Job struct {
 	User      string // empty once the job is erased
 
 	// FallbackID identifies the job's [Fallback], and FallbackFor a fallback's primary. Otherwise they are uuid.Nil.
-	FallbackID, FallbackFor uuid.UUID
+	FallbackID  uuid.UUID
+	FallbackFor uuid.UUID
 
 	// FallbackStarted is set on both jobs once the fallback has taken the primary's place.
 	FallbackStarted bool
@@ -274,17 +253,17 @@ type Scheduled struct {
 	Replayed bool
 	Job      Job
 
-	// Err is set by ScheduleMany if the item was not stored. It is an *InvalidError, ErrKeyReused, ErrBacklogFull,
-	// ErrCapReached or ErrTenantPurging.
+	// Err is set by ScheduleMany if the item was not stored. It is one of the rejections of Client.Schedule.
 	Err error
 
 	// Replaced counts the pending jobs that Notification.Replace cancelled, and InFlight the processing jobs, which may
 	// still be sent. In a batch, they are set on each group's first new item with Replace.
-	Replaced, InFlight int
+	Replaced int
+	InFlight int
 }
 
-// Operation records who requested a change and why. It is written to the audit log (the operations table). Each field
-// is limited to 255 bytes and must not contain control characters.
+// Operation records who requested a change and why, for the audit log. Each field has up to 255 bytes without control
+// characters.
 type Operation struct {
 	Actor  string
 	Reason string

@@ -58,20 +58,11 @@ type Event struct {
 	Reason         string // the job's Reason when the event was written
 }
 
-// Publisher sends events to a message broker or a webhook. Publishing has two phases: Start begins sending, and
-// Pending.Wait waits for the acknowledgement. Implementations must be safe for concurrent use.
+// Publisher sends events to a message broker or a webhook. Implementations must be safe for concurrent use.
 //
-// Wrap an error to classify the failure:
-//
-//	NotSent       no data was sent
-//	Rejected      the receiver responded but did not accept the event
-//	Permanent     retrying cannot succeed; the event is parked immediately
-//	RetryAfter    the receiver requested a delay
-//	Unavailable   the broker is unavailable; the relay backs off
-//	Gone          the receiver has permanently stopped accepting events; its endpoint is disabled
-//
-// Wrappers can be combined, as in RetryAfter(Rejected(err), d). An unclassified error or a panic means that the outcome
-// is unknown. An unacknowledged event always stays in the outbox, and retries use the same ID.
+// Classify a failure with [NotSent], [Rejected], [Unavailable], [Gone] or [RetryAfter]. [Permanent] parks the event
+// immediately. Wrappers can be combined, as in RetryAfter(Rejected(err), d). An unclassified error or a panic means
+// that the outcome is unknown. An unacknowledged event always stays in the outbox, and retries use the same ID.
 //
 // Both methods must honor their context, even if the broker's client blocks. Unavailable delays all events, so do not
 // return it for one receiver among many. If receivers can fail independently, implement [EndpointPublisher]. Run
@@ -80,11 +71,11 @@ type Event struct {
 // This advice for Kafka and RabbitMQ is untested:
 //
 //   - With franz-go, copy the body and call TryProduce with a context that the publisher owns. Leave ErrAborting and
-//     ErrClientClosed unclassified. One failed record can fail others in its partition, so return Permanent only for the
-//     record's own error.
-//   - With amqp091-go, publish mandatory, persistent messages through a bounded queue, and handle reconnection yourself. A
-//     closed channel looks like a negative confirmation. An unroutable message is returned and then confirmed, so report it
-//     as Rejected.
+//     ErrClientClosed unclassified. One failed record can fail others in its partition, so return Permanent only for
+//     the record's own error.
+//   - With amqp091-go, publish mandatory, persistent messages through a bounded queue, and handle reconnection
+//     yourself. A closed channel looks like a negative confirmation. An unroutable message is returned and then
+//     confirmed, so report it as Rejected.
 type Publisher interface {
 	// Start begins sending e and must not wait for the acknowledgement. If it succeeds, the outcome is unknown until
 	// Wait returns. The publisher must not modify e.Body or retain it after Wait returns.
@@ -174,22 +165,20 @@ func (e *publishError) Error() string { return e.err.Error() }
 
 func (e *publishError) Unwrap() error { return e.err }
 
-// NotSent marks err as a failure that occurred before any data was sent. Both publishers and providers can use it. It
-// returns nil if err is nil.
+// NotSent marks err as a failure that occurred before any data was sent. Both publishers and providers can use it.
 func NotSent(err error) error { return classifyPublish(classNotSent, err) }
 
 // Rejected marks err as a negative response from the receiver, which is retried. Both publishers and providers can use
-// it. It returns nil if err is nil.
+// it.
 func Rejected(err error) error { return classifyPublish(classRejected, err) }
 
 // Unavailable marks err as an outage in which no data was sent. The event is released without counting a failure, and
 // the relay backs off for up to 30 s. A [Provider] can use it when its gateway is unreachable; the attempt is then
-// refunded, unless other deliveries are succeeding. It returns nil if err is nil.
+// refunded, unless other deliveries are succeeding.
 func Unavailable(err error) error { return classifyPublish(classUnavailable, err) }
 
 // Gone marks err as a request from the receiver to stop sending events. The endpoint is disabled, and the event is held
-// until it is enabled again. For a publisher without endpoints, Gone is equivalent to [Rejected]. It returns nil if err
-// is nil.
+// until it is enabled again. For a publisher without endpoints, Gone is equivalent to [Rejected].
 func Gone(err error) error { return classifyPublish(classGone, err) }
 
 func classifyPublish(class publishClass, err error) error {
@@ -306,17 +295,16 @@ type ParkedEvent struct {
 type ParkedParams struct {
 	Endpoint string // empty means all endpoints
 	Limit    int    // default 50, 1 to 1,000
-	Cursor   string // ParkedPage.Next from the previous page; empty for the first page
+	Cursor   string // ParkedPage.Next from the previous page
 }
 
-// ParkedPage is one page of parked events, ordered by ID. Next is empty on the last page.
+// ParkedPage is one page of parked events, ordered by ID.
 type ParkedPage struct {
 	Events []ParkedEvent
 	Next   string
 }
 
-// ListParked returns one page of parked events. It returns [ErrInvalid] on a tenant-scoped client, because all tenants
-// share the outbox.
+// ListParked returns one page of parked events. A tenant-scoped client gets [ErrInvalid].
 func (c *Client) ListParked(ctx context.Context, p ParkedParams) (ParkedPage, error) {
 	if err := c.checkOutboxAccess(); err != nil {
 		return ParkedPage{}, err
@@ -420,8 +408,8 @@ type RedriveEventsParams struct {
 	// call until Redriven.Remaining is 0.
 	Limit int
 
-	// PerSecond staggers the due times so that the backlog does not overload the receiver. A later call continues the
-	// schedule of the previous one. The maximum is 1,000,000. Zero makes all events due immediately.
+	// PerSecond staggers the due times, like RedriveParams.PerSecond. The maximum is 1,000,000, and zero means no
+	// limit.
 	PerSecond float64
 
 	Operation Operation

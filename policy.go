@@ -23,8 +23,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// Policy controls when the notifications of a category may be sent. Workers apply it before every attempt. The zero value
-// restricts nothing.
+// Policy controls when the notifications of a category may be sent. Workers apply it before every attempt. The zero
+// value restricts nothing. See docs/guides/limits.md.
 type Policy struct {
 	// Essential exempts the category from limits and quiet hours, including those in tenants' overrides.
 	// It also passes most suppressions; see [SuppressionReason].
@@ -44,24 +44,22 @@ type Policy struct {
 	// TimeZone is the IANA time zone for notifications that have none. It is required with QuietHours.
 	TimeZone string
 
-	// FallbackOnUndelivered keeps a [Fallback] waiting for this long after a provider has accepted its primary. A report that
-	// the primary bounced or was dropped then starts it. A delivery report or the end of that time cancels it. The value is a
-	// whole number of seconds, up to 31 days. A sensitive fallback keeps its payload while it waits.
+	// FallbackOnUndelivered keeps a [Fallback] waiting for this long after its primary was sent, so that a bounce or
+	// drop can start it. The value is a whole number of seconds, up to 31 days.
 	FallbackOnUndelivered time.Duration
 
-	// ExpireAfter acts as the ExpiresAt of jobs that have none, including essential jobs and those that already wait; see
-	// [Policies.CountExpired]. It counts from a job's ScheduledAt, or from its creation if that is later. The value is a whole
-	// number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the default policy.
+	// ExpireAfter acts as the ExpiresAt of jobs that have none, including essential jobs and those that already wait;
+	// see [Policies.CountExpired]. It counts from a job's ScheduledAt, or from its creation if that is later. The value
+	// is a whole number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the default
+	// policy.
 	//
-	// Scheduling a digest item that would expire within its window returns a Warning. A client notices the first policy
-	// with an expiry within 10 s.
+	// A client notices the first policy with an expiry within 10 s, and then warns of digest items that would expire
+	// early.
 	ExpireAfter time.Duration
 }
 
-// CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window, across
-// all workers. A job counts once, from the start of its latest attempt, whether or not that succeeds.
-//
-// A new limit does not count earlier deliveries, and a lengthened Window may miss those older than the previous one.
+// CategoryLimit allows each recipient of a tenant at most Max notifications of the category in any sliding Window,
+// across all workers.
 //
 // If many jobs wait for one recipient, an opening checks only the oldest: about twice Max, plus 16. The others are on a
 // waitlist, which a newer job cannot overtake. Their NextAttemptAt is the latest time of their next check. Jobs with a
@@ -85,13 +83,11 @@ type CategoryLimit struct {
 const ReasonCategoryLimit = "category_limit"
 
 // QuietHours is a recurring period of the recipient's local time in which no attempt starts.
-//
-// If daylight saving time skips a period's end, the period ends at the change. If it repeats a quiet hour, both
-// occurrences are quiet.
 type QuietHours struct {
 	// From and Until are times of day, such as "21:00" and "08:00". If Until is earlier than From, the period ends on the
 	// next day. A whole day is "00:00" to "24:00".
-	From, Until string
+	From  string
+	Until string
 
 	// Days lists the days on which the period starts. Empty means every day.
 	Days []time.Weekday
@@ -230,8 +226,8 @@ func policyFromRules(r *category.Rules) Policy {
 // Policies manages the stored policies of categories.
 type Policies struct{ c *Client }
 
-// Policies returns a handle that changes the default policies of all tenants. On a client returned by [Client.ForTenant],
-// it changes that tenant's overrides instead. An override replaces the whole default, unless the default is essential.
+// Policies returns a handle that changes the default policies of all tenants. On a tenant-scoped client, it changes
+// that tenant's overrides instead. An override replaces the whole default, unless the default is essential.
 func (c *Client) Policies() Policies { return Policies{c: c} }
 
 // StoredPolicy is a category's default policy or, if Override is true, the override of Tenant.
@@ -247,12 +243,11 @@ type StoredPolicy struct {
 	InheritedExpireAfter time.Duration
 }
 
-// Set creates or replaces a category's policy. It applies to attempts that start two seconds after the commit or later.
-// Jobs that are waiting for the previous policy are checked again. A warning names the values that it removes; see
-// [Client.WithWarnings]. To change only some fields, use [Policies.Update].
+// Set creates or replaces a category's policy. It applies within two seconds, also to waiting jobs. A warning names the
+// values that it removes. To change only some fields, use [Policies.Update].
 //
 // The check of a waiting job can take a minute if the worker that deferred it has just stopped. Storing an identical
-// policy does not affect waiting jobs. The warning for a tenant's first override names the default's values that it hides.
+// policy does not affect waiting jobs.
 func (ps Policies) Set(ctx context.Context, category string, p Policy, op Operation) error {
 	return ps.set(ctx, ownTx, category, &p, op)
 }
@@ -444,9 +439,8 @@ func (ps Policies) locked(
 	})
 }
 
-// CountExpired is a dry run of [Policies.Set]. It validates p, and counts the pending jobs, including fallbacks, that would be
-// past their ExpireAfter. A call stops after about two seconds. Start with an empty cursor, pass next until it is empty, and
-// add up the counts.
+// CountExpired is a dry run of [Policies.Set]. It validates p, and counts the pending jobs, including fallbacks, that
+// would be past their ExpireAfter. A call stops after about two seconds. Add up the counts of all pages.
 func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, cursor string) (count int, next string, err error) {
 	row, err := ps.row(name, &p)
 	if err != nil {
@@ -671,8 +665,7 @@ func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
 
 const policyPage = 100
 
-// List returns up to 100 policies: the defaults, then the overrides that the client can see. Pass an empty cursor for the
-// first page, and next for the following one. next is empty on the last page.
+// List returns up to 100 policies: the defaults, then the overrides that the client can see.
 func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy, next string, err error) {
 	if ps.c.scopeErr != nil {
 		return nil, "", ps.c.scopeErr
@@ -729,7 +722,7 @@ func storedPolicy(p *category.Policy) StoredPolicy {
 // every other sender. A change applies to scheduling within a second, and to deliveries within two.
 type TenantSenders struct{ c *Client }
 
-// TenantSenders returns a handle for tenants' allowed senders. It requires a client with access to all tenants.
+// TenantSenders returns a handle for tenants' allowed senders. It requires an unscoped client.
 func (c *Client) TenantSenders() TenantSenders { return TenantSenders{c: c} }
 
 // Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,

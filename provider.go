@@ -15,26 +15,18 @@ import (
 
 // Provider delivers notifications to an external service, such as a mail server, an SMS gateway or a push service.
 //
-// Deliver must be safe for concurrent use and must return when ctx is done; otherwise the call is abandoned and its result
-// ignored. A nil error means that the service accepted the notification. Any other error is retried with backoff, unless
-// it is wrapped by [Permanent], [RetryAfter], [SlowDown], [Ambiguous], [Misconfigured] or [Unavailable]. A panic is
-// treated as ambiguous.
+// Deliver must be safe for concurrent use and must return when ctx is done; otherwise the call is abandoned and its
+// result ignored. A nil error means that the service accepted the notification. Any other error is retried with
+// backoff, unless it has a class such as [Permanent] or [Ambiguous]. See docs/providers/custom.md.
 //
-// When calls keep failing, a circuit breaker holds back the narrowest [Scope] that explains the failures, and sends only
-// probes there until one succeeds.
-//
-// Every attempt has the same Delivery.Key, even after a crash or a redrive. A service that honours idempotency keys
-// therefore delivers once. Any other may deliver twice if a worker crashes before it records the outcome.
-//
-// An unclassified error after ctx is done is ambiguous, but [Rejected] and [NotSent] are retried even then.
+// A panic is ambiguous. So is an unclassified error after ctx is done, but [Rejected] and [NotSent] are retried even
+// then.
 //
 // # Optional methods
 //
-// "DefaultTimeout() time.Duration" gives the timeout, up to 1 h, that applies if ProviderConfig.Timeout is not set.
-// Zero means the default of 10 s.
+// "DefaultTimeout() time.Duration" gives the default of ProviderConfig.Timeout, up to 1 h. Zero means 10 s.
 //
-// "Deduplicates() bool" returns true if the service deduplicates by Delivery.Key for the whole retry period.
-// WorkerConfig.MaxUnansweredCalls then does not apply.
+// "Deduplicates() bool" has the effect of ProviderConfig.Deduplicates.
 //
 // "CheckPayload(json.RawMessage) error" becomes the channel's validator in users.Open. It may see only one of a
 // notice's jobs for each locale.
@@ -53,7 +45,8 @@ func (f ProviderFunc) Deliver(ctx context.Context, d Delivery) (Receipt, error) 
 
 // Delivery describes one attempt to deliver a notification.
 type Delivery struct {
-	// Key is the job's id. It is the same in every attempt, so use it as the idempotency key.
+	// Key is the job's ID. It is the same in every attempt, even after a crash or a redrive, so use it as the
+	// idempotency key.
 	Key uuid.UUID
 
 	// Attempt counts from 1 and restarts after a redrive.
@@ -77,13 +70,14 @@ type Delivery struct {
 	ExpiresAt time.Time
 
 	// These are the values that the job was scheduled with.
-	Group, Category, TimeZone string
-	Sensitive                 bool
-	User                      string
+	Group     string
+	Category  string
+	TimeZone  string
+	Sensitive bool
+	User      string
 
-	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe. It is the same in every attempt.
-	// After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload. The built-in email providers also send it in
-	// the List-Unsubscribe header.
+	// UnsubscribeURL is the recipient's opt-out link if the category has Policy.Unsubscribe. It is the same in every
+	// attempt. After WorkerConfig.Prepare, it replaces {{unsubscribe_url}} in Payload.
 	UnsubscribeURL string
 
 	// Essential is true if the category has Policy.Essential. Such a job never has an UnsubscribeURL.
@@ -118,8 +112,7 @@ type Receipt struct {
 }
 
 // BatchProvider is a [Provider] that can send several notifications in one call. A batch counts as one call for
-// RatePerSecond and Concurrency. The worker batches only jobs that are already waiting, so no job waits for a batch to
-// fill.
+// RatePerSecond and Concurrency. No job waits for a batch to fill.
 type BatchProvider interface {
 	Provider
 	// MaxBatch returns the size of the largest batch. A value below 2 turns batching off.
@@ -163,11 +156,10 @@ func (e *deliveryError) Error() string { return e.err.Error() }
 
 func (e *deliveryError) Unwrap() error { return e.err }
 
-// Permanent marks an error that a retry cannot fix. The job becomes FAILED immediately. It returns nil if err is nil.
+// Permanent marks an error that a retry cannot fix. The job becomes FAILED immediately.
 func Permanent(err error) error { return classify(classPermanent, err) }
 
 // RetryAfter marks a transient error and delays this job by d or by its backoff, whichever is longer, up to 24 hours.
-// It returns nil if err is nil.
 func RetryAfter(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -176,7 +168,7 @@ func RetryAfter(err error, d time.Duration) error {
 }
 
 // SlowDown is like [RetryAfter] for a call that was rate-limited, for example with HTTP 429. The worker also lowers its
-// send rate to what the service accepts. Pass 0 if the response named no delay. It returns nil if err is nil.
+// send rate to what the service accepts. Pass 0 if the response named no delay.
 func SlowDown(err error, d time.Duration) error {
 	if err == nil {
 		return nil
@@ -185,11 +177,11 @@ func SlowDown(err error, d time.Duration) error {
 }
 
 // Ambiguous marks an error after which the outcome is unknown, such as a request that was sent but got no response. The
-// notification's OnAmbiguous decides whether it is retried. It returns nil if err is nil.
+// notification's OnAmbiguous decides whether it is retried.
 func Ambiguous(err error) error { return classify(classAmbiguous, err) }
 
 // AmbiguousResponse is like [Ambiguous] for a response that leaves the outcome open, such as HTTP 500. Such a call has
-// rarely delivered anything, so it does not count towards WorkerConfig.MaxUnansweredCalls. It returns nil if err is nil.
+// rarely delivered anything, so it does not count towards WorkerConfig.MaxUnansweredCalls.
 func AmbiguousResponse(err error) error {
 	if err == nil {
 		return nil
@@ -198,9 +190,8 @@ func AmbiguousResponse(err error) error {
 }
 
 // Misconfigured marks an account or configuration error, such as wrong credentials, an unverified sender or exhausted
-// credit. The job returns to the queue without using an attempt, with err as its LastError. If another job of the same
-// tenant then succeeds, the job is considered at fault and becomes FAILED after six such attempts. It returns
-// nil if err is nil.
+// credit. The job returns to the queue without using an attempt, with err as its LastError. For errors that are the
+// job's own fault, see docs/reference/delivery.md.
 func Misconfigured(err error) error { return classify(classMisconfigured, err) }
 
 func classify(class deliveryClass, err error) error {
@@ -245,7 +236,7 @@ func classOf(err error) deliveryClass {
 }
 
 // WithCode attaches the vendor's error code, such as "21610" or "5.1.1". It is stored with the attempt and the job,
-// truncated to 64 bytes, and must contain no personal data. It returns err if err is nil or code is empty.
+// truncated to 64 bytes, and must contain no personal data. An empty code leaves err unchanged.
 func WithCode(err error, code string) error {
 	if err == nil || code == "" {
 		return err
@@ -282,16 +273,15 @@ const (
 )
 
 // WithScope states which jobs the failure err affects. It can be combined in any order with [SlowDown], [Misconfigured]
-// and the other error classes. It returns nil if err is nil.
+// and the other error classes.
 //
-// State a scope only if the response proves it. Without one, the worker infers it from which calls succeed. A failure
-// never counts against a wider scope than the stated one. A delay of more than a second pauses the whole scope, for up to
-// an hour; for ScopeRecipient, only a delay from [SlowDown] does. [Misconfigured] with ScopeProvider, as for a refused
-// login, is never blamed on a job and is probed only every 5 to 25 seconds.
+// State a scope only if the response proves it. A failure never counts against a wider scope than the stated one. A
+// delay of more than a second pauses the whole scope, for up to an hour; for ScopeRecipient, only a delay from
+// [SlowDown] does. See docs/reference/delivery.md.
 //
 // Use ScopeProvider for a refused login or exhausted credit, but not for an unverified sender. An outage that is
 // reported with ScopeRecipient costs a call for every recipient. If the recipient has no mail domain or URL host,
-// ScopeDestination means the recipient. [ScopeOf] returns the scope, for tests.
+// ScopeDestination means the recipient.
 func WithScope(err error, scope Scope) error {
 	if err == nil {
 		return nil
@@ -333,9 +323,9 @@ func (s Scope) kind() store.ScopeKind {
 	return 0
 }
 
-// Suppress is like [Permanent] for a definite refusal of the recipient, such as an unknown mailbox, a dead device token or
-// STOP. With WorkerConfig.AutoSuppress, the worker adds the recipient to the suppression list. Do not use it for a full
-// mailbox, or for an error that a wrong setting could cause. It returns nil if err is nil.
+// Suppress is like [Permanent] for a definite refusal of the recipient, such as an unknown mailbox, a dead device token
+// or STOP. With WorkerConfig.AutoSuppress, the worker adds the recipient to the suppression list. Do not use it for a
+// full mailbox, or for an error that a wrong setting could cause.
 func Suppress(err error, reason SuppressionReason) error {
 	if err == nil {
 		return nil
@@ -360,8 +350,7 @@ type suppressError struct {
 
 func (e *suppressError) Unwrap() error { return e.error }
 
-// Snooze returns an error with which WorkerConfig.Prepare postpones a job, by at least a second and at most [Horizon]. That
-// uses no attempt, rate limit slot or retry time. The job still fails if it expires meanwhile.
+// Snooze returns an error with which WorkerConfig.Prepare postpones a job, by at least a second and at most [Horizon].
 func Snooze(until time.Time) error { return &snoozeError{until: until} }
 
 // Skip returns an error with which WorkerConfig.Prepare cancels a job. The reason becomes the job's Reason, truncated to
@@ -381,13 +370,13 @@ type skipError struct{ reason string }
 
 func (e *skipError) Error() string { return "skipped: " + e.reason }
 
-// Target is a job with a [Notification.User], as [WorkerConfig.Resolve] sees it. The hook may change Recipient, TimeZone,
-// UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled. An
-// unknown TimeZone is logged and ignored. After any other invalid value, the job waits.
+// Target is a job with a [Notification.User], as [WorkerConfig.Resolve] sees it. The hook may change Recipient,
+// TimeZone, UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled. An unknown
+// TimeZone is logged and ignored. See docs/guides/hooks.md.
 //
 // A digest is a target in place of its items. An item is one if its category has or offers quiet hours. If a user's
-// items have several addresses, one item of each address is a target, and all items there move to its Recipient.
-// Before a fallback starts, its primary is a target once more, and only its Unreachable is used.
+// items have several addresses, one item of each address is a target, and all items there move to its Recipient. Before
+// a fallback starts, its primary is a target once more, and only its Unreachable is used.
 type Target struct {
 	ID             uuid.UUID
 	Tenant         string
@@ -399,23 +388,23 @@ type Target struct {
 	// Essential is true if the category's policy is Essential. Users' preferences must not stop such a job.
 	Essential bool
 
-	// Recipient is the job's address. Setting another one moves the job there, and every check then runs again. A sensitive
-	// job, or one with an attempt whose outcome is unknown, is cancelled with [UnreachableAddressChanged] instead.
+	// Recipient is the job's address. Setting another one moves the job there, or cancels it with
+	// [UnreachableAddressChanged] if that is unsafe.
 	//
 	// The new address is normalized and stored. Another spelling or display name of the same address changes nothing. A
 	// moved job keeps its place in the queue, and gives up its rate limit slots and its assigned provider. A job that
 	// moves twice within 10 s waits a minute.
 	//
-	// Search and erasure then find the job by its user or its new address. If the job had an attempt at the old address,
-	// a delivery report suppresses the new one only if it names that address or the job's provider ID.
+	// Search and erasure then find the job by its user or its new address. If the job had an attempt at the old
+	// address, a delivery report suppresses the new one only if it names that address or the job's provider ID.
 	Recipient string
 
 	// TimeZone is the IANA zone for quiet hours. A change applies to this attempt, and is not stored.
 	TimeZone string
 
-	// UnsubscribeURL, if set, replaces the link of a category that has Policy.Unsubscribe. It must be an HTTP or HTTPS URL
-	// of at most 800 bytes with no character that JSON or HTML would escape, except "&". It should
-	// be the same for every attempt, and must accept a one-click POST (RFC 8058). The worker then needs no UnsubscribeURL.
+	// UnsubscribeURL, if set, replaces the link of a category that has Policy.Unsubscribe. It must be an HTTP or HTTPS
+	// URL of at most 800 bytes with no character that JSON or HTML would escape, except "&". It should be the same for
+	// every attempt, and must accept a one-click POST (RFC 8058). The worker then needs no UnsubscribeURL.
 	UnsubscribeURL string
 
 	// Unreachable, if set, cancels the job with [ReasonUnreachable] and becomes its ErrorCode. It has 1 to 64 letters,

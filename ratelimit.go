@@ -8,18 +8,18 @@ import (
 )
 
 // RateLimit allows each recipient at most Max deliveries in any sliding Window, across all workers. If several limits
-// are configured, a delivery must satisfy all of them.
+// are configured, a delivery must satisfy all of them. Configure the same limits on every worker.
 //
-// The limit counts started deliveries, not successful ones. A retry within the window reuses the job's slot. After a
-// worker crash, the slot counts from the job's next attempt. A job over the limit books the next free slot and waits for
-// it without using an attempt. A PriorityHigh job takes the next slot that no other PriorityHigh job has booked, and the
-// jobs that it displaces move back. Cancelling a job frees its slot for the next job that needs one.
+// The limit counts the deliveries that notifyq's workers start, successful or not. A retry within the window reuses the
+// job's slot. After a worker crash, the slot counts from the job's next attempt. A job over the limit books the next
+// free slot. A PriorityHigh job takes the next slot that no other PriorityHigh job has booked, and the jobs that it
+// displaces move back. Cancelling a job frees its slot for the next job that needs one.
 //
-// Configure the same limits on all workers of a schema. A lowered limit applies from the next delivery. After a limit is
-// raised, waiting jobs keep their booked slots and new jobs use the additional ones.
+// A lowered limit applies from the next delivery. After a limit is raised, waiting jobs keep their booked slots and new
+// jobs use the additional ones.
 //
-// A job with no free slot before its ExpiresAt books nothing and expires. A worker logs one warning if a limit without a
-// Reserve defers a PriorityHigh job and also counts other jobs.
+// A job with no free slot before its ExpiresAt books nothing and expires. A worker logs one warning if a limit without
+// a Reserve defers a PriorityHigh job and also counts other jobs.
 type RateLimit struct {
 	// Max is at least 1 and at most 10,000.
 	Max int

@@ -13,8 +13,7 @@ import (
 )
 
 // Redrive requeues a failed or dead-lettered job for immediate delivery, with the same delivery key and a reset attempt
-// count. LastError is kept until the next attempt. If the job has another status, has expired, was erased, is
-// sensitive or has a fallback that started, Redrive returns the job and [ErrNotRedrivable].
+// count. LastError is kept until the next attempt. A job that does not qualify is returned with [ErrNotRedrivable].
 func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job Job, err error) {
 	return perform(ctx, c, ownTx, action[Job]{
 		name: "redrive",
@@ -244,15 +243,17 @@ type StartRedriveParams struct {
 	Tenant string
 
 	// Since (inclusive) and Until (exclusive) filter by the time the job finished.
-	Since, Until time.Time
+	Since time.Time
+	Until time.Time
 
 	// Error selects jobs with a similar error. Pass a Job.LastError or a FailureKind.Error.
 	Error string
 
 	// CreatedSince, CreatedUntil and ErrorContains select the same jobs as Since, Until and ErrorContains in
 	// [ListParams].
-	CreatedSince, CreatedUntil time.Time
-	ErrorContains              string
+	CreatedSince  time.Time
+	CreatedUntil  time.Time
+	ErrorContains string
 
 	// PerSecond limits the redrive rate, up to 1,000,000. Jobs are requeued shortly before they are due, so the
 	// remainder can still be paused or cancelled. Zero means no limit.
@@ -472,8 +473,7 @@ func (c *Client) redrive(ctx context.Context, q store.Querier, id uuid.UUID) (Re
 	return c.redriveFromRow(&row), nil
 }
 
-// Redrives returns up to 1,000 redrives, newest first. A tenant-scoped client sees only redrives started by clients of
-// the same tenant.
+// Redrives returns up to 1,000 redrives, newest first. It lists those that [Client.GetRedrive] can see.
 func (c *Client) Redrives(ctx context.Context) ([]Redrive, error) {
 	if c.scopeErr != nil {
 		return nil, c.scopeErr

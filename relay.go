@@ -39,8 +39,8 @@ type RelayConfig struct {
 	// Schema is the PostgreSQL schema that contains the notifyq tables. The default is "notifyq".
 	Schema string
 
-	// ID identifies the relay in logs and in the database, in at most 255 bytes. It is informational; each claim has
-	// its own token. The default combines the host name, the process ID and a random suffix.
+	// ID identifies the relay in logs and in the database, in at most 255 bytes. It is informational, because each
+	// claim has its own token. The default is like that of WorkerConfig.ID.
 	ID string
 
 	// Logger defaults to slog.Default(). Event bodies, keys and publisher error texts are never logged.
@@ -80,8 +80,8 @@ type RelayConfig struct {
 	// exponential backoff from 1 s to 5 min. GiveUpAfter is ignored; use MaxAttempts.
 	Retry RetryPolicy
 
-	// ShutdownTimeout is how long a graceful shutdown waits for in-flight events. The default is 10 s. Recording the
-	// outcomes can take 2 s more, so allow the process an extra 5 s before killing it.
+	// ShutdownTimeout is how long a graceful shutdown waits for in-flight events. The default is 10 s. See
+	// WorkerConfig.ShutdownTimeout.
 	ShutdownTimeout time.Duration
 
 	// SampleInterval is how often the outbox is sampled for Stats. The default is 15 s and the minimum 100 ms.
@@ -90,8 +90,8 @@ type RelayConfig struct {
 	// EventRetention is how long published events are kept, at least 1 min. The default of 0 keeps them forever.
 	EventRetention time.Duration
 
-	// ParkedRetention is how long parked events are kept, including events held for a disabled endpoint. Deleted events
-	// cannot be redriven. The minimum is 1 min. The default of 0 keeps them forever.
+	// ParkedRetention is how long parked events are kept, at least 1 min; see WorkerConfig.ParkedRetention. The default
+	// of 0 keeps them forever.
 	ParkedRetention time.Duration
 
 	// clock replaces the system clock in tests.
@@ -202,10 +202,9 @@ func (cfg *RelayConfig) validate() error {
 
 // Run publishes events until ctx is done and then shuts down gracefully. It stops claiming, releases events that have
 // not started, and gives in-flight events ShutdownTimeout to finish. If any are still unacknowledged, Run releases them
-// without counting a failure and returns [ErrDrainTimeout]. After a clean shutdown it returns nil.
+// without counting a failure and returns [ErrDrainTimeout].
 //
-// If the database is unavailable, even at startup, Run waits for it. It returns [ErrSchema] if the schema is missing,
-// too old or not accessible to the role. Run can be called only once.
+// Like [Worker.Run], it waits for an unavailable database, can return [ErrSchema], and may be called only once.
 func (r *Relay) Run(ctx context.Context) error { return r.run(ctx, r.engineConfig) }
 
 func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Config) error {
@@ -494,12 +493,10 @@ func failureThresholds() []int32 { return []int32{1, 3, 10} }
 
 // OutboxStats is a snapshot of the outbox.
 type OutboxStats struct {
-	// Pending counts events that are neither published nor parked. Parked counts events that are no longer retried.
-	// Held counts the parked events that are waiting for a disabled endpoint.
-	Pending, Parked, Held int64
-
-	// Published counts the published events that have not been deleted yet.
-	Published int64
+	Pending   int64 // neither published nor parked
+	Parked    int64 // no longer retried
+	Held      int64 // the part of Parked that waits for a disabled endpoint
+	Published int64 // not deleted yet
 
 	// Estimated reports whether a count was capped at 100,000 or Published is an estimate.
 	Estimated bool
@@ -507,7 +504,8 @@ type OutboxStats struct {
 	// OldestPending is the age of the oldest pending event, including events in backoff. OldestDue is the longest time
 	// a due event has waited to be claimed; use it to decide when to add relays. Each is zero if there is no such
 	// event. OldestDue also covers deliveries to tenants' webhook endpoints.
-	OldestPending, OldestDue time.Duration
+	OldestPending time.Duration
+	OldestDue     time.Duration
 
 	// Failing counts the pending events that have failed at least 1, 3 and 10 times.
 	Failing map[int]int64

@@ -21,11 +21,11 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/journal"
 )
 
-// Topics of the events that ClientConfig.RestoreEvents turns on. They name people only by keyed hashes, and are never sent to
-// tenants' endpoints. No erasure or purge deletes them, and anyone who has a backup can test a guess against such a hash.
+// Topics of the events that ClientConfig.RestoreEvents turns on. They name people only by keyed hashes, and no erasure or
+// purge deletes them. See docs/guides/restore.md.
 const (
-	// TopicSuppressionChanged is written when a client adds or removes an opt-out or a manual suppression. An import writes one
-	// for each new entry.
+	// TopicSuppressionChanged is written when a client adds or removes an opt-out or a manual suppression. An import
+	// writes one for each new entry.
 	TopicSuppressionChanged = "suppression.changed"
 	// TopicPreferenceChanged is written when a stored user's preference is set or reset. Of the preferences that Put imports, only
 	// opt-outs have one.
@@ -44,20 +44,21 @@ const (
 	TopicContactChanged = "contact.changed"
 )
 
-// ReplayParams holds the inputs of [Client.Replay]. At least one is required. Each is up to 256 MiB of UTF-8 text.
+// ReplayParams holds the inputs of [Client.Replay]. At least one is required. Each is up to 256 MiB of UTF-8 text. See
+// docs/guides/restore.md.
 //
 // # Vendors' logs
 //
-// A record's status is a column, a JSON member, or status= in a line of text. A name such as "Delivery status" outranks "Status",
-// which outranks "Event". A success in Status beside a failure in Event is unknown. A column such as "Type", "State" or "Result"
-// comes last, and counts only if the file has a known status in it. "Failed to send" and "permanent-failure" are also failures,
-// but "failed" with the severity "temporary" is like "deferred".
+// A record's status is a column, a JSON member, or status= in a line of text. A name such as "Delivery status" outranks
+// "Status", which outranks "Event". A success in Status beside a failure in Event is unknown. A column such as "Type",
+// "State" or "Result" comes last, and counts only if the file has a known status in it. "Failed to send" and
+// "permanent-failure" are also failures, but "failed" with the severity "temporary" is like "deferred".
 //
-// Without a status column, a record is ignored if a whole cell or value is a failure. So is a server's log line with such a word
-// outside quotes. In a Postfix or Sendmail log, a message counts as sent once it is queued, because the server retries it itself.
+// Without a status column, a record is ignored if a whole cell or value is a failure. So is a server's log line with
+// such a word outside quotes. In a Postfix or Sendmail log, a message counts as sent once it is queued, because the
+// server retries it itself.
 //
-// A record's first ISO 8601 time or Unix timestamp is the time of sending. The default zone is UTC. Without a time, a job counts
-// as sent when it was due.
+// If a record has no time, its job counts as sent when it was due.
 type ReplayParams struct {
 	// Events has the bodies of notifyq's events: as JSON values, inside other JSON, or one on each line of a CSV file.
 	Events io.Reader
@@ -79,55 +80,60 @@ type ReplayCounts struct {
 
 // Replayed is the result of [Client.Replay].
 type Replayed struct {
-	Sent, Cancelled, DeadLettered               ReplayCounts // jobs; a digest counts once
-	Suppressions, Preferences, Erasures, Purges ReplayCounts // events
-	Withdrawals, Contacts                       ReplayCounts // events about stored users' notices, and about their devices and addresses
+	// These count jobs. A digest counts once.
+	Sent         ReplayCounts
+	Cancelled    ReplayCounts
+	DeadLettered ReplayCounts
+
+	// These count events.
+	Suppressions ReplayCounts
+	Preferences  ReplayCounts
+	Erasures     ReplayCounts
+	Purges       ReplayCounts
+	Withdrawals  ReplayCounts // of stored users' notices
+	Contacts     ReplayCounts // stored users' devices and addresses
 
 	// Ignored counts the records with nothing to apply, such as headers, failures and the application's own events.
 	Ignored int
 
 	// Unmatched and Failed have the IDs of up to 1,000 such jobs or events of each kind.
-	Unmatched, Failed []uuid.UUID
+	Unmatched []uuid.UUID
+	Failed    []uuid.UUID
 }
 
-// Replay applies what happened after a backup to the restored database. Call it before workers start.
+// Replay applies what happened after a backup to the restored database. Call it before workers start; see
+// docs/guides/restore.md. Stored users are changed only if the client was passed to package users.
 //
-// Jobs that were sent become SENT with [ReasonReported], whatever their status, and count as usage on the day they were sent.
-// A job that was dead-lettered with [ReasonAmbiguous] becomes a dead letter again.
-// Cancellations, opt-outs, preferences, retractions, removals of devices and addresses, erasures and purges are applied again;
-// see ClientConfig.RestoreEvents. Stored users are changed only if the client was passed to package users.
-//
-// Records may be repeated, unordered or older than the backup. Pass all events in one call, so that an opt-in can outrank an older
-// opt-out. Invalid input changes nothing. The work takes many transactions, and the call is safe to repeat. A tenant-scoped
-// client gets [ErrInvalid].
+// Records may be repeated, unordered or older than the backup. Pass all events in one call, so that an opt-in can
+// outrank an older opt-out. Invalid input changes nothing. The work takes many transactions, and the call is safe to
+// repeat. A tenant-scoped client gets [ErrInvalid].
 //
 // # Changes
 //
-//   - A sent job does not start its fallback, and a sent fallback cancels its unfinished primary. A cancellation cancels both.
-//   - If no event has a dead letter's reason, [ReasonAmbiguous] is assumed for an at-most-once job.
-//   - Of opt-outs and preferences, the latest choice wins. An opt-out without a [TopicSuppressionAdded] event is stored as a hash.
-//     Dead addresses and removals by time are not replayed. A removed suppression leaves no record, so a later call that has only
-//     the older opt-out applies it again.
+//   - A sent job becomes SENT with [ReasonReported], and counts as usage on the day it was sent.
+//   - A dead letter with [ReasonAmbiguous] becomes one again. If no event has a dead letter's reason, this one is
+//     assumed for an at-most-once job.
+//   - An opt-out without a [TopicSuppressionAdded] event is stored as a hash. Removals by time are not replayed. A
+//     removed suppression leaves no record, so a later call that has only the older opt-out applies it again.
 //   - A retraction removes its inbox items, cancels its jobs and blocks its keys. A notice that was stored later stays.
-//   - The scheduled inbox items of a cancelled or replaced group are removed again. Read and archived items keep the backup's state.
-//   - A device or address is removed if its latest event says so, or gives the device to another user. A later registration stays,
-//     and nothing is added.
-//   - An erasure covers the data from before it, so a person who signed up again keeps their newer jobs and contacts. Finding the
-//     person reads all jobs once for each call.
-//   - A purge starts again, and workers finish it. It fails if the tenant has newer jobs.
+//   - The scheduled inbox items of a cancelled or replaced group are removed again.
+//   - A device or address is removed if its latest event says so, or gives the device to another user. A later
+//     registration stays, and nothing is added.
+//   - An erasure covers the data from before it, so a person who signed up again keeps their newer jobs and contacts.
+//     Finding the person reads all jobs once for each call.
+//   - A purge starts again, and workers finish it.
 //
 // Replayed jobs publish their events again. [TopicSent] keeps its ID, and [TopicRequestFinished] gets a new one.
 //
 // # Digests
 //
-// A sent digest is stored under its original ID, with the items that the backup has. Request events name its items. Without them,
-// the delivery key identifies the oldest item, the number of items and the time, and Replay takes the items that were waiting with
-// that one. A checksum in the key confirms them if the backup has them all. The key of a split digest's part identifies only its
-// oldest item.
+// Request events name a sent digest's items. Without them, the delivery key identifies the oldest item, the number of
+// items and the time, and Replay takes the items that were waiting with that one. A checksum in the key confirms them
+// if the backup has them all. The key of a split digest's part identifies only its oldest item.
 //
-// An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been paused. That also
-// happens if the backup has as many candidates as the digest had items, or more, because one was then cancelled or left out. Items
-// that moved to a user's new address, or that SendNow sent early, need request events.
+// An unconfirmed item is sent again if it has another group than the oldest item, because that group may have been
+// paused. That also happens if the backup has as many candidates as the digest had items, or more, because one was then
+// cancelled or left out. Items that moved to a user's new address, or that SendNow sent early, need request events.
 func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 	if err := cmp.Or(c.checkUnscoped("a replay covers all tenants"), checkOperation(p.Operation)); err != nil {
 		return Replayed{}, err

@@ -39,9 +39,10 @@ const (
 // MaxReports is the largest number of reports in one call to [Client.RecordReports].
 const MaxReports = 10_000
 
-// Report is a delivery report about one address of a message. It needs a JobID, a ProviderID or an Address.
+// Report is a delivery report about one address of a message. It needs a JobID, a ProviderID or an Address. See
+// docs/reference/report-formats.md.
 type Report struct {
-	// Provider names the source, such as "ses". It is required, must match [A-Za-z][A-Za-z0-9_.-]{0,63}.
+	// Provider names the source, such as "ses". It is required, and must match [A-Za-z][A-Za-z0-9_.-]{0,63}.
 	Provider string
 
 	// EventID is the source's ID for the event, at most 512 bytes. It, or else At, identifies a repeated opt-out or
@@ -50,10 +51,9 @@ type Report struct {
 	Kind    ReportKind
 
 	// JobID is the Delivery.Key that the vendor returned. Without it, the job is found by ProviderID, which is compared
-	// with Receipt.ProviderID, among the latest 100 jobs to Address and the latest 50,000 finished jobs. If several
-	// have the ID, those that Provider sent and those to Address are preferred. An ID that stays ambiguous matches no job.
-	// An ID shorter than 16 bytes never matches a job to another address, so a report about a cc then needs JobID.
-	// Workers keep searching for at least ten minutes.
+	// with Receipt.ProviderID. If several jobs have the ID, those that Provider sent and those to Address are
+	// preferred. An ID that stays ambiguous matches no job. A report about a cc needs JobID if its ProviderID is
+	// shorter than 16 bytes. Workers keep searching for at least ten minutes.
 	JobID      uuid.UUID
 	ProviderID string
 
@@ -74,9 +74,8 @@ type Report struct {
 	// Code is the vendor's status code, such as "5.1.1". It is truncated to 64 bytes and must contain no personal data.
 	Code string
 
-	// Detail is the vendor's diagnostic text. It is truncated to 1,024 bytes, and not stored for a sensitive job. If it or
-	// Code indicates a block, a full mailbox or a server fault, a ReportBounced about email or SMS is stored as
-	// ReportSoftBounced.
+	// Detail is the vendor's diagnostic text. It is truncated to 1,024 bytes, and not stored for a sensitive job. It
+	// and Code can turn a ReportBounced about email or SMS into a ReportSoftBounced.
 	Detail string
 
 	// SuppressFor is how long a ReportBounced suppresses the address. The default is 90 days and the maximum [Horizon].
@@ -109,8 +108,8 @@ type RecordedReports struct {
 // ReasonReported is the Reason of a SENT job whose unknown outcome was settled by a delivery report, or that [Client.Replay] ended.
 const ReasonReported = "reported"
 
-// Reports returns up to 1,000 of a job's delivery reports, oldest first, including those about a cc or bcc. EventID is not
-// kept. It returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+// Reports returns up to 1,000 of a job's delivery reports, oldest first, including those about a cc or bcc. EventID is
+// not kept. It returns [ErrNotFound] for an unknown job.
 func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 	var jobs []store.Job
 	var rows []store.Report
@@ -174,11 +173,8 @@ const (
 // the jobs' delivery states, the suppression list and the outbox. If a report is invalid, it stores nothing and returns
 // an [*InvalidError]. Reports may be repeated and may arrive in any order, so the call is safe to retry.
 //
-// If an attempt had an unknown outcome, an authenticated report with its JobID makes the job SENT, unless the job was
-// cancelled or the report's Kind is ReportAccepted, ReportDropped, ReportResubscribed, ReportStopped or ReportRestarted.
-//
-// A report affects only its job's tenant, even if retention has deleted the job in the last 90 days. A report without a job
-// affects all tenants, or the tenant of a scoped client.
+// A report can settle an unknown outcome; see docs/guides/bounces.md. A report without a job affects all tenants, or
+// the tenant of a scoped client.
 func (c *Client) RecordReports(ctx context.Context, reports []Report) (total RecordedReports, err error) {
 	if c.scopeErr != nil {
 		return total, c.scopeErr
@@ -394,15 +390,19 @@ func (c *Client) RecordReportAuth(ctx context.Context, provider string, authenti
 // client.
 type DeliverabilityParams struct {
 	// An empty filter matches all jobs. Without Tenant, Group therefore selects the groups of that name in all tenants.
-	Tenant, Group, Category string
-	Channel                 Channel
+	Tenant   string
+	Group    string
+	Category string
+	Channel  Channel
 
 	// Since (inclusive) and Until (exclusive) filter by the time the job was created.
-	Since, Until time.Time
+	Since time.Time
+	Until time.Time
 
 	// Each tenant and channel is counted separately. ByGroup and ByCategory also separate its groups and categories.
-	ByGroup, ByCategory bool
-	Cursor              string // DeliverabilityPage.Next from the previous page; empty for the first page
+	ByGroup    bool
+	ByCategory bool
+	Cursor     string // DeliverabilityPage.Next from the previous page
 }
 
 // DeliverabilityCounts counts sent jobs. A job counts once, under its current [DeliveryState].
@@ -411,7 +411,8 @@ type DeliverabilityCounts struct {
 	Channel Channel
 
 	// Group and Category are set only with ByGroup and ByCategory. They are empty for the jobs that have none.
-	Group, Category string
+	Group    string
+	Category string
 
 	// Sent is the number of jobs that are SENT, or that were reported as delivered, bounced or complained.
 	Sent int
@@ -449,8 +450,8 @@ type DeliverabilityPage struct {
 // deliverabilityScan is how long one page counts.
 const deliverabilityScan = time.Second
 
-// Deliverability counts delivered, bounced and complained jobs. It reads the jobs that retention has not deleted, newest
-// first, for about a second. Reports about a cc or bcc, and those without a job, are not counted.
+// Deliverability counts delivered, bounced and complained jobs. It reads the jobs that retention has not deleted,
+// newest first, for about a second. Reports about a cc or bcc, and those without a job, are not counted.
 //
 // A page also ends once it has 5,000 rows. A tenant, a group or a shorter period makes the count faster.
 func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (page DeliverabilityPage, err error) {

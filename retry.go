@@ -18,8 +18,7 @@ const (
 )
 
 // RetryPolicy configures capped exponential backoff with jitter, and when a failing job is dead-lettered. The defaults
-// retry after about 1 s, 2 s, 4 s and so on up to an hour, about 40 times in a day, because provider outages can last
-// for hours.
+// make about 40 attempts in a day, because provider outages can last for hours.
 type RetryPolicy struct {
 	// BaseDelay is the delay after the first attempt, before jitter. It doubles with each attempt. The default is 1 s and
 	// the minimum 1 ms.
@@ -28,11 +27,9 @@ type RetryPolicy struct {
 	// MaxDelay caps the delay. The default is 1 h. It must be between BaseDelay and 24 h.
 	MaxDelay time.Duration
 
-	// GiveUpAfter is the time from a job's first attempt to its last. The default is 24 h; the range is 1 s to 365 days.
-	// The period restarts after a redrive and after an account error that is not the job's fault.
-	//
-	// It applies to jobs whose MaxAttempts is unset or 1,000. A job with a lower MaxAttempts uses all its attempts,
-	// however long that takes. No job gets more than 1,000 attempts.
+	// GiveUpAfter is the time from a job's first attempt to its last. The default is 24 h; the range is 1 s to 365
+	// days. The period restarts after a redrive and after an account error that is not the job's fault. It does not
+	// apply to a job whose MaxAttempts is below 1,000.
 	GiveUpAfter time.Duration
 }
 

@@ -37,16 +37,14 @@ type Revealed struct {
 	// with. It is empty if the job was not sent, has no template, is sensitive or was erased.
 	TemplateState string
 
-	// Notes are sentences to show with Message. They say why it is missing, or how it may differ from what was sent. Their wording
-	// can change.
+	// Notes are sentences to show with Message. They say why it is missing, or how it may differ from what was sent.
 	Notes []string
 }
 
-// Reveal returns a job with its payload and message, and records the access in the audit log (the operations table). Use it in
-// tools that mask recipients, errors and payloads by default. op.Reason is required. If the audit entry cannot be
-// written, Reveal returns an error and no data. For an erased job, it returns the fields that remain.
-//
-// It returns [ErrNotFound] if the job does not exist or belongs to another tenant.
+// Reveal returns a job with its payload and message, and records the access in the audit log. Use it in tools that mask
+// recipients, errors and payloads by default. op.Reason is required. If the audit entry cannot be written, Reveal
+// returns an error and no data. For an erased job, it returns the fields that remain. It returns [ErrNotFound] for an
+// unknown job.
 func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {
 	if c.scopeErr != nil {
 		return Revealed{}, c.scopeErr

@@ -71,22 +71,21 @@ func single(many []Scheduled, err error) (Scheduled, error) {
 	return many[0], many[0].Err
 }
 
-// ScheduleTx enqueues one notification in tx. The job exists if and only if tx commits.
+// ScheduleTx enqueues one notification in tx. The job exists if and only if tx commits. The rejections of
+// [Client.Schedule] leave tx usable.
 //
 // A duplicate idempotency key does not abort a READ COMMITTED transaction. At REPEATABLE READ and above, PostgreSQL may
 // abort tx with a serialization failure (SQLSTATE 40001), which is returned to the caller. A new key stays locked until
 // tx ends.
 //
-// The client notices the commit in the background and wakes the workers. If tx stays open for five more seconds, or the
-// process exits right after the commit, workers find the job at their next poll; see [Client.Wake] and [Client.WakeTx].
-// A single job starts within a few milliseconds. A stream of jobs is claimed every 35 ms, or every 70 ms above 1,000 jobs
-// a second. In other processes, only workers that listen are woken.
+// The client wakes the workers if tx commits within five seconds and the process keeps running. Otherwise, see
+// [Client.Wake] and [Client.WakeTx]. A single job starts within a few milliseconds. A stream of jobs is claimed every
+// 35 ms, or every 70 ms above 1,000 jobs a second. In other processes, only workers that listen are woken.
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
 	return single(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
 }
 
-// ScheduleSQLTx is like [Client.ScheduleTx] but takes a database/sql transaction. The job exists if and only if tx
-// commits.
+// ScheduleSQLTx is like [Client.ScheduleTx] but takes a database/sql transaction.
 func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (Scheduled, error) {
 	return single(c.scheduleIn(ctx, sqlTx(tx), []Notification{n}))
 }
@@ -342,13 +341,12 @@ const defaultEmailPayloadBytes = 10 << 20
 // StoreContent stores a string of up to 40 MiB, such as an HTML body or a base64 attachment, and returns its ID. A
 // payload can then use {"$contentRef": ID} in place of the string. Storing the same string again returns the same ID.
 //
-// The content belongs to the client's tenant, or to jobs without a tenant; see [Client.ForTenant]. It is kept for at
-// least 24 hours and as long as a job uses it. Erasing the last job that uses it deletes it immediately.
+// The content belongs to the client's tenant, or to jobs without a tenant. See docs/guides/email.md for how long it is
+// kept.
 //
-// Payloads over [MaxPayloadBytes] share their common content automatically, without this call.
-//
-// That includes the common parts of bodies that have up to 512 KiB and differ in up to 15 places. The client uploads
-// only what the database lacks. Workers delete unused content every hour.
+// Payloads over [MaxPayloadBytes] share content without this call. That includes the common parts of bodies that have
+// up to 512 KiB and differ in up to 15 places. The client uploads only what the database lacks. Workers delete unused
+// content every hour.
 func (c *Client) StoreContent(ctx context.Context, text string) (id string, err error) {
 	switch {
 	case text == "" || len(text) > content.MaxBytes:
@@ -398,15 +396,13 @@ func checkPayloadLimits(limits map[Channel]int) error {
 }
 
 // Fallback is a second message, which is sent if a notification (the primary) fails or misses a deadline. It is stored
-// as a separate job, and inherits the primary's tenant, priority, attempt limit, OnAmbiguous, user, group, category, time
-// zone and Sensitive.
+// as a separate job; see docs/guides/digests.md.
 //
-// It is cancelled if the primary is sent or cancelled, or if its recipient has opted out. The recipient can get both only
-// after an attempt with an unknown outcome, which [AmbiguousPark] rules out, or with [Policy.FallbackOnUndelivered].
+// The recipient can get both only after an attempt with an unknown outcome, which [AmbiguousPark] rules out, or with
+// [Policy.FallbackOnUndelivered].
 type Fallback struct {
-	// After is the deadline, counted from the primary's due time. The primary keeps retrying until the fallback's call
-	// starts, and is then cancelled; an attempt in flight finishes first. The default and maximum is [Horizon], so by
-	// default only a failure starts the fallback.
+	// After is the deadline, counted from the primary's due time. The default and maximum is [Horizon], so by default
+	// only a failure starts the fallback.
 	After time.Duration
 
 	// Channel, Recipient and Payload are required, and follow the rules of [Notification].
@@ -419,19 +415,15 @@ type Fallback struct {
 	ExpiresAt time.Time
 }
 
-// Digest makes a notification an item of a summary. When the first item's window ends, a worker combines the items with
-// the same tenant, user, channel, recipient address, category and key into a new job, the digest, and ends them with
-// [ReasonDigested].
+// Digest makes a notification an item of a summary. When the first item's window ends, a worker combines a recipient's
+// items into a new job, the digest, and ends them with [ReasonDigested]. docs/guides/digests.md has the rules and
+// limits.
 //
-// A digest holds up to 1,000 items or 4 MiB; further items go into the next one. It is sent as a plain-text list unless
-// WorkerConfig.Prepare renders Delivery.Items. An item's payload is limited to 64 KiB and cannot reference content.
+// Display names are ignored, and a digest for a browser or chat webhook has the newest item's subscription. The default
+// summary puts a Telegram link's address after its label.
 //
-// Display names are ignored. Addresses that differ in case are combined only if they have the same recipient key. Each Web
-// Push endpoint or chat webhook gets its own digest, with the newest item's subscription. In the default summary, text with a
-// Telegram parse_mode becomes plain text, with each link's address after its label.
-//
-// A digest's ID derives from its items. Its CreatedAt is the end of its window, or its last item's time if that is later.
-// Its ScheduledAt is when it was built, for example after quiet hours. A worker builds up to 100 digests in one
+// A digest's ID derives from its items. Its CreatedAt is the end of its window, or its last item's time if that is
+// later. Its ScheduledAt is when it was built, for example after quiet hours. A worker builds up to 100 digests in one
 // transaction, and sends them without waiting for the remaining windows to be closed.
 //
 // As for any job, repeated worker crashes can exhaust an item's low MaxAttempts. Redrive the item then.

@@ -34,7 +34,8 @@ type Stats struct {
 	// of the oldest snapshot that may prevent their removal. If both keep growing, a long transaction, a standby or a
 	// replication slot is blocking vacuum. Both are zero for a tenant-scoped client, and -1 if the replica served the
 	// call while the primary was unavailable.
-	DeadRows, SnapshotAge int64
+	DeadRows    int64
+	SnapshotAge int64
 
 	// Outbox holds the event statistics. It is zero for a tenant-scoped client.
 	Outbox OutboxStats
@@ -140,9 +141,10 @@ func (c *Client) lagWithoutLimits(ctx context.Context, pool *pgxpool.Pool, lag t
 // OutcomesParams selects the time series returned by [Client.Outcomes]. The zero value selects the last three hours in
 // one-minute steps.
 type OutcomesParams struct {
-	Since, Until time.Time     // Until defaults to now, and Since to three hours before Until
-	Step         time.Duration // whole minutes, default 1; the range can have at most 1,500 steps
-	Channel      Channel       // empty means all channels
+	Since   time.Time     // defaults to three hours before Until
+	Until   time.Time     // defaults to now
+	Step    time.Duration // whole minutes, default 1; the range can have at most 1,500 steps
+	Channel Channel       // empty means all channels
 }
 
 // Outcomes counts a channel's delivery results in one time step. Workers flush their counts every 10 s, so the
@@ -152,11 +154,14 @@ type Outcomes struct {
 	At      time.Time // start of the step
 	Channel Channel
 
-	// Retried counts failed attempts whose jobs were scheduled for a retry.
-	Sent, Retried, Failed, DeadLettered int
+	Sent         int
+	Retried      int // failed attempts whose jobs were scheduled for a retry
+	Failed       int
+	DeadLettered int
 
 	// MeanLate and MostLate are the mean and maximum delay between the due time and the start of delivery.
-	MeanLate, MostLate time.Duration
+	MeanLate time.Duration
+	MostLate time.Duration
 }
 
 // The maximum number of steps and the default time range of Outcomes.

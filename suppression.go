@@ -23,7 +23,7 @@ import (
 )
 
 // Suppression stops notifications to one address on one channel. Workers check it before every attempt, and end a
-// matching job as CANCELLED with the reason "suppressed".
+// matching job as CANCELLED with the reason "suppressed". See docs/guides/suppressions.md.
 type Suppression struct {
 	// ID identifies the combination of tenant, channel, address, category and reason. It is ignored when adding.
 	ID uuid.UUID
@@ -50,11 +50,13 @@ type Suppression struct {
 
 	// Provider, Code and JobID optionally describe the source. The texts are at most 64 bytes. Provider is "preference" for
 	// the opt-out of a user. It does not apply to the address's other users, unless it was imported with its Address.
-	Provider, Code string
-	JobID          uuid.UUID
+	Provider string
+	Code     string
+	JobID    uuid.UUID
 
 	// CreatedAt defaults to the current time, and is never later. A zero ExpiresAt means no expiry.
-	CreatedAt, ExpiresAt time.Time
+	CreatedAt time.Time
+	ExpiresAt time.Time
 }
 
 // SuppressionReason is why an address is suppressed. A category with Policy.Essential is blocked only by SuppressionStop,
@@ -113,8 +115,8 @@ const CauseSuppressed CauseCode = "suppressed"
 // Suppressions manages the suppression list.
 type Suppressions struct{ c *Client }
 
-// Suppressions returns a handle for the suppression list. On a client returned by [Client.ForTenant], it sees and changes
-// only that tenant's entries.
+// Suppressions returns a handle for the suppression list. On a tenant-scoped client, it sees and changes only that
+// tenant's entries.
 func (c *Client) Suppressions() Suppressions { return Suppressions{c: c} }
 
 // Add suppresses an address and returns the stored entry. If the entry exists, the one that expires later is kept. It
@@ -483,7 +485,8 @@ type SuppressionFilter struct {
 	Reason   SuppressionReason
 
 	// Since and Until bound Suppression.CreatedAt. Until is exclusive.
-	Since, Until time.Time
+	Since time.Time
+	Until time.Time
 }
 
 func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, error) {
@@ -545,8 +548,7 @@ func (c *Client) suppressionAddresses(text string) []string {
 	return forms
 }
 
-// List returns a page of entries, newest first. limit is at most 1,000, and 0 means 50. Pass an empty cursor for the first
-// page, and next for the following one. next is empty on the last page.
+// List returns a page of entries, newest first. limit is at most 1,000, and 0 means 50.
 func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int, cursor string) (page []Suppression, next string, err error) {
 	filter, err := ss.filter(&f)
 	if err != nil {
@@ -585,8 +587,7 @@ func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int,
 }
 
 // Remove deletes the matching entries and returns their number. f must have an ID, an Address, or Since and a Reason.
-// Jobs that were already suppressed stay cancelled. Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved]
-// event. For a stored user's opt-out, that also resets the preference. A removal by time leaves those.
+// Removing an opt-out by ID or Address causes a [TopicSuppressionRemoved] event, and resets a stored user's preference.
 // To clear a bounce and keep the opt-outs, set Reason.
 func (ss Suppressions) Remove(ctx context.Context, f SuppressionFilter, op Operation) (removed int, err error) {
 	return ss.remove(ctx, ownTx, &f, op)
@@ -689,9 +690,8 @@ func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscrip
 	return subscriptionOf(&e, len(found) > 0), databaseError("read subscription", err)
 }
 
-// Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. If the job has been deleted or
-// erased, the entry has only a hash of the address. With ClientConfig.ReportEvents, a new entry causes an event. It
-// returns [ErrNotFound] if the token is invalid.
+// Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. See docs/guides/preferences.md.
+// It returns [ErrNotFound] if the token is invalid.
 func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscription, error) {
 	e, err := ss.optOut(ctx, token)
 	if err != nil {

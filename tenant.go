@@ -16,35 +16,34 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// TenantLimits restricts what one tenant can schedule, store and send. A field that is zero takes its value from the default
-// limits; see [Limits.UpdateDefaults]. If it is zero there too, there is no limit, or the standard horizon or weight.
+// TenantLimits restricts what one tenant can schedule, store and send. A field that is zero takes its value from the
+// default limits; see [Limits.UpdateDefaults]. If it is zero there too, there is no limit, or the standard horizon or
+// weight. See docs/guides/tenants.md.
 //
-// Jobs that wait for a pause, rate or quota keep their order and use no attempts or retry time, but can still expire.
+// # Precision
 //
-// The limits have this precision:
+//   - Only jobs that were due before a change, and that start within two seconds of it, can exceed a new or lowered
+//     quota.
+//   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left. It counts as
+//     usage only if it becomes SENT.
+//   - With CountCopies, a job that does not fit is checked again within five minutes, when the period ends, and when
+//     the limits change. A change checks up to 10,000 such jobs, among the next 100,000 of each channel and priority. A
+//     job that was sent before the option was set takes one unit.
+//   - An idle tenant can start with a burst of half a second's rate plus one job. A job that another limit stops does
+//     not count against the rate or a quota.
+//   - Near the backlog limit, one client stores the tenant's batches one at a time. Above 1,000 jobs, finished jobs
+//     free their room after up to a second, plus two seconds per million jobs.
+//   - While a long transaction blocks vacuum and half of the backlog is free, a job that is redriven or commits late
+//     counts after up to 25 s.
+//   - [Client.Explain] estimates the wait for the rate from up to 10,000 jobs ahead on the channel. With more, it says
+//     "at least".
 //
-//   - Only jobs that were due before a change, and that start within two seconds of it, can exceed a new or lowered quota.
-//   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left. It counts as usage
-//     only if it becomes SENT.
-//   - With CountCopies, a job that does not fit is checked again within five minutes, when the period ends, and when the
-//     limits change. A change checks up to 10,000 such jobs, among the next 100,000 of each channel and priority. A job
-//     that was sent before the option was set takes one unit.
-//   - An idle tenant can start with a burst of half a second's rate plus one job. A job that another limit stops does not
-//     count against the rate or a quota.
-//   - Near the backlog limit, one client stores the tenant's batches one at a time. Above 1,000 jobs, finished jobs free
-//     their room after up to a second, plus two seconds per million jobs.
-//   - While a long transaction blocks vacuum and half of the backlog is free, a job that is redriven or commits late counts
-//     after up to 25 s.
-//   - [Client.Explain] estimates the wait for the rate from up to 10,000 jobs ahead on the channel. With more, it says "at
-//     least".
-//
-// Limits add database work:
+// # Database work
 //
 //   - Once any tenant has had a limit, a claim that includes a tenant's newly due jobs takes one more read.
-//   - A backlog or horizon counts the backlog in each call. That takes one more round trip, except for a single job in the
-//     caller's transaction, and up to three near the limit.
-//   - A rate or quota takes one transaction for each group of jobs that a worker starts. A tenant's transactions run one at
-//     a time, so raise WorkerConfig.Concurrency instead of adding workers.
+//   - A backlog or horizon counts the backlog in each call. That takes one more round trip, except for a single job in
+//     the caller's transaction, and up to three near the limit.
+//   - A rate or quota takes one transaction for each group of jobs that a worker starts.
 type TenantLimits struct {
 	// RatePerSecond limits sending across all channels and workers. It must be between 0.001 and 1,000,000.
 	RatePerSecond float64
@@ -83,17 +82,17 @@ type TenantLimits struct {
 }
 
 // Caps limits what a tenant stores. Each can be up to 1,000,000,000,000,000. A call that would add more returns
-// [ErrCapReached]. Lowering a cap deletes nothing, and a repeated request or a change of an existing item always succeeds.
+// [ErrCapReached].
 //
-// PausedGroups and Suppressions never refuse a client with access to all tenants, so an operator can always stop mail.
-// Such a client names the tenant with [Group.InTenant] or Suppression.Tenant. What it adds still counts.
+// PausedGroups and Suppressions never refuse an unscoped client, which names the tenant with [Group.InTenant] or
+// Suppression.Tenant. What it adds still counts.
 //
-// Caps other than InboxItems are exact, unless the caller's transaction is stricter than READ COMMITTED. Each write counts
-// the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
+// Caps other than InboxItems are exact, unless the caller's transaction is stricter than READ COMMITTED. Each write
+// counts the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
 //
-// InboxItems is approximate, so that notices do not wait for each other. Each process can exceed it by 1% or by 100 items,
-// whichever is more. It counts again after storing that many, and for each refusal. Transactions that are open at the same
-// time do not count each other's items.
+// InboxItems is approximate, so that notices do not wait for each other. A process counts again after storing the
+// margin that docs/guides/tenants.md gives, and for each refusal. Transactions that are open at the same time do not
+// count each other's items.
 type Caps struct {
 	ContentBytes     int64 // from [Client.StoreContent] and from payloads over 64 KiB
 	Policies         int64 // overrides of category policies
@@ -300,7 +299,7 @@ func limitsFromRow(row store.TenantLimits) TenantLimits {
 // that are already due.
 type Limits struct{ c *Client }
 
-// Limits returns a handle for tenant limits. A client returned by [Client.ForTenant] can only read its own tenant's limits.
+// Limits returns a handle for tenant limits. A tenant-scoped client can only read its own tenant's limits.
 func (c *Client) Limits() Limits { return Limits{c: c} }
 
 // StoredLimits is the current limits of one tenant.
@@ -335,9 +334,8 @@ func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantL
 	return ls.update(ctx, tenant, change, op)
 }
 
-// UpdateDefaults is like Update for the default limits. Each field applies to every tenant, including a new one, that has
-// no value of its own and is not exempt. Each tenant gets the whole amount. Jobs without a tenant have no limits;
-// use a [Budget] for them. Paused and Exempt must not be set.
+// UpdateDefaults is like Update for the default limits. They apply to each tenant separately; see [TenantLimits]. For
+// jobs without a tenant, use a [Budget]. Paused and Exempt must not be set.
 func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits), op Operation) (StoredLimits, error) {
 	return ls.update(ctx, store.DefaultLimits, change, op)
 }
@@ -489,8 +487,7 @@ var limitsCursor = cursorFormat[string]{
 	unmarshal: func(b []byte) (string, bool) { return string(b), checkLimitedTenant(string(b)) == nil },
 }
 
-// List returns up to 100 tenants that have limits of their own, in name order. Pass an empty cursor for the first page, and
-// next for the following one. next is empty on the last page.
+// List returns up to 100 tenants that have limits of their own, in name order.
 func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, next string, err error) {
 	c := ls.c
 	if c.scopeErr != nil {
@@ -525,17 +522,19 @@ func checkLimitedTenant(tenant string) error {
 	return checkText("Tenant", tenant, MaxTenantBytes)
 }
 
-// Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one. Further
-// jobs wait, as they do for a tenant's [Quota]. [Client.ChannelStates] returns the budgets and their use.
+// Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one.
+// Further jobs wait, as they do for a tenant's [Quota]. [Client.ChannelStates] returns the budgets and their use. See
+// docs/guides/limits.md.
 //
-// Workers take turns to admit jobs under a budget. A worker that freezes during its turn delays every channel with a budget
-// for about 5 s. The first budget takes the day's earlier jobs from the workers' statistics, which can lack each worker's
-// last 10 s. While any budget exists, all channels are counted exactly. Erasure, purges and retention do not change the count
-// of sent jobs, but deleting a job with an unknown outcome frees its unit.
+// Workers take turns to admit jobs under a budget. A worker that freezes during its turn delays every channel with a
+// budget for about 5 s. The first budget takes the day's earlier jobs from the workers' statistics, which can lack each
+// worker's last 10 s. While any budget exists, all channels are counted exactly. Erasure, purges and retention do not
+// change the count of sent jobs, but deleting a job with an unknown outcome frees its unit.
 //
 // [Client.Health] names the tenant that used the most, and its main category among the newest 20,000 finished jobs. It
-// suggests a cancellation from the newest 10,000 due jobs of each channel and priority, if the largest waiting share exceeds
-// a quarter of the budget or 1,000 jobs. A smaller share must be below PriorityHigh, and from that tenant and category.
+// suggests a cancellation from the newest 10,000 due jobs of each channel and priority, if the largest waiting share
+// exceeds a quarter of the budget or 1,000 jobs. A smaller share must be below PriorityHigh, and from that tenant and
+// category.
 type Budget struct {
 	Daily int64 // between 1 and 1,000,000,000
 
@@ -543,8 +542,8 @@ type Budget struct {
 	Reserve int64
 }
 
-// SetBudget sets or replaces a channel's budget. Up to 100 channels can have one. It applies within two seconds, and counts the
-// jobs that were sent earlier in the day. It fails with a validation error on a client returned by [Client.ForTenant].
+// SetBudget sets or replaces a channel's budget. Up to 100 channels can have one. A tenant-scoped client gets
+// [ErrInvalid].
 func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Operation) error {
 	return c.changeBudget(ctx, channel, b, op, b.check())
 }
@@ -624,13 +623,14 @@ type UsageParams struct {
 	Channel Channel // empty means all channels
 
 	// From and To select the first and last day, inclusive, by their dates in UTC. The zero time means no bound.
-	From, To time.Time
+	From time.Time
+	To   time.Time
 
 	Limit  int    // default and maximum 1,000
-	Cursor string // UsagePage.Next from the previous page; empty for the first page
+	Cursor string // UsagePage.Next from the previous page
 }
 
-// UsagePage is one page of usage, ordered by day, tenant and channel. Next is empty on the last page.
+// UsagePage is one page of usage, ordered by day, tenant and channel.
 type UsagePage struct {
 	Items []DailyUsage
 	Next  string
@@ -641,9 +641,8 @@ const (
 	maxUsageYear = 9999
 )
 
-// Usage returns the number of sent jobs by day, tenant and channel, for billing. Each job is counted once, in the
-// transaction that makes it SENT, and retention and erasure do not change the counts. Jobs without a tenant are not counted,
-// and days without usage are omitted. Usage reads from the primary.
+// Usage returns the number of sent jobs by day, tenant and channel, for billing. Days without usage are omitted.
+// Retention and erasure do not change the counts; see docs/guides/tenants.md.
 func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err error) {
 	if c.scopeErr != nil {
 		return page, c.scopeErr

@@ -455,8 +455,15 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 	return similar.err
 }
 
-// NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after ClientConfig.Recipients.
-// It returns an [*InvalidError] if Schedule would reject the channel or the recipient.
+// NormalizeRecipient returns a recipient as [Client.Schedule] would store it on a channel, after
+// ClientConfig.Recipients. It returns an [*InvalidError] if Schedule would reject the channel or the recipient.
+//
+// Every recipient is trimmed of spaces, zero-width characters, byte order marks, soft hyphens and direction marks. An
+// email recipient without an @, or an SMS recipient with letters, is an ID and changes no further. Otherwise:
+//
+//   - On EMAIL, an address also loses those characters inside it. A space between two words is an error, as is an empty
+//     local part or domain. Quote a display name that contains an @.
+//   - On SMS, a number loses the spaces, hyphens, dots and parentheses between its digits, except "(0)".
 func (c *Client) NormalizeRecipient(channel Channel, recipient string) (string, error) {
 	clean, brokenRule := address.Clean(string(channel), recipient)
 	if err := cmp.Or(c.scopeErr, checkChannel("Channel", channel), checkRecipient("Recipient", channel, clean)); err != nil {

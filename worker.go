@@ -44,14 +44,16 @@ var ErrDrainTimeout = errors.New("not drained in time")
 //
 // # Long transactions
 //
-// An open transaction in any table of the database keeps the dead rows of every job since it began. Claims, quotas and backlog
-// counts skip those rows, except that quotas and backlog counts read them all on Citus. These costs grow until it ends:
+// An open transaction keeps dead rows; see docs/reference/performance.md. Claims, quotas and backlog counts skip those
+// rows, except that quotas and backlog counts read them all on Citus. These costs grow until it ends:
 //
-//   - Each worker spends up to an eighth of one connection's time searching for jobs that commit more than a second late.
-//   - A backlog with a limit is counted in full every 3 to 20 s, in a caller's transaction. Above half of the limit, each call
-//     counts it, or one call a second above 1,000 jobs.
+//   - Each worker spends up to an eighth of one connection's time searching for jobs that commit more than a second
+//     late.
+//   - A backlog with a limit is counted in full every 3 to 20 s, in a caller's transaction. Above half of the limit,
+//     each call counts it, or one call a second above 1,000 jobs.
 //   - Each update of a tenant's send rate reads that tenant's earlier updates.
-//   - Claims cannot skip anything after the oldest due job of their channel and priority, such as a job of a paused tenant.
+//   - Claims cannot skip anything after the oldest due job of their channel and priority, such as a job of a paused
+//     tenant.
 //   - Recovery, expiry, [Client.Stats] and [Client.Health] read all dead rows.
 type Worker struct {
 	cfg         WorkerConfig
@@ -74,9 +76,7 @@ type Worker struct {
 // NewWorker validates cfg and returns a worker. It does not connect to the database.
 //
 // The worker copies the connection settings of pool and opens its own connections, so that a busy pool cannot delay a
-// lease renewal. It uses two, plus one each for RateLimits, an Archive, RequestEvents and, unless PollOnly is set, LISTEN.
-// It opens up to two more when it loads large payloads. Without RateLimits, it opens one more when it applies a category's or
-// tenant's limits.
+// lease renewal. docs/guides/database.md counts them.
 func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 	if pool == nil {
 		return nil, invalid("pool", "must not be nil")
@@ -632,8 +632,9 @@ type WorkerStats struct {
 	// fallback's turn. It also counts repeated failures of a user's chat webhooks, while fewer than five users had any in 15 minutes.
 	IsolatedFailures int64
 
-	// Waiting jobs are claimed but not started. Unrecorded jobs have an outcome that is not yet written.
-	Waiting, Running, Unrecorded int
+	Waiting    int // claimed, but not started
+	Running    int
+	Unrecorded int // the outcome is not yet written
 
 	// PolledAt is when the worker last looked for due jobs or found itself full, and zero before that. In a healthy
 	// worker it is no older than PollInterval plus the duration of a claim.

@@ -31,10 +31,10 @@ import (
 type ProviderConfig struct {
 	Provider Provider
 
-	// Timeout limits one provider call. A Provider can declare its default with a method "DefaultTimeout() time.Duration",
-	// as the built-in ones for SMTP and vendors do; otherwise it is 10 s. The maximum is 1 h, or the worker's Lease minus
-	// 100 ms if that is longer. The worker renews the lease of a call that may outlast it. If renewal keeps failing, the
-	// call's context is cancelled with cause [ErrLeaseLost] before another worker can claim the job.
+	// Timeout limits one provider call. The default is the Provider's DefaultTimeout, or else 10 s. The maximum is 1 h,
+	// or the worker's Lease minus 100 ms if that is longer. The worker renews the lease of a call that may outlast it.
+	// If renewal keeps failing, the call's context is cancelled with cause [ErrLeaseLost] before another worker can
+	// claim the job.
 	Timeout time.Duration
 
 	// Concurrency limits this channel's concurrent calls. The default and the maximum are the worker's Concurrency.
@@ -48,8 +48,8 @@ type ProviderConfig struct {
 	// each claim.
 	RateShared bool
 
-	// Deduplicates declares that the service delivers each Delivery.Key only once, so that MaxUnansweredCalls does not
-	// apply. A Provider can also declare this with a method "Deduplicates() bool".
+	// Deduplicates declares that the service delivers each Delivery.Key only once during the whole retry period, so
+	// that MaxUnansweredCalls does not apply.
 	Deduplicates bool
 
 	// Route takes the place of Provider on a channel with several. Concurrency and RatePerSecond then limit their total, and
@@ -76,8 +76,7 @@ type WorkerConfig struct {
 	// the process id and a random suffix.
 	ID string
 
-	// Logger receives log events. The default is slog.Default(). Payloads, recipients, keys and providers' error
-	// messages are never logged.
+	// Logger defaults to slog.Default(). docs/reference/monitoring.md lists the log events.
 	Logger *slog.Logger
 
 	// Client, if set, wakes the worker in-process when it schedules a due job. If both use the same pool and the worker
@@ -93,35 +92,32 @@ type WorkerConfig struct {
 	// DatabaseHints controls the ctid fast path. The default is [HintsAuto].
 	DatabaseHints DatabaseHints
 
-	// Concurrency limits concurrent provider calls across all channels. Each channel is guaranteed one of these slots,
-	// unless there are more channels than slots. The default is 10, or BatchSize if that is smaller; the maximum is
-	// 10,000.
+	// Concurrency limits concurrent provider calls across all channels. The default is 10, or BatchSize if that is
+	// smaller; the maximum is 10,000.
 	Concurrency int
 
-	// DisableHighPrioritySlot lets any job use every slot. By default, a worker with a Concurrency of 5 or more keeps one
-	// slot for HIGH jobs whose tenant and destination have no HIGH call running, if its channels had a HIGH job in the
-	// last week. That costs a tenth of the throughput at a Concurrency of 10. The channels' guaranteed slots come first, so
-	// the slot exists only if there are more slots than channels.
+	// DisableHighPrioritySlot lets any job use every slot. By default, one is kept for HIGH jobs if Concurrency is at
+	// least 5 and exceeds the number of channels; see docs/reference/delivery.md.
 	DisableHighPrioritySlot bool
 
-	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Half of it is
-	// reserved for the channels in equal parts. It must be between Concurrency and 10,000. By default it adapts to
-	// throughput: the larger of 100 and Concurrency, plus 200 ms of deliveries. Whatever the limit, the worker claims only
-	// what it expects to start within half a second, and releases a job that has waited for a second. A
-	// [BatchProvider] adds room for its batches to the default.
+	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. It must be between
+	// Concurrency and 10,000. By default it adapts to throughput: the larger of 100 and Concurrency, plus 200 ms of
+	// deliveries. A [BatchProvider] adds room for its batches to the default.
 	//
-	// With a large value, a channel still holds at most about 1,000 jobs, plus its running calls and 200 ms of work. It
-	// also has room to fill its provider's batches, and for jobs that wait for a slow Resolve hook.
+	// Half of it is reserved for the channels in equal parts. With a large value, a channel still holds at most about
+	// 1,000 jobs, plus its running calls and 200 ms of work. It also has room to fill its provider's batches, and for
+	// jobs that wait for a slow Resolve hook.
 	BatchSize int
 
-	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered, and of their cached
-	// contents. A quarter is reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
-	// Providers make copies, so allow the process about six times this amount. The default is 32 MiB and the minimum 1 MiB.
+	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered, and of their
+	// cached contents. The default is 32 MiB and the minimum 1 MiB. Providers make copies, so allow the process about
+	// six times as much.
 	//
+	// A quarter is reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
 	// Jobs that share content, such as an attachment or a notice's variables, share one load. The worker keeps that
-	// content while it has such jobs, in up to half of this memory. Templates may use an eighth for the parts that a notice's
-	// mails have in common. A provider's batches shrink if memory is short. The stored payloads of one batch total at most
-	// 64 KiB times the batch size.
+	// content while it has such jobs, in up to half of this memory. Templates may use an eighth for the parts that a
+	// notice's mails have in common. A provider's batches shrink if memory is short. The stored payloads of one batch
+	// total at most 64 KiB times the batch size.
 	//
 	// A failed load is retried after 2 s, or every five minutes if the content was deleted manually. It uses no attempt
 	// and does not affect the provider's circuit.
@@ -142,13 +138,12 @@ type WorkerConfig struct {
 	// outcomes can take 2 s more, so give the process a grace period at least 5 s longer than this.
 	ShutdownTimeout time.Duration
 
-	// Retry sets the exponential backoff. By default the delay doubles from 1 s up to 1 h, and retries end after 24 h.
+	// Retry sets the backoff, and when retries end.
 	Retry RetryPolicy
 
 	// MaxUnansweredCalls bounds duplicates. After this many calls that timed out or returned [Ambiguous], a job without
-	// its own MaxAttempts is dead-lettered with [ReasonAmbiguous]. The calls are spread over Retry.GiveUpAfter, or until
-	// the job expires, and a success that shows the fault is over brings one forward. The default is 5; the range is 1 to
-	// 1,000.
+	// its own MaxAttempts is dead-lettered with [ReasonAmbiguous]. The default is 5; the range is 1 to 1,000. See
+	// docs/guides/outages.md.
 	MaxUnansweredCalls int
 
 	// ReportWait is how long after an unknown outcome a retry waits for a delivery report, at most 1 h and half of the
@@ -156,20 +151,16 @@ type WorkerConfig struct {
 	// other channels do not wait. A negative value turns the wait off. It does not apply if the provider deduplicates.
 	ReportWait time.Duration
 
-	// Prepare, if set, runs before every attempt, once the job has passed its stored policies. It may replace d.Payload for
-	// this attempt, or return [Snooze] or [Skip]. Any other error counts as a failed attempt, but not against the provider;
-	// a [Permanent] one fails the job. Prepare occupies a delivery slot, has a timeout as long as the provider's, and must be
-	// safe for concurrent use. It can run without an attempt following, so it should have no side effects.
+	// Prepare, if set, runs before every attempt. It may replace d.Payload for this attempt, or return [Snooze] or
+	// [Skip]. It occupies a delivery slot, has a timeout as long as the provider's, and must be safe for concurrent
+	// use. See docs/guides/hooks.md.
 	//
-	// If the payload is still a template afterwards, or a digest of templates, the job waits for a worker that renders
-	// it. Explain then reports "unrendered".
+	// If the payload is still a template afterwards, or a digest of templates, the job waits with [CauseUnrendered].
 	Prepare func(ctx context.Context, d *Delivery) error
 
-	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and preferences.
-	// It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. One call has at most 1,000
-	// targets, which may belong to several tenants, and a timeout of 5 s or half the Lease. After an error, or without this
-	// hook, such jobs wait and use no attempt. Other jobs are not delayed. Resolve must be safe for concurrent use. It can
-	// run without an attempt following, so it should have no side effects.
+	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and
+	// preferences. It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. It has a
+	// timeout of 5 s or half the Lease, and must be safe for concurrent use. See docs/guides/hooks.md.
 	//
 	// When a provider call starts, the hook's result is at most 1.4 s old. Each priority has its own calls. While the
 	// hook is slow, the worker holds its targets in addition to BatchSize, and lower priorities can overtake them.
@@ -179,15 +170,12 @@ type WorkerConfig struct {
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
 	UnsubscribeURL string
 
-	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. Set it wherever a
-	// copy of production's database may run. It has 1 to 1,000 entries: domains such as "@shop.example", number prefixes such
-	// as "+44", excluded prefixes such as "!+4470", and exact recipients. A job with any other recipient, cc or bcc fails with
-	// [ReasonNotAllowed]. The worker also sends nothing to tenants' webhook endpoints. [NewWorker] logs a warning about an
-	// entry that probably matches nobody, such as "49" without its plus sign.
+	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. It has 1 to
+	// 1,000 entries, such as "@shop.example" or "+44". Other jobs fail with [ReasonNotAllowed], and tenants' webhooks
+	// are held back. See docs/guides/limits.md.
 	//
-	// A display name is ignored, but one that contains an @ must be in quotes. A provider that takes recipients from other
-	// places than Recipient, to, cc, bcc and the headers must check them itself. [Client.Health] reports refusals, held
-	// webhooks and workers whose lists differ.
+	// A display name is ignored, but one that contains an @ must be in quotes. A provider that takes recipients from
+	// other places than Recipient, to, cc, bcc and the headers must check them itself.
 	AllowedRecipients []string
 
 	// AllowedRecipientsByChannel has lists that each limit only one channel and its subchannels, and hold back no webhooks.
@@ -198,7 +186,7 @@ type WorkerConfig struct {
 	RateLimits []RateLimit
 
 	// LowPriorityShare is the fraction of deliveries, from 0 to 0.9, that lower priorities may take ahead of higher
-	// ones. At the default, 0, priority is strict, so a continuous stream of high-priority jobs starves the others.
+	// ones. At the default, 0, priority is strict.
 	LowPriorityShare float64
 
 	// AutoSuppress adds a recipient to the suppression list when its provider returns [Suppress]. With RecordEvents, it
@@ -210,27 +198,26 @@ type WorkerConfig struct {
 	// schema, because any of them can recover or expire a job.
 	RecordEvents bool
 
-	// RequestEvents writes a [TopicRequestFinished] event with the outcome of each idempotency key, on one more connection.
-	// It goes to tenants' endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with
-	// RecordEvents. The option covers the whole schema, from the first start of a worker that has it until workers have run
-	// for an hour without one.
+	// RequestEvents writes a [TopicRequestFinished] event with the outcome of each idempotency key. It goes to tenants'
+	// endpoints and to the outbox. A worker with TenantWebhooks writes to the outbox only with RecordEvents. Set it on
+	// all workers; see docs/guides/events.md.
 	RequestEvents bool
 
-	// Publisher, if set, turns on RecordEvents and runs a [Relay] inside the worker, on two more connections.
+	// Publisher, if set, turns on RecordEvents and runs a [Relay] inside the worker.
 	Publisher Publisher
 
 	// Relay configures that relay. Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention and ParkedRetention
 	// come from the worker and must not be set here. ShutdownTimeout defaults to the worker's.
 	Relay RelayConfig
 
-	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. It opens two more connections
-	// once an endpoint exists. Every worker records those events, regardless of this field and RecordEvents.
+	// TenantWebhooks, if set, makes the worker send events to the endpoints that tenants own. Every worker records
+	// those events, regardless of this field and RecordEvents.
 	TenantWebhooks *TenantWebhooks
 
 	// Retention is how long finished jobs and redrives are kept, at least 1 min. The default, 0, keeps them forever.
 	Retention time.Duration
 
-	// Archive, if set, receives jobs before Retention deletes them. It uses one more connection.
+	// Archive, if set, receives jobs before Retention deletes them.
 	Archive Archive
 
 	// EventRetention is how long published events are kept, at least 1 min. The default, 0, keeps them forever.
@@ -240,12 +227,12 @@ type WorkerConfig struct {
 	// deleted event cannot be redriven. The default, 0, keeps them forever.
 	ParkedRetention time.Duration
 
-	// AuditRetention is how long audit entries are kept, at least 24 h. Zero keeps them forever. Run then requires the DELETE
-	// privilege on the table operations, which migrate.Grants does not include.
+	// AuditRetention is how long audit entries are kept, at least 24 h. The default, 0, keeps them forever. Any other
+	// value requires the DELETE privilege on the table operations, which migrate.Grants does not include.
 	AuditRetention time.Duration
 
-	// Settings adds to the configuration that [Client.Health] compares between processes. Use it for what is hidden inside a
-	// Provider or a function, such as allowed senders or the table behind Route.ForTenant.
+	// Settings adds to the configuration that [Client.Health] compares between processes. Examples are allowed senders
+	// or the table behind Route.ForTenant.
 	Settings []Setting
 
 	undeclaredTimeouts map[providerKey]bool // true if the provider has the worker's default timeout
@@ -590,9 +577,9 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 
 // Route gives a channel several providers. Each has a Name and its own circuit breaker, Timeout, Concurrency and rate.
 //
-// A job's provider is stored before each call. The job moves to another provider only if every earlier call returned an
-// error that rules out delivery: [Misconfigured], [Unavailable], [NotSent], [Rejected], [SlowDown], [RetryAfter] or a
-// failure to connect. A [Permanent] error, or one whose [Scope] is narrower than the tenant, never causes a failover.
+// A job moves to another provider only if every earlier call returned an error that rules out delivery:
+// [Misconfigured], [Unavailable], [NotSent], [Rejected], [SlowDown], [RetryAfter] or a failure to connect. A
+// [Permanent] error, or one whose [Scope] is narrower than the tenant, never causes a failover.
 //
 // If a retry is safe only because the service deduplicates it, return RetryAfter(AmbiguousResponse(err), 0). The job is
 // then retried as usual, but only with the same provider.
