@@ -23,7 +23,10 @@ type inboxCaps struct {
 }
 
 // An allowance is how many items this process may store without counting, while the cap stays the same.
-type allowance struct{ limit, left int64 }
+type allowance struct {
+	limit int64
+	left  int64
+}
 
 const (
 	// inboxCapSQL is the cap of the tenant $1, as cap_room() finds it, or 0.
@@ -46,7 +49,9 @@ func (caps *inboxCaps) check(ctx context.Context, c *Client, q store.Querier, li
 		return err
 	}
 
-	caps.grant(c.tenant, allowance{limit, min(room, max(limit/countsPerCap, minAllowance))})
+	untilNextCount := max(limit/countsPerCap, minAllowance)
+	caps.grant(c.tenant, allowance{limit: limit, left: min(room, untilNextCount)})
+
 	if room < 0 {
 		return &store.CapError{Cap: store.CapInboxItems}
 	}
@@ -62,7 +67,7 @@ func (caps *inboxCaps) take(tenant string, limit, items int64) bool {
 		return false
 	}
 
-	caps.allowances[tenant] = allowance{limit, a.left - items}
+	caps.allowances[tenant] = allowance{limit: limit, left: a.left - items}
 	return true
 }
 

@@ -20,8 +20,11 @@ import (
 const Inbox notifyq.Channel = "INBOX"
 
 const (
-	maxCategories = 200
-	maxVia        = 8
+	maxCategories       = 200
+	maxVia              = 8
+	maxTitleBytes       = 255
+	maxDescriptionBytes = 500
+	maxViaWait          = 90 * day // for Via.Delay and Via.Digest
 )
 
 // Category is a kind of notice, and the channels on which it is sent. The [notifyq.Policy] with the same name applies to its jobs.
@@ -97,58 +100,85 @@ func (cat *Category) offersQuietHours(channel notifyq.Channel) bool {
 }
 
 // channelNames returns the channels and fallbacks of all entries.
-func (cat *Category) channelNames() (all []notifyq.Channel) {
+func (cat *Category) channelNames() []notifyq.Channel {
+	var names []notifyq.Channel
 	for _, channel := range cat.channels() {
-		all = append(all, channel)
+		names = append(names, channel)
 	}
-	return all
+	return names
+}
+
+func (cat *Category) equal(other Category) bool {
+	return cat.Title == other.Title && cat.Description == other.Description && slices.Equal(cat.Via, other.Via)
+}
+
+// overlaps reports whether channel covers one of others, or is covered by one.
+func overlaps(channel notifyq.Channel, others []notifyq.Channel) bool {
+	return slices.ContainsFunc(others, func(other notifyq.Channel) bool {
+		return covers(other, channel) || covers(channel, other)
+	})
 }
 
 func (c *Client) checkCategory(name string, cat *Category) error {
-	if err := cmp.Or(checkCategoryName("Name", name), checkText("Title", cat.Title, 255), checkText("Description", cat.Description, 500)); err != nil {
+	err := cmp.Or(
+		checkCategoryName("Name", name),
+		checkText("Title", cat.Title, maxTitleBytes),
+		checkText("Description", cat.Description, maxDescriptionBytes),
+	)
+	if err != nil {
 		return err
 	}
 	if len(cat.Via) == 0 || len(cat.Via) > maxVia {
 		return invalid("Via", fmt.Sprintf("must have 1 to %d entries", maxVia))
 	}
 
+	const overlapRule = "must not overlap another channel or fallback of the category"
+	hasInbox := cat.via(Inbox) != nil
+
 	var used []notifyq.Channel
 	for i, v := range cat.Via {
 		field := fmt.Sprintf("Via[%d].", i)
-		if err := c.checkVia(field, v, cat.via(Inbox) != nil); err != nil {
+		if err := c.checkVia(field, v, hasInbox); err != nil {
 			return err
 		}
 
-		for j, channel := range []notifyq.Channel{v.Channel, v.Fallback} {
-			if slices.ContainsFunc(used, func(u notifyq.Channel) bool { return covers(u, channel) || covers(channel, u) }) {
-				return invalid(field+[]string{"Channel", "Fallback"}[j], "must not overlap another channel or fallback of the category")
-			}
-			used = append(used, channel)
+		if overlaps(v.Channel, used) {
+			return invalid(field+"Channel", overlapRule)
 		}
+		used = append(used, v.Channel)
+
+		if overlaps(v.Fallback, used) {
+			return invalid(field+"Fallback", overlapRule)
+		}
+		used = append(used, v.Fallback)
 	}
 
 	return nil
 }
 
 func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
-	err := checkChannel(field+"Channel", string(v.Channel))
+	if err := checkChannel(field+"Channel", string(v.Channel)); err != nil {
+		return err
+	}
 	if v.Fallback != "" {
-		err = cmp.Or(err, checkChannel(field+"Fallback", string(v.Fallback)))
+		if err := checkChannel(field+"Fallback", string(v.Fallback)); err != nil {
+			return err
+		}
 	}
 
+	plainInbox := Via{Channel: Inbox, OptIn: v.OptIn, Expire: v.Expire}
 	_, validTime := parseDigestTime(v.OfferDigestAt)
+
 	switch {
-	case err != nil:
-		return err
-	case covers(Inbox, v.Channel) && v != Via{Channel: Inbox, OptIn: v.OptIn, Expire: v.Expire}:
+	case covers(Inbox, v.Channel) && v != plainInbox:
 		return invalid(field+"Channel", "INBOX takes no subchannel, and no option except OptIn and Expire")
 	case v.Expire && v.Channel != Inbox:
 		return invalid(field+"Expire", "applies only to INBOX, because jobs always expire")
 	case covers(Inbox, v.Fallback):
 		return invalid(field+"Fallback", "must not be INBOX")
-	case v.Delay < 0 || v.Delay > 90*day:
+	case v.Delay < 0 || v.Delay > maxViaWait:
 		return invalid(field+"Delay", "must be from 0 to 90 days")
-	case v.Digest != 0 && (v.Digest < time.Second || v.Digest > 90*day):
+	case v.Digest != 0 && (v.Digest < time.Second || v.Digest > maxViaWait):
 		return invalid(field+"Digest", "must be from 1 second to 90 days")
 	case v.Digest != 0 && v.Fallback != "":
 		return invalid(field+"Fallback", "cannot be combined with Digest")
@@ -185,25 +215,33 @@ func (c *Client) SetCategory(ctx context.Context, name string, cat Category) err
 	var removed []string
 	err := c.write(ctx, "set category", func(q store.Querier) error {
 		all, err := c.lockCategories(ctx, q)
-		removed = settingdiff.Of(all[name], cat, settingdiff.Removed)
-		if old := all[name]; err != nil || (old.Title == cat.Title && old.Description == cat.Description && slices.Equal(old.Via, cat.Via)) {
+		if err != nil {
 			return err
 		}
+
+		old := all[name]
+		removed = settingdiff.Of(old, cat, settingdiff.Removed)
+		if old.equal(cat) {
+			return nil
+		}
+
 		return c.storeCategory(ctx, q, all, name, cat, store.By{Actor: core.ActorOf(ctx)})
 	})
-	if err == nil {
-		c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
-		c.warnOfURL(ctx, "set category")
-
-		if slices.ContainsFunc(cat.Via, Via.offersTiming) {
-			c.warnOfWaits(ctx, "set category", name)
-		}
-		if removed != nil {
-			c.warnAlways(ctx, "set category", settingdiff.Warning(fmt.Sprintf("the whole category %q", name), removed))
-		}
+	if err != nil {
+		return err
 	}
 
-	return err
+	c.warnOfChannels(ctx, "set category", "Via", cat.channelNames()...)
+	c.warnOfURL(ctx, "set category")
+	if slices.ContainsFunc(cat.Via, Via.offersTiming) {
+		c.warnOfWaits(ctx, "set category", name)
+	}
+	if removed != nil {
+		replaced := fmt.Sprintf("the whole category %q", name)
+		c.warnAlways(ctx, "set category", settingdiff.Warning(replaced, removed))
+	}
+
+	return nil
 }
 
 // lockCategories returns all categories, which nobody else can change until the transaction ends.
@@ -250,14 +288,16 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 	}
 
 	return c.write(ctx, "delete category", func(q store.Querier) error {
-		var found bool
-		err := c.lock(ctx, q, "categories")
-		if err == nil {
-			err = c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil)
+		if err := c.lock(ctx, q, "categories"); err != nil {
+			return err
 		}
 
-		if err != nil || !found {
-			return cmp.Or(err, notifyq.ErrNotFound)
+		var found bool
+		if err := c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil); err != nil {
+			return err
+		}
+		if !found {
+			return notifyq.ErrNotFound
 		}
 
 		return c.core.Store.AuditCategory(ctx, q, "delete_category", name, store.By{Actor: core.ActorOf(ctx)})

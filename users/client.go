@@ -27,6 +27,7 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -105,20 +106,25 @@ type Client struct {
 	broken error         // from ForTenant, In or InSQL; returned by every call
 }
 
-const day = 24 * time.Hour
+const (
+	day = 24 * time.Hour
+
+	defaultRetention = 90 * day
+	maxRetention     = 3660 * day
+)
 
 // New validates cfg and returns a client for users without a tenant. It does not connect to the database. queue must use the
 // same database as pool, and must not be scoped to a tenant.
 //
 //nolint:contextcheck // it only logs a warning
 func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error) {
-	cfg.Retention = cmp.Or(cfg.Retention, 90*day)
+	cfg.Retention = cmp.Or(cfg.Retention, defaultRetention)
 	switch {
 	case pool == nil:
 		return nil, invalid("pool", "must not be nil")
 	case queue == nil:
 		return nil, invalid("queue", "must not be nil")
-	case cfg.Retention < day || cfg.Retention > 3660*day:
+	case cfg.Retention < day || cfg.Retention > maxRetention:
 		return nil, invalid("Retention", "must be from one day to ten years")
 	}
 
@@ -217,10 +223,13 @@ func checkTx(tx reflect.Value) error {
 func (c *Client) joined() bool { return c.tx != nil || c.sqlTx != nil }
 
 // read runs do in the caller's transaction, or else on the pool, where it cannot write. what prefixes database errors.
-func (c *Client) read(ctx context.Context, what string, do func(q store.Querier) error) (err error) {
-	switch {
-	case c.broken != nil:
+func (c *Client) read(ctx context.Context, what string, do func(q store.Querier) error) error {
+	if c.broken != nil {
 		return c.broken
+	}
+
+	var err error
+	switch {
 	case c.tx != nil:
 		err = do(c.tx)
 	case c.sqlTx != nil:
@@ -297,8 +306,8 @@ const lockNameSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))
 
 // lock waits for the other transactions that have locked the same name in the tenant.
 func (c *Client) lock(ctx context.Context, q store.Querier, name ...string) error {
-	key := strings.Join(append([]string{"notifyq users", c.prefix, c.tenant}, name...), "\n")
-	return c.exec(ctx, q, lockNameSQL, key)
+	parts := append([]string{"notifyq users", c.prefix, c.tenant}, name...)
+	return c.exec(ctx, q, lockNameSQL, strings.Join(parts, "\n"))
 }
 
 func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.prefix) }
@@ -327,8 +336,13 @@ func invalidIf(field, brokenRule string) error {
 	return invalid(field, brokenRule)
 }
 
-func tooMany(field string, most int) error {
-	return invalid(field, fmt.Sprintf("must have at most %d entries", most))
+func tooMany(field string, limit int) error {
+	return invalid(field, fmt.Sprintf("must have at most %d entries", limit))
+}
+
+// distinct returns a sorted copy of values without duplicates.
+func distinct[T cmp.Ordered](values []T) []T {
+	return slices.Compact(slices.Sorted(slices.Values(values)))
 }
 
 // checkObject validates a JSON object. Its depth leaves room for the levels that a payload adds.
@@ -337,10 +351,14 @@ func checkObject(field string, object []byte, maxBytes int) error {
 	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
 		return invalid(field, broken.Rule)
 	}
-	if err == nil && bytes.TrimSpace(object)[0] != '{' {
+	if err != nil {
+		return err
+	}
+
+	if bytes.TrimSpace(object)[0] != '{' {
 		return invalid(field, "must be a JSON object")
 	}
-	return err
+	return nil
 }
 
 // renamed returns a validation error under another field's name.

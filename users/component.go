@@ -33,11 +33,17 @@ var componentModule = sync.OnceValue(func() module {
 	// No string in the script spans lines, so its indentation and comment lines can go.
 	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?`).ReplaceAllString(componentJS, "")
 	plain := []byte(strings.Replace(script, "/* component.css */", componentCSS, 1))
+
 	var compressed bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&compressed, gzip.BestCompression) // the level is valid, and a buffer cannot fail
 	_, _ = w.Write(plain)
 	_ = w.Close()
-	return module{plain, compressed.Bytes(), fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain))}
+
+	return module{
+		plain:      plain,
+		compressed: compressed.Bytes(),
+		etag:       fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain)),
+	}
 })
 
 // serveComponent allows every origin, because the script is the same for everybody.
@@ -50,8 +56,10 @@ func serveComponent(w http.ResponseWriter, r *http.Request) {
 	header.Set("Cache-Control", "public, max-age=300")
 	header.Set("ETag", m.etag)
 	header.Add("Vary", "Accept-Encoding")
+
 	body := m.plain
-	if header.Get("Content-Encoding") == "" && acceptsGzip.MatchString(r.Header.Get("Accept-Encoding")) { // middleware may compress
+	middlewareCompresses := header.Get("Content-Encoding") != ""
+	if !middlewareCompresses && acceptsGzip.MatchString(r.Header.Get("Accept-Encoding")) {
 		header.Set("Content-Encoding", "gzip")
 		body = m.compressed
 	}
@@ -89,12 +97,16 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s sessio
 
 		list, err := s.c.Preferences(ctx, s.id)
 		if err != nil {
-			return v, err
+			return componentView{}, err
 		}
 
 		offered, err := s.c.timing(ctx, s.id)
+		if err != nil {
+			return componentView{}, err
+		}
+
 		v.Groups = viewGroups(words, list, &offered)
 		v.Timing = timingView(words, list, &offered)
-		return v, err
+		return v, nil
 	})
 }

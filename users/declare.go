@@ -51,6 +51,7 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 	if err != nil {
 		return err
 	}
+
 	for _, text := range warnings {
 		if text != "" {
 			c.warnAlways(ctx, "open", text)
@@ -68,51 +69,83 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 }
 
 // declareOne treats the category and its policy separately. It returns a warning for each, which may be empty.
-func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[string]Category, name string, d Declaration) (warnings []string, _ error) {
-	history := map[string][]string{}
-	var action, reason string
-	var row store.Policy
+func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[string]Category, name string, d Declaration) ([]string, error) {
 	rules, err := c.core.Rules(d.Policy)
-	if err == nil {
-		err = c.query(ctx, q, declaredSQL, []any{name}, []any{&action, &reason}, func() error {
-			history[action] = append(history[action], reason)
-			return nil
-		})
-	}
-	if err == nil {
-		row, err = c.core.Store.DefaultPolicy(ctx, q, name)
-	}
 	if err != nil {
 		return nil, err
 	}
 
-	cat := declaring[Category]{subject: fmt.Sprintf("category %q", name), history: history["set_category"]}
-	cat.next = d.category()
-	cat.old, cat.exists = stored[name]
+	history := map[string][]string{} // by action
+	var action, reason string
+	err = c.query(ctx, q, declaredSQL, []any{name}, []any{&action, &reason}, func() error {
+		history[action] = append(history[action], reason)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	storedPolicy, err := c.core.Store.DefaultPolicy(ctx, q, name)
+	if err != nil {
+		return nil, err
+	}
+
+	old, exists := stored[name]
+	cat := declaring[Category]{
+		subject: fmt.Sprintf("category %q", name),
+		old:     old,
+		next:    d.category(),
+		exists:  exists,
+		history: history["set_category"],
+	}
 	if cat.supersedes() {
 		if err := c.storeCategory(ctx, q, stored, name, cat.next, cat.by()); err != nil {
 			return nil, err
 		}
 	}
-	warnings = append(warnings, cat.warning(func(next Category, kind settingdiff.Kind) []string { return settingdiff.Of(cat.old, next, kind) }))
 
-	p := declaring[policy.Rules]{subject: fmt.Sprintf("policy %q", name), history: history["set_policy"], next: rules}
-	p.old = policy.Decode(row).Rules
-	p.exists = row.Rules != ""
-	if key := (store.PolicyKey{Category: name}); p.supersedes() {
-		// An operator may have changed the policy since it was read. Locking it earlier would need the right to change it.
-		row, p.exists, err = c.core.Store.LockPolicy(ctx, q, key)
-		if err != nil {
-			return nil, err
-		}
+	categoryWarning := cat.warning(func(next Category, kind settingdiff.Kind) []string {
+		return settingdiff.Of(old, next, kind)
+	})
 
-		p.old = policy.Decode(row).Rules
-		if p.supersedes() || !p.exists {
-			text, _ := json.Marshal(rules)
-			err = c.core.Store.SetPolicy(ctx, q, key, string(text), p.by())
+	policyWarning, err := c.declarePolicy(ctx, q, name, storedPolicy, rules, history["set_policy"])
+	if err != nil {
+		return nil, err
+	}
+
+	return []string{categoryWarning, policyWarning}, nil
+}
+
+// declarePolicy stores rules if they supersede the stored policy. It returns a warning, which may be empty.
+func (c *Client) declarePolicy(ctx context.Context, q store.Querier, name string, stored store.Policy, rules policy.Rules, history []string) (string, error) {
+	p := declaring[policy.Rules]{
+		subject: fmt.Sprintf("policy %q", name),
+		old:     policy.Decode(stored).Rules,
+		next:    rules,
+		exists:  stored.Rules != "",
+		history: history,
+	}
+	if !p.supersedes() {
+		return p.warning(policy.Decode(stored).Lost), nil
+	}
+
+	// An operator may have changed the policy since it was read. Locking it earlier would need the right to change it.
+	key := store.PolicyKey{Category: name}
+	locked, exists, err := c.core.Store.LockPolicy(ctx, q, key)
+	if err != nil {
+		return "", err
+	}
+
+	p.old = policy.Decode(locked).Rules
+	p.exists = exists
+	if p.supersedes() || !p.exists {
+		text, _ := json.Marshal(rules) // it has only strings, numbers and booleans
+		if err := c.core.Store.SetPolicy(ctx, q, key, string(text), p.by()); err != nil {
+			return "", err
 		}
 	}
-	return append(warnings, p.warning(policy.Decode(row).Lost)), err
+
+	return p.warning(policy.Decode(locked).Lost), nil
 }
 
 // declaring compares a declared category or policy with the stored one.
@@ -136,7 +169,12 @@ func (d *declaring[T]) isStored(declaration string) bool {
 // but also when an old process restarts during a deployment, so it replaces only another declaration and not an operator's change.
 func (d *declaring[T]) supersedes() bool {
 	next := declarationOf(d.next)
-	return !slices.Contains(d.history, next) || (!d.isStored(next) && d.isStored(d.history[len(d.history)-1]))
+	if !slices.Contains(d.history, next) {
+		return true
+	}
+
+	last := d.history[len(d.history)-1]
+	return !d.isStored(next) && d.isStored(last)
 }
 
 // warning describes what the declaration loses or leaves alone, or returns "". lost compares old with another value.
@@ -181,5 +219,7 @@ func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 		kind = settingdiff.Changed
 	}
 
-	return describe("The %s returned to a declaration that was used before. It had %s. If this process is outdated, restart a current one.", lost(d.next, kind))
+	const format = "The %s returned to a declaration that was used before. It had %s. " +
+		"If this process is outdated, restart a current one."
+	return describe(format, lost(d.next, kind))
 }

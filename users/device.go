@@ -18,7 +18,9 @@ import (
 )
 
 const (
-	maxDevices = 20
+	maxDevices           = 20
+	maxSubscriptionBytes = 4 << 10
+
 	// deadDeviceKept is how long a dead device can be restored.
 	deadDeviceKept = 7 * day
 )
@@ -40,6 +42,10 @@ type Device struct {
 	WebhookURL string
 }
 
+func (d *Device) hasSubscription() bool {
+	return len(d.Subscription) > 0 && string(d.Subscription) != "null"
+}
+
 // webhookContact returns the row of a chat's webhook. Its name depends on the user, so that users can share a webhook. It also
 // depends on the URL, so that a new webhook does not inherit a suppression.
 func (c *Client) webhookContact(id string, d Device) (contact, error) {
@@ -51,15 +57,19 @@ func (c *Client) webhookContact(id string, d Device) (contact, error) {
 	switch {
 	case rule != "":
 		return contact{}, invalid("WebhookURL", rule)
-	case len(d.Subscription) > 0 && string(d.Subscription) != "null":
+	case d.hasSubscription():
 		return contact{}, invalid("Subscription", "must be empty for a webhook")
 	case d.Token != "" && d.Token != name:
 		return contact{}, invalid("Token", "must be empty for a webhook, whose name is derived from its URL")
 	}
 
 	device, err := c.contactOf(d.Channel, name)
+	if err != nil {
+		return contact{}, renamed("WebhookURL", err)
+	}
+
 	device.subscription = string(chathook.Subscription(hook))
-	return device, renamed("WebhookURL", err)
+	return device, nil
 }
 
 // checkDevice validates d and returns its row.
@@ -70,44 +80,57 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 	if covers(notifyq.ChannelEmail, d.Channel) || covers(notifyq.ChannelSMS, d.Channel) {
 		return contact{}, invalid("Channel", "must not be EMAIL or SMS; set those in the user's addresses")
 	}
+
 	if d.WebhookURL != "" {
 		return c.webhookContact(id, d)
 	}
-
-	var subscription []byte
-	if len(d.Subscription) > 0 && string(d.Subscription) != "null" {
-		// Only these members are kept, because the browser's text becomes part of payloads.
-		var s struct {
-			Endpoint string `json:"endpoint"`
-			Keys     struct {
-				P256dh string `json:"p256dh"`
-				Auth   string `json:"auth"`
-			} `json:"keys"`
-		}
-
-		if err := checkObject("Subscription", d.Subscription, 4<<10); err != nil {
-			return contact{}, err
-		}
-
-		switch err := json.Unmarshal(d.Subscription, &s); {
-		case err != nil || s.Endpoint == "" || s.Keys.P256dh == "" || s.Keys.Auth == "":
-			return contact{}, invalid("Subscription", "must be a browser's PushSubscription, with endpoint, keys.p256dh and keys.auth")
-		case d.Token != "" && d.Token != s.Endpoint:
-			return contact{}, invalid("Token", "must be empty or equal the subscription's endpoint")
-		}
-
-		d.Token = s.Endpoint
-		subscription, _ = json.Marshal(s) // it has only strings
+	if d.hasSubscription() {
+		return c.browserContact(d)
 	}
 
 	device, err := c.contactOf(d.Channel, d.Token)
-	if subscription != nil {
-		device.subscription = string(subscription)
-		err = renamed("Subscription", err)
-	} else {
-		err = renamed("Token", err)
+	if err != nil {
+		return contact{}, renamed("Token", err)
 	}
-	return device, err
+	return device, nil
+}
+
+// pushSubscription has the only members that are kept, because the browser's text becomes part of payloads.
+type pushSubscription struct {
+	Endpoint string `json:"endpoint"`
+	Keys     struct {
+		P256dh string `json:"p256dh"`
+		Auth   string `json:"auth"`
+	} `json:"keys"`
+}
+
+// browserContact returns the row of a Web Push subscription.
+func (c *Client) browserContact(d Device) (contact, error) {
+	const rule = "must be a browser's PushSubscription, with endpoint, keys.p256dh and keys.auth"
+
+	if err := checkObject("Subscription", d.Subscription, maxSubscriptionBytes); err != nil {
+		return contact{}, err
+	}
+
+	var s pushSubscription
+	if err := json.Unmarshal(d.Subscription, &s); err != nil {
+		return contact{}, invalid("Subscription", rule)
+	}
+	if s.Endpoint == "" || s.Keys.P256dh == "" || s.Keys.Auth == "" {
+		return contact{}, invalid("Subscription", rule)
+	}
+	if d.Token != "" && d.Token != s.Endpoint {
+		return contact{}, invalid("Token", "must be empty or equal the subscription's endpoint")
+	}
+
+	device, err := c.contactOf(d.Channel, s.Endpoint)
+	if err != nil {
+		return contact{}, renamed("Subscription", err)
+	}
+
+	subscription, _ := json.Marshal(s) // it has only strings
+	device.subscription = string(subscription)
+	return device, nil
 }
 
 const (
@@ -213,28 +236,34 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 			return err
 		}
 
-		var row columns
-		row.add(ref, string(device.channel), device.canonical, device.address, device.subscription)
-
-		if err := c.exec(ctx, q, addContactsSQL, row.args(c.tenant, true)...); err != nil {
-			return err
-		}
-
-		changes := []contactChange{deviceChange(device, ref)}
-		var old contact
-		err = c.query(ctx, q, dropOldestDevicesSQL, []any{c.tenant, ref, maxDevices}, []any{&old.channel, &old.canonical}, func() error {
-			changes = append(changes, deviceChange(old, ""))
-			return nil
-		})
-		if err == nil {
-			err = c.writeContactEvents(ctx, q, changes...)
-		}
-		if err != nil {
-			return err
-		}
-
-		return c.exec(ctx, q, forgetContactsSQL, c.tenant, true, []string{ref}, maxPastContacts)
+		return c.storeDevice(ctx, q, ref, device)
 	})
+}
+
+// storeDevice adds a device to a locked user, and removes those that exceed maxDevices.
+func (c *Client) storeDevice(ctx context.Context, q store.Querier, ref string, device contact) error {
+	var row columns
+	row.add(ref, string(device.channel), device.canonical, device.address, device.subscription)
+	if err := c.exec(ctx, q, addContactsSQL, row.args(c.tenant, true)...); err != nil {
+		return err
+	}
+
+	changes := []contactChange{deviceChange(device, ref)}
+	var old contact
+	args := []any{c.tenant, ref, maxDevices}
+	err := c.query(ctx, q, dropOldestDevicesSQL, args, []any{&old.channel, &old.canonical}, func() error {
+		changes = append(changes, deviceChange(old, ""))
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	if err := c.writeContactEvents(ctx, q, changes...); err != nil {
+		return err
+	}
+
+	return c.exec(ctx, q, forgetContactsSQL, c.tenant, true, []string{ref}, maxPastContacts)
 }
 
 // awaitRenewal waits for an open transaction that has renewed the token; see probe.
@@ -263,6 +292,7 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 	if err := c.lock(ctx, q, "device", device.canonical); err != nil { // two users may register it at once
 		return err
 	}
+
 	var owner, address string
 	if err := c.query(ctx, q, lastOwnerSQL, token, []any{&owner, &address}, nil); err != nil {
 		return err
@@ -270,6 +300,7 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 	if err := c.exec(ctx, q, releaseTokenSQL, token...); err != nil {
 		return err
 	}
+
 	changesOwner := owner != "" && owner != id
 	if err := c.unsuppressToken(ctx, q, device, changesOwner); err != nil {
 		return err
@@ -288,14 +319,14 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 	}
 
 	for _, e := range entries[device.canonical] {
+		outdated := e.Reason == store.SuppressUnsubscribe || e.Reason == store.SuppressInvalid
+		if !outdated || !c.isOfToken(&e, device.channel) {
+			continue
+		}
+
 		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.ID}}
-		switch {
-		case !c.isOfToken(&e, device.channel):
-			continue
-		case e.Reason == store.SuppressUnsubscribe && !changesOwner:
-			removal.Source = erasedOwner
-		case e.Reason != store.SuppressUnsubscribe && e.Reason != store.SuppressInvalid:
-			continue
+		if e.Reason == store.SuppressUnsubscribe && !changesOwner {
+			removal.Source = erasedOwner // any other unsubscribe may be this user's own
 		}
 
 		if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
@@ -330,7 +361,7 @@ select k.channel, k.canonical from (select * from @user_contacts k where k.tenan
 // disownTokens marks the unsubscribe entries of a user's tokens, because erasure deletes the record of their owner.
 func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) error {
 	var channel, token string
-	var channels, tokens, ids []string
+	var channels, tokens []string
 	err := c.query(ctx, q, lastOwnedTokensSQL, []any{c.tenant, ref}, []any{&channel, &token}, func() error {
 		channels = append(channels, channel)
 		tokens = append(tokens, token)
@@ -341,15 +372,17 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 	}
 
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, tokens)
+	if err != nil {
+		return err
+	}
+
+	var ids []string
 	for i, token := range tokens {
 		for _, e := range entries[token] {
 			if e.Reason == store.SuppressUnsubscribe && c.isOfToken(&e, notifyq.Channel(channels[i])) {
 				ids = append(ids, e.ID.String())
 			}
 		}
-	}
-	if err != nil {
-		return err
 	}
 	if ids == nil {
 		return nil
@@ -368,30 +401,39 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 
 	return c.write(ctx, "remove device", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
-		args := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}
-		found := false
-		if err == nil {
-			err = c.query(ctx, q, removeDeviceSQL, args, []any{&found}, nil)
+		if err != nil {
+			return err
 		}
 
-		if err == nil && found {
+		var found bool
+		args := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}
+		if err := c.query(ctx, q, removeDeviceSQL, args, []any{&found}, nil); err != nil {
+			return err
+		}
+		if found {
 			return c.writeContactEvents(ctx, q, deviceChange(device, ""))
 		}
 
-		if err == nil { // a past device has no event, because it may now be another user's
-			err = c.query(ctx, q, removePastDeviceSQL, args, []any{&found}, nil)
+		// A past device has no event, because it may now be another user's.
+		if err := c.query(ctx, q, removePastDeviceSQL, args, []any{&found}, nil); err != nil {
+			return err
 		}
-
-		if err == nil && !found {
+		if !found {
 			return notifyq.ErrNotFound
 		}
-		return err
+
+		return nil
 	})
 }
 
 // Devices returns a user's devices, the most recently registered first, or [notifyq.ErrNotFound].
-func (c *Client) Devices(ctx context.Context, id string) (devices []Device, err error) {
+func (c *Client) Devices(ctx context.Context, id string) ([]Device, error) {
 	_, contacts, err := c.get(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+
+	var devices []Device
 	for _, found := range contacts {
 		if !found.device {
 			continue
@@ -404,7 +446,7 @@ func (c *Client) Devices(ctx context.Context, id string) (devices []Device, err 
 		devices = append(devices, d)
 	}
 
-	return devices, err
+	return devices, nil
 }
 
 // A device that was registered after its entry is alive, even if the entry is for all tenants and so was not removed.
@@ -435,40 +477,55 @@ with old as materialized (
 )
 select count(*) from old`
 
+const deadDeviceBatch = 5000
+
 // removeDeadDevices hides, in all tenants, the devices that a provider has reported as invalid, and removes those that have
 // been dead for deadDeviceKept. Run calls it about once a minute.
 //
 // The first call reads a week of suppressions. Later calls start an hour before the previous one, because a report may be
 // recorded some time after the date that it gives its entry.
 func (c *Client) removeDeadDevices(ctx context.Context) error {
-	const batch = 5000
 	started := time.Now()
-	at := started.Add(-7 * day)
-	id := uuid.Nil
-
+	since := started.Add(-7 * day)
 	if previous := c.sweptAt.Load(); previous != nil {
-		at = previous.Add(-time.Hour)
+		since = previous.Add(-time.Hour)
 	}
 
-	for read := batch; read == batch; {
-		args := []any{at, id.String(), batch}
-		err := c.atomically(ctx, "hide dead devices", func(q store.Querier) error {
-			read = 0
-			return c.query(ctx, q, hideDeadDevicesSQL, args, []any{&read, &at, &id}, nil)
-		})
-		if err != nil {
-			return err
-		}
+	if err := c.hideDeadDevices(ctx, since); err != nil {
+		return err
 	}
-
 	c.sweptAt.Store(&started)
-	for read := batch; read == batch; {
+
+	for {
+		var count int
 		err := c.atomically(ctx, "remove dead devices", func(q store.Querier) error {
-			return c.query(ctx, q, removeDeadDevicesSQL, []any{deadDeviceKept.Microseconds(), batch}, []any{&read}, nil)
+			args := []any{deadDeviceKept.Microseconds(), deadDeviceBatch}
+			return c.query(ctx, q, removeDeadDevicesSQL, args, []any{&count}, nil)
 		})
 		if err != nil {
 			return err
 		}
+		if count < deadDeviceBatch {
+			return nil
+		}
 	}
-	return nil
+}
+
+// hideDeadDevices pages through the suppressions that were created after the given time.
+func (c *Client) hideDeadDevices(ctx context.Context, after time.Time) error {
+	var lastID uuid.UUID
+	for {
+		var count int
+		args := []any{after, lastID.String(), deadDeviceBatch}
+		err := c.atomically(ctx, "hide dead devices", func(q store.Querier) error {
+			count = 0 // the transaction may be retried
+			return c.query(ctx, q, hideDeadDevicesSQL, args, []any{&count, &after, &lastID}, nil)
+		})
+		if err != nil {
+			return err
+		}
+		if count < deadDeviceBatch {
+			return nil
+		}
+	}
 }

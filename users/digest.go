@@ -36,7 +36,8 @@ func (h *hooks) beginChosen(ctx context.Context, d *notifyq.Delivery) {
 		return
 	}
 
-	choice := &content.Choice{Title: h.cache.Load().all[h.declaredName(d.Category)].Title}
+	category := h.cache.Load().all[h.declaredName(d.Category)]
+	choice := &content.Choice{Title: category.Title}
 	for _, item := range d.Items {
 		choice.Items = append(choice.Items, item.ID)
 	}
@@ -112,7 +113,8 @@ func finishChosen(ctx context.Context, d *notifyq.Delivery) error {
 	}
 
 	limits := limitsOf(d.Channel, strictjson.Member(choice.Plain, "subscription"))
-	if half := len(choice.Items) / 2; half > 0 && len(size.Check(limits, d.Payload)) > 0 {
+	half := len(choice.Items) / 2
+	if half > 0 && len(size.Check(limits, d.Payload)) > 0 {
 		return &content.SplitError{Parts: [][]uuid.UUID{choice.Items[:half], choice.Items[half:]}, Cause: errNoRoom}
 	}
 	return nil
@@ -127,6 +129,7 @@ func isBasedOn(payload, given []byte) bool {
 	var before, after struct{ Text string }
 	_ = json.Unmarshal(given, &before) // a member of another type stays empty
 	_ = json.Unmarshal(payload, &after)
+
 	hasItems := strictjson.Member(payload, "digest") != nil
 	hasMark := bytes.Contains(strictjson.AppendCanonical(nil, payload), []byte(summaryMark))
 	return hasItems || hasMark || strings.Contains(after.Text, before.Text)

@@ -55,7 +55,10 @@ type UserSummary = person.UserSummary
 //	Subscription json.RawMessage // only in an export
 type Contact = person.Contact
 
-const maxSearchBytes = 2048
+const (
+	defaultListLimit = 50
+	maxSearchBytes   = 2048
+)
 
 // The lists return up to $3 users after the tenant $1 and the ID $2.
 const (
@@ -84,10 +87,10 @@ select x.n, c.channel, c.address, c.device, c.dead, c.registered_at, c.removed_a
 // List returns a page of users, or of those that a search finds. It includes users whose erasure has not finished.
 //
 // A page has 50 users by default, and up to 1,000. A search term has at most 2,048 bytes.
-func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err error) {
+func (c *Client) List(ctx context.Context, p ListParams) (UserPage, error) {
 	tenant, after, err := c.checkList(&p)
 	if err != nil {
-		return page, err
+		return UserPage{}, err
 	}
 
 	sql := tenantUsersSQL
@@ -99,6 +102,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (page UserPage, err err
 		sql = allUsersSQL
 	}
 
+	var page UserPage
 	err = c.read(ctx, "list users", func(q store.Querier) (err error) {
 		page.Items, err = c.readUsers(ctx, q, false, sql, args...)
 		return err
@@ -127,7 +131,8 @@ func (c *Client) searchForms(term string) []string {
 
 // checkList applies the defaults, and returns the position after which the page starts.
 func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
-	switch p.Limit = cmp.Or(p.Limit, 50); {
+	p.Limit = cmp.Or(p.Limit, defaultListLimit)
+	switch {
 	case p.Limit < 1 || p.Limit > maxUsers:
 		return "", "", invalid("Limit", "must be between 1 and 1,000")
 	case p.AllTenants && c.scoped:
@@ -136,14 +141,28 @@ func (c *Client) checkList(p *ListParams) (tenant, id string, err error) {
 
 	tenant = c.tenant
 	if p.Cursor != "" {
-		text, err := base64.RawURLEncoding.DecodeString(p.Cursor)
-		tenant, id, _ = strings.Cut(string(text), "\n")
-		if cmp.Or(err, c.checkID("", id), checkText("", tenant, notifyq.MaxTenantBytes)) != nil || (!p.AllTenants && tenant != c.tenant) {
+		var ok bool
+		tenant, id, ok = c.parseListCursor(p.Cursor)
+		if !ok || (!p.AllTenants && tenant != c.tenant) {
 			return "", "", invalid("Cursor", "must come from a previous page")
 		}
 	}
 
-	return tenant, id, checkText("Search", p.Search, maxSearchBytes)
+	if err := checkText("Search", p.Search, maxSearchBytes); err != nil {
+		return "", "", err
+	}
+	return tenant, id, nil
+}
+
+func (c *Client) parseListCursor(cursor string) (tenant, id string, ok bool) {
+	text, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil {
+		return "", "", false
+	}
+
+	tenant, id, _ = strings.Cut(string(text), "\n")
+	ok = c.checkID("", id) == nil && checkText("", tenant, notifyq.MaxTenantBytes) == nil
+	return tenant, id, ok
 }
 
 // readUsers runs a statement that selects summarySQL. An export also gets past contacts and subscriptions.
@@ -151,25 +170,34 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 	all := []UserSummary{}
 	u := UserSummary{Contacts: []Contact{}}
 	var keys columns
-	err := c.query(ctx, q, sql, args, []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}, func() error {
+	targets := []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}
+	err := c.query(ctx, q, sql, args, targets, func() error {
 		all = append(all, u)
 		keys.add(u.Tenant, person.Ref(&u).String())
 		return nil
 	})
 	if err != nil {
-		return all, err
+		return nil, err
 	}
 	if keys == nil {
 		return all, nil
 	}
 
-	var n int
+	if err := c.readContacts(ctx, q, all, keys, export); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// readContacts sets the contacts of all users, whose tenants and refs are in keys.
+func (c *Client) readContacts(ctx context.Context, q store.Querier, all []UserSummary, keys columns, export bool) error {
+	var n int // the user's position, from 1
 	var k Contact
 	var registered, removed pgtype.Timestamptz
 	var subscription pgtype.Text
 	targets := []any{&n, (*string)(&k.Channel), &k.Address, &k.Device, &k.Dead, &registered, &removed, &subscription}
 
-	return all, c.query(ctx, q, userContactsSQL, append(keys.args(), export), targets, func() error {
+	return c.query(ctx, q, userContactsSQL, append(keys.args(), export), targets, func() error {
 		k.RegisteredAt = registered.Time.UTC()
 		k.RemovedAt = removed.Time.UTC()
 		k.Subscription = nil
@@ -193,10 +221,14 @@ func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string
 	err = d.read(ctx, "find user", func(q store.Querier) error {
 		return d.query(ctx, q, locateSQL, []any{ref}, []any{&tenant, &id}, nil)
 	})
-	if err == nil && id == "" {
-		err = notifyq.ErrNotFound
+	if err != nil {
+		return "", "", err
 	}
-	return tenant, id, err
+	if id == "" {
+		return "", "", notifyq.ErrNotFound
+	}
+
+	return tenant, id, nil
 }
 
 func (d directory) Reveal(ctx context.Context, id string, op notifyq.Operation) error {

@@ -48,6 +48,11 @@ with contacts as (
 delete from @users u where u.ref = $2::uuid`
 )
 
+const (
+	maxOperationBytes = 255 // of an operation's actor and reason
+	jobPageSize       = 500 // when searching a user's jobs
+)
+
 // Erase removes a user with their contacts, preferences, timing and inbox, and revokes their tokens and links. It erases the user's jobs
 // as [notifyq.Client.Erase] does. It then erases each current and past address, which covers jobs without a user, unless
 // another user has that address or a job to it. Each of these steps is recorded in the audit log. The user's opt-outs remain as
@@ -59,46 +64,27 @@ delete from @users u where u.ref = $2::uuid`
 //
 // A user's latest 50 past addresses and 50 past devices are kept for this call. It spares a national phone number that matches
 // numbers in several countries, but still erases the user's own jobs.
-func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (total notifyq.Erased, err error) {
-	err = cmp.Or(c.broken, c.checkID("ID", id), checkText("Actor", op.Actor, 255), checkText("Reason", op.Reason, 255))
+func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error) {
+	err := cmp.Or(
+		c.broken,
+		c.checkID("ID", id),
+		checkText("Actor", op.Actor, maxOperationBytes),
+		checkText("Reason", op.Reason, maxOperationBytes),
+	)
 	if err != nil {
-		return total, err
+		return notifyq.Erased{}, err
 	}
 	if c.joined() {
-		return total, invalid("tx", "cannot be used to erase a user, which takes several transactions")
+		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
 	var ref string
-	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
-		ref = ""
-		if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil {
-			return err
-		}
-		if ref == "" {
-			return nil
-		}
-
-		if err := c.disownTokens(ctx, q, ref); err != nil {
-			return err
-		}
-		if err := c.core.Store.KeepPastOptOuts(ctx, q, c.tenant, ref); err != nil {
-			return err
-		}
-		if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
-			return err
-		}
-
-		err := c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
-			return []journal.Event{c.restoreEvent(k, journal.RecipientErased, id, ref)}
-		})
-		if err != nil {
-			return err
-		}
-
-		return c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret())
+	err = c.atomically(ctx, "erase user", func(q store.Querier) (err error) {
+		ref, err = c.startErasure(ctx, q, id)
+		return err
 	})
 	if err != nil {
-		return total, err
+		return notifyq.Erased{}, err
 	}
 
 	jobs := notifyq.EraseParams{User: id, Operation: op}
@@ -106,8 +92,9 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		return c.queue.Erase(ctx, jobs)
 	}
 
+	// From here on, an error comes with the counts so far.
 	ctx = core.SkipCopies(ctx) // eraseAddresses searches once, for all addresses
-	total, err = c.queue.Erase(ctx, jobs)
+	total, err := c.queue.Erase(ctx, jobs)
 	if err != nil {
 		return total, err
 	}
@@ -122,17 +109,60 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (to
 		return total, nil
 	}
 
-	return total, c.atomically(ctx, "erase user", func(q store.Querier) error { return c.exec(ctx, q, finishErasureSQL, c.tenant, ref) })
+	err = c.atomically(ctx, "erase user", func(q store.Querier) error {
+		return c.exec(ctx, q, finishErasureSQL, c.tenant, ref)
+	})
+	return total, err
 }
 
-func (c *Client) eraseNotices(ctx context.Context, ref string) (err error) {
+// startErasure preserves a user's opt-outs and clears the profile. It returns the user's ref, or "" for an unknown user.
+func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (string, error) {
+	var ref string
+	if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil {
+		return "", err
+	}
+	if ref == "" {
+		return "", nil
+	}
+
+	if err := c.disownTokens(ctx, q, ref); err != nil {
+		return "", err
+	}
+	if err := c.core.Store.KeepPastOptOuts(ctx, q, c.tenant, ref); err != nil {
+		return "", err
+	}
+	if err := c.core.Store.HashOptOutsOf(ctx, q, c.tenant, ref); err != nil {
+		return "", err
+	}
+
+	err := c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+		return []journal.Event{c.restoreEvent(k, journal.RecipientErased, id, ref)}
+	})
+	if err != nil {
+		return "", err
+	}
+
+	if err := c.exec(ctx, q, startErasureSQL, c.tenant, ref, newSecret()); err != nil {
+		return "", err
+	}
+	return ref, nil
+}
+
+func (c *Client) eraseNotices(ctx context.Context, ref string) error {
 	const batch = 1000
-	for deleted := batch; deleted == batch && err == nil; {
-		err = c.atomically(ctx, "erase user", func(q store.Querier) error {
+
+	for {
+		var deleted int
+		err := c.atomically(ctx, "erase user", func(q store.Querier) error {
 			return c.query(ctx, q, eraseNoticesSQL, []any{c.tenant, ref, batch}, []any{&deleted}, nil)
 		})
+		if err != nil {
+			return err
+		}
+		if deleted < batch {
+			return nil
+		}
 	}
-	return err
 }
 
 // eraseAddresses erases the addresses that belong to nobody else, and adds the counts to total.
@@ -156,13 +186,17 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 
 	for _, address := range addresses {
 		shared, err := c.isShared(ctx, id, address)
-		var erased notifyq.Erased
-		if err == nil && !shared {
-			erased, err = c.queue.Erase(quiet, notifyq.EraseParams{Recipient: address, Operation: op})
+		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
+			return err
+		}
+		if shared {
+			continue
 		}
 
-		total.Cancelled = total.Cancelled + erased.Cancelled
-		total.Erased = total.Erased + erased.Erased
+		// A failed erasure also returns its counts so far.
+		erased, err := c.queue.Erase(quiet, notifyq.EraseParams{Recipient: address, Operation: op})
+		total.Cancelled += erased.Cancelled
+		total.Erased += erased.Erased
 		total.InFlight = max(total.InFlight, erased.InFlight) // the user's own are counted again by their address
 
 		// A national number is refused if it matches several countries, so it is shared too.
@@ -178,9 +212,10 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 }
 
 // isShared reports whether erasing an address would erase a contact or a job of another user. That user may have it on another
-// channel, may have had it earlier, or may have a spelling with the same ClientConfig.RecipientKey.
-func (c *Client) isShared(ctx context.Context, id, address string) (shared bool, err error) {
-	err = c.read(ctx, "erase user", func(q store.Querier) error {
+// channel, may have had it earlier, or may have a spelling with the same ClientConfig.RecipientKey. It returns true with an error.
+func (c *Client) isShared(ctx context.Context, id, address string) (bool, error) {
+	var shared bool
+	err := c.read(ctx, "erase user", func(q store.Querier) error {
 		return c.query(ctx, q, addressInUseSQL, []any{c.tenant, c.core.Canonicals(address)}, []any{&shared}, nil)
 	})
 	if err != nil {
@@ -190,7 +225,8 @@ func (c *Client) isShared(ctx context.Context, id, address string) (shared bool,
 		return true, nil
 	}
 
-	for p := (notifyq.ListParams{Search: address, Limit: 500}); ; {
+	p := notifyq.ListParams{Search: address, Limit: jobPageSize}
+	for {
 		page, err := c.queue.List(replica.OnPrimary(ctx), p)
 		if err != nil {
 			return true, err

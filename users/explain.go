@@ -114,11 +114,29 @@ var skipTexts = map[skip]string{
 }
 
 func (s skip) outcome(channel notifyq.Channel) Outcome {
-	base, _, _ := strings.Cut(string(channel), ".")
-	noun := map[string]string{"EMAIL": "email address", "SMS": "phone number", "PUSH": "registered device"}[base]
-	text := strings.Replace(cmp.Or(skipTexts[s], "The channel was skipped."), "{contact}", cmp.Or(noun, "address on this channel"), 1)
+	text := cmp.Or(skipTexts[s], "The channel was skipped.")
+	text = strings.Replace(text, "{contact}", contactNoun(channel), 1)
 	return Outcome{Channel: channel, Status: "SKIPPED", Code: string(s), Text: text}
 }
+
+func contactNoun(channel notifyq.Channel) string {
+	base, _, _ := strings.Cut(string(channel), ".")
+	switch base {
+	case "EMAIL":
+		return "email address"
+	case "SMS":
+		return "phone number"
+	case "PUSH":
+		return "registered device"
+	default:
+		return "address on this channel"
+	}
+}
+
+const (
+	defaultExplainLimit = 10
+	maxExplainLimit     = 50
+)
 
 // Explain says what a user can receive, and what became of their recent notices on each channel. That includes the channels
 // that [Client.Notify] skipped, and the jobs that the application has scheduled with Notification.User. It has no message's content.
@@ -127,23 +145,28 @@ func (s skip) outcome(channel notifyq.Channel) Outcome {
 //
 // A page has 10 notices by default, and up to 50. The next scheduled inbox items come first, and fill up to a third of the page.
 // Later ones follow the oldest notice.
-func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profile Profile, err error) {
-	at := make([]uuid.UUID, 2) // see readPage
+func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (Profile, error) {
+	var before, start uuid.UUID // see readPage
 	if p.Cursor != "" {
-		at = decodeIDs(p.Cursor, 2, 2)
+		ids := decodeIDs(p.Cursor, 2, 2)
+		if ids == nil {
+			return Profile{}, invalid("Cursor", "must come from a previous page")
+		}
+		before = ids[0]
+		start = ids[1]
 	}
 
-	switch p.Limit = cmp.Or(p.Limit, 10); {
-	case at == nil:
-		return profile, invalid("Cursor", "must come from a previous page")
-	case p.Limit < 1 || p.Limit > 50:
-		return profile, invalid("Limit", "must be between 1 and 50")
-	case c.joined():
-		return profile, invalid("tx", "cannot be used to explain a user")
+	limit := cmp.Or(p.Limit, defaultExplainLimit)
+	if limit < 1 || limit > maxExplainLimit {
+		return Profile{}, invalid("Limit", "must be between 1 and 50")
+	}
+	if c.joined() {
+		return Profile{}, invalid("tx", "cannot be used to explain a user")
 	}
 
+	var profile Profile
 	var rows []*history
-	err = c.read(ctx, "explain user", func(q store.Querier) (err error) {
+	err := c.read(ctx, "explain user", func(q store.Querier) (err error) {
 		profile.User, err = c.readSummary(ctx, q, id, false)
 		if err != nil {
 			return err
@@ -154,30 +177,47 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (profi
 		}
 
 		if p.Cursor == "" {
-			later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(&profile.User), noticeID(time.Now()), p.Limit/3)
+			start, err = c.firstPageStart(ctx, q, &profile.User, limit)
 			if err != nil {
 				return err
 			}
-			start := append(later, uuid.Max)[0]
-			at = []uuid.UUID{start, start}
+			before = start
 		}
 
-		rows, err = c.readPage(ctx, q, &profile.User, at[0], at[1], p.Limit+1)
+		rows, err = c.readPage(ctx, q, &profile.User, before, start, limit+1)
 		return err
 	})
-
-	if len(rows) > p.Limit {
-		rows, profile.NextCursor = rows[:p.Limit], encodeIDs(rows[p.Limit-1].id, at[1])
-	}
-
-	profile.Notices = make([]NoticeRecord, len(rows))
-	for i := 0; i < len(rows) && err == nil; i++ {
-		profile.Notices[i], err = c.explainNotice(ctx, rows[i])
-	}
 	if err != nil {
 		return Profile{}, err
 	}
+
+	if len(rows) > limit {
+		rows = rows[:limit]
+		profile.NextCursor = encodeIDs(rows[limit-1].id, start)
+	}
+
+	profile.Notices = make([]NoticeRecord, len(rows))
+	for i, row := range rows {
+		profile.Notices[i], err = c.explainNotice(ctx, row)
+		if err != nil {
+			return Profile{}, err
+		}
+	}
+
 	return profile, nil
+}
+
+// firstPageStart returns the ID below which the first page starts, so that scheduled items fill at most a third of it.
+func (c *Client) firstPageStart(ctx context.Context, q store.Querier, u *UserSummary, limit int) (uuid.UUID, error) {
+	later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(u), noticeID(time.Now()), limit/3)
+	if err != nil {
+		return uuid.Nil, err
+	}
+
+	if len(later) == 0 {
+		return uuid.Max, nil
+	}
+	return later[0], nil
 }
 
 func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, export bool) (UserSummary, error) {
@@ -186,9 +226,13 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 	}
 
 	found, err := c.readUsers(ctx, q, export, oneUserSQL, c.tenant, id)
-	if err != nil || len(found) == 0 {
-		return UserSummary{}, cmp.Or(err, notifyq.ErrNotFound)
+	if err != nil {
+		return UserSummary{}, err
 	}
+	if len(found) == 0 {
+		return UserSummary{}, notifyq.ErrNotFound
+	}
+
 	return found[0], nil
 }
 
@@ -210,36 +254,56 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 	}
 
 	chosen, err := c.loadChoices(ctx, q, ref)
+	if err != nil {
+		return err
+	}
+
 	p.Preferences = make([]Choice, len(list))
-	p.Blocks = []Block{}
-	for i := range list {
-		p.Preferences[i] = c.origin(&list[i], chosen[ref], contacts).shown()
-		p.Preferences[i].Category = list[i].Category
-		p.Preferences[i].Channel = list[i].Channel
-		p.Preferences[i].Enabled = list[i].Enabled
-		if ch := timing.find(list[i].subject()); ch != nil && ch.Frequency != Immediately {
-			p.Preferences[i].Frequency = string(ch.Frequency)
+	for i, preference := range list {
+		shown := c.origin(&preference, chosen[ref], contacts).shown()
+		shown.Category = preference.Category
+		shown.Channel = preference.Channel
+		shown.Enabled = preference.Enabled
+		if ch := timing.find(preference.subject()); ch != nil && ch.Frequency != Immediately {
+			shown.Frequency = string(ch.Frequency)
 		}
+		p.Preferences[i] = shown
 	}
 
+	p.Blocks = c.blocksOf(&p.User, contacts)
+	return nil
+}
+
+// blocksOf returns the suppressions of the contacts that u lists.
+func (c *Client) blocksOf(u *UserSummary, contacts []suppressible) []Block {
+	blocks := []Block{}
 	for _, k := range contacts {
-		listed := slices.ContainsFunc(p.User.Contacts, func(own Contact) bool { return own.Channel == k.channel && own.Address == k.address })
+		listed := slices.ContainsFunc(u.Contacts, func(own Contact) bool {
+			return own.Channel == k.channel && own.Address == k.address
+		})
+		if !listed {
+			continue
+		}
+
 		for _, e := range k.entries {
-			if listed && e.Channel == string(k.channel) && (e.AllTenants || e.Tenant == c.tenant) {
-				p.Blocks = append(p.Blocks, Block{
-					Channel:    k.channel,
-					Address:    k.address,
-					Reason:     notifyq.SuppressionReason(e.Reason),
-					Category:   e.Category,
-					AllTenants: e.AllTenants,
-					CreatedAt:  e.CreatedAt.UTC(),
-					ExpiresAt:  e.ExpiresAt.UTC(),
-				})
+			inTenant := e.AllTenants || e.Tenant == c.tenant
+			if !inTenant || e.Channel != string(k.channel) {
+				continue
 			}
+
+			blocks = append(blocks, Block{
+				Channel:    k.channel,
+				Address:    k.address,
+				Reason:     notifyq.SuppressionReason(e.Reason),
+				Category:   e.Category,
+				AllTenants: e.AllTenants,
+				CreatedAt:  e.CreatedAt.UTC(),
+				ExpiresAt:  e.ExpiresAt.UTC(),
+			})
 		}
 	}
 
-	return err
+	return blocks
 }
 
 // origin returns the choice that has decided p.
@@ -254,14 +318,22 @@ func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) 
 	}
 
 	for _, k := range contacts {
+		if k.past || !covers(p.Channel, k.channel) {
+			continue
+		}
+
 		var job store.Claimed
 		job.Tenant = c.tenant
 		job.Channel = string(k.channel)
 		job.Category = p.Category
 
 		for _, e := range k.entries {
-			if !k.past && covers(p.Channel, k.channel) && e.Reason == store.SuppressUnsubscribe && suppression.Blocks(&e, &job, false) {
-				return choice{subject: subject{e.Category, k.channel}, source: fromAddress, sourceAt: e.CreatedAt}
+			if e.Reason == store.SuppressUnsubscribe && suppression.Blocks(&e, &job, false) {
+				return choice{
+					subject:  subject{category: e.Category, channel: k.channel},
+					source:   fromAddress,
+					sourceAt: e.CreatedAt,
+				}
 			}
 		}
 	}
@@ -327,23 +399,35 @@ select n.id from @user_notices n
 
 // readPage lists the IDs below start, and then the others. A scheduled item's ID has its due time, so many of them would
 // otherwise hide what has already happened.
-func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, before, start uuid.UUID, limit int) (rows []*history, err error) {
+func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, before, start uuid.UUID, limit int) ([]*history, error) {
+	var rows []*history
 	if slices.Compare(before[:], start[:]) <= 0 {
-		rows, err = c.readHistory(ctx, q, u, before, limit)
+		earlier, err := c.readHistory(ctx, q, u, before, limit)
 		if err != nil {
-			return rows, err
+			return nil, err
 		}
-		if len(rows) == limit || start == uuid.Max {
-			return rows, nil
+		if len(earlier) == limit || start == uuid.Max {
+			return earlier, nil
 		}
+
+		rows = earlier
 		before = uuid.Max
 	}
 
 	later, err := c.readHistory(ctx, q, u, before, limit-len(rows))
-	return append(rows, slices.DeleteFunc(later, func(h *history) bool { return slices.Compare(h.id[:], start[:]) < 0 })...), err
+	if err != nil {
+		return nil, err
+	}
+
+	for _, h := range later {
+		if slices.Compare(h.id[:], start[:]) >= 0 {
+			rows = append(rows, h)
+		}
+	}
+	return rows, nil
 }
 
-func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) (all []*history, err error) {
+func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) ([]*history, error) {
 	if err := c.showDue(ctx, q, *person.Ref(u)); err != nil {
 		return nil, err
 	}
@@ -353,7 +437,9 @@ func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummar
 	var channels string
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
 
-	err = c.query(ctx, q, historySQL, []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}, targets, func() error {
+	var all []*history
+	args := []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}
+	err := c.query(ctx, q, historySQL, args, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedSuffix)
 		h.At = at.Time.UTC()
@@ -382,16 +468,24 @@ var itemOutcomes = map[string]struct {
 func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, error) {
 	h.Outcomes = []Outcome{}
 	for _, id := range h.jobs {
-		if o, err := c.explainJob(ctx, h, uuid.MustParse(id)); err == nil {
-			h.Outcomes = append(h.Outcomes, o)
-		} else if !errors.Is(err, notifyq.ErrNotFound) {
+		o, err := c.explainJob(ctx, h, uuid.MustParse(id))
+		if errors.Is(err, notifyq.ErrNotFound) {
+			continue
+		}
+		if err != nil {
 			return NoticeRecord{}, err
 		}
+
+		h.Outcomes = append(h.Outcomes, o)
 	}
 
 	for channel, why := range h.channels {
+		explained := slices.ContainsFunc(h.Outcomes, func(o Outcome) bool { return covers(channel, o.Channel) })
+		if explained {
+			continue
+		}
+
 		switch {
-		case slices.ContainsFunc(h.Outcomes, func(o Outcome) bool { return covers(channel, o.Channel) }):
 		case why != notSkipped:
 			h.Outcomes = append(h.Outcomes, why.outcome(channel))
 		case channel != Inbox:
@@ -422,59 +516,77 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 	if err != nil {
 		return Outcome{}, err
 	}
-
 	job := &why.Job
-	cause := why.Causes[0]
 
-	if key := jobtext.CallerKey(job.IdempotencyKey); !job.ErasedAt.IsZero() && key != job.IdempotencyKey && strings.Contains(key, mask.Dots) {
+	key := jobtext.CallerKey(job.IdempotencyKey)
+	masked := key != job.IdempotencyKey && strings.Contains(key, mask.Dots)
+	if masked && !job.ErasedAt.IsZero() {
 		h.Key = key // the erased address must stay masked
 	}
 
+	if job.DigestID != uuid.Nil {
+		return c.explainDigestItem(ctx, h, id, job.DigestID)
+	}
+
+	cause := why.Causes[0]
 	for _, other := range why.Causes {
 		if job.Status == notifyq.StatusSent && string(other.Code) == string(job.DeliveryState) {
 			cause = other
 		}
 	}
 
-	if job.DigestID == uuid.Nil {
-		return Outcome{
-			Channel:   job.Channel,
-			Status:    string(job.Status),
-			Code:      string(cause.Code),
-			Text:      cause.Text,
-			JobID:     id,
-			Recipient: job.Recipient,
-			Fallback:  job.FallbackFor != uuid.Nil,
-		}, nil
-	}
+	return Outcome{
+		Channel:   job.Channel,
+		Status:    string(job.Status),
+		Code:      string(cause.Code),
+		Text:      cause.Text,
+		JobID:     id,
+		Recipient: job.Recipient,
+		Fallback:  job.FallbackFor != uuid.Nil,
+	}, nil
+}
 
-	o, err := c.explainJob(ctx, h, job.DigestID)
-	o.Text = "It is part of a digest. " + o.Text
+// explainDigestItem returns the outcome of an item's digest, unless that may have omitted the item.
+func (c *Client) explainDigestItem(ctx context.Context, h *history, itemID, digestID uuid.UUID) (Outcome, error) {
+	o, err := c.explainJob(ctx, h, digestID)
 	if err != nil {
-		return o, err
+		return Outcome{}, err
+	}
+	o.Text = "It is part of a digest. " + o.Text
+
+	digest, err := c.core.Store.RenderState(ctx, c.pool, digestID)
+	if err != nil {
+		return Outcome{}, c.mapError("explain user", err)
+	}
+	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, itemID) {
+		return c.explainOmitted(ctx, o, itemID)
 	}
 
-	digest, err := c.core.Store.RenderState(ctx, c.pool, job.DigestID)
-	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, id) {
-		return c.explainOmitted(ctx, o, id)
+	unrecorded := digest.Sent && digest.Rendering == nil // 0.4.0 sent it, or its address was erased
+	if !unrecorded || !h.obsolete.Valid {
+		return o, nil
 	}
 
-	if digest.Sent && digest.Rendering == nil && h.obsolete.Valid { // 0.4.0 sent it, or its address was erased
-		sent, err := c.queue.Get(ctx, job.DigestID)
-		if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
-			o.Status = "UNKNOWN"
-			o.Code = "maybe_omitted"
-			o.Text = "Its digest was sent, but may have omitted it, because it was already read or retracted."
-		}
-		return o, err
+	sent, err := c.queue.Get(ctx, digestID)
+	if err != nil {
+		return Outcome{}, err
 	}
 
-	return o, c.mapError("explain user", err)
+	if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
+		o.Status = "UNKNOWN"
+		o.Code = "maybe_omitted"
+		o.Text = "Its digest was sent, but may have omitted it, because it was already read or retracted."
+	}
+	return o, nil
 }
 
 // explainOmitted corrects the outcome of an item that its digest's last attempt omitted. An earlier attempt may have sent it.
 func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) (Outcome, error) {
 	requests, err := c.core.Store.Requests(ctx, c.pool, []uuid.UUID{item})
+	if err != nil {
+		return Outcome{}, c.mapError("explain user", err)
+	}
+
 	request := requests[item]
 	text := "Its digest was sent without it, because " + store.WhyOmitted(request.Reason) + "."
 	switch request.Outcome {
@@ -488,5 +600,5 @@ func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) 
 		o.Text = text + " An earlier attempt may have sent the digest with it."
 	}
 
-	return o, c.mapError("explain user", err)
+	return o, nil
 }

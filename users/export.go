@@ -36,10 +36,16 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 	}
 
 	e := &export{c: c, out: bufio.NewWriter(w), Profile: Profile{User: u}}
-	for _, part := range []func(context.Context) error{e.writeUser, e.writeNotices, e.writeJobs} {
-		if err := part(replica.OnPrimary(ctx)); err != nil {
-			return err
-		}
+	ctx = replica.OnPrimary(ctx)
+
+	if err := e.writeUser(ctx); err != nil {
+		return err
+	}
+	if err := e.writeNotices(ctx); err != nil {
+		return err
+	}
+	if err := e.writeJobs(ctx); err != nil {
+		return err
 	}
 
 	e.start("]}\n")
@@ -47,14 +53,19 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 }
 
 // disclose returns a user with all contacts, once the access is in the audit log.
-func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Operation) (u UserSummary, err error) {
-	if err := cmp.Or(checkText("Actor", op.Actor, 255), checkName("Reason", op.Reason, 255)); err != nil {
-		return u, err
+func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Operation) (UserSummary, error) {
+	err := cmp.Or(
+		checkText("Actor", op.Actor, maxOperationBytes),
+		checkName("Reason", op.Reason, maxOperationBytes),
+	)
+	if err != nil {
+		return UserSummary{}, err
 	}
 	if c.joined() {
-		return u, invalid("tx", "cannot be used to export a user, because a rollback would remove the audit entry")
+		return UserSummary{}, invalid("tx", "cannot be used to export a user, because a rollback would remove the audit entry")
 	}
 
+	var u UserSummary
 	err = c.atomically(ctx, "export user", func(q store.Querier) (err error) {
 		u, err = c.readSummary(ctx, q, id, true)
 		if err != nil {
@@ -81,20 +92,31 @@ func (e *export) start(text string) {
 
 func (e *export) add(element json.Marshaler) error {
 	text, err := json.Marshal(element)
-	if err == nil {
-		_, _ = e.out.WriteString(e.separator)
-		_, err = e.out.Write(text)
+	if err != nil {
+		return err
 	}
 
+	_, _ = e.out.WriteString(e.separator) // Write reports a failure
 	e.separator = ",\n"
+
+	_, err = e.out.Write(text)
 	return err
+}
+
+// exportHead has the members of an export that come before its notices and jobs.
+type exportHead struct {
+	User        UserSummary `json:"user"`
+	Preferences []Choice    `json:"preferences"`
+	Choices     []Choice    `json:"choices"`
+	Timing      Timing      `json:"timing"`
+	Blocks      []Block     `json:"blocks"`
+	Shared      []string    `json:"sharedAddresses"`
 }
 
 func (e *export) writeUser(ctx context.Context) error {
 	c := e.c
 	ref := *person.Ref(&e.User)
 	stored := []Choice{}
-	shared := []string{}
 	var timing chosenTiming
 
 	err := c.read(ctx, "export user", func(q store.Querier) (err error) {
@@ -104,45 +126,65 @@ func (e *export) writeUser(ctx context.Context) error {
 		}
 
 		chosen, err := c.loadChoices(ctx, q, ref)
+		if err != nil {
+			return err
+		}
+
 		for _, ch := range chosen[ref] {
 			if !ch.reset {
 				stored = append(stored, ch.shown())
 			}
 		}
 
-		return cmp.Or(err, c.readConsent(ctx, q, &e.Profile))
+		return c.readConsent(ctx, q, &e.Profile)
 	})
 	if err != nil {
 		return err
 	}
 
+	shared, err := e.findOwnContacts(ctx)
+	if err != nil {
+		return err
+	}
+
+	head, err := json.Marshal(exportHead{
+		User:        e.User,
+		Preferences: e.Preferences,
+		Choices:     stored,
+		Timing:      timing.stored(),
+		Blocks:      e.Blocks,
+		Shared:      shared,
+	})
+	if err != nil {
+		return err
+	}
+
+	e.start(strings.TrimSuffix(string(head), "}"))
+	return nil
+}
+
+// findOwnContacts sets e.contacts, and returns the addresses that another user has or had. It also drops the blocks that may
+// belong to a later owner.
+func (e *export) findOwnContacts(ctx context.Context) ([]string, error) {
+	shared := []string{}
 	for _, k := range e.User.Contacts {
 		e.Blocks = slices.DeleteFunc(e.Blocks, func(b Block) bool {
 			return b.Channel == k.Channel && b.Address == k.Address && removedBefore(&k, b.CreatedAt)
 		})
 
-		owners, err := c.List(ctx, ListParams{Search: k.Address, Limit: 2})
-		switch {
-		case err != nil:
-			return err
-		case slices.ContainsFunc(owners.Items, func(o UserSummary) bool { return o.ID != e.User.ID }):
+		owners, err := e.c.List(ctx, ListParams{Search: k.Address, Limit: 2})
+		if err != nil {
+			return nil, err
+		}
+
+		if slices.ContainsFunc(owners.Items, func(o UserSummary) bool { return o.ID != e.User.ID }) {
 			shared = append(shared, k.Address)
-		default:
+		} else {
 			e.contacts = append(e.contacts, k)
 		}
 	}
 
-	head, err := json.Marshal(struct {
-		User        UserSummary `json:"user"`
-		Preferences []Choice    `json:"preferences"`
-		Choices     []Choice    `json:"choices"`
-		Timing      Timing      `json:"timing"`
-		Blocks      []Block     `json:"blocks"`
-		Shared      []string    `json:"sharedAddresses"`
-	}{e.User, e.Preferences, stored, timing.stored(), e.Blocks, shared})
-
-	e.start(strings.TrimSuffix(string(head), "}"))
-	return err
+	return shared, nil
 }
 
 // An item's data is stored as a string.
@@ -159,22 +201,27 @@ func (e *export) writeNotices(ctx context.Context) error {
 	const batch = 500
 	e.start(`,"notices":[`)
 
-	for id := uuid.Max; ; {
+	lastID := uuid.Max
+	for {
 		var page []json.RawMessage // a slow reader must not keep a statement open
 		err := e.c.read(ctx, "export user", func(q store.Querier) error {
 			var text string
-			return e.c.query(ctx, q, exportNoticesSQL, []any{*person.Ref(&e.User), id, batch}, []any{&id, &text}, func() error {
+			args := []any{*person.Ref(&e.User), lastID, batch}
+			return e.c.query(ctx, q, exportNoticesSQL, args, []any{&lastID, &text}, func() error {
 				page = append(page, json.RawMessage(text))
 				return nil
 			})
 		})
-
-		for i := 0; i < len(page) && err == nil; i++ {
-			err = e.add(page[i])
-		}
 		if err != nil {
 			return err
 		}
+
+		for _, notice := range page {
+			if err := e.add(notice); err != nil {
+				return err
+			}
+		}
+
 		if len(page) < batch {
 			return nil
 		}
@@ -183,12 +230,21 @@ func (e *export) writeNotices(ctx context.Context) error {
 
 func (e *export) writeJobs(ctx context.Context) error {
 	e.start(`],"jobs":[`)
-	err := e.writeMatches(ctx, notifyq.ListParams{User: e.User.ID}, func(*notifyq.Job) bool { return true })
-	written := map[uuid.UUID]bool{}
-	for i := 0; i < len(e.contacts) && err == nil; i++ {
-		err = e.writeJobsTo(ctx, &e.contacts[i], written)
+
+	err := e.eachJob(ctx, notifyq.ListParams{User: e.User.ID}, func(j *notifyq.Job) error {
+		return e.writeJob(ctx, j)
+	})
+	if err != nil {
+		return err
 	}
-	return err
+
+	written := map[uuid.UUID]bool{}
+	for i := range e.contacts {
+		if err := e.writeJobsTo(ctx, &e.contacts[i], written); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // removedBefore reports whether the contact may have had a new owner at that time.
@@ -198,76 +254,100 @@ func removedBefore(k *Contact, at time.Time) bool {
 
 // writeJobsTo writes a contact's jobs that name no user. A search also matches keys, and other people's IDs on other channels.
 func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.UUID]bool) error {
-	search, canonical := notifyq.ListParams{Search: k.Address}, e.c.core.Canonical(string(k.Channel), k.Address)
+	search := notifyq.ListParams{Search: k.Address}
+	canonical := e.c.core.Canonical(string(k.Channel), k.Address)
 	base, _, _ := strings.Cut(string(k.Channel), ".")
 	anyChannel := address.Mailbox(canonical) != "" || strings.HasPrefix(k.Address, "+")
-	numbers := map[string]bool{} // a national number can match several countries
+
+	// A national number can match several countries.
+	numbers := map[string]bool{}
 	if base == "SMS" && address.IsNational(k.Address) {
-		err := e.writeMatches(ctx, search, func(j *notifyq.Job) bool {
+		err := e.eachJob(ctx, search, func(j *notifyq.Job) error {
 			if address.Same(j.Recipient, k.Address) && !address.IsNational(j.Recipient) {
 				numbers[address.Number(j.Recipient)] = true
 			}
-			return false
+			return nil
 		})
 		if err != nil {
 			return err
 		}
 	}
+	unambiguousNumber := base == "SMS" && len(numbers) < 2
 
-	return e.writeMatches(ctx, search, func(j *notifyq.Job) bool {
+	return e.eachJob(ctx, search, func(j *notifyq.Job) error {
 		onChannel := covers(notifyq.Channel(base), j.Channel)
-		same := ((onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical) ||
-			(onChannel && base == "SMS" && len(numbers) < 2 && address.Same(j.Recipient, k.Address))
-		if !same || j.User != "" || written[j.ID] || removedBefore(k, j.CreatedAt) {
-			return false
+		sameAddress := (onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical
+		sameNumber := onChannel && unambiguousNumber && address.Same(j.Recipient, k.Address)
+		if !sameAddress && !sameNumber {
+			return nil
+		}
+		if j.User != "" || written[j.ID] || removedBefore(k, j.CreatedAt) {
+			return nil
 		}
 
 		written[j.ID] = true
-		return true
+		return e.writeJob(ctx, j)
 	})
 }
 
-func (e *export) writeMatches(ctx context.Context, p notifyq.ListParams, keep func(*notifyq.Job) bool) error {
-	for p.Limit = 500; ; {
+// eachJob calls visit for the jobs on all pages of a list.
+func (e *export) eachJob(ctx context.Context, p notifyq.ListParams, visit func(*notifyq.Job) error) error {
+	p.Limit = jobPageSize
+	for {
 		page, err := e.c.queue.List(ctx, p)
-		for i := 0; i < len(page.Jobs) && err == nil; i++ {
-			if keep(&page.Jobs[i]) {
-				err = e.writeJob(ctx, notifyq.ArchivedJob{Job: page.Jobs[i]})
+		if err != nil {
+			return err
+		}
+
+		for i := range page.Jobs {
+			if err := visit(&page.Jobs[i]); err != nil {
+				return err
 			}
 		}
 
 		// Without a match, a search goes on to scan provider IDs.
-		p.Cursor = page.Next
-		if err != nil {
-			return err
-		}
-		if p.Cursor == "" || (p.Search != "" && len(page.Jobs) == 0) {
+		if page.Next == "" || (p.Search != "" && len(page.Jobs) == 0) {
 			return nil
 		}
+		p.Cursor = page.Next
 	}
 }
 
-func (e *export) writeJob(ctx context.Context, j notifyq.ArchivedJob) error {
-	err := e.c.atomically(ctx, "export user", func(q store.Querier) error {
-		found, err := e.c.core.Store.JobWithPayload(ctx, q, j.Job.ID)
-		if len(found) > 0 {
-			j.Payload = found[0].Payload
-		}
-		return err
-	})
-	if err == nil {
-		j.Attempts, err = e.c.queue.Attempts(ctx, j.Job.ID)
-	}
-	if err == nil {
-		j.Reports, err = e.c.queue.Reports(ctx, j.Job.ID)
-	}
-
-	switch {
-	case errors.Is(err, notifyq.ErrNotFound): // retention has just deleted it
+func (e *export) writeJob(ctx context.Context, job *notifyq.Job) error {
+	j := notifyq.ArchivedJob{Job: *job}
+	err := e.loadDetails(ctx, &j)
+	if errors.Is(err, notifyq.ErrNotFound) { // retention has just deleted it
 		return nil
-	case err != nil:
+	}
+	if err != nil {
 		return err
 	}
 
 	return e.add(j)
+}
+
+// loadDetails sets a job's payload, attempts and reports.
+func (e *export) loadDetails(ctx context.Context, j *notifyq.ArchivedJob) error {
+	err := e.c.atomically(ctx, "export user", func(q store.Querier) error {
+		found, err := e.c.core.Store.JobWithPayload(ctx, q, j.Job.ID)
+		if err != nil {
+			return err
+		}
+
+		if len(found) > 0 {
+			j.Payload = found[0].Payload
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	j.Attempts, err = e.c.queue.Attempts(ctx, j.Job.ID)
+	if err != nil {
+		return err
+	}
+
+	j.Reports, err = e.c.queue.Reports(ctx, j.Job.ID)
+	return err
 }

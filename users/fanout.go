@@ -90,8 +90,7 @@ const unreachedSuffix = "\n"
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
 func (f *fanOut) run(ctx context.Context) error {
-	err := f.load(ctx)
-	if err != nil {
+	if err := f.load(ctx); err != nil {
 		return err
 	}
 	if f.retracted {
@@ -102,14 +101,20 @@ func (f *fanOut) run(ctx context.Context) error {
 		f.probeTombstones()
 	}
 
-	err = f.addVersion(ctx)
-	if err == nil && (len(f.fresh) > 0 || f.replaces) { // expand also validates the times
-		err = f.expand(ctx)
+	if err := f.addVersion(ctx); err != nil {
+		return err
 	}
-	if err == nil && f.replaces {
-		err = f.replaceGroup(ctx)
+
+	if len(f.fresh) > 0 || f.replaces { // expand also validates the times
+		if err := f.expand(ctx); err != nil {
+			return err
+		}
 	}
-	return err
+
+	if f.replaces {
+		return f.replaceGroup(ctx)
+	}
+	return nil
 }
 
 // expand stores the jobs and inbox items of the users who have not had the notice.
@@ -128,6 +133,7 @@ func (f *fanOut) expand(ctx context.Context) error {
 	if err := f.payloads.check(&f.category, f.fresh); err != nil {
 		return err
 	}
+
 	if err := f.loadChoices(ctx); err != nil {
 		return err
 	}
@@ -162,15 +168,38 @@ var errRaced = errors.New("a concurrent call stored the notice")
 const maxOptimistic = 20
 
 // store writes what plan has chosen.
-func (f *fanOut) store(ctx context.Context) (err error) {
+func (f *fanOut) store(ctx context.Context) error {
+	writeErr := f.writeRecordsAndJobs(ctx)
+
+	// The records are still deferred if there was no job. They are needed even after an error, to detect a race: that makes
+	// the call a replay, which is exempt from refusals.
+	flushErr := f.q.Flush(ctx)
+	if f.raced {
+		return errRaced
+	}
+	if err := cmp.Or(writeErr, flushErr); err != nil {
+		return err
+	}
+
+	if f.rejected > 0 {
+		return f.recordRefusals(ctx)
+	}
+	return nil
+}
+
+func (f *fanOut) writeRecordsAndJobs(ctx context.Context) error {
 	switch {
 	case f.contended:
-		err = f.record(ctx)
+		if err := f.record(ctx); err != nil {
+			return err
+		}
 	case len(f.fresh) <= maxOptimistic:
 		f.deferRecords()
 	default:
 		f.deferRecords()
-		err = f.q.Start(ctx)
+		if err := f.q.Start(ctx); err != nil {
+			return err
+		}
 	}
 
 	var items int64
@@ -179,26 +208,11 @@ func (f *fanOut) store(ctx context.Context) (err error) {
 			items++
 		}
 	}
-
-	if err == nil {
-		err = f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items)
-	}
-	if err == nil {
-		err = f.schedule(ctx)
-	}
-
-	err = cmp.Or(err, f.q.Flush(ctx)) // there may have been no job
-	if f.raced {                      // a replay is exempt from refusals too
-		return errRaced
-	}
-	if err != nil {
+	if err := f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items); err != nil {
 		return err
 	}
-	if f.rejected == 0 {
-		return nil
-	}
 
-	return f.recordRefusals(ctx)
+	return f.schedule(ctx)
 }
 
 const forgetNoticesSQL = `
@@ -213,7 +227,9 @@ func (f *fanOut) recordRefusals(ctx context.Context) error {
 		rows.add(f.c.tenant, a.ref.String(), f.n.Key)
 		a.jobs = nil
 		for channel := range a.channels {
-			if len(covered(channel, a.refused)) == max(len(a.on(channel)), 1) {
+			refused := len(covered(channel, a.refused))
+			contacts := len(a.on(channel))
+			if refused == max(contacts, 1) {
 				a.channels[channel] = skipInvalid
 			}
 		}
@@ -257,7 +273,9 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
 
 func (f *fanOut) loadCategory(ctx context.Context) error {
 	var definition string
-	return f.c.query(ctx, f.q, noticeCategorySQL, []any{[]string{f.n.Category}}, []any{&f.now, &definition, &f.essential}, func() error {
+	names := []string{f.n.Category}
+	targets := []any{&f.now, &definition, &f.essential}
+	return f.c.query(ctx, f.q, noticeCategorySQL, []any{names}, targets, func() error {
 		return json.Unmarshal([]byte(definition), &f.category)
 	})
 }
@@ -271,6 +289,7 @@ func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
 func (f *fanOut) load(ctx context.Context) error {
 	f.known = make(map[string]*addressee, len(f.n.To))
 	f.chosen = map[uuid.UUID]choices{}
+
 	var row addressee
 	var purging bool
 	var definition string
@@ -282,9 +301,12 @@ func (f *fanOut) load(ctx context.Context) error {
 		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
 	}
 
-	ids := slices.Compact(slices.Sorted(slices.Values(f.n.To)))
 	tombstones := f.n.tombstones()
-	err := f.c.query(ctx, f.q, audienceSQL, []any{f.c.tenant, ids, f.n.Key, f.n.Category, tombstones[0][0], tombstones[1], f.n.Group}, targets, func() error {
+	tombstoneRef := tombstones[0][0]
+	tombstoneKeys := tombstones[1]
+	args := []any{f.c.tenant, distinct(f.n.To), f.n.Key, f.n.Category, tombstoneRef, tombstoneKeys, f.n.Group}
+
+	err := f.c.query(ctx, f.q, audienceSQL, args, targets, func() error {
 		if row.ID == "" {
 			return nil
 		}
@@ -303,10 +325,11 @@ func (f *fanOut) load(ctx context.Context) error {
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 
 	switch {
-	case err != nil:
-		return err
 	case purging:
 		return store.ErrTenantPurging
 	case f.reused:
@@ -315,10 +338,10 @@ func (f *fanOut) load(ctx context.Context) error {
 		return json.Unmarshal([]byte(definition), &f.category)
 	case len(f.fresh) == len(f.known):
 		return invalid("Category", "must be declared before it is used")
-	default: // a repeat after the category was deleted
-		f.fresh = nil
 	}
 
+	// This is a repeat after the category was deleted.
+	f.fresh = nil
 	return nil
 }
 
@@ -336,8 +359,12 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 	}
 
 	chosen, err := f.c.loadChoices(ctx, f.q, refs...)
+	if err != nil {
+		return err
+	}
+
 	maps.Copy(f.chosen, chosen)
-	return err
+	return nil
 }
 
 // narrow hides the contacts that Notice.Channels does not select.
@@ -362,17 +389,21 @@ func (f *fanOut) narrow() error {
 // checkTimes applies the rules that a replay is exempt from, because they depend on the clock or the category.
 func (f *fanOut) checkTimes() error {
 	n := f.n
-	switch {
-	case !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now):
+	if !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now) {
 		return invalid("ExpiresAt", "must be in the future")
-	case f.category.via(Inbox) != nil && n.uses(Inbox) && n.SendAt.After(f.now.Add(notifyq.Horizon)): // there may be no job to refuse it
+	}
+
+	// A notice for the inbox may have no job that would refuse the time.
+	usesInbox := f.category.via(Inbox) != nil && n.uses(Inbox)
+	if usesInbox && n.SendAt.After(f.now.Add(notifyq.Horizon)) {
 		return invalid("SendAt", "must be at most 365 days ahead")
 	}
+
 	return nil
 }
 
 // plan chooses a user's jobs and renders the inbox item.
-func (f *fanOut) plan(a *addressee) (err error) {
+func (f *fanOut) plan(a *addressee) error {
 	a.notice = noticeID(f.now)
 	a.createdAt = f.now
 	a.dueAt = f.now
@@ -384,10 +415,16 @@ func (f *fanOut) plan(a *addressee) (err error) {
 	}
 
 	for i := range f.category.Via {
-		if via := &f.category.Via[i]; via.Channel != Inbox {
+		via := &f.category.Via[i]
+		switch {
+		case via.Channel != Inbox:
 			a.channels[via.Channel] = f.planJobs(a, via)
-		} else if f.n.uses(Inbox) {
-			a.channels[Inbox], err = f.planItem(a, via)
+		case f.n.uses(Inbox):
+			skipped, err := f.planItem(a, via)
+			if err != nil {
+				return err
+			}
+			a.channels[Inbox] = skipped
 		}
 	}
 
@@ -402,7 +439,7 @@ func (f *fanOut) plan(a *addressee) (err error) {
 	if a.item != nil && f.avoids(store.CapInboxItems) {
 		f.dropItem(a)
 	}
-	return err
+	return nil
 }
 
 func (f *fanOut) allows(a *addressee, channel notifyq.Channel) bool {
@@ -419,9 +456,14 @@ func (f *fanOut) whyOff(a *addressee, channel notifyq.Channel) skip {
 
 // noticeID returns a UUIDv7 with the database's time in microseconds, so that the inbox's order does not depend on callers' clocks.
 func noticeID(now time.Time) uuid.UUID {
-	id := uuid.New()
+	const version7 = 0x7000
+
 	micros := uint64(now.UnixMicro())
-	binary.BigEndian.PutUint64(id[:], micros/1000<<16|0x7000|micros%1000<<2)
+	millis := micros / 1000
+	fraction := (micros % 1000) << 2 // fills the 12 bits after the version
+
+	id := uuid.New()
+	binary.BigEndian.PutUint64(id[:], millis<<16|version7|fraction)
 	return id
 }
 
@@ -450,49 +492,73 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	var rows columns
 	lost = make(map[string]*addressee, len(f.fresh))
 	for _, a := range f.fresh {
-		shown := string(a.item)
-		scheduled := ""
-		if a.createdAt.After(f.now) || f.paused {
-			shown, scheduled = "", shown
-		}
-
-		channels, _ := json.Marshal(a.channels) // strings cannot fail
-		key := fmt.Sprintf("%s%s%08x", f.n.Key, unreachedSuffix, crc32.ChecksumIEEE(channels))
-		group := ""
-		hash := ""
+		f.addRecord(&rows, a)
 		if !a.getsNothing() {
-			key = f.n.Key
-			group = f.n.Group
-			hash = hex.EncodeToString(a.hash)
 			lost[a.ref.String()] = a
 		}
-
-		rows.add(key, group, a.ref.String(), a.notice.String(), a.createdAt.UTC().Format(time.RFC3339Nano), a.dueAt.UTC().Format(time.RFC3339Nano),
-			shown, scheduled, hash, string(channels), f.itemExpiry(a))
 	}
-
 	f.fresh = slices.DeleteFunc(f.fresh, (*addressee).getsNothing)
-	f.q.Defer(f.c.qualify(recordNoticesSQL), rows.args(f.c.tenant, f.n.Category, f.fingerprint), func(stored pgx.Rows) error {
+
+	args := rows.args(f.c.tenant, f.n.Category, f.fingerprint)
+	f.q.Defer(f.c.qualify(recordNoticesSQL), args, func(stored pgx.Rows) error {
 		refs, err := pgx.CollectRows(stored, pgx.RowTo[string])
+		if err != nil {
+			return err
+		}
+
 		for _, ref := range refs {
 			delete(lost, ref)
 		}
 
-		f.raced = err == nil && len(lost) > 0
+		f.raced = len(lost) > 0
 		if f.raced && !f.contended {
 			return errRaced
 		}
-		return err
+		return nil
 	})
 
 	return lost
 }
 
+// addRecord adds a user's row for recordNoticesSQL.
+func (f *fanOut) addRecord(rows *columns, a *addressee) {
+	var shown, scheduled string
+	if a.createdAt.After(f.now) || f.paused {
+		scheduled = string(a.item)
+	} else {
+		shown = string(a.item)
+	}
+
+	channels, _ := json.Marshal(a.channels) // strings cannot fail
+
+	var key, group, hash string
+	if a.getsNothing() {
+		key = fmt.Sprintf("%s%s%08x", f.n.Key, unreachedSuffix, crc32.ChecksumIEEE(channels))
+	} else {
+		key = f.n.Key
+		group = f.n.Group
+		hash = hex.EncodeToString(a.hash)
+	}
+
+	rows.add(
+		key,
+		group,
+		a.ref.String(),
+		a.notice.String(),
+		a.createdAt.UTC().Format(time.RFC3339Nano),
+		a.dueAt.UTC().Format(time.RFC3339Nano),
+		shown,
+		scheduled,
+		hash,
+		string(channels),
+		f.itemExpiry(a),
+	)
+}
+
 // record stores the records at once, and drops the users whom a concurrent call has notified.
 func (f *fanOut) record(ctx context.Context) error {
-	c, lost := f.c, f.deferRecords()
-	err := f.q.Flush(ctx)
-	if err != nil {
+	lost := f.deferRecords()
+	if err := f.q.Flush(ctx); err != nil {
 		return err
 	}
 	if !f.raced {
@@ -507,14 +573,21 @@ func (f *fanOut) record(ctx context.Context) error {
 
 	var ref string
 	var earlier, hash []byte
-	err = c.query(ctx, f.q, earlierNoticesSQL, []any{c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key}, []any{&ref, &earlier, &hash}, func() error {
-		f.reused = f.reused || f.differs(lost[ref], earlier, hash)
+	args := []any{f.c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key}
+	err := f.c.query(ctx, f.q, earlierNoticesSQL, args, []any{&ref, &earlier, &hash}, func() error {
+		if f.differs(lost[ref], earlier, hash) {
+			f.reused = true
+		}
 		return nil
 	})
-	if err == nil && f.reused {
+	if err != nil {
+		return err
+	}
+
+	if f.reused {
 		return notifyq.ErrKeyReused
 	}
-	return err
+	return nil
 }
 
 // result lists the users in the order of Notice.To, and logs those who point to a mistake. It adds the gaps to ctx's warnings.
@@ -523,32 +596,55 @@ func (f *fanOut) result(ctx context.Context) Result {
 	listed := make(map[string]bool, len(f.n.To))
 	unknown := 0
 	for _, id := range f.n.To {
-		switch a := f.known[id]; {
-		case listed[id]:
+		if listed[id] {
+			continue
+		}
+		listed[id] = true
+
+		a := f.known[id]
+		switch {
 		case a == nil:
 			r.Unreached = append(r.Unreached, id)
-			unknown = unknown + 1
+			unknown++
 		case a.replayed:
 			r.Replayed = append(r.Replayed, id)
 		case !a.reached:
 			r.Unreached = append(r.Unreached, id)
 		}
-
-		listed[id] = true
 	}
 
-	for i, g := range f.payloads.warnings {
-		if i < maxGaps {
-			core.WarningsOf(ctx).Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
-		} else if i == maxGaps {
-			core.WarningsOf(ctx).Add(fmt.Sprintf("The log has %d more as notice.incomplete.", len(f.payloads.warnings)-i))
-		}
-		f.c.core.Log.WarnContext(ctx, "notice.incomplete", "tenant", f.c.tenant, "category", f.n.Category, "channel", g.channel, "reason", g.reason)
-	}
-
+	f.reportGaps(ctx)
 	if unknown > 0 || f.rejected > 0 {
-		f.c.core.Log.WarnContext(ctx, "notice.unreached", "tenant", f.c.tenant, "category", f.n.Category, "unknownUsers", unknown,
-			"invalidContacts", f.rejected)
+		f.c.core.Log.WarnContext(ctx, "notice.unreached",
+			"tenant", f.c.tenant,
+			"category", f.n.Category,
+			"unknownUsers", unknown,
+			"invalidContacts", f.rejected,
+		)
 	}
+
 	return r
+}
+
+// reportGaps logs every gap, and adds the first maxGaps to ctx's warnings.
+func (f *fanOut) reportGaps(ctx context.Context) {
+	warnings := core.WarningsOf(ctx)
+	gaps := f.payloads.warnings
+
+	for i, g := range gaps {
+		if i < maxGaps {
+			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
+		}
+
+		f.c.core.Log.WarnContext(ctx, "notice.incomplete",
+			"tenant", f.c.tenant,
+			"category", f.n.Category,
+			"channel", g.channel,
+			"reason", g.reason,
+		)
+	}
+
+	if len(gaps) > maxGaps {
+		warnings.Add(fmt.Sprintf("The log has %d more as notice.incomplete.", len(gaps)-maxGaps))
+	}
 }

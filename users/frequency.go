@@ -43,7 +43,9 @@ func parseDigestTime(text string) (at digestTime, ok bool) {
 	}
 
 	at.minute = policy.MinuteOfDay(clock)
-	return at, at.day <= time.Saturday && at.minute >= 0 && at.minute < policy.MinutesPerDay
+	validDay := at.day <= time.Saturday
+	validMinute := at.minute >= 0 && at.minute < policy.MinutesPerDay
+	return at, validDay && validMinute
 }
 
 func (at digestTime) String() string { return at.day.String() + " " + policy.TimeOfDay(at.minute) }
@@ -76,9 +78,10 @@ type chosenDigests struct {
 }
 
 // loadFrequencies reads nothing unless the category offers digests, and little unless somebody has chosen one.
-func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
+func (f *fanOut) loadFrequencies(ctx context.Context) error {
 	offers := slices.ContainsFunc(f.category.Via, func(v Via) bool { return v.OfferDigestAt != "" })
-	if !offers || len(f.fresh) == 0 || f.essential || f.n.Sensitive || f.n.Priority == notifyq.PriorityHigh {
+	urgent := f.essential || f.n.Sensitive || f.n.Priority == notifyq.PriorityHigh
+	if !offers || urgent || len(f.fresh) == 0 {
 		return nil
 	}
 
@@ -90,23 +93,37 @@ func (f *fanOut) loadFrequencies(ctx context.Context) (err error) {
 	}
 
 	timings, err := f.c.loadTimings(ctx, f.q, f.n.Category, users)
-	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {
-		return !slices.ContainsFunc(f.category.Via, func(v Via) bool { return t.frequency(f.n.Category, v.Channel) != Immediately })
-	})
 	if err != nil {
 		return err
 	}
+
+	// Keep only the users who have chosen a digest.
+	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {
+		return !slices.ContainsFunc(f.category.Via, func(v Via) bool {
+			return t.frequency(f.n.Category, v.Channel) != Immediately
+		})
+	})
 	if len(timings) == 0 {
 		return nil
 	}
 
-	f.digests = chosenDigests{timings: timings, joins: map[shapeKey]bool{}}
-	if _, f.digests.advanced, err = f.c.core.Store.Advanced(ctx, f.q); err != nil {
+	_, advanced, err := f.c.core.Store.Advanced(ctx, f.q)
+	if err != nil {
 		return err
 	}
 
-	f.digests.room, err = f.roomForItems(ctx, contacts)
-	return err
+	room, err := f.roomForItems(ctx, contacts)
+	if err != nil {
+		return err
+	}
+
+	f.digests = chosenDigests{
+		timings:  timings,
+		advanced: advanced,
+		room:     room,
+		joins:    map[shapeKey]bool{},
+	}
+	return nil
 }
 
 // roomForItems keeps half of a tenant's backlog for the jobs that do not wait for days, such as login codes.
@@ -117,19 +134,25 @@ func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
 
 	limits, err := f.c.core.Store.TenantLimits(ctx, f.q, f.c.tenant)
 	if err != nil {
-		return math.MaxInt, err
+		return 0, err
 	}
 	if limits.Backlog == 0 {
 		return math.MaxInt, nil
 	}
 
-	found, err := f.c.core.Store.SchedulingLimits(ctx, f.q, []string{f.c.tenant}, min(limits.Backlog/2+wanted, limits.Backlog))
-	l := found[f.c.tenant]
-	if l == nil {
-		return math.MaxInt, err
+	needed := min(limits.Backlog/2+wanted, limits.Backlog)
+	found, err := f.c.core.Store.SchedulingLimits(ctx, f.q, []string{f.c.tenant}, needed)
+	if err != nil {
+		return 0, err
 	}
 
-	return l.Room - l.Reserve - (limits.Backlog-l.Reserve+1)/2, err
+	backlog := found[f.c.tenant]
+	if backlog == nil {
+		return math.MaxInt, nil
+	}
+
+	keptFree := (limits.Backlog - backlog.Reserve + 1) / 2
+	return backlog.Room - backlog.Reserve - keptFree, nil
 }
 
 // An override replaces the default's quiet hours.
@@ -162,7 +185,8 @@ func (d *chosenDigests) opening(j *plannedJob, end time.Time) time.Time {
 	}
 
 	if j.via.OfferQuietHours {
-		if both, ok := policy.Opening(append(periods, policy.Daily(d.timings[j.to.ref].quiet)), "", end); ok {
+		own := policy.Daily(d.timings[j.to.ref].quiet)
+		if both, ok := policy.Opening(append(periods, own), "", end); ok {
 			return both
 		}
 	}
@@ -184,16 +208,22 @@ func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
 		return 0
 	}
 
-	local := due.Add(d.advanced).In(zoneOf(cmp.Or(a.TimeZone, f.policyZone)))
+	zone := zoneOf(cmp.Or(a.TimeZone, f.policyZone))
+	local := due.Add(d.advanced).In(zone)
 	end := at.next(frequency, local)
+
 	expiry := a.expiresAt
 	if f.expireAfter > 0 {
 		expiry = due.Add(f.expireAfter)
 	}
 
-	if !expiry.IsZero() && expiry.Sub(due) < d.opening(j, end).Sub(local)+sendingTime {
-		return 0
+	if !expiry.IsZero() {
+		untilSent := d.opening(j, end).Sub(local) + sendingTime
+		if expiry.Sub(due) < untilSent {
+			return 0
+		}
 	}
+
 	if d.room <= 0 {
 		f.payloads.warn(j.contact.channel, "some jobs do not wait for their users' digests, because the tenant's backlog is half full")
 		return 0

@@ -33,12 +33,13 @@ const (
 )
 
 // checkHandler validates and normalizes URL and Origins.
-func (cfg *Config) checkHandler() (err error) {
+func (cfg *Config) checkHandler() error {
 	if cfg.URL != "" {
-		cfg.URL, err = baseurl.Parse(cfg.URL)
+		normalized, err := baseurl.Parse(cfg.URL)
 		if err != nil {
 			return invalid("URL", err.Error())
 		}
+		cfg.URL = normalized
 	}
 
 	cfg.Origins = slices.Clone(cfg.Origins)
@@ -46,15 +47,32 @@ func (cfg *Config) checkHandler() (err error) {
 		return tooMany("Origins", maxOrigins)
 	}
 
+	const rule = `must be "*" or a lower-case origin without a path or default port, such as "https://app.example.com"`
 	for i, origin := range cfg.Origins {
-		u, err := url.Parse(origin)
-		valid := err == nil && u.Host != "" && origin == u.Scheme+"://"+strings.ToLower(u.Host) && !strings.Contains(origin, "*")
-		// Browsers omit a default port, so such an entry would never match.
-		if origin != "*" && (!valid || len(origin) > baseurl.MaxBytes || u.Scheme+u.Port() == "https443" || u.Scheme+u.Port() == "http80") {
-			return invalid(fmt.Sprintf("Origins[%d]", i), `must be "*" or a lower-case origin without a path or default port, such as "https://app.example.com"`)
+		if origin != "*" && !isOrigin(origin) {
+			return invalid(fmt.Sprintf("Origins[%d]", i), rule)
 		}
 	}
 	return nil
+}
+
+// isOrigin reports whether a browser could send text as its Origin header.
+func isOrigin(text string) bool {
+	if len(text) > baseurl.MaxBytes || strings.Contains(text, "*") {
+		return false
+	}
+
+	u, err := url.Parse(text)
+	if err != nil {
+		return false
+	}
+	if u.Host == "" || text != u.Scheme+"://"+strings.ToLower(u.Host) {
+		return false
+	}
+
+	// Browsers omit a default port, so such an entry would never match.
+	schemeAndPort := u.Scheme + u.Port()
+	return schemeAndPort != "https443" && schemeAndPort != "http80"
 }
 
 // Handler serves users' browsers and apps. Mount it at /me/, or below a prefix with [http.StripPrefix]:
@@ -128,9 +146,10 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 }
 
 type handler struct {
-	c             *Client
-	tokens, links *semaphore.Weighted // limit the database connections of each kind of request
-	memory        *quota.Total        // unless the API serves the request
+	c      *Client
+	tokens *semaphore.Weighted // limits the database connections of requests with a token
+	links  *semaphore.Weighted // limits those of requests with a link
+	memory *quota.Total        // unless the API serves the request
 }
 
 // session is the user of an authenticated request.
@@ -151,9 +170,31 @@ type refusal struct {
 func (r *refusal) Error() string { return r.detail }
 
 var (
-	errUnauthorized = &refusal{http.StatusUnauthorized, "unauthorized", "The token is missing, invalid or expired."}
-	errOverloaded   = &refusal{http.StatusServiceUnavailable, "overloaded", "The server has no free capacity. Try again."}
-	errOverShare    = &refusal{http.StatusTooManyRequests, "too_many_requests", "The user has too many requests in progress. Try again."}
+	errUnauthorized = &refusal{
+		status: http.StatusUnauthorized,
+		code:   "unauthorized",
+		detail: "The token is missing, invalid or expired.",
+	}
+	errOverloaded = &refusal{
+		status: http.StatusServiceUnavailable,
+		code:   "overloaded",
+		detail: "The server has no free capacity. Try again.",
+	}
+	errOverShare = &refusal{
+		status: http.StatusTooManyRequests,
+		code:   "too_many_requests",
+		detail: "The user has too many requests in progress. Try again.",
+	}
+	errCrossOrigin = &refusal{
+		status: http.StatusForbidden,
+		code:   "cross_origin",
+		detail: "The request's origin is not one of the configured origins.",
+	}
+	errNotJSON = &refusal{
+		status: http.StatusUnsupportedMediaType,
+		code:   "unsupported_media_type",
+		detail: "The request body must be uncompressed JSON, sent with Content-Type: application/json.",
+	}
 )
 
 // limited runs do with a timeout, and with one of the connections that limit allows.
@@ -161,7 +202,7 @@ func limited(ctx context.Context, limit *semaphore.Weighted, timeout time.Durati
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
-	if limit.Acquire(ctx, 1) != nil {
+	if err := limit.Acquire(ctx, 1); err != nil {
 		return errOverloaded
 	}
 	defer limit.Release(1)
@@ -189,13 +230,21 @@ func (s session) keep(r *http.Request, size int) error {
 }
 
 // authenticate returns a session whose memory the caller must release.
-func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, cr credential) (s session, err error) {
-	err = limited(ctx, limit, requestTimeout, func(ctx context.Context) (err error) {
-		s.signer, err = h.c.verify(ctx, cr)
+func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, cr credential) (session, error) {
+	var user signer
+	err := limited(ctx, limit, requestTimeout, func(ctx context.Context) (err error) {
+		user, err = h.c.verify(ctx, cr)
 		return err
 	})
-	s.c, s.memory = h.c.ForTenant(s.tenant), httpserver.Memory(ctx, h.memory).Part(httpserver.EndUsers, s.tenant, s.id)
-	return s, err
+	if err != nil {
+		return session{}, err
+	}
+
+	return session{
+		signer: user,
+		c:      h.c.ForTenant(user.tenant),
+		memory: httpserver.Memory(ctx, h.memory).Part(httpserver.EndUsers, user.tenant, user.id),
+	}, nil
 }
 
 func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, session) error) http.HandlerFunc {
@@ -203,8 +252,8 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 		h.allowOrigin(w, r)
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 
+		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 		cr, ok := parseCredential(kindToken, token)
 		if !ok || !strings.EqualFold(scheme, "Bearer") || !time.Now().Before(cr.expiry()) {
 			h.fail(w, r, errUnauthorized)
@@ -212,13 +261,14 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 		}
 
 		s, err := h.authenticate(r.Context(), h.tokens, cr)
+		if err != nil {
+			h.fail(w, r, err)
+			return
+		}
 		defer s.memory.Release()
 
 		s.expiry = cr.expiry()
-		if err == nil {
-			err = serve(w, r, s)
-		}
-		if err != nil {
+		if err := serve(w, r, s); err != nil {
 			h.fail(w, r, err)
 		}
 	}
@@ -228,7 +278,8 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 	w.Header().Add("Vary", "Origin")
 	origin := r.Header.Get("Origin")
-	if origin == "" || (!slices.Contains(h.c.cfg.Origins, origin) && !slices.Contains(h.c.cfg.Origins, "*")) {
+	allowed := slices.Contains(h.c.cfg.Origins, origin) || slices.Contains(h.c.cfg.Origins, "*")
+	if origin == "" || !allowed {
 		return false
 	}
 
@@ -239,7 +290,7 @@ func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 
 func (h *handler) preflight(w http.ResponseWriter, r *http.Request) {
 	if !h.allowOrigin(w, r) {
-		h.fail(w, r, &refusal{http.StatusForbidden, "cross_origin", "The request's origin is not one of the configured origins."})
+		h.fail(w, r, errCrossOrigin)
 		return
 	}
 
@@ -300,8 +351,7 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 		h.c.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
 
-	code := store.Code(err)
-	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) || (code != "" && store.IsTransientState(code)) || (code == "" && !store.IsMismatch(err)) {
+	if isUnavailable(err) {
 		return httpserver.Problem{
 			Status: http.StatusServiceUnavailable,
 			Code:   "database_unavailable",
@@ -314,6 +364,17 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 		Code:   httpserver.CodeInternal,
 		Detail: "An internal error occurred.",
 	}
+}
+
+// isUnavailable reports whether err means that the database cannot serve requests for now.
+func isUnavailable(err error) bool {
+	if errors.Is(err, notifyq.ErrSchema) || store.IsReadOnly(err) {
+		return true
+	}
+	if code := store.Code(err); code != "" {
+		return store.IsTransientState(code)
+	}
+	return !store.IsMismatch(err)
 }
 
 // jsonName turns a field such as Preferences[0].Channel into its name in a request.
@@ -336,18 +397,27 @@ type member struct {
 // readJSON reads a request body for decodeBody.
 func (s session) readJSON(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
-	if mediaType != "application/json" || !strings.EqualFold(cmp.Or(r.Header.Get("Content-Encoding"), "identity"), "identity") {
-		return nil, &refusal{http.StatusUnsupportedMediaType, "unsupported_media_type", "The request body must be uncompressed JSON, sent with Content-Type: application/json."}
+	encoding := cmp.Or(r.Header.Get("Content-Encoding"), "identity")
+	if mediaType != "application/json" || !strings.EqualFold(encoding, "identity") {
+		return nil, errNotJSON
 	}
+
 	return httpserver.ReadBody(w, r, maxBodyBytes, s.memory)
 }
 
 // decodeBody decodes a request body that has only the given members.
 func decodeBody(body []byte, members ...member) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
-	if broken, ok := errors.AsType[*strictjson.Error](strictjson.Check(body, strictjson.Limits{})); ok {
-		return &refusal{http.StatusBadRequest, "invalid_json", fmt.Sprintf("The request body %s (at byte %d).", broken.Rule, broken.Offset)}
+
+	err := strictjson.Check(body, strictjson.Limits{})
+	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
+		return &refusal{
+			status: http.StatusBadRequest,
+			code:   "invalid_json",
+			detail: fmt.Sprintf("The request body %s (at byte %d).", broken.Rule, broken.Offset),
+		}
 	}
+
 	return decodeObject("", body, members)
 }
 
@@ -368,11 +438,15 @@ func decodeObject(prefix string, object []byte, members []member) error {
 			return invalid(field, "must have only these members: "+strings.Join(names, ", "))
 		}
 
-		switch m := members[i]; {
-		case m.into == nil:
-		case m.most > 0 && strictjson.LongerThan(value, m.most):
+		m := members[i]
+		if m.into == nil { // it is accepted and ignored
+			continue
+		}
+
+		if m.most > 0 && strictjson.LongerThan(value, m.most) {
 			return tooMany(prefix+m.name, m.most)
-		case json.Unmarshal(value, m.into) != nil:
+		}
+		if err := json.Unmarshal(value, m.into); err != nil {
 			return invalid(prefix+m.name, m.rule)
 		}
 	}
@@ -391,57 +465,83 @@ func respond[T any](h *handler, w http.ResponseWriter, r *http.Request, s sessio
 		_ = json.NewEncoder(&response).Encode(result) // the results have only strings, numbers, times and valid JSON
 		return s.keep(r, response.Cap())
 	})
-	if err == nil {
-		w.Header().Set("Content-Type", "application/json")
-		_, _ = response.WriteTo(w) // fails only if the client has disconnected
+	if err != nil {
+		return err
 	}
 
-	return err
+	w.Header().Set("Content-Type", "application/json")
+	_, _ = response.WriteTo(w) // fails only if the client has disconnected
+	return nil
 }
 
-func inboxParams(rawQuery string) (p InboxParams, err error) {
+func inboxParams(rawQuery string) (InboxParams, error) {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil {
-		return p, invalid("query", "must be a valid query string")
+		return InboxParams{}, invalid("query", "must be a valid query string")
 	}
 
 	for name, values := range query {
-		switch value := values[0]; {
-		case !slices.Contains([]string{"cursor", "limit", "unread", "archived", "key", "group", "category"}, name):
-			return p, invalid("query", "must have only these parameters: cursor, limit, unread, archived, key, group, category")
-		case len(values) > 1:
-			return p, invalid(name, "must not be repeated")
-		case name == "limit":
-			p.Limit, err = strconv.Atoi(value)
-			if err != nil || p.Limit == 0 {
-				return p, invalid(name, "must be between 1 and 100")
-			}
-		case name == "unread" || name == "archived":
-			if value != "true" && value != "false" {
-				return p, invalid(name, "must be true or false")
-			}
-		case name != "cursor" && value == "":
-			return p, invalid(name, "must not be empty")
+		if err := checkInboxParam(name, values); err != nil {
+			return InboxParams{}, err
 		}
 	}
 
-	p.Cursor = query.Get("cursor")
-	p.Unread = query.Get("unread") == "true"
-	p.Archived = query.Get("archived") == "true"
-	p.Key = query.Get("key")
-	p.Group = query.Get("group")
-	p.Category = query.Get("category")
-	return p, nil
+	limit, _ := strconv.Atoi(query.Get("limit")) // zero if it is absent
+	return InboxParams{
+		Unread:   query.Get("unread") == "true",
+		Archived: query.Get("archived") == "true",
+		Limit:    limit,
+		Cursor:   query.Get("cursor"),
+		Key:      query.Get("key"),
+		Group:    query.Get("group"),
+		Category: query.Get("category"),
+	}, nil
+}
+
+func checkInboxParam(name string, values []string) error {
+	known := []string{"cursor", "limit", "unread", "archived", "key", "group", "category"}
+	if !slices.Contains(known, name) {
+		return invalid("query", "must have only these parameters: "+strings.Join(known, ", "))
+	}
+	if len(values) > 1 {
+		return invalid(name, "must not be repeated")
+	}
+
+	value := values[0]
+	switch name {
+	case "limit":
+		const rule = "must be between 1 and 100"
+		limit, err := strconv.Atoi(value)
+		if err != nil {
+			return invalid(name, rule)
+		}
+		if limit == 0 { // Inbox checks the range, but would use its default for zero
+			return invalid(name, rule)
+		}
+	case "unread", "archived":
+		if value != "true" && value != "false" {
+			return invalid(name, "must be true or false")
+		}
+	case "key", "group", "category":
+		if value == "" {
+			return invalid(name, "must not be empty")
+		}
+	}
+
+	return nil
 }
 
 // checkHidden refuses to select by what users may not see, because the result would confirm a guess.
 func (h *handler) checkHidden(key, group string) error {
+	if h.c.cfg.ShowKeys {
+		return nil
+	}
+
 	const rule = "must be omitted, because the server hides keys and groups; see Config.ShowKeys or USERS_SHOW_KEYS"
-	switch {
-	case h.c.cfg.ShowKeys:
-	case key != "":
+	if key != "" {
 		return invalid("key", rule)
-	case group != "":
+	}
+	if group != "" {
 		return invalid("group", rule)
 	}
 	return nil
@@ -449,18 +549,26 @@ func (h *handler) checkHidden(key, group string) error {
 
 func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error {
 	p, err := inboxParams(r.URL.RawQuery)
-	if err := cmp.Or(err, h.checkHidden(p.Key, p.Group)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := h.checkHidden(p.Key, p.Group); err != nil {
 		return err
 	}
 
 	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (InboxPage, error) {
 		page, err := s.c.Inbox(ctx, s.id, p)
+		if err != nil {
+			return InboxPage{}, err
+		}
+
 		if !h.c.cfg.ShowKeys {
 			for i := range page.Items {
-				page.Items[i].Key, page.Items[i].Group = "", ""
+				page.Items[i].Key = ""
+				page.Items[i].Group = ""
 			}
 		}
-		return page, err
+		return page, nil
 	})
 }
 
@@ -474,21 +582,29 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 		Changed int `json:"changed"`
 	}
 
-	return respond(h, w, r, s, markTimeout, func(ctx context.Context) (m marked, err error) {
+	return respond(h, w, r, s, markTimeout, func(ctx context.Context) (marked, error) {
 		var state State
 		var selection Selection
-		err = decodeBody(body, member{name: "state", into: &state, rule: "must be a string"},
+		err := decodeBody(body,
+			member{name: "state", into: &state, rule: "must be a string"},
 			member{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", most: maxMarkedIDs},
 			member{name: "upTo", into: &selection.UpTo, rule: "must be a string"},
 			member{name: "key", into: &selection.Key, rule: "must be a string"},
 			member{name: "group", into: &selection.Group, rule: "must be a string"},
-			member{name: "category", into: &selection.Category, rule: "must be a string"})
-
-		err = cmp.Or(err, h.checkHidden(selection.Key, selection.Group))
-		if err == nil {
-			m.Changed, err = s.c.Mark(ctx, s.id, state, selection)
+			member{name: "category", into: &selection.Category, rule: "must be a string"},
+		)
+		if err != nil {
+			return marked{}, err
 		}
-		return m, err
+		if err := h.checkHidden(selection.Key, selection.Group); err != nil {
+			return marked{}, err
+		}
+
+		changed, err := s.c.Mark(ctx, s.id, state, selection)
+		if err != nil {
+			return marked{}, err
+		}
+		return marked{Changed: changed}, nil
 	})
 }
 
@@ -499,7 +615,10 @@ type preferenceList struct {
 func (h *handler) preferences(w http.ResponseWriter, r *http.Request, s session) error {
 	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (preferenceList, error) {
 		list, err := s.c.Preferences(ctx, s.id)
-		return preferenceList{list}, err
+		if err != nil {
+			return preferenceList{}, err
+		}
+		return preferenceList{Preferences: list}, nil
 	})
 }
 
@@ -514,14 +633,19 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 		if err != nil {
 			return preferenceList{}, err
 		}
+
 		list, err := s.c.setPreferences(ctx, s.id, fromToken, subject{}, changes)
-		return preferenceList{list}, err
+		if err != nil {
+			return preferenceList{}, err
+		}
+		return preferenceList{Preferences: list}, nil
 	})
 }
 
 func decodeChanges(body []byte) ([]Preference, error) {
 	var objects []json.RawMessage
-	if err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", most: maxPreferences}); err != nil {
+	err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", most: maxPreferences})
+	if err != nil {
 		return nil, err
 	}
 
@@ -542,8 +666,11 @@ func decodeChanges(body []byte) ([]Preference, error) {
 			{name: "channelOff", into: &changes[i].ChannelOff, rule: "must be true or false"},
 			{name: "categoryOff", into: &changes[i].CategoryOff, rule: "must be true or false"},
 		})
-		if err != nil || enabled == nil {
-			return nil, cmp.Or(err, invalid(prefix+"enabled", "is required"))
+		if err != nil {
+			return nil, err
+		}
+		if enabled == nil {
+			return nil, invalid(prefix+"enabled", "is required")
 		}
 
 		changes[i].Enabled = *enabled
@@ -571,32 +698,43 @@ func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, s session) e
 	})
 }
 
-func decodeTiming(body []byte) (change Timing, err error) {
+func decodeTiming(body []byte) (Timing, error) {
 	var objects []json.RawMessage
 	var quiet *json.RawMessage
-	err = decodeBody(body, member{name: "frequencies", into: &objects, rule: "must be an array", most: maxFrequencies},
-		member{name: "quietHours", into: &quiet, rule: "must be an object"})
-	change.Frequencies = make([]FrequencyChoice, len(objects))
+	err := decodeBody(body,
+		member{name: "frequencies", into: &objects, rule: "must be an array", most: maxFrequencies},
+		member{name: "quietHours", into: &quiet, rule: "must be an object"},
+	)
+	if err != nil {
+		return Timing{}, err
+	}
 
-	for i := 0; i < len(objects) && err == nil; i++ {
+	change := Timing{Frequencies: make([]FrequencyChoice, len(objects))}
+	for i, object := range objects {
 		ch := &change.Frequencies[i]
-		err = decodeObject(fmt.Sprintf("frequencies[%d].", i), objects[i], []member{
+		err := decodeObject(fmt.Sprintf("frequencies[%d].", i), object, []member{
 			{name: "category", into: &ch.Category, rule: "must be a string"},
 			{name: "channel", into: &ch.Channel, rule: "must be a string"},
 			{name: "frequency", into: &ch.Frequency, rule: "must be a string"},
 			{name: "digestAt"},
 		})
+		if err != nil {
+			return Timing{}, err
+		}
 	}
-	if err != nil {
-		return change, err
-	}
+
 	if quiet == nil {
 		return change, nil
 	}
 
 	change.QuietHours = &QuietHours{}
-	return change, decodeObject("quietHours.", *quiet, []member{
+	err = decodeObject("quietHours.", *quiet, []member{
 		{name: "from", into: &change.QuietHours.From, rule: "must be a string"},
 		{name: "until", into: &change.QuietHours.Until, rule: "must be a string"},
 	})
+	if err != nil {
+		return Timing{}, err
+	}
+
+	return change, nil
 }

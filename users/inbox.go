@@ -26,9 +26,12 @@ const (
 
 const (
 	// maxCount caps the counts, so that their cost does not grow with the inbox.
-	maxCount, maxCountSQL = 100, "100"
-	maxPageItems          = 100
-	maxMarkedIDs          = 1000
+	maxCount    = 100
+	maxCountSQL = "100"
+
+	defaultPageItems = 20
+	maxPageItems     = 100
+	maxMarkedIDs     = 1000
 )
 
 // Item is an entry of a user's inbox. Its texts are plain text, and must be escaped for display.
@@ -69,8 +72,11 @@ func (d *ItemData) UnmarshalJSON(value []byte) error {
 
 // InboxParams selects a page of [Client.Inbox]. The zero value selects the 20 newest items that are not archived.
 type InboxParams struct {
-	// Unread selects only unread items, and Archived only archived ones. At most one may be set.
-	Unread, Archived bool
+	// Unread selects only unread items.
+	Unread bool
+
+	// Archived selects only archived items. It cannot be combined with Unread.
+	Archived bool
 
 	// Limit is at most 100.
 	Limit int
@@ -79,7 +85,9 @@ type InboxParams struct {
 	Cursor string
 
 	// Key, Group or Category selects only the items that have it. At most one may be set.
-	Key, Group, Category string
+	Key      string
+	Group    string
+	Category string
 }
 
 // InboxPage is a page of items, newest first.
@@ -120,7 +128,9 @@ type Selection struct {
 	UpTo string
 
 	// Key, Group or Category selects all items that have it.
-	Key, Group, Category string
+	Key      string
+	Group    string
+	Category string
 }
 
 // Each of these selects up to $4 items of the user $1, before the ID $3, in each of the states $2. Each state is a range of an
@@ -154,10 +164,14 @@ select false, n.id, n.state, '', null, '', '', '', '', '', ''
                         and n.id <> all(array(select n.id from @user_notices n where n.ref = $1::uuid and ` + isExpiredSQL + ` order by n.expires_at))
                       order by n.id desc limit ` + maxCountSQL + `) n`
 
-	inboxSQL                         = pageSQL + allItemsSQL + countsSQL
-	listKeySQL, findKeySQL           = pageSQL + keyItemsSQL + countsSQL, `select n.id` + keyItemsSQL
-	listGroupSQL, findGroupSQL       = pageSQL + groupItemsSQL + countsSQL, `select n.id` + groupItemsSQL
-	listCategorySQL, findCategorySQL = pageSQL + categoryItemsSQL + countsSQL, `select n.id` + categoryItemsSQL
+	inboxSQL        = pageSQL + allItemsSQL + countsSQL
+	listKeySQL      = pageSQL + keyItemsSQL + countsSQL
+	listGroupSQL    = pageSQL + groupItemsSQL + countsSQL
+	listCategorySQL = pageSQL + categoryItemsSQL + countsSQL
+
+	findKeySQL      = `select n.id` + keyItemsSQL
+	findGroupSQL    = `select n.id` + groupItemsSQL
+	findCategorySQL = `select n.id` + categoryItemsSQL
 )
 
 // A filter selects items by key, group or category. If args is nil, it selects all.
@@ -169,17 +183,31 @@ type filter struct {
 
 func (c *Client) newFilter(key, group, category string) (filter, error) {
 	const rule = "must not be combined with another of key, group and category"
-	switch {
-	case key != "" && group+category != "":
+	if key != "" && (group != "" || category != "") {
 		return filter{}, invalid("Key", rule)
-	case group != "" && category != "":
+	}
+	if group != "" && category != "" {
 		return filter{}, invalid("Group", rule)
+	}
+
+	switch {
 	case key != "":
-		return filter{listKeySQL, findKeySQL, []any{c.tenant, key}}, checkName("Key", key, maxKeyBytes)
+		if err := checkName("Key", key, maxKeyBytes); err != nil {
+			return filter{}, err
+		}
+		return filter{listSQL: listKeySQL, findSQL: findKeySQL, args: []any{c.tenant, key}}, nil
+
 	case group != "":
-		return filter{listGroupSQL, findGroupSQL, []any{c.tenant, group}}, checkName("Group", group, maxGroupBytes)
+		if err := checkName("Group", group, maxGroupBytes); err != nil {
+			return filter{}, err
+		}
+		return filter{listSQL: listGroupSQL, findSQL: findGroupSQL, args: []any{c.tenant, group}}, nil
+
 	case category != "":
-		return filter{listCategorySQL, findCategorySQL, []any{c.tenant, category}}, checkCategoryName("Category", category)
+		if err := checkCategoryName("Category", category); err != nil {
+			return filter{}, err
+		}
+		return filter{listSQL: listCategorySQL, findSQL: findCategorySQL, args: []any{c.tenant, category}}, nil
 	}
 
 	return filter{listSQL: inboxSQL}, nil
@@ -197,13 +225,14 @@ func (p *InboxParams) check() (states []int16, before uuid.UUID, err error) {
 		before = ids[0]
 	}
 
-	switch p.Limit = cmp.Or(p.Limit, 20); {
+	p.Limit = cmp.Or(p.Limit, defaultPageItems)
+	switch {
 	case p.Limit < 1 || p.Limit > maxPageItems:
 		return nil, before, invalid("Limit", "must be between 1 and 100")
 	case p.Unread && p.Archived:
 		return nil, before, invalid("Archived", "must not be combined with unread, because archived items are read")
 	case p.Unread:
-		states = states[:stateRead]
+		states = []int16{stateUnseen, stateSeen}
 	case p.Archived:
 		states = []int16{stateArchived}
 	}
@@ -226,48 +255,24 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		return InboxPage{}, err
 	}
 
-	page := InboxPage{Items: []Item{}}
+	var page InboxPage
 	var unread []uuid.UUID
-	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, u signer) error {
+	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, u signer) (err error) {
 		if err := c.showDue(ctx, q, u.ref); err != nil {
 			return err
 		}
 
-		var item Item
-		var listed bool
-		var data string
-		var state int16
-		var created pgtype.Timestamptz
-		targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL, &item.Key, &item.Group, &data}
-
-		return c.query(ctx, q, only.listSQL, append([]any{u.ref, states, before, p.Limit + 1}, only.args...), targets, func() error {
-			if listed {
-				item.CreatedAt = created.Time.UTC()
-				item.Seen = state >= stateSeen
-				item.Read = state >= stateRead
-				item.Archived = state == stateArchived
-				item.Data = ItemData(data)
-				page.Items = append(page.Items, item)
-				return nil
-			}
-
-			unread = append(unread, item.ID)
-			if state == stateUnseen {
-				page.Unseen++
-			}
-			return nil
-		})
+		args := append([]any{u.ref, states, before, p.Limit + 1}, only.args...)
+		page, unread, err = c.readInbox(ctx, q, only.listSQL, args)
+		return err
 	})
 	if err != nil {
 		return InboxPage{}, err
 	}
 
-	slices.SortFunc(page.Items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
-	slices.SortFunc(unread, newestFirst)
-
-	page.Unread = min(len(unread), maxCount)
 	if len(page.Items) > p.Limit {
-		page.Items, page.NextCursor = page.Items[:p.Limit], encodeIDs(page.Items[p.Limit-1].ID)
+		page.Items = page.Items[:p.Limit]
+		page.NextCursor = encodeIDs(page.Items[p.Limit-1].ID)
 	}
 
 	if p.Cursor == "" && !p.Archived && only.args == nil {
@@ -275,9 +280,49 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		if len(page.Items) > 0 && !p.Unread {
 			newest = page.Items[0].ID
 		}
-		page.UpTo = encodeIDs(append([]uuid.UUID{newest}, unread[:page.Unread]...)...)
+		page.UpTo = encodeIDs(append([]uuid.UUID{newest}, unread...)...)
 	}
+
 	return page, nil
+}
+
+// readInbox returns the items and counts of a page, and the IDs of the unread items that were counted, newest first.
+func (c *Client) readInbox(ctx context.Context, q store.Querier, sql string, args []any) (InboxPage, []uuid.UUID, error) {
+	var item Item
+	var listed bool // otherwise the row is only counted
+	var data string
+	var state int16
+	var created pgtype.Timestamptz
+	targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL, &item.Key, &item.Group, &data}
+
+	page := InboxPage{Items: []Item{}}
+	var unread []uuid.UUID
+	err := c.query(ctx, q, sql, args, targets, func() error {
+		if !listed {
+			unread = append(unread, item.ID)
+			if state == stateUnseen {
+				page.Unseen++
+			}
+			return nil
+		}
+
+		item.CreatedAt = created.Time.UTC()
+		item.Seen = state >= stateSeen
+		item.Read = state >= stateRead
+		item.Archived = state == stateArchived
+		item.Data = ItemData(data)
+		page.Items = append(page.Items, item)
+		return nil
+	})
+	if err != nil {
+		return InboxPage{}, nil, err
+	}
+
+	slices.SortFunc(page.Items, func(a, b Item) int { return newestFirst(a.ID, b.ID) })
+	slices.SortFunc(unread, newestFirst)
+
+	page.Unread = min(len(unread), maxCount)
+	return page, unread[:page.Unread], nil
 }
 
 func newestFirst(a, b uuid.UUID) int { return bytes.Compare(b[:], a[:]) }
@@ -290,18 +335,22 @@ func encodeIDs(ids ...uuid.UUID) string {
 	return base64.RawURLEncoding.EncodeToString(raw)
 }
 
-// decodeIDs returns nil unless text has from least to most IDs.
-func decodeIDs(text string, least, most int) (ids []uuid.UUID) {
+// decodeIDs returns nil unless text has from minIDs to maxIDs IDs.
+func decodeIDs(text string, minIDs, maxIDs int) []uuid.UUID {
 	const size = len(uuid.UUID{})
-	if len(text) > base64.RawURLEncoding.EncodedLen(most*size) {
+	if len(text) > base64.RawURLEncoding.EncodedLen(maxIDs*size) {
 		return nil
 	}
 
 	raw, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || len(raw) < least*size || len(raw)%size != 0 {
+	if err != nil {
+		return nil
+	}
+	if len(raw) < minIDs*size || len(raw)%size != 0 {
 		return nil
 	}
 
+	var ids []uuid.UUID
 	for id := range slices.Chunk(raw, size) {
 		ids = append(ids, uuid.UUID(id))
 	}
@@ -325,13 +374,38 @@ type marking struct {
 	from []int16
 	ids  []uuid.UUID
 
-	// All unread items up to unreadUpTo are included, and all read items up to readUpTo.
-	unreadUpTo, readUpTo uuid.UUID
+	unreadUpTo uuid.UUID // includes all unread items up to this ID
+	readUpTo   uuid.UUID // includes all read items up to this ID
+}
+
+func (s *Selection) check() error {
+	selectors := 0
+	if len(s.IDs) > 0 {
+		selectors++
+	}
+	if s.UpTo != "" {
+		selectors++
+	}
+	if s.Key != "" || s.Group != "" || s.Category != "" {
+		selectors++
+	}
+	if selectors != 1 {
+		return invalid("IDs", "must have at least one entry, or else be omitted for one of upTo, key, group and category")
+	}
+
+	if len(s.IDs) > maxMarkedIDs {
+		return tooMany("IDs", maxMarkedIDs)
+	}
+	if i := slices.Index(s.IDs, uuid.Nil); i >= 0 { // also a null in JSON
+		return invalid(fmt.Sprintf("IDs[%d]", i), "must be an item's ID")
+	}
+	return nil
 }
 
 // An ID is assigned before its transaction commits, so a late item can be older than those displayed. UpTo therefore lists the
 // newest item and then each unread item that was counted. Only below a full count does it stand for a range.
-func newMarking(state State, s Selection) (m marking, err error) {
+func newMarking(state State, s Selection) (marking, error) {
+	m := marking{ids: s.IDs}
 	switch state {
 	case Seen:
 		m.to = stateSeen
@@ -346,24 +420,22 @@ func newMarking(state State, s Selection) (m marking, err error) {
 		m.to = stateSeen
 		m.from = []int16{stateRead, stateArchived}
 	default:
-		return m, invalid("State", "must be seen, read, unread or archived")
+		return marking{}, invalid("State", "must be seen, read, unread or archived")
+	}
+
+	if err := s.check(); err != nil {
+		return marking{}, err
+	}
+	if s.UpTo == "" {
+		return m, nil
 	}
 
 	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
-	filtered := s.Key+s.Group+s.Category != ""
-	switch m.ids = s.IDs; {
-	case filtered && (len(s.IDs) > 0 || s.UpTo != ""), !filtered && (len(s.IDs) == 0) == (s.UpTo == ""):
-		return m, invalid("IDs", "must have at least one entry, or else be omitted for one of upTo, key, group and category")
-	case len(s.IDs) > maxMarkedIDs:
-		return m, tooMany("IDs", maxMarkedIDs)
-	case slices.Contains(s.IDs, uuid.Nil): // also a null in JSON
-		return m, invalid(fmt.Sprintf("IDs[%d]", slices.Index(s.IDs, uuid.Nil)), "must be an item's ID")
-	case s.UpTo == "":
-		return m, nil
-	case listed == nil:
-		return m, invalid("UpTo", "must come from the first page of the inbox")
-	case state == Unread:
-		return m, invalid("UpTo", "cannot mark items as unread")
+	if listed == nil {
+		return marking{}, invalid("UpTo", "must come from the first page of the inbox")
+	}
+	if state == Unread {
+		return marking{}, invalid("UpTo", "cannot mark items as unread")
 	}
 
 	m.ids = listed[1:]
@@ -379,33 +451,39 @@ func newMarking(state State, s Selection) (m marking, err error) {
 // Mark changes the state of a user's items, and returns how many changed. It skips unknown IDs, and items that already have the
 // state or one that implies it. An unknown user causes [notifyq.ErrNotFound].
 func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) (changed int, err error) {
+	if err := c.checkID("ID", id); err != nil {
+		return 0, err
+	}
+
 	m, err := newMarking(state, s)
-	only, badFilter := c.newFilter(s.Key, s.Group, s.Category)
-	if err := cmp.Or(c.checkID("ID", id), err, badFilter); err != nil {
+	if err != nil {
+		return 0, err
+	}
+
+	only, err := c.newFilter(s.Key, s.Group, s.Category)
+	if err != nil {
 		return 0, err
 	}
 
 	err = c.atomically(ctx, "mark items", func(q store.Querier) error {
-		changed = 0
 		ref, err := c.lockUser(ctx, q, id)
-		if err == nil && only.args != nil {
-			err = c.showDue(ctx, q, ref)
-			if err == nil {
-				m.ids, err = c.ids(ctx, q, only.findSQL, append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)...)
+		if err != nil {
+			return err
+		}
+
+		if only.args != nil {
+			if err := c.showDue(ctx, q, ref); err != nil {
+				return err
+			}
+
+			args := append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)
+			m.ids, err = c.ids(ctx, q, only.findSQL, args...)
+			if err != nil {
+				return err
 			}
 		}
 
-		mark := func(needed bool, sql string, args ...any) {
-			var n int
-			if needed && err == nil {
-				err = c.query(ctx, q, sql, append([]any{ref, m.to}, args...), []any{&n}, nil)
-			}
-			changed += n
-		}
-
-		mark(len(m.ids) > 0, markIDsSQL, m.from, uuid.UUIDs(m.ids).Strings())
-		mark(m.unreadUpTo != uuid.Nil, markOlderSQL, m.from, m.unreadUpTo)
-		mark(m.readUpTo != uuid.Nil, markOlderSQL, []int16{stateRead}, m.readUpTo)
+		changed, err = c.markItems(ctx, q, ref, m)
 		return err
 	})
 	if err != nil {
@@ -413,4 +491,32 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 	}
 
 	return changed, nil
+}
+
+// markItems changes the items of a locked user, and returns their number.
+func (c *Client) markItems(ctx context.Context, q store.Querier, ref uuid.UUID, m marking) (int, error) {
+	var listed, olderUnread, olderRead int
+
+	if len(m.ids) > 0 {
+		args := []any{ref, m.to, m.from, uuid.UUIDs(m.ids).Strings()}
+		if err := c.query(ctx, q, markIDsSQL, args, []any{&listed}, nil); err != nil {
+			return 0, err
+		}
+	}
+
+	if m.unreadUpTo != uuid.Nil {
+		args := []any{ref, m.to, m.from, m.unreadUpTo}
+		if err := c.query(ctx, q, markOlderSQL, args, []any{&olderUnread}, nil); err != nil {
+			return 0, err
+		}
+	}
+
+	if m.readUpTo != uuid.Nil {
+		args := []any{ref, m.to, []int16{stateRead}, m.readUpTo}
+		if err := c.query(ctx, q, markOlderSQL, args, []any{&olderRead}, nil); err != nil {
+			return 0, err
+		}
+	}
+
+	return listed + olderUnread + olderRead, nil
 }

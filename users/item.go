@@ -54,8 +54,15 @@ func (p *payloads) fitRendered(item []byte) []byte {
 // that is not enough, or if it is malformed.
 func (p *payloads) fit(item []byte) []byte {
 	const maxEscapeBytes = len(`\u0000`)
+	if len(item) <= size.InboxBytes/maxEscapeBytes {
+		return item
+	}
+
 	var parts itemParts
-	if len(item) <= size.InboxBytes/maxEscapeBytes || json.Unmarshal(item, &parts) != nil || parts.fit() {
+	if err := json.Unmarshal(item, &parts); err != nil {
+		return item
+	}
+	if parts.fit() {
 		return item
 	}
 
@@ -65,18 +72,7 @@ func (p *payloads) fit(item []byte) []byte {
 	}
 
 	for _, text := range texts {
-		whole := *text
-		if len(whole) > size.InboxBytes { // bounds the search
-			whole = size.Cut(whole, size.InboxBytes+1, size.Plain, "…")
-		}
-
-		cutTo := func(n int) bool {
-			*text = size.Excerpt(whole, n, size.Plain, "…")
-			return parts.fit()
-		}
-
-		const least = 100 // characters
-		if cutTo(least + sort.Search(size.InboxBytes, func(n int) bool { return !cutTo(least + n + 1) })) {
+		if parts.shorten(text) {
 			p.warn(Inbox, fmt.Sprintf("the item was shortened, because it must be at most %d bytes", size.InboxBytes))
 			return parts.encode()
 		}
@@ -100,19 +96,51 @@ func (parts *itemParts) encode() []byte {
 
 func (parts *itemParts) fit() bool { return len(size.Check(size.Inbox, parts.encode())) == 0 }
 
+// shorten cuts text, which is one of the parts, to the longest excerpt with which the item fits. If there is none, it leaves
+// the shortest excerpt and returns false.
+func (parts *itemParts) shorten(text *string) bool {
+	const minChars = 100
+
+	whole := *text
+	if len(whole) > size.InboxBytes { // bounds the search
+		whole = size.Cut(whole, size.InboxBytes+1, size.Plain, "…")
+	}
+
+	cutTo := func(chars int) (fits bool) {
+		*text = size.Excerpt(whole, chars, size.Plain, "…")
+		return parts.fit()
+	}
+
+	extraChars := sort.Search(size.InboxBytes, func(n int) bool { return !cutTo(minChars + n + 1) })
+	return cutTo(minChars + extraChars)
+}
+
+// isSafeLink reports whether link is a URL that runs no script.
+func isSafeLink(link string) bool {
+	u, err := url.Parse(link)
+	if err != nil {
+		return false
+	}
+	return u.Scheme != "javascript" && u.Scheme != "vbscript" && u.Scheme != "data"
+}
+
 // storedItem checks an inbox item, and returns its stored form. field is the name in errors.
 func storedItem(field string, item []byte) ([]byte, error) {
+	const textRule = "must give the inbox item a title or a body, as strings"
+
 	var parts itemParts
-	if json.Unmarshal(item, &parts) != nil || parts.Title+parts.Body == "" {
-		return nil, invalid(field, "must give the inbox item a title or a body, as strings")
+	if err := json.Unmarshal(item, &parts); err != nil {
+		return nil, invalid(field, textRule)
+	}
+	if parts.Title == "" && parts.Body == "" {
+		return nil, invalid(field, textRule)
 	}
 
 	item = parts.encode()
-	broken := size.Check(size.Inbox, item)
-	switch link, err := url.Parse(parts.URL); {
-	case len(broken) > 0:
+	if broken := size.Check(size.Inbox, item); len(broken) > 0 {
 		return nil, invalid(field, broken[0].Rule)
-	case err != nil || link.Scheme == "javascript" || link.Scheme == "vbscript" || link.Scheme == "data":
+	}
+	if !isSafeLink(parts.URL) {
 		return nil, invalid(field, "must give the inbox item a valid url that runs no script")
 	}
 

@@ -24,13 +24,17 @@ type plannedJob struct {
 	window  time.Duration // until the digest that the user has chosen, or zero
 
 	// A job with a fallback is stored first, for contacts[0] and fallbacks[0]. The other devices' jobs then join its set.
-	contacts, fallbacks []*contact
-	set                 *fallbackSet
-	isFallback          bool
+	contacts   []*contact
+	fallbacks  []*contact
+	set        *fallbackSet
+	isFallback bool
 }
 
 // A fallbackSet has the jobs of a user's devices on a channel, and their fallbacks. The first of each are an ordinary pair.
-type fallbackSet struct{ primaries, fallbacks []string }
+type fallbackSet struct {
+	primaries []string
+	fallbacks []string
+}
 
 // jobsFor returns the jobs to store first.
 func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) (jobs []plannedJob) {
@@ -53,7 +57,8 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
 
 	// One channel's delay or one user's zone must not make the whole notice invalid.
-	if (f.n.Local || via.Delay > 0) && !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin)) {
+	expiresFirst := !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin))
+	if expiresFirst && (f.n.Local || via.Delay > 0) {
 		if a.on(via.Channel) != nil && f.allows(a, via.Channel) {
 			f.payloads.warn(via.Channel, "some jobs were not stored, because the notice would have expired before they were due")
 		}
@@ -69,16 +74,17 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 
 	contacts := a.on(via.Channel)
 	fallbacks := a.on(via.Fallback)
-	switch {
-	case via.Fallback == "":
-	case len(contacts) > 0:
-		a.channels[via.Fallback] = a.lacks(via.Fallback)
-	case decided && !f.allows(a, via.Fallback):
-		a.channels[via.Fallback] = skipPreference
-	default:
-		contacts = fallbacks
-		fallbacks = nil
-		a.channels[via.Fallback] = a.lacks(via.Fallback)
+	if via.Fallback != "" {
+		switch {
+		case len(contacts) > 0:
+			a.channels[via.Fallback] = a.lacks(via.Fallback)
+		case decided && !f.allows(a, via.Fallback):
+			a.channels[via.Fallback] = skipPreference
+		default: // the fallback takes the channel's place
+			contacts = fallbacks
+			fallbacks = nil
+			a.channels[via.Fallback] = a.lacks(via.Fallback)
+		}
 	}
 
 	if len(contacts) == 0 {
@@ -88,7 +94,9 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	for _, j := range jobsFor(a, via, contacts, fallbacks) {
 		j.window = f.chosenWindow(&j, due)
 		a.jobs = append(a.jobs, j)
-		a.dueAt = latest(a.dueAt, due.Add(max(via.Digest, j.window)+via.FallbackAfter))
+
+		wait := max(via.Digest, j.window) + via.FallbackAfter
+		a.dueAt = latest(a.dueAt, due.Add(wait))
 	}
 
 	return a.lacks(via.Channel)
@@ -128,25 +136,15 @@ func (f *fanOut) schedule(ctx context.Context) error {
 		waiting = append(waiting, a.jobs...)
 	}
 
-	if (len(f.fresh) >= minSharers || testmode.Shares(ctx)) && !f.n.Sensitive && !f.avoids(store.CapContentBytes) {
-		ids := map[string]string{} // each locale and channel has the same texts
-		f.payloads.share = func(text string) (_ string, err error) {
-			if ids[text] == "" {
-				ids[text], err = f.c.core.Store.StoreContent(ctx, f.q, f.c.tenant, text)
-			}
-			return ids[text], err
-		}
+	worthSharing := len(f.fresh) >= minSharers || testmode.Shares(ctx)
+	if worthSharing && !f.n.Sensitive && !f.avoids(store.CapContentBytes) {
+		f.payloads.share = f.contentSharer(ctx)
 	}
 
 	for len(waiting) > 0 {
-		batch := make([]notifyq.Notification, 0, min(len(waiting), notifyq.MaxBatch))
-		for size := 0; len(batch) < cap(batch) && size < maxBatchBytes; {
-			n, added, err := f.notification(&waiting[len(batch)])
-			if err != nil {
-				return err
-			}
-			batch = append(batch, n)
-			size = size + added
+		batch, err := f.nextBatch(waiting)
+		if err != nil {
+			return err
 		}
 
 		results, err := f.c.queue.ScheduleManyTx(ctx, f.q, batch)
@@ -168,11 +166,54 @@ func (f *fanOut) schedule(ctx context.Context) error {
 	return f.linkSets(ctx)
 }
 
-// notification returns a job's request, and the size of its payloads.
-func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, err error) {
+// contentSharer returns a function that stores each text once, because each locale and channel has the same texts.
+func (f *fanOut) contentSharer(ctx context.Context) func(text string) (string, error) {
+	ids := map[string]string{}
+	return func(text string) (string, error) {
+		if id := ids[text]; id != "" {
+			return id, nil
+		}
+
+		id, err := f.c.core.Store.StoreContent(ctx, f.q, f.c.tenant, text)
+		if err != nil {
+			return "", err
+		}
+
+		ids[text] = id
+		return id, nil
+	}
+}
+
+// nextBatch returns the requests for as many of the first jobs as fit into one batch.
+func (f *fanOut) nextBatch(jobs []plannedJob) ([]notifyq.Notification, error) {
+	count := min(len(jobs), notifyq.MaxBatch)
+	batch := make([]notifyq.Notification, 0, count)
+	size := 0
+
+	for i := range count {
+		n, err := f.notification(&jobs[i])
+		if err != nil {
+			return nil, err
+		}
+		batch = append(batch, n)
+
+		size += len(n.Payload)
+		if n.Fallback != nil {
+			size += len(n.Fallback.Payload)
+		}
+		if size >= maxBatchBytes {
+			break
+		}
+	}
+
+	return batch, nil
+}
+
+// notification returns a job's request.
+func (f *fanOut) notification(j *plannedJob) (notifyq.Notification, error) {
 	a := j.to
 	via := j.via
-	n = notifyq.Notification{
+	n := notifyq.Notification{
 		IdempotencyKey: jobKey(f.n.Key, a.notice, a.numbered),
 		User:           a.ID,
 		Channel:        j.contact.channel,
@@ -198,13 +239,21 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
 	}
 
+	var err error
 	n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest)
-	if err != nil || j.fallbacks == nil {
-		return n, len(n.Payload), err
+	if err != nil {
+		return notifyq.Notification{}, err
+	}
+	if j.fallbacks == nil {
+		return n, nil
 	}
 
 	to := j.fallbacks[0]
 	payload, err := f.payloads.of(&a.User, to, nil)
+	if err != nil {
+		return notifyq.Notification{}, err
+	}
+
 	n.Fallback = &notifyq.Fallback{
 		After:     via.FallbackAfter,
 		Channel:   to.channel,
@@ -212,7 +261,7 @@ func (f *fanOut) notification(j *plannedJob) (n notifyq.Notification, size int, 
 		Payload:   payload,
 	}
 
-	return n, len(n.Payload) + len(payload), err
+	return n, nil
 }
 
 // accept records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:
@@ -238,14 +287,18 @@ func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, 
 	}
 
 	// The built-in validator names the subscription in the field. An application's validator may only mention it in its text.
-	if field != "Recipient" && (!refused.device || !strings.Contains(field+broken.Rule, "subscription")) {
+	badSubscription := refused.device && strings.Contains(field+broken.Rule, "subscription")
+	if field != "Recipient" && !badSubscription {
 		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
 	}
 
+	f.rejected++
 	j.to.refused = append(j.to.refused, refused.channel)
-	f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them") // its rule may quote them
 
-	switch f.rejected++; {
+	// The warning omits the validator's rule, which may quote the contact.
+	f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
+
+	switch {
 	case j.fallbacks == nil:
 		return nil, nil
 	case inFallback:
@@ -262,7 +315,8 @@ func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob
 	}
 
 	if j.isFallback {
-		f.fallbackIDs, j.set.fallbacks = append(f.fallbackIDs, s.ID), append(j.set.fallbacks, s.ID.String())
+		f.fallbackIDs = append(f.fallbackIDs, s.ID)
+		j.set.fallbacks = append(j.set.fallbacks, s.ID.String())
 		return nil
 	}
 
@@ -282,17 +336,17 @@ func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob
 		return nil
 	}
 
-	set := &fallbackSet{[]string{s.ID.String()}, []string{s.Job.FallbackID.String()}}
+	set := &fallbackSet{
+		primaries: []string{s.ID.String()},
+		fallbacks: []string{s.Job.FallbackID.String()},
+	}
 	f.sets = append(f.sets, set)
 
-	for i, to := range slices.Concat(j.contacts[1:], j.fallbacks[1:]) {
-		others = append(others, plannedJob{
-			to:         j.to,
-			via:        j.via,
-			contact:    to,
-			set:        set,
-			isFallback: i >= len(j.contacts)-1,
-		})
+	for _, to := range j.contacts[1:] {
+		others = append(others, plannedJob{to: j.to, via: j.via, contact: to, set: set})
+	}
+	for _, to := range j.fallbacks[1:] {
+		others = append(others, plannedJob{to: j.to, via: j.via, contact: to, set: set, isFallback: true})
 	}
 	return others
 }

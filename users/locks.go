@@ -75,36 +75,49 @@ func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL,
 	}
 
 	committed, err := c.committedIDs(ctx, noticesSQL, c.tenant, name)
+	if err != nil {
+		return err
+	}
+
 	for _, id := range committed {
-		if err == nil && !visible[id] {
-			_, err = q.Exec(ctx, staleSnapshotSQL)
+		if !visible[id] {
+			_, err := q.Exec(ctx, staleSnapshotSQL) // always fails
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // committedIDs is ids on another connection. It opens one if the pool has none to spare, because callers' transactions may hold
 // them all.
-func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (ids uuid.UUIDs, err error) {
-	brief, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (uuid.UUIDs, error) {
+	const acquireTimeout = 100 * time.Millisecond
+
+	acquireCtx, cancel := context.WithTimeout(ctx, acquireTimeout)
 	defer cancel()
 
-	if conn, err := c.pool.Acquire(brief); err == nil {
-		defer conn.Release()
-		err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
-			ids, err = c.ids(ctx, tx, sql, args...)
-			return err
-		})
-		return ids, err
+	conn, err := c.pool.Acquire(acquireCtx)
+	if err != nil {
+		return c.idsOnNewConn(ctx, sql, args...)
 	}
+	defer conn.Release()
 
+	var ids uuid.UUIDs
+	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
+		ids, err = c.ids(ctx, tx, sql, args...)
+		return err
+	})
+	return ids, err
+}
+
+func (c *Client) idsOnNewConn(ctx context.Context, sql string, args ...any) (uuid.UUIDs, error) {
 	own, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
 	if err != nil {
 		return nil, err
 	}
 	defer dbpool.ClosePool(own, time.Second)
 
-	ctx, cancel = context.WithTimeout(ctx, markTimeout) // a pooler may have none either
+	ctx, cancel := context.WithTimeout(ctx, markTimeout) // a pooler may have no free connection either
 	defer cancel()
 
 	return c.ids(ctx, own, sql, args...)

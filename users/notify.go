@@ -45,9 +45,11 @@ type Notice struct {
 	// To has the IDs of up to 1,000 users. Duplicates are ignored.
 	To []string
 
-	// Template has at most 255 bytes, and defaults to Category. Data is a JSON object of at most 60 KiB with its variables.
+	// Template names the template to render. It has at most 255 bytes, and defaults to Category.
 	Template string
-	Data     json.RawMessage
+
+	// Data has the template's variables, as a JSON object of at most 60 KiB.
+	Data json.RawMessage
 
 	// Extra adds members, such as attachments or a sender, to the payloads of a channel. Without Config.Templates, it holds
 	// each channel's whole payload, and the inbox item's "title", "body" and "url". Its "data" for [Inbox] becomes Item.Data.
@@ -66,14 +68,26 @@ type Notice struct {
 	// A time that daylight saving time repeats is its first occurrence. One that it skips is an hour later on the clock.
 	Local bool
 
-	// The remaining fields are those of [notifyq.Notification]. An inbox item appears at SendAt, and stays after ExpiresAt
-	// unless [Via].Expire is set. A sensitive notice creates no inbox item, and joins no digest. Replace applies only to the
-	// first call with Key, and also removes the group's scheduled and paused inbox items.
-	SendAt, ExpiresAt time.Time
-	Priority          notifyq.Priority
-	Group             string
-	Sensitive         bool
-	Replace           bool
+	// The remaining fields apply to the jobs as in [notifyq.Notification].
+
+	// SendAt is when the jobs are due and the inbox item appears.
+	SendAt time.Time
+
+	// ExpiresAt is when unsent jobs expire. The inbox item stays, unless [Via].Expire is set.
+	ExpiresAt time.Time
+
+	// Priority is the priority of the jobs.
+	Priority notifyq.Priority
+
+	// Group is the group of the jobs and the inbox item.
+	Group string
+
+	// Sensitive marks the jobs as sensitive. The notice then creates no inbox item, and joins no digest.
+	Sensitive bool
+
+	// Replace cancels the group's other jobs, and removes its scheduled and paused inbox items. It applies only to the first
+	// call with Key.
+	Replace bool
 }
 
 // Result is the result of [Client.Notify].
@@ -126,23 +140,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		return Result{}, err
 	}
 
-	fingerprint := n.fingerprint()
-	secrets := []byte(nil)
-	if n.Sensitive {
-		sum := sha256.Sum256(n.appendContents(nil))
-		secrets = sum[:]
-	}
-
-	f := &fanOut{}
-	attempt := func(u *store.Unit) error {
-		f = &fanOut{c: c, q: u, n: &n, fingerprint: fingerprint, secrets: secrets, contended: f.contended, full: f.full}
-		return f.run(ctx)
-	}
-
-	err := c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
-	for f.adapt(err) {
-		err = c.inUnit(ctx, "notify", c.sharedLock(&n), attempt)
-	}
+	f, err := c.storeNotice(ctx, &n)
 	if err != nil {
 		return Result{}, err
 	}
@@ -151,19 +149,57 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		c.core.Wake(ctx)
 	}
 
-	own, warnings := c.queue.WithWarnings(ctx)
-	result := f.result(own)
-
-	if !f.retracted { // no entry is used then
-		c.warnOfExtra(own, &n, &f.category)
+	// Result.Warning covers only this call, so its warnings are collected apart from the caller's.
+	warnCtx, warnings := c.queue.WithWarnings(ctx)
+	result := f.result(warnCtx)
+	if !f.retracted { // a retracted notice uses no entry of Extra
+		c.warnOfExtra(warnCtx, &n, &f.category)
 	}
+	c.warnOfDevices(warnCtx, f)
 
-	c.warnOfDevices(own, f)
 	result.Warning = warnings()
 	if result.Warning != "" {
 		core.WarningsOf(ctx).Add(result.Warning)
 	}
 	return result, nil
+}
+
+// storeNotice stores a valid notice, and returns the attempt that succeeded.
+func (c *Client) storeNotice(ctx context.Context, n *Notice) (*fanOut, error) {
+	fingerprint := n.fingerprint()
+
+	var secrets []byte
+	if n.Sensitive {
+		sum := sha256.Sum256(n.appendContents(nil))
+		secrets = sum[:]
+	}
+
+	// Each attempt starts afresh, and keeps only the reasons why earlier ones failed.
+	f := &fanOut{}
+	attempt := func(u *store.Unit) error {
+		f = &fanOut{
+			c:           c,
+			q:           u,
+			n:           n,
+			fingerprint: fingerprint,
+			secrets:     secrets,
+			contended:   f.contended,
+			full:        f.full,
+		}
+		return f.run(ctx)
+	}
+
+	for {
+		err := c.inUnit(ctx, "notify", c.sharedLock(n), attempt)
+		if f.adapt(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		return f, nil
+	}
 }
 
 // adapt reports whether another attempt can succeed after err, and prepares it. Each cause is retried once.
@@ -185,22 +221,35 @@ func (f *fanOut) adapt(err error) bool {
 // checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.
 func (c *Client) checkNotice(n *Notice) error {
 	const needsTemplates = "requires templates; set TEMPLATES_DIR or Config.Templates, or give each channel's whole payload as extra"
+
 	n.Template = cmp.Or(n.Template, n.Category)
 	n.Priority = cmp.Or(n.Priority, notifyq.PriorityNormal)
 	if len(n.Data) == 0 || string(n.Data) == "null" {
 		n.Data = json.RawMessage(`{}`)
 	}
 
-	_, badName := templates.Payload(n.Template, "", nil)
-	err := cmp.Or(checkName("Key", n.Key, maxKeyBytes), checkCategoryName("Category", n.Category), renamed("Template", badName),
-		checkText("DigestKey", n.DigestKey, maxKeyBytes), checkObject("Data", n.Data, maxDataBytes), c.checkExtra(n), n.checkChannels(), n.checkTimes())
+	_, templateErr := templates.Payload(n.Template, "", nil)
+	err := cmp.Or(
+		checkName("Key", n.Key, maxKeyBytes),
+		checkCategoryName("Category", n.Category),
+		renamed("Template", templateErr),
+		checkText("DigestKey", n.DigestKey, maxKeyBytes),
+		checkObject("Data", n.Data, maxDataBytes),
+		c.checkExtra(n),
+		n.checkChannels(),
+		n.checkTimes(),
+	)
+	if err != nil {
+		return err
+	}
+
 	if n.Group != "" {
-		err = cmp.Or(err, checkName("Group", n.Group, maxGroupBytes))
+		if err := checkName("Group", n.Group, maxGroupBytes); err != nil {
+			return err
+		}
 	}
 
 	switch {
-	case err != nil:
-		return err
 	case len(n.To) > maxUsers:
 		return tooMany("To", maxUsers)
 	case n.Priority < notifyq.PriorityLow || n.Priority > notifyq.PriorityHigh:
@@ -271,7 +320,10 @@ func (n *Notice) uses(channel notifyq.Channel) bool {
 
 // reaches reports whether Channels selects a contact on a channel.
 func (n *Notice) reaches(channel notifyq.Channel) bool {
-	return n.Channels == nil || slices.ContainsFunc(n.Channels, func(listed notifyq.Channel) bool { return covers(listed, channel) })
+	if n.Channels == nil {
+		return true
+	}
+	return slices.ContainsFunc(n.Channels, func(listed notifyq.Channel) bool { return covers(listed, channel) })
 }
 
 func (n *Notice) checkTimes() error {
@@ -313,12 +365,17 @@ func onClockOf(zone *time.Location, t time.Time) time.Time {
 	}
 
 	clock := t.UTC().Add(offset(t))
-	before, after := offset(clock.Add(-day).In(zone)), offset(clock.Add(day).In(zone))
-	if offset(clock.Add(-before).In(zone)) != before && offset(clock.Add(-after).In(zone)) == after {
-		return clock.Add(-after)
-	}
 
-	return clock.Add(-before)
+	// Try the zone's offsets from a day before and a day after. A result is valid if the zone has that offset at that time.
+	before := offset(clock.Add(-day).In(zone))
+	after := offset(clock.Add(day).In(zone))
+	withOld := clock.Add(-before)
+	withNew := clock.Add(-after)
+
+	if offset(withOld.In(zone)) != before && offset(withNew.In(zone)) == after {
+		return withNew
+	}
+	return withOld
 }
 
 // fingerprint identifies a valid notice apart from its audience. It omits sensitive contents, because a short code could be
@@ -328,7 +385,7 @@ func (n *Notice) fingerprint() []byte {
 	text := unicode15.Appendf(nil, "%q %q %q %q %d %d %d %t %t %t", n.Category, n.Template, n.Group, n.DigestKey,
 		sendAt.UnixMicro(), expiresAt.UnixMicro(), int(n.Priority), n.Local, n.Sensitive, n.Replace)
 	if n.Channels != nil {
-		text = fmt.Appendf(text, " %s ", slices.Compact(slices.Sorted(slices.Values(n.Channels))))
+		text = fmt.Appendf(text, " %s ", distinct(n.Channels))
 	}
 	if !n.Sensitive {
 		text = n.appendContents(text)
@@ -366,5 +423,9 @@ func jobKey(key string, notice uuid.UUID, number int) string {
 
 // noticeKeyOf returns the Notice.Key in a job's idempotency key, or "" if Notify did not create the job.
 func noticeKeyOf(key string) string {
-	return key[:max(strings.LastIndex(key, wire.NoticeInfix), 0)]
+	end := strings.LastIndex(key, wire.NoticeInfix)
+	if end < 0 {
+		return ""
+	}
+	return key[:end]
 }

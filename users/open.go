@@ -94,9 +94,7 @@ type Observer interface {
 // The application's own Validate, Resolve and Prepare hooks still run. Open does not set Client.Recipients, because that depends
 // on the country. A payload must suit every provider in a route's failover list, or else one of its accounts.
 func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
-	channels := slices.Concat(slices.Collect(maps.Keys(s.Worker.Providers)), slices.Collect(maps.Keys(s.Remote)))
-	slices.Sort(channels)
-	channels = slices.Compact(channels)
+	channels := s.channels()
 	cfg, err := s.clientConfig(channels)
 	if err != nil {
 		return nil, err
@@ -117,18 +115,20 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 
 	c := a.Users
 	c.channels = channels
-	faults := []error{a.configureWorker()}
+
+	errs := []error{a.configureWorker()}
 	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
-		faults = append(faults, checkChannel("Remote", string(channel)))
+		errs = append(errs, checkChannel("Remote", string(channel)))
 	}
-
 	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
-		faults = append(faults, within(fmt.Sprintf("Categories[%s].", name), c.checkDeclaration(name, s.Categories[name])))
+		prefix := fmt.Sprintf("Categories[%s].", name)
+		err := c.checkDeclaration(name, s.Categories[name])
+		errs = append(errs, within(prefix, err))
 	}
-
-	if err := errors.Join(faults...); err != nil {
+	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
+
 	if _, err := schema.Check(ctx, pool, c.core.Store.Schema()); err != nil {
 		return nil, c.mapError("open", err)
 	}
@@ -138,48 +138,64 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 	return a, nil
 }
 
+// channels returns the channels that this or another process serves, sorted.
+func (s *Setup) channels() []notifyq.Channel {
+	channels := slices.Collect(maps.Keys(s.Worker.Providers))
+	channels = slices.AppendSeq(channels, maps.Keys(s.Remote))
+	return distinct(channels)
+}
+
 func (s *Setup) clientConfig(channels []notifyq.Channel) (notifyq.ClientConfig, error) {
 	cfg := s.Client
-	var badPayloads, badRecipients error
-	cfg.Payloads, badPayloads = forSubchannels("Client.Payloads", cfg.Payloads, channels)
-	cfg.Recipients, badRecipients = forSubchannels("Client.Recipients", cfg.Recipients, channels)
+
+	var payloadsErr, recipientsErr error
+	cfg.Payloads, payloadsErr = forSubchannels("Client.Payloads", cfg.Payloads, channels)
+	cfg.Recipients, recipientsErr = forSubchannels("Client.Recipients", cfg.Recipients, channels)
+	if err := errors.Join(payloadsErr, recipientsErr); err != nil {
+		return notifyq.ClientConfig{}, err
+	}
 
 	for _, channel := range channels {
 		if _, own := cfg.Payloads[channel]; own {
 			continue
 		}
 
-		cfg.Payloads[channel] = s.Remote[channel]
-		if s.Remote[channel] == nil {
-			cfg.Payloads[channel] = core.ProviderCheck(validatorOf(s.Worker.Providers[channel]))
+		check := s.Remote[channel]
+		if check == nil {
+			check = core.ProviderCheck(validatorOf(s.Worker.Providers[channel]))
 		}
+		cfg.Payloads[channel] = check
 	}
 
 	if s.Config.Templates != nil {
 		s.Config.Templates.Attach(&cfg)
 	}
 
-	return cfg, errors.Join(badPayloads, badRecipients)
+	return cfg, nil
 }
 
 // forSubchannels returns a copy of given in which each channel has the nearest entry that covers it.
 func forSubchannels[F any](field string, given map[notifyq.Channel]F, channels []notifyq.Channel) (map[notifyq.Channel]F, error) {
 	all := map[notifyq.Channel]F{}
-	var err error
 	for _, general := range slices.Sorted(maps.Keys(given)) { // a channel sorts before its subchannels
-		err = cmp.Or(err, checkServed(field, general, channels))
+		if err := checkServed(field, general, channels); err != nil {
+			return nil, err
+		}
+
 		all[general] = given[general]
 		for _, channel := range covered(general, channels) {
 			all[channel] = given[general]
 		}
 	}
-	return all, err
+
+	return all, nil
 }
 
 // validatorOf accepts what every provider of a failover list accepts. It cannot see the tenant, so it also accepts what any account does.
 func validatorOf(p notifyq.ProviderConfig) func(json.RawMessage) error {
 	route := cmp.Or(p.Route, &notifyq.Route{Failover: []notifyq.ProviderConfig{p}})
-	return func(payload json.RawMessage) (err error) {
+	return func(payload json.RawMessage) error {
+		var err error
 		for _, m := range route.Failover {
 			err = cmp.Or(err, declared.CheckPayload(m.Provider, payload))
 		}
@@ -199,7 +215,6 @@ func (a *App) configureWorker() error {
 	w.AutoSuppress = true
 	w.Providers = maps.Clone(w.Providers)
 	w.Schema = cmp.Or(w.Schema, c.core.Store.Schema())
-
 	w.Logger = cmp.Or(w.Logger, c.core.Log)
 	if w.UnsubscribeURL == "" && c.cfg.URL != "" {
 		w.UnsubscribeURL = c.cfg.URL + "/unsubscribe"
@@ -229,9 +244,13 @@ func (c *Client) checkDeclaration(name string, d Declaration) error {
 		}
 
 		field := fmt.Sprintf("Via[%d].", i)
-		if err := cmp.Or(checkServed(field+"Channel", v.Channel, c.channels), checkServed(field+"Fallback", v.Fallback, c.channels)); err != nil {
+		if err := checkServed(field+"Channel", v.Channel, c.channels); err != nil {
 			return err
 		}
+		if err := checkServed(field+"Fallback", v.Fallback, c.channels); err != nil {
+			return err
+		}
+
 		if p := d.Policy; p != nil && p.ExpireAfter > 0 && v.Digest >= p.ExpireAfter {
 			return invalid(field+"Digest", "must be shorter than Policy.ExpireAfter, or its items expire before they are sent")
 		}
@@ -253,16 +272,25 @@ func (c *Client) checkPolicy(p *notifyq.Policy) error {
 		return invalid("Policy.Unsubscribe", "requires Config.URL, to which the links lead")
 	}
 
-	_, err := c.core.Rules(p)
-	for i, l := range p.Limits {
-		err = cmp.Or(err, checkServed(fmt.Sprintf("Limits[%d].Channel", i), l.Channel, c.channels))
+	if _, err := c.core.Rules(p); err != nil {
+		return within("Policy.", err)
 	}
 
-	for i, q := range p.QuietHours {
-		err = cmp.Or(err, checkServed(fmt.Sprintf("QuietHours[%d].Channel", i), q.Channel, c.channels))
+	for i, limit := range p.Limits {
+		field := fmt.Sprintf("Policy.Limits[%d].Channel", i)
+		if err := checkServed(field, limit.Channel, c.channels); err != nil {
+			return err
+		}
 	}
 
-	return within("Policy.", err)
+	for i, quiet := range p.QuietHours {
+		field := fmt.Sprintf("Policy.QuietHours[%d].Channel", i)
+		if err := checkServed(field, quiet.Channel, c.channels); err != nil {
+			return err
+		}
+	}
+
+	return nil
 }
 
 // checkFiles requires each template to have a file for each channel.
@@ -280,7 +308,10 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 	for _, name := range names {
 		for _, channel := range channels {
 			own := templateaccess.Stem(string(channel))
-			if !slices.ContainsFunc(files[name], func(stem string) bool { return covers(notifyq.Channel(stem), notifyq.Channel(own)) }) {
+			found := slices.ContainsFunc(files[name], func(stem string) bool {
+				return covers(notifyq.Channel(stem), notifyq.Channel(own))
+			})
+			if !found {
 				return invalid("Templates", fmt.Sprintf("needs the file %s/%s.tmpl for the channel %s", name, own, channel))
 			}
 		}
@@ -400,7 +431,8 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, o := range observers {
 		if worker != nil {
-			defer o.AddWorker(worker.Stats)()
+			removeWorker := o.AddWorker(worker.Stats)
+			defer removeWorker()
 		}
 
 		group.Go(func() error {
@@ -423,12 +455,17 @@ func instrumented(o Observer, channel notifyq.Channel, p notifyq.ProviderConfig)
 		return p
 	}
 
-	p.Route = new(*p.Route)
-	for _, list := range []*[]notifyq.ProviderConfig{&p.Route.Failover, &p.Route.Accounts} {
-		*list = slices.Clone(*list)
-		for i, member := range *list {
-			(*list)[i] = instrumented(o, channel, member)
-		}
-	}
+	route := *p.Route
+	route.Failover = instrumentedList(o, channel, route.Failover)
+	route.Accounts = instrumentedList(o, channel, route.Accounts)
+	p.Route = &route
 	return p
+}
+
+func instrumentedList(o Observer, channel notifyq.Channel, providers []notifyq.ProviderConfig) []notifyq.ProviderConfig {
+	providers = slices.Clone(providers)
+	for i, p := range providers {
+		providers[i] = instrumented(o, channel, p)
+	}
+	return providers
 }

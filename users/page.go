@@ -7,6 +7,7 @@ import (
 	"html/template"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 
@@ -38,24 +39,33 @@ type view struct {
 
 // page changes nothing on GET, because mail filters open links.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
-	cr, ok := parseCredential(kindLink, strings.TrimRight(r.PathValue("link"), ".,;:!)]> ")) // links in plain text pick up punctuation
-	s := session{}
-	err := notifyq.ErrNotFound
-	if ok {
-		s, err = h.authenticate(r.Context(), h.links, cr)
+	words := h.words(r, "") // a forged link must not reveal the user's language
+
+	link := strings.TrimRight(r.PathValue("link"), ".,;:!)]> ") // links in plain text pick up punctuation
+	cr, ok := parseCredential(kindLink, link)
+	if !ok {
+		h.failPage(w, r, words, notifyq.ErrNotFound)
+		return
 	}
 
-	words := h.words(r, "") // a forged link must not reveal the user's language
-	if err == nil {
-		words = h.words(r, s.locale)
-		err = h.servePage(w, r, s, cr.subject(), words)
-	}
+	s, err := h.authenticate(r.Context(), h.links, cr)
 	if err != nil {
-		errorView(words, h.problem(r.Context(), err).Status).write(w, words)
+		h.failPage(w, r, words, err)
+		return
+	}
+
+	words = h.words(r, s.locale)
+	if err := h.servePage(w, r, s, cr.subject(), words); err != nil {
+		h.failPage(w, r, words, err)
 	}
 }
 
-func (h *handler) catalogue() (_ *locale.Catalogue, defaultLocale string) {
+func (h *handler) failPage(w http.ResponseWriter, r *http.Request, words locale.Page, err error) {
+	status := h.problem(r.Context(), err).Status
+	errorView(words, status).write(w, words)
+}
+
+func (h *handler) catalogue() (catalogue *locale.Catalogue, defaultLocale string) {
 	if set := h.c.cfg.Templates; set != nil {
 		return locale.Of(set)
 	}
@@ -68,23 +78,30 @@ func (h *handler) words(r *http.Request, stored string) locale.Page {
 }
 
 func (v view) write(w http.ResponseWriter, words locale.Page) {
-	v.Words, v.Nonce = words, optout.WritePageHeader(w, v.status)
+	v.Words = words
+	v.Nonce = optout.WritePageHeader(w, v.status)
 	_ = pageTemplate().Execute(w, v) // fails only if the client has disconnected
 }
 
 // size estimates the memory that v holds while it is written.
-func (v view) size() (size int) {
-	const boxBytes, groupBytes = 256, 512
+func (v view) size() int {
+	const (
+		boxBytes   = 256
+		groupBytes = 512
+	)
+
+	size := 0
 	for _, group := range v.Groups {
 		size += groupBytes + len(group.Text) + boxBytes*len(group.Boxes)
 	}
 	return size
 }
 
-func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, linked subject, words locale.Page) (err error) {
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, linked subject, words locale.Page) error {
 	defer s.memory.Release()
 
 	var body []byte
+	var err error
 	if r.Method == http.MethodPost {
 		body, err = httpserver.ReadBody(w, r, maxBodyBytes, s.memory)
 		if err != nil {
@@ -132,48 +149,78 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 		return view{}, err
 	}
 
-	var changes []Preference
-	var timing Timing
-	action := form.Get("action")
-	status := http.StatusOK
-	source := fromLink
-
-	switch p := findPreference(list, linked); {
+	var v view
+	switch {
 	case form == nil:
-	case action == "save":
-		changes = formChanges(form)
-		source = fromPage
-		timing = formTiming(form)
-	case p == nil:
-		return view{}, invalid("action", "must be save")
-	case p.Essential:
-		status = http.StatusConflict
-	default: // mail clients encode the one-click body in several ways, so every other body unsubscribes
-		changes = []Preference{{Category: p.Category, Channel: p.Channel, Enabled: action == "undo"}}
+		v = headline(words, findPreference(list, linked), "")
+	case form.Get("action") == "save":
+		v, list, err = s.submitAll(ctx, linked, list, form, words)
+	default:
+		v, list, err = s.submitLinked(ctx, linked, list, form.Get("action"), words)
 	}
-
-	_, mistake := cmp.Or(timing.QuietHours, &QuietHours{}).parse()
-	if mistake == nil && (len(changes) > 0 || !timing.isEmpty()) {
-		list, err = s.save(ctx, source, linked, changes, timing)
-		if err != nil {
-			return view{}, err
-		}
-	}
-
-	v := headline(words, findPreference(list, linked), action)
-	if mistake != nil {
-		v = view{Title: words.Text("page.unsaved.title"), Text: words.Text("quiet.invalid")}
-		status = http.StatusBadRequest
-	} else if action == "save" {
-		v = savedHeadline(words, list, changes)
+	if err != nil {
+		return view{}, err
 	}
 
 	offered, err := s.c.timing(ctx, s.id)
-	v.status = status
+	if err != nil {
+		return view{}, err
+	}
+
+	v.status = cmp.Or(v.status, http.StatusOK)
 	v.Groups = viewGroups(words, list, &offered)
 	v.Columns = arrange(v.Groups)
 	v.Timing = timingView(words, list, &offered)
-	return v, err
+	return v, nil
+}
+
+// submitAll saves the whole form. It returns the page's headline, and the preferences that replace list.
+func (s session) submitAll(ctx context.Context, linked subject, list []Preference, form url.Values, words locale.Page) (view, []Preference, error) {
+	changes := formChanges(form)
+	timing := formTiming(form)
+	if len(changes) == 0 && timing.isEmpty() {
+		return savedHeadline(words, list, nil), list, nil
+	}
+
+	if timing.QuietHours != nil {
+		if _, err := timing.QuietHours.parse(); err != nil {
+			unsaved := view{
+				status: http.StatusBadRequest,
+				Title:  words.Text("page.unsaved.title"),
+				Text:   words.Text("quiet.invalid"),
+			}
+			return unsaved, list, nil
+		}
+	}
+
+	saved, err := s.save(ctx, fromPage, linked, changes, timing)
+	if err != nil {
+		return view{}, nil, err
+	}
+
+	return savedHeadline(words, saved, changes), saved, nil
+}
+
+// submitLinked is like submitAll, but changes only the link's own preference.
+func (s session) submitLinked(ctx context.Context, linked subject, list []Preference, action string, words locale.Page) (view, []Preference, error) {
+	p := findPreference(list, linked)
+	if p == nil {
+		return view{}, nil, invalid("action", "must be save")
+	}
+	if p.Essential {
+		v := headline(words, p, action)
+		v.status = http.StatusConflict
+		return v, list, nil
+	}
+
+	// Mail clients encode the one-click body in several ways, so everything except an undo unsubscribes.
+	change := Preference{Category: p.Category, Channel: p.Channel, Enabled: action == "undo"}
+	saved, err := s.save(ctx, fromLink, linked, []Preference{change}, Timing{})
+	if err != nil {
+		return view{}, nil, err
+	}
+
+	return headline(words, findPreference(saved, linked), action), saved, nil
 }
 
 // save stores nothing if the form is invalid. It commits the preferences first, so that an opt-out takes effect even while the
@@ -209,27 +256,25 @@ func (s session) save(ctx context.Context, source string, linked subject, change
 }
 
 // formTiming is like formChanges for the timing.
-func formTiming(form url.Values) (change Timing) {
-	unchanged := map[string]bool{}
-	for _, value := range form["wasFrequency"] {
-		unchanged[value] = true
-	}
-
-	for _, value := range form["frequency"] {
-		if !unchanged[value] {
-			name, rest, _ := strings.Cut(value, " ")
-			channel, frequency, _ := strings.Cut(rest, " ")
-			change.Frequencies = append(change.Frequencies, FrequencyChoice{
-				Category:  name,
-				Channel:   notifyq.Channel(channel),
-				Frequency: Frequency(frequency),
-			})
-		}
+func formTiming(form url.Values) Timing {
+	var change Timing
+	for _, value := range difference(form["frequency"], form["wasFrequency"]) {
+		name, rest, _ := strings.Cut(value, " ")
+		channel, frequency, _ := strings.Cut(rest, " ")
+		change.Frequencies = append(change.Frequencies, FrequencyChoice{
+			Category:  name,
+			Channel:   notifyq.Channel(channel),
+			Frequency: Frequency(frequency),
+		})
 	}
 
 	entered := QuietHours{From: form.Get("from"), Until: form.Get("until")}
-	edited := entered != QuietHours{From: form.Get("wasFrom"), Until: form.Get("wasUntil")}
-	switch on, wasOn := form.Has("quiet"), form.Has("wasQuiet"); {
+	shown := QuietHours{From: form.Get("wasFrom"), Until: form.Get("wasUntil")}
+	edited := entered != shown
+	on := form.Has("quiet")
+	wasOn := form.Has("wasQuiet")
+
+	switch {
 	case wasOn && !on:
 		change.QuietHours = &QuietHours{}
 	case edited || (on && !wasOn): // whoever enters times wants them, even without ticking the box
@@ -240,27 +285,31 @@ func formTiming(form url.Values) (change Timing) {
 }
 
 // formChanges returns only the boxes that the user changed, so that a stale page does not reverse a later opt-out.
-func formChanges(form url.Values) (changes []Preference) {
-	differences := func(these, those []string, enabled bool) {
-		unchanged := map[string]bool{}
-		for _, value := range those {
-			unchanged[value] = true
-		}
+func formChanges(form url.Values) []Preference {
+	var changes []Preference
+	for _, value := range difference(form["on"], form["was"]) {
+		changes = append(changes, boxChange(value, true))
+	}
+	for _, value := range difference(form["was"], form["on"]) {
+		changes = append(changes, boxChange(value, false))
+	}
+	return changes
+}
 
-		for _, value := range these {
-			if name, channel, _ := strings.Cut(value, " "); !unchanged[value] {
-				changes = append(changes, Preference{
-					Category: name,
-					Channel:  notifyq.Channel(channel),
-					Enabled:  enabled,
-				})
-			}
-		}
+// boxChange parses a checkbox's value, such as "mention EMAIL".
+func boxChange(value string, enabled bool) Preference {
+	name, channel, _ := strings.Cut(value, " ")
+	return Preference{Category: name, Channel: notifyq.Channel(channel), Enabled: enabled}
+}
+
+// difference returns the values that are not in others, in their order.
+func difference(values, others []string) []string {
+	excluded := map[string]bool{}
+	for _, value := range others {
+		excluded[value] = true
 	}
 
-	differences(form["on"], form["was"], true)
-	differences(form["was"], form["on"], false)
-	return changes
+	return slices.DeleteFunc(slices.Clone(values), func(value string) bool { return excluded[value] })
 }
 
 // headline describes the link's own preference, which is nil for a link to the whole page.
@@ -274,7 +323,10 @@ func headline(words locale.Page, p *Preference, action string) view {
 	case p.Essential:
 		return view{Title: words.Text("page.required.title"), Text: words.Text("page.required.text", "name", what)}
 	case p.Blocked != "" && (action == "undo" || p.Blocked == notifyq.SuppressionUnsubscribe):
-		return view{Title: words.Text("page.blocked.title"), Text: words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, p.Blocked))}
+		return view{
+			Title: words.Text("page.blocked.title"),
+			Text:  words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, p.Blocked)),
+		}
 	case !p.Enabled:
 		return view{
 			Title:  words.Text("page.unsubscribed.title"),
