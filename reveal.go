@@ -184,14 +184,18 @@ func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.
 		return assumed
 	}
 
-	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
-	if p == nil {
-		p = new(category.Policy)
-	}
+	const unreadable = "The category's policy could not be read, so an unsubscribe link may be missing."
 
-	unreadable := err != nil || p.Err != nil
-	if unreadable {
-		r.note("The category's policy could not be read, so an unsubscribe link may be missing.")
+	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
+	if err != nil {
+		r.note(unreadable)
+		return assumed
+	}
+	if p == nil {
+		return assumed
+	}
+	if p.Err != nil { // the stored policy is malformed
+		r.note(unreadable)
 	}
 
 	assumed.PolicyZone = &p.TimeZone
