@@ -40,8 +40,12 @@ const (
 	between = "-.\u2010\u2011\u2012\u2013\u2014\u2015\u2212"
 )
 
-// maxDigits is the E.164 limit. An international prefix that replaces the plus sign is 0 and up to three more digits.
-const maxDigits = 15
+const (
+	// maxDigits is the E.164 limit.
+	maxDigits = 15
+	// prefixDigits allows for an international prefix that replaces the plus sign. That is 0 and up to three more digits.
+	prefixDigits = 3
+)
 
 // Clean returns the normalized recipient used for delivery, rate limits, lists and erasure. An invalid recipient is
 // only trimmed, and is returned with the violated rule. The caller must check for invalid UTF-8 and control characters.
@@ -81,12 +85,25 @@ func Letters(text string) string {
 func isClean(channel, recipient string) bool {
 	for i := range len(recipient) {
 		c := recipient[i]
-		if c <= ' ' || c > '~' || (channel == sms && c != '+' && (c < '0' || c > '9')) {
+		if c <= ' ' || c > '~' {
+			return false
+		}
+		if channel == sms && c != '+' && !isDigit(c) {
 			return false
 		}
 	}
-	return channel != email || recipient == "" || (recipient[0] != '@' && recipient[len(recipient)-1] != '@')
+
+	if channel != email || recipient == "" {
+		return true
+	}
+	return recipient[0] != '@' && recipient[len(recipient)-1] != '@'
 }
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
+
+func isLower(c byte) bool { return 'a' <= c && c <= 'z' }
+
+func isUpper(c byte) bool { return 'A' <= c && c <= 'Z' }
 
 // cleanEmail normalizes an address with an optional display name: Ann Lee <ann@example.com>. Text without an @ is a
 // provider-specific ID. Quotes, comments and lists are left to providers, which interpret them differently.
@@ -105,10 +122,12 @@ func cleanAddress(text string) (clean, rule string) {
 	}
 
 	var b strings.Builder
-	last, gap := '@', false // spaces next to the @ do not separate words
+	last := '@' // spaces next to the @ do not separate words
+	gap := false
 	for i, r := range text {
 		switch {
 		case isJoiner(r) && last > unicode.MaxASCII && !startsASCII(text[i+utf8.RuneLen(r):]):
+			// It is part of a word, so it is kept.
 		case strings.ContainsRune(unseen, r):
 			continue
 		case strings.ContainsRune(blanks, r):
@@ -148,11 +167,12 @@ func cleanNumber(recipient string) (clean, rule string) {
 		case r >= '0' && r <= '9':
 			digits++
 			if digits == 1 && r == '0' {
-				most += 3
+				most += prefixDigits
 			}
 		case r == '+' && digits > 0:
 			numbers++
 		case r == '+', r == '/', r == '(', r == ')':
+			// These are kept.
 		case strings.ContainsRune(blanks+unseen+between+marks, r):
 			continue
 		default:
@@ -162,13 +182,13 @@ func cleanNumber(recipient string) (clean, rule string) {
 		b.WriteRune(r)
 	}
 
-	switch {
-	case digits == 0:
+	if digits == 0 {
 		return recipient, ""
-	case numbers == 1 && digits <= most:
-	case b.Len() == len(recipient): // no separators, so treat it as an ID
-		return recipient, ""
-	default:
+	}
+	if numbers > 1 || digits > most {
+		if b.Len() == len(recipient) { // no separators, so treat it as an ID
+			return recipient, ""
+		}
 		return recipient, ruleNumber
 	}
 
@@ -178,13 +198,13 @@ func cleanNumber(recipient string) (clean, rule string) {
 
 // Dialled returns likely spellings of an E.164 number: with an international prefix, without one, and in national
 // format, trying country codes of one to three digits. It returns nil for other text.
-func Dialled(number string) (guesses []string) {
+func Dialled(number string) []string {
 	digits, ok := strings.CutPrefix(number, "+")
-	if !ok || len(digits) < 7 || len(digits) > maxDigits || strings.Trim(digits, "0123456789") != "" {
+	if !ok || len(digits) < minDigits || len(digits) > maxDigits || strings.Trim(digits, "0123456789") != "" {
 		return nil
 	}
 
-	guesses = []string{digits, "00" + digits, "011" + digits}
+	guesses := []string{digits, "00" + digits, "011" + digits}
 	for i := 1; i <= 3; i++ {
 		country := digits[:i]
 		national := digits[i:]

@@ -32,16 +32,18 @@ func Canonical(channel, text string) string {
 	}
 
 	if channel == sms || strings.HasPrefix(text, "+") {
-		if number := Number(text); number != "" && number[0] > '0' {
+		if number := Number(text); number != "" {
+			if number[0] == '+' || number[0] == '0' {
+				return number
+			}
 			return "+" + number
-		} else if number != "" {
-			return number
 		}
 	}
 
 	const shortestToken = 64
 	if len(text) >= shortestToken && strings.Trim(text, "0123456789abcdefABCDEF<> ") == "" {
-		return strings.ToLower(strings.ReplaceAll(strings.Trim(text, "<>"), " ", ""))
+		token := strings.ReplaceAll(strings.Trim(text, "<>"), " ", "")
+		return strings.ToLower(token)
 	}
 	return text
 }
@@ -49,15 +51,25 @@ func Canonical(channel, text string) string {
 // SingleMailbox is like Canonical, but returns "" unless every mail parser would find exactly that address in text.
 func SingleMailbox(text string) string {
 	name, addr := mailsyntax.Split(text)
+	valid, err := Email(addr)
+	if err != nil {
+		return ""
+	}
+	if valid != addr || strings.ContainsAny(name, "\r\n") {
+		return ""
+	}
 
 	// Go lowercases U+0130 to i, but IDNA makes it another domain.
-	if valid, err := Email(addr); err != nil || valid != addr || strings.Contains(addr, "\u0130") || strings.ContainsAny(name, "\r\n") {
+	if strings.Contains(addr, "\u0130") {
 		return ""
 	}
 
 	// Only quotes keep a lenient parser from reading "Ann @ Shop" as another address.
-	if strings.Contains(name, "@") && name != addr && (!strings.HasPrefix(text, `"`+name+`"`) || strings.ContainsAny(name, `"<>,;\`)) {
-		return ""
+	if strings.Contains(name, "@") && name != addr {
+		quoted := strings.HasPrefix(text, `"`+name+`"`)
+		if !quoted || strings.ContainsAny(name, `"<>,;\`) {
+			return ""
+		}
 	}
 
 	return Canonical(email, addr)
@@ -66,7 +78,8 @@ func SingleMailbox(text string) string {
 // isCanonicalMailbox is the fast path for a lowercase ASCII address.
 func isCanonicalMailbox(text string) bool {
 	for _, c := range []byte(text) {
-		if (c < 'a' || c > 'z') && (c < '0' || c > '9') && c != '@' && c != '.' && c != '-' && c != '_' && c != '+' {
+		allowed := isLower(c) || isDigit(c) || c == '@' || c == '.' || c == '-' || c == '_' || c == '+'
+		if !allowed {
 			return false
 		}
 	}
@@ -76,10 +89,9 @@ func isCanonicalMailbox(text string) bool {
 // asciiDomain converts a lowercase domain to the form that bounces quote. Package idna would add a dependency to the root
 // package.
 func asciiDomain(domain string) string {
-	const longestLabel = 63
 	labels := strings.Split(domain, ".")
 	for i, label := range labels {
-		if n := utf8.RuneCountInString(label); n < len(label) && n <= longestLabel {
+		if n := utf8.RuneCountInString(label); n < len(label) && n <= maxLabelLength {
 			labels[i] = "xn--" + punycode([]rune(label))
 		}
 	}
@@ -88,9 +100,13 @@ func asciiDomain(domain string) string {
 
 // Parameters of Punycode, from RFC 3492, section 5.
 const (
-	punyDigits                   = "abcdefghijklmnopqrstuvwxyz0123456789"
-	punyBase, punyMin, punyMax   = 36, 1, 26
-	punySkew, punyDamp, punyBias = 38, 700, 72
+	punyDigits = "abcdefghijklmnopqrstuvwxyz0123456789"
+	punyBase   = 36
+	punyMin    = 1
+	punyMax    = 26
+	punySkew   = 38
+	punyDamp   = 700
+	punyBias   = 72
 )
 
 func punycode(label []rune) string {
@@ -102,15 +118,16 @@ func punycode(label []rune) string {
 	}
 
 	done := len(out)
-	delta := 0
-	bias := punyBias
-	damp := punyDamp
-
 	if done > 0 {
 		out = append(out, '-')
 	}
 
-	for from := rune(utf8.RuneSelf); done < len(label); delta++ {
+	// Each round encodes the positions of the lowest character that remains.
+	from := rune(utf8.RuneSelf)
+	delta := 0
+	bias := punyBias
+	damp := punyDamp
+	for done < len(label) {
 		next := utf8.MaxRune
 		for _, r := range label {
 			if r >= from {
@@ -118,7 +135,7 @@ func punycode(label []rune) string {
 			}
 		}
 
-		delta = delta + int(next-from)*(done+1)
+		delta += int(next-from) * (done + 1)
 		from = next + 1
 
 		for _, r := range label {
@@ -132,6 +149,7 @@ func punycode(label []rune) string {
 				damp = 2
 			}
 		}
+		delta++
 	}
 
 	return string(out)
@@ -148,8 +166,12 @@ func appendDelta(out []byte, delta, bias int) []byte {
 	}
 }
 
-func adaptBias(delta, points int) (bias int) {
-	for delta += delta / points; delta > (punyBase-punyMin)*punyMax/2; delta /= punyBase - punyMin {
+func adaptBias(delta, points int) int {
+	delta += delta / points
+
+	bias := 0
+	for delta > (punyBase-punyMin)*punyMax/2 {
+		delta /= punyBase - punyMin
 		bias += punyBase
 	}
 	return bias + punyBase*delta/(delta+punySkew)

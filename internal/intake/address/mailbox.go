@@ -10,6 +10,19 @@ import (
 
 // The SQL functions behind schedule_json repeat the rules in this file.
 
+// The limits of an email address.
+const (
+	maxAddressBytes = 254
+	maxLocalBytes   = 64
+	maxLabelLength  = 63
+)
+
+// The limits of a recipient; see MaxBytes.
+const (
+	maxRecipientBytes = 320
+	maxEndpointBytes  = 2048
+)
+
 // Bare returns the recipient without its display name.
 func Bare(recipient string) string {
 	_, addr := mailsyntax.Split(recipient)
@@ -35,7 +48,7 @@ func Email(recipient string) (string, error) {
 		return "", errList
 	case !ok || strings.ContainsAny(addr, "<> "):
 		return "", errNoAddress
-	case len(addr) > 254 || len(local) > 64:
+	case len(addr) > maxAddressBytes || len(local) > maxLocalBytes:
 		return "", errLength
 	}
 
@@ -46,7 +59,7 @@ func Email(recipient string) (string, error) {
 	}
 
 	for label := range strings.SplitSeq(domain, ".") {
-		if !isWord(label, "-") || label[0] == '-' || label[len(label)-1] == '-' || utf8.RuneCountInString(label) > 63 {
+		if !isWord(label, "-") || label[0] == '-' || label[len(label)-1] == '-' || utf8.RuneCountInString(label) > maxLabelLength {
 			return "", errDomain
 		}
 	}
@@ -56,7 +69,7 @@ func Email(recipient string) (string, error) {
 // isWord reports whether text is one or more letters, digits, non-ASCII characters or bytes from punctuation.
 func isWord(text, punctuation string) bool {
 	for _, c := range []byte(text) {
-		alphanumeric := ('a' <= c|0x20 && c|0x20 <= 'z') || ('0' <= c && c <= '9')
+		alphanumeric := isLower(c) || isUpper(c) || isDigit(c)
 		if !alphanumeric && c < utf8.RuneSelf && strings.IndexByte(punctuation, c) < 0 {
 			return false
 		}
@@ -69,7 +82,7 @@ func isWord(text, punctuation string) bool {
 func MaxBytes(channel, recipient string) int {
 	isURL := strings.HasPrefix(recipient, "https://") || strings.HasPrefix(recipient, "http://")
 	if isURL && channel != email && channel != sms && isClean(channel, recipient) {
-		return 2048
+		return maxEndpointBytes
 	}
-	return 320
+	return maxRecipientBytes
 }

@@ -14,7 +14,9 @@ const minDigits = 7
 // Mailbox returns the email address in text in lower case, or "" if text is not an email address.
 func Mailbox(text string) string {
 	clean, _ := Clean(email, trimPunctuation(text))
-	clean = strings.TrimPrefix(unicode15.ToLower(Bare(clean)), "mailto:")
+	clean = unicode15.ToLower(Bare(clean))
+	clean = strings.TrimPrefix(clean, "mailto:")
+
 	local, domain, _ := strings.Cut(clean, "@")
 	if local == "" || domain == "" || strings.ContainsAny(clean, ":/<>") {
 		return ""
@@ -47,9 +49,11 @@ func Number(text string) string {
 		trunk = ""
 	}
 
-	number = strings.ReplaceAll(strings.ReplaceAll(number, "(0)", trunk), "/", "")
+	number = strings.ReplaceAll(number, "(0)", trunk)
+	number = strings.ReplaceAll(number, "/", "")
+
 	digits := strings.TrimPrefix(number, "+")
-	if len(digits) < minDigits || len(digits) > maxDigits+3 || strings.Trim(digits, "0123456789") != "" {
+	if len(digits) < minDigits || len(digits) > maxDigits+prefixDigits || strings.Trim(digits, "0123456789") != "" {
 		return ""
 	}
 	return number
@@ -57,10 +61,17 @@ func Number(text string) string {
 
 // Same reports whether a and b are spellings of one recipient.
 func Same(a, b string) bool {
-	if x, y := Number(a), Number(b); x != "" && y != "" {
-		return slices.Contains(Formats(x), y) || slices.Contains(Formats(y), x)
+	numberA := Number(a)
+	numberB := Number(b)
+	if numberA != "" && numberB != "" {
+		return slices.Contains(Formats(numberA), numberB) || slices.Contains(Formats(numberB), numberA)
 	}
-	return a == b || (Mailbox(a) != "" && Mailbox(a) == Mailbox(b))
+	if a == b {
+		return true
+	}
+
+	mailbox := Mailbox(a)
+	return mailbox != "" && mailbox == Mailbox(b)
 }
 
 // Formats returns the ways to write a result of Number, without separators. A national number has only one.
@@ -71,7 +82,9 @@ func Formats(number string) []string {
 	}
 
 	country := countryCode(digits)
-	national, trunk := digits[len(country):], trunkPrefix(country)
+	national := digits[len(country):]
+	trunk := trunkPrefix(country)
+
 	formats := []string{number, digits, "00" + digits, "011" + digits, trunk + national, national}
 	if trunk == "0" {
 		formats = append(formats, "+"+country+"0"+national, "00"+country+"0"+national)
@@ -83,7 +96,9 @@ func Formats(number string) []string {
 // WithoutTrunk removes a trunk prefix that follows the country code, as in +4402079460123. The number must have the form of E.164.
 func WithoutTrunk(number string) string {
 	country := countryCode(number[1:])
-	national, trunk := number[1+len(country):], trunkPrefix(country)
+	national := number[1+len(country):]
+
+	trunk := trunkPrefix(country)
 	switch {
 	case country == "1":
 		trunk = "1"
@@ -100,11 +115,12 @@ func IsNational(text string) bool {
 }
 
 // Nationals returns the canonical forms of the national spellings of an international number.
-func Nationals(channel, number string) (forms []string) {
+func Nationals(channel, number string) []string {
 	if !strings.HasPrefix(number, "+") || Number(number) != number {
 		return nil
 	}
 
+	var forms []string
 	for _, format := range Formats(number) {
 		if form := Canonical(channel, format); IsNational(format) && form != number {
 			forms = append(forms, form)
@@ -114,20 +130,26 @@ func Nationals(channel, number string) (forms []string) {
 }
 
 // Internationals returns every international number that has the given digits among its Formats.
-func Internationals(digits string) (numbers []string) {
+func Internationals(digits string) []string {
+	var numbers []string
 	add := func(number string) {
-		if number[1] != '0' && Number(number) == number && slices.Contains(Formats(number), digits) && !slices.Contains(numbers, number) {
+		valid := number[1] != '0' && Number(number) == number
+		if valid && slices.Contains(Formats(number), digits) && !slices.Contains(numbers, number) {
 			numbers = append(numbers, number)
 		}
 	}
 
 	add("+" + strings.TrimPrefix(digits, "011"))
 	for code := 1; code <= 999; code++ {
-		if country := strconv.Itoa(code); countryCode(country+"00") == country {
-			add("+" + country + strings.TrimPrefix(digits, trunkPrefix(country)))
-			if trunkPrefix(country) == "8" { // area codes start with 8 too
-				add("+" + country + digits)
-			}
+		country := strconv.Itoa(code)
+		if countryCode(country+"00") != country {
+			continue
+		}
+
+		trunk := trunkPrefix(country)
+		add("+" + country + strings.TrimPrefix(digits, trunk))
+		if trunk == "8" { // area codes start with 8 too
+			add("+" + country + digits)
 		}
 	}
 	return numbers

@@ -61,8 +61,11 @@ type UserStages[Queue, Target, Delivery any] struct {
 	Queue   *Queue // the default of WorkerConfig.Client
 	Resolve func(context.Context, []*Target) error
 
-	// SkipRead cancels a job whose inbox item was read. Render renders a job's template.
-	SkipRead, Render func(context.Context, *Delivery) error
+	// SkipRead cancels a job whose inbox item was read.
+	SkipRead func(context.Context, *Delivery) error
+
+	// Render renders a job's template.
+	Render func(context.Context, *Delivery) error
 
 	// OffersQuietHours reports whether Resolve may give the job its user's quiet hours.
 	OffersQuietHours func(context.Context, *store.Claimed) (bool, error)

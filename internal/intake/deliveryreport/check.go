@@ -64,19 +64,24 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	}
 
 	var settled []uuid.UUID
-	err = store.InTx(ctx, c.Pool, func(tx store.Querier) (err error) {
-		if _, settled, err = c.Store.Settle(ctx, tx, proven); err != nil {
+	err = store.InTx(ctx, c.Pool, func(tx store.Querier) error {
+		var err error
+		_, settled, err = c.Store.Settle(ctx, tx, proven)
+		if err != nil {
 			return err
 		}
 		return c.Store.SettleFallbacksOf(ctx, tx, settled...)
 	})
+	if err != nil {
+		return err
+	}
 
 	for _, j := range jobs {
-		if err == nil && slices.Contains(settled, j.ID) {
+		if slices.Contains(settled, j.ID) {
 			j.Verdict = presend.Verdict{Action: presend.Done}
 		}
 	}
-	return err
+	return nil
 }
 
 // expiryMargin is the time that a waiting job needs to be claimed again before it expires.

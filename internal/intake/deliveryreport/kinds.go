@@ -66,7 +66,8 @@ func IsKind(kind string) bool {
 	return ok
 }
 
-func proofKinds() (kinds []string) {
+func proofKinds() []string {
+	var kinds []string
 	for kind, e := range effects {
 		if e.proof {
 			kinds = append(kinds, kind)

@@ -43,33 +43,42 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 	}
 
 	found, err := b.store.FindMessages(ctx, b.tx, ids, recipients, latest)
+	if err != nil {
+		return err
+	}
+
 	byID := make(map[string][]*store.SentMessage)
 	inFlight := make(map[string][]*store.SentMessage)
 	seen := make(map[uuid.UUID]bool)
 
 	for i := range found {
-		switch m := &found[i]; {
-		case seen[m.JobID]:
-		case m.InFlight:
+		m := &found[i]
+		if seen[m.JobID] {
+			continue
+		}
+		seen[m.JobID] = true
+
+		if m.InFlight {
 			to := address.Canonical(m.Channel, m.Recipient)
 			inFlight[to] = append(inFlight[to], m)
-		default:
+		} else {
 			byID[m.ProviderID] = append(byID[m.ProviderID], m)
 		}
-		seen[found[i].JobID] = true
 	}
 
 	for _, r := range unnamed {
-		r.match(r.candidates(byID[r.ProviderID], inFlight[r.Address]))
+		candidates := r.candidates(byID[r.ProviderID], inFlight[r.Address])
+		r.match(candidates)
 	}
-	return err
+	return nil
 }
 
 // candidates returns the jobs that the report may be about, among those with its provider ID and those that may yet get it.
 func (r *Report) candidates(withID, inFlight []*store.SentMessage) []*store.SentMessage {
 	unique := len(r.ProviderID) >= uniqueIDBytes
 	jobs := slices.DeleteFunc(slices.Concat(withID, inFlight), func(m *store.SentMessage) bool {
-		return !r.allows(m.Tenant) || (r.Channel != "" && !store.Covers(r.Channel, m.Channel)) || (!unique && r.contradicts(m))
+		otherChannel := r.Channel != "" && !store.Covers(r.Channel, m.Channel)
+		return !r.allows(m.Tenant) || otherChannel || (!unique && r.contradicts(m))
 	})
 
 	if unique {
@@ -77,7 +86,8 @@ func (r *Report) candidates(withID, inFlight []*store.SentMessage) []*store.Sent
 	}
 
 	jobs = prefer(jobs, func(m *store.SentMessage) bool { return strings.EqualFold(m.Provider, r.Provider) })
-	return prefer(prefer(jobs, r.isTo), func(m *store.SentMessage) bool { return m.Channel == r.Channel })
+	jobs = prefer(jobs, r.isTo)
+	return prefer(jobs, func(m *store.SentMessage) bool { return m.Channel == r.Channel })
 }
 
 // prefer returns the jobs that pass test, or all of them if none does.
@@ -89,14 +99,18 @@ func prefer(jobs []*store.SentMessage, test func(*store.SentMessage) bool) []*st
 }
 
 func (r *Report) isTo(m *store.SentMessage) bool {
-	return address.Same(r.Address, m.Recipient) || address.Same(address.Canonical(m.Channel, r.Address), address.Canonical(m.Channel, m.Recipient))
+	if address.Same(r.Address, m.Recipient) {
+		return true
+	}
+	return address.Same(address.Canonical(m.Channel, r.Address), address.Canonical(m.Channel, m.Recipient))
 }
 
 // contradicts reports whether the report names another mailbox or number. A recipient that is neither may be a user ID.
 func (r *Report) contradicts(m *store.SentMessage) bool {
 	toPhone := strings.HasPrefix(m.Recipient, "+") || (m.Channel == "SMS" && address.IsNational(m.Recipient))
-	alike := (strings.Contains(r.Address, "@") && strings.Contains(m.Recipient, "@")) || (strings.HasPrefix(r.Address, "+") && toPhone)
-	return alike && !r.isTo(m)
+	bothNumbers := strings.HasPrefix(r.Address, "+") && toPhone
+	bothMailboxes := strings.Contains(r.Address, "@") && strings.Contains(m.Recipient, "@")
+	return (bothNumbers || bothMailboxes) && !r.isTo(m)
 }
 
 // match takes the only candidate, or else notes the candidates' tenants. A STOP must not wait for a guess to be confirmed.
@@ -109,8 +123,12 @@ func (r *Report) match(candidates []*store.SentMessage) {
 
 	r.recheck = true
 	r.LikelyTenants = nil
+	if r.Tenant != nil || r.Kind == stopped {
+		return
+	}
+
 	for _, m := range candidates {
-		if r.Tenant == nil && r.Kind != stopped && !slices.Contains(r.LikelyTenants, m.Tenant) {
+		if !slices.Contains(r.LikelyTenants, m.Tenant) {
 			r.LikelyTenants = append(r.LikelyTenants, m.Tenant)
 		}
 	}
@@ -132,7 +150,8 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 	owners := make(map[uuid.UUID]*store.Owner, len(locked))
 	for i := range locked {
 		j := &locked[i]
-		jobs[j.ID], owners[j.ID] = j, &store.Owner{
+		jobs[j.ID] = j
+		owners[j.ID] = &store.Owner{
 			JobID:    j.ID,
 			Tenant:   j.Tenant,
 			Channel:  j.Channel,
@@ -140,11 +159,16 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 		}
 	}
 
-	kept, err := b.store.Owners(ctx, b.tx, slices.DeleteFunc(ids, func(id uuid.UUID) bool { return id == uuid.Nil || jobs[id] != nil }))
+	missing := slices.DeleteFunc(ids, func(id uuid.UUID) bool { return id == uuid.Nil || jobs[id] != nil })
+	kept, err := b.store.Owners(ctx, b.tx, missing)
+	if err != nil {
+		return nil, nil, err
+	}
+
 	for i := range kept {
 		owners[kept[i].JobID] = &kept[i]
 	}
-	return jobs, owners, err
+	return jobs, owners, nil
 }
 
 // attach locks the reports' jobs and removes the reports that are ignored.
@@ -169,7 +193,8 @@ func (b *batch) attach(ctx context.Context) error {
 			copies[r.JobID] = suppression.Copies(payload)
 		}
 
-		if !slices.ContainsFunc(copies[r.JobID], func(cc string) bool { return address.Canonical(r.Channel, cc) == r.Address }) {
+		isReported := func(cc string) bool { return address.Canonical(r.Channel, cc) == r.Address }
+		if !slices.ContainsFunc(copies[r.JobID], isReported) {
 			r.Result = Ignored
 		}
 	}
@@ -181,7 +206,8 @@ func (b *batch) attach(ctx context.Context) error {
 // attach links the report to its job and owner, which may be nil.
 func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 	forgeable := job == nil || job.Erased || r.Address == "" || effects[r.Kind].lifts != ""
-	if (!r.Authenticated && forgeable) || (owner != nil && !r.allows(owner.Tenant)) {
+	otherTenant := owner != nil && !r.allows(owner.Tenant)
+	if (forgeable && !r.Authenticated) || otherTenant {
 		r.Result = Ignored
 		return
 	}
@@ -190,11 +216,13 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 	r.owner = owner
 	r.named = r.JobID != uuid.Nil
 	if owner != nil {
-		r.Channel, r.Address = owner.Channel, address.Canonical(owner.Channel, r.Address)
+		r.Channel = owner.Channel
+		r.Address = address.Canonical(owner.Channel, r.Address)
 	}
 	if job != nil {
 		r.resolveAddress(job)
 	}
+
 	if r.Kind == bounced && r.hasOtherCause() {
 		r.Kind = softBounced
 		r.SuppressFor = 0
@@ -203,6 +231,7 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 		r.Detail = ""
 		r.erased = job.Erased
 	}
+
 	if r.Kind == resubscribed { // it says nothing about a message, and a late opt-out must find it by its address
 		r.job = nil
 		r.recheck = false
@@ -215,7 +244,8 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 // resolveAddress decides which of the job's addresses the report is about. A national number takes its international form if
 // that is known, because replies and other jobs use it.
 func (r *Report) resolveAddress(job *store.ReportedJob) {
-	if job.TriedElsewhere && r.Address == "" && (r.ProviderID == "" || r.ProviderID != job.ProviderID) {
+	sameMessage := r.ProviderID != "" && r.ProviderID == job.ProviderID
+	if job.TriedElsewhere && r.Address == "" && !sameMessage {
 		return // it may be about the job's old address, so it suppresses none
 	}
 

@@ -35,7 +35,8 @@ func (b *batch) markPurged(ctx context.Context) error {
 		returned := !p.Running() && data[p.Tenant]&store.HasJobs != 0
 		for _, r := range b.reports {
 			if r.job == nil && r.tenant() != nil && *r.tenant() == p.Tenant {
-				r.purged = !returned || (r.owner != nil && !r.owner.FinishedAt.IsZero() && r.owner.FinishedAt.Before(p.FinishedAt))
+				beforePurge := r.owner != nil && !r.owner.FinishedAt.IsZero() && r.owner.FinishedAt.Before(p.FinishedAt)
+				r.purged = !returned || beforePurge
 			}
 		}
 	}
@@ -50,7 +51,8 @@ func (r *Report) dropIfPurged() bool {
 		return false
 	}
 
-	r.Events, r.counted = false, true // without its row, a duplicate would be counted again
+	r.Events = false
+	r.counted = true // without its row, a duplicate would be counted again
 	if r.Kind != complained && !r.isReversible() {
 		r.Result = Ignored
 	}

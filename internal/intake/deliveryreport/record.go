@@ -34,7 +34,19 @@ func newBatch(s *store.Store, tx store.Querier, reports []Report) *batch {
 // notifications, reports, suppressions, counts, fallbacks.
 func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Report) error {
 	b := newBatch(s, tx, reports)
-	steps := []func(context.Context) error{b.begin, b.settle, b.match, b.attach, b.markPurged, b.insert, b.suppress, b.updateJobs, b.countBounces, b.count}
+	steps := []func(context.Context) error{
+		b.begin,
+		b.settle,
+		b.match,
+		b.attach,
+		b.markPurged,
+		b.insert,
+		b.suppress,
+		b.updateJobs,
+		b.countBounces,
+		b.count,
+	}
+
 	for _, step := range steps {
 		if len(b.reports) == 0 {
 			break
@@ -65,8 +77,13 @@ func (b *batch) conclude(ctx context.Context) error {
 
 // begin sets keys and times. ReceivedAt follows the order of the batch, to break ties.
 func (b *batch) begin(ctx context.Context) error {
-	now, rules, err := b.store.BeginReports(ctx, b.tx, slices.ContainsFunc(b.reports, (*Report).isReversible))
+	anyReversible := slices.ContainsFunc(b.reports, (*Report).isReversible)
+	now, rules, err := b.store.BeginReports(ctx, b.tx, anyReversible)
+	if err != nil {
+		return err
+	}
 	b.rules = rules
+
 	for i, r := range b.reports {
 		if r.rematch {
 			continue
@@ -79,7 +96,7 @@ func (b *batch) begin(ctx context.Context) error {
 		}
 	}
 
-	return err
+	return nil
 }
 
 // settle settles the proven jobs. A processing job is left to its worker, which usually records a success a moment later,
@@ -105,8 +122,11 @@ func (b *batch) settle(ctx context.Context) error {
 	var settlements []store.Settlement
 	for _, job := range open {
 		for _, r := range evidence[job.ID] {
+			if !r.allows(job.Tenant) {
+				continue
+			}
+
 			switch {
-			case !r.allows(job.Tenant):
 			case r.disproves():
 				r.recheck = job.Processing
 			case proofs[job.ID] == nil:
@@ -121,12 +141,16 @@ func (b *batch) settle(ctx context.Context) error {
 	}
 
 	proven, sent, err := b.store.Settle(ctx, b.tx, settlements)
-	for _, id := range proven {
-		proofs[id].Settled, proofs[id].recheck = slices.Contains(sent, id), false
+	if err != nil {
+		return err
 	}
 
+	for _, id := range proven {
+		proofs[id].Settled = slices.Contains(sent, id)
+		proofs[id].recheck = false
+	}
 	b.changed = append(b.changed, proven...)
-	return err
+	return nil
 }
 
 // insert stores the reports and removes the duplicates from the batch.
@@ -139,6 +163,10 @@ func (b *batch) insert(ctx context.Context) error {
 	}
 
 	inserted, err := b.store.InsertReports(ctx, b.tx, rows)
+	if err != nil {
+		return err
+	}
+
 	for _, r := range stored {
 		if !inserted[r.ReportID] {
 			r.Result = Duplicate
@@ -148,14 +176,17 @@ func (b *batch) insert(ctx context.Context) error {
 
 	// A rematched duplicate must still narrow its suppression.
 	b.reports = slices.DeleteFunc(b.reports, func(r *Report) bool { return r.Result == Duplicate && !r.rematch })
-	return err
+	return nil
 }
 
 // countBounces notes whose jobs had a hard bounce or a complaint, so that Health knows which rates to check.
 func (b *batch) countBounces(ctx context.Context) error {
 	counts := make(map[store.Source]store.BounceCounts)
 	for _, r := range b.reports {
-		if r.job == nil || r.copy || r.Result != Stored || (r.Kind != bounced && r.Kind != complained) {
+		if r.Kind != bounced && r.Kind != complained {
+			continue
+		}
+		if r.job == nil || r.copy || r.Result != Stored {
 			continue
 		}
 

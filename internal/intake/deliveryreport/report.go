@@ -72,21 +72,19 @@ func (r *Report) tenant() *string {
 // eventKey identifies the event at its source.
 func (r *Report) eventKey() uuid.UUID {
 	event := r.EventID
-	tenant := "all"
-
-	switch {
-	case event != "":
-	case r.At.IsZero() && effects[r.Kind].repeatable: // a second opt-out must not be taken for a duplicate
-		return uuid.New()
-	default:
+	if event == "" {
+		if r.At.IsZero() && effects[r.Kind].repeatable { // a second opt-out must not be taken for a duplicate
+			return uuid.New()
+		}
 		event = r.At.UTC().Format(time.RFC3339Nano)
-	}
-
-	if r.Tenant != nil {
-		tenant = "=" + *r.Tenant
 	}
 	if r.List != "" {
 		event += "\n" + r.List
+	}
+
+	tenant := "all"
+	if r.Tenant != nil {
+		tenant = "=" + *r.Tenant
 	}
 
 	return hash(tenant, r.Provider, event, r.Kind, r.JobID.String(), r.ProviderID, r.Channel, r.Address)

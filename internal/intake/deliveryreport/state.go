@@ -25,17 +25,16 @@ func (b *batch) updateJobs(ctx context.Context) error {
 			b.changed = append(b.changed, r.JobID)
 		}
 
-		switch {
-		case r.copy:
-		case rank(state) > rank(r.job.State):
+		raises := !r.copy && rank(state) > rank(r.job.State)
+		if raises {
 			r.job.State = state
 			r.job.StateAt = r.At
 			changed[r.JobID] = *r.job
-		case r.Kind != bounced || r.job.Erased: // the report is outdated or repeated, but a hard bounce always gets an event
-			continue
 		}
 
-		if r.Events || b.rules.Has(store.RuleWebhookEndpoints) {
+		// An outdated or repeated report gets an event only if it is a hard bounce.
+		needsEvent := raises || r.copy || (r.Kind == bounced && !r.job.Erased)
+		if needsEvent && (r.Events || b.rules.Has(store.RuleWebhookEndpoints)) {
 			events = append(events, r.event(state))
 		}
 	}

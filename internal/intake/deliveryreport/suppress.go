@@ -20,30 +20,14 @@ func (b *batch) suppress(ctx context.Context) error {
 
 	var entries, superseded []store.Suppression
 	for _, r := range reports {
-		if r.Address == "" || r.Channel == "" || ((r.job == nil || r.copy) && !r.hasValidAddress()) {
+		if !r.hasValidAddress() {
 			continue
 		}
 
 		if reason := effects[r.Kind].lifts; reason != "" {
-			filter := store.SuppressionFilter{
-				Tenant:    r.tenant(),
-				Channel:   r.Channel,
-				Addresses: []string{r.Address},
-				Reason:    reason,
-			}
-
-			removal := store.Removal{
-				SuppressionFilter: filter,
-				Nationals:         address.Nationals(r.Channel, r.Address),
-				Source:            source(&r.Report),
-				At:                r.At,
-				Event:             r.Events,
-			}
-
-			if _, err := b.store.RemoveSuppressions(ctx, b.tx, removal); err != nil {
+			if _, err := b.store.RemoveSuppressions(ctx, b.tx, r.removal(reason)); err != nil {
 				return err
 			}
-
 			continue
 		}
 
@@ -74,14 +58,43 @@ func (b *batch) suppress(ctx context.Context) error {
 
 // hasValidAddress keeps malformed addresses off the list, where one would make an export impossible to import.
 func (r *Report) hasValidAddress() bool {
-	_, rule := address.Clean(r.Channel, r.Address)
-	return rule == "" && len(r.Address) <= address.MaxBytes(r.Channel, r.Address) && (r.Channel != "EMAIL" || strings.Count(r.Address, "@") <= 1)
+	if r.Address == "" || r.Channel == "" {
+		return false
+	}
+	if r.job != nil && !r.copy { // the job's own recipient is trusted
+		return true
+	}
+
+	if _, rule := address.Clean(r.Channel, r.Address); rule != "" {
+		return false
+	}
+	isList := r.Channel == "EMAIL" && strings.Count(r.Address, "@") > 1
+	return !isList && len(r.Address) <= address.MaxBytes(r.Channel, r.Address)
+}
+
+// removal selects the suppressions that an opt-in lifts.
+func (r *Report) removal(reason string) store.Removal {
+	return store.Removal{
+		SuppressionFilter: store.SuppressionFilter{
+			Tenant:    r.tenant(),
+			Channel:   r.Channel,
+			Addresses: []string{r.Address},
+			Reason:    reason,
+		},
+		Nationals: address.Nationals(r.Channel, r.Address),
+		Source:    source(&r.Report),
+		At:        r.At,
+		Event:     r.Events,
+	}
 }
 
 // reason returns why the report suppresses its address, or "".
 func (b *batch) reason(ctx context.Context, r *Report) (string, error) {
+	if r.SuppressFor == 0 {
+		return effects[r.Kind].suppresses, nil
+	}
+
 	switch {
-	case r.SuppressFor == 0:
 	case r.Kind == dropped:
 		return store.SuppressInvalid, nil
 	case r.Kind == softBounced && r.Authenticated && r.job != nil && !r.copy:
@@ -162,7 +175,9 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 	case r.Tenant != nil:
 		e.Tenant = *r.Tenant
 	case r.LikelyTenants != nil:
-		e.Guessed, e.Event = true, e.Event && r.abandoned // a match writes the event
+		e.Guessed = true
+		e.Event = e.Event && r.abandoned // a match writes the event
+
 		entries := slices.Repeat([]store.Suppression{e}, len(r.LikelyTenants))
 		for i, tenant := range r.LikelyTenants {
 			entries[i].Tenant = tenant
@@ -177,19 +192,19 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 
 // withNational also blocks the job's own spelling of a number, because a worker may be unable to convert it.
 func (r *Report) withNational(e store.Suppression) []store.Suppression {
-	switch r.national {
-	case "":
-	case e.Address:
+	if r.national == "" {
+		return []store.Suppression{e}
+	}
+	if r.national == e.Address {
 		e.Source = cmp.Or(e.Source, store.SourceNational)
-	default:
-		national := e
-		national.Address = r.national
-		national.Source = store.SourceNational
-		national.HashOnly = true
-		return []store.Suppression{e, national}
+		return []store.Suppression{e}
 	}
 
-	return []store.Suppression{e}
+	national := e
+	national.Address = r.national
+	national.Source = store.SourceNational
+	national.HashOnly = true
+	return []store.Suppression{e, national}
 }
 
 // source identifies the vendor's list that a person has left or joined again. It is empty for other reports.
@@ -224,16 +239,24 @@ func (b *batch) withoutReversed(ctx context.Context) ([]*Report, error) {
 	}
 
 	stored, err := b.store.ReportsAbout(ctx, b.tx, addresses, kinds)
+	if err != nil {
+		return nil, err
+	}
 	for _, r := range stored {
 		others[r.Address] = append(others[r.Address], r)
 	}
 
-	return slices.DeleteFunc(slices.Clone(b.reports), func(r *Report) bool { return slices.ContainsFunc(others[r.Address], r.reversedBy) }), err
+	isReversed := func(r *Report) bool { return slices.ContainsFunc(others[r.Address], r.reversedBy) }
+	return slices.DeleteFunc(slices.Clone(b.reports), isReversed), nil
 }
 
 func (r *Report) reversedBy(other store.Report) bool {
+	if other.Kind != effects[r.Kind].opposite || other.Channel != r.Channel {
+		return false
+	}
+
 	tenant := r.tenant()
-	covers := other.Tenant == nil || (tenant != nil && *tenant == *other.Tenant)
-	return covers && other.Kind == effects[r.Kind].opposite && other.Channel == r.Channel && source(&other) == source(&r.Report) &&
-		cmp.Or(other.At.Compare(r.At), other.ReceivedAt.Compare(r.ReceivedAt)) > 0
+	coversTenant := other.Tenant == nil || (tenant != nil && *tenant == *other.Tenant)
+	isLater := cmp.Or(other.At.Compare(r.At), other.ReceivedAt.Compare(r.ReceivedAt)) > 0
+	return coversTenant && isLater && source(&other) == source(&r.Report)
 }

@@ -22,17 +22,17 @@ const version = 1
 
 // Add sets the fingerprint of each job. Hashing dominates the CPU cost of a large batch, so it runs in parallel.
 func Add(jobs []store.NewJob) {
-	const share = 500
-	var all sync.WaitGroup
-	for part := range slices.Chunk(jobs, share) {
-		all.Go(func() {
-			for i := range part {
-				part[i].Fingerprint = Of(&part[i])
+	const jobsPerGoroutine = 500
+
+	var wg sync.WaitGroup
+	for chunk := range slices.Chunk(jobs, jobsPerGoroutine) {
+		wg.Go(func() {
+			for i := range chunk {
+				chunk[i].Fingerprint = Of(&chunk[i])
 			}
 		})
 	}
-
-	all.Wait()
+	wg.Wait()
 }
 
 // Of returns the SHA-256 of a version byte and the canonical request: sorted members, defaults applied, times in UTC
@@ -82,23 +82,25 @@ func Same(existing *store.ExistingJob, job *store.NewJob) bool {
 		return true
 	}
 
-	as := *job
+	adjusted := *job
 	if job.AttemptsLeftOut {
-		as.MaxAttempts = existing.MaxAttempts
+		adjusted.MaxAttempts = existing.MaxAttempts
 	}
 	if job.ParkLeftOut {
-		as.Park = existing.Park
+		adjusted.Park = existing.Park
+	}
+	clean, _ := address.Clean(job.Channel, existing.Recipient)
+	if clean == job.Recipient || clean == job.GivenRecipient {
+		adjusted.GivenRecipient = existing.Recipient
 	}
 
-	if clean, _ := address.Clean(job.Channel, existing.Recipient); clean == job.Recipient || clean == job.GivenRecipient {
-		as.GivenRecipient = existing.Recipient
-	}
-
-	if as.MaxAttempts == job.MaxAttempts && as.Park == job.Park && as.GivenRecipient == job.GivenRecipient {
+	unchanged := adjusted.MaxAttempts == job.MaxAttempts &&
+		adjusted.Park == job.Park &&
+		adjusted.GivenRecipient == job.GivenRecipient
+	if unchanged {
 		return false
 	}
-
-	return existing.Same(Of(&as))
+	return existing.Same(Of(&adjusted))
 }
 
 // appendQuoted quotes as Go does, with a fast path for text that needs no escaping.
@@ -108,7 +110,18 @@ func appendQuoted(b []byte, text string) []byte {
 			return unicode15.Appendf(b, "%q", text)
 		}
 	}
-	return append(append(append(b, '"'), text...), '"')
+
+	b = append(b, '"')
+	b = append(b, text...)
+	return append(b, '"')
+}
+
+func appendIfSet(b []byte, name, text string) []byte {
+	if text == "" {
+		return b
+	}
+	b = append(b, name...)
+	return appendQuoted(b, text)
 }
 
 func appendTime(b []byte, name string, t time.Time) []byte {
@@ -121,11 +134,10 @@ func appendTime(b []byte, name string, t time.Time) []byte {
 
 // appendOptions adds only the options that are set, so that the fingerprints of earlier releases stay valid.
 func appendOptions(b []byte, n *store.NewJob) []byte {
-	for _, o := range [][2]string{{`,"group":`, n.Group}, {`,"category":`, n.Category}, {`,"timeZone":`, n.TimeZone}, {`,"user":`, n.User}} {
-		if o[1] != "" {
-			b = appendQuoted(append(b, o[0]...), o[1])
-		}
-	}
+	b = appendIfSet(b, `,"group":`, n.Group)
+	b = appendIfSet(b, `,"category":`, n.Category)
+	b = appendIfSet(b, `,"timeZone":`, n.TimeZone)
+	b = appendIfSet(b, `,"user":`, n.User)
 
 	if n.Sensitive {
 		b = append(b, `,"sensitive":true`...)
@@ -135,17 +147,23 @@ func appendOptions(b []byte, n *store.NewJob) []byte {
 	}
 
 	if f := n.Fallback; f != nil {
-		b = strconv.AppendInt(append(b, `,"fallback":{"after":`...), f.After.Microseconds(), 10)
-		b = appendQuoted(append(b, `,"channel":`...), f.Channel)
+		b = append(b, `,"fallback":{"after":`...)
+		b = strconv.AppendInt(b, f.After.Microseconds(), 10)
+		b = append(b, `,"channel":`...)
+		b = appendQuoted(b, f.Channel)
 		b = appendTime(b, `,"expiresAt":`, f.ExpiresAt)
-		b = strictjson.AppendCanonical(append(b, `,"payload":`...), f.Payload)
-		b = appendQuoted(append(b, `,"recipient":`...), cmp.Or(f.GivenRecipient, f.Recipient))
+		b = append(b, `,"payload":`...)
+		b = strictjson.AppendCanonical(b, f.Payload)
+		b = append(b, `,"recipient":`...)
+		b = appendQuoted(b, cmp.Or(f.GivenRecipient, f.Recipient))
 		b = append(b, '}')
 	}
 
 	if n.DigestWindow > 0 {
-		b = appendQuoted(append(b, `,"digest":{"key":`...), n.DigestKey)
-		b = strconv.AppendInt(append(b, `,"window":`...), n.DigestWindow.Microseconds(), 10)
+		b = append(b, `,"digest":{"key":`...)
+		b = appendQuoted(b, n.DigestKey)
+		b = append(b, `,"window":`...)
+		b = strconv.AppendInt(b, n.DigestWindow.Microseconds(), 10)
 		b = append(b, '}')
 	}
 	return b

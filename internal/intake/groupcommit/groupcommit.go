@@ -48,7 +48,7 @@ type Group[Q, A any] struct {
 	Alone func(ctx context.Context, call *Call[Q, A])
 
 	// Size returns a request's size in bytes. If it is nil, sizes are ignored.
-	Size func(ask Q) int
+	Size func(request Q) int
 
 	// Unshared makes each call a batch of its own. Set it if a call's result can depend on its context's values, because a
 	// batch has only those of its first call.
@@ -67,12 +67,13 @@ type Group[Q, A any] struct {
 
 // Do returns the result, or the context's error as soon as ctx ends. A batch is cancelled when all its callers have
 // returned.
-func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (result A, err error) {
+func (g *Group[Q, A]) Do(ctx context.Context, request Q) (A, error) {
+	var zero A
 	if err := ctx.Err(); err != nil {
-		return result, err
+		return zero, err
 	}
 
-	call := &Call[Q, A]{Request: ask, ctx: ctx, done: make(chan struct{})}
+	call := &Call[Q, A]{Request: request, ctx: ctx, done: make(chan struct{})}
 	g.start(call) //nolint:contextcheck // the call has the context
 
 	select {
@@ -90,7 +91,7 @@ func (g *Group[Q, A]) Do(ctx context.Context, ask Q) (result A, err error) {
 		leave()
 	}
 
-	return result, ctx.Err()
+	return zero, ctx.Err()
 }
 
 func (g *Group[Q, A]) start(call *Call[Q, A]) {
@@ -111,9 +112,9 @@ func (g *Group[Q, A]) start(call *Call[Q, A]) {
 // runAll runs a batch and then further batches, until take returns none.
 func (g *Group[Q, A]) runAll(calls []*Call[Q, A]) {
 	for len(calls) > 0 {
-		late := time.AfterFunc(maxWait, g.more)
+		timer := time.AfterFunc(maxWait, g.startWaiting)
 		g.run(calls)
-		late.Stop()
+		timer.Stop()
 
 		if len(calls) > 1 {
 			g.gather()
@@ -130,26 +131,27 @@ func (g *Group[Q, A]) runAll(calls []*Call[Q, A]) {
 // gather yields briefly so that the previous batch's callers can join the next batch.
 func (g *Group[Q, A]) gather() {
 	const (
-		maxIdle = 100                    // consecutive yields without a new call; about 20 µs
-		most    = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
+		maxIdle     = 100                    // consecutive yields without a new call; about 20 µs
+		maxDuration = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
 	)
 
-	came := 0
-	for idle, began := 0, time.Now(); idle < maxIdle && time.Since(began) < most; idle++ {
+	start := time.Now()
+	arrived := 0
+	for idle := 0; idle < maxIdle && time.Since(start) < maxDuration; idle++ {
 		runtime.Gosched()
 		g.mu.Lock()
 		waiting := len(g.waiting)
 		g.mu.Unlock()
 
-		if waiting > came {
-			came = waiting
+		if waiting > arrived {
+			arrived = waiting
 			idle = 0
 		}
 	}
 }
 
-// more starts the calls that are waiting behind a slow batch.
-func (g *Group[Q, A]) more() {
+// startWaiting starts the calls that are waiting behind a slow batch.
+func (g *Group[Q, A]) startWaiting() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if calls := g.take(); len(calls) > 0 {
@@ -158,12 +160,13 @@ func (g *Group[Q, A]) more() {
 }
 
 // take returns the next batch, if one should start now.
-func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
+func (g *Group[Q, A]) take() []*Call[Q, A] {
 	busy := g.underWay > g.running && time.Since(g.began) < maxWait // a running batch has several calls
 	if g.running == maxRunning || (busy && len(g.waiting) < worthwhile) {
 		return nil
 	}
 
+	var calls []*Call[Q, A]
 	size := 0
 	n := 0
 	for ; n < len(g.waiting) && len(calls) < maxCalls; n++ {
@@ -182,9 +185,7 @@ func (g *Group[Q, A]) take() (calls []*Call[Q, A]) {
 		calls = append(calls, call)
 	}
 
-	rest := copy(g.waiting, g.waiting[n:])
-	clear(g.waiting[rest:])
-	g.waiting = g.waiting[:rest]
+	g.waiting = slices.Delete(g.waiting, 0, n)
 	if len(calls) > 0 {
 		g.running++
 		g.underWay += len(calls)
@@ -217,7 +218,11 @@ func (g *Group[Q, A]) execute(calls []*Call[Q, A], do func(ctx context.Context))
 	ctx, cancel := g.contextOf(calls[0].ctx, calls)
 	defer cancel()
 
-	if err := guard.Call(g.Logger, g.Name, func() error { do(ctx); return nil }); err != nil {
+	err := guard.Call(g.Logger, g.Name, func() error {
+		do(ctx)
+		return nil
+	})
+	if err != nil {
 		for _, call := range calls {
 			call.Err = err
 		}

@@ -20,7 +20,10 @@ const Timeout = time.Second
 
 // TimedOut reports whether a request failed because it ran out of time.
 func TimedOut(ctx context.Context, err error) bool {
-	return errors.Is(ctx.Err(), context.DeadlineExceeded) && (errors.Is(err, context.DeadlineExceeded) || store.TookTooLong(err))
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return false
+	}
+	return errors.Is(err, context.DeadlineExceeded) || store.TookTooLong(err)
 }
 
 // Shared shares one probe among the requests that time out together.
@@ -35,11 +38,23 @@ func (p *Shared) Responds(ctx context.Context, s *store.Store, pool *pgxpool.Poo
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if time.Since(p.at) > timeout {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
-		defer cancel()
-		err := s.Probe(ctx, pool)
-		p.at, p.responds = time.Now(), err == nil || (store.Code(err) != "" && !store.IsTransientState(store.Code(err))) // such as read-only
+	if time.Since(p.at) <= timeout {
+		return p.responds
 	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	defer cancel()
+
+	p.responds = isServing(ctx, s, pool)
+	p.at = time.Now()
 	return p.responds
+}
+
+// isServing runs a probe. A lasting error, such as that of a read-only database, counts as a response.
+func isServing(ctx context.Context, s *store.Store, pool *pgxpool.Pool) bool {
+	if err := s.Probe(ctx, pool); err != nil {
+		code := store.Code(err)
+		return code != "" && !store.IsTransientState(code)
+	}
+	return true
 }

@@ -44,7 +44,10 @@ type Reader struct {
 	held  int64
 }
 
-type reference struct{ tenant, hash string }
+type reference struct {
+	tenant string
+	hash   string
+}
 
 // Reader returns a Reader. conn must not be a pool: waiting for a connection while holding memory could deadlock.
 func (e *Expander) Reader(conn store.Querier) *Reader {
@@ -54,7 +57,7 @@ func (e *Expander) Reader(conn store.Querier) *Reader {
 // AddSizes adds the referenced contents to job.Packed.Bytes. It returns content.ErrMissing if the job's tenant lacks one.
 func (r *Reader) AddSizes(ctx context.Context, job *store.NewJob) error {
 	for _, hash := range job.Packed.References {
-		ref := reference{job.Tenant, hash}
+		ref := reference{tenant: job.Tenant, hash: hash}
 		if _, known := r.sizes[ref]; !known {
 			sizes, err := r.store.ContentSizes(ctx, r.conn, job.Tenant, job.Packed.References)
 			if err != nil {
@@ -62,7 +65,7 @@ func (r *Reader) AddSizes(ctx context.Context, job *store.NewJob) error {
 			}
 
 			for _, hash := range job.Packed.References {
-				r.sizes[reference{job.Tenant, hash}] = sizes[hash]
+				r.sizes[reference{tenant: job.Tenant, hash: hash}] = sizes[hash]
 			}
 		}
 
@@ -77,12 +80,13 @@ func (r *Reader) AddSizes(ctx context.Context, job *store.NewJob) error {
 }
 
 // Expand returns the complete payload of a job that passed AddSizes. The budget covers it until the next call.
-func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte, err error) {
+func (r *Reader) Expand(ctx context.Context, job *store.NewJob) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInterrupted, err)
 	}
 
-	if need := int64(min(job.Packed.Bytes, budget)); need > max(r.held, smallBytes) {
+	need := int64(min(job.Packed.Bytes, budget))
+	if need > max(r.held, smallBytes) {
 		r.Close()
 		if err := r.memory.Acquire(ctx, need); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInterrupted, err)
@@ -90,7 +94,9 @@ func (r *Reader) Expand(ctx context.Context, job *store.NewJob) (payload []byte,
 		r.held = need
 	}
 
-	if slices.ContainsFunc(job.Packed.References, func(hash string) bool { return r.last[hash] == nil }) {
+	notLoaded := func(hash string) bool { return r.last[hash] == nil }
+	if slices.ContainsFunc(job.Packed.References, notLoaded) {
+		var err error
 		r.last, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References)
 		if err != nil {
 			return nil, err
