@@ -38,12 +38,14 @@ func of(info *debug.BuildInfo) string {
 		return v
 	}
 
+	const shortHashLength = 12
+
 	revision := ""
 	modified := ""
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.revision":
-			revision = s.Value[:min(len(s.Value), 12)]
+			revision = s.Value[:min(len(s.Value), shortHashLength)]
 		case s.Key == "vcs.modified" && s.Value == "true":
 			modified = "+changes"
 		}

@@ -118,14 +118,16 @@ func named(name string) *Locale {
 	}
 
 	data := []byte(lines()[name])
-	var own, l Locale
+	var own Locale
 	_ = json.Unmarshal(data, &own) // a test decodes every line
 
+	// The line is decoded again, over what it inherits.
+	var l Locale
 	if own.Parent != "" {
 		l = named(own.Parent).clone()
 	}
-
 	_ = json.Unmarshal(data, &l)
+
 	first, _ := decoded.LoadOrStore(name, &l)
 	return first.(*Locale)
 }
@@ -135,11 +137,15 @@ func (l *Locale) clone() Locale {
 	c := *l
 	c.Symbols = maps.Clone(l.Symbols)
 	c.AmountsIn = maps.Clone(l.AmountsIn)
-	for _, names := range []*Names{&c.Months, &c.MonthsAlone, &c.Weekdays, &c.WeekdaysAlone} {
-		names.Wide = slices.Clone(names.Wide)
-		names.Abbreviated = slices.Clone(names.Abbreviated)
-	}
+	c.Months = l.Months.clone()
+	c.MonthsAlone = l.MonthsAlone.clone()
+	c.Weekdays = l.Weekdays.clone()
+	c.WeekdaysAlone = l.WeekdaysAlone.clone()
 	return c
+}
+
+func (n *Names) clone() Names {
+	return Names{Wide: slices.Clone(n.Wide), Abbreviated: slices.Clone(n.Abbreviated)}
 }
 
 // Symbol returns the symbol of a currency, which may be its code.

@@ -20,7 +20,8 @@ type Currencies struct {
 	Narrow map[string]string `json:"narrow"`
 }
 
-var currencies = sync.OnceValue(func() (c Currencies) {
+var currencies = sync.OnceValue(func() Currencies {
+	var c Currencies
 	_ = json.Unmarshal([]byte(lines()["currencies"]), &c) // a test decodes every line
 	return c
 })
@@ -48,7 +49,10 @@ func MinorDigits(code string) (digits int, ok bool) {
 }
 
 // Clarification is a currency's symbol for readers who would take the usual one for their own currency.
-type Clarification struct{ Code, Symbol string }
+type Clarification struct {
+	Code   string
+	Symbol string
+}
 
 // Clarify returns the symbol that a text in one language must change for a reader, or the zero value. In English, $ is the US
 // dollar, but not to an Australian.
@@ -58,7 +62,10 @@ func Clarify(text, reader language.Tag) Clarification {
 	var found Clarification
 	for code, symbol := range For(text).Symbols {
 		looksLocal := slices.ContainsFunc(own, func(c string) bool { return looksAlike(currencies().Narrow[c], symbol) })
-		if !looksLocal || slices.Contains(own, code) || (found.Code != "" && found.Code < code) {
+		if !looksLocal || slices.Contains(own, code) {
+			continue
+		}
+		if found.Code != "" && found.Code < code { // the result must not depend on the map's order
 			continue
 		}
 
@@ -70,7 +77,7 @@ func Clarify(text, reader language.Tag) Clarification {
 			clearer = code
 		}
 
-		found = Clarification{code, clearer}
+		found = Clarification{Code: code, Symbol: clearer}
 	}
 
 	return found

@@ -28,6 +28,8 @@ func (l *Locale) Format(t time.Time, pattern string) string {
 	quoted := false
 	for pattern != "" {
 		c := pattern[0]
+		isLetter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+
 		n := 1
 		switch {
 		case strings.HasPrefix(pattern, "''"):
@@ -35,7 +37,7 @@ func (l *Locale) Format(t time.Time, pattern string) string {
 			n = 2
 		case c == '\'':
 			quoted = !quoted
-		case quoted || c|0x20 < 'a' || c|0x20 > 'z':
+		case quoted || !isLetter:
 			b.WriteByte(c)
 		default:
 			n = len(pattern) - len(strings.TrimLeft(pattern, string(c)))

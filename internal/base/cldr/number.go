@@ -36,10 +36,13 @@ func (l *Locale) format(f NumberFormat, n *big.Rat, places int, symbol string) s
 	if fraction != "" {
 		number += f.Decimal + fraction
 	}
-	if last, _ := utf8.DecodeLastRuneInString(symbol); strings.HasSuffix(prefix, "¤") && needsSpace(last) {
+
+	first, _ := utf8.DecodeRuneInString(symbol)
+	last, _ := utf8.DecodeLastRuneInString(symbol)
+	if strings.HasSuffix(prefix, "¤") && needsSpace(last) {
 		prefix += "\u00a0"
 	}
-	if first, _ := utf8.DecodeRuneInString(symbol); strings.HasPrefix(suffix, "¤") && needsSpace(first) {
+	if strings.HasPrefix(suffix, "¤") && needsSpace(first) {
 		suffix = "\u00a0" + suffix
 	}
 	return l.fill(prefix, symbol) + l.localDigits(number) + l.fill(suffix, symbol)
@@ -55,24 +58,31 @@ func splitPattern(pattern string) (prefix, body, suffix string) {
 func needsSpace(r rune) bool { return !unicode.In(r, unicode.S, unicode.Z) }
 
 func (l *Locale) fill(affix, symbol string) string {
-	return strings.ReplaceAll(strings.ReplaceAll(affix, "-", l.Minus), "¤", symbol)
+	affix = strings.ReplaceAll(affix, "-", l.Minus)
+	return strings.ReplaceAll(affix, "¤", symbol)
 }
 
 // groups splits digits as in a pattern such as "#,##,##0.00", whose last group may be longer than the others.
 func (l *Locale) groups(digits, pattern string) []string {
 	pattern, _, _ = strings.Cut(pattern, ".")
-	sizes := strings.Split(pattern, ",")[1:]
-	if len(sizes) == 0 || len(digits) < len(sizes[len(sizes)-1])+l.MinGrouping {
+	patterns := strings.Split(pattern, ",")[1:]
+	if len(patterns) == 0 {
+		return []string{digits}
+	}
+
+	size := len(patterns[len(patterns)-1])
+	if len(digits) < size+l.MinGrouping {
 		return []string{digits}
 	}
 
 	var groups []string
-	for size := len(sizes[len(sizes)-1]); len(digits) > size; size = len(sizes[0]) {
+	for len(digits) > size {
 		groups = append(groups, digits[len(digits)-size:])
 		digits = digits[:len(digits)-size]
+		size = len(patterns[0])
 	}
-
 	groups = append(groups, digits)
+
 	slices.Reverse(groups)
 	return groups
 }

@@ -33,7 +33,7 @@ var (
 )
 
 // Mark returns an error with the text and chain of err, in which errors.Is also finds mark.
-func Mark(err, mark error) error { return &markedError{err, mark} }
+func Mark(err, mark error) error { return &markedError{error: err, mark: mark} }
 
 type markedError struct {
 	error

@@ -16,7 +16,9 @@ const MaxBytes = 300
 func Of(text string) string {
 	var b strings.Builder
 	code := true // whether a number at this position is a status code
-	for rest := strings.TrimLeftFunc(cut(text), isBlank); rest != ""; {
+
+	rest := strings.TrimLeftFunc(cut(text), isBlank)
+	for rest != "" {
 		end := strings.IndexFunc(rest, isSeparator)
 		if end == 0 {
 			r, size := utf8.DecodeRuneInString(rest)
@@ -69,13 +71,19 @@ func isBlank(r rune) bool {
 	return unicode.IsSpace(r) || unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r)
 }
 
-func isVariable(word string, code bool) bool {
+func isVariable(word string, mayBeCode bool) bool {
 	if strings.ContainsRune(word, '@') {
 		return true
 	}
-	number, status, two := strings.Cut(word, "-") // as in 550-5.1.1
-	known := isStatus(word) || (code && isCode(number) && (!two || isStatus(status)))
-	return !known && strings.ContainsFunc(word, unicode.IsDigit)
+	if isStatus(word) {
+		return false
+	}
+
+	number, status, hasStatus := strings.Cut(word, "-") // as in 550-5.1.1
+	if mayBeCode && isCode(number) && (!hasStatus || isStatus(status)) {
+		return false
+	}
+	return strings.ContainsFunc(word, unicode.IsDigit)
 }
 
 // isCode reports whether word looks like an SMTP, HTTP or vendor status code.
@@ -83,8 +91,15 @@ func isCode(word string) bool { return len(word) >= 3 && len(word) <= 5 && isNum
 
 // isStatus reports whether word is an RFC 3463 enhanced status code.
 func isStatus(word string) bool {
-	p := strings.Split(word, ".")
-	return len(p) == 3 && (p[0] == "2" || p[0] == "4" || p[0] == "5") && len(p[1]) <= 3 && isNumber(p[1]) && len(p[2]) <= 3 && isNumber(p[2])
+	parts := strings.Split(word, ".")
+	if len(parts) != 3 {
+		return false
+	}
+
+	hasClass := parts[0] == "2" || parts[0] == "4" || parts[0] == "5"
+	hasSubject := len(parts[1]) <= 3 && isNumber(parts[1])
+	hasDetail := len(parts[2]) <= 3 && isNumber(parts[2])
+	return hasClass && hasSubject && hasDetail
 }
 
 func isNumber(word string) bool { return word != "" && strings.Trim(word, "0123456789") == "" }

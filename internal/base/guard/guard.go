@@ -11,7 +11,10 @@ import (
 )
 
 // PanicError is a recovered panic. It omits the panic's value, which may contain personal data.
-type PanicError struct{ in, valueType string }
+type PanicError struct {
+	in        string
+	valueType string
+}
 
 func (e *PanicError) Error() string { return fmt.Sprintf("panic in %s (%s)", e.in, e.valueType) }
 
@@ -21,7 +24,7 @@ func Call(log *slog.Logger, in string, do func() error) (err error) {
 		if p := recover(); p != nil {
 			valueType := fmt.Sprintf("%T", p)
 			log.Error("panic.recovered", "in", in, "panicType", valueType, "stack", string(debug.Stack()))
-			err = &PanicError{in, valueType}
+			err = &PanicError{in: in, valueType: valueType}
 		}
 	}()
 
@@ -41,7 +44,7 @@ func Logger(log *slog.Logger) *slog.Logger {
 	if _, guarded := log.Handler().(handler); guarded {
 		return log
 	}
-	return slog.New(handler{log.Handler()})
+	return slog.New(handler{next: log.Handler()})
 }
 
 type handler struct{ next slog.Handler }
@@ -56,16 +59,16 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	return h.next.Handle(ctx, r)
 }
 
-func (h handler) WithAttrs(attrs []slog.Attr) (with slog.Handler) {
-	with = h
+func (h handler) WithAttrs(attrs []slog.Attr) (result slog.Handler) {
+	result = h // in case of a panic
 	defer recoverHandler("")
-	return handler{h.next.WithAttrs(attrs)}
+	return handler{next: h.next.WithAttrs(attrs)}
 }
 
-func (h handler) WithGroup(name string) (with slog.Handler) {
-	with = h
+func (h handler) WithGroup(name string) (result slog.Handler) {
+	result = h // in case of a panic
 	defer recoverHandler("")
-	return handler{h.next.WithGroup(name)}
+	return handler{next: h.next.WithGroup(name)}
 }
 
 func recoverHandler(event string) {

@@ -57,9 +57,8 @@ func Parse(keys []string) (*Ring, error) {
 	r := &Ring{keys: make([]cipher.AEAD, len(keys))}
 	decoded := make([]string, len(keys))
 	for i, text := range keys {
-		text = strings.NewReplacer("-", "+", "_", "/").Replace(strings.TrimRight(secret.Clean(text), "="))
-		key, err := base64.RawStdEncoding.DecodeString(text)
-		if err != nil || len(key) != keyBytes {
+		key, ok := decodeKey(text)
+		if !ok {
 			return nil, fmt.Errorf("key %d must be %d bytes in base64; generate one with: openssl rand -base64 %[2]d", i+1, keyBytes)
 		}
 
@@ -75,8 +74,20 @@ func Parse(keys []string) (*Ring, error) {
 		}
 	}
 
-	r.raw, r.setting = decoded, registration.Secret(settingKey, decoded...)
+	r.raw = decoded
+	r.setting = registration.Secret(settingKey, decoded...)
 	return r, nil
+}
+
+func decodeKey(text string) ([]byte, bool) {
+	text = strings.TrimRight(secret.Clean(text), "=")
+	text = strings.NewReplacer("-", "+", "_", "/").Replace(text)
+
+	key, err := base64.RawStdEncoding.DecodeString(text)
+	if err != nil {
+		return nil, false
+	}
+	return key, len(key) == keyBytes
 }
 
 // Seal encrypts plaintext. The context identifies the value's owner, so that the result cannot be copied to another row.
@@ -87,22 +98,25 @@ func (r *Ring) Seal(plaintext []byte, context string) []byte {
 // Open decrypts the result of Seal, or returns [ErrNoKey], as a nil ring always does. If stale is true, an older key was
 // used, and the value must be sealed again before that key is removed.
 func (r *Ring) Open(sealed []byte, context string) (plaintext []byte, stale bool, err error) {
-	if r != nil {
-		for i, key := range r.keys {
-			if plaintext, err := key.Open(nil, nil, sealed, []byte(context)); err == nil {
-				return plaintext, i > 0, nil
-			}
+	if r == nil {
+		return nil, false, ErrNoKey
+	}
+
+	for i, key := range r.keys {
+		if plaintext, err := key.Open(nil, nil, sealed, []byte(context)); err == nil {
+			return plaintext, i > 0, nil
 		}
 	}
 	return nil, false, ErrNoKey
 }
 
 // Derive combines a stored secret with each key, newest first. A nil ring returns the secret itself.
-func (r *Ring) Derive(stored []byte) (derived [][]byte) {
+func (r *Ring) Derive(stored []byte) [][]byte {
 	if r == nil {
 		return [][]byte{stored}
 	}
 
+	var derived [][]byte
 	for _, key := range r.raw {
 		mac := hmac.New(sha256.New, []byte(key))
 		mac.Write(stored)

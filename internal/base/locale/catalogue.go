@@ -42,7 +42,7 @@ func (e *entry) UnmarshalJSON(data []byte) error {
 }
 
 var builtIn = sync.OnceValue(func() *Catalogue {
-	c := &Catalogue{map[string]map[string]entry{}}
+	c := &Catalogue{languages: map[string]map[string]entry{}}
 	files, _ := shipped.ReadDir(".")
 	for _, f := range files {
 		var entries map[string]entry
@@ -59,44 +59,51 @@ func IsCatalogue(path string) bool { return fileName.MatchString(path) }
 // Load adds the application's files (path to content) to the built-in ones. A file overrides single keys, or adds a
 // language. Version 0.4.0 ignored such files, so a broken file or entry is only skipped, and listed in problems.
 func Load(files map[string]string) (c *Catalogue, problems []string) {
-	c = &Catalogue{maps.Clone(builtIn().languages)}
+	c = &Catalogue{languages: maps.Clone(builtIn().languages)}
 	for _, path := range slices.Sorted(maps.Keys(files)) {
 		tag := tagOf(path)
 		t, _ := Parse(tag)
-		object, err := textfile.Object(path, []byte(files[path]))
 		if t.IsRoot() {
 			problems = append(problems, path+": must be named after a language, such as messages.de-CH.json")
 			continue
-		} else if err != nil {
+		}
+
+		object, err := textfile.Object(path, []byte(files[path]))
+		if err != nil {
 			problems = append(problems, err.Error())
 			continue
 		}
 
 		f := readFile(t, object)
-		merged := map[string]entry{}
-		maps.Copy(merged, c.languages[tag])
-
-		for _, key := range slices.Sorted(maps.Keys(f.entries)) {
-			e := f.finish(key)
-			if e == nil {
-				continue
-			}
-
-			if e["other"] == "" { // the built-in forms fill its gaps
-				for form, text := range merged[key] {
-					e[form] = cmp.Or(e[form], text)
-				}
-			}
-
-			merged[key], c.languages[tag] = e, merged
-		}
-
+		c.merge(tag, f)
 		for _, problem := range f.problems {
 			problems = append(problems, path+": "+problem)
 		}
 	}
 
 	return c, problems
+}
+
+// merge adds a file's usable entries to a language. A file without any does not add its language.
+func (c *Catalogue) merge(tag string, f *file) {
+	merged := map[string]entry{}
+	maps.Copy(merged, c.languages[tag])
+
+	for _, key := range slices.Sorted(maps.Keys(f.entries)) {
+		e := f.finish(key)
+		if e == nil {
+			continue
+		}
+
+		if e["other"] == "" { // the built-in forms fill its gaps
+			for form, text := range merged[key] {
+				e[form] = cmp.Or(e[form], text)
+			}
+		}
+
+		merged[key] = e
+		c.languages[tag] = merged
+	}
 }
 
 // isOwnName reports whether a key names or describes one of the application's categories or channels.
@@ -136,7 +143,18 @@ func (e entry) check(key string) string {
 
 // Has reports whether the catalogue has words that a reader of the language understands.
 func (c *Catalogue) Has(language string) bool {
-	return Nearest(language, slices.Collect(maps.Keys(cmp.Or(c, builtIn()).languages))) >= 0
+	return Nearest(language, c.allTags()) >= 0
+}
+
+func (c *Catalogue) allTags() []string {
+	return slices.Collect(maps.Keys(c.orBuiltIn().languages))
+}
+
+func (c *Catalogue) orBuiltIn() *Catalogue {
+	if c == nil {
+		return builtIn()
+	}
+	return c
 }
 
 // Words is the catalogue in one language. The zero value is the built-in English.
@@ -148,14 +166,15 @@ type Words struct {
 // In returns the words in the first of the wanted languages that the catalogue has, or else English. Missing keys fall
 // back to the parent language, then English.
 func (c *Catalogue) In(wanted ...string) Words {
-	w, rest := Words{catalogue: c}, slices.Collect(maps.Keys(cmp.Or(c, builtIn()).languages))
+	w := Words{catalogue: c}
+	rest := c.allTags()
 	for _, tag := range wanted {
 		for i := Nearest(tag, rest); i >= 0; i = Nearest(tag, rest) {
 			w.tags = append(w.tags, rest[i])
 			if !strings.Contains(rest[i], "-") {
 				break
 			}
-			rest[i] = ""
+			rest[i] = "" // so that the next search finds its fallback
 		}
 
 		if w.tags != nil {
@@ -167,26 +186,28 @@ func (c *Catalogue) In(wanted ...string) Words {
 }
 
 // find returns the text of the nearest language that has one for the key and, unless n is nil, for that number.
-func (w Words) find(key string, n *big.Rat) (text string) {
+func (w Words) find(key string, n *big.Rat) string {
+	key = strings.ToLower(key)
+	languages := w.catalogue.orBuiltIn().languages
+
 	for _, tag := range append(slices.Clip(w.tags), "en") {
-		e := cmp.Or(w.catalogue, builtIn()).languages[tag][strings.ToLower(key)]
-		text = e["other"]
+		e := languages[tag][key]
+		text := e["other"]
 		if e != nil && n != nil {
 			t, _ := Parse(tag)
 			text = cmp.Or(e[Form(t, n)], text)
 		}
-
 		if text != "" {
-			break
+			return text
 		}
 	}
-
-	return text
+	return ""
 }
 
 // Count returns a key's text in the plural form for n, which replaces {count}.
 func (w Words) Count(key string, n int) string {
-	return strings.ReplaceAll(w.find(key, big.NewRat(int64(n), 1)), "{count}", strconv.Itoa(n))
+	text := w.find(key, big.NewRat(int64(n), 1))
+	return strings.ReplaceAll(text, "{count}", strconv.Itoa(n))
 }
 
 // Text returns a key's text, or "" if there is none. Each pair is a placeholder's name, without braces, and its value.
@@ -203,7 +224,7 @@ type Source struct{ current func() (*Catalogue, string) }
 
 // NewSource returns a Source whose catalogue and default locale may change, when templates are reloaded.
 func NewSource(current func() (c *Catalogue, defaultLocale string)) Source {
-	return Source{current}
+	return Source{current: current}
 }
 
 func (s *Source) source() *Source { return s }

@@ -40,7 +40,7 @@ func Direction(tag string) string {
 // Guess returns the direction of most of a text's words, or else that of the likely language. It also returns that language if the
 // text is in its right-to-left script. HTML's dir="auto" would go by the first word, which is often a brand or a name.
 func Guess(text, likely string) (dir, tag string) {
-	lead := 0
+	lead := 0 // of the right-to-left words over the others
 	own := scriptOf(likely)
 	for word := range strings.FieldsSeq(text) {
 		i := strings.IndexFunc(word, unicode.IsLetter)
@@ -48,17 +48,15 @@ func Guess(text, likely string) (dir, tag string) {
 			continue
 		}
 
-		lead--
-		for code, letters := range rightToLeft {
-			if strings.IndexFunc(word, func(r rune) bool { return unicode.Is(letters, r) }) < 0 {
-				continue
-			}
+		script := rightToLeftScript(word)
+		if script == "" {
+			lead--
+			continue
+		}
 
-			lead += 2
-			if code == own {
-				tag = likely
-			}
-			break
+		lead++
+		if script == own {
+			tag = likely
 		}
 	}
 
@@ -72,9 +70,23 @@ func Guess(text, likely string) (dir, tag string) {
 	return Direction(likely), tag
 }
 
+// rightToLeftScript returns the code of a right-to-left script that occurs in word, or "".
+func rightToLeftScript(word string) string {
+	for code, letters := range rightToLeft {
+		if strings.ContainsFunc(word, func(r rune) bool { return unicode.Is(letters, r) }) {
+			return code
+		}
+	}
+	return ""
+}
+
 // MayBeRightToLeft is a fast test for text that has a right-to-left letter.
 func MayBeRightToLeft(text string) bool {
 	return strings.ContainsFunc(text, func(r rune) bool {
-		return (0x590 <= r && r < 0x900) || (0xfb1d <= r && r < 0xfe00) || (0xfe70 <= r && r < 0xfeff) || (0x10d00 <= r && r < 0x10d40) || (0x1e900 <= r && r < 0x1e960)
+		return (0x590 <= r && r < 0x900) || // Hebrew to Arabic Extended-A
+			(0xfb1d <= r && r < 0xfe00) || // Hebrew and Arabic presentation forms
+			(0xfe70 <= r && r < 0xfeff) || // Arabic Presentation Forms-B
+			(0x10d00 <= r && r < 0x10d40) || // Hanifi Rohingya
+			(0x1e900 <= r && r < 0x1e960) // Adlam
 	})
 }

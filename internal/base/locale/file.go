@@ -31,7 +31,9 @@ var (
 )
 
 func tagOf(path string) string {
-	return toolTags.Replace(strings.TrimPrefix(normalize(fileName.FindStringSubmatch(path)[1]), "b+"))
+	tag := normalize(fileName.FindStringSubmatch(path)[1])
+	tag = strings.TrimPrefix(tag, "b+")
+	return toolTags.Replace(tag)
 }
 
 // A file collects the entries of a catalogue file, in the layouts that translation tools save.
@@ -72,18 +74,24 @@ func (f *file) read(key string, value []byte) {
 }
 
 func isEntry(key string, object []byte) bool {
+	if !isOwnName(key) {
+		return builtIn().languages["en"][key] != nil
+	}
+
 	for name := range textfile.Members(object) {
-		if isOwnName(key) && name != "other" && !slices.Contains(textMembers, name) && !slices.Contains(noteMembers, name) {
+		if name != "other" && !slices.Contains(textMembers, name) && !slices.Contains(noteMembers, name) {
 			return false // names such as category.billing.invoice
 		}
 	}
-	return isOwnName(key) || builtIn().languages["en"][key] != nil
+	return true
 }
+
+func hasPluralForms(key string) bool { return len(builtIn().languages["en"][key]) > 1 }
 
 // splitForm reads a key that ends in its form: digest.title.few, or i18next's digest.title_few, _1 and _plural.
 func (f *file) splitForm(key string) (base, form string) {
 	i := strings.LastIndexAny(key, "._")
-	if i < 0 || len(builtIn().languages["en"][key[:i]]) < 2 {
+	if i < 0 || !hasPluralForms(key[:i]) {
 		return key, anyCount
 	}
 
@@ -92,7 +100,8 @@ func (f *file) splitForm(key string) (base, form string) {
 	forms := Forms(f.language)
 	if n, err := strconv.Atoi(form); err == nil && n >= 0 && n < len(forms) {
 		return base, forms[n]
-	} else if form == "plural" {
+	}
+	if form == "plural" {
 		return base, "other"
 	}
 	return base, form
@@ -126,12 +135,17 @@ func (f *file) addText(key, form, text string) {
 		return
 	}
 
-	e, seen := f.entries[key]
-	switch {
-	case text == "", seen && e == nil: // an empty text is not translated yet
+	if text == "" { // it is not translated yet
 		return
-	case !seen:
+	}
+
+	e, seen := f.entries[key]
+	if seen && e == nil { // it is broken
+		return
+	}
+	if !seen {
 		e = entry{}
+		f.entries[key] = e
 	}
 
 	text = toolPlaceholder.ReplaceAllStringFunc(text, func(s string) string {
@@ -142,19 +156,21 @@ func (f *file) addText(key, form, text string) {
 		f.report(key, "is given twice, and the last is used")
 	}
 
-	e[form], f.entries[key] = text, e
+	e[form] = text
 }
 
 // finish returns an entry that can be used, or nil.
 func (f *file) finish(key string) entry {
 	e := f.entries[key]
+	if e == nil {
+		return nil
+	}
+
 	text := e[anyCount]
-	plain := len(e) == 1 && e[anyCount] != ""
+	plain := len(e) == 1 && text != ""
 	delete(e, anyCount)
 
 	switch {
-	case e == nil:
-		return nil
 	case text != "" && e["other"] == "":
 		e["other"] = text
 	case text != "" && e["one"] == "": // beside key_plural or key_other
@@ -166,15 +182,21 @@ func (f *file) finish(key string) entry {
 		return nil
 	}
 
-	if missing := f.missingForms(e); !plain && len(builtIn().languages["en"][key]) > 1 && missing != nil {
+	if plain || !hasPluralForms(key) {
+		return e
+	}
+	if missing := f.missingForms(e); missing != nil {
 		f.report(key, "lacks plural forms of its language: "+strings.Join(missing, ", "))
 	}
 	return e
 }
 
 // missingForms ignores the forms of zero, fractions and millions, which no digest has.
-func (f *file) missingForms(e entry) (missing []string) {
-	for n := 1; n <= 200; n++ {
+func (f *file) missingForms(e entry) []string {
+	const highestTried = 200
+
+	var missing []string
+	for n := 1; n <= highestTried; n++ {
 		if name := form(f.language, n, 0, 0); e[name] == "" && !slices.Contains(missing, name) {
 			missing = append(missing, name)
 		}

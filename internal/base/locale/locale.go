@@ -23,16 +23,19 @@ func normalize(tag string) string { return strings.ReplaceAll(strings.ToLower(ta
 
 // Parse returns a tag's language, script and region. complete is false if the tag has other parts, as de-formal does.
 func Parse(tag string) (t language.Tag, complete bool) {
-	m := subtags.FindStringSubmatch(regionFirst.ReplaceAllString(olderChinese.Replace(normalize(tag)), "$1$3-$2"))
+	tag = olderChinese.Replace(normalize(tag))
+	tag = regionFirst.ReplaceAllString(tag, "$1$3-$2")
+
+	m := subtags.FindStringSubmatch(tag)
 	if m == nil {
 		return language.Und, false
 	}
 
-	if t, err := language.Parse(m[1] + m[2] + m[3]); err == nil {
-		return t, m[4] == ""
+	t, err := language.Parse(m[1] + m[2] + m[3])
+	if err != nil {
+		return language.Make(m[1]), false
 	}
-
-	return language.Make(m[1]), false
+	return t, m[4] == ""
 }
 
 // IsLanguage reports whether a file name's suffix, such as "de-ch", "zh-hans" or "fil", is a language, unlike "ios", "web"
@@ -40,34 +43,48 @@ func Parse(tag string) (t language.Tag, complete bool) {
 func IsLanguage(suffix string) bool {
 	code, _, _ := strings.Cut(normalize(suffix), "-")
 	t, _ := Parse(code)
+	if t == language.Und {
+		return false
+	}
+	if len(code) == 2 {
+		return true
+	}
+
 	// Most words of three letters are the code of some language, so those must be in CLDR.
 	_, known := language.CompactIndex(t)
-	return t != language.Und && (len(code) == 2 || (known && t.String() == code && code != "sms"))
+	return known && t.String() == code && code != "sms"
 }
 
 // Nearest returns the index of the nearest available language that a reader of wanted understands, or -1. Tags are in any
 // case, with - or _. It does not use x/text's matcher, which offers Russian to a reader of Ukrainian.
 func Nearest(wanted string, available []string) int {
+	const closenessWeight = 1 << 16 // more than the length of a tag
+
 	wanted = normalize(wanted)
-	best := -1
-	bestScore := 0
 	spoken := spokenAs(wanted)
 
+	best := -1
+	bestScore := 0
 	for i, tag := range available {
-		score := 0
 		tag = normalize(tag)
 		if tag == "" {
 			continue
-		} else if tag == wanted {
+		}
+		if tag == wanted {
 			return i
-		} else if strings.HasPrefix(wanted, tag+"-") {
-			score = len(tag) // decides between equals, and makes zh the last resort for zh-TW
 		}
 
-		if spokenAs(tag) == spoken {
-			score += closeness(wanted, tag, score > 0) << 16
+		score := 0
+		isPrefix := strings.HasPrefix(wanted, tag+"-")
+		if isPrefix {
+			score = len(tag) // decides between equals, and makes zh the last resort for zh-TW
 		}
-		if score > bestScore || (score == bestScore && best >= 0 && tag < normalize(available[best])) {
+		if spokenAs(tag) == spoken {
+			score += closeness(wanted, tag, isPrefix) * closenessWeight
+		}
+
+		winsTie := score == bestScore && best >= 0 && tag < normalize(available[best])
+		if score > bestScore || winsTie {
 			best = i
 			bestScore = score
 		}
@@ -98,42 +115,61 @@ func spokenAs(tag string) string {
 	return cmp.Or(aliases[code], code)
 }
 
-// closeness ranks two tags of one language. It is 0 if offered does not suit a reader of wanted.
+// The results of closeness, from worst to best.
+const (
+	unsuitable     = iota
+	otherNorwegian // nb for nn
+	otherRegion
+	usualRegion   // es-ES for es-MX
+	siblingRegion // es-AR for es-MX
+	noRegion
+	parentRegion // es-419 for es-MX
+	sameRegion
+)
+
+// closeness ranks how well offered suits a reader of wanted. Both are tags of one language.
 func closeness(wanted, offered string, prefix bool) int {
-	w, _ := Parse(wanted)
-	o, complete := Parse(offered)
-	script, _ := w.Script()
-	offeredScript, _ := o.Script()
-	base, _, region := w.Raw()
-	offeredBase, _, offeredRegion := o.Raw()
+	wantedTag, _ := Parse(wanted)
+	script, _ := wantedTag.Script()
+	base, _, region := wantedTag.Raw()
+
+	offeredTag, complete := Parse(offered)
+	offeredScript, _ := offeredTag.Script()
+	offeredBase, _, offeredRegion := offeredTag.Raw()
 
 	switch {
-	case script != offeredScript, !complete && !prefix: // en-acme is only for those who ask for it
-		return 0
+	case script != offeredScript:
+		return unsuitable
+	case !complete && !prefix: // en-acme is only for those who ask for it
+		return unsuitable
 	case (base.String() == "nn") != (offeredBase.String() == "nn"):
-		return 1
+		return otherNorwegian
 	case !complete, offeredRegion == region:
-		return 7
+		return sameRegion
 	case offeredRegion == language.Region{}:
-		return 5
+		return noRegion
 	}
 
+	family := regions(wantedTag)
+	inFamily := func(r language.Region) bool { return slices.Contains(family, r) }
 	bare, _ := language.Compose(base, script)
 	usual, _ := bare.Region()
-	switch family := regions(w); {
-	case slices.Contains(family, offeredRegion): // es-419 for es-MX
-		return 6
-	case slices.ContainsFunc(regions(o), func(r language.Region) bool { return slices.Contains(family, r) }): // es-AR for es-MX
-		return 4
-	case offeredRegion == usual:
-		return 3
-	}
 
-	return 2
+	switch {
+	case inFamily(offeredRegion):
+		return parentRegion
+	case slices.ContainsFunc(regions(offeredTag), inFamily):
+		return siblingRegion
+	case offeredRegion == usual:
+		return usualRegion
+	default:
+		return otherRegion
+	}
 }
 
 // regions returns the regions of a tag and of its parents in CLDR.
-func regions(t language.Tag) (all []language.Region) {
+func regions(t language.Tag) []language.Region {
+	var all []language.Region
 	for ; t != language.Und; t = t.Parent() {
 		if _, _, region := t.Raw(); region != (language.Region{}) {
 			all = append(all, region)

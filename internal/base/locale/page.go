@@ -1,7 +1,6 @@
 package locale
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -17,13 +16,16 @@ type Page struct {
 
 // Page chooses by the user's stored locale, then by the Accept-Language header, and then by the default locale.
 func (c *Catalogue) Page(stored, acceptLanguage, defaultLocale string) Page {
-	return c.page("page.", slices.Concat([]string{stored}, accepted(acceptLanguage), []string{defaultLocale}))
+	wanted := slices.Concat([]string{stored}, accepted(acceptLanguage), []string{defaultLocale})
+	return c.page("page.", wanted)
 }
 
 // Inbox is like Page, but prefers the language of the page around the inbox. It also returns the texts of the keys inbox.*,
 // without that prefix.
 func (c *Catalogue) Inbox(around, stored, acceptLanguage, defaultLocale string) (Page, map[string]string) {
-	p := c.page("inbox.", slices.Concat([]string{around, stored}, accepted(acceptLanguage), []string{defaultLocale}))
+	wanted := slices.Concat([]string{around, stored}, accepted(acceptLanguage), []string{defaultLocale})
+	p := c.page("inbox.", wanted)
+
 	texts := map[string]string{}
 	for key := range builtIn().languages["en"] {
 		if name, ok := strings.CutPrefix(key, "inbox."); ok {
@@ -38,7 +40,7 @@ func (c *Catalogue) page(prefix string, wanted []string) Page {
 	p := Page{Words: c.In(wanted...)}
 	t := language.English
 	for _, tag := range slices.Backward(p.tags) {
-		for key := range cmp.Or(c, builtIn()).languages[tag] {
+		for key := range c.orBuiltIn().languages[tag] {
 			if strings.HasPrefix(key, prefix) { // a file may translate only digests
 				t, _ = Parse(tag)
 				break
@@ -52,7 +54,7 @@ func (c *Catalogue) page(prefix string, wanted []string) Page {
 }
 
 // accepted returns the languages in the first 200 bytes of an Accept-Language header, best first.
-func accepted(header string) (wanted []string) {
+func accepted(header string) []string {
 	const maxBytes = 200
 	if len(header) > maxBytes {
 		header = header[:max(strings.LastIndexByte(header[:maxBytes], ','), 0)]
@@ -64,6 +66,8 @@ func accepted(header string) (wanted []string) {
 	})
 
 	tags, _, _ := language.ParseAcceptLanguage(strings.Join(valid, ","))
+
+	var wanted []string
 	for _, t := range tags {
 		wanted = append(wanted, t.String())
 	}

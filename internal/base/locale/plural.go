@@ -16,7 +16,8 @@ var formNames = []string{"other", "zero", "one", "two", "few", "many"}
 // Form returns the name of the CLDR plural form of n, such as "few". The sign and trailing zeros do not matter.
 func Form(t language.Tag, n *big.Rat) string {
 	places, _ := n.FloatPrec()
-	whole, fraction, _ := strings.Cut(strings.TrimPrefix(n.FloatString(places), "-"), ".")
+	digits := strings.TrimPrefix(n.FloatString(places), "-")
+	whole, fraction, _ := strings.Cut(digits, ".")
 	return form(t, operand(whole), min(places, 9), operand(fraction))
 }
 
@@ -33,17 +34,40 @@ func operand(digits string) int {
 // form brings x/text's rules, which are those of CLDR 32, up to CLDR 48. A missing form would move the others in a list.
 func form(t language.Tag, whole, places, fraction int) string {
 	name := formNames[plural.Cardinal.MatchPlural(t, whole, places, places, fraction, fraction)]
+	integer := places == 0
+
 	base, _, _ := t.Raw()
-	switch code, integer := base.String(), places == 0; {
-	case slices.Contains([]string{"ca", "es", "fr", "it", "pt"}, code) && integer && whole > 0 && whole%1e6 == 0:
-		return "many"
-	case code == "mt" && integer && whole == 2:
-		return "two"
-	case code == "he" && !integer && whole == 0:
-		return "one"
-	case code == "he" && name == "many", code == "is" && !integer && fraction%10 != 1, code == "mr" && whole == 0,
-		code == "mk" && integer && whole%100 == 11, code == "mt" && whole%100 == 2:
-		return "other"
+	switch base.String() {
+	case "ca", "es", "fr", "it", "pt":
+		if integer && whole > 0 && whole%1e6 == 0 {
+			return "many"
+		}
+	case "he":
+		if !integer && whole == 0 {
+			return "one"
+		}
+		if name == "many" {
+			return "other"
+		}
+	case "is":
+		if !integer && fraction%10 != 1 {
+			return "other"
+		}
+	case "mk":
+		if integer && whole%100 == 11 {
+			return "other"
+		}
+	case "mr":
+		if whole == 0 {
+			return "other"
+		}
+	case "mt":
+		if integer && whole == 2 {
+			return "two"
+		}
+		if whole%100 == 2 {
+			return "other"
+		}
 	}
 
 	return name
@@ -55,5 +79,7 @@ func Forms(t language.Tag) []string {
 	for _, n := range []int{0, 1, 2, 3, 6, 7, 11, 20, 1e6} {
 		used = append(used, form(t, n, 0, 0))
 	}
-	return slices.DeleteFunc(slices.Concat(formNames[1:], formNames[:1]), func(name string) bool { return !slices.Contains(used, name) })
+
+	ordered := []string{"zero", "one", "two", "few", "many", "other"}
+	return slices.DeleteFunc(ordered, func(name string) bool { return !slices.Contains(used, name) })
 }

@@ -22,40 +22,59 @@ func Key(key, recipient string) string { return Keys(recipient)(key) }
 
 // Keys returns a function that is like Key, for many keys of one recipient.
 func Keys(recipient string) func(key string) string {
-	var parts []string
+	patterns := patternsOf(recipient)
+	if len(patterns) == 0 {
+		return func(key string) string { return addresses.ReplaceAllLiteralString(key, Dots) }
+	}
+
+	own := regexp.MustCompile(`(?i)\+?(` + strings.Join(patterns, "|") + `)`)
+	return func(key string) string {
+		key = own.ReplaceAllLiteralString(key, Dots)
+		return addresses.ReplaceAllLiteralString(key, Dots)
+	}
+}
+
+// patternsOf returns regular expressions for the ways in which a key may spell a recipient.
+func patternsOf(recipient string) []string {
+	const (
+		minBytes       = 3
+		nationalDigits = 8
+	)
+
+	var patterns []string
 	add := func(pieces []string) { // keys often replace punctuation, as in ann_lee
-		if len(strings.Join(pieces, "")) >= 3 {
-			parts = append(parts, strings.Join(pieces, `[[:^alnum:]]{0,3}`))
+		if len(strings.Join(pieces, "")) >= minBytes {
+			patterns = append(patterns, strings.Join(pieces, `[[:^alnum:]]{0,3}`))
 		}
 	}
 
 	if phone.MatchString(recipient) {
 		digits := digit.FindAllString(recipient, -1)
 		add(digits)
-		add(digits[max(0, len(digits)-8):]) // also matches the national format
-	} else {
-		open := strings.LastIndexByte(recipient, '<') + 1
-		name := recipient[:open]
-		addr := recipient[open:]
-		local, _, _ := strings.Cut(addr, "@")
-
-		for _, text := range append([]string{addr, url.QueryEscape(addr), local}, strings.Fields(name)...) {
-			add(word.FindAllString(text, -1))
-		}
+		add(digits[max(0, len(digits)-nationalDigits):]) // also matches the national format
+		return patterns
 	}
 
-	if len(parts) == 0 {
-		return func(key string) string { return addresses.ReplaceAllLiteralString(key, Dots) }
-	}
+	open := strings.LastIndexByte(recipient, '<') + 1
+	name := recipient[:open]
+	addr := recipient[open:]
+	local, _, _ := strings.Cut(addr, "@")
 
-	own := regexp.MustCompile(`(?i)\+?(` + strings.Join(parts, "|") + `)`)
-	return func(key string) string {
-		return addresses.ReplaceAllLiteralString(own.ReplaceAllLiteralString(key, Dots), Dots)
+	texts := append([]string{addr, url.QueryEscape(addr), local}, strings.Fields(name)...)
+	for _, text := range texts {
+		add(word.FindAllString(text, -1))
 	}
+	return patterns
 }
 
 // Tag writes 20 bits of a hash as four characters. The alphabet is Crockford's, which omits letters that look like digits.
 func Tag(hash int64) string {
 	const alphabet = "0123456789abcdefghjkmnpqrstvwxyz"
-	return string([]byte{alphabet[hash&31], alphabet[hash>>5&31], alphabet[hash>>10&31], alphabet[hash>>15&31]})
+
+	var tag [4]byte
+	for i := range tag {
+		tag[i] = alphabet[hash&31]
+		hash >>= 5
+	}
+	return string(tag[:])
 }

@@ -85,14 +85,20 @@ func Secret(key Key, values ...string) func() Setting {
 type Slot struct{ setting func() Setting }
 
 // NewSlot returns a slot that holds a setting.
-func NewSlot(setting func() Setting) Slot { return Slot{setting} }
+func NewSlot(setting func() Setting) Slot { return Slot{setting: setting} }
 
 func (s Slot) registered() func() Setting { return s.setting }
 
 // Of returns the settings of a value that embeds a Slot, and nil for any other value.
 func Of[T any](v T) []Setting {
-	if s, ok := any(v).(interface{ registered() func() Setting }); ok && s.registered() != nil {
-		return []Setting{s.registered()()}
+	slot, ok := any(v).(interface{ registered() func() Setting })
+	if !ok {
+		return nil
 	}
-	return nil
+
+	setting := slot.registered()
+	if setting == nil {
+		return nil
+	}
+	return []Setting{setting()}
 }

@@ -19,8 +19,12 @@ func PEMKey(text string) []byte {
 		return nil
 	}
 
-	der, err := base64.StdEncoding.DecodeString(pemBreak.ReplaceAllString(match[1], ""))
-	if err != nil || len(der) == 0 {
+	encoded := pemBreak.ReplaceAllString(match[1], "")
+	der, err := base64.StdEncoding.DecodeString(encoded)
+	if err != nil {
+		return nil
+	}
+	if len(der) == 0 {
 		return nil
 	}
 	return der

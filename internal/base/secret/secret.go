@@ -58,26 +58,34 @@ func decode(text string) string {
 
 // ReadFile returns the cleaned contents of a file. Its errors omit the path, which may be a misplaced secret.
 func ReadFile(path string) (string, error) {
-	var contents []byte
 	file, err := os.Open(path)
-	if err == nil {
-		defer func() { _ = file.Close() }()
-		contents, err = io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	if err != nil {
+		return "", withoutPath(err)
+	}
+	defer func() { _ = file.Close() }()
+
+	contents, err := io.ReadAll(io.LimitReader(file, maxFileBytes+1))
+	if err != nil {
+		return "", withoutPath(err)
+	}
+	if len(contents) > maxFileBytes {
+		return "", errors.New("the file is larger than 1 MiB")
 	}
 
 	text := Clean(string(contents))
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return "", errors.New("no such file")
-	case errors.Is(err, fs.ErrPermission):
-		return "", errors.New("permission denied")
-	case err != nil:
-		return "", errors.New("cannot read the file")
-	case len(contents) > maxFileBytes:
-		return "", errors.New("the file is larger than 1 MiB")
-	case text == "":
+	if text == "" {
 		return "", errors.New("the file is empty")
 	}
-
 	return text, nil
+}
+
+func withoutPath(err error) error {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return errors.New("no such file")
+	case errors.Is(err, fs.ErrPermission):
+		return errors.New("permission denied")
+	default:
+		return errors.New("cannot read the file")
+	}
 }

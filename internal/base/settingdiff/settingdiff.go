@@ -75,29 +75,52 @@ func Mixes[T any](a, b T) iter.Seq[T] {
 	}
 }
 
-func (k Kind) compare(path string, old, next reflect.Value) (lost []string) {
-	_, whole := reflect.TypeAssert[fmt.Stringer](old)
+func (k Kind) compare(path string, old, next reflect.Value) []string {
+	if reflect.DeepEqual(old.Interface(), next.Interface()) {
+		return nil
+	}
+
+	var lost []string
 	switch {
-	case reflect.DeepEqual(old.Interface(), next.Interface()):
 	case old.Kind() == reflect.Slice:
 		return k.compareLists(path, old, next)
 	case old.Kind() == reflect.Map:
 		for _, key := range sortedKeys(old, next) {
-			lost = append(lost, k.compare(path+"."+key.String(), entryOf(old, key), entryOf(next, key))...)
+			entryPath := path + "." + key.String()
+			lost = append(lost, k.compare(entryPath, entryOf(old, key), entryOf(next, key))...)
 		}
-	case old.Kind() == reflect.Struct && !whole:
+	case hasFields(old):
 		for i := range old.NumField() {
-			lost = append(lost, k.compare(strings.TrimPrefix(path+"."+nameOf(old, i), "."), old.Field(i), next.Field(i))...)
+			fieldPath := strings.TrimPrefix(path+"."+nameOf(old, i), ".")
+			lost = append(lost, k.compare(fieldPath, old.Field(i), next.Field(i))...)
 		}
-	case k == Changed || (!old.IsZero() && (k == Replaced || next.IsZero())):
+	case k.isLoss(old, next):
 		return []string{path + ": " + format(old)}
 	}
 
 	return lost
 }
 
+// isLoss reports whether the difference between two unequal values counts.
+func (k Kind) isLoss(old, next reflect.Value) bool {
+	switch k {
+	case Changed:
+		return true
+	case Replaced:
+		return !old.IsZero()
+	default:
+		return !old.IsZero() && next.IsZero()
+	}
+}
+
+// hasFields reports whether v is compared and printed field by field. A struct with a String method counts as one value.
+func hasFields(v reflect.Value) bool {
+	_, isStringer := reflect.TypeAssert[fmt.Stringer](v)
+	return v.Kind() == reflect.Struct && !isStringer
+}
+
 // compareLists ignores the order. An entry that has no equal is compared with a new one for the same channel.
-func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string) {
+func (k Kind) compareLists(path string, old, next reflect.Value) []string {
 	var gone, added []reflect.Value
 	for _, v := range next.Seq2() {
 		added = append(added, v)
@@ -111,6 +134,7 @@ func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string)
 		}
 	}
 
+	var lost []string
 	for _, v := range gone {
 		channel, ok := channelOf(v)
 		i := slices.IndexFunc(added, func(a reflect.Value) bool {
@@ -123,7 +147,8 @@ func (k Kind) compareLists(path string, old, next reflect.Value) (lost []string)
 			continue
 		}
 
-		lost = append(lost, k.compare(strings.TrimSuffix(path+"."+channel, "."), v, added[i])...)
+		channelPath := strings.TrimSuffix(path+"."+channel, ".")
+		lost = append(lost, k.compare(channelPath, v, added[i])...)
 		added = slices.Delete(added, i, i+1)
 	}
 
@@ -162,7 +187,7 @@ func nameOf(v reflect.Value, field int) string {
 }
 
 func format(v reflect.Value) string {
-	if _, whole := reflect.TypeAssert[fmt.Stringer](v); whole || v.Kind() != reflect.Struct {
+	if !hasFields(v) {
 		return cmp.Or(fmt.Sprint(v), `""`)
 	}
 

@@ -8,12 +8,16 @@ import (
 
 // Closest returns the known name that name is most likely a misspelling of, or "". Differences in case do not count. A name
 // of 3 to 5 bytes may have one mistake, and a longer one two.
-func Closest(name string, known []string) (closest string) {
+func Closest(name string, known []string) string {
 	name = strings.ToLower(strings.TrimSpace(name))
-	least := min(len(name)/3, 2) + 1
+	maxMistakes := min(len(name)/3, 2)
+
+	closest := ""
+	least := maxMistakes + 1
 	for _, candidate := range known {
 		lower := strings.ToLower(candidate)
-		if max(len(name)-len(lower), len(lower)-len(name)) >= least {
+		lengthDifference := max(len(name)-len(lower), len(lower)-len(name))
+		if lengthDifference >= least {
 			continue
 		}
 

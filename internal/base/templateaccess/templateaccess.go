@@ -21,10 +21,19 @@ type Source struct {
 
 // NewSource returns a Source for [Of], [Files], [Unused], [Display] and [RenderItem].
 func NewSource(
-	r Renderer, files func() map[string][]string, unused func() []string,
-	display func(*Job) ([]byte, string, error), item func(*Item) ([]byte, error),
+	render Renderer,
+	files func() map[string][]string,
+	unused func() []string,
+	display func(*Job) ([]byte, string, error),
+	item func(*Item) ([]byte, error),
 ) Source {
-	return Source{r, files, unused, display, item}
+	return Source{
+		render:  render,
+		files:   files,
+		unused:  unused,
+		display: display,
+		item:    item,
+	}
 }
 
 func (s *Source) sampleSource() *Source { return s }
@@ -85,7 +94,10 @@ type Item struct {
 func RenderItem(set Set, item *Item) ([]byte, error) { return set.sampleSource().item(item) }
 
 // MissingFile is a channel of a category for which the category's template has no file in the default language.
-type MissingFile struct{ Category, Channel string }
+type MissingFile struct {
+	Category string
+	Channel  string
+}
 
 // Stem returns a channel as file names are compared, such as "push.ios".
 func Stem(channel string) string { return strings.ReplaceAll(strings.ToLower(channel), "_", "-") }

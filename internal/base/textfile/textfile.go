@@ -19,8 +19,11 @@ import (
 // Decode converts UTF-16 and UTF-32 to UTF-8. start is the first four bytes of r. Without a byte order mark, the first
 // character must be ASCII.
 func Decode(r io.Reader, start string) io.Reader {
+	if len(start) < 4 {
+		return r
+	}
+
 	switch {
-	case len(start) < 4:
 	case start == "\xff\xfe\x00\x00", start == "\x00\x00\xfe\xff":
 		return utf32.UTF32(utf32.LittleEndian, utf32.UseBOM).NewDecoder().Reader(r)
 	case strings.HasPrefix(start, "\xfe\xff"), start[0] == 0:
@@ -33,23 +36,26 @@ func Decode(r io.Reader, start string) io.Reader {
 
 // Object returns the JSON object in a file, as UTF-8 with the file's lines. Its errors start with name and a colon.
 func Object(name string, file []byte) ([]byte, error) {
-	text, err := io.ReadAll(Decode(bytes.NewReader(file), string(file[:min(len(file), 4)])))
+	start := string(file[:min(len(file), 4)])
+	text, err := io.ReadAll(Decode(bytes.NewReader(file), start))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
-
 	text = bytes.TrimLeft(text, "\uFEFF")
-	fail := func(offset int, rule string) ([]byte, error) { return nil, At(name, text, offset, rule) }
+
 	if !utf8.Valid(text) { // the bytes do not tell Windows-1252 from the code pages of other languages
-		return fail(bytes.IndexRune(text, utf8.RuneError), "must be saved as UTF-8, not in a code page such as Windows-1252")
+		offset := bytes.IndexRune(text, utf8.RuneError)
+		return nil, At(name, text, offset, "must be saved as UTF-8, not in a code page such as Windows-1252")
 	}
 	if isGarbled(text) {
-		return fail(bytes.IndexFunc(text, func(r rune) bool { return r >= utf8.RuneSelf }),
-			"has garbled text, such as Ã¤ for ä, because its UTF-8 was once read as Windows-1252")
+		offset := bytes.IndexFunc(text, func(r rune) bool { return r >= utf8.RuneSelf })
+		return nil, At(name, text, offset, "has garbled text, such as Ã¤ for ä, because its UTF-8 was once read as Windows-1252")
 	}
 
-	if broken, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(json.RawMessage))); ok {
-		return fail(max(int(broken.Offset)-1, 0), "must be valid JSON: "+broken.Error())
+	err = json.Unmarshal(text, new(json.RawMessage))
+	if syntaxErr, ok := errors.AsType[*json.SyntaxError](err); ok {
+		offset := max(int(syntaxErr.Offset)-1, 0)
+		return nil, At(name, text, offset, "must be valid JSON: "+syntaxErr.Error())
 	}
 	if bytes.TrimSpace(text)[0] != '{' {
 		return nil, fmt.Errorf("%s: must be a JSON object", name)
@@ -59,18 +65,27 @@ func Object(name string, file []byte) ([]byte, error) {
 
 // At returns an error that names the line of an offset in text.
 func At(name string, text []byte, offset int, rule string) error {
-	return fmt.Errorf("%s:%d: %s", name, bytes.Count(text[:offset], []byte("\n"))+1, rule)
+	line := bytes.Count(text[:offset], []byte("\n")) + 1
+	return fmt.Errorf("%s:%d: %s", name, line, rule)
 }
 
 // Members yields the members of a valid JSON object in their order, also those whose name is repeated.
 func Members(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		d := json.NewDecoder(bytes.NewReader(object))
-		for _, err := d.Token(); err == nil && d.More(); {
-			var value json.RawMessage
+		if _, err := d.Token(); err != nil { // the opening brace
+			return
+		}
+
+		for d.More() {
 			token, _ := d.Token()
 			name, _ := token.(string)
-			if d.Decode(&value) != nil || !yield(name, value) {
+
+			var value json.RawMessage
+			if err := d.Decode(&value); err != nil {
+				return
+			}
+			if !yield(name, value) {
 				return
 			}
 		}
@@ -81,12 +96,12 @@ func Members(object []byte) iter.Seq2[string, []byte] {
 func isGarbled(text []byte) bool {
 	var original []byte
 	for _, r := range string(text) {
-		b, ok := charmap.Windows1252.EncodeRune(r)
-		if r <= 0xff {
-			b = byte(r)
-			ok = true
+		if r <= 0xff { // Latin-1
+			original = append(original, byte(r))
+			continue
 		}
 
+		b, ok := charmap.Windows1252.EncodeRune(r)
 		if !ok {
 			return false
 		}
@@ -97,11 +112,15 @@ func isGarbled(text []byte) bool {
 	common := 0
 	rare := map[rune]bool{}
 	for _, r := range string(original) {
-		switch {
-		case r < utf8.RuneSelf:
-		case r < 0x180, 0x2010 <= r && r <= '€':
+		if r < utf8.RuneSelf {
+			continue
+		}
+
+		isLatin := r < 0x180
+		isPunctuation := 0x2010 <= r && r <= '€'
+		if isLatin || isPunctuation {
 			common++
-		default:
+		} else {
 			rare[r] = true
 		}
 	}

@@ -57,16 +57,18 @@ func Name(value string, maxBytes int) string {
 // Channel checks the name of a channel or category.
 func Channel(name string) string {
 	const rule = "must be 1 to 64 letters, digits, '_', '.' and '-', and start with a letter"
-	letter := func(b byte) bool { return b|0x20 >= 'a' && b|0x20 <= 'z' }
-	if len(name) == 0 || len(name) > maxChannelBytes || !letter(name[0]) {
+	if len(name) == 0 || len(name) > maxChannelBytes || !isLetter(name[0]) {
 		return rule
 	}
 
 	for i := range len(name) {
-		b := name[i]
-		if !letter(b) && (b < '0' || b > '9') && b != '_' && b != '.' && b != '-' {
+		c := name[i]
+		allowed := isLetter(c) || ('0' <= c && c <= '9') || c == '_' || c == '.' || c == '-'
+		if !allowed {
 			return rule
 		}
 	}
 	return ""
 }
+
+func isLetter(c byte) bool { return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') }

@@ -25,7 +25,9 @@ func (a *Alarm) Set(t time.Time) {
 	}
 
 	i, found := slices.BinarySearchFunc(a.times, t, time.Time.Compare)
-	if found || (i > 0 && t.Sub(a.times[i-1]) < alarmGrain) || (i < len(a.times) && a.times[i].Sub(t) < alarmGrain) {
+	nearPrevious := i > 0 && t.Sub(a.times[i-1]) < alarmGrain
+	nearNext := i < len(a.times) && a.times[i].Sub(t) < alarmGrain
+	if found || nearPrevious || nearNext {
 		return
 	}
 

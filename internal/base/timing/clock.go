@@ -22,17 +22,19 @@ type step struct {
 func (c *Clock) Step(by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.steps = append(c.steps, step{time.Now(), by})
+	c.steps = append(c.steps, step{at: time.Now(), by: by})
 }
 
 // Elapsed returns the larger of the monotonic and the wall clock difference. The monotonic clock may stop while the
 // machine is suspended, and the wall clock may be set back.
 func (c *Clock) Elapsed(from, to time.Time) time.Duration {
-	return max(to.Sub(from), to.Round(0).Sub(from.Round(0))+c.stepped(from, to))
+	monotonic := to.Sub(from)
+	wall := to.Round(0).Sub(from.Round(0)) + c.stepped(from, to) // Round(0) removes the monotonic reading
+	return max(monotonic, wall)
 }
 
 // stepped returns the sum of the simulated jumps between from and to.
-func (c *Clock) stepped(from, to time.Time) (by time.Duration) {
+func (c *Clock) stepped(from, to time.Time) time.Duration {
 	if c == nil {
 		return 0
 	}
@@ -40,10 +42,11 @@ func (c *Clock) stepped(from, to time.Time) (by time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	var total time.Duration
 	for _, s := range c.steps {
 		if s.at.After(from) && !s.at.After(to) {
-			by += s.by
+			total += s.by
 		}
 	}
-	return by
+	return total
 }

@@ -2,7 +2,6 @@ package timing
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -78,35 +77,58 @@ func ParseDateOrTime(text string) (t time.Time, hasClock, ok bool) {
 type timeParts map[string]string
 
 func (p timeParts) time() (time.Time, bool) {
-	month := time.Month(number(p["month"]))
-	hour := number(p["hour"])
-
-	for m := time.January; month == 0 && m <= time.December; m++ {
-		if abbreviates(p["month"], m.String()) {
-			month = m
-		}
+	hour, ok := p.hour()
+	if !ok {
+		return time.Time{}, false
 	}
-
-	if half := p["half"]; half != "" {
-		if hour < 1 || hour > 12 {
-			return time.Time{}, false
-		}
-
-		hour %= 12
-		if half == "PM" {
-			hour += 12
-		}
-	}
-
 	zone, ok := fixedZone(p["offset"])
+	if !ok {
+		return time.Time{}, false
+	}
+
+	month := p.month()
 	day := number(p["day"])
 	minute := number(p["minute"])
 	second := number(p["second"])
-	t := time.Date(number(p["year"]), month, day, hour, minute, second, number((p["fraction"] + "000000000")[:9]), zone)
+	nanosecond := number((p["fraction"] + "000000000")[:9])
+	t := time.Date(number(p["year"]), month, day, hour, minute, second, nanosecond, zone)
 
 	// time.Date turns 30 February into a day in March.
-	exists := slices.Equal([]int{int(t.Month()), t.Day(), t.Hour(), t.Minute(), t.Second()}, []int{int(month), day, hour, minute, second})
-	return t, ok && exists && (p["weekday"] == "" || abbreviates(p["weekday"], t.Weekday().String()))
+	dateExists := t.Month() == month && t.Day() == day
+	clockExists := t.Hour() == hour && t.Minute() == minute && t.Second() == second
+	weekdayAgrees := p["weekday"] == "" || abbreviates(p["weekday"], t.Weekday().String())
+	return t, dateExists && clockExists && weekdayAgrees
+}
+
+// month returns 0 for an unknown name.
+func (p timeParts) month() time.Month {
+	if n := number(p["month"]); n != 0 {
+		return time.Month(n)
+	}
+
+	for month := time.January; month <= time.December; month++ {
+		if abbreviates(p["month"], month.String()) {
+			return month
+		}
+	}
+	return 0
+}
+
+// hour returns the hour on a 24-hour clock.
+func (p timeParts) hour() (int, bool) {
+	hour := number(p["hour"])
+	if p["half"] == "" {
+		return hour, true
+	}
+	if hour < 1 || hour > 12 {
+		return 0, false
+	}
+
+	hour %= 12
+	if p["half"] == "PM" {
+		hour += 12
+	}
+	return hour, true
 }
 
 func abbreviates(word, name string) bool { return strings.HasPrefix(strings.ToUpper(name), word) }
@@ -115,7 +137,7 @@ func abbreviates(word, name string) bool { return strings.HasPrefix(strings.ToUp
 func fixedZone(offset string) (*time.Location, bool) {
 	offset = cmp.Or(offset, "+00")
 	digits := strings.ReplaceAll(offset[1:], ":", "")
-	digits = strings.Repeat("0", len(digits)%2) + digits + "0000"
+	digits = strings.Repeat("0", len(digits)%2) + digits + "0000" // pads "530" to at least "053000"
 	hours := number(digits[:2])
 	minutes := number(digits[2:4])
 	seconds := number(digits[4:6])

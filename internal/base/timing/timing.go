@@ -29,7 +29,13 @@ func Backoff(n int, random float64) time.Duration {
 
 // BackoffTo is Backoff up to a limit.
 func BackoffTo(limit time.Duration, n int, random float64) time.Duration {
-	d := min(100*time.Millisecond<<min(max(n-1, 0), 20), limit)
+	const (
+		initial      = 100 * time.Millisecond
+		maxDoublings = 20
+	)
+
+	doublings := min(max(n-1, 0), maxDoublings)
+	d := min(initial<<doublings, limit)
 	return d/2 + time.Duration(random*float64(d)/2)
 }
 
@@ -97,20 +103,29 @@ func (f *FullLook) Next() time.Time { return f.last.Add((fullLookShare - 1) * f.
 // A timeout looks the same for a slow scan and a dead connection. A failed scan therefore counts as slow only if the previous
 // one failed too, and the claims from the cursor in between succeeded.
 func (f *FullLook) Record(sent time.Time, full bool, err error) {
-	switch {
-	case full && (err == nil || f.failed):
-		f.last = time.Now()
-		f.took = time.Since(sent)
-		f.failed = err != nil
-		f.untested = err != nil
-	case full:
-		f.last = time.Now()
+	failed := err != nil
+	if !full {
+		f.recordFromCursor(failed)
+		return
+	}
+
+	f.last = time.Now()
+	f.took = time.Since(sent)
+	if failed && !f.failed { // the connection may be dead
 		f.took = 0
-		f.failed = true
-		f.untested = true
-	case err == nil:
+	}
+
+	f.failed = failed
+	f.untested = failed
+}
+
+func (f *FullLook) recordFromCursor(failed bool) {
+	if !failed {
 		f.untested = false
-	case f.failed:
+		return
+	}
+
+	if f.failed { // other claims fail too, so the scan was not to blame
 		f.took = 0
 		f.failed = false
 	}

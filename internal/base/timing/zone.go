@@ -19,8 +19,11 @@ func Zone(name string) *time.Location {
 	zones.Lock()
 	defer zones.Unlock()
 
-	if zone := zones.byName[name]; zone != nil || name == "Local" || !zoneName.MatchString(name) {
+	if zone := zones.byName[name]; zone != nil {
 		return zone
+	}
+	if name == "Local" || !zoneName.MatchString(name) {
+		return nil
 	}
 
 	zone, err := time.LoadLocation(name)

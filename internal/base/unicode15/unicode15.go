@@ -51,7 +51,8 @@ func NFC(text string) string {
 		}
 
 		_, size := utf8.DecodeRuneInString(text[i:])
-		done = append(append(done, norm.NFC.String(text[:i])...), text[i:i+size]...)
+		done = append(done, norm.NFC.String(text[:i])...)
+		done = append(done, text[i:i+size]...)
 		text = text[i+size:]
 	}
 }
