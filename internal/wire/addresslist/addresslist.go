@@ -16,9 +16,10 @@ func Split(s string) iter.Seq[string] {
 			switch c := s[i]; {
 			case c == '"':
 				quoted = !quoted
-			case quoted && c == '\\':
-				i++
 			case quoted:
+				if c == '\\' {
+					i++
+				}
 			case c == '@':
 				complete = complete || (i > 0 && s[i-1] != ' ') // "Ann @ Shop" is a name
 			case complete && (c == ',' || c == ';'):

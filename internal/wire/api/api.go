@@ -35,15 +35,17 @@ func (t Text) MarshalJSON() ([]byte, error) {
 	var quoted bytes.Buffer
 	encoder := json.NewEncoder(&quoted)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(string(t))
-	return bytes.TrimSpace(quoted.Bytes()), err
+	if err := encoder.Encode(string(t)); err != nil {
+		return nil, err
+	}
+	return bytes.TrimSpace(quoted.Bytes()), nil
 }
 
 // Time is a time in a response: UTC, with the database's microsecond precision. The zero time is null.
 type Time struct{ time.Time }
 
 // At returns t as a Time.
-func At(t time.Time) Time { return Time{t} }
+func At(t time.Time) Time { return Time{Time: t} }
 
 // MarshalJSON implements json.Marshaler.
 func (t Time) MarshalJSON() ([]byte, error) {

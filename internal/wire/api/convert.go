@@ -15,7 +15,8 @@ import (
 // convert fills each field of Body from the source's field with the same name, unless it has the tag copy:"-". Fields
 // that only the source has are left out. A missing or incompatible source field panics on every call, so that any test
 // of the body finds it.
-func convert[Body, Source any](source *Source) (body Body) {
+func convert[Body, Source any](source *Source) Body {
+	var body Body
 	to := reflect.ValueOf(&body).Elem()
 	from := reflect.ValueOf(source).Elem()
 	for _, f := range matchingFields(to.Type(), from.Type()) {
@@ -44,17 +45,21 @@ func assign(to, from reflect.Value) {
 }
 
 // fieldPair holds the indexes of a field in a body and in its source.
-type fieldPair struct{ to, from int }
+type fieldPair struct {
+	to   int
+	from int
+}
 
 // fieldPairs caches matchingFields, because every response with a job needs it.
 var fieldPairs sync.Map // [2]reflect.Type to []fieldPair
 
-func matchingFields(body, source reflect.Type) (pairs []fieldPair) {
+func matchingFields(body, source reflect.Type) []fieldPair {
 	key := [2]reflect.Type{body, source}
 	if cached, ok := fieldPairs.Load(key); ok {
 		return cached.([]fieldPair)
 	}
 
+	var pairs []fieldPair
 	for to := range body.Fields() {
 		if !to.IsExported() || to.Tag.Get("copy") == "-" {
 			continue
@@ -64,7 +69,7 @@ func matchingFields(body, source reflect.Type) (pairs []fieldPair) {
 		if !ok || len(from.Index) != 1 {
 			panic(fmt.Sprintf("api: %s does not declare the field %s", source, to.Name))
 		}
-		pairs = append(pairs, fieldPair{to.Index[0], from.Index[0]})
+		pairs = append(pairs, fieldPair{to: to.Index[0], from: from.Index[0]})
 	}
 
 	fieldPairs.Store(key, pairs)

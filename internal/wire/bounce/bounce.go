@@ -67,7 +67,10 @@ type patterns struct {
 	supposition *regexp.Regexp
 
 	// These count only against a stated hard bounce that has no evidence.
-	likelyOtherCause, refusal, recipient, blocklistURL *regexp.Regexp
+	likelyOtherCause *regexp.Regexp
+	refusal          *regexp.Regexp
+	recipient        *regexp.Regexp
+	blocklistURL     *regexp.Regexp
 
 	// likelyDead confirms a stated hard bounce, but is too weak to infer one.
 	likelyDead *regexp.Regexp
@@ -98,19 +101,31 @@ var compiled = sync.OnceValue(func() patterns {
 })
 
 // Failure is a mail server's reason for not delivering a message. Any field may be empty.
-type Failure struct{ Status, Diagnostic, Server string }
+type Failure struct {
+	Status     string
+	Diagnostic string
+	Server     string
+}
 
 // text returns the diagnostic on one line, in lower case.
 func (f Failure) text() string {
-	return strings.ToLower(strings.Join(strings.Fields(f.Diagnostic[:min(len(f.Diagnostic), maxDiagnosticBytes)]), " "))
+	start := f.Diagnostic[:min(len(f.Diagnostic), maxDiagnosticBytes)]
+	line := strings.Join(strings.Fields(start), " ")
+	return strings.ToLower(line)
 }
 
 // Code returns the most specific enhanced status code, or "". The destination's own reply takes precedence over a relay's
 // summary.
-func (f Failure) Code() (code string) {
-	for _, match := range compiled().enhancedCode.FindAllStringSubmatch(f.text()+"  "+f.Status, 10) {
-		if code == "" || strings.HasSuffix(code, ".0.0") || (code == "5.1.0" && match[1] != "5.0.0") {
-			code = match[1]
+func (f Failure) Code() string {
+	const maxCodes = 10
+	matches := compiled().enhancedCode.FindAllStringSubmatch(f.text()+"  "+f.Status, maxCodes)
+
+	code := ""
+	for _, match := range matches {
+		next := match[1]
+		isVague := code == "" || strings.HasSuffix(code, ".0.0")
+		if isVague || (code == "5.1.0" && next != "5.0.0") {
+			code = next
 		}
 	}
 	return code
@@ -126,33 +141,52 @@ var misused = []string{"5.4.1", "5.5.1", "5.5.4", "5.7.1"}
 // file states that the bounce is hard, it is enough that nothing indicates another cause. Vendors use that term for blocks
 // too, and wrongly suppressing an address does more harm than a second bounce.
 func (f Failure) Hard(statedHard bool) bool {
+	if strings.HasPrefix(f.Status, "4") {
+		return false
+	}
+
 	p := compiled()
 	text := f.text()
 	code := f.Code()
 	words := p.name.ReplaceAllString(text, "")
 
+	// This evidence decides on its own.
 	switch {
-	case strings.HasPrefix(f.Status, "4"):
-		return false
-	case code == "5.4.1" && (strings.Contains(words, "recipient address rejected: access denied") ||
-		strings.Contains(words, "all recipient addresses rejected : access denied")):
-		return true // how Microsoft 365 rejects an address that is not in the directory
+	case isDirectoryRejection(code, words):
+		return true
 	case p.otherCause.MatchString(words):
 		return false
 	case p.providerReply.MatchString(text):
 		return true
 	case p.gmxServer.MatchString(f.Server) && strings.HasSuffix(text, "550 requested action not taken: mailbox unavailable"):
 		return true // GMX and WEB.DE add a line for every other cause
-	case code == "5.1.1", code == "5.1.6", code == "5.1.10",
-		code == "5.2.1" && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
+	case code == "5.1.1", code == "5.1.6", code == "5.1.10":
 		return true
-	case p.unknownUser.MatchString(p.supposition.ReplaceAllString(words, "")) && !p.unknownDomain.MatchString(words), statedHard && p.likelyDead.MatchString(words):
-		return slices.Contains(inconclusive, code) || (statedHard && slices.Contains(misused, code))
-	case !statedHard || !slices.Contains(inconclusive, code):
-		return false
+	case code == "5.2.1" && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
+		return true
 	}
 
+	// Words about a dead address count unless the code contradicts them.
+	statements := p.supposition.ReplaceAllString(words, "")
+	unknownUser := p.unknownUser.MatchString(statements) && !p.unknownDomain.MatchString(words)
+	if unknownUser || (statedHard && p.likelyDead.MatchString(words)) {
+		return slices.Contains(inconclusive, code) || (statedHard && slices.Contains(misused, code))
+	}
+
+	// Without evidence, only a stated hard bounce counts, and any hint of another cause outweighs it.
+	if !statedHard || !slices.Contains(inconclusive, code) {
+		return false
+	}
 	refusesMessage := p.refusal.MatchString(words) && !p.recipient.MatchString(words)
 	likelyOther := p.likelyOtherCause.MatchString(words) || p.likelyOtherCause.MatchString(f.Status)
 	return !refusesMessage && !likelyOther && !p.blocklistURL.MatchString(text)
+}
+
+// isDirectoryRejection recognizes how Microsoft 365 rejects an address that is not in the directory.
+func isDirectoryRejection(code, words string) bool {
+	if code != "5.4.1" {
+		return false
+	}
+	return strings.Contains(words, "recipient address rejected: access denied") ||
+		strings.Contains(words, "all recipient addresses rejected : access denied")
 }

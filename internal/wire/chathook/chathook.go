@@ -67,10 +67,12 @@ var services = map[string]Service{
 
 // OfHost returns the service that owns a host, so that nobody else can point it at a private address.
 func OfHost(host string) Service {
-	for host = strings.ToLower(strings.TrimSuffix(host, ".")); host != ""; _, host, _ = strings.Cut(host, ".") {
-		if service := services[host]; service != Other {
+	domain := strings.ToLower(strings.TrimSuffix(host, "."))
+	for domain != "" {
+		if service := services[domain]; service != Other {
 			return service
 		}
+		_, domain, _ = strings.Cut(domain, ".")
 	}
 	return Other
 }

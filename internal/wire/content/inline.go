@@ -10,7 +10,7 @@ func Inline(payload Parsed) *Packed {
 
 	for _, text := range payload.texts {
 		packed.Texts = append(packed.Texts, string(text))
-		packed.Bytes = packed.Bytes + len(text)
+		packed.Bytes += len(text)
 	}
 	return packed
 }

@@ -37,7 +37,10 @@ func Hash(tenant string, data []byte) string {
 // Decode parses a stored manifest.
 func Decode(stored []byte) (Manifest, error) {
 	var m Manifest
-	if json.Unmarshal(stored, &m) != nil || m.Bytes < 1 || m.Bytes > MaxBytes || len(m.Texts) != len(m.Contents)+1 {
+	if err := json.Unmarshal(stored, &m); err != nil {
+		return Manifest{}, ErrMissing
+	}
+	if m.Bytes < 1 || m.Bytes > MaxBytes || len(m.Texts) != len(m.Contents)+1 {
 		return Manifest{}, ErrMissing
 	}
 	return m, nil
@@ -56,7 +59,8 @@ func (m *Manifest) Encode() []byte {
 func (m *Manifest) Unpack(contents Set) ([]byte, error) {
 	payload := append(make([]byte, 0, m.Bytes), m.Texts[0]...)
 	for i, hash := range m.Contents {
-		payload = append(append(payload, contents[hash]...), m.Texts[i+1]...)
+		payload = append(payload, contents[hash]...)
+		payload = append(payload, m.Texts[i+1]...)
 	}
 
 	if len(payload) != m.Bytes {

@@ -26,7 +26,9 @@ func HasReference(payload []byte) bool { return findReference(payload) >= 0 }
 // unescaped quote before a dollar sign can only open a string, so text within a string never matches.
 func findReference(payload []byte) int {
 	const name = member + `"`
-	for from := 0; ; {
+
+	from := 0
+	for {
 		i := bytes.Index(payload[from:], []byte(name))
 		if i < 0 {
 			return -1
@@ -38,7 +40,8 @@ func findReference(payload []byte) int {
 		after := bytes.TrimLeft(payload[from:], whitespace)
 
 		last := len(before) - 1
-		if quoted && last >= 0 && (before[last] == '{' || before[last] == ',') && bytes.HasPrefix(after, []byte(":")) {
+		startsMember := last >= 0 && (before[last] == '{' || before[last] == ',')
+		if quoted && startsMember && bytes.HasPrefix(after, []byte(":")) {
 			return last
 		}
 	}
@@ -60,14 +63,14 @@ func Parse(payload []byte) (Parsed, error) {
 	var text []byte
 	for at := findReference(payload); at >= 0; at = findReference(payload) {
 		value, size := onlyMember(payload[at:], member)
-		var items []json.RawMessage
-		if _, single := unquote(value); single {
-			items = append(items, value)
-		} else if json.Unmarshal(value, &items) != nil || len(items) == 0 {
+		items := referenceItems(value)
+		if len(items) == 0 {
 			return Parsed{}, errMalformed
 		}
 
-		text = append(append(text, payload[:at]...), '"')
+		// The reference's object becomes one string.
+		text = append(text, payload[:at]...)
+		text = append(text, '"')
 		for _, item := range items {
 			if id, ok := unquote(item); ok && isHash(string(id)) {
 				p.texts = append(p.texts, text)
@@ -93,8 +96,22 @@ func Parse(payload []byte) (Parsed, error) {
 		payload = payload[at+size:]
 	}
 
-	p.texts = append(p.texts, append(text, payload...))
+	text = append(text, payload...)
+	p.texts = append(p.texts, text)
 	return p, nil
+}
+
+// referenceItems returns the elements of an array, or a string as the only item. Any other value has none.
+func referenceItems(value json.RawMessage) []json.RawMessage {
+	if _, isString := unquote(value); isString {
+		return []json.RawMessage{value}
+	}
+
+	var items []json.RawMessage
+	if err := json.Unmarshal(value, &items); err != nil {
+		return nil
+	}
+	return items
 }
 
 // onlyMember reads the object at the start of data, and returns its only member and the object's size. The value is nil
@@ -102,7 +119,10 @@ func Parse(payload []byte) (Parsed, error) {
 func onlyMember(data []byte, name string) (value json.RawMessage, size int) {
 	var object map[string]json.RawMessage
 	decoder := json.NewDecoder(bytes.NewReader(data))
-	if decoder.Decode(&object) != nil || len(object) != 1 {
+	if err := decoder.Decode(&object); err != nil {
+		return nil, 0
+	}
+	if len(object) != 1 {
 		return nil, 0
 	}
 	return object[name], int(decoder.InputOffset())

@@ -54,9 +54,9 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 	}
 
 	var pieces [][]byte
-	start := 0
-	end := 0
-	run := 0
+	start := 0 // of the text that is in no piece yet
+	run := 0   // the start of the latest matching chunks
+	end := 0   // of the current chunk
 
 	for i, c := range chunks {
 		end += c.size
@@ -123,20 +123,26 @@ var seed = maphash.MakeSeed()
 // so an insertion changes only nearby chunks.
 func chunksOf(text []byte) []chunk {
 	const (
-		minChunk   = 8
-		multiplier = 0x9e3779b97f4a7c15 // Fibonacci hashing
+		minChunk     = 8
+		multiplier   = 0x9e3779b97f4a7c15 // Fibonacci hashing
+		boundaryBits = 5                  // one position in 32 is a boundary
 	)
 
 	chunks := make([]chunk, 0, len(text)/32)
 	var window uint64
 	start := 0
 	for i, b := range text {
-		if (window*multiplier)>>59 == 0 && i-start >= minChunk && utf8.RuneStart(b) {
-			chunks = append(chunks, chunk{maphash.Bytes(seed, text[start:i]), i - start})
+		isBoundary := (window*multiplier)>>(64-boundaryBits) == 0
+		if isBoundary && i-start >= minChunk && utf8.RuneStart(b) {
+			chunks = append(chunks, newChunk(text[start:i]))
 			start = i
 		}
 		window = window<<8 | uint64(b)
 	}
 
-	return append(chunks, chunk{maphash.Bytes(seed, text[start:]), len(text) - start})
+	return append(chunks, newChunk(text[start:]))
+}
+
+func newChunk(text []byte) chunk {
+	return chunk{hash: maphash.Bytes(seed, text), size: len(text)}
 }

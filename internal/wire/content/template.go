@@ -61,11 +61,14 @@ type Choice struct {
 
 // SetChoice marks the digest that is being prepared, if any.
 func SetChoice(ctx context.Context, c *Choice) {
-	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.choice = c
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok {
+		return
 	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.choice = c
 }
 
 // ChoiceOf returns the value of [SetChoice], or nil.
@@ -91,14 +94,18 @@ type Omission struct {
 
 // Omit records why an item was removed from the digest that is being prepared, if any.
 func Omit(ctx context.Context, item uuid.UUID, why Omission) {
-	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if w.omitted == nil {
-			w.omitted = map[uuid.UUID]Omission{}
-		}
-		w.omitted[item] = why
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok {
+		return
 	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if w.omitted == nil {
+		w.omitted = map[uuid.UUID]Omission{}
+	}
+	w.omitted[item] = why
 }
 
 // Omitted returns the value of [Omit] for an item.
@@ -124,20 +131,26 @@ func (w *Warnings) String() string {
 
 // Warn adds a warning to the job that is being prepared, if any. It must contain nothing from the payload.
 func Warn(ctx context.Context, text string) {
-	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.text = strings.TrimPrefix(w.text+"; "+text, "; ")
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok {
+		return
 	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.text = strings.TrimPrefix(w.text+"; "+text, "; ")
 }
 
 // SetVersion records the version of the templates that rendered the job that is being prepared, if any.
 func SetVersion(ctx context.Context, version string) {
-	if w, ok := ctx.Value(warningsKey{}).(*Warnings); ok && version != "" {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.version = cmp.Or(w.version, version) // a second hook sees a payload that is already rendered
+	w, ok := ctx.Value(warningsKey{}).(*Warnings)
+	if !ok || version == "" {
+		return
 	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.version = cmp.Or(w.version, version) // a second hook sees a payload that is already rendered
 }
 
 // Version returns the value of [SetVersion], or "".
@@ -203,23 +216,38 @@ type User struct {
 func WithTemplate(others, reference []byte, u User) []byte {
 	user, _ := json.Marshal(u) // strings cannot fail
 	payload := make([]byte, 0, len(others)+len(reference)+len(user)+len(TemplateMember+`,"":,"user":`))
-	payload = strictjson.AppendMember(append(payload, others...), TemplateMember, reference)
-	return append(strictjson.AppendMember(payload[:len(payload)-1], "user", user), '}')
+	payload = append(payload, others...)
+	payload = strictjson.AppendMember(payload, TemplateMember, reference)
+
+	// Without the outer closing brace, the user becomes a member of the reference.
+	payload = strictjson.AppendMember(payload[:len(payload)-1], "user", user)
+	return append(payload, '}')
 }
 
 // CutUser splits a result of [WithTemplate] into the start that all users have in common, and the user as valid JSON. It returns
 // a payload with another ending whole.
 func CutUser(payload []byte) (common, user []byte) {
-	const member, maxBytes = `,"user":`, 4096
+	const (
+		member   = `,"user":`
+		maxBytes = 4096
+	)
+
 	rest, closed := bytes.CutSuffix(payload, []byte("}}"))
-	from := max(len(rest)-maxBytes, 0)
-	if i := bytes.LastIndex(rest[from:], []byte(member+"{")); closed && i >= 0 {
-		user = rest[from+i+len(member):]
-		if strictjson.Check(user, strictjson.Limits{}) == nil {
-			return payload[:from+i], user
-		}
+	if !closed {
+		return payload, nil
 	}
-	return payload, nil
+
+	from := max(len(rest)-maxBytes, 0)
+	i := bytes.LastIndex(rest[from:], []byte(member+"{"))
+	if i < 0 {
+		return payload, nil
+	}
+
+	user = rest[from+i+len(member):]
+	if err := strictjson.Check(user, strictjson.Limits{}); err != nil {
+		return payload, nil
+	}
+	return payload[:from+i], user
 }
 
 // ReplaceUser returns a result of [WithTemplate] for another user.
@@ -270,7 +298,9 @@ func mayEscapeMember(payload []byte) bool {
 		if len(rest) < 2 {
 			return false
 		}
-		if rest[0] == '6' || rest[0] == '7' || string(rest[:2]) == "24" || string(rest[:2]) == "54" {
+
+		mayBeLowerCase := rest[0] == '6' || rest[0] == '7'
+		if mayBeLowerCase || string(rest[:2]) == "24" || string(rest[:2]) == "54" { // $ and T
 			return true
 		}
 		payload = rest

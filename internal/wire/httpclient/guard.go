@@ -86,8 +86,15 @@ func (g Guard) Allows(addr netip.Addr) bool {
 
 // Control is a net.Dialer hook that checks each resolved address before connecting, which defeats DNS rebinding.
 func (g Guard) Control(_ context.Context, network, address string, _ syscall.RawConn) error {
+	if network != "tcp4" && network != "tcp6" {
+		return ErrAddress
+	}
+
 	to, err := netip.ParseAddrPort(address)
-	if err != nil || (network != "tcp4" && network != "tcp6") || !g.Allows(to.Addr()) {
+	if err != nil {
+		return ErrAddress
+	}
+	if !g.Allows(to.Addr()) {
 		return ErrAddress
 	}
 	return nil

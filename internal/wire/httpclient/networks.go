@@ -6,15 +6,20 @@ import (
 	"strings"
 )
 
+var errNetworks = errors.New("must be a comma-separated list of CIDR ranges without spaces, such as 10.0.0.0/8")
+
 // ParseNetworks parses a comma-separated list of CIDR ranges for Guard.Allow.
 func ParseNetworks(text string) ([]netip.Prefix, error) {
-	var found []netip.Prefix
+	var prefixes []netip.Prefix
 	for part := range strings.SplitSeq(text, ",") {
 		prefix, err := netip.ParsePrefix(part)
-		if err != nil || prefix.Addr().Is4In6() || prefix != prefix.Masked() {
-			return nil, errors.New("must be a comma-separated list of CIDR ranges without spaces, such as 10.0.0.0/8")
+		if err != nil {
+			return nil, errNetworks
 		}
-		found = append(found, prefix)
+		if prefix.Addr().Is4In6() || prefix != prefix.Masked() {
+			return nil, errNetworks
+		}
+		prefixes = append(prefixes, prefix)
 	}
-	return found, nil
+	return prefixes, nil
 }

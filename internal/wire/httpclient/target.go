@@ -66,10 +66,13 @@ var Anywhere = Guard{Allow: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), n
 // SecureTarget is like Target, but requires TLS except on loopback.
 func (g Guard) SecureTarget(rawURL string) (target *url.URL, rule string) {
 	u, rule := g.Target(rawURL)
-	if rule == "" && u.Scheme != "https" && !IsLoopback(u.Hostname()) {
+	if rule != "" {
+		return nil, rule
+	}
+	if u.Scheme != "https" && !IsLoopback(u.Hostname()) {
 		return nil, "must begin with https://"
 	}
-	return u, rule
+	return u, ""
 }
 
 func validPort(u *url.URL) bool {
@@ -77,7 +80,10 @@ func validPort(u *url.URL) bool {
 		return !strings.HasSuffix(u.Host, ":")
 	}
 	port, err := strconv.ParseUint(u.Port(), 10, 16)
-	return err == nil && !slices.Contains(badPorts, uint16(port))
+	if err != nil {
+		return false
+	}
+	return !slices.Contains(badPorts, uint16(port))
 }
 
 func (g Guard) brokenHostRule(host string) string {
@@ -117,21 +123,10 @@ func (g Guard) brokenHostRule(host string) string {
 
 // isNumber reports whether a host with this last label is an IP address according to the URL standard.
 func isNumber(label string) bool {
-	digits := label
-	base := 10
-	if rest, ok := strings.CutPrefix(label, "0x"); ok {
-		digits = rest
-		base = 16
+	if digits, isHex := strings.CutPrefix(label, "0x"); isHex {
+		return strings.Trim(digits, "0123456789abcdefABCDEF") == ""
 	}
-
-	if digits == "" {
-		return true
-	}
-
-	return strings.IndexFunc(digits, func(r rune) bool {
-		_, err := strconv.ParseUint(string(r), base, 8)
-		return err != nil
-	}) < 0
+	return strings.Trim(label, "0123456789") == ""
 }
 
 // IsLoopback reports whether host is localhost or a loopback address.

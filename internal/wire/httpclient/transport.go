@@ -54,32 +54,42 @@ func IsMisconfigured(err error) bool {
 }
 
 // Send makes one round trip without following redirects. sent reports whether the server may have received the request.
-func Send(ctx context.Context, t http.RoundTripper, req *http.Request) (_ *http.Response, sent bool, _ error) {
+func Send(ctx context.Context, t http.RoundTripper, req *http.Request) (response *http.Response, sent bool, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, false, err
 	}
 
 	if _, standard := t.(*http.Transport); standard {
 		var tracker SendTracker
-		response, err := t.RoundTrip(req.WithContext(tracker.Watch(ctx)))
+		response, err = t.RoundTrip(req.WithContext(tracker.Watch(ctx)))
 		return response, tracker.Begun(), err
 	}
 
 	// Other transports may retry or ignore the trace, so the request counts as sent unless there is evidence against it.
 	var traced, connected atomic.Bool
-	response, err := t.RoundTrip(req.WithContext(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { traced.Store(true) },
 		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
-	})))
-	if err == nil && response.Body == nil { // http.Client tolerates this too
-		response.Body = http.NoBody
+	})
+
+	response, err = t.RoundTrip(req.WithContext(ctx))
+	sent = connected.Load() || (!traced.Load() && !isDialError(err))
+	if err != nil {
+		return response, sent, err
 	}
 
-	return response, connected.Load() || (!traced.Load() && !isDialError(err)), err
+	if response.Body == nil { // http.Client tolerates this too
+		response.Body = http.NoBody
+	}
+	return response, sent, nil
 }
 
 func isDialError(err error) bool {
-	var operation *net.OpError
 	var lookup *net.DNSError
-	return errors.As(err, &lookup) || (errors.As(err, &operation) && (operation.Op == "dial" || operation.Op == "proxyconnect"))
+	if errors.As(err, &lookup) {
+		return true
+	}
+
+	var operation *net.OpError
+	return errors.As(err, &operation) && (operation.Op == "dial" || operation.Op == "proxyconnect")
 }

@@ -116,7 +116,8 @@ func (e *Event) AboutUsers() bool {
 
 // Hashes returns e's keyed hashes, except those of notices and groups, which have another form.
 func (e *Event) Hashes() []string {
-	return slices.DeleteFunc(append([]string{e.TenantHash, e.UserHash, e.ProfileHash}, e.AddressHashes...), func(h string) bool { return h == "" })
+	hashes := append([]string{e.TenantHash, e.UserHash, e.ProfileHash}, e.AddressHashes...)
+	return slices.DeleteFunc(hashes, func(hash string) bool { return hash == "" })
 }
 
 // History is the content of one or more inputs.
@@ -132,12 +133,14 @@ type History struct {
 // each contact, because a replay cannot undo a removal.
 func (h *History) Sort() {
 	slices.SortFunc(h.Events, func(a, b Event) int {
-		x := a.Subject()
-		y := b.Subject()
-		return cmp.Or(bytes.Compare(x[:], y[:]), a.At.Compare(b.At), bytes.Compare(a.ID[:], b.ID[:]))
+		return cmp.Or(
+			compareIDs(a.Subject(), b.Subject()),
+			a.At.Compare(b.At),
+			compareIDs(a.ID, b.ID),
+		)
 	})
-
 	h.Events = slices.CompactFunc(h.Events, func(a, b Event) bool { return a.ID == b.ID && a.ID != uuid.Nil })
+
 	last := map[contactKey]uuid.UUID{}
 	for i := range h.Events {
 		switch e := &h.Events[i]; e.Type {
@@ -153,13 +156,20 @@ func (h *History) Sort() {
 	h.Ignored += before - len(h.Events)
 }
 
-type contactKey struct{ tenant, channel, hash, owner string }
+func compareIDs(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) }
+
+type contactKey struct {
+	tenant  string
+	channel string
+	hash    string
+	owner   string
+}
 
 func (e *Event) contact() contactKey {
 	if e.Device {
-		return contactKey{e.Tenant, Family(e.Channel), e.AddressHashes[0], ""}
+		return contactKey{tenant: e.Tenant, channel: Family(e.Channel), hash: e.AddressHashes[0]}
 	}
-	return contactKey{e.Tenant, e.Channel, e.AddressHashes[0], e.ProfileHash}
+	return contactKey{tenant: e.Tenant, channel: e.Channel, hash: e.AddressHashes[0], owner: e.ProfileHash}
 }
 
 // Family returns a channel without its subchannel. A device token is the same in the whole family.
@@ -183,73 +193,106 @@ const (
 
 // Read adds one input, which is a sequence of JSON values or of lines. Its errors never quote the input.
 func (h *History) Read(r io.Reader, vendorLog bool) error {
-	text, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
-	switch {
-	case err != nil:
-		return fmt.Errorf("could not be read: %w", err)
-	case len(text) > maxBytes:
-		return errors.New("must be at most 256 MiB")
-	case bytes.IndexByte(text, 0) >= 0:
-		return errors.New("must be uncompressed UTF-8 text")
+	text, err := readText(r)
+	if err != nil {
+		return err
 	}
 
-	text = bytes.ReplaceAll(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
-	text = bytes.ReplaceAll(text, []byte("\r"), []byte("\n"))
 	log := newLogReader(h)
-	for rest := text; ; {
-		trimmed := bytes.TrimLeftFunc(rest, unicode.IsSpace)
-		if len(trimmed) == 0 {
-			break
-		}
+	addNext := h.addNextEvents
+	if vendorLog {
+		addNext = log.addNextRecord
+	}
 
-		blank := rest[:len(rest)-len(trimmed)]
-		rest = rest[bytes.LastIndexByte(blank, '\n')+1:] // a leading tab can be an empty cell
-		record, _, _ := bytes.Cut(trimmed, []byte("\n"))
-		isJSON := jsonStart.Match(record[:min(len(record), 32)])
-		if isJSON {
-			var value json.RawMessage
-			if json.NewDecoder(bytes.NewReader(trimmed)).Decode(&value) != nil {
-				err = errors.New("must be complete JSON")
-			}
-			record = value
-		}
-
-		after := trimmed[len(record):]
-		switch {
-		case err != nil:
-		case !vendorLog:
-			err = h.count(h.addEvents, record, 0)
-		case isJSON:
-			err = log.addJSON(record, 0)
-		default:
-			after, err = log.addRow(rest)
-		}
+	rest := skipBlankLines(text)
+	for len(rest) > 0 {
+		after, err := addNext(rest)
 		if err != nil {
-			return fmt.Errorf("%w (line %d)", err, 1+bytes.Count(text[:len(text)-len(rest)], []byte("\n")))
+			line := 1 + bytes.Count(text[:len(text)-len(rest)], []byte("\n"))
+			return fmt.Errorf("%w (line %d)", err, line)
 		}
-
-		rest = after
+		rest = skipBlankLines(after)
 	}
 
 	log.finish()
 	return nil
 }
 
+// readText returns an input without its byte order mark, and with "\n" for every line break.
+func readText(r io.Reader) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxBytes+1))
+	if err != nil {
+		return nil, fmt.Errorf("could not be read: %w", err)
+	}
+	if len(text) > maxBytes {
+		return nil, errors.New("must be at most 256 MiB")
+	}
+	if bytes.IndexByte(text, 0) >= 0 {
+		return nil, errors.New("must be uncompressed UTF-8 text")
+	}
+
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n"))
+	return bytes.ReplaceAll(text, []byte("\r"), []byte("\n")), nil
+}
+
+// skipBlankLines keeps the indentation of the next line, because a leading tab can be an empty cell.
+func skipBlankLines(text []byte) []byte {
+	trimmed := bytes.TrimLeftFunc(text, unicode.IsSpace)
+	if len(trimmed) == 0 {
+		return nil
+	}
+
+	blank := text[:len(text)-len(trimmed)]
+	return text[bytes.LastIndexByte(blank, '\n')+1:]
+}
+
+// cutRecord splits text after its first JSON value, or else at the end of its first line.
+func cutRecord(text []byte) (record, rest []byte, isJSON bool, err error) {
+	const sniffBytes = 32
+
+	text = bytes.TrimLeftFunc(text, unicode.IsSpace)
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	if !jsonStart.Match(line[:min(len(line), sniffBytes)]) {
+		return line, text[len(line):], false, nil
+	}
+
+	var value json.RawMessage
+	if err := json.NewDecoder(bytes.NewReader(text)).Decode(&value); err != nil {
+		return nil, nil, false, errors.New("must be complete JSON")
+	}
+	return value, text[len(value):], true, nil
+}
+
+// addNextEvents reads the events in the first record of text, and returns the rest.
+func (h *History) addNextEvents(text []byte) ([]byte, error) {
+	record, rest, _, err := cutRecord(text)
+	if err != nil {
+		return nil, err
+	}
+	if err := h.addOrIgnore(record, 0); err != nil {
+		return nil, err
+	}
+	return rest, nil
+}
+
 var errTooDeep = errors.New("must have at most 8 levels around a record")
 
-// count calls add, and notes a record that yields nothing.
-func (h *History) count(add func([]byte, int) error, record []byte, depth int) error {
+// addOrIgnore calls addEvents, and counts a record that yields nothing as ignored.
+func (h *History) addOrIgnore(record []byte, depth int) error {
 	if depth > maxDepth {
 		return errTooDeep
 	}
 
 	before := len(h.Events) + h.Ignored
-	err := add(record, depth)
+	if err := h.addEvents(record, depth); err != nil {
+		return err
+	}
 
 	if len(h.Events)+h.Ignored == before {
 		h.Ignored++
 	}
-	return err
+	return nil
 }
 
 var (
@@ -258,111 +301,183 @@ var (
 )
 
 // addEvents finds events in a record. A receiver may have stored them in an envelope, a JSON string or a CSV cell.
-func (h *History) addEvents(record []byte, depth int) (err error) {
-	var object map[string]json.RawMessage
-	var parts []json.RawMessage
-	var quoted string
-	switch start := objectStart.FindIndex(record); {
-	case !bytes.Contains(record, []byte("eventId")):
-	case json.Unmarshal(record, &object) == nil:
-		for _, value := range object {
-			if bytes.Contains(value, []byte("eventId")) && bytes.Contains(value, []byte("{")) {
-				parts = append(parts, value)
-			}
-		}
+func (h *History) addEvents(record []byte, depth int) error {
+	if !mentionsEvent(record) {
+		return nil
+	}
 
-		if parts == nil {
-			return h.addEvent(record)
-		}
-	case json.Unmarshal(record, &parts) == nil:
-	case json.Unmarshal(record, &quoted) == nil:
-		parts = append(parts, []byte(quoted))
-	case start != nil:
-		record = record[start[0]:]
-		if bytes.HasPrefix(record, []byte(`{""`)) {
-			record = bytes.ReplaceAll(record, []byte(`""`), []byte(`"`))
-		}
-
-		var value json.RawMessage
-		if json.NewDecoder(bytes.NewReader(record)).Decode(&value) != nil {
-			return errors.New("must have complete event bodies")
-		}
-
-		parts = append(parts, value)
-		if bytes.Contains(record[len(value):], []byte("eventId")) {
-			parts = append(parts, record[len(value):])
-		}
+	parts, isBody, err := unwrap(record)
+	if err != nil {
+		return err
+	}
+	if isBody {
+		return h.addEvent(record)
 	}
 
 	for _, part := range parts {
-		err = cmp.Or(err, h.count(h.addEvents, part, depth+1))
+		if err := h.addOrIgnore(part, depth+1); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
+}
+
+func mentionsEvent(text []byte) bool { return bytes.Contains(text, []byte("eventId")) }
+
+// unwrap returns the parts of a record that may contain events. An object without such parts is itself an event's body.
+func unwrap(record []byte) (parts []json.RawMessage, isBody bool, err error) {
+	var object map[string]json.RawMessage
+	if json.Unmarshal(record, &object) == nil {
+		for _, value := range object {
+			if mentionsEvent(value) && bytes.Contains(value, []byte("{")) {
+				parts = append(parts, value)
+			}
+		}
+		return parts, len(parts) == 0, nil
+	}
+
+	var elements []json.RawMessage
+	if json.Unmarshal(record, &elements) == nil {
+		return elements, false, nil
+	}
+
+	var text string
+	if json.Unmarshal(record, &text) == nil {
+		return []json.RawMessage{[]byte(text)}, false, nil
+	}
+
+	// It is a line of text or CSV, which may contain objects.
+	start := objectStart.FindIndex(record)
+	if start == nil {
+		return nil, false, nil
+	}
+	record = withoutCSVQuoting(record[start[0]:])
+
+	var first json.RawMessage
+	if err := json.NewDecoder(bytes.NewReader(record)).Decode(&first); err != nil {
+		return nil, false, errors.New("must have complete event bodies")
+	}
+
+	parts = append(parts, first)
+	if rest := record[len(first):]; mentionsEvent(rest) {
+		parts = append(parts, rest)
+	}
+	return parts, false, nil
+}
+
+// withoutCSVQuoting undoes the doubled quotes of text that starts with a JSON object in a CSV cell.
+func withoutCSVQuoting(text []byte) []byte {
+	if !bytes.HasPrefix(text, []byte(`{""`)) {
+		return text
+	}
+	return bytes.ReplaceAll(text, []byte(`""`), []byte(`"`))
 }
 
 func (h *History) addEvent(body []byte) error {
+	const incomplete = "must have the whole, unchanged body of each %s event"
+
+	topic, err := replayedTopic(body)
+	if err != nil {
+		return err
+	}
+	if topic == "" {
+		return nil
+	}
+
+	var e Event
+	decodeErr := json.Unmarshal(body, &e) // it matters only if the event is not skipped
+	e.Type = topic
+
+	if topic == SuppressionAdded || topic == SuppressionRemoved {
+		if e.Reason == "bounce" || e.Reason == "invalid" { // their removal has no event
+			return nil
+		}
+		e.Removed = topic == SuppressionRemoved
+	}
+
+	if decodeErr != nil {
+		return fmt.Errorf(incomplete, topic)
+	}
+	if !e.isComplete() {
+		return fmt.Errorf(incomplete, topic)
+	}
+
+	h.Events = append(h.Events, e)
+	return nil
+}
+
+// replayedTopic returns the topic of an event, or "" if a replay does not apply it.
+func replayedTopic(body []byte) (string, error) {
 	var kind struct {
 		Type         string
 		Status       string
 		JobID        string
 		AttemptCount *int
 	}
-
 	_ = json.Unmarshal(body, &kind) // an application's event can have any members
-	var e Event
-	err := json.Unmarshal(body, &e)
 
-	switch e.Type = kind.Type; e.Type {
-	case "":
-		if kind.JobID != "" && kind.Status == "SENT" {
-			e.Type = Sent
-		} else if kind.JobID != "" && kind.Status == "DEAD_LETTERED" {
-			e.Type = DeadLettered
-		} else if kind.JobID != "" && kind.AttemptCount != nil && kind.Status != "FAILED" {
-			return errors.New("must have the status SENT, FAILED or DEAD_LETTERED in each job's event")
-		}
+	switch kind.Type {
+	case Sent, DeadLettered, RequestFinished, SuppressionAdded, SuppressionRemoved:
+		return kind.Type, nil
 	case SuppressionChanged, PreferenceChanged, TimingChanged, RecipientErased, TenantPurged, NoticeWithdrawn, ContactChanged:
 		if !bytes.Contains(body, []byte("Hash")) { // an application may use the same topic
-			return nil
+			return "", nil
 		}
+		return kind.Type, nil
 	}
 
-	var complete bool
+	// A job's event has a status instead of a type.
+	if kind.Type != "" || kind.JobID == "" {
+		return "", nil
+	}
+	switch {
+	case kind.Status == "SENT":
+		return Sent, nil
+	case kind.Status == "DEAD_LETTERED":
+		return DeadLettered, nil
+	case kind.Status != "FAILED" && kind.AttemptCount != nil:
+		return "", errors.New("must have the status SENT, FAILED or DEAD_LETTERED in each job's event")
+	default:
+		return "", nil
+	}
+}
+
+// isComplete reports whether e has the members that its topic requires.
+func (e *Event) isComplete() bool {
+	if e.ID == uuid.Nil || e.At.IsZero() {
+		return false
+	}
+
 	switch e.Type {
 	case Sent, DeadLettered:
-		complete = e.JobID != uuid.Nil
+		return e.JobID != uuid.Nil
 	case RequestFinished:
-		complete = e.JobID != uuid.Nil && e.DecidedBy != uuid.Nil && e.Outcome != ""
+		return e.JobID != uuid.Nil && e.DecidedBy != uuid.Nil && e.Outcome != ""
 	case SuppressionAdded, SuppressionRemoved:
-		if e.Reason == "bounce" || e.Reason == "invalid" { // their removal has no event
-			return nil
-		}
-		complete = e.Channel != "" && e.Reason != "" && e.SuppressionID != uuid.Nil
-		e.Removed = e.Type == SuppressionRemoved
+		return e.Channel != "" && e.Reason != "" && e.SuppressionID != uuid.Nil
 	case SuppressionChanged:
-		complete = e.Channel != "" && e.Reason != "" && len(e.AddressHashes) == 1
+		return e.Channel != "" && e.Reason != "" && len(e.AddressHashes) == 1
 	case PreferenceChanged:
-		complete = e.Channel != "" && e.ProfileHash != "" && !e.AllTenants
+		return e.Channel != "" && e.ProfileHash != "" && !e.AllTenants
 	case TimingChanged:
-		isFrequency := e.Category != "" && e.Channel != "" && slices.Contains([]string{"immediately", "daily", "weekly"}, e.Frequency)
-		complete = (isFrequency || e.Category+e.Channel+e.Frequency == "") && e.ProfileHash != "" && !e.AllTenants
+		knownFrequency := slices.Contains([]string{"immediately", "daily", "weekly"}, e.Frequency)
+		isFrequency := e.Category != "" && e.Channel != "" && knownFrequency
+		isQuietHours := e.Category == "" && e.Channel == "" && e.Frequency == ""
+		return (isFrequency || isQuietHours) && e.ProfileHash != "" && !e.AllTenants
 	case RecipientErased:
-		complete = (len(e.AddressHashes) > 0 && e.UserHash+e.ProfileHash == "") || (e.UserHash != "" && !e.AllTenants)
+		byAddress := len(e.AddressHashes) > 0 && e.UserHash == "" && e.ProfileHash == ""
+		byUser := e.UserHash != "" && !e.AllTenants
+		return byAddress || byUser
 	case TenantPurged:
-		complete = e.Tenant != "" && e.TenantHash != ""
+		return e.Tenant != "" && e.TenantHash != ""
 	case NoticeWithdrawn:
-		complete = e.TenantHash != "" && len(e.NoticeHashes) > 0 && len(e.NoticeHashes) <= MaxNoticeHashes && !e.AllTenants
+		hasNotices := len(e.NoticeHashes) > 0 && len(e.NoticeHashes) <= MaxNoticeHashes
+		return hasNotices && e.TenantHash != "" && !e.AllTenants
 	case ContactChanged:
-		complete = e.Channel != "" && len(e.AddressHashes) == 1 && e.AddressHashes[0] != "" && !e.AllTenants &&
-			(e.ProfileHash != "" || (e.Device && e.Removed))
+		hasContact := e.Channel != "" && len(e.AddressHashes) == 1 && e.AddressHashes[0] != ""
+		removesDevice := e.Device && e.Removed
+		return hasContact && (e.ProfileHash != "" || removesDevice) && !e.AllTenants
 	default:
-		return nil
+		return false
 	}
-
-	if err != nil || !complete || e.ID == uuid.Nil || e.At.IsZero() {
-		return fmt.Errorf("must have the whole, unchanged body of each %s event", e.Type)
-	}
-
-	h.Events = append(h.Events, e)
-	return nil
 }

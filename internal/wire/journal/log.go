@@ -63,6 +63,22 @@ func newLogReader(h *History) *logReader {
 	}
 }
 
+// addNextRecord reads the JSON value, line or table row at the start of text, and returns the rest.
+func (h *logReader) addNextRecord(text []byte) ([]byte, error) {
+	record, rest, isJSON, err := cutRecord(text)
+	if err != nil {
+		return nil, err
+	}
+	if !isJSON {
+		return h.addRow(text)
+	}
+
+	if err := h.addJSON(record, 0); err != nil {
+		return nil, err
+	}
+	return rest, nil
+}
+
 // addRow reads the line or table row at the start of text, and returns the rest.
 func (h *logReader) addRow(text []byte) (rest []byte, err error) {
 	line, rest, _ := bytes.Cut(text, []byte("\n"))
@@ -100,7 +116,8 @@ func (h *logReader) readHeader(line []byte) {
 			names[i] = fieldName(name)
 		}
 
-		if len(names) > most && slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus }) {
+		hasStatus := slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus })
+		if hasStatus && len(names) > most {
 			h.header = names
 			h.delimiter = delimiter
 			h.hasRows = false
@@ -164,7 +181,7 @@ func cutRow(text []byte, delimiters string) (cells []string, rest []byte, closed
 }
 
 // addJSON reads a record, or a list of them.
-func (h *logReader) addJSON(value []byte, depth int) (err error) {
+func (h *logReader) addJSON(value []byte, depth int) error {
 	if depth > maxDepth {
 		return errTooDeep
 	}
@@ -175,33 +192,40 @@ func (h *logReader) addJSON(value []byte, depth int) (err error) {
 	}
 
 	for _, part := range parts {
-		err = cmp.Or(err, h.addJSON(part, depth+1))
+		if err := h.addJSON(part, depth+1); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 var listName = regexp.MustCompile(`^(items|messages|data|events|records|results)$`)
 
 // recordsIn returns the elements of an array, or of an object's lists of messages.
-func recordsIn(value []byte, depth int) (records []json.RawMessage) {
-	if json.Unmarshal(value, &records) == nil || depth > maxDepth {
-		return records
+func recordsIn(value []byte, depth int) []json.RawMessage {
+	var elements []json.RawMessage
+	if json.Unmarshal(value, &elements) == nil {
+		return elements
+	}
+	if depth > maxDepth {
+		return nil
 	}
 
 	hasStatus := func(record json.RawMessage) bool {
-		found := statusOfJSON(record, depth)
-		return found.verdict != absent && found.ambiguous == "" && deliveryKey.Match(record)
+		return statusOfJSON(record, depth).isCertain() && deliveryKey.Match(record)
 	}
 
+	var records []json.RawMessage
 	for _, m := range membersOf(value) {
-		switch {
-		case m.value[0] != '[' && !envelopeName.MatchString(m.name), !deliveryKey.Match(m.value):
-		case m.value[0] != '[':
-			records = append(records, recordsIn(m.value, depth+1)...)
-		default:
-			if list := recordsIn(m.value, depth+1); listName.MatchString(m.name) || slices.ContainsFunc(list, hasStatus) {
-				records = append(records, list...)
-			}
+		isArray := m.value[0] == '['
+		mayHaveRecords := isArray || envelopeName.MatchString(m.name)
+		if !mayHaveRecords || !deliveryKey.Match(m.value) {
+			continue
+		}
+
+		inner := recordsIn(m.value, depth+1)
+		if !isArray || listName.MatchString(m.name) || slices.ContainsFunc(inner, hasStatus) {
+			records = append(records, inner...)
 		}
 	}
 
@@ -214,7 +238,7 @@ type member struct {
 }
 
 // membersOf returns the members of a JSON object, which may be stored in a string.
-func membersOf(value []byte) (members []member) {
+func membersOf(value []byte) []member {
 	var text string
 	if bytes.HasPrefix(value, []byte(`"`)) && json.Unmarshal(value, &text) == nil {
 		value = []byte(text)
@@ -222,15 +246,18 @@ func membersOf(value []byte) (members []member) {
 
 	var object map[string]json.RawMessage
 	_ = json.NewDecoder(bytes.NewReader(value)).Decode(&object) // other values have no members
+
+	var members []member
 	for _, name := range slices.Sorted(maps.Keys(object)) {
-		members = append(members, member{fieldName(name), object[name]})
+		members = append(members, member{name: fieldName(name), value: object[name]})
 	}
 	return members
 }
 
 // add notes one record. A mail server's line may be inside a record whose status is only a log level.
 func (h *logReader) add(record []byte, found status) error {
-	if line := queueLine.FindSubmatch(record); line != nil && (found.verdict <= unclear || queueText.Match(line[2])) {
+	line := queueLine.FindSubmatch(record)
+	if line != nil && (found.verdict <= unclear || queueText.Match(line[2])) {
 		before := len(h.Events)
 		h.addQueueLine(record, string(line[1]), string(line[2]))
 		if len(h.Events) == before {
@@ -239,17 +266,17 @@ func (h *logReader) add(record []byte, found status) error {
 		return nil
 	}
 
-	if bytes.Contains(record, []byte("eventId")) && ownEvent.Match(record) {
+	if mentionsEvent(record) && ownEvent.Match(record) {
 		return errors.New("must be a vendor's log, but has notifyq's events")
 	}
 
-	r := logRecord{keys: slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })}
-	if len(r.keys) == 0 {
+	keys := slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })
+	if len(keys) == 0 {
 		h.Ignored++
 		return nil
 	}
 
-	r.status = found
+	r := logRecord{keys: keys, status: found}
 	if r.status.verdict > unclear {
 		h.proven[r.status.ambiguous] = true
 	} else {
@@ -260,27 +287,61 @@ func (h *logReader) add(record []byte, found status) error {
 	return nil
 }
 
-// finish decides about each key. One record of a message that went out is enough, and otherwise the latest record counts.
+// finish adds an event for each record of a sent message, and counts the records that say nothing.
 func (h *logReader) finish() {
-	latest := map[uuid.UUID]*logRecord{}
-	sent := map[uuid.UUID]bool{}
 	for i := range h.records {
 		r := &h.records[i]
-		if s := &r.status; s.verdict == absent || (s.ambiguous != "" && !h.proven[s.ambiguous]) {
-			s.verdict = r.guess
+		unproven := r.status.ambiguous != "" && !h.proven[r.status.ambiguous]
+		if r.status.verdict == absent || unproven {
+			r.status.verdict = r.guess
+		}
+	}
+
+	sent := h.decide()
+	for _, r := range h.records {
+		used := false
+		for _, e := range r.keys {
+			switch {
+			case r.status.verdict >= accepted && sent[e.JobID]:
+				h.Events = append(h.Events, e)
+				used = true
+			case r.status.verdict == unclear && h.Unclear[e.JobID] != "":
+				used = true
+			}
+		}
+
+		if !used {
+			h.Ignored++
+		}
+	}
+}
+
+// decide returns the keys that were sent, and adds the unclear ones to h.Unclear. One record of a message that went out is
+// enough, and otherwise the latest record counts.
+func (h *logReader) decide() map[uuid.UUID]bool {
+	sent := map[uuid.UUID]bool{}
+	latest := map[uuid.UUID]*logRecord{}
+	for i := range h.records {
+		r := &h.records[i]
+		if r.status.verdict == postponed {
+			continue
 		}
 
 		for _, e := range r.keys {
-			sent[e.JobID] = sent[e.JobID] || r.status.verdict == wentOut
-			if last := latest[e.JobID]; r.status.verdict != postponed && (last == nil || r.follows(last)) {
+			if r.status.verdict == wentOut {
+				sent[e.JobID] = true
+			}
+			if last := latest[e.JobID]; last == nil || r.follows(last) {
 				latest[e.JobID] = r
 			}
 		}
 	}
 
 	for id, r := range latest {
-		sent[id] = sent[id] || r.status.verdict == accepted
-		if !sent[id] && r.status.verdict == unclear {
+		if r.status.verdict == accepted {
+			sent[id] = true
+		}
+		if r.status.verdict == unclear && !sent[id] {
 			if h.Unclear == nil {
 				h.Unclear = map[uuid.UUID]string{}
 			}
@@ -288,20 +349,7 @@ func (h *logReader) finish() {
 		}
 	}
 
-	for _, r := range h.records {
-		used := false
-		for _, e := range r.keys {
-			if sent[e.JobID] && r.status.verdict >= accepted {
-				h.Events = append(h.Events, e)
-				used = true
-			}
-			used = used || (r.status.verdict == unclear && h.Unclear[e.JobID] != "")
-		}
-
-		if !used {
-			h.Ignored++
-		}
-	}
+	return sent
 }
 
 // follows reports whether r is newer than a record that was read before it. Exports often start with the newest record. Within one
@@ -326,13 +374,15 @@ func (h *History) ListUnclear() (ids uuid.UUIDs, warning string) {
 		counts[text]++
 	}
 
-	texts := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
-	texts = texts[:min(len(texts), 20)]
+	const maxListed = 20
+	mostFrequentFirst := func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) }
+	texts := slices.SortedFunc(maps.Keys(counts), mostFrequentFirst)
+	texts = texts[:min(len(texts), maxListed)]
 	for i, text := range texts {
 		texts[i] = fmt.Sprintf("%s (%d)", text, counts[text])
 	}
 
-	ids = slices.SortedFunc(maps.Keys(h.Unclear), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	ids = slices.SortedFunc(maps.Keys(h.Unclear), compareIDs)
 	return ids, "Some messages have an unknown status, so workers would send them again: " + strings.Join(texts, ", ") +
 		". Change each status to sent or failed, and repeat the replay."
 }
@@ -350,8 +400,10 @@ func (h *logReader) addQueueLine(record []byte, id, text string) {
 	}
 }
 
-func keysIn(record []byte) (sent []Event) {
+func keysIn(record []byte) []Event {
 	at := timeIn(string(record))
+
+	var sent []Event
 	for _, key := range deliveryKey.FindAll(record, -1) {
 		sent = append(sent, Event{Type: Sent, JobID: uuid.MustParse(string(key)), At: at})
 	}
@@ -359,12 +411,21 @@ func keysIn(record []byte) (sent []Event) {
 }
 
 // timeIn returns the first time in a record, or zero. The default zone is UTC.
-func timeIn(record string) (at time.Time) {
-	if m := logTime.FindStringSubmatch(record); m != nil && m[5] != "" {
-		seconds, _ := strconv.ParseInt(m[5], 10, 64)
-		at = time.Unix(seconds, 0)
-	} else if m != nil {
-		at, _ = time.Parse("2006-01-02 15:04:05 -0700", strings.Join(m[1:3], " ")+" "+cmp.Or(m[3], "+00")+cmp.Or(m[4], "00"))
+func timeIn(record string) time.Time {
+	m := logTime.FindStringSubmatch(record)
+	if m == nil {
+		return time.Time{}
+	}
+
+	if unix := m[5]; unix != "" {
+		seconds, _ := strconv.ParseInt(unix, 10, 64) // it has ten digits
+		return time.Unix(seconds, 0).UTC()
+	}
+
+	offset := cmp.Or(m[3], "+00") + cmp.Or(m[4], "00")
+	at, err := time.Parse("2006-01-02 15:04:05 -0700", m[1]+" "+m[2]+" "+offset)
+	if err != nil {
+		return time.Time{}
 	}
 	return at.UTC()
 }

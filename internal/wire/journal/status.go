@@ -25,8 +25,7 @@ const (
 // verdicts has the statuses of SES, SendGrid, Mailgun, Postmark, Resend, Brevo, Twilio, Vonage, GOV.UK Notify and SMPP, as
 // returned by letters.
 var verdicts = func() map[string]verdict {
-	all := map[string]verdict{}
-	for v, list := range map[verdict]string{
+	lists := map[verdict]string{
 		postponed: `defer deferred deferral temporaryfail`,
 		notSent: `failed failure error errored reject rejected rejection refused blocked drop dropped canceled cancelled
 			expired invalid invalidemail suppressed undelivered undeliverable notsent unsent notdelivered deadlettered
@@ -41,7 +40,10 @@ var verdicts = func() map[string]verdict {
 			bounce bounced hardbounce hardbounces hardbounced softbounce softbounces softbounced permanentbounce transientbounce
 			undeterminedbounce complaint complained spamreport spamcomplaint unsubscribe unsubscribed groupunsubscribe
 			groupresubscribe subscription subscriptionchange subscriptionchanged`,
-	} {
+	}
+
+	all := map[string]verdict{}
+	for v, list := range lists {
 		for word := range strings.FieldsSeq(list) {
 			all[word] = v
 		}
@@ -68,25 +70,47 @@ var (
 )
 
 func verdictOf(value string) verdict {
-	if len(value) > 1000 {
+	const maxStatusBytes = 1000
+	if len(value) > maxStatusBytes {
 		return unclear
 	}
 
 	value = topicPrefix.ReplaceAllString(value, "")
 	if v, known := verdicts[letters(value)]; known {
 		return v
-	} else if verdicts[letters(failureReason.ReplaceAllString(value, ""))] == notSent {
+	}
+
+	withoutReason := failureReason.ReplaceAllString(value, "")
+	if verdicts[letters(withoutReason)] == notSent {
 		return notSent
 	}
 	return unclear
 }
 
-// A field is a cell with its column's name, or a JSON member. The name is from fieldName.
-type field struct{ name, value string }
+// A field is a cell with its column's name, or a JSON member.
+type field struct {
+	name  string // from fieldName
+	value string
+}
+
+// order is lowest for the field that decides. Fields with a word come first, then those without one, and then ambiguous names.
+func (f field) order() int {
+	switch rank := rankOf(f.name); {
+	case rank == ambiguousName && verdictOf(f.value) == unclear:
+		return 2*notStatus + 1
+	case rank == ambiguousName:
+		return 2 * notStatus
+	case letters(f.value) == "" || strings.HasPrefix(f.value, "{"):
+		return notStatus + rank
+	default:
+		return rank
+	}
+}
 
 // fieldName drops the path of a flattened member, as in "event-data.event".
 func fieldName(name string) string {
-	return letters(name[strings.LastIndexByte(strings.TrimRight(name, ". "), '.')+1:])
+	dot := strings.LastIndexByte(strings.TrimRight(name, ". "), '.')
+	return letters(name[dot+1:])
 }
 
 // The ranks of fields' names, in the order in which they decide.
@@ -133,20 +157,7 @@ func statusOf(fields []field) status {
 		return status{}
 	}
 
-	order := func(f field) int {
-		switch rank := rankOf(f.name); {
-		case rank == ambiguousName && verdictOf(f.value) == unclear:
-			return 2*notStatus + 1
-		case rank == ambiguousName:
-			return 2 * notStatus
-		case letters(f.value) == "" || strings.HasPrefix(f.value, "{"):
-			return notStatus + rank
-		default:
-			return rank
-		}
-	}
-
-	slices.SortStableFunc(fields, func(a, b field) int { return order(a) - order(b) })
+	slices.SortStableFunc(fields, func(a, b field) int { return a.order() - b.order() })
 	best := fields[0]
 	found := status{verdict: verdictOf(best.value), text: describe(best.value)}
 	if rankOf(best.name) == ambiguousName && !topicPrefix.MatchString(best.value) {
@@ -154,7 +165,7 @@ func statusOf(fields []field) status {
 	}
 
 	for _, other := range fields[1:] {
-		rival := order(other) == order(best) || (order(best) == plainName && order(other) == eventName)
+		rival := other.order() == best.order() || (best.order() == plainName && other.order() == eventName)
 		if rival && found.verdict >= accepted && verdictOf(other.value) == notSent {
 			return status{verdict: unclear, text: found.text + " beside " + describe(other.value)}
 		}
@@ -168,7 +179,8 @@ func statusOf(fields []field) status {
 
 // describe quotes a status, unless it could be an address or a message.
 func describe(value string) string {
-	switch value = strings.TrimSpace(value); {
+	value = strings.TrimSpace(value)
+	switch {
 	case value == "":
 		return "an empty status"
 	case plainStatus.MatchString(value):
@@ -192,26 +204,32 @@ func statusOfJSON(value []byte, depth int) status {
 	var fields []field
 	var nested status
 	for _, m := range membersOf(value) {
-		switch {
-		case m.value[0] == '[', senderData.MatchString(m.name):
-		case m.value[0] == '{', bytes.HasPrefix(m.value, []byte(`"{`)):
-			inner := statusOfJSON(m.value, depth+1)
-			if inner.isCertain() && envelopeName.MatchString(m.name) && deliveryKey.Match(m.value) {
-				return inner
-			} else if !nested.isCertain() && inner.verdict != absent {
-				nested = inner
-			}
-		default:
+		if m.value[0] == '[' || senderData.MatchString(m.name) {
+			continue
+		}
+
+		isObject := m.value[0] == '{' || bytes.HasPrefix(m.value, []byte(`"{`))
+		if !isObject {
 			f := field{name: m.name}
-			if json.Unmarshal(m.value, &f.value) != nil {
+			if err := json.Unmarshal(m.value, &f.value); err != nil { // a number or a boolean
 				f.value = string(m.value)
 			}
 			fields = append(fields, f)
+			continue
+		}
+
+		inner := statusOfJSON(m.value, depth+1)
+		if inner.isCertain() && envelopeName.MatchString(m.name) && deliveryKey.Match(m.value) {
+			return inner
+		}
+		if !nested.isCertain() && inner.verdict != absent {
+			nested = inner
 		}
 	}
 
 	own := statusOf(fields)
-	if own.verdict == absent || (!own.isCertain() && own.verdict == unclear && nested.verdict != absent) {
+	mayBeNoStatus := !own.isCertain() && own.verdict == unclear
+	if own.verdict == absent || (mayBeNoStatus && nested.verdict != absent) {
 		return nested
 	}
 	return own
@@ -225,11 +243,7 @@ var statusPair = regexp.MustCompile(`"[^"]*"|(?:^|\s)(\w*status)=("[^"]*"|[^\s,;
 // statusOfLine reads a line that belongs to no table. It may have a pair such as status=sent, or contain a JSON object.
 func statusOfLine(line []byte) status {
 	if start := bytes.Index(line, []byte(`{"`)); start >= 0 {
-		line = line[start:]
-		if bytes.HasPrefix(line, []byte(`{""`)) {
-			line = bytes.ReplaceAll(line, []byte(`""`), []byte(`"`))
-		}
-
+		line = withoutCSVQuoting(line[start:])
 		if deliveryKey.Match(line) && len(recordsIn(line, 0)) == 0 {
 			return statusOfJSON(line, 0)
 		}
@@ -238,7 +252,10 @@ func statusOfLine(line []byte) status {
 
 	var fields []field
 	for _, m := range statusPair.FindAllSubmatch(line, -1) {
-		fields = append(fields, field{fieldName(string(m[1])), strings.Trim(string(m[2]), `"`)})
+		fields = append(fields, field{
+			name:  fieldName(string(m[1])),
+			value: strings.Trim(string(m[2]), `"`),
+		})
 	}
 
 	return statusOf(fields)
@@ -264,7 +281,8 @@ func guessFrom(record []byte) verdict {
 	}
 
 	if serverLine.Match(record) {
-		words := strings.FieldsFunc(quotedText.ReplaceAllString(string(record), " "), func(r rune) bool { return strings.ContainsRune(" ()[]=:,", r) })
+		unquoted := quotedText.ReplaceAllString(string(record), " ")
+		words := strings.FieldsFunc(unquoted, func(r rune) bool { return strings.ContainsRune(" ()[]=:,", r) })
 		values = append(values, words...)
 		for i := 1; i < len(words); i++ {
 			values = append(values, words[i-1]+words[i]) // "not sent"

@@ -20,20 +20,20 @@ func Parse(s string) (string, error) { return mailsyntax.Parse(s, ASCIIDomain) }
 
 // ASCIIDomain validates a domain and returns its ASCII form. An ASCII domain is returned unchanged.
 func ASCIIDomain(domain string) (string, error) {
-	ascii := domain
-	if !IsASCII(domain) {
-		// The mapping below drops invisible characters: exam<U+200B>ple would become example.
-		for _, r := range domain {
-			if r >= utf8.RuneSelf && !unicode15.In(r, unicode.L, unicode.M, unicode.N) {
-				return "", mailsyntax.ErrDomain
-			}
-		}
+	if IsASCII(domain) {
+		return mailsyntax.Domain(domain)
+	}
 
-		var ok bool
-		ascii, ok = ToASCII(idna.Lookup, domain)
-		if !ok {
+	// The mapping below drops invisible characters: exam<U+200B>ple would become example.
+	for _, r := range domain {
+		if r >= utf8.RuneSelf && !unicode15.In(r, unicode.L, unicode.M, unicode.N) {
 			return "", mailsyntax.ErrDomain
 		}
+	}
+
+	ascii, ok := ToASCII(idna.Lookup, domain)
+	if !ok {
+		return "", mailsyntax.ErrDomain
 	}
 
 	return mailsyntax.Domain(ascii)
@@ -46,7 +46,10 @@ func ASCIIDomain(domain string) (string, error) {
 // and the Ahom sign U+1171E where the rules for right-to-left text or for joiners apply.
 func ToASCII(profile *idna.Profile, domain string) (ascii string, ok bool) {
 	ascii, err := profile.ToASCII(strings.ReplaceAll(domain, "ẞ", "ss"))
-	if err != nil || strings.ContainsFunc(domain, wasDisallowed) {
+	if err != nil {
+		return "", false
+	}
+	if strings.ContainsFunc(domain, wasDisallowed) {
 		return "", false
 	}
 	if !strings.Contains(ascii, "xn--") {
@@ -55,7 +58,10 @@ func ToASCII(profile *idna.Profile, domain string) (ascii string, ok bool) {
 
 	// Punycode and normalization can produce characters that domain does not show.
 	decoded, err := idna.Punycode.ToUnicode(ascii)
-	return ascii, err == nil && !strings.ContainsFunc(decoded, wasDisallowed)
+	if err != nil {
+		return ascii, false
+	}
+	return ascii, !strings.ContainsFunc(decoded, wasDisallowed)
 }
 
 // wasDisallowed reports whether IDNA disallows r in Unicode 15.0, although a later version may accept it.
@@ -65,7 +71,10 @@ func wasDisallowed(r rune) bool {
 		0x3164, 0xffa0, 0x2f868, 0x2f874, 0x2f91f, 0x2f95f, 0x2f9bf:
 		return true
 	}
-	return (0x10a0 <= r && r <= 0x10c5) || (0x206a <= r && r <= 0x206f) || (0x1d173 <= r && r <= 0x1d17a) || unicode15.Lacks(r)
+	return (0x10a0 <= r && r <= 0x10c5) || // Georgian capitals
+		(0x206a <= r && r <= 0x206f) || // deprecated format characters
+		(0x1d173 <= r && r <= 0x1d17a) || // musical format characters
+		unicode15.Lacks(r)
 }
 
 // IsASCII reports whether s contains only ASCII.

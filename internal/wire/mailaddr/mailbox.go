@@ -51,7 +51,10 @@ func HidesControl(text string) bool {
 		return false
 	}
 	parsed, err := mail.ParseAddress(text)
-	return err == nil && !IsHeaderSafe(parsed.Name)
+	if err != nil {
+		return false
+	}
+	return !IsHeaderSafe(parsed.Name)
 }
 
 // requoted matches a name that a program has put in quotes without escaping its own, as in "John "JJ" Doe".
@@ -62,13 +65,18 @@ func shownName(text, name string) string {
 		name = name[1 : len(name)-1]
 	}
 
-	if !strings.Contains(text[:strings.LastIndexByte(text, '<')], "=?") { // also if it is escaped, as in "=\?"
+	written := text[:strings.LastIndexByte(text, '<')]
+	if !strings.Contains(written, "=?") { // also if it is escaped, as in "=\?"
 		return name
 	}
 
 	// Like mail clients, and unlike RFC 2047, it also decodes within quotes.
-	decoded, err := (&mime.WordDecoder{CharsetReader: singleByteCharset}).DecodeHeader(name)
-	if err != nil || !IsHeaderSafe(decoded) || strings.ContainsRune(decoded, '\ufffd') {
+	decoder := mime.WordDecoder{CharsetReader: singleByteCharset}
+	decoded, err := decoder.DecodeHeader(name)
+	if err != nil {
+		return name
+	}
+	if !IsHeaderSafe(decoded) || strings.ContainsRune(decoded, '\ufffd') {
 		return name
 	}
 	return decoded
@@ -77,7 +85,8 @@ func shownName(text, name string) string {
 // singleByteCharset reads charsets such as windows-1252. The tables of Chinese, Japanese and Korean are too large to link.
 func singleByteCharset(charset string, r io.Reader) (io.Reader, error) {
 	for _, known := range charmap.All {
-		if strings.EqualFold(strings.ReplaceAll(fmt.Sprint(known), " ", "-"), charset) {
+		name := strings.ReplaceAll(fmt.Sprint(known), " ", "-")
+		if strings.EqualFold(name, charset) {
 			return known.NewDecoder().Reader(r), nil
 		}
 	}

@@ -77,8 +77,11 @@ func isDotAtom(local string) bool {
 }
 
 func isAtext(b byte) bool {
-	return ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') ||
-		strings.IndexByte("!#$%&'*+-/=?^_`{|}~", b) >= 0
+	return isAlphanumeric(b) || strings.IndexByte("!#$%&'*+-/=?^_`{|}~", b) >= 0
+}
+
+func isAlphanumeric(b byte) bool {
+	return ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9')
 }
 
 // Domain validates a domain in ASCII form, and returns it unchanged.
@@ -102,8 +105,7 @@ func isLabel(label string) bool {
 	}
 
 	for i := range len(label) {
-		b := label[i]
-		if !(('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') || b == '-') {
+		if !isAlphanumeric(label[i]) && label[i] != '-' {
 			return false
 		}
 	}

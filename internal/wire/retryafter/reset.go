@@ -2,6 +2,7 @@ package retryafter
 
 import (
 	"cmp"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -10,19 +11,27 @@ import (
 // Reset returns the time until a rate limit resets, or 0 if the header is missing or invalid. Vendors send a delay in
 // seconds, or a Unix time in seconds or milliseconds; the magnitude distinguishes them.
 func Reset(header http.Header, now time.Time) time.Duration {
-	seconds, err := strconv.ParseFloat(cmp.Or(header.Get("X-RateLimit-Reset"), header.Get("RateLimit-Reset")), 64)
-	if sent, err := http.ParseTime(header.Get("Date")); err == nil {
-		now = sent
-	}
-	if seconds >= 1e12 {
-		seconds /= 1000
-	}
-	if seconds >= 1e9 {
-		seconds -= float64(now.Unix())
+	const (
+		minUnixSeconds      = 1e9
+		minUnixMilliseconds = 1e12
+	)
+
+	value := cmp.Or(header.Get("X-RateLimit-Reset"), header.Get("RateLimit-Reset"))
+	seconds, err := strconv.ParseFloat(value, 64)
+	if err != nil {
+		return 0
 	}
 
-	if err == nil && seconds > 0 {
-		return time.Duration(min(seconds, Max.Seconds()) * float64(time.Second)).Round(time.Millisecond)
+	if seconds >= minUnixMilliseconds {
+		seconds /= 1000
 	}
-	return 0
+	if seconds >= minUnixSeconds {
+		seconds -= float64(serverTime(header, now).Unix())
+	}
+	if seconds <= 0 || math.IsNaN(seconds) {
+		return 0
+	}
+
+	seconds = min(seconds, Max.Seconds())
+	return time.Duration(seconds * float64(time.Second)).Round(time.Millisecond)
 }

@@ -27,12 +27,18 @@ func Of(header http.Header, now time.Time) time.Duration {
 		return 0
 	}
 
-	if sent, err := http.ParseTime(header.Get("Date")); err == nil {
-		now = sent
-	}
-
 	// Sub saturates, so that no year overflows.
-	return min(max(date.Sub(now), 0), Max)
+	delay := date.Sub(serverTime(header, now))
+	return min(max(delay, 0), Max)
+}
+
+// serverTime returns the time in the Date header, or else now.
+func serverTime(header http.Header, now time.Time) time.Time {
+	sent, err := http.ParseTime(header.Get("Date"))
+	if err != nil {
+		return now
+	}
+	return sent
 }
 
 // digits parses whole seconds. A value that overflows becomes Max.

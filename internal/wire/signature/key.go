@@ -19,6 +19,8 @@ const (
 // maxSecrets limits the secrets in use during a rotation. Each adds a signature to send and for receivers to verify.
 const maxSecrets = 10
 
+var errNotBase64 = errors.New("must be " + SecretPrefix + " followed by standard base64")
+
 // Key is a decoded secret. It is redacted when formatted.
 type Key struct{ raw []byte }
 
@@ -52,13 +54,17 @@ func parseSecret(secret string) (Key, error) {
 		return Key{}, errors.New("must not contain an empty secret")
 	}
 
-	raw, err := base64.StdEncoding.Strict().DecodeString(encoded)
 	// The decoder skips line breaks, which would silently join two secrets.
-	if err != nil || strings.ContainsAny(encoded, "\r\n") {
-		return Key{}, errors.New("must be " + SecretPrefix + " followed by standard base64")
+	if strings.ContainsAny(encoded, "\r\n") {
+		return Key{}, errNotBase64
+	}
+
+	raw, err := base64.StdEncoding.Strict().DecodeString(encoded)
+	if err != nil {
+		return Key{}, errNotBase64
 	}
 	if len(raw) < MinSecretBytes || len(raw) > MaxSecretBytes {
 		return Key{}, fmt.Errorf("must contain base64-encoded secrets of %d to %d bytes", MinSecretBytes, MaxSecretBytes)
 	}
-	return Key{raw}, nil
+	return Key{raw: raw}, nil
 }

@@ -41,7 +41,10 @@ type Message struct {
 }
 
 // HeaderError is an error of [Verify] that concerns one header.
-type HeaderError struct{ Header, Rule string }
+type HeaderError struct {
+	Header string
+	Rule   string
+}
 
 func (e *HeaderError) Error() string { return e.Header + " " + e.Rule }
 
@@ -50,19 +53,19 @@ func (e *HeaderError) Error() string { return e.Header + " " + e.Rule }
 func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error {
 	switch {
 	case m.ID == "":
-		return &HeaderError{HeaderID, "is missing"}
+		return &HeaderError{Header: HeaderID, Rule: "is missing"}
 	case m.Timestamp == "":
-		return &HeaderError{HeaderTimestamp, "is missing"}
+		return &HeaderError{Header: HeaderTimestamp, Rule: "is missing"}
 	case m.Signatures == "":
-		return &HeaderError{HeaderSignature, "is missing"}
+		return &HeaderError{Header: HeaderSignature, Rule: "is missing"}
 	case strings.Contains(m.ID, "."):
 		// Otherwise ID "a.1" at time 2, and ID "a" at time 1 with a body that starts with "2.", would sign the same text.
-		return &HeaderError{HeaderID, "must not contain a dot"}
+		return &HeaderError{Header: HeaderID, Rule: "must not contain a dot"}
 	}
 
 	at, ok := parseTimestamp(m.Timestamp)
 	if !ok {
-		return &HeaderError{HeaderTimestamp, "must be a Unix timestamp in seconds"}
+		return &HeaderError{Header: HeaderTimestamp, Rule: "must be a Unix timestamp in seconds"}
 	}
 
 	// The signature is checked first, so that only a sender with a valid key learns about clock skew.
@@ -72,9 +75,9 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 
 	switch age := now.Sub(at); {
 	case age > tolerance:
-		return &HeaderError{HeaderTimestamp, "is too old"}
+		return &HeaderError{Header: HeaderTimestamp, Rule: "is too old"}
 	case age < -tolerance:
-		return &HeaderError{HeaderTimestamp, "is too far in the future"}
+		return &HeaderError{Header: HeaderTimestamp, Rule: "is too far in the future"}
 	}
 	return nil
 }
@@ -82,7 +85,10 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 // parseTimestamp accepts only the canonical form. Twelve digits reach the year 33658.
 func parseTimestamp(text string) (time.Time, bool) {
 	seconds, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || seconds < 0 || len(text) > 12 || strconv.FormatInt(seconds, 10) != text {
+	if err != nil {
+		return time.Time{}, false
+	}
+	if seconds < 0 || len(text) > 12 || strconv.FormatInt(seconds, 10) != text {
 		return time.Time{}, false
 	}
 	return time.Unix(seconds, 0), true

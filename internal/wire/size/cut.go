@@ -48,12 +48,18 @@ var (
 )
 
 // links returns the start and end of each link in s.
-func links(s string) (all [][]int) {
+func links(s string) [][]int {
+	const maxStartBytes = 100 // before the distinctive characters
+
+	var all [][]int
 	offset := 0
 	for word := range strings.SplitSeq(s, " ") {
-		if strings.ContainsAny(word, ":@/") || strings.Contains(strings.ToLower(word), "www") { // the patterns are slow
+		mayHaveLink := strings.ContainsAny(word, ":@/") || strings.Contains(strings.ToLower(word), "www")
+		if mayHaveLink { // the patterns are slow
 			for _, at := range linkEnd().FindAllStringIndex(word, -1) {
-				all = append(all, []int{offset + at[0] - len(linkStart().FindString(word[max(at[0]-100, 0):at[0]])), offset + at[1]})
+				before := word[max(at[0]-maxStartBytes, 0):at[0]]
+				start := at[0] - len(linkStart().FindString(before))
+				all = append(all, []int{offset + start, offset + at[1]})
 			}
 		}
 		offset += len(word) + 1
@@ -65,7 +71,12 @@ func links(s string) (all [][]int) {
 func IsLink(s string) bool {
 	const maxLinkBytes = 4096 // it bounds the time that the patterns take
 	s = strings.TrimSpace(s)
-	return len(s) <= maxLinkBytes && !strings.ContainsAny(s, " \n") && slices.EqualFunc(links(s), [][]int{{0, len(s)}}, slices.Equal)
+	if len(s) > maxLinkBytes || strings.ContainsAny(s, " \n") {
+		return false
+	}
+
+	found := links(s)
+	return len(found) == 1 && found[0][0] == 0 && found[0][1] == len(s)
 }
 
 // Cut returns s if it has at most n runes. Otherwise it returns a prefix followed by ellipsis, with at most n runes in all, or
@@ -93,7 +104,10 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 	closers := ""
 	ahead := links(head)
 
-	for i, room := 0, n-utf8.RuneCountInString(ellipsis); room > 0; {
+	// Read one token at a time, and remember the last place at which the text may end.
+	i := 0
+	room := n - utf8.RuneCountInString(ellipsis)
+	for room > 0 {
 		depth := len(open)
 		token := nextToken(head[i:], s[i:], m, &open)
 		if len(open) != depth {
@@ -103,20 +117,24 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 			}
 		}
 
-		i, room = i+len(token), room-utf8.RuneCountInString(token)
+		i += len(token)
+		room -= utf8.RuneCountInString(token)
 		for len(ahead) > 0 && ahead[0][1] < i {
 			ahead = ahead[1:]
 		}
 
 		next, _ := utf8.DecodeRuneInString(s[i:])
-		switch {
-		case len(closers) > room, extends(next), len(ahead) > 0 && ahead[0][0] < i:
-		case len(open) > depth: // the span would be empty
-		case strings.Contains(s[i-1:i]+closers, "___"): // Telegram would close underline before italics
-		default:
-			kept = s[:i]
-			keptClosers = closers
+		inLink := len(ahead) > 0 && ahead[0][0] < i
+		emptySpan := len(open) > depth
+		if len(closers) > room || extends(next) || inLink || emptySpan {
+			continue
 		}
+		if strings.Contains(s[i-1:i]+closers, "___") { // Telegram would close underline before italics
+			continue
+		}
+
+		kept = s[:i]
+		keptClosers = closers
 	}
 
 	return kept + keptClosers + ellipsis
@@ -149,7 +167,9 @@ func hasWord(s string) bool {
 
 // afterLink returns the text after the link with which s starts, and after the markup around it. Otherwise it returns "".
 func afterLink(s string, m Markup) string {
-	head := s[:min(len(s), 1000)]
+	const maxSearchedBytes = 1000
+
+	head := s[:min(len(s), maxSearchedBytes)]
 	found := links(head)
 	if len(found) == 0 {
 		return ""
@@ -157,8 +177,9 @@ func afterLink(s string, m Markup) string {
 
 	start := found[0][0]
 	end := found[0][1]
-	if end > len(head)-utf8.UTFMax && len(head) < len(s) {
-		end = len(s) - len(strings.TrimLeftFunc(s[end:], func(r rune) bool { return !unicode.IsSpace(r) }))
+	if end > len(head)-utf8.UTFMax && len(head) < len(s) { // the link may continue after head
+		afterWord := strings.TrimLeftFunc(s[end:], func(r rune) bool { return !unicode.IsSpace(r) })
+		end = len(s) - len(afterWord)
 	}
 
 	var open []string
@@ -173,9 +194,13 @@ func afterLink(s string, m Markup) string {
 }
 
 // nextToken returns the first indivisible part of head, which is a prefix of s, and updates open.
-func nextToken(head, s string, m Markup, open *[]string) (token string) {
+func nextToken(head, s string, m Markup, open *[]string) string {
+	token := ""
 	if tokens[m] != nil && strings.ContainsAny(head[:1], markupCharacters+"!") {
 		token = tokens[m]().FindString(head)
+	}
+	if token == "" {
+		return firstCharacter(head)
 	}
 
 	inner := ""
@@ -183,25 +208,45 @@ func nextToken(head, s string, m Markup, open *[]string) (token string) {
 		inner = (*open)[0]
 	}
 
-	switch {
-	case token == "", strings.HasPrefix(inner, "`") && token[0] != '\\' && !strings.HasPrefix(token, inner):
+	// In code, only escapes and the closing delimiter are markup.
+	inCode := strings.HasPrefix(inner, "`")
+	if inCode && token[0] != '\\' && !strings.HasPrefix(token, inner) {
 		return firstCharacter(head)
-	case m == TelegramHTML && strings.HasPrefix(token, "</"):
-		*open = (*open)[min(1, len(*open)):]
-	case m == TelegramHTML && token[0] == '<':
-		name := token[1 : len(token)-len(strings.TrimLeftFunc(token[1:], func(r rune) bool { return r > ' ' && r != '>' }))]
-		*open = slices.Insert(*open, 0, "</"+name+">")
-	case m != Markdown || strings.ContainsAny(token[:1], `\![`):
+	}
+
+	if m == TelegramHTML && token[0] == '<' {
+		*open = openAfterTag(*open, token)
+		return token
+	}
+
+	isDelimiter := m == Markdown && !strings.ContainsAny(token[:1], `\![`)
+	if !isDelimiter {
+		return token
+	}
+
+	switch {
 	case inner != "" && inner != "_" && strings.HasPrefix(token, inner):
 		*open = (*open)[1:]
-		token = inner
+		return inner
 	case slices.Contains(*open, token):
 		*open = (*open)[slices.Index(*open, token)+1:]
 	case strings.Contains(s[len(token):], token): // otherwise it is text, like ~ in the older version
 		*open = slices.Insert(*open, 0, token)
 	}
-
 	return token
+}
+
+// openAfterTag returns the end tags that are due after an HTML tag, innermost first.
+func openAfterTag(open []string, tag string) []string {
+	if strings.HasPrefix(tag, "</") {
+		return open[min(1, len(open)):]
+	}
+
+	name := tag[1:]
+	if end := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r == '>' }); end >= 0 {
+		name = name[:end]
+	}
+	return slices.Insert(open, 0, "</"+name+">")
 }
 
 const (
@@ -223,11 +268,13 @@ func firstCharacter(s string) string {
 	var afterVirama, halfFlag bool
 	for i, r := range s {
 		flag := unicode.Is(unicode.Regional_Indicator, r)
-		prefixed := strings.ContainsRune(prefixes, previous) || (0x1100 <= previous && previous <= 0x115f) || (0xa960 <= previous && previous <= 0xa97c)
-		switch {
-		case i == 0, extends(r), previous == '\r' && r == '\n', halfFlag && flag, afterVirama && unicode.IsLetter(r):
-		case prefixed && !strings.ContainsRune(markupCharacters, r): // the ranges are Hangul's leading consonants
-		default:
+		belongs := i == 0 ||
+			extends(r) ||
+			(previous == '\r' && r == '\n') ||
+			(halfFlag && flag) ||
+			(afterVirama && unicode.IsLetter(r)) ||
+			(joinsNext(previous) && !strings.ContainsRune(markupCharacters, r))
+		if !belongs {
 			return s[:i]
 		}
 
@@ -244,8 +291,20 @@ func standsAlone(r rune) bool {
 	return (' ' <= r && r < 0x300) || (0x400 <= r && r < 0x480) || (0x4e00 <= r && r < 0xa000)
 }
 
-// extends reports whether r belongs to the character before it. The ranges are skin tones, and Hangul's vowels and final consonants.
+// extends reports whether r belongs to the character before it.
 func extends(r rune) bool {
-	return !standsAlone(r) && (unicode.In(r, unicode.M, unicode.Other_Grapheme_Extend) || strings.ContainsRune("\u200d\u0e33\u0eb3", r) ||
-		(0x1f3fb <= r && r <= 0x1f3ff) || (0x1160 <= r && r <= 0x11ff) || (0xd7b0 <= r && r <= 0xd7fb))
+	if standsAlone(r) {
+		return false
+	}
+
+	isMark := unicode.In(r, unicode.M, unicode.Other_Grapheme_Extend) || strings.ContainsRune("\u200d\u0e33\u0eb3", r)
+	isSkinTone := 0x1f3fb <= r && r <= 0x1f3ff
+	isHangulEnding := (0x1160 <= r && r <= 0x11ff) || (0xd7b0 <= r && r <= 0xd7fb) // a vowel or a final consonant
+	return isMark || isSkinTone || isHangulEnding
+}
+
+// joinsNext reports whether r belongs to the character after it.
+func joinsNext(r rune) bool {
+	isHangulStart := (0x1100 <= r && r <= 0x115f) || (0xa960 <= r && r <= 0xa97c) // a leading consonant
+	return isHangulStart || strings.ContainsRune(prefixes, r)
 }

@@ -34,20 +34,25 @@ const (
 
 // OfSubscription returns the limits that a payload's member "subscription" implies, or "" if it is nil.
 func OfSubscription(subscription []byte) Format {
-	hook := chathook.URL(subscription)
-	switch {
-	case len(subscription) == 0:
+	if len(subscription) == 0 {
 		return ""
-	case hook == "":
+	}
+
+	hook := chathook.URL(subscription)
+	if hook == "" {
 		return Push
 	}
 
-	return [...]Format{
-		chathook.Discord: Discord,
-		chathook.Slack:   Slack,
-		chathook.Teams:   Teams,
-		chathook.Other:   Telegram,
-	}[chathook.Of(hook)]
+	switch chathook.Of(hook) {
+	case chathook.Discord:
+		return Discord
+	case chathook.Slack:
+		return Slack
+	case chathook.Teams:
+		return Teams
+	default:
+		return Telegram
+	}
 }
 
 // Unlimited is the format of a message that is never shortened.
@@ -112,8 +117,7 @@ func Check(f Format, payload []byte) []Excess {
 	var p object
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.UseNumber()
-
-	if decoder.Decode(&p) != nil {
+	if err := decoder.Decode(&p); err != nil {
 		return nil
 	}
 
@@ -126,6 +130,7 @@ func Check(f Format, payload []byte) []Excess {
 	var e excesses
 	switch f {
 	case Unlimited:
+		return nil
 	case SMS: // Twilio counts an emoji as two characters
 		e.text(field, text, utf16Length(text), min(TwilioCharacters, SNSCharacters, VonageCharacters))
 	case Push:
@@ -157,7 +162,7 @@ func Check(f Format, payload []byte) []Excess {
 }
 
 func (e *excesses) add(field, rule string, limit int, texts ...string) {
-	*e = append(*e, Excess{field, fmt.Sprintf(rule, limit), texts})
+	*e = append(*e, Excess{Field: field, Rule: fmt.Sprintf(rule, limit), Texts: texts})
 }
 
 func (e *excesses) text(field, text string, length, limit int) {
@@ -169,7 +174,9 @@ func (e *excesses) text(field, text string, length, limit int) {
 // pick returns the named members that are not empty.
 func pick(p object, names ...string) object {
 	p = maps.Clone(p)
-	maps.DeleteFunc(p, func(name string, value any) bool { return !slices.Contains(names, name) || value == nil || value == "" })
+	maps.DeleteFunc(p, func(name string, value any) bool {
+		return !slices.Contains(names, name) || value == nil || value == ""
+	})
 	return p
 }
 
@@ -219,7 +226,8 @@ func encodedBytes(value any) int {
 }
 
 // texts returns the strings in a JSON value.
-func texts(value any) (all []string) {
+func texts(value any) []string {
+	var all []string
 	switch value := value.(type) {
 	case string:
 		return []string{value}
@@ -284,40 +292,54 @@ var slackLimits = map[string]int{
 func (e *excesses) slack(path, key string, value any) {
 	switch value := value.(type) {
 	case string:
-		limit := slackLimits[key]
-		length := utf8.RuneCountInString(value)
-		if key == "button.value" && length > limit { // the app would not understand a shortened one
-			e.add(path, "must be at most %d characters", limit)
-		} else if limit > 0 {
-			e.text(path, value, length, limit)
-		}
+		e.slackString(path, key, value)
 	case []any:
-		if limit := slackLimits[key+"[]"]; limit > 0 && len(value) > limit {
-			e.add(path, "must have at most %d elements", limit)
-		}
-
-		var markdown []string
-		for i, element := range value {
-			e.slack(fmt.Sprintf("%s[%d]", path, i), key, element)
-			if block, _ := element.(object); block["type"] == "markdown" {
-				markdown = append(markdown, texts(block["text"])...)
-			}
-		}
-
-		if utf8.RuneCountInString(strings.Join(markdown, "")) > slackMarkdown {
-			e.add(path, "must have at most %d characters in markdown blocks", slackMarkdown, markdown...)
-		}
+		e.slackArray(path, key, value)
 	case object:
-		kind, _ := value["type"].(string)
-		if text, _ := value["text"].(string); kind == "mrkdwn" || kind == "plain_text" {
-			e.text(path+".text", text, utf8.RuneCountInString(text), cmp.Or(slackLimits[key], slackTextObject))
-			return
-		}
+		e.slackObject(path, key, value)
+	}
+}
 
-		kind = cmp.Or(kind, key[strings.LastIndexByte(key, '.')+1:])
-		for _, name := range slices.Sorted(maps.Keys(value)) {
-			e.slack(path+"."+name, kind+"."+name, value[name])
+func (e *excesses) slackString(path, key, value string) {
+	limit := slackLimits[key]
+	length := utf8.RuneCountInString(value)
+	if key == "button.value" && length > limit { // the app would not understand a shortened one
+		e.add(path, "must be at most %d characters", limit)
+	} else if limit > 0 {
+		e.text(path, value, length, limit)
+	}
+}
+
+func (e *excesses) slackArray(path, key string, value []any) {
+	if limit := slackLimits[key+"[]"]; limit > 0 && len(value) > limit {
+		e.add(path, "must have at most %d elements", limit)
+	}
+
+	var markdown []string
+	for i, element := range value {
+		e.slack(fmt.Sprintf("%s[%d]", path, i), key, element)
+		if block, _ := element.(object); block["type"] == "markdown" {
+			markdown = append(markdown, texts(block["text"])...)
 		}
+	}
+
+	if utf8.RuneCountInString(strings.Join(markdown, "")) > slackMarkdown {
+		e.add(path, "must have at most %d characters in markdown blocks", slackMarkdown, markdown...)
+	}
+}
+
+func (e *excesses) slackObject(path, key string, value object) {
+	kind, _ := value["type"].(string)
+	if kind == "mrkdwn" || kind == "plain_text" {
+		text, _ := value["text"].(string)
+		limit := cmp.Or(slackLimits[key], slackTextObject)
+		e.text(path+".text", text, utf8.RuneCountInString(text), limit)
+		return
+	}
+
+	kind = cmp.Or(kind, key[strings.LastIndexByte(key, '.')+1:])
+	for _, name := range slices.Sorted(maps.Keys(value)) {
+		e.slack(path+"."+name, kind+"."+name, value[name])
 	}
 }
 
@@ -335,7 +357,8 @@ var discordLimits = map[string]int{
 }
 
 // discord checks the value at a path, and returns its texts that have limits. key is its key in discordLimits.
-func (e *excesses) discord(path, key string, value any) (limited []string) {
+func (e *excesses) discord(path, key string, value any) []string {
+	var limited []string
 	switch value := value.(type) {
 	case string:
 		if limit := discordLimits[key]; limit > 0 {
@@ -344,7 +367,8 @@ func (e *excesses) discord(path, key string, value any) (limited []string) {
 		}
 	case []any:
 		for i, element := range value {
-			limited = append(limited, e.discord(fmt.Sprintf("%s[%d]", path, i), key, element)...)
+			elementPath := fmt.Sprintf("%s[%d]", path, i)
+			limited = append(limited, e.discord(elementPath, key, element)...)
 		}
 		if key == chathook.Member+".embeds" && utf16Length(strings.Join(limited, "")) > discordEmbeds {
 			e.add(path, "must have at most %d characters", discordEmbeds, limited...)
@@ -364,7 +388,8 @@ func (e *excesses) telegram(field, text, mode string) {
 		e.add(field, "must be at most %d bytes with its markup", telegramBytes, text)
 	} else if len(text) > TelegramCharacters {
 		// Sources differ on whether an emoji counts as two characters, and a message that is too long fails for good.
-		e.text(field, text, utf16Length(TelegramText(text, mode, false)), TelegramCharacters)
+		shown := TelegramText(text, mode, false)
+		e.text(field, text, utf16Length(shown), TelegramCharacters)
 	}
 }
 
@@ -387,7 +412,8 @@ func TelegramText(s, mode string, urls bool) string {
 		return s
 	}
 
-	switch s = strip(s, telegramMarkup[mode](), urls); mode {
+	s = strip(s, telegramMarkup[mode](), urls)
+	switch mode {
 	case "html":
 		return telegramEntity().ReplaceAllStringFunc(s, html.UnescapeString)
 	case "markdownv2":
@@ -400,9 +426,12 @@ func strip(s string, markup *regexp.Regexp, urls bool) string {
 	var out []byte
 	done := 0
 	for _, at := range markup.FindAllStringSubmatchIndex(s, -1) {
-		out = markup.ExpandString(append(out, s[done:at[0]]...), "$text", s, at)
+		out = append(out, s[done:at[0]]...)
+		out = markup.ExpandString(out, "$text", s, at)
 		done = at[1]
-		out = append(out, markup.ReplaceAllString(string(markup.ExpandString(nil, "$label", s, at)), "$text$label")...)
+
+		label := string(markup.ExpandString(nil, "$label", s, at))
+		out = append(out, markup.ReplaceAllString(label, "$text$label")...)
 		if url := markup.ExpandString(nil, "$url", s, at); urls && len(url) > 0 {
 			out = fmt.Appendf(out, " (%s)", url)
 		}
@@ -421,14 +450,22 @@ const (
 // IsGSM reports whether an SMS can have s in the 7-bit alphabet.
 func IsGSM(s string) bool { return strings.Trim(s, gsmBasic+gsmExtension) == "" }
 
+// The capacity of a single SMS and of each part of a longer one, in septets or UTF-16 code units.
+const (
+	gsmSingle  = 160
+	gsmPart    = 153
+	ucs2Single = 70
+	ucs2Part   = 67
+)
+
 // Segments returns the number of parts in which an SMS is sent and billed.
 func Segments(text string) int {
-	single := 70
-	part := 67
+	single := ucs2Single
+	part := ucs2Part
 	gsm := IsGSM(text)
 	if gsm {
-		single = 160
-		part = 153
+		single = gsmSingle
+		part = gsmPart
 	}
 
 	total := 0
@@ -440,12 +477,12 @@ func Segments(text string) int {
 			width = 2
 		}
 		if width > free {
-			parts = parts + 1
+			parts++
 			free = part
 		}
 
-		total = total + width
-		free = free - width
+		total += width
+		free -= width
 	}
 
 	if total <= single {

@@ -32,7 +32,10 @@ func Straighten(s string) string {
 	}
 
 	plain, ok := substitute(s)
-	if !ok || strings.TrimSpace(plain) == "" || Segments(plain) > Segments(s) || !slices.Equal(targets(s), targets(plain)) {
+	if !ok || strings.TrimSpace(plain) == "" {
+		return s
+	}
+	if Segments(plain) > Segments(s) || !slices.Equal(targets(s), targets(plain)) {
 		return s
 	}
 	return plain
@@ -41,28 +44,36 @@ func Straighten(s string) string {
 // substitute returns false if a character outside GSM-7 has no substitute.
 func substitute(s string) (string, bool) {
 	var b strings.Builder
-next:
 	for _, r := range s {
 		if IsGSM(string(r)) {
 			b.WriteRune(r)
 			continue
 		}
 
-		for _, group := range straight {
-			if strings.ContainsRune(group.marks, r) {
-				b.WriteString(group.with)
-				continue next
-			}
+		replacement, ok := substituteFor(r)
+		if !ok {
+			return "", false
 		}
-		return "", false
+		b.WriteString(replacement)
 	}
 
 	return b.String(), true
 }
 
+func substituteFor(r rune) (string, bool) {
+	for _, group := range straight {
+		if strings.ContainsRune(group.marks, r) {
+			return group.with, true
+		}
+	}
+	return "", false
+}
+
 // targets returns all that a phone may take for a link. Some continue a link to the last letter or digit of its word.
-func targets(s string) (all []string) {
+func targets(s string) []string {
 	isMark := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+
+	var all []string
 	for word := range strings.FieldsSeq(s) {
 		if strings.Contains(word, ".") {
 			all = append(all, bareHost().FindAllString(word, -1)...)

@@ -23,8 +23,9 @@ func Escape(text string) string {
 
 func needsEscape(text string) bool {
 	first, _ := utf8.DecodeRuneInString(text)
-	return strings.ContainsRune(`=+-@＝＋－＠'"`+BOM, first) || strings.TrimSpace(text) != text ||
-		(unicode.IsDigit(first) && !strings.Contains(text, "@"))
+	hasSpecialStart := strings.ContainsRune(`=+-@＝＋－＠'"`+BOM, first)
+	mayBeNumber := unicode.IsDigit(first) && !strings.Contains(text, "@")
+	return hasSpecialStart || mayBeNumber || strings.TrimSpace(text) != text
 }
 
 // Unescape reverses Escape. It trims other cells, and unwraps ="text", which some exporters use to protect numbers.

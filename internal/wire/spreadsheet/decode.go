@@ -10,19 +10,27 @@ import (
 	"github.com/notifyq/notifyq/internal/base/textfile"
 )
 
+// The first bytes of other formats.
+const (
+	zipMagic  = "PK\x03\x04" // also .xlsx
+	xlsMagic  = "\xd0\xcf\x11\xe0"
+	gzipMagic = "\x1f\x8b"
+)
+
 // Decode converts UTF-16 and UTF-32 to UTF-8, and rejects formats that are commonly mistaken for CSV.
 func Decode(r io.Reader) (io.Reader, error) {
 	in := bufio.NewReader(r)
 	peeked, err := in.Peek(4)
 	if errors.Is(err, io.EOF) {
 		return in, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, err
 	}
 
 	start := string(peeked)
-	if start == "PK\x03\x04" || start == "\xd0\xcf\x11\xe0" || strings.HasPrefix(start, "\x1f\x8b") {
-		return nil, &SyntaxError{1, "must be text; save the workbook as CSV, or extract the archive"}
+	if start == zipMagic || start == xlsMagic || strings.HasPrefix(start, gzipMagic) {
+		return nil, &SyntaxError{Line: 1, Rule: "must be text; save the workbook as CSV, or extract the archive"}
 	}
 
 	return textfile.Decode(in, start), nil

@@ -44,26 +44,41 @@ func NewReader(r io.Reader, delimiter byte) *Reader {
 // Read returns the next row that is not blank, or io.EOF.
 func (r *Reader) Read() ([]string, error) {
 	for {
-		r.Line = r.lines + 1
-		r.size = 0
-		var row []string
-		var err error
-
-		for more := true; more; {
-			var cell []byte
-			cell, more, err = r.cell()
-			if !utf8.Valid(cell) {
-				cell, _ = charmap.Windows1252.NewDecoder().Bytes(cell) // accepts every byte
-			}
-			row = append(row, string(cell))
-		}
-
-		if (err == nil || errors.Is(err, io.EOF)) && !Blank(row) {
+		row, err := r.row()
+		if errors.Is(err, io.EOF) && !Blank(row) { // the last row needs no line break
 			return row, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
+		if !Blank(row) {
+			return row, nil
+		}
 	}
+}
+
+// row reads one row. With an error, it returns the cells that it has read.
+func (r *Reader) row() ([]string, error) {
+	r.Line = r.lines + 1
+	r.size = 0
+
+	var row []string
+	for {
+		cell, more, err := r.cell()
+		row = append(row, toUTF8(cell))
+		if !more {
+			return row, err
+		}
+	}
+}
+
+func toUTF8(cell []byte) string {
+	if utf8.Valid(cell) {
+		return string(cell)
+	}
+
+	decoded, _ := charmap.Windows1252.NewDecoder().Bytes(cell) // accepts every byte
+	return string(decoded)
 }
 
 // Blank reports whether cells contain only whitespace or a DOS end-of-file mark.
@@ -74,13 +89,18 @@ func Blank(cells []string) bool {
 // cell reads one cell, and reports whether the row has another.
 func (r *Reader) cell() (text []byte, more bool, err error) {
 	var quoted, closed bool
-	for line := r.lines; ; {
+	firstLine := r.lines
+
+	for {
 		c, err := r.next()
-		switch {
-		case quoted && errors.Is(err, io.EOF):
+		if quoted && errors.Is(err, io.EOF) {
 			return nil, false, r.unclosed()
-		case err != nil:
+		}
+		if err != nil {
 			return text, false, err
+		}
+
+		switch {
 		case quoted && c == '"':
 			quoted = false
 			closed = true
@@ -94,16 +114,19 @@ func (r *Reader) cell() (text []byte, more bool, err error) {
 		case c == '"' && len(bytes.TrimSpace(text)) == 0:
 			text = nil
 			quoted = true
-		case r.lines > line && c != ' ': // the supposed closing quote opens a cell of a later row
+		case r.lines > firstLine && c != ' ': // the supposed closing quote opens a cell of a later row
 			return nil, false, r.unclosed()
 		default:
-			text = bytes.TrimPrefix(append(text, c), []byte(BOM))
+			text = append(text, c)
+			text = bytes.TrimPrefix(text, []byte(BOM))
 			closed = false
 		}
 	}
 }
 
-func (r *Reader) unclosed() error { return &SyntaxError{r.Line, "must close every quoted cell"} }
+func (r *Reader) unclosed() error {
+	return &SyntaxError{Line: r.Line, Rule: "must close every quoted cell"}
+}
 
 // next returns one byte, and '\n' for any line break.
 func (r *Reader) next() (byte, error) {
@@ -120,7 +143,7 @@ func (r *Reader) next() (byte, error) {
 
 	r.size++
 	if r.size > maxRowBytes {
-		return 0, &SyntaxError{r.Line, "must be at most 64 KiB and close every quoted cell"}
+		return 0, &SyntaxError{Line: r.Line, Rule: "must be at most 64 KiB and close every quoted cell"}
 	}
 	return c, err
 }

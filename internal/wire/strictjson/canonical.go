@@ -55,11 +55,13 @@ func (c *canonizer) value() {
 // literal copies a number or keyword, up to the next delimiter.
 func (c *canonizer) literal() {
 	start := c.pos
-	for c.pos < len(c.in) && !isSpace(c.in[c.pos]) && c.in[c.pos] != ',' && c.in[c.pos] != ']' && c.in[c.pos] != '}' {
+	for c.pos < len(c.in) && !endsLiteral(c.in[c.pos]) {
 		c.pos++
 	}
 	c.out = append(c.out, c.in[start:c.pos]...)
 }
+
+func endsLiteral(b byte) bool { return isSpace(b) || b == ',' || b == ']' || b == '}' }
 
 func (c *canonizer) array() {
 	c.pos++

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"strings"
 	"unicode/utf8"
 )
 
@@ -15,11 +14,18 @@ import (
 func Members(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		rest, ok := bytes.CutPrefix(skipSeparators(object), []byte("{"))
-		for rest = skipSeparators(rest); ok && rest[0] != '}'; {
+		if !ok {
+			return
+		}
+
+		rest = skipSeparators(rest)
+		for rest[0] != '}' {
 			var quoted, value []byte
 			quoted, rest = cutValue(rest)
 			value, rest = cutValue(rest)
-			ok = yield(string(Unquote(quoted)), value)
+			if !yield(string(Unquote(quoted)), value) {
+				return
+			}
 		}
 	}
 }
@@ -38,11 +44,17 @@ func Member(object []byte, name string) []byte {
 func Elements(array []byte) iter.Seq2[int, []byte] {
 	return func(yield func(int, []byte) bool) {
 		rest, ok := bytes.CutPrefix(skipSeparators(array), []byte("["))
+		if !ok {
+			return
+		}
+
 		rest = skipSeparators(rest)
-		for i := 0; ok && rest[0] != ']'; i++ {
+		for i := 0; rest[0] != ']'; i++ {
 			var value []byte
 			value, rest = cutValue(rest)
-			ok = yield(i, value)
+			if !yield(i, value) {
+				return
+			}
 		}
 	}
 }
@@ -84,22 +96,34 @@ func Quote(s string) []byte {
 
 		for end := min(i+8, len(s)); i < end; {
 			r, size := utf8.DecodeRuneInString(s[i:])
-			if r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029' || (r == utf8.RuneError && size == 1) {
+			invalid := r == utf8.RuneError && size == 1
+			if invalid || needsEscape(r) {
 				out = append(out, s[copied:i]...)
+				out = appendEscape(out, r)
 				copied = i + size
-
-				if k := strings.IndexByte("\"\\\b\f\n\r\t", s[i]); k >= 0 {
-					out = append(out, '\\', `"\bfnrt`[k])
-				} else {
-					out = fmt.Appendf(out, `\u%04x`, r)
-				}
 			}
 
 			i += size
 		}
 	}
 
-	return append(append(out, s[copied:]...), '"')
+	out = append(out, s[copied:]...)
+	return append(out, '"')
+}
+
+func needsEscape(r rune) bool {
+	return r < ' ' || r == '"' || r == '\\' || r == '\u2028' || r == '\u2029'
+}
+
+func appendEscape(out []byte, r rune) []byte {
+	switch {
+	case r == '"' || r == '\\':
+		return append(out, '\\', byte(r))
+	case r < ' ' && shortEscapes[r] != 0:
+		return append(out, '\\', shortEscapes[r])
+	default:
+		return fmt.Appendf(out, `\u%04x`, r)
+	}
 }
 
 func skipSeparators(b []byte) []byte {
@@ -147,7 +171,9 @@ func closingQuote(b []byte, i int) int {
 
 // WithMember returns a copy of a valid JSON object with a further member.
 func WithMember(object []byte, name string, value []byte) []byte {
-	return AppendMember(append(make([]byte, 0, len(object)+len(name)+len(value)+4), object...), name, value)
+	clone := make([]byte, 0, len(object)+len(name)+len(value)+len(`,"":`))
+	clone = append(clone, object...)
+	return AppendMember(clone, name, value)
 }
 
 // AppendMember is like WithMember but overwrites object.
@@ -157,5 +183,8 @@ func AppendMember(object []byte, name string, value []byte) []byte {
 		object = append(object, ',')
 	}
 	quoted, _ := json.Marshal(name) // a string cannot fail
-	return append(append(append(append(object, quoted...), ':'), value...), '}')
+	object = append(object, quoted...)
+	object = append(object, ':')
+	object = append(object, value...)
+	return append(object, '}')
 }

@@ -22,11 +22,7 @@ var nameSeed = maphash.MakeSeed()
 
 // isName reports whether the validated string whose content starts raw is name. It stops at the first difference.
 func isName(raw, name []byte) bool {
-	for same := true; same; {
-		if raw[0] == '"' {
-			return len(name) == 0
-		}
-
+	for raw[0] != '"' {
 		next := raw[:1]
 		size := 1
 		if raw[0] == '\\' {
@@ -35,11 +31,14 @@ func isName(raw, name []byte) bool {
 			next = utf8.AppendRune(make([]byte, 0, utf8.UTFMax), r)
 		}
 
-		name, same = bytes.CutPrefix(name, next)
+		if !bytes.HasPrefix(name, next) {
+			return false
+		}
+		name = name[len(next):]
 		raw = raw[size:]
 	}
 
-	return false
+	return len(name) == 0
 }
 
 // add reports whether name, the unescaped content at b[at], is new.
@@ -54,11 +53,12 @@ func (s *nameSet) add(b []byte, at uint32, name []byte) bool {
 			}
 		}
 
-		s.few[s.count-1].at, s.few[s.count-1].hash = at, hash
+		s.few[s.count-1].at = at
+		s.few[s.count-1].hash = hash
 		return true
 	}
 
-	if 4*s.count > 3*len(s.many) {
+	if 4*s.count > 3*len(s.many) { // more than three quarters full
 		s.grow(b)
 	}
 

@@ -142,35 +142,54 @@ type container struct {
 func (c *checker) value() error {
 	open := make([]container, 0, 8)
 	for {
-		var more bool
-		var err error
-		if b := c.peek(); b != '{' && b != '[' {
-			err = c.scalar()
-		} else if len(open) >= c.maxDepth {
-			err = c.tooDeep()
-		} else if end := b + '}' - '{'; c.begin(end) { // the brackets are as far apart as the braces
-			open = append(open, container{end: end})
-			more = true
+		// Read a scalar, or enter an array or object.
+		more := false // an element follows
+		if end, isContainer := closerOf(c.peek()); isContainer {
+			if len(open) >= c.maxDepth {
+				return c.tooDeep()
+			}
+			more = c.begin(end)
+			if more {
+				open = append(open, container{end: end})
+			}
+		} else if err := c.scalar(); err != nil {
+			return err
 		}
 
-		for err == nil && !more && len(open) > 0 {
+		// Leave the containers that end here.
+		for !more {
+			if len(open) == 0 {
+				return nil
+			}
+
+			var err error
 			more, err = c.next(open[len(open)-1].end)
+			if err != nil {
+				return err
+			}
 			if !more {
 				open = open[:len(open)-1]
 			}
 		}
-		if err != nil {
-			return err
-		}
-		if !more {
-			return nil
-		}
 
+		// In an object, a name precedes the next value.
 		if inner := &open[len(open)-1]; inner.end == '}' {
 			if err := c.name(&inner.names); err != nil {
 				return err
 			}
 		}
+	}
+}
+
+// closerOf returns the byte that ends an array or object, if b begins one.
+func closerOf(b byte) (byte, bool) {
+	switch b {
+	case '{':
+		return '}', true
+	case '[':
+		return ']', true
+	default:
+		return 0, false
 	}
 }
 
@@ -293,7 +312,7 @@ func (c *checker) number() error {
 	if err != nil {
 		return err
 	}
-	if len(whole)+exponent < 309 {
+	if len(whole)+exponent <= maxDoubleExponent {
 		return nil
 	}
 	if !inRange(whole, fraction, exponent, c.b[start:c.pos]) {
@@ -314,8 +333,11 @@ func (c *checker) digits() []byte {
 // exponentCap keeps an exponent within 32 bits. Offsetting a larger exponent would take 100 MB of digits.
 const exponentCap = 100_000_000
 
+// maxDoubleExponent is that of the largest double, which is about 1.8e308.
+const maxDoubleExponent = 308
+
 func (c *checker) exponent() (int, error) {
-	if c.peek()|0x20 != 'e' {
+	if b := c.peek(); b != 'e' && b != 'E' {
 		return 0, nil
 	}
 
@@ -353,8 +375,8 @@ func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 		position = exponent - zeros - 1
 	}
 
-	if position != 308 {
-		return position < 308
+	if position != maxDoubleExponent {
+		return position < maxDoubleExponent
 	}
 
 	_, err := strconv.ParseFloat(string(literal), 64)
@@ -365,7 +387,10 @@ func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 func (c *checker) text() (escaped bool, err error) {
 	c.pos++
 	for c.pos < len(c.b) {
-		escaped = c.skipPlain() || escaped
+		if c.skipPlain() {
+			escaped = true
+		}
+
 		b := c.b[c.pos]
 		switch {
 		case b >= ' ' && b < utf8.RuneSelf && b != '"' && b != '\\':
@@ -411,7 +436,7 @@ func (c *checker) skipPlain() (escaped bool) {
 			break
 		}
 
-		i = i + 2
+		i += 2
 		escaped = true
 	}
 
@@ -421,10 +446,24 @@ func (c *checker) skipPlain() (escaped bool) {
 
 // specialBytes sets the high bit of the first of eight bytes that is not ASCII or needs an escape.
 func specialBytes(w uint64) uint64 {
-	const ones, highBits = 0x0101010101010101, 0x8080808080808080
+	const (
+		ones     = 0x0101010101010101
+		highBits = 0x8080808080808080
+	)
+
 	// A subtraction sets the high bit of a byte that is too small. Its borrow can only mark later bytes.
-	return (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highBits
+	controls := w - ones*' '
+	quotes := (w ^ ones*'"') - ones
+	backslashes := (w ^ ones*'\\') - ones
+	return (w | controls | quotes | backslashes) & highBits
 }
+
+// The ranges of UTF-16 surrogates.
+const (
+	firstHighSurrogate = 0xd800
+	firstLowSurrogate  = 0xdc00
+	lastLowSurrogate   = 0xdfff
+)
 
 // escape reads one escape, or a surrogate pair.
 func (c *checker) escape() error {
@@ -449,9 +488,9 @@ func (c *checker) escape() error {
 	switch {
 	case unit == 0:
 		return c.fail(RuleNUL, start)
-	case unit < 0xd800 || unit > 0xdfff:
+	case unit < firstHighSurrogate || unit > lastLowSurrogate:
 		return nil
-	case unit >= 0xdc00 || !bytes.HasPrefix(c.b[c.pos:], []byte(`\u`)):
+	case unit >= firstLowSurrogate || !bytes.HasPrefix(c.b[c.pos:], []byte(`\u`)):
 		return c.fail(RuleSurrogate, start)
 	}
 
@@ -460,7 +499,7 @@ func (c *checker) escape() error {
 	if err != nil {
 		return err
 	}
-	if low < 0xdc00 || low > 0xdfff {
+	if low < firstLowSurrogate || low > lastLowSurrogate {
 		return c.fail(RuleSurrogate, start)
 	}
 	return nil
@@ -485,8 +524,10 @@ func hexDigit(b byte) rune {
 	switch {
 	case '0' <= b && b <= '9':
 		return rune(b - '0')
-	case 'a' <= b|0x20 && b|0x20 <= 'f':
-		return rune(b|0x20-'a') + 10
+	case 'a' <= b && b <= 'f':
+		return rune(b-'a') + 10
+	case 'A' <= b && b <= 'F':
+		return rune(b-'A') + 10
 	default:
 		return -1
 	}
