@@ -9,15 +9,17 @@ import (
 )
 
 // refusalProblems counts every recent refusal, even if the other job of its pair was sent.
-func (s *snapshot) refusalProblems() (all []Problem) {
+func (s *snapshot) refusalProblems() []Problem {
+	var problems []Problem
 	for _, f := range s.failures {
 		if !f.NotAllowed {
 			continue
 		}
 
-		i := slices.IndexFunc(all, func(p Problem) bool { return p.Channel == f.Channel })
+		i := slices.IndexFunc(problems, func(p Problem) bool { return p.Channel == f.Channel })
 		if i < 0 {
-			i, all = len(all), append(all, Problem{
+			i = len(problems)
+			problems = append(problems, Problem{
 				Code:    ProblemNotAllowed,
 				Level:   LevelWarning,
 				Channel: f.Channel,
@@ -26,18 +28,21 @@ func (s *snapshot) refusalProblems() (all []Problem) {
 			})
 		}
 
-		p := &all[i]
-		p.Count, p.Since = p.Count+1, earliest(p.Since, f.EndedAt)
+		p := &problems[i]
+		p.Count++
+		p.Since = earliest(p.Since, f.EndedAt)
 		p.Text = "The list of allowed recipients refused " + count(p.Count, f.Channel+" job") + " in the last hour."
 	}
 
-	return all
+	return problems
 }
 
 // webhooksHeld reports whether a worker has the general list, and no worker without it can send tenants' webhooks.
-func (s *snapshot) webhooksHeld() (held bool) {
+func (s *snapshot) webhooksHeld() bool {
 	hasList := func(v registration.Setting) bool { return v.Key == allowlist.Key && len(v.Fingerprints) > 0 }
 	hasKeys := func(v registration.Setting) bool { return v.Rule == registration.Keyring && len(v.Fingerprints) > 0 }
+
+	held := false
 	for _, p := range s.processes {
 		if slices.ContainsFunc(p.Settings, hasList) {
 			held = true

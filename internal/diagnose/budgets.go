@@ -19,28 +19,39 @@ type budgetAlert struct {
 }
 
 // budgetExhausted reports whether jobs below HIGH priority must wait.
-func (c *Channel) budgetExhausted() bool { return c.BudgetUsed >= c.Budget.Daily-c.Budget.Reserve }
+func (c *Channel) budgetExhausted() bool { return c.BudgetUsed >= c.unreservedBudget() }
+
+// unreservedBudget returns the part of the daily budget that jobs of any priority may use.
+func (c *Channel) unreservedBudget() int64 { return c.Budget.Daily - c.Budget.Reserve }
 
 func (r Reader) loadBudgetUse(ctx context.Context, channels []Channel) error {
 	budgets := store.TenantLimits{Tenant: store.AllTenants, Quotas: map[string]store.Quota{}}
 	for i := range channels {
-		if c := &channels[i]; c.Budget.Daily > 0 {
+		c := &channels[i]
+		if c.Budget.Daily > 0 {
 			budgets.Quotas[c.Name] = c.Budget
 		}
 	}
 
 	used, err := tenant.QuotasUsed(ctx, r.Store, r.Pool, []store.TenantLimits{budgets})
-	for i := range channels {
-		channels[i].BudgetUsed = used[store.QuotaKey{Tenant: store.AllTenants, Channel: channels[i].Name}].Today
+	if err != nil {
+		return err
 	}
-	return err
+
+	for i := range channels {
+		key := store.QuotaKey{Tenant: store.AllTenants, Channel: channels[i].Name}
+		channels[i].BudgetUsed = used[key].Today
+	}
+	return nil
 }
 
 // budgetAlerts applies the threshold of 80% to the part outside the reserve, so that a warning always precedes the first wait.
-func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) (all []budgetAlert, err error) {
+func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) ([]budgetAlert, error) {
+	var all []budgetAlert
 	for i := range channels {
 		a := budgetAlert{Channel: channels[i]}
-		if a.Budget.Daily == 0 || 5*a.BudgetUsed < 4*(a.Budget.Daily-a.Budget.Reserve) {
+		belowThreshold := 5*a.BudgetUsed < 4*a.unreservedBudget()
+		if a.Budget.Daily == 0 || belowThreshold {
 			continue
 		}
 
@@ -51,6 +62,7 @@ func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) (all []bud
 			}
 		}
 
+		var err error
 		a.spender, a.waiting, err = r.Store.BudgetSources(ctx, r.Pool, a.Name, held)
 		if err != nil {
 			return nil, err
@@ -63,7 +75,8 @@ func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) (all []bud
 }
 
 // budgetProblems tells a tenant only that its own jobs wait.
-func (s *snapshot) budgetProblems() (all []Problem) {
+func (s *snapshot) budgetProblems() []Problem {
+	var problems []Problem
 	for _, w := range s.limitWaits {
 		p := Problem{
 			Code:    ProblemBudgetExhausted,
@@ -72,15 +85,15 @@ func (s *snapshot) budgetProblems() (all []Problem) {
 			Text:    "Due " + w.Channel + " jobs wait for the channel's daily budget.",
 		}
 
-		if s.tenant != nil && w.Budget && w.For > 0 && !slices.Contains(all, p) {
-			all = append(all, p)
+		if s.tenant != nil && w.Budget && w.For > 0 && !slices.Contains(problems, p) {
+			problems = append(problems, p)
 		}
 	}
 
 	for i := range s.budgets {
-		all = append(all, s.budgets[i].problem(s.now))
+		problems = append(problems, s.budgets[i].problem(s.now))
 	}
-	return all
+	return problems
 }
 
 func (a *budgetAlert) problem(now time.Time) Problem {
@@ -108,27 +121,41 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 		p.Text += " The largest share went to " + sourceText(a.spender) + "."
 	}
 
-	if w := a.waiting; a.hasExcess() {
+	if a.hasExcess() {
+		w := a.waiting
 		p.Text += " The largest waiting share is " + sourceText(w) + "."
-		if int64(w.Jobs) >= min(a.Budget.Daily-a.Budget.Reserve, store.WaitingSample)/2 {
+		if int64(w.Jobs) >= min(a.unreservedBudget(), store.WaitingSample)/2 {
 			p.Level = LevelCritical
-			p.Text += " Unless they are cancelled, at least " + count(w.Jobs, "such job") + " will use the next days' budgets before newer jobs."
+			p.Text += " Unless they are cancelled, at least " + count(w.Jobs, "such job") +
+				" will use the next days' budgets before newer jobs."
 		}
 
 		p.Do += " Then cancel the excess, or the next day's budget sends it."
-		words := []string{"notifyq", "cancel", "-channel", w.Channel, "-scheduled-until", now.UTC().Add(time.Second).Format(time.RFC3339)}
-		for _, filter := range [][2]string{{"tenant", w.Tenant}, {"category", w.Category}} {
-			if filter[1] == "" {
-				words = append(words, "-no-"+filter[0])
-			} else {
-				words = append(words, flagWith(filter[0], filter[1])...)
-			}
-		}
-
-		p.Command = shell.Join(append(words, "-priority", [...]string{1: "LOW", "NORMAL", "HIGH"}[w.Priority])...)
+		p.Command = cancelCommand(w, now)
 	}
 
 	return p
+}
+
+var priorityNames = map[int16]string{1: "LOW", 2: "NORMAL", 3: "HIGH"}
+
+// cancelCommand returns the command that cancels a source's due jobs.
+func cancelCommand(source store.JobSource, now time.Time) string {
+	until := now.UTC().Add(time.Second).Format(time.RFC3339)
+
+	words := []string{"notifyq", "cancel", "-channel", source.Channel, "-scheduled-until", until}
+	words = append(words, exactFilter("tenant", source.Tenant)...)
+	words = append(words, exactFilter("category", source.Category)...)
+	words = append(words, "-priority", priorityNames[source.Priority])
+	return shell.Join(words...)
+}
+
+// exactFilter is like flagWith, but an empty value selects the jobs that have none, as in -no-tenant.
+func exactFilter(name, value string) []string {
+	if value == "" {
+		return []string{"-no-" + name}
+	}
+	return flagWith(name, value)
 }
 
 // hasExcess reports whether the largest waiting share looks like the cause. Once that is cancelled, the next largest may be a
@@ -136,7 +163,8 @@ func (a *budgetAlert) problem(now time.Time) Problem {
 func (a *budgetAlert) hasExcess() bool {
 	w := a.waiting
 	spent := w.Tenant == a.spender.Tenant && w.Category == a.spender.Category && w.Priority != priorityHigh
-	return (w.Jobs > 0 && spent) || int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
+	large := int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
+	return (w.Jobs > 0 && spent) || large
 }
 
 func sourceText(s store.JobSource) string {
@@ -152,16 +180,16 @@ func sourceText(s store.JobSource) string {
 
 // describeBudget has no figures, because they would show a tenant how much the others send.
 func describeBudget(s *jobState) Cause {
-	p := s.budget.Quota
+	period := s.budget.Quota
 	channel := s.budget.QuotaChannel
 	text := "The " + channel + " channel has used its daily budget"
-	if p.Sent+p.Reserved < p.Limit && !s.ForTenant {
+	if period.Sent+period.Reserved < period.Limit && !s.ForTenant {
 		text += ", except for the reserve for HIGH jobs"
 	}
 
 	return Cause{
-		Text:   text + "." + alsoCovers(channel, s.Job.Channel) + " The job waits at least until " + formatTime(p.End) + ".",
-		Until:  p.End,
+		Text:   text + "." + alsoCovers(channel, s.Job.Channel) + " The job waits at least until " + formatTime(period.End) + ".",
+		Until:  period.End,
 		Advice: Advice{Do: "To send the job sooner, raise the channel's budget."},
 	}
 }

@@ -76,7 +76,9 @@ func (r Reader) waitingRules(ctx context.Context, q store.Querier, w Waits) (cat
 	}
 
 	rules.declared = slices.DeleteFunc(rules.declared, func(c store.UserCategory) bool { return essential[c.Name] })
-	rules.policies = slices.DeleteFunc(rules.policies, func(p *category.Policy) bool { return essential[p.Row.Category] })
+	rules.policies = slices.DeleteFunc(rules.policies, func(p *category.Policy) bool {
+		return essential[p.Row.Category]
+	})
 	return rules, nil
 }
 
@@ -104,13 +106,19 @@ func (r Reader) WaitWarnings(ctx context.Context, q store.Querier, w Waits) ([]s
 }
 
 // expiryWarnings checks a tenant's overrides, or the default policies if tenant is nil.
-func (rules categoryRules) expiryWarnings(tenant *string) (all []string) {
+func (rules categoryRules) expiryWarnings(tenant *string) []string {
+	var all []string
 	for _, p := range rules.policies {
 		expiry := time.Duration(p.ExpireAfterSeconds) * time.Second
-		if p.Row.Override != (tenant != nil) || expiry == 0 || expiry >= weeklyDigestNeeds {
+		selected := p.Row.Override == (tenant != nil)
+		if !selected || expiry == 0 || expiry >= weeklyDigestNeeds {
 			continue
 		}
-		if !slices.ContainsFunc(rules.declared, func(c store.UserCategory) bool { return c.Name == p.Row.Category && c.OffersDigests }) {
+
+		offersDigests := slices.ContainsFunc(rules.declared, func(c store.UserCategory) bool {
+			return c.Name == p.Row.Category && c.OffersDigests
+		})
+		if !offersDigests {
 			continue
 		}
 
@@ -171,7 +179,7 @@ func reserveText(name, tenant string) string {
 // quietCategory is a category whose jobs can wait for quiet hours.
 type quietCategory struct {
 	name        string
-	overridable bool // they are those of its default policy
+	overridable bool // the quiet hours come from its default policy
 }
 
 // quietCategories is keyed by tenant. The entry of store.DefaultLimits applies to all.
@@ -252,8 +260,10 @@ func (r Reader) suppressedCategoryWarning(ctx context.Context, t *Target) (strin
 
 	known := rules.names()
 	unknown := withoutNames(t.Suppressed, known)
+
 	scopes := []*string{r.Tenant}
-	if r.Tenant == nil && len(t.Tenants) == 1 && t.Tenants[0] != "" { // a small tenant's jobs may be older than everybody's newest
+	if r.Tenant == nil && len(t.Tenants) == 1 && t.Tenants[0] != "" {
+		// A small tenant's jobs may be older than everybody's newest.
 		scopes = []*string{&t.Tenants[0], nil}
 	}
 
@@ -274,7 +284,8 @@ func (r Reader) suppressedCategoryWarning(ctx context.Context, t *Target) (strin
 	return unknownCategoryText(unknown, known), nil
 }
 
-func (rules categoryRules) names() (all []string) {
+func (rules categoryRules) names() []string {
+	var all []string
 	for _, c := range rules.declared {
 		all = append(all, c.Name)
 	}

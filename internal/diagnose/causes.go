@@ -141,7 +141,8 @@ func (s *jobState) cause(code CauseCode) Cause {
 }
 
 // causesForTenant applies each row's visibility. A tenant never sees By and Reason, which come from operators and workers.
-func causesForTenant(causes []Cause) (visible []Cause) {
+func causesForTenant(causes []Cause) []Cause {
+	var visible []Cause
 	for _, c := range causes {
 		switch causeTable[c.Code].tenant {
 		case operatorOnly:
@@ -203,12 +204,16 @@ func describeCancelling(s *jobState) Cause {
 	if s.Job.Status == store.StatusPending {
 		return Cause{Text: "The job will not be sent. A worker will mark it as cancelled."}
 	}
-	return Cause{Text: "The job was cancelled after a worker claimed it. This attempt may still send it, but there will be no further attempt."}
+	return Cause{Text: "The job was cancelled after a worker claimed it. " +
+		"This attempt may still send it, but there will be no further attempt."}
 }
 
 func describeExpired(s *jobState) Cause {
 	if s.ExpiresByPolicy {
-		return Cause{Text: s.expiredText() + " Its category's policy sets that time. A worker will end it.", Advice: s.sendAgain()}
+		return Cause{
+			Text:   s.expiredText() + " Its category's policy sets that time. A worker will end it.",
+			Advice: s.sendAgain(),
+		}
 	}
 	return Cause{Text: s.expiredText() + " The next maintenance run on any worker will end it.", Advice: s.sendAgain()}
 }
@@ -231,7 +236,8 @@ func (s *jobState) expiredText() string {
 
 // expiredDuring returns the wait that outlasted an expired job, or "". A finished job keeps it only for quiet hours.
 func (s *jobState) expiredDuring() CauseCode {
-	switch job := &s.Job; {
+	job := &s.Job
+	switch {
 	case job.LastError != "":
 		return ""
 	case job.Status != store.StatusPending:
@@ -252,17 +258,22 @@ func describeGroupPaused(s *jobState) Cause {
 		return Cause{
 			Text: "The job's group was paused in all tenants at " + formatTime(s.groupPausedAt) + ".",
 			Advice: Advice{
-				"An operator with access to all tenants must resume or cancel the group.", command(s.Job.Group, "group", "resume", "-all-tenants"),
+				Do:      "An operator with access to all tenants must resume or cancel the group.",
+				Command: command(s.Job.Group, "group", "resume", "-all-tenants"),
 			},
 		}
 	}
 
-	return Cause{Text: "The job's group was paused at " + formatTime(s.groupPausedAt) + ".", Advice: resumeGroup(s.Job.Tenant, s.Job.Group)}
+	return Cause{
+		Text:   "The job's group was paused at " + formatTime(s.groupPausedAt) + ".",
+		Advice: resumeGroup(s.Job.Tenant, s.Job.Group),
+	}
 }
 
 func describeTenantPaused(s *jobState) Cause {
 	if s.purge.Running() {
-		return Cause{Text: "A purge of the tenant started at " + formatTime(s.purge.StartedAt) + ". The job will be deleted without being sent."}
+		return Cause{Text: "A purge of the tenant started at " + formatTime(s.purge.StartedAt) +
+			". The job will be deleted without being sent."}
 	}
 	return Cause{Text: "The tenant was paused at " + formatTime(s.limits.PausedAt) + ".", Advice: resumeTenant(s.Job.Tenant)}
 }
@@ -307,11 +318,16 @@ func describeTenantRate(s *jobState) Cause {
 }
 
 func describeCopies(s *jobState) Cause {
-	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + s.Job.Channel + " quota. It waits until they fit."
+	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + s.Job.Channel +
+		" quota. It waits until they fit."
 	if s.Job.WaitsFor == store.WaitsForLargerQuota {
-		text = "The job has more to, cc and bcc addresses than the tenant's whole " + s.Job.Channel + " quota allows. It cannot be sent until the quota is raised."
+		text = "The job has more to, cc and bcc addresses than the tenant's whole " + s.Job.Channel + " quota allows. " +
+			"It cannot be sent until the quota is raised."
 	}
-	return Cause{Text: text, Advice: Advice{Do: "Raise the tenant's quota, or cancel the job and schedule it with fewer copies."}}
+	return Cause{
+		Text:   text,
+		Advice: Advice{Do: "Raise the tenant's quota, or cancel the job and schedule it with fewer copies."},
+	}
 }
 
 func describeTenantQuota(s *jobState) Cause {
@@ -319,23 +335,23 @@ func describeTenantQuota(s *jobState) Cause {
 		return describeCopies(s)
 	}
 
-	p := s.delay.Quota
+	period := s.delay.Quota
 	channel := cmp.Or(s.delay.QuotaChannel, s.Job.Channel)
-	text := fmt.Sprintf("The tenant has used its %s %s quota of %d", p.Name, channel, p.Limit)
-	usable := p.Limit
-	do := "To send the job sooner, raise the tenant's quota."
-
+	usable := period.Limit
 	if s.Job.Priority != priorityHigh {
-		usable -= p.HighOnly
+		usable -= period.HighOnly
 	}
-	if left := p.Limit - p.Sent - p.Reserved; left > 0 {
+
+	text := fmt.Sprintf("The tenant has used its %s %s quota of %d", period.Name, channel, period.Limit)
+	do := "To send the job sooner, raise the tenant's quota."
+	if left := period.Limit - period.Sent - period.Reserved; left > 0 {
 		text += fmt.Sprintf(", except for %d in the reserve for HIGH jobs", left)
 		do = "To send the job sooner, raise the tenant's quota or lower its reserve."
 	}
 
 	text += "." + alsoCovers(channel, s.Job.Channel)
-	if p.Sent < usable {
-		text += " The quota includes " + count(int(p.Reserved), "job") + " in flight or with an unknown outcome."
+	if period.Sent < usable {
+		text += " The quota includes " + count(int(period.Reserved), "job") + " in flight or with an unknown outcome."
 	}
 
 	switch {
@@ -347,7 +363,7 @@ func describeTenantQuota(s *jobState) Cause {
 		text += " The job waits until "
 	}
 
-	return Cause{Text: text + formatTime(p.End) + ".", Until: p.End, Advice: Advice{Do: do}}
+	return Cause{Text: text + formatTime(period.End) + ".", Until: period.End, Advice: Advice{Do: do}}
 }
 
 func describeBehind(s *jobState) Cause {
@@ -357,14 +373,16 @@ func describeBehind(s *jobState) Cause {
 	}
 
 	return Cause{
-		Text:   "The job is due and queued behind " + number + " in its channel, counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
+		Text: "The job is due and queued behind " + number + " in its channel, " +
+			"counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
 		Advice: s.unlessHung("If this takes too long, add workers or increase their concurrency."),
 	}
 }
 
 func describeNext(s *jobState) Cause {
 	return Cause{
-		Text:   "The job is due and first among its tenant's jobs. A worker with free capacity will claim it on the tenant's next turn.",
+		Text: "The job is due and first among its tenant's jobs. " +
+			"A worker with free capacity will claim it on the tenant's next turn.",
 		Advice: s.unlessHung("If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."),
 	}
 }
@@ -406,7 +424,10 @@ func describeCategoryLimit(s *jobState) Cause {
 
 func describePolicyUnusable(s *jobState) Cause {
 	if category.ParseWait(s.Job.WaitsFor).Reason == category.WaitLink {
-		return Cause{Text: "The job has the unsubscribe placeholder, but no policy gives it a link.", Advice: enableLinks(s.Job.Category)}
+		return Cause{
+			Text:   "The job has the unsubscribe placeholder, but no policy gives it a link.",
+			Advice: enableLinks(s.Job.Category),
+		}
 	}
 	c := s.deferredByCategory("The worker could not apply the policy")
 	c.Advice = searchPolicyLogs
@@ -437,7 +458,8 @@ func describeSnoozed(s *jobState) Cause {
 }
 
 func describeAwaitingReport(s *jobState) Cause {
-	return s.untilNextAttempt("An attempt may have sent the notification. To avoid a duplicate, the retry waits for a delivery report until")
+	return s.untilNextAttempt("An attempt may have sent the notification. " +
+		"To avoid a duplicate, the retry waits for a delivery report until")
 }
 
 func describeDigestWindow(s *jobState) Cause {
@@ -464,8 +486,12 @@ func describeRetry(s *jobState) Cause {
 	advice := seeLastError
 	switch {
 	case s.unanswered():
-		advice = Advice{"If the provider has recovered and a duplicate is acceptable, send the job now.", command(job.ID.String(), "send-now")}
-		text = count(s.Unanswered, "call") + " got no response and may have delivered the job, so its remaining attempts are spread out to limit duplicates."
+		advice = Advice{
+			Do:      "If the provider has recovered and a duplicate is acceptable, send the job now.",
+			Command: command(job.ID.String(), "send-now"),
+		}
+		text = count(s.Unanswered, "call") + " got no response and may have delivered the job, " +
+			"so its remaining attempts are spread out to limit duplicates."
 		if s.Resumable {
 			sooner = ", or sooner if another job's success shows that the fault is over"
 		}
@@ -543,7 +569,8 @@ func describeFailed(s *jobState) Cause {
 	return Cause{
 		Text: s.afterRedrive() + rejected + " at " + formatTime(s.Job.FinishedAt) + ".",
 		// A redrive sends the same payload to the same recipient, so the advice covers both cases.
-		Advice: s.redrive("If the recipient or payload is wrong, schedule a corrected notification. Otherwise, fix the error and redrive it."),
+		Advice: s.redrive("If the recipient or payload is wrong, schedule a corrected notification. " +
+			"Otherwise, fix the error and redrive it."),
 	}
 }
 
@@ -561,7 +588,8 @@ func describeDeadLettered(s *jobState) Cause {
 	case parked(job):
 		do = "Search the provider's logs for the job ID. If the job was not accepted, redrive it."
 		if s.LastUnknown {
-			text += " because its calls got no response until it reached MaxUnansweredCalls or its retries ended. Each of those calls may have delivered it."
+			text += " because its calls got no response until it reached MaxUnansweredCalls or its retries ended. " +
+				"Each of those calls may have delivered it."
 		} else {
 			text += " to avoid a duplicate, because the provider may already have accepted it."
 		}
@@ -587,7 +615,10 @@ func (s *jobState) redrive(do string) Advice {
 	if !s.Redrivable() {
 		return s.sendAgain()
 	}
-	return Advice{do, command(s.Job.ID.String(), "redrive")}
+	return Advice{
+		Do:      do,
+		Command: command(s.Job.ID.String(), "redrive"),
+	}
 }
 
 var cancelledBecause = map[string]string{
@@ -597,7 +628,9 @@ var cancelledBecause = map[string]string{
 }
 
 func describeCancelled(s *jobState) Cause {
-	job, at := &s.Job, formatTime(s.Job.FinishedAt)
+	job := &s.Job
+	at := formatTime(job.FinishedAt)
+
 	c := Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
 	switch {
 	case job.Reason == reasonErased:
@@ -621,7 +654,8 @@ func describeCancelled(s *jobState) Cause {
 func describeSuppressed(s *jobState) Cause {
 	job := &s.Job
 	c := Cause{
-		Text:   "The job was cancelled at " + formatTime(job.FinishedAt) + " because its recipient was on the suppression list (" + job.ErrorCode + ").",
+		Text: "The job was cancelled at " + formatTime(job.FinishedAt) +
+			" because its recipient was on the suppression list (" + job.ErrorCode + ").",
 		Reason: job.Reason,
 	}
 
@@ -635,22 +669,28 @@ func describeSuppressed(s *jobState) Cause {
 }
 
 func describeDigested(s *jobState) Cause {
-	c := Cause{Text: "The job was included in digest " + s.Job.DigestID.String() + " at " + formatTime(s.Job.FinishedAt) + " and is not sent separately."}
-	c.JobID = s.Job.DigestID
+	c := Cause{
+		Text: "The job was included in digest " + s.Job.DigestID.String() + " at " + formatTime(s.Job.FinishedAt) +
+			" and is not sent separately.",
+		JobID: s.Job.DigestID,
+	}
+
 	if s.related == nil {
 		c.Text += " The digest is no longer stored."
 		return c
 	}
 
 	if s.related.Status == store.StatusSent && (s.relatedIs(store.RequestCancelled) || s.relatedIs(store.RequestUnknown)) {
-		c.Text = "The job joined digest " + c.JobID.String() + ", which was sent without it because " + store.WhyOmitted(s.request.Reason) + "."
+		c.Text = "The job joined digest " + c.JobID.String() +
+			", which was sent without it because " + store.WhyOmitted(s.request.Reason) + "."
 		if s.relatedIs(store.RequestUnknown) {
 			c.Text += " An earlier attempt may have sent the digest with it."
 		}
 		return c
 	}
 
-	c.Text, c.Advice = c.Text+" The digest "+s.relatedProgress()+".", s.checkRelated()
+	c.Text += " The digest " + s.relatedProgress() + "."
+	c.Advice = s.checkRelated()
 	return c
 }
 
@@ -661,8 +701,11 @@ func describeDelivered(s *jobState) Cause {
 func describeBadReport(text string) func(*jobState) Cause {
 	return func(s *jobState) Cause {
 		return Cause{
-			Text:   text + " at " + formatTime(s.Job.DeliveryStateAt) + ".",
-			Advice: Advice{"See the job's delivery reports for details.", command(s.Job.ID.String(), "history")},
+			Text: text + " at " + formatTime(s.Job.DeliveryStateAt) + ".",
+			Advice: Advice{
+				Do:      "See the job's delivery reports for details.",
+				Command: command(s.Job.ID.String(), "history"),
+			},
 		}
 	}
 }
@@ -670,13 +713,16 @@ func describeBadReport(text string) func(*jobState) Cause {
 func describeEventWaiting(s *jobState) Cause {
 	e := s.Event
 	c := eventCause(e)
-	switch later := e.NextAttemptAt.After(s.Now); {
+	later := e.NextAttemptAt.After(s.Now)
+	switch {
 	case later && e.DeferredFor != "": // relays resume it long before NextAttemptAt
-		c.Text = "The job's event is pending because its webhook endpoint is failing or has a backlog. It will be published when the endpoint has capacity."
+		c.Text = "The job's event is pending because its webhook endpoint is failing or has a backlog. " +
+			"It will be published when the endpoint has capacity."
 		c.Do = "Check the webhook endpoint."
 		c.By = e.DeferredFor
 	case later && e.Failures > 0:
-		c.Text = "The job's event is still pending after " + count(int(e.Failures), "failure") + ". The next attempt is at " + formatTime(e.NextAttemptAt) + "."
+		c.Text = "The job's event is still pending after " + count(int(e.Failures), "failure") +
+			". The next attempt is at " + formatTime(e.NextAttemptAt) + "."
 		c.Do = "Check the webhook endpoint or message broker."
 		c.Until = e.NextAttemptAt
 	default:
@@ -690,7 +736,9 @@ func describeEventWaiting(s *jobState) Cause {
 func describeEventParked(s *jobState) Cause {
 	e := s.Event
 	c := eventCause(e)
-	c.Text, c.Command = "The job's event was parked at "+formatTime(e.ParkedAt), command(e.ID.String(), "events", "redrive")
+	c.Command = command(e.ID.String(), "events", "redrive")
+
+	c.Text = "The job's event was parked at " + formatTime(e.ParkedAt)
 	if e.Reason == parkedRefused {
 		c.Text += " because of a permanent error."
 		c.Do = "Fix the error, then redrive the event."

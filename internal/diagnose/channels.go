@@ -53,17 +53,18 @@ func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tena
 	}
 
 	waits, err := r.excludeHeld(ctx, channels, withWaits)
-	if err == nil {
-		err = r.loadBudgetUse(ctx, channels)
-	}
 	if err != nil {
+		return nil, nil, err
+	}
+
+	if err := r.loadBudgetUse(ctx, channels); err != nil {
 		return nil, nil, err
 	}
 	return channels, waits, nil
 }
 
 // tenantChannels copies only the name, and the time and channel of a pause. The rest of a row describes other tenants and operators.
-func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (channels []Channel, waits []tenant.Wait, err error) {
+func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) ([]Channel, []tenant.Wait, error) {
 	names := make([]string, len(rows))
 	for i := range rows {
 		names[i] = rows[i].Name
@@ -74,7 +75,7 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 	}
 
 	var holds []store.HoldRow
-	if slices.ContainsFunc(partitions, func(f store.Backlog) bool { return f.Lag > 0 && f.Subqueue != "" }) {
+	if slices.ContainsFunc(partitions, func(p store.Backlog) bool { return p.Lag > 0 && p.Subqueue != "" }) {
 		holds, err = r.Store.Holds(ctx, r.Pool)
 		if err != nil {
 			return nil, nil, err
@@ -83,11 +84,13 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 
 	held := fewHeldRecipients(holds, *r.Tenant)
 	own := byChannel(partitions)
+
+	var channels []Channel
 	for i, name := range names {
 		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt, PausedWith: rows[i].PausedWith}
-		for _, f := range own[name] {
-			c.Due = min(c.Due+f.Due, store.AheadCap+1)
-			c.Lag = max(c.Lag, f.Lag)
+		for _, p := range own[name] {
+			c.Due = min(c.Due+p.Due, store.AheadCap+1)
+			c.Lag = max(c.Lag, p.Lag)
 		}
 
 		if len(own[name]) > 0 {
@@ -100,7 +103,11 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) (ch
 // fewHeldRecipients is like heldScopes for a tenant's single recipients. It omits a channel with many, which is an incident for
 // that tenant.
 func fewHeldRecipients(holds []store.HoldRow, name string) map[string]map[store.Scope]bool {
-	held := heldScopes(slices.DeleteFunc(holds, func(h store.HoldRow) bool { return h.Kind != store.ScopeRecipient || h.Tenant != name }))
+	holds = slices.DeleteFunc(holds, func(h store.HoldRow) bool {
+		return h.Kind != store.ScopeRecipient || h.Tenant != name
+	})
+
+	held := heldScopes(holds)
 	for channel, scopes := range held {
 		if len(scopes) >= store.ManyUsers {
 			delete(held, channel)
@@ -111,7 +118,7 @@ func fewHeldRecipients(holds []store.HoldRow, name string) map[string]map[store.
 
 // excludeHeld lowers the ReadyLag of channels on which only some jobs are held back. Jobs that wait for their tenant's
 // limits do not count toward Lag either.
-func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits bool) (waits []tenant.Wait, err error) {
+func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits bool) ([]tenant.Wait, error) {
 	if !slices.ContainsFunc(channels, func(c Channel) bool { return c.Due > 0 }) {
 		return nil, nil
 	}
@@ -129,12 +136,15 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 	var names []string
 	held := heldScopes(holds)
 	for i := range channels {
-		if c := &channels[i]; c.Due > 0 && (len(held[c.Name]) > 0 || rules.Has(store.RuleTenantLimits)) {
+		c := &channels[i]
+		mayBeHeld := len(held[c.Name]) > 0 || rules.Has(store.RuleTenantLimits)
+		if c.Due > 0 && mayBeHeld {
 			names = append(names, c.Name)
 		}
 	}
 
 	var partitions []store.Backlog
+	var waits []tenant.Wait
 	if withWaits {
 		partitions, waits, err = r.Backlogs(ctx, names)
 	} else {
@@ -144,10 +154,13 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 		return nil, err
 	}
 
-	of := byChannel(partitions)
+	partitionsOf := byChannel(partitions)
 	for i := range channels {
-		if c := &channels[i]; slices.Contains(names, c.Name) {
-			c.Lag, c.ReadyLag = ReadyLag(of[c.Name], nil, c.Lag), ReadyLag(of[c.Name], held[c.Name], c.Lag)
+		c := &channels[i]
+		if slices.Contains(names, c.Name) {
+			totalLag := c.Lag
+			c.Lag = ReadyLag(partitionsOf[c.Name], nil, totalLag)
+			c.ReadyLag = ReadyLag(partitionsOf[c.Name], held[c.Name], totalLag)
 		}
 	}
 	return waits, nil
@@ -157,12 +170,15 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 func heldScopes(holds []store.HoldRow) map[string]map[store.Scope]bool {
 	held := map[string]map[store.Scope]bool{}
 	for i := range holds {
-		if h := &holds[i]; !h.FailedOver && !holdsChannel(h) {
-			if held[h.Channel] == nil {
-				held[h.Channel] = map[store.Scope]bool{}
-			}
-			held[h.Channel][h.Scope] = true
+		h := &holds[i]
+		if h.FailedOver || holdsChannel(h) {
+			continue
 		}
+
+		if held[h.Channel] == nil {
+			held[h.Channel] = map[store.Scope]bool{}
+		}
+		held[h.Channel][h.Scope] = true
 	}
 	return held
 }
@@ -174,8 +190,13 @@ func (r Reader) Backlogs(ctx context.Context, channels []string) ([]store.Backlo
 	if err != nil {
 		return nil, nil, err
 	}
+
 	waits, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, partitions)
-	return partitions, waits, err
+	if err != nil {
+		return nil, nil, err
+	}
+
+	return partitions, waits, nil
 }
 
 // LongestBacklogs is like Backlogs, but omits partitions that cannot change a channel's ReadyLag, with or without its held scopes.
@@ -186,8 +207,8 @@ func (r Reader) LongestBacklogs(ctx context.Context, channels []string, held map
 		return nil, err
 	}
 
-	return longestPartitions(partitions, held, func(some []store.Backlog) error {
-		_, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, some)
+	return longestPartitions(partitions, held, func(batch []store.Backlog) error {
+		_, err := tenant.ClearHeldLag(ctx, r.Store, r.Pool, batch)
 		return err
 	})
 }
@@ -197,8 +218,14 @@ const firstPartitions = 100
 
 // longestPartitions passes partitions to lowerLag, longest wait first, until the rest have waited no longer than a ready
 // partition of their channel.
-func longestPartitions(rest []store.Backlog, held map[string]map[store.Scope]bool, lowerLag func([]store.Backlog) error) (partitions []store.Backlog, err error) {
+func longestPartitions(
+	rest []store.Backlog,
+	held map[string]map[store.Scope]bool,
+	lowerLag func([]store.Backlog) error,
+) ([]store.Backlog, error) {
 	slices.SortFunc(rest, func(a, b store.Backlog) int { return cmp.Compare(b.Lag, a.Lag) })
+
+	var partitions []store.Backlog
 	ready := map[string]time.Duration{}
 	for len(rest) > 0 {
 		n := min(len(rest), max(firstPartitions, 2*len(partitions)))
@@ -211,7 +238,9 @@ func longestPartitions(rest []store.Backlog, held map[string]map[store.Scope]boo
 		}
 
 		partitions = append(partitions, rest[:n]...)
-		rest = slices.DeleteFunc(rest[n:], func(f store.Backlog) bool { return f.Lag <= ready[f.Channel] && !f.Truncated })
+		rest = slices.DeleteFunc(rest[n:], func(p store.Backlog) bool {
+			return p.Lag <= ready[p.Channel] && !p.Truncated
+		})
 	}
 
 	return partitions, nil
@@ -219,26 +248,27 @@ func longestPartitions(rest []store.Backlog, held map[string]map[store.Scope]boo
 
 func byChannel(partitions []store.Backlog) map[string][]store.Backlog {
 	groups := map[string][]store.Backlog{}
-	for _, f := range partitions {
-		groups[f.Channel] = append(groups[f.Channel], f)
+	for _, p := range partitions {
+		groups[p.Channel] = append(groups[p.Channel], p)
 	}
 	return groups
 }
 
 // ReadyLag returns the longest lag of the partitions that are not held, or the channel's lag if some partitions are unknown.
-func ReadyLag(partitions []store.Backlog, held map[store.Scope]bool, channelLag time.Duration) (lag time.Duration) {
-	for _, f := range partitions {
-		if f.Truncated {
+func ReadyLag(partitions []store.Backlog, held map[store.Scope]bool, channelLag time.Duration) time.Duration {
+	var lag time.Duration
+	for _, p := range partitions {
+		if p.Truncated {
 			return channelLag
 		}
 
 		ready := true
-		for scope := range breaker.TraitsOfPartition(f.Partition).Scopes {
+		for scope := range breaker.TraitsOfPartition(p.Partition).Scopes {
 			ready = ready && !held[scope]
 		}
 
 		if ready {
-			lag = max(lag, f.Lag)
+			lag = max(lag, p.Lag)
 		}
 	}
 
@@ -254,10 +284,11 @@ type channelWorkers struct {
 	failedJob uuid.UUID
 }
 
-func workersOf(channel string, workers []store.KnownWorker) (sum channelWorkers) {
+func workersOf(channel string, workers []store.KnownWorker) channelWorkers {
+	var sum channelWorkers
 	for i := range workers {
 		w := &workers[i]
-		if !w.Alive || w.Draining || !slices.Contains(w.Channels, channel) {
+		if !claimsFrom(w, channel) {
 			continue
 		}
 
@@ -271,4 +302,9 @@ func workersOf(channel string, workers []store.KnownWorker) (sum channelWorkers)
 	}
 
 	return sum
+}
+
+// claimsFrom reports whether a worker currently claims a channel's jobs.
+func claimsFrom(w *store.KnownWorker, channel string) bool {
+	return w.Alive && !w.Draining && slices.Contains(w.Channels, channel)
 }

@@ -76,32 +76,47 @@ type Advice struct{ Do, Command string }
 
 // Advice that several causes and problems share.
 var (
-	contactOperator  = Advice{Do: "If this takes too long, contact your notifyq operator."}
-	askForEvent      = Advice{Do: "This affects neither the notification nor your own webhook endpoints. If you rely on the event, ask your notifyq operator to publish it again."}
+	contactOperator = Advice{Do: "If this takes too long, contact your notifyq operator."}
+	askForEvent     = Advice{Do: "This affects neither the notification nor your own webhook endpoints. " +
+		"If you rely on the event, ask your notifyq operator to publish it again."}
 	scheduleAgain    = Advice{Do: "Schedule a new notification if it is still needed."}
 	seeLastError     = Advice{Do: "See its last error."} // the CLI prints the error instead
-	searchPolicyLogs = Advice{Do: "Search the workers' logs for policy.unusable. A worker may lack time zone data or the URL for unsubscribe links."}
+	searchPolicyLogs = Advice{Do: "Search the workers' logs for policy.unusable. " +
+		"A worker may lack time zone data or the URL for unsubscribe links."}
 )
 
 func enableLinks(category string) Advice {
-	return Advice{Do: "Set unsubscribe in the policy of the " + category + " category, or cancel and schedule again without the placeholder."}
+	return Advice{Do: "Set unsubscribe in the policy of the " + category +
+		" category, or cancel and schedule again without the placeholder."}
 }
 
 func resumeChannel(channel string) Advice {
-	return Advice{"Resume the channel when the pause is no longer needed.", command(channel, "resume")}
+	return Advice{
+		Do:      "Resume the channel when the pause is no longer needed.",
+		Command: command(channel, "resume"),
+	}
 }
 
 func resumeTenant(tenant string) Advice {
-	return Advice{"Resume the tenant when the pause is no longer needed.", pathCommand(tenant, "limits", "resume")}
+	return Advice{
+		Do:      "Resume the tenant when the pause is no longer needed.",
+		Command: pathCommand(tenant, "limits", "resume"),
+	}
 }
 
 func resumeGroup(tenant, group string) Advice {
 	words := append([]string{"group", "resume"}, option("tenant", tenant)...)
-	return Advice{"Resume or cancel the group.", pathCommand(group, words...)}
+	return Advice{
+		Do:      "Resume or cancel the group.",
+		Command: pathCommand(group, words...),
+	}
 }
 
 func enableEndpoint(endpoint string) Advice {
-	return Advice{"Enable the endpoint once it has recovered.", command(endpoint, "enable")}
+	return Advice{
+		Do:      "Enable the endpoint once it has recovered.",
+		Command: command(endpoint, "enable"),
+	}
 }
 
 // command returns the command line "notifyq words... name". A name that looks like a flag follows "--".
@@ -115,7 +130,8 @@ func command(name string, words ...string) string {
 
 // pathCommand is command for a name that the CLI puts in a URL's path. It is empty if the API would not route that path.
 func pathCommand(name string, words ...string) string {
-	if segments := "/" + name + "/"; name == "/" || strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {
+	segments := "/" + name + "/"
+	if name == "/" || strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {
 		return ""
 	}
 	return command(name, words...)

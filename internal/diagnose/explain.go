@@ -102,9 +102,9 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 
 	if slices.ContainsFunc(s.Holds, onSharedProvider) {
 		s.providers, err = r.Store.TenantProviders(ctx, r.Pool, job.Tenant, job.Channel)
-	}
-	if err != nil {
-		return err
+		if err != nil {
+			return err
+		}
 	}
 
 	if s.due() && !s.ForTenant {
@@ -120,27 +120,41 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 func (s *jobState) setStops(stops store.Stops) {
 	job := &s.Job
 	group := store.GroupKey{Tenant: job.Tenant, Name: job.Group}
-	s.cancelRequested, s.groupPausedAt = job.Withdrawn != "" || stops.Cancelled(group, job.ID), stops.PausedAt(group)
+
+	s.cancelRequested = job.Withdrawn != "" || stops.Cancelled(group, job.ID)
+	s.groupPausedAt = stops.PausedAt(group)
 	s.groupPausedInAll = stops.PausedInAllTenants(job.Group)
 }
 
 func (r Reader) hungJobs(ctx context.Context, channel string) (int, error) {
 	stalled, err := r.Store.Stalled(ctx, r.Pool, nil, hungAfter, hungAfter)
+	if err != nil {
+		return 0, err
+	}
+
 	for _, c := range stalled {
 		if c.Channel == channel && c.Leased {
-			return c.Jobs, err
+			return c.Jobs, nil
 		}
 	}
-	return 0, err
+	return 0, nil
+}
+
+// inheritedLimits combines a tenant's own limits, if it has any, with the defaults.
+func inheritedLimits(own map[string]*store.TenantLimits, name string) store.TenantLimits {
+	limits := cmp.Or(own[name], &store.TenantLimits{Tenant: name})
+	return limits.Inherit(own[store.DefaultLimits])
 }
 
 // loadLimits reads the budgets and tenant limits that can delay a pending job.
 func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 	job := &s.Job
 	own, err := r.Store.OwnLimits(ctx, r.Pool, job.Tenant)
-	if err == nil {
-		s.budget, err = tenant.JobDelay(ctx, r.Store, r.Pool, own[store.AllTenants], job, 0)
+	if err != nil {
+		return err
 	}
+
+	s.budget, err = tenant.JobDelay(ctx, r.Store, r.Pool, own[store.AllTenants], job, 0)
 	if err != nil {
 		return err
 	}
@@ -148,7 +162,7 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 		return nil
 	}
 
-	s.limits = cmp.Or(own[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(own[store.DefaultLimits])
+	s.limits = inheritedLimits(own, job.Tenant)
 	if tenant.Metered(&s.limits, job.Channel) && s.due() {
 		s.turn, err = r.turnOf(ctx, s)
 		if err != nil {
@@ -174,54 +188,75 @@ type turn struct {
 	capped    bool // the counts are lower bounds
 }
 
-func (r Reader) turnOf(ctx context.Context, s *jobState) (t turn, err error) {
+func (r Reader) turnOf(ctx context.Context, s *jobState) (turn, error) {
 	job := &s.Job
-	at := s.Situation
+	situation := s.Situation
 	if !s.ForTenant { // Ahead includes other tenants' jobs
-		at, _, err = r.Store.Situation(ctx, r.Pool, job.ID, &job.Tenant)
+		var err error
+		situation, _, err = r.Store.Situation(ctx, r.Pool, job.ID, &job.Tenant)
 		if err != nil {
-			return t, err
+			return turn{}, err
 		}
 	}
 
 	others := slices.DeleteFunc(servedChannels(s.Workers), func(name string) bool { return name == job.Channel })
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
-	t = turn{at.Ahead, at.Ahead, at.Ahead > store.AheadCap}
-	for _, f := range partitions {
-		sameChannel := f.Channel == job.Channel
-		ahead := f.Due
-		switch {
-		case f.Priority < job.Priority:
+	if err != nil {
+		return turn{}, err
+	}
+
+	t := turn{
+		inTenant:  situation.Ahead,
+		inChannel: situation.Ahead,
+		capped:    situation.Ahead > store.AheadCap,
+	}
+	for _, p := range partitions {
+		if p.Priority < job.Priority {
 			continue
-		case sameChannel && f.Priority > job.Priority && f.Subqueue == "", sameChannel && f.Priority == job.Priority && f.Subqueue == at.Subqueue:
-			continue // Ahead has counted them
-		case f.Priority == job.Priority: // partitions take turns
-			ahead = min(ahead, at.Ahead)
 		}
 
-		t.inTenant = t.inTenant + ahead
+		sameChannel := p.Channel == job.Channel
+		higherPriority := p.Priority > job.Priority && p.Subqueue == ""
+		ownPartition := p.Priority == job.Priority && p.Subqueue == situation.Subqueue
+		if sameChannel && (higherPriority || ownPartition) {
+			continue // Ahead has counted them
+		}
+
+		ahead := p.Due
+		if p.Priority == job.Priority { // partitions take turns
+			ahead = min(ahead, situation.Ahead)
+		}
+
+		t.inTenant += ahead
 		t.capped = t.capped || ahead > store.AheadCap
 		if sameChannel {
 			t.inChannel += ahead
 		}
 	}
 
-	return t, err
+	return t, nil
 }
 
 // explain returns the causes of the job's state, most important first.
-func (s *jobState) explain() (causes []Cause) {
-	switch status := s.Job.Status; {
+func (s *jobState) explain() []Cause {
+	var causes []Cause
+	status := s.Job.Status
+	switch {
 	case status == store.StatusPending && s.cancelRequested:
 		causes = []Cause{s.cause(CauseCancelling)}
 	case status == store.StatusPending && s.waitsForPrimary() && !s.expired():
 		causes = s.withGroup([]Cause{s.cause(CauseFallback)})
 	case status == store.StatusPending:
-		causes = s.withTenantLimits(s.withGroup(append(s.pendingCauses(), s.deliveryCauses()...)))
+		causes = append(s.pendingCauses(), s.deliveryCauses()...)
+		causes = s.withGroup(causes)
+		causes = s.withTenantLimits(causes)
 	case status == store.StatusProcessing:
-		causes = s.withGroup(append([]Cause{s.cause(s.processingCode())}, s.deliveryCauses()...))
+		processing := s.cause(s.processingCode())
+		causes = append([]Cause{processing}, s.deliveryCauses()...)
+		causes = s.withGroup(causes)
 	default:
-		causes = slices.Concat([]Cause{s.withRequest(s.cause(s.outcomeCode()))}, s.deliveryCauses(), s.eventCauses())
+		outcome := s.withRequest(s.cause(s.outcomeCode()))
+		causes = slices.Concat([]Cause{outcome}, s.deliveryCauses(), s.eventCauses())
 	}
 
 	if s.ForTenant {
@@ -248,7 +283,8 @@ func (s *jobState) justRedriven() bool {
 }
 
 // pendingCauses returns the reasons why a pending job has not been claimed, except for its group and its tenant's limits.
-func (s *jobState) pendingCauses() (causes []Cause) {
+func (s *jobState) pendingCauses() []Cause {
+	var causes []Cause
 	if s.expired() {
 		causes = append(causes, s.withRequest(s.cause(CauseExpired)))
 		if s.Job.WaitsFor == store.WaitsForFallback { // it was never needed
@@ -264,14 +300,23 @@ func (s *jobState) pendingCauses() (causes []Cause) {
 	}
 
 	causes = append(causes, s.holdCauses()...)
-	switch hook := s.hookCode(); {
-	case s.expired(): // its position in the queue no longer matters
-	case hook != "" && (s.due() || s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForTemplate):
+	if s.expired() {
+		return causes // its position in the queue no longer matters
+	}
+
+	if hook := s.hookCode(); hook != "" {
 		causes = append(causes, s.cause(hook))
-	case hook != "":
-		causes = append(causes, s.cause(hook), s.cutShort(s.cause(s.notDueCode())))
+
+		deferredByHook := s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForTemplate
+		if s.due() || deferredByHook {
+			return causes
+		}
+	}
+
+	switch {
 	case !s.due():
-		causes = append(causes, s.cutShort(s.cause(s.notDueCode())))
+		notDue := s.cause(s.notDueCode())
+		causes = append(causes, s.cutShort(notDue))
 	case len(causes) > 0 && s.Job.WaitsFor == store.WaitsForFallback && s.primaryIs(store.StatusPending):
 		causes = append(causes, s.cause(CauseFallback))
 	case s.Ahead > 0:
@@ -289,21 +334,39 @@ func (s *jobState) pendingCauses() (causes []Cause) {
 
 // notDueCode returns why a job is not due yet.
 func (s *jobState) notDueCode() CauseCode {
-	switch job, code := &s.Job, waitCode(s.Job.WaitsFor); {
-	case code != "":
+	job := &s.Job
+	if code := waitCode(job.WaitsFor); code != "" {
 		return code
-	case job.DigestWindow > 0 && job.DigestKey == store.ChosenDigestKey && job.WaitsFor == "" && job.NextAttemptAt.After(job.ScheduledAt):
-		return CauseUserTiming
-	case job.DigestWindow > 0:
+	}
+
+	postponed := job.NextAttemptAt.After(job.ScheduledAt)
+	if job.DigestWindow > 0 {
+		if job.DigestKey == store.ChosenDigestKey && job.WaitsFor == "" && postponed {
+			return CauseUserTiming
+		}
 		return CauseDigestWindow
-	case !s.SlotAt.IsZero(), store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt),
-		s.ExpiresByPolicy && job.NextAttemptAt.Sub(job.ExpiresAt).Round(time.Second) == time.Second: // only a stored expiry gives the exact time
+	}
+
+	if !s.SlotAt.IsZero() || s.deferredPastExpiry() {
 		return CauseRateLimited
-	case s.unanswered(), job.AttemptCount > 0, !s.justRedriven() && job.LastError != "" && job.NextAttemptAt.After(job.ScheduledAt):
+	}
+
+	postponedByError := postponed && job.LastError != "" && !s.justRedriven()
+	if s.unanswered() || job.AttemptCount > 0 || postponedByError {
 		return CauseRetry
 	}
 
 	return CauseNotDue
+}
+
+func (s *jobState) deferredPastExpiry() bool {
+	job := &s.Job
+	if store.DeferredPastExpiry(job.NextAttemptAt, job.ExpiresAt) {
+		return true
+	}
+
+	// Only a stored expiry gives the exact time.
+	return s.ExpiresByPolicy && job.NextAttemptAt.Sub(job.ExpiresAt).Round(time.Second) == time.Second
 }
 
 // waitCode returns the cause that a stored reason for waiting stands for, or "".
@@ -339,16 +402,22 @@ func waitCode(waitsFor string) CauseCode {
 // withGroup puts a cancellation or a group's pause before the other causes of an unfinished job.
 func (s *jobState) withGroup(causes []Cause) []Cause {
 	deferred := s.Job.WaitsFor == store.WaitsForGroup
-	code := CauseGroupPaused
+
+	var code CauseCode
 	switch {
 	case s.cancelRequested:
 		code = CauseCancelling
-	case !s.groupPaused() && !deferred:
+	case s.groupPaused() || deferred:
+		code = CauseGroupPaused
+	default:
 		return causes
 	}
 
-	// A job that was deferred for its group has no meaningful due time.
-	causes = slices.DeleteFunc(withoutQueuePosition(causes), func(c Cause) bool { return deferred && !c.Until.IsZero() })
+	causes = withoutQueuePosition(causes)
+	if deferred {
+		// A job that was deferred for its group has no meaningful due time.
+		causes = slices.DeleteFunc(causes, func(c Cause) bool { return !c.Until.IsZero() })
+	}
 	return slices.Insert(causes, 0, s.cause(code))
 }
 
@@ -360,12 +429,16 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 		causes = slices.Insert(causes, afterExpiry, s.cause(CauseTenantPaused))
 	}
 
-	if p := s.budget.Quota; p != nil && !s.expired() && s.Job.NextAttemptAt.Before(p.End) {
+	if s.expired() {
+		return causes
+	}
+
+	if budget := s.budget.Quota; budget != nil && s.Job.NextAttemptAt.Before(budget.End) {
 		causes = append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseChannelBudget)))
 	}
 
-	switch quota := s.delay.Quota; {
-	case s.expired():
+	quota := s.delay.Quota
+	switch {
 	case s.waitsForCopies():
 		causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Code == CauseNotDue || c.Code == CauseRetry })
 		return append(withoutQueuePosition(causes), s.cause(CauseTenantQuota))
@@ -393,7 +466,8 @@ func (s *jobState) processingCode() CauseCode {
 	known := false
 	alive := false
 	for i := range s.Workers {
-		if w := &s.Workers[i]; w.Name == s.Job.LockedBy {
+		w := &s.Workers[i]
+		if w.Name == s.Job.LockedBy {
 			known = true
 			alive = alive || w.Alive
 		}
@@ -406,7 +480,8 @@ func (s *jobState) processingCode() CauseCode {
 }
 
 func (s *jobState) outcomeCode() CauseCode {
-	switch job := &s.Job; {
+	job := &s.Job
+	switch {
 	case job.Status == store.StatusSent:
 		return CauseSent
 	case job.Status == store.StatusFailed:
@@ -434,7 +509,8 @@ func (s *jobState) deliveryCauses() []Cause {
 
 // eventCauses explains why a finished job's event is unpublished, if it is.
 func (s *jobState) eventCauses() []Cause {
-	switch e := s.Event; {
+	e := s.Event
+	switch {
 	case e == nil, !e.PublishedAt.IsZero():
 		return nil
 	case e.ParkedAt.IsZero():

@@ -27,10 +27,25 @@ const (
 )
 
 func (s *snapshot) report() Health {
-	problems := slices.Concat(s.databaseProblems(), s.workerProblems(), s.channelProblems(), s.stalledProblems(),
-		s.budgetProblems(), s.limitProblems(), s.policyProblems(), s.hookProblems(), s.eventProblems(),
-		s.webhookProblems(), s.refusalProblems(), s.resultProblems(), s.reputationProblems(),
-		s.optOutProblems(), s.warningProblems(), s.redriveProblems(), s.failureProblems())
+	problems := slices.Concat(
+		s.databaseProblems(),
+		s.workerProblems(),
+		s.channelProblems(),
+		s.stalledProblems(),
+		s.budgetProblems(),
+		s.limitProblems(),
+		s.policyProblems(),
+		s.hookProblems(),
+		s.eventProblems(),
+		s.webhookProblems(),
+		s.refusalProblems(),
+		s.resultProblems(),
+		s.reputationProblems(),
+		s.optOutProblems(),
+		s.warningProblems(),
+		s.redriveProblems(),
+		s.failureProblems(),
+	)
 
 	problems = append(problems, s.unexplainedRefusals(problems)...)
 	if s.tenant != nil {
@@ -55,9 +70,10 @@ func (s *snapshot) report() Health {
 
 func (s *snapshot) workersKnown() bool { return !slices.Contains(s.unchecked, "workers") }
 
-func (s *snapshot) databaseProblems() (all []Problem) {
+func (s *snapshot) databaseProblems() []Problem {
+	var problems []Problem
 	if len(s.unchecked) > 0 {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:   ProblemUnchecked,
 			Level:  LevelUnknown,
 			Advice: Advice{Do: "Check the database's availability, load and locks."},
@@ -72,7 +88,7 @@ func (s *snapshot) databaseProblems() (all []Problem) {
 		p.Text = "The database is read-only."
 		p.Do = "Connect to the primary, and check default_transaction_read_only."
 	case len(s.database.Locked) == 0:
-		return all
+		return problems
 	case s.tenant != nil:
 		p.Text = "A database lock is blocking writes."
 	default:
@@ -80,7 +96,7 @@ func (s *snapshot) databaseProblems() (all []Problem) {
 		p.Do = "Find the session in pg_locks and end its transaction."
 	}
 
-	return append(all, p)
+	return append(problems, p)
 }
 
 // whyUnchecked never quotes the error, which can contain database addresses.
@@ -95,13 +111,14 @@ func (s *snapshot) whyUnchecked() string {
 	}
 }
 
-func (s *snapshot) workerProblems() (all []Problem) {
+func (s *snapshot) workerProblems() []Problem {
 	if s.tenant != nil || !s.workersKnown() {
 		return nil
 	}
 
+	var problems []Problem
 	if !slices.ContainsFunc(s.workers, func(w store.KnownWorker) bool { return w.Alive }) {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:   ProblemNoWorker,
 			Level:  LevelCritical,
 			Text:   "No running workers are registered.",
@@ -111,8 +128,12 @@ func (s *snapshot) workerProblems() (all []Problem) {
 
 	var frozen, killed []*store.KnownWorker
 	for i := range s.workers {
-		switch w := &s.workers[i]; {
-		case w.Alive:
+		w := &s.workers[i]
+		if w.Alive {
+			continue
+		}
+
+		switch {
 		case w.Connected:
 			frozen = append(frozen, w)
 		case w.GoneAt.IsZero() || s.now.Sub(w.GoneAt) < recentWindow:
@@ -121,13 +142,14 @@ func (s *snapshot) workerProblems() (all []Problem) {
 	}
 
 	if len(frozen) > 0 {
-		all = append(all, offlineProblem(frozen, "stopped responding", "Check for a suspended process or host, and restart it."))
+		problems = append(problems, offlineProblem(frozen, "stopped responding",
+			"Check for a suspended process or host, and restart it."))
 	}
 	if len(killed) > 0 {
-		all = append(all, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
+		problems = append(problems, offlineProblem(killed, "went offline unexpectedly", "Check the worker logs."))
 	}
 
-	return append(all, s.settingProblems()...)
+	return append(problems, s.settingProblems()...)
 }
 
 func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
@@ -140,7 +162,8 @@ func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
 
 	var names []string
 	for i := range workers {
-		names, p.Since = append(names, workers[i].Name), earliest(p.Since, workers[i].OfflineSince())
+		names = append(names, workers[i].Name)
+		p.Since = earliest(p.Since, workers[i].OfflineSince())
 	}
 
 	p.Text = count(len(names), "worker") + " " + what + ": " + workerNames(names) + "."
@@ -164,25 +187,34 @@ func earliest(a, b time.Time) time.Time {
 }
 
 // channelProblems lists the channels with the largest backlog first.
-func (s *snapshot) channelProblems() (all []Problem) {
-	for _, c := range slices.SortedStableFunc(slices.Values(s.channels), func(a, b Channel) int { return cmp.Compare(b.Due, a.Due) }) {
+func (s *snapshot) channelProblems() []Problem {
+	channels := slices.Clone(s.channels)
+	slices.SortStableFunc(channels, func(a, b Channel) int { return cmp.Compare(b.Due, a.Due) })
+
+	var problems []Problem
+	for _, c := range channels {
 		p, found := s.channelProblem(&c)
 		held := s.holdProblems(c.Name, p.Code == ProblemCircuitOpen)
 
 		// A hold that is already reported explains the lag of held jobs.
-		if found && (p.Code != ProblemJobsHeld || !slices.ContainsFunc(held, func(h Problem) bool { return h.Code == p.Code })) {
-			all = append(all, p)
+		holdReported := slices.ContainsFunc(held, func(h Problem) bool { return h.Code == ProblemJobsHeld })
+		explained := p.Code == ProblemJobsHeld && holdReported
+		if found && !explained {
+			problems = append(problems, p)
 		}
-		all = append(all, held...)
+		problems = append(problems, held...)
 	}
-	return all
+	return problems
 }
 
 // channelProblem returns the problem that must be resolved first. For example, lag is expected on a paused channel.
-func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
+func (s *snapshot) channelProblem(c *Channel) (Problem, bool) {
 	name := c.Name
 	workers := workersOf(name, s.workers)
-	p = Problem{Level: LevelWarning, Channel: c.Name, Count: c.Due, Since: s.now.Add(-c.Lag)}
+	openOnAllWorkers := workers.running > 0 && workers.circuits == workers.running
+	circuitOpen := !c.CircuitOpenedAt.IsZero() || openOnAllWorkers
+
+	p := Problem{Level: LevelWarning, Channel: c.Name, Count: c.Due, Since: s.now.Add(-c.Lag)}
 	switch {
 	case !c.PausedAt.IsZero():
 		p.Code = ProblemChannelPaused
@@ -202,7 +234,7 @@ func (s *snapshot) channelProblem(c *Channel) (p Problem, found bool) {
 		p.Since = time.Time{}
 		p.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
 		p.Do = rescheduleAdvice
-	case s.tenant == nil && (!c.CircuitOpenedAt.IsZero() || (workers.running > 0 && workers.circuits == workers.running)):
+	case s.tenant == nil && circuitOpen:
 		p.Code = ProblemCircuitOpen
 		p.Since = c.CircuitOpenedAt
 		p.Text = providerFailingText(name)
@@ -260,14 +292,15 @@ func dueText(due int) string {
 
 const checkHungCalls = "The provider or a hook is probably not responding. Check the provider's address, port and status page."
 
-func (s *snapshot) stalledProblems() (all []Problem) {
+func (s *snapshot) stalledProblems() []Problem {
+	var problems []Problem
 	for _, c := range s.stalled {
 		do := "Check that a worker is running, and that no open transaction locks the jobs."
 		if c.Leased {
 			do = checkHungCalls
 		}
 
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:    ProblemJobsStalled,
 			Level:   s.lagLevel(s.now.Sub(c.Since)),
 			Channel: c.Channel,
@@ -279,60 +312,81 @@ func (s *snapshot) stalledProblems() (all []Problem) {
 		})
 	}
 
-	return all
+	return problems
 }
 
 // limitProblems reports the longest waits, once for each pause, rate limit and quota.
-func (s *snapshot) limitProblems() (all []Problem) {
+func (s *snapshot) limitProblems() []Problem {
+	var problems []Problem
 	for _, o := range s.oversized[:min(len(s.oversized), maxLimitProblems/2)] {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:    ProblemTenantLimited,
 			Level:   LevelWarning,
 			Tenant:  o.Tenant,
 			Channel: o.Channel,
 			Count:   o.Jobs,
-			Text:    "Tenant " + o.Tenant + " has " + count(o.Jobs, "job") + " with more addresses than its whole " + o.Channel + " quota allows.",
-			Advice:  Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
+			Text: "Tenant " + o.Tenant + " has " + count(o.Jobs, "job") +
+				" with more addresses than its whole " + o.Channel + " quota allows.",
+			Advice: Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
 		})
 	}
 
-	for _, w := range slices.SortedStableFunc(slices.Values(s.limitWaits), func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) }) {
-		if w.For == 0 || (w.For < s.LagWarning && !w.Paused) || len(all) == maxLimitProblems {
+	waits := slices.Clone(s.limitWaits)
+	slices.SortStableFunc(waits, func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) })
+
+	for _, w := range waits {
+		if len(problems) == maxLimitProblems {
+			break
+		}
+
+		p, found := s.limitProblem(w)
+		if !found {
 			continue
 		}
 
-		p := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: w.Tenant, Since: s.now.Add(-w.For)}
-		quota := cmp.Or(w.QuotaChannel, w.Channel)
-		switch {
-		case w.Paused:
-			p.Code = ProblemTenantPaused
-			p.Text = "Tenant " + w.Tenant + " is paused and has due jobs."
-			p.Advice = resumeTenant(w.Tenant)
-		case w.ReserveLeft:
-			p.Channel = w.Channel
-			p.Text = "Tenant " + w.Tenant + " has used its " + quota + " quota, except the reserve for HIGH jobs, and has due jobs."
-			p.Text += alsoCovers(quota, w.Channel)
-			p.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
-		case w.Quota:
-			p.Channel, p.Text = w.Channel, "Tenant "+w.Tenant+" has used its "+quota+" quota and has due jobs."+alsoCovers(quota, w.Channel)
-			p.Do = "To send the jobs before the quota resets, raise it."
-		case w.Budget:
-			continue
-		default:
-			p.Text = "Jobs of tenant " + w.Tenant + " are waiting for its rate limit."
-			p.Do = "To send the jobs sooner, raise the limit."
-		}
-
-		if !slices.ContainsFunc(all, func(other Problem) bool { return other.Text == p.Text }) {
-			all = append(all, p)
+		duplicate := slices.ContainsFunc(problems, func(other Problem) bool { return other.Text == p.Text })
+		if !duplicate {
+			problems = append(problems, p)
 		}
 	}
 
-	return all
+	return problems
+}
+
+// limitProblem describes a wait, unless it is too short to report.
+func (s *snapshot) limitProblem(w tenant.Wait) (Problem, bool) {
+	if w.For == 0 || (w.For < s.LagWarning && !w.Paused) {
+		return Problem{}, false
+	}
+
+	p := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: w.Tenant, Since: s.now.Add(-w.For)}
+	quota := cmp.Or(w.QuotaChannel, w.Channel)
+	switch {
+	case w.Paused:
+		p.Code = ProblemTenantPaused
+		p.Text = "Tenant " + w.Tenant + " is paused and has due jobs."
+		p.Advice = resumeTenant(w.Tenant)
+	case w.ReserveLeft:
+		p.Channel = w.Channel
+		p.Text = "Tenant " + w.Tenant + " has used its " + quota + " quota, except the reserve for HIGH jobs, and has due jobs."
+		p.Text += alsoCovers(quota, w.Channel)
+		p.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
+	case w.Quota:
+		p.Channel = w.Channel
+		p.Text = "Tenant " + w.Tenant + " has used its " + quota + " quota and has due jobs." + alsoCovers(quota, w.Channel)
+		p.Do = "To send the jobs before the quota resets, raise it."
+	case w.Budget:
+		return Problem{}, false // see budgetProblems
+	default:
+		p.Text = "Jobs of tenant " + w.Tenant + " are waiting for its rate limit."
+		p.Do = "To send the jobs sooner, raise the limit."
+	}
+
+	return p, true
 }
 
 // policyProblems finds jobs that never count as lagging, because each check defers them again.
-func (s *snapshot) policyProblems() (all []Problem) {
+func (s *snapshot) policyProblems() []Problem {
 	names := map[string][]string{} // by reason
 	for _, waitsFor := range s.policyWaits {
 		if w := category.ParseWait(waitsFor); s.tenant == nil || *s.tenant == w.Tenant {
@@ -340,30 +394,41 @@ func (s *snapshot) policyProblems() (all []Problem) {
 		}
 	}
 
+	var problems []Problem
 	for _, name := range slices.Compact(names[category.WaitLink]) {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:     ProblemLinkMissing,
 			Level:    LevelWarning,
 			Category: name,
-			Text:     "Jobs of the " + name + " category are not being sent, because they have the unsubscribe placeholder and no policy gives them a link.",
-			Advice:   enableLinks(name),
+			Text: "Jobs of the " + name + " category are not being sent, " +
+				"because they have the unsubscribe placeholder and no policy gives them a link.",
+			Advice: enableLinks(name),
 		})
 	}
 
 	for _, name := range slices.Compact(names[category.WaitUnusable]) {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:   ProblemPolicyUnusable,
 			Level:  LevelWarning,
 			Text:   "Jobs of the " + name + " category are not being sent, because a worker cannot apply its policy.",
 			Advice: searchPolicyLogs,
 		})
 	}
-	return all
+	return problems
 }
 
-func (s *snapshot) resultProblems() (all []Problem) {
+func (s *snapshot) resultProblems() []Problem {
+	var problems []Problem
 	for _, r := range s.results {
 		failing := r.Failed + r.Retrying
+		mostlyFailing := failing >= repeatedFailures && failing > r.Sent
+
+		lost := r.Failed - r.Replaced
+		critical := lost >= manyFailures && lost-r.Repeated >= store.ManyUsers && r.Failed > r.Sent
+		if !mostlyFailing && !critical {
+			continue
+		}
+
 		p := Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
@@ -371,36 +436,33 @@ func (s *snapshot) resultProblems() (all []Problem) {
 			Count:   failing,
 			Advice:  Advice{Do: "Check the jobs' last errors."},
 			JobID:   r.RetryingJob,
-			Text:    fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.", r.Channel, r.Failed, r.Retrying, r.Sent),
+			Text: fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.",
+				r.Channel, r.Failed, r.Retrying, r.Sent),
 		}
-
 		if r.Replaced > 0 {
 			p.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", r.Replaced)
 		}
-
-		switch lost := r.Failed - r.Replaced; {
-		case lost >= manyFailures && lost-r.Repeated >= store.ManyUsers && r.Failed > r.Sent:
+		if critical {
 			p.Level = LevelCritical
-		case failing < repeatedFailures || failing <= r.Sent:
-			continue
 		}
 
-		all = append(all, p)
+		problems = append(problems, p)
 	}
 
-	return all
+	return problems
 }
 
 // unexplainedRefusals reports account errors on a channel that has sent nothing and has no other problem. They may concern
 // single recipients, so a few of them open no circuit.
-func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
+func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
+	var problems []Problem
 	for _, r := range s.results {
 		explained := slices.ContainsFunc(others, func(p Problem) bool { return p.Channel == r.Channel })
 		if r.Refused == 0 || r.Sent > 0 || explained {
 			continue
 		}
 
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
 			Channel: r.Channel,
@@ -411,25 +473,27 @@ func (s *snapshot) unexplainedRefusals(others []Problem) (all []Problem) {
 		})
 	}
 
-	return all
+	return problems
 }
 
 // optOutProblems finds the faults that keep recipients' opt-outs from arriving.
-func (s *snapshot) optOutProblems() (all []Problem) {
+func (s *snapshot) optOutProblems() []Problem {
+	var problems []Problem
 	for _, r := range s.rejected {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:   ProblemReportsRejected,
 			Level:  LevelWarning,
 			Tenant: r.Tenant,
 			Since:  r.Since,
 			Text:   "Requests to the " + r.Provider + " report webhook fail authentication, and no authentic report has arrived since.",
-			Advice: Advice{Do: "Compare the webhook's key or token with the vendor's. Bounces and opt-outs are lost when the vendor stops retrying."},
+			Advice: Advice{Do: "Compare the webhook's key or token with the vendor's. " +
+				"Bounces and opt-outs are lost when the vendor stops retrying."},
 		})
 	}
 
 	for _, r := range s.results {
 		if r.Unlinked > 0 {
-			all = append(all, Problem{
+			problems = append(problems, Problem{
 				Code:    ProblemLinkMissing,
 				Level:   LevelWarning,
 				Channel: r.Channel,
@@ -440,30 +504,35 @@ func (s *snapshot) optOutProblems() (all []Problem) {
 		}
 	}
 
-	return all
+	return problems
 }
 
-func (s *snapshot) redriveProblems() (all []Problem) {
+func (s *snapshot) redriveProblems() []Problem {
+	var problems []Problem
 	for i := range s.redrives {
-		if r := &s.redrives[i]; r.State == redriveFailed {
-			all = append(all, Problem{
+		r := &s.redrives[i]
+		if r.State == redriveFailed {
+			problems = append(problems, Problem{
 				Code:    ProblemRedriveFailed,
 				Level:   LevelWarning,
 				Channel: r.Channel,
 				Count:   r.Total - r.Done,
 				Text:    "A redrive stopped at a job that could not be requeued.",
-				Advice:  Advice{"To skip that job, resume the redrive.", command(r.ID.String(), "redrives", "resume")},
+				Advice: Advice{
+					Do:      "To skip that job, resume the redrive.",
+					Command: command(r.ID.String(), "redrives", "resume"),
+				},
 			})
 		}
 	}
 
-	return all
+	return problems
 }
 
 type failureKind struct{ Status, Channel, Error string }
 
 // failureProblems reports the largest groups of recent failures.
-func (s *snapshot) failureProblems() (all []Problem) {
+func (s *snapshot) failureProblems() []Problem {
 	groups := map[failureKind][]*store.FailureRow{}
 	for i := range s.failures {
 		f := &s.failures[i]
@@ -478,18 +547,20 @@ func (s *snapshot) failureProblems() (all []Problem) {
 		groups[kind] = append(groups[kind], f)
 	}
 
+	var problems []Problem
 	for kind, rows := range groups {
 		if p := failureProblem(kind, rows); p.Count > 0 {
-			all = append(all, p)
+			problems = append(problems, p)
 		}
 	}
 
-	slices.SortFunc(all, func(a, b Problem) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Text, b.Text)) })
-	return all[:min(len(all), maxFailureGroups)]
+	slices.SortFunc(problems, func(a, b Problem) int {
+		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Text, b.Text))
+	})
+	return problems[:min(len(problems), maxFailureGroups)]
 }
 
-// failureProblem counts the failures that are their request's outcome. Its advice accounts for every job that its command
-// would requeue.
+// failureProblem counts the failures that are their request's outcome.
 func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 	p := Problem{
 		Code:    ProblemJobsFailed,
@@ -499,10 +570,6 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		Error:   kind.Error,
 	}
 
-	ambiguous := false
-	redrivable := 0
-	others := 0
-
 	for _, f := range rows {
 		if !f.Covered {
 			p.Count++
@@ -511,10 +578,22 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		}
 	}
 
+	state := strings.ToLower(strings.ReplaceAll(kind.Status, "_", "-"))
+	p.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, count(p.Count, state+" job"), kind.Channel, kind.Error)
+	p.Advice = failureAdvice(&p, rows)
+	return p
+}
+
+// failureAdvice accounts for every job that its command would requeue, including those that p does not count.
+func failureAdvice(p *Problem, rows []*store.FailureRow) Advice {
 	since := p.Since.UTC().Truncate(time.Second)
+
+	var redrivable, others int
 	for _, f := range rows {
 		requeued := f.Redrivable && !f.EndedAt.Before(since)
-		ambiguous = ambiguous || (f.Ambiguous && (requeued || !f.Covered))
+		if f.Ambiguous && (requeued || !f.Covered) {
+			return Advice{Do: "The provider may have accepted these jobs. Search its logs before you redrive them."}
+		}
 
 		switch {
 		case requeued && f.Covered:
@@ -524,91 +603,106 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		}
 	}
 
-	state := strings.ToLower(strings.ReplaceAll(kind.Status, "_", "-"))
-	p.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, count(p.Count, state+" job"), kind.Channel, kind.Error)
-	switch {
-	case ambiguous:
-		p.Do = "The provider may have accepted these jobs. Search its logs before you redrive them."
-		return p
-	case redrivable == 0:
-		p.Do = "Schedule new notifications if they are still needed."
-		return p
+	if redrivable == 0 {
+		return Advice{Do: "Schedule new notifications if they are still needed."}
 	}
 
-	p.Do = "If the cause can be fixed, fix it and redrive the jobs."
+	do := "If the cause can be fixed, fix it and redrive the jobs."
 	if redrivable < p.Count {
-		p.Do += fmt.Sprintf(" Only %d can be redriven. Schedule new notifications for the rest if they are still needed.", redrivable)
+		do += fmt.Sprintf(" Only %d can be redriven. Schedule new notifications for the rest if they are still needed.", redrivable)
 	}
 	if others > 0 {
-		p.Do += " The redrive also requeues " + count(others, "job") + " with a fallback or primary, but sends only one job of each pair."
+		do += " The redrive also requeues " + count(others, "job") + " with a fallback or primary, but sends only one job of each pair."
 	}
 
-	p.Command = shell.Join(append([]string{"notifyq", "redrive", "-status", kind.Status, "-channel", kind.Channel, "-since", since.Format(time.RFC3339)},
-		flagWith("error", kind.Error)...)...)
-	return p
+	words := []string{"notifyq", "redrive", "-status", p.Status, "-channel", p.Channel, "-since", since.Format(time.RFC3339)}
+	words = append(words, flagWith("error", p.Error)...)
+	return Advice{Do: do, Command: shell.Join(words...)}
 }
 
-func (s *snapshot) eventProblems() (all []Problem) {
-	add := func(applies bool, p Problem) {
-		p.Level = LevelWarning
-		if applies {
-			all = append(all, p)
+func (s *snapshot) eventProblems() []Problem {
+	problems := s.endpointProblems()
+
+	for _, n := range s.outbox.Failing { // message brokers have no endpoint row
+		if n > 0 && len(problems) == 0 {
+			problems = append(problems, Problem{
+				Code:   ProblemEventsFailing,
+				Level:  LevelWarning,
+				Count:  int(n),
+				Text:   "Publishing has failed repeatedly for " + countEvents(n, "event") + ".",
+				Advice: Advice{Do: "Check the webhook endpoint or message broker."},
+			})
 		}
 	}
 
-	for _, e := range s.endpoints {
-		add(!e.DisabledAt.IsZero(), Problem{
-			Code:     ProblemEndpointDisabled,
-			Endpoint: e.Name,
-			Since:    e.DisabledAt,
-			Advice:   enableEndpoint(e.Name),
-			Text:     endpointDisabledText(e.Name),
-		})
-
-		add(e.DisabledAt.IsZero() && e.Failures >= repeatedFailures, Problem{
-			Code:     ProblemEventsFailing,
-			Endpoint: e.Name,
-			Since:    e.FailingSince,
-			Text:     endpointFailingText(e.Name, e.Failures),
-			Advice:   Advice{Do: "Check its logs and the webhook.failed log events."},
+	if s.outbox.OldestDue >= 2*s.LagWarning { // as in the NotifyqOutboxLag alert
+		problems = append(problems, Problem{
+			Code:   ProblemEventsLagging,
+			Level:  LevelWarning,
+			Count:  int(s.outbox.Pending),
+			Since:  s.now.Add(-s.outbox.OldestDue),
+			Text:   "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
+			Advice: Advice{Do: "Check that a relay is running and can reach its destination."},
 		})
 	}
 
-	for _, n := range s.outbox.Failing { // message brokers have no endpoint row
-		add(n > 0 && len(all) == 0, Problem{
-			Code:   ProblemEventsFailing,
-			Count:  int(n),
-			Text:   "Publishing has failed repeatedly for " + countEvents(n, "event") + ".",
-			Advice: Advice{Do: "Check the webhook endpoint or message broker."},
+	if s.requestsOverdue {
+		problems = append(problems, Problem{
+			Code:  ProblemEventsLagging,
+			Level: LevelWarning,
+			Text:  "Finished requests are waiting for their events.",
+			Advice: Advice{Do: "Check that a worker with RequestEvents is running. " +
+				"Without one, the events are discarded after an hour."},
 		})
 	}
-
-	add(s.outbox.OldestDue >= 2*s.LagWarning, Problem{ // as in the NotifyqOutboxLag alert
-		Code:   ProblemEventsLagging,
-		Count:  int(s.outbox.Pending),
-		Since:  s.now.Add(-s.outbox.OldestDue),
-		Text:   "Publishing is lagging, with " + countEvents(s.outbox.Pending, "pending event") + ".",
-		Advice: Advice{Do: "Check that a relay is running and can reach its destination."},
-	})
-
-	add(s.requestsOverdue, Problem{
-		Code:   ProblemEventsLagging,
-		Text:   "Finished requests are waiting for their events.",
-		Advice: Advice{Do: "Check that a worker with RequestEvents is running. Without one, the events are discarded after an hour."},
-	})
 
 	parked := s.outbox.Parked
 	if s.outbox.DisabledEndpoints > 0 {
-		parked -= s.outbox.Disabled // reported above
+		parked -= s.outbox.Disabled // endpointProblems reports them
+	}
+	if parked > 0 {
+		problems = append(problems, Problem{
+			Code:  ProblemEventsParked,
+			Level: LevelWarning,
+			Count: int(parked),
+			Text:  countEvents(parked, "parked event") + " will not be retried.",
+			Advice: Advice{
+				Do:      "Fix the cause, then redrive the events.",
+				Command: "notifyq events redrive -all",
+			},
+		})
 	}
 
-	add(parked > 0, Problem{
-		Code:   ProblemEventsParked,
-		Count:  int(parked),
-		Text:   countEvents(parked, "parked event") + " will not be retried.",
-		Advice: Advice{"Fix the cause, then redrive the events.", "notifyq events redrive -all"},
-	})
-	return all
+	return problems
+}
+
+// endpointProblems covers the operator's webhook endpoints.
+func (s *snapshot) endpointProblems() []Problem {
+	var problems []Problem
+	for _, e := range s.endpoints {
+		switch {
+		case !e.DisabledAt.IsZero():
+			problems = append(problems, Problem{
+				Code:     ProblemEndpointDisabled,
+				Level:    LevelWarning,
+				Endpoint: e.Name,
+				Since:    e.DisabledAt,
+				Text:     endpointDisabledText(e.Name),
+				Advice:   enableEndpoint(e.Name),
+			})
+		case e.Failures >= repeatedFailures:
+			problems = append(problems, Problem{
+				Code:     ProblemEventsFailing,
+				Level:    LevelWarning,
+				Endpoint: e.Name,
+				Since:    e.FailingSince,
+				Text:     endpointFailingText(e.Name, e.Failures),
+				Advice:   Advice{Do: "Check its logs and the webhook.failed log events."},
+			})
+		}
+	}
+
+	return problems
 }
 
 func endpointDisabledText(name string) string {
@@ -629,17 +723,18 @@ func countEvents(n int64, what string) string {
 // webhookProblems covers tenants' webhooks. An operator sees whether deliveries are claimed, and a tenant sees its own
 // endpoints, so that one tenant's broken endpoint does not raise a warning for the operator.
 func (s *snapshot) webhookProblems() []Problem {
-	all := s.secretProblems()
+	problems := s.secretProblems()
 	if lag := s.outbox.DeliveryLag; lag > 0 && s.webhooksHeld() {
-		all = append(all, Problem{
-			Code:   ProblemWebhooksHeld,
-			Level:  LevelWarning,
-			Since:  s.now.Add(-lag),
-			Text:   "Deliveries to tenants' webhook endpoints are held back, because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
+		problems = append(problems, Problem{
+			Code:  ProblemWebhooksHeld,
+			Level: LevelWarning,
+			Since: s.now.Add(-lag),
+			Text: "Deliveries to tenants' webhook endpoints are held back, " +
+				"because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
 			Advice: Advice{Do: "On a copy of production, this is intended. In production, use a list for each channel instead."},
 		})
 	} else if lag >= 2*s.LagWarning {
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:   ProblemEventsLagging,
 			Level:  LevelWarning,
 			Since:  s.now.Add(-lag),
@@ -651,7 +746,8 @@ func (s *snapshot) webhookProblems() []Problem {
 	for i := range s.webhooks {
 		e := &s.webhooks[i]
 		p := Problem{Level: LevelWarning, Tenant: e.Tenant, Endpoint: e.Name}
-		switch disabled := !e.DisabledAt.IsZero(); {
+		disabled := !e.DisabledAt.IsZero()
+		switch {
 		case disabled && e.Reason != disabledManually:
 			p.Code = ProblemEndpointDisabled
 			p.Since = e.DisabledAt
@@ -667,8 +763,8 @@ func (s *snapshot) webhookProblems() []Problem {
 			continue
 		}
 
-		all = append(all, p)
+		problems = append(problems, p)
 	}
 
-	return all
+	return problems
 }

@@ -90,7 +90,9 @@ func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
 
 	providers := map[string][]string{}
 	for _, h := range holds {
-		if _, known := providers[h.Channel]; !known && onSharedProvider(h) && h.Open && !h.FailedOver {
+		_, known := providers[h.Channel]
+		mayDelay := onSharedProvider(h) && h.Open && !h.FailedOver
+		if mayDelay && !known {
 			providers[h.Channel], err = r.Store.TenantProviders(ctx, r.Pool, *r.Tenant, h.Channel)
 			if err != nil {
 				return nil, err
@@ -106,7 +108,8 @@ func providerFailingText(channel string) string {
 }
 
 // holdCauses explains the holds on a pending job. It reports a lowered rate only if no circuit is open.
-func (s *jobState) holdCauses() (causes []Cause) {
+func (s *jobState) holdCauses() []Cause {
+	var causes []Cause
 	add := func(code CauseCode) {
 		if s.widestHold(code) != nil {
 			causes = append(causes, s.cause(code))
@@ -126,10 +129,14 @@ func (s *jobState) holdCauses() (causes []Cause) {
 }
 
 // widestHold returns the job's widest hold with the given code, or nil.
-func (s *jobState) widestHold(code CauseCode) (widest *store.HoldRow) {
+func (s *jobState) widestHold(code CauseCode) *store.HoldRow {
+	var widest *store.HoldRow
 	for i := range s.Holds {
 		h := &s.Holds[i]
-		if s.needs(h) && holdCode(h) == code && (widest == nil || h.Kind > widest.Kind) {
+		if !s.needs(h) || holdCode(h) != code {
+			continue
+		}
+		if widest == nil || h.Kind > widest.Kind {
 			widest = h
 		}
 	}
@@ -226,32 +233,32 @@ func (s *jobState) circuitAdvice(failedJob uuid.UUID, also string) string {
 
 // holdProblems returns one problem for each group of a channel's open circuits with the same kind of scope and cause.
 // Lowered rates and failing recipients are routine.
-func (s *snapshot) holdProblems(channel string, circuitReported bool) (all []Problem) {
-	var firsts []Hold
+func (s *snapshot) holdProblems(channel string, circuitReported bool) []Problem {
+	var problems []Problem
+	var firsts []Hold // the first hold of each problem
 	for i := range s.holds {
 		h := HoldFromRow(&s.holds[i])
-		switch {
-		case h.Channel != channel, !h.CircuitOpen, h.Scope == "recipient", circuitReported && h.Tenant == "" && h.Destination == "":
+		if h.Channel != channel || !h.CircuitOpen || h.Scope == "recipient" {
 			continue
-		case s.tenant == nil:
-		case h.FailedOver:
+		}
+		if circuitReported && h.Tenant == "" && h.Destination == "" {
 			continue
-		case h.Scope == "provider":
-			h = h.forTenant(*s.tenant)
-			h.Tenant, h.Provider = "", "" // one problem for the whole channel
-		case h.AllTenants, h.Tenant != *s.tenant:
+		}
+
+		h, visible := s.visibleHold(h)
+		if !visible {
 			continue
 		}
 
 		if group := slices.IndexFunc(firsts, h.resembles); group >= 0 {
 			if s.tenant == nil || h.Scope != "provider" { // the others may be other tenants' accounts
-				all[group].Count++
+				problems[group].Count++
 			}
 			continue
 		}
 
 		firsts = append(firsts, h)
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:    ProblemJobsHeld,
 			Level:   LevelWarning,
 			Channel: channel,
@@ -264,15 +271,36 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) (all []Pro
 		})
 	}
 
-	for i := range all {
+	for i := range problems {
 		if firsts[i].FailedOver {
-			all[i].Code, all[i].Do = ProblemFailedOver, "Check the provider's credentials and status page. It is used again when a probe succeeds."
+			problems[i].Code = ProblemFailedOver
+			problems[i].Do = "Check the provider's credentials and status page. It is used again when a probe succeeds."
 		}
-		if others := all[i].Count - 1; others > 0 {
-			all[i].Text += " The same applies to " + count(others, "other "+firsts[i].Scope) + "."
+		if others := problems[i].Count - 1; others > 0 {
+			problems[i].Text += " The same applies to " + count(others, "other "+firsts[i].Scope) + "."
 		}
 	}
-	return all
+	return problems
+}
+
+// visibleHold returns h as the report's reader may see it, or false if it does not concern that reader.
+func (s *snapshot) visibleHold(h Hold) (Hold, bool) {
+	if s.tenant == nil {
+		return h, true
+	}
+	if h.FailedOver {
+		return Hold{}, false
+	}
+
+	if h.Scope == "provider" {
+		// A tenant gets one problem for the whole channel.
+		h = h.forTenant(*s.tenant)
+		h.Tenant = ""
+		h.Provider = ""
+		return h, true
+	}
+
+	return h, !h.AllTenants && h.Tenant == *s.tenant
 }
 
 func (h Hold) resembles(other Hold) bool {

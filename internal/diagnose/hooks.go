@@ -14,10 +14,15 @@ import (
 const maxHookPartitions = 200
 
 // missingHook returns a hook that keeps all of a channel's running workers from sending a job that needs the given ones, or 0.
-func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) (missing store.Hooks) {
+func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) store.Hooks {
+	var missing store.Hooks
 	for i := range workers {
-		switch w := &workers[i]; {
-		case !w.Alive || w.Draining || !slices.Contains(w.Channels, channel):
+		w := &workers[i]
+		if !claimsFrom(w, channel) {
+			continue
+		}
+
+		switch {
 		case w.Hooks.Has(need):
 			return 0
 		case w.Hooks.Has(need & store.HookResolve):
@@ -36,7 +41,8 @@ func (s *jobState) missingHook() store.Hooks {
 
 // hookCode returns the cause for a pending job that waits for a hook, or "".
 func (s *jobState) hookCode() CauseCode {
-	switch missing := s.missingHook(); {
+	missing := s.missingHook()
+	switch {
 	case missing == store.HookResolve, missing == 0 && s.Job.WaitsFor == store.WaitsForResolve:
 		return CauseUnresolved
 	case missing == store.HookPrepare, s.Job.WaitsFor == store.WaitsForTemplate:
@@ -53,28 +59,31 @@ var (
 func describeMissingHook(hook store.Hooks, channel string) (string, Advice) {
 	text := "No running worker of the " + channel + " channel "
 	if hook == store.HookResolve {
-		return text + "has the Resolve hook, which jobs with a user need.", Advice{Do: "Set WorkerConfig.Resolve, or start the workers with USERS=true."}
+		text += "has the Resolve hook, which jobs with a user need."
+		return text, Advice{Do: "Set WorkerConfig.Resolve, or start the workers with USERS=true."}
 	}
-	return text + "can render templates.", Advice{Do: "Render them in WorkerConfig.Prepare, or start the workers with TEMPLATES_DIR."}
+
+	text += "can render templates."
+	return text, Advice{Do: "Render them in WorkerConfig.Prepare, or start the workers with TEMPLATES_DIR."}
 }
 
-func (s *jobState) describeHook(failure string, advice Advice) (c Cause) {
-	switch missing := s.missingHook(); {
-	case missing != 0:
-		c.Text, c.Advice = describeMissingHook(missing, s.Job.Channel)
-		return c
-	case s.due():
-		c.Text = failure + " The job is due for another try."
-	default:
-		c = s.untilNextAttempt(failure + " The next try is at")
+func (s *jobState) describeHook(failure string, advice Advice) Cause {
+	if missing := s.missingHook(); missing != 0 {
+		text, remedy := describeMissingHook(missing, s.Job.Channel)
+		return Cause{Text: text, Advice: remedy}
+	}
+	if s.due() {
+		return Cause{Text: failure + " The job is due for another try.", Advice: advice}
 	}
 
+	c := s.untilNextAttempt(failure + " The next try is at")
 	c.Advice = advice
 	return c
 }
 
 func describeUnresolved(s *jobState) Cause {
-	return s.describeHook("The Resolve hook failed, returned an invalid result, or changed the job's address twice within seconds.", checkResolve)
+	return s.describeHook("The Resolve hook failed, returned an invalid result, "+
+		"or changed the job's address twice within seconds.", checkResolve)
 }
 
 func describeUnrendered(s *jobState) Cause {
@@ -110,7 +119,8 @@ type hookWait struct {
 }
 
 // hookWaits reads only the channels on which jobs can be waiting for a hook: some are due, or a hook may have postponed them.
-func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hookWait, err error) {
+// After an error, it returns the waits found so far.
+func (r Reader) hookWaits(ctx context.Context, channels []Channel) ([]hookWait, error) {
 	workers, err := r.Store.Workers(ctx, r.Pool)
 	if err != nil {
 		return nil, err
@@ -125,21 +135,15 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 	}
 
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, names, r.Tenant)
-	partitions = slices.DeleteFunc(partitions, func(f store.Backlog) bool {
-		missing := missingHook(f.Hooks(), f.Channel, workers)
-		if w := (hookWait{channel: f.Channel, hook: missing, missing: true}); missing != 0 && f.Lag > 0 && !slices.Contains(waits, w) {
-			waits = append(waits, w)
-		}
-		return f.Hooks() == 0 || missing != 0
-	})
+	waits, served := findMissingHooks(partitions, workers)
 	if err != nil {
 		return waits, err
 	}
-	if len(partitions) == 0 {
+	if len(served) == 0 {
 		return waits, nil
 	}
 
-	failed, err := r.Store.HookWaits(ctx, r.Pool, partitions[:min(len(partitions), maxHookPartitions)])
+	failed, err := r.Store.HookWaits(ctx, r.Pool, served[:min(len(served), maxHookPartitions)])
 	for _, f := range failed {
 		w := hookWait{channel: f.Channel, hook: store.HookResolve, job: f.Job}
 		if f.WaitsFor == store.WaitsForTemplate {
@@ -150,16 +154,37 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) (waits []hook
 	return waits, err
 }
 
-func (s *snapshot) hookProblems() (all []Problem) {
+// findMissingHooks returns the waits for hooks that no worker has, and the other partitions that need a hook.
+func findMissingHooks(partitions []store.Backlog, workers []store.KnownWorker) (waits []hookWait, served []store.Backlog) {
+	for _, p := range partitions {
+		missing := missingHook(p.Hooks(), p.Channel, workers)
+		if missing == 0 {
+			if p.Hooks() != 0 {
+				served = append(served, p)
+			}
+			continue
+		}
+
+		w := hookWait{channel: p.Channel, hook: missing, missing: true}
+		if p.Lag > 0 && !slices.Contains(waits, w) {
+			waits = append(waits, w)
+		}
+	}
+	return waits, served
+}
+
+func (s *snapshot) hookProblems() []Problem {
+	var problems []Problem
 	for _, m := range s.missingFiles[:min(len(s.missingFiles), maxLimitProblems)] {
 		base, _, _ := strings.Cut(strings.ToLower(m.Channel), ".")
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:     ProblemTemplateMissing,
 			Level:    LevelWarning,
 			Category: m.Category,
 			Channel:  m.Channel,
-			Text:     "The category " + m.Category + " has the channel " + m.Channel + ", but its template has no file for it in the default language.",
-			Advice:   Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
+			Text: "The category " + m.Category + " has the channel " + m.Channel +
+				", but its template has no file for it in the default language.",
+			Advice: Advice{Do: "Add " + m.Category + "/" + base + ".tmpl, or remove the channel from the category."},
 		})
 	}
 
@@ -178,8 +203,8 @@ func (s *snapshot) hookProblems() (all []Problem) {
 			p.Text, p.Advice = describeMissingHook(w.hook, w.channel)
 		}
 
-		all = append(all, p)
+		problems = append(problems, p)
 	}
 
-	return all
+	return problems
 }

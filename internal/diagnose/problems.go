@@ -138,7 +138,8 @@ var problemTable = map[ProblemCode]visibility{
 	ProblemEventsParked:    operatorOnly,
 }
 
-func problemsForTenant(problems []Problem) (visible []Problem) {
+func problemsForTenant(problems []Problem) []Problem {
+	var visible []Problem
 	for _, p := range problems {
 		switch problemTable[p.Code] {
 		case operatorOnly:

@@ -18,22 +18,35 @@ const (
 // Reminder is a task that is not urgent yet. The fields are documented on notifyq.Reminder.
 type Reminder struct{ Code, Text, Do string }
 
-func (s *snapshot) reminders() (all []Reminder) {
+func (s *snapshot) reminders() []Reminder {
+	return append(s.keyReminders(), s.retentionReminders()...)
+}
+
+func (s *snapshot) keyReminders() []Reminder {
+	var all []Reminder
 	for _, k := range s.upkeep.ExpiringKeys {
 		expires := " expires at " + k.ExpiresAt.UTC().Format("2006-01-02 15:04 MST") + "."
-		r := Reminder{"key_expiring", "API key " + k.Name + expires, "Replace it with: notifyq-api keys rotate " + k.Name}
+		r := Reminder{
+			Code: "key_expiring",
+			Text: "API key " + k.Name + expires,
+			Do:   "Replace it with: notifyq-api keys rotate " + k.Name,
+		}
 		if s.tenant != nil { // a key's name is an actor, which tenants do not see
 			r.Text = "One of your API keys" + expires
 			r.Do = contactOperator.Do
 		}
+
 		all = append(all, r)
 	}
+	return all
+}
 
+func (s *snapshot) retentionReminders() []Reminder {
 	if !slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Role == store.RoleWorker }) {
-		return all // the retention periods are unknown, as they always are to a tenant
+		return nil // the retention periods are unknown, as they always are to a tenant
 	}
 
-	for _, history := range []struct {
+	histories := []struct {
 		rows    int
 		what    string
 		setting string
@@ -42,14 +55,21 @@ func (s *snapshot) reminders() (all []Reminder) {
 		{s.upkeep.Jobs, "finished jobs", "RETENTION_DAYS", "Retention"},
 		{s.upkeep.Events, "events", "EVENT_RETENTION_DAYS", "EventRetention"},
 		{s.upkeep.AuditEntries, "audit entries", "AUDIT_RETENTION_DAYS", "AuditRetention"},
-	} {
+	}
+
+	var all []Reminder
+	for _, history := range histories {
 		mayDelete := func(p store.Process) bool { return p.Settings == nil || registers(p, history.setting) }
-		if history.rows >= largeHistory && !slices.ContainsFunc(s.processes, mayDelete) {
-			all = append(all, Reminder{
-				"no_retention", fmt.Sprintf("About %.1f million %s are stored, and no worker deletes them.", float64(history.rows)/1e6, history.what),
-				"Set " + history.setting + " (" + history.field + " in Go).",
-			})
+		if history.rows < largeHistory || slices.ContainsFunc(s.processes, mayDelete) {
+			continue
 		}
+
+		millions := float64(history.rows) / 1e6
+		all = append(all, Reminder{
+			Code: "no_retention",
+			Text: fmt.Sprintf("About %.1f million %s are stored, and no worker deletes them.", millions, history.what),
+			Do:   "Set " + history.setting + " (" + history.field + " in Go).",
+		})
 	}
 
 	return all

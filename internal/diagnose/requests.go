@@ -27,11 +27,15 @@ func (r Reader) loadRequest(ctx context.Context, s *jobState) error {
 	}
 
 	jobs, err := r.Store.Jobs(ctx, r.Pool, r.Tenant, id)
+	if err != nil {
+		return err
+	}
+
 	if len(jobs) > 0 {
 		s.request = requests[s.Job.ID]
 		s.related = &jobs[0]
 	}
-	return err
+	return nil
 }
 
 func (s *jobState) relatedID() uuid.UUID { return cmp.Or(s.Job.Partner(), s.Job.DigestID) }
@@ -45,10 +49,15 @@ func (s *jobState) relatedIs(outcome string) bool {
 // for its group has no meaningful due time.
 func (s *jobState) relatedMayBeSent() bool {
 	j := s.related
-	if j == nil || j.Status != store.StatusPending {
-		return j != nil && j.Status == store.StatusProcessing
+	if j == nil {
+		return false
 	}
-	return !expiresBy(j, s.Now) && (j.WaitsFor == store.WaitsForGroup || !expiresBy(j, j.NextAttemptAt))
+	if j.Status != store.StatusPending {
+		return j.Status == store.StatusProcessing
+	}
+
+	dueInTime := j.WaitsFor == store.WaitsForGroup || !expiresBy(j, j.NextAttemptAt)
+	return dueInTime && !expiresBy(j, s.Now)
 }
 
 func expiresBy(j *store.Job, t time.Time) bool {
@@ -66,7 +75,8 @@ func parked(j *store.Job) bool {
 
 // relatedProgress completes a sentence whose subject is the related job.
 func (s *jobState) relatedProgress() string {
-	switch j := s.related; {
+	j := s.related
+	switch {
 	case s.relatedIs(store.RequestSent) && undelivered(j):
 		return "was sent but not delivered"
 	case s.relatedIs(store.RequestSent):
@@ -92,7 +102,10 @@ func (s *jobState) checkRelated() Advice {
 	case s.Job.FallbackFor != uuid.Nil:
 		what = "primary job"
 	}
-	return Advice{"Check the " + what + "'s status.", command(s.relatedID().String(), "explain")}
+	return Advice{
+		Do:      "Check the " + what + "'s status.",
+		Command: command(s.relatedID().String(), "explain"),
+	}
 }
 
 // sendAgain is the advice for a job that has expired, will expire or cannot be redriven.
@@ -109,7 +122,8 @@ func (s *jobState) sendAgain() Advice {
 }
 
 func searchBeforeSending(job string) Advice {
-	return Advice{Do: "Search the provider's logs for " + job + ". If the job was not accepted and is still needed, schedule a new notification."}
+	return Advice{Do: "Search the provider's logs for " + job +
+		". If the job was not accepted and is still needed, schedule a new notification."}
 }
 
 // inDoubt ignores the lease expiries of a job that cannot have reached a provider.
@@ -172,12 +186,16 @@ func (s *jobState) itsFallback() string {
 
 // afterAcceptance describes the fallback of a sent job, unless it ended unused.
 func (s *jobState) afterAcceptance() string {
-	switch f := s.related; {
-	case f == nil, s.Job.FallbackID == uuid.Nil:
+	fallback := s.related
+	if fallback == nil || s.Job.FallbackID == uuid.Nil {
+		return ""
+	}
+
+	switch {
 	case s.Job.FallbackStarted, undelivered(&s.Job) && s.relatedMayBeSent():
 		return " Its " + s.itsFallback() + " " + s.relatedProgress() + "."
-	case f.WaitsFor == store.WaitsForFallback && f.NextAttemptAt.After(s.Now) && s.Job.DeliveryState == "":
-		return " Its " + s.itsFallback() + " is sent only if this message is reported undelivered by " + formatTime(lastChance(f)) + "."
+	case fallback.WaitsFor == store.WaitsForFallback && fallback.NextAttemptAt.After(s.Now) && s.Job.DeliveryState == "":
+		return " Its " + s.itsFallback() + " is sent only if this message is reported undelivered by " + formatTime(lastChance(fallback)) + "."
 	}
 	return ""
 }
@@ -190,22 +208,23 @@ func lastChance(fallback *store.Job) time.Time {
 // withFallback describes the fallback of a primary that ended without being sent.
 func (s *jobState) withFallback(c Cause) Cause {
 	job := &s.Job
-	f := s.related
+	fallback := s.related
 	subject := "The job's " + s.itsFallback() + " "
 	switch {
-	case f == nil && job.FallbackStarted: // retention has deleted it, or it is paired with another device's job
+	case fallback == nil && job.FallbackStarted: // retention has deleted it, or it is paired with another device's job
 		c.Advice = Advice{}
 		return c.prefixed(subject + "took its place.")
-	case f == nil:
+	case fallback == nil:
+		return c
 	case job.FallbackStarted:
 		c.Advice = s.checkRelated()
 		return c.prefixed(subject + "took its place and " + s.relatedProgress() + ".")
 	case s.relatedMayBeSent() && (!parked(job) || undelivered(job)):
 		c.Advice = s.checkRelated()
 		return c.prefixed(subject + "has not been sent yet.")
-	case f.Reason == reasonFallbackUnused && job.SharedFallback != uuid.Nil:
+	case fallback.Reason == reasonFallbackUnused && job.SharedFallback != uuid.Nil:
 		return c.prefixed(subject + "was not used." + sharedUnused)
-	case f.Reason == reasonFallbackUnused && refusedForOptOut(job):
+	case fallback.Reason == reasonFallbackUnused && refusedForOptOut(job):
 		c.Advice = Advice{Do: "Send the notification again only if the recipient asks for it."}
 		return c.prefixed(subject + "was not sent, because the recipient may have opted out.")
 	}
@@ -228,27 +247,29 @@ func (s *jobState) fallbackFor() string {
 // withPrimary describes the primary of a fallback that ended without being sent.
 func (s *jobState) withPrimary(c Cause) Cause {
 	job := &s.Job
-	p := s.related
-	if p == nil {
+	primary := s.related
+	if primary == nil {
 		return c.prefixed(s.fallbackFor() + ".")
 	}
 
 	progress := s.relatedProgress()
 	unused := job.Reason == reasonFallbackUnused
 	switch {
-	case s.relatedIs(store.RequestSent) && !undelivered(p):
+	case s.relatedIs(store.RequestSent) && !undelivered(primary):
 		c.Advice = Advice{}
-	case job.FallbackStarted && s.relatedIs(store.RequestUnknown): // its own advice applies
-	case job.FallbackStarted: // it stands for the request
-		return c.prefixed(s.fallbackFor() + ".")
-	case unused && p.SharedFallback != uuid.Nil:
+	case job.FallbackStarted:
+		// The fallback stands for the request and keeps its own advice. The primary matters only if it may have been sent.
+		if !s.relatedIs(store.RequestUnknown) {
+			return c.prefixed(s.fallbackFor() + ".")
+		}
+	case unused && primary.SharedFallback != uuid.Nil:
 		c.Advice = Advice{}
 		return c.prefixed(s.fallbackFor() + ", which " + progress + "." + sharedUnused)
-	case unused && (refusedForOptOut(p) || p.Reason == store.ReasonSuppressed):
+	case unused && (refusedForOptOut(primary) || primary.Reason == store.ReasonSuppressed):
 		progress = "was not sent because its recipient may have opted out"
 		c.Advice = s.checkRelated()
-	case unused && p.Reason == store.ReasonUnreachable && p.ErrorCode != "":
-		progress = "was cancelled because " + whyUnreachable(p.ErrorCode)
+	case unused && primary.Reason == store.ReasonUnreachable && primary.ErrorCode != "":
+		progress = "was cancelled because " + whyUnreachable(primary.ErrorCode)
 		c.Advice = Advice{}
 	case unused, job.Reason == reasonExpired, job.Status == store.StatusPending:
 		c.Advice = s.checkRelated()
@@ -259,7 +280,10 @@ func (s *jobState) withPrimary(c Cause) Cause {
 
 // waitsForPrimary reports whether the job is a fallback that is not needed, or not yet. Its channel's state is then irrelevant.
 func (s *jobState) waitsForPrimary() bool {
-	return s.Job.WaitsFor == store.WaitsForFallback && (!s.due() || s.primaryAccepted() || s.primaryIs(store.StatusProcessing))
+	if s.Job.WaitsFor != store.WaitsForFallback {
+		return false
+	}
+	return !s.due() || s.primaryAccepted() || s.primaryIs(store.StatusProcessing)
 }
 
 func (s *jobState) primaryIs(status int16) bool {
@@ -268,13 +292,13 @@ func (s *jobState) primaryIs(status int16) bool {
 
 // primaryAccepted reports whether only a report of a failed delivery can start the fallback.
 func (s *jobState) primaryAccepted() bool {
-	p := s.related
-	return p != nil && (s.relatedIs(store.RequestSent) || parked(p)) && !undelivered(p)
+	primary := s.related
+	return primary != nil && (s.relatedIs(store.RequestSent) || parked(primary)) && !undelivered(primary)
 }
 
 func describeFallback(s *jobState) Cause {
 	job := &s.Job
-	p := s.related
+	primary := s.related
 	text := s.fallbackFor()
 
 	// Only a worker that has seen the deadline changes a fallback that still waits.
@@ -286,18 +310,21 @@ func describeFallback(s *jobState) Cause {
 		until := lastChance(job)
 		text += ", which " + s.relatedProgress() + ". It is sent only if that message is reported undelivered by "
 		return Cause{Text: text + formatTime(until) + ".", Until: until}
-	case p != nil && p.SharedFallback != uuid.Nil && p.Status > store.StatusProcessing:
-		return s.untilNextAttempt(text + ", which " + s.relatedProgress() + ". It waits for the jobs of the user's other devices, and is checked again at")
+	case primary != nil && primary.SharedFallback != uuid.Nil && primary.Status > store.StatusProcessing:
+		return s.untilNextAttempt(text + ", which " + s.relatedProgress() +
+			". It waits for the jobs of the user's other devices, and is checked again at")
 	case s.primaryIs(store.StatusProcessing) && (s.due() || job.Updated.After(job.Created)):
 		return Cause{Text: text + ", whose attempt is in progress. It is sent if that attempt fails."}
 	case s.due():
 		return Cause{Text: text + ", which has missed its deadline. That job stays pending until the fallback starts."}
-	case postponed && waitCode(p.WaitsFor) == CauseCategoryLimit:
-		return s.untilNextAttempt(text + ", which waits for a limit of the " + job.Category + " category. The fallback waits with it until")
+	case postponed && waitCode(primary.WaitsFor) == CauseCategoryLimit:
+		return s.untilNextAttempt(text + ", which waits for a limit of the " + job.Category + " category. " +
+			"The fallback waits with it until")
 	case job.NextAttemptAt.Sub(job.Updated) >= horizon, expiresBy(job, job.NextAttemptAt):
 		return Cause{Text: text + ". It is sent if that job fails."}
-	case postponed && p.AttemptCount == 0 && p.LastError == "":
-		return s.untilNextAttempt(text + ". Both were held past the deadline, so that job goes first. The fallback is sent if it fails or is still pending at")
+	case postponed && primary.AttemptCount == 0 && primary.LastError == "":
+		return s.untilNextAttempt(text + ". Both were held past the deadline, so that job goes first. " +
+			"The fallback is sent if it fails or is still pending at")
 	}
 
 	return s.untilNextAttempt(text + ". It is sent if that job fails or is still pending at")
@@ -306,22 +333,37 @@ func describeFallback(s *jobState) Cause {
 // cutShort amends a cause whose text ends with c.Until, if the job expires or its fallback is due before then.
 func (s *jobState) cutShort(c Cause) Cause {
 	if expiresBy(&s.Job, c.Until) {
-		c.Text = strings.TrimSuffix(c.Text, ".") + ", but the job expires before that, at " + formatTime(s.Job.ExpiresAt) + "."
-		c.Until = s.Job.ExpiresAt
-		if c.Code != CauseTenantQuota && c.Code != CauseTenantRate && c.Code != CauseChannelBudget { // a new job would wait too
-			c.Advice = s.sendAgain()
-		}
-		if s.Job.FallbackID != uuid.Nil && s.relatedMayBeSent() {
-			c.Text += " Its " + s.itsFallback() + " can still be sent."
-		}
-		return c
+		return s.cutShortByExpiry(c)
 	}
 
+	fallbackDueFirst := s.fallbackMayBeSent() && s.related.NextAttemptAt.Before(c.Until)
+	if fallbackDueFirst && c.Code != CauseUserTiming {
+		return s.cutShortByFallback(c)
+	}
+	return c
+}
+
+func (s *jobState) fallbackMayBeSent() bool {
+	return s.Job.FallbackID != uuid.Nil && s.relatedMayBeSent()
+}
+
+func (s *jobState) cutShortByExpiry(c Cause) Cause {
+	c.Until = s.Job.ExpiresAt
+	c.Text = strings.TrimSuffix(c.Text, ".") + ", but the job expires before that, at " + formatTime(s.Job.ExpiresAt) + "."
+	if s.fallbackMayBeSent() {
+		c.Text += " Its " + s.itsFallback() + " can still be sent."
+	}
+
+	newJobWouldWait := c.Code == CauseTenantQuota || c.Code == CauseTenantRate || c.Code == CauseChannelBudget
+	if !newJobWouldWait {
+		c.Advice = s.sendAgain()
+	}
+	return c
+}
+
+func (s *jobState) cutShortByFallback(c Cause) Cause {
 	// A fallback shares the category's quiet hours and limits, unless they are for one channel, and then lets its primary go first.
 	byCategory := c.Code == CauseQuietHours || c.Code == CauseCategoryLimit
-	if s.Job.FallbackID == uuid.Nil || !s.relatedMayBeSent() || !s.related.NextAttemptAt.Before(c.Until) || c.Code == CauseUserTiming {
-		return c
-	}
 
 	due := s.related.NextAttemptAt
 	when := "already due"
@@ -332,7 +374,8 @@ func (s *jobState) cutShort(c Cause) Cause {
 		}
 	}
 
-	c.Text = strings.TrimSuffix(c.Text, ".") + ", but its " + s.itsFallback() + " is " + when + ". This job is cancelled if the fallback starts."
+	c.Text = strings.TrimSuffix(c.Text, ".") + ", but its " + s.itsFallback() + " is " + when +
+		". This job is cancelled if the fallback starts."
 	return c
 }
 
@@ -340,7 +383,8 @@ func (s *jobState) cutShort(c Cause) Cause {
 func (r Reader) markCovered(ctx context.Context, failures []store.FailureRow) error {
 	var paired []uuid.UUID
 	for i := range failures {
-		if f := &failures[i]; f.Paired && !f.Covered {
+		f := &failures[i]
+		if f.Paired && !f.Covered {
 			paired = append(paired, f.ID)
 		}
 	}
@@ -362,6 +406,10 @@ func (r Reader) markCovered(ctx context.Context, failures []store.FailureRow) er
 	}
 
 	jobs, err := r.Store.Jobs(ctx, r.Pool, r.Tenant, sent...)
+	if err != nil {
+		return err
+	}
+
 	arrived := make(map[uuid.UUID]bool, len(jobs))
 	for i := range jobs {
 		arrived[jobs[i].ID] = !undelivered(&jobs[i])
@@ -372,5 +420,5 @@ func (r Reader) markCovered(ctx context.Context, failures []store.FailureRow) er
 			failures[i].Covered = !request.Ended || arrived[request.DecidedBy]
 		}
 	}
-	return err
+	return nil
 }

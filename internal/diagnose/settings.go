@@ -19,11 +19,12 @@ type registered struct {
 }
 
 // settingProblems reports each setting on which running processes disagree, once.
-func (s *snapshot) settingProblems() (all []Problem) {
+func (s *snapshot) settingProblems() []Problem {
 	byKey := map[registration.Key][]registered{}
 	for i := range s.processes {
 		for _, setting := range s.processes[i].Settings {
-			byKey[setting.Key] = append(byKey[setting.Key], registered{&s.processes[i], setting.Fingerprints})
+			value := registered{Process: &s.processes[i], fingerprints: setting.Fingerprints}
+			byKey[setting.Key] = append(byKey[setting.Key], value)
 		}
 	}
 
@@ -31,11 +32,12 @@ func (s *snapshot) settingProblems() (all []Problem) {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Field, b.Field), cmp.Compare(a.Channel, b.Channel))
 	})
 
+	var problems []Problem
 	reported := map[string]bool{}
 	for _, key := range keys {
 		values := byKey[key]
 		how, do := s.disagreement(key.Rule, values)
-		if how == "" || reported[key.Name] || len(all) == maxSettingProblems {
+		if how == "" || reported[key.Name] || len(problems) == maxSettingProblems {
 			continue
 		}
 
@@ -54,21 +56,23 @@ func (s *snapshot) settingProblems() (all []Problem) {
 
 		p.Text += " differs between processes: " + how + "."
 		p.Do = do + " If a deployment is changing the setting, this clears when it finishes."
-		all = append(all, p)
+		problems = append(problems, p)
 	}
 
-	return all
+	return problems
 }
 
 // disagreement describes how values break their rule, and what to do. Both are empty if the processes agree.
 func (s *snapshot) disagreement(rule registration.Rule, values []registered) (how, do string) {
 	switch rule {
 	case registration.Equal:
-		if slices.ContainsFunc(values, func(v registered) bool { return !slices.Equal(v.fingerprints, values[0].fingerprints) }) {
+		differs := func(v registered) bool { return !slices.Equal(v.fingerprints, values[0].fingerprints) }
+		if slices.ContainsFunc(values, differs) {
 			return describeValues(values), "Give these processes the same value, and restart those that change."
 		}
 	case registration.Overlap:
-		if !slices.ContainsFunc(values[0].fingerprints, func(f string) bool { return len(lacking(values, f)) == 0 }) {
+		sharedByAll := func(fingerprint string) bool { return len(lacking(values, fingerprint)) == 0 }
+		if !slices.ContainsFunc(values[0].fingerprints, sharedByAll) {
 			return describeValues(values), "Give these processes one secret in common. To rotate it, list the new and the old secret."
 		}
 	case registration.Keyring:
@@ -82,8 +86,10 @@ func (s *snapshot) disagreement(rule registration.Rule, values []registered) (ho
 func (s *snapshot) missingKey(values []registered) string {
 	holders := slices.DeleteFunc(slices.Clone(values), func(v registered) bool { return len(v.fingerprints) == 0 })
 	readers := slices.DeleteFunc(slices.Clone(holders), notWorker)
+
+	// A process whose settings are unknown may have the keys.
 	apiHasKeys := slices.ContainsFunc(holders, func(v registered) bool { return v.Role == store.RoleAPI })
-	unknown := slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil }) // it may have them
+	unknown := slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil })
 	if len(readers) == 0 && apiHasKeys && !unknown {
 		readers = slices.DeleteFunc(slices.Clone(values), notWorker)
 	}
@@ -101,7 +107,9 @@ func (s *snapshot) missingKey(values []registered) string {
 func notWorker(v registered) bool { return v.Role != store.RoleWorker }
 
 func lacking(values []registered, fingerprint string) []registered {
-	return slices.DeleteFunc(slices.Clone(values), func(v registered) bool { return slices.Contains(v.fingerprints, fingerprint) })
+	return slices.DeleteFunc(slices.Clone(values), func(v registered) bool {
+		return slices.Contains(v.fingerprints, fingerprint)
+	})
 }
 
 // describeValues names the processes that have each value, starting with the most common value.
@@ -109,7 +117,10 @@ func describeValues(values []registered) string {
 	var groups [][]registered
 	var unset []registered
 	for _, v := range values {
-		switch i := slices.IndexFunc(groups, func(g []registered) bool { return slices.Equal(g[0].fingerprints, v.fingerprints) }); {
+		i := slices.IndexFunc(groups, func(g []registered) bool {
+			return slices.Equal(g[0].fingerprints, v.fingerprints)
+		})
+		switch {
 		case len(v.fingerprints) == 0:
 			unset = append(unset, v)
 		case i < 0:
@@ -151,14 +162,15 @@ func processNames(values []registered) string {
 }
 
 // secretProblems reports tenants' endpoints whose deliveries wait because a worker could not decrypt their secret.
-func (s *snapshot) secretProblems() (all []Problem) {
+func (s *snapshot) secretProblems() []Problem {
+	var problems []Problem
 	for _, e := range s.unreadable {
 		endpoint := "webhook endpoint " + e.Name
 		if s.tenant == nil && e.Tenant != "" {
 			endpoint += " of tenant " + e.Tenant
 		}
 
-		all = append(all, Problem{
+		problems = append(problems, Problem{
 			Code:     ProblemSecretUnreadable,
 			Level:    LevelWarning,
 			Tenant:   e.Tenant,
@@ -166,9 +178,10 @@ func (s *snapshot) secretProblems() (all []Problem) {
 			Count:    e.Deliveries,
 			Since:    e.Since,
 			Text:     "Deliveries to " + endpoint + " are waiting, because a worker cannot decrypt its secret.",
-			Advice:   Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. If that key is lost, rotate the endpoint's secret."},
+			Advice: Advice{Do: "Add the key that encrypted it to the workers' ENCRYPTION_KEYS. " +
+				"If that key is lost, rotate the endpoint's secret."},
 		})
 	}
 
-	return all
+	return problems
 }

@@ -65,8 +65,12 @@ func (s *jobState) wait() Wait {
 	// A budget or quota follows the job's due time among the causes, but it is the reason that a list cannot show otherwise.
 	i := slices.IndexFunc(causes, func(c Cause) bool { return c.Code != CauseNotDue && c.Code != CauseRetry })
 	w := Wait{Code: string(causes[max(i, 0)].Code)}
-	if due := s.Job.NextAttemptAt; !s.due() && slices.ContainsFunc(causes, func(c Cause) bool { return c.Code != CauseFallback && c.Until.Equal(due) }) &&
-		!store.IsWaitlistEnd(due) {
+
+	due := s.Job.NextAttemptAt
+	endsWhenDue := slices.ContainsFunc(causes, func(c Cause) bool {
+		return c.Code != CauseFallback && c.Until.Equal(due)
+	})
+	if !s.due() && endsWhenDue && !store.IsWaitlistEnd(due) {
 		w.Due = due
 	}
 	return w
@@ -92,7 +96,7 @@ type waitLoader struct {
 	turns     int // how many applyRate has read
 }
 
-func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situation, ids []uuid.UUID) (err error) {
+func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situation, ids []uuid.UUID) error {
 	var groups []store.GroupKey
 	var tenants []string
 	for i := range situations {
@@ -101,6 +105,7 @@ func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situatio
 		tenants = append(tenants, job.Tenant)
 	}
 
+	var err error
 	l.stops, err = l.Store.Stops(ctx, l.Pool, groups, ids)
 	if err != nil {
 		return err
@@ -140,13 +145,13 @@ func (l *waitLoader) loadHolds(ctx context.Context, situations []store.Situation
 }
 
 // loadPrimaries reads what decides whether a due fallback waits for its primary or for its channel.
-func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situation) (err error) {
+func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situation) error {
 	var fallbacks, primaries []uuid.UUID
 	for i := range situations {
-		at := &situations[i]
-		if at.Job.WaitsFor == store.WaitsForFallback && !at.Job.NextAttemptAt.After(at.Now) {
-			fallbacks = append(fallbacks, at.Job.ID)
-			primaries = append(primaries, at.Job.FallbackFor)
+		situation := &situations[i]
+		if situation.Job.WaitsFor == store.WaitsForFallback && !situation.Job.NextAttemptAt.After(situation.Now) {
+			fallbacks = append(fallbacks, situation.Job.ID)
+			primaries = append(primaries, situation.Job.FallbackFor)
 		}
 	}
 
@@ -154,6 +159,7 @@ func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situa
 		return nil
 	}
 
+	var err error
 	l.requests, err = l.Store.Requests(ctx, l.Pool, fallbacks)
 	if err != nil {
 		return err
@@ -164,7 +170,7 @@ func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situa
 }
 
 // complete is the counterpart of [Reader.loadDelays].
-func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
+func (l *waitLoader) complete(ctx context.Context, s *jobState) error {
 	job := &s.Job
 	s.setStops(l.stops)
 
@@ -179,11 +185,13 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	for i := range l.allHolds {
-		if h := &l.allHolds[i]; h.Channel == job.Channel && slices.Contains(scopes, h.Scope) {
+		h := &l.allHolds[i]
+		if h.Channel == job.Channel && slices.Contains(scopes, h.Scope) {
 			s.Holds = append(s.Holds, *h)
 		}
 	}
 
+	var err error
 	key := partition{tenant: job.Tenant, channel: job.Channel}
 	if _, known := l.providers[key]; !known && slices.ContainsFunc(s.Holds, onSharedProvider) {
 		l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel)
@@ -191,8 +199,8 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 			return err
 		}
 	}
-
 	s.providers = l.providers[key]
+
 	s.budget, err = l.delay(ctx, store.AllTenants, l.limits[store.AllTenants], job)
 	if err != nil {
 		return err
@@ -201,24 +209,26 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) (err error) {
 		return nil
 	}
 
-	s.limits = cmp.Or(l.limits[job.Tenant], &store.TenantLimits{Tenant: job.Tenant}).Inherit(l.limits[store.DefaultLimits])
+	s.limits = inheritedLimits(l.limits, job.Tenant)
 	s.delay, err = l.delay(ctx, job.Tenant, &s.limits, job)
 	return err
 }
 
 func partitionOf(owner string, job *store.Job) partition {
-	return partition{owner, job.Channel, job.Priority}
+	return partition{tenant: owner, channel: job.Channel, priority: job.Priority}
 }
 
 // delay reads an owner's usage once for each partition. Only a job that may have a reservation in a full quota needs its own read.
-func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.TenantLimits, job *store.Job) (d tenant.Delay, err error) {
+func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.TenantLimits, job *store.Job) (tenant.Delay, error) {
 	key := partitionOf(owner, job)
 	d, known := l.delays[key]
 	if !known {
 		unreserved := store.Job{Channel: job.Channel, Priority: job.Priority}
+
+		var err error
 		d, err = tenant.JobDelay(ctx, l.Store, l.Pool, limits, &unreserved, 0)
 		if err != nil {
-			return d, err
+			return tenant.Delay{}, err
 		}
 		l.delays[key] = d
 	}
@@ -243,7 +253,7 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 	}
 
 	l.turns++
-	at, ok, err := l.Store.Situation(ctx, l.Pool, job.ID, &job.Tenant)
+	situation, ok, err := l.Store.Situation(ctx, l.Pool, job.ID, &job.Tenant)
 	if err != nil {
 		return err
 	}
@@ -251,7 +261,7 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 		return nil
 	}
 
-	t, err := l.turnOf(ctx, &jobState{Situation: at})
+	t, err := l.turnOf(ctx, &jobState{Situation: situation})
 	if err != nil {
 		return err
 	}

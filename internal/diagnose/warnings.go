@@ -87,79 +87,129 @@ type Target struct {
 }
 
 // Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
-func (r Reader) Warnings(ctx context.Context, t Target) (all []string, err error) {
-	if r.Tenant == nil { // these name other tenants
-		all, err = r.tenantWarnings(ctx, t)
-	}
-	if t.Evident != "" {
+func (r Reader) Warnings(ctx context.Context, t Target) ([]string, error) {
+	all, err := r.tenantWarnings(ctx, t)
+	if t.Evident != "" { // needs no lookup, so it applies even after an error
 		all = append(all, t.Evident)
-	}
-
-	if err == nil && slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
-		var served []string
-		served, err = r.Store.ServedChannels(ctx, r.Pool)
-		if err == nil {
-			all = append(all, channelWarnings(t, served)...)
-		}
-	}
-
-	for _, check := range []func(context.Context, *Target) (string, error){r.subchannelWarning, r.fallbackWarning, r.suppressedCategoryWarning} {
-		var warning string
-		if err == nil {
-			warning, err = check(ctx, &t)
-		}
-		if warning != "" {
-			all = append(all, warning)
-		}
-	}
-
-	if err == nil && t.Waits != nil {
-		var found []string
-		found, err = r.WaitWarnings(ctx, r.Pool, *t.Waits)
-		all = append(all, found...)
-	}
-
-	if err == nil && t.Resumed != "" {
-		var paused []string
-		paused, err = r.Store.PausedChannels(ctx, r.Pool)
-		all = append(all, pauseWarnings(t.Resumed, paused)...)
-	}
-
-	if err == nil && t.Group.Name != "" {
-		var names []string
-		names, err = r.Store.GroupSpellings(ctx, r.Pool, t.Group)
-		if len(names) > 0 && !slices.Contains(names, t.Group.Name) {
-			all = append(all, fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]))
-		}
-	}
-
-	if err == nil && t.Unmatched.Category != "" {
-		var name string
-		name, err = r.categorySpelling(ctx, t.Unmatched)
-		if name != "" {
-			all = append(all, fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name))
-		}
-	}
-
-	if err == nil && t.ItemsWarning != "" {
-		var items int
-		items, err = r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1)
-		if items > t.ItemsExpected {
-			all = append(all, t.ItemsWarning)
-		}
 	}
 	if err != nil {
 		return all, err
 	}
-	if t.Policy.Category == "" {
-		return all, nil
+
+	checks := []warningCheck{
+		r.unservedWarnings,
+		atMostOne(r.subchannelWarning),
+		atMostOne(r.fallbackWarning),
+		atMostOne(r.suppressedCategoryWarning),
+		r.changedWaitWarnings,
+		r.resumeWarnings,
+		atMostOne(r.groupCaseWarning),
+		atMostOne(r.categoryCaseWarning),
+		atMostOne(r.itemsWarning),
+		atMostOne(r.policyCaseWarning),
+	}
+	for _, check := range checks {
+		warnings, err := check(ctx, &t)
+		all = append(all, warnings...)
+		if err != nil {
+			return all, err
+		}
 	}
 
-	policies, err := r.Store.Policies(ctx, r.Pool, []store.PolicyKey{t.Policy, {Category: t.Policy.Category}}, true)
-	if i := slices.IndexFunc(policies, func(p store.Policy) bool { return p.Category != t.Policy.Category }); i >= 0 {
-		all = append(all, fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", policies[i].Category))
+	return all, nil
+}
+
+// warningCheck looks for one kind of mistake. It may return warnings together with an error, based on the rows that it got.
+type warningCheck func(ctx context.Context, t *Target) ([]string, error)
+
+// atMostOne adapts a check that returns one warning, or "".
+func atMostOne(check func(context.Context, *Target) (string, error)) warningCheck {
+	return func(ctx context.Context, t *Target) ([]string, error) {
+		warning, err := check(ctx, t)
+		if warning == "" {
+			return nil, err
+		}
+		return []string{warning}, err
 	}
-	return all, err
+}
+
+func (r Reader) unservedWarnings(ctx context.Context, t *Target) ([]string, error) {
+	if !slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
+		return nil, nil
+	}
+
+	served, err := r.Store.ServedChannels(ctx, r.Pool)
+	if err != nil {
+		return nil, err
+	}
+	return channelWarnings(*t, served), nil
+}
+
+func (r Reader) changedWaitWarnings(ctx context.Context, t *Target) ([]string, error) {
+	if t.Waits == nil {
+		return nil, nil
+	}
+	return r.WaitWarnings(ctx, r.Pool, *t.Waits)
+}
+
+func (r Reader) resumeWarnings(ctx context.Context, t *Target) ([]string, error) {
+	if t.Resumed == "" {
+		return nil, nil
+	}
+
+	paused, err := r.Store.PausedChannels(ctx, r.Pool)
+	return pauseWarnings(t.Resumed, paused), err
+}
+
+func (r Reader) groupCaseWarning(ctx context.Context, t *Target) (string, error) {
+	if t.Group.Name == "" {
+		return "", nil
+	}
+
+	names, err := r.Store.GroupSpellings(ctx, r.Pool, t.Group)
+	if len(names) == 0 || slices.Contains(names, t.Group.Name) {
+		return "", err
+	}
+	return fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]), err
+}
+
+func (r Reader) categoryCaseWarning(ctx context.Context, t *Target) (string, error) {
+	if t.Unmatched.Category == "" {
+		return "", nil
+	}
+
+	name, err := r.categorySpelling(ctx, t.Unmatched)
+	if name == "" {
+		return "", err
+	}
+	return fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name), err
+}
+
+func (r Reader) itemsWarning(ctx context.Context, t *Target) (string, error) {
+	if t.ItemsWarning == "" {
+		return "", nil
+	}
+
+	items, err := r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1)
+	if items <= t.ItemsExpected {
+		return "", err
+	}
+	return t.ItemsWarning, err
+}
+
+func (r Reader) policyCaseWarning(ctx context.Context, t *Target) (string, error) {
+	if t.Policy.Category == "" {
+		return "", nil
+	}
+
+	keys := []store.PolicyKey{t.Policy, {Category: t.Policy.Category}}
+	policies, err := r.Store.Policies(ctx, r.Pool, keys, true)
+	for i := range policies {
+		if name := policies[i].Category; name != t.Policy.Category {
+			return fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", name), err
+		}
+	}
+	return "", err
 }
 
 // subchannelWarning names a subchannel with jobs that the action would cover if they were on its own channel.
@@ -167,10 +217,7 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 	if t.Exact.Channel == nil {
 		return "", nil
 	}
-
 	name := *t.Exact.Channel
-	jobs := t.Exact
-	entry := t.Entry
 
 	served, err := r.Store.ServedChannels(ctx, r.Pool)
 	if err != nil {
@@ -185,21 +232,40 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 			continue
 		}
 
-		jobs.Channel, entry.Channel = &sub, sub
-		page, err := r.Store.List(ctx, r.Pool, jobs, uuid.Max, 1, categoryScanTime)
-		var covered []store.Suppression
-		if err == nil && len(page.Jobs) > 0 && entry.Addresses != nil {
-			covered, err = r.Store.ListSuppressions(ctx, r.Pool, entry, store.Cursor{}, 1)
-		}
+		missed, err := r.missesJobsOn(ctx, t, sub)
 		if err != nil {
 			return "", err
 		}
-		if len(page.Jobs) > 0 && len(covered) == 0 {
+		if missed {
 			return fmt.Sprintf("This covers the channel %q, but not its subchannel %q, which also has such jobs.", name, sub), nil
 		}
 	}
 
 	return "", nil
+}
+
+// missesJobsOn reports whether a subchannel has jobs like the action's, and no suppression like the action's.
+func (r Reader) missesJobsOn(ctx context.Context, t *Target, subchannel string) (bool, error) {
+	jobs := t.Exact
+	jobs.Channel = &subchannel
+	page, err := r.Store.List(ctx, r.Pool, jobs, uuid.Max, 1, categoryScanTime)
+	if err != nil {
+		return false, err
+	}
+	if len(page.Jobs) == 0 {
+		return false, nil
+	}
+	if t.Entry.Addresses == nil {
+		return true, nil
+	}
+
+	entry := t.Entry
+	entry.Channel = subchannel
+	existing, err := r.Store.ListSuppressions(ctx, r.Pool, entry, store.Cursor{}, 1)
+	if err != nil {
+		return false, err
+	}
+	return len(existing) == 0, nil
 }
 
 // fallbackWarning reports that a used budget would turn a channel's jobs into unlimited text messages. A fallback on another
@@ -214,18 +280,24 @@ func (r Reader) fallbackWarning(ctx context.Context, t *Target) (string, error) 
 	}
 
 	page, err := r.Store.List(ctx, r.Pool, store.Filter{}, uuid.Max, maxCategoryScan, categoryScanTime)
+	if err != nil {
+		return "", err
+	}
+
 	isPrimary := map[uuid.UUID]bool{}
 	for i := range page.Jobs {
 		isPrimary[page.Jobs[i].ID] = store.Covers(t.Budget, page.Jobs[i].Channel)
 	}
 
 	for i := range page.Jobs {
-		if j := &page.Jobs[i]; isPrimary[j.FallbackFor] && store.Covers("SMS", j.Channel) && !isBudgeted(j.Channel) {
-			return fmt.Sprintf("Recent %s jobs have fallbacks on %s, which has no budget. A fallback also starts while its primary waits for a budget.",
-				t.Budget, j.Channel), err
+		j := &page.Jobs[i]
+		if isPrimary[j.FallbackFor] && store.Covers("SMS", j.Channel) && !isBudgeted(j.Channel) {
+			return fmt.Sprintf("Recent %s jobs have fallbacks on %s, which has no budget. "+
+				"A fallback also starts while its primary waits for a budget.",
+				t.Budget, j.Channel), nil
 		}
 	}
-	return "", err
+	return "", nil
 }
 
 // categorySpelling returns f's category in another case, as a job that matches the rest of f or a default policy has it, or "".
@@ -250,18 +322,29 @@ func (r Reader) categorySpelling(ctx context.Context, f store.Filter) (string, e
 	return policies[0].Category, err
 }
 
-func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err error) {
-	if t.Defaults {
-		channels, err := r.Store.TenantlessChannels(ctx, r.Pool)
-		slices.Sort(channels)
-
-		if len(channels) > 0 {
-			all = append(all, "Recent "+strings.Join(channels[:min(len(channels), maxWarnings)], ", ")+
-				" jobs have no tenant, so default limits do not apply to them. To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER.")
-		}
-		return all, err
+// defaultLimitWarnings names the channels with recent jobs that default limits miss.
+func (r Reader) defaultLimitWarnings(ctx context.Context) ([]string, error) {
+	channels, err := r.Store.TenantlessChannels(ctx, r.Pool)
+	if len(channels) == 0 {
+		return nil, err
 	}
 
+	slices.Sort(channels)
+	names := strings.Join(channels[:min(len(channels), maxWarnings)], ", ")
+	warning := "Recent " + names + " jobs have no tenant, so default limits do not apply to them. " +
+		"To limit a whole channel: notifyq budgets set CHANNEL -daily NUMBER."
+	return []string{warning}, err
+}
+
+func (r Reader) tenantWarnings(ctx context.Context, t Target) ([]string, error) {
+	if r.Tenant != nil {
+		return nil, nil // these warnings name other tenants
+	}
+	if t.Defaults {
+		return r.defaultLimitWarnings(ctx)
+	}
+
+	var all []string
 	if t.NoTenant != "" {
 		tenants, err := r.Store.TenantsWithPrefix(ctx, r.Pool, "", 1)
 		if err != nil {
@@ -293,10 +376,14 @@ func (r Reader) tenantWarnings(ctx context.Context, t Target) (all []string, err
 	}
 
 	warning, err := r.userWarning(ctx, t.User)
+	if err != nil {
+		return all, err
+	}
+
 	if warning != "" {
 		all = append(all, warning)
 	}
-	return all, err
+	return all, nil
 }
 
 // userWarning names another tenant that has the user's jobs, if the given one has none.
@@ -309,10 +396,11 @@ func (r Reader) userWarning(ctx context.Context, user store.UserKey) (string, er
 		return "", nil
 	}
 
-	switch found, err = r.Store.FindUsers(ctx, r.Pool, nil, user.ID, 1); {
-	case len(found) == 0:
+	found, err = r.Store.FindUsers(ctx, r.Pool, nil, user.ID, 1)
+	if len(found) == 0 {
 		return "", err
-	case found[0].Tenant == "":
+	}
+	if found[0].Tenant == "" {
 		return "The user has no jobs in this tenant, but has jobs without a tenant.", nil
 	}
 
@@ -324,19 +412,28 @@ func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.Te
 	_, size := utf8.DecodeRuneInString(name)
 	upper := strings.ToUpper(name[:size])
 	lower := strings.ToLower(name[:size])
-	spellings := []string{name, strings.TrimSpace(name), strings.ToLower(name), strings.ToUpper(name), upper + strings.ToLower(name[size:])}
+	spellings := []string{
+		name,
+		strings.TrimSpace(name),
+		strings.ToLower(name),
+		strings.ToUpper(name),
+		upper + strings.ToLower(name[size:]),
+	}
 
 	data, err := r.Store.TenantData(ctx, r.Pool, spellings...)
 	if err != nil {
 		return "", err
 	}
 
-	others := slices.DeleteFunc(spellings, func(other string) bool { return other == name || data[other]&^ignored == 0 })
-	rival := slices.IndexFunc(others, func(other string) bool { return data[other]&store.HasJobs != 0 })
-	switch {
-	case rival < 0 && data[name]&^ignored != 0:
+	hasData := func(tenant string) bool { return data[tenant]&^ignored != 0 }
+	hasJobs := func(tenant string) bool { return data[tenant]&store.HasJobs != 0 }
+
+	others := slices.DeleteFunc(spellings, func(other string) bool { return other == name || !hasData(other) })
+	rival := slices.IndexFunc(others, hasJobs)
+	if rival < 0 && hasData(name) {
 		return "", nil
-	case data[name]&store.HasJobs != 0:
+	}
+	if hasJobs(name) {
 		return fmt.Sprintf("This affects the tenant %q, but not %q, which also has jobs.", name, others[rival]), nil
 	}
 
@@ -358,26 +455,39 @@ func didYouMean(name string, known []string) string {
 	return ""
 }
 
-func channelWarnings(t Target, served []string) (all []string) {
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(t.Channels))) {
+func channelWarnings(t Target, served []string) []string {
+	names := slices.Sorted(slices.Values(t.Channels))
+
+	var all []string
+	for _, name := range slices.Compact(names) {
 		warning := channelWarning(name, served)
-		sub := slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
-		switch {
-		case warning == "" || (sub >= 0 && t.Covering):
-		case sub >= 0:
-			all = append(all, fmt.Sprintf("No worker serves the channel %q. This does not cover its subchannels, such as %q.", name, served[sub]))
-		default:
-			all = append(all, warning)
+		if warning == "" {
+			continue
 		}
+
+		sub := slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
+		if sub >= 0 {
+			if t.Covering {
+				continue
+			}
+			warning = fmt.Sprintf("No worker serves the channel %q. This does not cover its subchannels, such as %q.",
+				name, served[sub])
+		}
+
+		all = append(all, warning)
 	}
 
 	return all[:min(len(all), maxWarnings)]
 }
 
-func pauseWarnings(resumed string, paused []string) (all []string) {
+func pauseWarnings(resumed string, paused []string) []string {
+	var all []string
 	for _, name := range paused {
+		if name == resumed {
+			continue // it was paused again meanwhile
+		}
+
 		switch {
-		case name == resumed: // it was paused again meanwhile
 		case store.Covers(name, resumed):
 			all = append(all, fmt.Sprintf("The channel %q stays paused until %q is resumed.", resumed, name))
 		case store.Covers(resumed, name):
@@ -413,7 +523,8 @@ func jobWarning(channel string, served []string) string {
 }
 
 // servedChannels is like Store.ServedChannels for workers that are already loaded.
-func servedChannels(workers []store.KnownWorker) (names []string) {
+func servedChannels(workers []store.KnownWorker) []string {
+	var names []string
 	for i := range workers {
 		names = append(names, workers[i].Channels...)
 	}
@@ -432,10 +543,14 @@ func channelHint(name string, workers []store.KnownWorker) string {
 // inWrongCase reports whether workers are registered for a channel only in another case.
 func inWrongCase(name string, workers []store.KnownWorker) bool {
 	served := servedChannels(workers)
-	return !slices.Contains(served, name) && slices.ContainsFunc(served, func(other string) bool { return strings.EqualFold(name, other) })
+	if slices.Contains(served, name) {
+		return false
+	}
+	return slices.ContainsFunc(served, func(other string) bool { return strings.EqualFold(name, other) })
 }
 
-const rescheduleAdvice = "Channel names are case-sensitive. Cancel the jobs by ID, in the console or in Go, and schedule them on the right channel with new keys."
+const rescheduleAdvice = "Channel names are case-sensitive. " +
+	"Cancel the jobs by ID, in the console or in Go, and schedule them on the right channel with new keys."
 
 // misspelling matches only names that resemble a known one. Any other name could be personal data.
 var misspelling = regexp.MustCompile(`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHint) + `[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHintEnd))
@@ -467,10 +582,13 @@ func (s *snapshot) warningProblems() (all []Problem) {
 
 	for i := range s.results {
 		r := &s.results[i]
-		add(ProblemPayloadIgnored, r.Channel, r.Ignored, store.WarningIgnored, "The provider ignored misspelled payload members of",
+		add(ProblemPayloadIgnored, r.Channel, r.Ignored, store.WarningIgnored,
+			"The provider ignored misspelled payload members of",
 			"Correct the members that the jobs' warnings name. If such a member is your own, start its name with an underscore.")
-		add(ProblemCategoryMismatch, r.Channel, r.WrongCategory, store.WarningCategory, "The policy did not apply in full, because the category has the wrong case in",
-			"Spell the category as in its policy. Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links.")
+		add(ProblemCategoryMismatch, r.Channel, r.WrongCategory, store.WarningCategory,
+			"The policy did not apply in full, because the category has the wrong case in",
+			"Spell the category as in its policy. "+
+				"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links.")
 	}
 	return all
 }
@@ -505,7 +623,7 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 				return
 			}
 
-			list = &channelList{names, time.Now()}
+			list = &channelList{names: names, readAt: time.Now()}
 			fresh = true
 			c.latest.Store(list)
 		}
@@ -525,7 +643,7 @@ func (c *ChannelCache) Served(ctx context.Context, s *store.Store, pool *pgxpool
 		return nil
 	}
 
-	c.latest.Store(&channelList{names, time.Now()})
+	c.latest.Store(&channelList{names: names, readAt: time.Now()})
 	return names
 }
 
