@@ -281,7 +281,7 @@ func Remedy(provider string, err error) string {
 	kind := kindOf(provider)
 	code := notifyq.CodeOf(err)
 	var endpoint interface{ MayBeWrongURL() bool }
-	if errors.As(err, &endpoint) && kind != "webpush" { // whose URL is the recipient
+	if errors.As(err, &endpoint) && hasURLSetting(kind) {
 		if code != "" {
 			return labelled(provider, checkURL(kind))
 		}
@@ -309,7 +309,7 @@ func Unconfirmed(provider string, receipt notifyq.Receipt) string {
 	switch {
 	case kind == "http" && receipt.Warning != "": // a gateway need not return an ID
 		return labelled(provider, checkURL(kind))
-	case v == nil || kind == "webpush":
+	case v == nil || !hasURLSetting(kind):
 		return ""
 	case receipt.ProviderID == "":
 		return labelled(provider, "the response has no message ID; "+checkURL(kind))
@@ -323,6 +323,15 @@ func urlSetting(kind string) string {
 		return "PROVIDER_URL"
 	}
 	return strings.ToUpper(kind) + "_URL"
+}
+
+// hasURLSetting is false for a provider that takes its URL from each job.
+func hasURLSetting(kind string) bool {
+	v := Find(kind)
+	if v == nil { // the HTTP gateway
+		return true
+	}
+	return slices.ContainsFunc(v.Settings, func(s Setting) bool { return s.Name == urlSetting(kind) })
 }
 
 // checkURL is the advice for a response that did not come from the provider's API.

@@ -63,3 +63,22 @@ func TestUnreachableCredentialsHaveARemedy(t *testing.T) {
 	require.Contains(t, Remedy("eu_sns", err), "set EU_AWS_ACCESS_KEY_ID")
 	require.Empty(t, Remedy("smtp", err))
 }
+
+type wrongURLError struct{ error }
+
+func (wrongURLError) MayBeWrongURL() bool { return true }
+
+func TestAdviceNamesOnlyAURLSettingThatExists(t *testing.T) {
+	t.Parallel()
+	for _, v := range All() {
+		unconfirmed := Unconfirmed(v.Name, notifyq.Receipt{})
+		remedy := Remedy(v.Name, wrongURLError{errors.New("not found")})
+
+		if v.Name == "webpush" || v.Name == "chatwebhook" {
+			require.Empty(t, unconfirmed+remedy, v.Name)
+			continue
+		}
+		require.Contains(t, unconfirmed, urlSetting(v.Name))
+		require.Contains(t, remedy, urlSetting(v.Name))
+	}
+}
