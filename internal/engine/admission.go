@@ -40,21 +40,11 @@ func (j *Job) quota(canStart bool, now time.Time) *ratelimit.Quota {
 }
 
 // admit checks jobs that are ready to start against the rate limit and returns the admitted ones. It also screens
-// waiting jobs, so that jobs over the limit are deferred immediately instead of taking up capacity.
-func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err error) {
+// waiting jobs, so that jobs over the limit are deferred immediately instead of taking up capacity. With an error, it
+// returns the jobs that still hold slots.
+func (s *starter) admit(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	canStart := len(jobs) // jobs[:canStart] are ready to start
-	screen := ratelimit.MaxRequests - canStart
-	if !slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admissionExpired }) {
-		screen = 0 // nothing suggests that a recipient is near its limit
-	}
-
-	for _, j := range s.e.jobs.unscreened(screen) {
-		j.screened = true
-		if j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
-			jobs = append(jobs, j)
-		}
-	}
-
+	jobs = s.appendUnscreened(jobs)
 	if len(jobs) == 0 {
 		return nil, nil
 	}
@@ -62,18 +52,22 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 	decisions, deferred, err := s.admitOnce(ctx, jobs, canStart)
 	if store.IsBusy(err) {
 		jobs, canStart, err = s.postponeBusy(ctx, jobs, canStart)
-		if err == nil && len(jobs) > 0 {
-			decisions, deferred, err = s.admitOnce(ctx, jobs, canStart)
+		if err != nil {
+			s.releaseScreened(jobs[canStart:], err)
+			return jobs[:canStart], err
 		}
+		if len(jobs) == 0 {
+			return nil, nil
+		}
+
+		decisions, deferred, err = s.admitOnce(ctx, jobs, canStart)
 	}
 	if err != nil {
-		// The waiting jobs may have been deferred, if the response was lost after the commit.
-		for _, j := range jobs[canStart:] {
-			s.removeWaiting(j, err)
-		}
+		s.releaseScreened(jobs[canStart:], err)
 		return jobs[:canStart], err
 	}
 
+	var admitted []*Job
 	for i, j := range jobs {
 		switch {
 		case decisions[i].OverQuota:
@@ -87,6 +81,29 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) (admitted []*Job, err 
 
 	s.warnOfReserve(jobs, decisions)
 	return admitted, nil
+}
+
+// appendUnscreened fills an admission with waiting jobs that a limit applies to, and marks them as screened.
+func (s *starter) appendUnscreened(jobs []*Job) []*Job {
+	if !slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admissionExpired }) {
+		return jobs // nothing suggests that a recipient is near its limit
+	}
+
+	for _, j := range s.e.jobs.unscreened(ratelimit.MaxRequests - len(jobs)) {
+		j.screened = true
+		if j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
+			jobs = append(jobs, j)
+		}
+	}
+	return jobs
+}
+
+// releaseScreened releases the waiting jobs of a failed admission. They may have been deferred, if the response was lost
+// after the commit.
+func (s *starter) releaseScreened(jobs []*Job, err error) {
+	for _, j := range jobs {
+		s.removeWaiting(j, err)
+	}
 }
 
 // warnOfReserve logs once that a limit without a reserve has deferred a HIGH job. A limit that counts only HIGH jobs needs none.
@@ -103,7 +120,8 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 
 	for i, j := range jobs {
 		deferred := j.Priority == high && !decisions[i].Admitted && !decisions[i].OverQuota
-		if deferred && slices.ContainsFunc(s.ordinary, func(other string) bool { return s.limits.LacksReserve(j.Channel, other) }) {
+		lacksReserve := func(other string) bool { return s.limits.LacksReserve(j.Channel, other) }
+		if deferred && slices.ContainsFunc(s.ordinary, lacksReserve) {
 			s.warnedOfReserve = true
 			s.e.log.Warn("operation.warning", "action", "apply rate limits", "jobId", j.ID, "channel", j.Channel,
 				"warning", "A recipient's rate limit deferred a HIGH job. Give each limit a reserve, so that ordinary jobs cannot delay login codes.")
@@ -116,43 +134,61 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 // job that is not admitted, over its quota or in deferred has lost its claim.
 func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (decisions []ratelimit.Decision, deferred []uuid.UUID, err error) {
 	requests, locks, readings := s.requests(jobs, canStart)
+
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
 
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
-	deferred, err = s.e.cfg.Store.Admit(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage,
-		func(now, sent time.Time, reserved []store.Reservation) (reserve []store.Reservation, deferrals []store.Deferral) {
-			s.admissionSentAt = sent
-			decisions = s.limits.Decide(now, reserved, requests, usage.Found...)
-			for i, a := range decisions {
-				if a.Use != nil {
-					a.Use.Token = jobs[i].Token
-					usage.Take = append(usage.Take, *a.Use)
-					jobs[i].admittedAt = sent.Add(a.Use.At.Sub(now))
-				}
+	decide := func(now, sent time.Time, reserved []store.Reservation) ([]store.Reservation, []store.Deferral) {
+		s.admissionSentAt = sent
+		decisions = s.limits.Decide(now, reserved, requests, usage.Found...)
+		reserve, deferrals := applyDecisions(jobs, decisions, &usage, now, sent)
+		s.scheduleClaims(now, reserved, decisions)
+		return reserve, deferrals
+	}
 
-				switch {
-				case a.OverQuota: // the recorder ends its claim
-				case !a.Admitted:
-					deferrals = append(deferrals, store.Deferral{
-						ID:    jobs[i].ID,
-						Token: jobs[i].Token,
-						Due:   a.At,
-						Book:  a.Reserve,
-					})
-				case a.Reserve != nil:
-					reserve = append(reserve, *a.Reserve)
-					jobs[i].admittedAt = sent.Add(a.At.Sub(now))
-				}
-			}
+	deferred, err = s.e.cfg.Store.Admit(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage, decide)
+	if err != nil {
+		return nil, nil, err
+	}
+	return decisions, deferred, nil
+}
 
-			s.scheduleClaims(now, reserved, decisions)
-			slices.SortFunc(deferrals, func(a, b store.Deferral) int { return slices.Compare(a.ID[:], b.ID[:]) })
-			slices.SortFunc(reserve, func(a, b store.Reservation) int { return slices.Compare(a.JobID[:], b.JobID[:]) })
-			return reserve, deferrals
-		})
+// applyDecisions sets the rate limit slots of admitted jobs, and adds their use of category limits to usage. It returns
+// the other rows to write, sorted by job ID. now is by the database's clock, and sent by this machine's.
+func applyDecisions(
+	jobs []*Job, decisions []ratelimit.Decision, usage *store.UsageCheck, now, sent time.Time,
+) ([]store.Reservation, []store.Deferral) {
+	var reserve []store.Reservation
+	var deferrals []store.Deferral
+	for i, decision := range decisions {
+		j := jobs[i]
+		if use := decision.Use; use != nil {
+			use.Token = j.Token
+			usage.Take = append(usage.Take, *use)
+			j.admittedAt = sent.Add(use.At.Sub(now))
+		}
 
-	return decisions, deferred, err
+		if decision.OverQuota {
+			continue // the recorder ends its claim
+		}
+
+		if !decision.Admitted {
+			deferrals = append(deferrals, store.Deferral{
+				ID:    j.ID,
+				Token: j.Token,
+				Due:   decision.At,
+				Book:  decision.Reserve,
+			})
+		} else if decision.Reserve != nil {
+			reserve = append(reserve, *decision.Reserve)
+			j.admittedAt = sent.Add(decision.At.Sub(now))
+		}
+	}
+
+	slices.SortFunc(deferrals, func(a, b store.Deferral) int { return slices.Compare(a.ID[:], b.ID[:]) })
+	slices.SortFunc(reserve, func(a, b store.Reservation) int { return slices.Compare(a.JobID[:], b.JobID[:]) })
+	return reserve, deferrals
 }
 
 // requests builds the rate limit requests for jobs, with their recipients' lock keys and reservation queries.
@@ -160,7 +196,7 @@ func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Requ
 	now := time.Now()
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	for i, j := range jobs {
-		a := ratelimit.Request{
+		req := ratelimit.Request{
 			JobID:    j.ID,
 			Partner:  j.Partner(),
 			Key:      s.limits.Key(j.Tenant, j.RecipientKey),
@@ -176,14 +212,14 @@ func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Requ
 
 		if j.ExpiresIn > 0 {
 			// Overestimating is safe: an unused reservation is deleted with its job.
-			a.ExpiresIn = max(j.ExpiresIn-now.Sub(j.claimedAt), time.Microsecond)
+			req.ExpiresIn = max(j.ExpiresIn-now.Sub(j.claimedAt), time.Microsecond)
 		}
 
-		requests = append(requests, a)
-		if _, ok := seen[a.Key]; !ok {
-			seen[a.Key] = struct{}{}
-			locks = append(locks, store.RecipientLock(a.Key))
-			readings = append(readings, s.limits.Readings(a.Key)...)
+		requests = append(requests, req)
+		if _, ok := seen[req.Key]; !ok {
+			seen[req.Key] = struct{}{}
+			locks = append(locks, store.RecipientLock(req.Key))
+			readings = append(readings, s.limits.Readings(req.Key)...)
 		}
 	}
 
@@ -196,15 +232,18 @@ func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Requ
 func (s *starter) scheduleClaims(now time.Time, reserved []store.Reservation, decisions []ratelimit.Decision) {
 	next := make(map[uuid.UUID]time.Time)
 	for _, r := range reserved {
-		if t := next[r.Key]; r.Booked && r.At.After(now) && (t.IsZero() || r.At.Before(t)) {
+		if !r.Booked || !r.At.After(now) {
+			continue
+		}
+		if earliest := next[r.Key]; earliest.IsZero() || r.At.Before(earliest) {
 			next[r.Key] = r.At
 		}
 	}
 
 	times := slices.Collect(maps.Values(next))
-	for _, a := range decisions {
-		if !a.Admitted && !a.Drop {
-			times = append(times, a.At)
+	for _, decision := range decisions {
+		if !decision.Admitted && !decision.Drop {
+			times = append(times, decision.At)
 		}
 	}
 
@@ -237,7 +276,8 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 	var rest, postponed []*Job
 	restCanStart := 0
 	for i, j := range jobs {
-		if slices.Contains(busy, store.RecipientLock(s.limits.Key(j.Tenant, j.RecipientKey))) {
+		key := s.limits.Key(j.Tenant, j.RecipientKey)
+		if slices.Contains(busy, store.RecipientLock(key)) {
 			claims.Add(j.ID, j.Token)
 			postponed = append(postponed, j)
 			continue
@@ -253,7 +293,8 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 		return rest, restCanStart, nil // the locks have been released
 	}
 
-	deferred, err := s.e.cfg.Store.Postpone(ctx, s.e.cfg.Pool, claims, timing.Jitter(busyWait, s.e.cfg.Random()))
+	delay := timing.Jitter(busyWait, s.e.cfg.Random())
+	deferred, err := s.e.cfg.Store.Postpone(ctx, s.e.cfg.Pool, claims, delay)
 	if err != nil {
 		return jobs, canStart, err
 	}
@@ -286,21 +327,24 @@ func (s *starter) removeDeferred(j *Job, canStart bool, due time.Time, deferred 
 
 // removeWaiting removes a waiting job that was deferred or, if err is not nil, may have been.
 func (s *starter) removeWaiting(j *Job, err error) {
-	switch {
-	case !s.e.jobs.takeIfWaiting(j):
+	if !s.e.jobs.takeIfWaiting(j) {
 		// The job is queued in the starter, or was removed from its channel and is being recorded.
-		if popped := s.e.jobs.pick(func(o *Job) bool { return o == j && o.state == starting }); len(popped) > 0 {
+		queued := s.e.jobs.pick(func(other *Job) bool { return other == j && other.state == starting })
+		if len(queued) > 0 {
 			s.deferred[j] = err
 		}
-	case err == nil:
-		s.e.jobs.drop(j)
-	default:
-		s.e.record(outcome{job: j, kind: released, why: "error before the provider call"})
+		return
 	}
+
+	if err != nil {
+		s.e.record(outcome{job: j, kind: released, why: "error before the provider call"})
+		return
+	}
+	s.e.jobs.drop(j)
 }
 
 // stopOverQuota cancels or requeues a job that its category's limits refused.
-func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
+func (s *starter) stopOverQuota(j *Job, canStart bool, decision ratelimit.Decision) {
 	if canStart {
 		s.tenants.refund(j)
 		s.e.jobs.finishStarting(j)
@@ -308,17 +352,17 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, a ratelimit.Decision) {
 		return // it has taken a slot meanwhile and will be checked again
 	}
 
-	if a.Drop {
+	if decision.Drop {
 		j.verdict = presend.Verdict{Action: presend.Cancel, Reason: "category_limit"}
 	} else {
 		quota := j.verdict.Quota
-		delay := time.Until(a.At) - time.Duration(s.e.clockOffset.Load())
+		delay := time.Until(decision.At) - time.Duration(s.e.clockOffset.Load())
 		j.verdict = presend.Verdict{
 			Action:   presend.Wait,
 			Reason:   quota.WaitsFor,
-			Until:    a.At,
+			Until:    decision.At,
 			Delay:    delay,
-			Recorded: quota.Refusal(j.Claimed, a.At, delay),
+			Recorded: quota.Refusal(j.Claimed, decision.At, delay),
 		}
 	}
 
@@ -340,10 +384,10 @@ const fastPathSkip = 8
 
 // admit returns the admitted jobs and the jobs that need a full rate limit check.
 func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest []*Job, err error) {
-	switch {
-	case len(jobs) == 0:
+	if len(jobs) == 0 {
 		return nil, nil, nil
-	case f.skip > 0:
+	}
+	if f.skip > 0 {
 		f.skip--
 		return nil, jobs, nil
 	}
@@ -352,39 +396,31 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 	soon := e.jobs.startingSoon(startBatch, time.Now())
 	requests := f.firstPerRecipient(slices.Concat(jobs, soon))
 	window, lead := f.s.limits.First(f.s.startsIn())
+
 	ctx, cancel := e.call(ctx)
 	defer cancel()
 
 	sent := time.Now()
 	ids, waited, err := e.cfg.Store.AdmitFirst(ctx, e.cfg.AdmitPool, requests, window, lead)
-	switch {
-	case store.IsBusy(err):
+	if store.IsBusy(err) {
 		f.skip = fastPathSkip // otherwise every round would wait twice for the same lock
 		return nil, jobs, nil // starter.admit isolates the locked recipient
-	case err != nil:
+	}
+	if err != nil {
 		return nil, jobs, err
 	}
 
 	f.s.admissionSentAt = sent
-	tried := len(soon)
-	for _, j := range jobs {
-		if !j.admissionExpired { // such a job has a reservation, so it cannot succeed
-			tried++
-		}
-	}
+	f.noteHitRate(len(ids), jobs, soon)
 
-	if 4*len(ids) < tried {
-		f.skip = fastPathSkip
-	}
-
-	first := make(map[uuid.UUID]struct{}, len(ids))
+	isAdmitted := make(map[uuid.UUID]bool, len(ids))
 	for _, id := range ids {
-		first[id] = struct{}{}
+		isAdmitted[id] = true
 	}
 
 	slot := sent.Add(waited + lead)
 	for _, j := range jobs {
-		if _, ok := first[j.ID]; !ok {
+		if !isAdmitted[j.ID] {
 			rest = append(rest, j)
 			continue
 		}
@@ -392,11 +428,23 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 		admitted = append(admitted, j)
 	}
 
-	e.jobs.setAdmitted(slices.DeleteFunc(soon, func(j *Job) bool {
-		_, ok := first[j.ID]
-		return !ok
-	}), slot)
+	soon = slices.DeleteFunc(soon, func(j *Job) bool { return !isAdmitted[j.ID] })
+	e.jobs.setAdmitted(soon, slot)
 	return admitted, rest, nil
+}
+
+// noteHitRate pauses the fast path if it admitted less than a quarter of the jobs that it tried.
+func (f *fastAdmissions) noteHitRate(admitted int, ready, soon []*Job) {
+	tried := len(soon)
+	for _, j := range ready {
+		if !j.admissionExpired { // such a job has a reservation, so it cannot succeed
+			tried++
+		}
+	}
+
+	if 4*admitted < tried {
+		f.skip = fastPathSkip
+	}
 }
 
 // firstPerRecipient returns the first job of each recipient, because the decision for later jobs depends on it.
@@ -405,17 +453,19 @@ func (f *fastAdmissions) firstPerRecipient(jobs []*Job) []store.FirstAdmission {
 	requests := make([]store.FirstAdmission, 0, len(jobs))
 	for _, j := range jobs {
 		key := f.s.limits.Key(j.Tenant, j.RecipientKey)
-		if _, ok := seen[key]; !ok {
-			seen[key] = struct{}{}
-			a := store.FirstAdmission{JobID: j.ID, Key: key, Lock: store.RecipientLock(key), Channel: j.Channel}
-			if quota := j.verdict.Quota; quota != nil {
-				a.Usage = quota.Usage(j.ID, key, j.Channel)
-				a.UsageOnly = j.channel.slack == 0
-				a.Usage.Token = j.Token
-				a.OthersAllowed = quota.OthersAllowed()
-			}
-			requests = append(requests, a)
+		if _, ok := seen[key]; ok {
+			continue
 		}
+		seen[key] = struct{}{}
+
+		req := store.FirstAdmission{JobID: j.ID, Key: key, Lock: store.RecipientLock(key), Channel: j.Channel}
+		if quota := j.verdict.Quota; quota != nil {
+			req.Usage = quota.Usage(j.ID, key, j.Channel)
+			req.UsageOnly = j.channel.slack == 0
+			req.Usage.Token = j.Token
+			req.OthersAllowed = quota.OthersAllowed()
+		}
+		requests = append(requests, req)
 	}
 
 	return requests

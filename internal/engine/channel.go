@@ -129,7 +129,10 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 
 // stuck reports whether the provider has ignored the context of so many calls that no more are made. Each one holds a
 // goroutine and whatever the provider holds.
-func (ch *channelState) stuck() bool { return ch.abandoned >= 4*ch.share.maxRunning }
+func (ch *channelState) stuck() bool {
+	const maxAbandonedPerSlot = 4
+	return ch.abandoned >= maxAbandonedPerSlot*ch.share.maxRunning
+}
 
 // wake notes that any priority may have new due jobs.
 func (ch *channelState) wake() {
@@ -171,7 +174,7 @@ func (ch *channelState) detach(j *Job) {
 
 // push puts j behind the waiting jobs of its partition.
 func (ch *channelState) push(j *Job) {
-	ps, partition := &ch.priorities[j.Priority], j.partition()
+	partition := j.partition()
 	if j.probe || j.newest {
 		partition.Subqueue = probeSubqueue
 	}
@@ -179,6 +182,7 @@ func (ch *channelState) push(j *Job) {
 		partition.Subqueue = j.packed.subqueue(partition.Subqueue)
 	}
 
+	ps := &ch.priorities[j.Priority]
 	q := ps.byPartition[partition]
 	if q == nil {
 		q = &partitionQueue{partition: partition}
@@ -186,7 +190,8 @@ func (ch *channelState) push(j *Job) {
 		if at > 0 && ps.queues[0].front().load.weight > j.load.weight {
 			at = 0 // it could otherwise be released before the heavier tenant's turn ends
 		}
-		ps.byPartition[partition], ps.queues = q, slices.Insert(ps.queues, at, q)
+		ps.byPartition[partition] = q
+		ps.queues = slices.Insert(ps.queues, at, q)
 	}
 
 	q.push(j)
@@ -276,7 +281,8 @@ func (f *fifo) pop() *Job {
 
 // first returns up to n jobs from the front without removing them.
 func (f *fifo) first(n int) []*Job {
-	return f.jobs[f.head:][:max(0, min(n, f.len()))]
+	n = max(0, min(n, f.len()))
+	return f.jobs[f.head : f.head+n]
 }
 
 func (f *fifo) remove(j *Job) bool {
@@ -298,8 +304,9 @@ const rateWindow = 100 * time.Millisecond
 
 // rateCounter estimates the current throughput per window.
 type rateCounter struct {
-	since             time.Time // start of the current window
-	current, previous int       // counts in this window and the previous one
+	since    time.Time // start of the current window
+	current  int       // count in the current window
+	previous int       // count in the window before it
 }
 
 func (c *rateCounter) add(now time.Time) {
@@ -314,17 +321,19 @@ func (c *rateCounter) perWindow(now time.Time) int {
 }
 
 func (c *rateCounter) advance(now time.Time) {
-	switch passed := now.Sub(c.since); {
-	case passed < rateWindow:
-	case passed < 2*rateWindow:
+	passed := now.Sub(c.since)
+	if passed < rateWindow {
+		return
+	}
+
+	if passed < 2*rateWindow {
 		c.previous = c.current
-		c.current = 0
 		c.since = c.since.Add(rateWindow)
-	default:
+	} else {
 		c.previous = 0
-		c.current = 0
 		c.since = now
 	}
+	c.current = 0
 }
 
 // callLatency tracks the duration of a channel's calls, except those known to be slow.
@@ -333,6 +342,7 @@ type callLatency struct {
 	progress time.Time // when a call last ended, or the first one started
 }
 
+// add updates the moving average. It falls gradually, but one long call raises it at once.
 func (c *callLatency) add(took time.Duration, now time.Time) {
 	c.mean += (took - c.mean) / 8
 	c.mean = max(c.mean, took/2)

@@ -17,11 +17,11 @@ type breakerUpdate struct {
 }
 
 // observeCall reports a call to the breaker.
-func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerUpdate) {
+func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) breakerUpdate {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	ch, call := j.channel, j.call(now)
+	ch := j.channel
 	if !j.slow {
 		ch.latency.add(now.Sub(j.startedAt), now)
 	}
@@ -29,7 +29,10 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 		j.grant = nil
 	}
 
+	call := j.call(now)
 	j.provider.breaker.RecordLatency(&call, r.Class == ClassSent)
+
+	var update breakerUpdate
 	switch r.Class {
 	case ClassSent:
 		if scope := j.scope(); scope == "" || store.IsGroupSubqueue(scope) {
@@ -37,17 +40,18 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) (v breakerU
 		}
 		j.provider.breaker.Succeeded(&call)
 	case ClassPermanent:
+		// The failure says nothing about other jobs.
 	default:
-		f := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter, Cost: ch.costOf(j, now)}
+		failure := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter, Cost: ch.costOf(j, now)}
 		if j.RefusedFor != 0 {
-			f.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
+			failure.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
 		}
-		v.Consequence = j.provider.breaker.Failed(&call, f)
+		update.Consequence = j.provider.breaker.Failed(&call, failure)
 	}
 
-	v.events = ch.circuitEvents(j.provider)
-	v.surplus = cj.recheckLocked(ch, now)
-	return v
+	update.events = ch.circuitEvents(j.provider)
+	update.surplus = cj.recheckLocked(ch, now)
+	return update
 }
 
 // costOf returns by how long j's call delayed a backlog, or 0 if there is none.
@@ -74,10 +78,10 @@ func (r *Result) cause() breaker.Cause {
 }
 
 func (e *Engine) observeCall(j *Job, r *Result, now time.Time) breaker.Consequence {
-	v := e.jobs.observeCall(j, r, now)
-	e.logCircuitEvents(j.channel, j.provider, v.events)
-	e.releaseSurplus(v.surplus)
-	return v.Consequence
+	update := e.jobs.observeCall(j, r, now)
+	e.logCircuitEvents(j.channel, j.provider, update.events)
+	e.releaseSurplus(update.surplus)
+	return update.Consequence
 }
 
 // circuitEvents returns the changes of p's circuits. They decide whether the other providers can fail over to p.
@@ -134,17 +138,19 @@ func classOf(cause breaker.Cause) Class {
 }
 
 // Outages lists the channels that fail as a whole for this worker.
-func (e *Engine) Outages() (outages []store.OpenCircuit) {
+func (e *Engine) Outages() []store.OpenCircuit {
 	e.jobs.mu.Lock()
 	defer e.jobs.mu.Unlock()
 
-	for _, ch := range e.claimer.channels {
-		works := func(p *provider) bool {
-			_, _, down := p.breaker.Outage()
-			return !down
-		}
+	works := func(p *provider) bool {
+		_, _, down := p.breaker.Outage()
+		return !down
+	}
 
-		if probeAt, job, ok := ch.failover[0].breaker.Outage(); ok && !slices.ContainsFunc(ch.failover, works) {
+	var outages []store.OpenCircuit
+	for _, ch := range e.claimer.channels {
+		probeAt, job, down := ch.failover[0].breaker.Outage()
+		if down && !slices.ContainsFunc(ch.failover, works) {
 			outages = append(outages, store.OpenCircuit{Channel: ch.Channel, Until: probeAt, Job: job})
 		}
 	}
@@ -214,13 +220,23 @@ func (c *claimer) sync(ctx context.Context, ch *channelState) {
 	ctx, cancel := c.e.call(ctx)
 	defer cancel()
 
-	for _, step := range []func(context.Context, *channelState) error{c.syncHolds, c.findNewest, c.resumeJobs, c.reportHigh} {
-		if err := step(ctx, ch); err != nil {
-			ch.sync.retryAt = time.Now().Add(time.Second)
-			c.e.log.Warn("provider.doubt_failed", "channel", ch.Channel, "error", store.Describe(err))
-			return
-		}
+	if err := c.syncOnce(ctx, ch); err != nil {
+		ch.sync.retryAt = time.Now().Add(time.Second)
+		c.e.log.Warn("provider.doubt_failed", "channel", ch.Channel, "error", store.Describe(err))
 	}
+}
+
+func (c *claimer) syncOnce(ctx context.Context, ch *channelState) error {
+	if err := c.syncHolds(ctx, ch); err != nil {
+		return err
+	}
+	if err := c.findNewest(ctx, ch); err != nil {
+		return err
+	}
+	if err := c.resumeJobs(ctx, ch); err != nil {
+		return err
+	}
+	return c.reportHigh(ctx, ch)
 }
 
 func (c *claimer) syncHolds(ctx context.Context, ch *channelState) error {
@@ -239,7 +255,8 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 	sent := time.Now()
 	cj.mu.Lock()
 	heldPartitions := ch.heldPartitions(p, sent)
-	changes, needed := p.breaker.Changes(cj.probeDemandLocked(ch, heldPartitions, sent), sent)
+	demand := cj.probeDemandLocked(ch, heldPartitions, sent)
+	changes, needed := p.breaker.Changes(demand, sent)
 	changes.Provider = p.Name
 	ch.markFailedOver(p, changes.Opened, sent)
 	ch.markFailedOver(p, changes.Renewed, sent)
@@ -294,16 +311,20 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 	}
 
 	resumed, err := c.queue.ResumeJobs(ctx, c.e.cfg.Pool, ch.Channel, successes)
-	if err == nil && resumed < store.ResumeBatch {
+	if resumed > 0 { // even after an error, because the update may have committed
+		cj.requestClaim()
+	}
+	if err != nil {
+		return err
+	}
+
+	// After a full batch, the same successes may resume more jobs.
+	if resumed < store.ResumeBatch {
 		for i, p := range ch.providers {
 			p.resumed = totals[i]
 		}
 	}
-
-	if resumed > 0 {
-		cj.requestClaim()
-	}
-	return err
+	return nil
 }
 
 func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
@@ -318,9 +339,9 @@ func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
 		return nil
 	}
 
-	err := c.queue.MarkHighInUse(ctx, c.e.cfg.Pool, ch.Channel)
-	if err == nil {
-		ch.sync.reportedAt = now
+	if err := c.queue.MarkHighInUse(ctx, c.e.cfg.Pool, ch.Channel); err != nil {
+		return err
 	}
-	return err
+	ch.sync.reportedAt = now
+	return nil
 }

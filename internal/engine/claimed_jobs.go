@@ -233,15 +233,17 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 }
 
 func (cj *claimedJobs) forgetLocked(j *Job) {
-	if _, ok := cj.all[j]; ok {
-		delete(cj.all, j)
-		cj.batch.jobs--
-		cj.memory.detach(j)
-		j.channel.detach(j)
+	if _, ok := cj.all[j]; !ok {
+		return
+	}
 
-		if j.grant != nil {
-			j.channel.sync.keep(j.grant)
-		}
+	delete(cj.all, j)
+	cj.batch.jobs--
+	cj.memory.detach(j)
+	j.channel.detach(j)
+
+	if j.grant != nil {
+		j.channel.sync.keep(j.grant)
 	}
 }
 
@@ -355,7 +357,11 @@ func (cj *claimedJobs) filter(jobs []*Job, ok func(j *Job) bool) (found []*Job) 
 
 // byPriorityAndDueTime sorts jobs in the order in which they should start.
 func byPriorityAndDueTime(x, y *Job) int {
-	return cmp.Or(cmp.Compare(y.Priority, x.Priority), x.NextAttemptAt.Compare(y.NextAttemptAt), bytes.Compare(x.ID[:], y.ID[:]))
+	return cmp.Or(
+		cmp.Compare(y.Priority, x.Priority),
+		x.NextAttemptAt.Compare(y.NextAttemptAt),
+		bytes.Compare(x.ID[:], y.ID[:]),
+	)
 }
 
 // anyActive reports whether anything runs or is about to.
@@ -413,15 +419,25 @@ func (cj *claimedJobs) unscreened(n int) []*Job {
 // one admission per Concurrency jobs would be the bottleneck. An admission is valid for Job.slack, so the jobs
 // must start within half of it.
 func (cj *claimedJobs) startingSoon(n int, now time.Time) []*Job {
-	return cj.waitingAhead(n, now,
-		func(ch *channelState) time.Duration { return cmp.Or(ch.slack, ratelimit.QuotaSlack) / 2 },
-		func(j *Job) bool { return j.slack() > 0 && j.admittedAt.IsZero() && !j.needsTenantAdmission(now) })
+	within := func(ch *channelState) time.Duration {
+		return cmp.Or(ch.slack, ratelimit.QuotaSlack) / 2
+	}
+	wanted := func(j *Job) bool {
+		return j.slack() > 0 && j.admittedAt.IsZero() && !j.needsTenantAdmission(now)
+	}
+	return cj.waitingAhead(n, now, within, wanted)
 }
 
-// waitingAhead returns up to n wanted jobs that will start within a time at the current throughput.
-//
-// It skips retries, which may already have a rate limit slot, and jobs that need the database anyway. Both are checked
-// when they are ready to start.
+// canAdmitEarlyLocked is false for retries, which may already have a rate limit slot, and for jobs that need the database
+// anyway. Both are checked when they are ready to start.
+func (j *Job) canAdmitEarlyLocked(now time.Time) bool {
+	if j.AttemptCount != 1 || j.RedriveCount != 0 {
+		return false
+	}
+	return !j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheckLocked(now)
+}
+
+// waitingAhead returns up to n wanted jobs that can be admitted early, and will start within a time at the current throughput.
 func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelState) time.Duration, wanted func(*Job) bool) (jobs []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
@@ -439,10 +455,10 @@ func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelSt
 					continue
 				}
 
-				for _, j := range q.first(min(ceilDiv(starts, len(queues)-i), n-len(jobs))) {
+				perQueue := ceilDiv(starts, len(queues)-i)
+				for _, j := range q.first(min(perQueue, n-len(jobs))) {
 					starts--
-					if wanted(j) && j.AttemptCount == 1 && j.RedriveCount == 0 &&
-						!j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheckLocked(now) {
+					if wanted(j) && j.canAdmitEarlyLocked(now) {
 						jobs = append(jobs, j)
 					}
 				}

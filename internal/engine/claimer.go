@@ -39,8 +39,8 @@ type claimer struct {
 	failures      int
 	retryAfter    time.Time
 	skipLockUntil time.Time // until then it claims without the channel's lock
-	dbTime        time.Time // of the last claim, by the database's clock and by ours
-	localTime     time.Time
+	dbTime        time.Time // of the last claim, by the database's clock
+	localTime     time.Time // the same moment by this machine's clock
 }
 
 // queue is the part of the store that scheduling depends on. The simulator implements it in memory.
@@ -102,7 +102,8 @@ func (c *claimer) loop(ctx context.Context) {
 			return
 		}
 
-		if at := c.round(ctx); at.IsZero() {
+		at := c.round(ctx)
+		if at.IsZero() {
 			wake.Stop()
 		} else {
 			wake.Reset(time.Until(at))
@@ -181,9 +182,10 @@ func (c *claimer) round(ctx context.Context) time.Time {
 	return at
 }
 
+// step brings the channels' state up to date, and then makes at most one claim.
 func (c *claimer) step(ctx context.Context, tick bool) error {
-	for _, s := range c.e.jobs.partitionScansDue(time.Now()) {
-		if err := c.scanPartitions(ctx, s); err != nil {
+	for _, scan := range c.e.jobs.partitionScansDue(time.Now()) {
+		if err := c.scanPartitions(ctx, scan); err != nil {
 			return err
 		}
 	}
@@ -204,6 +206,11 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		}
 	}
 
+	return c.claimDue(ctx)
+}
+
+// claimDue plans and makes one claim, and passes its jobs through the pre-send checks to their channels.
+func (c *claimer) claimDue(ctx context.Context) error {
 	now := time.Now()
 	fullScan := c.fullScan.Due(now, c.short)
 	plans := c.e.jobs.plan(now, fullScan)
@@ -216,10 +223,9 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		c.e.jobs.claimFailed(plans)
 		return err
 	}
-
 	c.succeeded()
-	c.checking.Wait()
 
+	c.checking.Wait() // the jobs of the previous claim go first
 	if overlaps(plans, jobs) {
 		defer c.checkInBackground(ctx, jobs)
 	} else {
@@ -234,7 +240,7 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 		c.arrived = len(jobs)
 		c.claimedAt = now
 	} else if c.short && !fullScan {
-		c.alarm.Set(c.fullScan.Next())
+		c.alarm.Set(c.fullScan.Next()) // for jobs that were committed behind the cursor
 	}
 
 	c.e.releaseSurplus(surplus)
@@ -280,9 +286,9 @@ func (c *claimer) failed(err error) {
 }
 
 func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool) ([]*Job, store.ClaimLock, error) {
-	channels := make([]store.Lane, len(plans))
+	lanes := make([]store.Lane, len(plans))
 	for i := range plans {
-		channels[i] = plans[i].Lane
+		lanes[i] = plans[i].Lane
 	}
 
 	ctx, cancel := c.e.call(ctx)
@@ -290,7 +296,7 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 
 	by := store.Claimant{Worker: c.e.cfg.ID, Token: uuid.New(), Lease: c.e.cfg.Lease}
 	sent := time.Now()
-	rows, lock, err := c.claimWithLock(ctx, by, channels)
+	rows, lock, err := c.claimWithLock(ctx, by, lanes)
 	c.fullScan.Record(sent.Add(lock.Waited), fullScan, err)
 	if err != nil {
 		c.e.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
@@ -302,7 +308,8 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 	jobs := newJobs(rows, by, sent)
 
 	if !lock.At.IsZero() {
-		c.dbTime, c.localTime = lock.At, sent.Add(lock.Waited)
+		c.dbTime = lock.At
+		c.localTime = sent.Add(lock.Waited)
 		c.e.clockOffset.Store(int64(c.dbTime.Sub(c.localTime)))
 	}
 
@@ -316,10 +323,10 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 }
 
 // claimWithLock claims under the channels' locks, or without them if they stay taken.
-func (c *claimer) claimWithLock(ctx context.Context, by store.Claimant, channels []store.Lane) ([]store.Claimed, store.ClaimLock, error) {
+func (c *claimer) claimWithLock(ctx context.Context, by store.Claimant, lanes []store.Lane) ([]store.Claimed, store.ClaimLock, error) {
 	began := time.Now()
 	if !began.Before(c.skipLockUntil) {
-		rows, lock, err := c.queue.ClaimWithLock(ctx, c.e.cfg.Pool, by, channels...)
+		rows, lock, err := c.queue.ClaimWithLock(ctx, c.e.cfg.Pool, by, lanes...)
 		if !store.IsBusy(err) {
 			return rows, lock, err
 		}
@@ -328,6 +335,6 @@ func (c *claimer) claimWithLock(ctx context.Context, by store.Claimant, channels
 	}
 
 	lock := store.ClaimLock{Waited: time.Since(began)}
-	rows, err := c.e.cfg.Store.Claim(ctx, c.e.cfg.Pool, by, channels...)
+	rows, err := c.e.cfg.Store.Claim(ctx, c.e.cfg.Pool, by, lanes...)
 	return rows, lock, err
 }

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -178,28 +178,31 @@ func New(cfg Config) *Engine {
 	if cfg.Tenants != nil {
 		cfg.Checks = append(presend.Checks{cfg.Tenants}, cfg.Checks...)
 	}
-
 	cfg.QuickHook = cmp.Or(cfg.QuickHook, quickHook)
+
 	e := &Engine{
-		cfg:         cfg,
-		log:         cfg.Logger.With("workerId", cfg.ID),
-		callTimeout: timing.CallTimeout(cfg.Lease),
-		background:  semaphore.NewWeighted(1),
+		cfg:               cfg,
+		log:               cfg.Logger.With("workerId", cfg.ID),
+		jobs:              newClaimedJobs(cfg),
+		spare:             make(chan func()),
+		newRedrive:        make(chan struct{}, 1),
+		newSweep:          make(chan struct{}, 1),
+		usageRead:         make(chan struct{}, 1),
+		searchLowerBounds: make(chan struct{}, 1),
+		callTimeout:       timing.CallTimeout(cfg.Lease),
+		background:        semaphore.NewWeighted(1),
 	}
 
-	e.jobs = newClaimedJobs(cfg)
 	e.claimer = newClaimer(e)
 	e.starter = newStarter(e)
 	e.recorder = newRecorder(e)
 	e.renewer = newLeaseRenewer(e)
-	e.spare = make(chan func())
-	e.launch = func(j *Job) { e.spawn(func() { e.runFrom(j) }) }
-	e.record = e.recorder.Add
-	e.newRedrive = make(chan struct{}, 1)
-	e.newSweep = make(chan struct{}, 1)
-	e.usageRead = make(chan struct{}, 1)
-	e.searchLowerBounds = make(chan struct{}, 1)
 	e.orphans = orphan.New(orphan.Config{Release: e.releaseOrphans, Random: cfg.Random})
+
+	e.record = e.recorder.Add
+	e.launch = func(j *Job) {
+		e.spawn(func() { e.runFrom(j) })
+	}
 	return e
 }
 
@@ -219,52 +222,71 @@ func (e *Engine) BackgroundCall(ctx context.Context, call func(ctx context.Conte
 // after ShutdownTimeout are left to lease expiry and returned as stuck. The recorder stops last, so that it receives
 // every timely outcome; unrecorded counts the outcomes it could not write because the database was unavailable.
 func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
-	deliveries, endDeliveries := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer endDeliveries(nil)
-	e.deliveries = deliveries
-	calls, endCalls := context.WithCancel(context.WithoutCancel(ctx))
-	defer endCalls()
-	e.calls = calls
-	e.loader.ctx = content.WithMemory(ctx, &derivedMemory{e.jobs, e.cfg.PayloadMemory / derivedShare})
+	deliveries, cancelDeliveries := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelDeliveries(nil)
 
-	lateCtx, stopLate := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the deliveries
-	defer stopLate()
-	var lateLoops, intake, tasks errgroup.Group
-	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
-		g.Go(func() error {
-			loop(ctx)
-			return nil
-		})
-	}
-	e.log.Info("worker.started", "channels", len(e.cfg.Channels), "concurrency", e.cfg.Concurrency, "batchSize", e.cfg.BatchSize,
-		"connections", e.cfg.Connections)
-	run(&lateLoops, lateCtx, e.recorder.Loop)
-	run(&lateLoops, lateCtx, e.renewer.loop)
-	run(&lateLoops, lateCtx, e.watch)
-	run(&lateLoops, lateCtx, e.orphans.Loop)
-	run(&intake, ctx, e.claimer.loop)
-	run(&intake, ctx, e.starter.loop)
-	run(&intake, ctx, e.sendRateLoop)
-	run(&tasks, ctx, e.maintain)
+	calls, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelCalls()
+
+	lateCtx, cancelLate := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelLate()
+
+	e.deliveries = deliveries
+	e.calls = calls
+	e.loader.ctx = content.WithMemory(ctx, &derivedMemory{jobs: e.jobs, capacity: e.cfg.PayloadMemory / derivedShare})
+
+	e.log.Info("worker.started",
+		"channels", len(e.cfg.Channels),
+		"concurrency", e.cfg.Concurrency,
+		"batchSize", e.cfg.BatchSize,
+		"connections", e.cfg.Connections,
+	)
+
+	// The late loops must outlive the deliveries.
+	lateLoops := startLoops(lateCtx, e.recorder.Loop, e.renewer.loop, e.watch, e.orphans.Loop)
+	intake := startLoops(ctx, e.claimer.loop, e.starter.loop, e.sendRateLoop)
+	tasks := startLoops(ctx, e.maintain)
 
 	<-ctx.Done()
 	began := time.Now()
 	deadline := began.Add(e.cfg.ShutdownTimeout)
+
 	// An unresponsive database must not block shutdown: a claim and two writes could take 45 s.
-	defer time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace, endCalls).Stop()
+	timer := time.AfterFunc(e.cfg.ShutdownTimeout+recordGrace, cancelCalls)
+	defer timer.Stop()
+
+	// Stop taking jobs, and release those that have not started.
 	waiting, active := e.jobs.drain()
 	e.log.Info("worker.draining", "waiting", waiting, "running", active)
-	_ = intake.Wait() // no claim or admission is in progress any more
+	intake.Wait()
 	e.awaitHandoffs(deadline)
 	e.release(e.jobs.takeWaiting(), "shutdown")
+
+	// Let the running jobs finish, and record their outcomes.
 	stuck = e.awaitRunning(deadline)
-	endDeliveries(e.cfg.CancelCause)
+	cancelDeliveries(e.cfg.CancelCause)
 	unrecorded = e.recorder.Drain(deadline.Add(recordGrace))
-	_ = tasks.Wait() // awaited last, so that a running recovery does not delay the drain
-	stopLate()
-	_ = lateLoops.Wait()
+
+	tasks.Wait() // awaited last, so that a running recovery does not delay the drain
+	cancelLate()
+	lateLoops.Wait()
+
 	e.log.Info("worker.drained", "stuck", len(stuck), "unrecorded", unrecorded, "durationMs", time.Since(began).Milliseconds())
 	return stuck, unrecorded
+}
+
+// startLoops runs each loop on a goroutine of its own.
+func startLoops(ctx context.Context, loops ...func(context.Context)) *sync.WaitGroup {
+	var wg sync.WaitGroup
+	for _, loop := range loops {
+		wg.Go(func() { loop(ctx) })
+	}
+	return &wg
+}
+
+// databaseTime converts a time of this machine's clock to the database's.
+func (e *Engine) databaseTime(local time.Time) time.Time {
+	return local.Add(time.Duration(e.clockOffset.Load()))
 }
 
 // awaitHandoffs waits until deadline for handoffs in progress. Jobs that arrive later are left to lease expiry.

@@ -105,7 +105,9 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 	started := newJobs(rows, h.To.Claimant, h.sent)
 	slices.SortFunc(started, byPriorityAndDueTime)
 	h.e.counts.claimed.Add(int64(len(started)))
-	h.e.releaseSurplus(h.e.jobs.endHandoff(started, h.reserved, time.Now()))
+
+	surplus := h.e.jobs.endHandoff(started, h.reserved, time.Now())
+	h.e.releaseSurplus(surplus)
 	h.e.startRunners()
 }
 
@@ -147,15 +149,7 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
 		ch := cj.byChannel[channel]
-		if ch == nil || ch.backlog > 0 || ch.stuck() || ch.restricted() || ch.sendRate.limited() || !cj.canStartPromptlyLocked(ch, n, now) {
-			continue
-		}
-		if slices.ContainsFunc([]int{low, normal, high}, ch.hasLimitedTenant) { // a new job could overtake the waiting ones
-			continue
-		}
-
-		// Leave half for claims, because an insert can block, for example on a connection.
-		if n > cj.batch.capacityFor(ch) || ch.handedOff+n > (ch.share.maxClaimed+1)/2 {
+		if ch == nil || !cj.acceptsHandoffLocked(ch, n, now) {
 			continue
 		}
 
@@ -168,6 +162,26 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 		cj.handoffs++
 	}
 	return reserved
+}
+
+// acceptsHandoffLocked reports whether ch may take n new jobs without a claim.
+func (cj *claimedJobs) acceptsHandoffLocked(ch *channelState, n int, now time.Time) bool {
+	if ch.backlog > 0 || ch.stuck() || ch.restricted() || ch.sendRate.limited() {
+		return false
+	}
+	if !cj.canStartPromptlyLocked(ch, n, now) {
+		return false
+	}
+
+	for p := low; p <= high; p++ {
+		if ch.hasLimitedTenant(p) {
+			return false // a new job could overtake the waiting ones
+		}
+	}
+
+	// Leave half for claims, because an insert can block, for example on a connection.
+	half := (ch.share.maxClaimed + 1) / 2
+	return n <= cj.batch.capacityFor(ch) && ch.handedOff+n <= half
 }
 
 // canStartPromptlyLocked reports whether ch can start n more jobs promptly: either a slot is free and no job is ahead of

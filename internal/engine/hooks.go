@@ -27,10 +27,11 @@ const (
 
 // hookState is one channel and priority's use of the hooks.
 type hookState struct {
-	calls                int
-	reserved, unreserved int  // jobs at the Resolve hook, with and without capacity in the batch
-	slow                 bool // the last call took longer than quickHook
-	resolveAt            time.Time
+	calls      int
+	reserved   int  // jobs at the Resolve hook that have capacity in the batch
+	unreserved int  // jobs at the Resolve hook that have none
+	slow       bool // the last call took longer than quickHook
+	resolveAt  time.Time
 }
 
 // hookCall is claimed jobs of one channel and priority on their way through the Resolve hook and the pre-send checks.
@@ -56,16 +57,31 @@ func (cfg *Config) Hooks() (h store.Hooks) {
 
 // hooksReady reports whether ch can take jobs that need the given hooks now.
 func (ch *channelState) hooksReady(need store.Hooks, priority int, now time.Time) bool {
-	h := &ch.priorities[priority].hooks
-	return ch.hooks.Has(need) && (!need.Has(store.HookResolve) || (h.calls < maxHookCalls && !now.Before(h.resolveAt)))
+	if !ch.hooks.Has(need) {
+		return false
+	}
+	if !need.Has(store.HookResolve) {
+		return true
+	}
+
+	state := &ch.priorities[priority].hooks
+	return state.calls < maxHookCalls && !now.Before(state.resolveAt)
 }
 
-// allowsHooks also limits the jobs at a slow hook, because they all need capacity when it returns.
+// allowsHooks reports whether the hooks that part needs are ready. It also limits the jobs at a slow hook, because they all
+// need capacity when it returns.
 func (a *allowance) allowsHooks(part *partition) bool {
-	need := part.Hooks()
 	ch := a.channel
-	return ch.hooksReady(need, a.priority, a.now) &&
-		(!need.Has(store.HookResolve) || 2*ch.priorities[a.priority].hooks.unreserved <= min(a.want, ch.share.maxClaimed))
+	need := part.Hooks()
+	if !ch.hooksReady(need, a.priority, a.now) {
+		return false
+	}
+	if !need.Has(store.HookResolve) {
+		return true
+	}
+
+	atSlowHook := ch.priorities[a.priority].hooks.unreserved
+	return 2*atSlowHook <= min(a.want, ch.share.maxClaimed)
 }
 
 // resolvingFrom returns how many jobs of at least the given priority are about to return from the hook.
@@ -92,12 +108,17 @@ func (ch *channelState) noteFailure(j *Job, now time.Time) {
 
 	ps := &ch.priorities[j.Priority]
 	extend := func(until time.Time) time.Time {
-		return now.Add(min(max(until.Sub(now), 0)+pausePerFailure, maxHookPause))
+		left := max(until.Sub(now), 0)
+		return now.Add(min(left+pausePerFailure, maxHookPause))
 	}
 
 	if j.resolution != nil && j.resolution.CallFailed {
 		ps.hooks.resolveAt = extend(ps.hooks.resolveAt)
-	} else if part := ps.partitions.byName[j.storedPartition()]; part != nil && part.Hooks() != 0 {
+		return
+	}
+
+	part := ps.partitions.byName[j.storedPartition()]
+	if part != nil && part.Hooks() != 0 {
 		part.pausedUntil = extend(part.pausedUntil)
 	}
 }
@@ -139,8 +160,8 @@ func (q *hookQueue) takeUnresolved(ch *channelState, jobs []*Job, now time.Time)
 	}
 
 	for p := high; p >= low; p-- {
-		for some := range slices.Chunk(taken[p], maxTargets) {
-			q.add(&hookCall{channel: ch, jobs: some})
+		for chunk := range slices.Chunk(taken[p], maxTargets) {
+			q.add(&hookCall{channel: ch, jobs: chunk})
 		}
 	}
 	return rest
@@ -239,15 +260,15 @@ func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surp
 // hook would keep its jobs from ever starting.
 func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.unresolved })
-	for some := range slices.Chunk(jobs, maxTargets) {
-		rows := make([]*store.Claimed, len(some))
-		for i, j := range some {
+	for chunk := range slices.Chunk(jobs, maxTargets) {
+		rows := make([]*store.Claimed, len(chunk))
+		for i, j := range chunk {
 			rows[i] = j.Claimed
 		}
 
 		results := e.cfg.Resolve(ctx, rows)
 		now := time.Now()
-		for i, j := range some {
+		for i, j := range chunk {
 			j.unresolved = false
 			j.resolution = &results[i]
 			j.resolvedAt = now
@@ -278,17 +299,18 @@ func (s *starter) withResolved(jobs []*Job) []*Job {
 	}
 
 	var byPriority [high + 1][]*Job
-	jobs = slices.DeleteFunc(jobs, func(j *Job) bool {
-		j.resolvedAgain = slices.ContainsFunc(outdated, func(o *Job) bool { return o == j || (o.batch != nil && o.batch == j.batch) })
-		if j.resolvedAgain {
-			j.unresolved, byPriority[j.Priority] = j.resolution != nil, append(byPriority[j.Priority], j)
+	for _, j := range jobs {
+		if slices.ContainsFunc(outdated, j.sharesCallWith) {
+			j.resolvedAgain = true
+			j.unresolved = j.resolution != nil
+			byPriority[j.Priority] = append(byPriority[j.Priority], j)
 		}
-		return j.resolvedAgain
-	})
+	}
+	jobs = slices.DeleteFunc(jobs, func(j *Job) bool { return j.resolvedAgain })
 
-	for _, some := range byPriority {
-		if some != nil {
-			go s.resolveAgain(some)
+	for _, chunk := range byPriority {
+		if chunk != nil {
+			go s.resolveAgain(chunk)
 		}
 	}
 	return jobs

@@ -105,11 +105,11 @@ func (j *Job) Tried(now time.Time) time.Duration {
 }
 
 // ExpiresAt returns when the job expires by this machine's clock, or zero.
-func (j *Job) ExpiresAt() (at time.Time) {
-	if j.ExpiresIn != 0 {
-		at = j.claimedAt.Add(j.ExpiresIn).UTC()
+func (j *Job) ExpiresAt() time.Time {
+	if j.ExpiresIn == 0 {
+		return time.Time{}
 	}
-	return at
+	return j.claimedAt.Add(j.ExpiresIn).UTC()
 }
 
 // storedPartition returns the partition that j was claimed from.
@@ -129,11 +129,16 @@ func (j *Job) call(now time.Time) breaker.Call {
 }
 
 // location returns the row's ctid, unless the row has been updated since the claim.
-func (j *Job) location() (l store.RowLocation) {
-	if !j.moved.Load() {
-		l = j.Location
+func (j *Job) location() store.RowLocation {
+	if j.moved.Load() {
+		return store.RowLocation{}
 	}
-	return l
+	return j.Location
+}
+
+// sharesCallWith reports whether other is j or in its batch.
+func (j *Job) sharesCallWith(other *Job) bool {
+	return other == j || (j.batch != nil && j.batch == other.batch)
 }
 
 // tryConclude returns true only for the first caller, which decides the outcome: the runner, the watchdog or the drain.
@@ -141,8 +146,14 @@ func (j *Job) tryConclude() bool { return j.concluded.CompareAndSwap(false, true
 
 // needsStarterLocked reports whether j needs a database call before it can start.
 func (j *Job) needsStarterLocked(now time.Time) bool {
-	return j.needsPreparing() || j.needsCheck(now) || j.needsTenantAdmission(now) ||
-		(j.slack() > 0 && !j.admitted(now)) || j.needsStoredStart() || j.needsTakeover() || j.batch != nil || j.needsLeaseCheckLocked(now)
+	return j.needsPreparing() ||
+		j.needsCheck(now) ||
+		j.needsTenantAdmission(now) ||
+		(j.slack() > 0 && !j.admitted(now)) ||
+		j.needsStoredStart() ||
+		j.needsTakeover() ||
+		j.batch != nil ||
+		j.needsLeaseCheckLocked(now)
 }
 
 // needsStoredStart reports whether the start of j's call must be stored first.
@@ -201,7 +212,8 @@ type Result struct {
 // Withheld replaces text that could quote a sensitive payload.
 const Withheld = "details are not stored for a sensitive job"
 
-// withholdTexts keeps a warning that came only from the pre-send checks and from templates, which never quote the payload.
+// withholdTexts replaces the texts that could quote a sensitive payload. It keeps a warning that came only from the pre-send
+// checks and from templates, which never do.
 func (r *Result) withholdTexts(checkWarning string) {
 	if r.Error != "" {
 		r.Error = "provider error (" + string(r.Class) + "): " + Withheld
@@ -209,6 +221,11 @@ func (r *Result) withholdTexts(checkWarning string) {
 	if r.Warning != "" && r.Warning != checkWarning {
 		r.Warning = Withheld
 	}
+}
+
+// hasNarrowScope reports whether the provider stated that the failure concerns less than a whole tenant.
+func (r *Result) hasNarrowScope() bool {
+	return r.Scope != 0 && r.Scope < store.ScopeTenant
 }
 
 func (r *Result) effect() string {

@@ -51,7 +51,9 @@ func (j *Job) needsRenewalLocked(now time.Time) bool {
 // the job may have expired.
 func (j *Job) needsLeaseCheckLocked(now time.Time) bool {
 	passed := j.channel.clock.Elapsed(j.leaseFrom, now)
-	return j.leaseFor-passed < j.channel.needLease || (j.expiresAfter != 0 && passed >= j.expiresAfter)
+	leaseTooShort := j.leaseFor-passed < j.channel.needLease
+	mayHaveExpired := j.expiresAfter != 0 && passed >= j.expiresAfter
+	return leaseTooShort || mayHaveExpired
 }
 
 // needingLeaseCheck returns the jobs whose lease or expiry the database must check before they start.
@@ -77,46 +79,50 @@ func newLeaseRenewer(e *Engine) *leaseRenewer {
 }
 
 // renewNow triggers an immediate renewal. It includes all unrecorded jobs, whose leases may be nearly expired.
-func (r *leaseRenewer) renewNow() {
-	select {
-	case r.kick <- struct{}{}:
-	default:
-	}
-}
+func (r *leaseRenewer) renewNow() { signal(r.kick) }
 
 // renewBatch bounds one renewal.
 const renewBatch = 500
 
 func (r *leaseRenewer) loop(ctx context.Context) {
-	ticker := time.NewTicker(min(max(r.e.cfg.Lease/8, 20*time.Millisecond), 10*time.Second))
+	const (
+		minInterval = 20 * time.Millisecond
+		maxInterval = 10 * time.Second
+	)
+
+	interval := min(max(r.e.cfg.Lease/8, minInterval), maxInterval)
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 
 	for {
-		forced := false
 		select {
 		case <-ctx.Done():
 			return
 		case <-r.kick:
-			forced = true
+			r.renewDue(ctx, true)
 		case <-ticker.C:
+			r.renewDue(ctx, false)
+		}
+	}
+}
+
+// renewDue renews the leases that are running out. If forced, it also renews those of all unrecorded jobs.
+func (r *leaseRenewer) renewDue(ctx context.Context, forced bool) {
+	now := time.Now()
+	due := r.e.jobs.pick(func(j *Job) bool {
+		return j.needsRenewalLocked(now) || (forced && j.state == ended)
+	})
+
+	for len(due) > 0 && ctx.Err() == nil {
+		n := min(renewBatch, len(due))
+		renewed, err := r.renew(ctx, due[:n], r.e.cfg.Store.Renew)
+		if err != nil {
+			r.e.log.Warn("worker.renew_failed", "jobs", len(due), "error", store.Describe(err))
+			return
 		}
 
-		now := time.Now()
-		due := r.e.jobs.pick(func(j *Job) bool {
-			return j.needsRenewalLocked(now) || (forced && j.state == ended)
-		})
-
-		for len(due) > 0 && ctx.Err() == nil {
-			n := min(renewBatch, len(due))
-			renewed, err := r.renew(ctx, due[:n], r.e.cfg.Store.Renew)
-			if err != nil {
-				r.e.log.Warn("worker.renew_failed", "jobs", len(due), "error", store.Describe(err))
-				break
-			}
-
-			r.e.jobs.confirmLeases(due[:n], renewed)
-			due = due[n:]
-		}
+		r.e.jobs.confirmLeases(due[:n], renewed)
+		due = due[n:]
 	}
 }
 
@@ -183,9 +189,9 @@ func (e *Engine) deliveryParent(jobs ...*Job) context.Context {
 }
 
 // release ends the context of a delivery that has returned.
-func (x *longCall) release() {
-	if x != nil {
-		x.cancel(nil)
+func (call *longCall) release() {
+	if call != nil {
+		call.cancel(nil)
 	}
 }
 
@@ -220,8 +226,8 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 	}
 
 	jobs = cj.pick(func(j *Job) bool {
-		x := j.longCall
-		if j.state != running || x == nil || !x.cancelledAt.IsZero() || !now.Before(j.deadline) {
+		call := j.longCall
+		if j.state != running || call == nil || !call.cancelledAt.IsZero() || !now.Before(j.deadline) {
 			return false
 		}
 
@@ -229,7 +235,7 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 		confirm = confirm || uncertain
 
 		if expiring {
-			x.cancelledAt = now
+			call.cancelledAt = now
 		}
 		return expiring
 	})
@@ -241,20 +247,20 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 // uncertain: either the clock was changed, or the machine was suspended and lost the job. The database must then
 // confirm the lease within the margin.
 func (j *Job) leaseExpiringLocked(now time.Time) (expiring, uncertain bool) {
-	x := j.longCall
+	call := j.longCall
 	margin := j.channel.margin
 	switch {
 	case j.leaseLeftLocked(now) >= margin:
-		x.confirmBy = time.Time{}
+		call.confirmBy = time.Time{}
 		return false, false
 	case j.leaseFor-now.Sub(j.leaseFrom) < margin:
 		return true, false
-	case x.confirmBy.IsZero():
-		x.confirmBy = now.Add(margin)
+	case call.confirmBy.IsZero():
+		call.confirmBy = now.Add(margin)
 		return false, true
 	}
 
-	return !now.Before(x.confirmBy), false
+	return !now.Before(call.confirmBy), false
 }
 
 // confirmLeases records the result of a renewal. An uncertain lease that was not renewed is lost.
@@ -263,8 +269,8 @@ func (cj *claimedJobs) confirmLeases(jobs []*Job, renewed map[*Job]bool) {
 	defer cj.mu.Unlock()
 
 	for _, j := range jobs {
-		if x := j.longCall; x != nil && !x.confirmBy.IsZero() && !renewed[j] {
-			x.confirmBy = time.Now()
+		if call := j.longCall; call != nil && !call.confirmBy.IsZero() && !renewed[j] {
+			call.confirmBy = time.Now()
 		}
 	}
 }
@@ -272,8 +278,8 @@ func (cj *claimedJobs) confirmLeases(jobs []*Job, renewed map[*Job]bool) {
 // overranLocked returns the time since j's delivery context ended, or a negative value if it is still active.
 func (j *Job) overranLocked(now time.Time) time.Duration {
 	over := now.Sub(j.deadline)
-	if x := j.longCall; x != nil && !x.cancelledAt.IsZero() {
-		over = max(over, now.Sub(x.cancelledAt))
+	if call := j.longCall; call != nil && !call.cancelledAt.IsZero() {
+		over = max(over, now.Sub(call.cancelledAt))
 	}
 	return over
 }
@@ -293,9 +299,13 @@ func (e *Engine) releaseOrphans(ctx context.Context, claims []orphan.Claim) erro
 		ids, err = e.cfg.Store.ReleaseOrphans(ctx, e.cfg.Pool, tokens)
 		return err
 	})
-	if err == nil && len(ids) > 0 {
+	if err != nil {
+		return err
+	}
+
+	if len(ids) > 0 {
 		e.log.Info("jobs.disclaimed", "jobs", len(ids))
 		e.jobs.requestClaim()
 	}
-	return err
+	return nil
 }

@@ -48,16 +48,18 @@ func (b *lowerBound) lower(due time.Time) {
 
 // noteScan requests a search after a claim that used the lower bounds, or was slow from the beginning.
 func (c *claimer) noteScan(fullScan bool, took time.Duration, jobs int) {
-	if c.e.jobs.usesLowerBounds() || (fullScan && took >= slowScan+time.Duration(jobs)*claimCost) {
+	slow := took >= slowScan+time.Duration(jobs)*claimCost
+	if c.e.jobs.usesLowerBounds() || (fullScan && slow) {
 		signal(c.e.searchLowerBounds)
 	}
 }
 
 // lowerBoundSearch is the task that sets the lower bounds.
 type lowerBoundSearch struct {
-	jobs       *claimedJobs
-	oldestDue  func(ctx context.Context, channels []string) ([]store.Oldest, time.Duration, error)
-	took, rest time.Duration // of the last search
+	jobs      *claimedJobs
+	oldestDue func(ctx context.Context, channels []string) ([]store.Oldest, time.Duration, error)
+	took      time.Duration // of the last search
+	rest      time.Duration // the pause that keeps the task within its share of the time
 }
 
 func (e *Engine) lowerBoundTask() maintenance.Task {
@@ -78,16 +80,28 @@ func (s *lowerBoundSearch) step(ctx context.Context) time.Duration {
 	overdue := time.AfterFunc(s.rest+lowerBoundPatience, func() { s.set(nil) })
 	oldest, took, err := s.oldestDue(ctx, s.jobs.beginLowerBoundSearch())
 	overdue.Stop()
-	s.took, s.rest = took, (lowerBoundShare-1)*min(took, s.took) // one stalled search must not delay the next
-	rest := s.rest
-	if err != nil || took < slowScan/2 { // the claimer logs errors that matter
-		oldest = nil
-		rest = lowerBoundRetry
+
+	s.rest = (lowerBoundShare - 1) * min(took, s.took) // one stalled search must not delay the next
+	s.took = took
+
+	if err != nil {
+		s.suspend(ctx) // the claimer logs errors that matter
+		return maintenance.Idle
+	}
+	if took < slowScan/2 {
+		s.suspend(ctx) // scans from the beginning are fast enough
+		return maintenance.Idle
 	}
 
 	s.set(oldest)
-	timing.Sleep(ctx, rest)
+	timing.Sleep(ctx, s.rest)
 	return maintenance.Idle
+}
+
+// suspend removes the lower bounds, and delays the next search.
+func (s *lowerBoundSearch) suspend(ctx context.Context) {
+	s.set(nil)
+	timing.Sleep(ctx, lowerBoundRetry)
 }
 
 func (s *lowerBoundSearch) set(oldest []store.Oldest) {

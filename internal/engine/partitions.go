@@ -34,8 +34,9 @@ type partitionSet struct {
 	byName   map[store.Partition]*partition
 
 	// Turns are numbered. A tenant whose last turn came after reached has had its turn in the current round.
-	turns, reached int
-	drained        map[string]int // the last turns of tenants that have left
+	turns   int
+	reached int
+	drained map[string]int // the last turns of tenants that have left
 
 	stale     bool             // new jobs may have become due since the last partition scan
 	resumeAt  *store.Partition // of an unfinished partition scan
@@ -64,54 +65,65 @@ type partition struct {
 	// twice as many extra, to reach the jobs behind them.
 	unusable int
 
-	pausedUntil      time.Time
-	searched, probed time.Time // Newest at the last search of its end, and at the last probe
+	pausedUntil time.Time
+	searched    time.Time // Newest at the last search of its end
+	probed      time.Time // Newest at the last probe
 }
 
 func (s *partitionSet) len() int { return len(s.byName) }
 
 // tenants yields the tenants in round-robin order.
 func (s *partitionSet) tenants(yield func(*tenantPartitions) bool) {
-	for e := s.round.Front(); e != nil && yield(e.Value.(*tenantPartitions)); e = e.Next() {
+	for e := s.round.Front(); e != nil; e = e.Next() {
+		if !yield(e.Value.(*tenantPartitions)) {
+			return
+		}
 	}
 }
 
-// add returns the named partition. A new tenant is next, unless it has already had its turn in this round.
+// add returns the named partition, which it creates if necessary, and marks it as seen by the current scan.
 func (s *partitionSet) add(name store.Partition) *partition {
-	part := s.byName[name]
-	if part == nil {
-		if s.byName == nil {
-			s.byName = make(map[store.Partition]*partition)
-			s.byTenant = make(map[string]*tenantPartitions)
-		}
-
-		t := s.byTenant[name.Tenant]
-		if t == nil {
-			t = &tenantPartitions{name: name.Tenant}
-			t.element = s.round.PushFront(t)
-			s.byTenant[t.name] = t
-			if s.drained[t.name] > s.reached {
-				s.toEnd(t)
-			}
-		}
-
-		part = &partition{
-			DuePartition: store.DuePartition{Partition: name},
-			traits:       breaker.TraitsOfPartition(name),
-			tenant:       t,
-		}
-
-		at := len(t.partitions)
-		if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
-			at = 0
-		}
-
-		s.byName[name] = part
-		t.partitions = slices.Insert(t.partitions, at, part)
+	if part := s.byName[name]; part != nil {
+		part.seen = s.scans
+		return part
 	}
 
-	part.seen = s.scans
+	if s.byName == nil {
+		s.byName = make(map[store.Partition]*partition)
+		s.byTenant = make(map[string]*tenantPartitions)
+	}
+
+	t := s.addTenant(name.Tenant)
+	part := &partition{
+		DuePartition: store.DuePartition{Partition: name},
+		traits:       breaker.TraitsOfPartition(name),
+		tenant:       t,
+		seen:         s.scans,
+	}
+	s.byName[name] = part
+
+	at := len(t.partitions)
+	if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
+		at = 0
+	}
+	t.partitions = slices.Insert(t.partitions, at, part)
 	return part
+}
+
+// addTenant returns the named tenant. A new tenant is next, unless it has already had its turn in this round.
+func (s *partitionSet) addTenant(name string) *tenantPartitions {
+	if t := s.byTenant[name]; t != nil {
+		return t
+	}
+
+	t := &tenantPartitions{name: name}
+	t.element = s.round.PushFront(t)
+	s.byTenant[name] = t
+
+	if s.drained[name] > s.reached {
+		s.toEnd(t)
+	}
+	return t
 }
 
 func (s *partitionSet) remove(part *partition) {
@@ -158,7 +170,10 @@ func (s *partitionSet) sweep(scan int) {
 // time, which is cheaper.
 func (ch *channelState) byPartition(priority int) bool {
 	partitions := &ch.priorities[priority].partitions
-	return partitions.len() > 1 || (partitions.len() == 1 && (ch.restricted() || ch.hasLimitedTenant(priority) || partitions.first().Hooks() != 0))
+	if partitions.len() == 1 {
+		return ch.restricted() || ch.hasLimitedTenant(priority) || partitions.first().Hooks() != 0
+	}
+	return partitions.len() > 1
 }
 
 func (s *partitionSet) first() *partition {
@@ -181,22 +196,36 @@ type partitionScan struct {
 	from       *store.Partition
 }
 
-func (cj *claimedJobs) partitionScansDue(now time.Time) (due []partitionScan) {
+// partitionScansDue returns the scans to run now, and marks them as begun.
+func (cj *claimedJobs) partitionScansDue(now time.Time) []partitionScan {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	for _, ch := range cj.channels {
-		for p := high; p >= low && !cj.stalled; p-- {
-			if partitions := &ch.priorities[p].partitions; ch.needsPartitionScan(p, now) && !now.Before(partitions.scanAfter) {
-				partitions.stale = false
-				if partitions.resumeAt == nil {
-					partitions.scans++
-				}
-				due = append(due, partitionScan{ch, p, ch.priorities[p].lowerBound.at, partitions.resumeAt})
-			}
-		}
+	if cj.stalled {
+		return nil
 	}
 
+	var due []partitionScan
+	for _, ch := range cj.channels {
+		for p := high; p >= low; p-- {
+			partitions := &ch.priorities[p].partitions
+			if !ch.needsPartitionScan(p, now) || now.Before(partitions.scanAfter) {
+				continue
+			}
+
+			partitions.stale = false
+			if partitions.resumeAt == nil {
+				partitions.scans++
+			}
+
+			due = append(due, partitionScan{
+				channel:    ch,
+				priority:   p,
+				lowerBound: ch.priorities[p].lowerBound.at,
+				from:       partitions.resumeAt,
+			})
+		}
+	}
 	return due
 }
 
@@ -204,35 +233,49 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	ps := &scan.channel.priorities[scan.priority]
+	ch := scan.channel
+	ps := &ch.priorities[scan.priority]
 	partitions := &ps.partitions
-	first := int(cj.random() * float64(len(found.Partitions))) // so that workers do not follow each other round
+
+	// Begin at a random partition, so that workers do not all serve the same one at the same time.
+	first := int(cj.random() * float64(len(found.Partitions)))
 	for i := range found.Partitions {
-		if due := found.Partitions[(first+i)%len(found.Partitions)]; partitions.len() < maxPartitions || partitions.byName[due.Partition] != nil {
-			partitions.add(due.Partition).Newest = due.Newest
+		due := found.Partitions[(first+i)%len(found.Partitions)]
+		if partitions.len() < maxPartitions || partitions.byName[due.Partition] != nil {
+			part := partitions.add(due.Partition)
+			part.Newest = due.Newest
 		}
 	}
 
 	partitions.resumeAt = found.Next
-	if partitions.resumeAt == nil {
+	if partitions.resumeAt == nil { // the scan is complete
 		partitions.sweep(partitions.scans)
-	}
-	if partitions.len() == 0 && partitions.resumeAt == nil {
-		ps.filled = false
-		ps.credit = 0
+		if partitions.len() == 0 {
+			ps.filled = false
+			ps.credit = 0
+		}
 	}
 
 	// A fast partition needs a slot before its jobs can be claimed and counted as demand.
-	if ch := scan.channel; ch.slow > 0 && slices.ContainsFunc(found.Partitions, func(due store.DuePartition) bool {
-		return !ch.partitionTarget(breaker.TraitsOfPartition(due.Partition), due.Partition, scan.priority, now).Restricted
-	}) {
+	unrestricted := func(due store.DuePartition) bool {
+		traits := breaker.TraitsOfPartition(due.Partition)
+		return !ch.partitionTarget(traits, due.Partition, scan.priority, now).Restricted
+	}
+	if ch.slow > 0 && slices.ContainsFunc(found.Partitions, unrestricted) {
 		ps.demand.note(len(ch.slots)-ch.slow+1, now)
 	}
 
-	took := min(partitions.took, now.Sub(sent)) // one slow scan must not delay the next
-	partitions.took = now.Sub(sent)
-	partitions.scannedAt = now
-	partitions.scanAfter = now.Add(max(min((partitionScanShare-1)*took, maxPartitionScanGap), minPartitionScanGap, took))
+	partitions.scheduleScan(now.Sub(sent), now)
+}
+
+// scheduleScan sets the earliest time of the next scan from the duration of the one that has just ended.
+func (s *partitionSet) scheduleScan(took time.Duration, now time.Time) {
+	usual := min(s.took, took) // one slow scan must not delay the next
+	gap := min((partitionScanShare-1)*usual, maxPartitionScanGap)
+
+	s.took = took
+	s.scannedAt = now
+	s.scanAfter = now.Add(max(gap, minPartitionScanGap, usual))
 }
 
 // noteRestricted starts to track the partitions of jobs that were released or belong in a subqueue. If most of a
@@ -274,7 +317,9 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 		if 2*c.moved > c.all {
 			part.unusable = c.moved
 		}
-		if min(c.moved, c.released) == c.all && now.Sub(ch.sync.healthyAt) > peakFor && from.priority < high {
+
+		noneUsable := c.moved == c.all && c.released == c.all
+		if noneUsable && now.Sub(ch.sync.healthyAt) > peakFor && from.priority < high {
 			part.pausedUntil = now.Add(time.Duration(c.moved) * skipCost)
 		}
 	}
@@ -291,7 +336,7 @@ func (ch *channelState) rewind(j *Job) {
 		part.cursor = cursor
 	}
 	if j.newest && !part.searched.Before(cursor.At) {
-		part.searched = cursor.At.Add(-1)
+		part.searched = cursor.At.Add(-time.Nanosecond)
 	}
 
 	ps.moreDue = true
@@ -306,7 +351,10 @@ func (cj *claimedJobs) restartPartition(j *Job) {
 	defer cj.mu.Unlock()
 	ps := &j.channel.priorities[j.Priority]
 	ps.lowerBound.lower(j.NextAttemptAt)
-	ps.cursor, ps.partitions.add(j.storedPartition()).cursor = store.Cursor{}, store.Cursor{}
+	ps.cursor = store.Cursor{}
+
+	part := ps.partitions.add(j.storedPartition())
+	part.cursor = store.Cursor{}
 }
 
 // When the front of a partition is a broken campaign, the job that a person is waiting for is usually at its end. While calls
@@ -352,8 +400,10 @@ func newestFirst(x, y store.Candidate) int {
 func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, now time.Time) (picked []store.Range) {
 	var batch time.Time
 	for _, job := range sorted {
-		target := ch.partitionTarget(breaker.TraitsOf(job.Tenant, job.Recipient), part.Partition, int(job.Priority), now)
-		if job.Tried || target.Open || job.At.Equal(batch) || !job.At.After(part.searched) || (target.Ineffective && now.Before(ch.sync.bypassAt)) {
+		traits := breaker.TraitsOf(job.Tenant, job.Recipient)
+		target := ch.partitionTarget(traits, part.Partition, int(job.Priority), now)
+		isNew := !job.Tried && job.At.After(part.searched)
+		if !isNew || job.At.Equal(batch) || ch.blocksNewest(target, now) {
 			continue
 		}
 
@@ -373,29 +423,44 @@ func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	if !ch.anyBreaker(func(k *breaker.Breaker) bool { return k.Restricted() || k.AnyFailedRecently(now) }) {
+	unhealthy := func(b *breaker.Breaker) bool { return b.Restricted() || b.AnyFailedRecently(now) }
+	if !ch.anyBreaker(unhealthy) {
 		return nil, 0
 	}
 
-	for p := high; p >= low && best == nil; p-- {
+	for p := high; p >= low; p-- {
 		for t := range ch.priorities[p].partitions.tenants {
 			for _, part := range t.partitions {
-				if !part.Newest.After(part.searched) || (best != nil && !part.searched.Before(best.searched)) {
-					continue
-				}
-
-				target := ch.partitionTarget(part.traits, part.Partition, p, now)
-				failing := part.unusable > 0 || target.Ineffective || target.provider.breaker.FailedRecently(t.name, now)
-				blocked := target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
-				if failing && !blocked && ch.hooksReady(part.Hooks(), p, now) && !ch.limits.Held(t.name, ch.Channel, int16(p), now) {
+				hasNewJobs := part.Newest.After(part.searched)
+				waitedLongest := best == nil || part.searched.Before(best.searched)
+				if hasNewJobs && waitedLongest && ch.worthSearching(part, p, now) {
 					best = part
-					priority = p
 				}
 			}
 		}
+
+		if best != nil {
+			return best, p
+		}
 	}
 
-	return best, priority
+	return nil, 0
+}
+
+// worthSearching reports whether the front of part is failing, and a job from its end could start.
+func (ch *channelState) worthSearching(part *partition, priority int, now time.Time) bool {
+	target := ch.partitionTarget(part.traits, part.Partition, priority, now)
+	failing := part.unusable > 0 || target.Ineffective || target.provider.breaker.FailedRecently(part.Tenant, now)
+	if !failing || ch.blocksNewest(target, now) {
+		return false
+	}
+
+	return ch.hooksReady(part.Hooks(), priority, now) && !ch.limits.Held(part.Tenant, ch.Channel, int16(priority), now)
+}
+
+// blocksNewest reports whether target stops even a job from the end of its partition.
+func (ch *channelState) blocksNewest(target providerTarget, now time.Time) bool {
+	return target.Open || (target.Ineffective && now.Before(ch.sync.bypassAt))
 }
 
 // addNewest makes the plan claim one of the jobs that were found, if it is their turn.

@@ -53,8 +53,11 @@ func newPacked(row *store.Claimed) *packed {
 }
 
 // subqueue separates the waiting jobs of a size class, so that others can pass them while they wait for memory.
-func (p *packed) subqueue(of string) string {
-	return of + [...]string{smallPayloads: "#small", largePayloads: "#large"}[p.class]
+func (p *packed) subqueue(base string) string {
+	if p.class == largePayloads {
+		return base + "#large"
+	}
+	return base + "#small"
 }
 
 // batchable reports whether the payload is small enough to be offered for a batch.
@@ -73,7 +76,10 @@ func (j *Job) packedBytes() int {
 }
 
 // payloadMemory accounts for loaded payloads and cached contents, by size class.
-type payloadMemory [LoadConnections]struct {
+type payloadMemory [LoadConnections]classMemory
+
+// classMemory is the memory of one size class, in bytes.
+type classMemory struct {
 	free          int
 	forHigh       int // of free, so that batches and the cache cannot keep a login code waiting
 	cacheCapacity int // less than the rest, so that the cache alone never stops a job
@@ -91,18 +97,24 @@ type cachedContent struct {
 	seenAt time.Time // before the last statement that found it was sent
 }
 
-func newPayloadMemory(budget int) (m payloadMemory) {
-	for class, size := range [...]int{smallPayloads: budget / 4, largePayloads: budget - budget/4} {
-		m[class].free = size
-		m[class].cacheCapacity = size / 2
-		m[class].contents = map[contentKey]*cachedContent{}
-	}
+func newPayloadMemory(budget int) payloadMemory {
+	small := newClassMemory(budget / 4)
+	small.forHigh = small.free / 4
+	large := newClassMemory(budget - small.free)
 
-	m[smallPayloads].forHigh = m[smallPayloads].free / 4
-	return m
+	return payloadMemory{smallPayloads: small, largePayloads: large}
 }
 
-// admits lets the last job exceed the budget, so that smaller payloads cannot starve a larger one.
+func newClassMemory(size int) classMemory {
+	return classMemory{
+		free:          size,
+		cacheCapacity: size / 2,
+		contents:      make(map[contentKey]*cachedContent),
+	}
+}
+
+// admits reports whether there is memory for j's payload. The last job may exceed the budget, so that smaller payloads
+// cannot starve a larger one.
 func (m *payloadMemory) admits(j *Job) bool {
 	if m.hasSpare(j) {
 		return true
@@ -148,7 +160,7 @@ func (m *payloadMemory) attach(j *Job) {
 	}
 
 	for _, hash := range p.manifest.Contents {
-		key := contentKey{j.Tenant, hash}
+		key := contentKey{tenant: j.Tenant, hash: hash}
 		c := m[p.class].contents[key]
 		if c == nil {
 			c = &cachedContent{contentKey: key}
@@ -209,11 +221,11 @@ func (m *derivedMemory) Release(bytes int) { m.Reserve(-bytes) }
 
 // cached returns the cached contents of j, and whether j may be sent with them without asking the database.
 func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
-	found = content.Set{}
-	usable = true
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
+	found = content.Set{}
+	usable = true
 	for _, c := range j.packed.contents {
 		if c.data != nil {
 			found[c.hash] = c.data
@@ -232,7 +244,9 @@ func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
 	m := &cj.memory[j.packed.class]
 	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
 	for _, c := range p.contents {
-		if data := found[c.hash]; c.data != nil || (fits && c.jobs > 1 && len(data) <= m.cacheCapacity) {
+		data := found[c.hash]
+		worthCaching := fits && c.jobs > 1 && len(data) <= m.cacheCapacity
+		if c.data != nil || worthCaching {
 			cj.memory.setData(p.class, c, data)
 			c.seenAt = began
 		}

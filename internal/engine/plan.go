@@ -104,7 +104,9 @@ func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
 		return
 	}
 
-	pl.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance { return newAllowance(pl.slots, ch, priority, now) })
+	pl.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance {
+		return newAllowance(pl.slots, ch, priority, now)
+	})
 }
 
 // tooEarly reports whether ch should wait until it can claim half of the jobs that it wants. That avoids a claim for each job
@@ -150,15 +152,7 @@ func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, a
 		} else if allowed.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
 			expectsJobs = expectsJobs || ps.mayHaveDue()
 			ps.moreDue = false // before the claim, so that a wake-up during it is not lost
-			allowed.capacity = min(allowed.capacity+2*ps.unusable, limit)
-			p.add(store.Range{
-				Priority: int16(priority),
-				Low:      ps.cursor,
-				LowSince: ps.cursorAt,
-				Limit:    allowed.capacity,
-			})
-
-			p.Limit = max(p.Limit, allowed.capacity) // not the sum, because all priorities compete for the same slots
+			p.addWhole(priority, min(allowed.capacity+2*ps.unusable, limit))
 		}
 	}
 
@@ -172,7 +166,12 @@ func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, a
 func (pl *planner) highSlotIsFree(a *allowance) bool {
 	ch := a.channel
 	free := pl.slots.freeFor(ch, high, a.now)
-	return free.high > free.general && ch.priorities[high].waiting < min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
+	if free.high <= free.general {
+		return false
+	}
+
+	maxWaiting := min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
+	return ch.priorities[high].waiting < maxWaiting
 }
 
 // planLowShare claims for the priorities below a backlog when they will soon be owed a start. It reports whether it
@@ -185,7 +184,8 @@ func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 		// The debt so far, and what the waiting jobs will add to it.
 		owed := int(ps.credit + pl.lowShare/(1-pl.lowShare)*float64(ps.waiting))
 		lower := ch.lower(top)
-		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, func(p int) bool { return ch.priorities[p].waiting > 0 }) {
+		hasWaiting := func(priority int) bool { return ch.priorities[priority].waiting > 0 }
+		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, hasWaiting) {
 			continue
 		}
 
@@ -220,6 +220,18 @@ func (p *channelPlan) add(r store.Range) {
 	p.Ranges = append(p.Ranges, r)
 }
 
+// addWhole appends a range that covers all partitions of a priority.
+func (p *channelPlan) addWhole(priority, jobs int) {
+	ps := &p.channel.priorities[priority]
+	p.add(store.Range{
+		Priority: int16(priority),
+		Low:      ps.cursor,
+		LowSince: ps.cursorAt,
+		Limit:    jobs,
+	})
+	p.Limit = max(p.Limit, jobs) // not the sum, because all priorities compete for the same slots
+}
+
 // tenantTurn is a tenant that may be claimed for.
 type tenantTurn struct {
 	partitions []*partition // those that may be claimed from
@@ -239,7 +251,8 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 		for i, part := range turn.partitions {
 			// What a restricted partition cannot use goes to the tenant's remaining ones.
 			target := a.target(part)
-			jobs := a.take(part.traits, target, target.provider.wholeCalls(ceilDiv(quota, len(turn.partitions)-i)))
+			perPartition := ceilDiv(quota, len(turn.partitions)-i)
+			jobs := a.take(part.traits, target, target.provider.wholeCalls(perPartition))
 			quota = max(quota-jobs, 0)
 
 			if jobs+part.unusable > 0 {
@@ -303,9 +316,8 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 		return turns
 	}
 
-	slices.SortStableFunc(turns, func(x, y tenantTurn) int {
-		return x.load.running + x.load.waiting[a.priority] - y.load.running - y.load.waiting[a.priority]
-	})
+	jobs := func(t tenantTurn) int { return t.load.running + t.load.waiting[a.priority] }
+	slices.SortStableFunc(turns, func(x, y tenantTurn) int { return cmp.Compare(jobs(x), jobs(y)) })
 	return turns
 }
 
@@ -374,7 +386,8 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 		cj.batch.reserve(p.channel, -p.Limit)
 
 		switch {
-		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved): // only the pre-send checks can tell which one may probe
+		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved):
+			// Only the pre-send checks can tell which one may probe.
 			cj.hookCalls.add(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
 			continue
 		case p.probe != nil:
@@ -384,7 +397,9 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 				j.newest = true
 			}
 		default:
-			filled = p.advance(own, lock.At, now) || filled
+			if p.advance(own, lock.At, now) {
+				filled = true
+			}
 		}
 
 		if p.channel.perCall() > 1 {
@@ -397,7 +412,8 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 			continue
 		}
 
-		surplus = append(surplus, cj.addLocked(p.channel, cj.hookCalls.takeUnresolved(p.channel, own, now), now)...)
+		rest := cj.hookCalls.takeUnresolved(p.channel, own, now)
+		surplus = append(surplus, cj.addLocked(p.channel, rest, now)...)
 	}
 
 	return surplus, filled
@@ -424,7 +440,10 @@ func (p *channelPlan) sortByPartition(jobs []*Job) {
 	}
 
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
-		return cmp.Or(cmp.Compare(y.Priority, x.Priority), positions[x.storedPartition()]-positions[y.storedPartition()])
+		return cmp.Or(
+			cmp.Compare(y.Priority, x.Priority),
+			cmp.Compare(positions[x.storedPartition()], positions[y.storedPartition()]),
+		)
 	})
 }
 
@@ -481,8 +500,11 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		startable := filled // only jobs that a free slot could start count as a backlog
 		if r.Partition == nil {
 			ps.advanceWhole(got, filled, p.fullScan, lockedAt)
+
 			// A claim that found nothing proves nothing, because the channel may be paused.
-			if p.fullScan && !filled && got.jobs > 0 && !lockedAt.IsZero() && !r.LowerBound.IsZero() && r.LowerBound.Equal(ps.lowerBound.at) {
+			tookAll := p.fullScan && !filled && got.jobs > 0
+			boundUnchanged := !r.LowerBound.IsZero() && r.LowerBound.Equal(ps.lowerBound.at)
+			if tookAll && boundUnchanged && !lockedAt.IsZero() {
 				ps.lowerBound.at = lockedAt.Add(-lowerBoundMargin) // the claim has left no job above the lower bound
 			}
 		} else {
@@ -518,8 +540,11 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 		}
 	}
 
+	if got.jobs == 0 {
+		return // the channel may be paused, so the cursor stays
+	}
+
 	switch {
-	case got.jobs == 0: // the channel may be paused
 	case !filled && !lockedAt.IsZero():
 		ps.cursor = store.Cursor{At: lockedAt.Add(-lookBack)}
 		ps.cursorAt = lockedAt

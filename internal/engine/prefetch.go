@@ -109,8 +109,13 @@ func (ch *channelState) recentWork(now time.Time) int {
 // share holds a channel's minimum and maximum share of the worker. The minimum is reserved, so a provider that hangs
 // blocks only its own channel. With less capacity than channels, nothing is reserved and they take turns.
 type share struct {
-	minClaimed, maxClaimed int // claimed jobs
-	minRunning, maxRunning int // concurrent deliveries
+	// Claimed jobs.
+	minClaimed int
+	maxClaimed int
+
+	// Concurrent deliveries.
+	minRunning int
+	maxRunning int
 }
 
 func newShare(cfg Config, cc ChannelConfig) share {
@@ -160,7 +165,8 @@ func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
 
 		limit = min(limit, ch.share.maxClaimed-ch.claimed)
 		if limit > 0 {
-			spare -= max(0, use(ch, limit)-own)
+			used := use(ch, limit)
+			spare -= max(0, used-own)
 		}
 	}
 }
@@ -182,7 +188,10 @@ func (ch *channelState) turnover(free int, now time.Time) int {
 	if took > horizon {
 		return 0
 	}
-	return int(min(time.Duration(len(ch.slots)-ch.slow+free)*horizon/took, unlimited))
+
+	fastSlots := len(ch.slots) - ch.slow + free
+	calls := time.Duration(fastSlots) * horizon / took
+	return int(min(calls, unlimited))
 }
 
 // allowance is how many more jobs of one priority a channel can start within the horizon.
@@ -207,7 +216,9 @@ func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time
 		slow:     ch.slowCapacity(priority, free, now) * ch.perCall(),
 	}
 
-	a.want = min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now)) * ch.perCall()
+	calls := min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now))
+	a.want = calls * ch.perCall()
+
 	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {
 		for _, q := range ch.priorities[p].queues {
@@ -268,11 +279,11 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 				allowances[j.Priority] = newAllowance(&cj.slots, ch, int(j.Priority), now)
 			}
 
-			old, hooks := store.SplitScope(j.scope())
-			if scope := ch.restrictedScope(j, target, now); len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
-				j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
+			j.moveToScope(ch.restrictedScope(j, target, now))
+			if fits {
+				granted := allowances[j.Priority].take(j.traits, target, 1)
+				fits = granted == 1
 			}
-			fits = fits && allowances[j.Priority].take(j.traits, target, 1) == 1
 		}
 
 		if !fits {
@@ -292,6 +303,14 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 		ch.noteRestricted(jobs, now)
 	}
 	return surplus
+}
+
+// moveToScope moves j to the subqueue of a restricted scope, if its own subqueue is less specific or is that of a group.
+func (j *Job) moveToScope(scope string) {
+	old, hooks := store.SplitScope(j.scope())
+	if len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
+		j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
+	}
 }
 
 // recheckLocked applies new restrictions to the jobs that already wait.
@@ -321,27 +340,48 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 	defer cj.mu.Unlock()
 
 	for _, ch := range cj.channels {
-		for _, j := range ch.slots {
-			if j.state == running && !j.slow && now.Sub(j.startedAt) >= j.provider.breaker.SlowAfter() {
-				j.slow = true
-				ch.slow++
-				call := j.call(now)
-				j.provider.breaker.RecordLatency(&call, false)
-			}
-		}
+		ch.markSlowCalls(now)
+		slots := len(ch.slots) + cj.slots.freeFor(ch, low, now).general
+		ch.overdraft.update(ch.slow, max(slots, 1), now)
 
-		ch.overdraft.update(ch.slow, max(len(ch.slots)+cj.slots.freeFor(ch, low, now).general, 1), now)
 		for _, p := range ch.providers {
 			p.breaker.Tick(now)
 		}
-
 		surplus = append(surplus, cj.recheckLocked(ch, now)...)
-		surplus = append(surplus, ch.takeWhile(func(j *Job) bool {
-			return (now.Sub(cmp.Or(j.resolvedAt, j.claimedAt)) >= maxWait && !cj.keepPrefetched) || ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
-		})...)
+
+		shouldRelease := func(j *Job) bool {
+			waited := now.Sub(cmp.Or(j.resolvedAt, j.claimedAt))
+			if waited >= maxWait && !cj.keepPrefetched {
+				return true
+			}
+			return ch.limits.Held(j.Tenant, ch.Channel, j.Priority, now)
+		}
+		surplus = append(surplus, ch.takeWhile(shouldRelease)...)
 	}
 
 	return surplus
+}
+
+// markSlowCalls finds the running calls that have become slow, and reports them to their breakers.
+func (ch *channelState) markSlowCalls(now time.Time) {
+	for _, j := range ch.slots {
+		if j.state != running || j.slow || now.Sub(j.startedAt) < j.provider.breaker.SlowAfter() {
+			continue
+		}
+
+		j.slow = true
+		ch.slow++
+		call := j.call(now)
+		j.provider.breaker.RecordLatency(&call, false)
+	}
+}
+
+// needsTicks reports whether ch has periodic work even if it has no jobs.
+func (ch *channelState) needsTicks(now time.Time) bool {
+	return ch.mayHaveDue() ||
+		ch.sync.pending(now) ||
+		ch.anyBreaker((*breaker.Breaker).Restricted) ||
+		ch.anyBreaker((*breaker.Breaker).Shared)
 }
 
 // nextWake returns when a rate next allows a start, or a partition scan or probe is due. It also reports whether the
@@ -357,8 +397,7 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 
 	cj.ticking = len(cj.all) > 0
 	for _, ch := range cj.channels {
-		cj.ticking = cj.ticking || ch.mayHaveDue() || ch.sync.pending(now) ||
-			ch.anyBreaker((*breaker.Breaker).Restricted) || ch.anyBreaker((*breaker.Breaker).Shared)
+		cj.ticking = cj.ticking || ch.needsTicks(now)
 		if len(ch.sync.unspent) > 0 {
 			at = soonest(now, at, ch.sync.searchAt)
 		}
@@ -398,7 +437,9 @@ func (ch *channelState) tenantCapacity(tenant string, priority int, now time.Tim
 // hasLimitedTenant reports whether a priority has due jobs that their tenant's limits or a budget may delay.
 func (ch *channelState) hasLimitedTenant(priority int) bool {
 	for t := range ch.priorities[priority].partitions.tenants {
-		if limits := ch.limits.Of(t.name); (limits != nil && limits.MayHold(ch.Channel)) || ch.limits.Budgets(ch.Channel) != nil {
+		limits := ch.limits.Of(t.name)
+		mayHold := limits != nil && limits.MayHold(ch.Channel)
+		if mayHold || ch.limits.Budgets(ch.Channel) != nil {
 			return true
 		}
 	}

@@ -86,9 +86,7 @@ func (e *Engine) prepare(jobs []*Job) {
 
 	for _, j := range ready {
 		j.prepared = true
-		if (j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload)) ||
-			(e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed)) ||
-			(j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload)) {
+		if e.payloadNeedsCheck(j) {
 			j.checkedAt = time.Time{} // the pre-send checks have not seen this payload
 		}
 	}
@@ -98,49 +96,72 @@ func (e *Engine) prepare(jobs []*Job) {
 	e.startRunners()
 }
 
-// runHook reports whether j is to be sent. Otherwise it ends the claim.
-func (e *Engine) runHook(j *Job) bool {
-	began := time.Now()
-	p := e.awaitHook(j)
-	if p.Failure == nil && p.Verdict.Action == presend.Pass {
-		j.Payload = p.Payload
-		j.rendering = p.Rendering
-		if !strings.Contains(j.Warning, p.Warning) {
-			j.Warning = strings.TrimPrefix(j.Warning+"; "+p.Warning, "; ")
-		}
+// payloadNeedsCheck reports whether j's prepared payload could change the verdict of the pre-send checks.
+func (e *Engine) payloadNeedsCheck(j *Job) bool {
+	if j.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && suppression.MayHaveAddresses(j.Payload) {
 		return true
 	}
+	if e.cfg.Refuses != nil && e.cfg.Refuses(j.Claimed) {
+		return true
+	}
+	return j.Category != "" && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload)
+}
 
+// runHook calls the Prepare hook, and reports whether j is to be sent. Otherwise it ends the claim.
+func (e *Engine) runHook(j *Job) bool {
+	began := time.Now()
+	prepared := e.awaitHook(j)
+	if prepared.Failure != nil || prepared.Verdict.Action != presend.Pass {
+		e.endUnprepared(j, prepared, began)
+		return false
+	}
+
+	j.Payload = prepared.Payload
+	j.rendering = prepared.Rendering
+	if !strings.Contains(j.Warning, prepared.Warning) {
+		j.Warning = strings.TrimPrefix(j.Warning+"; "+prepared.Warning, "; ")
+	}
+	return true
+}
+
+// endUnprepared ends the claim of a job that the Prepare hook has stopped or failed. A failure counts as an attempt,
+// except during shutdown.
+func (e *Engine) endUnprepared(j *Job, prepared Prepared, began time.Time) {
 	e.jobs.finishStarting(j)
-	switch now := time.Now(); {
-	case p.Failure == nil:
-		j.verdict = p.Verdict
+	now := time.Now()
+
+	failure := prepared.Failure
+	if failure == nil {
+		j.verdict = prepared.Verdict
+
 		e.jobs.mu.Lock()
 		j.channel.noteFailure(j, now)
 		e.jobs.mu.Unlock()
+
 		e.stop(j)
-	case e.loader.ctx.Err() != nil:
-		e.release([]*Job{j}, "shutdown")
-	default:
-		j.startedAt = began
-		p.Failure.SinceClaim = now.Sub(j.claimedAt)
-		p.Failure.NotAccepted = true
-		o := outcome{
-			job:      j,
-			kind:     finished,
-			result:   *p.Failure,
-			ended:    now,
-			decision: e.cfg.Decide(j, *p.Failure, j.Tried(now), e.cfg.Random()),
-		}
-
-		if o.decision.Retry {
-			o.kind = retried
-		}
-
-		e.record(o)
+		return
 	}
 
-	return false
+	if e.loader.ctx.Err() != nil {
+		e.release([]*Job{j}, "shutdown")
+		return
+	}
+
+	j.startedAt = began
+	failure.SinceClaim = now.Sub(j.claimedAt)
+	failure.NotAccepted = true
+
+	o := outcome{
+		job:      j,
+		kind:     finished,
+		result:   *failure,
+		ended:    now,
+		decision: e.cfg.Decide(j, *failure, j.Tried(now), e.cfg.Random()),
+	}
+	if o.decision.Retry {
+		o.kind = retried
+	}
+	e.record(o)
 }
 
 // awaitHook gives the hook a goroutine and a job of its own, so that one that ignores its context can be abandoned.
@@ -148,14 +169,18 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	ctx, cancel := context.WithTimeout(e.loader.ctx, j.provider.Timeout)
 	defer cancel()
 
-	failed := func(text string) Prepared { return Prepared{Failure: &Result{Class: ClassTransient, Error: text}} }
-	own, done := &Job{
+	failed := func(text string) Prepared {
+		return Prepared{Failure: &Result{Class: ClassTransient, Error: text}}
+	}
+
+	own := &Job{
 		Claimed:   new(*j.Claimed),
 		Token:     j.Token,
 		claimedAt: j.claimedAt,
 		verdict:   j.verdict,
-	}, make(chan Prepared, 1)
+	}
 
+	done := make(chan Prepared, 1)
 	e.spawn(func() {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {

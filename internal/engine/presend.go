@@ -12,7 +12,13 @@ import (
 
 // needsCheck reports whether j must pass the pre-send checks, or pass them again, before it starts.
 func (j *Job) needsCheck(now time.Time) bool {
-	return j.resolutionOutdated(now) || (j.verdictOutdated(now) && (j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed)))
+	if j.resolutionOutdated(now) {
+		return true
+	}
+	if !j.verdictOutdated(now) {
+		return false
+	}
+	return j.rulesOutdated(now) || j.channel.checks.Apply(j.Claimed)
 }
 
 // verdictOutdated is always true after an unknown outcome, because a report can arrive at any moment.
@@ -28,10 +34,15 @@ func (j *Job) pastPolicyExpiry(now time.Time) bool {
 // takeRecheck reports whether j's verdict became too old while it was starting, for example in a frozen process. It does so
 // only once, or a slow database would keep the job from ever starting.
 func (j *Job) takeRecheck(now time.Time) bool {
-	if j.rechecked || (now.Sub(j.checkedAt) <= presend.MaxAge && !j.resolutionOutdated(now) && !j.pastPolicyExpiry(now)) ||
-		!j.channel.checks.Apply(j.Claimed) {
+	if j.rechecked {
 		return false
 	}
+
+	outdated := now.Sub(j.checkedAt) > presend.MaxAge || j.resolutionOutdated(now) || j.pastPolicyExpiry(now)
+	if !outdated || !j.channel.checks.Apply(j.Claimed) {
+		return false
+	}
+
 	j.rechecked = true
 	return true
 }
@@ -47,18 +58,21 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 		}
 
 		j.checkedAt = now
-		if e.cfg.Checks.Apply(j.Claimed) {
-			if j.channel == nil { // the first check precedes the channel's decision
-				j.prepares = e.cfg.prepares(j.Claimed)
-			}
-
-			checked, claims = append(checked, j), append(claims, presend.Job{
-				Claimed:    j.Claimed,
-				Token:      j.Token,
-				Resolved:   j.resolution,
-				Unprepared: j.needsPreparing() && !j.prepared,
-			})
+		if !e.cfg.Checks.Apply(j.Claimed) {
+			continue
 		}
+
+		if j.channel == nil { // the first check precedes the channel's decision
+			j.prepares = e.cfg.prepares(j.Claimed)
+		}
+
+		checked = append(checked, j)
+		claims = append(claims, presend.Job{
+			Claimed:    j.Claimed,
+			Token:      j.Token,
+			Resolved:   j.resolution,
+			Unprepared: j.needsPreparing() && !j.prepared,
+		})
 	}
 
 	if len(checked) == 0 {
@@ -68,7 +82,8 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 	ctx, cancel := e.call(ctx)
 	defer cancel()
 
-	if err := e.cfg.Checks.Decide(ctx, now.Add(time.Duration(e.clockOffset.Load())).Round(0), claims); err != nil {
+	dbNow := e.databaseTime(now).Round(0) // without the monotonic reading
+	if err := e.cfg.Checks.Decide(ctx, dbNow, claims); err != nil {
 		e.log.Warn("worker.gate_failed", "jobs", len(checked), "error", store.Describe(err))
 	}
 
@@ -88,7 +103,7 @@ func (e *Engine) stop(j *Job) {
 	case presend.Done:
 		e.jobs.drop(j)
 		if !j.verdict.Until.IsZero() {
-			e.jobs.rewindTo(j, j.verdict.Until, time.Now().Add(time.Duration(e.clockOffset.Load())))
+			e.jobs.rewindTo(j, j.verdict.Until, e.databaseTime(time.Now()))
 		}
 	case presend.Fail:
 		e.record(outcome{job: j, kind: failedByCheck})
@@ -134,38 +149,45 @@ const (
 // them sooner.
 func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	type count struct{ all, stopped int }
-	counts := make(map[*int]count)
-	for _, j := range jobs {
-		ps := &ch.priorities[j.Priority]
-		extra := &ps.unusable
-		if part := ps.partitions.byName[j.storedPartition()]; part != nil && ch.byPartition(int(j.Priority)) {
-			extra = &part.unusable
-		}
+	counts := make(map[*int]count) // by unusableCounter
 
-		c := counts[extra]
-		if j.verdict.Reason == store.WaitsForDigest && j.verdict.Delay == 0 {
+	for _, j := range jobs {
+		// An item that waits for its digest shows that the claim was already too large.
+		waitsForDigest := j.verdict.Reason == store.WaitsForDigest
+		if waitsForDigest && j.verdict.Delay == 0 {
 			ch.unbuiltAt = now
 		}
 
-		// An item that waits for its digest shows that the claim was already too large.
+		unusable := ch.unusableCounter(j)
+		c := counts[unusable]
 		c.all++
-		if j.stopped() && j.verdict.Action != presend.Release && j.verdict.Reason != store.WaitsForDigest {
+		if j.stopped() && j.verdict.Action != presend.Release && !waitsForDigest {
 			c.stopped++
+
 			// The deliveries of digests already enlarge the batch.
 			ch.stops.advance(now)
 			if ch.stops.current < maxStops && j.verdict.Action != presend.Done {
 				ch.stops.add(now)
 			}
 		}
-
-		counts[extra] = c
+		counts[unusable] = c
 	}
 
-	for extra, c := range counts {
+	for unusable, c := range counts {
 		if 2*c.stopped > c.all {
-			*extra = min(c.stopped, maxUnusable)
+			*unusable = min(c.stopped, maxUnusable)
 		}
 	}
+}
+
+// unusableCounter returns the count of unusable jobs of j's partition, or of its priority if that is claimed as a whole.
+func (ch *channelState) unusableCounter(j *Job) *int {
+	ps := &ch.priorities[j.Priority]
+	part := ps.partitions.byName[j.storedPartition()]
+	if part != nil && ch.byPartition(int(j.Priority)) {
+		return &part.unusable
+	}
+	return &ps.unusable
 }
 
 // digestClaimSize covers the items of one batch of digests, and the digests of the previous batch.
@@ -191,7 +213,7 @@ func (j *Job) rulesOutdated(now time.Time) bool {
 	return len(j.channel.checks) > 0 && now.Sub(j.claimedAt) > presend.MaxAge
 }
 
-// refreshRules keeps the last known rules if the read fails, so that claimed jobs are still sent during an outage.
+// refreshRules applies the rules that came into use since the jobs were claimed.
 func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 	now := time.Now()
 	for _, j := range jobs {
@@ -200,19 +222,27 @@ func (s *starter) refreshRules(ctx context.Context, jobs []*Job) {
 		}
 
 		if now.Sub(s.rules.readAt) > presend.CacheFor {
-			ctx, cancel := context.WithTimeout(ctx, presend.MaxAge)
-			if inUse, err := s.e.cfg.Store.Rules(ctx, s.e.cfg.Pool); err == nil {
-				s.rules.inUse = inUse
-			}
-			cancel()
+			s.rules.inUse = s.readRules(ctx)
 			s.rules.readAt = time.Now()
 		}
 
 		if added := s.rules.inUse &^ j.Rules; added != 0 {
-			j.Rules = j.Rules | added
+			j.Rules |= added
 			j.checkedAt = time.Time{}
 		}
 	}
+}
+
+// readRules returns the last known rules if the read fails, so that claimed jobs are still sent during an outage.
+func (s *starter) readRules(ctx context.Context) store.Rules {
+	ctx, cancel := context.WithTimeout(ctx, presend.MaxAge)
+	defer cancel()
+
+	inUse, err := s.e.cfg.Store.Rules(ctx, s.e.cfg.Pool)
+	if err != nil {
+		return s.rules.inUse
+	}
+	return inUse
 }
 
 // overlapFrom is the size from which checking and starting a claim's jobs would noticeably delay the next claim.
@@ -222,8 +252,13 @@ const overlapFrom = 128
 // if that depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs
 // with a user pass them after their hook instead.
 func overlaps(plans []channelPlan, jobs []*Job) bool {
-	return (len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)) && !jobs[0].Rules.Has(store.RuleTenantLimits) &&
-		!slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial }) && !slices.ContainsFunc(jobs, (*Job).isUnresolved)
+	slowToCheck := len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)
+	if !slowToCheck || jobs[0].Rules.Has(store.RuleTenantLimits) {
+		return false
+	}
+
+	serial := slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial })
+	return !serial && !slices.ContainsFunc(jobs, (*Job).isUnresolved)
 }
 
 func (j *Job) isDigestItem() bool { return j.DigestWindow > 0 }
@@ -250,7 +285,7 @@ func (c *claimer) checkInBackground(ctx context.Context, jobs []*Job) {
 		return
 	}
 
-	c.e.check(ctx, slices.DeleteFunc(slices.Clone(jobs), (*Job).isDigestItem))
+	c.e.check(ctx, withoutDigestItems(jobs))
 	c.e.releaseSurplus(c.e.jobs.addAllButItems(time.Now()))
 	c.e.startRunners()
 	finish(digestItems(jobs))
@@ -260,13 +295,17 @@ func digestItems(jobs []*Job) []*Job {
 	return slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.isDigestItem() })
 }
 
+func withoutDigestItems(jobs []*Job) []*Job {
+	return slices.DeleteFunc(slices.Clone(jobs), (*Job).isDigestItem)
+}
+
 // addAllButItems is like addChecked, but leaves the digest items in the pre-send checks.
 func (cj *claimedJobs) addAllButItems(now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
 	for _, ch := range cj.channels {
-		if jobs := slices.DeleteFunc(slices.Clone(ch.checking), (*Job).isDigestItem); len(jobs) > 0 {
+		if jobs := withoutDigestItems(ch.checking); len(jobs) > 0 {
 			cj.batch.reserve(ch, -len(jobs))
 			ch.checking = digestItems(ch.checking)
 			surplus = append(surplus, cj.addLocked(ch, jobs, now)...)

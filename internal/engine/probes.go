@@ -67,15 +67,18 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 		for t := range partitions.tenants {
 			for _, part := range t.partitions {
 				scope, ok := p.breaker.OpenScope(part.traits, priority)
-				if !ok || !ch.waitsFor(p, part, priority, now) || ch.limits.Held(t.name, ch.Channel, int16(priority), now) ||
-					!ch.hooksReady(part.Hooks(), priority, now) {
+				if !ok || !ch.waitsFor(p, part, priority, now) {
+					continue
+				}
+				if ch.limits.Held(t.name, ch.Channel, int16(priority), now) || !ch.hooksReady(part.Hooks(), priority, now) {
 					continue
 				}
 
 				add(scope, part)
 
 				// The newest jobs are still in the main partition while claims skip past its restricted jobs.
-				if main := partitions.byName[store.Partition{Tenant: t.name, Subqueue: part.Hooks().AppendTo("")}]; main != nil && main.unusable > 0 && scope.Kind < store.ScopeTenant {
+				main := partitions.byName[store.Partition{Tenant: t.name, Subqueue: part.Hooks().AppendTo("")}]
+				if main != nil && main.unusable > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
 				}
 			}
@@ -85,9 +88,13 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 	return held
 }
 
+// waitsFor reports whether part may use p, and no other provider takes its jobs.
 func (ch *channelState) waitsFor(p *provider, part *partition, priority int, now time.Time) bool {
 	providers, _ := ch.eligible(part.Partition, now)
-	return slices.Contains(providers, p) && (len(providers) == 1 || ch.partitionTarget(part.traits, part.Partition, priority, now).Open)
+	if !slices.Contains(providers, p) {
+		return false
+	}
+	return len(providers) == 1 || ch.partitionTarget(part.traits, part.Partition, priority, now).Open
 }
 
 // probeDemandLocked reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
@@ -117,8 +124,12 @@ func (ch *channelState) fewProbes(priority int16) bool {
 }
 
 func (cj *claimedJobs) canProbeLocked(ch *channelState, partition store.Candidate, now time.Time) bool {
-	return len(ch.sync.probes) == 0 && !ch.stuck() && !cj.stalled && (ch.RateShared || ch.sendRate.within(horizon, now) > 0) &&
-		cj.hasSlotForLocked(ch, partition, now)
+	if len(ch.sync.probes) > 0 || ch.stuck() || cj.stalled {
+		return false
+	}
+
+	rateAllows := ch.RateShared || ch.sendRate.within(horizon, now) > 0
+	return rateAllows && cj.hasSlotForLocked(ch, partition, now)
 }
 
 func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candidate, now time.Time) bool {
@@ -128,8 +139,12 @@ func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candid
 	}
 
 	free := cj.slots.obtainable(ch, priority, now)
-	slow := ch.partitionTarget(breaker.TraitsOfPartition(partition.Partition), partition.Partition, priority, now).Slow
-	return free+ch.turnover(0, now) > 0 && (!slow || ch.slowCapacity(priority, free, now) > 0)
+	traits := breaker.TraitsOfPartition(partition.Partition)
+	target := ch.partitionTarget(traits, partition.Partition, priority, now)
+	if target.Slow && ch.slowCapacity(priority, free, now) <= 0 {
+		return false
+	}
+	return free+ch.turnover(0, now) > 0
 }
 
 // startProbe uses a new grant.
@@ -138,7 +153,8 @@ func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider,
 	p.breaker.Probed(given.Scope, time.Now())
 
 	for _, held := range partitions {
-		ch.priorities[held.Priority].partitions.add(held.Partition).probed = held.At
+		part := ch.priorities[held.Priority].partitions.add(held.Partition)
+		part.probed = held.At
 	}
 
 	if given.Retry || len(p.displacing) >= maxRemembered { // their primaries may have ended since
@@ -146,12 +162,13 @@ func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider,
 	}
 	c.e.jobs.mu.Unlock()
 
-	return c.chooseProbe(ctx, ch, &grant{
+	g := &grant{
 		ProbeGrant: given,
 		provider:   p,
 		chosen:     make(map[uuid.UUID]bool),
 		searches:   make(map[store.Partition]int),
-	}, partitions)
+	}
+	return c.chooseProbe(ctx, ch, g, partitions)
 }
 
 // keep makes the claimer choose another job for g. Grants that wait for the same circuit are merged.
@@ -237,15 +254,19 @@ func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, p
 	}
 
 	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ranges)
+	if err != nil {
+		return err
+	}
+
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	if p := g.choose(candidates, time.Now()); err == nil && p != nil {
+	if p := g.choose(candidates, time.Now()); p != nil {
 		ch.sync.probes = append(ch.sync.probes, p)
 		ch.sync.startsSinceProbe = 0
 		ch.sync.probedAt = time.Now()
 	}
-	return err
+	return nil
 }
 
 // choose returns nil if no candidate may probe. A fallback that would cancel its primary is the last resort, without which a
@@ -281,7 +302,10 @@ func rangeAround(best store.Candidate, candidates []store.Candidate, n int) stor
 	neighbors := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Partition != best.Partition || c.Priority != best.Priority })
 	slices.SortFunc(neighbors, func(x, y store.Candidate) int { return -newestFirst(x, y) })
 	neighbors = slices.Compact(neighbors) // the ends of a short partition overlap
-	r := neighbors[max(min(slices.Index(neighbors, best), len(neighbors)-n), 0)].Range()
+
+	// Start at best, or earlier if too few jobs follow it.
+	start := min(slices.Index(neighbors, best), len(neighbors)-n)
+	r := neighbors[max(start, 0)].Range()
 	r.Limit = min(n, len(neighbors))
 	return r
 }
@@ -291,13 +315,14 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 	g := p.grant
 	usable := make(map[uuid.UUID]*Job)
 	for _, j := range jobs {
-		switch {
-		case j.stopped():
-		case j.verdict.Displaces && !p.displace:
-			g.provider.displacing[j.ID] = true
-		default:
-			usable[j.ID] = j
+		if j.stopped() {
+			continue
 		}
+		if j.verdict.Displaces && !p.displace {
+			g.provider.displacing[j.ID] = true
+			continue
+		}
+		usable[j.ID] = j
 	}
 
 	g.stopped = len(jobs) - len(usable)

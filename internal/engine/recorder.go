@@ -91,16 +91,22 @@ func (cj *claimedJobs) expectsMore(queued []outcome) bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
+	endsSoon := func(j *Job) bool { return !j.slow && !j.concluded.Load() }
 	for i := range queued {
+		if queued[i].kind != sent {
+			return false
+		}
+
 		ch := queued[i].job.channel
-		if queued[i].kind != sent || len(queued) >= min(maxGathered, min(cj.batch.size-cj.slots.concurrency, ch.share.maxClaimed)/3) ||
-			!slices.ContainsFunc(ch.slots, func(j *Job) bool { return !j.slow && !j.concluded.Load() }) {
+		capacity := min(cj.batch.size-cj.slots.concurrency, ch.share.maxClaimed)
+		if len(queued) >= min(maxGathered, capacity/3) || !slices.ContainsFunc(ch.slots, endsSoon) {
 			return false
 		}
 	}
 	return true
 }
 
+// stripped removes what the provider supplied from an outcome that the database refuses. It reports whether there was any.
 func stripped(o *outcome) bool {
 	r := &o.result
 	had := r.Error+r.ErrorCode+r.ProviderID+r.Warning != "" || r.Suppressions != nil
@@ -134,110 +140,11 @@ func (r *recorder) responded(jobs, failures int) {
 
 func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Written, error) {
 	r.applyReports(ctx, batch)
+
 	now := time.Now()
-	b := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
+	rows := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
 	for i := range batch {
-		o := &batch[i]
-		id := o.job.ID
-		token := o.job.Token
-		refused := o.result.Class == ClassMisconfigured
-		ago := now.Sub(o.job.startedAt)
-		lasted := o.ended.Sub(o.job.startedAt)
-
-		if o.job.Category != "" && o.job.startedAt.IsZero() {
-			b.Unused.Add(id, token)
-		}
-
-		b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
-		location := o.job.location()
-		if fallback := cmp.Or(o.job.FallbackID, o.job.SharedFallback); fallback != uuid.Nil {
-			b.Fallbacks = append(b.Fallbacks, fallback)
-			location = store.RowLocation{}
-		}
-
-		switch o.kind {
-		case sent:
-			b.Sent = append(b.Sent, store.Sent{
-				ID:           id,
-				Token:        token,
-				RedriveCount: o.job.RedriveCount,
-				ProviderID:   o.result.ProviderID,
-				Warning:      o.result.Warning,
-				Location:     location,
-				Rendering:    o.job.sentRendering(),
-			})
-		case retried:
-			b.Retried = append(b.Retried, store.Retried{
-				ID:         id,
-				Token:      token,
-				Delay:      o.decision.Delay,
-				Refused:    refused,
-				Unanswered: o.result.Unanswered,
-				ResumeOn:   o.resumeOn,
-				Subqueue:   o.job.routedSubqueue(),
-				Effect:     o.result.effect(),
-				Error:      o.result.Error,
-				ErrorCode:  o.result.ErrorCode,
-				Class:      string(o.result.recorded()),
-				StartedAgo: ago,
-				Lasted:     lasted,
-			})
-		case finished:
-			b.Ended = append(b.Ended, store.Ended{
-				ID:         id,
-				Token:      token,
-				Status:     o.decision.Status,
-				Reason:     o.decision.Reason,
-				Effect:     o.result.effect(),
-				OptOut:     o.result.OptOut,
-				Error:      o.result.Error,
-				ErrorCode:  o.result.ErrorCode,
-				Class:      string(o.result.recorded()),
-				StartedAgo: ago,
-				Lasted:     lasted,
-			})
-		case expiredUnsent:
-			b.Ended = append(b.Ended, store.Ended{ID: id, Token: token, Status: statusFailed, Reason: "expired"})
-		case failedByCheck:
-			v := &o.job.verdict // the code replaces that of an earlier attempt
-			b.Ended = append(b.Ended, store.Ended{
-				ID:        id,
-				Token:     token,
-				Status:    statusFailed,
-				Reason:    v.Reason,
-				Error:     v.Error,
-				ErrorCode: v.Reason,
-			})
-		case stopped:
-			if v := o.job.verdict; v.Action == presend.Cancel {
-				b.Ended = append(b.Ended, store.Ended{
-					ID:        id,
-					Token:     token,
-					Status:    store.StatusCancelled,
-					Reason:    v.Reason,
-					ErrorCode: v.Code,
-				})
-			} else {
-				b.Waiting = append(b.Waiting, store.Waiting{
-					ID:      id,
-					Token:   token,
-					For:     v.Reason,
-					Delay:   v.Delay,
-					Until:   v.Until,
-					Premise: v.Premise,
-				})
-			}
-		case released:
-			b.Released = append(b.Released, store.Released{
-				ID:        id,
-				Token:     token,
-				Error:     o.result.Error,
-				ErrorCode: o.result.ErrorCode,
-				Refused:   refused,
-				Delay:     o.decision.Delay,
-				Subqueue:  o.job.moveTo,
-			})
-		}
+		batch[i].addTo(&rows, now)
 	}
 
 	ctx, cancel := r.e.call(ctx)
@@ -247,16 +154,138 @@ func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Writte
 		return writeback.Written{}, err
 	}
 
-	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &b)
+	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &rows)
 	if err != nil {
 		return writeback.Written{}, err
 	}
 
-	if len(b.Fallbacks) > 0 && len(b.Sent) < len(batch) { // a fallback may have become due
+	if len(rows.Fallbacks) > 0 && len(rows.Sent) < len(batch) { // a fallback may have become due
 		r.e.jobs.requestClaim()
 	}
 
 	return writeback.NewWritten(done, len(batch)), nil
+}
+
+// addTo adds the rows that record o to b.
+func (o *outcome) addTo(b *store.Batch, now time.Time) {
+	j := o.job
+	if j.Category != "" && j.startedAt.IsZero() {
+		b.Unused.Add(j.ID, j.Token)
+	}
+	b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
+
+	location := j.location()
+	if fallback := cmp.Or(j.FallbackID, j.SharedFallback); fallback != uuid.Nil {
+		b.Fallbacks = append(b.Fallbacks, fallback)
+		location = store.RowLocation{}
+	}
+
+	switch o.kind {
+	case sent:
+		b.Sent = append(b.Sent, o.sentRow(location))
+	case retried:
+		b.Retried = append(b.Retried, o.retriedRow(now))
+	case finished:
+		b.Ended = append(b.Ended, o.finishedRow(now))
+	case released:
+		b.Released = append(b.Released, o.releasedRow())
+	case expiredUnsent:
+		b.Ended = append(b.Ended, store.Ended{ID: j.ID, Token: j.Token, Status: statusFailed, Reason: "expired"})
+	case failedByCheck, stopped:
+		o.addVerdictTo(b)
+	}
+}
+
+// addVerdictTo adds the row of a job that the pre-send checks have failed, cancelled or made to wait.
+func (o *outcome) addVerdictTo(b *store.Batch) {
+	j := o.job
+
+	switch {
+	case o.kind == failedByCheck:
+		b.Ended = append(b.Ended, store.Ended{
+			ID:        j.ID,
+			Token:     j.Token,
+			Status:    statusFailed,
+			Reason:    j.verdict.Reason,
+			Error:     j.verdict.Error,
+			ErrorCode: j.verdict.Reason, // replaces the code of an earlier attempt
+		})
+	case j.verdict.Action == presend.Cancel:
+		b.Ended = append(b.Ended, store.Ended{
+			ID:        j.ID,
+			Token:     j.Token,
+			Status:    store.StatusCancelled,
+			Reason:    j.verdict.Reason,
+			ErrorCode: j.verdict.Code,
+		})
+	default:
+		b.Waiting = append(b.Waiting, store.Waiting{
+			ID:      j.ID,
+			Token:   j.Token,
+			For:     j.verdict.Reason,
+			Delay:   j.verdict.Delay,
+			Until:   j.verdict.Until,
+			Premise: j.verdict.Premise,
+		})
+	}
+}
+
+func (o *outcome) sentRow(location store.RowLocation) store.Sent {
+	return store.Sent{
+		ID:           o.job.ID,
+		Token:        o.job.Token,
+		RedriveCount: o.job.RedriveCount,
+		ProviderID:   o.result.ProviderID,
+		Warning:      o.result.Warning,
+		Location:     location,
+		Rendering:    o.job.sentRendering(),
+	}
+}
+
+func (o *outcome) retriedRow(now time.Time) store.Retried {
+	return store.Retried{
+		ID:         o.job.ID,
+		Token:      o.job.Token,
+		Delay:      o.decision.Delay,
+		Refused:    o.result.Class == ClassMisconfigured,
+		Unanswered: o.result.Unanswered,
+		ResumeOn:   o.resumeOn,
+		Subqueue:   o.job.routedSubqueue(),
+		Effect:     o.result.effect(),
+		Error:      o.result.Error,
+		ErrorCode:  o.result.ErrorCode,
+		Class:      string(o.result.recorded()),
+		StartedAgo: now.Sub(o.job.startedAt),
+		Lasted:     o.ended.Sub(o.job.startedAt),
+	}
+}
+
+func (o *outcome) finishedRow(now time.Time) store.Ended {
+	return store.Ended{
+		ID:         o.job.ID,
+		Token:      o.job.Token,
+		Status:     o.decision.Status,
+		Reason:     o.decision.Reason,
+		Effect:     o.result.effect(),
+		OptOut:     o.result.OptOut,
+		Error:      o.result.Error,
+		ErrorCode:  o.result.ErrorCode,
+		Class:      string(o.result.recorded()),
+		StartedAgo: now.Sub(o.job.startedAt),
+		Lasted:     o.ended.Sub(o.job.startedAt),
+	}
+}
+
+func (o *outcome) releasedRow() store.Released {
+	return store.Released{
+		ID:        o.job.ID,
+		Token:     o.job.Token,
+		Error:     o.result.Error,
+		ErrorCode: o.result.ErrorCode,
+		Refused:   o.result.Class == ClassMisconfigured,
+		Delay:     o.decision.Delay,
+		Subqueue:  o.job.moveTo,
+	}
 }
 
 // suppress stores the suppressions of a batch before its outcomes, so that none is lost. It is safe to repeat.
@@ -342,7 +371,8 @@ func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bo
 		r.e.counts.count(o)
 		o.job.channel.stats.count(o)
 
-		if debug || (o.kind != sent && o.kind != stopped && o.why != whySurplus) {
+		routine := o.kind == sent || o.kind == stopped || o.why == whySurplus
+		if debug || !routine {
 			r.log(o)
 		}
 	}
@@ -356,13 +386,22 @@ func (o *outcome) hasEvent() bool {
 // mayHaveWebhooks reports whether a tenant's endpoint may need the outcome's event. An old claim may predate the schema's
 // first endpoint.
 func (o *outcome) mayHaveWebhooks(now time.Time) bool {
-	return o.hasEvent() && (o.job.Rules.Has(store.RuleWebhookEndpoints) || now.Sub(o.job.claimedAt) > 3*time.Second)
+	const oldClaim = 3 * time.Second
+
+	if !o.hasEvent() {
+		return false
+	}
+	return o.job.Rules.Has(store.RuleWebhookEndpoints) || now.Sub(o.job.claimedAt) > oldClaim
 }
 
 // wroteEvents reports whether the batch may have written events, in this try or an earlier one.
 func (r *recorder) wroteEvents(batch []outcome, written writeback.Written, uncertain bool) bool {
 	return slices.ContainsFunc(batch, func(o outcome) bool {
-		return (written.Has(o.job.ID) || uncertain) && o.hasEvent() && (r.e.cfg.Events || o.job.Rules.Has(store.RuleWebhookEndpoints))
+		mayBeWritten := written.Has(o.job.ID) || uncertain
+		if !mayBeWritten || !o.hasEvent() {
+			return false
+		}
+		return r.e.cfg.Events || o.job.Rules.Has(store.RuleWebhookEndpoints)
 	})
 }
 

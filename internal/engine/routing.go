@@ -58,7 +58,9 @@ type generation struct {
 	redrives int32
 }
 
-func (j *Job) generation() generation { return generation{j.ID, j.RedriveCount} }
+func (j *Job) generation() generation {
+	return generation{id: j.ID, redrives: j.RedriveCount}
+}
 
 const (
 	// tenantProviderTTL is how long a result of ForTenant is reused.
@@ -79,23 +81,30 @@ type tenantProviders struct {
 // addProviders ends a route's list with an unnamed provider, which stands for every name that this worker does not know.
 // Its calls fail, so such jobs are held back like those of any misconfigured provider.
 func (ch *channelState) addProviders(cfg Config) {
-	if ch.Route != nil {
-		for i, pc := range slices.Concat(ch.Route.Failover, ch.Route.Accounts) {
-			ch.addProvider(cfg, pc, i >= len(ch.Route.Failover))
-		}
-	}
-
-	ch.addProvider(cfg, ProviderConfig{
+	unnamed := ProviderConfig{
 		Timeout:     ch.Timeout,
 		Concurrency: ch.Concurrency,
 		Batching:    ch.Batching,
-	}, ch.Route != nil)
+	}
+	if ch.Route == nil {
+		ch.addProvider(cfg, unnamed, false)
+		ch.failover = ch.providers
+		return
+	}
 
-	ch.failover = ch.providers
-	if ch.Route != nil {
-		ch.failover = ch.providers[:len(ch.Route.Failover)]
-		for _, p := range ch.providers { // one provider's batches must not inflate the claims for another
-			p.capped = p.capped || ch.perCall() > 1
+	for _, pc := range ch.Route.Failover {
+		ch.addProvider(cfg, pc, false)
+	}
+	for _, pc := range ch.Route.Accounts {
+		ch.addProvider(cfg, pc, true)
+	}
+	ch.addProvider(cfg, unnamed, true)
+	ch.failover = ch.providers[:len(ch.Route.Failover)]
+
+	// One provider's batches must not inflate the claims for another.
+	if ch.perCall() > 1 {
+		for _, p := range ch.providers {
+			p.capped = true
 		}
 	}
 }
@@ -134,7 +143,7 @@ type providerTarget struct {
 	provider *provider
 }
 
-// targetOf checks a waiting job.
+// targetOf returns the provider that a waiting job would go to now, and its restrictions.
 func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	priority := int(j.Priority)
 	target := providerTarget{provider: j.provider}
@@ -142,7 +151,8 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 		target.provider = ch.route(j.traits, j.partition(), priority, now)
 	}
 
-	switch target.Restriction = target.provider.breaker.Restriction(j.traits, priority, now); {
+	target.Restriction = target.provider.breaker.Restriction(j.traits, priority, now)
+	switch {
 	case j.probe:
 		target.Restriction = breaker.Restriction{Slow: target.Slow}
 	case j.newest: // in an open circuit it must be released, because probes would wait behind it
@@ -152,16 +162,20 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 		target.Restricted = target.Restricted || target.provider.capped
 	}
 
-	target.Wait = target.Wait || (target.provider.capped && (!target.provider.sendRate.ready(now) || !ch.providerHasSlot(target, j, now)))
+	if !target.Wait && target.provider.capped {
+		target.Wait = !target.provider.sendRate.ready(now) || !ch.providerHasSlot(target, j, now)
+	}
 	return target
 }
 
 func (ch *channelState) providerHasSlot(target providerTarget, j *Job, now time.Time) bool {
-	return ch.freeProviderSlots(target.provider, normal, now) > 0 ||
-		(ch.freeProviderSlots(target.provider, int(j.Priority), now) > 0 && ch.qualifiesForHighSlot(j, target))
+	if ch.freeProviderSlots(target.provider, normal, now) > 0 {
+		return true
+	}
+	return ch.freeProviderSlots(target.provider, int(j.Priority), now) > 0 && ch.qualifiesForHighSlot(j, target)
 }
 
-// partitionTarget checks the jobs of a partition that have the given traits.
+// partitionTarget is like targetOf for the jobs of a partition that have the given traits.
 func (ch *channelState) partitionTarget(t breaker.Traits, partition store.Partition, priority int, now time.Time) providerTarget {
 	p := ch.route(t, partition, priority, now)
 	target := providerTarget{Restriction: p.breaker.Restriction(t, priority, now), provider: p}
@@ -179,20 +193,23 @@ func (ch *channelState) freeProviderSlots(p *provider, priority int, now time.Ti
 
 // budget returns how many jobs p can start within the horizon.
 func (ch *channelState) budget(p *provider, priority int, now time.Time) *breaker.Budget {
-	calls := unlimited
-	if p.capped {
-		callsPerSlot := int(horizon / max(ch.callTime(now), time.Millisecond))
-		free := ch.freeProviderSlots(p, priority, now)
-		fast := 0
-		for _, j := range ch.slots {
-			if j.provider == p && !j.slow { // a slow call will not return its slot in time
-				fast++
-			}
-		}
-		calls = min(p.sendRate.within(horizon, now), max(free+callsPerSlot*(free+fast), 0))
+	if !p.capped {
+		return p.breaker.Budget(now, horizon, unlimited, p.perCall)
 	}
 
-	return p.breaker.Budget(now, horizon, calls, p.perCall)
+	fast := 0
+	for _, j := range ch.slots {
+		if j.provider == p && !j.slow { // a slow call will not return its slot in time
+			fast++
+		}
+	}
+
+	free := ch.freeProviderSlots(p, priority, now)
+	callsPerSlot := int(horizon / max(ch.callTime(now), time.Millisecond))
+	bySlots := max(free+callsPerSlot*(free+fast), 0)
+	byRate := p.sendRate.within(horizon, now)
+
+	return p.breaker.Budget(now, horizon, min(byRate, bySlots), p.perCall)
 }
 
 // resumeKey keeps one provider's successes from resuming the jobs of another.
@@ -224,7 +241,8 @@ func (ch *channelState) eligible(partition store.Partition, now time.Time) (prov
 		return ch.providerNamed(name), 0
 	}
 
-	return ch.failover, max(0, slices.IndexFunc(ch.failover, func(p *provider) bool { return p.Name == r.Provider }))
+	first = slices.IndexFunc(ch.failover, func(p *provider) bool { return p.Name == r.Provider })
+	return ch.failover, max(first, 0)
 }
 
 func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
@@ -257,17 +275,24 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 	for i := range providers {
 		p := providers[(first+i)%len(providers)]
 		failedAt, failing := p.breaker.Failing(t)
-		if at, still := p.breaker.Unreliable(); priority == high && !failing {
-			failedAt, failing = at, still || now.Sub(at) <= avoidFor
+		if priority == high && !failing {
+			at, unreliable := p.breaker.Unreliable()
+			failedAt = at
+			failing = unreliable || now.Sub(at) <= avoidFor
+		}
+		if !failing {
+			return p
 		}
 
-		switch {
-		case !failing:
+		if p.breaker.Restriction(t, priority, now).Open {
+			continue
+		}
+
+		mayTest := priority < high || now.Sub(failedAt) > avoidFor
+		if p.running == 0 && mayTest {
 			return p
-		case p.breaker.Restriction(t, priority, now).Open:
-		case p.running == 0 && (priority < high || now.Sub(failedAt) > avoidFor):
-			return p
-		case lastResort == nil:
+		}
+		if lastResort == nil {
 			lastResort = p
 		}
 	}
@@ -277,11 +302,13 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 
 // checkRouting corrects the routing of a claimed job after the list of providers has changed.
 func (ch *channelState) checkRouting(j *Job, now time.Time) {
-	switch r := j.routing(); {
+	r := j.routing()
+	justRedriven := j.RedriveCount > 0 && j.AttemptCount == 1
+	switch {
 	case r.Provider == "" && j.InDoubt && !j.Recovered: // it was called while the channel had one provider
 		providers, _ := ch.eligible(j.partition(), now)
 		j.setRouting(store.Routing{Provider: providers[0].Name, Pinned: true})
-	case r.Pinned && j.RedriveCount > 0 && j.AttemptCount == 1 && ch.providerNamed(r.Provider)[0].Name == "":
+	case r.Pinned && justRedriven && ch.providerNamed(r.Provider)[0].Name == "":
 		j.setRouting(store.Routing{Provider: ch.failover[0].Name}) // a redrive frees it from a provider that was removed
 	}
 
@@ -310,7 +337,7 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 	}
 
 	providers, _ := ch.eligible(j.partition(), now)
-	if len(providers) == 1 || r.Class == ClassPermanent || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
+	if len(providers) == 1 || r.Class == ClassPermanent || r.hasNarrowScope() {
 		return false
 	}
 
@@ -319,8 +346,8 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 	i := slices.IndexFunc(later, func(p *provider) bool {
 		return p.waitFor(j, now) == 0 && !p.breaker.Restriction(j.traits, int(j.Priority), now).Open
 	})
-
 	if i < 0 {
+		// No later provider can take it, so it starts over with the one that is ready first.
 		first := slices.MinFunc(providers, func(x, y *provider) int { return cmp.Compare(x.waitFor(j, now), y.waitFor(j, now)) })
 		j.setRouting(store.Routing{Provider: first.Name})
 		r.RetryAfter = first.waitFor(j, now)
@@ -398,7 +425,7 @@ func (ch *channelState) markFailedOver(p *provider, holds []store.Hold, now time
 func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held map[store.Scope][]store.Candidate, now time.Time) []store.Hold {
 	opened := c.Opened
 	for _, h := range slices.Concat(c.Opened, c.Renewed) {
-		kind, shared := map[store.ScopeKind]store.ScopeKind{store.ScopeProvider: store.ScopeTenant, store.ScopeDestination: store.ScopeRoute}[h.Kind]
+		kind, shared := perTenantKind(h.Kind)
 		if !shared || !h.FailedOver {
 			continue
 		}
@@ -419,6 +446,18 @@ func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held 
 	}
 
 	return opened
+}
+
+// perTenantKind returns the kind of one tenant's part of a scope, if tenants share that scope.
+func perTenantKind(kind store.ScopeKind) (perTenant store.ScopeKind, shared bool) {
+	switch kind {
+	case store.ScopeProvider:
+		return store.ScopeTenant, true
+	case store.ScopeDestination:
+		return store.ScopeRoute, true
+	default:
+		return 0, false
+	}
 }
 
 // maxBoundTenants bounds the holds that one sync writes.

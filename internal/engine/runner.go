@@ -10,7 +10,6 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/store"
 )
 
 // startRunners starts a runner for each job that gets a slot.
@@ -41,7 +40,8 @@ func (e *Engine) spawn(f func()) {
 }
 
 func (e *Engine) serve(f func()) {
-	for retire := time.After(reuseFor); ; {
+	retire := time.After(reuseFor)
+	for {
 		f()
 		select {
 		case f = <-e.spare:
@@ -61,7 +61,8 @@ func (e *Engine) runFrom(j *Job) {
 	}
 
 	for j != nil {
-		j = e.conclude(j, e.attempt(j))
+		result := e.attempt(j)
+		j = e.conclude(j, result)
 	}
 }
 
@@ -80,13 +81,13 @@ func (e *Engine) attempt(j *Job) (r Result) {
 			return
 		}
 
-		p := recover()
-		r = e.crashed(j, p)
-
-		if p != nil {
+		panicked := recover()
+		r = e.crashed(j, panicked)
+		if panicked != nil {
 			return
 		}
 
+		// The goroutine is exiting, so the caller will not get the result.
 		if next := e.conclude(j, r); next != nil {
 			go e.runFrom(next)
 		}
@@ -140,7 +141,8 @@ func (e *Engine) runBatch(jobs []*Job) {
 		ctx.end()
 		jobs[0].longCall.release()
 		if results == nil {
-			results = slices.Repeat([]Result{e.crashed(jobs[0], recover())}, len(jobs))
+			result := e.crashed(jobs[0], recover())
+			results = slices.Repeat([]Result{result}, len(jobs))
 		}
 		e.concludeBatch(jobs, results)
 	}()
@@ -151,7 +153,7 @@ func (e *Engine) runBatch(jobs []*Job) {
 // concludeBatch is like conclude. The breaker counts calls, so it sees a run of equal results only once.
 func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 	var observed Result
-	var v breaker.Consequence
+	var consequence breaker.Consequence
 	for i, j := range jobs {
 		if !j.tryConclude() {
 			e.jobs.callReturned(j)
@@ -160,12 +162,13 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 
 		r := results[i]
 		now := time.Now()
-		if r.Class != observed.Class || r.Error != observed.Error || (r.Scope != 0 && r.Scope < store.ScopeTenant) {
-			observed, v = r, e.observeCall(j, &r, now)
+		if r.Class != observed.Class || r.Error != observed.Error || r.hasNarrowScope() {
+			observed = r
+			consequence = e.observeCall(j, &r, now)
 		}
 
 		j.Payload = nil
-		e.record(e.outcomeOf(j, r, v, now))
+		e.record(e.outcomeOf(j, r, consequence, now))
 		e.jobs.finishInBatch(j, now)
 	}
 
@@ -175,10 +178,11 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 // decide turns the result of a call into an outcome.
 func (e *Engine) decide(j *Job, r Result) {
 	now := time.Now()
-	e.record(e.outcomeOf(j, r, e.observeCall(j, &r, now), now))
+	consequence := e.observeCall(j, &r, now)
+	e.record(e.outcomeOf(j, r, consequence, now))
 }
 
-func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Time) outcome {
+func (e *Engine) outcomeOf(j *Job, r Result, consequence breaker.Consequence, now time.Time) outcome {
 	if j.Sensitive {
 		r.withholdTexts(j.Warning)
 	}
@@ -187,18 +191,22 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 		return outcome{job: j, kind: sent, result: r, ended: now}
 	}
 
-	r.CircuitOpen = v.CircuitOpen
+	r.CircuitOpen = consequence.CircuitOpen
 	r.SinceClaim = now.Sub(j.claimedAt)
 	e.jobs.mu.Lock()
 	failover := j.Provider() != "" && j.channel.reroute(j, &r, now)
 	e.jobs.mu.Unlock()
 
-	blameless := (r.Class == ClassMisconfigured && (!v.Blamed || failover)) || (r.Class == ClassUnavailable && v.Outage)
+	misconfigured := r.Class == ClassMisconfigured && (!consequence.Blamed || failover)
+	outage := r.Class == ClassUnavailable && consequence.Outage
+	blameless := misconfigured || outage
 	if blameless && !r.NotAccepted { // a refund would store no attempt, and so lose the unknown effect
 		r.Class = ClassTransient
 	}
 
-	r.Refunded = r.NotAccepted && (blameless || (failover && j.AttemptCount >= j.MaxAttempts)) // the next provider gets the last attempt
+	keepsLastAttempt := failover && j.AttemptCount >= j.MaxAttempts // for the next provider
+	r.Refunded = r.NotAccepted && (blameless || keepsLastAttempt)
+
 	o := outcome{
 		job:      j,
 		kind:     retried,
@@ -219,11 +227,19 @@ func (e *Engine) outcomeOf(j *Job, r Result, v breaker.Consequence, now time.Tim
 	case failover:
 		o.decision.Delay = 0
 	case o.decision.Resumable:
-		e.jobs.mu.Lock()
-		defer e.jobs.mu.Unlock()
-		o.resumeOn = j.provider.resumeKey(j.provider.breaker.ResumeOn(j.traits, j.startedAt.Add(-j.TriedFor), j.Resumed, o.decision.LastCall))
+		o.resumeOn = e.jobs.resumeOn(j, o.decision.LastCall)
 	}
 	return o
+}
+
+// resumeOn returns the key of the scope in which a success ends j's wait, or "" if there is none.
+func (cj *claimedJobs) resumeOn(j *Job, lastCall bool) string {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+
+	failingSince := j.startedAt.Add(-j.TriedFor)
+	scope := j.provider.breaker.ResumeOn(j.traits, failingSince, j.Resumed, lastCall)
+	return j.provider.resumeKey(scope)
 }
 
 // watchEvery is the watchdog's polling interval.

@@ -33,6 +33,8 @@ const (
 	timerSlack = 20 * time.Millisecond
 	// startSlack is how late a reserved start may be used.
 	startSlack = 100 * time.Millisecond
+	// reserveRetry is the pause after a reservation that failed or was refused.
+	reserveRetry = tickEvery / 2
 )
 
 func (r *rateLimiter) limited() bool { return r.rate > 0 }
@@ -190,13 +192,21 @@ func soonest(now time.Time, times ...time.Time) (at time.Time) {
 // reserveStarts reserves the next starts of the rates that all workers share: the channel's and its providers'.
 func (c *claimer) reserveStarts(ctx context.Context, ch *channelState) error {
 	n, within := c.e.jobs.startsWanted(ch, time.Now())
-	err := c.reserve(ctx, &ch.sendRate, store.Starts{Channel: ch.Channel, N: n, Within: within})
+	if err := c.reserve(ctx, &ch.sendRate, store.Starts{Channel: ch.Channel, N: n, Within: within}); err != nil {
+		return err
+	}
+
 	for _, p := range ch.providers {
-		if p.RateShared && err == nil {
-			err = c.reserve(ctx, &p.sendRate, c.e.jobs.providerStartsWanted(ch, p, time.Now()))
+		if !p.RateShared {
+			continue
+		}
+
+		want := c.e.jobs.providerStartsWanted(ch, p, time.Now())
+		if err := c.reserve(ctx, &p.sendRate, want); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.Starts) error {
@@ -212,12 +222,18 @@ func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.
 	c.e.jobs.mu.Lock()
 	defer c.e.jobs.mu.Unlock()
 
-	if ok && err == nil {
-		limiter.reservations = append(limiter.reservations, reservation{first: time.Now().Add(first), n: want.N})
-	} else {
-		limiter.retryAt = time.Now().Add(tickEvery / 2)
+	now := time.Now()
+	if err != nil {
+		limiter.retryAt = now.Add(reserveRetry)
+		return err
 	}
-	return err
+	if !ok {
+		limiter.retryAt = now.Add(reserveRetry)
+		return nil
+	}
+
+	limiter.reservations = append(limiter.reservations, reservation{first: now.Add(first), n: want.N})
+	return nil
 }
 
 // providerStartsWanted returns the starts to reserve for the jobs that wait for p.
@@ -253,36 +269,40 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	defer cj.mu.Unlock()
 
 	chunk := ch.sendRate.chunk(now)
-	reserved := ch.sendRate.reserved()
-
 	if ch.stuck() || chunk == 0 {
 		return 0, 0
 	}
 
-	jobs := ch.waiting
-	backlog := 0
-	for p := high; p >= low && backlog < chunk; p-- {
-		a := newAllowance(&cj.slots, ch, p, now)
-		a.capacity = 1
-		for _, t := range a.nextTenants(false) {
-			for _, part := range t.partitions {
-				backlog += a.take(part.traits, a.target(part), chunk)
-			}
-		}
-	}
-
+	reserved := ch.sendRate.reserved()
+	backlog := cj.startableBacklogLocked(ch, chunk, now)
 	free := cj.slots.obtainable(ch, max(ch.top(), ch.backlog, low), now)
 
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
 	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
-	within = horizon
 
 	if ch.top() == high || ch.priorities[high].partitions.len() > 0 {
 		free = max(free, cj.slots.freeFor(ch, high, now).high)
 	}
+	usable := min(ch.waiting+backlog, free+ch.turnover(free, now))
+
+	within = horizon
 	if ch.priorities[high].waiting > reserved {
 		within = maxWait
 	}
+	return min(chunk, usable-reserved), within
+}
 
-	return min(chunk, min(jobs+backlog, free+ch.turnover(free, now))-reserved), within
+// startableBacklogLocked estimates how many unclaimed jobs of ch could start. It skips lower priorities once it has enough.
+func (cj *claimedJobs) startableBacklogLocked(ch *channelState, enough int, now time.Time) int {
+	backlog := 0
+	for p := high; p >= low && backlog < enough; p-- {
+		allowed := newAllowance(&cj.slots, ch, p, now)
+		allowed.capacity = 1
+		for _, turn := range allowed.nextTenants(false) {
+			for _, part := range turn.partitions {
+				backlog += allowed.take(part.traits, allowed.target(part), enough)
+			}
+		}
+	}
+	return backlog
 }

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -91,7 +90,8 @@ func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int 
 		}
 
 		theirCallTime := other.callTime(now)
-		if (ch.slow > 0 && other.slow == 0) || ch.callTime(now) > 4*max(theirCallTime, 10*time.Millisecond) {
+		muchSlower := ch.callTime(now) > 4*max(theirCallTime, 10*time.Millisecond)
+		if muchSlower || (ch.slow > 0 && other.slow == 0) {
 			rivals++
 			needed += min(other.share.maxRunning, other.sendRate.slotsNeeded(theirCallTime))
 		}
@@ -113,12 +113,20 @@ func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int
 
 	for _, other := range s.channels {
 		top := other.top()
-		wouldWin := cmp.Or(priority-top, len(other.slots)-len(ch.slots)) > 0 // by the rule in choose
-		if other != ch && top > 0 && wouldWin && other.turnover(0, now) > 0 {
+		if other != ch && top > 0 && ch.outranks(priority, other, top) && other.turnover(0, now) > 0 {
 			return 1
 		}
 	}
 	return 0
+}
+
+// outranks reports whether a job of ch gets a slot before a job of other. The higher priority wins, and then the channel
+// with fewer slots.
+func (ch *channelState) outranks(priority int, other *channelState, otherPriority int) bool {
+	if priority != otherPriority {
+		return priority > otherPriority
+	}
+	return len(ch.slots) < len(other.slots)
 }
 
 // slowCapacity returns how many more slow calls ch may have if it gets free more slots. Fast jobs of the same or a higher
@@ -176,9 +184,12 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
 		for p := ch.top(); p >= low && j == nil; p-- {
 			j = s.chooseIn(ch, p, memory, now)
 		}
+		if j == nil {
+			continue
+		}
 
-		// The higher priority wins, then the channel with fewer slots, then the one that started a job longest ago.
-		if j != nil && (best == nil || cmp.Or(cmp.Compare(best.Priority, j.Priority), len(ch.slots)-len(best.channel.slots)) < 0) {
+		// In a tie, the channel that started a job longest ago wins, because it comes first.
+		if best == nil || ch.outranks(int(j.Priority), best.channel, int(best.Priority)) {
 			best = j
 		}
 	}
@@ -205,8 +216,12 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
 		target := ch.targetOf(j, now)
+		if target.Open || target.Wait || !memory.admits(j) {
+			continue
+		}
+
 		needsHighSlot := free.general == 0 || (target.Slow && ch.slowCapacity(priority, free.general, now) <= 0)
-		if target.Open || target.Wait || !memory.admits(j) || (needsHighSlot && !ch.qualifiesForHighSlot(j, target)) {
+		if needsHighSlot && !ch.qualifiesForHighSlot(j, target) {
 			continue
 		}
 
@@ -236,14 +251,21 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 	for _, other := range ch.slots {
 		sameTenant := other.traits.Tenant == j.traits.Tenant
 		sameDestination := other.traits.Destination == j.traits.Destination
-		switch {
-		case other.Priority != high || (!sameTenant && (!sameDestination || j.traits.Destination == "")): // unrelated
-		case sameTenant && sameDestination, target.Slow:
+		isRelated := sameTenant || (sameDestination && j.traits.Destination != "")
+		if other.Priority != high || !isRelated {
+			continue
+		}
+
+		if (sameTenant && sameDestination) || target.Slow {
 			return false
-		case other.slow && !other.provider.breaker.ConfirmingSlow(): // its scope is known, and j is not in it
-		case related == nil:
+		}
+		if other.slow && !other.provider.breaker.ConfirmingSlow() {
+			continue // its scope is known, and j is not in it
+		}
+
+		if related == nil {
 			related = &other.traits
-		case related.Tenant != other.traits.Tenant || related.Destination != other.traits.Destination:
+		} else if related.Tenant != other.traits.Tenant || related.Destination != other.traits.Destination {
 			return false
 		}
 	}
@@ -283,8 +305,10 @@ func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) 
 // lower lists the priorities below one, in the order in which they get the next share.
 func (ch *channelState) lower(priority int) []int {
 	switch {
-	case priority < high:
-		return []int{low}[:priority-low]
+	case priority == low:
+		return nil
+	case priority == normal:
+		return []int{low}
 	case ch.lowFirst:
 		return []int{low, normal}
 	}
@@ -466,48 +490,68 @@ func (p *provider) wholeCalls(jobs int) int { return ceilDiv(jobs, p.perCall) * 
 func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time) {
 	ch := j.channel
 	p := j.provider
-
-	// A batch would bypass the limits of a restricted destination or recipient, which count calls.
-	restricted := func(j *Job) bool {
-		r := p.breaker.Restriction(j.traits, int(j.Priority), now)
-		return r.Open || r.Subqueue(j.traits) != ""
-	}
-
-	if j.probe || j.newest || restricted(j) {
+	if j.probe || j.newest || p.limitsCallsOf(j, now) {
 		return
 	}
 
-	// A sensitive job goes alone, because the other jobs would store an error that quotes its payload.
-	accepts := func(j *Job) bool {
-		return !j.Sensitive && (!j.Packed || j.packed.batchable()) && (j.needsPreparing() || p.Batching.Accepts(j)) // see Engine.batchable
-	}
-
-	p.perCall = 1
-	if !accepts(j) || now.Before(*p.unbatchedUntil(j)) {
+	if !p.canBatch(j) || now.Before(*p.unbatchedUntil(j)) {
+		p.perCall = 1
 		return
 	}
 
-	p.perCall = max(p.Batching.Max*batchBytesPerJob/max(j.packedBytes(), batchBytesPerJob), 1)
+	maxBytes := p.Batching.Max * batchBytesPerJob
+	bytesPerJob := max(j.packedBytes(), batchBytesPerJob)
+	p.perCall = max(maxBytes/bytesPerJob, 1)
+
 	free := cj.slots.concurrency - cj.slots.active
 	capacity := cj.batch.capacityFor(ch) + cj.batch.reserved + ch.waiting - free
 	size := min(p.Batching.Max, (capacity+1)/2)
-	call := &batchCall{jobs: []*Job{j}}
-	bytesLeft := p.Batching.Max*batchBytesPerJob - j.packedBytes()
 
+	call := &batchCall{jobs: []*Job{j}}
+	bytesLeft := maxBytes - j.packedBytes()
 	for _, other := range slices.Clone(q.first(2 * size)) {
-		if len(call.jobs) < size && !restricted(other) && other.packedBytes() <= bytesLeft && cj.memory.hasSpare(other) && accepts(other) {
-			bytesLeft -= other.packedBytes()
-			ch.take(other)
-			cj.memory.take(other)
-			other.assign(p)
-			other.state = starting
-			other.batch = call
-			j.batch = call
-			call.jobs = append(call.jobs, other)
+		if len(call.jobs) >= size {
+			break
 		}
+
+		fits := other.packedBytes() <= bytesLeft && cj.memory.hasSpare(other)
+		if p.limitsCallsOf(other, now) || !fits || !p.canBatch(other) {
+			continue
+		}
+
+		bytesLeft -= other.packedBytes()
+		ch.take(other)
+		cj.memory.take(other)
+		other.assign(p)
+		other.state = starting
+
+		other.batch = call
+		j.batch = call
+		call.jobs = append(call.jobs, other)
 	}
 
 	call.active = len(call.jobs)
+}
+
+// limitsCallsOf reports whether j is in an open circuit, or has a restricted destination or recipient. A batch would bypass
+// those limits, because they count calls.
+func (p *provider) limitsCallsOf(j *Job, now time.Time) bool {
+	r := p.breaker.Restriction(j.traits, int(j.Priority), now)
+	return r.Open || r.Subqueue(j.traits) != ""
+}
+
+// canBatch reports whether j's payload may share a call.
+func (p *provider) canBatch(j *Job) bool {
+	if j.Sensitive {
+		return false // the other jobs would store an error that quotes its payload
+	}
+	if j.Packed && !j.packed.batchable() {
+		return false
+	}
+	if j.needsPreparing() {
+		return true // Engine.batchable asks the provider once the payload is known
+	}
+	return p.Batching.Accepts(j)
 }
 
 // leadsCall reports whether j is the job that represents its running call.

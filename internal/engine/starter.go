@@ -18,21 +18,24 @@ import (
 // starter prepares jobs that need a database call before they start: a rate limit check (admission.go), a lease
 // renewal or a write of started_at. Each job already holds a slot, so it can start as soon as it is prepared.
 type starter struct {
-	e               *Engine
-	limits          *ratelimit.Limits // never nil, because category limits need no worker limits
-	mu              sync.Mutex
-	queue           []*Job
-	closed          bool
-	signal          chan struct{}
+	e      *Engine
+	limits *ratelimit.Limits // never nil, because category limits need no worker limits
+
+	mu     sync.Mutex // guards queue and closed
+	queue  []*Job
+	closed bool
+	signal chan struct{}
+
 	deferred        map[*Job]error // queued here while being deferred, with the deferral's error, if any
 	admissionSentAt time.Time      // when the last admission was sent
 	startLatency    time.Duration  // recent peak time from admissionSentAt to the start
 	ordinary        []string       // the channels of the jobs below HIGH that were checked against the limits
 	warnedOfReserve bool
-	rules           cachedRules
-	fast            fastAdmissions
-	tenants         tenantAdmissions
-	batches         []*batchCall // started at the end of prepare
+
+	rules   cachedRules
+	fast    fastAdmissions
+	tenants tenantAdmissions
+	batches []*batchCall // started at the end of prepare
 }
 
 // startBatch is how many jobs are prepared together. The fast path admits them in one call, and the full check in
@@ -47,7 +50,8 @@ func newStarter(e *Engine) *starter {
 		deferred: make(map[*Job]error),
 	}
 
-	s.fast.s, s.tenants.s = s, s
+	s.fast.s = s
+	s.tenants.s = s
 	return s
 }
 
@@ -79,10 +83,7 @@ func (s *starter) enqueue(jobs ...*Job) {
 		return
 	}
 
-	select {
-	case s.signal <- struct{}{}:
-	default:
-	}
+	signal(s.signal)
 }
 
 func (s *starter) loop(ctx context.Context) {
@@ -113,6 +114,7 @@ func (s *starter) loop(ctx context.Context) {
 	}
 }
 
+// take removes up to n jobs from the queue, or more if that keeps a batch together.
 func (s *starter) take(n int) []*Job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,16 +143,17 @@ func (s *starter) close() {
 func (s *starter) withoutDeferred(jobs []*Job) []*Job {
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		err, deferred := s.deferred[j]
-		delete(s.deferred, j)
-
-		switch {
-		case !deferred:
-		case err == nil:
-			s.e.jobs.drop(j)
-		default:
-			s.abort([]*Job{j}, "error before the provider call")
+		if !deferred {
+			return false
 		}
-		return deferred
+
+		delete(s.deferred, j)
+		if err != nil {
+			s.abort([]*Job{j}, "error before the provider call")
+		} else {
+			s.e.jobs.drop(j)
+		}
+		return true
 	})
 }
 
@@ -162,10 +165,15 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	defer s.e.startRunners()
 	defer s.startBatches()
 
-	jobs, err := s.withLease(ctx, s.withPassed(ctx, s.withPayload(jobs)))
-	if err == nil {
-		jobs, err = s.tenants.admit(ctx, jobs)
+	// Each step returns the jobs that still hold slots, even with an error.
+	jobs = s.withPayload(jobs)
+	jobs = s.withPassed(ctx, jobs)
+	jobs, err := s.withLease(ctx, jobs)
+	if err != nil {
+		return s.failed(jobs, err)
 	}
+
+	jobs, err = s.tenants.admit(ctx, jobs)
 	if err != nil {
 		return s.failed(jobs, err)
 	}
@@ -175,12 +183,14 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	if err != nil {
 		return s.failed(append(free, limited...), err)
 	}
-
 	s.start(free)
+
 	admitted, limited, err := s.fast.admit(ctx, limited)
-	if err == nil {
-		admitted, err = s.storeStarts(ctx, admitted)
+	if err != nil {
+		return s.failed(limited, err)
 	}
+
+	admitted, err = s.storeStarts(ctx, admitted)
 	if err != nil {
 		return s.failed(append(admitted, limited...), err)
 	}
@@ -198,12 +208,15 @@ func (s *starter) startLimited(ctx context.Context, limited []*Job) (ok bool) {
 		}
 
 		n := min(len(limited), ratelimit.MaxRequests)
-		admitted, err := s.admit(ctx, slices.Clone(limited[:n]))
+		chunk := slices.Clone(limited[:n])
 		limited = limited[n:]
 
-		if err == nil {
-			admitted, err = s.storeStarts(ctx, admitted)
+		admitted, err := s.admit(ctx, chunk)
+		if err != nil {
+			return s.failed(append(admitted, limited...), err)
 		}
+
+		admitted, err = s.storeStarts(ctx, admitted)
 		if err != nil {
 			return s.failed(append(admitted, limited...), err)
 		}
@@ -279,7 +292,7 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	for _, j := range fallbacks {
 		j.FallbackStarted = takeovers[j.ID].MayStart
 		if !j.FallbackStarted {
-			j.verdict = fallback.Stop(takeovers[j.ID], time.Now().Add(time.Duration(s.e.clockOffset.Load())))
+			j.verdict = fallback.Stop(takeovers[j.ID], s.e.databaseTime(time.Now()))
 			lost = append(lost, j)
 			s.tenants.refund(j)
 			s.e.jobs.finishStarting(j)
@@ -315,9 +328,11 @@ func (s *starter) storeStarts(ctx context.Context, jobs []*Job) ([]*Job, error) 
 		return jobs, nil
 	}
 
-	stored, err := s.e.renewer.renew(ctx, pending, func(ctx context.Context, pool *pgxpool.Pool, _ store.Claims, lease time.Duration) (store.Renewed, error) {
+	// The statement also renews the leases.
+	statement := func(ctx context.Context, pool *pgxpool.Pool, _ store.Claims, lease time.Duration) (store.Renewed, error) {
 		return s.e.claimer.queue.Start(ctx, pool, starts, lease)
-	})
+	}
+	stored, err := s.e.renewer.renew(ctx, pending, statement)
 	if err != nil {
 		return jobs, err
 	}
@@ -334,11 +349,11 @@ func (s *starter) start(jobs []*Job) {
 	now := time.Now()
 	unready := s.unready(jobs, now)
 	for _, j := range jobs {
-		switch c := j.batch; {
-		case c != nil:
-			c.calling = append(c.calling, j)
-			if len(c.calling) == 1 {
-				s.batches = append(s.batches, c)
+		switch {
+		case j.batch != nil:
+			j.batch.calling = append(j.batch.calling, j)
+			if len(j.batch.calling) == 1 {
+				s.batches = append(s.batches, j.batch)
 			}
 		case slices.Contains(unready, j):
 			s.enqueue(j)

@@ -50,7 +50,7 @@ func (f *failingUsers) add(user store.UserKey, now time.Time) (isolated bool) {
 	same := func(u userFailure) bool { return u.user == user }
 	isolated = len(f.latest) < store.ManyUsers && slices.ContainsFunc(f.latest, same)
 
-	f.latest = append(slices.DeleteFunc(f.latest, same), userFailure{user, now})
+	f.latest = append(slices.DeleteFunc(f.latest, same), userFailure{user: user, at: now})
 	if len(f.latest) > store.ManyUsers {
 		f.latest = slices.Delete(f.latest, 0, 1)
 	}
@@ -147,31 +147,43 @@ func (c *counters) count(o *outcome) {
 type deliveryStats [store.StatusDeadLettered + 1]statusStats
 
 type statusStats struct {
-	count, delay, maxDelay atomic.Int64 // delays are in microseconds; take resets the maximum
+	count    atomic.Int64
+	delay    atomic.Int64 // total, in microseconds
+	maxDelay atomic.Int64 // in microseconds, since the previous call to take
 
-	takenCount, takenDelay int64 // totals at the previous call to take
+	// The totals at the previous call to take.
+	takenCount int64
+	takenDelay int64
 }
 
 // count records a delivery's outcome. It ignores claims that ended without a delivery.
 func (t *deliveryStats) count(o *outcome) {
-	status := int16(store.StatusPending)
+	var status int16
 	switch o.kind {
 	case sent:
 		status = store.StatusSent
 	case retried:
+		status = store.StatusPending
 	case finished:
 		status = o.decision.Status
 	default:
 		return
 	}
 
-	t[status].add(startDelay(o.job.dueFor, o.job.startedAt.Sub(o.job.claimedAt)).Microseconds())
+	delay := startDelay(o.job.dueFor, o.job.startedAt.Sub(o.job.claimedAt))
+	t[status].add(delay.Microseconds())
 }
 
 func (t *statusStats) add(delay int64) {
 	t.delay.Add(delay)
-	for longest := t.maxDelay.Load(); delay > longest && !t.maxDelay.CompareAndSwap(longest, delay); longest = t.maxDelay.Load() {
+
+	for {
+		longest := t.maxDelay.Load()
+		if delay <= longest || t.maxDelay.CompareAndSwap(longest, delay) {
+			break
+		}
 	}
+
 	t.count.Add(1) // must come last; see take
 }
 
@@ -215,8 +227,10 @@ func (t *deliveryStats) total() Deliveries {
 
 // startDelay adds two delays. A job due at -infinity counts as one year late.
 func startDelay(beforeClaim, afterClaim time.Duration) time.Duration {
-	const most = 365 * 24 * time.Hour
-	return min(max(0, min(beforeClaim, most)+afterClaim), most)
+	const year = 365 * 24 * time.Hour
+
+	delay := min(beforeClaim, year) + afterClaim
+	return min(max(delay, 0), year)
 }
 
 // TakeDeliveryStats returns the counts since the previous call. It is not safe for concurrent use.

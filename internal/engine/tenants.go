@@ -41,8 +41,12 @@ const (
 )
 
 func (j *Job) needsTenantAdmission(now time.Time) bool {
+	if j.tenantAdmitted || j.admittedEarly(now) {
+		return false
+	}
+
 	limits := j.channel.limits
-	return !j.tenantAdmitted && !j.admittedEarly(now) && (tenant.Metered(limits.Of(j.Tenant), j.Channel) || limits.Budgets(j.Channel) != nil)
+	return tenant.Metered(limits.Of(j.Tenant), j.Channel) || limits.Budgets(j.Channel) != nil
 }
 
 func (j *Job) admittedEarly(now time.Time) bool {
@@ -65,10 +69,10 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 	err := t.admitOnce(ctx, jobs, time.Now().After(t.busyUntil))
 	if store.IsBusy(err) {
 		t.busyUntil = time.Now().Add(skipLockFor)
-		err = t.holdBusy(ctx, jobs)
-		if err == nil {
-			err = t.admitOnce(ctx, jobs, false)
+		if err := t.holdBusy(ctx, jobs); err != nil {
+			return jobs, err
 		}
+		err = t.admitOnce(ctx, jobs, false)
 	}
 	if err != nil {
 		return jobs, err
@@ -117,7 +121,8 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 	}
 
 	within := func(*channelState) time.Duration { return earlyFor / 2 }
-	for _, j := range t.s.e.jobs.waitingAhead(2*startBatch, now, within, func(j *Job) bool { return j.needsTenantAdmission(now) }) {
+	wanted := func(j *Job) bool { return j.needsTenantAdmission(now) }
+	for _, j := range t.s.e.jobs.waitingAhead(2*startBatch, now, within, wanted) {
 		if _, known := limits[j.Tenant]; !known {
 			if len(limits) >= maxEarlyTenants {
 				continue
@@ -173,7 +178,6 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 	if len(pending) == 0 {
 		return nil
 	}
-
 	if withEarly {
 		pending, requests = t.withEarly(pending, requests)
 	}
@@ -183,46 +187,55 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 		return err
 	}
 
-	e := t.s.e
 	var early []*Job
-	for i, r := range requests {
-		until := now.Add(r.RetryAt.Sub(state.Now))
-		if r.RetryAt.IsZero() && r.Limits.Rate > 0 {
-			pending[i].tokenTakenAt = state.Now
+	for i, req := range requests {
+		j := pending[i]
+		if !req.RetryAt.IsZero() {
+			if !req.Early { // a waiting job is decided again when it has a slot
+				t.refuse(j, req, req.RetryAt.Sub(state.Now), now)
+			}
+			continue
 		}
 
-		switch {
-		case r.Early && r.RetryAt.IsZero():
-			early = append(early, pending[i])
-		case r.Early: // it is decided when it has a slot
-		case r.RetryAt.IsZero():
-			pending[i].tenantAdmitted = true
-		case r.WaitsFor != "":
-			pending[i].verdict = presend.Verdict{
-				Action:  presend.Wait,
-				Reason:  r.WaitsFor,
-				Delay:   r.RetryAt.Sub(state.Now),
-				Premise: &store.Premise{Limits: r.Limits},
-			}
-
-			if r.WaitsFor == store.WaitsForLargerQuota {
-				e.log.Warn("worker.job_exceeds_quota", "jobId", r.ID, "tenant", r.Tenant, "channel", r.Channel, "addresses", 1+r.Copies)
-			}
-		case r.OverQuota:
-			// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
-			e.cfg.Tenants.HoldRefused(&r, now.Add(min(until.Sub(now), time.Hour)))
-			e.jobs.restartPartition(pending[i])
-		default:
-			t.hold(r.Limits, r.Priority, until)
+		if req.Limits.Rate > 0 {
+			j.tokenTakenAt = state.Now
+		}
+		if req.Early {
+			early = append(early, j)
+		} else {
+			j.tenantAdmitted = true
 		}
 	}
+	t.s.e.jobs.setAdmittedEarly(early, now)
 
-	e.jobs.setAdmittedEarly(early, now)
 	if len(state.Quotas) > 0 && now.Sub(t.compactedAt) >= compactEvery {
 		t.compactedAt = now
-		signal(e.usageRead)
+		signal(t.s.e.usageRead)
 	}
 	return nil
+}
+
+// refuse makes a refused job wait, or holds all jobs that the same limit would refuse.
+func (t *tenantAdmissions) refuse(j *Job, req tenant.Request, wait time.Duration, now time.Time) {
+	e := t.s.e
+	switch {
+	case req.WaitsFor != "":
+		j.verdict = presend.Verdict{
+			Action:  presend.Wait,
+			Reason:  req.WaitsFor,
+			Delay:   wait,
+			Premise: &store.Premise{Limits: req.Limits},
+		}
+		if req.WaitsFor == store.WaitsForLargerQuota {
+			e.log.Warn("worker.job_exceeds_quota", "jobId", req.ID, "tenant", req.Tenant, "channel", req.Channel, "addresses", 1+req.Copies)
+		}
+	case req.OverQuota:
+		// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.
+		e.cfg.Tenants.HoldRefused(&req, now.Add(min(wait, time.Hour)))
+		e.jobs.restartPartition(j)
+	default:
+		t.hold(req.Limits, req.Priority, now.Add(wait))
+	}
 }
 
 // setAdmittedEarly takes the lock, because runners read the field of waiting jobs.
@@ -259,6 +272,8 @@ func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
 	defer cancel()
 
 	budgetLock := e.cfg.Store.TenantLock(store.AllTenants)
+
+	// The locks that were found busy count even if the transaction then failed.
 	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, append(locks, budgetLock))
 	for i, r := range requests {
 		if r.Budgets != nil && slices.Contains(busy, budgetLock) {
@@ -281,7 +296,7 @@ func (t *tenantAdmissions) refund(j *Job) {
 	if t.refunds == nil {
 		t.refunds = make(map[takenToken]int)
 	}
-	t.refunds[takenToken{j.Tenant, j.tokenTakenAt}]++
+	t.refunds[takenToken{tenant: j.Tenant, at: j.tokenTakenAt}]++
 }
 
 // storeRefunds returns the unused tokens to their tenants' shared buckets, and lets this worker try again at once. It is not
