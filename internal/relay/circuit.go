@@ -51,7 +51,10 @@ func (c *circuit) limit(maxConcurrency int, now time.Time) int {
 	if c.open || c.closedAt.IsZero() {
 		return maxConcurrency
 	}
-	return min(maxConcurrency, c.rampFrom<<min(max(now.Sub(c.closedAt)/time.Second, 0), 16))
+
+	const maxDoublings = 16
+	seconds := max(now.Sub(c.closedAt)/time.Second, 0)
+	return min(maxConcurrency, c.rampFrom<<min(seconds, maxDoublings))
 }
 
 // expire closes a circuit that has had nothing to probe with, because its evidence is out of date.
@@ -63,10 +66,14 @@ func (c *circuit) expire(now time.Time) {
 
 // start records the start of a send. The next probe is timed from here, so that a hanging probe does not delay it.
 func (c *circuit) start(now time.Time, random func() float64) {
-	if c.open {
-		c.probeAt, c.retryAt = now.Add(probeInterval), now.Add(breaker.DefaultCooldown.After(c.probes, random()))
-		c.probes++
+	if !c.open {
+		return
 	}
+
+	cooldown := breaker.DefaultCooldown.After(c.probes, random())
+	c.probeAt = now.Add(probeInterval)
+	c.retryAt = now.Add(cooldown)
+	c.probes++
 }
 
 // succeed records a success and reports whether it closed the circuit. active sends are still running.
@@ -98,7 +105,9 @@ func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random
 		c.failed = append(c.failed, e.ID)
 	}
 
-	if !c.open && c.failures >= openAfter && len(c.failed) >= minEvents && (retryAfter > 0 || now.Sub(c.since) >= minOutage) {
+	enoughFailures := c.failures >= openAfter && len(c.failed) >= minEvents
+	lasting := retryAfter > 0 || now.Sub(c.since) >= minOutage
+	if !c.open && enoughFailures && lasting {
 		c.open = true
 		c.probeAt = now
 		c.retryAt = now.Add(breaker.DefaultCooldown.After(0, random()))

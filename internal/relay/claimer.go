@@ -48,8 +48,12 @@ func (c *claimer) loop(ctx context.Context) {
 			c.r.inFlight.requestClaim()
 		}
 
-		for ctx.Err() == nil && c.step(ctx) {
+		for ctx.Err() == nil {
+			if more := c.step(ctx); !more {
+				break
+			}
 		}
+
 		if c.failures == 0 {
 			now := time.Now()
 			c.r.counts.polledAt.Store(&now)
@@ -74,19 +78,19 @@ func (c *claimer) step(ctx context.Context) bool {
 	}
 
 	allowed, probe, again := c.r.endpoints.room(now)
-	limit := 0
-	bytes := 0
-	if allowed > 0 {
-		limit, bytes, again = c.r.inFlight.room(now, allowed)
+	if allowed <= 0 {
+		c.roomAlarm.Set(again)
+		return false
 	}
 
+	limit, bytes, again := c.r.inFlight.room(now, allowed)
 	if limit == 0 {
 		c.roomAlarm.Set(again)
 		return false
 	}
 
-	full := !probe && c.fullScan.Due(now, c.short)
-	events, err := c.claim(ctx, limit, bytes, full, probe)
+	fullScan := !probe && c.fullScan.Due(now, c.short)
+	events, err := c.claim(ctx, limit, bytes, fullScan, probe)
 	if err != nil {
 		c.failed(err)
 		return false
@@ -104,10 +108,10 @@ func (c *claimer) step(ctx context.Context) bool {
 
 	more := len(events) == limit || size >= bytes
 	if !probe { // a probe is claimed out of order
-		c.moveCursor(events, full, more)
-	}
-	if !probe && !full && !more {
-		c.dueAlarm.Set(c.fullScan.Next()) // for events that were committed behind the cursor
+		c.moveCursor(events, fullScan, more)
+		if !fullScan && !more {
+			c.dueAlarm.Set(c.fullScan.Next()) // for events that were committed behind the cursor
+		}
 	}
 
 	c.r.inFlight.add(events, more)
@@ -127,14 +131,14 @@ func (c *claimer) failed(err error) {
 	c.r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool) ([]*Event, error) {
+func (c *claimer) claim(ctx context.Context, limit, bytes int, fullScan, probe bool) ([]*Event, error) {
 	ctx, cancel := c.r.call(ctx)
 	defer cancel()
 
 	by := store.Claimant{Worker: c.r.cfg.ID, Token: uuid.New(), Lease: c.r.cfg.Lease}
-	low := c.cursor
-	if full {
-		low = store.Cursor{}
+	from := c.cursor
+	if fullScan {
+		from = store.Cursor{}
 	}
 
 	sent := time.Now()
@@ -142,22 +146,30 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 	var err error
 	switch {
 	case c.r.cfg.Tenants:
-		rows, err = c.r.cfg.Store.ClaimDeliveries(ctx, c.r.cfg.Pool, by, low, limit, bytes)
+		rows, err = c.r.cfg.Store.ClaimDeliveries(ctx, c.r.cfg.Pool, by, from, limit, bytes)
 	case probe:
 		rows, err = c.r.cfg.Store.ClaimNewestEvent(ctx, c.r.cfg.Pool, by)
 	default:
-		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, low, limit, bytes)
+		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, from, limit, bytes)
 	}
-
-	c.fullScan.Record(sent, full, err)
+	c.fullScan.Record(sent, fullScan, err)
 	if err != nil {
 		c.r.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
 		return nil, err
 	}
 
 	c.r.counts.claimed.Add(int64(len(rows)))
-	events := make([]*Event, len(rows))
+	events := newEvents(rows, by, sent)
+	if c.r.cfg.Tenants {
+		c.r.endpoints.track(events, sent)
+	}
+	return events, nil
+}
+
+// newEvents builds events from claimed rows. sent is when the claim was sent.
+func newEvents(rows []store.ClaimedEvent, by store.Claimant, sent time.Time) []*Event {
 	arrived := time.Now()
+	events := make([]*Event, len(rows))
 	for i := range rows {
 		events[i] = &Event{
 			ClaimedEvent: rows[i],
@@ -168,16 +180,12 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, full, probe bool)
 			lease:        by.Lease,
 		}
 	}
-
-	if c.r.cfg.Tenants {
-		c.r.endpoints.track(events, sent)
-	}
-	return events, nil
+	return events
 }
 
 // moveCursor records where a claim ended. The cursor moves back only after a full scan that reached its limit, which may
 // have left events before the old cursor.
-func (c *claimer) moveCursor(events []*Event, full, more bool) {
+func (c *claimer) moveCursor(events []*Event, fullScan, more bool) {
 	c.short = !more
 	var last store.Cursor
 	for _, e := range events {
@@ -186,7 +194,10 @@ func (c *claimer) moveCursor(events []*Event, full, more bool) {
 		}
 	}
 
-	if !last.At.IsZero() && ((more && full) || last.After(c.cursor)) {
+	if last.At.IsZero() {
+		return
+	}
+	if (more && fullScan) || last.After(c.cursor) {
 		c.cursor = last
 	}
 }

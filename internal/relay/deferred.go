@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -20,7 +19,8 @@ const (
 
 // deferFor releases an event until its endpoint has room.
 func (r *Relay) deferFor(e *Event, ep *endpoint) outcome {
-	o := release(e, maxDeferral-time.Duration(r.cfg.Random()*float64(maxDeferral/2)), "endpoint busy")
+	jitter := time.Duration(r.cfg.Random() * float64(maxDeferral/2))
+	o := release(e, maxDeferral-jitter, "endpoint busy")
 	o.deferredFor = ep.info.Name
 	return o
 }
@@ -37,11 +37,11 @@ func (p *endpoints) resumeLoop(ctx context.Context) {
 			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 		}
 
-		if !found || err != nil {
+		if !found {
 			select {
 			case <-ctx.Done():
 			case <-p.deferred:
-			case <-time.After(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync)):
+			case <-time.After(p.syncInterval()):
 			}
 		}
 
@@ -72,7 +72,9 @@ func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 	}
 
 	for _, b := range backlogs {
-		n, probe := resumeBatch, false // the relay learns about an unknown endpoint by claiming its events
+		// The relay learns about an unknown endpoint by claiming its events.
+		n := resumeBatch
+		probe := false
 		if ep := p.named(b.Endpoint); ep != nil {
 			n, probe = ep.resumable(b.Untried, time.Now())
 		}
@@ -85,7 +87,7 @@ func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 			return p.r.cfg.Store.ResumeEvents(ctx, p.r.cfg.Pool, b.Endpoint, n, probe)
 		})
 		if err != nil {
-			return true, err
+			return false, err
 		}
 
 		p.r.Wake()

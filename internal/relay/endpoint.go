@@ -86,7 +86,9 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 	}
 
 	room := e.hasRoom(event.untried(), event.backlog, now)
-	if e.backlogged && event.isNew() && !e.circuit.open && (!room || now.Before(e.lastDueAt)) {
+	overtakes := e.backlogged && event.isNew() && !e.circuit.open
+	scarce := !room || now.Before(e.lastDueAt)
+	if overtakes && scarce {
 		// Slots are scarce, and go to whichever event arrives first. Unlimited new events would take nearly all of them.
 		if e.mayOvertake == 0 {
 			return slotDeferred, 0
@@ -118,8 +120,12 @@ func (e *endpoint) hasRoom(untried, backlog bool, now time.Time) bool {
 	if e.active == 0 {
 		e.circuit.expire(now)
 	}
-	return e.circuit.allows(untried, now) && e.active < e.circuit.limit(e.maxConcurrency(), now) &&
-		e.capacity.allows(e.active, e.unresponsive(now), backlog && e.sendTime > slowSend)
+	if !e.circuit.allows(untried, now) || e.active >= e.circuit.limit(e.maxConcurrency(), now) {
+		return false
+	}
+
+	delaysOthers := backlog && e.sendTime > slowSend
+	return e.capacity.allows(e.active, e.unresponsive(now), delaysOthers)
 }
 
 // maxConcurrency returns the endpoint's maximum concurrency.
@@ -145,7 +151,10 @@ func (e *endpoint) stalledFor(now time.Time) time.Duration {
 
 // gap estimates the time between two sends. It errs on the long side, so that a released event finds room when it returns.
 func (e *endpoint) gap(now time.Time) time.Duration {
-	gap := max(e.sendTime, e.stalledFor(now)) * 9 / 8 / time.Duration(e.circuit.limit(e.maxConcurrency(), now))
+	sendTime := max(e.sendTime, e.stalledFor(now)) * 9 / 8
+	concurrency := e.circuit.limit(e.maxConcurrency(), now)
+
+	gap := sendTime / time.Duration(concurrency)
 	return min(max(gap, minGap), maxGap)
 }
 
@@ -156,19 +165,25 @@ func (e *endpoint) resumable(untried bool, now time.Time) (events int, probe boo
 	defer e.mu.Unlock()
 
 	e.backlogged = true
-	switch {
-	case !e.stored.DisabledAt.IsZero():
+	if !e.stored.DisabledAt.IsZero() {
 		return resumeBatch, false // to be parked
-	case !e.circuit.open:
-		free, gap := max(resumeAhead-later(e.lastDueAt, now).Sub(now), 0), e.gap(now)
-		events = min(int(free/gap), resumeBatch)
-		e.mayOvertake = min(e.mayOvertake+events, int(resumeAhead/gap))
-		return events, false
-	case e.hasRoom(untried, false, now):
-		return 1, true
 	}
 
-	return 0, false
+	if e.circuit.open {
+		if e.hasRoom(untried, false, now) {
+			return 1, true
+		}
+		return 0, false
+	}
+
+	// Fill the part of resumeAhead that released events will not take.
+	taken := later(e.lastDueAt, now).Sub(now)
+	free := max(resumeAhead-taken, 0)
+	gap := e.gap(now)
+
+	events = min(int(free/gap), resumeBatch)
+	e.mayOvertake = min(e.mayOvertake+events, int(resumeAhead/gap))
+	return events, false
 }
 
 // caughtUp notes that the endpoint has no deferred events.
@@ -183,8 +198,12 @@ func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time)
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	switch limit := e.circuit.limit(e.maxConcurrency(), now); {
-	case !e.stored.DisabledAt.IsZero(): // events are claimed to be parked
+	if !e.stored.DisabledAt.IsZero() {
+		return e.capacity.slots, false, time.Time{} // events are claimed to be parked
+	}
+
+	limit := e.circuit.limit(e.maxConcurrency(), now)
+	switch {
 	case e.circuit.open && e.hasRoom(true, false, now):
 		return 1, true, time.Time{}
 	case e.circuit.open && now.Before(e.circuit.probeAt):
@@ -218,8 +237,11 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 		e.failures = 0
 		e.failingSince = time.Time{}
 		e.atFault = false
-		if e.circuit.succeed(now, e.active) {
-			e.lastDueAt, e.sendTime = now, usualSendTime // estimates from the outage no longer apply
+
+		if closed := e.circuit.succeed(now, e.active); closed {
+			// Estimates from the outage no longer apply.
+			e.lastDueAt = now
+			e.sendTime = usualSendTime
 		}
 		return
 	}
@@ -230,7 +252,11 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 	}
 
 	e.circuit.fail(event, wait, now, e.capacity.random)
-	e.atFault = e.atFault || result.Class == NotSent || (event.untried() && len(e.circuit.failed) > fewEvents)
+
+	failsManyEvents := event.untried() && len(e.circuit.failed) > fewEvents
+	if result.Class == NotSent || failsManyEvents {
+		e.atFault = true
+	}
 	if e.failures == 0 {
 		e.failingSince = now
 	}
@@ -244,18 +270,18 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	seen := store.EndpointReport{EndpointKey: e.info.key(), Succeeded: e.succeeded, Failures: e.failures, Gone: e.gone}
+	report := store.EndpointReport{EndpointKey: e.info.key(), Succeeded: e.succeeded, Failures: e.failures, Gone: e.gone}
 	if e.atFault {
-		seen.DisableAfter = e.info.DisableAfter
+		report.DisableAfter = e.info.DisableAfter
 	}
 	if e.failures > 0 {
-		seen.FailingFor = now.Sub(e.failingSince)
+		report.FailingFor = now.Sub(e.failingSince)
 	}
 
 	recovered := e.succeeded && !e.stored.FailingSince.IsZero()
 	if e.failures == 0 && !recovered && !e.gone {
 		e.succeeded = false
-		return seen, false
+		return report, false
 	}
 
 	e.succeeded = false
@@ -263,37 +289,37 @@ func (e *endpoint) takeReport(now time.Time) (store.EndpointReport, bool) {
 	e.failingSince = time.Time{}
 	e.atFault = false
 	e.gone = false
-	return seen, true
+	return report, true
 }
 
 // restoreReport merges a report back in after a failed write.
-func (e *endpoint) restoreReport(seen store.EndpointReport) {
+func (e *endpoint) restoreReport(report store.EndpointReport) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	e.gone = e.gone || seen.Gone
+	e.gone = e.gone || report.Gone
 	if e.succeeded { // after the report was taken
 		return
 	}
 
-	e.succeeded = seen.Succeeded
-	e.atFault = e.atFault || seen.DisableAfter > 0
-	e.failures += seen.Failures
-	if seen.Failures > 0 {
-		e.failingSince = time.Now().Add(-seen.FailingFor)
+	e.succeeded = report.Succeeded
+	e.atFault = e.atFault || report.DisableAfter > 0
+	e.failures += report.Failures
+	if report.Failures > 0 {
+		e.failingSince = time.Now().Add(-report.FailingFor)
 	}
 }
 
 // update caches the endpoint's stored state and returns the previous state.
-func (e *endpoint) update(now store.Endpoint) (before store.Endpoint) {
+func (e *endpoint) update(stored store.Endpoint) (before store.Endpoint) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	before = e.stored
-	e.stored = now
+	e.stored = stored
 	e.confirmedAt = time.Now()
-	if !now.EnabledAt.Equal(before.EnabledAt) {
-		e.enabledAt = time.Now() // not now.EnabledAt, which is by the database's clock
+	if !stored.EnabledAt.Equal(before.EnabledAt) {
+		e.enabledAt = time.Now() // not stored.EnabledAt, which is by the database's clock
 		e.circuit = circuit{}
 	}
 	return before

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -125,32 +126,39 @@ func (p *endpoints) loop(ctx context.Context) {
 		return
 	}
 
+	for ctx.Err() == nil {
+		if err := p.syncOnce(ctx); err != nil && ctx.Err() == nil {
+			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
+		}
+		timing.Sleep(ctx, timing.Jitter(p.syncInterval(), p.r.cfg.Random()))
+	}
+}
+
+func (p *endpoints) syncInterval() time.Duration {
+	return cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync)
+}
+
+func (p *endpoints) syncOnce(ctx context.Context) error {
+	if only := p.r.cfg.Only; only.Name != "" {
+		if _, err := p.find(ctx, only); err != nil {
+			return err
+		}
+	}
+
 	steps := []func(context.Context) error{p.report, p.refresh, p.redriveEnabled}
 	if p.r.cfg.Tenants {
 		steps = []func(context.Context) error{p.report, p.forgetIdle}
 	}
 
-	for wait := time.Duration(0); ; wait = timing.Jitter(cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync), p.r.cfg.Random()) {
-		timing.Sleep(ctx, wait)
-		if ctx.Err() != nil {
-			return
+	for _, step := range steps {
+		if err := ctx.Err(); err != nil {
+			return err
 		}
-
-		var err error
-		if info := p.r.cfg.Only; info.Name != "" {
-			_, err = p.find(ctx, info)
-		}
-
-		for _, step := range steps {
-			if err == nil && ctx.Err() == nil {
-				err = step(ctx)
-			}
-		}
-
-		if err != nil && ctx.Err() == nil {
-			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
+		if err := step(ctx); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // report writes what this relay has observed.
@@ -164,39 +172,40 @@ func (p *endpoints) report(ctx context.Context) error {
 }
 
 func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
-	seen, changed := ep.takeReport(time.Now())
+	report, changed := ep.takeReport(time.Now())
 	if !changed {
 		return nil
 	}
 
 	return p.r.taskCall(ctx, func(ctx context.Context) error {
-		stored, found, err := p.r.cfg.Store.ReportEndpoint(ctx, p.r.cfg.Pool, seen)
+		stored, found, err := p.r.cfg.Store.ReportEndpoint(ctx, p.r.cfg.Pool, report)
 		if err != nil {
-			ep.restoreReport(seen)
-		} else if found {
+			ep.restoreReport(report)
+			return err
+		}
+
+		if found {
 			p.update(ep, stored)
 		}
-		return err
+		return nil
 	})
 }
 
 // refresh reads changes by other relays and operators, in batches.
 func (p *endpoints) refresh(ctx context.Context) error {
-	const most = 1000
-	list := p.list()
-	for len(list) > 0 {
-		n := min(most, len(list))
-		byKey := make(map[store.EndpointKey]*endpoint, n)
-		keys := make([]store.EndpointKey, n)
-		for i, ep := range list[:n] {
+	const batchSize = 1000
+
+	for batch := range slices.Chunk(p.list(), batchSize) {
+		byKey := make(map[store.EndpointKey]*endpoint, len(batch))
+		keys := make([]store.EndpointKey, len(batch))
+		for i, ep := range batch {
 			keys[i] = ep.info.key()
 			byKey[keys[i]] = ep
 		}
 
-		list = list[n:]
 		err := p.r.taskCall(ctx, func(ctx context.Context) error {
 			rows, err := p.r.cfg.Store.Endpoints(ctx, p.r.cfg.Pool, keys)
-			for _, row := range rows {
+			for _, row := range rows { // also those that were read before an error
 				p.update(byKey[row.EndpointKey], row)
 			}
 			return err
@@ -228,23 +237,28 @@ func (p *endpoints) redriveEnabled(ctx context.Context) error {
 		names, err = p.r.cfg.Store.Held(ctx, p.r.cfg.Pool, enabled)
 		return err
 	})
+	if err != nil {
+		return err
+	}
 
 	for _, name := range names {
-		if err == nil && ctx.Err() == nil {
-			err = p.redriveEndpoint(ctx, name)
+		if err := p.redriveEndpoint(ctx, name); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 	const batch = 200 // small enough for a short statement_timeout
 	scope := store.ParkedFilter{Endpoint: name, Reason: "disabled"}
+	by := store.By{Actor: p.r.cfg.ID, Reason: "the endpoint is enabled"}
+
 	for ctx.Err() == nil {
 		var redriven int
 		err := p.r.taskCall(ctx, func(ctx context.Context) error {
 			return store.InTx(ctx, p.r.cfg.Pool, func(q store.Querier) (err error) {
-				redriven, scope.After, err = p.r.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, store.By{Actor: p.r.cfg.ID, Reason: "the endpoint is enabled"})
+				redriven, scope.After, err = p.r.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, by)
 				return err
 			})
 		})
@@ -263,22 +277,22 @@ func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 }
 
 // update caches an endpoint's stored state and logs changes.
-func (p *endpoints) update(ep *endpoint, now store.Endpoint) {
-	before := ep.update(now)
+func (p *endpoints) update(ep *endpoint, after store.Endpoint) {
+	before := ep.update(after)
 	log := p.r.log.With("endpoint", ep.info.Name)
 	switch {
-	case before.DisabledAt.IsZero() && !now.DisabledAt.IsZero():
+	case before.DisabledAt.IsZero() && !after.DisabledAt.IsZero():
 		if p.r.cfg.Tenants { // the operator does not need to act
-			log.Info("webhook.endpoint_disabled", "reason", now.Reason)
+			log.Info("webhook.endpoint_disabled", "reason", after.Reason)
 			return
 		}
-		log.Error("endpoint.disabled", "reason", now.Reason, "failingSince", now.FailingSince.UTC())
-	case !before.DisabledAt.IsZero() && now.DisabledAt.IsZero():
+		log.Error("endpoint.disabled", "reason", after.Reason, "failingSince", after.FailingSince.UTC())
+	case !before.DisabledAt.IsZero() && after.DisabledAt.IsZero():
 		log.Info("endpoint.enabled")
 		p.r.Wake()
-	case before.FailingSince.IsZero() && !now.FailingSince.IsZero():
+	case before.FailingSince.IsZero() && !after.FailingSince.IsZero():
 		log.Warn("endpoint.failing")
-	case !before.FailingSince.IsZero() && now.FailingSince.IsZero():
+	case !before.FailingSince.IsZero() && after.FailingSince.IsZero():
 		log.Info("endpoint.recovered")
 	}
 }

@@ -122,12 +122,16 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 		free = 1
 	}
 
-	switch lingers := f.claimedAt.Add(linger); {
-	case f.want:
-	case !f.more:
-		return 0, 0, time.Time{}
-	case 2*free < f.size && now.Before(lingers):
-		return 0, 0, lingers
+	// Unless a claim was requested, only a backlog needs one.
+	if !f.want {
+		if !f.more {
+			return 0, 0, time.Time{}
+		}
+
+		lingerUntil := f.claimedAt.Add(linger)
+		if 2*free < f.size && now.Before(lingerUntil) {
+			return 0, 0, lingerUntil
+		}
 	}
 
 	f.want = false
@@ -174,7 +178,8 @@ func (f *inFlight) begin(e *Event, now time.Time, timeout, grace time.Duration) 
 		return "lease too short"
 	}
 
-	e.startedAt, e.deadline = now, now.Add(min(left, timeout))
+	e.startedAt = now
+	e.deadline = now.Add(min(left, timeout))
 	signal(f.busy)
 	return ""
 }

@@ -57,7 +57,8 @@ func (r *Relay) renew(ctx context.Context, events []*Event) error {
 	}
 
 	for i := range done.Len() {
-		r.inFlight.renewed(byClaim[store.Claim{ID: done.IDs[i], Token: done.Tokens[i]}], sent)
+		claim := store.Claim{ID: done.IDs[i], Token: done.Tokens[i]}
+		r.inFlight.renewed(byClaim[claim], sent)
 	}
 	return nil
 }
@@ -68,8 +69,9 @@ func (r *Relay) releaseOrphans(ctx context.Context, claims []orphan.Claim) error
 	var ago time.Duration
 	now := time.Now()
 	for _, c := range claims {
-		if d := now.Sub(c.Sent); d < r.cfg.Lease {
-			tokens, ago = append(tokens, c.Token), max(ago, d+time.Second) // the database's clock may be a little slower
+		if age := now.Sub(c.Sent); age < r.cfg.Lease {
+			tokens = append(tokens, c.Token)
+			ago = max(ago, age+time.Second) // the database's clock may be a little slower
 		}
 	}
 
@@ -85,9 +87,13 @@ func (r *Relay) releaseOrphans(ctx context.Context, claims []orphan.Claim) error
 		ids, err = r.cfg.Store.ReleaseOrphanedEvents(ctx, r.cfg.Pool, tokens, r.cfg.Lease, ago)
 		return err
 	})
-	if err == nil && len(ids) > 0 {
+	if err != nil {
+		return err
+	}
+
+	if len(ids) > 0 {
 		r.log.Info("events.disclaimed", "events", len(ids))
 		r.Wake()
 	}
-	return err
+	return nil
 }

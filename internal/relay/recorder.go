@@ -53,6 +53,7 @@ func newRecorder(r *Relay) *recorder {
 	return rec
 }
 
+// stripped removes the publisher's text from an outcome that the database refuses. It reports whether there was any.
 func stripped(o *outcome) bool {
 	had := o.result.Error != ""
 	o.result.Error = ""
@@ -75,60 +76,63 @@ func (rec *recorder) responded(events, failures int) {
 }
 
 func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Written, error) {
-	var b store.EventBatch
+	var rows store.EventBatch
 	for i := range batch {
-		o := &batch[i]
-		id := o.event.ID
-		token := o.event.token
-		switch o.kind {
-		case published:
-			b.Published.Add(id, token)
-		case failed:
-			f := store.EventFailed{
-				ID:        id,
-				Token:     token,
-				Delay:     o.delay,
-				Error:     o.result.Error,
-				Parked:    o.parked,
-				Uncounted: o.unsent,
-			}
-
-			if ep := rec.r.inFlight.endpointOf(o.event); ep != nil {
-				f.Endpoint = ep.info.Name
-			}
-
-			b.Failed = append(b.Failed, f)
-		case released:
-			if o.result.Error != "" { // the delivery log shows why it was skipped
-				b.Failed = append(b.Failed, store.EventFailed{
-					ID:        id,
-					Token:     token,
-					Delay:     o.delay,
-					Error:     o.result.Error,
-					Uncounted: true,
-				})
-				continue
-			}
-
-			b.Released = append(b.Released, store.EventReleased{
-				ID:          id,
-				Token:       token,
-				Delay:       o.delay,
-				Disabled:    o.disabled,
-				DeferredFor: o.deferredFor,
-			})
-		}
+		rec.addRow(&rows, &batch[i])
 	}
 
 	ctx, cancel := rec.r.call(ctx)
 	defer cancel()
 
-	done, err := rec.r.cfg.Store.RecordEvents(ctx, rec.r.cfg.Pool, &b)
+	done, err := rec.r.cfg.Store.RecordEvents(ctx, rec.r.cfg.Pool, &rows)
 	if err != nil {
 		return writeback.Written{}, err
 	}
 
 	return writeback.NewWritten(done, len(batch)), nil
+}
+
+// addRow adds the row that records o to b.
+func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
+	e := o.event
+	switch o.kind {
+	case published:
+		b.Published.Add(e.ID, e.token)
+
+	case failed:
+		row := store.EventFailed{
+			ID:        e.ID,
+			Token:     e.token,
+			Delay:     o.delay,
+			Error:     o.result.Error,
+			Parked:    o.parked,
+			Uncounted: o.unsent,
+		}
+		if ep := rec.r.inFlight.endpointOf(e); ep != nil {
+			row.Endpoint = ep.info.Name
+		}
+		b.Failed = append(b.Failed, row)
+
+	case released:
+		if o.result.Error != "" { // the delivery log shows why it was skipped
+			b.Failed = append(b.Failed, store.EventFailed{
+				ID:        e.ID,
+				Token:     e.token,
+				Delay:     o.delay,
+				Error:     o.result.Error,
+				Uncounted: true,
+			})
+			return
+		}
+
+		b.Released = append(b.Released, store.EventReleased{
+			ID:          e.ID,
+			Token:       e.token,
+			Delay:       o.delay,
+			Disabled:    o.disabled,
+			DeferredFor: o.deferredFor,
+		})
+	}
 }
 
 // done removes a written batch from inFlight, and counts and logs its outcomes.

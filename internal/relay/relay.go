@@ -3,11 +3,11 @@ package relay
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
 	"github.com/notifyq/notifyq/internal/base/timing"
@@ -154,54 +154,60 @@ const recordGrace = 2 * time.Second
 // released immediately. stuck counts the events still unacknowledged after ShutdownTimeout, which are released without
 // counting a failure. unrecorded counts the outcomes not written because the database was unavailable.
 func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
-	sends, endSends := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer endSends(nil)
-	calls, endCalls := context.WithCancel(context.WithoutCancel(ctx))
-	defer endCalls()
+	sends, cancelSends := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancelSends(nil)
+
+	calls, cancelCalls := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelCalls()
+
+	lateCtx, cancelLate := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelLate()
+
 	r.sends = sends
 	r.calls = calls
-	lateCtx, stopLate := context.WithCancel(context.WithoutCancel(ctx)) // for loops that must outlive the sends
-	defer stopLate()
-	var lateLoops, intake, periodic errgroup.Group
-	run := func(g *errgroup.Group, ctx context.Context, loop func(context.Context)) {
-		g.Go(func() error {
-			loop(ctx)
-			return nil
-		})
-	}
-	run(&lateLoops, lateCtx, r.recorder.Loop)
-	run(&lateLoops, lateCtx, r.renewLeases)
-	run(&lateLoops, lateCtx, r.watch)
-	run(&lateLoops, lateCtx, r.orphans.Loop)
-	run(&intake, ctx, r.claimer.loop)
-	if !r.cfg.Tenants {
-		run(&periodic, ctx, r.sampleLoop)
-	}
-	run(&periodic, ctx, r.endpoints.loop)
-	run(&periodic, ctx, r.endpoints.resumeLoop)
-	run(&periodic, ctx, r.maintain)
 
+	// The late loops must outlive the sends.
+	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watch, r.orphans.Loop)
+	intake := startLoops(ctx, r.claimer.loop)
+	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.maintain)
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
+
 	<-ctx.Done()
 	r.inFlight.drain()
 	began := time.Now()
 	deadline := began.Add(r.cfg.ShutdownTimeout)
+
 	// An unresponsive database must not block shutdown.
-	defer time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace, endCalls).Stop()
+	timer := time.AfterFunc(r.cfg.ShutdownTimeout+recordGrace, cancelCalls)
+	defer timer.Stop()
+
+	// Let the last claim and the running sends finish, and record their outcomes.
 	r.log.Info("relay.draining", "sending", r.inFlight.running())
-	_ = intake.Wait() // no claim is in progress any more
+	intake.Wait()
 	stuck = r.awaitSends(deadline)
-	endSends(r.cfg.CancelCause)
+	cancelSends(r.cfg.CancelCause)
 	unrecorded = r.recorder.Drain(deadline.Add(recordGrace))
-	_ = periodic.Wait()
+	periodic.Wait()
+
 	// The last sends may have changed their endpoints' state.
 	if err := r.endpoints.report(calls); err != nil {
 		r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 	}
-	stopLate()
-	_ = lateLoops.Wait()
+
+	cancelLate()
+	lateLoops.Wait()
+
 	r.log.Info("relay.drained", "handedBack", stuck, "unrecorded", unrecorded, "durationMs", time.Since(began).Milliseconds())
 	return stuck, unrecorded
+}
+
+// startLoops runs each loop on a goroutine of its own.
+func startLoops(ctx context.Context, loops ...func(context.Context)) *sync.WaitGroup {
+	var wg sync.WaitGroup
+	for _, loop := range loops {
+		wg.Go(func() { loop(ctx) })
+	}
+	return &wg
 }
 
 // awaitSends waits until deadline for the outcomes of claimed events. It releases the rest and ignores their results.

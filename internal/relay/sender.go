@@ -34,9 +34,9 @@ func (r *Relay) send(e *Event) {
 	}()
 
 	if r.start(e) {
-		r.conclude(e, r.attempt(e))
+		result := r.attempt(e)
+		r.conclude(e, result)
 	}
-
 	returned = true
 }
 
@@ -81,12 +81,17 @@ func (r *Relay) takeEndpointSlot(e *Event) (ep *endpoint, ok bool) {
 	}
 
 	ep, err := r.endpoints.find(r.sends, info)
-	if err != nil || ep == nil {
+	if err != nil {
+		r.endUnsent(e, release(e, time.Second, "endpoint unknown"))
+		return nil, false
+	}
+	if ep == nil {
 		r.endUnsent(e, release(e, time.Second, "endpoint unknown"))
 		return nil, false
 	}
 
-	switch verdict, wait := ep.takeSlot(e, time.Now()); verdict {
+	slot, wait := ep.takeSlot(e, time.Now())
+	switch slot {
 	case slotGranted:
 		r.inFlight.setEndpoint(e, ep)
 		return ep, true
@@ -172,7 +177,8 @@ func (r *Relay) decide(e *Event, result Result) {
 		return
 	}
 
-	if responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone; responded && r.inFlight.resume(e.startedAt) {
+	responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone
+	if responded && r.inFlight.resume(e.startedAt) {
 		r.log.Info("relay.publisher_available")
 	}
 	if ep != nil {

@@ -62,26 +62,25 @@ func (r *Relay) Sample() *Sample { return r.sample.Load() }
 
 // sampleLoop samples the outbox periodically, so that reading metrics needs no query.
 func (r *Relay) sampleLoop(ctx context.Context) {
-	for wait := time.Duration(0); ; wait = timing.Jitter(r.cfg.SampleInterval, r.cfg.Random()) {
-		timing.Sleep(ctx, wait)
-		if ctx.Err() != nil {
-			return
-		}
+	if r.cfg.Tenants {
+		return
+	}
 
+	for ctx.Err() == nil {
 		var outbox store.Outbox
 		err := r.taskCall(ctx, func(ctx context.Context) (err error) {
 			outbox, err = r.cfg.Store.Outbox(ctx, r.cfg.Pool, r.cfg.Thresholds)
 			return err
 		})
-
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
 			r.log.Warn("relay.sample_failed", "error", store.Describe(err))
-			continue
+		} else {
+			r.sample.Store(&Sample{Outbox: outbox, At: time.Now()})
 		}
 
-		r.sample.Store(&Sample{Outbox: outbox, At: time.Now()})
+		timing.Sleep(ctx, timing.Jitter(r.cfg.SampleInterval, r.cfg.Random()))
 	}
 }
