@@ -40,11 +40,14 @@ func (p *Producer) NewBatch(n int, request func(i int) (store.NewJob, error)) *B
 		job, err := request(i)
 		b.results[i].Err = err
 		b.replaces = b.replaces || job.Replace
-		if err == nil {
-			b.add(job, i)
-		} else if job.Key != "" {
-			b.refused.add(job, i)
+		if err != nil {
+			if job.Key != "" {
+				b.refused.add(job, i)
+			}
+			continue
 		}
+
+		b.add(job, i)
 	}
 
 	fingerprint.Add(b.jobs)
@@ -138,18 +141,27 @@ func (b *Batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 
 // sortByKey sorts the jobs so that all batches lock keys in the same order, which prevents deadlocks.
 func (b *Batch) sortByKey() {
-	order := make([]int, len(b.jobs))
-	for i := range order {
-		order[i] = i
-	}
-
+	order := b.allPositions()
 	slices.SortFunc(order, func(i, j int) int {
-		return cmp.Or(cmp.Compare(b.jobs[i].Tenant, b.jobs[j].Tenant), cmp.Compare(b.jobs[i].Key, b.jobs[j].Key), cmp.Compare(i, j))
+		return cmp.Or(
+			cmp.Compare(b.jobs[i].Tenant, b.jobs[j].Tenant),
+			cmp.Compare(b.jobs[i].Key, b.jobs[j].Key),
+			cmp.Compare(i, j),
+		)
 	})
 
 	if !slices.IsSorted(order) {
 		b.keep(order)
 	}
+}
+
+// allPositions returns the position of each job in b.jobs.
+func (b *Batch) allPositions() []int {
+	positions := make([]int, len(b.jobs))
+	for i := range positions {
+		positions[i] = i
+	}
+	return positions
 }
 
 // keep retains the jobs at the given positions, in that order.
@@ -211,24 +223,39 @@ func (b *Batch) insertCommitted(ctx context.Context, to store.Handoff, lockWait 
 
 // insertInSteps stores jobs with their contents, sensitive payloads and fallbacks. There is no handoff, which would bypass
 // the worker's memory budget.
-func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) (inserted []store.Inserted, err error) {
-	insert := func(tx store.Querier) (err error) {
-		fit, err := b.withinCaps(ctx, tx)
-		inserted = nil
-		if err == nil && len(fit.jobs) > 0 {
-			inserted, err = b.p.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
-		}
-
-		inserted = append(inserted, make([]store.Inserted, len(b.results)-len(inserted))...)
-		return b.p.explainMissing("Payload", err)
+func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) ([]store.Inserted, error) {
+	if tx != nil {
+		return b.insertWithinCaps(ctx, tx)
 	}
 
-	if tx == nil {
-		err = dbpool.InTx(ctx, b.p.cfg.Pool, b.p.cfg.Store, insert)
-	} else {
-		err = insert(tx)
+	var inserted []store.Inserted
+	err := dbpool.InTx(ctx, b.p.cfg.Pool, b.p.cfg.Store, func(tx store.Querier) (err error) {
+		inserted, err = b.insertWithinCaps(ctx, tx)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
-	return inserted, err
+	return inserted, nil
+}
+
+// insertWithinCaps inserts the jobs whose contents their tenants may store. The result has an entry for every request.
+func (b *Batch) insertWithinCaps(ctx context.Context, tx store.Querier) ([]store.Inserted, error) {
+	fit, err := b.withinCaps(ctx, tx)
+	if err != nil {
+		return nil, b.p.explainMissing("Payload", err)
+	}
+	if len(fit.jobs) == 0 {
+		return make([]store.Inserted, len(b.results)), nil
+	}
+
+	inserted, err := b.p.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
+	if err != nil {
+		return nil, b.p.explainMissing("Payload", err)
+	}
+
+	missing := len(b.results) - len(inserted)
+	return append(inserted, make([]store.Inserted, missing)...), nil
 }
 
 // resolveInserted sets the results of inserted jobs and removes them from the batch.
@@ -349,6 +376,7 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 		return nil
 	}
 
+	// The first replacing request of each group gets the counts. The batch's own jobs are never cancelled.
 	first := make(map[store.GroupKey]*Result)
 	keep := make(map[store.GroupKey][]uuid.UUID)
 	for i := range b.results {
@@ -371,8 +399,7 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 	}
 
 	for _, g := range slices.SortedFunc(maps.Keys(first), lockOrder) {
-		var err error
-		first[g].Replaced, first[g].InFlight, err = b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g])
+		replaced, inFlight, err := b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g])
 		if err != nil {
 			return err
 		}
@@ -381,7 +408,9 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 		if err != nil {
 			return err
 		}
-		first[g].InFlight += digests
+
+		first[g].Replaced = replaced
+		first[g].InFlight = inFlight + digests
 	}
 
 	return nil

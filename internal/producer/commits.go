@@ -36,7 +36,7 @@ type watchedTx struct {
 	ctx   context.Context // of the call that stored its job, for the pool's hooks
 }
 
-// watch does not block.
+// watch starts to watch the transaction with the given ID. It does not block.
 func (w *commitWatcher) watch(ctx context.Context, id int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -46,7 +46,7 @@ func (w *commitWatcher) watch(ctx context.Context, id int64) {
 		w.open = slices.Delete(w.open, 0, 1)
 	}
 
-	w.open = append(w.open, watchedTx{id, time.Now(), context.WithoutCancel(ctx)})
+	w.open = append(w.open, watchedTx{id: id, since: time.Now(), ctx: context.WithoutCancel(ctx)})
 	if !w.running {
 		w.running = true
 		go w.run() //nolint:contextcheck // each transaction has its own
@@ -57,7 +57,9 @@ func (w *commitWatcher) run() {
 	for wait := firstCheck; wait > 0; {
 		time.Sleep(max(wait, time.Until(w.pace.Next())))
 		w.pace.Take(time.Now())
-		wait = w.forget(w.check())
+
+		done := w.check()
+		wait = w.forget(done)
 	}
 }
 
@@ -69,10 +71,10 @@ func (w *commitWatcher) check() (done []int64) {
 		ids[i] = tx.id
 	}
 
-	cause := w.open[len(w.open)-1].ctx
+	callerCtx := w.open[len(w.open)-1].ctx
 	w.mu.Unlock()
 
-	ctx, cancel := context.WithTimeout(cause, watchFor)
+	ctx, cancel := context.WithTimeout(callerCtx, watchFor)
 	defer cancel()
 
 	done, anyCommitted, err := w.ended(ctx, ids)
@@ -81,7 +83,7 @@ func (w *commitWatcher) check() (done []int64) {
 	}
 
 	if anyCommitted {
-		w.wake(cause)
+		w.wake(callerCtx)
 	}
 	return done
 }
@@ -97,5 +99,7 @@ func (w *commitWatcher) forget(done []int64) time.Duration {
 		return 0
 	}
 
-	return min(max(time.Since(w.open[len(w.open)-1].since), firstCheck), timing.PaceGap)
+	// The longer the newest transaction stays open, the less often it is checked.
+	age := time.Since(w.open[len(w.open)-1].since)
+	return min(max(age, firstCheck), timing.PaceGap)
 }

@@ -12,33 +12,35 @@ import (
 )
 
 // isLimited reports whether the tenant had scheduling limits when it last scheduled. This affects only speed.
-func (p *Producer) isLimited(tenant string) (ok bool) {
-	if tenant != "" {
-		_, ok = p.limitedTenants.Load(tenant)
+func (p *Producer) isLimited(tenant string) bool {
+	if tenant == "" {
+		return false
 	}
+
+	_, ok := p.limitedTenants.Load(tenant)
 	return ok
 }
 
 // checkLimits precedes an insert that would store nothing because its tenant has limits. If all jobs clearly fit, it does
 // not matter which of them are replays.
 func (b *Batch) checkLimits(ctx context.Context, tx store.Querier) error {
-	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) || (tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs)) {
+	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) {
+		return nil
+	}
+	if tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs) {
 		return nil
 	}
 
-	all := make([]int, len(b.jobs))
-	for i := range all {
-		all[i] = i
-	}
-
-	limits, err := b.schedulingLimits(ctx, tx, all)
+	limits, err := b.schedulingLimits(ctx, tx, b.allPositions())
 	if err != nil {
 		return err
 	}
 
 	for i := range b.jobs {
 		job := &b.jobs[i]
-		if l := limits[job.Tenant]; l == nil || l.Fault(job) != 0 || l.RoomFor(job) <= b.scarceRoom() {
+		limit := limits[job.Tenant]
+		clearlyFits := limit != nil && limit.Fault(job) == 0 && limit.RoomFor(job) > b.scarceRoom()
+		if !clearlyFits {
 			return b.resolveExisting(ctx, tx)
 		}
 	}
@@ -60,58 +62,82 @@ func (b *Batch) scarceRoom() int {
 // admit checks the times and backlogs of the jobs at the given positions, whose keys are unused. It keeps the jobs that
 // may be inserted. If a backlog has too little room, the earlier requests get it.
 func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, existing []store.ExistingJob) error {
-	limits, err := b.schedulingLimits(ctx, tx, unused)
-	if err == nil && b.lockBacklogs(ctx, limits) {
-		limits, err = b.schedulingLimits(ctx, tx, unused)
-	}
+	limits, err := b.lockedLimits(ctx, tx, unused)
 	if err != nil {
 		return err
 	}
 
-	slices.SortFunc(unused, func(i, j int) int { return cmp.Compare(b.indexes[i], b.indexes[j]) })
-	var admitted []int
-	counted := make(map[[2]string]bool)
+	type jobKey struct{ tenant, key string }
+	counted := make(map[jobKey]bool) // requests with the same key need room only once
 	full := &Batch{p: b.p, results: b.results}
+	var admitted []int
 
+	slices.SortFunc(unused, func(i, j int) int { return cmp.Compare(b.indexes[i], b.indexes[j]) })
 	for _, i := range unused {
 		job := &b.jobs[i]
 		result := &b.results[b.indexes[i]]
-		l := limits[job.Tenant]
-		key := [2]string{job.Tenant, job.Key}
+		limit := limits[job.Tenant]
 
-		switch result.Err = b.p.timeError(job, existing[i].Fault, l); {
-		case result.Err != nil:
+		result.Err = b.p.timeError(job, existing[i].Fault, limit)
+		if result.Err != nil {
 			continue
-		case job.OverCap:
+		}
+		if job.OverCap {
 			result.Err = &store.CapError{Cap: store.CapContentBytes}
 			continue
-		case l == nil || counted[key]:
-		case l.RoomFor(job) <= 0:
-			result.Err = b.p.cfg.ErrBacklogFull
-			if l.Purging {
-				result.Err = store.ErrTenantPurging
+		}
+
+		key := jobKey{tenant: job.Tenant, key: job.Key}
+		if limit != nil && !counted[key] {
+			result.Err = b.p.takeRoom(job, limit)
+			if result.Err != nil {
+				full.add(*job, b.indexes[i])
+				continue
 			}
-			full.add(*job, b.indexes[i])
-			continue
-		default:
 			counted[key] = true
-			for range job.WithFallback {
-				l.Room--
-			}
 		}
 
 		job.LimitsChecked = true
 		admitted = append(admitted, i)
 	}
-
 	b.keep(admitted)
+
 	if len(full.jobs) == 0 {
 		return nil
 	}
-
 	return full.replay(ctx, tx) // the same request may have taken the last room since the keys were read
 }
 
+// takeRoom counts a job and its fallback against their tenant's backlog, or returns why there is no room.
+func (p *Producer) takeRoom(job *store.NewJob, limits *store.SchedulingLimits) error {
+	if limits.RoomFor(job) <= 0 {
+		if limits.Purging {
+			return store.ErrTenantPurging
+		}
+		return p.cfg.ErrBacklogFull
+	}
+
+	for range job.WithFallback {
+		limits.Room--
+	}
+	return nil
+}
+
+// lockedLimits is like schedulingLimits, but counts nearly full backlogs under their locks.
+func (b *Batch) lockedLimits(ctx context.Context, tx store.Querier, positions []int) (map[string]*store.SchedulingLimits, error) {
+	limits, err := b.schedulingLimits(ctx, tx, positions)
+	if err != nil {
+		return nil, err
+	}
+
+	if recount := b.lockBacklogs(ctx, limits); recount {
+		return b.schedulingLimits(ctx, tx, positions)
+	}
+	return limits, nil
+}
+
+// schedulingLimits reads the limits for the jobs at the given positions, and remembers which tenants have any. After an
+// error, it forgets the tenants that were not read.
 func (b *Batch) schedulingLimits(ctx context.Context, tx store.Querier, positions []int) (map[string]*store.SchedulingLimits, error) {
 	var tenants []string
 	for _, i := range positions {
@@ -145,14 +171,18 @@ func (b *Batch) withinCaps(ctx context.Context, tx store.Querier) (*Batch, error
 		byRequest[index] = &b.jobs[i]
 	}
 
-	err := b.p.cfg.Store.MarkOverCap(ctx, tx, slices.DeleteFunc(byRequest, func(j *store.NewJob) bool { return j == nil }))
+	byRequest = slices.DeleteFunc(byRequest, func(j *store.NewJob) bool { return j == nil })
+	if err := b.p.cfg.Store.MarkOverCap(ctx, tx, byRequest); err != nil {
+		return nil, err
+	}
+
 	fit := &Batch{}
 	for i, index := range b.indexes {
 		if !b.jobs[i].OverCap {
 			fit.add(b.jobs[i], index)
 		}
 	}
-	return fit, err
+	return fit, nil
 }
 
 // backlogLock keeps a client's concurrent batches from each using the same room in a tenant's backlog.
@@ -194,9 +224,11 @@ func (b *Batch) lockBacklogs(ctx context.Context, limits map[string]*store.Sched
 }
 
 // mayFill reports whether one of the tenant's jobs fits into a backlog that is nearly full for its priority.
-func (b *Batch) mayFill(tenant string, l *store.SchedulingLimits) bool {
+func (b *Batch) mayFill(tenant string, limits *store.SchedulingLimits) bool {
 	for i := range b.jobs {
-		if room := l.RoomFor(&b.jobs[i]); b.jobs[i].Tenant == tenant && room > 0 && room <= nearlyFullBatches*len(b.jobs) {
+		room := limits.RoomFor(&b.jobs[i])
+		nearlyFull := room > 0 && room <= nearlyFullBatches*len(b.jobs)
+		if b.jobs[i].Tenant == tenant && nearlyFull {
 			return true
 		}
 	}
@@ -210,11 +242,11 @@ func (b *Batch) unlockBacklogs() {
 }
 
 // timeError validates a job's times. fault applies if its tenant has no limits.
-func (p *Producer) timeError(job *store.NewJob, fault store.Fault, l *store.SchedulingLimits) error {
+func (p *Producer) timeError(job *store.NewJob, fault store.Fault, limits *store.SchedulingLimits) error {
 	horizon := p.cfg.Horizon
-	if l != nil {
-		fault = l.Fault(job)
-		horizon = l.Horizon
+	if limits != nil {
+		fault = limits.Fault(job)
+		horizon = limits.Horizon
 	}
 
 	switch {

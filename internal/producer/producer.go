@@ -74,8 +74,9 @@ type Producer struct {
 
 	// Concurrent calls share a transaction, because the commit dominates their cost. Tenants with limits have their own,
 	// so that checking the limits does not delay the others.
-	unlimited, limited *commitGroup
-	limitedTenants     sync.Map // tenant name to backlogLock
+	unlimited      *commitGroup
+	limited        *commitGroup
+	limitedTenants sync.Map // tenant name to backlogLock
 }
 
 // Result is the outcome of one request. If the request succeeded, either New or Replayed is set.
@@ -89,7 +90,9 @@ type Result struct {
 	Replayed bool
 	Existing *store.Job // the original job, unless retention has just deleted it
 
-	Replaced, InFlight int // see store.ReplaceGroup
+	// See store.ReplaceGroup.
+	Replaced int
+	InFlight int
 }
 
 type (
@@ -104,30 +107,29 @@ const sharedLockWait = 50 * time.Millisecond
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
-	p.commits = &commitWatcher{
-		wake: cfg.Wake,
-		ended: func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error) {
-			err = cfg.Background.Do("commit check", func() (err error) {
-				ended, anyCommitted, err = cfg.Store.EndedTransactions(ctx, cfg.Pool, ids)
-				return err
-			})
-			return ended, anyCommitted, err
-		},
-	}
-
-	group := func() *commitGroup {
-		return &commitGroup{
-			Run:      p.commitTogether,
-			Alone:    p.commitAlone,
-			Size:     func(job store.NewJob) int { return len(job.Payload) },
-			Name:     "Schedule",
-			Logger:   cfg.Logger,
-			Unshared: cfg.Unshared,
-		}
-	}
-
-	p.unlimited, p.limited = group(), group()
+	p.commits = &commitWatcher{wake: cfg.Wake, ended: p.endedTransactions}
+	p.unlimited = p.newCommitGroup()
+	p.limited = p.newCommitGroup()
 	return p
+}
+
+func (p *Producer) newCommitGroup() *commitGroup {
+	return &commitGroup{
+		Run:      p.commitTogether,
+		Alone:    p.commitAlone,
+		Size:     func(job store.NewJob) int { return len(job.Payload) },
+		Name:     "Schedule",
+		Logger:   p.cfg.Logger,
+		Unshared: p.cfg.Unshared,
+	}
+}
+
+func (p *Producer) endedTransactions(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error) {
+	err = p.cfg.Background.Do("commit check", func() (err error) {
+		ended, anyCommitted, err = p.cfg.Store.EndedTransactions(ctx, p.cfg.Pool, ids)
+		return err
+	})
+	return ended, anyCommitted, err
 }
 
 // Schedule commits a job in a transaction that it shares with concurrent calls. The job must need only one statement: it
@@ -174,6 +176,7 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 		b.add(call.Request, i)
 	}
 
+	// Some calls may complete before an error, so the results count in either case.
 	err = b.store(ctx, nil, sharedLockWait)
 	if b.dueIn != 0 {
 		p.cfg.Wake(ctx)
@@ -183,7 +186,9 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 		r := &b.results[i]
 		call.Result = *r
 		call.Err = r.Err
-		if err != nil && r.Err == nil && r.New == nil && r.Existing == nil { // some calls may have completed before the error
+
+		completed := r.Err != nil || r.New != nil || r.Existing != nil
+		if err != nil && !completed {
 			call.Err = err
 			failed = append(failed, call)
 		}

@@ -30,6 +30,7 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 	reader := b.p.references.Reader(tx)
 	defer reader.Close()
 
+	// Check the sizes before reading any content.
 	total := 0
 	err := b.filter(func(job *store.NewJob, field string) (rejection, err error) {
 		if err := reader.AddSizes(ctx, job); err != nil {
@@ -42,12 +43,13 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 		total += job.Packed.Bytes
 		return nil, nil
 	})
-
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case total > maxExpandedBytes && core.NoticeOf(ctx) == nil: // a notice has its own limits
-		return cfg.Invalid("Notifications", fmt.Sprintf("must have at most %d bytes of payload in total, including referenced content", maxExpandedBytes))
+	}
+
+	if total > maxExpandedBytes && core.NoticeOf(ctx) == nil { // a notice has its own limits
+		rule := fmt.Sprintf("must have at most %d bytes of payload in total, including referenced content", maxExpandedBytes)
+		return cfg.Invalid("Notifications", rule)
 	}
 
 	return b.filter(func(job *store.NewJob, _ string) (rejection, err error) {
@@ -82,19 +84,23 @@ func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, e
 	var valid []int
 	for i, index := range b.indexes {
 		rejection, err := checkOne(&b.jobs[i], "Payload")
-		if f := b.jobs[i].Fallback; rejection == nil && err == nil && f != nil {
-			rejection, err = checkOne(&f.NewJob, "Fallback.Payload")
+		if err != nil {
+			return err
 		}
 
-		switch {
-		case err != nil:
-			return err
-		case rejection != nil:
+		if fallback := b.jobs[i].Fallback; fallback != nil && rejection == nil {
+			rejection, err = checkOne(&fallback.NewJob, "Fallback.Payload")
+			if err != nil {
+				return err
+			}
+		}
+
+		if rejection != nil {
 			b.results[index].Err = rejection
 			b.refused.add(b.jobs[i], index)
-		default:
-			valid = append(valid, i)
+			continue
 		}
+		valid = append(valid, i)
 	}
 
 	b.keep(valid)
