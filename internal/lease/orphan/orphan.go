@@ -77,7 +77,8 @@ func (q *Queue) Failed(c Claim, err error) {
 
 // Loop releases orphaned claims until ctx ends, and then checks the remaining ones once more.
 func (q *Queue) Loop(ctx context.Context) {
-	for failures := 0; ctx.Err() == nil; {
+	failures := 0
+	for ctx.Err() == nil {
 		due, wait := q.due(time.Now())
 		if len(due) == 0 {
 			q.wait(ctx, wait)
@@ -94,7 +95,8 @@ func (q *Queue) Loop(ctx context.Context) {
 		q.checked(due, time.Now())
 	}
 
-	if left, _ := q.due(time.Now().Add(time.Hour)); len(left) > 0 {
+	left, _ := q.due(time.Now().Add(time.Hour)) // later than any scheduled check
+	if len(left) > 0 {
 		_ = q.cfg.Release(context.WithoutCancel(ctx), left) // on failure, the leases expire
 	}
 }
@@ -105,12 +107,12 @@ func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
 	defer q.mu.Unlock()
 
 	wait = time.Hour
-	for _, s := range q.claims {
-		if s.due.After(then) {
-			wait = min(wait, s.due.Sub(then))
+	for _, e := range q.claims {
+		if e.due.After(then) {
+			wait = min(wait, e.due.Sub(then))
 			continue
 		}
-		claims = append(claims, s.Claim)
+		claims = append(claims, e.Claim)
 	}
 	return claims, wait
 }
@@ -121,14 +123,14 @@ func (q *Queue) checked(claims []Claim, now time.Time) {
 	defer q.mu.Unlock()
 
 	for _, c := range claims {
-		s := q.claims[c.Token]
-		if s.checks == len(checkIntervals()) {
+		e := q.claims[c.Token]
+		if e.checks == len(checkIntervals()) {
 			delete(q.claims, c.Token)
 			continue
 		}
 
-		s.due = now.Add(checkIntervals()[s.checks])
-		s.checks++
+		e.due = now.Add(checkIntervals()[e.checks])
+		e.checks++
 	}
 }
 

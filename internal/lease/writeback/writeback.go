@@ -104,6 +104,11 @@ func (w *Writer[T]) Add(item T) {
 	w.pending++
 	w.mu.Unlock()
 
+	w.wake()
+}
+
+// wake tells Loop that there are new items. It does not block.
+func (w *Writer[T]) wake() {
 	select {
 	case w.signal <- struct{}{}:
 	default:
@@ -136,7 +141,8 @@ func (w *Writer[T]) gather() {
 		return
 	}
 
-	for timeout := time.After(w.cfg.MaxWait); w.mayWait(); {
+	timeout := time.After(w.cfg.MaxWait)
+	for w.mayWait() {
 		select {
 		case <-w.signal:
 		case <-timeout:
@@ -172,10 +178,7 @@ func (w *Writer[T]) retryLater(item T) {
 		w.retries = append(w.retries, item)
 		w.mu.Unlock()
 
-		select {
-		case w.signal <- struct{}{}:
-		default:
-		}
+		w.wake()
 	})
 }
 
@@ -188,8 +191,10 @@ func (w *Writer[T]) Loop(ctx context.Context) {
 		case <-w.signal:
 		}
 
-		for batch := w.take(nil); len(batch) > 0 && ctx.Err() == nil; batch = w.take(batch) {
+		batch := w.take(nil)
+		for len(batch) > 0 && ctx.Err() == nil {
 			w.write(ctx, batch, false)
+			batch = w.take(batch)
 		}
 
 		for _, item := range w.takeRetries() {
@@ -238,25 +243,30 @@ func (w *Writer[T]) finished(items int) {
 
 // write writes a batch, retrying while the database is unavailable.
 func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
-	for failures := 0; ; {
+	const immediateRetries = 3
+
+	failures := 0
+	for {
 		written, err := w.cfg.Write(ctx, batch)
-		uncertain = uncertain || (err != nil && store.InPart(err))
-		switch {
-		case err == nil:
+		if err == nil {
 			w.cfg.Responded(len(batch), failures)
 			w.cfg.Done(batch, written, uncertain)
 			w.finished(len(batch))
 			return
-		case store.IsRowError(err):
+		}
+
+		uncertain = uncertain || store.InPart(err)
+		if store.IsRowError(err) {
 			w.cfg.Responded(len(batch), 0)
 			w.split(ctx, batch, uncertain, err)
 			return
-		case store.MayRepeat(err) && failures < 3:
-			failures++
-			continue
 		}
 
 		failures++
+		if store.MayRepeat(err) && failures <= immediateRetries {
+			continue
+		}
+
 		wait := timing.Backoff(failures, w.cfg.Random())
 		w.cfg.Failed(len(batch), err, wait)
 		timing.Sleep(ctx, wait)
@@ -273,7 +283,8 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 
 // timedOut reports whether a write timed out, possibly because the batch was too large.
 func timedOut(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || store.Code(err) == "57014"
+	const queryCanceled = "57014"
+	return errors.Is(err, context.DeadlineExceeded) || store.Code(err) == queryCanceled
 }
 
 // split bisects a batch to isolate the failing row. A row that the database rejects is retried without its text fields,
