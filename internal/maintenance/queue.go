@@ -116,12 +116,15 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 	return Idle
 }
 
-// expiry also scans the queue for jobs that are past their policy's expiry, which no index has. Each step continues the scan
-// for a hundredth of the interval. If it finds any, the next step follows soon and ends them.
+// expiry returns the step that fails expired jobs. It also scans the queue for jobs that are past their policy's expiry, which
+// no index has. Each step continues the scan for a hundredth of the interval. If it finds any, the next step follows soon and
+// ends them.
 func (q Queue) expiry() func(context.Context) time.Duration {
+	scanFor := q.Every / 100
 	var after uuid.UUID
+
 	return func(ctx context.Context) time.Duration {
-		if !q.expire(ctx) {
+		if byPolicy := q.expire(ctx); !byPolicy {
 			return Idle
 		}
 
@@ -130,18 +133,21 @@ func (q Queue) expiry() func(context.Context) time.Duration {
 		q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*batch)
 			after = next
-
-			if err == nil && stale != nil {
-				err = q.Store.MarkExpired(ctx, q.Pool, stale)
-				if err == nil {
-					wait = q.Every / 100
-				}
-			}
-
-			if next == uuid.Nil || time.Since(began) > q.Every/100 {
+			if err != nil {
 				return 0, err
 			}
-			return limit, err
+
+			if stale != nil {
+				if err := q.Store.MarkExpired(ctx, q.Pool, stale); err != nil {
+					return 0, err
+				}
+				wait = scanFor
+			}
+
+			if next == uuid.Nil || time.Since(began) > scanFor {
+				return 0, nil
+			}
+			return limit, nil // makes repeat continue
 		})
 
 		return wait
@@ -169,18 +175,21 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 	var last time.Time
 	return func(ctx context.Context) time.Duration {
 		var overdue bool
-		q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context, _ int) (_ int, err error) {
+		q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context, _ int) (int, error) {
 			began := time.Now()
-			previous := time.Duration(0)
+			var previous time.Duration
 			if !last.IsZero() {
 				previous = began.Sub(last)
 			}
 
+			var err error
 			overdue, err = q.Store.SweepFleet(ctx, q.Pool, previous)
-			if err == nil {
-				last = began
+			if err != nil {
+				return 0, err
 			}
-			return 0, err
+
+			last = began
+			return 0, nil
 		})
 
 		if overdue {
@@ -197,6 +206,7 @@ func (q Queue) compactUsage() func(context.Context) time.Duration {
 	})
 }
 
+// prune returns a step that repeats remove until nothing is left. failure is the log event for an error.
 func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool, int) (int, error)) func(context.Context) time.Duration {
 	return func(ctx context.Context) time.Duration {
 		q.repeat(ctx, failure, func(ctx context.Context, limit int) (int, error) { return remove(ctx, q.Pool, limit) })
@@ -206,7 +216,9 @@ func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool,
 
 // repeat runs a statement until it changes fewer rows than its limit or fails.
 func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx context.Context, limit int) (rows int, err error)) {
-	for limit, more := batch, true; more && ctx.Err() == nil; {
+	limit := batch
+	more := true
+	for more && ctx.Err() == nil {
 		timing.Sleep(ctx, q.OutageDelay())
 		err := q.Call(ctx, func(call context.Context) error {
 			if ctx.Err() != nil || q.OutageDelay() > 0 { // either may have changed while the call was queued
@@ -214,9 +226,13 @@ func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx co
 			}
 
 			rows, err := statement(call, limit)
+			if err != nil {
+				return err
+			}
+
 			more = rows == limit
 			limit = min(2*limit, maxBatch)
-			return err
+			return nil
 		})
 		if err != nil {
 			q.Logger.Warn(failure, "error", store.Describe(err))

@@ -13,8 +13,7 @@ import (
 const redriveRetry = time.Second
 
 // redrive advances each running redrive by one batch.
-func (q Queue) redrive(ctx context.Context) (wait time.Duration) {
-	wait = Idle
+func (q Queue) redrive(ctx context.Context) time.Duration {
 	var running []store.RunningRedrive
 	err := q.Call(ctx, func(ctx context.Context) (err error) {
 		running, err = q.Store.RunningRedrives(ctx, q.Pool)
@@ -22,48 +21,61 @@ func (q Queue) redrive(ctx context.Context) (wait time.Duration) {
 	})
 	if err != nil {
 		q.Logger.Warn("worker.redrive_failed", "error", store.Describe(err))
-		return wait
+		return Idle
 	}
 
-	for _, one := range running {
+	next := Idle
+	for _, redrive := range running {
 		if ctx.Err() != nil {
-			return wait
+			break
 		}
 
-		if one.Wait <= 0 {
-			one.Wait = q.stepRedrive(ctx, one.ID)
+		wait := redrive.Wait
+		if wait <= 0 {
+			wait = q.stepRedrive(ctx, redrive.ID)
 		}
-		wait = min(wait, max(one.Wait, time.Millisecond))
+		next = min(next, max(wait, time.Millisecond))
 	}
-	return wait
+	return next
 }
 
-// stepRedrive requeues one batch, shrinking it to isolate a bad row, and returns the wait before the next.
-func (q Queue) stepRedrive(ctx context.Context, id uuid.UUID) (wait time.Duration) {
+// stepRedrive requeues one batch, and returns the wait before the next.
+func (q Queue) stepRedrive(ctx context.Context, id uuid.UUID) time.Duration {
 	began := time.Now()
+	done, err := q.requeueBatch(ctx, id)
+	if err != nil {
+		q.Logger.Warn("worker.redrive_failed", "redriveId", id, "error", store.Describe(err))
+		return redriveRetry
+	}
+	if !done.Taken {
+		return redriveRetry
+	}
+
+	q.reportRedrive(id, &done)
+	return time.Since(began) // leave the connection free half of the time
+}
+
+// requeueBatch tries smaller and smaller batches until one succeeds. If that isolates a bad row, it stops the redrive.
+func (q Queue) requeueBatch(ctx context.Context, id uuid.UUID) (store.RedriveStep, error) {
 	for limit := batch; ; limit = max(1, limit/4) {
 		var done store.RedriveStep
 		err := q.Call(ctx, func(ctx context.Context) (err error) {
 			done, err = q.Store.StepRedrive(ctx, q.Pool, id, limit)
 			return err
 		})
+		if err == nil {
+			return done, nil
+		}
 
-		switch {
-		case err == nil && !done.Taken:
-			return redriveRetry
-		case err == nil:
-			q.reportRedrive(id, &done)
-			return time.Since(began) // leave the connection free half of the time
-		case limit > 1 && ctx.Err() == nil && (store.TookTooLong(err) || store.IsRowError(err)):
+		smallerMayWork := store.TookTooLong(err) || store.IsRowError(err)
+		if smallerMayWork && limit > 1 && ctx.Err() == nil {
 			continue
-		case store.IsRowError(err) && done.LastTried != uuid.Nil:
-			err = q.failRedrive(ctx, id, done.LastTried, err)
-		}
-		if err != nil {
-			q.Logger.Warn("worker.redrive_failed", "redriveId", id, "error", store.Describe(err))
 		}
 
-		return redriveRetry
+		if store.IsRowError(err) && done.LastTried != uuid.Nil {
+			return store.RedriveStep{}, q.failRedrive(ctx, id, done.LastTried, err)
+		}
+		return store.RedriveStep{}, err
 	}
 }
 
@@ -75,9 +87,9 @@ func (q Queue) reportRedrive(id uuid.UUID, done *store.RedriveStep) {
 }
 
 // failRedrive stops a redrive at a job that the database refuses to requeue.
-func (q Queue) failRedrive(ctx context.Context, id, job uuid.UUID, why error) error {
-	q.Logger.Warn("redrive.stopped", "redriveId", id, "jobId", job, "error", store.Describe(why))
+func (q Queue) failRedrive(ctx context.Context, id, job uuid.UUID, cause error) error {
+	q.Logger.Warn("redrive.stopped", "redriveId", id, "jobId", job, "error", store.Describe(cause))
 	return q.Call(ctx, func(ctx context.Context) error {
-		return q.Store.FailRedrive(ctx, q.Pool, id, job, "job "+job.String()+": "+store.Describe(why))
+		return q.Store.FailRedrive(ctx, q.Pool, id, job, "job "+job.String()+": "+store.Describe(cause))
 	})
 }

@@ -56,7 +56,7 @@ func (r RequestEvents) Start(ctx context.Context) error {
 			return nil
 		}
 
-		r.complain(ctx, err)
+		r.logFailure(ctx, err)
 		timing.Sleep(ctx, timing.Backoff(tries, rand.Float64()))
 	}
 
@@ -73,12 +73,13 @@ func (r RequestEvents) Run(ctx context.Context) {
 	}
 
 	// The other workers remove the option unless this one looks at it regularly.
-	Run(ctx, []Task{{
+	task := Task{
 		Name:  "request events",
 		Every: min(r.Every, store.RequestEventsGrace/6),
 		Step:  step,
 		Wake:  r.Wake,
-	}}, rand.Float64)
+	}
+	Run(ctx, []Task{task}, rand.Float64)
 }
 
 // searchPace limits the share of time that a repeated search takes.
@@ -99,38 +100,59 @@ func (r RequestEvents) Step(ctx context.Context) time.Duration {
 
 // pass begins with a read, so that an idle worker writes nothing. It also returns how long that took.
 func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) {
-	next = Idle
 	began := time.Now()
-	state, err := r.search(ctx)
-	searched = time.Since(began)
-
-	for err == nil && state.Waiting && ctx.Err() == nil {
-		var done store.RequestBatch
-		done, err = r.publish(ctx, state.After)
-		if done.Events > 0 {
-			r.Written()
-		}
-
-		switch {
-		case done.Next != uuid.Nil: // more jobs may finish behind the cursor
-			next = 0
-		case done.Skipped:
-			next = min(next, lockedRetry)
-		}
-
-		state.After = done.Next
-		state.Waiting = done.Next != uuid.Nil
-		if !state.Waiting && done.Events > 0 {
-			timing.Sleep(ctx, requestPause)
-		}
-	}
+	backlog, err := r.search(ctx)
 	if err != nil {
-		r.complain(ctx, err)
-		timing.Sleep(ctx, min(r.Every, time.Second)) // regardless of wakes
+		r.backOff(ctx, err)
 		return Idle, 0
 	}
 
+	searched = time.Since(began)
+	if !backlog.Waiting {
+		return Idle, searched
+	}
+
+	next, err = r.publishAll(ctx, backlog.After)
+	if err != nil {
+		r.backOff(ctx, err)
+		return Idle, 0
+	}
 	return next, searched
+}
+
+// publishAll writes the events of all finished jobs after a cursor, and returns how soon there may be more.
+func (r RequestEvents) publishAll(ctx context.Context, after uuid.UUID) (time.Duration, error) {
+	next := Idle
+	for ctx.Err() == nil {
+		done, err := r.publish(ctx, after)
+		isLast := done.Next == uuid.Nil
+		if done.Events > 0 { // even after an error, because the batch may have committed
+			r.Written()
+			if isLast {
+				timing.Sleep(ctx, requestPause)
+			}
+		}
+		if err != nil {
+			return 0, err
+		}
+
+		if isLast {
+			if done.Skipped {
+				next = min(next, lockedRetry)
+			}
+			break
+		}
+
+		after = done.Next
+		next = 0 // more jobs may finish behind the cursor
+	}
+	return next, nil
+}
+
+// backOff logs a failed pass, and sleeps regardless of wakes.
+func (r RequestEvents) backOff(ctx context.Context, err error) {
+	r.logFailure(ctx, err)
+	timing.Sleep(ctx, min(r.Every, time.Second))
 }
 
 func (r RequestEvents) search(ctx context.Context) (store.RequestBacklog, error) {
@@ -138,10 +160,16 @@ func (r RequestEvents) search(ctx context.Context) (store.RequestBacklog, error)
 	defer cancel()
 
 	state, err := r.Store.RequestEventsState(ctx, r.Pool, requestBatch)
-	if err == nil && !state.Started {
-		err = r.Store.StartRequestEvents(ctx, r.Pool)
+	if err != nil {
+		return store.RequestBacklog{}, err
 	}
-	return state, err
+
+	if !state.Started {
+		if err := r.Store.StartRequestEvents(ctx, r.Pool); err != nil {
+			return store.RequestBacklog{}, err
+		}
+	}
+	return state, nil
 }
 
 func (r RequestEvents) publish(ctx context.Context, after uuid.UUID) (store.RequestBatch, error) {
@@ -150,7 +178,7 @@ func (r RequestEvents) publish(ctx context.Context, after uuid.UUID) (store.Requ
 	return r.Store.PublishRequestEvents(ctx, r.Pool, after, requestBatch, r.Outbox)
 }
 
-func (r RequestEvents) complain(ctx context.Context, err error) {
+func (r RequestEvents) logFailure(ctx context.Context, err error) {
 	if ctx.Err() == nil {
 		r.Logger.Warn("worker.request_events_failed", "error", store.Describe(err))
 	}

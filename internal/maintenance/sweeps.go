@@ -14,7 +14,8 @@ const sweepRetry = time.Second
 func (q Queue) sweep(ctx context.Context) time.Duration {
 	var groups []store.GroupKey
 	var purges []string
-	q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (_ int, err error) {
+	q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
+		var err error
 		groups, purges, err = q.Store.Sweeps(ctx, q.Pool)
 		return 0, err
 	})
@@ -31,7 +32,9 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
 			more = more || done.More
-			failed = failed || err != nil
+			if err != nil {
+				failed = true
+			}
 			return 0, err
 		})
 	}
@@ -44,7 +47,8 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 		})
 	}
 
-	if !more && (failed || len(groups) < store.MaxSweepingGroups) {
+	moreGroups := !failed && len(groups) >= store.MaxSweepingGroups
+	if !more && !moreGroups {
 		return sweepRetry
 	}
 

@@ -2,6 +2,7 @@ package maintenance
 
 import (
 	"context"
+	"math"
 	"runtime/pprof"
 	"sync"
 	"time"
@@ -22,22 +23,24 @@ type Task struct {
 }
 
 // Idle is returned by a step that has nothing to do before its next interval.
-const Idle = time.Duration(1<<63 - 1)
+const Idle = time.Duration(math.MaxInt64)
 
 // Run runs each task immediately and then at its interval, with jitter. It returns when ctx has ended and no step is running.
 func Run(ctx context.Context, tasks []Task, random func() float64) {
-	var running sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, task := range tasks {
-		running.Go(func() {
+		wg.Go(func() {
 			pprof.Do(ctx, pprof.Labels("task", task.Name), func(ctx context.Context) { task.loop(ctx, random) })
 		})
 	}
-	running.Wait()
+	wg.Wait()
 }
 
 func (t Task) loop(ctx context.Context, random func() float64) {
 	for ctx.Err() == nil {
-		wait := min(t.Step(ctx), timing.Jitter(t.Every, random()))
+		next := t.Step(ctx)
+		wait := min(next, timing.Jitter(t.Every, random()))
+
 		select {
 		case <-ctx.Done():
 		case <-t.Wake:

@@ -28,81 +28,107 @@ func Open(keys *keyring.Ring, e *store.TenantEndpoint) ([]string, error) {
 		return nil, err
 	}
 
-	if e.PreviousUntil.After(e.ReadAt) {
-		if previous, _, err := keys.Open(e.PreviousSecret, secretContext(e)); err == nil {
-			return []string{string(current), string(previous)}, nil
-		}
+	if !e.PreviousUntil.After(e.ReadAt) {
+		return []string{string(current)}, nil
 	}
 
-	return []string{string(current)}, nil
+	previous, _, err := keys.Open(e.PreviousSecret, secretContext(e))
+	if err != nil {
+		return []string{string(current)}, nil
+	}
+	return []string{string(current), string(previous)}, nil
 }
 
 // reencrypt encrypts the secrets in e with the newest key, and reports whether any of them changed.
-func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) (changed bool) {
-	for _, sealed := range []*[]byte{&e.Secret, &e.PreviousSecret} {
-		if secret, stale, err := keys.Open(*sealed, secretContext(e)); err == nil && stale {
-			*sealed = keys.Seal(secret, secretContext(e))
-			changed = true
-		}
+func reencrypt(keys *keyring.Ring, e *store.TenantEndpoint) bool {
+	currentChanged := reseal(keys, &e.Secret, secretContext(e))
+	previousChanged := reseal(keys, &e.PreviousSecret, secretContext(e))
+	return currentChanged || previousChanged
+}
+
+// reseal replaces a secret that an older key has encrypted, and reports whether it did. It leaves an unreadable one alone.
+func reseal(keys *keyring.Ring, sealed *[]byte, boundTo string) bool {
+	secret, stale, err := keys.Open(*sealed, boundTo)
+	if err != nil {
+		return false
 	}
-	return changed
+
+	if stale {
+		*sealed = keys.Seal(secret, boundTo)
+	}
+	return stale
 }
 
 // ReencryptTask scans all endpoints and logs each completed pass. It repeats, because other processes may still encrypt
 // with an older key.
 func ReencryptTask(db maintenance.Database, keys *keyring.Ring) maintenance.Task {
-	var last store.TenantEndpoint
-	var changed, unreadable int
-	batch := func(ctx context.Context) error {
-		page, err := db.Store.AllTenantEndpoints(ctx, db.Pool, last.Tenant, last.Name, pageSize)
-		if err != nil {
-			return err
-		}
+	r := &reencryption{db: db, keys: keys}
+	return maintenance.Task{Name: "re-encryption", Every: 5 * time.Minute, Step: r.step}
+}
 
-		for _, e := range page {
-			if _, err := Open(keys, &e); err != nil {
-				unreadable++
-			} else if reencrypt(keys, &e) {
-				if err := reencryptStored(ctx, db, keys, e.Tenant, e.ID); err != nil {
-					return err
-				}
-				changed++
-			}
-			last = e
-		}
+// reencryption is the state of ReencryptTask.
+type reencryption struct {
+	db   maintenance.Database
+	keys *keyring.Ring
 
-		if len(page) < pageSize {
-			db.Logger.Info("webhook.secrets_reencrypted", "endpoints", changed, "unreadable", unreadable)
-			last = store.TenantEndpoint{}
-			changed = 0
-			unreadable = 0
-		}
-		return nil
+	// The progress of the current pass.
+	last       store.TenantEndpoint
+	changed    int
+	unreadable int
+}
+
+func (r *reencryption) step(ctx context.Context) time.Duration {
+	const retryAfter = 10 * time.Second
+
+	if err := r.db.Call(ctx, r.nextPage); err != nil && ctx.Err() == nil {
+		r.db.Logger.Warn("webhook.reencrypt_failed", "error", store.Describe(err))
+		return retryAfter
 	}
 
-	return maintenance.Task{
-		Name:  "re-encryption",
-		Every: 5 * time.Minute,
-		Step: func(ctx context.Context) time.Duration {
-			switch err := db.Call(ctx, batch); {
-			case err != nil && ctx.Err() == nil:
-				db.Logger.Warn("webhook.reencrypt_failed", "error", store.Describe(err))
-				return 10 * time.Second
-			case last.ID != "":
-				return 0
-			}
-			return maintenance.Idle
-		},
+	if r.last.ID != "" { // the pass has more pages
+		return 0
 	}
+	return maintenance.Idle
+}
+
+func (r *reencryption) nextPage(ctx context.Context) error {
+	page, err := r.db.Store.AllTenantEndpoints(ctx, r.db.Pool, r.last.Tenant, r.last.Name, pageSize)
+	if err != nil {
+		return err
+	}
+
+	for _, e := range page {
+		if _, err := Open(r.keys, &e); err != nil {
+			r.unreadable++
+		} else if reencrypt(r.keys, &e) {
+			if err := reencryptStored(ctx, r.db, r.keys, e.Tenant, e.ID); err != nil {
+				return err
+			}
+			r.changed++
+		}
+		r.last = e
+	}
+
+	if len(page) < pageSize {
+		r.db.Logger.Info("webhook.secrets_reencrypted", "endpoints", r.changed, "unreadable", r.unreadable)
+		r.last = store.TenantEndpoint{}
+		r.changed = 0
+		r.unreadable = 0
+	}
+	return nil
 }
 
 // reencryptStored locks the row and reads it again, so that it cannot undo a concurrent rotation.
 func reencryptStored(ctx context.Context, db maintenance.Database, keys *keyring.Ring, tenant, id string) error {
 	return store.InTx(ctx, db.Pool, func(q store.Querier) error {
 		e, err := db.Store.TenantEndpoint(ctx, q, tenant, id, true)
-		if e == nil || !reencrypt(keys, e) {
+		if err != nil {
 			return err
 		}
+		if e == nil || !reencrypt(keys, e) {
+			return nil
+		}
+
 		return db.Store.SaveTenantEndpoint(ctx, q, e)
 	})
 }
@@ -110,17 +136,20 @@ func reencryptStored(ctx context.Context, db maintenance.Database, keys *keyring
 // RetryTask makes the deliveries that wait for a key due once, at startup, because this worker may have that key. After an
 // error, they are retried when their backoff ends.
 func RetryTask(db maintenance.Database) maintenance.Task {
-	done := false
-	return maintenance.Task{
-		Name:  "unreadable secrets",
-		Every: time.Hour,
-		Step: func(ctx context.Context) time.Duration {
-			if !done {
-				done = db.Call(ctx, func(ctx context.Context) error {
-					return store.InTx(ctx, db.Pool, func(q store.Querier) error { return db.Store.RetryUnreadable(ctx, q, "") })
-				}) == nil
-			}
-			return maintenance.Idle
-		},
+	retry := func(ctx context.Context) error {
+		return store.InTx(ctx, db.Pool, func(q store.Querier) error {
+			return db.Store.RetryUnreadable(ctx, q, "")
+		})
 	}
+
+	done := false
+	step := func(ctx context.Context) time.Duration {
+		if !done {
+			err := db.Call(ctx, retry)
+			done = err == nil
+		}
+		return maintenance.Idle
+	}
+
+	return maintenance.Task{Name: "unreadable secrets", Every: time.Hour, Step: step}
 }

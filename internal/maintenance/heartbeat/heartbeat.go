@@ -54,10 +54,10 @@ type Entry struct {
 	written  bool // at least once
 }
 
-// callTimeout limits each write, and farewell limits the write at shutdown.
+// callTimeout limits each write, and shutdownTimeout limits the write at shutdown.
 const (
-	callTimeout = 5 * time.Second
-	farewell    = time.Second
+	callTimeout     = 5 * time.Second
+	shutdownTimeout = time.Second
 )
 
 // New returns an Entry. Call Run to write it.
@@ -82,9 +82,9 @@ func (e *Entry) Drain() {
 	e.Changed()
 }
 
-// Hold takes the liveness lock on conn. Call over when the connection closes. If the lock is unavailable, the row is
+// Hold takes the liveness lock on conn. Call release when the connection closes. If the lock is unavailable, the row is
 // written periodically instead.
-func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (over func()) {
+func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (release func()) {
 	if err := store.HoldLock(ctx, conn, e.lockKey); err != nil {
 		return func() {}
 	}
@@ -111,32 +111,39 @@ func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) error {
 func (e *Entry) Run(ctx context.Context) {
 	defer e.remove(ctx)
 
-	var last store.WorkerRow
-	var at time.Time
-	var lastClaimed int64
-	for failures := 0; ctx.Err() == nil; {
+	var (
+		lastRow     store.WorkerRow
+		lastClaimed int64
+		writtenAt   time.Time
+		failures    int
+	)
+	for ctx.Err() == nil {
 		row := e.row()
 		claimed := e.cfg.Claimed()
-		wait := time.Duration(0)
-		beats := row.Beats || claimed != lastClaimed // a pulse disappears with its process, but the row remains
-		if !e.written || !same(&row, &last) || (beats && time.Since(at) >= store.HeartbeatInterval) {
+
+		// A busy worker also writes its row, because that remains after the process and its locks are gone.
+		needsBeats := row.Beats || claimed != lastClaimed
+		beatDue := needsBeats && time.Since(writtenAt) >= store.HeartbeatInterval
+
+		if !e.written || !same(&row, &lastRow) || beatDue {
 			if err := e.write(ctx, &row); err != nil {
 				failures++
-				wait = timing.Backoff(failures, rand.Float64())
-				e.complain(ctx, err, failures)
-			} else {
-				last = row
-				lastClaimed = claimed
-				at = time.Now()
-				failures = 0
-				e.written = true
+				e.logFailure(ctx, err, failures)
+				e.await(ctx, timing.Backoff(failures, rand.Float64()))
+				continue
 			}
+
+			lastRow = row
+			lastClaimed = claimed
+			writtenAt = time.Now()
+			failures = 0
+			e.written = true
 		}
 
+		var wait time.Duration
 		if failures == 0 {
 			wait = store.HeartbeatInterval
 		}
-
 		e.await(ctx, wait)
 	}
 }
@@ -150,7 +157,7 @@ func (e *Entry) await(ctx context.Context, d time.Duration) {
 	}
 }
 
-func (e *Entry) complain(ctx context.Context, err error, failures int) {
+func (e *Entry) logFailure(ctx context.Context, err error, failures int) {
 	if failures == 1 && ctx.Err() == nil {
 		e.cfg.Logger.Warn("worker.unlisted", "error", store.Describe(err))
 	}
@@ -190,7 +197,7 @@ func (e *Entry) remove(ctx context.Context) {
 	if !e.written {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 	defer cancel()
 	_ = e.cfg.Store.RemoveWorker(ctx, e.cfg.Pool, e.id)
 }
@@ -209,25 +216,26 @@ type Process struct {
 // Run writes the row until ctx ends, and then removes it.
 func (p Process) Run(ctx context.Context) {
 	p.Row.ID = uuid.New()
+
 	written := false
-	for failures := 0; ctx.Err() == nil; {
-		wait := store.ProcessInterval
-		if err := p.write(ctx); err == nil {
-			written = true
-			failures = 0
-		} else {
+	failures := 0
+	for ctx.Err() == nil {
+		if err := p.write(ctx); err != nil {
 			failures++
 			if failures == 1 && ctx.Err() == nil {
 				p.Logger.Warn("process.unregistered", "error", store.Describe(err))
 			}
-			wait = timing.Backoff(failures, rand.Float64())
+			timing.Sleep(ctx, timing.Backoff(failures, rand.Float64()))
+			continue
 		}
 
-		timing.Sleep(ctx, wait)
+		written = true
+		failures = 0
+		timing.Sleep(ctx, store.ProcessInterval)
 	}
 
 	if written {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), farewell)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
 		_ = p.Store.RemoveProcess(ctx, p.Pool, p.Row.ID) // otherwise the row expires
 	}
@@ -237,7 +245,9 @@ func (p Process) Run(ctx context.Context) {
 func (p *Process) write(ctx context.Context) error {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(farewell/2, cancel) })()
+
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(shutdownTimeout/2, cancel) })
+	defer stop()
 
 	write := func(ctx context.Context) error { return p.Store.WriteProcess(ctx, p.Pool, &p.Row) }
 	if p.Call == nil {

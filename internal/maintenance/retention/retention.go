@@ -35,13 +35,14 @@ type Policy struct {
 }
 
 // Tasks returns one task for each table with a retention period, and one for unused contents.
-func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
+func (p Policy) Tasks(db maintenance.Database) []maintenance.Task {
 	jobs := &scan{db: db, table: "jobs", keep: p.Jobs, prune: db.Store.PruneJobs}
 	if p.Archive != nil {
-		jobs.db.Call, jobs.prune = p.ArchiveCall, p.archive(db.Store)
+		jobs.db.Call = p.ArchiveCall
+		jobs.prune = p.archive(db.Store)
 	}
 
-	for _, s := range []*scan{
+	scans := []*scan{
 		jobs,
 		{db: db, table: "reservations", keep: p.Reservations, prune: db.Store.PruneReservations},
 		{db: db, table: "category usage", keep: time.Minute, prune: db.Store.PruneUsage},
@@ -53,20 +54,23 @@ func (p Policy) Tasks(db maintenance.Database) (tasks []maintenance.Task) {
 		{db: db, table: "own events", keep: p.Events, prune: byTime(db.Store.PruneOwnEvents)},
 		{db: db, table: "parked events", keep: p.ParkedEvents, prune: db.Store.PruneParked},
 		{db: db, table: "audit entries", keep: p.Audit, prune: db.Store.PruneAudit},
-	} {
+	}
+
+	var tasks []maintenance.Task
+	for _, s := range scans {
 		if s.keep > 0 {
-			tasks = append(tasks, maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step})
+			tasks = append(tasks, s.task())
 		}
 	}
 
 	contents := &scan{db: db, table: "contents", prune: db.Store.PruneContents}
-	return append(tasks, maintenance.Task{Name: "retention of contents", Every: every, Step: contents.step})
+	return append(tasks, contents.task())
 }
 
 // Deliveries returns the task that deletes tenants' finished webhook deliveries.
 func Deliveries(db maintenance.Database, keep time.Duration) maintenance.Task {
 	s := &scan{db: db, table: "webhook deliveries", keep: keep, prune: byTime(db.Store.PruneDeliveries)}
-	return maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step}
+	return s.task()
 }
 
 // pruneFunc reads up to limit rows after an id and deletes those older than keep.
@@ -86,15 +90,17 @@ type timedPruneFunc func(ctx context.Context, pool *pgxpool.Pool, from time.Time
 // byTime keeps the cursor of a table whose ids are not ordered by time. It restarts whenever the scan does.
 func byTime(prune timedPruneFunc) pruneFunc {
 	var from time.Time
-	return func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (done store.Pruned, err error) {
+	return func(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int) (store.Pruned, error) {
 		if after == uuid.Nil {
 			from = time.Time{}
 		}
 
-		done.Deleted, from, err = prune(ctx, pool, from, keep, limit)
-		done.Read = done.Deleted
-		done.Last = uuid.Max
-		return done, err
+		deleted, next, err := prune(ctx, pool, from, keep, limit)
+		from = next
+		if err != nil {
+			return store.Pruned{}, err
+		}
+		return store.Pruned{Read: deleted, Deleted: deleted, Last: uuid.Max}, nil
 	}
 }
 
@@ -109,6 +115,13 @@ type scan struct {
 	cursor  uuid.UUID
 	denied  bool // the role may not delete; logged once per rescan instead of every minute
 }
+
+func (s *scan) task() maintenance.Task {
+	return maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step}
+}
+
+// insufficientPrivilege is the SQLSTATE of a statement that the role may not run.
+const insufficientPrivilege = "42501"
 
 func (s *scan) step(ctx context.Context) time.Duration {
 	if now := time.Now(); now.Sub(s.started) > rescanEvery {
@@ -136,7 +149,7 @@ func (s *scan) step(ctx context.Context) time.Duration {
 		})
 		if err != nil {
 			s.db.Logger.Warn("housekeeping.prune_failed", "table", s.table, "error", store.Describe(err))
-			s.denied = store.Code(err) == "42501"
+			s.denied = store.Code(err) == insufficientPrivilege
 			return maintenance.Idle
 		}
 

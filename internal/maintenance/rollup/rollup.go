@@ -41,10 +41,10 @@ type Writer struct {
 // interval divides a minute, and is short enough for charts to show the current minute.
 const interval = 10 * time.Second
 
-// callTimeout limits each write, and farewell limits the write at shutdown.
+// callTimeout limits each write, and shutdownTimeout limits the write at shutdown.
 const (
-	callTimeout = 5 * time.Second
-	farewell    = time.Second
+	callTimeout     = 5 * time.Second
+	shutdownTimeout = time.Second
 )
 
 // New returns a Writer. It writes near the end of each interval, because rows are timestamped when written.
@@ -59,11 +59,13 @@ func (w *Writer) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			break
 		}
-		w.complain(w.write(ctx))
+
+		err := w.write(ctx)
+		w.complain(err)
 	}
 
 	if w.take() {
-		_ = w.send(ctx, farewell) // on failure, these counts are lost
+		_ = w.send(ctx, shutdownTimeout) // on failure, these counts are lost
 	}
 }
 
@@ -107,11 +109,11 @@ func (w *Writer) send(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	defer cancel()
 
-	err := w.cfg.Store.AddOutcomes(ctx, w.cfg.Pool, w.cfg.Worker, w.kept)
-	if err == nil {
-		w.kept = w.kept[:0]
+	if err := w.cfg.Store.AddOutcomes(ctx, w.cfg.Pool, w.cfg.Worker, w.kept); err != nil {
+		return err
 	}
-	return err
+	w.kept = w.kept[:0]
+	return nil
 }
 
 // complain logs only the first of consecutive failures.
