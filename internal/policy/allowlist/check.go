@@ -22,7 +22,8 @@ const ChannelField = "AllowedRecipientsByChannel"
 
 // Variable returns the environment variable of a channel's list.
 func Variable(channel string) string {
-	return "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(channel)) + "_" + Key.Name
+	name := strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(channel))
+	return "PROVIDER_" + name + "_" + Key.Name
 }
 
 // Check implements presend.Check. It must follow the fallback's check, so that only a fallback that is needed can fail.
@@ -71,27 +72,30 @@ func (c Check) Refuses(job *store.Claimed) bool {
 
 // Refusal returns why a message must not be sent, or "". It never quotes an address.
 func (c Check) Refusal(channel, recipient string, payload []byte) string {
-	for _, key := range slices.AppendSeq([]string{""}, store.Covering(channel)) {
+	keys := slices.AppendSeq([]string{""}, store.Covering(channel)) // the general list comes first
+	for _, key := range keys {
 		if c.Lists[key] == nil {
 			continue
 		}
 
-		m := matcher{c, c.Lists[key], channel}
 		name := "the allowed recipients"
 		if key != "" {
 			name += " of " + key
 		}
 
-		switch {
-		case !m.allows(recipient):
+		m := matcher{Check: c, list: c.Lists[key], channel: channel}
+		if !m.allows(recipient) {
 			return "the recipient is not among " + name
-		case len(payload) == 0:
-		case !strictjson.Valid(payload):
+		}
+
+		if len(payload) == 0 {
+			continue
+		}
+		if !strictjson.Valid(payload) {
 			return "the payload is not JSON, so it cannot be checked against " + name
-		default:
-			if member := m.refusedMember(payload, true); member != "" {
-				return "an address in the payload's " + member + " is not among " + name
-			}
+		}
+		if member := m.refusedMember(payload, true); member != "" {
+			return "an address in the payload's " + member + " is not among " + name
 		}
 	}
 
@@ -132,12 +136,17 @@ func (m matcher) allows(text string) bool {
 		return m.list.allows(mailbox, true)
 	}
 
-	number := m.number(text)
-	if number != "" && (m.list.hasPrefix(excluded, number) || m.list.hasPrefix(excluded, m.WithoutTrunk(number))) {
-		return false
+	if number := m.number(text); number != "" {
+		if m.list.hasPrefix(excluded, number) || m.list.hasPrefix(excluded, m.WithoutTrunk(number)) {
+			return false
+		}
+		if m.list.allows(number, false) {
+			return true
+		}
 	}
 
-	return (number != "" && m.list.allows(number, false)) || (!strings.HasPrefix(text, "+") && m.list.allows(text, false))
+	// Text without a plus sign may also be an ID.
+	return !strings.HasPrefix(text, "+") && m.list.allows(text, false)
 }
 
 // number returns text in E.164, or "". It never guesses a country: a Chinese national number starts with 1.
@@ -162,29 +171,42 @@ func (m matcher) number(text string) string {
 // members of other standard channels do not count.
 func (m matcher) refusedMember(object []byte, top bool) string {
 	for name, value := range strictjson.Members(object) {
-		ok := true
-		switch name = strings.ToLower(name); name {
-		case "to", "cc", "bcc", "resent-to", "resent-cc", "resent-bcc", "x-mc-bccaddress":
-			ok = m.allowsAll(value, name != "to" && m.on("EMAIL"), 0)
-		case "x-smtpapi", "x-msys-api": // SendGrid and SparkPost take recipients from the JSON in these headers
-			if value[0] == '"' {
-				value = []byte(strings.TrimSpace(string(strictjson.Unquote(value))))
-			}
-			ok = json.Valid(value) && m.allowsAll(value, false, 0)
-		case "headers":
-			ok = !top || m.refusedMember(value, false) == ""
-		case "subscription":
-			var s struct{ Endpoint string }
-			_ = json.Unmarshal(value, &s) // as the provider reads it; any other form is the application's own data
-			ok = s.Endpoint == "" || m.on("EMAIL") || m.on("SMS") || m.allows(s.Endpoint)
-		}
-
-		if !ok {
+		name = strings.ToLower(name)
+		if !m.allowsMember(name, value, top) {
 			return name
 		}
 	}
-
 	return ""
+}
+
+// allowsMember checks one member, whose name is in lower case. top is false inside the headers.
+func (m matcher) allowsMember(name string, value []byte, top bool) bool {
+	switch name {
+	case "to", "cc", "bcc", "resent-to", "resent-cc", "resent-bcc", "x-mc-bccaddress":
+		strict := name != "to" && m.on("EMAIL")
+		return m.allowsAll(value, strict, 0)
+
+	case "x-smtpapi", "x-msys-api": // SendGrid and SparkPost take recipients from the JSON in these headers
+		if value[0] == '"' {
+			text := string(strictjson.Unquote(value))
+			value = []byte(strings.TrimSpace(text))
+		}
+		return json.Valid(value) && m.allowsAll(value, false, 0)
+
+	case "headers":
+		return !top || m.refusedMember(value, false) == ""
+
+	case "subscription":
+		var subscription struct{ Endpoint string }
+		_ = json.Unmarshal(value, &subscription) // as the provider reads it; any other form is the application's own data
+		if subscription.Endpoint == "" || m.on("EMAIL") || m.on("SMS") {
+			return true
+		}
+		return m.allows(subscription.Endpoint)
+
+	default:
+		return true
+	}
 }
 
 const maxDepth = 8
@@ -194,16 +216,25 @@ func (m matcher) allowsAll(value []byte, strict bool, depth int) bool {
 	if value[0] == '"' {
 		return m.allowsText(string(strictjson.Unquote(value)), strict)
 	}
+	if depth >= maxDepth {
+		return false
+	}
 
-	ok := depth < maxDepth
 	for _, element := range strictjson.Elements(value) {
-		ok = ok && m.allowsAll(element, strict, depth+1)
+		if !m.allowsAll(element, strict, depth+1) {
+			return false
+		}
 	}
 
 	for name, member := range strictjson.Members(value) {
-		ok = ok && (name == "name" || (m.allowsText(name, false) && m.allowsAll(member, false, depth+1)))
+		if name == "name" {
+			continue // a display name
+		}
+		if !m.allowsText(name, false) || !m.allowsAll(member, false, depth+1) {
+			return false
+		}
 	}
-	return ok
+	return true
 }
 
 func (m matcher) allowsText(text string, strict bool) bool {
@@ -226,7 +257,8 @@ func (m matcher) allowsText(text string, strict bool) bool {
 func (m matcher) allowsNumbers(list string) bool {
 	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || r == ';' }) {
 		item = strings.TrimSpace(item)
-		if (likeNumber.MatchString(item) || m.number(item) != "") && !m.allows(item) {
+		isNumber := likeNumber.MatchString(item) || m.number(item) != ""
+		if isNumber && !m.allows(item) {
 			return false
 		}
 	}

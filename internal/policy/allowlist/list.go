@@ -66,50 +66,110 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 	return list, nil
 }
 
-// parseEntry returns nil for an invalid entry.
+// parseEntry returns the rules that an entry stands for, or nil if it is invalid.
 func parseEntry(entry string, mailbox Mailbox) []rule {
-	switch m := numberEntry.FindStringSubmatch(separators.Replace(entry)); {
-	case entry == "" || len(entry) > maxEntryBytes || (entry[0] == '-' && strings.ContainsAny(entry, "+@")): // meant as an exclusion
+	if entry == "" || len(entry) > maxEntryBytes {
 		return nil
-	case m == nil:
-	case m[1] != "":
-		return []rule{{excluded, m[2]}}
-	case m[3] != "" || len(m[2]) <= 1+maxPrefixDigits:
-		return []rule{{prefix, m[2]}}
+	}
+	if entry[0] == '-' && strings.ContainsAny(entry, "+@") {
+		return nil // meant as an exclusion
+	}
+
+	if rules := parseNumber(entry); rules != nil {
+		return rules
+	}
+	if rules := parseDomain(entry, mailbox); rules != nil {
+		return rules
+	}
+
+	// Only numbers can be excluded, but a Matrix room such as !abc:example.org starts in the same way.
+	isExclusion := entry[0] == '!' && !strings.Contains(entry, ":")
+	if isExclusion || strings.Contains(entry, "*") {
+		return nil
+	}
+
+	if address := mailbox(entry); address != "" {
+		return []rule{{kind: exact, value: address}}
+	}
+	if !isID(entry) {
+		return nil
+	}
+	return []rule{{kind: exact, value: entry}}
+}
+
+// parseNumber parses entries such as +442079460123, +44 and !+449. It returns nil for any other.
+func parseNumber(entry string) []rule {
+	match := numberEntry.FindStringSubmatch(separators.Replace(entry))
+	if match == nil {
+		return nil
+	}
+
+	negated := match[1] != ""
+	number := match[2]
+	hasWildcard := match[3] != ""
+
+	switch {
+	case negated:
+		return []rule{{kind: excluded, value: number}}
+	case hasWildcard || len(number) <= len("+")+maxPrefixDigits:
+		return []rule{{kind: prefix, value: number}}
 	default:
-		return []rule{{exact, m[2]}}
+		return []rule{{kind: exact, value: number}}
 	}
+}
 
-	_, host, _ := strings.Cut(mailbox("a@"+strings.TrimPrefix(strings.TrimPrefix(entry, "*@"), "@")), "@")
-	switch isURL := strings.Contains(entry, "://"); {
-	case strings.Contains(host, ".") && strings.Contains(entry, "@"):
-		return []rule{{domain, host}}
-	case strings.Contains(host, "."), host != "" && entry[0] == '@': // ann.lee and @alerts can also be IDs
-		return []rule{{domain, host}, {exact, entry}}
-	case strings.Contains(entry, "*"), entry[0] == '!' && !strings.Contains(entry, ":"): // a Matrix room has both
-		return nil
-	case mailbox(entry) != "":
-		return []rule{{exact, mailbox(entry)}}
-	case strings.ContainsFunc(entry, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }),
-		!isURL && (strings.ContainsAny(entry, `,;"<>`) || strings.ContainsAny(entry[1:], "@!") || entry[0] == '+'):
+// parseDomain parses entries such as @shop.example, *@shop.example and shop.example. It returns nil for any other.
+func parseDomain(entry string, mailbox Mailbox) []rule {
+	name := strings.TrimPrefix(entry, "*@")
+	name = strings.TrimPrefix(name, "@")
+
+	// An address at the domain gives its canonical form.
+	_, host, _ := strings.Cut(mailbox("a@"+name), "@")
+	if host == "" {
 		return nil
 	}
 
-	return []rule{{exact, entry}}
+	hasDot := strings.Contains(host, ".")
+	switch {
+	case hasDot && strings.Contains(entry, "@"):
+		return []rule{{kind: domain, value: host}}
+	case hasDot || entry[0] == '@': // ann.lee and @alerts can also be IDs
+		return []rule{{kind: domain, value: host}, {kind: exact, value: entry}}
+	default:
+		return nil
+	}
+}
+
+// isID reports whether entry can be an ID, a token or a URL, rather than a mistyped address, number or list.
+func isID(entry string) bool {
+	if strings.ContainsFunc(entry, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }) {
+		return false
+	}
+	if strings.Contains(entry, "://") {
+		return true
+	}
+	return entry[0] != '+' && !strings.ContainsAny(entry, `,;"<>`) && !strings.ContainsAny(entry[1:], "@!")
 }
 
 // allows reports whether the list matches a recipient that is in its canonical form. It ignores exclusions.
 func (l List) allows(recipient string, isMailbox bool) bool {
-	found := l[rule{exact, recipient}]
-	if local, host, _ := strings.Cut(recipient, "@"); isMailbox {
-		return found || (l[rule{domain, host}] && !strings.ContainsAny(local, "%!")) // some servers relay these to another domain
+	if l[rule{kind: exact, value: recipient}] {
+		return true
 	}
-	return found || (e164.MatchString(recipient) && l.hasPrefix(prefix, recipient))
+	if !isMailbox {
+		return e164.MatchString(recipient) && l.hasPrefix(prefix, recipient)
+	}
+
+	local, host, _ := strings.Cut(recipient, "@")
+	if strings.ContainsAny(local, "%!") {
+		return false // some servers relay these to another domain
+	}
+	return l[rule{kind: domain, value: host}]
 }
 
 func (l List) hasPrefix(kind, number string) bool {
 	for i := range len(number) {
-		if l[rule{kind, number[:i+1]}] {
+		if l[rule{kind: kind, value: number[:i+1]}] {
 			return true
 		}
 	}

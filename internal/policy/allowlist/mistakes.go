@@ -24,7 +24,8 @@ const (
 
 // KindsOf returns what a channel takes if its provider is unknown. A gateway may accept its own IDs on any channel.
 func KindsOf(channel string) Kinds {
-	switch channel = strings.ToUpper(channel); {
+	channel = strings.ToUpper(channel)
+	switch {
 	case store.Covers("EMAIL", channel):
 		return Addresses | IDs
 	case store.Covers("SMS", channel):
@@ -61,36 +62,23 @@ var (
 //
 // Such an entry is not an error and is not corrected, because it may be an ID, and a guess would widen the list.
 func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds) (all []string) {
-	r := review{Check: c, general: key == ""}
-	for channel, kinds := range channels {
-		if covers(key, channel) {
-			r.taken |= kinds
-			if kinds == anyKind || kinds == IDs {
-				r.hasIDChannel = true
-			} else {
-				r.expected |= kinds &^ IDs
-			}
-		}
+	r := c.newReview(key, entries, channels)
+
+	mistakes := make([]string, len(entries))
+	counts := make(map[string]int)
+	for i, entry := range entries {
+		mistakes[i] = r.mistake(strings.TrimSpace(entry))
+		counts[mistakes[i]]++
 	}
 
-	for _, entry := range entries {
-		entry = strings.TrimSpace(entry)
-		r.listed |= r.kindsOf(entry)
-		r.hasShortIDs = r.hasShortIDs || (shortNumber.MatchString(entry) && !callingCode.MatchString(entry))
-	}
-
-	var mistakes []string
-	for _, entry := range entries {
-		mistakes = append(mistakes, r.mistake(strings.TrimSpace(entry)))
-	}
-
+	// Describe each mistake once, at its first entry.
 	for i, mistake := range mistakes {
 		if mistake == "" || slices.Index(mistakes, mistake) < i {
 			continue
 		}
 
 		text := fmt.Sprintf("entry %d %s", i+1, mistake)
-		if others := len(slices.DeleteFunc(slices.Clone(mistakes), func(m string) bool { return m != mistake })) - 1; others > 0 {
+		if others := counts[mistake] - 1; others > 0 {
 			text += fmt.Sprintf(" (and %d more like it)", others)
 		}
 		all = append(all, text)
@@ -108,6 +96,31 @@ type review struct {
 	listed       Kinds
 	hasIDChannel bool
 	hasShortIDs  bool // such as 42, so that 44 is probably an ID too
+}
+
+func (c Check) newReview(key string, entries []string, channels map[string]Kinds) review {
+	r := review{Check: c, general: key == ""}
+	for channel, kinds := range channels {
+		if !covers(key, channel) {
+			continue
+		}
+
+		r.taken |= kinds
+		if kinds == anyKind || kinds == IDs {
+			r.hasIDChannel = true
+		} else {
+			r.expected |= kinds &^ IDs
+		}
+	}
+
+	for _, entry := range entries {
+		entry = strings.TrimSpace(entry)
+		r.listed |= r.kindsOf(entry)
+		if shortNumber.MatchString(entry) && !callingCode.MatchString(entry) {
+			r.hasShortIDs = true
+		}
+	}
+	return r
 }
 
 // kindsOf returns the kinds of recipients that an entry can match.
@@ -161,6 +174,8 @@ func (r review) meansNumber(id string) bool {
 		return hasNoLetter || countryName.MatchString(id)
 	case likeCountry.MatchString(id), callingCode.MatchString(id) && !r.hasShortIDs:
 		return true
+	case r.listed&Numbers != 0: // the list shows that its author knows how to write a number
+		return false
 	}
-	return r.listed&Numbers == 0 && (international.MatchString(id) || (hasNoLetter && !r.hasIDChannel))
+	return international.MatchString(id) || (hasNoLetter && !r.hasIDChannel)
 }

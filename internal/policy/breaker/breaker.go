@@ -90,10 +90,12 @@ func (b *Breaker) Version() int { return b.version }
 func (b *Breaker) statesOf(t Traits) iter.Seq[*scopeState] {
 	return func(yield func(*scopeState) bool) {
 		for kind := store.ScopeRecipient; kind <= store.ScopeProvider && len(b.scopes) > 0; kind++ {
-			if scope, ok := t.scope(kind); ok {
-				if s := b.scopes[scope]; s != nil && !yield(s) {
-					return
-				}
+			scope, ok := t.scope(kind)
+			if !ok {
+				continue
+			}
+			if s := b.scopes[scope]; s != nil && !yield(s) {
+				return
 			}
 		}
 	}
@@ -109,7 +111,7 @@ func (b *Breaker) suspects(c *Call, stated store.ScopeKind) (states []*scopeStat
 	case stated == store.ScopeDestination && c.Destination == "":
 		from = store.ScopeRecipient
 	case stated == store.ScopeDestination, stated == store.ScopeProvider:
-		from--
+		from-- // also the tenant's own part of that scope
 	}
 
 	if len(b.scopes) >= maxScopes {
@@ -147,7 +149,8 @@ func (b *Breaker) restrict(s *scopeState) bool {
 		if b.cfg.Disabled || len(b.restricted) >= int(s.Kind)*restrictedPerKind {
 			return false
 		}
-		s.listed, b.restricted = true, append(b.restricted, s)
+		s.listed = true
+		b.restricted = append(b.restricted, s)
 	}
 
 	b.version++
@@ -192,20 +195,20 @@ type Event struct {
 }
 
 func (b *Breaker) emit(change Change, s *scopeState, cooldown time.Duration) {
-	k := &s.circuit
+	circuit := &s.circuit
 	b.events = append(b.events, Event{
 		Change:   change,
 		Kind:     s.Kind,
-		Wide:     k.wide,
-		Cause:    k.cause,
-		Job:      k.job,
+		Wide:     circuit.wide,
+		Cause:    circuit.cause,
+		Job:      circuit.job,
 		Cooldown: cooldown,
 	})
 }
 
 // Events returns the events since the last call.
-func (b *Breaker) Events() (events []Event) {
-	events = b.events
+func (b *Breaker) Events() []Event {
+	events := b.events
 	b.events = nil
 	return events
 }
@@ -214,8 +217,8 @@ func (b *Breaker) Events() (events []Event) {
 // and a job whose last error explains it.
 func (b *Breaker) Outage() (probeAt time.Time, job uuid.UUID, ok bool) {
 	for _, s := range b.restricted {
-		if k := &s.circuit; k.open && k.wide && !b.successes.latest.After(k.openedAt) {
-			return latest(k.probeAt, k.waitEnd), k.job, true
+		if circuit := &s.circuit; circuit.open && circuit.wide && !b.successes.latest.After(circuit.openedAt) {
+			return latest(circuit.probeAt, circuit.waitEnd), circuit.job, true
 		}
 	}
 	return time.Time{}, uuid.Nil, false

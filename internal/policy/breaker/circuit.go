@@ -100,24 +100,25 @@ func (b *Breaker) Succeeded(c *Call) {
 	b.failStreak = 0
 	b.answers.add(false, c.Ended)
 	b.fleet.succeeded(c)
-	throttled := false
 
+	throttled := false
 	for s := range b.statesOf(c.Traits) {
 		throttled = throttled || s.throttle.active()
 		s.throttle.succeeded(c)
-		k := &s.circuit
-		stale := c.Started.Before(k.failures.since.Add(-minFailing)) || c.Ended.Before(k.waitEnd)
-		if k.open && !c.Started.After(k.openedAt) && stale {
+
+		circuit := &s.circuit
+		stale := c.Started.Before(circuit.failures.since.Add(-minFailing)) || c.Ended.Before(circuit.waitEnd)
+		if circuit.open && !c.Started.After(circuit.openedAt) && stale {
 			continue
 		}
 
-		if k.open {
+		if circuit.open {
 			b.close(s, c)
 		}
 
-		k.failures = evidence{}
-		k.aloneUntil = time.Time{}
-		k.succeeded = latest(k.succeeded, c.Started)
+		circuit.failures = evidence{}
+		circuit.aloneUntil = time.Time{}
+		circuit.succeeded = latest(circuit.succeeded, c.Started)
 	}
 
 	if !throttled {
@@ -126,18 +127,18 @@ func (b *Breaker) Succeeded(c *Call) {
 }
 
 func (b *Breaker) close(s *scopeState, c *Call) {
-	k := &s.circuit
-	k.open = false
-	k.job = c.Job
-	if c.Ended.Sub(k.openedAt) < b.cfg.Cooldown.First {
-		k.falseAlarms = min(k.falseAlarms+1, maxFalseAlarms)
+	circuit := &s.circuit
+	circuit.open = false
+	circuit.job = c.Job
+	if c.Ended.Sub(circuit.openedAt) < b.cfg.Cooldown.First {
+		circuit.falseAlarms = min(circuit.falseAlarms+1, maxFalseAlarms)
 	} else {
-		k.falseAlarms = 0
-		k.ramp = ramp{since: c.Ended}
+		circuit.falseAlarms = 0
+		circuit.ramp = ramp{since: c.Ended}
 	}
 
 	b.fleet.close(s.Scope)
-	if c.Started.After(k.openedAt) { // an earlier call suggests that only some calls hang
+	if c.Started.After(circuit.openedAt) { // an earlier call suggests that only some calls hang
 		b.clearSlowDebt(s, c.Ended)
 	}
 
@@ -145,10 +146,13 @@ func (b *Breaker) close(s *scopeState, c *Call) {
 }
 
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
-func (b *Breaker) Failed(c *Call, f Failure) (v Consequence) {
+func (b *Breaker) Failed(c *Call, f Failure) Consequence {
 	held := b.openCircuit(c.Traits, low)
+
+	blamed := false
 	if f.Cause == Misconfigured {
-		v.Blamed = b.successes.blame(c, &f) && (held == nil || held.Kind < store.ScopeTenant)
+		accountHeld := held != nil && held.Kind >= store.ScopeTenant
+		blamed = b.successes.blame(c, &f) && !accountHeld
 	}
 
 	b.noteFailure(c)
@@ -158,45 +162,61 @@ func (b *Breaker) Failed(c *Call, f Failure) (v Consequence) {
 		b.throttled(suspects, c, &f)
 	}
 
-	var widest *scopeState
-	for _, s := range suspects {
-		k := &s.circuit
-		if f.Cause == Unanswered {
-			s.timeouts.add(c)
-		}
-
-		switch {
-		case held != nil && s.Kind > held.Kind && f.Scope == 0: // already explained
-		case c.Started.Before(k.succeeded) && c.Ended.Sub(c.Started) > minFailing: // it hung from before the recovery
-		case v.Blamed && slices.Contains(k.failures.jobs, c.key()):
-		case k.open:
-			b.failedAgain(s, c, &f)
-		default:
-			k.failures.add(c)
-			explained := widest != nil && b.fleet.isOpen(widest.Scope) && !b.fleet.isOpen(s.Scope)
-			if (held == nil || s.Kind > held.Kind) && !explained && b.shouldOpen(s, c, &f) {
-				widest = s
-			}
-		}
-	}
-
+	widest := b.addEvidence(suspects, held, c, &f, blamed)
 	if widest != nil && b.restrict(widest) {
 		b.open(widest, c, &f)
 		held = widest
 	}
 
-	v.CircuitOpen = held != nil
-	v.Outage = v.CircuitOpen && (held.Kind >= store.ScopeTenant || !b.successes.latest.After(held.circuit.failures.since))
-	return v
+	if held == nil {
+		return Consequence{Blamed: blamed}
+	}
+	return Consequence{
+		CircuitOpen: true,
+		Outage:      held.Kind >= store.ScopeTenant || !b.successes.latest.After(held.circuit.failures.since),
+		Blamed:      blamed,
+	}
+}
+
+// addEvidence counts a failure against its suspects, and returns the widest one whose circuit should open, or nil. held is
+// the widest circuit that already holds the call's job, or nil.
+func (b *Breaker) addEvidence(suspects []*scopeState, held *scopeState, c *Call, f *Failure, blamed bool) *scopeState {
+	var widest *scopeState
+	for _, s := range suspects {
+		if f.Cause == Unanswered {
+			s.timeouts.add(c)
+		}
+
+		explainedByHeld := held != nil && s.Kind > held.Kind && f.Scope == 0
+		hungBeforeRecovery := c.Started.Before(s.circuit.succeeded) && c.Ended.Sub(c.Started) > minFailing
+		alreadyCounted := blamed && slices.Contains(s.circuit.failures.jobs, c.key())
+		if explainedByHeld || hungBeforeRecovery || alreadyCounted {
+			continue
+		}
+
+		if s.circuit.open {
+			b.failedAgain(s, c, f)
+			continue
+		}
+
+		s.circuit.failures.add(c)
+		widerThanHeld := held == nil || s.Kind > held.Kind
+		explainedByFleet := widest != nil && b.fleet.isOpen(widest.Scope) && !b.fleet.isOpen(s.Scope)
+		if widerThanHeld && !explainedByFleet && b.shouldOpen(s, c, f) {
+			widest = s
+		}
+	}
+	return widest
 }
 
 // Failing reports whether the last few calls of t's tenant, or of several tenants, have all failed, and when the last did.
 func (b *Breaker) Failing(t Traits) (last time.Time, failing bool) {
 	for s := range b.statesOf(t) {
-		e := &s.circuit.failures
-		run := len(e.jobs) >= minDistinct && e.spans(s.Kind, store.ScopeTenant, minDistinct, 0)
-		if (s.Kind >= store.ScopeTenant && (s.circuit.open || run)) || (s.circuit.open && s.circuit.wide) {
-			last = latest(last, e.last)
+		failures := &s.circuit.failures
+		run := len(failures.jobs) >= minDistinct && failures.spans(s.Kind, store.ScopeTenant, minDistinct, 0)
+		tenantFails := s.Kind >= store.ScopeTenant && (s.circuit.open || run)
+		if tenantFails || (s.circuit.open && s.circuit.wide) {
+			last = latest(last, failures.last)
 			failing = true
 		}
 	}
@@ -216,7 +236,9 @@ type answers struct {
 }
 
 func (a *answers) add(missing bool, now time.Time) {
-	a.missing = a.missing << 1 & (1<<recentCalls - 1)
+	const mask = 1<<recentCalls - 1
+
+	a.missing = (a.missing << 1) & mask
 	if missing {
 		a.missing |= 1
 		if a.unreliable() {
@@ -243,31 +265,34 @@ func (b *Breaker) openCircuit(t Traits, priority int) (widest *scopeState) {
 	return widest
 }
 
+// shouldOpen reports whether the failures of s, of which f is the latest, are enough to open its circuit.
 func (b *Breaker) shouldOpen(s *scopeState, c *Call, f *Failure) bool {
-	e := &s.circuit.failures
+	failures := &s.circuit.failures
+
+	// The failure is at least as wide as floor. An account error concerns the tenant, unless one destination explains it.
 	floor := f.Scope
-	if floor == 0 && f.account() && (len(e.targets) > 1 || !b.successes.elsewhere(c.Destination)) {
+	if floor == 0 && f.account() && (len(failures.targets) > 1 || !b.successes.elsewhere(c.Destination)) {
 		floor = store.ScopeTenant
 	}
 
 	calls := openAfter << s.circuit.falseAlarms
-	lasted := c.Ended.Sub(e.since)
-	sparse := lasted >= sparseRun && len(e.recipients) >= sparseOpenAfter && b.successes.latest.After(e.since)
+	lasted := c.Ended.Sub(failures.since)
+	sparse := lasted >= sparseRun && len(failures.recipients) >= sparseOpenAfter && b.successes.latest.After(failures.since)
 	switch {
 	case b.fleet.isOpen(s.Scope):
 		return true
-	case !e.spans(s.Kind, floor, minDistinct, minDistinct):
+	case !failures.spans(s.Kind, floor, minDistinct, minDistinct):
 		return false
 	case f.statedWait():
 		return true
 	case f.account() && floor >= store.ScopeTenant && b.successes.latest.IsZero():
 		return true // nothing has ever worked
 	case f.Cause == Misconfigured && f.Scope == store.ScopeProvider:
-		return e.calls >= minDistinct // repeated logins can lock the account
+		return failures.calls >= minDistinct // repeated logins can lock the account
 	case f.Cause == Misconfigured && floor >= store.ScopeRoute:
-		return e.calls >= calls
+		return failures.calls >= calls
 	case f.Cause == Throttled:
-		return e.calls >= calls && lasted >= minThrottled && len(e.jobs) >= minDistinct
+		return failures.calls >= calls && lasted >= minThrottled && len(failures.jobs) >= minDistinct
 	case f.Wait > 0 && f.Scope == 0:
 		if !sparse && lasted < minThrottled {
 			calls *= 10 // a brief run of RetryAfter is usually about single jobs
@@ -276,67 +301,80 @@ func (b *Breaker) shouldOpen(s *scopeState, c *Call, f *Failure) bool {
 		calls = sparseOpenAfter << s.circuit.falseAlarms
 	}
 
-	return e.calls >= calls && lasted >= minFailing && (len(e.jobs) >= minDistinct || (f.account() && s.Kind > store.ScopeRecipient))
+	affectsOthers := len(failures.jobs) >= minDistinct || (f.account() && s.Kind > store.ScopeRecipient)
+	return failures.calls >= calls && lasted >= minFailing && affectsOthers
 }
 
 // statedWait reports whether the provider asked a whole scope to pause. A second or less only lowers the rate.
 func (f *Failure) statedWait() bool {
-	return f.Wait > time.Second && (f.Scope > store.ScopeRecipient || (f.Scope == store.ScopeRecipient && f.Cause == Throttled))
+	if f.Wait <= time.Second {
+		return false
+	}
+	if f.Scope == store.ScopeRecipient {
+		return f.Cause == Throttled
+	}
+	return f.Scope > store.ScopeRecipient
 }
 
 func (b *Breaker) open(s *scopeState, c *Call, f *Failure) {
-	k := &s.circuit
-	k.open = true
-	k.openedAt = c.Ended
-	k.waitEnd = time.Time{}
-	k.ramp = ramp{}
-	k.wide = s.Kind == store.ScopeProvider || ((f.Scope == 0 || f.Scope == store.ScopeProvider) && !b.successes.latest.After(k.failures.since))
-	k.wide = k.wide && !b.cfg.Partial
-	k.sharing = sharing{aloneUntil: k.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
+	circuit := &s.circuit
+	circuit.open = true
+	circuit.openedAt = c.Ended
+	circuit.waitEnd = time.Time{}
+	circuit.ramp = ramp{}
+
+	mayBeProvider := f.Scope == 0 || f.Scope == store.ScopeProvider
+	nothingWorks := !b.successes.latest.After(circuit.failures.since)
+	providerDown := s.Kind == store.ScopeProvider || (mayBeProvider && nothingWorks)
+	circuit.wide = providerDown && !b.cfg.Partial
+
+	circuit.sharing = sharing{aloneUntil: circuit.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
 	b.extend(s, c, f)
-	b.emit(Opened, s, b.cooldown(k))
+	b.emit(Opened, s, b.cooldown(circuit))
 }
 
 func (b *Breaker) failedAgain(s *scopeState, c *Call, f *Failure) {
-	k := &s.circuit
-	priority := k.failures.priority
-	strict := k.strict
-	k.failures.add(c)
+	circuit := &s.circuit
+	priority := circuit.failures.priority
+	strict := circuit.strict
+	circuit.failures.add(c)
 	b.extend(s, c, f)
 
-	if k.failures.priority != priority || k.strict != strict {
+	if circuit.failures.priority != priority || circuit.strict != strict {
 		b.version++
 	}
-	if k.cooldowns > k.reported {
-		k.reported = k.cooldowns
-		b.emit(StillOpen, s, b.cooldown(k))
+	if circuit.cooldowns > circuit.reported {
+		circuit.reported = circuit.cooldowns
+		b.emit(StillOpen, s, b.cooldown(circuit))
 	}
 }
 
 // extend applies a failure to an open circuit.
 func (b *Breaker) extend(s *scopeState, c *Call, f *Failure) {
-	k := &s.circuit
+	circuit := &s.circuit
 	var wait time.Duration
 	refusedLogin := f.Cause == Misconfigured && f.Scope == store.ScopeProvider
 	switch {
 	case f.statedWait():
 		wait = min(f.Wait, maxStatedWait)
 	case refusedLogin:
-		wait = b.cooldown(k)
+		wait = b.cooldown(circuit)
 	case f.Cause == Throttled && s.throttle.active():
 		wait = min(f.Wait, maxInferredWait)
 	default:
 		wait = min(f.Wait, maxJobWait)
 	}
 
-	k.cause = f.Cause
-	k.job = c.Job
-	k.strict = refusedLogin || f.statedWait()
-	k.dirty = true
-	k.waitEnd = latest(k.waitEnd, c.Ended.Add(wait))
+	circuit.cause = f.Cause
+	circuit.job = c.Job
+	circuit.strict = refusedLogin || f.statedWait()
+	circuit.dirty = true
+	circuit.waitEnd = latest(circuit.waitEnd, c.Ended.Add(wait))
 
 	// With exponential backoff, the failed jobs are due again within about as long as they have been failing.
-	k.idleAt = latest(k.waitEnd, c.Ended.Add(min(c.Ended.Sub(k.failures.since), MaxHeldBackoff))).Add(idleAfter)
+	backoff := min(c.Ended.Sub(circuit.failures.since), MaxHeldBackoff)
+	dueAgain := latest(circuit.waitEnd, c.Ended.Add(backoff))
+	circuit.idleAt = dueAgain.Add(idleAfter)
 }
 
 func (b *Breaker) cooldown(k *circuit) time.Duration {
@@ -361,7 +399,9 @@ var DefaultCooldown = Cooldown{First: 5 * time.Second, Max: 25 * time.Second}
 
 // After returns the pause that follows n earlier ones. random, in [0, 1), shortens it by up to a fifth.
 func (p Cooldown) After(n int, random float64) time.Duration {
-	d := min(p.First<<min(n, 16), p.Max)
+	const maxDoublings = 16
+
+	d := min(p.First<<min(n, maxDoublings), p.Max)
 	return d - time.Duration(random*float64(d)/5)
 }
 

@@ -23,6 +23,9 @@ const (
 	// A lowered rate is reported, but not shared.
 	reportRateEvery = 5 * time.Second
 	reportRateFor   = 20 * time.Second
+	// A sync asks for one probe, and another for every slotsPerProbe slots.
+	slotsPerProbe    = 20
+	maxProbesPerSync = 8
 )
 
 // sharing is the state of one circuit in that protocol.
@@ -70,7 +73,9 @@ func (f *fleet) succeeded(c *Call) {
 
 func (f *fleet) close(s store.Scope) {
 	delete(f.open, s)
-	if h := (store.Hold{Scope: s, Open: true}); !slices.Contains(f.closing, h) {
+
+	h := store.Hold{Scope: s, Open: true}
+	if !slices.Contains(f.closing, h) {
 		f.closing = append(f.closing, h)
 	}
 }
@@ -99,60 +104,77 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 		c.SucceededAgo = now.Sub(b.successes.latest)
 	}
 
+	anyOpen := false
 	var probing []*scopeState
 	for _, s := range b.restricted {
-		if t := &s.throttle; t.active() && t.refusedAt.After(t.publishedAt) && now.Sub(t.publishedAt) >= reportRateEvery {
-			t.publishedAt = now
-			c.Opened = append(c.Opened, store.Hold{
-				Scope:     s.Scope,
-				Cause:     string(Throttled),
-				Job:       t.job,
-				ExpiresIn: reportRateFor,
-			})
-		}
+		s.publishRate(&c, now)
 
-		k := &s.circuit
-		if !k.open {
+		circuit := &s.circuit
+		if !circuit.open {
 			continue
 		}
+		anyOpen = true
 
-		needed = true
-		d, waiting := demand[s.Scope]
-		if waiting && k.idleAt.Sub(now) < idleAfter/2 {
-			k.idleAt = now.Add(idleAfter)
-			k.dirty = true
+		// A circuit stays open while it holds back jobs.
+		wanted, waiting := demand[s.Scope]
+		if waiting && circuit.idleAt.Sub(now) < idleAfter/2 {
+			circuit.idleAt = now.Add(idleAfter)
+			circuit.dirty = true
 		}
+		b.publishCircuit(&c, s, now)
 
-		h := store.Hold{
-			Scope:     s.Scope,
-			Open:      true,
-			Wide:      k.wide,
-			Cause:     string(k.cause),
-			Job:       k.job,
-			ProbeIn:   k.waitEnd.Sub(now),
-			ExpiresIn: k.idleAt.Sub(now),
-		}
-
-		switch {
-		case !k.published && !k.alone(now):
-			h.RetryIn = b.cooldown(k)
-			if !b.fleet.isOpen(s.Scope) {
-				h.ProbeIn = max(h.ProbeIn, k.openedAt.Add(b.probeEvery()).Sub(now))
-			}
-			c.Opened = append(c.Opened, h)
-			k.dirty = false
-		case k.published && k.dirty:
-			c.Renewed = append(c.Renewed, h)
-			k.dirty = false
-		}
-
-		if d.CanProbe && !now.Before(latest(k.probeAt, k.waitEnd)) {
+		if wanted.CanProbe && !now.Before(latest(circuit.probeAt, circuit.waitEnd)) {
 			probing = append(probing, s)
 		}
 	}
 
 	c.Probing = b.probeRequests(probing, demand)
-	return c, needed || b.Shared() || len(c.Opened) > 0
+	return c, anyOpen || b.Shared() || len(c.Opened) > 0
+}
+
+// publishRate adds the lowered rate of s to changes, if a report is due.
+func (s *scopeState) publishRate(changes *store.HoldChanges, now time.Time) {
+	t := &s.throttle
+	refusedAgain := t.active() && t.refusedAt.After(t.publishedAt)
+	if !refusedAgain || now.Sub(t.publishedAt) < reportRateEvery {
+		return
+	}
+
+	t.publishedAt = now
+	changes.Opened = append(changes.Opened, store.Hold{
+		Scope:     s.Scope,
+		Cause:     string(Throttled),
+		Job:       t.job,
+		ExpiresIn: reportRateFor,
+	})
+}
+
+// publishCircuit adds the open circuit of s to changes, if its row must be inserted or renewed.
+func (b *Breaker) publishCircuit(changes *store.HoldChanges, s *scopeState, now time.Time) {
+	circuit := &s.circuit
+	hold := store.Hold{
+		Scope:     s.Scope,
+		Open:      true,
+		Wide:      circuit.wide,
+		Cause:     string(circuit.cause),
+		Job:       circuit.job,
+		ProbeIn:   circuit.waitEnd.Sub(now),
+		ExpiresIn: circuit.idleAt.Sub(now),
+	}
+
+	switch {
+	case !circuit.published && !circuit.alone(now):
+		hold.RetryIn = b.cooldown(circuit)
+		if !b.fleet.isOpen(s.Scope) {
+			firstProbe := circuit.openedAt.Add(b.probeEvery())
+			hold.ProbeIn = max(hold.ProbeIn, firstProbe.Sub(now))
+		}
+		changes.Opened = append(changes.Opened, hold)
+		circuit.dirty = false
+	case circuit.published && circuit.dirty:
+		changes.Renewed = append(changes.Renewed, hold)
+		circuit.dirty = false
+	}
 }
 
 // probeRequests picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. New HIGH
@@ -169,7 +191,9 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 	}
 
 	slices.SortStableFunc(due, func(x, y *scopeState) int { return order(x).Compare(order(y)) })
-	for _, s := range due[:min(len(due), 1+b.cfg.Concurrency/20, 8)] {
+	n := min(len(due), 1+b.cfg.Concurrency/slotsPerProbe, maxProbesPerSync)
+
+	for _, s := range due[:n] {
 		next := b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random())
 		holds = append(holds, store.Hold{Scope: s.Scope, Open: true, ProbeIn: b.probeEvery(), RetryIn: next})
 	}
@@ -181,8 +205,8 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.Time) (own []store.ProbeGrant) {
 	b.fleet.update(rows, len(c.Closed), now)
 	for _, s := range b.restricted {
-		k := &s.circuit
-		if !k.open || k.openedAt.After(sent) {
+		circuit := &s.circuit
+		if !circuit.open || circuit.openedAt.After(sent) {
 			continue
 		}
 
@@ -190,12 +214,13 @@ func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.
 		switch {
 		case shared:
 			b.adoptShared(s, &row, now)
-		case k.published || !now.Before(k.idleAt):
+		case circuit.published || !now.Before(circuit.idleAt):
 			b.closeWithoutSuccess(s, now)
 		case slices.ContainsFunc(c.Probing, func(h store.Hold) bool { return h.Scope == s.Scope }):
-			k.cooldowns++
-			k.probeAt = now.Add(Cooldown{First: b.probeEvery(), Max: b.cfg.Cooldown.Max}.After(k.cooldowns, b.cfg.Random()))
-			own = append(own, store.ProbeGrant{Scope: s.Scope, Retry: true, Round: k.cooldowns / 2})
+			circuit.cooldowns++
+			backoff := Cooldown{First: b.probeEvery(), Max: b.cfg.Cooldown.Max}
+			circuit.probeAt = now.Add(backoff.After(circuit.cooldowns, b.cfg.Random()))
+			own = append(own, store.ProbeGrant{Scope: s.Scope, Retry: true, Round: circuit.cooldowns / 2})
 		}
 	}
 
@@ -219,20 +244,20 @@ func (f *fleet) update(rows []store.Hold, closed int, now time.Time) {
 }
 
 func (b *Breaker) adoptShared(s *scopeState, row *sharedCircuit, now time.Time) {
-	k := &s.circuit
-	k.published = true
-	k.aloneUntil = time.Time{}
-	k.probeAt = now.Add(row.ProbeIn)
+	circuit := &s.circuit
+	circuit.published = true
+	circuit.aloneUntil = time.Time{}
+	circuit.probeAt = now.Add(row.ProbeIn)
+	circuit.cooldowns = row.Cooldowns
 
-	k.cooldowns = row.Cooldowns
-	if k.wide && !row.Wide { // the provider works after all, and only this scope fails
+	if circuit.wide && !row.Wide { // the provider works after all, and only this scope fails
 		b.emit(Closed, s, 0)
-		k.wide = false
-		b.emit(Opened, s, b.cooldown(k))
+		circuit.wide = false
+		b.emit(Opened, s, b.cooldown(circuit))
 	}
 
-	if k.wide && !k.confirmed && now.Sub(row.seenAt) >= confirmAfter {
-		k.confirmed = true
+	if circuit.wide && !circuit.confirmed && now.Sub(row.seenAt) >= confirmAfter {
+		circuit.confirmed = true
 		b.emit(Confirmed, s, 0)
 	}
 }
@@ -240,14 +265,14 @@ func (b *Breaker) adoptShared(s *scopeState, row *sharedCircuit, now time.Time) 
 // closeWithoutSuccess closes a circuit that is idle, or that another worker has closed. The evidence stays, so the next
 // failure opens it again.
 func (b *Breaker) closeWithoutSuccess(s *scopeState, now time.Time) {
-	k := &s.circuit
-	if now.Before(k.idleAt) {
-		k.aloneUntil = now.Add(aloneFor)
+	circuit := &s.circuit
+	if now.Before(circuit.idleAt) {
+		circuit.aloneUntil = now.Add(aloneFor)
 		b.clearSlowDebt(s, now)
 	}
 
-	k.open = false
-	k.ramp = ramp{since: now}
+	circuit.open = false
+	circuit.ramp = ramp{since: now}
 	s.throttle.next = latest(now, s.throttle.pausedUntil)
 	b.emit(Closed, s, 0)
 }

@@ -25,10 +25,14 @@ type ranked struct {
 	similarity   int  // to the jobs that failed
 }
 
+// The lowest and highest priority, as they are stored.
 const (
-	low, high = 1, 3 // priorities
-	newFor    = 3 * time.Second
+	low  = 1
+	high = 3
 )
+
+// newFor is how long a HIGH job counts as just due.
+const newFor = 3 * time.Second
 
 // Rank sorts candidates for a probe, best first, and drops those that the grant does not cover. A candidate without a
 // recipient stands for its partition.
@@ -49,7 +53,8 @@ func (b *Breaker) Rank(g store.ProbeGrant, candidates []store.Candidate, now tim
 		}
 	}
 
-	if !g.Retry && !slices.ContainsFunc(all, func(r ranked) bool { return !r.Tried }) {
+	anyUntried := slices.ContainsFunc(all, func(r ranked) bool { return !r.Tried })
+	if !g.Retry && !anyUntried {
 		all = slices.DeleteFunc(all, func(r ranked) bool { return r.Priority != high })
 	}
 
@@ -66,17 +71,21 @@ func (b *Breaker) rank(c store.Candidate, g store.ProbeGrant, now time.Time) (r 
 		t = TraitsOf(c.Tenant, c.Recipient)
 	}
 
-	r = ranked{Candidate: c, newHigh: c.Priority == high && !c.Tried && g.At.Sub(c.At).Abs() < newFor}
+	justDue := g.At.Sub(c.At).Abs() < newFor
+	r = ranked{Candidate: c, newHigh: c.Priority == high && !c.Tried && justDue}
+
 	for s := range b.statesOf(t) {
-		k := &s.circuit
-		if k.open && now.Before(k.waitEnd) {
+		circuit := &s.circuit
+		if circuit.open && now.Before(circuit.waitEnd) {
 			return r, false
 		}
 
 		if s.Kind != g.Kind {
-			r.similarity += k.failures.calls
+			r.similarity += circuit.failures.calls
 		}
-		r.tenantFailed = r.tenantFailed || (s.Kind == store.ScopeTenant && k.failures.calls > 0)
+		if s.Kind == store.ScopeTenant && circuit.failures.calls > 0 {
+			r.tenantFailed = true
+		}
 	}
 
 	return r, true
@@ -127,7 +136,9 @@ func (b *Breaker) TakeProbe(t Traits, priority int, now time.Time) bool {
 	if s == nil {
 		return !b.Restriction(t, priority, now).Wait
 	}
-	if now.Before(latest(s.circuit.probedAt.Add(b.probeEvery()), s.circuit.waitEnd)) {
+
+	nextProbe := s.circuit.probedAt.Add(b.probeEvery())
+	if now.Before(latest(nextProbe, s.circuit.waitEnd)) {
 		return false
 	}
 
@@ -152,7 +163,9 @@ const recentFor = 30 * time.Second
 func (b *Breaker) noteFailure(c *Call) {
 	b.failStreak++
 	if b.failStreak >= minDistinct && !b.cfg.Disabled {
-		b.streakAt, b.suspects(c, store.ScopeTenant)[0].streakAt = c.Ended, c.Ended
+		tenant := b.suspects(c, store.ScopeTenant)[0]
+		tenant.streakAt = c.Ended
+		b.streakAt = c.Ended
 	}
 }
 

@@ -44,9 +44,15 @@ func (b *Breaker) Restriction(t Traits, priority int, now time.Time) (r Restrict
 			r.narrowest = cmp.Or(r.narrowest, s.Kind)
 		}
 
-		r.Open = r.Open || open
-		r.Ineffective = r.Ineffective || (s.Kind > store.ScopeRecipient && s.throttle.ineffective())
-		r.Wait = r.Wait || !s.throttle.ready(isHigh, now) || !s.circuit.ramp.ready(isHigh, now)
+		if open {
+			r.Open = true
+		}
+		if s.Kind > store.ScopeRecipient && s.throttle.ineffective() {
+			r.Ineffective = true
+		}
+		if !s.throttle.ready(isHigh, now) || !s.circuit.ramp.ready(isHigh, now) {
+			r.Wait = true
+		}
 	}
 
 	if r.narrowest == 0 || (r.Slow && slowest < r.narrowest) {
@@ -125,7 +131,9 @@ func (u *Budget) Left(t Traits, priority int) int {
 			return 0
 		}
 
-		starts := min(s.throttle.within(u.horizon, priority == high, u.now), 2*s.circuit.ramp.limit(u.now))
+		byRate := s.throttle.within(u.horizon, priority == high, u.now)
+		byRamp := 2 * s.circuit.ramp.limit(u.now)
+		starts := min(byRate, byRamp)
 		if s.Kind >= store.ScopeTenant { // the jobs of narrower restrictions are not batched
 			starts *= u.perCall
 		}
@@ -159,7 +167,10 @@ func (r *ramp) limit(now time.Time) int {
 	if r.since.IsZero() {
 		return unlimited
 	}
-	return min(unlimited, 2<<min(max(now.Sub(r.since)/time.Second, 0), 20))
+
+	const maxDoublings = 20
+	seconds := max(now.Sub(r.since)/time.Second, 0)
+	return min(unlimited, 2<<min(seconds, maxDoublings))
 }
 
 func (r *ramp) ready(isHigh bool, now time.Time) bool {

@@ -27,9 +27,9 @@ func TraitsOf(tenant, recipient string) Traits {
 }
 
 // TraitsOfPartition returns the traits that a partition's jobs share.
-func TraitsOfPartition(f store.Partition) Traits {
-	t := Traits{Tenant: f.Tenant}
-	scope, _ := store.SplitSubqueue(f.Subqueue)
+func TraitsOfPartition(partition store.Partition) Traits {
+	t := Traits{Tenant: partition.Tenant}
+	scope, _ := store.SplitSubqueue(partition.Subqueue)
 	scope, _ = store.SplitScope(scope)
 	destination, recipient, ok := strings.Cut(scope, "#")
 	t.Destination = destination
@@ -44,21 +44,26 @@ const maxDestination = 253
 
 // destinationOf returns the host of a URL or the domain of a mail address.
 func destinationOf(recipient string) string {
-	host := ""
-	if _, rest, ok := strings.Cut(recipient, "://"); ok {
-		if end := strings.IndexAny(rest, "/?#"); end >= 0 {
-			rest = rest[:end]
-		}
-		host = rest[strings.LastIndexByte(rest, '@')+1:]
-	} else if at := strings.LastIndexByte(recipient, '@'); at > 0 {
-		host = strings.TrimRight(recipient[at+1:], "> .")
-	}
-
-	host = unicode15.ToLower(host)
+	host := unicode15.ToLower(rawHost(recipient))
 	if len(host) > maxDestination || strings.Contains(host, "#") {
 		return ""
 	}
 	return host
+}
+
+// rawHost returns the destination as the recipient spells it, or "" if there is none.
+func rawHost(recipient string) string {
+	if _, rest, ok := strings.Cut(recipient, "://"); ok {
+		if end := strings.IndexAny(rest, "/?#"); end >= 0 {
+			rest = rest[:end]
+		}
+		return rest[strings.LastIndexByte(rest, '@')+1:] // without any user and password
+	}
+
+	if at := strings.LastIndexByte(recipient, '@'); at > 0 {
+		return strings.TrimRight(recipient[at+1:], "> .")
+	}
+	return ""
 }
 
 // hash is never 0. Its values are stored, so it must not change.

@@ -60,58 +60,65 @@ func (b *Breaker) SlowAfter() time.Duration {
 
 // RecordLatency records the duration of a call that has ended, or that is still running after SlowAfter.
 func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
-	l := &b.latency
 	took := c.Ended.Sub(c.Started)
 	if took < b.SlowAfter() {
-		if succeeded {
-			l.usual += (took - l.usual) / 16
-		}
+		b.recordFast(c, took, succeeded)
+	} else {
+		b.recordSlow(c, took, succeeded)
+	}
+}
 
-		for s := range b.statesOf(c.Traits) {
-			s.slowness.debt -= b.SlowAfter()
-			if s.slowness.debt > 0 {
-				continue
-			}
-
-			if s.slowness.slow {
-				b.version++
-			}
-			s.slowness = slowness{fast: latest(s.slowness.fast, c.Started)}
-		}
-
-		return
+// recordFast pays off some debt of the call's scopes, and clears those that have none left.
+func (b *Breaker) recordFast(c *Call, took time.Duration, succeeded bool) {
+	if succeeded {
+		b.latency.usual += (took - b.latency.usual) / 16 // a moving average
 	}
 
+	for s := range b.statesOf(c.Traits) {
+		s.slowness.debt -= b.SlowAfter()
+		if s.slowness.debt > 0 {
+			continue
+		}
+
+		if s.slowness.slow {
+			b.version++
+		}
+		s.slowness = slowness{fast: latest(s.slowness.fast, c.Started)}
+	}
+}
+
+// recordSlow counts a slow call as evidence against its scopes.
+func (b *Breaker) recordSlow(c *Call, took time.Duration, succeeded bool) {
 	if succeeded {
 		b.raiseUsualLatency(c.Ended)
 	}
 
 	for s := range b.statesOf(c.Traits) {
 		if c.Started.Before(s.circuit.closedAt) {
-			return
+			return // part of an outage that is over
 		}
 	}
 
 	for _, s := range b.suspects(c, 0) {
-		k := &s.slowness
+		state := &s.slowness
 		if s.Kind == store.ScopeRoute || s.Kind == store.ScopeDestination {
-			k.debt = min(k.debt+took-b.SlowAfter(), maxSlowDebt)
-		} else if s.Kind == store.ScopeTenant && k.slow && !succeeded {
-			k.debt = minDistinct * b.SlowAfter() // one lucky call must not clear a tenant that hangs on most
+			state.debt = min(state.debt+took-b.SlowAfter(), maxSlowDebt)
+		} else if s.Kind == store.ScopeTenant && state.slow && !succeeded {
+			state.debt = minDistinct * b.SlowAfter() // one lucky call must not clear a tenant that hangs on most
 		}
 
-		if k.debt == 0 && c.Started.Before(k.fast) {
-			continue
+		if state.debt == 0 && c.Started.Before(state.fast) {
+			continue // a later call was fast
 		}
 
-		if k.slow && c.Priority == high && k.calls.priority < high {
-			b.version++
+		if state.slow && c.Priority == high && state.calls.priority < high {
+			b.version++ // the restriction now applies to HIGH jobs too
 		}
 
-		k.calls.add(c)
-		if k.suspectedAt.IsZero() && k.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
-			k.suspectedAt = c.Ended
-			l.suspects = append(l.suspects, s)
+		state.calls.add(c)
+		if state.suspectedAt.IsZero() && state.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
+			state.suspectedAt = c.Ended
+			b.latency.suspects = append(b.latency.suspects, s)
 		}
 	}
 }
@@ -124,9 +131,9 @@ func (b *Breaker) clearSlowDebt(s *scopeState, now time.Time) {
 	}
 
 	s.circuit.closedAt = now
-	for _, o := range b.scopes {
-		if s.Kind == store.ScopeProvider || (o.Kind <= store.ScopeRoute && o.Tenant == s.Tenant) {
-			o.slowness.debt = 0
+	for _, other := range b.scopes {
+		if s.Kind == store.ScopeProvider || (other.Kind <= store.ScopeRoute && other.Tenant == s.Tenant) {
+			other.slowness.debt = 0
 		}
 	}
 }
@@ -134,12 +141,15 @@ func (b *Breaker) clearSlowDebt(s *scopeState, now time.Time) {
 // raiseUsualLatency adapts to a provider that is simply slow. While all slow calls go to one or two destinations, it adapts
 // gradually, which leaves time to find faster jobs behind them.
 func (b *Breaker) raiseUsualLatency(now time.Time) {
-	l := &b.latency
-	all := b.scopes[store.Scope{Kind: store.ScopeProvider}]
-	if now.Sub(l.raisedAt) >= time.Second || (all != nil && len(all.slowness.calls.targets) >= minDistinct) {
-		l.usual = b.SlowAfter() / slowFactor * 21 / 20
-		l.raisedAt = now
+	provider := b.scopes[store.Scope{Kind: store.ScopeProvider}]
+	widespread := provider != nil && len(provider.slowness.calls.targets) >= minDistinct
+	if !widespread && now.Sub(b.latency.raisedAt) < time.Second {
+		return
 	}
+
+	usual := b.SlowAfter() / slowFactor
+	b.latency.usual = usual * 21 / 20 // 5 % more
+	b.latency.raisedAt = now
 }
 
 // ConfirmingSlow reports whether a scope may be about to count as slow.
@@ -147,15 +157,15 @@ func (b *Breaker) ConfirmingSlow() bool { return len(b.latency.suspects) > 0 }
 
 func (b *Breaker) confirmSlow(now time.Time) {
 	b.latency.suspects = slices.DeleteFunc(b.latency.suspects, func(s *scopeState) bool {
-		k := &s.slowness
-		if k.suspectedAt.IsZero() || b.scopes[s.Scope] != s {
+		state := &s.slowness
+		if state.suspectedAt.IsZero() || b.scopes[s.Scope] != s {
 			return true
 		}
-		if now.Sub(k.suspectedAt) < confirmSlowAfter {
+		if now.Sub(state.suspectedAt) < confirmSlowAfter {
 			return false
 		}
 
-		k.slow = b.restrict(s)
+		state.slow = b.restrict(s)
 		return true
 	})
 }

@@ -38,7 +38,7 @@ const (
 
 func (s *successes) add(c *Call) {
 	s.latest = latest(s.latest, c.Started)
-	s.recent[s.count%len(s.recent)] = success{c.Traits, c.Started, c.Ended}
+	s.recent[s.count%len(s.recent)] = success{Traits: c.Traits, started: c.Started, ended: c.Ended}
 	s.count++
 
 	t := s.tenants[c.Tenant]
@@ -50,7 +50,9 @@ func (s *successes) add(c *Call) {
 		s.tenants[c.Tenant] = t
 	}
 
-	*t = tenantHealth{succeeded: latest(t.succeeded, c.Started), blames: min(max(t.blames+blamesPerSuccess, minBlames), unlimited)}
+	t.succeeded = latest(t.succeeded, c.Started)
+	t.newlyRefused = 0
+	t.blames = min(max(t.blames+blamesPerSuccess, minBlames), unlimited)
 }
 
 // blame reports whether an account error is the job's fault: its tenant has succeeded since the job was first refused,
@@ -66,11 +68,16 @@ func (s *successes) blame(c *Call, f *Failure) bool {
 		if t.newlyRefused >= 2*openAfter {
 			t.blames = 0
 		}
+		return false
+	}
+
+	if f.Scope == store.ScopeProvider || !t.succeeded.After(f.RefusedAt) {
+		return false
 	}
 
 	// One recipient's first refusal says nothing about the account.
 	brokenAgain := t.newlyRefused > 0 && f.Scope != ScopeMessage && f.Scope != store.ScopeRecipient
-	if f.RefusedAt.IsZero() || f.Scope == store.ScopeProvider || brokenAgain || t.blames == 0 || !t.succeeded.After(f.RefusedAt) {
+	if brokenAgain || t.blames == 0 {
 		return false
 	}
 
@@ -80,7 +87,8 @@ func (s *successes) blame(c *Call, f *Failure) bool {
 
 // elsewhere reports whether a recent success went to another destination.
 func (s *successes) elsewhere(destination string) bool {
-	return slices.ContainsFunc(s.recent[:min(s.count, len(s.recent))], func(r success) bool { return r.Destination != destination })
+	recent := s.recent[:min(s.count, len(s.recent))]
+	return slices.ContainsFunc(recent, func(r success) bool { return r.Destination != destination })
 }
 
 // perSecond estimates how many calls in scope succeeded during the last second.
@@ -91,7 +99,9 @@ func (s *successes) perSecond(scope store.Scope, now time.Time) (n int) {
 		}
 	}
 
-	covered := min(max(now.Sub(s.recent[s.count%len(s.recent)].ended), 10*time.Millisecond), time.Second)
+	// At a high rate, the remembered successes cover less than a second.
+	oldest := &s.recent[s.count%len(s.recent)]
+	covered := min(max(now.Sub(oldest.ended), 10*time.Millisecond), time.Second)
 	return int(time.Duration(n) * time.Second / covered)
 }
 
@@ -162,12 +172,17 @@ func (b *Breaker) Successes(from int, now time.Time) (found []store.Success, tot
 	for i := s.count - 1; i >= max(from, s.count-len(s.recent)); i-- {
 		r := &s.recent[i%len(s.recent)]
 		for scope := range r.Scopes {
-			if scope.Kind > store.ScopeRecipient && !seen[scope] {
-				seen[scope] = true
-				found = append(found, store.Success{Scope: resumeKey(scope), StartedAgo: now.Sub(r.started)})
-				if known := b.scopes[scope]; known == nil || known.timeouts.settled(r.ended) {
-					found = append(found, store.Success{Scope: store.Settled + resumeKey(scope), StartedAgo: now.Sub(r.started) + settledAfter})
-				}
+			if scope.Kind <= store.ScopeRecipient || seen[scope] {
+				continue
+			}
+			seen[scope] = true
+
+			key := resumeKey(scope)
+			ago := now.Sub(r.started)
+			found = append(found, store.Success{Scope: key, StartedAgo: ago})
+
+			if known := b.scopes[scope]; known == nil || known.timeouts.settled(r.ended) {
+				found = append(found, store.Success{Scope: store.Settled + key, StartedAgo: ago + settledAfter})
 			}
 		}
 	}

@@ -56,8 +56,12 @@ func (t *throttle) ineffective() bool { return t.active() && t.balance >= minDis
 
 func (t *throttle) gap() time.Duration { return time.Duration(float64(time.Second) / t.rate) }
 
+// ready reports whether a job may start now. A HIGH job may start early; see maxHighWait.
 func (t *throttle) ready(isHigh bool, now time.Time) bool {
-	return !t.active() || !now.Before(t.next) || (isHigh && t.next.Sub(now) > maxHighWait && now.Sub(t.earlyStartAt) >= time.Second)
+	if !t.active() || !now.Before(t.next) {
+		return true
+	}
+	return isHigh && t.next.Sub(now) > maxHighWait && now.Sub(t.earlyStartAt) >= time.Second
 }
 
 // within returns how many starts are allowed before now+horizon.
@@ -75,8 +79,11 @@ func (t *throttle) within(horizon time.Duration, isHigh bool, now time.Time) int
 }
 
 func (t *throttle) take(now time.Time) {
+	if !t.active() {
+		return
+	}
+
 	switch {
-	case !t.active():
 	case now.Before(t.next):
 		t.earlyStartAt = now
 	case now.Sub(t.next) > timerSlack:
@@ -128,15 +135,11 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 	var charged *scopeState
 	limited := slices.IndexFunc(suspects, func(s *scopeState) bool { return s.throttle.active() })
 	if limited >= 0 {
-		// A destination that throttles several tenants needs one rate for all, or their lowest rates add up.
-		if wider := suspects[min(limited+1, len(suspects)-1)]; suspects[limited].Kind == store.ScopeRoute && wider.Kind == store.ScopeDestination {
-			wider.noteRefusal(c)
-			if wider.throttle.refusals.spans(wider.Kind, 0, minDistinct, 0) {
-				b.charge(wider, c, f)
-			}
-		}
-
 		charged = suspects[limited]
+		wider := suspects[limited+1:]
+		if charged.Kind == store.ScopeRoute && len(wider) > 0 && wider[0].Kind == store.ScopeDestination {
+			b.destinationThrottled(wider[0], c, f)
+		}
 		suspects = suspects[:limited]
 	} else {
 		b.unthrottledAt = time.Time{} // the limit may be the whole account's
@@ -159,6 +162,14 @@ func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
 
 	if charged != nil {
 		b.charge(charged, c, f)
+	}
+}
+
+// destinationThrottled gives a destination that throttles several tenants one rate for all, or their lowest rates would add up.
+func (b *Breaker) destinationThrottled(s *scopeState, c *Call, f *Failure) {
+	s.noteRefusal(c)
+	if s.throttle.refusals.spans(s.Kind, 0, minDistinct, 0) {
+		b.charge(s, c, f)
 	}
 }
 
@@ -192,13 +203,20 @@ func (b *Breaker) charge(charged *scopeState, c *Call, f *Failure) {
 	if t.active() {
 		t.consecutive++
 		t.refused(c.Ended)
-	} else if t.begin(b.successes.perSecond(charged.Scope, c.Ended), c.Ended) && !b.restrict(charged) {
-		t.adaptiveRate = adaptiveRate{}
+	} else {
+		accepted := b.successes.perSecond(charged.Scope, c.Ended)
+		limited := t.begin(accepted, c.Ended)
+		if limited && !b.restrict(charged) {
+			t.adaptiveRate = adaptiveRate{} // the breaker takes no more restrictions
+		}
 	}
 
 	if t.active() && f.Cost > 0 && c.Ended.Sub(b.unthrottledAt) < competesFor {
-		b.pausedUntil = c.Ended.Add(min(max(b.pausedUntil.Sub(c.Ended), 0)+refusalShare*f.Cost, maxPause))
-		t.pausedUntil, t.next = b.pausedUntil, latest(t.next, b.pausedUntil)
+		left := max(b.pausedUntil.Sub(c.Ended), 0)
+		pause := min(left+refusalShare*f.Cost, maxPause)
+		b.pausedUntil = c.Ended.Add(pause)
+		t.pausedUntil = b.pausedUntil
+		t.next = latest(t.next, b.pausedUntil)
 	}
 }
 
@@ -231,75 +249,79 @@ const (
 
 // begin records a refusal while there is no limit, and reports whether it set one. accepted is the number of successes
 // in the last second.
-func (l *adaptiveRate) begin(accepted int, now time.Time) bool {
-	l.advance(now)
-	l.current.refused++
+func (r *adaptiveRate) begin(accepted int, now time.Time) bool {
+	r.advance(now)
+	r.current.refused++
 
-	if refused := max(l.previous.refused, l.current.refused); refused*fewRefused < refused+accepted {
+	if refused := max(r.previous.refused, r.current.refused); refused*fewRefused < refused+accepted {
 		return false
 	}
 
-	l.previous.accepted = accepted
-	l.slowStart = true
-	l.set(float64(max(accepted, 1)), now)
+	r.previous.accepted = accepted
+	r.slowStart = true
+	r.set(float64(max(accepted, 1)), now)
 	return true
 }
 
-func (l *adaptiveRate) accepted(now time.Time) {
-	l.advance(now)
-	l.current.accepted++
-	passed := min(now.Sub(l.raised), time.Second)
-	l.raised = now
+func (r *adaptiveRate) accepted(now time.Time) {
+	r.advance(now)
+	r.current.accepted++
+	passed := min(now.Sub(r.raised), time.Second)
+	r.raised = now
 
-	switch calm := now.Sub(l.lowered); {
-	case calm > 2*forgetAfter, l.rate > unlimited:
-		l.rate = 0
+	switch calm := now.Sub(r.lowered); {
+	case calm > 2*forgetAfter, r.rate > unlimited:
+		r.rate = 0
 		return
-	case calm > forgetAfter, l.slowStart:
-		l.step = l.rate
+	case calm > forgetAfter, r.slowStart:
+		r.step = r.rate
 	case calm > accelerateAfter:
-		l.step = l.rate * 4 * increase
+		r.step = r.rate * 4 * increase
 	}
 
-	l.rate += l.step * passed.Seconds()
+	r.rate += r.step * passed.Seconds()
 }
 
 // refused lowers the rate, once for calls that were in flight together.
-func (l *adaptiveRate) refused(now time.Time) {
-	l.advance(now)
-	l.current.refused++
+func (r *adaptiveRate) refused(now time.Time) {
+	r.advance(now)
+	r.current.refused++
 
-	refused := l.previous.refused + l.current.refused
-	if refused*fewRefused < refused+l.previous.accepted+l.current.accepted || now.Sub(l.lowered).Seconds() < max(1, 1/l.rate) {
+	refused := r.previous.refused + r.current.refused
+	total := refused + r.previous.accepted + r.current.accepted
+	justLowered := now.Sub(r.lowered).Seconds() < max(1, 1/r.rate)
+	if refused*fewRefused < total || justLowered {
 		return
 	}
 
 	factor := decrease
-	if l.slowStart || l.rate > 2*float64(max(l.previous.accepted, l.current.accepted)) {
+	if r.slowStart || r.rate > 2*float64(max(r.previous.accepted, r.current.accepted)) {
 		factor = 0.5
 	}
 
-	l.slowStart = false
-	l.set(max(l.rate*factor, minRate), now)
+	r.slowStart = false
+	r.set(max(r.rate*factor, minRate), now)
 }
 
-func (l *adaptiveRate) set(rate float64, now time.Time) {
-	l.rate = rate
-	l.step = rate * increase
-	l.lowered = now
-	l.raised = now
+func (r *adaptiveRate) set(rate float64, now time.Time) {
+	r.rate = rate
+	r.step = rate * increase
+	r.lowered = now
+	r.raised = now
 }
 
-func (l *adaptiveRate) advance(now time.Time) {
-	switch passed := now.Sub(l.second); {
-	case passed < time.Second:
-	case passed < 2*time.Second:
-		l.previous = l.current
-		l.current = responses{}
-		l.second = l.second.Add(time.Second)
-	default:
-		l.previous = responses{}
-		l.current = responses{}
-		l.second = now
+func (r *adaptiveRate) advance(now time.Time) {
+	passed := now.Sub(r.second)
+	if passed < time.Second {
+		return
 	}
+
+	if passed < 2*time.Second {
+		r.previous = r.current
+		r.second = r.second.Add(time.Second)
+	} else {
+		r.previous = responses{}
+		r.second = now
+	}
+	r.current = responses{}
 }

@@ -16,7 +16,10 @@ type members map[string]json.RawMessage
 
 func membersOf(object []byte) members {
 	var m members
-	if json.Unmarshal(object, &m) != nil || m == nil {
+	if err := json.Unmarshal(object, &m); err != nil {
+		return members{}
+	}
+	if m == nil { // JSON null
 		return members{}
 	}
 	return m
@@ -41,27 +44,44 @@ func (p *Policy) unknown() members {
 func (p *Policy) Merge(next Rules) string {
 	stored := membersOf([]byte(p.Row.Rules))
 	known := p.members()
+
 	merged := next.members()
 	for name, value := range merged {
-		var entries, knownEntries, storedEntries []json.RawMessage
-		if json.Unmarshal(value, &entries) != nil || json.Unmarshal(known[name], &knownEntries) != nil ||
-			json.Unmarshal(stored[name], &storedEntries) != nil || len(storedEntries) != len(knownEntries) {
-			continue
-		}
-
-		for i, entry := range entries {
-			if at := slices.IndexFunc(knownEntries, func(e json.RawMessage) bool { return bytes.Equal(e, entry) }); at >= 0 {
-				entries[i] = storedEntries[at]
-				knownEntries[at] = nil
-			}
-		}
-
-		merged[name], _ = json.Marshal(entries)
+		merged[name] = mergeList(value, known[name], stored[name])
 	}
-
 	maps.Copy(merged, p.unknown())
+
 	text, _ := json.Marshal(merged)
 	return string(text)
+}
+
+// mergeList replaces each unchanged entry of next with its stored form. known is the stored list without its unknown
+// members. If the values are not such lists, it returns next.
+func mergeList(next, known, stored json.RawMessage) json.RawMessage {
+	var entries, knownEntries, storedEntries []json.RawMessage
+	if err := json.Unmarshal(next, &entries); err != nil {
+		return next
+	}
+	if err := json.Unmarshal(known, &knownEntries); err != nil {
+		return next
+	}
+	if err := json.Unmarshal(stored, &storedEntries); err != nil {
+		return next
+	}
+	if len(storedEntries) != len(knownEntries) {
+		return next
+	}
+
+	for i, entry := range entries {
+		at := slices.IndexFunc(knownEntries, func(e json.RawMessage) bool { return bytes.Equal(e, entry) })
+		if at >= 0 {
+			entries[i] = storedEntries[at]
+			knownEntries[at] = nil // each stored entry is used once
+		}
+	}
+
+	merged, _ := json.Marshal(entries)
+	return merged
 }
 
 // Lost names the values that are lost if next replaces p. That includes all unknown members.

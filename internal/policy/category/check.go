@@ -71,78 +71,107 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 		return err
 	}
 
-	type kind struct {
-		tenant    string
-		category  string
-		channel   string
-		zone      string
-		needsLink bool
-		hasUser   bool
-		quiet     presend.QuietHours
-	}
-
-	verdicts := make(map[kind]presend.Verdict)
+	verdicts := make(map[jobKind]presend.Verdict)
 	for _, j := range jobs {
-		k := kind{j.Tenant, j.Category, j.Channel, j.TimeZone, needsLink(j), j.User != "", usersQuietHours(j)}
-		v, known := verdicts[k]
 		found := policies[Key(j.Tenant, j.Category)]
-		for _, warning := range []string{found.warning, found.policy.skippedRules(j.Claimed)} {
-			if !strings.Contains(j.Warning, warning) { // a job can pass the pre-send checks twice
-				j.Warning = strings.TrimPrefix(j.Warning+"; "+warning, "; ")
-			}
+		addWarning(j, found.warning)
+		addWarning(j, found.policy.skippedRules(j.Claimed))
+
+		kind := kindOf(j)
+		policy := found.policy
+		if policy == nil && kind.quiet != (presend.QuietHours{}) {
+			policy = &Policy{} // a user's own quiet hours need no stored policy
+		}
+		if policy == nil {
+			j.Verdict = presend.Verdict{}
+			continue
 		}
 
-		p := found.policy
-		if p == nil && k.quiet != (presend.QuietHours{}) {
-			p = &Policy{}
-		}
-
-		if !known && p != nil && !p.Essential {
-			v, err = p.verdict(j.Claimed, k.quiet, now.Add(c.Advanced))
-			if p.Unsubscribe && k.needsLink && c.UnsubscribeURL == "" {
-				err = errNoUnsubscribeURL
-			}
-			if err != nil {
-				c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
-				v = presend.Verdict{
-					Action: presend.Wait,
-					Reason: p.wait(WaitUnusable, j.Tenant, j.Category),
-					Delay:  unusableFor,
-				}
-			}
-
-			if !v.Until.IsZero() {
-				v.Until = v.Until.Add(-c.Advanced)
-			}
-			if v.Quota != nil && !c.DisableWaitlists {
-				v.Quota.Refused = c.refusals.note
-			}
-
-			verdicts[k] = v
+		verdict, known := verdicts[kind]
+		if !known && !policy.Essential {
+			verdict = c.verdictOfKind(policy, j, now)
+			verdicts[kind] = verdict
 			c.used.Store(true)
 		}
 
-		if !v.Until.IsZero() && (j.ExpiresIn == 0 || j.ExpiresIn > v.Delay+2*MaxJitter) {
-			v.Until = v.Until.Add(jitter(j.RecipientKey))
-			v.Delay = v.Until.Sub(now)
+		outlivesJitter := j.ExpiresIn == 0 || j.ExpiresIn > verdict.Delay+2*MaxJitter
+		if !verdict.Until.IsZero() && outlivesJitter {
+			verdict.Until = verdict.Until.Add(jitter(j.RecipientKey))
+			verdict.Delay = verdict.Until.Sub(now)
 		}
 
-		if p != nil && p.Unsubscribe && v.Action == presend.Pass {
-			v.UnsubscribeURL, err = c.unsubscribeURL(ctx, j)
+		if policy.Unsubscribe && verdict.Action == presend.Pass {
+			verdict.UnsubscribeURL, err = c.unsubscribeURL(ctx, j)
 			if err != nil {
 				return err
 			}
 		}
 
-		if p != nil {
-			v.Essential = p.Essential
-			v.PolicyZone = p.TimeZone
-		}
-
-		j.Verdict = v
+		verdict.Essential = policy.Essential
+		verdict.PolicyZone = policy.TimeZone
+		j.Verdict = verdict
 	}
 
 	return c.keepOrder(ctx, now, jobs)
+}
+
+// jobKind is all that a policy's verdict depends on, so jobs of one kind share it.
+type jobKind struct {
+	tenant    string
+	category  string
+	channel   string
+	zone      string
+	needsLink bool
+	hasUser   bool
+	quiet     presend.QuietHours
+}
+
+func kindOf(j *presend.Job) jobKind {
+	return jobKind{
+		tenant:    j.Tenant,
+		category:  j.Category,
+		channel:   j.Channel,
+		zone:      j.TimeZone,
+		needsLink: needsLink(j),
+		hasUser:   j.User != "",
+		quiet:     usersQuietHours(j),
+	}
+}
+
+// verdictOfKind returns the verdict on all jobs of j's kind. They wait if this worker cannot apply the policy.
+func (c *Check) verdictOfKind(policy *Policy, j *presend.Job, now time.Time) presend.Verdict {
+	if policy.Unsubscribe && needsLink(j) && c.UnsubscribeURL == "" {
+		return c.unusableVerdict(policy, j, errNoUnsubscribeURL)
+	}
+
+	verdict, err := policy.verdict(j.Claimed, usersQuietHours(j), now.Add(c.Advanced))
+	if err != nil {
+		return c.unusableVerdict(policy, j, err)
+	}
+
+	if !verdict.Until.IsZero() {
+		verdict.Until = verdict.Until.Add(-c.Advanced)
+	}
+	if verdict.Quota != nil && !c.DisableWaitlists {
+		verdict.Quota.Refused = c.refusals.note
+	}
+	return verdict
+}
+
+func (c *Check) unusableVerdict(policy *Policy, j *presend.Job, err error) presend.Verdict {
+	c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
+	return presend.Verdict{
+		Action: presend.Wait,
+		Reason: policy.wait(WaitUnusable, j.Tenant, j.Category),
+		Delay:  unusableFor,
+	}
+}
+
+// addWarning adds each warning once, because a job can pass the pre-send checks twice. It ignores an empty one.
+func addWarning(j *presend.Job, warning string) {
+	if !strings.Contains(j.Warning, warning) {
+		j.Warning = strings.TrimPrefix(j.Warning+"; "+warning, "; ")
+	}
 }
 
 func usersQuietHours(j *presend.Job) presend.QuietHours {
@@ -154,7 +183,8 @@ func usersQuietHours(j *presend.Job) presend.QuietHours {
 
 // jitter is constant for a recipient, whose jobs therefore stay in order.
 func jitter(recipientKey string) time.Duration {
-	return time.Duration(crc32.ChecksumIEEE([]byte(recipientKey))) * time.Millisecond % MaxJitter
+	hash := crc32.ChecksumIEEE([]byte(recipientKey))
+	return (time.Duration(hash) * time.Millisecond) % MaxJitter
 }
 
 // Policies returns the policy of each job, or nil if it has none.
@@ -167,11 +197,15 @@ func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy,
 	}
 
 	found, err := c.policies(ctx, categorized)
+	if err != nil {
+		return nil, err
+	}
+
 	policies := make([]*Policy, len(jobs))
 	for i, j := range jobs {
 		policies[i] = found[Key(j.Tenant, j.Category)].policy
 	}
-	return policies, err
+	return policies, nil
 }
 
 // HasQuietHours reports whether p, which may be nil, has quiet hours for a job.
@@ -206,42 +240,61 @@ func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.Po
 	}
 
 	loaded, err := loadMatches(ctx, c.Store, c.Pool, missing)
-	maps.Copy(found, loaded)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
 
+	c.mu.Lock()
 	maps.Copy(cache, loaded)
-	return found, err
+	c.mu.Unlock()
+
+	maps.Copy(found, loaded)
+	return found, nil
 }
 
-// verdict depends only on the job's tenant, channel and time zone, on whether it has a user, and on the user's quiet hours.
-func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time) (v presend.Verdict, err error) {
+// verdict applies the policy's and the user's own quiet hours to a job. A job that passes gets the policy's limits.
+func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time) (presend.Verdict, error) {
 	periods, limits := p.rulesFor(j)
 	if len(periods) > 0 || own != (presend.QuietHours{}) {
 		name := cmp.Or(j.TimeZone, p.TimeZone, "UTC")
 		zone := timing.Zone(name)
 		if zone == nil {
-			return v, fmt.Errorf("unknown time zone %q: install zone data or import time/tzdata", name)
+			return presend.Verdict{}, fmt.Errorf("unknown time zone %q: install zone data or import time/tzdata", name)
 		}
 
-		for _, t := range []time.Time{now, now.Add(margin)} {
-			if opening, reason := openingWith(periods, own, j.Channel, t.In(zone)); opening.After(t) {
-				return presend.Verdict{
-					Action: presend.Wait,
-					Reason: p.wait(reason, j.Tenant, j.Category),
-					Until:  opening,
-					Delay:  opening.Sub(now),
-				}, nil
-			}
+		if opening, reason, quiet := quietUntil(periods, own, j.Channel, now.In(zone)); quiet {
+			return presend.Verdict{
+				Action: presend.Wait,
+				Reason: p.wait(reason, j.Tenant, j.Category),
+				Until:  opening,
+				Delay:  opening.Sub(now),
+			}, nil
 		}
 	}
 
-	if len(limits) > 0 {
-		v.Quota = &ratelimit.Quota{
-			Category: p.Row.Category,
-			Limits:   limits,
-			WaitsFor: p.wait(WaitLimit, j.Tenant, j.Category),
-		}
+	if p.Err != nil {
+		return presend.Verdict{}, p.Err
 	}
-	return v, p.Err
+	if len(limits) == 0 {
+		return presend.Verdict{}, nil
+	}
+
+	quota := &ratelimit.Quota{
+		Category: p.Row.Category,
+		Limits:   limits,
+		WaitsFor: p.wait(WaitLimit, j.Tenant, j.Category),
+	}
+	return presend.Verdict{Quota: quota}, nil
+}
+
+// quietUntil reports whether it is quiet now or after the margin, and until when.
+func quietUntil(periods []Period, own presend.QuietHours, channel string, now time.Time) (opening time.Time, reason string, quiet bool) {
+	opening, reason = openingWith(periods, own, channel, now)
+	if opening.After(now) {
+		return opening, reason, true
+	}
+
+	soon := now.Add(margin)
+	opening, reason = openingWith(periods, own, channel, soon)
+	return opening, reason, opening.After(soon)
 }

@@ -23,14 +23,16 @@ func (ExpiryCheck) Applies(job *store.Claimed) bool {
 func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	c := e.Categories
 	policies, err := c.policies(ctx, jobs)
-	var ids, stale []uuid.UUID
-	for _, j := range jobs {
-		if p := policies[Key(j.Tenant, j.Category)].policy; j.ExpiresByPolicy || (p != nil && p.ExpireAfterSeconds > 0) {
-			ids = append(ids, j.ID)
-		}
-	}
 	if err != nil {
 		return err
+	}
+
+	var ids []uuid.UUID
+	for _, j := range jobs {
+		policy := policies[Key(j.Tenant, j.Category)].policy
+		if j.ExpiresByPolicy || (policy != nil && policy.ExpireAfterSeconds > 0) {
+			ids = append(ids, j.ID)
+		}
 	}
 	if ids == nil {
 		return nil
@@ -41,8 +43,10 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 		return err
 	}
 
+	var stale []uuid.UUID
 	for _, j := range jobs {
-		switch expiry := expiries[j.ID]; {
+		expiry := expiries[j.ID]
+		switch {
 		case expiry.At.IsZero():
 			j.ExpiresIn = 0
 			j.ExpiresByPolicy = false
@@ -50,7 +54,8 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 			j.ExpiresIn = expiry.At.Sub(expiry.ClaimedAt)
 			j.ExpiresByPolicy = true
 		default:
-			stale, j.Verdict = append(stale, j.ID), presend.Verdict{
+			stale = append(stale, j.ID)
+			j.Verdict = presend.Verdict{
 				Action: presend.Wait,
 				Reason: store.WaitsForPolicy,
 				Delay:  time.Second,
@@ -73,13 +78,18 @@ func CountExpired(ctx context.Context, s *store.Store, pool *pgxpool.Pool, propo
 	}
 
 	rows, err := s.Policies(ctx, pool, withDefaults(keys), false)
+	if err != nil {
+		return 0, err
+	}
+
 	policies := inEffect(keys, append(rows, proposed))
 	for i := range jobs {
 		j := &jobs[i]
 		after := time.Duration(policies[keys[i]].ExpireAfterSeconds) * time.Second
-		if after > 0 && j.ExpiresAt.IsZero() && min(now.Sub(j.ScheduledAt), now.Sub(j.Created)) >= after {
+		waited := min(now.Sub(j.ScheduledAt), now.Sub(j.Created))
+		if after > 0 && j.ExpiresAt.IsZero() && waited >= after {
 			n++
 		}
 	}
-	return n, err
+	return n, nil
 }

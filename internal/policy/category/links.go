@@ -36,17 +36,18 @@ func (c *Check) unsubscribeURL(ctx context.Context, j *presend.Job) (string, err
 		if err != nil {
 			return "", err
 		}
-		key = &linkKey{optout.NewKey(secret), secret, time.Now()}
+		key = &linkKey{Key: optout.NewKey(secret), secret: secret, readAt: time.Now()}
 		c.linkKey.Store(key)
 	}
 
-	return c.UnsubscribeURL + "/" + key.Seal(optout.Token{
+	token := key.Seal(optout.Token{
 		JobID:       j.ID,
 		AddressHash: key.secret.Hash(c.Canonical(j.Channel, j.Recipient)),
 		Channel:     j.Channel,
 		Category:    j.Category,
 		Tenant:      j.Tenant,
-	}), nil
+	})
+	return c.UnsubscribeURL + "/" + token, nil
 }
 
 // LinkCheck holds a job whose payload has the unsubscribe placeholder, until its policy enables links. It must run after

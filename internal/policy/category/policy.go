@@ -46,7 +46,7 @@ type Policy struct {
 func Decode(row store.Policy) *Policy {
 	sum := sha256.Sum256([]byte(row.Rules))
 	p := &Policy{Row: row, revision: hex.EncodeToString(sum[:8])}
-	if json.Unmarshal([]byte(row.Rules), &p.Rules) != nil {
+	if err := json.Unmarshal([]byte(row.Rules), &p.Rules); err != nil {
 		p.Rules = Rules{}
 		p.Err = fmt.Errorf("the stored policy of category %s is malformed", row.Category)
 	}
@@ -72,9 +72,11 @@ func (p *Policy) skippedRules(j *store.Claimed) string {
 		return ""
 	}
 
+	parentHasPeriods := slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) })
+	parentHasLimits := slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) })
+
 	periods, limits := p.rulesFor(j)
-	if (periods == nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) })) ||
-		(limits == nil && slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) })) {
+	if (parentHasPeriods && periods == nil) || (parentHasLimits && limits == nil) {
 		return "the policy's rules for the parent channel did not apply, because the job has no user: add them for " + j.Channel
 	}
 	return ""
@@ -119,7 +121,8 @@ func Load(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.
 func withDefaults(keys []store.PolicyKey) []store.PolicyKey {
 	all := make(map[store.PolicyKey]bool)
 	for _, k := range keys {
-		all[k], all[store.PolicyKey{Category: k.Category}] = true, true
+		all[k] = true
+		all[store.PolicyKey{Category: k.Category}] = true
 	}
 	return slices.Collect(maps.Keys(all))
 }
@@ -163,14 +166,16 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 		other := Key(k.Tenant, row.Category)
 		p := inEffect([]store.PolicyKey{other}, similar)[other]
 		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + store.WarningHintEnd
-		if !p.Essential && (p.Unsubscribe || len(p.Limits)+len(p.QuietHours) > 0 || p.Err != nil) {
+
+		restricts := p.Unsubscribe || len(p.Limits) > 0 || len(p.QuietHours) > 0 || p.Err != nil
+		if restricts && !p.Essential {
 			p.Rules = Rules{
 				Unsubscribe: p.Unsubscribe,
 				Limits:      p.Limits,
 				QuietHours:  p.QuietHours,
 				TimeZone:    p.TimeZone,
 			}
-			return match{p, "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
+			return match{policy: p, warning: "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
 		}
 
 		m.warning = cmp.Or(m.warning, "no policy applied, "+reason)
@@ -182,22 +187,34 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 // ForJob returns the policy that workers apply to a job, or nil.
 func ForJob(ctx context.Context, s *store.Store, pool *pgxpool.Pool, k store.PolicyKey) (*Policy, error) {
 	matches, err := loadMatches(ctx, s, pool, []store.PolicyKey{k})
-	return matches[k].policy, err
+	if err != nil {
+		return nil, err
+	}
+	return matches[k].policy, nil
 }
 
+// inEffect decodes rows, and combines each key's override with its category's default.
 func inEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*Policy {
 	found := make(map[store.PolicyKey]*Policy)
 	for _, row := range rows {
 		found[row.PolicyKey] = Decode(row)
 	}
 
-	for _, k := range keys {
-		if def := found[store.PolicyKey{Category: k.Category}]; def != nil && (def.Essential || found[k] == nil) {
-			found[k] = def
-		} else if def != nil { // a tenant that only changes its quiet hours must not lose the links or the expiry
-			found[k].Unsubscribe = found[k].Unsubscribe || def.Unsubscribe
-			found[k].ExpireAfterSeconds = cmp.Or(found[k].ExpireAfterSeconds, def.ExpireAfterSeconds)
+	for _, key := range keys {
+		def := found[store.PolicyKey{Category: key.Category}]
+		if def == nil {
+			continue
 		}
+
+		override := found[key]
+		if override == nil || def.Essential {
+			found[key] = def
+			continue
+		}
+
+		// A tenant that only changes its quiet hours must not lose the links or the expiry.
+		override.Unsubscribe = override.Unsubscribe || def.Unsubscribe
+		override.ExpireAfterSeconds = cmp.Or(override.ExpireAfterSeconds, def.ExpireAfterSeconds)
 	}
 	return found
 }

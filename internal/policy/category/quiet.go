@@ -73,10 +73,11 @@ func (p *Period) left(t time.Time) time.Duration {
 		until += day
 	}
 
+	yesterday := (t.Weekday() + 6) % 7
 	switch {
 	case clock >= from && p.startsOn(t.Weekday()):
 		return max(until-clock, 0)
-	case p.startsOn((t.Weekday() + 6) % 7):
+	case p.startsOn(yesterday):
 		return max(until-day-clock, 0)
 	}
 	return 0
@@ -86,8 +87,9 @@ func (p *Period) left(t time.Time) time.Duration {
 // weeks, it returns the end of the search and false.
 //
 // It converts only instants to wall-clock times, because the reverse is ambiguous when clocks change.
-func Opening(periods []Period, channel string, t time.Time) (_ time.Time, ok bool) {
-	for limit := t.Add(3 * week); t.Before(limit); {
+func Opening(periods []Period, channel string, t time.Time) (time.Time, bool) {
+	limit := t.Add(3 * week)
+	for t.Before(limit) {
 		var left time.Duration
 		for i := range periods {
 			if p := &periods[i]; p.covers(channel) {
@@ -117,7 +119,8 @@ func openingWith(periods []Period, own presend.QuietHours, channel string, t tim
 		return opening, WaitQuiet
 	}
 
-	if both, ok := Opening(append(slices.Clip(periods), Daily(own)), channel, t); ok && both.After(opening) {
+	withOwn := append(slices.Clip(periods), Daily(own))
+	if both, ok := Opening(withOwn, channel, t); ok && both.After(opening) {
 		return both, WaitUser
 	}
 	return opening, WaitQuiet

@@ -29,11 +29,13 @@ const (
 	// skipBatch replaces a small batch after a job left without a slot, because its neighbors may be stopped too.
 	skipBatch = 250
 	// A waitlist is checked less often while the jobs ahead of it stay due, for example in a paused channel.
-	minCheckGap, maxCheckGap = 100 * time.Millisecond, 10 * time.Second
+	minCheckGap = 100 * time.Millisecond
+	maxCheckGap = 10 * time.Second
 	// joinWithin is the delay of a job that must not overtake a waitlist. The task moves it to the waitlist meanwhile.
 	joinWithin = 2 * scanEvery
 	// minWaitlistLife also spreads the ends of waitlists, so that few share one.
-	minWaitlistLife, maxWaitlistLife = time.Hour, 365 * 24 * time.Hour
+	minWaitlistLife = time.Hour
+	maxWaitlistLife = 365 * 24 * time.Hour
 
 	waitlistsPerStep = 50
 	// maxNoted bounds the memory of refusals. A forgotten job is noted again at the next opening.
@@ -90,7 +92,9 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 	// An opening moves when a slot is taken again, for example after a slow admission. The jobs that wait for its earlier time
 	// are still ahead of j, unless that time has come or they are being refused again.
 	last := r.latest[key.waitlist]
-	if ahead := r.byOpening[last]; ahead != nil && last.at > now.UnixMicro() && ahead.WaitsFor == q.WaitsFor && !ahead.inFront(j.ID) {
+	ahead := r.byOpening[last]
+	stillWaiting := ahead != nil && last.at > now.UnixMicro() && ahead.WaitsFor == q.WaitsFor
+	if stillWaiting && !ahead.inFront(j.ID) {
 		key = last
 	}
 
@@ -102,7 +106,8 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 	}
 
 	if size := 2 * jobs.Batch; len(jobs.front) > size {
-		jobs.front, jobs.IDs = jobs.front[:size], append(jobs.IDs, jobs.front[size])
+		jobs.IDs = append(jobs.IDs, jobs.front[size])
+		jobs.front = jobs.front[:size]
 		jobs.First = jobs.front[jobs.Batch]
 		jobs.Last = jobs.front[size-1]
 		jobs.changed = true
@@ -114,12 +119,13 @@ func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *presend.Job, 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	jobs := r.entry(opening{
+	key := opening{
 		waitlist:  waitlist,
 		at:        now.Truncate(idleEvery).UnixMicro(),
 		fromCheck: true,
-	}, j.Quota, j.Claimed)
+	}
 
+	jobs := r.entry(key, j.Quota, j.Claimed)
 	jobs.First = uuid.Max
 	jobs.IDs = append(jobs.IDs, joining...)
 	jobs.changed = true
@@ -195,8 +201,13 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Jo
 	var keys []uuid.UUID
 	for _, j := range jobs {
 		// A retry or a digest already has a slot, and a digest's item collects the older items.
-		if j.Action == presend.Pass && j.Quota != nil && canWaitlist(j.Claimed) && j.AttemptCount <= 1 && j.DigestSize == 0 && j.DigestWindow == 0 {
-			candidates, keys = append(candidates, j), append(keys, store.WaitlistKey(j.Claimed))
+		if j.AttemptCount > 1 || j.DigestSize != 0 || j.DigestWindow != 0 {
+			continue
+		}
+
+		if j.Action == presend.Pass && j.Quota != nil && canWaitlist(j.Claimed) {
+			candidates = append(candidates, j)
+			keys = append(keys, store.WaitlistKey(j.Claimed))
 		}
 	}
 
@@ -210,8 +221,12 @@ func (c *Check) keepOrder(ctx context.Context, now time.Time, jobs []*presend.Jo
 	}
 
 	for i, j := range candidates {
-		switch id, ok := oldest[keys[i]]; {
-		case !ok:
+		id, ok := oldest[keys[i]]
+		if !ok {
+			continue
+		}
+
+		switch {
 		case compareIDs(id, j.ID) < 0:
 			passed := *j
 			join := func() { c.refusals.checkSoon(keys[i], now, &passed, passed.ID) }
@@ -252,17 +267,25 @@ func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (r
 	var due []store.DueWaitlist
 	if next <= 0 {
 		due, err = db.Store.DueWaitlists(ctx, db.Pool, waitlistsPerStep)
+		if err != nil {
+			return 0, 0, err
+		}
 	}
 
-	if err == nil && len(due) > 0 {
+	if len(due) > 0 {
 		refills := make([]store.Refill, len(due))
 		for i := range due {
 			refills[i] = refillOf(&due[i])
 		}
 
 		released, err = db.Store.RefillFromWaitlists(ctx, db.Pool, refills)
-		if err == nil {
-			next, _, err = db.Store.NextWaitlistCheck(ctx, db.Pool)
+		if err != nil {
+			return released, 0, err
+		}
+
+		next, _, err = db.Store.NextWaitlistCheck(ctx, db.Pool)
+		if err != nil {
+			return released, 0, err
 		}
 	}
 
@@ -272,12 +295,12 @@ func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (r
 	case next <= 0: // another check is due already, or none is left
 		next = minCheckGap
 	}
-	return released, next, err
+	return released, next, nil
 }
 
 // refillOf decides how many jobs a waitlist releases, and when it is checked again.
 func refillOf(w *store.DueWaitlist) store.Refill {
-	r := store.Refill{DueWaitlist: w, Due: w.Now, NextCheck: w.Now.Add(scanEvery)}
+	r := store.Refill{DueWaitlist: w, Due: w.Now}
 	switch {
 	case !w.End.After(w.Now): // its jobs are due anyway
 		r.NextCheck = w.Now.Add(maxCheckGap)
@@ -286,12 +309,17 @@ func refillOf(w *store.DueWaitlist) store.Refill {
 	case w.FirstDue.Sub(w.Now) > refillLead*3/4: // the jobs ahead can be cancelled until the opening
 		r.NextCheck = w.FirstDue
 	case w.FirstDue.After(w.Now): // the limit opens too often to check at every opening
+		r.NextCheck = w.Now.Add(scanEvery)
 	case !w.FirstDue.IsZero():
-		r.NextCheck = w.Now.Add(min(max(w.Now.Sub(w.FirstDue)/4, minCheckGap), maxCheckGap))
+		overdue := w.Now.Sub(w.FirstDue)
+		gap := min(max(overdue/4, minCheckGap), maxCheckGap)
+		r.NextCheck = w.Now.Add(gap)
 	case w.FirstUsedSlot:
 		r.Jobs = w.Batch
+		r.NextCheck = w.Now.Add(scanEvery)
 	default:
-		r.Jobs, r.NextCheck = max(w.Batch, skipBatch), w.Now.Add(minCheckGap)
+		r.Jobs = max(w.Batch, skipBatch)
+		r.NextCheck = w.Now.Add(minCheckGap)
 	}
 
 	if w.LastDue.After(w.Now) {

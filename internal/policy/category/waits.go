@@ -52,10 +52,15 @@ func (w Wait) encode() string {
 // ParseWait returns the zero Wait unless a category policy wrote the value.
 func ParseWait(waitsFor string) Wait {
 	rest, ok := strings.CutPrefix(waitsFor, store.WaitsForCategory)
-	if f := strings.SplitN(rest, " ", 4); ok && len(f) == 4 {
-		return Wait{Reason: f[1], Tenant: f[3], Category: f[0], revision: f[2]}
+	if !ok {
+		return Wait{}
 	}
-	return Wait{}
+
+	fields := strings.SplitN(rest, " ", 4)
+	if len(fields) != 4 {
+		return Wait{}
+	}
+	return Wait{Category: fields[0], Reason: fields[1], revision: fields[2], Tenant: fields[3]}
 }
 
 const (
@@ -79,9 +84,13 @@ func SweepFrom(category string) *Sweep { return &Sweep{after: store.WaitsForCate
 func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (woken int, err error) {
 	waits, err := s.PolicyWaits(ctx, pool, w.after, scanBatch)
 	w.found = len(waits) > 0
-	if err != nil || !w.found {
+	if err != nil {
 		w.after = ""
 		return 0, err
+	}
+	if !w.found {
+		w.after = ""
+		return 0, nil
 	}
 
 	var next string
@@ -103,10 +112,13 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 		wait := ParseWait(waitsFor)
 		return wait.Reason != "" && revisionOf(matches[wait.key()].policy) == wait.revision
 	})
-
-	if len(outdated) > 0 {
-		woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)
+	if len(outdated) == 0 {
+		w.after = next
+		return 0, nil
 	}
+
+	// The sweep moves on even after an error. Its next pass finds these jobs again.
+	woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)
 	if woken < wakeBatch {
 		w.after = next
 	}
@@ -115,50 +127,72 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 
 // Task runs a Sweep continuously, and updates the waitlists. It calls wake after it has made jobs due.
 func (c *Check) Task(db maintenance.Database, wake func()) maintenance.Task {
-	var sweep Sweep
-	var usedAt, sweptAt time.Time
-	var unfinished bool
-	return maintenance.Task{
-		Name:  "policy changes",
-		Every: scanEvery,
-		Step: func(ctx context.Context) time.Duration {
-			if c.used.Swap(false) || sweep.found {
-				usedAt = time.Now()
-			}
+	t := &policyTask{check: c, db: db, wake: wake}
+	return maintenance.Task{Name: "policy changes", Every: scanEvery, Step: t.step}
+}
 
-			if time.Since(usedAt) > idleEvery && time.Since(sweptAt) < idleEvery {
-				return maintenance.Idle
-			}
+// policyTask is the state of Check.Task.
+type policyTask struct {
+	check *Check
+	db    maintenance.Database
+	wake  func()
 
-			var woken, released int
-			next := maintenance.Idle
-			err := db.Call(ctx, func(ctx context.Context) (err error) {
-				if unfinished || time.Since(sweptAt) > scanEvery/2 { // waitlists cause further steps
-					sweptAt = time.Now()
-					woken, err = sweep.Step(ctx, db.Store, db.Pool)
-					unfinished = woken == wakeBatch || sweep.after != ""
-				}
+	sweep      Sweep
+	unfinished bool // the sweep has more batches
+	sweptAt    time.Time
+	usedAt     time.Time // when a policy was last applied, or had waiting jobs
+}
 
-				if err == nil && (sweep.found || time.Since(usedAt) <= idleEvery) {
-					released, next, err = c.updateWaitlists(ctx, db)
-				}
-				return err
-			})
-
-			if woken+released > 0 {
-				wake()
-			}
-
-			switch {
-			case err != nil:
-				db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
-				return maintenance.Idle
-			case woken == wakeBatch:
-				return 0
-			case sweep.after != "":
-				return min(next, scanEvery/4)
-			}
-			return next
-		},
+func (t *policyTask) step(ctx context.Context) time.Duration {
+	if t.check.used.Swap(false) || t.sweep.found {
+		t.usedAt = time.Now()
 	}
+	if t.idle() && time.Since(t.sweptAt) < idleEvery {
+		return maintenance.Idle
+	}
+
+	var woken, released int
+	next := maintenance.Idle
+	err := t.db.Call(ctx, func(ctx context.Context) (err error) {
+		woken, err = t.sweepIfDue(ctx)
+		if err != nil {
+			return err
+		}
+		if !t.sweep.found && t.idle() {
+			return nil
+		}
+
+		released, next, err = t.check.updateWaitlists(ctx, t.db)
+		return err
+	})
+	if woken+released > 0 { // even if a later statement failed
+		t.wake()
+	}
+	if err != nil {
+		t.db.Logger.Warn("policy.sweep_failed", "error", store.Describe(err))
+		return maintenance.Idle
+	}
+
+	switch {
+	case woken == wakeBatch:
+		return 0
+	case t.sweep.after != "":
+		return min(next, scanEvery/4)
+	default:
+		return next
+	}
+}
+
+func (t *policyTask) idle() bool { return time.Since(t.usedAt) > idleEvery }
+
+// sweepIfDue continues the sweep, except in the extra steps that waitlists cause.
+func (t *policyTask) sweepIfDue(ctx context.Context) (int, error) {
+	if !t.unfinished && time.Since(t.sweptAt) <= scanEvery/2 {
+		return 0, nil
+	}
+
+	t.sweptAt = time.Now()
+	woken, err := t.sweep.Step(ctx, t.db.Store, t.db.Pool)
+	t.unfinished = woken == wakeBatch || t.sweep.after != ""
+	return woken, err
 }

@@ -32,23 +32,36 @@ type closing struct {
 // closeWindows builds or drops the digests of a batch, or makes their items wait. Claimed items that it leaves out keep
 // their Wait verdict.
 func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window) error {
-	open, err := batch, c.tryClose(ctx, batch)
-	if err == nil {
-		open, err = c.checkZones(ctx, now, batch)
-		if err == nil && len(open) > 0 {
-			err = c.tryClose(ctx, open)
+	if err := c.closeAndDecide(ctx, now, batch); err != nil {
+		if len(batch) == 1 { // this window is the cause
+			batch[0].delay()
 		}
+		return err
+	}
+	return nil
+}
+
+// closeAndDecide runs one transaction for the batch, and a second for the windows whose time zones had to be checked first.
+func (c Check) closeAndDecide(ctx context.Context, now time.Time, batch []*window) error {
+	if err := c.tryClose(ctx, batch); err != nil {
+		return err
 	}
 
-	switch {
-	case err == nil:
-		for _, w := range open {
-			w.decideItems()
-		}
-	case len(batch) == 1:
-		batch[0].delay()
+	again, err := c.checkZones(ctx, now, batch)
+	if err != nil {
+		return err
 	}
-	return err
+	if len(again) == 0 {
+		return nil
+	}
+
+	if err := c.tryClose(ctx, again); err != nil {
+		return err
+	}
+	for _, w := range again {
+		w.decideItems()
+	}
+	return nil
 }
 
 // checkZones decides the items in the windows of a batch, except those whose digests may be sent in a time zone that was not known yet.
@@ -61,7 +74,8 @@ func (c Check) checkZones(ctx context.Context, now time.Time, batch []*window) (
 				return nil, err
 			}
 			if w.wait.Action == presend.Pass {
-				w.zones, again = append(w.zones, *w.zone), append(again, w)
+				w.zones = append(w.zones, *w.zone)
+				again = append(again, w)
 				continue
 			}
 		}
@@ -82,7 +96,7 @@ func (w *window) decideItems() {
 	for _, j := range w.jobs {
 		switch {
 		case slices.Contains(w.ended, j.ID) || !slices.Contains(w.held, j.ID):
-			j.Verdict = (presend.Verdict{Action: presend.Done})
+			j.Verdict = presend.Verdict{Action: presend.Done}
 			if w.digest != nil {
 				j.Until = w.digest.Due
 			}
@@ -112,9 +126,11 @@ func (c Check) tryClose(ctx context.Context, batch []*window) error {
 		}
 
 		open, err := c.lockBuckets(ctx, tx, batch)
-		if err == nil {
-			open, err = c.admit(ctx, tx, open)
+		if err != nil {
+			return err
 		}
+
+		open, err = c.admit(ctx, tx, open)
 		if err != nil {
 			return err
 		}
@@ -154,11 +170,15 @@ func (c Check) lockBuckets(ctx context.Context, tx pgx.Tx, batch []*window) ([]*
 	}
 
 	held, err := c.Store.LockDigests(ctx, tx, bucketsOf(batch), claims)
+	if err != nil {
+		return nil, err
+	}
+
 	for _, id := range held {
 		owners[id].held = append(owners[id].held, id)
 	}
 
-	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.held) == 0 }), err
+	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.held) == 0 }), nil
 }
 
 // lockItems gives the windows their items, and skips the windows that do not fit into the batch.
@@ -181,10 +201,14 @@ func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
 	}
 
 	items, err := c.Store.LockDigestItems(ctx, tx, ids)
+	if err != nil {
+		return err
+	}
+
 	for _, item := range items {
 		owners[item.ID].items = append(owners[item.ID].items, item)
 	}
-	return err
+	return nil
 }
 
 // fit returns the items that one transaction takes, and how many of the windows they cover. The first window with items may
@@ -193,13 +217,15 @@ func fit(found []store.FoundItem, windows int) ([]store.FoundItem, int) {
 	bytes := 0
 	for i, item := range found {
 		bytes += item.Bytes
-		switch first := item.Bucket == found[0].Bucket; {
+		first := item.Bucket == found[0].Bucket
+		switch {
 		case first && bytes > maxBytes:
 			return found[:i], item.Bucket + 1
 		case first && i+1 == maxItems:
 			return found, item.Bucket + 1
 		case !first && (i >= batchItems || bytes > maxBytes):
-			return found[:slices.IndexFunc(found, func(o store.FoundItem) bool { return o.Bucket == item.Bucket })], item.Bucket
+			start := slices.IndexFunc(found, func(o store.FoundItem) bool { return o.Bucket == item.Bucket })
+			return found[:start], item.Bucket
 		}
 	}
 
@@ -220,31 +246,17 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 			w.items = renderable(w.items)
 		}
 
-		ids := make([]uuid.UUID, len(w.items))
-		for i := range w.items {
-			ids[i] = w.items[i].ID
-		}
-
-		switch job := newJob(w.DigestBucket, w.items); {
-		case c.Category != nil && w.Category != "" && w.User == "" && !slices.Contains(w.zones, job.TimeZone): // a user has one zone
+		job := newJob(w.DigestBucket, w.items)
+		switch {
+		case c.mustCheckZone(w, job.TimeZone):
 			w.zone = new(job.TimeZone)
 		case w.admission.Drop:
-			w.ended = ids
-			dropped = append(dropped, ids...)
+			w.ended = itemIDs(w.items)
+			dropped = append(dropped, w.ended...)
 		default:
-			if err := setPayload(&job, w.DigestBucket, w.items); err != nil {
+			if err := w.setDigest(job); err != nil {
 				return err
 			}
-
-			job.ID = newID(w.items)
-			w.digest = &store.NewDigest{
-				Job:     job,
-				Items:   ids,
-				Due:     w.place(job.Priority),
-				Reserve: w.admission.Reserve,
-				Use:     w.admission.Use,
-			}
-
 			digests = append(digests, w.digest)
 		}
 	}
@@ -254,15 +266,50 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 			return err
 		}
 	}
+	if err := c.Store.InsertDigests(ctx, tx, digests); err != nil {
+		return err
+	}
 
-	err := c.Store.InsertDigests(ctx, tx, digests)
 	for _, w := range open {
 		w.items = nil
 		if w.digest != nil && w.digest.ID != uuid.Nil {
 			w.ended = w.digest.Items
 		}
 	}
-	return err
+	return nil
+}
+
+// mustCheckZone reports whether the digest of w may be in quiet hours in the given time zone. A user has only one zone.
+func (c Check) mustCheckZone(w *window, zone string) bool {
+	if c.Category == nil || w.Category == "" || w.User != "" {
+		return false
+	}
+	return !slices.Contains(w.zones, zone)
+}
+
+// setDigest gives job its payload and ID, and makes it the window's digest.
+func (w *window) setDigest(job store.NewJob) error {
+	if err := setPayload(&job, w.DigestBucket, w.items); err != nil {
+		return err
+	}
+
+	job.ID = newID(w.items)
+	w.digest = &store.NewDigest{
+		Job:     job,
+		Items:   itemIDs(w.items),
+		Due:     w.place(job.Priority),
+		Reserve: w.admission.Reserve,
+		Use:     w.admission.Use,
+	}
+	return nil
+}
+
+func itemIDs(items []store.DigestItem) []uuid.UUID {
+	ids := make([]uuid.UUID, len(items))
+	for i := range items {
+		ids[i] = items[i].ID
+	}
+	return ids
 }
 
 // place returns the due time that puts a digest where its first claimed item was, ahead of other items with the same due

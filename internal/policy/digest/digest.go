@@ -58,7 +58,7 @@ type window struct {
 }
 
 // Decide implements presend.Check.
-func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) (first error) {
+func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
 	var items []*presend.Job
 	for _, j := range jobs {
 		if j.DigestWindow > 0 {
@@ -74,24 +74,34 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) (
 	}
 	defer c.Wake()
 
-	items, first = c.withinTenantQuotas(ctx, items)
-	for began, open := time.Now(), windowsOf(items); len(open) > 0; {
+	// A quota that cannot be read stops only its own items.
+	items, quotaErr := c.withinTenantQuotas(ctx, items)
+	closeErr := c.closeInBatches(ctx, now, items)
+	return cmp.Or(quotaErr, closeErr)
+}
+
+// closeInBatches closes the items' windows until none is left or buildFor has passed.
+func (c Check) closeInBatches(ctx context.Context, now time.Time, items []*presend.Job) error {
+	began := time.Now()
+	open := windowsOf(items)
+	for len(open) > 0 {
 		batch, rest := c.nextBatch(open)
 		err := c.closeWindows(ctx, now, batch)
 		if err != nil && len(batch) > 1 {
 			err = c.closeSeparately(ctx, now, batch)
 		}
 		if err != nil {
-			return cmp.Or(first, err)
+			return err
 		}
 		if time.Since(began) > buildFor {
 			break
 		}
 
-		open = append(slices.DeleteFunc(batch, func(w *window) bool { return !w.skipped }), rest...)
+		skipped := slices.DeleteFunc(batch, func(w *window) bool { return !w.skipped })
+		open = append(skipped, rest...)
 	}
 
-	return first
+	return nil
 }
 
 // nextBatch takes windows that are independent: they share no item, and no limit counts two of them.
@@ -141,7 +151,7 @@ func windowsOf(items []*presend.Job) (windows []*window) {
 
 	byKey := make(map[key]*window)
 	for _, j := range items {
-		k := key{bucketOfJob(j.Claimed), endpointOf(j.Payload)}
+		k := key{DigestBucket: bucketOfJob(j.Claimed), endpoint: endpointOf(j.Payload)}
 		w := byKey[k]
 		if w == nil {
 			w = &window{DigestBucket: k.DigestBucket, quota: j.Quota}
@@ -178,20 +188,26 @@ func endpointOf(payload []byte) string {
 	return cmp.Or(suppression.Endpoint(payload), chathook.URL(membersOf(payload)["subscription"]))
 }
 
-func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) (err error) {
-	job.Payload, err = render(b, items)
+// setPayload renders a digest's payload, and packs it if it is large.
+func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) error {
+	rendered, err := render(b, items)
 	if err != nil {
 		return err
 	}
-	if len(job.Payload) <= packAbove {
+
+	job.Payload = rendered
+	if len(rendered) <= packAbove {
 		return nil
 	}
 
-	parsed, err := content.Parse(job.Payload)
-	if err == nil {
-		job.Packed = new(content.Packer).Pack(b.Tenant, parsed)
+	parsed, err := content.Parse(rendered)
+	if err != nil {
+		return err
 	}
-	return err
+
+	var packer content.Packer
+	job.Packed = packer.Pack(b.Tenant, parsed)
+	return nil
 }
 
 // newJob derives a digest's attributes from its items, which are sorted oldest first.
@@ -222,12 +238,14 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 		job.MaxAttempts = max(job.MaxAttempts, item.MaxAttempts)
 		job.Park = job.Park || item.Park
 		job.TimeZone = cmp.Or(item.TimeZone, job.TimeZone)
-
 		job.Templated = job.Templated || item.Templated
+
 		if item.Group != job.Group {
 			job.Group = ""
 		}
-		if !job.ExpiresAt.IsZero() && (item.ExpiresAt.IsZero() || item.ExpiresAt.After(job.ExpiresAt)) {
+
+		livesLonger := item.ExpiresAt.IsZero() || item.ExpiresAt.After(job.ExpiresAt)
+		if !job.ExpiresAt.IsZero() && livesLonger {
 			job.ExpiresAt = item.ExpiresAt
 		}
 	}

@@ -34,7 +34,8 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 	var readings []store.Reading
 	for _, w := range limited {
 		key := limits.Key(w.Tenant, w.RecipientKey)
-		locks, readings = append(locks, store.RecipientLock(key)), append(readings, limits.Readings(key)...)
+		locks = append(locks, store.RecipientLock(key))
+		readings = append(readings, limits.Readings(key)...)
 
 		requests = append(requests, ratelimit.Request{
 			JobID:     w.Item,
@@ -64,10 +65,13 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 		})
 	}
 
-	for i, d := range limits.Decide(now, reserved, requests, usage.Found...) {
+	for i, decision := range limits.Decide(now, reserved, requests, usage.Found...) {
 		w := limited[i]
-		w.admission, w.opensIn = d, d.At.Sub(now)
-		if !d.Admitted && (!d.Drop || w.opensIn <= graceOf(w.quota)) {
+		w.admission = decision
+		w.opensIn = decision.At.Sub(now)
+
+		dropped := decision.Drop && w.opensIn > graceOf(w.quota)
+		if !decision.Admitted && !dropped {
 			w.waitForSlot()
 		}
 	}
@@ -76,7 +80,8 @@ func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window,
 }
 
 func (w *window) waitForSlot() {
-	w.items, w.wait = nil, presend.Verdict{
+	w.items = nil
+	w.wait = presend.Verdict{
 		Action: presend.Wait,
 		Reason: store.WaitsForRateLimit,
 		Until:  w.admission.At,
@@ -94,7 +99,8 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 	var buckets []store.DigestBucket
 	byOldest := make(map[uuid.UUID]*window)
 	for _, w := range open {
-		if b := w.DigestBucket; w.admission.Drop && b.User != "" && len(w.items) > 0 {
+		if w.admission.Drop && w.User != "" && len(w.items) > 0 {
+			b := w.DigestBucket
 			b.Item = w.items[0].ID
 			buckets = append(buckets, b)
 			byOldest[b.Item] = w
@@ -106,10 +112,14 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 	}
 
 	split, err := c.Store.SplitBuckets(ctx, tx, buckets)
+	if err != nil {
+		return err
+	}
+
 	for _, item := range split {
 		byOldest[item].waitForSlot()
 	}
-	return err
+	return nil
 }
 
 func isHigh(j *presend.Job) bool { return j.Priority == store.HighPriority }
@@ -145,8 +155,11 @@ func (c Check) verdictIn(ctx context.Context, now time.Time, w *window, zone str
 	item := *w.jobs[0].Claimed
 	item.TimeZone = zone
 	digest := &presend.Job{Claimed: &item}
-	err := c.Category.Decide(ctx, now, []*presend.Job{digest})
-	return digest.Verdict, err
+
+	if err := c.Category.Decide(ctx, now, []*presend.Job{digest}); err != nil {
+		return presend.Verdict{}, err
+	}
+	return digest.Verdict, nil
 }
 
 const (
@@ -166,24 +179,24 @@ func (c Check) withinTenantQuotas(ctx context.Context, items []*presend.Job) ([]
 	}
 
 	verdicts := make(map[partition]presend.Verdict)
-	var first error
+	var firstErr error
 	items = slices.DeleteFunc(items, func(j *presend.Job) bool {
-		f := partition{j.Tenant, j.Channel, j.Priority}
-		v, known := verdicts[f]
+		key := partition{tenant: j.Tenant, channel: j.Channel, priority: j.Priority}
+		verdict, known := verdicts[key]
 		if !known {
 			var err error
-			v, err = c.quotaVerdict(ctx, j)
-			verdicts[f] = v
-			first = cmp.Or(first, err)
+			verdict, err = c.quotaVerdict(ctx, j)
+			verdicts[key] = verdict
+			firstErr = cmp.Or(firstErr, err)
 		}
 
-		if v.Action != presend.Pass {
-			j.Verdict = v
+		if verdict.Action != presend.Pass {
+			j.Verdict = verdict
 		}
-		return v.Action != presend.Pass
+		return verdict.Action != presend.Pass
 	})
 
-	return items, first
+	return items, firstErr
 }
 
 func (c Check) quotaVerdict(ctx context.Context, j *presend.Job) (presend.Verdict, error) {
@@ -199,13 +212,16 @@ func (c Check) quotaVerdict(ctx context.Context, j *presend.Job) (presend.Verdic
 	}
 
 	tenant.Decide(state, requests, 0)
-	switch left := requests[0].RetryAt.Sub(state.Now); {
-	case !requests[0].OverQuota:
+	decided := &requests[0]
+	if !decided.OverQuota {
 		return presend.Verdict{}, nil
-	case left < minHold:
-		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest, Delay: max(left, retryAfter)}, nil
-	default:
-		c.Tenants.HoldRefused(&requests[0], time.Now().Add(min(left, maxHold)))
-		return presend.Verdict{Action: presend.Release}, nil
 	}
+
+	left := decided.RetryAt.Sub(state.Now)
+	if left < minHold {
+		return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForDigest, Delay: max(left, retryAfter)}, nil
+	}
+
+	c.Tenants.HoldRefused(decided, time.Now().Add(min(left, maxHold)))
+	return presend.Verdict{Action: presend.Release}, nil
 }

@@ -22,50 +22,69 @@ import (
 //	48 bits       a hash of the oldest item, which a backup is most likely to have
 
 func newID(items []store.DigestItem) uuid.UUID {
-	ids := make([]uuid.UUID, len(items))
+	firstToEnd := slices.MinFunc(items, func(a, b store.DigestItem) int { return a.WindowEnd.Compare(b.WindowEnd) })
+	closed := firstToEnd.WindowEnd
+
 	var at time.Time
-	closed := slices.MinFunc(items, func(a, b store.DigestItem) int { return a.WindowEnd.Compare(b.WindowEnd) }).WindowEnd
-	for i, item := range items {
-		ids[i] = item.ID
+	for _, item := range items {
 		if created := store.TimeOf(item.ID); created.After(at) { // retention needs a digest to follow its items
 			at = created
 		}
 
-		for _, t := range []time.Time{closed, item.ScheduledAt} {
-			if t.After(at) && !t.After(item.LockedAt) { // SendNow can end the wait early
-				at = t
-			}
+		// Times that have not come yet do not count, because SendNow can end the wait early.
+		if closed.After(at) && !closed.After(item.LockedAt) {
+			at = closed
+		}
+		if item.ScheduledAt.After(at) && !item.ScheduledAt.After(item.LockedAt) {
+			at = item.ScheduledAt
 		}
 	}
 
-	id := store.FirstIDAt(at.Truncate(time.Millisecond).Add(time.Millisecond + time.Duration(len(items)-1)*time.Microsecond))
-	copy(id[8:], tailOf(ids...))
+	return encodeID(at, itemIDs(items)...)
+}
+
+// encodeID returns the ID of a digest of items, in the millisecond after the given time.
+func encodeID(after time.Time, items ...uuid.UUID) uuid.UUID {
+	millisecond := after.Truncate(time.Millisecond).Add(time.Millisecond)
+	size := time.Duration(len(items)-1) * time.Microsecond
+
+	id := store.FirstIDAt(millisecond.Add(size))
+	copy(id[8:], tailOf(items...))
 	return id
 }
 
 // partID returns the ID of a part of a split digest. It describes only the oldest item, because a replay would take the
 // neighbors of that item for the others, although they may be in a part that was never sent.
 func partID(whole uuid.UUID, items []uuid.UUID) uuid.UUID {
-	oldest := slices.MinFunc(items, func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
-	id := store.FirstIDAt(store.TimeOf(whole).Truncate(time.Millisecond).Add(time.Millisecond))
-	copy(id[8:], tailOf(oldest))
-	return id
+	oldest := slices.MinFunc(items, compareIDs)
+	return encodeID(store.TimeOf(whole), oldest)
 }
 
+func compareIDs(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) }
+
+// tailOf returns the last 8 bytes of a digest's ID: the UUID's variant, the checksum and the hash of the oldest item.
 func tailOf(items ...uuid.UUID) []byte {
-	items = slices.SortedFunc(slices.Values(items), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	const variant = 0x80 // the first two bits
+
+	items = slices.SortedFunc(slices.Values(items), compareIDs)
 	all := sha256.New()
 	for _, id := range items {
 		all.Write(id[:])
 	}
 
-	sum := all.Sum(nil)
+	checksum := all.Sum(nil)
 	oldest := sha256.Sum256(items[0][:])
-	return append([]byte{0x80 | sum[0]&0x3f, sum[1]}, oldest[26:]...)
+	return append([]byte{variant | checksum[0]&0x3f, checksum[1]}, oldest[26:]...)
 }
 
+// sizeOf returns the number of items that a digest's ID states.
 func sizeOf(id uuid.UUID) int {
-	return (int(binary.BigEndian.Uint16(id[6:])&0xfff)*1000+4095)/4096 + 1
+	// A UUIDv7 has the fraction of its millisecond in 12 bits.
+	const steps = 1 << 12
+
+	fraction := int(binary.BigEndian.Uint16(id[6:])) % steps
+	microseconds := (fraction*1000 + steps - 1) / steps // rounded up
+	return microseconds + 1
 }
 
 // Restorer stores the digests that were built after a backup.
@@ -77,11 +96,20 @@ type Restorer struct {
 
 // NewRestorer takes the result of Store.WaitingItems.
 func NewRestorer(items []store.WaitingItem) *Restorer {
-	r := &Restorer{map[uuid.UUID]*store.WaitingItem{}, map[[6]byte]*store.WaitingItem{}, map[store.DigestBucket][]*store.WaitingItem{}}
+	r := &Restorer{
+		waiting: make(map[uuid.UUID]*store.WaitingItem),
+		byHash:  make(map[[6]byte]*store.WaitingItem),
+		buckets: make(map[store.DigestBucket][]*store.WaitingItem),
+	}
+
 	for i := range items {
 		item := &items[i]
-		r.waiting[item.Item], r.byHash[[6]byte(tailOf(item.Item)[2:])] = item, item
-		r.buckets[bucketOf(item)] = append(r.buckets[bucketOf(item)], item)
+		hash := [6]byte(tailOf(item.Item)[2:])
+		bucket := bucketOf(item)
+
+		r.waiting[item.Item] = item
+		r.byHash[hash] = item
+		r.buckets[bucket] = append(r.buckets[bucket], item)
 	}
 	return r
 }
@@ -116,8 +144,13 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	size := sizeOf(id)
 
 	for _, item := range r.buckets[bucketOf(oldest)] {
-		joined := item.ScheduledAt.Before(at) && store.TimeOf(item.Item).Before(at) && (item.ExpiresAt.IsZero() || !item.ExpiresAt.Before(at))
-		if r.waiting[item.Item] == nil || bytes.Compare(item.Item[:], oldest.Item[:]) < 0 || !joined {
+		if r.waiting[item.Item] == nil || compareIDs(item.Item, oldest.Item) < 0 {
+			continue
+		}
+
+		joined := item.ScheduledAt.Before(at) && store.TimeOf(item.Item).Before(at)
+		expired := !item.ExpiresAt.IsZero() && item.ExpiresAt.Before(at)
+		if !joined || expired {
 			continue
 		}
 
@@ -148,19 +181,22 @@ func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID
 	}
 
 	stored, err := s.LockReplayedJobs(ctx, tx, []uuid.UUID{id})
-	if err == nil && len(stored) == 0 {
+	if err != nil {
+		return err
+	}
+
+	if len(stored) == 0 {
 		job := newJob(b, items)
 		job.ID = id
 		job.SendAt = store.TimeOf(id)
 		job.ExpiresAt = time.Time{}
 
-		err = setPayload(&job, b, items)
-		if err == nil {
-			_, err = s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0})
+		if err := setPayload(&job, b, items); err != nil {
+			return err
 		}
-	}
-	if err != nil {
-		return err
+		if _, err := s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0}); err != nil {
+			return err
+		}
 	}
 
 	return s.EndDigestItems(ctx, tx, id, items)

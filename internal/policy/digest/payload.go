@@ -60,11 +60,16 @@ func Items(stored []byte) ([]Item, error) {
 		return nil, errors.New("the digest is not valid JSON")
 	}
 
+	digest := strictjson.Member(stored, "digest")
+
 	var items []Item
-	for _, object := range strictjson.Elements(strictjson.Member(strictjson.Member(stored, "digest"), "items")) {
+	for _, object := range strictjson.Elements(strictjson.Member(digest, "items")) {
 		m := maps.Collect(strictjson.Members(object))
 		item := Item{Payload: bytes.Clone(m["payload"])}
-		if err := cmp.Or(json.Unmarshal(m["id"], &item.ID), json.Unmarshal(m["scheduledAt"], &item.ScheduledAt)); err != nil {
+		if err := json.Unmarshal(m["id"], &item.ID); err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(m["scheduledAt"], &item.ScheduledAt); err != nil {
 			return nil, err
 		}
 		items = append(items, item)
@@ -78,7 +83,8 @@ func HasTemplates(payload []byte) bool {
 		return false
 	}
 
-	for _, object := range strictjson.Elements(strictjson.Member(membersOf(payload)["digest"], "items")) {
+	digest := membersOf(payload)["digest"]
+	for _, object := range strictjson.Elements(strictjson.Member(digest, "items")) {
 		if content.IsTemplate(strictjson.Member(object, "payload")) {
 			return true
 		}
@@ -101,8 +107,7 @@ func Attachments(lists [][]byte) (files [][]byte, n int) {
 				continue
 			}
 
-			m := membersOf(file)
-			id := strings.TrimPrefix(strings.Trim(cmp.Or(m.line("contentId"), m.line("content_id"), m.line("cid")), "<>"), "cid:")
+			id := contentID(file)
 			if len(files) >= maxAttachments || (id != "" && ids[id]) {
 				n = min(n, max(i, 1))
 			}
@@ -114,6 +119,14 @@ func Attachments(lists [][]byte) (files [][]byte, n int) {
 	}
 
 	return files, n
+}
+
+// contentID returns the ID by which HTML refers to an attachment, or "".
+func contentID(file []byte) string {
+	m := membersOf(file)
+	id := cmp.Or(m.line("contentId"), m.line("content_id"), m.line("cid"))
+	id = strings.Trim(id, "<>")
+	return strings.TrimPrefix(id, "cid:")
 }
 
 // renderable returns the leading items that a template can combine. The others go into the next digest. The default summary
@@ -213,14 +226,20 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 
 	p.Digest.Key = b.Key
 	for i := range items {
-		p.Digest.Items = append(p.Digest.Items, Item{items[i].ID, encodable(items[i].ScheduledAt), items[i].Payload})
+		p.Digest.Items = append(p.Digest.Items, Item{
+			ID:          items[i].ID,
+			ScheduledAt: encodable(items[i].ScheduledAt),
+			Payload:     items[i].Payload,
+		})
 	}
 
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(p)
-	return bytes.TrimSpace(out.Bytes()), err
+	if err := encoder.Encode(p); err != nil {
+		return nil, err
+	}
+	return bytes.TrimSpace(out.Bytes()), nil
 }
 
 // copyHeaders can give a mail more recipients.
@@ -266,11 +285,13 @@ func summary(items []json.RawMessage, limit limits, words Words) string {
 	texts := make([]string, len(items))
 	links := 0
 	for i := range items {
-		texts[i] = string(optout.Fill([]byte(membersOf(items[i]).summary()), unsubscribeLink))
+		text := membersOf(items[i]).summary()
+		texts[i] = string(optout.Fill([]byte(text), unsubscribeLink)) // gives all links the same spelling
 		links += strings.Count(texts[i], unsubscribeLink)
 	}
 
-	if text := list(texts, limit, words); links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
+	text := list(texts, limit, words)
+	if links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
 		return text
 	}
 
@@ -278,34 +299,25 @@ func summary(items []json.RawMessage, limit limits, words Words) string {
 		texts[i] = strings.TrimSpace(strings.ReplaceAll(texts[i], unsubscribeLink, ""))
 	}
 
-	return strings.TrimSpace(list(texts, limit, words) + "\n" + words.Text("digest.unsubscribe", "link", unsubscribeLink))
+	text = list(texts, limit, words)
+	footer := words.Text("digest.unsubscribe", "link", unsubscribeLink)
+	return strings.TrimSpace(text + "\n" + footer)
 }
 
 // list returns one line for each text that is not empty and fits, followed by the number of other texts.
 func list(texts []string, limit limits, words Words) string {
 	var lines []string
 	used := 0
-	for _, line := range texts {
-		if line == "" {
+	for _, text := range texts {
+		if text == "" {
 			continue
 		}
 
-		line = "- " + line
-		if len(line) > limit.line {
-			// The channel's name does not tell whether Slack reads the text.
-			fits := utf8.RuneCountInString(strings.ToValidUTF8(line[:limit.line-len("...")], ""))
-			if short := size.Cut(line, fits, size.SlackMarkup, ""); short != "- " {
-				line = short + "..."
-			} else { // it starts with a long link, after which a character may have more bytes
-				line = short + size.Excerpt(line[len(short):], fits/2, size.SlackMarkup, "...")
-			}
-		}
-
-		used += len(line) + 1
+		line := listLine(text, limit.line)
+		used += len(line) + len("\n")
 		if used > limit.text {
 			break
 		}
-
 		lines = append(lines, line)
 	}
 
@@ -314,6 +326,30 @@ func list(texts []string, limit limits, words Words) string {
 	}
 
 	return strings.Join(lines, "\n")
+}
+
+// listLine puts a bullet before text, and shortens the result if it has more than limit bytes.
+func listLine(text string, limit int) string {
+	const (
+		bullet   = "- "
+		ellipsis = "..."
+	)
+
+	line := bullet + text
+	if len(line) <= limit {
+		return line
+	}
+
+	start := strings.ToValidUTF8(line[:limit-len(ellipsis)], "")
+	fits := utf8.RuneCountInString(start)
+
+	// The channel's name does not tell whether Slack reads the text.
+	if short := size.Cut(line, fits, size.SlackMarkup, ""); short != bullet {
+		return short + ellipsis
+	}
+
+	// The text starts with a long link, after which a character may have more bytes.
+	return bullet + size.Excerpt(text, fits/2, size.SlackMarkup, ellipsis)
 }
 
 type members map[string][]byte
@@ -339,8 +375,11 @@ func (m members) summary() string {
 		text = strings.Join(strings.FieldsFunc(text, isBreak), " ")
 	}
 
-	parts := []string{cmp.Or(m.line("subject"), m.line("title")), text}
-	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
+	title := cmp.Or(m.line("subject"), m.line("title"))
+	if title == "" || text == "" {
+		return cmp.Or(title, text)
+	}
+	return title + ": " + text
 }
 
 // line returns a string member as a single line, or "" for any other type.

@@ -113,5 +113,8 @@ func newPart(b store.DigestBucket, whole store.DigestItem, items []Item) (*store
 
 	part.Job.ID = partID(whole.ID, part.Items)
 	part.Job.DigestSize = len(items)
-	return part, setPayload(&part.Job, b, asStored(items))
+	if err := setPayload(&part.Job, b, asStored(items)); err != nil {
+		return nil, err
+	}
+	return part, nil
 }

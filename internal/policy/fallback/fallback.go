@@ -61,16 +61,28 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	var pairs []pair
 	for _, j := range jobs {
 		if !j.Superseded() {
-			pairs = append(pairs, pair{j, verdicts[j.ID]})
+			pairs = append(pairs, pair{Job: j, FallbackVerdict: verdicts[j.ID]})
 		}
 	}
 
-	for _, step := range []func(context.Context, time.Time, []pair) error{c.applyOptOuts, applyUsersQuietHours, c.applyLimits, c.applyDeadlines} {
-		if err := step(ctx, now, pairs); err != nil {
-			return err
-		}
-		pairs = slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != presend.Pass })
+	// Each rule sees only the fallbacks that the earlier ones have passed.
+	if err := c.applyOptOuts(ctx, pairs); err != nil {
+		return err
 	}
+	pairs = withoutStopped(pairs)
+
+	applyUsersQuietHours(pairs)
+	pairs = withoutStopped(pairs)
+
+	if err := c.applyLimits(ctx, now, pairs); err != nil {
+		return err
+	}
+	pairs = withoutStopped(pairs)
+
+	if err := c.applyDeadlines(ctx, pairs); err != nil {
+		return err
+	}
+	pairs = withoutStopped(pairs)
 
 	for _, p := range pairs {
 		p.Verdict.Displaces = p.FallbackVerdict.Displaces
@@ -79,6 +91,10 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 		}
 	}
 	return nil
+}
+
+func withoutStopped(pairs []pair) []pair {
+	return slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != presend.Pass })
 }
 
 // Stop returns the verdict for a fallback that may not start.
@@ -98,7 +114,7 @@ func wait(d time.Duration) presend.Verdict {
 
 // applyOptOuts cancels the fallbacks of people who have opted out at their primary's address. The primary may not have passed
 // the pre-send checks yet, or may have failed before the opt-out.
-func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) error {
+func (c Check) applyOptOuts(ctx context.Context, pairs []pair) error {
 	var primaries, fallbacks []*presend.Job
 	for _, p := range pairs {
 		for _, primary := range p.Primaries {
@@ -117,12 +133,16 @@ func (c Check) applyOptOuts(ctx context.Context, _ time.Time, pairs []pair) erro
 	}
 
 	stopped, err := c.Suppressions.StopFallbacks(ctx, primaries)
+	if err != nil {
+		return err
+	}
+
 	for i := range stopped {
 		if stopped[i] {
 			fallbacks[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
 		}
 	}
-	return err
+	return nil
 }
 
 // QuietCheck makes a fallback wait for a primary that is in its user's quiet hours. It must precede the category's check, which
@@ -135,7 +155,7 @@ func (QuietCheck) Applies(job *store.Claimed) bool {
 }
 
 // Decide implements presend.Check.
-func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
+func (c QuietCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	var ids []uuid.UUID
 	var pairs []pair
 	for _, j := range jobs {
@@ -158,7 +178,8 @@ func (c QuietCheck) Decide(ctx context.Context, now time.Time, jobs []*presend.J
 		pairs[i].FallbackVerdict = verdicts[pairs[i].ID]
 	}
 
-	return applyUsersQuietHours(ctx, now, pairs)
+	applyUsersQuietHours(pairs)
+	return nil
 }
 
 func hasUsersQuietHours(j *presend.Job) bool {
@@ -166,19 +187,23 @@ func hasUsersQuietHours(j *presend.Job) bool {
 }
 
 // applyUsersQuietHours gives a primary its whole time after its user's quiet hours, so that the choice causes no fallback.
-func applyUsersQuietHours(_ context.Context, _ time.Time, pairs []pair) error {
+func applyUsersQuietHours(pairs []pair) {
 	for _, p := range pairs {
-		waits := category.ParseWait(p.Primary.WaitsFor).Reason == category.WaitUser
+		if p.Unused || !p.FallbackVerdict.Displaces {
+			continue
+		}
+
 		switch {
-		case p.Unused || !p.FallbackVerdict.Displaces:
-		case waits && p.Primary.DueIn+p.Primary.After > 0:
+		case p.primaryWaitsFor(category.WaitUser) && p.Primary.DueIn+p.Primary.After > 0:
 			p.Verdict = wait(p.grace(p.Primary.DueIn))
 		case hasUsersQuietHours(p.Job) && p.startedLate():
 			p.Verdict = wait(p.grace(-p.Primary.TriedFor))
 		}
 	}
+}
 
-	return nil
+func (p pair) primaryWaitsFor(reason string) bool {
+	return category.ParseWait(p.Primary.WaitsFor).Reason == reason
 }
 
 // startedLate reports whether the primary has been tried for less than After, and the fallback can wait for the rest. An attempt
@@ -186,17 +211,18 @@ func applyUsersQuietHours(_ context.Context, _ time.Time, pairs []pair) error {
 func (p pair) startedLate() bool {
 	left := p.Primary.After - p.Primary.TriedFor
 	hasDeadline := p.Primary.Lateness > 0 // SendNow removes it
-	return hasDeadline && p.Primary.TriedFor > 0 && left > lateAfter && (p.ExpiresIn == 0 || left <= p.ExpiresIn/2)
+	canWait := p.ExpiresIn == 0 || left <= p.ExpiresIn/2
+	return hasDeadline && p.Primary.TriedFor > 0 && left > lateAfter && canWait
 }
 
 // applyLimits defers a fallback while its primary waits for a category limit on all channels. The fallback's address would
 // otherwise be a way around that limit.
 func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) error {
-	var none ratelimit.Limits
+	var noLimits ratelimit.Limits
 	var limited []pair
 	var requests []ratelimit.Request
 	for _, p := range pairs {
-		if p.Quota == nil || !p.FallbackVerdict.Displaces || category.ParseWait(p.Primary.WaitsFor).Reason != category.WaitLimit {
+		if p.Quota == nil || !p.FallbackVerdict.Displaces || !p.primaryWaitsFor(category.WaitLimit) {
 			continue
 		}
 
@@ -206,7 +232,7 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 
 		requests = append(requests, ratelimit.Request{
 			JobID: p.Primary.ID,
-			Key:   none.Key(p.Tenant, p.Primary.RecipientKey),
+			Key:   noLimits.Key(p.Tenant, p.Primary.RecipientKey),
 			Quota: &quota,
 		})
 	}
@@ -220,9 +246,11 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 		return err
 	}
 
-	for i, d := range none.Decide(now, nil, requests, usage.Found...) {
-		if p := limited[i]; d.OverQuota {
-			p.Verdict = wait(p.grace(max(d.At.Sub(now), p.Primary.DueIn)))
+	for i, decision := range noLimits.Decide(now, nil, requests, usage.Found...) {
+		if decision.OverQuota {
+			p := limited[i]
+			dueIn := max(decision.At.Sub(now), p.Primary.DueIn)
+			p.Verdict = wait(p.grace(dueIn))
 			p.Premise = &store.Premise{Primary: p.Primary.ID, PrimaryWaitsFor: p.Primary.WaitsFor}
 		}
 	}
@@ -231,11 +259,14 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 
 // applyDeadlines gives an untried primary its time again if the fallback was held past the deadline too. That happens once,
 // or a lagging channel would never get its fallbacks.
-func (c Check) applyDeadlines(ctx context.Context, _ time.Time, pairs []pair) error {
+func (c Check) applyDeadlines(ctx context.Context, pairs []pair) error {
 	var yielding []uuid.UUID
 	for _, p := range pairs {
-		if !p.Unused && p.Primary.Lateness > lateAfter && p.Primary.Untried && p.Primary.DueIn <= category.MaxJitter &&
-			(p.Primary.Served || slices.Contains(c.Channels, p.Primary.Channel)) {
+		bothHeld := p.Primary.Lateness > lateAfter && p.Primary.Untried
+		dueSoon := p.Primary.DueIn <= category.MaxJitter
+		hasWorker := p.Primary.Served || slices.Contains(c.Channels, p.Primary.Channel)
+
+		if !p.Unused && bothHeld && dueSoon && hasWorker {
 			p.Verdict = wait(p.grace(max(p.Primary.DueIn, 0)))
 			yielding = append(yielding, p.Primary.ID, p.ID)
 		}
@@ -255,7 +286,8 @@ func (p pair) grace(dueIn time.Duration) time.Duration {
 		d = min(d, p.Primary.ExpiresIn)
 	}
 	if p.ExpiresIn > 0 {
-		d = min(d, max(p.ExpiresIn/2, min(dueIn, p.ExpiresIn)))
+		untilDue := min(dueIn, p.ExpiresIn)
+		d = min(d, max(p.ExpiresIn/2, untilDue))
 	}
 	return max(d, recheckAfter)
 }

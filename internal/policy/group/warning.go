@@ -56,51 +56,33 @@ type Match struct {
 }
 
 // Find looks up a target. If it has no jobs, Find also looks for what the caller may have meant.
-func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Match, err error) {
-	m.target = t
-	m.advises = ctx.Value(withoutAdviceKey{}) == nil
-	m.GroupState, err = s.GroupState(ctx, q, t.GroupKey)
+func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (Match, error) {
+	state, err := s.GroupState(ctx, q, t.GroupKey)
 	if err != nil {
-		return m, err
+		return Match{}, err
 	}
 
-	var tenants []store.GroupTenant
+	m := Match{GroupState: state, target: t, advises: ctx.Value(withoutAdviceKey{}) == nil}
 	switch {
 	case t.Tenant == store.AllTenants:
-		tenants, err = s.GroupTenants(ctx, q, t.Name, math.MaxInt32)
-		m.Tenants = len(tenants)
-		m.HasJobs = len(tenants) > 0
+		err = m.findAllTenants(ctx, s, q)
 	case t.SeesAll && (t.Defaulted || !m.HasJobs):
-		tenants, err = s.GroupTenants(ctx, q, t.Name, namesShown+2)
+		err = m.findOtherTenants(ctx, s, q)
 	}
-
-	for _, tenant := range tenants {
-		if t.Tenant == store.AllTenants {
-			m.all = append(m.all, tenant.Name)
-		}
-
-		switch {
-		case t.Tenant != store.AllTenants && tenant.Name != t.Tenant:
-			m.others = append(m.others, tenant.Name)
-		case t.Tenant == store.AllTenants && tenant.Paused:
-			m.ownPauses = append(m.ownPauses, tenant.Name)
-		}
-	}
-
-	m.found = m.HasJobs
 	if err != nil {
-		return m, err
+		return Match{}, err
 	}
-	if m.found {
+	if m.HasJobs {
+		m.found = true
 		return m, nil
 	}
 
 	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: t.GroupKey}, 1)
-	m.found = items > 0
 	if err != nil {
-		return m, err
+		return Match{}, err
 	}
-	if m.found {
+	if items > 0 {
+		m.found = true
 		return m, nil
 	}
 
@@ -109,9 +91,46 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (m Mat
 		scope.Tenant = store.AllTenants
 	}
 
-	m.spellings, err = s.GroupSpellings(ctx, q, scope)
-	m.spellings = slices.DeleteFunc(m.spellings, func(name string) bool { return name == t.Name })
-	return m, err
+	spellings, err := s.GroupSpellings(ctx, q, scope)
+	if err != nil {
+		return Match{}, err
+	}
+	m.spellings = slices.DeleteFunc(spellings, func(name string) bool { return name == t.Name })
+	return m, nil
+}
+
+// findAllTenants notes every tenant that has jobs in the group.
+func (m *Match) findAllTenants(ctx context.Context, s *store.Store, q store.Querier) error {
+	tenants, err := s.GroupTenants(ctx, q, m.target.Name, math.MaxInt32)
+	if err != nil {
+		return err
+	}
+
+	m.Tenants = len(tenants)
+	m.HasJobs = len(tenants) > 0
+	for _, tenant := range tenants {
+		m.all = append(m.all, tenant.Name)
+		if tenant.Paused {
+			m.ownPauses = append(m.ownPauses, tenant.Name)
+		}
+	}
+	return nil
+}
+
+// findOtherTenants notes a few tenants besides the target that have jobs in the group.
+func (m *Match) findOtherTenants(ctx context.Context, s *store.Store, q store.Querier) error {
+	// One of them may be the target, and another shows that there are more.
+	tenants, err := s.GroupTenants(ctx, q, m.target.Name, namesShown+2)
+	if err != nil {
+		return err
+	}
+
+	for _, tenant := range tenants {
+		if tenant.Name != m.target.Tenant {
+			m.others = append(m.others, tenant.Name)
+		}
+	}
+	return nil
 }
 
 // StaysPaused reports whether a pause in all tenants outlasts the resumption in one tenant. A tenant without jobs must not learn of the group.
@@ -131,20 +150,20 @@ func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool
 		return ""
 	}
 
-	f := store.Filter{Group: m.target.Name}
-	tenants := []string{m.target.Tenant}
-
-	f.Created.Since = time.Now().Add(-recently)
-	if m.PausedAt.After(f.Created.Since) {
-		f.Created.Since = m.PausedAt
+	filter := store.Filter{Group: m.target.Name}
+	filter.Created.Since = time.Now().Add(-recently)
+	if m.PausedAt.After(filter.Created.Since) {
+		filter.Created.Since = m.PausedAt
 	}
+
+	tenants := []string{m.target.Tenant}
 	if m.target.Tenant == store.AllTenants {
 		tenants = m.all[:min(len(m.all), maxSearched)]
 	}
 
 	for _, tenant := range tenants {
-		f.Tenant = &tenant
-		if page, _ := s.List(ctx, pool, f, uuid.Max, 1, time.Second); len(page.Jobs) > 0 {
+		filter.Tenant = &tenant
+		if page, _ := s.List(ctx, pool, filter, uuid.Max, 1, time.Second); len(page.Jobs) > 0 {
 			return "The group got jobs in the last seconds. Cancelling ended its pause, so further jobs are sent. If it is still being scheduled, pause it again."
 		}
 	}
@@ -157,23 +176,39 @@ func (m *Match) Suspect() bool { return m.others != nil || len(m.spellings) > 0 
 // Warning says why an action does less than the caller may expect, or is empty. The action is empty for a read.
 func (m *Match) Warning(action store.GroupAction) string {
 	var sentences []string
-	say := func(when bool, sentence string) {
-		if when {
-			sentences = append(sentences, sentence)
+	add := func(sentence string) { sentences = append(sentences, sentence) }
+
+	if !m.found {
+		add("Nothing matched: the group has no jobs" + m.place() + ".")
+		if action == store.PauseGroup {
+			add("The pause applies to jobs that are scheduled there later.")
 		}
 	}
 
-	resumes := action == store.ResumeGroup
-	say(!m.found, "Nothing matched: the group has no jobs"+m.place()+".")
-	say(!m.found && action == store.PauseGroup, "The pause applies to jobs that are scheduled there later.")
-	say(resumes && m.StaysPaused(), "The group stays paused, because an operator paused it in all tenants. It must be resumed in all tenants.")
-	say(resumes && m.found && m.PausedAt.IsZero() && !m.StaysPaused(), "Nothing was resumed: the group was not paused"+m.placeOfPause()+".")
-	say(m.found && m.others != nil, "This covers only the default tenant's jobs.")
-	say(m.others != nil, "Other tenants have this group: "+list(m.others)+".")
-	say(m.others != nil && m.advises, selectTenants)
-	say(len(m.spellings) > 0, "Group names are case-sensitive. Did you mean "+list(m.spellings)+"?")
-	say(m.ownPauses != nil && (resumes || action == ""),
-		"These tenants have their own pause, which must be resumed in each tenant: "+list(m.ownPauses)+".")
+	if action == store.ResumeGroup {
+		if m.StaysPaused() {
+			add("The group stays paused, because an operator paused it in all tenants. It must be resumed in all tenants.")
+		} else if m.found && m.PausedAt.IsZero() {
+			add("Nothing was resumed: the group was not paused" + m.placeOfPause() + ".")
+		}
+	}
+
+	if m.others != nil {
+		if m.found {
+			add("This covers only the default tenant's jobs.")
+		}
+		add("Other tenants have this group: " + list(m.others) + ".")
+		if m.advises {
+			add(selectTenants)
+		}
+	}
+
+	if len(m.spellings) > 0 {
+		add("Group names are case-sensitive. Did you mean " + list(m.spellings) + "?")
+	}
+	if m.ownPauses != nil && (action == store.ResumeGroup || action == "") {
+		add("These tenants have their own pause, which must be resumed in each tenant: " + list(m.ownPauses) + ".")
+	}
 
 	return strings.Join(sentences, " ")
 }

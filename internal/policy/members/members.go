@@ -40,10 +40,15 @@ var identifier = regexp.MustCompile(`^[A-Za-z][A-Za-z_-]{0,29}[0-9]{0,2}$`)
 func (f Format) Ignored(payload []byte) string {
 	var found ignored
 	for name, value := range strictjson.Members(payload) {
-		switch {
-		case !slices.Contains(anyFormat, name):
+		if !slices.Contains(anyFormat, name) {
 			found.add("", name, value, f.misspelled(name, payload))
-		case !slices.Contains(f, name):
+			continue
+		}
+		if !slices.Contains(f, name) {
+			continue
+		}
+
+		switch {
 		case name == "subscription" && chathook.URL(value) != "":
 			found.addNested("subscription.", value, "url")
 		case name == "subscription":
@@ -53,17 +58,7 @@ func (f Format) Ignored(payload []byte) string {
 		}
 	}
 
-	all := append(found.misspelled, found.custom...)
-	named := all[:min(len(all), maxNamed)]
-	if others := len(all) - len(named) + found.unnamed; others > 0 {
-		named = append(named, fmt.Sprintf("%d not shown", others))
-	}
-
-	if len(named) == 0 {
-		return ""
-	}
-
-	return store.WarningIgnored + strings.Join(named, ", ")
+	return found.warning()
 }
 
 // LeftOut returns the warning about the members of a digest's items that its summary lacks, or "". The summary is a valid payload.
@@ -81,7 +76,10 @@ func LeftOut(summary []byte) string {
 	var found []string
 	for _, item := range p.Items {
 		for name, value := range strictjson.Members(item.Payload) {
-			if slices.Contains(notSummarized, name) && !IsEmpty(value) && !slices.Contains(found, name) && !Has(summary, name) {
+			if !slices.Contains(notSummarized, name) || IsEmpty(value) {
+				continue
+			}
+			if !slices.Contains(found, name) && !Has(summary, name) {
 				found = append(found, name)
 			}
 		}
@@ -98,7 +96,12 @@ var notSummarized = []string{"html", "template", "attachments", "cc", "bcc"}
 
 // IsEmpty reports whether a member's value is missing, null, or an empty string or list.
 func IsEmpty(value []byte) bool {
-	return slices.Contains([]string{"", "null", `""`, "[]"}, string(value))
+	switch string(value) {
+	case "", "null", `""`, "[]":
+		return true
+	default:
+		return false
+	}
 }
 
 // misspelled returns the member that name was probably meant to be, or "". A match raises a health problem, so an
@@ -125,19 +128,26 @@ func stem(name string) string {
 
 // isTypo accepts one mistake. In a short name, a replaced letter usually makes another word.
 func isTypo(given, known string) bool {
-	switch {
-	case given == known:
+	const (
+		minLength      = 4
+		maxShortLength = 5
+	)
+
+	if given == known {
 		return true
-	case len(known) < 4:
+	}
+	if len(known) < minLength {
 		return false
-	case len(given) != len(known) || len(known) > 5:
-		if suggest.Distance(given, known) == 1 {
-			return true
-		}
+	}
+
+	mayBeOtherWord := len(given) == len(known) && len(known) <= maxShortLength
+	if !mayBeOtherWord && suggest.Distance(given, known) == 1 {
+		return true
 	}
 
 	for i := 1; i < len(known); i++ {
-		if given == known[:i-1]+known[i:i+1]+known[i-1:i]+known[i+1:] {
+		swapped := known[:i-1] + known[i:i+1] + known[i-1:i] + known[i+1:]
+		if given == swapped {
 			return true
 		}
 	}
@@ -150,9 +160,26 @@ type ignored struct {
 	unnamed    int
 }
 
+// warning names the first few members, beginning with the misspelled ones. It is empty if there are none.
+func (found *ignored) warning() string {
+	all := append(found.misspelled, found.custom...)
+	named := all[:min(len(all), maxNamed)]
+	if others := len(all) - len(named) + found.unnamed; others > 0 {
+		named = append(named, fmt.Sprintf("%d not shown", others))
+	}
+
+	if len(named) == 0 {
+		return ""
+	}
+	return store.WarningIgnored + strings.Join(named, ", ")
+}
+
 func (found *ignored) add(path, name string, value []byte, meant string) {
+	if value[0] == 'n' || strings.HasPrefix(name, "_") {
+		return // null, or marked as the application's own
+	}
+
 	switch {
-	case value[0] == 'n', strings.HasPrefix(name, "_"): // null, or marked as the application's own
 	case !identifier.MatchString(name):
 		found.unnamed++
 	case meant != "":

@@ -39,30 +39,47 @@ func Fill(payload []byte, link string) []byte {
 		return payload
 	}
 
-	for _, p := range placeholders {
-		if bytes.Contains(payload, []byte(p)) {
-			pieces := bytes.SplitN(payload, []byte(p), maxLinks+1)
-			for i, before := range pieces[:len(pieces)-1] {
-				pieces[i] = trimScheme(before)
-				if len(pieces[i]) < len(before) {
-					pieces[i+1] = emptyPath().ReplaceAll(pieces[i+1], []byte("$1"))
-				}
-			}
-			payload = bytes.Join(pieces, []byte(link))
-		}
+	for _, placeholder := range placeholders {
+		payload = fillPlain(payload, placeholder, link)
 	}
 
 	if !bytes.Contains(payload, []byte(name)) {
 		return payload
 	}
+	return fillHrefs(payload, link)
+}
 
+// fillPlain replaces one of the usual spellings, wherever it occurs.
+func fillPlain(payload []byte, placeholder, link string) []byte {
+	if !bytes.Contains(payload, []byte(placeholder)) {
+		return payload
+	}
+
+	pieces := bytes.SplitN(payload, []byte(placeholder), maxLinks+1)
+	for i, before := range pieces[:len(pieces)-1] {
+		pieces[i] = trimScheme(before)
+		hadScheme := len(pieces[i]) < len(before)
+		if hadScheme {
+			pieces[i+1] = emptyPath().ReplaceAll(pieces[i+1], []byte("$1"))
+		}
+	}
+	return bytes.Join(pieces, []byte(link))
+}
+
+// fillHrefs replaces the other spellings; see inHref.
+func fillHrefs(payload []byte, link string) []byte {
 	var filled []byte
 	done := 0
-	for _, at := range inHref().FindAllSubmatchIndex(payload, maxLinks) {
-		if !isPlain(payload[at[2]:at[3]]) { // a plain one is left only if it exceeds maxLinks
-			filled = append(append(filled, trimScheme(payload[done:at[2]])...), link...)
-			done = at[3]
+	for _, match := range inHref().FindAllSubmatchIndex(payload, maxLinks) {
+		start := match[2]
+		end := match[3]
+		if isPlain(payload[start:end]) {
+			continue // a plain one is left only if it exceeds maxLinks
 		}
+
+		filled = append(filled, trimScheme(payload[done:start])...)
+		filled = append(filled, link...)
+		done = end
 	}
 
 	return append(filled, payload[done:]...)

@@ -32,7 +32,8 @@ type Token struct {
 
 const (
 	tagBytes   = aes.BlockSize
-	fixedBytes = 16 + 8 // JobID and AddressHash
+	idBytes    = 16
+	fixedBytes = idBytes + 8 // JobID and AddressHash
 	maxEncoded = 400
 )
 
@@ -69,27 +70,35 @@ func (k Key) Seal(t Token) string {
 }
 
 // Open reverses Seal. It returns false for any text that k did not produce.
-func (k Key) Open(encoded string) (t Token, ok bool) {
+func (k Key) Open(encoded string) (Token, bool) {
 	if len(encoded) > maxEncoded {
-		return t, false
+		return Token{}, false
 	}
 
 	sealed, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
-	if err != nil || len(sealed) < tagBytes+fixedBytes {
-		return t, false
+	if err != nil {
+		return Token{}, false
+	}
+	if len(sealed) < tagBytes+fixedBytes {
+		return Token{}, false
 	}
 
 	tag := sealed[:tagBytes]
 	text := sealed[tagBytes:]
 	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
-
 	if !hmac.Equal(tag, sum(k.mac, text)[:tagBytes]) {
-		return t, false
+		return Token{}, false
 	}
 
-	t.JobID, t.AddressHash = uuid.UUID(text), int64(binary.BigEndian.Uint64(text[len(t.JobID):]))
-	var rest string
-	t.Channel, rest, _ = strings.Cut(string(bytes.TrimRight(text[fixedBytes:], "\x00")), " ")
-	t.Category, t.Tenant, _ = strings.Cut(rest, " ")
-	return t, true
+	names := bytes.TrimRight(text[fixedBytes:], "\x00") // without the padding
+	channel, rest, _ := strings.Cut(string(names), " ")
+	category, tenant, _ := strings.Cut(rest, " ")
+
+	return Token{
+		JobID:       uuid.UUID(text[:idBytes]),
+		AddressHash: int64(binary.BigEndian.Uint64(text[idBytes:])),
+		Channel:     channel,
+		Category:    category,
+		Tenant:      tenant,
+	}, true
 }

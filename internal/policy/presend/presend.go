@@ -45,12 +45,13 @@ type Job struct {
 
 // Resolution is the Resolve hook's result for a job with a user.
 type Resolution struct {
-	Verdict                 Verdict
-	Recipient, RecipientKey string // set only if the job must move
-	TimeZone                string
-	QuietHours              QuietHours // the user's own, if they apply to the job
-	UnsubscribeURL          string
-	CallFailed              bool // for all of its jobs
+	Verdict        Verdict
+	Recipient      string // set only if the job must move
+	RecipientKey   string // of Recipient
+	TimeZone       string
+	QuietHours     QuietHours // the user's own, if they apply to the job
+	UnsubscribeURL string
+	CallFailed     bool // for all of its jobs
 }
 
 // QuietHours is a daily period, in minutes after midnight. The zero value is none.
@@ -120,7 +121,8 @@ func (cs Checks) Apply(job *store.Claimed) bool {
 const retryAfter = time.Second
 
 // Decide gives every job its verdict, and returns the first error. A failed check delays only the jobs that it applies to.
-func (cs Checks) Decide(ctx context.Context, now time.Time, jobs []Job) (first error) {
+func (cs Checks) Decide(ctx context.Context, now time.Time, jobs []Job) error {
+	var firstErr error
 	for _, c := range cs {
 		var open []*Job
 		for i := range jobs {
@@ -133,15 +135,20 @@ func (cs Checks) Decide(ctx context.Context, now time.Time, jobs []Job) (first e
 			continue
 		}
 
-		err := c.Decide(ctx, now, open)
-		for _, j := range open {
-			if err != nil && j.Action == Pass {
-				j.Verdict = Verdict{Action: Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}
-			}
+		if err := c.Decide(ctx, now, open); err != nil {
+			delayPassing(open)
+			firstErr = cmp.Or(firstErr, err)
 		}
-
-		first = cmp.Or(first, err)
 	}
 
-	return first
+	return firstErr
+}
+
+// delayPassing makes the jobs wait that a failed check has not stopped.
+func delayPassing(jobs []*Job) {
+	for _, j := range jobs {
+		if j.Action == Pass {
+			j.Verdict = Verdict{Action: Wait, Reason: store.WaitsForPolicy, Delay: retryAfter}
+		}
+	}
 }

@@ -31,9 +31,13 @@ func newLedger(rules []rule, now int64) *ledger {
 	return g
 }
 
+func entryOf(r *store.Reservation) entry {
+	return entry{slot: r.At.UnixMicro(), job: r.JobID, booked: r.Booked, high: r.High}
+}
+
 // add loads a stored reservation, in any order. Call sort after the last one.
 func (g *ledger) add(r *store.Reservation) {
-	e := entry{r.At.UnixMicro(), r.JobID, r.Booked, r.High}
+	e := entryOf(r)
 	if e.slot > g.now+maxLead.Microseconds() {
 		e.booked = true // if it was an admission, the database's clock has been set back since
 	}
@@ -73,9 +77,9 @@ func (g *ledger) buildFirm() {
 }
 
 // decide admits or defers one job. own is the job's reservation, or nil.
-func (g *ledger) decide(a *Request, own *store.Reservation) Decision {
-	delivered := own != nil && !own.Booked && !a.Unstarted // or may have been
-	if delivered && !a.Recount && g.windowsWith(own) == len(g.linesOf(a.Channel)) {
+func (g *ledger) decide(req *Request, own *store.Reservation) Decision {
+	delivered := own != nil && !own.Booked && !req.Unstarted // or may have been
+	if delivered && !req.Recount && g.windowsWith(own) == len(g.linesOf(req.Channel)) {
 		return Decision{Admitted: true} // a retry keeps its slot
 	}
 
@@ -85,20 +89,20 @@ func (g *ledger) decide(a *Request, own *store.Reservation) Decision {
 	}
 
 	plan := g
-	if a.High {
+	if req.High {
 		g.buildFirm()
 		plan = g.firm
 	}
 
-	slot := plan.slotFor(a, own)
+	slot := plan.slotFor(req, own)
 	switch {
 	case slot > g.now:
-		return g.deferTo(slot, a, own, counts)
-	case !a.CanStart:
+		return g.deferTo(slot, req, own, counts)
+	case !req.CanStart:
 		g.restore(own)
 		return Decision{Admitted: true} // checked again, and given a slot, when it can start
 	default:
-		return g.reserve(a, slot+leadOf(a.StartsIn).Microseconds(), false)
+		return g.reserve(req, slot+leadOf(req.StartsIn).Microseconds(), false)
 	}
 }
 
@@ -129,16 +133,16 @@ func (g *ledger) linesOf(channel string) []*line {
 // A job without a reservation takes the first slot that displaces no booking. A job that booked, or was admitted but
 // could not start, displaces later bookings, whose jobs book again when they are due. After a delay, each job in the
 // line therefore books once more, in the original order.
-func (g *ledger) slotFor(a *Request, own *store.Reservation) int64 {
-	opens := g.opensAt(a.Channel)
-	if own != nil && (own.Booked || a.Unstarted || a.Recount) {
-		if slot, known := g.slotInLine(a, own, opens); known {
+func (g *ledger) slotFor(req *Request, own *store.Reservation) int64 {
+	opens := g.opensAt(req.Channel)
+	if own != nil && (own.Booked || req.Unstarted || req.Recount) {
+		if slot, known := g.slotInLine(req, own, opens); known {
 			return slot
 		}
 	}
 
-	slot := g.freeSlot(a.Channel, max(opens, g.searched[a.Channel]))
-	g.searched[a.Channel] = slot
+	slot := g.freeSlot(req.Channel, max(opens, g.searched[req.Channel]))
+	g.searched[req.Channel] = slot
 	return slot
 }
 
@@ -153,25 +157,29 @@ func (g *ledger) opensAt(channel string) int64 {
 
 // slotInLine returns the job's booked slot if it has just become due, and otherwise the first slot from opens that
 // follows admissions and earlier bookings. known is false if too little of the line was read.
-func (g *ledger) slotInLine(a *Request, own *store.Reservation, opens int64) (slot int64, known bool) {
-	goesFirst := func(e entry) bool { // IDs are time-ordered
-		return !e.booked || (e.high && !a.High) || (own.Booked && bytes.Compare(e.job[:], a.JobID[:]) < 0)
+func (g *ledger) slotInLine(req *Request, own *store.Reservation, opens int64) (slot int64, known bool) {
+	goesFirst := func(e entry) bool {
+		if !e.booked || (e.high && !req.High) {
+			return true
+		}
+		return own.Booked && bytes.Compare(e.job[:], req.JobID[:]) < 0 // IDs are time-ordered
 	}
 
 	booked := own.At.UnixMicro()
 	late := time.Duration(g.now-booked) * time.Microsecond
-	if own.Booked && opens <= g.now && late >= 0 && late+a.StartsIn <= Slack {
-		if slot, known := g.slotBehind(a.Channel, booked, goesFirst); known && slot == booked {
+	justDue := late >= 0 && late+req.StartsIn <= Slack
+	if own.Booked && justDue && opens <= g.now {
+		if slot, known := g.slotBehind(req.Channel, booked, goesFirst); known && slot == booked {
 			return booked, true
 		}
 	}
 
-	return g.slotBehind(a.Channel, opens, goesFirst)
+	return g.slotBehind(req.Channel, opens, goesFirst)
 }
 
 // slotBehind returns the first time at or after slot whose windows have room behind the entries matching goesFirst, and
 // that delays no HIGH booking. known is false if too little of the line was read.
-func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bool) (_ int64, known bool) {
+func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bool) (at int64, known bool) {
 	lines := g.linesOf(channel)
 	for settled := false; !settled; {
 		settled = true
@@ -217,33 +225,34 @@ func (g *ledger) freeSlot(channel string, slot int64) int64 {
 
 // deferTo defers a job to a later slot. Its own reservation must already be removed. counts means that this reservation
 // may have led to a delivery and is still within a window.
-func (g *ledger) deferTo(slot int64, a *Request, own *store.Reservation, counts bool) Decision {
+func (g *ledger) deferTo(slot int64, req *Request, own *store.Reservation, counts bool) Decision {
 	switch {
 	case counts:
 		// A job has only one reservation, so a booking would erase the record of that delivery.
 		g.restore(own)
 		return Decision{At: time.UnixMicro(slot)}
-	case a.ExpiresIn > 0 && slot >= g.now+a.ExpiresIn.Microseconds():
+	case req.ExpiresIn > 0 && slot >= g.now+req.ExpiresIn.Microseconds():
 		// The job expires before the slot, so it loses any booking but keeps an admission. It is due a second after its
 		// expiry, or a slightly slow clock could let it be claimed again.
 		if own != nil && !own.Booked {
 			g.restore(own)
 		}
-		return Decision{At: time.UnixMicro(g.now + (a.ExpiresIn + time.Second).Microseconds())}
+		return Decision{At: time.UnixMicro(g.now + (req.ExpiresIn + time.Second).Microseconds())}
 	default:
-		return g.reserve(a, slot, true)
+		return g.reserve(req, slot, true)
 	}
 }
 
-func (g *ledger) reserve(a *Request, slot int64, booked bool) Decision {
-	g.insert(a.Channel, entry{slot, a.JobID, booked, a.High})
+func (g *ledger) reserve(req *Request, slot int64, booked bool) Decision {
+	g.insert(req.Channel, entry{slot: slot, job: req.JobID, booked: booked, high: req.High})
+
 	r := &store.Reservation{
-		JobID:   a.JobID,
-		Key:     a.Key,
-		Channel: a.Channel,
+		JobID:   req.JobID,
+		Key:     req.Key,
+		Channel: req.Channel,
 		At:      time.UnixMicro(slot),
 		Booked:  booked,
-		High:    booked && a.High,
+		High:    booked && req.High,
 	}
 	return Decision{Admitted: !booked, At: r.At, Reserve: r}
 }
@@ -251,7 +260,7 @@ func (g *ledger) reserve(a *Request, slot int64, booked bool) Decision {
 // restore reinserts a job's reservation, if any.
 func (g *ledger) restore(own *store.Reservation) {
 	if own != nil {
-		g.insert(own.Channel, entry{own.At.UnixMicro(), own.JobID, own.Booked, own.High})
+		g.insert(own.Channel, entryOf(own))
 	}
 }
 

@@ -88,7 +88,7 @@ func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 
 // freeSlot returns the first time at or after slot at which a new entry leaves every allowed+1 consecutive entries spanning
 // at least a window. known is false if the search reaches the incomplete part of the line.
-func (l *line) freeSlot(slot int64) (_ int64, known bool) {
+func (l *line) freeSlot(slot int64) (at int64, known bool) {
 	for slot <= l.known-l.window {
 		next := l.pastFull(slot)
 		if next == slot {
@@ -104,13 +104,17 @@ func (l *line) pastFull(slot int64) int64 {
 	index := l.insertAt(slot)
 	for i := max(0, index-l.allowed); i <= index && i+l.allowed <= len(l.entries); i++ {
 		first, last := l.span(i, index, slot)
-		switch {
-		case last-first >= l.window:
-		case i+l.allowed == index:
+		if last-first >= l.window {
+			continue
+		}
+		if i+l.allowed == index {
 			return first + l.window // the new entry is last, so it waits for the first to leave the window
-		case last-first >= l.window-l.shift && !slices.ContainsFunc(l.entries[index:i+l.allowed], entry.firm):
-			// It fits if the bookings behind it start slightly later.
-		default:
+		}
+
+		// It may still fit if the bookings behind it can start slightly later.
+		behind := l.entries[index : i+l.allowed]
+		canShift := last-first >= l.window-l.shift && !slices.ContainsFunc(behind, entry.firm)
+		if !canShift {
 			return last // skip the fully booked range
 		}
 	}

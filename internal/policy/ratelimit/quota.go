@@ -43,7 +43,8 @@ func (q *Quota) Refusal(job *store.Claimed, until time.Time, delay time.Duration
 func (q *Quota) MostWithin(d time.Duration) int {
 	most := math.MaxInt
 	for _, l := range q.Limits {
-		most = min(most, l.Max*int(d/l.span()+1))
+		windows := int(d/l.span() + 1)
+		most = min(most, l.Max*windows)
 	}
 	return most
 }
@@ -51,7 +52,9 @@ func (q *Quota) MostWithin(d time.Duration) int {
 // TimeFor returns about how long q takes to admit a number of jobs, up to longest.
 func (q *Quota) TimeFor(jobs int, longest time.Duration) (d time.Duration) {
 	for _, l := range q.Limits {
-		d = max(d, min(time.Duration(jobs/max(l.Max, 1)), longest/l.span())*l.span())
+		windows := time.Duration(jobs / max(l.Max, 1))
+		windows = min(windows, longest/l.span())
+		d = max(d, windows*l.span())
 	}
 	return d
 }
@@ -72,7 +75,8 @@ func (l QuotaLimit) span() time.Duration { return l.Window + QuotaWindowSlack }
 
 // OthersAllowed returns how many slots a recipient can have in the longest window without filling any limit.
 func (q *Quota) OthersAllowed() int {
-	return slices.MinFunc(q.Limits, func(a, b QuotaLimit) int { return a.Max - b.Max }).Max - 1
+	lowest := slices.MinFunc(q.Limits, func(a, b QuotaLimit) int { return a.Max - b.Max })
+	return lowest.Max - 1
 }
 
 // key derives the usage key from the result of Limits.Key.
@@ -94,13 +98,13 @@ func (q *Quota) Usage(job, recipient uuid.UUID, channel string) *store.Usage {
 // partner do not count.
 func UsageReadings(requests []Request) (readings []store.UsageReading) {
 	seen := make(map[store.UsageReading]bool)
-	for _, a := range requests {
-		if a.Quota == nil {
+	for _, req := range requests {
+		if req.Quota == nil {
 			continue
 		}
 
-		for _, l := range a.Quota.Limits {
-			r := store.UsageReading{Key: a.Quota.key(a.Key), Channel: l.Channel, Window: l.span(), Latest: l.Max + 2}
+		for _, l := range req.Quota.Limits {
+			r := store.UsageReading{Key: req.Quota.key(req.Key), Channel: l.Channel, Window: l.span(), Latest: l.Max + 2}
 			if !seen[r] {
 				seen[r] = true
 				readings = append(readings, r)
@@ -131,10 +135,10 @@ func newUsage(found []store.Usage) usage {
 }
 
 // decide applies a job's quota and, only if that has room, the worker's limits. The job takes both slots or neither.
-func (used usage) decide(now time.Time, a *Request, g *ledger, own *store.Reservation) (decision Decision) {
-	slot := a.Quota.Usage(a.JobID, a.Key, a.Channel)
-	for _, l := range a.Quota.Limits {
-		if at := l.opensAt(used[slot.Key], a); at.After(now) {
+func (used usage) decide(now time.Time, req *Request, g *ledger, own *store.Reservation) (decision Decision) {
+	slot := req.Quota.Usage(req.JobID, req.Key, req.Channel)
+	for _, l := range req.Quota.Limits {
+		if at := l.opensAt(used[slot.Key], req); at.After(now) {
 			decision.OverQuota = true
 			decision.Drop = decision.Drop || l.Drop
 			if at.After(decision.At) {
@@ -148,28 +152,37 @@ func (used usage) decide(now time.Time, a *Request, g *ledger, own *store.Reserv
 	}
 
 	decision.Admitted = true
-	if len(g.linesOf(a.Channel)) > 0 {
-		decision = g.decide(a, own)
+	if len(g.linesOf(req.Channel)) > 0 {
+		decision = g.decide(req, own)
 	}
 
-	if decision.Admitted && a.CanStart {
-		slot.At, decision.Use = now.Add(leadOf(a.StartsIn)), slot // never before the slot under the worker's limits
-		others := slices.DeleteFunc(used[slot.Key], func(u store.Usage) bool { return u.JobID == a.JobID })
-		i, _ := slices.BinarySearchFunc(others, *slot, newestFirst)
-		used[slot.Key] = slices.Insert(others, i, *slot)
+	if decision.Admitted && req.CanStart {
+		slot.At = now.Add(leadOf(req.StartsIn)) // never before the slot under the worker's limits
+		decision.Use = slot
+		used.put(*slot)
 	}
 	return decision
 }
 
+// put adds a slot in place of any earlier one of the same job.
+func (used usage) put(slot store.Usage) {
+	others := slices.DeleteFunc(used[slot.Key], func(u store.Usage) bool { return u.JobID == slot.JobID })
+	i, _ := slices.BinarySearchFunc(others, slot, newestFirst)
+	used[slot.Key] = slices.Insert(others, i, slot)
+}
+
 // opensAt returns the time from which the window has fewer than Max slots of other jobs.
-func (l QuotaLimit) opensAt(slots []store.Usage, a *Request) time.Time {
+func (l QuotaLimit) opensAt(slots []store.Usage, req *Request) time.Time {
 	n := 0
 	for i := range slots {
-		if u := &slots[i]; u.JobID != a.JobID && u.JobID != a.Partner && l.Counts(u.Channel) {
-			n++
-			if n == l.Max {
-				return u.At.Add(l.span())
-			}
+		slot := &slots[i]
+		if slot.JobID == req.JobID || slot.JobID == req.Partner || !l.Counts(slot.Channel) {
+			continue
+		}
+
+		n++
+		if n == l.Max {
+			return slot.At.Add(l.span())
 		}
 	}
 	return time.Time{}

@@ -134,8 +134,11 @@ type Decision struct {
 	// Use is the slot to store for the job's quota, if any. The job must also start within QuotaSlack of it.
 	Use *store.Usage
 
-	// OverQuota means that the job's quota is full until At. With Drop, the job is cancelled instead of deferred.
-	OverQuota, Drop bool
+	// OverQuota means that the job's quota is full until At.
+	OverQuota bool
+
+	// Drop means that a job over its quota is cancelled instead of deferred.
+	Drop bool
 }
 
 // Decide processes HIGH requests and then the others, each in order. now is the database's time. reserved holds the rows
@@ -152,27 +155,30 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, requests []
 
 	enter(reserved, ledgers, own)
 	used := newUsage(found)
-	decisions := make([]Decision, len(requests))
-	for _, high := range []bool{true, false} {
-		for i := range requests {
-			a := &requests[i]
-			if a.High != high {
-				continue
-			}
 
-			r := own[a.JobID]
-			if r != nil && r.Key != a.Key {
-				r = nil // the recipient's key has changed
-			}
-
-			if a.Quota != nil {
-				decisions[i] = used.decide(now, a, ledgers[a.Key], r)
-			} else {
-				decisions[i] = ledgers[a.Key].decide(a, r)
-			}
+	decide := func(req *Request) Decision {
+		reservation := own[req.JobID]
+		if reservation != nil && reservation.Key != req.Key {
+			reservation = nil // the recipient's key has changed
 		}
+
+		if req.Quota != nil {
+			return used.decide(now, req, ledgers[req.Key], reservation)
+		}
+		return ledgers[req.Key].decide(req, reservation)
 	}
 
+	decisions := make([]Decision, len(requests))
+	for i := range requests {
+		if requests[i].High {
+			decisions[i] = decide(&requests[i])
+		}
+	}
+	for i := range requests {
+		if !requests[i].High {
+			decisions[i] = decide(&requests[i])
+		}
+	}
 	return decisions
 }
 

@@ -53,7 +53,9 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 			j.RedriveLimited = false // a second check must not book another start
 		}
 
-		if delay := due[j.ID].Sub(now); delay > burst && (j.ExpiresIn == 0 || delay+lateAfter < j.ExpiresIn) {
+		delay := due[j.ID].Sub(now)
+		canWait := j.ExpiresIn == 0 || delay+lateAfter < j.ExpiresIn
+		if delay > burst && canWait {
 			j.Verdict = presend.Verdict{
 				Action: presend.Wait,
 				Reason: store.WaitsForRedrive,

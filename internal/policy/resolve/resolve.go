@@ -80,45 +80,57 @@ type Check struct {
 
 // Resolve returns the result for each of the jobs, which have a user and the same priority. It returns as soon as ctx is done.
 func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Resolution {
-	call, cancel := context.WithTimeout(ctx, c.Timeout)
+	callCtx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 
-	var needed []bool
-	policies, err := c.Categories.Policies(call, jobs)
-	if err == nil {
-		needed, err = c.needed(call, jobs, policies)
-	}
+	policies, err := c.Categories.Policies(callCtx, jobs)
 	if err != nil {
-		if ctx.Err() == nil {
-			c.Logger.Warn("worker.gate_failed", "jobs", len(jobs), "error", store.Describe(err))
-		}
-		return slices.Repeat([]presend.Resolution{{Verdict: c.wait(ctx, store.WaitsForPolicy)}}, len(jobs))
+		return c.delayAll(ctx, len(jobs), err)
 	}
 
-	results := c.resolveJobs(ctx, call, jobs, policies, needed)
-	c.joinBuckets(ctx, call, jobs, policies, results)
+	needed, err := c.needed(callCtx, jobs, policies)
+	if err != nil {
+		return c.delayAll(ctx, len(jobs), err)
+	}
+
+	results := c.resolveJobs(ctx, callCtx, jobs, policies, needed)
+	c.joinBuckets(ctx, callCtx, jobs, policies, results)
 	return results
+}
+
+// delayAll returns the results for jobs that a database error has kept from the hook.
+func (c *Check) delayAll(ctx context.Context, jobs int, err error) []presend.Resolution {
+	c.logStoreFailure(ctx, err, jobs)
+
+	result := presend.Resolution{Verdict: c.wait(ctx, store.WaitsForPolicy)}
+	return slices.Repeat([]presend.Resolution{result}, jobs)
 }
 
 // needed reports for each job whether the hook must see it. A digest is resolved in place of its items, unless they can wait in
 // quiet hours.
-func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*category.Policy) (needed []bool, err error) {
-	needed = make([]bool, len(jobs))
+func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*category.Policy) ([]bool, error) {
+	needed := make([]bool, len(jobs))
 	for i, j := range jobs {
-		needed[i] = j.DigestWindow == 0 || policies[i].HasQuietHours(j)
-		if !needed[i] && j.Category != "" && c.OffersQuietHours != nil {
-			needed[i], err = c.OffersQuietHours(ctx, j)
-			if err != nil {
-				return nil, err
-			}
+		if j.DigestWindow == 0 || policies[i].HasQuietHours(j) {
+			needed[i] = true
+			continue
 		}
+		if j.Category == "" || c.OffersQuietHours == nil {
+			continue
+		}
+
+		offered, err := c.OffersQuietHours(ctx, j)
+		if err != nil {
+			return nil, err
+		}
+		needed[i] = offered
 	}
 
 	return needed, nil
 }
 
-// resolveJobs asks the hook about the jobs themselves. call is ctx with the hook's timeout.
-func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, needed []bool) []presend.Resolution {
+// resolveJobs asks the hook about the jobs themselves. callCtx is ctx with the hook's timeout.
+func (c *Check) resolveJobs(ctx, callCtx context.Context, jobs []*store.Claimed, policies []*category.Policy, needed []bool) []presend.Resolution {
 	results := make([]presend.Resolution, len(jobs))
 	targets := make([]Target, 0, len(jobs))
 	positions := make([]int, 0, len(jobs))
@@ -134,18 +146,26 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 		return results
 	}
 
-	refused, err := c.refusedPrimaries(call, jobs, policies)
-	if err == nil {
-		err = c.call(call, targets)
+	failed := func(err error) []presend.Resolution {
+		c.logHookFailure(ctx, err, len(positions))
+		for _, i := range positions {
+			results[i].Verdict = c.wait(ctx, store.WaitsForResolve)
+			results[i].CallFailed = true
+		}
+		return results
 	}
-	if err != nil && ctx.Err() == nil {
-		c.logFailure(err, len(positions))
+
+	refused, err := c.refusedPrimaries(callCtx, jobs, policies)
+	if err != nil {
+		return failed(err)
+	}
+	if err := c.call(callCtx, targets); err != nil {
+		return failed(err)
 	}
 
 	for n, i := range positions {
-		if err != nil {
-			results[i].Verdict, results[i].CallFailed = c.wait(ctx, store.WaitsForResolve), true
-		} else if results[i] = c.resultOf(&targets[n]); refused[jobs[i].FallbackFor] && results[i].Verdict.Action != presend.Cancel {
+		results[i] = c.resultOf(&targets[n])
+		if refused[jobs[i].FallbackFor] && results[i].Verdict.Action != presend.Cancel {
 			results[i].Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
 		}
 	}
@@ -154,19 +174,8 @@ func (c *Check) resolveJobs(ctx, call context.Context, jobs []*store.Claimed, po
 
 // joinBuckets moves a user's digest items to the current address, if some of them have another address than the claimed ones.
 // One bucket then has them all. The hook leaves a device's items where they are.
-func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution) {
-	items := map[store.DigestBucket][]int{} // by the bucket without its address
-	var claimed []Target
-	for i, j := range jobs {
-		if j.DigestWindow > 0 && results[i].Verdict.Action == presend.Pass {
-			key := anyAddress(j)
-			items[key] = append(items[key], i)
-			if len(items[key]) == 1 {
-				claimed = append(claimed, newTarget(j, policies[i]))
-			}
-		}
-	}
-
+func (c *Check) joinBuckets(ctx, callCtx context.Context, jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution) {
+	items, claimed := passingItems(jobs, policies, results)
 	delay := func(targets []Target, reason string) {
 		for i := range targets {
 			for _, n := range items[anyAddress(&targets[i].Job)] {
@@ -175,53 +184,76 @@ func (c *Check) joinBuckets(ctx, call context.Context, jobs []*store.Claimed, po
 		}
 	}
 
-	failed := func(targets []Target, err error) bool {
-		if err != nil && ctx.Err() == nil {
-			c.Logger.Warn("worker.gate_failed", "jobs", len(targets), "error", store.Describe(err))
-		}
-		if err != nil {
-			delay(targets, store.WaitsForPolicy)
-		}
-		return err != nil
-	}
-
-	targets, err := c.withOtherAddresses(call, claimed)
-	if failed(claimed, err) {
+	targets, err := c.withOtherAddresses(callCtx, claimed)
+	if err != nil {
+		c.logStoreFailure(ctx, err, len(claimed))
+		delay(claimed, store.WaitsForPolicy)
 		return
 	}
 
-	for chunk := range slices.Chunk(targets, maxTargets) {
-		given := slices.Clone(chunk) // the hook may be abandoned
-		if err := c.call(call, given); err != nil {
-			delay(targets, store.WaitsForResolve)
-			if ctx.Err() == nil {
-				c.logFailure(err, len(targets))
-			}
-			return
-		}
-		copy(chunk, given)
+	if err := c.callInChunks(callCtx, targets); err != nil {
+		delay(targets, store.WaitsForResolve)
+		c.logHookFailure(ctx, err, len(targets))
+		return
 	}
 
-	targets = slices.DeleteFunc(targets, func(t Target) bool { return t.Recipient == "" || t.Invalid != "" })
-	moves := make([]store.BucketMove, len(targets))
-	for i := range targets {
-		t := &targets[i]
+	outdated := slices.DeleteFunc(targets, func(t Target) bool { return t.Recipient == "" || t.Invalid != "" })
+	if len(outdated) == 0 {
+		return
+	}
+
+	moves := make([]store.BucketMove, len(outdated))
+	for i := range outdated {
+		t := &outdated[i]
 		moves[i] = store.BucketMove{From: bucketOf(&t.Job), Recipient: t.Recipient, RecipientKey: t.RecipientKey}
 
 		for _, n := range items[anyAddress(&t.Job)] {
 			if jobs[n].Recipient == t.Job.Recipient { // its next claim has the new address
-				results[n].Recipient, results[n].RecipientKey = t.Recipient, t.RecipientKey
+				results[n].Recipient = t.Recipient
+				results[n].RecipientKey = t.RecipientKey
 			}
 		}
 	}
 
-	if len(moves) > 0 {
-		failed(targets, c.Store.MoveBuckets(call, c.Pool, moves))
+	if err := c.Store.MoveBuckets(callCtx, c.Pool, moves); err != nil {
+		c.logStoreFailure(ctx, err, len(outdated))
+		delay(outdated, store.WaitsForPolicy)
 	}
 }
 
+// passingItems groups the positions of the digest items that pass by their bucket without its address. It also returns a
+// target for the first item of each group.
+func passingItems(jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution) (map[store.DigestBucket][]int, []Target) {
+	items := make(map[store.DigestBucket][]int)
+	var first []Target
+	for i, j := range jobs {
+		if j.DigestWindow <= 0 || results[i].Verdict.Action != presend.Pass {
+			continue
+		}
+
+		key := anyAddress(j)
+		if items[key] == nil {
+			first = append(first, newTarget(j, policies[i]))
+		}
+		items[key] = append(items[key], i)
+	}
+	return items, first
+}
+
+// callInChunks runs the hook on copies of the targets, so that they are safe to use even if the hook is abandoned.
+func (c *Check) callInChunks(ctx context.Context, targets []Target) error {
+	for chunk := range slices.Chunk(targets, maxTargets) {
+		given := slices.Clone(chunk)
+		if err := c.call(ctx, given); err != nil {
+			return err
+		}
+		copy(chunk, given)
+	}
+	return nil
+}
+
 // withOtherAddresses returns a target for each address of the claimed items' digests, omitting those with only one address.
-func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targets []Target, err error) {
+func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) ([]Target, error) {
 	if len(claimed) == 0 {
 		return nil, nil
 	}
@@ -232,6 +264,11 @@ func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targe
 	}
 
 	others, err := c.Store.OtherAddresses(ctx, c.Pool, buckets)
+	if err != nil {
+		return nil, err
+	}
+
+	var targets []Target
 	for i, item := range others {
 		t := claimed[item.Bucket]
 		if i == 0 || others[i-1].Bucket != item.Bucket {
@@ -245,7 +282,7 @@ func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) (targe
 		targets = append(targets, t)
 	}
 
-	return targets, err
+	return targets, nil
 }
 
 func anyAddress(j *store.Claimed) store.DigestBucket {
@@ -284,35 +321,52 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 	}
 
 	primaries, err := c.Store.Jobs(ctx, c.Pool, nil, slices.Collect(maps.Keys(policyOf))...)
-	var targets []Target
-	for i := range primaries {
-		// A removed device's job is cancelled, but it still stands for the user's other devices.
-		if p := &primaries[i]; p.User != "" && (p.Status != store.StatusCancelled || p.SharedFallback != uuid.Nil) {
-			targets = append(targets, newTarget(&store.Claimed{
-				ID:             p.ID,
-				Tenant:         p.Tenant,
-				Channel:        p.Channel,
-				Recipient:      p.Recipient,
-				IdempotencyKey: p.Key,
-				Priority:       p.Priority,
-				Options:        p.Options,
-			}, policyOf[p.ID]))
-		}
+	if err != nil {
+		return nil, err
 	}
 
-	if err == nil && targets != nil {
-		err = c.call(ctx, targets)
+	var targets []Target
+	for i := range primaries {
+		p := &primaries[i]
+
+		// A removed device's job is cancelled, but it still stands for the user's other devices.
+		cancelled := p.Status == store.StatusCancelled && p.SharedFallback == uuid.Nil
+		if p.User == "" || cancelled {
+			continue
+		}
+
+		primary := &store.Claimed{
+			ID:             p.ID,
+			Tenant:         p.Tenant,
+			Channel:        p.Channel,
+			Recipient:      p.Recipient,
+			IdempotencyKey: p.Key,
+			Priority:       p.Priority,
+			Options:        p.Options,
+		}
+		targets = append(targets, newTarget(primary, policyOf[p.ID]))
 	}
-	if err != nil {
+	if len(targets) == 0 {
+		return nil, nil
+	}
+
+	if err := c.call(ctx, targets); err != nil {
 		return nil, err
 	}
 
 	refused := map[uuid.UUID]bool{}
 	for i := range targets {
-		t := &targets[i]
-		refused[t.Job.ID] = t.Invalid == "" && !slices.Contains([]string{"", store.CodeNoContact, store.CodeAddressChanged}, t.Unreachable)
+		refused[targets[i].Job.ID] = targets[i].cancelsFallback()
 	}
 	return refused, nil
+}
+
+// cancelsFallback reports whether the hook refused a primary for a reason other than its address.
+func (t *Target) cancelsFallback() bool {
+	if t.Invalid != "" || t.Unreachable == "" {
+		return false
+	}
+	return t.Unreachable != store.CodeNoContact && t.Unreachable != store.CodeAddressChanged
 }
 
 var (
@@ -351,8 +405,19 @@ func (c *Check) call(ctx context.Context, targets []Target) error {
 	}
 }
 
-// logFailure omits the error's text, which could name a user or an address.
-func (c *Check) logFailure(err error, jobs int) {
+// logStoreFailure logs a database error, except during a shutdown.
+func (c *Check) logStoreFailure(ctx context.Context, err error, jobs int) {
+	if ctx.Err() == nil {
+		c.Logger.Warn("worker.gate_failed", "jobs", jobs, "error", store.Describe(err))
+	}
+}
+
+// logHookFailure is like logStoreFailure, but omits the error's text, which could name a user or an address.
+func (c *Check) logHookFailure(ctx context.Context, err error, jobs int) {
+	if ctx.Err() != nil {
+		return
+	}
+
 	cause := "error"
 	switch {
 	case errors.Is(err, errCrashed), errors.Is(err, errStuck):
@@ -408,7 +473,13 @@ func (c *Check) resultOf(t *Target) presend.Resolution {
 // canMove keeps a code from verifying another address, and a delivery key from naming two recipients. A fallback that has not
 // started has had no call, even if its claim was lost.
 func canMove(j *store.Claimed) bool {
-	return !j.Sensitive && ((!j.Provable && !j.Recovered) || (j.FallbackFor != uuid.Nil && !j.FallbackStarted))
+	if j.Sensitive {
+		return false
+	}
+
+	mayHaveBeenSent := j.Provable || j.Recovered
+	unstartedFallback := j.FallbackFor != uuid.Nil && !j.FallbackStarted
+	return !mayHaveBeenSent || unstartedFallback
 }
 
 // Unrendered returns the verdict on a job whose payload is still a template after Prepare. Another worker may render it.
@@ -423,9 +494,13 @@ func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) presend.Verdic
 	return v
 }
 
+// logNow returns true at most once in logEvery.
 func logNow(last *atomic.Pointer[time.Time]) bool {
 	at := last.Load()
-	return (at == nil || time.Since(*at) >= logEvery) && last.CompareAndSwap(at, new(time.Now()))
+	if at != nil && time.Since(*at) < logEvery {
+		return false
+	}
+	return last.CompareAndSwap(at, new(time.Now()))
 }
 
 // DelayedUntil returns until when a missing or failing hook may have held a job, or zero. Workers skip the job's partition
@@ -477,12 +552,15 @@ func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) er
 	}
 
 	for _, j := range jobs {
-		switch {
-		case j.Action != presend.Pass || j.Resolved.Recipient == "":
-		case slices.Contains(moved, j.ID):
+		if j.Action != presend.Pass || j.Resolved.Recipient == "" {
+			continue
+		}
+
+		if slices.Contains(moved, j.ID) {
 			c.Logger.Debug("job.moved", "jobId", j.ID, "channel", j.Channel)
 			j.Verdict = presend.Verdict{Action: presend.Done, Until: j.NextAttemptAt}
-		default: // it was cancelled meanwhile, and its next claim ends it
+		} else {
+			// It was cancelled meanwhile, and its next claim ends it.
 			j.Verdict = presend.Verdict{Action: presend.Release, Delay: time.Millisecond}
 		}
 	}

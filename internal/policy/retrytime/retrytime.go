@@ -46,7 +46,8 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	}
 
 	for _, j := range jobs {
-		j.TriedFor, j.RefusedFor = shorten(j.TriedFor, refunds[j.ID]), shorten(j.RefusedFor, refunds[j.ID])
+		j.TriedFor = shorten(j.TriedFor, refunds[j.ID])
+		j.RefusedFor = shorten(j.RefusedFor, refunds[j.ID])
 		if !j.RedriveLimited { // whose check follows, and reads it
 			j.Overdue = 0
 		}
@@ -55,4 +56,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 }
 
 // shorten keeps a positive period positive, because zero means that it has not begun.
-func shorten(period, by time.Duration) time.Duration { return max(period-by, min(period, 1)) }
+func shorten(period, by time.Duration) time.Duration {
+	shortest := min(period, time.Nanosecond)
+	return max(period-by, shortest)
+}

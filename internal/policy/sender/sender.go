@@ -34,11 +34,7 @@ func Normalize(entries []string) (list []string, field, rule string) {
 
 	list = make([]string, len(entries))
 	for i, entry := range entries {
-		entry = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(entry), "*@"), "@")
-		parsed, err := mailsyntax.Domain(entry)
-		if strings.Contains(entry, "@") {
-			parsed, err = mailsyntax.Parse(entry, mailsyntax.Domain)
-		}
+		parsed, err := parseEntry(entry)
 		if err != nil {
 			return nil, fmt.Sprintf("Senders[%d]", i), "must be a domain, or an email address without a name; write an international domain in its xn-- form"
 		}
@@ -47,6 +43,18 @@ func Normalize(entries []string) (list []string, field, rule string) {
 
 	slices.Sort(list)
 	return slices.Compact(list), "", ""
+}
+
+// parseEntry parses an address, or a domain such as shop.example, @shop.example or *@shop.example.
+func parseEntry(entry string) (string, error) {
+	entry = strings.TrimSpace(entry)
+	entry = strings.TrimPrefix(entry, "*@")
+	entry = strings.TrimPrefix(entry, "@")
+
+	if strings.Contains(entry, "@") {
+		return mailsyntax.Parse(entry, mailsyntax.Domain)
+	}
+	return mailsyntax.Domain(entry)
 }
 
 // MayName reports whether a payload may name a sender. It misses an escaped member name, which is left to the worker.

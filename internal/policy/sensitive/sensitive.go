@@ -14,7 +14,8 @@ type Check struct{}
 
 // Applies reports whether the job is sensitive and has no payload.
 func (Check) Applies(job *store.Claimed) bool {
-	return job.Sensitive && (job.RedriveCount > 0 || (!job.Packed && job.Payload == nil))
+	hasPayload := job.Packed || job.Payload != nil
+	return job.Sensitive && (job.RedriveCount > 0 || !hasPayload)
 }
 
 // Decide cancels the jobs.

@@ -47,21 +47,25 @@ type span struct{ start, copies, end int }
 
 // Decide implements presend.Check.
 func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
-	l, err := c.lookUp(ctx, jobs)
-	if len(l.entries) == 0 || err != nil {
+	found, err := c.lookUp(ctx, jobs)
+	if err != nil {
 		return err
+	}
+	if len(found.entries) == 0 {
+		return nil
 	}
 
 	for i, j := range jobs {
-		s := l.spans[i]
-		if reason, _ := l.reason(j, j.User, l.addresses[s.start:s.copies]...); reason != "" {
+		if reason, _ := found.reason(j, j.User, found.recipientOf(i)...); reason != "" {
 			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonSuppressed, Code: reason}
-		} else if reason, _ := l.reason(j, "", l.addresses[s.copies:s.end]...); reason != "" {
-			c.dropCopies(j, &l)
+			continue
 		}
 
+		if reason, _ := found.reason(j, "", found.copiesOf(i)...); reason != "" {
+			c.dropCopies(j, &found)
+		}
 		if j.Action == presend.Pass && j.Tenant != "" {
-			c.warnOfTenantless(j, &l, l.addresses[s.start:s.end])
+			c.warnOfTenantless(j, &found, found.addressesOf(i))
 		}
 	}
 
@@ -101,69 +105,90 @@ func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]b
 
 	stopped := make([]bool, len(primaries))
 	for i, j := range primaries {
-		_, stopped[i] = l.reason(j, j.User, l.addresses[l.spans[i].start:l.spans[i].copies]...)
+		_, stopped[i] = l.reason(j, j.User, l.recipientOf(i)...)
 	}
 	return stopped, nil
 }
 
-func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (l list, err error) {
-	l.addresses = make([]string, 0, len(jobs))
-	l.spans = make([]span, len(jobs))
-	for i, j := range jobs {
-		endpoint, copies := inspect(j.Payload)
-		l.spans[i].start = len(l.addresses)
-		l.addresses = append(l.addresses, c.Canonical(j.Channel, j.Recipient))
-		if number := c.International(j.Channel, j.Recipient); number != "" {
-			l.addresses = append(l.addresses, number)
-		}
-		if endpoint != "" {
-			l.addresses = append(l.addresses, c.Canonical(j.Channel, endpoint))
-		}
+// lookUp reads the entries for the jobs' addresses, and the policies that may exempt a job from them.
+func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (list, error) {
+	found := c.collectAddresses(jobs)
 
-		l.spans[i].copies = len(l.addresses)
-		for _, address := range copies {
-			l.addresses = append(l.addresses, c.Canonical(j.Channel, address))
-		}
-
-		l.spans[i].end = len(l.addresses)
+	var err error
+	found.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, found.addresses)
+	if err != nil {
+		return list{}, err
 	}
-
-	l.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, l.addresses)
-	if err == nil {
-		err = c.addUserOptOuts(ctx, &l, jobs)
+	if err := c.addUserOptOuts(ctx, &found, jobs); err != nil {
+		return list{}, err
 	}
-
-	if len(l.entries) == 0 || err != nil {
-		return l, err
+	if len(found.entries) == 0 {
+		return found, nil
 	}
 
 	var keys []store.PolicyKey
 	for i, j := range jobs {
-		if reason, _ := l.reason(j, "", l.addresses[l.spans[i].start:l.spans[i].end]...); reason != "" && j.Category != "" {
+		reason, _ := found.reason(j, "", found.addressesOf(i)...)
+		if reason != "" && j.Category != "" {
 			keys = append(keys, category.Key(j.Tenant, j.Category))
 		}
 	}
-
-	if keys != nil {
-		l.policies, err = category.Load(ctx, c.Store, c.Pool, keys)
+	if len(keys) == 0 {
+		return found, nil
 	}
-	return l, err
+
+	found.policies, err = category.Load(ctx, c.Store, c.Pool, keys)
+	if err != nil {
+		return list{}, err
+	}
+	return found, nil
+}
+
+// collectAddresses returns a list that has the jobs' canonical addresses, and no entries yet.
+func (c Check) collectAddresses(jobs []*presend.Job) list {
+	addresses := make([]string, 0, len(jobs))
+	spans := make([]span, len(jobs))
+	for i, j := range jobs {
+		endpoint, copies := inspect(j.Payload)
+
+		spans[i].start = len(addresses)
+		addresses = append(addresses, c.Canonical(j.Channel, j.Recipient))
+		if number := c.International(j.Channel, j.Recipient); number != "" {
+			addresses = append(addresses, number)
+		}
+		if endpoint != "" {
+			addresses = append(addresses, c.Canonical(j.Channel, endpoint))
+		}
+
+		spans[i].copies = len(addresses)
+		for _, address := range copies {
+			addresses = append(addresses, c.Canonical(j.Channel, address))
+		}
+		spans[i].end = len(addresses)
+	}
+
+	return list{addresses: addresses, spans: spans}
 }
 
 // addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
 func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job) error {
-	var f store.SuppressionFilter
+	var filter store.SuppressionFilter
 	for i, j := range jobs {
-		s := l.spans[i]
-		if j.User != "" {
-			s.start = s.copies
+		if !j.Rules.Has(store.RuleOptOuts) {
+			continue
 		}
-		if j.Rules.Has(store.RuleOptOuts) {
-			f.Addresses = append(f.Addresses, l.addresses[s.start:s.end]...)
+
+		if j.User == "" {
+			filter.Addresses = append(filter.Addresses, l.recipientOf(i)...)
 		}
+		filter.Addresses = append(filter.Addresses, l.copiesOf(i)...)
 	}
 
-	derived, err := c.Store.UserOptOuts(ctx, c.Pool, f)
+	derived, err := c.Store.UserOptOuts(ctx, c.Pool, filter)
+	if err != nil {
+		return err
+	}
+
 	if l.entries == nil && len(derived) > 0 {
 		l.entries = map[string][]store.Suppression{}
 	}
@@ -171,7 +196,7 @@ func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job)
 	for _, e := range derived {
 		l.entries[e.Address] = append(l.entries[e.Address], e)
 	}
-	return err
+	return nil
 }
 
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
@@ -194,6 +219,15 @@ type list struct {
 	policies  map[store.PolicyKey]*category.Policy
 }
 
+// recipientOf returns the forms of the ith job's recipient.
+func (l *list) recipientOf(i int) []string { return l.addresses[l.spans[i].start:l.spans[i].copies] }
+
+// copiesOf returns the ith job's cc and bcc addresses.
+func (l *list) copiesOf(i int) []string { return l.addresses[l.spans[i].copies:l.spans[i].end] }
+
+// addressesOf returns all of the ith job's addresses.
+func (l *list) addressesOf(i int) []string { return l.addresses[l.spans[i].start:l.spans[i].end] }
+
 // reason returns why j must not be sent to one of the addresses, or "". It prefers a reason that also stops j's fallback.
 // user is the one whom the addresses stand for, if that is known.
 func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
@@ -201,7 +235,11 @@ func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason 
 		for _, e := range l.entries[address] {
 			p := l.policies[category.Key(j.Tenant, j.Category)]
 			essential := p != nil && p.Essential
-			if stops := e.StopsFallback(essential); Blocks(&e, j.Claimed, essential) && !e.SparesJob(user) && (reason == "" || stops) {
+			if !Blocks(&e, j.Claimed, essential) || e.SparesJob(user) {
+				continue
+			}
+
+			if stops := e.StopsFallback(essential); stops || reason == "" {
 				reason = e.Reason
 				stopsFallback = stops
 			}
@@ -214,7 +252,9 @@ func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason 
 // Blocks reports whether e stops j. It ignores the case of categories, so that a misspelled one cannot bypass an opt-out.
 func Blocks(e *store.Suppression, j *store.Claimed, essential bool) bool {
 	sameCategory := strings.EqualFold(e.Category, j.Category)
-	if e.Channel != j.Channel || (e.Tenant != j.Tenant && !e.AllTenants) || (!sameCategory && e.Category != "") {
+	coversCategory := sameCategory || e.Category == ""
+	coversTenant := e.Tenant == j.Tenant || e.AllTenants
+	if e.Channel != j.Channel || !coversTenant || !coversCategory {
 		return false
 	}
 	if slices.ContainsFunc(e.Except, func(name string) bool { return strings.EqualFold(name, j.Category) }) {

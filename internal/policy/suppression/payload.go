@@ -16,7 +16,9 @@ const maxCopies = 1000
 // MayHaveAddresses is a fast test that is true for every payload with a cc, bcc or subscription member, even if its name
 // is escaped.
 func MayHaveAddresses(payload []byte) bool {
-	for rest := payload; ; { // quotes are rare in an attachment, and letters are not
+	// Search for quotes, because they are rare in an attachment, and letters are not.
+	rest := payload
+	for {
 		before, after, found := bytes.Cut(rest, []byte(`"`))
 		if !found {
 			return bytes.Contains(payload, []byte(`\u006`)) || bytes.Contains(payload, []byte(`\u007`))
@@ -45,7 +47,10 @@ func addressesIn(payload []byte) (endpoint string, copies []string) {
 				Keys     json.RawMessage
 			}
 
-			if json.Unmarshal(value, &s) == nil && s.Keys != nil {
+			if err := json.Unmarshal(value, &s); err != nil {
+				continue
+			}
+			if s.Keys != nil {
 				endpoint = s.Endpoint
 			}
 		case "cc", "bcc":
@@ -113,33 +118,48 @@ func addressOf(value []byte) string {
 // WithoutCopies returns a copy of a valid payload without the cc and bcc addresses that drop selects. A list keeps its JSON
 // type, and is left out if it becomes empty.
 func WithoutCopies(payload []byte, drop func(member string, index int, address string) bool) []byte {
-	out := append(make([]byte, 0, len(payload)), '{')
+	out := make([]byte, 0, len(payload))
+	out = append(out, '{')
+
 	for name, value := range strictjson.Members(payload) {
 		if name == "cc" || name == "bcc" {
-			var kept []string
-			all := 0
-			for address, source := range listed(value) {
-				if !drop(name, all, address) {
-					kept = append(kept, source)
-				}
-				all++
-			}
-
-			switch {
-			case len(kept) == all:
-			case len(kept) == 0:
+			value = filterCopies(name, value, drop)
+			if value == nil {
 				continue
-			case value[0] == '"':
-				value, _ = json.Marshal(strings.Join(kept, ", "))
-			default:
-				value = []byte("[" + strings.Join(kept, ",") + "]")
 			}
 		}
 
 		quoted, _ := json.Marshal(name)
-		out = append(append(out, quoted...), ':')
-		out = append(append(out, value...), ',')
+		out = append(out, quoted...)
+		out = append(out, ':')
+		out = append(out, value...)
+		out = append(out, ',')
 	}
 
-	return append(bytes.TrimSuffix(out, []byte(",")), '}')
+	out = bytes.TrimSuffix(out, []byte(","))
+	return append(out, '}')
+}
+
+// filterCopies returns the value of a cc or bcc member without the addresses that drop selects, or nil if that empties it.
+func filterCopies(member string, value []byte, drop func(member string, index int, address string) bool) []byte {
+	var kept []string
+	count := 0
+	for address, source := range listed(value) {
+		if !drop(member, count, address) {
+			kept = append(kept, source)
+		}
+		count++
+	}
+
+	switch {
+	case len(kept) == count:
+		return value
+	case len(kept) == 0:
+		return nil
+	case value[0] == '"':
+		quoted, _ := json.Marshal(strings.Join(kept, ", "))
+		return quoted
+	default:
+		return []byte("[" + strings.Join(kept, ",") + "]")
+	}
 }

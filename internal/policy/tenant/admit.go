@@ -1,7 +1,6 @@
 package tenant
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -86,14 +85,22 @@ func StateFor(requests ...Request) *store.TenantState {
 	return state
 }
 
-func addQuotas(state *store.TenantState, l *store.TenantLimits, job *store.Claimed, copies int64) {
+func addQuotas(state *store.TenantState, limits *store.TenantLimits, job *store.Claimed, copies int64) {
 	for channel := range store.Covering(job.Channel) {
-		if key, limit := (store.QuotaKey{Tenant: l.Tenant, Channel: channel}), l.Quotas[channel]; limit != (store.Quota{}) {
-			use := cmp.Or(state.Quotas[key], &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies})
-			use.Jobs = append(use.Jobs, job.ID)
-			use.Copies = use.Copies + copies
+		limit := limits.Quotas[channel]
+		if limit == (store.Quota{}) {
+			continue
+		}
+
+		key := store.QuotaKey{Tenant: limits.Tenant, Channel: channel}
+		use := state.Quotas[key]
+		if use == nil {
+			use = &store.QuotaUse{Limit: limit, CountCopies: limits.CountCopies}
 			state.Quotas[key] = use
 		}
+
+		use.Jobs = append(use.Jobs, job.ID)
+		use.Copies += copies
 	}
 }
 
@@ -105,7 +112,8 @@ func budgetsOf(state *store.TenantState, channel string) []store.QuotaKey {
 // quotasOf returns the keys of the quotas in state that cover a tenant's channel, the most general one first.
 func quotasOf(state *store.TenantState, of store.QuotaKey) (keys []store.QuotaKey) {
 	for channel := range store.Covering(of.Channel) {
-		if key := (store.QuotaKey{Tenant: of.Tenant, Channel: channel}); state.Quotas[key] != nil {
+		key := store.QuotaKey{Tenant: of.Tenant, Channel: channel}
+		if state.Quotas[key] != nil {
 			keys = append(keys, key)
 		}
 	}
@@ -114,37 +122,27 @@ func quotasOf(state *store.TenantState, of store.QuotaKey) (keys []store.QuotaKe
 
 // Decide admits or refuses each request, and updates the rate buckets in state. Requests must be ordered by priority, with
 // the early ones last. A job uses its rate and all its quotas and budgets, or none of them.
-func Decide(state *store.TenantState, requests []Request, random float64) (changes store.QuotaChanges) {
-	buckets := map[string]*bucket{}
-	quotas := map[store.QuotaKey]*quota{}
-	var covering []*quota
+func Decide(state *store.TenantState, requests []Request, random float64) store.QuotaChanges {
+	var changes store.QuotaChanges
+	buckets := make(map[string]*bucket)
+	quotas := make(quotaSet)
+
+	var covering []*quota // shared by consecutive requests of one tenant and channel
 	for i := range requests {
 		r := &requests[i]
 		if r.Limits.Rate > 0 && buckets[r.Tenant] == nil {
 			buckets[r.Tenant] = newBucket(state.Rates[r.Tenant], r.Limits.Rate, state.Now)
 		}
-
 		if i == 0 || r.quotaKey() != requests[i-1].quotaKey() {
-			covering = covering[:0]
-			keys := append(quotasOf(state, r.quotaKey()), budgetsOf(state, r.Channel)...)
-			for n, key := range keys {
-				if quotas[key] == nil {
-					writes := &changes
-					if n > 0 && keys[n-1].Tenant == key.Tenant { // the most general quota has the same reservations, and each must be written once
-						writes = &store.QuotaChanges{}
-					}
-					quotas[key] = newQuota(state.Quotas[key], state.Now, writes)
-					quotas[key].budget = key.Tenant == store.AllTenants
-				}
-				covering = append(covering, quotas[key])
-			}
+			covering = quotas.appendCovering(covering[:0], r, state, &changes)
 		}
 
-		if b := buckets[r.Tenant]; r.Early && ((b != nil && !b.ample()) || slices.ContainsFunc(covering, func(q *quota) bool { return !q.ample })) {
+		rate := buckets[r.Tenant]
+		if r.Early && nearLimit(rate, covering) {
 			r.RetryAt = state.Now
-		} else {
-			r.decide(b, covering, random)
+			continue
 		}
+		r.decide(rate, covering, random)
 	}
 
 	for _, q := range quotas {
@@ -152,6 +150,36 @@ func Decide(state *store.TenantState, requests []Request, random float64) (chang
 		q.markIdle()
 	}
 	return changes
+}
+
+// quotaSet is the quotas and budgets of one admission.
+type quotaSet map[store.QuotaKey]*quota
+
+// appendCovering appends the quotas and budgets that cover r. It creates each from state on its first use.
+func (s quotaSet) appendCovering(covering []*quota, r *Request, state *store.TenantState, changes *store.QuotaChanges) []*quota {
+	keys := append(quotasOf(state, r.quotaKey()), budgetsOf(state, r.Channel)...)
+	for i, key := range keys {
+		if s[key] == nil {
+			// Only the most general quota writes, because the others have the same reservations.
+			writes := changes
+			if i > 0 && keys[i-1].Tenant == key.Tenant {
+				writes = &store.QuotaChanges{}
+			}
+
+			s[key] = newQuota(state.Quotas[key], state.Now, writes)
+			s[key].budget = key.Tenant == store.AllTenants
+		}
+		covering = append(covering, s[key])
+	}
+	return covering
+}
+
+// nearLimit reports whether the rate, which may be nil, or any quota has too little room for an early admission.
+func nearLimit(rate *bucket, quotas []*quota) bool {
+	if rate != nil && !rate.ample() {
+		return true
+	}
+	return slices.ContainsFunc(quotas, func(q *quota) bool { return !q.ample })
 }
 
 func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
@@ -164,7 +192,8 @@ func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
 		if p := q.full(r.ID, r.High); p != nil {
 			r.RetryAt = q.refuse(r, p)
 			r.OverQuota = true
-			r.overBudget, r.retryDue = q.budget, q.budget && !q.blocksAll(r.High)
+			r.overBudget = q.budget
+			r.retryDue = q.budget && !q.blocksAll(r.High)
 			return
 		}
 	}

@@ -11,8 +11,15 @@ import (
 // Applies reports whether the job's tenant may have limits, or its channel a budget. A deleted budget still matters if it is
 // cached, or may have delayed a retry.
 func (ls *Limits) Applies(job *store.Claimed) bool {
-	return job.Rules.Has(store.RuleTenantLimits) &&
-		(job.Tenant != "" || job.Rules.Has(store.RuleBudgets) || max(job.TriedFor, job.RefusedFor) > 0 || ls.Budgets(job.Channel) != nil)
+	if !job.Rules.Has(store.RuleTenantLimits) {
+		return false
+	}
+	if job.Tenant != "" || job.Rules.Has(store.RuleBudgets) {
+		return true
+	}
+
+	isRetry := job.TriedFor > 0 || job.RefusedFor > 0
+	return isRetry || ls.Budgets(job.Channel) != nil
 }
 
 // Decide releases the jobs of held tenants.
@@ -33,7 +40,9 @@ func (ls *Limits) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) 
 // DelayedUntil returns until when a job's tenant or a budget may have held it, or zero. Nothing records when a rate, quota or
 // budget last refused a job, so that is now while one applies.
 func (ls *Limits) DelayedUntil(job *store.Claimed, now time.Time) time.Time {
-	return latest(delayedUntil(ls.Of(job.Tenant), job, now), delayedUntil(ls.Of(store.AllTenants), job, now))
+	byTenant := delayedUntil(ls.Of(job.Tenant), job, now)
+	byBudget := delayedUntil(ls.Of(store.AllTenants), job, now)
+	return latest(byTenant, byBudget)
 }
 
 func delayedUntil(l *store.TenantLimits, job *store.Claimed, now time.Time) time.Time {

@@ -18,32 +18,34 @@ type Delay struct {
 }
 
 // JobDelay returns the delay of a pending job that has the given number of its tenant's jobs ahead of it.
-func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, l *store.TenantLimits, job *store.Job, ahead int) (d Delay, err error) {
-	if !Metered(l, job.Channel) {
-		return d, nil
+func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits *store.TenantLimits, job *store.Job, ahead int) (Delay, error) {
+	if !Metered(limits, job.Channel) {
+		return Delay{}, nil
 	}
 
-	r := Request{Claimed: &store.Claimed{ID: job.ID, Tenant: l.Tenant, Channel: job.Channel}, Limits: l}
+	r := Request{Claimed: &store.Claimed{ID: job.ID, Tenant: limits.Tenant, Channel: job.Channel}, Limits: limits}
 	state := StateFor(r)
 	if err := s.ReadTenantState(ctx, pool, state); err != nil {
-		return d, err
+		return Delay{}, err
 	}
 
+	var delay Delay
 	for _, key := range quotasOf(state, r.quotaKey()) {
-		p := newQuota(state.Quotas[key], state.Now, &store.QuotaChanges{}).full(job.ID, job.Priority == store.HighPriority)
-		if p != nil && (d.Quota == nil || p.End.After(d.Quota.End)) {
-			d.Quota = p
-			d.QuotaChannel = key.Channel
+		q := newQuota(state.Quotas[key], state.Now, &store.QuotaChanges{})
+		period := q.full(job.ID, job.Priority == store.HighPriority)
+		if period != nil && (delay.Quota == nil || period.End.After(delay.Quota.End)) {
+			delay.Quota = period
+			delay.QuotaChannel = key.Channel
 		}
 	}
 
-	if stored := state.Rates[l.Tenant]; stored != nil {
-		b := newBucket(stored, l.Rate, state.Now)
+	if stored := state.Rates[limits.Tenant]; stored != nil {
+		b := newBucket(stored, limits.Rate, state.Now)
 		if until := latest(b.availableAt(ahead+1), b.RetryAt); until.After(state.Now) {
-			d.RateUntil = until
+			delay.RateUntil = until
 		}
 	}
-	return d, nil
+	return delay, nil
 }
 
 // FullQuotas returns the quotas that let no HIGH job start, and those that let no other job start. A due job that holds a
@@ -82,7 +84,8 @@ func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits [
 			state.Rates[l.Tenant] = &store.RateBucket{}
 		}
 		for channel, limit := range l.Quotas {
-			state.Quotas[store.QuotaKey{Tenant: l.Tenant, Channel: channel}] = &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies}
+			key := store.QuotaKey{Tenant: l.Tenant, Channel: channel}
+			state.Quotas[key] = &store.QuotaUse{Limit: limit, CountCopies: l.CountCopies}
 		}
 	}
 
@@ -90,16 +93,20 @@ func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits [
 		return state, nil
 	}
 
-	return state, s.ReadTenantState(ctx, pool, state)
+	if err := s.ReadTenantState(ctx, pool, state); err != nil {
+		return nil, err
+	}
+	return state, nil
 }
 
 func fullQuotas(state *store.TenantState) (full []store.FullQuota) {
 	for key, use := range state.Quotas {
 		q := newQuota(use, state.Now, &store.QuotaChanges{})
-		for _, high := range []bool{false, true} {
-			if q.blocksAll(high) {
-				full = append(full, store.FullQuota{QuotaKey: key, High: high})
-			}
+		if q.blocksAll(false) {
+			full = append(full, store.FullQuota{QuotaKey: key})
+		}
+		if q.blocksAll(true) {
+			full = append(full, store.FullQuota{QuotaKey: key, High: true})
 		}
 	}
 	return full
@@ -107,8 +114,13 @@ func fullQuotas(state *store.TenantState) (full []store.FullQuota) {
 
 // saturated reports whether the rate has recently refused jobs. It allows for the time that a worker needs to try again.
 func (b *bucket) saturated(now time.Time) bool {
+	if b.Rate <= 0 {
+		return false
+	}
+
 	recently := now.Add(-maxRetryDelay)
-	return b.Rate > 0 && (b.RetryAt.After(recently) || (b.Tokens < 1 && b.availableAt(1).After(recently)))
+	wasEmpty := b.Tokens < 1 && b.availableAt(1).After(recently)
+	return wasEmpty || b.RetryAt.After(recently)
 }
 
 func (q *quota) blocksAll(high bool) bool {

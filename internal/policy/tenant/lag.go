@@ -25,14 +25,13 @@ type Wait struct {
 
 // ClearHeldLag zeroes the lag of the partitions that wait for their tenant's limits or a budget, and returns their waits instead.
 // Under a quota, lag starts no earlier than the current period, so that a reset does not report hours of lag.
-func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, partitions []store.Backlog) (waits []Wait, err error) {
+func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, partitions []store.Backlog) ([]Wait, error) {
 	var tenants []string
-	for _, f := range partitions {
-		if f.Lag > 0 {
-			tenants = append(tenants, f.Tenant)
+	for _, part := range partitions {
+		if part.Lag > 0 {
+			tenants = append(tenants, part.Tenant)
 		}
 	}
-
 	if len(tenants) == 0 {
 		return nil, nil
 	}
@@ -46,47 +45,78 @@ func ClearHeldLag(ctx context.Context, s *store.Store, pool *pgxpool.Pool, parti
 	if err != nil {
 		return nil, err
 	}
+	reached := newReachedLimits(limits, state)
 
-	paused := make(map[string]bool)
-	overRate := make(map[string]bool)
-	overQuota := make(map[store.FullQuota]bool)
+	var waits []Wait
+	for i := range partitions {
+		part := &partitions[i]
+		quotas := quotasOf(state, store.QuotaKey{Tenant: part.Tenant, Channel: part.Channel})
+		budgets := budgetsOf(state, part.Channel)
 
-	for i := range limits {
-		paused[limits[i].Tenant] = limits[i].Paused()
-	}
-
-	for tenant, stored := range state.Rates {
-		overRate[tenant] = (&bucket{RateBucket: stored}).saturated(state.Now)
-	}
-
-	for _, full := range fullQuotas(state) {
-		overQuota[full] = true
-	}
-
-	for i, f := range partitions {
-		w := Wait{Tenant: f.Tenant, Channel: f.Channel, Paused: paused[f.Tenant], For: f.Lag}
-		for _, key := range quotasOf(state, store.QuotaKey{Tenant: f.Tenant, Channel: f.Channel}) {
-			limit := state.Quotas[key].Limit
-			if overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}] && (!w.Quota || w.ReserveLeft) {
-				w.Quota = true
-				w.QuotaChannel = key.Channel
-				w.ReserveLeft = limit.Reserve > 0 && !overQuota[store.FullQuota{QuotaKey: key, High: true}]
-			}
-			partitions[i].Lag = min(partitions[i].Lag, sinceReset(limit, state.Now))
+		if wait, held := reached.waitOf(part, quotas, budgets); held {
+			waits = append(waits, wait)
+			part.Lag = 0
+			continue
 		}
 
-		for _, key := range budgetsOf(state, f.Channel) {
-			w.Budget = w.Budget || overQuota[store.FullQuota{QuotaKey: key, High: f.Priority == store.HighPriority}]
-			partitions[i].Lag = min(partitions[i].Lag, sinceReset(state.Quotas[key].Limit, state.Now))
-		}
-
-		if w.Paused || w.Quota || w.Budget || overRate[f.Tenant] {
-			waits = append(waits, w)
-			partitions[i].Lag = 0
+		for _, key := range slices.Concat(quotas, budgets) {
+			part.Lag = min(part.Lag, sinceReset(state.Quotas[key].Limit, state.Now))
 		}
 	}
 
 	return waits, nil
+}
+
+// reachedLimits is the limits that hold jobs at one instant.
+type reachedLimits struct {
+	state     *store.TenantState
+	paused    map[string]bool // by tenant
+	overRate  map[string]bool // by tenant
+	overQuota map[store.FullQuota]bool
+}
+
+func newReachedLimits(limits []store.TenantLimits, state *store.TenantState) reachedLimits {
+	r := reachedLimits{
+		state:     state,
+		paused:    make(map[string]bool),
+		overRate:  make(map[string]bool),
+		overQuota: make(map[store.FullQuota]bool),
+	}
+
+	for i := range limits {
+		r.paused[limits[i].Tenant] = limits[i].Paused()
+	}
+	for tenant, stored := range state.Rates {
+		rate := bucket{RateBucket: stored}
+		r.overRate[tenant] = rate.saturated(state.Now)
+	}
+	for _, full := range fullQuotas(state) {
+		r.overQuota[full] = true
+	}
+	return r
+}
+
+func (r reachedLimits) isFull(key store.QuotaKey, high bool) bool {
+	return r.overQuota[store.FullQuota{QuotaKey: key, High: high}]
+}
+
+// waitOf reports whether a limit holds a partition that the given quotas and budgets cover.
+func (r reachedLimits) waitOf(part *store.Backlog, quotas, budgets []store.QuotaKey) (Wait, bool) {
+	wait := Wait{Tenant: part.Tenant, Channel: part.Channel, Paused: r.paused[part.Tenant], For: part.Lag}
+	high := part.Priority == store.HighPriority
+
+	// Among several full quotas, prefer one that also stops HIGH jobs.
+	for _, key := range quotas {
+		if r.isFull(key, high) && (!wait.Quota || wait.ReserveLeft) {
+			wait.Quota = true
+			wait.QuotaChannel = key.Channel
+			wait.ReserveLeft = r.state.Quotas[key].Limit.Reserve > 0 && !r.isFull(key, true)
+		}
+	}
+	wait.Budget = slices.ContainsFunc(budgets, func(key store.QuotaKey) bool { return r.isFull(key, high) })
+
+	held := wait.Paused || wait.Quota || wait.Budget || r.overRate[part.Tenant]
+	return wait, held
 }
 
 func sinceReset(limit store.Quota, now time.Time) time.Duration {

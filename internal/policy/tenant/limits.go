@@ -40,8 +40,9 @@ type Limits struct {
 // entry is one version of a tenant's effective limits. A new version has no holds.
 type entry struct {
 	store.TenantLimits
-	own, defaults *store.TenantLimits // what they were made from
-	heldUntil     sync.Map            // scope to time.Time
+	own       *store.TenantLimits // the tenant's stored row
+	defaults  *store.TenantLimits // the defaults that it has inherited
+	heldUntil sync.Map            // scope to time.Time
 }
 
 type scope struct {
@@ -50,6 +51,7 @@ type scope struct {
 	tenant   string // set only for a budget, where it can be store.AllTenants
 }
 
+// entry returns a tenant's current entry, or nil if it has no limits. It rebuilds the entry if the defaults have changed.
 func (ls *Limits) entry(tenant string) *entry {
 	if ls == nil || tenant == "" {
 		return nil
@@ -58,8 +60,12 @@ func (ls *Limits) entry(tenant string) *entry {
 	for {
 		found, _ := ls.tenants.Load(tenant)
 		e, _ := found.(*entry)
-		switch defaults := ls.defaults.Load(); {
-		case e == nil && defaults == nil, e != nil && e.defaults == defaults:
+		defaults := ls.defaults.Load()
+
+		switch {
+		case e == nil && defaults == nil:
+			return nil
+		case e != nil && e.defaults == defaults:
 			return e
 		case e == nil:
 			ls.tenants.LoadOrStore(tenant, newEntry(&store.TenantLimits{Tenant: tenant}, defaults))
@@ -121,25 +127,29 @@ func (ls *Limits) Weight(tenant string) int {
 // Hold stops claims for a tenant's jobs of one priority, on one channel or on all if channel is empty. The hold ends at the
 // given local time, or when the tenant's limits are no longer those given.
 func (ls *Limits) Hold(limits *store.TenantLimits, channel string, priority int16, until time.Time) {
-	ls.hold(limits, scope{channel, priority, ""}, until)
+	ls.hold(limits, scope{channel: channel, priority: priority}, until)
 }
 
 // HoldBudget is like Hold for all jobs of a channel and priority.
 func (ls *Limits) HoldBudget(budgets *store.TenantLimits, channel string, priority int16, until time.Time) {
-	ls.hold(budgets, scope{channel, priority, store.AllTenants}, until)
+	ls.hold(budgets, scope{channel: channel, priority: priority, tenant: store.AllTenants}, until)
 }
 
 // HoldRefused holds the jobs that a quota or budget would refuse as it has refused r.
 func (ls *Limits) HoldRefused(r *Request, until time.Time) {
-	switch {
-	case !r.overBudget:
+	if !r.overBudget {
 		ls.Hold(r.Limits, r.Channel, r.Priority, until)
-	case r.Budgets == nil: // the budget changed during the admission
-	case r.retryDue:
-		ls.hold(r.Budgets, scope{r.Channel, r.Priority, r.Tenant}, until)
-	default:
-		ls.HoldBudget(r.Budgets, r.Channel, r.Priority, until)
+		return
 	}
+	if r.Budgets == nil {
+		return // the budget changed during the admission
+	}
+
+	if r.retryDue { // hold only this tenant, so that the retry is still claimed
+		ls.hold(r.Budgets, scope{channel: r.Channel, priority: r.Priority, tenant: r.Tenant}, until)
+		return
+	}
+	ls.HoldBudget(r.Budgets, r.Channel, r.Priority, until)
 }
 
 func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
@@ -150,10 +160,22 @@ func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
 
 // Held reports whether a tenant's jobs of a channel and priority must stay in the queue.
 func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bool {
-	e := ls.entry(tenant)
-	b := ls.budgets()
-	return (e != nil && (e.Paused() || e.held(scope{"", priority, ""}, now) || e.held(scope{channel, priority, ""}, now))) ||
-		(b != nil && (b.held(scope{channel, priority, store.AllTenants}, now) || b.held(scope{channel, priority, tenant}, now)))
+	if own := ls.entry(tenant); own != nil {
+		allChannels := scope{priority: priority}
+		thisChannel := scope{channel: channel, priority: priority}
+		if own.Paused() || own.held(allChannels, now) || own.held(thisChannel, now) {
+			return true
+		}
+	}
+
+	budgets := ls.budgets()
+	if budgets == nil {
+		return false
+	}
+
+	allTenants := scope{channel: channel, priority: priority, tenant: store.AllTenants}
+	thisTenant := scope{channel: channel, priority: priority, tenant: tenant}
+	return budgets.held(allTenants, now) || budgets.held(thisTenant, now)
 }
 
 func (e *entry) held(s scope, now time.Time) bool {
@@ -213,10 +235,14 @@ func (ls *Limits) refreshFor(ctx context.Context, jobs []*presend.Job) error {
 	}
 
 	current, err := ls.Store.OwnLimits(ctx, ls.Pool, slices.Compact(tenants)...)
+	if err != nil {
+		return err
+	}
+
 	for _, l := range current {
 		ls.Put(*l)
 	}
-	return err
+	return nil
 }
 
 // Put adds stored rows to the copy.
@@ -231,7 +257,10 @@ func (ls *Limits) Put(limits ...store.TenantLimits) {
 			if defaults == nil || !defaults.UpdatedAt.Equal(l.UpdatedAt) {
 				ls.defaults.Store(&l)
 			}
-		} else if e := ls.entry(l.Tenant); e == nil || !e.own.UpdatedAt.Equal(l.UpdatedAt) {
+			continue
+		}
+
+		if e := ls.entry(l.Tenant); e == nil || !e.own.UpdatedAt.Equal(l.UpdatedAt) {
 			ls.tenants.Store(l.Tenant, newEntry(&l, defaults))
 		}
 	}

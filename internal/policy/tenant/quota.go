@@ -32,7 +32,18 @@ type Period struct {
 
 // counts includes every job in flight, because a call that began in the previous period is recorded in this one.
 func (p *Period) counts(r *store.QuotaReservation) bool {
-	return r != nil && (r.InFlight || (r.Unknown && r.Day >= p.first))
+	if r == nil {
+		return false
+	}
+	return r.InFlight || (r.Unknown && r.Day >= p.first)
+}
+
+// limitFor returns the part of the limit that a HIGH job, or any other, may use.
+func (p *Period) limitFor(high bool) int64 {
+	if high {
+		return p.Limit
+	}
+	return p.Limit - p.HighOnly
 }
 
 func (p *Period) units(r *store.QuotaReservation) int64 {
@@ -70,7 +81,13 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 				first:    first,
 				End:      first.Start().AddDate(0, 1, 0),
 			},
-			{Name: "daily", Limit: limit.Daily, HighOnly: limit.Reserve, first: today, End: (today + 1).Start()},
+			{
+				Name:     "daily",
+				Limit:    limit.Daily,
+				HighOnly: limit.Reserve,
+				first:    today,
+				End:      (today + 1).Start(),
+			},
 		},
 	}
 
@@ -136,34 +153,33 @@ func (q *quota) without(units int64, job uuid.UUID, high bool) *Period {
 // postpone returns until when and for what a job must wait because of its copies, or zeros. Holding its tenant instead would
 // block the smaller jobs behind it.
 func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
-	units := 1 + r.Copies
-	p := q.without(units, r.ID, r.High)
-	if p == nil || r.Copies == 0 || q.budget {
+	if r.Copies == 0 || q.budget {
 		return time.Time{}, ""
 	}
 
-	usable := func(p *Period) int64 {
-		if r.High {
-			return p.Limit
-		}
-		return p.Limit - p.HighOnly
+	units := 1 + r.Copies
+	period := q.without(units, r.ID, r.High)
+	if period == nil {
+		return time.Time{}, ""
 	}
 
 	for i := range q.periods {
-		if p := &q.periods[i]; p.Limit > 0 && units > usable(p) {
+		if p := &q.periods[i]; p.Limit > 0 && units > p.limitFor(r.High) {
 			return q.now.Add(copiesRecheck), store.WaitsForLargerQuota
 		}
 	}
 
-	wait := copiesRecheck
-	switch {
-	case q.full(r.ID, r.High) != nil:
-		return time.Time{}, ""
-	case p.Sent+units <= usable(p): // reservations may be released
-		wait = maxRecheck
+	if q.full(r.ID, r.High) != nil {
+		return time.Time{}, "" // no smaller job fits either
 	}
 
-	return q.now.Add(min(wait, p.End.Sub(q.now))), store.WaitsForQuota
+	wait := copiesRecheck
+	if period.Sent+units <= period.limitFor(r.High) { // reservations may be released
+		wait = maxRecheck
+	}
+	wait = min(wait, period.End.Sub(q.now))
+
+	return q.now.Add(wait), store.WaitsForQuota
 }
 
 func (q *quota) reserve(r *Request) {
@@ -190,7 +206,10 @@ func (q *quota) reserve(r *Request) {
 			return
 		}
 		next.Copies = max(next.Copies, old.Copies)
-		next.RedriveCount, next.Attempt = old.RedriveCount, old.Attempt // the earlier outcome stays unknown
+
+		// The earlier outcome stays unknown.
+		next.RedriveCount = old.RedriveCount
+		next.Attempt = old.Attempt
 		q.changes.Delete = append(q.changes.Delete, *old)
 	}
 
@@ -211,7 +230,12 @@ func (q *quota) markIdle() {
 
 // refuse returns when to try again for a job that does not fit into p.
 func (q *quota) refuse(r *Request, p *Period) time.Time {
-	if p.Sent >= p.Limit || (!r.High && p.Sent >= p.Limit-p.HighOnly && !q.hasOrdinaryHolder(p)) {
+	if p.Sent >= p.Limit {
+		return p.End
+	}
+
+	onlyReserveLeft := p.Sent >= p.Limit-p.HighOnly
+	if !r.High && onlyReserveLeft && !q.hasOrdinaryHolder(p) {
 		return p.End
 	}
 
@@ -222,7 +246,8 @@ func (q *quota) refuse(r *Request, p *Period) time.Time {
 	// Wait until the next retry is due, or for as long as the newest call has already taken.
 	wait := min(maxRecheck, p.End.Sub(q.now))
 	for _, other := range q.reserved {
-		switch age := q.now.Sub(other.ActiveAt); {
+		age := q.now.Sub(other.ActiveAt)
+		switch {
 		case q.awaitsRetry(other) && other.ActiveAt.After(q.refused):
 			wait = 0 // it is about to be promoted
 		case q.awaitsRetry(other) || other.InFlight:
@@ -245,8 +270,10 @@ func (q *quota) hasOrdinaryHolder(p *Period) bool {
 	return false
 }
 
+// awaitsRetry reports whether the job of r is due, and has room in the quota.
 func (q *quota) awaitsRetry(r *store.QuotaReservation) bool {
-	return !r.InFlight && !r.ActiveAt.IsZero() && !r.ActiveAt.After(q.now) && q.full(r.JobID, r.High) == nil
+	due := !r.InFlight && !r.ActiveAt.IsZero() && !r.ActiveAt.After(q.now)
+	return due && q.full(r.JobID, r.High) == nil
 }
 
 // promote moves the due jobs that hold reservations ahead of the refused jobs, which would otherwise block them until the

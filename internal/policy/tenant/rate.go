@@ -47,12 +47,18 @@ func Refund(b *store.RateBucket, n int, takenAt time.Time) {
 // ample reports whether the bucket stays nearly full without a token. Tokens that are taken early can add to a later burst,
 // so they must be few.
 func (b *bucket) ample() bool {
-	return b.Tokens-1 >= 0.95*(1+b.Rate*burst.Seconds()) && !b.FilledAt.Before(b.HighUntil)
+	const nearlyFull = 0.95
+
+	capacity := 1 + b.Rate*burst.Seconds()
+	keptForHigh := b.FilledAt.Before(b.HighUntil)
+	return b.Tokens-1 >= nearlyFull*capacity && !keptForHigh
 }
 
 // availableAt returns when the nth next token becomes available.
 func (b *bucket) availableAt(n int) time.Time {
-	return b.FilledAt.Add(time.Duration(max(float64(n)-b.Tokens, 0) / b.Rate * float64(time.Second)))
+	missing := max(float64(n)-b.Tokens, 0)
+	wait := time.Duration(missing / b.Rate * float64(time.Second))
+	return b.FilledAt.Add(wait)
 }
 
 // take takes a token and returns the zero time, or returns when to try again. HIGH jobs must come first.
@@ -71,10 +77,13 @@ func (b *bucket) take(high bool, random float64) time.Time {
 		b.RetryAt = now // ahead of the workers that wait with other jobs
 	}
 
-	b.RetryAt = now.Add(min(max(b.RetryAt.Sub(now), 0), maxRetryDelay-retryGap) + retryGap)
+	// This worker tries again after the others that were refused.
+	othersWait := min(max(b.RetryAt.Sub(now), 0), maxRetryDelay-retryGap)
+	b.RetryAt = now.Add(othersWait + retryGap)
 
 	// At a low rate, the jitter keeps one worker, and so one channel, from taking every token.
-	b.retryAt = latest(b.RetryAt, b.nextChance().Add(time.Duration(random*float64(retryGap/2))))
+	jitter := time.Duration(random * float64(retryGap/2))
+	b.retryAt = latest(b.RetryAt, b.nextChance().Add(jitter))
 	if high {
 		b.HighUntil = latest(b.HighUntil, b.retryAt.Add(highGrace))
 	}
