@@ -124,7 +124,7 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 			return err
 		}
 
-		pid, age := oldestTransaction(ctx, conn, opts.Schema)
+		pid, age := oldestUser(ctx, conn, opts.Schema)
 		opts.Logger.InfoContext(ctx, "waiting for a lock on a table",
 			"schema", opts.Schema,
 			"step", s.description,
@@ -200,9 +200,9 @@ func isLockConflict(err error) bool {
 	return errors.As(err, &pgErr) && (pgErr.Code == codeLockNotAvailable || pgErr.Code == codeDeadlock)
 }
 
-// oldestTransaction returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
+// oldestUser returns the PID and age of the oldest transaction that locks a table in the schema. Both are 0 if there is
 // none, and the age is 0 if the role cannot see it.
-func oldestTransaction(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int) {
+func oldestUser(ctx context.Context, conn *pgx.Conn, schemaName string) (pid, seconds int) {
 	const sql = `
 		select l.pid, coalesce(extract(epoch from pg_catalog.clock_timestamp() - a.xact_start), 0)::int
 		  from pg_catalog.pg_locks l

@@ -21,7 +21,7 @@ func Wrap(logger *slog.Logger, next http.Handler) http.Handler {
 	handler = withLogLine(logger, handler)
 	handler = withRequestID(handler)
 	handler = withKeepAliveLimit(handler)
-	return withBodyDrain(handler)
+	return withPromptEnd(handler)
 }
 
 // Limits for discarding an unread body. They allow for the largest batch at 34 Mbit/s.
@@ -30,11 +30,11 @@ const (
 	maxDrainBytes = 16 << 20
 )
 
-// withBodyDrain limits the time spent on a body that the handler did not read. net/http would wait for it until the
+// withPromptEnd limits the time spent on a body that the handler did not read. net/http would wait for it until the
 // read timeout, letting unauthenticated clients hold connections. A response that closes the connection is flushed
 // immediately. The rest of the body is then discarded, because a client that is cut off while sending would miss the
 // response.
-func withBodyDrain(next http.Handler) http.Handler {
+func withPromptEnd(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		recorder := &Recorder{ResponseWriter: w}
 		next.ServeHTTP(recorder, r)

@@ -63,7 +63,7 @@ func New(cfg Config) http.Handler {
 
 	h.mux.Handle("GET /assets/{file}", h.anonymous) // for the form, too
 	h.mux.HandleFunc("GET /signin", h.serveForm)
-	h.mux.HandleFunc("POST /signin", h.signIn)
+	h.mux.HandleFunc("POST /signin", h.serveSignIn)
 	h.mux.HandleFunc("POST /signout", h.signOut)
 	h.mux.HandleFunc("/", h.serveConsole)
 	return h
@@ -273,14 +273,14 @@ const (
 	formTime = 5 * time.Second
 )
 
-// signIn handles the submitted form, within the quota of anonymous requests.
-func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
-	if err := h.cfg.Share(w, r, AnonymousKey, http.HandlerFunc(h.submitForm)); err != nil {
+// serveSignIn handles the submitted form, within the quota of anonymous requests.
+func (h *handler) serveSignIn(w http.ResponseWriter, r *http.Request) {
+	if err := h.cfg.Share(w, r, AnonymousKey, http.HandlerFunc(h.signIn)); err != nil {
 		h.fail(w, r, err)
 	}
 }
 
-func (h *handler) submitForm(w http.ResponseWriter, r *http.Request) {
+func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Now().Add(formTime)) // on failure, the server's timeout applies
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
