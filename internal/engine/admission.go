@@ -123,8 +123,12 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 		lacksReserve := func(other string) bool { return s.limits.LacksReserve(j.Channel, other) }
 		if deferred && slices.ContainsFunc(s.ordinary, lacksReserve) {
 			s.warnedOfReserve = true
-			s.e.log.Warn("operation.warning", "action", "apply rate limits", "jobId", j.ID, "channel", j.Channel,
-				"warning", "A recipient's rate limit deferred a HIGH job. Give each limit a reserve, so that ordinary jobs cannot delay login codes.")
+			s.e.log.Warn("operation.warning",
+				"action", "apply rate limits",
+				"jobId", j.ID,
+				"channel", j.Channel,
+				"warning", "A recipient's rate limit deferred a HIGH job. Give each limit a reserve, so that ordinary jobs cannot delay login codes.",
+			)
 			return
 		}
 	}
@@ -132,7 +136,9 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 
 // admitOnce runs one admission and sets the rate limit slots of admitted jobs. jobs[:canStart] are ready to start. A
 // job that is not admitted, over its quota or in deferred has lost its claim.
-func (s *starter) admitOnce(ctx context.Context, jobs []*Job, canStart int) (decisions []ratelimit.Decision, deferred []uuid.UUID, err error) {
+func (s *starter) admitOnce(
+	ctx context.Context, jobs []*Job, canStart int,
+) (decisions []ratelimit.Decision, deferred []uuid.UUID, err error) {
 	requests, locks, readings := s.requests(jobs, canStart)
 
 	ctx, cancel := s.e.call(ctx)
@@ -264,6 +270,7 @@ const busyWait = 2 * time.Second
 // postponeBusy postpones the jobs whose recipients are locked, and returns the rest.
 func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) ([]*Job, int, error) {
 	_, locks, _ := s.requests(jobs, canStart)
+
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
 

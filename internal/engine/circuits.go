@@ -253,6 +253,7 @@ func (c *claimer) syncHolds(ctx context.Context, ch *channelState) error {
 func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provider, held bool) error {
 	cj := c.e.jobs
 	sent := time.Now()
+
 	cj.mu.Lock()
 	heldPartitions := ch.heldPartitions(p, sent)
 	demand := cj.probeDemandLocked(ch, heldPartitions, sent)
@@ -295,8 +296,8 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 	cj := c.e.jobs
 	var successes []store.Success
 	totals := make([]int, len(ch.providers))
-	cj.mu.Lock()
 
+	cj.mu.Lock()
 	for i, p := range ch.providers {
 		var own []store.Success
 		own, totals[i] = p.breaker.Successes(p.resumed, time.Now())
@@ -330,6 +331,7 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
 	cj := c.e.jobs
 	now := time.Now()
+
 	cj.mu.Lock()
 	due := ch.sync.highReportDue(now)
 	ch.sync.sawHigh = false

@@ -402,8 +402,8 @@ func (cj *claimedJobs) unscreened(n int) []*Job {
 	}
 
 	var jobs []*Job
-	cj.mu.Lock()
 
+	cj.mu.Lock()
 	for j := range cj.all {
 		if j.state == waiting && !j.screened && j.admittedAt.IsZero() {
 			jobs = append(jobs, j)
@@ -438,7 +438,9 @@ func (j *Job) canAdmitEarlyLocked(now time.Time) bool {
 }
 
 // waitingAhead returns up to n wanted jobs that can be admitted early, and will start within a time at the current throughput.
-func (cj *claimedJobs) waitingAhead(n int, now time.Time, within func(*channelState) time.Duration, wanted func(*Job) bool) (jobs []*Job) {
+func (cj *claimedJobs) waitingAhead(
+	n int, now time.Time, within func(*channelState) time.Duration, wanted func(*Job) bool,
+) (jobs []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 

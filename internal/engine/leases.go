@@ -213,8 +213,12 @@ func (e *Engine) cancelExpiring() {
 
 	for _, j := range jobs {
 		j.longCall.cancel(e.cfg.CancelCause)
-		e.log.Warn("job.cut_off", "jobId", j.ID, "attempt", j.AttemptCount, "channel", j.Channel,
-			"durationMs", now.Sub(j.startedAt).Milliseconds())
+		e.log.Warn("job.cut_off",
+			"jobId", j.ID,
+			"attempt", j.AttemptCount,
+			"channel", j.Channel,
+			"durationMs", now.Sub(j.startedAt).Milliseconds(),
+		)
 	}
 }
 

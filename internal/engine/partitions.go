@@ -382,6 +382,7 @@ func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	}
 
 	slices.SortFunc(candidates, newestFirst)
+
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 

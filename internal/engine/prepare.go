@@ -185,8 +185,13 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 		p := failed("prepare: the hook panicked or ended its goroutine")
 		defer func() {
 			if panicked := recover(); panicked != nil {
-				e.log.Error("provider.hook_panicked", "jobId", own.ID, "channel", own.Channel, "hook", "Prepare",
-					"panicType", fmt.Sprintf("%T", panicked), "stack", string(debug.Stack()))
+				e.log.Error("provider.hook_panicked",
+					"jobId", own.ID,
+					"channel", own.Channel,
+					"hook", "Prepare",
+					"panicType", fmt.Sprintf("%T", panicked),
+					"stack", string(debug.Stack()),
+				)
 			}
 			done <- p
 		}()

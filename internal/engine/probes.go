@@ -99,7 +99,9 @@ func (ch *channelState) waitsFor(p *provider, part *partition, priority int, now
 
 // probeDemandLocked reports for each circuit whether ch can probe it. Unless a HIGH job is new, probes may take a small part of the
 // starts that healthy jobs are waiting for.
-func (cj *claimedJobs) probeDemandLocked(ch *channelState, held map[store.Scope][]store.Candidate, now time.Time) map[store.Scope]breaker.Demand {
+func (cj *claimedJobs) probeDemandLocked(
+	ch *channelState, held map[store.Scope][]store.Candidate, now time.Time,
+) map[store.Scope]breaker.Demand {
 	demand := make(map[store.Scope]breaker.Demand, len(held))
 	affordable := ch.backlog == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
 	for scope, partitions := range held {
@@ -148,7 +150,9 @@ func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candid
 }
 
 // startProbe uses a new grant.
-func (c *claimer) startProbe(ctx context.Context, ch *channelState, p *provider, given store.ProbeGrant, partitions []store.Candidate) error {
+func (c *claimer) startProbe(
+	ctx context.Context, ch *channelState, p *provider, given store.ProbeGrant, partitions []store.Candidate,
+) error {
 	c.e.jobs.mu.Lock()
 	p.breaker.Probed(given.Scope, time.Now())
 
@@ -233,13 +237,16 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 // others.
 func (g *grant) rank(candidates []store.Candidate, now time.Time) []store.Candidate {
 	ranked := g.provider.breaker.Rank(g.ProbeGrant, candidates, now)
-	slices.SortStableFunc(ranked, func(x, y store.Candidate) int { return cmp.Compare(g.searches[x.Partition], g.searches[y.Partition]) })
+	slices.SortStableFunc(ranked, func(x, y store.Candidate) int {
+		return cmp.Compare(g.searches[x.Partition], g.searches[y.Partition])
+	})
 	return ranked
 }
 
 // chooseProbe picks the jobs that the next claim takes for g. The grant lapses if there are none.
 func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, partitions []store.Candidate) error {
 	cj := c.e.jobs
+
 	cj.mu.Lock()
 	partitions = g.rank(partitions, time.Now())
 	cj.mu.Unlock()
@@ -272,8 +279,12 @@ func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, p
 // choose returns nil if no candidate may probe. A fallback that would cancel its primary is the last resort, without which a
 // channel that carries only fallbacks would never recover.
 func (g *grant) choose(candidates []store.Candidate, now time.Time) *probe {
-	candidates = slices.DeleteFunc(candidates, func(c store.Candidate) bool { return g.chosen[c.ID] && !g.provider.displacing[c.ID] })
-	harmless := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return g.provider.displacing[c.ID] })
+	candidates = slices.DeleteFunc(candidates, func(c store.Candidate) bool {
+		return g.chosen[c.ID] && !g.provider.displacing[c.ID]
+	})
+	harmless := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool {
+		return g.provider.displacing[c.ID]
+	})
 	p := &probe{grant: g, ranked: g.rank(harmless, now)}
 	if len(p.ranked) == 0 && g.provider.breaker.Starved(g.ProbeGrant, now) {
 		p.ranked = g.rank(candidates, now)
@@ -299,7 +310,9 @@ func rangeAround(best store.Candidate, candidates []store.Candidate, n int) stor
 		return best.Range()
 	}
 
-	neighbors := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool { return c.Partition != best.Partition || c.Priority != best.Priority })
+	neighbors := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool {
+		return c.Partition != best.Partition || c.Priority != best.Priority
+	})
 	slices.SortFunc(neighbors, func(x, y store.Candidate) int { return -newestFirst(x, y) })
 	neighbors = slices.Compact(neighbors) // the ends of a short partition overlap
 

@@ -348,7 +348,9 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 	})
 	if i < 0 {
 		// No later provider can take it, so it starts over with the one that is ready first.
-		first := slices.MinFunc(providers, func(x, y *provider) int { return cmp.Compare(x.waitFor(j, now), y.waitFor(j, now)) })
+		first := slices.MinFunc(providers, func(x, y *provider) int {
+			return cmp.Compare(x.waitFor(j, now), y.waitFor(j, now))
+		})
 		j.setRouting(store.Routing{Provider: first.Name})
 		r.RetryAfter = first.waitFor(j, now)
 		delete(first.retryAt, j.generation()) // the due time has it now, and an operator can change that
@@ -371,7 +373,9 @@ func (p *provider) noteRetryAfter(j *Job, wait time.Duration, now time.Time) {
 	}
 
 	if len(p.retryAt) >= maxRemembered {
-		maps.DeleteFunc(p.retryAt, func(_ generation, at time.Time) bool { return at.Before(now) || len(p.retryAt) > maxRemembered/2 })
+		maps.DeleteFunc(p.retryAt, func(_ generation, at time.Time) bool {
+			return at.Before(now) || len(p.retryAt) > maxRemembered/2
+		})
 	}
 	p.retryAt[j.generation()] = now.Add(wait)
 }
@@ -422,7 +426,9 @@ func (ch *channelState) markFailedOver(p *provider, holds []store.Hold, now time
 
 // withBoundTenants adds a hold to c.Opened for each tenant that cannot fail over from one of p's shared circuits, because
 // ForTenant names p. Explain and Health would otherwise take its jobs for a backlog. The tenant's next success deletes the hold.
-func (ch *channelState) withBoundTenants(p *provider, c store.HoldChanges, held map[store.Scope][]store.Candidate, now time.Time) []store.Hold {
+func (ch *channelState) withBoundTenants(
+	p *provider, c store.HoldChanges, held map[store.Scope][]store.Candidate, now time.Time,
+) []store.Hold {
 	opened := c.Opened
 	for _, h := range slices.Concat(c.Opened, c.Renewed) {
 		kind, shared := perTenantKind(h.Kind)

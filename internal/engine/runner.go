@@ -104,7 +104,12 @@ func (e *Engine) crashed(j *Job, panicked any) Result {
 		e.log.Error("provider.exited", "jobId", j.ID, "channel", j.Channel)
 		return Result{Class: ClassPanic, Error: "the provider ended its goroutine"}
 	}
-	e.log.Error("provider.panicked", "jobId", j.ID, "channel", j.Channel, "panicType", fmt.Sprintf("%T", panicked), "stack", string(debug.Stack()))
+	e.log.Error("provider.panicked",
+		"jobId", j.ID,
+		"channel", j.Channel,
+		"panicType", fmt.Sprintf("%T", panicked),
+		"stack", string(debug.Stack()),
+	)
 	return Result{Class: ClassPanic, Error: e.cfg.Clean(fmt.Sprintf("the provider panicked: %v", panicked))}
 }
 
@@ -193,6 +198,7 @@ func (e *Engine) outcomeOf(j *Job, r Result, consequence breaker.Consequence, no
 
 	r.CircuitOpen = consequence.CircuitOpen
 	r.SinceClaim = now.Sub(j.claimedAt)
+
 	e.jobs.mu.Lock()
 	failover := j.Provider() != "" && j.channel.reroute(j, &r, now)
 	e.jobs.mu.Unlock()
@@ -276,8 +282,12 @@ func (e *Engine) abandonOverdue() {
 			continue
 		}
 
-		e.log.Error("provider.stuck", "jobId", j.ID, "channel", j.Channel, "attempt", j.AttemptCount,
-			"durationMs", now.Sub(j.startedAt).Milliseconds())
+		e.log.Error("provider.stuck",
+			"jobId", j.ID,
+			"channel", j.Channel,
+			"attempt", j.AttemptCount,
+			"durationMs", now.Sub(j.startedAt).Milliseconds(),
+		)
 		e.decide(j, Result{Class: ClassTimeout, Unanswered: true, Error: "the provider did not return in time"})
 		e.release(e.jobs.abandon(j), "provider stuck")
 		e.startRunners()

@@ -219,6 +219,7 @@ func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.
 
 	want.Gap = limiter.gap()
 	first, ok, err := c.queue.ReserveStarts(ctx, c.e.cfg.Pool, want)
+
 	c.e.jobs.mu.Lock()
 	defer c.e.jobs.mu.Unlock()
 

@@ -280,6 +280,7 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	}
 
 	fallbacks := slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.needsTakeover() })
+
 	ctx, cancel := s.e.call(ctx)
 	defer cancel()
 

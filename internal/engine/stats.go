@@ -106,7 +106,9 @@ func (e *Engine) Counts() Counts {
 
 	for channel, ch := range e.jobs.byChannel {
 		counts.Deliveries[channel] = ch.stats.total()
-		counts.CircuitOpen[channel] = slices.ContainsFunc(outages, func(o store.OpenCircuit) bool { return o.Channel == channel })
+		counts.CircuitOpen[channel] = slices.ContainsFunc(outages, func(o store.OpenCircuit) bool {
+			return o.Channel == channel
+		})
 	}
 	return counts
 }

@@ -227,7 +227,12 @@ func (t *tenantAdmissions) refuse(j *Job, req tenant.Request, wait time.Duration
 			Premise: &store.Premise{Limits: req.Limits},
 		}
 		if req.WaitsFor == store.WaitsForLargerQuota {
-			e.log.Warn("worker.job_exceeds_quota", "jobId", req.ID, "tenant", req.Tenant, "channel", req.Channel, "addresses", 1+req.Copies)
+			e.log.Warn("worker.job_exceeds_quota",
+				"jobId", req.ID,
+				"tenant", req.Tenant,
+				"channel", req.Channel,
+				"addresses", 1+req.Copies,
+			)
 		}
 	case req.OverQuota:
 		// Other priorities may have jobs with reservations. The limit on the hold corrects for clock drift.

@@ -93,7 +93,9 @@ func (w *commitWatcher) forget(done []int64) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool { return slices.Contains(done, tx.id) || time.Since(tx.since) > watchFor })
+	w.open = slices.DeleteFunc(w.open, func(tx watchedTx) bool {
+		return slices.Contains(done, tx.id) || time.Since(tx.since) > watchFor
+	})
 	w.running = len(w.open) > 0
 	if !w.running {
 		return 0

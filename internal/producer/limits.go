@@ -202,6 +202,7 @@ func (b *Batch) lockBacklogs(ctx context.Context, limits map[string]*store.Sched
 	}
 
 	b.mayWait = false
+
 	ctx, cancel := context.WithTimeout(ctx, maxBacklogWait)
 	defer cancel()
 

@@ -67,6 +67,7 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 func (p *endpoints) add(info Endpoint, state store.Endpoint) *endpoint {
 	ep := &endpoint{info: info, capacity: p.capacity, sendTime: usualSendTime}
 	p.update(ep, state)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -335,6 +336,7 @@ func (e *endpoint) claimed(state store.Endpoint, sent time.Time) bool {
 // forgetIdle drops idle endpoints, including deleted ones.
 func (p *endpoints) forgetIdle(context.Context) error {
 	cutoff := time.Now().Add(-forgetAfter)
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

@@ -119,6 +119,7 @@ func (w *Writer[T]) wake() {
 func (w *Writer[T]) take(previous []T) []T {
 	clear(previous)
 	w.gather()
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -153,8 +154,8 @@ func (w *Writer[T]) gather() {
 
 func (w *Writer[T]) mayWait() bool {
 	var queued []T
-	w.mu.Lock()
 
+	w.mu.Lock()
 	if len(w.batches) == 1 {
 		queued = w.batches[0]
 	}

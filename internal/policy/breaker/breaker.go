@@ -169,7 +169,9 @@ func (b *Breaker) Tick(now time.Time) {
 
 	if now.Sub(b.sweptAt) > time.Minute {
 		b.sweptAt = now
-		maps.DeleteFunc(b.scopes, func(_ store.Scope, s *scopeState) bool { return !s.listed && now.Sub(s.touched) > forgetScopeAfter })
+		maps.DeleteFunc(b.scopes, func(_ store.Scope, s *scopeState) bool {
+			return !s.listed && now.Sub(s.touched) > forgetScopeAfter
+		})
 	}
 }
 

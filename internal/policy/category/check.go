@@ -217,8 +217,8 @@ func (p *Policy) HasQuietHours(j *store.Claimed) bool {
 func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.PolicyKey]match, error) {
 	found := make(map[store.PolicyKey]match)
 	var missing []store.PolicyKey
-	c.mu.Lock()
 
+	c.mu.Lock()
 	if time.Since(c.cachedAt) > presend.CacheFor {
 		c.cache = make(map[store.PolicyKey]match)
 		c.cachedAt = time.Now()

@@ -71,7 +71,9 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 }
 
 // CountExpired counts the jobs that would be past their policy's expiry if proposed were stored.
-func CountExpired(ctx context.Context, s *store.Store, pool *pgxpool.Pool, proposed store.Policy, jobs []store.Job, now time.Time) (n int, err error) {
+func CountExpired(
+	ctx context.Context, s *store.Store, pool *pgxpool.Pool, proposed store.Policy, jobs []store.Job, now time.Time,
+) (n int, err error) {
 	keys := make([]store.PolicyKey, len(jobs))
 	for i := range jobs {
 		keys[i] = Key(jobs[i].Tenant, jobs[i].Category)

@@ -73,7 +73,9 @@ func (p *Policy) skippedRules(j *store.Claimed) string {
 	}
 
 	parentHasPeriods := slices.ContainsFunc(p.QuietHours, func(q Period) bool { return Covers(q.Channel, j.Channel) })
-	parentHasLimits := slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool { return Covers(l.Channel, j.Channel) })
+	parentHasLimits := slices.ContainsFunc(p.Limits, func(l ratelimit.QuotaLimit) bool {
+		return Covers(l.Channel, j.Channel)
+	})
 
 	periods, limits := p.rulesFor(j)
 	if (parentHasPeriods && periods == nil) || (parentHasLimits && limits == nil) {

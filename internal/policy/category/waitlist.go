@@ -86,6 +86,7 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 	}
 
 	key := opening{waitlist: store.WaitlistKey(j), at: until.UnixMicro()}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

@@ -171,7 +171,9 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 
 // Restore ends items as parts of the digest id, and stores that digest unless it exists. With onlyAtMostOnce, it leaves the items of
 // any other digest waiting.
-func Restore(ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool) error {
+func Restore(
+	ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool,
+) error {
 	items, err := s.LockDigestItems(ctx, tx, ids)
 	if err != nil {
 		return err

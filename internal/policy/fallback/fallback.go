@@ -227,7 +227,9 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 		}
 
 		quota := *p.Quota
-		quota.Limits = slices.DeleteFunc(slices.Clone(quota.Limits), func(l ratelimit.QuotaLimit) bool { return l.Channel != "" })
+		quota.Limits = slices.DeleteFunc(slices.Clone(quota.Limits), func(l ratelimit.QuotaLimit) bool {
+			return l.Channel != ""
+		})
 		limited = append(limited, p)
 
 		requests = append(requests, ratelimit.Request{

@@ -246,7 +246,9 @@ func (l *Limits) Applies(channel string) bool {
 
 // LacksReserve reports whether one rule counts both channels, and has no reserve although it could.
 func (l *Limits) LacksReserve(channel, other string) bool {
-	return slices.ContainsFunc(l.rules, func(r rule) bool { return r.reserve == 0 && r.max > 1 && r.counts(channel) && r.counts(other) })
+	return slices.ContainsFunc(l.rules, func(r rule) bool {
+		return r.reserve == 0 && r.max > 1 && r.counts(channel) && r.counts(other)
+	})
 }
 
 func (r rule) counts(channel string) bool {

@@ -130,7 +130,9 @@ func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*c
 }
 
 // resolveJobs asks the hook about the jobs themselves. callCtx is ctx with the hook's timeout.
-func (c *Check) resolveJobs(ctx, callCtx context.Context, jobs []*store.Claimed, policies []*category.Policy, needed []bool) []presend.Resolution {
+func (c *Check) resolveJobs(
+	ctx, callCtx context.Context, jobs []*store.Claimed, policies []*category.Policy, needed []bool,
+) []presend.Resolution {
 	results := make([]presend.Resolution, len(jobs))
 	targets := make([]Target, 0, len(jobs))
 	positions := make([]int, 0, len(jobs))
@@ -174,7 +176,9 @@ func (c *Check) resolveJobs(ctx, callCtx context.Context, jobs []*store.Claimed,
 
 // joinBuckets moves a user's digest items to the current address, if some of them have another address than the claimed ones.
 // One bucket then has them all. The hook leaves a device's items where they are.
-func (c *Check) joinBuckets(ctx, callCtx context.Context, jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution) {
+func (c *Check) joinBuckets(
+	ctx, callCtx context.Context, jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution,
+) {
 	items, claimed := passingItems(jobs, policies, results)
 	delay := func(targets []Target, reason string) {
 		for i := range targets {
@@ -223,7 +227,9 @@ func (c *Check) joinBuckets(ctx, callCtx context.Context, jobs []*store.Claimed,
 
 // passingItems groups the positions of the digest items that pass by their bucket without its address. It also returns a
 // target for the first item of each group.
-func passingItems(jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution) (map[store.DigestBucket][]int, []Target) {
+func passingItems(
+	jobs []*store.Claimed, policies []*category.Policy, results []presend.Resolution,
+) (map[store.DigestBucket][]int, []Target) {
 	items := make(map[store.DigestBucket][]int)
 	var first []Target
 	for i, j := range jobs {
@@ -387,8 +393,12 @@ func (c *Check) call(ctx context.Context, targets []Target) error {
 		err := errCrashed
 		defer func() {
 			if panicked := recover(); panicked != nil {
-				c.Logger.Error("provider.hook_panicked", "channel", targets[0].Job.Channel, "hook", "Resolve",
-					"panicType", fmt.Sprintf("%T", panicked), "stack", string(debug.Stack()))
+				c.Logger.Error("provider.hook_panicked",
+					"channel", targets[0].Job.Channel,
+					"hook", "Resolve",
+					"panicType", fmt.Sprintf("%T", panicked),
+					"stack", string(debug.Stack()),
+				)
 			}
 			running.Add(-1)
 			done <- err
@@ -425,7 +435,12 @@ func (c *Check) logHookFailure(ctx context.Context, err error, jobs int) {
 	case errors.Is(err, context.DeadlineExceeded):
 		cause = "timeout"
 	}
-	c.Logger.Warn("worker.resolve_failed", "jobs", jobs, "cause", cause, "errorType", fmt.Sprintf("%T", err), "sqlState", store.Code(err))
+	c.Logger.Warn("worker.resolve_failed",
+		"jobs", jobs,
+		"cause", cause,
+		"errorType", fmt.Sprintf("%T", err),
+		"sqlState", store.Code(err),
+	)
 }
 
 // wait returns the verdict after a failure. During a shutdown, the job keeps its place.

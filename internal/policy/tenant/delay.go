@@ -18,7 +18,9 @@ type Delay struct {
 }
 
 // JobDelay returns the delay of a pending job that has the given number of its tenant's jobs ahead of it.
-func JobDelay(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits *store.TenantLimits, job *store.Job, ahead int) (Delay, error) {
+func JobDelay(
+	ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits *store.TenantLimits, job *store.Job, ahead int,
+) (Delay, error) {
 	if !Metered(limits, job.Channel) {
 		return Delay{}, nil
 	}
