@@ -225,7 +225,8 @@ func (ch *channelState) countWaiting(j *Job, n int) {
 }
 
 // takeWhile removes jobs from the front of each partition while they match, highest priority first.
-func (ch *channelState) takeWhile(match func(*Job) bool) (jobs []*Job) {
+func (ch *channelState) takeWhile(match func(*Job) bool) []*Job {
+	var jobs []*Job
 	for p := high; p >= low; p-- {
 		for _, q := range slices.Clone(ch.priorities[p].queues) {
 			for q.len() > 0 && match(q.front()) {

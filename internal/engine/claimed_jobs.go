@@ -343,10 +343,11 @@ func (cj *claimedJobs) pick(choose func(*Job) bool) []*Job {
 }
 
 // filter returns the given jobs that match ok. It calls ok with the lock held.
-func (cj *claimedJobs) filter(jobs []*Job, ok func(j *Job) bool) (found []*Job) {
+func (cj *claimedJobs) filter(jobs []*Job, ok func(j *Job) bool) []*Job {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
+	var found []*Job
 	for _, j := range jobs {
 		if ok(j) {
 			found = append(found, j)
@@ -440,10 +441,11 @@ func (j *Job) canAdmitEarlyLocked(now time.Time) bool {
 // waitingAhead returns up to n wanted jobs that can be admitted early, and will start within a time at the current throughput.
 func (cj *claimedJobs) waitingAhead(
 	n int, now time.Time, within func(*channelState) time.Duration, wanted func(*Job) bool,
-) (jobs []*Job) {
+) []*Job {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
+	var jobs []*Job
 	for _, ch := range cj.channels {
 		starts := int(int64(ch.deliveries.perWindow(now)) * int64(within(ch)) / int64(rateWindow))
 		if starts < len(ch.slots) {

@@ -85,7 +85,8 @@ func (a *allowance) allowsHooks(part *partition) bool {
 }
 
 // resolvingFrom returns how many jobs of at least the given priority are about to return from the hook.
-func (ch *channelState) resolvingFrom(priority int) (n int) {
+func (ch *channelState) resolvingFrom(priority int) int {
+	n := 0
 	for p := priority; p <= high; p++ {
 		n += ch.priorities[p].hooks.reserved
 	}
@@ -93,7 +94,8 @@ func (ch *channelState) resolvingFrom(priority int) (n int) {
 }
 
 // atSlowHook returns how many jobs will need capacity in the batch when the hook returns.
-func (ch *channelState) atSlowHook() (n int) {
+func (ch *channelState) atSlowHook() int {
+	n := 0
 	for p := low; p <= high; p++ {
 		n += ch.priorities[p].hooks.unreserved
 	}
@@ -141,12 +143,13 @@ type hookQueue struct {
 
 // takeUnresolved queues hook calls for a claim's jobs, which are sorted by priority, and returns the others. If the hook is not
 // ready, those include its jobs, to be released.
-func (q *hookQueue) takeUnresolved(ch *channelState, jobs []*Job, now time.Time) (rest []*Job) {
+func (q *hookQueue) takeUnresolved(ch *channelState, jobs []*Job, now time.Time) []*Job {
 	if !slices.ContainsFunc(jobs, (*Job).isUnresolved) {
 		return jobs
 	}
 
 	var taken [high + 1][]*Job
+	var rest []*Job
 	for _, j := range jobs {
 		if j.unresolved && ch.hooksReady(j.Hooks(), int(j.Priority), now) {
 			taken[j.Priority] = append(taken[j.Priority], j)

@@ -110,10 +110,11 @@ func (s *lowerBoundSearch) set(oldest []store.Oldest) {
 	}
 }
 
-func (cj *claimedJobs) beginLowerBoundSearch() (channels []string) {
+func (cj *claimedJobs) beginLowerBoundSearch() []string {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
+	var channels []string
 	for _, ch := range cj.channels {
 		channels = append(channels, ch.Channel)
 		for p := low; p <= high; p++ {

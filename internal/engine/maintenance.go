@@ -112,11 +112,12 @@ func (e *Engine) cancelTask() {
 }
 
 // longestWindow returns the longest rate limit window, or 0 without limits.
-func (e *Engine) longestWindow() (longest time.Duration) {
+func (e *Engine) longestWindow() time.Duration {
 	if e.cfg.Limits == nil {
 		return 0
 	}
 
+	var longest time.Duration
 	for _, r := range e.cfg.Limits.Readings(uuid.Nil) {
 		longest = max(longest, r.Window)
 	}

@@ -398,8 +398,9 @@ func newestFirst(x, y store.Candidate) int {
 }
 
 // pickNewest returns the untried jobs that are new since the last search, one of each batch. sorted has the newest first.
-func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, now time.Time) (picked []store.Range) {
+func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, now time.Time) []store.Range {
 	var batch time.Time
+	var picked []store.Range
 	for _, job := range sorted {
 		traits := breaker.TraitsOf(job.Tenant, job.Recipient)
 		target := ch.partitionTarget(traits, part.Partition, int(job.Priority), now)

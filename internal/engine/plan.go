@@ -277,7 +277,7 @@ func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly b
 
 // nextTenants returns the next tenants of the round whose partitions may start a job. With equal weights, the least busy
 // come first. newPartitionsOnly leaves out the partitions that have waiting jobs, which have not qualified for the HIGH slot.
-func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
+func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
 	ch := a.channel
 	ps := &a.channel.priorities[a.priority]
 
@@ -285,6 +285,7 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) (turns []tenantTurn) {
 		return nil
 	}
 
+	var turns []tenantTurn
 	for tenant := range ps.partitions.tenants {
 		if ch.tenantCapacity(tenant.name, a.priority, a.now) == 0 {
 			continue

@@ -285,6 +285,7 @@ func (g *grant) choose(candidates []store.Candidate, now time.Time) *probe {
 	harmless := slices.DeleteFunc(slices.Clone(candidates), func(c store.Candidate) bool {
 		return g.provider.displacing[c.ID]
 	})
+
 	p := &probe{grant: g, ranked: g.rank(harmless, now)}
 	if len(p.ranked) == 0 && g.provider.breaker.Starved(g.ProbeGrant, now) {
 		p.ranked = g.rank(candidates, now)

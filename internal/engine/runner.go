@@ -104,6 +104,7 @@ func (e *Engine) crashed(j *Job, panicked any) Result {
 		e.log.Error("provider.exited", "jobId", j.ID, "channel", j.Channel)
 		return Result{Class: ClassPanic, Error: "the provider ended its goroutine"}
 	}
+
 	e.log.Error("provider.panicked",
 		"jobId", j.ID,
 		"channel", j.Channel,

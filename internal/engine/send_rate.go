@@ -91,7 +91,8 @@ func (r *rateLimiter) use() {
 	}
 }
 
-func (r *rateLimiter) reserved() (n int) {
+func (r *rateLimiter) reserved() int {
+	n := 0
 	for _, s := range r.reservations {
 		n += s.n
 	}
@@ -164,10 +165,11 @@ func (e *Engine) sendRateLoop(ctx context.Context) {
 }
 
 // nextStart returns when a rate next allows a waiting job to start, or zero.
-func (cj *claimedJobs) nextStart(now time.Time) (at time.Time) {
+func (cj *claimedJobs) nextStart(now time.Time) time.Time {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
+	var at time.Time
 	for _, ch := range cj.channels {
 		if ch.waiting == 0 {
 			continue
@@ -180,7 +182,8 @@ func (cj *claimedJobs) nextStart(now time.Time) (at time.Time) {
 }
 
 // soonest returns the first of the times after now, or zero.
-func soonest(now time.Time, times ...time.Time) (at time.Time) {
+func soonest(now time.Time, times ...time.Time) time.Time {
+	var at time.Time
 	for _, t := range times {
 		if t.After(now) && (at.IsZero() || t.Before(at)) {
 			at = t

@@ -170,11 +170,12 @@ func (o *overdraft) update(slow, slots int, now time.Time) {
 }
 
 // choose returns the job that should start next, or nil if none may.
-func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
+func (s *slotPool) choose(memory *payloadMemory, now time.Time) *Job {
 	if s.active >= s.concurrency {
 		return nil
 	}
 
+	var best *Job
 	for _, ch := range s.channels {
 		if ch.waiting == 0 || ch.stuck() || !ch.sendRate.ready(now) {
 			continue
@@ -202,7 +203,7 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) (best *Job) {
 
 // chooseIn returns the job of one channel and priority that should start next, or nil if none may. It compares the
 // first jobs of the partitions, and takes that of the least busy tenant. In a tie, the round decides.
-func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemory, now time.Time) (best *Job) {
+func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemory, now time.Time) *Job {
 	if ch.priorities[priority].waiting == 0 {
 		return nil
 	}
@@ -213,6 +214,7 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 	}
 
 	compared := 0
+	var best *Job
 	for _, q := range ch.priorities[priority].queues {
 		j := q.front()
 		target := ch.targetOf(j, now)
@@ -455,7 +457,8 @@ type batchCall struct {
 }
 
 // perCall returns the largest number of jobs that one of ch's next calls is expected to carry.
-func (ch *channelState) perCall() (n int) {
+func (ch *channelState) perCall() int {
+	n := 0
 	for _, p := range ch.providers {
 		n = max(n, p.perCall)
 	}
@@ -473,7 +476,8 @@ func (ch *channelState) maxPerCall() int {
 }
 
 // batchedJobs returns how many of ch's running jobs share another job's slot.
-func (ch *channelState) batchedJobs() (n int) {
+func (ch *channelState) batchedJobs() int {
+	n := 0
 	for _, j := range ch.slots {
 		if j.batch != nil {
 			n += len(j.batch.jobs) - 1

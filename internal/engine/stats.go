@@ -236,7 +236,8 @@ func startDelay(beforeClaim, afterClaim time.Duration) time.Duration {
 }
 
 // TakeDeliveryStats returns the counts since the previous call. It is not safe for concurrent use.
-func (e *Engine) TakeDeliveryStats() (delta []store.Tally) {
+func (e *Engine) TakeDeliveryStats() []store.Tally {
+	var delta []store.Tally
 	for _, cc := range e.cfg.Channels {
 		all := &e.jobs.byChannel[cc.Channel].stats
 		for status := range all {

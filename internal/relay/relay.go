@@ -211,7 +211,7 @@ func startLoops(ctx context.Context, loops ...func(context.Context)) *sync.WaitG
 }
 
 // awaitSends waits until deadline for the outcomes of claimed events. It releases the rest and ignores their results.
-func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
+func (r *Relay) awaitSends(deadline time.Time) int {
 	timer := time.NewTimer(time.Until(deadline))
 	defer timer.Stop()
 
@@ -221,6 +221,7 @@ func (r *Relay) awaitSends(deadline time.Time) (stuck int) {
 	case <-timer.C:
 	}
 
+	stuck := 0
 	for _, e := range r.inFlight.withoutOutcome() {
 		if e.tryConclude() {
 			stuck++

@@ -61,7 +61,7 @@ var (
 // key is the list's channel, or "" for the general list. channels has what each of the worker's channels takes.
 //
 // Such an entry is not an error and is not corrected, because it may be an ID, and a guess would widen the list.
-func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds) (all []string) {
+func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds) []string {
 	r := c.newReview(key, entries, channels)
 
 	mistakes := make([]string, len(entries))
@@ -71,6 +71,7 @@ func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds)
 		counts[mistakes[i]]++
 	}
 
+	var all []string
 	// Describe each mistake once, at its first entry.
 	for i, mistake := range mistakes {
 		if mistake == "" || slices.Index(mistakes, mistake) < i {
@@ -124,7 +125,8 @@ func (c Check) newReview(key string, entries []string, channels map[string]Kinds
 }
 
 // kindsOf returns the kinds of recipients that an entry can match.
-func (r review) kindsOf(entry string) (kinds Kinds) {
+func (r review) kindsOf(entry string) Kinds {
+	var kinds Kinds
 	for _, rule := range parseEntry(entry, r.Mailbox) {
 		switch {
 		case rule.kind == domain, r.Mailbox(entry) != "":

@@ -102,7 +102,7 @@ func (b *Breaker) statesOf(t Traits) iter.Seq[*scopeState] {
 }
 
 // suspects returns the states that a bad call is evidence against, narrowest first.
-func (b *Breaker) suspects(c *Call, stated store.ScopeKind) (states []*scopeState) {
+func (b *Breaker) suspects(c *Call, stated store.ScopeKind) []*scopeState {
 	from := stated
 	to := stated
 	switch {
@@ -118,6 +118,7 @@ func (b *Breaker) suspects(c *Call, stated store.ScopeKind) (states []*scopeStat
 		b.evict()
 	}
 
+	var states []*scopeState
 	for scope := range c.Scopes {
 		if scope.Kind < from || scope.Kind > to {
 			continue

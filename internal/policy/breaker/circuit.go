@@ -256,7 +256,8 @@ func (b *Breaker) Unreliable() (at time.Time, still bool) {
 }
 
 // openCircuit returns the widest open circuit that holds t, or nil.
-func (b *Breaker) openCircuit(t Traits, priority int) (widest *scopeState) {
+func (b *Breaker) openCircuit(t Traits, priority int) *scopeState {
+	var widest *scopeState
 	for s := range b.statesOf(t) {
 		if s.circuit.holds(priority) {
 			widest = s

@@ -179,7 +179,7 @@ func (b *Breaker) publishCircuit(changes *store.HoldChanges, s *scopeState, now 
 
 // probeRequests picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. New HIGH
 // jobs come first, then tenants, whose circuits are the most likely to hold healthy jobs.
-func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand) (holds []store.Hold) {
+func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand) []store.Hold {
 	order := func(s *scopeState) time.Time {
 		if demand[s.Scope].NewHigh {
 			return s.circuit.probedAt.Add(-time.Hour)
@@ -193,6 +193,7 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 	slices.SortStableFunc(due, func(x, y *scopeState) int { return order(x).Compare(order(y)) })
 	n := min(len(due), 1+b.cfg.Concurrency/slotsPerProbe, maxProbesPerSync)
 
+	var holds []store.Hold
 	for _, s := range due[:n] {
 		next := b.cfg.Cooldown.After(s.circuit.cooldowns+1, b.cfg.Random())
 		holds = append(holds, store.Hold{Scope: s.Scope, Open: true, ProbeIn: b.probeEvery(), RetryIn: next})
@@ -202,8 +203,9 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 
 // Synced takes in the open circuits of all workers after c, from Changes at the time sent, was written. It returns the
 // probes that this worker may send without a grant from the table.
-func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.Time) (own []store.ProbeGrant) {
+func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.Time) []store.ProbeGrant {
 	b.fleet.update(rows, len(c.Closed), now)
+	var own []store.ProbeGrant
 	for _, s := range b.restricted {
 		circuit := &s.circuit
 		if !circuit.open || circuit.openedAt.After(sent) {

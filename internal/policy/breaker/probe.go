@@ -40,7 +40,7 @@ const newFor = 3 * time.Second
 // A tenant that has not failed always comes first, then a new HIGH job. Beyond that no single order finds the healthy
 // job in every case, so probes rotate: the job least like the failed ones, the newest (after a campaign with a broken
 // template), and a retry (a greylisting server accepts only those).
-func (b *Breaker) Rank(g store.ProbeGrant, candidates []store.Candidate, now time.Time) (best []store.Candidate) {
+func (b *Breaker) Rank(g store.ProbeGrant, candidates []store.Candidate, now time.Time) []store.Candidate {
 	s := b.scopes[g.Scope]
 	if s == nil || !s.circuit.open {
 		return nil
@@ -59,6 +59,7 @@ func (b *Breaker) Rank(g store.ProbeGrant, candidates []store.Candidate, now tim
 	}
 
 	slices.SortStableFunc(all, func(x, y ranked) int { return compareProbes(&x, &y, g.Round) })
+	var best []store.Candidate
 	for i := range all {
 		best = append(best, all[i].Candidate)
 	}

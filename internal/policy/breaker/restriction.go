@@ -92,7 +92,8 @@ func (b *Breaker) Release(t Traits, acquired time.Time, called bool) {
 }
 
 // NextStart returns the next time at which a lowered rate allows a start, or zero.
-func (b *Breaker) NextStart(now time.Time) (at time.Time) {
+func (b *Breaker) NextStart(now time.Time) time.Time {
+	var at time.Time
 	for _, s := range b.restricted {
 		if next := s.throttle.next; next.After(now) && (at.IsZero() || next.Before(at)) {
 			at = next

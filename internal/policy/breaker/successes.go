@@ -92,7 +92,8 @@ func (s *successes) elsewhere(destination string) bool {
 }
 
 // perSecond estimates how many calls in scope succeeded during the last second.
-func (s *successes) perSecond(scope store.Scope, now time.Time) (n int) {
+func (s *successes) perSecond(scope store.Scope, now time.Time) int {
+	n := 0
 	for i := range s.recent {
 		if r := &s.recent[i]; now.Sub(r.ended) < time.Second && r.In(scope) {
 			n++

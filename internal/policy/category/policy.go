@@ -155,7 +155,7 @@ func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys [
 
 // inOtherCase takes only what holds mail back. A misspelled category must not become essential, and SQL finds the expiry and
 // the wait for reports by the exact name. Among several spellings, it prefers lower case.
-func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
+func inOtherCase(k store.PolicyKey, rows []store.Policy) match {
 	var similar []store.Policy
 	for _, row := range rows {
 		if strings.EqualFold(row.Category, k.Category) && (!row.Override || row.Tenant == k.Tenant) {
@@ -164,6 +164,7 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) (m match) {
 	}
 
 	slices.SortFunc(similar, func(a, b store.Policy) int { return cmp.Compare(b.Category, a.Category) })
+	var m match
 	for _, row := range similar {
 		other := Key(k.Tenant, row.Category)
 		p := inEffect([]store.PolicyKey{other}, similar)[other]

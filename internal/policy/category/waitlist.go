@@ -162,11 +162,12 @@ func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *ref
 func compareIDs(a, b uuid.UUID) int { return slices.Compare(a[:], b[:]) }
 
 // take returns jobs that belong on waitlists, sorted by key, and forgets the openings without recent refusals.
-func (r *refusals) take() (all []store.WaitlistJobs) {
+func (r *refusals) take() []store.WaitlistJobs {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.noted = 0
+	var all []store.WaitlistJobs
 	for key, jobs := range r.byOpening {
 		switch {
 		case jobs.changed && len(all) < waitlistsPerStep:

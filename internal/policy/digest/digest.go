@@ -143,13 +143,14 @@ func (c Check) closeSeparately(ctx context.Context, now time.Time, batch []*wind
 }
 
 // windowsOf groups items by bucket. It makes them all wait, in case no time is left for their digests.
-func windowsOf(items []*presend.Job) (windows []*window) {
+func windowsOf(items []*presend.Job) []*window {
 	type key struct {
 		store.DigestBucket
 		endpoint string
 	}
 
 	byKey := make(map[key]*window)
+	var windows []*window
 	for _, j := range items {
 		k := key{DigestBucket: bucketOfJob(j.Claimed), endpoint: endpointOf(j.Payload)}
 		w := byKey[k]

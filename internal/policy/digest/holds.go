@@ -126,7 +126,8 @@ func isHigh(j *presend.Job) bool { return j.Priority == store.HighPriority }
 
 // graceOf returns how long items wait for a limit that would drop them. Under one digest a day, yesterday's digest still
 // counts for a moment when today's quiet hours end, or for an hour after the clocks change.
-func graceOf(q *ratelimit.Quota) (grace time.Duration) {
+func graceOf(q *ratelimit.Quota) time.Duration {
+	var grace time.Duration
 	for _, l := range q.Limits {
 		if l.Drop && (grace == 0 || l.Window/20 < grace) {
 			grace = l.Window / 20

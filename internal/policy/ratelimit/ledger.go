@@ -107,7 +107,8 @@ func (g *ledger) decide(req *Request, own *store.Reservation) Decision {
 }
 
 // windowsWith returns the number of windows that still contain the admission.
-func (g *ledger) windowsWith(own *store.Reservation) (n int) {
+func (g *ledger) windowsWith(own *store.Reservation) int {
+	n := 0
 	for _, l := range g.linesOf(own.Channel) {
 		if own.At.UnixMicro() > g.now-l.window {
 			n++

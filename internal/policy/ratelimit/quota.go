@@ -50,7 +50,8 @@ func (q *Quota) MostWithin(d time.Duration) int {
 }
 
 // TimeFor returns about how long q takes to admit a number of jobs, up to longest.
-func (q *Quota) TimeFor(jobs int, longest time.Duration) (d time.Duration) {
+func (q *Quota) TimeFor(jobs int, longest time.Duration) time.Duration {
+	var d time.Duration
 	for _, l := range q.Limits {
 		windows := time.Duration(jobs / max(l.Max, 1))
 		windows = min(windows, longest/l.span())
@@ -96,8 +97,9 @@ func (q *Quota) Usage(job, recipient uuid.UUID, channel string) *store.Usage {
 
 // UsageReadings returns the queries for the quotas of requests. Each reads two extra slots, because those of a job and its
 // partner do not count.
-func UsageReadings(requests []Request) (readings []store.UsageReading) {
+func UsageReadings(requests []Request) []store.UsageReading {
 	seen := make(map[store.UsageReading]bool)
+	var readings []store.UsageReading
 	for _, req := range requests {
 		if req.Quota == nil {
 			continue
@@ -135,8 +137,9 @@ func newUsage(found []store.Usage) usage {
 }
 
 // decide applies a job's quota and, only if that has room, the worker's limits. The job takes both slots or neither.
-func (used usage) decide(now time.Time, req *Request, g *ledger, own *store.Reservation) (decision Decision) {
+func (used usage) decide(now time.Time, req *Request, g *ledger, own *store.Reservation) Decision {
 	slot := req.Quota.Usage(req.JobID, req.Key, req.Channel)
+	var decision Decision
 	for _, l := range req.Quota.Limits {
 		if at := l.opensAt(used[slot.Key], req); at.After(now) {
 			decision.OverQuota = true

@@ -435,6 +435,7 @@ func (c *Check) logHookFailure(ctx context.Context, err error, jobs int) {
 	case errors.Is(err, context.DeadlineExceeded):
 		cause = "timeout"
 	}
+
 	c.Logger.Warn("worker.resolve_failed",
 		"jobs", jobs,
 		"cause", cause,

@@ -110,7 +110,8 @@ func budgetsOf(state *store.TenantState, channel string) []store.QuotaKey {
 }
 
 // quotasOf returns the keys of the quotas in state that cover a tenant's channel, the most general one first.
-func quotasOf(state *store.TenantState, of store.QuotaKey) (keys []store.QuotaKey) {
+func quotasOf(state *store.TenantState, of store.QuotaKey) []store.QuotaKey {
+	var keys []store.QuotaKey
 	for channel := range store.Covering(of.Channel) {
 		key := store.QuotaKey{Tenant: of.Tenant, Channel: channel}
 		if state.Quotas[key] != nil {

@@ -101,7 +101,8 @@ func readState(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits [
 	return state, nil
 }
 
-func fullQuotas(state *store.TenantState) (full []store.FullQuota) {
+func fullQuotas(state *store.TenantState) []store.FullQuota {
+	var full []store.FullQuota
 	for key, use := range state.Quotas {
 		q := newQuota(use, state.Now, &store.QuotaChanges{})
 		if q.blocksAll(false) {
