@@ -253,7 +253,14 @@ func (c *Client) lockCategories(ctx context.Context, q store.Querier) (map[strin
 }
 
 // storeCategory also adds the category to all, which is from lockCategories.
-func (c *Client) storeCategory(ctx context.Context, q store.Querier, all map[string]Category, name string, cat Category, by store.By) error {
+func (c *Client) storeCategory(
+	ctx context.Context,
+	q store.Querier,
+	all map[string]Category,
+	name string,
+	cat Category,
+	by store.By,
+) error {
 	for other := range all {
 		if other != name && strings.EqualFold(other, name) { // unsubscribes ignore the case
 			return invalid("Name", "must differ from other categories in more than case")

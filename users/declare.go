@@ -69,7 +69,13 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 }
 
 // declareOne treats the category and its policy separately. It returns a warning for each, which may be empty.
-func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[string]Category, name string, d Declaration) ([]string, error) {
+func (c *Client) declareOne(
+	ctx context.Context,
+	q store.Querier,
+	stored map[string]Category,
+	name string,
+	d Declaration,
+) ([]string, error) {
 	rules, err := c.core.Rules(d.Policy)
 	if err != nil {
 		return nil, err
@@ -117,7 +123,14 @@ func (c *Client) declareOne(ctx context.Context, q store.Querier, stored map[str
 }
 
 // declarePolicy stores rules if they supersede the stored policy. It returns a warning, which may be empty.
-func (c *Client) declarePolicy(ctx context.Context, q store.Querier, name string, stored store.Policy, rules policy.Rules, history []string) (string, error) {
+func (c *Client) declarePolicy(
+	ctx context.Context,
+	q store.Querier,
+	name string,
+	stored store.Policy,
+	rules policy.Rules,
+	history []string,
+) (string, error) {
 	p := declaring[policy.Rules]{
 		subject: fmt.Sprintf("policy %q", name),
 		old:     policy.Decode(stored).Rules,

@@ -297,8 +297,25 @@ func (f *fanOut) load(ctx context.Context) error {
 	var secret, earlier, hash []byte
 
 	targets := []any{
-		&f.now, &purging, &f.retracted, &definition, &f.essential, &f.policyZone, &f.inboxCap, &f.paused,
-		&row.ID, &row.ref, &row.Name, &row.Locale, &row.TimeZone, &secret, &earlier, &hash, &contacts, &preferences, &row.moved,
+		&f.now,
+		&purging,
+		&f.retracted,
+		&definition,
+		&f.essential,
+		&f.policyZone,
+		&f.inboxCap,
+		&f.paused,
+		&row.ID,
+		&row.ref,
+		&row.Name,
+		&row.Locale,
+		&row.TimeZone,
+		&secret,
+		&earlier,
+		&hash,
+		&contacts,
+		&preferences,
+		&row.moved,
 	}
 
 	tombstones := f.n.tombstones()

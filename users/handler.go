@@ -388,10 +388,10 @@ func jsonName(field string) string {
 
 // member is a member of a JSON object, and the rule that its value breaks if it cannot be decoded.
 type member struct {
-	name string
-	into any
-	rule string
-	most int // elements, if it is an array
+	name   string
+	into   any
+	rule   string
+	maxLen int // elements, if it is an array
 }
 
 // readJSON reads a request body for decodeBody.
@@ -443,8 +443,8 @@ func decodeObject(prefix string, object []byte, members []member) error {
 			continue
 		}
 
-		if m.most > 0 && strictjson.LongerThan(value, m.most) {
-			return tooMany(prefix+m.name, m.most)
+		if m.maxLen > 0 && strictjson.LongerThan(value, m.maxLen) {
+			return tooMany(prefix+m.name, m.maxLen)
 		}
 		if err := json.Unmarshal(value, m.into); err != nil {
 			return invalid(prefix+m.name, m.rule)
@@ -455,7 +455,14 @@ func decodeObject(prefix string, object []byte, members []member) error {
 }
 
 // respond writes the result of a database call as JSON.
-func respond[T any](h *handler, w http.ResponseWriter, r *http.Request, s session, timeout time.Duration, call func(context.Context) (T, error)) error {
+func respond[T any](
+	h *handler,
+	w http.ResponseWriter,
+	r *http.Request,
+	s session,
+	timeout time.Duration,
+	call func(context.Context) (T, error),
+) error {
 	var response bytes.Buffer
 	err := s.run(r.Context(), h.tokens, timeout, func(ctx context.Context) error {
 		result, err := call(ctx)
@@ -587,7 +594,7 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 		var selection Selection
 		err := decodeBody(body,
 			member{name: "state", into: &state, rule: "must be a string"},
-			member{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", most: maxMarkedIDs},
+			member{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", maxLen: maxMarkedIDs},
 			member{name: "upTo", into: &selection.UpTo, rule: "must be a string"},
 			member{name: "key", into: &selection.Key, rule: "must be a string"},
 			member{name: "group", into: &selection.Group, rule: "must be a string"},
@@ -644,7 +651,7 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 
 func decodeChanges(body []byte) ([]Preference, error) {
 	var objects []json.RawMessage
-	err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", most: maxPreferences})
+	err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", maxLen: maxPreferences})
 	if err != nil {
 		return nil, err
 	}
@@ -702,7 +709,7 @@ func decodeTiming(body []byte) (Timing, error) {
 	var objects []json.RawMessage
 	var quiet *json.RawMessage
 	err := decodeBody(body,
-		member{name: "frequencies", into: &objects, rule: "must be an array", most: maxFrequencies},
+		member{name: "frequencies", into: &objects, rule: "must be an array", maxLen: maxFrequencies},
 		member{name: "quietHours", into: &quiet, rule: "must be an object"},
 	)
 	if err != nil {

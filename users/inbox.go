@@ -293,7 +293,19 @@ func (c *Client) readInbox(ctx context.Context, q store.Querier, sql string, arg
 	var data string
 	var state int16
 	var created pgtype.Timestamptz
-	targets := []any{&listed, &item.ID, &state, &item.Category, &created, &item.Title, &item.Body, &item.URL, &item.Key, &item.Group, &data}
+	targets := []any{
+		&listed,
+		&item.ID,
+		&state,
+		&item.Category,
+		&created,
+		&item.Title,
+		&item.Body,
+		&item.URL,
+		&item.Key,
+		&item.Group,
+		&data,
+	}
 
 	page := InboxPage{Items: []Item{}}
 	var unread []uuid.UUID

@@ -37,7 +37,8 @@ type fallbackSet struct {
 }
 
 // jobsFor returns the jobs to store first.
-func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) (jobs []plannedJob) {
+func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) []plannedJob {
+	var jobs []plannedJob
 	if len(contacts) > 0 && len(fallbacks) > 0 {
 		return []plannedJob{{to: a, via: via, contact: contacts[0], contacts: contacts, fallbacks: fallbacks}}
 	}
@@ -117,7 +118,8 @@ func (a *addressee) lacks(channel notifyq.Channel) skip {
 const expiryMargin = 10 * time.Second
 
 // on returns the contacts that a category's channel covers, newest first.
-func (a *addressee) on(channel notifyq.Channel) (found []*contact) {
+func (a *addressee) on(channel notifyq.Channel) []*contact {
+	var found []*contact
 	for i := range a.contacts {
 		if covers(channel, a.contacts[i].channel) {
 			found = append(found, &a.contacts[i])

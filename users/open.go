@@ -335,7 +335,9 @@ func checkServed(field string, general notifyq.Channel, channels []notifyq.Chann
 
 // covered returns the channels that general covers.
 func covered(general notifyq.Channel, channels []notifyq.Channel) []notifyq.Channel {
-	return slices.DeleteFunc(slices.Clone(channels), func(channel notifyq.Channel) bool { return !covers(general, channel) })
+	return slices.DeleteFunc(slices.Clone(channels), func(channel notifyq.Channel) bool {
+		return !covers(general, channel)
+	})
 }
 
 // within prefixes the field of a validation error.

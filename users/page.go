@@ -175,7 +175,13 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 }
 
 // submitAll saves the whole form. It returns the page's headline, and the preferences that replace list.
-func (s session) submitAll(ctx context.Context, linked subject, list []Preference, form url.Values, words locale.Page) (view, []Preference, error) {
+func (s session) submitAll(
+	ctx context.Context,
+	linked subject,
+	list []Preference,
+	form url.Values,
+	words locale.Page,
+) (view, []Preference, error) {
 	changes := formChanges(form)
 	timing := formTiming(form)
 	if len(changes) == 0 && timing.isEmpty() {
@@ -202,7 +208,13 @@ func (s session) submitAll(ctx context.Context, linked subject, list []Preferenc
 }
 
 // submitLinked is like submitAll, but changes only the link's own preference.
-func (s session) submitLinked(ctx context.Context, linked subject, list []Preference, action string, words locale.Page) (view, []Preference, error) {
+func (s session) submitLinked(
+	ctx context.Context,
+	linked subject,
+	list []Preference,
+	action string,
+	words locale.Page,
+) (view, []Preference, error) {
 	p := findPreference(list, linked)
 	if p == nil {
 		return view{}, nil, invalid("action", "must be save")
@@ -318,7 +330,7 @@ func headline(words locale.Page, p *Preference, action string) view {
 		return view{Title: words.Text("page.preferences.title")}
 	}
 
-	what := words.Text("name.preference", "category", categoryTitle(words, p), "channel", channelLabel(words, p.Channel))
+	what := preferenceName(words, p)
 	switch {
 	case p.Essential:
 		return view{Title: words.Text("page.required.title"), Text: words.Text("page.required.text", "name", what)}

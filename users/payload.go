@@ -58,7 +58,8 @@ type gap struct {
 }
 
 func (p *payloads) warn(channel notifyq.Channel, reason string) {
-	if g := (gap{channel, reason}); !slices.Contains(p.warnings, g) {
+	g := gap{channel: channel, reason: reason}
+	if !slices.Contains(p.warnings, g) {
 		p.warnings = append(p.warnings, g)
 	}
 }
@@ -77,13 +78,13 @@ type shape struct {
 }
 
 // of returns the payload of a job.
-func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) (payload []byte, err error) {
+func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) ([]byte, error) {
 	s, err := p.shape(u, to, digest)
 	if err != nil {
 		return nil, err
 	}
 
-	payload = p.payload(s, u)
+	payload := p.payload(s, u)
 	if to.subscription != "" {
 		payload = strictjson.WithMember(payload, "subscription", []byte(to.subscription))
 	}
@@ -120,107 +121,126 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 			p.missing = append(p.missing, channel)
 		}
 
+		if channel == Inbox && p.notice.Sensitive { // it creates no item
+			continue
+		}
+
 		var digest *notifyq.Digest
 		if via.Digest > 0 && !p.notice.Sensitive {
 			digest = &notifyq.Digest{Window: via.Digest}
 		}
 
 		for _, stem := range serving {
-			if channel == Inbox && p.notice.Sensitive {
-				continue
-			}
-
 			p.lenient = true
-			if err := p.worksForSomebody(audience, channel+notifyq.Channel(stem[min(len(channel), len(stem)):]), digest); err != nil {
+
+			suffix := stem[min(len(channel), len(stem)):] // of a subchannel's file, such as ".ios"
+			if err := p.worksForSomebody(audience, channel+notifyq.Channel(suffix), digest); err != nil {
 				return templateRefusal(err)
 			}
 		}
 	}
 
+	const format = "the template %q has no file for this channel in the default language, so its jobs wait"
 	for _, channel := range p.missing {
 		if p.lenient && channel != Inbox { // otherwise the notice is refused
-			p.warn(channel, fmt.Sprintf("the template %q has no file for this channel in the default language, so its jobs wait", p.notice.Template))
+			p.warn(channel, fmt.Sprintf(format, p.notice.Template))
 		}
 	}
 	return nil
 }
 
-func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) (first error) {
-	for _, a := range append(slices.Clip(audience), &addressee{User: User{ID: "anybody", Name: "Any Body"}}) {
+// worksForSomebody returns nil if a channel's file renders for one of the users or for a sample user, and otherwise the first error.
+func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) error {
+	sample := &addressee{User: User{ID: "anybody", Name: "Any Body"}}
+
+	var firstErr error
+	for _, a := range append(slices.Clip(audience), sample) {
 		u := &User{ID: a.ID, Name: a.Name}
-		if first != nil && len(p.extra(channel)) > notifyq.MaxPayloadBytes { // search without parsing the attachments for each user
+
+		// Search without parsing large attachments for each user.
+		if firstErr != nil && len(p.extra(channel)) > notifyq.MaxPayloadBytes {
 			if _, err := p.renderWith(nil, u, channel, digest); err != nil && !isTooLong(err) {
 				continue
 			}
 		}
 
-		rendered, err := p.render(u, channel, digest)
-		if err == nil && channel == Inbox {
-			_, err = storedItem("Template", p.fitRendered(rendered))
-		}
-
-		if err == nil || isTooLong(err) { // try decides, for the channels that are used
+		err := p.worksFor(u, channel, digest)
+		if err == nil || isTooLong(err) { // try checks the length, for the channels that are used
 			return nil
 		}
 
-		first = cmp.Or(first, err)
+		firstErr = cmp.Or(firstErr, err)
 	}
 
-	return first
+	return firstErr
+}
+
+func (p *payloads) worksFor(u *User, channel notifyq.Channel, digest *notifyq.Digest) error {
+	rendered, err := p.render(u, channel, digest)
+	if err != nil {
+		return err
+	}
+	if channel != Inbox {
+		return nil
+	}
+
+	_, err = storedItem("Template", p.fitRendered(rendered))
+	return err
 }
 
 // dropUnserved ignores the contacts for which a plain notice has no payload. If it has none for any job, or has misspelled the
 // channel, the notice is refused later instead.
 func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 	spellings := map[string]bool{}
-	serves := false
+	servesJobs := false
 	for channel := range p.notice.Extra {
-		spellings[templateaccess.Stem(string(channel))], serves = true, serves || (channel != Inbox && category.via(channel) != nil)
+		spellings[templateaccess.Stem(string(channel))] = true
+		if channel != Inbox && category.via(channel) != nil {
+			servesJobs = true
+		}
+	}
+	if !servesJobs {
+		return
 	}
 
 	for _, a := range audience {
 		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
-			lacking := serves && category.via(c.channel) != nil && p.extra(c.channel) == nil && !spellings[templateaccess.Stem(string(c.channel))]
-			if lacking {
-				a.unserved = append(a.unserved, c.channel)
-				p.warn(c.channel, "Extra has no payload for this channel, so it was skipped")
+			lacksPayload := category.via(c.channel) != nil && p.extra(c.channel) == nil
+			if !lacksPayload || spellings[templateaccess.Stem(string(c.channel))] {
+				return false
 			}
-			return lacking
+
+			a.unserved = append(a.unserved, c.channel)
+			p.warn(c.channel, "Extra has no payload for this channel, so it was skipped")
+			return true
 		})
 	}
 }
 
 // shape builds and checks a shape on its first use.
-func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape, err error) {
-	channel := to.channel
-	key := shapeKey{channel, u.Locale, digest != nil, size.OfSubscription([]byte(to.subscription))}
+func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (shape, error) {
+	key := shapeKey{
+		channel: to.channel,
+		locale:  u.Locale,
+		digest:  digest != nil,
+		limits:  size.OfSubscription([]byte(to.subscription)),
+	}
 	if s, ok := p.shapes[key]; ok {
 		return s, nil
 	}
 
-	s.extra = p.extra(channel)
-	if p.set == nil && s.extra == nil {
-		return s, invalid(fmt.Sprintf("Extra[%s]", channel), "is required, because the category has this channel and there are no templates")
+	s, err := p.unsharedShape(u, to, digest)
+	if err != nil {
+		return shape{}, err
 	}
 
-	if p.set != nil {
-		if s.extra == nil {
-			s.extra = []byte(`{}`)
+	large := len(s.extra)+len(s.template) > minSharedBytes
+	if large && p.share != nil && digest == nil {
+		parts, err := p.sharedParts(to.channel, s)
+		if err != nil {
+			return shape{}, err
 		}
 
-		s.template = p.template(u, "data", p.notice.Data)
-
-		// The client's validators check references after expanding them.
-		if channel != Inbox && !content.HasReference(s.template) {
-			err = p.try(u, to, s, digest)
-		}
-	} else if channel != Inbox {
-		p.measure(to, s.extra)
-	}
-
-	if err == nil && p.share != nil && digest == nil && len(s.extra)+len(s.template) > minSharedBytes {
-		var parts sharedParts
-		parts, err = p.sharedParts(channel, s)
 		s.extra = parts.extra
 		if s.template != nil {
 			s.template = p.template(u, parts.member, parts.variables)
@@ -230,9 +250,38 @@ func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (s shape,
 	if p.shapes == nil {
 		p.shapes = map[shapeKey]shape{}
 	}
-
 	p.shapes[key] = s
-	return s, err
+	return s, nil
+}
+
+// unsharedShape builds and checks a shape that still has its long strings.
+func (p *payloads) unsharedShape(u *User, to *contact, digest *notifyq.Digest) (shape, error) {
+	extra := p.extra(to.channel)
+
+	if p.set == nil {
+		if extra == nil {
+			field := fmt.Sprintf("Extra[%s]", to.channel)
+			return shape{}, invalid(field, "is required, because the category has this channel and there are no templates")
+		}
+		if to.channel != Inbox {
+			p.measure(to, extra)
+		}
+		return shape{extra: extra}, nil
+	}
+
+	if extra == nil {
+		extra = []byte(`{}`)
+	}
+	s := shape{extra: extra, template: p.template(u, "data", p.notice.Data)}
+
+	// The client's validators check references after expanding them.
+	if to.channel != Inbox && !content.HasReference(s.template) {
+		if err := p.try(u, to, s, digest); err != nil {
+			return shape{}, err
+		}
+	}
+
+	return s, nil
 }
 
 // sharedParts are the parts of a channel's shapes that every locale has, with references in place of long strings.
@@ -242,12 +291,12 @@ type sharedParts struct {
 	member    string // that holds the variables
 }
 
-func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedParts, err error) {
+func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (sharedParts, error) {
 	if parts, ok := p.parts[channel]; ok {
 		return parts, nil
 	}
 
-	parts = sharedParts{extra: s.extra, member: "data"}
+	parts := sharedParts{extra: s.extra, member: "data"}
 	if s.template != nil {
 		parts.variables = bytes.TrimSpace(p.notice.Data)
 	}
@@ -260,19 +309,24 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (parts sharedPa
 			parts.variables = text
 		}
 
+		var err error
 		left := maxShared
 		parts.variables, err = p.shared(parts.variables, &left)
-		if err == nil {
-			parts.extra, err = p.shared(s.extra, &left)
+		if err != nil {
+			return sharedParts{}, err
+		}
+
+		parts.extra, err = p.shared(s.extra, &left)
+		if err != nil {
+			return sharedParts{}, err
 		}
 	}
 
 	if p.parts == nil {
 		p.parts = map[notifyq.Channel]sharedParts{}
 	}
-
 	p.parts[channel] = parts
-	return parts, err
+	return parts, nil
 }
 
 // try renders the first job of a shape, and warns if it will not be sent as it was meant. It returns why the job refuses the
@@ -284,21 +338,21 @@ func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) er
 
 	strict := content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name})
 	_, err := p.renderPayload(strict, u, to.channel, digest)
-	if err == nil || !p.lenient || isTooLong(err) {
+	if err == nil {
+		return nil
+	}
+	if !p.lenient || isTooLong(err) {
 		return templateRefusal(err)
 	}
 
 	renders := func(locale string) bool { // a lenient job may be too long
-		_, err := p.renderWith(s.extra, &User{
-			ID:       u.ID,
-			Name:     u.Name,
-			Locale:   locale,
-			TimeZone: u.TimeZone,
-		}, to.channel, digest)
+		user := &User{ID: u.ID, Name: u.Name, Locale: locale, TimeZone: u.TimeZone}
+		_, err := p.renderWith(s.extra, user, to.channel, digest)
 		return err == nil
 	}
 
-	switch reason := ruleOf(err); {
+	reason := ruleOf(err)
+	switch {
 	case renders(u.Locale):
 		p.warn(to.channel, willFail+reason)
 	case renders(""):
@@ -354,7 +408,7 @@ func templateRefusal(err error) error {
 	return err
 }
 
-// renders is a core.Renders.
+// renders reports whether a payload can be rendered. It is a core.Renders.
 func (p *payloads) renders(channel string, payload []byte) bool {
 	if p.set == nil {
 		return true
@@ -417,7 +471,7 @@ func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]by
 	return rendered, renamed("Template", err)
 }
 
-// renderItem gives way to the default language. It returns nil if the template fails only for this user.
+// renderItem renders an inbox item, in the default language if necessary. It returns nil if the template fails only for this user.
 func (p *payloads) renderItem(u *User) ([]byte, error) {
 	try := func(untranslated bool) ([]byte, error) {
 		rendered, err := p.renderInbox(p.unshared(p.extra(Inbox), u), u, untranslated)
@@ -428,11 +482,16 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 	}
 
 	item, err := try(false)
-	if err == nil || !p.lenient || !slices.Contains(templateaccess.Files(p.set)[p.notice.Template], "inbox") {
-		return item, templateRefusal(err)
+	if err == nil {
+		return item, nil
 	}
 
-	item, _ = try(true)
+	stems := templateaccess.Files(p.set)[p.notice.Template]
+	if !p.lenient || !slices.Contains(stems, "inbox") {
+		return nil, templateRefusal(err)
+	}
+
+	item, _ = try(true) // the warning has the first error
 	if item != nil {
 		p.warn(Inbox, "the default language was used: "+ruleOf(err))
 	} else {
@@ -445,7 +504,10 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
 	return func(yield func(Via, notifyq.Channel) bool) {
 		for _, via := range cat.Via {
-			if !yield(via, via.Channel) || (via.Fallback != "" && !yield(via, via.Fallback)) {
+			if !yield(via, via.Channel) {
+				return
+			}
+			if via.Fallback != "" && !yield(via, via.Fallback) {
 				return
 			}
 		}
@@ -453,19 +515,29 @@ func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
 }
 
 // missingFiles compares each category with the template of the same name, for the health report.
-func (c *Client) missingFiles(ctx context.Context) (missing []templateaccess.MissingFile, err error) {
+func (c *Client) missingFiles(ctx context.Context) ([]templateaccess.MissingFile, error) {
 	all, err := c.Categories(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	var missing []templateaccess.MissingFile
 	files := templateaccess.Files(c.cfg.Templates)
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		stems, exists := files[name] // otherwise its notices name their templates
-		for _, channel := range new(all[name]).channels() {
-			if exists && len(templateaccess.Serving(stems, string(channel))) == 0 {
+		stems, ok := files[name]
+		if !ok { // its notices name their templates
+			continue
+		}
+
+		category := all[name]
+		for _, channel := range category.channels() {
+			if len(templateaccess.Serving(stems, string(channel))) == 0 {
 				missing = append(missing, templateaccess.MissingFile{Category: name, Channel: string(channel)})
 			}
 		}
 	}
 
-	return missing, err
+	return missing, nil
 }
 
 // extra returns the entry of Notice.Extra for a channel, or else for the nearest channel that covers it.
@@ -488,7 +560,7 @@ func (p *payloads) extra(channel notifyq.Channel) []byte {
 }
 
 // shared returns valid JSON with references in place of its long strings, of which it may use up *left.
-func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
+func (p *payloads) shared(value []byte, left *int) ([]byte, error) {
 	if len(value) < minSharedBytes || *left == 0 {
 		return value, nil
 	}
@@ -497,21 +569,26 @@ func (p *payloads) shared(value []byte, left *int) (out []byte, err error) {
 	case '"':
 		*left--
 		id, err := p.share(string(strictjson.Unquote(value)))
-		return fmt.Appendf(nil, `{"$contentRef":%q}`, id), err
+		if err != nil {
+			return nil, err
+		}
+		return fmt.Appendf(nil, `{"$contentRef":%q}`, id), nil
+
 	case '{':
-		out = []byte(`{}`)
+		object := []byte(`{}`)
 		for name, member := range strictjson.Members(value) {
-			member, err = p.shared(member, left)
+			member, err := p.shared(member, left)
 			if err != nil {
 				return nil, err
 			}
-			out = strictjson.AppendMember(out, name, member)
+			object = strictjson.AppendMember(object, name, member)
 		}
-		return out, nil
+		return object, nil
+
 	case '[':
 		var elements [][]byte
 		for _, element := range strictjson.Elements(value) {
-			element, err = p.shared(element, left)
+			element, err := p.shared(element, left)
 			if err != nil {
 				return nil, err
 			}

@@ -80,7 +80,7 @@ type subject struct {
 	channel  notifyq.Channel
 }
 
-func (p *Preference) subject() subject { return subject{p.Category, p.Channel} }
+func (p *Preference) subject() subject { return subject{category: p.Category, channel: p.Channel} }
 
 // is reports whether p decides about s.
 func (p *Preference) is(s subject) bool {
@@ -111,8 +111,12 @@ func (all choices) latest(name string, channel notifyq.Channel, byDefault choice
 	latest := byDefault
 	whole, off := all.categoryOff(name)
 	for _, ch := range all {
+		inCategory := ch.category == "" || strings.EqualFold(ch.category, name)
+		if !inCategory || !covers(ch.channel, channel) {
+			continue
+		}
+
 		switch {
-		case !covers(ch.channel, channel) || (ch.category != "" && !strings.EqualFold(ch.category, name)):
 		case ch.reset:
 			off = off && !ch.at.After(whole.at)
 		case !ch.at.Before(latest.at):
@@ -138,10 +142,19 @@ func (all choices) categoryOff(name string) (choice, bool) {
 
 // withCategoryOff adds the opt-out of a whole category. Several rows can record one, and the newest counts.
 func (all choices) withCategoryOff(name, source string, at time.Time) choices {
-	whole := choice{subject: subject{name, AllChannels}, at: at, source: source, sourceAt: at}
-	if i := slices.IndexFunc(all, func(ch choice) bool { return ch.subject == whole.subject }); i < 0 {
+	whole := choice{
+		subject:  subject{category: name, channel: AllChannels},
+		at:       at,
+		source:   source,
+		sourceAt: at,
+	}
+
+	i := slices.IndexFunc(all, func(ch choice) bool { return ch.subject == whole.subject })
+	if i < 0 {
 		return append(all, whole)
-	} else if at.After(all[i].at) {
+	}
+
+	if at.After(all[i].at) {
 		all[i] = whole
 	}
 	return all
@@ -173,29 +186,43 @@ const chosenSQL = `array(select concat_ws(chr(9), p.category, p.channel, p.enabl
                from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref)`
 
 func parseChoices(lines []string) choices {
-	parseTime := func(text string) time.Time {
-		if micros, err := strconv.ParseFloat(text, 64); err == nil && !math.IsInf(micros, 0) {
-			return time.UnixMicro(int64(micros))
-		}
-		return time.Time{}
-	}
-
 	all := make(choices, 0, len(lines))
 	for _, line := range lines {
 		fields := strings.Split(line, "\t")
 		all = append(all, choice{
-			subject: subject{fields[0], notifyq.Channel(fields[1])},
+			subject: subject{category: fields[0], channel: notifyq.Channel(fields[1])},
 			enabled: fields[2] == "true",
 			reset:   fields[3] == "true",
-			at:      parseTime(fields[4]),
+			at:      parseUnixMicro(fields[4]),
 		})
 
 		if len(fields) > 5 { // concat_ws omits a null
-			all = all.withCategoryOff(fields[0], "", parseTime(fields[5]))
+			all = all.withCategoryOff(fields[0], "", parseUnixMicro(fields[5]))
 		}
 	}
 
 	return all
+}
+
+// parseUnixMicro returns the zero time for an infinite or malformed number.
+func parseUnixMicro(text string) time.Time {
+	micros, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return time.Time{}
+	}
+	if math.IsInf(micros, 0) {
+		return time.Time{}
+	}
+
+	return time.UnixMicro(int64(micros))
+}
+
+// A choiceRow is a row of choicesSQL: a stored preference, or a past address.
+type choiceRow struct {
+	choice
+	ref     uuid.UUID
+	tenant  string
+	address string // empty for a preference
 }
 
 // A past address that another user now has speaks for this user only until it was removed. Store.KeepOptOuts has copied
@@ -219,24 +246,26 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
 // loadChoices returns the choices of users in any tenants, by ref. An unsubscribe entry of a past address counts as one, so it
 // follows the user to a new address, even if an old link creates it later. The worker applies the entries of the current address.
 func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.UUID) (map[uuid.UUID]choices, error) {
-	type row struct {
-		choice
-		ref     uuid.UUID
-		tenant  string
-		address string
-	}
-
-	var r row
+	var r choiceRow
 	var at, sourceAt, offAt pgtype.Timestamptz
 	var offSource string
-	var past []row
-	var addresses []string
-	all := map[uuid.UUID]choices{}
-
 	targets := []any{
-		&r.ref, &r.tenant, &r.address, &r.category, (*string)(&r.channel), &r.enabled, &at, &r.source, &sourceAt, &r.reset, &offAt, &offSource,
+		&r.ref,
+		&r.tenant,
+		&r.address,
+		&r.category,
+		(*string)(&r.channel),
+		&r.enabled,
+		&at,
+		&r.source,
+		&sourceAt,
+		&r.reset,
+		&offAt,
+		&offSource,
 	}
 
+	all := map[uuid.UUID]choices{}
+	var past []choiceRow
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
 		r.at = at.Time
 		r.sourceAt = sourceAt.Time
@@ -244,7 +273,6 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 			all[r.ref] = append(all[r.ref], r.choice)
 		} else {
 			past = append(past, r)
-			addresses = append(addresses, r.address)
 		}
 
 		if offAt.Valid {
@@ -256,22 +284,42 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 		return nil, err
 	}
 
+	if err := c.addPastOptOuts(ctx, q, all, past); err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// addPastOptOuts adds the unsubscribe entries of past addresses to their users' choices.
+func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uuid.UUID]choices, past []choiceRow) error {
+	var addresses []string
+	for _, r := range past {
+		addresses = append(addresses, r.address)
+	}
+
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
+	if err != nil {
+		return err
+	}
+
 	for _, r := range past {
 		for _, e := range entries[r.address] {
-			if at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at); ok {
-				all[r.ref] = append(all[r.ref], choice{
-					subject:  subject{e.Category, r.channel},
-					at:       at,
-					fixed:    e.Source != store.FromPreference,
-					source:   fromAddress,
-					sourceAt: at,
-				})
+			at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at)
+			if !ok {
+				continue
 			}
+
+			all[r.ref] = append(all[r.ref], choice{
+				subject:  subject{category: e.Category, channel: r.channel},
+				at:       at,
+				fixed:    e.Source != store.FromPreference,
+				source:   fromAddress,
+				sourceAt: at,
+			})
 		}
 	}
 
-	return all, err
+	return nil
 }
 
 // suppressible is an address or device whose suppressions concern a user.
@@ -293,11 +341,13 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
            select from @user_contacts o
             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0))`
 
-func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) (all []suppressible, err error) {
+func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) ([]suppressible, error) {
 	var k suppressible
-	var addresses []string
 	targets := []any{(*string)(&k.channel), &k.canonical, &k.address, &k.device, &k.past}
-	err = c.query(ctx, q, suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
+
+	var all []suppressible
+	var addresses []string
+	err := c.query(ctx, q, suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
 		all = append(all, k)
 		addresses = append(addresses, k.canonical)
 		return nil
@@ -307,6 +357,10 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	}
 
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
+	if err != nil {
+		return nil, err
+	}
+
 	for i := range all {
 		for _, e := range entries[all[i].canonical] {
 			if e.Spares(ref) {
@@ -317,7 +371,7 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 		}
 	}
 
-	return all, err
+	return all, nil
 }
 
 // removedByOptIn reports whether opting in to a category removes e. The name is empty for a whole channel. A wider entry stays,
@@ -344,16 +398,20 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 		job.Tenant = c.tenant
 		job.Channel = string(k.channel)
 		job.Category = p.Category
-		reachable := true
 
+		reachable := true
 		for _, e := range k.entries {
 			if !suppression.Blocks(&e, &job, p.Essential) {
 				continue
 			}
 
 			reachable = false
-			result.Enabled = result.Enabled && e.Reason != store.SuppressUnsubscribe
-			result.ChannelOff = result.ChannelOff || c.removedByOptIn(&e, "")
+			if e.Reason == store.SuppressUnsubscribe {
+				result.Enabled = false
+			}
+			if c.removedByOptIn(&e, "") {
+				result.ChannelOff = true
+			}
 			if !c.removedByOptIn(&e, p.Category) {
 				result.Blocked = notifyq.SuppressionReason(e.Reason)
 			}
@@ -383,28 +441,7 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 	list := []Preference{}
 	names := slices.Sorted(maps.Keys(categories))
 	for _, name := range names {
-		title := cmp.Or(categories[name].Title, name)
-		description := categories[name].Description
-		for _, v := range categories[name].Via {
-			list = append(list, Preference{
-				Category:    name,
-				Title:       title,
-				Description: description,
-				Channel:     v.Channel,
-				Enabled:     !v.OptIn,
-			})
-
-			if v.Fallback != "" {
-				list = append(list, Preference{
-					Category:    name,
-					Title:       title,
-					Description: description,
-					Channel:     v.Fallback,
-					Enabled:     true,
-					FallbackFor: v.Channel,
-				})
-			}
-		}
+		list = appendDefaults(list, name, categories[name])
 	}
 
 	if linked != (subject{}) && findPreference(list, linked) == nil {
@@ -419,14 +456,49 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 		essential[name] = true
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	for i := range list {
 		list[i].Essential = essential[list[i].Category]
 	}
-	return list, err
+	return list, nil
 }
 
-func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.UUID, linked subject) ([]Preference, []suppressible, error) {
+// appendDefaults adds the default preference for each channel and fallback of a category.
+func appendDefaults(list []Preference, name string, cat Category) []Preference {
+	title := cmp.Or(cat.Title, name)
+	for _, v := range cat.Via {
+		list = append(list, Preference{
+			Category:    name,
+			Title:       title,
+			Description: cat.Description,
+			Channel:     v.Channel,
+			Enabled:     !v.OptIn,
+		})
+
+		if v.Fallback != "" {
+			list = append(list, Preference{
+				Category:    name,
+				Title:       title,
+				Description: cat.Description,
+				Channel:     v.Fallback,
+				Enabled:     true,
+				FallbackFor: v.Channel,
+			})
+		}
+	}
+
+	return list
+}
+
+func (c *Client) listPreferences(
+	ctx context.Context,
+	q store.Querier,
+	ref uuid.UUID,
+	linked subject,
+) ([]Preference, []suppressible, error) {
 	list, err := c.defaultPreferences(ctx, q, linked)
 	if err != nil {
 		return nil, nil, err
@@ -435,23 +507,36 @@ func (c *Client) listPreferences(ctx context.Context, q store.Querier, ref uuid.
 }
 
 // applyChoices returns a user's preferences, given the result of defaultPreferences.
-func (c *Client) applyChoices(ctx context.Context, q store.Querier, ref uuid.UUID, defaults []Preference) ([]Preference, []suppressible, error) {
-	list := slices.Clone(defaults)
-	chosen, err := c.loadChoices(ctx, q, ref)
+func (c *Client) applyChoices(
+	ctx context.Context,
+	q store.Querier,
+	ref uuid.UUID,
+	defaults []Preference,
+) ([]Preference, []suppressible, error) {
+	all, err := c.loadChoices(ctx, q, ref)
 	if err != nil {
 		return nil, nil, err
 	}
+	chosen := all[ref]
 
-	contacts, err := c.loadSuppressible(ctx, q, ref)
+	list := slices.Clone(defaults)
 	for i := range list {
 		p := &list[i]
-		p.Enabled = p.Essential || chosen[ref].enabled(p.Category, p.Channel, p.Enabled)
-		p.ChannelOff = !p.Essential && chosen[ref].channelOff(p.Channel)
-		_, off := chosen[ref].categoryOff(p.Category)
-		p.CategoryOff = !p.Essential && off
-		c.applySuppressions(p, contacts)
+		_, categoryOff := chosen.categoryOff(p.Category)
+		p.Enabled = p.Essential || chosen.enabled(p.Category, p.Channel, p.Enabled)
+		p.ChannelOff = !p.Essential && chosen.channelOff(p.Channel)
+		p.CategoryOff = !p.Essential && categoryOff
 	}
-	return list, contacts, err
+
+	contacts, err := c.loadSuppressible(ctx, q, ref)
+	if err != nil {
+		return list, nil, err
+	}
+
+	for i := range list {
+		c.applySuppressions(&list[i], contacts)
+	}
+	return list, contacts, nil
 }
 
 func findPreference(list []Preference, s subject) *Preference {
@@ -490,7 +575,7 @@ func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Prefe
 	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
 }
 
-func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) (list []Preference, err error) {
+func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) ([]Preference, error) {
 	if err := c.checkID("ID", id); err != nil {
 		return nil, err
 	}
@@ -499,7 +584,8 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 	}
 
 	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
-	err = c.atomically(ctx, "set preferences", func(q store.Querier) error {
+	var list []Preference
+	err := c.atomically(ctx, "set preferences", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
 			return err
@@ -517,18 +603,25 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 		}
 
 		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
-		list = after
 		if err != nil {
 			return err
 		}
+
+		list = after
 		if source == fromAPI {
 			return nil
 		}
 
+		// A user who turns off a category's last channel means the whole category.
 		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
-		if err == nil && len(emptied) > 0 {
-			_, list, err = c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
+		if err != nil {
+			return err
 		}
+		if len(emptied) == 0 {
+			return nil
+		}
+
+		_, list, err = c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
 		return err
 	})
 	if err != nil {
@@ -549,7 +642,7 @@ func (c *Client) changePreferences(
 
 	wanted, err := checkChanges("", defaults, before, changes)
 	if err != nil {
-		return before, before, err
+		return nil, nil, err
 	}
 	if len(wanted) == 0 {
 		return before, before, nil
@@ -569,12 +662,16 @@ func (c *Client) changePreferences(
 	}
 
 	after, _, err = c.applyChoices(ctx, q, ref, defaults)
-	return before, after, err
+	if err != nil {
+		return nil, nil, err
+	}
+	return before, after, nil
 }
 
 // emptiedCategories returns an opt-out for each category whose last channel changes has turned off. A fallback does not count,
 // because it stops with its primary. A link can name an undeclared category, whose other channels are unknown.
-func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before, after, changes []Preference) (emptied []Preference, err error) {
+func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before, after, changes []Preference) ([]Preference, error) {
+	var emptied []Preference
 	for _, change := range changes {
 		p := findPreference(before, change.subject())
 		if change.Enabled || p == nil || !p.Enabled {
@@ -582,7 +679,9 @@ func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before,
 		}
 
 		whole := Preference{Category: p.Category, Channel: AllChannels}
-		remains := slices.ContainsFunc(after, func(o Preference) bool { return o.Category == p.Category && o.Enabled && o.FallbackFor == "" })
+		remains := slices.ContainsFunc(after, func(o Preference) bool {
+			return o.Category == p.Category && o.Enabled && o.FallbackFor == ""
+		})
 		if !remains && !slices.Contains(emptied, whole) {
 			emptied = append(emptied, whole)
 		}
@@ -593,57 +692,90 @@ func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before,
 	}
 
 	declared, err := c.categories(ctx, q)
-	return slices.DeleteFunc(emptied, func(p Preference) bool { return declared[p.Category].Via == nil }), err
+	if err != nil {
+		return nil, err
+	}
+
+	undeclared := func(p Preference) bool { return declared[p.Category].Via == nil }
+	return slices.DeleteFunc(emptied, undeclared), nil
 }
 
 // checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. A whole category becomes
 // its channels; see expandCategories. They are sorted, so that concurrent calls lock rows in the same order. list has the user's
 // state of each entry of defaults. prefix starts the names in errors.
-func checkChanges(prefix string, defaults, list, changes []Preference) (wanted []Preference, err error) {
+func checkChanges(prefix string, defaults, list, changes []Preference) ([]Preference, error) {
+	var wanted []Preference
 	given := map[subject]bool{}
 	for i, change := range changes {
 		field := fmt.Sprintf("%sPreferences[%d].", prefix, i)
-		p := findPreference(list, change.subject())
-		first := slices.IndexFunc(list, func(p Preference) bool { return strings.EqualFold(p.Category, change.Category) })
-		switch {
-		case change.Category == AllCategories:
-			if !slices.ContainsFunc(list, func(p Preference) bool { return covers(change.Channel, p.Channel) }) {
-				return nil, invalid(field+"Channel", "must be a channel of a declared category")
-			}
-			p = &Preference{Channel: change.Channel}
-		case first < 0:
-			return nil, invalid(field+"Category", "must be a declared category")
-		case change.Channel == AllChannels:
-			p = &Preference{Category: list[first].Category, Channel: AllChannels, Essential: list[first].Essential}
+		p, err := changeTarget(field, list, change)
+		if err != nil {
+			return nil, err
 		}
 
-		switch {
-		case p == nil || p.Channel != change.Channel:
-			return nil, invalid(field+"Channel", "must be a channel of the category")
-		case p.Essential && !change.Enabled:
+		if p.Essential && !change.Enabled {
 			return nil, invalid(field+"Enabled", "must be true, because the category is essential")
-		case given[p.subject()]:
+		}
+		if given[p.subject()] {
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
-
 		given[p.subject()] = true
-		echo := !change.Enabled && !p.Enabled && ((change.ChannelOff && p.ChannelOff) || (change.CategoryOff && p.CategoryOff))
-		if !p.Essential && !echo { // a client that sends back the list has not chosen these
-			wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
+
+		// A client that sends back the list has not chosen the entries that are off with their whole channel or category.
+		offAsWhole := (change.ChannelOff && p.ChannelOff) || (change.CategoryOff && p.CategoryOff)
+		echoed := offAsWhole && !change.Enabled && !p.Enabled
+		if p.Essential || echoed {
+			continue
 		}
+
+		wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
 	}
 
 	wanted = expandCategories(defaults, list, wanted)
-	off := slices.DeleteFunc(slices.Clone(wanted), func(p Preference) bool { return p.Category != "" || p.Enabled })
-	wanted = slices.DeleteFunc(wanted, func(p Preference) bool {
-		return p.Enabled && slices.ContainsFunc(off, func(o Preference) bool { return covers(o.Channel, p.Channel) || covers(p.Channel, o.Channel) })
-	})
-
+	wanted = dropOverruledOptIns(wanted)
 	wanted = append(wanted, restoredCategories(list, wanted)...)
+
 	slices.SortFunc(wanted, func(a, b Preference) int {
 		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
 	})
 	return wanted, nil
+}
+
+// changeTarget returns the entry of list that change names, or a new one for a whole channel or category.
+func changeTarget(field string, list []Preference, change Preference) (Preference, error) {
+	if change.Category == AllCategories {
+		used := slices.ContainsFunc(list, func(p Preference) bool { return covers(change.Channel, p.Channel) })
+		if !used {
+			return Preference{}, invalid(field+"Channel", "must be a channel of a declared category")
+		}
+		return Preference{Channel: change.Channel}, nil
+	}
+
+	first := slices.IndexFunc(list, func(p Preference) bool { return strings.EqualFold(p.Category, change.Category) })
+	if first < 0 {
+		return Preference{}, invalid(field+"Category", "must be a declared category")
+	}
+	if change.Channel == AllChannels {
+		return Preference{Category: list[first].Category, Channel: AllChannels, Essential: list[first].Essential}, nil
+	}
+
+	p := findPreference(list, change.subject())
+	if p == nil || p.Channel != change.Channel {
+		return Preference{}, invalid(field+"Channel", "must be a channel of the category")
+	}
+	return *p, nil
+}
+
+// dropOverruledOptIns removes the opt-ins on the channels that wanted turns off for all categories.
+func dropOverruledOptIns(wanted []Preference) []Preference {
+	var off []notifyq.Channel
+	for _, p := range wanted {
+		if p.Category == "" && !p.Enabled {
+			off = append(off, p.Channel)
+		}
+	}
+
+	return slices.DeleteFunc(wanted, func(p Preference) bool { return p.Enabled && overlaps(p.Channel, off) })
 }
 
 // expandCategories replaces the opt-out of a whole category with one for each channel, which has CategoryOff. An opt-in to a whole
@@ -663,17 +795,17 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 				continue
 			}
 
+			if !whole.Enabled {
+				wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, CategoryOff: true})
+				continue
+			}
+
 			channelOn := !p.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
 				return o.Category == "" && o.Enabled && covers(o.Channel, p.Channel)
 			})
-
-			if !whole.Enabled || (defaults[i].Enabled && !p.Enabled && channelOn && findPreference(wanted, p.subject()) == nil) {
-				wanted = append(wanted, Preference{
-					Category:    p.Category,
-					Channel:     p.Channel,
-					Enabled:     whole.Enabled,
-					CategoryOff: !whole.Enabled,
-				})
+			turnedOff := defaults[i].Enabled && !p.Enabled
+			if turnedOff && channelOn && findPreference(wanted, p.subject()) == nil {
+				wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: true})
 			}
 		}
 	}
@@ -682,18 +814,30 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 }
 
 // restoredCategories returns an opt-in for each category that is off, and whose channels are all on after wanted.
-func restoredCategories(list, wanted []Preference) (restored []Preference) {
+func restoredCategories(list, wanted []Preference) []Preference {
+	enabledAfter := func(p Preference) bool {
+		if change := findPreference(wanted, p.subject()); change != nil {
+			return change.Enabled
+		}
+		return p.Enabled
+	}
+
+	var restored []Preference
 	for _, p := range wanted {
-		whole := Preference{Category: p.Category, Channel: AllChannels, Enabled: true}
-		if listed := findPreference(list, p.subject()); !p.Enabled || listed == nil || !listed.CategoryOff {
+		listed := findPreference(list, p.subject())
+		if !p.Enabled || listed == nil || !listed.CategoryOff {
 			continue
 		}
 
 		staysOff := slices.ContainsFunc(list, func(o Preference) bool {
-			return o.Category == p.Category && !cmp.Or(findPreference(wanted, o.subject()), &o).Enabled
+			return o.Category == p.Category && !enabledAfter(o)
 		})
+		if staysOff {
+			continue
+		}
 
-		if !staysOff && !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
+		whole := Preference{Category: p.Category, Channel: AllChannels, Enabled: true}
+		if !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
 			restored = append(restored, whole)
 		}
 	}
@@ -736,12 +880,16 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 	var rows columns
 	var turnedOn []string
 	for _, p := range wanted {
-		if p.Channel == AllChannels {
-			turnedOn = append(turnedOn, strings.ToLower(p.Category))
-		} else if p.Category != "" || !p.Enabled {
-			rows.add(strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
-		} else if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(p.Channel)); err != nil {
-			return err
+		category := strings.ToLower(p.Category)
+		switch {
+		case p.Channel == AllChannels:
+			turnedOn = append(turnedOn, category)
+		case p.Category == "" && p.Enabled:
+			if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(p.Channel)); err != nil {
+				return err
+			}
+		default:
+			rows.add(category, string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
 		}
 	}
 
@@ -783,6 +931,10 @@ func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, ref uuid.UUI
 	}
 
 	derived, err := c.core.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
+	if err != nil {
+		return err
+	}
+
 	for _, e := range derived {
 		for i := range contacts {
 			if e.Owner != ref && e.Address == contacts[i].canonical {
@@ -790,7 +942,7 @@ func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, ref uuid.UUI
 			}
 		}
 	}
-	return err
+	return nil
 }
 
 // wasEnabled returns the previous state of what p is about.
@@ -804,7 +956,7 @@ func wasEnabled(before []Preference, p *Preference) bool {
 // updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change. There is none
 // while another user's opt-out keeps the address unsubscribed.
 func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before, wanted []Preference, contacts []suppressible) error {
-	events := map[bool][]store.Suppression{} // by Enabled
+	var added, removed []store.Suppression
 	for _, p := range wanted {
 		if p.Channel == AllChannels { // its channels have their own entries
 			continue
@@ -816,52 +968,84 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 				continue
 			}
 
-			shared := slices.ContainsFunc(k.others, func(e store.Suppression) bool {
-				return e.Channel == string(k.channel) && strings.EqualFold(e.Category, p.Category)
-			})
-
-			announce := changed && !k.device && !k.past && !shared
-			for _, e := range k.entries {
-				if !p.Enabled || e.Channel != string(k.channel) || e.Reason != store.SuppressUnsubscribe {
-					continue
-				}
-
-				if c.lifts(&p, &k, &e) {
-					same := strings.EqualFold(e.Category, p.Category)
-					announce = announce && (!same || e.Address == "") // otherwise the removal has its own event
-					removal := store.Removal{
-						SuppressionFilter: store.SuppressionFilter{ID: e.ID},
-						Event:             c.core.ReportEvents,
-						Silent:            shared || !same || announce,
-					}
-
-					if _, err := c.core.Store.RemoveSuppressions(ctx, q, removal); err != nil {
-						return err
-					}
-				} else if (e.AllTenants || e.Tenant == c.tenant) && (e.Category == "" || strings.EqualFold(e.Category, p.Category)) {
-					announce = false // the address is still unsubscribed
-				}
+			announce, err := c.updateContactSuppressions(ctx, q, &p, &k, changed)
+			if err != nil {
+				return err
+			}
+			if !announce {
+				continue
 			}
 
-			if announce {
-				events[p.Enabled] = append(events[p.Enabled], store.Suppression{
-					Tenant:    c.tenant,
-					Channel:   string(k.channel),
-					Address:   k.canonical,
-					Spelling:  address.Bare(k.address),
-					Category:  p.Category,
-					Reason:    store.SuppressUnsubscribe,
-					CreatedAt: time.Now(),
-					Automatic: true,
-					Event:     c.core.ReportEvents,
-				})
+			event := store.Suppression{
+				Tenant:    c.tenant,
+				Channel:   string(k.channel),
+				Address:   k.canonical,
+				Spelling:  address.Bare(k.address),
+				Category:  p.Category,
+				Reason:    store.SuppressUnsubscribe,
+				CreatedAt: time.Now(),
+				Automatic: true,
+				Event:     c.core.ReportEvents,
+			}
+			if p.Enabled {
+				removed = append(removed, event)
+			} else {
+				added = append(added, event)
 			}
 		}
 	}
 
-	if err := c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, events[false]); err != nil {
+	if err := c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, added); err != nil {
 		return err
 	}
+	return c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, removed)
+}
 
-	return c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, events[true])
+// updateContactSuppressions removes the entries of k that the choice p lifts. It reports whether the caller must write an event
+// for the contact. changed means that p differs from the previous state.
+func (c *Client) updateContactSuppressions(
+	ctx context.Context,
+	q store.Querier,
+	p *Preference,
+	k *suppressible,
+	changed bool,
+) (bool, error) {
+	shared := slices.ContainsFunc(k.others, func(e store.Suppression) bool {
+		return e.Channel == string(k.channel) && strings.EqualFold(e.Category, p.Category)
+	})
+
+	announce := changed && !k.device && !k.past && !shared
+	if !p.Enabled {
+		return announce, nil
+	}
+
+	for _, e := range k.entries {
+		if e.Channel != string(k.channel) || e.Reason != store.SuppressUnsubscribe {
+			continue
+		}
+
+		sameCategory := strings.EqualFold(e.Category, p.Category)
+		if !c.lifts(p, k, &e) {
+			inTenant := e.AllTenants || e.Tenant == c.tenant
+			if inTenant && (e.Category == "" || sameCategory) {
+				announce = false // the address is still unsubscribed
+			}
+			continue
+		}
+
+		if sameCategory && e.Address != "" {
+			announce = false // the removal has its own event
+		}
+
+		_, err := c.core.Store.RemoveSuppressions(ctx, q, store.Removal{
+			SuppressionFilter: store.SuppressionFilter{ID: e.ID},
+			Event:             c.core.ReportEvents,
+			Silent:            shared || !sameCategory || announce,
+		})
+		if err != nil {
+			return false, err
+		}
+	}
+
+	return announce, nil
 }

@@ -41,11 +41,13 @@ type inboxReads struct {
 
 func newInboxReads(c *Client) *inboxReads {
 	r := &inboxReads{}
+
 	r.obsolete.Run = c.findObsolete
 	r.obsolete.Name = "check for read items"
 	r.obsolete.Logger = c.core.Log
 	r.obsolete.Unshared = c.core.Hooked
 	r.obsolete.Size = func(jobs []userJob) int { return len(jobs) << 12 } // about 2,000 jobs for a statement
+
 	r.unread.Run = c.countUnread
 	r.unread.Name = "count unread items"
 	r.unread.Logger = c.core.Log
@@ -68,7 +70,7 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	}
 
 	if len(gone) >= max(len(d.Items), 1) {
-		for o := range maps.Values(gone) {
+		for _, o := range gone {
 			if o.retractedAt.IsZero() {
 				return notifyq.Skip("read")
 			}
@@ -79,7 +81,8 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
 	// compares the content with an attempt that it has accepted, so its refusal loses no message.
 	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
-		switch o := gone[item.ID]; {
+		o := gone[item.ID]
+		switch {
 		case unlessRead && !o.readAt.IsZero() && o.readAt.Before(d.FirstAttemptAt):
 			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRead, Since: o.readAt})
 		case !o.retractedAt.IsZero():
@@ -131,14 +134,18 @@ type obsolete struct {
 func (h *hooks) obsoleteJobs(ctx context.Context, d *notifyq.Delivery, unlessRead bool) (map[uuid.UUID]obsolete, error) {
 	var jobs []userJob
 	for _, item := range d.Items {
-		jobs = append(jobs, userJob{item.ID, d.Tenant, d.User})
+		jobs = append(jobs, userJob{id: item.ID, tenant: d.Tenant, user: d.User})
 	}
 
 	if jobs == nil {
-		jobs = []userJob{{d.Key, d.Tenant, d.User}}
+		jobs = []userJob{{id: d.Key, tenant: d.Tenant, user: d.User}}
 	}
 
 	found, err := h.inbox.obsolete.Do(ctx, jobs)
+	if err != nil {
+		return nil, h.c.mapError(h.inbox.obsolete.Name, err)
+	}
+
 	gone := map[uuid.UUID]obsolete{}
 	for _, j := range jobs {
 		if o, ok := found[j.id]; ok && (unlessRead || !o.retractedAt.IsZero()) {
@@ -146,16 +153,27 @@ func (h *hooks) obsoleteJobs(ctx context.Context, d *notifyq.Delivery, unlessRea
 		}
 	}
 
-	return gone, h.c.mapError(h.inbox.obsolete.Name, err)
+	return gone, nil
 }
 
 // findObsolete gives every call the results of all.
 func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separate []*obsoleteCall) {
+	found, err := c.readObsolete(ctx, calls)
+	for _, call := range calls {
+		call.Result = found
+		call.Err = err
+	}
+	return nil
+}
+
+// readObsolete returns the calls' jobs whose notices were read or retracted.
+func (c *Client) readObsolete(ctx context.Context, calls []*obsoleteCall) (map[uuid.UUID]obsolete, error) {
 	jobs := map[uuid.UUID]userJob{}
 	var ids []string
 	for _, call := range calls {
 		for _, j := range call.Request {
-			jobs[j.id], ids = j, append(ids, j.id.String())
+			jobs[j.id] = j
+			ids = append(ids, j.id.String())
 		}
 	}
 
@@ -166,21 +184,25 @@ func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separ
 		notices.add(id.String(), jobs[id].tenant, jobs[id].user, noticeKeyOf(key))
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
 
 	found := map[uuid.UUID]obsolete{}
-	if err == nil && len(notices) > 0 {
-		var read, retracted pgtype.Timestamptz
-		err = c.query(ctx, c.pool, obsoleteNoticesSQL, notices.args(), []any{&id, &read, &retracted}, func() error {
-			found[id] = obsolete{read.Time, retracted.Time}
-			return nil
-		})
+	if len(notices) == 0 {
+		return found, nil
 	}
 
-	for _, call := range calls {
-		call.Result = found
-		call.Err = err
+	var read, retracted pgtype.Timestamptz
+	err = c.query(ctx, c.pool, obsoleteNoticesSQL, notices.args(), []any{&id, &read, &retracted}, func() error {
+		found[id] = obsolete{readAt: read.Time, retractedAt: retracted.Time}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	return nil
+
+	return found, nil
 }
 
 const (
@@ -205,13 +227,16 @@ func (h *hooks) withUnread(ctx context.Context, d *notifyq.Delivery) context.Con
 	}
 
 	return content.WithUnread(ctx, sync.OnceValues(func() (int, error) {
-		n, err := h.inbox.unread.Do(ctx, userJob{d.Key, d.Tenant, d.User})
-		return n, h.c.mapError(h.inbox.unread.Name, err)
+		n, err := h.inbox.unread.Do(ctx, userJob{id: d.Key, tenant: d.Tenant, user: d.User})
+		if err != nil {
+			return 0, h.c.mapError(h.inbox.unread.Name, err)
+		}
+		return n, nil
 	}))
 }
 
 // storedUnread sets the results of the calls whose jobs have a count. It returns the users of the others.
-func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (refs map[*unreadCall]uuid.UUID, err error) {
+func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (map[*unreadCall]uuid.UUID, error) {
 	var jobs columns
 	for _, call := range calls {
 		jobs.add(call.Request.id.String(), call.Request.tenant, call.Request.user)
@@ -220,33 +245,51 @@ func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (refs ma
 	var n int
 	var unread pgtype.Int2
 	var ref pgtype.UUID
-	refs = map[*unreadCall]uuid.UUID{}
-
-	return refs, c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&n, &unread, &ref}, func() error {
-		calls[n-1].Result = int(unread.Int16)
+	refs := map[*unreadCall]uuid.UUID{}
+	err := c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&n, &unread, &ref}, func() error {
+		call := calls[n-1]
+		call.Result = int(unread.Int16)
 		if !unread.Valid {
-			refs[calls[n-1]] = ref.Bytes
+			refs[call] = ref.Bytes
 		}
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	return refs, nil
 }
 
 // countUnread returns the calls that need a lock: their job is locked, or their inbox has items to show or to expire.
 func (c *Client) countUnread(ctx context.Context, calls []*unreadCall) (separate []*unreadCall) {
+	failAll := func(err error) {
+		for _, call := range calls {
+			call.Err = err
+		}
+	}
+
 	refs, err := c.storedUnread(ctx, calls)
-	var kept map[uuid.UUID]int
-	if err == nil && len(refs) > 0 {
-		kept, err = c.keepUnread(ctx, refs)
+	if err != nil {
+		failAll(err)
+		return nil
+	}
+	if len(refs) == 0 {
+		return nil
+	}
+
+	kept, err := c.keepUnread(ctx, refs)
+	if err != nil {
+		failAll(err)
+		return nil
 	}
 
 	for _, call := range calls {
-		_, counted := refs[call]
-		switch n, ok := kept[call.Request.id]; {
-		case err != nil:
-			call.Err = err
-		case ok:
-			call.Result = n
-		case counted:
+		if count, ok := kept[call.Request.id]; ok {
+			call.Result = count
+			continue
+		}
+		if _, needsCount := refs[call]; needsCount {
 			separate = append(separate, call)
 		}
 	}
@@ -255,22 +298,24 @@ func (c *Client) countUnread(ctx context.Context, calls []*unreadCall) (separate
 }
 
 // keepUnread stores the counts that need no lock, and returns them by job.
-func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID) (kept map[uuid.UUID]int, err error) {
+func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID) (map[uuid.UUID]int, error) {
 	found := map[uuid.UUID]summary{}
 	due, err := c.readSummaries(ctx, c.pool, slices.Collect(maps.Values(refs)), found)
+	if err != nil {
+		return nil, err
+	}
+
 	var counts columns
 	for call, ref := range refs {
 		if !slices.Contains(due, ref) {
 			counts.add(call.Request.id.String(), strconv.Itoa(found[ref].Unread))
 		}
 	}
-	if err != nil {
-		return nil, err
-	}
 	if len(counts) == 0 {
 		return nil, nil
 	}
 
+	var kept map[uuid.UUID]int
 	var id uuid.UUID
 	var n int
 	err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
@@ -284,17 +329,27 @@ func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID)
 }
 
 func (c *Client) countUnreadAlone(ctx context.Context, call *unreadCall) {
+	call.Err = c.countAndKeepUnread(ctx, call)
+}
+
+// countAndKeepUnread sets one call's result, and may wait for locks.
+func (c *Client) countAndKeepUnread(ctx context.Context, call *unreadCall) error {
 	refs, err := c.storedUnread(ctx, []*unreadCall{call})
-	var found map[uuid.UUID]summary
-	if err == nil && len(refs) > 0 {
-		found, err = c.summaries(ctx, []uuid.UUID{refs[call]})
+	if err != nil {
+		return err
 	}
 
-	if err == nil && len(refs) > 0 {
-		err = c.atomically(ctx, "count unread items", func(q store.Querier) error {
-			return c.query(ctx, q, keepUnreadSQL, []any{call.Request.id, found[refs[call]].Unread}, []any{&call.Result}, nil)
-		})
+	ref, needsCount := refs[call]
+	if !needsCount {
+		return nil
 	}
 
-	call.Err = err
+	found, err := c.summaries(ctx, []uuid.UUID{ref})
+	if err != nil {
+		return err
+	}
+
+	return c.atomically(ctx, "count unread items", func(q store.Querier) error {
+		return c.query(ctx, q, keepUnreadSQL, []any{call.Request.id, found[ref].Unread}, []any{&call.Result}, nil)
+	})
 }

@@ -33,7 +33,8 @@ returning true`
 func (f *fanOut) addVersion(ctx context.Context) error {
 	c := f.c
 	n := f.n
-	if !n.Replace || (len(f.fresh) == 0 && len(f.known) > 0) {
+	isRepeat := len(f.fresh) == 0 && len(f.known) > 0
+	if !n.Replace || isRepeat {
 		return nil
 	}
 
@@ -44,6 +45,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	group := sha256.Sum256([]byte(n.Group))
 	key := sha256.Sum256([]byte(n.Key))
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
+
 	var newest time.Time
 	err := c.query(ctx, f.q, newestVersionSQL, version, []any{&f.outdated, &newest}, nil)
 	if err != nil {
@@ -55,8 +57,14 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 
 	due := latest(f.lastDue(), newest.Add(time.Microsecond))
 	err = c.query(ctx, f.q, addVersionSQL, append(version, due), []any{&f.replaces}, nil)
-	f.outdated = f.outdated && !f.replaces
-	return err
+	if err != nil {
+		return err
+	}
+
+	if f.replaces {
+		f.outdated = false
+	}
+	return nil
 }
 
 // lastDue returns when the notice's last job is due, whoever its users are.
@@ -84,7 +92,9 @@ func (f *fanOut) replaceGroup(ctx context.Context) error {
 	if _, err := f.c.core.Store.DropScheduledItems(ctx, f.q, f.group(), f.n.Key); err != nil {
 		return err
 	}
-	keep := append(append([]uuid.UUID{}, f.jobIDs...), f.fallbackIDs...)
+
+	keep := append([]uuid.UUID{}, f.jobIDs...)
+	keep = append(keep, f.fallbackIDs...)
 	_, _, err := f.c.core.Store.ReplaceGroup(ctx, f.q, f.group(), keep)
 	return err
 }

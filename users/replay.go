@@ -30,7 +30,8 @@ func (c *Client) restoreEvent(k *store.Secret, topic, id, ref string) journal.Ev
 
 // writePreferenceEvents must precede the change, so that a replay finds a stored choice newer than its own event.
 func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, list, wanted []Preference) error {
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+		var events []journal.Event
 		for i, p := range wanted {
 			e := c.restoreEvent(k, journal.PreferenceChanged, id, ref.String())
 			e.Category = strings.ToLower(p.Category)
@@ -44,7 +45,10 @@ func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id 
 			}
 
 			events = append(events, e)
-			if p.CategoryOff && (i == 0 || wanted[i-1].Category != p.Category) { // a later choice about the channel must not replace it
+
+			// A category's opt-out has its own event, which a later choice about the channel does not replace.
+			firstOfCategory := i == 0 || wanted[i-1].Category != p.Category
+			if p.CategoryOff && firstOfCategory {
 				e.WholeCategory = true
 				events = append(events, e)
 			}
@@ -77,12 +81,11 @@ returning true`
 // ReplayPreference implements core.Restorer.
 func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
 	c := d.ForTenant(e.Tenant)
-	at := e.At.Format(time.RFC3339Nano)
-
 	if e.Type == journal.TimingChanged {
 		return c.replayTiming(ctx, id, e)
 	}
 
+	at := e.At.Format(time.RFC3339Nano)
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
@@ -130,7 +133,8 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 		return nil
 	}
 
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+		var events []journal.Event
 		for _, change := range changes {
 			e := journal.Event{
 				Type:          journal.ContactChanged,
@@ -207,7 +211,12 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
 )
 
 // ReplayWithdrawal implements core.Restorer.
-func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w store.Withdrawal, keys map[uuid.UUID]string) (changed bool, err error) {
+func (d directory) ReplayWithdrawal(
+	ctx context.Context,
+	e *journal.Event,
+	w store.Withdrawal,
+	keys map[uuid.UUID]string,
+) (changed bool, err error) {
 	c := d.ForTenant(e.Tenant)
 	var group, dueFrom string
 	if e.GroupHash != "" {
@@ -221,21 +230,31 @@ func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w sto
 		changed = false
 		var tombstones columns
 		for _, ref := range w.Refs {
-			var cleared, cancelled, reused bool
-			var err error
+			var cleared, reused bool
 			due := pgtype.Timestamptz{Time: e.At}
-			if key := keys[ref]; key != "" {
-				err = c.query(ctx, q, replayWithdrawalSQL, []any{c.tenant, key, dueFrom, e.At, group}, []any{&cleared, &reused, &due}, nil)
-				if err == nil && dueFrom == "" {
-					cancelled, err = c.cancelOlderJobs(ctx, q, key, e.At, group)
+
+			key := keys[ref]
+			if key != "" {
+				args := []any{c.tenant, key, dueFrom, e.At, group}
+				if err := c.query(ctx, q, replayWithdrawalSQL, args, []any{&cleared, &reused, &due}, nil); err != nil {
+					return err
 				}
-			}
-			if err != nil {
-				return err
+				changed = changed || cleared
 			}
 
-			changed = changed || cleared || cancelled
-			if dueFrom == "" && !reused && time.Since(due.Time) < c.cfg.Retention {
+			if dueFrom != "" { // only a retraction cancels jobs and leaves a tombstone
+				continue
+			}
+
+			if key != "" {
+				cancelled, err := c.cancelOlderJobs(ctx, q, key, e.At, group)
+				if err != nil {
+					return err
+				}
+				changed = changed || cancelled
+			}
+
+			if !reused && time.Since(due.Time) < c.cfg.Retention {
 				addHashedTombstone(&tombstones, ref, w.Scope, due.Time)
 			}
 		}
@@ -246,15 +265,25 @@ func (d directory) ReplayWithdrawal(ctx context.Context, e *journal.Event, w sto
 
 		return c.query(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant), []any{&changed}, nil)
 	})
+	if err != nil {
+		return false, err
+	}
 
-	return changed, err
+	return changed, nil
 }
 
 func (c *Client) cancelOlderJobs(ctx context.Context, q store.Querier, key string, at time.Time, group string) (changed bool, err error) {
 	var done Retracted
 	jobs, err := c.cancelJobs(ctx, q, &done, olderJobsOfKeySQL, c.tenant, key, wire.NoticeInfix, at, group)
-	if err == nil && done.InFlight > 0 {
-		err = c.core.Store.EndLostClaims(ctx, q, jobs)
+	if err != nil {
+		return false, err
 	}
-	return done.Cancelled > 0, err
+
+	if done.InFlight > 0 {
+		if err := c.core.Store.EndLostClaims(ctx, q, jobs); err != nil {
+			return false, err
+		}
+	}
+
+	return done.Cancelled > 0, nil
 }

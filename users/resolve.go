@@ -34,6 +34,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker.tx = nil
 	worker.sqlTx = nil
 	worker.broken = nil
+
 	h := &hooks{c: &worker, inbox: newInboxReads(&worker)}
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
@@ -45,6 +46,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 		PrepareOnly:      h.prepareOnly,
 		OffersQuietHours: h.offersQuietHours,
 	}
+
 	attached := core.Of(cfg)
 	attached.Users = h.stages
 	attached.AttachCalls++
@@ -70,7 +72,7 @@ func around[T any](stages *userStages, before, own, after func(context.Context, 
 	return func(ctx context.Context, v T) error {
 		steps := []func(context.Context, T) error{before, own, after}
 		if stages.Began(ctx) {
-			steps = steps[1:2]
+			steps = []func(context.Context, T) error{own}
 		}
 
 		ctx = stages.Begin(ctx)
@@ -115,7 +117,7 @@ func (h *hooks) refreshCache(ctx context.Context, q store.Querier) error {
 		spelling[strings.ToLower(name)] = name
 	}
 
-	h.cache.Store(&cachedCategories{all, spelling, time.Now()})
+	h.cache.Store(&cachedCategories{all: all, spelling: spelling, readAt: time.Now()})
 	return nil
 }
 
@@ -144,8 +146,10 @@ func (h *hooks) offersQuietHours(ctx context.Context, j *store.Claimed) (bool, e
 
 // needsPrepare spares most jobs the Prepare hook, which costs as much as the rest of the worker.
 func (h *hooks) needsPrepare(j *store.Claimed) bool {
-	return j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) ||
-		(j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel)))
+	if j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) {
+		return true
+	}
+	return j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
 }
 
 // beforeHook has the steps that come before the application's Prepare hook.
@@ -190,10 +194,17 @@ func keepSubscription(d *notifyq.Delivery) {
 		return
 	}
 
-	for range strictjson.Members(d.Payload) { // only an object has members
+	if hasMembers(d.Payload) {
 		d.Payload = strictjson.WithMember(d.Payload, "subscription", subscription)
-		return
 	}
+}
+
+// hasMembers reports whether valid JSON is an object that is not empty.
+func hasMembers(value []byte) bool {
+	for range strictjson.Members(value) {
+		return true
+	}
+	return false
 }
 
 // The address is null if the user still has the job's recipient, and otherwise where the job may move. A job moves only to an
@@ -221,11 +232,13 @@ const (
 
 // A resolution is what is stored about one target.
 type resolution struct {
-	ref              uuid.UUID // zero for an unknown user
-	secret           []byte
-	erasing, current bool   // current: the user still has the job's recipient
-	zone, address    string // address is where the job may move
-	mayHaveChosen    bool
+	ref           uuid.UUID // zero for an unknown user
+	secret        []byte
+	erasing       bool
+	current       bool // the user still has the job's recipient
+	zone          string
+	address       string // where the job may move
+	mayHaveChosen bool
 }
 
 // resolve applies what is stored about the targets' users.
@@ -264,7 +277,8 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 
 		for i, t := range targets {
 			category := categories[t.Category]
-			c.apply(t, &found[i], t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel))
+			allowed := t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel)
+			c.apply(t, &found[i], allowed)
 		}
 
 		return c.applyQuietHours(ctx, q, targets, found, categories)
@@ -272,11 +286,18 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 }
 
 // applyQuietHours reads nothing unless a target's category offers them.
-func (c *Client) applyQuietHours(ctx context.Context, q store.Querier, targets []*notifyq.Target, found []resolution, categories map[string]Category) error {
+func (c *Client) applyQuietHours(
+	ctx context.Context,
+	q store.Querier,
+	targets []*notifyq.Target,
+	found []resolution,
+	categories map[string]Category,
+) error {
 	var users columns
 	var offered []int
 	for i, t := range targets {
-		if category := categories[t.Category]; !t.Essential && found[i].ref != uuid.Nil && category.offersQuietHours(t.Channel) {
+		category := categories[t.Category]
+		if !t.Essential && found[i].ref != uuid.Nil && category.offersQuietHours(t.Channel) {
 			users.add(t.Tenant, found[i].ref.String())
 			offered = append(offered, i)
 		}
@@ -287,14 +308,22 @@ func (c *Client) applyQuietHours(ctx context.Context, q store.Querier, targets [
 	}
 
 	timings, err := c.loadTimings(ctx, q, "", users)
+	if err != nil {
+		return err
+	}
+
 	for _, i := range offered {
 		*core.Of(targets[i]) = timings[found[i].ref].quiet
 	}
-	return err
+	return nil
 }
 
 // readResolutions also returns the targets' categories. Those in the cache would let a job pass in a new opt-in category.
-func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []*notifyq.Target) ([]resolution, map[string]Category, error) {
+func (h *hooks) readResolutions(
+	ctx context.Context,
+	q store.Querier,
+	targets []*notifyq.Target,
+) ([]resolution, map[string]Category, error) {
 	var rows columns
 	sql := resolveUsersSQL
 	asked := map[string]bool{"": true}
@@ -305,18 +334,21 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 			declared = h.declaredName(t.Category)
 			asked[t.Category] = true
 		}
-		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), h.c.core.Canonical(string(t.Channel), t.Recipient), declared)
+
+		canonical := h.c.core.Canonical(string(t.Channel), t.Recipient)
+		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), canonical, declared)
 	}
 
 	found := make([]resolution, len(targets))
 	categories := map[string]Category{}
-	var n int
+
+	var n int // the target's position, from 1
 	var r resolution
 	var ref pgtype.UUID
 	var address, definition pgtype.Text
-	columns := []any{&definition, &n, &ref, &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
+	fields := []any{&definition, &n, &ref, &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
 
-	return found, categories, h.c.query(ctx, q, sql, rows.args(), columns, func() (err error) {
+	err := h.c.query(ctx, q, sql, rows.args(), fields, func() error {
 		if ref.Valid {
 			r.ref = ref.Bytes
 			r.current = !address.Valid
@@ -326,11 +358,18 @@ func (h *hooks) readResolutions(ctx context.Context, q store.Querier, targets []
 
 		if definition.Valid {
 			var category Category
-			err = json.Unmarshal([]byte(definition.String), &category)
+			if err := json.Unmarshal([]byte(definition.String), &category); err != nil {
+				return err
+			}
 			categories[targets[n-1].Category] = category
 		}
-		return err
+		return nil
 	})
+	if err != nil {
+		return nil, nil, err
+	}
+
+	return found, categories, nil
 }
 
 // apply checks preferences before contacts, so that a user who has opted out gets no fallback either.

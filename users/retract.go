@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -17,9 +18,26 @@ import (
 
 // Retraction selects the notices for [Client.Retract]. Exactly one field must be set.
 type Retraction struct {
-	// Key is a Notice.Key, and Group is a Notice.Group.
-	Key, Group string
+	// Key selects the notice with this Notice.Key.
+	Key string
+
+	// Group selects the notices with this Notice.Group.
+	Group string
 }
+
+func (r Retraction) check() error {
+	switch {
+	case r.Key != "" && r.Group == "":
+		return checkName("Key", r.Key, maxKeyBytes)
+	case r.Key == "" && r.Group != "":
+		return checkName("Group", r.Group, maxGroupBytes)
+	default:
+		return invalid("Key", "must be set, or else be omitted for a group")
+	}
+}
+
+// name returns the field that is set.
+func (r Retraction) name() string { return cmp.Or(r.Group, r.Key) }
 
 // Retracted is the result of [Client.Retract].
 type Retracted struct {
@@ -29,11 +47,12 @@ type Retracted struct {
 	// Items counts the inbox items that were removed, including archived and scheduled ones.
 	Items int `json:"items"`
 
-	// Cancelled counts the pending jobs, without their fallbacks. InFlight counts the claimed jobs, fallbacks and digests, whose
-	// current attempt may still send the notices. In a caller's transaction, it also counts a digest that is due, because a worker
-	// can claim that before the commit.
+	// Cancelled counts the pending jobs, without their fallbacks.
 	Cancelled int `json:"cancelled"`
-	InFlight  int `json:"inFlight"`
+
+	// InFlight counts the claimed jobs, fallbacks and digests, whose current attempt may still send the notices. In a caller's
+	// transaction, it also counts a digest that is due, because a worker can claim that before the commit.
+	InFlight int `json:"inFlight"`
 
 	// Warning is set, and logged, if nothing was found or if a group may have items that cannot be found.
 	Warning string `json:"warning,omitempty"`
@@ -52,16 +71,8 @@ type Retracted struct {
 // [Client.Notify] cause a serialization failure if their snapshot has missed the other call. Retract needs a second connection
 // for that check, and briefly opens one if the pool has none to spare.
 func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err error) {
-	switch {
-	case (r.Key == "") == (r.Group == ""):
-		return done, invalid("Key", "must be set, or else be omitted for a group")
-	case r.Key != "":
-		err = checkName("Key", r.Key, maxKeyBytes)
-	default:
-		err = checkName("Group", r.Group, maxGroupBytes)
-	}
-	if err != nil {
-		return done, err
+	if err := r.check(); err != nil {
+		return Retracted{}, err
 	}
 
 	err = c.write(ctx, "retract", func(q store.Querier) (err error) {
@@ -95,8 +106,11 @@ with found as materialized (
 select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
   from found group by key`
 
-	retractKeySQL, noticesOfKeySQL     = findNoticesSQL + ofKeySQL + clearNoticesSQL, `select n.id` + ofKeySQL
-	retractGroupSQL, noticesOfGroupSQL = findNoticesSQL + ofGroupSQL + clearNoticesSQL, `select n.id` + ofGroupSQL
+	retractKeySQL   = findNoticesSQL + ofKeySQL + clearNoticesSQL
+	retractGroupSQL = findNoticesSQL + ofGroupSQL + clearNoticesSQL
+
+	noticesOfKeySQL   = `select n.id` + ofKeySQL
+	noticesOfGroupSQL = `select n.id` + ofGroupSQL
 
 	// $3 is wire.NoticeInfix. What follows it in a job's key is ASCII, and does not contain it again.
 	jobsOfKeySQL = `
@@ -152,7 +166,7 @@ func (c *Client) awaitReader(ctx context.Context, q store.Querier, r Retraction)
 
 	var ref uuid.UUID
 	var key string
-	if err := c.probe(ctx, q, sql, []any{c.tenant, cmp.Or(r.Group, r.Key)}, []any{&ref, &key}); err != nil {
+	if err := c.probe(ctx, q, sql, []any{c.tenant, r.name()}, []any{&ref, &key}); err != nil {
 		return err
 	}
 	if ref == uuid.Nil {
@@ -161,38 +175,97 @@ func (c *Client) awaitReader(ctx context.Context, q store.Querier, r Retraction)
 	return c.probe(ctx, q, awaitItemSQL, []any{c.tenant, ref, key}, []any{nil})
 }
 
-func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (done Retracted, err error) {
-	if err := c.awaitReader(ctx, q, r); err != nil {
-		return done, err
+func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (Retracted, error) {
+	now, err := c.lockForRetraction(ctx, q, r)
+	if err != nil {
+		return Retracted{}, err
 	}
 
-	name := r.Key
-	clearSQL := retractKeySQL
-	noticesSQL := noticesOfKeySQL
+	var done Retracted
+	keys, changed, err := c.clearNotices(ctx, q, &done, r, now)
+	if err != nil {
+		return Retracted{}, err
+	}
+
 	jobsSQL := jobsOfKeySQL
 	if r.Group != "" {
-		name = r.Group
-		clearSQL = retractGroupSQL
-		noticesSQL = noticesOfGroupSQL
 		jobsSQL = jobsOfGroupSQL
 	}
+	if _, err := c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, r.name(), wire.NoticeInfix); err != nil {
+		return Retracted{}, err
+	}
+
+	if err := c.core.Store.WriteWithdrawal(ctx, q, c.tenant, r.Group, keys, time.Time{}); err != nil {
+		return Retracted{}, err
+	}
+
+	if changed > 0 {
+		group := store.GroupKey{Tenant: c.tenant, Name: r.Group}
+		if err := c.core.Store.AuditRetraction(ctx, q, group, changed, core.ActorOf(ctx)); err != nil {
+			return Retracted{}, err
+		}
+	}
+
 	var ungrouped bool
+	if r.Group != "" {
+		if err := c.query(ctx, q, ungroupedSQL, []any{c.tenant}, []any{&ungrouped}, nil); err != nil {
+			return Retracted{}, err
+		}
+	}
+
+	done.Warning = retractWarning(r, done.Notices, ungrouped)
+	return done, nil
+}
+
+// lockForRetraction locks the key or group, and makes sure that q sees all of its notices. It returns the database's time.
+func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, r Retraction) (time.Time, error) {
+	if err := c.awaitReader(ctx, q, r); err != nil {
+		return time.Time{}, err
+	}
+
 	now, oldSnapshot, err := c.lockExclusively(ctx, q, r)
-	if err == nil && oldSnapshot {
-		err = c.checkSnapshot(ctx, q, noticesSQL, name)
-	}
-	if err == nil && r.Group != "" {
-		err = c.exec(ctx, q, restoreGroupSQL, c.tenant, name, wire.NoticeInfix)
-	}
 	if err != nil {
-		return done, err
+		return time.Time{}, err
 	}
-	var tombstones columns
+	if !oldSnapshot {
+		return now, nil
+	}
+
+	noticesSQL := noticesOfKeySQL
+	if r.Group != "" {
+		noticesSQL = noticesOfGroupSQL
+	}
+	if err := c.checkSnapshot(ctx, q, noticesSQL, r.name()); err != nil {
+		return time.Time{}, err
+	}
+
+	return now, nil
+}
+
+// clearNotices removes the inbox items, stores the tombstones, and adds the counts to done. It returns the notices' keys, and
+// the number of rows that were not already retracted.
+func (c *Client) clearNotices(
+	ctx context.Context,
+	q store.Querier,
+	done *Retracted,
+	r Retraction,
+	now time.Time,
+) (keys []string, changed int, err error) {
+	clearSQL := retractKeySQL
+	if r.Group != "" {
+		clearSQL = retractGroupSQL
+		if err := c.exec(ctx, q, restoreGroupSQL, c.tenant, r.Group, wire.NoticeInfix); err != nil {
+			return nil, 0, err
+		}
+	}
+
 	var key string
-	var keys []string
-	var notices, items, cleared, changed int
+	var notices, items, cleared int
 	var due pgtype.Timestamptz
-	err = c.query(ctx, q, clearSQL, []any{c.tenant, name}, []any{&key, &notices, &items, &cleared, &due}, func() error {
+	targets := []any{&key, &notices, &items, &cleared, &due}
+
+	var tombstones columns
+	err = c.query(ctx, q, clearSQL, []any{c.tenant, r.name()}, targets, func() error {
 		done.Notices += notices
 		done.Items += items
 		changed += cleared
@@ -201,32 +274,25 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (do
 		return nil
 	})
 	if err != nil {
-		return done, err
+		return nil, 0, err
 	}
-	if done.Notices == 0 && r.Key != "" {
+
+	if done.Notices == 0 && r.Key != "" { // the notice may still arrive
 		addTombstone(&tombstones, r.Key, "", now)
 		keys = append(keys, r.Key)
 	}
-	if done.Notices > 0 || r.Key != "" {
-		err = c.exec(ctx, q, addTombstonesSQL, tombstones.args(c.tenant)...)
+
+	if tombstones != nil {
+		if err := c.exec(ctx, q, addTombstonesSQL, tombstones.args(c.tenant)...); err != nil {
+			return nil, 0, err
+		}
 	}
-	if err == nil {
-		_, err = c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, name, wire.NoticeInfix)
-	}
-	if err == nil {
-		err = c.core.Store.WriteWithdrawal(ctx, q, c.tenant, r.Group, keys, time.Time{})
-	}
-	if err == nil && changed > 0 {
-		err = c.core.Store.AuditRetraction(ctx, q, store.GroupKey{Tenant: c.tenant, Name: r.Group}, changed, core.ActorOf(ctx))
-	}
-	if err == nil && r.Group != "" {
-		err = c.query(ctx, q, ungroupedSQL, []any{c.tenant}, []any{&ungrouped}, nil)
-	}
-	done.Warning = retractWarning(r, done.Notices, ungrouped)
-	return done, err
+
+	return keys, changed, nil
 }
 
-func retractWarning(r Retraction, notices int, ungrouped bool) (text string) {
+func retractWarning(r Retraction, notices int, ungrouped bool) string {
+	var text string
 	switch {
 	case notices == 0 && r.Key != "":
 		text = "No user of this tenant has a notice with this key. If the notice arrives later, it will reach nobody."
@@ -262,25 +328,34 @@ select count(distinct q.id) from unnest($1::text[]::uuid[]) x (id)
 func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracted, jobsSQL string, args ...any) (uuid.UUIDs, error) {
 	var id uuid.UUID
 	var isFallback bool
-	jobs := map[bool]uuid.UUIDs{}
+	var primaries, fallbacks uuid.UUIDs
 	err := c.query(ctx, q, jobsSQL, args, []any{&id, &isFallback}, func() error {
-		jobs[isFallback] = append(jobs[isFallback], id)
+		if isFallback {
+			fallbacks = append(fallbacks, id)
+		} else {
+			primaries = append(primaries, id)
+		}
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	if len(jobs) == 0 {
+	if primaries == nil && fallbacks == nil {
 		return nil, nil
 	}
-	done.Cancelled, err = c.core.Store.Withdraw(ctx, q, jobs[false], notifyq.ReasonRetracted)
-	if err == nil && jobs[true] != nil { // retention may have deleted their primaries
-		_, err = c.core.Store.Withdraw(ctx, q, jobs[true], notifyq.ReasonRetracted)
-	}
+
+	done.Cancelled, err = c.core.Store.Withdraw(ctx, q, primaries, notifyq.ReasonRetracted)
 	if err != nil {
 		return nil, err
 	}
-	all := append(jobs[false], jobs[true]...)
+
+	if fallbacks != nil { // retention may have deleted their primaries
+		if _, err := c.core.Store.Withdraw(ctx, q, fallbacks, notifyq.ReasonRetracted); err != nil {
+			return nil, err
+		}
+	}
+
+	all := slices.Concat(primaries, fallbacks)
 
 	// A caller's transaction would delay the digests' other items, and could deadlock when it cancels their group.
 	var held uuid.UUIDs
@@ -290,13 +365,18 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 			return nil, err
 		}
 	}
-	return all, c.query(ctx, q, inFlightSQL, []any{all.Strings(), held.Strings()}, []any{&done.InFlight}, nil)
+
+	if err := c.query(ctx, q, inFlightSQL, []any{all.Strings(), held.Strings()}, []any{&done.InFlight}, nil); err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
 // ids runs a statement that returns one column of IDs.
-func (c *Client) ids(ctx context.Context, q store.Querier, sql string, args ...any) (ids uuid.UUIDs, err error) {
+func (c *Client) ids(ctx context.Context, q store.Querier, sql string, args ...any) (uuid.UUIDs, error) {
+	var ids uuid.UUIDs
 	var id uuid.UUID
-	err = c.query(ctx, q, sql, args, []any{&id}, func() error {
+	err := c.query(ctx, q, sql, args, []any{&id}, func() error {
 		ids = append(ids, id)
 		return nil
 	})
@@ -320,7 +400,8 @@ func addHashedTombstone(tombstones *columns, ref, scope uuid.UUID, due time.Time
 }
 
 // tombstones returns the tombstones that would retract the notice. They have the same ref.
-func (n *Notice) tombstones() (tombstones columns) {
+func (n *Notice) tombstones() columns {
+	var tombstones columns
 	addTombstone(&tombstones, n.Key, "", time.Time{})
 	if n.Group != "" {
 		addTombstone(&tombstones, n.Key, n.Group, time.Time{})

@@ -83,6 +83,7 @@ select count(*) from old`
 func (c *Client) pruneNotices(ctx context.Context) (deleted int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, maintainEvery)
 	defer cancel()
+
 	err = c.atomically(ctx, "delete old notices", func(q store.Querier) error {
 		return c.query(ctx, q, pruneNoticesSQL, []any{c.cfg.Retention.Microseconds(), pruneBatch}, []any{&deleted}, nil)
 	})

@@ -12,8 +12,8 @@ import (
 )
 
 // A scheduled item has the ID and created_at of its due time, and waits in scheduled_content. Whoever first reads the inbox after
-// that time moves it to content, so it needs no worker. An item that a pause has held gets the ID and created_at of the pause's end. The first reader
-// after an item's expiry clears its content in the same way.
+// that time moves it to content, so it needs no worker. An item that a pause has held gets the ID and created_at of the pause's
+// end. The first reader after an item's expiry clears its content in the same way.
 
 // clockSkew is how far SendAt may be ahead for an item to appear at once, because the caller may have meant now.
 const clockSkew = time.Second
@@ -121,14 +121,14 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 			resumed[item.ref] += time.Microsecond
 		}
 
-		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(f.allows(&addressee{ref: item.ref}, Inbox)), id, at)
+		allowed := f.allows(&addressee{ref: item.ref}, Inbox)
+		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(allowed), id, at)
 	}
 
 	if expired != nil {
-		err = c.exec(ctx, q, expireItemsSQL, expired.args()...)
-	}
-	if err != nil {
-		return err
+		if err := c.exec(ctx, q, expireItemsSQL, expired.args()...); err != nil {
+			return err
+		}
 	}
 	if rows == nil {
 		return nil
@@ -145,14 +145,19 @@ select coalesce((select p.expire_after_seconds from @category_policies p where p
 // loadExpiry reads the policy's expiry, if the notice's inbox items or chosen digests need it.
 func (f *fanOut) loadExpiry(ctx context.Context) error {
 	via := f.category.via(Inbox)
-	if needed := (via != nil && via.Expire) || f.digests.timings != nil; !needed || !f.n.ExpiresAt.IsZero() {
+	needed := (via != nil && via.Expire) || f.digests.timings != nil
+	if !needed || !f.n.ExpiresAt.IsZero() {
 		return nil
 	}
 
 	var seconds int64
 	err := f.c.query(ctx, f.q, expireAfterSQL, []any{f.c.tenant, f.n.Category}, []any{&seconds}, nil)
+	if err != nil {
+		return err
+	}
+
 	f.expireAfter = time.Duration(seconds) * time.Second
-	return err
+	return nil
 }
 
 // itemExpiry returns when a user's item expires as text, or "".
@@ -171,9 +176,11 @@ func (f *fanOut) itemExpiry(a *addressee) string {
 
 // planItem renders a user's inbox item. As with a job that waits, the preference at its time decides, but an opt-in channel also
 // needs consent now.
-func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
+func (f *fanOut) planItem(a *addressee, via *Via) (skip, error) {
 	scheduled := a.sendAt.After(f.now.Add(clockSkew))
-	expired := f.n.Local && (via.Expire || !f.n.SendAt.IsZero()) && !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
+	pastExpiry := !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
+	expired := pastExpiry && f.n.Local && (via.Expire || !f.n.SendAt.IsZero())
+
 	switch {
 	case f.n.Sensitive:
 		return skipSensitive, nil
@@ -191,10 +198,15 @@ func (f *fanOut) planItem(a *addressee, via *Via) (_ skip, err error) {
 		a.dueAt = latest(a.dueAt, a.sendAt)
 	}
 
-	a.item, err = f.payloads.item(&a.User)
-	a.reached = a.item != nil
-	if !a.reached {
+	item, err := f.payloads.item(&a.User)
+	if err != nil {
 		return skipNoContent, err
 	}
-	return notSkipped, err
+
+	a.item = item
+	a.reached = item != nil
+	if !a.reached {
+		return skipNoContent, nil
+	}
+	return notSkipped, nil
 }

@@ -139,13 +139,14 @@ func (h *hub) poll(ctx context.Context, c *Client) {
 	defer ticker.Stop()
 
 	hooked := dbpool.HasAcquireHook(c.pool)
-	for failing := false; ; {
+	failing := false // an outage is logged once
+	for {
 		err := guard.Call(c.core.Log, "streams", func() error { return h.update(ctx, c, hooked) })
 		if err != nil && !failing && ctx.Err() == nil {
 			c.core.Log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
 		}
-
 		failing = err != nil
+
 		select {
 		case <-ctx.Done():
 			return
@@ -218,6 +219,7 @@ func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID
 				continue
 			}
 
+			// Discard a summary that the stream has not sent yet.
 			select {
 			case <-l.latest:
 			default:
@@ -256,12 +258,18 @@ func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID
 	found := make(map[uuid.UUID]summary, len(refs))
 	err := c.read(ctx, "poll inboxes", func(q store.Querier) error {
 		due, err := c.readSummaries(ctx, q, refs, found)
-		if err == nil && len(due) > 0 {
-			err = c.showDue(ctx, q, due...)
-			if err == nil {
-				_, err = c.readSummaries(ctx, q, due, found)
-			}
+		if err != nil {
+			return err
 		}
+		if len(due) == 0 {
+			return nil
+		}
+
+		if err := c.showDue(ctx, q, due...); err != nil {
+			return err
+		}
+
+		_, err = c.readSummaries(ctx, q, due, found)
 		return err
 	})
 
@@ -269,7 +277,12 @@ func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID
 }
 
 // readSummaries adds to found, and returns the users who have items to show or to expire.
-func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid.UUID, found map[uuid.UUID]summary) (due []uuid.UUID, err error) {
+func (c *Client) readSummaries(
+	ctx context.Context,
+	q store.Querier,
+	refs []uuid.UUID,
+	found map[uuid.UUID]summary,
+) (due []uuid.UUID, err error) {
 	var ref uuid.UUID
 	var s summary
 	var hasDue bool
@@ -283,7 +296,8 @@ func (c *Client) readSummaries(ctx context.Context, q store.Querier, refs []uuid
 			due = append(due, ref)
 		}
 
-		found[ref], s = s, summary{} // scanning NULL leaves a UUID unchanged
+		found[ref] = s
+		s = summary{} // scanning NULL leaves a UUID unchanged
 		return nil
 	})
 	return due, err
@@ -307,8 +321,21 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 	}
 
 	httpserver.Uncounted(w, r)
+
+	// The response has begun, so an error can no longer be sent to the client.
+	if err := streams.sendEvents(w, r, l, s.expiry); errors.Is(err, http.ErrNotSupported) {
+		h.c.core.Log.ErrorContext(r.Context(), "users.request_failed",
+			"error", "middleware hides the ResponseWriter's Flush method; add an Unwrap method")
+	}
+	return nil
+}
+
+// sendEvents writes a listener's summaries and heartbeats until the stream ends. It returns an error if a write fails.
+func (h *hub) sendEvents(w http.ResponseWriter, r *http.Request, l *listener, expiry time.Time) error {
+	const emptyComment = ":\n\n"
+
 	control := http.NewResponseController(w)
-	limitWrites := func() { _ = control.SetWriteDeadline(time.Now().Add(streams.writeTimeout)) }
+	limitWrites := func() { _ = control.SetWriteDeadline(time.Now().Add(h.writeTimeout)) }
 	defer limitWrites()
 
 	// Each write gets its own deadline instead of the server's, which covers the whole response.
@@ -320,21 +347,26 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 		return err
 	}
 
-	shutdown := streams.shutdown(r)
-	heartbeat := time.NewTicker(streams.heartbeatEvery)
-	expired := time.After(time.Until(s.expiry))
+	shutdown := h.shutdown(r)
+	expired := time.After(time.Until(expiry))
+	heartbeat := time.NewTicker(h.heartbeatEvery)
 	defer heartbeat.Stop()
 
-	for err = send(":\n\n"); err == nil; {
+	next := emptyComment
+	for {
+		if err := send(next); err != nil {
+			return err
+		}
+
 		select {
 		case latest := <-l.latest:
 			if !latest.exists {
 				return nil
 			}
 			data, _ := json.Marshal(latest) // it has only numbers and an ID
-			err = send("event: inbox\ndata: " + string(data) + "\n\n")
+			next = "event: inbox\ndata: " + string(data) + "\n\n"
 		case <-heartbeat.C:
-			err = send(":\n\n")
+			next = emptyComment
 		case <-expired:
 			return nil
 		case <-shutdown:
@@ -343,9 +375,4 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 			return nil
 		}
 	}
-
-	if errors.Is(err, http.ErrNotSupported) {
-		h.c.core.Log.ErrorContext(r.Context(), "users.request_failed", "error", "middleware hides the ResponseWriter's Flush method; add an Unwrap method")
-	}
-	return nil
 }

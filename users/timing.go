@@ -56,7 +56,7 @@ type FrequencyChoice struct {
 }
 
 func (ch *FrequencyChoice) subject() subject {
-	return subject{strings.ToLower(ch.Category), ch.Channel}
+	return subject{category: strings.ToLower(ch.Category), channel: ch.Channel}
 }
 
 // QuietHours is a daily period in which a user's jobs wait, such as from "22:00" until "07:00". The zero value is none.
@@ -97,7 +97,8 @@ type chosenTiming struct {
 }
 
 func (t chosenTiming) frequency(name string, channel notifyq.Channel) Frequency {
-	return cmp.Or(t.frequencies[subject{strings.ToLower(name), channel}], Immediately)
+	key := subject{category: strings.ToLower(name), channel: channel}
+	return cmp.Or(t.frequencies[key], Immediately)
 }
 
 const timingsSQL = `
@@ -116,7 +117,7 @@ func (c *Client) loadTimings(ctx context.Context, q store.Querier, name string, 
 	var quiet presend.QuietHours
 	targets := []any{&ref, &s.category, (*string)(&s.channel), &frequency, &quiet.From, &quiet.Until}
 
-	return all, c.query(ctx, q, timingsSQL, users.args(strings.ToLower(name)), targets, func() error {
+	err := c.query(ctx, q, timingsSQL, users.args(strings.ToLower(name)), targets, func() error {
 		t := all[ref]
 		if t.frequencies == nil {
 			t.frequencies = map[subject]Frequency{}
@@ -131,11 +132,19 @@ func (c *Client) loadTimings(ctx context.Context, q store.Querier, name string, 
 		all[ref] = t
 		return nil
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	return all, nil
 }
 
 func (c *Client) loadTiming(ctx context.Context, q store.Querier, ref uuid.UUID) (chosenTiming, error) {
 	all, err := c.loadTimings(ctx, q, AllCategories, columns{{c.tenant}, {ref.String()}})
-	return all[ref], err
+	if err != nil {
+		return chosenTiming{}, err
+	}
+	return all[ref], nil
 }
 
 // offeredTiming is a user's timing, with what the categories offer.
@@ -156,19 +165,27 @@ select x.name, coalesce(nullif(u.time_zone, ''),
  where not exists (select from @category_policies p where p.category = x.name and ` + isEssentialSQL + ` offset 0)`
 
 func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID) (offeredTiming, error) {
-	t := offeredTiming{Timing: Timing{Frequencies: []FrequencyChoice{}}, zones: map[string]string{}}
+	t := offeredTiming{
+		Timing: Timing{Frequencies: []FrequencyChoice{}},
+		zones:  map[string]string{},
+	}
+
 	categories, err := c.categories(ctx, q)
-	maps.DeleteFunc(categories, func(_ string, cat Category) bool { return !slices.ContainsFunc(cat.Via, Via.offersTiming) })
 	if err != nil {
 		return t, err
 	}
+
+	maps.DeleteFunc(categories, func(_ string, cat Category) bool {
+		return !slices.ContainsFunc(cat.Via, Via.offersTiming)
+	})
 	if len(categories) == 0 {
 		return t, nil
 	}
-
 	t.categories = categories
+
 	var name, zone string
-	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, slices.Collect(maps.Keys(categories))}, []any{&name, &zone}, func() error {
+	names := slices.Collect(maps.Keys(categories))
+	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, names}, []any{&name, &zone}, func() error {
 		t.zones[name] = zone
 		return nil
 	})
@@ -177,19 +194,29 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 	}
 
 	chosen, err := c.loadTiming(ctx, q, ref)
+	t.addOffers(chosen) // after an error, they have their defaults
+	return t, err
+}
+
+// addOffers adds an entry for everything that the categories offer, with the user's choice.
+func (t *offeredTiming) addOffers(chosen chosenTiming) {
 	for _, name := range slices.Sorted(maps.Keys(t.zones)) {
-		for _, via := range categories[name].Via {
+		for _, via := range t.categories[name].Via {
 			if at, ok := parseDigestTime(via.OfferDigestAt); ok {
-				t.Frequencies = append(t.Frequencies, FrequencyChoice{name, via.Channel, chosen.frequency(name, via.Channel), at.String()})
+				t.Frequencies = append(t.Frequencies, FrequencyChoice{
+					Category:  name,
+					Channel:   via.Channel,
+					Frequency: chosen.frequency(name, via.Channel),
+					DigestAt:  at.String(),
+				})
 			}
+
 			if via.OfferQuietHours {
-				t.quietOn = append(t.quietOn, subject{name, via.Channel})
+				t.quietOn = append(t.quietOn, subject{category: name, channel: via.Channel})
 				t.QuietHours = new(quietHoursOf(chosen.quiet))
 			}
 		}
 	}
-
-	return t, err
 }
 
 func (t *offeredTiming) find(s subject) *FrequencyChoice {
@@ -259,12 +286,18 @@ func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) 
 		return uuid.Nil, err
 	}
 
-	// Callers' transactions take turns, or each could lock one setting and then need the other's. Our own do not wait for them.
 	if c.joined() {
-		return ref, c.exec(ctx, q, exclusiveLockSQL, "notifyq timing\n"+c.prefix+"\n"+ref.String())
+		// Callers' transactions take turns, or each could lock one setting and then need the other's. Our own do not wait for them.
+		err = c.exec(ctx, q, exclusiveLockSQL, "notifyq timing\n"+c.prefix+"\n"+ref.String())
+	} else {
+		// A call writes only what differs, so two at once would store a mix of their choices.
+		err = c.lock(ctx, q, "timing", ref.String())
 	}
-	// A call writes only what differs, so two at once would store a mix of their choices.
-	return ref, c.lock(ctx, q, "timing", ref.String())
+	if err != nil {
+		return uuid.Nil, err
+	}
+
+	return ref, nil
 }
 
 func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, change Timing) (offeredTiming, error) {
@@ -275,22 +308,22 @@ func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, c
 
 	before, err := c.readTiming(ctx, q, ref)
 	if err != nil {
-		return before, err
+		return offeredTiming{}, err
 	}
 
 	changes, err := before.check(change)
 	if err != nil {
-		return before, err
+		return offeredTiming{}, err
 	}
 	if changes == nil {
 		return before, nil
 	}
 
 	if err := c.writeTimingEvents(ctx, q, id, ref, changes); err != nil {
-		return before, err
+		return offeredTiming{}, err
 	}
 	if _, err := c.storeTiming(ctx, q, id, ref, changes, ""); err != nil {
-		return before, err
+		return offeredTiming{}, err
 	}
 
 	return c.readTiming(ctx, q, ref)
@@ -299,11 +332,12 @@ func (c *Client) changeTiming(ctx context.Context, q store.Querier, id string, c
 const maxFrequencies = maxCategories * maxVia
 
 // check validates a change, and returns the parts of it that differ from t.
-func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
+func (t *offeredTiming) check(change Timing) ([]timingChange, error) {
 	if len(change.Frequencies) > maxFrequencies {
 		return nil, tooMany("Frequencies", maxFrequencies)
 	}
 
+	var changes []timingChange
 	given := map[subject]bool{}
 	for i, ch := range change.Frequencies {
 		field := fmt.Sprintf("Frequencies[%d].", i)
@@ -318,11 +352,12 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		case !slices.Contains(frequencies, ch.Frequency):
 			return nil, invalid(field+"Frequency", "must be immediately, daily or weekly")
-		case ch.Frequency != offered.Frequency:
-			changes = append(changes, timingChange{subject: ch.subject(), frequency: ch.Frequency})
 		}
 
 		given[ch.subject()] = true
+		if ch.Frequency != offered.Frequency {
+			changes = append(changes, timingChange{subject: ch.subject(), frequency: ch.Frequency})
+		}
 	}
 
 	if change.QuietHours == nil {
@@ -330,12 +365,14 @@ func (t *offeredTiming) check(change Timing) (changes []timingChange, _ error) {
 	}
 
 	quiet, err := change.QuietHours.parse()
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case t.QuietHours == nil:
+	}
+	if t.QuietHours == nil {
 		return nil, invalid("QuietHours", "must be omitted, because no category offers them that is not essential")
-	case quietHoursOf(quiet) != *t.QuietHours:
+	}
+
+	if quietHoursOf(quiet) != *t.QuietHours {
 		changes = append(changes, timingChange{quiet: quiet})
 	}
 	return changes, nil
@@ -357,7 +394,14 @@ on conflict (tenant, ref, category, channel) do update
 )
 
 // storeTiming stores the changes of a locked user, and reports whether any was newer than the stored choice.
-func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange, at string) (stored bool, _ error) {
+func (c *Client) storeTiming(
+	ctx context.Context,
+	q store.Querier,
+	id string,
+	ref uuid.UUID,
+	changes []timingChange,
+	at string,
+) (bool, error) {
 	var rows columns
 	for _, ch := range changes {
 		var from, until string
@@ -373,6 +417,7 @@ func (c *Client) storeTiming(ctx context.Context, q store.Querier, id string, re
 		sql = replayTimingSQL
 	}
 
+	var stored bool
 	if err := c.query(ctx, q, sql, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil {
 		return false, err
 	}
@@ -433,9 +478,11 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 
 	err = c.query(ctx, q, waitingForUserSQL, args, targets, func() error {
 		i := slices.IndexFunc(changes, func(ch timingChange) bool {
-			return (waitsFor != "" && ch.category == "") || (waitsFor == "" && ch.category == s.category && covers(ch.channel, s.channel))
+			if waitsFor != "" { // the job waits for quiet hours, and not for a digest
+				return ch.category == ""
+			}
+			return ch.category == s.category && covers(ch.channel, s.channel)
 		})
-
 		if i < 0 {
 			return nil
 		}
@@ -443,7 +490,9 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 		due := earliest.Time
 		if ch := timing.find(changes[i].subject); ch != nil && ch.Frequency != Immediately {
 			at, _ := parseDigestTime(ch.DigestAt)
-			due = at.next(ch.Frequency, due.Add(advanced).In(zoneOf(timing.zones[ch.Category]))).Add(-advanced)
+			zone := zoneOf(timing.zones[ch.Category])
+			local := due.Add(advanced).In(zone)
+			due = at.next(ch.Frequency, local).Add(-advanced)
 		}
 
 		rows.add(job, waitsFor, due.UTC().Format(time.RFC3339Nano))
@@ -461,7 +510,8 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 
 // writeTimingEvents must precede the change, so that a replay finds a stored choice newer than its own event.
 func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange) error {
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) (events []journal.Event) {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+		var events []journal.Event
 		for _, ch := range changes {
 			e := c.restoreEvent(k, journal.TimingChanged, id, ref.String())
 			e.Category = ch.category
@@ -478,17 +528,24 @@ func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id stri
 }
 
 func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
-	change := timingChange{subject: subject{e.Category, notifyq.Channel(e.Channel)}, frequency: Frequency(e.Frequency)}
-	change.quiet, err = (QuietHours{e.QuietFrom, e.QuietUntil}).parse()
+	quiet, err := QuietHours{From: e.QuietFrom, Until: e.QuietUntil}.parse()
 	if err != nil {
 		return false, err
 	}
 
+	change := timingChange{
+		subject:   subject{category: e.Category, channel: notifyq.Channel(e.Channel)},
+		frequency: Frequency(e.Frequency),
+		quiet:     quiet,
+	}
+
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockForTiming(ctx, q, id)
-		if err == nil {
-			changed, err = c.storeTiming(ctx, q, id, ref, []timingChange{change}, e.At.Format(time.RFC3339Nano))
+		if err != nil {
+			return err
 		}
+
+		changed, err = c.storeTiming(ctx, q, id, ref, []timingChange{change}, e.At.Format(time.RFC3339Nano))
 		return err
 	})
 	return changed, err

@@ -25,6 +25,7 @@ const (
 	kindLink  = 2 // the body is a category and a channel, which may be empty, separated by a space
 
 	headBytes          = 1 + len(uuid.UUID{})
+	expiryBytes        = 8
 	signatureBytes     = 16
 	maxCredentialBytes = 400
 	pagePath           = "/me/page/"
@@ -46,24 +47,37 @@ func (u signer) signature(signed []byte) []byte {
 }
 
 func (u signer) seal(kind byte, body []byte) string {
-	signed := append(append([]byte{kind}, u.ref[:]...), body...)
-	return base64.RawURLEncoding.EncodeToString(append(signed, u.signature(signed)...))
+	raw := append([]byte{kind}, u.ref[:]...)
+	raw = append(raw, body...)
+	raw = append(raw, u.signature(raw)...)
+	return base64.RawURLEncoding.EncodeToString(raw)
 }
 
 // credential is a decoded token or link, which may be forged.
-type credential struct{ signed, signature []byte }
+type credential struct {
+	signed    []byte
+	signature []byte
+}
 
-func parseCredential(kind byte, text string) (cr credential, ok bool) {
+func parseCredential(kind byte, text string) (credential, bool) {
 	if len(text) > maxCredentialBytes || strings.ContainsAny(text, "\r\n") { // the decoder ignores line breaks
-		return cr, false
+		return credential{}, false
 	}
 
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	end := len(raw) - signatureBytes
-	if err != nil || end < headBytes || raw[0] != kind || (kind == kindToken && end != headBytes+8) {
-		return cr, false
+	if err != nil {
+		return credential{}, false
 	}
-	return credential{raw[:end], raw[end:]}, true
+
+	end := len(raw) - signatureBytes
+	if end < headBytes || raw[0] != kind {
+		return credential{}, false
+	}
+	if kind == kindToken && end != headBytes+expiryBytes {
+		return credential{}, false
+	}
+
+	return credential{signed: raw[:end], signature: raw[end:]}, true
 }
 
 func (cr credential) ref() uuid.UUID { return uuid.UUID(cr.signed[1:headBytes]) }
@@ -82,15 +96,18 @@ func (cr credential) expiry() time.Time {
 
 func (u signer) link(s subject) string {
 	body := []byte(s.category + " " + string(s.channel))
-	for (headBytes+len(body)+signatureBytes)%3 != 1 { // base64 then ends in a letter; mail clients leave a final - or _ out of a link
+
+	// Pad the body so that the base64 ends in a letter, because mail clients leave a final - or _ out of a link.
+	for (headBytes+len(body)+signatureBytes)%3 != 1 {
 		body = append(body, 0)
 	}
 	return u.seal(kindLink, body)
 }
 
 func (cr credential) subject() subject {
-	name, channel, _ := strings.Cut(strings.TrimRight(string(cr.signed[headBytes:]), "\x00"), " ")
-	return subject{name, notifyq.Channel(channel)}
+	body := strings.TrimRight(string(cr.signed[headBytes:]), "\x00")
+	name, channel, _ := strings.Cut(body, " ")
+	return subject{category: name, channel: notifyq.Channel(channel)}
 }
 
 // unsubscribeURL returns a user's link for a category and channel, which is the same for every attempt. It is empty without
@@ -99,7 +116,9 @@ func (c *Client) unsubscribeURL(ref uuid.UUID, secret []byte, name string, chann
 	if c.cfg.URL == "" {
 		return ""
 	}
-	return c.cfg.URL + pagePath + signer{ref: ref, secret: secret}.link(subject{name, channel})
+
+	u := signer{ref: ref, secret: secret}
+	return c.cfg.URL + pagePath + u.link(subject{category: name, channel: channel})
 }
 
 const (
@@ -107,12 +126,16 @@ const (
 	signerByRefSQL = `select u.ref, u.secret, u.tenant, u.id, u.locale from @users u where u.ref = $1::uuid and not u.erasing`
 )
 
-func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (u signer, err error) {
-	err = c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id, &u.locale}, nil)
-	if err == nil && u.ref == uuid.Nil {
-		err = notifyq.ErrNotFound
+func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (signer, error) {
+	var u signer
+	if err := c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id, &u.locale}, nil); err != nil {
+		return signer{}, err
 	}
-	return u, err
+	if u.ref == uuid.Nil {
+		return signer{}, notifyq.ErrNotFound
+	}
+
+	return u, nil
 }
 
 // readUser is read for one user. It returns ErrNotFound if the user is unknown or is being erased.
@@ -135,19 +158,27 @@ func (c *Client) accepts(cr credential, u signer) bool {
 	if cr.signed[0] != kindToken {
 		return cr.signedBy(u)
 	}
-	return slices.ContainsFunc(c.tokenKeys.Derive(u.secret), func(key []byte) bool { return cr.signedBy(signer{secret: key}) })
+	return slices.ContainsFunc(c.tokenKeys.Derive(u.secret), func(key []byte) bool {
+		return cr.signedBy(signer{secret: key})
+	})
 }
 
 // verify returns the user who signed cr, or ErrNotFound.
-func (c *Client) verify(ctx context.Context, cr credential) (u signer, err error) {
-	err = c.read(ctx, "verify credential", func(q store.Querier) (err error) {
+func (c *Client) verify(ctx context.Context, cr credential) (signer, error) {
+	var u signer
+	err := c.read(ctx, "verify credential", func(q store.Querier) (err error) {
 		u, err = c.findSigner(ctx, q, signerByRefSQL, cr.ref())
 		return err
 	})
-	if err == nil && (!c.accepts(cr, u) || (c.scoped && c.tenant != u.tenant)) {
-		err = notifyq.ErrNotFound
+	if err != nil {
+		return signer{}, err
 	}
-	return u, err
+
+	otherTenant := c.scoped && c.tenant != u.tenant
+	if !c.accepts(cr, u) || otherTenant {
+		return signer{}, notifyq.ErrNotFound
+	}
+	return u, nil
 }
 
 // Token returns a bearer token with which a user's browser or app can use the inbox and preferences at [Client.Handler].

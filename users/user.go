@@ -25,6 +25,8 @@ const (
 	maxImported     = 100_000 // preferences in one call
 	maxAddresses    = 16
 	maxPastContacts = 50 // of each kind, for each user
+	maxNameBytes    = 255
+	maxLocaleBytes  = 35
 )
 
 // User is a person who receives notices.
@@ -66,11 +68,16 @@ type contact struct {
 }
 
 // checkUser validates u, and returns its normalized addresses. field prefixes the names in errors.
-func (c *Client) checkUser(field string, u *User) (addresses []contact, err error) {
-	switch err := cmp.Or(c.checkID(field+"ID", u.ID), checkText(field+"Name", u.Name, 255)); {
-	case err != nil:
+func (c *Client) checkUser(field string, u *User) ([]contact, error) {
+	if err := c.checkID(field+"ID", u.ID); err != nil {
 		return nil, err
-	case u.Locale != "" && (len(u.Locale) > 35 || !languageTag.MatchString(u.Locale)):
+	}
+	if err := checkText(field+"Name", u.Name, maxNameBytes); err != nil {
+		return nil, err
+	}
+
+	switch {
+	case u.Locale != "" && (len(u.Locale) > maxLocaleBytes || !languageTag.MatchString(u.Locale)):
 		return nil, invalid(field+"Locale", `must be a language tag of at most 35 bytes, such as "de-CH"`)
 	case u.TimeZone != "" && timing.Zone(u.TimeZone) == nil:
 		return nil, invalid(field+"TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
@@ -78,6 +85,7 @@ func (c *Client) checkUser(field string, u *User) (addresses []contact, err erro
 		return nil, tooMany(field+"Addresses", maxAddresses)
 	}
 
+	var addresses []contact
 	for _, channel := range slices.Sorted(maps.Keys(u.Addresses)) {
 		if err := c.checkContactChannel(field+"Addresses", channel); err != nil {
 			return nil, err
@@ -127,43 +135,59 @@ returning u.id, u.ref`
 // It returns [notifyq.ErrCapReached] if new users do not fit into the tenant's cap.
 func (c *Client) Put(ctx context.Context, users ...User) error {
 	rows, err := c.checkUsers(users)
-	if err == nil {
-		err = c.read(ctx, "put users", func(q store.Querier) error { return c.compareUsers(ctx, q, rows) })
-	}
 	if err != nil {
 		return cmp.Or(c.broken, err)
 	}
 
-	var refusals []error
+	err = c.read(ctx, "put users", func(q store.Querier) error {
+		return c.compareUsers(ctx, q, rows)
+	})
+	if err != nil {
+		return err
+	}
+	if err := rowErrors(rows); err != nil {
+		return err
+	}
+
+	c.warnOfAddresses(ctx, users)
+
+	rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged })
+	if len(rows) == 0 {
+		return nil
+	}
+
+	// Concurrent calls must lock the users in the same order.
+	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) })
+	err = c.write(ctx, "put users", func(q store.Querier) error {
+		return c.storeUsers(ctx, q, rows)
+	})
+	if err != nil {
+		return err
+	}
+
+	if slices.ContainsFunc(rows, func(r *userRow) bool { return r.emptied }) {
+		c.warn(ctx, "put users",
+			"A user was stored without Addresses, so their addresses were removed and the jobs that wait for them will be cancelled. "+
+				"Always give the whole user. To remove all addresses on purpose, give an empty Addresses.")
+	}
+	c.warnOfRemovedFields(ctx, rows)
+
+	return nil
+}
+
+// rowErrors joins the errors of the invalid users. A single one is not wrapped.
+func rowErrors(rows []*userRow) error {
+	var errs []error
 	for _, r := range rows {
 		if r.err != nil {
-			refusals = append(refusals, r.err)
+			errs = append(errs, r.err)
 		}
 	}
 
-	if refusals == nil {
-		c.warnOfAddresses(ctx, users)
+	if len(errs) == 1 {
+		return errs[0]
 	}
-
-	if len(refusals) == 1 {
-		return refusals[0]
-	}
-
-	rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged })
-	if refusals != nil || len(rows) == 0 {
-		return errors.Join(refusals...)
-	}
-
-	slices.SortFunc(rows, func(a, b *userRow) int { return cmp.Compare(a.ID, b.ID) }) // the order of the locks
-	err = c.write(ctx, "put users", func(q store.Querier) error { return c.storeUsers(ctx, q, rows) })
-	if err == nil && slices.ContainsFunc(rows, func(r *userRow) bool { return r.emptied }) {
-		c.warn(ctx, "put users", "A user was stored without Addresses, so their addresses were removed and the jobs that wait for them will be cancelled. "+
-			"Always give the whole user. To remove all addresses on purpose, give an empty Addresses.")
-	}
-	if err == nil {
-		c.warnOfRemovedFields(ctx, rows)
-	}
-	return err
+	return errors.Join(errs...)
 }
 
 // A userRow is one user of a call to Put.
@@ -182,23 +206,46 @@ func (r *userRow) beingErased() error {
 	return invalid(r.field+"ID", "must not name a user who is being erased; repeat the erasure to finish it")
 }
 
-// noteRemoved skips the removal of all addresses, which is deliberate or has its own warning.
+// noteRemoved records the stored fields that r omits.
 func (r *userRow) noteRemoved(old *User, addresses []contact) {
-	for field, gone := range map[string]bool{
-		"name":     old.Name != "" && r.Name == "",
-		"locale":   old.Locale != "" && r.Locale == "",
-		"timeZone": old.TimeZone != "" && r.TimeZone == "",
-	} {
-		if gone {
-			r.removed = append(r.removed, field)
-		}
+	if old.Name != "" && r.Name == "" {
+		r.removed = append(r.removed, "name")
+	}
+	if old.Locale != "" && r.Locale == "" {
+		r.removed = append(r.removed, "locale")
+	}
+	if old.TimeZone != "" && r.TimeZone == "" {
+		r.removed = append(r.removed, "timeZone")
+	}
+
+	if len(r.addresses) == 0 { // removing all of them is deliberate, or has its own warning
+		return
 	}
 
 	for _, k := range addresses {
-		if len(r.addresses) > 0 && !slices.ContainsFunc(r.addresses, func(a contact) bool { return a.channel == k.channel }) {
+		kept := slices.ContainsFunc(r.addresses, func(a contact) bool { return a.channel == k.channel })
+		if !kept {
 			r.removed = append(r.removed, "addresses."+string(k.channel))
 		}
 	}
+}
+
+// matches reports whether r has the stored user's fields and addresses.
+func (r *userRow) matches(old *User, addresses []contact) bool {
+	if old.Name != r.Name || old.Locale != r.Locale || old.TimeZone != r.TimeZone {
+		return false
+	}
+
+	for _, a := range r.addresses {
+		stored := slices.ContainsFunc(addresses, func(k contact) bool {
+			return k.channel == a.channel && k.address == a.address
+		})
+		if !stored {
+			return false
+		}
+	}
+
+	return len(addresses) == len(r.addresses)
 }
 
 // checkUsers returns an error only for the whole call. Each row has its own.
@@ -241,26 +288,34 @@ select x.n, u.erasing, u.name, u.locale, u.time_zone, ` + contactsSQL + `,
  cross join lateral (select * from @users u where u.tenant = $1 and u.id = x.id offset 0) u`
 
 // compareUsers finishes the validation of rows, and finds those that are unchanged. It takes no lock.
-func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*userRow) (err error) {
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r *userRow) bool { return r.err != nil })
-	var declared []Preference
-	imports := slices.ContainsFunc(rows, func(r *userRow) bool { return len(r.Preferences) > 0 })
-	err = c.core.Store.CheckNotPurging(ctx, q, c.tenant)
-	if err == nil && imports {
-		declared, err = c.defaultPreferences(ctx, q, subject{})
-	}
+func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
+	err := c.core.Store.CheckNotPurging(ctx, q, c.tenant)
 	if err != nil {
 		return err
 	}
+
+	rows = slices.DeleteFunc(slices.Clone(rows), func(r *userRow) bool { return r.err != nil })
 	if len(rows) == 0 {
 		return nil
+	}
+
+	var declared []Preference
+	imports := slices.ContainsFunc(rows, func(r *userRow) bool { return len(r.Preferences) > 0 })
+	if imports {
+		declared, err = c.defaultPreferences(ctx, q, subject{})
+		if err != nil {
+			return err
+		}
 	}
 
 	ids := make([]string, len(rows))
 	for i, r := range rows {
 		ids[i] = r.ID
 		r.choices, r.err = checkChanges(r.field, declared, declared, r.Preferences)
-		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool { return (p.Category == "" || p.Channel == AllChannels) && p.Enabled })
+		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool {
+			whole := p.Category == "" || p.Channel == AllChannels
+			return whole && p.Enabled // an import must not reverse an opt-out
+		})
 	}
 
 	var n int
@@ -279,11 +334,7 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
 		r.emptied = r.Addresses == nil && len(stored) > 0
 		r.noteRemoved(&u, stored)
-		r.unchanged = u.Name == r.Name && u.Locale == r.Locale && u.TimeZone == r.TimeZone && len(r.choices) == 0 && len(stored) == len(r.addresses)
-
-		for _, a := range r.addresses {
-			r.unchanged = r.unchanged && slices.ContainsFunc(stored, func(k contact) bool { return k.channel == a.channel && k.address == a.address })
-		}
+		r.unchanged = len(r.choices) == 0 && r.matches(&u, stored)
 		return nil
 	})
 }
@@ -293,8 +344,12 @@ func (all choices) unchangedBy(p Preference) bool {
 	if _, off := all.categoryOff(p.Category); p.CategoryOff && !off {
 		return false
 	}
-	s := subject{strings.ToLower(p.Category), p.Channel}
-	return slices.ContainsFunc(all, func(ch choice) bool { return ch.subject == s && (p.Enabled || (!ch.enabled && !ch.reset)) })
+
+	s := subject{category: strings.ToLower(p.Category), channel: p.Channel}
+	return slices.ContainsFunc(all, func(ch choice) bool {
+		optedOut := !ch.enabled && !ch.reset
+		return ch.subject == s && (p.Enabled || optedOut)
+	})
 }
 
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
@@ -312,10 +367,8 @@ on conflict (tenant, ref, category, channel) do update
 returning 1`
 
 func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
-	var users, choices columns
+	var users columns
 	newRefs := make(map[string]bool, len(rows))
-	stored := make(map[string]string, len(rows))
-
 	for _, r := range rows {
 		ref := uuid.NewString()
 		users.add(r.ID, r.Name, r.Locale, r.TimeZone, ref, newSecret())
@@ -324,51 +377,75 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 
 	var id, ref string
 	var created bool
+	refByID := make(map[string]string, len(rows))
 	err := c.query(ctx, q, putUsersSQL, users.args(c.tenant), []any{&id, &ref}, func() error {
-		stored[id], created = ref, created || newRefs[ref] // an existing user keeps its ref
+		refByID[id] = ref
+		if newRefs[ref] { // an existing user keeps its ref
+			created = true
+		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 
 	refs := make([]string, len(rows))
 	addresses := make([][]contact, len(rows))
 	for i, r := range rows {
-		refs[i] = stored[r.ID]
+		if refByID[r.ID] == "" {
+			return r.beingErased()
+		}
+		refs[i] = refByID[r.ID]
 		addresses[i] = r.addresses
-
-		if err != nil || refs[i] == "" {
-			return cmp.Or(err, r.beingErased())
-		}
-
-		for _, p := range r.choices {
-			choices.add(refs[i], strings.ToLower(p.Category), string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
-		}
 	}
 
-	err = c.setAddresses(ctx, q, refs, addresses, newRefs)
-	if err == nil {
-		err = c.writeImportEvents(ctx, q, rows, refs)
-	}
-	if err == nil && choices != nil {
-		err = c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
-	}
-	if err != nil {
+	if err := c.setAddresses(ctx, q, refs, addresses, newRefs); err != nil {
 		return err
 	}
-	if !created {
+	if err := c.importPreferences(ctx, q, rows, refs); err != nil {
+		return err
+	}
+
+	if created {
+		return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
+	}
+	return nil
+}
+
+// importPreferences stores the choices of rows[i] for the locked user refs[i].
+func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
+	if err := c.writeImportEvents(ctx, q, rows, refs); err != nil {
+		return err
+	}
+
+	var choices columns
+	for i, r := range rows {
+		for _, p := range r.choices {
+			category := strings.ToLower(p.Category)
+			choices.add(refs[i], category, string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
+		}
+	}
+	if choices == nil {
 		return nil
 	}
 
-	return c.core.Store.CheckCap(ctx, q, store.CapUsers, c.tenant)
+	return c.exec(ctx, q, importPreferencesSQL, choices.args(c.tenant)...)
 }
 
 // writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
-func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) (err error) {
+func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
 	for i, r := range rows {
-		if optOuts := slices.DeleteFunc(slices.Clone(r.choices), func(p Preference) bool { return p.Enabled }); err == nil && len(optOuts) > 0 {
-			err = c.writePreferenceEvents(ctx, q, r.ID, uuid.MustParse(refs[i]), nil, optOuts)
+		optOuts := slices.DeleteFunc(slices.Clone(r.choices), func(p Preference) bool { return p.Enabled })
+		if len(optOuts) == 0 {
+			continue
+		}
+
+		if err := c.writePreferenceEvents(ctx, q, r.ID, uuid.MustParse(refs[i]), nil, optOuts); err != nil {
+			return err
 		}
 	}
-	return err
+
+	return nil
 }
 
 // newSecret returns a user's secret in hexadecimal.
@@ -419,56 +496,82 @@ delete from @user_contacts c using old
 
 // setAddresses makes wanted[i] the addresses of the locked user refs[i].
 func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []string, wanted [][]contact, isNew map[string]bool) error {
-	current := make([][]contact, len(refs))
-	var n int
+	var n int // the user's position, from 1
 	var row contact
-	err := c.query(ctx, q, addressesSQL, []any{c.tenant, refs}, []any{&n, &row.channel, &row.address, &row.canonical}, func() error {
+	targets := []any{&n, &row.channel, &row.address, &row.canonical}
+
+	current := make([][]contact, len(refs))
+	err := c.query(ctx, q, addressesSQL, []any{c.tenant, refs}, targets, func() error {
 		current[n-1] = append(current[n-1], row)
 		return nil
 	})
+	if err != nil {
+		return err
+	}
 
 	var added, removed columns
 	var changes []contactChange
 	for i, ref := range refs {
 		for _, a := range wanted[i] {
-			if !slices.Contains(current[i], a) {
-				added.add(ref, string(a.channel), a.canonical, a.address, "")
-				if !isNew[ref] { // the event only serves to outrank an earlier removal
-					changes = append(changes, contactChange{contact: a, ref: ref})
-				}
+			if slices.Contains(current[i], a) {
+				continue
+			}
+
+			added.add(ref, string(a.channel), a.canonical, a.address, "")
+			if !isNew[ref] { // the event only serves to outrank an earlier removal
+				changes = append(changes, contactChange{contact: a, ref: ref})
 			}
 		}
 
 		for _, a := range current[i] {
-			if !slices.ContainsFunc(wanted[i], func(w contact) bool { return w.channel == a.channel && w.canonical == a.canonical }) {
-				removed.add(c.tenant, ref, string(a.channel), a.canonical)
-				changes = append(changes, contactChange{contact: a, ref: ref, removed: true})
+			kept := slices.ContainsFunc(wanted[i], func(w contact) bool {
+				return w.channel == a.channel && w.canonical == a.canonical
+			})
+			if kept {
+				continue
 			}
+
+			removed.add(c.tenant, ref, string(a.channel), a.canonical)
+			changes = append(changes, contactChange{contact: a, ref: ref, removed: true})
 		}
 	}
 
-	var changed []string
-	if err == nil && added != nil {
-		changed, err = added[2], c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...)
+	return c.storeAddresses(ctx, q, added, removed, changes)
+}
+
+// storeAddresses writes the rows for addContactsSQL and removeAddressesSQL, and the events for changes.
+func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, removed columns, changes []contactChange) error {
+	var addedCanonicals []string
+	if added != nil {
+		if err := c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...); err != nil {
+			return err
+		}
+		addedCanonicals = added[2]
 	}
-	if err == nil && removed != nil {
-		changed = slices.Concat(changed, removed[3])
-		err = c.exec(ctx, q, removeAddressesSQL, removed.args()...)
+
+	var removedRefs, removedCanonicals []string
+	if removed != nil {
+		if err := c.exec(ctx, q, removeAddressesSQL, removed.args()...); err != nil {
+			return err
+		}
+		removedRefs = removed[1]
+		removedCanonicals = removed[3]
 	}
-	if err == nil && changed != nil {
-		err = c.core.Store.KeepOptOuts(ctx, q, changed, c.tenant)
+
+	if changed := slices.Concat(addedCanonicals, removedCanonicals); len(changed) > 0 {
+		if err := c.core.Store.KeepOptOuts(ctx, q, changed, c.tenant); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		err = c.writeContactEvents(ctx, q, changes...)
-	}
-	if err != nil {
+
+	if err := c.writeContactEvents(ctx, q, changes...); err != nil {
 		return err
 	}
+
 	if removed == nil {
 		return nil
 	}
-
-	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removed[1], maxPastContacts)
+	return c.exec(ctx, q, forgetContactsSQL, c.tenant, false, removedRefs, maxPastContacts)
 }
 
 const userSQL = `
@@ -497,31 +600,42 @@ func parseContacts(lines []string) []contact {
 // Get returns a user, or [notifyq.ErrNotFound]. The addresses are normalized.
 func (c *Client) Get(ctx context.Context, id string) (User, error) {
 	u, contacts, err := c.get(ctx, id)
-	for _, a := range contacts {
-		if !a.device {
-			if u.Addresses == nil {
-				u.Addresses = map[notifyq.Channel]string{}
-			}
-			u.Addresses[a.channel] = a.address
-		}
+	if err != nil {
+		return User{}, err
 	}
-	return u, err
+
+	for _, a := range contacts {
+		if a.device {
+			continue
+		}
+
+		if u.Addresses == nil {
+			u.Addresses = map[notifyq.Channel]string{}
+		}
+		u.Addresses[a.channel] = a.address
+	}
+
+	return u, nil
 }
 
-func (c *Client) get(ctx context.Context, id string) (u User, contacts []contact, err error) {
+func (c *Client) get(ctx context.Context, id string) (User, []contact, error) {
 	if err := c.checkID("ID", id); err != nil {
-		return u, nil, err
+		return User{}, nil, err
 	}
 
+	var u User
 	var lines []string
-	err = c.read(ctx, "get user", func(q store.Querier) error {
+	err := c.read(ctx, "get user", func(q store.Querier) error {
 		return c.query(ctx, q, userSQL, []any{c.tenant, id}, []any{&u.Name, &u.Locale, &u.TimeZone, &lines}, func() error {
 			u.ID = id
 			return nil
 		})
 	})
-	if err != nil || u.ID == "" {
-		return User{}, nil, cmp.Or(err, notifyq.ErrNotFound)
+	if err != nil {
+		return User{}, nil, err
+	}
+	if u.ID == "" {
+		return User{}, nil, notifyq.ErrNotFound
 	}
 
 	return u, parseContacts(lines), nil
@@ -531,12 +645,16 @@ func (c *Client) get(ctx context.Context, id string) (u User, contacts []contact
 const lockUserSQL = `select u.ref from @users u where u.tenant = $1 and u.id = $2 and not u.erasing for key share`
 
 // lockUser keeps a user from being erased until the transaction ends, and returns its ref or ErrNotFound.
-func (c *Client) lockUser(ctx context.Context, q store.Querier, id string) (ref uuid.UUID, err error) {
-	err = c.query(ctx, q, lockUserSQL, []any{c.tenant, id}, []any{&ref}, nil)
-	if err == nil && ref == uuid.Nil {
-		err = notifyq.ErrNotFound
+func (c *Client) lockUser(ctx context.Context, q store.Querier, id string) (uuid.UUID, error) {
+	var ref uuid.UUID
+	if err := c.query(ctx, q, lockUserSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil {
+		return uuid.Nil, err
 	}
-	return ref, err
+	if ref == uuid.Nil {
+		return uuid.Nil, notifyq.ErrNotFound
+	}
+
+	return ref, nil
 }
 
 // columns holds rows as one array for each column, for unnest. Text suits every driver and query mode.

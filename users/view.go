@@ -65,15 +65,17 @@ func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTim
 	}
 
 	zones := slices.Compact(slices.Sorted(maps.Values(t.zones)))
-	v := &viewTiming{Zone: words.Text("timing.zone", "zone", strings.ReplaceAll(strings.Join(zones, ", "), "_", " "))}
+	zoneNames := strings.ReplaceAll(strings.Join(zones, ", "), "_", " ")
+	v := &viewTiming{Zone: words.Text("timing.zone", "zone", zoneNames)}
 	if t.QuietHours == nil {
 		return v
 	}
 
 	var names []string
 	for _, p := range list {
-		if slices.Contains(t.quietOn, subject{p.Category, cmp.Or(p.FallbackFor, p.Channel)}) {
-			names = append(names, words.Text("name.preference", "category", categoryTitle(words, &p), "channel", channelLabel(words, p.Channel)))
+		primary := subject{category: p.Category, channel: cmp.Or(p.FallbackFor, p.Channel)}
+		if slices.Contains(t.quietOn, primary) {
+			names = append(names, preferenceName(words, &p))
 		}
 	}
 
@@ -100,13 +102,19 @@ func frequencyView(words locale.Page, timing *offeredTiming, s subject) *viewFre
 	wait := via.Delay + via.Digest
 
 	at, _ := parseDigestTime(ch.DigestAt)
-	v := &viewFrequency{Label: words.Text("timing.frequency", "channel", channelLabel(words, ch.Channel)), Value: ch.Frequency}
+	clock := policy.TimeOfDay(at.minute)
+	weekday := words.Text("day." + at.day.String())
+
+	v := &viewFrequency{
+		Label: words.Text("timing.frequency", "channel", channelLabel(words, ch.Channel)),
+		Value: ch.Frequency,
+	}
 	for _, frequency := range frequencies {
-		label := words.Text("timing."+string(frequency), "time", policy.TimeOfDay(at.minute), "day", words.Text("day."+at.day.String()))
+		label := words.Text("timing."+string(frequency), "time", clock, "day", weekday)
 		if frequency == Immediately && wait > 0 {
 			label = waitLabel(words, wait)
 		}
-		v.Options = append(v.Options, viewOption{frequency, label})
+		v.Options = append(v.Options, viewOption{Value: frequency, Label: label})
 	}
 	return v
 }
@@ -128,7 +136,8 @@ func waitLabel(words locale.Page, wait time.Duration) string {
 const maxColumns = 5
 
 // arrange gives each channel a column, and returns their headings.
-func arrange(groups []viewGroup) (headings []string) {
+func arrange(groups []viewGroup) []string {
+	var headings []string
 	for _, group := range groups {
 		for i := range group.Boxes {
 			box := &group.Boxes[i]
@@ -140,30 +149,40 @@ func arrange(groups []viewGroup) (headings []string) {
 		slices.SortStableFunc(group.Boxes, func(a, b viewBox) int { return a.Column - b.Column })
 	}
 
-	sharesColumn := func(g viewGroup) bool {
-		return len(slices.CompactFunc(slices.Clone(g.Boxes), func(a, b viewBox) bool { return a.Column == b.Column })) < len(g.Boxes)
-	}
-
 	if len(headings) > maxColumns || slices.ContainsFunc(groups, sharesColumn) {
 		return nil
 	}
 	return headings
 }
 
-func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (groups []viewGroup) {
+// sharesColumn reports whether two of a group's sorted boxes have the same column.
+func sharesColumn(g viewGroup) bool {
+	for i := 1; i < len(g.Boxes); i++ {
+		if g.Boxes[i].Column == g.Boxes[i-1].Column {
+			return true
+		}
+	}
+	return false
+}
+
+func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) []viewGroup {
+	var groups []viewGroup
 	for i, p := range list {
 		if i == 0 || list[i-1].Category != p.Category {
-			groups = append(groups, viewGroup{Title: categoryTitle(words, &p), Text: cmp.Or(words.Text("description."+p.Category), p.Description)})
+			groups = append(groups, viewGroup{
+				Title: categoryTitle(words, &p),
+				Text:  cmp.Or(words.Text("description."+p.Category), p.Description),
+			})
 		}
 
 		box := viewBox{
-			Value: p.Category + " " + string(p.Channel),
-			Label: channelLabel(words, p.Channel),
-			On:    p.Enabled,
-			Fixed: p.Essential,
+			Value:     p.Category + " " + string(p.Channel),
+			Label:     channelLabel(words, p.Channel),
+			On:        p.Enabled,
+			Fixed:     p.Essential,
+			Frequency: frequencyView(words, timing, p.subject()),
 		}
 
-		box.Frequency = frequencyView(words, timing, p.subject())
 		switch {
 		case p.Blocked != "":
 			box.Note = blockedNote(words, p.Blocked)
@@ -191,7 +210,8 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) (gr
 }
 
 // channelBoxes returns a box for each channel that can be turned off. A subchannel counts as its channel.
-func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
+func channelBoxes(words locale.Page, list []Preference) []viewBox {
+	var boxes []viewBox
 	for _, p := range list {
 		family, _, _ := strings.Cut(string(p.Channel), ".")
 		whole := Preference{Channel: notifyq.Channel(cmp.Or(family, string(p.Channel)))}
@@ -206,6 +226,11 @@ func channelBoxes(words locale.Page, list []Preference) (boxes []viewBox) {
 	}
 
 	return boxes
+}
+
+// preferenceName names a category together with a channel.
+func preferenceName(words locale.Page, p *Preference) string {
+	return words.Text("name.preference", "category", categoryTitle(words, p), "channel", channelLabel(words, p.Channel))
 }
 
 func categoryTitle(words locale.Page, p *Preference) string {

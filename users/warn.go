@@ -65,11 +65,13 @@ func (c *Client) warnAlways(ctx context.Context, action, text string) {
 	c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 }
 
-// warnOfURL is no refusal, because the handler can be mounted below any prefix.
+// warnOfURL only warns of a suspicious Config.URL, because the handler can be mounted below any prefix.
 func (c *Client) warnOfURL(ctx context.Context, action string) {
+	const format = "Config.URL or PUBLIC_URL ends in %s, but links add %s to it, so they probably lead nowhere. Remove %[1]s."
+
 	for _, path := range []string{"/me", "/me/page"} {
 		if strings.HasSuffix(c.cfg.URL, path) {
-			c.warn(ctx, action, fmt.Sprintf("Config.URL or PUBLIC_URL ends in %s, but links add %s to it, so they probably lead nowhere. Remove %[1]s.", path, pagePath))
+			c.warn(ctx, action, fmt.Sprintf(format, path, pagePath))
 		}
 	}
 }
@@ -106,8 +108,8 @@ var standardChannels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSM
 func (c *Client) warnOfChannels(ctx context.Context, action, field string, channels ...notifyq.Channel) {
 	known := slices.Concat(standardChannels, c.channels)
 	isKnown := func(channel notifyq.Channel) bool { return channel == "" || len(covered(channel, known)) > 0 }
-	slices.Sort(channels)
 
+	slices.Sort(channels)
 	channels = slices.DeleteFunc(slices.Compact(channels), isKnown)
 	if len(channels) == 0 {
 		return
@@ -121,14 +123,18 @@ func (c *Client) warnOfChannels(ctx context.Context, action, field string, chann
 
 	channels = slices.DeleteFunc(channels, isKnown)
 	for _, channel := range channels[:min(len(channels), maxChannelWarnings)] {
+		if len(known) > len(standardChannels) {
+			text := fmt.Sprintf("No worker serves the channel %q in %s.", channel, field)
+			c.warn(ctx, action, text+didYouMean(channel, known))
+			continue
+		}
+
+		// Without workers, any name may be right, except a standard one in the wrong case.
 		base, rest, _ := strings.Cut(string(channel), ".")
-		upper := notifyq.Channel(strings.ToUpper(base))
-		switch {
-		case len(known) > len(standardChannels):
-			c.warn(ctx, action, fmt.Sprintf("No worker serves the channel %q in %s.", channel, field)+didYouMean(channel, known))
-		case string(upper) != base && slices.Contains(standardChannels, upper): // without workers, any other name may be right
-			c.warn(ctx, action, fmt.Sprintf("The channel %q in %s has the wrong case. Did you mean %q?", channel, field,
-				strings.TrimSuffix(string(upper)+"."+rest, ".")))
+		upper := strings.ToUpper(base)
+		if upper != base && slices.Contains(standardChannels, notifyq.Channel(upper)) {
+			meant := strings.TrimSuffix(upper+"."+rest, ".")
+			c.warn(ctx, action, fmt.Sprintf("The channel %q in %s has the wrong case. Did you mean %q?", channel, field, meant))
 		}
 	}
 }
@@ -163,7 +169,8 @@ func (c *Client) warnOfExtra(ctx context.Context, n *Notice, cat *Category) {
 	used := cat.channelNames()
 	for _, key := range slices.Sorted(maps.Keys(n.Extra)) {
 		if cat.via(key) == nil && len(covered(key, used)) == 0 {
-			c.warn(ctx, "notify", fmt.Sprintf("Extra[%s] is ignored, because the category %q has no such channel.", key, n.Category)+didYouMean(key, used))
+			text := fmt.Sprintf("Extra[%s] is ignored, because the category %q has no such channel.", key, n.Category)
+			c.warn(ctx, "notify", text+didYouMean(key, used))
 		} else if !slices.Contains(used, key) {
 			c.warnOfChannels(ctx, "notify", "Extra", key) // a misspelled subchannel
 		}
@@ -178,9 +185,13 @@ func (c *Client) warnOfDevices(ctx context.Context, f *fanOut) {
 
 	var missed []notifyq.Channel
 	for _, a := range f.known {
-		for i := range a.contacts {
-			if d := &a.contacts[i]; d.device && !a.replayed && f.category.via(d.channel) == nil && !slices.Contains(missed, d.channel) {
-				missed = append(missed, d.channel)
+		if a.replayed {
+			continue
+		}
+
+		for _, k := range a.contacts {
+			if k.device && f.category.via(k.channel) == nil && !slices.Contains(missed, k.channel) {
+				missed = append(missed, k.channel)
 			}
 		}
 	}

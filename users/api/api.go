@@ -44,17 +44,18 @@ func New(cfg Config) (http.Handler, error) {
 		return nil, err
 	}
 
-	s := server{cfg.Users}
-	table := handler.(route.Table)
+	s := server{users: cfg.Users}
 	backend := slices.Concat(s.noticeRoutes(), s.userRoutes(), s.inboxRoutes(), s.profileRoutes())
 	for i := range backend {
 		backend[i].AnyTenant = true
 	}
-
 	backend = append(backend, s.categoryRoutes()...)
 	own := ownRoutes()
+
+	table := handler.(route.Table)
 	if cfg.Users == nil {
-		table.Disable("Users are not enabled on this server. The operator must set USERS=true for the API and the workers.", append(backend, own...)...)
+		const reason = "Users are not enabled on this server. The operator must set USERS=true for the API and the workers."
+		table.Disable(reason, slices.Concat(backend, own)...)
 		return handler, nil
 	}
 
@@ -100,7 +101,7 @@ func (s server) withUnknownUser(serve route.Serve) route.Serve {
 			return reply, err
 		}
 
-		if _, lookup := s.of(c).Get(ctx, userID(c)); errors.Is(lookup, notifyq.ErrNotFound) {
+		if _, getErr := s.of(c).Get(ctx, userID(c)); errors.Is(getErr, notifyq.ErrNotFound) {
 			return reply, errors.Join(err, core.ErrUnknownUser)
 		}
 		return reply, err
@@ -150,14 +151,16 @@ var (
 // withJSONNames makes the library's validation errors name the request's members.
 func withJSONNames(serve route.Serve) route.Serve {
 	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
-		done, err := serve(ctx, c)
-		var renamed []error
-		for _, broken := range route.Refusals(err) {
-			renamed = append(renamed, invalid(fieldPart.ReplaceAllStringFunc(broken.Field, jsonName), broken.Rule))
+		reply, err := serve(ctx, c)
+		refusals := route.Refusals(err)
+		if len(refusals) == 0 {
+			return reply, err
 		}
 
-		if renamed == nil {
-			return done, err
+		var renamed []error
+		for _, refusal := range refusals {
+			field := fieldPart.ReplaceAllStringFunc(refusal.Field, jsonName)
+			renamed = append(renamed, invalid(field, refusal.Rule))
 		}
 
 		return route.Reply{}, errors.Join(renamed...)

@@ -83,13 +83,14 @@ func (s server) inboxRoutes() []route.Route {
 	})
 
 	for i := range routes {
-		routes[i].Scope, routes[i].Problems = auth.ScopeUsers, missing
+		routes[i].Scope = auth.ScopeUsers
+		routes[i].Problems = missing
 	}
 	return routes
 }
 
 // ownRoutes lists the routes of users.Client.Handler. New sets their handler.
-func ownRoutes() (all []route.Route) {
+func ownRoutes() []route.Route {
 	documented := append(server{}.sharedRoutes("/me", "own"), route.Route{
 		Op: operation("stream-own-inbox", http.MethodGet, "/me/stream", "Follow the inbox",
 			`Sends the server-sent event inbox at the start and after each change. Its data has unread, unseen and, unless the inbox is `+
@@ -97,16 +98,22 @@ func ownRoutes() (all []route.Route) {
 		Successes: []route.Success{{Status: http.StatusOK, Doc: "The events", File: route.Events}},
 	})
 
-	hidden := func(method, path string) route.Route { return route.Hidden(method, path, nil) }
+	var all []route.Route
 	for _, r := range documented {
 		all = append(all, r)
 		if r.Op.Method != http.MethodPatch { // its path also has GET
-			all = append(all, hidden(http.MethodOptions, r.Op.Path))
+			all = append(all, route.Hidden(http.MethodOptions, r.Op.Path, nil))
 		}
 	}
 
-	all = append(all, hidden(http.MethodGet, "/me/inbox.js"), hidden(http.MethodGet, "/me/inbox/view"), hidden(http.MethodOptions, "/me/inbox/view"))
-	return append(all, hidden(http.MethodGet, "/me/page/{link}"), hidden(http.MethodPost, "/me/page/{link}")) // HTML
+	// The web component and the preference page are not part of the documented API.
+	return append(all,
+		route.Hidden(http.MethodGet, "/me/inbox.js", nil),
+		route.Hidden(http.MethodGet, "/me/inbox/view", nil),
+		route.Hidden(http.MethodOptions, "/me/inbox/view", nil),
+		route.Hidden(http.MethodGet, "/me/page/{link}", nil),
+		route.Hidden(http.MethodPost, "/me/page/{link}", nil),
+	)
 }
 
 type preferences struct {
@@ -172,8 +179,12 @@ func (s server) setPreferences(ctx context.Context, c *route.Call) (route.Reply,
 
 func (s server) withPage(ctx context.Context, c *route.Call, list []users.Preference) (route.Reply, error) {
 	link, err := s.of(c).PreferencesURL(ctx, userID(c))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	listed := each(list, func(p users.Preference) preference { return preference{Preference: p} })
-	return route.Reply{Body: preferences{Preferences: listed, PageURL: link}}, err
+	return route.Reply{Body: preferences{Preferences: listed, PageURL: link}}, nil
 }
 
 type timing struct {
@@ -202,7 +213,12 @@ type userQuietHours struct {
 }
 
 func (s server) getTiming(ctx context.Context, c *route.Call) (route.Reply, error) {
-	return timingReply(s.of(c).Timing(ctx, userID(c)))
+	t, err := s.of(c).Timing(ctx, userID(c))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: encodeTiming(t)}, nil
 }
 
 func (s server) setTiming(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -211,26 +227,32 @@ func (s server) setTiming(ctx context.Context, c *route.Call) (route.Reply, erro
 		return route.Reply{}, err
 	}
 
-	change := users.Timing{Frequencies: each(body.Frequencies, func(f frequencyChoice) users.FrequencyChoice {
+	var change users.Timing
+	change.Frequencies = each(body.Frequencies, func(f frequencyChoice) users.FrequencyChoice {
 		return users.FrequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency}
-	})}
-
+	})
 	if quiet := body.QuietHours; quiet != nil {
 		change.QuietHours = &users.QuietHours{From: quiet.From, Until: quiet.Until}
 	}
 
-	return timingReply(s.of(c).SetTiming(ctx, userID(c), change))
+	t, err := s.of(c).SetTiming(ctx, userID(c), change)
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: encodeTiming(t)}, nil
 }
 
-func timingReply(t users.Timing, err error) (route.Reply, error) {
-	body := timing{Frequencies: each(t.Frequencies, func(f users.FrequencyChoice) frequencyChoice {
+func encodeTiming(t users.Timing) timing {
+	var body timing
+	body.Frequencies = each(t.Frequencies, func(f users.FrequencyChoice) frequencyChoice {
 		return frequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency, DigestAt: f.DigestAt}
-	})}
-
+	})
 	if quiet := t.QuietHours; quiet != nil {
 		body.QuietHours = &userQuietHours{From: quiet.From, Until: quiet.Until}
 	}
-	return route.Reply{Body: body}, err
+
+	return body
 }
 
 type inboxPage struct {
@@ -272,9 +294,14 @@ func (s server) getInbox(ctx context.Context, c *route.Call) (route.Reply, error
 		Group:    c.Query.Get("group"),
 		Category: c.Query.Get("category"),
 	})
+	if err != nil {
+		return route.Reply{}, ownKeyName(err)
+	}
 
-	items := each(page.Items, func(item users.Item) inboxItem { return inboxItem{Item: item, Data: json.RawMessage(item.Data)} })
-	return route.Reply{Body: inboxPage{InboxPage: page, Items: items}}, ownKeyName(err)
+	items := each(page.Items, func(item users.Item) inboxItem {
+		return inboxItem{Item: item, Data: json.RawMessage(item.Data)}
+	})
+	return route.Reply{Body: inboxPage{InboxPage: page, Items: items}}, nil
 }
 
 type markItems struct {
@@ -308,7 +335,11 @@ func (s server) mark(ctx context.Context, c *route.Call) (route.Reply, error) {
 	}
 
 	changed, err := s.of(c).Mark(ctx, userID(c), body.State, selection)
-	return route.Reply{Body: markedItems{Changed: changed}}, ownKeyName(err)
+	if err != nil {
+		return route.Reply{}, ownKeyName(err)
+	}
+
+	return route.Reply{Body: markedItems{Changed: changed}}, nil
 }
 
 // ownKeyName keeps withJSONNames from calling an item's key idempotencyKey.
@@ -348,5 +379,9 @@ func (s server) createToken(ctx context.Context, c *route.Call) (route.Reply, er
 
 	expiry := time.Now().Add(lifetime).Truncate(time.Second) // no later than the token's own
 	token, err := s.of(c).Token(ctx, userID(c), lifetime)
-	return route.Reply{Body: userToken{Token: token, ExpiresAt: wire.At(expiry)}}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: userToken{Token: token, ExpiresAt: wire.At(expiry)}}, nil
 }

@@ -136,27 +136,40 @@ func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) 
 		Sensitive: n.Sensitive,
 		Channels:  n.Channels,
 	})
+	if err != nil {
+		return route.Reply{}, err
+	}
 
 	result := noticeResult{
 		Jobs:      each(done.Jobs, uuid.UUID.String),
 		Replayed:  append([]string{}, done.Replayed...),
 		Unreached: append([]string{}, done.Unreached...),
+		Retracted: done.Retracted,
+		Warning:   strings.TrimSpace(unreachedWarning(&n, done) + " " + done.Warning),
+	}
+	return route.Reply{Body: result}, nil
+}
+
+// unreachedWarning says why a notice has reached nobody, or returns "" if it has reached somebody.
+func unreachedWarning(n *notice, done users.Result) string {
+	if done.Retracted {
+		return "Nobody was notified, because the notice was retracted."
+	}
+	if len(n.To) == 0 {
+		return "Nobody was notified, because the request has no users."
 	}
 
-	switch result.Retracted = done.Retracted; {
-	case done.Retracted:
-		result.Warning = "Nobody was notified, because the notice was retracted."
-	case len(n.To) == 0:
-		result.Warning = "Nobody was notified, because the request has no users."
-	case len(done.Unreached) == len(slices.Compact(slices.Sorted(slices.Values(n.To)))):
-		result.Warning = "Nobody was notified. The users are unknown in this tenant, have no contact on the category's channels, or have opted out."
-		if n.Replace {
-			result.Warning += " Or a newer notice has replaced this one."
-		}
+	distinct := slices.Compact(slices.Sorted(slices.Values(n.To)))
+	if len(done.Unreached) != len(distinct) {
+		return ""
 	}
 
-	result.Warning = strings.TrimSpace(result.Warning + " " + done.Warning)
-	return route.Reply{Body: result}, err
+	warning := "Nobody was notified. " +
+		"The users are unknown in this tenant, have no contact on the category's channels, or have opted out."
+	if n.Replace {
+		warning += " Or a newer notice has replaced this one."
+	}
+	return warning
 }
 
 type retraction struct {
@@ -174,8 +187,14 @@ func (s server) retract(ctx context.Context, c *route.Call) (route.Reply, error)
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
-	done, err := s.of(c).Retract(core.WithActor(ctx, c.Actor), users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
-	return route.Reply{Body: retracted{Retracted: done}}, err
+
+	ctx = core.WithActor(ctx, c.Actor)
+	done, err := s.of(c).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: retracted{Retracted: done}}, nil
 }
 
 type category struct {
@@ -227,33 +246,28 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, er
 	cat := users.Category{
 		Title:       body.Title,
 		Description: body.Description,
-		Via: each(body.Via, func(v via) users.Via {
-			return users.Via{
-				Channel:         v.Channel,
-				Fallback:        v.Fallback,
-				FallbackAfter:   v.FallbackAfterSeconds.Duration(),
-				Delay:           v.DelaySeconds.Duration(),
-				Digest:          v.DigestSeconds.Duration(),
-				OptIn:           v.OptIn,
-				UnlessRead:      v.UnlessRead,
-				Expire:          v.Expire,
-				OfferDigestAt:   v.OfferDigestAt,
-				OfferQuietHours: v.OfferQuietHours,
-			}
-		}),
+		Via:         each(body.Via, decodeVia),
+	}
+	if err := s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat); err != nil {
+		return route.Reply{}, err
 	}
 
-	return route.Reply{Body: encodeCategory(name, cat)}, s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat)
+	return route.Reply{Body: encodeCategory(name, cat)}, nil
 }
 
 func (s server) getCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
 	name := c.Request.PathValue("name")
 	all, err := s.users.Categories(ctx)
-	cat, found := all[name]
-	if err == nil && !found {
-		err = notifyq.ErrNotFound
+	if err != nil {
+		return route.Reply{}, err
 	}
-	return route.Reply{Body: encodeCategory(name, cat)}, err
+
+	cat, found := all[name]
+	if !found {
+		return route.Reply{}, notifyq.ErrNotFound
+	}
+
+	return route.Reply{Body: encodeCategory(name, cat)}, nil
 }
 
 func (s server) deleteCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -261,13 +275,24 @@ func (s server) deleteCategory(ctx context.Context, c *route.Call) (route.Reply,
 	if err != nil {
 		return route.Reply{}, err
 	}
-	return deleted, s.users.DeleteCategory(core.WithActor(ctx, c.Actor), c.Request.PathValue("name"))
+
+	name := c.Request.PathValue("name")
+	if err := s.users.DeleteCategory(core.WithActor(ctx, c.Actor), name); err != nil {
+		return route.Reply{}, err
+	}
+
+	return deleted, nil
 }
 
 func (s server) listCategories(ctx context.Context, _ *route.Call) (route.Reply, error) {
 	all, err := s.users.Categories(ctx)
-	items := each(slices.Sorted(maps.Keys(all)), func(name string) storedCategory { return encodeCategory(name, all[name]) })
-	return route.Reply{Body: categories{Items: items}}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	names := slices.Sorted(maps.Keys(all))
+	items := each(names, func(name string) storedCategory { return encodeCategory(name, all[name]) })
+	return route.Reply{Body: categories{Items: items}}, nil
 }
 
 func encodeCategory(name string, cat users.Category) storedCategory {
@@ -275,19 +300,36 @@ func encodeCategory(name string, cat users.Category) storedCategory {
 		Name:        name,
 		Title:       wire.Text(cat.Title),
 		Description: cat.Description,
-		Via: each(cat.Via, func(v users.Via) via {
-			return via{
-				Channel:              v.Channel,
-				Fallback:             v.Fallback,
-				FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
-				DelaySeconds:         route.InSeconds(v.Delay),
-				DigestSeconds:        route.InSeconds(v.Digest),
-				OptIn:                v.OptIn,
-				UnlessRead:           v.UnlessRead,
-				Expire:               v.Expire,
-				OfferDigestAt:        v.OfferDigestAt,
-				OfferQuietHours:      v.OfferQuietHours,
-			}
-		}),
+		Via:         each(cat.Via, encodeVia),
+	}
+}
+
+func encodeVia(v users.Via) via {
+	return via{
+		Channel:              v.Channel,
+		Fallback:             v.Fallback,
+		FallbackAfterSeconds: route.InSeconds(v.FallbackAfter),
+		DelaySeconds:         route.InSeconds(v.Delay),
+		DigestSeconds:        route.InSeconds(v.Digest),
+		OptIn:                v.OptIn,
+		UnlessRead:           v.UnlessRead,
+		Expire:               v.Expire,
+		OfferDigestAt:        v.OfferDigestAt,
+		OfferQuietHours:      v.OfferQuietHours,
+	}
+}
+
+func decodeVia(v via) users.Via {
+	return users.Via{
+		Channel:         v.Channel,
+		Fallback:        v.Fallback,
+		FallbackAfter:   v.FallbackAfterSeconds.Duration(),
+		Delay:           v.DelaySeconds.Duration(),
+		Digest:          v.DigestSeconds.Duration(),
+		OptIn:           v.OptIn,
+		UnlessRead:      v.UnlessRead,
+		Expire:          v.Expire,
+		OfferDigestAt:   v.OfferDigestAt,
+		OfferQuietHours: v.OfferQuietHours,
 	}
 }

@@ -94,7 +94,11 @@ func (s server) list(ctx context.Context, c *route.Call, p users.ListParams) (ro
 	}
 
 	page, err := client.List(ctx, p)
-	return route.Reply{Body: page}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: page}, nil
 }
 
 func (s server) explainUser(ctx context.Context, c *route.Call) (route.Reply, error) {
@@ -102,8 +106,13 @@ func (s server) explainUser(ctx context.Context, c *route.Call) (route.Reply, er
 	if err != nil {
 		return route.Reply{}, invalid("limit", "must be between 1 and 50")
 	}
+
 	profile, err := s.of(c).Explain(ctx, userID(c), users.ExplainParams{Limit: limit, Cursor: c.Query.Get("cursor")})
-	return route.Reply{Body: profile}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: profile}, nil
 }
 
 type exportUser struct {
@@ -127,6 +136,12 @@ func (s server) exportUser(ctx context.Context, c *route.Call) (route.Reply, err
 	if err := c.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
+
 	file := &httpserver.Download{To: c.Response, Name: "export.json", MediaType: "application/json"}
-	return route.Reply{Sent: true}, file.End(ctx, s.of(c).Export(ctx, userID(c), file, c.Operation(body.Reason)))
+	exportErr := s.of(c).Export(ctx, userID(c), file, c.Operation(body.Reason))
+	if err := file.End(ctx, exportErr); err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Sent: true}, nil
 }

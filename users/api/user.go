@@ -19,7 +19,10 @@ const (
 	tokenMember = `{"channel": "PUSH", "token": "dQw4w9WgXcQ"}`
 )
 
-var missing, missingOrPurging = []int{http.StatusNotFound}, []int{http.StatusNotFound, http.StatusConflict}
+var (
+	missing          = []int{http.StatusNotFound}
+	missingOrPurging = []int{http.StatusNotFound, http.StatusConflict}
+)
 
 func (s server) userRoutes() []route.Route {
 	return []route.Route{{
@@ -63,7 +66,8 @@ func (s server) userRoutes() []route.Route {
 		Successes: route.OK[devices]("The user's devices"),
 		Problems:  missing,
 	}, {
-		Op:        operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device", "The token is in the body, to keep it out of URLs."),
+		Op: operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device",
+			"The token is in the body, to keep it out of URLs."),
 		Scope:     auth.ScopeUsers,
 		Serve:     s.changeDevice((*users.Client).RemoveDevice),
 		Body:      route.JSON[device](tokenMember),
@@ -129,6 +133,10 @@ func (s server) putUser(ctx context.Context, c *route.Call) (route.Reply, error)
 
 func (s server) getUser(ctx context.Context, c *route.Call) (route.Reply, error) {
 	u, err := s.of(c).Get(ctx, userID(c))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	if u.Addresses == nil {
 		u.Addresses = map[notifyq.Channel]string{}
 	}
@@ -139,7 +147,7 @@ func (s server) getUser(ctx context.Context, c *route.Call) (route.Reply, error)
 		Locale:    wire.Text(u.Locale),
 		TimeZone:  wire.Text(u.TimeZone),
 		Addresses: u.Addresses,
-	}}, err
+	}}, nil
 }
 
 type userBatch struct {
@@ -162,10 +170,13 @@ func (s server) putUsers(ctx context.Context, c *route.Call) (route.Reply, error
 
 	err := s.of(c).Put(ctx, each(batch.Users, user.user)...)
 	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && broken.Field != "Tenant" {
-		err = invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
+		return route.Reply{}, invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
+	}
+	if err != nil {
+		return route.Reply{}, err
 	}
 
-	return route.Reply{Body: storedUsers{Stored: len(batch.Users)}}, err
+	return route.Reply{Body: storedUsers{Stored: len(batch.Users)}}, nil
 }
 
 // device has the fields of users.Device.
@@ -204,10 +215,14 @@ func (s server) changeDevice(change func(*users.Client, context.Context, string,
 
 func (s server) listDevices(ctx context.Context, c *route.Call) (route.Reply, error) {
 	all, err := s.of(c).Devices(ctx, userID(c))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	items := each(all, func(d users.Device) storedDevice {
 		return storedDevice{Channel: d.Channel, Token: d.Token, Subscription: d.Subscription, WebhookURL: d.WebhookURL}
 	})
-	return route.Reply{Body: devices{Items: items}}, err
+	return route.Reply{Body: devices{Items: items}}, nil
 }
 
 type eraseUser struct {
@@ -233,6 +248,10 @@ func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
 	}
 
 	done, err := s.of(c).Erase(ctx, userID(c), c.Operation(body.Reason))
+	if err != nil {
+		return route.Reply{}, err
+	}
+
 	result := erasedUser{
 		Erased: wire.Erased{
 			Erased:    done.Erased,
@@ -245,5 +264,5 @@ func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if unknown && done.Erased+done.InFlight == 0 {
 		result.Warning = "The user is unknown in this tenant, or was already erased."
 	}
-	return route.Reply{Body: result}, err
+	return route.Reply{Body: result}, nil
 }
