@@ -82,11 +82,16 @@ func (a Address) normalize() (Address, error) {
 	}
 
 	email, err := mailaddr.Parse(strings.TrimSpace(a.Email))
-	return Address{Name: name, Email: email}, err
+	if err != nil {
+		return Address{}, err
+	}
+	return Address{Name: name, Email: email}, nil
 }
 
 // parseAddress parses a JSON string or object that holds one address.
-func parseAddress(field string, value []byte, read mailboxReader) (a Address, err error) {
+func parseAddress(field string, value []byte, read mailboxReader) (Address, error) {
+	var a Address
+	var err error
 	switch value[0] {
 	case '"':
 		text, _ := parseString(field, value)
@@ -107,8 +112,9 @@ func parseAddress(field string, value []byte, read mailboxReader) (a Address, er
 	return a, nil
 }
 
-func parseAddressObject(field string, object []byte) (a Address, err error) {
-	err = eachMember(field, object, func(name string, value []byte) (err error) {
+func parseAddressObject(field string, object []byte) (Address, error) {
+	var a Address
+	err := eachMember(field, object, func(name string, value []byte) (err error) {
 		switch {
 		case name == "name":
 			a.Name, err = parseString(field+".name", value)
@@ -154,7 +160,10 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 		}
 	default:
 		a, err := parseAddress(field, value, mailaddr.Mailbox)
-		return []Address{a}, err
+		if err != nil {
+			return nil, err
+		}
+		return []Address{a}, nil
 	}
 
 	if len(list) > limit {

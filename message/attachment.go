@@ -88,7 +88,8 @@ func parseAttachments(array []byte) ([]Attachment, error) {
 }
 
 // isChatAttachment reports whether object is a Slack attachment, which formats a chat message and is not a file.
-func isChatAttachment(object []byte) (chat bool) {
+func isChatAttachment(object []byte) bool {
+	var chat bool
 	for name := range strictjson.Members(object) {
 		switch name {
 		case "blocks", "color", "fallback", "fields", "pretext", "text":
@@ -105,56 +106,76 @@ func isChatAttachment(object []byte) (chat bool) {
 	return chat
 }
 
-func parseAttachment(field string, object []byte) (a Attachment, err error) {
+func parseAttachment(field string, object []byte) (Attachment, error) {
 	if object[0] != '{' {
-		return a, invalid(field, "must be a JSON object")
+		return Attachment{}, invalid(field, "must be a JSON object")
 	}
 
-	var content []byte
-	texts := map[string]string{}
-	err = eachMember(field, object, func(name string, value []byte) (err error) {
-		switch standard := attachmentMembers[name]; {
-		case standard == "":
-			err = invalid(field, "must contain only name, type, content and contentId")
-		case standard == "content":
-			content = value
-		case texts[standard] != "":
-			err = invalid(field+"."+standard, "must not be set together with an alias")
-		default:
-			texts[standard], err = parseString(field+"."+name, value)
-		}
-
-		return err
-	})
+	texts, content, err := readAttachmentMembers(field, object)
 	if err != nil {
-		return a, err
+		return Attachment{}, err
 	}
 
-	a.Name = texts["name"]
-	a.ContentID = strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:")
+	a := Attachment{
+		Name:      texts["name"],
+		ContentID: strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:"),
+	}
+
 	disposition := "attachment"
 	if a.ContentID != "" {
 		disposition = "inline"
 	}
 
 	switch {
-	case a.Name == "" || len(a.Name) > maxFileNameBytes || !mailaddr.IsHeaderSafe(a.Name) || strings.ContainsAny(a.Name, `"/:<>?\|`):
-		return a, invalid(field+".name", `must be 1 to 200 bytes, without control characters or any of "/:<>?\|`)
+	case !isFileName(a.Name):
+		return Attachment{}, invalid(field+".name", `must be 1 to 200 bytes, without control characters or any of "/:<>?\|`)
 	case texts["contentId"] != "" && !contentIDForm.MatchString(a.ContentID):
-		return a, invalid(field+".contentId", "must be 1 to 100 letters, digits, '.', '_', '@' and '-'")
+		return Attachment{}, invalid(field+".contentId", "must be 1 to 100 letters, digits, '.', '_', '@' and '-'")
 	case texts["encoding"] != "" && !strings.EqualFold(texts["encoding"], "base64"):
-		return a, invalid(field+".encoding", "must be base64")
+		return Attachment{}, invalid(field+".encoding", "must be base64")
 	case texts["disposition"] != "" && !strings.EqualFold(texts["disposition"], disposition):
-		return a, invalid(field+".disposition", "must be inline with a contentId, and attachment without one")
+		return Attachment{}, invalid(field+".disposition", "must be inline with a contentId, and attachment without one")
 	}
 
 	a.Type, err = parseMediaType(field+".type", texts["type"])
 	if err != nil {
-		return a, err
+		return Attachment{}, err
 	}
 
 	a.Content, err = parseContent(field+".content", content)
-	return a, err
+	if err != nil {
+		return Attachment{}, err
+	}
+
+	return a, nil
+}
+
+// readAttachmentMembers returns an attachment's strings by their standard names, and its content as JSON.
+func readAttachmentMembers(field string, object []byte) (texts map[string]string, content []byte, err error) {
+	texts = map[string]string{}
+	err = eachMember(field, object, func(name string, value []byte) (err error) {
+		standard := attachmentMembers[name]
+		switch {
+		case standard == "":
+			return invalid(field, "must contain only name, type, content and contentId")
+		case standard == "content":
+			content = value
+			return nil
+		case texts[standard] != "":
+			return invalid(field+"."+standard, "must not be set together with an alias")
+		}
+
+		texts[standard], err = parseString(field+"."+name, value)
+		return err
+	})
+	return texts, content, err
+}
+
+func isFileName(name string) bool {
+	if name == "" || len(name) > maxFileNameBytes {
+		return false
+	}
+	return mailaddr.IsHeaderSafe(name) && !strings.ContainsAny(name, `"/:<>?\|`)
 }
 
 // parseMediaType returns s in a form that is safe in a header.
@@ -166,10 +187,15 @@ func parseMediaType(field, s string) (string, error) {
 		return "", invalid(field, "must be at most 255 bytes")
 	}
 
+	const rule = "must be a media type, such as application/pdf"
 	base, params, err := mime.ParseMediaType(s)
+	if err != nil {
+		return "", invalid(field, rule)
+	}
+
 	switch {
-	case err != nil || !mediaTypeForm.MatchString(base) || !mailaddr.IsHeaderSafe(s):
-		return "", invalid(field, "must be a media type, such as application/pdf")
+	case !mediaTypeForm.MatchString(base) || !mailaddr.IsHeaderSafe(s):
+		return "", invalid(field, rule)
 	case strings.HasPrefix(base, "multipart/"): // base64 would hide its parts
 		return "", invalid(field, "must not be multipart")
 	case mediaTypeForm.MatchString(s):
@@ -222,7 +248,9 @@ func decodeText(text []byte) ([]byte, bool) {
 // decodeBase64 accepts either alphabet. Padding, line breaks and a data URL prefix are optional.
 func decodeBase64(text []byte) ([]byte, bool) {
 	text = bytes.TrimRight(text, "\r\n")
-	text = text[len(dataURLPrefix.Find(text[:min(len(text), maxMediaTypeBytes)])):]
+	head := text[:min(len(text), maxMediaTypeBytes)]
+	text = bytes.TrimPrefix(text, dataURLPrefix.Find(head))
+
 	encoding := base64.StdEncoding
 	if bytes.IndexByte(text, '-') >= 0 || bytes.IndexByte(text, '_') >= 0 {
 		encoding = base64.URLEncoding
@@ -233,7 +261,10 @@ func decodeBase64(text []byte) ([]byte, bool) {
 
 	content := make([]byte, encoding.DecodedLen(len(text)))
 	n, err := encoding.Strict().Decode(content, text)
-	return content[:n], err == nil
+	if err != nil {
+		return nil, false
+	}
+	return content[:n], true
 }
 
 func decodeBytes(array []byte) ([]byte, bool) {

@@ -13,6 +13,8 @@ const (
 	maxSubjectBytes = 1000
 	maxCopies       = 49 // SES, Postmark and Resend accept 50 recipients
 	maxReplyTo      = 10
+
+	maxTemplateIDBytes = 255
 )
 
 // Email is an email for the notification's recipient. It needs a subject and a body, or a template.
@@ -57,12 +59,15 @@ type Template struct {
 // Payload validates e and returns its JSON.
 func (e Email) Payload() (json.RawMessage, error) {
 	texts := map[string]string{"from": e.From.Name, "subject": e.Subject, "text": e.Text, "html": e.HTML}
-	for field, list := range map[string][]Address{"cc": e.Cc, "bcc": e.Bcc, "replyTo": e.ReplyTo} {
+	addNames := func(field string, list []Address) {
 		for i, a := range list {
 			texts[fmt.Sprintf("%s[%d]", field, i)] = a.Name
 		}
 	}
 
+	addNames("cc", e.Cc)
+	addNames("bcc", e.Bcc)
+	addNames("replyTo", e.ReplyTo)
 	for i, a := range e.Attachments {
 		texts[fmt.Sprintf("attachments[%d].name", i)] = a.Name
 	}
@@ -88,21 +93,28 @@ func ParseEmail(payload json.RawMessage) (Email, error) {
 		return Email{}, invalid("subject", "must not have control characters or line separators")
 	case len(e.Cc)+len(e.Bcc) > maxCopies:
 		return Email{}, invalid("bcc", "must have at most 49 addresses together with cc")
-	case e.Template != nil:
-	case strings.TrimSpace(e.Subject) == "":
+	}
+
+	if e.Template != nil {
+		return e, nil
+	}
+
+	if strings.TrimSpace(e.Subject) == "" {
 		return Email{}, invalid("subject", "is required")
-	case e.Text == "" && e.HTML == "":
+	}
+	if e.Text == "" && e.HTML == "" {
 		return Email{}, invalid("text", "or html is required")
 	}
 
 	return e, nil
 }
 
-func (e *Email) parseMember(name string, value []byte) (err error) {
+func (e *Email) parseMember(name string, value []byte) error {
 	if string(value) == `""` {
 		return nil
 	}
 
+	var err error
 	switch name {
 	case "from":
 		e.From, err = parseFrom(value)
@@ -111,18 +123,7 @@ func (e *Email) parseMember(name string, value []byte) (err error) {
 	case "bcc":
 		e.Bcc, err = parseAddresses(name, value, maxCopies)
 	case "replyTo", "reply_to":
-		list, err := parseAddresses(name, value, maxReplyTo)
-		if err != nil {
-			return err
-		}
-		if list == nil {
-			return nil
-		}
-		if e.ReplyTo != nil && !slices.Equal(e.ReplyTo, list) {
-			return invalid("reply_to", "is an alias of replyTo; set only one")
-		}
-
-		e.ReplyTo = list
+		err = e.parseReplyTo(name, value)
 	case "subject":
 		e.Subject, err = parseString(name, value)
 		e.Subject = strings.TrimRight(e.Subject, "\r\n") // as rendered from a template file
@@ -144,16 +145,36 @@ func (e *Email) parseMember(name string, value []byte) (err error) {
 	return err
 }
 
+func (e *Email) parseReplyTo(name string, value []byte) error {
+	list, err := parseAddresses(name, value, maxReplyTo)
+	if err != nil {
+		return err
+	}
+	if list == nil {
+		return nil
+	}
+	if e.ReplyTo != nil && !slices.Equal(e.ReplyTo, list) {
+		return invalid("reply_to", "is an alias of replyTo; set only one")
+	}
+
+	e.ReplyTo = list
+	return nil
+}
+
 func parseFrom(value []byte) (Address, error) {
 	if isNull(value) || string(value) == `""` {
 		return Address{}, nil
 	}
 
 	from, err := parseAddress("from", value, mailaddr.Sender)
-	if err == nil && !mailaddr.IsASCII(from.Email) {
+	if err != nil {
+		return Address{}, err
+	}
+	if !mailaddr.IsASCII(from.Email) {
 		return Address{}, invalid("from", "must be ASCII before the @")
 	}
-	return from, err
+
+	return from, nil
 }
 
 func parseTemplate(object []byte) (*Template, error) {
@@ -178,9 +199,12 @@ func parseTemplate(object []byte) (*Template, error) {
 
 		return err
 	})
-	if err == nil && (t.ID == "" || len(t.ID) > 255 || !mailaddr.IsHeaderSafe(t.ID)) {
-		err = invalid("template.id", "must have 1 to 255 bytes without control characters")
+	if err != nil {
+		return nil, err
 	}
 
-	return t, err
+	if t.ID == "" || len(t.ID) > maxTemplateIDBytes || !mailaddr.IsHeaderSafe(t.ID) {
+		return nil, invalid("template.id", "must have 1 to 255 bytes without control characters")
+	}
+	return t, nil
 }

@@ -36,6 +36,17 @@ var reservedHeaders = map[string]bool{
 	"To":                     true,
 }
 
+func isReservedHeader(key string) bool {
+	return reservedHeaders[key] ||
+		strings.HasPrefix(key, "Content-") ||
+		strings.HasPrefix(key, "Resent-") ||
+		strings.HasPrefix(key, "Arc-")
+}
+
+func isPrintableASCII(text string) bool {
+	return mailaddr.IsASCII(text) && mailaddr.IsHeaderSafe(text)
+}
+
 func parseHeaders(raw []byte) (map[string]string, error) {
 	if raw[0] != '{' && !isEmptyArray(raw) {
 		return nil, invalid("headers", "must be a JSON object of strings")
@@ -48,15 +59,17 @@ func parseHeaders(raw []byte) (map[string]string, error) {
 		}
 
 		text, err := parseString("headers", value)
+		if err != nil {
+			return nil, invalid("headers", "must be a JSON object of strings")
+		}
+
 		key := textproto.CanonicalMIMEHeaderKey(name)
 		switch {
-		case err != nil:
-			return nil, invalid("headers", "must be a JSON object of strings")
 		case !headerName.MatchString(name):
 			return nil, invalid("headers", "must have names of letters, digits and '-', at most 60 bytes")
-		case reservedHeaders[key], strings.HasPrefix(key, "Content-"), strings.HasPrefix(key, "Resent-"), strings.HasPrefix(key, "Arc-"):
+		case isReservedHeader(key):
 			return nil, invalid("headers", "must not include reserved headers, such as From, To or Bcc")
-		case text == "" || len(text) > maxHeaderBytes || !mailaddr.IsHeaderSafe(text) || !mailaddr.IsASCII(text):
+		case text == "" || len(text) > maxHeaderBytes || !isPrintableASCII(text):
 			return nil, invalid("headers", "must have values of printable ASCII, at most 900 bytes")
 		case headers[key] != "":
 			return nil, invalid("headers", "must not repeat a name")

@@ -90,7 +90,7 @@ func encode[W, M any](wire W, parse func(json.RawMessage) (M, error)) (json.RawM
 	encoder := json.NewEncoder(&b)
 	encoder.SetEscapeHTML(false)
 
-	if encoder.Encode(wire) != nil {
+	if err := encoder.Encode(wire); err != nil {
 		return nil, invalid("", "must have valid JSON in every json.RawMessage field")
 	}
 

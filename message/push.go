@@ -1,13 +1,12 @@
 package message
 
 import (
+	"cmp"
 	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/notifyq/notifyq/internal/wire/mailaddr"
 )
 
 const (
@@ -71,55 +70,88 @@ func (p Push) MarshalJSON() ([]byte, error) { return p.Payload() }
 // left for the provider to validate.
 func ParsePush(payload json.RawMessage) (Push, error) {
 	var p Push
-	var text string
-	texts := map[string]*string{"title": &p.Title, "body": &p.Body, "text": &text, "collapseId": &p.CollapseID}
-
-	objects := map[string]*json.RawMessage{
-		"subscription": &p.Subscription,
-		"fcm":          &p.FCM,
-		"apns":         &p.APNs,
-		"webpush":      &p.WebPush,
-	}
-
+	var text string // an alias of body
 	err := parsePayload(payload, func(name string, value []byte) (err error) {
-		switch {
-		case texts[name] != nil:
-			*texts[name], err = parseString(name, value)
-		case objects[name] != nil:
-			*objects[name] = value
-		case name == "ttl":
+		switch name {
+		case "title":
+			p.Title, err = parseString(name, value)
+		case "body":
+			p.Body, err = parseString(name, value)
+		case "text":
+			text, err = parseString(name, value)
+		case "collapseId":
+			p.CollapseID, err = parseString(name, value)
+		case "ttl":
 			p.TTL, err = parseTTL(value)
-		case name == "data" && !isEmptyArray(value) && json.Unmarshal(value, &p.Data) != nil:
-			err = invalid(name, "must be an object of strings")
+		case "data":
+			p.Data, err = parsePushData(value)
+		case "subscription":
+			p.Subscription = value
+		case "fcm":
+			p.FCM = value
+		case "apns":
+			p.APNs = value
+		case "webpush":
+			p.WebPush = value
 		}
-
 		return err
 	})
 	if err != nil {
 		return Push{}, err
 	}
+
 	if text != "" && p.Body != "" {
 		return Push{}, invalid("text", "is an alias of body; set only one")
 	}
+	p.Body = cmp.Or(p.Body, text)
 
-	p.Body += text
-	_, reserved := p.Data["notifyq"]
-	switch id := p.CollapseID; {
-	case p.Title == "" && p.Body == "" && len(p.Data) == 0 && p.FCM == nil && p.APNs == nil && p.WebPush == nil:
-		return Push{}, invalid("body", "is required")
-	case reserved:
-		return Push{}, invalid("data", "must not have the member notifyq")
-	case len(id) > maxCollapseBytes || !mailaddr.IsASCII(id) || !mailaddr.IsHeaderSafe(id) || strings.TrimSpace(id) != id:
-		return Push{}, invalid("collapseId", "must be at most 64 printable ASCII characters")
+	if err := p.check(); err != nil {
+		return Push{}, err
 	}
-
 	return p, nil
 }
 
-func parseTTL(value []byte) (*time.Duration, error) {
-	seconds, err := strconv.ParseFloat(string(value), 64) // some encoders write 60 as 60.0
-	if err != nil || seconds < 0 || seconds > maxTTL.Seconds() || seconds != math.Trunc(seconds) {
-		return nil, invalid("ttl", "must be whole seconds, at most 2419200")
+func (p Push) check() error {
+	hasContent := p.Title != "" || p.Body != "" || len(p.Data) > 0
+	hasVendorFields := p.FCM != nil || p.APNs != nil || p.WebPush != nil
+	if !hasContent && !hasVendorFields {
+		return invalid("body", "is required")
 	}
+
+	if _, reserved := p.Data["notifyq"]; reserved {
+		return invalid("data", "must not have the member notifyq")
+	}
+
+	id := p.CollapseID
+	if len(id) > maxCollapseBytes || !isPrintableASCII(id) || strings.TrimSpace(id) != id {
+		return invalid("collapseId", "must be at most 64 printable ASCII characters")
+	}
+
+	return nil
+}
+
+func parsePushData(value []byte) (map[string]string, error) {
+	if isEmptyArray(value) {
+		return nil, nil
+	}
+
+	var data map[string]string
+	if err := json.Unmarshal(value, &data); err != nil {
+		return nil, invalid("data", "must be an object of strings")
+	}
+	return data, nil
+}
+
+func parseTTL(value []byte) (*time.Duration, error) {
+	const rule = "must be whole seconds, at most 2419200"
+
+	seconds, err := strconv.ParseFloat(string(value), 64) // some encoders write 60 as 60.0
+	if err != nil {
+		return nil, invalid("ttl", rule)
+	}
+	if seconds < 0 || seconds > maxTTL.Seconds() || seconds != math.Trunc(seconds) {
+		return nil, invalid("ttl", rule)
+	}
+
 	return new(time.Duration(seconds) * time.Second), nil
 }

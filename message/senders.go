@@ -42,7 +42,10 @@ func NewSenders(lists map[string][]string) (*Senders, error) {
 		for i, entry := range entries {
 			allowed, err := parseSenderEntry(entry)
 			if err != nil {
-				return nil, &notifyq.InvalidError{Field: fmt.Sprintf("Senders[%q][%d]", tenant, i), Rule: "must be an email address or a domain"}
+				return nil, &notifyq.InvalidError{
+					Field: fmt.Sprintf("Senders[%q][%d]", tenant, i),
+					Rule:  "must be an email address or a domain",
+				}
 			}
 			s.lists[tenant][strings.ToLower(allowed)] = true
 		}
@@ -68,30 +71,45 @@ func (s *Senders) With(tenant string, stored []string) *Senders {
 }
 
 func parseSenderEntry(entry string) (string, error) {
-	entry = strings.TrimPrefix(strings.TrimPrefix(strings.TrimSpace(entry), "*@"), "@")
+	// A domain may also be written as *@shop.example or @shop.example.
+	entry = strings.TrimSpace(entry)
+	entry = strings.TrimPrefix(entry, "*@")
+	entry = strings.TrimPrefix(entry, "@")
 	if !strings.Contains(entry, "@") {
 		return mailaddr.ASCIIDomain(entry)
 	}
+
 	a, err := splitName(entry, mailaddr.Mailbox)
-	return a.Email, err
+	if err != nil {
+		return "", err
+	}
+	return a.Email, nil
 }
 
 // Choose returns the sender for an email of tenant whose payload requests from, which may be zero. warning is set if
 // the configured sender replaces from, and is meant for notifyq.Receipt.Warning.
 func (s *Senders) Choose(tenant string, from, configured Address) (sender Address, warning string, err error) {
-	list := s.list(tenant)
-	domain := mailaddr.Domain(from.Email)
-	switch {
-	case from == Address{}:
+	if from == (Address{}) {
 		return configured, "", nil
-	case list[strings.ToLower(from.Email)], list[strings.ToLower(domain)]:
-		return from, "", nil
-	case list != nil:
+	}
+
+	domain := mailaddr.Domain(from.Email)
+	if list := s.list(tenant); list != nil {
+		if list[strings.ToLower(from.Email)] || list[strings.ToLower(domain)] {
+			return from, "", nil
+		}
 		return Address{}, "", invalid("from", "is not on the allow-list of senders")
-	case tenant == "" && strings.EqualFold(domain, mailaddr.Domain(configured.Email)):
-		return from, "", nil
-	case tenant == "":
+	}
+
+	if tenant == "" {
+		if strings.EqualFold(domain, mailaddr.Domain(configured.Email)) {
+			return from, "", nil
+		}
 		return configured, "from was replaced by the configured sender: an address in another domain must be on an allow-list", nil
+	}
+
+	// A tenant without a list can use only the configured address.
+	switch {
 	case !strings.EqualFold(from.Email, configured.Email):
 		return configured, "from was replaced by the configured sender: the tenant has no allow-list of senders", nil
 	case from.Name == "" || from.Name == configured.Name:
@@ -120,9 +138,11 @@ func (s *Senders) Check(tenant string, payload json.RawMessage) error {
 		}
 
 		from, err := parseFrom(value)
-		if err == nil {
-			_, _, err = s.Choose(tenant, from, Address{})
+		if err != nil {
+			return err
 		}
+
+		_, _, err = s.Choose(tenant, from, Address{})
 		return err
 	}
 

@@ -1,6 +1,7 @@
 package message
 
 import (
+	"cmp"
 	"encoding/json"
 	"strings"
 )
@@ -31,11 +32,12 @@ func ParseSMS(payload json.RawMessage) (SMS, error) {
 		}
 		return err
 	})
-
-	s := SMS{Text: text + body}
-	switch {
-	case err != nil:
+	if err != nil {
 		return SMS{}, err
+	}
+
+	s := SMS{Text: cmp.Or(text, body)}
+	switch {
 	case text != "" && body != "":
 		return SMS{}, invalid("body", "is an alias of text; set only one")
 	case strings.TrimSpace(s.Text) == "":

@@ -59,7 +59,8 @@ var (
 
 // international returns the number with its country code, or "" if that cannot be determined.
 func (c Config) international(recipient string) string {
-	number, _ := address.Clean(string(notifyq.ChannelSMS), strings.Map(toASCII, strings.TrimPrefix(recipient, "tel:")))
+	ascii := strings.Map(toASCII, strings.TrimPrefix(recipient, "tel:"))
+	number, _ := address.Clean(string(notifyq.ChannelSMS), ascii)
 	if e164Form.MatchString(number) && !hasTrunkZero(number) {
 		return number // the vendor may know number ranges that phonenumbers does not
 	}
@@ -73,12 +74,16 @@ func (c Config) international(recipient string) string {
 	}
 
 	// A number in an unknown range is unambiguous if it has a prefix and a possible length.
-	if strings.IndexAny(number, "+0") != 0 || strings.Trim(number, "+()0123456789") != "" {
+	hasPrefix := strings.HasPrefix(number, "+") || strings.HasPrefix(number, "0")
+	if !hasPrefix || !isNumeric(number) {
 		return ""
 	}
 
 	parsed, err := phonenumbers.Parse(number, c.Country)
-	if err != nil || parsed.GetItalianLeadingZero() || phonenumbers.IsPossibleNumberWithReason(parsed) != phonenumbers.IS_POSSIBLE {
+	if err != nil {
+		return ""
+	}
+	if parsed.GetItalianLeadingZero() || phonenumbers.IsPossibleNumberWithReason(parsed) != phonenumbers.IS_POSSIBLE {
 		return ""
 	}
 
@@ -87,9 +92,14 @@ func (c Config) international(recipient string) string {
 
 // hasTrunkZero reports whether a national prefix follows the country code, as in +4402079460123.
 func hasTrunkZero(number string) bool {
-	for end := 2; end <= 4; end++ {
+	for end := 2; end <= 4; end++ { // a country code has one to three digits
+		if number[end] != '0' {
+			continue
+		}
+
 		code, _ := strconv.Atoi(number[1:end])
-		if number[end] == '0' && phonenumbers.GetNddPrefixForRegion(phonenumbers.GetRegionCodeForCountryCode(code), true) == "0" {
+		region := phonenumbers.GetRegionCodeForCountryCode(code)
+		if phonenumbers.GetNddPrefixForRegion(region, true) == "0" {
 			return true
 		}
 	}
@@ -102,7 +112,7 @@ func toASCII(r rune) rune {
 	case '\uff01' <= r && r <= '\uff5e':
 		return r - '\uff01' + '!'
 	case unicode.IsDigit(r) && unicode.Is(unicode.Arabic, r):
-		return '0' + r%16
+		return '0' + r%16 // both sets of digits start at a multiple of 16
 	}
 	return r
 }

@@ -146,7 +146,7 @@ func withoutAlias(name, domain string) (string, string) {
 
 // phone returns the E.164 form, or "" for an invalid number, which may be a short code or a provider's ID.
 func (c Config) phone(number string) string {
-	if strings.Trim(number, "+()0123456789") != "" { // phonenumbers would read letters as digits
+	if !isNumeric(number) { // phonenumbers would read letters as digits
 		return ""
 	}
 
@@ -162,13 +162,25 @@ func (c Config) phone(number string) string {
 // lacksPlus reports whether number is international without its plus, like 49171…. In countries without a trunk
 // prefix, phonenumbers decides by length instead.
 func (c Config) lacksPlus(number string) bool {
-	return phonenumbers.GetNddPrefixForRegion(c.Country, true) != "" &&
-		strings.HasPrefix(number, strconv.Itoa(phonenumbers.GetCountryCodeForRegion(c.Country)))
+	if phonenumbers.GetNddPrefixForRegion(c.Country, true) == "" {
+		return false
+	}
+
+	countryCode := phonenumbers.GetCountryCodeForRegion(c.Country)
+	return strings.HasPrefix(number, strconv.Itoa(countryCode))
+}
+
+// isNumeric reports whether number has only digits, plus signs and parentheses.
+func isNumeric(number string) bool {
+	return strings.Trim(number, "+()0123456789") == ""
 }
 
 func e164(number, country string) string {
 	parsed, err := phonenumbers.Parse(number, country)
-	if err != nil || !phonenumbers.IsValidNumber(parsed) {
+	if err != nil {
+		return ""
+	}
+	if !phonenumbers.IsValidNumber(parsed) {
 		return ""
 	}
 	return phonenumbers.Format(parsed, phonenumbers.E164)

@@ -61,7 +61,11 @@ type Options struct {
 // [notifyq.Client.Suppressions]. Prepare hooks and custom providers receive the link as Delivery.UnsubscribeURL.
 func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
-	return &handler{client.Suppressions(), o, semaphore.NewWeighted(maxConnections)}
+	return &handler{
+		list:        client.Suppressions(),
+		options:     o,
+		connections: semaphore.NewWeighted(maxConnections),
+	}
 }
 
 type handler struct {
@@ -94,20 +98,26 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	case http.MethodGet, http.MethodHead:
 		return h.run(r, h.list.Subscription, confirmPage, unsubscribedPage)
 	case http.MethodPost:
+		return h.post(w, r)
 	default:
 		return errorPage(http.StatusMethodNotAllowed)
 	}
+}
 
+func (h *handler) post(w http.ResponseWriter, r *http.Request) page {
 	body, err := httpserver.ReadSmallBody(w, r)
 	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok && broken.Status == http.StatusRequestEntityTooLarge {
 		return errorPage(http.StatusRequestEntityTooLarge)
-	} else if err != nil {
+	}
+	if err != nil {
 		return errorPage(http.StatusBadRequest)
 	}
 
 	// Mail clients encode the one-click body in several ways, so every other body unsubscribes. Middleware may already
 	// have consumed the form.
-	if form, _ := url.ParseQuery(string(body)); cmp.Or(form.Get("action"), r.PostForm.Get("action")) == "undo" {
+	form, _ := url.ParseQuery(string(body))
+	action := cmp.Or(form.Get("action"), r.PostForm.Get("action"))
+	if action == "undo" {
 		return h.run(r, h.list.Resubscribe, undonePage, keptPage)
 	}
 
@@ -115,38 +125,58 @@ func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 }
 
 // run applies an action to the request's token, and returns the page for the resulting state.
-func (h *handler) run(r *http.Request, action func(context.Context, string) (notifyq.Subscription, error), subscribed, unsubscribed page) page {
+func (h *handler) run(
+	r *http.Request,
+	action func(context.Context, string) (notifyq.Subscription, error),
+	subscribed, unsubscribed page,
+) page {
 	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 
-	if h.connections.Acquire(ctx, 1) != nil {
+	if err := h.connections.Acquire(ctx, 1); err != nil {
 		return errorPage(http.StatusServiceUnavailable)
 	}
 	defer h.connections.Release(1)
 
-	s, err := action(ctx, strings.TrimRight(path.Base(r.URL.Path), ".,;:!)]> ")) // links in plain text pick up punctuation
-	switch {
-	case errors.Is(err, notifyq.ErrNotFound):
+	token := strings.TrimRight(path.Base(r.URL.Path), ".,;:!)]> ") // links in plain text pick up punctuation
+	s, err := action(ctx, token)
+	if errors.Is(err, notifyq.ErrNotFound) {
 		return errorPage(http.StatusNotFound)
-	case err != nil:
+	}
+	if err != nil {
 		if r.Context().Err() == nil {
 			h.options.Logger.ErrorContext(ctx, "unsubscribe.failed", "error", err)
 		}
 		return errorPage(http.StatusServiceUnavailable)
-	case s.Unsubscribed:
+	}
+
+	if s.Unsubscribed {
 		return unsubscribed.about(s)
 	}
 
 	return subscribed.about(s)
 }
 
-func (h *handler) describe(s notifyq.Subscription, words locale.Page) (text string) {
+func (h *handler) describe(s notifyq.Subscription, words locale.Page) string {
 	if h.options.Describe != nil {
-		text = h.options.Describe(s)
+		if text := h.options.Describe(s); text != "" {
+			return text
+		}
 	}
-	keys := map[notifyq.Channel]string{notifyq.ChannelEmail: "name.email", notifyq.ChannelSMS: "name.sms"}
-	category := cmp.Or(words.Text("category."+s.Category), strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(s.Category))
-	return cmp.Or(text, words.Text(cmp.Or(keys[s.Channel], "name.other"), "category", category))
+
+	category := words.Text("category." + s.Category)
+	if category == "" {
+		category = strings.NewReplacer("_", " ", "-", " ", ".", " ").Replace(s.Category)
+	}
+
+	switch s.Channel {
+	case notifyq.ChannelEmail:
+		return words.Text("name.email", "category", category)
+	case notifyq.ChannelSMS:
+		return words.Text("name.sms", "category", category)
+	default:
+		return words.Text("name.other", "category", category)
+	}
 }
 
 // Escape makes text safe to include in a notification that has unsubscribe links. Otherwise, a user who writes
