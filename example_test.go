@@ -41,11 +41,13 @@ func Example() {
 	// A service would use signal.NotifyContext. This example stops after one delivery.
 	running, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
+
 	sms := notifyq.ProviderFunc(func(_ context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 		fmt.Printf("to %s: %s\n", d.Recipient, d.Payload)
 		stop()
 		return notifyq.Receipt{}, nil
 	})
+
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Client:    client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}},
@@ -53,6 +55,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	// Run finishes in-flight deliveries before it returns.
 	if err := worker.Run(running); err != nil {
 		panic(err)
@@ -62,6 +65,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(job.Status)
 	// Output:
 	// to +15550100: {"text":"Welcome!"}
@@ -77,10 +81,12 @@ func ExampleClient_ScheduleTx() {
 	if _, err := pool.Exec(ctx, "create table orders (id int primary key)"); err != nil {
 		panic(err)
 	}
+
 	err := pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "insert into orders (id) values ($1)", 1001); err != nil {
 			return err
 		}
+
 		_, err := client.ScheduleTx(ctx, tx, notifyq.Notification{
 			IdempotencyKey: "order-1001",
 			Recipient:      "+15550100",
@@ -92,12 +98,14 @@ func ExampleClient_ScheduleTx() {
 	if err != nil {
 		panic(err)
 	}
+
 	client.Wake() // deliver now instead of at the next poll
 
 	job, err := client.GetByKey(ctx, "order-1001")
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(job.Status)
 	// Output: PENDING
 }
@@ -110,11 +118,13 @@ func ExampleClient_ScheduleSQLTx() {
 
 	db := stdlib.OpenDBFromPool(pool)
 	defer db.Close()
+
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		panic(err)
 	}
 	defer tx.Rollback()
+
 	_, err = client.ScheduleSQLTx(ctx, tx, notifyq.Notification{
 		IdempotencyKey: "order-1001",
 		Recipient:      "+15550100",
@@ -130,10 +140,12 @@ func ExampleClient_ScheduleSQLTx() {
 	if err := tx.Commit(); err != nil {
 		panic(err)
 	}
+
 	job, err := client.GetByKey(ctx, "order-1001")
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("after commit:", job.Status)
 	// Output:
 	// before commit: not found
@@ -153,6 +165,7 @@ func ExampleClient_Schedule() {
 		Payload:        json.RawMessage(`{"text":"Your code is 482913."}`),
 		Priority:       notifyq.PriorityHigh,
 	}
+
 	for range 2 {
 		scheduled, err := client.Schedule(ctx, n)
 		if err != nil {
@@ -186,10 +199,12 @@ func ExampleClient_ScheduleMany() {
 			Priority:       notifyq.PriorityLow,
 		})
 	}
+
 	results, err := client.ScheduleMany(ctx, batch)
 	if err != nil {
 		panic(err)
 	}
+
 	for i, result := range results {
 		if result.Err != nil {
 			fmt.Println(i, result.Err)
@@ -197,6 +212,7 @@ func ExampleClient_ScheduleMany() {
 		}
 		fmt.Println(i, result.Job.Status)
 	}
+
 	// Output:
 	// 0 PENDING
 	// 1 notifyq: invalid Recipient: must not be empty or blank
@@ -221,14 +237,16 @@ func ExampleClient_Cancel() {
 	}
 
 	job, err := client.Cancel(ctx, reminder.ID, notifyq.Operation{Actor: "billing", Reason: "invoice paid"})
-	switch {
-	case errors.Is(err, notifyq.ErrNotCancellable):
+	if errors.Is(err, notifyq.ErrNotCancellable) {
 		fmt.Println("too late:", job.Status)
-	case err != nil:
-		panic(err)
-	default:
-		fmt.Printf("%s: %s\n", job.Status, job.Reason)
+		return
 	}
+
+	if err != nil {
+		panic(err)
+	}
+
+	fmt.Printf("%s: %s\n", job.Status, job.Reason)
 	// Output: CANCELLED: invoice paid
 }
 
@@ -260,6 +278,7 @@ func ExampleProviderFunc() {
 		if err != nil {
 			panic(err)
 		}
+
 		// RunDue is a test helper that runs a worker, without backoff, until no job is due.
 		err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
 			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}},
@@ -267,12 +286,15 @@ func ExampleProviderFunc() {
 		if err != nil {
 			panic(err)
 		}
+
 		job, err := client.Get(ctx, scheduled.ID)
 		if err != nil {
 			panic(err)
 		}
+
 		fmt.Println(job.Recipient, job.Status, "on attempt", job.AttemptCount)
 	}
+
 	// Output:
 	// +15550100 SENT on attempt 2
 	// +15550199 FAILED on attempt 1
@@ -295,6 +317,7 @@ func ExampleRateLimit() {
 			panic(err)
 		}
 	}
+
 	// In production, pass this configuration to NewWorker.
 	err := notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
 		Providers:  map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
@@ -308,6 +331,7 @@ func ExampleRateLimit() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(stats.Jobs[notifyq.StatusSent], "sent,", stats.Jobs[notifyq.StatusPending], "pending")
 	// Output: 2 sent, 1 pending
 }
@@ -329,6 +353,7 @@ func ExampleClient_RedriveMany() {
 	if err != nil {
 		panic(err)
 	}
+
 	down := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) {
 		return notifyq.Receipt{}, errors.New("gateway error")
 	})
@@ -345,12 +370,15 @@ func ExampleClient_RedriveMany() {
 		if err != nil {
 			panic(err)
 		}
+
 		for _, job := range page.Jobs {
 			fmt.Printf("%s: %s\n", job.IdempotencyKey, job.LastError)
 		}
+
 		if page.Next == "" {
 			break
 		}
+
 		params.Cursor = page.Next
 	}
 
@@ -361,6 +389,7 @@ func ExampleClient_RedriveMany() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(result.Retried, "redriven,", result.Remaining, "remaining")
 	// Output:
 	// order-1001: gateway error
@@ -380,18 +409,22 @@ func ExampleVerifyWebhook() {
 			http.Error(w, "unreadable body", http.StatusBadRequest)
 			return
 		}
+
 		// The first result is the event ID. Store it to detect duplicates.
 		if _, err := notifyq.VerifyWebhook(r.Header, body, secrets, 0); err != nil {
 			http.Error(w, "unauthorized", http.StatusUnauthorized)
 			return
 		}
+
 		var event struct {
 			Status string `json:"status"`
 		}
+
 		if err := json.Unmarshal(body, &event); err != nil {
 			http.Error(w, "invalid JSON", http.StatusBadRequest)
 			return
 		}
+
 		fmt.Println("verified event:", event.Status)
 	}))
 	defer receiver.Close()
@@ -415,6 +448,7 @@ func ExampleVerifyWebhook() {
 	if err != nil {
 		panic(err)
 	}
+
 	// In production, pass this configuration to NewWorker.
 	err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: &notifyqtest.Provider{}}},
@@ -423,5 +457,6 @@ func ExampleVerifyWebhook() {
 	if err != nil {
 		panic(err)
 	}
+
 	// Output: verified event: SENT
 }

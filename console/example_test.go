@@ -28,6 +28,7 @@ func ExampleHandler() {
 			if err != nil {
 				return console.Viewer{}, err
 			}
+
 			tenant, ok := tenants[session.Value]
 			if !ok {
 				return console.Viewer{}, errors.New("not signed in")
@@ -37,11 +38,14 @@ func ExampleHandler() {
 	})))
 
 	for _, session := range []string{"unknown", "anns-session"} {
-		r, w := httptest.NewRequest(http.MethodGet, "/queue/", nil), httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodGet, "/queue/", nil)
 		r.AddCookie(&http.Cookie{Name: "session", Value: session})
+
+		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
 		fmt.Println(w.Code, http.StatusText(w.Code))
 	}
+
 	// Output:
 	// 403 Forbidden
 	// 200 OK

@@ -35,21 +35,27 @@ func Example() {
 		log.Fatal(err)
 	}
 	defer pool.Close()
+
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
 	if err != nil {
 		log.Fatal(err)
 	}
-	mux := http.NewServeMux()
 
 	collector, err := metrics.New(metrics.Config{Client: client, Pool: pool})
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	go collector.Run(ctx)
 
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(collector, collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(
+		collector,
+		collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+	)
+
+	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 
 	server := &http.Server{Addr: "127.0.0.1:8080", Handler: mux, ReadTimeout: 30 * time.Second}
@@ -65,8 +71,10 @@ func ExampleCollector_AddWorker() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	remove := collector.AddWorker(worker.Stats)
 	defer remove()
+
 	if err := worker.Run(ctx); err != nil {
 		log.Print(err)
 	}
@@ -87,6 +95,7 @@ func ExampleCollector_InstrumentProvider() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collector)
 
@@ -99,11 +108,13 @@ func ExampleCollector_InstrumentProvider() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	for _, family := range families {
 		if family.GetName() == "notifyq_provider_call_duration_seconds" {
 			calls := family.GetMetric()[0]
 			fmt.Println(calls.GetLabel()[0].GetValue(), "calls:", calls.GetHistogram().GetSampleCount())
 		}
 	}
+
 	// Output: SMS calls: 1
 }

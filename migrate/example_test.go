@@ -23,6 +23,7 @@ func ExampleUp() {
 		}
 		fmt.Println("migrated:", result.To > result.From)
 	}
+
 	// Output:
 	// migrated: true
 	// migrated: false
@@ -34,10 +35,12 @@ func ExampleSQL() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	grants, err := migrate.Grants("notifyq", "app")
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	script := ddl + grants // save this as one of your migrations
 	fmt.Println("creates the queue:", strings.Contains(script, "notification_queue"))
 	fmt.Println("grants to the role:", strings.Contains(script, `to "app"`))

@@ -26,6 +26,7 @@ func ExampleE164() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(number)
 	// Output: +442079460123
 }

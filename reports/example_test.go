@@ -23,6 +23,7 @@ func ExampleNew() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	http.Handle("/reports/", handler) // Resend posts to /reports/resend
 }
 
@@ -33,6 +34,7 @@ func (printer) RecordReports(_ context.Context, received []notifyq.Report) (noti
 	for _, r := range received {
 		fmt.Println(r.Kind, r.Address, r.Code)
 	}
+
 	return notifyq.RecordedReports{}, nil
 }
 
@@ -43,13 +45,17 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	for _, presented := range []string{"wrong", token} {
 		body := strings.NewReader(`{"kind":"bounced","channel":"EMAIL","address":"gone@example.com","code":"5.1.1"}`)
-		r, w := httptest.NewRequest(http.MethodPost, "/reports/generic", body), httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodPost, "/reports/generic", body)
 		r.Header.Set("Authorization", "Bearer "+presented)
+
+		w := httptest.NewRecorder()
 		handler.ServeHTTP(w, r)
 		fmt.Println(w.Code, http.StatusText(w.Code))
 	}
+
 	// Output:
 	// 401 Unauthorized
 	// bounced gone@example.com 5.1.1

@@ -29,6 +29,7 @@ busy@example.com,soft bounce
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Printf("%d rows: %d added, %d skipped\n", result.Rows, result.Added, result.Skipped)
 	// Output: 3 rows: 2 added, 1 skipped
 }

@@ -17,17 +17,20 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	for _, locale := range []string{"en", "de-CH"} {
 		payload, err := templates.Payload("shipped", locale, map[string]string{"order": "1001"})
 		if err != nil {
 			panic(err)
 		}
+
 		rendered, err := set.Render(notifyq.Notification{Channel: notifyq.ChannelSMS, Payload: payload})
 		if err != nil {
 			panic(err)
 		}
 		fmt.Printf("%s\n", rendered)
 	}
+
 	// Output:
 	// {"text":"Order 1001 has shipped."}
 	// {"text":"Bestellung 1001 ist unterwegs."}

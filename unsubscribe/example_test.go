@@ -32,12 +32,16 @@ func ExampleHandler() {
 	email := &notifyqtest.Provider{}
 	send := func(issue string) {
 		_, err := client.Schedule(ctx, notifyq.Notification{
-			IdempotencyKey: issue, Category: "newsletter", Channel: notifyq.ChannelEmail, Recipient: "ann@example.com",
-			Payload: json.RawMessage(`{"subject":"News","text":"Unsubscribe: {{unsubscribe_url}}"}`),
+			IdempotencyKey: issue,
+			Category:       "newsletter",
+			Channel:        notifyq.ChannelEmail,
+			Recipient:      "ann@example.com",
+			Payload:        json.RawMessage(`{"subject":"News","text":"Unsubscribe: {{unsubscribe_url}}"}`),
 		})
 		if err != nil {
 			panic(err)
 		}
+
 		// In production, pass this configuration to notifyq.NewWorker.
 		err = notifyqtest.RunDue(ctx, pool, notifyq.WorkerConfig{
 			Providers:      map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: email}},
@@ -46,16 +50,20 @@ func ExampleHandler() {
 		if err != nil {
 			panic(err)
 		}
+
 		job, err := client.GetByKey(ctx, issue)
 		if err != nil {
 			panic(err)
 		}
+
 		fmt.Println(issue, job.Status)
 	}
+
 	send("may")
 
 	// Ann's mailbox provider sends this request when she clicks Unsubscribe.
-	click := httptest.NewRequest(http.MethodPost, email.Deliveries()[0].UnsubscribeURL, strings.NewReader("List-Unsubscribe=One-Click"))
+	link := email.Deliveries()[0].UnsubscribeURL
+	click := httptest.NewRequest(http.MethodPost, link, strings.NewReader("List-Unsubscribe=One-Click"))
 	click.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	mux.ServeHTTP(httptest.NewRecorder(), click)
 

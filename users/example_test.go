@@ -28,35 +28,48 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	sms := &notifyqtest.Provider{}
 	app, err := users.Open(ctx, pool, users.Setup{
 		Config: users.Config{Templates: set},
-		Worker: notifyq.WorkerConfig{Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}}},
+		Worker: notifyq.WorkerConfig{
+			Providers: map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelSMS: {Provider: sms}},
+		},
 		Categories: map[string]users.Declaration{
-			"mention": {Via: []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelSMS}}, Policy: &notifyq.Policy{}},
+			"mention": {
+				Via:    []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelSMS}},
+				Policy: &notifyq.Policy{},
+			},
 		},
 	})
 	if err != nil {
 		panic(err)
 	}
+
 	people := app.Users
 
 	err = people.Put(ctx, users.User{ID: "ann", Addresses: map[notifyq.Channel]string{notifyq.ChannelSMS: "+15550100"}})
 	if err != nil {
 		panic(err)
 	}
+
 	result, err := people.Notify(ctx, users.Notice{
-		Key: "comment-981", Category: "mention", To: []string{"ann", "nobody"}, Data: json.RawMessage(`{"author":"Ben"}`),
+		Key:      "comment-981",
+		Category: "mention",
+		To:       []string{"ann", "nobody"},
+		Data:     json.RawMessage(`{"author":"Ben"}`),
 	})
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("unreached:", result.Unreached)
 
 	// In production, call app.Run instead.
 	if err := notifyqtest.RunDue(ctx, pool, app.WorkerConfig()); err != nil {
 		panic(err)
 	}
+
 	for _, d := range sms.Deliveries() {
 		fmt.Printf("to %s: %s\n", d.Recipient, d.Payload)
 	}
@@ -65,6 +78,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Printf("%d unread: %s\n", inbox.Unread, inbox.Items[0].Title)
 	// Output:
 	// unreached: [nobody]

@@ -27,8 +27,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelPush: push}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelPush: push}
 	fmt.Println(len(providers))
 	fmt.Println(apns.Check([]byte(`{"body":"Hi","data":{"aps":"x"}}`)))
 	// Output:

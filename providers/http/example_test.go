@@ -41,6 +41,7 @@ func Example() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("receipt:", receipt.ProviderID)
 	// Output:
 	// key: 01990000-0000-7000-8000-000000000001

@@ -20,8 +20,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelEmail: email}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelEmail: email}
 	fmt.Println(len(providers))
 	// Output: 1
 }

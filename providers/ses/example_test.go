@@ -23,8 +23,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelEmail: email}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelEmail: email}
 	fmt.Println(len(providers))
 	fmt.Println(ses.Check([]byte(`{"subject":"Hi"}`)))
 	// Output:
@@ -40,9 +40,13 @@ func Example_role() {
 		From:   "no-reply@shop.example",
 		Credentials: func(ctx context.Context) (id, secret, session string, err error) {
 			key, err := role.Retrieve(ctx) // the Credentials of the SDK's aws.Config
-			return key.AccessKeyID, key.SecretAccessKey, key.SessionToken, err
+			if err != nil {
+				return "", "", "", err
+			}
+			return key.AccessKeyID, key.SecretAccessKey, key.SessionToken, nil
 		},
 	})
+
 	fmt.Println(email != nil, err)
 	// Output: true <nil>
 }

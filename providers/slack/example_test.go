@@ -17,8 +17,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{"SLACK": chat}
 
+	providers := map[notifyq.Channel]notifyq.Provider{"SLACK": chat}
 	fmt.Println(len(providers))
 	fmt.Println(slack.Check([]byte(`{"text":"Hi","slack":7}`)))
 	// Output:

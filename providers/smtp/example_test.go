@@ -14,13 +14,14 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	cfg.From = "Shop <no-reply@shop.example>"
 	email, err := smtp.New(cfg)
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelEmail: email}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelEmail: email}
 	fmt.Println(providers[notifyq.ChannelEmail])
 	// Output: smtp://mail.example.com:587?tls=starttls
 }

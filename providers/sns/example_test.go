@@ -22,8 +22,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelSMS: sms}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelSMS: sms}
 	fmt.Println(len(providers))
 	fmt.Println(sns.Check([]byte(`{"text":""}`)))
 	// Output:

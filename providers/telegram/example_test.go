@@ -17,8 +17,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{"TELEGRAM": chat}
 
+	providers := map[notifyq.Channel]notifyq.Provider{"TELEGRAM": chat}
 	fmt.Println(len(providers))
 	fmt.Println(telegram.Check([]byte(`{"title":"Hi"}`)))
 	// Output:

@@ -20,6 +20,7 @@ func Example() {
 	// A client with ClientConfig.TraceContext set to tracing.TraceContext stores this value with the job.
 	ctx, checkout := tracers.Tracer("shop").Start(context.Background(), "checkout")
 	defer checkout.End()
+
 	stored := tracing.TraceContext(ctx)
 
 	// A worker later passes it to the wrapped provider.

@@ -24,8 +24,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelSMS: sms}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelSMS: sms}
 	fmt.Println(len(providers))
 	fmt.Println(twilio.Check([]byte(`{"text":""}`)))
 	// Output:

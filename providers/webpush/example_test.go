@@ -20,8 +20,8 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelPush: push}
 
+	providers := map[notifyq.Channel]notifyq.Provider{notifyq.ChannelPush: push}
 	fmt.Println(len(providers))
 	fmt.Println(push.PublicKey()) // the page's applicationServerKey
 	fmt.Println(webpush.Check([]byte(`{"title":"Hi"}`)))

@@ -27,10 +27,15 @@ func Example() {
 	defer publisher.Close()
 
 	ctx := context.Background()
-	pending, err := publisher.Start(ctx, notifyq.Event{ID: uuid.New(), Topic: "order.placed", Body: []byte(`{"order":1001}`)})
+	pending, err := publisher.Start(ctx, notifyq.Event{
+		ID:    uuid.New(),
+		Topic: "order.placed",
+		Body:  []byte(`{"order":1001}`),
+	})
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println("acknowledged:", pending.Wait(ctx) == nil)
 	// Output: acknowledged: true
 }
@@ -41,26 +46,39 @@ func startServer() (url string, stop func()) {
 	if err != nil {
 		panic(err)
 	}
-	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: -1, JetStream: true, StoreDir: dir, NoLog: true, NoSigs: true})
+
+	s, err := server.NewServer(&server.Options{
+		Host:      "127.0.0.1",
+		Port:      -1,
+		JetStream: true,
+		StoreDir:  dir,
+		NoLog:     true,
+		NoSigs:    true,
+	})
 	if err != nil {
 		panic(err)
 	}
+
 	s.Start()
 	if !s.ReadyForConnections(time.Minute) {
 		panic("the NATS server did not start")
 	}
+
 	conn, err := natsgo.Connect(s.ClientURL(), natsgo.Timeout(time.Minute))
 	if err != nil {
 		panic(err)
 	}
 	defer conn.Close()
+
 	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute))
 	if err != nil {
 		panic(err)
 	}
+
 	if _, err := js.CreateStream(context.Background(), jetstream.StreamConfig{Name: "SHOP", Subjects: []string{"shop.>"}}); err != nil {
 		panic(err)
 	}
+
 	return s.ClientURL(), func() {
 		s.Shutdown()
 		s.WaitForShutdown()

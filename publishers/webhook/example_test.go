@@ -18,6 +18,7 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(publisher)
 	// Output: default (https://10.1.2.3)
 }

@@ -25,18 +25,24 @@ func ExampleNew() {
 	if err != nil {
 		panic(err)
 	}
+
 	authenticate := func(r *http.Request) (httpapi.Identity, error) {
 		if r.Header.Get("Authorization") != "Bearer example-token" { // your own token check
 			return httpapi.Identity{}, httpapi.ErrUnauthenticated
 		}
 		return httpapi.Identity{Actor: "backend", Tenant: "acme", Scopes: []httpapi.Scope{httpapi.ScopeUsers}}, nil
 	}
-	handler, err := api.New(api.Config{Config: httpapi.Config{Client: client, Authenticate: authenticate}, Users: people})
+
+	handler, err := api.New(api.Config{
+		Config: httpapi.Config{Client: client, Authenticate: authenticate},
+		Users:  people,
+	})
 	if err != nil {
 		panic(err)
 	}
 
-	r := httptest.NewRequest(http.MethodPut, "/users/u42", strings.NewReader(`{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}`))
+	body := strings.NewReader(`{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}`)
+	r := httptest.NewRequest(http.MethodPut, "/users/u42", body)
 	r.Header.Set("Authorization", "Bearer example-token")
 	r.Header.Set("Content-Type", "application/json")
 	w := httptest.NewRecorder()
@@ -47,6 +53,7 @@ func ExampleNew() {
 	if err != nil {
 		panic(err)
 	}
+
 	fmt.Println(user.Name, user.Addresses)
 	// Output:
 	// 200 OK

@@ -14,6 +14,7 @@ func _() {
 		ResendSecrets: []string{os.Getenv("RESEND_WEBHOOK_SECRET")},
 		Logger:        slog.Default(),
 	})
+
 	mux.Handle("/reports/", bounces) // Resend posts to /reports/resend
 	check(err)
 }

@@ -12,9 +12,10 @@ import (
 // The snippets of docs/guides/campaigns.md.
 
 type versionedBooking struct {
-	ID, Email string
-	Version   int
-	Start     time.Time
+	ID      string
+	Email   string
+	Version int
+	Start   time.Time
 }
 
 func _(tx pgx.Tx, booking versionedBooking) {

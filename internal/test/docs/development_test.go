@@ -25,8 +25,11 @@ var (
 var _ = []route.Route{
 	{
 		Op: huma.Operation{
-			OperationID: "snooze-notification", Method: http.MethodPost, Path: "/notifications/{id}/snooze",
-			Summary: "Snooze a job", Tags: []string{tagNotifications},
+			OperationID: "snooze-notification",
+			Method:      http.MethodPost,
+			Path:        "/notifications/{id}/snooze",
+			Summary:     "Snooze a job",
+			Tags:        []string{tagNotifications},
 		},
 		Scope:     auth.ScopeOperate,
 		Body:      route.JSON[snoozeBody](`{"delaySeconds": 600}`),
@@ -46,10 +49,16 @@ func snooze(ctx context.Context, c *route.Call) (route.Reply, error) {
 	if err != nil {
 		return route.Reply{}, err
 	}
+
 	var b snoozeBody
 	if err := c.Decode(&b); err != nil {
 		return route.Reply{}, err
 	}
+
 	job, err := snoozeJob(ctx, c.Client, id, seconds(b.DelaySeconds), c.Operation(b.Reason)) // your call of the library
-	return route.Reply{Body: api.NewJob(&job)}, err
+	if err != nil {
+		return route.Reply{}, err
+	}
+
+	return route.Reply{Body: api.NewJob(&job)}, nil
 }

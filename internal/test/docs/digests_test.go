@@ -22,8 +22,11 @@ var _ = users.Setup{
 
 func _(people *users.Client) {
 	_, err := people.Notify(ctx, users.Notice{
-		Key: "comment-981", Category: "comment", To: []string{"u42"}, DigestKey: "post-42",
-		Data: []byte(`{"author":"Ben","text":"Looks good"}`),
+		Key:       "comment-981",
+		Category:  "comment",
+		To:        []string{"u42"},
+		DigestKey: "post-42",
+		Data:      []byte(`{"author":"Ben","text":"Looks good"}`),
 	})
 	check(err)
 }
@@ -35,9 +38,13 @@ func _(notification *notifyq.Notification) {
 func _(cfg *notifyq.WorkerConfig, summarize func([]struct{ Author, Text string }) (json.RawMessage, error)) {
 	cfg.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
 		comments, err := notifyq.DecodeItems[struct{ Author, Text string }](d.Items)
-		if err != nil || len(comments) == 0 { // other jobs have no items
+		if err != nil {
 			return err
 		}
+		if len(comments) == 0 { // other jobs have no items
+			return nil
+		}
+
 		d.Payload, err = summarize(comments) // your code
 		return err
 	}

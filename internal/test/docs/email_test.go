@@ -25,6 +25,7 @@ func _(ctx context.Context, client *notifyq.Client, logo, pdf []byte) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "invoice-1042",
 		Channel:        notifyq.ChannelEmail,

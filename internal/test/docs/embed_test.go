@@ -20,7 +20,10 @@ import (
 func _(worker *notifyq.Worker) {
 	collector, err := metrics.New(metrics.Config{Client: client, Pool: pool})
 	go collector.Run(ctx)
-	defer collector.AddWorker(worker.Stats)()
+
+	removeWorker := collector.AddWorker(worker.Stats)
+	defer removeWorker()
+
 	prometheus.MustRegister(collector)
 	mux.Handle("GET /metrics", promhttp.Handler())
 	check(err)
@@ -36,16 +39,23 @@ func _() {
 			if err != nil {
 				return httpapi.Identity{}, err
 			}
-			return httpapi.Identity{Actor: account.Name, Tenant: account.Tenant, Scopes: []httpapi.Scope{httpapi.ScopeSchedule}}, nil
+
+			return httpapi.Identity{
+				Actor:  account.Name,
+				Tenant: account.Tenant,
+				Scopes: []httpapi.Scope{httpapi.ScopeSchedule},
+			}, nil
 		},
 	})
+
 	mux.Handle("/api/", http.StripPrefix("/api", api))
 	go func() { _ = client.Register(ctx) }() // lets the health report compare this process's settings
 	check(err)
 }
 
 func _(t *testing.T, remindTomorrow func(*notifyq.Client, string)) {
-	schema, provider := notifyqtest.NewSchema(t, pool), &notifyqtest.Provider{}
+	schema := notifyqtest.NewSchema(t, pool)
+	provider := &notifyqtest.Provider{}
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{Schema: schema})
 	require.NoError(t, err)
 	remindTomorrow(client, "ann@example.com") // your code

@@ -43,11 +43,16 @@ func (p *queuePublisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pe
 	if err := ctx.Err(); err != nil {
 		return nil, notifyq.NotSent(err)
 	}
+
 	confirmed, err := p.queue.Send(e.ID.String(), e.Topic, e.Body)
 	if errors.Is(err, errNotConnected) {
 		return nil, notifyq.Unavailable(err)
 	}
-	return confirmation(confirmed), err
+	if err != nil {
+		return nil, err
+	}
+
+	return confirmation(confirmed), nil
 }
 
 type confirmation <-chan error

@@ -21,11 +21,16 @@ func _(cfg *notifyq.WorkerConfig, cartIsEmpty func(context.Context, string) (boo
 		if d.Category != "cart-reminder" {
 			return nil
 		}
+
 		empty, err := cartIsEmpty(ctx, d.Recipient) // your code
-		if err == nil && empty {
+		if err != nil {
+			return err
+		}
+
+		if empty {
 			return notifyq.Skip("the cart is empty")
 		}
-		return err
+		return nil
 	}
 }
 
@@ -36,8 +41,10 @@ func _(cfg *notifyq.WorkerConfig, client *notifyq.Client, loadAccounts func(cont
 		if err != nil {
 			return err
 		}
+
 		for _, t := range targets {
-			switch a, found := accounts[t.Tenant][t.User]; {
+			a, found := accounts[t.Tenant][t.User]
+			switch {
 			case !found:
 				t.Unreachable = notifyq.UnreachableErased
 			case a.Muted[t.Category] && !t.Essential:
@@ -45,9 +52,11 @@ func _(cfg *notifyq.WorkerConfig, client *notifyq.Client, loadAccounts func(cont
 			case a.Addresses[t.Channel] == "":
 				t.Unreachable = notifyq.UnreachableNoContact
 			default:
-				t.Recipient, t.TimeZone = a.Addresses[t.Channel], a.TimeZone
+				t.Recipient = a.Addresses[t.Channel]
+				t.TimeZone = a.TimeZone
 			}
 		}
+
 		return nil
 	}
 }

@@ -14,7 +14,10 @@ func _(people *users.Client, tx pgx.Tx) {
 	token, err := people.Token(ctx, "u42", time.Hour)
 	use(token, err)
 
-	via = []users.Via{{Channel: users.Inbox}, {Channel: notifyq.ChannelEmail, Delay: 10 * time.Minute, UnlessRead: true}}
+	via = []users.Via{
+		{Channel: users.Inbox},
+		{Channel: notifyq.ChannelEmail, Delay: 10 * time.Minute, UnlessRead: true},
+	}
 	use(via)
 
 	done, err := people.In(tx).Retract(ctx, users.Retraction{Key: "comment-981"})

@@ -22,6 +22,8 @@ func _(cfg *notifyq.WorkerConfig, email notifyq.Provider) {
 	cfg.Retry = notifyq.RetryPolicy{MaxDelay: 10 * time.Minute, GiveUpAfter: 72 * time.Hour}
 
 	cfg.Providers[notifyq.ChannelEmail] = notifyq.ProviderConfig{
-		Provider: email, RatePerSecond: 14, RateShared: true,
+		Provider:      email,
+		RatePerSecond: 14,
+		RateShared:    true,
 	}
 }

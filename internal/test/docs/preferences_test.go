@@ -9,7 +9,9 @@ import (
 // The snippets of docs/guides/preferences.md.
 func _(people *users.Client, cfg *notifyq.WorkerConfig) {
 	list, err := people.SetPreferences(ctx, "u42", users.Preference{
-		Category: "mention", Channel: notifyq.ChannelEmail, Enabled: false,
+		Category: "mention",
+		Channel:  notifyq.ChannelEmail,
+		Enabled:  false,
 	})
 	use(list, err)
 
@@ -29,9 +31,15 @@ func _(people *users.Client) {
 			{Channel: notifyq.ChannelPush, OfferQuietHours: true},
 		},
 	})
+
 	timing, err := people.SetTiming(ctx, "u42", users.Timing{
-		Frequencies: []users.FrequencyChoice{{Category: "comment", Channel: notifyq.ChannelEmail, Frequency: users.Daily}},
-		QuietHours:  &users.QuietHours{From: "22:00", Until: "07:00"},
+		Frequencies: []users.FrequencyChoice{{
+			Category:  "comment",
+			Channel:   notifyq.ChannelEmail,
+			Frequency: users.Daily,
+		}},
+		QuietHours: &users.QuietHours{From: "22:00", Until: "07:00"},
 	})
+
 	use(timing, err)
 }

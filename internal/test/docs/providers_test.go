@@ -41,8 +41,11 @@ func (p *Twilio) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 		return notifyq.Receipt{}, notifyq.WithScope(notifyq.Misconfigured(err), notifyq.ScopeProvider) // affects every job
 	case isTimeoutAfterWrite(err):
 		return notifyq.Receipt{}, notifyq.Ambiguous(err) // the job's OnAmbiguous policy applies
+	case err != nil:
+		return notifyq.Receipt{}, err // retried with backoff
 	}
-	return notifyq.Receipt{ProviderID: id}, err // any other error: retried with backoff
+
+	return notifyq.Receipt{ProviderID: id}, nil
 }
 
 func contract(t *testing.T) {
@@ -83,12 +86,15 @@ func gateway() {
 func checked() {
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{
 		Payloads: map[notifyq.Channel]func(json.RawMessage) error{
-			notifyq.ChannelEmail: ses.Check, notifyq.ChannelSMS: twilio.Check,
+			notifyq.ChannelEmail: ses.Check,
+			notifyq.ChannelSMS:   twilio.Check,
 		},
 		Recipients: map[notifyq.Channel]func(string) (string, error){
-			notifyq.ChannelEmail: recipients.Email, notifyq.ChannelSMS: recipients.E164(recipients.Config{Country: "GB"}),
+			notifyq.ChannelEmail: recipients.Email,
+			notifyq.ChannelSMS:   recipients.E164(recipients.Config{Country: "GB"}),
 		},
 	})
+
 	use(client, err)
 }
 

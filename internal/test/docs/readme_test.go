@@ -20,6 +20,7 @@ func schedule() {
 		if err := placeOrder(ctx, tx, order); err != nil {
 			return err
 		}
+
 		_, err := client.ScheduleTx(ctx, tx, notifyq.Notification{
 			IdempotencyKey: "order-confirmed-" + order.ID,
 			Recipient:      order.Email,
@@ -52,8 +53,9 @@ var (
 
 	mux      *http.ServeMux
 	signedIn func(r *http.Request) (struct {
-		Name, Tenant string
-		OnCall       bool
+		Name   string
+		Tenant string
+		OnCall bool
 	}, error)
 
 	placeOrder func(ctx context.Context, db, order any) error

@@ -18,17 +18,22 @@ func _(people *users.Client, tx *sql.Tx, subject, html, link string, watchers []
 	if err != nil {
 		return err
 	}
+
 	item, _ := json.Marshal(map[string]string{"title": subject, "url": link})
 	_, err = people.InSQL(tx).Notify(ctx, users.Notice{
-		Key: "comment-981", Category: "comment", To: watchers,
-		Extra: map[notifyq.Channel]json.RawMessage{notifyq.ChannelEmail: mail, users.Inbox: item},
+		Key:      "comment-981",
+		Category: "comment",
+		To:       watchers,
+		Extra:    map[notifyq.Channel]json.RawMessage{notifyq.ChannelEmail: mail, users.Inbox: item},
 	})
 	return err
 }
 
 func _(people *users.Client, tx *sql.Tx, id, name, address string) (err error) {
 	err = people.InSQL(tx).Put(ctx, users.User{
-		ID: id, Name: name, Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: address},
+		ID:        id,
+		Name:      name,
+		Addresses: map[notifyq.Channel]string{notifyq.ChannelEmail: address},
 	})
 	return err
 }
@@ -43,7 +48,8 @@ func _(createdAt time.Time, switchAt map[string]time.Time, sendTheOldWay func() 
 func _(people *users.Client, tx *sql.Tx, notice users.Notice, mentioned []string) error {
 	for _, id := range mentioned {
 		notice.To = []string{id}
-		if _, err := people.InSQL(tx).Notify(ctx, notice); err != nil && !errors.Is(err, notifyq.ErrKeyReused) {
+		_, err := people.InSQL(tx).Notify(ctx, notice)
+		if err != nil && !errors.Is(err, notifyq.ErrKeyReused) {
 			return err
 		}
 	}

@@ -12,8 +12,9 @@ import (
 // The snippets of docs/guides/schedule.md.
 
 func _(order struct {
-	ID, Email string
-	PlacedAt  time.Time
+	ID       string
+	Email    string
+	PlacedAt time.Time
 },
 ) {
 	_, err := client.Schedule(ctx, notifyq.Notification{

@@ -34,7 +34,12 @@ func _(tx pgx.Tx, watchers []string, data json.RawMessage, token string) {
 		},
 	}
 
-	result, err := people.In(tx).Notify(ctx, users.Notice{Key: "comment-981", Category: "comment", To: watchers, Data: data})
+	result, err := people.In(tx).Notify(ctx, users.Notice{
+		Key:      "comment-981",
+		Category: "comment",
+		To:       watchers,
+		Data:     data,
+	})
 	use(result, err)
 
 	err = people.AddDevice(ctx, "u42", users.Device{Channel: "PUSH.ios", Token: token})
@@ -59,7 +64,12 @@ func _(set *templates.Set, providers map[notifyq.Channel]notifyq.ProviderConfig,
 	app.Mount(mux) // the inbox, the preference page and unsubscribe links
 	go app.Run(ctx)
 
-	_, err = app.Users.In(tx).Notify(ctx, users.Notice{Key: "comment-981", Category: "mention", To: watchers, Data: data})
+	_, err = app.Users.In(tx).Notify(ctx, users.Notice{
+		Key:      "comment-981",
+		Category: "mention",
+		To:       watchers,
+		Data:     data,
+	})
 	check(err)
 }
 

@@ -29,13 +29,16 @@ func run(ctx context.Context) error {
 		return err
 	}
 	defer pool.Close()
+
 	if _, err := migrate.Up(ctx, pool, migrate.Options{}); err != nil {
 		return err
 	}
+
 	client, err := notifyq.NewClient(pool, notifyq.ClientConfig{})
 	if err != nil {
 		return err
 	}
+
 	worker, err := notifyq.NewWorker(pool, notifyq.WorkerConfig{
 		Client: client,
 		Providers: map[notifyq.Channel]notifyq.ProviderConfig{
@@ -45,6 +48,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	_, err = client.Schedule(ctx, notifyq.Notification{
 		IdempotencyKey: "welcome-ann",
 		Recipient:      "ann@example.com",
@@ -54,6 +58,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	return worker.Run(ctx) // until Ctrl-C
 }
 
