@@ -352,8 +352,7 @@ func (s *Store) deleteUnused(ctx context.Context, tx Querier, hashes []string, e
 		return 0, err
 	}
 
-	_, err = tx.Exec(ctx, bitmapsSQL, "off")
-	if err != nil {
+	if _, err := tx.Exec(ctx, bitmapsSQL, "off"); err != nil {
 		return 0, err
 	}
 	return int(tag.RowsAffected()), nil

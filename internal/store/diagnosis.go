@@ -138,23 +138,9 @@ func (s *Store) Situation(
 			return row.Scan(sit.Job.targets()...)
 		})
 
-		each(b, sql, args, func(row pgx.CollectableRow) error {
-			return row.Scan(
-				&sit.Now,
-				timeScanner{&sit.LockedAt},
-				timeScanner{&sit.PausedAt},
-				&sit.PausedWith,
-				&sit.PausedBy.Actor,
-				&sit.PausedBy.Reason,
-				timeScanner{&sit.SlotAt},
-				&sit.Ahead,
-				&sit.Unanswered,
-				&sit.Resumable,
-				&sit.Subqueue,
-			)
-		})
-
+		each(b, sql, args, sit.scanState)
 		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) { sit.setExpiry(e) })
+
 		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&sit.LastUnknown, &sit.Proven, &sit.InDoubt)
 		})
@@ -163,20 +149,7 @@ func (s *Store) Situation(
 			return row.Scan(&sit.What, &sit.LastActionAt, &sit.LastActionBy.Actor, &sit.LastActionBy.Reason)
 		})
 
-		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
-			sit.Event = &JobEvent{}
-			return row.Scan(
-				(*[16]byte)(&sit.Event.ID),
-				timeScanner{&sit.Event.PublishedAt},
-				timeScanner{&sit.Event.ParkedAt},
-				timeScanner{&sit.Event.NextAttemptAt},
-				&sit.Event.Failures,
-				&sit.Event.Reason,
-				&sit.Event.Endpoint,
-				&sit.Event.LastError,
-				&sit.Event.DeferredFor,
-			)
-		})
+		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, sit.scanEvent)
 
 		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
 			w, err := scanWorker(row)
@@ -189,6 +162,39 @@ func (s *Store) Situation(
 		})
 	})
 	return sit, ok, err
+}
+
+// scanState reads a row of situationTemplate.
+func (sit *Situation) scanState(row pgx.CollectableRow) error {
+	return row.Scan(
+		&sit.Now,
+		timeScanner{&sit.LockedAt},
+		timeScanner{&sit.PausedAt},
+		&sit.PausedWith,
+		&sit.PausedBy.Actor,
+		&sit.PausedBy.Reason,
+		timeScanner{&sit.SlotAt},
+		&sit.Ahead,
+		&sit.Unanswered,
+		&sit.Resumable,
+		&sit.Subqueue,
+	)
+}
+
+// scanEvent reads a row of jobEventSQL.
+func (sit *Situation) scanEvent(row pgx.CollectableRow) error {
+	sit.Event = &JobEvent{}
+	return row.Scan(
+		(*[16]byte)(&sit.Event.ID),
+		timeScanner{&sit.Event.PublishedAt},
+		timeScanner{&sit.Event.ParkedAt},
+		timeScanner{&sit.Event.NextAttemptAt},
+		&sit.Event.Failures,
+		&sit.Event.Reason,
+		&sit.Event.Endpoint,
+		&sit.Event.LastError,
+		&sit.Event.DeferredFor,
+	)
 }
 
 func (sit *Situation) setExpiry(e Expiry) {

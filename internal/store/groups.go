@@ -196,7 +196,6 @@ var sweepingGroupsSQL = register(`select tenant, name from @groups where sweep_a
 func (s *Store) Sweeps(ctx context.Context, pool *pgxpool.Pool) (groups []GroupKey, purges []string, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sweepingGroupsSQL)).Query(collectInto(&groups, pgx.RowToStructByPos[GroupKey]))
-
 		b.Queue(s.sql(runningPurgesSQL)).Query(collectInto(&purges, pgx.RowTo[string]))
 	})
 	return groups, purges, err

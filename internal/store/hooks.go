@@ -199,7 +199,8 @@ func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []
 		column(partitions, func(f *Backlog) pgtype.Int2 { return int2(f.Priority) }),
 		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Tenant) }),
 		column(partitions, func(f *Backlog) pgtype.Text { return text(f.Subqueue) }),
-		micros(longestHookWait), hookWaitSample,
+		micros(longestHookWait),
+		hookWaitSample,
 	}
 
 	var waits []HookWait

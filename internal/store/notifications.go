@@ -493,7 +493,8 @@ func (s *Store) ReadBack(ctx context.Context, q Querier, jobs []NewJob) ([]Exist
 
 	pool, own := q.(*pgxpool.Pool)
 	if !own {
-		return existing, queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
+		err := queryWithForcedPlan(ctx, q, s.sql(readBackSQL), readBackArgs(jobs), read)
+		return existing, err
 	}
 
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {

@@ -111,9 +111,9 @@ func (s *Store) changed(ctx context.Context, q Querier, st statement, args ...an
 	if err := s.Detect(ctx, q); err != nil {
 		return false, err
 	}
+
 	var n int
-	err := q.QueryRow(ctx, s.sql(st), args...).Scan(&n)
-	if err != nil {
+	if err := q.QueryRow(ctx, s.sql(st), args...).Scan(&n); err != nil {
 		return false, err
 	}
 	return n > 0, nil

@@ -93,12 +93,8 @@ select o.status is not distinct from {sent}, coalesce(o.first_attempt_at, q.firs
 // RenderState returns the zero value if the job does not exist.
 func (s *Store) RenderState(ctx context.Context, q Querier, id uuid.UUID) (RenderState, error) {
 	r := RenderState{Exists: true}
-	err := q.QueryRow(ctx, s.sql(renderStateSQL), pgUUID(id)).Scan(
-		&r.Sent,
-		timeScanner{&r.FirstAttemptAt},
-		&r.Unread,
-		&r.Rendering,
-	)
+	row := q.QueryRow(ctx, s.sql(renderStateSQL), pgUUID(id))
+	err := row.Scan(&r.Sent, timeScanner{&r.FirstAttemptAt}, &r.Unread, &r.Rendering)
 	if errors.Is(err, pgx.ErrNoRows) {
 		return RenderState{}, nil
 	}

@@ -410,7 +410,8 @@ select c.channel, greatest(c.reported, c.complained, (
           from @report_counts c where c.hour >= ` + thisHourSQL + ` - 24 group by c.channel limit 1000) c
  where c.reported + c.complained > 0`)
 
-// queueReportRates adds the rates to channels, which are sorted by name.
+// queueReportRates adds the rates to channels, which must be sorted bytewise by name.
+// channelStatesSQL does that, because its union inherits the "C" collation of the channel columns.
 func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
 	each(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
 		var name string

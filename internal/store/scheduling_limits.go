@@ -76,9 +76,10 @@ func (s *Store) SchedulingLimits(
 	}
 
 	if pool, own := q.(*pgxpool.Pool); own { // it may write a cached count
-		return found, poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
+		err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(s.sql(schedulingLimitsSQL), tenants, wanted).Query(read)
 		})
+		return found, err
 	}
 
 	err := query(ctx, q, s.sql(schedulingLimitsSQL), []any{tenants, wanted}, read)

@@ -93,10 +93,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 
 func (q *sqlQuerier) Exec(ctx context.Context, text string, args ...any) (pgconn.CommandTag, error) {
 	_, err := q.execute(ctx, text, args)
-	if err != nil {
-		return pgconn.CommandTag{}, err
-	}
-	return pgconn.CommandTag{}, nil
+	return pgconn.CommandTag{}, err
 }
 
 func (q *sqlQuerier) Query(ctx context.Context, text string, args ...any) (pgx.Rows, error) {

@@ -243,9 +243,11 @@ func (s *Store) GroupCancellations(ctx context.Context, pool *pgxpool.Pool, g Gr
 func (s *Store) countCancellations(
 	ctx context.Context, pool *pgxpool.Pool, st statement, limit int64, args ...any,
 ) (Cancellations, error) {
+	args = append([]any{UnneededReasons, limit}, args...)
+
 	var c Cancellations
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(st), append([]any{UnneededReasons, limit}, args...)...).QueryRow(scanInto(&c.Total, &c.Digested, &c.Unneeded))
+		b.Queue(s.sql(st), args...).QueryRow(scanInto(&c.Total, &c.Digested, &c.Unneeded))
 	})
 	if err != nil {
 		return c, err

@@ -296,10 +296,6 @@ const (
 	unexpiredSQL          = `coalesce(s.expires_at, 'infinity') > statement_timestamp()`
 )
 
-func collectSuppressions(into *[]Suppression) func(rows pgx.Rows) error {
-	return collectInto(into, scanSuppression)
-}
-
 func scanSuppression(row pgx.CollectableRow) (Suppression, error) {
 	var e Suppression
 	var job pgtype.UUID
@@ -356,7 +352,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(secretSQL)).Query(secret.collect)
-		b.Queue(s.sql(suppressionsOfSQL), hashes).Query(collectSuppressions(&found))
+		b.Queue(s.sql(suppressionsOfSQL), hashes).Query(collectInto(&found, scanSuppression))
 	})
 	if err != nil {
 		return nil, err
@@ -390,7 +386,7 @@ func (s *Store) ReadSuppressions(ctx context.Context, q Querier, addresses []str
 
 	var found []Suppression
 	hashes := secret.hashes(addresses)
-	if err := Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectSuppressions(&found)); err != nil {
+	if err := Query(ctx, q, s.sql(suppressionsOfSQL), []any{hashes}, collectInto(&found, scanSuppression)); err != nil {
 		return nil, err
 	}
 
@@ -504,7 +500,7 @@ func (s *Store) ListSuppressions(
 	sql := s.expand(listSuppressionsSQL, "@suppressions s", source)
 	var page []Suppression
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, args...).Query(collectSuppressions(&page))
+		b.Queue(sql, args...).Query(collectInto(&page, scanSuppression))
 	})
 	if err != nil {
 		return nil, err

@@ -432,9 +432,10 @@ func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 
 // ReadTenantState fills in state without taking locks.
 func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *TenantState) error {
-	if err := poolRead(ctx, pool, func(b *pgx.Batch) {
+	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		s.queueTenantState(b, state)
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 

@@ -125,15 +125,8 @@ returning created_at`)
 
 // InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
 func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
-	return q.QueryRow(ctx, s.sql(insertTenantEndpointSQL),
-		e.ID,
-		e.Tenant,
-		e.Name,
-		e.URL,
-		e.Target,
-		e.Topics,
-		e.Secret,
-	).Scan(&e.CreatedAt)
+	row := q.QueryRow(ctx, s.sql(insertTenantEndpointSQL), e.ID, e.Tenant, e.Name, e.URL, e.Target, e.Topics, e.Secret)
+	return row.Scan(&e.CreatedAt)
 }
 
 var saveTenantEndpointSQL = register(`

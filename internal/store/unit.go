@@ -150,9 +150,12 @@ func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Uni
 // deferOpening queues the statements that begin the unit, check the session and take the lock.
 func (u *Unit) deferOpening(begin string, lock *Lock) {
 	u.Defer(begin, nil, func(rows pgx.Rows) error {
-		err := skipRows(rows)
-		u.open = err == nil
-		return err
+		if err := skipRows(rows); err != nil {
+			return err
+		}
+
+		u.open = true
+		return nil
 	})
 
 	var server, client string
