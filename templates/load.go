@@ -532,7 +532,8 @@ func checkCalls(own, all, shared trees) error {
 	var err error
 	called := map[string]bool{"markup": true, "limits": declaration(own["limits"]) != ""}
 	for _, defined := range []trees{all, shared} {
-		for name, tree := range defined {
+		for _, name := range slices.Sorted(maps.Keys(defined)) {
+			tree := defined[name]
 			inLayout := tree == shared[name]
 			wrapsContent := false
 			walk(tree.Root, func(node parse.Node) {
@@ -557,12 +558,12 @@ func checkCalls(own, all, shared trees) error {
 		}
 	}
 
-	for name, tree := range own {
+	for _, name := range slices.Sorted(maps.Keys(own)) {
 		if called[name] || slices.Contains(partNames, name) {
 			continue
 		}
 
-		at := location(tree, tree.Root)
+		at := location(own[name], own[name].Root)
 		if name == "limits" {
 			err = fmt.Errorf(`%s: "limits" must be sms, push, inbox, slack, telegram or none`, at)
 		} else {

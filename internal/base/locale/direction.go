@@ -41,21 +41,20 @@ func Direction(tag string) string {
 // text is in its right-to-left script. HTML's dir="auto" would go by the first word, which is often a brand or a name.
 func Guess(text, likely string) (dir, tag string) {
 	lead := 0 // of the right-to-left words over the others
-	own := scriptOf(likely)
+	ownScript := rightToLeft[scriptOf(likely)]
 	for word := range strings.FieldsSeq(text) {
 		i := strings.IndexFunc(word, unicode.IsLetter)
 		if i < 0 || strings.ContainsAny(word, "/@") { // links and addresses are Latin in every language
 			continue
 		}
 
-		script := rightToLeftScript(word)
-		if script == "" {
+		if !hasRightToLeftScript(word) {
 			lead--
 			continue
 		}
 
 		lead++
-		if script == own {
+		if ownScript != nil && hasScript(word, ownScript) {
 			tag = likely
 		}
 	}
@@ -70,14 +69,17 @@ func Guess(text, likely string) (dir, tag string) {
 	return Direction(likely), tag
 }
 
-// rightToLeftScript returns the code of a right-to-left script that occurs in word, or "".
-func rightToLeftScript(word string) string {
-	for code, letters := range rightToLeft {
-		if strings.ContainsFunc(word, func(r rune) bool { return unicode.Is(letters, r) }) {
-			return code
+func hasRightToLeftScript(word string) bool {
+	for _, script := range rightToLeft {
+		if hasScript(word, script) {
+			return true
 		}
 	}
-	return ""
+	return false
+}
+
+func hasScript(word string, script *unicode.RangeTable) bool {
+	return strings.ContainsFunc(word, func(r rune) bool { return unicode.Is(script, r) })
 }
 
 // MayBeRightToLeft is a fast test for text that has a right-to-left letter.
