@@ -57,11 +57,13 @@ func (j *job) takeNotes(p []byte) []byte {
 	var rest []byte
 	for i, piece := range bytes.Split(p, []byte(noteMark)) {
 		betweenMarks := i%2 == 1
-		if n, ok := parseNote(piece); ok && betweenMarks {
-			j.add(n)
-		} else {
-			rest = append(rest, piece...)
+		if betweenMarks {
+			if n, ok := parseNote(piece); ok {
+				j.add(n)
+				continue
+			}
 		}
+		rest = append(rest, piece...)
 	}
 	return rest
 }

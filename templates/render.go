@@ -277,14 +277,7 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 		}
 
 		j.file = f
-		switch {
-		case part == "html":
-			j.page = nil
-		case f.wrapsText: // it has its own header and footer
-			j.page = f.bare["html"]
-		default:
-			j.page = parts["html"]
-		}
+		j.page = f.pageFor(part, parts)
 
 		out := &output{
 			draft:   &d,
@@ -322,6 +315,18 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 		d.members = d.with(members{"telegram": []byte(`{"parse_mode":"HTML"}`)})
 	}
 	return d, nil
+}
+
+// pageFor returns the HTML that TextFromHTML reads in a part, or nil.
+func (f *file) pageFor(part string, parts map[string]executor) executor {
+	switch {
+	case part == "html":
+		return nil
+	case f.wrapsText: // the text has its own header and footer
+		return f.bare["html"]
+	default:
+		return parts["html"]
+	}
 }
 
 func (j *job) setPart(d *draft, f *file, part, s string) error {

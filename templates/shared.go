@@ -77,7 +77,12 @@ func (m *ownMemory) Reserve(bytes int) bool {
 func (m *ownMemory) Release(bytes int) { m.used -= bytes }
 
 // parse is parsePayload for a payload that may have no template. memory is nil outside a worker.
-func (s *sharedPayloads) parse(memory content.Memory, tenant string, payload []byte, sensitive bool) (m templated, isTemplate bool, err error) {
+func (s *sharedPayloads) parse(
+	memory content.Memory,
+	tenant string,
+	payload []byte,
+	sensitive bool,
+) (m templated, isTemplate bool, err error) {
 	if !content.MayBeTemplate(payload) {
 		return templated{}, false, nil
 	}

@@ -83,18 +83,8 @@ func IsLink(s string) bool {
 // only ellipsis if nothing else fits. It never splits a link, a user-perceived character or an element of the markup, and closes the
 // tags and spans that stay open. s and ellipsis must be written in that markup. A larger n never gives a shorter result.
 func Cut(s string, n int, m Markup, ellipsis string) string {
-	const lookahead = 300 // runes in which a link becomes recognizable
-	head := s
-	runes := 0
-	for i := range s {
-		runes++
-		if runes-lookahead > max(n, 0) {
-			head = s[:i]
-			break
-		}
-	}
-
-	if runes <= max(n, 0) {
+	head, fits := headOf(s, max(n, 0))
+	if fits {
 		return s
 	}
 
@@ -138,6 +128,20 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 	}
 
 	return kept + keptClosers + ellipsis
+}
+
+// headOf returns the prefix of s that decides where to cut it, and whether s has at most n runes.
+func headOf(s string, n int) (head string, fits bool) {
+	const lookahead = 300 // runes in which a link becomes recognizable
+
+	runes := 0
+	for i := range s {
+		runes++
+		if runes-lookahead > n {
+			return s[:i], false
+		}
+	}
+	return s, runes <= n
 }
 
 // Excerpt is Cut, except that it omits links at the start of s if they leave no room for a word. The ellipsis replaces them.
