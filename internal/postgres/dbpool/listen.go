@@ -23,7 +23,7 @@ const listenerPingInterval = 3 * time.Second
 // listener stops, or after one second if a pool hook blocks it.
 func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *listen.Listener, wait func()) {
 	cfg.Connect = connectLike(own)
-	cfg.Needed = without(own)
+	cfg.Needed = starvationCheck(own)
 	cfg.Random = rand.Float64
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, listenerPingInterval)
 	l = listen.New(cfg)
@@ -59,9 +59,9 @@ func Notifier(
 	}
 }
 
-// without returns a function that reports whether the pool is empty and has failed to connect since the previous call.
+// starvationCheck returns a function that reports whether the pool is empty and has failed to connect since the previous call.
 // A connection that was opened and then lost shows that the server has capacity.
-func without(pool *pgxpool.Pool) func() bool {
+func starvationCheck(pool *pgxpool.Pool) func() bool {
 	var lastDials, lastAcquires int64
 	return func() bool {
 		stat := pool.Stat()

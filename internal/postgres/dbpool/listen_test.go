@@ -31,7 +31,7 @@ func TestListenerKeepsItsConnectionWhileOthersAreAvailable(t *testing.T) {
 	pool, err := pgxpool.NewWithConfig(t.Context(), cfg)
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
-	needed := without(pool)
+	needed := starvationCheck(pool)
 	for range 3 {
 		conn, err := pool.Acquire(t.Context())
 		require.NoError(t, err)

@@ -37,7 +37,7 @@ func adopt(c *pgx.ConnConfig) error {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
-		if err := judge(name); err != nil {
+		if err := checkName(name); err != nil {
 			return err
 		}
 	}

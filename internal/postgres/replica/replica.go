@@ -59,7 +59,7 @@ type Reads struct {
 
 	mu          sync.Mutex
 	bound       bound
-	lookedAt    time.Time
+	checkedAt   time.Time
 	checking    chan struct{} // closed when the running check ends
 	unavailable bool          // reads go to the primary until a check of the standby succeeds
 	served      int           // reads served by the standby
@@ -193,7 +193,7 @@ func (r *Reads) markUnavailable(reason string) {
 // checkIfDue starts a check if one is due. The first read after an idle period waits briefly for it.
 func (r *Reads) checkIfDue(ctx context.Context) {
 	r.mu.Lock()
-	since := time.Since(r.lookedAt)
+	since := time.Since(r.checkedAt)
 	if r.checking == nil && since >= interval {
 		r.checking = make(chan struct{})
 		go r.run(context.WithoutCancel(ctx), r.checking)
@@ -232,10 +232,10 @@ func (r *Reads) run(ctx context.Context, done chan struct{}) {
 	defer r.mu.Unlock()
 
 	r.checking = nil
-	r.lookedAt = time.Now()
+	r.checkedAt = time.Now()
 
 	if err != nil {
-		onlyBusy := !unfit(err) && r.served != served
+		onlyBusy := !isUnusable(err) && r.served != served
 		if !onlyBusy {
 			r.markUnavailable(reasonOf(err))
 		}
@@ -340,10 +340,10 @@ func (r *Reads) updateBound(update func(b *bound)) {
 	update(&r.bound)
 }
 
-func unfit(err error) bool { return errors.Is(err, errNoStandby) || errors.Is(err, errBehind) }
+func isUnusable(err error) bool { return errors.Is(err, errNoStandby) || errors.Is(err, errBehind) }
 
 func reasonOf(err error) string {
-	if unfit(err) {
+	if isUnusable(err) {
 		return err.Error()
 	}
 	return store.Describe(err)

@@ -161,7 +161,7 @@ func TestSlowStandbyGetsMoreTimeWithoutThePrimary(t *testing.T) {
 	primary.Reset()
 	for _, unavailable := range []bool{false, true} {
 		r := New(primary, standby, slog.New(slog.DiscardHandler))
-		r.unavailable, r.lookedAt = unavailable, time.Now().Add(time.Hour) // no check is due
+		r.unavailable, r.checkedAt = unavailable, time.Now().Add(time.Hour) // no check is due
 		err := r.Do(t.Context(), 20*time.Millisecond, func(ctx context.Context, s Server) (bool, error) {
 			_, err := s.Pool.Exec(ctx, `select pg_sleep(0.1)`)
 			return true, err

@@ -199,7 +199,7 @@ func (r *Ring) load(ctx context.Context, maxAge time.Duration) (*Known, error) {
 	return r.cached(maxAge)
 }
 
-// cached is like at, but starts no refresh. The caller must hold the lock.
+// cached is like load, but starts no refresh. The caller must hold the lock.
 func (r *Ring) cached(maxAge time.Duration) (*Known, error) {
 	switch {
 	case r.age() < maxAge:

@@ -69,7 +69,7 @@ type component struct {
 func (c *Checker) health(w http.ResponseWriter, r *http.Request) {
 	none := map[string]component{}
 
-	database, _ := c.look.at(r.Context())
+	database, _ := c.primary.get(r.Context())
 	if !database.up {
 		down := map[string]component{"database": {Status: "down"}}
 		w.Header().Set("Retry-After", "1")

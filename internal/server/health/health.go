@@ -26,8 +26,8 @@ import (
 const (
 	// Timeout is how long a probe waits for the database.
 	Timeout = 1500 * time.Millisecond
-	// keptFor is how long a result is cached.
-	keptFor = time.Second
+	// resultTTL is how long a result is cached.
+	resultTTL = time.Second
 )
 
 // Names of the checks of /readyz.
@@ -66,8 +66,8 @@ type Config struct {
 type Checker struct {
 	cfg      Config
 	draining atomic.Bool
-	look     look
-	replica  *look // nil without a replica
+	primary  cachedCheck
+	replica  *cachedCheck // nil without a replica
 
 	mu      sync.Mutex
 	failing string // failing checks as last logged
@@ -84,10 +84,10 @@ func New(cfg Config) *Checker {
 	}
 
 	database := &server{Server: cfg.Database, schema: cfg.Schema}
-	c := &Checker{cfg: cfg, look: newLook(database.ask)}
+	c := &Checker{cfg: cfg, primary: newCachedCheck(database.check)}
 	if cfg.Replica.Pool != nil {
 		replica := &server{Server: cfg.Replica, schema: cfg.Schema, isReplica: true}
-		c.replica = new(newLook(replica.ask))
+		c.replica = new(newCachedCheck(replica.check))
 	}
 	return c
 }
@@ -121,19 +121,19 @@ func (c *Checker) state(ctx context.Context) state {
 
 	var s state
 	fail := s.fail
-	if replica.fit { // stay in the load balancer, because reads still work
+	if replica.ready { // stay in the load balancer, because reads still work
 		fail = s.impair
 	}
 
 	switch {
 	case !database.up:
 		fail(CheckDatabase, database.reason)
-	case !database.fit:
+	case !database.ready:
 		fail(CheckSchema, database.reason)
 		s.schemaErr = database.schemaErr
 	}
 
-	if c.replica != nil && !replica.fit {
+	if c.replica != nil && !replica.ready {
 		s.impair(CheckReplica, "replica: "+replica.reason)
 	}
 	if c.cfg.Beating != nil && !c.cfg.Beating() {
@@ -150,13 +150,13 @@ func (c *Checker) state(ctx context.Context) state {
 }
 
 // servers checks both servers concurrently, so that their timeouts do not add up.
-func (c *Checker) servers(ctx context.Context) (database, replica found, completed bool) {
+func (c *Checker) servers(ctx context.Context) (database, replica checkResult, completed bool) {
 	var wg sync.WaitGroup
 	if c.replica != nil {
-		wg.Go(func() { replica, _ = c.replica.at(ctx) })
+		wg.Go(func() { replica, _ = c.replica.get(ctx) })
 	}
 
-	database, completed = c.look.at(ctx)
+	database, completed = c.primary.get(ctx)
 	wg.Wait()
 	return database, replica, completed
 }

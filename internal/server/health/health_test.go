@@ -33,9 +33,9 @@ func get(h http.Handler, path string) (int, string) {
 
 // forget expires the cached result, so that the next probe queries the database.
 func (c *Checker) forget() {
-	c.look.mu.Lock()
-	defer c.look.mu.Unlock()
-	c.look.askedAt = time.Time{}
+	c.primary.mu.Lock()
+	defer c.primary.mu.Unlock()
+	c.primary.checkedAt = time.Time{}
 }
 
 const (
@@ -88,9 +88,9 @@ func TestConnectionsToAStandbyAreClosed(t *testing.T) {
 	down := &fake{err: errors.New("canary")}
 	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: down}}).state(t.Context()).failing)
 	require.Zero(t, down.resets.Load(), "a pool drops broken ones by itself")
-	guarded := &fake{guarded: true}
-	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: guarded}}).state(t.Context()).failing)
-	require.Zero(t, guarded.resets.Load(), "they can be read on")
+	readOnly := &fake{readOnly: true}
+	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: readOnly}}).state(t.Context()).failing)
+	require.Zero(t, readOnly.resets.Load(), "they can be read on")
 }
 
 func TestNotReadyUntilSchemaExists(t *testing.T) {
@@ -179,13 +179,13 @@ func TestResponsesAreNotCacheable(t *testing.T) {
 
 // fake is a database that hangs until released, fails, or is a standby. It has no schema.
 type fake struct {
-	looks   atomic.Int32
-	resets  atomic.Int32
-	arrived chan struct{}
-	release chan struct{}
-	standby bool
-	guarded bool
-	err     error
+	looks    atomic.Int32
+	resets   atomic.Int32
+	arrived  chan struct{}
+	release  chan struct{}
+	standby  bool
+	readOnly bool
+	err      error
 }
 
 func (f *fake) QueryRow(ctx context.Context, sql string, _ ...any) pgx.Row {
@@ -194,12 +194,12 @@ func (f *fake) QueryRow(ctx context.Context, sql string, _ ...any) pgx.Row {
 	}
 	f.looks.Add(1)
 	if f.release == nil {
-		return row{f.standby, f.guarded, f.err}
+		return row{f.standby, f.readOnly, f.err}
 	}
 	f.arrived <- struct{}{}
 	select {
 	case <-f.release:
-		return row{f.standby, f.guarded, f.err}
+		return row{f.standby, f.readOnly, f.err}
 	case <-ctx.Done():
 		return row{err: ctx.Err()}
 	}
@@ -208,14 +208,14 @@ func (f *fake) QueryRow(ctx context.Context, sql string, _ ...any) pgx.Row {
 func (f *fake) Reset() { f.resets.Add(1) }
 
 type row struct {
-	standby bool
-	guarded bool
-	err     error
+	standby  bool
+	readOnly bool
+	err      error
 }
 
 func (r row) Scan(into ...any) error {
 	if r.err == nil {
-		*into[0].(*bool), *into[1].(*bool) = r.standby, r.guarded
+		*into[0].(*bool), *into[1].(*bool) = r.standby, r.readOnly
 	}
 	return r.err
 }

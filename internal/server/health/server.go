@@ -15,9 +15,9 @@ import (
 const (
 	// unavailableAfter is the response time after which a server counts as unavailable. It matches the request timeout.
 	unavailableAfter = 5 * time.Second
-	// schemaKeptFor is how long a successful schema check is cached while the server responds. On a busy server, it
+	// schemaTTL is how long a successful schema check is cached while the server responds. On a busy server, it
 	// costs many times more than the other checks.
-	schemaKeptFor = 30 * time.Second
+	schemaTTL = 30 * time.Second
 )
 
 // Database is implemented by Pool.
@@ -39,10 +39,10 @@ func (p Pool) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	})
 }
 
-type rowFunc func(into ...any) error
+type rowFunc func(dest ...any) error
 
 // Scan implements pgx.Row.
-func (q rowFunc) Scan(dest ...any) error { return q(dest...) }
+func (f rowFunc) Scan(dest ...any) error { return f(dest...) }
 
 // Server holds the pools for one database server.
 type Server struct {
@@ -53,10 +53,10 @@ type Server struct {
 	Own Database
 }
 
-// found is the result of checking a server.
-type found struct {
+// checkResult is the result of checking a server.
+type checkResult struct {
 	up        bool
-	fit       bool
+	ready     bool
 	reason    string // safe to expose: an error class, a SQLSTATE, or a server or schema problem
 	schemaErr *schema.Error
 }
@@ -67,19 +67,19 @@ type server struct {
 	schema    string
 	isReplica bool // it needs no writes
 
-	guarded  bool
-	fitUntil time.Time
+	readOnly         bool
+	schemaValidUntil time.Time
 }
 
 // stateSQL starts every check, because standbys and read-only databases appear healthy until a write. The session's
 // setting reflects a value set for the role, the database or the server.
 const stateSQL = `select pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('default_transaction_read_only')::bool`
 
-func (s *server) ask() found {
-	db, standby, guarded, err := s.state()
+func (s *server) check() checkResult {
+	db, standby, readOnly, err := s.state()
 	if err != nil {
-		s.fitUntil = time.Time{}
-		return found{reason: store.Describe(err)}
+		s.schemaValidUntil = time.Time{}
+		return checkResult{reason: store.Describe(err)}
 	}
 
 	if s.isReplica {
@@ -90,14 +90,14 @@ func (s *server) ask() found {
 	case standby:
 		// Reconnect in case the URL now leads to a primary. An unready process gets no requests that would detect it.
 		s.resetPools(s.Own, s.Pool)
-		return found{reason: "the server is a standby and cannot accept writes"}
-	case guarded:
-		s.guarded = true
+		return checkResult{reason: "the server is a standby and cannot accept writes"}
+	case readOnly:
+		s.readOnly = true
 		s.resetPools(s.Own) // a role or database setting persists until the session ends
-		return found{reason: "the database is read-only: default_transaction_read_only is on"}
-	case s.guarded:
+		return checkResult{reason: "the database is read-only: default_transaction_read_only is on"}
+	case s.readOnly:
 		// The database is writable again, but the pool's sessions may still be read-only.
-		s.guarded = false
+		s.readOnly = false
 		s.resetPools(s.Pool)
 	}
 
@@ -106,36 +106,36 @@ func (s *server) ask() found {
 
 // state queries the dedicated connection, and retries once in case the server closed it while idle. It then tries the
 // request pool, which may still work if the server is full or the dedicated connection's host is gone.
-func (s *server) state() (db Database, standby, guarded bool, err error) {
-	ask := func(db Database) error {
+func (s *server) state() (db Database, standby, readOnly bool, err error) {
+	query := func(db Database) error {
 		ctx, cancel := context.WithTimeout(context.Background(), unavailableAfter)
 		defer cancel()
-		return db.QueryRow(ctx, stateSQL).Scan(&standby, &guarded)
+		return db.QueryRow(ctx, stateSQL).Scan(&standby, &readOnly)
 	}
 
 	if s.Own == nil {
-		err = ask(s.Pool)
-		return s.Pool, standby, guarded, err
+		err = query(s.Pool)
+		return s.Pool, standby, readOnly, err
 	}
 
-	err = ask(s.Own)
+	err = query(s.Own)
 	if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-		err = ask(s.Own)
+		err = query(s.Own)
 	}
 
 	if err != nil {
-		if poolErr := ask(s.Pool); poolErr != nil {
+		if poolErr := query(s.Pool); poolErr != nil {
 			return nil, false, false, err
 		}
-		return s.Pool, standby, guarded, nil
+		return s.Pool, standby, readOnly, nil
 	}
 
-	return s.Own, standby, guarded, nil
+	return s.Own, standby, readOnly, nil
 }
 
-func (s *server) checkSchema(db Database) found {
-	if time.Now().Before(s.fitUntil) {
-		return found{up: true, fit: true}
+func (s *server) checkSchema(db Database) checkResult {
+	if time.Now().Before(s.schemaValidUntil) {
+		return checkResult{up: true, ready: true}
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), unavailableAfter)
@@ -145,14 +145,14 @@ func (s *server) checkSchema(db Database) found {
 	if schemaErr, ok := errors.AsType[*schema.Error](err); ok {
 		redacted := *schemaErr
 		redacted.Role = "in the database URL" // probes are unauthenticated
-		return found{up: true, reason: redacted.Error(), schemaErr: schemaErr}
+		return checkResult{up: true, reason: redacted.Error(), schemaErr: schemaErr}
 	}
 	if err != nil { // the server failed after the first query
-		return found{reason: store.Describe(err)}
+		return checkResult{reason: store.Describe(err)}
 	}
 
-	s.fitUntil = time.Now().Add(schemaKeptFor)
-	return found{up: true, fit: true}
+	s.schemaValidUntil = time.Now().Add(schemaTTL)
+	return checkResult{up: true, ready: true}
 }
 
 func (s *server) resetPools(all ...Database) {

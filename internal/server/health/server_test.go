@@ -56,13 +56,13 @@ func TestTerminatedConnectionIsReopened(t *testing.T) {
 	require.NoError(t, err)
 	defer admin.Release()
 	hold(t, db.Pool)
-	require.Equal(t, found{up: true, fit: true}, c.look.ask())
+	require.Equal(t, checkResult{up: true, ready: true}, c.primary.check())
 	var pid int
 	require.NoError(t, server.Own.QueryRow(t.Context(), `select pg_backend_pid()`).Scan(&pid))
 	var ended bool
 	require.NoError(t, admin.QueryRow(t.Context(), `select pg_terminate_backend($1, 10000)`, pid).Scan(&ended))
 	require.True(t, ended)
-	require.Equal(t, found{up: true, fit: true}, c.look.ask())
+	require.Equal(t, checkResult{up: true, ready: true}, c.primary.check())
 }
 
 // Operators make a database read-only to freeze it, and hosts do when its disk is full. Reads still work.
@@ -94,27 +94,27 @@ func TestReadOnlyDatabaseIsNotReadyUntilWritable(t *testing.T) {
 	alter(`alter database postgres reset default_transaction_read_only`) // leaves a read-only session in the pool
 	c.forget()
 	require.Empty(t, c.state(t.Context()).failing)
-	var guarded bool
-	require.NoError(t, db.Pool.QueryRow(t.Context(), `select current_setting('default_transaction_read_only')::bool`).Scan(&guarded))
-	require.False(t, guarded)
+	var readOnly bool
+	require.NoError(t, db.Pool.QueryRow(t.Context(), `select current_setting('default_transaction_read_only')::bool`).Scan(&readOnly))
+	require.False(t, readOnly)
 }
 
 // The previous result is served while a busy server responds.
 func TestResultIsKeptUntilTheNextArrives(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		results := make(chan found, 1)
-		l := newLook(func() found { return <-results })
-		results <- found{up: true, fit: true}
-		known, completed := l.at(t.Context())
+		results := make(chan checkResult, 1)
+		l := newCachedCheck(func() checkResult { return <-results })
+		results <- checkResult{up: true, ready: true}
+		known, completed := l.get(t.Context())
 		require.True(t, completed && known.up)
-		l.askedAt = time.Time{}
-		known, completed = l.at(t.Context())
+		l.checkedAt = time.Time{}
+		known, completed = l.get(t.Context())
 		require.True(t, completed && known.up)
 		pending := l.pending
-		results <- found{reason: "away"}
+		results <- checkResult{reason: "away"}
 		<-pending
-		known, completed = l.at(t.Context())
+		known, completed = l.get(t.Context())
 		require.True(t, completed && !known.up)
 	})
 }

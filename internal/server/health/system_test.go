@@ -60,7 +60,7 @@ func TestSystemReadyWithPrimaryOrReplica(t *testing.T) {
 	probe := func(want int) string {
 		t.Helper()
 		c.forget()
-		c.replica.askedAt = time.Time{}
+		c.replica.checkedAt = time.Time{}
 		code, body := get(c, "/readyz")
 		require.Equal(t, want, code, body)
 		return body

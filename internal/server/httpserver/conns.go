@@ -94,9 +94,9 @@ func (c *conn) extendDeadline() (last bool, err error) {
 	return last, c.Conn.SetWriteDeadline(until)
 }
 
-// crowd limits the number of connections. At the limit, it closes the connection that has waited longest for a complete
+// connLimiter limits the number of connections. At the limit, it closes the connection that has waited longest for a complete
 // request header.
-type crowd struct {
+type connLimiter struct {
 	maxConns int
 	logger   *slog.Logger // nil is silent
 
@@ -106,19 +106,19 @@ type crowd struct {
 	loggedAt time.Time                  // when an eviction was last logged
 }
 
-func newCrowd(maxConns int, logger *slog.Logger) *crowd {
-	return &crowd{maxConns: maxConns, logger: logger, all: make(map[net.Conn]*list.Element)}
+func newConnLimiter(maxConns int, logger *slog.Logger) *connLimiter {
+	return &connLimiter{maxConns: maxConns, logger: logger, all: make(map[net.Conn]*list.Element)}
 }
 
 // nearlyFull reports whether more than three quarters of the limit is in use.
-func (c *crowd) nearlyFull() bool {
+func (c *connLimiter) nearlyFull() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return 4*len(c.all) > 3*c.maxConns
 }
 
-// changed is for http.Server.ConnState.
-func (c *crowd) changed(conn net.Conn, state http.ConnState) {
+// setState is for http.Server.ConnState.
+func (c *connLimiter) setState(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -144,21 +144,21 @@ func (c *crowd) changed(conn net.Conn, state http.ConnState) {
 
 type trackedConnKey struct{}
 
-// trackedConn links a connection to the crowd that tracks it.
+// trackedConn links a connection to the limiter that tracks it.
 type trackedConn struct {
-	limiter *crowd
+	limiter *connLimiter
 	conn    net.Conn
 }
 
-// with is for http.Server.ConnContext.
-func (c *crowd) with(ctx context.Context, conn net.Conn) context.Context {
+// connContext is for http.Server.ConnContext.
+func (c *connLimiter) connContext(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, trackedConnKey{}, trackedConn{limiter: c, conn: conn})
 }
 
 // markIdle marks a request's connection as evictable after the response is sent.
 func markIdle(ctx context.Context) {
 	if p, ok := ctx.Value(trackedConnKey{}).(trackedConn); ok {
-		p.limiter.changed(p.conn, http.StateIdle)
+		p.limiter.setState(p.conn, http.StateIdle)
 	}
 }
 
@@ -173,7 +173,7 @@ func withKeepAliveLimit(next http.Handler) http.Handler {
 	})
 }
 
-func (c *crowd) makeRoom() {
+func (c *connLimiter) makeRoom() {
 	for len(c.all) > c.maxConns && c.waiting.Len() > 0 {
 		longest := c.waiting.Remove(c.waiting.Front()).(net.Conn)
 		delete(c.all, longest)

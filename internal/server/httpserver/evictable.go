@@ -13,7 +13,7 @@ func Evictable(ctx context.Context) (done func()) {
 	markIdle(ctx)
 	return func() {
 		if p, ok := ctx.Value(trackedConnKey{}).(trackedConn); ok {
-			p.limiter.changed(p.conn, http.StateActive)
+			p.limiter.setState(p.conn, http.StateActive)
 		}
 	}
 }
@@ -50,6 +50,6 @@ func (b watchedBody) Read(p []byte) (int, error) {
 func Uncounted(w http.ResponseWriter, r *http.Request) {
 	if p, ok := r.Context().Value(trackedConnKey{}).(trackedConn); ok {
 		w.Header().Set("Connection", "close")
-		p.limiter.changed(p.conn, http.StateHijacked)
+		p.limiter.setState(p.conn, http.StateHijacked)
 	}
 }

@@ -11,14 +11,14 @@ import (
 func TestConnectionIsEvictableOnlyWhileItsBodyIsRead(t *testing.T) {
 	t.Parallel()
 	for _, finished := range []bool{false, true} {
-		c := newCrowd(1, nil)
+		c := newConnLimiter(1, nil)
 		first, second := net.Pipe()
-		c.changed(first, http.StateNew)
-		c.changed(first, http.StateActive)
-		if done := Evictable(c.with(t.Context(), first)); finished {
+		c.setState(first, http.StateNew)
+		c.setState(first, http.StateActive)
+		if done := Evictable(c.connContext(t.Context(), first)); finished {
 			done()
 		}
-		c.changed(second, http.StateNew)
+		c.setState(second, http.StateNew)
 		_, kept := c.all[first]
 		require.Equal(t, finished, kept)
 	}

@@ -139,7 +139,7 @@ func Run(ctx context.Context, h http.Handler, cfg Config) error {
 }
 
 func (c Config) server(h http.Handler, baseCtx context.Context) *http.Server {
-	conns := newCrowd(cmp.Or(c.MaxConnections, DefaultMaxConnections), c.Logger)
+	conns := newConnLimiter(cmp.Or(c.MaxConnections, DefaultMaxConnections), c.Logger)
 	return &http.Server{
 		Handler:                      h,
 		ReadHeaderTimeout:            cmp.Or(c.ReadHeaderTimeout, DefaultReadHeaderTimeout),
@@ -148,8 +148,8 @@ func (c Config) server(h http.Handler, baseCtx context.Context) *http.Server {
 		IdleTimeout:                  cmp.Or(c.IdleTimeout, DefaultIdleTimeout),
 		MaxHeaderBytes:               cmp.Or(c.MaxHeaderBytes, DefaultMaxHeaderBytes),
 		BaseContext:                  func(net.Listener) context.Context { return baseCtx },
-		ConnState:                    conns.changed,
-		ConnContext:                  conns.with,
+		ConnState:                    conns.setState,
+		ConnContext:                  conns.connContext,
 		DisableGeneralOptionsHandler: true, // OPTIONS * gets a 404 like any unknown route
 		ErrorLog:                     serverLog(c.Logger),
 	}

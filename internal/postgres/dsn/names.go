@@ -25,9 +25,9 @@ var foreign = map[string]string{
 	"preparethreshold": "is specific to JDBC: use default_query_exec_mode=cache_describe",
 }
 
-// judge rejects parameters that no server supports. It never echoes a malformed name, which could be part of a password
+// checkName rejects parameters that no server supports. It never echoes a malformed name, which could be part of a password
 // that contains an unescaped question mark.
-func judge(given string) error {
+func checkName(given string) error {
 	name := strings.ToLower(given) // as the server does
 	isCustom := strings.Contains(name, ".")
 	isBuiltIn := slices.Contains(serverSettings, name) || name == "client_encoding"
