@@ -157,7 +157,8 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 
 	var broken []httpserver.FieldError
 	for _, p := range known {
-		switch given := query[p.Name]; {
+		given := query[p.Name]
+		switch {
 		case len(given) > 1:
 			broken = append(broken, httpserver.FieldError{Field: p.Name, Rule: "must not be repeated"})
 		case len(given) == 1 && given[0] == "":

@@ -134,6 +134,7 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) ([]hookWait, 
 		}
 	}
 
+	// Both queries can return some rows together with an error.
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, names, r.Tenant)
 	waits, served := findMissingHooks(partitions, workers)
 	if err != nil {

@@ -553,44 +553,59 @@ const rescheduleAdvice = "Channel names are case-sensitive. " +
 	"Cancel the jobs by ID, in the console or in Go, and schedule them on the right channel with new keys."
 
 // misspelling matches only names that resemble a known one. Any other name could be personal data.
-var misspelling = regexp.MustCompile(`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHint) + `[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHintEnd))
+var misspelling = regexp.MustCompile(
+	`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHint) +
+		`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHintEnd),
+)
 
 // warningProblems reports the recent jobs that were sent despite a probable mistake.
-func (s *snapshot) warningProblems() (all []Problem) {
-	add := func(code ProblemCode, channel string, w store.Warned, start, text, do string) {
-		if w.Jobs == 0 {
-			return
-		}
-
-		_, details, _ := strings.Cut(w.Warning, start)
-		details, _, _ = strings.Cut(details, ";")
-		text += " " + count(w.Jobs, "recent "+channel+" job")
-		if names := misspelling.FindAllString(details, maxWarnings); names != nil {
-			text += ", such as " + strings.Join(names, " and ")
-		}
-
-		all = append(all, Problem{
-			Code:    code,
-			Level:   LevelWarning,
-			Channel: channel,
-			Count:   w.Jobs,
-			JobID:   w.Job,
-			Text:    text + ".",
-			Advice:  Advice{Do: do},
-		})
-	}
-
+func (s *snapshot) warningProblems() []Problem {
+	var problems []Problem
 	for i := range s.results {
 		r := &s.results[i]
-		add(ProblemPayloadIgnored, r.Channel, r.Ignored, store.WarningIgnored,
-			"The provider ignored misspelled payload members of",
-			"Correct the members that the jobs' warnings name. If such a member is your own, start its name with an underscore.")
-		add(ProblemCategoryMismatch, r.Channel, r.WrongCategory, store.WarningCategory,
-			"The policy did not apply in full, because the category has the wrong case in",
-			"Spell the category as in its policy. "+
-				"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links.")
+
+		if r.Ignored.Jobs > 0 {
+			jobs := describeWarnedJobs(r.Channel, r.Ignored, store.WarningIgnored)
+			problems = append(problems, Problem{
+				Code:    ProblemPayloadIgnored,
+				Level:   LevelWarning,
+				Channel: r.Channel,
+				Count:   r.Ignored.Jobs,
+				JobID:   r.Ignored.Job,
+				Text:    "The provider ignored misspelled payload members of " + jobs + ".",
+				Advice: Advice{Do: "Correct the members that the jobs' warnings name. " +
+					"If such a member is your own, start its name with an underscore."},
+			})
+		}
+
+		if r.WrongCategory.Jobs > 0 {
+			jobs := describeWarnedJobs(r.Channel, r.WrongCategory, store.WarningCategory)
+			problems = append(problems, Problem{
+				Code:    ProblemCategoryMismatch,
+				Level:   LevelWarning,
+				Channel: r.Channel,
+				Count:   r.WrongCategory.Jobs,
+				JobID:   r.WrongCategory.Job,
+				Text:    "The policy did not apply in full, because the category has the wrong case in " + jobs + ".",
+				Advice: Advice{Do: "Spell the category as in its policy. " +
+					"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links."},
+			})
+		}
 	}
-	return all
+
+	return problems
+}
+
+// describeWarnedJobs counts the jobs, and quotes the misspellings that follow prefix in their warning.
+func describeWarnedJobs(channel string, w store.Warned, prefix string) string {
+	_, details, _ := strings.Cut(w.Warning, prefix)
+	details, _, _ = strings.Cut(details, ";")
+
+	text := count(w.Jobs, "recent "+channel+" job")
+	if names := misspelling.FindAllString(details, maxWarnings); names != nil {
+		text += ", such as " + strings.Join(names, " and ")
+	}
+	return text
 }
 
 // How long ChannelCache trusts that a channel is served, or is not.

@@ -21,15 +21,16 @@ func authenticate(keys *auth.Door, r *http.Request) (httpapi.Identity, error) {
 	}
 
 	key, err := keys.Find(r.Context(), auth.Presented(r))
-	switch {
-	case errors.Is(err, auth.ErrNoKeys):
+	if errors.Is(err, auth.ErrNoKeys) {
 		if err := auth.RequireLoopback(r); err != nil {
 			return httpapi.Identity{}, err
 		}
 		return httpapi.Identity{Actor: auth.Anonymous, AllTenants: true, Scopes: scopes}, nil
-	case errors.Is(err, auth.ErrUnknownKey):
+	}
+	if errors.Is(err, auth.ErrUnknownKey) {
 		return httpapi.Identity{}, err
-	case err != nil:
+	}
+	if err != nil {
 		return httpapi.Identity{}, fmt.Errorf("%w: %w", auth.ErrKeysUnavailable, err)
 	}
 

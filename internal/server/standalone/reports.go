@@ -122,7 +122,8 @@ func reportsRoute(op huma.Operation) route.Route {
 		Successes: route.OK[recordedReportsBody]("The reports are stored"),
 		Problems: []int{
 			http.StatusBadRequest, http.StatusUnauthorized, http.StatusNotFound, http.StatusRequestTimeout,
-			http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusTooManyRequests, http.StatusServiceUnavailable,
+			http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType,
+			http.StatusTooManyRequests, http.StatusServiceUnavailable,
 		},
 	}
 }
