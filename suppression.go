@@ -180,18 +180,28 @@ func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *st
 
 	stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
 	if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
-		optOuts, lookupErr := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
-		for _, optOut := range optOuts {
-			if optOut.SameScope(&e) {
-				return listedSuppression(secret, &optOut), lookupErr
-			}
-		}
+		stored, err = ss.findUserOptOut(ctx, q, &e)
 	}
 	if err != nil {
 		return Suppression{}, err
 	}
 
 	return listedSuppression(secret, &stored), nil
+}
+
+// findUserOptOut returns the opt-out of a user that has the same address and scope as e, or pgx.ErrNoRows.
+func (ss Suppressions) findUserOptOut(ctx context.Context, q store.Querier, e *store.Suppression) (store.Suppression, error) {
+	optOuts, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
+	if err != nil {
+		return store.Suppression{}, err
+	}
+
+	for _, optOut := range optOuts {
+		if optOut.SameScope(e) {
+			return optOut, nil
+		}
+	}
+	return store.Suppression{}, pgx.ErrNoRows
 }
 
 // warnOfEntry reports the probable mistakes in s, whose stored form is e.
