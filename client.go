@@ -47,12 +47,12 @@ type ClientConfig struct {
 	// not affect idempotency.
 	OnAmbiguous AmbiguousPolicy
 
-	// RecipientKey maps a normalized recipient to the key used for rate limits, listing and erasure, so that different
-	// spellings of an address count as one recipient. See recipients.Keys for an implementation. The function receives
-	// an address without its display name, which is also the default key.
+	// RecipientKey makes different spellings of an address count as one recipient in rate limits, lists and erasure.
+	// See recipients.Keys for an implementation.
 	//
-	// A lookup without a channel calls the function for every known channel and for the empty channel. Lookups also
-	// call it with the unnormalized recipient, to find jobs stored by older releases.
+	// The function receives a normalized address without its display name, which is also the default key. A lookup
+	// without a channel calls the function for every known channel and for the empty channel. Lookups also call it with
+	// the unnormalized recipient, to find jobs stored by older releases.
 	//
 	// A job whose recipient differs from its key takes one more index entry. Setting the function on an existing queue
 	// does not affect delivery or idempotency. Searches find the earlier jobs regardless of case or number format, but
@@ -365,8 +365,9 @@ func (c *Client) checkOutboxAccess() error {
 }
 
 // Wake makes workers and relays check for due work now instead of at their next poll. Call it after committing a
-// transaction of your own that made work due, for example with [Client.PublishTx] or the SQL functions. Methods that
-// commit their own transaction do this automatically.
+// transaction of your own that made work due, for example with [Client.PublishTx] or the SQL functions.
+//
+// Methods that commit their own transaction do this automatically.
 //
 // Wake does not block. It directly wakes workers and relays configured with this client, and reaches other processes
 // with a NOTIFY on the client's pool. Calls are coalesced. If the NOTIFY fails, polling still finds the work.

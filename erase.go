@@ -74,8 +74,9 @@ func (c *Client) EraseRecipient(ctx context.Context, recipient string) (Erased, 
 }
 
 // Erase permanently removes a recipient's personal data, for example for a GDPR request, and cancels their pending
-// jobs. Repeat the call after an error, and until Erased.InFlight is zero. Zero counts mean that no jobs matched.
-// docs/guides/personal-data.md says what is removed and what remains.
+// jobs. Repeat the call after an error, and until Erased.InFlight is zero.
+//
+// Zero counts mean that no jobs matched. docs/guides/personal-data.md says what is removed and what remains.
 //
 // Erase also clears the jobs' warnings, and deletes any [Hold] on the recipient. Statuses and events are kept. Neither
 // the jobs nor their fallbacks can be redriven. Stored users lose the address once nothing is in flight. An erasure by
@@ -583,16 +584,17 @@ type Purge struct {
 }
 
 // PurgeTenant permanently deletes a tenant's data, including its unsent jobs and unpublished events. Workers do the
-// deleting, which [Client.GetPurge] follows. Until they finish, a repeated call returns the same purge. See
-// docs/guides/tenants.md.
+// deleting, which [Client.GetPurge] follows. See docs/guides/tenants.md.
 //
-// It returns [ErrNotFound] for an unknown tenant. A database role that may not revoke API keys gets [ErrInvalid] if the
-// tenant has a usable key, or [ErrKeysNotGranted] if it cannot read the keys either.
+// While a purge runs, a repeated call returns it. An unknown tenant causes [ErrNotFound]. A database role that may not
+// revoke API keys gets [ErrInvalid] if the tenant has a usable key, or [ErrKeysNotGranted] if it cannot read the keys
+// either.
 //
 // Workers start after six seconds, or within their RecoveryInterval with PollOnly, and wait for the tenant's running
 // provider calls. They delete the tenant's jobs with their attempts and reports, and its contents, events, webhook
-// endpoints and deliveries, groups, redrives, policy overrides, senders, limits, bounce suppressions and users. Each
-// small transaction records its progress. Rows remain in the tables tenant_usage, tenant_usage_log, operations,
+// endpoints and deliveries, groups, redrives, policy overrides, senders, limits, bounce suppressions and users.
+//
+// Each small transaction records its progress. Rows remain in the tables tenant_usage, tenant_usage_log, operations,
 // tenant_purges, suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
@@ -683,9 +685,10 @@ func purgeFromRow(p store.Purge) Purge {
 	return Purge{Tenant: p.Tenant, Jobs: p.Jobs, StartedAt: utc(p.StartedAt), FinishedAt: utc(p.FinishedAt)}
 }
 
-// Archive is called with finished jobs before retention deletes them, oldest first and in batches of up to 1,000, or
-// fewer if their payloads are large. If it returns an error or panics, the jobs are kept and the call is retried after
-// a minute.
+// Archive is called with finished jobs before retention deletes them. If it returns an error or panics, the jobs are
+// kept and the call is retried after a minute.
+//
+// Jobs arrive oldest first, in batches of up to 1,000, or fewer if their payloads are large.
 //
 // tx is the transaction that deletes the jobs, so writes to tx commit exactly once. Writes to other systems may be
 // repeated after a crash or a lost connection; keep the latest copy. Only one worker archives a job at a time, and a
@@ -739,10 +742,12 @@ func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (e
 	return a(ctx, tx, jobs)
 }
 
-// JSONLines returns an [Archive] that writes each job to w as one line of JSON. Jobs are deleted only after the write
-// succeeds. If w has a Sync method, as [os.File] does, Sync must succeed too, unless w is a pipe, socket or terminal,
-// which cannot be synced. If w has a Flush method, as bufio.Writer does, it is called first. A crash can leave a partial
-// last line, so open a new file on each start. Multiple workers can share the returned Archive.
+// JSONLines returns an [Archive] that writes each job to w as one line of JSON. Open a new file on each start, because
+// a crash can leave a partial last line.
+//
+// Jobs are deleted only after the write succeeds. If w has a Sync method, as [os.File] does, Sync must succeed too,
+// unless w is a pipe, socket or terminal, which cannot be synced. If w has a Flush method, as bufio.Writer does, it is
+// called first. Multiple workers can share the returned Archive.
 func JSONLines(w io.Writer) Archive {
 	var mu sync.Mutex
 	torn := false // the last write ended inside a line

@@ -130,9 +130,7 @@ const (
 )
 
 // Explain reports why a job is pending, which worker is processing it, or how it finished. It returns [ErrNotFound] for
-// an unknown job.
-//
-// The codes describe the job. The texts and advice also take its fallback, primary or digest into account.
+// an unknown job. See docs/guides/investigate.md.
 //
 // A job under a [Hold] has [CauseProviderLeftAlone] if the circuit covers the provider, or if nothing else on the
 // channel succeeds. The holds of providers that the tenant's latest jobs did not use are omitted.
@@ -256,21 +254,18 @@ func (c *Client) checkUnscoped(why string) error {
 }
 
 // WithWarnings returns a context that collects the warnings of operator actions, and a function that returns them as
-// one text, or "". An action gets a warning if it probably missed its target, for example because no job has the tenant
-// that it names. Without such a context, warnings are logged as operation.warning.
+// one text, or "". A warning means that an action probably missed its target.
 //
 // Call it on the client that has the reader's access. Unless c is tenant-scoped, warnings can name any tenant, even
 // those of actions on c.ForTenant. Actions in a caller's transaction are not checked, except those of a [Group].
 //
-// These actions get a warning, in addition to those in docs/reference/jobs.md:
+// These actions get a warning, in addition to those in docs/reference/jobs.md and docs/guides/investigate.md:
 //
-//   - One that names a channel which no registered worker serves.
 //   - A cancellation by filter or a background redrive that leaves similar jobs on a subchannel.
 //   - A cancellation whose group, user or category matches nothing, but exists in another tenant or case. Job lists get
 //     the warning about groups and users too, but it is never logged.
 //   - A cancellation whose Until is over 15 minutes ago and matches jobs that are scheduled for the future, unless it
 //     has Since, ScheduledUntil or a group.
-//   - A bulk redrive of jobs that may have been delivered.
 //   - An erasure that leaves stored users. The warning names up to 20 whom the caller may list, and the log names none.
 //   - A new suppression of an email address on SMS, or of a phone number on EMAIL.
 //   - An import of suppressions whose rows have no type, and become manual. An import is checked for its first 100

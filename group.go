@@ -46,11 +46,12 @@ func (g Group) InTenant(tenant string) Group {
 	return g
 }
 
-// InAllTenants returns the group of the same name in every tenant, including the default tenant. Each change is one
-// transaction. Its Tx and SQLTx forms return [ErrInvalid], and so does every call of a tenant's client.
+// InAllTenants returns the group of the same name in every tenant, including the default tenant. Its Tx and SQLTx forms
+// return [ErrInvalid], and so does every call of a tenant's client.
 //
-// A change has one audit entry. Unless it is a pause, it waits for open transactions that changed the group. It divides
-// its first 1,000 jobs among the first 20 tenants. Its cost grows with the number of tenants, but not with their jobs.
+// A change is one transaction, with one audit entry. Unless it is a pause, it waits for open transactions that changed
+// the group. It divides its first 1,000 jobs among the first 20 tenants. Its cost grows with the number of tenants, but
+// not with their jobs.
 func (g Group) InAllTenants() Group {
 	g.target.Tenant = store.AllTenants
 	g.target.Defaulted = false
@@ -283,10 +284,11 @@ type GroupProgress struct {
 	PausedAt   time.Time // zero unless the group is paused
 	Cancelling bool      // workers are still marking the jobs of a large group as cancelled
 
-	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time. It is zero if
-	// the group is finished, paused or being cancelled, or if all its jobs are due and none finished recently. It
-	// ignores fallbacks that wait for their primaries.
-	// A job on a [CategoryLimit]'s waitlist counts as due at the limit's next opening.
+	// EstimatedEnd is based on the rate of the last five minutes, and is never before the last due time.
+	//
+	// It is zero if the group is finished, paused or being cancelled, or if all its jobs are due and none finished
+	// recently. It ignores fallbacks that wait for their primaries. A job on a [CategoryLimit]'s waitlist counts as due
+	// at the limit's next opening.
 	EstimatedEnd time.Time
 
 	PausedInAllTenants bool   // resuming the group in one tenant does not end the pause

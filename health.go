@@ -60,12 +60,11 @@ type Health struct {
 
 // Reminder is a task that is not urgent yet.
 type Reminder struct {
-	// Code is "key_expiring" for an API key that expires soon, or "no_retention" for a large history that no worker
-	// deletes. "no_reserve" is for a backlog limit that quiet hours can fill.
+	// Code is "key_expiring", "no_reserve" or "no_retention"; see docs/reference/alerts.md.
 	//
-	// Up to 20 keys are listed, from 14 days before they expire. A short-lived key is listed only in the last third of
-	// its lifetime, or on its last day. A tenant sees its own keys, without their names. "no_retention" uses
-	// PostgreSQL's estimate of a table's rows, and does not appear on Citus.
+	// Up to 20 keys are listed. A short-lived key is listed only in the last third of its lifetime, or on its last day.
+	// A tenant sees its own keys, without their names. "no_retention" uses PostgreSQL's estimate of a table's rows, and
+	// does not appear on Citus.
 	Code string
 
 	// Text and Do are as in Problem.
@@ -103,7 +102,8 @@ type Problem struct {
 }
 
 // ProblemCode identifies the kind of a [Problem]. The runbook, docs/reference/alerts.md, says what to do about each.
-// These are the details of the checks:
+//
+// # What the checks examine
 //
 //   - Of channel_paused, no_worker, circuit_open and channel_lagging, a channel has only the first that applies.
 //   - no_worker is only a warning if no job is due yet, but the channel differs from a served one only in case.
@@ -113,9 +113,8 @@ type Problem struct {
 //     fallbacks of one priority are overdue.
 //   - jobs_held needs an open circuit that is wider than one recipient, or a hold that has delayed a job for a minute.
 //   - channel_failing examines the latest 1,000 jobs. One failing job is enough if it has an account error, none was
-//     sent and the channel has no other problem. It is critical from ten failed jobs that no fallback has replaced,
-//     unless they failed at the chat webhooks of fewer than five users. It ignores expiries in quiet hours, and the
-//     failures that jobs_failed never counts.
+//     sent and the channel has no other problem. Jobs that a fallback has replaced do not make it critical. It ignores
+//     the failures that jobs_failed never counts.
 //   - The texts of circuit_open, jobs_held, failed_over and channel_failing quote the last error of an example job,
 //     with its numbers and addresses masked.
 //   - tenant_paused and tenant_limited list the 20 longest waits.
@@ -181,12 +180,11 @@ const (
 // client that was given to users.New with templates reports it.
 const ProblemTemplateMissing ProblemCode = "template_missing"
 
-// Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high. A
-// problem about the rest of a channel's reports names only the Channel.
+// Problems with the sender's reputation. They name the Tenant, and the Group or Category, whose own rate is too high.
 //
-// A tenant's jobs with neither a group nor a category are judged together. A problem is omitted if narrower ones account
-// for its reports. The rate covers the jobs created since a day before the oldest reported job. The search has these
-// limits:
+// A problem about the rest of a channel's reports names only the Channel. A tenant's jobs with neither a group nor a
+// category are judged together. A problem is omitted if narrower ones account for its reports. The rate covers the jobs
+// created since a day before the oldest reported job. The search has these limits:
 //
 //   - It reads the latest 50,000 hourly counts. It checks 300 groups, categories and tenants, starting with the most
 //     reports per job that the tenant sent.
@@ -218,13 +216,13 @@ const (
 	ProblemWebhooksHeld     ProblemCode = "webhooks_held"     // tenants' webhooks wait because of WorkerConfig.AllowedRecipients
 )
 
-// Health checks the queue and reports its problems. It uses two connections, and caches nothing. A check that fails or
-// times out is reported as a problem with the level [HealthUnknown]. If no check completes, Health returns that report
-// together with an error.
+// Health checks the queue and reports its problems. See docs/reference/alerts.md.
 //
-// For a tenant-scoped client, the report covers the tenant's jobs and webhook endpoints. It omits the outbox, endpoints
-// that were disabled manually, and all details of other tenants, operators and workers. The operator's report lists
-// tenants' endpoints only for [ProblemSecretUnreadable].
+// It uses two connections, and caches nothing. If no check completes, it returns a report with the level
+// [HealthUnknown] together with an error.
+//
+// A tenant's report omits the outbox, endpoints that were disabled manually, and all details of other tenants,
+// operators and workers. The operator's report lists tenants' endpoints only for [ProblemSecretUnreadable].
 //
 // On a channel with several providers, a tenant sees a provider's outage only if one of its last five called jobs used
 // that provider. If none of its latest 10,000 jobs was called on the channel, it sees every outage there, without the
@@ -352,13 +350,13 @@ func fingerprints(settings []Setting) []registration.Setting {
 // Register lets [Client.Health] compare this client's configuration with that of other processes, until ctx ends. Run
 // it in a goroutine of each process that serves the API. Workers and relays register themselves.
 //
-// It renews the client's and the given settings every 10 s; docs/reference/settings.md lists those that must agree. It
-// keeps retrying while the database is unavailable. It returns an error only for invalid settings or a tenant-scoped
-// client. A client that does not call it compares only its encryption keys, in its own report.
+// It renews the settings every 10 s, and keeps retrying while the database is unavailable. It returns an error only for
+// invalid settings or a tenant-scoped client. A client that does not call it compares only its encryption keys, in its
+// own report.
 //
-// [ProblemSettingsDiffer] names up to 20 settings. It clears when they agree, or when the process that differs starts
-// to shut down. A killed API or standalone relay is still compared for 30 s. The workers of a channel must also agree
-// on whether they have WorkerConfig.Prepare and WorkerConfig.Resolve.
+// [ProblemSettingsDiffer] names up to 20 settings; see docs/reference/settings.md. It clears when they agree, or when
+// the process that differs starts to shut down. A killed API or standalone relay is still compared for 30 s. The
+// workers of a channel must also agree on whether they have WorkerConfig.Prepare and WorkerConfig.Resolve.
 //
 // The database holds a 32-bit hash of each value. Passwords, tokens and providers' URLs are never registered. For
 // encryption keys and webhook secrets, it holds only 16 bits of a PBKDF2 hash with 100,000 iterations. That makes

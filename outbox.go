@@ -62,7 +62,7 @@ type Event struct {
 //
 // Classify a failure with [NotSent], [Rejected], [Unavailable], [Gone] or [RetryAfter]. [Permanent] parks the event
 // immediately. Wrappers can be combined, as in RetryAfter(Rejected(err), d). An unclassified error or a panic means
-// that the outcome is unknown. An unacknowledged event always stays in the outbox, and retries use the same ID.
+// that the outcome is unknown.
 //
 // Both methods must honor their context, even if the broker's client blocks. Unavailable delays all events, so do not
 // return it for one receiver among many. If receivers can fail independently, implement [EndpointPublisher]. Run
@@ -221,8 +221,8 @@ func publishClassOf(err error) publishClass {
 // Topic must be 1 to 255 bytes and Key at most 255 bytes, both without control characters. Body must be 1 byte to 1 MiB
 // and is sent unchanged. If ID is uuid.Nil, one is generated. A duplicate ID causes a database error.
 //
-// Tenant is passed to the [Publisher] for routing, and defaults to the tenant of a tenant-scoped client. The other fields
-// are ignored. Application events are never sent to tenants' [WebhookEndpoints].
+// Tenant is passed to the [Publisher] for routing, and defaults to the tenant of a tenant-scoped client. The other
+// fields are ignored.
 func (c *Client) PublishTx(ctx context.Context, tx pgx.Tx, e Event) (uuid.UUID, error) {
 	return c.publish(ctx, pgxTx(tx), e)
 }
@@ -523,9 +523,10 @@ type EnableParams struct {
 	Operation Operation
 }
 
-// EnableEndpoint enables an endpoint, redrives the events it missed and returns their number. These are the events held
-// while it was disabled and the events parked since it started failing. For events from an earlier outage, use
-// [Client.RedriveEvents]. Relays pick up the change within seconds.
+// EnableEndpoint enables an endpoint, redrives the events it missed and returns their number.
+//
+// The missed events are those held while it was disabled and those parked since it started failing. For events from an
+// earlier outage, use [Client.RedriveEvents]. Relays pick up the change within seconds.
 //
 // After an error, call it again to continue. It returns [ErrNotFound] if no relay has used an endpoint with that name.
 func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error) {

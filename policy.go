@@ -48,10 +48,11 @@ type Policy struct {
 	// drop can start it. The value is a whole number of seconds, up to 31 days.
 	FallbackOnUndelivered time.Duration
 
-	// ExpireAfter acts as the ExpiresAt of jobs that have none, including essential jobs and those that already wait;
-	// see [Policies.CountExpired]. It counts from a job's ScheduledAt, or from its creation if that is later. The value
-	// is a whole number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the default
-	// policy.
+	// ExpireAfter acts as the ExpiresAt of jobs that have none, including those that already wait. See
+	// docs/guides/campaigns.md and [Policies.CountExpired].
+	//
+	// The value is a whole number of seconds, up to 365 days. Zero means no expiry or, in an override, that of the
+	// default policy.
 	//
 	// A client notices the first policy with an expiry within 10 s, and then warns of digest items that would expire
 	// early.
@@ -341,11 +342,13 @@ func lostValuesWarning(row store.Policy, old, def *category.Policy) string {
 	return settingdiff.Warning(subject, lost) + " To change only some fields, use Policies.Update, PATCH or notifyq policies update."
 }
 
-// Update atomically changes some fields of a category's policy, which it creates if necessary. It calls change with the stored
-// policy. change must not block, and may be called more than once. Set a field to its zero value to remove it.
+// Update atomically changes some fields of a category's policy, which it creates if necessary.
 //
-// A tenant's first override starts as a copy of the default policy. Essential is not copied, and ExpireAfter stays zero, which
-// follows the default's.
+// It calls change with the stored policy. change must not block, and may be called more than once. Set a field to its
+// zero value to remove it.
+//
+// A tenant's first override starts as a copy of the default policy. Essential is not copied, and ExpireAfter stays
+// zero, which follows the default's.
 func (ps Policies) Update(ctx context.Context, name string, change func(*Policy), op Operation) error {
 	key, err := ps.key(name)
 	if err != nil {

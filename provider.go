@@ -19,8 +19,7 @@ import (
 // result ignored. A nil error means that the service accepted the notification. Any other error is retried with
 // backoff, unless it has a class such as [Permanent] or [Ambiguous]. See docs/providers/custom.md.
 //
-// A panic is ambiguous. So is an unclassified error after ctx is done, but [Rejected] and [NotSent] are retried even
-// then.
+// An unclassified error after ctx is done is ambiguous, but [Rejected] and [NotSent] are retried even then.
 //
 // # Optional methods
 //
@@ -272,11 +271,10 @@ const (
 	ScopeProvider    Scope = "provider"    // the whole account or service
 )
 
-// WithScope states which jobs the failure err affects. It can be combined in any order with [SlowDown], [Misconfigured]
-// and the other error classes.
+// WithScope states which jobs the failure err affects. Use it only if the response proves that.
 //
-// State a scope only if the response proves it. A failure never counts against a wider scope than the stated one. A
-// delay of more than a second pauses the whole scope, for up to an hour; for ScopeRecipient, only a delay from
+// It can be combined in any order with the error classes. A failure never counts against a wider scope than the stated
+// one. A delay of more than a second pauses the whole scope, for up to an hour; for ScopeRecipient, only a delay from
 // [SlowDown] does. See docs/reference/delivery.md.
 //
 // Use ScopeProvider for a refused login or exhausted credit, but not for an unverified sender. An outage that is
@@ -371,8 +369,9 @@ type skipError struct{ reason string }
 func (e *skipError) Error() string { return "skipped: " + e.reason }
 
 // Target is a job with a [Notification.User], as [WorkerConfig.Resolve] sees it. The hook may change Recipient,
-// TimeZone, UnsubscribeURL and Unreachable. A target that it leaves unchanged is sent as it was scheduled. An unknown
-// TimeZone is logged and ignored. See docs/guides/hooks.md.
+// TimeZone, UnsubscribeURL and Unreachable. See docs/guides/hooks.md.
+//
+// A target that the hook leaves unchanged is sent as it was scheduled. An unknown TimeZone is logged and ignored.
 //
 // A digest is a target in place of its items. An item is one if its category has or offers quiet hours. If a user's
 // items have several addresses, one item of each address is a target, and all items there move to its Recipient. Before

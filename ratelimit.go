@@ -7,13 +7,15 @@ import (
 	"github.com/notifyq/notifyq/internal/policy/ratelimit"
 )
 
-// RateLimit allows each recipient at most Max deliveries in any sliding Window, across all workers. If several limits
-// are configured, a delivery must satisfy all of them. Configure the same limits on every worker.
+// RateLimit allows each recipient at most Max deliveries in any sliding Window, across all workers. Configure the same
+// limits on every worker.
 //
-// The limit counts the deliveries that notifyq's workers start, successful or not. A retry within the window reuses the
-// job's slot. After a worker crash, the slot counts from the job's next attempt. A job over the limit books the next
-// free slot. A PriorityHigh job takes the next slot that no other PriorityHigh job has booked, and the jobs that it
-// displaces move back. Cancelling a job frees its slot for the next job that needs one.
+// A delivery must satisfy every limit. A limit counts the deliveries that notifyq's workers start, successful or not. A
+// retry within the window reuses the job's slot. After a worker crash, the slot counts from the job's next attempt.
+//
+// A job over the limit books the next free slot. A PriorityHigh job takes the next slot that no other PriorityHigh job
+// has booked, and the jobs that it displaces move back. Cancelling a job frees its slot for the next job that needs
+// one.
 //
 // A lowered limit applies from the next delivery. After a limit is raised, waiting jobs keep their booked slots and new
 // jobs use the additional ones.

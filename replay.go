@@ -101,29 +101,26 @@ type Replayed struct {
 	Failed    []uuid.UUID
 }
 
-// Replay applies what happened after a backup to the restored database. Call it before workers start; see
-// docs/guides/restore.md. Stored users are changed only if the client was passed to package users.
+// Replay applies what happened after a backup to the restored database. Pass all events in one call, before workers
+// start. It is safe to repeat. See docs/guides/restore.md.
 //
-// Records may be repeated, unordered or older than the backup. Pass all events in one call, so that an opt-in can
-// outrank an older opt-out. Invalid input changes nothing. The work takes many transactions, and the call is safe to
-// repeat. A tenant-scoped client gets [ErrInvalid].
+// Stored users are changed only if the client was passed to package users. Invalid input changes nothing. The work
+// takes many transactions. A tenant-scoped client gets [ErrInvalid].
 //
 // # Changes
 //
-//   - A sent job becomes SENT with [ReasonReported], and counts as usage on the day it was sent.
-//   - A dead letter with [ReasonAmbiguous] becomes one again. If no event has a dead letter's reason, this one is
-//     assumed for an at-most-once job.
+//   - A sent job counts as usage on the day it was sent.
+//   - If no event has a dead letter's reason, [ReasonAmbiguous] is assumed for an at-most-once job.
 //   - An opt-out without a [TopicSuppressionAdded] event is stored as a hash. Removals by time are not replayed. A
 //     removed suppression leaves no record, so a later call that has only the older opt-out applies it again.
 //   - A retraction removes its inbox items, cancels its jobs and blocks its keys. A notice that was stored later stays.
 //   - The scheduled inbox items of a cancelled or replaced group are removed again.
 //   - A device or address is removed if its latest event says so, or gives the device to another user. A later
-//     registration stays, and nothing is added.
-//   - An erasure covers the data from before it, so a person who signed up again keeps their newer jobs and contacts.
-//     Finding the person reads all jobs once for each call.
+//     registration stays.
+//   - Finding the people to erase reads all jobs once for each call.
 //   - A purge starts again, and workers finish it.
 //
-// Replayed jobs publish their events again. [TopicSent] keeps its ID, and [TopicRequestFinished] gets a new one.
+// When a job's events are published again, [TopicSent] keeps its ID, and [TopicRequestFinished] gets a new one.
 //
 // # Digests
 //

@@ -51,9 +51,11 @@ type Report struct {
 	Kind    ReportKind
 
 	// JobID is the Delivery.Key that the vendor returned. Without it, the job is found by ProviderID, which is compared
-	// with Receipt.ProviderID. If several jobs have the ID, those that Provider sent and those to Address are
-	// preferred. An ID that stays ambiguous matches no job. A report about a cc needs JobID if its ProviderID is
-	// shorter than 16 bytes. Workers keep searching for at least ten minutes.
+	// with Receipt.ProviderID.
+	//
+	// If several jobs have the ID, those that Provider sent and those to Address are preferred. An ID that stays
+	// ambiguous matches no job. A report about a cc needs JobID if its ProviderID is shorter than 16 bytes. Workers
+	// keep searching for at least ten minutes.
 	JobID      uuid.UUID
 	ProviderID string
 
@@ -169,12 +171,12 @@ const (
 	maxSharedReports      = 10 // a call with more gets its own transaction
 )
 
-// RecordReports stores up to [MaxReports] delivery reports, and returns after the commit. The same transaction updates
-// the jobs' delivery states, the suppression list and the outbox. If a report is invalid, it stores nothing and returns
-// an [*InvalidError]. Reports may be repeated and may arrive in any order, so the call is safe to retry.
+// RecordReports stores up to [MaxReports] delivery reports, and returns after the commit. Reports may repeat and arrive
+// in any order, so the call is safe to retry. See docs/guides/bounces.md.
 //
-// A report can settle an unknown outcome; see docs/guides/bounces.md. A report without a job affects all tenants, or
-// the tenant of a scoped client.
+// The same transaction updates the jobs' delivery states, the suppression list and the outbox. If a report is invalid,
+// it stores nothing and returns an [*InvalidError]. A report without a job affects all tenants, or the tenant of a
+// scoped client.
 func (c *Client) RecordReports(ctx context.Context, reports []Report) (total RecordedReports, err error) {
 	if c.scopeErr != nil {
 		return total, c.scopeErr

@@ -41,8 +41,9 @@ type Revealed struct {
 	Notes []string
 }
 
-// Reveal returns a job with its payload and message, and records the access in the audit log. Use it in tools that mask
-// recipients, errors and payloads by default. op.Reason is required. If the audit entry cannot be written, Reveal
+// Reveal returns a job with its payload and message, and records the access in the audit log. op.Reason is required.
+//
+// Use it in tools that mask recipients, errors and payloads by default. If the audit entry cannot be written, Reveal
 // returns an error and no data. For an erased job, it returns the fields that remain. It returns [ErrNotFound] for an
 // unknown job.
 func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Revealed, error) {

@@ -78,9 +78,9 @@ func single(many []Scheduled, err error) (Scheduled, error) {
 // abort tx with a serialization failure (SQLSTATE 40001), which is returned to the caller. A new key stays locked until
 // tx ends.
 //
-// The client wakes the workers if tx commits within five seconds and the process keeps running. Otherwise, see
-// [Client.Wake] and [Client.WakeTx]. A single job starts within a few milliseconds. A stream of jobs is claimed every
-// 35 ms, or every 70 ms above 1,000 jobs a second. In other processes, only workers that listen are woken.
+// The commit wakes the workers; see docs/guides/schedule.md. A single job starts within a few milliseconds. A stream of
+// jobs is claimed every 35 ms, or every 70 ms above 1,000 jobs a second. In other processes, only workers that listen
+// are woken.
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
 	return single(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
 }
@@ -339,10 +339,10 @@ func (c *Client) traceContext(ctx context.Context) string {
 const defaultEmailPayloadBytes = 10 << 20
 
 // StoreContent stores a string of up to 40 MiB, such as an HTML body or a base64 attachment, and returns its ID. A
-// payload can then use {"$contentRef": ID} in place of the string. Storing the same string again returns the same ID.
+// payload can then use {"$contentRef": ID} in place of the string.
 //
-// The content belongs to the client's tenant, or to jobs without a tenant. See docs/guides/email.md for how long it is
-// kept.
+// Storing the same string again returns the same ID. The content belongs to the client's tenant, or to jobs without a
+// tenant. See docs/guides/email.md for how long it is kept.
 //
 // Payloads over [MaxPayloadBytes] share content without this call. That includes the common parts of bodies that have
 // up to 512 KiB and differ in up to 15 places. The client uploads only what the database lacks. Workers delete unused
@@ -415,12 +415,11 @@ type Fallback struct {
 	ExpiresAt time.Time
 }
 
-// Digest makes a notification an item of a summary. When the first item's window ends, a worker combines a recipient's
-// items into a new job, the digest, and ends them with [ReasonDigested]. docs/guides/digests.md has the rules and
-// limits.
+// Digest makes a notification an item of a summary. A worker combines a recipient's items into a new job, the digest.
+// See docs/guides/digests.md.
 //
-// Display names are ignored, and a digest for a browser or chat webhook has the newest item's subscription. The default
-// summary puts a Telegram link's address after its label.
+// A digest for a browser or chat webhook has the newest item's subscription. The default summary puts a Telegram link's
+// address after its label.
 //
 // A digest's ID derives from its items. Its CreatedAt is the end of its window, or its last item's time if that is
 // later. Its ScheduledAt is when it was built, for example after quiet hours. A worker builds up to 100 digests in one

@@ -31,9 +31,10 @@ type Stats struct {
 	QueueLag time.Duration
 
 	// DeadRows is PostgreSQL's estimate of the dead tuples in the queue table. SnapshotAge is the age, in transactions,
-	// of the oldest snapshot that may prevent their removal. If both keep growing, a long transaction, a standby or a
-	// replication slot is blocking vacuum. Both are zero for a tenant-scoped client, and -1 if the replica served the
-	// call while the primary was unavailable.
+	// of the oldest snapshot that may prevent their removal. If both keep growing, vacuum is blocked.
+	//
+	// Both are zero for a tenant-scoped client, and -1 if the replica served the call while the primary was
+	// unavailable.
 	DeadRows    int64
 	SnapshotAge int64
 

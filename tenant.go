@@ -16,16 +16,16 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// TenantLimits restricts what one tenant can schedule, store and send. A field that is zero takes its value from the
-// default limits; see [Limits.UpdateDefaults]. If it is zero there too, there is no limit, or the standard horizon or
-// weight. See docs/guides/tenants.md.
+// TenantLimits restricts what one tenant can schedule, store and send. See docs/guides/tenants.md.
+//
+// A field that is zero takes its value from the default limits; see [Limits.UpdateDefaults]. If it is zero there too,
+// there is no limit, or the standard horizon or weight.
 //
 // # Precision
 //
 //   - Only jobs that were due before a change, and that start within two seconds of it, can exceed a new or lowered
 //     quota.
-//   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left. It counts as
-//     usage only if it becomes SENT.
+//   - A job that holds a quota unit after an unknown outcome can retry even if only the reserve is left.
 //   - With CountCopies, a job that does not fit is checked again within five minutes, when the period ends, and when
 //     the limits change. A change checks up to 10,000 such jobs, among the next 100,000 of each channel and priority. A
 //     job that was sent before the option was set takes one unit.
@@ -84,8 +84,8 @@ type TenantLimits struct {
 // Caps limits what a tenant stores. Each can be up to 1,000,000,000,000,000. A call that would add more returns
 // [ErrCapReached].
 //
-// PausedGroups and Suppressions never refuse an unscoped client, which names the tenant with [Group.InTenant] or
-// Suppression.Tenant. What it adds still counts.
+// An unscoped client can exceed PausedGroups with [Group.InTenant], and Suppressions with Suppression.Tenant. What it
+// adds still counts.
 //
 // Caps other than InboxItems are exact, unless the caller's transaction is stricter than READ COMMITTED. Each write
 // counts the resource before and after, and a tenant's writes of one resource wait for each other's transactions.
@@ -523,8 +523,7 @@ func checkLimitedTenant(tenant string) error {
 }
 
 // Budget limits the jobs that a channel and its subchannels send per UTC day, over all tenants and jobs without one.
-// Further jobs wait, as they do for a tenant's [Quota]. [Client.ChannelStates] returns the budgets and their use. See
-// docs/guides/limits.md.
+// Further jobs wait. See docs/guides/limits.md and [Client.ChannelStates].
 //
 // Workers take turns to admit jobs under a budget. A worker that freezes during its turn delays every channel with a
 // budget for about 5 s. The first budget takes the day's earlier jobs from the workers' statistics, which can lack each

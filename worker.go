@@ -147,9 +147,11 @@ func (w *Worker) warnOfListMistakes() {
 	}
 }
 
-// Run delivers jobs until ctx is cancelled, then shuts down gracefully: it stops claiming, releases unstarted jobs
-// without using an attempt, and gives running calls ShutdownTimeout to finish. It returns nil after a clean shutdown and
-// [ErrDrainTimeout] otherwise. Only provider calls that ignore their context can outlive Run.
+// Run delivers jobs until ctx is cancelled, then shuts down gracefully. It returns nil after a clean shutdown and
+// [ErrDrainTimeout] otherwise.
+//
+// A shutdown releases unstarted jobs without using an attempt, and gives running calls ShutdownTimeout to finish. Only
+// provider calls that ignore their context can outlive Run.
 //
 // Run keeps retrying while the database is unavailable, including at startup. It returns [ErrSchema] if the schema is
 // missing or too old, or if the role lacks privileges on it. Run may be called only once.

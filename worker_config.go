@@ -31,10 +31,11 @@ import (
 type ProviderConfig struct {
 	Provider Provider
 
-	// Timeout limits one provider call. The default is the Provider's DefaultTimeout, or else 10 s. The maximum is 1 h,
-	// or the worker's Lease minus 100 ms if that is longer. The worker renews the lease of a call that may outlast it.
-	// If renewal keeps failing, the call's context is cancelled with cause [ErrLeaseLost] before another worker can
-	// claim the job.
+	// Timeout limits one provider call. The default is the Provider's DefaultTimeout, or else 10 s.
+	//
+	// The maximum is 1 h, or the worker's Lease minus 100 ms if that is longer. The worker renews the lease of a call
+	// that may outlast it. If renewal keeps failing, the call's context is cancelled with cause [ErrLeaseLost] before
+	// another worker can claim the job.
 	Timeout time.Duration
 
 	// Concurrency limits this channel's concurrent calls. The default and the maximum are the worker's Concurrency.
@@ -100,9 +101,11 @@ type WorkerConfig struct {
 	// least 5 and exceeds the number of channels; see docs/reference/delivery.md.
 	DisableHighPrioritySlot bool
 
-	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. It must be between
-	// Concurrency and 10,000. By default it adapts to throughput: the larger of 100 and Concurrency, plus 200 ms of
-	// deliveries. A [BatchProvider] adds room for its batches to the default.
+	// BatchSize limits how many jobs the worker holds, whether waiting, running or not yet recorded. Leave it unset
+	// unless you must bound memory.
+	//
+	// It must be between Concurrency and 10,000. By default it adapts to throughput: the larger of 100 and Concurrency,
+	// plus 200 ms of deliveries. A [BatchProvider] adds room for its batches to the default.
 	//
 	// Half of it is reserved for the channels in equal parts. With a large value, a channel still holds at most about
 	// 1,000 jobs, plus its running calls and 200 ms of work. It also has room to fill its provider's batches, and for
@@ -110,17 +113,18 @@ type WorkerConfig struct {
 	BatchSize int
 
 	// PayloadMemoryBytes limits the total size of the large or shared payloads that are being delivered, and of their
-	// cached contents. The default is 32 MiB and the minimum 1 MiB. Providers make copies, so allow the process about
-	// six times as much.
+	// cached contents. The default is 32 MiB and the minimum 1 MiB.
 	//
-	// A quarter is reserved for payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
+	// Providers make copies, so allow the process about six times as much. A quarter of the limit is reserved for
+	// payloads of up to 1 MiB, and each part can be exceeded by one payload and its contents.
+	//
 	// Jobs that share content, such as an attachment or a notice's variables, share one load. The worker keeps that
 	// content while it has such jobs, in up to half of this memory. Templates may use an eighth for the parts that a
 	// notice's mails have in common. A provider's batches shrink if memory is short. The stored payloads of one batch
 	// total at most 64 KiB times the batch size.
 	//
-	// A failed load is retried after 2 s, or every five minutes if the content was deleted manually. It uses no attempt
-	// and does not affect the provider's circuit.
+	// A failed load is retried after 2 s, or every five minutes if the content was deleted manually. It does not affect
+	// the provider's circuit.
 	PayloadMemoryBytes int
 
 	// PollInterval is how often an idle worker looks for due jobs. The default is 1 s and the minimum 10 ms.
@@ -146,9 +150,11 @@ type WorkerConfig struct {
 	// docs/guides/outages.md.
 	MaxUnansweredCalls int
 
-	// ReportWait is how long after an unknown outcome a retry waits for a delivery report, at most 1 h and half of the
-	// time until the job expires. By default it is 15 s on channels that receive reports (see [Client.ExpectReports]), and
-	// other channels do not wait. A negative value turns the wait off. It does not apply if the provider deduplicates.
+	// ReportWait is how long after an unknown outcome a retry waits for a delivery report, at most 1 h. A negative
+	// value turns the wait off.
+	//
+	// The default is 15 s on channels that receive reports, and no wait on others. See [Client.ExpectReports] and
+	// docs/guides/bounces.md.
 	ReportWait time.Duration
 
 	// Prepare, if set, runs before every attempt. It may replace d.Payload for this attempt, or return [Snooze] or
@@ -159,20 +165,19 @@ type WorkerConfig struct {
 	Prepare func(ctx context.Context, d *Delivery) error
 
 	// Resolve, if set, checks jobs with a [Notification.User] against the user's current address, time zone and
-	// preferences. It runs before every attempt, ahead of suppression and quiet hours, and needs a Client. It has a
-	// timeout of 5 s or half the Lease, and must be safe for concurrent use. See docs/guides/hooks.md.
+	// preferences. It needs a Client, and must be safe for concurrent use. See docs/guides/hooks.md.
 	//
-	// When a provider call starts, the hook's result is at most 1.4 s old. Each priority has its own calls. While the
-	// hook is slow, the worker holds its targets in addition to BatchSize, and lower priorities can overtake them.
+	// The hook runs ahead of suppression and quiet hours, with a timeout of 5 s or half the Lease. When a provider call
+	// starts, the hook's result is at most 1.4 s old. Each priority has its own calls. While the hook is slow, the
+	// worker holds its targets in addition to BatchSize, and lower priorities can overtake them.
 	Resolve func(ctx context.Context, targets []*Target) error
 
 	// UnsubscribeURL is the public URL of unsubscribe.Handler, such as "https://example.com/unsubscribe", at most 300 bytes.
 	// Use the same value on all workers. Without it, jobs whose category has Policy.Unsubscribe wait.
 	UnsubscribeURL string
 
-	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. It has 1 to
-	// 1,000 entries, such as "@shop.example" or "+44". Other jobs fail with [ReasonNotAllowed], and tenants' webhooks
-	// are held back. See docs/guides/limits.md.
+	// AllowedRecipients, unless nil, lists the only recipients that the worker sends to, on every channel. Entries look
+	// like "@shop.example" or "+44". It also holds back tenants' webhooks. See docs/guides/limits.md.
 	//
 	// A display name is ignored, but one that contains an @ must be in quotes. A provider that takes recipients from
 	// other places than Recipient, to, cc, bcc and the headers must check them itself.
@@ -575,7 +580,7 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 	return all
 }
 
-// Route gives a channel several providers. Each has a Name and its own circuit breaker, Timeout, Concurrency and rate.
+// Route gives a channel several providers. Each needs a Name. See docs/guides/outages.md.
 //
 // A job moves to another provider only if every earlier call returned an error that rules out delivery:
 // [Misconfigured], [Unavailable], [NotSent], [Rejected], [SlowDown], [RetryAfter] or a failure to connect. A
