@@ -48,7 +48,9 @@ func tenantKey(k *store.APIKey) TenantKey {
 
 // Create creates a key and returns its secret, which is not stored. lifetime is from a minute to 3,650 days, or 0 for no
 // expiry. A tenant can have 100 keys. A name stays taken, with [ErrKeyNameTaken], until its key is revoked.
-func (tk TenantKeys) Create(ctx context.Context, tenant, name string, scopes []string, lifetime time.Duration, op Operation) (key TenantKey, secret string, err error) {
+func (tk TenantKeys) Create(
+	ctx context.Context, tenant, name string, scopes []string, lifetime time.Duration, op Operation,
+) (key TenantKey, secret string, err error) {
 	change := store.KeyChange{
 		Action:   store.CreateKey,
 		Key:      store.APIKey{Tenant: tenant, Name: name, Scopes: scopes},
@@ -72,7 +74,9 @@ func checkNewKey(scopes []string, lifetime time.Duration) error {
 
 // Rotate replaces a key by one with the same name, scopes and lifetime. Its earlier secrets stay valid for at most grace, which
 // is from 0 to 90 days. It returns [ErrNotFound] if the tenant has no such key.
-func (tk TenantKeys) Rotate(ctx context.Context, tenant, name string, grace time.Duration, op Operation) (key TenantKey, secret string, err error) {
+func (tk TenantKeys) Rotate(
+	ctx context.Context, tenant, name string, grace time.Duration, op Operation,
+) (key TenantKey, secret string, err error) {
 	var graceErr error
 	if grace < 0 || grace > 90*24*time.Hour {
 		graceErr = invalid("Grace", "must be from 0 to 90 days")

@@ -665,7 +665,7 @@ func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
 
 	p, err := c.store.Purge(ctx, c.pool, tenant)
 	if err != nil {
-		return purgeFromRow(p), databaseError("get purge", err)
+		return Purge{}, databaseError("get purge", err)
 	}
 	if p.Tenant == "" {
 		return Purge{}, ErrNotFound

@@ -127,12 +127,14 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 		rows, err = c.store.Reports(ctx, from.Pool, id)
 		return true, err
 	})
-
-	job, err := c.only(jobs, err)
 	if err != nil {
-		return nil, err
+		return nil, databaseError("read", err)
+	}
+	if len(jobs) == 0 {
+		return nil, ErrNotFound
 	}
 
+	job := c.job(&jobs[0])
 	return reportsFromRows(&job, rows), nil
 }
 

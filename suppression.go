@@ -559,7 +559,9 @@ func (c *Client) suppressionAddresses(text string) []string {
 }
 
 // List returns a page of entries, newest first. limit is at most 1,000, and 0 means 50.
-func (ss Suppressions) List(ctx context.Context, f SuppressionFilter, limit int, cursor string) (page []Suppression, next string, err error) {
+func (ss Suppressions) List(
+	ctx context.Context, f SuppressionFilter, limit int, cursor string,
+) (page []Suppression, next string, err error) {
 	filter, err := ss.filter(&f)
 	if err != nil {
 		return nil, "", err

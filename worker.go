@@ -448,8 +448,10 @@ func (w *Worker) settings() []registration.Setting {
 	}
 
 	if cfg.Retention != 0 { // a worker without it leaves deletion to the others
-		all = append(all, registeredSetting("RETENTION_DAYS", "Retention", cfg.Retention),
-			registeredSetting("ARCHIVE_DIR", "Archive", cfg.Archive != nil))
+		all = append(all,
+			registeredSetting("RETENTION_DAYS", "Retention", cfg.Retention),
+			registeredSetting("ARCHIVE_DIR", "Archive", cfg.Archive != nil),
+		)
 	}
 	if cfg.AuditRetention != 0 {
 		all = append(all, registeredSetting("AUDIT_RETENTION_DAYS", "AuditRetention", cfg.AuditRetention))
