@@ -125,7 +125,10 @@ func (e *Entry) Run(ctx context.Context) {
 		needsBeats := row.Beats || claimed != lastClaimed
 		beatDue := needsBeats && time.Since(writtenAt) >= store.HeartbeatInterval
 
-		if !e.written || !same(&row, &lastRow) || beatDue {
+		// A failed write may have committed, so the stored row is unknown until one succeeds.
+		upToDate := e.written && failures == 0 && same(&row, &lastRow)
+
+		if !upToDate || beatDue {
 			if err := e.write(ctx, &row); err != nil {
 				failures++
 				e.logFailure(ctx, err, failures)
@@ -140,11 +143,7 @@ func (e *Entry) Run(ctx context.Context) {
 			e.written = true
 		}
 
-		var wait time.Duration
-		if failures == 0 {
-			wait = store.HeartbeatInterval
-		}
-		e.await(ctx, wait)
+		e.await(ctx, store.HeartbeatInterval)
 	}
 }
 
