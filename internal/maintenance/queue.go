@@ -99,6 +99,10 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 	var done Changes
 	q.repeat(ctx, "worker.recovery_failed", func(ctx context.Context, limit int) (int, error) {
 		r, err := q.Store.Recover(ctx, q.Pool, limit, q.Events)
+		if err != nil {
+			return 0, err
+		}
+
 		done.Requeued += len(r.Requeued)
 		done.DeadLettered += len(r.DeadLettered)
 
@@ -106,7 +110,7 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 			q.Logger.Warn("job.dead_letter", "jobId", d.ID, "attempt", d.Attempt, "reason", d.Reason)
 		}
 
-		return len(r.Requeued) + len(r.DeadLettered) + r.Cancelled, err
+		return len(r.Requeued) + len(r.DeadLettered) + r.Cancelled, nil
 	})
 
 	if done != (Changes{}) {

@@ -125,18 +125,17 @@ func (r RequestEvents) publishAll(ctx context.Context, after uuid.UUID) (time.Du
 	next := Idle
 	for ctx.Err() == nil {
 		done, err := r.publish(ctx, after)
-		isLast := done.Next == uuid.Nil
-		if done.Events > 0 { // even after an error, because the batch may have committed
-			r.Written()
-			if isLast {
-				timing.Sleep(ctx, requestPause)
-			}
-		}
 		if err != nil {
 			return 0, err
 		}
+		if done.Events > 0 {
+			r.Written()
+		}
 
-		if isLast {
+		if done.Next == uuid.Nil { // the last batch
+			if done.Events > 0 {
+				timing.Sleep(ctx, requestPause)
+			}
 			if done.Skipped {
 				next = min(next, lockedRetry)
 			}

@@ -42,8 +42,12 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 	for _, tenant := range purges {
 		q.repeat(ctx, "worker.purge_failed", func(ctx context.Context, _ int) (int, error) {
 			advanced, err := q.Store.ContinuePurge(ctx, q.Pool, tenant)
+			if err != nil {
+				return 0, err
+			}
+
 			more = more || advanced
-			return 0, err
+			return 0, nil
 		})
 	}
 
