@@ -45,9 +45,13 @@ type claimer struct {
 
 // queue is the part of the store that scheduling depends on. The simulator implements it in memory.
 type queue interface {
-	ClaimWithLock(ctx context.Context, pool *pgxpool.Pool, by store.Claimant, channels ...store.Lane) ([]store.Claimed, store.ClaimLock, error)
+	ClaimWithLock(
+		ctx context.Context, pool *pgxpool.Pool, by store.Claimant, lanes ...store.Lane,
+	) ([]store.Claimed, store.ClaimLock, error)
 	Record(ctx context.Context, pool *pgxpool.Pool, batch *store.Batch) ([]uuid.UUID, error)
-	ScanPartitions(ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *store.Partition) (store.PartitionScan, error)
+	ScanPartitions(
+		ctx context.Context, pool *pgxpool.Pool, channel string, priority int16, lowerBound time.Time, from *store.Partition,
+	) (store.PartitionScan, error)
 	Candidates(ctx context.Context, pool *pgxpool.Pool, channel string, ranges []store.Range) ([]store.Candidate, error)
 	SyncHolds(ctx context.Context, pool *pgxpool.Pool, channel string, c store.HoldChanges) ([]store.Hold, []store.ProbeGrant, error)
 	ResumeJobs(ctx context.Context, pool *pgxpool.Pool, channel string, successes []store.Success) (int, error)

@@ -133,7 +133,8 @@ func (m *Match) findOtherTenants(ctx context.Context, s *store.Store, q store.Qu
 	return nil
 }
 
-// StaysPaused reports whether a pause in all tenants outlasts the resumption in one tenant. A tenant without jobs must not learn of the group.
+// StaysPaused reports whether a pause in all tenants outlasts the resumption in one tenant. A tenant without jobs must not
+// learn of the group.
 func (m *Match) StaysPaused() bool {
 	return (m.found || m.target.SeesAll) && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
 }
