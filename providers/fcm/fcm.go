@@ -147,8 +147,7 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 	}
 
 	for name := range p.Data {
-		reservedPrefix := strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm")
-		if reservedPrefix || name == "from" || name == "message_type" {
+		if isReservedKey(name) {
 			return nil, payload.Invalid("data", "must not use reserved keys: from, message_type, or keys beginning with google or gcm")
 		}
 	}
@@ -189,6 +188,13 @@ func message(d notifyq.Delivery) (map[string]any, error) {
 		return nil, payload.Invalid("", "must have at most 4,096 bytes of notification and data")
 	}
 	return m, nil
+}
+
+func isReservedKey(name string) bool {
+	if name == "from" || name == "message_type" {
+		return true
+	}
+	return strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm")
 }
 
 // read prefers FCM's error code to the generic Google API one.

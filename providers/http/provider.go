@@ -208,6 +208,10 @@ func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 		return nil, errNotJSON
 	}
 
+	if p.rawBody {
+		return payload, nil
+	}
+
 	var buf bytes.Buffer
 	encoder := json.NewEncoder(&buf)
 	encoder.SetEscapeHTML(false)
@@ -220,10 +224,6 @@ func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 	})
 	if err != nil {
 		return nil, errNotJSON // the encoder's error would quote the data
-	}
-
-	if p.rawBody {
-		return payload, nil
 	}
 
 	body := bytes.TrimSuffix(buf.Bytes(), []byte("}\n"))

@@ -94,38 +94,43 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 		return
 	}
 
-	messages := make([]*email.Message, len(entries))
-	for i, e := range entries {
-		messages[i] = e.message
-	}
-
-	fail := func(err error) {
-		// Nothing was sent in this case, so bisect to find the email at fault.
-		if mayConcernOne(err, messages) {
-			half := len(entries) / 2
-			c.sendBatch(ctx, path, entries[:half])
-			c.sendBatch(ctx, path, entries[half:])
-			return
-		}
-
-		for _, e := range entries {
-			e.result.Err = err
-		}
-	}
-
+	messages := messagesOf(entries)
 	reply, err := c.api.Send(ctx, maxBatchResponseBytes, func(ctx context.Context) (*http.Request, error) {
 		return c.vendor.Batches.Request(ctx, c.baseURL()+path, messages)
 	})
 	if err != nil {
-		fail(err)
+		c.splitOrFail(ctx, path, entries, err)
 		return
 	}
 	if reply.Status/100 != 2 {
-		fail(c.batchError(reply, entries))
+		c.splitOrFail(ctx, path, entries, c.batchError(reply, entries))
 		return
 	}
 
 	c.finishBatch(ctx, entries, reply)
+}
+
+// splitOrFail handles an error that applies to a whole batch.
+func (c *Client) splitOrFail(ctx context.Context, path string, entries []entry, err error) {
+	if mayConcernOne(err, messagesOf(entries)) {
+		// Nothing was sent, so bisect to find the email at fault.
+		half := len(entries) / 2
+		c.sendBatch(ctx, path, entries[:half])
+		c.sendBatch(ctx, path, entries[half:])
+		return
+	}
+
+	for _, e := range entries {
+		e.result.Err = err
+	}
+}
+
+func messagesOf(entries []entry) []*email.Message {
+	messages := make([]*email.Message, len(entries))
+	for i, e := range entries {
+		messages[i] = e.message
+	}
+	return messages
 }
 
 func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendorapi.Reply) {
