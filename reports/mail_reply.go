@@ -357,7 +357,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 
 	inTranscript := strings.HasPrefix(words, "<<<")
 	mayConcernNext := r.several && r.replied // the latest recipient already has a reply
-	expectedReply := open && !r.replied && !r.strayed && (isReply || r.last.awaitsReply())
+	needsReply := open && !r.replied
 
 	switch {
 	case r.namesOther(words, lastAddress):
@@ -373,7 +373,8 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	case open && r.adjacent && indent >= r.last.indent && !(hasCode && mayConcernNext):
 		r.extend(words)
 
-	case open && !r.replied && (hasCode || expectedReply):
+	case needsReply && hasCode,
+		needsReply && !r.strayed && (isReply || r.last.awaitsReply()):
 		r.last.indent = indent
 		r.extend(words)
 

@@ -166,30 +166,37 @@ func (s *sns) certificate(ctx context.Context, location string) (*x509.Certifica
 			return cached, nil
 		}
 
-		body, err := s.get(ctx, location)
+		certificate, err := s.downloadCertificate(ctx, location)
 		if err != nil {
 			return nil, err
-		}
-
-		block, _ := pem.Decode(body)
-		if block == nil {
-			return nil, fmt.Errorf("%w: the response is not a certificate", errSNSUnavailable)
-		}
-
-		certificate, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %w", errSNSUnavailable, err)
 		}
 
 		s.certificates.Store(location, certificate)
 		return certificate, nil
 	})
-
 	if err != nil {
 		return nil, err
 	}
 
 	certificate, _ := found.(*x509.Certificate)
+	return certificate, nil
+}
+
+func (s *sns) downloadCertificate(ctx context.Context, location string) (*x509.Certificate, error) {
+	body, err := s.get(ctx, location)
+	if err != nil {
+		return nil, err
+	}
+
+	block, _ := pem.Decode(body)
+	if block == nil {
+		return nil, fmt.Errorf("%w: the response is not a certificate", errSNSUnavailable)
+	}
+
+	certificate, err := x509.ParseCertificate(block.Bytes)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errSNSUnavailable, err)
+	}
 	return certificate, nil
 }
 

@@ -115,12 +115,16 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 		Code:       form.Get("ErrorCode"),
 		Detail:     form.Get("ErrorMessage"),
 	}
+	return twilioStatusReports(r, status, form), nil
+}
 
+// twilioStatusReports completes the report of a status callback with its recipient and the meaning of its error code.
+func twilioStatusReports(r notifyq.Report, status string, form url.Values) []notifyq.Report {
 	to := phoneNumber(form.Get("To"))
 	if status == "failed" || status == "undelivered" {
 		switch r.Code {
 		case "21610":
-			return withStop(r, to), nil
+			return withStop(r, to)
 		case "21211", "21614": // invalid or not mobile, so the message never left Twilio
 			r.Kind = notifyq.ReportDropped
 			r.SuppressFor = deadNumberPeriod
@@ -131,10 +135,10 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 	}
 
 	if !form.Has("To") { // a text has only one recipient, so the job identifies it
-		return []notifyq.Report{r}, nil
+		return []notifyq.Report{r}
 	}
 
-	return about(r, to), nil
+	return about(r, to)
 }
 
 func twilioKind(status string) notifyq.ReportKind {

@@ -75,6 +75,8 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 		if o.Reason != notifyq.SuppressionBounce {
 			return reason, v, nil
 		}
+
+		// Even in an import of bounces, the row's own failure may be soft.
 		reasons = append(reasons, reason)
 	}
 
