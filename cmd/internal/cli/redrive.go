@@ -41,15 +41,7 @@ func redriveCommand() command {
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
-				many := false
-				flags.Visit(func(f *flag.Flag) {
-					switch f.Name {
-					case "status", "channel", "recipient", "since", "until", "error", "per-second",
-						"error-contains", "tenant", "created-since", "created-until":
-						many = true
-					}
-				})
-
+				many := hasBulkRedriveFlag(flags)
 				switch {
 				case r.DryRun && !many && len(args) > 0:
 					return usageError("-dry-run works with filters such as -status FAILED, not with job IDs")
@@ -58,13 +50,7 @@ func redriveCommand() command {
 				case !many && !r.DryRun && len(args) == 0:
 					return usageError("expected job IDs or a filter such as -status DEAD_LETTERED")
 				case len(args) > 0:
-					return s.changeEach(ctx, args, reason, jobAction{
-						route:      "retry",
-						participle: "redriven",
-						result: func(j *job) string {
-							return j.ID + " is " + j.Status + " again. To check on it: notifyq explain " + j.ID
-						},
-					})
+					return s.redriveEach(ctx, args, reason)
 				}
 
 				if err := rejectEmpty(flags, "error-contains", "tenant", "created-since", "created-until"); err != nil {
@@ -85,6 +71,29 @@ func redriveCommand() command {
 			}
 		},
 	}
+}
+
+// hasBulkRedriveFlag reports whether a filter or -per-second was given.
+func hasBulkRedriveFlag(flags *flag.FlagSet) bool {
+	given := false
+	flags.Visit(func(f *flag.Flag) {
+		switch f.Name {
+		case "status", "channel", "recipient", "since", "until", "error", "per-second",
+			"error-contains", "tenant", "created-since", "created-until":
+			given = true
+		}
+	})
+	return given
+}
+
+func (s *session) redriveEach(ctx context.Context, ids []string, reason *string) error {
+	return s.changeEach(ctx, ids, reason, jobAction{
+		route:      "retry",
+		participle: "redriven",
+		result: func(j *job) string {
+			return j.ID + " is " + j.Status + " again. To check on it: notifyq explain " + j.ID
+		},
+	})
 }
 
 // suggestStatus prints a hint if the filters would match jobs in the other redrivable status.

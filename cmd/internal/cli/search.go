@@ -156,12 +156,12 @@ func (s *session) find(ctx context.Context, args []string) (found, error) {
 
 func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice) (found, error) {
 	given, err := singleArg(args, "job ID, recipient or idempotency key")
-	var f found
 	if err != nil {
-		return f, err
+		return found{}, err
 	}
-
 	given = strings.TrimSpace(given)
+
+	var f found
 	what := "recipient, user, idempotency key or provider ID"
 	if isID(given) {
 		f.job = &job{}
@@ -200,16 +200,16 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 	}
 }
 
-// findBy replaces the matches in f.
+// findBy replaces the matches in f. After an error, f holds those found so far.
 func (s *session) findBy(ctx context.Context, f *found, by filter) error {
 	var jobs []job
-	f.job = nil
-	var err error
-	f.more, err = s.search(ctx, f.tenant.narrow(by), maxOthers, func(j *job) bool {
+	more, err := s.search(ctx, f.tenant.narrow(by), maxOthers, func(j *job) bool {
 		jobs = append(jobs, *j)
 		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
 	})
 
+	f.job = nil
+	f.more = more
 	if len(jobs) > 0 {
 		slices.SortStableFunc(jobs, func(a, b job) int { return b.CreatedAt.Compare(a.CreatedAt.Time) })
 		f.job = &jobs[0]

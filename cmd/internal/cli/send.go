@@ -82,25 +82,33 @@ func sendCommand() command {
 					return usageError("the recipient, -key, -subject and -text must be UTF-8")
 				}
 
-				hasText := text != textPayload{}
-				hasPayload := *payload != ""
-				if hasText == hasPayload {
-					return usageError("pass either -text (and -subject for email) or -payload")
-				}
-
-				if hasText {
-					r.Payload.RawMessage, err = json.Marshal(text)
-				} else {
-					r.Payload.RawMessage, err = s.readPayload(*payload)
-				}
+				r.Payload.RawMessage, err = s.payloadFromFlags(text, *payload)
 				if err != nil {
-					return usageError("-payload: %s", err)
+					return err
 				}
 
 				return s.send(ctx, &r)
 			}
 		},
 	}
+}
+
+// payloadFromFlags builds the payload from -subject and -text, or reads it from -payload.
+func (s *session) payloadFromFlags(text textPayload, payloadFlag string) (json.RawMessage, error) {
+	hasText := text != textPayload{}
+	hasPayload := payloadFlag != ""
+	if hasText == hasPayload {
+		return nil, usageError("pass either -text (and -subject for email) or -payload")
+	}
+	if hasText {
+		return json.Marshal(text)
+	}
+
+	payload, err := s.readPayload(payloadFlag)
+	if err != nil {
+		return nil, usageError("-payload: %s", err)
+	}
+	return payload, nil
 }
 
 func (s *session) readPayload(given string) (json.RawMessage, error) {
@@ -199,10 +207,11 @@ func (r *sendRequest) complete(s *session) error {
 		return nil
 	}
 
-	var err error
-	r.Fallback, err = s.readPayload(r.fallbackFlag)
+	fallback, err := s.readPayload(r.fallbackFlag)
 	if err != nil {
 		return usageError("-fallback: %s", err)
 	}
+
+	r.Fallback = fallback
 	return nil
 }

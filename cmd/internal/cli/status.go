@@ -56,18 +56,17 @@ func (s *session) status(ctx context.Context, args []string) error {
 		return usageError("unexpected argument: %s", args[0])
 	}
 
-	var raw overview
 	var h health
-	var err error
-	raw.Health, err = s.get(ctx, "/status", &h)
+	body, err := s.get(ctx, "/status", &h)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
 
-	raw.Channels, err = channelList(raw.Health)
+	channels, err := channelList(body)
 	if err != nil {
 		return err
 	}
+	raw := overview{Health: body, Channels: channels}
 
 	var d details
 	if len(h.Unchecked) == 0 { // otherwise, each further request could wait for its timeout
@@ -263,7 +262,14 @@ func (m *metrics) line() string {
 	}
 
 	return fmt.Sprintf("Jobs (%s s ago): %s PENDING, %s PROCESSING, %s DEAD_LETTERED, %s FAILED, %s SENT%s",
-		cmp.Or(m.age, "up to 60"), number(j.Pending), number(j.Processing), number(j.DeadLettered), number(j.Failed), number(j.Sent), about)
+		cmp.Or(m.age, "up to 60"),
+		number(j.Pending),
+		number(j.Processing),
+		number(j.DeadLettered),
+		number(j.Failed),
+		number(j.Sent),
+		about,
+	)
 }
 
 func (s *session) channelTable(h *health, workersKnown bool) {

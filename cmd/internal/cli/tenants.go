@@ -547,7 +547,8 @@ func purgeCommand() command {
 
 				path := "/tenants/" + url.PathEscape(tenant) + "/purge"
 				if !*show {
-					if err := s.approve(ctx, "Permanently delete all data of "+tenant+", including unsent jobs?", reason, *yes); err != nil {
+					question := "Permanently delete all data of " + tenant + ", including unsent jobs?"
+					if err := s.approve(ctx, question, reason, *yes); err != nil {
 						return err
 					}
 					if _, err := s.post(ctx, path, api.Reason{Reason: *reason}, new(api.Purge)); err != nil {

@@ -202,7 +202,8 @@ func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoi
 		return userKey{}, &hinted{
 			error: &failure{code: exitNotFound, text: "NOT FOUND: no user has the ID or address " + term},
 			hints: []string{
-				"The application may not have stored the user, or they were erased", needsTenantsScope,
+				"The application may not have stored the user, or they were erased",
+				needsTenantsScope,
 			},
 		}
 	case len(found) > 1:
@@ -357,11 +358,9 @@ func (s *session) printProfile(p *person.Profile) {
 
 func (s *session) userFacts(p *person.Profile) []string {
 	u := &p.User
+	key := userKey{Tenant: u.Tenant, ID: u.ID}
 	facts := []string{
-		"User", userKey{
-			Tenant: u.Tenant,
-			ID:     u.ID,
-		}.String(),
+		"User", key.String(),
 		"Name", nameOf(u),
 		"Locale", u.Locale,
 		"Time zone", u.TimeZone,

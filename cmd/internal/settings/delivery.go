@@ -137,6 +137,7 @@ func channelSetting(channel notifyq.Channel) string {
 
 // ownRows returns one channel's settings, named by channelSetting.
 func ownRows(name string, own *Own) []setting {
+	payloadLimit := integer(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)
 	rows := group(
 		groupProvider,
 		row(name, "", providerList(&own.Provider),
@@ -145,7 +146,7 @@ func ownRows(name string, own *Own) []setting {
 			"also fail over after a call that may have been accepted; recipients can then get two copies").readBy(RoleWorker),
 		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants),
 			"the only provider that each listed tenant may use").keptSecret(),
-		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, integer(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)),
+		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, payloadLimit),
 			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
 	)
 

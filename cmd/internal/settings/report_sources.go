@@ -25,12 +25,12 @@ func reportSourceRows(s *Settings) []setting {
 			return nil
 		}
 
-		show := func() string { return count(len(*field(&s.Reports))) }
-		return row(name, "", value{
+		v := value{
 			form: "comma-separated " + form,
 			read: read,
-			show: show,
-		}, meaning).keptSecret()
+			show: func() string { return count(len(*field(&s.Reports))) },
+		}
+		return row(name, "", v, meaning).keptSecret()
 	}
 
 	const tokens = "random values of at least 16 characters"

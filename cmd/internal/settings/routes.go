@@ -85,38 +85,47 @@ func tenantProviders(into *map[string]string) value {
 	return value{
 		form: "such as acme=acme_resend,globex=ses",
 		read: func(text string) error {
-			entries := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",;\r\n", r) })
-			entries = slices.DeleteFunc(entries, func(entry string) bool { return secrets.Trim(entry) == "" })
-			if len(entries) == 0 {
-				return errors.New("must contain at least one TENANT=PROVIDER entry")
+			byTenant, err := parseTenantProviders(text)
+			if err != nil {
+				return err
 			}
 
-			found := make(map[string]string, len(entries))
-			for i, entry := range entries {
-				tenant, name, ok := strings.Cut(entry, "=")
-				tenant = secrets.Clean(tenant)
-				name = secrets.Clean(name)
-
-				switch {
-				case !ok || tenant == "":
-					return fmt.Errorf("entry %d must have the form TENANT=PROVIDER", i+1)
-				case len(tenant) > notifyq.MaxTenantBytes || !utf8.ValidString(tenant) || strings.ContainsFunc(tenant, unicode.IsControl):
-					return fmt.Errorf("the tenant in entry %d must be at most %d bytes of UTF-8 text", i+1, notifyq.MaxTenantBytes)
-				case found[tenant] != "":
-					return fmt.Errorf("entry %d must not repeat a tenant", i+1)
-				}
-				if err := checkProviderName(name); err != nil {
-					return fmt.Errorf("the provider in entry %d %w", i+1, err)
-				}
-
-				found[tenant] = name
-			}
-
-			*into = found
+			*into = byTenant
 			return nil
 		},
 		show: func() string { return count(len(*into)) },
 	}
+}
+
+func parseTenantProviders(text string) (map[string]string, error) {
+	entries := strings.FieldsFunc(text, func(r rune) bool { return strings.ContainsRune(",;\r\n", r) })
+	entries = slices.DeleteFunc(entries, func(entry string) bool { return secrets.Trim(entry) == "" })
+	if len(entries) == 0 {
+		return nil, errors.New("must contain at least one TENANT=PROVIDER entry")
+	}
+
+	byTenant := make(map[string]string, len(entries))
+	for i, entry := range entries {
+		tenant, name, ok := strings.Cut(entry, "=")
+		tenant = secrets.Clean(tenant)
+		name = secrets.Clean(name)
+
+		switch {
+		case !ok || tenant == "":
+			return nil, fmt.Errorf("entry %d must have the form TENANT=PROVIDER", i+1)
+		case len(tenant) > notifyq.MaxTenantBytes || !utf8.ValidString(tenant) || strings.ContainsFunc(tenant, unicode.IsControl):
+			return nil, fmt.Errorf("the tenant in entry %d must be at most %d bytes of UTF-8 text", i+1, notifyq.MaxTenantBytes)
+		case byTenant[tenant] != "":
+			return nil, fmt.Errorf("entry %d must not repeat a tenant", i+1)
+		}
+		if err := checkProviderName(name); err != nil {
+			return nil, fmt.Errorf("the provider in entry %d %w", i+1, err)
+		}
+
+		byTenant[tenant] = name
+	}
+
+	return byTenant, nil
 }
 
 // readRoutes reads the per-provider limits of each channel that has several providers or a labelled one.
