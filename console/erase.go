@@ -116,20 +116,22 @@ func tenantScope(tenant string) string {
 func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page erasePage) error {
 	title := "Erase this recipient?"
 	page.Done = page.Has("confirmed")
-	var err error
 	if page.Done {
-		p.Operation, err = req.operation()
+		op, err := req.operation()
 		if err != nil {
 			return err
 		}
+
+		p.Operation = op
 		title = "Recipient erased"
 		defer req.shared.invalidate()
 	}
 
-	page.Users, _, err = req.findUsers(page.tenant, person.ListParams{Search: p.Recipient})
+	users, _, err := req.findUsers(page.tenant, person.ListParams{Search: p.Recipient})
 	if err != nil {
 		return err
 	}
+	page.Users = users
 
 	p.DryRun = !page.Done
 	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string {

@@ -359,13 +359,12 @@ func parseShortMessage(message json.RawMessage, channel string) *shortMessage {
 
 func (m *shownMessage) addSource(label string, payload json.RawMessage) {
 	if len(payload) > maxPayloadShown {
-		m.Sources = append(m.Sources, shownJSON{
-			Label: label + " (first 256 KiB)",
-			Text:  strings.ToValidUTF8(string(payload[:maxPayloadShown]), ""),
-		})
-	} else {
-		m.Sources = append(m.Sources, shownJSON{Label: label, Text: indented(payload)})
+		start := strings.ToValidUTF8(string(payload[:maxPayloadShown]), "")
+		m.Sources = append(m.Sources, shownJSON{Label: label + " (first 256 KiB)", Text: start})
+		return
 	}
+
+	m.Sources = append(m.Sources, shownJSON{Label: label, Text: indented(payload)})
 }
 
 // withLink adds the relevant link to a cause.

@@ -93,11 +93,13 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 	for _, entry := range entries {
 		name := path.Join(dir, entry.Name())
 		base := strings.ToLower(entry.Name())
+		if strings.HasPrefix(base, ".") {
+			continue
+		}
+
 		var source []byte
 		ext := path.Ext(base)
 		switch {
-		case strings.HasPrefix(base, "."):
-			continue
 		case ext == ".tmpl" || ext == ".json":
 			source, _ = fs.ReadFile(fsys, name)
 			if ext == ".tmpl" && !strings.HasPrefix(base, "layout.") {
