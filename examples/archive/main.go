@@ -99,7 +99,7 @@ func createOldJobs(ctx context.Context, pool *pgxpool.Pool) error {
 		}
 
 		// Retention applies only to finished jobs: sent, failed, dead-lettered or cancelled.
-		if _, err := client.Cancel(ctx, scheduled.ID, notifyq.Operation{Reason: "campaign workerDone"}); err != nil {
+		if _, err := client.Cancel(ctx, scheduled.ID, notifyq.Operation{Reason: "campaign ended"}); err != nil {
 			return err
 		}
 	}
