@@ -52,8 +52,8 @@ func (c *Client) webhookContact(id string, d Device) (contact, error) {
 	hook := chathook.URL(chathook.Subscription(d.WebhookURL)) // as the provider reads it
 	sum := sha256.Sum256([]byte(c.tenant + "\n" + id + "\n" + hook))
 	name := store.WebhookDevicePrefix + hex.EncodeToString(sum[:8])
-	_, rule := httpclient.Anywhere.SecureTarget(hook)
 
+	_, rule := httpclient.Anywhere.SecureTarget(hook)
 	switch {
 	case rule != "":
 		return contact{}, invalid("WebhookURL", rule)

@@ -399,7 +399,13 @@ select n.id from @user_notices n
 
 // readPage lists the IDs below start, and then the others. A scheduled item's ID has its due time, so many of them would
 // otherwise hide what has already happened.
-func (c *Client) readPage(ctx context.Context, q store.Querier, u *UserSummary, before, start uuid.UUID, limit int) ([]*history, error) {
+func (c *Client) readPage(
+	ctx context.Context,
+	q store.Querier,
+	u *UserSummary,
+	before, start uuid.UUID,
+	limit int,
+) ([]*history, error) {
 	var rows []*history
 	if slices.Compare(before[:], start[:]) <= 0 {
 		earlier, err := c.readHistory(ctx, q, u, before, limit)

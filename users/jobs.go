@@ -38,11 +38,11 @@ type fallbackSet struct {
 
 // jobsFor returns the jobs to store first.
 func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) []plannedJob {
-	var jobs []plannedJob
 	if len(contacts) > 0 && len(fallbacks) > 0 {
 		return []plannedJob{{to: a, via: via, contact: contacts[0], contacts: contacts, fallbacks: fallbacks}}
 	}
 
+	var jobs []plannedJob
 	for _, to := range slices.Concat(contacts, fallbacks) {
 		jobs = append(jobs, plannedJob{to: a, via: via, contact: to})
 	}

@@ -29,7 +29,13 @@ func (c *Client) restoreEvent(k *store.Secret, topic, id, ref string) journal.Ev
 }
 
 // writePreferenceEvents must precede the change, so that a replay finds a stored choice newer than its own event.
-func (c *Client) writePreferenceEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, list, wanted []Preference) error {
+func (c *Client) writePreferenceEvents(
+	ctx context.Context,
+	q store.Querier,
+	id string,
+	ref uuid.UUID,
+	list, wanted []Preference,
+) error {
 	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
 		var events []journal.Event
 		for i, p := range wanted {

@@ -141,7 +141,9 @@ func (h *hub) poll(ctx context.Context, c *Client) {
 	hooked := dbpool.HasAcquireHook(c.pool)
 	failing := false // an outage is logged once
 	for {
-		err := guard.Call(c.core.Log, "streams", func() error { return h.update(ctx, c, hooked) })
+		err := guard.Call(c.core.Log, "streams", func() error {
+			return h.update(ctx, c, hooked)
+		})
 		if err != nil && !failing && ctx.Err() == nil {
 			c.core.Log.WarnContext(ctx, "users.task_failed", "task", "streams", "error", err)
 		}

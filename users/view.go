@@ -213,16 +213,22 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) []v
 func channelBoxes(words locale.Page, list []Preference) []viewBox {
 	var boxes []viewBox
 	for _, p := range list {
-		family, _, _ := strings.Cut(string(p.Channel), ".")
-		whole := Preference{Channel: notifyq.Channel(cmp.Or(family, string(p.Channel)))}
-		value := AllCategories + " " + string(whole.Channel)
-		if !p.Essential && !slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
-			boxes = append(boxes, viewBox{
-				Value: value,
-				Label: channelLabel(words, whole.Channel),
-				On:    wasEnabled(list, &whole),
-			})
+		if p.Essential {
+			continue
 		}
+
+		family, _, _ := strings.Cut(string(p.Channel), ".")
+		channel := cmp.Or(notifyq.Channel(family), p.Channel)
+		value := AllCategories + " " + string(channel)
+		if slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
+			continue
+		}
+
+		boxes = append(boxes, viewBox{
+			Value: value,
+			Label: channelLabel(words, channel),
+			On:    wasEnabled(list, &Preference{Channel: channel}),
+		})
 	}
 
 	return boxes
