@@ -342,7 +342,10 @@ func shownWords(m members) map[shownWord]bool {
 	isSeparator := func(r rune) bool {
 		return unicode.IsSpace(r) || strings.ContainsRune(`"<>()[]|、。，：「」（）`, r)
 	}
-	isPunctuation := func(r rune) bool { return !unicode.In(r, unicode.Letter, unicode.Number, unicode.So) }
+	isPunctuation := func(r rune) bool {
+		isMarkup := r == '`' || r == '~' || r == '='
+		return isMarkup || !unicode.In(r, unicode.Letter, unicode.Number, unicode.Symbol)
+	}
 
 	shown := map[shownWord]bool{}
 	add := func(part, s string) {
@@ -371,8 +374,11 @@ func shownWords(m members) map[shownWord]bool {
 func imagesOf(page string) string {
 	var sources []string
 	for t := range tokens(page) {
-		if t.starts() && t.Data == "img" {
-			sources = append(sources, t.attr("src"))
+		sources = append(sources, t.attr("src"), t.attr("srcset"), t.attr("background"))
+
+		if _, rest, ok := strings.Cut(t.attr("style"), "url("); ok {
+			source, _, _ := strings.Cut(rest, ")")
+			sources = append(sources, source)
 		}
 	}
 	return strings.Join(sources, " ")

@@ -52,9 +52,9 @@ func (h *hooks) beginChosen(ctx context.Context, d *notifyq.Delivery) {
 	}
 }
 
-// summaryMark is an invisible character. It starts the text of a summary that must not be sent, and so reveals a hook that has
-// rewritten that text.
-const summaryMark = "\u2063"
+// summaryMark starts the text of a summary that must not be sent, and so reveals a hook that has rewritten that text. Digits
+// survive escaping, transliteration and a change of case.
+const summaryMark = "7305918246"
 
 func markSummary(summary []byte) []byte {
 	marked := map[string]json.RawMessage{}
@@ -131,6 +131,6 @@ func isBasedOn(payload, given []byte) bool {
 	_ = json.Unmarshal(payload, &after)
 
 	hasItems := strictjson.Member(payload, "digest") != nil
-	hasMark := bytes.Contains(strictjson.AppendCanonical(nil, payload), []byte(summaryMark))
+	hasMark := bytes.Contains(payload, []byte(summaryMark))
 	return hasItems || hasMark || strings.Contains(after.Text, before.Text)
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -256,7 +257,7 @@ func TestAHookThatRebuildsEveryPayloadGetsNoSummarySent(t *testing.T) {
 			return err
 		}
 
-		d.Payload = fmt.Appendf(nil, `{"text":%q}`, strings.ToUpper(m.Text))
+		d.Payload = fmt.Appendf(nil, `{"text":%q}`, url.QueryEscape(strings.ToUpper(m.Text)))
 		return nil
 	}
 	long := strings.Repeat("x", 900)
@@ -269,12 +270,12 @@ func TestAHookThatRebuildsEveryPayloadGetsNoSummarySent(t *testing.T) {
 
 func TestAChosenDigestKeepsEachItemsEmoji(t *testing.T) {
 	t.Parallel()
-	const reaction = `{{if eq .Data.text "a"}}👍{{else}}👎{{end}}`
+	const reaction = `{{if eq .Data.text "a"}}👍🏻{{else}}👍🏿{{end}}`
 	a := newDailyApp(t, sms, files{"news/sms.tmpl": `{{range .Items}}{{.Data.text}} {{end}}` + reaction})
 	a.notify(news("a", "ann"))
 	a.notify(news("b", "ann"))
 
-	require.Equal(t, []string{annPhone + " a 👍\nb 👎"}, a.run(nextDay))
+	require.Equal(t, []string{annPhone + " a 👍🏻\nb 👍🏿"}, a.run(nextDay))
 }
 
 func TestALargeDigestIsSplitOnce(t *testing.T) {
