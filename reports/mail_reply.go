@@ -133,6 +133,9 @@ type passage struct {
 
 	// closed means that only indented lines may continue the passage, because other text could be about another recipient.
 	closed bool
+
+	// awaitsReply means that the last line is a label such as "The response was:".
+	awaitsReply bool
 }
 
 func (p *passage) text() string {
@@ -144,11 +147,6 @@ func (p *passage) lastLine() string {
 		return ""
 	}
 	return p.lines[len(p.lines)-1]
-}
-
-// awaitsReply reports whether the passage ends with a label such as "The response was:".
-func (p *passage) awaitsReply() bool {
-	return strings.HasSuffix(p.lastLine(), ":") && replyLabel().MatchString(p.lastLine())
 }
 
 // passageReader divides a notice into passages.
@@ -338,6 +336,7 @@ func (r *passageReader) extend(words string) {
 	}
 
 	r.last.lines = append(r.last.lines, words)
+	r.last.awaitsReply = strings.HasSuffix(words, ":") && replyLabel().MatchString(words)
 	r.listing = false
 	r.replied = r.replied || replyCode().MatchString(words)
 }
@@ -374,7 +373,7 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 		r.extend(words)
 
 	case needsReply && hasCode,
-		needsReply && !r.strayed && (isReply || r.last.awaitsReply()):
+		needsReply && !r.strayed && (isReply || r.last.awaitsReply):
 		r.last.indent = indent
 		r.extend(words)
 

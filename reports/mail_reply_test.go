@@ -204,7 +204,7 @@ func TestOnlyTheStartOfALongNoticeIsRead(t *testing.T) {
 // Reading the long line again for each later line would take minutes.
 func TestLongLineIsReadOnce(t *testing.T) {
 	t.Parallel()
-	notice := "ann@example.com\n" + strings.Repeat("=", 100_000) + ":\n" + strings.Repeat("\nx\n", 20_000)
+	notice := "ann@example.com\n" + strings.Repeat("=", 100_000) + ":\n" + strings.Repeat("\n<<<\n", 20_000) + strings.Repeat("\nx\n", 20_000)
 	start := time.Now()
 	require.Empty(t, noticeReplies(notice, recipientGroups(failed("ann")))[0].diagnostic)
 	require.Less(t, time.Since(start), 30*time.Second)
