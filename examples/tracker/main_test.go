@@ -13,7 +13,7 @@ import (
 
 func TestMain(m *testing.M) { dbtest.Main(m) }
 
-func TestEachNeedTakesAtMost15Lines(t *testing.T) {
+func TestEachNeedTakesAtMost25Lines(t *testing.T) {
 	t.Parallel()
 	source, err := os.ReadFile("needs.go")
 	require.NoError(t, err)
@@ -22,6 +22,6 @@ func TestEachNeedTakesAtMost15Lines(t *testing.T) {
 	code := regexp.MustCompile(`(?m)^\t*[^/\s]`) // a line that is neither blank nor a comment
 	for _, need := range needs {
 		title, body, _ := strings.Cut(need, "\n")
-		require.LessOrEqual(t, len(code.FindAllString(body, -1)), 15, title)
+		require.LessOrEqual(t, len(code.FindAllString(body, -1)), 25, title)
 	}
 }

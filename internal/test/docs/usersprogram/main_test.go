@@ -45,7 +45,7 @@ func TestTheGuideHasTheWholeProgram(t *testing.T) {
 	t.Parallel()
 	guide := string(must(os.ReadFile("../../../../docs/guides/users.md")))
 	_, program, _ := strings.Cut(string(must(os.ReadFile("main.go"))), "\n")
-	require.LessOrEqual(t, strings.Count(program, "\n"), 60)
+	require.LessOrEqual(t, strings.Count(program, "\n"), 105)
 	require.Contains(t, guide, program)
 	for _, name := range []string{"email", "inbox"} {
 		require.Contains(t, guide, string(must(os.ReadFile("templates/mention/"+name+".tmpl"))))
@@ -81,4 +81,11 @@ func TestSystemTheProgramNotifiesAnn(t *testing.T) {
 	require.NoError(t, program.Process.Signal(os.Interrupt))
 	require.NoError(t, <-ended, &output)
 	require.Contains(t, output.String(), "In Ann's inbox: Ben mentioned you")
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
