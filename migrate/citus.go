@@ -13,10 +13,10 @@ import (
 )
 
 var (
-	statement   = regexp.MustCompile(`(?ms)^\S.*?;$(?:\nend;$)?`) // includes the END of a SQL function body
-	alteration  = regexp.MustCompile(`(?ms)^alter table (\S+)\n.+`)
-	nextChange  = regexp.MustCompile(`,\n    (add|alter|drop) `)
-	droppedPair = regexp.MustCompile(`drop index if exists (\S+), (\S+);`)
+	statementPattern      = regexp.MustCompile(`(?ms)^\S.*?;$(?:\nend;$)?`) // includes the END of a SQL function body
+	alterTablePattern     = regexp.MustCompile(`(?ms)^alter table (\S+)\n.+`)
+	nextChangePattern     = regexp.MustCompile(`,\n    (add|alter|drop) `)
+	dropTwoIndexesPattern = regexp.MustCompile(`drop index if exists (\S+), (\S+);`)
 )
 
 // inPLpgSQL recreates check_invariants() in PL/pgSQL, because Citus cannot run SQL functions that read its tables.
@@ -41,21 +41,23 @@ func onCitus(ctx context.Context, conn *pgx.Conn) (bool, error) {
 	return citus, nil
 }
 
-// runOnCitus rewrites the migrations into statements that Citus supports.
-func runOnCitus(m *migrate.Migrator, opts Options, from int) {
-	for _, migration := range m.Migrations[:firstInSteps-1] {
+// configureForCitus rewrites the migrations into statements that Citus supports.
+func configureForCitus(migrator *migrate.Migrator, opts Options, from int) {
+	// The early migrations have no steps, so they are only split into statements.
+	for _, migration := range migrator.Migrations[:firstInSteps-1] {
 		statements := forCitus(migration.UpSQL)
 		migration.UpSQL = ""
 		migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error { return execEach(ctx, conn, statements) }
 	}
 
-	for _, migration := range m.Migrations[firstInSteps-1:] {
+	for _, migration := range migrator.Migrations[firstInSteps-1:] {
 		steps := stepsOf(migration)
 		for i, s := range steps {
+			// A new schema is not in use, so it needs no concurrent index builds.
 			if from == 0 {
 				s.sql = inOneTransaction(s.sql)
 			}
-			if !concurrently.MatchString(s.sql) {
+			if !concurrentPattern.MatchString(s.sql) {
 				s.separateStatements = forCitus(s.sql)
 			}
 			steps[i] = s
@@ -68,7 +70,7 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 			})
 		}
 
-		runSteps(migration, opts, steps)
+		setSteps(migration, opts, steps)
 	}
 }
 
@@ -78,14 +80,14 @@ func runOnCitus(m *migrate.Migrator, opts Options, from int) {
 // already a single statement.
 func forCitus(sql string) []string {
 	if strings.Contains(sql, "$$") {
-		return []string{droppedPair.ReplaceAllString(sql, "drop index if exists $1; drop index if exists $2;")}
+		return []string{dropTwoIndexesPattern.ReplaceAllString(sql, "drop index if exists $1; drop index if exists $2;")}
 	}
 
-	if table := alteration.FindStringSubmatch(sql); table != nil {
-		sql = nextChange.ReplaceAllString(sql, ";\nalter table "+table[1]+" $1 ")
+	if table := alterTablePattern.FindStringSubmatch(sql); table != nil {
+		sql = nextChangePattern.ReplaceAllString(sql, ";\nalter table "+table[1]+" $1 ")
 	}
 
-	return statement.FindAllString(sql, -1)
+	return statementPattern.FindAllString(sql, -1)
 }
 
 func execEach(ctx context.Context, conn *pgx.Conn, statements []string) error {

@@ -29,10 +29,10 @@ func UpToOnCitus(ctx context.Context, pool *pgxpool.Pool, name string, version i
 		if err != nil {
 			return err
 		}
-		if err := load(m, name); err != nil {
+		if err := loadTemplates(m, name); err != nil {
 			return err
 		}
-		runOnCitus(m, opts, 0)
+		configureForCitus(m, opts, 0)
 		if err := m.MigrateTo(ctx, version); err != nil {
 			return err
 		}
@@ -43,7 +43,7 @@ func UpToOnCitus(ctx context.Context, pool *pgxpool.Pool, name string, version i
 
 // CitusStatements returns the statements that create the notifyq schema on Citus.
 func CitusStatements(ctx context.Context) (statements []string, err error) {
-	all, err := migrations(ctx, "notifyq")
+	all, err := loadMigrations(ctx, "notifyq")
 	for _, m := range all {
 		for _, s := range stepsOf(m) {
 			statements = append(statements, forCitus(s.sql)...)

@@ -15,38 +15,38 @@ import (
 //go:embed sql/*.sql
 var files embed.FS
 
-// load reads the migration templates, whose only parameter is the schema name.
-func load(m *migrate.Migrator, schemaName string) error {
+// loadTemplates reads the migration templates, whose only parameter is the schema name.
+func loadTemplates(migrator *migrate.Migrator, schemaName string) error {
 	folder, err := fs.Sub(files, "sql")
 	if err != nil {
 		return err
 	}
 
-	m.Data["Schema"] = schema.Quote(schemaName)
-	if err := m.LoadMigrations(folder); err != nil {
+	migrator.Data["Schema"] = schema.Quote(schemaName)
+	if err := migrator.LoadMigrations(folder); err != nil {
 		return fmt.Errorf("load the migrations: %w", err)
 	}
 
 	// Git may have checked the files out with CRLF. The patterns that split them into steps and statements expect LF.
-	for _, migration := range m.Migrations {
+	for _, migration := range migrator.Migrations {
 		migration.UpSQL = strings.ReplaceAll(migration.UpSQL, "\r\n", "\n")
 	}
 
-	m.Migrations[usersVersion-1].UpSQL += takeBackStep(schemaName)
+	migrator.Migrations[usersVersion-1].UpSQL += revokeCopiedStep(schemaName)
 	return nil
 }
 
-// migrations loads the migrations without a database connection.
-func migrations(ctx context.Context, schemaName string) ([]*migrate.Migration, error) {
-	m, err := migrate.NewMigrator(ctx, nil, versionTable(schemaName))
+// loadMigrations loads the migrations without a database connection.
+func loadMigrations(ctx context.Context, schemaName string) ([]*migrate.Migration, error) {
+	migrator, err := migrate.NewMigrator(ctx, nil, versionTable(schemaName))
 	if err != nil {
 		return nil, err
 	}
 
-	if err := load(m, schemaName); err != nil {
+	if err := loadTemplates(migrator, schemaName); err != nil {
 		return nil, err
 	}
-	return m.Migrations, nil
+	return migrator.Migrations, nil
 }
 
 // versionTable returns the quoted table name, because tern splices it into SQL. Quoting defeats tern's existence check,
@@ -67,38 +67,38 @@ func SQL(schemaName string) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 
-	all, err := migrations(context.Background(), opts.Schema)
+	all, err := loadMigrations(context.Background(), opts.Schema)
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 
-	var b strings.Builder
+	var script strings.Builder
 	table := versionTable(opts.Schema)
 
 	// Rails 6.1 takes exponential time to classify a long script that starts with a line comment.
-	fmt.Fprintf(&b, "/* notifyq's schema, version %d. Run it in one transaction. */\n\n", schema.Version)
-	fmt.Fprintf(&b, "create schema if not exists %s;\n", schema.Quote(opts.Schema))
-	fmt.Fprintf(&b, "create table %s (version int4 not null primary key);\n", table)
-	fmt.Fprintf(&b, "insert into %s (version) values (0);\n", table)
+	fmt.Fprintf(&script, "/* notifyq's schema, version %d. Run it in one transaction. */\n\n", schema.Version)
+	fmt.Fprintf(&script, "create schema if not exists %s;\n", schema.Quote(opts.Schema))
+	fmt.Fprintf(&script, "create table %s (version int4 not null primary key);\n", table)
+	fmt.Fprintf(&script, "insert into %s (version) values (0);\n", table)
 
-	for _, m := range all {
-		fmt.Fprintf(&b, "\n-- %s\n\n%s\n\nupdate %s set version = %d;\n", m.Name, inOneTransaction(m.UpSQL), table, m.Sequence)
+	for _, migration := range all {
+		fmt.Fprintf(&script, "\n-- %s\n\n%s\n\nupdate %s set version = %d;\n", migration.Name, inOneTransaction(migration.UpSQL), table, migration.Sequence)
 	}
 
-	return withGrants(&b, opts.Schema)
+	return withGrants(&script, opts.Schema)
 }
 
 // withGrants ends a script with commented-out grants.
-func withGrants(b *strings.Builder, schemaName string) (string, error) {
+func withGrants(script *strings.Builder, schemaName string) (string, error) {
 	grants, err := Grants(schemaName, exampleRole)
 	if err != nil {
 		return "", err
 	}
 
-	b.WriteString("\n-- If the application uses a separate role, substitute its name and run these grants after each upgrade:\n--\n")
+	script.WriteString("\n-- If the application uses a separate role, substitute its name and run these grants after each upgrade:\n--\n")
 	for line := range strings.Lines(grants) {
-		b.WriteString("-- " + line)
+		script.WriteString("-- " + line)
 	}
 
-	return b.String(), nil
+	return script.String(), nil
 }

@@ -45,17 +45,17 @@ func grantsSQL(schemaName, role string) (string, error) {
 	readOnly := append(schema.Views(), schema.VersionTable)
 	functions := append(schema.Functions(), schema.ServiceFunctions()...)
 
-	var b strings.Builder
-	fmt.Fprintf(&b, "grant usage on schema %s to %s;\n", schema.Quote(opts.Schema), grantee)
-	fmt.Fprintf(&b, "grant select on %s to %s;\n", qualify(readOnly), grantee)
+	var script strings.Builder
+	fmt.Fprintf(&script, "grant usage on schema %s to %s;\n", schema.Quote(opts.Schema), grantee)
+	fmt.Fprintf(&script, "grant select on %s to %s;\n", qualify(readOnly), grantee)
 
 	for _, table := range schema.Tables() {
 		rights := strings.ToLower(strings.Join(schema.Rights(table), ", "))
-		fmt.Fprintf(&b, "grant %s on %s to %s;\n", rights, qualify([]string{table}), grantee)
+		fmt.Fprintf(&script, "grant %s on %s to %s;\n", rights, qualify([]string{table}), grantee)
 	}
 
-	fmt.Fprintf(&b, "grant execute on function %s to %s;\n", qualify(functions), grantee)
-	return b.String(), nil
+	fmt.Fprintf(&script, "grant execute on function %s to %s;\n", qualify(functions), grantee)
+	return script.String(), nil
 }
 
 const roleExistsSQL = "select exists (select from pg_catalog.pg_roles where rolname = $1)"
@@ -76,8 +76,8 @@ func checkGrantee(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	return nil
 }
 
-// grant runs the grants. The caller must hold the lock, because concurrent grants on one table fail.
-func grant(ctx context.Context, conn *pgx.Conn, opts Options) error {
+// runGrants runs the grants. The caller must hold the lock, because concurrent grants on one table fail.
+func runGrants(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	sql, err := grantsSQL(opts.Schema, opts.GrantTo)
 	if err != nil {
 		return err
@@ -85,7 +85,7 @@ func grant(ctx context.Context, conn *pgx.Conn, opts Options) error {
 
 	// A single simple-protocol message makes the grants atomic.
 	if _, err := conn.PgConn().Exec(ctx, sql).ReadAll(); err != nil {
-		return explain(fmt.Errorf("grant: %w", err))
+		return explainError(fmt.Errorf("grant: %w", err))
 	}
 
 	opts.Logger.InfoContext(ctx, "grants made", "schema", opts.Schema, "role", opts.GrantTo)

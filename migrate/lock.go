@@ -28,14 +28,14 @@ func lockKey(schemaName string) int64 {
 	return int64(h.Sum64())
 }
 
-// lock acquires the schema's lock and then tern's, which the application's own migrations may also use. The fixed order
+// acquireLocks acquires the schema's lock and then tern's, which the application's own migrations may also use. The fixed order
 // prevents deadlocks. Both locks are released when the session ends.
-func lock(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func acquireLocks(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	deadline := time.Now().Add(opts.LockTimeout)
-	if err := poll(ctx, conn, opts, lockKey(opts.Schema), deadline); err != nil {
+	if err := pollForLock(ctx, conn, opts, lockKey(opts.Schema), deadline); err != nil {
 		return fmt.Errorf("%w (migration lock of schema %s)", err, opts.Schema)
 	}
-	if err := poll(ctx, conn, opts, ternLock, deadline); err != nil {
+	if err := pollForLock(ctx, conn, opts, ternLock, deadline); err != nil {
 		return fmt.Errorf("%w (database-wide lock used by tern; Up cannot run inside another tern migration)", err)
 	}
 	return nil
@@ -43,8 +43,8 @@ func lock(ctx context.Context, conn *pgx.Conn, opts Options) error {
 
 const tryLockSQL = "select pg_catalog.pg_try_advisory_lock($1)"
 
-// poll tries to acquire an advisory lock until the deadline.
-func poll(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
+// pollForLock tries to acquire an advisory lock until the deadline.
+func pollForLock(ctx context.Context, conn *pgx.Conn, opts Options, key int64, deadline time.Time) error {
 	pause := firstPoll
 	nextNotice := time.Now()
 	for {

@@ -129,7 +129,7 @@ func up(ctx context.Context, pool *pgxpool.Pool, opts Options) (Result, error) {
 	if err := revokePublic(ctx, conn, opts); err != nil {
 		return Result{}, err
 	}
-	if err := warnOfCopied(ctx, conn, opts); err != nil {
+	if err := warnOfCopiedPrivileges(ctx, conn, opts); err != nil {
 		return Result{}, err
 	}
 
@@ -141,11 +141,13 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 	if err != nil {
 		return Result{}, err
 	}
+
+	// With nothing to migrate or grant, there is no need to wait for the lock.
 	if version >= schema.Version && opts.GrantTo == "" {
-		return settled(ctx, conn, opts, version)
+		return checkUpToDate(ctx, conn, opts, version)
 	}
 
-	if err := lock(ctx, conn, opts); err != nil {
+	if err := acquireLocks(ctx, conn, opts); err != nil {
 		return Result{}, err
 	}
 
@@ -155,6 +157,7 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 		return Result{}, err
 	}
 
+	// Version 0 is either a new schema, or one loaded from a schema-only dump.
 	if version == 0 {
 		version, err = restoreVersion(ctx, conn, opts)
 		if err != nil {
@@ -164,25 +167,25 @@ func upgrade(ctx context.Context, conn *pgx.Conn, opts Options) (Result, error) 
 
 	result := Result{From: version, To: schema.Version}
 	if version >= schema.Version {
-		result, err = settled(ctx, conn, opts, version)
+		result, err = checkUpToDate(ctx, conn, opts, version)
 	} else {
-		err = run(ctx, conn, opts, version)
+		err = applyMigrations(ctx, conn, opts, version)
 	}
 	if err != nil {
 		return Result{}, err
 	}
 
 	if opts.GrantTo != "" {
-		if err := grant(ctx, conn, opts); err != nil {
+		if err := runGrants(ctx, conn, opts); err != nil {
 			return Result{}, err
 		}
 	}
 	return result, nil
 }
 
-// settled returns the result for an up-to-date schema, after checking that the version table is not another
+// checkUpToDate returns the result for an up-to-date schema, after checking that the version table is not another
 // application's. It ignores missing privileges, because the application may use a different role.
-func settled(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Result, error) {
+func checkUpToDate(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Result, error) {
 	_, err := schema.Check(ctx, conn, opts.Schema)
 	if err != nil && !hasProblem(err, schema.RightMissing) {
 		return Result{}, err
@@ -192,8 +195,8 @@ func settled(ctx context.Context, conn *pgx.Conn, opts Options, version int) (Re
 	return Result{From: version, To: version}, nil
 }
 
-// run creates the schema and applies pending migrations. The caller must hold the lock.
-func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
+// applyMigrations creates the schema and applies pending migrations. The caller must hold the lock.
+func applyMigrations(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 	if err := disableTransactionTimeout(ctx, conn); err != nil {
 		return err
 	}
@@ -201,12 +204,12 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 		return err
 	}
 
-	m, err := migrate.NewMigrator(ctx, conn, versionTable(opts.Schema))
+	migrator, err := migrate.NewMigrator(ctx, conn, versionTable(opts.Schema))
 	if err != nil {
-		return fmt.Errorf("create the version table: %w", explain(err))
+		return fmt.Errorf("create the version table: %w", explainError(err))
 	}
 
-	if err := load(m, opts.Schema); err != nil {
+	if err := loadTemplates(migrator, opts.Schema); err != nil {
 		return err
 	}
 
@@ -216,19 +219,19 @@ func run(ctx context.Context, conn *pgx.Conn, opts Options, from int) error {
 	}
 
 	if citus {
-		runOnCitus(m, opts, from)
+		configureForCitus(migrator, opts, from)
 	} else {
-		runInSteps(m, opts, from)
+		configureSteps(migrator, opts, from)
 	}
 
 	started := time.Now()
-	m.OnStart = func(version int32, name, _, _ string) {
+	migrator.OnStart = func(version int32, name, _, _ string) {
 		_ = disableTransactionTimeout(ctx, conn) // an error aborts the transaction, so the migration reports it
 		opts.Logger.InfoContext(ctx, "migration starts", "schema", opts.Schema, "version", version, "name", name)
 	}
 
-	if err := m.MigrateTo(ctx, schema.Version); err != nil {
-		return explain(err)
+	if err := migrator.MigrateTo(ctx, schema.Version); err != nil {
+		return explainError(err)
 	}
 
 	opts.Logger.InfoContext(ctx, "schema migrated",

@@ -37,17 +37,17 @@ func forCopiedSQL(schemaName, statement string) string {
 	return "do $$\ndeclare g record;\nbegin\n    for g in " + copiedSQL(schemaName) + " loop\n        " + statement + ";\n    end loop;\nend $$;\n"
 }
 
-// takeBackStep runs before that migration's version is recorded, so an interrupted upgrade repeats it. A later migration could not
+// revokeCopiedStep runs before usersVersion is recorded, so an interrupted upgrade repeats it. A later migration could not
 // tell a copied privilege from one that was granted on purpose since.
-func takeBackStep(schemaName string) string {
+func revokeCopiedStep(schemaName string) string {
 	return "\n\n---- step: restrict the tables of users ----\n" + forCopiedSQL(schemaName, "execute g.remedy")
 }
 
 const copiedWarning = "role may have unintended access to users"
 
-func warnOfCopied(ctx context.Context, conn *pgx.Conn, opts Options) error {
+func warnOfCopiedPrivileges(ctx context.Context, conn *pgx.Conn, opts Options) error {
 	var role, remedy string
-	rows, _ := conn.Query(ctx, copiedSQL(opts.Schema))
+	rows, _ := conn.Query(ctx, copiedSQL(opts.Schema)) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, []any{&role, &remedy}, func() error {
 		opts.Logger.WarnContext(ctx, copiedWarning, "schema", opts.Schema, "role", role, "remedy", remedy)
 		return nil
@@ -93,7 +93,7 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		return nil
 	}
 
-	if err := lock(ctx, conn, opts); err != nil { // concurrent grants on one function fail
+	if err := acquireLocks(ctx, conn, opts); err != nil { // concurrent grants on one function fail
 		return err
 	}
 
@@ -102,7 +102,7 @@ func revokePublic(ctx context.Context, conn *pgx.Conn, opts Options) error {
 		revokePublicSQL(opts.Schema),
 	}
 	if err := execEach(ctx, conn, statements); err != nil {
-		return explain(fmt.Errorf("revoke the functions from PUBLIC: %w", err))
+		return explainError(fmt.Errorf("revoke the functions from PUBLIC: %w", err))
 	}
 
 	opts.Logger.InfoContext(ctx, "privileged functions revoked from PUBLIC", "schema", opts.Schema)

@@ -26,16 +26,16 @@ func objectsSQL(schemaName string) string {
          where n.nspname = '%s'`, schemaName)
 }
 
-var definition = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
+var definitionPattern = regexp.MustCompile(`(?m)alter table "\w+"\.(\w+)` +
 	`|add column (?:if not exists )?(\w+)` +
 	`|add (constraint \w+)` +
 	`|^create (?:or replace |unique )?(?:table|view|index|function) (?:concurrently )?(?:if not exists )?(?:"\w+"\.)?(\w+)`)
 
 // createdObjects lists the relations and functions that a migration creates, and the columns and constraints that it adds.
-func createdObjects(m *migrate.Migration) []string {
+func createdObjects(migration *migrate.Migration) []string {
 	var names []string
 	var table string
-	for _, match := range definition.FindAllStringSubmatch(m.UpSQL, -1) {
+	for _, match := range definitionPattern.FindAllStringSubmatch(migration.UpSQL, -1) {
 		altered := match[1]
 		column := match[2]
 		constraint := match[3]
@@ -57,16 +57,18 @@ func createdObjects(m *migrate.Migration) []string {
 // restoreVersion records and returns the version of a schema that has lost it. It returns 0 for a new schema. The caller
 // must hold the lock.
 func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, error) {
-	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema))
+	rows, _ := conn.Query(ctx, objectsSQL(opts.Schema)) // CollectRows returns the error
 	objects, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
 		return 0, err
 	}
+
+	// Every version has these two tables, so a schema without them is new.
 	if !slices.Contains(objects, "claim_marks") || !slices.Contains(objects, schema.VersionTable) {
 		return 0, nil
 	}
 
-	all, err := migrations(ctx, opts.Schema)
+	all, err := loadMigrations(ctx, opts.Schema)
 	if err != nil {
 		return 0, err
 	}
@@ -74,8 +76,8 @@ func restoreVersion(ctx context.Context, conn *pgx.Conn, opts Options) (int, err
 	// The version is that of the last migration before the first incomplete one.
 	exists := func(name string) bool { return slices.Contains(objects, name) }
 	version := 0
-	for _, m := range all {
-		missing := slices.DeleteFunc(createdObjects(m), exists)
+	for _, migration := range all {
+		missing := slices.DeleteFunc(createdObjects(migration), exists)
 		if len(missing) > 0 && version == 0 {
 			return 0, fmt.Errorf("%w: schema %s has no version and lacks %s, so it was probably loaded from an incomplete dump "+
 				"such as Rails's schema.rb; load a pg_dump (structure.sql) instead, or drop the schema if it holds no jobs and migrate again",

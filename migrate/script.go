@@ -43,7 +43,7 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
 
-	all, err := migrations(context.Background(), valid.Schema)
+	all, err := loadMigrations(context.Background(), valid.Schema)
 	if err != nil {
 		return "", fmt.Errorf("migrate: %w", err)
 	}
@@ -56,50 +56,53 @@ func UpgradeSQL(opts UpgradeOptions) (string, error) {
 		epilogue += "\n" + forCopiedSQL(valid.Schema, "raise warning '"+copiedWarning+": %; to remove it, run: %', g.role, g.remedy")
 	}
 
-	var b strings.Builder
+	var script strings.Builder
 	if opts.Online {
-		b.WriteString("-- " + title + " Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
-		writeSteps(&b, prologue)
-		for _, m := range pending {
-			writeSteps(&b, onlineSteps(valid.Schema, m)...)
+		script.WriteString("-- " + title + " Run it outside a transaction.\n-- +goose NO TRANSACTION\n-- +goose Up\n")
+		writeSteps(&script, prologue)
+		for _, migration := range pending {
+			writeSteps(&script, onlineSteps(valid.Schema, migration)...)
 		}
-		writeSteps(&b, epilogue, "reset lock_timeout;")
+		writeSteps(&script, epilogue, "reset lock_timeout;")
 	} else {
-		fmt.Fprintf(&b, "/* %s Run it in one transaction, which blocks the queue until it commits. */\n", title) // see SQL
-		fmt.Fprintf(&b, "\n%s\n\nset local %s;\n", prologue, shortLockWait)
-		for _, m := range pending {
-			fmt.Fprintf(&b, "\n-- %s\n\n%s\n", m.Name, inOneTransaction(m.UpSQL))
+		fmt.Fprintf(&script, "/* %s Run it in one transaction, which blocks the queue until it commits. */\n", title) // see SQL
+		fmt.Fprintf(&script, "\n%s\n\nset local %s;\n", prologue, shortLockWait)
+		for _, migration := range pending {
+			fmt.Fprintf(&script, "\n-- %s\n\n%s\n", migration.Name, inOneTransaction(migration.UpSQL))
 		}
-		fmt.Fprintf(&b, "\n%s\nset local lock_timeout to default;\n", epilogue)
+		fmt.Fprintf(&script, "\n%s\nset local lock_timeout to default;\n", epilogue)
 	}
 
-	return withGrants(&b, valid.Schema)
+	return withGrants(&script, valid.Schema)
 }
 
 // shortLockWait is short because workers queue behind a statement that waits for a table lock.
 const shortLockWait = "lock_timeout = '5s'"
 
-func writeSteps(b *strings.Builder, steps ...string) {
+func writeSteps(script *strings.Builder, steps ...string) {
 	for _, sql := range steps {
-		fmt.Fprintf(b, "\n-- +goose StatementBegin\n%s\n-- +goose StatementEnd\n", strings.TrimSpace(sql))
+		fmt.Fprintf(script, "\n-- +goose StatementBegin\n%s\n-- +goose StatementEnd\n", strings.TrimSpace(sql))
 	}
 }
 
 // onlineSteps returns a migration as idempotent steps.
-func onlineSteps(schemaName string, m *migrate.Migration) []string {
+func onlineSteps(schemaName string, migration *migrate.Migration) []string {
 	var steps []string
-	for _, s := range stepsOf(m) {
-		if m.Sequence < firstInSteps {
+	for _, s := range stepsOf(migration) {
+		// The early migrations were not written to be repeated.
+		if migration.Sequence < firstInSteps {
 			s.sql = strings.ReplaceAll(s.sql, "add column ", "add column if not exists ")
 		}
 
-		if !concurrently.MatchString(s.sql) {
+		if !concurrentPattern.MatchString(s.sql) {
 			steps = append(steps, "set "+shortLockWait+";\n"+strings.TrimSpace(s.sql))
 			continue
 		}
 
 		steps = append(steps, "reset lock_timeout;")
-		if index := building.FindStringSubmatch(s.sql); index != nil { // a failed build leaves an invalid index
+
+		// A failed build leaves an invalid index, which IF NOT EXISTS would keep.
+		if index := indexBuildPattern.FindStringSubmatch(s.sql); index != nil {
 			steps = append(steps, fmt.Sprintf("drop index concurrently if exists %s.%s;", schema.Quote(schemaName), index[1]))
 		}
 
@@ -113,8 +116,8 @@ func onlineSteps(schemaName string, m *migrate.Migration) []string {
 // lost the version, it requires the objects of the applied migrations instead.
 func requireVersionSQL(schemaName string, applied []*migrate.Migration) string {
 	var objects []string
-	for _, m := range applied {
-		objects = append(objects, createdObjects(m)...)
+	for _, migration := range applied {
+		objects = append(objects, createdObjects(migration)...)
 	}
 
 	return fmt.Sprintf(`do $$

@@ -113,7 +113,7 @@ func preflight(ctx context.Context, conn *pgx.Conn, opts Options) (version int, 
 		return 0, err
 	}
 
-	version, err = installed(ctx, conn, opts.Schema)
+	version, err = installedVersion(ctx, conn, opts.Schema)
 	if err != nil {
 		return 0, err
 	}
@@ -221,8 +221,8 @@ func disableTransactionTimeout(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// explain adds context to PostgreSQL errors.
-func explain(err error) error {
+// explainError adds context to PostgreSQL errors.
+func explainError(err error) error {
 	var pgErr *pgconn.PgError
 	if !errors.As(err, &pgErr) {
 		return err

@@ -43,22 +43,22 @@ func status(ctx context.Context, pool *pgxpool.Pool, opts Options) (State, error
 		return State{}, err
 	}
 
-	all, err := migrations(ctx, opts.Schema)
+	all, err := loadMigrations(ctx, opts.Schema)
 	if err != nil {
 		return State{}, err
 	}
 
-	current, err := installed(ctx, pool, opts.Schema)
+	current, err := installedVersion(ctx, pool, opts.Schema)
 	if err != nil {
 		return State{}, err
 	}
 
-	s := State{Current: current, Latest: schema.Version}
-	for _, m := range all {
-		v := int(m.Sequence)
-		s.Migrations = append(s.Migrations, Migration{Version: v, Name: m.Name, Applied: v <= current})
+	state := State{Current: current, Latest: schema.Version}
+	for _, migration := range all {
+		version := int(migration.Sequence)
+		state.Migrations = append(state.Migrations, Migration{Version: version, Name: migration.Name, Applied: version <= current})
 	}
-	return s, nil
+	return state, nil
 }
 
 // Validate checks that the pool's role can use the schema. If not, it returns an error that wraps [ErrSchema] and
@@ -78,8 +78,8 @@ func Validate(ctx context.Context, pool *pgxpool.Pool, opts Options) error {
 	return nil
 }
 
-// installed returns the schema version, or 0 if the schema does not exist.
-func installed(ctx context.Context, db schema.Querier, name string) (int, error) {
+// installedVersion returns the schema version, or 0 if the schema does not exist.
+func installedVersion(ctx context.Context, db schema.Querier, name string) (int, error) {
 	version, err := schema.Installed(ctx, db, name)
 	if hasProblem(err, schema.SchemaMissing) || hasProblem(err, schema.VersionMissing) {
 		return 0, nil

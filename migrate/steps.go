@@ -19,19 +19,19 @@ const (
 	// firstInSteps is the first migration that runs step by step, each in a transaction of its own.
 	firstInSteps = 4
 
-	// lockTry is how long a statement waits for a table lock beyond deadlock_timeout, after which autovacuum yields. It
+	// extraLockWait is how long a statement waits for a table lock beyond deadlock_timeout, after which autovacuum yields. It
 	// is short because workers queue behind the waiting statement.
-	lockTry = 500 * time.Millisecond
+	extraLockWait = 500 * time.Millisecond
 )
 
 // lockPause lets blocked workers catch up between tries. Tests shorten it.
 var lockPause = 2 * time.Second
 
 var (
-	stepMark = regexp.MustCompile(`(?m)^---- step: (.+) ----$`)
-	// concurrently matches statements that cannot run inside a transaction.
-	concurrently = regexp.MustCompile(`(?m)^(create index|drop index) concurrently `)
-	building     = regexp.MustCompile(`(?m)^create index concurrently if not exists (\w+) `)
+	stepMarkPattern = regexp.MustCompile(`(?m)^---- step: (.+) ----$`)
+	// concurrentPattern matches statements that cannot run inside a transaction.
+	concurrentPattern = regexp.MustCompile(`(?m)^(create index|drop index) concurrently `)
+	indexBuildPattern = regexp.MustCompile(`(?m)^create index concurrently if not exists (\w+) `)
 )
 
 // step is an idempotent part of a migration.
@@ -42,43 +42,44 @@ type step struct {
 }
 
 // stepsOf splits a migration at its step markers. A migration without markers is a single step.
-func stepsOf(m *migrate.Migration) []step {
-	marks := stepMark.FindAllStringSubmatchIndex(m.UpSQL, -1)
+func stepsOf(migration *migrate.Migration) []step {
+	marks := stepMarkPattern.FindAllStringSubmatchIndex(migration.UpSQL, -1)
 	if len(marks) == 0 {
-		return []step{{description: m.Name, sql: m.UpSQL}}
+		return []step{{description: migration.Name, sql: migration.UpSQL}}
 	}
 
 	var steps []step
 	for i, mark := range marks {
 		// A step's SQL runs from the end of its marker to the start of the next.
 		start := mark[1]
-		end := len(m.UpSQL)
+		end := len(migration.UpSQL)
 		if i+1 < len(marks) {
 			end = marks[i+1][0]
 		}
 
-		title := m.UpSQL[mark[2]:mark[3]]
-		steps = append(steps, step{description: title, sql: m.UpSQL[start:end]})
+		title := migration.UpSQL[mark[2]:mark[3]]
+		steps = append(steps, step{description: title, sql: migration.UpSQL[start:end]})
 	}
 	return steps
 }
 
 // inOneTransaction removes CONCURRENTLY, which is unnecessary for tables that are not in use yet.
-func inOneTransaction(sql string) string { return concurrently.ReplaceAllString(sql, "$1 ") }
+func inOneTransaction(sql string) string { return concurrentPattern.ReplaceAllString(sql, "$1 ") }
 
-// runInSteps makes migrations run step by step so that they do not block users of large tables. On a new schema, each
+// configureSteps makes migrations run step by step so that they do not block users of large tables. On a new schema, each
 // runs in one transaction, because a concurrent index build would wait for all of the application's transactions.
-func runInSteps(m *migrate.Migrator, opts Options, from int) {
-	for _, migration := range m.Migrations[firstInSteps-1:] {
+func configureSteps(migrator *migrate.Migrator, opts Options, from int) {
+	for _, migration := range migrator.Migrations[firstInSteps-1:] {
 		steps := stepsOf(migration)
 		if from == 0 {
 			steps = []step{{description: migration.Name, sql: inOneTransaction(migration.UpSQL)}}
 		}
-		runSteps(migration, opts, steps)
+		setSteps(migration, opts, steps)
 	}
 }
 
-func runSteps(migration *migrate.Migration, opts Options, steps []step) {
+// setSteps replaces a migration's SQL with a function that runs the steps outside tern's transaction.
+func setSteps(migration *migrate.Migration, opts Options, steps []step) {
 	migration.UpSQL = ""
 	migration.DisableFuncTx = true
 	migration.UpFunc = func(ctx context.Context, conn *pgx.Conn) error {
@@ -103,8 +104,10 @@ func runSteps(migration *migrate.Migration, opts Options, steps []step) {
 
 // runStep retries a step until it acquires its locks or LockTimeout passes.
 func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
-	if concurrently.MatchString(s.sql) {
-		return tryStep(ctx, conn, opts, s, opts.LockTimeout) // blocks no workers, and a retry would restart the build
+	if concurrentPattern.MatchString(s.sql) {
+		// A concurrent statement blocks no workers, and a retry would restart its build. It gets the whole timeout at
+		// once.
+		return tryStep(ctx, conn, opts, s, opts.LockTimeout)
 	}
 
 	const sql = `select s.setting::bigint from pg_catalog.pg_settings s where s.name = 'deadlock_timeout'`
@@ -113,7 +116,7 @@ func runStep(ctx context.Context, conn *pgx.Conn, opts Options, s step) error {
 		return err
 	}
 
-	maxWait := time.Duration(deadlockTimeoutMillis)*time.Millisecond + lockTry
+	maxWait := time.Duration(deadlockTimeoutMillis)*time.Millisecond + extraLockWait
 	deadline := time.Now().Add(opts.LockTimeout)
 	for {
 		wait := min(maxWait, time.Until(deadline))
@@ -147,7 +150,7 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 		return err
 	}
 
-	if index := building.FindStringSubmatch(s.sql); index != nil {
+	if index := indexBuildPattern.FindStringSubmatch(s.sql); index != nil {
 		// On Citus, IF NOT EXISTS on an existing index is treated as a failed build.
 		exists, err := built(ctx, conn, opts.Schema, index[1])
 		if err != nil {
@@ -158,7 +161,7 @@ func tryStep(ctx context.Context, conn *pgx.Conn, opts Options, s step, wait tim
 		}
 	}
 
-	if concurrently.MatchString(s.sql) {
+	if concurrentPattern.MatchString(s.sql) {
 		stop := logProgress(ctx, conn, opts, s)
 		defer stop()
 	}

@@ -14,32 +14,32 @@ import (
 // APIKeys holds the API key statements for one schema. They are separate from Store, because queue roles may not create
 // keys and workers need not read them.
 type APIKeys struct {
-	hold         string
-	any          string
-	list         string
-	create       string
-	lock         string
-	replace      string
-	revoke       string
-	function     string
-	revokePublic string
-	grant        string
+	validQuery        string
+	existsQuery       string
+	listQuery         string
+	createQuery       string
+	lockQuery         string
+	replaceQuery      string
+	revokeQuery       string
+	changeFunction    string
+	revokePublicQuery string
+	grantQuery        string
 }
 
 // NewAPIKeys renders the statements. The schema name must satisfy schema.ValidName.
 func NewAPIKeys(name string) *APIKeys {
 	expand := newExpander(name, Guards{}).Replace
 	return &APIKeys{
-		hold:         expand(validKeysSQL),
-		any:          expand(anyKeySQL),
-		list:         expand(listKeysSQL),
-		create:       expand(createKeySQL),
-		lock:         expand(lockKeysTableSQL),
-		replace:      expand(replaceKeySQL),
-		revoke:       expand(revokeKeySQL),
-		function:     expand("@change_tenant_key"),
-		revokePublic: expand(revokePublicKeysSQL),
-		grant:        expand(grantKeysSQL),
+		validQuery:        expand(validKeysSQL),
+		existsQuery:       expand(anyKeySQL),
+		listQuery:         expand(listKeysSQL),
+		createQuery:       expand(createKeySQL),
+		lockQuery:         expand(lockKeysTableSQL),
+		replaceQuery:      expand(replaceKeySQL),
+		revokeQuery:       expand(revokeKeySQL),
+		changeFunction:    expand("@change_tenant_key"),
+		revokePublicQuery: expand(revokePublicKeysSQL),
+		grantQuery:        expand(grantKeysSQL),
 	}
 }
 
@@ -76,12 +76,12 @@ select k.hash, k.name, k.tenant, k.scopes,
 const anyKeySQL = `select exists(select from @api_keys)`
 
 // Valid returns the valid keys and reports whether any key was ever stored.
-func (s *APIKeys) Valid(ctx context.Context, pool *pgxpool.Pool) (keys []ValidKey, ever bool, err error) {
+func (s *APIKeys) Valid(ctx context.Context, pool *pgxpool.Pool) (keys []ValidKey, everStored bool, err error) {
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.hold).Query(collectInto(&keys, scanValidKey))
-		b.Queue(s.any).QueryRow(scanInto(&ever))
+		b.Queue(s.validQuery).Query(collectInto(&keys, scanValidKey))
+		b.Queue(s.existsQuery).QueryRow(scanInto(&everStored))
 	})
-	return keys, ever, err
+	return keys, everStored, err
 }
 
 func scanValidKey(row pgx.CollectableRow) (ValidKey, error) {
@@ -106,23 +106,23 @@ select k.name, k.tenant, k.scopes, k.created_at, k.expires_at, k.replaced_at, k.
 func (s *APIKeys) List(ctx context.Context, pool *pgxpool.Pool) ([]APIKey, error) {
 	var keys []APIKey
 	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		b.Queue(s.list).Query(collectInto(&keys, scanAPIKey))
+		b.Queue(s.listQuery).Query(collectInto(&keys, scanAPIKey))
 	})
 	return keys, err
 }
 
 func scanAPIKey(row pgx.CollectableRow) (APIKey, error) {
-	var k APIKey
+	var key APIKey
 	err := row.Scan(
-		&k.Name,
-		&k.Tenant,
-		&k.Scopes,
-		timeScanner{&k.CreatedAt},
-		timeScanner{&k.ExpiresAt},
-		timeScanner{&k.ReplacedAt},
-		timeScanner{&k.RevokedAt},
+		&key.Name,
+		&key.Tenant,
+		&key.Scopes,
+		timeScanner{&key.CreatedAt},
+		timeScanner{&key.ExpiresAt},
+		timeScanner{&key.ReplacedAt},
+		timeScanner{&key.RevokedAt},
 	)
-	return k, err
+	return key, err
 }
 
 const createKeySQL = `
@@ -131,15 +131,15 @@ values ($1, $2, $3, $4, statement_timestamp() + $5::bigint * interval '1 microse
 on conflict (name) where replaced_at is null and revoked_at is null do nothing
 returning expires_at`
 
-// Create stores a key that expires after lasting, or never if lasting is 0. A name stays taken until its key is
+// Create stores a key that expires after lifetime, or never if lifetime is 0. A name stays taken until its key is
 // revoked, even if the key has expired.
 func (s *APIKeys) Create(
-	ctx context.Context, pool *pgxpool.Pool, k APIKey, lasting time.Duration,
+	ctx context.Context, pool *pgxpool.Pool, key APIKey, lifetime time.Duration,
 ) (expires time.Time, taken bool, err error) {
-	lasts := pgtype.Int8{Int64: micros(lasting), Valid: lasting > 0}
-	scopes := column(k.Scopes, func(scope *string) pgtype.Text { return text(*scope) })
+	lifetimeMicros := pgtype.Int8{Int64: micros(lifetime), Valid: lifetime > 0}
+	scopes := column(key.Scopes, func(scope *string) pgtype.Text { return text(*scope) })
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.create, k.Hash, text(k.Name), text(k.Tenant), scopes, lasts).Query(func(rows pgx.Rows) error {
+		b.Queue(s.createQuery, key.Hash, text(key.Name), text(key.Tenant), scopes, lifetimeMicros).Query(func(rows pgx.Rows) error {
 			taken = !rows.Next()
 			if taken {
 				return rows.Err()
@@ -176,8 +176,8 @@ func (s *APIKeys) Replace(
 ) (created APIKey, oldUntil time.Time, found bool, err error) {
 	created = APIKey{Hash: hash, Name: name}
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.lock)
-		b.Queue(s.replace, text(name), hash, micros(grace)).Query(func(rows pgx.Rows) error {
+		b.Queue(s.lockQuery)
+		b.Queue(s.replaceQuery, text(name), hash, micros(grace)).Query(func(rows pgx.Rows) error {
 			found = rows.Next()
 			if !found {
 				return rows.Err()
@@ -201,31 +201,31 @@ select (select count(*) from revoked), exists(select from @api_keys k where k.na
 // existed.
 func (s *APIKeys) Revoke(ctx context.Context, pool *pgxpool.Pool, name string) (ended int, known bool, err error) {
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.revoke, text(name)).QueryRow(scanInto(&ended, &known))
+		b.Queue(s.revokeQuery, text(name)).QueryRow(scanInto(&ended, &known))
 	})
 	return ended, known, err
 }
 
 // ConsoleSessions stores the session state that all console processes share: the cookie secret and the sign-outs.
 type ConsoleSessions struct {
-	pool  *pgxpool.Pool
-	read  string
-	make  string
-	ended string
-	end   string
-	prune string
+	pool              *pgxpool.Pool
+	readSecretQuery   string
+	createSecretQuery string
+	endedQuery        string
+	endQuery          string
+	pruneQuery        string
 }
 
 // NewConsoleSessions renders the statements. The schema name must satisfy schema.ValidName.
 func NewConsoleSessions(pool *pgxpool.Pool, name string) *ConsoleSessions {
 	expand := newExpander(name, Guards{}).Replace
 	return &ConsoleSessions{
-		pool:  pool,
-		read:  expand(readCookieSecretSQL),
-		make:  expand(createCookieSecretSQL),
-		ended: expand(sessionEndedSQL),
-		end:   expand(endSessionSQL),
-		prune: expand(pruneSignoutsSQL),
+		pool:              pool,
+		readSecretQuery:   expand(readCookieSecretSQL),
+		createSecretQuery: expand(createCookieSecretSQL),
+		endedQuery:        expand(sessionEndedSQL),
+		endQuery:          expand(endSessionSQL),
+		pruneQuery:        expand(pruneSignoutsSQL),
 	}
 }
 
@@ -239,7 +239,7 @@ const (
 func (s *ConsoleSessions) Secret(ctx context.Context) ([]byte, error) {
 	var secret []byte
 	read := func(b *pgx.Batch) {
-		b.Queue(s.read).Query(func(rows pgx.Rows) error {
+		b.Queue(s.readSecretQuery).Query(func(rows pgx.Rows) error {
 			found, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
 			if err != nil {
 				return err
@@ -260,11 +260,12 @@ func (s *ConsoleSessions) Secret(ctx context.Context) ([]byte, error) {
 		return secret, nil
 	}
 
+	// Another process may store its secret first, so read back the one that was stored.
 	candidate := make([]byte, 32)
 	_, _ = rand.Read(candidate) // never fails
 
 	err = pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.make, candidate)
+		b.Queue(s.createSecretQuery, candidate)
 		read(b)
 	})
 	return secret, err
@@ -280,15 +281,15 @@ const (
 // End records a sign-out. expires is the latest time at which a cookie of the session could be valid.
 func (s *ConsoleSessions) End(ctx context.Context, session uuid.UUID, expires time.Time) error {
 	return pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.prune)
-		b.Queue(s.end, pgUUID(session), optionalTime(expires))
+		b.Queue(s.pruneQuery)
+		b.Queue(s.endQuery, pgUUID(session), optionalTime(expires))
 	})
 }
 
 // Ended reports whether the session's user has signed out.
 func (s *ConsoleSessions) Ended(ctx context.Context, session uuid.UUID) (ended bool, err error) {
 	err = poolRead(ctx, s.pool, func(b *pgx.Batch) {
-		b.Queue(s.ended, pgUUID(session)).QueryRow(scanInto(&ended))
+		b.Queue(s.endedQuery, pgUUID(session)).QueryRow(scanInto(&ended))
 	})
 	return ended, err
 }

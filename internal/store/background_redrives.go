@@ -36,10 +36,10 @@ type Redrive struct {
 	By        By
 	ChangedBy By
 
-	passed uuid.UUID // the last job scanned
-	missed bool      // a job up to passed was skipped because it was locked or its partition was blocked
-	next   time.Time // due time of the next job if rate-limited; zero means now
-	room   int       // how many jobs the rate allows now
+	lastScanned uuid.UUID // the last job scanned
+	skippedJobs bool      // a job up to lastScanned was skipped because it was locked or its partition was blocked
+	nextDue     time.Time // due time of the next job if rate-limited; zero means now
+	allowedNow  int       // how many jobs the rate allows now
 }
 
 // ErrorLength is the number of characters read to compute an error kind, including one extra to detect truncation.
@@ -76,72 +76,72 @@ with new as (
 select ` + redriveColumns + ` from new r`)
 
 // StartRedrive stores a redrive for workers to run.
-func (s *Store) StartRedrive(ctx context.Context, q Querier, r *Redrive) (Redrive, error) {
-	scope := r.scope() // status, tenant, keys, channels, since
+func (s *Store) StartRedrive(ctx context.Context, q Querier, redrive *Redrive) (Redrive, error) {
+	scope := redrive.filterArgs() // status, tenant, keys, channels, since
 	row := q.QueryRow(ctx, s.sql(startRedriveSQL),
 		uuid.NewString(),
-		r.Owner,
+		redrive.Owner,
 		scope[0],
 		scope[1],
-		optional(r.Channel),
+		optionalText(redrive.Channel),
 		scope[2],
 		scope[3],
 		scope[4],
-		optionalTime(r.Before),
-		optional(r.Kind),
-		r.PerSecond,
-		r.Total,
-		r.More,
-		r.By.Actor,
-		r.By.Reason,
-		optionalTime(r.Created.Since),
-		optionalTime(r.Created.Until),
-		optional(r.Contains),
+		optionalTime(redrive.Before),
+		optionalText(redrive.Kind),
+		redrive.PerSecond,
+		redrive.Total,
+		redrive.More,
+		redrive.By.Actor,
+		redrive.By.Reason,
+		optionalTime(redrive.Created.Since),
+		optionalTime(redrive.Created.Until),
+		optionalText(redrive.Contains),
 	)
 	return readRedrive(row)
 }
 
 func readRedrive(row pgx.Row, more ...any) (Redrive, error) {
-	var r Redrive
+	var redrive Redrive
 	var keys, channels []string
 	targets := []any{
-		&r.ID,
-		&r.Owner,
-		&r.Status,
-		&r.Tenant,
-		&r.Channel,
+		&redrive.ID,
+		&redrive.Owner,
+		&redrive.Status,
+		&redrive.Tenant,
+		&redrive.Channel,
 		&keys,
 		&channels,
-		timeScanner{&r.Since},
-		timeScanner{&r.Before},
-		&r.Kind,
-		&r.PerSecond,
-		&r.State,
-		&r.Failure,
-		&r.Total,
-		&r.More,
-		&r.Done,
-		timeScanner{&r.StartedAt},
-		timeScanner{&r.EndedAt},
-		&r.By.Actor,
-		&r.By.Reason,
-		&r.ChangedBy.Actor,
-		&r.ChangedBy.Reason,
-		&r.passed,
-		&r.missed,
-		timeScanner{&r.next},
-		timeScanner{&r.Created.Since},
-		timeScanner{&r.Created.Until},
-		&r.Contains,
+		timeScanner{&redrive.Since},
+		timeScanner{&redrive.Before},
+		&redrive.Kind,
+		&redrive.PerSecond,
+		&redrive.State,
+		&redrive.Failure,
+		&redrive.Total,
+		&redrive.More,
+		&redrive.Done,
+		timeScanner{&redrive.StartedAt},
+		timeScanner{&redrive.EndedAt},
+		&redrive.By.Actor,
+		&redrive.By.Reason,
+		&redrive.ChangedBy.Actor,
+		&redrive.ChangedBy.Reason,
+		&redrive.lastScanned,
+		&redrive.skippedJobs,
+		timeScanner{&redrive.nextDue},
+		timeScanner{&redrive.Created.Since},
+		timeScanner{&redrive.Created.Until},
+		&redrive.Contains,
 	}
 	if err := row.Scan(append(targets, more...)...); err != nil {
 		return Redrive{}, err
 	}
 
 	for i := range keys {
-		r.RecipientKeys = append(r.RecipientKeys, RecipientKey{Key: keys[i], Channel: channels[i]})
+		redrive.RecipientKeys = append(redrive.RecipientKeys, RecipientKey{Key: keys[i], Channel: channels[i]})
 	}
-	return r, nil
+	return redrive, nil
 }
 
 var redriveByIDSQL = register(`
@@ -152,16 +152,16 @@ select ` + redriveColumns + `
   from @redrives r where $1::text is null or r.owner = $1 order by r.id desc limit 1000`)
 
 // RedriveByID returns a redrive started by owner, or by any tenant if owner is nil. ok is false if it does not exist.
-func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner *string) (r Redrive, ok bool, err error) {
+func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner *string) (redrive Redrive, ok bool, err error) {
 	args := []any{pgUUID(id), owner}
 	found, err := collect(ctx, q, s.sql(redriveByIDSQL), args, func(row pgx.CollectableRow) (Redrive, error) {
 		return readRedrive(row)
 	})
 	if err != nil {
-		return r, false, err
+		return redrive, false, err
 	}
 	if len(found) == 0 {
-		return r, false, nil
+		return redrive, false, nil
 	}
 	return found[0], true, nil
 }
@@ -170,13 +170,13 @@ func (s *Store) RedriveByID(ctx context.Context, q Querier, id uuid.UUID, owner 
 func (s *Store) Redrives(ctx context.Context, pool *pgxpool.Pool, owner *string) ([]Redrive, error) {
 	var all []Redrive
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(redrivesSQL), []any{owner}, func(row pgx.CollectableRow) error {
-			r, err := readRedrive(row)
+		queueForEachRow(b, s.sql(redrivesSQL), []any{owner}, func(row pgx.CollectableRow) error {
+			redrive, err := readRedrive(row)
 			if err != nil {
 				return err
 			}
 
-			all = append(all, r)
+			all = append(all, redrive)
 			return nil
 		})
 	})
@@ -226,59 +226,59 @@ select (select count(*) from page), (select max(id::text)::uuid from page), coal
   from found f`
 
 var (
-	findMatchingSQL         = register(findMatchingTemplate, "{walk}", endedAs(nil, "", "$1").after("x", "$6"))
-	findMatchingOfTenantSQL = register(findMatchingTemplate, "{walk}", endedAs(new("any"), "$2", "$1").after("x", "$6"))
+	findMatchingSQL         = register(findMatchingTemplate, "{walk}", outcomeScan(nil, "", "$1").after("x", "$6"))
+	findMatchingOfTenantSQL = register(findMatchingTemplate, "{walk}", outcomeScan(new("any"), "$2", "$1").after("x", "$6"))
 )
 
-// scanResult is the result of one scan: n entries up to last, and the matching jobs, oldest first.
+// scanResult is the result of one scan: the number of entries read, the last of them, and the matching jobs, oldest first.
 type scanResult struct {
-	n      int
-	last   uuid.UUID
-	chosen []uuid.UUID
+	entries int
+	last    uuid.UUID
+	matches []uuid.UUID
 
-	// mayBeDelivered counts such jobs in chosen. A worker's scan, which has a time, skips the count.
+	// mayBeDelivered counts the matches that may have reached their recipients. A scan with finishedBy skips the count.
 	mayBeDelivered int
 }
 
-// chosen returns the SQL and arguments to scan up to limit entries after an ID for jobs that finished by the given
+// matchingQuery returns the SQL and arguments to scan up to limit entries after an ID for jobs that finished by the given
 // time.
-func (s *Store) chosen(c *Choice, by time.Time, after uuid.UUID, limit int) (sql string, args []any) {
-	if start := c.Created.start(); isOlder(after, start) {
+func (s *Store) matchingQuery(choice *Choice, finishedBy time.Time, after uuid.UUID, limit int) (sql string, args []any) {
+	if start := choice.Created.start(); isOlder(after, start) {
 		after = start
 	}
 
 	st := findMatchingSQL
-	if c.Tenant != nil {
+	if choice.Tenant != nil {
 		st = findMatchingOfTenantSQL
 	}
 
-	args = append(c.scope(),
+	args = append(choice.filterArgs(),
 		pgUUID(after),
 		limit,
-		optional(c.Channel),
-		optionalTime(c.Before),
-		optionalTime(by),
-		c.ErrorFilter.isSet(),
+		optionalText(choice.Channel),
+		optionalTime(choice.Before),
+		optionalTime(finishedBy),
+		choice.ErrorFilter.isSet(),
 		ErrorLength,
 	)
 	return s.sql(st), args
 }
 
-// readScan scans the result of the statement from chosen.
+// readScan scans the result of the statement from matchingQuery.
 func (c *Choice) readScan(row pgx.Row) (scanResult, error) {
 	var found scanResult
 	var last pgtype.UUID
 	var ids []pgtype.UUID
 	var failures, codes []string
 	var mayBeDelivered []bool
-	if err := row.Scan(&found.n, &last, &ids, &failures, &codes, &mayBeDelivered); err != nil {
+	if err := row.Scan(&found.entries, &last, &ids, &failures, &codes, &mayBeDelivered); err != nil {
 		return found, err
 	}
 
 	found.last = last.Bytes
 	for i, id := range ids {
 		if c.Created.contains(id.Bytes) && c.matches(failures[i], codes[i]) {
-			found.chosen = append(found.chosen, id.Bytes)
+			found.matches = append(found.matches, id.Bytes)
 			if mayBeDelivered[i] {
 				found.mayBeDelivered++
 			}
@@ -289,7 +289,7 @@ func (c *Choice) readScan(row pgx.Row) (scanResult, error) {
 
 // CountChosen counts matching jobs within a time limit. more reports whether the count is incomplete.
 func (s *Store) CountChosen(
-	ctx context.Context, pool *pgxpool.Pool, c *Choice, within time.Duration,
+	ctx context.Context, pool *pgxpool.Pool, choice *Choice, within time.Duration,
 ) (total RedriveCount, more bool, err error) {
 	began := time.Now()
 	after := uuid.Nil
@@ -297,10 +297,10 @@ func (s *Store) CountChosen(
 
 	for time.Since(began) < within {
 		var found scanResult
-		sql, args := s.chosen(c, time.Time{}, after, entries)
+		sql, args := s.matchingQuery(choice, time.Time{}, after, entries)
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).QueryRow(func(row pgx.Row) (err error) {
-				found, err = c.readScan(row)
+				found, err = choice.readScan(row)
 				return err
 			})
 		})
@@ -312,8 +312,8 @@ func (s *Store) CountChosen(
 			return RedriveCount{}, false, err
 		}
 
-		total.Add(RedriveCount{Jobs: len(found.chosen), MayBeDelivered: found.mayBeDelivered})
-		if found.n < entries {
+		total.Add(RedriveCount{Jobs: len(found.matches), MayBeDelivered: found.mayBeDelivered})
+		if found.entries < entries {
 			return total, false, nil
 		}
 
@@ -338,7 +338,7 @@ type RunningRedrive struct {
 func (s *Store) RunningRedrives(ctx context.Context, pool *pgxpool.Pool) ([]RunningRedrive, error) {
 	var running []RunningRedrive
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(runningRedrivesSQL), nil, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(runningRedrivesSQL), nil, func(row pgx.CollectableRow) error {
 			var r RunningRedrive
 			var wait int64
 			if err := row.Scan(&r.ID, &wait); err != nil {
@@ -404,9 +404,9 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 	var step RedriveStep
 	err := InTx(ctx, pool, func(q Querier) (err error) {
 		step = RedriveStep{}
-		r := &step.Redrive
+		redrive := &step.Redrive
 		var room int
-		*r, err = readRedrive(q.QueryRow(ctx, s.sql(takeRedriveSQL), pgUUID(id), limit), &room)
+		*redrive, err = readRedrive(q.QueryRow(ctx, s.sql(takeRedriveSQL), pgUUID(id), limit), &room)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
@@ -415,60 +415,62 @@ func (s *Store) StepRedrive(ctx context.Context, pool *pgxpool.Pool, id uuid.UUI
 		}
 
 		step.Taken = true
-		r.room = room
+		redrive.allowedNow = room
 		return s.stepRedrive(ctx, q, &step, limit)
 	})
 	return step, err
 }
 
 func (s *Store) stepRedrive(ctx context.Context, q Querier, step *RedriveStep, limit int) error {
-	r := &step.Redrive
-	found, err := s.nextMatches(ctx, q, r, limit)
+	redrive := &step.Redrive
+	found, err := s.nextMatches(ctx, q, redrive, limit)
 	if err != nil {
 		return err
 	}
 
-	jobs, err := s.unblocked(ctx, q, r, found.chosen)
+	jobs, err := s.unblockedJobs(ctx, q, redrive, found.matches)
 	if err != nil {
 		return err
 	}
-	blocked := len(jobs) < len(found.chosen)
+	blocked := len(jobs) < len(found.matches)
 
 	// Take only as many jobs as the rate allows. The next step continues after them.
-	passed := found.last
-	atEnd := found.n < limit
-	if len(jobs) > r.room {
-		jobs = jobs[:r.room]
-		passed = jobs[r.room-1]
+	lastScanned := found.last
+	atEnd := found.entries < limit
+	if len(jobs) > redrive.allowedNow {
+		jobs = jobs[:redrive.allowedNow]
+		lastScanned = jobs[redrive.allowedNow-1]
 		atEnd = false
 	}
 
-	var next pgtype.Timestamptz
+	var nextDue pgtype.Timestamptz
 	if len(jobs) > 0 {
 		step.LastTried = jobs[len(jobs)-1]
-		row := q.QueryRow(ctx, s.sql(stepRedriveSQL), r.stepArgs(jobs)...)
-		if err := row.Scan(&step.Redriven, &next); err != nil {
+		row := q.QueryRow(ctx, s.sql(stepRedriveSQL), redrive.stepArgs(jobs)...)
+		if err := row.Scan(&step.Redriven, &nextDue); err != nil {
 			return err
 		}
 	}
 
 	// A pass that has skipped jobs is followed by another from the beginning.
-	missed := r.missed || blocked || step.Redriven < len(jobs)
-	restart := atEnd && missed
+	skippedJobs := redrive.skippedJobs || blocked || step.Redriven < len(jobs)
+	restart := atEnd && skippedJobs
 	if restart {
-		passed = uuid.Nil
-		missed = false
+		lastScanned = uuid.Nil
+		skippedJobs = false
 	}
 
 	step.Ended = atEnd && !restart
+
+	// Delay the next step if it would only find the same locked or blocked jobs.
 	wait := restart || (blocked && step.Redriven == 0)
 	_, err = q.Exec(ctx, s.sql(saveRedriveProgressSQL),
-		pgUUID(r.ID),
+		pgUUID(redrive.ID),
 		step.Redriven,
-		pgUUID(passed),
-		missed,
+		pgUUID(lastScanned),
+		skippedJobs,
 		wait,
-		next,
+		nextDue,
 		step.Ended,
 	)
 	return err
@@ -481,11 +483,11 @@ func (r *Redrive) stepArgs(jobs []uuid.UUID) []any {
 		every = time.Duration(float64(time.Second) / r.PerSecond)
 	}
 
-	return append(r.scope(),
+	return append(r.filterArgs(),
 		uuids(jobs),
 		micros(every),
 		optionalTime(r.StartedAt),
-		optionalTime(r.next),
+		optionalTime(r.nextDue),
 		r.By.Actor,
 		r.By.Reason,
 		pgUUID(r.ID),
@@ -493,22 +495,23 @@ func (r *Redrive) stepArgs(jobs []uuid.UUID) []any {
 }
 
 // nextMatches scans until it finds a match. The scan is bounded, because the redrive's row is locked.
-func (s *Store) nextMatches(ctx context.Context, q Querier, r *Redrive, limit int) (found scanResult, err error) {
-	found.last = r.passed
+func (s *Store) nextMatches(ctx context.Context, q Querier, redrive *Redrive, limit int) (found scanResult, err error) {
+	found.last = redrive.lastScanned
 	for range maxScansPerStep {
-		sql, args := s.chosen(&r.Choice, r.StartedAt, found.last, limit)
+		sql, args := s.matchingQuery(&redrive.Choice, redrive.StartedAt, found.last, limit)
 		last := found.last
 
-		found, err = r.readScan(q.QueryRow(ctx, sql, args...))
+		found, err = redrive.readScan(q.QueryRow(ctx, sql, args...))
 		if err != nil {
 			return found, err
 		}
 
-		if found.n == 0 {
+		// An empty scan has no last entry, so keep the previous position.
+		if found.entries == 0 {
 			found.last = last
 		}
 
-		if len(found.chosen) > 0 || found.n < limit {
+		if len(found.matches) > 0 || found.entries < limit {
 			break
 		}
 	}
@@ -551,12 +554,12 @@ with job as materialized (
 select id from job where (channel, priority, tenant) not in (select * from blocked) order by id`,
 	"{in partition}", inPartition(partitionKey("f.channel", "f.priority", "f.tenant", "''")))
 
-// unblocked returns the jobs that a redrive can requeue without adding to a burst.
-func (s *Store) unblocked(ctx context.Context, q Querier, r *Redrive, jobs []uuid.UUID) ([]uuid.UUID, error) {
-	if r.PerSecond == 0 || r.Done == 0 || len(jobs) == 0 {
+// unblockedJobs returns the jobs that a redrive can requeue without adding to a burst.
+func (s *Store) unblockedJobs(ctx context.Context, q Querier, redrive *Redrive, jobs []uuid.UUID) ([]uuid.UUID, error) {
+	if redrive.PerSecond == 0 || redrive.Done == 0 || len(jobs) == 0 {
 		return jobs, nil
 	}
-	args := []any{uuids(jobs), optionalTime(r.StartedAt), AheadCap}
+	args := []any{uuids(jobs), optionalTime(redrive.StartedAt), AheadCap}
 	return collect(ctx, q, s.sql(unblockedSQL), args, pgx.RowTo[uuid.UUID])
 }
 
@@ -616,7 +619,7 @@ select job.id, r.catch_up_until - job.from_end / r.per_second * interval '1 seco
 func (s *Store) CatchUp(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]time.Time, error) {
 	due := make(map[uuid.UUID]time.Time, len(jobs))
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(catchUpSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(catchUpSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var at time.Time
 			if err := row.Scan(&id, timeScanner{&at}); err != nil {

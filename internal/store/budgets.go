@@ -113,8 +113,8 @@ func (s *Store) BudgetSources(
 	ctx context.Context, pool *pgxpool.Pool, channel string, held []string,
 ) (spender, waiting JobSource, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(topSpenderSQL), []any{channel}, spender.scan)
-		each(b, s.sql(topWaitingSQL), []any{held}, waiting.scan)
+		queueForEachRow(b, s.sql(topSpenderSQL), []any{channel}, spender.scan)
+		queueForEachRow(b, s.sql(topWaitingSQL), []any{held}, waiting.scan)
 	})
 	return spender, waiting, err
 }

@@ -51,14 +51,14 @@ with changed as (
 )`+auditPolicySQL, "{what}", "delete_policy")
 
 // SetPolicy creates or replaces a policy.
-func (s *Store) SetPolicy(ctx context.Context, q Querier, k PolicyKey, rules string, by By) error {
-	_, err := s.changed(ctx, q, setPolicySQL, k.Override, k.Tenant, k.Category, by.Actor, by.Reason, rules)
+func (s *Store) SetPolicy(ctx context.Context, q Querier, key PolicyKey, rules string, by By) error {
+	_, err := s.applyChange(ctx, q, setPolicySQL, key.Override, key.Tenant, key.Category, by.Actor, by.Reason, rules)
 	return err
 }
 
 // DeletePolicy deletes a policy and reports whether it existed.
-func (s *Store) DeletePolicy(ctx context.Context, q Querier, k PolicyKey, by By) (bool, error) {
-	return s.changed(ctx, q, deletePolicySQL, k.Override, k.Tenant, k.Category, by.Actor, by.Reason)
+func (s *Store) DeletePolicy(ctx context.Context, q Querier, key PolicyKey, by By) (bool, error) {
+	return s.applyChange(ctx, q, deletePolicySQL, key.Override, key.Tenant, key.Category, by.Actor, by.Reason)
 }
 
 var auditCategorySQL = register(`
@@ -88,8 +88,8 @@ on conflict (override, tenant, category) do update set updated_at = p.updated_at
 returning ` + policyColumnsSQL)
 
 // LockPolicy locks and returns a policy's row. It creates an empty one if necessary, so call SetPolicy next or roll back.
-func (s *Store) LockPolicy(ctx context.Context, tx Querier, k PolicyKey) (p Policy, existed bool, err error) {
-	found, err := collect(ctx, tx, s.sql(lockPolicySQL), []any{k.Override, k.Tenant, k.Category}, scanPolicy)
+func (s *Store) LockPolicy(ctx context.Context, tx Querier, key PolicyKey) (p Policy, existed bool, err error) {
+	found, err := collect(ctx, tx, s.sql(lockPolicySQL), []any{key.Override, key.Tenant, key.Category}, scanPolicy)
 	if err != nil {
 		return p, false, err
 	}
@@ -110,9 +110,9 @@ func (s *Store) DefaultPolicy(ctx context.Context, q Querier, category string) (
 }
 
 var policyKeyColumns = columns[PolicyKey]{
-	{"override", "boolean", of(func(k *PolicyKey) pgtype.Bool { return boolean(k.Override) })},
-	{"tenant", "text", of(func(k *PolicyKey) pgtype.Text { return text(k.Tenant) })},
-	{"category", "text", of(func(k *PolicyKey) pgtype.Text { return text(k.Category) })},
+	{"override", "boolean", perItem(func(k *PolicyKey) pgtype.Bool { return boolean(k.Override) })},
+	{"tenant", "text", perItem(func(k *PolicyKey) pgtype.Text { return text(k.Tenant) })},
+	{"category", "text", perItem(func(k *PolicyKey) pgtype.Text { return text(k.Category) })},
 }
 
 // Every spelling of a name sorts between its upper and lower case. The limit bounds the search for them.
@@ -125,7 +125,7 @@ select p.* from unnest({arrays}) as k({columns})
                     where $1::boolean and p.override = k.override and p.tenant = k.tenant
                       and p.category between upper(k.category collate "C") and lower(k.category collate "C")
                     order by p.category limit 1000) p
-     where p.category <> k.category and lower(p.category collate "C") = lower(k.category collate "C") offset 0) p`, policyKeyColumns.parts(2)...)
+     where p.category <> k.category and lower(p.category collate "C") = lower(k.category collate "C") offset 0) p`, policyKeyColumns.placeholders(2)...)
 
 // Policies returns the policies that exist for the keys. With anyCase, it adds those whose category differs only in case.
 func (s *Store) Policies(ctx context.Context, pool *pgxpool.Pool, keys []PolicyKey, anyCase bool) ([]Policy, error) {
@@ -183,8 +183,8 @@ select distinct n.category from (select x.tenant, x.category from {latest} limit
  where n.category is not null and ($1::text is null or n.tenant = $1)`
 
 var (
-	recentCategoriesSQL         = register(recentCategoriesTemplate, "{latest}", jobsOf(nil, "").latest("x"))
-	recentCategoriesOfTenantSQL = register(recentCategoriesTemplate, "{latest}", jobsOf(new("any"), "$1").latest("x"))
+	recentCategoriesSQL         = register(recentCategoriesTemplate, "{latest}", tenantScan(nil, "").latest("x"))
+	recentCategoriesOfTenantSQL = register(recentCategoriesTemplate, "{latest}", tenantScan(new("any"), "$1").latest("x"))
 )
 
 // RecentCategories returns the categories of the latest jobs, of which it reads up to limit. A nil tenant means all tenants.
@@ -292,10 +292,10 @@ type UsageCheck struct {
 }
 
 var usageReadingColumns = columns[UsageReading]{
-	{"limit_key", "uuid", of(func(r *UsageReading) pgtype.UUID { return pgUUID(r.Key) })},
-	{"channel", "text", of(func(r *UsageReading) pgtype.Text { return text(r.Channel) })},
-	{"window_us", "bigint", of(func(r *UsageReading) pgtype.Int8 { return pgInt8(micros(r.Window)) })},
-	{"latest", "int", of(func(r *UsageReading) pgtype.Int4 { return int4(r.Latest) })},
+	{"limit_key", "uuid", perItem(func(r *UsageReading) pgtype.UUID { return pgUUID(r.Key) })},
+	{"channel", "text", perItem(func(r *UsageReading) pgtype.Text { return text(r.Channel) })},
+	{"window_us", "bigint", perItem(func(r *UsageReading) pgtype.Int8 { return pgInt8(micros(r.Window)) })},
+	{"latest", "int", perItem(func(r *UsageReading) pgtype.Int4 { return int4(r.Latest) })},
 }
 
 // Windows end at the start of the transaction, so that they include every slot that counts at the time given to Decide.
@@ -309,15 +309,15 @@ select u.* from unnest({arrays}) as k({columns})
         and (u.claim_token <> u.job_id or not exists (
             select from @notification_outcomes o where o.id = u.job_id and o.attempt_count = 0 and o.redrive_count = 0 offset 0))
       order by u.limit_key desc, u.used_at desc
-      limit k.latest) u`, usageReadingColumns.parts(1)...)
+      limit k.latest) u`, usageReadingColumns.placeholders(1)...)
 
-func (s *Store) queueUsageRead(b *pgx.Batch, c *UsageCheck) {
-	if len(c.Readings) == 0 {
+func (s *Store) queueUsageRead(b *pgx.Batch, check *UsageCheck) {
+	if len(check.Readings) == 0 {
 		return
 	}
 
-	args := usageReadingColumns.args(c.Readings)
-	b.Queue(s.sql(usageSQL), args...).Query(collectInto(&c.Found, scanUsage))
+	args := usageReadingColumns.args(check.Readings)
+	b.Queue(s.sql(usageSQL), args...).Query(collectInto(&check.Found, scanUsage))
 }
 
 func scanUsage(row pgx.CollectableRow) (Usage, error) {
@@ -332,20 +332,20 @@ func scanUsage(row pgx.CollectableRow) (Usage, error) {
 	return u, nil
 }
 
-// ReadUsage fills in c.Found without taking locks.
-func (s *Store) ReadUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCheck) error {
+// ReadUsage fills in check.Found without taking locks.
+func (s *Store) ReadUsage(ctx context.Context, pool *pgxpool.Pool, check *UsageCheck) error {
 	return workerRead(ctx, pool, func(b *pgx.Batch) {
-		s.queueUsageRead(b, c)
+		s.queueUsageRead(b, check)
 	})
 }
 
 var usageColumns = columns[Usage]{
-	{"job_id", "uuid", of(func(u *Usage) pgtype.UUID { return pgUUID(u.JobID) })},
-	{"limit_key", "uuid", of(func(u *Usage) pgtype.UUID { return pgUUID(u.Key) })},
-	{"claim_token", "uuid", of(func(u *Usage) pgtype.UUID { return pgUUID(u.Token) })},
-	{"channel", "text", of(func(u *Usage) pgtype.Text { return text(u.Channel) })},
-	{"used_at", "timestamptz", of(func(u *Usage) pgtype.Timestamptz { return optionalTime(u.At) })},
-	{"keep_until", "timestamptz", of(func(u *Usage) pgtype.Timestamptz { return optionalTime(u.At.Add(u.Keep)) })},
+	{"job_id", "uuid", perItem(func(u *Usage) pgtype.UUID { return pgUUID(u.JobID) })},
+	{"limit_key", "uuid", perItem(func(u *Usage) pgtype.UUID { return pgUUID(u.Key) })},
+	{"claim_token", "uuid", perItem(func(u *Usage) pgtype.UUID { return pgUUID(u.Token) })},
+	{"channel", "text", perItem(func(u *Usage) pgtype.Text { return text(u.Channel) })},
+	{"used_at", "timestamptz", perItem(func(u *Usage) pgtype.Timestamptz { return optionalTime(u.At) })},
+	{"keep_until", "timestamptz", perItem(func(u *Usage) pgtype.Timestamptz { return optionalTime(u.At.Add(u.Keep)) })},
 }
 
 // A retry moves its job's slot. While the earlier attempt still counts, the slot keeps that token and cannot be returned.
@@ -353,18 +353,19 @@ var takeUsageSQL = register(`
 insert into @category_usage as u ({columns}) select {unnested}
 on conflict (job_id) do update
    set used_at = excluded.used_at, keep_until = excluded.keep_until,
-       claim_token = case when u.keep_until < excluded.used_at then excluded.claim_token else u.claim_token end`, usageColumns.parts(1)...)
+       claim_token = case when u.keep_until < excluded.used_at then excluded.claim_token else u.claim_token end`, usageColumns.placeholders(1)...)
 
-func (s *Store) queueUsageWrite(b *pgx.Batch, c *UsageCheck, deferrals []Deferral) {
-	if len(c.Readings) == 0 {
+func (s *Store) queueUsageWrite(b *pgx.Batch, check *UsageCheck, deferrals []Deferral) {
+	if len(check.Readings) == 0 {
 		return
 	}
 
-	if len(c.Take) > 0 {
-		b.Queue(s.sql(takeUsageSQL), usageColumns.args(c.Take)...)
+	if len(check.Take) > 0 {
+		b.Queue(s.sql(takeUsageSQL), usageColumns.args(check.Take)...)
 	}
 
-	var deferred Claims // they have a slot if an earlier admission expired before they could start
+	// A deferred job has a slot to return if an earlier admission expired before the job could start.
+	var deferred Claims
 	for _, d := range deferrals {
 		deferred.Add(d.ID, d.Token)
 	}
@@ -384,13 +385,13 @@ func (s *Store) queueUsageReturn(b *pgx.Batch, c Claims) {
 }
 
 var firstUsageColumns = columns[FirstAdmission]{
-	{"job_id", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.JobID) })},
-	{"channel", "text", of(func(j *FirstAdmission) pgtype.Text { return text(j.Channel) })},
-	{"limit_key", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgtype.UUID{Bytes: j.Key, Valid: !j.UsageOnly} })},
-	{"usage_key", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.Usage.Key) })},
-	{"token", "uuid", of(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.Usage.Token) })},
-	{"keep", "bigint", of(func(j *FirstAdmission) pgtype.Int8 { return pgInt8(micros(j.Usage.Keep)) })},
-	{"others", "int", of(func(j *FirstAdmission) pgtype.Int4 { return int4(j.OthersAllowed) })},
+	{"job_id", "uuid", perItem(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.JobID) })},
+	{"channel", "text", perItem(func(j *FirstAdmission) pgtype.Text { return text(j.Channel) })},
+	{"limit_key", "uuid", perItem(func(j *FirstAdmission) pgtype.UUID { return pgtype.UUID{Bytes: j.Key, Valid: !j.UsageOnly} })},
+	{"usage_key", "uuid", perItem(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.Usage.Key) })},
+	{"token", "uuid", perItem(func(j *FirstAdmission) pgtype.UUID { return pgUUID(j.Usage.Token) })},
+	{"keep", "bigint", perItem(func(j *FirstAdmission) pgtype.Int8 { return pgInt8(micros(j.Usage.Keep)) })},
+	{"others", "int", perItem(func(j *FirstAdmission) pgtype.Int4 { return int4(j.OthersAllowed) })},
 }
 
 func firstUsageArgs(jobs []FirstAdmission, window, lead time.Duration) []any {
@@ -421,7 +422,7 @@ select c.*, statement_timestamp() + $2::bigint * interval '1 microsecond' as slo
     insert into @category_usage (job_id, limit_key, claim_token, channel, used_at, keep_until)
     select job_id, usage_key, token, channel, slot, slot + keep * interval '1 microsecond' from free
 )
-select array_agg(job_id) from free`, firstUsageColumns.parts(4)...)
+select array_agg(job_id) from free`, firstUsageColumns.placeholders(4)...)
 
 var eraseUsageSQL = register(`delete from @category_usage u where u.job_id = any($1::uuid[])`)
 

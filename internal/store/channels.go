@@ -48,7 +48,7 @@ func EntryFor[C ~string, V any](validators map[C]V, channel C, user string) V {
 	return validators[channel]
 }
 
-// coversSQL is Covers.
+// coversSQL returns the SQL equivalent of Covers.
 func coversSQL(general, channel string) string {
 	return `starts_with(` + channel + ` || '.', ` + general + ` || '.')`
 }
@@ -130,39 +130,39 @@ select n.channel, pause.paused_at, coalesce(nullif(pause.channel, n.channel), ''
 
 // ChannelStates returns all known channels. Their report rates are optional, because those read a day of each worker's counts.
 func (s *Store) ChannelStates(ctx context.Context, pool *pgxpool.Pool, withReports bool) ([]ChannelRow, error) {
-	var known []ChannelRow
+	var channels []ChannelRow
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
-			var c ChannelRow
+		queueForEachRow(b, s.sql(channelStatesSQL), []any{AheadCap + 1, limitedCap}, func(row pgx.CollectableRow) error {
+			var channel ChannelRow
 			var lag int64
 			err := row.Scan(
-				&c.Name,
-				timeScanner{&c.PausedAt},
-				&c.PausedWith,
-				&c.PausedBy.Actor,
-				&c.PausedBy.Reason,
-				timeScanner{&c.CircuitOpenedAt},
-				timeScanner{&c.ProbeAt},
-				&c.Due,
+				&channel.Name,
+				timeScanner{&channel.PausedAt},
+				&channel.PausedWith,
+				&channel.PausedBy.Actor,
+				&channel.PausedBy.Reason,
+				timeScanner{&channel.CircuitOpenedAt},
+				timeScanner{&channel.ProbeAt},
+				&channel.Due,
 				&lag,
-				&c.Limited,
-				&c.Budget.Daily,
-				&c.Budget.Reserve,
+				&channel.Limited,
+				&channel.Budget.Daily,
+				&channel.Budget.Reserve,
 			)
 			if err != nil {
 				return err
 			}
 
-			c.Lag = fromMicros(lag)
-			known = append(known, c)
+			channel.Lag = fromMicros(lag)
+			channels = append(channels, channel)
 			return nil
 		})
 
 		if withReports {
-			s.queueReportRates(b, &known)
+			s.queueReportRates(b, &channels)
 		}
 	})
-	return known, err
+	return channels, err
 }
 
 // No index covers the channels of all jobs, so this samples the latest jobs.
@@ -174,14 +174,14 @@ union all
 select c.channel from @channel_states c`
 
 var (
-	channelsSQL         = register(channelsTemplate, "{latest}", jobsOf(nil, "").latest("x"))
-	channelsOfTenantSQL = register(channelsTemplate, "{latest}", jobsOf(new("any"), "$2").latest("x"))
+	channelsSQL         = register(channelsTemplate, "{latest}", tenantScan(nil, "").latest("x"))
+	channelsOfTenantSQL = register(channelsTemplate, "{latest}", tenantScan(new("any"), "$2").latest("x"))
 )
 
 // Channels returns the channels of the latest jobs, both the tenant's and overall, and channels that were ever paused
 // or had an open circuit. The tenant may have old jobs in a channel that only other tenants use now.
 func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]string, error) {
-	sql, args := s.channels(tenant)
+	sql, args := s.channelsQuery(tenant)
 	var channels []string
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(collectInto(&channels, pgx.RowTo[string]))
@@ -194,7 +194,7 @@ func (s *Store) Channels(ctx context.Context, pool *pgxpool.Pool, tenant *string
 	return slices.Compact(channels), nil
 }
 
-func (s *Store) channels(tenant *string) (sql string, args []any) {
+func (s *Store) channelsQuery(tenant *string) (sql string, args []any) {
 	if hasName(tenant) {
 		return s.sql(channelsOfTenantSQL), []any{readCap, tenant}
 	}
@@ -279,7 +279,7 @@ func (s *Store) ReserveStarts(ctx context.Context, pool *pgxpool.Pool, want Star
 	}
 
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		each(b, sql, args, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, sql, args, func(row pgx.CollectableRow) error {
 			var wait int64
 			if err := row.Scan(&wait); err != nil {
 				return err

@@ -117,19 +117,21 @@ var computedDefaults = map[string][]struct{ column, call string }{
 // Citus 13.2 generates invalid SQL for a routed insert that calls a stable function, even in a column default. The rows
 // are therefore computed in a CTE of their own.
 func routeNestedInserts(text string) string {
-	m := nestedInsert.FindStringSubmatch(text)
-	if m == nil {
+	match := nestedInsert.FindStringSubmatch(text)
+	if match == nil {
 		return text
 	}
 
-	before, after, _ := strings.Cut(text, m[0])
-	name := m[1]
-	table := m[2]
-	alias := m[3]
-	given := m[4]
-	overriding := m[5]
+	before, after, _ := strings.Cut(text, match[0])
+	name := match[1]
+	table := match[2]
+	alias := match[3]
+	given := match[4]
+	overriding := match[5]
 
 	columns := strings.Fields(strings.ReplaceAll(given, ",", " "))
+
+	// Add the columns that would otherwise get a computed default.
 	defaults := ""
 	for _, d := range computedDefaults[table] {
 		if !slices.Contains(columns, d.column) {

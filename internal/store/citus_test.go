@@ -44,7 +44,7 @@ func TestCitusRewriteCoversEveryNestedInsert(t *testing.T) {
 		if len(inserts) == 0 {
 			continue
 		}
-		plain, err := conn.Conn().Prepare(t.Context(), "", s.text(statement(i)))
+		plain, err := conn.Conn().Prepare(t.Context(), "", s.render(statement(i)))
 		require.NoError(t, err, text)
 		rewritten, err := conn.Conn().Prepare(t.Context(), "", s.sql(statement(i)))
 		if assert.NoError(t, err, "cast the literals and parameters of the nested inserts in %s", text) {
@@ -141,7 +141,7 @@ func TestCitusStatementsTouchOnlyTheirNode(t *testing.T) {
 			assert.Empty(t, others, text)
 		}
 	}
-	others, err := trace.run(t, s.text(retrySQL))
+	others, err := trace.run(t, s.render(retrySQL))
 	require.NoError(t, err)
 	require.NotEmpty(t, others, "without the rewrite, a statement reaches the other nodes; the cluster needs at least two")
 }

@@ -46,8 +46,8 @@ type Range struct {
 	Limit      int
 }
 
-// low returns where the scan starts.
-func (r *Range) low() Cursor {
+// startCursor returns where the scan starts.
+func (r *Range) startCursor() Cursor {
 	if r.Low.At.Before(r.LowerBound) {
 		return Cursor{At: r.LowerBound}
 	}
@@ -57,7 +57,7 @@ func (r *Range) low() Cursor {
 // lowSince keeps other workers' cursors from replacing the LowerBound of a scan from the beginning.
 func (r *Range) lowSince() pgtype.Timestamptz {
 	if r.Low.At.IsZero() {
-		return stored(farFuture)
+		return storedTime(farFuture)
 	}
 	return optionalTime(r.LowSince)
 }
@@ -308,8 +308,8 @@ func (j *Claimed) decodeFacts(facts []int64) {
 }
 
 // Claim takes due jobs for each lane.
-func (s *Store) Claim(ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes ...Lane) ([]Claimed, error) {
-	return s.claim(ctx, pool, by, lanes, func(*pgx.Batch) {})
+func (s *Store) Claim(ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes ...Lane) ([]Claimed, error) {
+	return s.claim(ctx, pool, claimant, lanes, func(*pgx.Batch) {})
 }
 
 // ClaimLock records when a claim acquired its channel locks, by the database's clock, and how long it waited.
@@ -322,9 +322,9 @@ type ClaimLock struct {
 // ClaimWithLock is like Claim, but is serialized with other claims on the same channels. If the wait times out, the error
 // satisfies IsBusy.
 func (s *Store) ClaimWithLock(
-	ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes ...Lane,
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes ...Lane,
 ) (jobs []Claimed, locked ClaimLock, err error) {
-	jobs, err = s.claim(ctx, pool, by, lanes, func(b *pgx.Batch) {
+	jobs, err = s.claim(ctx, pool, claimant, lanes, func(b *pgx.Batch) {
 		s.queueClaimLocks(ctx, b, lanes, &locked)
 		s.queueSignals(b, lanes, &locked)
 	})
@@ -332,7 +332,7 @@ func (s *Store) ClaimWithLock(
 }
 
 func (s *Store) claim(
-	ctx context.Context, pool *pgxpool.Pool, by Claimant, lanes []Lane, first func(b *pgx.Batch),
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, lanes []Lane, queueFirst func(b *pgx.Batch),
 ) ([]Claimed, error) {
 	sql, err := s.claimText(ctx, pool, namesPartitions(lanes))
 	if err != nil {
@@ -341,8 +341,8 @@ func (s *Store) claim(
 
 	var jobs []Claimed
 	err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-		first(b)
-		b.Queue(sql, claimArgs(by, lanes)...).Query(func(rows pgx.Rows) (err error) {
+		queueFirst(b)
+		b.Queue(sql, claimArgs(claimant, lanes)...).Query(func(rows pgx.Rows) (err error) {
 			jobs, err = collectClaimed(rows, lanes)
 			return err
 		})
@@ -361,27 +361,28 @@ func namesPartitions(lanes []Lane) bool {
 	return false
 }
 
-func claimArgs(by Claimant, lanes []Lane) []any {
+func claimArgs(claimant Claimant, lanes []Lane) []any {
 	var laneNumbers []int
 	var ranges []Range
-	for i, l := range lanes {
-		for _, r := range l.Ranges {
+	for i, lane := range lanes {
+		for _, r := range lane.Ranges {
+			// WITH ORDINALITY numbers the lanes from 1.
 			laneNumbers = append(laneNumbers, i+1)
 			ranges = append(ranges, r)
 		}
 	}
 
 	args := []any{
-		column(lanes, func(l *Lane) pgtype.Text { return text(l.Channel) }),
-		column(lanes, func(l *Lane) pgtype.Int4 { return int4(l.Limit) }),
+		column(lanes, func(lane *Lane) pgtype.Text { return text(lane.Channel) }),
+		column(lanes, func(lane *Lane) pgtype.Int4 { return int4(lane.Limit) }),
 		column(laneNumbers, func(number *int) pgtype.Int4 { return int4(*number) }),
 		column(ranges, (*Range).priority),
-		column(ranges, func(r *Range) pgtype.Timestamptz { return lowAt(r.low()) }),
-		column(ranges, func(r *Range) pgtype.UUID { return pgUUID(r.low().ID) }),
+		column(ranges, func(r *Range) pgtype.Timestamptz { return cursorTime(r.startCursor()) }),
+		column(ranges, func(r *Range) pgtype.UUID { return pgUUID(r.startCursor().ID) }),
 		column(ranges, (*Range).limit),
-		pgUUID(by.Token),
-		by.Worker,
-		micros(by.Lease),
+		pgUUID(claimant.Token),
+		claimant.Worker,
+		micros(claimant.Lease),
 		column(ranges, (*Range).lowSince),
 	}
 
@@ -395,8 +396,8 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 	defer rows.Close()
 
 	limit := 0
-	for _, l := range lanes {
-		limit += l.Limit
+	for _, lane := range lanes {
+		limit += lane.Limit
 	}
 
 	var (
@@ -441,6 +442,8 @@ func collectClaimed(rows pgx.Rows, lanes []Lane) ([]Claimed, error) {
 		row.TraceContext = trace.String
 		row.Subqueue = subqueue.String
 		row.IdempotencyKey = userKey.String
+
+		// The statement returns NULL for the usual values: the first lane's channel, and a key that equals the recipient.
 		row.Channel = coalesce(channel, lanes[0].Channel)
 		row.RecipientKey = coalesce(key, row.Recipient)
 
@@ -493,8 +496,8 @@ func claimLockTimeout(ctx context.Context) time.Duration {
 // queueClaimLocks queues the statement that locks the lanes' channels in ascending key order.
 func (s *Store) queueClaimLocks(ctx context.Context, b *pgx.Batch, lanes []Lane, locked *ClaimLock) {
 	keys := make([]int64, len(lanes))
-	for i, l := range lanes {
-		keys[i] = s.claimLockKey(l.Channel)
+	for i, lane := range lanes {
+		keys[i] = s.claimLockKey(lane.Channel)
 	}
 	slices.Sort(keys)
 

@@ -37,17 +37,17 @@ type parameter[Item any] struct {
 	scalar func(item *Item) any
 }
 
-// of sends one element per item.
-func of[Item, Value any](value func(*Item) Value) parameter[Item] {
+// perItem sends one element per item.
+func perItem[Item, Value any](value func(*Item) Value) parameter[Item] {
 	return parameter[Item]{
 		array:  func(items []Item) any { return column(items, value) },
 		scalar: func(item *Item) any { return value(item) },
 	}
 }
 
-// sparse is like of, but sends no elements if all are NULL, because unnest pads a shorter array with NULLs.
+// sparse is like perItem, but sends no elements if all are NULL, because unnest pads a shorter array with NULLs.
 func sparse[Item any, Value comparable](value func(*Item) Value) parameter[Item] {
-	p := of(value)
+	p := perItem(value)
 	p.array = func(items []Item) any {
 		var null Value
 		if allAre(null, items, value) {
@@ -58,9 +58,9 @@ func sparse[Item any, Value comparable](value func(*Item) Value) parameter[Item]
 	return p
 }
 
-// uniform is like of, but sends one element if all are equal. The statement must replace NULLs with the first element.
+// uniform is like perItem, but sends one element if all are equal. The statement must replace NULLs with the first element.
 func uniform[Item any, Value comparable](value func(*Item) Value) parameter[Item] {
-	p := of(value)
+	p := perItem(value)
 	p.array = func(items []Item) any {
 		if allAre(value(&items[0]), items, value) {
 			items = items[:1]
@@ -79,10 +79,10 @@ func allAre[Item any, Value comparable](v Value, items []Item, value func(*Item)
 	return true
 }
 
-// parts returns the placeholder replacements. With first = 3, {columns} becomes "id, token", {arrays} becomes
+// placeholders returns the placeholder replacements. With first = 3, {columns} becomes "id, token", {arrays} becomes
 // "$3::uuid[], $4::uuid[]" and {unnested} becomes "unnest($3::uuid[]) as id, unnest($4::uuid[]) as token". {parameters} and
 // {scalars} are like {arrays} and {unnested} for a single item; see scalarArgs.
-func (c columns[Item]) parts(first int) []string {
+func (c columns[Item]) placeholders(first int) []string {
 	name := func(i int) string { return c[i].name }
 	single := func(i int) string { return "$" + strconv.Itoa(first+i) + "::" + c[i].sqlType }
 	array := func(i int) string { return single(i) + "[]" }
@@ -135,8 +135,8 @@ func optionalUUID(id uuid.UUID) pgtype.UUID { return pgtype.UUID{Bytes: id, Vali
 
 func text(s string) pgtype.Text { return pgtype.Text{String: s, Valid: true} }
 
-// optional turns "" into NULL.
-func optional(s string) pgtype.Text { return pgtype.Text{String: s, Valid: s != ""} }
+// optionalText turns "" into NULL.
+func optionalText(s string) pgtype.Text { return pgtype.Text{String: s, Valid: s != ""} }
 
 func optionalTime(t time.Time) pgtype.Timestamptz {
 	return pgtype.Timestamptz{Time: t, Valid: !t.IsZero()}
@@ -165,26 +165,26 @@ var (
 )
 
 // timeScanner scans any timestamp, mapping NULL to the zero time.
-type timeScanner struct{ t *time.Time }
+type timeScanner struct{ target *time.Time }
 
 // ScanTimestamptz implements pgtype.TimestamptzScanner.
 func (m timeScanner) ScanTimestamptz(v pgtype.Timestamptz) error {
 	switch {
 	case !v.Valid:
-		*m.t = time.Time{}
+		*m.target = time.Time{}
 	case v.InfinityModifier == pgtype.Infinity, v.Time.After(lastTime):
-		*m.t = farFuture
+		*m.target = farFuture
 	case v.InfinityModifier == pgtype.NegativeInfinity, !v.Time.After(time.Time{}):
-		*m.t = farPast
+		*m.target = farPast
 	default:
-		*m.t = v.Time
+		*m.target = v.Time
 	}
 
 	return nil
 }
 
-// stored converts a time read by timeScanner back to its database value.
-func stored(t time.Time) pgtype.Timestamptz {
+// storedTime converts a time read by timeScanner back to its database value.
+func storedTime(t time.Time) pgtype.Timestamptz {
 	switch {
 	case t.Equal(farFuture):
 		return pgtype.Timestamptz{InfinityModifier: pgtype.Infinity, Valid: true}
@@ -202,8 +202,8 @@ func fromMicros(micros int64) time.Duration {
 	return time.Duration(min(max(micros, -maxMicros), maxMicros)) * time.Microsecond
 }
 
-// lowAt returns a cursor's time, or -infinity.
-func lowAt(m Cursor) pgtype.Timestamptz {
+// cursorTime returns a cursor's time, or -infinity.
+func cursorTime(m Cursor) pgtype.Timestamptz {
 	if !m.At.After(farPast) {
 		return pgtype.Timestamptz{InfinityModifier: pgtype.NegativeInfinity, Valid: true}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -20,7 +19,7 @@ import (
 const (
 	// pingAfterIdle is the idle time after which a connection is pinged before use.
 	pingAfterIdle = time.Second
-	// pingTimeout is the ping timeout.
+	// pingTimeout is how long a connection may take to answer a ping.
 	pingTimeout = 3 * time.Second
 )
 
@@ -108,7 +107,7 @@ func Read(ctx context.Context, pool *pgxpool.Pool, do func(conn *pgx.Conn) error
 	return onConn(ctx, pool, do)
 }
 
-// It matches no row, but takes the table locks of an insert.
+// The statement matches no row, but takes the table locks of an insert.
 var probeSQL = register(`
 with queued as (update @notification_queue q set updated_at = q.updated_at where q.id = $1::uuid)
 update @notifications n set erased_at = n.erased_at where n.id = $1::uuid`)
@@ -130,18 +129,20 @@ func acquire(ctx context.Context, pool *pgxpool.Pool) (*pgxpool.Conn, error) {
 		}
 
 		began := time.Now()
-		if responds(ctx, conn.Conn()) {
+		if isResponsive(ctx, conn.Conn()) {
 			return conn, nil
 		}
 
 		releaseConn(ctx, conn)
-		if time.Since(began) > pingAfterIdle { // a timeout, rather than a reset or a cancellation
+
+		// A slow failure is a timeout, rather than a reset or a cancellation, so the host may be down.
+		if time.Since(began) > pingAfterIdle {
 			discardIdle(ctx, pool, began.Add(-pingAfterIdle))
 		}
 	}
 }
 
-func responds(ctx context.Context, conn *pgx.Conn) bool {
+func isResponsive(ctx context.Context, conn *pgx.Conn) bool {
 	state := connStateOf(conn)
 	if state == nil || time.Since(state.usedAt) < pingAfterIdle {
 		return true
@@ -242,9 +243,9 @@ const unconfirmedKey = "notifyq: unconfirmed"
 
 var errUnconfirmed = errors.New("the commit was cancelled while it waited for a standby")
 
-// committed checks that a successful commit was confirmed. PostgreSQL also reports success when the wait for a standby
+// confirmCommit checks that a successful commit was confirmed. PostgreSQL also reports success when the wait for a standby
 // is cancelled, whether through ctx or by another session.
-func committed(ctx context.Context, conn *pgx.Conn) error {
+func confirmCommit(ctx context.Context, conn *pgx.Conn) error {
 	data := conn.PgConn().CustomData()
 	if data[unconfirmedKey] != nil {
 		delete(data, unconfirmedKey)
@@ -255,9 +256,9 @@ func committed(ctx context.Context, conn *pgx.Conn) error {
 
 // connTraits caches properties of a connection, because reading its configuration makes a copy.
 type connTraits struct {
-	textual bool // uses the text format
-	since17 bool // PostgreSQL 17 or later
-	since   time.Time
+	usesTextFormat bool // uses the text format
+	since17        bool // PostgreSQL 17 or later
+	firstUsedAt    time.Time
 
 	// prepared has the statements that Units have prepared, and whether they are still valid. It is nil if the query mode
 	// allows no named statements.
@@ -274,9 +275,9 @@ func traitsOf(conn *pgx.Conn) connTraits {
 
 	mode := conn.Config().DefaultQueryExecMode
 	traits := connTraits{
-		textual: mode == pgx.QueryExecModeExec || mode == pgx.QueryExecModeSimpleProtocol,
-		since17: major(conn.PgConn().ParameterStatus("server_version")) >= 17,
-		since:   time.Now(),
+		usesTextFormat: mode == pgx.QueryExecModeExec || mode == pgx.QueryExecModeSimpleProtocol,
+		since17:        majorVersion(conn.PgConn().ParameterStatus("server_version")) >= 17,
+		firstUsedAt:    time.Now(),
 	}
 	if mode == pgx.QueryExecModeCacheStatement {
 		traits.prepared = map[string]bool{}
@@ -286,136 +287,12 @@ func traitsOf(conn *pgx.Conn) connTraits {
 	return traits
 }
 
-// major is the first number of a version such as 17.2 (Debian 17.2-1) or 18beta1.
-func major(version string) int {
+// majorVersion is the first number of a version such as 17.2 (Debian 17.2-1) or 18beta1.
+func majorVersion(version string) int {
 	end := strings.IndexFunc(version, func(r rune) bool { return r < '0' || r > '9' })
 	if end < 0 {
 		end = len(version)
 	}
-	n, _ := strconv.Atoi(version[:end])
+	n, _ := strconv.Atoi(version[:end]) // 0 if the version has no number
 	return n
-}
-
-// A role's or database's default_transaction_read_only is read at session start. lifted reports whether a new session
-// would be writable. The most specific setting wins.
-const readOnlyCauseSQL = `
-select pg_is_in_recovery(),
-       s.source in ('database', 'user', 'database user', 'global') and (
-           select split_part(c, '=', 2)::boolean
-             from pg_db_role_setting r cross join unnest(r.setconfig) c
-            where r.setdatabase in (0, (select oid from pg_database where datname = current_database()))
-              and r.setrole in (0, (select oid from pg_roles where rolname = session_user))
-              and c like 'default_transaction_read_only=%'
-            order by r.setrole <> 0 desc, r.setdatabase <> 0 desc
-            limit 1) is distinct from true
-  from pg_settings s where s.name = 'default_transaction_read_only'`
-
-// Minimum ages before a read-only connection is replaced. Behind a pooler, a new connection may reach the same session.
-const (
-	staleStandby  = time.Second
-	staleReadOnly = 5 * time.Second
-)
-
-// explainReadOnly determines why a write was rejected. Connections to a standby are discarded, because a demoted
-// primary keeps them open and the pool would reuse them forever. Connections to a read-only database are kept until the
-// setting is turned off.
-func explainReadOnly(ctx context.Context, conn *pgx.Conn, cause error) error {
-	refused := &readOnlyError{error: cause}
-	var lifted bool
-	if err := conn.QueryRow(ctx, readOnlyCauseSQL).Scan(&refused.standby, &lifted); err != nil {
-		_ = conn.Close(ctx)
-		return cause
-	}
-
-	age := time.Since(traitsOf(conn).since)
-	refused.stale = (refused.standby && age > staleStandby) || (lifted && age > staleReadOnly)
-	if refused.standby || refused.stale {
-		_ = conn.Close(ctx)
-	}
-	return refused
-}
-
-// Querying the WAL write position is an error on a standby.
-const writtenSQL = `
-select case when not pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_current_wal_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end`
-
-// replayedSQL is ordered from the most to the least informative. Aurora replicas reject both replay functions. The WAL
-// position is not read without the timestamp, because such a server's position may not be comparable with the primary's.
-var replayedSQL = [...]string{
-	`select case when pg_catalog.pg_is_in_recovery() then (pg_catalog.pg_last_wal_replay_lsn() - '0/0'::pg_catalog.pg_lsn)::bigint end,
-	        pg_catalog.pg_is_in_recovery(),
-	        (extract(epoch from pg_catalog.clock_timestamp() - pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::bigint`,
-	`select null::bigint, pg_catalog.pg_is_in_recovery(),
-	        (extract(epoch from pg_catalog.clock_timestamp() - pg_catalog.pg_last_xact_replay_timestamp()) * 1000000)::bigint`,
-	`select null::bigint, pg_catalog.pg_is_in_recovery(), null::bigint`,
-}
-
-// unsupportedFor is how long a rejected statement is skipped. A grant or another server may make it work later.
-const unsupportedFor = time.Hour
-
-// WALProbe reads the WAL progress of one primary and its standby. It skips statements that they do not support, because
-// each failure is written to the server's log. The zero value is ready to use. It is not safe for concurrent use.
-type WALProbe struct {
-	// when each statement may be tried again
-	writtenAt  time.Time
-	replayedAt [len(replayedSQL)]time.Time
-}
-
-// unsupported reports whether err means that the server does not offer a function to this role.
-func unsupported(err error) bool {
-	if _, connecting := errors.AsType[*pgconn.ConnectError](err); connecting {
-		return false
-	}
-
-	switch Code(err) {
-	case featureCode, noPrivilegeCode, "42883", "55000": // no such function, Aurora's wal_level
-		return true
-	}
-	return false
-}
-
-// Written returns the server's WAL write position, which is invalid on a standby or if the server does not report it.
-func (p *WALProbe) Written(ctx context.Context, q Querier) (pgtype.Int8, error) {
-	var lsn pgtype.Int8
-	if time.Now().Before(p.writtenAt) {
-		return lsn, nil
-	}
-
-	err := q.QueryRow(ctx, writtenSQL).Scan(&lsn)
-	if unsupported(err) {
-		p.writtenAt = time.Now().Add(unsupportedFor)
-	}
-	return lsn, err
-}
-
-// Replayed is a standby's replay progress. LSN is invalid if the server does not report it.
-type Replayed struct {
-	Standby bool
-	LSN     pgtype.Int8
-
-	// Since is the age of the last replayed commit, or 0 if unknown. It depends on both servers' clocks.
-	Since time.Duration
-}
-
-// Replayed returns a server's replay progress.
-func (p *WALProbe) Replayed(ctx context.Context, q Querier) (r Replayed, err error) {
-	var since pgtype.Int8
-	for i, sql := range replayedSQL {
-		isLastResort := i == len(replayedSQL)-1
-		if !isLastResort && time.Now().Before(p.replayedAt[i]) {
-			continue
-		}
-
-		err = q.QueryRow(ctx, sql).Scan(&r.LSN, &r.Standby, &since)
-		if Code(err) == "" { // only a refusal by the server is a reason to try the next statement
-			break
-		}
-
-		if unsupported(err) {
-			p.replayedAt[i] = time.Now().Add(unsupportedFor)
-		}
-	}
-
-	r.Since = time.Duration(since.Int64) * time.Microsecond
-	return r, err
 }

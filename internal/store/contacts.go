@@ -140,7 +140,7 @@ on conflict (tenant, ref, category, channel) do update
 returning 1`)
 )
 
-// keepOptOuts is KeepOptOuts. If selects is set, it chooses among all users who have or had the addresses, and their entries.
+// keepOptOuts implements KeepOptOuts. If selects is set, it chooses among all users who have or had the addresses, and their entries.
 func (s *Store) keepOptOuts(
 	ctx context.Context, q Querier, addresses []string, tenant *string, selects func(ref uuid.UUID, e *Suppression) bool,
 ) error {

@@ -50,18 +50,18 @@ var (
 // Contents reads a tenant's contents. It omits unknown hashes.
 func (s *Store) Contents(ctx context.Context, q Querier, tenant string, hashes []string) (content.Set, error) {
 	found := content.Set{}
-	err := query(ctx, q, s.sql(contentsSQL), []any{distinct(hashes), tenant}, byHash(found))
+	err := query(ctx, q, s.sql(contentsSQL), []any{distinct(hashes), tenant}, collectByHash(found))
 	return found, err
 }
 
 // ContentSizes is like Contents, but reads only the sizes.
 func (s *Store) ContentSizes(ctx context.Context, q Querier, tenant string, hashes []string) (map[string]int, error) {
 	found := map[string]int{}
-	err := query(ctx, q, s.sql(contentSizesSQL), []any{distinct(hashes), tenant}, byHash(found))
+	err := query(ctx, q, s.sql(contentSizesSQL), []any{distinct(hashes), tenant}, collectByHash(found))
 	return found, err
 }
 
-func byHash[T any](into map[string]T) func(pgx.Rows) error {
+func collectByHash[T any](into map[string]T) func(pgx.Rows) error {
 	return func(rows pgx.Rows) error {
 		var hash string
 		var value T
@@ -86,10 +86,10 @@ func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant str
 	stored := map[string]int{}
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
 		if len(known) > 0 {
-			b.Queue(s.sql(contentSizesSQL), known, tenant).Query(byHash(stored))
+			b.Queue(s.sql(contentSizesSQL), known, tenant).Query(collectByHash(stored))
 		}
 		if len(missing) > 0 {
-			b.Queue(s.sql(contentsSQL), missing, tenant).Query(byHash(found))
+			b.Queue(s.sql(contentsSQL), missing, tenant).Query(collectByHash(found))
 		}
 	})
 
@@ -102,8 +102,8 @@ func (s *Store) LoadContents(ctx context.Context, pool *pgxpool.Pool, tenant str
 	return err
 }
 
-// unpack returns the complete payload for a stored manifest.
-func (s *Store) unpack(ctx context.Context, q Querier, tenant string, manifest []byte) ([]byte, error) {
+// unpackPayload returns the complete payload for a stored manifest.
+func (s *Store) unpackPayload(ctx context.Context, q Querier, tenant string, manifest []byte) ([]byte, error) {
 	m, err := content.Decode(manifest)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (s *Store) unpack(ctx context.Context, q Querier, tenant string, manifest [
 // The lock keeps a content from being deleted until the job that uses it is visible. It does not block other schedulers.
 var shareContentsSQL = register(`select c.hash, true from @contents c where c.hash = any($1::text[]) for key share`)
 
-var insertContentsSQL = register(`insert into @contents ({columns}) select {unnested}`, newContentColumns.parts(1)...)
+var insertContentsSQL = register(`insert into @contents ({columns}) select {unnested}`, newContentColumns.placeholders(1)...)
 
 type newContent struct {
 	id     uuid.UUID
@@ -130,10 +130,10 @@ type newContent struct {
 }
 
 var newContentColumns = columns[newContent]{
-	{"id", "uuid", of(func(c *newContent) pgtype.UUID { return pgUUID(c.id) })},
-	{"tenant", "text", of(func(c *newContent) pgtype.Text { return text(c.tenant) })},
-	{"hash", "text", of(func(c *newContent) pgtype.Text { return text(c.hash) })},
-	{"data", "text", of(func(c *newContent) pgtype.Text { return text(string(c.data)) })},
+	{"id", "uuid", perItem(func(c *newContent) pgtype.UUID { return pgUUID(c.id) })},
+	{"tenant", "text", perItem(func(c *newContent) pgtype.Text { return text(c.tenant) })},
+	{"hash", "text", perItem(func(c *newContent) pgtype.Text { return text(c.hash) })},
+	{"data", "text", perItem(func(c *newContent) pgtype.Text { return text(string(c.data)) })},
 }
 
 var discardContentsSQL = register(`delete from @contents c where c.id = any($1::uuid[])`)
@@ -214,7 +214,7 @@ func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (map
 
 	hashes := slices.Collect(maps.Keys(needed))
 	stored := map[string]bool{}
-	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{hashes}, byHash(stored)); err != nil {
+	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{hashes}, collectByHash(stored)); err != nil {
 		return nil, err
 	}
 
@@ -224,6 +224,8 @@ func (s *Store) addContents(ctx context.Context, tx Querier, jobs []NewJob) (map
 		if stored[hash] {
 			continue
 		}
+
+		// The job only refers to this content, so it has no data to upload.
 		if c.data == nil {
 			return nil, content.ErrMissing
 		}
@@ -291,7 +293,7 @@ var sensitivePayloadSQL = register(`select q.sensitive_payload from @notificatio
 func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Claimed, size int) ([]byte, error) {
 	var payload []byte
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(sensitivePayloadSQL), []any{pgUUID(job.ID)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(sensitivePayloadSQL), []any{pgUUID(job.ID)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&payload)
 		})
 	})
@@ -302,6 +304,7 @@ func (s *Store) LoadSensitive(ctx context.Context, pool *pgxpool.Pool, job *Clai
 		return payload, nil
 	}
 
+	// The stored payload is not complete, so expand its references to contents.
 	parsed, err := content.Parse(payload)
 	if err != nil {
 		return nil, content.ErrMissing
@@ -380,36 +383,37 @@ func (s *Store) PruneContents(
 ) (Pruned, error) {
 	var hashes []string
 	total := 0
-	var done Pruned
+	var pruned Pruned
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(scanContentsSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(scanContentsSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
+			// Leave the remaining rows to the next batch. A full count tells the caller to continue.
 			if total >= maxPrunedBytes {
-				done.Read = limit
+				pruned.Read = limit
 				return nil
 			}
 
 			var hash string
 			var size int
-			if err := row.Scan((*[16]byte)(&done.Last), &hash, &size); err != nil {
+			if err := row.Scan((*[16]byte)(&pruned.Last), &hash, &size); err != nil {
 				return err
 			}
 
 			hashes = append(hashes, hash)
 			total += size
-			done.Read++
+			pruned.Read++
 			return nil
 		})
 	})
 	if err != nil {
-		return done, err
+		return pruned, err
 	}
 	if len(hashes) == 0 {
-		return done, nil
+		return pruned, nil
 	}
 
 	err = InTx(ctx, pool, func(tx Querier) (err error) {
-		done.Deleted, err = s.deleteUnused(ctx, tx, hashes, false)
+		pruned.Deleted, err = s.deleteUnused(ctx, tx, hashes, false)
 		return err
 	})
-	return done, err
+	return pruned, err
 }

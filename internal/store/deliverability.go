@@ -116,9 +116,9 @@ func registerDeliveryScan(scan indexScan) deliveryScan {
 }
 
 var (
-	allDeliveries    = registerDeliveryScan(jobsOf(nil, ""))
-	tenantDeliveries = registerDeliveryScan(jobsOf(new("any"), "$3::text"))
-	groupDeliveries  = registerDeliveryScan(jobsIn("$4::text", "$3::text"))
+	allDeliveries    = registerDeliveryScan(tenantScan(nil, ""))
+	tenantDeliveries = registerDeliveryScan(tenantScan(new("any"), "$3::text"))
+	groupDeliveries  = registerDeliveryScan(groupScan("$4::text", "$3::text"))
 
 	groupDeliveriesOfAllSQL = register(countDeliveriesTemplate,
 		"{bounds}", `x.group_name = any(array[$4::text]) and (x.tenant, x.id) < ($9::text, $1::uuid) and x.group_name is not null`,
@@ -126,7 +126,7 @@ var (
 	)
 )
 
-func (f *CountFilter) scan() deliveryScan {
+func (f *CountFilter) statements() deliveryScan {
 	switch {
 	case f.acrossTenants():
 		return deliveryScan{older: groupDeliveriesOfAllSQL}
@@ -163,29 +163,29 @@ type DeliveryPage struct {
 	lastMatch uuid.UUID
 }
 
-// add reads a row of countDeliveriesTemplate.
-func (p *DeliveryPage) add(row pgx.CollectableRow) error {
+// addRow reads a row of countDeliveriesTemplate.
+func (p *DeliveryPage) addRow(row pgx.CollectableRow) error {
 	var last, lastMatch pgtype.UUID
-	var s Source
-	var c DeliveryCounts
-	counts := []any{
-		&s.Tenant,
-		&s.Channel,
-		&s.Group,
-		&s.Category,
-		&c.Sent,
-		&c.Delivered,
-		&c.Bounced,
-		&c.HardBounced,
-		&c.Complained,
-		&c.Dropped,
+	var source Source
+	var counts DeliveryCounts
+	countTargets := []any{
+		&source.Tenant,
+		&source.Channel,
+		&source.Group,
+		&source.Category,
+		&counts.Sent,
+		&counts.Delivered,
+		&counts.Bounced,
+		&counts.HardBounced,
+		&counts.Complained,
+		&counts.Dropped,
 	}
 	isPlaceholder := row.RawValues()[3] == nil // the source's tenant
 	if isPlaceholder {
-		clear(counts) // pgx skips nil destinations
+		clear(countTargets) // pgx skips nil destinations
 	}
 
-	if err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, counts...)...); err != nil {
+	if err := row.Scan(append([]any{&p.Last.Tenant, &last, &lastMatch}, countTargets...)...); err != nil {
 		return err
 	}
 
@@ -194,8 +194,8 @@ func (p *DeliveryPage) add(row pgx.CollectableRow) error {
 	if lastMatch.Valid {
 		p.lastMatch = lastMatch.Bytes
 	}
-	if c.Sent > 0 {
-		p.Counts[s] = p.Counts[s].Plus(c)
+	if counts.Sent > 0 {
+		p.Counts[source] = p.Counts[source].Plus(counts)
 	}
 	return nil
 }
@@ -206,10 +206,10 @@ var afterAllTenants = strings.Repeat(string(unicode.MaxRune), 17)
 // CountDeliveries counts the jobs before a cursor, newest first. Pass the zero cursor for the first page. It stops after about
 // the given time, or once it has searchBatch sources.
 func (s *Store) CountDeliveries(
-	ctx context.Context, pool *pgxpool.Pool, f CountFilter, before DeliveryCursor, within time.Duration,
+	ctx context.Context, pool *pgxpool.Pool, filter CountFilter, before DeliveryCursor, within time.Duration,
 ) (DeliveryPage, error) {
 	if before == (DeliveryCursor{}) {
-		before = DeliveryCursor{Tenant: afterAllTenants, ID: f.Created.end()}
+		before = DeliveryCursor{Tenant: afterAllTenants, ID: filter.Created.end()}
 	}
 
 	page := DeliveryPage{Counts: map[Source]DeliveryCounts{}, Last: before, More: true, lastMatch: before.ID}
@@ -219,7 +219,7 @@ func (s *Store) CountDeliveries(
 	for page.More && len(page.Counts) < searchBatch {
 		// The counts are materialized, so a statement that times out has added no row.
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			each(b, s.sql(f.scan().older), f.args(page.Last, entries), page.add)
+			queueForEachRow(b, s.sql(filter.statements().older), filter.args(page.Last, entries), page.addRow)
 		})
 		if mayRetrySmaller(ctx, err, entries) {
 			entries = max(1, entries/10)
@@ -229,7 +229,8 @@ func (s *Store) CountDeliveries(
 			return DeliveryPage{}, err
 		}
 
-		if !f.acrossTenants() && isOlder(page.Last.ID, f.Created.start()) {
+		// A scan in order of creation time ends once it has passed the start of the period.
+		if !filter.acrossTenants() && isOlder(page.Last.ID, filter.Created.start()) {
 			page.More = false
 		}
 		if time.Since(began) >= within {
@@ -237,10 +238,12 @@ func (s *Store) CountDeliveries(
 		}
 	}
 
-	if !f.acrossTenants() {
+	if !filter.acrossTenants() {
 		page.Last.Tenant = ""
 	}
-	if f.Tenant != nil && f.scan() == allDeliveries { // Last may be another tenant's job
+
+	// This scan includes other tenants' jobs, and the cursor must not reveal one of their IDs.
+	if filter.Tenant != nil && filter.statements() == allDeliveries {
 		page.Last.ID = Page{Last: page.Last.ID}.coarseCursor(page.lastMatch)
 	}
 	return page, nil
@@ -266,21 +269,21 @@ func (c *BounceCounts) Include(job uuid.UUID) {
 }
 
 var bounceCountColumns = columns[BounceCounts]{
-	{"tenant", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Tenant) })},
-	{"channel", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Channel) })},
-	{"group_name", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Group) })},
-	{"category", "text", of(func(c *BounceCounts) pgtype.Text { return text(c.Category) })},
-	{"first_job", "uuid", of(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.FirstJob) })},
-	{"last_job", "uuid", of(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.LastJob) })},
-	{"bounced", "integer", of(func(c *BounceCounts) pgtype.Int4 { return int4(c.Bounced) })},
-	{"complained", "integer", of(func(c *BounceCounts) pgtype.Int4 { return int4(c.Complained) })},
+	{"tenant", "text", perItem(func(c *BounceCounts) pgtype.Text { return text(c.Tenant) })},
+	{"channel", "text", perItem(func(c *BounceCounts) pgtype.Text { return text(c.Channel) })},
+	{"group_name", "text", perItem(func(c *BounceCounts) pgtype.Text { return text(c.Group) })},
+	{"category", "text", perItem(func(c *BounceCounts) pgtype.Text { return text(c.Category) })},
+	{"first_job", "uuid", perItem(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.FirstJob) })},
+	{"last_job", "uuid", perItem(func(c *BounceCounts) pgtype.UUID { return pgUUID(c.LastJob) })},
+	{"bounced", "integer", perItem(func(c *BounceCounts) pgtype.Int4 { return int4(c.Bounced) })},
+	{"complained", "integer", perItem(func(c *BounceCounts) pgtype.Int4 { return int4(c.Complained) })},
 }
 
 var countBouncesSQL = register(`
 insert into @bounce_counts as c (hour, shard, {columns}) select `+thisHourSQL+`, $1::smallint, {unnested}
 on conflict (tenant, hour, channel, group_name, category, shard) do update
    set first_job = least(c.first_job, excluded.first_job), last_job = greatest(c.last_job, excluded.last_job),
-       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, bounceCountColumns.parts(2)...)
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, bounceCountColumns.placeholders(2)...)
 
 // CountBounces adds to this hour's counts. Sources must be distinct. The rows are shared, so call it late in a transaction.
 func (s *Store) CountBounces(ctx context.Context, tx Querier, counts []BounceCounts) error {
@@ -388,29 +391,30 @@ type Reputation struct {
 }
 
 func scanReputation(row pgx.CollectableRow) (Reputation, error) {
-	var r Reputation
+	var reputation Reputation
 	var first uuid.UUID
 	err := row.Scan(
-		&r.Tenant,
-		&r.Channel,
-		&r.Group,
-		&r.Category,
+		&reputation.Tenant,
+		&reputation.Channel,
+		&reputation.Group,
+		&reputation.Category,
 		&first,
-		&r.lastJob,
-		&r.RecentComplaints,
-		&r.InGroups.HardBounced,
-		&r.InGroups.Complained,
+		&reputation.lastJob,
+		&reputation.RecentComplaints,
+		&reputation.InGroups.HardBounced,
+		&reputation.InGroups.Complained,
 	)
 	if err != nil {
 		return Reputation{}, err
 	}
 
-	if r.Category != nil && *r.Category == "" {
-		r.Group = new("")
+	// An empty category stands for the jobs that have neither a category nor a group.
+	if reputation.Category != nil && *reputation.Category == "" {
+		reputation.Group = new("")
 	}
 
-	r.Created.Since = TimeOf(first).Add(-24 * time.Hour)
-	return r, nil
+	reputation.Created.Since = TimeOf(first).Add(-24 * time.Hour)
+	return reputation, nil
 }
 
 // Reputations counts the jobs of the scopes that have had at least the given number of bounces or complaints. It reads the
@@ -423,54 +427,55 @@ func (s *Store) Reputations(
 		st = bouncingScopesOfTenantSQL
 	}
 
-	var all []Reputation
+	var reputations []Reputation
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		args := []any{tenant, bounces, complaints, maxBounceRows, maxReputations}
-		b.Queue(s.sql(st), args...).Query(collectInto(&all, scanReputation))
+		b.Queue(s.sql(st), args...).Query(collectInto(&reputations, scanReputation))
 	})
 	if err != nil {
 		return nil, err
 	}
-	if len(all) == 0 {
+	if len(reputations) == 0 {
 		return nil, nil
 	}
 
-	if err := s.countReputations(ctx, pool, all); err != nil {
+	if err := s.countReputations(ctx, pool, reputations); err != nil {
 		return nil, err
 	}
-	return all, nil
+	return reputations, nil
 }
 
 // countReputations sets the DeliveryCounts of each scope, from the jobs on both sides of its last reported one.
-func (s *Store) countReputations(ctx context.Context, pool *pgxpool.Pool, all []Reputation) error {
-	entries := min(reputationReads/len(all), maxReputationReads) / 2
-	older := make([]DeliveryPage, len(all))
-	newer := make([]DeliveryPage, len(all))
+func (s *Store) countReputations(ctx context.Context, pool *pgxpool.Pool, reputations []Reputation) error {
+	// Each scope gets an equal share of the reads, half for each direction.
+	entries := min(reputationReads/len(reputations), maxReputationReads) / 2
+	older := make([]DeliveryPage, len(reputations))
+	newer := make([]DeliveryPage, len(reputations))
 
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		for i := range all {
-			r := &all[i]
+		for i := range reputations {
+			reputation := &reputations[i]
 
 			// Both scans exclude their start, so move it off the job.
-			from := DeliveryCursor{ID: r.lastJob}
+			from := DeliveryCursor{ID: reputation.lastJob}
 			tail := binary.BigEndian.Uint64(from.ID[8:])
 			binary.BigEndian.PutUint64(from.ID[8:], tail+1)
 
 			older[i].Counts = map[Source]DeliveryCounts{}
 			newer[i].Counts = map[Source]DeliveryCounts{}
-			each(b, s.sql(r.scan().older), r.args(from, entries), older[i].add)
-			each(b, s.sql(r.scan().newer), r.args(from, entries), newer[i].add)
+			queueForEachRow(b, s.sql(reputation.statements().older), reputation.args(from, entries), older[i].addRow)
+			queueForEachRow(b, s.sql(reputation.statements().newer), reputation.args(from, entries), newer[i].addRow)
 		}
 	})
 	if err != nil {
 		return err
 	}
 
-	for i := range all {
-		r := &all[i]
-		source := Source{Tenant: *r.Tenant, Channel: *r.Channel}
-		r.DeliveryCounts = older[i].Counts[source].Plus(newer[i].Counts[source])
-		r.Sampled = newer[i].More || (older[i].More && r.Created.contains(older[i].Last.ID))
+	for i := range reputations {
+		reputation := &reputations[i]
+		source := Source{Tenant: *reputation.Tenant, Channel: *reputation.Channel}
+		reputation.DeliveryCounts = older[i].Counts[source].Plus(newer[i].Counts[source])
+		reputation.Sampled = newer[i].More || (older[i].More && reputation.Created.contains(older[i].Last.ID))
 	}
 	return nil
 }

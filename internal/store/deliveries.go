@@ -83,9 +83,9 @@ insert into @webhook_deliveries (id, event_id, endpoint_id, created_at, next_att
 values ({id}, $1::uuid, $2::text, $3, $3, $4, '', $5)`, "{id}", deliveryIDSQL, "{event}", "$1::uuid", "{endpoint}", "$2::text")
 
 // InsertTestDelivery queues a test event for one endpoint.
-func (s *Store) InsertTestDelivery(ctx context.Context, q Querier, e *TenantEndpoint, id uuid.UUID, topic string) error {
-	body := fmt.Appendf(nil, `{"eventId":"%s","type":"%s","timestamp":"%s"}`, id, topic, eventTimestamp(e.ReadAt))
-	_, err := q.Exec(ctx, s.sql(testDeliverySQL), pgUUID(id), e.ID, e.ReadAt, topic, body)
+func (s *Store) InsertTestDelivery(ctx context.Context, q Querier, endpoint *TenantEndpoint, id uuid.UUID, topic string) error {
+	body := fmt.Appendf(nil, `{"eventId":"%s","type":"%s","timestamp":"%s"}`, id, topic, eventTimestamp(endpoint.ReadAt))
+	_, err := q.Exec(ctx, s.sql(testDeliverySQL), pgUUID(id), endpoint.ID, endpoint.ReadAt, topic, body)
 	return err
 }
 
@@ -100,7 +100,7 @@ with matched as materialized (
       from matched
 )
 select`,
-	append(detailedEventColumns.parts(3),
+	append(detailedEventColumns.placeholders(3),
 		"{subscribers}", subscribersSQL,
 		"{id}", deliveryIDSQL,
 		"{event}", "id",
@@ -191,11 +191,11 @@ type ClaimedDelivery struct {
 // ClaimDeliveries is ClaimEvents for tenants' deliveries. It also reads their endpoints, so a relay never uses an outdated
 // URL or secret.
 func (s *Store) ClaimDeliveries(
-	ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int,
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, low Cursor, limit, maxBytes int,
 ) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		args := []any{lowAt(low), pgUUID(low.ID), limit, maxBytes, pgUUID(by.Token), by.Worker, micros(by.Lease)}
+		args := []any{cursorTime(low), pgUUID(low.ID), limit, maxBytes, pgUUID(claimant.Token), claimant.Worker, micros(claimant.Lease)}
 		b.Queue(s.sql(claimDeliveriesSQL), args...).Query(collectInto(&events, scanDelivery))
 	})
 	if err != nil {
@@ -207,54 +207,57 @@ func (s *Store) ClaimDeliveries(
 
 	endpoints, err := s.endpointsOfDeliveries(ctx, pool, events)
 	if err != nil {
+		// The claim has already committed.
 		return nil, &partError{err}
 	}
 
 	for i := range events {
-		e := &events[i]
-		e.Delivery.Endpoint = endpoints[e.Delivery.endpointID]
-		if e.Delivery.Endpoint != nil {
-			e.Tenant = e.Delivery.Endpoint.Tenant
+		event := &events[i]
+		event.Delivery.Endpoint = endpoints[event.Delivery.endpointID]
+		if event.Delivery.Endpoint != nil {
+			event.Tenant = event.Delivery.Endpoint.Tenant
 		}
-		e.Body = e.appendTo(e.Body)
+		event.Body = event.appendTo(event.Body)
 	}
 	return events, nil
 }
 
 func scanDelivery(row pgx.CollectableRow) (ClaimedEvent, error) {
-	e := ClaimedEvent{Delivery: new(ClaimedDelivery)}
+	event := ClaimedEvent{Delivery: new(ClaimedDelivery)}
 	var job pgtype.UUID
 	var status, attempts int16
 	err := row.Scan(
-		&e.ID,
-		&e.Delivery.EventID,
-		&e.Delivery.endpointID,
+		&event.ID,
+		&event.Delivery.EventID,
+		&event.Delivery.endpointID,
 		&job,
 		&status,
 		&attempts,
-		&e.Topic,
-		&e.Key,
-		&e.Body,
-		timeScanner{&e.CreatedAt},
-		&e.ClaimedAt,
-		&e.Failures,
-		timeScanner{&e.Due.At},
-		&e.Channel,
-		&e.IdempotencyKey,
-		&e.Group,
-		&e.Category,
-		&e.User,
-		&e.Reason,
+		&event.Topic,
+		&event.Key,
+		&event.Body,
+		timeScanner{&event.CreatedAt},
+		&event.ClaimedAt,
+		&event.Failures,
+		timeScanner{&event.Due.At},
+		&event.Channel,
+		&event.IdempotencyKey,
+		&event.Group,
+		&event.Category,
+		&event.User,
+		&event.Reason,
 	)
 	if err != nil {
 		return ClaimedEvent{}, err
 	}
 
-	e.Due.ID = e.ID
+	event.Due.ID = event.ID
+
+	// The delivery of a job's outcome stores no body.
 	if status != 0 {
-		e.Body = eventBody(e.Delivery.EventID, job.Bytes, status, attempts, e.CreatedAt)
+		event.Body = eventBody(event.Delivery.EventID, job.Bytes, status, attempts, event.CreatedAt)
 	}
-	return e, nil
+	return event, nil
 }
 
 func (s *Store) endpointsOfDeliveries(
@@ -268,13 +271,13 @@ func (s *Store) endpointsOfDeliveries(
 	slices.Sort(ids)
 	byID := make(map[string]*TenantEndpoint)
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(tenantEndpointsByIDSQL), []any{slices.Compact(ids)}, func(row pgx.CollectableRow) error {
-			e, err := scanTenantEndpoint(row)
+		queueForEachRow(b, s.sql(tenantEndpointsByIDSQL), []any{slices.Compact(ids)}, func(row pgx.CollectableRow) error {
+			endpoint, err := scanTenantEndpoint(row)
 			if err != nil {
 				return err
 			}
 
-			byID[e.ID] = &e
+			byID[endpoint.ID] = &endpoint
 			return nil
 		})
 	})
@@ -335,32 +338,32 @@ var loggedDeliverySQL = register(selectDeliveriesSQL+`
 	"{id}", deliveryIDSQL, "{event}", "$6::uuid", "{endpoint}", "$1::text", "{state}", deliveryStateSQL)
 
 // DeliveryLog returns the matching deliveries, newest first.
-func (s *Store) DeliveryLog(ctx context.Context, q Querier, f DeliveryFilter) ([]LoggedDelivery, error) {
+func (s *Store) DeliveryLog(ctx context.Context, q Querier, filter DeliveryFilter) ([]LoggedDelivery, error) {
 	st := deliveryLogSQL
-	args := []any{f.Endpoint, f.States, lowAt(Cursor{At: f.Since}), f.Before.At, pgUUID(f.Before.ID)}
-	if f.EventID != uuid.Nil {
+	args := []any{filter.Endpoint, filter.States, cursorTime(Cursor{At: filter.Since}), filter.Before.At, pgUUID(filter.Before.ID)}
+	if filter.EventID != uuid.Nil {
 		st = loggedDeliverySQL
-		args = append(args, pgUUID(f.EventID))
+		args = append(args, pgUUID(filter.EventID))
 	} else {
-		args = append(args, f.Limit)
+		args = append(args, filter.Limit)
 	}
 
 	return collect(ctx, q, s.sql(st), args, func(row pgx.CollectableRow) (LoggedDelivery, error) {
-		var d LoggedDelivery
+		var delivery LoggedDelivery
 		err := row.Scan(
-			&d.ID,
-			&d.EventID,
-			&d.JobID,
-			&d.Topic,
-			&d.State,
-			&d.Failures,
-			&d.ParkedReason,
-			&d.LastError,
-			timeScanner{&d.CreatedAt},
-			timeScanner{&d.NextAttemptAt},
-			timeScanner{&d.EndedAt},
+			&delivery.ID,
+			&delivery.EventID,
+			&delivery.JobID,
+			&delivery.Topic,
+			&delivery.State,
+			&delivery.Failures,
+			&delivery.ParkedReason,
+			&delivery.LastError,
+			timeScanner{&delivery.CreatedAt},
+			timeScanner{&delivery.NextAttemptAt},
+			timeScanner{&delivery.EndedAt},
 		)
-		return d, err
+		return delivery, err
 	})
 }
 
@@ -440,7 +443,7 @@ select w.tenant, w.name, d.deliveries, d.since
 func (s *Store) UnreadableEndpoints(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]UnreadableEndpoint, error) {
 	var all []UnreadableEndpoint
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(unreadableEndpointsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(unreadableEndpointsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
 			var e UnreadableEndpoint
 			if err := row.Scan(&e.Tenant, &e.Name, &e.Deliveries, timeScanner{&e.Since}); err != nil {
 				return err

@@ -17,16 +17,16 @@ const lateDeathAge = 30 * time.Minute
 
 var (
 	deathColumns = columns[Suppression]{
-		{"id", "uuid", of(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
-		{"tenant", "text", of(func(e *Suppression) pgtype.Text { return pgtype.Text{String: e.Tenant, Valid: !e.AllTenants} })},
-		{"channel", "text", of(func(e *Suppression) pgtype.Text { return text(e.Channel) })},
-		{"address", "text", of(func(e *Suppression) pgtype.Text { return text(e.Address) })},
-		{"died_at", "timestamptz", of(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
+		{"id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
+		{"tenant", "text", perItem(func(e *Suppression) pgtype.Text { return pgtype.Text{String: e.Tenant, Valid: !e.AllTenants} })},
+		{"channel", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Channel) })},
+		{"address", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Address) })},
+		{"died_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
 	}
 
 	revivedDevicesSQL = register(`
 select x.id from (select {unnested}) x cross join lateral (select from @user_contacts c where `+deviceOfDeathSQL+` and c.registered_at > x.died_at offset 0) c`,
-		deathColumns.parts(1)...)
+		deathColumns.placeholders(1)...)
 
 	// A locked device is being registered or removed.
 	hideDevicesSQL = register(`
@@ -37,7 +37,7 @@ with dead as materialized (
 )
 update @user_contacts c set suppression_id = d.id, dead_at = statement_timestamp() from dead d
  where c.canonical = any(array[d.canonical]) and c.ref::text = d.ref::text and c.channel || '' = d.channel`,
-		deathColumns.parts(1)...)
+		deathColumns.placeholders(1)...)
 )
 
 // The expressions leave the planner only the index on the address.
@@ -68,7 +68,7 @@ func (s *Store) withoutRevivedDevices(ctx context.Context, q Querier, entries []
 
 	entries = slices.Clone(entries)
 	for i := range entries {
-		entries[i].identify(&secret)
+		entries[i].setHashAndID(&secret)
 	}
 
 	deaths := datedDeaths(entries, lastTime)

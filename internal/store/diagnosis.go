@@ -133,31 +133,31 @@ func (s *Store) Situation(
 	}
 
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(sit.Job.targets()...)
 		})
 
-		each(b, sql, args, sit.scanState)
+		queueForEachRow(b, sql, args, sit.scanState)
 		s.queueExpiries(b, []uuid.UUID{id}, func(_ uuid.UUID, e Expiry) { sit.setExpiry(e) })
 
-		each(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(lastUnknownSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&sit.LastUnknown, &sit.Proven, &sit.InDoubt)
 		})
 
-		each(b, s.sql(lastOperationSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(lastOperationSQL), []any{pgUUID(id)}, func(row pgx.CollectableRow) error {
 			return row.Scan(&sit.What, &sit.LastActionAt, &sit.LastActionBy.Actor, &sit.LastActionBy.Reason)
 		})
 
-		each(b, s.sql(jobEventSQL), []any{pgUUID(id)}, sit.scanEvent)
+		queueForEachRow(b, s.sql(jobEventSQL), []any{pgUUID(id)}, sit.scanEvent)
 
-		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
-			w, err := scanWorker(row)
+		queueForEachRow(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
+			worker, err := scanWorker(row)
 			if err != nil {
 				return err
 			}
 
-			sit.Workers = append(sit.Workers, w)
+			sit.Workers = append(sit.Workers, worker)
 			return nil
 		})
 	})
@@ -225,22 +225,22 @@ func (s *Store) Situations(ctx context.Context, pool *pgxpool.Pool, ids []uuid.U
 	}
 
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
-			w, err := scanWorker(row)
+		queueForEachRow(b, s.sql(workersSQL), []any{MaxWorkers}, func(row pgx.CollectableRow) error {
+			worker, err := scanWorker(row)
 			if err != nil {
 				return err
 			}
 
-			workers = append(workers, w)
+			workers = append(workers, worker)
 			return nil
 		})
 
-		each(b, s.sql(jobsSQL), []any{uuids(ids), tenant}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(jobsSQL), []any{uuids(ids), tenant}, func(row pgx.CollectableRow) error {
 			all = append(all, Situation{Workers: workers, ForTenant: tenant != nil})
 			return row.Scan(all[len(all)-1].Job.targets()...)
 		})
 
-		each(b, s.sql(situationsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(situationsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var now, pausedAt, slotAt time.Time
 			if err := row.Scan((*[16]byte)(&id), &now, timeScanner{&pausedAt}, timeScanner{&slotAt}); err != nil {
@@ -335,7 +335,7 @@ func (s *Store) Stalled(
 ) ([]Stalled, error) {
 	var all []Stalled
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(stalledSQL), []any{tenant, micros(expired), micros(claimed)}, func(row pgx.CollectableRow) error {
 			var c Stalled
 			if err := row.Scan(&c.Channel, &c.Jobs, timeScanner{&c.Since}, (*[16]byte)(&c.Job), &c.Leased); err != nil {
 				return err
@@ -438,40 +438,40 @@ select n.channel, count(*) filter (where o.status = {sent}),
  group by n.channel`
 
 var (
-	resultsSQL         = register(resultsTemplate, "{latest}", jobsOf(nil, "").latest("x"))
-	resultsOfTenantSQL = register(resultsTemplate, "{latest}", jobsOf(new("any"), "$1").latest("x"))
+	resultsSQL         = register(resultsTemplate, "{latest}", tenantScan(nil, "").latest("x"))
+	resultsOfTenantSQL = register(resultsTemplate, "{latest}", tenantScan(new("any"), "$1").latest("x"))
 )
 
 // Results samples the latest jobs, ignoring jobs that finished before the window.
 func (s *Store) Results(ctx context.Context, pool *pgxpool.Pool, tenant *string, window time.Duration) ([]Results, error) {
 	var all []Results
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
-			var r Results
+		queueForEachRow(b, s.resultsText(tenant), []any{tenant, resultsSample, micros(window)}, func(row pgx.CollectableRow) error {
+			var results Results
 			var failedUsers []string // counted here, because count(distinct) would sort all rows
 			err := row.Scan(
-				&r.Channel,
-				&r.Sent,
-				&r.Retrying,
-				&r.Failed,
-				&r.Replaced,
+				&results.Channel,
+				&results.Sent,
+				&results.Retrying,
+				&results.Failed,
+				&results.Replaced,
 				&failedUsers,
-				&r.Unlinked,
-				&r.Ignored.Jobs,
-				(*[16]byte)(&r.Ignored.Job),
-				&r.Ignored.Warning,
-				&r.WrongCategory.Jobs,
-				(*[16]byte)(&r.WrongCategory.Job),
-				&r.WrongCategory.Warning,
-				&r.Refused,
-				(*[16]byte)(&r.RetryingJob),
+				&results.Unlinked,
+				&results.Ignored.Jobs,
+				(*[16]byte)(&results.Ignored.Job),
+				&results.Ignored.Warning,
+				&results.WrongCategory.Jobs,
+				(*[16]byte)(&results.WrongCategory.Job),
+				&results.WrongCategory.Warning,
+				&results.Refused,
+				(*[16]byte)(&results.RetryingJob),
 			)
 			if err != nil {
 				return err
 			}
 
-			r.Repeated = len(failedUsers) - len(distinct(failedUsers))
-			all = append(all, r)
+			results.Repeated = len(failedUsers) - len(distinct(failedUsers))
+			all = append(all, results)
 			return nil
 		})
 	})
@@ -498,8 +498,8 @@ select j.provider
  limit $4`
 
 var (
-	tenantProvidersSQL      = register(tenantProvidersTemplate, "{latest}", jobsOf(new("any"), "$1").latest("x"))
-	emptyTenantProvidersSQL = register(tenantProvidersTemplate, "{latest}", jobsOf(nil, "").latest("x"))
+	tenantProvidersSQL      = register(tenantProvidersTemplate, "{latest}", tenantScan(new("any"), "$1").latest("x"))
+	emptyTenantProvidersSQL = register(tenantProvidersTemplate, "{latest}", tenantScan(nil, "").latest("x"))
 )
 
 // TenantProviders returns the providers that were called for a tenant's latest jobs on a channel, with repeats. It examines

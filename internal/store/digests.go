@@ -134,14 +134,14 @@ func digestAddress(recipient string) string {
 }
 
 var digestBucketColumns = columns[DigestBucket]{
-	{"recipient_key", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.RecipientKey) })},
-	{"digest_key", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Key) })},
-	{"tenant", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Tenant) })},
-	{"channel", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Channel) })},
-	{"category", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Category) })},
-	{"recipient", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.Recipient) })},
-	{"user_id", "text", of(func(b *DigestBucket) pgtype.Text { return text(b.User) })},
-	{"item", "uuid", of(func(b *DigestBucket) pgtype.UUID { return pgUUID(b.Item) })},
+	{"recipient_key", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.RecipientKey) })},
+	{"digest_key", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.Key) })},
+	{"tenant", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.Tenant) })},
+	{"channel", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.Channel) })},
+	{"category", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.Category) })},
+	{"recipient", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.Recipient) })},
+	{"user_id", "text", perItem(func(b *DigestBucket) pgtype.Text { return text(b.User) })},
+	{"item", "uuid", perItem(func(b *DigestBucket) pgtype.UUID { return pgUUID(b.Item) })},
 }
 
 // The statement includes items that other workers have claimed, which is safe because an item never reaches a provider.
@@ -167,7 +167,7 @@ select b.position - 1, x.id, x.bytes
                            and (g.paused_at is not null or n.id <= g.cancel_through) offset 0)
       order by n.scheduled_at, n.id
       limit $1) x
- limit $1`, append(digestBucketColumns.parts(2),
+ limit $1`, append(digestBucketColumns.placeholders(2),
 	"{address}", digestAddress("n.recipient"), "{wanted_address}", digestAddress("b.recipient"), "{endpoint}", endpointSQL)...)
 
 // FoundItem is an item that may be sent now.
@@ -181,9 +181,9 @@ type FoundItem struct {
 func (s *Store) FindDigestItems(ctx context.Context, tx Querier, buckets []DigestBucket, limit int) ([]FoundItem, error) {
 	args := digestBucketColumns.args(buckets, limit)
 	return collect(ctx, tx, s.sql(findDigestItemsSQL), args, func(row pgx.CollectableRow) (FoundItem, error) {
-		var i FoundItem
-		err := row.Scan(&i.Bucket, (*[16]byte)(&i.ID), &i.Bytes)
-		return i, err
+		var item FoundItem
+		err := row.Scan(&item.Bucket, (*[16]byte)(&item.ID), &item.Bytes)
+		return item, err
 	})
 }
 
@@ -200,7 +200,7 @@ select b.position - 1, x.*
   from unnest({arrays}) with ordinality as b({columns}, position)
  cross join lateral (
      select distinct on (n.recipient) n.id, n.idempotency_key, n.recipient, n.recipient_key
-       from `+userItemsSQL+` and n.recipient <> b.recipient) x`, digestBucketColumns.parts(1)...)
+       from `+userItemsSQL+` and n.recipient <> b.recipient) x`, digestBucketColumns.placeholders(1)...)
 
 // AddressItem is one of a user's items at an address.
 type AddressItem struct {
@@ -232,7 +232,7 @@ with mine as materialized (
      cross join lateral (select from @notification_queue q where q.id = x.id and q.cancel_reason is null for update) q
 )
 update @notifications n set recipient = mine.recipient, recipient_key = mine.recipient_key
-  from mine where n.id = any(array[mine.id]) and n.erased_at is null`, digestBucketColumns.parts(3)...)
+  from mine where n.id = any(array[mine.id]) and n.erased_at is null`, digestBucketColumns.placeholders(3)...)
 
 // BucketMove gives all items of a user's bucket another address.
 type BucketMove struct {
@@ -269,9 +269,9 @@ select b.item
                     order by {order} limit 200)) n
       where n.digest_size > 0 and n.moved_at is not null and n.channel = b.channel and coalesce(n.category, '') = b.category
         and coalesce(n.digest_key, '') = b.digest_key and n.scheduled_at > (select i.created_at from @notifications i where i.id = b.item)
-      limit 1) moved`, append(digestBucketColumns.parts(1),
-	"{older}", jobsFor("b.user_id", "b.tenant").older("n", "b.item"),
-	"{order}", jobsFor("b.user_id", "b.tenant").newestFirst("n"))...)
+      limit 1) moved`, append(digestBucketColumns.placeholders(1),
+	"{older}", userScan("b.user_id", "b.tenant").older("n", "b.item"),
+	"{order}", userScan("b.user_id", "b.tenant").newestFirst("n"))...)
 
 // SplitBuckets returns the Item of each user's bucket that missed a digest because of a change of address. That digest was
 // built after the item was created, and has moved.
@@ -281,7 +281,7 @@ func (s *Store) SplitBuckets(ctx context.Context, tx Querier, buckets []DigestBu
 	return items, err
 }
 
-// It waits for locked rows, because skipping one would split the window.
+// The statement waits for locked rows, because skipping one would split the window.
 var lockDigestItemsSQL = register(`
 with mine as materialized (
     select q.id from @notification_queue q where q.id = any($1::uuid[]) and q.cancel_reason is null order by q.id for update
@@ -294,24 +294,24 @@ select n.id, n.payload, n.recipient, coalesce(n.group_name, ''), coalesce(n.time
 // LockDigestItems locks the items that have not been cancelled meanwhile, and returns them in ID order.
 func (s *Store) LockDigestItems(ctx context.Context, tx Querier, ids []uuid.UUID) ([]DigestItem, error) {
 	return collect(ctx, tx, s.sql(lockDigestItemsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (DigestItem, error) {
-		var i DigestItem
+		var item DigestItem
 		err := row.Scan(
-			(*[16]byte)(&i.ID),
-			&i.Payload,
-			&i.Recipient,
-			&i.Group,
-			&i.TimeZone,
-			&i.TraceContext,
-			&i.Priority,
-			&i.MaxAttempts,
-			&i.Park,
-			&i.Templated,
-			timeScanner{&i.ScheduledAt},
-			timeScanner{&i.ExpiresAt},
-			timeScanner{&i.WindowEnd},
-			timeScanner{&i.LockedAt},
+			(*[16]byte)(&item.ID),
+			&item.Payload,
+			&item.Recipient,
+			&item.Group,
+			&item.TimeZone,
+			&item.TraceContext,
+			&item.Priority,
+			&item.MaxAttempts,
+			&item.Park,
+			&item.Templated,
+			timeScanner{&item.ScheduledAt},
+			timeScanner{&item.ExpiresAt},
+			timeScanner{&item.WindowEnd},
+			timeScanner{&item.LockedAt},
 		)
-		return i, err
+		return item, err
 	})
 }
 
@@ -340,7 +340,7 @@ update @notifications n set digest_id = i.digest, on_ambiguous = n.on_ambiguous 
 
 // EndDigestItems ends items, which tx must have locked, as parts of a stored digest.
 func (s *Store) EndDigestItems(ctx context.Context, tx Querier, digest uuid.UUID, items []DigestItem) error {
-	ids := column(items, func(i *DigestItem) pgtype.UUID { return pgUUID(i.ID) })
+	ids := column(items, func(item *DigestItem) pgtype.UUID { return pgUUID(item.ID) })
 	_, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), ids, uuids(slices.Repeat([]uuid.UUID{digest}, len(items))))
 	return err
 }
@@ -453,8 +453,8 @@ func (s *Store) insertDigests(ctx context.Context, tx Querier, digests []*NewDig
 
 	jobs := make([]NewJob, len(digests))
 	indexes := make([]int, len(digests))
-	for i, d := range digests {
-		jobs[i] = d.Job // their keys are random, so they need no order
+	for i, digest := range digests {
+		jobs[i] = digest.Job // their keys are random, so they need no order
 		indexes[i] = i
 	}
 
@@ -464,22 +464,22 @@ func (s *Store) insertDigests(ctx context.Context, tx Querier, digests []*NewDig
 	}
 
 	var items, owners []uuid.UUID
-	for i, d := range digests {
-		d.ID = inserted[i].ID
-		if d.ID == uuid.Nil {
+	for i, digest := range digests {
+		digest.ID = inserted[i].ID
+		if digest.ID == uuid.Nil {
 			continue
 		}
 
-		for _, item := range d.Items {
+		for _, item := range digest.Items {
 			items = append(items, item)
-			owners = append(owners, d.ID)
+			owners = append(owners, digest.ID)
 		}
 	}
 	if _, err := tx.Exec(ctx, s.sql(endDigestItemsSQL), uuids(items), uuids(owners)); err != nil {
 		return err
 	}
 
-	stored := slices.DeleteFunc(digests, func(d *NewDigest) bool { return d.ID == uuid.Nil })
+	stored := slices.DeleteFunc(digests, func(digest *NewDigest) bool { return digest.ID == uuid.Nil })
 	return s.placeDigests(ctx, tx, stored)
 }
 
@@ -515,25 +515,25 @@ func (s *Store) insertWithIDs(ctx context.Context, tx Querier, jobs []NewJob, re
 func (s *Store) withLiveGroups(
 	ctx context.Context, tx Querier, digests []*NewDigest, source func(*NewDigest) uuid.UUID,
 ) ([]*NewDigest, error) {
-	through := make(map[GroupKey]uuid.UUID)
+	cancelledThrough := make(map[GroupKey]uuid.UUID)
 	for _, d := range digests {
 		if d.Job.Group != "" {
-			through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}] = uuid.Nil
+			cancelledThrough[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}] = uuid.Nil
 		}
 	}
 
-	if len(through) == 0 {
+	if len(cancelledThrough) == 0 {
 		return slices.Clone(digests), nil
 	}
 
-	keys := slices.SortedFunc(maps.Keys(through), func(a, b GroupKey) int {
+	keys := slices.SortedFunc(maps.Keys(cancelledThrough), func(a, b GroupKey) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.Name, b.Name))
 	})
 	err := queryDirectly(ctx, tx, s.sql(lockDigestGroupsSQL), groupArgs(keys), func(rows pgx.Rows) error {
 		var key GroupKey
 		var id pgtype.UUID
 		_, err := pgx.ForEachRow(rows, []any{&key.Tenant, &key.Name, &id}, func() error {
-			through[key] = id.Bytes
+			cancelledThrough[key] = id.Bytes
 			return nil
 		})
 		return err
@@ -543,7 +543,7 @@ func (s *Store) withLiveGroups(
 	}
 
 	isCancelled := func(d *NewDigest) bool {
-		lastCancelled := through[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
+		lastCancelled := cancelledThrough[GroupKey{Tenant: d.Job.Tenant, Name: d.Job.Group}]
 		return !isOlder(lastCancelled, source(d))
 	}
 	return slices.DeleteFunc(slices.Clone(digests), isCancelled), nil
@@ -559,20 +559,20 @@ func (s *Store) placeDigests(ctx context.Context, tx Querier, digests []*NewDige
 	var reserve []Reservation
 	var use []Usage
 
-	for _, d := range digests {
-		if !d.Due.IsZero() {
-			moved = append(moved, d.ID)
-			due = append(due, d.Due)
+	for _, digest := range digests {
+		if !digest.Due.IsZero() {
+			moved = append(moved, digest.ID)
+			due = append(due, digest.Due)
 		}
-		if d.Reserve != nil {
-			d.Reserve.JobID = d.ID
-			reserve = append(reserve, *d.Reserve)
+		if digest.Reserve != nil {
+			digest.Reserve.JobID = digest.ID
+			reserve = append(reserve, *digest.Reserve)
 		}
 
-		if d.Use != nil {
-			d.Use.JobID = d.ID
-			d.Use.Token = d.ID
-			use = append(use, *d.Use)
+		if digest.Use != nil {
+			digest.Use.JobID = digest.ID
+			digest.Use.Token = digest.ID
+			use = append(use, *digest.Use)
 		}
 	}
 

@@ -20,7 +20,7 @@
 //	Reports          reports, settle
 //	Events           events, parked_events, endpoints (the operator's); deliveries, tenant_endpoints (the tenants')
 //	Statements       store, columns, index_scan, citus
-//	Connections      conn, tx, sqltx, notify, errors
+//	Connections      conn, read_only, wal_probe, tx, unit, sqltx, notify, errors
 //	notifyqtest      simulated_time
 //
 // # Lock order
@@ -59,7 +59,7 @@
 // creation time, so a time range is a range of IDs. Other filters are checked during a scan of the most selective index.
 // That scan stops at a time limit and returns its position. Bulk cancellation pages through the same scan.
 //
-// Search and erasure share recipient.go. It finds an address's other spellings by extending matching prefixes in the
+// Search and erasure share recipients.go. It finds an address's other spellings by extending matching prefixes in the
 // recipient index. Erasure also searches the idempotency keys in events and webhook deliveries, which can outlive their
 // jobs.
 //

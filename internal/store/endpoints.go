@@ -28,23 +28,23 @@ type Endpoint struct {
 const endpointColumns = ` w.name, w.target, w.failures, w.failing_since, w.disabled_at, w.enabled_at, w.reason`
 
 func scanEndpoint(row pgx.CollectableRow) (Endpoint, error) {
-	var e Endpoint
+	var endpoint Endpoint
 	var reason pgtype.Text
 	err := row.Scan(
-		&e.Name,
-		&e.Target,
-		&e.Failures,
-		timeScanner{&e.FailingSince},
-		timeScanner{&e.DisabledAt},
-		timeScanner{&e.EnabledAt},
+		&endpoint.Name,
+		&endpoint.Target,
+		&endpoint.Failures,
+		timeScanner{&endpoint.FailingSince},
+		timeScanner{&endpoint.DisabledAt},
+		timeScanner{&endpoint.EnabledAt},
 		&reason,
 	)
 	if err != nil {
 		return Endpoint{}, err
 	}
 
-	e.Reason = reason.String
-	return e, nil
+	endpoint.Reason = reason.String
+	return endpoint, nil
 }
 
 // Each endpoint is listed with its most recently registered address.
@@ -66,7 +66,7 @@ select` + endpointColumns + `
 
 // Endpoints returns the endpoints with the given keys.
 func (s *Store) Endpoints(ctx context.Context, pool *pgxpool.Pool, keys []EndpointKey) ([]Endpoint, error) {
-	return s.endpoints(ctx, pool, s.sql(endpointsSQL), keys)
+	return s.queryEndpoints(ctx, pool, s.sql(endpointsSQL), keys)
 }
 
 // Rows are locked in bytewise key order.
@@ -79,10 +79,10 @@ returning` + endpointColumns)
 
 // RegisterEndpoints registers endpoints and returns their state.
 func (s *Store) RegisterEndpoints(ctx context.Context, pool *pgxpool.Pool, keys []EndpointKey) ([]Endpoint, error) {
-	return s.endpoints(ctx, pool, s.sql(registerEndpointsSQL), keys)
+	return s.queryEndpoints(ctx, pool, s.sql(registerEndpointsSQL), keys)
 }
 
-func (s *Store) endpoints(ctx context.Context, pool *pgxpool.Pool, sql string, keys []EndpointKey) ([]Endpoint, error) {
+func (s *Store) queryEndpoints(ctx context.Context, pool *pgxpool.Pool, sql string, keys []EndpointKey) ([]Endpoint, error) {
 	names := column(keys, func(k *EndpointKey) pgtype.Text { return text(k.Name) })
 	targets := column(keys, func(k *EndpointKey) pgtype.Text { return text(k.Target) })
 	var found []Endpoint
@@ -125,10 +125,10 @@ const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
                                 and w.failing_since < t.too_long_ago)`
 
 // ReportEndpoint stores a report and returns the new state. found is false if the endpoint does not exist.
-func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, r EndpointReport) (e Endpoint, found bool, err error) {
+func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, report EndpointReport) (endpoint Endpoint, found bool, err error) {
 	var rows []Endpoint
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		args := []any{r.Name, r.Target, r.Succeeded, r.Failures, micros(r.FailingFor), r.Gone, micros(r.DisableAfter)}
+		args := []any{report.Name, report.Target, report.Succeeded, report.Failures, micros(report.FailingFor), report.Gone, micros(report.DisableAfter)}
 		b.Queue(s.sql(reportEndpointSQL), args...).Query(collectInto(&rows, scanEndpoint))
 	})
 	if err != nil {
@@ -171,7 +171,7 @@ var clearMissedSinceSQL = register(`update @webhook_endpoints set missed_since =
 
 // ClearMissedSince records that the events an endpoint missed since the given time have been redriven.
 func (s *Store) ClearMissedSince(ctx context.Context, q Querier, name string, since time.Time) error {
-	_, err := q.Exec(ctx, s.sql(clearMissedSinceSQL), name, stored(since))
+	_, err := q.Exec(ctx, s.sql(clearMissedSinceSQL), name, storedTime(since))
 	return err
 }
 

@@ -24,7 +24,7 @@ import (
 // its hash. Finished jobs are locked in a separate statement first: a single statement's snapshot could predate the
 // lock and miss a redrive.
 
-// One batch of search: scans a recipient's jobs and returns those that could still lead to a call.
+// One batch of searchIndex: scans a recipient's jobs and returns those that could still lead to a call.
 const findWithdrawableSQL = `
 with page as materialized (
     select x.id, x.fallback_id from {jobs}
@@ -112,12 +112,12 @@ var (
 		withoutHashSQL+`n.id = e.job_id offset 0)`)
 )
 
-func (s *Store) eraseEvents(ctx context.Context, q Querier, which eventErasure, e *Erasure) error {
-	if _, err := q.Exec(ctx, s.sql(which.deliveries), e.args()...); err != nil {
+func (s *Store) eraseEvents(ctx context.Context, q Querier, which eventErasure, erasure *Erasure) error {
+	if _, err := q.Exec(ctx, s.sql(which.deliveries), erasure.args()...); err != nil {
 		return err
 	}
 
-	_, err := q.Exec(ctx, s.sql(which.outbox), e.args()...)
+	_, err := q.Exec(ctx, s.sql(which.outbox), erasure.args()...)
 	return err
 }
 
@@ -135,29 +135,33 @@ type Erasure struct {
 	// Before, if set, keeps the jobs that were created from then on.
 	Before time.Time
 
-	masks map[string]func(key string) string // by recipient or user
-	keys  map[string][]string                // the recipients of the jobs that were erased, by key
+	masks           map[string]func(key string) string // by recipient or user
+	recipientsByKey map[string][]string                // the recipients of the jobs that were erased, by key
 }
 
 // Recipients returns the distinct recipients of the jobs that were erased.
-func (e *Erasure) Recipients() []string { return e.recipientsOf(slices.Collect(maps.Keys(e.keys))) }
+func (e *Erasure) Recipients() []string {
+	return e.recipientsOf(slices.Collect(maps.Keys(e.recipientsByKey)))
+}
 
 func (e *Erasure) recipientsOf(keys []string) []string {
 	var recipients []string
 	for _, key := range keys {
-		recipients = append(recipients, e.keys[key]...)
+		recipients = append(recipients, e.recipientsByKey[key]...)
 	}
 	return distinct(recipients)
 }
 
-// note remembers a job that is being erased, and returns its masked idempotency key.
-func (e *Erasure) note(key, recipient, recipientKey, user string) string {
+// noteErasedJob remembers a job that is being erased, and returns its masked idempotency key.
+func (e *Erasure) noteErasedJob(key, recipient, recipientKey, user string) string {
 	if e.masks == nil {
 		e.masks = map[string]func(string) string{}
-		e.keys = map[string][]string{}
+		e.recipientsByKey = map[string][]string{}
 	}
-	if recipient != "" && !slices.Contains(e.keys[recipientKey], recipient) { // an erasure by 0.3.0 leaves only the user
-		e.keys[recipientKey] = append(e.keys[recipientKey], recipient)
+
+	// The recipient is empty if release 0.3.0 erased the job, which left only the user.
+	if recipient != "" && !slices.Contains(e.recipientsByKey[recipientKey], recipient) {
+		e.recipientsByKey[recipientKey] = append(e.recipientsByKey[recipientKey], recipient)
 	}
 
 	key = e.maskKey(key, recipient)
@@ -172,13 +176,13 @@ func (e *Erasure) maskKey(key, personal string) string {
 	return e.masks[personal](key)
 }
 
-// text renders a statement that scans the jobs after an ID.
-func (e *Erasure) text(s *Store, sql, after string) string {
-	scan := jobsTo(e.Tenant, "$2", "$1")
+// renderScan renders a statement that scans the jobs after an ID.
+func (e *Erasure) renderScan(s *Store, sql, after string) string {
+	scan := recipientScan(e.Tenant, "$2", "$1")
 	if e.ByAddress {
-		scan = jobsAt(e.Tenant, "$2", "$1")
+		scan = addressScan(e.Tenant, "$2", "$1")
 	} else if e.ByUser {
-		scan = jobsFor("$1", "$2")
+		scan = userScan("$1", "$2")
 	}
 
 	filters := ` and ($2::text is null or x.tenant is not distinct from $2) and ($3::text is null or x.channel = $3)`
@@ -190,24 +194,24 @@ func (e *Erasure) text(s *Store, sql, after string) string {
 }
 
 func (e *Erasure) args(more ...any) []any {
-	return append([]any{e.Of.Key, e.Tenant, optional(e.Of.Channel)}, more...)
+	return append([]any{e.Of.Key, e.Tenant, optionalText(e.Of.Channel)}, more...)
 }
 
 // Withdrawable returns up to limit jobs after an ID that are unfinished, have failed or have a fallback.
 func (s *Store) Withdrawable(
-	ctx context.Context, pool *pgxpool.Pool, e *Erasure, after uuid.UUID, limit int,
+	ctx context.Context, pool *pgxpool.Pool, erasure *Erasure, after uuid.UUID, limit int,
 ) ([]uuid.UUID, error) {
-	sql := e.text(s, findWithdrawableSQL, "$4")
-	return search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
-		return sql, e.args(pgUUID(after), entries)
+	sql := erasure.renderScan(s, findWithdrawableSQL, "$4")
+	return searchIndex(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
+		return sql, erasure.args(pgUUID(after), entries)
 	})
 }
 
 // EraseFinished erases up to limit finished jobs after an ID, and returns their number and the last ID.
 func (s *Store) EraseFinished(
-	ctx context.Context, q Querier, e *Erasure, after uuid.UUID, limit int,
-) (n int, last uuid.UUID, err error) {
-	ids, maskedKeys, err := s.lockFinished(ctx, q, e, after, limit)
+	ctx context.Context, q Querier, erasure *Erasure, after uuid.UUID, limit int,
+) (erased int, last uuid.UUID, err error) {
+	ids, maskedKeys, err := s.lockFinished(ctx, q, erasure, after, limit)
 	if err != nil {
 		return 0, uuid.Nil, err
 	}
@@ -215,7 +219,7 @@ func (s *Store) EraseFinished(
 		return 0, uuid.Nil, nil
 	}
 
-	if err := s.eraseRelatedRows(ctx, q, e, ids); err != nil {
+	if err := s.eraseRelatedRows(ctx, q, erasure, ids); err != nil {
 		return 0, uuid.Nil, err
 	}
 
@@ -226,19 +230,19 @@ func (s *Store) EraseFinished(
 	}
 
 	last = ids[len(ids)-1].Bytes
-	if err := q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&n); err != nil {
-		return n, last, err
+	if err := q.QueryRow(ctx, s.sql(eraseFinishedSQL), ids, maskedKeys).Scan(&erased); err != nil {
+		return erased, last, err
 	}
 
 	_, err = s.deleteUnused(ctx, q, hashes, true)
-	return n, last, err
+	return erased, last, err
 }
 
 // lockFinished locks up to limit finished jobs after an ID, and returns them with their masked idempotency keys.
 func (s *Store) lockFinished(
-	ctx context.Context, q Querier, e *Erasure, after uuid.UUID, limit int,
+	ctx context.Context, q Querier, erasure *Erasure, after uuid.UUID, limit int,
 ) (ids []pgtype.UUID, maskedKeys []string, err error) {
-	rows, err := q.Query(ctx, e.text(s, lockFinishedSQL, "$4"), e.args(pgUUID(after), limit)...)
+	rows, err := q.Query(ctx, erasure.renderScan(s, lockFinishedSQL, "$4"), erasure.args(pgUUID(after), limit)...)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -250,14 +254,14 @@ func (s *Store) lockFinished(
 			return pgtype.UUID{}, err
 		}
 
-		maskedKeys = append(maskedKeys, e.note(key, recipient, recipientKey, user))
+		maskedKeys = append(maskedKeys, erasure.noteErasedJob(key, recipient, recipientKey, user))
 		return id, nil
 	})
 	return ids, maskedKeys, err
 }
 
 // eraseRelatedRows erases what other rows have derived from the jobs' recipients.
-func (s *Store) eraseRelatedRows(ctx context.Context, q Querier, e *Erasure, ids []pgtype.UUID) error {
+func (s *Store) eraseRelatedRows(ctx context.Context, q Querier, erasure *Erasure, ids []pgtype.UUID) error {
 	if _, err := q.Exec(ctx, s.sql(eraseHoldsOfJobsSQL), int16(ScopeRecipient), ids); err != nil {
 		return err
 	}
@@ -277,7 +281,7 @@ func (s *Store) eraseRelatedRows(ctx context.Context, q Querier, e *Erasure, ids
 		return err
 	}
 
-	return s.eraseSubscriptions(ctx, q, ids, e)
+	return s.eraseSubscriptions(ctx, q, ids, erasure)
 }
 
 // EraseHolds deletes the holds on the recipient with the given hash.
@@ -286,19 +290,19 @@ func (s *Store) EraseHolds(ctx context.Context, q Querier, recipient int64, tena
 	return err
 }
 
-// unerased returns up to limit of the jobs that remain, or all if limit is nil.
-func (s *Store) unerased(ctx context.Context, q Querier, e *Erasure, limit *int) ([]uuid.UUID, error) {
-	return collect(ctx, q, e.text(s, unerasedSQL, firstID), e.args(limit), pgx.RowTo[uuid.UUID])
+// unerasedJobs returns up to limit of the jobs that remain, or all if limit is nil.
+func (s *Store) unerasedJobs(ctx context.Context, q Querier, erasure *Erasure, limit *int) ([]uuid.UUID, error) {
+	return collect(ctx, q, erasure.renderScan(s, unerasedSQL, firstID), erasure.args(limit), pgx.RowTo[uuid.UUID])
 }
 
 // EraseEnd counts the jobs that were not erased because a worker held them. It also cancels redrives that filter by
 // the recipient, and deletes the idempotency keys that events have copied. addresses are the recipient's spellings, which
 // find the events of deleted jobs with other keys.
-func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, addresses []RecipientKey, tenant *string) (int, error) {
+func (s *Store) EraseEnd(ctx context.Context, q Querier, erasures []Erasure, addresses []RecipientKey, tenant *string) (int, error) {
 	held := map[uuid.UUID]bool{} // a job can match by its key and by its address
 	var keys []string
-	for i := range of {
-		ids, err := s.unerased(ctx, q, &of[i], nil)
+	for i := range erasures {
+		ids, err := s.unerasedJobs(ctx, q, &erasures[i], nil)
 		if err != nil {
 			return 0, err
 		}
@@ -307,7 +311,7 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, addresses
 			held[id] = true
 		}
 
-		erased, err := s.eraseEventsOf(ctx, q, &of[i])
+		erased, err := s.eraseEventsOf(ctx, q, &erasures[i])
 		if err != nil {
 			return 0, err
 		}
@@ -325,43 +329,43 @@ func (s *Store) EraseEnd(ctx context.Context, q Querier, of []Erasure, addresses
 	return len(held), err
 }
 
-// eraseEventsOf erases the events that have the keys of e's jobs. It returns the keys that no other address still uses.
-func (s *Store) eraseEventsOf(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
+// eraseEventsOf erases the events that have the keys of the erasure's jobs. It returns the keys that no other address still uses.
+func (s *Store) eraseEventsOf(ctx context.Context, q Querier, erasure *Erasure) ([]string, error) {
 	switch {
-	case e.ByUser:
-		if err := s.eraseEvents(ctx, q, eraseEventsOfUser, e); err != nil {
+	case erasure.ByUser:
+		if err := s.eraseEvents(ctx, q, eraseEventsOfUser, erasure); err != nil {
 			return nil, err
 		}
-	case e.ByAddress:
-		for _, key := range slices.Sorted(maps.Keys(e.keys)) {
-			ofKey := &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}
+	case erasure.ByAddress:
+		for _, key := range slices.Sorted(maps.Keys(erasure.recipientsByKey)) {
+			ofKey := &Erasure{Of: RecipientKey{Key: key}, Tenant: erasure.Tenant}
 			if err := s.eraseEvents(ctx, q, eraseEventsWithoutHash, ofKey); err != nil {
 				return nil, err
 			}
 		}
 	default:
-		if err := s.eraseEvents(ctx, q, eraseEventsOfKey, e); err != nil {
+		if err := s.eraseEvents(ctx, q, eraseEventsOfKey, erasure); err != nil {
 			return nil, err
 		}
-		return []string{e.Of.Key}, nil
+		return []string{erasure.Of.Key}, nil
 	}
 
-	return s.unsharedKeys(ctx, q, e)
+	return s.unsharedKeys(ctx, q, erasure)
 }
 
-// UnsharedRecipients is like e.Recipients, but omits those whose key a remaining job has.
-func (s *Store) UnsharedRecipients(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
-	keys, err := s.unsharedKeys(ctx, q, e)
+// UnsharedRecipients is like Erasure.Recipients, but omits those whose key a remaining job has.
+func (s *Store) UnsharedRecipients(ctx context.Context, q Querier, erasure *Erasure) ([]string, error) {
+	keys, err := s.unsharedKeys(ctx, q, erasure)
 	if err != nil {
 		return nil, err
 	}
-	return e.recipientsOf(keys), nil
+	return erasure.recipientsOf(keys), nil
 }
 
-func (s *Store) unsharedKeys(ctx context.Context, q Querier, e *Erasure) ([]string, error) {
+func (s *Store) unsharedKeys(ctx context.Context, q Querier, erasure *Erasure) ([]string, error) {
 	var keys []string
-	for _, key := range slices.Sorted(maps.Keys(e.keys)) {
-		others, err := s.unerased(ctx, q, &Erasure{Of: RecipientKey{Key: key}, Tenant: e.Tenant}, new(1))
+	for _, key := range slices.Sorted(maps.Keys(erasure.recipientsByKey)) {
+		others, err := s.unerasedJobs(ctx, q, &Erasure{Of: RecipientKey{Key: key}, Tenant: erasure.Tenant}, new(1))
 		if err != nil {
 			return nil, err
 		}
@@ -396,7 +400,7 @@ func (s *Store) RecordErasure(ctx context.Context, q Querier, spellings []string
 	return err
 }
 
-// No index covers payloads, so each statement reads one page of the newest jobs. An address's own jobs are no copies.
+// No index covers payloads, so each statement reads one page of the newest jobs. Jobs to the address itself do not count.
 const findCopiesSQL = `
 with page as materialized (
     select x.id, case when x.tenant = coalesce($2::text, x.tenant) and (x.user_id = $5::text) is not true and x.payload::text collate "C" ~* $4::text
@@ -410,8 +414,8 @@ func findCopiesIn(scan indexScan) statement {
 }
 
 var (
-	findCopiesOfAll    = findCopiesIn(jobsOf(nil, ""))
-	findCopiesOfTenant = findCopiesIn(jobsOf(new("named"), "$2::text"))
+	findCopiesOfAll    = findCopiesIn(tenantScan(nil, ""))
+	findCopiesOfTenant = findCopiesIn(tenantScan(new("named"), "$2::text"))
 )
 
 // CopySearch looks for addresses in the payloads of jobs to other recipients.
@@ -430,14 +434,14 @@ func (c *CopySearch) pattern() string {
 	quoted := make([]string, len(c.Addresses))
 	for i, address := range c.Addresses {
 		for _, r := range address {
-			quoted[i] += inJSON(r)
+			quoted[i] += jsonRunePattern(r)
 		}
 	}
 	return `(?:^|[^a-z0-9._%+-]|\\[nrt]|\\u[0-9a-f]{4})(?:` + strings.Join(quoted, "|") + `)(?:$|[^a-z0-9.-]|[.-][^a-z0-9])`
 }
 
-// inJSON matches a character or its escape. Payloads are stored as they were written, and some encoders escape "+" or "é".
-func inJSON(r rune) string {
+// jsonRunePattern matches a character or its escape. Payloads are stored as they were written, and some encoders escape "+" or "é".
+func jsonRunePattern(r rune) string {
 	plain := regexp.QuoteMeta(string(r))
 	if r < utf8.RuneSelf && !strings.ContainsRune("+&'=", r) {
 		return plain
@@ -452,22 +456,22 @@ func inJSON(r rune) string {
 }
 
 // FindCopies returns the matching jobs, newest first, and whether it has read all jobs. After an error, it returns those so far.
-func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, c CopySearch) (jobs []uuid.UUID, complete bool, err error) {
+func (s *Store) FindCopies(ctx context.Context, pool *pgxpool.Pool, search CopySearch) (jobs []uuid.UUID, complete bool, err error) {
 	const pageSize = 500
 
 	st := findCopiesOfAll
-	if hasName(c.Tenant) {
+	if hasName(search.Tenant) {
 		st = findCopiesOfTenant
 	}
 
-	pattern := c.pattern()
+	pattern := search.pattern()
 	before := pgUUID(uuid.Max)
 	began := time.Now()
-	for left := c.MaxJobs; left > 0 && time.Since(began) < c.Within; left -= pageSize {
+	for left := search.MaxJobs; left > 0 && time.Since(began) < search.Within; left -= pageSize {
 		var read int
 		var found []uuid.UUID
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(st), before, c.Tenant, pageSize, pattern, c.User).QueryRow(scanInto(&read, &before, &found))
+			b.Queue(s.sql(st), before, search.Tenant, pageSize, pattern, search.User).QueryRow(scanInto(&read, &before, &found))
 		})
 		jobs = append(jobs, found...)
 		if err != nil {

@@ -16,18 +16,18 @@ import (
 
 // Code returns the SQLSTATE of a server error, or "".
 func Code(err error) string {
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) {
+	var pgErr *pgconn.PgError
+	if !errors.As(err, &pgErr) {
 		return ""
 	}
 
 	switch {
-	case pg.Routine == "ErrorIfPostCommitFailedShardPlacements": // Citus reports a node lost during the commit as XX000
+	case pgErr.Routine == "ErrorIfPostCommitFailedShardPlacements": // Citus reports a node lost during the commit as XX000
 		return "08007" // transaction_resolution_unknown
-	case pg.Code == "CIINF": // Citus moved the schema between two parts of a statement
+	case pgErr.Code == "CIINF": // Citus moved the schema between two parts of a statement
 		return "40001" // serialization_failure
 	default:
-		return pg.Code
+		return pgErr.Code
 	}
 }
 
@@ -64,12 +64,12 @@ func mayHaveCommitted(err error) bool {
 		return false
 	}
 
-	var pg *pgconn.PgError
-	if !errors.As(err, &pg) {
+	var pgErr *pgconn.PgError
+	if !errors.As(err, &pgErr) {
 		return true
 	}
 
-	severity := cmp.Or(pg.SeverityUnlocalized, pg.Severity) // PgBouncer sends only the second
+	severity := cmp.Or(pgErr.SeverityUnlocalized, pgErr.Severity) // PgBouncer sends only the second
 	return severity == "FATAL" || severity == "PANIC" || strings.HasPrefix(Code(err), "08")
 }
 
@@ -205,7 +205,7 @@ func Describe(err error) string {
 
 // describeCallError is Describe for an error from the server, the connection or the driver.
 func describeCallError(err error) string {
-	var pg *pgconn.PgError
+	var pgErr *pgconn.PgError
 	var refused *readOnlyError
 
 	switch {
@@ -215,17 +215,17 @@ func describeCallError(err error) string {
 		return "the database is read-only because of default_transaction_read_only (database error " + readOnlyCode + ")"
 	case IsReadOnly(err):
 		return "the server is read-only: it is a standby, or default_transaction_read_only is on (database error " + readOnlyCode + ")"
-	case errors.As(err, &pg) && pg.ConstraintName != "":
-		return fmt.Sprintf("database error %s (constraint %s)", pg.Code, pg.ConstraintName)
+	case errors.As(err, &pgErr) && pgErr.ConstraintName != "":
+		return fmt.Sprintf("database error %s (constraint %s)", pgErr.Code, pgErr.ConstraintName)
 	case IsPooled(err):
-		return "database error " + pg.Code + ": a pooler such as PgBouncer in transaction mode does not keep prepared statements; set " +
+		return "database error " + pgErr.Code + ": a pooler such as PgBouncer in transaction mode does not keep prepared statements; set " +
 			"the pool's DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe (default_query_exec_mode=cache_describe in its URL)"
 	case errors.Is(err, errUnconfirmed):
 		return errUnconfirmed.Error()
 	case errors.As(err, new(*pgconn.ConnectError)) && Code(err) == "42704":
 		return "database error 42704: the connection string has a parameter that the server does not know; psql-only parameters are not supported"
-	case errors.As(err, &pg):
-		return "database error " + pg.Code
+	case errors.As(err, &pgErr):
+		return "database error " + pgErr.Code
 	case errors.Is(err, context.DeadlineExceeded):
 		return "database call timed out"
 	case errors.Is(err, context.Canceled):

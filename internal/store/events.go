@@ -81,6 +81,8 @@ func (d EventDetails) appendTo(body []byte) []byte {
 		return body
 	}
 	members, _ := json.Marshal(d) // strings always encode
+
+	// Join the two objects: {"a":1} and {"b":2} become {"a":1,"b":2}.
 	members[0] = ','
 	return slices.Concat(body[:len(body)-1], members)
 }
@@ -98,17 +100,17 @@ type DetailedEvent struct {
 }
 
 var detailedEventColumns = columns[DetailedEvent]{
-	{"id", "uuid", of(func(e *DetailedEvent) pgtype.UUID { return pgUUID(e.ID) })},
-	{"topic", "text", of(func(e *DetailedEvent) pgtype.Text { return text(e.Topic) })},
-	{"key", "text", of(func(e *DetailedEvent) pgtype.Text { return text(e.Key) })},
-	{"body", "text", of(func(e *DetailedEvent) pgtype.Text { return text(string(e.Body)) })},
-	{"tenant", "text", of(func(e *DetailedEvent) pgtype.Text { return text(e.Tenant) })},
-	{"channel", "text", of(func(e *DetailedEvent) pgtype.Text { return text(e.Channel) })},
-	{"idempotency_key", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.IdempotencyKey) })},
-	{"group_name", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.Group) })},
-	{"category", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.Category) })},
-	{"user_id", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.User) })},
-	{"recipient_key", "text", of(func(e *DetailedEvent) pgtype.Text { return optional(e.RecipientKey) })},
+	{"id", "uuid", perItem(func(e *DetailedEvent) pgtype.UUID { return pgUUID(e.ID) })},
+	{"topic", "text", perItem(func(e *DetailedEvent) pgtype.Text { return text(e.Topic) })},
+	{"key", "text", perItem(func(e *DetailedEvent) pgtype.Text { return text(e.Key) })},
+	{"body", "text", perItem(func(e *DetailedEvent) pgtype.Text { return text(string(e.Body)) })},
+	{"tenant", "text", perItem(func(e *DetailedEvent) pgtype.Text { return text(e.Tenant) })},
+	{"channel", "text", perItem(func(e *DetailedEvent) pgtype.Text { return text(e.Channel) })},
+	{"idempotency_key", "text", perItem(func(e *DetailedEvent) pgtype.Text { return optionalText(e.IdempotencyKey) })},
+	{"group_name", "text", perItem(func(e *DetailedEvent) pgtype.Text { return optionalText(e.Group) })},
+	{"category", "text", perItem(func(e *DetailedEvent) pgtype.Text { return optionalText(e.Category) })},
+	{"user_id", "text", perItem(func(e *DetailedEvent) pgtype.Text { return optionalText(e.User) })},
+	{"recipient_key", "text", perItem(func(e *DetailedEvent) pgtype.Text { return optionalText(e.RecipientKey) })},
 }
 
 // hashedEventsSQL is a list of detailed events, with their reasons $1 and jobs $2. An event about a suppression has a key of
@@ -119,7 +121,7 @@ const hashedEventsSQL = `(
       from (select {unnested}, unnest($1::text[]) as reason, unnest($2::uuid[]) as job_id) e)`
 
 func hashedEventArgs(events []DetailedEvent) []any {
-	reasons := column(events, func(e *DetailedEvent) pgtype.Text { return optional(e.Reason) })
+	reasons := column(events, func(e *DetailedEvent) pgtype.Text { return optionalText(e.Reason) })
 	jobs := column(events, func(e *DetailedEvent) pgtype.UUID { return optionalUUID(e.JobID) })
 	return detailedEventColumns.args(events, reasons, jobs)
 }
@@ -129,7 +131,7 @@ with hashed as materialized `+hashedEventsSQL+`
 insert into @outbox_events ({columns}, reason, address_hash)
 select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, idempotency_key, group_name, category, user_id, recipient_key,
        reason, address_hash
-  from hashed`, detailedEventColumns.parts(3)...)
+  from hashed`, detailedEventColumns.placeholders(3)...)
 
 // PublishJobEvents writes events for tenants' endpoints and, if they are meant for it, to the outbox.
 func (s *Store) PublishJobEvents(ctx context.Context, tx Querier, events []DetailedEvent) error {
@@ -213,29 +215,29 @@ var (
 // ClaimEvents claims up to limit due events after a cursor, stopping once their bodies total maxBytes. The result is
 // unordered.
 func (s *Store) ClaimEvents(
-	ctx context.Context, pool *pgxpool.Pool, by Claimant, low Cursor, limit, maxBytes int,
+	ctx context.Context, pool *pgxpool.Pool, claimant Claimant, low Cursor, limit, maxBytes int,
 ) ([]ClaimedEvent, error) {
-	return s.claimEvents(ctx, pool, s.sql(claimEventsSQL), by, low, limit, maxBytes)
+	return s.claimEvents(ctx, pool, s.sql(claimEventsSQL), claimant, low, limit, maxBytes)
 }
 
 // ClaimNewestEvent claims the event that fell due last, if there is one.
-func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, by Claimant) ([]ClaimedEvent, error) {
-	return s.claimEvents(ctx, pool, s.sql(claimNewestEventSQL), by, Cursor{}, 1, 1)
+func (s *Store) ClaimNewestEvent(ctx context.Context, pool *pgxpool.Pool, claimant Claimant) ([]ClaimedEvent, error) {
+	return s.claimEvents(ctx, pool, s.sql(claimNewestEventSQL), claimant, Cursor{}, 1, 1)
 }
 
 func (s *Store) claimEvents(
-	ctx context.Context, pool *pgxpool.Pool, sql string, by Claimant, low Cursor, limit, maxBytes int,
+	ctx context.Context, pool *pgxpool.Pool, sql string, claimant Claimant, low Cursor, limit, maxBytes int,
 ) ([]ClaimedEvent, error) {
 	var events []ClaimedEvent
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		args := []any{
-			lowAt(low),
+			cursorTime(low),
 			pgUUID(low.ID),
 			limit,
 			maxBytes,
-			pgUUID(by.Token),
-			by.Worker,
-			micros(by.Lease),
+			pgUUID(claimant.Token),
+			claimant.Worker,
+			micros(claimant.Lease),
 			s.DetailedEvents,
 		}
 		b.Queue(sql, args...).Query(collectInto(&events, scanEvent))
@@ -244,50 +246,50 @@ func (s *Store) claimEvents(
 }
 
 func scanEvent(row pgx.CollectableRow) (ClaimedEvent, error) {
-	var e ClaimedEvent
+	var event ClaimedEvent
 	var job pgtype.UUID
 	var status, attempts pgtype.Int2
 	var topic, key pgtype.Text
 	var detailed bool
 	err := row.Scan(
-		&e.ID,
+		&event.ID,
 		&job,
 		&status,
 		&attempts,
 		&topic,
 		&key,
-		&e.Body,
-		timeScanner{&e.CreatedAt},
-		&e.ClaimedAt,
-		&e.Failures,
-		timeScanner{&e.Due.At},
+		&event.Body,
+		timeScanner{&event.CreatedAt},
+		&event.ClaimedAt,
+		&event.Failures,
+		timeScanner{&event.Due.At},
 		&detailed,
-		&e.Tenant,
-		&e.Channel,
-		&e.IdempotencyKey,
-		&e.Group,
-		&e.Category,
-		&e.User,
-		&e.Reason,
+		&event.Tenant,
+		&event.Channel,
+		&event.IdempotencyKey,
+		&event.Group,
+		&event.Category,
+		&event.User,
+		&event.Reason,
 	)
 	if err != nil {
 		return ClaimedEvent{}, err
 	}
 
-	e.JobID = job.Bytes
-	e.Status = status.Int16
-	e.Topic = topic.String
-	e.Key = key.String
-	e.Due.ID = e.ID
+	event.JobID = job.Bytes
+	event.Status = status.Int16
+	event.Topic = topic.String
+	event.Key = key.String
+	event.Due.ID = event.ID
 
 	if job.Valid {
-		e.Body = eventBody(e.ID, e.JobID, e.Status, attempts.Int16, e.CreatedAt)
+		event.Body = eventBody(event.ID, event.JobID, event.Status, attempts.Int16, event.CreatedAt)
 	}
 	if detailed {
-		e.Body = e.appendTo(e.Body)
+		event.Body = event.appendTo(event.Body)
 	}
 
-	return e, nil
+	return event, nil
 }
 
 // See renewSQL for SKIP LOCKED.
@@ -305,7 +307,7 @@ returning e.id, e.claim_token, 0::bigint`)
 
 // RenewEvents extends leases to d from now and returns the renewed claims.
 func (s *Store) RenewEvents(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Claims, error) {
-	renewed, err := s.fenced(ctx, pool, s.sql(renewEventsSQL), claims, micros(d))
+	renewed, err := s.renewClaims(ctx, pool, s.sql(renewEventsSQL), claims, micros(d))
 	return renewed.Claims, err
 }
 
@@ -356,7 +358,7 @@ update @outbox_events e
                case when f.parked is not null then statement_timestamp() end as parked_at
           from unnest({arrays}) as f({columns}) offset 0) f
  where e.id = any(array[f.id]) and e.claim_token = f.token
-returning e.id`, eventFailedColumns.parts(1)...)
+returning e.id`, eventFailedColumns.placeholders(1)...)
 
 // Parking an event and enabling its endpoint both lock the endpoint's row first. Otherwise an event could be parked
 // just after the missed events were redriven, and stay parked.
@@ -383,8 +385,9 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 	slices.SortFunc(batch.Released, func(a, b EventReleased) int { return bytes.Compare(a.ID[:], b.ID[:]) })
 
 	done := make([]uuid.UUID, 0, batch.Published.Len()+len(batch.Failed)+len(batch.Released))
-	err := recording(ctx, pool, func(b *pgx.Batch) {
-		if len(batch.Released) > 0 { // first, because endpoints are locked before events
+	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
+		// Releases come first, because endpoints must be locked before events.
+		if len(batch.Released) > 0 {
 			b.Queue(s.sql(eventReleasedSQL), releasedArgs(batch.Released)...).Query(collectIDs(&done))
 		}
 		if batch.Published.Len() > 0 {
@@ -402,13 +405,13 @@ func (s *Store) RecordEvents(ctx context.Context, pool *pgxpool.Pool, batch *Eve
 }
 
 var eventFailedColumns = columns[EventFailed]{
-	{"id", "uuid", of(func(f *EventFailed) pgtype.UUID { return pgUUID(f.ID) })},
-	{"token", "uuid", of(func(f *EventFailed) pgtype.UUID { return pgUUID(f.Token) })},
-	{"delay", "bigint", of(func(f *EventFailed) pgtype.Int8 { return pgInt8(micros(f.Delay)) })},
-	{"error", "text", of(func(f *EventFailed) pgtype.Text { return optional(f.Error) })},
-	{"parked", "text", of(func(f *EventFailed) pgtype.Text { return optional(f.Parked) })},
-	{"endpoint", "text", of(func(f *EventFailed) pgtype.Text { return optional(f.Endpoint) })},
-	{"uncounted", "boolean", of(func(f *EventFailed) pgtype.Bool { return boolean(f.Uncounted) })},
+	{"id", "uuid", perItem(func(f *EventFailed) pgtype.UUID { return pgUUID(f.ID) })},
+	{"token", "uuid", perItem(func(f *EventFailed) pgtype.UUID { return pgUUID(f.Token) })},
+	{"delay", "bigint", perItem(func(f *EventFailed) pgtype.Int8 { return pgInt8(micros(f.Delay)) })},
+	{"error", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Error) })},
+	{"parked", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Parked) })},
+	{"endpoint", "text", perItem(func(f *EventFailed) pgtype.Text { return optionalText(f.Endpoint) })},
+	{"uncounted", "boolean", perItem(func(f *EventFailed) pgtype.Bool { return boolean(f.Uncounted) })},
 }
 
 func failedArgs(all []EventFailed) []any { return eventFailedColumns.args(all) }
@@ -418,9 +421,9 @@ func releasedArgs(all []EventReleased) []any {
 		column(all, func(r *EventReleased) pgtype.UUID { return pgUUID(r.ID) }),
 		column(all, func(r *EventReleased) pgtype.UUID { return pgUUID(r.Token) }),
 		column(all, func(r *EventReleased) pgtype.Int8 { return pgInt8(micros(r.Delay)) }),
-		column(all, func(r *EventReleased) pgtype.Text { return optional(r.Disabled.Name) }),
+		column(all, func(r *EventReleased) pgtype.Text { return optionalText(r.Disabled.Name) }),
 		column(all, func(r *EventReleased) pgtype.Text { return text(r.Disabled.Target) }),
-		column(all, func(r *EventReleased) pgtype.Text { return optional(r.DeferredFor) }),
+		column(all, func(r *EventReleased) pgtype.Text { return optionalText(r.DeferredFor) }),
 	}
 }
 

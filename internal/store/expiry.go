@@ -57,7 +57,7 @@ type Expiry struct {
 }
 
 func (s *Store) queueExpiries(b *pgx.Batch, jobs []uuid.UUID, take func(uuid.UUID, Expiry)) {
-	each(b, s.sql(expiriesSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
+	queueForEachRow(b, s.sql(expiriesSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 		var id uuid.UUID
 		var e Expiry
 		err := row.Scan((*[16]byte)(&id), timeScanner{&e.At}, timeScanner{&e.ClaimedAt}, timeScanner{&e.Now})
@@ -116,7 +116,7 @@ func (s *Store) FindStale(
 ) (stale []uuid.UUID, next uuid.UUID, err error) {
 	read := 0
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(findStaleSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(findStaleSQL), []any{pgUUID(after), limit}, func(row pgx.CollectableRow) error {
 			var isStale bool
 			if err := row.Scan((*[16]byte)(&next), &isStale); err != nil {
 				return err
@@ -140,7 +140,7 @@ func (s *Store) FindStale(
 
 var expireAftersSQL = register(`
 select n.tenant, n.category, coalesce(`+expireAfterSQL+`, 0) from unnest({arrays}) as n({columns}) where `+anyExpireAfterSQL,
-	policyKeyColumns.parts(1)...)
+	policyKeyColumns.placeholders(1)...)
 
 // ExpireAfters returns the ExpireAfter in effect for the keys of overrides. It is empty only if no policy at all has one.
 func (s *Store) ExpireAfters(ctx context.Context, q Querier, keys []PolicyKey) (map[PolicyKey]time.Duration, error) {

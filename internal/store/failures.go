@@ -47,8 +47,8 @@ select o.id, o.status, n.channel, left(coalesce(case when o.reason <> 'expired' 
   join @notifications n on n.id = any(array[o.id]) and ($1::text is null or n.tenant is not distinct from $1)`
 
 var (
-	latestFailuresSQL         = register(latestFailuresTemplate, "{latest}", endedAs(nil, "", "$2").latest("x"))
-	latestFailuresOfTenantSQL = register(latestFailuresTemplate, "{latest}", endedAs(new("any"), "$1", "$2").latest("x"))
+	latestFailuresSQL         = register(latestFailuresTemplate, "{latest}", outcomeScan(nil, "", "$2").latest("x"))
+	latestFailuresOfTenantSQL = register(latestFailuresTemplate, "{latest}", outcomeScan(new("any"), "$1", "$2").latest("x"))
 )
 
 // LatestFailures returns up to limit jobs with the highest IDs in the given statuses. A nil tenant means all tenants.
@@ -58,12 +58,12 @@ func (s *Store) LatestFailures(
 ) ([]FailureRow, error) {
 	var all []FailureRow
 	add := func(row pgx.CollectableRow) error {
-		f, err := scanFailure(row)
+		failure, err := scanFailure(row)
 		if err != nil {
 			return err
 		}
 
-		all = append(all, f)
+		all = append(all, failure)
 		return nil
 	}
 
@@ -71,8 +71,8 @@ func (s *Store) LatestFailures(
 		all = all[:0]
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			for _, status := range statuses {
-				sql, args := s.latestFailures(tenant, status, limit)
-				each(b, sql, args, add)
+				sql, args := s.latestFailuresQuery(tenant, status, limit)
+				queueForEachRow(b, sql, args, add)
 			}
 		})
 		if mayRetrySmaller(ctx, err, limit) {
@@ -89,30 +89,30 @@ func (s *Store) LatestFailures(
 }
 
 func scanFailure(row pgx.CollectableRow) (FailureRow, error) {
-	var f FailureRow
+	var failure FailureRow
 	var id pgtype.UUID
 	err := row.Scan(
 		&id,
-		&f.Status,
-		&f.Channel,
-		&f.Error,
-		timeScanner{&f.EndedAt},
-		&f.Ambiguous,
-		&f.Redrivable,
-		&f.Covered,
-		&f.Paired,
-		timeScanner{&f.FallbackEndedAt},
-		&f.NotAllowed,
+		&failure.Status,
+		&failure.Channel,
+		&failure.Error,
+		timeScanner{&failure.EndedAt},
+		&failure.Ambiguous,
+		&failure.Redrivable,
+		&failure.Covered,
+		&failure.Paired,
+		timeScanner{&failure.FallbackEndedAt},
+		&failure.NotAllowed,
 	)
 	if err != nil {
 		return FailureRow{}, err
 	}
 
-	f.ID = id.Bytes
-	return f, nil
+	failure.ID = id.Bytes
+	return failure, nil
 }
 
-func (s *Store) latestFailures(tenant *string, status int16, limit int) (sql string, args []any) {
+func (s *Store) latestFailuresQuery(tenant *string, status int16, limit int) (sql string, args []any) {
 	st := latestFailuresSQL
 	if tenant != nil {
 		st = latestFailuresOfTenantSQL

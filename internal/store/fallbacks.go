@@ -39,18 +39,18 @@ type fallbackRow struct {
 }
 
 var fallbackColumns = columns[fallbackRow]{
-	{"job", "uuid", of(func(f *fallbackRow) pgtype.UUID { return pgUUID(f.primary) })},
-	{"after_us", "bigint", of(func(f *fallbackRow) pgtype.Int8 { return pgInt8(micros(f.After)) })},
-	{"channel", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Channel) })},
-	{"recipient", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.Recipient) })},
-	{"recipient_key", "text", of(func(f *fallbackRow) pgtype.Text { return text(f.RecipientKey) })},
-	{"payload", "text", of(func(f *fallbackRow) pgtype.Text { return text(string(f.storedPayload())) })},
-	{"sensitive_payload", "text", of(func(f *fallbackRow) pgtype.Text {
+	{"job", "uuid", perItem(func(f *fallbackRow) pgtype.UUID { return pgUUID(f.primary) })},
+	{"after_us", "bigint", perItem(func(f *fallbackRow) pgtype.Int8 { return pgInt8(micros(f.After)) })},
+	{"channel", "text", perItem(func(f *fallbackRow) pgtype.Text { return text(f.Channel) })},
+	{"recipient", "text", perItem(func(f *fallbackRow) pgtype.Text { return text(f.Recipient) })},
+	{"recipient_key", "text", perItem(func(f *fallbackRow) pgtype.Text { return text(f.RecipientKey) })},
+	{"payload", "text", perItem(func(f *fallbackRow) pgtype.Text { return text(string(f.storedPayload())) })},
+	{"sensitive_payload", "text", perItem(func(f *fallbackRow) pgtype.Text {
 		return pgtype.Text{String: f.sensitivePayload(), Valid: f.Sensitive}
 	})},
-	{"packed", "boolean", of(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Packed != nil, Valid: true} })},
-	{"templated", "boolean", of(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Templated, Valid: f.Templated} })},
-	{"expiry", "timestamptz", of(func(f *fallbackRow) pgtype.Timestamptz { return optionalTime(f.ExpiresAt) })},
+	{"packed", "boolean", perItem(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Packed != nil, Valid: true} })},
+	{"templated", "boolean", perItem(func(f *fallbackRow) pgtype.Bool { return pgtype.Bool{Bool: f.Templated, Valid: f.Templated} })},
+	{"expiry", "timestamptz", perItem(func(f *fallbackRow) pgtype.Timestamptz { return optionalTime(f.ExpiresAt) })},
 }
 
 func (f *fallbackRow) sensitivePayload() string {
@@ -95,7 +95,7 @@ with queued as (
            created_at, concat(replace(subqueue, '#~t', ''), case when templated then '#~t' end), 'fallback', sensitive_payload::json, deadline
       from fallbacks
 )
-select job, id from fallbacks`, fallbackColumns.parts(1)...)
+select job, id from fallbacks`, fallbackColumns.placeholders(1)...)
 
 // addFallbacks stores the fallbacks of the jobs that were inserted, and sets their FallbackID.
 func (s *Store) addFallbacks(ctx context.Context, tx Querier, jobs []NewJob, resultIndexes []int, inserted []Inserted) error {
@@ -186,20 +186,20 @@ func microsUntil(column string) string {
 	return `case when isfinite(` + column + `) then (extract(epoch from ` + column + ` - statement_timestamp()) * 1000000)::bigint else 0 end`
 }
 
-func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, p Primary, err error) {
+func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, primary Primary, err error) {
 	var dueIn, expiresIn, lateness, after, triedFor int64
 	err = row.Scan(
 		&fallback,
-		&p.ID,
-		&p.Tenant,
-		&p.Channel,
-		&p.Recipient,
-		&p.RecipientKey,
-		&p.Payload,
-		&p.queued,
-		&p.WaitsFor,
-		&p.Untried,
-		&p.Served,
+		&primary.ID,
+		&primary.Tenant,
+		&primary.Channel,
+		&primary.Recipient,
+		&primary.RecipientKey,
+		&primary.Payload,
+		&primary.queued,
+		&primary.WaitsFor,
+		&primary.Untried,
+		&primary.Served,
 		&dueIn,
 		&expiresIn,
 		&lateness,
@@ -210,18 +210,18 @@ func scanPrimary(row pgx.CollectableRow) (fallback uuid.UUID, p Primary, err err
 		return uuid.Nil, Primary{}, err
 	}
 
-	p.DueIn = fromMicros(dueIn)
-	p.ExpiresIn = fromMicros(expiresIn)
-	p.Lateness = fromMicros(lateness)
-	p.After = fromMicros(after)
-	p.TriedFor = fromMicros(triedFor)
-	return fallback, p, nil
+	primary.DueIn = fromMicros(dueIn)
+	primary.ExpiresIn = fromMicros(expiresIn)
+	primary.Lateness = fromMicros(lateness)
+	primary.After = fromMicros(after)
+	primary.TriedFor = fromMicros(triedFor)
+	return fallback, primary, nil
 }
 
 func (s *Store) queueFallbackVerdicts(
 	b *pgx.Batch, claimed []uuid.UUID, occasion string, verdicts map[uuid.UUID]FallbackVerdict,
 ) {
-	each(b, s.sql(decideFallbacksSQL), []any{uuids(claimed), occasion}, func(row pgx.CollectableRow) error {
+	queueForEachRow(b, s.sql(decideFallbacksSQL), []any{uuids(claimed), occasion}, func(row pgx.CollectableRow) error {
 		var id uuid.UUID
 		var verdict string
 		var v FallbackVerdict
@@ -241,22 +241,24 @@ func (s *Store) DecideFallbacks(
 	ctx context.Context, pool *pgxpool.Pool, claimed []uuid.UUID,
 ) (map[uuid.UUID]FallbackVerdict, error) {
 	verdicts := make(map[uuid.UUID]FallbackVerdict, len(claimed))
-	err := recording(ctx, pool, func(b *pgx.Batch) {
+	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
 		s.queueFallbackVerdicts(b, claimed, fallbackClaimed, verdicts)
-		each(b, s.sql(primariesSQL), []any{uuids(claimed)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(primariesSQL), []any{uuids(claimed)}, func(row pgx.CollectableRow) error {
 			id, primary, err := scanPrimary(row)
 			if err != nil {
 				return err
 			}
 
-			v := verdicts[id]
-			preferred := (primary.queued && !v.Primary.queued) || (primary.Untried && !v.Primary.Untried)
-			if v.Primaries == nil || preferred {
-				v.Primary = primary
+			verdict := verdicts[id]
+
+			// Of several primaries, prefer one that is untried or still queued.
+			preferred := (primary.queued && !verdict.Primary.queued) || (primary.Untried && !verdict.Primary.Untried)
+			if verdict.Primaries == nil || preferred {
+				verdict.Primary = primary
 			}
 
-			v.Primaries = append(v.Primaries, primary.Claimed)
-			verdicts[id] = v
+			verdict.Primaries = append(verdict.Primaries, primary.Claimed)
+			verdicts[id] = verdict
 			return nil
 		})
 	})
@@ -268,7 +270,7 @@ func (s *Store) StartFallbacks(
 	ctx context.Context, pool *pgxpool.Pool, claimed []uuid.UUID,
 ) (map[uuid.UUID]FallbackVerdict, error) {
 	verdicts := make(map[uuid.UUID]FallbackVerdict, len(claimed))
-	err := recording(ctx, pool, func(b *pgx.Batch) {
+	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
 		s.queueFallbackVerdicts(b, claimed, fallbackStarting, verdicts)
 	})
 	return verdicts, err
@@ -289,7 +291,7 @@ update @notifications n
 
 // RecordYields records that fallbacks have given their primaries more time. pairs lists both jobs of each.
 func (s *Store) RecordYields(ctx context.Context, pool *pgxpool.Pool, pairs []uuid.UUID) error {
-	return recording(ctx, pool, func(b *pgx.Batch) {
+	return poolRecord(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(clearDeadlinesSQL), uuids(pairs))
 		b.Queue(s.sql(clearOverdueSQL), uuids(pairs))
 	})

@@ -36,9 +36,9 @@ select (select n.group_name from @notifications n where n.group_name = any(array
        (select g.paused_at from @groups g where g.tenant = chr(10) and g.name = $2)`)
 
 // GroupState reads the state of a group.
-func (s *Store) GroupState(ctx context.Context, q Querier, g GroupKey) (GroupState, error) {
+func (s *Store) GroupState(ctx context.Context, q Querier, group GroupKey) (GroupState, error) {
 	var state GroupState
-	err := Query(ctx, q, s.sql(groupStateSQL), []any{g.Tenant, g.Name}, func(rows pgx.Rows) error {
+	err := Query(ctx, q, s.sql(groupStateSQL), []any{group.Tenant, group.Name}, func(rows pgx.Rows) error {
 		return scanOptional(rows, &state.HasJobs, timeScanner{&state.PausedAt}, timeScanner{&state.PausedInAllTenantsAt})
 	})
 	return state, err
@@ -105,10 +105,11 @@ var (
 	tenantGroupSpellingsSQL = register(groupSpellingsTemplate, "{next}", nextGroupOfTenantSQL, "{name}", "p.prefix")
 )
 
-// GroupSpellings returns up to eight names of groups with jobs that equal g.Name in any case.
-func (s *Store) GroupSpellings(ctx context.Context, q Querier, g GroupKey) ([]string, error) {
+// GroupSpellings returns up to eight names of groups with jobs that equal group.Name in any case.
+func (s *Store) GroupSpellings(ctx context.Context, q Querier, group GroupKey) ([]string, error) {
+	// List the cases of each character. For example, "a1" gives "aA" and "1".
 	var cases []string
-	for _, first := range g.Name {
+	for _, first := range group.Name {
 		all := []rune{first}
 		for r := unicode.SimpleFold(first); r != first; r = unicode.SimpleFold(r) {
 			all = append(all, r)
@@ -117,11 +118,11 @@ func (s *Store) GroupSpellings(ctx context.Context, q Querier, g GroupKey) ([]st
 	}
 
 	st := tenantGroupSpellingsSQL
-	if g.Tenant == AllTenants {
+	if group.Tenant == AllTenants {
 		st = groupSpellingsSQL
 	}
 
-	return collectWithForcedPlan(ctx, q, s.sql(st), []any{g.Tenant, cases}, pgx.RowTo[string])
+	return collectWithForcedPlan(ctx, q, s.sql(st), []any{group.Tenant, cases}, pgx.RowTo[string])
 }
 
 const listGroupsTemplate = `
@@ -162,6 +163,8 @@ func (s *Store) ListGroups(
 	ctx context.Context, pool *pgxpool.Pool, tenant, prefix string, after GroupKey, limit int,
 ) ([]ListedGroup, error) {
 	st := listTenantGroupsSQL
+
+	// The statements include their starting point. Appending \x01 gives the next possible name.
 	from := GroupKey{Name: after.Name + "\x01"}
 	if tenant == AllTenants {
 		st = listGroupsSQL

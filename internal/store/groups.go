@@ -98,9 +98,9 @@ func (w *Swept) scan(row pgx.Row) error {
 }
 
 // ChangeGroup applies and audits an action, and sweeps the first batch of jobs. q must be a transaction.
-func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action GroupAction, by By) (Swept, error) {
-	if g.Tenant == AllTenants {
-		return s.changeInAllTenants(ctx, q, g.Name, action, by)
+func (s *Store) ChangeGroup(ctx context.Context, q Querier, group GroupKey, action GroupAction, by By) (Swept, error) {
+	if group.Tenant == AllTenants {
+		return s.changeInAllTenants(ctx, q, group.Name, action, by)
 	}
 
 	var steps []statement
@@ -113,12 +113,12 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 		steps = []statement{lockGroupSQL, cancelGroupSQL}
 	}
 	for _, step := range steps {
-		if _, err := q.Exec(ctx, s.sql(step), g.Tenant, g.Name); err != nil {
+		if _, err := q.Exec(ctx, s.sql(step), group.Tenant, group.Name); err != nil {
 			return Swept{}, err
 		}
 	}
 
-	_, err := q.Exec(ctx, s.sql(groupOperationSQL), string(action), g.Tenant, g.Name, by.Actor, by.Reason)
+	_, err := q.Exec(ctx, s.sql(groupOperationSQL), string(action), group.Tenant, group.Name, by.Actor, by.Reason)
 	if err != nil {
 		return Swept{}, err
 	}
@@ -128,26 +128,26 @@ func (s *Store) ChangeGroup(ctx context.Context, q Querier, g GroupKey, action G
 
 	var done Swept
 	if action == CancelGroup {
-		done.Items, err = s.DropScheduledItems(ctx, q, g, "")
+		done.Items, err = s.DropScheduledItems(ctx, q, group, "")
 		if err != nil {
 			return done, err
 		}
 	}
 
-	err = s.sweepFirst(ctx, q, g, action, sweepBatch, &done)
+	err = s.sweepFirst(ctx, q, group, action, sweepBatch, &done)
 	return done, err
 }
 
 // sweepFirst sweeps the first batch of a group's jobs, and sets their counts in done.
-func (s *Store) sweepFirst(ctx context.Context, q Querier, g GroupKey, action GroupAction, batch int, done *Swept) error {
-	if err := done.scan(q.QueryRow(ctx, s.sql(sweepGroupSQL), g.Tenant, g.Name, batch)); err != nil {
+func (s *Store) sweepFirst(ctx context.Context, q Querier, group GroupKey, action GroupAction, batch int, done *Swept) error {
+	if err := done.scan(q.QueryRow(ctx, s.sql(sweepGroupSQL), group.Tenant, group.Name, batch)); err != nil {
 		return err
 	}
 	if action != CancelGroup {
 		return nil
 	}
 
-	digests, err := s.MixedDigestsInFlight(ctx, q, g, batch)
+	digests, err := s.MixedDigestsInFlight(ctx, q, group, batch)
 	if err != nil {
 		return err
 	}
@@ -168,8 +168,8 @@ select d.id::text
 
 // MixedDigestsInFlight counts the claimed digests that combine one of a group's first jobs with items from outside the group.
 // Such a digest has no group, so a cancellation does not find it.
-func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, g GroupKey, jobs int) (int, error) {
-	args := []any{g.Tenant, g.Name, jobs}
+func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, group GroupKey, jobs int) (int, error) {
+	args := []any{group.Tenant, group.Name, jobs}
 	ids, err := collectWithForcedPlan(ctx, q, s.sql(mixedDigestsInFlightSQL), args, pgx.RowTo[string])
 	if err != nil {
 		return 0, err
@@ -178,10 +178,10 @@ func (s *Store) MixedDigestsInFlight(ctx context.Context, q Querier, g GroupKey,
 }
 
 // SweepGroup continues a cancellation or resumption. It waits only briefly for a locked job.
-func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (Swept, error) {
+func (s *Store) SweepGroup(ctx context.Context, pool *pgxpool.Pool, group GroupKey) (Swept, error) {
 	var done Swept
-	err := recording(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(sweepGroupSQL), g.Tenant, g.Name, sweepBatch).QueryRow(done.scan)
+	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
+		b.Queue(s.sql(sweepGroupSQL), group.Tenant, group.Name, sweepBatch).QueryRow(done.scan)
 	})
 	return done, err
 }
@@ -229,22 +229,22 @@ func (s *Store) PruneGroups(ctx context.Context, pool *pgxpool.Pool, limit int) 
 
 func groupArgs(groups []GroupKey) []any {
 	return []any{
-		column(groups, func(g *GroupKey) pgtype.Text { return text(g.Tenant) }),
-		column(groups, func(g *GroupKey) pgtype.Text { return text(g.Name) }),
+		column(groups, func(group *GroupKey) pgtype.Text { return text(group.Tenant) }),
+		column(groups, func(group *GroupKey) pgtype.Text { return text(group.Name) }),
 	}
 }
 
 // LockGroup takes the lock of ReplaceGroup. It is a write, so it fails in a snapshot that has missed a replacement.
-func (s *Store) LockGroup(ctx context.Context, q Querier, g GroupKey) error {
-	_, err := q.Exec(ctx, s.sql(lockGroupSQL), g.Tenant, g.Name)
+func (s *Store) LockGroup(ctx context.Context, q Querier, group GroupKey) error {
+	_, err := q.Exec(ctx, s.sql(lockGroupSQL), group.Tenant, group.Name)
 	return err
 }
 
 var replaceGroupSQL = register(`select * from @replace_group($1, $2, $3::uuid[])`)
 
 // ReplaceGroup cancels a group's jobs other than keep. The group stays locked until the transaction ends.
-func (s *Store) ReplaceGroup(ctx context.Context, q Querier, g GroupKey, keep []uuid.UUID) (cancelled, inFlight int, err error) {
-	err = q.QueryRow(ctx, s.sql(replaceGroupSQL), g.Tenant, g.Name, uuids(keep)).Scan(&cancelled, &inFlight)
+func (s *Store) ReplaceGroup(ctx context.Context, q Querier, group GroupKey, keep []uuid.UUID) (cancelled, inFlight int, err error) {
+	err = q.QueryRow(ctx, s.sql(replaceGroupSQL), group.Tenant, group.Name, uuids(keep)).Scan(&cancelled, &inFlight)
 	return cancelled, inFlight, err
 }
 
@@ -273,11 +273,11 @@ type groupState struct {
 }
 
 // PausedAt returns when a group was paused in all tenants or else in its own, or zero.
-func (s Stops) PausedAt(g GroupKey) time.Time {
-	if s.PausedInAllTenants(g.Name) {
-		g.Tenant = AllTenants
+func (s Stops) PausedAt(group GroupKey) time.Time {
+	if s.PausedInAllTenants(group.Name) {
+		group.Tenant = AllTenants
 	}
-	return s.groups[g].pausedAt
+	return s.groups[group].pausedAt
 }
 
 // PausedInAllTenants reports whether a group is paused in all tenants.
@@ -285,9 +285,9 @@ func (s Stops) PausedInAllTenants(name string) bool {
 	return !s.groups[GroupKey{Tenant: AllTenants, Name: name}].pausedAt.IsZero()
 }
 
-// Cancelled reports whether a job of group g must get no further attempt.
-func (s Stops) Cancelled(g GroupKey, job uuid.UUID) bool {
-	through := s.groups[g].cancelThrough
+// Cancelled reports whether a job of the group must get no further attempt.
+func (s Stops) Cancelled(group GroupKey, job uuid.UUID) bool {
+	through := s.groups[group].cancelThrough
 	return s.cancelled[job] || bytes.Compare(job[:], through[:]) <= 0
 }
 
@@ -303,18 +303,18 @@ var cancelRequestsSQL = register(`select q.id from @notification_queue q where q
 func (s *Store) Stops(ctx context.Context, pool *pgxpool.Pool, groups []GroupKey, jobs []uuid.UUID) (Stops, error) {
 	stops := Stops{groups: make(map[GroupKey]groupState), cancelled: make(map[uuid.UUID]bool)}
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(groupStatesSQL), groupArgs(groups), func(row pgx.CollectableRow) error {
-			var g GroupKey
+		queueForEachRow(b, s.sql(groupStatesSQL), groupArgs(groups), func(row pgx.CollectableRow) error {
+			var group GroupKey
 			var state groupState
-			if err := row.Scan(&g.Tenant, &g.Name, timeScanner{&state.pausedAt}, &state.cancelThrough); err != nil {
+			if err := row.Scan(&group.Tenant, &group.Name, timeScanner{&state.pausedAt}, &state.cancelThrough); err != nil {
 				return err
 			}
 
-			stops.groups[g] = state
+			stops.groups[group] = state
 			return nil
 		})
 
-		each(b, s.sql(cancelRequestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(cancelRequestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			id, err := pgx.RowTo[uuid.UUID](row)
 			if err != nil {
 				return err
@@ -407,47 +407,47 @@ const (
 )
 
 // GroupProgress counts the jobs of a group that retention has not deleted.
-func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (GroupProgress, error) {
-	var p GroupProgress
+func (s *Store) GroupProgress(ctx context.Context, pool *pgxpool.Pool, group GroupKey) (GroupProgress, error) {
+	var progress GroupProgress
 	var members int
 	scan := func(row pgx.Row) error {
-		p = GroupProgress{}
-		return row.Scan(p.targets(&members)...)
+		progress = GroupProgress{}
+		return row.Scan(progress.targets(&members)...)
 	}
 	lookUp := func(st statement, limit int64) error {
 		return poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(st), g.Tenant, g.Name, limit).QueryRow(scan)
+			b.Queue(s.sql(st), group.Tenant, group.Name, limit).QueryRow(scan)
 		})
 	}
 
 	// No index has the jobs of all tenants in ID order, which the scan of a dense group needs.
-	if g.Tenant == AllTenants {
+	if group.Tenant == AllTenants {
 		err := lookUp(allTenantsProgressSQL, math.MaxInt64)
-		return p, err
+		return progress, err
 	}
 
 	if err := lookUp(groupProgressSQL, denseFrom); err != nil {
-		return p, err
+		return progress, err
 	}
 	if members < denseFrom {
-		return p, nil
+		return progress, nil
 	}
 
 	// The group is large, so try to scan its range of IDs.
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(mergedSQL)
-		b.Queue(s.sql(denseGroupProgressSQL), g.Tenant, g.Name).QueryRow(scan)
+		b.Queue(s.sql(denseGroupProgressSQL), group.Tenant, group.Name).QueryRow(scan)
 	})
 	if err != nil {
-		return p, err
+		return progress, err
 	}
-	if p.Total() >= members {
-		return p, nil
+	if progress.Total() >= members {
+		return progress, nil
 	}
 
 	// The group is too sparse for that scan to reach all of its jobs.
 	err = lookUp(groupProgressSQL, math.MaxInt64)
-	return p, err
+	return progress, err
 }
 
 // targets returns the scan destinations for groupProgressTemplate.

@@ -111,7 +111,7 @@ func TestSystemCursorsSkipDeadRows(t *testing.T) {
 	p.hold(t)
 	check := func(st statement, from time.Time, args func(from pgtype.Timestamptz) []any) {
 		pages := func(from time.Time) int {
-			return p.explain(t, planned{sql: p.store.sql(st), args: args(lowAt(Cursor{At: from}))}, "force_generic_plan").Pages()
+			return p.explain(t, planned{sql: p.store.sql(st), args: args(cursorTime(Cursor{At: from}))}, "force_generic_plan").Pages()
 		}
 		require.Greater(t, pages(time.Time{}), 100, "the snapshot keeps the rows")
 		require.Less(t, pages(from), 20)

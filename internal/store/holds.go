@@ -69,18 +69,18 @@ type ProbeGrant struct {
 }
 
 var holdColumns = columns[Hold]{
-	{"open", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.Open) })},
-	{"kind", "smallint", of(func(h *Hold) pgtype.Int2 { return int2(int16(h.Kind)) })},
-	{"tenant", "text", of(func(h *Hold) pgtype.Text { return text(h.Tenant) })},
-	{"destination", "text", of(func(h *Hold) pgtype.Text { return text(h.Destination) })},
-	{"recipient", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(h.Recipient) })},
-	{"cause", "text", of(func(h *Hold) pgtype.Text { return text(h.Cause) })},
-	{"wide", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.Wide) })},
-	{"failed_over", "boolean", of(func(h *Hold) pgtype.Bool { return boolean(h.FailedOver) })},
-	{"job_id", "uuid", of(func(h *Hold) pgtype.UUID { return pgUUID(h.Job) })},
-	{"probe_in", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.ProbeIn)) })},
-	{"retry_in", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.RetryIn)) })},
-	{"expires_in", "bigint", of(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.ExpiresIn)) })},
+	{"open", "boolean", perItem(func(h *Hold) pgtype.Bool { return boolean(h.Open) })},
+	{"kind", "smallint", perItem(func(h *Hold) pgtype.Int2 { return int2(int16(h.Kind)) })},
+	{"tenant", "text", perItem(func(h *Hold) pgtype.Text { return text(h.Tenant) })},
+	{"destination", "text", perItem(func(h *Hold) pgtype.Text { return text(h.Destination) })},
+	{"recipient", "bigint", perItem(func(h *Hold) pgtype.Int8 { return pgInt8(h.Recipient) })},
+	{"cause", "text", perItem(func(h *Hold) pgtype.Text { return text(h.Cause) })},
+	{"wide", "boolean", perItem(func(h *Hold) pgtype.Bool { return boolean(h.Wide) })},
+	{"failed_over", "boolean", perItem(func(h *Hold) pgtype.Bool { return boolean(h.FailedOver) })},
+	{"job_id", "uuid", perItem(func(h *Hold) pgtype.UUID { return pgUUID(h.Job) })},
+	{"probe_in", "bigint", perItem(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.ProbeIn)) })},
+	{"retry_in", "bigint", perItem(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.RetryIn)) })},
+	{"expires_in", "bigint", perItem(func(h *Hold) pgtype.Int8 { return pgInt8(micros(h.ExpiresIn)) })},
 }
 
 // Times are computed in a subquery because Citus refuses the clock in expressions over a row that is being updated.
@@ -98,7 +98,7 @@ const (
 
 var (
 	expireHoldsSQL = register(`delete from @holds h where h.channel = $1 and not ` + holdIsLiveSQL)
-	closeHoldsSQL  = register(`delete from @holds h using `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(3)...)
+	closeHoldsSQL  = register(`delete from @holds h using `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.placeholders(3)...)
 	openHoldsSQL   = register(`
 insert into @holds as h (channel, open, kind, tenant, destination, recipient, provider, cause, wide, failed_over, job_id,
                          since, probe_at, retry_at, expires_at)
@@ -106,12 +106,12 @@ select $1, g.open, g.kind, g.tenant, g.destination, g.recipient, $2, g.cause, g.
        g.now, g.probe_at, g.retry_at, g.expires_at
   from `+givenHoldsSQL+`
 on conflict (channel, open, kind, tenant, destination, recipient, provider) do update
-   set probe_at = greatest(h.probe_at, excluded.probe_at), expires_at = greatest(h.expires_at, excluded.expires_at)`, holdColumns.parts(3)...)
+   set probe_at = greatest(h.probe_at, excluded.probe_at), expires_at = greatest(h.expires_at, excluded.expires_at)`, holdColumns.placeholders(3)...)
 	renewHoldsSQL = register(`
 update @holds h
    set cause = g.cause, job_id = g.job_id, failed_over = g.failed_over,
        probe_at = greatest(h.probe_at, g.probe_at), expires_at = greatest(h.expires_at, g.expires_at)
-  from `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.parts(3)...)
+  from `+givenHoldsSQL+` where `+isGivenHoldSQL, holdColumns.placeholders(3)...)
 	narrowHoldsSQL = register(`
 update @holds h set wide = false
  where h.channel = $1 and h.provider = $2 and h.wide and h.since < statement_timestamp() - $3::bigint * interval '1 microsecond'`)
@@ -121,7 +121,7 @@ update @holds h
    set probe_at = g.probe_at, probes = h.probes + 1, cooldowns = h.cooldowns + (h.retry_at <= g.now)::int,
        retry_at = case when h.retry_at <= g.now then g.retry_at else h.retry_at end
   from `+givenHoldsSQL+` where `+isGivenHoldSQL+` and h.probe_at <= g.now
-returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.parts(3)...)
+returning h.kind, h.tenant, h.destination, h.recipient, h.retry_at = g.retry_at, h.probes - 1, g.now`, holdColumns.placeholders(3)...)
 	// channel_states shows whether the channel as a whole is failing, for reports, signals and fallbacks.
 	summarizeHoldsSQL = register(`
 insert into @channel_states as c (channel, doubted_at, probe_at)
@@ -152,16 +152,16 @@ delete from @holds h using old g
 // Syncs of a channel are serialized, so that they cannot deadlock. The commit is asynchronous: workers learn again
 // whatever a crash loses.
 func (s *Store) SyncHolds(
-	ctx context.Context, pool *pgxpool.Pool, channel string, c HoldChanges,
+	ctx context.Context, pool *pgxpool.Pool, channel string, changes HoldChanges,
 ) (open []Hold, grants []ProbeGrant, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(lockTimeoutSQL, "500")
 		b.Queue(s.sql(lockKeysSQL), []int64{s.claimLockKey(channel + "\x00holds")})
-		s.queueHoldChanges(b, channel, c)
+		s.queueHoldChanges(b, channel, changes)
 
-		if len(c.Probing) > 0 {
-			args := holdColumns.args(c.Probing, channel, c.Provider)
-			each(b, s.sql(takeProbesSQL), args, func(row pgx.CollectableRow) error {
+		if len(changes.Probing) > 0 {
+			args := holdColumns.args(changes.Probing, channel, changes.Provider)
+			queueForEachRow(b, s.sql(takeProbesSQL), args, func(row pgx.CollectableRow) error {
 				var g ProbeGrant
 				if err := row.Scan(&g.Kind, &g.Tenant, &g.Destination, &g.Recipient, &g.Retry, &g.Round, &g.At); err != nil {
 					return err
@@ -173,7 +173,7 @@ func (s *Store) SyncHolds(
 		}
 
 		b.Queue(s.sql(summarizeHoldsSQL), channel)
-		each(b, s.sql(openCircuitsSQL), []any{channel, c.Provider}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(openCircuitsSQL), []any{channel, changes.Provider}, func(row pgx.CollectableRow) error {
 			h := Hold{Open: true}
 			var probeIn int64
 			err := row.Scan(&h.Kind, &h.Tenant, &h.Destination, &h.Recipient, &h.Wide, &h.Cooldowns, &probeIn)
@@ -190,20 +190,20 @@ func (s *Store) SyncHolds(
 }
 
 // queueHoldChanges deletes a channel's expired holds, and writes all changes except the probes.
-func (s *Store) queueHoldChanges(b *pgx.Batch, channel string, c HoldChanges) {
+func (s *Store) queueHoldChanges(b *pgx.Batch, channel string, changes HoldChanges) {
 	b.Queue(s.sql(expireHoldsSQL), channel)
 
-	if len(c.Closed) > 0 {
-		b.Queue(s.sql(closeHoldsSQL), holdColumns.args(c.Closed, channel, c.Provider)...)
+	if len(changes.Closed) > 0 {
+		b.Queue(s.sql(closeHoldsSQL), holdColumns.args(changes.Closed, channel, changes.Provider)...)
 	}
-	if len(c.Opened) > 0 {
-		b.Queue(s.sql(openHoldsSQL), holdColumns.args(c.Opened, channel, c.Provider)...)
+	if len(changes.Opened) > 0 {
+		b.Queue(s.sql(openHoldsSQL), holdColumns.args(changes.Opened, channel, changes.Provider)...)
 	}
-	if len(c.Renewed) > 0 {
-		b.Queue(s.sql(renewHoldsSQL), holdColumns.args(c.Renewed, channel, c.Provider)...)
+	if len(changes.Renewed) > 0 {
+		b.Queue(s.sql(renewHoldsSQL), holdColumns.args(changes.Renewed, channel, changes.Provider)...)
 	}
-	if c.SucceededAgo > 0 {
-		b.Queue(s.sql(narrowHoldsSQL), channel, c.Provider, micros(c.SucceededAgo))
+	if changes.SucceededAgo > 0 {
+		b.Queue(s.sql(narrowHoldsSQL), channel, changes.Provider, micros(changes.SucceededAgo))
 	}
 }
 
@@ -274,29 +274,29 @@ func (s *Store) HoldsOn(ctx context.Context, pool *pgxpool.Pool, channel string,
 func readHolds(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any) ([]HoldRow, error) {
 	var holds []HoldRow
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, sql, args, func(row pgx.CollectableRow) error {
-			var h HoldRow
+		queueForEachRow(b, sql, args, func(row pgx.CollectableRow) error {
+			var hold HoldRow
 			err := row.Scan(
-				&h.Channel,
-				&h.Open,
-				&h.Kind,
-				&h.Tenant,
-				&h.Destination,
-				&h.Recipient,
-				&h.Cause,
-				&h.Wide,
-				(*[16]byte)(&h.Job),
-				timeScanner{&h.Since},
-				timeScanner{&h.ProbeAt},
-				timeScanner{&h.RetryAt},
-				&h.Provider,
-				&h.FailedOver,
+				&hold.Channel,
+				&hold.Open,
+				&hold.Kind,
+				&hold.Tenant,
+				&hold.Destination,
+				&hold.Recipient,
+				&hold.Cause,
+				&hold.Wide,
+				(*[16]byte)(&hold.Job),
+				timeScanner{&hold.Since},
+				timeScanner{&hold.ProbeAt},
+				timeScanner{&hold.RetryAt},
+				&hold.Provider,
+				&hold.FailedOver,
 			)
 			if err != nil {
 				return err
 			}
 
-			holds = append(holds, h)
+			holds = append(holds, hold)
 			return nil
 		})
 	})

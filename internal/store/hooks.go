@@ -116,12 +116,12 @@ func (m *Move) subqueue() string {
 }
 
 var moveColumns = columns[Move]{
-	{"id", "uuid", of(func(m *Move) pgtype.UUID { return pgUUID(m.Job.ID) })},
-	{"token", "uuid", of(func(m *Move) pgtype.UUID { return pgUUID(m.Token) })},
-	{"recipient", "text", of(func(m *Move) pgtype.Text { return text(m.Recipient) })},
-	{"recipient_key", "text", of(func(m *Move) pgtype.Text { return text(m.RecipientKey) })},
-	{"old_address", "text", of(func(m *Move) pgtype.Text { return text(m.From) })},
-	{"subqueue", "text", of(func(m *Move) pgtype.Text { return text(m.subqueue()) })},
+	{"id", "uuid", perItem(func(m *Move) pgtype.UUID { return pgUUID(m.Job.ID) })},
+	{"token", "uuid", perItem(func(m *Move) pgtype.UUID { return pgUUID(m.Token) })},
+	{"recipient", "text", perItem(func(m *Move) pgtype.Text { return text(m.Recipient) })},
+	{"recipient_key", "text", perItem(func(m *Move) pgtype.Text { return text(m.RecipientKey) })},
+	{"old_address", "text", perItem(func(m *Move) pgtype.Text { return text(m.From) })},
+	{"subqueue", "text", perItem(func(m *Move) pgtype.Text { return text(m.subqueue()) })},
 }
 
 // Like waitSQL, but the job keeps its place. A job that moves twice within seconds waits a minute instead, or a hook that
@@ -157,13 +157,13 @@ with back as (
     update @delivery_reports r set address = back.old_address, key = md5(r.key::text || back.old_address)::uuid
       from back where r.job_id = any(array[back.id]) and r.address is null
 )
-select id from back`, moveColumns.parts(1)...)
+select id from back`, moveColumns.placeholders(1)...)
 
 // MoveJobs returns claimed jobs to the queue with new addresses, and returns their IDs. It skips cancelled jobs and lost claims.
 func (s *Store) MoveJobs(ctx context.Context, pool *pgxpool.Pool, moves []Move) ([]uuid.UUID, error) {
 	moves = sortedByID(moves, func(m *Move) *uuid.UUID { return &m.Job.ID })
 	var moved []uuid.UUID
-	err := recording(ctx, pool, func(b *pgx.Batch) {
+	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(moveSQL), moveColumns.args(moves)...).Query(collectIDs(&moved))
 	})
 	return moved, err
@@ -182,7 +182,7 @@ const (
 	longestHookWait = time.Minute
 )
 
-// Such a job was postponed only briefly, so it is among the last of its partition that are due soon.
+// A job whose hook failed was postponed only briefly, so it is among the last of its partition that are due soon.
 var hookWaitsSQL = register(`
 select f.channel, q.waits_for, q.id
   from unnest($1::text[], $2::smallint[], $3::text[], $4::text[]) as f(channel, priority, tenant, subqueue)
@@ -205,7 +205,7 @@ func (s *Store) HookWaits(ctx context.Context, pool *pgxpool.Pool, partitions []
 
 	var waits []HookWait
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(hookWaitsSQL), args, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(hookWaitsSQL), args, func(row pgx.CollectableRow) error {
 			w, err := pgx.RowToStructByPos[HookWait](row)
 			if err != nil {
 				return err

@@ -11,12 +11,12 @@ import (
 )
 
 // indexScan describes an index scan on table. columns are the leading index columns, which must equal values and are
-// followed by id. only is the partial index predicate.
+// followed by id. predicates are the conditions of a partial index.
 type indexScan struct {
-	table   string
-	columns []string
-	values  []string
-	only    []string
+	table      string
+	columns    []string
+	values     []string
+	predicates []string
 
 	// shared reports whether the scan includes other tenants' entries.
 	shared bool
@@ -27,46 +27,48 @@ type indexScan struct {
 // use '= any' for the same reason; a row comparison that started with them would not stop the scan when the last column
 // changes.
 
-// older returns the conditions for entries before id, using the table alias x.
-func (scan indexScan) older(x, id string) string { return scan.bounds(x, "<", id, ">=") }
+// older returns the conditions for entries before id.
+func (scan indexScan) older(alias, id string) string { return scan.bounds(alias, "<", id, ">=") }
 
 // newer returns the conditions for entries after id.
-func (scan indexScan) newer(x, id string) string { return scan.bounds(x, ">", id, "<=") }
+func (scan indexScan) newer(alias, id string) string { return scan.bounds(alias, ">", id, "<=") }
 
 // bounds returns conditions such as "(x.tenant, x.id) < ($1, $2) and x.tenant >= $1". beyond and within are the two operators.
-func (scan indexScan) bounds(x, beyond, id, within string) string {
-	var all []string
+func (scan indexScan) bounds(alias, beyond, id, within string) string {
+	var conditions []string
 	last := len(scan.columns) - 1
 	for i, column := range scan.columns {
 		if i < last {
-			all = append(all, x+"."+column+" = any(array["+scan.values[i]+"])")
+			conditions = append(conditions, alias+"."+column+" = any(array["+scan.values[i]+"])")
 			continue
 		}
 
-		start := "(" + x + "." + column + ", " + x + ".id) " + beyond + " (" + scan.values[i] + ", " + id + ")"
-		stop := x + "." + column + " " + within + " " + scan.values[i]
-		all = append(all, start, stop)
+		start := "(" + alias + "." + column + ", " + alias + ".id) " + beyond + " (" + scan.values[i] + ", " + id + ")"
+		stop := alias + "." + column + " " + within + " " + scan.values[i]
+		conditions = append(conditions, start, stop)
 	}
 
 	if last < 0 {
-		all = append(all, x+".id "+beyond+" "+id)
+		conditions = append(conditions, alias+".id "+beyond+" "+id)
 	}
 
-	for _, condition := range scan.only {
-		all = append(all, x+"."+condition)
+	for _, condition := range scan.predicates {
+		conditions = append(conditions, alias+"."+condition)
 	}
 
-	return strings.Join(all, " and ")
+	return strings.Join(conditions, " and ")
 }
 
-// entry returns the index columns.
-func (scan indexScan) entry(x string) []string { return append(prefixed(x, scan.columns), x+".id") }
+// entryColumns returns the index columns.
+func (scan indexScan) entryColumns(alias string) []string {
+	return append(qualifyColumns(alias, scan.columns), alias+".id")
+}
 
 // order returns the index order, and newestFirst its reverse.
-func (scan indexScan) order(x string) string { return strings.Join(scan.entry(x), ", ") }
+func (scan indexScan) order(alias string) string { return strings.Join(scan.entryColumns(alias), ", ") }
 
-func (scan indexScan) newestFirst(x string) string {
-	return strings.Join(scan.entry(x), " desc, ") + " desc"
+func (scan indexScan) newestFirst(alias string) string {
+	return strings.Join(scan.entryColumns(alias), " desc, ") + " desc"
 }
 
 // No job's id comes before firstID or after lastID.
@@ -75,20 +77,20 @@ const (
 	lastID  = "'ffffffff-ffff-ffff-ffff-ffffffffffff'::uuid"
 )
 
-// latest returns the SQL to scan from newest to oldest, using the table alias x.
-func (scan indexScan) latest(x string) string {
-	return scan.table + " " + x + " where " + scan.older(x, lastID) + " order by " + scan.newestFirst(x)
+// latest returns the SQL to scan from newest to oldest.
+func (scan indexScan) latest(alias string) string {
+	return scan.table + " " + alias + " where " + scan.older(alias, lastID) + " order by " + scan.newestFirst(alias)
 }
 
 // after returns the SQL to scan from id to the newest entry.
-func (scan indexScan) after(x, id string) string {
-	return scan.table + " " + x + " where " + scan.newer(x, id) + " order by " + scan.order(x)
+func (scan indexScan) after(alias, id string) string {
+	return scan.table + " " + alias + " where " + scan.newer(alias, id) + " order by " + scan.order(alias)
 }
 
-func prefixed(by string, columns []string) []string {
+func qualifyColumns(alias string, columns []string) []string {
 	out := make([]string, 0, len(columns)+1)
 	for _, c := range columns {
-		out = append(out, by+"."+c)
+		out = append(out, alias+"."+c)
 	}
 	return out
 }
@@ -97,75 +99,75 @@ func prefixed(by string, columns []string) []string {
 // job of a single-tenant installation.
 func hasName(tenant *string) bool { return tenant != nil && *tenant != "" }
 
-// jobsOf scans a tenant's jobs, or all jobs if tenant is nil. tenantParameter is its placeholder in the statement.
-func jobsOf(tenant *string, tenantParameter string) indexScan {
+// tenantScan scans a tenant's jobs, or all jobs if tenant is nil. tenantParameter is its placeholder in the statement.
+func tenantScan(tenant *string, tenantParameter string) indexScan {
 	if hasName(tenant) {
 		return indexScan{
-			table:   "@notifications",
-			columns: []string{"tenant"},
-			values:  []string{tenantParameter},
-			only:    []string{"tenant <> ''"},
+			table:      "@notifications",
+			columns:    []string{"tenant"},
+			values:     []string{tenantParameter},
+			predicates: []string{"tenant <> ''"},
 		}
 	}
 	return indexScan{table: "@notifications", shared: tenant != nil}
 }
 
-// jobsIn scans a tenant's group.
-func jobsIn(groupParameter, tenantParameter string) indexScan {
+// groupScan scans a tenant's group.
+func groupScan(groupParameter, tenantParameter string) indexScan {
 	return indexScan{
-		table:   "@notifications",
-		columns: []string{"group_name", "tenant"},
-		values:  []string{groupParameter, tenantParameter},
-		only:    []string{"group_name is not null"},
+		table:      "@notifications",
+		columns:    []string{"group_name", "tenant"},
+		values:     []string{groupParameter, tenantParameter},
+		predicates: []string{"group_name is not null"},
 	}
 }
 
-// jobsFor scans the jobs of a tenant's user.
-func jobsFor(userParameter, tenantParameter string) indexScan {
+// userScan scans the jobs of a tenant's user.
+func userScan(userParameter, tenantParameter string) indexScan {
 	return indexScan{
-		table:   "@notifications",
-		columns: []string{"user_id", "tenant"},
-		values:  []string{userParameter, tenantParameter},
-		only:    []string{"user_id is not null"},
+		table:      "@notifications",
+		columns:    []string{"user_id", "tenant"},
+		values:     []string{userParameter, tenantParameter},
+		predicates: []string{"user_id is not null"},
 	}
 }
 
-// jobsTo is like jobsOf, for one recipient.
-func jobsTo(tenant *string, tenantParameter, keyParameter string) indexScan {
+// recipientScan is like tenantScan, for one recipient.
+func recipientScan(tenant *string, tenantParameter, keyParameter string) indexScan {
 	scan := indexScan{
-		table:   "@notifications",
-		columns: []string{"recipient_key"},
-		values:  []string{keyParameter},
-		only:    []string{"recipient_key <> ''"},
-		shared:  tenant != nil,
+		table:      "@notifications",
+		columns:    []string{"recipient_key"},
+		values:     []string{keyParameter},
+		predicates: []string{"recipient_key <> ''"},
+		shared:     tenant != nil,
 	}
 
 	if hasName(tenant) {
 		scan.columns = []string{"tenant", "recipient_key"}
 		scan.values = []string{tenantParameter, keyParameter}
-		scan.only = append(scan.only, "tenant <> ''")
+		scan.predicates = append(scan.predicates, "tenant <> ''")
 		scan.shared = false
 	}
 	return scan
 }
 
-// jobsAt is like jobsTo, for the jobs to an address that have another key. The tenant is the index's last column, so other
+// addressScan is like recipientScan, for the jobs to an address that have another key. The tenant is the index's last column, so other
 // tenants' entries are skipped inside the index.
-func jobsAt(tenant *string, tenantParameter, addressParameter string) indexScan {
+func addressScan(tenant *string, tenantParameter, addressParameter string) indexScan {
 	scan := indexScan{table: addressedJobsSQL, columns: []string{"address"}, values: []string{addressParameter}}
 	if tenant != nil {
-		scan.only = []string{"tenant = " + tenantParameter}
+		scan.predicates = []string{"tenant = " + tenantParameter}
 	}
 	return scan
 }
 
-// endedAs is like jobsOf, for one final status other than SENT.
-func endedAs(tenant *string, tenantParameter, statusParameter string) indexScan {
+// outcomeScan is like tenantScan, for one final status other than SENT.
+func outcomeScan(tenant *string, tenantParameter, statusParameter string) indexScan {
 	scan := indexScan{
-		table:   "@notification_outcomes",
-		columns: []string{"status"},
-		values:  []string{statusParameter},
-		only:    []string{"status <> {sent}"},
+		table:      "@notification_outcomes",
+		columns:    []string{"status"},
+		values:     []string{statusParameter},
+		predicates: []string{"status <> {sent}"},
 	}
 
 	if tenant != nil {
@@ -181,21 +183,21 @@ const searchBatch = 5000
 // batchStatement returns the statement that scans a number of index entries after an ID.
 type batchStatement func(after uuid.UUID, entries int) (sql string, args []any)
 
-// search scans an index after an ID and returns up to limit matching jobs. Most entries may not match, so it scans in
+// searchIndex scans an index after an ID and returns up to limit matching jobs. Most entries may not match, so it scans in
 // batches that fit the role's statement_timeout. Each batch returns its entry count, its last entry and its matches.
-func search(
+func searchIndex(
 	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, limit int, batch batchStatement,
 ) ([]uuid.UUID, error) {
 	entries := searchBatch
 	var found []uuid.UUID
 	for len(found) < limit {
-		var n int
+		var scanned int
 		var last pgtype.UUID
-		var more []pgtype.UUID
+		var matches []pgtype.UUID
 		sql, args := batch(after, entries)
 
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(sql, args...).QueryRow(scanInto(&n, &last, &more))
+			b.Queue(sql, args...).QueryRow(scanInto(&scanned, &last, &matches))
 		})
 		if mayRetrySmaller(ctx, err, entries) {
 			entries = max(1, entries/10)
@@ -205,11 +207,11 @@ func search(
 			return nil, err
 		}
 
-		for _, id := range more {
+		for _, id := range matches {
 			found = append(found, id.Bytes)
 		}
 
-		if n < entries {
+		if scanned < entries {
 			break
 		}
 
@@ -233,11 +235,11 @@ func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, ba
 	total := 0
 	limit := remainingBatch
 	for total < remainingCap {
-		var n int
+		var count int
 		var last pgtype.UUID
 		sql, args := batch(after, min(limit, remainingCap-total))
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(sql, args...).QueryRow(scanInto(&n, &last))
+			b.Queue(sql, args...).QueryRow(scanInto(&count, &last))
 		})
 		if TookTooLong(err) && limit > 1 {
 			limit = max(1, limit/10)
@@ -247,8 +249,8 @@ func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, ba
 			return total + 1
 		}
 
-		total += n
-		if n < limit {
+		total += count
+		if count < limit {
 			return total
 		}
 

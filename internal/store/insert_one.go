@@ -68,7 +68,7 @@ var insertOneSQL = func() map[insertKind]statement {
 			}
 		}
 
-		all[kind] = register(insertOneTemplate, slices.Concat(parts, c.parts(6), []string{
+		all[kind] = register(insertOneTemplate, slices.Concat(parts, c.placeholders(6), []string{
 			"{limits}", limits,
 			"{wanted}", "coalesce(l.backlog_reserve, 0) + 2",
 			"{fault}", faultOf,
@@ -87,15 +87,15 @@ func (s *Store) InsertChecksLimits(jobs []NewJob) bool {
 
 func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index int) ([]Inserted, error) {
 	out := make([]Inserted, index+1)
-	in := &out[index]
+	result := &out[index]
 	var subqueue string
 
 	sql, args := s.insertOneStatement(jobs, index)
 
 	err := query(ctx, q, sql, args, func(rows pgx.Rows) error {
-		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&in.ID), &in.CreatedAt, &subqueue, &in.Transaction}, func() error {
-			in.setTimes(&jobs[0])
-			s.largeGroups.note(&jobs[0], subqueue)
+		_, err := pgx.ForEachRow(rows, []any{(*[16]byte)(&result.ID), &result.CreatedAt, &subqueue, &result.Transaction}, func() error {
+			result.setTimes(&jobs[0])
+			s.largeGroups.remember(&jobs[0], subqueue)
 			return nil
 		})
 		return err
@@ -104,15 +104,15 @@ func (s *Store) insertOne(ctx context.Context, q Querier, jobs []NewJob, index i
 }
 
 func (s *Store) insertOneStatement(jobs []NewJob, index int) (sql string, args []any) {
-	j := &jobs[0]
-	c := newJobColumns
-	if j.HasOptions() {
-		c = jobWithOptionsColumns
+	job := &jobs[0]
+	jobCols := newJobColumns
+	if job.HasOptions() {
+		jobCols = jobWithOptionsColumns
 	}
 
-	kind := insertKind{tenant: j.Tenant != "", hasOptions: j.HasOptions()}
-	subqueue := s.largeGroups.subqueue(j)
-	args = c.scalarArgs(j, newIDTail(index), optionalTime(j.SendAt), micros(j.Delay), j.LimitsChecked, subqueue)
+	kind := insertKind{tenant: job.Tenant != "", hasOptions: job.HasOptions()}
+	subqueue := s.largeGroups.subqueue(job)
+	args = jobCols.scalarArgs(job, newIDTail(index), optionalTime(job.SendAt), micros(job.Delay), job.LimitsChecked, subqueue)
 	return s.sql(insertOneSQL[kind]), args
 }
 
@@ -125,11 +125,11 @@ var (
 
 	isLimitedSQL = register(`select true from @tenant_limits where tenant in ('', $1::text) and (backlog > 0 or horizon_us > 0)`)
 
-	jobValuesSQL            = register(jobValuesTemplate, newJobColumns.parts(4)...)
-	jobWithOptionsValuesSQL = register(jobValuesTemplate, jobWithOptionsColumns.parts(4)...)
+	jobValuesSQL            = register(jobValuesTemplate, newJobColumns.placeholders(4)...)
+	jobWithOptionsValuesSQL = register(jobValuesTemplate, jobWithOptionsColumns.placeholders(4)...)
 	queueValuesSQL          = register(`
 insert into @notification_queue (id, next_attempt_at, updated_at, expires_at, subqueue, {columns})
-values ($1::uuid, $2::timestamptz, $3::timestamptz, $4::timestamptz, $5::text, {parameters})`, uniformJobColumns.parts(6)...)
+values ($1::uuid, $2::timestamptz, $3::timestamptz, $4::timestamptz, $5::text, {parameters})`, uniformJobColumns.placeholders(6)...)
 )
 
 const beforeValuesTemplate = `
@@ -140,11 +140,11 @@ insert into @notifications (id, scheduled_at, created_at, legacy, {columns}) val
 on conflict (tenant, idempotency_key) do nothing returning 1`
 
 // insertValues is insertOne for Citus. Like insertTemplate, it stores nothing if the tenant's limits must be checked first.
-func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index int) ([]Inserted, error) {
+func (s *Store) insertValues(ctx context.Context, q Querier, job *NewJob, index int) ([]Inserted, error) {
 	out := make([]Inserted, index+1)
 
-	if j.Tenant != "" && !j.LimitsChecked {
-		limits, err := collect(ctx, q, s.sql(isLimitedSQL), []any{j.Tenant}, pgx.RowTo[bool])
+	if job.Tenant != "" && !job.LimitsChecked {
+		limits, err := collect(ctx, q, s.sql(isLimitedSQL), []any{job.Tenant}, pgx.RowTo[bool])
 		if err != nil {
 			return nil, err
 		}
@@ -153,58 +153,62 @@ func (s *Store) insertValues(ctx context.Context, q Querier, j *NewJob, index in
 		}
 	}
 
+	// Read the database's clock and the job's subqueue. The group is counted only if its subqueue is unknown.
 	before := beforeGroupValuesSQL
-	args := []any{j.Tenant, j.Group}
-	if known := s.largeGroups.subqueue(j); known.Valid {
+	args := []any{job.Tenant, job.Group}
+	if known := s.largeGroups.subqueue(job); known.Valid {
 		before = beforeValuesSQL
 		args = []any{known}
 	}
 
-	var in Inserted
+	var result Inserted
 	var subqueue string
 	var isoDates bool
 	err := query(ctx, q, s.sql(before), args, func(rows pgx.Rows) error {
-		return scanOptional(rows, &in.CreatedAt, &subqueue, &isoDates, &in.Transaction)
+		return scanOptional(rows, &result.CreatedAt, &subqueue, &isoDates, &result.Transaction)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if !isoDates { // Citus sends parameters as text, and the node would misread our times
-		return s.insertBatch(ctx, q, []NewJob{*j}, []int{index})
+
+	// Citus sends parameters as text, and the node would misread our times in another date style.
+	if !isoDates {
+		return s.insertBatch(ctx, q, []NewJob{*job}, []int{index})
 	}
 
-	limits := SchedulingLimits{Now: in.CreatedAt, Horizon: 8760 * time.Hour} // as in faultOf
-	if j.LimitsChecked {
+	limits := SchedulingLimits{Now: result.CreatedAt, Horizon: 8760 * time.Hour} // as in faultOf
+	if job.LimitsChecked {
 		limits.Horizon = math.MaxInt64
 	}
-	if limits.Fault(j) != 0 {
+	if limits.Fault(job) != 0 {
 		return out, nil
 	}
 
-	in.setTimes(j)
-	in.ID = FirstIDAt(in.CreatedAt)
-	_, _ = hex.Decode(in.ID[8:], []byte(newIDTail(index))) // it is valid
+	// Compute the times and the ID, as insertTemplate does in SQL.
+	result.setTimes(job)
+	result.ID = FirstIDAt(result.CreatedAt)
+	_, _ = hex.Decode(result.ID[8:], []byte(newIDTail(index))) // it is valid
 
-	inserted, err := s.insertJobRows(ctx, q, j, &in, subqueue)
+	inserted, err := s.insertJobRows(ctx, q, job, &result, subqueue)
 	if err != nil {
 		return nil, err
 	}
 	if inserted {
-		out[index] = in
+		out[index] = result
 	}
 	return out, nil
 }
 
 // insertJobRows stores the notification and the queue row for insertValues. It reports false if the job's key is taken.
-func (s *Store) insertJobRows(ctx context.Context, q Querier, j *NewJob, in *Inserted, subqueue string) (bool, error) {
+func (s *Store) insertJobRows(ctx context.Context, q Querier, job *NewJob, result *Inserted, subqueue string) (bool, error) {
 	st := jobValuesSQL
-	c := newJobColumns
-	if j.HasOptions() {
+	jobCols := newJobColumns
+	if job.HasOptions() {
 		st = jobWithOptionsValuesSQL
-		c = jobWithOptionsColumns
+		jobCols = jobWithOptionsColumns
 	}
 
-	jobArgs := c.scalarArgs(j, pgUUID(in.ID), in.ScheduledAt, in.CreatedAt)
+	jobArgs := jobCols.scalarArgs(job, pgUUID(result.ID), result.ScheduledAt, result.CreatedAt)
 	stored, err := collect(ctx, q, s.sql(st), jobArgs, pgx.RowTo[int])
 	inserted := len(stored) > 0
 	interrupted := err != nil && ctx.Err() != nil && Code(err) == ""
@@ -213,9 +217,10 @@ func (s *Store) insertJobRows(ctx context.Context, q Querier, j *NewJob, in *Ins
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
 	defer cancel()
 
-	if interrupted { // database/sql also reports a cancellation that came after the statement
-		found, readErr := s.ReadBack(ctx, q, []NewJob{*j})
-		if readErr == nil && found[0].ID == in.ID {
+	// database/sql also reports a cancellation that came after the statement, so check whether the row was stored.
+	if interrupted {
+		found, readErr := s.ReadBack(ctx, q, []NewJob{*job})
+		if readErr == nil && found[0].ID == result.ID {
 			inserted = true
 		}
 	}
@@ -223,15 +228,15 @@ func (s *Store) insertJobRows(ctx context.Context, q Querier, j *NewJob, in *Ins
 		return false, err
 	}
 
-	queueArgs := uniformJobColumns.scalarArgs(j,
-		pgUUID(in.ID),
-		in.NextAttemptAt,
-		in.CreatedAt,
-		optionalTime(j.ExpiresAt),
-		j.Hooks().AppendTo(subqueue),
+	queueArgs := uniformJobColumns.scalarArgs(job,
+		pgUUID(result.ID),
+		result.NextAttemptAt,
+		result.CreatedAt,
+		optionalTime(job.ExpiresAt),
+		job.Hooks().AppendTo(subqueue),
 	)
 	_, err = collect(ctx, q, s.sql(queueValuesSQL), queueArgs, pgx.RowTo[int])
-	s.largeGroups.note(j, subqueue)
+	s.largeGroups.remember(job, subqueue)
 	return true, err
 }
 
@@ -258,10 +263,10 @@ func (g *largeGroups) subqueue(j *NewJob) pgtype.Text {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return optional(g.subqueues[GroupKey{Tenant: j.Tenant, Name: j.Group}])
+	return optionalText(g.subqueues[GroupKey{Tenant: j.Tenant, Name: j.Group}])
 }
 
-func (g *largeGroups) note(j *NewJob, subqueue string) {
+func (g *largeGroups) remember(j *NewJob, subqueue string) {
 	subqueue, _ = SplitScope(subqueue)
 	if subqueue == "" {
 		return

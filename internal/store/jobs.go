@@ -249,21 +249,21 @@ select o.actor, o.reason from @operations o
 // have no per-job row, so only the latest of each kind is found, by its timestamp.
 func (s *Store) Operations(
 	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
-) (done []Operation, ok bool, err error) {
+) (operations []Operation, ok bool, err error) {
 	var job Job
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(row pgx.CollectableRow) error {
 			ok = true
 			return row.Scan(job.targets()...)
 		})
 
-		each(b, s.sql(jobOperationsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(jobOperationsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
 			var o Operation
 			if err := row.Scan(timeScanner{&o.At}, &o.What, &o.By.Actor, &o.By.Reason); err != nil {
 				return err
 			}
 
-			done = append(done, o)
+			operations = append(operations, o)
 			return nil
 		})
 	})
@@ -274,43 +274,44 @@ func (s *Store) Operations(
 		return nil, false, nil
 	}
 
-	done, err = s.addBulkOperations(ctx, pool, &job, done)
+	operations, err = s.addBulkOperations(ctx, pool, &job, operations)
 	if err != nil {
 		return nil, false, err
 	}
 
-	slices.Reverse(done)
-	slices.SortStableFunc(done, func(a, b Operation) int { return a.At.Compare(b.At) })
-	if len(done) > historyCap {
-		done = done[len(done)-historyCap:]
+	// The rows were read newest first. Reversing them first keeps operations with equal times in order.
+	slices.Reverse(operations)
+	slices.SortStableFunc(operations, func(a, b Operation) int { return a.At.Compare(b.At) })
+	if len(operations) > historyCap {
+		operations = operations[len(operations)-historyCap:]
 	}
-	return done, true, nil
+	return operations, true, nil
 }
 
-// addBulkOperations appends the job's last redrive and its cancellation to done, if they were part of a bulk action.
-func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *Job, done []Operation) ([]Operation, error) {
+// addBulkOperations appends the job's last redrive and its cancellation to operations, if they were part of a bulk action.
+func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *Job, operations []Operation) ([]Operation, error) {
 	isLastRedrive := func(o Operation) bool { return o.What == "redrive" && o.At.Equal(job.LastRedrivenAt) }
-	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(done, isLastRedrive) {
+	if !job.LastRedrivenAt.IsZero() && !slices.ContainsFunc(operations, isLastRedrive) {
 		by, _, err := s.bulkOperation(ctx, pool, "redrive_many", job.LastRedrivenAt)
 		if err != nil {
 			return nil, err
 		}
-		done = append(done, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
+		operations = append(operations, Operation{At: job.LastRedrivenAt, What: "redrive_many", By: by})
 	}
 
 	cancelled := job.Status == StatusCancelled && job.Reason != "erased"
-	listed := slices.ContainsFunc(done, func(o Operation) bool { return o.What == "cancel" })
-	if cancelled && !listed && len(done) < historyCap {
+	listed := slices.ContainsFunc(operations, func(o Operation) bool { return o.What == "cancel" })
+	if cancelled && !listed && len(operations) < historyCap {
 		by, found, err := s.bulkOperation(ctx, pool, "cancel_many", job.FinishedAt)
 		if err != nil {
 			return nil, err
 		}
 		if found { // workers and replacements also cancel jobs
-			done = append(done, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
+			operations = append(operations, Operation{At: job.FinishedAt, What: "cancel_many", By: by})
 		}
 	}
 
-	return done, nil
+	return operations, nil
 }
 
 // bulkOperation returns the actor and reason of the bulk action at the given time, if it is unambiguous. ok is false if
@@ -319,7 +320,7 @@ func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what stri
 	var found []By
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
 		lowestID := at.UnixMicro() << 11 // see operationID
-		each(b, s.sql(bulkOperationSQL), []any{lowestID, stored(at), what}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(bulkOperationSQL), []any{lowestID, storedTime(at), what}, func(row pgx.CollectableRow) error {
 			var by By
 			if err := row.Scan(&by.Actor, &by.Reason); err != nil {
 				return err
@@ -370,31 +371,31 @@ func (s *Store) JobEvents(
 	ctx context.Context, pool *pgxpool.Pool, id uuid.UUID, tenant *string,
 ) (events []PastEvent, ok bool, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(jobsSQL), []any{uuids([]uuid.UUID{id}), tenant}, func(pgx.CollectableRow) error {
 			ok = true
 			return nil
 		})
 
-		each(b, s.sql(jobEventsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
-			var e PastEvent
+		queueForEachRow(b, s.sql(jobEventsSQL), []any{pgUUID(id), historyCap}, func(row pgx.CollectableRow) error {
+			var event PastEvent
 			err := row.Scan(
-				(*[16]byte)(&e.ID),
-				&e.Status,
-				&e.RedriveCount,
-				timeScanner{&e.CreatedAt},
-				&e.LastError,
-				timeScanner{&e.PublishedAt},
-				timeScanner{&e.ParkedAt},
-				timeScanner{&e.NextAttemptAt},
-				&e.Failures,
-				&e.Reason,
-				&e.Endpoint,
+				(*[16]byte)(&event.ID),
+				&event.Status,
+				&event.RedriveCount,
+				timeScanner{&event.CreatedAt},
+				&event.LastError,
+				timeScanner{&event.PublishedAt},
+				timeScanner{&event.ParkedAt},
+				timeScanner{&event.NextAttemptAt},
+				&event.Failures,
+				&event.Reason,
+				&event.Endpoint,
 			)
 			if err != nil {
 				return err
 			}
 
-			events = append(events, e)
+			events = append(events, event)
 			return nil
 		})
 	})
@@ -453,7 +454,7 @@ func (s *Store) JobWithPayload(ctx context.Context, q Querier, id uuid.UUID) ([]
 	}
 
 	if packed {
-		found[0].Payload, err = s.unpack(ctx, q, found[0].Job.Tenant, found[0].Payload)
+		found[0].Payload, err = s.unpackPayload(ctx, q, found[0].Job.Tenant, found[0].Payload)
 	}
 	return found, err
 }

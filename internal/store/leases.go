@@ -77,7 +77,7 @@ const expiresAfterSQL = `case when q.expires_at <= mine.now then -1
 
 // Renew extends leases to d from now and returns the renewed claims.
 func (s *Store) Renew(ctx context.Context, pool *pgxpool.Pool, claims Claims, d time.Duration) (Renewed, error) {
-	return s.fenced(ctx, pool, s.sql(renewSQL), claims, micros(d))
+	return s.renewClaims(ctx, pool, s.sql(renewSQL), claims, micros(d))
 }
 
 // Assignment is a claim whose call is about to start.
@@ -89,10 +89,10 @@ type Assignment struct {
 }
 
 var assignmentColumns = columns[Assignment]{
-	{"id", "uuid", of(func(a *Assignment) pgtype.UUID { return pgUUID(a.ID) })},
-	{"token", "uuid", of(func(a *Assignment) pgtype.UUID { return pgUUID(a.Token) })},
-	{"provider", "text", of(func(a *Assignment) pgtype.Text { return optional(a.Provider) })},
-	{"subqueue", "text", of(func(a *Assignment) pgtype.Text {
+	{"id", "uuid", perItem(func(a *Assignment) pgtype.UUID { return pgUUID(a.ID) })},
+	{"token", "uuid", perItem(func(a *Assignment) pgtype.UUID { return pgUUID(a.Token) })},
+	{"provider", "text", perItem(func(a *Assignment) pgtype.Text { return optionalText(a.Provider) })},
+	{"subqueue", "text", perItem(func(a *Assignment) pgtype.Text {
 		return text(Routing{Provider: a.Provider, Pinned: true}.Subqueue(a.Scope))
 	})},
 }
@@ -108,34 +108,34 @@ update @notification_queue q
    set started_at = statement_timestamp(), leased_until = statement_timestamp() + $1::bigint * interval '1 microsecond',
        provider = coalesce(mine.provider, q.provider), subqueue = case when mine.provider is null then q.subqueue else mine.subqueue end
   from mine where q.id = any(array[mine.id])
-returning q.id, q.claim_token, `+expiresAfterSQL, assignmentColumns.parts(2)...)
+returning q.id, q.claim_token, `+expiresAfterSQL, assignmentColumns.placeholders(2)...)
 
 // Start writes started_at, pins each job to its provider and renews the lease by d.
 func (s *Store) Start(ctx context.Context, pool *pgxpool.Pool, jobs []Assignment, d time.Duration) (Renewed, error) {
-	return renewing(ctx, pool, s.sql(startSQL), assignmentColumns.args(jobs, micros(d)))
+	return runRenewal(ctx, pool, s.sql(startSQL), assignmentColumns.args(jobs, micros(d)))
 }
 
-// fenced runs a renewal whose first two parameters are claims.
-func (s *Store) fenced(ctx context.Context, pool *pgxpool.Pool, sql string, claims Claims, args ...any) (Renewed, error) {
-	return renewing(ctx, pool, sql, append(claims.args(), args...))
+// renewClaims runs a renewal whose first two parameters are claims.
+func (s *Store) renewClaims(ctx context.Context, pool *pgxpool.Pool, sql string, claims Claims, args ...any) (Renewed, error) {
+	return runRenewal(ctx, pool, sql, append(claims.args(), args...))
 }
 
-// renewing runs a statement that returns the claims it has renewed.
-func renewing(ctx context.Context, pool *pgxpool.Pool, sql string, args []any) (Renewed, error) {
-	var done Renewed
+// runRenewal runs a statement that returns the claims it has renewed.
+func runRenewal(ctx context.Context, pool *pgxpool.Pool, sql string, args []any) (Renewed, error) {
+	var renewed Renewed
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
 			var id, token pgtype.UUID
 			var expiresAfter int64
 			_, err := pgx.ForEachRow(rows, []any{&id, &token, &expiresAfter}, func() error {
-				done.Add(id.Bytes, token.Bytes)
-				done.ExpiresAfter = append(done.ExpiresAfter, fromMicros(expiresAfter))
+				renewed.Add(id.Bytes, token.Bytes)
+				renewed.ExpiresAfter = append(renewed.ExpiresAfter, fromMicros(expiresAfter))
 				return nil
 			})
 			return err
 		})
 	})
-	return done, err
+	return renewed, err
 }
 
 // The worker never received these claims, so none of the jobs has started. Only active claims are scanned. A locked row
@@ -250,7 +250,7 @@ type DeadLetter struct {
 func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, events bool) (Recovered, error) {
 	var recovered Recovered
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(recoverSQL), []any{limit, events}, recovered.add)
+		queueForEachRow(b, s.sql(recoverSQL), []any{limit, events}, recovered.addRow)
 	})
 	if err != nil {
 		return Recovered{}, err
@@ -258,8 +258,8 @@ func (s *Store) Recover(ctx context.Context, pool *pgxpool.Pool, limit int, even
 	return recovered, nil
 }
 
-// add reads a row of recoverSQL.
-func (r *Recovered) add(row pgx.CollectableRow) error {
+// addRow reads a row of recoverSQL.
+func (r *Recovered) addRow(row pgx.CollectableRow) error {
 	var job DeadLetter
 	var status int16
 	if err := row.Scan(&job.ID, &status, &job.Attempt, &job.Reason); err != nil {

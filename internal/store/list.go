@@ -48,35 +48,35 @@ type Filter struct {
 }
 
 // matches checks all filters except the tenant and recipient.
-func (f Filter) matches(j *Job) bool {
-	if f.Status != nil && *f.Status != j.Status {
+func (f Filter) matches(job *Job) bool {
+	if f.Status != nil && *f.Status != job.Status {
 		return false
 	}
-	if f.Channel != nil && *f.Channel != j.Channel {
+	if f.Channel != nil && *f.Channel != job.Channel {
 		return false
 	}
-	if f.NoCategory && j.Category != "" {
+	if f.NoCategory && job.Category != "" {
 		return false
 	}
-	if !f.ScheduledUntil.IsZero() && !j.ScheduledAt.Before(f.ScheduledUntil) {
+	if !f.ScheduledUntil.IsZero() && !job.ScheduledAt.Before(f.ScheduledUntil) {
 		return false
 	}
-	if f.ProviderID != "" && !slices.Contains(f.providerIDs(), j.ProviderID) {
+	if f.ProviderID != "" && !slices.Contains(f.providerIDs(), job.ProviderID) {
 		return false
 	}
 
 	// An error filter matches the warnings of sent jobs only if that status was asked for.
-	if f.Error.isSet() && f.Status == nil && j.Status == StatusSent {
+	if f.Error.isSet() && f.Status == nil && job.Status == StatusSent {
 		return false
 	}
 
-	return unsetOrEqual(f.Group, j.Group) &&
-		unsetOrEqual(f.User, j.User) &&
-		unsetOrEqual(f.Category, j.Category) &&
-		unsetOrEqual(f.DeliveryState, j.DeliveryState) &&
-		unsetOrEqual(f.Priority, j.Priority) &&
-		f.Created.contains(j.ID) &&
-		f.Error.matches(j.failure())
+	return unsetOrEqual(f.Group, job.Group) &&
+		unsetOrEqual(f.User, job.User) &&
+		unsetOrEqual(f.Category, job.Category) &&
+		unsetOrEqual(f.DeliveryState, job.DeliveryState) &&
+		unsetOrEqual(f.Priority, job.Priority) &&
+		f.Created.contains(job.ID) &&
+		f.Error.matches(job.failure())
 }
 
 func unsetOrEqual[T comparable](filter, value T) bool {
@@ -84,8 +84,8 @@ func unsetOrEqual[T comparable](filter, value T) bool {
 	return filter == unset || filter == value
 }
 
-// byJobRow reports whether f has a filter that no index covers and only the table of notifications can check.
-func (f Filter) byJobRow() bool {
+// needsNotificationRow reports whether f has a filter that no index covers and only the table of notifications can check.
+func (f Filter) needsNotificationRow() bool {
 	return f.Category != "" || f.NoCategory || f.Priority != 0 || f.DeliveryState != "" || !f.ScheduledUntil.IsZero()
 }
 
@@ -98,8 +98,8 @@ func (f Filter) providerIDs() []string {
 	return []string{f.ProviderID, bare, "<" + bare + ">"}
 }
 
-// parts splits f into filters that each scan one index range.
-func (f Filter) parts() []Filter {
+// splitByIndexRange splits f into filters that each scan one index range.
+func (f Filter) splitByIndexRange() []Filter {
 	isSearch := len(f.RecipientKeys) > 0 || len(f.Addresses) > 0 || len(f.Found) > 0 || len(f.FoundUsers) > 0
 
 	switch {
@@ -187,8 +187,8 @@ func (e ErrorFilter) matches(text, code string) bool {
 
 func (e ErrorFilter) isSet() bool { return e != ErrorFilter{} }
 
-// like returns an ILIKE pattern for a superset of the matching errors, or "" if there is no filter.
-func (e ErrorFilter) like() string {
+// likePattern returns an ILIKE pattern for a superset of the matching errors, or "" if there is no filter.
+func (e ErrorFilter) likePattern() string {
 	if !e.isSet() {
 		return ""
 	}
@@ -309,45 +309,45 @@ func (f Filter) indexScan() (scan indexScan, exact bool) {
 
 	switch {
 	case f.byAddress:
-		scan = jobsAt(f.Tenant, tenant, recipient)
+		scan = addressScan(f.Tenant, tenant, recipient)
 		exact = f.Status == nil && f.Group == "" && f.User == ""
 	case f.RecipientKey != nil:
-		scan = jobsTo(f.Tenant, tenant, recipient)
+		scan = recipientScan(f.Tenant, tenant, recipient)
 		exact = f.Status == nil && f.Group == "" && f.User == ""
 	case f.User != "":
-		scan = jobsFor(user, tenant)
+		scan = userScan(user, tenant)
 		exact = f.Status == nil && f.Group == ""
 	case f.Group != "":
-		scan = jobsIn(group, tenant)
+		scan = groupScan(group, tenant)
 		exact = f.Status == nil
 	case f.Status == nil, *f.Status == StatusSent && f.prefersNotifications():
-		scan = jobsOf(f.Tenant, tenant)
+		scan = tenantScan(f.Tenant, tenant)
 		exact = f.Status == nil
 	case *f.Status == StatusSent:
 		scan = indexScan{table: "@notification_outcomes", shared: f.Tenant != nil}
 	case *f.Status != StatusPending && *f.Status != StatusProcessing:
-		scan = endedAs(f.Tenant, tenant, status)
+		scan = outcomeScan(f.Tenant, tenant, status)
 		exact = true
 	case hasName(f.Tenant):
 		scan = indexScan{
-			table:   "@notification_queue",
-			columns: []string{"tenant", "status"},
-			values:  []string{tenant, status},
-			only:    []string{"tenant <> ''"},
+			table:      "@notification_queue",
+			columns:    []string{"tenant", "status"},
+			values:     []string{tenant, status},
+			predicates: []string{"tenant <> ''"},
 		}
 		exact = true
 	case *f.Status == StatusPending:
 		scan = indexScan{table: "@notification_queue", shared: f.Tenant != nil}
 	default:
 		scan = indexScan{
-			table:  "@notification_queue",
-			only:   []string{"status = {processing}"},
-			shared: f.Tenant != nil,
+			table:      "@notification_queue",
+			predicates: []string{"status = {processing}"},
+			shared:     f.Tenant != nil,
 		}
 		exact = true
 	}
 
-	hasUnindexed := f.Channel != nil || f.Error.isSet() || f.ProviderID != "" || f.byJobRow()
+	hasUnindexed := f.Channel != nil || f.Error.isSet() || f.ProviderID != "" || f.needsNotificationRow()
 	return scan, exact && !scan.shared && !hasUnindexed
 }
 
@@ -359,12 +359,12 @@ func (f Filter) prefersNotifications() bool {
 	if f.ProviderID != "" {
 		return false
 	}
-	return f.Tenant != nil || f.Channel != nil || f.byJobRow()
+	return f.Tenant != nil || f.Channel != nil || f.needsNotificationRow()
 }
 
-// candidate returns the conditions that the scanned table can check by itself, which saves three lookups for each entry
+// candidateConditions returns the conditions that the scanned table can check by itself, which saves three lookups for each entry
 // that does not match.
-func (f Filter) candidate(scan indexScan) string {
+func (f Filter) candidateConditions(scan indexScan) string {
 	notifications := scan.table == "@notifications"
 	queue := scan.table == "@notification_queue"
 	outcomes := scan.table == "@notification_outcomes"
@@ -390,29 +390,29 @@ func (f Filter) candidate(scan indexScan) string {
 	return strings.Join(conditions, " and ")
 }
 
-// needsLookups reports whether candidate lacks one of f's conditions, so that every entry may cost three lookups.
+// needsLookups reports whether candidateConditions lacks one of f's conditions, so that every entry may cost three lookups.
 func (f Filter) needsLookups(scan indexScan) bool {
 	if scan.table == "@notifications" || f.byAddress {
-		return f.Status != nil || f.Error.isSet() || f.ProviderID != "" || (f.byAddress && f.byJobRow())
+		return f.Status != nil || f.Error.isSet() || f.ProviderID != "" || (f.byAddress && f.needsNotificationRow())
 	}
-	return (scan.table == "@notification_outcomes" && f.Channel != nil) || f.byJobRow()
+	return (scan.table == "@notification_outcomes" && f.Channel != nil) || f.needsNotificationRow()
 }
 
 // List returns up to limit jobs older than before. Pass uuid.Max for the first page. It stops scanning after about the
 // given time, so a page can be short or empty without being the last.
 func (s *Store) List(
-	ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration,
+	ctx context.Context, pool *pgxpool.Pool, filter Filter, before uuid.UUID, limit int, within time.Duration,
 ) (Page, error) {
-	if end := f.Created.end(); isOlder(end, before) {
+	if end := filter.Created.end(); isOlder(end, before) {
 		before = end
 	}
 
-	found := slices.DeleteFunc(slices.Clone(f.Found), func(j Job) bool {
-		return !isOlder(j.ID, before) || !f.matches(&j)
+	found := slices.DeleteFunc(slices.Clone(filter.Found), func(j Job) bool {
+		return !isOlder(j.ID, before) || !filter.matches(&j)
 	})
-	all := Page{}.merge(Page{Jobs: found}, limit)
+	merged := Page{}.merge(Page{Jobs: found}, limit)
 
-	parts := f.parts()
+	parts := filter.splitByIndexRange()
 	deadline := time.Now().Add(within)
 	for i, part := range parts {
 		// Each part leaves half of the remaining time to those after it.
@@ -421,67 +421,70 @@ func (s *Store) List(
 			budget /= 2
 		}
 
-		page, err := s.scan(ctx, pool, part, before, limit, budget)
+		page, err := s.listRange(ctx, pool, part, before, limit, budget)
 		if err != nil {
 			return Page{}, err
 		}
-		all = all.merge(page, limit)
+		merged = merged.merge(page, limit)
 	}
-	return all, nil
+	return merged, nil
 }
 
-// scan is List for one index range. It always runs at least one statement.
-func (s *Store) scan(
-	ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int, within time.Duration,
+// listRange is List for one index range. It always runs at least one statement.
+func (s *Store) listRange(
+	ctx context.Context, pool *pgxpool.Pool, filter Filter, before uuid.UUID, limit int, within time.Duration,
 ) (Page, error) {
 	page := Page{Last: before, More: true}
 	began := time.Now()
 	for page.More && len(page.Jobs) <= limit {
-		next, err := s.listOne(ctx, pool, f, page.Last, limit)
+		next, err := s.listBatch(ctx, pool, filter, page.Last, limit)
 		if err != nil {
 			return Page{}, err
 		}
 
-		matching := slices.DeleteFunc(next.Jobs, func(j Job) bool { return !f.matches(&j) })
+		matching := slices.DeleteFunc(next.Jobs, func(j Job) bool { return !filter.matches(&j) })
 		page.Jobs = append(page.Jobs, matching...)
 		page.Last = next.Last
-		page.More = next.More && !isOlder(next.Last, f.Created.start())
+		page.More = next.More && !isOlder(next.Last, filter.Created.start())
 
-		foundProviderID := f.ProviderID != "" && len(page.Jobs) > 0 // provider IDs rarely repeat
+		foundProviderID := filter.ProviderID != "" && len(page.Jobs) > 0 // provider IDs rarely repeat
 		if foundProviderID || time.Since(began) >= within {
 			break
 		}
 	}
 
-	if scan, _ := f.indexScan(); scan.shared && page.More {
+	// The scan may have stopped at another tenant's job, whose ID the cursor must not reveal.
+	if scan, _ := filter.indexScan(); scan.shared && page.More {
 		page.Last = page.coarseCursor(before)
 	}
 
-	return page.cut(limit), nil
+	return page.truncate(limit), nil
 }
 
 // merge combines two pages. Jobs older than the end of either are left for the next page.
 func (p Page) merge(other Page, limit int) Page {
-	all := Page{
+	merged := Page{
 		Jobs: slices.Concat(p.Jobs, other.Jobs),
 		Last: p.Last,
 		More: p.More || other.More,
 	}
+
+	// Continue from the newer of the two cursors, so that neither scan skips a job.
 	if other.More && (!p.More || isOlder(p.Last, other.Last)) {
-		all.Last = other.Last
+		merged.Last = other.Last
 	}
 
-	slices.SortFunc(all.Jobs, func(a, b Job) int { return bytes.Compare(b.ID[:], a.ID[:]) })
-	all.Jobs = slices.CompactFunc(all.Jobs, func(a, b Job) bool { return a.ID == b.ID })
-	if all.More {
-		all.Jobs = slices.DeleteFunc(all.Jobs, func(j Job) bool { return isOlder(j.ID, all.Last) })
+	slices.SortFunc(merged.Jobs, func(a, b Job) int { return bytes.Compare(b.ID[:], a.ID[:]) })
+	merged.Jobs = slices.CompactFunc(merged.Jobs, func(a, b Job) bool { return a.ID == b.ID })
+	if merged.More {
+		merged.Jobs = slices.DeleteFunc(merged.Jobs, func(j Job) bool { return isOlder(j.ID, merged.Last) })
 	}
 
-	return all.cut(limit)
+	return merged.truncate(limit)
 }
 
-// cut truncates the page to limit jobs.
-func (p Page) cut(limit int) Page {
+// truncate truncates the page to limit jobs.
+func (p Page) truncate(limit int) Page {
 	if len(p.Jobs) <= limit {
 		return p
 	}
@@ -508,14 +511,14 @@ func (f Filter) readCap(scan indexScan, exact bool) int {
 	return readCap
 }
 
-// listOne runs one statement of scan. It scans fewer entries if statement_timeout is too short.
-func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, before uuid.UUID, limit int) (Page, error) {
-	scan, exact := f.indexScan()
-	entries := max(limit+1, f.readCap(scan, exact))
+// listBatch runs one statement of listRange. It scans fewer entries if statement_timeout is too short.
+func (s *Store) listBatch(ctx context.Context, pool *pgxpool.Pool, filter Filter, before uuid.UUID, limit int) (Page, error) {
+	scan, exact := filter.indexScan()
+	entries := max(limit+1, filter.readCap(scan, exact))
 
 	for {
 		var page Page
-		sql, args := s.list(f, scan, before, entries, limit)
+		sql, args := s.listQuery(filter, scan, before, entries, limit)
 		err := poolRead(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(sql, args...).Query(func(rows pgx.Rows) (err error) {
 				page, err = collectPage(rows)
@@ -530,6 +533,7 @@ func (s *Store) listOne(ctx context.Context, pool *pgxpool.Pool, f Filter, befor
 			return Page{}, err
 		}
 
+		// The statement returns no cursor with a full page, so continue from its last job.
 		if len(page.Jobs) > limit {
 			page.Last = page.Jobs[limit].ID
 			page.More = true
@@ -545,7 +549,9 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 		before = p.Jobs[len(p.Jobs)-1].ID
 	}
 
-	for _, kept := range []int{4, 5, 6, 10} { // precision: a minute, a quarter second, a millisecond, a batch position
+	// Round Last up by keeping only its first bytes. These lengths give a precision of a minute, a quarter second, a
+	// millisecond and a batch position. Use the first cursor that still advances the list.
+	for _, kept := range []int{4, 5, 6, 10} {
 		cursor := p.Last
 		for i := kept; i < len(cursor); i++ {
 			cursor[i] = 0xff
@@ -558,25 +564,25 @@ func (p Page) coarseCursor(before uuid.UUID) uuid.UUID {
 	return p.Last
 }
 
-// list returns the SQL and arguments for a page that scans up to read entries.
-func (s *Store) list(f Filter, scan indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
-	return s.listText(scan, f.candidate(scan)), []any{
+// listQuery returns the SQL and arguments for a page that scans up to read entries.
+func (s *Store) listQuery(filter Filter, scan indexScan, before uuid.UUID, read, limit int) (sql string, args []any) {
+	return s.listText(scan, filter.candidateConditions(scan)), []any{
 		pgUUID(before),
 		read,
 		limit + 1,
-		f.Tenant,
-		f.RecipientKey,
-		f.Status,
-		f.Channel,
-		optional(f.Error.like()),
-		f.providerIDs(),
-		optional(f.Group),
-		optional(f.Category),
-		optional(f.DeliveryState),
-		optional(f.User),
-		optionalTime(f.ScheduledUntil),
-		f.NoCategory,
-		f.Priority,
+		filter.Tenant,
+		filter.RecipientKey,
+		filter.Status,
+		filter.Channel,
+		optionalText(filter.Error.likePattern()),
+		filter.providerIDs(),
+		optionalText(filter.Group),
+		optionalText(filter.Category),
+		optionalText(filter.DeliveryState),
+		optionalText(filter.User),
+		optionalTime(filter.ScheduledUntil),
+		filter.NoCategory,
+		filter.Priority,
 	}
 }
 
@@ -618,7 +624,7 @@ func (s *Store) listText(scan indexScan, candidate string) string {
 		"{recipient}", recipient,
 		"{walk}", from,
 		"{candidate}", candidate,
-		"{entry}", strings.Join(scan.entry("x"), ", "),
+		"{entry}", strings.Join(scan.entryColumns("x"), ", "),
 		"{order}", scan.newestFirst("page"),
 	)
 }

@@ -72,17 +72,17 @@ var (
 )
 
 // CountWaitingItems counts up to limit items. Without a group or a user, it may read the scheduled items of all tenants.
-func (s *Store) CountWaitingItems(ctx context.Context, q Querier, f ItemFilter, limit int) (int, error) {
+func (s *Store) CountWaitingItems(ctx context.Context, q Querier, filter ItemFilter, limit int) (int, error) {
 	st := countGroupItemsSQL
 	switch {
-	case f.User != "":
+	case filter.User != "":
 		st = countUserItemsSQL
-	case f.Name == "":
+	case filter.Name == "":
 		st = countAnyItemsSQL
-	case f.Tenant == AllTenants:
+	case filter.Tenant == AllTenants:
 		st = countEveryGroupItemSQL
 	}
-	return s.countWithForcedPlan(ctx, q, st, f.args(f.Category, f.Key, f.User, limit))
+	return s.countWithForcedPlan(ctx, q, st, filter.args(filter.Category, filter.Key, filter.User, limit))
 }
 
 func (s *Store) countWithForcedPlan(ctx context.Context, q Querier, st statement, args []any) (int, error) {
@@ -110,17 +110,17 @@ var (
 )
 
 // DropScheduledItems removes and counts a group's waiting inbox items, except those of the notice with the key keep.
-func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, g GroupKey, keep string) (int, error) {
+func (s *Store) DropScheduledItems(ctx context.Context, tx Querier, group GroupKey, keep string) (int, error) {
 	st := dropScheduledSQL
-	if g.Tenant == AllTenants {
+	if group.Tenant == AllTenants {
 		st = dropScheduledInAllTenantsSQL
 	}
-	return s.dropItems(ctx, tx, st, ItemFilter{GroupKey: g}, keep, math.MaxInt32)
+	return s.dropItems(ctx, tx, st, ItemFilter{GroupKey: group}, keep, math.MaxInt32)
 }
 
 // dropItems runs a form of dropScheduledTemplate, and writes the restore events.
 func (s *Store) dropItems(
-	ctx context.Context, tx Querier, st statement, f ItemFilter, keep string, limit int,
+	ctx context.Context, tx Querier, st statement, filter ItemFilter, keep string, limit int,
 ) (total int, err error) {
 	type dropped struct {
 		tenant  string
@@ -129,7 +129,7 @@ func (s *Store) dropItems(
 		dueFrom time.Time
 	}
 
-	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), f.args(keep, limit), func(row pgx.CollectableRow) (dropped, error) {
+	byTenant, err := collectWithForcedPlan(ctx, tx, s.sql(st), filter.args(keep, limit), func(row pgx.CollectableRow) (dropped, error) {
 		var d dropped
 		err := row.Scan(&d.tenant, &d.items, &d.keys, timeScanner{&d.dueFrom})
 		return d, err
@@ -139,7 +139,7 @@ func (s *Store) dropItems(
 	}
 
 	for _, d := range byTenant {
-		if err := s.WriteWithdrawal(ctx, tx, d.tenant, f.Name, d.keys, d.dueFrom); err != nil {
+		if err := s.WriteWithdrawal(ctx, tx, d.tenant, filter.Name, d.keys, d.dueFrom); err != nil {
 			return 0, err
 		}
 		total += d.items
@@ -152,8 +152,8 @@ insert into @operations (id, what, tenant, group_name, affected, actor, reason) 
 values ({operation_id}, 'cancel_items', $1, $2, $3::integer, $4, $5)`)
 
 // CancelItems removes up to limit waiting items of one tenant's group that were stored before a time, and audits that.
-func (s *Store) CancelItems(ctx context.Context, tx Querier, g GroupKey, before time.Time, limit int, by By) (int, error) {
-	n, err := s.dropItems(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: g, StoredBefore: before}, "", limit)
+func (s *Store) CancelItems(ctx context.Context, tx Querier, group GroupKey, before time.Time, limit int, by By) (int, error) {
+	n, err := s.dropItems(ctx, tx, dropScheduledSQL, ItemFilter{GroupKey: group, StoredBefore: before}, "", limit)
 	if err != nil {
 		return 0, err
 	}
@@ -161,7 +161,7 @@ func (s *Store) CancelItems(ctx context.Context, tx Querier, g GroupKey, before 
 		return 0, nil
 	}
 
-	_, err = tx.Exec(ctx, s.sql(auditItemsSQL), g.Tenant, g.Name, n, by.Actor, by.Reason)
+	_, err = tx.Exec(ctx, s.sql(auditItemsSQL), group.Tenant, group.Name, n, by.Actor, by.Reason)
 	return n, err
 }
 
@@ -181,9 +181,9 @@ var auditRetractionSQL = register(`
 insert into @operations (id, what, tenant, group_name, affected, actor, reason) overriding system value
 values ({operation_id}, 'retract', $1, nullif($2::text, ''), $3::integer, $4, '')`)
 
-// AuditRetraction records a retraction. g has no name if it was by key, which is omitted because it may be personal.
-func (s *Store) AuditRetraction(ctx context.Context, tx Querier, g GroupKey, notices int, actor string) error {
-	_, err := tx.Exec(ctx, s.sql(auditRetractionSQL), g.Tenant, g.Name, notices, actor)
+// AuditRetraction records a retraction. group has no name if it was by key, which is omitted because it may be personal.
+func (s *Store) AuditRetraction(ctx context.Context, tx Querier, group GroupKey, notices int, actor string) error {
+	_, err := tx.Exec(ctx, s.sql(auditRetractionSQL), group.Tenant, group.Name, notices, actor)
 	return err
 }
 

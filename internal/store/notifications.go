@@ -170,11 +170,11 @@ var (
 	insertWithOptionsCommittedSQL = registerInsert(jobWithOptionsColumns, "false", insertCommits)
 )
 
-func registerInsert(c columns[NewJob], handedOff, committing string, parts ...string) statement {
+func registerInsert(jobCols columns[NewJob], handedOff, committing string, parts ...string) statement {
 	options := ""
 	subqueue := "''"
 	window := ""
-	if len(c) > len(newJobColumns) { // with options
+	if len(jobCols) > len(newJobColumns) { // with options
 		options = ", n.group_name, n.digest_window_us, n.user_id, n.templated"
 		window = digestWindowSQL
 		subqueue = `coalesce(` + groupSubqueuesSQL + ` ->> (tenant || chr(10) || group_name), '') || ` + hookSuffixesSQL
@@ -185,7 +185,7 @@ func registerInsert(c columns[NewJob], handedOff, committing string, parts ...st
 		rules = rulesSQL
 	}
 
-	others := c[len(uniformJobColumns):]
+	others := jobCols[len(uniformJobColumns):]
 	values := uniformJobValues + ", " + others.list(func(i int) string { return others[i].name })
 
 	common := []string{
@@ -201,7 +201,7 @@ func registerInsert(c columns[NewJob], handedOff, committing string, parts ...st
 		"{handed_off}", handedOff,
 		"{committing}", committing,
 	}
-	return register(insertTemplate, slices.Concat(parts, c.parts(9), common)...)
+	return register(insertTemplate, slices.Concat(parts, jobCols.placeholders(9), common)...)
 }
 
 const dueNow = `(f.channel = any(array(select channel from open_channels)) and f.scheduled_at = f.created_at)`
@@ -228,7 +228,9 @@ func (s *Store) Insert(ctx context.Context, q Querier, jobs []NewJob, resultInde
 func (s *Store) insertBatch(ctx context.Context, q Querier, jobs []NewJob, resultIndexes []int) ([]Inserted, error) {
 	sql := s.sql(insertSQL)
 	run := query
-	if AnyHasOptions(jobs) { // it counts the jobs of groups
+
+	// The statement with options counts the jobs of groups, so it needs a forced plan.
+	if AnyHasOptions(jobs) {
 		sql = s.sql(insertWithOptionsSQL)
 		run = queryWithForcedPlan
 	}
@@ -278,7 +280,7 @@ var uniformJobColumns = columns[NewJob]{
 	{"channel", "text", uniform(func(j *NewJob) pgtype.Text { return text(j.Channel) })},
 	{"priority", "smallint", uniform(func(j *NewJob) pgtype.Int2 { return int2(j.Priority) })},
 	{"max_attempts", "smallint", uniform(func(j *NewJob) pgtype.Int2 { return int2(j.MaxAttempts) })},
-	{"on_ambiguous", "smallint", uniform(func(j *NewJob) pgtype.Int2 { return int2(j.policy()) })},
+	{"on_ambiguous", "smallint", uniform(func(j *NewJob) pgtype.Int2 { return int2(j.onAmbiguousFlags()) })},
 }
 
 const uniformJobValues = `coalesce(tenant, ($9::text[])[1]), coalesce(channel, ($10::text[])[1]), coalesce(priority, ($11::smallint[])[1]),
@@ -286,19 +288,19 @@ const uniformJobValues = `coalesce(tenant, ($9::text[])[1]), coalesce(channel, (
 
 // newJobColumns lists the notification columns that are copied from every request. Optional ones belong in jobOptions.
 var newJobColumns = slices.Concat(uniformJobColumns, columns[NewJob]{
-	{"idempotency_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.Key) })},
+	{"idempotency_key", "text", perItem(func(j *NewJob) pgtype.Text { return text(j.Key) })},
 	{"request_fingerprint", "bytea", parameter[NewJob]{
 		array:  fingerprints,
 		scalar: func(j *NewJob) any { return j.Fingerprint },
 	}},
-	{"recipient", "text", of(func(j *NewJob) pgtype.Text { return text(j.Recipient) })},
-	{"recipient_key", "text", of(func(j *NewJob) pgtype.Text { return text(j.RecipientKey) })},
+	{"recipient", "text", perItem(func(j *NewJob) pgtype.Text { return text(j.Recipient) })},
+	{"recipient_key", "text", perItem(func(j *NewJob) pgtype.Text { return text(j.RecipientKey) })},
 	{"payload", "json", parameter[NewJob]{
 		array:  payloads,
 		scalar: func(j *NewJob) any { return string(j.storedPayload()) },
 	}},
 	{"expires_at", "timestamptz", sparse(func(j *NewJob) pgtype.Timestamptz { return optionalTime(j.ExpiresAt) })},
-	{"trace_context", "text", sparse(func(j *NewJob) pgtype.Text { return optional(j.TraceContext) })},
+	{"trace_context", "text", sparse(func(j *NewJob) pgtype.Text { return optionalText(j.TraceContext) })},
 })
 
 // jobWithOptionsColumns is for batches in which a job has options.
@@ -307,12 +309,12 @@ var jobWithOptionsColumns = slices.Concat(newJobColumns, optionColumns())
 func insertArgs(jobs []NewJob, resultIndexes []int, handoff Handoff) []any {
 	token := pgUUID(handoff.Token)
 	token.Valid = len(handoff.Channels) > 0
-	c := newJobColumns
+	jobCols := newJobColumns
 	if AnyHasOptions(jobs) {
-		c = jobWithOptionsColumns
+		jobCols = jobWithOptionsColumns
 	}
 
-	return c.args(jobs,
+	return jobCols.args(jobs,
 		append([]string{}, handoff.Channels...), // never NULL
 		token,
 		handoff.Worker,
@@ -355,25 +357,25 @@ func payloads(jobs []NewJob) any {
 	return all
 }
 
-// policy is how on_ambiguous is stored.
-func (j *NewJob) policy() int16 {
-	policy := ambiguousRetry
+// onAmbiguousFlags returns the value of the on_ambiguous column.
+func (j *NewJob) onAmbiguousFlags() int16 {
+	flags := ambiguousRetry
 	if j.Park {
-		policy = ambiguousPark
+		flags = ambiguousPark
 	}
 	if j.Packed != nil {
-		policy |= packedFlag
+		flags |= packedFlag
 	}
 	if j.HasOptions() {
-		policy |= optionsFlag
+		flags |= optionsFlag
 	}
 
 	if j.Guarded() && j.Packed != nil {
-		policy |= guardedFlag
+		flags |= guardedFlag
 	} else if j.Guarded() {
-		policy |= unpackedGuardedFlag
+		flags |= unpackedGuardedFlag
 	}
-	return policy
+	return flags
 }
 
 // idTail returns the last 64 bits of an ID in hex: the variant, 14 bits of result index and 48 random bits.
@@ -397,6 +399,7 @@ func collectInserted(rows pgx.Rows, jobs []NewJob, resultIndexes []int) ([]Inser
 		return nil, err
 	}
 
+	// The statement returns only IDs. Each ID contains the index of its result.
 	out := make([]Inserted, slices.Max(resultIndexes)+1)
 	for _, id := range stored {
 		out[resultIndex(id.Bytes)] = Inserted{ID: id.Bytes, CreatedAt: created, Transaction: transaction}

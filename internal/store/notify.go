@@ -43,18 +43,18 @@ func (s *Store) Notify(ctx context.Context, pool *pgxpool.Pool, kind string) err
 	}
 
 	return onConn(ctx, pool, func(conn *pgx.Conn) error {
-		_, err := conn.Exec(ctx, notifySQL, channel, s.payload(kind))
+		_, err := conn.Exec(ctx, notifySQL, channel, s.notifyPayload(kind))
 		return err
 	})
 }
 
 // NotifyTx announces all kinds of work when the caller's transaction commits.
 func (s *Store) NotifyTx(ctx context.Context, tx Querier) error {
-	_, err := tx.Exec(ctx, notifyTxSQL, notifyChannel, s.payload(KindJobs), eventsChannel, s.payload(KindEvents))
+	_, err := tx.Exec(ctx, notifyTxSQL, notifyChannel, s.notifyPayload(KindJobs), eventsChannel, s.notifyPayload(KindEvents))
 	return err
 }
 
-func (s *Store) payload(kind string) string { return s.schema + " " + kind }
+func (s *Store) notifyPayload(kind string) string { return s.schema + " " + kind }
 
 // NotifiedKind parses an untrusted payload. ours reports whether it refers to this schema.
 func (s *Store) NotifiedKind(payload string) (kind string, ours bool) {

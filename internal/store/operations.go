@@ -27,12 +27,12 @@ with {end}, operation as (
     insert into @operations (id, what, tenant, job_id, actor, reason) overriding system value
     select {operation_id}, 'cancel', tenant, id, $3, $4 from gone
 )
-select count(*) from gone`, "{end}", cancellation(
+select count(*) from gone`, "{end}", cancelEnding(
 	`where q.id = $1::uuid and q.status + 0 in ({cancellable}) and ($2::text is null or q.tenant = $2)`, `$2::text is null`,
 ).ctes())
 
-// cancellation ends jobs with the operator's reason, $4. private is the condition for hiding that reason from tenants.
-func cancellation(rows, private string) ending {
+// cancelEnding ends jobs with the operator's reason, $4. private is the condition for hiding that reason from tenants.
+func cancelEnding(rows, private string) ending {
 	return ending{
 		rows:     rows,
 		set:      outcomeValues{"status": `{cancelled}`, "reason": `nullif($4, '')`, "private_reason": private},
@@ -42,7 +42,7 @@ func cancellation(rows, private string) ending {
 
 // Cancel cancels a pending job and reports whether it did.
 func (s *Store) Cancel(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, cancelSQL, pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.applyChange(ctx, q, cancelSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 // Waits for locked rows, in ID order. Skipping them would leave jobs pending behind the caller's cursor.
@@ -53,7 +53,7 @@ with mine as materialized (
     insert into @operations (id, what, tenant, actor, reason, affected) overriding system value
     select {operation_id}, 'cancel_many', $2::text, $3, $4, count(*) from gone having count(*) > 0
 )
-select count(*) from gone`, "{end}", cancellation(`using mine where q.id = any(array[mine.id])`, `$5::boolean`).ctes())
+select count(*) from gone`, "{end}", cancelEnding(`using mine where q.id = any(array[mine.id])`, `$5::boolean`).ctes())
 
 // CancelMany cancels the given jobs that are still pending and returns their number. tenant is only for the audit log.
 // private hides the reason from tenants.
@@ -94,7 +94,7 @@ select count(*) from due`)
 
 // SendNow makes a job due and reports whether it was pending and unexpired.
 func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	done, err := s.changed(ctx, q, sendNowSQL, pgUUID(id), tenant, by.Actor, by.Reason)
+	done, err := s.applyChange(ctx, q, sendNowSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 	if err != nil {
 		return false, err
 	}
@@ -106,8 +106,8 @@ func (s *Store) SendNow(ctx context.Context, q Querier, id uuid.UUID, tenant *st
 	return true, err
 }
 
-// changed runs a statement that returns a count, and reports whether that is positive.
-func (s *Store) changed(ctx context.Context, q Querier, st statement, args ...any) (bool, error) {
+// applyChange runs a statement that returns a count, and reports whether that is positive.
+func (s *Store) applyChange(ctx context.Context, q Querier, st statement, args ...any) (bool, error) {
 	if err := s.Detect(ctx, q); err != nil {
 		return false, err
 	}
@@ -187,7 +187,7 @@ func (s *Store) CancelMarked(ctx context.Context, pool *pgxpool.Pool, limit int)
 		return 0, nil
 	}
 
-	err = recording(ctx, pool, func(b *pgx.Batch) {
+	err = poolRecord(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(cancelJobsSQL), uuids(ids), nil)
 	})
 	return len(ids), err
@@ -242,46 +242,46 @@ var (
 // AuditLog returns up to limit entries with an ID below before, newest first. next is the before of the following page. It
 // is nil at the end of the log.
 func (s *Store) AuditLog(
-	ctx context.Context, pool *pgxpool.Pool, f AuditFilter, before int64, limit int,
+	ctx context.Context, pool *pgxpool.Pool, filter AuditFilter, before int64, limit int,
 ) (found []AuditEntry, next *int64, err error) {
 	st := auditLogSQL
-	if f.Tenant != nil {
+	if filter.Tenant != nil {
 		st = auditLogOfTenantSQL
 	}
 
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		args := []any{f.Tenant, before, f.What, f.Actor, limit + 1, AuditScan}
-		each(b, s.sql(st), args, func(row pgx.CollectableRow) error {
-			var e AuditEntry
+		args := []any{filter.Tenant, before, filter.What, filter.Actor, limit + 1, AuditScan}
+		queueForEachRow(b, s.sql(st), args, func(row pgx.CollectableRow) error {
+			var entry AuditEntry
 			var matches, endsScan bool
 			err := row.Scan(
 				&matches,
 				&endsScan,
-				&e.ID,
-				timeScanner{&e.At},
-				&e.What,
-				&e.By.Actor,
-				&e.By.Reason,
-				&e.Tenant,
-				&e.JobID,
-				&e.EventID,
-				&e.Affected,
-				&e.Channel,
-				&e.Group,
-				&e.Category,
-				&e.Endpoint,
-				&e.KeyName,
-				&e.User,
+				&entry.ID,
+				timeScanner{&entry.At},
+				&entry.What,
+				&entry.By.Actor,
+				&entry.By.Reason,
+				&entry.Tenant,
+				&entry.JobID,
+				&entry.EventID,
+				&entry.Affected,
+				&entry.Channel,
+				&entry.Group,
+				&entry.Category,
+				&entry.Endpoint,
+				&entry.KeyName,
+				&entry.User,
 			)
 			if err != nil {
 				return err
 			}
 
 			if matches {
-				found = append(found, e)
+				found = append(found, entry)
 			}
 			if endsScan {
-				next = &e.ID
+				next = &entry.ID
 			}
 			return nil
 		})

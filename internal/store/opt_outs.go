@@ -93,67 +93,67 @@ var (
 	optOutsByTimeSQL   = register(optOutsTemplate, "{source}", strings.ReplaceAll(newestOptOutsSQL, "{scope}", `p.channel <> ''`))
 )
 
-// UserOptOuts returns the entries that users' preferences stand for. f must name an ID or addresses.
-func (s *Store) UserOptOuts(ctx context.Context, q Querier, f SuppressionFilter) ([]Suppression, error) {
-	if !f.lookup() {
+// UserOptOuts returns the entries that users' preferences stand for. filter must name an ID or addresses.
+func (s *Store) UserOptOuts(ctx context.Context, q Querier, filter SuppressionFilter) ([]Suppression, error) {
+	if !filter.isLookup() {
 		return nil, nil
 	}
-	return s.listOptOuts(ctx, q, &f, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
+	return s.listOptOuts(ctx, q, &filter, Cursor{At: farFuture, ID: uuid.Max}, math.MaxInt32)
 }
 
 func (s *Store) listOptOuts(
-	ctx context.Context, q Querier, f *SuppressionFilter, before Cursor, limit int,
+	ctx context.Context, q Querier, filter *SuppressionFilter, before Cursor, limit int,
 ) ([]Suppression, error) {
-	if f.Hash != nil || !unsetOrEqual(f.Reason, SuppressUnsubscribe) {
+	if filter.Hash != nil || !unsetOrEqual(filter.Reason, SuppressUnsubscribe) {
 		return nil, nil
 	}
 
 	switch {
-	case f.ID != uuid.Nil:
-		return s.optOutsByID(ctx, q, f, before)
-	case len(f.Addresses) > 0:
-		return s.readOptOuts(ctx, q, optOutsByAddressSQL, f.Addresses, f, before, limit)
-	case f.Tenant != nil:
-		return s.readOptOuts(ctx, q, optOutsByTenantSQL, []string{}, f, before, limit)
+	case filter.ID != uuid.Nil:
+		return s.optOutsByID(ctx, q, filter, before)
+	case len(filter.Addresses) > 0:
+		return s.readOptOuts(ctx, q, optOutsByAddressSQL, filter.Addresses, filter, before, limit)
+	case filter.Tenant != nil:
+		return s.readOptOuts(ctx, q, optOutsByTenantSQL, []string{}, filter, before, limit)
 	default:
-		return s.readOptOuts(ctx, q, optOutsByTimeSQL, []string{}, f, before, limit)
+		return s.readOptOuts(ctx, q, optOutsByTimeSQL, []string{}, filter, before, limit)
 	}
 }
 
-// optOutsByID finds the entry f.ID among those of the users whose refs start like it.
-func (s *Store) optOutsByID(ctx context.Context, q Querier, f *SuppressionFilter, before Cursor) ([]Suppression, error) {
+// optOutsByID finds the entry filter.ID among those of the users whose refs start like it.
+func (s *Store) optOutsByID(ctx context.Context, q Querier, filter *SuppressionFilter, before Cursor) ([]Suppression, error) {
 	const prefixBytes = 10
 	first := uuid.Nil
 	last := uuid.Max
-	copy(first[:prefixBytes], f.ID[:])
-	copy(last[:prefixBytes], f.ID[:])
+	copy(first[:prefixBytes], filter.ID[:])
+	copy(last[:prefixBytes], filter.ID[:])
 
 	refRange := []string{first.String(), last.String()}
-	all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, refRange, f, before, math.MaxInt32)
+	all, err := s.readOptOuts(ctx, q, optOutsByIDSQL, refRange, filter, before, math.MaxInt32)
 	if err != nil {
 		return nil, err
 	}
 
 	isOther := func(e Suppression) bool {
-		return e.ID != f.ID || (len(f.Addresses) > 0 && !slices.Contains(f.Addresses, e.Address))
+		return e.ID != filter.ID || (len(filter.Addresses) > 0 && !slices.Contains(filter.Addresses, e.Address))
 	}
 	return slices.DeleteFunc(all, isOther), nil
 }
 
 func (s *Store) readOptOuts(
-	ctx context.Context, q Querier, st statement, keys []string, f *SuppressionFilter, before Cursor, limit int,
+	ctx context.Context, q Querier, st statement, keys []string, filter *SuppressionFilter, before Cursor, limit int,
 ) ([]Suppression, error) {
-	if !f.Until.IsZero() && !f.Until.After(before.At) {
-		before = Cursor{At: f.Until}
+	if !filter.Until.IsZero() && !filter.Until.After(before.At) {
+		before = Cursor{At: filter.Until}
 	}
 
 	args := []any{
 		keys,
-		f.Tenant,
-		f.Channel,
-		strings.ToLower(f.Category),
-		lowAt(Cursor{At: f.Since}),
-		stored(before.At),
+		filter.Tenant,
+		filter.Channel,
+		strings.ToLower(filter.Category),
+		cursorTime(Cursor{At: filter.Since}),
+		storedTime(before.At),
 		pgUUID(before.ID),
 		limit,
 	}
@@ -161,20 +161,20 @@ func (s *Store) readOptOuts(
 }
 
 func scanOptOut(row pgx.CollectableRow) (Suppression, error) {
-	e := Suppression{Reason: SuppressUnsubscribe, Provider: FromPreference, Source: FromPreference}
+	entry := Suppression{Reason: SuppressUnsubscribe, Provider: FromPreference, Source: FromPreference}
 	err := row.Scan(
-		(*[16]byte)(&e.ID),
-		(*[16]byte)(&e.Owner),
-		&e.Tenant,
-		&e.Channel,
-		&e.Address,
-		&e.device,
-		&e.Category,
-		&e.chosenChannel,
-		timeScanner{&e.CreatedAt},
-		&e.Except,
+		(*[16]byte)(&entry.ID),
+		(*[16]byte)(&entry.Owner),
+		&entry.Tenant,
+		&entry.Channel,
+		&entry.Address,
+		&entry.isDevice,
+		&entry.Category,
+		&entry.chosenChannel,
+		timeScanner{&entry.CreatedAt},
+		&entry.Except,
 	)
-	return e, err
+	return entry, err
 }
 
 // newestFirst is the order of the suppression list.
@@ -199,14 +199,14 @@ func hasScopeOf(entries []Suppression, e *Suppression) bool {
 
 // WithoutUserOptOuts drops the exported entries that users' preferences still stand for. A stored copy would outlast an opt-in.
 func (s *Store) WithoutUserOptOuts(ctx context.Context, q Querier, entries []Suppression) ([]Suppression, error) {
-	var f SuppressionFilter
+	var filter SuppressionFilter
 	for i := range entries {
 		if entries[i].isPreference() && entries[i].Address != "" {
-			f.Addresses = append(f.Addresses, entries[i].Address)
+			filter.Addresses = append(filter.Addresses, entries[i].Address)
 		}
 	}
 
-	derived, err := s.UserOptOuts(ctx, q, f)
+	derived, err := s.UserOptOuts(ctx, q, filter)
 	if err != nil {
 		return nil, err
 	}
@@ -262,7 +262,7 @@ func (s *Store) ResetPreference(
 	args := []any{tenant, pgUUID(ref), category, channel, optionalTime(at)}
 	if !off.IsZero() {
 		st = resetPreferenceSQL
-		args = append(args, stored(off))
+		args = append(args, storedTime(off))
 	}
 
 	changed, err := collect(ctx, q, s.sql(st), args, pgx.RowTo[bool])
@@ -272,37 +272,37 @@ func (s *Store) ResetPreference(
 	return len(changed) > 0, nil
 }
 
-// RemoveUserOptOuts resets the preferences behind the entries that r selects by ID or address, and returns the number of entries.
+// RemoveUserOptOuts resets the preferences behind the entries that removal selects by ID or address, and returns the number of entries.
 // A device's entry needs its ID, because applications clear a token's entries whenever it is registered.
-func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, r Removal) (int, error) {
-	found, err := s.UserOptOuts(ctx, q, r.SuppressionFilter)
+func (s *Store) RemoveUserOptOuts(ctx context.Context, q Querier, removal Removal) (int, error) {
+	found, err := s.UserOptOuts(ctx, q, removal.SuppressionFilter)
 	if err != nil {
 		return 0, err
 	}
-	if r.ID == uuid.Nil {
-		found = slices.DeleteFunc(found, func(e Suppression) bool { return e.device })
+	if removal.ID == uuid.Nil {
+		found = slices.DeleteFunc(found, func(entry Suppression) bool { return entry.isDevice })
 	}
 
 	var events []Suppression
-	for _, e := range found {
-		if err := s.resetOptOut(ctx, q, &e); err != nil {
+	for _, entry := range found {
+		if err := s.resetOptOut(ctx, q, &entry); err != nil {
 			return 0, err
 		}
 
 		// The address stays unsubscribed while another preference stands for the same entry.
-		others, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: []string{e.Address}})
+		others, err := s.UserOptOuts(ctx, q, SuppressionFilter{Addresses: []string{entry.Address}})
 		if err != nil {
 			return 0, err
 		}
-		if e.device || r.Silent || hasScopeOf(others, &e) {
+		if entry.isDevice || removal.Silent || hasScopeOf(others, &entry) {
 			continue
 		}
 
-		e.Provider = ""
-		e.CreatedAt = r.time()
-		e.Automatic = true
-		e.Event = r.Event
-		events = append(events, e)
+		entry.Provider = ""
+		entry.CreatedAt = removal.eventTime()
+		entry.Automatic = true
+		entry.Event = removal.Event
+		events = append(events, entry)
 	}
 
 	return len(found), s.AnnounceOptOuts(ctx, q, TopicSuppressionRemoved, events)
@@ -314,11 +314,11 @@ func (s *Store) resetOptOut(ctx context.Context, q Querier, e *Suppression) erro
 		return err
 	}
 
-	return s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
+	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
 		return []journal.Event{{
 			Type:        journal.PreferenceChanged,
 			Tenant:      e.Tenant,
-			ProfileHash: k.Pseudonym(NameProfile, e.Owner.String()),
+			ProfileHash: secret.Pseudonym(NameProfile, e.Owner.String()),
 			Category:    e.Category,
 			Channel:     e.chosenChannel,
 			Removed:     true,
@@ -337,11 +337,12 @@ func (s *Store) HashOptOutsOf(ctx context.Context, q Querier, tenant string, ref
 	return s.hashOptOuts(ctx, q, found)
 }
 
-// hashOptOuts leaves out devices, whose next user is somebody else. The entries start now, which spares the addresses' other users.
+// hashOptOuts stores derived entries as hashes. It omits devices, whose next user is somebody else. The entries start now,
+// so they do not apply to the addresses' other current users; see Spares.
 func (s *Store) hashOptOuts(ctx context.Context, q Querier, derived []Suppression) error {
 	var kept []Suppression
 	for _, e := range derived {
-		if !e.device {
+		if !e.isDevice {
 			kept = append(kept, Suppression{
 				Address:  e.Address,
 				Tenant:   e.Tenant,

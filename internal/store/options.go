@@ -99,7 +99,7 @@ func writtenOption[T any, Value comparable](
 }
 
 func textOption(column string, field func(*Options) *string) jobOption {
-	return writtenOption(column, "text", optional, parseText, field)
+	return writtenOption(column, "text", optionalText, parseText, field)
 }
 
 func boolOption(column string, field func(*Options) *bool) jobOption {

@@ -66,34 +66,34 @@ func (s *Store) Parked(
 }
 
 func scanParked(row pgx.CollectableRow) (ParkedEvent, error) {
-	var e ParkedEvent
+	var event ParkedEvent
 	var job pgtype.UUID
 	var status pgtype.Int2
 	var topic, key, endpoint, lastError pgtype.Text
 	err := row.Scan(
-		&e.ID,
+		&event.ID,
 		&job,
 		&status,
 		&topic,
 		&key,
 		&endpoint,
-		&e.Reason,
+		&event.Reason,
 		&lastError,
-		&e.Failures,
-		timeScanner{&e.CreatedAt},
-		timeScanner{&e.ParkedAt},
+		&event.Failures,
+		timeScanner{&event.CreatedAt},
+		timeScanner{&event.ParkedAt},
 	)
 	if err != nil {
 		return ParkedEvent{}, err
 	}
 
-	e.JobID = job.Bytes
-	e.Status = status.Int16
-	e.Topic = topic.String
-	e.Key = key.String
-	e.Endpoint = endpoint.String
-	e.LastError = lastError.String
-	return e, nil
+	event.JobID = job.Bytes
+	event.Status = status.Int16
+	event.Topic = topic.String
+	event.Key = key.String
+	event.Endpoint = endpoint.String
+	event.LastError = lastError.String
+	return event, nil
 }
 
 // A redriven event is due immediately, with a new retry budget. It keeps its last error.
@@ -172,39 +172,39 @@ var (
 
 // RedriveEvents redrives up to limit parked events, and returns their number and the last ID.
 func (s *Store) RedriveEvents(
-	ctx context.Context, q Querier, f ParkedFilter, limit int, every time.Duration, by By,
+	ctx context.Context, q Querier, filter ParkedFilter, limit int, every time.Duration, by By,
 ) (redriven int, last uuid.UUID, err error) {
 	redrive := s.sql(redriveEventsSQL)
-	if f.Endpoint != "" {
+	if filter.Endpoint != "" {
 		redrive = s.sql(redriveEventsAtSQL)
 	}
 
 	if every > 0 {
-		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), "events "+f.Endpoint); err != nil {
+		if _, err = q.Exec(ctx, s.sql(lockRedriveRateSQL), "events "+filter.Endpoint); err != nil {
 			return 0, last, err
 		}
 	}
 
 	var id pgtype.UUID
-	args := append(f.scope(f.After), limit, micros(every), by.Actor, by.Reason)
+	args := append(filter.filterArgs(filter.After), limit, micros(every), by.Actor, by.Reason)
 	if err := q.QueryRow(ctx, redrive, args...).Scan(&redriven, &id); err != nil {
 		return 0, uuid.Nil, err
 	}
 	return redriven, id.Bytes, nil
 }
 
-// EventsLeft counts the parked events that match f.
-func (s *Store) EventsLeft(ctx context.Context, pool *pgxpool.Pool, f ParkedFilter) int {
+// EventsLeft counts the parked events that match filter.
+func (s *Store) EventsLeft(ctx context.Context, pool *pgxpool.Pool, filter ParkedFilter) int {
 	count := s.sql(parkedCountSQL)
-	if f.Endpoint != "" {
+	if filter.Endpoint != "" {
 		count = s.sql(parkedCountAtSQL)
 	}
 
-	return countRemaining(ctx, pool, f.After, func(after uuid.UUID, limit int) (string, []any) {
-		return count, append(f.scope(after), limit)
+	return countRemaining(ctx, pool, filter.After, func(after uuid.UUID, limit int) (string, []any) {
+		return count, append(filter.filterArgs(after), limit)
 	})
 }
 
-func (f *ParkedFilter) scope(after uuid.UUID) []any {
-	return []any{optional(f.Endpoint), optional(f.Reason), optionalTime(f.Since), pgUUID(after), f.OrHeld}
+func (f *ParkedFilter) filterArgs(after uuid.UUID) []any {
+	return []any{optionalText(f.Endpoint), optionalText(f.Reason), optionalTime(f.Since), pgUUID(after), f.OrHeld}
 }

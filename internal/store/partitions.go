@@ -98,21 +98,21 @@ func (s *Store) ScanPartitions(
 		from = &afterAllPartitions
 	}
 
-	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, lowAt(Cursor{At: lowerBound})}
+	args := []any{channel, priority, scannedJobs, from.Tenant, from.Subqueue, maxScannedPartitions, cursorTime(Cursor{At: lowerBound})}
 	var found PartitionScan
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
-			var f DuePartition
+		queueForEachRow(b, s.sql(scanPartitionsSQL), args, func(row pgx.CollectableRow) error {
+			var partition DuePartition
 			var last bool
-			if err := row.Scan(&f.Tenant, &f.Subqueue, timeScanner{&f.Newest}, &last); err != nil {
+			if err := row.Scan(&partition.Tenant, &partition.Subqueue, timeScanner{&partition.Newest}, &last); err != nil {
 				return err
 			}
 
 			if last {
-				found.Next = &f.Partition
+				found.Next = &partition.Partition
 			}
-			if !f.Newest.IsZero() {
-				found.Partitions = append(found.Partitions, f)
+			if !partition.Newest.IsZero() {
+				found.Partitions = append(found.Partitions, partition)
 			}
 			return nil
 		})
@@ -145,7 +145,7 @@ func (s *Store) OldestDue(
 	var began, ended time.Time
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(clockTimeSQL).QueryRow(scanInto(timeScanner{&began}))
-		each(b, s.sql(oldestDueSQL), []any{channels, micros(margin)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(oldestDueSQL), []any{channels, micros(margin)}, func(row pgx.CollectableRow) error {
 			var o Oldest
 			if err := row.Scan(&o.Channel, &o.Priority, timeScanner{&o.At}); err != nil {
 				return err
@@ -202,7 +202,7 @@ func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel stri
 
 	var found []Candidate
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(candidatesSQL), args, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(candidatesSQL), args, func(row pgx.CollectableRow) error {
 			var c Candidate
 			err := row.Scan(&c.Tenant, &c.Subqueue, &c.Priority, timeScanner{&c.At}, (*[16]byte)(&c.ID), &c.Tried, &c.Recipient)
 			if err != nil {
@@ -293,15 +293,15 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 
 	var all []Backlog
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
-			var f Backlog
+		queueForEachRow(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
+			var backlog Backlog
 			var lag int64
-			if err := row.Scan(&f.Channel, &f.Priority, &f.Tenant, &f.Subqueue, &f.Truncated, &lag, &f.Due); err != nil {
+			if err := row.Scan(&backlog.Channel, &backlog.Priority, &backlog.Tenant, &backlog.Subqueue, &backlog.Truncated, &lag, &backlog.Due); err != nil {
 				return err
 			}
 
-			f.Lag = fromMicros(lag)
-			all = append(all, f)
+			backlog.Lag = fromMicros(lag)
+			all = append(all, backlog)
 			return nil
 		})
 	})

@@ -25,20 +25,20 @@ func (p *planTables) checkAddresses(t *testing.T) {
 	for _, tenant := range append(planTenants(), new("many")) {
 		e := Erasure{Of: RecipientKey{Key: "au101"}, Tenant: tenant, ByAddress: true}
 		batch := e.args(pgUUID(uuid.Nil), planBatch)
-		list := p.listPlan(Filter{Tenant: tenant, Addresses: []RecipientKey{e.Of}}.parts()[0], uuid.Max)
+		list := p.listPlan(Filter{Tenant: tenant, Addresses: []RecipientKey{e.Of}}.splitByIndexRange()[0], uuid.Max)
 		list.indexScan = ""
 		list.reads = []string{index, jobByID, queueByID, outcomeByID}
 		list.pages = 150
-		_, forms := p.store.forms(nil, []string{e.Of.Key}, address.Dropped(), true, 1000)
+		_, forms := p.store.formsQuery(nil, []string{e.Of.Key}, address.Dropped(), true, 1000)
 		if tenant != nil {
 			forms = append(forms, tenant)
 		}
 		p.check(t, "addresses of "+tenantName(tenant), map[string]planned{
 			"list":              list,
-			"forms":             {sql: p.store.addressForms(tenant), args: forms, reads: []string{index}, pages: 2000},
-			"find withdrawable": {sql: e.text(p.store, findWithdrawableSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 50},
-			"lock finished":     {sql: e.text(p.store, lockFinishedSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 50},
-			"unerased":          {sql: e.text(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
+			"forms":             {sql: p.store.addressFormsText(tenant), args: forms, reads: []string{index}, pages: 2000},
+			"find withdrawable": {sql: e.renderScan(p.store, findWithdrawableSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 50},
+			"lock finished":     {sql: e.renderScan(p.store, lockFinishedSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 50},
+			"unerased":          {sql: e.renderScan(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
 		})
 	}
 	args := []any{"au101", "many", nil}
@@ -64,9 +64,9 @@ func (p *planTables) checkUsers(t *testing.T) {
 		p.check(t, "users of "+tenantName(tenant), map[string]planned{
 			"list":              list,
 			"find":              {sql: p.store.sql(findUsersSQL), args: []any{"admin", tenant, 5}, reads: []string{index}, pages: 50},
-			"find withdrawable": {sql: e.text(p.store, findWithdrawableSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 100},
-			"lock finished":     {sql: e.text(p.store, lockFinishedSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 100},
-			"unerased":          {sql: e.text(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
+			"find withdrawable": {sql: e.renderScan(p.store, findWithdrawableSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 100},
+			"lock finished":     {sql: e.renderScan(p.store, lockFinishedSQL, "$4"), args: batch, reads: []string{index, outcomeByID}, pages: 100},
+			"unerased":          {sql: e.renderScan(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
 		})
 	}
 	p.check(t, "users", map[string]planned{

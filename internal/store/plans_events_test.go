@@ -17,12 +17,12 @@ func (p *planTables) eventPlans() map[string]planned {
 	return map[string]planned{
 		"claim": {
 			sql:    p.store.sql(claimEventsSQL),
-			args:   []any{lowAt(p.lowEvent), pgUUID(p.lowEvent.ID), planBatch, 1 << 20, pgUUID(uuid.New()), "w", micros(time.Minute), true},
+			args:   []any{cursorTime(p.lowEvent), pgUUID(p.lowEvent.ID), planBatch, 1 << 20, pgUUID(uuid.New()), "w", micros(time.Minute), true},
 			reads:  claimed,
 			bounds: map[string]string{"outbox_events_due": "ROW(next_attempt_at, id) > ROW("},
 		},
 		"claim newest": {
-			sql: p.store.sql(claimNewestEventSQL), args: []any{lowAt(Cursor{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute), true},
+			sql: p.store.sql(claimNewestEventSQL), args: []any{cursorTime(Cursor{}), pgUUID(uuid.Nil), 1, 1, pgUUID(uuid.New()), "w", micros(time.Minute), true},
 			reads: claimed, walks: true,
 		},
 		"erase keys":   {sql: p.store.sql(eraseEventsOfKey.outbox), args: []any{"ada@example.test", nil, nil}, reads: []string{"outbox_events_recipient"}},
@@ -61,7 +61,7 @@ func (p *planTables) releasedEvents() (released []EventReleased) {
 }
 
 func parkedArgs(endpoint string) []any {
-	return []any{optional(endpoint), optional(""), optionalTime(time.Time{}), pgUUID(uuid.Nil), true}
+	return []any{optionalText(endpoint), optionalText(""), optionalTime(time.Time{}), pgUUID(uuid.Nil), true}
 }
 
 func redriveArgs(endpoint string) []any {

@@ -204,7 +204,7 @@ func (p *planTables) reportPlans() map[string]planned {
 		"deadline":     plan(moveDeadlineSQL, []any{pgUUID(anID)}, job, live),
 		"list":         plan(reportsSQL, []any{ids}, byJob),
 		"about":        plan(reportsAboutSQL, []any{texts, texts}, job, byAddress),
-		"recheck":      plan(claimRechecksSQL, []any{planBatch, lowAt(Cursor{})}, byJob, "delivery_reports_recheck"),
+		"recheck":      plan(claimRechecksSQL, []any{planBatch, cursorTime(Cursor{})}, byJob, "delivery_reports_recheck"),
 		"end":          plan(endRechecksSQL, keys, byJob),
 		"delete":       plan(deleteReportsSQL, keys, byJob),
 		"erase":        plan(eraseReportsSQL, []any{texts, "t"}, job, byJob, byAddress),
@@ -215,7 +215,7 @@ func (p *planTables) reportPlans() map[string]planned {
 
 func (p *planTables) deliveryPlan(f CountFilter, index string) planned {
 	return planned{
-		sql: p.store.sql(f.scan().older), args: f.args(DeliveryCursor{afterAllTenants, uuid.Max}, planBatch),
+		sql: p.store.sql(f.statements().older), args: f.args(DeliveryCursor{afterAllTenants, uuid.Max}, planBatch),
 		reads: []string{index, "notification_outcomes_pkey", "delivery_reports_pkey"},
 	}
 }
@@ -247,7 +247,7 @@ func (p *planTables) suppressionPlans() map[string]planned {
 		"erase opt-outs": {sql: p.store.sql(eraseOptOutsSQL), args: []any{hashes, "a"}, reads: byAddress},
 		"erase events":   {sql: p.store.sql(eraseSuppressionEventsSQL), args: []any{[]string{"k"}, "a"}, reads: []string{"outbox_events_recipient"}},
 		"by job":         {sql: p.store.sql(suppressedByJobsSQL), args: []any{uuids(p.ids())}, reads: []string{"suppressions_job"}},
-		"prune":          {sql: p.store.sql(pruneSuppressionsSQL), args: []any{lowAt(Cursor{}), 1, planBatch}, reads: []string{"suppressions_expiry", "suppressions_pkey"}},
+		"prune":          {sql: p.store.sql(pruneSuppressionsSQL), args: []any{cursorTime(Cursor{}), 1, planBatch}, reads: []string{"suppressions_expiry", "suppressions_pkey"}},
 	}
 }
 

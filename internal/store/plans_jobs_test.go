@@ -184,7 +184,7 @@ func (p *planTables) maintenancePlans() map[string]planned {
 			reads: []string{"delivery_reports_pkey", "outbox_events_pkey", "notification_outcomes_pkey", "notification_attempts_pkey", "notifications_pkey"},
 		},
 		"prune own events": {
-			sql: p.store.sql(pruneOwnEventsSQL), args: []any{lowAt(Cursor{}), micros(time.Hour), planBatch},
+			sql: p.store.sql(pruneOwnEventsSQL), args: []any{cursorTime(Cursor{}), micros(time.Hour), planBatch},
 			reads: []string{"outbox_events_published", "outbox_events_pkey"}, bounds: bounds("outbox_events_published", "published_at >= "),
 		},
 		"prune reservations": {
@@ -220,7 +220,7 @@ func (p *planTables) partitionPlans() map[string]planned {
 			bounds: map[string]string{partition: "ROW(next_attempt_at, id) > ROW("},
 		},
 		"survey": {
-			sql: p.store.sql(scanPartitionsSQL), args: []any{"EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, lowAt(Cursor{})}, walks: true,
+			sql: p.store.sql(scanPartitionsSQL), args: []any{"EMAIL", 2, scannedJobs, afterAllPartitions.Tenant, "", maxScannedPartitions, cursorTime(Cursor{})}, walks: true,
 			reads: []string{"channel_states_pkey", due, partition}, bounds: map[string]string{partition: "subqueue) < "},
 		},
 		"oldest due": {

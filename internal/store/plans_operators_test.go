@@ -66,10 +66,10 @@ func (p *planTables) recipientPlans() map[string]planned {
 	e := Erasure{Of: RecipientKey{Key: recipient}, Tenant: &many}
 	list := p.listPlan(Filter{Tenant: &many, RecipientKey: &recipient}, uuid.Max)
 	list.pages = 150
-	forms, args := p.store.forms(&many, []string{recipient}, address.Dropped(), true, 1000)
+	forms, args := p.store.formsQuery(&many, []string{recipient}, address.Dropped(), true, 1000)
 	return map[string]planned{
 		"list":       list,
-		"erase held": {sql: e.text(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
+		"erase held": {sql: e.renderScan(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{index}, pages: 50},
 		"forms":      {sql: forms, args: args, reads: []string{index}, pages: 2000},
 	}
 }
@@ -92,21 +92,21 @@ func (p *planTables) tenantPlans(tenant *string) map[string]planned {
 	bulk.RecipientKeys = []RecipientKey{{Key: "u1000"}}
 	foundTo, foundToArgs := p.store.sql(byKey.find), bulk.scanArgs(byKey, uuid.Nil, planBatch)
 	length, lengthArgs := p.store.sql(byKey.length), bulk.scanArgs(byKey, uuid.Nil, planBatch)
-	forms, formArgs := p.store.forms(tenant, []string{"u1000"}, address.Dropped(), true, 1000)
-	channels, channelArgs := p.store.channels(tenant)
+	forms, formArgs := p.store.formsQuery(tenant, []string{"u1000"}, address.Dropped(), true, 1000)
+	channels, channelArgs := p.store.channelsQuery(tenant)
 	plans := map[string]planned{
 		"redrive many": {
-			sql: p.store.sql(redriveManySQL), args: append(bulk.scope(), uuids(p.ids()), micros(time.Second), "actor", "reason"),
+			sql: p.store.sql(redriveManySQL), args: append(bulk.filterArgs(), uuids(p.ids()), micros(time.Second), "actor", "reason"),
 			reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "operations_paced", "notification_attempts_pkey"},
 		},
 		"find redrivable":       {sql: found, args: foundArgs, sorts: 1, reads: []string{policyByKey, policyExpiry, ended, outcomeByID, jobByID}},
 		"find those of one":     {sql: foundTo, args: foundToArgs, sorts: 1, reads: []string{policyByKey, policyExpiry, recipient, outcomeByID, jobByID}},
 		"length of recipient's": {sql: length, args: lengthArgs, reads: []string{recipient}},
 		"find withdrawable": {
-			sql: e.text(p.store, findWithdrawableSQL, "$4"), args: e.args(pgUUID(uuid.Nil), planBatch), reads: []string{recipient, outcomeByID},
+			sql: e.renderScan(p.store, findWithdrawableSQL, "$4"), args: e.args(pgUUID(uuid.Nil), planBatch), reads: []string{recipient, outcomeByID},
 		},
-		"lock finished": {sql: e.text(p.store, lockFinishedSQL, "$4"), args: e.args(pgUUID(uuid.Nil), planBatch), reads: []string{recipient, outcomeByID}},
-		"erase held":    {sql: e.text(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{recipient}},
+		"lock finished": {sql: e.renderScan(p.store, lockFinishedSQL, "$4"), args: e.args(pgUUID(uuid.Nil), planBatch), reads: []string{recipient, outcomeByID}},
+		"erase held":    {sql: e.renderScan(p.store, unerasedSQL, firstID), args: e.args(nil), reads: []string{recipient}},
 		"forms":         {sql: forms, args: formArgs, reads: []string{recipient}},
 		"channels":      {sql: channels, args: channelArgs, most: readCap, reads: slices.Compact([]string{"channel_states_pkey", jobByID, latest})},
 	}
@@ -124,8 +124,8 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 		ended = "notification_outcomes_tenant_status"
 	}
 	choice := Choice{Bulk: Bulk{Status: StatusDeadLettered, Tenant: tenant, RecipientKeys: []RecipientKey{{Key: "hot"}}}, Channel: "EMAIL", ErrorFilter: ErrorFilter{Kind: "x"}}
-	found, foundArgs := p.store.chosen(&choice, time.Time{}, anID, planBatch)
-	failures, failureArgs := p.store.latestFailures(tenant, StatusFailed, planBatch)
+	found, foundArgs := p.store.matchingQuery(&choice, time.Time{}, anID, planBatch)
+	failures, failureArgs := p.store.latestFailuresQuery(tenant, StatusFailed, planBatch)
 	id := pgUUID(uuid.Nil)
 	of := " of " + tenantName(tenant)
 	return map[string]planned{
@@ -136,7 +136,7 @@ func (p *planTables) redrivePlans(tenant *string) map[string]planned {
 		"latest failures" + of: {sql: failures, args: failureArgs, reads: []string{policyByKey, policyExpiry, ended, jobByID, outcomeByID}},
 		"redrive step" + of: {
 			sql:   p.store.sql(stepRedriveSQL),
-			args:  append(choice.scope(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason", id),
+			args:  append(choice.filterArgs(), uuids(p.ids()), micros(time.Second), optionalTime(time.Now()), optionalTime(time.Now()), "actor", "reason", id),
 			reads: []string{policyByKey, policyExpiry, outcomeByID, jobByID, "notification_attempts_pkey"},
 		},
 		"catch up": { // sorts only the given jobs
@@ -177,8 +177,8 @@ func allFilters() (filters []Filter) {
 		}
 	}
 	for _, tenant := range planTenants() {
-		filters = append(filters, Filter{Tenant: tenant, Error: ErrorFilter{Contains: "full"}}.parts()...)
-		filters = append(filters, Filter{Tenant: tenant, ProviderID: "rare"}.parts()...)
+		filters = append(filters, Filter{Tenant: tenant, Error: ErrorFilter{Contains: "full"}}.splitByIndexRange()...)
+		filters = append(filters, Filter{Tenant: tenant, ProviderID: "rare"}.splitByIndexRange()...)
 	}
 	for _, tenant := range []*string{&none, &rare} {
 		filters = append(filters, Filter{Tenant: tenant, Group: "k5"}, Filter{Tenant: tenant, Group: "k5", Status: new(StatusFailed)})
@@ -205,7 +205,7 @@ func (p *planTables) listPlan(f Filter, before uuid.UUID) planned {
 	if w.shared {
 		most = readCapShared
 	}
-	sql, args := p.store.list(f, w, before, most, planBatch)
+	sql, args := p.store.listQuery(f, w, before, most, planBatch)
 	return planned{sql: sql, args: args, most: most, walks: true, indexScan: filterIndex(f)}
 }
 

@@ -57,7 +57,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 	plans["next users"] = planned{sql: sql(nextUsersSQL), args: []any{tenant, planBatch}, reads: []string{"users_pkey"}}
 	plans["past addresses"] = planned{sql: sql(pastAddressesSQL), args: []any{tenant, []string{uuid.Nil.String()}}, reads: []string{contacts}}
 	plans["contacts since"] = planned{sql: sql(contactsSinceSQL), args: []any{[]string{"a"}}, reads: []string{byAddress, "users_ref"}}
-	choice := []any{tenant, pgUUID(uuid.Nil), "news", "EMAIL", stored(farFuture), stored(farFuture)}
+	choice := []any{tenant, pgUUID(uuid.Nil), "news", "EMAIL", storedTime(farFuture), storedTime(farFuture)}
 	plans["category off"] = planned{sql: sql(categoryOffSQL), args: choice[:3], reads: []string{preferences}}
 	plans["delete preference"] = planned{sql: sql(deletePreferenceSQL), args: choice[:5], reads: []string{preferences}}
 	plans["reset preference"] = planned{sql: sql(resetPreferenceSQL), args: choice, reads: []string{"users_ref"}}
@@ -72,7 +72,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 			sorts = 1 // only of the page
 		}
 		plans[fmt.Sprint("opt-outs ", indexes)] = planned{
-			sql: sql(st), args: []any{keys, tenant, "", "", lowAt(Cursor{}), stored(farFuture), pgUUID(uuid.Max), planBatch},
+			sql: sql(st), args: []any{keys, tenant, "", "", cursorTime(Cursor{}), storedTime(farFuture), pgUUID(uuid.Max), planBatch},
 			reads: append(indexes, preferences, byAddress), sorts: sorts,
 		}
 	}
@@ -85,7 +85,7 @@ func TestSystemPlansOfPurges(t *testing.T) {
 		"timings": {"user_timings_pkey"},
 	}
 	for _, step := range purgeSteps[1:] {
-		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, lowAt(Cursor{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}
+		plans[step.name] = planned{sql: sql(step.sql), args: []any{tenant, cursorTime(Cursor{}), pgUUID(uuid.Nil), planBatch}, reads: reads[step.name]}
 	}
 	p.check(t, "analyzed", plans)
 }

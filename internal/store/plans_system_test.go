@@ -74,8 +74,8 @@ func TestSystemPlansOfDeliveries(t *testing.T) {
 	endpoint := anID.String()
 	id := pgUUID(anID)
 	ids := uuids(p.ids())
-	start := lowAt(Cursor{})
-	_, forms := p.store.forms(nil, []string{"a"}, []string{" "}, true, 0)
+	start := cursorTime(Cursor{})
+	_, forms := p.store.formsQuery(nil, []string{"a"}, []string{" "}, true, 0)
 	plans := map[string]planned{
 		"claim":            {sql: p.store.sql(claimDeliveriesSQL), args: []any{start, id, planBatch, 1, id, "w", 1}, reads: []string{due, key}},
 		"endpoints":        {sql: p.store.sql(tenantEndpointsByIDSQL), args: []any{[]string{endpoint}}, reads: []string{byID}},

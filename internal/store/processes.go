@@ -79,7 +79,7 @@ select p.role, p.name, p.settings::text from @processes p where p.seen_at > stat
 func (s *Store) Processes(ctx context.Context, pool *pgxpool.Pool) ([]Process, error) {
 	var all []Process
 	err := pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		each(b, s.sql(processesSQL), []any{2 * MaxWorkers}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(processesSQL), []any{2 * MaxWorkers}, func(row pgx.CollectableRow) error {
 			var p Process
 			var settings pgtype.Text
 			if err := row.Scan(&p.Role, &p.Name, &settings); err != nil {

@@ -78,11 +78,11 @@ on conflict (tenant) do update set actor = excluded.actor, started_at = excluded
 // StartPurge pauses a tenant, and records and audits its purge. limits is the row that LockTenantLimits has locked.
 func (s *Store) StartPurge(ctx context.Context, tx Querier, limits TenantLimits, by By) (Purge, error) {
 	// The event comes first, so that a replay finds the purge newer than its own event.
-	err := s.WriteRestoreEvents(ctx, tx, func(k *Secret) []journal.Event {
+	err := s.WriteRestoreEvents(ctx, tx, func(secret *Secret) []journal.Event {
 		return []journal.Event{{
 			Type:       journal.TenantPurged,
 			Tenant:     limits.Tenant,
-			TenantHash: k.Pseudonym(NameTenant, limits.Tenant),
+			TenantHash: secret.Pseudonym(NameTenant, limits.Tenant),
 		}}
 	})
 	if err != nil {
@@ -255,9 +255,9 @@ const purgeLockTimeout = "200"
 // attempts, is locked or has finished.
 func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant string) (advanced bool, err error) {
 	err = InTx(ctx, pool, func(tx Querier) error {
-		var c purgeCursor
+		var cursor purgeCursor
 		var actor string
-		err := tx.QueryRow(ctx, s.sql(lockPurgeSQL), tenant).Scan(&c.step, timeScanner{&c.at}, (*[16]byte)(&c.id), &actor)
+		err := tx.QueryRow(ctx, s.sql(lockPurgeSQL), tenant).Scan(&cursor.step, timeScanner{&cursor.at}, (*[16]byte)(&cursor.id), &actor)
 		if errors.Is(err, pgx.ErrNoRows) {
 			return nil
 		}
@@ -270,7 +270,7 @@ func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant st
 		}
 
 		advanced = true
-		return s.runPurgeStep(ctx, tx, tenant, c, actor)
+		return s.runPurgeStep(ctx, tx, tenant, cursor, actor)
 	})
 	if err != nil {
 		return false, err
@@ -279,11 +279,11 @@ func (s *Store) ContinuePurge(ctx context.Context, pool *pgxpool.Pool, tenant st
 	return advanced, nil
 }
 
-func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c purgeCursor, actor string) error {
-	i := slices.IndexFunc(purgeSteps, func(step purgeStep) bool { return step.name == c.step })
+func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, cursor purgeCursor, actor string) error {
+	i := slices.IndexFunc(purgeSteps, func(step purgeStep) bool { return step.name == cursor.step })
 	if i < 0 { // another release may have other steps
 		i = 0
-		c = purgeCursor{step: purgeSteps[0].name}
+		cursor = purgeCursor{step: purgeSteps[0].name}
 	}
 	step := purgeSteps[i]
 
@@ -291,7 +291,7 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 		return err
 	}
 
-	read, err := s.purgeRows(ctx, tx, tenant, step, &c)
+	read, err := s.purgeRows(ctx, tx, tenant, step, &cursor)
 	if err != nil {
 		return err
 	}
@@ -305,9 +305,9 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 	stepDone := read < step.limit
 	if stepDone {
 		next := purgeSteps[(i+1)%len(purgeSteps)]
-		c = purgeCursor{step: next.name}
+		cursor = purgeCursor{step: next.name}
 	}
-	if _, err := tx.Exec(ctx, s.sql(advancePurgeSQL), tenant, c.step, optionalTime(c.at), pgUUID(c.id), jobs); err != nil {
+	if _, err := tx.Exec(ctx, s.sql(advancePurgeSQL), tenant, cursor.step, optionalTime(cursor.at), pgUUID(cursor.id), jobs); err != nil {
 		return err
 	}
 
@@ -318,19 +318,19 @@ func (s *Store) runPurgeStep(ctx context.Context, tx Querier, tenant string, c p
 }
 
 // purgeRows deletes one batch of a step and advances the cursor. It returns the number of rows read.
-func (s *Store) purgeRows(ctx context.Context, tx Querier, tenant string, step purgeStep, c *purgeCursor) (read int, err error) {
+func (s *Store) purgeRows(ctx context.Context, tx Querier, tenant string, step purgeStep, cursor *purgeCursor) (read int, err error) {
 	if step.name == jobsStep {
-		read, c.id, err = s.purgeJobs(ctx, tx, tenant, c.id, step.limit)
+		read, cursor.id, err = s.purgeJobs(ctx, tx, tenant, cursor.id, step.limit)
 		return read, err
 	}
 
 	var last pgtype.UUID
-	row := tx.QueryRow(ctx, s.sql(step.sql), tenant, lowAt(Cursor{At: c.at}), pgUUID(c.id), step.limit)
-	if err := row.Scan(&read, timeScanner{&c.at}, &last); err != nil {
+	row := tx.QueryRow(ctx, s.sql(step.sql), tenant, cursorTime(Cursor{At: cursor.at}), pgUUID(cursor.id), step.limit)
+	if err := row.Scan(&read, timeScanner{&cursor.at}, &last); err != nil {
 		return 0, err
 	}
 
-	c.id = last.Bytes
+	cursor.id = last.Bytes
 	return read, nil
 }
 

@@ -179,8 +179,9 @@ func (s *Store) Admit(
 func (s *Store) admit(
 	ctx context.Context, conn *pgx.Conn, locks []int64, readings []Reading, jobs []uuid.UUID, usage *UsageCheck, decide Decide,
 ) ([]uuid.UUID, error) {
+	// The first round trip takes the locks and reads the slots.
 	read := &pgx.Batch{}
-	open(read, conn, beginSQL, writePrelude)
+	queueBegin(read, conn, beginSQL, writePrelude)
 	read.Queue(admissionTimeoutsSQL)
 	s.queueStripes(read, shareStripesSQL, locks)
 	read.Queue(s.sql(lockKeysSQL), locks)
@@ -199,6 +200,7 @@ func (s *Store) admit(
 		return nil, err
 	}
 
+	// The second round trip writes the decision and commits, which releases the locks.
 	reserve, deferrals := decide(now, sent, reserved)
 
 	var deferred []uuid.UUID
@@ -344,6 +346,8 @@ func (s *Store) AdmitFirst(
 	ctx context.Context, pool *pgxpool.Pool, jobs []FirstAdmission, window, lead time.Duration,
 ) (admitted []uuid.UUID, waited time.Duration, err error) {
 	locks := make([]int64, len(jobs))
+
+	// Jobs with a category limit need a statement of their own.
 	var withUsage []FirstAdmission
 	for i := range jobs {
 		locks[i] = jobs[i].Lock
@@ -402,13 +406,13 @@ const (
 
 // queueStripes queues the statement that locks the stripes of the given recipient lock keys.
 func (s *Store) queueStripes(b *pgx.Batch, sql string, locks []int64) {
-	taken := make([]int32, len(locks))
+	stripeNumbers := make([]int32, len(locks))
 	for i, lock := range locks {
-		taken[i] = int32(uint64(lock) % stripes)
+		stripeNumbers[i] = int32(uint64(lock) % stripes)
 	}
 
-	slices.Sort(taken)
+	slices.Sort(stripeNumbers)
 	h := fnv.New32a()
 	_, _ = h.Write([]byte("notifyq limit\x00" + s.schema))
-	b.Queue(sql, int32(h.Sum32()), slices.Compact(taken))
+	b.Queue(sql, int32(h.Sum32()), slices.Compact(stripeNumbers))
 }

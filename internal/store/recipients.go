@@ -122,7 +122,7 @@ func scanForm(row pgx.CollectableRow) (Form, error) {
 func (s *Store) Forms(
 	ctx context.Context, pool *pgxpool.Pool, tenant *string, letters, dropped []string, anyCase bool, steps int,
 ) ([]Form, error) {
-	sql, args := s.forms(tenant, letters, dropped, anyCase, steps)
+	sql, args := s.formsQuery(tenant, letters, dropped, anyCase, steps)
 	return readForms(ctx, pool, sql, args...)
 }
 
@@ -138,23 +138,24 @@ func readForms(ctx context.Context, pool *pgxpool.Pool, sql string, args ...any)
 func (s *Store) AddressForms(
 	ctx context.Context, pool *pgxpool.Pool, tenant *string, letters, dropped []string, anyCase bool, steps int,
 ) ([]Form, error) {
-	_, args := s.forms(nil, letters, dropped, anyCase, steps)
+	_, args := s.formsQuery(nil, letters, dropped, anyCase, steps)
 	if tenant != nil {
 		args = append(args, tenant)
 	}
 
-	forms, err := readForms(ctx, pool, s.addressForms(tenant), args...)
+	forms, err := readForms(ctx, pool, s.addressFormsText(tenant), args...)
 	if err != nil {
 		return nil, err
 	}
 
+	// The statement returns the address in place of the key, and the job's key in place of the recipient.
 	for i, f := range forms {
 		forms[i] = Form{Key: f.Key, Recipient: f.Key, JobKey: f.Recipient}
 	}
 	return forms, nil
 }
 
-func (s *Store) addressForms(tenant *string) string {
+func (s *Store) addressFormsText(tenant *string) string {
 	if tenant != nil {
 		return s.sql(addressFormsOfTenantSQL)
 	}
@@ -164,11 +165,11 @@ func (s *Store) addressForms(tenant *string) string {
 // EventForms is Forms for the keys that events and webhook deliveries have copied, which can outlive their jobs. It covers
 // all tenants and ignores case. Each Recipient equals its Key.
 func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dropped []string) ([]Form, error) {
-	_, args := s.forms(nil, letters, dropped, true, 0)
+	_, args := s.formsQuery(nil, letters, dropped, true, 0)
 	var forms []Form
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		for _, st := range []statement{eventFormsSQL, deliveryFormsSQL} {
-			each(b, s.sql(st), args, func(row pgx.CollectableRow) error {
+			queueForEachRow(b, s.sql(st), args, func(row pgx.CollectableRow) error {
 				form, err := scanForm(row)
 				if err != nil {
 					return err
@@ -182,7 +183,7 @@ func (s *Store) EventForms(ctx context.Context, pool *pgxpool.Pool, letters, dro
 	return forms, err
 }
 
-func (s *Store) forms(tenant *string, letters, dropped []string, anyCase bool, steps int) (sql string, args []any) {
+func (s *Store) formsQuery(tenant *string, letters, dropped []string, anyCase bool, steps int) (sql string, args []any) {
 	others := letters
 	if anyCase {
 		others = make([]string, len(letters))

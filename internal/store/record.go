@@ -165,7 +165,7 @@ with {end}, attempt as (
            statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, error_code, provider, $1, effect, opt_out
       from gone where class is not null
 )
-select id from gone`, append([]string{"{end}", claimEnding.ctes()}, endedColumns.parts(3)...)...)
+select id from gone`, append([]string{"{end}", claimEnding.ctes()}, endedColumns.placeholders(3)...)...)
 
 var claimEnding = ending{
 	rows: `using unnest({arrays}) as f({columns}) where q.id = any(array[f.id]) and q.claim_token = f.token`,
@@ -204,7 +204,7 @@ with back as (
            statement_timestamp() - (started_ago - lasted) * interval '1 microsecond', class, error, error_code, provider, $1, effect
       from back
 )
-select id from back`, retriedColumns.parts(2)...)
+select id from back`, retriedColumns.placeholders(2)...)
 
 // Refunds the attempt and keeps only the provider's error, if any. If the job never reached a provider,
 // first_attempt_at, which the claim set, is cleared too. An error proves that the provider was called, so it preserves
@@ -224,7 +224,7 @@ update @notification_queue q
   from (select r.*, statement_timestamp() as now, statement_timestamp() + nullif(r.delay, 0) * interval '1 microsecond' as due
           from unnest({arrays}) as r({columns}) offset 0) r
  where q.id = any(array[r.id]) and q.claim_token = r.token
-returning q.id`, releasedColumns.parts(1)...)
+returning q.id`, releasedColumns.placeholders(1)...)
 
 // Refunds the attempt and any unused rate limit slot. The mark keeps the original due time for refundHoldsSQL, and for the
 // rate of a redrive.
@@ -244,7 +244,7 @@ with back as (
 ), slot as (
     delete from @rate_limit_reservations r using back where r.job_id = any(array[back.id]) and (r.booked or back.first_attempt_at is null)
 )
-select id from back`, waitingColumns.parts(1)...)
+select id from back`, waitingColumns.placeholders(1)...)
 
 var lockPrimariesSQL = register(`
 select q.id, coalesce(q.waits_for, '') from @notification_queue q where q.id = any($1::uuid[]) for update skip locked`)
@@ -253,7 +253,7 @@ select q.id, coalesce(q.waits_for, '') from @notification_queue q where q.id = a
 var shortenWaitsSQL = register(`
 update @notification_queue q set next_attempt_at = w.due
   from (select w.*, statement_timestamp() + interval '1 second' as due from unnest({arrays}) as w({columns}) offset 0) w
- where q.id = any(array[w.id]) and coalesce(q.waits_for, '') = w.waits_for and (q.next_attempt_at > w.due) is true`, waitingColumns.parts(1)...)
+ where q.id = any(array[w.id]) and coalesce(q.waits_for, '') = w.waits_for and (q.next_attempt_at > w.due) is true`, waitingColumns.placeholders(1)...)
 
 // queueWaits queues the waits and the checks of their premises. After the batch has run, holds reports whether a wait stands.
 func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (holds func(Waiting) bool) {
@@ -281,7 +281,7 @@ func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (ho
 
 	waitsFor := make(map[uuid.UUID]string)
 	if primaries != nil {
-		each(b, s.sql(lockPrimariesSQL), []any{uuids(primaries)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(lockPrimariesSQL), []any{uuids(primaries)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var reason string
 			if err := row.Scan(&id, &reason); err != nil {
@@ -309,26 +309,26 @@ func (s *Store) queueWaits(b *pgx.Batch, waits []Waiting, done *[]uuid.UUID) (ho
 // lost claims. Rows whose ctid has changed, and waits whose premise has, need a second transaction; see InPart.
 func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([]uuid.UUID, error) {
 	batch.sortByID()
-	located, unlocated := byLocation(batch.Sent)
+	located, unlocated := splitByLocation(batch.Sent)
 
-	found := make([]uuid.UUID, 0, len(located))
-	done := make([]uuid.UUID, 0, batch.Len())
+	foundByLocation := make([]uuid.UUID, 0, len(located))
+	recorded := make([]uuid.UUID, 0, batch.Len())
 	var premiseHolds func(Waiting) bool
-	err := recording(ctx, pool, func(b *pgx.Batch) {
+	err := poolRecord(ctx, pool, func(b *pgx.Batch) {
 		if len(unlocated) > 0 {
-			b.Queue(s.sql(sentByIDSQL), sentArgs(unlocated, batch.Events)...).Query(collectArray(&done))
+			b.Queue(s.sql(sentByIDSQL), sentArgs(unlocated, batch.Events)...).Query(collectArray(&recorded))
 		}
 		if len(batch.Ended) > 0 {
-			b.Queue(s.sql(endedSQL), endedArgs(batch)...).Query(collectIDs(&done))
+			b.Queue(s.sql(endedSQL), endedArgs(batch)...).Query(collectIDs(&recorded))
 		}
 		if len(batch.Retried) > 0 {
-			b.Queue(s.sql(retrySQL), retryArgs(batch)...).Query(collectIDs(&done))
+			b.Queue(s.sql(retrySQL), retryArgs(batch)...).Query(collectIDs(&recorded))
 		}
 		if len(batch.Released) > 0 {
-			b.Queue(s.sql(releaseSQL), releaseArgs(batch.Released)...).Query(collectIDs(&done))
+			b.Queue(s.sql(releaseSQL), releaseArgs(batch.Released)...).Query(collectIDs(&recorded))
 		}
 		if len(batch.Waiting) > 0 {
-			premiseHolds = s.queueWaits(b, batch.Waiting, &done)
+			premiseHolds = s.queueWaits(b, batch.Waiting, &recorded)
 		}
 
 		s.queueUsageReturn(b, batch.Unused)
@@ -336,9 +336,10 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 			b.Queue(s.sql(decideFallbacksSQL), uuids(batch.Fallbacks), primaryChanged)
 		}
 
-		if len(located) > 0 { // last, because it changes the transaction's join settings
+		// These outcomes come last, because hashedSQL changes the transaction's join settings.
+		if len(located) > 0 {
 			b.Queue(hashedSQL)
-			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&found))
+			b.Queue(s.sql(sentSQL), locatedArgs(located, batch.Events)...).Query(collectArray(&foundByLocation))
 		}
 		if batch.Webhooks {
 			s.queueFanOut(b, batch.Sent, batch.Ended)
@@ -347,10 +348,11 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 	if err != nil {
 		return nil, err
 	}
-	done = append(done, found...)
+	recorded = append(recorded, foundByLocation...)
 
-	moved := without(located, found)
-	if err := s.recordMoved(ctx, pool, batch, moved, &done); err != nil {
+	// A row that was updated since the claim, as by a lease renewal, has another ctid. Look for it again by ID.
+	moved := unrecordedClaims(located, foundByLocation)
+	if err := s.recordMoved(ctx, pool, batch, moved, &recorded); err != nil {
 		return nil, &partError{err}
 	}
 
@@ -359,7 +361,7 @@ func (s *Store) Record(ctx context.Context, pool *pgxpool.Pool, batch *Batch) ([
 		return nil, &partError{err}
 	}
 
-	return done, nil
+	return recorded, nil
 }
 
 // recordMoved records the batch's sent jobs that were not found at their ctid, and adds their IDs to done.
@@ -368,7 +370,7 @@ func (s *Store) recordMoved(ctx context.Context, pool *pgxpool.Pool, batch *Batc
 		return nil
 	}
 
-	return recording(ctx, pool, func(b *pgx.Batch) {
+	return poolRecord(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(sentByIDSQL), sentArgs(moved, batch.Events)...).Query(collectArray(done))
 		if batch.Webhooks {
 			s.queueFanOut(b, moved, nil)
@@ -382,14 +384,14 @@ func (s *Store) shortenWaits(ctx context.Context, pool *pgxpool.Pool, waits []Wa
 		return nil
 	}
 
-	return recording(ctx, pool, func(b *pgx.Batch) {
+	return poolRecord(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(shortenWaitsSQL), waitingColumns.args(waits)...)
 	})
 }
 
 // sortByID puts the outcomes in lock order.
 func (b *Batch) sortByID() {
-	b.Sent = sortedByID(b.Sent, func(f *Sent) *uuid.UUID { return &f.ID })
+	b.Sent = sortedByID(b.Sent, func(sent *Sent) *uuid.UUID { return &sent.ID })
 	b.Ended = sortedByID(b.Ended, func(f *Ended) *uuid.UUID { return &f.ID })
 	b.Released = sortedByID(b.Released, func(f *Released) *uuid.UUID { return &f.ID })
 	b.Retried = sortedByID(b.Retried, func(f *Retried) *uuid.UUID { return &f.ID })
@@ -413,24 +415,24 @@ func sortedByID[T any](items []T, id func(*T) *uuid.UUID) []T {
 	return sorted
 }
 
-// byLocation partitions claims by whether their ctid is known.
-func byLocation(all []Sent) (located, unlocated []Sent) {
-	if !slices.ContainsFunc(all, func(f Sent) bool { return !f.Location.Valid }) {
+// splitByLocation partitions claims by whether their ctid is known.
+func splitByLocation(all []Sent) (located, unlocated []Sent) {
+	if !slices.ContainsFunc(all, func(sent Sent) bool { return !sent.Location.Valid }) {
 		return all, nil
 	}
 
-	for _, f := range all {
-		if f.Location.Valid {
-			located = append(located, f)
+	for _, sent := range all {
+		if sent.Location.Valid {
+			located = append(located, sent)
 		} else {
-			unlocated = append(unlocated, f)
+			unlocated = append(unlocated, sent)
 		}
 	}
 	return located, unlocated
 }
 
-// without returns the claims that are not in done.
-func without(all []Sent, done []uuid.UUID) []Sent {
+// unrecordedClaims returns the claims that are not in done.
+func unrecordedClaims(all []Sent, done []uuid.UUID) []Sent {
 	if len(all) == len(done) {
 		return nil
 	}
@@ -441,9 +443,9 @@ func without(all []Sent, done []uuid.UUID) []Sent {
 	}
 
 	var left []Sent
-	for _, f := range all {
-		if _, ok := ids[f.ID]; !ok {
-			left = append(left, f)
+	for _, sent := range all {
+		if _, ok := ids[sent.ID]; !ok {
+			left = append(left, sent)
 		}
 	}
 	return left
@@ -456,33 +458,33 @@ func (b *Batch) Len() int {
 
 func sentArgs(all []Sent, events bool) []any {
 	return []any{
-		column(all, func(f *Sent) pgtype.UUID { return pgUUID(f.ID) }),
-		column(all, func(f *Sent) pgtype.UUID { return pgUUID(f.Token) }),
-		sparse(func(f *Sent) pgtype.Text { return optional(f.ProviderID) }).array(all),
+		column(all, func(sent *Sent) pgtype.UUID { return pgUUID(sent.ID) }),
+		column(all, func(sent *Sent) pgtype.UUID { return pgUUID(sent.Token) }),
+		sparse(func(sent *Sent) pgtype.Text { return optionalText(sent.ProviderID) }).array(all),
 		events,
-		column(all, func(f *Sent) pgtype.UUID { return pgUUID(eventID(f.ID, StatusSent, f.RedriveCount)) }),
-		sparse(func(f *Sent) pgtype.Text { return optional(f.Warning) }).array(all),
-		sparse(func(f *Sent) pgtype.Text { return optional(f.Rendering) }).array(all),
+		column(all, func(sent *Sent) pgtype.UUID { return pgUUID(eventID(sent.ID, StatusSent, sent.RedriveCount)) }),
+		sparse(func(sent *Sent) pgtype.Text { return optionalText(sent.Warning) }).array(all),
+		sparse(func(sent *Sent) pgtype.Text { return optionalText(sent.Rendering) }).array(all),
 	}
 }
 
 func locatedArgs(all []Sent, events bool) []any {
-	return append(sentArgs(all, events), column(all, func(f *Sent) RowLocation { return f.Location }))
+	return append(sentArgs(all, events), column(all, func(sent *Sent) RowLocation { return sent.Location }))
 }
 
 // endedColumns follow the worker and events parameters.
 var endedColumns = columns[Ended]{
-	{"id", "uuid", of(func(f *Ended) pgtype.UUID { return pgUUID(f.ID) })},
-	{"token", "uuid", of(func(f *Ended) pgtype.UUID { return pgUUID(f.Token) })},
-	{"status", "smallint", of(func(f *Ended) pgtype.Int2 { return int2(f.Status) })},
-	{"reason", "text", of(func(f *Ended) pgtype.Text { return text(f.Reason) })},
-	{"error", "text", of(func(f *Ended) pgtype.Text { return optional(f.Error) })},
-	{"error_code", "text", of(func(f *Ended) pgtype.Text { return optional(f.ErrorCode) })},
-	{"class", "text", of(func(f *Ended) pgtype.Text { return optional(f.Class) })},
-	{"started_ago", "bigint", of(func(f *Ended) pgtype.Int8 { return pgInt8(micros(f.StartedAgo)) })},
-	{"lasted", "bigint", of(func(f *Ended) pgtype.Int8 { return pgInt8(micros(f.Lasted)) })},
-	{"effect", "text", of(func(f *Ended) pgtype.Text { return optional(f.Effect) })},
-	{"opt_out", "text", of(func(f *Ended) pgtype.Text { return optional(f.OptOut) })},
+	{"id", "uuid", perItem(func(f *Ended) pgtype.UUID { return pgUUID(f.ID) })},
+	{"token", "uuid", perItem(func(f *Ended) pgtype.UUID { return pgUUID(f.Token) })},
+	{"status", "smallint", perItem(func(f *Ended) pgtype.Int2 { return int2(f.Status) })},
+	{"reason", "text", perItem(func(f *Ended) pgtype.Text { return text(f.Reason) })},
+	{"error", "text", perItem(func(f *Ended) pgtype.Text { return optionalText(f.Error) })},
+	{"error_code", "text", perItem(func(f *Ended) pgtype.Text { return optionalText(f.ErrorCode) })},
+	{"class", "text", perItem(func(f *Ended) pgtype.Text { return optionalText(f.Class) })},
+	{"started_ago", "bigint", perItem(func(f *Ended) pgtype.Int8 { return pgInt8(micros(f.StartedAgo)) })},
+	{"lasted", "bigint", perItem(func(f *Ended) pgtype.Int8 { return pgInt8(micros(f.Lasted)) })},
+	{"effect", "text", perItem(func(f *Ended) pgtype.Text { return optionalText(f.Effect) })},
+	{"opt_out", "text", perItem(func(f *Ended) pgtype.Text { return optionalText(f.OptOut) })},
 }
 
 func endedArgs(batch *Batch) []any {
@@ -491,39 +493,39 @@ func endedArgs(batch *Batch) []any {
 
 // retriedColumns follow the worker parameter.
 var retriedColumns = columns[Retried]{
-	{"id", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.ID) })},
-	{"token", "uuid", of(func(r *Retried) pgtype.UUID { return pgUUID(r.Token) })},
-	{"delay", "bigint", of(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.Delay)) })},
-	{"error", "text", of(func(r *Retried) pgtype.Text { return optional(r.Error) })},
-	{"error_code", "text", of(func(r *Retried) pgtype.Text { return optional(r.ErrorCode) })},
-	{"class", "text", of(func(r *Retried) pgtype.Text { return text(r.Class) })},
-	{"started_ago", "bigint", of(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.StartedAgo)) })},
-	{"lasted", "bigint", of(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.Lasted)) })},
-	{"effect", "text", of(func(r *Retried) pgtype.Text { return optional(r.Effect) })},
-	{"refused", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Refused) })},
-	{"unanswered", "boolean", of(func(r *Retried) pgtype.Bool { return boolean(r.Unanswered) })},
-	{"resume_on", "text", of(func(r *Retried) pgtype.Text { return optional(r.ResumeOn) })},
-	{"subqueue", "text", of(func(r *Retried) pgtype.Text { return optional(r.Subqueue) })},
+	{"id", "uuid", perItem(func(r *Retried) pgtype.UUID { return pgUUID(r.ID) })},
+	{"token", "uuid", perItem(func(r *Retried) pgtype.UUID { return pgUUID(r.Token) })},
+	{"delay", "bigint", perItem(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.Delay)) })},
+	{"error", "text", perItem(func(r *Retried) pgtype.Text { return optionalText(r.Error) })},
+	{"error_code", "text", perItem(func(r *Retried) pgtype.Text { return optionalText(r.ErrorCode) })},
+	{"class", "text", perItem(func(r *Retried) pgtype.Text { return text(r.Class) })},
+	{"started_ago", "bigint", perItem(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.StartedAgo)) })},
+	{"lasted", "bigint", perItem(func(r *Retried) pgtype.Int8 { return pgInt8(micros(r.Lasted)) })},
+	{"effect", "text", perItem(func(r *Retried) pgtype.Text { return optionalText(r.Effect) })},
+	{"refused", "boolean", perItem(func(r *Retried) pgtype.Bool { return boolean(r.Refused) })},
+	{"unanswered", "boolean", perItem(func(r *Retried) pgtype.Bool { return boolean(r.Unanswered) })},
+	{"resume_on", "text", perItem(func(r *Retried) pgtype.Text { return optionalText(r.ResumeOn) })},
+	{"subqueue", "text", perItem(func(r *Retried) pgtype.Text { return optionalText(r.Subqueue) })},
 }
 
 func retryArgs(batch *Batch) []any { return retriedColumns.args(batch.Retried, batch.Worker) }
 
 var releasedColumns = columns[Released]{
-	{"id", "uuid", of(func(r *Released) pgtype.UUID { return pgUUID(r.ID) })},
-	{"token", "uuid", of(func(r *Released) pgtype.UUID { return pgUUID(r.Token) })},
-	{"error", "text", of(func(r *Released) pgtype.Text { return optional(r.Error) })},
-	{"error_code", "text", of(func(r *Released) pgtype.Text { return optional(r.ErrorCode) })},
-	{"refused", "boolean", of(func(r *Released) pgtype.Bool { return boolean(r.Refused) })},
-	{"delay", "bigint", of(func(r *Released) pgtype.Int8 { return pgInt8(micros(r.Delay)) })},
-	{"subqueue", "text", of(func(r *Released) pgtype.Text { return optional(r.Subqueue) })},
+	{"id", "uuid", perItem(func(r *Released) pgtype.UUID { return pgUUID(r.ID) })},
+	{"token", "uuid", perItem(func(r *Released) pgtype.UUID { return pgUUID(r.Token) })},
+	{"error", "text", perItem(func(r *Released) pgtype.Text { return optionalText(r.Error) })},
+	{"error_code", "text", perItem(func(r *Released) pgtype.Text { return optionalText(r.ErrorCode) })},
+	{"refused", "boolean", perItem(func(r *Released) pgtype.Bool { return boolean(r.Refused) })},
+	{"delay", "bigint", perItem(func(r *Released) pgtype.Int8 { return pgInt8(micros(r.Delay)) })},
+	{"subqueue", "text", perItem(func(r *Released) pgtype.Text { return optionalText(r.Subqueue) })},
 }
 
 func releaseArgs(all []Released) []any { return releasedColumns.args(all) }
 
 var waitingColumns = columns[Waiting]{
-	{"id", "uuid", of(func(w *Waiting) pgtype.UUID { return pgUUID(w.ID) })},
-	{"token", "uuid", of(func(w *Waiting) pgtype.UUID { return pgUUID(w.Token) })},
-	{"waits_for", "text", of(func(w *Waiting) pgtype.Text { return text(w.For) })},
-	{"ends_at", "timestamptz", of(func(w *Waiting) pgtype.Timestamptz { return optionalTime(w.Until) })},
-	{"delay", "bigint", of(func(w *Waiting) pgtype.Int8 { return pgInt8(micros(w.Delay)) })},
+	{"id", "uuid", perItem(func(w *Waiting) pgtype.UUID { return pgUUID(w.ID) })},
+	{"token", "uuid", perItem(func(w *Waiting) pgtype.UUID { return pgUUID(w.Token) })},
+	{"waits_for", "text", perItem(func(w *Waiting) pgtype.Text { return text(w.For) })},
+	{"ends_at", "timestamptz", perItem(func(w *Waiting) pgtype.Timestamptz { return optionalTime(w.Until) })},
+	{"delay", "bigint", perItem(func(w *Waiting) pgtype.Int8 { return pgInt8(micros(w.Delay)) })},
 }

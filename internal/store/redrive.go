@@ -81,7 +81,7 @@ select count(*) from gone`)
 
 // Redrive requeues a finished job and reports whether it did.
 func (s *Store) Redrive(ctx context.Context, q Querier, id uuid.UUID, tenant *string, by By) (bool, error) {
-	return s.changed(ctx, q, redriveSQL, pgUUID(id), tenant, by.Actor, by.Reason)
+	return s.applyChange(ctx, q, redriveSQL, pgUUID(id), tenant, by.Actor, by.Reason)
 }
 
 // Bulk selects finished jobs.
@@ -105,7 +105,7 @@ const redrivableSQL = `
 const bulkSQL = `
 with given as (select $1::smallint, $2::text, $3::text[], $4::text[], $5::timestamptz, $6::uuid, $7::bigint, $8::text)`
 
-// One batch of search: scans index entries and returns the redrivable jobs. See listSQL for OFFSET 0.
+// One batch of searchIndex: scans index entries and returns the redrivable jobs. See listSQL for OFFSET 0.
 const findRedrivableTemplate = bulkSQL + `, page as materialized (
     select x.id from {walk} limit $7
 )
@@ -152,12 +152,12 @@ func (s *Store) RedriveMany(
 		}
 	}
 
-	args := append(bulk.scope(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
+	args := append(bulk.filterArgs(), uuids(jobs), micros(bulk.Every), by.Actor, by.Reason)
 	err = q.QueryRow(ctx, s.sql(redriveManySQL), args...).Scan(&retried.Jobs, &retried.MayBeDelivered)
 	return retried, err
 }
 
-func (b *Bulk) scope() []any {
+func (b *Bulk) filterArgs() []any {
 	var keys, channels pgtype.FlatArray[string] // NULL if empty
 	for _, k := range b.RecipientKeys {
 		keys = append(keys, k.Key)
@@ -181,10 +181,10 @@ func registerRedriveScan(scan indexScan) redriveScan {
 }
 
 var (
-	redriveByStatus       = registerRedriveScan(endedAs(nil, "", "$1"))
-	redriveTenantByStatus = registerRedriveScan(endedAs(new("any"), "$2", "$1"))
-	redriveByKey          = registerRedriveScan(jobsTo(nil, "", "$8"))
-	redriveTenantByKey    = registerRedriveScan(jobsTo(new("any"), "$2", "$8"))
+	redriveByStatus       = registerRedriveScan(outcomeScan(nil, "", "$1"))
+	redriveTenantByStatus = registerRedriveScan(outcomeScan(new("any"), "$2", "$1"))
+	redriveByKey          = registerRedriveScan(recipientScan(nil, "", "$8"))
+	redriveTenantByKey    = registerRedriveScan(recipientScan(new("any"), "$2", "$8"))
 )
 
 func (b *Bulk) byStatus() redriveScan {
@@ -219,7 +219,7 @@ func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk
 	candidates := [][]redriveScan{byKey, byStatus}
 	for limit := searchBatch; limit <= remainingCap; limit *= 10 {
 		for _, scans := range candidates {
-			entries, err := s.length(ctx, pool, bulk, scans, limit)
+			entries, err := s.countEntries(ctx, pool, bulk, scans, limit)
 			if err != nil {
 				return nil, err
 			}
@@ -232,8 +232,8 @@ func (s *Store) redriveScans(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk
 	return byKey, nil
 }
 
-// length counts the entries of the scans up to limit.
-func (s *Store) length(
+// countEntries counts the entries of the scans up to limit.
+func (s *Store) countEntries(
 	ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, scans []redriveScan, limit int,
 ) (total int, err error) {
 	for _, scan := range scans {
@@ -259,7 +259,7 @@ func (s *Store) length(
 
 // scanArgs returns the arguments to scan up to limit entries of a scan after an ID.
 func (b *Bulk) scanArgs(scan redriveScan, after uuid.UUID, limit int) []any {
-	return append(b.scope(), pgUUID(after), limit, scan.key)
+	return append(b.filterArgs(), pgUUID(after), limit, scan.key)
 }
 
 // Redrivable returns up to limit matching jobs after an ID, oldest first. A short result means that there are no more.
@@ -271,7 +271,7 @@ func (s *Store) Redrivable(ctx context.Context, pool *pgxpool.Pool, bulk *Bulk, 
 
 	var found []uuid.UUID
 	for _, scan := range scans {
-		matches, err := search(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
+		matches, err := searchIndex(ctx, pool, after, limit, func(after uuid.UUID, entries int) (string, []any) {
 			return s.sql(scan.find), bulk.scanArgs(scan, after, entries)
 		})
 		if err != nil {

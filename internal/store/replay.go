@@ -108,25 +108,25 @@ func (s *Store) writeSuppressionChanges(ctx context.Context, q Querier, entries 
 		return nil
 	}
 
-	return s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
+	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
 		var events []journal.Event
-		for _, e := range entries {
-			if e.Undeliverable() {
+		for _, entry := range entries {
+			if entry.Undeliverable() {
 				continue
 			}
 
 			events = append(events, journal.Event{
 				Type:          journal.SuppressionChanged,
-				AddressHashes: []string{k.Format(e.Hash)},
-				Tenant:        e.Tenant,
-				AllTenants:    e.AllTenants,
-				Channel:       e.Channel,
-				Category:      e.Category,
-				Reason:        e.Reason,
-				Provider:      e.Provider,
-				Source:        e.Source,
-				JobCategory:   e.JobCategory,
-				ExpiresAt:     e.ExpiresAt.UTC(),
+				AddressHashes: []string{secret.Format(entry.Hash)},
+				Tenant:        entry.Tenant,
+				AllTenants:    entry.AllTenants,
+				Channel:       entry.Channel,
+				Category:      entry.Category,
+				Reason:        entry.Reason,
+				Provider:      entry.Provider,
+				Source:        entry.Source,
+				JobCategory:   entry.JobCategory,
+				ExpiresAt:     entry.ExpiresAt.UTC(),
 				Removed:       removed,
 			})
 		}
@@ -161,8 +161,8 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 		return nil
 	}
 
-	return s.WriteRestoreEvents(ctx, q, func(k *Secret) []journal.Event {
-		block := k.tombstoneCipher()
+	return s.WriteRestoreEvents(ctx, q, func(secret *Secret) []journal.Event {
+		block := secret.tombstoneCipher()
 		keyed := func(hash uuid.UUID) string {
 			block.Encrypt(hash[:], hash[:])
 			return hex.EncodeToString(hash[:])
@@ -173,7 +173,7 @@ func (s *Store) WriteWithdrawal(ctx context.Context, q Querier, tenant, group st
 			e := journal.Event{
 				Type:       journal.NoticeWithdrawn,
 				Tenant:     tenant,
-				TenantHash: k.Pseudonym(NameTenant, tenant),
+				TenantHash: secret.Pseudonym(NameTenant, tenant),
 				DueFrom:    dueFrom.UTC(),
 			}
 
@@ -363,7 +363,7 @@ func (s *Store) ReplayUnknown(ctx context.Context, tx Querier, ids []uuid.UUID, 
 
 // replayCalls ends jobs that have reached a provider, and settles their fallbacks and primaries.
 func (s *Store) replayCalls(
-	ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, end statement, then ...statement,
+	ctx context.Context, tx Querier, ids []uuid.UUID, at map[uuid.UUID]time.Time, end statement, followUps ...statement,
 ) ([]uuid.UUID, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -375,7 +375,7 @@ func (s *Store) replayCalls(
 		return nil, err
 	}
 
-	for _, st := range append(then, fanOutRecordedSQL) {
+	for _, st := range append(followUps, fanOutRecordedSQL) {
 		if _, err := tx.Exec(ctx, s.sql(st), uuids(ended)); err != nil {
 			return nil, err
 		}
@@ -428,21 +428,21 @@ func (s *Store) WaitingItems(ctx context.Context, tx Querier) ([]WaitingItem, er
 	}
 
 	return collect(ctx, tx, s.sql(waitingItemsSQL), nil, func(row pgx.CollectableRow) (WaitingItem, error) {
-		var i WaitingItem
+		var item WaitingItem
 		err := row.Scan(
-			&i.Item,
-			&i.Tenant,
-			&i.User,
-			&i.Channel,
-			&i.RecipientKey,
-			&i.Category,
-			&i.Key,
-			&i.Address,
-			&i.Group,
-			timeScanner{&i.ScheduledAt},
-			timeScanner{&i.ExpiresAt},
+			&item.Item,
+			&item.Tenant,
+			&item.User,
+			&item.Channel,
+			&item.RecipientKey,
+			&item.Category,
+			&item.Key,
+			&item.Address,
+			&item.Group,
+			timeScanner{&item.ScheduledAt},
+			timeScanner{&item.ExpiresAt},
 		)
-		return i, err
+		return item, err
 	})
 }
 

@@ -26,7 +26,7 @@ var findMessagesSQL = register(`
 select o.id, coalesce(o.provider_id, ''), coalesce(o.provider, ''), n.tenant, n.channel, n.recipient, o.in_flight
   from (select o.id, o.provider_id, o.provider, o.in_flight
           from unnest($2::text[]) k (key)
-         cross join lateral (select x.id from ` + jobsTo(nil, "", "k.key").latest("x") + ` limit 100) x
+         cross join lateral (select x.id from ` + recipientScan(nil, "", "k.key").latest("x") + ` limit 100) x
          cross join lateral (select o.id, o.provider_id, o.provider, false as in_flight from @notification_outcomes o where o.id = x.id
                              union all
                              select q.id, null, q.provider, true from @notification_queue q

@@ -43,7 +43,7 @@ select r.tenant, r.provider, r.since from @report_rejections r
 func (s *Store) Rejections(ctx context.Context, pool *pgxpool.Pool, tenant *string) ([]Rejection, error) {
 	var all []Rejection
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(rejectionsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(rejectionsSQL), []any{tenant}, func(row pgx.CollectableRow) error {
 			var r Rejection
 			if err := row.Scan(&r.Tenant, &r.Provider, timeScanner{&r.Since}); err != nil {
 				return err

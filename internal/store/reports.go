@@ -57,31 +57,31 @@ func (r *Report) ifUnmatched(s *string) pgtype.Text {
 }
 
 var reportIDColumns = columns[Report]{
-	{"job_id", "uuid", of(func(r *Report) pgtype.UUID { return pgUUID(r.JobID) })},
-	{"key", "uuid", of(func(r *Report) pgtype.UUID { return pgUUID(r.Key) })},
+	{"job_id", "uuid", perItem(func(r *Report) pgtype.UUID { return pgUUID(r.JobID) })},
+	{"key", "uuid", perItem(func(r *Report) pgtype.UUID { return pgUUID(r.Key) })},
 }
 
 var reportColumns = slices.Concat(reportIDColumns, columns[Report]{
-	{"occurred_at", "timestamptz", of(func(r *Report) pgtype.Timestamptz { return optionalTime(r.At) })},
-	{"received_at", "timestamptz", of(func(r *Report) pgtype.Timestamptz { return optionalTime(r.ReceivedAt) })},
-	{"recheck_at", "timestamptz", of(func(r *Report) pgtype.Timestamptz { return optionalTime(r.RecheckAt) })},
-	{"suppress_for_us", "bigint", of(func(r *Report) pgtype.Int8 { return optionalInt(micros(r.SuppressFor)) })},
-	{"authenticated", "boolean", of(func(r *Report) pgtype.Bool { return boolean(r.Authenticated) })},
-	{"events", "boolean", of(func(r *Report) pgtype.Bool { return boolean(r.Events) })},
-	{"may_be_opt_out", "boolean", of(func(r *Report) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: r.MayBeOptOut} })},
-	{"kind", "text", of(func(r *Report) pgtype.Text { return text(r.Kind) })},
-	{"provider", "text", of(func(r *Report) pgtype.Text { return text(r.Provider) })},
-	{"provider_id", "text", of(func(r *Report) pgtype.Text { return optional(r.ProviderID) })},
-	{"address", "text", of(func(r *Report) pgtype.Text { return optional(r.Address) })},
-	{"code", "text", of(func(r *Report) pgtype.Text { return optional(r.Code) })},
-	{"detail", "text", of(func(r *Report) pgtype.Text { return optional(r.Detail) })},
-	{"list", "text", of(func(r *Report) pgtype.Text { return optional(r.List) })},
-	{"likely_tenants", "text", of(func(r *Report) pgtype.Text {
+	{"occurred_at", "timestamptz", perItem(func(r *Report) pgtype.Timestamptz { return optionalTime(r.At) })},
+	{"received_at", "timestamptz", perItem(func(r *Report) pgtype.Timestamptz { return optionalTime(r.ReceivedAt) })},
+	{"recheck_at", "timestamptz", perItem(func(r *Report) pgtype.Timestamptz { return optionalTime(r.RecheckAt) })},
+	{"suppress_for_us", "bigint", perItem(func(r *Report) pgtype.Int8 { return optionalInt(micros(r.SuppressFor)) })},
+	{"authenticated", "boolean", perItem(func(r *Report) pgtype.Bool { return boolean(r.Authenticated) })},
+	{"events", "boolean", perItem(func(r *Report) pgtype.Bool { return boolean(r.Events) })},
+	{"may_be_opt_out", "boolean", perItem(func(r *Report) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: r.MayBeOptOut} })},
+	{"kind", "text", perItem(func(r *Report) pgtype.Text { return text(r.Kind) })},
+	{"provider", "text", perItem(func(r *Report) pgtype.Text { return text(r.Provider) })},
+	{"provider_id", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.ProviderID) })},
+	{"address", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.Address) })},
+	{"code", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.Code) })},
+	{"detail", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.Detail) })},
+	{"list", "text", perItem(func(r *Report) pgtype.Text { return optionalText(r.List) })},
+	{"likely_tenants", "text", perItem(func(r *Report) pgtype.Text {
 		return pgtype.Text{String: strings.Join(r.LikelyTenants, "\n"), Valid: r.JobID == uuid.Nil && len(r.LikelyTenants) > 0}
 	})},
-	{"tenant", "text", of(func(r *Report) pgtype.Text { return r.ifUnmatched(r.Tenant) })},
-	{"channel", "text", of(func(r *Report) pgtype.Text { return r.ifUnmatched(&r.Channel) })},
-	{"recipient_key", "text", of(func(r *Report) pgtype.Text { return r.ifUnmatched(&r.RecipientKey) })},
+	{"tenant", "text", perItem(func(r *Report) pgtype.Text { return r.ifUnmatched(r.Tenant) })},
+	{"channel", "text", perItem(func(r *Report) pgtype.Text { return r.ifUnmatched(&r.Channel) })},
+	{"recipient_key", "text", perItem(func(r *Report) pgtype.Text { return r.ifUnmatched(&r.RecipientKey) })},
 })
 
 const reportFieldsSQL = `r.job_id, r.key, r.occurred_at, r.received_at, coalesce(r.suppress_for_us, 0), r.authenticated, r.events,
@@ -93,39 +93,39 @@ const reportFieldsSQL = `r.job_id, r.key, r.occurred_at, r.received_at, coalesce
 const sameReportSQL = `r.job_id = any(array[x.job_id]) and r.key = any(array[x.key])`
 
 func scanReport(row pgx.CollectableRow) (Report, error) {
-	var r Report
+	var report Report
 	var suppressFor int64
 	var likely pgtype.Text
 	err := row.Scan(
-		&r.JobID,
-		&r.Key,
-		timeScanner{&r.At},
-		timeScanner{&r.ReceivedAt},
+		&report.JobID,
+		&report.Key,
+		timeScanner{&report.At},
+		timeScanner{&report.ReceivedAt},
 		&suppressFor,
-		&r.Authenticated,
-		&r.Events,
-		&r.Kind,
-		&r.Provider,
-		&r.ProviderID,
-		&r.Address,
-		&r.Code,
-		&r.Detail,
-		&r.Tenant,
-		&r.Channel,
-		&r.RecipientKey,
-		&r.MayBeOptOut,
-		&r.List,
+		&report.Authenticated,
+		&report.Events,
+		&report.Kind,
+		&report.Provider,
+		&report.ProviderID,
+		&report.Address,
+		&report.Code,
+		&report.Detail,
+		&report.Tenant,
+		&report.Channel,
+		&report.RecipientKey,
+		&report.MayBeOptOut,
+		&report.List,
 		&likely,
 	)
 	if err != nil {
 		return Report{}, err
 	}
 
-	r.SuppressFor = fromMicros(suppressFor)
+	report.SuppressFor = fromMicros(suppressFor)
 	if likely.Valid {
-		r.LikelyTenants = strings.Split(likely.String, "\n")
+		report.LikelyTenants = strings.Split(likely.String, "\n")
 	}
-	return r, nil
+	return report, nil
 }
 
 var beginReportsSQL = register(`
@@ -138,7 +138,7 @@ func (s *Store) BeginReports(ctx context.Context, tx Querier, serial bool) (now 
 }
 
 var insertReportsSQL = register(`
-insert into @delivery_reports ({columns}) select {unnested} on conflict do nothing returning job_id, key`, reportColumns.parts(1)...)
+insert into @delivery_reports ({columns}) select {unnested} on conflict do nothing returning job_id, key`, reportColumns.placeholders(1)...)
 
 // InsertReports returns the reports that are new. It sorts them, so that overlapping batches cannot deadlock.
 func (s *Store) InsertReports(ctx context.Context, tx Querier, reports []Report) (map[ReportID]bool, error) {
@@ -191,7 +191,7 @@ func (s *Store) ReportsAbout(ctx context.Context, q Querier, addresses, kinds []
 
 var recipientReportsSQL = register(`
 select ` + reportFieldsSQL + ` from unnest($1::text[]) k (key)
- cross join lateral (select x.id from ` + jobsTo(nil, "", "k.key").latest("x") + ` limit 100) x
+ cross join lateral (select x.id from ` + recipientScan(nil, "", "k.key").latest("x") + ` limit 100) x
  cross join lateral (select n.tenant, n.channel, n.recipient from @notifications n where n.id = x.id offset 0) n
  cross join lateral (select * from @delivery_reports r where r.job_id = x.id offset 0) r
  where n.tenant = $2 and n.channel = $3 and n.recipient = $4 and r.address is null`)
@@ -226,7 +226,7 @@ type Rechecks struct {
 func (s *Store) ClaimRechecks(ctx context.Context, pool *pgxpool.Pool, from time.Time, limit int) (Rechecks, error) {
 	var due Rechecks
 	err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(claimRechecksSQL), limit, lowAt(Cursor{At: from})).Query(collectInto(&due.Reports, scanReport))
+		b.Queue(s.sql(claimRechecksSQL), limit, cursorTime(Cursor{At: from})).Query(collectInto(&due.Reports, scanReport))
 		b.Queue(s.sql(reportsActiveSQL)).QueryRow(scanInto(&due.Now, &due.Active))
 	})
 	return due, err
@@ -240,9 +240,9 @@ with x as materialized (
 
 var (
 	endRechecksSQL = register(unlockedReportsSQL+`
-update @delivery_reports r set recheck_at = null from x where `+sameReportSQL, reportIDColumns.parts(1)...)
+update @delivery_reports r set recheck_at = null from x where `+sameReportSQL, reportIDColumns.placeholders(1)...)
 	deleteReportsSQL = register(unlockedReportsSQL+`
-delete from @delivery_reports r using x where `+sameReportSQL, reportIDColumns.parts(1)...)
+delete from @delivery_reports r using x where `+sameReportSQL, reportIDColumns.placeholders(1)...)
 )
 
 // EndRechecks gives the reports no further recheck.
@@ -283,44 +283,44 @@ select n.id, n.tenant, n.channel, n.idempotency_key, coalesce(n.group_name, ''),
 // LockReportedJobs reads jobs, and locks them against erasure and other reports.
 func (s *Store) LockReportedJobs(ctx context.Context, tx Querier, ids []uuid.UUID) ([]ReportedJob, error) {
 	return collect(ctx, tx, s.sql(lockReportedJobsSQL), []any{uuids(ids)}, func(row pgx.CollectableRow) (ReportedJob, error) {
-		var j ReportedJob
+		var job ReportedJob
 		err := row.Scan(
-			&j.ID,
-			&j.Tenant,
-			&j.Channel,
-			&j.IdempotencyKey,
-			&j.Group,
-			&j.Category,
-			&j.User,
-			&j.Recipient,
-			&j.RecipientKey,
-			&j.Sensitive,
-			&j.Erased,
-			&j.HasFallback,
-			&j.State,
-			&j.TriedElsewhere,
-			&j.ProviderID,
+			&job.ID,
+			&job.Tenant,
+			&job.Channel,
+			&job.IdempotencyKey,
+			&job.Group,
+			&job.Category,
+			&job.User,
+			&job.Recipient,
+			&job.RecipientKey,
+			&job.Sensitive,
+			&job.Erased,
+			&job.HasFallback,
+			&job.State,
+			&job.TriedElsewhere,
+			&job.ProviderID,
 		)
 		if err != nil {
 			return ReportedJob{}, err
 		}
 
-		if j.Erased {
-			j.IdempotencyKey = "" // it may contain the address
+		if job.Erased {
+			job.IdempotencyKey = "" // it may contain the address
 		}
-		return j, nil
+		return job, nil
 	})
 }
 
 var deliveryStateColumns = columns[ReportedJob]{
-	{"id", "uuid", of(func(j *ReportedJob) pgtype.UUID { return pgUUID(j.ID) })},
-	{"state", "text", of(func(j *ReportedJob) pgtype.Text { return text(j.State) })},
-	{"state_at", "timestamptz", of(func(j *ReportedJob) pgtype.Timestamptz { return optionalTime(j.StateAt) })},
+	{"id", "uuid", perItem(func(j *ReportedJob) pgtype.UUID { return pgUUID(j.ID) })},
+	{"state", "text", perItem(func(j *ReportedJob) pgtype.Text { return text(j.State) })},
+	{"state_at", "timestamptz", perItem(func(j *ReportedJob) pgtype.Timestamptz { return optionalTime(j.StateAt) })},
 }
 
 var setDeliveryStatesSQL = register(`
 update @notifications n set delivery_state = x.state, delivery_state_at = x.state_at
-  from unnest({arrays}) x ({columns}) where n.id = any(array[x.id])`, deliveryStateColumns.parts(1)...)
+  from unnest({arrays}) x ({columns}) where n.id = any(array[x.id])`, deliveryStateColumns.placeholders(1)...)
 
 // SetDeliveryStates writes State and StateAt of locked jobs.
 func (s *Store) SetDeliveryStates(ctx context.Context, tx Querier, jobs []ReportedJob) error {
@@ -345,7 +345,7 @@ func (s *Store) ReportedPayload(ctx context.Context, tx Querier, job *ReportedJo
 		return payload, nil
 	}
 
-	payload, err = s.unpack(ctx, tx, job.Tenant, payload)
+	payload, err = s.unpackPayload(ctx, tx, job.Tenant, payload)
 	if errors.Is(err, content.ErrMissing) {
 		return []byte("null"), nil
 	}
@@ -367,18 +367,18 @@ const (
 )
 
 var reportCountColumns = columns[ReportCounts]{
-	{"channel", "text", of(func(c *ReportCounts) pgtype.Text { return text(c.Channel) })},
-	{"expected", "boolean", of(func(c *ReportCounts) pgtype.Bool { return boolean(c.Expected) })},
-	{"delivered", "integer", of(func(c *ReportCounts) pgtype.Int4 { return int4(c.Delivered) })},
-	{"bounced", "integer", of(func(c *ReportCounts) pgtype.Int4 { return int4(c.Bounced) })},
-	{"complained", "integer", of(func(c *ReportCounts) pgtype.Int4 { return int4(c.Complained) })},
+	{"channel", "text", perItem(func(c *ReportCounts) pgtype.Text { return text(c.Channel) })},
+	{"expected", "boolean", perItem(func(c *ReportCounts) pgtype.Bool { return boolean(c.Expected) })},
+	{"delivered", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Delivered) })},
+	{"bounced", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Bounced) })},
+	{"complained", "integer", perItem(func(c *ReportCounts) pgtype.Int4 { return int4(c.Complained) })},
 }
 
 var countReportsSQL = register(`
 insert into @report_counts as c (hour, shard, {columns}) select `+thisHourSQL+`, $1::smallint, {unnested}
 on conflict (channel, hour, shard) do update
    set expected = c.expected or excluded.expected, delivered = c.delivered + excluded.delivered,
-       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, reportCountColumns.parts(2)...)
+       bounced = c.bounced + excluded.bounced, complained = c.complained + excluded.complained`, reportCountColumns.placeholders(2)...)
 
 // CountReports adds to this hour's counts. Channels must be distinct. The rows are shared, so call it last in a transaction.
 func (s *Store) CountReports(ctx context.Context, tx Querier, counts []ReportCounts) error {
@@ -413,15 +413,15 @@ select c.channel, greatest(c.reported, c.complained, (
 // queueReportRates adds the rates to channels, which must be sorted bytewise by name.
 // channelStatesSQL does that, because its union inherits the "C" collation of the channel columns.
 func (s *Store) queueReportRates(b *pgx.Batch, channels *[]ChannelRow) {
-	each(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
+	queueForEachRow(b, s.sql(reportRatesSQL), nil, func(row pgx.CollectableRow) error {
 		var name string
 		var rates ReportRates
 		if err := row.Scan(&name, &rates.Sent, &rates.Bounced, &rates.Complained); err != nil {
 			return err
 		}
 
-		i, found := slices.BinarySearchFunc(*channels, name, func(c ChannelRow, name string) int {
-			return cmp.Compare(c.Name, name)
+		i, found := slices.BinarySearchFunc(*channels, name, func(channel ChannelRow, name string) int {
+			return cmp.Compare(channel.Name, name)
 		})
 		if !found {
 			*channels = slices.Insert(*channels, i, ChannelRow{Name: name})

@@ -84,7 +84,7 @@ type Request struct {
 
 const requestColumns = `r.id, r.ended, r.outcome, r.decided_by, r.reason, r.private_reason, r.finished_at`
 
-func (r *Request) fields() []any {
+func (r *Request) targets() []any {
 	return []any{&r.ID, &r.Ended, &r.Outcome, &r.DecidedBy, &r.Reason, &r.PrivateReason, timeScanner{&r.FinishedAt}}
 }
 
@@ -94,10 +94,10 @@ var requestsSQL = register(`select ` + requestColumns + `, x.id from unnest($1::
 func (s *Store) Requests(ctx context.Context, pool *pgxpool.Pool, jobs []uuid.UUID) (map[uuid.UUID]Request, error) {
 	found := make(map[uuid.UUID]Request, len(jobs))
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(requestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(requestsSQL), []any{uuids(jobs)}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var r Request
-			if err := row.Scan(append(r.fields(), &id)...); err != nil {
+			if err := row.Scan(append(r.targets(), &id)...); err != nil {
 				return err
 			}
 
@@ -163,7 +163,9 @@ func (s *Store) RequestEventsState(ctx context.Context, pool *pgxpool.Pool, limi
 	}
 
 	state.Waiting = first.Valid
-	copy(state.After[:], first.Bytes[:6]) // its time, without the version that follows
+
+	// Keep only the ID's time. Without the version that follows, After sorts before the ID.
+	copy(state.After[:], first.Bytes[:6])
 	return state, nil
 }
 
@@ -265,13 +267,13 @@ returning n.id, c.outcome, c.decided_by, n.request_sequence, c.now, c.reason, n.
           n.recipient_key`)
 
 var finishedColumns = columns[finishedJob]{
-	{"job_id", "uuid", of(func(f *finishedJob) pgtype.UUID { return pgUUID(f.ID) })},
-	{"finished_at", "timestamptz", of(func(f *finishedJob) pgtype.Timestamptz { return f.At })},
+	{"job_id", "uuid", perItem(func(f *finishedJob) pgtype.UUID { return pgUUID(f.ID) })},
+	{"finished_at", "timestamptz", perItem(func(f *finishedJob) pgtype.Timestamptz { return f.At })},
 }
 
 var deleteFinishedSQL = register(`
 delete from @finished_jobs f using unnest({arrays}) x ({columns}) where f.job_id = any(array[x.job_id]) and f.finished_at = x.finished_at`,
-	finishedColumns.parts(1)...)
+	finishedColumns.placeholders(1)...)
 
 type requestEventBody struct {
 	EventID   uuid.UUID `json:"eventId"`
@@ -285,7 +287,7 @@ type requestEventBody struct {
 
 func scanRequestEvent(row pgx.CollectableRow) (DetailedEvent, error) {
 	body := requestEventBody{EventID: uuid.Must(uuid.NewV7()), Type: TopicRequestFinished}
-	var e DetailedEvent
+	var event DetailedEvent
 	var at time.Time
 	err := row.Scan(
 		&body.JobID,
@@ -293,26 +295,26 @@ func scanRequestEvent(row pgx.CollectableRow) (DetailedEvent, error) {
 		&body.DecidedBy,
 		&body.Sequence,
 		timeScanner{&at},
-		&e.Reason,
-		&e.Tenant,
-		&e.Channel,
-		&e.IdempotencyKey,
-		&e.Group,
-		&e.Category,
-		&e.User,
-		&e.RecipientKey,
+		&event.Reason,
+		&event.Tenant,
+		&event.Channel,
+		&event.IdempotencyKey,
+		&event.Group,
+		&event.Category,
+		&event.User,
+		&event.RecipientKey,
 	)
 	if err != nil {
 		return DetailedEvent{}, err
 	}
 
 	body.Timestamp = eventTimestamp(at)
-	e.ID = body.EventID
-	e.Topic = body.Type
-	e.JobID = body.JobID
-	e.Key = body.JobID.String()
-	e.Body, _ = json.Marshal(body) // these types always encode
-	return e, nil
+	event.ID = body.EventID
+	event.Topic = body.Type
+	event.JobID = body.JobID
+	event.Key = body.JobID.String()
+	event.Body, _ = json.Marshal(body) // these types always encode
+	return event, nil
 }
 
 // RequestBatch is the result of PublishRequestEvents.
@@ -380,7 +382,7 @@ func (s *Store) publishRequestEvents(
 	return done, nil
 }
 
-// lockRequests returns the requests that it could lock, and the jobs that have no others.
+// lockRequests returns the requests that it could lock, and the jobs whose requests were all locked.
 func (s *Store) lockRequests(
 	ctx context.Context, tx Querier, jobs []finishedJob,
 ) (locked []uuid.UUID, complete []finishedJob, err error) {

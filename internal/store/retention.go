@@ -95,19 +95,19 @@ select count(*) from outcome`)
 func (s *Store) PruneJobs(
 	ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
 ) (Pruned, error) {
-	var done Pruned
+	var pruned Pruned
 	err := onConn(ctx, pool, func(conn *pgx.Conn) error {
 		var ids []pgtype.UUID
 		take := &pgx.Batch{}
-		open(take, conn, beginSQL, asyncWritePrelude)
-		s.queueTakeOld(take, after, keep, limit, &done, &ids)
+		queueBegin(take, conn, beginSQL, asyncWritePrelude)
+		s.queueTakeOld(take, after, keep, limit, &pruned, &ids)
 
 		if err := conn.SendBatch(ctx, take).Close(); err != nil {
 			return rollBack(ctx, conn, err)
 		}
 
 		remove := &pgx.Batch{}
-		s.queueDeleteOld(remove, ids, keep, &done)
+		s.queueDeleteOld(remove, ids, keep, &pruned)
 		remove.Queue(commitSQL)
 
 		if err := conn.SendBatch(ctx, remove).Close(); err != nil {
@@ -115,32 +115,33 @@ func (s *Store) PruneJobs(
 		}
 		return nil
 	})
-	return done, err
+	return pruned, err
 }
 
-func (s *Store) queueTakeOld(b *pgx.Batch, after uuid.UUID, keep time.Duration, limit int, done *Pruned, ids *[]pgtype.UUID) {
+func (s *Store) queueTakeOld(b *pgx.Batch, after uuid.UUID, keep time.Duration, limit int, pruned *Pruned, ids *[]pgtype.UUID) {
 	b.Queue(s.sql(takeOldSQL), pgUUID(after), micros(keep), limit).QueryRow(func(row pgx.Row) error {
 		var last pgtype.UUID
-		if err := row.Scan(&done.Read, &last, ids); err != nil {
+		if err := row.Scan(&pruned.Read, &last, ids); err != nil {
 			return err
 		}
 
-		done.Last = last.Bytes
+		pruned.Last = last.Bytes
 		return nil
 	})
 }
 
-func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Duration, done *Pruned) {
+func (s *Store) queueDeleteOld(b *pgx.Batch, ids []pgtype.UUID, keep time.Duration, pruned *Pruned) {
 	if len(ids) == 0 {
 		return
 	}
 
+	// Reports can still arrive after the jobs are deleted, and need their owners.
 	if keep < OwnerRetention {
 		b.Queue(s.sql(keepOwnersSQL), ids)
 	}
 
 	b.Queue(s.sql(releaseUnsentCopiesSQL), ids)
-	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(scanInto(&done.Deleted))
+	b.Queue(s.sql(deleteOldSQL), ids).QueryRow(scanInto(&pruned.Deleted))
 }
 
 // Archived is a job about to be deleted, with its related data.
@@ -177,7 +178,7 @@ select ` + attemptColumnsSQL + `, a.id
 func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, keep time.Duration, limit int,
 	take func(tx pgx.Tx, jobs []Archived) error,
 ) (Pruned, error) {
-	var done Pruned
+	var pruned Pruned
 	err := InTx(ctx, pool, func(q Querier) error {
 		tx, ok := q.(pgx.Tx)
 		if !ok {
@@ -186,7 +187,7 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 
 		var ids []pgtype.UUID
 		lock := &pgx.Batch{}
-		s.queueTakeOld(lock, after, keep, limit, &done, &ids)
+		s.queueTakeOld(lock, after, keep, limit, &pruned, &ids)
 
 		if err := tx.SendBatch(ctx, lock).Close(); err != nil {
 			return err
@@ -195,29 +196,30 @@ func (s *Store) ArchiveJobs(ctx context.Context, pool *pgxpool.Pool, after uuid.
 			return nil
 		}
 
-		n, err := s.archive(ctx, tx, ids, take)
+		n, err := s.archiveLocked(ctx, tx, ids, take)
 		if err != nil {
 			return err
 		}
 
-		if n < len(ids) { // the next batch continues after the last job that fits
+		// Not all payloads fit. Report a full batch, so that the next one continues after the last archived job.
+		if n < len(ids) {
 			ids = ids[:n]
-			done.Read = limit
-			done.Last = ids[n-1].Bytes
+			pruned.Read = limit
+			pruned.Last = ids[n-1].Bytes
 		}
 
 		remove := &pgx.Batch{}
-		s.queueDeleteOld(remove, ids, keep, &done)
+		s.queueDeleteOld(remove, ids, keep, &pruned)
 		return tx.SendBatch(ctx, remove).Close()
 	})
-	return done, err
+	return pruned, err
 }
 
-// archive passes the first n of the locked jobs to take.
-func (s *Store) archive(
+// archiveLocked passes the first n of the locked jobs to take.
+func (s *Store) archiveLocked(
 	ctx context.Context, tx pgx.Tx, ids []pgtype.UUID, take func(pgx.Tx, []Archived) error,
 ) (n int, err error) {
-	jobs, err := s.archived(ctx, tx, ids)
+	jobs, err := s.readArchived(ctx, tx, ids)
 	if err != nil {
 		return 0, err
 	}
@@ -246,18 +248,18 @@ const maxArchivedBytes = 8 << 20
 func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) (int, error) {
 	var total int
 	for i := range jobs {
-		a := &jobs[i]
-		if !a.packed {
+		archived := &jobs[i]
+		if !archived.packed {
 			continue
 		}
 
-		payload, err := s.unpack(ctx, q, a.Job.Tenant, a.Payload)
+		payload, err := s.unpackPayload(ctx, q, archived.Job.Tenant, archived.Payload)
 		if errors.Is(err, content.ErrMissing) {
 			payload = []byte("null")
 		} else if err != nil {
 			return 0, err
 		}
-		a.Payload = payload
+		archived.Payload = payload
 
 		total += len(payload)
 		if total >= maxArchivedBytes {
@@ -268,12 +270,12 @@ func (s *Store) unpackArchived(ctx context.Context, q Querier, jobs []Archived) 
 	return len(jobs), nil
 }
 
-// archived reads jobs with their attempts, the oldest first.
-func (s *Store) archived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]Archived, error) {
+// readArchived reads jobs with their attempts, the oldest first.
+func (s *Store) readArchived(ctx context.Context, q Querier, ids []pgtype.UUID) ([]Archived, error) {
 	jobs, err := collect(ctx, q, s.sql(archivedSQL), []any{ids}, func(row pgx.CollectableRow) (Archived, error) {
-		var a Archived
-		err := row.Scan(append(a.Job.targets(), &a.Payload, &a.packed)...)
-		return a, err
+		var archived Archived
+		err := row.Scan(append(archived.Job.targets(), &archived.Payload, &archived.packed)...)
+		return archived, err
 	})
 	if err != nil {
 		return nil, err
@@ -393,6 +395,8 @@ func (s *Store) PruneAudit(
 func (s *Store) AuditIsProtected(ctx context.Context, pool *pgxpool.Pool) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
+
+	// A limit of 0 deletes nothing, but the server still checks the privilege.
 	_, err := s.PruneAudit(ctx, pool, uuid.Nil, 0, 0)
 	return Code(err) == noPrivilegeCode
 }
@@ -455,7 +459,7 @@ func pruneFrom(
 	ctx context.Context, pool *pgxpool.Pool, sql string, from time.Time, keep time.Duration, limit int,
 ) (deleted int, last time.Time, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(sql, lowAt(Cursor{At: from}), micros(keep), limit).QueryRow(scanInto(&deleted, timeScanner{&last}))
+		b.Queue(sql, cursorTime(Cursor{At: from}), micros(keep), limit).QueryRow(scanInto(&deleted, timeScanner{&last}))
 	})
 	if err != nil {
 		return 0, from, err

@@ -18,9 +18,9 @@ type Overdue struct {
 }
 
 var overdueColumns = columns[Overdue]{
-	{"id", "uuid", of(func(o *Overdue) pgtype.UUID { return pgUUID(o.ID) })},
-	{"token", "uuid", of(func(o *Overdue) pgtype.UUID { return pgUUID(o.Token) })},
-	{"tenant_until", "timestamptz", of(func(o *Overdue) pgtype.Timestamptz { return optionalTime(o.TenantUntil) })},
+	{"id", "uuid", perItem(func(o *Overdue) pgtype.UUID { return pgUUID(o.ID) })},
+	{"token", "uuid", perItem(func(o *Overdue) pgtype.UUID { return pgUUID(o.Token) })},
+	{"tenant_until", "timestamptz", perItem(func(o *Overdue) pgtype.Timestamptz { return optionalTime(o.TenantUntil) })},
 }
 
 // refunded_until marks the end of a retry's backoff. Every hold either postpones the due time or stores when it ended, so
@@ -50,13 +50,13 @@ update @notification_queue q
    set tried_since = (q.tried_since at time zone 'UTC' + mine.waited) at time zone 'UTC',
        refused_at = (q.refused_at at time zone 'UTC' + mine.waited) at time zone 'UTC', refunded_until = mine.until
   from mine where q.id = any(array[mine.id])
-returning q.id, (extract(epoch from mine.waited) * 1000000)::bigint`, overdueColumns.parts(1)...)
+returning q.id, (extract(epoch from mine.waited) * 1000000)::bigint`, overdueColumns.placeholders(1)...)
 
 // RefundHolds extends the retry periods of claimed jobs by the time that they were held, and returns the extensions.
 func (s *Store) RefundHolds(ctx context.Context, pool *pgxpool.Pool, jobs []Overdue) (map[uuid.UUID]time.Duration, error) {
 	refunds := make(map[uuid.UUID]time.Duration, len(jobs))
 	err := poolWrite(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(refundHoldsSQL), overdueColumns.args(jobs), func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(refundHoldsSQL), overdueColumns.args(jobs), func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var waited int64
 			if err := row.Scan(&id, &waited); err != nil {

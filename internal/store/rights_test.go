@@ -59,18 +59,18 @@ func TestGrantsAreExactlyWhatStatementsNeed(t *testing.T) {
 func textsOf(s *Store) map[string]string {
 	texts := map[string]string{}
 	for i := range registry {
-		text := s.text(statement(i))
+		text := s.render(statement(i))
 		texts[fmt.Sprint(i)] = text
 	}
 	keys := NewAPIKeys(s.schema) // the grants allow only reading them
-	texts["holdingKeys"] = keys.hold
-	texts["anyKey"] = keys.any
-	texts["listKeys"] = keys.list
+	texts["holdingKeys"] = keys.validQuery
+	texts["anyKey"] = keys.existsQuery
+	texts["listKeys"] = keys.listQuery
 	sessions := NewConsoleSessions(nil, s.schema)
-	texts["readSeal"], texts["makeSeal"] = sessions.read, sessions.make
-	texts["sessionEnded"] = sessions.ended
-	texts["endSession"] = sessions.end
-	texts["pruneSignouts"] = sessions.prune
+	texts["readSeal"], texts["makeSeal"] = sessions.readSecretQuery, sessions.createSecretQuery
+	texts["sessionEnded"] = sessions.endedQuery
+	texts["endSession"] = sessions.endQuery
+	texts["pruneSignouts"] = sessions.pruneQuery
 	// EXPLAIN does not check the statements inside backlog_room(), so these stand in for them.
 	texts["lockBacklogs"] = s.expand(`select id from @tenant_backlogs for update skip locked`)
 	texts["deleteBacklogs"] = s.expand(`delete from @tenant_backlogs`)

@@ -75,7 +75,8 @@ func (s *Store) SchedulingLimits(
 		return err
 	}
 
-	if pool, own := q.(*pgxpool.Pool); own { // it may write a cached count
+	// The statement may write a cached count, so it cannot run in a read-only transaction.
+	if pool, own := q.(*pgxpool.Pool); own {
 		err := poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
 			b.Queue(s.sql(schedulingLimitsSQL), tenants, wanted).Query(read)
 		})

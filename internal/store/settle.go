@@ -79,7 +79,7 @@ func (s *Store) Evidence(
 ) (map[uuid.UUID]Evidence, error) {
 	found := make(map[uuid.UUID]Evidence, len(ids))
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(evidenceSQL), []any{uuids(ids), proofs}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(evidenceSQL), []any{uuids(ids), proofs}, func(row pgx.CollectableRow) error {
 			var id uuid.UUID
 			var e Evidence
 			if err := row.Scan(&id, &e.Proven, &e.ProviderID, timeScanner{&e.UnknownAt}, &e.Expected); err != nil {
@@ -101,9 +101,9 @@ type Settlement struct {
 }
 
 var settlementColumns = columns[Settlement]{
-	{"id", "uuid", of(func(f *Settlement) pgtype.UUID { return pgUUID(f.ID) })},
-	{"token", "uuid", of(func(f *Settlement) pgtype.UUID { return optionalUUID(f.Token) })},
-	{"provider_id", "text", of(func(f *Settlement) pgtype.Text { return optional(f.ProviderID) })},
+	{"id", "uuid", perItem(func(f *Settlement) pgtype.UUID { return pgUUID(f.ID) })},
+	{"token", "uuid", perItem(func(f *Settlement) pgtype.UUID { return optionalUUID(f.Token) })},
+	{"provider_id", "text", perItem(func(f *Settlement) pgtype.Text { return optionalText(f.ProviderID) })},
 }
 
 // Locking is a separate statement, so that the others see an erasure or a settlement that committed just before the lock.
@@ -111,7 +111,7 @@ var lockUnsettledSQL = register(`
 select x.id from unnest({arrays}) x ({columns})
  where exists (select from @notification_queue q where q.id = x.id and q.claim_token is not distinct from x.token for update skip locked)
     or exists (select from @notification_outcomes o where o.id = x.id and o.status + 0 <> {sent} for update skip locked)`,
-	settlementColumns.parts(1)...)
+	settlementColumns.placeholders(1)...)
 
 // Changes the effect of each job's last provable attempt, and counts the job's usage. That happens only once for a job.
 var proveSQL = register(`
@@ -141,7 +141,7 @@ with given as materialized (
            attempt_count = greatest(o.attempt_count, 1)
       from given g where o.id = any(array[g.id]) and o.status + 0 in ({failed}, {dead_lettered})
     returning o.id, o.redrive_count, o.attempt_count
-), `+settledSQL, append([]string{"{end}", reportedEnding.ctes()}, settlementColumns.parts(1)...)...)
+), `+settledSQL, append([]string{"{end}", reportedEnding.ctes()}, settlementColumns.placeholders(1)...)...)
 
 // settledSQL writes the events of the jobs in gone and ended, and returns their IDs.
 const settledSQL = `settled as materialized (

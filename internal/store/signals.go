@@ -78,9 +78,9 @@ select l.channel, array(select h.provider from @holds h where h.channel = l.chan
 
 func (s *Store) queueSignals(b *pgx.Batch, lanes []Lane, locked *ClaimLock) {
 	var channels []string
-	for _, l := range lanes {
-		if l.Signals {
-			channels = append(channels, l.Channel)
+	for _, lane := range lanes {
+		if lane.Signals {
+			channels = append(channels, lane.Channel)
 		}
 	}
 
@@ -88,7 +88,7 @@ func (s *Store) queueSignals(b *pgx.Batch, lanes []Lane, locked *ClaimLock) {
 		return
 	}
 
-	each(b, s.sql(signalsSQL), []any{channels, micros(HighInUseFor)}, func(row pgx.CollectableRow) error {
+	queueForEachRow(b, s.sql(signalsSQL), []any{channels, micros(HighInUseFor)}, func(row pgx.CollectableRow) error {
 		var signals Signals
 		if err := row.Scan(&signals.Channel, &signals.Held, &signals.Resumable, &signals.HighInUse); err != nil {
 			return err

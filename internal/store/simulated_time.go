@@ -127,7 +127,8 @@ var shiftDaysSQL = []string{
 	`update @quota_reservations set day = day + $1::int`,
 }
 
-// shiftDays moves usage into the past. It takes a detour, because the keys of consecutive days would collide.
+// shiftDays moves usage into the past. It first moves all rows far ahead, because the keys of consecutive days would
+// collide in a single update.
 func (s *Store) shiftDays(b *pgx.Batch, days int32) {
 	const detour int32 = 1_000_000
 	for _, sql := range shiftDaysSQL {

@@ -26,7 +26,7 @@ var ErrNoTransaction = errors.New("not an open transaction")
 func InSQLTx(ctx context.Context, tx SQLTx, do func(q Querier) error) error {
 	q := &sqlQuerier{tx: tx, types: pgtype.NewMap()}
 	err := do(q)
-	if !q.keepsFormats {
+	if !q.mustRestoreFormats {
 		return err
 	}
 
@@ -36,10 +36,10 @@ func InSQLTx(ctx context.Context, tx SQLTx, do func(q Querier) error) error {
 }
 
 type sqlQuerier struct {
-	tx           SQLTx
-	types        *pgtype.Map
-	begun        bool
-	keepsFormats bool // format settings need to be restored
+	tx                 SQLTx
+	types              *pgtype.Map
+	sessionChecked     bool
+	mustRestoreFormats bool // format settings need to be restored
 }
 
 // sessionSQL reads the session settings that pgx would track, and sets a transaction-local marker.
@@ -50,15 +50,15 @@ select current_setting('server_encoding'), current_setting('client_encoding'),
 
 const markedSQL = `select coalesce(current_setting('notifyq.transaction', true), '') = 'open'`
 
-// begin checks the session before the first statement.
-func (q *sqlQuerier) begin(ctx context.Context) error {
-	if q.begun {
+// checkSession checks the session before the first statement.
+func (q *sqlQuerier) checkSession(ctx context.Context) error {
+	if q.sessionChecked {
 		return nil
 	}
 
 	var server, client string
 	var formatsFit bool
-	if err := q.read(ctx, sessionSQL, &server, &client, &formatsFit, nil); err != nil {
+	if err := q.readRow(ctx, sessionSQL, &server, &client, &formatsFit, nil); err != nil {
 		return err
 	}
 	if err := requireUTF8(server, client); err != nil {
@@ -68,7 +68,7 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 	// Without a Rollback method, it is a pool or a connection that may be in a transaction.
 	if _, isTx := q.tx.(interface{ Rollback() error }); !isTx {
 		var marked bool
-		if err := q.read(ctx, markedSQL, &marked); err != nil {
+		if err := q.readRow(ctx, markedSQL, &marked); err != nil {
 			return err
 		}
 		if !marked {
@@ -80,14 +80,14 @@ func (q *sqlQuerier) begin(ctx context.Context) error {
 		if _, err := q.run(ctx, keepFormatsSQL); err != nil {
 			return err
 		}
-		q.keepsFormats = true
+		q.mustRestoreFormats = true
 
 		if _, err := q.run(ctx, formatsSQL); err != nil {
 			return err
 		}
 	}
 
-	q.begun = true
+	q.sessionChecked = true
 	return nil
 }
 
@@ -101,42 +101,42 @@ func (q *sqlQuerier) Query(ctx context.Context, text string, args ...any) (pgx.R
 	if err != nil {
 		return nil, err
 	}
-	return &tableRows{of: result}, nil
+	return &bufferedRows{result: result}, nil
 }
 
 func (q *sqlQuerier) QueryRow(ctx context.Context, text string, args ...any) pgx.Row {
 	result, err := q.execute(ctx, text, args)
-	return firstRow{of: result, err: err}
+	return firstRow{result: result, err: err}
 }
 
-func (q *sqlQuerier) execute(ctx context.Context, text string, args []any) (*table, error) {
-	if err := q.begin(ctx); err != nil {
+func (q *sqlQuerier) execute(ctx context.Context, text string, args []any) (*bufferedResult, error) {
+	if err := q.checkSession(ctx); err != nil {
 		return nil, err
 	}
 	return q.run(ctx, text, args...)
 }
 
-func (q *sqlQuerier) read(ctx context.Context, text string, targets ...any) error {
+func (q *sqlQuerier) readRow(ctx context.Context, text string, targets ...any) error {
 	result, err := q.run(ctx, text)
 	if err != nil {
 		return err
 	}
-	return firstRow{of: result}.Scan(targets...)
+	return firstRow{result: result}.Scan(targets...)
 }
 
 // run executes a statement and buffers its rows, because some drivers allow only one active statement.
-func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table, error) {
+func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*bufferedResult, error) {
 	texts := make([]any, len(args))
 	for i := range args {
 		var err error
-		texts[i], err = q.text(args[i])
+		texts[i], err = q.encodeArg(args[i])
 		if err != nil {
 			return nil, err
 		}
 	}
 
 	query := func() (*sql.Rows, error) { return q.tx.QueryContext(ctx, text, texts...) }
-	if wrapped, ok := q.tx.(preparer); ok && len(args) > 0 && !q.plain() {
+	if wrapped, ok := q.tx.(preparer); ok && len(args) > 0 && !q.isStandardTx() {
 		prepared, err := wrapped.PrepareContext(ctx, text)
 		if err != nil {
 			return nil, withCode(err)
@@ -161,8 +161,8 @@ func (q *sqlQuerier) run(ctx context.Context, text string, args ...any) (*table,
 	return result, nil
 }
 
-// text encodes an argument in PostgreSQL's text format.
-func (q *sqlQuerier) text(arg any) (any, error) {
+// encodeArg encodes an argument in PostgreSQL's text format.
+func (q *sqlQuerier) encodeArg(arg any) (any, error) {
 	if raw, ok := arg.([]byte); ok { // lib/pq would treat the encoded text as raw bytes
 		return raw, nil
 	}
@@ -184,8 +184,8 @@ type preparer interface {
 	PrepareContext(ctx context.Context, query string) (*sql.Stmt, error)
 }
 
-// plain reports whether the transaction is database/sql's own type, and not a library's wrapper.
-func (q *sqlQuerier) plain() bool {
+// isStandardTx reports whether the transaction is database/sql's own type, and not a library's wrapper.
+func (q *sqlQuerier) isStandardTx() bool {
 	switch q.tx.(type) {
 	case *sql.Tx, *sql.Conn, *sql.DB:
 		return true
@@ -204,19 +204,19 @@ func withCode(err error) error {
 	return errors.Join(&pgconn.PgError{Severity: "ERROR", Code: foreign.SQLState()}, err)
 }
 
-// table is a buffered result in PostgreSQL's text format.
-type table struct {
+// bufferedResult holds a statement's rows in PostgreSQL's text format.
+type bufferedResult struct {
 	types   *pgtype.Map
 	columns []pgconn.FieldDescription
 	rows    [][][]byte
 }
 
-func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
+func (q *sqlQuerier) readAll(rows *sql.Rows) (*bufferedResult, error) {
 	types, err := rows.ColumnTypes()
 	if err != nil {
 		return nil, err
 	}
-	result := &table{types: q.types, columns: q.describeColumns(types)}
+	result := &bufferedResult{types: q.types, columns: q.describeColumns(types)}
 
 	values := make([]any, len(types))
 	targets := make([]any, len(types))
@@ -231,7 +231,7 @@ func (q *sqlQuerier) readAll(rows *sql.Rows) (*table, error) {
 
 		row := make([][]byte, len(values))
 		for i, value := range values {
-			row[i], err = q.written(value, result.columns[i].DataTypeOID)
+			row[i], err = q.encodeValue(value, result.columns[i].DataTypeOID)
 			if err != nil {
 				return nil, err
 			}
@@ -260,8 +260,8 @@ func (q *sqlQuerier) describeColumns(types []*sql.ColumnType) []pgconn.FieldDesc
 	return fields
 }
 
-// written converts a driver's value back to the text format.
-func (q *sqlQuerier) written(value any, oid uint32) ([]byte, error) {
+// encodeValue converts a driver's value back to the text format.
+func (q *sqlQuerier) encodeValue(value any, oid uint32) ([]byte, error) {
 	switch value := value.(type) {
 	case nil:
 		return nil, nil
@@ -277,41 +277,41 @@ func (q *sqlQuerier) written(value any, oid uint32) ([]byte, error) {
 	}
 }
 
-// tableRows lets pgx collect the rows of a table.
-type tableRows struct {
+// bufferedRows lets pgx collect the rows of a bufferedResult.
+type bufferedRows struct {
 	pgx.Rows // nil; supplies the unused methods
-	of       *table
+	result   *bufferedResult
 	next     int
 }
 
-func (r *tableRows) Close()                                       {}
-func (r *tableRows) Err() error                                   { return nil }
-func (r *tableRows) CommandTag() pgconn.CommandTag                { return pgconn.CommandTag{} }
-func (r *tableRows) FieldDescriptions() []pgconn.FieldDescription { return r.of.columns }
+func (r *bufferedRows) Close()                                       {}
+func (r *bufferedRows) Err() error                                   { return nil }
+func (r *bufferedRows) CommandTag() pgconn.CommandTag                { return pgconn.CommandTag{} }
+func (r *bufferedRows) FieldDescriptions() []pgconn.FieldDescription { return r.result.columns }
 
-func (r *tableRows) Next() bool {
+func (r *bufferedRows) Next() bool {
 	r.next++
-	return r.next <= len(r.of.rows)
+	return r.next <= len(r.result.rows)
 }
 
-func (r *tableRows) Scan(targets ...any) error { return r.of.scan(r.next-1, targets) }
+func (r *bufferedRows) Scan(targets ...any) error { return r.result.scan(r.next-1, targets) }
 
-func (t *table) scan(row int, targets []any) error {
+func (t *bufferedResult) scan(row int, targets []any) error {
 	return pgx.ScanRow(t.types, t.columns, t.rows[row], targets...)
 }
 
 // firstRow is the result of QueryRow.
 type firstRow struct {
-	of  *table
-	err error
+	result *bufferedResult
+	err    error
 }
 
 func (r firstRow) Scan(targets ...any) error {
 	if r.err != nil {
 		return r.err
 	}
-	if len(r.of.rows) == 0 {
+	if len(r.result.rows) == 0 {
 		return pgx.ErrNoRows
 	}
-	return r.of.scan(0, targets)
+	return r.result.scan(0, targets)
 }

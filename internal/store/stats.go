@@ -88,35 +88,35 @@ func (s *Store) Stats(ctx context.Context, q Querier) (Stats, error) {
 		return Stats{}, err
 	}
 
-	out, err := collectCounts(rows)
+	stats, err := collectCounts(rows)
 	if err != nil {
-		return out, err
+		return stats, err
 	}
 
 	var lagMicros int64
 	if err := q.QueryRow(ctx, s.sql(lagSQL)).Scan(&lagMicros); err != nil {
-		return out, err
+		return stats, err
 	}
 
-	out.Lag = fromMicros(lagMicros)
-	out.DeadRows, out.SnapshotAge, err = s.Dead(ctx, q)
-	return out, err
+	stats.Lag = fromMicros(lagMicros)
+	stats.DeadRows, stats.SnapshotAge, err = s.Dead(ctx, q)
+	return stats, err
 }
 
 // collectCounts scans rows of status, count, whether the count was capped, and optional lag.
 func collectCounts(rows pgx.Rows) (Stats, error) {
-	out := Stats{ByStatus: make(map[int16]int64, 6)}
+	stats := Stats{ByStatus: make(map[int16]int64, 6)}
 	var status int16
 	var n, lagMicros int64
 	var capped bool
 
 	_, err := pgx.ForEachRow(rows, []any{&status, &n, &capped, &lagMicros}, func() error {
-		out.ByStatus[status] = n
-		out.Estimated = out.Estimated || capped
-		out.Lag = max(out.Lag, fromMicros(lagMicros))
+		stats.ByStatus[status] = n
+		stats.Estimated = stats.Estimated || capped
+		stats.Lag = max(stats.Lag, fromMicros(lagMicros))
 		return nil
 	})
-	return out, err
+	return stats, err
 }
 
 // Dead returns DeadRows and SnapshotAge. They are per server and meaningful only on the primary.
@@ -156,24 +156,24 @@ select {sent}::smallint, (select count(*) from latest l cross join lateral (
 var (
 	tenantStatsSQL = register(tenantStatsTemplate,
 		"{live}", `@notification_queue x where x.tenant = $1 and x.tenant <> ''`,
-		"{latest}", jobsOf(new("any"), "$1").latest("x"),
+		"{latest}", tenantScan(new("any"), "$1").latest("x"),
 	)
 	emptyTenantStatsSQL = register(tenantStatsTemplate,
 		"{live}", `@notification_queue x`,
-		"{latest}", jobsOf(nil, "").latest("x"),
+		"{latest}", tenantScan(nil, "").latest("x"),
 	)
 )
 
 // TenantStats is Stats for the jobs of a tenant.
 func (s *Store) TenantStats(ctx context.Context, pool *pgxpool.Pool, tenant string) (Stats, error) {
-	var out Stats
+	var stats Stats
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.tenantStatsText(tenant), tenant, CountCap+1, TenantCap+1).Query(func(rows pgx.Rows) (err error) {
-			out, err = collectCounts(rows)
+			stats, err = collectCounts(rows)
 			return err
 		})
 	})
-	return out, err
+	return stats, err
 }
 
 func (s *Store) tenantStatsText(tenant string) string {
@@ -233,11 +233,11 @@ func (s *Store) Cancellations(ctx context.Context, pool *pgxpool.Pool, tenant *s
 }
 
 // GroupCancellations counts the cancelled jobs of a group. It looks up every job of the group.
-func (s *Store) GroupCancellations(ctx context.Context, pool *pgxpool.Pool, g GroupKey) (Cancellations, error) {
-	if g.Tenant == AllTenants {
-		return s.countCancellations(ctx, pool, allTenantsCancellationsSQL, CountCap, g.Tenant, g.Name)
+func (s *Store) GroupCancellations(ctx context.Context, pool *pgxpool.Pool, group GroupKey) (Cancellations, error) {
+	if group.Tenant == AllTenants {
+		return s.countCancellations(ctx, pool, allTenantsCancellationsSQL, CountCap, group.Tenant, group.Name)
 	}
-	return s.countCancellations(ctx, pool, groupCancellationsSQL, CountCap, g.Tenant, g.Name)
+	return s.countCancellations(ctx, pool, groupCancellationsSQL, CountCap, group.Tenant, group.Name)
 }
 
 func (s *Store) countCancellations(
@@ -318,28 +318,28 @@ select pending.n, parked.n, parked.disabled, pending.n >= $1 or parked.n >= $1, 
 // Outbox returns outbox statistics. Plans are forced because planner statistics are stale after a drain. thresholds are
 // failure counts of at least 1.
 func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int32) (Outbox, error) {
-	var o Outbox
+	var stats Outbox
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(s.sql(outboxSQL), EventCap, thresholds).QueryRow(func(row pgx.Row) error {
 			var pending, due pgtype.Int8
 			err := row.Scan(
-				&o.Pending,
-				&o.Parked,
-				&o.Disabled,
-				&o.Capped,
-				&o.Published,
-				&o.Estimated,
+				&stats.Pending,
+				&stats.Parked,
+				&stats.Disabled,
+				&stats.Capped,
+				&stats.Published,
+				&stats.Estimated,
 				&pending,
 				&due,
-				&o.Failing,
-				&o.DisabledEndpoints,
+				&stats.Failing,
+				&stats.DisabledEndpoints,
 			)
 			if err != nil {
 				return err
 			}
 
-			o.OldestPending = fromMicros(pending.Int64)
-			o.OldestDue = fromMicros(due.Int64)
+			stats.OldestPending = fromMicros(pending.Int64)
+			stats.OldestDue = fromMicros(due.Int64)
 			return nil
 		})
 
@@ -349,11 +349,11 @@ func (s *Store) Outbox(ctx context.Context, pool *pgxpool.Pool, thresholds []int
 				return err
 			}
 
-			o.DeliveryLag = fromMicros(lag)
+			stats.DeliveryLag = fromMicros(lag)
 			return nil
 		})
 	})
-	return o, err
+	return stats, err
 }
 
 // Tally counts a channel's deliveries with one resulting status.
@@ -438,8 +438,8 @@ func (s *Store) Outcomes(
 ) ([]OutcomesStep, error) {
 	var steps []OutcomesStep
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		args := []any{optionalTime(since), optionalTime(until), micros(step), optional(channel), outcomesCap}
-		each(b, s.sql(outcomesSQL), args, func(row pgx.CollectableRow) error {
+		args := []any{optionalTime(since), optionalTime(until), micros(step), optionalText(channel), outcomesCap}
+		queueForEachRow(b, s.sql(outcomesSQL), args, func(row pgx.CollectableRow) error {
 			var o OutcomesStep
 			var mean, most int64
 			err := row.Scan(timeScanner{&o.At}, &o.Channel, &o.Sent, &o.Retried, &o.Failed, &o.DeadLettered, &mean, &most)

@@ -27,7 +27,7 @@ type Store struct {
 	schema   string
 	expander *strings.Replacer
 	variants map[statement]statement  // see UseDeliveries
-	texts    []atomic.Pointer[string] // by statement; see text
+	texts    []atomic.Pointer[string] // indexed by statement; see render
 	ctidMode atomic.Int32             // CTIDMode
 	secret   atomic.Pointer[Secret]   // see SuppressionsOf
 
@@ -76,11 +76,11 @@ func (s *Store) sql(st statement) string {
 		return (*texts)[st]
 	}
 
-	return s.text(st)
+	return s.render(st)
 }
 
-// text renders a statement on its first use, because most programs use few of them.
-func (s *Store) text(st statement) string {
+// render renders a statement on its first use, because most programs use few of them.
+func (s *Store) render(st statement) string {
 	if cached := s.texts[st].Load(); cached != nil {
 		return *cached
 	}
@@ -118,9 +118,9 @@ const (
 // maxRedrives keeps the redrive count small enough for an event ID; see eventID.
 const maxRedrives = 1000
 
-// named lists numeric placeholders, such as {processing}. They become literals, because the planner cannot match a
+// namedNumbers lists numeric placeholders, such as {processing}. They become literals, because the planner cannot match a
 // parameter to a partial index.
-var named = [...]struct {
+var namedNumbers = [...]struct {
 	name   string
 	number int16
 }{
@@ -148,21 +148,21 @@ var named = [...]struct {
 func newExpander(name string, guards Guards) *strings.Replacer {
 	pairs := []string{
 		"@", schema.Quote(name) + ".",
-		"{cancellable}", literals(guards.Cancel),
-		"{redrivable}", literals(guards.Redrive),
+		"{cancellable}", joinNumbers(guards.Cancel),
+		"{redrivable}", joinNumbers(guards.Redrive),
 		"{lease_expired}", leaseExpired,
 		"{resumed}", `left(q.resume_on, 1) in ('', '` + Settled + `')`,
 		"{operation_id}", operationID,
 	}
 
-	for _, n := range named {
-		pairs = append(pairs, "{"+n.name+"}", literals([]int16{n.number}))
+	for _, n := range namedNumbers {
+		pairs = append(pairs, "{"+n.name+"}", joinNumbers([]int16{n.number}))
 	}
 
 	return strings.NewReplacer(pairs...)
 }
 
-func literals(numbers []int16) string {
+func joinNumbers(numbers []int16) string {
 	words := make([]string, len(numbers))
 	for i, n := range numbers {
 		words[i] = strconv.Itoa(int(n))

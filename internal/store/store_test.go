@@ -30,7 +30,7 @@ func TestEnumNamesMatchSchema(t *testing.T) {
 			values ($1, '', $2, now(), 1, 1, now(), 'r')`
 	)
 	numbers := map[string]int16{}
-	for _, n := range named {
+	for _, n := range namedNumbers {
 		numbers[n.name] = n.number
 	}
 	db := dbtest.New(t)

@@ -56,21 +56,21 @@ func suppressionEventKey(hash *int64) pgtype.Text {
 }
 
 var suppressionEventColumns = columns[suppressionEvent]{
-	{"id", "uuid", of(func(e *suppressionEvent) pgtype.UUID { return pgUUID(e.id) })},
-	{"topic", "text", of(func(e *suppressionEvent) pgtype.Text { return text(e.topic) })},
-	{"key", "text", of(func(e *suppressionEvent) pgtype.Text { return text(e.ID.String()) })},
-	{"body", "text", of((*suppressionEvent).body)},
-	{"tenant", "text", of(func(e *suppressionEvent) pgtype.Text { return text(e.Tenant) })},
-	{"channel", "text", of(func(e *suppressionEvent) pgtype.Text { return text(e.Channel) })},
-	{"category", "text", of(func(e *suppressionEvent) pgtype.Text { return optional(e.Category) })},
-	{"reason", "text", of(func(e *suppressionEvent) pgtype.Text { return text(e.Reason) })},
-	{"recipient_key", "text", of(func(e *suppressionEvent) pgtype.Text { return suppressionEventKey(&e.Hash) })},
+	{"id", "uuid", perItem(func(e *suppressionEvent) pgtype.UUID { return pgUUID(e.id) })},
+	{"topic", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.topic) })},
+	{"key", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.ID.String()) })},
+	{"body", "text", perItem((*suppressionEvent).body)},
+	{"tenant", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.Tenant) })},
+	{"channel", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.Channel) })},
+	{"category", "text", perItem(func(e *suppressionEvent) pgtype.Text { return optionalText(e.Category) })},
+	{"reason", "text", perItem(func(e *suppressionEvent) pgtype.Text { return text(e.Reason) })},
+	{"recipient_key", "text", perItem(func(e *suppressionEvent) pgtype.Text { return suppressionEventKey(&e.Hash) })},
 }
 
 var suppressionEventsSQL = register(`
 insert into @outbox_events (id, topic, key, body, tenant, channel, category, reason, recipient_key)
 select id, topic, key, convert_to(body, 'UTF8'), tenant, channel, category, reason, recipient_key
-  from (select {unnested}) e`, suppressionEventColumns.parts(1)...)
+  from (select {unnested}) e`, suppressionEventColumns.placeholders(1)...)
 
 // AnnounceOptOuts writes the events of entries without storing them. They stand for users' preferences.
 func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, topic string, entries []Suppression) error {
@@ -86,7 +86,7 @@ func (s *Store) AnnounceOptOuts(ctx context.Context, q Querier, topic string, en
 		return err
 	}
 
-	return s.writeSuppressionEvents(ctx, q, topic, storable(&secret, entries))
+	return s.writeSuppressionEvents(ctx, q, topic, prepareSuppressions(&secret, entries))
 }
 
 // writeSuppressionEvents writes the events that entries ask for. Tenants' endpoints also get the events of their automatic
@@ -95,30 +95,30 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 	var events []suppressionEvent
 	var forTenants []DetailedEvent
 	for i := range entries {
-		e := suppressionEvent{Suppression: &entries[i], topic: topic}
-		if e.Erased || e.HashOnly || (!e.Event && !e.Automatic) {
+		event := suppressionEvent{Suppression: &entries[i], topic: topic}
+		if event.Erased || event.HashOnly || (!event.Event && !event.Automatic) {
 			continue
 		}
 
-		e.id = uuid.Must(uuid.NewV7())
-		if e.Event {
-			events = append(events, e)
+		event.id = uuid.Must(uuid.NewV7())
+		if event.Event {
+			events = append(events, event)
 		}
 
-		if !e.AllTenants && !e.Guessed {
+		if !event.AllTenants && !event.Guessed {
 			forTenants = append(forTenants, DetailedEvent{
 				EventDetails: EventDetails{
-					Tenant:   e.Tenant,
-					Channel:  e.Channel,
-					Category: e.Category,
-					Reason:   e.Reason,
+					Tenant:   event.Tenant,
+					Channel:  event.Channel,
+					Category: event.Category,
+					Reason:   event.Reason,
 				},
-				ID:           e.id,
-				JobID:        e.JobID,
+				ID:           event.id,
+				JobID:        event.JobID,
 				Topic:        topic,
-				Key:          e.ID.String(),
-				Body:         []byte(e.body().String),
-				RecipientKey: suppressionEventKey(&e.Hash).String,
+				Key:          event.ID.String(),
+				Body:         []byte(event.body().String),
+				RecipientKey: suppressionEventKey(&event.Hash).String,
 			})
 		}
 	}

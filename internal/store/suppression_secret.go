@@ -50,21 +50,21 @@ var (
 
 // Secret returns the schema's secret, and creates it on first use.
 func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
-	k, err := s.ReadSecret(ctx, q)
+	secret, err := s.ReadSecret(ctx, q)
 	if err != nil {
-		return k, err
+		return secret, err
 	}
-	if k != (Secret{}) {
-		return k, nil
+	if secret != (Secret{}) {
+		return secret, nil
 	}
 
-	_, _ = rand.Read(k[:]) // never fails
+	_, _ = rand.Read(secret[:]) // never fails
 	if pool, ok := q.(*pgxpool.Pool); ok {
 		err = poolWrite(ctx, pool, func(b *pgx.Batch) {
-			b.Queue(s.sql(createSecretSQL), k[:])
+			b.Queue(s.sql(createSecretSQL), secret[:])
 		})
 	} else {
-		_, err = q.Exec(ctx, s.sql(createSecretSQL), k[:])
+		_, err = q.Exec(ctx, s.sql(createSecretSQL), secret[:])
 	}
 	if err != nil {
 		return Secret{}, err
@@ -75,7 +75,7 @@ func (s *Store) Secret(ctx context.Context, q Querier) (Secret, error) {
 
 // ReadSecret is like Secret, but never writes.
 func (s *Store) ReadSecret(ctx context.Context, q Querier) (Secret, error) {
-	var k Secret
-	err := query(ctx, q, s.sql(secretSQL), nil, k.collect)
-	return k, err
+	var secret Secret
+	err := query(ctx, q, s.sql(secretSQL), nil, secret.collect)
+	return secret, err
 }

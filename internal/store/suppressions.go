@@ -58,7 +58,7 @@ type Suppression struct {
 	Owner         uuid.UUID // the user's ref
 	Except        []string  // the categories that the user has turned on since
 	chosenChannel string
-	device        bool
+	isDevice      bool
 
 	// The remaining fields are options of AddSuppressions.
 	Automatic bool   // it expires after 90 days if it is Undeliverable, because mailboxes and numbers are reassigned
@@ -102,8 +102,8 @@ func (e *Suppression) NewID() uuid.UUID {
 	return uuid.NewHash(sha256.New(), uuid.Nil, name, 8)
 }
 
-// identify sets Hash and ID.
-func (e *Suppression) identify(secret *Secret) {
+// setHashAndID sets Hash and ID.
+func (e *Suppression) setHashAndID(secret *Secret) {
 	if e.Address != "" {
 		e.Hash = secret.Hash(e.Address)
 	}
@@ -111,22 +111,22 @@ func (e *Suppression) identify(secret *Secret) {
 }
 
 var suppressionColumns = columns[Suppression]{
-	{"id", "uuid", of(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
-	{"address_hash", "bigint", of(func(e *Suppression) pgtype.Int8 { return pgInt8(e.Hash) })},
-	{"address", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Address) })},
-	{"tenant", "text", of(func(e *Suppression) pgtype.Text { return pgtype.Text{String: e.Tenant, Valid: !e.AllTenants} })},
-	{"channel", "text", of(func(e *Suppression) pgtype.Text { return text(e.Channel) })},
-	{"category", "text", of(func(e *Suppression) pgtype.Text { return text(e.Category) })},
-	{"reason", "text", of(func(e *Suppression) pgtype.Text { return text(e.Reason) })},
-	{"provider", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Provider) })},
-	{"code", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Code) })},
-	{"job_id", "uuid", of(func(e *Suppression) pgtype.UUID { return optionalUUID(e.JobID) })},
-	{"job_category", "text", of(func(e *Suppression) pgtype.Text { return optional(e.JobCategory) })},
-	{"created_at", "timestamptz", of(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
-	{"expires_at", "timestamptz", of(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.ExpiresAt) })},
-	{"may_be_opt_out", "boolean", of(func(e *Suppression) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: e.MayBeOptOut} })},
-	{"source", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Source) })},
-	{"expires", "boolean", of(func(e *Suppression) pgtype.Bool { return boolean(e.Automatic && e.Undeliverable()) })},
+	{"id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
+	{"address_hash", "bigint", perItem(func(e *Suppression) pgtype.Int8 { return pgInt8(e.Hash) })},
+	{"address", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Address) })},
+	{"tenant", "text", perItem(func(e *Suppression) pgtype.Text { return pgtype.Text{String: e.Tenant, Valid: !e.AllTenants} })},
+	{"channel", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Channel) })},
+	{"category", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Category) })},
+	{"reason", "text", perItem(func(e *Suppression) pgtype.Text { return text(e.Reason) })},
+	{"provider", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Provider) })},
+	{"code", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Code) })},
+	{"job_id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return optionalUUID(e.JobID) })},
+	{"job_category", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.JobCategory) })},
+	{"created_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
+	{"expires_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.ExpiresAt) })},
+	{"may_be_opt_out", "boolean", perItem(func(e *Suppression) pgtype.Bool { return pgtype.Bool{Bool: true, Valid: e.MayBeOptOut} })},
+	{"source", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Source) })},
+	{"expires", "boolean", perItem(func(e *Suppression) pgtype.Bool { return boolean(e.Automatic && e.Undeliverable()) })},
 }
 
 // An entry is replaced only by one that lasts longer, or by a complaint about another category. Automatic expiry is
@@ -144,7 +144,7 @@ on conflict (id) do update
                            else excluded.job_category end
  where s.expires_at < coalesce(excluded.expires_at, 'infinity')
     or s.reason = 'complaint' and not arraycontained(string_to_array(excluded.job_category, ' '), string_to_array(coalesce(s.job_category, ''), ' '))
-returning s.id, s.created_at, s.expires_at`, suppressionColumns.parts(1)...)
+returning s.id, s.created_at, s.expires_at`, suppressionColumns.placeholders(1)...)
 
 // AddSuppressions stores entries in a transaction, sets their ID and Hash, and returns how many were new or extended.
 func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppression) (int, error) {
@@ -156,7 +156,7 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 	if err != nil {
 		return 0, err
 	}
-	entries = storable(&secret, entries)
+	entries = prepareSuppressions(&secret, entries)
 
 	added, err := s.upsertSuppressions(ctx, q, entries)
 	if err != nil {
@@ -166,6 +166,7 @@ func (s *Store) AddSuppressions(ctx context.Context, q Querier, entries []Suppre
 		return 0, err
 	}
 
+	// An opt-out that already existed was not rewritten, so record that it was repeated.
 	slices.SortFunc(added, bySuppressionID)
 	repeated := slices.DeleteFunc(entries, func(e Suppression) bool {
 		_, isNew := slices.BinarySearchFunc(added, e, bySuppressionID)
@@ -200,9 +201,9 @@ func (s *Store) upsertSuppressions(ctx context.Context, q Querier, entries []Sup
 }
 
 var repeatedOptOutColumns = columns[Suppression]{
-	{"id", "uuid", of(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
-	{"source", "text", of(func(e *Suppression) pgtype.Text { return optional(e.Source) })},
-	{"created_at", "timestamptz", of(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
+	{"id", "uuid", perItem(func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) })},
+	{"source", "text", perItem(func(e *Suppression) pgtype.Text { return optionalText(e.Source) })},
+	{"created_at", "timestamptz", perItem(func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) })},
 }
 
 // A repeated opt-out must outlast an opt-in that is older, or that comes from only one of its sources.
@@ -210,7 +211,7 @@ var repeatOptOutsSQL = register(`
 update @suppressions s
    set source = case when s.source = x.source then s.source end,
        repeated_at = greatest(s.repeated_at, least(x.created_at, statement_timestamp()))
-  from unnest({arrays}) x ({columns}) where s.id = any(array[x.id])`, repeatedOptOutColumns.parts(1)...)
+  from unnest({arrays}) x ({columns}) where s.id = any(array[x.id])`, repeatedOptOutColumns.placeholders(1)...)
 
 // RecordSuppressions is AddSuppressions with a transaction and the lock timeout of Record.
 func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entries []Suppression) error {
@@ -232,27 +233,27 @@ func (s *Store) RecordSuppressions(ctx context.Context, pool *pgxpool.Pool, entr
 
 func bySuppressionID(a, b Suppression) int { return bytes.Compare(a.ID[:], b.ID[:]) }
 
-// storable returns the entries in lock order. Of duplicates, it keeps the one that expires last.
-func storable(secret *Secret, entries []Suppression) []Suppression {
+// prepareSuppressions returns the entries in lock order. Of duplicates, it keeps the one that expires last.
+func prepareSuppressions(secret *Secret, entries []Suppression) []Suppression {
 	kept := make([]Suppression, 0, len(entries))
 	for i := range entries {
-		entries[i].identify(secret)
-		e := entries[i]
-		if e.Erased && e.Undeliverable() { // an erasure would delete it
+		entries[i].setHashAndID(secret)
+		entry := entries[i]
+		if entry.Erased && entry.Undeliverable() { // an erasure would delete it
 			continue
 		}
 
-		if e.isPreference() {
-			e.Source = FromPreference
+		if entry.isPreference() {
+			entry.Source = FromPreference
 		}
 
-		if e.Erased || e.HashOnly {
-			e.Address = ""
-			e.Code = ""
-			e.JobID = uuid.Nil
+		if entry.Erased || entry.HashOnly {
+			entry.Address = ""
+			entry.Code = ""
+			entry.JobID = uuid.Nil
 		}
 
-		kept = append(kept, e)
+		kept = append(kept, entry)
 	}
 
 	slices.SortFunc(kept, func(a, b Suppression) int {
@@ -262,14 +263,15 @@ func storable(secret *Secret, entries []Suppression) []Suppression {
 		return cmp.Or(b.ExpiresAt, lastTime).Compare(cmp.Or(a.ExpiresAt, lastTime))
 	})
 
+	// Duplicates are now adjacent, and the first of them expires last.
 	merged := kept[:0]
-	for _, e := range kept {
+	for _, entry := range kept {
 		last := len(merged) - 1
-		isDuplicate := last >= 0 && merged[last].ID == e.ID
+		isDuplicate := last >= 0 && merged[last].ID == entry.ID
 		if !isDuplicate {
-			merged = append(merged, e)
-		} else if e.isOptOut() {
-			merged[last].merge(&e)
+			merged = append(merged, entry)
+		} else if entry.isOptOut() {
+			merged[last].merge(&entry)
 		}
 	}
 	return merged
@@ -283,6 +285,8 @@ func (e *Suppression) merge(other *Suppression) {
 	if e.Source != other.Source {
 		e.Source = ""
 	}
+
+	// Keep the later time. A zero time means now, so it is the latest.
 	if cmp.Or(other.CreatedAt, lastTime).After(cmp.Or(e.CreatedAt, lastTime)) {
 		e.CreatedAt = other.CreatedAt
 	}
@@ -297,33 +301,33 @@ const (
 )
 
 func scanSuppression(row pgx.CollectableRow) (Suppression, error) {
-	var e Suppression
+	var entry Suppression
 	var job pgtype.UUID
 	err := row.Scan(
-		(*[16]byte)(&e.ID),
-		&e.Hash,
-		&e.Address,
-		&e.Tenant,
-		&e.AllTenants,
-		&e.Channel,
-		&e.Category,
-		&e.Reason,
-		&e.Provider,
-		&e.Code,
+		(*[16]byte)(&entry.ID),
+		&entry.Hash,
+		&entry.Address,
+		&entry.Tenant,
+		&entry.AllTenants,
+		&entry.Channel,
+		&entry.Category,
+		&entry.Reason,
+		&entry.Provider,
+		&entry.Code,
 		&job,
-		&e.JobCategory,
-		timeScanner{&e.CreatedAt},
-		timeScanner{&e.ExpiresAt},
-		&e.MayBeOptOut,
-		timeScanner{&e.repeatedAt},
-		&e.Source,
+		&entry.JobCategory,
+		timeScanner{&entry.CreatedAt},
+		timeScanner{&entry.ExpiresAt},
+		&entry.MayBeOptOut,
+		timeScanner{&entry.repeatedAt},
+		&entry.Source,
 	)
 	if err != nil {
 		return Suppression{}, err
 	}
 
-	e.JobID = job.Bytes
-	return e, nil
+	entry.JobID = job.Bytes
+	return entry, nil
 }
 
 var suppressionSQL = register(selectSuppressionsSQL + `s.id = $1::uuid`)
@@ -358,6 +362,7 @@ func (s *Store) SuppressionsOf(ctx context.Context, pool *pgxpool.Pool, addresse
 		return nil, err
 	}
 
+	// The hashes came from an outdated secret. Repeat the lookup with the stored one.
 	if secret != *cached {
 		s.secret.Store(&secret)
 		return s.SuppressionsOf(ctx, pool, addresses)
@@ -432,49 +437,49 @@ type SuppressionFilter struct {
 	Until     time.Time // created before
 }
 
-// lookup reports whether f names a few rows.
-func (f *SuppressionFilter) lookup() bool {
+// isLookup reports whether f names a few rows.
+func (f *SuppressionFilter) isLookup() bool {
 	return f.ID != uuid.Nil || len(f.Addresses) > 0 || f.Hash != nil
 }
 
-// suppressionSource returns a FROM item named s with the entries that match f, and its arguments. OFFSET 0 keeps a lookup
+// suppressionSource returns a FROM item named s with the entries that match filter, and its arguments. OFFSET 0 keeps a lookup
 // on its own index, where the planner would prefer one that provides the list's order.
-func (s *Store) suppressionSource(ctx context.Context, q Querier, f *SuppressionFilter, args ...any) (string, []any, error) {
+func (s *Store) suppressionSource(ctx context.Context, q Querier, filter *SuppressionFilter, args ...any) (string, []any, error) {
 	var keys, others strings.Builder
-	and := func(to *strings.Builder, given bool, condition string, arg any) {
+	addCondition := func(to *strings.Builder, given bool, condition string, arg any) {
 		if given {
 			args = append(args, arg)
 			to.WriteString(" and " + strings.Replace(condition, "?", "$"+strconv.Itoa(len(args)), 1))
 		}
 	}
 
-	if len(f.Addresses) > 0 {
+	if len(filter.Addresses) > 0 {
 		secret, err := s.ReadSecret(ctx, q)
 		if err != nil {
 			return "", nil, err
 		}
-		and(&keys, true, `s.address_hash = any(?::bigint[])`, secret.hashes(f.Addresses))
+		addCondition(&keys, true, `s.address_hash = any(?::bigint[])`, secret.hashes(filter.Addresses))
 	}
 
-	and(&keys, f.Hash != nil, `s.address_hash = ?::bigint`, f.Hash)
-	and(&keys, f.ID != uuid.Nil, `s.id = ?::uuid`, pgUUID(f.ID))
+	addCondition(&keys, filter.Hash != nil, `s.address_hash = ?::bigint`, filter.Hash)
+	addCondition(&keys, filter.ID != uuid.Nil, `s.id = ?::uuid`, pgUUID(filter.ID))
 
-	if f.lookup() {
+	if filter.isLookup() {
 		keys.WriteString(` offset 0`)
 	}
 
-	and(&others, f.Tenant != nil, `s.tenant = ?::text`, f.Tenant)
-	if f.Tenant != nil && *f.Tenant != "" {
+	addCondition(&others, filter.Tenant != nil, `s.tenant = ?::text`, filter.Tenant)
+	if filter.Tenant != nil && *filter.Tenant != "" {
 		others.WriteString(` and s.tenant <> ''`) // selects suppressions_tenant
 	} else {
 		others.WriteString(` and s.channel <> ''`) // selects suppressions_created
 	}
 
-	and(&others, f.Channel != "", `s.channel = ?::text`, f.Channel)
-	and(&others, f.Category != "", `lower(s.category collate "C") = ?::text`, strings.ToLower(f.Category))
-	and(&others, f.Reason != "", `s.reason = ?::text`, f.Reason)
-	and(&others, !f.Since.IsZero(), `s.created_at >= ?::timestamptz`, optionalTime(f.Since))
-	and(&others, !f.Until.IsZero(), `s.created_at < ?::timestamptz`, optionalTime(f.Until))
+	addCondition(&others, filter.Channel != "", `s.channel = ?::text`, filter.Channel)
+	addCondition(&others, filter.Category != "", `lower(s.category collate "C") = ?::text`, strings.ToLower(filter.Category))
+	addCondition(&others, filter.Reason != "", `s.reason = ?::text`, filter.Reason)
+	addCondition(&others, !filter.Since.IsZero(), `s.created_at >= ?::timestamptz`, optionalTime(filter.Since))
+	addCondition(&others, !filter.Until.IsZero(), `s.created_at < ?::timestamptz`, optionalTime(filter.Until))
 
 	source := `(select * from (select * from @suppressions s where true` + keys.String() +
 		`) s where ` + unexpiredSQL + others.String() + `) s`
@@ -486,13 +491,13 @@ const listSuppressionsSQL = selectSuppressionsSQL + `(s.created_at, s.id) < ($1:
 // ListSuppressions returns up to limit entries, including users' opt-outs, newest first. before is the CreatedAt and ID of the
 // previous page's last entry, or zero.
 func (s *Store) ListSuppressions(
-	ctx context.Context, pool *pgxpool.Pool, f SuppressionFilter, before Cursor, limit int,
+	ctx context.Context, pool *pgxpool.Pool, filter SuppressionFilter, before Cursor, limit int,
 ) ([]Suppression, error) {
 	if before == (Cursor{}) {
 		before = Cursor{At: farFuture, ID: uuid.Max}
 	}
 
-	source, args, err := s.suppressionSource(ctx, pool, &f, stored(before.At), pgUUID(before.ID), limit)
+	source, args, err := s.suppressionSource(ctx, pool, &filter, storedTime(before.At), pgUUID(before.ID), limit)
 	if err != nil {
 		return nil, err
 	}
@@ -506,11 +511,12 @@ func (s *Store) ListSuppressions(
 		return nil, err
 	}
 
-	if len(page) == limit { // older entries cannot be on this page
-		f.Since = page[limit-1].CreatedAt
+	// The page is already full, so opt-outs that are older than its last entry cannot be on it.
+	if len(page) == limit {
+		filter.Since = page[limit-1].CreatedAt
 	}
 
-	derived, err := s.listOptOuts(ctx, pool, &f, before, limit)
+	derived, err := s.listOptOuts(ctx, pool, &filter, before, limit)
 	if err != nil {
 		return page, err
 	}
@@ -549,10 +555,10 @@ func (r *Removal) countOptOuts(n int) {
 	}
 }
 
-func (r *Removal) time() time.Time { return cmp.Or(r.At, time.Now()) }
+func (r *Removal) eventTime() time.Time { return cmp.Or(r.At, time.Now()) }
 
-// until returns the time from which entries stay. Many vendors truncate times to seconds.
-func (r *Removal) until() time.Time {
+// keepFrom returns the time from which entries stay. Many vendors truncate times to seconds.
+func (r *Removal) keepFrom() time.Time {
 	switch {
 	case r.At.IsZero():
 		return r.At
@@ -572,30 +578,30 @@ with gone as (
 )
 select {result} from gone s`
 
-// RemoveSuppressions deletes entries and returns their number. Removed opt-outs get events only if r names an ID or
+// RemoveSuppressions deletes entries and returns their number. Removed opt-outs get events only if removal names an ID or
 // addresses, because the others may be millions.
-func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, r Removal) (int, error) {
-	n, err := s.removeSuppressions(ctx, q, r)
+func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, removal Removal) (int, error) {
+	removed, err := s.removeSuppressions(ctx, q, removal)
 	if err != nil {
-		return n, err
+		return removed, err
 	}
-	if len(r.Nationals) == 0 || (n == 0 && r.Source != "") {
-		return n, nil
+	if len(removal.Nationals) == 0 || (removed == 0 && removal.Source != "") {
+		return removed, nil
 	}
 
-	r.Addresses = r.Nationals
-	r.Source = SourceNational
-	more, err := s.removeSuppressions(ctx, q, r)
-	return n + more, err
+	removal.Addresses = removal.Nationals
+	removal.Source = SourceNational
+	removedNationals, err := s.removeSuppressions(ctx, q, removal)
+	return removed + removedNationals, err
 }
 
-func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (int, error) {
-	source, args, err := s.suppressionSource(ctx, q, &r.SuppressionFilter, optional(r.Source), optionalTime(r.until()))
+func (s *Store) removeSuppressions(ctx context.Context, q Querier, removal Removal) (int, error) {
+	source, args, err := s.suppressionSource(ctx, q, &removal.SuppressionFilter, optionalText(removal.Source), optionalTime(removal.keepFrom()))
 	if err != nil {
 		return 0, err
 	}
 
-	if !r.lookup() {
+	if !removal.isLookup() {
 		// The hash of a user's opt-out has the time of the erasure, and not that of the choice.
 		source += ` where s.source is distinct from '` + FromPreference + `'`
 		sql := s.expand(removeSuppressionsSQL, "{source}", source, "{result}", "count(*)")
@@ -611,9 +617,9 @@ func (s *Store) removeSuppressions(ctx context.Context, q Querier, r Removal) (i
 		return 0, err
 	}
 
-	optOuts := r.optOutEvents(removed)
-	r.countOptOuts(len(optOuts))
-	if r.Silent {
+	optOuts := removal.optOutEvents(removed)
+	removal.countOptOuts(len(optOuts))
+	if removal.Silent {
 		return len(removed), nil
 	}
 
@@ -639,7 +645,7 @@ func (r *Removal) optOutEvents(removed []Suppression) []Suppression {
 			continue
 		}
 
-		e.CreatedAt = r.time()
+		e.CreatedAt = r.eventTime()
 		e.Automatic = true
 		e.Event = r.Event
 		optOuts = append(optOuts, e)
@@ -662,7 +668,7 @@ func (s *Store) WithdrawSuppressions(ctx context.Context, tx Querier, entries []
 		return err
 	}
 
-	entries = storable(&secret, entries)
+	entries = prepareSuppressions(&secret, entries)
 	_, err = tx.Exec(ctx, s.sql(withdrawSuppressionsSQL),
 		column(entries, func(e *Suppression) pgtype.UUID { return pgUUID(e.ID) }),
 		column(entries, func(e *Suppression) pgtype.Timestamptz { return optionalTime(e.CreatedAt) }))
@@ -697,7 +703,7 @@ var suppressedByJobsSQL = register(`
 select s.address_hash from @suppressions s where s.job_id = any($1::uuid[]) and s.reason = 'invalid'`)
 
 // eraseSubscriptions erases the dead Web Push endpoints of jobs, which cannot be derived from their recipient.
-func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype.UUID, e *Erasure) error {
+func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype.UUID, erasure *Erasure) error {
 	hashes, err := collect(ctx, q, s.sql(suppressedByJobsSQL), []any{jobs}, pgx.RowTo[int64])
 	if err != nil {
 		return err
@@ -705,7 +711,7 @@ func (s *Store) eraseSubscriptions(ctx context.Context, q Querier, jobs []pgtype
 	if len(hashes) == 0 {
 		return nil
 	}
-	return s.eraseHashes(ctx, q, hashes, e.Tenant, e.ByUser)
+	return s.eraseHashes(ctx, q, hashes, erasure.Tenant, erasure.ByUser)
 }
 
 func (s *Store) eraseHashes(ctx context.Context, q Querier, hashes []int64, tenant *string, keepBounces bool) error {

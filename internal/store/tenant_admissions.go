@@ -71,7 +71,7 @@ const (
 	ampleRoom = 2000
 )
 
-// mayFill reports whether Jobs, the omitted reservations and so many more jobs could fill the quota up to its reserve.
+// mayFill reports whether Jobs, the omitted reservations and more further jobs could fill the quota up to its reserve.
 func (u *QuotaUse) mayFill(today Day, more int) bool {
 	fills := func(limit int64, first Day) bool {
 		used := int64(len(u.Jobs)+len(u.Reservations)+more) + u.Copies
@@ -183,10 +183,10 @@ type tenantBucket struct {
 }
 
 var rateBucketColumns = columns[tenantBucket]{
-	{"tenant", "text", of(func(r *tenantBucket) pgtype.Text { return text(r.tenant) })},
-	{"rate", "float8", of(func(r *tenantBucket) pgtype.Float8 { return pgtype.Float8{Float64: r.Rate, Valid: true} })},
-	{"tokens", "float8", of(func(r *tenantBucket) pgtype.Float8 { return pgtype.Float8{Float64: r.Tokens, Valid: true} })},
-	{"filled_at", "timestamptz", of(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.FilledAt) })},
+	{"tenant", "text", perItem(func(r *tenantBucket) pgtype.Text { return text(r.tenant) })},
+	{"rate", "float8", perItem(func(r *tenantBucket) pgtype.Float8 { return pgtype.Float8{Float64: r.Rate, Valid: true} })},
+	{"tokens", "float8", perItem(func(r *tenantBucket) pgtype.Float8 { return pgtype.Float8{Float64: r.Tokens, Valid: true} })},
+	{"filled_at", "timestamptz", perItem(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.FilledAt) })},
 	{"retry_at", "timestamptz", sparse(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.RetryAt) })},
 	{"urgent_until", "timestamptz", sparse(func(r *tenantBucket) pgtype.Timestamptz { return optionalTime(r.HighUntil) })},
 }
@@ -195,7 +195,7 @@ var saveRateBucketsSQL = register(`
 insert into @tenant_rates ({columns}) select {unnested}
 on conflict (tenant) do update
    set rate = excluded.rate, tokens = excluded.tokens, filled_at = excluded.filled_at, retry_at = excluded.retry_at,
-       urgent_until = excluded.urgent_until`, rateBucketColumns.parts(1)...)
+       urgent_until = excluded.urgent_until`, rateBucketColumns.placeholders(1)...)
 
 // Usage and reservations must be read in one snapshot, because recording a job moves it from one to the other. Each row begins
 // with its quota's position. The last columns are the time of a reservation, the oldest ID in the usage log and a reservation's channel.
@@ -284,7 +284,7 @@ func quotaArgs(quotas []quotaRead, full bool) []any {
 	args := []any{
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Tenant) }),
 		column(quotas, func(q *quotaRead) pgtype.Text { return text(q.Channel) }),
-		column(quotas, func(q *quotaRead) pgtype.Timestamptz { return lowAt(Cursor{At: q.Since}) }),
+		column(quotas, func(q *quotaRead) pgtype.Timestamptz { return cursorTime(Cursor{At: q.Since}) }),
 		column(quotas, func(q *quotaRead) pgtype.UUID { return pgUUID(firstUsageID(q.Since)) }),
 		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.firstJob) }),
 		column(quotas, func(q *quotaRead) pgtype.Int4 { return int4(q.lastJob) }),
@@ -307,7 +307,7 @@ func scanQuotas(quotas []quotaRead, rows pgx.Rows) error {
 
 	var row quotaUseRow
 	_, err := pgx.ForEachRow(rows, row.targets(), func() error {
-		quotas[row.position].add(&row)
+		quotas[row.position].addRow(&row)
 		return nil
 	})
 	return err
@@ -348,26 +348,29 @@ func (row *quotaUseRow) targets() []any {
 	}
 }
 
-// add counts a row against the quota.
-func (q *quotaRead) add(row *quotaUseRow) {
-	r := row.reservation
+// addRow counts a row against the quota.
+func (q *quotaRead) addRow(row *quotaUseRow) {
+	reservation := row.reservation
+
+	// A budget keeps its usage in the column copies, so that column always counts for AllTenants.
 	if !q.CountCopies && q.Tenant != AllTenants {
-		r.Copies = 0
+		reservation.Copies = 0
 	}
 
 	switch {
 	case row.job.Valid:
-		r.Tenant = q.Tenant
-		r.Channel = cmp.Or(row.subchannel.String, q.Channel)
-		r.JobID = row.job.Bytes
-		r.Token = row.token.Bytes
-		q.Reservations = append(q.Reservations, r)
+		reservation.Tenant = q.Tenant
+		reservation.Channel = cmp.Or(row.subchannel.String, q.Channel)
+		reservation.JobID = row.job.Bytes
+		reservation.Token = row.token.Bytes
+		q.Reservations = append(q.Reservations, reservation)
 	case row.token.Valid:
-		q.idle[r.Day] = row.count + r.Copies
+		q.idle[reservation.Day] = row.count + reservation.Copies
 	default:
-		q.Sent[r.Day] += row.count + r.Copies
+		q.Sent[reservation.Day] += row.count + reservation.Copies
 	}
 
+	// Track the oldest row for NextSince.
 	written := row.reservedAt
 	if row.logID.Valid {
 		written = usageTime(uuid.MustParse(row.logID.String))
@@ -406,7 +409,7 @@ func (s *Store) queueQuotas(b *pgx.Batch, state *TenantState, full bool) bool {
 
 func (s *Store) queueTenantState(b *pgx.Batch, state *TenantState) {
 	if len(state.Rates) > 0 {
-		each(b, s.sql(rateBucketsSQL), []any{slices.Collect(maps.Keys(state.Rates))}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(rateBucketsSQL), []any{slices.Collect(maps.Keys(state.Rates))}, func(row pgx.CollectableRow) error {
 			var tenant string
 			var r RateBucket
 			err := row.Scan(
@@ -450,29 +453,29 @@ func (s *Store) ReadTenantState(ctx context.Context, pool *pgxpool.Pool, state *
 }
 
 var quotaReservationColumns = columns[QuotaReservation]{
-	{"tenant", "text", of(func(r *QuotaReservation) pgtype.Text { return text(r.Tenant) })},
-	{"channel", "text", of(func(r *QuotaReservation) pgtype.Text { return text(r.Channel) })},
-	{"claim_token", "uuid", of(func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.Token) })},
-	{"job_id", "uuid", of(func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.JobID) })},
-	{"day", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Day)) })},
-	{"redrive_count", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.RedriveCount)) })},
-	{"attempt", "smallint", of(func(r *QuotaReservation) pgtype.Int2 { return int2(r.Attempt) })},
-	{"copies", "int", of(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Copies)) })},
+	{"tenant", "text", perItem(func(r *QuotaReservation) pgtype.Text { return text(r.Tenant) })},
+	{"channel", "text", perItem(func(r *QuotaReservation) pgtype.Text { return text(r.Channel) })},
+	{"claim_token", "uuid", perItem(func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.Token) })},
+	{"job_id", "uuid", perItem(func(r *QuotaReservation) pgtype.UUID { return pgUUID(r.JobID) })},
+	{"day", "int", perItem(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Day)) })},
+	{"redrive_count", "int", perItem(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.RedriveCount)) })},
+	{"attempt", "smallint", perItem(func(r *QuotaReservation) pgtype.Int2 { return int2(r.Attempt) })},
+	{"copies", "int", perItem(func(r *QuotaReservation) pgtype.Int4 { return int4(int(r.Copies)) })},
 }
 
 var reserveQuotaSQL = register(`
 insert into @quota_reservations ({columns})
 select r.tenant, r.channel, r.claim_token, r.job_id, date 'epoch' + r.day, r.redrive_count, r.attempt, r.copies
-  from unnest({arrays}) as r({columns})`, quotaReservationColumns.parts(1)...)
+  from unnest({arrays}) as r({columns})`, quotaReservationColumns.placeholders(1)...)
 
 var countCopiesSQL = register(`
 insert into @tenant_usage_log (tenant, channel, day, sent, copies)
 select r.tenant, r.channel, date 'epoch' + r.day, 0, sum(r.copies) from unnest({arrays}) as r({columns}) group by r.tenant, r.channel, r.day`,
-	quotaReservationColumns.parts(1)...)
+	quotaReservationColumns.placeholders(1)...)
 
 var releaseQuotaSQL = register(`
 delete from @quota_reservations r using unnest({arrays}) as k({columns})
- where `+sameReservationSQL, quotaReservationColumns.parts(1)...)
+ where `+sameReservationSQL, quotaReservationColumns.placeholders(1)...)
 
 const sameReservationSQL = `r.tenant = any(array[k.tenant]) and r.channel = k.channel and r.claim_token = k.claim_token and r.job_id = k.job_id`
 
@@ -519,14 +522,14 @@ func (s *Store) AdmitTenants(ctx context.Context, pool *pgxpool.Pool, state *Ten
 			return rollBack(ctx, conn, err)
 		}
 
-		return committed(ctx, conn)
+		return confirmCommit(ctx, conn)
 	})
 }
 
 // beginAdmission opens the transaction of AdmitTenants, takes the locks and fills in state.
 func (s *Store) beginAdmission(ctx context.Context, conn *pgx.Conn, locks []int64, state *TenantState) error {
 	read := &pgx.Batch{}
-	open(read, conn, beginSQL, writePrelude)
+	queueBegin(read, conn, beginSQL, writePrelude)
 	read.Queue(admissionTimeoutsSQL)
 	read.Queue(s.sql(lockKeysSQL), locks)
 	s.queueTenantState(read, state)
@@ -534,6 +537,7 @@ func (s *Store) beginAdmission(ctx context.Context, conn *pgx.Conn, locks []int6
 		return err
 	}
 
+	// The first read skips some rows. Read a quota again in full if those could matter.
 	fullRead := &pgx.Batch{}
 	if !s.queueQuotas(fullRead, state, true) {
 		return nil
@@ -541,7 +545,7 @@ func (s *Store) beginAdmission(ctx context.Context, conn *pgx.Conn, locks []int6
 	return conn.SendBatch(ctx, fullRead).Close()
 }
 
-func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
+func (s *Store) admissionWrites(state *TenantState, changes QuotaChanges) *pgx.Batch {
 	b := &pgx.Batch{}
 	var buckets []tenantBucket
 	for tenant, r := range state.Rates {
@@ -551,17 +555,17 @@ func (s *Store) admissionWrites(state *TenantState, c QuotaChanges) *pgx.Batch {
 	if buckets != nil {
 		b.Queue(s.sql(saveRateBucketsSQL), rateBucketColumns.args(buckets)...)
 	}
-	if len(c.Delete) > 0 {
-		b.Queue(s.sql(releaseQuotaSQL), quotaReservationColumns.args(c.Delete)...)
+	if len(changes.Delete) > 0 {
+		b.Queue(s.sql(releaseQuotaSQL), quotaReservationColumns.args(changes.Delete)...)
 	}
-	if len(c.Insert) > 0 {
-		b.Queue(s.sql(reserveQuotaSQL), quotaReservationColumns.args(c.Insert)...)
+	if len(changes.Insert) > 0 {
+		b.Queue(s.sql(reserveQuotaSQL), quotaReservationColumns.args(changes.Insert)...)
 	}
-	if len(c.SentCopies) > 0 {
-		b.Queue(s.sql(countCopiesSQL), quotaReservationColumns.args(c.SentCopies)...)
+	if len(changes.SentCopies) > 0 {
+		b.Queue(s.sql(countCopiesSQL), quotaReservationColumns.args(changes.SentCopies)...)
 	}
 
-	for _, p := range c.Promote {
+	for _, p := range changes.Promote {
 		b.Queue(s.sql(promoteSQL), uuids(p.Jobs), optionalTime(p.To))
 	}
 

@@ -171,6 +171,7 @@ func (s *Store) WithinCap(ctx context.Context, tx Querier, name Cap, tenants []s
 		return err
 	}
 
+	// A tenant may already be above a lowered cap. Refuse the write only if it has used more room.
 	var refusal error
 	for tenant, room := range after {
 		if room < 0 && room < before[tenant] {
@@ -231,7 +232,7 @@ func (s *Store) SuppressionsWithinCap(
 
 	ids := make([]uuid.UUID, len(entries))
 	for i := range entries {
-		entries[i].identify(secret)
+		entries[i].setHashAndID(secret)
 		ids[i] = entries[i].ID
 	}
 
@@ -245,6 +246,7 @@ func (s *Store) SuppressionsWithinCap(
 		stored[id] = true
 	}
 
+	// Only new manual entries use room, and duplicates use it once.
 	fit := entries[:0]
 	for _, e := range entries {
 		if e.Reason == SuppressManual && !stored[e.ID] {
@@ -263,10 +265,10 @@ func (s *Store) SuppressionsWithinCap(
 // MarkOverCap sets OverCap on the jobs whose new contents do not fit into their tenant's cap. Earlier jobs get the room.
 func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) error {
 	var tenants, hashes []string
-	for _, j := range jobs {
-		for hash := range j.ownContents() {
-			if j.Tenant != "" {
-				tenants = append(tenants, j.Tenant)
+	for _, job := range jobs {
+		for hash := range job.ownContents() {
+			if job.Tenant != "" {
+				tenants = append(tenants, job.Tenant)
 				hashes = append(hashes, hash)
 			}
 		}
@@ -281,12 +283,14 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 	}
 
 	stored := map[string]bool{}
-	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{distinct(hashes)}, byHash(stored)); err != nil {
+	if err := query(ctx, tx, s.sql(shareContentsSQL), []any{distinct(hashes)}, collectByHash(stored)); err != nil {
 		return err
 	}
 
-	for _, j := range jobs {
-		own := j.ownContents()
+	for _, job := range jobs {
+		own := job.ownContents()
+
+		// A content uses no room if it is already stored, or if an earlier job of the batch adds it.
 		var added int64
 		for hash, data := range own {
 			if !stored[hash] {
@@ -294,10 +298,10 @@ func (s *Store) MarkOverCap(ctx context.Context, tx Querier, jobs []*NewJob) err
 			}
 		}
 
-		room, capped := rooms[j.Tenant]
-		j.OverCap = capped && added > max(room, 0)
-		if capped && !j.OverCap {
-			rooms[j.Tenant] -= added
+		room, capped := rooms[job.Tenant]
+		job.OverCap = capped && added > max(room, 0)
+		if capped && !job.OverCap {
+			rooms[job.Tenant] -= added
 			for hash := range own {
 				stored[hash] = true
 			}

@@ -50,26 +50,26 @@ select w.id, w.tenant, w.name, w.url, w.target, w.topics, w.created_at, w.secret
   from @tenant_endpoints w`
 
 func scanTenantEndpoint(row pgx.CollectableRow) (TenantEndpoint, error) {
-	var e TenantEndpoint
+	var endpoint TenantEndpoint
 	err := row.Scan(
-		&e.ID,
-		&e.Tenant,
-		&e.Name,
-		&e.URL,
-		&e.Target,
-		&e.Topics,
-		timeScanner{&e.CreatedAt},
-		&e.Secret,
-		&e.PreviousSecret,
-		timeScanner{&e.PreviousUntil},
-		&e.Failures,
-		timeScanner{&e.FailingSince},
-		timeScanner{&e.DisabledAt},
-		timeScanner{&e.EnabledAt},
-		&e.Reason,
-		&e.ReadAt,
+		&endpoint.ID,
+		&endpoint.Tenant,
+		&endpoint.Name,
+		&endpoint.URL,
+		&endpoint.Target,
+		&endpoint.Topics,
+		timeScanner{&endpoint.CreatedAt},
+		&endpoint.Secret,
+		&endpoint.PreviousSecret,
+		timeScanner{&endpoint.PreviousUntil},
+		&endpoint.Failures,
+		timeScanner{&endpoint.FailingSince},
+		timeScanner{&endpoint.DisabledAt},
+		timeScanner{&endpoint.EnabledAt},
+		&endpoint.Reason,
+		&endpoint.ReadAt,
 	)
-	return e, err
+	return endpoint, err
 }
 
 const namedEndpointSQL = selectTenantEndpointsSQL + ` where w.tenant = $1 and $2 in (w.name, w.id)`
@@ -124,9 +124,9 @@ values ($1, $2, $3, $4, $5, coalesce($6::text[], array[]::text[]), $7)
 returning created_at`)
 
 // InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
-func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
-	row := q.QueryRow(ctx, s.sql(insertTenantEndpointSQL), e.ID, e.Tenant, e.Name, e.URL, e.Target, e.Topics, e.Secret)
-	return row.Scan(&e.CreatedAt)
+func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *TenantEndpoint) error {
+	row := q.QueryRow(ctx, s.sql(insertTenantEndpointSQL), endpoint.ID, endpoint.Tenant, endpoint.Name, endpoint.URL, endpoint.Target, endpoint.Topics, endpoint.Secret)
+	return row.Scan(&endpoint.CreatedAt)
 }
 
 var saveTenantEndpointSQL = register(`
@@ -136,20 +136,20 @@ update @tenant_endpoints
  where id = $1`)
 
 // SaveTenantEndpoint writes an endpoint that the transaction has locked.
-func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, e *TenantEndpoint) error {
+func (s *Store) SaveTenantEndpoint(ctx context.Context, q Querier, endpoint *TenantEndpoint) error {
 	_, err := q.Exec(ctx, s.sql(saveTenantEndpointSQL),
-		e.ID,
-		e.URL,
-		e.Target,
-		e.Topics,
-		e.Secret,
-		e.PreviousSecret,
-		optionalTime(e.PreviousUntil),
-		e.Failures,
-		optionalTime(e.FailingSince),
-		optionalTime(e.DisabledAt),
-		optionalTime(e.EnabledAt),
-		optional(e.Reason),
+		endpoint.ID,
+		endpoint.URL,
+		endpoint.Target,
+		endpoint.Topics,
+		endpoint.Secret,
+		endpoint.PreviousSecret,
+		optionalTime(endpoint.PreviousUntil),
+		endpoint.Failures,
+		optionalTime(endpoint.FailingSince),
+		optionalTime(endpoint.DisabledAt),
+		optionalTime(endpoint.EnabledAt),
+		optionalText(endpoint.Reason),
 	)
 	return err
 }
@@ -179,8 +179,8 @@ insert into @operations (id, what, tenant, tenant_endpoint, actor, reason) overr
 values ({operation_id}, $1, $2, $3, $4, $5)`)
 
 // AuditTenantEndpoint writes an audit entry for an operation on an endpoint.
-func (s *Store) AuditTenantEndpoint(ctx context.Context, q Querier, what string, e *TenantEndpoint, by By) error {
-	_, err := q.Exec(ctx, s.sql(auditTenantEndpointSQL), what, e.Tenant, e.Name, by.Actor, by.Reason)
+func (s *Store) AuditTenantEndpoint(ctx context.Context, q Querier, what string, endpoint *TenantEndpoint, by By) error {
+	_, err := q.Exec(ctx, s.sql(auditTenantEndpointSQL), what, endpoint.Tenant, endpoint.Name, by.Actor, by.Reason)
 	return err
 }
 

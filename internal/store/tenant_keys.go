@@ -39,23 +39,23 @@ type KeyChange struct {
 	By       By
 }
 
-// It is not registered, because the default grants do not allow it.
+// The statement is not registered, because the default grants do not allow it.
 const changeTenantKeySQL = `
 select c.result, c.key_scopes, c.created, c.expires
   from @change_tenant_key($1::text, $2::text, $3::text, $4::bytea, $5::text[], $6::bigint, $7::text, $8::text) c`
 
 // ChangeTenantKey makes and audits a change. It returns the new key, if there is one.
-func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, c KeyChange) (key APIKey, result string, err error) {
-	key = APIKey{Tenant: c.Key.Tenant, Name: c.Key.Name}
+func (s *Store) ChangeTenantKey(ctx context.Context, tx Querier, change KeyChange) (key APIKey, result string, err error) {
+	key = APIKey{Tenant: change.Key.Tenant, Name: change.Key.Name}
 	err = tx.QueryRow(ctx, s.expand(changeTenantKeySQL),
-		c.Action,
+		change.Action,
 		key.Tenant,
 		key.Name,
-		c.Key.Hash,
-		c.Key.Scopes,
-		micros(c.Duration),
-		c.By.Actor,
-		c.By.Reason,
+		change.Key.Hash,
+		change.Key.Scopes,
+		micros(change.Duration),
+		change.By.Actor,
+		change.By.Reason,
 	).Scan(&result, &key.Scopes, timeScanner{&key.CreatedAt}, timeScanner{&key.ExpiresAt})
 	if Code(err) == noPrivilegeCode {
 		err = ErrKeysNotGranted
@@ -76,7 +76,7 @@ const (
 // and ErrKeysNotGranted if the pool's role does not own the function.
 func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (found bool, err error) {
 	var owns bool
-	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.function, role).Scan(&found, &owns); err != nil {
+	if err := pool.QueryRow(ctx, mayGrantKeysSQL, s.changeFunction, role).Scan(&found, &owns); err != nil {
 		return false, err
 	}
 	if !found {
@@ -87,8 +87,8 @@ func (s *APIKeys) Grant(ctx context.Context, pool *pgxpool.Pool, role string) (f
 	}
 
 	return true, pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		b.Queue(s.revokePublic)
-		b.Queue(strings.Replace(s.grant, "{role}", schema.Quote(role), 1))
+		b.Queue(s.revokePublicQuery)
+		b.Queue(strings.Replace(s.grantQuery, "{role}", schema.Quote(role), 1))
 	})
 }
 
@@ -100,9 +100,9 @@ select k.name, k.scopes, k.created_at, k.expires_at, k.replaced_at from @api_key
 // TenantKeys returns a tenant's keys that are not revoked. It omits replaced keys that have expired.
 func (s *Store) TenantKeys(ctx context.Context, q Querier, tenant string) ([]APIKey, error) {
 	return collect(ctx, q, s.sql(tenantKeysSQL), []any{tenant}, func(row pgx.CollectableRow) (APIKey, error) {
-		k := APIKey{Tenant: tenant}
-		err := row.Scan(&k.Name, &k.Scopes, timeScanner{&k.CreatedAt}, timeScanner{&k.ExpiresAt}, timeScanner{&k.ReplacedAt})
-		return k, err
+		key := APIKey{Tenant: tenant}
+		err := row.Scan(&key.Name, &key.Scopes, timeScanner{&key.CreatedAt}, timeScanner{&key.ExpiresAt}, timeScanner{&key.ReplacedAt})
+		return key, err
 	})
 }
 

@@ -48,8 +48,8 @@ type LimitOptions struct {
 	Exempt      []string `json:"exempt,omitempty"` // the defaults that do not apply, by their names in the HTTP API
 }
 
-// inherited returns own if it is set, or else the default unless the tenant is exempt from it.
-func inherited[T comparable](l *TenantLimits, name string, own, byDefault T) T {
+// ownOrDefault returns own if it is set, or else the default unless the tenant is exempt from it.
+func ownOrDefault[T comparable](l *TenantLimits, name string, own, byDefault T) T {
 	if slices.Contains(l.Exempt, name) {
 		return own
 	}
@@ -59,32 +59,32 @@ func inherited[T comparable](l *TenantLimits, name string, own, byDefault T) T {
 // Inherit returns a tenant's effective limits. An inherited reserve applies only if it is less than its limit.
 // check_request_limits() and cap_room() do the same.
 func (l *TenantLimits) Inherit(defaults *TenantLimits) TenantLimits {
-	e := *l
+	effective := *l
 	if defaults == nil || l.Tenant == AllTenants {
-		return e
+		return effective
 	}
 
-	e.olderAt = defaults.UpdatedAt
-	if e.olderAt.After(e.UpdatedAt) {
-		e.UpdatedAt, e.olderAt = e.olderAt, e.UpdatedAt
+	effective.olderAt = defaults.UpdatedAt
+	if effective.olderAt.After(effective.UpdatedAt) {
+		effective.UpdatedAt, effective.olderAt = effective.olderAt, effective.UpdatedAt
 	}
 
-	e.Rate = inherited(l, "ratePerSecond", l.Rate, defaults.Rate)
-	e.Backlog = inherited(l, "backlog", l.Backlog, defaults.Backlog)
-	e.BacklogReserve = inherited(l, "backlogReserve", l.BacklogReserve, defaults.BacklogReserve)
-	if e.BacklogReserve >= e.Backlog {
-		e.BacklogReserve = 0
+	effective.Rate = ownOrDefault(l, "ratePerSecond", l.Rate, defaults.Rate)
+	effective.Backlog = ownOrDefault(l, "backlog", l.Backlog, defaults.Backlog)
+	effective.BacklogReserve = ownOrDefault(l, "backlogReserve", l.BacklogReserve, defaults.BacklogReserve)
+	if effective.BacklogReserve >= effective.Backlog {
+		effective.BacklogReserve = 0
 	}
 
-	e.Horizon = inherited(l, "horizonSeconds", l.Horizon, defaults.Horizon)
-	e.Weight = inherited(l, "weight", l.Weight, defaults.Weight)
-	e.CountCopies = inherited(l, "countCopies", l.CountCopies, defaults.CountCopies)
+	effective.Horizon = ownOrDefault(l, "horizonSeconds", l.Horizon, defaults.Horizon)
+	effective.Weight = ownOrDefault(l, "weight", l.Weight, defaults.Weight)
+	effective.CountCopies = ownOrDefault(l, "countCopies", l.CountCopies, defaults.CountCopies)
 	for _, c := range AllCaps() {
-		*e.Of(c) = inherited(l, string(c), *e.Of(c), *defaults.Of(c))
+		*effective.Of(c) = ownOrDefault(l, string(c), *effective.Of(c), *defaults.Of(c))
 	}
 
-	e.Quotas = l.inheritQuotas(defaults.Quotas)
-	return e
+	effective.Quotas = l.inheritQuotas(defaults.Quotas)
+	return effective
 }
 
 // inheritQuotas returns the tenant's effective quotas, by channel.
@@ -92,17 +92,17 @@ func (l *TenantLimits) inheritQuotas(defaults map[string]Quota) map[string]Quota
 	quotas := make(map[string]Quota, len(l.Quotas)+len(defaults))
 	maps.Copy(quotas, l.Quotas)
 
-	for channel, d := range defaults {
-		q := l.Quotas[channel]
+	for channel, defaultQuota := range defaults {
+		quota := l.Quotas[channel]
 		name := "quotas." + channel
-		q.Daily = inherited(l, name+".daily", q.Daily, d.Daily)
-		q.Monthly = inherited(l, name+".monthly", q.Monthly, d.Monthly)
-		q.Reserve = inherited(l, name+".reserve", q.Reserve, d.Reserve)
-		if q.Reserve >= q.Smallest() {
-			q.Reserve = 0
+		quota.Daily = ownOrDefault(l, name+".daily", quota.Daily, defaultQuota.Daily)
+		quota.Monthly = ownOrDefault(l, name+".monthly", quota.Monthly, defaultQuota.Monthly)
+		quota.Reserve = ownOrDefault(l, name+".reserve", quota.Reserve, defaultQuota.Reserve)
+		if quota.Reserve >= quota.Smallest() {
+			quota.Reserve = 0
 		}
-		if q != (Quota{}) {
-			quotas[channel] = q
+		if quota != (Quota{}) {
+			quotas[channel] = quota
 		}
 	}
 
@@ -152,39 +152,39 @@ const tenantLimitColumnsSQL = `l.tenant, l.rate, coalesce(l.budgets, l.quotas)::
        l.options::text`
 
 func scanTenantLimits(row pgx.CollectableRow) (TenantLimits, error) {
-	var l TenantLimits
+	var limits TenantLimits
 	var quotas string
 	var options []byte
 	var horizon int64
 	err := row.Scan(
-		&l.Tenant,
-		&l.Rate,
+		&limits.Tenant,
+		&limits.Rate,
 		&quotas,
-		&l.Backlog,
-		&l.BacklogReserve,
-		&l.Weight,
+		&limits.Backlog,
+		&limits.BacklogReserve,
+		&limits.Weight,
 		&horizon,
-		timeScanner{&l.PausedAt},
-		timeScanner{&l.UpdatedAt},
+		timeScanner{&limits.PausedAt},
+		timeScanner{&limits.UpdatedAt},
 		&options,
 	)
 	if err != nil {
 		return TenantLimits{}, err
 	}
-	l.Horizon = fromMicros(horizon)
+	limits.Horizon = fromMicros(horizon)
 
 	if options != nil {
-		if err := json.Unmarshal(options, &l.LimitOptions); err != nil {
+		if err := json.Unmarshal(options, &limits.LimitOptions); err != nil {
 			return TenantLimits{}, err
 		}
 	}
 	if quotas != "{}" {
-		if err := json.Unmarshal([]byte(quotas), &l.Quotas); err != nil {
+		if err := json.Unmarshal([]byte(quotas), &limits.Quotas); err != nil {
 			return TenantLimits{}, err
 		}
 	}
 
-	return l, nil
+	return limits, nil
 }
 
 var tenantLimitsSQL = register(`select ` + tenantLimitColumnsSQL + ` from @tenant_limits l where l.tenant = any($1::text[])`)
@@ -262,7 +262,7 @@ func (s *Store) ChangedTenantLimits(
 ) (changed []TenantLimits, now time.Time, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
 		b.Queue(statementTimeSQL).QueryRow(scanInto(timeScanner{&now}))
-		b.Queue(s.sql(changedTenantLimitsSQL), lowAt(Cursor{At: since})).Query(collectInto(&changed, scanTenantLimits))
+		b.Queue(s.sql(changedTenantLimitsSQL), cursorTime(Cursor{At: since})).Query(collectInto(&changed, scanTenantLimits))
 	})
 	return changed, now, err
 }
@@ -293,38 +293,38 @@ insert into @operations (id, what, tenant, actor, reason) overriding system valu
 )
 
 // SetTenantLimits replaces the row that LockTenantLimits locked, and writes an audit entry for the named operation.
-func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, l TenantLimits, operation string, by By) (TenantLimits, error) {
-	if l.Quotas == nil {
-		l.Quotas = map[string]Quota{}
+func (s *Store) SetTenantLimits(ctx context.Context, tx Querier, limits TenantLimits, operation string, by By) (TenantLimits, error) {
+	if limits.Quotas == nil {
+		limits.Quotas = map[string]Quota{}
 	}
 
-	quotas, err := json.Marshal(l.Quotas)
+	quotas, err := json.Marshal(limits.Quotas)
 	if err != nil {
-		return l, err
+		return limits, err
 	}
 
-	options, err := json.Marshal(l.LimitOptions)
+	options, err := json.Marshal(limits.LimitOptions)
 	if err != nil {
-		return l, err
+		return limits, err
 	}
 
 	args := []any{
-		l.Tenant,
-		l.Rate,
+		limits.Tenant,
+		limits.Rate,
 		string(quotas),
-		l.Backlog,
-		l.Weight,
-		micros(l.Horizon),
-		optionalTime(l.PausedAt),
-		l.BacklogReserve,
+		limits.Backlog,
+		limits.Weight,
+		micros(limits.Horizon),
+		optionalTime(limits.PausedAt),
+		limits.BacklogReserve,
 		string(options),
 	}
 	stored, err := collect(ctx, tx, s.sql(setTenantLimitsSQL), args, scanTenantLimits)
 	if err != nil {
-		return l, err
+		return limits, err
 	}
 
-	_, err = tx.Exec(ctx, s.sql(auditTenantLimitsSQL), operation, l.Tenant, by.Actor, by.Reason)
+	_, err = tx.Exec(ctx, s.sql(auditTenantLimitsSQL), operation, limits.Tenant, by.Actor, by.Reason)
 	if err != nil {
 		return TenantLimits{}, err
 	}
@@ -375,7 +375,8 @@ const (
 	changingLimitsSQL = `select k from unnest($1::bigint[]) k where not pg_try_advisory_xact_lock_shared(k)`
 )
 
-// limitsLock is not the lock of admissions, which must not wait for an operator.
+// limitsLock returns the lock for changes of a tenant's limits. It differs from TenantLock, because admissions must not
+// wait for an operator.
 func (s *Store) limitsLock(tenant string) int64 { return s.TenantLock("limits\x00" + tenant) }
 
 // queueLimitsCheck keeps changes of the tenants' limits from rechecking their jobs until the transaction ends. After the batch
@@ -390,7 +391,7 @@ func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*
 	changing := map[int64]bool{}
 	rows := map[string]*TenantLimits{}
 
-	each(b, changingLimitsSQL, []any{locks}, func(row pgx.CollectableRow) error {
+	queueForEachRow(b, changingLimitsSQL, []any{locks}, func(row pgx.CollectableRow) error {
 		lock, err := pgx.RowTo[int64](row)
 		if err != nil {
 			return err
@@ -400,7 +401,8 @@ func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*
 		return nil
 	})
 
-	each(b, s.sql(tenantLimitsSQL), []any{tenants}, func(row pgx.CollectableRow) error { // its snapshot follows the locks
+	// The limits are read by a separate statement, so that its snapshot is taken after the locks.
+	queueForEachRow(b, s.sql(tenantLimitsSQL), []any{tenants}, func(row pgx.CollectableRow) error {
 		l, err := scanTenantLimits(row)
 		if err != nil {
 			return err
@@ -421,7 +423,7 @@ func (s *Store) queueLimitsCheck(b *pgx.Batch, tenants []string) (current func(*
 	}
 }
 
-// Such a job is checked every five minutes, so it is near the front of the jobs that are not due.
+// An oversized job is checked every five minutes, so it is near the front of the jobs that are not due.
 var oversizedJobsSQL = register(`
 select q.tenant, c.channel, count(*)
   from unnest($1::text[]) c (channel) cross join generate_series(1, {high}) p (priority)

@@ -82,7 +82,7 @@ func (s *Store) countBacklogs(
 
 	var capped []string
 	err := poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(tenantBacklogsSQL), []any{tenants, share + 1}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(tenantBacklogsSQL), []any{tenants, share + 1}, func(row pgx.CollectableRow) error {
 			var tenant string
 			var jobs int
 			if err := row.Scan(&tenant, &jobs); err != nil {

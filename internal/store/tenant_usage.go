@@ -125,38 +125,40 @@ type UsageCompaction struct {
 }
 
 // CompactUsage moves up to limit rows of the usage log into the daily totals. A crash undoes all of the move or none.
-func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, c *UsageCompaction, limit int) (moved int, err error) {
+func (s *Store) CompactUsage(ctx context.Context, pool *pgxpool.Pool, progress *UsageCompaction, limit int) (moved int, err error) {
 	var now time.Time
 	var last string
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(s.sql(compactUsageSQL), limit, c.tenant, pgUUID(c.id), pgUUID(firstUsageID(c.since))).
+		b.Queue(s.sql(compactUsageSQL), limit, progress.tenant, pgUUID(progress.id), pgUUID(firstUsageID(progress.since))).
 			QueryRow(scanInto(&moved, &now, &last))
 	})
 	if err != nil {
-		*c = UsageCompaction{}
+		*progress = UsageCompaction{}
 		return 0, err
 	}
 
-	if c.began.IsZero() {
-		c.began = now
+	if progress.began.IsZero() {
+		progress.began = now
 	}
 
-	if moved == limit { // the pass continues after the last row
+	// The batch is full, so the pass continues after its last row.
+	if moved == limit {
 		tenant, id, _ := strings.Cut(last, "\x01")
-		c.tenant = tenant
-		c.id, err = uuid.Parse(id)
+		progress.tenant = tenant
+		progress.id, err = uuid.Parse(id)
 		return moved, err
 	}
 
-	if c.since.IsZero() {
-		c.fullAt = now
+	if progress.since.IsZero() {
+		progress.fullAt = now
 	}
 
-	next := UsageCompaction{fullAt: c.fullAt}
-	if s.usageIsOrdered() && now.Sub(c.fullAt).Abs() < fullCompactionEvery {
-		next.since = c.began.Add(-usageMargin)
+	// The pass is complete. The next one skips the rows from before this one began, unless a full pass is due.
+	next := UsageCompaction{fullAt: progress.fullAt}
+	if s.usageIsOrdered() && now.Sub(progress.fullAt).Abs() < fullCompactionEvery {
+		next.since = progress.began.Add(-usageMargin)
 	}
 
-	*c = next
+	*progress = next
 	return moved, nil
 }

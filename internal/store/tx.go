@@ -45,7 +45,7 @@ const durableSQL = `set_config('synchronous_commit', case current_setting('synch
                           else current_setting('synchronous_commit') end, true)`
 
 // If statement_timeout fires while a commit waits for a standby, the commit succeeds unreplicated. This disables the
-// timeout and enables the warning that reveals other cancellations; see committed.
+// timeout and enables the warning that reveals other cancellations; see confirmCommit.
 const committingSQL = `set_config('statement_timeout', '0', true), set_config('client_min_messages', 'warning', true), ` + durableSQL
 
 // A visible row may not have reached the synchronous standbys: its commit may still be waiting, or the wait may have
@@ -154,8 +154,8 @@ func poolWrite(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch))
 	return pipeline(ctx, pool, beginSQL, writePrelude, fill)
 }
 
-// recording is like poolWrite, for statements that end claims.
-func recording(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
+// poolRecord is like poolWrite, for statements that end claims.
+func poolRecord(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)) error {
 	return pipeline(ctx, pool, beginSQL, recordingPrelude, fill)
 }
 
@@ -174,17 +174,17 @@ func workerRead(ctx context.Context, pool *pgxpool.Pool, fill func(b *pgx.Batch)
 	return pipeline(ctx, pool, beginReadSQL, workerReadPrelude, fill)
 }
 
-func pipeline(ctx context.Context, pool *pgxpool.Pool, begin string, first prelude, fill func(b *pgx.Batch)) error {
-	return onConn(ctx, pool, func(conn *pgx.Conn) error { return runPipeline(ctx, conn, begin, first, fill) })
+func pipeline(ctx context.Context, pool *pgxpool.Pool, begin string, txPrelude prelude, fill func(b *pgx.Batch)) error {
+	return onConn(ctx, pool, func(conn *pgx.Conn) error { return runPipeline(ctx, conn, begin, txPrelude, fill) })
 }
 
-func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, first prelude, fill func(b *pgx.Batch)) error {
+func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, txPrelude prelude, fill func(b *pgx.Batch)) error {
 	if err := checkEncoding(conn); err != nil {
 		return err
 	}
 
 	b := &pgx.Batch{}
-	open(b, conn, begin, first)
+	queueBegin(b, conn, begin, txPrelude)
 	fill(b)
 	b.Queue(commitSQL)
 
@@ -192,7 +192,7 @@ func runPipeline(ctx context.Context, conn *pgx.Conn, begin string, first prelud
 		return rollBack(ctx, conn, err)
 	}
 
-	return committed(ctx, conn)
+	return confirmCommit(ctx, conn)
 }
 
 // InTx runs do in a new READ COMMITTED transaction with forced plans. When it returns, earlier writes that do observed
@@ -205,7 +205,7 @@ func InTx(ctx context.Context, pool *pgxpool.Pool, do func(q Querier) error) err
 		if err := runTx(ctx, conn, do); err != nil {
 			return rollBack(ctx, conn, err)
 		}
-		return committed(ctx, conn)
+		return confirmCommit(ctx, conn)
 	})
 }
 
@@ -218,7 +218,7 @@ func runTx(ctx context.Context, conn *pgx.Conn, do func(q Querier) error) error 
 	first := &pgx.Batch{}
 	first.Queue(forcePlansSQL)
 
-	if traitsOf(conn).textual {
+	if traitsOf(conn).usesTextFormat {
 		first.Queue(formatsSQL)
 	}
 
@@ -272,18 +272,18 @@ func requireUTF8(server, client string) error {
 	}
 }
 
-// open queues the statements that begin a transaction.
-func open(b *pgx.Batch, conn *pgx.Conn, begin string, first prelude) {
+// queueBegin queues the statements that begin a transaction.
+func queueBegin(b *pgx.Batch, conn *pgx.Conn, begin string, txPrelude prelude) {
 	b.Queue(begin)
 
 	traits := traitsOf(conn)
-	if traits.textual {
+	if traits.usesTextFormat {
 		b.Queue(formatsSQL)
 	}
 
-	settings := first.before17
+	settings := txPrelude.before17
 	if traits.since17 {
-		settings = first.since17
+		settings = txPrelude.since17
 	}
 	if settings != "" {
 		b.Queue(settings)
@@ -296,7 +296,7 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 	switch q := q.(type) {
 	case *pgxpool.Pool:
 		return onConn(ctx, q, func(conn *pgx.Conn) error {
-			if traitsOf(conn).textual {
+			if traitsOf(conn).usesTextFormat {
 				return runPipeline(ctx, conn, beginReadSQL, prelude{}, func(b *pgx.Batch) {
 					b.Queue(sql, args...).Query(collect)
 				})
@@ -314,7 +314,7 @@ func query(ctx context.Context, q Querier, sql string, args []any, collect func(
 		if err := checkEncoding(conn); err != nil {
 			return err
 		}
-		if traitsOf(conn).textual {
+		if traitsOf(conn).usesTextFormat {
 			return queryKeepingFormats(ctx, q, sql, args, collect)
 		}
 	}
@@ -394,7 +394,9 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 	}
 
 	err := query(ctx, q, sql, args, collect)
-	if Code(err) != "" { // the transaction has failed, and its rollback restores the settings
+
+	// After a server error the transaction has failed, and its rollback restores the settings.
+	if Code(err) != "" {
 		return err
 	}
 
@@ -405,13 +407,13 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 	return cmp.Or(err, restoreErr)
 }
 
-// each queues a statement and calls take for each row.
-func each(b *pgx.Batch, sql string, args []any, take func(row pgx.CollectableRow) error) {
+// queueForEachRow queues a statement and calls handleRow for each row.
+func queueForEachRow(b *pgx.Batch, sql string, args []any, handleRow func(row pgx.CollectableRow) error) {
 	b.Queue(sql, args...).Query(func(rows pgx.Rows) error {
 		defer rows.Close()
 
 		for rows.Next() {
-			if err := take(rows); err != nil {
+			if err := handleRow(rows); err != nil {
 				return err
 			}
 		}

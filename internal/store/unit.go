@@ -20,13 +20,13 @@ type Unit struct {
 	// OldSnapshot means that the isolation level is above READ COMMITTED. It is set by the first query.
 	OldSnapshot bool
 
-	q         Querier
-	send      func(context.Context, *pgx.Batch) pgx.BatchResults // nil if q cannot pipeline
-	pending   []deferred
-	started   *background // see Start
-	open      bool        // the transaction or savepoint exists
-	savepoint string      // empty in our own transaction
-	preparing *pgx.Conn   // the caller's connection, if it prepares statements; see openSavepoint
+	querier       Querier
+	sendBatch     func(context.Context, *pgx.Batch) pgx.BatchResults // nil if querier cannot pipeline
+	pending       []deferredQuery
+	started       *backgroundFlush // see Start
+	isOpen        bool             // the transaction or savepoint exists
+	savepoint     string           // empty in our own transaction
+	preparingConn *pgx.Conn        // the caller's connection, if it prepares statements; see openSavepoint
 }
 
 // A Lock is an SQL expression of type text that takes locks, and its arguments.
@@ -35,7 +35,7 @@ type Lock struct {
 	Args []any
 }
 
-type deferred struct {
+type deferredQuery struct {
 	sql     string
 	args    []any
 	collect func(rows pgx.Rows) error
@@ -54,32 +54,34 @@ select current_setting('server_encoding'), current_setting('client_encoding'),
 
 // Atomically runs do as a Unit. q is a caller's transaction, which stays usable after an error, or a pool, for a transaction
 // like that of InTx. lock is taken first, and may be nil.
-func Atomically(ctx context.Context, q Querier, lock *Lock, do func(u *Unit) error) error {
-	u := &Unit{q: q, savepoint: "notifyq_unit"}
+func Atomically(ctx context.Context, q Querier, lock *Lock, do func(unit *Unit) error) error {
+	unit := &Unit{querier: q, savepoint: "notifyq_unit"}
 	switch q := q.(type) {
 	case *pgxpool.Pool:
-		return onConn(ctx, q, func(conn *pgx.Conn) error { return u.inOwnTx(ctx, conn, lock, do) })
+		return onConn(ctx, q, func(conn *pgx.Conn) error { return unit.inOwnTx(ctx, conn, lock, do) })
 	case *sqlQuerier:
-		wasBegun := q.begun
-		defer func() { q.begun = wasBegun }()
-		q.begun = true // the savepoint and beginUnitSQL make its checks
+		wasChecked := q.sessionChecked
+		defer func() { q.sessionChecked = wasChecked }()
+
+		// Skip checkSession, because the savepoint and beginUnitSQL make the same checks.
+		q.sessionChecked = true
 	case *Unit:
 		// A cancellation can leave this savepoint behind. It must not hide the outer one.
-		u.savepoint = q.savepoint + "_inner"
+		unit.savepoint = q.savepoint + "_inner"
 	case pgx.Tx:
 		if conn := q.Conn(); conn != nil {
 			if err := checkEncoding(conn); err != nil {
 				return err
 			}
 
-			u.send = q.SendBatch
-			if !traitsOf(conn).textual {
-				u.preparing = conn
+			unit.sendBatch = q.SendBatch
+			if !traitsOf(conn).usesTextFormat {
+				unit.preparingConn = conn
 			}
 		}
 	}
 
-	return u.inSavepoint(ctx, lock, do)
+	return unit.inSavepoint(ctx, lock, do)
 }
 
 func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(u *Unit) error) error {
@@ -87,8 +89,8 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 		return err
 	}
 
-	u.q = conn
-	u.send = conn.SendBatch
+	u.querier = conn
+	u.sendBatch = conn.SendBatch
 	u.savepoint = ""
 	if err := u.run(ctx, beginSQL, lock, do); err != nil {
 		return rollBack(ctx, conn, err)
@@ -99,12 +101,12 @@ func (u *Unit) inOwnTx(ctx context.Context, conn *pgx.Conn, lock *Lock, do func(
 		return rollBack(ctx, conn, err)
 	}
 
-	return committed(ctx, conn)
+	return confirmCommit(ctx, conn)
 }
 
 func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) error) error {
 	// The caller may commit after ctx has ended or do has panicked, so the savepoint must be resolved regardless.
-	defer u.undo(ctx)
+	defer u.rollBackSavepoint(ctx)
 
 	if err := u.run(ctx, `savepoint `+u.savepoint, lock, do); err != nil {
 		if Code(err) == noTransactionCode {
@@ -118,23 +120,23 @@ func (u *Unit) inSavepoint(ctx context.Context, lock *Lock, do func(u *Unit) err
 
 	u.Defer(restoreSettingsSQL, nil, nil)
 	err := u.query(ctx, `release savepoint `+u.savepoint, nil, nil)
-	u.open = err != nil // after an error, undo must still roll back
+	u.isOpen = err != nil // after an error, the deferred rollback must still run
 	return err
 }
 
-// undo rolls back to the savepoint if it exists, which also restores the settings.
-func (u *Unit) undo(ctx context.Context) {
-	if !u.open {
+// rollBackSavepoint rolls back to the savepoint if it exists, which also restores the settings.
+func (u *Unit) rollBackSavepoint(ctx context.Context) {
+	if !u.isOpen {
 		return
 	}
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endUnitTimeout)
 	defer cancel()
 
-	if _, err := u.q.Exec(ctx, `rollback to savepoint `+u.savepoint); err != nil {
+	if _, err := u.querier.Exec(ctx, `rollback to savepoint `+u.savepoint); err != nil {
 		return
 	}
-	_, _ = u.q.Exec(ctx, `release savepoint `+u.savepoint)
+	_, _ = u.querier.Exec(ctx, `release savepoint `+u.savepoint)
 }
 
 func (u *Unit) run(ctx context.Context, begin string, lock *Lock, do func(u *Unit) error) error {
@@ -154,7 +156,7 @@ func (u *Unit) deferOpening(begin string, lock *Lock) {
 			return err
 		}
 
-		u.open = true
+		u.isOpen = true
 		return nil
 	})
 
@@ -168,7 +170,7 @@ func (u *Unit) deferOpening(begin string, lock *Lock) {
 	switch {
 	case lock == nil:
 		u.Defer(beginUnitSQL, nil, check)
-	case u.send == nil: // saves a round trip
+	case u.sendBatch == nil: // saves a round trip
 		targets = append(targets, nil)
 		u.Defer(unitSettingsSQL+lock.SQL+`, `+saveAndForceSettingsSQL, lock.Args, check)
 	default: // the lock may use the schema, which an opening statement must not
@@ -187,11 +189,11 @@ func (u *Unit) Defer(sql string, args []any, collect func(rows pgx.Rows) error) 
 	if collect == nil {
 		collect = skipRows
 	}
-	u.pending = append(u.pending, deferred{sql: sql, args: args, collect: collect})
+	u.pending = append(u.pending, deferredQuery{sql: sql, args: args, collect: collect})
 }
 
-// background is the result of statements that run while the caller prepares the next one.
-type background struct {
+// backgroundFlush is the result of statements that run while the caller prepares the next one.
+type backgroundFlush struct {
 	done     chan struct{}
 	err      error
 	panicked any
@@ -205,32 +207,32 @@ func (u *Unit) Start(ctx context.Context) error {
 	}
 
 	pending := u.pending
-	b := &background{done: make(chan struct{})}
+	flush := &backgroundFlush{done: make(chan struct{})}
 	u.pending = nil
-	u.started = b
+	u.started = flush
 
 	go func() {
-		defer close(b.done)
-		defer func() { b.panicked = recover() }()
-		b.err = u.execute(ctx, pending)
+		defer close(flush.done)
+		defer func() { flush.panicked = recover() }()
+		flush.err = u.execute(ctx, pending)
 	}()
 	return nil
 }
 
 // wait returns the error of the statements that Start began, once.
 func (u *Unit) wait() error {
-	b := u.started
-	if b == nil {
+	flush := u.started
+	if flush == nil {
 		return nil
 	}
 
 	u.started = nil
-	<-b.done
+	<-flush.done
 
-	if b.panicked != nil {
-		panic(b.panicked)
+	if flush.panicked != nil {
+		panic(flush.panicked)
 	}
-	return b.err
+	return flush.err
 }
 
 // Flush runs the deferred statements.
@@ -241,7 +243,7 @@ func (u *Unit) Flush(ctx context.Context) error {
 
 	pending := u.pending
 	u.pending = nil
-	if u.open || u.preparing == nil || len(pending) <= openingStatements {
+	if u.isOpen || u.preparingConn == nil || len(pending) <= openingStatements {
 		return u.execute(ctx, pending)
 	}
 
@@ -254,29 +256,33 @@ const openingStatements = 2
 // openSavepoint runs the first batch. pgx prepares a batch's new statements before it runs any. That can fail, as on a locked table,
 // and would abort the caller's transaction. The queries therefore join the savepoint only if they are known to be prepared.
 // They are prepared explicitly, because pgx's cache drops statements without notice.
-func (u *Unit) openSavepoint(ctx context.Context, opening, queries []deferred) error {
-	valid := traitsOf(u.preparing).prepared
+func (u *Unit) openSavepoint(ctx context.Context, opening, queries []deferredQuery) error {
+	valid := traitsOf(u.preparingConn).prepared
 	if valid != nil {
 		for i := range queries {
-			queries[i].sql += "\n" // other uses of the query stay in pgx's cache
+			// The newline makes this a distinct statement, so other uses of the query stay in pgx's cache.
+			queries[i].sql += "\n"
 		}
 	}
 
-	unprepared := func(d deferred) bool {
-		return !valid[d.sql] || !isPrepared(ctx, u.preparing, d.sql)
+	unprepared := func(d deferredQuery) bool {
+		return !valid[d.sql] || !isPrepared(ctx, u.preparingConn, d.sql)
 	}
 	if valid == nil || slices.ContainsFunc(queries, unprepared) {
 		if err := u.execute(ctx, opening); err != nil {
 			return err
 		}
-		if err := prepareQueries(ctx, u.preparing, queries); err != nil {
+		if err := prepareQueries(ctx, u.preparingConn, queries); err != nil {
 			return err
 		}
 		opening = nil
 	}
 
 	err := u.execute(ctx, slices.Concat(opening, queries))
-	if Code(err) != "" { // the server may have lost the statements, or their result types may have changed
+
+	// After a server error, prepare the statements again. The server may have lost them, or their result types may have
+	// changed.
+	if Code(err) != "" {
 		for sql := range valid {
 			valid[sql] = false
 		}
@@ -292,7 +298,7 @@ func isPrepared(ctx context.Context, conn *pgx.Conn, sql string) bool {
 	return err == nil
 }
 
-func prepareQueries(ctx context.Context, conn *pgx.Conn, queries []deferred) error {
+func prepareQueries(ctx context.Context, conn *pgx.Conn, queries []deferredQuery) error {
 	valid := traitsOf(conn).prepared
 	if valid == nil {
 		return nil
@@ -328,14 +334,14 @@ func closeFailedStatement(ctx context.Context, conn *pgx.Conn, sql string) {
 	_ = conn.PgConn().Deallocate(ctx, "stmt_"+hex.EncodeToString(digest[:24])) // the caller returns the earlier error
 }
 
-func (u *Unit) execute(ctx context.Context, statements []deferred) error {
+func (u *Unit) execute(ctx context.Context, statements []deferredQuery) error {
 	if len(statements) == 0 {
 		return nil
 	}
 
-	if u.send == nil {
+	if u.sendBatch == nil {
 		for _, d := range statements {
-			if err := queryDirectly(ctx, u.q, d.sql, d.args, d.collect); err != nil {
+			if err := queryDirectly(ctx, u.querier, d.sql, d.args, d.collect); err != nil {
 				return err
 			}
 		}
@@ -346,7 +352,7 @@ func (u *Unit) execute(ctx context.Context, statements []deferred) error {
 	for _, d := range statements {
 		b.Queue(d.sql, d.args...).Query(d.collect)
 	}
-	return u.send(ctx, b).Close()
+	return u.sendBatch(ctx, b).Close()
 }
 
 func (u *Unit) query(ctx context.Context, sql string, args []any, collect func(rows pgx.Rows) error) error {
@@ -373,7 +379,7 @@ func (u *Unit) Query(ctx context.Context, sql string, args ...any) (pgx.Rows, er
 	if err := u.Flush(ctx); err != nil {
 		return nil, err
 	}
-	return u.q.Query(ctx, sql, args...)
+	return u.querier.Query(ctx, sql, args...)
 }
 
 // QueryRow implements Querier.
@@ -381,7 +387,7 @@ func (u *Unit) QueryRow(ctx context.Context, sql string, args ...any) pgx.Row {
 	if err := u.Flush(ctx); err != nil {
 		return firstRow{err: err}
 	}
-	return u.q.QueryRow(ctx, sql, args...)
+	return u.querier.QueryRow(ctx, sql, args...)
 }
 
 // IsOwnUnit reports whether q is a Unit that commits its own transaction.

@@ -48,13 +48,13 @@ func (s *Store) Upkeep(ctx context.Context, pool *pgxpool.Pool, tenant *string, 
 	}
 
 	err = pipeline(ctx, pool, beginReadSQL, prelude{}, func(b *pgx.Batch) {
-		each(b, s.sql(expiringKeysSQL), []any{tenant, micros(within), limit}, func(row pgx.CollectableRow) error {
-			var k APIKey
-			if err := row.Scan(&k.Name, &k.Tenant, timeScanner{&k.ExpiresAt}); err != nil {
+		queueForEachRow(b, s.sql(expiringKeysSQL), []any{tenant, micros(within), limit}, func(row pgx.CollectableRow) error {
+			var key APIKey
+			if err := row.Scan(&key.Name, &key.Tenant, timeScanner{&key.ExpiresAt}); err != nil {
 				return err
 			}
 
-			u.ExpiringKeys = append(u.ExpiringKeys, k)
+			u.ExpiringKeys = append(u.ExpiringKeys, key)
 			return nil
 		})
 	})

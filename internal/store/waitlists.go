@@ -41,7 +41,8 @@ const (
 // WaitlistKey identifies the jobs that wait for the same slots and have the same quiet hours and priority. It includes the
 // address, so that an open circuit holds either all jobs of a waitlist or none.
 func WaitlistKey(j *Claimed) uuid.UUID {
-	zone := *cmp.Or(j.storedZone, &j.TimeZone) // waitlistKeySQL knows no other
+	// Use the stored time zone, because waitlistKeySQL cannot see a change by SetTimeZone.
+	zone := *cmp.Or(j.storedZone, &j.TimeZone)
 	name := fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s\n%s\n%d",
 		j.Tenant, j.Category, j.RecipientKey, j.Recipient, zone, j.Channel, j.Priority)
 
@@ -74,7 +75,7 @@ var waitlistOpeningSQL = register(`select nullif(` + nextCheckSQL + `, q.next_at
 // WaitlistOpening returns when the next slot opens for a job's waitlist, or zero if the job is not on one.
 func (s *Store) WaitlistOpening(ctx context.Context, pool *pgxpool.Pool, job uuid.UUID) (at time.Time, err error) {
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(waitlistOpeningSQL), []any{pgUUID(job)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(waitlistOpeningSQL), []any{pgUUID(job)}, func(row pgx.CollectableRow) error {
 			return row.Scan(timeScanner{&at})
 		})
 	})
@@ -164,7 +165,7 @@ select (extract(epoch from u.used_at - statement_timestamp()) * 1000000)::bigint
 // NextWaitlistCheck returns the time until the earliest check, and whether any waitlist exists.
 func (s *Store) NextWaitlistCheck(ctx context.Context, pool *pgxpool.Pool) (in time.Duration, exists bool, err error) {
 	err = workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(nextWaitlistCheckSQL), nil, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(nextWaitlistCheckSQL), nil, func(row pgx.CollectableRow) error {
 			us, err := pgx.RowTo[int64](row)
 			if err != nil {
 				return err
@@ -182,26 +183,26 @@ func (s *Store) NextWaitlistCheck(ctx context.Context, pool *pgxpool.Pool) (in t
 func (s *Store) DueWaitlists(ctx context.Context, pool *pgxpool.Pool, limit int) ([]DueWaitlist, error) {
 	var due []DueWaitlist
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(dueWaitlistsSQL), []any{limit}, func(row pgx.CollectableRow) error {
-			var w DueWaitlist
+		queueForEachRow(b, s.sql(dueWaitlistsSQL), []any{limit}, func(row pgx.CollectableRow) error {
+			var waitlist DueWaitlist
 			err := row.Scan(
-				&w.Key,
-				&w.Channel,
-				&w.Priority,
-				&w.Batch,
-				&w.First,
-				timeScanner{&w.End},
-				timeScanner{&w.Now},
-				timeScanner{&w.CheckAt},
-				timeScanner{&w.FirstDue},
-				timeScanner{&w.LastDue},
-				&w.FirstUsedSlot,
+				&waitlist.Key,
+				&waitlist.Channel,
+				&waitlist.Priority,
+				&waitlist.Batch,
+				&waitlist.First,
+				timeScanner{&waitlist.End},
+				timeScanner{&waitlist.Now},
+				timeScanner{&waitlist.CheckAt},
+				timeScanner{&waitlist.FirstDue},
+				timeScanner{&waitlist.LastDue},
+				&waitlist.FirstUsedSlot,
 			)
 			if err != nil {
 				return err
 			}
 
-			due = append(due, w)
+			due = append(due, waitlist)
 			return nil
 		})
 	})
@@ -230,7 +231,7 @@ func (s *Store) OldestWaitlisted(
 ) (map[uuid.UUID]uuid.UUID, error) {
 	oldest := make(map[uuid.UUID]uuid.UUID)
 	err := workerRead(ctx, pool, func(b *pgx.Batch) {
-		each(b, s.sql(oldestWaitlistedSQL), []any{uuids(keys), micros(within)}, func(row pgx.CollectableRow) error {
+		queueForEachRow(b, s.sql(oldestWaitlistedSQL), []any{uuids(keys), micros(within)}, func(row pgx.CollectableRow) error {
 			var key, job uuid.UUID
 			if err := row.Scan(&key, &job); err != nil {
 				return err

@@ -55,29 +55,29 @@ on conflict (id) do update
 var removeWorkerSQL = register(`delete from @workers where id = $1`)
 
 // WriteWorker inserts or updates a worker's row.
-func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, w *WorkerRow) error {
-	channels := column(w.Channels, func(name *string) pgtype.Text { return text(*name) })
+func (s *Store) WriteWorker(ctx context.Context, pool *pgxpool.Pool, worker *WorkerRow) error {
+	channels := column(worker.Channels, func(name *string) pgtype.Text { return text(*name) })
 
 	return pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		circuitChannels := column(w.OpenCircuits, func(c *OpenCircuit) pgtype.Text { return text(c.Channel) })
-		circuitJobs := column(w.OpenCircuits, func(c *OpenCircuit) pgtype.UUID { return optionalUUID(c.Job) })
-		circuitWaits := column(w.OpenCircuits, func(c *OpenCircuit) pgtype.Int8 {
+		circuitChannels := column(worker.OpenCircuits, func(c *OpenCircuit) pgtype.Text { return text(c.Channel) })
+		circuitJobs := column(worker.OpenCircuits, func(c *OpenCircuit) pgtype.UUID { return optionalUUID(c.Job) })
+		circuitWaits := column(worker.OpenCircuits, func(c *OpenCircuit) pgtype.Int8 {
 			return pgtype.Int8{Int64: micros(time.Until(c.Until)), Valid: !c.Until.IsZero()}
 		})
 
 		b.Queue(s.sql(writeWorkerSQL),
-			pgUUID(w.ID),
-			w.LockKey,
-			w.Beats,
-			w.Draining,
-			w.Name,
-			w.Version,
+			pgUUID(worker.ID),
+			worker.LockKey,
+			worker.Beats,
+			worker.Draining,
+			worker.Name,
+			worker.Version,
 			channels,
 			circuitChannels,
 			circuitWaits,
 			circuitJobs,
-			int16(w.Hooks)<<hooksShift,
-			settingsJSON(w.Settings),
+			int16(worker.Hooks)<<hooksShift,
+			settingsJSON(worker.Settings),
 		)
 	})
 }
@@ -219,38 +219,38 @@ func (s *Store) Workers(ctx context.Context, pool *pgxpool.Pool) ([]KnownWorker,
 }
 
 func scanWorker(row pgx.CollectableRow) (KnownWorker, error) {
-	var w KnownWorker
+	var worker KnownWorker
 	var circuitChannels []string
 	var circuitEnds []pgtype.Timestamptz
 	var circuitJobs []pgtype.UUID
 	var rules Rules
 	err := row.Scan(
-		(*[16]byte)(&w.ID),
-		&w.Name,
-		&w.Version,
-		&w.Draining,
-		&w.Channels,
-		timeScanner{&w.StartedAt},
-		&w.Alive,
-		timeScanner{&w.GoneAt},
+		(*[16]byte)(&worker.ID),
+		&worker.Name,
+		&worker.Version,
+		&worker.Draining,
+		&worker.Channels,
+		timeScanner{&worker.StartedAt},
+		&worker.Alive,
+		timeScanner{&worker.GoneAt},
 		&circuitChannels,
 		&circuitEnds,
 		&circuitJobs,
-		&w.Connected,
-		&w.Beats,
-		timeScanner{&w.SeenAt},
+		&worker.Connected,
+		&worker.Beats,
+		timeScanner{&worker.SeenAt},
 		&rules,
 	)
 	if err != nil {
 		return KnownWorker{}, err
 	}
 
-	w.Hooks = Hooks(rules >> hooksShift) //nolint:gosec // three bits
+	worker.Hooks = Hooks(rules >> hooksShift) //nolint:gosec // three bits
 
 	for i, channel := range circuitChannels {
 		circuit := OpenCircuit{Channel: channel, Job: circuitJobs[i].Bytes}
 		_ = timeScanner{&circuit.Until}.ScanTimestamptz(circuitEnds[i]) // never fails
-		w.OpenCircuits = append(w.OpenCircuits, circuit)
+		worker.OpenCircuits = append(worker.OpenCircuits, circuit)
 	}
-	return w, nil
+	return worker, nil
 }

@@ -78,13 +78,14 @@ func GuardedPool(ctx context.Context, pool *pgxpool.Pool, conns int32, log *slog
 	}
 
 	if next := cfg.ConnConfig.Tracer; next != nil {
-		cfg.ConnConfig.Tracer = &tracer{next: next, log: log}
+		cfg.ConnConfig.Tracer = &guardedTracer{next: next, log: log}
 	}
 
 	return openOwn(ctx, cfg, conns)
 }
 
-// guardAcquire also stops pgx from replacing a new connection that the hook refuses, which it would do MaxConns times.
+// guardAcquire turns the hook's panics into errors. It also returns an error if the hook refuses a new connection, because
+// pgx would otherwise replace that connection MaxConns times.
 func guardAcquire(hook prepareFunc, log *slog.Logger) prepareFunc {
 	const usedKey = "notifyq: used"
 
@@ -110,44 +111,44 @@ func guardAcquire(hook prepareFunc, log *slog.Logger) prepareFunc {
 const (
 	// refusalPause is long because each refusal makes pgx replace all of the pool's idle connections.
 	refusalPause = time.Minute
-	// trialTimeout bounds the trial of a context without values.
+	// trialTimeout limits the test of whether the pool's hook accepts a context without values.
 	trialTimeout = 5 * time.Second
 )
 
 // Background runs optional work, such as waking workers, on an application's pool. It backs off if the pool's hooks fail.
 type Background struct {
-	pool   *pgxpool.Pool
-	log    *slog.Logger
-	hooked bool
+	pool           *pgxpool.Pool
+	log            *slog.Logger
+	hasAcquireHook bool
 
-	mu        sync.Mutex
-	failure   error     // the refusal or panic that suspended the work
-	until     time.Time // when the work resumes; zero for never
-	accepted  bool      // a context without values is safe to use
-	nextTrial time.Time
+	mu                  sync.Mutex
+	failure             error     // the refusal or panic that suspended the work
+	resumeAt            time.Time // when the work resumes; zero for never
+	acceptsEmptyContext bool      // a context without values is safe to use
+	nextTrial           time.Time
 }
 
 // NewBackground returns a Background. It does not connect to the database.
 func NewBackground(pool *pgxpool.Pool, log *slog.Logger) *Background {
 	hooked := HasAcquireHook(pool)
-	return &Background{pool: pool, log: log, hooked: hooked, accepted: !hooked}
+	return &Background{pool: pool, log: log, hasAcquireHook: hooked, acceptsEmptyContext: !hooked}
 }
 
 // Do runs call, which must reach the pool through package store. While the work is suspended, it returns the cause instead.
 //
 // A refusal or a panic suspends the work for refusalPause. With an acquire hook, a panic suspends it permanently, because pgx
 // never gets back the connection that it passed to the hook.
-func (b *Background) Do(in string, call func() error) error {
-	if err := b.suspended(); err != nil {
+func (b *Background) Do(operation string, call func() error) error {
+	if err := b.suspensionCause(); err != nil {
 		return err
 	}
 
-	err := guard.Call(b.log, in, call)
+	err := guard.Call(b.log, operation, call)
 	_, panicked := errors.AsType[*guard.PanicError](err)
-	refused := b.hooked && store.IsRefused(err)
+	refused := b.hasAcquireHook && store.IsRefused(err)
 	if panicked || refused {
-		permanent := panicked && b.hooked
-		b.log.Warn("pool.background_suspended", "in", in, "permanent", permanent)
+		permanent := panicked && b.hasAcquireHook
+		b.log.Warn("pool.background_suspended", "in", operation, "permanent", permanent)
 		b.suspend(err, permanent)
 	}
 
@@ -158,21 +159,21 @@ func (b *Background) suspend(cause error, permanent bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	alreadyPermanent := b.failure != nil && b.until.IsZero()
+	alreadyPermanent := b.failure != nil && b.resumeAt.IsZero()
 	switch {
 	case permanent:
 		b.failure = cause
-		b.until = time.Time{}
+		b.resumeAt = time.Time{}
 	case !alreadyPermanent:
 		b.failure = cause
-		b.until = time.Now().Add(refusalPause)
+		b.resumeAt = time.Now().Add(refusalPause)
 	}
 }
 
-func (b *Background) suspended() error {
+func (b *Background) suspensionCause() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.until.IsZero() || time.Now().Before(b.until) {
+	if b.resumeAt.IsZero() || time.Now().Before(b.resumeAt) {
 		return b.failure
 	}
 	return nil
@@ -184,7 +185,7 @@ func (b *Background) suspended() error {
 //nolint:contextcheck // or the linter would report every caller of Client.Wake
 func (b *Background) WithoutContext(start func(ctx context.Context)) {
 	b.mu.Lock()
-	accepted := b.accepted
+	accepted := b.acceptsEmptyContext
 	due := !accepted && time.Now().After(b.nextTrial)
 	if due {
 		b.nextTrial = time.Now().Add(refusalPause)
@@ -194,11 +195,11 @@ func (b *Background) WithoutContext(start func(ctx context.Context)) {
 	if accepted {
 		start(context.Background())
 	} else if due {
-		go b.try(start)
+		go b.startAfterTrial(start)
 	}
 }
 
-func (b *Background) try(start func(ctx context.Context)) {
+func (b *Background) startAfterTrial(start func(ctx context.Context)) {
 	ctx, cancel := context.WithTimeout(context.Background(), trialTimeout)
 	defer cancel()
 
@@ -216,7 +217,7 @@ func (b *Background) try(start func(ctx context.Context)) {
 	}
 
 	b.mu.Lock()
-	b.accepted = true
+	b.acceptsEmptyContext = true
 	b.mu.Unlock()
 
 	start(context.Background())

@@ -21,23 +21,23 @@ const listenerPingInterval = 3 * time.Second
 
 // Listen completes cfg and runs a listener with the pool's connection settings until ctx ends. wait returns when the
 // listener stops, or after one second if a pool hook blocks it.
-func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (l *listen.Listener, wait func()) {
+func Listen(ctx context.Context, own *pgxpool.Pool, cfg listen.Config) (listener *listen.Listener, wait func()) {
 	cfg.Connect = connectLike(own)
 	cfg.Needed = starvationCheck(own)
 	cfg.Random = rand.Float64
 	cfg.Times.Check = cmp.Or(cfg.Times.Check, listenerPingInterval)
-	l = listen.New(cfg)
+	listener = listen.New(cfg)
 
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		l.Run(ctx)
+		listener.Run(ctx)
 	}()
 
 	wait = func() {
 		Within(time.Second, func() { <-done })
 	}
-	return l, wait
+	return listener, wait
 }
 
 // notifyTimeout limits a NOTIFY, which shares connections with lease renewal and outcome recording.
@@ -79,21 +79,21 @@ func starvationCheck(pool *pgxpool.Pool) func() bool {
 func connectLike(pool *pgxpool.Pool) func(ctx context.Context) (*pgx.Conn, error) {
 	cfg := pool.Config()
 	return func(ctx context.Context) (*pgx.Conn, error) {
-		c := cfg.ConnConfig.Copy()
+		connConfig := cfg.ConnConfig.Copy()
 		if cfg.BeforeConnect != nil {
-			if err := cfg.BeforeConnect(ctx, c); err != nil {
+			if err := cfg.BeforeConnect(ctx, connConfig); err != nil {
 				return nil, err
 			}
 		}
 
-		c.OnNotification = nil // otherwise pgx would bypass WaitForNotification
+		connConfig.OnNotification = nil // otherwise pgx would bypass WaitForNotification
 
 		// Waits are cancelled frequently, and the pool's handler might open a connection for each cancel request.
-		c.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
+		connConfig.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler {
 			return &pgconn.DeadlineContextWatcherHandler{Conn: conn.Conn()}
 		}
 
-		conn, err := pgx.ConnectConfig(ctx, c)
+		conn, err := pgx.ConnectConfig(ctx, connConfig)
 		if err != nil {
 			return nil, err
 		}

@@ -64,12 +64,12 @@ func Within(d time.Duration, do func()) {
 // AwaitSchema waits until the database responds, and checks the schema. It returns errors that retrying cannot fix: a
 // *schema.Error, a statement mismatch (see store.IsMismatch), an unsupported pooler or a rejected login. It logs
 // retryEvent while the database is unavailable.
-func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *slog.Logger, retryEvent string) error {
-	limit := 15 * time.Second
+func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, log *slog.Logger, retryEvent string) error {
+	timeout := 15 * time.Second
 	for tries := 1; ; tries++ {
-		version, err := checkSchema(ctx, pool, s, limit)
+		version, err := checkSchema(ctx, pool, queue, timeout)
 		if err == nil {
-			logWarnings(ctx, pool, s.Schema(), log, version)
+			logWarnings(ctx, pool, queue.Schema(), log, version)
 			return nil
 		}
 		if isFinal(err) {
@@ -84,7 +84,7 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, log *s
 			return ctx.Err()
 		}
 
-		limit = min(2*limit, time.Minute)
+		timeout = min(2*timeout, time.Minute)
 	}
 }
 
@@ -108,16 +108,16 @@ func logWarnings(ctx context.Context, pool *pgxpool.Pool, name string, log *slog
 
 // checkSchema runs one check and selects the store's statements. The limit must grow with each retry, or a slow database
 // would prevent startup.
-func checkSchema(ctx context.Context, pool *pgxpool.Pool, s *store.Store, limit time.Duration) (version int, err error) {
+func checkSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, limit time.Duration) (version int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	version, err = schema.Check(ctx, pool, s.Schema())
+	version, err = schema.Check(ctx, pool, queue.Schema())
 	if err != nil {
 		return 0, err
 	}
 
-	if err := s.Detect(ctx, pool); err != nil {
+	if err := queue.Detect(ctx, pool); err != nil {
 		return 0, err
 	}
 	return version, nil
@@ -159,8 +159,8 @@ func RetryConflicts(ctx context.Context, do func() error) error {
 }
 
 // InTx runs do in a READ COMMITTED transaction and retries on conflicts.
-func InTx(ctx context.Context, pool *pgxpool.Pool, s *store.Store, do func(q store.Querier) error) error {
-	if err := s.Detect(ctx, pool); err != nil {
+func InTx(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, do func(q store.Querier) error) error {
+	if err := queue.Detect(ctx, pool); err != nil {
 		return err
 	}
 	return RetryConflicts(ctx, func() error { return store.InTx(ctx, pool, do) })

@@ -26,7 +26,7 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 
 	cfg.ConnectTimeout = loginTimeout
 	dial := cfg.DialFunc
-	silent := new(atomic.Int32)
+	silentConns := new(atomic.Int32)
 	cfg.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
@@ -36,13 +36,13 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 			return nil, err
 		}
 
-		doublings := min(silent.Load(), 8) // bounded, so that the shift cannot overflow
+		doublings := min(silentConns.Load(), 8) // bounded, so that the shift cannot overflow
 		timeout := min(minResponseTimeout<<doublings, maxResponseTimeout)
 		return &watchedConn{
-			Conn:   conn,
-			silent: silent,
+			Conn:        conn,
+			silentConns: silentConns,
 			closeTimer: time.AfterFunc(timeout, func() {
-				silent.Add(1)
+				silentConns.Add(1)
 				_ = conn.Close()
 			}),
 		}, nil
@@ -52,8 +52,8 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 // watchedConn is a connection that closes if the server never responds.
 type watchedConn struct {
 	net.Conn
-	silent     *atomic.Int32 // consecutive connections without a response
-	closeTimer *time.Timer   // nil after the first response; needs no lock, because reads are sequential
+	silentConns *atomic.Int32 // consecutive connections without a response
+	closeTimer  *time.Timer   // nil after the first response; needs no lock, because reads are sequential
 }
 
 func (c *watchedConn) Read(b []byte) (int, error) {
@@ -64,7 +64,7 @@ func (c *watchedConn) Read(b []byte) (int, error) {
 
 	if n > 0 {
 		c.stopWatching()
-		c.silent.Store(0)
+		c.silentConns.Store(0)
 	} else if err != nil {
 		c.stopWatching()
 	}

@@ -17,26 +17,26 @@ type adopter struct {
 	dialer *net.Dialer // nil to use pgx's default
 }
 
-// adopt applies client-side parameters and removes them from the server's runtime parameters.
-func adopt(c *pgx.ConnConfig) error {
-	a := &adopter{ConnConfig: c}
-	for _, p := range clientParameters {
-		value, given := c.RuntimeParams[p.name]
-		delete(c.RuntimeParams, p.name)
+// applyClientParameters applies client-side parameters and removes them from the server's runtime parameters.
+func applyClientParameters(cfg *pgx.ConnConfig) error {
+	a := &adopter{ConnConfig: cfg}
+	for _, param := range clientParameters {
+		value, given := cfg.RuntimeParams[param.name]
+		delete(cfg.RuntimeParams, param.name)
 
 		if !given || value == "" { // empty selects the default, as in psql
 			continue
 		}
-		if err := p.apply(a, value); err != nil {
-			return parameterError(p.name, err.Error())
+		if err := param.apply(a, value); err != nil {
+			return parameterError(param.name, err.Error())
 		}
 	}
 
 	if a.dialer != nil {
-		c.DialFunc = a.dialer.DialContext
+		cfg.DialFunc = a.dialer.DialContext
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(c.RuntimeParams)) {
+	for _, name := range slices.Sorted(maps.Keys(cfg.RuntimeParams)) {
 		if err := checkName(name); err != nil {
 			return err
 		}
@@ -51,11 +51,11 @@ var clientParameters = []struct {
 	apply func(a *adopter, value string) error
 }{
 	// Security parameters are enforced or rejected.
-	{"ssl_min_protocol_version", (*adopter).minTLS},
-	{"ssl_max_protocol_version", (*adopter).maxTLS},
-	{"gssencmode", only("must be disable or prefer: GSSAPI encryption is not supported", "disable", "prefer")},
+	{"ssl_min_protocol_version", (*adopter).setMinTLS},
+	{"ssl_max_protocol_version", (*adopter).setMaxTLS},
+	{"gssencmode", allowOnly("must be disable or prefer: GSSAPI encryption is not supported", "disable", "prefer")},
 	{"requirepeer", refuse("is not supported: the server's operating system user is not checked")},
-	{"requiressl", only("is deprecated: use sslmode=require", "0")},
+	{"requiressl", allowOnly("is deprecated: use sslmode=require", "0")},
 	{"sslcrl", refuse("is not supported: certificate revocation lists are not checked")},
 	{"sslcrldir", refuse("is not supported: certificate revocation lists are not checked")},
 	{"sslkeylogfile", refuse("is not supported: TLS keys are never logged")},
@@ -66,16 +66,16 @@ var clientParameters = []struct {
 	{"oauth_client_secret", refuse("is not supported: OAuth authentication is unavailable")},
 	{"oauth_scope", refuse("is not supported: OAuth authentication is unavailable")},
 	// Other parameters that affect the connection.
-	{"hostaddr", (*adopter).address},
-	{"load_balance_hosts", only("must be disable: hosts are always tried in order", "disable")},
-	{"replication", only("must be false", "false", "off", "no", "0")},
-	{"keepalives", (*adopter).keepalives},
-	{"keepalives_idle", (*adopter).keepaliveIdle},
-	{"keepalives_interval", (*adopter).keepaliveInterval},
-	{"keepalives_count", (*adopter).keepaliveCount},
-	{"tcp_user_timeout", (*adopter).userTimeout},
-	{"fallback_application_name", (*adopter).fallbackName},
-	{"client_encoding", (*adopter).encoding},
+	{"hostaddr", (*adopter).setHostAddress},
+	{"load_balance_hosts", allowOnly("must be disable: hosts are always tried in order", "disable")},
+	{"replication", allowOnly("must be false", "false", "off", "no", "0")},
+	{"keepalives", (*adopter).setKeepalives},
+	{"keepalives_idle", (*adopter).setKeepaliveIdle},
+	{"keepalives_interval", (*adopter).setKeepaliveInterval},
+	{"keepalives_count", (*adopter).setKeepaliveCount},
+	{"tcp_user_timeout", (*adopter).setTCPUserTimeout},
+	{"fallback_application_name", (*adopter).setFallbackName},
+	{"client_encoding", (*adopter).setEncoding},
 	// These have no effect, because neither compression nor GSSAPI is used.
 	{"sslcompression", ignore},
 	{"gsslib", ignore},
@@ -88,8 +88,8 @@ func refuse(rule string) func(*adopter, string) error {
 	return func(*adopter, string) error { return errors.New(rule) }
 }
 
-// only accepts just the values that match the existing behaviour.
-func only(rule string, values ...string) func(*adopter, string) error {
+// allowOnly accepts just the values that match the existing behaviour.
+func allowOnly(rule string, values ...string) func(*adopter, string) error {
 	return func(_ *adopter, value string) error {
 		if !slices.Contains(values, value) {
 			return errors.New(rule)
@@ -98,15 +98,15 @@ func only(rule string, values ...string) func(*adopter, string) error {
 	}
 }
 
-func (a *adopter) fallbackName(value string) error {
+func (a *adopter) setFallbackName(value string) error {
 	if a.RuntimeParams["application_name"] == "" {
 		a.RuntimeParams["application_name"] = value
 	}
 	return nil
 }
 
-// encoding accepts every alias of UTF-8, and auto (the terminal's encoding). The schema check reports other encodings.
-func (a *adopter) encoding(value string) error {
+// setEncoding accepts every alias of UTF-8, and auto (the terminal's encoding). The schema check reports other encodings.
+func (a *adopter) setEncoding(value string) error {
 	switch strings.ToLower(strings.ReplaceAll(value, "-", "")) {
 	case "utf8", "unicode", "auto":
 		a.RuntimeParams["client_encoding"] = "UTF8"
@@ -122,8 +122,8 @@ var tlsVersions = map[string]uint16{
 	"tlsv1.3": tls.VersionTLS13,
 }
 
-// minTLS sets the minimum TLS version, but never below Go's default.
-func (a *adopter) minTLS(value string) error {
+// setMinTLS sets the minimum TLS version, but never below Go's default.
+func (a *adopter) setMinTLS(value string) error {
 	version, known := tlsVersions[strings.ToLower(value)]
 	if !known {
 		return errors.New("must be TLSv1.2 or TLSv1.3")
@@ -132,7 +132,7 @@ func (a *adopter) minTLS(value string) error {
 	return nil
 }
 
-func (a *adopter) maxTLS(value string) error {
+func (a *adopter) setMaxTLS(value string) error {
 	version := tlsVersions[strings.ToLower(value)]
 	if version < tls.VersionTLS12 {
 		return errors.New("must be TLSv1.2 or TLSv1.3")

@@ -20,30 +20,30 @@ func Parse(text string) (*pgxpool.Config, error) {
 
 	cfg, err := pgxpool.ParseConfig(text)
 	if err != nil {
-		return nil, explain(err)
+		return nil, explainParseError(err)
 	}
 
-	if err := adopt(cfg.ConnConfig); err != nil {
+	if err := applyClientParameters(cfg.ConnConfig); err != nil {
 		return nil, err
 	}
 	return cfg, nil
 }
 
-const form = "must be a PostgreSQL URL (postgres://user:password@host:5432/name, with special characters in the " +
+const syntaxRule = "must be a PostgreSQL URL (postgres://user:password@host:5432/name, with special characters in the " +
 	"password percent-encoded) or key=value pairs"
 
-// explain names the parameter whose value pgx refuses.
-func explain(err error) error {
+// explainParseError names the parameter whose value pgx refuses.
+func explainParseError(err error) error {
 	var refused *pgconn.ParseConfigError
 	if !errors.As(err, &refused) {
-		return errors.New(form)
+		return errors.New(syntaxRule)
 	}
 
 	bare := *refused
 	bare.ConnString = "" // leaves only pgx's text and the value
 	message := bare.Error()
 	if strings.Contains(message, "failed to parse as") {
-		return errors.New(form)
+		return errors.New(syntaxRule)
 	}
 
 	for _, p := range pgxParameters {
@@ -52,7 +52,7 @@ func explain(err error) error {
 		}
 	}
 
-	return errors.New(form + "; any files it refers to must be readable")
+	return errors.New(syntaxRule + "; any files it refers to must be readable")
 }
 
 func parameterError(name, rule string) error { return errors.New("parameter " + name + " " + rule) }

@@ -7,8 +7,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/suggest"
 )
 
-// foreign maps other drivers' URL parameters to suggested replacements.
-var foreign = map[string]string{
+// foreignParameters maps other drivers' URL parameters to suggested replacements.
+var foreignParameters = map[string]string{
 	"ssl":              "is not a PostgreSQL parameter: use sslmode",
 	"sslaccept":        "is specific to Prisma: use sslmode",
 	"schema":           "is specific to Prisma: remove it",
@@ -35,17 +35,17 @@ func checkName(given string) error {
 		return nil
 	}
 
-	if rule := foreign[name]; rule != "" {
+	if rule := foreignParameters[name]; rule != "" {
 		return parameterError(given, rule)
 	}
-	if meant := nearest(name); meant != "" {
+	if meant := nearestName(name); meant != "" {
 		return parameterError(given, "is unknown; did you mean "+meant+"?")
 	}
 	return nil
 }
 
-// nearest returns a known name within two edits, or one edit for very short names.
-func nearest(name string) string {
+// nearestName returns a known name within two edits, or one edit for very short names.
+func nearestName(name string) string {
 	const maxEdits = 2
 
 	var best string

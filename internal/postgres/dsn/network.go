@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// dial returns the dialer to modify. Unset fields keep Go's defaults.
-func (a *adopter) dial() *net.Dialer {
+// ensureDialer returns the dialer to modify. Unset fields keep Go's defaults.
+func (a *adopter) ensureDialer() *net.Dialer {
 	if a.dialer == nil {
 		a.dialer = &net.Dialer{Timeout: a.ConnectTimeout, KeepAliveConfig: net.KeepAliveConfig{Enable: true}}
 	}
@@ -33,14 +33,14 @@ func parseWholeNumber(value string) (int, error) {
 	return int(n), nil
 }
 
-func (a *adopter) keepalives(value string) error {
+func (a *adopter) setKeepalives(value string) error {
 	n, err := parseWholeNumber(value)
 	if err != nil {
 		return err
 	}
 
 	if n == 0 {
-		dialer := a.dial()
+		dialer := a.ensureDialer()
 		dialer.KeepAlive = -1
 		dialer.KeepAliveConfig.Enable = false
 	}
@@ -50,38 +50,38 @@ func (a *adopter) keepalives(value string) error {
 // systemDefault selects the operating system's value in a net.KeepAliveConfig. A connection string uses 0 for that.
 const systemDefault = -1
 
-func (a *adopter) keepaliveIdle(value string) error {
+func (a *adopter) setKeepaliveIdle(value string) error {
 	seconds, err := parseWholeNumber(value)
 	if err != nil {
 		return err
 	}
 
-	a.dial().KeepAliveConfig.Idle = cmp.Or(time.Duration(seconds)*time.Second, systemDefault)
+	a.ensureDialer().KeepAliveConfig.Idle = cmp.Or(time.Duration(seconds)*time.Second, systemDefault)
 	return nil
 }
 
-func (a *adopter) keepaliveInterval(value string) error {
+func (a *adopter) setKeepaliveInterval(value string) error {
 	seconds, err := parseWholeNumber(value)
 	if err != nil {
 		return err
 	}
 
-	a.dial().KeepAliveConfig.Interval = cmp.Or(time.Duration(seconds)*time.Second, systemDefault)
+	a.ensureDialer().KeepAliveConfig.Interval = cmp.Or(time.Duration(seconds)*time.Second, systemDefault)
 	return nil
 }
 
-func (a *adopter) keepaliveCount(value string) error {
+func (a *adopter) setKeepaliveCount(value string) error {
 	count, err := parseWholeNumber(value)
 	if err != nil {
 		return err
 	}
 
-	a.dial().KeepAliveConfig.Count = cmp.Or(count, systemDefault)
+	a.ensureDialer().KeepAliveConfig.Count = cmp.Or(count, systemDefault)
 	return nil
 }
 
-// userTimeout sets how many milliseconds data may remain unacknowledged. 0 selects the system default.
-func (a *adopter) userTimeout(value string) error {
+// setTCPUserTimeout sets how many milliseconds data may remain unacknowledged. 0 selects the system default.
+func (a *adopter) setTCPUserTimeout(value string) error {
 	millis, err := parseWholeNumber(value)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (a *adopter) userTimeout(value string) error {
 		return nil
 	}
 
-	a.dial().Control = func(network, _ string, conn syscall.RawConn) error {
+	a.ensureDialer().Control = func(network, _ string, conn syscall.RawConn) error {
 		if !strings.HasPrefix(network, "tcp") {
 			return nil
 		}
@@ -107,8 +107,8 @@ func (a *adopter) userTimeout(value string) error {
 	return nil
 }
 
-// address bypasses the DNS lookup. Certificates are still verified against the host name.
-func (a *adopter) address(value string) error {
+// setHostAddress bypasses the DNS lookup. Certificates are still verified against the host name.
+func (a *adopter) setHostAddress(value string) error {
 	if _, err := netip.ParseAddr(value); err != nil {
 		return errors.New("must be one IP address")
 	}

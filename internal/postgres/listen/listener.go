@@ -68,17 +68,17 @@ func (t Times) withDefaults() Times {
 
 // Listener wakes loops when other processes send notifications.
 type Listener struct {
-	cfg       Config
-	wake      map[string]*Throttle
-	listening atomic.Bool
-	problem   problem // the last problem logged
+	cfg           Config
+	wake          map[string]*Throttle
+	listening     atomic.Bool
+	loggedProblem problem // the last problem logged
 }
 
 type problem uint8
 
 const (
-	none problem = iota
-	lost
+	noProblem problem = iota
+	connectionLost
 	selfTestFailed
 )
 
@@ -112,7 +112,7 @@ func (l *Listener) Run(ctx context.Context) {
 	failures := 0
 	for {
 		start := time.Now()
-		err := l.session(ctx)
+		err := l.runSession(ctx)
 		l.listening.Store(false)
 
 		if ctx.Err() != nil {
@@ -140,17 +140,17 @@ func (l *Listener) Run(ctx context.Context) {
 // logFailure logs why listening failed, once per problem.
 func (l *Listener) logFailure(err error, wait time.Duration) {
 	if errors.Is(err, errSelfTest) {
-		if l.problem != selfTestFailed {
-			l.problem = selfTestFailed
+		if l.loggedProblem != selfTestFailed {
+			l.loggedProblem = selfTestFailed
 			l.cfg.Logger.Warn("listener.deaf", "meanwhile", "only polling is used", "retryInMs", wait.Milliseconds())
 		}
 		return
 	}
 
-	if l.problem != none {
+	if l.loggedProblem != noProblem {
 		return
 	}
-	l.problem = lost
+	l.loggedProblem = connectionLost
 
 	reason := store.Describe(err)
 	if errors.Is(err, errNeeded) {
@@ -162,8 +162,8 @@ func (l *Listener) logFailure(err error, wait time.Duration) {
 // markListening records that notifications are arriving.
 func (l *Listener) markListening() {
 	l.listening.Store(true)
-	if l.problem != none {
-		l.problem = none
+	if l.loggedProblem != noProblem {
+		l.loggedProblem = noProblem
 		l.cfg.Logger.Info("listener.back")
 	}
 }

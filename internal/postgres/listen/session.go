@@ -18,8 +18,8 @@ import (
 // closeTimeout limits the time to close a connection cleanly.
 const closeTimeout = time.Second
 
-// session listens on one connection until it fails or ctx ends.
-func (l *Listener) session(ctx context.Context) error {
+// runSession listens on one connection until it fails or ctx ends.
+func (l *Listener) runSession(ctx context.Context) error {
 	conn, err := l.connect(ctx)
 	if err != nil {
 		return err
@@ -39,7 +39,9 @@ func (l *Listener) session(ctx context.Context) error {
 		}
 		return err
 	}
-	l.markListening() // a direct session, not a pooled one
+
+	// The self-test has passed, so this session is direct and not pooled.
+	l.markListening()
 
 	setupCtx, cancel := context.WithTimeout(ctx, l.cfg.Times.Connect)
 	defer cancel()
@@ -61,17 +63,17 @@ func (l *Listener) receiveLoop(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	wg.Go(func() { l.yield(ctx, cancel) })
+	wg.Go(func() { l.yieldWhenNeeded(ctx, cancel) })
 
 	for {
-		if err := l.next(ctx, conn); err != nil {
+		if err := l.receiveThenPing(ctx, conn); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
 }
 
-// yield ends the session when the loops need its connection.
-func (l *Listener) yield(ctx context.Context, cancel context.CancelCauseFunc) {
+// yieldWhenNeeded ends the session when the loops need its connection.
+func (l *Listener) yieldWhenNeeded(ctx context.Context, cancel context.CancelCauseFunc) {
 	for {
 		timing.Sleep(ctx, l.cfg.Times.Needed)
 		if ctx.Err() != nil {
@@ -122,7 +124,7 @@ func closeConn(ctx context.Context, conn *pgx.Conn) {
 // selfTest waits for a notification from another connection. conn must be idle, because a pooled connection can receive
 // notifications during a query. This NOTIFY uses the only transaction ID that an idle worker consumes.
 func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
-	test := "test " + rand.Text()
+	testKind := "test " + rand.Text()
 	waitCtx, cancel := context.WithCancelCause(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -130,7 +132,7 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 
 	wg.Go(func() {
 		// The notification can arrive before Send returns. Cancelling Send then would close a healthy pooled connection.
-		if err := l.cfg.Send(ctx, test); err != nil {
+		if err := l.cfg.Send(ctx, testKind); err != nil {
 			cancel(err)
 			return
 		}
@@ -144,7 +146,7 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 			return cmp.Or(context.Cause(waitCtx), err)
 		}
 
-		if kind == test {
+		if kind == testKind {
 			return nil
 		}
 		if waitCtx.Err() != nil {
@@ -153,8 +155,8 @@ func (l *Listener) selfTest(ctx context.Context, conn *pgx.Conn) error {
 	}
 }
 
-// next handles notifications for one interval, and then pings because a connection can fail silently.
-func (l *Listener) next(ctx context.Context, conn *pgx.Conn) error {
+// receiveThenPing handles notifications for one interval, and then pings because a connection can fail silently.
+func (l *Listener) receiveThenPing(ctx context.Context, conn *pgx.Conn) error {
 	intervalCtx, cancel := context.WithTimeout(ctx, l.cfg.Times.Check)
 	defer cancel()
 

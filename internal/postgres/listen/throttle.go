@@ -22,10 +22,10 @@ const sendTimeout = 5 * time.Second
 type Throttle struct {
 	do func()
 
-	mu      sync.Mutex
-	running bool
-	again   bool
-	ended   sync.WaitGroup
+	mu       sync.Mutex
+	running  bool
+	runAgain bool
+	wg       sync.WaitGroup
 }
 
 // NewThrottle returns a Throttle that runs do.
@@ -38,7 +38,9 @@ type Notifier struct {
 	send     func(ctx context.Context, kind string) error
 	throttle *Throttle
 	pace     timing.Pace
-	cause    atomic.Pointer[context.Context] // of the latest trigger; nil once its notification is being sent
+
+	// triggerCtx is the context of the latest trigger. It is nil once that trigger's notification is being sent.
+	triggerCtx atomic.Pointer[context.Context]
 }
 
 // NewNotifier returns a Notifier that calls send.
@@ -50,7 +52,7 @@ func NewNotifier(kind string, log *slog.Logger, send func(ctx context.Context, k
 
 // Trigger requests a notification. It is sent with the values of the latest trigger's context, which the pool's hooks may need.
 func (n *Notifier) Trigger(ctx context.Context) {
-	n.cause.Store(&ctx)
+	n.triggerCtx.Store(&ctx)
 	n.throttle.Trigger()
 }
 
@@ -58,14 +60,14 @@ func (n *Notifier) Trigger(ctx context.Context) {
 func (n *Notifier) Wait() { n.throttle.Wait() }
 
 func (n *Notifier) notify() {
-	if n.cause.Load() == nil { // the previous notification covered the trigger
+	if n.triggerCtx.Load() == nil { // the previous notification covered the trigger
 		return
 	}
 
 	time.Sleep(time.Until(n.pace.Next()))
 	n.pace.Take(time.Now())
 
-	triggerCtx := *n.cause.Swap(nil)
+	triggerCtx := *n.triggerCtx.Swap(nil)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(triggerCtx), sendTimeout)
 	defer cancel()
 
@@ -80,31 +82,32 @@ func (t *Throttle) Trigger() {
 	defer t.mu.Unlock()
 
 	if t.running {
-		t.again = true
+		t.runAgain = true
 		return
 	}
 
 	t.running = true
-	t.ended.Go(t.run)
+	t.wg.Go(t.run)
 }
 
 func (t *Throttle) run() {
 	for {
 		t.do()
 		time.Sleep(triggerInterval)
-		if !t.startsAgain() {
+		if !t.takeNextRun() {
 			return
 		}
 	}
 }
 
-func (t *Throttle) startsAgain() bool {
+// takeNextRun reports whether a trigger arrived during the last run. If none did, it marks the Throttle as idle.
+func (t *Throttle) takeNextRun() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.running = t.again
-	t.again = false
+	t.running = t.runAgain
+	t.runAgain = false
 	return t.running
 }
 
 // Wait blocks until all requested runs have finished. Trigger must not be called concurrently.
-func (t *Throttle) Wait() { t.ended.Wait() }
+func (t *Throttle) Wait() { t.wg.Wait() }

@@ -59,12 +59,12 @@ func TestSystemStandbyWithoutWALFunctionsServesReads(t *testing.T) {
 			require.NoError(t, standby.QueryRow(t.Context(), `select exists (select from pg_proc where proname = $1)`, "original_"+f.name).Scan(&replayed))
 		}
 		r := New(primary, standby, slog.New(slog.DiscardHandler))
-		require.NoError(t, r.compare(t.Context()), f.name)
+		require.NoError(t, r.comparePositions(t.Context()), f.name)
 		require.Positive(t, failed.Swap(0))
-		require.NoError(t, r.compare(t.Context()))
+		require.NoError(t, r.comparePositions(t.Context()))
 		require.Zero(t, failed.Load(), "a rejected statement is not repeated")
 
-		r.run(t.Context(), make(chan struct{}))
+		r.runCheck(t.Context(), make(chan struct{}))
 		require.NoError(t, r.Do(t.Context(), time.Minute, func(ctx context.Context, s Server) (bool, error) {
 			require.True(t, s.Standby)
 			require.Zero(t, s.AsOf, "the age is unknown")

@@ -18,24 +18,24 @@ import (
 )
 
 const (
-	// interval is how often the servers' WAL positions are checked while there are reads.
-	interval = time.Second
+	// checkInterval is how often the servers' WAL positions are checked while there are reads.
+	checkInterval = time.Second
 	// checkTimeout limits a check. A standby that also serves no read in that time is unavailable.
 	checkTimeout = 3 * time.Second
 	// writtenTimeout is the primary's share of checkTimeout.
 	writtenTimeout = time.Second
-	// idle is the age at which a check is stale, so that the next read waits for a new one.
-	idle = 2 * interval
-	// idleWait bounds this wait.
-	idleWait = 100 * time.Millisecond
+	// staleCheckAge is the age at which a check is stale, so that the next read waits for a new one.
+	staleCheckAge = 2 * checkInterval
+	// staleCheckWait bounds this wait.
+	staleCheckWait = 100 * time.Millisecond
 	// firstPause and lastPause bound the polling interval for a slightly lagging standby.
 	firstPause = 5 * time.Millisecond
 	lastPause  = 20 * time.Millisecond
 	// maxBehind is the maximum lag while the primary is available. Without it, a standby with broken replication would
 	// serve stale data forever.
 	maxBehind = time.Minute
-	// withoutPrimary is the least time that the standby gets for a read that no other server can serve.
-	withoutPrimary = 10 * time.Second
+	// timeoutWithoutPrimary is the least time that the standby gets for a read that no other server can serve.
+	timeoutWithoutPrimary = 10 * time.Second
 )
 
 // Server is the server chosen for a read.
@@ -57,13 +57,13 @@ type Reads struct {
 	maxBehind     time.Duration
 	probe         store.WALProbe // used only by the running check
 
-	mu          sync.Mutex
-	bound       bound
-	checkedAt   time.Time
-	checking    chan struct{} // closed when the running check ends
-	unavailable bool          // reads go to the primary until a check of the standby succeeds
-	served      int           // reads served by the standby
-	logged      bool          // the standby's outage was logged
+	mu           sync.Mutex
+	bound        stalenessBound
+	checkedAt    time.Time
+	checkDone    chan struct{} // closed when the running check ends
+	unavailable  bool          // reads go to the primary until a check of the standby succeeds
+	standbyReads int           // reads served by the standby
+	outageLogged bool          // the standby's outage was logged
 }
 
 // New returns a Reads without querying either server. If standby is nil, all reads use the primary.
@@ -96,10 +96,10 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	}
 
 	r.checkIfDue(ctx)
-	standby, unavailable := r.server()
+	standby, unavailable := r.standbyState()
 	slow := false
 	if !unavailable {
-		complete, err := r.try(ctx, limit, standby, ask)
+		complete, err := r.tryStandby(ctx, limit, standby, ask)
 		if err == nil && complete {
 			return nil
 		}
@@ -120,11 +120,11 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	// The primary failed. Use the standby after all if it was skipped, or if more time may help.
 	_, unreachable := errors.AsType[*pgconn.ConnectError](err)
 	if unreachable {
-		limit = max(limit, withoutPrimary)
+		limit = max(limit, timeoutWithoutPrimary)
 	}
 
 	if unavailable || (slow && unreachable) {
-		complete, standbyErr := r.try(ctx, limit, standby, ask)
+		complete, standbyErr := r.tryStandby(ctx, limit, standby, ask)
 		if standbyErr == nil && complete {
 			return nil
 		}
@@ -132,8 +132,8 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 	return err
 }
 
-// try queries the standby, retrying once after a recovery conflict.
-func (r *Reads) try(
+// tryStandby queries the standby, retrying once after a recovery conflict.
+func (r *Reads) tryStandby(
 	ctx context.Context, limit time.Duration, standby Server, ask func(ctx context.Context, s Server) (bool, error),
 ) (complete bool, err error) {
 	readCtx, cancel := context.WithTimeout(ctx, limit)
@@ -159,7 +159,7 @@ func isSlow(err error) bool {
 	return store.TookTooLong(err) || errors.Is(err, context.DeadlineExceeded)
 }
 
-func (r *Reads) server() (standby Server, unavailable bool) {
+func (r *Reads) standbyState() (standby Server, unavailable bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return Server{Pool: r.standby, Standby: true, AsOf: r.bound.asOf}, r.unavailable
@@ -174,9 +174,9 @@ func (r *Reads) recordRead(err error) {
 		return
 	}
 
-	r.served++
-	if r.logged {
-		r.logged = false
+	r.standbyReads++
+	if r.outageLogged {
+		r.outageLogged = false
 		r.log.Info("reads.replica_back")
 	}
 }
@@ -184,8 +184,8 @@ func (r *Reads) recordRead(err error) {
 // markUnavailable redirects reads to the primary. The caller must hold the lock.
 func (r *Reads) markUnavailable(reason string) {
 	r.unavailable = true
-	if !r.logged {
-		r.logged = true
+	if !r.outageLogged {
+		r.outageLogged = true
 		r.log.Warn("reads.replica_away", "reason", reason)
 	}
 }
@@ -194,19 +194,19 @@ func (r *Reads) markUnavailable(reason string) {
 func (r *Reads) checkIfDue(ctx context.Context) {
 	r.mu.Lock()
 	since := time.Since(r.checkedAt)
-	if r.checking == nil && since >= interval {
-		r.checking = make(chan struct{})
-		go r.run(context.WithoutCancel(ctx), r.checking)
+	if r.checkDone == nil && since >= checkInterval {
+		r.checkDone = make(chan struct{})
+		go r.runCheck(context.WithoutCancel(ctx), r.checkDone)
 	}
 
-	checking := r.checking
+	checking := r.checkDone
 	r.mu.Unlock()
 
-	if checking == nil || since < idle {
+	if checking == nil || since < staleCheckAge {
 		return
 	}
 
-	timer := time.NewTimer(idleWait)
+	timer := time.NewTimer(staleCheckWait)
 	defer timer.Stop()
 
 	select {
@@ -216,26 +216,27 @@ func (r *Reads) checkIfDue(ctx context.Context) {
 	}
 }
 
-func (r *Reads) run(ctx context.Context, done chan struct{}) {
+func (r *Reads) runCheck(ctx context.Context, done chan struct{}) {
 	defer close(done)
 
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
 	r.mu.Lock()
-	served := r.served
+	readsBefore := r.standbyReads
 	r.mu.Unlock()
 
-	err := r.compare(ctx)
+	err := r.comparePositions(ctx)
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.checking = nil
+	r.checkDone = nil
 	r.checkedAt = time.Now()
 
 	if err != nil {
-		onlyBusy := !isUnusable(err) && r.served != served
+		// A standby that has served a read during the failed check is only busy, and stays in use.
+		onlyBusy := !isUnusable(err) && r.standbyReads != readsBefore
 		if !onlyBusy {
 			r.markUnavailable(reasonOf(err))
 		}
@@ -251,16 +252,16 @@ var (
 	errBehind    = errors.New("the standby is more than a minute behind")
 )
 
-// compare checks both servers' WAL positions. It returns only the standby's errors.
-func (r *Reads) compare(ctx context.Context) error {
+// comparePositions checks both servers' WAL positions. It returns only the standby's errors.
+func (r *Reads) comparePositions(ctx context.Context) error {
 	start := time.Now()
-	written := r.written(ctx)
+	written := r.readWritePosition(ctx)
 	if written.Valid {
-		r.updateBound(func(b *bound) { b.written(start, written.Int64) })
+		r.updateBound(func(b *stalenessBound) { b.recordWritten(start, written.Int64) })
 	}
 
 	for pause := firstPause; ; pause *= 2 {
-		replayed, err := r.replayed(ctx)
+		replayed, err := r.readReplayPosition(ctx)
 		if err != nil {
 			return err
 		}
@@ -291,19 +292,20 @@ func (r *Reads) recordReplayed(replayed store.Replayed) (caughtUp, tooFarBehind 
 
 	caughtUp = true
 	if replayed.LSN.Valid {
-		caughtUp = r.bound.replayed(replayed.LSN.Int64)
-		tooFarBehind = r.bound.behind() > r.maxBehind
+		caughtUp = r.bound.recordReplayed(replayed.LSN.Int64)
+		tooFarBehind = r.bound.lag() > r.maxBehind
 	}
 
+	// If the WAL positions give no bound, fall back to the age of the last replayed commit.
 	if replayed.Since > 0 && (r.bound.asOf.IsZero() || !replayed.LSN.Valid) {
 		r.bound.asOf = time.Now().Add(-replayed.Since)
 	}
 	return caughtUp, tooFarBehind
 }
 
-// written returns the primary's WAL position, leaving time to query the standby. The result is invalid if there is no
+// readWritePosition returns the primary's WAL position, leaving time to query the standby. The result is invalid if there is no
 // primary, or if it reports no position.
-func (r *Reads) written(ctx context.Context) pgtype.Int8 {
+func (r *Reads) readWritePosition(ctx context.Context) pgtype.Int8 {
 	ctx, cancel := context.WithTimeout(ctx, writtenTimeout)
 	defer cancel()
 
@@ -322,7 +324,7 @@ func (r *Reads) written(ctx context.Context) pgtype.Int8 {
 	return lsn
 }
 
-func (r *Reads) replayed(ctx context.Context) (store.Replayed, error) {
+func (r *Reads) readReplayPosition(ctx context.Context) (store.Replayed, error) {
 	var replayed store.Replayed
 	err := r.checksStandby.Do("replica check", func() error {
 		return store.Read(ctx, r.standby, func(conn *pgx.Conn) error {
@@ -334,7 +336,7 @@ func (r *Reads) replayed(ctx context.Context) (store.Replayed, error) {
 	return replayed, err
 }
 
-func (r *Reads) updateBound(update func(b *bound)) {
+func (r *Reads) updateBound(update func(b *stalenessBound)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	update(&r.bound)

@@ -26,27 +26,27 @@ func poolOf(t *testing.T, server *dbtest.Server) *pgxpool.Pool {
 
 func TestBoundIsLatestReplayedTime(t *testing.T) {
 	t.Parallel()
-	var b bound
+	var b stalenessBound
 	begun := time.Now()
 	at := func(second int) time.Time { return begun.Add(time.Duration(second) * time.Second) }
-	b.written(at(1), 100)
-	b.written(at(2), 200)
-	b.written(at(3), 200)
-	require.False(t, b.replayed(99))
+	b.recordWritten(at(1), 100)
+	b.recordWritten(at(2), 200)
+	b.recordWritten(at(3), 200)
+	require.False(t, b.recordReplayed(99))
 	require.Zero(t, b.asOf)
-	require.False(t, b.replayed(199))
+	require.False(t, b.recordReplayed(199))
 	require.Equal(t, at(1), b.asOf)
-	require.True(t, b.replayed(200))
+	require.True(t, b.recordReplayed(200))
 	require.Equal(t, at(3), b.asOf)
 
 	for second := 4; second < 10_000; second++ { // a standby that hangs for hours
-		b.written(at(second), int64(100*second))
+		b.recordWritten(at(second), int64(100*second))
 		require.LessOrEqual(t, len(b.marks), maxMarks)
 	}
-	b.replayed(500_000)
+	b.recordReplayed(500_000)
 	require.False(t, b.asOf.After(at(5000)), "it can only be older")
 	require.True(t, b.asOf.After(at(4500)), "and not much")
-	require.True(t, b.replayed(999_900))
+	require.True(t, b.recordReplayed(999_900))
 	require.Equal(t, at(9999), b.asOf)
 }
 
@@ -97,13 +97,13 @@ func TestLaggingStandbyIsSkippedWhilePrimaryIsUp(t *testing.T) {
 	catchUp := replica.Lag(t)
 	_, err := primary.Exec(t.Context(), `create table written ()`)
 	require.NoError(t, err)
-	require.ErrorIs(t, r.compare(t.Context()), errBehind)
+	require.ErrorIs(t, r.comparePositions(t.Context()), errBehind)
 	catchUp()
 	replica.CatchUp(t)
-	require.NoError(t, r.compare(t.Context()))
+	require.NoError(t, r.comparePositions(t.Context()))
 	replica.Lag(t)
 	server.Stop(t)
-	require.NoError(t, r.compare(t.Context()), "a lagging standby is used while the primary is down")
+	require.NoError(t, r.comparePositions(t.Context()), "a lagging standby is used while the primary is down")
 }
 
 // Under load, some read always succeeds during the check.
@@ -115,7 +115,7 @@ func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 	looked := make(chan struct{})
 	go func() {
 		defer close(looked)
-		r.run(t.Context(), make(chan struct{}))
+		r.runCheck(t.Context(), make(chan struct{}))
 	}()
 	for done := false; !done; {
 		r.recordRead(nil)
@@ -125,7 +125,7 @@ func TestNonStandbyIsSkippedUnderLoad(t *testing.T) {
 		default:
 		}
 	}
-	_, unavailable := r.server()
+	_, unavailable := r.standbyState()
 	require.True(t, unavailable)
 }
 
@@ -148,7 +148,7 @@ func TestSlowReadFallsBackToPrimaryAndKeepsTheStandby(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.Equal(t, []bool{true, false}, asked)
-	_, unavailable := r.server()
+	_, unavailable := r.standbyState()
 	require.False(t, unavailable)
 }
 

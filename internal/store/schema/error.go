@@ -55,7 +55,7 @@ func (e *Error) Error() string {
 		return fmt.Sprintf("schema %s does not exist; run the migrations", e.Schema)
 
 	case RightMissing:
-		return e.rightMissing()
+		return e.describeMissingRight()
 
 	case VersionMissing:
 		return fmt.Sprintf("table %s.%s does not exist; run the migrations", e.Schema, VersionTable)
@@ -83,7 +83,7 @@ func (e *Error) Error() string {
 	}
 }
 
-func (e *Error) rightMissing() string {
+func (e *Error) describeMissingRight() string {
 	switch {
 	case e.Object != "":
 		return fmt.Sprintf("role %s lacks the %s privilege on %s.%s; run the grants", e.Role, e.Right, e.Schema, e.Object)

@@ -19,13 +19,13 @@ const (
 	Default = "notifyq"
 	// VersionTable is the table whose only row holds the schema version.
 	VersionTable = "schema_version"
-	// apiKeys is the table of API keys.
-	apiKeys = "api_keys"
-	// redrives is the table of background redrives.
-	redrives = "redrives"
-	// consoleSeals and consoleSignouts hold the console's cookie secret and its ended sessions.
-	consoleSeals    = "console_seals"
-	consoleSignouts = "console_signouts"
+	// apiKeysTable is the table of API keys.
+	apiKeysTable = "api_keys"
+	// redrivesTable is the table of background redrives.
+	redrivesTable = "redrives"
+	// consoleSealsTable and consoleSignoutsTable hold the console's cookie secret and its ended sessions.
+	consoleSealsTable    = "console_seals"
+	consoleSignoutsTable = "console_signouts"
 	// maxNameBytes is NAMEDATALEN minus one. PostgreSQL silently truncates longer names.
 	maxNameBytes = 63
 )
@@ -34,14 +34,14 @@ const (
 func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
-		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrives, "outcome_minutes", "holds",
+		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrivesTable, "outcome_minutes", "holds",
 		"processes", "provider_rates", "contents", "delivery_reports", "report_counts", "worker_options", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret", "job_owners", "report_rejections", "bounce_counts",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
 		"tenant_endpoints", "webhook_deliveries", "tenant_senders",
 		"tenant_limits", "tenant_backlogs", "tenant_purges", "finished_jobs",
 		"users", "user_contacts", "user_preferences", "user_timings", "user_categories", "user_notices", "notice_locks",
-		consoleSeals, consoleSignouts, apiKeys,
+		consoleSealsTable, consoleSignoutsTable, apiKeysTable,
 	}
 }
 
@@ -50,11 +50,11 @@ func Tables() []string {
 // all tenants.
 func Rights(table string) []string {
 	switch table {
-	case apiKeys:
+	case apiKeysTable:
 		return []string{"SELECT"}
-	case "operations", "suppression_secret", consoleSeals:
+	case "operations", "suppression_secret", consoleSealsTable:
 		return []string{"SELECT", "INSERT"}
-	case "claim_marks", "worker_options", "notice_locks", consoleSignouts:
+	case "claim_marks", "worker_options", "notice_locks", consoleSignoutsTable:
 		return []string{"SELECT", "INSERT", "DELETE"}
 	case "tenant_limits", "tenant_purges", "tenant_usage", "tenant_rates", "channel_states", "provider_rates", "webhook_endpoints":
 		return []string{"SELECT", "INSERT", "UPDATE"}
@@ -63,17 +63,17 @@ func Rights(table string) []string {
 	}
 }
 
-// rights returns the privileges required at startup, as parallel slices. Workers need none on API keys or console
+// startupRights returns the privileges required at startup, as parallel slices. Workers need none on API keys or console
 // sessions; the API reports its own errors for those. A role whose grants predate redrive retention still works, but
 // cannot delete old redrives.
-func rights() (tables, privileges []string) {
+func startupRights() (tables, privileges []string) {
 	for _, table := range Tables() {
-		if table == apiKeys || table == consoleSeals || table == consoleSignouts {
+		if table == apiKeysTable || table == consoleSealsTable || table == consoleSignoutsTable {
 			continue
 		}
 
 		for _, privilege := range Rights(table) {
-			if table == redrives && privilege == "DELETE" {
+			if table == redrivesTable && privilege == "DELETE" {
 				continue
 			}
 			tables = append(tables, table)
@@ -152,24 +152,24 @@ func Installed(ctx context.Context, db Querier, name string) (version int, err e
 		return 0, &Error{Problem: NameInvalid, Schema: name}
 	}
 
-	p, err := lookUp(ctx, db, name)
+	state, err := lookUp(ctx, db, name)
 	if err != nil {
 		return 0, err
 	}
 
 	switch {
-	case p.encoding != "UTF8":
-		return 0, &Error{Problem: EncodingNotUTF8, Schema: name, Encoding: p.encoding}
-	case p.clientEncoding != "UTF8":
-		return 0, &Error{Problem: ClientEncodingNotUTF8, Schema: name, Encoding: p.clientEncoding}
-	case !p.schemaExists:
+	case state.encoding != "UTF8":
+		return 0, &Error{Problem: EncodingNotUTF8, Schema: name, Encoding: state.encoding}
+	case state.clientEncoding != "UTF8":
+		return 0, &Error{Problem: ClientEncodingNotUTF8, Schema: name, Encoding: state.clientEncoding}
+	case !state.schemaExists:
 		return 0, &Error{Problem: SchemaMissing, Schema: name}
-	case !p.mayUse:
-		return 0, &Error{Problem: RightMissing, Schema: name, Role: p.role, Right: "USAGE"}
-	case !p.versionExists:
+	case !state.mayUse:
+		return 0, &Error{Problem: RightMissing, Schema: name, Role: state.role, Right: "USAGE"}
+	case !state.versionExists:
 		return 0, &Error{Problem: VersionMissing, Schema: name}
-	case !p.mayRead:
-		return 0, &Error{Problem: RightMissing, Schema: name, Role: p.role, Right: "SELECT", Object: VersionTable}
+	case !state.mayRead:
+		return 0, &Error{Problem: RightMissing, Schema: name, Role: state.role, Right: "SELECT", Object: VersionTable}
 	}
 
 	// The table is empty only after a manual change; tern then starts from 0.
@@ -191,7 +191,7 @@ type preconditions struct {
 	mayRead        bool
 }
 
-func lookUp(ctx context.Context, db Querier, name string) (p preconditions, err error) {
+func lookUp(ctx context.Context, db Querier, name string) (state preconditions, err error) {
 	const sql = `
 		select pg_catalog.pg_encoding_to_char(d.encoding), pg_catalog.current_setting('client_encoding'), current_user::text, n.oid is not null,
 		       coalesce(pg_catalog.has_schema_privilege(n.oid, 'USAGE'), false), c.oid is not null,
@@ -202,11 +202,11 @@ func lookUp(ctx context.Context, db Querier, name string) (p preconditions, err 
 		 where d.datname = pg_catalog.current_database()`
 
 	err = db.QueryRow(ctx, sql, name, VersionTable).
-		Scan(&p.encoding, &p.clientEncoding, &p.role, &p.schemaExists, &p.mayUse, &p.versionExists, &p.mayRead)
+		Scan(&state.encoding, &state.clientEncoding, &state.role, &state.schemaExists, &state.mayUse, &state.versionExists, &state.mayRead)
 	if err != nil {
-		return p, fmt.Errorf("look up the schema: %w", err)
+		return state, fmt.Errorf("look up the schema: %w", err)
 	}
-	return p, nil
+	return state, nil
 }
 
 // checkObjects reports the first object that is missing, or on which the role lacks a privilege.
@@ -237,7 +237,7 @@ func checkObjects(ctx context.Context, db Querier, name string) error {
 		)
 		select f.name, f.missing, f.privilege, current_user::text from found f order by f.missing desc, f.name limit 1`
 
-	tables, privileges := rights()
+	tables, privileges := startupRights()
 
 	var object, right, role string
 	var missing bool
