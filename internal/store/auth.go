@@ -235,6 +235,8 @@ const (
 	createCookieSecretSQL = `insert into @console_seals (id, secret) values ('00000000-0000-0000-0000-000000000000', $1) on conflict (id) do nothing`
 )
 
+const cookieSecretBytes = 32
+
 // Secret returns the secret shared by all processes, creating it if none exists.
 func (s *ConsoleSessions) Secret(ctx context.Context) ([]byte, error) {
 	var secret []byte
@@ -261,7 +263,7 @@ func (s *ConsoleSessions) Secret(ctx context.Context) ([]byte, error) {
 	}
 
 	// Another process may store its secret first, so read back the one that was stored.
-	candidate := make([]byte, 32)
+	candidate := make([]byte, cookieSecretBytes)
 	_, _ = rand.Read(candidate) // never fails
 
 	err = pipeline(ctx, s.pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {

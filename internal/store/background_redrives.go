@@ -305,7 +305,7 @@ func (s *Store) CountChosen(
 			})
 		})
 		if mayRetrySmaller(ctx, err, entries) {
-			entries = max(1, entries/10)
+			entries = max(1, entries/scanShrinkFactor)
 			continue
 		}
 		if err != nil {

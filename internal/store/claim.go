@@ -244,7 +244,7 @@ const (
 	factExpiresIn
 	factTriedFor
 	factRecovered
-	factDoubt // 1: Provable; 2: also InDoubt; 3: also MayBeDelivered
+	factDoubt // 0, or a level of doubt
 	factBlamed
 	factUnanswered
 	factResumed
@@ -254,6 +254,13 @@ const (
 	factPaced
 	factOverdue
 	factCount
+)
+
+// The levels of factDoubt. Each includes those before it.
+const (
+	doubtProvable       = 1
+	doubtUnresolved     = 2
+	doubtMayBeDelivered = 3
 )
 
 // claimFacts holds the expression for each position. Durations are in microseconds, and booleans are 0 or 1.
@@ -294,9 +301,9 @@ func (j *Claimed) decodeFacts(facts []int64) {
 	j.ExpiresIn = fromMicros(facts[factExpiresIn])
 	j.TriedFor = fromMicros(facts[factTriedFor])
 	j.Recovered = facts[factRecovered] > 0
-	j.Provable = facts[factDoubt] > 0
-	j.InDoubt = facts[factDoubt] > 1
-	j.MayBeDelivered = facts[factDoubt] > 2
+	j.Provable = facts[factDoubt] >= doubtProvable
+	j.InDoubt = facts[factDoubt] >= doubtUnresolved
+	j.MayBeDelivered = facts[factDoubt] >= doubtMayBeDelivered
 	j.Overdue = fromMicros(facts[factOverdue])
 	j.Blamed = int(facts[factBlamed])
 	j.Unanswered = int(facts[factUnanswered])
@@ -482,14 +489,17 @@ select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_time
 
 // claimLockTimeout returns a claim's lock timeout, which leaves time to claim without the lock.
 func claimLockTimeout(ctx context.Context) time.Duration {
-	const maxTimeout = 3 * time.Second
+	const (
+		maxTimeout      = 3 * time.Second
+		deadlineDivisor = 3 // the wait may use a third of the remaining time
+	)
 
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return maxTimeout
 	}
 
-	timeout := min(maxTimeout, time.Until(deadline)/3)
+	timeout := min(maxTimeout, time.Until(deadline)/deadlineDivisor)
 	return max(timeout, time.Millisecond) // 0 would be no limit
 }
 

@@ -28,9 +28,9 @@ var storeContentSQL = register(`select @store_content($1::text, $2::text)`)
 func (s *Store) StoreContent(ctx context.Context, q Querier, tenant, text string) (hash string, err error) {
 	err = q.QueryRow(ctx, s.sql(storeContentSQL), text, tenant).Scan(&hash)
 	switch Code(err) {
-	case "NQ002":
+	case capReachedCode:
 		return "", &CapError{Cap: CapContentBytes}
-	case "NQ003":
+	case tenantPurgingCode:
 		return "", ErrTenantPurging
 	}
 	return hash, err

@@ -222,7 +222,7 @@ func (s *Store) CountDeliveries(
 			queueForEachRow(b, s.sql(filter.statements().older), filter.args(page.Last, entries), page.addRow)
 		})
 		if mayRetrySmaller(ctx, err, entries) {
-			entries = max(1, entries/10)
+			entries = max(1, entries/scanShrinkFactor)
 			continue
 		}
 		if err != nil {
@@ -475,7 +475,9 @@ func (s *Store) countReputations(ctx context.Context, pool *pgxpool.Pool, reputa
 		reputation := &reputations[i]
 		source := Source{Tenant: *reputation.Tenant, Channel: *reputation.Channel}
 		reputation.DeliveryCounts = older[i].Counts[source].Plus(newer[i].Counts[source])
-		reputation.Sampled = newer[i].More || (older[i].More && reputation.Created.contains(older[i].Last.ID))
+
+		olderJobsRemain := older[i].More && reputation.Created.contains(older[i].Last.ID)
+		reputation.Sampled = newer[i].More || olderJobsRemain
 	}
 	return nil
 }

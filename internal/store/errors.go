@@ -25,7 +25,7 @@ func Code(err error) string {
 	case pgErr.Routine == "ErrorIfPostCommitFailedShardPlacements": // Citus reports a node lost during the commit as XX000
 		return "08007" // transaction_resolution_unknown
 	case pgErr.Code == "CIINF": // Citus moved the schema between two parts of a statement
-		return "40001" // serialization_failure
+		return serializationFailureCode
 	default:
 		return pgErr.Code
 	}
@@ -85,10 +85,20 @@ func InPart(err error) bool {
 }
 
 const (
-	readOnlyCode    = "25006"
-	featureCode     = "0A000"
-	noPrivilegeCode = "42501"
-	lockTimeoutCode = "55P03"
+	readOnlyCode             = "25006"
+	featureCode              = "0A000"
+	noPrivilegeCode          = "42501"
+	lockTimeoutCode          = "55P03"
+	queryCanceledCode        = "57014"
+	serializationFailureCode = "40001"
+	deadlockCode             = "40P01"
+	undefinedObjectCode      = "42704"
+	unknownStatementCode     = "26000"
+	duplicateStatementCode   = "42P05"
+
+	// The schema's own functions raise these codes.
+	capReachedCode    = "NQ002"
+	tenantPurgingCode = "NQ003"
 )
 
 // readOnlyError is a rejected write with its cause.
@@ -118,7 +128,7 @@ func NewConnectionMayWrite(err error) bool {
 // IsPooled reports whether a prepared statement was missing or already existed, which indicates a pooler.
 func IsPooled(err error) bool {
 	code := Code(err)
-	return code == "26000" || code == "42P05"
+	return code == unknownStatementCode || code == duplicateStatementCode
 }
 
 // IsDataError reports whether a row's values caused err (class 22 or 23). A retry can succeed only without that row.
@@ -139,7 +149,13 @@ func IsRowError(err error) bool {
 
 // TookTooLong reports whether the server cancelled the statement, usually because of statement_timeout. A smaller batch
 // may succeed.
-func TookTooLong(err error) bool { return Code(err) == "57014" }
+func TookTooLong(err error) bool { return Code(err) == queryCanceledCode }
+
+// After a timeout, the size of a batch is divided by one of these.
+const (
+	scanShrinkFactor = 10 // for searches and counts
+	pageShrinkFactor = 4  // for lists
+)
 
 // mayRetrySmaller reports whether a batch of the given size has timed out, and a smaller one can still be tried.
 func mayRetrySmaller(ctx context.Context, err error, size int) bool {
@@ -152,7 +168,7 @@ func IsTransientState(code string) bool {
 	case featureCode, // stale plan
 		"25P03", "25P04", // timeout
 		"28000", "28P01", "3D000", // login rejected
-		"40001", "40P01", // conflict
+		serializationFailureCode, deadlockCode,
 		lockTimeoutCode:
 		return true
 	}
@@ -169,7 +185,7 @@ func IsTransientState(code string) bool {
 // a prepared statement.
 func MayRepeat(err error) bool {
 	switch Code(err) {
-	case "40001", "40P01", featureCode:
+	case serializationFailureCode, deadlockCode, featureCode:
 		return true
 	default:
 		return false
@@ -222,7 +238,7 @@ func describeCallError(err error) string {
 			"the pool's DefaultQueryExecMode to pgx.QueryExecModeCacheDescribe (default_query_exec_mode=cache_describe in its URL)"
 	case errors.Is(err, errUnconfirmed):
 		return errUnconfirmed.Error()
-	case errors.As(err, new(*pgconn.ConnectError)) && Code(err) == "42704":
+	case errors.As(err, new(*pgconn.ConnectError)) && Code(err) == undefinedObjectCode:
 		return "database error 42704: the connection string has a parameter that the server does not know; psql-only parameters are not supported"
 	case errors.As(err, &pgErr):
 		return "database error " + pgErr.Code

@@ -76,7 +76,7 @@ func (s *Store) LatestFailures(
 			}
 		})
 		if mayRetrySmaller(ctx, err, limit) {
-			limit = max(1, limit/4)
+			limit = max(1, limit/pageShrinkFactor)
 			continue
 		}
 		if err != nil {

@@ -148,6 +148,9 @@ delete from @holds h using old g
    and h.destination = g.destination and h.recipient = g.recipient and h.provider = g.provider`)
 )
 
+// channelLockTimeout is how many milliseconds a worker waits for a lock on a channel's shared state.
+const channelLockTimeout = "500"
+
 // SyncHolds writes a worker's changes and returns the provider's open circuits and the probes that the worker was granted.
 // Syncs of a channel are serialized, so that they cannot deadlock. The commit is asynchronous: workers learn again
 // whatever a crash loses.
@@ -155,7 +158,7 @@ func (s *Store) SyncHolds(
 	ctx context.Context, pool *pgxpool.Pool, channel string, changes HoldChanges,
 ) (open []Hold, grants []ProbeGrant, err error) {
 	err = poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(lockTimeoutSQL, "500")
+		b.Queue(lockTimeoutSQL, channelLockTimeout)
 		b.Queue(s.sql(lockKeysSQL), []int64{s.claimLockKey(channel + "\x00holds")})
 		s.queueHoldChanges(b, channel, changes)
 

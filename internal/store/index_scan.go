@@ -200,7 +200,7 @@ func searchIndex(
 			b.Queue(sql, args...).QueryRow(scanInto(&scanned, &last, &matches))
 		})
 		if mayRetrySmaller(ctx, err, entries) {
-			entries = max(1, entries/10)
+			entries = max(1, entries/scanShrinkFactor)
 			continue
 		}
 		if err != nil {
@@ -242,7 +242,7 @@ func countRemaining(ctx context.Context, pool *pgxpool.Pool, after uuid.UUID, ba
 			b.Queue(sql, args...).QueryRow(scanInto(&count, &last))
 		})
 		if TookTooLong(err) && limit > 1 {
-			limit = max(1, limit/10)
+			limit = max(1, limit/scanShrinkFactor)
 			continue
 		}
 		if err != nil {

@@ -319,7 +319,7 @@ func (s *Store) addBulkOperations(ctx context.Context, pool *pgxpool.Pool, job *
 func (s *Store) bulkOperation(ctx context.Context, pool *pgxpool.Pool, what string, at time.Time) (by By, ok bool, err error) {
 	var found []By
 	err = poolRead(ctx, pool, func(b *pgx.Batch) {
-		lowestID := at.UnixMicro() << 11 // see operationID
+		lowestID := at.UnixMicro() << operationTimeShift
 		queueForEachRow(b, s.sql(bulkOperationSQL), []any{lowestID, storedTime(at), what}, func(row pgx.CollectableRow) error {
 			var by By
 			if err := row.Scan(&by.Actor, &by.Reason); err != nil {

@@ -393,7 +393,8 @@ func (f Filter) candidateConditions(scan indexScan) string {
 // needsLookups reports whether candidateConditions lacks one of f's conditions, so that every entry may cost three lookups.
 func (f Filter) needsLookups(scan indexScan) bool {
 	if scan.table == "@notifications" || f.byAddress {
-		return f.Status != nil || f.Error.isSet() || f.ProviderID != "" || (f.byAddress && f.needsNotificationRow())
+		needsJobState := f.Status != nil || f.Error.isSet() || f.ProviderID != ""
+		return needsJobState || (f.byAddress && f.needsNotificationRow())
 	}
 	return (scan.table == "@notification_outcomes" && f.Channel != nil) || f.needsNotificationRow()
 }
@@ -470,7 +471,8 @@ func (p Page) merge(other Page, limit int) Page {
 	}
 
 	// Continue from the newer of the two cursors, so that neither scan skips a job.
-	if other.More && (!p.More || isOlder(p.Last, other.Last)) {
+	otherEndsFirst := other.More && (!p.More || isOlder(p.Last, other.Last))
+	if otherEndsFirst {
 		merged.Last = other.Last
 	}
 
@@ -526,7 +528,7 @@ func (s *Store) listBatch(ctx context.Context, pool *pgxpool.Pool, filter Filter
 			})
 		})
 		if mayRetrySmaller(ctx, err, entries) {
-			entries = max(1, entries/4)
+			entries = max(1, entries/pageShrinkFactor)
 			continue
 		}
 		if err != nil {

@@ -19,6 +19,9 @@ type By struct {
 // sequence, but logical replication does not copy sequences, so after a switchover it would repeat existing IDs.
 const operationID = `((extract(epoch from statement_timestamp()) * 1000000)::bigint << 11) + (pg_current_xact_id()::text::bigint & 2047)`
 
+// operationTimeShift is the position of the time in operationID.
+const operationTimeShift = 11
+
 // If a claim has locked the row, this statement waits, rechecks its condition, finds PROCESSING and changes nothing. A
 // job is therefore either cancelled or claimed, never both. 'q.status + 0' rules out the partial indexes, one of which
 // was scanned in full because id is its last column.

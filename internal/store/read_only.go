@@ -39,7 +39,10 @@ func explainReadOnly(ctx context.Context, conn *pgx.Conn, cause error) error {
 	}
 
 	age := time.Since(traitsOf(conn).firstUsedAt)
-	refused.stale = (refused.standby && age > staleStandby) || (lifted && age > staleReadOnly)
+	mayReachNewPrimary := refused.standby && age > staleStandby
+	maySeeNewSetting := lifted && age > staleReadOnly
+
+	refused.stale = mayReachNewPrimary || maySeeNewSetting
 	if refused.standby || refused.stale {
 		_ = conn.Close(ctx)
 	}

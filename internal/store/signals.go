@@ -106,7 +106,7 @@ on conflict (channel) do update set urgent_at = excluded.urgent_at`)
 // MarkHighInUse records that a channel has HIGH jobs.
 func (s *Store) MarkHighInUse(ctx context.Context, pool *pgxpool.Pool, channel string) error {
 	return poolWriteAsync(ctx, pool, func(b *pgx.Batch) {
-		b.Queue(lockTimeoutSQL, "500")
+		b.Queue(lockTimeoutSQL, channelLockTimeout)
 		b.Queue(s.sql(markHighPrioritySQL), channel)
 	})
 }

@@ -96,7 +96,10 @@ func (s *Store) writeSuppressionEvents(ctx context.Context, q Querier, topic str
 	var forTenants []DetailedEvent
 	for i := range entries {
 		event := suppressionEvent{Suppression: &entries[i], topic: topic}
-		if event.Erased || event.HashOnly || (!event.Event && !event.Automatic) {
+
+		hidesAddress := event.Erased || event.HashOnly
+		wantsEvent := event.Event || event.Automatic
+		if hidesAddress || !wantsEvent {
 			continue
 		}
 

@@ -98,8 +98,10 @@ func (e *Suppression) Concerns(category string) bool {
 
 // NewID derives the ID from Hash and the scope.
 func (e *Suppression) NewID() uuid.UUID {
+	const customUUIDVersion = 8
+
 	name := fmt.Appendf(nil, "%d\n%t\n%s\n%s\n%s\n%s", e.Hash, e.AllTenants, e.Tenant, e.Channel, e.Category, e.Reason)
-	return uuid.NewHash(sha256.New(), uuid.Nil, name, 8)
+	return uuid.NewHash(sha256.New(), uuid.Nil, name, customUUIDVersion)
 }
 
 // setHashAndID sets Hash and ID.
@@ -585,7 +587,8 @@ func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, removal Remov
 	if err != nil {
 		return removed, err
 	}
-	if len(removal.Nationals) == 0 || (removed == 0 && removal.Source != "") {
+	sourceHadNoEntry := removed == 0 && removal.Source != ""
+	if len(removal.Nationals) == 0 || sourceHadNoEntry {
 		return removed, nil
 	}
 

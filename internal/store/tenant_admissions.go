@@ -375,7 +375,8 @@ func (q *quotaRead) addRow(row *quotaUseRow) {
 	if row.logID.Valid {
 		written = usageTime(uuid.MustParse(row.logID.String))
 	}
-	if !written.IsZero() && (q.oldest.IsZero() || written.Before(q.oldest)) {
+	isOldest := q.oldest.IsZero() || written.Before(q.oldest)
+	if !written.IsZero() && isOldest {
 		q.oldest = written
 	}
 }

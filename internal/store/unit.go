@@ -243,7 +243,8 @@ func (u *Unit) Flush(ctx context.Context) error {
 
 	pending := u.pending
 	u.pending = nil
-	if u.isOpen || u.preparingConn == nil || len(pending) <= openingStatements {
+	mayPrepareBeforeSavepoint := !u.isOpen && u.preparingConn != nil && len(pending) > openingStatements
+	if !mayPrepareBeforeSavepoint {
 		return u.execute(ctx, pending)
 	}
 

@@ -61,11 +61,17 @@ func Within(d time.Duration, do func()) {
 	}
 }
 
+// The timeout of the schema check doubles with each retry, between these limits.
+const (
+	minSchemaCheckTimeout = 15 * time.Second
+	maxSchemaCheckTimeout = time.Minute
+)
+
 // AwaitSchema waits until the database responds, and checks the schema. It returns errors that retrying cannot fix: a
 // *schema.Error, a statement mismatch (see store.IsMismatch), an unsupported pooler or a rejected login. It logs
 // retryEvent while the database is unavailable.
 func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, log *slog.Logger, retryEvent string) error {
-	timeout := 15 * time.Second
+	timeout := minSchemaCheckTimeout
 	for tries := 1; ; tries++ {
 		version, err := checkSchema(ctx, pool, queue, timeout)
 		if err == nil {
@@ -84,7 +90,7 @@ func AwaitSchema(ctx context.Context, pool *pgxpool.Pool, queue *store.Store, lo
 			return ctx.Err()
 		}
 
-		timeout = min(2*timeout, time.Minute)
+		timeout = min(2*timeout, maxSchemaCheckTimeout)
 	}
 }
 

@@ -18,6 +18,9 @@ const (
 	loginTimeout       = 30 * time.Second // until login completes
 )
 
+// maxDoublings keeps the shift of minResponseTimeout from overflowing.
+const maxDoublings = 8
+
 // SetTimeouts sets connection timeouts unless the service has configured its own.
 func SetTimeouts(cfg *pgx.ConnConfig) {
 	if cfg.ConnectTimeout != 0 {
@@ -36,7 +39,7 @@ func SetTimeouts(cfg *pgx.ConnConfig) {
 			return nil, err
 		}
 
-		doublings := min(silentConns.Load(), 8) // bounded, so that the shift cannot overflow
+		doublings := min(silentConns.Load(), maxDoublings)
 		timeout := min(minResponseTimeout<<doublings, maxResponseTimeout)
 		return &watchedConn{
 			Conn:        conn,

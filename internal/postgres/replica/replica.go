@@ -123,7 +123,8 @@ func (r *Reads) Do(ctx context.Context, limit time.Duration, ask func(ctx contex
 		limit = max(limit, timeoutWithoutPrimary)
 	}
 
-	if unavailable || (slow && unreachable) {
+	moreTimeMayHelp := slow && unreachable
+	if unavailable || moreTimeMayHelp {
 		complete, standbyErr := r.tryStandby(ctx, limit, standby, ask)
 		if standbyErr == nil && complete {
 			return nil
@@ -297,7 +298,8 @@ func (r *Reads) recordReplayed(replayed store.Replayed) (caughtUp, tooFarBehind 
 	}
 
 	// If the WAL positions give no bound, fall back to the age of the last replayed commit.
-	if replayed.Since > 0 && (r.bound.asOf.IsZero() || !replayed.LSN.Valid) {
+	lacksWALBound := r.bound.asOf.IsZero() || !replayed.LSN.Valid
+	if replayed.Since > 0 && lacksWALBound {
 		r.bound.asOf = time.Now().Add(-replayed.Since)
 	}
 	return caughtUp, tooFarBehind
