@@ -82,7 +82,12 @@ func SQL(schemaName string) (string, error) {
 	fmt.Fprintf(&script, "insert into %s (version) values (0);\n", table)
 
 	for _, migration := range all {
-		fmt.Fprintf(&script, "\n-- %s\n\n%s\n\nupdate %s set version = %d;\n", migration.Name, inOneTransaction(migration.UpSQL), table, migration.Sequence)
+		fmt.Fprintf(&script, "\n-- %s\n\n%s\n\nupdate %s set version = %d;\n",
+			migration.Name,
+			inOneTransaction(migration.UpSQL),
+			table,
+			migration.Sequence,
+		)
 	}
 
 	return withGrants(&script, opts.Schema)

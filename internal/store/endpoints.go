@@ -128,7 +128,15 @@ const failingTooLong = `(not $3::boolean and $4::bigint > 0 and $7::bigint > 0
 func (s *Store) ReportEndpoint(ctx context.Context, pool *pgxpool.Pool, report EndpointReport) (endpoint Endpoint, found bool, err error) {
 	var rows []Endpoint
 	err = pipeline(ctx, pool, beginSQL, freePlansPrelude, func(b *pgx.Batch) {
-		args := []any{report.Name, report.Target, report.Succeeded, report.Failures, micros(report.FailingFor), report.Gone, micros(report.DisableAfter)}
+		args := []any{
+			report.Name,
+			report.Target,
+			report.Succeeded,
+			report.Failures,
+			micros(report.FailingFor),
+			report.Gone,
+			micros(report.DisableAfter),
+		}
 		b.Queue(s.sql(reportEndpointSQL), args...).Query(collectInto(&rows, scanEndpoint))
 	})
 	if err != nil {

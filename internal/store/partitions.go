@@ -296,7 +296,15 @@ func (s *Store) Backlogs(ctx context.Context, pool *pgxpool.Pool, channels []str
 		queueForEachRow(b, s.sql(backlogsSQL), args, func(row pgx.CollectableRow) error {
 			var backlog Backlog
 			var lag int64
-			if err := row.Scan(&backlog.Channel, &backlog.Priority, &backlog.Tenant, &backlog.Subqueue, &backlog.Truncated, &lag, &backlog.Due); err != nil {
+			if err := row.Scan(
+				&backlog.Channel,
+				&backlog.Priority,
+				&backlog.Tenant,
+				&backlog.Subqueue,
+				&backlog.Truncated,
+				&lag,
+				&backlog.Due,
+			); err != nil {
 				return err
 			}
 

@@ -599,7 +599,10 @@ func (s *Store) RemoveSuppressions(ctx context.Context, q Querier, removal Remov
 }
 
 func (s *Store) removeSuppressions(ctx context.Context, q Querier, removal Removal) (int, error) {
-	source, args, err := s.suppressionSource(ctx, q, &removal.SuppressionFilter, optionalText(removal.Source), optionalTime(removal.keepFrom()))
+	source, args, err := s.suppressionSource(ctx, q, &removal.SuppressionFilter,
+		optionalText(removal.Source),
+		optionalTime(removal.keepFrom()),
+	)
 	if err != nil {
 		return 0, err
 	}

@@ -71,7 +71,7 @@ const (
 	ampleRoom = 2000
 )
 
-// mayFill reports whether Jobs, the omitted reservations and more further jobs could fill the quota up to its reserve.
+// mayFill reports whether Jobs, the omitted reservations and a number of further jobs could fill the quota up to its reserve.
 func (u *QuotaUse) mayFill(today Day, more int) bool {
 	fills := func(limit int64, first Day) bool {
 		used := int64(len(u.Jobs)+len(u.Reservations)+more) + u.Copies

@@ -125,7 +125,15 @@ returning created_at`)
 
 // InsertTenantEndpoint stores a new endpoint and sets its CreatedAt.
 func (s *Store) InsertTenantEndpoint(ctx context.Context, q Querier, endpoint *TenantEndpoint) error {
-	row := q.QueryRow(ctx, s.sql(insertTenantEndpointSQL), endpoint.ID, endpoint.Tenant, endpoint.Name, endpoint.URL, endpoint.Target, endpoint.Topics, endpoint.Secret)
+	row := q.QueryRow(ctx, s.sql(insertTenantEndpointSQL),
+		endpoint.ID,
+		endpoint.Tenant,
+		endpoint.Name,
+		endpoint.URL,
+		endpoint.Target,
+		endpoint.Topics,
+		endpoint.Secret,
+	)
 	return row.Scan(&endpoint.CreatedAt)
 }
 

@@ -34,7 +34,8 @@ const (
 func Tables() []string {
 	return []string{
 		"notifications", "notification_queue", "claim_marks", "notification_outcomes", "notification_attempts", "operations",
-		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers", redrivesTable, "outcome_minutes", "holds",
+		"rate_limit_reservations", "outbox_events", "channel_states", "webhook_endpoints", "workers",
+		redrivesTable, "outcome_minutes", "holds",
 		"processes", "provider_rates", "contents", "delivery_reports", "report_counts", "worker_options", "category_policies", "category_usage", "groups",
 		"suppressions", "suppression_secret", "job_owners", "report_rejections", "bounce_counts",
 		"tenant_usage", "tenant_usage_log", "quota_reservations", "tenant_rates",
