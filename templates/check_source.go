@@ -396,23 +396,31 @@ func (in *inspection) probe(action string, unknown int) note {
 	return fault
 }
 
+// The ranks of probeFault.
+const (
+	rankNoFault = iota
+	rankNotExecuted
+	rankBrokenRule
+	rankNoted
+)
+
 // probeFault describes one run. The further a call came, the higher is its rank, and the less likely is a stand-in to blame.
 func probeFault(err error, notes []note, action string) (fault note, rank int) {
 	if rule, ok := errors.AsType[problem](err); ok {
-		return note{text: string(rule), refused: !errors.Is(err, decimalNumber)}, 2
+		return note{text: string(rule), refused: !errors.Is(err, decimalNumber)}, rankBrokenRule
 	}
 	if err != nil {
 		reason := "cannot be executed"
 		if found := execError.FindStringSubmatch(err.Error()); found != nil {
 			reason += ": " + found[3]
 		}
-		return note{text: reason, refused: true}, 1
+		return note{text: reason, refused: true}, rankNotExecuted
 	}
 
 	if len(notes) == 0 {
-		return note{}, 0
+		return note{}, rankNoFault
 	}
 
 	_, text, _ := strings.Cut(notes[0].text, action+" ")
-	return note{text: text, refused: notes[0].refused}, 3
+	return note{text: text, refused: notes[0].refused}, rankNoted
 }

@@ -102,7 +102,12 @@ func isPositive(length string) bool {
 	return strings.ContainsAny(length, "123456789") && length[0] != '-'
 }
 
-const usualPixels = 16
+const (
+	usualPixels = 16
+
+	// fontSizeStep is the ratio that keywords such as "larger" and "small" are taken to mean.
+	fontSizeStep = 1.2
+)
 
 // pixels returns the size of the font.
 func (s textStyle) pixels(inherited float64) float64 {
@@ -124,9 +129,9 @@ func (s textStyle) pixels(inherited float64) float64 {
 	case "%":
 		return n * inherited / 100
 	case "smaller", "small", "x-small", "xx-small":
-		return inherited / 1.2
+		return inherited / fontSizeStep
 	case "larger", "large", "x-large", "xx-large":
-		return inherited * 1.2
+		return inherited * fontSizeStep
 	}
 
 	return inherited

@@ -13,6 +13,9 @@ import (
 // maxRowBytes tells a row of data, which stays on one line, from the columns of a layout.
 const maxRowBytes = 100
 
+// paragraphBreaks is the number of line breaks that leaves one empty line.
+const paragraphBreaks = 2
+
 var (
 	voidElements   = strings.Fields("area base br col embed hr img input link meta source track wbr")
 	unseenElements = strings.Fields("title style script noscript template xml iframe noembed noframes")
@@ -317,7 +320,7 @@ func (w *textWriter) separate(e element, side look) {
 
 	switch {
 	case slices.Contains(paragraphs, e.name):
-		w.breaks = 2
+		w.breaks = paragraphBreaks
 	case slices.Contains(lineElements, e.name):
 		w.breaks = max(w.breaks, 1)
 	case isCell(e.name):
@@ -390,7 +393,7 @@ func (w *textWriter) word(s string) {
 	}
 
 	if len(w.text) > 0 && w.breaks > 0 && !w.inRow {
-		for range min(w.breaks, 2) {
+		for range min(w.breaks, paragraphBreaks) {
 			w.text = append(w.text, '\n')
 		}
 	} else if len(w.text) > 0 && w.space {

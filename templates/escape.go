@@ -287,7 +287,8 @@ func (o *output) textValue(kind rune, source, s string) error {
 
 	m := o.markup()
 	item := kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
-	if item && o.file.markup == markdown && m == plain && path.Dir(o.file.path) == digestTemplate {
+	inPlainPartOfMarkdown := o.file.markup == markdown && m == plain
+	if item && inPlainPartOfMarkdown && path.Dir(o.file.path) == digestTemplate {
 		s = unescape(s)
 	}
 
@@ -358,7 +359,8 @@ func (o *output) escape(m markup, s string, inURL, item bool) string {
 	if !item {
 		s = m.escape(s)
 	}
-	if m == slack && o.part == "json" && (o.key == "text" || o.key == "pretext") {
+	inBlockText := o.part == "json" && (o.key == "text" || o.key == "pretext")
+	if m == slack && inBlockText {
 		return o.withoutMentions(s)
 	}
 	return s

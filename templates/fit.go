@@ -34,11 +34,15 @@ func (j *job) limitsOf(f *file, m members) size.Format {
 		return size.Slack
 	case m["telegram"] != nil, base == "chat":
 		return size.Telegram
-	case m["subscription"] != nil || m["fcm"] != nil || m["apns"] != nil || m["webpush"] != nil:
+	case m.hasPushMember():
 		return size.Push
 	}
 
 	return unlimited
+}
+
+func (m members) hasPushMember() bool {
+	return m["subscription"] != nil || m["fcm"] != nil || m["apns"] != nil || m["webpush"] != nil
 }
 
 // measure counts the unsubscribe link that the worker will insert in kept members.
@@ -139,6 +143,9 @@ const (
 	// readableLength is what a digest keeps of each variable. It would rather omit items than cut more.
 	readableLength = 100
 	longLink       = 500
+	// shortLength is what a single message keeps of each variable if readableLength is too much.
+	shortLength = 30
+
 	// itemText is what is shortened in the items of a digest.
 	itemText = shownText | listText | wholeLink
 )
@@ -149,7 +156,7 @@ var (
 		{kinds: shownText, least: readableLength},
 		{kinds: shownText | pushData, least: readableLength},
 		{kinds: listText, least: 0},
-		{kinds: shownText | pushData, least: 30},
+		{kinds: shownText | pushData, least: shortLength},
 		{kinds: wholeLink, least: longLink},
 	}
 	digestSteps = allSteps[:2]
@@ -269,6 +276,10 @@ func longest(fits func(n int) bool) int {
 	return readableLength + sort.Search(size.SlackCharacters, func(n int) bool { return !fits(readableLength + n + 1) })
 }
 
+func (s step) canShorten(v variable) bool {
+	return v.kind&s.kinds != 0 && v.length > s.least
+}
+
 // search returns the greatest lengths that remove the excesses, or else the least ones. It bisects for all excesses at once, so
 // that their number does not multiply the renderings.
 func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try trial) map[int]int {
@@ -283,7 +294,7 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 	for _, e := range broken {
 		b := &bounds{fits: s.least, next: s.least} // if the least is too long, one trial shows it
 		for i, v := range all {
-			if v.kind&s.kinds != 0 && v.length > s.least && slices.Contains(e.Texts, v.in) {
+			if s.canShorten(v) && slices.Contains(e.Texts, v.in) {
 				b.indexes = append(b.indexes, i)
 				b.tooLong = max(b.tooLong, v.length)
 			}

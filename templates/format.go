@@ -60,7 +60,7 @@ func (f formats) number(args ...any) (string, error) {
 	places = min(places, maxPlaces)
 	if len(args) == 2 {
 		given := number(args[0])
-		if given == nil || !given.IsInt() || given.Sign() < 0 || given.Cmp(big.NewRat(maxPlaces, 1)) > 0 {
+		if !isValidPlaces(given) {
 			return "", rule
 		}
 		places = int(given.Num().Int64())
@@ -72,6 +72,10 @@ func (f formats) number(args ...any) (string, error) {
 
 	formatted := cldr.For(f.tag()).Number(n, places)
 	return f.spell(formatted), nil
+}
+
+func isValidPlaces(n *big.Rat) bool {
+	return n != nil && n.IsInt() && n.Sign() >= 0 && n.Cmp(big.NewRat(maxPlaces, 1)) <= 0
 }
 
 func checkDigits(n *big.Rat, places int) error {

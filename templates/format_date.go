@@ -76,7 +76,7 @@ func (f formats) date(t time.Time, layout string) string {
 	if isStyle(layout) {
 		return f.styled(t, styles[layout])
 	}
-	if f.english() || slices.ContainsFunc(machineLayouts, func(l string) bool { return strings.HasPrefix(layout, l) }) {
+	if f.english() || isMachineLayout(layout) {
 		return t.Format(layout)
 	}
 
@@ -104,6 +104,10 @@ func (f formats) date(t time.Time, layout string) string {
 	}
 
 	return b.String() + t.Format(layout[end:])
+}
+
+func isMachineLayout(layout string) bool {
+	return slices.ContainsFunc(machineLayouts, func(l string) bool { return strings.HasPrefix(layout, l) })
 }
 
 // twelveHours formats PM, or a clock such as 3:04 PM. It returns "" if package time's result is right for the language.

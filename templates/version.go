@@ -16,10 +16,13 @@ import (
 	summaries "github.com/notifyq/notifyq/internal/policy/digest"
 )
 
+// versionBytes is how much of a hash a version keeps.
+const versionBytes = 6
+
 // versionOf hashes texts. Versions are stored, so a change here makes every template look changed.
 func versionOf(texts []string) string {
 	sum := sha256.Sum256([]byte(strings.Join(texts, "\x00")))
-	return hex.EncodeToString(sum[:6])
+	return hex.EncodeToString(sum[:versionBytes])
 }
 
 // setVersion covers only the definitions that f can reach, so that a new email footer does not change an SMS.

@@ -18,13 +18,17 @@ func Sleep(ctx context.Context, d time.Duration) {
 
 // Jitter varies d by up to 10%, so that processes that start together do not poll together. random is in [0, 1).
 func Jitter(d time.Duration, random float64) time.Duration {
-	return d + time.Duration((random-0.5)*0.2*float64(d))
+	const spread = 0.2 // from -10% to +10%
+
+	return d + time.Duration((random-0.5)*spread*float64(d))
 }
 
 // Backoff returns the delay after the nth consecutive database failure. It is exponential up to 5 s, and half of it is
 // jitter.
 func Backoff(n int, random float64) time.Duration {
-	return BackoffTo(5*time.Second, n, random)
+	const limit = 5 * time.Second
+
+	return BackoffTo(limit, n, random)
 }
 
 // BackoffTo is Backoff up to a limit.
@@ -42,7 +46,13 @@ func BackoffTo(limit time.Duration, n int, random float64) time.Duration {
 // CallTimeout returns the timeout for a database call by a lease holder. It limits how long work stalls on a dead
 // connection after a failover.
 func CallTimeout(lease time.Duration) time.Duration {
-	return min(max(lease/4, time.Second), 8*time.Second)
+	const (
+		callsPerLease = 4
+		minTimeout    = time.Second
+		maxTimeout    = 8 * time.Second
+	)
+
+	return min(max(lease/callsPerLease, minTimeout), maxTimeout)
 }
 
 // PaceGap is the interval at which a stream of new jobs is announced and claimed. Each of those steps has a fixed cost of

@@ -59,11 +59,15 @@ func Email(recipient string) (string, error) {
 	}
 
 	for label := range strings.SplitSeq(domain, ".") {
-		if !isWord(label, "-") || label[0] == '-' || label[len(label)-1] == '-' || utf8.RuneCountInString(label) > maxLabelLength {
+		if !isDomainLabel(label) {
 			return "", errDomain
 		}
 	}
 	return recipient, nil
+}
+
+func isDomainLabel(label string) bool {
+	return isWord(label, "-") && label[0] != '-' && label[len(label)-1] != '-' && utf8.RuneCountInString(label) <= maxLabelLength
 }
 
 // isWord reports whether text is one or more letters, digits, non-ASCII characters or bytes from punctuation.

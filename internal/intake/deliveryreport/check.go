@@ -91,7 +91,8 @@ const expiryMargin = 2 * time.Second
 func (c Check) delay(j *store.Claimed, e store.Evidence, now time.Time) time.Duration {
 	wait := c.Wait(j, e.Expected)
 	waited := now.Sub(e.UnknownAt)
-	if wait <= 0 || waited.Abs() >= wait || j.CancelRequested || !j.MayBeDelivered {
+	waitIsOver := wait <= 0 || waited.Abs() >= wait
+	if waitIsOver || j.CancelRequested || !j.MayBeDelivered {
 		return 0
 	}
 	if j.ExpiresIn != 0 {

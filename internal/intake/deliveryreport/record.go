@@ -186,7 +186,7 @@ func (b *batch) countBounces(ctx context.Context) error {
 		if r.Kind != bounced && r.Kind != complained {
 			continue
 		}
-		if r.job == nil || r.copy || r.Result != Stored {
+		if !r.isAboutRecipient() || r.Result != Stored {
 			continue
 		}
 

@@ -58,6 +58,9 @@ func (r *Report) disproves() bool {
 	return r.Authenticated && r.JobID != uuid.Nil && r.Kind == dropped
 }
 
+// isAboutRecipient reports whether r has a job and is about that job's own recipient, not about a copy.
+func (r *Report) isAboutRecipient() bool { return r.job != nil && !r.copy }
+
 // isReversible reports whether the report's effect depends on its order among others.
 func (r *Report) isReversible() bool { return effects[r.Kind].opposite != "" }
 

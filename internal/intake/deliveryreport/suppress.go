@@ -61,7 +61,7 @@ func (r *Report) hasValidAddress() bool {
 	if r.Address == "" || r.Channel == "" {
 		return false
 	}
-	if r.job != nil && !r.copy { // the job's own recipient is trusted
+	if r.isAboutRecipient() { // the job's own recipient is trusted
 		return true
 	}
 
@@ -97,7 +97,7 @@ func (b *batch) reason(ctx context.Context, r *Report) (string, error) {
 	switch {
 	case r.Kind == dropped:
 		return store.SuppressInvalid, nil
-	case r.Kind == softBounced && r.Authenticated && r.job != nil && !r.copy:
+	case r.Kind == softBounced && r.Authenticated && r.isAboutRecipient():
 		history, err := b.store.RecipientReports(ctx, b.tx, r.job)
 		if err != nil {
 			return "", err

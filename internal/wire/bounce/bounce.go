@@ -131,6 +131,14 @@ func (f Failure) Code() string {
 	return code
 }
 
+// Enhanced status codes, from RFC 3463 and RFC 7505.
+const (
+	codeBadMailbox      = "5.1.1"
+	codeMailboxMoved    = "5.1.6"
+	codeNullMX          = "5.1.10"
+	codeMailboxDisabled = "5.2.1"
+)
+
 // inconclusive lists the codes that an invalid address shares with other causes.
 var inconclusive = []string{"", "5.0.0", "5.1.0", "5.1.2", "5.1.3", "5.1.351", "5.2.0", "5.2.1", "5.3.0", "5.4.4", "5.5.0"}
 
@@ -160,9 +168,9 @@ func (f Failure) Hard(statedHard bool) bool {
 		return true
 	case p.gmxServer.MatchString(f.Server) && strings.HasSuffix(text, "550 requested action not taken: mailbox unavailable"):
 		return true // GMX and WEB.DE add a line for every other cause
-	case code == "5.1.1", code == "5.1.6", code == "5.1.10":
+	case code == codeBadMailbox, code == codeMailboxMoved, code == codeNullMX:
 		return true
-	case code == "5.2.1" && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
+	case code == codeMailboxDisabled && (strings.Contains(words, "disabled") || strings.Contains(words, "inactive")):
 		return true
 	}
 

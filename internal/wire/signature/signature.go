@@ -82,13 +82,16 @@ func Verify(keys []Key, m Message, now time.Time, tolerance time.Duration) error
 	return nil
 }
 
-// parseTimestamp accepts only the canonical form. Twelve digits reach the year 33658.
+// maxTimestampDigits reaches the year 33658.
+const maxTimestampDigits = 12
+
+// parseTimestamp accepts only the canonical form.
 func parseTimestamp(text string) (time.Time, bool) {
 	seconds, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
 		return time.Time{}, false
 	}
-	if seconds < 0 || len(text) > 12 || strconv.FormatInt(seconds, 10) != text {
+	if seconds < 0 || len(text) > maxTimestampDigits || strconv.FormatInt(seconds, 10) != text {
 		return time.Time{}, false
 	}
 	return time.Unix(seconds, 0), true
