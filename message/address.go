@@ -47,15 +47,15 @@ func (a Address) String() string {
 
 // ParseAddress parses one address, such as "billing@example.com" or "Billing <billing@example.com>".
 func ParseAddress(s string) (Address, error) {
-	a, err := splitName(s, mailaddr.Mailbox)
+	a, err := parseMailbox(s, mailaddr.Mailbox)
 	if err != nil {
 		return Address{}, &notifyq.InvalidError{Field: "Address", Rule: err.Error()}
 	}
 	return a, nil
 }
 
-// splitName parses an address. Unlike net/mail, it accepts unquoted punctuation, as in "Acme, Inc. <a@example.com>".
-func splitName(s string, read mailboxReader) (Address, error) {
+// parseMailbox parses an address. Unlike net/mail, it accepts unquoted punctuation, as in "Acme, Inc. <a@example.com>".
+func parseMailbox(s string, read mailboxReader) (Address, error) {
 	s = strings.TrimSpace(s)
 	if len(s) > maxAddressTextBytes {
 		return Address{Email: s}.normalize()
@@ -95,7 +95,7 @@ func parseAddress(field string, value []byte, read mailboxReader) (Address, erro
 	switch value[0] {
 	case '"':
 		text, _ := parseString(field, value)
-		a, err = splitName(text, read)
+		a, err = parseMailbox(text, read)
 	case '{':
 		a, err = parseAddressObject(field, value)
 		if err != nil {
@@ -148,7 +148,7 @@ func parseAddresses(field string, value []byte, limit int) ([]Address, error) {
 	case '"':
 		text, _ := parseString(field, value)
 		for item := range addresslist.Split(text) {
-			a, err := splitName(item, mailaddr.Mailbox)
+			a, err := parseMailbox(item, mailaddr.Mailbox)
 			if err != nil {
 				return nil, invalid(field, err.Error())
 			}

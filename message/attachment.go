@@ -116,20 +116,20 @@ func parseAttachment(field string, object []byte) (Attachment, error) {
 		return Attachment{}, err
 	}
 
-	a := Attachment{
+	attachment := Attachment{
 		Name:      texts["name"],
 		ContentID: strings.TrimPrefix(strings.Trim(texts["contentId"], "<>"), "cid:"),
 	}
 
 	disposition := "attachment"
-	if a.ContentID != "" {
+	if attachment.ContentID != "" {
 		disposition = "inline"
 	}
 
 	switch {
-	case !isFileName(a.Name):
+	case !isFileName(attachment.Name):
 		return Attachment{}, invalid(field+".name", `must be 1 to 200 bytes, without control characters or any of "/:<>?\|`)
-	case texts["contentId"] != "" && !contentIDForm.MatchString(a.ContentID):
+	case texts["contentId"] != "" && !contentIDForm.MatchString(attachment.ContentID):
 		return Attachment{}, invalid(field+".contentId", "must be 1 to 100 letters, digits, '.', '_', '@' and '-'")
 	case texts["encoding"] != "" && !strings.EqualFold(texts["encoding"], "base64"):
 		return Attachment{}, invalid(field+".encoding", "must be base64")
@@ -137,17 +137,17 @@ func parseAttachment(field string, object []byte) (Attachment, error) {
 		return Attachment{}, invalid(field+".disposition", "must be inline with a contentId, and attachment without one")
 	}
 
-	a.Type, err = parseMediaType(field+".type", texts["type"])
+	attachment.Type, err = parseMediaType(field+".type", texts["type"])
 	if err != nil {
 		return Attachment{}, err
 	}
 
-	a.Content, err = parseContent(field+".content", content)
+	attachment.Content, err = parseContent(field+".content", content)
 	if err != nil {
 		return Attachment{}, err
 	}
 
-	return a, nil
+	return attachment, nil
 }
 
 // readAttachmentMembers returns an attachment's strings by their standard names, and its content as JSON.
@@ -198,6 +198,7 @@ func parseMediaType(field, s string) (string, error) {
 		return "", invalid(field, rule)
 	case strings.HasPrefix(base, "multipart/"): // base64 would hide its parts
 		return "", invalid(field, "must not be multipart")
+	// A type without parameters stays as it was written.
 	case mediaTypeForm.MatchString(s):
 		return s, nil
 	}

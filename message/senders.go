@@ -62,7 +62,7 @@ func (s *Senders) With(tenant string, stored []string) *Senders {
 	}
 
 	list := make(map[string]bool, len(stored))
-	maps.Copy(list, s.list(tenant))
+	maps.Copy(list, s.listOf(tenant))
 
 	for _, entry := range stored {
 		list[strings.ToLower(entry)] = true
@@ -79,7 +79,7 @@ func parseSenderEntry(entry string) (string, error) {
 		return mailaddr.ASCIIDomain(entry)
 	}
 
-	a, err := splitName(entry, mailaddr.Mailbox)
+	a, err := parseMailbox(entry, mailaddr.Mailbox)
 	if err != nil {
 		return "", err
 	}
@@ -94,7 +94,7 @@ func (s *Senders) Choose(tenant string, from, configured Address) (sender Addres
 	}
 
 	domain := mailaddr.Domain(from.Email)
-	if list := s.list(tenant); list != nil {
+	if list := s.listOf(tenant); list != nil {
 		if list[strings.ToLower(from.Email)] || list[strings.ToLower(domain)] {
 			return from, "", nil
 		}
@@ -128,7 +128,7 @@ func (s *Senders) Choose(tenant string, from, configured Address) (sender Addres
 // To include the tenant's stored list, return senders.With(n.Tenant, stored).Check(n.Tenant, n.Payload) from
 // notifyq.ClientConfig.ValidateSender.
 func (s *Senders) Check(tenant string, payload json.RawMessage) error {
-	if s.list(tenant) == nil || !strictjson.Valid(payload) {
+	if s.listOf(tenant) == nil || !strictjson.Valid(payload) {
 		return nil
 	}
 
@@ -149,7 +149,7 @@ func (s *Senders) Check(tenant string, payload json.RawMessage) error {
 	return nil
 }
 
-func (s *Senders) list(tenant string) map[string]bool {
+func (s *Senders) listOf(tenant string) map[string]bool {
 	if s == nil {
 		return nil
 	}

@@ -28,7 +28,7 @@ func (c *Collector) InstrumentProvider(channel notifyq.Channel, p notifyq.Provid
 		return nil
 	}
 
-	wrapped := timedProvider{Provider: p, took: took}
+	wrapped := timedProvider{Provider: p, durations: took}
 	if batches, ok := p.(notifyq.BatchProvider); ok {
 		return timedBatchProvider{timedProvider: wrapped, batches: batches}
 	}
@@ -37,14 +37,14 @@ func (c *Collector) InstrumentProvider(channel notifyq.Channel, p notifyq.Provid
 
 type timedProvider struct {
 	notifyq.Provider
-	took prometheus.Observer
+	durations prometheus.Observer
 }
 
 // Deliver implements notifyq.Provider.
 func (t timedProvider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
 	start := time.Now()
 	receipt, err := t.Provider.Deliver(ctx, d)
-	t.took.Observe(time.Since(start).Seconds())
+	t.durations.Observe(time.Since(start).Seconds())
 	return receipt, err
 }
 
@@ -72,6 +72,6 @@ func (t timedBatchProvider) CanBatch(d notifyq.Delivery) bool { return t.batches
 
 // DeliverBatch implements notifyq.BatchProvider.
 func (t timedBatchProvider) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
-	defer prometheus.NewTimer(t.took).ObserveDuration()
+	defer prometheus.NewTimer(t.durations).ObserveDuration()
 	return t.batches.DeliverBatch(ctx, batch)
 }

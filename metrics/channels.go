@@ -27,34 +27,34 @@ type channelCollector struct {
 func newChannelCollector(s *sampler.Sampler) *channelCollector {
 	return &channelCollector{
 		sampler: s,
-		paused:  desc("channel_paused", "1 if an operator has paused the channel.", "channel"),
-		circuitOpen: desc("channel_provider_left_alone",
+		paused:  newDesc("channel_paused", "1 if an operator has paused the channel.", "channel"),
+		circuitOpen: newDesc("channel_provider_left_alone",
 			"1 if a circuit is open and nothing else on the channel succeeds.", "channel"),
-		due: desc("channel_due_jobs", "Due jobs waiting to be claimed, capped at 10,001 per channel.", "channel"),
-		oldestDue: desc("channel_oldest_due_seconds",
+		due: newDesc("channel_due_jobs", "Due jobs waiting to be claimed, capped at 10,001 per channel.", "channel"),
+		oldestDue: newDesc("channel_oldest_due_seconds",
 			"How long the channel's oldest due job has been waiting, even if the channel is paused.",
 			"channel"),
-		oldestReady: desc("channel_oldest_ready_seconds",
+		oldestReady: newDesc("channel_oldest_ready_seconds",
 			"How long the channel's oldest due job has been waiting, ignoring tenants, destinations and recipients that are held back.",
 			"channel"),
-		limited: desc("channel_rate_limited_jobs",
+		limited: newDesc("channel_rate_limited_jobs",
 			"Jobs deferred by a recipient rate limit, among the channel's next 300 due jobs of each priority.", "channel"),
-		workers: desc("channel_workers", "Running workers that serve the channel.", "channel"),
-		holds: desc("channel_holds",
+		workers: newDesc("channel_workers", "Running workers that serve the channel.", "channel"),
+		holds: newDesc("channel_holds",
 			"Open circuits and lowered rates, counted up to 1,000 in total. Absent if there are none.",
 			"channel", "scope", "cause"),
 
-		bounceRatio: desc("channel_bounce_ratio",
+		bounceRatio: newDesc("channel_bounce_ratio",
 			"Hard bounces per sent message over the last 24 to 25 hours. Absent without reports.",
 			"channel"),
-		complaintRatio: desc("channel_complaint_ratio",
+		complaintRatio: newDesc("channel_complaint_ratio",
 			"Spam complaints per sent message over the last 24 to 25 hours. Absent without reports.",
 			"channel"),
-		reports: desc("channel_reports",
+		reports: newDesc("channel_reports",
 			"Reports over the last 24 to 25 hours, by kind: bounced or complained.",
 			"channel", "kind"),
 
-		budget: desc("channel_budget_used_ratio",
+		budget: newDesc("channel_budget_used_ratio",
 			"Used share of the daily budget outside its reserve. From 1, jobs below HIGH priority wait. Absent without a budget.",
 			"channel"),
 	}
@@ -82,21 +82,21 @@ func (c *channelCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	for i := range last.Channels {
-		s := &last.Channels[i]
-		name := string(s.Channel)
-		ch <- gauge(c.paused, boolToFloat(!s.PausedAt.IsZero()), name)
-		ch <- gauge(c.circuitOpen, boolToFloat(!s.DoubtedAt.IsZero()), name)
-		ch <- gauge(c.due, float64(s.Due), name)
-		ch <- gauge(c.oldestDue, s.Lag.Seconds(), name)
-		ch <- gauge(c.oldestReady, s.ReadyLag.Seconds(), name)
-		ch <- gauge(c.limited, float64(s.Limited), name)
-		ch <- gauge(c.workers, float64(s.Workers), name)
+		state := &last.Channels[i]
+		name := string(state.Channel)
+		ch <- gauge(c.paused, boolToFloat(!state.PausedAt.IsZero()), name)
+		ch <- gauge(c.circuitOpen, boolToFloat(!state.DoubtedAt.IsZero()), name)
+		ch <- gauge(c.due, float64(state.Due), name)
+		ch <- gauge(c.oldestDue, state.Lag.Seconds(), name)
+		ch <- gauge(c.oldestReady, state.ReadyLag.Seconds(), name)
+		ch <- gauge(c.limited, float64(state.Limited), name)
+		ch <- gauge(c.workers, float64(state.Workers), name)
 
-		if b := s.Budget; b.Daily > 0 {
-			ch <- gauge(c.budget, float64(s.BudgetUsed)/float64(b.Daily-b.Reserve), name)
+		if b := state.Budget; b.Daily > 0 {
+			ch <- gauge(c.budget, float64(state.BudgetUsed)/float64(b.Daily-b.Reserve), name)
 		}
 
-		if r := s.Reports; r.Sent > 0 {
+		if r := state.Reports; r.Sent > 0 {
 			ch <- gauge(c.bounceRatio, float64(r.Bounced)/float64(r.Sent), name)
 			ch <- gauge(c.complaintRatio, float64(r.Complained)/float64(r.Sent), name)
 			ch <- gauge(c.reports, float64(r.Bounced), name, "bounced")

@@ -49,13 +49,13 @@ type Config struct {
 // Collector is a [prometheus.Collector] for one queue and for the workers, relays, providers and HTTP API that use it in
 // this process. Create it with [New]. Its methods are safe for concurrent use, before or after registration.
 type Collector struct {
-	sampler  *sampler.Sampler
-	shared   bool // the sampler's owner asks for a new sample before each scrape
-	running  *running
-	requests *requests
-	calls    *prometheus.HistogramVec
-	skipped  *prometheus.CounterVec
-	parts    []prometheus.Collector
+	sampler       *sampler.Sampler
+	sharesSampler bool // the sampler's owner asks for a new sample before each scrape
+	running       *memberSet
+	requests      *requestMetrics
+	calls         *prometheus.HistogramVec
+	skipped       *prometheus.CounterVec
+	parts         []prometheus.Collector
 }
 
 // New returns a collector. It does not query the database.
@@ -67,13 +67,13 @@ func New(cfg Config) (*Collector, error) {
 
 	c := &Collector{
 		sampler:  sampler.For(cfg.Client, cfg.Logger),
-		running:  &running{},
+		running:  &memberSet{},
 		requests: newRequests(),
 		calls:    newCallDurations(),
 		skipped:  newSkippedReports(),
 	}
 
-	_, c.shared = cfg.Client.(*sampler.Sampler)
+	_, c.sharesSampler = cfg.Client.(*sampler.Sampler)
 	c.parts = []prometheus.Collector{
 		buildInfo(cmp.Or(cfg.Binary, "embedded"), buildinfo.Version()),
 		newQueueCollector(c.sampler),
@@ -108,7 +108,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements [prometheus.Collector]. It waits up to 500 ms for a new sample, and otherwise uses the last one.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
-	if !c.shared {
+	if !c.sharesSampler {
 		c.sampler.Fresh(context.Background())
 	}
 	for _, part := range c.parts {

@@ -20,12 +20,12 @@ type poolCollector struct {
 func newPoolCollector(pool *pgxpool.Pool) *poolCollector {
 	return &poolCollector{
 		pool:        pool,
-		connections: desc("db_pool_connections", "Connections in the pool, by state: acquired, idle or connecting.", "state"),
-		maxConns:    desc("db_pool_max_connections", "Maximum size of the connection pool."),
-		acquired:    desc("db_pool_acquires_total", "Connections acquired from the pool."),
-		waited:      desc("db_pool_waits_total", "Acquires that had to wait because no connection was idle."),
-		wait:        desc("db_pool_wait_seconds_total", "Total time spent waiting for a connection."),
-		cancelled:   desc("db_pool_cancelled_acquires_total", "Acquires cancelled before a connection became available."),
+		connections: newDesc("db_pool_connections", "Connections in the pool, by state: acquired, idle or connecting.", "state"),
+		maxConns:    newDesc("db_pool_max_connections", "Maximum size of the connection pool."),
+		acquired:    newDesc("db_pool_acquires_total", "Connections acquired from the pool."),
+		waited:      newDesc("db_pool_waits_total", "Acquires that had to wait because no connection was idle."),
+		wait:        newDesc("db_pool_wait_seconds_total", "Total time spent waiting for a connection."),
+		cancelled:   newDesc("db_pool_cancelled_acquires_total", "Acquires cancelled before a connection became available."),
 	}
 }
 

@@ -20,7 +20,7 @@ var statusLabels = map[notifyq.Status]string{
 	notifyq.StatusCancelled:    "cancelled",
 }
 
-func desc(name, help string, labels ...string) *prometheus.Desc {
+func newDesc(name, help string, labels ...string) *prometheus.Desc {
 	return prometheus.NewDesc("notifyq_"+name, help, labels, nil)
 }
 
@@ -66,28 +66,28 @@ type queueCollector struct {
 func newQueueCollector(s *sampler.Sampler) *queueCollector {
 	return &queueCollector{
 		sampler: s,
-		jobs:    desc("jobs", "Jobs in the database, by status.", "status"),
-		lag: desc("queue_lag_seconds",
+		jobs:    newDesc("jobs", "Jobs in the database, by status.", "status"),
+		lag: newDesc("queue_lag_seconds",
 			"How long the oldest due job has waited to be claimed, excluding paused channels and jobs that wait for tenant limits or budgets."),
-		estimated: desc("stats_estimated",
+		estimated: newDesc("stats_estimated",
 			"1 if any count in the last sample is an estimate or a lower bound, which happens above a million rows."),
-		deadRows: desc("queue_dead_rows", "PostgreSQL's estimate of the dead rows in the queue table that await vacuum."),
-		snapshotAge: desc("db_oldest_snapshot_transactions",
+		deadRows: newDesc("queue_dead_rows", "PostgreSQL's estimate of the dead rows in the queue table that await vacuum."),
+		snapshotAge: newDesc("db_oldest_snapshot_transactions",
 			"Age, in transactions, of the oldest snapshot that can prevent vacuum from removing dead rows."),
-		events: desc("outbox_events",
+		events: newDesc("outbox_events",
 			"Outbox events by state. Parked events are no longer retried; held counts events that are parked because their endpoint is disabled.",
 			"state"),
-		oldestPending: desc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
-		oldestDue: desc("outbox_oldest_due_seconds",
+		oldestPending: newDesc("outbox_oldest_pending_seconds", "Age of the oldest pending event."),
+		oldestDue: newDesc("outbox_oldest_due_seconds",
 			"How long the oldest due event, or delivery to a tenant's endpoint, has waited to be claimed."),
-		failing: desc("outbox_failing_events",
+		failing: newDesc("outbox_failing_events",
 			"Pending events that have failed at least the given number of times.",
 			"at_least"),
-		disabledEndpoints: desc("outbox_disabled_endpoints", "Disabled webhook endpoints."),
-		age: desc("sample_age_seconds",
+		disabledEndpoints: newDesc("outbox_disabled_endpoints", "Disabled webhook endpoints."),
+		age: newDesc("sample_age_seconds",
 			"Age of the database sample behind the job, queue, channel and outbox metrics."),
-		duration:    desc("sample_duration_seconds", "Duration of the last successful database sample."),
-		failedCount: desc("sample_failures_total", "Failed attempts to sample the database."),
+		duration:    newDesc("sample_duration_seconds", "Duration of the last successful database sample."),
+		failedCount: newDesc("sample_failures_total", "Failed attempts to sample the database."),
 	}
 }
 
@@ -128,20 +128,20 @@ func (c *queueCollector) Collect(ch chan<- prometheus.Metric) {
 		ch <- gauge(c.snapshotAge, float64(last.Stats.SnapshotAge))
 	}
 
-	o := last.Stats.Outbox
-	ch <- gauge(c.estimated, boolToFloat(last.Stats.Estimated || o.Estimated))
-	ch <- gauge(c.events, float64(o.Pending), "pending")
-	ch <- gauge(c.events, float64(o.Parked-o.Held), "parked")
-	ch <- gauge(c.events, float64(o.Held), "held")
-	ch <- gauge(c.events, float64(o.Published), "published")
-	ch <- gauge(c.oldestPending, o.OldestPending.Seconds())
-	ch <- gauge(c.oldestDue, o.OldestDue.Seconds())
+	outbox := last.Stats.Outbox
+	ch <- gauge(c.estimated, boolToFloat(last.Stats.Estimated || outbox.Estimated))
+	ch <- gauge(c.events, float64(outbox.Pending), "pending")
+	ch <- gauge(c.events, float64(outbox.Parked-outbox.Held), "parked")
+	ch <- gauge(c.events, float64(outbox.Held), "held")
+	ch <- gauge(c.events, float64(outbox.Published), "published")
+	ch <- gauge(c.oldestPending, outbox.OldestPending.Seconds())
+	ch <- gauge(c.oldestDue, outbox.OldestDue.Seconds())
 
-	for atLeast, n := range o.Failing {
+	for atLeast, n := range outbox.Failing {
 		ch <- gauge(c.failing, float64(n), strconv.Itoa(atLeast))
 	}
 
-	ch <- gauge(c.disabledEndpoints, float64(o.DisabledEndpoints))
+	ch <- gauge(c.disabledEndpoints, float64(outbox.DisabledEndpoints))
 }
 
 func boolToFloat(b bool) float64 {

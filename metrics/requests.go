@@ -11,16 +11,16 @@ import (
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 )
 
-// other is the method and route label of requests that match no route.
-const other = "other"
+// otherLabel is the method and route label of requests that match no route.
+const otherLabel = "other"
 
-type requests struct {
+type requestMetrics struct {
 	total    *prometheus.CounterVec
 	duration *prometheus.HistogramVec
 }
 
-func newRequests() *requests {
-	return &requests{
+func newRequests() *requestMetrics {
+	return &requestMetrics{
 		total: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "notifyq_http_requests_total",
 			Help: "HTTP requests by method, route and status code. Unknown and disabled routes count as other.",
@@ -56,23 +56,23 @@ func (c *Collector) InstrumentHandler(next http.Handler) http.Handler {
 
 // count uses the route's method, so HEAD counts as GET. Rejected requests are not timed: unauthenticated callers could
 // otherwise create a histogram for every route.
-func (q *requests) count(pattern string, code int, took time.Duration) {
+func (q *requestMetrics) count(pattern string, code int, took time.Duration) {
 	method, route, found := strings.Cut(pattern, " ")
 	if !found {
-		method = other
-		route = other
+		method = otherLabel
+		route = otherLabel
 	}
 	if code == 0 {
 		code = http.StatusOK
 	}
 
 	q.total.WithLabelValues(method, route, strconv.Itoa(code)).Inc()
-	if !refused(code) && route != "/me/stream" { // a stream lasts as long as its page is open
+	if !isRefusal(code) && route != "/me/stream" { // a stream lasts as long as its page is open
 		q.duration.WithLabelValues(method, route).Observe(took.Seconds())
 	}
 }
 
-// refused reports redirects and client errors. It excludes client disconnects, which are a symptom of slowness.
-func refused(code int) bool {
+// isRefusal reports redirects and client errors. It excludes client disconnects, which are a symptom of slowness.
+func isRefusal(code int) bool {
 	return code >= http.StatusMultipleChoices && code < http.StatusInternalServerError && code != httpserver.StatusClientGone
 }

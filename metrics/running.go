@@ -19,7 +19,7 @@ import (
 // If the process outlives the worker, call remove after the worker's Run returns, or alerts will report it as stuck.
 // Counters keep a removed worker's totals. Calling remove again has no effect.
 func (c *Collector) AddWorker(stats func() notifyq.WorkerStats) (remove func()) {
-	return c.running.add(&member{stats: stats, worker: true})
+	return c.running.add(&member{stats: stats, isWorker: true})
 }
 
 // AddRelay exports the metrics of a relay created with [notifyq.NewRelay]. Pass the relay's Stats method. Relays are
@@ -33,31 +33,31 @@ func (c *Collector) AddRelay(stats func() notifyq.RelayStats) (remove func()) {
 
 // member is a worker or a standalone relay.
 type member struct {
-	stats  func() notifyq.WorkerStats
-	worker bool
+	stats    func() notifyq.WorkerStats
+	isWorker bool
 }
 
-// running tracks the workers and relays of this process.
-type running struct {
+// memberSet tracks the workers and relays of this process.
+type memberSet struct {
 	mu      sync.RWMutex
 	members []*member
 	removed totals // keeps counters from decreasing
 }
 
-func (r *running) add(m *member) (remove func()) {
+func (r *memberSet) add(m *member) (remove func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	r.members = append(r.members, m)
 	r.removed.hasRelay = true // a worker has one too
-	if m.worker {
+	if m.isWorker {
 		r.removed.hasWorker = true
 	}
 
 	return sync.OnceFunc(func() { r.remove(m) })
 }
 
-func (r *running) remove(m *member) {
+func (r *memberSet) remove(m *member) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -67,7 +67,7 @@ func (r *running) remove(m *member) {
 	r.removed.addCounters(&final)
 }
 
-func (r *running) totals() *totals {
+func (r *memberSet) totals() *totals {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 
@@ -87,11 +87,12 @@ func (r *running) totals() *totals {
 			continue
 		}
 
-		active = active || m.worker
+		active = active || m.isWorker
 		t.addHealth(s)
 	}
 
-	if !active { // a draining worker stops polling, which must not make a running one look stalled
+	// A draining worker stops polling, and would make a running one look stalled. Its health counts only if none is running.
+	if !active {
 		for _, s := range draining {
 			t.Draining = true
 			t.addHealth(s)

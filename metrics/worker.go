@@ -10,7 +10,7 @@ import (
 
 // workerCollector exports the totals of this process's workers and relays.
 type workerCollector struct {
-	running *running
+	running *memberSet
 
 	claimed        *prometheus.Desc
 	outcomes       *prometheus.Desc
@@ -29,37 +29,37 @@ type workerCollector struct {
 	relayPolled    *prometheus.Desc
 }
 
-func newWorkerCollector(running *running) *workerCollector {
+func newWorkerCollector(running *memberSet) *workerCollector {
 	return &workerCollector{
 		running: running,
-		claimed: desc("worker_claimed_total", "Jobs claimed by this process."),
-		outcomes: desc("worker_outcomes_total",
+		claimed: newDesc("worker_claimed_total", "Jobs claimed by this process."),
+		outcomes: newDesc("worker_outcomes_total",
 			"Outcomes of the jobs claimed by this process: sent, retried, failed, dead_lettered, released, suppressed, "+
 				"deferred (by a rate limit) or lease_lost (the result was discarded).", "outcome"),
-		recovered: desc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
-		isolated: desc("worker_isolated_failures_total",
+		recovered: newDesc("worker_recovered_total", "Jobs that this process recovered after another worker's lease expired."),
+		isolated: newDesc("worker_isolated_failures_total",
 			"Failed or dead-lettered jobs that show no incident, such as expiries in quiet hours and one chat webhook's repeated failures."),
-		jobs: desc("worker_jobs",
+		jobs: newDesc("worker_jobs",
 			"Jobs held by this process, by state: waiting, running or unrecorded (the result is not yet written to the database).",
 			"state"),
-		polled:   desc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
-		draining: desc("worker_draining", "1 if the worker is draining for a graceful shutdown."),
-		circuitOpen: desc("worker_provider_doubted",
+		polled:   newDesc("worker_poll_age_seconds", "Time since the worker last polled for due jobs."),
+		draining: newDesc("worker_draining", "1 if the worker is draining for a graceful shutdown."),
+		circuitOpen: newDesc("worker_provider_doubted",
 			"1 if this process has an open circuit and nothing else on the channel succeeds.",
 			"channel"),
-		deliveries: desc("worker_deliveries_total",
+		deliveries: newDesc("worker_deliveries_total",
 			"Delivery attempts made by this process, by channel and outcome.", "channel", "outcome"),
-		late: desc("worker_late_seconds_total",
+		late: newDesc("worker_late_seconds_total",
 			"Total delay between jobs becoming due and their delivery attempts starting.", "channel"),
-		relayClaimed: desc("relay_claimed_total", "Outbox events claimed by this process."),
-		relayEvents: desc("relay_outcomes_total",
+		relayClaimed: newDesc("relay_claimed_total", "Outbox events claimed by this process."),
+		relayEvents: newDesc("relay_outcomes_total",
 			"Outcomes of the events claimed by this process: published, failed, parked, released or lease_lost. Parked events are also counted as failed.",
 			"outcome"),
-		tenantWebhooks: desc("tenant_webhook_outcomes_total",
+		tenantWebhooks: newDesc("tenant_webhook_outcomes_total",
 			"Outcomes of this process's deliveries to tenants' webhook endpoints. Parked deliveries are also counted as failed.",
 			"outcome"),
-		relaySending: desc("relay_sending", "Events currently being published."),
-		relayPolled:  desc("relay_poll_age_seconds", "Time since the relay last polled for due events."),
+		relaySending: newDesc("relay_sending", "Events currently being published."),
+		relayPolled:  newDesc("relay_poll_age_seconds", "Time since the relay last polled for due events."),
 	}
 }
 

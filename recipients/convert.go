@@ -67,9 +67,9 @@ func (c Config) international(recipient string) string {
 
 	number = areaCode.ReplaceAllString(number, "$1")
 	if rest, ok := strings.CutPrefix(number, "00"); ok && c.Country == "" {
-		return c.phone("+" + rest)
+		return c.normalizePhone("+" + rest)
 	}
-	if valid := c.phone(number); valid != "" {
+	if valid := c.normalizePhone(number); valid != "" {
 		return valid
 	}
 

@@ -80,9 +80,9 @@ func Keys(cfg Config) func(channel notifyq.Channel, recipient string) string {
 		var key string
 		switch channel {
 		case notifyq.ChannelEmail:
-			key = cfg.email(clean)
+			key = cfg.normalizeEmail(clean)
 		case notifyq.ChannelSMS:
-			key = cfg.phone(clean)
+			key = cfg.normalizePhone(clean)
 		default:
 			return recipient
 		}
@@ -94,17 +94,17 @@ func Keys(cfg Config) func(channel notifyq.Channel, recipient string) string {
 	}
 }
 
-// domains maps names as browsers do, but rejects names that a mail server cannot have.
-var domains = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.CheckHyphens(false), idna.VerifyDNSLength(true))
+// domainProfile maps names as browsers do, but rejects names that a mail server cannot have.
+var domainProfile = idna.New(idna.MapForLookup(), idna.BidiRule(), idna.CheckHyphens(false), idna.VerifyDNSLength(true))
 
-// email returns the normalized address, or "" if text is not a plain address.
-func (c Config) email(text string) string {
+// normalizeEmail returns the normalized address, or "" if text is not a plain address.
+func (c Config) normalizeEmail(text string) string {
 	name, domain, _ := strings.Cut(text, "@")
 	if strings.ContainsAny(text, `"(),:;<>[]\`) {
 		return ""
 	}
 
-	domain, ok := mailaddr.ToASCII(domains, withoutFinalDot(domain))
+	domain, ok := mailaddr.ToASCII(domainProfile, withoutFinalDot(domain))
 	if !ok || strings.HasSuffix(domain, ".") {
 		return ""
 	}
@@ -131,7 +131,7 @@ func isIgnored(r rune) bool {
 	if r < utf8.RuneSelf {
 		return false
 	}
-	ascii, ok := mailaddr.ToASCII(domains, "a"+string(r))
+	ascii, ok := mailaddr.ToASCII(domainProfile, "a"+string(r))
 	return ok && ascii == "a"
 }
 
@@ -144,8 +144,8 @@ func withoutAlias(name, domain string) (string, string) {
 	return cmp.Or(plain, name), domain
 }
 
-// phone returns the E.164 form, or "" for an invalid number, which may be a short code or a provider's ID.
-func (c Config) phone(number string) string {
+// normalizePhone returns the E.164 form, or "" for an invalid number, which may be a short code or a provider's ID.
+func (c Config) normalizePhone(number string) string {
 	if !isNumeric(number) { // phonenumbers would read letters as digits
 		return ""
 	}

@@ -31,7 +31,7 @@ var nameQuoter = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
 // inAddresses reports whether the open JSON string is a list of email addresses.
 func (o *output) inAddresses() bool {
-	return o.inString && o.file.mail && len(o.path) == 1 && slices.Contains(addressMembers, o.key)
+	return o.inString && o.file.isMail && len(o.path) == 1 && slices.Contains(addressMembers, o.key)
 }
 
 // endAddresses rewrites the open string so that no name or part of an address adds another address.

@@ -169,7 +169,7 @@ func (c chat) escape(m markup, s string) string {
 	if !c.hasOwnEscapes(m) {
 		return m.escape(s)
 	}
-	return c.prose(m, "", s)
+	return c.escapeProse(m, "", s)
 }
 
 // slackValue returns a value for the markup slack, in which the text before it shows its place.
@@ -179,34 +179,34 @@ func (c chat) slackValue(before, s string, inURL, item bool) string {
 
 	switch {
 	case item && inLabel:
-		return c.label(slack, s)
+		return c.protectLabel(slack, s)
 	case item:
 		return s
 	case inLabel:
-		return c.label(slack, c.words(slack, s))
+		return c.protectLabel(slack, c.escapeWords(slack, s))
 	case inURL:
-		return c.withEntities(slack, c.inURL(s))
+		return c.withEntities(slack, c.escapeInURL(s))
 	}
 
-	return c.prose(slack, before, s)
+	return c.escapeProse(slack, before, s)
 }
 
 // markdownLabel returns a value in the label of a Markdown link.
 func (c chat) markdownLabel(v markdownValue) string {
 	if c == discordChat || c == rocketChat { // their labels show backslashes
-		return c.label(commonMark, breakUp(unescape(v.text), tagStart, backslash))
+		return c.protectLabel(commonMark, breakUp(unescape(v.text), tagStart, backslash))
 	}
 	if v.item {
-		return c.label(commonMark, v.text)
+		return c.protectLabel(commonMark, v.text)
 	}
 
-	s := c.lines(commonMark, unescape(v.text))
-	s = c.words(commonMark, s)
-	return c.label(commonMark, s)
+	s := c.escapeLines(commonMark, unescape(v.text))
+	s = c.escapeWords(commonMark, s)
+	return c.protectLabel(commonMark, s)
 }
 
-// label keeps an escaped value from ending the label of a link.
-func (c chat) label(m markup, s string) string {
+// protectLabel keeps an escaped value from ending the label of a link.
+func (c chat) protectLabel(m markup, s string) string {
 	s = c.withoutMentions(lineBreaks().ReplaceAllString(s, " "))
 	if c == discordChat || c == rocketChat || hasStrayBracket(s) {
 		s = wideBrackets.Replace(s)
@@ -225,8 +225,8 @@ func hasStrayBracket(s string) bool {
 	return strings.ContainsAny(bracketPair().ReplaceAllString(s, ""), "[]")
 }
 
-// prose escapes a value outside code and links. URLs and email addresses stay as they are, because chats find no escaped link.
-func (c chat) prose(m markup, before, s string) string {
+// escapeProse escapes a value outside code and links. URLs and email addresses stay as they are, because chats find no escaped link.
+func (c chat) escapeProse(m markup, before, s string) string {
 	isName := strings.HasSuffix(before, "@")
 	switch {
 	case isName && broadcast.MatchString(s):
@@ -237,26 +237,26 @@ func (c chat) prose(m markup, before, s string) string {
 		s = wordJoiner + s
 	}
 
-	s = c.lines(m, s)
+	s = c.escapeLines(m, s)
 	hasURL := strings.Contains(s, "://")
 	if !hasURL && !hasDomain.MatchString(s) { // the search below is slow
-		return c.words(m, s)
+		return c.escapeWords(m, s)
 	}
 
 	var b strings.Builder
 	mayPing := c == otherChat && hasURL && strings.Contains(s, "@") && !findsLinks(before, s)
 	done := 0
 	for _, at := range linkOrAddress().FindAllStringIndex(s, -1) {
-		link, ok := c.bareLink(m, s[at[0]:at[1]], mayPing)
+		link, ok := c.escapeBareLink(m, s[at[0]:at[1]], mayPing)
 		if !ok || strings.HasSuffix(s[:at[0]], "#") { // Rocket.Chat reads #a@b.c as a channel and a mention
 			continue
 		}
 
-		b.WriteString(c.words(m, s[done:at[0]]))
+		b.WriteString(c.escapeWords(m, s[done:at[0]]))
 		b.WriteString(link)
 		done = at[1]
 	}
-	b.WriteString(c.words(m, s[done:]))
+	b.WriteString(c.escapeWords(m, s[done:]))
 	return b.String()
 }
 
@@ -266,8 +266,8 @@ func findsLinks(before, s string) bool {
 	return !continuesWord && !hasStrayBracket(before) && !strings.Contains(s, "[")
 }
 
-// bareLink returns a URL or an email address, or false if it must be escaped like other text.
-func (c chat) bareLink(m markup, s string, mayPing bool) (string, bool) {
+// escapeBareLink returns a URL or an email address, or false if it must be escaped like other text.
+func (c chat) escapeBareLink(m markup, s string, mayPing bool) (string, bool) {
 	if !strings.Contains(s, "://") {
 		return s, c != discordChat || !discordMention.MatchString(s)
 	}
@@ -281,8 +281,8 @@ func (c chat) bareLink(m markup, s string, mayPing bool) (string, bool) {
 	return c.withEntities(m, c.withoutEmphasis(s)), true
 }
 
-// inURL returns a value that is the destination of a link, or a piece of a URL.
-func (c chat) inURL(s string) string {
+// escapeInURL returns a value that is the destination of a link, or a piece of a URL.
+func (c chat) escapeInURL(s string) string {
 	special := "()*"
 	if c.channelMention().MatchString(s) {
 		special += "@"
@@ -300,8 +300,8 @@ func (c chat) inURL(s string) string {
 	return percentEncode(s, special)
 }
 
-// lines keeps the line breaks of a value, and keeps its lines from becoming lists, headings or code.
-func (c chat) lines(m markup, s string) string {
+// escapeLines keeps the line breaks of a value, and keeps its lines from becoming lists, headings or code.
+func (c chat) escapeLines(m markup, s string) string {
 	if c == teamsChat {
 		return breakUp(lineBreaks().ReplaceAllString(s, c.newline()), indentation, blockMarker)
 	}
@@ -314,8 +314,8 @@ func (c chat) lines(m markup, s string) string {
 	return s
 }
 
-// words escapes text in which nothing needs to stay a link.
-func (c chat) words(m markup, s string) string {
+// escapeWords escapes text in which nothing needs to stay a link.
+func (c chat) escapeWords(m markup, s string) string {
 	s = c.withoutMentions(s)
 	switch {
 	case c == teamsChat: // phones understand no other backslashes
@@ -332,18 +332,18 @@ func (c chat) words(m markup, s string) string {
 	return m.escape(s)
 }
 
-// code returns a value in a code span or block. Chats disagree about where code ends, so it must also be harmless outside.
-func (c chat) code(s string, inLabel bool) string {
+// escapeInCode returns a value in a code span or block. Chats disagree about where code ends, so it must also be harmless outside.
+func (c chat) escapeInCode(s string, inLabel bool) string {
 	if c == noChat {
 		return s
 	}
 
 	s = breakUp(s, c.channelMention(), mentionInCode, linkInCode)
 	if inLabel {
-		s = c.label(commonMark, s)
+		s = c.protectLabel(commonMark, s)
 	}
 	if c == teamsChat { // cards have no code
-		s = c.lines(commonMark, s)
+		s = c.escapeLines(commonMark, s)
 		s = breakUp(s, backslash, labelEnd, entityStart, cardFunction)
 		return c.withoutEmphasis(s)
 	}

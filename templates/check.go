@@ -62,17 +62,19 @@ func (s *Set) Check() []Finding {
 	if err != nil {
 		return []Finding{{Severity: slog.LevelError, Message: err.Error()}}
 	}
-	clear(supplied) // loading runs the HTML without variables
+
+	// Loading runs each HTML part without variables, which says nothing about the samples.
+	clear(supplied)
 
 	c := &checker{
 		library:      l,
 		fs:           s.cfg.FS,
 		reached:      map[*parse.Tree]bool{},
-		tried:        map[string]note{},
+		faultsByCall: map[string]note{},
 		blamesSample: map[Finding]bool{},
 	}
 	for _, key := range slices.Sorted(maps.Keys(c.files)) {
-		if path.Dir(key) == combined {
+		if path.Dir(key) == combinedDir {
 			continue
 		}
 
@@ -89,8 +91,8 @@ func (s *Set) Check() []Finding {
 	return c.findings
 }
 
-// loadForCheck loads a copy of the files that records in supplied whether each optional variable ever had a value. The copy
-// spares jobs that work.
+// loadForCheck loads a copy of the files that records in supplied whether each optional variable ever had a value. Jobs use
+// the original, so they do not pay for the recording.
 func (s *Set) loadForCheck(supplied map[string]bool) (*library, error) {
 	current, err := s.current()
 	if err != nil {
@@ -111,16 +113,16 @@ func (s *Set) loadForCheck(supplied map[string]bool) (*library, error) {
 
 type checker struct {
 	*library
-	fs       fs.FS
-	findings []Finding
-	reached  map[*parse.Tree]bool // by an inspection
-	tried    map[string]note      // the fault of each call
+	fs           fs.FS
+	findings     []Finding
+	reached      map[*parse.Tree]bool // by an inspection
+	faultsByCall map[string]note      // the fault of each call
 
 	// blamesSample has the findings of a variable that a sample lacks. They show no fault in the source.
 	blamesSample map[Finding]bool
 }
 
-func (c *checker) add(severity slog.Level, name, text string) Finding {
+func (c *checker) addFinding(severity slog.Level, name, text string) Finding {
 	if !strings.HasPrefix(text, name+":") {
 		text = name + ": " + text
 	}
@@ -137,13 +139,13 @@ func (c *checker) checkSources() {
 		for i, line := range strings.Split(source, "\n") {
 			if encodedAction.MatchString(line) {
 				fault := fmt.Sprintf("%s:%d: has a link whose action is encoded, and never runs; write it with {{ and }}", name, i+1)
-				c.add(slog.LevelError, name, fault)
+				c.addFinding(slog.LevelError, name, fault)
 			}
 		}
 
 		rest, nested := strings.CutPrefix(name, "templates/")
 		if nested && isTemplate(name) && strings.Contains(rest, "/") {
-			c.add(slog.LevelWarn, "templates", `is part of the templates' names, so this is probably the parent of the right directory`)
+			c.addFinding(slog.LevelWarn, "templates", `is part of the templates' names, so this is probably the parent of the right directory`)
 		}
 	}
 }
@@ -160,7 +162,7 @@ func (c *checker) addWarnings(supplied map[string]bool) {
 
 	for _, warning := range warnings {
 		name, _, _ := strings.Cut(warning, ":")
-		c.add(slog.LevelWarn, name, warning)
+		c.addFinding(slog.LevelWarn, name, warning)
 	}
 }
 
@@ -168,12 +170,13 @@ func (c *checker) checkFile(f *file) {
 	samplePath := path.Join(path.Dir(f.path), sampleName)
 	data, err := readSample(c.fs, samplePath)
 	if errors.Is(err, fs.ErrNotExist) {
-		c.add(slog.LevelInfo, f.path, "is rendered without variables, because "+samplePath+" does not exist")
+		c.addFinding(slog.LevelInfo, f.path, "is rendered without variables, because "+samplePath+" does not exist")
 	} else if err != nil {
-		c.add(slog.LevelError, samplePath, err.Error())
+		c.addFinding(slog.LevelError, samplePath, err.Error())
 		return
 	}
 
+	// A job's policy decides whether it has an unsubscribe link, so the file must work in both cases.
 	for _, unsubscribe := range []link{sampleLink, ""} {
 		j, rendered, err := c.renderSample(f, data, unsubscribe, false)
 		if err != nil {
@@ -183,16 +186,16 @@ func (c *checker) checkFile(f *file) {
 
 		c.addNotes(f, j.notes)
 		for _, source := range j.addressLists {
-			c.add(slog.LevelWarn, f.path, source+` can hold several addresses; write the member as an array, as in ["…"], to allow only one`)
+			c.addFinding(slog.LevelWarn, f.path, source+` can hold several addresses; write the member as an array, as in ["…"], to allow only one`)
 		}
 
 		switch {
 		case unsubscribe != "":
 			c.checkMessage(f, j, rendered)
 		case rendered.printsNoLink() && baseOf(string(j.channel)) == "inbox":
-			c.add(slog.LevelError, f.path, "prints .UnsubscribeURL, which an inbox item does not have")
+			c.addFinding(slog.LevelError, f.path, "prints .UnsubscribeURL, which an inbox item does not have")
 		case rendered.printsNoLink():
-			c.add(slog.LevelInfo, f.path, "always prints .UnsubscribeURL, so its jobs need a category with unsubscribe links")
+			c.addFinding(slog.LevelInfo, f.path, "always prints .UnsubscribeURL, so its jobs need a category with unsubscribe links")
 		}
 
 		c.checkDigest(f, data, unsubscribe)
@@ -203,12 +206,14 @@ func (c *checker) checkFile(f *file) {
 func (c *checker) addErrors(f *file, data members, unsubscribe link, err error) {
 	missing := missingVariable(err)
 	if missing == "" || data[missing] != nil {
-		c.add(slog.LevelError, f.path, err.Error())
+		c.addFinding(slog.LevelError, f.path, err.Error())
 		return
 	}
 
-	found := c.add(slog.LevelError, f.path, err.Error()+" from "+sampleName)
+	found := c.addFinding(slog.LevelError, f.path, err.Error()+" from "+sampleName)
 	c.blamesSample[found] = true
+
+	// The variable's type is unknown, so try a list, a number and a date.
 	for _, standIn := range []string{`[]`, `1`, `"2030-01-31"`} {
 		more := data.with(members{missing: []byte(standIn)})
 		if _, _, err := c.renderSample(f, more, unsubscribe, false); missingVariable(err) != "" {
@@ -235,9 +240,9 @@ func missingVariable(err error) string {
 func (c *checker) addNotes(f *file, notes []note) {
 	for _, n := range notes {
 		if n.refused {
-			c.add(slog.LevelError, f.path, n.text)
+			c.addFinding(slog.LevelError, f.path, n.text)
 		} else {
-			c.add(slog.LevelWarn, f.path, n.text)
+			c.addFinding(slog.LevelWarn, f.path, n.text)
 		}
 	}
 }
@@ -247,7 +252,7 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 	if err != nil {
 		c.addDigestError(f, err)
 	} else if c.hasUntranslatedTitle(f, rendered) {
-		c.add(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
+		c.addFinding(slog.LevelWarn, f.path, "has an English title in a digest; add messages."+f.language+".json")
 	}
 
 	notes := slices.DeleteFunc(j.notes, func(n note) bool { return n.normalInDigest })
@@ -256,10 +261,10 @@ func (c *checker) checkDigest(f *file, data members, unsubscribe link) {
 
 func (c *checker) addDigestError(f *file, err error) {
 	if strings.HasPrefix(err.Error(), digestTemplate+"/") { // this template may never be part of a digest
-		c.add(slog.LevelWarn, f.path, "cannot be an item of a digest: "+err.Error())
+		c.addFinding(slog.LevelWarn, f.path, "cannot be an item of a digest: "+err.Error())
 		return
 	}
-	c.add(slog.LevelError, f.path, err.Error()+" in a digest")
+	c.addFinding(slog.LevelError, f.path, err.Error()+" in a digest")
 }
 
 func (c *checker) hasUntranslatedTitle(f *file, digest members) bool {
@@ -283,12 +288,12 @@ func (c *checker) checkMessage(f *file, j *job, m members) {
 	}
 
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		c.add(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
+		c.addFinding(slog.LevelError, f.path, "the built-in providers would refuse it: "+invalid.Field+" "+invalid.Rule)
 	}
-	if page := text(m["html"]); len(page) > size.GmailClipBytes {
-		c.add(slog.LevelWarn, f.path, fmt.Sprintf("has %d bytes of HTML, and Gmail clips mail after %d", len(page), size.GmailClipBytes))
+	if page := stringOf(m["html"]); len(page) > size.GmailClipBytes {
+		c.addFinding(slog.LevelWarn, f.path, fmt.Sprintf("has %d bytes of HTML, and Gmail clips mail after %d", len(page), size.GmailClipBytes))
 	}
-	if sms := cmp.Or(text(m["text"]), text(m["body"])); sms != "" && j.limitsOf(f, m) == size.SMS {
+	if sms := cmp.Or(stringOf(m["text"]), stringOf(m["body"])); sms != "" && j.limitsOf(f, m) == size.SMS {
 		c.checkSMS(f, sms)
 	}
 }
@@ -302,7 +307,7 @@ func (c *checker) checkSMS(f *file, sms string) {
 
 	others := slices.DeleteFunc([]rune(sms), func(r rune) bool { return size.IsGSM(string(r)) })
 	if len(others) == 0 {
-		c.add(slog.LevelInfo, f.path, fmt.Sprintf("is %d SMS %s in GSM-7", n, unit))
+		c.addFinding(slog.LevelInfo, f.path, fmt.Sprintf("is %d SMS %s in GSM-7", n, unit))
 		return
 	}
 
@@ -314,7 +319,7 @@ func (c *checker) checkSMS(f *file, sms string) {
 	}
 
 	example := others[max(letter, 0)]
-	c.add(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %c (%[3]U)", n, unit, example))
+	c.addFinding(severity, f.path, fmt.Sprintf("is %d SMS %s in UCS-2, because GSM-7 lacks %c (%[3]U)", n, unit, example))
 }
 
 // readSample returns the variables in a sample.
@@ -352,36 +357,38 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		link:       unsubscribe,
 		sampleChat: chatsByFile[baseOf(channel)],
 	}
-	m := templated{
+	payload := parsedPayload{
 		name:   path.Dir(f.path),
 		locale: language,
 		data:   data.encode(),
 		user:   user{ID: "ann", Name: "Ann Example"},
 	}
 	now := time.Now().Truncate(time.Minute)
-	v := j.view(m, now)
+	v := j.newView(payload, now)
 
-	if m.name == digestTemplate { // it shows other templates' messages, and a worker would skip it if it failed
-		item := j.view(m, now)
-		item.show("A sample item", "The text of the item.", "")
+	// The template "digest" shows other templates' messages, so it gets made-up items. It is rendered directly, because
+	// renderDigest could hide its failure by using the built-in digest.
+	if payload.name == digestTemplate {
+		item := j.newView(payload, now)
+		item.setContent("A sample item", "The text of the item.", "")
 		v.items = slices.Repeat([]*view{item}, sampleItems)
 	} else if digest {
-		rendered, err := j.digest("", sampleDigestItems(m, now))
+		rendered, err := j.renderDigest("", sampleDigestItems(payload, now))
 		return j, rendered, err
 	}
 
-	rendered, excess, err := j.fit(f, v, nil, allSteps)
+	rendered, excess, err := j.renderToFit(f, v, nil, allSteps)
 	if err != nil {
 		return j, nil, err
 	}
-	if refusal := j.tooLong(f, excess); refusal != nil {
-		j.add(note{text: refusal.Error(), refused: true})
+	if refusal := j.tooLongError(f, excess); refusal != nil {
+		j.addNote(note{text: refusal.Error(), refused: true})
 	}
 
 	return j, rendered, nil
 }
 
-func sampleDigestItems(m templated, now time.Time) []notifyq.DigestItem {
+func sampleDigestItems(m parsedPayload, now time.Time) []notifyq.DigestItem {
 	reference := members{"name": quote(m.name), "locale": quote(m.locale), "data": m.data}
 	payload := content.WithTemplate([]byte(`{}`), reference.encode(), content.User{ID: m.user.ID, Name: m.user.Name})
 	return slices.Repeat([]notifyq.DigestItem{{ScheduledAt: now, Payload: payload}}, sampleItems)

@@ -67,7 +67,7 @@ func (l *library) findUnused() {
 // unusedWarning explains why a file is probably unused, or returns "".
 func (l *library) unusedWarning(name string, present map[string]bool) string {
 	key := fileKey(name)
-	chosen := l.nearest(key, "", true)
+	chosen := l.nearestKey(key, "", true)
 	if isTemplate(name) && chosen != key {
 		return fmt.Sprintf("%s: is unused, because %s has the default language; add its language to its name, as in %s",
 			name, chosen+extension, key+".en"+extension)
@@ -142,6 +142,8 @@ func (l *library) rightName(name string, present map[string]bool) string {
 	}
 
 	exists := func(channel string) bool { return present[normalize(path.Join(dir, channel+extension))] }
+
+	// A file that has neither a known channel nor .tmpl in its name is probably not meant as a template.
 	channel, tag := splitStem(stem, usualStems, exists)
 	if channel == "" && !strings.Contains(base, extension) {
 		return ""
@@ -156,6 +158,8 @@ func (l *library) rightName(name string, present map[string]bool) string {
 
 	dir, dirTag := l.cutLanguageDir(dir)
 	tag = cmp.Or(tag, dirTag)
+
+	// A message needs a directory, whose name cannot be guessed.
 	if path.Clean(dir) == "." && channel != layout {
 		dir = "NAME"
 	}

@@ -25,17 +25,17 @@ var (
 	dataType = reflect.TypeFor[map[string]any]()
 )
 
-// known is what the source shows of a value. Each field may be unset.
-type known struct {
+// knownValue is what the source shows of a value. Each field may be unset.
+type knownValue struct {
 	kind    reflect.Type
 	literal parse.Node
 }
 
 // bindings have the variables by name, and the dot under ".". A variable $x that is reassigned also has the key "=$x".
-type bindings map[string]known
+type bindings map[string]knownValue
 
 // declare binds the variables that a pipeline declares, if any.
-func (b bindings) declare(pipe *parse.PipeNode, result known) {
+func (b bindings) declare(pipe *parse.PipeNode, result knownValue) {
 	if pipe == nil {
 		return
 	}
@@ -44,7 +44,7 @@ func (b bindings) declare(pipe *parse.PipeNode, result known) {
 		if i == len(pipe.Decl)-1 {
 			b[v.Ident[0]] = result
 		} else {
-			b[v.Ident[0]] = known{} // a loop's index
+			b[v.Ident[0]] = knownValue{} // a loop's index
 		}
 	}
 }
@@ -52,11 +52,11 @@ func (b bindings) declare(pipe *parse.PipeNode, result known) {
 // inspection finds the mistakes in a file's source, also in the branches that its sample does not reach.
 type inspection struct {
 	*checker
-	file     *file
-	all      trees
-	visited  map[visit]bool
-	ofSample []Finding
-	inUTC    []*parse.StringNode // see labelledUTC
+	file           *file
+	definitions    trees
+	visited        map[visit]bool
+	sampleFindings []Finding
+	utcLayouts     []*parse.StringNode // see labelledUTC
 }
 
 type visit struct {
@@ -67,24 +67,24 @@ type visit struct {
 // inspect follows the file's parts into its layout and partials.
 func (c *checker) inspect(key string, ofSample []Finding) {
 	f := c.files[key]
-	own, _ := c.parseFile(f.path, c.sources[f.path]) // it has loaded
-	shared := c.layoutOf(key)
+	fileDefs, _ := c.parseFile(f.path, c.sources[f.path]) // it has loaded
+	layoutDefs := c.layoutOf(key)
 
 	in := &inspection{
-		checker:  c,
-		file:     f,
-		all:      trees{},
-		ofSample: ofSample,
-		visited:  map[visit]bool{},
+		checker:        c,
+		file:           f,
+		definitions:    trees{},
+		sampleFindings: ofSample,
+		visited:        map[visit]bool{},
 	}
-	maps.Copy(in.all, shared)
-	maps.Copy(in.all, own)
+	maps.Copy(in.definitions, layoutDefs)
+	maps.Copy(in.definitions, fileDefs)
 
-	in.definition(own[f.path], viewType)
+	in.checkDefinition(fileDefs[f.path], viewType)
 	for _, part := range partNames {
-		in.definition(own[part], viewType)
-		if f.mail && f.parts[part] != nil {
-			in.definition(shared[part], viewType)
+		in.checkDefinition(fileDefs[part], viewType)
+		if f.isMail && f.parts[part] != nil {
+			in.checkDefinition(layoutDefs[part], viewType)
 		}
 	}
 }
@@ -101,12 +101,12 @@ func (c *checker) inspectUnreached() {
 			// Its language is that of the file that will call it. Arabic has every plural form.
 			f := &file{path: tree.ParseName, language: "ar", markup: plain}
 			in := &inspection{checker: c, file: f, visited: map[visit]bool{}}
-			in.definition(tree, nil)
+			in.checkDefinition(tree, nil)
 		}
 	}
 }
 
-func (in *inspection) definition(tree *parse.Tree, dot reflect.Type) {
+func (in *inspection) checkDefinition(tree *parse.Tree, dot reflect.Type) {
 	key := visit{tree: tree, dot: dot}
 	if tree == nil || in.visited[key] {
 		return
@@ -114,49 +114,52 @@ func (in *inspection) definition(tree *parse.Tree, dot reflect.Type) {
 	in.visited[key] = true
 	in.reached[tree] = true
 
-	s := bindings{".": {kind: dot}, "$": {kind: dot}}
+	vars := bindings{".": {kind: dot}, "$": {kind: dot}}
 	walk(tree.Root, func(node parse.Node) {
 		if pipe := pipeOf(node); pipe != nil && pipe.IsAssign {
 			for _, v := range pipe.Decl {
-				s["="+v.Ident[0]] = known{} // nothing is known of a variable that changes
+				vars["="+v.Ident[0]] = knownValue{} // nothing is known of a variable that changes
 			}
 		}
 	})
 
-	in.list(tree.Root, s)
+	in.checkList(tree.Root, vars)
 }
 
-func (in *inspection) list(list *parse.ListNode, outer bindings) {
+func (in *inspection) checkList(list *parse.ListNode, outer bindings) {
 	if list == nil {
 		return
 	}
 
-	s := maps.Clone(outer)
-	in.inUTC = append(in.inUTC, labelledUTC(list)...)
+	vars := maps.Clone(outer)
+	in.utcLayouts = append(in.utcLayouts, labelledUTC(list)...)
 	for _, node := range list.Nodes {
 		pipe := pipeOf(node)
-		result := in.pipe(pipe, s)
-		inner := s
+		result := in.checkPipe(pipe, vars)
+
+		// Variables that an if, range or with declares are visible only inside it.
+		inner := vars
 		if branchOf(node).List != nil {
-			inner = maps.Clone(s)
+			inner = maps.Clone(vars)
 		}
 
 		if _, loops := node.(*parse.RangeNode); loops {
-			result = known{kind: elementOf(result.kind)}
+			result = knownValue{kind: elementOf(result.kind)}
 		}
 
 		inner.declare(pipe, result)
 
+		// The else branch sees those variables too, but keeps the outer dot.
 		otherwise := maps.Clone(inner)
 		switch node := node.(type) {
 		case *parse.TemplateNode:
-			in.definition(in.all[node.Name], result.kind)
+			in.checkDefinition(in.definitions[node.Name], result.kind)
 		case *parse.RangeNode, *parse.WithNode:
 			inner["."] = result
 		}
 
-		in.list(branchOf(node).List, inner)
-		in.list(branchOf(node).ElseList, otherwise)
+		in.checkList(branchOf(node).List, inner)
+		in.checkList(branchOf(node).ElseList, otherwise)
 	}
 }
 
@@ -170,92 +173,92 @@ func elementOf(list reflect.Type) reflect.Type {
 	return nil
 }
 
-func (in *inspection) pipe(pipe *parse.PipeNode, s bindings) known {
+func (in *inspection) checkPipe(pipe *parse.PipeNode, vars bindings) knownValue {
 	if pipe == nil {
-		return known{}
+		return knownValue{}
 	}
 
-	var result known
+	var result knownValue
 	for i, command := range pipe.Cmds {
-		var args []known
+		var args []knownValue
 		for _, arg := range command.Args[1:] {
-			args = append(args, in.value(arg, nil, arg, s))
+			args = append(args, in.checkValue(arg, nil, arg, vars))
 		}
 
 		if i > 0 {
 			args = append(args, result)
 		}
-		result = in.value(command.Args[0], args, command, s)
+		result = in.checkValue(command.Args[0], args, command, vars)
 	}
 
 	return result
 }
 
-// value checks a node that is called with args, as part of whole.
-func (in *inspection) value(node parse.Node, args []known, whole parse.Node, s bindings) known {
+// checkValue checks a node that is called with args, as part of whole.
+func (in *inspection) checkValue(node parse.Node, args []knownValue, whole parse.Node, vars bindings) knownValue {
 	switch node := node.(type) {
 	case *parse.StringNode, *parse.NumberNode, *parse.BoolNode, *parse.NilNode:
-		return known{literal: node}
+		return knownValue{literal: node}
 	case *parse.DotNode:
-		return s["."]
+		return vars["."]
 	case *parse.PipeNode:
-		return in.pipe(node, s)
+		return in.checkPipe(node, vars)
 	case *parse.FieldNode:
-		return in.members(s["."], node.Ident, args, whole)
+		return in.checkMembers(vars["."], node.Ident, args, whole)
 	case *parse.ChainNode:
-		receiver := in.value(node.Node, nil, node.Node, s)
-		return in.members(receiver, node.Field, args, whole)
+		receiver := in.checkValue(node.Node, nil, node.Node, vars)
+		return in.checkMembers(receiver, node.Field, args, whole)
 	case *parse.VariableNode:
-		if _, changes := s["="+node.Ident[0]]; !changes {
-			return in.members(s[node.Ident[0]], node.Ident[1:], args, whole)
+		if _, changes := vars["="+node.Ident[0]]; !changes {
+			return in.checkMembers(vars[node.Ident[0]], node.Ident[1:], args, whole)
 		}
 	case *parse.IdentifierNode:
 		in.checkCall(node.Ident, args, whole)
 	}
 
-	return known{}
+	return knownValue{}
 }
 
-// members follows a path such as .User.Name. The last name gets the arguments.
-func (in *inspection) members(from known, names []string, args []known, whole parse.Node) known {
+// checkMembers follows a path such as .User.Name. The last name gets the arguments.
+func (in *inspection) checkMembers(from knownValue, names []string, args []knownValue, whole parse.Node) knownValue {
 	for i, name := range names {
-		var given []known
+		var given []knownValue
 		if i == len(names)-1 {
 			given = args
 		}
-		from = known{kind: in.member(from.kind, name, given, whole)}
+		from = knownValue{kind: in.checkMember(from.kind, name, given, whole)}
 	}
 	return from
 }
 
-func (in *inspection) member(of reflect.Type, name string, args []known, whole parse.Node) reflect.Type {
+func (in *inspection) checkMember(owner reflect.Type, name string, args []knownValue, whole parse.Node) reflect.Type {
 	switch {
-	case (of == nil || of == viewType) && name == "Date" && len(args) == 2:
-		in.try("$.Date", args, whole)
+	case (owner == nil || owner == viewType) && name == "Date" && len(args) == 2:
+		in.tryCall("$.Date", args, whole)
 		in.checkLayout(args[0], true, whole)
 		return nil
-	case of == timeType && name == "In" && len(args) == 1: // it is no longer in UTC
+	case owner == timeType && name == "In" && len(args) == 1: // it is no longer in UTC
 		return nil
-	case of == timeType && name == "Format" && len(args) == 1:
+	case owner == timeType && name == "Format" && len(args) == 1:
 		in.checkLayout(args[0], false, whole)
-	case of == dataType && len(args) > 0:
+	case owner == dataType && len(args) > 0:
 		in.report(slog.LevelError, whole, "gives arguments to one of the job's variables; inside range and with, write $.Date for .Date")
 	}
 
-	if of == nil || of == dataType {
-		return of
+	if owner == nil || owner == dataType {
+		return owner
 	}
-	if method, ok := of.MethodByName(name); ok {
-		in.checkCount(method.Type, len(args)+1, whole) // the receiver counts
+	if method, ok := owner.MethodByName(name); ok {
+		in.checkArgumentCount(method.Type, len(args)+1, whole) // the receiver counts
 		return method.Type.Out(0)
 	}
 
-	if of.Kind() == reflect.Pointer {
-		of = of.Elem()
+	if owner.Kind() == reflect.Pointer {
+		owner = owner.Elem()
 	}
 
-	if of.Kind() == reflect.Struct {
-		if field, ok := of.FieldByName(name); ok && field.IsExported() {
+	if owner.Kind() == reflect.Struct {
+		if field, ok := owner.FieldByName(name); ok && field.IsExported() {
 			return field.Type
 		}
 	}
@@ -264,17 +267,17 @@ func (in *inspection) member(of reflect.Type, name string, args []known, whole p
 	return nil
 }
 
-func (in *inspection) checkCount(function reflect.Type, given int, whole parse.Node) {
+func (in *inspection) checkArgumentCount(function reflect.Type, given int, whole parse.Node) {
 	fitsVariadic := function.IsVariadic() && given >= function.NumIn()-1
 	if given != function.NumIn() && !fitsVariadic {
 		in.report(slog.LevelError, whole, "has the wrong number of arguments")
 	}
 }
 
-func (in *inspection) checkCall(name string, args []known, whole parse.Node) {
+func (in *inspection) checkCall(name string, args []knownValue, whole parse.Node) {
 	// A stand-in may not suit the application's own function.
 	if own := in.funcs[name]; own != nil {
-		in.checkCount(reflect.TypeOf(own), len(args), whole)
+		in.checkArgumentCount(reflect.TypeOf(own), len(args), whole)
 		return
 	}
 
@@ -283,22 +286,22 @@ func (in *inspection) checkCall(name string, args []known, whole parse.Node) {
 		return
 	}
 
-	in.try(name, args, whole)
+	in.tryCall(name, args, whole)
 }
 
-func (in *inspection) checkLayout(layout known, isDate bool, whole parse.Node) {
+func (in *inspection) checkLayout(layout knownValue, isDate bool, whole parse.Node) {
 	text, ok := layout.literal.(*parse.StringNode)
 	if !ok {
 		return
 	}
 
 	if fault := layoutNote(text, isDate); fault != "" {
-		in.add(slog.LevelWarn, in.file.path, fault)
+		in.addFinding(slog.LevelWarn, in.file.path, fault)
 		return
 	}
 
 	hidesZone := !isDate && showsHour(text.Text) && !namesZone(text.Text)
-	if hidesZone && !slices.Contains(in.inUTC, text) {
+	if hidesZone && !slices.Contains(in.utcLayouts, text) {
 		in.report(slog.LevelWarn, whole, "prints the time in UTC, and does not say so; use $.Date for the reader's time zone")
 	}
 }
@@ -307,38 +310,38 @@ func (in *inspection) checkLayout(layout known, isDate bool, whole parse.Node) {
 func (in *inspection) report(severity slog.Level, node parse.Node, fault string) {
 	at := location(nil, node)
 	line := at[:strings.LastIndex(at, ":")+1]
-	shown := slices.ContainsFunc(in.ofSample, func(f Finding) bool {
+	shown := slices.ContainsFunc(in.sampleFindings, func(f Finding) bool {
 		quotesNode := strings.Contains(f.Message, line) && strings.Contains(f.Message, " "+strings.Fields(node.String())[0])
 		return f.Severity == severity && quotesNode && !in.blamesSample[f]
 	})
 
 	if !shown {
-		in.add(severity, in.file.path, at+": "+node.String()+" "+fault)
+		in.addFinding(severity, in.file.path, at+": "+node.String()+" "+fault)
 	}
 }
 
-// try calls a built-in function with its literal arguments. It reports the call if no stand-ins for the others make it work.
-func (in *inspection) try(function string, args []known, whole parse.Node) {
+// tryCall calls a built-in function with its literal arguments. It reports the call if no stand-ins for the others make it work.
+func (in *inspection) tryCall(function string, args []knownValue, whole parse.Node) {
 	action := function
-	unknown := 0
+	unknownArgs := 0
 	for _, arg := range args {
 		if arg.literal != nil {
 			action += " " + arg.literal.String()
 		} else {
-			action += fmt.Sprint(" .Data.v", unknown)
-			unknown++
+			action += fmt.Sprint(" .Data.v", unknownArgs)
+			unknownArgs++
 		}
 	}
 
-	if unknown > maxStandIns {
+	if unknownArgs > maxStandIns {
 		return
 	}
 
 	key := fmt.Sprint(in.file.language, " ", in.file.limits, " ", action)
-	fault, tried := in.tried[key]
+	fault, tried := in.faultsByCall[key]
 	if !tried {
-		fault = in.probe(action, unknown)
-		in.tried[key] = fault
+		fault = in.probe(action, unknownArgs)
+		in.faultsByCall[key] = fault
 	}
 
 	if fault.refused {
@@ -349,7 +352,7 @@ func (in *inspection) try(function string, args []known, whole parse.Node) {
 }
 
 // probe runs an action with every combination of stand-ins. It returns the most telling fault, or none if one combination works.
-func (in *inspection) probe(action string, unknown int) note {
+func (in *inspection) probe(action string, unknownArgs int) note {
 	const name = "probe"
 	defined, err := in.parseFile(name, "{{"+action+"}}")
 	if err != nil {
@@ -357,28 +360,30 @@ func (in *inspection) probe(action string, unknown int) note {
 	}
 
 	f := &file{path: name, language: in.file.language, limits: in.file.limits, markup: plain}
-	part, err := in.build("text", trees{"text": defined[name]}, f.functions(nil))
+	part, err := in.buildPart("text", trees{"text": defined[name]}, f.functions(nil))
 	if err != nil {
 		return note{}
 	}
 
 	combinations := 1
-	for range unknown {
+	for range unknownArgs {
 		combinations *= len(standIns)
 	}
 
 	var fault note
-	best := 0
+	bestRank := 0
 	for n := range combinations {
 		j := &job{library: in.library, file: f}
 		v := &view{job: j, Data: map[string]any{}}
-		for i := range unknown {
+
+		// Each digit of n, in base len(standIns), selects the stand-in for one argument.
+		for i := range unknownArgs {
 			v.Data[fmt.Sprint("v", i)] = standIns[n%len(standIns)]
 			n /= len(standIns)
 		}
 
 		left := maxRenderedBytes
-		out := &output{draft: &draft{}, job: j, part: "text", file: f, left: &left}
+		out := &output{draft: &draft{}, job: j, part: "text", file: f, bytesLeft: &left}
 		_, err := out.execute(part, v)
 
 		notes := slices.DeleteFunc(j.notes, func(n note) bool { return !strings.Contains(n.text, action) })
@@ -387,9 +392,9 @@ func (in *inspection) probe(action string, unknown int) note {
 			return note{}
 		}
 
-		if rank > best {
+		if rank > bestRank {
 			fault = found
-			best = rank
+			bestRank = rank
 		}
 	}
 

@@ -66,6 +66,7 @@ func (j *job) chosenDigest(key string, items []item) (members, error) {
 		return j.renderAlone(items[0])
 	}
 
+	// Render each item in full, as a reference for what the digest must show.
 	j.probing = true
 	for i := range items {
 		alone, err := j.renderAlone(items[i])
@@ -133,7 +134,7 @@ func (j *job) tryTemplate(items []item, join joiner) (members, error) {
 		return nil, err
 	}
 	if err != nil {
-		j.add(note{text: "the digest did not use a template, because of " + err.Error()})
+		j.addNote(note{text: "the digest did not use a template, because of " + err.Error()})
 		return nil, nil
 	}
 
@@ -141,7 +142,7 @@ func (j *job) tryTemplate(items []item, join joiner) (members, error) {
 		return nil, nil
 	}
 	if favorsSome(items, joined, join) {
-		j.add(note{text: "the digest did not use a template that shows a variable only for some items"})
+		j.addNote(note{text: "the digest did not use a template that shows a variable only for some items"})
 		return nil, nil
 	}
 
@@ -154,7 +155,7 @@ func (j *job) joinWithOwnTemplate(items []item) (members, error) {
 		return nil, nil
 	}
 
-	joined, err := j.listItems(items, j.wholeView(items))
+	joined, err := j.listItems(items, j.digestView(items))
 	if err != nil {
 		return nil, err
 	}
@@ -165,13 +166,13 @@ func (j *job) joinWithOwnTemplate(items []item) (members, error) {
 }
 
 func (j *job) joinWithDigestTemplate(items []item) (members, error) {
-	whole := j.wholeView(items)
-	own, _ := j.find(digestTemplate, j.channel, whole.Locale) // it is optional
-	if own == nil {
+	whole := j.digestView(items)
+	digestFile, _ := j.find(digestTemplate, j.channel, whole.Locale) // it is optional
+	if digestFile == nil {
 		return nil, nil
 	}
 
-	joined, err := j.combine(own, "", items, whole)
+	joined, err := j.combine(digestFile, "", items, whole)
 	if err != nil {
 		return nil, err
 	}
@@ -190,13 +191,14 @@ func (j *job) joinBuiltIn(key string, items []item) (members, error) {
 		withLayouts += len(it.alone["text"]) + len(it.alone["html"])
 	}
 
+	// Try one layout around all items first. If that loses any of their words, give each item its own.
 	for _, keepLayouts := range []bool{false, true} {
 		if keepLayouts && withLayouts > maxJoinedBytes { // rendering them would take seconds
 			return nil, errTooLarge
 		}
 
 		j.keepsLayouts = keepLayouts
-		joined, err := j.combine(nil, key, items, j.wholeView(items))
+		joined, err := j.combine(nil, key, items, j.digestView(items))
 		if err != nil {
 			return nil, err
 		}
@@ -216,7 +218,7 @@ func withSummaryMembers(joined members, key string, items []item) members {
 		return joined
 	}
 
-	title := quote(cmp.Or(text(joined["subject"]), text(joined["title"])))
+	title := quote(cmp.Or(stringOf(joined["subject"]), stringOf(joined["title"])))
 	joined["subject"] = title
 	joined["title"] = title
 	joined["digest"] = digestMember(key, items)
@@ -251,7 +253,7 @@ func (m members) needsOwnMessage() bool {
 		return true
 	}
 
-	isStructured := func(name string) bool { return m.hasAny(name) && text(m[name]) == "" } // for a gateway
+	isStructured := func(name string) bool { return m.hasAny(name) && stringOf(m[name]) == "" } // for a gateway
 	if slices.ContainsFunc(textMembers, isStructured) {
 		return true
 	}
@@ -308,7 +310,7 @@ func (m members) details() members {
 
 		if name == "from" {
 			sender := membersOf(value)
-			written := cmp.Or(text(value), text(sender["email"]), text(sender["address"]))
+			written := cmp.Or(stringOf(value), stringOf(sender["email"]), stringOf(sender["address"]))
 			details[name] = quote(address.Canonical("EMAIL", written))
 		} else {
 			details[name] = strictjson.AppendCanonical(nil, value)
@@ -325,10 +327,10 @@ func isDetail(name string) bool {
 	return name != "attachments" && name != "headers" && name != "subscription"
 }
 
-func haveSameDetails(items []item, of func(item) members) bool {
-	first := of(items[0]).details()
+func haveSameDetails(items []item, itemMembers func(item) members) bool {
+	first := itemMembers(items[0]).details()
 	return !slices.ContainsFunc(items[1:], func(it item) bool {
-		return !maps.EqualFunc(first, of(it).details(), bytes.Equal)
+		return !maps.EqualFunc(first, itemMembers(it).details(), bytes.Equal)
 	})
 }
 
@@ -357,9 +359,9 @@ func shownWords(m members) map[shownWord]bool {
 		}
 	}
 
-	add("", cmp.Or(text(m["subject"]), text(m["title"])))
-	add("text", cmp.Or(text(m["text"]), text(m["body"])))
-	if page := text(m["html"]); page != "" {
+	add("", cmp.Or(stringOf(m["subject"]), stringOf(m["title"])))
+	add("text", cmp.Or(stringOf(m["text"]), stringOf(m["body"])))
+	if page := stringOf(m["html"]); page != "" {
 		add("html", textOf(page))
 		add("html", imagesOf(page))
 	}
@@ -397,7 +399,7 @@ func valuesOf(value []byte) string {
 			values = append(values, valuesOf(element))
 		}
 	default:
-		return cmp.Or(text(value), string(value))
+		return cmp.Or(stringOf(value), string(value))
 	}
 
 	return strings.Join(values, " ")
@@ -420,6 +422,7 @@ func showsAll(mail members, items []item) bool {
 // favorsSome reports whether an item lost a word that it would have kept in another position. That happens if a template lists
 // .Items, but prints .Data.url only once, or stops after five items. What it omits for every item is its author's decision.
 func favorsSome(items []item, joined members, join joiner) bool {
+	// A digest of one item, repeated, shows what the template prints for that item in the first and the last position.
 	shownTwice := func(it item) map[shownWord]bool {
 		other := it
 		other.view = new(*it.view)      // joining rewrites each view
@@ -443,8 +446,9 @@ func favorsSome(items []item, joined members, join joiner) bool {
 
 		shown := shownTwice(it)
 		for w := range lost {
-			isTemplates := oldest[w] && newest[w] // such as the count "2"
-			if shown[w] && !isTemplates {
+			// A word that appears for both the oldest and the newest item, such as the count "2", is the template's own.
+			isTemplateText := oldest[w] && newest[w]
+			if shown[w] && !isTemplateText {
 				return true
 			}
 		}

@@ -24,6 +24,6 @@ package templates
 // Scheduling is stricter than sending. A worker sends a stored job with a warning where scheduling would refuse it,
 // because an earlier release may have accepted it.
 //
-// Each kind of value has one reader: number in templates, timing.Parse and mailaddr.Mailbox. internal/base/cldr formats
+// Each kind of value has one reader: parseNumber in templates, timing.Parse and mailaddr.Mailbox. internal/base/cldr formats
 // values with a generated table, and decodes only the locales in use. A template's functions cannot reach their job, so a
 // file that prints money has a copy for readers who would misread its symbol.

@@ -26,27 +26,27 @@ import (
 const (
 	// digestTemplate is the application's optional template for items that their own template cannot combine.
 	digestTemplate = "digest"
-	// combined is the directory of the built-in replacement. No payload can name it.
-	combined     = ".combined"
+	// combinedDir is the directory of the built-in replacement. No payload can name it.
+	combinedDir  = ".combined"
 	combinedMail = `{{define "subject"}}{{.Subject}}{{end}}
 {{define "text"}}{{range $i, $_ := .Items}}{{if $i}}{{"\n\n"}}---{{"\n\n"}}{{end}}{{.Subject}}{{"\n\n"}}{{.Text}}{{end}}{{end}}
 {{define "html"}}{{range $i, $_ := .Items}}{{if $i}}<hr>{{end}}` + heading + `{{.HTML}}{{end}}{{end}}`
 	heading = `<h2>{{.Subject}}</h2>`
-	// sections is the channel of the same mail for items that bring their heading; see asSections.
-	sections = "sections"
+	// sectionsChannel is the channel of the same mail for items that bring their heading; see asSections.
+	sectionsChannel = "sections"
 )
 
 // maxExcerptBytes lets the subjects and texts of 1,000 items fit maxRenderedBytes, in both parts and however they are escaped.
 const maxExcerptBytes = 500
 
-// unfilled stands for a plain item's unsubscribe placeholder if the digest has no link. Unlike noLink, it holds nothing back.
-var unfilled = rand.Text()
+// unfilledLink stands for a plain item's unsubscribe placeholder if the digest has no link. Unlike noLink, it holds nothing back.
+var unfilledLink = rand.Text()
 
 // addCombined compiles the built-in digest mail for each top-level layout.
 func (l *library) addCombined() error {
 	sources := map[string]string{
-		"email":  combinedMail,
-		sections: strings.Replace(combinedMail, heading, "", 1),
+		"email":         combinedMail,
+		sectionsChannel: strings.Replace(combinedMail, heading, "", 1),
 	}
 
 	keys := append(slices.Collect(maps.Keys(l.layouts)), layout)
@@ -56,13 +56,13 @@ func (l *library) addCombined() error {
 		}
 
 		for channel, source := range sources {
-			name := combined + "/" + channel + strings.TrimPrefix(key, layout)
-			own, err := l.parseFile(name, source)
+			name := combinedDir + "/" + channel + strings.TrimPrefix(key, layout)
+			fileDefs, err := l.parseFile(name, source)
 			if err != nil {
 				return err
 			}
 
-			l.files[name], err = l.compile(name, name, own, l.layouts[key])
+			l.files[name], err = l.compile(name, name, fileDefs, l.layouts[key])
 			if err != nil {
 				return err
 			}
@@ -82,15 +82,15 @@ func isSummary(d *notifyq.Delivery) bool {
 // item is an item of a digest. If its payload is plain, the name is empty and every member is kept.
 type item struct {
 	notifyq.DigestItem
-	templated
+	parsedPayload
 	file     *file
 	view     *view
 	rendered members // for the digest
 	alone    members // as a message of its own, if the digest is chosen
 }
 
-// digest returns nil to keep the worker's default summary.
-func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
+// renderDigest returns nil to keep the worker's default summary.
+func (j *job) renderDigest(key string, stored []notifyq.DigestItem) (members, error) {
 	items, err := j.parseItems(stored)
 	if err != nil {
 		return nil, err
@@ -116,13 +116,15 @@ func (j *job) digest(key string, stored []notifyq.DigestItem) (members, error) {
 // keepCommonCopies sets the member cc or bcc to the templates' addresses that every item has. Any other must not see all items.
 // A digest never takes copies from its items' payloads.
 func (j *job) keepCommonCopies(digest members, name string, items []item) {
-	has := func(it item) bool { return it.kept.hasAny(name) || it.rendered.hasAny(name) }
-	if !digest.hasAny(name) && !slices.ContainsFunc(items, has) {
+	hasCopies := func(it item) bool { return it.kept.hasAny(name) || it.rendered.hasAny(name) }
+	if !digest.hasAny(name) && !slices.ContainsFunc(items, hasCopies) {
 		return
 	}
 
+	// Count the items that have each mailbox. If the digest has no list of its own, take one that an item's template has
+	// rendered.
 	written := digest[name]
-	holders := map[string]int{}
+	itemsByMailbox := map[string]int{}
 	for _, it := range items {
 		own := map[string]bool{}
 		for _, list := range j.copiesOf(it, name) {
@@ -135,21 +137,22 @@ func (j *job) keepCommonCopies(digest members, name string, items []item) {
 		}
 
 		for mailbox := range own {
-			holders[mailbox]++
+			itemsByMailbox[mailbox]++
 		}
 	}
 
+	// Remove each mailbox that some item lacks.
 	delete(digest, name)
 	if written != nil {
 		common := suppression.WithoutCopies(members{name: written}.encode(), func(_ string, _ int, mailbox string) bool {
-			return holders[address.Canonical("EMAIL", mailbox)] < len(items)
+			return itemsByMailbox[address.Canonical("EMAIL", mailbox)] < len(items)
 		})
 		maps.Copy(digest, membersOf(common))
 	}
 
-	for _, n := range holders {
+	for _, n := range itemsByMailbox {
 		if n < len(items) || digest[name] == nil {
-			j.add(note{text: "the digest left out its items' " + name + ", who must not see the other items", normalInDigest: true})
+			j.addNote(note{text: "the digest left out its items' " + name + ", who must not see the other items", normalInDigest: true})
 		}
 	}
 }
@@ -180,7 +183,7 @@ func (j *job) copiesOf(it item, name string) [][]byte {
 	lists := [][]byte{alone[name]}
 
 	if j.digestFile != nil {
-		d, _ := j.run(j.digestFile, j.digestFile.parts, it.view, lengths{})
+		d, _ := j.runFile(j.digestFile, j.digestFile.parts, it.view, lengths{})
 		lists = append(lists, d.members[name])
 	}
 	return slices.DeleteFunc(lists, payloads.IsEmpty)
@@ -192,7 +195,7 @@ func (j *job) renderAlone(it item) (members, error) {
 		return it.kept, nil
 	}
 
-	rendered, _, err := j.fit(it.file, it.view, it.kept, allSteps)
+	rendered, _, err := j.renderToFit(it.file, it.view, it.kept, allSteps)
 	if err != nil {
 		return nil, err
 	}
@@ -201,8 +204,11 @@ func (j *job) renderAlone(it item) (members, error) {
 
 // requestedDigest renders a digest that the application has asked for. It may summarize the items.
 func (j *job) requestedDigest(key string, items []item) (members, error) {
-	whole := j.wholeView(items)
-	notes := j.notes // those of a discarded message are dropped
+	whole := j.digestView(items)
+
+	// Try the items' own template, then the template "digest", and then the built-in formats. The notes of a discarded
+	// attempt are discarded with it.
+	notes := j.notes
 
 	if haveOneTemplate(items) {
 		if len(items) == 1 {
@@ -219,10 +225,10 @@ func (j *job) requestedDigest(key string, items []item) (members, error) {
 		j.notes = notes
 	}
 
-	own, _ := j.find(digestTemplate, j.channel, whole.Locale)
-	rendered, err := j.combine(own, key, items, whole)
+	digestFile, _ := j.find(digestTemplate, j.channel, whole.Locale)
+	rendered, err := j.combine(digestFile, key, items, whole)
 
-	if own != nil && needsBuiltInDigest(items, rendered, err) {
+	if digestFile != nil && needsBuiltInDigest(items, rendered, err) {
 		j.notes = notes
 		return j.combine(nil, key, items, whole)
 	}
@@ -238,14 +244,15 @@ func needsBuiltInDigest(items []item, rendered members, err error) bool {
 	return arePlain(items) && rendered.printsNoLink()
 }
 
-// wholeView returns the view of the digest itself, and sets its language.
-func (j *job) wholeView(items []item) *view {
+// digestView returns the view of the digest itself, and sets its language.
+func (j *job) digestView(items []item) *view {
 	whole := *items[len(items)-1].view
 	whole.items = nil
 	whole.Subject = ""
 	whole.Text = ""
 	whole.HTML = ""
 
+	// The items are oldest first, so each value comes from the newest item that has one.
 	j.language = j.locale
 	for _, it := range items {
 		if it.file != nil {
@@ -277,7 +284,7 @@ func (j *job) listItems(items []item, whole *view) (members, error) {
 	}
 
 	j.usedItems = false
-	rendered, excess, err := j.fit(newest.file, whole, kept, digestSteps)
+	rendered, excess, err := j.renderToFit(newest.file, whole, kept, digestSteps)
 	if err != nil {
 		return nil, err
 	}
@@ -298,7 +305,7 @@ func (j *job) parseItems(stored []notifyq.DigestItem) ([]item, error) {
 		it.DigestItem = stored[i]
 		if content.IsTemplate(it.Payload) {
 			var err error
-			it.templated, err = parsePayload(it.Payload)
+			it.parsedPayload, err = parsePayload(it.Payload)
 			if err != nil {
 				return nil, err
 			}
@@ -309,19 +316,20 @@ func (j *job) parseItems(stored []notifyq.DigestItem) ([]item, error) {
 			}
 		} else if strictjson.Valid(it.Payload) {
 			// Rendering hides placeholders, so those of a plain item are filled first.
-			filled := optout.Fill(it.Payload, cmp.Or(string(j.link), unfilled))
+			filled := optout.Fill(it.Payload, cmp.Or(string(j.link), unfilledLink))
 			it.kept = membersOf(filled)
 		}
 
-		it.view = j.view(it.templated, it.ScheduledAt)
+		it.view = j.newView(it.parsedPayload, it.ScheduledAt)
 	}
 
 	return items, nil
 }
 
-// combine renders each item alone, and joins the results with the file own, which may be nil.
-func (j *job) combine(own *file, key string, items []item, whole *view) (members, error) {
-	j.digestFile = own
+// combine renders each item alone, and joins the results with digestFile, or in a built-in format if that is nil. It returns
+// nil to keep the worker's default summary.
+func (j *job) combine(digestFile *file, key string, items []item, whole *view) (members, error) {
+	j.digestFile = digestFile
 	for i := range items {
 		if err := j.renderItem(&items[i], lengths{}); err != nil {
 			return nil, err
@@ -329,16 +337,18 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 	}
 
 	directions := j.directions(items)
-	isolate(whole.items)
+	isolateStyles(whole.items)
 
 	newest := items[len(items)-1]
 	limits := j.limitsOf(newest.file, newest.rendered)
 	maySummarize := arePlain(items) && !j.isChosen()
+
+	// A custom channel gets a mail if every item has a subject and no size limit applies.
 	looksLikeMail := !slices.ContainsFunc(items, item.lacksSubject) && !maySummarize && limits == unlimited
-	mail := baseOf(string(j.channel)) == "email" || looksLikeMail
+	isMail := baseOf(string(j.channel)) == "email" || looksLikeMail
 
 	_, filesFit := attachments(items, func(it item) members { return it.rendered })
-	joinable := filesFit && !slices.ContainsFunc(items, item.lacksBody) && (mail || own != nil)
+	joinable := filesFit && !slices.ContainsFunc(items, item.lacksBody) && (isMail || digestFile != nil)
 
 	switch {
 	case maySummarize && !joinable:
@@ -347,12 +357,12 @@ func (j *job) combine(own *file, key string, items []item, whole *view) (members
 		return nil, errTooLarge
 	case len(items) == 1:
 		return items[0].rendered, nil
-	case own != nil:
+	case digestFile != nil:
 		for i, d := range directions {
 			items[i].view.HTML = d.wrap(items[i].view.HTML)
 		}
-		return j.joinWith(own, items, whole)
-	case mail:
+		return j.joinWithFile(digestFile, items, whole)
+	case isMail:
 		return j.combineMail(whole, items, directions)
 	default:
 		return j.summarize(key, items, limits)
@@ -376,7 +386,7 @@ func (j *job) combineMail(whole *view, items []item, directions []direction) (me
 		for _, it := range items {
 			it.view.abridge()
 		}
-		j.shortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
+		j.noteShortened(size.Excess{Field: "a digest", Rule: "must be at most 10 MiB"})
 		rendered, err = j.joinMail(whole, items, directions)
 	}
 	if err != nil {
@@ -392,22 +402,24 @@ func (j *job) combineMail(whole *view, items []item, directions []direction) (me
 	return j.shortenItems(items, step{}).with(rendered), nil
 }
 
-// joinWith renders the application's digest file.
-func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
-	to := dialect{markup: own.markup}
-	if own.markup == telegram {
+// joinWithFile renders the application's digest file.
+func (j *job) joinWithFile(digestFile *file, items []item, whole *view) (members, error) {
+	// The items' texts are printed into the file, so they must be converted to its dialect.
+	to := dialect{markup: digestFile.markup}
+	if digestFile.markup == telegram {
 		to = telegramDialects["html"]
-	} else if own.markup == markdown && (own.forTelegram || items[len(items)-1].rendered["telegram"] != nil) {
+	} else if digestFile.markup == markdown && (digestFile.forTelegram || items[len(items)-1].rendered["telegram"] != nil) {
 		to = telegramDialects["markdownv2"]
 		whole.forTelegram = true
 	}
 
-	join := func(most step, steps []step) (members, *size.Excess, error) {
-		kept := j.shortenItems(items, most)
+	// join shortens the items with its first argument, and the digest's own variables with steps.
+	join := func(shortening step, steps []step) (members, *size.Excess, error) {
+		kept := j.shortenItems(items, shortening)
 		for _, it := range items {
 			it.convert(to)
 		}
-		rendered, excess, err := j.fit(own, whole, kept, steps)
+		rendered, excess, err := j.renderToFit(digestFile, whole, kept, steps)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -421,13 +433,13 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 
 	// The items' variables are shortened first, because a cut in .Text would remove its closing link.
 	if excess != nil && !j.probing {
-		j.shortened(*excess)
-		n := longest(func(n int) bool {
-			_, excess, _ := join(step{kinds: itemText, least: n}, nil)
+		j.noteShortened(*excess)
+		n := longestFitting(func(n int) bool {
+			_, excess, _ := join(step{kinds: itemText, minLength: n}, nil)
 			return excess == nil
 		})
 
-		rendered, excess, err = join(step{kinds: itemText, least: n}, digestSteps)
+		rendered, excess, err = join(step{kinds: itemText, minLength: n}, digestSteps)
 		if err != nil {
 			return nil, err
 		}
@@ -440,10 +452,10 @@ func (j *job) joinWith(own *file, items []item, whole *view) (members, error) {
 }
 
 // shortenItems renders the items again unless the step is zero, and returns their envelope.
-func (j *job) shortenItems(items []item, most step) members {
-	if most.kinds != 0 {
+func (j *job) shortenItems(items []item, shortening step) members {
+	if shortening.kinds != 0 {
 		for i := range items {
-			_ = j.renderItem(&items[i], lengths{step: most}) // shortening cannot make an item fail
+			_ = j.renderItem(&items[i], lengths{step: shortening}) // shortening cannot make an item fail
 		}
 	}
 	return envelope(items, func(it item) members { return it.rendered })
@@ -453,11 +465,11 @@ func (j *job) shortenItems(items []item, most step) members {
 func (j *job) joinMail(whole *view, items []item, directions []direction) (members, error) {
 	channel := notifyq.ChannelEmail
 	if directions != nil || slices.ContainsFunc(items, item.isMarkdown) {
-		channel = sections
+		channel = sectionsChannel
 		whole = asSections(whole, items, directions)
 	}
 
-	f, err := j.find(combined, channel, j.language)
+	f, err := j.find(combinedDir, channel, j.language)
 	if err != nil {
 		return nil, err
 	}
@@ -467,9 +479,9 @@ func (j *job) joinMail(whole *view, items []item, directions []direction) (membe
 
 	parts := f.parts
 	if j.keepsLayouts {
-		parts = f.bare
+		parts = f.bareParts
 	}
-	if d, err := j.run(f, parts, whole, lengths{}); err == nil {
+	if d, err := j.runFile(f, parts, whole, lengths{}); err == nil {
 		lacksLink := (arePlain(items) || j.isChosen()) && d.printsNoLink()
 		if !lacksLink {
 			return d.members, nil
@@ -477,24 +489,24 @@ func (j *job) joinMail(whole *view, items []item, directions []direction) (membe
 	}
 
 	// The layout needs variables or a link that these items lack.
-	d, err := j.run(f, f.bare, whole, lengths{})
+	d, err := j.runFile(f, f.bareParts, whole, lengths{})
 	if err != nil {
 		return nil, err
 	}
 	return d.members, nil
 }
 
-func (j *job) renderItem(it *item, most lengths) error {
+func (j *job) renderItem(it *item, maxLengths lengths) error {
 	var d draft
 	if it.file != nil {
-		parts := it.file.bare
+		parts := it.file.bareParts
 		if j.keepsLayouts {
 			parts = it.file.parts
 			it.view.Subject = "" // as in a single mail
 		}
 
 		var err error
-		d, err = j.run(it.file, parts, it.view, most)
+		d, err = j.runFile(it.file, parts, it.view, maxLengths)
 		if err != nil {
 			return err
 		}
@@ -502,21 +514,21 @@ func (j *job) renderItem(it *item, most lengths) error {
 	m := d.with(it.kept)
 	it.rendered = m
 
-	body := cmp.Or(text(m["text"]), text(m["body"]))
+	body := cmp.Or(stringOf(m["text"]), stringOf(m["body"]))
 	if body == "" && j.isChosen() { // the template "digest" may print only texts
-		body = textOf(text(m["html"]))
+		body = textOf(stringOf(m["html"]))
 	}
 
-	subject := cmp.Or(text(m["subject"]), text(m["title"]))
+	subject := cmp.Or(stringOf(m["subject"]), stringOf(m["title"]))
 	if j.isChosen() && j.limitsOf(it.file, m) == size.Push { // one payload may serve several channels
-		subject = cmp.Or(text(m["title"]), subject)
+		subject = cmp.Or(stringOf(m["title"]), subject)
 	}
-	it.view.show(subject, body, text(m["html"]))
+	it.view.setContent(subject, body, stringOf(m["html"]))
 	return nil
 }
 
-// show sets an item's rendered content. The HTML defaults to the text.
-func (v *view) show(subject, text, page string) {
+// setContent sets an item's rendered content. The HTML defaults to the text.
+func (v *view) setContent(subject, text, page string) {
 	if page == "" {
 		page = `<p style="white-space:pre-wrap">` + htmltemplate.HTMLEscapeString(text) + "</p>"
 	}
@@ -532,7 +544,7 @@ func (v *view) abridge() {
 	if text == "" {
 		text = strings.Join(strings.Fields(textOf(string(v.HTML))), " ")
 	}
-	v.show(shorten(string(v.Subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
+	v.setContent(shorten(string(v.Subject), maxExcerptBytes), shorten(text, maxExcerptBytes), "")
 }
 
 // A dialect is a markup, and the parse_mode under which Telegram reads it, if any.
@@ -549,7 +561,7 @@ var telegramDialects = map[string]dialect{
 
 // dialect returns false for a plain payload that names none.
 func (it item) dialect() (dialect, bool) {
-	mode := text(membersOf(it.rendered["telegram"])["parse_mode"])
+	mode := stringOf(membersOf(it.rendered["telegram"])["parse_mode"])
 	d, named := telegramDialects[strings.ToLower(mode)]
 	if !named && it.file != nil {
 		return dialect{markup: it.file.markup}, true
@@ -565,6 +577,8 @@ func (it item) convert(to dialect) {
 	from, known := it.dialect()
 	texts := []*escaped{&it.view.Subject, &it.view.Text}
 	hasPlainTitle := it.file == nil && known && it.view.job.isChosen() // its parse_mode applies only to its text
+
+	// Such a subject has no markup to convert, and only needs escaping.
 	if it.isMarkdown() || hasPlainTitle {
 		it.view.Subject = escaped(it.view.chat.escape(to.markup, string(it.view.Subject)))
 		texts = texts[1:]
@@ -586,18 +600,18 @@ func (it item) convert(to dialect) {
 
 // envelope returns the newest item's other members, and the attachments of all. It omits content, and copy recipients,
 // who must not see the other items.
-func envelope(items []item, of func(item) members) members {
-	kept := members{}.with(of(items[len(items)-1]))
+func envelope(items []item, itemMembers func(item) members) members {
+	kept := members{}.with(itemMembers(items[len(items)-1]))
 	omitted := []string{"cc", "bcc", "template", "slack", "telegram", chathook.Member, "attachments"}
 	for _, name := range append(omitted, partNames...) {
 		delete(kept, name)
 	}
-	if files, _ := attachments(items, of); files != nil {
-		kept["attachments"] = array(files)
+	if files, _ := attachments(items, itemMembers); files != nil {
+		kept["attachments"] = jsonArray(files)
 	}
 
 	// Without this member, Discord would not ping a template's own mentions.
-	mentionsOf := func(it item) []byte { return strictjson.Member(of(it)[chathook.Member], "allowed_mentions") }
+	mentionsOf := func(it item) []byte { return strictjson.Member(itemMembers(it)[chathook.Member], "allowed_mentions") }
 	mentions := mentionsOf(items[0])
 	differs := func(it item) bool { return !bytes.Equal(mentionsOf(it), mentions) }
 	if mentions != nil && !slices.ContainsFunc(items, differs) {
@@ -607,15 +621,15 @@ func envelope(items []item, of func(item) members) members {
 }
 
 // attachments returns the distinct attachments of all items, and whether one email can hold them.
-func attachments(items []item, of func(item) members) (files [][]byte, fit bool) {
+func attachments(items []item, itemMembers func(item) members) (files [][]byte, fit bool) {
 	lists := make([][]byte, len(items))
 	for i, it := range items {
-		lists[i] = of(it)["attachments"]
+		lists[i] = itemMembers(it)["attachments"]
 	}
 	files, n := summaries.Attachments(lists)
 	return files, n == len(items)
 }
 
-func array(elements [][]byte) []byte {
+func jsonArray(elements [][]byte) []byte {
 	return slices.Concat([]byte("["), bytes.Join(elements, []byte(",")), []byte("]"))
 }

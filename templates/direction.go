@@ -64,7 +64,7 @@ func (j *job) directionOf(it item) direction {
 func declaredDirection(page string) direction {
 	var d direction
 	for t := range tokens(page) {
-		if !t.starts() || t.Data == "head" || slices.Contains(headElements, t.Data) {
+		if !t.isStartTag() || t.Data == "head" || slices.Contains(headElements, t.Data) {
 			continue
 		}
 		if t.Data != "html" && t.Data != "body" {

@@ -16,22 +16,24 @@ func (t token) isBlank() bool {
 	return t.Type == html.CommentToken || (t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == "")
 }
 
-// frame has the tags that a document has once, in their order.
-var frame = []string{"!doctype", "html", "head", "body"}
+// frameTags has the tags that a document has once, in their order.
+var frameTags = []string{"!doctype", "html", "head", "body"}
 
-// rank returns 1 to 4 for a start tag of the frame, and otherwise 0.
-func (t token) rank() int {
+// frameRank returns 1 to 4 for a start tag of the frame, and otherwise 0.
+func (t token) frameRank() int {
 	if t.Type == html.DoctypeToken {
 		return 1
 	}
-	if t.starts() {
-		return slices.Index(frame, t.Data) + 1
+	if t.isStartTag() {
+		return slices.Index(frameTags, t.Data) + 1
 	}
 	return 0
 }
 
 // isNested reports whether a document starts inside or after other content. It usually tokenizes only the head.
 func isNested(page string) bool {
+	// In a single document, the tags of the frame come in the order of their ranks. Nothing after the last one can change
+	// the result, so tokenizing stops there.
 	left := lastFrameTag(page)
 	if left == 0 {
 		return false
@@ -41,7 +43,7 @@ func isNested(page string) bool {
 	latest := 0
 	hasContent := false
 	for t := range tokens(page) {
-		switch rank := t.rank(); {
+		switch rank := t.frameRank(); {
 		case rank == 0:
 			hasContent = hasContent || !t.isBlank()
 		case rank < latest:
@@ -70,7 +72,7 @@ func lastFrameTag(page string) int {
 	offset := 0
 	_, rest, found := strings.Cut(page, "<")
 	for found {
-		for _, name := range frame {
+		for _, name := range frameTags {
 			n := len(name)
 			hasName := len(rest) > n && rest[0]|lowerCaseBit == name[0] && strings.EqualFold(rest[:n], name)
 			if hasName && rest[n]|lowerCaseBit != 'e' { // not "header"
@@ -88,7 +90,7 @@ var (
 	revealedEnd   = regexp.MustCompile(`(?i)\[\s*endif\s*\]`)
 )
 
-const wrapper = `<table role="presentation" width="100%" border="0" cellpadding="0" cellspacing="0"`
+const wrapperTable = `<table role="presentation" width="100%" border="0" cellpadding="0" cellspacing="0"`
 
 // document collects the pieces of a page with nested documents.
 type document struct {
@@ -109,11 +111,11 @@ type document struct {
 	openElement  string
 	openRevealed int
 
-	closers    []string // for each open body
-	afterBody  bool     // a body has ended, and its document has not
-	hasContent bool
-	outer      string // the open body's tag, if that starts the page
-	outerAt    int    // the index of its wrapper in body
+	closers           []string // for each open body
+	afterBody         bool     // a body has ended, and its document has not
+	hasContent        bool
+	outerBodyTag      string // the open body's tag, if that starts the page
+	outerWrapperIndex int    // the index of its wrapper in body
 }
 
 // flatten makes one document of a page with nested documents. It copies tokens, so that the markup stays as written.
@@ -121,9 +123,9 @@ func flatten(page string) string {
 	d := &document{seen: map[string]bool{}}
 	for t := range tokens(page) {
 		switch {
-		case t.rank() > 0:
+		case t.frameRank() > 0:
 			d.open(t)
-		case t.Type == html.EndTagToken && slices.Contains(frame, t.Data):
+		case t.Type == html.EndTagToken && slices.Contains(frameTags, t.Data):
 			d.close(t.Data)
 		case t.Type == html.CommentToken && strings.HasPrefix(t.raw, "<?xml "): // valid only as the first bytes
 			if strings.HasPrefix(page, t.raw) {
@@ -159,11 +161,14 @@ func (d *document) continuesHead(t token) bool {
 
 func (d *document) open(t token) {
 	d.leaveHead()
-	if d.outer != "" { // it contains a document, so it is a layout's, and needs no wrapper
-		d.bodyTag = d.outer
-		d.body[d.outerAt] = ""
+
+	// The outer body contains another document, so it is the layout's. It becomes the page's real body, and loses its
+	// wrapper.
+	if d.outerBodyTag != "" {
+		d.bodyTag = d.outerBodyTag
+		d.body[d.outerWrapperIndex] = ""
 		d.closers[0] = ""
-		d.outer = ""
+		d.outerBodyTag = ""
 	}
 
 	d.inHead = t.Type == html.DoctypeToken || t.Data != "body"
@@ -201,12 +206,12 @@ func (d *document) openRoot(t token) {
 
 func (d *document) openBody(t token) {
 	if !d.hasContent {
-		d.outer = t.raw
-		d.outerAt = len(d.body)
+		d.outerBodyTag = t.raw
+		d.outerWrapperIndex = len(d.body)
 	}
 
 	// A cell has all of a body's attributes, such as bgcolor, and Outlook paints its background.
-	d.body = append(d.body, wrapper+d.language+"><tr><td"+t.raw[len("<body"):])
+	d.body = append(d.body, wrapperTable+d.language+"><tr><td"+t.raw[len("<body"):])
 	d.closers = append(d.closers, "</td></tr></table>")
 	d.language = ""
 	d.hasContent = true
@@ -218,10 +223,12 @@ func (d *document) close(name string) {
 	}
 
 	d.leaveHead()
+
+	// </html> also closes a body whose own end tag is missing.
 	if last := len(d.closers) - 1; last >= 0 && (name == "body" || !d.afterBody) {
 		d.body = append(d.body, d.closers[last])
 		d.closers = d.closers[:last]
-		d.outer = ""
+		d.outerBodyTag = ""
 	}
 
 	d.afterBody = name == "body"
@@ -250,6 +257,7 @@ func (d *document) addToHead(t token) {
 		return
 	}
 
+	// The entry is complete. Keep it unless the head already has its equivalent.
 	first := d.entry[0]
 	entry := d.takeEntry()
 	key := headKey(first, entry)
@@ -313,8 +321,8 @@ var (
 	notSelector = regexp.MustCompile(`(?i)^\s*(?:@|(?:from|to|[\d.]+%)\s*[,{])`)
 )
 
-// isolate keeps the style sheets of a digest's item from applying to the others, unless all have the same.
-func isolate(items []*view) {
+// isolateStyles keeps the style sheets of a digest's item from applying to the others, unless all have the same.
+func isolateStyles(items []*view) {
 	sheets := make([]string, len(items))
 	for i, v := range items {
 		sheets[i] = strings.Join(styleSheet.FindAllString(string(v.HTML), -1), "")
@@ -332,14 +340,14 @@ func isolate(items []*view) {
 		class := itemClass + strconv.Itoa(slices.Index(sheets, sheets[i])) // so that flatten keeps one of equal sheets
 		page := styleSheet.ReplaceAllStringFunc(string(v.HTML), func(element string) string {
 			found := styleSheet.FindStringSubmatch(element)
-			return found[1] + scope(found[2], "."+class) + found[3]
+			return found[1] + scopeCSS(found[2], "."+class) + found[3]
 		})
-		v.HTML = htmltemplate.HTML(wrapper + `><tr><td class="` + class + `">` + page + "</td></tr></table>")
+		v.HTML = htmltemplate.HTML(wrapperTable + `><tr><td class="` + class + `">` + page + "</td></tr></table>")
 	}
 }
 
-// scope limits a style sheet to the element that prefix selects, which also gets the rules for the whole page.
-func scope(css, prefix string) string {
+// scopeCSS limits a style sheet to the element that prefix selects, which also gets the rules for the whole page.
+func scopeCSS(css, prefix string) string {
 	css = cssComment.ReplaceAllString(css, "")
 	return cssPiece.ReplaceAllStringFunc(css, func(piece string) string {
 		selectors, opens := strings.CutSuffix(piece, "{")

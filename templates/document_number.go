@@ -15,8 +15,8 @@ import (
 const (
 	currencyName = `(?:\p{Sc}|USD|EUR|GBP|CHF|CAD|AUD|NZD|SEK|NOK|DKK|PLN|CZK|HUF|RON|BRL|MXN|INR|CNY|ZAR|SGD|HKD|AED|TRY|` +
 		`[Ee]uros?|[Kk]r\.?|Fr\.|zł|Kč|lei|лв|грн|руб|Rs\.?|TL|RM|元)`
-	// nearby is how many bytes around cents are searched for their price.
-	nearby = 200
+	// priceSearchBytes is how many bytes around cents are searched for their price.
+	priceSearchBytes = 200
 )
 
 var (
@@ -31,7 +31,7 @@ var (
 
 // withScript rewrites the end of text, which is a raised, lowered or smaller element, so that it does not join the number before it.
 func (w *textWriter) withScript(text []byte, start int, e element) []byte {
-	if len(text)-start > nearby {
+	if len(text)-start > priceSearchBytes {
 		return text
 	}
 
@@ -47,15 +47,17 @@ func (w *textWriter) withScript(text []byte, start int, e element) []byte {
 		return text
 	}
 
-	before := string(text[max(start-nearby, 0):start])
+	// Shops write cents raised or small: $19<sup>99</sup> must become $19.99, not $1999.
+	before := string(text[max(start-priceSearchBytes, 0):start])
 	touches := space == "" || (space == " " && len(s) == 2)
-	if separator, ok := w.centsSeparator(before, s); ok && touches && w.links == e.links {
+	if separator, ok := w.centsSeparator(before, s); ok && touches && w.linkCount == e.linksBefore {
 		return append(text[:start], separator+s...)
 	}
 	if onlySmaller {
 		return text
 	}
 
+	// Anything else is an exponent, an index or a footnote: 10<sup>3</sup> becomes 10³, and 2<sup>n</sup> becomes 2^n.
 	digits := superscripts
 	sign := "^"
 	if e.look&raised == 0 {
@@ -93,14 +95,16 @@ func (w *textWriter) centsSeparator(before, s string) (string, bool) {
 	units := price[2]
 	separator := price[3]
 
+	// Without a currency before or after it, the number is not a price.
 	if currency == "" {
-		ahead := html.UnescapeString(w.rest[:min(len(w.rest), nearby)])
+		ahead := html.UnescapeString(w.rest[:min(len(w.rest), priceSearchBytes)])
 		if !currencyAhead.MatchString(s[2:] + ahead) {
 			return "", false
 		}
 	}
 
 	switch {
+	// Add no second separator, and not the one that groups the thousands.
 	case separator != "":
 		return "", true
 	case strings.Contains(units, ","):
@@ -109,6 +113,7 @@ func (w *textWriter) centsSeparator(before, s string) (string, bool) {
 		return ",", true
 	}
 
+	// Otherwise, use the decimal separator of the file's language.
 	if half, _ := w.formats.number("0.5"); strings.Contains(half, ",") {
 		return ",", true
 	}
@@ -144,7 +149,7 @@ func (w *textWriter) counterOf(list token) counter {
 		}
 	}
 
-	if list.has("reversed") {
+	if list.hasAttr("reversed") {
 		if w.listLengths == nil {
 			w.listLengths = listLengths(w.page)
 		}
@@ -165,7 +170,7 @@ func listLengths(page string) map[int]int {
 		left -= len(t.raw)
 
 		isList := t.Data == "ol" || t.Data == "ul"
-		if isList && t.starts() {
+		if isList && t.isStartTag() {
 			open = append(open, left)
 			continue
 		}
@@ -176,7 +181,7 @@ func listLengths(page string) map[int]int {
 		switch {
 		case isList && t.Type == html.EndTagToken:
 			open = open[:len(open)-1]
-		case t.Data == "li" && t.starts() && !t.has("hidden") && styleOf(t.attr("style")).look&hidden == 0:
+		case t.Data == "li" && t.isStartTag() && !t.hasAttr("hidden") && styleOf(t.attr("style")).look&hidden == 0:
 			lengths[open[len(open)-1]]++
 		}
 	}
@@ -190,8 +195,8 @@ func (c *counter) set(value string) {
 	}
 }
 
-// bullet returns the start of the next item.
-func (c *counter) bullet(item token) string {
+// nextBullet returns the start of the next item.
+func (c *counter) nextBullet(item token) string {
 	if c.step == 0 {
 		return "- "
 	}

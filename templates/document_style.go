@@ -175,21 +175,23 @@ const (
 	maxAncestors = 8
 )
 
-// A rule gives a style to an element that is inside others.
-type rule struct {
+// A cssRule gives a style to an element that is inside others.
+type cssRule struct {
 	ancestors []string
 	selector  string
 	style     textStyle
 }
 
 // rulesOf reads a style sheet, without its media queries.
-func rulesOf(sheet string) []rule {
+func rulesOf(sheet string) []cssRule {
 	sheet = cssComment.ReplaceAllString(sheet, "")
 
-	var rules []rule
+	var rules []cssRule
 	depth := 0
 	for block := range strings.SplitSeq(sheet, "}") {
 		depth += strings.Count(block, "{")
+
+		// A deeper block is inside an at-rule such as @media.
 		if depth == 1 {
 			selectors, css, _ := strings.Cut(block, "{")
 			selectors = selectors[strings.LastIndexByte(selectors, ';')+1:] // after a statement such as @import
@@ -200,7 +202,7 @@ func rulesOf(sheet string) []rule {
 	return rules
 }
 
-func appendRules(rules []rule, selectors string, given textStyle) []rule {
+func appendRules(rules []cssRule, selectors string, given textStyle) []cssRule {
 	for selector := range strings.SplitSeq(selectors, ",") {
 		path := strings.Fields(strings.ReplaceAll(selector, ">", " "))
 		last := len(path) - 1
@@ -208,7 +210,7 @@ func appendRules(rules []rule, selectors string, given textStyle) []rule {
 			continue
 		}
 
-		r := rule{ancestors: path[:last], selector: path[last], style: given}
+		r := cssRule{ancestors: path[:last], selector: path[last], style: given}
 
 		// A child selector would also match deeper elements here, whose text must not be lost.
 		if strings.Contains(selector, ">") {
@@ -222,7 +224,7 @@ func appendRules(rules []rule, selectors string, given textStyle) []rule {
 
 // parsedStyles has the results of rulesOf and styleOf for the CSS of one page, so that similar pages need not parse it.
 type parsedStyles struct {
-	sheets    map[string][]rule
+	sheets    map[string][]cssRule
 	inline    map[string]textStyle
 	recording bool // otherwise it is immutable
 }
@@ -243,11 +245,11 @@ func parseOnce[T any](css string, parse func(string) T, known map[string]T, reco
 // cascade knows the selectors p, .a, p.a, #a and p#a, and their descendants.
 type cascade struct {
 	parsed parsedStyles
-	rules  map[string][]rule // by selector
-	open   map[string]int    // the number of open elements, for the selectors that are ancestors
+	rules  map[string][]cssRule // by selector
+	open   map[string]int       // the number of open elements, for the selectors that are ancestors
 }
 
-func (s *cascade) read(sheet string) {
+func (s *cascade) addStyleSheet(sheet string) {
 	for _, r := range parseOnce(sheet, rulesOf, s.parsed.sheets, s.parsed.recording) {
 		if len(s.rules[r.selector]) == maxRules {
 			continue

@@ -41,7 +41,7 @@ func TestDigestOfWholeMailsIsOneDocument(t *testing.T) {
 	}
 	require.NoError(t, set.Prepare(t.Context(), &d))
 	assert.Equal(t, "<!doctype html>\n"+`<html lang="ar" dir="rtl" xmlns:v="urn:v">`+"\n<head>\n<meta charset=\"utf-8\">\n<title>1</title>\n"+wholeHead+
-		"\n</head>\n<body>"+strings.Join(items, "<hr>")+"</body>\n</html>", text(membersOf(d.Payload)["html"]))
+		"\n</head>\n<body>"+strings.Join(items, "<hr>")+"</body>\n</html>", stringOf(membersOf(d.Payload)["html"]))
 }
 
 func TestStyleSheetsStayWithTheirItems(t *testing.T) {
@@ -54,7 +54,7 @@ func TestStyleSheetsStayWithTheirItems(t *testing.T) {
 		d.Items = append(d.Items, notifyq.DigestItem{Payload: members{"subject": quote("s"), "html": quote(page)}.encode()})
 	}
 	require.NoError(t, set.Prepare(t.Context(), &d))
-	page := text(membersOf(d.Payload)["html"])
+	page := stringOf(membersOf(d.Payload)["html"])
 	assert.Contains(t, page, "<head>\n<style>.notifyq-0 p{color:#fff}.notifyq-0 .pre{display:none}</style>\n</head>")
 	assert.Equal(t, 2, strings.Count(page, `<td class="notifyq-0">`+wrapperStart+"><tr><td><i class=pre>"))
 	assert.Contains(t, page, `<h2>s</h2><p class=pre>plain</p><hr>`)
@@ -70,7 +70,7 @@ func TestDigestItemMayEndWithALink(t *testing.T) {
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: []byte(`{"digest":{}}`), Items: []notifyq.DigestItem{item, item}}
 	require.NoError(t, set.Prepare(t.Context(), &d))
 	const one = "https://a.example/s\n\nhttps://a.example/t"
-	assert.Equal(t, one+"\n\n---\n\n"+one, text(membersOf(d.Payload)["text"]))
+	assert.Equal(t, one+"\n\n---\n\n"+one, stringOf(membersOf(d.Payload)["text"]))
 }
 
 func TestScope(t *testing.T) {
@@ -81,7 +81,7 @@ func TestScope(t *testing.T) {
 		`<!-- /* it's {a} */a[b="c,;{"],:is(a,b){content:"{"} -->`:    ` .s a[b="c,;{"],.s :is(a,b){content:"{"} `,
 		`@font-face{a:b}@keyframes k{from,50%{a:b}to{a:b}}`:           `@font-face{a:b}@keyframes k{from,50%{a:b}to{a:b}}`,
 	} {
-		assert.Equal(t, want, scope(css, ".s"))
+		assert.Equal(t, want, scopeCSS(css, ".s"))
 	}
 }
 
@@ -183,7 +183,7 @@ func TestAPriceHasTheFilesDecimalSeparator(t *testing.T) {
 	require.NoError(t, err)
 	payload, err = set.Render(notifyq.Notification{Channel: notifyq.ChannelEmail, Payload: payload})
 	require.NoError(t, err)
-	assert.Equal(t, "19,99 €, $1,299.99", text(membersOf(payload)["text"]))
+	assert.Equal(t, "19,99 €, $1,299.99", stringOf(membersOf(payload)["text"]))
 }
 
 func FuzzDocuments(f *testing.F) {
@@ -193,7 +193,7 @@ func FuzzDocuments(f *testing.F) {
 	f.Fuzz(func(t *testing.T, page string) {
 		textOf(page)
 		require.Contains(t, []string{"ltr", "rtl"}, (&job{library: &library{}}).directionOf(item{view: &view{HTML: htmltemplate.HTML(page)}}).dir)
-		isolate([]*view{{HTML: htmltemplate.HTML("<style>" + page + "</style>")}, {}})
+		isolateStyles([]*view{{HTML: htmltemplate.HTML("<style>" + page + "</style>")}, {}})
 		if finished := finishHTML(page); finished != page {
 			require.False(t, isNested(finished), finished)
 		}

@@ -36,32 +36,32 @@ type element struct {
 	smaller     bool
 	start       int // in the text
 	struckStart int // in the struck-out text
-	links       int // before its start
+	linksBefore int
 	counter     counter
 }
 
-// omitted reports whether the element's own links and images are left out.
-func (e element) omitted() bool { return e.look&(hidden|struck) != 0 }
+// isOmitted reports whether the element's own links and images are left out.
+func (e element) isOmitted() bool { return e.look&(hidden|struck) != 0 }
 
 // textWriter keeps its own stack, because html.Parse refuses deep nesting and is not linear.
 type textWriter struct {
-	formats  formats
-	page     string
-	rest     string // of the page, after the current token
-	text     []byte
-	space    bool            // is due before the next word
-	apart    func(rune) bool // a space is due between two such characters
-	afterURL bool
-	pixels   float64 // of the last word
-	breaks   int     // are due before the next word
-	inRow    bool    // the next word continues a table row's line, although its cell may start with a paragraph
-	bullet   string
-	open     []element
-	depths   map[string]int // of open elements, by name
-	styles   cascade
+	formats           formats
+	page              string
+	rest              string // the page after the current token
+	text              []byte
+	pendingSpace      bool
+	needsSpaceBetween func(rune) bool // a space is due between two such characters
+	afterURL          bool
+	lastWordPixels    float64
+	pendingBreaks     int
+	inRow             bool // the next word continues a table row's line, although its cell may start with a paragraph
+	bullet            string
+	open              []element
+	depths            map[string]int // the number of open elements with each name
+	styles            cascade
 
-	struck      []byte // is not written yet; see endStruck
-	links       int
+	struck      []byte // struck-out text that is not written yet; see endStruck
+	linkCount   int
 	listLengths map[int]int
 }
 
@@ -95,7 +95,7 @@ func derivedSize(page string) int {
 
 func (f formats) derive(page string) *derivedText {
 	d := &derivedText{tokenizedPage: *tokenize(page), formats: f}
-	d.styles = parsedStyles{sheets: map[string][]rule{}, inline: map[string]textStyle{}, recording: true}
+	d.styles = parsedStyles{sheets: map[string][]cssRule{}, inline: map[string]textStyle{}, recording: true}
 	d.text = f.textLike(d, page)
 	d.styles.recording = false
 	return d
@@ -113,24 +113,25 @@ func (f formats) textLike(similar *derivedText, page string) string {
 		rest:    page,
 		open:    []element{{pixels: usualPixels}},
 		depths:  map[string]int{},
-		styles:  cascade{parsed: similar.styles, rules: map[string][]rule{}, open: map[string]int{}},
+		styles:  cascade{parsed: similar.styles, rules: map[string][]cssRule{}, open: map[string]int{}},
 		text:    make([]byte, 0, len(similar.text)*9/8),
 	}
 
 	for t := range similar.tokensOf(page) {
 		w.rest = w.rest[len(t.raw):]
 		switch {
-		case t.starts():
-			w.start(t)
+		case t.isStartTag():
+			w.startElement(t)
 		case t.Type == html.EndTagToken:
-			w.end(t.Data)
+			w.endElement(t.Data)
 		case t.Type == html.TextToken:
-			w.characters(t.Data)
+			w.writeCharacters(t.Data)
 		}
 	}
 
+	// End the elements that the page has left open. The first entry is not an element, and only has the default style.
 	for len(w.open) > 1 {
-		w.end(w.parent().name)
+		w.endElement(w.parent().name)
 	}
 
 	w.endStruck("")
@@ -139,12 +140,12 @@ func (f formats) textLike(similar *derivedText, page string) string {
 
 func (w *textWriter) parent() *element { return &w.open[len(w.open)-1] }
 
-func (w *textWriter) start(t token) {
+func (w *textWriter) startElement(t token) {
 	w.endImplied(t.Data)
 	w.endStruckAt(t.Data)
 
 	e := w.newElement(t)
-	if e.look&(raised|lowered) != 0 && !e.omitted() { // it replaces no struck-out text
+	if e.look&(raised|lowered) != 0 && !e.isOmitted() { // it replaces no struck-out text
 		w.endStruck("")
 		e.start = len(w.text)
 	}
@@ -153,7 +154,7 @@ func (w *textWriter) start(t token) {
 	}
 	w.separate(e, spaceBefore)
 
-	isEmpty := slices.Contains(voidElements, t.Data) || (t.Type != html.StartTagToken && e.omitted())
+	isEmpty := slices.Contains(voidElements, t.Data) || (t.Type != html.StartTagToken && e.isOmitted())
 	if isEmpty {
 		w.styles.leave(e.selectors)
 		return
@@ -166,15 +167,15 @@ func (w *textWriter) start(t token) {
 // endImplied ends the elements that may omit their end tags before the start tag next.
 func (w *textWriter) endImplied(next string) {
 	if w.parent().name == "p" && isBlockElement(next) {
-		w.end("p")
+		w.endElement("p")
 	}
 
 	switch next {
 	case "a":
-		w.end(next)
+		w.endElement(next)
 	case "li", "td", "th", "tr":
 		if w.parent().name == next {
-			w.end(next)
+			w.endElement(next)
 		}
 	}
 }
@@ -199,15 +200,15 @@ func (w *textWriter) newElement(t token) element {
 		selectors:   selectors,
 		look:        own.look | inherited,
 		pixels:      pixels,
-		smaller:     pixels > 0 && pixels < smallerRatio*w.pixels,
+		smaller:     pixels > 0 && pixels < smallerRatio*w.lastWordPixels,
 		start:       len(w.text),
 		struckStart: len(w.struck),
-		links:       w.links,
+		linksBefore: w.linkCount,
 	}
 	if parent.look&spacesChildren != 0 {
 		e.look |= ownLine
 	}
-	if slices.Contains(unseenElements, t.Data) || t.has("hidden") {
+	if slices.Contains(unseenElements, t.Data) || t.hasAttr("hidden") {
 		e.look |= hidden
 	}
 	return e
@@ -216,21 +217,21 @@ func (w *textWriter) newElement(t token) element {
 // startVisible applies the start tag of an element that is not hidden.
 func (w *textWriter) startVisible(t token, e *element) {
 	// Struck-out text keeps only its bullets and line breaks.
-	if e.omitted() && t.Data != "li" && t.Data != "br" {
+	if e.isOmitted() && t.Data != "li" && t.Data != "br" {
 		return
 	}
 
 	switch t.Data {
 	case "li":
-		w.bullet = w.parent().counter.bullet(t)
+		w.bullet = w.parent().counter.nextBullet(t)
 	case "br":
-		w.breaks++
+		w.pendingBreaks++
 	case "a":
-		w.links++
+		w.linkCount++
 		href := strings.TrimSpace(t.attr("href"))
 		if !strings.HasPrefix(href, "#") && href != noLink {
 			e.href = href
-			w.space = w.space || bytes.HasSuffix(w.text, []byte(")"))
+			w.pendingSpace = w.pendingSpace || bytes.HasSuffix(w.text, []byte(")"))
 		}
 	case "td", "th":
 		row := w.text[w.parent().start:]
@@ -247,20 +248,20 @@ func isDataRow(row []byte) bool {
 	return len(row) > 0 && len(row) <= maxRowBytes && !bytes.Contains(bytes.TrimSpace(row), []byte("\n"))
 }
 
-// characters handles the text between two tags.
-func (w *textWriter) characters(text string) {
+// writeCharacters handles the text between two tags.
+func (w *textWriter) writeCharacters(text string) {
 	switch parent := w.parent(); {
 	case parent.name == "style":
-		w.styles.read(text)
-	case !parent.omitted():
+		w.styles.addStyleSheet(text)
+	case !parent.isOmitted():
 		w.write(text, parent.look&keepsLines != 0)
 	case parent.look&hidden == 0:
 		w.strike(text)
 	}
 }
 
-// end ends the innermost element with that name, and those inside it.
-func (w *textWriter) end(name string) {
+// endElement ends the innermost element with that name, and those inside it.
+func (w *textWriter) endElement(name string) {
 	depth := w.depths[name]
 	for depth > 0 && w.depths[name] == depth {
 		w.endInnermost()
@@ -305,9 +306,9 @@ func (w *textWriter) endLink(e element) {
 	case string(label) == e.href:
 		w.afterURL = true
 	case len(label) == 0:
-		w.space = true
-		w.word(e.href)
-		w.space = true
+		w.pendingSpace = true
+		w.writeWord(e.href)
+		w.pendingSpace = true
 	default:
 		w.text = append(w.text, " ("+e.href+")"...)
 	}
@@ -320,15 +321,15 @@ func (w *textWriter) separate(e element, side look) {
 
 	switch {
 	case slices.Contains(paragraphs, e.name):
-		w.breaks = paragraphBreaks
+		w.pendingBreaks = paragraphBreaks
 	case slices.Contains(lineElements, e.name):
-		w.breaks = max(w.breaks, 1)
+		w.pendingBreaks = max(w.pendingBreaks, 1)
 	case isCell(e.name):
-		w.space = true
+		w.pendingSpace = true
 	case e.look&ownLine != 0:
-		w.apart = isAlphanumeric
-	case e.look&side != 0 && e.look&(raised|lowered) == 0 && w.apart == nil: // a highlight inside a word also has padding
-		w.apart = unicode.IsDigit
+		w.needsSpaceBetween = isAlphanumeric
+	case e.look&side != 0 && e.look&(raised|lowered) == 0 && w.needsSpaceBetween == nil: // a highlight inside a word also has padding
+		w.needsSpaceBetween = unicode.IsDigit
 	}
 }
 
@@ -339,15 +340,15 @@ func (w *textWriter) write(text string, pre bool) {
 		run := asciiRun(text)
 		space := strings.IndexFunc(text[run:], unicode.IsSpace)
 		if space < 0 {
-			w.word(text)
+			w.writeWord(text)
 			return
 		}
 		end := run + space
 
-		w.word(text[:end])
-		w.space = true
+		w.writeWord(text[:end])
+		w.pendingSpace = true
 		if pre && text[end] == '\n' {
-			w.breaks++
+			w.pendingBreaks++
 		}
 
 		_, size := utf8.DecodeRuneInString(text[end:])
@@ -373,51 +374,54 @@ func asciiRun(text string) int {
 	return n
 }
 
-// word skips the invisible characters that pad a preheader. Inside a word they have a meaning, as in Persian and emoji.
-func (w *textWriter) word(s string) {
+// writeWord skips the invisible characters that pad a preheader. Inside a word they have a meaning, as in Persian and emoji.
+func (w *textWriter) writeWord(s string) {
 	const invisible = "\u00AD\u034F\u200B\u200C\u200D\u200E\u200F\u2060\u2800\uFEFF"
 	if s == "" || (s[0] >= utf8.RuneSelf && strings.Trim(s, invisible) == "") {
 		return
 	}
 
 	w.endStruck(s)
-	if w.apart != nil || w.afterURL {
+
+	// A browser shows these words apart although the source has no space between them.
+	if w.needsSpaceBetween != nil || w.afterURL {
 		last, _ := utf8.DecodeLastRune(w.text)
 		first, _ := utf8.DecodeRuneInString(s)
 		extendsURL := w.afterURL && isAlphanumeric(first)
-		joinsWords := w.apart != nil && w.apart(last) && w.apart(first)
+		joinsWords := w.needsSpaceBetween != nil && w.needsSpaceBetween(last) && w.needsSpaceBetween(first)
 
-		w.space = w.space || extendsURL || joinsWords
-		w.apart = nil
+		w.pendingSpace = w.pendingSpace || extendsURL || joinsWords
+		w.needsSpaceBetween = nil
 		w.afterURL = false
 	}
 
-	if len(w.text) > 0 && w.breaks > 0 && !w.inRow {
-		for range min(w.breaks, paragraphBreaks) {
+	// White space is written only before a word, so the text neither starts nor ends with it.
+	if len(w.text) > 0 && w.pendingBreaks > 0 && !w.inRow {
+		for range min(w.pendingBreaks, paragraphBreaks) {
 			w.text = append(w.text, '\n')
 		}
-	} else if len(w.text) > 0 && w.space {
+	} else if len(w.text) > 0 && w.pendingSpace {
 		w.text = append(w.text, ' ')
 	}
 
 	w.text = append(w.text, w.bullet...)
 	w.text = append(w.text, s...)
 
-	w.pixels = w.parent().pixels
-	w.space = false
+	w.lastWordPixels = w.parent().pixels
+	w.pendingSpace = false
 	w.inRow = false
-	w.breaks = 0
+	w.pendingBreaks = 0
 	w.bullet = ""
 }
 
 // strike holds back struck-out text, with the space before it.
 func (w *textWriter) strike(text string) {
-	if w.space {
+	if w.pendingSpace {
 		w.struck = append(w.struck, ' ')
 	}
 	w.struck = append(w.struck, text...)
-	w.space = false
-	w.pixels = w.parent().pixels
+	w.pendingSpace = false
+	w.lastWordPixels = w.parent().pixels
 }
 
 // endStruck omits a struck-out name if the next word replaces it, as in "<s>Monday</s> Tuesday". Any other text is marked, because
@@ -431,14 +435,14 @@ func (w *textWriter) endStruck(next string) {
 	w.struck = w.struck[:0]
 	words := strings.Join(strings.Fields(whole), " ")
 	if words == "" || (isCapitalized(words) && isCapitalized(next)) {
-		w.space = w.space || words != whole
+		w.pendingSpace = w.pendingSpace || words != whole
 		return
 	}
 
-	spaceFollows := w.space || strings.TrimRightFunc(whole, unicode.IsSpace) != whole
-	w.space = strings.TrimLeftFunc(whole, unicode.IsSpace) != whole
-	w.word("~~" + words + "~~")
-	w.space = spaceFollows
+	spaceFollows := w.pendingSpace || strings.TrimRightFunc(whole, unicode.IsSpace) != whole
+	w.pendingSpace = strings.TrimLeftFunc(whole, unicode.IsSpace) != whole
+	w.writeWord("~~" + words + "~~")
+	w.pendingSpace = spaceFollows
 }
 
 // endStruckAt ends struck-out text at a tag that starts a new line or cell.

@@ -15,7 +15,7 @@ type token struct {
 
 func tokens(page string) iter.Seq[token] { return new(tokenizedPage).tokensOf(page) }
 
-func (t token) starts() bool {
+func (t token) isStartTag() bool {
 	return t.Type == html.StartTagToken || t.Type == html.SelfClosingTagToken
 }
 
@@ -26,7 +26,7 @@ func (t token) attr(name string) string {
 	return ""
 }
 
-func (t token) has(attribute string) bool {
+func (t token) hasAttr(attribute string) bool {
 	return slices.ContainsFunc(t.Attr, func(a html.Attribute) bool { return a.Key == attribute })
 }
 
@@ -56,24 +56,24 @@ func tokenize(page string) *tokenizedPage {
 // tokensOf returns the tokens of any page. The caller must not modify their attributes.
 func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 	return func(yield func(token) bool) {
-		var z *html.Tokenizer // nil after a known token
+		var tokenizer *html.Tokenizer // nil after a known token
 		var t token
-		at := 0
+		offset := 0
 		for next := 0; ; next++ {
-			if p.continues(next, t, page[at:]) {
+			if p.continues(next, t, page[offset:]) {
 				t = p.tokens[next]
-				z = nil
+				tokenizer = nil
 			} else {
-				if z == nil {
-					z = tokenizerAfter(t, page, at)
+				if tokenizer == nil {
+					tokenizer = tokenizerAfter(t, page, offset)
 				}
 
-				if z.Next() == html.ErrorToken {
+				if tokenizer.Next() == html.ErrorToken {
 					return
 				}
 
-				raw := page[at : at+len(z.Raw())]
-				t = token{Token: z.Token(), raw: raw}
+				raw := page[offset : offset+len(tokenizer.Raw())]
+				t = token{Token: tokenizer.Token(), raw: raw}
 
 				// If the pages have diverged, continue after the same token of the known page.
 				diverged := next >= len(p.tokens) || p.tokens[next].raw != raw
@@ -82,7 +82,7 @@ func (p *tokenizedPage) tokensOf(page string) iter.Seq[token] {
 				}
 			}
 
-			at += len(t.raw)
+			offset += len(t.raw)
 			if !yield(t) {
 				return
 			}
@@ -104,15 +104,17 @@ func (p *tokenizedPage) continues(i int, before token, rest string) bool {
 	if own[:min(n, len(own))] != rest[:min(n, len(rest))] {
 		return false
 	}
-	if i == 0 || !p.tokens[i-1].starts() {
-		return !before.starts()
+
+	// The same bytes are another token after a start tag such as <style>, so both pages must agree on that tag.
+	if i == 0 || !p.tokens[i-1].isStartTag() {
+		return !before.isStartTag()
 	}
 	return before.Type == p.tokens[i-1].Type && before.Data == p.tokens[i-1].Data
 }
 
 // tokenizerAfter returns a tokenizer for page[at:]. It reads a start tag again, because raw text follows some, such as <style>.
 func tokenizerAfter(before token, page string, at int) *html.Tokenizer {
-	if !before.starts() {
+	if !before.isStartTag() {
 		return html.NewTokenizer(strings.NewReader(page[at:]))
 	}
 	z := html.NewTokenizer(strings.NewReader(page[at-len(before.raw):]))

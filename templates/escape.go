@@ -83,7 +83,7 @@ const (
 	kindListEnd   = ']'
 )
 
-func mark(source string, value any) (string, error) {
+func markValue(source string, value any) (string, error) {
 	if s, ok := value.(string); ok {
 		return valueMark + string(kindText) + source + valueMark + s, nil
 	}
@@ -116,12 +116,12 @@ func mark(source string, value any) (string, error) {
 // output collects one part. It escapes each value for the place at which it is printed, and shortens it.
 type output struct {
 	*draft
-	job     *job
-	part    string
-	file    *file
-	lengths lengths
-	left    *int // of maxRenderedBytes
-	text    []byte
+	job       *job
+	part      string
+	file      *file
+	lengths   lengths
+	bytesLeft *int // of maxRenderedBytes
+	text      []byte
 
 	dialect        markup // of the file, for this job
 	chat           chat
@@ -130,9 +130,9 @@ type output struct {
 	textEnd int // no URL that starts before it is continued
 	linkEnd int // the end of the latest value that is a link
 
-	placed    int // the number of variables whose containing text is known
-	lists     []openList
-	loopStart int // see startLoop
+	placedCount int // the number of variables whose containing text is known
+	lists       []openList
+	loopStart   int // see startLoop
 
 	// The position in the part "json".
 	inString       bool
@@ -171,6 +171,8 @@ func (o *output) execute(part executor, v *view) (string, error) {
 	// The buffer is reused after an error too.
 	*buffer = o.text
 	o.text = nil
+
+	// A pooled buffer keeps its content and its memory, so sensitive and large ones are dropped.
 	if !o.job.sensitive && cap(*buffer) <= maxSharedBytes {
 		buffers.Put(buffer)
 	}
@@ -185,7 +187,7 @@ func (o *output) Write(p []byte) (int, error) {
 	value, isValue := bytes.CutPrefix(p, []byte(valueMark))
 	switch {
 	case !isValue || o.part == "html":
-		o.literal(p)
+		o.writeLiteral(p)
 	case value[0] == kindListStart:
 		inURL, _ := o.inURL()
 		o.lists = append(o.lists, openList{start: len(o.text), itemRanges: o.job.itemRanges, inURL: inURL})
@@ -193,7 +195,7 @@ func (o *output) Write(p []byte) (int, error) {
 		o.endList()
 	default:
 		source, s, _ := strings.Cut(string(value[1:]), valueMark)
-		if err := o.value(rune(value[0]), source, s); err != nil {
+		if err := o.writeValue(rune(value[0]), source, s); err != nil {
 			return 0, err
 		}
 	}
@@ -202,15 +204,15 @@ func (o *output) Write(p []byte) (int, error) {
 		return 0, o.err
 	}
 
-	*o.left -= len(o.text) - before
-	if *o.left < 0 {
+	*o.bytesLeft -= len(o.text) - before
+	if *o.bytesLeft < 0 {
 		return 0, errTooLarge
 	}
 	return written, nil
 }
 
-// literal prints the template's own text. In the part "json", it also tracks the position.
-func (o *output) literal(p []byte) {
+// writeLiteral prints the template's own text. In the part "json", it also tracks the position.
+func (o *output) writeLiteral(p []byte) {
 	if o.part != "json" {
 		o.text = append(o.text, p...)
 		return
@@ -243,7 +245,7 @@ func (o *output) literal(p []byte) {
 
 // endString finishes the open JSON string, before its closing quote is printed.
 func (o *output) endString() {
-	if o.addresses != nil && o.decoded(o.stringStart) != "" {
+	if o.addresses != nil && o.decodeFrom(o.stringStart) != "" {
 		o.err = cmp.Or(o.err, o.endAddresses())
 	}
 	o.addresses = nil
@@ -254,13 +256,13 @@ func (o *output) endString() {
 	o.inString = false
 	o.key = string(o.text[o.stringStart:])
 
-	if o.placed < len(o.variables) {
-		o.place(o.decoded(o.stringStart))
+	if o.placedCount < len(o.variables) {
+		o.placeVariables(o.decodeFrom(o.stringStart))
 	}
 }
 
-// value prints the result of an action. In the part "json", text outside a string becomes a string.
-func (o *output) value(kind rune, source, s string) error {
+// writeValue prints the result of an action. In the part "json", text outside a string becomes a string.
+func (o *output) writeValue(kind rune, source, s string) error {
 	inJSON := o.part == "json"
 	switch {
 	case inJSON && o.afterBackslash:
@@ -273,61 +275,65 @@ func (o *output) value(kind rune, source, s string) error {
 	case kind == kindJSON:
 		return problem(source + objectRule)
 	case inJSON && !o.inString:
-		o.literal([]byte(`"`))
-		defer o.literal([]byte(`"`))
+		o.writeLiteral([]byte(`"`))
+		defer o.writeLiteral([]byte(`"`))
 	}
 
-	return o.textValue(kind, source, s)
+	return o.writeTextValue(kind, source, s)
 }
 
-// textValue shortens, escapes and prints a value inside text.
-func (o *output) textValue(kind rune, source, s string) error {
+// writeTextValue shortens, escapes and prints a value inside text.
+func (o *output) writeTextValue(kind rune, source, s string) error {
 	o.endLink(s)
 	o.dropScheme(s)
 
 	m := o.markup()
-	item := kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
+	isItem := kind == kindEscaped && o.job.usedItems // a digest's items contain users' text
 	inPlainPartOfMarkdown := o.file.markup == markdown && m == plain
-	if item && inPlainPartOfMarkdown && path.Dir(o.file.path) == digestTemplate {
+	if isItem && inPlainPartOfMarkdown && path.Dir(o.file.path) == digestTemplate {
 		s = unescape(s)
 	}
 
-	inURL, query := o.inURL()
+	inURL, inQuery := o.inURL()
+
+	// Record the value as a variable, and shorten it. Numbers and pieces of URLs are never shortened.
 	hasLink := !inURL && strings.Contains(s, "://")
 	isLink := hasLink && isOnlyURL(s)
 
 	switch {
 	case inURL && kind == kindText:
 		var err error
-		s, err = o.encode(source, o.variable(fixedText, s, plain), query)
+		s, err = o.encodeInURL(source, o.recordVariable(fixedText, s, plain), inQuery)
 		if err != nil {
 			return err
 		}
 	case inURL, kind == kindScalar, kind == kindEncoded:
-		o.variable(fixedText, s, plain)
+		o.recordVariable(fixedText, s, plain)
 	case kind == kindEscaped:
-		s = o.variable(o.kindOf(s), s, m)
+		s = o.recordVariable(o.kindOf(s), s, m)
 	default:
-		s = o.variable(o.kindOf(s), s, plain)
+		s = o.recordVariable(o.kindOf(s), s, plain)
 	}
 
-	trusted := kind == kindEscaped && !item
+	// Escaping comes after shortening, so that a cut cannot split an escape.
+	trusted := kind == kindEscaped && !isItem
 	if !trusted {
-		s = o.escape(m, s, inURL, item)
+		s = o.escape(m, s, inURL, isItem)
 	}
-	if o.part == "json" && o.file.mail { // headers and addresses
+	if o.part == "json" && o.file.isMail { // headers and addresses
 		s = oneLine(s)
 	}
 
 	start := len(o.text)
 	o.append(s)
 
+	// Remember where the value is, for the steps that need the text after it: endMarkdown, endLink and endAddresses.
 	if m == commonMark && !trusted {
 		o.markdownValues = append(o.markdownValues, markdownValue{
 			start: start,
 			end:   len(o.text),
 			inURL: inURL,
-			item:  item,
+			item:  isItem,
 		})
 	}
 
@@ -428,8 +434,8 @@ func (o *output) append(s string) {
 	o.text = append(o.text, s...)
 }
 
-// decoded returns the text from an offset on, which in the part "json" must be within the open string.
-func (o *output) decoded(from int) string { return o.decode(o.text[from:]) }
+// decodeFrom returns the text from an offset on, which in the part "json" must be within the open string.
+func (o *output) decodeFrom(from int) string { return o.decode(o.text[from:]) }
 
 func (o *output) decode(text []byte) string {
 	if o.part != "json" {
@@ -470,20 +476,20 @@ func (o *output) kindOf(s string) variableKind {
 	return shownText
 }
 
-// variable records printed text, and returns as much of it as the lengths allow.
-func (o *output) variable(kind variableKind, s string, m markup) string {
+// recordVariable records printed text, and returns as much of it as the lengths allow.
+func (o *output) recordVariable(kind variableKind, s string, m markup) string {
 	v := variable{kind: kind, length: utf8.RuneCountInString(s)}
 	o.variables = append(o.variables, v)
-	if n := o.lengths.of(len(o.variables)-1, v); n < v.length && kind != fixedText {
+	if n := o.lengths.limitFor(len(o.variables)-1, v); n < v.length && kind != fixedText {
 		return cut(s, n, m, ellipsisOf(o.file.limits))
 	}
 	return s
 }
 
-// place sets the text that contains the latest variables.
-func (o *output) place(in string) {
-	for ; o.placed < len(o.variables); o.placed++ {
-		o.variables[o.placed].in = in
+// placeVariables sets the text that contains the latest variables.
+func (o *output) placeVariables(in string) {
+	for ; o.placedCount < len(o.variables); o.placedCount++ {
+		o.variables[o.placedCount].container = in
 	}
 }
 
@@ -500,7 +506,7 @@ func (o *output) endList() {
 		return
 	}
 
-	whole := o.decoded(start)
+	whole := o.decodeFrom(start)
 	kind := listText
 	if list.inURL && !strings.ContainsAny(whole, " \n") {
 		kind = fixedText
@@ -511,11 +517,12 @@ func (o *output) endList() {
 		m = markdown
 	}
 
-	short := o.variable(kind, whole, m)
+	short := o.recordVariable(kind, whole, m)
 	if short == whole {
 		return
 	}
 
+	// Write the unchanged start first, so that cutValues does not take the ellipsis for part of a value.
 	kept := commonPrefix(short, whole)
 	o.text = o.text[:start]
 	o.append(short[:kept])
@@ -537,8 +544,8 @@ func (o *output) cutValues() {
 	}
 }
 
-// word returns the end of the text that could be the start of a URL, and the text before it.
-func (o *output) word() (before []byte, word string) {
+// lastWord returns the end of the text that could be the start of a URL, and the text before it.
+func (o *output) lastWord() (before []byte, word string) {
 	const maxWordBytes = 2048
 
 	recent := o.text[max(len(o.text)-maxWordBytes, o.textEnd):]
@@ -549,9 +556,9 @@ func (o *output) word() (before []byte, word string) {
 	return before, string(recent[len(before):])
 }
 
-// inURL reports whether the next value starts or continues a URL, and whether it is in the query or fragment.
+// escapeInURL reports whether the next value starts or continues a URL, and whether it is in the query or fragment.
 func (o *output) inURL() (inURL, query bool) {
-	before, word := o.word()
+	before, word := o.lastWord()
 	if _, address, absolute := strings.Cut(word, "://"); absolute {
 		return true, strings.ContainsAny(address, "?#")
 	}
@@ -566,10 +573,10 @@ func (o *output) inURL() (inURL, query bool) {
 
 var percentEscape = regexp.MustCompile(`^%[[:xdigit:]]{2}`)
 
-// encode percent-encodes a value in a URL. Like html/template, it keeps the delimiters and escapes of s unless s is in the
+// encodeInURL percent-encodes a value in a URL. Like html/template, it keeps the delimiters and escapes of s unless s is in the
 // query or fragment.
-func (o *output) encode(source, s string, query bool) (string, error) {
-	before, word := o.word()
+func (o *output) encodeInURL(source, s string, query bool) (string, error) {
+	before, word := o.lastWord()
 	startsSlackLink := o.dialect == slack && word == "" && bytes.HasSuffix(before, []byte("<"))
 
 	switch {

@@ -45,7 +45,7 @@ func (m members) hasPushMember() bool {
 	return m["subscription"] != nil || m["fcm"] != nil || m["apns"] != nil || m["webpush"] != nil
 }
 
-// measure counts the unsubscribe link that the worker will insert in kept members.
+// measure returns the limits that m breaks. It counts the unsubscribe link that the worker will insert in kept members.
 func (j *job) measure(limits size.Format, m members) []size.Excess {
 	if limits == unlimited {
 		return nil
@@ -68,13 +68,15 @@ func cut(s string, n int, m markup, ellipsis string) string {
 	}
 
 	shorter := size.Excerpt
-	if strings.Contains(s, noLink) || strings.Contains(s, unfilled) { // the loop below needs a prefix
+	if strings.Contains(s, noLink) || strings.Contains(s, unfilledLink) { // the loop below needs a prefix
 		shorter = size.Cut
 	}
 
 	short := shorter(s, n, size.Markup(m), ellipsis)
 	end := commonPrefix(s, short)
-	for _, standIn := range []string{noLink, unfilled} {
+
+	// If the cut went through a stand-in, remove all of it. A part would not be replaced later, and would reach the reader.
+	for _, standIn := range []string{noLink, unfilledLink} {
 		from := max(end-len(standIn)+1, 0)
 		if i := strings.Index(s[from:], standIn); i >= 0 && from+i < end {
 			return s[:from+i] + short[end:]
@@ -98,9 +100,9 @@ func commonPrefix(a, b string) int {
 
 // A variable is text that is not the template's own.
 type variable struct {
-	kind   variableKind
-	length int    // in characters, before it was shortened
-	in     string // the part or JSON string that contains it
+	kind      variableKind
+	length    int    // in characters, before it was shortened
+	container string // the part or JSON string that contains it
 }
 
 type variableKind int
@@ -119,7 +121,7 @@ type lengths struct {
 	byIndex map[int]int // in the order of printing
 }
 
-func (l lengths) of(index int, v variable) int {
+func (l lengths) limitFor(index int, v variable) int {
 	if n, ok := l.byIndex[index]; ok {
 		return n
 	}
@@ -128,15 +130,15 @@ func (l lengths) of(index int, v variable) int {
 	case v.kind&l.kinds == 0:
 		return v.length
 	case v.kind&(wholeLink|listText) != 0:
-		return max(l.least, longLink)
+		return max(l.minLength, longLink)
 	}
-	return l.least
+	return l.minLength
 }
 
 // A step shortens some kinds of variables, but not below a length.
 type step struct {
-	kinds variableKind
-	least int
+	kinds     variableKind
+	minLength int
 }
 
 const (
@@ -153,24 +155,26 @@ const (
 // allSteps are ordered by the harm that they do. Names, codes, amounts and ordinary links are shorter than their limits.
 var (
 	allSteps = []step{
-		{kinds: shownText, least: readableLength},
-		{kinds: shownText | pushData, least: readableLength},
-		{kinds: listText, least: 0},
-		{kinds: shownText | pushData, least: shortLength},
-		{kinds: wholeLink, least: longLink},
+		{kinds: shownText, minLength: readableLength},
+		{kinds: shownText | pushData, minLength: readableLength},
+		{kinds: listText, minLength: 0},
+		{kinds: shownText | pushData, minLength: shortLength},
+		{kinds: wholeLink, minLength: longLink},
 	}
 	digestSteps = allSteps[:2]
 	// A Slack header or button can be too short for an ordinary link, or for 30 escaped characters.
-	slackSteps = append(slices.Clip(allSteps), step{kinds: shownText | wholeLink, least: 0})
+	slackSteps = append(slices.Clip(allSteps), step{kinds: shownText | wholeLink, minLength: 0})
 )
 
-// fit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot, it returns
-// the whole message and the first limit that this breaks.
-func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.Excess, error) {
-	whole, err := j.run(f, f.parts, v, lengths{})
+// renderToFit renders a file, and shortens its longest variables until the message fits with the kept members. If it cannot,
+// it returns the whole message and the first limit that this breaks.
+func (j *job) renderToFit(f *file, v *view, kept members, steps []step) (members, *size.Excess, error) {
+	// Render in full first. If the file's HTML was once sent as text, a stored job may lack the layout's variables. Such a
+	// job is sent without the layout, and the note makes scheduling refuse new ones.
+	whole, err := j.runFile(f, f.parts, v, lengths{})
 	if err != nil && f.wasText && !errors.Is(err, errTooLarge) {
-		if bare, bareErr := j.run(f, f.bare, v, lengths{}); bareErr == nil {
-			j.add(note{text: err.Error(), refused: true})
+		if bare, bareErr := j.runFile(f, f.bareParts, v, lengths{}); bareErr == nil {
+			j.addNote(note{text: err.Error(), refused: true})
 			return bare.members, nil, nil
 		}
 	}
@@ -179,97 +183,106 @@ func (j *job) fit(f *file, v *view, kept members, steps []step) (members, *size.
 	}
 
 	limits := j.limitsOf(f, whole.with(kept))
-	broken := j.measure(limits, whole.with(kept))
-	if len(broken) == 0 {
-		return j.cheapest(f, limits, whole.members, kept), nil, nil
-	}
-	if j.sensitive || j.probing {
-		return whole.members, &broken[0], nil
+	excesses := j.measure(limits, whole.with(kept))
+	if len(excesses) == 0 {
+		return j.straightenIfFits(f, limits, whole.members, kept), nil, nil
 	}
 
-	alone := len(steps) == len(allSteps)
-	if alone && limits == size.Slack {
+	// These messages are never shortened. The caller decides what to do about the excess.
+	if j.sensitive || j.probing {
+		return whole.members, &excesses[0], nil
+	}
+
+	// Only a single message is given allSteps. It may lose more than a digest, which has other formats to fall back on.
+	isSingleMessage := len(steps) == len(allSteps)
+	if isSingleMessage && limits == size.Slack {
 		steps = slackSteps
 	}
 
+	// Each trial renders the file again. One that fails counts as too long.
 	try := func(byIndex map[int]int) (draft, []size.Excess) {
-		d, err := j.run(f, f.parts, v, lengths{byIndex: byIndex})
+		d, err := j.runFile(f, f.parts, v, lengths{byIndex: byIndex})
 		if err != nil {
-			return whole, broken
+			return whole, excesses
 		}
 
 		if limits == size.Slack {
-			d.members = fewerBlocks(d.members, alone)
+			d.members = fewerBlocks(d.members, isSingleMessage)
 		}
 
-		if left := j.measure(limits, d.with(kept)); len(left) > 0 {
-			return d, left
+		if remaining := j.measure(limits, d.with(kept)); len(remaining) > 0 {
+			return d, remaining
 		}
 
-		return d, j.overflow(f, limits, d.members, kept)
+		return d, j.straightenedExcesses(f, limits, d.members, kept)
 	}
 
-	d, left := j.chooseLengths(steps, try)
-	if len(left) > 0 && len(j.measure(limits, d.with(kept))) > 0 { // an SMS may still fit with its own punctuation
-		return whole.members, &broken[0], nil
+	d, remaining := j.chooseLengths(steps, try)
+
+	// Measure again before giving up. An SMS that is too long only when straightened still fits with its own punctuation.
+	if len(remaining) > 0 && len(j.measure(limits, d.with(kept))) > 0 {
+		return whole.members, &excesses[0], nil
 	}
 
-	j.shortened(broken[0])
-	return j.cheapest(f, limits, d.members, kept), nil, nil
+	j.noteShortened(excesses[0])
+	return j.straightenIfFits(f, limits, d.members, kept), nil, nil
 }
 
 // A trial renders a message with the given lengths, and measures it.
 type trial func(byIndex map[int]int) (draft, []size.Excess)
 
-// chooseLengths tries j.known, and otherwise searches for lengths and sets j.chosen. It returns the outcome of the last trial.
+// chooseLengths tries j.cachedLengths, and otherwise searches for lengths and sets j.chosenLengths. It returns the outcome
+// of the last trial.
 func (j *job) chooseLengths(steps []step, try trial) (draft, []size.Excess) {
-	if j.known != nil {
-		if d, left := try(j.known); len(left) == 0 {
+	if j.cachedLengths != nil {
+		if d, remaining := try(j.cachedLengths); len(remaining) == 0 {
 			return d, nil
 		}
 	}
 
-	d, left, chosen := apply(steps, map[int]int{}, try)
+	d, remaining, chosen := applySteps(steps, map[int]int{}, try)
 
-	// The text that was cut before a link was omitted may fit now.
+	// Links are omitted last, which can free room for text that earlier steps have cut. Search again, starting without those
+	// links.
 	omittedLinks := maps.Clone(chosen)
 	maps.DeleteFunc(omittedLinks, func(i, n int) bool {
 		return d.variables[i].kind != wholeLink || d.variables[i].length <= n
 	})
-	if len(left) == 0 && len(omittedLinks) > 0 {
-		d, left, chosen = apply(steps, omittedLinks, try)
+	if len(remaining) == 0 && len(omittedLinks) > 0 {
+		d, remaining, chosen = applySteps(steps, omittedLinks, try)
 	}
 
-	j.chosen = chosen
-	return d, left
+	j.chosenLengths = chosen
+	return d, remaining
 }
 
-// apply takes steps until the message fits.
-func apply(steps []step, chosen map[int]int, try trial) (draft, []size.Excess, map[int]int) {
-	isCount := func(e size.Excess) bool { return e.Texts == nil } // shorter texts do not change it
+// applySteps takes steps until the message fits. It returns the last draft, the limits that it still breaks, and its lengths.
+func applySteps(steps []step, chosen map[int]int, try trial) (draft, []size.Excess, map[int]int) {
+	// Shorter texts do not help with a limit such as the number of blocks.
+	isCount := func(e size.Excess) bool { return e.Texts == nil }
 
-	d, left := try(chosen)
+	d, remaining := try(chosen)
 	for _, s := range steps {
-		if len(left) == 0 || slices.ContainsFunc(left, isCount) {
+		if len(remaining) == 0 || slices.ContainsFunc(remaining, isCount) {
 			break
 		}
 
-		chosen = s.search(d.variables, left, chosen, try)
-		d, left = try(chosen)
+		chosen = s.searchLengths(d.variables, remaining, chosen, try)
+		d, remaining = try(chosen)
 	}
-	return d, left, chosen
+	return d, remaining, chosen
 }
 
-func (j *job) shortened(reason size.Excess) {
+func (j *job) noteShortened(reason size.Excess) {
 	if j.sensitive {
 		j.cutSubject = &reason
 	}
 	// Check repeats the sample, which can make any digest too long.
-	j.add(note{text: "the message was shortened, because " + reason.Field + " " + reason.Rule, normalInDigest: true})
+	j.addNote(note{text: "the message was shortened, because " + reason.Field + " " + reason.Rule, normalInDigest: true})
 }
 
-// longest returns the greatest length at which a digest's variables fit, but at least readableLength.
-func longest(fits func(n int) bool) int {
+// longestFitting returns the greatest length at which a digest's variables fit, but at least readableLength.
+func longestFitting(fits func(n int) bool) int {
 	if !fits(readableLength) {
 		return readableLength
 	}
@@ -277,12 +290,15 @@ func longest(fits func(n int) bool) int {
 }
 
 func (s step) canShorten(v variable) bool {
-	return v.kind&s.kinds != 0 && v.length > s.least
+	return v.kind&s.kinds != 0 && v.length > s.minLength
 }
 
-// search returns the greatest lengths that remove the excesses, or else the least ones. It bisects for all excesses at once, so
-// that their number does not multiply the renderings.
-func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, try trial) map[int]int {
+// searchLengths returns the greatest lengths that remove the excesses, or else the least ones. It bisects for all excesses at once,
+// so that their number does not multiply the renderings.
+//
+// For example, a text has variables of 900 and 300 characters, and minLength is 100. The search limits both to 100. If that
+// fits, it tries 500, and then 700 or 300. The longest variable thus loses its text first.
+func (s step) searchLengths(printed []variable, excesses []size.Excess, chosen map[int]int, try trial) map[int]int {
 	type bounds struct {
 		indexes []int
 		fits    int
@@ -290,11 +306,12 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 		next    int
 	}
 
+	// For each field that is too long, find the variables in it that this step can shorten.
 	byField := map[string]*bounds{}
-	for _, e := range broken {
-		b := &bounds{fits: s.least, next: s.least} // if the least is too long, one trial shows it
-		for i, v := range all {
-			if s.canShorten(v) && slices.Contains(e.Texts, v.in) {
+	for _, e := range excesses {
+		b := &bounds{fits: s.minLength, next: s.minLength} // if the least is too long, one trial shows it
+		for i, v := range printed {
+			if s.canShorten(v) && slices.Contains(e.Texts, v.container) {
 				b.indexes = append(b.indexes, i)
 				b.tooLong = max(b.tooLong, v.length)
 			}
@@ -303,12 +320,13 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 	}
 
 	for {
+		// A variable can count towards several fields, or have a length from an earlier step. The lowest length applies.
 		tried := maps.Clone(chosen)
 		done := true
 		for _, b := range byField {
 			done = done && b.tooLong-b.fits <= 1
 			for _, i := range b.indexes {
-				current := lengths{byIndex: tried}.of(i, all[i])
+				current := lengths{byIndex: tried}.limitFor(i, printed[i])
 				tried[i] = min(current, b.next)
 			}
 		}
@@ -317,9 +335,9 @@ func (s step) search(all []variable, broken []size.Excess, chosen map[int]int, t
 			return tried
 		}
 
-		_, left := try(tried)
+		_, remaining := try(tried)
 		for field, b := range byField {
-			if slices.ContainsFunc(left, func(e size.Excess) bool { return e.Field == field }) {
+			if slices.ContainsFunc(remaining, func(e size.Excess) bool { return e.Field == field }) {
 				b.tooLong = b.next
 			} else {
 				b.fits = b.next
@@ -337,13 +355,13 @@ func fewerBlocks(m members, omit bool) members {
 		return m
 	}
 
-	blocks = slices.DeleteFunc(blocks, func(block []byte) bool { return text(membersOf(block)["type"]) == "divider" })
+	blocks = slices.DeleteFunc(blocks, func(block []byte) bool { return stringOf(membersOf(block)["type"]) == "divider" })
 	if omit && len(blocks) > size.SlackBlocks {
 		ellipsis := []byte(`{"type":"section","text":{"type":"plain_text","text":"…"}}`)
 		blocks = slices.Replace(blocks, size.SlackBlocks-2, len(blocks)-1, ellipsis)
 	}
 
-	return m.with(members{"slack": members{"blocks": array(blocks)}.encode()})
+	return m.with(members{"slack": members{"blocks": jsonArray(blocks)}.encode()})
 }
 
 func blocksOf(m members) [][]byte {

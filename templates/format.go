@@ -25,9 +25,9 @@ const (
 
 // formats formats values in the language of one file.
 type formats struct {
-	language string // "" for English
-	gsm      bool   // the file is for SMS
-	reader   string // the job's locale; only dates know it
+	language     string // "" for English
+	gsm          bool   // the file is for SMS
+	readerLocale string // the job's locale; only dates know it
 	variant
 }
 
@@ -42,7 +42,7 @@ func (f formats) tag() language.Tag {
 	return language.English
 }
 
-func (f formats) english() bool { return strings.HasPrefix(f.tag().String()+"-", "en-") }
+func (f formats) isEnglish() bool { return strings.HasPrefix(f.tag().String()+"-", "en-") }
 
 // number takes a value, or places and a value.
 func (f formats) number(args ...any) (string, error) {
@@ -51,7 +51,7 @@ func (f formats) number(args ...any) (string, error) {
 		return "", rule
 	}
 
-	n := number(args[len(args)-1])
+	n := parseNumber(args[len(args)-1])
 	if n == nil {
 		return "", rule
 	}
@@ -59,7 +59,7 @@ func (f formats) number(args ...any) (string, error) {
 	places, _ := n.FloatPrec()
 	places = min(places, maxPlaces)
 	if len(args) == 2 {
-		given := number(args[0])
+		given := parseNumber(args[0])
 		if !isValidPlaces(given) {
 			return "", rule
 		}
@@ -71,7 +71,7 @@ func (f formats) number(args ...any) (string, error) {
 	}
 
 	formatted := cldr.For(f.tag()).Number(n, places)
-	return f.spell(formatted), nil
+	return f.spellForGSM(formatted), nil
 }
 
 func isValidPlaces(n *big.Rat) bool {
@@ -100,7 +100,7 @@ func (f formats) money(code string, value any) (string, error) {
 		return "", errCurrency
 	}
 
-	n := number(value)
+	n := parseNumber(value)
 	if n == nil || !n.IsInt() {
 		return "", problem(minorUnitsRule)
 	}
@@ -109,13 +109,13 @@ func (f formats) money(code string, value any) (string, error) {
 		return "", doubt
 	}
 
-	minorPerMajor := number(fmt.Sprint("1e", digits))
+	minorPerMajor := parseNumber(fmt.Sprint("1e", digits))
 	n.Quo(n, minorPerMajor)
 	if err := checkDigits(n, digits); err != nil {
 		return "", err
 	}
 
-	return f.amount(n, digits, code), nil
+	return f.formatAmount(n, digits, code), nil
 }
 
 // A doubt arises from a whole number that was written with decimals, and so is probably in major units. As an error, it stops a run,
@@ -155,7 +155,7 @@ func (f formats) moneyMajor(code string, value any) (string, error) {
 		return "", errCurrency
 	}
 
-	n := number(value)
+	n := parseNumber(value)
 	if n == nil {
 		return "", problem("needs a number, such as 19.99")
 	}
@@ -167,10 +167,10 @@ func (f formats) moneyMajor(code string, value any) (string, error) {
 		return "", err
 	}
 
-	return f.amount(n, places, code), nil
+	return f.formatAmount(n, places, code), nil
 }
 
-func (f formats) amount(n *big.Rat, places int, code string) string {
+func (f formats) formatAmount(n *big.Rat, places int, code string) string {
 	l := cldr.For(f.tag())
 	symbol := l.Symbol(code)
 	if code == f.clarify.Code {
@@ -179,13 +179,13 @@ func (f formats) amount(n *big.Rat, places int, code string) string {
 	if f.gsm && !size.IsGSM(symbol) {
 		symbol = code
 	}
-	return f.spell(l.Amount(n, places, code, symbol))
+	return f.spellForGSM(l.Amount(n, places, code, symbol))
 }
 
 var gsmSubstitutes = strings.NewReplacer("−", "-", "’", "'", "ł", "l", "ı", "i")
 
-// spell rewrites s for an SMS, in which one character outside GSM-7 doubles the price. If that cannot help, s is kept.
-func (f formats) spell(s string) string {
+// spellForGSM rewrites s for an SMS, in which one character outside GSM-7 doubles the price. If that cannot help, s is kept.
+func (f formats) spellForGSM(s string) string {
 	if !f.gsm {
 		return s
 	}
@@ -204,7 +204,7 @@ func (f formats) spell(s string) string {
 }
 
 func (f formats) plural(count any, first string, rest ...string) (string, error) {
-	n := number(count)
+	n := parseNumber(count)
 	if n == nil {
 		return "", problem("needs a number")
 	}
@@ -212,13 +212,15 @@ func (f formats) plural(count any, first string, rest ...string) (string, error)
 	t := f.tag()
 	form := locale.Form(t, n)
 	forms := locale.Forms(t)
-	if f.english() || len(forms) == 1 { // in English, -1 is plural
+	if f.isEnglish() || len(forms) == 1 { // in English, -1 is plural
 		form = "other"
 		if equal(count, 1) {
 			form = "one"
 		}
 	}
 
+	// Two texts are the singular and the plural in any language. More follow the order of the language's forms, and the last
+	// one stands for any that are missing.
 	given := append([]string{first}, rest...)
 	switch {
 	case len(given) > max(len(forms), 2):

@@ -10,14 +10,14 @@ import (
 	"github.com/notifyq/notifyq/internal/base/locale"
 )
 
-// A style stands for a layout, and follows the language's own order and punctuation.
-type style struct {
+// A dateStyle stands for a layout, and follows the language's own order and punctuation.
+type dateStyle struct {
 	width cldr.Width
 	date  bool
 	time  bool
 }
 
-var styles = map[string]style{
+var dateStyles = map[string]dateStyle{
 	"time":            {time: true},
 	"date":            {cldr.Long, true, false},
 	"short date":      {cldr.Short, true, false},
@@ -31,12 +31,13 @@ var styles = map[string]style{
 	"full datetime":   {cldr.Full, true, true},
 }
 
-func isStyle(layout string) bool { return styles[layout] != style{} }
+func isStyle(layout string) bool { return dateStyles[layout] != dateStyle{} }
 
-// styled follows the reader's region, who must not take 3/5/30 for the wrong month.
-func (f formats) styled(t time.Time, s style) string {
+// formatStyle formats t for the reader's region, because 3/5/30 is in March for some readers and in May for others. A reader of
+// another language gets the month's name.
+func (f formats) formatStyle(t time.Time, s dateStyle) string {
 	tag := f.tag()
-	if reader, _ := locale.Parse(f.reader); !reader.IsRoot() {
+	if reader, _ := locale.Parse(f.readerLocale); !reader.IsRoot() {
 		if !cldr.SameLanguage(tag, reader) {
 			s.width = max(s.width, cldr.Long)
 		} else if cldr.HasRegion(reader) {
@@ -52,7 +53,7 @@ func (f formats) styled(t time.Time, s style) string {
 		pattern = l.Dates[s.width]
 	}
 
-	return f.spell(l.Format(t, pattern))
+	return f.spellForGSM(l.Format(t, pattern))
 }
 
 var (
@@ -74,13 +75,15 @@ var (
 // date formats t in a style, or else as t.Format does but with the words of the file's language.
 func (f formats) date(t time.Time, layout string) string {
 	if isStyle(layout) {
-		return f.styled(t, styles[layout])
+		return f.formatStyle(t, dateStyles[layout])
 	}
-	if f.english() || isMachineLayout(layout) {
+	if f.isEnglish() || isMachineLayout(layout) {
 		return t.Format(layout)
 	}
 
 	l := cldr.For(f.tag())
+
+	// Some languages have another form of a month's name if it stands without a day.
 	withoutDay := !strings.Contains(strings.ReplaceAll(layout, "2006", ""), "2")
 
 	var b strings.Builder
@@ -98,7 +101,7 @@ func (f formats) date(t time.Time, layout string) string {
 
 		if word != "" {
 			b.WriteString(t.Format(layout[end:m[0]]))
-			b.WriteString(f.spell(word))
+			b.WriteString(f.spellForGSM(word))
 			end = m[1]
 		}
 	}

@@ -256,7 +256,7 @@ func textFor(t *testing.T, set *Set, channel notifyq.Channel, reader, data strin
 	payload, err := Payload("a", reader, json.RawMessage(data))
 	require.NoError(t, err)
 	rendered, err := set.Render(notifyq.Notification{Channel: channel, Payload: payload})
-	return strings.ReplaceAll(text(membersOf(rendered)["text"]), "\u00a0", "~"), err
+	return strings.ReplaceAll(stringOf(membersOf(rendered)["text"]), "\u00a0", "~"), err
 }
 
 func TestForeignMoneyNeverLooksLikeTheReadersOwn(t *testing.T) {
@@ -330,7 +330,7 @@ func TestMoneyWithDecimalsIsFoundWhereverItIsUsed(t *testing.T) {
 func TestAStyleIgnoresARegionWithoutFormats(t *testing.T) {
 	day := time.Date(2030, time.March, 5, 0, 0, 0, 0, time.UTC)
 	for reader, want := range map[string]string{"en-BR": "05/03/2030", "en": "05/03/2030", "en-US": "3/5/30", "en-AU": "5/3/30"} {
-		assert.Equal(t, want, formats{language: "en-gb", reader: reader}.date(day, "short date"), reader)
+		assert.Equal(t, want, formats{language: "en-gb", readerLocale: reader}.date(day, "short date"), reader)
 	}
 }
 
@@ -419,7 +419,7 @@ func TestStylesFollowTheReader(t *testing.T) {
 		{"es", "es-419", "time", "4:30 p.m."},
 		{"zh", "zh-TW", "time", "16:30"},
 	} {
-		assert.Equal(t, c[3], formats{language: c[0], reader: c[1]}.date(at, c[2]), c)
+		assert.Equal(t, c[3], formats{language: c[0], readerLocale: c[1]}.date(at, c[2]), c)
 	}
 	set, err := New(Config{FS: fstest.MapFS{"a/sms.tmpl": {Data: []byte(`{{.Date "short date" "2030-03-05"}}`)}}})
 	require.NoError(t, err)

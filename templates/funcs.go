@@ -87,8 +87,8 @@ func linebreaks(value any) any {
 // numeral limits the size of a number, because big.Rat expands the exponent.
 var numeral = lazyregexp.New(`^-?\d{1,400}(\.\d{1,400})?([eE][-+]?\d{1,3})?$`)
 
-// number reads a number for every function, or returns nil. It accepts a string, which is how many programs encode counts and money.
-func number(value any) *big.Rat {
+// parseNumber reads a number for every function, or returns nil. It accepts a string, which is how many programs encode counts and money.
+func parseNumber(value any) *big.Rat {
 	if v := reflect.ValueOf(value); v.Kind() != reflect.String && !v.CanInt() && !v.CanUint() && !v.CanFloat() {
 		return nil
 	}
@@ -108,8 +108,8 @@ func compare(a, b any) (order int, ok bool) {
 		return strings.Compare(reflect.ValueOf(a).String(), reflect.ValueOf(b).String()), true
 	}
 
-	x := number(a)
-	y := number(b)
+	x := parseNumber(a)
+	y := parseNumber(b)
 	if x == nil || y == nil {
 		return 0, false
 	}
@@ -142,7 +142,7 @@ func ordered(accepted ...int) func(a, b any) (bool, error) {
 }
 
 func decimal(places int, value any) (json.Number, error) {
-	n := number(value)
+	n := parseNumber(value)
 	if n == nil || places < 0 || places > maxPlaces {
 		return "", problem("needs 0 to 30 places and a number")
 	}

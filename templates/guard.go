@@ -16,12 +16,12 @@ import (
 
 // guards are the functions whose calls guard adds to a template. Their first argument describes the call's place, for errors.
 var guards = template.FuncMap{
-	"_mark":      mark,
-	"_present":   present,
-	"_list":      list,
+	"_mark":      markValue,
+	"_present":   requirePresent,
+	"_list":      requireList,
 	"_printable": printable,
 	"_optional":  optional,
-	"_warned":    warned,
+	"_warned":    withWarning,
 }
 
 // guard sends every printed value through a function, as html/template does, so that an author cannot forget to escape one. It
@@ -51,7 +51,7 @@ func guard(part string, statements *parse.ListNode) {
 			guardAction(part, node.Pipe)
 		case *parse.RangeNode:
 			if part != "html" {
-				nodes = append(nodes[:len(nodes)-1], signal(kindListStart, node), node, signal(kindListEnd, node))
+				nodes = append(nodes[:len(nodes)-1], signalNode(kindListStart, node), node, signalNode(kindListEnd, node))
 			}
 			guardRange(node)
 		}
@@ -83,14 +83,14 @@ func guardAction(part string, pipe *parse.PipeNode) {
 	}
 
 	if warning != "" { // only at the end, because another function could cut the note
-		pipe.Cmds = append(pipe.Cmds, call("_warned", literal(warning, pipe)))
+		pipe.Cmds = append(pipe.Cmds, callNode("_warned", stringNode(warning, pipe)))
 	}
 
 	switch {
 	case part != "html":
-		pipe.Cmds = append(pipe.Cmds, call("_mark", source))
+		pipe.Cmds = append(pipe.Cmds, callNode("_mark", source))
 	case last != "html" && last != "urlquery": // html/template accepts these only at the end
-		pipe.Cmds = append(pipe.Cmds, call("_present", source))
+		pipe.Cmds = append(pipe.Cmds, callNode("_present", source))
 	}
 }
 
@@ -99,7 +99,7 @@ func guardRange(loop *parse.RangeNode) {
 	guardPipe(loop.Pipe, loop.ElseList != nil)
 
 	if _, isLiteral := loop.Pipe.Cmds[0].Args[0].(*parse.NumberNode); !isLiteral {
-		loop.Pipe.Cmds = append(loop.Pipe.Cmds, call("_list", source))
+		loop.Pipe.Cmds = append(loop.Pipe.Cmds, callNode("_list", source))
 	}
 }
 
@@ -112,6 +112,7 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 		return
 	}
 
+	// Go backwards, because the next command decides whether a result is only tested, as in .Data.a | default "b".
 	for i := len(pipe.Cmds) - 1; i >= 0; i-- {
 		command := pipe.Cmds[i]
 		function := functionOf(pipe, i)
@@ -129,18 +130,18 @@ func guardPipe(pipe *parse.PipeNode, tested bool) {
 			case k == 0:
 				command.Args[k] = guardArgument(arg, tested && count == 1)
 			case prints:
-				command.Args[k] = group(call("_printable", argSource, guardArgument(arg, false)))
+				command.Args[k] = pipeNode(callNode("_printable", argSource, guardArgument(arg, false)))
 			case (function == "eq" || function == "ne") && endsInPrinter(arg):
 				// It stays as it is, because no reader sees it, as in eq (print .Data.a) "<nil>".
 			case function == "len" && tested:
-				command.Args[k] = group(call("or", guardArgument(arg, true), literal("", arg)))
+				command.Args[k] = pipeNode(callNode("or", guardArgument(arg, true), stringNode("", arg)))
 			default:
 				command.Args[k] = guardArgument(arg, onlyTests(function, k == count-1, tested))
 			}
 		}
 
 		if prints && i > 0 {
-			pipe.Cmds = slices.Insert(pipe.Cmds, i, call("_printable", source))
+			pipe.Cmds = slices.Insert(pipe.Cmds, i, callNode("_printable", source))
 		}
 
 		tested = onlyTests(function, true, tested)
@@ -196,11 +197,11 @@ func guardArgument(arg parse.Node, mayBeMissing bool) parse.Node {
 
 	args := []parse.Node{sourceOf(arg), from}
 	for _, name := range names {
-		args = append(args, literal(name, arg))
+		args = append(args, stringNode(name, arg))
 	}
 
-	exists := group(call("_optional", args...))
-	return group(call("and", exists, arg))
+	exists := pipeNode(callNode("_optional", args...))
+	return pipeNode(callNode("and", exists, arg))
 }
 
 // functionOf returns the name of the function that a pipeline's command calls, or "".
@@ -212,14 +213,14 @@ func functionOf(pipe *parse.PipeNode, command int) string {
 }
 
 func sourceOf(node parse.Node) parse.Node {
-	return literal(location(nil, node)+": "+node.String(), node)
+	return stringNode(location(nil, node)+": "+node.String(), node)
 }
 
-func literal(s string, at parse.Node) parse.Node {
+func stringNode(s string, at parse.Node) parse.Node {
 	return &parse.StringNode{NodeType: parse.NodeString, Pos: at.Position(), Quoted: strconv.Quote(s), Text: s}
 }
 
-func call(function string, args ...parse.Node) *parse.CommandNode {
+func callNode(function string, args ...parse.Node) *parse.CommandNode {
 	at := args[0].Position()
 	return &parse.CommandNode{
 		NodeType: parse.NodeCommand,
@@ -228,11 +229,11 @@ func call(function string, args ...parse.Node) *parse.CommandNode {
 	}
 }
 
-func group(command *parse.CommandNode) *parse.PipeNode {
+func pipeNode(command *parse.CommandNode) *parse.PipeNode {
 	return &parse.PipeNode{NodeType: parse.NodePipe, Pos: command.Pos, Cmds: []*parse.CommandNode{command}}
 }
 
-func signal(kind rune, at parse.Node) parse.Node {
+func signalNode(kind rune, at parse.Node) parse.Node {
 	return &parse.TextNode{NodeType: parse.NodeText, Pos: at.Position(), Text: []byte(valueMark + string(kind))}
 }
 
@@ -261,8 +262,8 @@ func optional(_ string, value any, names ...string) any {
 	return true
 }
 
-// list refuses a number, with which a caller could make range run for hours.
-func list(source string, value any) (any, error) {
+// requireList refuses a number, with which a caller could make range run for hours.
+func requireList(source string, value any) (any, error) {
 	if _, ok := value.(int); ok {
 		return nil, problem(source + " must be a list")
 	}
@@ -273,8 +274,8 @@ func list(source string, value any) (any, error) {
 	return value, nil
 }
 
-// present checks a value that is printed in HTML.
-func present(source string, value any) (any, error) {
+// requirePresent checks a value that is printed in HTML.
+func requirePresent(source string, value any) (any, error) {
 	switch value := value.(type) {
 	case nil:
 		return nil, problem(source + nullRule)
@@ -315,13 +316,13 @@ type unprintable struct {
 func (u unprintable) MarshalJSON() ([]byte, error) { return json.Marshal(u.value) }
 
 func (u unprintable) String() string {
-	return note{text: u.reason, refused: true}.String() + spell(u.value)
+	return note{text: u.reason, refused: true}.String() + joinValues(u.value)
 }
 
 func (u unprintable) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, u.String()) }
 
-// spell lists the values in a list or an object.
-func spell(value any) string {
+// joinValues lists the values in a list or an object.
+func joinValues(value any) string {
 	var values []string
 	switch value := value.(type) {
 	case nil, *view, []*view:
@@ -330,11 +331,11 @@ func spell(value any) string {
 		return value.Name
 	case []any:
 		for _, element := range value {
-			values = append(values, spell(element))
+			values = append(values, joinValues(element))
 		}
 	case map[string]any:
 		for _, name := range slices.Sorted(maps.Keys(value)) {
-			values = append(values, name+": "+spell(value[name]))
+			values = append(values, name+": "+joinValues(value[name]))
 		}
 	default:
 		return fmt.Sprint(value)

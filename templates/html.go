@@ -18,25 +18,25 @@ import (
 //
 // html/template removes comments and escapes "<![" and "<?", which mail needs. So it gets the template as Outlook reads
 // it, with signs in place of those markers.
-func buildHTML(all trees, funcs template.FuncMap, own []string) (executor, error) {
+func buildHTML(allDefs trees, funcs template.FuncMap, own []string) (executor, error) {
 	allowed := schemes(slices.Concat(usualSchemes, own))
 
-	t, comments := buildProtected(all, funcs, allowed, nil)
+	t, comments := buildProtected(allDefs, funcs, allowed, nil)
 	if t != nil {
 		return t, nil
 	}
 
 	// The variables of some conditional comment may be impossible to escape, so try without any of those comments.
 	dropped := comments
-	t, _ = buildProtected(all, funcs, allowed, dropped)
+	t, _ = buildProtected(allDefs, funcs, allowed, dropped)
 	if t == nil {
-		return escapeHTML(all, funcs, allowed) // its error quotes the source without signs
+		return escapeHTML(allDefs, funcs, allowed) // its error quotes the source without signs
 	}
 
 	// Bring back each comment that is not at fault.
 	for _, at := range comments {
 		fewer := slices.DeleteFunc(slices.Clone(dropped), func(s string) bool { return s == at })
-		if better, _ := buildProtected(all, funcs, allowed, fewer); better != nil {
+		if better, _ := buildProtected(allDefs, funcs, allowed, fewer); better != nil {
 			t = better
 			dropped = fewer
 		}
@@ -46,29 +46,29 @@ func buildHTML(all trees, funcs template.FuncMap, own []string) (executor, error
 
 // buildProtected builds the part without the conditional comments at the dropped locations, or returns nil if it cannot be
 // escaped. In both cases, it returns the locations of the other conditional comments that contain actions.
-func buildProtected(all trees, funcs template.FuncMap, allowed schemes, dropped []string) (executor, []string) {
+func buildProtected(allDefs trees, funcs template.FuncMap, allowed schemes, dropped []string) (executor, []string) {
 	p := &protector{
-		source:    all,
-		protected: trees{},
-		ends:      map[string]bool{},
-		schemes:   allowed,
-		dropped:   dropped,
+		source:        allDefs,
+		protected:     trees{},
+		endsInComment: map[string]bool{},
+		schemes:       allowed,
+		dropped:       dropped,
 	}
-	_, unclosed := p.definition("html", false)
+	_, unclosed := p.protectDefinition("html", false)
 
 	t, err := escapeHTML(p.protected, funcs, allowed)
 	if err != nil {
 		return nil, p.opened
 	}
-	if unclosed || slices.ContainsFunc(p.closers, misplaced) {
+	if unclosed || slices.ContainsFunc(p.closers, isMisplaced) {
 		return nil, p.opened
 	}
 	return t, p.opened
 }
 
-func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, error) {
+func escapeHTML(allDefs trees, funcs template.FuncMap, allowed schemes) (executor, error) {
 	set := htmltemplate.New("").Option("missingkey=error").Funcs(funcs).Funcs(template.FuncMap{"_locate": locate})
-	for name, tree := range all {
+	for name, tree := range allDefs {
 		if _, err := set.AddParseTree(name, tree); err != nil {
 			return nil, err
 		}
@@ -81,8 +81,8 @@ func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, e
 		return nil, escapeErr
 	}
 
-	for _, tree := range all {
-		walk(tree.Root, fuse)
+	for _, tree := range allDefs {
+		walk(tree.Root, fuseTextCalls)
 		shareLoops(tree.Root)
 	}
 
@@ -93,8 +93,8 @@ func escapeHTML(all trees, funcs template.FuncMap, allowed schemes) (executor, e
 	}), nil
 }
 
-// fuse replaces the three calls that print a value between elements with one, because calls by reflection are slow.
-func fuse(node parse.Node) {
+// fuseTextCalls replaces the three calls that print a value between elements with one, because calls by reflection are slow.
+func fuseTextCalls(node parse.Node) {
 	action, ok := node.(*parse.ActionNode)
 	if !ok {
 		return
@@ -107,7 +107,7 @@ func fuse(node parse.Node) {
 		functionOf(pipe, at+1) == "_locate" &&
 		functionOf(pipe, at+2) == "_html_template_htmlescaper"
 	if printsText {
-		pipe.Cmds = append(pipe.Cmds[:at], call("_text", pipe.Cmds[at].Args[1]))
+		pipe.Cmds = append(pipe.Cmds[:at], callNode("_text", pipe.Cmds[at].Args[1]))
 	}
 }
 
@@ -149,7 +149,7 @@ func escapeText(s string) string {
 }
 
 func elementText(source string, value any) (string, error) {
-	value, err := present(source, value)
+	value, err := requirePresent(source, value)
 	if err != nil {
 		return "", err
 	}
@@ -163,7 +163,7 @@ func elementText(source string, value any) (string, error) {
 	return stockText(value), nil
 }
 
-// A sign is an instruction for restore. It is printed as letters and digits, which html/template leaves alone.
+// A sign is an instruction for restoreSigns. It is printed as letters and digits, which html/template leaves alone.
 type sign byte
 
 const (
@@ -172,7 +172,7 @@ const (
 	signEnd    sign = 'e'
 	signOpen   sign = 'o' // starts a conditional comment that contains actions
 	signClose  sign = 'c'
-	signProbe  sign = 'p' // see misplaced
+	signProbe  sign = 'p' // see isMisplaced
 	signAngle  sign = 'a' // is between an action and a ">" that could complete "-->"
 	signScheme sign = 'u' // is between "https://" and an action; its argument lists the allowed schemes
 	signEmpty  sign = 'q' // stands for an empty value in an attribute without quotes
@@ -186,13 +186,13 @@ func (s sign) with(argument string) string {
 }
 
 var (
-	// conditional matches the start of a comment that Outlook reads, and "<!-->", whose end html/template misses.
-	conditional = regexp.MustCompile(`(?i)<!--(?:\s*\[\s*(?:end)?if\b[^\]]*(?:\](?:\s*>|-->)|$)|[^<>]*<!\[\s*(?:end)?if\b|-?>)`)
-	commentEnd  = regexp.MustCompile(`--!?>`)
-	// fragile matches other markup that html/template would change. Clients react to empty CSS comments.
-	fragile     = regexp.MustCompile(`(?i)<!\[\s*(?:if|else|endif|cdata)|<\?[a-z]|/\*[\s\\]*(?:<!\[CDATA\[|\]\]>)?\s*\*/`)
-	angleAhead  = regexp.MustCompile(`^-?!?>`)
-	schemeAhead = regexp.MustCompile(`(?i)(?:^|[\s"'<>(]|\s[\w:-]+=)https?://$`)
+	// conditionalStart matches the start of a comment that Outlook reads, and "<!-->", whose end html/template misses.
+	conditionalStart = regexp.MustCompile(`(?i)<!--(?:\s*\[\s*(?:end)?if\b[^\]]*(?:\](?:\s*>|-->)|$)|[^<>]*<!\[\s*(?:end)?if\b|-?>)`)
+	commentEnd       = regexp.MustCompile(`--!?>`)
+	// fragileMarkup matches other markup that html/template would change. Clients react to empty CSS comments.
+	fragileMarkup = regexp.MustCompile(`(?i)<!\[\s*(?:if|else|endif|cdata)|<\?[a-z]|/\*[\s\\]*(?:<!\[CDATA\[|\]\]>)?\s*\*/`)
+	angleAhead    = regexp.MustCompile(`^-?!?>`)
+	schemeAhead   = regexp.MustCompile(`(?i)(?:^|[\s"'<>(]|\s[\w:-]+=)https?://$`)
 )
 
 // schemeLookBehind is how many bytes before an action are searched for schemeAhead.
@@ -200,18 +200,18 @@ const schemeLookBehind = 64
 
 // protector copies definitions, and adds signs to their text.
 type protector struct {
-	source    trees
-	protected trees
-	ends      map[string]bool // whether a protected definition ends inside a conditional comment
-	schemes   schemes
+	source        trees
+	protected     trees
+	endsInComment map[string]bool // whether a protected definition ends inside a conditional comment
+	schemes       schemes
 
 	opened  []string // the locations of the conditional comments that contain actions
 	dropped []string // the locations of those that are to be removed
 	closers []*parse.TextNode
 }
 
-// definition returns the name of a definition's copy for a call inside or outside a conditional comment, and where it ends.
-func (p *protector) definition(name string, inside bool) (string, bool) {
+// protectDefinition returns the name of a definition's copy for a call inside or outside a conditional comment, and where it ends.
+func (p *protector) protectDefinition(name string, inside bool) (string, bool) {
 	tree := p.source[name]
 	if inside {
 		name += signMark
@@ -220,13 +220,13 @@ func (p *protector) definition(name string, inside bool) (string, bool) {
 	if tree != nil && p.protected[name] == nil {
 		tree = tree.Copy()
 		p.protected[name] = tree
-		p.ends[name] = inside // for a recursive call
-		p.ends[name] = p.list(tree, tree.Root, inside)
+		p.endsInComment[name] = inside // for a recursive call
+		p.endsInComment[name] = p.protectList(tree, tree.Root, inside)
 	}
-	return name, p.ends[name]
+	return name, p.endsInComment[name]
 }
 
-func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bool {
+func (p *protector) protectList(tree *parse.Tree, list *parse.ListNode, inside bool) bool {
 	if list == nil {
 		return inside
 	}
@@ -234,16 +234,18 @@ func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bo
 	for _, node := range list.Nodes {
 		switch node := node.(type) {
 		case *parse.TextNode:
-			inside = p.text(tree, node, inside)
+			inside = p.protectText(tree, node, inside)
 		case *parse.ActionNode:
 			addLocation(node.Pipe)
 		case *parse.TemplateNode:
-			node.Name, inside = p.definition(node.Name, inside)
+			node.Name, inside = p.protectDefinition(node.Name, inside)
 		}
 
 		branch := branchOf(node)
-		afterThen := p.list(tree, branch.List, inside)
-		afterElse := p.list(tree, branch.ElseList, inside)
+		afterThen := p.protectList(tree, branch.List, inside)
+		afterElse := p.protectList(tree, branch.ElseList, inside)
+
+		// If either branch opens or closes a comment, assume that it does so for the text that follows.
 		if afterThen != inside || afterElse != inside {
 			inside = !inside
 		}
@@ -252,15 +254,18 @@ func (p *protector) list(tree *parse.Tree, list *parse.ListNode, inside bool) bo
 	return inside
 }
 
-// text adds signs to the text between two actions, and reports whether it ends inside a conditional comment.
-func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bool {
+// protectText adds signs to the text between two actions, and reports whether it ends inside a conditional comment.
+func (p *protector) protectText(tree *parse.Tree, node *parse.TextNode, inside bool) bool {
 	rest := string(node.Text)
 	out := ""
+
+	// The action before this text may print "--", which would end a comment together with this ">".
 	if angle := angleAhead.FindString(rest); angle != "" {
 		out = angle[:len(angle)-1] + signAngle.with("") + ">"
 		rest = rest[len(angle):]
 	}
 
+	// Close the conditional comment that an earlier text has opened.
 	if end := commentEnd.FindStringIndex(rest); inside && end != nil {
 		out += protectContent(rest[:end[1]]) + "<!--" + signProbe.with("") + "-->" + signClose.with("")
 		rest = rest[end[1]:]
@@ -268,8 +273,9 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 		p.closers = append(p.closers, node)
 	}
 
+	// Protect each conditional comment that starts here, up to one that continues into the next action.
 	for !inside {
-		start := conditional.FindStringIndex(rest)
+		start := conditionalStart.FindStringIndex(rest)
 		if start == nil {
 			break
 		}
@@ -277,7 +283,7 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 		out += protectMarkup(rest[:start[0]])
 		rest = rest[start[0]:]
 		if end := commentEnd.FindStringIndex(rest); end != nil { // without actions, its content does not matter
-			out += span(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->")
+			out += protectSpan(rest[:end[1]], "<!--"+rest[2:end[0]]+"-->")
 			rest = rest[end[1]:]
 			continue
 		}
@@ -307,15 +313,15 @@ func (p *protector) text(tree *parse.Tree, node *parse.TextNode, inside bool) bo
 	return inside
 }
 
-// span prints text. html/template reads shown instead, so it still knows the context if text is in an attribute or a style.
-func span(text, shown string) string { return signSpan.with(text) + shown + signEnd.with("") }
+// protectSpan prints text. html/template reads shown instead, so it still knows the context if text is in an attribute or a style.
+func protectSpan(text, shown string) string { return signSpan.with(text) + shown + signEnd.with("") }
 
 func protectMarkup(text string) string {
-	return fragile.ReplaceAllStringFunc(text, func(s string) string {
+	return fragileMarkup.ReplaceAllStringFunc(text, func(s string) string {
 		if s[0] == '<' {
 			return signText.with("<") + s[1:]
 		}
-		return span(s, s)
+		return protectSpan(s, s)
 	})
 }
 
@@ -324,19 +330,20 @@ func protectContent(text string) string {
 	return strings.ReplaceAll(protectMarkup(text), "<!--", signText.with("<")+"!--")
 }
 
-// misplaced reports whether a conditional comment ends inside a tag, a style or the like. Outlook and other clients would
+// isMisplaced reports whether a conditional comment ends inside a tag, a style or the like. Outlook and other clients would
 // then disagree on the context of later variables. html/template removes the probe's comment only between elements.
-func misplaced(closer *parse.TextNode) bool {
+func isMisplaced(closer *parse.TextNode) bool {
 	text := string(closer.Text)
 	return strings.Contains(text, signProbe.with("")) || !strings.Contains(text, signClose.with(""))
 }
 
-// restore follows the signs in what a template printed.
-func restore(printed string) string {
+// restoreSigns follows the signs in what a template printed.
+func restoreSigns(printed string) string {
 	if !strings.Contains(printed, signMark) {
 		return printed
 	}
 
+	// Each piece after the first has a sign, its argument in hex, a "z", and then the text up to the next sign.
 	pieces := strings.Split(printed, signMark)
 	page := append(make([]byte, 0, len(printed)), pieces[0]...)
 	inComment := false
@@ -358,7 +365,7 @@ func restore(printed string) string {
 			page = escapeCommentEnd(page)
 		case signScheme:
 			allowed := schemes(strings.Fields(string(argument)))
-			if allowed.start(text) {
+			if allowed.startsWithURL(text) {
 				page = trimScheme(page)
 			}
 		case signEmpty:
@@ -410,7 +417,7 @@ func endsWithEquals(page []byte) bool {
 
 // finishHTML turns what the part "html" printed into the page that is sent.
 func finishHTML(printed string) string {
-	page := restore(printed)
+	page := restoreSigns(printed)
 	if isNested(page) {
 		return flatten(page)
 	}
@@ -434,6 +441,7 @@ func isHTML(tree *parse.Tree, defined ...trees) bool {
 			return
 		}
 
+		// startsAsHTML reads a NUL as an action.
 		source = append(source, 0)
 		call, ok := node.(*parse.TemplateNode)
 		if !ok {

@@ -55,14 +55,14 @@ func (s schemes) has(scheme string) bool {
 	return slices.ContainsFunc(s, func(own string) bool { return len(own) == len(scheme) && strings.EqualFold(own, scheme) })
 }
 
-// allow reports whether url is relative, or has one of the schemes.
-func (s schemes) allow(url string) bool {
+// allowsURL reports whether url is relative, or has one of the schemes.
+func (s schemes) allowsURL(url string) bool {
 	scheme, _, found := strings.Cut(url, ":")
 	return !found || strings.ContainsAny(scheme, "/?#") || s.has(scheme)
 }
 
-// start reports whether text starts with a whole URL.
-func (s schemes) start(text string) bool {
+// startsWithURL reports whether text starts with a whole URL.
+func (s schemes) startsWithURL(text string) bool {
 	if strings.HasPrefix(text, noLink) {
 		return true
 	}
@@ -85,7 +85,7 @@ func (o *output) dropScheme(value string) {
 	}
 
 	allowed := schemes(slices.Concat(usualSchemes, o.job.schemes))
-	if allowed.start(value) {
+	if allowed.startsWithURL(value) {
 		o.text = o.text[:start]
 		o.cutValues()
 	}
@@ -120,12 +120,12 @@ func asLocated(value any) located {
 // addLocation makes an action pass its source to the filters, if guard has recorded it.
 func addLocation(pipe *parse.PipeNode) {
 	if last := len(pipe.Cmds) - 1; functionOf(pipe, last) == "_present" {
-		pipe.Cmds = append(pipe.Cmds, call("_locate", pipe.Cmds[last].Args[1].Copy()))
+		pipe.Cmds = append(pipe.Cmds, callNode("_locate", pipe.Cmds[last].Args[1].Copy()))
 	}
 }
 
-// stock returns what html/template does to a value between two pieces of HTML.
-func stock(before, after string) func(value any) string {
+// stockEscaper returns what html/template does to a value between two pieces of HTML.
+func stockEscaper(before, after string) func(value any) string {
 	parsed := sync.OnceValue(func() *htmltemplate.Template {
 		return htmltemplate.Must(htmltemplate.New("").Parse(before + "{{.}}" + after))
 	})
@@ -140,11 +140,11 @@ func stock(before, after string) func(value any) string {
 }
 
 var (
-	stockText     = stock("", "")
-	stockCSS      = stock("<style>", "</style>")
-	stockSrcset   = stock(`<img srcset="`, `">`)
-	stockName     = stock("<a ", ">")
-	stockUnquoted = stock("<a title=", ">")
+	stockText     = stockEscaper("", "")
+	stockCSS      = stockEscaper("<style>", "</style>")
+	stockSrcset   = stockEscaper(`<img srcset="`, `">`)
+	stockName     = stockEscaper("<a ", ">")
+	stockUnquoted = stockEscaper("<a title=", ">")
 )
 
 // filters replaces each function of html/template that can print failsafe. Its escapers still run after them. Converting
@@ -153,13 +153,13 @@ var (
 func (s schemes) filters() template.FuncMap {
 	const notAllowed = "is not a URL with an allowed scheme"
 	return template.FuncMap{
-		"_html_template_urlfilter":      filter("#", notAllowed, s.url),
-		"_html_template_srcsetescaper":  filter("#", notAllowed, s.srcset),
-		"_html_template_cssvaluefilter": filter("", "is not a simple CSS value or a colour", cssValue),
-		"_html_template_nospaceescaper": filter("", "", unquotedValue),
+		"_html_template_urlfilter":      newFilter("#", notAllowed, s.filterURL),
+		"_html_template_srcsetescaper":  newFilter("#", notAllowed, s.filterSrcset),
+		"_html_template_cssvaluefilter": newFilter("", "is not a simple CSS value or a colour", cssValue),
+		"_html_template_nospaceescaper": newFilter("", "", unquotedValue),
 
 		// Without a name, a value that follows would belong to the previous attribute.
-		"_html_template_htmlnamefilter": filter("data-removed", "is not a harmless attribute name", attributeName),
+		"_html_template_htmlnamefilter": newFilter("data-removed", "is not a harmless attribute name", attributeName),
 	}
 }
 
@@ -186,12 +186,12 @@ func attributeName(value any, _ string) (string, bool) {
 	return out, out != failsafe
 }
 
-func (s schemes) url(value any, text string) (string, bool) {
+func (s schemes) filterURL(value any, text string) (string, bool) {
 	_, trusted := value.(htmltemplate.URL)
-	return text, trusted || s.allow(text)
+	return text, trusted || s.allowsURL(text)
 }
 
-func (s schemes) srcset(value any, text string) (string, bool) {
+func (s schemes) filterSrcset(value any, text string) (string, bool) {
 	switch value.(type) {
 	case htmltemplate.URL, htmltemplate.Srcset:
 		return html.UnescapeString(stockSrcset(value)), true
@@ -200,7 +200,7 @@ func (s schemes) srcset(value any, text string) (string, bool) {
 	images := strings.Split(text, ",")
 	for i, image := range images {
 		found := imageSource.FindStringSubmatch(image)
-		if found == nil || !s.allow(found[2]) {
+		if found == nil || !s.allowsURL(found[2]) {
 			return "", false
 		}
 		images[i] = found[1] + html.UnescapeString(stockSrcset(htmltemplate.URL(found[2]))) + found[3]
@@ -209,8 +209,8 @@ func (s schemes) srcset(value any, text string) (string, bool) {
 	return strings.Join(images, ","), true
 }
 
-// filter returns a function that prints harmless and a warning for a value that fails check. It keeps the value's notes.
-func filter(harmless, fault string, check func(value any, text string) (string, bool)) func(any) string {
+// newFilter returns a function that prints harmless and a warning for a value that fails check. It keeps the value's notes.
+func newFilter(harmless, fault string, check func(value any, text string) (string, bool)) func(any) string {
 	return func(value any) string {
 		v := asLocated(value)
 
@@ -223,7 +223,7 @@ func filter(harmless, fault string, check func(value any, text string) (string, 
 		out, ok := check(value, v.text)
 		if !ok {
 			out = harmless
-			found.add(note{text: strings.ReplaceAll(v.source, "; ", ";") + " was left out, because it " + fault})
+			found.addNote(note{text: strings.ReplaceAll(v.source, "; ", ";") + " was left out, because it " + fault})
 		}
 
 		for _, n := range found.notes {

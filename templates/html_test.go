@@ -45,7 +45,7 @@ func sentHTML(t testing.TB, set *Set, a, b any) (page, warnings string) {
 	for _, n := range p.notes {
 		warnings += n.text + "\n"
 	}
-	return text(membersOf(d.Payload)["html"]), warnings
+	return stringOf(membersOf(d.Payload)["html"]), warnings
 }
 
 func renderHTML(t *testing.T, source string, a any, layout ...string) (page, warnings string) {
@@ -122,7 +122,7 @@ func TestLinkOnlyForOutlookHoldsNoJobBack(t *testing.T) {
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: json.RawMessage(`{"$notifyqTemplate":{"name":"t"}}`)}
 	require.NoError(t, set.Prepare(t.Context(), &d))
-	assert.Equal(t, `<!--[if mso]><a href=""><![endif]-->`, text(membersOf(d.Payload)["html"]))
+	assert.Equal(t, `<!--[if mso]><a href=""><![endif]-->`, stringOf(membersOf(d.Payload)["html"]))
 }
 
 func TestAllowedValues(t *testing.T) {
@@ -186,7 +186,7 @@ func TestWholeURLReplacesTheSchemeInText(t *testing.T) {
 	require.NoError(t, err)
 	d := notifyq.Delivery{Channel: notifyq.ChannelEmail, Payload: payload, UnsubscribeURL: "https://example.com/u"}
 	require.NoError(t, set.Prepare(t.Context(), &d))
-	assert.Equal(t, "https://example.com/u shop://7 https://a.example /?u=https://a.example http://a", text(membersOf(d.Payload)["text"]))
+	assert.Equal(t, "https://example.com/u shop://7 https://a.example /?u=https://a.example http://a", stringOf(membersOf(d.Payload)["text"]))
 }
 
 func TestCheckSchemes(t *testing.T) {
@@ -219,7 +219,7 @@ func TestTextOutsideDefinitionsIsHTMLOnlyInMail(t *testing.T) {
 		require.NoError(t, err)
 		sent, err := set.Render(notifyq.Notification{Channel: notifyq.Channel(c.channel), Payload: []byte(`{"$notifyqTemplate":{"name":"t"}}`)})
 		require.NoError(t, err)
-		assert.Contains(t, text(membersOf(sent)[c.part]), "Hi", c)
+		assert.Contains(t, stringOf(membersOf(sent)[c.part]), "Hi", c)
 	}
 }
 

@@ -75,16 +75,16 @@ type file struct {
 	language string // "" if neither the name nor Config.Locale gives one
 	markup   markup
 	limits   size.Format // "" if only a message's members can reveal them
-	mail     bool
-	push     bool
+	isMail   bool
+	isPush   bool
 
 	// forTelegram is set if its Markdown is Telegram's.
 	forTelegram bool
 
 	parts map[string]executor
 
-	// bare has the parts without the layout, for an item of a combined digest.
-	bare map[string]executor
+	// bareParts has the parts without the layout, for an item of a combined digest.
+	bareParts map[string]executor
 
 	// wrapsText is true if the layout has its own text around the part "text".
 	wrapsText bool
@@ -302,9 +302,9 @@ func (l *library) addLocale(key string) {
 	}
 }
 
-// nearest returns the key, among those that start with stem, for a reader of a locale. After the reader's language, it tries
+// nearestKey returns the key, among those that start with stem, for a reader of a locale. After the reader's language, it tries
 // the default one. The result may not exist.
-func (l *library) nearest(stem, wanted string, stemExists bool) string {
+func (l *library) nearestKey(stem, wanted string, stemExists bool) string {
 	named := l.locales[stem]
 	if len(named) == 0 {
 		return stem
@@ -312,10 +312,10 @@ func (l *library) nearest(stem, wanted string, stemExists bool) string {
 
 	// A file without a locale is in the default language, and may be nearer than a regional one.
 	all := named
-	usual := normalize(cmp.Or(l.locale, "en"))
-	coversUsual := func(tag string) bool { return strings.HasPrefix(usual+"-", tag+"-") }
-	if stemExists && !slices.ContainsFunc(named, coversUsual) {
-		all = append(slices.Clip(named), usual)
+	defaultLocale := normalize(cmp.Or(l.locale, "en"))
+	coversDefault := func(tag string) bool { return strings.HasPrefix(defaultLocale+"-", tag+"-") }
+	if stemExists && !slices.ContainsFunc(named, coversDefault) {
+		all = append(slices.Clip(named), defaultLocale)
 	}
 
 	i := locale.Nearest(wanted, all)
@@ -323,6 +323,7 @@ func (l *library) nearest(stem, wanted string, stemExists bool) string {
 		i = locale.Nearest(l.locale, all)
 	}
 
+	// The index len(named) is the default locale that was added for the file without one.
 	if i < 0 || i == len(named) {
 		return stem
 	}
@@ -334,16 +335,16 @@ func (l *library) layoutOf(key string) trees {
 	language := strings.TrimPrefix(path.Ext(key), ".")
 	for dir := path.Dir(key); ; dir = path.Dir(dir) {
 		stem := path.Join(dir, layout)
-		nearest := l.nearest(stem, language, l.layouts[stem] != nil)
+		nearest := l.nearestKey(stem, language, l.layouts[stem] != nil)
 		if found := l.layouts[nearest]; found != nil || dir == "." {
 			return found
 		}
 	}
 }
 
-// nearestFile returns the file that nearest chooses, or nil.
+// nearestFile returns the file that nearestKey chooses, or nil.
 func (l *library) nearestFile(stem, wanted string) *file {
-	key := l.nearest(stem, wanted, l.files[stem] != nil)
+	key := l.nearestKey(stem, wanted, l.files[stem] != nil)
 	return l.files[key]
 }
 
@@ -370,24 +371,26 @@ func (l *library) find(name string, channel notifyq.Channel, wanted string) (*fi
 }
 
 // compile turns the definitions of the named file into its parts.
-func (l *library) compile(name, key string, own, shared trees) (*file, error) {
+func (l *library) compile(name, key string, fileDefs, layoutDefs trees) (*file, error) {
 	base := baseOf(path.Base(name))
-	outside := own[name]
+	outside := fileDefs[name]
 	if outside == nil {
-		return l.compileParts(name, key, own, shared)
+		return l.compileParts(name, key, fileDefs, layoutDefs)
 	}
 
-	delete(own, name)
-	m, _ := markupOf(base, own) // compileParts reports its error
-	isMail := base == "email" || (own["subject"] != nil && m == plain && defaultMarkup[base] == "")
-	if isMail && own["html"] == nil && isHTML(outside, own, shared) {
-		asHTML := maps.Clone(own)
+	delete(fileDefs, name)
+	m, _ := markupOf(base, fileDefs) // compileParts reports its error
+
+	// Text outside the definitions is the message's body. In a mail, it becomes the part "html" if it looks like HTML.
+	isMail := base == "email" || (fileDefs["subject"] != nil && m == plain && defaultMarkup[base] == "")
+	if isMail && fileDefs["html"] == nil && isHTML(outside, fileDefs, layoutDefs) {
+		asHTML := maps.Clone(fileDefs)
 		asHTML["html"] = outside
-		if own["text"] != nil {
-			return l.compileParts(name, key, asHTML, shared)
+		if fileDefs["text"] != nil {
+			return l.compileParts(name, key, asHTML, layoutDefs)
 		}
 
-		f, err := l.compileParts(name, key, asHTML, shared)
+		f, err := l.compileParts(name, key, asHTML, layoutDefs)
 		if err == nil {
 			f.wasText = true
 			return f, nil
@@ -398,51 +401,51 @@ func (l *library) compile(name, key string, own, shared trees) (*file, error) {
 	}
 
 	switch {
-	case own["text"] != nil || own["body"] != nil || own["html"] != nil:
+	case fileDefs["text"] != nil || fileDefs["body"] != nil || fileDefs["html"] != nil:
 		return nil, fmt.Errorf("%s: has text outside its definitions", location(outside, outside.Root))
 	case base == "inbox":
-		own["body"] = outside
+		fileDefs["body"] = outside
 	default:
-		own["text"] = outside
+		fileDefs["text"] = outside
 	}
 
-	return l.compileParts(name, key, own, shared)
+	return l.compileParts(name, key, fileDefs, layoutDefs)
 }
 
-func (l *library) compileParts(name, key string, own, shared trees) (*file, error) {
+func (l *library) compileParts(name, key string, fileDefs, layoutDefs trees) (*file, error) {
 	base := baseOf(path.Base(name))
-	m, err := markupOf(base, own)
+	m, err := markupOf(base, fileDefs)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 
-	isMail := own["subject"] != nil
+	isMail := fileDefs["subject"] != nil
 	f := &file{
 		path:      name,
 		language:  l.locale,
 		markup:    m,
-		limits:    declaredLimits(base, m, own),
-		mail:      isMail,
-		push:      base == "push",
-		wrapsText: isMail && shared["text"] != nil,
+		limits:    declaredLimits(base, m, fileDefs),
+		isMail:    isMail,
+		isPush:    base == "push",
+		wrapsText: isMail && layoutDefs["text"] != nil,
 	}
 	if ending := strings.TrimPrefix(path.Ext(key), "."); locale.IsLanguage(ending) {
 		f.language = ending
 	}
 
-	all := trees{}
-	maps.Copy(all, shared)
-	maps.Copy(all, own)
+	allDefs := trees{}
+	maps.Copy(allDefs, layoutDefs)
+	maps.Copy(allDefs, fileDefs)
 
-	if err := checkCalls(own, all, shared); err != nil {
+	if err := checkCalls(fileDefs, allDefs, layoutDefs); err != nil {
 		return nil, err
 	}
 
-	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, all)
-	f.setVersion(own, shared, all)
-	f.dates = dateCallsIn(all)
-	build := func(f *file) error { return l.buildParts(f, own, shared, all) }
-	if printsMoney(all) {
+	f.forTelegram = f.markup == markdown && isForTelegram(base, f.limits, allDefs)
+	f.setVersion(fileDefs, layoutDefs, allDefs)
+	f.dates = dateCallsIn(allDefs)
+	build := func(f *file) error { return l.buildParts(f, fileDefs, layoutDefs, allDefs) }
+	if printsMoney(allDefs) {
 		f.variants = &variants{build: build}
 	}
 
@@ -455,32 +458,33 @@ func (l *library) compileParts(name, key string, own, shared trees) (*file, erro
 	return f, nil
 }
 
-// buildParts sets f.parts and f.bare.
-func (l *library) buildParts(f *file, own, shared, all trees) error {
+// buildParts sets f.parts and f.bareParts.
+func (l *library) buildParts(f *file, fileDefs, layoutDefs, allDefs trees) error {
 	funcs := f.functions(l.funcs)
 	f.parts = map[string]executor{}
-	f.bare = map[string]executor{}
+	f.bareParts = map[string]executor{}
 
 	for _, part := range partNames {
-		if own[part] == nil {
+		if fileDefs[part] == nil {
 			continue
 		}
 
-		bare, err := l.build(part, all, funcs)
+		bare, err := l.buildPart(part, allDefs, funcs)
 		if err != nil {
 			return err
 		}
-		f.bare[part] = bare
+		f.bareParts[part] = bare
 
-		if !f.mail || shared[part] == nil {
+		if !f.isMail || layoutDefs[part] == nil {
 			f.parts[part] = bare
 			continue
 		}
 
-		withLayout := maps.Clone(all)
-		withLayout[part] = shared[part]
-		withLayout["content"] = own[part]
-		f.parts[part], err = l.build(part, withLayout, funcs)
+		// The layout's definition becomes the part, and calls the file's own as "content".
+		withLayout := maps.Clone(allDefs)
+		withLayout[part] = layoutDefs[part]
+		withLayout["content"] = fileDefs[part]
+		f.parts[part], err = l.buildPart(part, withLayout, funcs)
 		if err != nil {
 			return err
 		}
@@ -490,18 +494,18 @@ func (l *library) buildParts(f *file, own, shared, all trees) error {
 }
 
 // declaredLimits returns the limits that a file names or implies, or "".
-func declaredLimits(base string, m markup, own trees) size.Format {
-	if declared := declaration(own["limits"]); declared != "" {
+func declaredLimits(base string, m markup, fileDefs trees) size.Format {
+	if declared := limitsNamedBy(fileDefs["limits"]); declared != "" {
 		return declared
 	}
-	if own["subject"] != nil {
+	if fileDefs["subject"] != nil {
 		return cmp.Or(size.ByName[base], unlimited)
 	}
 	return cmp.Or(size.ByName[base], size.ByName[string(m)])
 }
 
-// declaration returns "" unless a definition only names limits. Any other may be the application's own.
-func declaration(limits *parse.Tree) size.Format {
+// limitsNamedBy returns "" unless a definition only names limits. Any other may be the application's own.
+func limitsNamedBy(limits *parse.Tree) size.Format {
 	if limits == nil {
 		return ""
 	}
@@ -513,11 +517,11 @@ func declaration(limits *parse.Tree) size.Format {
 	return size.ByName[name]
 }
 
-func markupOf(base string, own trees) (markup, error) {
+func markupOf(base string, fileDefs trees) (markup, error) {
 	m, known := defaultMarkup[base]
-	if declared := own["markup"]; declared != nil {
+	if declared := fileDefs["markup"]; declared != nil {
 		m = markup(strings.TrimSpace(declared.Root.String()))
-	} else if !known && own["subject"] != nil {
+	} else if !known && fileDefs["subject"] != nil {
 		m = plain
 	}
 
@@ -528,13 +532,16 @@ func markupOf(base string, own trees) (markup, error) {
 }
 
 // checkCalls finds misspelled names, which Go reports only when a branch runs, or not at all. It returns the last mistake.
-func checkCalls(own, all, shared trees) error {
+func checkCalls(fileDefs, allDefs, layoutDefs trees) error {
 	var err error
-	called := map[string]bool{"markup": true, "limits": declaration(own["limits"]) != ""}
-	for _, defined := range []trees{all, shared} {
+	called := map[string]bool{"markup": true, "limits": limitsNamedBy(fileDefs["limits"]) != ""}
+
+	// Check that every call has a definition. The layout is read separately, because the file's parts replace the layout's
+	// in allDefs.
+	for _, defined := range []trees{allDefs, layoutDefs} {
 		for _, name := range slices.Sorted(maps.Keys(defined)) {
 			tree := defined[name]
-			inLayout := tree == shared[name]
+			inLayout := tree == layoutDefs[name]
 			wrapsContent := false
 			walk(tree.Root, func(node parse.Node) {
 				call, ok := node.(*parse.TemplateNode)
@@ -545,7 +552,7 @@ func checkCalls(own, all, shared trees) error {
 				switch {
 				case call.Name == "content" && inLayout:
 					wrapsContent = true
-				case all[call.Name] == nil:
+				case allDefs[call.Name] == nil:
 					err = fmt.Errorf("%s: %q is not defined", location(tree, call), call.Name)
 				default:
 					called[call.Name] = true
@@ -558,12 +565,13 @@ func checkCalls(own, all, shared trees) error {
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(own)) {
+	// A definition that nothing calls is probably a misspelled part.
+	for _, name := range slices.Sorted(maps.Keys(fileDefs)) {
 		if called[name] || slices.Contains(partNames, name) {
 			continue
 		}
 
-		at := location(own[name], own[name].Root)
+		at := location(fileDefs[name], fileDefs[name].Root)
 		if name == "limits" {
 			err = fmt.Errorf(`%s: "limits" must be sms, push, inbox, slack, telegram or none`, at)
 		} else {
@@ -578,13 +586,13 @@ func location(tree *parse.Tree, node parse.Node) string {
 	return at
 }
 
-// build returns the template for one part. It copies the definitions, because each part rewrites them differently.
-func (l *library) build(part string, all trees, funcs template.FuncMap) (executor, error) {
-	copies := make(trees, len(all))
-	for name, tree := range all {
+// buildPart returns the template for one part. It copies the definitions, because each part rewrites them differently.
+func (l *library) buildPart(part string, allDefs trees, funcs template.FuncMap) (executor, error) {
+	copies := make(trees, len(allDefs))
+	for name, tree := range allDefs {
 		copies[name] = tree.Copy()
 		if name == "content" {
-			trim(copies[name].Root.Nodes)
+			trimOuterSpace(copies[name].Root.Nodes)
 		}
 		guard(part, copies[name].Root)
 	}
@@ -592,7 +600,7 @@ func (l *library) build(part string, all trees, funcs template.FuncMap) (executo
 	if part == "html" {
 		t, err := buildHTML(copies, funcs, l.schemes)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", all[part].ParseName, err)
+			return nil, fmt.Errorf("%s: %w", allDefs[part].ParseName, err)
 		}
 		return t, nil
 	}
@@ -607,7 +615,7 @@ func (l *library) build(part string, all trees, funcs template.FuncMap) (executo
 	return set.Lookup(part), nil
 }
 
-func trim(nodes []parse.Node) {
+func trimOuterSpace(nodes []parse.Node) {
 	if len(nodes) == 0 {
 		return
 	}

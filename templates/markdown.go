@@ -19,9 +19,9 @@ import (
 const commonMark markup = "commonmark"
 
 // isForTelegram reports whether a file has Telegram's name or limits, or sets the member "telegram".
-func isForTelegram(base string, limits size.Format, all trees) bool {
-	for _, tree := range all {
-		if all["json"] != nil && telegramMember.MatchString(tree.Root.String()) {
+func isForTelegram(base string, limits size.Format, allDefs trees) bool {
+	for _, tree := range allDefs {
+		if allDefs["json"] != nil && telegramMember.MatchString(tree.Root.String()) {
 			return true
 		}
 	}
@@ -50,12 +50,12 @@ func (o *output) isMarkdown() bool {
 	case "subject", "title":
 		return len(o.path) > 1 // an object with that name may hold Markdown
 	case "headers", "attachments":
-		return !o.file.mail
+		return !o.file.isMail
 	case chathook.Member: // Discord shows these as they are
 		isName := o.key == "username" || o.key == "thread_name"
 		return !isName && !slices.Contains(o.path, "footer") && !slices.Contains(o.path, "author")
 	case "data":
-		return !o.file.push && o.file.limits != size.Inbox
+		return !o.file.isPush && o.file.limits != size.Inbox
 	}
 
 	return !slices.Contains(addressMembers, member)
@@ -95,10 +95,11 @@ func (o *output) endMarkdown(from int) {
 	if len(values) == 0 {
 		return
 	}
-	if o.chat == noChat && !strings.ContainsAny(o.decoded(from), "`~<]/") { // it has no code and no link
+	if o.chat == noChat && !strings.ContainsAny(o.decodeFrom(from), "`~<]/") { // it has no code and no link
 		return
 	}
 
+	// Replace each value with a valueMark, so that only the template's own text decides where code and links are.
 	var source strings.Builder
 	done := from
 	kept := values[:0]
@@ -171,19 +172,19 @@ func unescape(s string) string {
 	return string(typed)
 }
 
-// code is a code span or a fenced block.
-type code struct {
-	start  int // before its opening delimiter
-	end    int // after its closing delimiter
-	from   int // before its content, which in a block starts with the info string
-	to     int // after its content
-	fenced bool
-	prefix string // continues the quotes and lists that contain a block
+// codeRange is a code span or a fenced block.
+type codeRange struct {
+	start        int // before its opening delimiter
+	end          int // after its closing delimiter
+	contentStart int // before its content, which in a block starts with the info string
+	contentEnd   int // after its content
+	fenced       bool
+	prefix       string // continues the quotes and lists that contain a block
 }
 
 // codeIn returns the code in CommonMark text. Where parsers could disagree it finds none, so values stay escaped.
-func codeIn(s string) []code {
-	var all []code
+func codeIn(s string) []codeRange {
+	var all []codeRange
 	paragraph := 0
 	inHTML := false
 	for at := 0; at < len(s); {
@@ -196,6 +197,8 @@ func codeIn(s string) []code {
 		}
 
 		inHTML = strings.TrimSpace(line) != "" && (inHTML || htmlBlockStart.MatchString(line))
+
+		// A code span cannot cross the start of a block, so finish the paragraph before this line.
 		if fence != nil || inHTML || blockStart.MatchString(line) {
 			all = appendSpans(all, s[:at], paragraph)
 			paragraph = at
@@ -206,7 +209,7 @@ func codeIn(s string) []code {
 			paragraph = next
 		case fence != nil:
 			block := blockAt(s, at, fence[1], fence[2]+fence[3])
-			if block.to < block.end || block.prefix == "" { // otherwise, its list or quote may end first
+			if block.contentEnd < block.end || block.prefix == "" { // otherwise, its list or quote may end first
 				all = append(all, block)
 			}
 			next = block.end
@@ -223,14 +226,16 @@ func codeIn(s string) []code {
 }
 
 // blockAt returns the block whose opening fence follows a prefix at an offset. A fence right after a value also closes it.
-func blockAt(s string, at int, prefix, fence string) code {
-	c := code{
-		start:  at + len(prefix),
-		from:   at + len(prefix) + len(fence),
-		to:     len(s),
-		end:    len(s),
-		fenced: true,
+func blockAt(s string, at int, prefix, fence string) codeRange {
+	c := codeRange{
+		start:        at + len(prefix),
+		contentStart: at + len(prefix) + len(fence),
+		contentEnd:   len(s),
+		end:          len(s),
+		fenced:       true,
 	}
+
+	// Later lines repeat the markers of quotes, but have spaces in place of a list's marker.
 	c.prefix = strings.Map(func(r rune) rune {
 		if r == '>' || r == '\t' {
 			return r
@@ -238,13 +243,14 @@ func blockAt(s string, at int, prefix, fence string) code {
 		return ' '
 	}, prefix)
 
-	at = c.from
-	for line := range strings.Lines(s[c.from:]) {
+	// Find the closing fence. One that is indented by four more spaces is content.
+	at = c.contentStart
+	for line := range strings.Lines(s[c.contentStart:]) {
 		before, _, found := strings.Cut(line, fence)
 		after := strings.TrimLeft(line[len(before):], fence[:1])
 		alone := strings.Trim(before, " \t>") == "" && len(before) < len(prefix)+4 && strings.TrimSpace(after) == ""
-		if found && at > c.from && (alone || strings.HasSuffix(before, valueMark)) {
-			c.to = at + len(before)
+		if found && at > c.contentStart && (alone || strings.HasSuffix(before, valueMark)) {
+			c.contentEnd = at + len(before)
 			c.end = at + len(line) - len(after)
 			break
 		}
@@ -255,24 +261,25 @@ func blockAt(s string, at int, prefix, fence string) code {
 }
 
 // appendSpans appends the code spans of the paragraph that starts at an offset and ends with s.
-func appendSpans(all []code, s string, at int) []code {
+func appendSpans(all []codeRange, s string, at int) []codeRange {
 	runs := map[int][]int{} // the offsets of the runs of backticks, by length
 	for i := at; i < len(s); i++ {
-		if n := backticks(s[i:]); n > 0 {
+		if n := leadingBackticks(s[i:]); n > 0 {
 			runs[n] = append(runs[n], i)
 			i += n
 		}
 	}
 
+	// A run of backticks opens a span only if a later run has the same length.
 	for len(runs) > 0 && at < len(s) {
-		n := backticks(s[at:])
+		n := leadingBackticks(s[at:])
 		closer, _ := slices.BinarySearch(runs[n], at+1)
 		switch {
 		case s[at] == '\\':
 			at += 2
 		case closer < len(runs[n]):
 			to := runs[n][closer]
-			all = append(all, code{start: at, from: at + n, to: to, end: to + n})
+			all = append(all, codeRange{start: at, contentStart: at + n, contentEnd: to, end: to + n})
 			at = to + n
 		default:
 			at += max(n, 1)
@@ -282,7 +289,7 @@ func appendSpans(all []code, s string, at int) []code {
 	return all
 }
 
-func backticks(s string) int { return len(s) - len(strings.TrimLeft(s, "`")) }
+func leadingBackticks(s string) int { return len(s) - len(strings.TrimLeft(s, "`")) }
 
 // delimiterFor returns a run of the delimiter's character that is longer than any in the content.
 func delimiterFor(content, delimiter string) string {
@@ -318,24 +325,24 @@ func (w *markdownWriter) rewrite(source string) string {
 	done := 0
 	line := source
 	for _, c := range codeIn(source) {
-		w.prose(source[done:c.start])
+		w.writeProse(source[done:c.start])
 		if i := strings.LastIndexByte(source[done:c.start], '\n'); i >= 0 {
 			line = source[done+i+1:]
 		}
 
 		done = c.end
 		switch {
-		case !strings.Contains(source[c.from:c.to], valueMark):
+		case !strings.Contains(source[c.contentStart:c.contentEnd], valueMark):
 			w.out.WriteString(source[c.start:c.end])
 		case c.fenced:
-			w.block(source, c)
+			w.writeBlock(source, c)
 		default:
 			inTable := hasOpenTable || strings.HasPrefix(strings.TrimLeft(line, " >"), "|")
-			w.span(source[c.start:c.from], source[c.from:c.to], inTable)
+			w.writeSpan(source[c.start:c.contentStart], source[c.contentStart:c.contentEnd], inTable)
 		}
 	}
 
-	w.prose(source[done:])
+	w.writeProse(source[done:])
 	return w.out.String()
 }
 
@@ -353,28 +360,29 @@ func (w *markdownWriter) findLabels(source string) {
 	}
 }
 
-// asTyped fills a piece of the source with its values, which go through a function.
-func (w *markdownWriter) asTyped(source string, change func(string) string) string {
+// fillAsTyped fills a piece of the source with its values, which go through a function.
+func (w *markdownWriter) fillAsTyped(source string, change func(string) string) string {
 	pieces := strings.Split(source, valueMark)
 	for i, v := range w.values[:len(pieces)-1] {
-		typed := w.chat.code(unescape(v.text), v.inLabel)
+		typed := w.chat.escapeInCode(unescape(v.text), v.inLabel)
 		pieces[i] += change(typed)
 	}
 	w.values = w.values[len(pieces)-1:]
 	return strings.Join(pieces, "")
 }
 
-func (w *markdownWriter) span(delimiter, content string, inTable bool) {
+func (w *markdownWriter) writeSpan(delimiter, content string, inTable bool) {
 	isPadded := func(s string) bool {
 		return strings.HasPrefix(s, " ") && strings.HasSuffix(s, " ") && strings.Trim(s, " ") != ""
 	}
 
+	// Read the span as CommonMark does: line breaks are spaces, and one space at each end is padding.
 	content = strings.ReplaceAll(content, "\n", " ")
 	if isPadded(content) {
 		content = content[1 : len(content)-1]
 	}
 
-	content = w.asTyped(content, func(s string) string {
+	content = w.fillAsTyped(content, func(s string) string {
 		if w.chat == discordChat || w.chat == teamsChat { // they have no tables, and keep these line breaks
 			return s
 		}
@@ -386,6 +394,7 @@ func (w *markdownWriter) span(delimiter, content string, inTable bool) {
 		return lineBreak.ReplaceAllString(s, " ")
 	})
 
+	// Pad the content where it would otherwise merge with the delimiters, or lose its own spaces.
 	if content == "" {
 		content = " "
 	} else if isPadded(content) || content[0] == '`' || content[len(content)-1] == '`' {
@@ -400,13 +409,13 @@ func (w *markdownWriter) span(delimiter, content string, inTable bool) {
 	w.out.WriteString(delimiter + content + delimiter)
 }
 
-func (w *markdownWriter) block(source string, c code) {
-	fence := source[c.start:c.from]
-	info, content, _ := strings.Cut(source[c.from:c.to], "\n")
-	info = w.asTyped(info, func(s string) string { return strings.ReplaceAll(oneLine(s), fence[:1], "") })
+func (w *markdownWriter) writeBlock(source string, c codeRange) {
+	fence := source[c.start:c.contentStart]
+	info, content, _ := strings.Cut(source[c.contentStart:c.contentEnd], "\n")
+	info = w.fillAsTyped(info, func(s string) string { return strings.ReplaceAll(oneLine(s), fence[:1], "") })
 
 	lines := strings.Split(content, "\n")
-	if last := len(lines) - 1; c.to < c.end && strings.Trim(lines[last], " \t>") == "" {
+	if last := len(lines) - 1; c.contentEnd < c.end && strings.Trim(lines[last], " \t>") == "" {
 		lines = lines[:last]
 	}
 
@@ -414,7 +423,7 @@ func (w *markdownWriter) block(source string, c code) {
 		if !strings.HasPrefix(line, c.prefix) { // it would end the list or quote
 			line = c.prefix + strings.TrimLeft(line, " >")
 		}
-		lines[i] = "\n" + w.asTyped(line, func(s string) string { return lineBreak.ReplaceAllString(s, "\n"+c.prefix) })
+		lines[i] = "\n" + w.fillAsTyped(line, func(s string) string { return lineBreak.ReplaceAllString(s, "\n"+c.prefix) })
 	}
 
 	content = strings.Join(lines, "")
@@ -428,7 +437,8 @@ func (w *markdownWriter) block(source string, c code) {
 
 var strayBacktick = regexp.MustCompile("\\\\.|`")
 
-func (w *markdownWriter) prose(source string) {
+func (w *markdownWriter) writeProse(source string) {
+	// Escape the template's unpaired backticks, so that one in a value cannot complete a code span.
 	if w.hasBacktick && w.chat != teamsChat {
 		source = strayBacktick.ReplaceAllStringFunc(source, func(s string) string { return `\` + strings.TrimPrefix(s, `\`) })
 	}
@@ -442,7 +452,7 @@ func (w *markdownWriter) prose(source string) {
 		}
 
 		if open := strings.LastIndexByte(before, '<'); open >= 0 {
-			if link, rest, ok := w.autolink(source[open+1:]); ok {
+			if link, rest, ok := w.takeAutolink(source[open+1:]); ok {
 				w.out.WriteString(source[:open+1] + link + ">")
 				source = rest
 				inDestination = false
@@ -453,21 +463,21 @@ func (w *markdownWriter) prose(source string) {
 		opens := strings.LastIndex(before, "](")
 		inDestination = (inDestination || opens >= 0) && !strings.ContainsAny(before[opens+1:], ") \n")
 		w.out.WriteString(before)
-		w.value(inDestination, after)
+		w.writeValue(inDestination, after)
 		source = after
 	}
 }
 
-// autolink returns the content of the angle brackets that open before source, if it is a harmless link.
-func (w *markdownWriter) autolink(source string) (link, rest string, ok bool) {
+// takeAutolink returns the content of the angle brackets that open before source, if it is a harmless link.
+func (w *markdownWriter) takeAutolink(source string) (link, rest string, ok bool) {
 	end := strings.IndexAny(source, "<> \n")
 	if end < 0 || source[end] != '>' {
 		return "", "", false
 	}
 
 	trial := markdownWriter{values: w.values}
-	link = trial.asTyped(source[:end], func(s string) string { return s })
-	if !autolink.MatchString(link) || !schemes(usualSchemes).allow(link) {
+	link = trial.fillAsTyped(source[:end], func(s string) string { return s })
+	if !autolink.MatchString(link) || !schemes(usualSchemes).allowsURL(link) {
 		return "", "", false
 	}
 
@@ -475,15 +485,15 @@ func (w *markdownWriter) autolink(source string) (link, rest string, ok bool) {
 		if strings.Contains(source[:end], "|") { // Slack's link with a label
 			return "", "", false
 		}
-		link = w.chat.inURL(link)
+		link = w.chat.escapeInURL(link)
 	}
 
 	w.values = trial.values
 	return link, source[end+1:], true
 }
 
-// value writes the next value outside code. Links lose their escapes where possible, because chats find no escaped link.
-func (w *markdownWriter) value(inDestination bool, after string) {
+// writeValue writes the next value outside code. Links lose their escapes where possible, because chats find no escaped link.
+func (w *markdownWriter) writeValue(inDestination bool, after string) {
 	v := w.values[0]
 	w.values = w.values[1:]
 
@@ -504,12 +514,12 @@ func (w *markdownWriter) value(inDestination bool, after string) {
 		s = percentEncode(typed, ":()&*_[]")
 
 	case w.chat != noChat && inURL:
-		s = w.chat.inURL(typed)
+		s = w.chat.escapeInURL(typed)
 	case w.chat != noChat && hasLink && beforeBacktick:
-		s = w.chat.words(commonMark, w.chat.lines(commonMark, wordJoiner+typed))
+		s = w.chat.escapeWords(commonMark, w.chat.escapeLines(commonMark, wordJoiner+typed))
 	case w.chat != noChat:
 		before := w.out.String()[max(w.out.Len()-maxLookBehind, 0):]
-		s = w.chat.prose(commonMark, before, typed)
+		s = w.chat.escapeProse(commonMark, before, typed)
 
 	case inURL && inertURL.MatchString(typed):
 		s = typed

@@ -32,7 +32,7 @@ func (n note) String() string {
 	return noteMark + hex.EncodeToString([]byte(kind+n.text)) + noteMark
 }
 
-func (j *job) add(n note) {
+func (j *job) addNote(n note) {
 	if !slices.Contains(j.notes, n) {
 		j.notes = append(j.notes, n)
 	}
@@ -59,7 +59,7 @@ func (j *job) takeNotes(p []byte) []byte {
 		betweenMarks := i%2 == 1
 		if betweenMarks {
 			if n, ok := parseNote(piece); ok {
-				j.add(n)
+				j.addNote(n)
 				continue
 			}
 		}

@@ -19,7 +19,7 @@ var (
 	validName   = regexp.MustCompile(`^[\w-][\w.-]*(/[\w-][\w.-]*)*$`)
 	validLocale = lazyregexp.New(`^[\w-]{0,64}$`)
 
-	zero          = regexp.MustCompile(`^-?0(\.0+)?([eE]|$)`)
+	zeroNumber    = regexp.MustCompile(`^-?0(\.0+)?([eE]|$)`)
 	smallExponent = regexp.MustCompile(`^-?\d{1,30}(\.\d{1,30})?[eE][-+]?0?[0-2]?\d$`)
 )
 
@@ -37,7 +37,7 @@ const (
 func Payload(name, locale string, data any) (json.RawMessage, error) {
 	variables, err := marshal(data)
 	if err != nil {
-		return nil, invalid("data", "cannot be encoded as JSON: "+err.Error())
+		return nil, invalidMember("data", "cannot be encoded as JSON: "+err.Error())
 	}
 
 	reference := members{"name": quote(name), "data": variables}
@@ -57,8 +57,8 @@ type user struct {
 	Name string
 }
 
-// templated is a parsed payload.
-type templated struct {
+// parsedPayload is a parsed payload.
+type parsedPayload struct {
 	name     string
 	locale   string
 	data     []byte // a JSON object, or nil
@@ -69,39 +69,39 @@ type templated struct {
 	shared   *sharedPayload // may be nil
 }
 
-func invalid(member, rule string) error {
+func invalidMember(member, rule string) error {
 	return &notifyq.InvalidError{Field: "Payload." + content.TemplateMember + "." + member, Rule: rule}
 }
 
 // parsePayload accepts any bytes, because SQL can schedule a job without validation.
-func parsePayload(payload []byte) (templated, error) {
-	var m templated
+func parsePayload(payload []byte) (parsedPayload, error) {
+	var parsed parsedPayload
 	if strictjson.Valid(payload) {
-		m.kept = membersOf(payload)
+		parsed.kept = membersOf(payload)
 	}
 
-	reference := m.kept[content.TemplateMember]
+	reference := parsed.kept[content.TemplateMember]
 	if !isObject(reference) {
-		return m, &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must be a JSON object with a name"}
+		return parsed, &notifyq.InvalidError{Field: "Payload." + content.TemplateMember, Rule: "must be a JSON object with a name"}
 	}
 
-	delete(m.kept, content.TemplateMember)
+	delete(parsed.kept, content.TemplateMember)
 	for name, value := range strictjson.Members(reference) {
-		if err := m.parseMember(name, value); err != nil {
-			return m, err
+		if err := parsed.parseMember(name, value); err != nil {
+			return parsed, err
 		}
 	}
 
 	switch {
-	case len(m.name) > maxNameBytes || !validName.MatchString(m.name):
-		return m, invalid("name", nameRule)
-	case !validLocale.MatchString(m.locale):
-		return m, invalid("locale", localeRule)
+	case len(parsed.name) > maxNameBytes || !validName.MatchString(parsed.name):
+		return parsed, invalidMember("name", nameRule)
+	case !validLocale.MatchString(parsed.locale):
+		return parsed, invalidMember("locale", localeRule)
 	}
-	return m, nil
+	return parsed, nil
 }
 
-func (m *templated) parseMember(name string, value []byte) error {
+func (m *parsedPayload) parseMember(name string, value []byte) error {
 	if string(value) == "null" {
 		return nil
 	}
@@ -110,38 +110,38 @@ func (m *templated) parseMember(name string, value []byte) error {
 	switch name {
 	case "name":
 		if !isString {
-			return invalid(name, "must be a string")
+			return invalidMember(name, "must be a string")
 		}
-		m.name = text(value)
+		m.name = stringOf(value)
 
 	case "locale":
 		if !isString {
-			return invalid(name, "must be a string")
+			return invalidMember(name, "must be a string")
 		}
-		m.locale = text(value)
+		m.locale = stringOf(value)
 
 	case "data":
 		if string(value) == "[]" { // PHP encodes an empty map as []
 			return nil
 		}
 		if !isObject(value) {
-			return invalid(name, "must be a JSON object")
+			return invalidMember(name, "must be a JSON object")
 		}
 		m.data = value
 
 	case "dataJSON":
 		if isString {
-			m.data = []byte(strings.TrimSpace(text(value)))
+			m.data = []byte(strings.TrimSpace(stringOf(value)))
 		}
 		limits := strictjson.Limits{MaxBytes: len(m.data), MaxDepth: notifyq.MaxPayloadDepth}
 		if !isObject(m.data) || strictjson.Check(m.data, limits) != nil {
-			return invalid(name, "must be a string that contains a JSON object")
+			return invalidMember(name, "must be a string that contains a JSON object")
 		}
 
 	case "user":
 		var u content.User
 		if err := json.Unmarshal(value, &u); err != nil {
-			return invalid(name, "must be a JSON object with the strings id and name")
+			return invalidMember(name, "must be a JSON object with the strings id and name")
 		}
 		m.user = user{ID: u.ID, Name: u.Name}
 		m.lenient = u.Lenient
@@ -157,23 +157,23 @@ func (m *templated) parseMember(name string, value []byte) error {
 	return nil
 }
 
-// variables decodes a valid JSON value. Unlike encoding/json, it never rounds a number.
-func variables(value []byte) any {
+// decodeVariables decodes a valid JSON value. Unlike encoding/json, it never rounds a number.
+func decodeVariables(value []byte) any {
 	switch value[0] {
 	case '{':
 		object := map[string]any{}
 		for name, member := range strictjson.Members(value) {
-			object[name] = variables(member)
+			object[name] = decodeVariables(member)
 		}
 		return object
 	case '[':
 		list := []any{}
 		for _, element := range strictjson.Elements(value) {
-			list = append(list, variables(element))
+			list = append(list, decodeVariables(element))
 		}
 		return list
 	case '"':
-		return text(value)
+		return stringOf(value)
 	case 't', 'f':
 		return value[0] == 't'
 	case 'n':
@@ -190,10 +190,10 @@ func decodeNumber(value []byte) any {
 	}
 
 	switch {
-	case zero.Match(value): // a condition would take 0.0 for true
+	case zeroNumber.Match(value): // a condition would take 0.0 for true
 		return 0
 	case smallExponent.Match(value): // Java writes ten million as 1.0E7
-		n := number(json.Number(value))
+		n := parseNumber(json.Number(value))
 		places, _ := n.FloatPrec()
 		return json.Number(n.FloatString(places))
 	}
@@ -209,8 +209,8 @@ func membersOf(object []byte) members { return maps.Collect(strictjson.Members(o
 
 func isObject(value []byte) bool { return len(value) > 0 && value[0] == '{' }
 
-// text returns the content of a JSON string, or "" for any other value.
-func text(value []byte) string {
+// stringOf returns the content of a JSON string, or "" for any other value.
+func stringOf(value []byte) string {
 	if len(value) == 0 || value[0] != '"' {
 		return ""
 	}
@@ -258,7 +258,7 @@ func (m members) payload() json.RawMessage {
 	const placeholder = "{{unsubscribe_url}}"
 
 	payload := replace(m.encode(), noLink, placeholder)
-	return replace(payload, unfilled, placeholder)
+	return replace(payload, unfilledLink, placeholder)
 }
 
 // replace is bytes.ReplaceAll without a copy if nothing changes.

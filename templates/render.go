@@ -73,8 +73,8 @@ type job struct {
 	keepsLayouts bool  // each section of the digest has its own
 	digestFile   *file // the application's, if it has joined the items
 
-	known  map[int]int // the lengths that made the same variables fit for another user
-	chosen map[int]int // the lengths that chooseLengths has found
+	cachedLengths map[int]int // the lengths that made the same variables fit for another user
+	chosenLengths map[int]int // the lengths that chooseLengths has found
 
 	dependencies []string // see dependOn
 
@@ -126,17 +126,17 @@ type view struct {
 	shared *sharedPayload // set if other jobs have the same variables
 }
 
-func (j *job) view(m templated, scheduledAt time.Time) *view {
+func (j *job) newView(payload parsedPayload, scheduledAt time.Time) *view {
 	v := &view{
-		Data:        m.variables(j.modifiesData),
-		Template:    m.name,
-		Locale:      cmp.Or(m.locale, j.locale),
+		Data:        payload.variables(j.modifiesData),
+		Template:    payload.name,
+		Locale:      cmp.Or(payload.locale, j.locale),
 		ScheduledAt: scheduledAt.UTC(),
 		job:         j,
-		user:        m.user,
-		forTelegram: m.kept["telegram"] != nil,
-		chat:        cmp.Or(chatOf(m.kept["subscription"]), j.sampleChat),
-		shared:      m.shared,
+		user:        payload.user,
+		forTelegram: payload.kept["telegram"] != nil,
+		chat:        cmp.Or(chatOf(payload.kept["subscription"]), j.sampleChat),
+		shared:      payload.shared,
 	}
 	v.items = []*view{v}
 	return v
@@ -190,11 +190,12 @@ func (v *view) TextFromHTML() (string, error) {
 		return "", problem(`needs the part "html", and cannot be used in it`)
 	}
 
+	// A call from within the part "html" must fail instead of recursing.
 	j.page = nil
 	defer func() { j.page = page }()
 
 	left := maxRenderedBytes
-	out := &output{job: j, part: "html", file: j.file, left: &left}
+	out := &output{job: j, part: "html", file: j.file, bytesLeft: &left}
 	printed, err := j.executeOnce(out, page, v)
 	if errors.Is(err, errTooLarge) {
 		return "", errTooLarge
@@ -215,8 +216,8 @@ type printedHTML struct {
 
 // executeOnce is out.execute, but spares the part "html" a second run after TextFromHTML.
 func (j *job) executeOnce(out *output, part executor, v *view) (string, error) {
-	if last := j.lastHTML; last.part == part && last.view == v && len(last.text) <= *out.left {
-		*out.left -= len(last.text)
+	if last := j.lastHTML; last.part == part && last.view == v && len(last.text) <= *out.bytesLeft {
+		*out.bytesLeft -= len(last.text)
 		return last.text, nil
 	}
 
@@ -244,18 +245,18 @@ func (j *job) find(name string, channel notifyq.Channel, wanted string) (*file, 
 	return f.forReader(wanted)
 }
 
-func (j *job) single(m templated, scheduledAt time.Time) (members, error) {
-	f, err := j.find(m.name, j.channel, m.locale)
+func (j *job) renderSingle(payload parsedPayload, scheduledAt time.Time) (members, error) {
+	f, err := j.find(payload.name, j.channel, payload.locale)
 	if err != nil {
 		return nil, err
 	}
 
 	// A message that is still too long is sent, because the provider may accept more than the limits say.
-	rendered, _, err := j.fit(f, j.view(m, scheduledAt), m.kept, allSteps)
+	rendered, _, err := j.renderToFit(f, j.newView(payload, scheduledAt), payload.kept, allSteps)
 	if err != nil {
 		return nil, err
 	}
-	return rendered.with(m.kept), nil
+	return rendered.with(payload.kept), nil
 }
 
 // A draft is the result of running a file once.
@@ -264,8 +265,8 @@ type draft struct {
 	variables []variable
 }
 
-// run executes f.parts or f.bare. It omits the parts that are empty.
-func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
+// runFile executes f.parts or f.bareParts. It omits the parts that are empty.
+func (j *job) runFile(f *file, parts map[string]executor, v *view, maxLengths lengths) (draft, error) {
 	j.dependOn(f.version)
 	j.lastHTML = printedHTML{}
 	d := draft{members: members{}}
@@ -280,20 +281,20 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 		j.page = f.pageFor(part, parts)
 
 		out := &output{
-			draft:   &d,
-			placed:  len(d.variables),
-			job:     j,
-			part:    part,
-			file:    f,
-			lengths: most,
-			left:    &left,
+			draft:       &d,
+			placedCount: len(d.variables),
+			job:         j,
+			part:        part,
+			file:        f,
+			lengths:     maxLengths,
+			bytesLeft:   &left,
 		}
 		s, err := j.executeOnce(out, parts[part], v)
 		if doubt, ok := errors.AsType[doubt](err); ok && f.variants != nil {
-			return j.runTolerating(doubt, err, f, parts, v, most)
+			return j.runTolerating(doubt, err, f, parts, v, maxLengths)
 		}
 		if err != nil {
-			return draft{}, describe(f, err)
+			return draft{}, describeExecError(f, err)
 		}
 
 		s = strings.TrimSpace(s)
@@ -301,7 +302,7 @@ func (j *job) run(f *file, parts map[string]executor, v *view, most lengths) (dr
 			s = oneLine(s)
 		}
 
-		out.place(s)
+		out.placeVariables(s)
 		if err := j.setPart(&d, f, part, s); err != nil {
 			return draft{}, err
 		}
@@ -323,7 +324,7 @@ func (f *file) pageFor(part string, parts map[string]executor) executor {
 	case part == "html":
 		return nil
 	case f.wrapsText: // the text has its own header and footer
-		return f.bare["html"]
+		return f.bareParts["html"]
 	default:
 		return parts["html"]
 	}
@@ -344,9 +345,9 @@ func (j *job) setPart(d *draft, f *file, part, s string) error {
 	case part == "html":
 		d.members[part] = quote(finishHTML(s))
 	case part == "subject" && len(s) > maxSubjectBytes:
-		j.shortened(size.Excess{Field: part, Rule: fmt.Sprintf("must be at most %d bytes", maxSubjectBytes)})
+		j.noteShortened(size.Excess{Field: part, Rule: fmt.Sprintf("must be at most %d bytes", maxSubjectBytes)})
 		d.members[part] = quote(shorten(s, maxSubjectBytes))
-	case part == "url" && f.push: // push services have no link of their own
+	case part == "url" && f.isPush: // push services have no link of their own
 		d.members["data"] = members{part: quote(s)}.encode()
 	default:
 		d.members[part] = quote(s)
@@ -397,8 +398,8 @@ type missingError struct {
 
 func (e *missingError) Error() string { return e.location + ": " + e.source + " is missing" }
 
-// describe rewrites an error of text/template, whose text may contain a variable's value.
-func describe(f *file, err error) error {
+// describeExecError rewrites an error of text/template, whose text may contain a variable's value.
+func describeExecError(f *file, err error) error {
 	known, isKnown := errors.AsType[problem](err)
 	found := execError.FindStringSubmatch(err.Error())
 	switch {

@@ -14,8 +14,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
-// checked is the result of rendering a job at scheduling, without its kept members.
-type checked struct {
+// checkResult is the result of rendering a job at scheduling, without its kept members.
+type checkResult struct {
 	rendered   members
 	needsLink  bool        // the job or its digest prints the unsubscribe link unconditionally
 	listsItems bool        // its own file reads .Items
@@ -23,8 +23,8 @@ type checked struct {
 	lengths    map[int]int // of its variables, if it was shortened
 }
 
-// check renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
-func (l *library) check(n notifyq.Notification, m templated, options itemOptions) (checked, error) {
+// checkNotification renders a job at scheduling. It also tries what only the worker will know: a link, and other items.
+func (l *library) checkNotification(n notifyq.Notification, payload parsedPayload, options itemOptions) (checkResult, error) {
 	j := &job{
 		library:      l,
 		channel:      n.Channel,
@@ -33,68 +33,71 @@ func (l *library) check(n notifyq.Notification, m templated, options itemOptions
 		sensitive:    n.Sensitive,
 		untranslated: options.untranslated,
 	}
-	f, err := j.find(m.name, n.Channel, m.locale)
+	f, err := j.find(payload.name, n.Channel, payload.locale)
 	if err != nil {
-		return checked{}, err
+		return checkResult{}, err
 	}
 
 	now := time.Now().Truncate(time.Minute)
-	m.user.ID = cmp.Or(m.user.ID, n.User)
-	key := newCacheKey(&n, &m, f, options.policyZone, now)
-	result, ok := l.cache.get(key, m.user, n.TimeZone)
+	payload.user.ID = cmp.Or(payload.user.ID, n.User)
+	key := newCacheKey(&n, &payload, f, options.policyZone, now)
+	result, ok := l.cache.get(key, payload.user, n.TimeZone)
 	if ok {
 		return result, nil
 	}
 
 	j.policyZone = func() string { return options.policyZone }
-	v := j.view(m, now)
+	v := j.newView(payload, now)
+
+	// The other items of the digest are not known yet, so the job is joined with itself.
 	var items []notifyq.DigestItem
 	if n.Digest != nil {
 		item := notifyq.DigestItem{ScheduledAt: now, Payload: n.Payload}
 		items = []notifyq.DigestItem{item, item}
 	}
 
-	alone, digest, err := j.dryRun(f, v, m.kept, items, &result)
+	alone, digest, err := j.dryRun(f, v, payload.kept, items, &result)
 	if err != nil {
-		return checked{}, err
+		return checkResult{}, err
 	}
 
 	result.rendered = alone
 	result.needsLink = j.usedLink && (alone.printsNoLink() || digest.printsNoLink())
 	if result.needsLink && strings.EqualFold(string(n.Channel), "INBOX") {
-		return checked{}, fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
+		return checkResult{}, fmt.Errorf("%s: prints .UnsubscribeURL, which an inbox item does not have", f.path)
 	}
 
+	// The first run had no unsubscribe link. Run the branches that need one too.
 	if j.usedLink {
 		j.link = sampleLink
-		if _, _, err := j.dryRun(f, v, m.kept, items, &result); err != nil {
-			return checked{}, err
+		if _, _, err := j.dryRun(f, v, payload.kept, items, &result); err != nil {
+			return checkResult{}, err
 		}
 	}
 
 	if !n.Sensitive {
-		l.cache.put(key.and(j.usedUser, m.user, j.usedZone, n.TimeZone), result)
+		l.cache.put(key.withUsed(j.usedUser, payload.user, j.usedZone, n.TimeZone), result)
 	}
 	return result, nil
 }
 
 // dryRun renders a job alone, and as a digest if there are items. It updates the result's listsItems, lengths and tooLong.
-func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem, result *checked) (alone, digest members, err error) {
-	j.known = result.lengths // the search would take most of the caller's transaction
+func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem, result *checkResult) (alone, digest members, err error) {
+	j.cachedLengths = result.lengths // the search would take most of the caller's transaction
 	j.usedItems = false
-	alone, excess, err := j.fit(f, v, kept, allSteps)
+	alone, excess, err := j.renderToFit(f, v, kept, allSteps)
 	if err != nil {
 		return nil, nil, err
 	}
 
 	result.listsItems = j.usedItems
-	if j.chosen != nil {
-		result.lengths = j.chosen
+	if j.chosenLengths != nil {
+		result.lengths = j.chosenLengths
 	}
 
 	if len(items) > 0 {
 		j.probing = true
-		digest, err = j.digest("", items)
+		digest, err = j.renderDigest("", items)
 		j.probing = false
 		if err != nil {
 			return nil, nil, err
@@ -105,13 +108,13 @@ func (j *job) dryRun(f *file, v *view, kept members, items []notifyq.DigestItem,
 		return nil, nil, err
 	}
 	if result.tooLong == nil {
-		result.tooLong = j.tooLong(f, cmp.Or(excess, j.cutSubject))
+		result.tooLong = j.tooLongError(f, cmp.Or(excess, j.cutSubject))
 	}
 	return alone, digest, nil
 }
 
-// tooLong returns the error for a message that breaks a limit, or nil if excess is nil.
-func (j *job) tooLong(f *file, excess *size.Excess) error {
+// tooLongError returns the error for a message that breaks a limit, or nil if excess is nil.
+func (j *job) tooLongError(f *file, excess *size.Excess) error {
 	switch {
 	case excess == nil:
 		return nil
@@ -134,33 +137,33 @@ const maxCacheBytes = 4 << 20
 // cacheKey covers the variables' values, not only their names, because a value can select a branch that needs another
 // variable. It has the user and the zone only if the template read them.
 type cacheKey struct {
-	tenant     string
-	file       *file
-	chat       chat
-	locale     string
-	kept       string
-	policyZone string
-	data       [sha256.Size]byte
-	minute     int64
-	item       bool
-	sensitive  bool
-	usedUser   bool
-	usedZone   bool
-	user       user
-	zone       string
+	tenant       string
+	file         *file
+	chat         chat
+	locale       string
+	kept         string
+	policyZone   string
+	data         [sha256.Size]byte
+	minute       int64
+	isDigestItem bool
+	sensitive    bool
+	usedUser     bool
+	usedZone     bool
+	user         user
+	zone         string
 }
 
 // newCacheKey returns a job's key without its user and zone.
-func newCacheKey(n *notifyq.Notification, m *templated, f *file, policyZone string, now time.Time) cacheKey {
+func newCacheKey(n *notifyq.Notification, m *parsedPayload, f *file, policyZone string, now time.Time) cacheKey {
 	key := cacheKey{
-		tenant:     n.Tenant,
-		file:       f,
-		chat:       chatOf(m.kept["subscription"]),
-		locale:     m.locale,
-		policyZone: policyZone,
-		minute:     now.Unix(),
-		item:       n.Digest != nil,
-		sensitive:  n.Sensitive,
+		tenant:       n.Tenant,
+		file:         f,
+		chat:         chatOf(m.kept["subscription"]),
+		locale:       m.locale,
+		policyZone:   policyZone,
+		minute:       now.Unix(),
+		isDigestItem: n.Digest != nil,
+		sensitive:    n.Sensitive,
 	}
 	if !n.Sensitive { // a sensitive job is never cached
 		key.data = m.dataHash()
@@ -177,8 +180,8 @@ func newCacheKey(n *notifyq.Notification, m *templated, f *file, policyZone stri
 	return key
 }
 
-// and returns k with the user and the zone, if they were used.
-func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKey {
+// withUsed returns k with the user and the zone, if they were used.
+func (k cacheKey) withUsed(usedUser bool, u user, usedZone bool, zone string) cacheKey {
 	if usedUser {
 		k.usedUser = true
 		k.user = u
@@ -190,7 +193,8 @@ func (k cacheKey) and(usedUser bool, u user, usedZone bool, zone string) cacheKe
 	return k
 }
 
-// anyUser returns a key that no job has, because a zone is set only with usedZone.
+// anyUser returns the key under which users share their lengths. It is no job's key, because those have a zone only with
+// usedZone.
 func (k cacheKey) anyUser() cacheKey {
 	k.usedUser = false
 	k.usedZone = false
@@ -199,31 +203,33 @@ func (k cacheKey) anyUser() cacheKey {
 	return k
 }
 
-// cache holds the results of check, which must not be modified.
+// cache holds the results of checkNotification, which must not be modified.
 type cache struct {
 	mu      sync.Mutex
-	entries map[cacheKey]checked
+	entries map[cacheKey]checkResult
 	bytes   int
 }
 
-// get returns only the lengths of another user's result if there is none for this one.
-func (c *cache) get(key cacheKey, u user, zone string) (checked, bool) {
+// get returns the cached result for a user and zone. If there is none, it returns false with the lengths that fitted for
+// another user.
+func (c *cache) get(key cacheKey, u user, zone string) (checkResult, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// Only rendering shows whether the template reads the user or the zone, so try each form of the key.
 	for _, usedUser := range []bool{false, true} {
 		for _, usedZone := range []bool{false, true} {
-			if result, ok := c.entries[key.and(usedUser, u, usedZone, zone)]; ok {
+			if result, ok := c.entries[key.withUsed(usedUser, u, usedZone, zone)]; ok {
 				return result, true
 			}
 		}
 	}
 
-	return checked{lengths: c.entries[key.anyUser()].lengths}, false
+	return checkResult{lengths: c.entries[key.anyUser()].lengths}, false
 }
 
 // put empties a full cache. It keeps the newest entry at any size, because the next job probably needs it.
-func (c *cache) put(key cacheKey, result checked) {
+func (c *cache) put(key cacheKey, result checkResult) {
 	const entryOverhead = 512
 
 	weight := entryOverhead + len(key.kept) + len(key.user.ID) + len(key.user.Name)
@@ -236,7 +242,7 @@ func (c *cache) put(key cacheKey, result checked) {
 
 	c.bytes += weight
 	if c.entries == nil || c.bytes > maxCacheBytes {
-		c.entries = map[cacheKey]checked{}
+		c.entries = map[cacheKey]checkResult{}
 		c.bytes = weight
 	}
 

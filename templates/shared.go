@@ -29,7 +29,7 @@ const (
 // sharedPayload is what the payloads of a notice have in common, and what jobs have derived from it.
 type sharedPayload struct {
 	common    []byte // see content.CutUser
-	parsed    templated
+	parsed    parsedPayload
 	variables map[string]any
 	dataHash  func() [sha256.Size]byte
 	loops     sync.Map                    // what each loop has printed; see shareLoops
@@ -56,9 +56,9 @@ type sharedKey struct {
 type sharedPayloads struct {
 	own ownMemory
 
-	mu      sync.Mutex
-	entries map[sharedKey]*sharedPayload
-	seen    [256]uint64 // recent hashes; a payload that occurs only once gets no entry
+	mu           sync.Mutex
+	entries      map[sharedKey]*sharedPayload
+	recentHashes [256]uint64 // recent hashes; a payload that occurs only once gets no entry
 }
 
 var sharedSeed = maphash.MakeSeed()
@@ -82,9 +82,9 @@ func (s *sharedPayloads) parse(
 	tenant string,
 	payload []byte,
 	sensitive bool,
-) (m templated, isTemplate bool, err error) {
+) (parsed parsedPayload, isTemplate bool, err error) {
 	if !content.MayBeTemplate(payload) {
-		return templated{}, false, nil
+		return parsedPayload{}, false, nil
 	}
 	if sensitive || len(payload) > maxSharedBytes {
 		return parseAny(payload)
@@ -105,49 +105,51 @@ func (s *sharedPayloads) parse(
 	if repeated {
 		return s.parseAndAdd(key, payload)
 	}
+
+	// The key has only a hash, so compare the bytes too.
 	if entry == nil || !bytes.Equal(entry.common, common) {
 		return parseAny(payload)
 	}
 
-	m = entry.parsed
-	m.shared = entry
+	parsed = entry.parsed
+	parsed.shared = entry
 	if user != nil {
-		if err := m.parseMember("user", user); err != nil {
-			return m, true, err
+		if err := parsed.parseMember("user", user); err != nil {
+			return parsed, true, err
 		}
 	}
-	return m, true, nil
+	return parsed, true, nil
 }
 
 // parseAndAdd parses a payload, and keeps the result for other jobs.
-func (s *sharedPayloads) parseAndAdd(key sharedKey, payload []byte) (m templated, isTemplate bool, err error) {
+func (s *sharedPayloads) parseAndAdd(key sharedKey, payload []byte) (parsed parsedPayload, isTemplate bool, err error) {
 	payload = bytes.Clone(payload) // the caller may reuse it
-	m, isTemplate, err = parseAny(payload)
+	parsed, isTemplate, err = parseAny(payload)
 	if err != nil {
-		return m, isTemplate, err
+		return parsed, isTemplate, err
 	}
 	if !isTemplate {
-		return m, false, nil
+		return parsed, false, nil
 	}
 
 	// CutUser may have found the "user" of a kept member, which jobs must not share.
 	common, user := content.CutUser(payload)
-	if user != nil && (m.userJSON == nil || &m.userJSON[0] != &user[0]) {
-		return m, true, nil
+	if user != nil && (parsed.userJSON == nil || &parsed.userJSON[0] != &user[0]) {
+		return parsed, true, nil
 	}
 
 	entry := &sharedPayload{
 		common:    common,
-		parsed:    m,
-		variables: m.variables(false),
+		parsed:    parsed,
+		variables: parsed.variables(false),
 		cache:     s,
 		memory:    key.memory,
 	}
 	entry.dataHash = sync.OnceValue(entry.parsed.dataHash)
-	s.add(key, entry, len(payload)+decodedSize(m.data))
+	s.add(key, entry, len(payload)+decodedSize(parsed.data))
 
-	m.shared = entry
-	return m, true, nil
+	parsed.shared = entry
+	return parsed, true, nil
 }
 
 // decodedSize estimates the memory for an entry with these variables. Commas and brackets in strings make it too high.
@@ -163,53 +165,54 @@ func decodedSize(data []byte) int {
 }
 
 // find returns the entry for a key, or else whether the key was seen recently.
-func (s *sharedPayloads) find(key sharedKey) (e *sharedPayload, repeated bool) {
+func (s *sharedPayloads) find(key sharedKey) (entry *sharedPayload, repeated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	e = s.entries[key]
-	if e != nil {
-		e.used = true
-		return e, false
+	entry = s.entries[key]
+	if entry != nil {
+		entry.used = true
+		return entry, false
 	}
 
-	slot := &s.seen[key.hash%uint64(len(s.seen))]
+	slot := &s.recentHashes[key.hash%uint64(len(s.recentHashes))]
 	repeated = *slot == key.hash
 	*slot = key.hash
 	return nil, repeated
 }
 
 // add keeps an entry if there is memory for it.
-func (s *sharedPayloads) add(key sharedKey, e *sharedPayload, size int) {
+func (s *sharedPayloads) add(key sharedKey, entry *sharedPayload, size int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.entries[key] != nil || !e.memory.Reserve(size) {
-		e.removed = true
+	if s.entries[key] != nil || !entry.memory.Reserve(size) {
+		entry.removed = true
 		return
 	}
 
+	// sweep stops when the cache is empty, so the first entry starts it again.
 	if len(s.entries) == 0 {
 		s.entries = map[sharedKey]*sharedPayload{}
 		time.AfterFunc(sweepEvery, s.sweep)
 	}
 
-	e.reserved = size
-	e.used = true
-	s.entries[key] = e
+	entry.reserved = size
+	entry.used = true
+	s.entries[key] = entry
 }
 
 func (s *sharedPayloads) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for key, e := range s.entries {
-		if !e.used {
+	for key, entry := range s.entries {
+		if !entry.used {
 			delete(s.entries, key)
-			e.memory.Release(e.reserved)
-			e.removed = true
+			entry.memory.Release(entry.reserved)
+			entry.removed = true
 		}
-		e.used = false
+		entry.used = false
 	}
 
 	if len(s.entries) > 0 {
@@ -227,6 +230,7 @@ func (e *sharedPayload) grow(size int, keep func() bool) {
 		return
 	}
 
+	// keep runs without the lock, so sweep may remove the entry meanwhile.
 	kept := keep()
 	e.cache.mu.Lock()
 	defer e.cache.mu.Unlock()
@@ -255,7 +259,7 @@ func (e *sharedPayload) textOf(f formats, page string) string {
 	return f.textLike(similar, page)
 }
 
-func parseAny(payload []byte) (m templated, isTemplate bool, err error) {
+func parseAny(payload []byte) (m parsedPayload, isTemplate bool, err error) {
 	m, err = parsePayload(payload)
 	if err != nil && !content.IsTemplate(payload) {
 		return m, false, nil
@@ -264,7 +268,7 @@ func parseAny(payload []byte) (m templated, isTemplate bool, err error) {
 }
 
 // variables returns the decoded data. Other jobs may read the result, unless it is to be writable.
-func (m *templated) variables(writable bool) map[string]any {
+func (m *parsedPayload) variables(writable bool) map[string]any {
 	if m.data == nil {
 		return nil
 	}
@@ -272,7 +276,7 @@ func (m *templated) variables(writable bool) map[string]any {
 	var all map[string]any
 	switch {
 	case m.shared == nil:
-		all, _ = variables(m.data).(map[string]any)
+		all, _ = decodeVariables(m.data).(map[string]any)
 	case writable:
 		all, _ = deepCopy(m.shared.variables).(map[string]any)
 	default:
@@ -281,7 +285,7 @@ func (m *templated) variables(writable bool) map[string]any {
 	return all
 }
 
-func (m *templated) dataHash() [sha256.Size]byte {
+func (m *parsedPayload) dataHash() [sha256.Size]byte {
 	if m.shared != nil {
 		return m.shared.dataHash()
 	}
@@ -354,11 +358,11 @@ func shareLoops(list *parse.ListNode) {
 			continue
 		}
 
-		id := literal(rand.Text(), node)
+		id := stringNode(rand.Text(), node)
 		dot := &parse.DotNode{NodeType: parse.NodeDot}
 		start, end := blankIf()
-		start.Pipe = group(call("_startLoop", id, dot))
-		end.Pipe = group(call("_endLoop", id, dot))
+		start.Pipe = pipeNode(callNode("_startLoop", id, dot))
+		end.Pipe = pipeNode(callNode("_endLoop", id, dot))
 		start.List.Nodes = []parse.Node{node, end}
 		list.Nodes[i] = start
 	}

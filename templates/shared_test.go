@@ -202,7 +202,7 @@ func FuzzSharedPayloads(f *testing.F) {
 	f.Add(`},"data":{"a":1,"user":{"id":"a"}}}`, `},"data":{"a":1,"user":{"id":"b"}}}`)
 	f.Fuzz(func(t *testing.T, a, b string) {
 		start := `{"$notifyqTemplate":{"name":"t","data":{"a":"a"}`
-		describe := func(m templated, isTemplate bool, err error) string {
+		describe := func(m parsedPayload, isTemplate bool, err error) string {
 			return fmt.Sprint(isTemplate, cmp.Or[any](err, fmt.Sprint(m.name, m.locale, m.user, m.lenient, m.kept, m.variables(false))))
 		}
 		var s sharedPayloads

@@ -9,7 +9,7 @@ func (j *job) straighten(limits size.Format, m markup, rendered members) members
 	}
 
 	for _, part := range []string{"text", "body"} {
-		s := text(rendered[part])
+		s := stringOf(rendered[part])
 		if straight := size.Straighten(s); straight != s {
 			rendered = rendered.with(members{part: quote(straight)})
 		}
@@ -17,23 +17,23 @@ func (j *job) straighten(limits size.Format, m markup, rendered members) members
 	return rendered
 }
 
-// cheapest straightens a message that fits, unless it would then be too long.
-func (j *job) cheapest(f *file, limits size.Format, rendered, kept members) members {
-	if len(j.overflow(f, limits, rendered, kept)) > 0 {
+// straightenIfFits straightens a message that fits, unless it would then be too long.
+func (j *job) straightenIfFits(f *file, limits size.Format, rendered, kept members) members {
+	if len(j.straightenedExcesses(f, limits, rendered, kept)) > 0 {
 		return rendered
 	}
 	return j.straighten(limits, f.markup, rendered)
 }
 
-// overflow returns the limits that an SMS breaks once it is straightened, because "…" takes three characters then.
-func (j *job) overflow(f *file, limits size.Format, rendered, kept members) []size.Excess {
+// straightenedExcesses returns the limits that an SMS breaks once it is straightened, because "…" takes three characters then.
+func (j *job) straightenedExcesses(f *file, limits size.Format, rendered, kept members) []size.Excess {
 	if limits != size.SMS {
 		return nil
 	}
 
 	broken := j.measure(limits, j.straighten(limits, f.markup, rendered).with(kept))
 	for i := range broken {
-		broken[i].Texts = []string{text(rendered[broken[i].Field])} // as the variables know it
+		broken[i].Texts = []string{stringOf(rendered[broken[i].Field])} // as the variables know it
 	}
 	return broken
 }

@@ -121,6 +121,7 @@ func (s *splitter) longestPart(items []int) int {
 		return err != nil
 	}
 
+	// Double the part until it fails, and then bisect. If 2 and 4 items fit but 8 do not, the result is from 4 to 7.
 	good := 1
 	for good < len(items) {
 		next := min(2*good, len(items))

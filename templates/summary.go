@@ -12,8 +12,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/size"
 )
 
-// translate returns the worker's default summary in the default language. It keeps what an earlier hook has changed.
-func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
+// translateSummary returns the worker's default summary in the default language. It keeps what an earlier hook has changed.
+func (j *job) translateSummary(d *notifyq.Delivery) json.RawMessage {
 	payloads := make([]json.RawMessage, len(d.Items))
 	for i, item := range d.Items {
 		payloads[i] = item.Payload
@@ -23,7 +23,7 @@ func (j *job) translate(d *notifyq.Delivery) json.RawMessage {
 	m := membersOf(d.Payload)
 	changed := false
 	for _, name := range []string{"subject", "title", "text"} {
-		original := text(m[name])
+		original := stringOf(m[name])
 		translated := translations[original]
 		if translated != "" && translated != original {
 			m[name], _ = marshal(translated) // unlike quote, it keeps the unsubscribe placeholder
@@ -54,6 +54,8 @@ func (j *job) summarize(key string, items []item, limits size.Format) (members, 
 	all := digestMember(key, items) // before they are shortened
 	for _, it := range items {
 		d, known := it.dialect()
+
+		// Prefer Telegram's HTML, then its other parse modes, and then the first markup that is not plain.
 		preferred := s.markup == plain || (d.mode != "" && s.markup != telegram)
 		if known && preferred {
 			s.dialect = d
@@ -80,19 +82,19 @@ func digestMember(key string, items []item) []byte {
 			"payload":     it.rendered.encode(),
 		}.encode())
 	}
-	return members{"key": quote(key), "items": array(entries)}.encode()
+	return members{"key": quote(key), "items": jsonArray(entries)}.encode()
 }
 
 func (s *summary) fit() members {
-	whole := s.message(s.lines(step{}))
+	whole := s.message(s.renderLines(step{}))
 	broken := s.measure(s.limits, whole)
 	if len(broken) == 0 || s.probing {
 		return whole
 	}
-	s.shortened(broken[0])
+	s.noteShortened(broken[0])
 
 	kinds := itemText
-	linesOf := func(length int) []string { return s.lines(step{kinds: kinds, least: length}) }
+	linesOf := func(length int) []string { return s.renderLines(step{kinds: kinds, minLength: length}) }
 	fits := func(lines []string) bool { return len(s.measure(s.limits, s.message(lines))) == 0 }
 
 	lines := linesOf(readableLength)
@@ -101,18 +103,19 @@ func (s *summary) fit() members {
 		lines = linesOf(readableLength)
 	}
 
+	// Omit items rather than shorten them below readableLength.
 	if !fits(lines) {
 		count := sort.Search(len(lines), func(n int) bool { return !fits(lines[:n+1]) })
 		return s.message(lines[:count])
 	}
 
-	length := longest(func(n int) bool { return fits(linesOf(n)) })
+	length := longestFitting(func(n int) bool { return fits(linesOf(n)) })
 	return s.message(linesOf(length))
 }
 
-// lines returns the items that have a text.
-func (s *summary) lines(most step) []string {
-	s.kept = s.shortenItems(s.items, most)
+// renderLines returns the items that have a text.
+func (s *summary) renderLines(shortening step) []string {
+	s.kept = s.shortenItems(s.items, shortening)
 
 	var lines []string
 	for _, it := range s.items {
@@ -122,8 +125,8 @@ func (s *summary) lines(most step) []string {
 		it.convert(s.dialect)
 
 		line := s.line(string(it.view.Subject), string(it.view.Text))
-		if it.file == nil && most.kinds != 0 {
-			line = cut(line, most.least, s.markup, ellipsisOf(s.limits))
+		if it.file == nil && shortening.kinds != 0 {
+			line = cut(line, shortening.minLength, s.markup, ellipsisOf(s.limits))
 		}
 		if line != "" {
 			lines = append(lines, line)
@@ -149,8 +152,8 @@ func (s *summary) line(subject, text string) string {
 func sectionsOf(m members) string {
 	var texts []string
 	for _, block := range blocksOf(m) {
-		if section := membersOf(block); text(section["type"]) == "section" {
-			texts = append(texts, text(membersOf(section["text"])["text"]))
+		if section := membersOf(block); stringOf(section["type"]) == "section" {
+			texts = append(texts, stringOf(membersOf(section["text"])["text"]))
 		}
 	}
 	return strings.TrimSpace(strings.Join(texts, "\n"))

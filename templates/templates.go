@@ -288,7 +288,7 @@ var errNeverLinked = errors.New("the template prints .UnsubscribeURL, which a jo
 
 // render is Render. For validators, it also refuses a template that prints a link that the job can never have.
 func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators bool) (json.RawMessage, error) {
-	m, isTemplate, err := s.shared.parse(nil, n.Tenant, n.Payload, n.Sensitive)
+	parsed, isTemplate, err := s.shared.parse(nil, n.Tenant, n.Payload, n.Sensitive)
 	if err != nil {
 		return nil, err
 	}
@@ -299,43 +299,45 @@ func (s *Set) render(n notifyq.Notification, options itemOptions, forValidators 
 		return n.Payload, nil
 	}
 
-	result, err := s.checkJob(n, m, options)
+	// A lenient job is one user's part of a notice. Refusing it would keep the notice from the others, so validators get a
+	// stand-in if it cannot be rendered.
+	result, err := s.checkJob(n, parsed, options)
 	if err != nil {
-		if forValidators && m.lenient {
-			return standIn(m.kept), nil
+		if forValidators && parsed.lenient {
+			return standIn(parsed.kept), nil
 		}
 		return nil, &content.RenderError{Cause: err}
 	}
 
 	if result.tooLong != nil {
-		if n.Sensitive || !m.lenient {
+		if n.Sensitive || !parsed.lenient {
 			return nil, &content.RenderError{Cause: result.tooLong}
 		}
 		if forValidators {
-			return standIn(m.kept), nil
+			return standIn(parsed.kept), nil
 		}
 	}
 
 	// A kept member can replace the part that prints the link, but a digest does not keep it.
-	rendered := result.rendered.with(m.kept)
+	rendered := result.rendered.with(parsed.kept)
 	refusesLink := forValidators && n.Category == "" && !n.Sensitive
 	if refusesLink && result.needsLink && (n.Digest != nil || rendered.printsNoLink()) {
 		return nil, &content.RenderError{Cause: errNeverLinked}
 	}
 
-	if options.chosen && !canJoin(rendered, m.kept, result.listsItems) {
+	if options.chosen && !canJoin(rendered, parsed.kept, result.listsItems) {
 		return nil, &content.RenderError{Cause: errNotJoined}
 	}
 	return rendered.payload(), nil
 }
 
-// checkJob is library.check with the current files.
-func (s *Set) checkJob(n notifyq.Notification, m templated, options itemOptions) (checked, error) {
+// checkJob is library.checkNotification with the current files.
+func (s *Set) checkJob(n notifyq.Notification, m parsedPayload, options itemOptions) (checkResult, error) {
 	l, err := s.current()
 	if err != nil {
-		return checked{}, err
+		return checkResult{}, err
 	}
-	return l.check(n, m, options)
+	return l.checkNotification(n, m, options)
 }
 
 // standIn lets validators check the rest of a job that is accepted without a valid message.
@@ -398,8 +400,8 @@ func (s *Set) shouldLog(reason string) bool {
 	return true
 }
 
-// prepared describes how a delivery was rendered.
-type prepared struct {
+// prepareResult describes how a delivery was rendered.
+type prepareResult struct {
 	notes        []note
 	version      string
 	usedZone     bool
@@ -407,13 +409,13 @@ type prepared struct {
 }
 
 // prepare renders d. start has the inputs that a delivery lacks.
-func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (prepared, error) {
-	var m *templated // nil for a digest
+func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (prepareResult, error) {
+	var m *parsedPayload // nil for a digest
 	var malformed error
 	if !isSummary(d) {
 		parsed, isTemplate, err := s.shared.parse(memory, d.Tenant, d.Payload, d.Sensitive)
 		if !isTemplate {
-			return prepared{}, nil
+			return prepareResult{}, nil
 		}
 		m = &parsed
 		malformed = err
@@ -422,10 +424,10 @@ func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (pr
 	// A broken file is reported before a malformed payload.
 	l, err := s.current()
 	if err != nil {
-		return prepared{}, err
+		return prepareResult{}, err
 	}
 	if malformed != nil {
-		return prepared{}, malformed
+		return prepareResult{}, malformed
 	}
 
 	start.library = l
@@ -437,22 +439,24 @@ func (s *Set) prepare(d *notifyq.Delivery, memory content.Memory, start job) (pr
 	start.sensitive = d.Sensitive
 	start.unread = sync.OnceValues(start.unread)
 
-	p, err := start.prepareInAnyLanguage(d, m)
+	result, err := start.prepareInAnyLanguage(d, m)
+
+	// A digest that fails as a whole may still be sent in parts.
 	if err != nil && m == nil && len(d.Items) > 1 {
 		items := splitter{job: start, digest: d}
 		if parts := items.parts(); len(parts) > 1 {
-			return p, &content.SplitError{Parts: parts, Cause: err}
+			return result, &content.SplitError{Parts: parts, Cause: err}
 		}
 	}
-	return p, err
+	return result, err
 }
 
 // prepareInAnyLanguage uses the default language if a translation fails. It leaves j unchanged.
-func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *templated) (prepared, error) {
-	other := *d
+func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *parsedPayload) (prepareResult, error) {
+	fallbackDelivery := *d
 	first := *j
 	err := first.prepare(d, m)
-	result := prepared{notes: first.notes, version: versionOf(first.dependencies), usedZone: first.usedZone}
+	result := prepareResult{notes: first.notes, version: versionOf(first.dependencies), usedZone: first.usedZone}
 
 	// Notify accepts a job whose translation scheduling would refuse, so the default language must also replace that.
 	fault := cmp.Or(err, first.refusal())
@@ -460,41 +464,41 @@ func (j *job) prepareInAnyLanguage(d *notifyq.Delivery, m *templated) (prepared,
 		return result, err
 	}
 
-	again := *j
-	again.untranslated = true
-	if againErr := again.prepare(&other, m); againErr != nil {
+	fallback := *j
+	fallback.untranslated = true
+	if fallbackErr := fallback.prepare(&fallbackDelivery, m); fallbackErr != nil {
 		return result, err
 	}
-	if err == nil && again.refusal() != nil { // the default language is no better
+	if err == nil && fallback.refusal() != nil { // the default language is no better
 		return result, nil
 	}
 
-	d.Payload = other.Payload
+	d.Payload = fallbackDelivery.Payload
 	reason := note{text: "the default language was used, because of " + fault.Error()}
-	return prepared{
-		notes:        append([]note{reason}, again.notes...),
-		version:      versionOf(again.dependencies),
-		usedZone:     again.usedZone,
+	return prepareResult{
+		notes:        append([]note{reason}, fallback.notes...),
+		version:      versionOf(fallback.dependencies),
+		usedZone:     fallback.usedZone,
 		untranslated: fault,
 	}, nil
 }
 
 // prepare renders m into d, or d's items if m is nil. It leaves d unchanged if it fails.
-func (j *job) prepare(d *notifyq.Delivery, m *templated) error {
+func (j *job) prepare(d *notifyq.Delivery, m *parsedPayload) error {
 	if m != nil {
-		rendered, err := j.single(*m, d.FirstAttemptAt)
+		rendered, err := j.renderSingle(*m, d.FirstAttemptAt)
 		if err != nil {
 			return err
 		}
 		return j.setPayload(d, rendered)
 	}
 
-	rendered, err := j.digest(d.DigestKey, d.Items)
+	rendered, err := j.renderDigest(d.DigestKey, d.Items)
 	if err != nil {
 		return err
 	}
 	if rendered == nil { // the default summary remains
-		d.Payload = j.translate(d)
+		d.Payload = j.translateSummary(d)
 		return nil
 	}
 	return j.setPayload(d, rendered)

@@ -101,7 +101,7 @@ func markUTC(list *parse.ListNode) {
 func (v *view) Date(layout string, value any) (string, error) {
 	j := v.job
 	f := j.file.formats()
-	f.reader = v.Locale
+	f.readerLocale = v.Locale
 
 	t, hasClock := value.(time.Time)
 	if !hasClock {
@@ -123,8 +123,10 @@ func (v *view) Date(layout string, value any) (string, error) {
 	}
 
 	printed := f.date(t, layout)
+
+	// If another hour prints differently, the layout shows the time of day.
 	if printed != f.date(t.Add(time.Hour), layout) {
-		j.add(note{text: j.file.path + ": .Date printed midnight for a date that has no time of day"})
+		j.addNote(note{text: j.file.path + ": .Date printed midnight for a date that has no time of day"})
 	}
 	return printed, nil
 }
@@ -139,7 +141,7 @@ func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 
 	zone := timing.Zone(name)
 	if zone == nil && name != "" {
-		j.add(note{text: "the time zone is unknown to this worker; install zone data or import time/tzdata"})
+		j.addNote(note{text: "the time zone is unknown to this worker; install zone data or import time/tzdata"})
 	}
 	if literalUTC || t.Location() == time.Local { // a message must not depend on the worker that renders it
 		zone = cmp.Or(zone, time.UTC)
@@ -147,7 +149,7 @@ func (j *job) inZone(t time.Time, layout string, literalUTC bool) time.Time {
 
 	t = t.In(cmp.Or(zone, t.Location()))
 	if _, offset := t.Zone(); literalUTC && offset != 0 && !hasOffset.MatchString(layout) {
-		j.add(note{text: j.file.path + ": the template says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
+		j.addNote(note{text: j.file.path + ": the template says UTC, but .Date printed the job's own time zone; write MST or Z07:00 instead"})
 	}
 	return t
 }
@@ -161,10 +163,10 @@ type dateCalls struct {
 	faults map[string]string
 }
 
-func dateCallsIn(all trees) dateCalls {
+func dateCallsIn(allDefs trees) dateCalls {
 	var calls dateCalls
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		calls.addList(all[name].Root, "")
+	for _, name := range slices.Sorted(maps.Keys(allDefs)) {
+		calls.addList(allDefs[name].Root, "")
 	}
 	return calls
 }
@@ -237,7 +239,7 @@ func (j *job) checkLayout(layout string) {
 		fault = j.file.path + `: a variable gave .Date a wrong layout; use a style such as "long date", or a Go layout such as "2 January 2006"`
 	}
 	if fault != "" {
-		j.add(note{text: fault})
+		j.addNote(note{text: fault})
 	}
 }
 
@@ -265,5 +267,5 @@ func formatNote(command *parse.CommandNode) string {
 	return ""
 }
 
-// warned adds a warning to a result.
-func warned(warning, result string) string { return note{text: warning}.String() + result }
+// withWarning adds a warning to a result.
+func withWarning(warning, result string) string { return note{text: warning}.String() + result }

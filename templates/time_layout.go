@@ -47,16 +47,18 @@ func layoutFault(layout string, hasStyles bool) string {
 	return fmt.Sprintf("%s; did you mean %q?", fault, meant)
 }
 
-// shows reports whether a layout prints anything else for the other time than for exampleTime.
-func shows(layout string, other time.Time) bool {
+// printsDifferently reports whether a layout prints anything else for the other time than for exampleTime.
+func printsDifferently(layout string, other time.Time) bool {
 	return exampleTime.Format(layout) != other.Format(layout)
 }
 
 // Each of these changes one part. The weekday is the same in February, and in 2019.
-func showsYear(layout string) bool  { return shows(layout, exampleTime.AddDate(-11, 0, 0)) }
-func showsMonth(layout string) bool { return shows(layout, exampleTime.AddDate(0, -1, 0)) }
-func showsDay(layout string) bool   { return shows(layout, exampleTime.AddDate(0, 0, 7)) }
-func showsHour(layout string) bool  { return shows(layout, exampleTime.Add(time.Hour)) }
+func showsYear(layout string) bool { return printsDifferently(layout, exampleTime.AddDate(-11, 0, 0)) }
+
+func showsMonth(layout string) bool { return printsDifferently(layout, exampleTime.AddDate(0, -1, 0)) }
+
+func showsDay(layout string) bool  { return printsDifferently(layout, exampleTime.AddDate(0, 0, 7)) }
+func showsHour(layout string) bool { return printsDifferently(layout, exampleTime.Add(time.Hour)) }
 
 // styleLike returns the style that shows the same as a layout, or "".
 func styleLike(layout string) string {
@@ -182,6 +184,8 @@ func meantLayout(layout string) string {
 		return named
 	}
 
+	// Correct the most recognizable parts first: clocks, whole dates, numbers with units, and pairs. Names and lone numbers
+	// come last, because their meaning depends on the rest.
 	var c correction
 	s := fixedOffset().ReplaceAllString(translateElements(layout), "MST")
 	s = replaceGroups(layoutClock(), s, func(m []string) string { return c.settle(meantClock(m, s)) })
@@ -308,14 +312,14 @@ func hasPeriod(layout string) bool {
 }
 
 // meantClock corrects a match of layoutClock.
-func meantClock(m []string, layout string) string {
-	given := clockPartsOf(m)
+func meantClock(match []string, layout string) string {
+	given := clockPartsOf(match)
 
 	digits := given.hour + given.minute
 	isMinutesAndSeconds := digits == "0405" && given.second == "" && !showsDay(layout)
 	isOffset := digits == "0700"
-	if isVerbatim(m[0]) || isMinutesAndSeconds || isOffset {
-		return m[0]
+	if isVerbatim(match[0]) || isMinutesAndSeconds || isOffset {
+		return match[0]
 	}
 
 	period := meantPeriod(given.period)
@@ -356,20 +360,20 @@ type clockParts struct {
 }
 
 // clockPartsOf reads a match of layoutClock.
-func clockPartsOf(m []string) clockParts {
+func clockPartsOf(match []string) clockParts {
 	c := clockParts{
-		hour:      m[1],
-		separator: m[2],
-		minute:    m[3],
-		second:    m[4],
-		fraction:  m[5],
-		period:    m[7],
-		offset:    m[8],
+		hour:      match[1],
+		separator: match[2],
+		minute:    match[3],
+		second:    match[4],
+		fraction:  match[5],
+		period:    match[7],
+		offset:    match[8],
 	}
 
-	if short := m[6]; short != "" { // as in "3 pm" or "3.04pm"
-		end := len(m[0]) - len(c.period) - len(c.offset)
-		c.period = m[0][len(short):end]
+	if short := match[6]; short != "" { // as in "3 pm" or "3.04pm"
+		end := len(match[0]) - len(c.period) - len(c.offset)
+		c.period = match[0][len(short):end]
 		c.hour, c.minute, _ = strings.Cut(short, ".")
 		if c.minute != "" {
 			c.separator = "."
@@ -413,40 +417,41 @@ func meantOffset(offset string) string {
 
 // meantDate corrects three numbers with separators.
 func meantDate(date string) string {
-	n := digitRun().FindAllString(date, 3)
-	separatorLength := (len(date) - len(n[0]) - len(n[1]) - len(n[2])) / 2
-	separator := date[len(n[0]) : len(n[0])+separatorLength]
+	numbers := digitRun().FindAllString(date, 3)
+	separatorLength := (len(date) - len(numbers[0]) - len(numbers[1]) - len(numbers[2])) / 2
+	separator := date[len(numbers[0]) : len(numbers[0])+separatorLength]
 
 	isDay := func(s string) bool { return s == "2" || s == "02" }
 	isMonth := func(s string) bool { return s == "1" || s == "01" }
 	isYear := func(s string) bool { return s == "2006" || s == "06" }
 
 	// No language has the day between the year and the month, or the month first with dots.
-	yearFirst := isYear(n[0]) && isMonth(n[1]) && isDay(n[2])
-	monthFirst := isMonth(n[0]) && isDay(n[1]) && isYear(n[2]) && separator[0] != '.'
-	dayFirst := isDay(n[0]) && isMonth(n[1]) && isYear(n[2])
-	isClock := slices.Contains([]string{"15", "3", "03"}, n[0]) && n[1] == "04" && n[2] == "05"
+	yearFirst := isYear(numbers[0]) && isMonth(numbers[1]) && isDay(numbers[2])
+	monthFirst := isMonth(numbers[0]) && isDay(numbers[1]) && isYear(numbers[2]) && separator[0] != '.'
+	dayFirst := isDay(numbers[0]) && isMonth(numbers[1]) && isYear(numbers[2])
+	isClock := slices.Contains([]string{"15", "3", "03"}, numbers[0]) && numbers[1] == "04" && numbers[2] == "05"
 	if yearFirst || monthFirst || dayFirst || isClock {
 		return date
 	}
 
+	// The author has written another date than Go's, such as 31.12.2024. Keep its widths, and guess its order.
 	day := "02"
 	month := "01"
-	if len(n[1]) == 1 || len(n[0]) == 1 {
+	if len(numbers[1]) == 1 || len(numbers[0]) == 1 {
 		day = "2"
 		month = "1"
 	}
 	year := "06"
-	if len(n[0]) == 4 || len(n[2]) == 4 {
+	if len(numbers[0]) == 4 || len(numbers[2]) == 4 {
 		year = "2006"
 	}
 
-	first, _ := strconv.Atoi(n[0])
-	second, _ := strconv.Atoi(n[1])
+	first, _ := strconv.Atoi(numbers[0])
+	second, _ := strconv.Atoi(numbers[1])
 	switch {
-	case len(n[0]) == 4 || (n[0] == "06" && n[1] == "02"):
+	case len(numbers[0]) == 4 || (numbers[0] == "06" && numbers[1] == "02"):
 		return year + separator + month + separator + day
-	case second > 12 || (first <= 12 && separator == "/" && !isDay(n[0])):
+	case second > 12 || (first <= 12 && separator == "/" && !isDay(numbers[0])):
 		return month + separator + day + separator + year
 	default:
 		return day + separator + month + separator + year
@@ -454,17 +459,17 @@ func meantDate(date string) string {
 }
 
 // meantPair corrects a day and month such as 31.12 or 12/31.
-func meantPair(m []string) string {
-	first, _ := strconv.Atoi(m[1])
+func meantPair(match []string) string {
+	first, _ := strconv.Atoi(match[1])
 	switch {
-	case rightPair.MatchString(m[0]) || isVerbatim(m[0]):
-		return m[0]
-	case first == 15 && m[2] == ".":
+	case rightPair.MatchString(match[0]) || isVerbatim(match[0]):
+		return match[0]
+	case first == 15 && match[2] == ".":
 		return "15.04"
-	case first <= 12 && m[2] == "/":
+	case first <= 12 && match[2] == "/":
 		return "01/02"
 	}
-	return "02" + m[2] + "01"
+	return "02" + match[2] + "01"
 }
 
 // meantUnit corrects a number that a Chinese, Japanese or Korean unit follows.

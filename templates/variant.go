@@ -32,11 +32,11 @@ func (f *file) forReader(wanted string) (*file, error) {
 		return f, nil
 	}
 
-	return f.with(variant{clarify: cldr.Clarify(f.formats().tag(), reader)})
+	return f.withVariant(variant{clarify: cldr.Clarify(f.formats().tag(), reader)})
 }
 
-// with returns a variant of a file that prints money.
-func (f *file) with(v variant) (*file, error) {
+// withVariant returns a variant of a file that prints money.
+func (f *file) withVariant(v variant) (*file, error) {
 	if v == f.variant {
 		return f, nil
 	}
@@ -56,21 +56,21 @@ func (f *file) with(v variant) (*file, error) {
 }
 
 // runTolerating notes the error with which a doubt stopped a run, and repeats the run.
-func (j *job) runTolerating(d doubt, stop error, f *file, parts map[string]executor, v *view, most lengths) (draft, error) {
-	j.add(note{text: describe(f, stop).Error(), refused: d == decimalString})
-	tolerant, err := f.with(variant{clarify: f.clarify, tolerates: d})
+func (j *job) runTolerating(d doubt, stop error, f *file, parts map[string]executor, v *view, maxLengths lengths) (draft, error) {
+	j.addNote(note{text: describeExecError(f, stop).Error(), refused: d == decimalString})
+	tolerant, err := f.withVariant(variant{clarify: f.clarify, tolerates: d})
 	if err != nil {
 		return draft{}, err
 	}
-	if maps.Equal(parts, f.bare) {
-		return j.run(tolerant, tolerant.bare, v, most)
+	if maps.Equal(parts, f.bareParts) {
+		return j.runFile(tolerant, tolerant.bareParts, v, maxLengths)
 	}
-	return j.run(tolerant, tolerant.parts, v, most)
+	return j.runFile(tolerant, tolerant.parts, v, maxLengths)
 }
 
-func printsMoney(all trees) bool {
+func printsMoney(allDefs trees) bool {
 	found := false
-	for _, tree := range all {
+	for _, tree := range allDefs {
 		walk(tree.Root, func(node parse.Node) {
 			eachCommand(pipeOf(node), func(command *parse.CommandNode) {
 				function, ok := command.Args[0].(*parse.IdentifierNode)

@@ -26,7 +26,7 @@ func versionOf(texts []string) string {
 }
 
 // setVersion covers only the definitions that f can reach, so that a new email footer does not change an SMS.
-func (f *file) setVersion(own, shared, all trees) {
+func (f *file) setVersion(fileDefs, layoutDefs, allDefs trees) {
 	texts := []string{f.language}
 	seen := map[*parse.Tree]bool{}
 
@@ -40,15 +40,15 @@ func (f *file) setVersion(own, shared, all trees) {
 		texts = append(texts, name, sourceText(tree))
 		walk(tree.Root, func(node parse.Node) {
 			if call, ok := node.(*parse.TemplateNode); ok {
-				add(call.Name, all[call.Name])
+				add(call.Name, allDefs[call.Name])
 			}
 		})
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		add(name, own[name])
-		if f.mail && slices.Contains(partNames, name) {
-			add(name, shared[name])
+	for _, name := range slices.Sorted(maps.Keys(fileDefs)) {
+		add(name, fileDefs[name])
+		if f.isMail && slices.Contains(partNames, name) {
+			add(name, layoutDefs[name])
 		}
 	}
 
@@ -114,7 +114,7 @@ func (s *Set) display(j *templateaccess.Job) (payload []byte, version string, er
 		policyZone:  func() string { return j.PolicyZone },
 		chosenTitle: j.ChosenTitle,
 	}
-	p, err := s.prepare(&d, nil, start)
-	j.UsedZone = p.usedZone
-	return d.Payload, p.version, err
+	result, err := s.prepare(&d, nil, start)
+	j.UsedZone = result.usedZone
+	return d.Payload, result.version, err
 }

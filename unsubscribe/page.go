@@ -61,7 +61,7 @@ func errorPage(status int) page {
 	return page{status: status, Title: "error.request.title", Text: "error.request.text"}
 }
 
-func (p page) about(s notifyq.Subscription) page {
+func (p page) withSubscription(s notifyq.Subscription) page {
 	p.subscription = s
 	return p
 }

@@ -62,16 +62,16 @@ type Options struct {
 func Handler(client *notifyq.Client, o Options) http.Handler {
 	o.Logger = cmp.Or(o.Logger, slog.Default())
 	return &handler{
-		list:        client.Suppressions(),
-		options:     o,
-		connections: semaphore.NewWeighted(maxConnections),
+		suppressions: client.Suppressions(),
+		options:      o,
+		connections:  semaphore.NewWeighted(maxConnections),
 	}
 }
 
 type handler struct {
-	list        notifyq.Suppressions
-	options     Options
-	connections *semaphore.Weighted
+	suppressions notifyq.Suppressions
+	options      Options
+	connections  *semaphore.Weighted
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -96,15 +96,15 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (h *handler) respond(w http.ResponseWriter, r *http.Request) page {
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
-		return h.run(r, h.list.Subscription, confirmPage, unsubscribedPage)
+		return h.applyAction(r, h.suppressions.Subscription, confirmPage, unsubscribedPage)
 	case http.MethodPost:
-		return h.post(w, r)
+		return h.handlePost(w, r)
 	default:
 		return errorPage(http.StatusMethodNotAllowed)
 	}
 }
 
-func (h *handler) post(w http.ResponseWriter, r *http.Request) page {
+func (h *handler) handlePost(w http.ResponseWriter, r *http.Request) page {
 	body, err := httpserver.ReadSmallBody(w, r)
 	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok && broken.Status == http.StatusRequestEntityTooLarge {
 		return errorPage(http.StatusRequestEntityTooLarge)
@@ -118,14 +118,14 @@ func (h *handler) post(w http.ResponseWriter, r *http.Request) page {
 	form, _ := url.ParseQuery(string(body))
 	action := cmp.Or(form.Get("action"), r.PostForm.Get("action"))
 	if action == "undo" {
-		return h.run(r, h.list.Resubscribe, undonePage, keptPage)
+		return h.applyAction(r, h.suppressions.Resubscribe, undonePage, keptPage)
 	}
 
-	return h.run(r, h.list.Unsubscribe, confirmPage, unsubscribedPage)
+	return h.applyAction(r, h.suppressions.Unsubscribe, confirmPage, unsubscribedPage)
 }
 
-// run applies an action to the request's token, and returns the page for the resulting state.
-func (h *handler) run(
+// applyAction applies an action to the request's token, and returns the page for the resulting state.
+func (h *handler) applyAction(
 	r *http.Request,
 	action func(context.Context, string) (notifyq.Subscription, error),
 	subscribed, unsubscribed page,
@@ -151,10 +151,10 @@ func (h *handler) run(
 	}
 
 	if s.Unsubscribed {
-		return unsubscribed.about(s)
+		return unsubscribed.withSubscription(s)
 	}
 
-	return subscribed.about(s)
+	return subscribed.withSubscription(s)
 }
 
 func (h *handler) describe(s notifyq.Subscription, words locale.Page) string {

@@ -22,19 +22,19 @@ var Version = sync.OnceValue(func() string {
 		return "unknown"
 	}
 
-	return of(info)
+	return versionOf(info)
 })
 
-func of(info *debug.BuildInfo) string {
+func versionOf(info *debug.BuildInfo) string {
 	if info.Main.Path != module {
 		for _, dep := range info.Deps {
 			if dep.Path == module {
-				return named(dep.Version)
+				return orDevel(dep.Version)
 			}
 		}
 	}
 
-	if v := named(info.Main.Version); v != "devel" {
+	if v := orDevel(info.Main.Version); v != "devel" {
 		return v
 	}
 
@@ -57,7 +57,7 @@ func of(info *debug.BuildInfo) string {
 	return revision + modified
 }
 
-func named(v string) string {
+func orDevel(v string) string {
 	if v == "" || v == "(devel)" {
 		return "devel"
 	}

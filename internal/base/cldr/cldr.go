@@ -71,8 +71,8 @@ type Names struct {
 	Abbreviated []string `json:"abbreviated"`
 }
 
-// lines returns the table's JSON by name.
-var lines = sync.OnceValue(func() map[string]string {
+// tableLines returns the table's JSON by name.
+var tableLines = sync.OnceValue(func() map[string]string {
 	all := map[string]string{}
 	for line := range strings.Lines(table) {
 		if name, data, ok := strings.Cut(line, "\t"); ok {
@@ -82,7 +82,7 @@ var lines = sync.OnceValue(func() map[string]string {
 	return all
 })
 
-var decoded sync.Map // *Locale by name
+var decodedLocales sync.Map // *Locale by name
 
 // For returns the locale that is nearest to t, or English if CLDR lacks its language.
 func For(t language.Tag) *Locale {
@@ -92,12 +92,12 @@ func For(t language.Tag) *Locale {
 	written := spoken + "-" + script.String()
 
 	for _, name := range []string{written + "-" + region.String(), written, spoken + "-" + region.String(), spoken} {
-		if lines()[name] != "" && name != root {
-			return named(name)
+		if tableLines()[name] != "" && name != root {
+			return loadLocale(name)
 		}
 	}
 
-	return named("en")
+	return loadLocale("en")
 }
 
 // HasRegion reports whether t names a region for which CLDR has formats in t's language. It has none for English in Brazil.
@@ -112,23 +112,23 @@ func HasRegion(t language.Tag) bool {
 // root is the parent of every language.
 const root = "und"
 
-func named(name string) *Locale {
-	if l, ok := decoded.Load(name); ok {
+func loadLocale(name string) *Locale {
+	if l, ok := decodedLocales.Load(name); ok {
 		return l.(*Locale)
 	}
 
-	data := []byte(lines()[name])
+	data := []byte(tableLines()[name])
 	var own Locale
 	_ = json.Unmarshal(data, &own) // a test decodes every line
 
 	// The line is decoded again, over what it inherits.
 	var l Locale
 	if own.Parent != "" {
-		l = named(own.Parent).clone()
+		l = loadLocale(own.Parent).clone()
 	}
 	_ = json.Unmarshal(data, &l)
 
-	first, _ := decoded.LoadOrStore(name, &l)
+	first, _ := decodedLocales.LoadOrStore(name, &l)
 	return first.(*Locale)
 }
 

@@ -17,12 +17,12 @@ func TestEveryLocaleFormatsEveryValue(t *testing.T) {
 	quoted, unknownLetter := regexp.MustCompile(`'[^']*'`), regexp.MustCompile(`[^GyMLdEcaBhKHms[:^alpha:]]`)
 	at := time.Date(2030, time.December, 28, 23, 59, 0, 0, time.UTC)
 	require.NotEmpty(t, currencies().Codes)
-	for name, data := range lines() {
+	for name, data := range tableLines() {
 		if name == "currencies" {
 			continue
 		}
 		require.NoError(t, json.Unmarshal([]byte(data), new(Locale)), name)
-		l := named(name)
+		l := loadLocale(name)
 		for _, pattern := range slices.Concat(l.Dates[:], l.Clocks[:], []string{l.DateTime(Short), l.DateTime(Medium), l.DateTime(Long), l.DateTime(Full)}) {
 			require.NotRegexp(t, unknownLetter, quoted.ReplaceAllString(pattern, ""), name)
 			require.NotEmpty(t, l.Format(at, pattern), name)
@@ -45,6 +45,6 @@ func TestForFindsTheNearestLocale(t *testing.T) {
 		"de-DE": "de", "de-AT": "de-AT", "de-US": "de", "zh": "zh-Hans", "zh-TW": "zh-Hant", "zh-HK": "zh-Hant-HK", "sr-ME": "sr-Latn-ME",
 		"iw": "he", "no": "no", "es-419": "es-419", "tlh": "en", "und": "en",
 	} {
-		require.Same(t, named(want), For(language.MustParse(tag)), tag)
+		require.Same(t, loadLocale(want), For(language.MustParse(tag)), tag)
 	}
 }

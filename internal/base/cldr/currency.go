@@ -22,7 +22,7 @@ type Currencies struct {
 
 var currencies = sync.OnceValue(func() Currencies {
 	var c Currencies
-	_ = json.Unmarshal([]byte(lines()["currencies"]), &c) // a test decodes every line
+	_ = json.Unmarshal([]byte(tableLines()["currencies"]), &c) // a test decodes every line
 	return c
 })
 
@@ -58,18 +58,19 @@ type Clarification struct {
 // dollar, but not to an Australian.
 func Clarify(text, reader language.Tag) Clarification {
 	region, _ := reader.Region()
-	own := currencies().ByRegion[region.String()]
+	localCodes := currencies().ByRegion[region.String()]
 	var found Clarification
 	for code, symbol := range For(text).Symbols {
-		looksLocal := slices.ContainsFunc(own, func(c string) bool { return looksAlike(currencies().Narrow[c], symbol) })
-		if !looksLocal || slices.Contains(own, code) {
+		looksLocal := slices.ContainsFunc(localCodes, func(c string) bool { return looksAlike(currencies().Narrow[c], symbol) })
+		if !looksLocal || slices.Contains(localCodes, code) {
 			continue
 		}
 		if found.Code != "" && found.Code < code { // the result must not depend on the map's order
 			continue
 		}
 
-		clearer := named(root).Symbol(code)
+		// Prefer the symbol of the reader's own region, then the international one such as US$, and then the code.
+		clearer := loadLocale(root).Symbol(code)
 		if SameLanguage(text, reader) && !looksAlike(For(reader).Symbol(code), symbol) {
 			clearer = For(reader).Symbol(code)
 		}

@@ -41,7 +41,7 @@ func (l *Locale) Format(t time.Time, pattern string) string {
 			b.WriteByte(c)
 		default:
 			n = len(pattern) - len(strings.TrimLeft(pattern, string(c)))
-			b.WriteString(l.field(t, c, n))
+			b.WriteString(l.formatField(t, c, n))
 		}
 
 		pattern = pattern[n:]
@@ -50,8 +50,8 @@ func (l *Locale) Format(t time.Time, pattern string) string {
 	return b.String()
 }
 
-// field formats a letter that a pattern repeats n times. A test shows that the table has no other letters.
-func (l *Locale) field(t time.Time, letter byte, n int) string {
+// formatField formats a letter that a pattern repeats n times. A test shows that the table has no other letters.
+func (l *Locale) formatField(t time.Time, letter byte, n int) string {
 	number := func(value int) string { return l.localDigits(fmt.Sprintf("%0*d", n, value)) }
 	switch letter {
 	case 'G':

@@ -25,6 +25,8 @@ func (l *Locale) format(f NumberFormat, n *big.Rat, places int, symbol string) s
 	digits, negative := strings.CutPrefix(n.FloatString(places), "-")
 	positivePattern, negativePattern, _ := strings.Cut(f.Pattern, ";")
 	pattern := positivePattern
+
+	// A number that rounds to zero has no minus sign.
 	if negative && strings.Trim(digits, "0.") != "" {
 		pattern = cmp.Or(negativePattern, "-"+pattern)
 	}
@@ -32,7 +34,7 @@ func (l *Locale) format(f NumberFormat, n *big.Rat, places int, symbol string) s
 	_, body, _ := splitPattern(positivePattern)
 
 	whole, fraction, _ := strings.Cut(digits, ".")
-	number := strings.Join(l.groups(whole, body), f.Group)
+	number := strings.Join(l.splitGroups(whole, body), f.Group)
 	if fraction != "" {
 		number += f.Decimal + fraction
 	}
@@ -45,7 +47,7 @@ func (l *Locale) format(f NumberFormat, n *big.Rat, places int, symbol string) s
 	if strings.HasPrefix(suffix, "¤") && needsSpace(first) {
 		suffix = "\u00a0" + suffix
 	}
-	return l.fill(prefix, symbol) + l.localDigits(number) + l.fill(suffix, symbol)
+	return l.fillAffix(prefix, symbol) + l.localDigits(number) + l.fillAffix(suffix, symbol)
 }
 
 func splitPattern(pattern string) (prefix, body, suffix string) {
@@ -57,13 +59,13 @@ func splitPattern(pattern string) (prefix, body, suffix string) {
 // needsSpace reports whether a symbol's character must not touch a digit, as in "USD 49".
 func needsSpace(r rune) bool { return !unicode.In(r, unicode.S, unicode.Z) }
 
-func (l *Locale) fill(affix, symbol string) string {
+func (l *Locale) fillAffix(affix, symbol string) string {
 	affix = strings.ReplaceAll(affix, "-", l.Minus)
 	return strings.ReplaceAll(affix, "¤", symbol)
 }
 
-// groups splits digits as in a pattern such as "#,##,##0.00", whose last group may be longer than the others.
-func (l *Locale) groups(digits, pattern string) []string {
+// splitGroups splits digits as in a pattern such as "#,##,##0.00", whose last group may be longer than the others.
+func (l *Locale) splitGroups(digits, pattern string) []string {
 	pattern, _, _ = strings.Cut(pattern, ".")
 	patterns := strings.Split(pattern, ",")[1:]
 	if len(patterns) == 0 {

@@ -15,7 +15,7 @@ const MaxBytes = 300
 // It is idempotent.
 func Of(text string) string {
 	var b strings.Builder
-	code := true // whether a number at this position is a status code
+	expectsCode := true // whether a number at this position is a status code
 
 	rest := strings.TrimLeftFunc(cut(text), isBlank)
 	for rest != "" {
@@ -27,7 +27,7 @@ func Of(text string) string {
 				rest = strings.TrimLeftFunc(rest, isBlank)
 			} else {
 				rest = rest[size:]
-				code = code && r == '='
+				expectsCode = expectsCode && r == '='
 			}
 
 			b.WriteRune(r)
@@ -39,14 +39,14 @@ func Of(text string) string {
 		}
 
 		word := strings.TrimRight(rest[:end], ".:!?")
-		if isVariable(word, code) {
+		if isVariable(word, expectsCode) {
 			b.WriteByte('*')
 		} else {
 			b.WriteString(word)
 		}
 
 		b.WriteString(rest[len(word):end])
-		code = strings.HasSuffix(rest[:end], ":") || precedesCode(word)
+		expectsCode = strings.HasSuffix(rest[:end], ":") || precedesCode(word)
 		rest = rest[end:]
 	}
 

@@ -21,9 +21,9 @@ const maxTextBytes = 500
 
 var (
 	//go:embed messages.*.json
-	shipped     embed.FS
-	fileName    = regexp.MustCompile(`^messages\.([\w@+-]{1,64})\.json$`)
-	placeholder = regexp.MustCompile(`\{[^{}]*\}|%(\d\$)?[sd]\b`)
+	builtInFiles embed.FS
+	fileName     = regexp.MustCompile(`^messages\.([\w@+-]{1,64})\.json$`)
+	placeholder  = regexp.MustCompile(`\{[^{}]*\}|%(\d\$)?[sd]\b`)
 )
 
 // Catalogue holds our own words in each language. A nil *Catalogue is the built-in one.
@@ -43,10 +43,10 @@ func (e *entry) UnmarshalJSON(data []byte) error {
 
 var builtIn = sync.OnceValue(func() *Catalogue {
 	c := &Catalogue{languages: map[string]map[string]entry{}}
-	files, _ := shipped.ReadDir(".")
+	files, _ := builtInFiles.ReadDir(".")
 	for _, f := range files {
 		var entries map[string]entry
-		data, _ := shipped.ReadFile(f.Name())
+		data, _ := builtInFiles.ReadFile(f.Name())
 		_ = json.Unmarshal(data, &entries) // a test checks these files
 		c.languages[fileName.FindStringSubmatch(f.Name())[1]] = entries
 	}
@@ -90,7 +90,7 @@ func (c *Catalogue) merge(tag string, f *file) {
 	maps.Copy(merged, c.languages[tag])
 
 	for _, key := range slices.Sorted(maps.Keys(f.entries)) {
-		e := f.finish(key)
+		e := f.finishEntry(key)
 		if e == nil {
 			continue
 		}
@@ -111,8 +111,8 @@ func isOwnName(key string) bool {
 	return strings.HasPrefix(key, "category.") || strings.HasPrefix(key, "description.") || strings.HasPrefix(key, "channel.")
 }
 
-// check returns the rule that an entry breaks, or "".
-func (e entry) check(key string) string {
+// brokenRule returns the rule that an entry breaks, or "".
+func (e entry) brokenRule(key string) string {
 	english := builtIn().languages["en"][key]
 	if english == nil && !isOwnName(key) {
 		return "is not a key of the catalogue"
@@ -169,6 +169,7 @@ func (c *Catalogue) In(wanted ...string) Words {
 	w := Words{catalogue: c}
 	rest := c.allTags()
 	for _, tag := range wanted {
+		// Collect the nearest languages, such as de-ch and then de, up to one without a subtag.
 		for i := Nearest(tag, rest); i >= 0; i = Nearest(tag, rest) {
 			w.tags = append(w.tags, rest[i])
 			if !strings.Contains(rest[i], "-") {

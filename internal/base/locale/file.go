@@ -46,7 +46,7 @@ type file struct {
 func readFile(t language.Tag, object []byte) *file {
 	f := &file{language: t, entries: map[string]entry{}}
 	for key, value := range textfile.Members(object) {
-		f.read(strings.ToLower(key), value)
+		f.readMember(strings.ToLower(key), value)
 	}
 	return f
 }
@@ -55,11 +55,11 @@ func (f *file) report(key, rule string) {
 	f.problems = append(f.problems, fmt.Sprintf("%.100q %s", key, rule))
 }
 
-// read adds a member, which may be a group of keys, as in {"digest": {"title": …}}.
-func (f *file) read(key string, value []byte) {
+// readMember adds a member, which may be a group of keys, as in {"digest": {"title": …}}.
+func (f *file) readMember(key string, value []byte) {
 	if value[0] != '{' || isEntry(key, value) {
 		key, form := f.splitForm(key)
-		f.add(key, form, value)
+		f.addValue(key, form, value)
 		return
 	}
 
@@ -69,7 +69,7 @@ func (f *file) read(key string, value []byte) {
 	}
 
 	for name, inner := range textfile.Members(value) {
-		f.read(key+"."+strings.ToLower(name), inner)
+		f.readMember(key+"."+strings.ToLower(name), inner)
 	}
 }
 
@@ -107,7 +107,7 @@ func (f *file) splitForm(key string) (base, form string) {
 	return base, form
 }
 
-func (f *file) add(key, form string, value []byte) {
+func (f *file) addValue(key, form string, value []byte) {
 	switch {
 	case value[0] == '"':
 		var text string
@@ -116,9 +116,9 @@ func (f *file) add(key, form string, value []byte) {
 	case value[0] == '{' && form == anyCount:
 		for name, inner := range textfile.Members(value) {
 			if slices.Contains(textMembers, name) {
-				f.add(key, anyCount, inner)
+				f.addValue(key, anyCount, inner)
 			} else if !slices.Contains(noteMembers, name) {
-				f.add(key, strings.ToLower(name), inner)
+				f.addValue(key, strings.ToLower(name), inner)
 			}
 		}
 	case string(value) != "null":
@@ -159,8 +159,8 @@ func (f *file) addText(key, form, text string) {
 	e[form] = text
 }
 
-// finish returns an entry that can be used, or nil.
-func (f *file) finish(key string) entry {
+// finishEntry returns an entry that can be used, or nil.
+func (f *file) finishEntry(key string) entry {
 	e := f.entries[key]
 	if e == nil {
 		return nil
@@ -177,7 +177,7 @@ func (f *file) finish(key string) entry {
 		e["one"] = text
 	}
 
-	if rule := e.check(key); rule != "" {
+	if rule := e.brokenRule(key); rule != "" {
 		f.report(key, rule)
 		return nil
 	}
@@ -197,7 +197,7 @@ func (f *file) missingForms(e entry) []string {
 
 	var missing []string
 	for n := 1; n <= highestTried; n++ {
-		if name := form(f.language, n, 0, 0); e[name] == "" && !slices.Contains(missing, name) {
+		if name := formOfOperands(f.language, n, 0, 0); e[name] == "" && !slices.Contains(missing, name) {
 			missing = append(missing, name)
 		}
 	}

@@ -150,7 +150,8 @@ func closeness(wanted, offered string, prefix bool) int {
 		return noRegion
 	}
 
-	family := regions(wantedTag)
+	// The regions differ, so rank them by how CLDR relates them.
+	family := regionsOf(wantedTag)
 	inFamily := func(r language.Region) bool { return slices.Contains(family, r) }
 	bare, _ := language.Compose(base, script)
 	usual, _ := bare.Region()
@@ -158,7 +159,7 @@ func closeness(wanted, offered string, prefix bool) int {
 	switch {
 	case inFamily(offeredRegion):
 		return parentRegion
-	case slices.ContainsFunc(regions(offeredTag), inFamily):
+	case slices.ContainsFunc(regionsOf(offeredTag), inFamily):
 		return siblingRegion
 	case offeredRegion == usual:
 		return usualRegion
@@ -167,8 +168,8 @@ func closeness(wanted, offered string, prefix bool) int {
 	}
 }
 
-// regions returns the regions of a tag and of its parents in CLDR.
-func regions(t language.Tag) []language.Region {
+// regionsOf returns the regions of a tag and of its parents in CLDR.
+func regionsOf(t language.Tag) []language.Region {
 	var all []language.Region
 	for ; t != language.Und; t = t.Parent() {
 		if _, _, region := t.Raw(); region != (language.Region{}) {

@@ -119,7 +119,7 @@ func TestShippedLanguagesAreCompleteAndTheirDigestsAreGSM(t *testing.T) {
 		entries := builtIn().languages[tag]
 		assert.Len(t, entries, len(english), tag)
 		for key, e := range entries {
-			assert.Empty(t, e.check(key), "%s in %s", key, tag)
+			assert.Empty(t, e.brokenRule(key), "%s in %s", key, tag)
 			assert.ElementsMatch(t, placeholder.FindAllString(english[key]["other"], -1), placeholder.FindAllString(e["other"], -1), "%s in %s", key, tag)
 			for _, text := range e {
 				assert.True(t, size.IsGSM(text) || !strings.HasPrefix(key, "digest."), text)

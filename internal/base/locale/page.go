@@ -16,14 +16,14 @@ type Page struct {
 
 // Page chooses by the user's stored locale, then by the Accept-Language header, and then by the default locale.
 func (c *Catalogue) Page(stored, acceptLanguage, defaultLocale string) Page {
-	wanted := slices.Concat([]string{stored}, accepted(acceptLanguage), []string{defaultLocale})
+	wanted := slices.Concat([]string{stored}, acceptedLanguages(acceptLanguage), []string{defaultLocale})
 	return c.page("page.", wanted)
 }
 
 // Inbox is like Page, but prefers the language of the page around the inbox. It also returns the texts of the keys inbox.*,
 // without that prefix.
 func (c *Catalogue) Inbox(around, stored, acceptLanguage, defaultLocale string) (Page, map[string]string) {
-	wanted := slices.Concat([]string{around, stored}, accepted(acceptLanguage), []string{defaultLocale})
+	wanted := slices.Concat([]string{around, stored}, acceptedLanguages(acceptLanguage), []string{defaultLocale})
 	p := c.page("inbox.", wanted)
 
 	texts := map[string]string{}
@@ -53,8 +53,8 @@ func (c *Catalogue) page(prefix string, wanted []string) Page {
 	return p
 }
 
-// accepted returns the languages in the first 200 bytes of an Accept-Language header, best first.
-func accepted(header string) []string {
+// acceptedLanguages returns the languages in the first 200 bytes of an Accept-Language header, best first.
+func acceptedLanguages(header string) []string {
 	const maxBytes = 200
 	if len(header) > maxBytes {
 		header = header[:max(strings.LastIndexByte(header[:maxBytes], ','), 0)]

@@ -18,7 +18,7 @@ func Form(t language.Tag, n *big.Rat) string {
 	places, _ := n.FloatPrec()
 	digits := strings.TrimPrefix(n.FloatString(places), "-")
 	whole, fraction, _ := strings.Cut(digits, ".")
-	return form(t, operand(whole), min(places, 9), operand(fraction))
+	return formOfOperands(t, operand(whole), min(places, 9), operand(fraction))
 }
 
 // operand keeps the last digits, which are all that the rules read, and keeps a large number large.
@@ -31,8 +31,8 @@ func operand(digits string) int {
 	return n
 }
 
-// form brings x/text's rules, which are those of CLDR 32, up to CLDR 48. A missing form would move the others in a list.
-func form(t language.Tag, whole, places, fraction int) string {
+// formOfOperands brings x/text's rules, which are those of CLDR 32, up to CLDR 48. A missing form would move the others in a list.
+func formOfOperands(t language.Tag, whole, places, fraction int) string {
 	name := formNames[plural.Cardinal.MatchPlural(t, whole, places, places, fraction, fraction)]
 	integer := places == 0
 
@@ -75,9 +75,9 @@ func form(t language.Tag, whole, places, fraction int) string {
 
 // Forms returns the names of a language's plural forms, in CLDR's order.
 func Forms(t language.Tag) []string {
-	used := []string{"other", form(t, 1, 1, 5)}
+	used := []string{"other", formOfOperands(t, 1, 1, 5)}
 	for _, n := range []int{0, 1, 2, 3, 6, 7, 11, 20, 1e6} {
-		used = append(used, form(t, n, 0, 0))
+		used = append(used, formOfOperands(t, n, 0, 0))
 	}
 
 	ordered := []string{"zero", "one", "two", "few", "many", "other"}

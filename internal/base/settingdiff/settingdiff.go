@@ -60,6 +60,8 @@ func Replace[T any](subject string, value *T, next T) string {
 func Mixes[T any](a, b T) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		fields := reflect.TypeFor[T]().NumField()
+
+		// Bit i of fromB says whether field i comes from b.
 		for fromB := range 1 << fields {
 			mix := a
 			for i := range fields {
@@ -121,6 +123,7 @@ func hasFields(v reflect.Value) bool {
 
 // compareLists ignores the order. An entry that has no equal is compared with a new one for the same channel.
 func (k Kind) compareLists(path string, old, next reflect.Value) []string {
+	// Set aside the entries that both lists have.
 	var gone, added []reflect.Value
 	for _, v := range next.Seq2() {
 		added = append(added, v)

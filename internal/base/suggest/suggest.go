@@ -38,6 +38,7 @@ func sorted(s string) []byte { return slices.Sorted(slices.Values([]byte(s))) }
 
 // Distance returns the Levenshtein distance between a and b, in bytes.
 func Distance(a, b string) int {
+	// After i bytes of a, row[j] is the distance between a[:i] and b[:j].
 	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j

@@ -29,12 +29,12 @@ func (c *Clock) Step(by time.Duration) {
 // machine is suspended, and the wall clock may be set back.
 func (c *Clock) Elapsed(from, to time.Time) time.Duration {
 	monotonic := to.Sub(from)
-	wall := to.Round(0).Sub(from.Round(0)) + c.stepped(from, to) // Round(0) removes the monotonic reading
+	wall := to.Round(0).Sub(from.Round(0)) + c.stepsBetween(from, to) // Round(0) removes the monotonic reading
 	return max(monotonic, wall)
 }
 
-// stepped returns the sum of the simulated jumps between from and to.
-func (c *Clock) stepped(from, to time.Time) time.Duration {
+// stepsBetween returns the sum of the simulated jumps between from and to.
+func (c *Clock) stepsBetween(from, to time.Time) time.Duration {
 	if c == nil {
 		return 0
 	}

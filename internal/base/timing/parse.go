@@ -27,7 +27,7 @@ const (
 	timePart = clockPart + zonePart + notePart
 )
 
-var forms = []lazyregexp.Regexp{
+var timeForms = []lazyregexp.Regexp{
 	lazyregexp.New(`^` + yearPart + `[-/](?P<month>\d\d?)[-/]` + dayPart + `(?:[T ]` + timePart + `)?$`),
 	lazyregexp.New(`^` + yearPart + `(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)` +
 		`(?:(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?` + zonePart + `$`),
@@ -51,7 +51,7 @@ func ParseDateOrTime(text string) (t time.Time, hasClock, ok bool) {
 	}
 
 	text = strings.Join(strings.Fields(strings.ToUpper(text)), " ")
-	for _, form := range forms {
+	for _, form := range timeForms {
 		found := form().FindStringSubmatch(text)
 		if found == nil {
 			continue
@@ -87,11 +87,11 @@ func (p timeParts) time() (time.Time, bool) {
 	}
 
 	month := p.month()
-	day := number(p["day"])
-	minute := number(p["minute"])
-	second := number(p["second"])
-	nanosecond := number((p["fraction"] + "000000000")[:9])
-	t := time.Date(number(p["year"]), month, day, hour, minute, second, nanosecond, zone)
+	day := numberOrZero(p["day"])
+	minute := numberOrZero(p["minute"])
+	second := numberOrZero(p["second"])
+	nanosecond := numberOrZero((p["fraction"] + "000000000")[:9])
+	t := time.Date(numberOrZero(p["year"]), month, day, hour, minute, second, nanosecond, zone)
 
 	// time.Date turns 30 February into a day in March.
 	dateExists := t.Month() == month && t.Day() == day
@@ -102,7 +102,7 @@ func (p timeParts) time() (time.Time, bool) {
 
 // month returns 0 for an unknown name.
 func (p timeParts) month() time.Month {
-	if n := number(p["month"]); n != 0 {
+	if n := numberOrZero(p["month"]); n != 0 {
 		return time.Month(n)
 	}
 
@@ -116,7 +116,7 @@ func (p timeParts) month() time.Month {
 
 // hour returns the hour on a 24-hour clock.
 func (p timeParts) hour() (int, bool) {
-	hour := number(p["hour"])
+	hour := numberOrZero(p["hour"])
 	if p["half"] == "" {
 		return hour, true
 	}
@@ -138,9 +138,9 @@ func fixedZone(offset string) (*time.Location, bool) {
 	offset = cmp.Or(offset, "+00")
 	digits := strings.ReplaceAll(offset[1:], ":", "")
 	digits = strings.Repeat("0", len(digits)%2) + digits + "0000" // pads "530" to at least "053000"
-	hours := number(digits[:2])
-	minutes := number(digits[2:4])
-	seconds := number(digits[4:6])
+	hours := numberOrZero(digits[:2])
+	minutes := numberOrZero(digits[2:4])
+	seconds := numberOrZero(digits[4:6])
 
 	total := hours*3600 + minutes*60 + seconds
 	if total == 0 {
@@ -154,8 +154,8 @@ func fixedZone(offset string) (*time.Location, bool) {
 	return time.FixedZone("", total), hours <= 24 && minutes <= 60 && seconds < 60
 }
 
-// number returns 0 for a part that is absent or is a name.
-func number(digits string) int {
+// numberOrZero returns 0 for a part that is absent or is a name.
+func numberOrZero(digits string) int {
 	n, _ := strconv.Atoi(digits)
 	return n
 }

@@ -85,8 +85,8 @@ func (p *Pace) Take(now time.Time) {
 // committed late. A full scan is due after a short batch and once a second. It may take at most a tenth of the time,
 // because an old snapshot can keep many dead entries before the cursor.
 type FullLook struct {
-	last time.Time // when the last full scan finished
-	took time.Duration
+	finishedAt time.Time // when the last full scan finished
+	took       time.Duration
 
 	failed   bool // the last full scan failed, and no claim from the cursor has failed since
 	untested bool // no claim has succeeded since the last full scan failed
@@ -99,14 +99,14 @@ const (
 
 // Due reports whether the next claim should do a full scan. short means that the last batch was not full.
 func (f *FullLook) Due(now time.Time, short bool) bool {
-	if f.untested || (!short && now.Sub(f.last) < fullLookEvery) {
+	if f.untested || (!short && now.Sub(f.finishedAt) < fullLookEvery) {
 		return false
 	}
 	return !now.Before(f.Next())
 }
 
 // Next returns the earliest time for the next full scan.
-func (f *FullLook) Next() time.Time { return f.last.Add((fullLookShare - 1) * f.took) }
+func (f *FullLook) Next() time.Time { return f.finishedAt.Add((fullLookShare - 1) * f.took) }
 
 // Record records any claim that started at sent and has just finished.
 //
@@ -119,7 +119,7 @@ func (f *FullLook) Record(sent time.Time, full bool, err error) {
 		return
 	}
 
-	f.last = time.Now()
+	f.finishedAt = time.Now()
 	f.took = time.Since(sent)
 	if failed && !f.failed { // the connection may be dead
 		f.took = 0

@@ -22,6 +22,8 @@ func Lacks(r rune) bool {
 	if r < gaps[0] {
 		return false
 	}
+
+	// gaps alternates between the start and the end of a range, so r is inside one after an odd number of boundaries.
 	boundaries, _ := slices.BinarySearch(gaps, r+1)
 	return boundaries%2 == 1
 }

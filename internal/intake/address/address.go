@@ -28,16 +28,16 @@ const (
 const (
 	// blanks are the characters of Unicode category Zs.
 	blanks = " \u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
-	// unseen lists zero-width characters: soft hyphen, vowel separator, zero-width space and joiners, invisible
+	// zeroWidth lists zero-width characters: soft hyphen, vowel separator, zero-width space and joiners, invisible
 	// operators and byte order mark.
-	unseen = "\u00ad\u180e\u200b\u200c\u200d\u2060\u2061\u2062\u2063\u2064\ufeff"
-	// marks lists directional marks, which appear in numbers copied from address books. U+202E is excluded: it reverses
+	zeroWidth = "\u00ad\u180e\u200b\u200c\u200d\u2060\u2061\u2062\u2063\u2064\ufeff"
+	// directionMarks lists directional marks, which appear in numbers copied from address books. U+202E is excluded: it reverses
 	// the following text, so removing it would not give the value that the user saw.
-	marks = "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u2066\u2067\u2068\u2069"
+	directionMarks = "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u2066\u2067\u2068\u2069"
 	// lineEnds come with a value that was read from a file or copied from a table cell.
 	lineEnds = "\t\r\n"
-	// between lists digit separators in phone numbers. A slash is excluded because it may separate two numbers.
-	between = "-.\u2010\u2011\u2012\u2013\u2014\u2015\u2212"
+	// digitSeparators lists digit separators in phone numbers. A slash is excluded because it may separate two numbers.
+	digitSeparators = "-.\u2010\u2011\u2012\u2013\u2014\u2015\u2212"
 )
 
 const (
@@ -57,7 +57,7 @@ func Clean(channel, recipient string) (clean, rule string) {
 		return recipient, ""
 	}
 
-	recipient = strings.Trim(recipient, blanks+unseen+marks+lineEnds)
+	recipient = strings.Trim(recipient, blanks+zeroWidth+directionMarks+lineEnds)
 	switch channel {
 	case email:
 		return cleanEmail(recipient)
@@ -69,12 +69,12 @@ func Clean(channel, recipient string) (clean, rule string) {
 }
 
 // Dropped returns the characters that normalization may remove, except characters that notifyq has always rejected.
-func Dropped() []string { return strings.Split(blanks+unseen+between+"()", "") }
+func Dropped() []string { return strings.Split(blanks+zeroWidth+digitSeparators+"()", "") }
 
 // Letters removes the characters in Dropped from text. All forms of a recipient give the same result.
 func Letters(text string) string {
 	return strings.Map(func(r rune) rune {
-		if strings.ContainsRune(blanks+unseen+between+"()", r) {
+		if strings.ContainsRune(blanks+zeroWidth+digitSeparators+"()", r) {
 			return -1
 		}
 		return r
@@ -123,23 +123,23 @@ func cleanAddress(text string) (clean, rule string) {
 
 	var b strings.Builder
 	last := '@' // spaces next to the @ do not separate words
-	gap := false
+	afterBlank := false
 	for i, r := range text {
 		switch {
 		case isJoiner(r) && last > unicode.MaxASCII && !startsASCII(text[i+utf8.RuneLen(r):]):
 			// It is part of a word, so it is kept.
-		case strings.ContainsRune(unseen, r):
+		case strings.ContainsRune(zeroWidth, r):
 			continue
 		case strings.ContainsRune(blanks, r):
-			gap = true
+			afterBlank = true
 			continue
-		case gap && last != '@' && r != '@', unicode15.In(r, unicode.Cf):
+		case afterBlank && last != '@' && r != '@', unicode15.In(r, unicode.Cf):
 			return text, ruleBlank
 		}
 
 		b.WriteRune(r)
 		last = r
-		gap = false
+		afterBlank = false
 	}
 
 	clean = b.String()
@@ -160,20 +160,20 @@ func cleanNumber(recipient string) (clean, rule string) {
 	var b strings.Builder
 	digits := 0
 	numbers := 1
-	most := maxDigits
+	digitLimit := maxDigits
 
 	for _, r := range recipient {
 		switch {
 		case r >= '0' && r <= '9':
 			digits++
 			if digits == 1 && r == '0' {
-				most += prefixDigits
+				digitLimit += prefixDigits
 			}
 		case r == '+' && digits > 0:
 			numbers++
 		case r == '+', r == '/', r == '(', r == ')':
 			// These are kept.
-		case strings.ContainsRune(blanks+unseen+between+marks, r):
+		case strings.ContainsRune(blanks+zeroWidth+digitSeparators+directionMarks, r):
 			continue
 		default:
 			return recipient, ""
@@ -185,7 +185,7 @@ func cleanNumber(recipient string) (clean, rule string) {
 	if digits == 0 {
 		return recipient, ""
 	}
-	if numbers > 1 || digits > most {
+	if numbers > 1 || digits > digitLimit {
 		if b.Len() == len(recipient) { // no separators, so treat it as an ID
 			return recipient, ""
 		}

@@ -107,7 +107,7 @@ func FuzzClean(f *testing.F) {
 			f.Add(channel, seed)
 		}
 	}
-	droppable := strings.Join(Dropped(), "") + marks + lineEnds
+	droppable := strings.Join(Dropped(), "") + directionMarks + lineEnds
 	f.Fuzz(func(t *testing.T, channel, given string) {
 		clean, rule := Clean(channel, given)
 		again, ruleAgain := Clean(channel, clean)

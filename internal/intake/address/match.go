@@ -142,6 +142,8 @@ func Internationals(digits string) []string {
 	add("+" + strings.TrimPrefix(digits, "011"))
 	for code := 1; code <= 999; code++ {
 		country := strconv.Itoa(code)
+
+		// Skip a number that is only the start of a country code, or that starts with a shorter one.
 		if countryCode(country+"00") != country {
 			continue
 		}

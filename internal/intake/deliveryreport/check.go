@@ -49,7 +49,7 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	var proven []store.Settlement
 	for _, j := range jobs {
 		e := evidence[j.ID]
-		delay := c.delay(j.Claimed, e, now)
+		delay := c.remainingWait(j.Claimed, e, now)
 		if e.Proven { // it waits only if it cannot be settled now
 			delay = recheckEvery
 			proven = append(proven, store.Settlement{ID: j.ID, Token: j.Token, ProviderID: e.ProviderID})
@@ -87,8 +87,8 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 // expiryMargin is the time that a waiting job needs to be claimed again before it expires.
 const expiryMargin = 2 * time.Second
 
-// delay returns how much longer a job waits. The wait takes at most half of the time that the job had left.
-func (c Check) delay(j *store.Claimed, e store.Evidence, now time.Time) time.Duration {
+// remainingWait returns how much longer a job waits. The wait takes at most half of the time that the job had left.
+func (c Check) remainingWait(j *store.Claimed, e store.Evidence, now time.Time) time.Duration {
 	wait := c.Wait(j, e.Expected)
 	waited := now.Sub(e.UnknownAt)
 	waitIsOver := wait <= 0 || waited.Abs() >= wait

@@ -76,7 +76,7 @@ func proofKinds() []string {
 	return kinds
 }
 
-// rank orders delivery states. A job shows the highest, so the order of arrival does not matter.
-func rank(state string) int {
+// stateRank orders delivery states. A job shows the highest, so the order of arrival does not matter.
+func stateRank(state string) int {
 	return slices.Index([]string{dropped, delivered, bounced, complained}, state)
 }

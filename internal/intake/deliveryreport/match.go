@@ -52,17 +52,17 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 	seen := make(map[uuid.UUID]bool)
 
 	for i := range found {
-		m := &found[i]
-		if seen[m.JobID] {
+		message := &found[i]
+		if seen[message.JobID] {
 			continue
 		}
-		seen[m.JobID] = true
+		seen[message.JobID] = true
 
-		if m.InFlight {
-			to := address.Canonical(m.Channel, m.Recipient)
-			inFlight[to] = append(inFlight[to], m)
+		if message.InFlight {
+			to := address.Canonical(message.Channel, message.Recipient)
+			inFlight[to] = append(inFlight[to], message)
 		} else {
-			byID[m.ProviderID] = append(byID[m.ProviderID], m)
+			byID[message.ProviderID] = append(byID[message.ProviderID], message)
 		}
 	}
 
@@ -76,18 +76,19 @@ func (b *batch) matchAmong(ctx context.Context, latest int) error {
 // candidates returns the jobs that the report may be about, among those with its provider ID and those that may yet get it.
 func (r *Report) candidates(withID, inFlight []*store.SentMessage) []*store.SentMessage {
 	unique := len(r.ProviderID) >= uniqueIDBytes
-	jobs := slices.DeleteFunc(slices.Concat(withID, inFlight), func(m *store.SentMessage) bool {
-		otherChannel := r.Channel != "" && !store.Covers(r.Channel, m.Channel)
-		return !r.allows(m.Tenant) || otherChannel || (!unique && r.contradicts(m))
+	jobs := slices.DeleteFunc(slices.Concat(withID, inFlight), func(message *store.SentMessage) bool {
+		otherChannel := r.Channel != "" && !store.Covers(r.Channel, message.Channel)
+		return !r.allowsTenant(message.Tenant) || otherChannel || (!unique && r.contradicts(message))
 	})
 
+	// Narrow the candidates, by the strongest evidence first. No step removes all of them.
 	if unique {
-		jobs = prefer(jobs, func(m *store.SentMessage) bool { return !m.InFlight })
+		jobs = prefer(jobs, func(message *store.SentMessage) bool { return !message.InFlight })
 	}
 
-	jobs = prefer(jobs, func(m *store.SentMessage) bool { return strings.EqualFold(m.Provider, r.Provider) })
-	jobs = prefer(jobs, r.isTo)
-	return prefer(jobs, func(m *store.SentMessage) bool { return m.Channel == r.Channel })
+	jobs = prefer(jobs, func(message *store.SentMessage) bool { return strings.EqualFold(message.Provider, r.Provider) })
+	jobs = prefer(jobs, r.matchesRecipient)
+	return prefer(jobs, func(message *store.SentMessage) bool { return message.Channel == r.Channel })
 }
 
 // prefer returns the jobs that pass test, or all of them if none does.
@@ -95,47 +96,47 @@ func prefer(jobs []*store.SentMessage, test func(*store.SentMessage) bool) []*st
 	if !slices.ContainsFunc(jobs, test) {
 		return jobs
 	}
-	return slices.DeleteFunc(jobs, func(m *store.SentMessage) bool { return !test(m) })
+	return slices.DeleteFunc(jobs, func(message *store.SentMessage) bool { return !test(message) })
 }
 
-func (r *Report) isTo(m *store.SentMessage) bool {
-	if address.Same(r.Address, m.Recipient) {
+func (r *Report) matchesRecipient(message *store.SentMessage) bool {
+	if address.Same(r.Address, message.Recipient) {
 		return true
 	}
-	return address.Same(address.Canonical(m.Channel, r.Address), address.Canonical(m.Channel, m.Recipient))
+	return address.Same(address.Canonical(message.Channel, r.Address), address.Canonical(message.Channel, message.Recipient))
 }
 
 // contradicts reports whether the report names another mailbox or number. A recipient that is neither may be a user ID.
-func (r *Report) contradicts(m *store.SentMessage) bool {
-	toPhone := strings.HasPrefix(m.Recipient, "+") || (m.Channel == "SMS" && address.IsNational(m.Recipient))
+func (r *Report) contradicts(message *store.SentMessage) bool {
+	toPhone := strings.HasPrefix(message.Recipient, "+") || (message.Channel == "SMS" && address.IsNational(message.Recipient))
 	bothNumbers := strings.HasPrefix(r.Address, "+") && toPhone
-	bothMailboxes := strings.Contains(r.Address, "@") && strings.Contains(m.Recipient, "@")
-	return (bothNumbers || bothMailboxes) && !r.isTo(m)
+	bothMailboxes := strings.Contains(r.Address, "@") && strings.Contains(message.Recipient, "@")
+	return (bothNumbers || bothMailboxes) && !r.matchesRecipient(message)
 }
 
 // match takes the only candidate, or else notes the candidates' tenants. A STOP must not wait for a guess to be confirmed.
 func (r *Report) match(candidates []*store.SentMessage) {
 	if len(candidates) == 1 && !candidates[0].InFlight {
 		r.JobID = candidates[0].JobID
-		r.recheck = false
+		r.needsRecheck = false
 		return
 	}
 
-	r.recheck = true
+	r.needsRecheck = true
 	r.LikelyTenants = nil
 	if r.Tenant != nil || r.Kind == stopped {
 		return
 	}
 
-	for _, m := range candidates {
-		if !slices.Contains(r.LikelyTenants, m.Tenant) {
-			r.LikelyTenants = append(r.LikelyTenants, m.Tenant)
+	for _, message := range candidates {
+		if !slices.Contains(r.LikelyTenants, message.Tenant) {
+			r.LikelyTenants = append(r.LikelyTenants, message.Tenant)
 		}
 	}
 }
 
-// owners returns the locked jobs that the reports name, and the owners of those that retention has deleted.
-func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, map[uuid.UUID]*store.Owner, error) {
+// lockJobsAndOwners returns the locked jobs that the reports name, and the owners of those that retention has deleted.
+func (b *batch) lockJobsAndOwners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, map[uuid.UUID]*store.Owner, error) {
 	ids := make([]uuid.UUID, len(b.reports))
 	for i, r := range b.reports {
 		ids[i] = r.JobID
@@ -173,7 +174,7 @@ func (b *batch) owners(ctx context.Context) (map[uuid.UUID]*store.ReportedJob, m
 
 // attach locks the reports' jobs and removes the reports that are ignored.
 func (b *batch) attach(ctx context.Context) error {
-	jobs, owners, err := b.owners(ctx)
+	jobs, owners, err := b.lockJobsAndOwners(ctx)
 	if err != nil {
 		return err
 	}
@@ -181,10 +182,11 @@ func (b *batch) attach(ctx context.Context) error {
 	copies := make(map[uuid.UUID][]string) // so that a payload is read once
 	for _, r := range b.reports {
 		r.attach(jobs[r.JobID], owners[r.JobID])
-		if r.Result == Ignored || r.Authenticated || !r.copy {
+		if r.Result == Ignored || r.Authenticated || !r.isCopy {
 			continue
 		}
 
+		// Anyone can forge an unauthenticated report, so its address must be one of the job's copies.
 		if _, read := copies[r.JobID]; !read {
 			payload, err := b.store.ReportedPayload(ctx, b.tx, r.job)
 			if err != nil {
@@ -205,8 +207,9 @@ func (b *batch) attach(ctx context.Context) error {
 
 // attach links the report to its job and owner, which may be nil.
 func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
+	// An unauthenticated report counts only if its address can be checked against a job. It can never lift a suppression.
 	forgeable := job == nil || job.Erased || r.Address == "" || effects[r.Kind].lifts != ""
-	otherTenant := owner != nil && !r.allows(owner.Tenant)
+	otherTenant := owner != nil && !r.allowsTenant(owner.Tenant)
 	if (forgeable && !r.Authenticated) || otherTenant {
 		r.Result = Ignored
 		return
@@ -214,7 +217,7 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 
 	r.job = job
 	r.owner = owner
-	r.named = r.JobID != uuid.Nil
+	r.hadJobID = r.JobID != uuid.Nil
 	if owner != nil {
 		r.Channel = owner.Channel
 		r.Address = address.Canonical(owner.Channel, r.Address)
@@ -234,7 +237,7 @@ func (r *Report) attach(job *store.ReportedJob, owner *store.Owner) {
 
 	if r.Kind == resubscribed { // it says nothing about a message, and a late opt-out must find it by its address
 		r.job = nil
-		r.recheck = false
+		r.needsRecheck = false
 	}
 	if r.job == nil {
 		r.JobID = uuid.Nil
@@ -257,7 +260,7 @@ func (r *Report) resolveAddress(job *store.ReportedJob) {
 
 		if r.Address == "" || (r.Address != recipient && address.Same(r.Address, job.Recipient)) {
 			r.Address = cmp.Or(r.Address, recipient)
-			r.national = recipient
+			r.nationalNumber = recipient
 			return
 		}
 	}
@@ -267,7 +270,7 @@ func (r *Report) resolveAddress(job *store.ReportedJob) {
 	}
 
 	// If the recipient is a user ID that the provider resolves, an authenticated report names its address.
-	r.copy = r.Address != recipient && (!r.Authenticated || strings.Contains(recipient, "@") || job.TriedElsewhere)
+	r.isCopy = r.Address != recipient && (!r.Authenticated || strings.Contains(recipient, "@") || job.TriedElsewhere)
 }
 
 // hasOtherCause reports whether a bounce of a mailbox or number indicates a block, a full mailbox or a server fault. Other

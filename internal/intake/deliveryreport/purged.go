@@ -32,6 +32,7 @@ func (b *batch) markPurged(ctx context.Context) error {
 			return err
 		}
 
+		// A tenant that has jobs after its purge has returned. Only reports about its earlier jobs then count as purged.
 		returned := !p.Running() && data[p.Tenant]&store.HasJobs != 0
 		for _, r := range b.reports {
 			if r.job == nil && r.tenant() != nil && *r.tenant() == p.Tenant {

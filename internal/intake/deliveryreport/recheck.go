@@ -135,11 +135,11 @@ func (c Check) matchAndSettle(ctx context.Context, tx store.Querier, due store.R
 	reports := make([]Report, len(due.Reports))
 	for i, r := range due.Reports {
 		reports[i] = Report{
-			Report:    r,
-			rematch:   r.JobID == uuid.Nil,
-			guessed:   r.LikelyTenants,
-			arrivedOn: r.Channel,
-			counted:   r.Channel != "",
+			Report:         r,
+			wasUnmatched:   r.JobID == uuid.Nil,
+			guessedTenants: r.LikelyTenants,
+			arrivalChannel: r.Channel,
+			counted:        r.Channel != "",
 		}
 	}
 
@@ -154,14 +154,14 @@ func (c Check) matchAndSettle(ctx context.Context, tx store.Querier, due store.R
 	var matched, done []Report
 	var replaced []store.Report
 	for i, r := range reports {
-		overdue := r.rematch && due.Now.Sub(r.ReceivedAt) > matchFor
+		overdue := r.wasUnmatched && due.Now.Sub(r.ReceivedAt) > matchFor
 		switch {
-		case r.rematch && r.JobID != uuid.Nil:
+		case r.wasUnmatched && r.JobID != uuid.Nil:
 			matched = append(matched, r)
 			replaced = append(replaced, due.Reports[i])
-		case !r.recheck || overdue:
+		case !r.needsRecheck || overdue:
 			done = append(done, r)
-			b.changed = append(b.changed, r.JobID)
+			b.changedJobs = append(b.changedJobs, r.JobID)
 		}
 	}
 
@@ -183,7 +183,7 @@ func (c Check) endRechecks(ctx context.Context, tx store.Querier, reports []Repo
 	var abandoned []Report
 	for _, r := range reports {
 		rows = append(rows, r.Report)
-		if r.guessed != nil {
+		if r.guessedTenants != nil {
 			r.abandoned = true
 			abandoned = append(abandoned, r)
 		}

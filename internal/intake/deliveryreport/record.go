@@ -13,11 +13,11 @@ import (
 
 // batch is the reports of one transaction. Each step removes those that need no further work.
 type batch struct {
-	store   *store.Store
-	tx      store.Querier
-	reports []*Report
-	changed []uuid.UUID // the jobs whose effect or delivery state may have changed, and that may have fallbacks
-	rules   store.Rules
+	store       *store.Store
+	tx          store.Querier
+	reports     []*Report
+	changedJobs []uuid.UUID // the jobs whose effect or delivery state may have changed, and that may have fallbacks
+	rules       store.Rules
 }
 
 func newBatch(s *store.Store, tx store.Querier, reports []Report) *batch {
@@ -44,7 +44,7 @@ func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Rep
 		b.suppress,
 		b.updateJobs,
 		b.countBounces,
-		b.count,
+		b.countReports,
 	}
 
 	for _, step := range steps {
@@ -63,7 +63,7 @@ func Record(ctx context.Context, s *store.Store, tx store.Querier, reports []Rep
 func (b *batch) conclude(ctx context.Context) error {
 	drops := make(map[uuid.UUID]bool)
 	for _, r := range b.reports {
-		if r.disproves() {
+		if r.disprovesSend() {
 			drops[r.JobID] = true
 		}
 	}
@@ -72,7 +72,7 @@ func (b *batch) conclude(ctx context.Context) error {
 		return err
 	}
 
-	return b.store.SettleFallbacksOf(ctx, b.tx, b.changed...)
+	return b.store.SettleFallbacksOf(ctx, b.tx, b.changedJobs...)
 }
 
 // begin sets keys and times. ReceivedAt follows the order of the batch, to break ties.
@@ -85,7 +85,7 @@ func (b *batch) begin(ctx context.Context) error {
 	b.rules = rules
 
 	for i, r := range b.reports {
-		if r.rematch {
+		if r.wasUnmatched {
 			continue
 		}
 
@@ -104,7 +104,7 @@ func (b *batch) begin(ctx context.Context) error {
 func (b *batch) settle(ctx context.Context) error {
 	evidence := make(map[uuid.UUID][]*Report)
 	for _, r := range b.reports {
-		if r.proves() || r.disproves() {
+		if r.provesSend() || r.disprovesSend() {
 			evidence[r.JobID] = append(evidence[r.JobID], r)
 		}
 	}
@@ -118,20 +118,21 @@ func (b *batch) settle(ctx context.Context) error {
 		return err
 	}
 
+	// Keep one proof for each job. It stays marked for a recheck unless Settle applies it below.
 	proofs := make(map[uuid.UUID]*Report)
 	var settlements []store.Settlement
 	for _, job := range open {
 		for _, r := range evidence[job.ID] {
-			if !r.allows(job.Tenant) {
+			if !r.allowsTenant(job.Tenant) {
 				continue
 			}
 
 			switch {
-			case r.disproves():
-				r.recheck = job.Processing
+			case r.disprovesSend():
+				r.needsRecheck = job.Processing
 			case proofs[job.ID] == nil:
 				proofs[job.ID] = r
-				r.recheck = true
+				r.needsRecheck = true
 			}
 		}
 
@@ -147,9 +148,9 @@ func (b *batch) settle(ctx context.Context) error {
 
 	for _, id := range proven {
 		proofs[id].Settled = slices.Contains(sent, id)
-		proofs[id].recheck = false
+		proofs[id].needsRecheck = false
 	}
-	b.changed = append(b.changed, proven...)
+	b.changedJobs = append(b.changedJobs, proven...)
 	return nil
 }
 
@@ -171,11 +172,13 @@ func (b *batch) insert(ctx context.Context) error {
 		if !inserted[r.ReportID] {
 			r.Result = Duplicate
 		}
+
+		// A second report with the same ID in this batch is a duplicate too.
 		delete(inserted, r.ReportID)
 	}
 
 	// A rematched duplicate must still narrow its suppression.
-	b.reports = slices.DeleteFunc(b.reports, func(r *Report) bool { return r.Result == Duplicate && !r.rematch })
+	b.reports = slices.DeleteFunc(b.reports, func(r *Report) bool { return r.Result == Duplicate && !r.wasUnmatched })
 	return nil
 }
 
@@ -212,8 +215,8 @@ func (b *batch) countBounces(ctx context.Context) error {
 	return b.store.CountBounces(ctx, b.tx, slices.Collect(maps.Values(counts)))
 }
 
-// count updates the rates. Like the vendors' rates, they exclude soft bounces.
-func (b *batch) count(ctx context.Context) error {
+// countReports updates the rates. Like the vendors' rates, they exclude soft bounces.
+func (b *batch) countReports(ctx context.Context) error {
 	var counts []store.ReportCounts
 	for _, r := range b.reports {
 		if r.Channel == "" || r.counted || r.Result != Stored {
@@ -226,7 +229,7 @@ func (b *batch) count(ctx context.Context) error {
 			counts = append(counts, store.ReportCounts{Channel: r.Channel})
 		}
 
-		counts[i].Expected = counts[i].Expected || r.proves()
+		counts[i].Expected = counts[i].Expected || r.provesSend()
 		switch r.Kind {
 		case delivered:
 			counts[i].Delivered++

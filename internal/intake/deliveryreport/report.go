@@ -23,19 +23,19 @@ type Report struct {
 	Settled bool // it made its job SENT
 	Widened bool // it left one list, but suppressed all categories because its job has none
 
-	job       *store.ReportedJob // nil if unmatched
-	owner     *store.Owner       // nil if unmatched, unless retention has deleted its job
-	national  string             // its job's canonical recipient, if that is a national phone number
-	erased    bool               // it names an erased job
-	purged    bool               // its tenant's purge has deleted what it is about, so it gets no row
-	named     bool               // it had a JobID, so it is about our own mail
-	guessed   []string           // LikelyTenants as they were stored
-	arrivedOn string             // Channel as it was stored
-	abandoned bool               // its rechecks have ended without a match
-	copy      bool               // it is about a cc or bcc
-	recheck   bool               // a worker may be able to match or settle it later
-	rematch   bool               // it was stored as unmatched before
-	counted   bool               // it was counted then
+	job            *store.ReportedJob // nil if unmatched
+	owner          *store.Owner       // nil if unmatched, unless retention has deleted its job
+	nationalNumber string             // its job's canonical recipient, if that is a national phone number
+	erased         bool               // it names an erased job
+	purged         bool               // its tenant's purge has deleted what it is about, so it gets no row
+	hadJobID       bool               // it had a JobID, so it is about our own mail
+	guessedTenants []string           // LikelyTenants as they were stored
+	arrivalChannel string             // Channel as it was stored
+	abandoned      bool               // its rechecks have ended without a match
+	isCopy         bool               // it is about a cc or bcc
+	needsRecheck   bool               // a worker may be able to match or settle it later
+	wasUnmatched   bool               // it was stored as unmatched before
+	counted        bool               // it was counted then
 }
 
 // Result is what Record did with a report.
@@ -48,18 +48,18 @@ const (
 	Ignored
 )
 
-func (r *Report) allows(tenant string) bool { return r.Tenant == nil || *r.Tenant == tenant }
+func (r *Report) allowsTenant(tenant string) bool { return r.Tenant == nil || *r.Tenant == tenant }
 
-func (r *Report) proves() bool {
+func (r *Report) provesSend() bool {
 	return r.Authenticated && r.JobID != uuid.Nil && effects[r.Kind].proof
 }
 
-func (r *Report) disproves() bool {
+func (r *Report) disprovesSend() bool {
 	return r.Authenticated && r.JobID != uuid.Nil && r.Kind == dropped
 }
 
 // isAboutRecipient reports whether r has a job and is about that job's own recipient, not about a copy.
-func (r *Report) isAboutRecipient() bool { return r.job != nil && !r.copy }
+func (r *Report) isAboutRecipient() bool { return r.job != nil && !r.isCopy }
 
 // isReversible reports whether the report's effect depends on its order among others.
 func (r *Report) isReversible() bool { return effects[r.Kind].opposite != "" }
@@ -97,13 +97,13 @@ func (r *Report) eventKey() uuid.UUID {
 // IDs, and because that limits what forged reports can store.
 func (r *Report) row() store.Report {
 	row := r.Report
-	if r.recheck {
+	if r.needsRecheck {
 		row.RecheckAt = row.ReceivedAt.Add(recheckEvery)
 	}
 
 	if r.job == nil {
 		row.Tenant = r.tenant()
-	} else if !r.copy && effects[r.Kind].lifts == "" { // a late opt-out finds an opt-in by its address
+	} else if !r.isCopy && effects[r.Kind].lifts == "" { // a late opt-out finds an opt-in by its address
 		row.Address = ""
 	}
 

@@ -22,10 +22,10 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		}
 
 		if r.job.HasFallback {
-			b.changed = append(b.changed, r.JobID)
+			b.changedJobs = append(b.changedJobs, r.JobID)
 		}
 
-		raises := !r.copy && rank(state) > rank(r.job.State)
+		raises := !r.isCopy && stateRank(state) > stateRank(r.job.State)
 		if raises {
 			r.job.State = state
 			r.job.StateAt = r.At
@@ -33,7 +33,7 @@ func (b *batch) updateJobs(ctx context.Context) error {
 		}
 
 		// An outdated or repeated report gets an event only if it is a hard bounce.
-		needsEvent := raises || r.copy || (r.Kind == bounced && !r.job.Erased)
+		needsEvent := raises || r.isCopy || (r.Kind == bounced && !r.job.Erased)
 		if needsEvent && (r.Events || b.rules.Has(store.RuleWebhookEndpoints)) {
 			events = append(events, r.event(state))
 		}
@@ -76,7 +76,7 @@ func (r *Report) event(state string) store.DetailedEvent {
 		JobID:         r.JobID,
 		DeliveryState: r.job.State,
 		Kind:          r.Kind,
-		Copy:          r.copy,
+		Copy:          r.isCopy,
 		Provider:      r.Provider,
 		Code:          r.Code,
 		Timestamp:     r.At.UTC().Format("2006-01-02T15:04:05.000Z"),

@@ -31,7 +31,7 @@ func (b *batch) suppress(ctx context.Context) error {
 			continue
 		}
 
-		reason, err := b.reason(ctx, r)
+		reason, err := b.suppressionReason(ctx, r)
 		if err != nil {
 			return err
 		}
@@ -43,7 +43,8 @@ func (b *batch) suppress(ctx context.Context) error {
 		r.Widened = r.Kind == unsubscribed && r.List != "" && len(own) > 0 && own[0].Category == ""
 		entries = append(entries, own...)
 
-		if r.rematch && r.Tenant == nil {
+		// On arrival, the report could only guess its tenants. Its job is known now, so those entries are withdrawn.
+		if r.wasUnmatched && r.Tenant == nil {
 			superseded = append(superseded, r.onArrival().suppressions(reason)...)
 		}
 	}
@@ -82,14 +83,14 @@ func (r *Report) removal(reason string) store.Removal {
 			Reason:    reason,
 		},
 		Nationals: address.Nationals(r.Channel, r.Address),
-		Source:    source(&r.Report),
+		Source:    listSource(&r.Report),
 		At:        r.At,
 		Event:     r.Events,
 	}
 }
 
-// reason returns why the report suppresses its address, or "".
-func (b *batch) reason(ctx context.Context, r *Report) (string, error) {
+// suppressionReason returns why the report suppresses its address, or "".
+func (b *batch) suppressionReason(ctx context.Context, r *Report) (string, error) {
 	if r.SuppressFor == 0 {
 		return effects[r.Kind].suppresses, nil
 	}
@@ -136,20 +137,20 @@ func keepsFailing(history []store.Report) bool {
 // onArrival returns a rechecked report as it was before its job was found.
 func (r *Report) onArrival() *Report {
 	arrived := &Report{Report: r.Report}
-	arrived.LikelyTenants = r.guessed
-	arrived.Channel = cmp.Or(r.arrivedOn, r.Channel)
+	arrived.LikelyTenants = r.guessedTenants
+	arrived.Channel = cmp.Or(r.arrivalChannel, r.Channel)
 	return arrived
 }
 
 // suppressions returns the report's entries. Their scope is the narrowest that is known to include the message.
 func (r *Report) suppressions(reason string) []store.Suppression {
-	e := store.Suppression{
+	entry := store.Suppression{
 		Channel:   r.Channel,
 		Address:   r.Address,
 		Reason:    reason,
 		Provider:  r.Provider,
 		Code:      r.Code,
-		Source:    source(&r.Report),
+		Source:    listSource(&r.Report),
 		JobID:     r.JobID,
 		CreatedAt: r.At,
 		Automatic: true,
@@ -157,58 +158,58 @@ func (r *Report) suppressions(reason string) []store.Suppression {
 		Erased:    r.purged || (r.job != nil && r.job.Erased),
 	}
 
-	if e.Undeliverable() && r.SuppressFor > 0 {
-		e.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)
+	if entry.Undeliverable() && r.SuppressFor > 0 {
+		entry.ExpiresAt = r.ReceivedAt.Add(r.SuppressFor)
 	}
 
 	fromList := r.Kind == unsubscribed && r.List != ""
 	switch {
 	case r.owner != nil:
-		e.Tenant = r.owner.Tenant
-		e.JobCategory = r.owner.Category
+		entry.Tenant = r.owner.Tenant
+		entry.JobCategory = r.owner.Category
 		if fromList {
-			e.Category = r.owner.Category
+			entry.Category = r.owner.Category
 		}
-		return r.withNational(e)
-	case fromList && !r.named: // the list may belong to another application, and the vendor enforces the opt-out itself
+		return r.withNational(entry)
+	case fromList && !r.hadJobID: // the list may belong to another application, and the vendor enforces the opt-out itself
 		return nil
 	case r.Tenant != nil:
-		e.Tenant = *r.Tenant
+		entry.Tenant = *r.Tenant
 	case r.LikelyTenants != nil:
-		e.Guessed = true
-		e.Event = e.Event && r.abandoned // a match writes the event
+		entry.Guessed = true
+		entry.Event = entry.Event && r.abandoned // a match writes the event
 
-		entries := slices.Repeat([]store.Suppression{e}, len(r.LikelyTenants))
+		entries := slices.Repeat([]store.Suppression{entry}, len(r.LikelyTenants))
 		for i, tenant := range r.LikelyTenants {
 			entries[i].Tenant = tenant
 		}
 		return entries
 	default:
-		e.AllTenants = true
+		entry.AllTenants = true
 	}
 
-	return []store.Suppression{e}
+	return []store.Suppression{entry}
 }
 
 // withNational also blocks the job's own spelling of a number, because a worker may be unable to convert it.
-func (r *Report) withNational(e store.Suppression) []store.Suppression {
-	if r.national == "" {
-		return []store.Suppression{e}
+func (r *Report) withNational(entry store.Suppression) []store.Suppression {
+	if r.nationalNumber == "" {
+		return []store.Suppression{entry}
 	}
-	if r.national == e.Address {
-		e.Source = cmp.Or(e.Source, store.SourceNational)
-		return []store.Suppression{e}
+	if r.nationalNumber == entry.Address {
+		entry.Source = cmp.Or(entry.Source, store.SourceNational)
+		return []store.Suppression{entry}
 	}
 
-	national := e
-	national.Address = r.national
+	national := entry
+	national.Address = r.nationalNumber
 	national.Source = store.SourceNational
 	national.HashOnly = true
-	return []store.Suppression{e, national}
+	return []store.Suppression{entry, national}
 }
 
-// source identifies the vendor's list that a person has left or joined again. It is empty for other reports.
-func source(r *store.Report) string {
+// listSource identifies the vendor's list that a person has left or joined again. It is empty for other reports.
+func listSource(r *store.Report) string {
 	if r.Kind != unsubscribed && r.Kind != resubscribed {
 		return ""
 	}
@@ -258,5 +259,5 @@ func (r *Report) reversedBy(other store.Report) bool {
 	tenant := r.tenant()
 	coversTenant := other.Tenant == nil || (tenant != nil && *tenant == *other.Tenant)
 	isLater := cmp.Or(other.At.Compare(r.At), other.ReceivedAt.Compare(r.ReceivedAt)) > 0
-	return coversTenant && isLater && source(&other) == source(&r.Report)
+	return coversTenant && isLater && listSource(&other) == listSource(&r.Report)
 }

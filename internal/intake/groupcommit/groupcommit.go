@@ -17,10 +17,10 @@ import (
 const (
 	// maxRunning limits concurrent batches: one is prepared while the other waits for the database.
 	maxRunning = 2
-	// worthwhile is the number of calls that justifies the fixed cost of a second concurrent batch. Fewer calls wait
+	// minSecondBatch is the number of calls that justifies the fixed cost of a second concurrent batch. Fewer calls wait
 	// for the running batch, up to maxWait.
-	worthwhile = 24
-	maxWait    = 50 * time.Millisecond
+	minSecondBatch = 24
+	maxWait        = 50 * time.Millisecond
 	// maxCalls and maxSize limit a batch.
 	maxCalls = 500
 	maxSize  = 8 << 20
@@ -34,10 +34,10 @@ type Call[Q, A any] struct {
 	Result  A
 	Err     error
 
-	ctx   context.Context // its caller's
-	done  chan struct{}
-	gone  bool   // its caller has stopped waiting; guarded by the lock
-	leave func() // detaches the caller from its batch; nil until batched; guarded by the lock
+	ctx       context.Context // its caller's
+	done      chan struct{}
+	abandoned bool   // its caller has stopped waiting; guarded by the lock
+	leave     func() // detaches the caller from its batch; nil until batched; guarded by the lock
 }
 
 // Group batches calls of one kind.
@@ -58,11 +58,11 @@ type Group[Q, A any] struct {
 	Logger *slog.Logger
 	Name   string
 
-	mu       sync.Mutex
-	waiting  []*Call[Q, A]
-	running  int // batches
-	underWay int // calls in the running batches
-	began    time.Time
+	mu             sync.Mutex
+	waiting        []*Call[Q, A]
+	runningBatches int
+	runningCalls   int // calls in the running batches
+	lastStartedAt  time.Time
 }
 
 // Do returns the result, or the context's error as soon as ctx ends. A batch is cancelled when all its callers have
@@ -83,7 +83,7 @@ func (g *Group[Q, A]) Do(ctx context.Context, request Q) (A, error) {
 	}
 
 	g.mu.Lock()
-	call.gone = true
+	call.abandoned = true
 	leave := call.leave
 	g.mu.Unlock()
 
@@ -104,12 +104,12 @@ func (g *Group[Q, A]) start(call *Call[Q, A]) {
 	defer g.mu.Unlock()
 
 	g.waiting = append(g.waiting, call)
-	if calls := g.take(); len(calls) > 0 {
+	if calls := g.takeBatch(); len(calls) > 0 {
 		go g.runAll(calls)
 	}
 }
 
-// runAll runs a batch and then further batches, until take returns none.
+// runAll runs a batch and then further batches, until takeBatch returns none.
 func (g *Group[Q, A]) runAll(calls []*Call[Q, A]) {
 	for len(calls) > 0 {
 		timer := time.AfterFunc(maxWait, g.startWaiting)
@@ -117,19 +117,19 @@ func (g *Group[Q, A]) runAll(calls []*Call[Q, A]) {
 		timer.Stop()
 
 		if len(calls) > 1 {
-			g.gather()
+			g.yieldToCallers()
 		}
 
 		g.mu.Lock()
-		g.running--
-		g.underWay -= len(calls)
-		calls = g.take()
+		g.runningBatches--
+		g.runningCalls -= len(calls)
+		calls = g.takeBatch()
 		g.mu.Unlock()
 	}
 }
 
-// gather yields briefly so that the previous batch's callers can join the next batch.
-func (g *Group[Q, A]) gather() {
+// yieldToCallers yields briefly so that the previous batch's callers can join the next batch.
+func (g *Group[Q, A]) yieldToCallers() {
 	const (
 		maxIdle     = 100                    // consecutive yields without a new call; about 20 µs
 		maxDuration = 100 * time.Microsecond // on busy processors, each yield waits for every runnable goroutine
@@ -154,24 +154,27 @@ func (g *Group[Q, A]) gather() {
 func (g *Group[Q, A]) startWaiting() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if calls := g.take(); len(calls) > 0 {
+	if calls := g.takeBatch(); len(calls) > 0 {
 		go g.runAll(calls)
 	}
 }
 
-// take returns the next batch, if one should start now.
-func (g *Group[Q, A]) take() []*Call[Q, A] {
-	busy := g.underWay > g.running && time.Since(g.began) < maxWait // a running batch has several calls
-	if g.running == maxRunning || (busy && len(g.waiting) < worthwhile) {
+// takeBatch returns the next batch, if one should start now.
+func (g *Group[Q, A]) takeBatch() []*Call[Q, A] {
+	// More calls than batches means that a running batch has several calls. Under such load, a few new calls wait for it
+	// instead of starting a second batch.
+	busy := g.runningCalls > g.runningBatches && time.Since(g.lastStartedAt) < maxWait
+	if g.runningBatches == maxRunning || (busy && len(g.waiting) < minSecondBatch) {
 		return nil
 	}
 
+	// Take calls in their order of arrival, up to the limits. The first is taken at any size.
 	var calls []*Call[Q, A]
 	size := 0
 	n := 0
 	for ; n < len(g.waiting) && len(calls) < maxCalls; n++ {
 		call := g.waiting[n]
-		if call.gone {
+		if call.abandoned {
 			continue
 		}
 
@@ -187,9 +190,9 @@ func (g *Group[Q, A]) take() []*Call[Q, A] {
 
 	g.waiting = slices.Delete(g.waiting, 0, n)
 	if len(calls) > 0 {
-		g.running++
-		g.underWay += len(calls)
-		g.began = time.Now()
+		g.runningBatches++
+		g.runningCalls += len(calls)
+		g.lastStartedAt = time.Now()
 	}
 	return calls
 }
@@ -248,7 +251,7 @@ func (g *Group[Q, A]) contextOf(ctx context.Context, calls []*Call[Q, A]) (conte
 
 	for _, call := range calls {
 		call.leave = leave
-		if call.gone {
+		if call.abandoned {
 			leave()
 		}
 	}

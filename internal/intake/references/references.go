@@ -38,10 +38,10 @@ func New(s *store.Store) *Expander {
 // Reader expands the jobs of one batch. The caller must close it.
 type Reader struct {
 	*Expander
-	conn  store.Querier
-	sizes map[reference]int
-	last  content.Set // of the previous job, which usually has the same references
-	held  int64
+	conn         store.Querier
+	sizes        map[reference]int
+	lastContents content.Set // of the previous job, which usually has the same references
+	heldBytes    int64
 }
 
 type reference struct {
@@ -86,31 +86,32 @@ func (r *Reader) Expand(ctx context.Context, job *store.NewJob) ([]byte, error) 
 	}
 
 	need := int64(min(job.Packed.Bytes, budget))
-	if need > max(r.held, smallBytes) {
+	if need > max(r.heldBytes, smallBytes) {
+		// Release first, because readers that wait while holding memory could deadlock.
 		r.Close()
 		if err := r.memory.Acquire(ctx, need); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInterrupted, err)
 		}
-		r.held = need
+		r.heldBytes = need
 	}
 
-	notLoaded := func(hash string) bool { return r.last[hash] == nil }
+	notLoaded := func(hash string) bool { return r.lastContents[hash] == nil }
 	if slices.ContainsFunc(job.Packed.References, notLoaded) {
 		var err error
-		r.last, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References)
+		r.lastContents, err = r.store.Contents(ctx, r.conn, job.Tenant, job.Packed.References)
 		if err != nil {
 			return nil, err
 		}
 	}
 
 	contents := maps.Clone(job.Packed.Own)
-	maps.Copy(contents, r.last)
+	maps.Copy(contents, r.lastContents)
 	return job.Packed.Unpack(contents)
 }
 
 // Close releases the reader's memory.
 func (r *Reader) Close() {
-	r.memory.Release(r.held)
-	r.held = 0
-	r.last = nil
+	r.memory.Release(r.heldBytes)
+	r.heldBytes = 0
+	r.lastContents = nil
 }

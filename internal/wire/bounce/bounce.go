@@ -76,7 +76,7 @@ type patterns struct {
 	likelyDead *regexp.Regexp
 }
 
-var compiled = sync.OnceValue(func() patterns {
+var compiledPatterns = sync.OnceValue(func() patterns {
 	return patterns{
 		providerReply: regexp.MustCompile(strings.Join(providerReplies, "|")),
 		gmxServer:     regexp.MustCompile(`(?i)\.(gmx\.(net|com)|web\.de)\.?($|\s)`),
@@ -118,7 +118,7 @@ func (f Failure) text() string {
 // summary.
 func (f Failure) Code() string {
 	const maxCodes = 10
-	matches := compiled().enhancedCode.FindAllStringSubmatch(f.text()+"  "+f.Status, maxCodes)
+	matches := compiledPatterns().enhancedCode.FindAllStringSubmatch(f.text()+"  "+f.Status, maxCodes)
 
 	code := ""
 	for _, match := range matches {
@@ -139,11 +139,11 @@ const (
 	codeMailboxDisabled = "5.2.1"
 )
 
-// inconclusive lists the codes that an invalid address shares with other causes.
-var inconclusive = []string{"", "5.0.0", "5.1.0", "5.1.2", "5.1.3", "5.1.351", "5.2.0", "5.2.1", "5.3.0", "5.4.4", "5.5.0"}
+// inconclusiveCodes lists the codes that an invalid address shares with other causes.
+var inconclusiveCodes = []string{"", "5.0.0", "5.1.0", "5.1.2", "5.1.3", "5.1.351", "5.2.0", "5.2.1", "5.3.0", "5.4.4", "5.5.0"}
 
-// misused lists the codes for other causes with which some servers reject an unknown user.
-var misused = []string{"5.4.1", "5.5.1", "5.5.4", "5.7.1"}
+// misusedCodes lists the codes for other causes with which some servers reject an unknown user.
+var misusedCodes = []string{"5.4.1", "5.5.1", "5.5.4", "5.7.1"}
 
 // Hard reports whether the address itself is invalid, which needs evidence in the status or the diagnostic. If a vendor or a
 // file states that the bounce is hard, it is enough that nothing indicates another cause. Vendors use that term for blocks
@@ -153,7 +153,7 @@ func (f Failure) Hard(statedHard bool) bool {
 		return false
 	}
 
-	p := compiled()
+	p := compiledPatterns()
 	text := f.text()
 	code := f.Code()
 	words := p.name.ReplaceAllString(text, "")
@@ -178,11 +178,11 @@ func (f Failure) Hard(statedHard bool) bool {
 	statements := p.supposition.ReplaceAllString(words, "")
 	unknownUser := p.unknownUser.MatchString(statements) && !p.unknownDomain.MatchString(words)
 	if unknownUser || (statedHard && p.likelyDead.MatchString(words)) {
-		return slices.Contains(inconclusive, code) || (statedHard && slices.Contains(misused, code))
+		return slices.Contains(inconclusiveCodes, code) || (statedHard && slices.Contains(misusedCodes, code))
 	}
 
 	// Without evidence, only a stated hard bounce counts, and any hint of another cause outweighs it.
-	if !statedHard || !slices.Contains(inconclusive, code) {
+	if !statedHard || !slices.Contains(inconclusiveCodes, code) {
 		return false
 	}
 	refusesMessage := p.refusal.MatchString(words) && !p.recipient.MatchString(words)

@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	member        = "$contentRef"
-	maxReferences = 50
-	whitespace    = " \t\r\n"
+	referenceMember = "$contentRef"
+	maxReferences   = 50
+	whitespace      = " \t\r\n"
 )
 
 // The errors of Parse are phrased as validation rules.
@@ -25,7 +25,7 @@ func HasReference(payload []byte) bool { return findReference(payload) >= 0 }
 // findReference returns the offset of the brace or comma before the first $contentRef member, or -1. In valid JSON, an
 // unescaped quote before a dollar sign can only open a string, so text within a string never matches.
 func findReference(payload []byte) int {
-	const name = member + `"`
+	const name = referenceMember + `"`
 
 	from := 0
 	for {
@@ -62,7 +62,7 @@ func Parse(payload []byte) (Parsed, error) {
 	var p Parsed
 	var text []byte
 	for at := findReference(payload); at >= 0; at = findReference(payload) {
-		value, size := onlyMember(payload[at:], member)
+		value, size := onlyMember(payload[at:], referenceMember)
 		items := referenceItems(value)
 		if len(items) == 0 {
 			return Parsed{}, errMalformed

@@ -41,7 +41,7 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 	}
 
 	chunks := chunksOf(text)
-	best, shared := p.closest(tenant, chunks)
+	best, shared := p.closestSample(tenant, chunks)
 	if shared >= minBytes {
 		p.remember(best)
 	}
@@ -53,21 +53,22 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 		return [][]byte{text}
 	}
 
+	// Cut out each run of matching chunks that is long enough to be stored as a content.
 	var pieces [][]byte
-	start := 0 // of the text that is in no piece yet
-	run := 0   // the start of the latest matching chunks
-	end := 0   // of the current chunk
+	start := 0    // of the text that is in no piece yet
+	runStart := 0 // the start of the latest matching chunks
+	end := 0      // of the current chunk
 
 	for i, c := range chunks {
 		end += c.size
 		if !best.chunks[c.hash] {
-			run = end
+			runStart = end
 			continue
 		}
 
 		endsRun := i+1 == len(chunks) || !best.chunks[chunks[i+1].hash]
-		if endsRun && end-run >= minBytes && len(pieces) < maxContents {
-			pieces = append(pieces, text[start:run], text[run:end])
+		if endsRun && end-runStart >= minBytes && len(pieces) < maxContents {
+			pieces = append(pieces, text[start:runStart], text[runStart:end])
 			start = end
 		}
 	}
@@ -75,8 +76,8 @@ func (p *Packer) split(tenant string, text []byte) [][]byte {
 	return append(pieces, text[start:])
 }
 
-// closest returns the tenant's sample that shares the most bytes with chunks.
-func (p *Packer) closest(tenant string, chunks []chunk) (best *sample, shared int) {
+// closestSample returns the tenant's sample that shares the most bytes with chunks.
+func (p *Packer) closestSample(tenant string, chunks []chunk) (best *sample, shared int) {
 	p.mu.Lock()
 	samples := slices.Clone(p.samples)
 	p.mu.Unlock()

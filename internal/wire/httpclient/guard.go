@@ -14,9 +14,9 @@ var ErrAddress = errors.New("the address is not allowed")
 // multicast addresses.
 var global6 = netip.MustParsePrefix("2000::/3")
 
-// special lists the non-public ranges, from the IANA registries of special-purpose addresses. The predicates of
+// nonPublicRanges lists the non-public ranges, from the IANA registries of special-purpose addresses. The predicates of
 // net/netip miss half of them: they treat 100.64.0.1 and 2002:7f00:1:: as global.
-var special = []netip.Prefix{
+var nonPublicRanges = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"),        // this network; 0.0.0.0 connects to the machine itself
 	netip.MustParsePrefix("10.0.0.0/8"),       // private
 	netip.MustParsePrefix("100.64.0.0/10"),    // carrier-grade NAT
@@ -42,8 +42,8 @@ var special = []netip.Prefix{
 // nat64 is the prefix through which IPv6-only networks reach IPv4 (RFC 6052). The last four bytes are the IPv4 address.
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 
-// translated returns the IPv4 address in a NAT64 address. It returns any other address unchanged.
-func translated(addr netip.Addr) netip.Addr {
+// unwrapNAT64 returns the IPv4 address in a NAT64 address. It returns any other address unchanged.
+func unwrapNAT64(addr netip.Addr) netip.Addr {
 	if !nat64.Contains(addr) {
 		return addr
 	}
@@ -64,7 +64,8 @@ func (g Guard) Allows(addr netip.Addr) bool {
 		return false
 	}
 
-	behind := translated(addr)
+	// A NAT64 address is judged by the IPv4 address that it reaches.
+	behind := unwrapNAT64(addr)
 	for _, prefix := range g.Allow {
 		if prefix.Contains(addr) || prefix.Contains(behind) {
 			return true
@@ -76,7 +77,7 @@ func (g Guard) Allows(addr netip.Addr) bool {
 		return false
 	}
 
-	for _, prefix := range special {
+	for _, prefix := range nonPublicRanges {
 		if prefix.Contains(addr) {
 			return false
 		}

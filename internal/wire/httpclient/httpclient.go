@@ -46,7 +46,7 @@ func Reason(ctx context.Context, err error) error {
 
 	switch {
 	case errors.As(err, &certificate):
-		return untrusted(certificate.Err)
+		return certificateReason(certificate.Err)
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case errors.As(err, &proxy):
@@ -72,7 +72,7 @@ func Reason(ctx context.Context, err error) error {
 	}
 }
 
-func untrusted(err error) error {
+func certificateReason(err error) error {
 	var (
 		authority x509.UnknownAuthorityError
 		name      x509.HostnameError

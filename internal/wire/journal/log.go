@@ -34,12 +34,12 @@ const delimiters = ",;\t|"
 // logReader reads one vendor's log.
 type logReader struct {
 	*History
-	offered map[string][]Event // by the mail server's queue ID
-	queued  map[uuid.UUID]bool // only the mail server decides about these keys, although its filters log them too
-	records []logRecord
+	eventsByQueueID map[string][]Event // by the mail server's queue ID
+	queuedKeys      map[uuid.UUID]bool // only the mail server decides about these keys, although its filters log them too
+	records         []logRecord
 
-	// proven has the ambiguous names, such as "type", that hold a status somewhere in this log.
-	proven map[string]bool
+	// provenNames has the ambiguous names, such as "type", that hold a status somewhere in this log.
+	provenNames map[string]bool
 
 	// The current table, if it has a status column.
 	header    []string
@@ -56,10 +56,10 @@ type logRecord struct {
 
 func newLogReader(h *History) *logReader {
 	return &logReader{
-		History: h,
-		offered: map[string][]Event{},
-		queued:  map[uuid.UUID]bool{},
-		proven:  map[string]bool{},
+		History:         h,
+		eventsByQueueID: map[string][]Event{},
+		queuedKeys:      map[uuid.UUID]bool{},
+		provenNames:     map[string]bool{},
 	}
 }
 
@@ -84,7 +84,7 @@ func (h *logReader) addRow(text []byte) (rest []byte, err error) {
 	line, rest, _ := bytes.Cut(text, []byte("\n"))
 	if h.header == nil {
 		h.readHeader(line)
-		return rest, h.add(line, statusOfLine(line))
+		return rest, h.addRecord(line, statusOfLine(line))
 	}
 
 	cells, rest, closed := cutRow(text, h.delimiter)
@@ -100,7 +100,7 @@ func (h *logReader) addRow(text []byte) (rest []byte, err error) {
 		h.readHeader(line)
 	}
 
-	return rest, h.add(row, found)
+	return rest, h.addRecord(row, found)
 }
 
 // readHeader starts a table if line names a status column.
@@ -109,7 +109,8 @@ func (h *logReader) readHeader(line []byte) {
 		return
 	}
 
-	most := 1
+	// The delimiter is the one that yields the most columns.
+	mostColumns := 1
 	for _, delimiter := range strings.Split(delimiters, "") {
 		names, _, _ := cutRow(line, delimiter)
 		for i, name := range names {
@@ -117,11 +118,11 @@ func (h *logReader) readHeader(line []byte) {
 		}
 
 		hasStatus := slices.ContainsFunc(names, func(name string) bool { return rankOf(name) != notStatus })
-		if hasStatus && len(names) > most {
+		if hasStatus && len(names) > mostColumns {
 			h.header = names
 			h.delimiter = delimiter
 			h.hasRows = false
-			most = len(names)
+			mostColumns = len(names)
 		}
 	}
 }
@@ -188,7 +189,7 @@ func (h *logReader) addJSON(value []byte, depth int) error {
 
 	parts := recordsIn(value, depth)
 	if len(parts) == 0 {
-		return h.add(value, statusOfJSON(value, depth))
+		return h.addRecord(value, statusOfJSON(value, depth))
 	}
 
 	for _, part := range parts {
@@ -254,8 +255,8 @@ func membersOf(value []byte) []member {
 	return members
 }
 
-// add notes one record. A mail server's line may be inside a record whose status is only a log level.
-func (h *logReader) add(record []byte, found status) error {
+// addRecord notes one record. A mail server's line may be inside a record whose status is only a log level.
+func (h *logReader) addRecord(record []byte, found status) error {
 	line := queueLine.FindSubmatch(record)
 	if line != nil && (found.verdict <= unclear || queueText.Match(line[2])) {
 		before := len(h.Events)
@@ -270,7 +271,7 @@ func (h *logReader) add(record []byte, found status) error {
 		return errors.New("must be a vendor's log, but has notifyq's events")
 	}
 
-	keys := slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queued[e.JobID] })
+	keys := slices.DeleteFunc(keysIn(record), func(e Event) bool { return h.queuedKeys[e.JobID] })
 	if len(keys) == 0 {
 		h.Ignored++
 		return nil
@@ -278,7 +279,7 @@ func (h *logReader) add(record []byte, found status) error {
 
 	r := logRecord{keys: keys, status: found}
 	if r.status.verdict > unclear {
-		h.proven[r.status.ambiguous] = true
+		h.provenNames[r.status.ambiguous] = true
 	} else {
 		r.guess = guessFrom(record)
 	}
@@ -291,13 +292,15 @@ func (h *logReader) add(record []byte, found status) error {
 func (h *logReader) finish() {
 	for i := range h.records {
 		r := &h.records[i]
-		unproven := r.status.ambiguous != "" && !h.proven[r.status.ambiguous]
+
+		// A field such as "type" that never held a known status in this log is about something else.
+		unproven := r.status.ambiguous != "" && !h.provenNames[r.status.ambiguous]
 		if r.status.verdict == absent || unproven {
 			r.status.verdict = r.guess
 		}
 	}
 
-	sent := h.decide()
+	sent := h.decideSent()
 	for _, r := range h.records {
 		used := false
 		for _, e := range r.keys {
@@ -316,9 +319,9 @@ func (h *logReader) finish() {
 	}
 }
 
-// decide returns the keys that were sent, and adds the unclear ones to h.Unclear. One record of a message that went out is
+// decideSent returns the keys that were sent, and adds the unclear ones to h.Unclear. One record of a message that went out is
 // enough, and otherwise the latest record counts.
-func (h *logReader) decide() map[uuid.UUID]bool {
+func (h *logReader) decideSent() map[uuid.UUID]bool {
 	sent := map[uuid.UUID]bool{}
 	latest := map[uuid.UUID]*logRecord{}
 	for i := range h.records {
@@ -331,7 +334,7 @@ func (h *logReader) decide() map[uuid.UUID]bool {
 			if r.status.verdict == wentOut {
 				sent[e.JobID] = true
 			}
-			if last := latest[e.JobID]; last == nil || r.follows(last) {
+			if last := latest[e.JobID]; last == nil || r.isNewerThan(last) {
 				latest[e.JobID] = r
 			}
 		}
@@ -352,9 +355,9 @@ func (h *logReader) decide() map[uuid.UUID]bool {
 	return sent
 }
 
-// follows reports whether r is newer than a record that was read before it. Exports often start with the newest record. Within one
+// isNewerThan reports whether r is newer than a record that was read before it. Exports often start with the newest record. Within one
 // second, a failure therefore counts as later than an acceptance, because a retry takes longer.
-func (r *logRecord) follows(before *logRecord) bool {
+func (r *logRecord) isNewerThan(before *logRecord) bool {
 	at := r.keys[0].At
 	other := before.keys[0].At
 	if !at.IsZero() && at.Equal(other) {
@@ -390,12 +393,12 @@ func (h *History) ListUnclear() (ids uuid.UUIDs, warning string) {
 // addQueueLine follows a message by its queue ID, because a mail server logs the Message-ID before it accepts the message.
 func (h *logReader) addQueueLine(record []byte, id, text string) {
 	if queueAccepted.MatchString(text) {
-		h.Events = append(h.Events, h.offered[id]...)
-		delete(h.offered, id)
+		h.Events = append(h.Events, h.eventsByQueueID[id]...)
+		delete(h.eventsByQueueID, id)
 	} else if strings.HasPrefix(text, "message-id=") || strings.Contains(text, ", msgid=") {
-		h.offered[id] = keysIn(record) // queue IDs are reused
-		for _, e := range h.offered[id] {
-			h.queued[e.JobID] = true
+		h.eventsByQueueID[id] = keysIn(record) // queue IDs are reused
+		for _, e := range h.eventsByQueueID[id] {
+			h.queuedKeys[e.JobID] = true
 		}
 	}
 }

@@ -23,7 +23,7 @@ const (
 )
 
 // verdicts has the statuses of SES, SendGrid, Mailgun, Postmark, Resend, Brevo, Twilio, Vonage, GOV.UK Notify and SMPP, as
-// returned by letters.
+// returned by lowerLetters.
 var verdicts = func() map[string]verdict {
 	lists := map[verdict]string{
 		postponed: `defer deferred deferral temporaryfail`,
@@ -52,8 +52,8 @@ var verdicts = func() map[string]verdict {
 	return all
 }()
 
-// letters removes the differences between spellings such as "Hard bounce", "hard_bounce" and "HardBounce".
-func letters(text string) string {
+// lowerLetters removes the differences between spellings such as "Hard bounce", "hard_bounce" and "HardBounce".
+func lowerLetters(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsLetter(r) {
 			return -1
@@ -76,12 +76,12 @@ func verdictOf(value string) verdict {
 	}
 
 	value = topicPrefix.ReplaceAllString(value, "")
-	if v, known := verdicts[letters(value)]; known {
+	if v, known := verdicts[lowerLetters(value)]; known {
 		return v
 	}
 
 	withoutReason := failureReason.ReplaceAllString(value, "")
-	if verdicts[letters(withoutReason)] == notSent {
+	if verdicts[lowerLetters(withoutReason)] == notSent {
 		return notSent
 	}
 	return unclear
@@ -100,7 +100,7 @@ func (f field) order() int {
 		return 2*notStatus + 1
 	case rank == ambiguousName:
 		return 2 * notStatus
-	case letters(f.value) == "" || strings.HasPrefix(f.value, "{"):
+	case lowerLetters(f.value) == "" || strings.HasPrefix(f.value, "{"):
 		return notStatus + rank
 	default:
 		return rank
@@ -110,7 +110,7 @@ func (f field) order() int {
 // fieldName drops the path of a flattened member, as in "event-data.event".
 func fieldName(name string) string {
 	dot := strings.LastIndexByte(strings.TrimRight(name, ". "), '.')
-	return letters(name[dot+1:])
+	return lowerLetters(name[dot+1:])
 }
 
 // The ranks of fields' names, in the order in which they decide.
@@ -150,7 +150,7 @@ type status struct {
 // statusOf lets the best status field decide. An empty field or a code such as "5.1.1" yields to the next one.
 func statusOf(fields []field) status {
 	severity := slices.IndexFunc(fields, func(f field) bool { return f.name == "severity" })
-	temporary := severity >= 0 && letters(fields[severity].value) == "temporary" // Mailgun is still trying
+	temporary := severity >= 0 && lowerLetters(fields[severity].value) == "temporary" // Mailgun is still trying
 
 	fields = slices.DeleteFunc(fields, func(f field) bool { return rankOf(f.name) == notStatus })
 	if len(fields) == 0 {
@@ -159,15 +159,16 @@ func statusOf(fields []field) status {
 
 	slices.SortStableFunc(fields, func(a, b field) int { return a.order() - b.order() })
 	best := fields[0]
-	found := status{verdict: verdictOf(best.value), text: describe(best.value)}
+	found := status{verdict: verdictOf(best.value), text: describeStatus(best.value)}
 	if rankOf(best.name) == ambiguousName && !topicPrefix.MatchString(best.value) {
 		found.ambiguous = best.name
 	}
 
+	// A success is unclear if a field of similar rank reports a failure.
 	for _, other := range fields[1:] {
 		rival := other.order() == best.order() || (best.order() == plainName && other.order() == eventName)
 		if rival && found.verdict >= accepted && verdictOf(other.value) == notSent {
-			return status{verdict: unclear, text: found.text + " beside " + describe(other.value)}
+			return status{verdict: unclear, text: found.text + " beside " + describeStatus(other.value)}
 		}
 	}
 
@@ -177,8 +178,8 @@ func statusOf(fields []field) status {
 	return found
 }
 
-// describe quotes a status, unless it could be an address or a message.
-func describe(value string) string {
+// describeStatus quotes a status, unless it could be an address or a message.
+func describeStatus(value string) string {
 	value = strings.TrimSpace(value)
 	switch {
 	case value == "":
@@ -291,7 +292,7 @@ func guessFrom(record []byte) verdict {
 
 	for _, value := range values {
 		value = strings.Trim(topicPrefix.ReplaceAllString(value, ""), ` "`)
-		if v := verdicts[letters(value)]; (v == notSent || v == postponed) && plainStatus.MatchString(value) {
+		if v := verdicts[lowerLetters(value)]; (v == notSent || v == postponed) && plainStatus.MatchString(value) {
 			return v
 		}
 	}

@@ -18,7 +18,7 @@ func Of(header http.Header, now time.Time) time.Duration {
 		return 0
 	}
 
-	if seconds, ok := digits(values[0]); ok {
+	if seconds, ok := parseSeconds(values[0]); ok {
 		return min(time.Duration(seconds)*time.Second, Max)
 	}
 
@@ -41,8 +41,8 @@ func serverTime(header http.Header, now time.Time) time.Time {
 	return sent
 }
 
-// digits parses whole seconds. A value that overflows becomes Max.
-func digits(text string) (seconds int64, ok bool) {
+// parseSeconds parses whole seconds. A value that overflows becomes Max.
+func parseSeconds(text string) (seconds int64, ok bool) {
 	if text == "" {
 		return 0, false
 	}

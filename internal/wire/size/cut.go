@@ -47,8 +47,8 @@ var (
 	}
 )
 
-// links returns the start and end of each link in s.
-func links(s string) [][]int {
+// findLinks returns the start and end of each link in s.
+func findLinks(s string) [][]int {
 	const maxStartBytes = 100 // before the distinctive characters
 
 	var all [][]int
@@ -75,7 +75,7 @@ func IsLink(s string) bool {
 		return false
 	}
 
-	found := links(s)
+	found := findLinks(s)
 	return len(found) == 1 && found[0][0] == 0 && found[0][1] == len(s)
 }
 
@@ -92,7 +92,7 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 	kept := ""
 	keptClosers := ""
 	closers := ""
-	ahead := links(head)
+	linksAhead := findLinks(head)
 
 	// Read one token at a time, and remember the last place at which the text may end.
 	i := 0
@@ -102,21 +102,21 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 		token := nextToken(head[i:], s[i:], m, &open)
 		if len(open) != depth {
 			closers = strings.Join(open, "")
-			if len(ahead) > 0 && ahead[0][1] == i { // a tag does not separate the ellipsis from a link
-				ahead[0][1] += len(token)
+			if len(linksAhead) > 0 && linksAhead[0][1] == i { // a tag does not separate the ellipsis from a link
+				linksAhead[0][1] += len(token)
 			}
 		}
 
 		i += len(token)
 		room -= utf8.RuneCountInString(token)
-		for len(ahead) > 0 && ahead[0][1] < i {
-			ahead = ahead[1:]
+		for len(linksAhead) > 0 && linksAhead[0][1] < i {
+			linksAhead = linksAhead[1:]
 		}
 
 		next, _ := utf8.DecodeRuneInString(s[i:])
-		inLink := len(ahead) > 0 && ahead[0][0] < i
+		inLink := len(linksAhead) > 0 && linksAhead[0][0] < i
 		emptySpan := len(open) > depth
-		if len(closers) > room || extends(next) || inLink || emptySpan {
+		if len(closers) > room || extendsPrevious(next) || inLink || emptySpan {
 			continue
 		}
 		if strings.Contains(s[i-1:i]+closers, "___") { // Telegram would close underline before italics
@@ -174,7 +174,7 @@ func afterLink(s string, m Markup) string {
 	const maxSearchedBytes = 1000
 
 	head := s[:min(len(s), maxSearchedBytes)]
-	found := links(head)
+	found := findLinks(head)
 	if len(found) == 0 {
 		return ""
 	}
@@ -188,6 +188,9 @@ func afterLink(s string, m Markup) string {
 
 	var open []string
 	i := 0
+
+	// Skip to the end of the link and of the markup around it. After a word outside that markup, the link is not at the
+	// start.
 	for i < len(s) && (i < end || len(open) > 0) {
 		if i <= start && len(open) == 0 && hasWord(s[:i]) {
 			return ""
@@ -273,7 +276,7 @@ func firstCharacter(s string) string {
 	for i, r := range s {
 		flag := unicode.Is(unicode.Regional_Indicator, r)
 		belongs := i == 0 ||
-			extends(r) ||
+			extendsPrevious(r) ||
 			(previous == '\r' && r == '\n') ||
 			(halfFlag && flag) ||
 			(afterVirama && unicode.IsLetter(r)) ||
@@ -284,7 +287,7 @@ func firstCharacter(s string) string {
 
 		previous = r
 		halfFlag = flag && !halfFlag
-		afterVirama = strings.ContainsRune(viramas, r) || (afterVirama && extends(r))
+		afterVirama = strings.ContainsRune(viramas, r) || (afterVirama && extendsPrevious(r))
 	}
 
 	return s
@@ -295,8 +298,8 @@ func standsAlone(r rune) bool {
 	return (' ' <= r && r < 0x300) || (0x400 <= r && r < 0x480) || (0x4e00 <= r && r < 0xa000)
 }
 
-// extends reports whether r belongs to the character before it.
-func extends(r rune) bool {
+// extendsPrevious reports whether r belongs to the character before it.
+func extendsPrevious(r rune) bool {
 	if standsAlone(r) {
 		return false
 	}

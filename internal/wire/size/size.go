@@ -114,58 +114,58 @@ type excesses []Excess
 // Check returns every limit that a payload breaks. A payload without an excess passes the size checks of every built-in provider
 // of the format. Check returns nil for an unknown format, and for anything but a JSON object.
 func Check(f Format, payload []byte) []Excess {
-	var p object
+	var members object
 	decoder := json.NewDecoder(bytes.NewReader(payload))
 	decoder.UseNumber()
-	if err := decoder.Decode(&p); err != nil {
+	if err := decoder.Decode(&members); err != nil {
 		return nil
 	}
 
 	field := "text"
-	if p[field] == nil || p[field] == "" {
+	if members[field] == nil || members[field] == "" {
 		field = "body"
 	}
 
-	text, _ := p[field].(string)
-	var e excesses
+	text, _ := members[field].(string)
+	var found excesses
 	switch f {
 	case Unlimited:
 		return nil
 	case SMS: // Twilio counts an emoji as two characters
-		e.text(field, text, utf16Length(text), min(TwilioCharacters, SNSCharacters, VonageCharacters))
+		found.checkLength(field, text, utf16Length(text), min(TwilioCharacters, SNSCharacters, VonageCharacters))
 	case Push:
-		e.push(pick(p, "title", field, "data"), p)
+		found.checkPush(pick(members, "title", field, "data"), members)
 	case Inbox:
-		if item := pick(p, "title", "body", "url", "data"); encodedBytes(item) > InboxBytes {
-			e.add("body", "must keep the inbox item within %d bytes", InboxBytes, texts(item)...)
+		if item := pick(members, "title", "body", "url", "data"); encodedBytes(item) > InboxBytes {
+			found.add("body", "must keep the inbox item within %d bytes", InboxBytes, stringsIn(item)...)
 		}
 	case Slack:
-		e.slack(field, "slack.text", text)
-		e.slack("slack", "slack", p["slack"])
-		e.slack(chathook.Member, "slack", p[chathook.Member])
+		found.checkSlack(field, "slack.text", text)
+		found.checkSlack("slack", "slack", members["slack"])
+		found.checkSlack(chathook.Member, "slack", members[chathook.Member])
 	case Discord:
-		e.text(field, text, utf16Length(text), discordCharacters)
-		e.discord(chathook.Member, chathook.Member, p[chathook.Member])
+		found.checkLength(field, text, utf16Length(text), discordCharacters)
+		found.checkDiscord(chathook.Member, chathook.Member, members[chathook.Member])
 	case Teams:
-		if message := pick(p, field, chathook.Member); encodedBytes(message) > teamsBytes {
-			e.add(field, "must keep the message within %d bytes", teamsBytes, texts(message)...)
+		if message := pick(members, field, chathook.Member); encodedBytes(message) > teamsBytes {
+			found.add(field, "must keep the message within %d bytes", teamsBytes, stringsIn(message)...)
 		}
 	case Telegram:
-		own, _ := p["telegram"].(object)
+		own, _ := members["telegram"].(object)
 		mode, _ := own["parse_mode"].(string)
 		override, _ := own["text"].(string)
-		e.telegram(field, text, mode)
-		e.telegram("telegram.text", override, mode)
+		found.checkTelegram(field, text, mode)
+		found.checkTelegram("telegram.text", override, mode)
 	}
 
-	return e
+	return found
 }
 
 func (e *excesses) add(field, rule string, limit int, texts ...string) {
 	*e = append(*e, Excess{Field: field, Rule: fmt.Sprintf(rule, limit), Texts: texts})
 }
 
-func (e *excesses) text(field, text string, length, limit int) {
+func (e *excesses) checkLength(field, text string, length, limit int) {
 	if length > limit {
 		e.add(field, "must be at most %d characters", limit, text)
 	}
@@ -180,8 +180,8 @@ func pick(p object, names ...string) object {
 	return p
 }
 
-// push reports at most one excess, for all vendors. A vendor's own member counts in full, even if it replaces a shared one.
-func (e *excesses) push(shared, p object) {
+// checkPush reports at most one excess, for all vendors. A vendor's own member counts in full, even if it replaces a shared one.
+func (e *excesses) checkPush(shared, p object) {
 	const (
 		jobID = len(`,"data":{"notifyq":""}`) + 36
 		aps   = len(`"aps":{"alert":{},"content-available":1},`)
@@ -202,7 +202,7 @@ func (e *excesses) push(shared, p object) {
 	measure("webpush", encoded+encodedBytes(p["webpush"]), WebPushBytes)
 
 	if limit > 0 {
-		e.add("body", "must keep the push message within %d bytes", limit, texts(counted)...)
+		e.add("body", "must keep the push message within %d bytes", limit, stringsIn(counted)...)
 	}
 }
 
@@ -225,19 +225,19 @@ func encodedBytes(value any) int {
 	return out.Len() - len("\n")
 }
 
-// texts returns the strings in a JSON value.
-func texts(value any) []string {
+// stringsIn returns the strings in a JSON value.
+func stringsIn(value any) []string {
 	var all []string
 	switch value := value.(type) {
 	case string:
 		return []string{value}
 	case []any:
 		for _, element := range value {
-			all = append(all, texts(element)...)
+			all = append(all, stringsIn(element)...)
 		}
 	case object:
 		for _, name := range slices.Sorted(maps.Keys(value)) {
-			all = append(all, texts(value[name])...)
+			all = append(all, stringsIn(value[name])...)
 		}
 	}
 
@@ -288,38 +288,38 @@ var slackLimits = map[string]int{
 	"static_select.options[]":    100,
 }
 
-// slack checks the value at a path. key is its key in slackLimits.
-func (e *excesses) slack(path, key string, value any) {
+// checkSlack checks the value at a path. key is its key in slackLimits.
+func (e *excesses) checkSlack(path, key string, value any) {
 	switch value := value.(type) {
 	case string:
-		e.slackString(path, key, value)
+		e.checkSlackString(path, key, value)
 	case []any:
-		e.slackArray(path, key, value)
+		e.checkSlackArray(path, key, value)
 	case object:
-		e.slackObject(path, key, value)
+		e.checkSlackObject(path, key, value)
 	}
 }
 
-func (e *excesses) slackString(path, key, value string) {
+func (e *excesses) checkSlackString(path, key, value string) {
 	limit := slackLimits[key]
 	length := utf8.RuneCountInString(value)
 	if key == "button.value" && length > limit { // the app would not understand a shortened one
 		e.add(path, "must be at most %d characters", limit)
 	} else if limit > 0 {
-		e.text(path, value, length, limit)
+		e.checkLength(path, value, length, limit)
 	}
 }
 
-func (e *excesses) slackArray(path, key string, value []any) {
+func (e *excesses) checkSlackArray(path, key string, value []any) {
 	if limit := slackLimits[key+"[]"]; limit > 0 && len(value) > limit {
 		e.add(path, "must have at most %d elements", limit)
 	}
 
 	var markdown []string
 	for i, element := range value {
-		e.slack(fmt.Sprintf("%s[%d]", path, i), key, element)
+		e.checkSlack(fmt.Sprintf("%s[%d]", path, i), key, element)
 		if block, _ := element.(object); block["type"] == "markdown" {
-			markdown = append(markdown, texts(block["text"])...)
+			markdown = append(markdown, stringsIn(block["text"])...)
 		}
 	}
 
@@ -328,18 +328,18 @@ func (e *excesses) slackArray(path, key string, value []any) {
 	}
 }
 
-func (e *excesses) slackObject(path, key string, value object) {
+func (e *excesses) checkSlackObject(path, key string, value object) {
 	kind, _ := value["type"].(string)
 	if kind == "mrkdwn" || kind == "plain_text" {
 		text, _ := value["text"].(string)
 		limit := cmp.Or(slackLimits[key], slackTextObject)
-		e.text(path+".text", text, utf8.RuneCountInString(text), limit)
+		e.checkLength(path+".text", text, utf8.RuneCountInString(text), limit)
 		return
 	}
 
 	kind = cmp.Or(kind, key[strings.LastIndexByte(key, '.')+1:])
 	for _, name := range slices.Sorted(maps.Keys(value)) {
-		e.slack(path+"."+name, kind+"."+name, value[name])
+		e.checkSlack(path+"."+name, kind+"."+name, value[name])
 	}
 }
 
@@ -356,19 +356,19 @@ var discordLimits = map[string]int{
 	"author.name":                256,
 }
 
-// discord checks the value at a path, and returns its texts that have limits. key is its key in discordLimits.
-func (e *excesses) discord(path, key string, value any) []string {
+// checkDiscord checks the value at a path, and returns its texts that have limits. key is its key in discordLimits.
+func (e *excesses) checkDiscord(path, key string, value any) []string {
 	var limited []string
 	switch value := value.(type) {
 	case string:
 		if limit := discordLimits[key]; limit > 0 {
-			e.text(path, value, utf16Length(value), limit)
+			e.checkLength(path, value, utf16Length(value), limit)
 			return []string{value}
 		}
 	case []any:
 		for i, element := range value {
 			elementPath := fmt.Sprintf("%s[%d]", path, i)
-			limited = append(limited, e.discord(elementPath, key, element)...)
+			limited = append(limited, e.checkDiscord(elementPath, key, element)...)
 		}
 		if key == chathook.Member+".embeds" && utf16Length(strings.Join(limited, "")) > discordEmbeds {
 			e.add(path, "must have at most %d characters", discordEmbeds, limited...)
@@ -376,20 +376,20 @@ func (e *excesses) discord(path, key string, value any) []string {
 	case object:
 		kind := key[strings.LastIndexByte(key, '.')+1:]
 		for _, name := range slices.Sorted(maps.Keys(value)) {
-			limited = append(limited, e.discord(path+"."+name, kind+"."+name, value[name])...)
+			limited = append(limited, e.checkDiscord(path+"."+name, kind+"."+name, value[name])...)
 		}
 	}
 
 	return limited
 }
 
-func (e *excesses) telegram(field, text, mode string) {
+func (e *excesses) checkTelegram(field, text, mode string) {
 	if len(text) > telegramBytes {
 		e.add(field, "must be at most %d bytes with its markup", telegramBytes, text)
 	} else if len(text) > TelegramCharacters {
 		// Sources differ on whether an emoji counts as two characters, and a message that is too long fails for good.
 		shown := TelegramText(text, mode, false)
-		e.text(field, text, utf16Length(shown), TelegramCharacters)
+		e.checkLength(field, text, utf16Length(shown), TelegramCharacters)
 	}
 }
 
@@ -412,7 +412,7 @@ func TelegramText(s, mode string, urls bool) string {
 		return s
 	}
 
-	s = strip(s, telegramMarkup[mode](), urls)
+	s = stripMarkup(s, telegramMarkup[mode](), urls)
 	switch mode {
 	case "html":
 		return telegramEntity().ReplaceAllStringFunc(s, html.UnescapeString)
@@ -422,7 +422,7 @@ func TelegramText(s, mode string, urls bool) string {
 	return s
 }
 
-func strip(s string, markup *regexp.Regexp, urls bool) string {
+func stripMarkup(s string, markup *regexp.Regexp, urls bool) string {
 	var out []byte
 	done := 0
 	for _, at := range markup.FindAllStringSubmatchIndex(s, -1) {
@@ -476,6 +476,8 @@ func Segments(text string) int {
 		if gsm && strings.ContainsRune(gsmExtension, r) {
 			width = 2
 		}
+
+		// A character of two units is never divided between parts.
 		if width > free {
 			parts++
 			free = part

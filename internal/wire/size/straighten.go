@@ -6,8 +6,8 @@ import (
 	"unicode"
 )
 
-// straight has the substitutes for punctuation that GSM-7 lacks. It has no letters, such as the ʻokina.
-var straight = []struct{ marks, with string }{
+// gsmSubstitutes has the substitutes for punctuation that GSM-7 lacks. It has no letters, such as the ʻokina.
+var gsmSubstitutes = []struct{ marks, with string }{
 	{"‘’‚‛′´", "'"},
 	{"“”„‟″«»", `"`},
 	{"‐‑‒–—―−", "-"},
@@ -35,7 +35,7 @@ func Straighten(s string) string {
 	if !ok || strings.TrimSpace(plain) == "" {
 		return s
 	}
-	if Segments(plain) > Segments(s) || !slices.Equal(targets(s), targets(plain)) {
+	if Segments(plain) > Segments(s) || !slices.Equal(linkTargets(s), linkTargets(plain)) {
 		return s
 	}
 	return plain
@@ -61,7 +61,7 @@ func substitute(s string) (string, bool) {
 }
 
 func substituteFor(r rune) (string, bool) {
-	for _, group := range straight {
+	for _, group := range gsmSubstitutes {
 		if strings.ContainsRune(group.marks, r) {
 			return group.with, true
 		}
@@ -69,8 +69,8 @@ func substituteFor(r rune) (string, bool) {
 	return "", false
 }
 
-// targets returns all that a phone may take for a link. Some continue a link to the last letter or digit of its word.
-func targets(s string) []string {
+// linkTargets returns all that a phone may take for a link. Some continue a link to the last letter or digit of its word.
+func linkTargets(s string) []string {
 	isMark := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 
 	var all []string
@@ -79,7 +79,7 @@ func targets(s string) []string {
 			all = append(all, bareHost().FindAllString(word, -1)...)
 		}
 
-		for _, at := range links(word) {
+		for _, at := range findLinks(word) {
 			all = append(all, word[at[0]:at[1]], strings.TrimRightFunc(word[at[1]:], isMark))
 			if strings.Contains(word, "@") { // as in o’neil@shop.example
 				all = append(all, strings.TrimLeftFunc(word[:at[0]], isMark))

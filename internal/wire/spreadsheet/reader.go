@@ -32,7 +32,7 @@ type Reader struct {
 	in        *bufio.Reader
 	delimiter byte
 	lines     int // line breaks read so far
-	size      int // of the current row
+	rowBytes  int // of the current row
 	afterCR   bool
 }
 
@@ -44,7 +44,7 @@ func NewReader(r io.Reader, delimiter byte) *Reader {
 // Read returns the next row that is not blank, or io.EOF.
 func (r *Reader) Read() ([]string, error) {
 	for {
-		row, err := r.row()
+		row, err := r.readRow()
 		if errors.Is(err, io.EOF) && !Blank(row) { // the last row needs no line break
 			return row, nil
 		}
@@ -57,14 +57,14 @@ func (r *Reader) Read() ([]string, error) {
 	}
 }
 
-// row reads one row. With an error, it returns the cells that it has read.
-func (r *Reader) row() ([]string, error) {
+// readRow reads one row. With an error, it returns the cells that it has read.
+func (r *Reader) readRow() ([]string, error) {
 	r.Line = r.lines + 1
-	r.size = 0
+	r.rowBytes = 0
 
 	var row []string
 	for {
-		cell, more, err := r.cell()
+		cell, more, err := r.readCell()
 		row = append(row, toUTF8(cell))
 		if !more {
 			return row, err
@@ -86,15 +86,15 @@ func Blank(cells []string) bool {
 	return !slices.ContainsFunc(cells, func(cell string) bool { return cell != "\x1a" && strings.TrimSpace(cell) != "" })
 }
 
-// cell reads one cell, and reports whether the row has another.
-func (r *Reader) cell() (text []byte, more bool, err error) {
+// readCell reads one cell, and reports whether the row has another.
+func (r *Reader) readCell() (text []byte, more bool, err error) {
 	var quoted, closed bool
 	firstLine := r.lines
 
 	for {
-		c, err := r.next()
+		c, err := r.nextByte()
 		if quoted && errors.Is(err, io.EOF) {
-			return nil, false, r.unclosed()
+			return nil, false, r.unclosedQuoteError()
 		}
 		if err != nil {
 			return text, false, err
@@ -115,7 +115,7 @@ func (r *Reader) cell() (text []byte, more bool, err error) {
 			text = nil
 			quoted = true
 		case r.lines > firstLine && c != ' ': // the supposed closing quote opens a cell of a later row
-			return nil, false, r.unclosed()
+			return nil, false, r.unclosedQuoteError()
 		default:
 			text = append(text, c)
 			text = bytes.TrimPrefix(text, []byte(BOM))
@@ -124,12 +124,12 @@ func (r *Reader) cell() (text []byte, more bool, err error) {
 	}
 }
 
-func (r *Reader) unclosed() error {
+func (r *Reader) unclosedQuoteError() error {
 	return &SyntaxError{Line: r.Line, Rule: "must close every quoted cell"}
 }
 
-// next returns one byte, and '\n' for any line break.
-func (r *Reader) next() (byte, error) {
+// nextByte returns one byte, and '\n' for any line break.
+func (r *Reader) nextByte() (byte, error) {
 	c, err := r.in.ReadByte()
 	if r.afterCR && c == '\n' {
 		c, err = r.in.ReadByte()
@@ -141,8 +141,8 @@ func (r *Reader) next() (byte, error) {
 		r.lines++
 	}
 
-	r.size++
-	if r.size > maxRowBytes {
+	r.rowBytes++
+	if r.rowBytes > maxRowBytes {
 		return 0, &SyntaxError{Line: r.Line, Rule: "must be at most 64 KiB and close every quoted cell"}
 	}
 	return c, err

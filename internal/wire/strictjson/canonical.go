@@ -18,7 +18,7 @@ import (
 // for a fixed depth the time is linear, apart from sorting the names.
 func AppendCanonical(dst, b []byte) []byte {
 	c := canonizer{in: b, out: dst}
-	c.value()
+	c.copyValue()
 	return c.out
 }
 
@@ -31,29 +31,29 @@ type canonizer struct {
 	scratch []byte
 }
 
-// token skips white space and returns the next byte.
-func (c *canonizer) token() byte {
+// peekToken skips white space and returns the next byte.
+func (c *canonizer) peekToken() byte {
 	for isSpace(c.in[c.pos]) {
 		c.pos++
 	}
 	return c.in[c.pos]
 }
 
-func (c *canonizer) value() {
-	switch c.token() {
+func (c *canonizer) copyValue() {
+	switch c.peekToken() {
 	case '{':
-		c.object()
+		c.copyObject()
 	case '[':
-		c.array()
+		c.copyArray()
 	case '"':
-		c.text()
+		c.copyString()
 	default:
-		c.literal()
+		c.copyLiteral()
 	}
 }
 
-// literal copies a number or keyword, up to the next delimiter.
-func (c *canonizer) literal() {
+// copyLiteral copies a number or keyword, up to the next delimiter.
+func (c *canonizer) copyLiteral() {
 	start := c.pos
 	for c.pos < len(c.in) && !endsLiteral(c.in[c.pos]) {
 		c.pos++
@@ -63,15 +63,15 @@ func (c *canonizer) literal() {
 
 func endsLiteral(b byte) bool { return isSpace(b) || b == ',' || b == ']' || b == '}' }
 
-func (c *canonizer) array() {
+func (c *canonizer) copyArray() {
 	c.pos++
 	c.out = append(c.out, '[')
-	for c.token() != ']' {
+	for c.peekToken() != ']' {
 		if c.in[c.pos] == ',' {
 			c.pos++
 			c.out = append(c.out, ',')
 		}
-		c.value()
+		c.copyValue()
 	}
 
 	c.pos++
@@ -87,19 +87,19 @@ type member struct {
 
 func compareMembers(a, b member) int { return bytes.Compare(a.name, b.name) }
 
-func (c *canonizer) object() {
+func (c *canonizer) copyObject() {
 	c.pos++
 	c.out = append(c.out, '{')
 	var few [fewNames]member
 	members := few[:0]
 
-	for c.token() != '}' {
+	for c.peekToken() != '}' {
 		if c.in[c.pos] == ',' {
 			c.pos++
-			c.token()
+			c.peekToken()
 			c.out = append(c.out, ',')
 		}
-		members = append(members, c.member())
+		members = append(members, c.copyMember())
 	}
 
 	c.pos++
@@ -110,13 +110,13 @@ func (c *canonizer) object() {
 	c.out = append(c.out, '}')
 }
 
-func (c *canonizer) member() member {
+func (c *canonizer) copyMember() member {
 	start := len(c.out)
-	name := c.text()
-	c.token()
+	name := c.copyString()
+	c.peekToken()
 	c.pos++
 	c.out = append(c.out, ':')
-	c.value()
+	c.copyValue()
 	return member{name: name, start: start, end: len(c.out)}
 }
 
@@ -135,8 +135,8 @@ func (c *canonizer) sort(members []member) {
 	}
 }
 
-// text copies a string and returns its unescaped content, which aliases the input if there are no escapes.
-func (c *canonizer) text() []byte {
+// copyString copies a string and returns its unescaped content, which aliases the input if there are no escapes.
+func (c *canonizer) copyString() []byte {
 	end := closingQuote(c.in, c.pos)
 	content := c.in[c.pos+1 : end]
 	c.pos = end + 1

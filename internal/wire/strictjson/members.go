@@ -90,6 +90,7 @@ func Quote(s string) []byte {
 	out := append(make([]byte, 0, len(s)+len(s)/16+8), '"')
 	copied := 0
 	for i := 0; i < len(s); {
+		// Skip blocks of eight bytes that need no escape, and then read the next block by character.
 		for i+8 < len(s) && specialBytes(binary.LittleEndian.Uint64([]byte(s[i:i+8]))) == 0 {
 			i += 8
 		}
@@ -136,6 +137,8 @@ func skipSeparators(b []byte) []byte {
 // cutValue splits off the value at the start of b, which is inside an object or array.
 func cutValue(b []byte) (value, rest []byte) {
 	end := 0
+
+	// A number or keyword ends at the next delimiter, and skips the loop below.
 	if b[0] != '"' && b[0] != '{' && b[0] != '[' {
 		end = bytes.IndexAny(b, ",]} \t\r\n")
 	}

@@ -73,21 +73,21 @@ func Check(b []byte, limits Limits) error {
 		return &Error{Rule: RuleBOM}
 	}
 
-	c := checker{b: b, maxDepth: limits.MaxDepth}
+	c := checker{input: b, maxDepth: limits.MaxDepth}
 	if c.maxDepth == 0 {
 		c.maxDepth = DefaultMaxDepth
 	}
 
-	c.space()
+	c.skipSpace()
 	if c.pos == len(b) {
 		return c.fail(RuleEmpty, c.pos)
 	}
 
-	if err := c.value(); err != nil {
+	if err := c.readValue(); err != nil {
 		return err
 	}
 
-	c.space()
+	c.skipSpace()
 	if c.pos < len(b) {
 		return c.fail(RuleTrailing, c.pos)
 	}
@@ -99,14 +99,14 @@ func Valid(b []byte) bool { return Check(b, Limits{}) == nil || json.Valid(b) }
 
 // checker scans the input once. Its methods start at pos and advance it past what they read.
 type checker struct {
-	b        []byte
+	input    []byte
 	pos      int
 	maxDepth int
 }
 
 func (c *checker) fail(rule string, at int) error {
 	if rule == RuleSyntax || rule == RuleTrailing {
-		if r, size := utf8.DecodeRune(c.b[at:]); r == utf8.RuneError && size == 1 {
+		if r, size := utf8.DecodeRune(c.input[at:]); r == utf8.RuneError && size == 1 {
 			rule = RuleUTF8 // such as UTF-16
 		}
 	}
@@ -115,14 +115,14 @@ func (c *checker) fail(rule string, at int) error {
 
 // peek returns the next byte. At the end it returns 0, which is never valid between tokens.
 func (c *checker) peek() byte {
-	if c.pos < len(c.b) {
-		return c.b[c.pos]
+	if c.pos < len(c.input) {
+		return c.input[c.pos]
 	}
 	return 0
 }
 
-func (c *checker) space() {
-	for c.pos < len(c.b) && isSpace(c.b[c.pos]) {
+func (c *checker) skipSpace() {
+	for c.pos < len(c.input) && isSpace(c.input[c.pos]) {
 		c.pos++
 	}
 }
@@ -137,9 +137,9 @@ type container struct {
 	names nameSet
 }
 
-// value reads one value, without white space around it. It does not recurse, because a few kilobytes of nested objects would
+// readValue reads one value, without white space around it. It does not recurse, because a few kilobytes of nested objects would
 // leave the goroutine of their connection with a stack of a megabyte.
-func (c *checker) value() error {
+func (c *checker) readValue() error {
 	open := make([]container, 0, 8)
 	for {
 		// Read a scalar, or enter an array or object.
@@ -148,11 +148,11 @@ func (c *checker) value() error {
 			if len(open) >= c.maxDepth {
 				return c.tooDeep()
 			}
-			more = c.begin(end)
+			more = c.enterContainer(end)
 			if more {
 				open = append(open, container{end: end})
 			}
-		} else if err := c.scalar(); err != nil {
+		} else if err := c.readScalar(); err != nil {
 			return err
 		}
 
@@ -163,7 +163,7 @@ func (c *checker) value() error {
 			}
 
 			var err error
-			more, err = c.next(open[len(open)-1].end)
+			more, err = c.readSeparator(open[len(open)-1].end)
 			if err != nil {
 				return err
 			}
@@ -174,7 +174,7 @@ func (c *checker) value() error {
 
 		// In an object, a name precedes the next value.
 		if inner := &open[len(open)-1]; inner.end == '}' {
-			if err := c.name(&inner.names); err != nil {
+			if err := c.readName(&inner.names); err != nil {
 				return err
 			}
 		}
@@ -193,10 +193,10 @@ func closerOf(b byte) (byte, bool) {
 	}
 }
 
-// begin enters an array or object, and reports whether it has elements. Otherwise it also reads the end byte.
-func (c *checker) begin(end byte) bool {
+// enterContainer enters an array or object, and reports whether it has elements. Otherwise it also reads the end byte.
+func (c *checker) enterContainer(end byte) bool {
 	c.pos++
-	c.space()
+	c.skipSpace()
 
 	if c.peek() != end {
 		return true
@@ -206,23 +206,23 @@ func (c *checker) begin(end byte) bool {
 	return false
 }
 
-func (c *checker) scalar() error {
+func (c *checker) readScalar() error {
 	switch c.peek() {
 	case '"':
-		_, err := c.text()
+		_, err := c.readString()
 		return err
 	case 't':
-		return c.word("true")
+		return c.readKeyword("true")
 	case 'f':
-		return c.word("false")
+		return c.readKeyword("false")
 	case 'n':
-		return c.word("null")
+		return c.readKeyword("null")
 	default:
-		return c.number()
+		return c.readNumber()
 	}
 }
 
-func (c *checker) word(word string) error {
+func (c *checker) readKeyword(word string) error {
 	for i := range len(word) {
 		if c.peek() != word[i] {
 			return c.fail(RuleSyntax, c.pos)
@@ -232,34 +232,34 @@ func (c *checker) word(word string) error {
 	return nil
 }
 
-// name reads a member's name, which it puts into names, and the colon.
-func (c *checker) name(names *nameSet) error {
+// readName reads a member's name, which it puts into names, and the colon.
+func (c *checker) readName(names *nameSet) error {
 	start := c.pos
 	if c.peek() != '"' {
 		return c.fail(RuleSyntax, start)
 	}
 
-	escaped, err := c.text()
+	escaped, err := c.readString()
 	if err != nil {
 		return err
 	}
 
-	name := c.b[start+1 : c.pos-1]
+	name := c.input[start+1 : c.pos-1]
 	if escaped {
 		name = appendUnescaped(nil, name)
 	}
 
-	if !names.add(c.b, uint32(start+1), name) {
+	if !names.add(c.input, uint32(start+1), name) {
 		return c.fail(RuleDuplicate, start)
 	}
 
-	c.space()
+	c.skipSpace()
 	if c.peek() != ':' {
 		return c.fail(RuleSyntax, c.pos)
 	}
 
 	c.pos++
-	c.space()
+	c.skipSpace()
 	return nil
 }
 
@@ -267,13 +267,13 @@ func (c *checker) tooDeep() error {
 	return c.fail("must be nested at most "+strconv.Itoa(c.maxDepth)+" deep", c.pos)
 }
 
-// next reads the comma or the end byte that follows an element.
-func (c *checker) next(end byte) (more bool, err error) {
-	c.space()
+// readSeparator reads the comma or the end byte that follows an element.
+func (c *checker) readSeparator(end byte) (more bool, err error) {
+	c.skipSpace()
 	switch c.peek() {
 	case ',':
 		c.pos++
-		c.space()
+		c.skipSpace()
 		return true, nil
 	case end:
 		c.pos++
@@ -283,15 +283,15 @@ func (c *checker) next(end byte) (more bool, err error) {
 	}
 }
 
-// number reads a number and refuses one that a double can't hold. It counts instead of converting, since only numbers
+// readNumber reads a number and refuses one that a double can't hold. It counts instead of converting, since only numbers
 // within a factor of ten of the largest double need the conversion.
-func (c *checker) number() error {
+func (c *checker) readNumber() error {
 	start := c.pos
 	if c.peek() == '-' {
 		c.pos++
 	}
 
-	whole := c.digits()
+	whole := c.readDigits()
 	if len(whole) == 0 {
 		return c.fail(RuleSyntax, c.pos)
 	}
@@ -302,32 +302,32 @@ func (c *checker) number() error {
 	var fraction []byte
 	if c.peek() == '.' {
 		c.pos++
-		fraction = c.digits()
+		fraction = c.readDigits()
 		if len(fraction) == 0 {
 			return c.fail(RuleSyntax, c.pos)
 		}
 	}
 
-	exponent, err := c.exponent()
+	exponent, err := c.readExponent()
 	if err != nil {
 		return err
 	}
 	if len(whole)+exponent <= maxDoubleExponent {
 		return nil
 	}
-	if !inRange(whole, fraction, exponent, c.b[start:c.pos]) {
+	if !inRange(whole, fraction, exponent, c.input[start:c.pos]) {
 		return c.fail(RuleNumber, start)
 	}
 
 	return nil
 }
 
-func (c *checker) digits() []byte {
+func (c *checker) readDigits() []byte {
 	start := c.pos
-	for c.pos < len(c.b) && '0' <= c.b[c.pos] && c.b[c.pos] <= '9' {
+	for c.pos < len(c.input) && '0' <= c.input[c.pos] && c.input[c.pos] <= '9' {
 		c.pos++
 	}
-	return c.b[start:c.pos]
+	return c.input[start:c.pos]
 }
 
 // exponentCap keeps an exponent within 32 bits. Offsetting a larger exponent would take 100 MB of digits.
@@ -336,7 +336,7 @@ const exponentCap = 100_000_000
 // maxDoubleExponent is that of the largest double, which is about 1.8e308.
 const maxDoubleExponent = 308
 
-func (c *checker) exponent() (int, error) {
+func (c *checker) readExponent() (int, error) {
 	if b := c.peek(); b != 'e' && b != 'E' {
 		return 0, nil
 	}
@@ -347,7 +347,7 @@ func (c *checker) exponent() (int, error) {
 		c.pos++
 	}
 
-	digits := c.digits()
+	digits := c.readDigits()
 	if len(digits) == 0 {
 		return 0, c.fail(RuleSyntax, c.pos)
 	}
@@ -383,15 +383,15 @@ func inRange(whole, fraction []byte, exponent int, literal []byte) bool {
 	return err == nil
 }
 
-// text reads a quoted string and reports whether it contains escapes.
-func (c *checker) text() (escaped bool, err error) {
+// readString reads a quoted string and reports whether it contains escapes.
+func (c *checker) readString() (escaped bool, err error) {
 	c.pos++
-	for c.pos < len(c.b) {
+	for c.pos < len(c.input) {
 		if c.skipPlain() {
 			escaped = true
 		}
 
-		b := c.b[c.pos]
+		b := c.input[c.pos]
 		switch {
 		case b >= ' ' && b < utf8.RuneSelf && b != '"' && b != '\\':
 			c.pos++
@@ -400,7 +400,7 @@ func (c *checker) text() (escaped bool, err error) {
 			return escaped, nil
 		case b == '\\':
 			escaped = true
-			if err := c.escape(); err != nil {
+			if err := c.readEscape(); err != nil {
 				return false, err
 			}
 		case b == 0:
@@ -408,7 +408,7 @@ func (c *checker) text() (escaped bool, err error) {
 		case b < ' ':
 			return false, c.fail(RuleSyntax, c.pos)
 		default:
-			r, size := utf8.DecodeRune(c.b[c.pos:])
+			r, size := utf8.DecodeRune(c.input[c.pos:])
 			if r == utf8.RuneError && size == 1 {
 				return false, c.fail(RuleUTF8, c.pos)
 			}
@@ -422,7 +422,7 @@ func (c *checker) text() (escaped bool, err error) {
 // skipPlain advances over the ASCII text of a string, eight bytes at a time, and reports whether it passed an escape. It
 // leaves rare escapes and the end of the input to its caller.
 func (c *checker) skipPlain() (escaped bool) {
-	b := c.b
+	b := c.input
 	i := c.pos
 	for i+10 <= len(b) {
 		special := specialBytes(binary.LittleEndian.Uint64(b[i:]))
@@ -432,6 +432,8 @@ func (c *checker) skipPlain() (escaped bool) {
 		}
 
 		i += bits.TrailingZeros64(special) / 8
+
+		// Only the frequent escapes \" and \n are handled here.
 		if b[i] != '\\' || (b[i+1] != '"' && b[i+1] != 'n') {
 			break
 		}
@@ -465,8 +467,8 @@ const (
 	lastLowSurrogate   = 0xdfff
 )
 
-// escape reads one escape, or a surrogate pair.
-func (c *checker) escape() error {
+// readEscape reads one escape, or a surrogate pair.
+func (c *checker) readEscape() error {
 	start := c.pos
 	c.pos++
 
@@ -480,7 +482,7 @@ func (c *checker) escape() error {
 		return c.fail(RuleSyntax, c.pos)
 	}
 
-	unit, err := c.hex()
+	unit, err := c.readHex()
 	if err != nil {
 		return err
 	}
@@ -490,12 +492,12 @@ func (c *checker) escape() error {
 		return c.fail(RuleNUL, start)
 	case unit < firstHighSurrogate || unit > lastLowSurrogate:
 		return nil
-	case unit >= firstLowSurrogate || !bytes.HasPrefix(c.b[c.pos:], []byte(`\u`)):
+	case unit >= firstLowSurrogate || !bytes.HasPrefix(c.input[c.pos:], []byte(`\u`)):
 		return c.fail(RuleSurrogate, start)
 	}
 
 	c.pos += len(`\u`)
-	low, err := c.hex()
+	low, err := c.readHex()
 	if err != nil {
 		return err
 	}
@@ -505,8 +507,8 @@ func (c *checker) escape() error {
 	return nil
 }
 
-// hex reads the four digits of a \u escape.
-func (c *checker) hex() (rune, error) {
+// readHex reads the four digits of a \u escape.
+func (c *checker) readHex() (rune, error) {
 	var unit rune
 	for range 4 {
 		digit := hexDigit(c.peek())
