@@ -29,13 +29,13 @@ func (j jobRow) Note() string {
 	if j.Status != notifyq.StatusCancelled {
 		return ""
 	}
-	return cancellation(&j.Job)
+	return cancellationText(&j.Job)
 }
 
 func inDigest(digestID uuid.UUID) bool { return digestID != uuid.Nil }
 
-// cancellation returns the masked reason of a cancelled job.
-func cancellation(j *notifyq.Job) string {
+// cancellationText returns the masked reason of a cancelled job.
+func cancellationText(j *notifyq.Job) string {
 	if inDigest(j.DigestID) {
 		return "Included in a digest"
 	}
@@ -55,7 +55,7 @@ func (req *request) hideFreeText(j *notifyq.Job) {
 // Key returns the masked key that the application chose. A digest has none, so it is described instead.
 func (j jobRow) Key() string {
 	if j.DigestSize > 0 {
-		return strings.TrimSuffix("Digest of "+count(j.DigestSize, "item")+": "+mask.Key(j.Digest.Key, j.Recipient), ": ")
+		return strings.TrimSuffix("Digest of "+countNoun(j.DigestSize, "item")+": "+mask.Key(j.Digest.Key, j.Recipient), ": ")
 	}
 	return mask.Key(jobtext.CallerKey(j.IdempotencyKey), j.Recipient)
 }
@@ -109,14 +109,14 @@ const (
 	longScan = 2 * time.Second
 )
 
-// list returns a page of jobs, prepared for display.
-func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool) (notifyq.Page, error) {
+// listJobs returns a page of jobs, prepared for display.
+func (req *request) listJobs(ctx context.Context, params notifyq.ListParams, further bool) (notifyq.Page, error) {
 	budget := pageScan
 	if further {
 		budget = longScan
 	}
 
-	page, err := req.fillPage(ctx, p, budget)
+	page, err := req.fillPage(ctx, params, budget)
 	if err != nil {
 		return notifyq.Page{}, err
 	}
@@ -130,13 +130,13 @@ func (req *request) list(ctx context.Context, p notifyq.ListParams, further bool
 
 // fillPage calls List until the page is full or the time budget is spent. One call scans for a limited time, so it can return
 // a short page. ScannedTo is set only if the page stays short.
-func (req *request) fillPage(ctx context.Context, p notifyq.ListParams, budget time.Duration) (notifyq.Page, error) {
+func (req *request) fillPage(ctx context.Context, params notifyq.ListParams, budget time.Duration) (notifyq.Page, error) {
 	started := time.Now()
 
 	var jobs []notifyq.Job
 	for {
-		p.Limit = perPage - len(jobs)
-		page, err := req.client.List(ctx, p)
+		params.Limit = perPage - len(jobs)
+		page, err := req.client.List(ctx, params)
 		if err != nil {
 			return notifyq.Page{}, err
 		}
@@ -149,14 +149,14 @@ func (req *request) fillPage(ctx context.Context, p notifyq.ListParams, budget t
 		}
 
 		// A search returns its first matches without waiting for more, because a provider ID usually has only one.
-		if len(jobs) > 0 && p.Search != "" {
+		if len(jobs) > 0 && params.Search != "" {
 			budget = pageScan
 		}
 		if page.Next == "" || time.Since(started) >= budget {
 			return page, nil
 		}
 
-		p.Cursor = page.Next
+		params.Cursor = page.Next
 	}
 }
 
@@ -175,26 +175,26 @@ func isLaterPage(values url.Values) bool {
 	return values.Get("cursor") != "" && !values.Has("first")
 }
 
-// activity serves the list of jobs, newest first.
-func (s *site) activity(req *request) error {
-	f, err := req.filter()
+// serveActivity serves the list of jobs, newest first.
+func (s *site) serveActivity(req *request) error {
+	jobFilter, err := req.readFilter()
 	if err != nil {
 		return err
 	}
 
-	f.Params.Cursor = req.r.URL.Query().Get("cursor")
+	jobFilter.Params.Cursor = req.r.URL.Query().Get("cursor")
 	var found part[notifyq.Page]
-	if len(f.Errors) == 0 {
+	if len(jobFilter.Errors) == 0 {
 		found, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.Page, error) {
-			return req.list(ctx, f.Params, req.r.URL.Query().Has("further"))
+			return req.listJobs(ctx, jobFilter.Params, req.r.URL.Query().Has("further"))
 		})
-		if err := f.recordInvalid(err); err != nil {
+		if err := jobFilter.recordInvalid(err); err != nil {
 			return err
 		}
 	}
 
 	page := activityPage{
-		filter:    f,
+		filter:    jobFilter,
 		Jobs:      req.rowsOf(found.Value.Jobs),
 		Next:      found.Value.Next,
 		Paged:     isLaterPage(req.r.URL.Query()),
@@ -202,7 +202,7 @@ func (s *site) activity(req *request) error {
 		ScannedTo: found.Value.ScannedTo,
 	}
 
-	req.render(f.status(), "activity", "Activity", page)
+	req.render(jobFilter.status(), "activity", "Activity", page)
 	return nil
 }
 
@@ -212,11 +212,11 @@ func (s *site) applyFilter(req *request) error {
 		return err
 	}
 
-	f := parseFilter(req.r.PostForm)
-	text := f.text("error")
+	jobFilter := parseFilter(req.r.PostForm)
+	text := jobFilter.text("error")
 	if mask.Key(text, "") != text {
 		text = maskedText(text)
 	}
 
-	return req.redirect(f.URL("activity", "error", text))
+	return req.redirect(jobFilter.URL("activity", "error", text))
 }

@@ -101,9 +101,9 @@ func (e auditRow) Subject() string {
 	}
 
 	if counts := actionLabels[e.Action].counts; counts != "" {
-		parts = append(parts, count(e.Affected, counts))
+		parts = append(parts, countNoun(e.Affected, counts))
 	} else if e.Affected > 1 {
-		parts = append(parts, number(e.Affected)+" affected")
+		parts = append(parts, formatNumber(e.Affected)+" affected")
 	}
 
 	return strings.Join(parts, ", ")
@@ -140,8 +140,8 @@ func (p auditPage) Actions() []string {
 // Short reports whether the scan stopped before the page was full.
 func (p auditPage) Short() bool { return p.Next != "" && len(p.Entries) < perPage }
 
-// audit serves the audit log, newest first.
-func (s *site) audit(req *request) error {
+// serveAudit serves the audit log, newest first.
+func (s *site) serveAudit(req *request) error {
 	query := req.r.URL.Query()
 	page := auditPage{
 		filter: &filter{formData: newFormData(url.Values{})},

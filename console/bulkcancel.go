@@ -23,33 +23,33 @@ type cancelPage struct {
 // Matched formats the number of jobs that the dry run counted.
 func (p cancelPage) Matched() string {
 	if p.Result.Next != "" {
-		return "at least " + count(p.Result.Count, "job")
+		return "at least " + countNoun(p.Result.Count, "job")
 	}
 	return p.affected()
 }
 
 func (p cancelPage) affected() string {
 	if p.Result.InboxItems == 0 {
-		return count(p.Result.Count, "job")
+		return countNoun(p.Result.Count, "job")
 	}
-	return count(p.Result.Count, "job") + " and " + count(p.Result.InboxItems, "scheduled inbox item")
+	return countNoun(p.Result.Count, "job") + " and " + countNoun(p.Result.InboxItems, "scheduled inbox item")
 }
 
 // Counted returns the time of the count. Jobs created after it are not cancelled.
 func (p cancelPage) Counted() string { return p.Result.Until.Format(time.RFC3339Nano) }
 
-// countCancel serves the preview that precedes a bulk cancellation.
-func (s *site) countCancel(req *request) error {
-	f, err := req.filter()
+// previewCancel serves the preview that precedes a bulk cancellation.
+func (s *site) previewCancel(req *request) error {
+	jobFilter, err := req.readFilter()
 	if err != nil {
 		return err
 	}
-	if len(f.Errors) > 0 {
-		return req.redirect(f.URL("activity"))
+	if len(jobFilter.Errors) > 0 {
+		return req.redirect(jobFilter.URL("activity"))
 	}
 
-	page := cancelPage{filter: f}
-	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, DryRun: true})
+	page := cancelPage{filter: jobFilter}
+	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: jobFilter.Params, DryRun: true})
 	if err != nil {
 		return err
 	}
@@ -66,23 +66,23 @@ func (s *site) cancelMany(req *request) error {
 		return err
 	}
 
-	f := parseFilter(req.r.URL.Query())
+	jobFilter := parseFilter(req.r.URL.Query())
 	form := req.r.PostForm
-	f.Params.Error = form.Get("group")
-	f.Params.Cursor = form.Get("cursor")
+	jobFilter.Params.Error = form.Get("group")
+	jobFilter.Params.Cursor = form.Get("cursor")
 
-	f.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
+	jobFilter.Params.Until, err = time.Parse(time.RFC3339Nano, form.Get("counted"))
 	if err != nil {
 		return errNotCounted
 	}
 
-	lacksGroup := f.Has("like") && f.Params.Error == ""
-	if len(f.Errors) > 0 || lacksGroup {
+	lacksGroup := jobFilter.Has("like") && jobFilter.Params.Error == ""
+	if len(jobFilter.Errors) > 0 || lacksGroup {
 		return errNotCounted
 	}
 
-	page := cancelPage{filter: f, Done: true}
-	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: f.Params, Operation: op})
+	page := cancelPage{filter: jobFilter, Done: true}
+	page.Result, err = req.client.CancelMany(req.ctx(), notifyq.CancelParams{Filter: jobFilter.Params, Operation: op})
 	if err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func statusBadge(status notifyq.Status, reason string, digestID uuid.UUID) badge
 		}
 	}
 
-	return badge{Text: state(status), Class: stateClass(status)}
+	return badge{Text: statusLabel(status), Class: stateClass(status)}
 }
 
 // isUnneeded reports whether a job was cancelled because it was replaced or is not needed.
@@ -45,15 +45,15 @@ type figure struct {
 
 // statusFigures returns a card for each status. The last one counts all cancelled jobs.
 func statusFigures(jobs map[notifyq.Status]int64) []figure {
-	all := make([]figure, len(states))
-	for i, s := range states {
-		all[i] = figure{badge: badge{Text: state(s), Class: stateClass(s)}, Status: s, Count: jobs[s]}
+	all := make([]figure, len(allStatuses))
+	for i, s := range allStatuses {
+		all[i] = figure{badge: badge{Text: statusLabel(s), Class: stateClass(s)}, Status: s, Count: jobs[s]}
 	}
 	return all
 }
 
-// withRoutine moves the routine cancellations from the last card to cards of their own.
-func withRoutine(all []figure, digested, unneeded int64) []figure {
+// splitRoutineCancellations moves the routine cancellations from the last card to cards of their own.
+func splitRoutineCancellations(all []figure, digested, unneeded int64) []figure {
 	cancelled := &all[len(all)-1]
 	cancelled.Count = max(0, cancelled.Count-digested-unneeded) // the counts come from different queries
 

@@ -46,13 +46,15 @@ func (o *overview) ChannelsKnown() bool {
 // channelRows labels each channel with its most severe problem. It is active only if every check completed.
 func (o *overview) channelRows(viewer Viewer) []channelRow {
 	worst := map[notifyq.Channel]badge{} // "" holds a problem of all channels
+
+	// The most severe problems come first, so going backward lets them overwrite the others.
 	for _, p := range slices.Backward(o.Health.Problems) {
 		text := channelStates[p.Code]
 		if viewer.Tenant != nil {
 			text = cmp.Or(text, tenantStates[p.Code])
 		}
 		if text != "" {
-			worst[p.Channel] = badge{Text: text, Class: levels[p.Level].Class}
+			worst[p.Channel] = badge{Text: text, Class: levelBadges[p.Level].Class}
 		}
 	}
 
@@ -96,8 +98,8 @@ func (channelsPage) Describe(h notifyq.Hold) string {
 	}.Summary() + "."
 }
 
-// channels serves the list of channels, holds and workers.
-func (s *site) channels(req *request) error {
+// serveChannels serves the list of channels, holds and workers.
+func (s *site) serveChannels(req *request) error {
 	o := req.overview()
 	if o.down {
 		return errDatabase
@@ -131,5 +133,5 @@ func (s *site) changeChannel(
 		return err
 	}
 
-	return req.done("channels", notice)
+	return req.redirectWithNotice("channels", notice)
 }

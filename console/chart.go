@@ -46,8 +46,8 @@ func (p percent) String() string { return fmt.Sprintf("%.4g%%", math.Round(float
 
 // AttemptsChart plots delivery attempts by result.
 func (s *timeSeries) AttemptsChart() *chart {
-	c := &chart{Title: "Attempts per " + s.period.per, Legend: attemptsLegend(s.tally)}
-	top := c.scale(s.peak(), 4, shortNumber)
+	c := &chart{Title: "Attempts per " + s.period.stepName, Legend: attemptsLegend(s.tally)}
+	top := c.addValueAxis(s.peak(), 4, shortNumber)
 	c.plot(s, top, attemptsLegend, func(t tally) []float64 {
 		return []float64{float64(t.Sent), float64(t.Retried), float64(t.Failed + t.DeadLettered)}
 	})
@@ -56,9 +56,9 @@ func (s *timeSeries) AttemptsChart() *chart {
 
 func attemptsLegend(t tally) []legendItem {
 	return []legendItem{
-		{Class: "sent", Text: number(t.Sent) + " sent"},
-		{Class: "retried", Text: number(t.Retried) + " retried"},
-		{Class: "failed", Text: number(t.Failed+t.DeadLettered) + " failed or dead-lettered"},
+		{Class: "sent", Text: formatNumber(t.Sent) + " sent"},
+		{Class: "retried", Text: formatNumber(t.Retried) + " retried"},
+		{Class: "failed", Text: formatNumber(t.Failed+t.DeadLettered) + " failed or dead-lettered"},
 	}
 }
 
@@ -66,7 +66,7 @@ func attemptsLegend(t tally) []legendItem {
 func (s *timeSeries) LagChart() *chart {
 	c := &chart{Title: "Delay before delivery", Legend: lagLegend(s.tally)}
 	size, unit := lagUnit(s.maxLag)
-	top := c.scale(s.maxLag/size, 2, func(n float64) string { return number(int(n)) + unit })
+	top := c.addValueAxis(s.maxLag/size, 2, func(n float64) string { return formatNumber(int(n)) + unit })
 	c.plot(s, top*size, lagLegend, func(t tally) []float64 { return []float64{t.meanLag(), t.maxLag - t.meanLag()} })
 	return c
 }
@@ -74,7 +74,7 @@ func (s *timeSeries) LagChart() *chart {
 func lagLegend(t tally) []legendItem {
 	format := func(seconds float64) string {
 		size, unit := lagUnit(seconds)
-		return number(int(math.Round(seconds/size))) + unit
+		return formatNumber(int(math.Round(seconds/size))) + unit
 	}
 
 	return []legendItem{
@@ -97,8 +97,8 @@ func lagUnit(seconds float64) (size float64, name string) {
 	}
 }
 
-// scale divides the value axis into at most the given number of round intervals, and returns its top value.
-func (c *chart) scale(peak, intervals float64, label func(float64) string) float64 {
+// addValueAxis divides the value axis into at most the given number of round intervals, and returns its top value.
+func (c *chart) addValueAxis(peak, intervals float64, label func(float64) string) float64 {
 	factors := []float64{2, 2.5, 2} // the steps are 1, 2, 5, 10, 20, ...
 	step := 1.0
 	for i := 0; step*intervals < peak; i++ {
@@ -113,17 +113,17 @@ func (c *chart) scale(peak, intervals float64, label func(float64) string) float
 }
 
 // plot adds the time axis and a bar for each step that had attempts.
-func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem, values func(tally) []float64) {
+func (c *chart) plot(series *timeSeries, top float64, legend func(tally) []legendItem, values func(tally) []float64) {
 	const lastTick = 0.9 // leaves room for the label "now"
-	slot := 1 / percent(len(s.steps))
+	slot := 1 / percent(len(series.steps))
 	c.BarWidth = slot * 0.75
-	for i, t := range s.steps {
-		at := s.at(i)
+	for i, t := range series.steps {
+		at := series.stepStart(i)
 		x := slot * percent(i)
-		if at.Truncate(s.period.tick).Equal(at) && x < lastTick {
+		if at.Truncate(series.period.tick).Equal(at) && x < lastTick {
 			c.XAxis = append(c.XAxis, tick{
 				At:    x + c.BarWidth/2,
-				Text:  at.Format(s.period.layout),
+				Text:  at.Format(series.period.tickLayout),
 				Minor: len(c.XAxis)%2 == 1,
 			})
 		}
@@ -132,8 +132,10 @@ func (c *chart) plot(s *timeSeries, top float64, legend func(tally) []legendItem
 			continue
 		}
 
-		b := bar{X: x, Tooltip: at.Format("Jan 2 15:04 UTC"), Partial: i == len(s.steps)-1}
+		b := bar{X: x, Tooltip: at.Format("Jan 2 15:04 UTC"), Partial: i == len(series.steps)-1}
 		items := legend(t)
+
+		// Stack the segments from the bottom up. In SVG, y grows downward.
 		y := percent(1)
 		for layer, value := range values(t) {
 			b.Tooltip += "\n" + items[layer].Text

@@ -100,33 +100,33 @@ func Handler(client *notifyq.Client, o Options) http.Handler {
 		options: o,
 		pages:   parsePages(),
 		mux:     http.NewServeMux(),
-		shared:  newShared(client, o.Logger),
+		shared:  newSharedCache(client, o.Logger),
 	}
 
 	for _, origin := range o.Origins {
-		if err := s.cross.AddTrustedOrigin(origin); err != nil {
+		if err := s.crossOrigin.AddTrustedOrigin(origin); err != nil {
 			o.Logger.Error("console.origin_unusable", "error", err)
 		}
 	}
 
-	s.cross.SetDenyHandler(http.HandlerFunc(s.rejectCrossOrigin))
+	s.crossOrigin.SetDenyHandler(http.HandlerFunc(s.rejectCrossOrigin))
 	for pattern, serve := range s.routes() {
 		s.mux.HandleFunc(pattern, s.authenticated(serve))
 	}
 
-	s.mux.HandleFunc("GET /assets/{file}", s.asset)
+	s.mux.HandleFunc("GET /assets/{file}", s.serveAsset)
 	s.mux.HandleFunc("/", s.authenticated(func(*request) error { return errNoPage }))
-	return secured(s.cross.Handler(s.mux))
+	return withSecurityHeaders(s.crossOrigin.Handler(s.mux))
 }
 
 // site holds the state shared by all requests.
 type site struct {
-	client  *notifyq.Client
-	options Options
-	pages   pages
-	mux     *http.ServeMux
-	cross   http.CrossOriginProtection
-	shared  *shared // use request.cache to read it
+	client      *notifyq.Client
+	options     Options
+	pages       pages
+	mux         *http.ServeMux
+	crossOrigin http.CrossOriginProtection
+	shared      *sharedCache // use request.cache to read it
 
 	warnedOfView   atomic.Bool
 	warnedOfReveal atomic.Bool
@@ -144,37 +144,37 @@ func (s *site) routes() map[string]func(*request) error {
 // jobRoutes find jobs and act on them.
 func (s *site) jobRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
-		"GET /{$}": s.home,
+		"GET /{$}": s.serveHome,
 
-		"GET /activity":         s.activity,
+		"GET /activity":         s.serveActivity,
 		"POST /activity":        s.applyFilter,
-		"GET /activity/cancel":  operate(s.countCancel),
-		"POST /activity/cancel": operate(s.cancelMany),
-		"GET /erase":            operate(s.eraseForm),
-		"POST /erase":           operate(s.eraseRecipient),
+		"GET /activity/cancel":  requireOperator(s.previewCancel),
+		"POST /activity/cancel": requireOperator(s.cancelMany),
+		"GET /erase":            requireOperator(s.eraseForm),
+		"POST /erase":           requireOperator(s.eraseRecipient),
 
 		"GET /find":                s.searchForm,
-		"POST /find":               s.find,
-		"GET /jobs/{id}":           s.job,
+		"POST /find":               s.serveSearch,
+		"GET /jobs/{id}":           s.serveJob,
 		"POST /jobs/{id}/reveal":   s.revealJob,
-		"POST /jobs/{id}/redrive":  operate(s.redriveJob),
-		"POST /jobs/{id}/cancel":   operate(s.cancelJob),
-		"POST /jobs/{id}/send-now": operate(s.sendJobNow),
-		"POST /jobs/{id}/erase":    operate(s.eraseJobRecipient),
+		"POST /jobs/{id}/redrive":  requireOperator(s.redriveJob),
+		"POST /jobs/{id}/cancel":   requireOperator(s.cancelJob),
+		"POST /jobs/{id}/send-now": requireOperator(s.sendJobNow),
+		"POST /jobs/{id}/erase":    requireOperator(s.eraseJobRecipient),
 		"GET /jobs/{id}/{action}":  redirectUp(1),
 
-		"GET /audit": s.audit,
+		"GET /audit": s.serveAudit,
 
-		"GET /deliverability":         s.deliverability,
-		"GET /failures":               s.failures,
-		"GET /redrives":               s.redrives,
-		"GET /redrives/{id}":          s.redrive,
-		"GET /redrives/new":           operate(s.newRedrive),
-		"POST /redrives/new":          operate(s.countRedrive),
-		"POST /redrives":              operate(s.startRedrive),
-		"POST /redrives/{id}/pause":   operate(s.pauseRedrive),
-		"POST /redrives/{id}/resume":  operate(s.resumeRedrive),
-		"POST /redrives/{id}/cancel":  operate(s.cancelRedrive),
+		"GET /deliverability":         s.serveDeliverability,
+		"GET /failures":               s.serveFailures,
+		"GET /redrives":               s.serveRedrives,
+		"GET /redrives/{id}":          s.serveRedrive,
+		"GET /redrives/new":           requireOperator(s.newRedrive),
+		"POST /redrives/new":          requireOperator(s.countRedrive),
+		"POST /redrives":              requireOperator(s.startRedrive),
+		"POST /redrives/{id}/pause":   requireOperator(s.pauseRedrive),
+		"POST /redrives/{id}/resume":  requireOperator(s.resumeRedrive),
+		"POST /redrives/{id}/cancel":  requireOperator(s.cancelRedrive),
 		"GET /redrives/{id}/{action}": redirectUp(1),
 	}
 }
@@ -182,29 +182,29 @@ func (s *site) jobRoutes() map[string]func(*request) error {
 // controlRoutes control what may be sent.
 func (s *site) controlRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
-		"GET /groups":          s.group,
-		"POST /groups/pause":   operate(s.pauseGroup),
-		"POST /groups/resume":  operate(s.resumeGroup),
-		"POST /groups/cancel":  operate(s.cancelGroup),
+		"GET /groups":          s.serveGroup,
+		"POST /groups/pause":   requireOperator(s.pauseGroup),
+		"POST /groups/resume":  requireOperator(s.resumeGroup),
+		"POST /groups/cancel":  requireOperator(s.cancelGroup),
 		"GET /groups/{action}": redirectToGroup,
-		"GET /policies":        s.policies,
+		"GET /policies":        s.servePolicies,
 
-		"GET /tenants":          s.tenants,
-		"POST /tenants/limits":  allTenants(operate(s.saveLimits)),
-		"POST /tenants/pause":   allTenants(operate(setTenantPaused(true, "tenant-paused"))),
-		"POST /tenants/resume":  allTenants(operate(setTenantPaused(false, "tenant-resumed"))),
+		"GET /tenants":          s.serveTenants,
+		"POST /tenants/limits":  requireAllTenants(requireOperator(s.saveLimits)),
+		"POST /tenants/pause":   requireAllTenants(requireOperator(setTenantPaused(true, "tenant-paused"))),
+		"POST /tenants/resume":  requireAllTenants(requireOperator(setTenantPaused(false, "tenant-resumed"))),
 		"GET /tenants/{action}": redirectToTenant,
 
-		"GET /suppressions":              s.suppressions,
-		"POST /suppressions":             s.suppressions,
-		"GET /suppressions/new":          operate(s.suppressionForm),
-		"POST /suppressions/new":         operate(s.addSuppression),
-		"POST /suppressions/{id}/remove": operate(s.removeSuppression),
+		"GET /suppressions":              s.serveSuppressions,
+		"POST /suppressions":             s.serveSuppressions,
+		"GET /suppressions/new":          requireOperator(s.suppressionForm),
+		"POST /suppressions/new":         requireOperator(s.addSuppression),
+		"POST /suppressions/{id}/remove": requireOperator(s.removeSuppression),
 		"GET /suppressions/{id}/remove":  redirectUp(2),
 
-		"GET /channels":                    allTenants(s.channels),
-		"POST /channels/{channel}/pause":   allTenants(operate(s.pauseChannel)),
-		"POST /channels/{channel}/resume":  allTenants(operate(s.resumeChannel)),
+		"GET /channels":                    requireAllTenants(s.serveChannels),
+		"POST /channels/{channel}/pause":   requireAllTenants(requireOperator(s.pauseChannel)),
+		"POST /channels/{channel}/resume":  requireAllTenants(requireOperator(s.resumeChannel)),
 		"GET /channels/{channel}/{action}": redirectUp(2),
 	}
 }
@@ -217,7 +217,7 @@ func userRoutes() map[string]func(*request) error {
 		"GET /users/{ref}":          onUser(func(u *userRequest) error { return u.show(false) }),
 		"POST /users/{ref}/reveal":  onUser((*userRequest).reveal),
 		"POST /users/{ref}/export":  onUser((*userRequest).export),
-		"POST /users/{ref}/erase":   operate(onUser((*userRequest).eraseUser)),
+		"POST /users/{ref}/erase":   requireOperator(onUser((*userRequest).eraseUser)),
 		"GET /users/{ref}/{action}": redirectUp(1),
 		"GET /jobs/{id}/user":       userOfJob,
 	}
@@ -226,23 +226,23 @@ func userRoutes() map[string]func(*request) error {
 // webhookRoutes manage the endpoints of tenants and of the operator.
 func (s *site) webhookRoutes() map[string]func(*request) error {
 	return map[string]func(*request) error{
-		"GET /webhooks":                 s.webhooks,
-		"POST /webhooks":                operate(s.createWebhook),
+		"GET /webhooks":                 s.serveWebhooks,
+		"POST /webhooks":                requireOperator(s.createWebhook),
 		"GET /webhooks/{name}":          onWebhook(showWebhook),
-		"POST /webhooks/{name}":         operate(onWebhook(updateWebhook)),
-		"POST /webhooks/{name}/enable":  operate(onWebhook(enableWebhook)),
-		"POST /webhooks/{name}/disable": operate(onWebhook(disableWebhook)),
-		"POST /webhooks/{name}/rotate":  operate(onWebhook(rotateWebhookSecret)),
-		"POST /webhooks/{name}/test":    operate(onWebhook(testWebhook)),
-		"POST /webhooks/{name}/replay":  operate(onWebhook(replayWebhook)),
-		"POST /webhooks/{name}/delete":  operate(onWebhook(deleteWebhook)),
+		"POST /webhooks/{name}":         requireOperator(onWebhook(updateWebhook)),
+		"POST /webhooks/{name}/enable":  requireOperator(onWebhook(enableWebhook)),
+		"POST /webhooks/{name}/disable": requireOperator(onWebhook(disableWebhook)),
+		"POST /webhooks/{name}/rotate":  requireOperator(onWebhook(rotateWebhookSecret)),
+		"POST /webhooks/{name}/test":    requireOperator(onWebhook(testWebhook)),
+		"POST /webhooks/{name}/replay":  requireOperator(onWebhook(replayWebhook)),
+		"POST /webhooks/{name}/delete":  requireOperator(onWebhook(deleteWebhook)),
 		"GET /webhooks/{name}/{action}": redirectToWebhook,
 
-		"GET /receivers":                     allTenants(s.endpoints),
-		"GET /receivers/events":              allTenants(s.parkedEvents),
-		"POST /receivers/enable":             allTenants(operate(s.enableEndpoint)),
-		"POST /receivers/events/resend":      allTenants(operate(s.redriveEvents)),
-		"POST /receivers/events/{id}/resend": allTenants(operate(s.redriveEvent)),
+		"GET /receivers":                     requireAllTenants(s.serveEndpoints),
+		"GET /receivers/events":              requireAllTenants(s.serveParkedEvents),
+		"POST /receivers/enable":             requireAllTenants(requireOperator(s.enableEndpoint)),
+		"POST /receivers/events/resend":      requireAllTenants(requireOperator(s.redriveEvents)),
+		"POST /receivers/events/{id}/resend": requireAllTenants(requireOperator(s.redriveEvent)),
 
 		"GET /receivers/enable":             redirectUp(1),
 		"GET /receivers/events/resend":      redirectUp(1),
@@ -254,13 +254,13 @@ func (s *site) webhookRoutes() map[string]func(*request) error {
 // and redirects after sign-in.
 func redirectUp(steps int) func(*request) error {
 	return func(req *request) error {
-		at := strings.Split(strings.TrimPrefix(req.r.URL.EscapedPath(), "/"), "/")
-		return req.redirect(strings.Join(at[:len(at)-steps], "/"))
+		segments := strings.Split(strings.TrimPrefix(req.r.URL.EscapedPath(), "/"), "/")
+		return req.redirect(strings.Join(segments[:len(segments)-steps], "/"))
 	}
 }
 
-// allTenants rejects viewers who are limited to one tenant.
-func allTenants(serve func(*request) error) func(*request) error {
+// requireAllTenants rejects viewers who are limited to one tenant.
+func requireAllTenants(serve func(*request) error) func(*request) error {
 	return func(req *request) error {
 		if req.viewer.Tenant != nil {
 			return errTenantScoped
@@ -269,8 +269,8 @@ func allTenants(serve func(*request) error) func(*request) error {
 	}
 }
 
-// operate rejects read-only viewers.
-func operate(serve func(*request) error) func(*request) error {
+// requireOperator rejects read-only viewers.
+func requireOperator(serve func(*request) error) func(*request) error {
 	return func(req *request) error {
 		if !req.viewer.MayOperate {
 			return errReadOnly
@@ -288,7 +288,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 				s.options.Refused(w, r, err)
 				return
 			}
-			s.fail(&request{site: s, w: w, r: r}, errRefused)
+			s.renderError(&request{site: s, w: w, r: r}, errRefused)
 			return
 		}
 
@@ -308,7 +308,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 			s.shared.invalidate()
 		}
 		if err := serve(req); err != nil {
-			s.fail(req, err)
+			s.renderError(req, err)
 		}
 	}
 }

@@ -12,9 +12,9 @@ import (
 // countsWait is how long a page waits for new counts before it shows the previous ones.
 const countsWait = 500 * time.Millisecond
 
-// counts caches the job counts and refreshes them in the background, because counting is slow when millions of jobs
+// countsCache caches the job counts and refreshes them in the background, because counting is slow when millions of jobs
 // have failed.
-type counts struct {
+type countsCache struct {
 	query func(ctx context.Context) (notifyq.Stats, error)
 	log   *slog.Logger
 
@@ -24,12 +24,12 @@ type counts struct {
 	refreshing chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
-func newCounts(query func(ctx context.Context) (notifyq.Stats, error), log *slog.Logger) *counts {
-	return &counts{query: query, log: log, last: part[notifyq.Stats]{Unavailable: true}}
+func newCountsCache(query func(ctx context.Context) (notifyq.Stats, error), log *slog.Logger) *countsCache {
+	return &countsCache{query: query, log: log, last: part[notifyq.Stats]{Unavailable: true}}
 }
 
 // latest returns the most recent successful counts, and starts a refresh if they have expired.
-func (c *counts) latest(ctx context.Context) part[notifyq.Stats] {
+func (c *countsCache) latest(ctx context.Context) part[notifyq.Stats] {
 	c.mu.Lock()
 	if c.refreshing == nil && !time.Now().Before(c.expires) {
 		c.refreshing = make(chan struct{})
@@ -52,12 +52,13 @@ func (c *counts) latest(ctx context.Context) part[notifyq.Stats] {
 	return c.last
 }
 
-func (c *counts) refresh(ctx context.Context) {
+func (c *countsCache) refresh(ctx context.Context) {
 	started := time.Now()
 	counted := loadInBackground(ctx, c.log, c.query)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	// After a failure, keep showing the previous counts.
 	if !counted.Unavailable {
 		c.last = counted
 	}
@@ -67,7 +68,7 @@ func (c *counts) refresh(ctx context.Context) {
 	c.refreshing = nil
 }
 
-func (c *counts) invalidate() {
+func (c *countsCache) invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.expires = time.Time{}

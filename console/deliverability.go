@@ -23,8 +23,8 @@ type deliverabilityPage struct {
 	Omitted int
 }
 
-// deliverability serves the counts of delivered, bounced and complained jobs.
-func (s *site) deliverability(req *request) error {
+// serveDeliverability serves the counts of delivered, bounced and complained jobs.
+func (s *site) serveDeliverability(req *request) error {
 	query := req.r.URL.Query()
 	for _, name := range []string{"status", "error", "like", "deliveryState"} { // only the activity list has these filters
 		query.Del(name)
@@ -41,19 +41,19 @@ func (s *site) deliverability(req *request) error {
 	}
 
 	if len(page.Errors) == 0 {
-		p := page.Params
+		params := page.Params
 		var err error
 		page.Counts, err = readPart(req.ctx(), func(ctx context.Context) (notifyq.DeliverabilityPage, error) {
 			return req.client.Deliverability(ctx, notifyq.DeliverabilityParams{
-				Tenant:     p.Tenant,
-				Channel:    p.Channel,
-				Group:      p.Group,
-				Category:   p.Category,
-				Since:      p.Since,
-				Until:      p.Until,
+				Tenant:     params.Tenant,
+				Channel:    params.Channel,
+				Group:      params.Group,
+				Category:   params.Category,
+				Since:      params.Since,
+				Until:      params.Until,
 				ByGroup:    page.By == "group",
 				ByCategory: page.By == "category",
-				Cursor:     p.Cursor,
+				Cursor:     params.Cursor,
 			})
 		})
 

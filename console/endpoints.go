@@ -22,8 +22,8 @@ type endpointsPage struct {
 	Failed      int64
 }
 
-// endpoints serves the list of webhook endpoints, with disabled and failing ones first.
-func (s *site) endpoints(req *request) error {
+// serveEndpoints serves the list of webhook endpoints, with disabled and failing ones first.
+func (s *site) serveEndpoints(req *request) error {
 	o := req.overview()
 	if o.down {
 		return errDatabase
@@ -78,7 +78,7 @@ func (r endpoint) Class() string {
 }
 
 // Streak formats the number of consecutive failures.
-func (r endpoint) Streak() string { return count(int(r.Failures), "failure") + " in a row" }
+func (r endpoint) Streak() string { return countNoun(int(r.Failures), "failure") + " in a row" }
 
 // Why describes why the endpoint was disabled.
 func (r endpoint) Why() string {
@@ -118,36 +118,36 @@ var errNoEndpoint = &pageError{
 	Do:     "No relay has published to an endpoint with this name.",
 }
 
-// maxEnabled limits the events redriven when an endpoint is enabled. The HTTP API has the same limit.
-const maxEnabled = 10_000
+// maxRedrivenOnEnable limits the events redriven when an endpoint is enabled. The HTTP API has the same limit.
+const maxRedrivenOnEnable = 10_000
 
 func (s *site) enableEndpoint(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	p := notifyq.EnableParams{
+	params := notifyq.EnableParams{
 		Name:      endpointName(req),
-		Limit:     maxEnabled,
-		PerSecond: f.rate(),
-		Operation: f.operation(req),
+		Limit:     maxRedrivenOnEnable,
+		PerSecond: form.parseRate(),
+		Operation: form.operation(req),
 	}
 
-	if len(f.Errors) > 0 {
-		return s.showParkedEvents(req, f)
+	if len(form.Errors) > 0 {
+		return s.showParkedEvents(req, form)
 	}
 
-	redriven, err := req.client.EnableEndpoint(req.ctx(), p)
+	redriven, err := req.client.EnableEndpoint(req.ctx(), params)
 	if err != nil {
-		if err := f.recordInvalid(err); err != nil {
+		if err := form.recordInvalid(err); err != nil {
 			return replaceNotFound(err, errNoEndpoint)
 		}
-		return s.showParkedEvents(req, f)
+		return s.showParkedEvents(req, form)
 	}
 
-	if redriven == maxEnabled {
-		return req.done(parkedEventsURL(p.Name), "enabled-partly")
+	if redriven == maxRedrivenOnEnable {
+		return req.redirectWithNotice(parkedEventsURL(params.Name), "enabled-partly")
 	}
-	return req.done(parkedEventsURL(p.Name), "enabled")
+	return req.redirectWithNotice(parkedEventsURL(params.Name), "enabled")
 }

@@ -23,7 +23,9 @@ type erasePage struct {
 	Scope  string
 	Result *notifyq.Erased // nil until the recipient is known
 	Done   bool
-	Users  []userRow // who have the address, and remain
+
+	// Users are the users who have the address. The erasure does not delete them.
+	Users  []userRow
 	tenant *string
 }
 
@@ -34,26 +36,26 @@ func (s *site) eraseForm(req *request) error {
 
 // eraseRecipient erases the recipient that the user entered.
 func (s *site) eraseRecipient(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	p := notifyq.EraseParams{Recipient: f.text("Recipient"), Tenant: f.Get("Tenant")}
-	page := erasePage{formData: f, Who: p.Recipient, Scope: "all tenants", tenant: optional(p.Tenant)}
+	params := notifyq.EraseParams{Recipient: form.text("Recipient"), Tenant: form.Get("Tenant")}
+	page := erasePage{formData: form, Who: params.Recipient, Scope: "all tenants", tenant: nilIfEmpty(params.Tenant)}
 	switch {
 	case req.viewer.Tenant != nil:
 		page.Scope = tenantScope(*req.viewer.Tenant)
-	case p.Tenant != "":
-		page.Scope = tenantScope(p.Tenant)
+	case params.Tenant != "":
+		page.Scope = tenantScope(params.Tenant)
 	}
 
-	return req.erase(req.client, p, page)
+	return req.erase(req.client, params, page)
 }
 
 // eraseJobRecipient erases a job's recipient within the job's tenant, without revealing the address.
 func (s *site) eraseJobRecipient(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
@@ -72,7 +74,7 @@ func (s *site) eraseJobRecipient(req *request) error {
 	}
 
 	page := erasePage{
-		formData: f,
+		formData: form,
 		Who:      maskedRecipient(job.Recipient),
 		Scope:    tenantScope(job.Tenant),
 		tenant:   &job.Tenant,
@@ -90,15 +92,15 @@ func (s *site) eraseJobRecipient(req *request) error {
 
 // holdsAllJobs reports whether it is certain that no other tenant has jobs for the recipient.
 func (req *request) holdsAllJobs(tenant *notifyq.Client, recipient string) bool {
-	p := notifyq.EraseParams{Recipient: recipient, DryRun: true}
+	params := notifyq.EraseParams{Recipient: recipient, DryRun: true}
 	ctx := core.SkipCopies(req.ctx())
 
-	own, err := tenant.Erase(ctx, p)
+	own, err := tenant.Erase(ctx, params)
 	if err != nil {
 		return false
 	}
 
-	all, err := req.client.Erase(ctx, p)
+	all, err := req.client.Erase(ctx, params)
 	if err != nil {
 		return false
 	}
@@ -112,8 +114,8 @@ func tenantScope(tenant string) string {
 	return "tenant " + tenant
 }
 
-// erase only counts the jobs until the user has confirmed.
-func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page erasePage) error {
+// erase shows a preview with the number of jobs, or erases them once the user has confirmed.
+func (req *request) erase(client *notifyq.Client, params notifyq.EraseParams, page erasePage) error {
 	title := "Erase this recipient?"
 	page.Done = page.Has("confirmed")
 	if page.Done {
@@ -122,22 +124,22 @@ func (req *request) erase(client *notifyq.Client, p notifyq.EraseParams, page er
 			return err
 		}
 
-		p.Operation = op
+		params.Operation = op
 		title = "Recipient erased"
 		defer req.shared.invalidate()
 	}
 
-	users, _, err := req.findUsers(page.tenant, person.ListParams{Search: p.Recipient})
+	users, _, err := req.findUsers(page.tenant, person.ListParams{Search: params.Recipient})
 	if err != nil {
 		return err
 	}
 	page.Users = users
 
-	p.DryRun = !page.Done
+	params.DryRun = !page.Done
 	ctx := core.WithUserMask(req.ctx(), func(tenant, id string) string {
-		return mask.Key(req.visibleUser(tenant, id), p.Recipient)
+		return mask.Key(req.visibleUser(tenant, id), params.Recipient)
 	})
-	erased, err := client.Erase(ctx, p)
+	erased, err := client.Erase(ctx, params)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && page.Has(invalid.Field) {
 		page.Errors[invalid.Field] = invalid.Rule
 		req.render(http.StatusBadRequest, "erase", "Erase a recipient", page)

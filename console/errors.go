@@ -88,8 +88,8 @@ var (
 	}
 )
 
-// fail renders the error page for err.
-func (s *site) fail(req *request, err error) {
+// renderError renders the error page for err.
+func (s *site) renderError(req *request, err error) {
 	if errors.Is(err, context.Canceled) {
 		return // the client has disconnected
 	}

@@ -34,8 +34,8 @@ type failuresPage struct {
 	More        int
 }
 
-// failures serves recent failures, grouped by error.
-func (s *site) failures(req *request) error {
+// serveFailures serves recent failures, grouped by error.
+func (s *site) serveFailures(req *request) error {
 	found := s.latestFailures(req)
 	shown, omitted := truncate(found.Value.Kinds, maxFailureKinds)
 	kinds := make([]failureKind, len(shown))
@@ -43,7 +43,7 @@ func (s *site) failures(req *request) error {
 		kinds[i] = failureKind{
 			FailureKind: kind,
 			Cause:       causeOf(kind.Error),
-			Redrivable:  req.viewer.MayOperate && kind.JobID != uuid.Nil && causes[kind.Error] == "",
+			Redrivable:  req.viewer.MayOperate && kind.JobID != uuid.Nil && reasonDescriptions[kind.Error] == "",
 		}
 	}
 
@@ -72,8 +72,8 @@ func loadFailures(ctx context.Context, client *notifyq.Client, log *slog.Logger)
 	})
 }
 
-// causes describes failures that have a reason code but no error message.
-var causes = map[string]string{
+// reasonDescriptions describes failures that have a reason code but no error message.
+var reasonDescriptions = map[string]string{
 	"":                         "No error was recorded.",
 	notifyq.ReasonExpired:      "The job expired before it could be sent.",
 	notifyq.ReasonRefused:      "The provider rejected the job without an error message.",
@@ -83,4 +83,4 @@ var causes = map[string]string{
 	notifyq.ReasonAmbiguous:    "The outcome is unknown: the provider may have accepted the job.",
 }
 
-func causeOf(kind string) string { return cmp.Or(causes[kind], maskedText(kind)) }
+func causeOf(kind string) string { return cmp.Or(reasonDescriptions[kind], maskedText(kind)) }

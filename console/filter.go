@@ -29,51 +29,53 @@ var filterFields = []string{
 // filter is the selection of the activity list, as entered and as parsed.
 type filter struct {
 	formData
-	Params       notifyq.ListParams
-	groupChannel notifyq.Channel // of the job named by "like"
+	Params notifyq.ListParams
+
+	// groupChannel is the channel of the job that "like" names.
+	groupChannel notifyq.Channel
 }
 
-// parseFilter ignores "like", which needs a query.
+// parseFilter reads a filter from a query or a form. It leaves "like" unresolved, because that needs the database.
 func parseFilter(values url.Values) *filter {
-	f := &filter{formData: newFormData(url.Values{})}
+	jobFilter := &filter{formData: newFormData(url.Values{})}
 	for _, name := range filterFields {
 		if value := values.Get(name); value != "" {
-			f.Set(name, value)
+			jobFilter.Set(name, value)
 		}
 	}
 
-	f.Params = notifyq.ListParams{
-		Status:         notifyq.Status(strings.ToUpper(f.text("status"))),
-		Channel:        notifyq.Channel(f.text("channel")),
-		Tenant:         f.Get("tenant"),
-		ErrorContains:  errorPattern(f.text("error")),
-		Since:          f.time("since"),
-		Until:          f.time("until"),
-		Group:          f.Get("group"),
-		Category:       f.text("category"),
-		DeliveryState:  notifyq.DeliveryState(strings.ToLower(f.text("deliveryState"))),
-		ScheduledUntil: f.time("scheduledUntil"),
+	jobFilter.Params = notifyq.ListParams{
+		Status:         notifyq.Status(strings.ToUpper(jobFilter.text("status"))),
+		Channel:        notifyq.Channel(jobFilter.text("channel")),
+		Tenant:         jobFilter.Get("tenant"),
+		ErrorContains:  errorPattern(jobFilter.text("error")),
+		Since:          jobFilter.parseTime("since"),
+		Until:          jobFilter.parseTime("until"),
+		Group:          jobFilter.Get("group"),
+		Category:       jobFilter.text("category"),
+		DeliveryState:  notifyq.DeliveryState(strings.ToLower(jobFilter.text("deliveryState"))),
+		ScheduledUntil: jobFilter.parseTime("scheduledUntil"),
 	}
 
-	return f
+	return jobFilter
 }
 
 // errorPattern converts an error that was copied from a page to the library's masked form.
 func errorPattern(text string) string { return strings.ReplaceAll(text, dots, "*") }
 
-// filter reads the filter from the URL.
-func (req *request) filter() (*filter, error) {
-	f := parseFilter(req.r.URL.Query())
-	if !f.Has("like") {
-		return f, nil
+// readFilter reads the filter from the URL.
+func (req *request) readFilter() (*filter, error) {
+	jobFilter := parseFilter(req.r.URL.Query())
+	if !jobFilter.Has("like") {
+		return jobFilter, nil
 	}
 
 	var err error
-	f.Params.Error, f.groupChannel, err = req.findFailureGroup(f.text("like"))
+	jobFilter.Params.Error, jobFilter.groupChannel, err = req.findFailureGroup(jobFilter.text("like"))
 	if err != nil {
 		return nil, err
 	}
-	return f, nil
+	return jobFilter, nil
 }
 
 // failureGroup returns the job's FailureKind.Error.
@@ -101,7 +103,7 @@ func (f *filter) recordInvalid(err error) error {
 		return err
 	}
 
-	f.Errors[name] = rules[invalid.Field]
+	f.Errors[name] = validationMessages[invalid.Field]
 	return nil
 }
 
@@ -128,9 +130,9 @@ func (f *filter) URL(page string, pairs ...string) string {
 // Redrivable reports whether a bulk redrive can select the same jobs. It has no filter for a group, category, delivery state
 // or scheduled time.
 func (f *filter) Redrivable() bool {
-	p := &f.Params
-	unsupported := p.Group != "" || p.Category != "" || p.DeliveryState != "" || !p.ScheduledUntil.IsZero()
-	return hasFailed(p.Status) && !unsupported
+	params := &f.Params
+	unsupported := params.Group != "" || params.Category != "" || params.DeliveryState != "" || !params.ScheduledUntil.IsZero()
+	return hasFailed(params.Status) && !unsupported
 }
 
 // RedriveForm returns the values of the bulk redrive form that select the same jobs.
@@ -150,11 +152,11 @@ func (f *filter) RedriveForm() url.Values {
 
 // activityURL returns the list of jobs with a status and channel. Either may be empty.
 func activityURL(status notifyq.Status, channel notifyq.Channel) string {
-	return groupURL(status, channel, uuid.Nil, "")
+	return failureGroupURL(status, channel, uuid.Nil, "")
 }
 
-// groupURL also selects a failure group, of which job is a sample.
-func groupURL(status notifyq.Status, channel notifyq.Channel, job uuid.UUID, group string) string {
+// failureGroupURL also selects a failure group, of which job is a sample.
+func failureGroupURL(status notifyq.Status, channel notifyq.Channel, job uuid.UUID, group string) string {
 	pairs := []string{"status", string(status), "channel", string(channel)}
 	if job != uuid.Nil {
 		pairs = append(pairs, "like", failureToken(job, group))

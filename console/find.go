@@ -9,8 +9,8 @@ import (
 	"github.com/notifyq/notifyq/internal/server/person"
 )
 
-// found holds search results.
-type found struct {
+// searchPage holds search results.
+type searchPage struct {
 	Query     string // the search term
 	Jobs      jobRows
 	Users     []userRow
@@ -25,44 +25,44 @@ func (s *site) searchForm(req *request) error {
 	return nil
 }
 
-// find searches by job ID, idempotency key, recipient, user or provider ID.
-func (s *site) find(req *request) error {
+// serveSearch searches by job ID, idempotency key, recipient, user or provider ID.
+func (s *site) serveSearch(req *request) error {
 	if err := req.form(); err != nil {
 		return err
 	}
 
 	form := req.r.PostForm
 	cursor := form.Get("cursor")
-	f := found{Query: strings.TrimSpace(form.Get("q")), Paged: isLaterPage(form)}
-	if f.Query == "" {
+	results := searchPage{Query: strings.TrimSpace(form.Get("q")), Paged: isLaterPage(form)}
+	if results.Query == "" {
 		return s.searchForm(req)
 	}
 
-	page, err := req.list(req.ctx(), notifyq.ListParams{Search: f.Query, Cursor: cursor}, cursor != "")
+	page, err := req.listJobs(req.ctx(), notifyq.ListParams{Search: results.Query, Cursor: cursor}, cursor != "")
 	invalidTerm := isInvalid(err) && cursor == "" // it matches no job
 	if err != nil && !invalidTerm {
 		return err
 	}
 
 	if cursor == "" {
-		f.Users, _, err = req.findUsers(nil, person.ListParams{Search: f.Query})
+		results.Users, _, err = req.findUsers(nil, person.ListParams{Search: results.Query})
 		if err != nil {
 			return err
 		}
 	}
 
 	// Go straight to the only user or job that matches.
-	if len(f.Users) == 1 && f.Users[0].ownsAll(page.Jobs) {
-		return req.redirect(f.Users[0].URL())
+	if len(results.Users) == 1 && results.Users[0].ownsAll(page.Jobs) {
+		return req.redirect(results.Users[0].URL())
 	}
-	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && f.Users == nil {
+	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && results.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
 
-	f.Jobs = req.rowsOf(page.Jobs)
-	f.Next = page.Next
-	f.ScannedTo = page.ScannedTo
+	results.Jobs = req.rowsOf(page.Jobs)
+	results.Next = page.Next
+	results.ScannedTo = page.ScannedTo
 	req.w.Header().Set("Cache-Control", "private, max-age=0") // lets the Back button work without resubmitting
-	req.render(http.StatusOK, "find", "Find a job", f)
+	req.render(http.StatusOK, "find", "Find a job", results)
 	return nil
 }

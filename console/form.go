@@ -50,8 +50,8 @@ func (f formData) Input(kind, name, label string) input {
 	return input{Type: kind, Name: name, Label: label, Value: f.Get(name), Error: f.Errors[name]}
 }
 
-// time parses a datetime-local input as UTC.
-func (f formData) time(field string) time.Time {
+// parseTime parses a datetime-local input as UTC.
+func (f formData) parseTime(field string) time.Time {
 	text := strings.Replace(f.text(field), " ", "T", 1)
 	if text == "" {
 		return time.Time{}
@@ -67,10 +67,10 @@ func (f formData) time(field string) time.Time {
 	return time.Time{}
 }
 
-func (f formData) rate() float64 {
+func (f formData) parseRate() float64 {
 	perSecond, err := strconv.ParseFloat(f.text("PerSecond"), 64)
 	if err != nil {
-		f.Errors["PerSecond"] = rules["PerSecond"]
+		f.Errors["PerSecond"] = validationMessages["PerSecond"]
 	}
 	return perSecond
 }
@@ -83,8 +83,8 @@ func (f formData) operation(req *request) notifyq.Operation {
 	return op
 }
 
-// rules holds the validation message for each field.
-var rules = map[string]string{
+// validationMessages holds the validation message for each field.
+var validationMessages = map[string]string{
 	"Status":        "Select a status from the list.",
 	"Channel":       "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
 	"Category":      "Use up to 64 letters, digits, “_”, “.” and “-”, starting with a letter.",
@@ -122,8 +122,8 @@ const capRule = "Enter a whole number up to 1,000,000,000,000,000."
 // recordInvalid attaches a validation error to its field. It returns any other error unchanged.
 func (f formData) recordInvalid(err error) error {
 	var invalid *notifyq.InvalidError
-	if errors.As(err, &invalid) && rules[invalid.Field] != "" {
-		f.Errors[invalid.Field] = rules[invalid.Field]
+	if errors.As(err, &invalid) && validationMessages[invalid.Field] != "" {
+		f.Errors[invalid.Field] = validationMessages[invalid.Field]
 		return nil
 	}
 	return err

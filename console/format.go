@@ -15,19 +15,19 @@ import (
 
 // templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
-	"when":             when,
-	"clock":            clock,
+	"when":             relativeTime,
+	"clock":            absoluteTime,
 	"markTimes":        markTimes,
-	"span":             span,
+	"span":             formatSpan,
 	"exactSpan":        exactSpan,
 	"weekdays":         weekdays,
 	"number":           anyNumber,
-	"count":            count,
+	"count":            countNoun,
 	"dueCount":         dueCount,
-	"state":            state,
+	"state":            statusLabel,
 	"stateClass":       stateClass,
 	"hasFailed":        hasFailed,
-	"states":           func() []notifyq.Status { return states },
+	"states":           func() []notifyq.Status { return allStatuses },
 	"recipient":        maskedRecipient,
 	"masked":           maskedText,
 	"key":              mask.Key,
@@ -37,7 +37,7 @@ var templateFuncs = template.FuncMap{
 	"inDigest":         inDigest,
 	"statusBadge":      statusBadge,
 	"activity":         activityURL,
-	"group":            groupURL,
+	"group":            failureGroupURL,
 	"groupQuery":       groupQuery,
 	"assetVersion":     func() string { return assetVersion },
 	"form":             newReasonForm,
@@ -61,40 +61,40 @@ func newIrreversibleForm(v view, action, button, why string) reasonForm {
 	return reasonForm{view: v, Action: action, Button: button, Why: why, Irreversible: true}
 }
 
-const readable = "2006-01-02 15:04:05 UTC"
+const timeLayout = "2006-01-02 15:04:05 UTC"
 
-// when renders a relative time, with the absolute time as its tooltip. The script keeps it current.
-func when(t time.Time) template.HTML {
+// relativeTime renders a relative time, with the absolute time as its tooltip. The script keeps it current.
+func relativeTime(t time.Time) template.HTML {
 	if t.IsZero() {
 		return "at an unknown time"
 	}
 	return timeElement(t, "ago", ago(time.Now(), t))
 }
 
-// clock renders an absolute time. The script converts it to the user's time zone.
-func clock(t time.Time) template.HTML { return timeElement(t, "at", t.UTC().Format(readable)) }
+// absoluteTime renders an absolute time. The script converts it to the user's time zone.
+func absoluteTime(t time.Time) template.HTML { return timeElement(t, "at", t.UTC().Format(timeLayout)) }
 
 func timeElement(t time.Time, class, text string) template.HTML {
 	const element = `<time class="%s" datetime="%s" title="%s">%s</time>`
-	return template.HTML(fmt.Sprintf(element, class, t.UTC().Format(time.RFC3339), t.UTC().Format(readable), text)) //nolint:gosec // made of times
+	return template.HTML(fmt.Sprintf(element, class, t.UTC().Format(time.RFC3339), t.UTC().Format(timeLayout), text)) //nolint:gosec // made of times
 }
 
-// clocks matches the timestamps in Explain texts.
-var clocks = regexp.MustCompile(`( at )?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
+// timestampPattern matches the timestamps in Explain texts.
+var timestampPattern = regexp.MustCompile(`( at )?\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
 // markTimes escapes text and wraps its timestamps in time elements; "at" and a time become a relative time.
 func markTimes(text string) template.HTML {
 	escaped := template.HTMLEscapeString(text)
-	marked := clocks.ReplaceAllStringFunc(escaped, func(found string) string {
+	marked := timestampPattern.ReplaceAllStringFunc(escaped, func(found string) string {
 		stamp, relative := strings.CutPrefix(found, " at ")
-		t, err := time.Parse(readable, stamp)
+		t, err := time.Parse(timeLayout, stamp)
 		if err != nil {
 			return found
 		}
 		if relative {
-			return " " + string(when(t))
+			return " " + string(relativeTime(t))
 		}
-		return string(clock(t))
+		return string(absoluteTime(t))
 	})
 
 	return template.HTML(marked) //nolint:gosec // escaped
@@ -106,14 +106,14 @@ func ago(now, t time.Time) string {
 	case d.Abs() < time.Second:
 		return "just now"
 	case d < 0:
-		return "in " + span(d.Abs())
+		return "in " + formatSpan(d.Abs())
 	default:
-		return span(d) + " ago"
+		return formatSpan(d) + " ago"
 	}
 }
 
-// span formats a duration in a single unit.
-func span(d time.Duration) string {
+// formatSpan formats a duration in a single unit.
+func formatSpan(d time.Duration) string {
 	switch {
 	case d < time.Second:
 		return "under a second"
@@ -129,10 +129,10 @@ func span(d time.Duration) string {
 }
 
 // anyNumber accepts any integer type, because templates cannot convert.
-func anyNumber(n any) string { return number(int(reflect.ValueOf(n).Int())) }
+func anyNumber(n any) string { return formatNumber(int(reflect.ValueOf(n).Int())) }
 
-// number formats n with thousands separators.
-func number(n int) string {
+// formatNumber formats n with thousands separators.
+func formatNumber(n int) string {
 	digits := strconv.Itoa(n)
 	for i := len(digits) - 3; i > 0 && digits[i-1] != '-'; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
@@ -140,12 +140,12 @@ func number(n int) string {
 	return digits
 }
 
-// count formats n with a singular or plural noun.
-func count(n int, what string) string {
+// countNoun formats n with a singular or plural noun.
+func countNoun(n int, what string) string {
 	if n != 1 {
 		what += "s"
 	}
-	return number(n) + " " + what
+	return formatNumber(n) + " " + what
 }
 
 // dueCount formats a number of due jobs. The library stops counting at 10,001.
@@ -153,11 +153,11 @@ func dueCount(n int) string {
 	if n > 10_000 {
 		return "10,000+"
 	}
-	return number(n)
+	return formatNumber(n)
 }
 
-// share formats a percentage. It never rounds to 0% or 100%.
-func share(n, total int64) string {
+// formatShare formats a percentage. It never rounds to 0% or 100%.
+func formatShare(n, total int64) string {
 	p := 100 * float64(n) / float64(total)
 	switch {
 	case n > 0 && p < 0.1:
@@ -169,8 +169,8 @@ func share(n, total int64) string {
 	}
 }
 
-// states lists the statuses in lifecycle order.
-var states = []notifyq.Status{
+// allStatuses lists the statuses in lifecycle order.
+var allStatuses = []notifyq.Status{
 	notifyq.StatusPending,
 	notifyq.StatusProcessing,
 	notifyq.StatusSent,
@@ -179,8 +179,8 @@ var states = []notifyq.Status{
 	notifyq.StatusCancelled,
 }
 
-// state returns the display name of a status.
-func state(s notifyq.Status) string {
+// statusLabel returns the display name of a status.
+func statusLabel(s notifyq.Status) string {
 	switch s {
 	case notifyq.StatusPending:
 		return "Pending"

@@ -76,8 +76,8 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 	return group, page, nil
 }
 
-// group serves a group's progress. Without the name of an existing group, it lists the groups that start with the name.
-func (s *site) group(req *request) error {
+// serveGroup serves a group's progress. Without the name of an existing group, it lists the groups that start with the name.
+func (s *site) serveGroup(req *request) error {
 	group, page, err := req.selectedGroup()
 	if err != nil {
 		return err
@@ -231,7 +231,7 @@ func (req *request) changeGroup(change func(context.Context, notifyq.Group, noti
 		return err
 	}
 
-	return req.done("groups"+page.Query(), notice)
+	return req.redirectWithNotice("groups"+page.Query(), notice)
 }
 
 // Query identifies the page's group.
@@ -273,7 +273,7 @@ func (p *groupPage) Figures() []figure {
 		all[len(all)-1].Text = "Cancelled or not needed"
 	}
 
-	return withRoutine(all, int64(p.Digested), p.Cancellations.Value.Unneeded)
+	return splitRoutineCancellations(all, int64(p.Digested), p.Cancellations.Value.Unneeded)
 }
 
 // heldByGroup reports whether a worker has postponed the job indefinitely because its group is paused.

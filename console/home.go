@@ -35,8 +35,8 @@ type homePage struct {
 	MoreChannels  int
 }
 
-// home serves the overview page.
-func (s *site) home(req *request) error {
+// serveHome serves the overview page.
+func (s *site) serveHome(req *request) error {
 	query := req.r.URL.Query()
 	name := cmp.Or(query.Get("range"), timeRanges[0].Name)
 	i := slices.IndexFunc(timeRanges, func(r timeRange) bool { return r.Name == name })
@@ -62,11 +62,11 @@ func (s *site) home(req *request) error {
 	case page.down:
 		status = http.StatusServiceUnavailable
 	case req.viewer.Tenant != nil:
-		g := newLoader(s.options.Logger)
-		load(req.ctx(), g, &page.Stats, req.client.Stats)
-		load(req.ctx(), g, &page.Reports, recentReports(req.client))
-		load(req.ctx(), g, &page.Cancellations, cancellations(req.client))
-		g.wait()
+		loads := newLoader(s.options.Logger)
+		startLoad(req.ctx(), loads, &page.Stats, req.client.Stats)
+		startLoad(req.ctx(), loads, &page.Reports, recentReportsQuery(req.client))
+		startLoad(req.ctx(), loads, &page.Cancellations, cancellationsQuery(req.client))
+		loads.wait()
 	default:
 		page.addShared(req.ctx(), req.cache())
 	}
@@ -77,7 +77,7 @@ func (s *site) home(req *request) error {
 }
 
 // addShared adds the data of all tenants.
-func (p *homePage) addShared(ctx context.Context, cache *shared) {
+func (p *homePage) addShared(ctx context.Context, cache *sharedCache) {
 	p.Stats = cache.counts.latest(ctx)
 	p.Outcomes = cache.outcomes[p.Range].latest(ctx)
 	if p.Stats.Value.Jobs[notifyq.StatusCancelled] > 0 {
@@ -124,7 +124,7 @@ func (p *homePage) highestRates(reports func(notifyq.ReportRates) int) string {
 
 	texts := make([]string, len(channels))
 	for i, c := range channels {
-		texts[i] = share(int64(reports(c.Reports)), int64(c.Reports.Sent)) + " on " + string(c.Channel)
+		texts[i] = formatShare(int64(reports(c.Reports)), int64(c.Reports.Sent)) + " on " + string(c.Channel)
 	}
 	return strings.Join(texts, ", ")
 }
@@ -159,37 +159,37 @@ func truncate[T any](all []T, n int) (first []T, more int) {
 
 // Figures returns the cards that count the jobs.
 func (p *homePage) Figures() []figure {
-	all := statusFigures(p.Stats.Value.Jobs)
-	all[0].Note = p.dueNote()     // Pending
-	all[1].Note = p.workersNote() // Processing
+	figures := statusFigures(p.Stats.Value.Jobs)
+	figures[0].Note = p.dueNote()     // Pending
+	figures[1].Note = p.workersNote() // Processing
 
 	c := p.Cancellations.Value
-	cancelled := &all[len(all)-1]
+	cancelled := &figures[len(figures)-1]
 	reasonsUnknown := p.Cancellations.Unavailable || c.Capped
 	if cancelled.Count > 0 && reasonsUnknown {
 		cancelled.Text = "Other"
 		cancelled.Note = "in digests, not needed or cancelled"
-		return all
+		return figures
 	}
 
-	all = withRoutine(all, c.Digested, c.Unneeded)
+	figures = splitRoutineCancellations(figures, c.Digested, c.Unneeded)
 	if p.Stats.Value.Estimated {
-		return all
+		return figures
 	}
 
-	finished := all[2:len(states)] // from Sent to Cancelled
+	finished := figures[2:len(allStatuses)] // from Sent to Cancelled
 	var total int64
 	for _, f := range finished {
 		total += f.Count
 	}
 	if total <= 0 {
-		return all
+		return figures
 	}
 
 	for i := range finished {
-		finished[i].Note = share(finished[i].Count, total) + " of finished"
+		finished[i].Note = formatShare(finished[i].Count, total) + " of finished"
 	}
-	return all
+	return figures
 }
 
 // CancelledSample describes the latest cancelled jobs if there are too many to read them all. Otherwise it returns "".
@@ -198,8 +198,8 @@ func (p *homePage) CancelledSample() string {
 	if !c.Capped {
 		return ""
 	}
-	return "Of the latest " + number(int(c.Total)) + " other jobs, " + share(c.Digested, c.Total) + " are in digests and " +
-		share(c.Unneeded, c.Total) + " were not needed."
+	return "Of the latest " + formatNumber(int(c.Total)) + " other jobs, " + formatShare(c.Digested, c.Total) + " are in digests and " +
+		formatShare(c.Unneeded, c.Total) + " were not needed."
 }
 
 func (p *homePage) dueNote() string {
@@ -227,5 +227,5 @@ func (p *homePage) workersNote() string {
 		}
 	}
 
-	return count(running, "worker") + " running"
+	return countNoun(running, "worker") + " running"
 }

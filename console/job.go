@@ -84,9 +84,9 @@ func (p *jobPage) ReportDetail() string {
 		return ""
 	}
 
-	for _, e := range slices.Backward(p.Timeline.Value) {
-		if e.IsOwnReport && e.Class == "bad" {
-			return cmp.Or(e.Detail, e.Code)
+	for _, entry := range slices.Backward(p.Timeline.Value) {
+		if entry.IsOwnReport && entry.Class == "bad" {
+			return cmp.Or(entry.Detail, entry.Code)
 		}
 	}
 	return ""
@@ -158,8 +158,8 @@ type shownCause struct {
 	To   string
 }
 
-// job serves a job's page with personal data masked.
-func (s *site) job(req *request) error { return req.showJob(nil) }
+// serveJob serves a job's page with personal data masked.
+func (s *site) serveJob(req *request) error { return req.showJob(nil) }
 
 // revealJob records the access in the audit log, then serves the unmasked page.
 func (s *site) revealJob(req *request) error {
@@ -224,7 +224,7 @@ func (req *request) changeJob(
 		return err
 	}
 
-	return req.done("jobs/"+id.String(), notice)
+	return req.redirectWithNotice("jobs/"+id.String(), notice)
 }
 
 func (req *request) jobID() (uuid.UUID, error) {
@@ -253,7 +253,7 @@ func (req *request) showJob(revealed *notifyq.Revealed) error {
 	page := jobPage{
 		Job:      *job,
 		Unmasked: job.Recipient,
-		Similar:  groupURL(job.Status, job.Channel, id, failureGroup(job)),
+		Similar:  failureGroupURL(job.Status, job.Channel, id, failureGroup(job)),
 		Revealed: revealed != nil,
 	}
 	for i := range explanation.Causes {
@@ -364,36 +364,36 @@ func (m *shownMessage) addSource(label string, payload json.RawMessage) {
 		return
 	}
 
-	m.Sources = append(m.Sources, shownJSON{Label: label, Text: indented(payload)})
+	m.Sources = append(m.Sources, shownJSON{Label: label, Text: indentJSON(payload)})
 }
 
 // withLink adds the relevant link to a cause.
-func (req *request) withLink(c *notifyq.Cause, job *notifyq.Job) shownCause {
-	shown := shownCause{Cause: *c}
-	if c.Code == notifyq.CauseCancelled && c.By == "" && isUnneeded(job) { // the timeline has the reason in words
+func (req *request) withLink(cause *notifyq.Cause, job *notifyq.Job) shownCause {
+	shown := shownCause{Cause: *cause}
+	if cause.Code == notifyq.CauseCancelled && cause.By == "" && isUnneeded(job) { // the timeline has the reason in words
 		shown.Reason = ""
 	}
 
-	switch c.Code { //nolint:exhaustive // other causes need no link
+	switch cause.Code { //nolint:exhaustive // other causes need no link
 	case notifyq.CauseGroupPaused:
-		return shownCause{Cause: *c, Link: "groups" + groupQuery(job.Tenant, job.Group), To: "View the group"}
+		return shownCause{Cause: *cause, Link: "groups" + groupQuery(job.Tenant, job.Group), To: "View the group"}
 	case notifyq.CauseQuietHours, notifyq.CauseCategoryLimit:
-		return shownCause{Cause: *c, Link: "policies", To: "View category policies"}
+		return shownCause{Cause: *cause, Link: "policies", To: "View category policies"}
 	case notifyq.CauseTenantPaused, notifyq.CauseTenantRate, notifyq.CauseTenantQuota:
-		return shownCause{Cause: *c, Link: "tenants" + tenantQuery(job.Tenant), To: "View the tenant's limits"}
+		return shownCause{Cause: *cause, Link: "tenants" + tenantQuery(job.Tenant), To: "View the tenant's limits"}
 	case notifyq.CauseSuppressed:
-		return shownCause{Cause: *c, Link: "suppressions", To: "View suppressions"}
+		return shownCause{Cause: *cause, Link: "suppressions", To: "View suppressions"}
 	case notifyq.CauseDigested:
-		return shownCause{Cause: *c, Link: "jobs/" + job.DigestID.String(), To: "View the digest"}
+		return shownCause{Cause: *cause, Link: "jobs/" + job.DigestID.String(), To: "View the digest"}
 	case notifyq.CauseChannelPaused, notifyq.CauseChannelBudget, notifyq.CauseNoWorker, notifyq.CauseWorkerGone, notifyq.CauseBehind:
 		shown.Link = "channels"
 		shown.To = "Channels and workers"
 	case notifyq.CauseEventParked, notifyq.CauseReceiverDisabled:
-		shown.Link = parkedEventsURL(c.By)
+		shown.Link = parkedEventsURL(cause.By)
 		shown.To = "View parked events"
 	case notifyq.CauseProviderLeftAlone, notifyq.CauseCircuitOpen, notifyq.CauseThrottled:
-		if c.JobID != uuid.Nil && c.JobID != job.ID {
-			shown.Link = "jobs/" + c.JobID.String()
+		if cause.JobID != uuid.Nil && cause.JobID != job.ID {
+			shown.Link = "jobs/" + cause.JobID.String()
 			shown.To = "View the error"
 		}
 	}
@@ -404,8 +404,8 @@ func (req *request) withLink(c *notifyq.Cause, job *notifyq.Job) shownCause {
 	return shown
 }
 
-// indented pretty-prints a payload.
-func indented(payload json.RawMessage) string {
+// indentJSON pretty-prints a payload.
+func indentJSON(payload json.RawMessage) string {
 	var b bytes.Buffer
 	if json.Indent(&b, payload, "", "  ") != nil {
 		return string(payload)

@@ -18,39 +18,39 @@ const secondsPerDay = 24 * 60 * 60
 // limitsForm edits a tenant's limits. The fields of each quota end in its row number.
 type limitsForm struct{ formData }
 
-func newLimitsForm(l notifyq.TenantLimits) limitsForm {
-	f := limitsForm{formData{Values: url.Values{}}}
+func newLimitsForm(limits notifyq.TenantLimits) limitsForm {
+	form := limitsForm{formData{Values: url.Values{}}}
 	set := func(field string, value float64) {
 		if value != 0 {
-			f.Set(field, strconv.FormatFloat(value, 'f', -1, 64))
+			form.Set(field, strconv.FormatFloat(value, 'f', -1, 64))
 		}
 	}
 
-	set("RatePerSecond", l.RatePerSecond)
-	set("Backlog", float64(l.Backlog))
-	set("BacklogReserve", float64(l.BacklogReserve))
-	set("Horizon", l.Horizon.Seconds()/secondsPerDay)
-	set("Weight", float64(l.Weight))
+	set("RatePerSecond", limits.RatePerSecond)
+	set("Backlog", float64(limits.Backlog))
+	set("BacklogReserve", float64(limits.BacklogReserve))
+	set("Horizon", limits.Horizon.Seconds()/secondsPerDay)
+	set("Weight", float64(limits.Weight))
 
-	for _, c := range capFields(&l.Caps) {
+	for _, c := range capFields(&limits.Caps) {
 		set(c.Name, float64(*c.Value))
 	}
 
-	f.Set("Exempt", strings.Join(l.Exempt, ", "))
-	if l.CountCopies {
-		f.Set("CountCopies", "on")
+	form.Set("Exempt", strings.Join(limits.Exempt, ", "))
+	if limits.CountCopies {
+		form.Set("CountCopies", "on")
 	}
 
-	channels := slices.Sorted(maps.Keys(l.Quotas))
+	channels := slices.Sorted(maps.Keys(limits.Quotas))
 	channels = append(channels, "") // an empty row for a new quota
 	for i, channel := range channels {
 		row := strconv.Itoa(i)
-		f.Set("Channel"+row, string(channel))
-		set("Daily"+row, float64(l.Quotas[channel].Daily))
-		set("Monthly"+row, float64(l.Quotas[channel].Monthly))
-		set("Reserve"+row, float64(l.Quotas[channel].Reserve))
+		form.Set("Channel"+row, string(channel))
+		set("Daily"+row, float64(limits.Quotas[channel].Daily))
+		set("Monthly"+row, float64(limits.Quotas[channel].Monthly))
+		set("Reserve"+row, float64(limits.Quotas[channel].Reserve))
 	}
-	return f
+	return form
 }
 
 type capField struct {
@@ -87,29 +87,29 @@ func (f limitsForm) QuotaRows() []string {
 	return rows
 }
 
-func (f limitsForm) limits() notifyq.TenantLimits {
+func (f limitsForm) parseLimits() notifyq.TenantLimits {
 	l := notifyq.TenantLimits{
-		RatePerSecond:  f.decimal("RatePerSecond", math.MaxInt32),
-		Quotas:         f.quotas(),
-		Backlog:        int(f.integer("Backlog", 32)),
-		BacklogReserve: int(f.integer("BacklogReserve", 32)),
-		Weight:         int(f.integer("Weight", 32)),
+		RatePerSecond:  f.parseFloat("RatePerSecond", math.MaxInt32),
+		Quotas:         f.parseQuotas(),
+		Backlog:        int(f.parseInt("Backlog", 32)),
+		BacklogReserve: int(f.parseInt("BacklogReserve", 32)),
+		Weight:         int(f.parseInt("Weight", 32)),
 	}
 
 	for _, c := range capFields(&l.Caps) {
-		*c.Value = f.integer(c.Name, 64)
+		*c.Value = f.parseInt(c.Name, 64)
 	}
 
 	l.CountCopies = f.Has("CountCopies")
 	l.Exempt = strings.Fields(strings.ReplaceAll(f.Get("Exempt"), ",", " "))
-	if days := f.decimal("Horizon", math.MaxInt16); days > 0 {
+	if days := f.parseFloat("Horizon", math.MaxInt16); days > 0 {
 		l.Horizon = time.Duration(max(math.Round(days*secondsPerDay), 1)) * time.Second
 	}
 
 	return l
 }
 
-func (f limitsForm) quotas() map[notifyq.Channel]notifyq.Quota {
+func (f limitsForm) parseQuotas() map[notifyq.Channel]notifyq.Quota {
 	quotas := map[notifyq.Channel]notifyq.Quota{}
 	rows := f.QuotaRows()
 	for i, row := range rows {
@@ -119,9 +119,9 @@ func (f limitsForm) quotas() map[notifyq.Channel]notifyq.Quota {
 		}
 
 		q := notifyq.Quota{
-			Daily:   f.integer("Daily"+row, 64),
-			Monthly: f.integer("Monthly"+row, 64),
-			Reserve: f.integer("Reserve"+row, 64),
+			Daily:   f.parseInt("Daily"+row, 64),
+			Monthly: f.parseInt("Monthly"+row, 64),
+			Reserve: f.parseInt("Reserve"+row, 64),
 		}
 
 		if q == (notifyq.Quota{}) {
@@ -147,24 +147,24 @@ func (f limitsForm) channel(field string) notifyq.Channel {
 	return notifyq.Channel(f.text(field))
 }
 
-func (f limitsForm) integer(field string, bits int) int64 {
+func (f limitsForm) parseInt(field string, bits int) int64 {
 	n, err := strconv.ParseInt(cmp.Or(f.text(field), "0"), 10, bits)
 	if err != nil {
-		f.Errors[field] = cmp.Or(rules[field], "Enter a whole number without separators.")
+		f.Errors[field] = cmp.Or(validationMessages[field], "Enter a whole number without separators.")
 	}
 	return n
 }
 
-// decimal parses a number up to a bound that prevents overflow. The library checks the exact range.
-func (f limitsForm) decimal(field string, bound float64) float64 {
+// parseFloat parses a number up to a bound that prevents overflow. The library checks the exact range.
+func (f limitsForm) parseFloat(field string, bound float64) float64 {
 	n, err := strconv.ParseFloat(cmp.Or(f.text(field), "0"), 64)
 	if err != nil {
-		f.Errors[field] = rules[field]
+		f.Errors[field] = validationMessages[field]
 		return 0
 	}
 
 	if math.IsNaN(n) || n < 0 || n > bound {
-		f.Errors[field] = rules[field]
+		f.Errors[field] = validationMessages[field]
 	}
 	return n
 }

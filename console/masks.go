@@ -12,9 +12,9 @@ import (
 
 const dots = mask.Dots
 
-// mailbox matches an email address and captures its top-level domain. It excludes URLs that contain an @, because they
+// mailboxPattern matches an email address and captures its top-level domain. It excludes URLs that contain an @, because they
 // may end in a secret.
-var mailbox = regexp.MustCompile(`^[^@:/]+@[^@:/?#]+(\.\pL+)$`)
+var mailboxPattern = regexp.MustCompile(`^[^@:/]+@[^@:/?#]+(\.\pL+)$`)
 
 // maskedRecipient keeps just enough of a recipient to recognize it.
 func maskedRecipient(recipient string) string {
@@ -25,7 +25,7 @@ func maskedRecipient(recipient string) string {
 	}
 
 	recipient = withoutDisplayName(recipient)
-	if match := mailbox.FindStringSubmatch(recipient); match != nil {
+	if match := mailboxPattern.FindStringSubmatch(recipient); match != nil {
 		name, domain, _ := strings.Cut(recipient, "@")
 		topLevelDomain := match[1]
 		return firstRune(name) + dots + "@" + firstRune(domain) + dots + topLevelDomain
@@ -45,7 +45,7 @@ func withoutDisplayName(recipient string) string {
 	}
 
 	address, ok := strings.CutSuffix(recipient[i+1:], ">")
-	if !ok || !mailbox.MatchString(address) {
+	if !ok || !mailboxPattern.MatchString(address) {
 		return recipient
 	}
 	return address

@@ -9,14 +9,14 @@ import (
 
 // newRedrive serves the bulk redrive form, prefilled from the same parameters as the activity list.
 func (s *site) newRedrive(req *request) error {
-	f, err := req.filter()
+	jobFilter, err := req.readFilter()
 	if err != nil {
 		return err
 	}
 
-	form := f.RedriveForm()
-	if !f.Has("channel") {
-		form.Set("Channel", string(f.groupChannel))
+	form := jobFilter.RedriveForm()
+	if !jobFilter.Has("channel") {
+		form.Set("Channel", string(jobFilter.groupChannel))
 	}
 
 	showNewRedrive(req, formData{Values: form}, nil)
@@ -25,72 +25,72 @@ func (s *site) newRedrive(req *request) error {
 
 // countRedrive serves the preview that precedes a bulk redrive.
 func (s *site) countRedrive(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
-	return offerRedrive(req, f, f.redrive())
+	return previewRedrive(req, form, form.redriveParams())
 }
 
 func (s *site) startRedrive(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	p := f.redrive()
-	p.Operation = f.operation(req)
-	if len(f.Errors) > 0 {
-		return offerRedrive(req, f, p)
+	params := form.redriveParams()
+	params.Operation = form.operation(req)
+	if len(form.Errors) > 0 {
+		return previewRedrive(req, form, params)
 	}
 
-	started, err := req.client.StartRedrive(req.ctx(), p)
+	started, err := req.client.StartRedrive(req.ctx(), params)
 	if err != nil {
-		if err := f.recordInvalid(err); err != nil {
+		if err := form.recordInvalid(err); err != nil {
 			return err
 		}
-		return offerRedrive(req, f, p)
+		return previewRedrive(req, form, params)
 	}
 
-	return req.done("redrives/"+started.ID.String(), "started")
+	return req.redirectWithNotice("redrives/"+started.ID.String(), "started")
 }
 
-// redrive converts the form to redrive parameters.
-func (f formData) redrive() notifyq.StartRedriveParams {
+// redriveParams converts the form to redrive parameters.
+func (f formData) redriveParams() notifyq.StartRedriveParams {
 	return notifyq.StartRedriveParams{
 		Status:        notifyq.Status(f.text("Status")),
 		Channel:       notifyq.Channel(f.text("Channel")),
 		Error:         f.Get("Error"),
-		Since:         f.time("Since"),
-		Until:         f.time("Until"),
-		PerSecond:     f.rate(),
+		Since:         f.parseTime("Since"),
+		Until:         f.parseTime("Until"),
+		PerSecond:     f.parseRate(),
 		Tenant:        f.Get("Tenant"),
 		ErrorContains: errorPattern(f.text("ErrorContains")),
-		CreatedSince:  f.time("CreatedSince"),
-		CreatedUntil:  f.time("CreatedUntil"),
+		CreatedSince:  f.parseTime("CreatedSince"),
+		CreatedUntil:  f.parseTime("CreatedUntil"),
 	}
 }
 
-// offerRedrive counts the matching jobs if the filters are valid.
-func offerRedrive(req *request, f formData, p notifyq.StartRedriveParams) error {
-	onlyReasonInvalid := len(f.Errors) == 1 && f.Errors["Reason"] != ""
-	if len(f.Errors) > 0 && !onlyReasonInvalid {
-		showNewRedrive(req, f, nil)
+// previewRedrive counts the matching jobs if the filters are valid.
+func previewRedrive(req *request, form formData, params notifyq.StartRedriveParams) error {
+	onlyReasonInvalid := len(form.Errors) == 1 && form.Errors["Reason"] != ""
+	if len(form.Errors) > 0 && !onlyReasonInvalid {
+		showNewRedrive(req, form, nil)
 		return nil
 	}
 
-	p.DryRun = true
-	p.Operation = notifyq.Operation{}
-	counted, err := req.client.StartRedrive(req.ctx(), p)
+	params.DryRun = true
+	params.Operation = notifyq.Operation{}
+	counted, err := req.client.StartRedrive(req.ctx(), params)
 	if err != nil {
-		if err := f.recordInvalid(err); err != nil {
+		if err := form.recordInvalid(err); err != nil {
 			return err
 		}
-		showNewRedrive(req, f, nil)
+		showNewRedrive(req, form, nil)
 		return nil
 	}
 
-	showNewRedrive(req, f, &redrive{counted})
+	showNewRedrive(req, form, &redrive{counted})
 	return nil
 }
 
@@ -103,22 +103,22 @@ type newRedrivePage struct {
 }
 
 // showNewRedrive renders the form, with a preview if counted is not nil.
-func showNewRedrive(req *request, f formData, counted *redrive) {
+func showNewRedrive(req *request, form formData, counted *redrive) {
 	status := http.StatusOK
 	title := "New bulk redrive"
 	if counted != nil {
 		title = "Redrive " + counted.Chosen() + "?"
 	}
-	if len(f.Errors) > 0 {
+	if len(form.Errors) > 0 {
 		status = http.StatusBadRequest
 		title = "Correct the highlighted fields"
 	}
 
 	page := newRedrivePage{
-		formData: f,
+		formData: form,
 		Counted:  counted,
-		Problem:  req.channelProblem(notifyq.Channel(f.text("Channel"))),
-		Now:      time.Now().UTC().Format(readable),
+		Problem:  req.channelProblem(notifyq.Channel(form.text("Channel"))),
+		Now:      time.Now().UTC().Format(timeLayout),
 	}
 	req.render(status, "newredrive", title, page)
 }

@@ -43,11 +43,11 @@ func loadOverview(ctx context.Context, client *notifyq.Client, log *slog.Logger)
 		return o
 	}
 
-	g := newLoader(log)
-	load(ctx, g, &o.Holds, client.Holds)
-	load(ctx, g, &o.Workers, client.Workers)
-	load(ctx, g, &o.Endpoints, client.Endpoints)
-	g.wait()
+	loads := newLoader(log)
+	startLoad(ctx, loads, &o.Holds, client.Holds)
+	startLoad(ctx, loads, &o.Workers, client.Workers)
+	startLoad(ctx, loads, &o.Endpoints, client.Endpoints)
+	loads.wait()
 	return o
 }
 
@@ -60,15 +60,15 @@ func (req *request) overview() *overview {
 }
 
 // cache returns the data that operators share. If the pool's hook may select what a request sees, each request loads its own.
-func (req *request) cache() *shared {
+func (req *request) cache() *sharedCache {
 	if core.Of(req.client).Hooked {
-		return newShared(req.client, req.options.Logger)
+		return newSharedCache(req.client, req.options.Logger)
 	}
 	return req.shared
 }
 
-// recentReports returns the query for the delivery reports of the client's tenant.
-func recentReports(client *notifyq.Client) func(context.Context) (store.RecentReports, error) {
+// recentReportsQuery returns the query for the delivery reports of the client's tenant.
+func recentReportsQuery(client *notifyq.Client) func(context.Context) (store.RecentReports, error) {
 	c := core.Of(client)
 	return func(ctx context.Context) (reports store.RecentReports, err error) {
 		err = c.ReadStats(ctx, "recent reports", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
@@ -79,8 +79,8 @@ func recentReports(client *notifyq.Client) func(context.Context) (store.RecentRe
 	}
 }
 
-// cancellations returns the query for the cancelled jobs of the client's tenant.
-func cancellations(client *notifyq.Client) func(context.Context) (store.Cancellations, error) {
+// cancellationsQuery returns the query for the cancelled jobs of the client's tenant.
+func cancellationsQuery(client *notifyq.Client) func(context.Context) (store.Cancellations, error) {
 	c := core.Of(client)
 	return func(ctx context.Context) (counts store.Cancellations, err error) {
 		err = c.ReadStats(ctx, "cancellations", func(ctx context.Context, pool *pgxpool.Pool) (err error) {
@@ -91,26 +91,26 @@ func cancellations(client *notifyq.Client) func(context.Context) (store.Cancella
 	}
 }
 
-// shared caches the data that is the same for all operators, because many of them reload it during an incident.
-type shared struct {
+// sharedCache caches the data that is the same for all operators, because many of them reload it during an incident.
+type sharedCache struct {
 	overview      cached[*overview]
 	failures      cached[part[notifyq.Failures]]
 	outcomes      map[timeRange]*cached[part[[]notifyq.Outcomes]]
-	counts        *counts
+	counts        *countsCache
 	reports       cached[part[store.RecentReports]]
 	cancellations cached[part[store.Cancellations]]
 }
 
-func newShared(client *notifyq.Client, log *slog.Logger) *shared {
-	s := &shared{counts: newCounts(client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
+func newSharedCache(client *notifyq.Client, log *slog.Logger) *sharedCache {
+	s := &sharedCache{counts: newCountsCache(client.Stats, log), outcomes: map[timeRange]*cached[part[[]notifyq.Outcomes]]{}}
 	s.overview.load = func(ctx context.Context) *overview { return loadOverview(ctx, client, log) }
 	s.failures.load = func(ctx context.Context) part[notifyq.Failures] { return loadFailures(ctx, client, log) }
 	s.reports.load = func(ctx context.Context) part[store.RecentReports] {
-		return loadOne(ctx, log, recentReports(client))
+		return loadOne(ctx, log, recentReportsQuery(client))
 	}
 
 	s.cancellations.load = func(ctx context.Context) part[store.Cancellations] {
-		return loadOne(ctx, log, cancellations(client))
+		return loadOne(ctx, log, cancellationsQuery(client))
 	}
 
 	for _, period := range timeRanges {
@@ -125,7 +125,7 @@ func newShared(client *notifyq.Client, log *slog.Logger) *shared {
 }
 
 // invalidate makes the next request see a change.
-func (s *shared) invalidate() {
+func (s *sharedCache) invalidate() {
 	s.overview.invalidate()
 	s.failures.invalidate()
 	s.counts.invalidate()

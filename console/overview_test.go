@@ -34,7 +34,7 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 		require.NoError(t, err)
 
 		// The requests run in sequence, because the fake clock cannot advance while one waits on sync.Once.
-		o, start := newShared(client, slog.New(slog.DiscardHandler)), time.Now()
+		o, start := newSharedCache(client, slog.New(slog.DiscardHandler)), time.Now()
 		for range 5 {
 			require.Equal(t, "Unknown", o.overview.latest(t.Context()).Level().Text)
 		}
@@ -49,7 +49,7 @@ func TestPageLimitsConcurrentQueries(t *testing.T) {
 		release := make(chan struct{})
 		parts, g := make([]part[int], 10), newLoader(slog.Default())
 		for i := range parts {
-			load(t.Context(), g, &parts[i], func(context.Context) (int, error) {
+			startLoad(t.Context(), g, &parts[i], func(context.Context) (int, error) {
 				started.Add(1)
 				<-release
 				return 0, nil
@@ -71,10 +71,10 @@ func TestPanicInABackgroundQueryMakesItsPartUnavailable(t *testing.T) {
 	query := func(context.Context) (notifyq.Stats, error) { panic("canary") }
 	var p part[notifyq.Stats]
 	g := newLoader(log)
-	load(t.Context(), g, &p, query)
+	startLoad(t.Context(), g, &p, query)
 	g.wait()
 	require.True(t, p.Unavailable)
-	synctest.Test(t, func(t *testing.T) { require.True(t, newCounts(query, log).latest(t.Context()).Unavailable) })
+	synctest.Test(t, func(t *testing.T) { require.True(t, newCountsCache(query, log).latest(t.Context()).Unavailable) })
 	require.Equal(t, 2, strings.Count(logged.String(), "panic.recovered"))
 	require.NotContains(t, logged.String(), "canary")
 }
@@ -83,7 +83,7 @@ func TestCountsKeepTheirAgeWhenRefreshFails(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var failure error
-		c := newCounts(func(context.Context) (notifyq.Stats, error) { return notifyq.Stats{}, failure }, slog.Default())
+		c := newCountsCache(func(context.Context) (notifyq.Stats, error) { return notifyq.Stats{}, failure }, slog.Default())
 		for _, step := range []struct {
 			err error
 			age time.Duration

@@ -40,8 +40,8 @@ func parsePages() pages {
 	return all
 }
 
-// asset serves static files. They contain no private data and need no authentication.
-func (s *site) asset(w http.ResponseWriter, r *http.Request) {
+// serveAsset serves static files. They contain no private data and need no authentication.
+func (s *site) serveAsset(w http.ResponseWriter, r *http.Request) {
 	name := "assets/" + path.Base(r.PathValue("file"))
 	if _, err := files.ReadFile(name); err != nil {
 		http.NotFound(w, r)

@@ -27,8 +27,8 @@ var errNoEvent = &pageError{
 // parkedEvent adds template methods to a parked event.
 type parkedEvent struct{ notifyq.ParkedEvent }
 
-// parkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.
-func (s *site) parkedEvents(req *request) error {
+// serveParkedEvents serves the parked events of one endpoint, or of all endpoints if none is named.
+func (s *site) serveParkedEvents(req *request) error {
 	return s.showParkedEvents(req, formData{Values: url.Values{"PerSecond": {defaultRate}}})
 }
 
@@ -46,23 +46,24 @@ type parkedEventsPage struct {
 	More    bool // Parked is a lower bound
 }
 
-func (s *site) showParkedEvents(req *request, f formData) error {
+func (s *site) showParkedEvents(req *request, form formData) error {
 	query := req.r.URL.Query()
-	of, err := s.endpointFrom(req)
+	selected, err := s.endpointFrom(req)
 	if err != nil {
 		return err
 	}
 
-	p := notifyq.ParkedParams{Endpoint: endpointName(req), Limit: parkedPerPage, Cursor: query.Get("from")}
-	page, err := req.client.ListParked(req.ctx(), p)
+	params := notifyq.ParkedParams{Endpoint: endpointName(req), Limit: parkedPerPage, Cursor: query.Get("from")}
+	page, err := req.client.ListParked(req.ctx(), params)
 	if err != nil {
 		return err
 	}
 
+	// The list has no total, so count the events of one further, larger page.
 	parked := len(page.Events)
 	if page.Next != "" {
 		more, err := req.client.ListParked(req.ctx(), notifyq.ParkedParams{
-			Endpoint: p.Endpoint,
+			Endpoint: params.Endpoint,
 			Limit:    parkedCounted,
 			Cursor:   page.Next,
 		})
@@ -79,23 +80,23 @@ func (s *site) showParkedEvents(req *request, f formData) error {
 
 	left, _ := strconv.ParseUint(query.Get("left"), 10, 31) // untrusted, but only displayed as a number
 	title := "Parked events"
-	if p.Endpoint != "" {
-		title = "Parked events for " + p.Endpoint
+	if params.Endpoint != "" {
+		title = "Parked events for " + params.Endpoint
 	}
 
 	pageData := parkedEventsPage{
-		formData: f,
-		Name:     p.Endpoint,
-		From:     p.Cursor,
+		formData: form,
+		Name:     params.Endpoint,
+		From:     params.Cursor,
 		Next:     page.Next,
-		Address:  url.Values{"of": {p.Endpoint}},
-		Of:       of,
+		Address:  url.Values{"of": {params.Endpoint}},
+		Of:       selected,
 		Events:   events,
 		Parked:   parked,
 		Left:     int(left),
 		More:     parked == parkedPerPage+parkedCounted,
 	}
-	req.render(f.status(), "heldevents", title, pageData)
+	req.render(form.status(), "heldevents", title, pageData)
 
 	return nil
 }
@@ -115,42 +116,42 @@ func (s *site) redriveEvent(req *request) error {
 		return replaceNotFound(err, errNoEvent)
 	}
 
-	return req.done(parkedEventsURL(endpointName(req)), "event-redriven")
+	return req.redirectWithNotice(parkedEventsURL(endpointName(req)), "event-redriven")
 }
 
 func (s *site) redriveEvents(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	p := notifyq.RedriveEventsParams{
+	params := notifyq.RedriveEventsParams{
 		Endpoint:  endpointName(req),
 		Limit:     maxResent,
-		PerSecond: f.rate(),
-		Operation: f.operation(req),
+		PerSecond: form.parseRate(),
+		Operation: form.operation(req),
 	}
 
-	if p.Endpoint == "" {
-		p.Reason = notifyq.ParkedExhausted // a disabled endpoint's events would be parked again and use up the limit
-		if f.Get("Cause") == "refused" {
-			p.Reason = notifyq.ParkedRefused
+	if params.Endpoint == "" {
+		params.Reason = notifyq.ParkedExhausted // a disabled endpoint's events would be parked again and use up the limit
+		if form.Get("Cause") == "refused" {
+			params.Reason = notifyq.ParkedRefused
 		}
 	}
 
-	if len(f.Errors) > 0 {
-		return s.showParkedEvents(req, f)
+	if len(form.Errors) > 0 {
+		return s.showParkedEvents(req, form)
 	}
 
-	result, err := req.client.RedriveEvents(req.ctx(), p)
+	result, err := req.client.RedriveEvents(req.ctx(), params)
 	if err != nil {
-		if err := f.recordInvalid(err); err != nil {
+		if err := form.recordInvalid(err); err != nil {
 			return err
 		}
-		return s.showParkedEvents(req, f)
+		return s.showParkedEvents(req, form)
 	}
 
-	return req.done(parkedEventsURL(p.Endpoint)+"&left="+strconv.Itoa(result.Remaining), "events-redriven")
+	return req.redirectWithNotice(parkedEventsURL(params.Endpoint)+"&left="+strconv.Itoa(result.Remaining), "events-redriven")
 }
 
 // Job returns the ID of the event's job, or "" if it has none.

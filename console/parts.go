@@ -70,12 +70,12 @@ func newLoader(log *slog.Logger) *loader {
 	return &loader{log: log, slots: make(chan struct{}, maxConcurrentLoads)}
 }
 
-// load starts loading a part. Waiting for a slot counts toward its timeout.
-func load[T any](ctx context.Context, g *loader, into *part[T], query func(ctx context.Context) (T, error)) {
-	g.group.Go(func() {
-		*into = loadInBackground(ctx, g.log, func(ctx context.Context) (T, error) {
-			g.slots <- struct{}{}
-			defer func() { <-g.slots }()
+// startLoad starts loading a part. Waiting for a slot counts toward its timeout.
+func startLoad[T any](ctx context.Context, loads *loader, into *part[T], query func(ctx context.Context) (T, error)) {
+	loads.group.Go(func() {
+		*into = loadInBackground(ctx, loads.log, func(ctx context.Context) (T, error) {
+			loads.slots <- struct{}{}
+			defer func() { <-loads.slots }()
 			return query(ctx)
 		})
 	})

@@ -15,8 +15,8 @@ type policiesPage struct {
 	Next     string // the cursor of the next page
 }
 
-// policies serves the default policies, followed by the overrides that the viewer may see.
-func (s *site) policies(req *request) error {
+// servePolicies serves the default policies, followed by the overrides that the viewer may see.
+func (s *site) servePolicies(req *request) error {
 	found, next, err := req.client.Policies().List(req.ctx(), req.r.URL.Query().Get("cursor"))
 	if err != nil {
 		return err
@@ -41,17 +41,17 @@ func weekdays(days []time.Weekday) string {
 	return "on " + strings.Join(names, ", ")
 }
 
-// exactSpan formats a configured duration. Unlike span, it does not round to a larger unit.
+// exactSpan formats a configured duration. Unlike formatSpan, it does not round to a larger unit.
 func exactSpan(d time.Duration) string {
 	const day = 24 * time.Hour
 	switch {
 	case d%day == 0:
-		return count(int(d/day), "day")
+		return countNoun(int(d/day), "day")
 	case d%time.Hour == 0:
-		return count(int(d/time.Hour), "hour")
+		return countNoun(int(d/time.Hour), "hour")
 	case d%time.Minute == 0:
-		return count(int(d/time.Minute), "minute")
+		return countNoun(int(d/time.Minute), "minute")
 	default:
-		return count(int(d/time.Second), "second")
+		return countNoun(int(d/time.Second), "second")
 	}
 }

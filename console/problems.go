@@ -21,7 +21,7 @@ type badge struct{ Text, Class string }
 // rank orders badges from most to least severe.
 func (b badge) rank() int { return slices.Index([]string{"bad", "warn", "off", "good"}, b.Class) }
 
-var levels = map[notifyq.HealthLevel]badge{
+var levelBadges = map[notifyq.HealthLevel]badge{
 	notifyq.HealthOK:       {"Healthy", "good"},
 	notifyq.HealthWarning:  {"Warning", "warn"},
 	notifyq.HealthUnknown:  {"Unknown", "off"},
@@ -29,7 +29,7 @@ var levels = map[notifyq.HealthLevel]badge{
 }
 
 // Level returns the badge for the queue's health.
-func (o *overview) Level() badge { return levels[o.Health.Level] }
+func (o *overview) Level() badge { return levelBadges[o.Health.Level] }
 
 // problem is a health problem with a link to the page where it can be resolved.
 type problem struct {
@@ -51,13 +51,14 @@ type problemGroup struct {
 
 // ProblemGroups returns the problems by severity, most severe first.
 func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
-	var g *problemGroup
+	var group *problemGroup
 	var advice string // of the previous problem, if it is visible
 	var groups []*problemGroup
 	for _, p := range o.Health.Problems {
-		if g == nil || g.Level != levels[p.Level] {
-			g = &problemGroup{Level: levels[p.Level]}
-			groups = append(groups, g)
+		// The problems are sorted by severity, so a new level starts a new group.
+		if group == nil || group.Level != levelBadges[p.Level] {
+			group = &problemGroup{Level: levelBadges[p.Level]}
+			groups = append(groups, group)
 			advice = ""
 		}
 
@@ -73,14 +74,14 @@ func (o *overview) ProblemGroups(viewer Viewer) []*problemGroup {
 			advice = p.Do
 		}
 
-		g.Total++
+		group.Total++
 		switch {
-		case len(g.Shown) < problemsShown:
-			g.Shown = append(g.Shown, shown)
-		case len(g.Folded) < problemsFolded:
-			g.Folded = append(g.Folded, shown)
+		case len(group.Shown) < problemsShown:
+			group.Shown = append(group.Shown, shown)
+		case len(group.Folded) < problemsFolded:
+			group.Folded = append(group.Folded, shown)
 		default:
-			g.Omitted++
+			group.Omitted++
 		}
 	}
 
@@ -96,7 +97,7 @@ func problemLink(p *notifyq.Problem, viewer Viewer) string {
 	case notifyq.ProblemUnchecked, notifyq.ProblemWritesBlocked, notifyq.ProblemReportsRejected, notifyq.ProblemTemplateMissing:
 		return ""
 	case notifyq.ProblemJobsFailed:
-		return groupURL(p.Status, p.Channel, p.JobID, p.Error)
+		return failureGroupURL(p.Status, p.Channel, p.JobID, p.Error)
 	case notifyq.ProblemBounceRate, notifyq.ProblemComplaintRate:
 		return reputationLink(p)
 	case notifyq.ProblemChannelFailing:

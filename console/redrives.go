@@ -23,8 +23,8 @@ var errNoRedrive = &pageError{
 // redrive adds template methods to a bulk redrive.
 type redrive struct{ notifyq.Redrive }
 
-// redrives serves the most recent bulk redrives.
-func (s *site) redrives(req *request) error {
+// serveRedrives serves the most recent bulk redrives.
+func (s *site) serveRedrives(req *request) error {
 	found, err := req.client.Redrives(req.ctx())
 	if err != nil {
 		return err
@@ -40,8 +40,8 @@ func (s *site) redrives(req *request) error {
 	return nil
 }
 
-// redrive serves the progress of one bulk redrive.
-func (s *site) redrive(req *request) error {
+// serveRedrive serves the progress of one bulk redrive.
+func (s *site) serveRedrive(req *request) error {
 	id, err := uuid.Parse(req.r.PathValue("id"))
 	if err != nil {
 		return errNoRedrive
@@ -87,15 +87,15 @@ func changeRedrive(
 		return replaceNotFound(err, errNoRedrive)
 	}
 
-	return req.done("redrives/"+id.String(), notice)
+	return req.redirectWithNotice("redrives/"+id.String(), notice)
 }
 
 // Chosen formats the number of matching jobs.
 func (r redrive) Chosen() string {
 	if r.More {
-		return "more than " + count(r.Total, "job")
+		return "more than " + countNoun(r.Total, "job")
 	}
-	return count(r.Total, "job")
+	return countNoun(r.Total, "job")
 }
 
 // Class returns the CSS class of the state badge.
@@ -125,13 +125,13 @@ func (r redrive) Takes() string {
 	}
 
 	seconds := min(float64(left)/r.PerSecond, maxSeconds)
-	return span(time.Duration(seconds * float64(time.Second)))
+	return formatSpan(time.Duration(seconds * float64(time.Second)))
 }
 
 // maxSeconds fits into a time.Duration.
 const maxSeconds = 9e9
 
-var jobIDs = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+var jobIDPattern = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
 
 // StoppedAt returns the ID of the job that caused the redrive to fail.
-func (r redrive) StoppedAt() string { return jobIDs.FindString(r.Failure) }
+func (r redrive) StoppedAt() string { return jobIDPattern.FindString(r.Failure) }

@@ -21,32 +21,32 @@ var reportLabels = map[notifyq.ReportKind]struct{ class, text string }{
 	notifyq.ReportRestarted:    {"open", "Opted in with START"},
 }
 
-func reportEntry(job *notifyq.Job, r notifyq.Report, revealed bool) timelineEntry {
-	label := reportLabels[r.Kind]
-	isCopy := r.Address != job.Recipient
+func reportEntry(job *notifyq.Job, report notifyq.Report, revealed bool) timelineEntry {
+	label := reportLabels[report.Kind]
+	isCopy := report.Address != job.Recipient
 
 	if !revealed {
-		r.Address = maskedRecipient(r.Address)
-		r.Detail = maskedText(r.Detail)
+		report.Address = maskedRecipient(report.Address)
+		report.Detail = maskedText(report.Detail)
 	}
 
-	e := timelineEntry{
-		At:          r.At,
+	entry := timelineEntry{
+		At:          report.At,
 		Class:       label.class,
-		Text:        cmp.Or(label.text, string(r.Kind)),
-		Detail:      r.Detail,
-		Provider:    r.Provider,
+		Text:        cmp.Or(label.text, string(report.Kind)),
+		Detail:      report.Detail,
+		Provider:    report.Provider,
 		IsOwnReport: !isCopy,
 	}
 
-	if r.Kind != notifyq.ReportDelivered {
-		e.Code = r.Code
+	if report.Kind != notifyq.ReportDelivered {
+		entry.Code = report.Code
 	}
-	if e.At.Before(job.SentAt) { // vendors round their times, and a report can precede the recorded outcome
-		e.At = job.SentAt
+	if entry.At.Before(job.SentAt) { // vendors round their times, and a report can precede the recorded outcome
+		entry.At = job.SentAt
 	}
 	if isCopy {
-		e.Text += " (copy to " + r.Address + ")"
+		entry.Text += " (copy to " + report.Address + ")"
 	}
-	return e
+	return entry
 }

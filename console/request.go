@@ -17,8 +17,8 @@ const (
 	// pageTimeout limits a request, and partTimeout limits one optional section of a page.
 	pageTimeout = 8 * time.Second
 	partTimeout = 2 * time.Second
-	// maxForm is the maximum form size in bytes.
-	maxForm = 64 << 10
+	// maxFormBytes is the maximum form size in bytes.
+	maxFormBytes = 64 << 10
 )
 
 // request is an HTTP request with its viewer.
@@ -179,12 +179,14 @@ func (req *request) warning() string {
 	}
 
 	req.setWarningCookie("", -1)
+
+	// A damaged cookie only shortens the warning, so the error is ignored.
 	text, _ := base64.RawURLEncoding.DecodeString(cookie.Value)
 	return string(text)
 }
 
-// done redirects to a page that shows the given notice.
-func (req *request) done(to, notice string) error {
+// redirectWithNotice redirects to a page that shows the given notice.
+func (req *request) redirectWithNotice(to, notice string) error {
 	if text := req.warnings(); text != "" {
 		req.setWarningCookie(text, 60)
 	}
@@ -206,7 +208,7 @@ func (req *request) redirect(to string) error {
 
 // form parses the request's form.
 func (req *request) form() error {
-	req.r.Body = http.MaxBytesReader(req.w, req.r.Body, maxForm)
+	req.r.Body = http.MaxBytesReader(req.w, req.r.Body, maxFormBytes)
 	if err := req.r.ParseForm(); err != nil {
 		return &pageError{
 			status: http.StatusBadRequest,

@@ -44,34 +44,34 @@ func (p suppressionsPage) showInvalid(err error) error {
 	return err
 }
 
-// suppressions serves the list. Its filter is posted, to keep addresses out of URLs.
-func (s *site) suppressions(req *request) error {
-	f, err := req.formData()
+// serveSuppressions serves the list. Its filter is posted, to keep addresses out of URLs.
+func (s *site) serveSuppressions(req *request) error {
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
 	filter := notifyq.SuppressionFilter{
-		Address:  f.text("Address"),
-		Channel:  notifyq.Channel(f.text("Channel")),
-		Category: f.text("Category"),
-		Tenant:   f.Get("Tenant"),
-		Reason:   notifyq.SuppressionReason(f.Get("Kind")),
+		Address:  form.text("Address"),
+		Channel:  notifyq.Channel(form.text("Channel")),
+		Category: form.text("Category"),
+		Tenant:   form.Get("Tenant"),
+		Reason:   notifyq.SuppressionReason(form.Get("Kind")),
 	}
 
-	page := suppressionsPage{formData: f}
-	entries, next, err := req.client.Suppressions().List(req.ctx(), filter, 0, f.Get("Cursor"))
+	page := suppressionsPage{formData: form}
+	entries, next, err := req.client.Suppressions().List(req.ctx(), filter, 0, form.Get("Cursor"))
 	if err := page.showInvalid(err); err != nil {
 		return err
 	}
 
 	page.Entries = entries
 	if next != "" {
-		page.Next = f.Values
+		page.Next = form.Values
 		page.Next.Set("Cursor", next)
 	}
 
-	req.render(f.status(), "suppressions", "Suppressions", page)
+	req.render(form.status(), "suppressions", "Suppressions", page)
 	return nil
 }
 
@@ -86,23 +86,23 @@ func (req *request) showSuppressionForm(page suppressionsPage) error {
 }
 
 func (s *site) addSuppression(req *request) error {
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
 	entry := notifyq.Suppression{
-		Address:    f.text("Address"),
-		Channel:    notifyq.Channel(f.text("Channel")),
-		Category:   f.text("Category"),
-		Tenant:     f.Get("Tenant"),
-		AllTenants: req.viewer.Tenant == nil && f.Get("Tenant") == "",
-		Reason:     notifyq.SuppressionReason(f.Get("Kind")),
+		Address:    form.text("Address"),
+		Channel:    notifyq.Channel(form.text("Channel")),
+		Category:   form.text("Category"),
+		Tenant:     form.Get("Tenant"),
+		AllTenants: req.viewer.Tenant == nil && form.Get("Tenant") == "",
+		Reason:     notifyq.SuppressionReason(form.Get("Kind")),
 	}
 
-	page := suppressionsPage{formData: f}
-	op := f.operation(req)
-	if len(f.Errors) > 0 {
+	page := suppressionsPage{formData: form}
+	op := form.operation(req)
+	if len(form.Errors) > 0 {
 		return req.showSuppressionForm(page)
 	}
 
@@ -113,7 +113,7 @@ func (s *site) addSuppression(req *request) error {
 		return req.showSuppressionForm(page)
 	}
 
-	return req.done("suppressions", "suppressed")
+	return req.redirectWithNotice("suppressions", "suppressed")
 }
 
 func (s *site) removeSuppression(req *request) error {
@@ -135,5 +135,5 @@ func (s *site) removeSuppression(req *request) error {
 		return errNoSuppression
 	}
 
-	return req.done("suppressions", "unsuppressed")
+	return req.redirectWithNotice("suppressions", "unsuppressed")
 }

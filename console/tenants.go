@@ -27,6 +27,8 @@ type tenantPage struct {
 // Input returns a field of the form. An empty one shows the limit that the tenant inherits.
 func (p *tenantPage) Input(kind, name, label string) input {
 	field := p.limitsForm.Input(kind, name, label)
+
+	// Format the effective limits as a second form, whose field of the same name gives the placeholder.
 	applied := p.Limits.Effective
 	applied.Horizon = cmp.Or(applied.Horizon, notifyq.Horizon)
 	applied.Weight = max(applied.Weight, 1)
@@ -85,8 +87,8 @@ func (u channelUsage) AtMostLeft(n int64) bool {
 
 func tenantQuery(name string) string { return "?name=" + url.QueryEscape(name) }
 
-// tenants serves the tenant that the URL names, or the viewer's own, or else the list.
-func (s *site) tenants(req *request) error {
+// serveTenants serves the tenant that the URL names, or the viewer's own, or else the list.
+func (s *site) serveTenants(req *request) error {
 	name := req.r.URL.Query().Get("name")
 	if own := req.viewer.Tenant; own != nil {
 		if name != "" && name != *own {
@@ -181,7 +183,7 @@ func (s *site) saveLimits(req *request) error {
 
 	name := req.r.URL.Query().Get("name")
 	form := limitsForm{data}
-	limits := form.limits()
+	limits := form.parseLimits()
 	op := form.operation(req)
 	if len(form.Errors) > 0 {
 		return req.showTenant(name, form)
@@ -203,7 +205,7 @@ func (s *site) saveLimits(req *request) error {
 		core.WarningsOf(req.ctx()).Add(warning)
 	}
 
-	return req.done("tenants"+tenantQuery(name), "limits-saved")
+	return req.redirectWithNotice("tenants"+tenantQuery(name), "limits-saved")
 }
 
 func setTenantPaused(paused bool, notice string) func(*request) error {
@@ -219,7 +221,7 @@ func setTenantPaused(paused bool, notice string) func(*request) error {
 			return err
 		}
 
-		return req.done("tenants"+tenantQuery(name), notice)
+		return req.redirectWithNotice("tenants"+tenantQuery(name), notice)
 	}
 }
 

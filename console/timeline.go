@@ -24,7 +24,8 @@ type timelineEntry struct {
 	Provider string
 	Worker   string
 
-	SameSecond  bool // as the previous entry, so the time is not repeated
+	// SameSecond is set if the previous entry has the same time, which is then not repeated.
+	SameSecond  bool
 	IsOwnReport bool // a delivery report about the recipient, not about a copy
 }
 
@@ -68,8 +69,8 @@ func (req *request) timeline(ctx context.Context, job *notifyq.Job, revealed boo
 	}
 
 	entries = append(entries, finalEntries(job, cancelledByOperator)...)
-	for _, r := range reports {
-		entries = append(entries, reportEntry(job, r, revealed))
+	for _, report := range reports {
+		entries = append(entries, reportEntry(job, report, revealed))
 	}
 	for i := range events {
 		entries = append(entries, eventEntry(&events[i], show))
@@ -116,7 +117,7 @@ var operationLabels = map[string]string{
 func createdText(job *notifyq.Job) string {
 	text := "Created"
 	if job.ScheduledAt.Sub(job.CreatedAt) > time.Second {
-		text += " and scheduled for " + job.ScheduledAt.Format(readable)
+		text += " and scheduled for " + job.ScheduledAt.Format(timeLayout)
 	}
 	return text
 }
@@ -136,25 +137,25 @@ func finalEntries(job *notifyq.Job, cancelledByOperator bool) []timelineEntry {
 		add(job.SentAt, "good", "Sent")
 	}
 
-	add(job.FailedAt, "bad", "Failed: "+reasons[job.Reason])
-	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasons[job.Reason])
+	add(job.FailedAt, "bad", "Failed: "+reasonLabels[job.Reason])
+	add(job.DeadLetteredAt, "bad", "Dead-lettered: "+reasonLabels[job.Reason])
 
 	switch {
 	case inDigest(job.DigestID):
-		add(job.CancelledAt, "open", cancellation(job))
+		add(job.CancelledAt, "open", cancellationText(job))
 	case cancelledByOperator:
 		// The operation has its own entry.
 	case isUnneeded(job):
-		add(job.CancelledAt, "", cancellation(job))
+		add(job.CancelledAt, "", cancellationText(job))
 	default:
-		add(job.CancelledAt, "", "Cancelled: "+cancellation(job))
+		add(job.CancelledAt, "", "Cancelled: "+cancellationText(job))
 	}
 
 	add(job.ErasedAt, "", "Recipient data erased")
 	return all
 }
 
-var reasons = map[string]string{
+var reasonLabels = map[string]string{
 	notifyq.ReasonExpired:      "expired",
 	notifyq.ReasonRefused:      "rejected by the provider",
 	notifyq.ReasonExhausted:    "retries exhausted",
@@ -182,14 +183,14 @@ func eventEntry(e *notifyq.JobEvent, show func(string) string) timelineEntry {
 		return timelineEntry{
 			At:     e.ParkedAt,
 			Class:  "bad",
-			Text:   event + " was parked after " + count(e.Failures, "failure"),
+			Text:   event + " was parked after " + countNoun(e.Failures, "failure"),
 			Detail: show(e.LastError),
 		}
 	case e.Failures > 0:
 		return timelineEntry{
 			At:     e.CreatedAt,
 			Class:  "warn",
-			Text:   event + " is pending after " + count(e.Failures, "failure"),
+			Text:   event + " is pending after " + countNoun(e.Failures, "failure"),
 			Detail: show(e.LastError),
 		}
 	default:

@@ -8,13 +8,13 @@ import (
 
 // timeRange is a period that the overview can chart.
 type timeRange struct {
-	Name   string
-	Label  string
-	span   time.Duration
-	step   time.Duration
-	per    string        // the step in words
-	tick   time.Duration // between labels on the time axis
-	layout string        // of those labels
+	Name       string
+	Label      string
+	span       time.Duration
+	step       time.Duration
+	stepName   string        // the step in words
+	tick       time.Duration // between labels on the time axis
+	tickLayout string        // of those labels
 }
 
 // timeRanges lists the choices. The first is the default.
@@ -79,7 +79,7 @@ func newTimeSeries(outcomes []notifyq.Outcomes, channel notifyq.Channel, period 
 	return s
 }
 
-func (s *timeSeries) at(step int) time.Time {
+func (s *timeSeries) stepStart(step int) time.Time {
 	return s.start.Add(time.Duration(step) * s.period.step)
 }
 

@@ -31,7 +31,7 @@ var (
 	}
 )
 
-// directory returns nil unless this process has users and the viewer may see them.
+// directory returns the stored users. It returns nil unless this process has users and the viewer may see them.
 func (req *request) directory() person.Directory {
 	if !req.viewer.MayViewUsers {
 		return nil
@@ -59,20 +59,20 @@ func (req *request) visibleUser(tenant, id string) string {
 
 // findUsers searches the users that the viewer may see. A tenant narrows the search.
 func (req *request) findUsers(tenant *string, p person.ListParams) (rows []userRow, next string, err error) {
-	d := req.directory()
+	directory := req.directory()
 	own := req.usersTenant()
 	otherTenant := tenant != nil && own != nil && *tenant != *own
-	if d == nil || otherTenant {
+	if directory == nil || otherTenant {
 		return nil, "", nil
 	}
 
 	tenant = cmp.Or(tenant, own)
 	if tenant != nil {
-		d = d.In(*tenant)
+		directory = directory.In(*tenant)
 	}
 
 	p.AllTenants = tenant == nil
-	page, err := d.List(req.ctx(), p)
+	page, err := directory.List(req.ctx(), p)
 	if isInvalid(err) && p.Cursor == "" { // an invalid term matches nobody
 		return nil, "", nil
 	}
@@ -166,14 +166,14 @@ func listUsers(req *request) error {
 		return errNoUsers
 	}
 
-	f, err := req.formData()
+	form, err := req.formData()
 	if err != nil {
 		return err
 	}
 
-	page := usersPage{formData: f, OnlyDefault: req.usersTenant() != req.viewer.Tenant}
-	params := person.ListParams{Search: f.text("q"), Cursor: f.Get("cursor")}
-	page.Users, page.Next, err = req.findUsers(optional(f.Get("tenant")), params)
+	page := usersPage{formData: form, OnlyDefault: req.usersTenant() != req.viewer.Tenant}
+	params := person.ListParams{Search: form.text("q"), Cursor: form.Get("cursor")}
+	page.Users, page.Next, err = req.findUsers(nilIfEmpty(form.Get("tenant")), params)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func listUsers(req *request) error {
 	return nil
 }
 
-func optional(text string) *string {
+func nilIfEmpty(text string) *string {
 	if text == "" {
 		return nil
 	}
@@ -224,8 +224,8 @@ type userRequest struct {
 
 func onUser(serve func(*userRequest) error) func(*request) error {
 	return func(req *request) error {
-		d := req.directory()
-		if d == nil {
+		directory := req.directory()
+		if directory == nil {
 			return errNoUsers
 		}
 
@@ -234,7 +234,7 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 			return errNoUser
 		}
 
-		tenant, id, err := d.Locate(req.ctx(), ref)
+		tenant, id, err := directory.Locate(req.ctx(), ref)
 		if err != nil {
 			return replaceNotFound(err, errNoUser)
 		}
@@ -242,7 +242,7 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 			return errNoUser
 		}
 
-		err = serve(&userRequest{request: req, users: d.In(tenant), id: id})
+		err = serve(&userRequest{request: req, users: directory.In(tenant), id: id})
 		return replaceNotFound(err, errNoUser)
 	}
 }
@@ -250,8 +250,10 @@ func onUser(serve func(*userRequest) error) func(*request) error {
 type userPage struct {
 	person.Profile
 	userRow
-	Cursor  string
-	reasons map[uuid.UUID]string // of the cancelled jobs
+	Cursor string
+
+	// reasons holds the reason of each cancelled job.
+	reasons map[uuid.UUID]string
 }
 
 // Caveat explains "Sent", or returns "" if no outcome has that badge.
@@ -308,7 +310,7 @@ func (u *userRequest) show(revealed bool) error {
 	return nil
 }
 
-// cancelReasons reads what an outcome does not include. A job that cannot be read is shown as cancelled.
+// cancelReasons reads why the notices' jobs were cancelled, which outcomes do not say. It omits a job that cannot be read.
 func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID]string {
 	reasons := map[uuid.UUID]string{}
 	for i := range notices {
@@ -325,8 +327,8 @@ func (u *userRequest) cancelReasons(notices []person.NoticeRecord) map[uuid.UUID
 	return reasons
 }
 
-// disclosure returns the operation for an access to personal data.
-func (u *userRequest) disclosure() (notifyq.Operation, error) {
+// authorizeReveal returns the operation for an access to personal data.
+func (u *userRequest) authorizeReveal() (notifyq.Operation, error) {
 	op, err := u.operation()
 	if u.viewer.NoReveal { // takes precedence over an invalid form
 		return notifyq.Operation{}, errNoReveal
@@ -341,7 +343,7 @@ func (u *userRequest) disclosure() (notifyq.Operation, error) {
 }
 
 func (u *userRequest) reveal() error {
-	op, err := u.disclosure()
+	op, err := u.authorizeReveal()
 	if err != nil {
 		return err
 	}
@@ -355,7 +357,7 @@ func (u *userRequest) reveal() error {
 const exportTimeout = 15 * time.Minute
 
 func (u *userRequest) export() error {
-	op, err := u.disclosure()
+	op, err := u.authorizeReveal()
 	if err != nil {
 		return err
 	}
@@ -384,5 +386,5 @@ func (u *userRequest) eraseUser() error {
 		return redirectUp(1)(u.request)
 	}
 
-	return u.done("users", "user-erased")
+	return u.redirectWithNotice("users", "user-erased")
 }

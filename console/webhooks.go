@@ -60,7 +60,7 @@ func (req *request) webhooksOf(tenant string) notifyq.WebhookEndpoints {
 	return req.client.ForTenant(tenant).WebhookEndpoints()
 }
 
-func (s *site) webhooks(req *request) error { return req.showWebhooks(formData{}) }
+func (s *site) serveWebhooks(req *request) error { return req.showWebhooks(formData{}) }
 
 // webhooksPage is the template data for the list of tenants' endpoints.
 type webhooksPage struct {
@@ -70,7 +70,7 @@ type webhooksPage struct {
 	Next      string
 }
 
-func (req *request) showWebhooks(f formData) error {
+func (req *request) showWebhooks(form formData) error {
 	query := req.r.URL.Query()
 	found, next, err := req.webhooksOf(query.Get("tenant")).List(req.ctx(), query.Get("cursor"))
 	if err != nil {
@@ -83,12 +83,12 @@ func (req *request) showWebhooks(f formData) error {
 	}
 
 	page := webhooksPage{
-		formData:  f,
+		formData:  form,
 		Endpoints: list,
 		Tenant:    query.Get("tenant"),
 		Next:      next,
 	}
-	req.render(f.status(), "webhooks", "Tenant webhook endpoints", page)
+	req.render(form.status(), "webhooks", "Tenant webhook endpoints", page)
 	return nil
 }
 
@@ -98,13 +98,13 @@ func (s *site) createWebhook(req *request) error {
 		return err
 	}
 
-	f := newFormData(req.r.PostForm)
-	e, secret, err := req.webhooksOf(f.text("Tenant")).Create(req.ctx(), f.text("Name"), f.webhookSettings(), op)
+	form := newFormData(req.r.PostForm)
+	e, secret, err := req.webhooksOf(form.text("Tenant")).Create(req.ctx(), form.text("Name"), form.webhookSettings(), op)
 	if err != nil {
-		if err := f.recordWebhookError(err); err != nil {
+		if err := form.recordWebhookError(err); err != nil {
 			return err
 		}
-		return req.showWebhooks(f)
+		return req.showWebhooks(form)
 	}
 
 	return req.showSecret(webhook{e}, secret)
@@ -145,8 +145,10 @@ type webhookRequest struct {
 	*request
 	endpoints notifyq.WebhookEndpoints
 	hook      webhook
-	op        notifyq.Operation // of a POST
-	fields    formData
+
+	// op is set only for a POST.
+	op     notifyq.Operation
+	fields formData
 }
 
 // onWebhook loads the endpoint and calls serve. If a form field is invalid, it shows the endpoint's page again.
@@ -158,37 +160,37 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 			return replaceNotFound(err, errNoWebhook)
 		}
 
-		w := &webhookRequest{
+		hookReq := &webhookRequest{
 			request:   req,
 			endpoints: endpoints,
 			hook:      webhook{endpoint},
 			fields:    newFormData(url.Values{}),
 		}
 		if req.r.Method != http.MethodPost {
-			return serve(w)
+			return serve(hookReq)
 		}
 
-		w.op, err = req.operation()
+		hookReq.op, err = req.operation()
 		if err != nil {
 			return err
 		}
 
-		w.fields.Values = req.r.PostForm
-		err = serve(w)
-		if err := w.fields.recordWebhookError(err); err != nil {
+		hookReq.fields.Values = req.r.PostForm
+		err = serve(hookReq)
+		if err := hookReq.fields.recordWebhookError(err); err != nil {
 			return err
 		}
-		if len(w.fields.Errors) == 0 {
+		if len(hookReq.fields.Errors) == 0 {
 			return nil
 		}
 
-		return showWebhook(w)
+		return showWebhook(hookReq)
 	}
 }
 
 // finish returns to the endpoint's page, which shows the notice.
 func (w *webhookRequest) finish(notice string) error {
-	return w.done(w.hook.Path(""), notice)
+	return w.redirectWithNotice(w.hook.Path(""), notice)
 }
 
 // webhookPage is the template data for a tenant's endpoint.
@@ -201,87 +203,87 @@ type webhookPage struct {
 	NoJob      uuid.UUID
 }
 
-func showWebhook(w *webhookRequest) error {
-	query := w.r.URL.Query()
+func showWebhook(hookReq *webhookRequest) error {
+	query := hookReq.r.URL.Query()
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookState(query.Get("state")), Cursor: query.Get("cursor")}
-	deliveries, next, err := w.endpoints.Deliveries(w.ctx(), w.hook.ID, filter)
+	deliveries, next, err := hookReq.endpoints.Deliveries(hookReq.ctx(), hookReq.hook.ID, filter)
 	if err != nil {
 		return replaceNotFound(err, errNoWebhook)
 	}
 
-	if !w.fields.Has("URL") {
-		w.fields.Set("URL", w.hook.URL)
-		w.fields.Set("Events", strings.Join(w.hook.Events, ", "))
+	if !hookReq.fields.Has("URL") {
+		hookReq.fields.Set("URL", hookReq.hook.URL)
+		hookReq.fields.Set("Events", strings.Join(hookReq.hook.Events, ", "))
 	}
 
 	page := webhookPage{
-		formData:   w.fields,
-		Endpoint:   w.hook,
+		formData:   hookReq.fields,
+		Endpoint:   hookReq.hook,
 		Deliveries: deliveries,
 		State:      query.Get("state"),
 		Next:       next,
 		NoJob:      uuid.Nil,
 	}
-	w.render(w.fields.status(), "webhook", "Webhook endpoint "+w.hook.Name, page)
+	hookReq.render(hookReq.fields.status(), "webhook", "Webhook endpoint "+hookReq.hook.Name, page)
 	return nil
 }
 
-func updateWebhook(w *webhookRequest) error {
-	settings := w.fields.webhookSettings()
+func updateWebhook(hookReq *webhookRequest) error {
+	settings := hookReq.fields.webhookSettings()
 	if settings.URL == "" {
 		return &notifyq.InvalidError{Field: "URL", Rule: "is required"}
 	}
 
-	if _, err := w.endpoints.Update(w.ctx(), w.hook.ID, settings, w.op); err != nil {
+	if _, err := hookReq.endpoints.Update(hookReq.ctx(), hookReq.hook.ID, settings, hookReq.op); err != nil {
 		return err
 	}
-	return w.finish("webhook-updated")
+	return hookReq.finish("webhook-updated")
 }
 
-func enableWebhook(w *webhookRequest) error {
-	_, more, err := w.endpoints.Enable(w.ctx(), w.hook.ID, w.op)
+func enableWebhook(hookReq *webhookRequest) error {
+	_, more, err := hookReq.endpoints.Enable(hookReq.ctx(), hookReq.hook.ID, hookReq.op)
 	if err != nil {
 		return err
 	}
 
 	if more {
-		return w.finish("enabled-partly")
+		return hookReq.finish("enabled-partly")
 	}
-	return w.finish("enabled")
+	return hookReq.finish("enabled")
 }
 
-func disableWebhook(w *webhookRequest) error {
-	if _, err := w.endpoints.Disable(w.ctx(), w.hook.ID, w.op); err != nil {
+func disableWebhook(hookReq *webhookRequest) error {
+	if _, err := hookReq.endpoints.Disable(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
 		return err
 	}
-	return w.finish("webhook-disabled")
+	return hookReq.finish("webhook-disabled")
 }
 
-func testWebhook(w *webhookRequest) error {
-	if _, err := w.endpoints.SendTest(w.ctx(), w.hook.ID, w.op); err != nil {
+func testWebhook(hookReq *webhookRequest) error {
+	if _, err := hookReq.endpoints.SendTest(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
 		return err
 	}
-	return w.finish("webhook-tested")
+	return hookReq.finish("webhook-tested")
 }
 
-func rotateWebhookSecret(w *webhookRequest) error {
+func rotateWebhookSecret(hookReq *webhookRequest) error {
 	overlap := 24 * time.Hour
-	if w.r.URL.Query().Has("revoke") {
+	if hookReq.r.URL.Query().Has("revoke") {
 		overlap = 0
 	}
 
-	secret, err := w.endpoints.RotateSecret(w.ctx(), w.hook.ID, overlap, w.op)
+	secret, err := hookReq.endpoints.RotateSecret(hookReq.ctx(), hookReq.hook.ID, overlap, hookReq.op)
 	if err != nil {
 		return err
 	}
 
-	return w.showSecret(w.hook, secret)
+	return hookReq.showSecret(hookReq.hook, secret)
 }
 
 // replayWebhook resends the event that the URL names, or else the parked deliveries.
-func replayWebhook(w *webhookRequest) error {
+func replayWebhook(hookReq *webhookRequest) error {
 	filter := notifyq.WebhookDeliveryFilter{State: notifyq.WebhookParked}
-	if query := w.r.URL.Query(); query.Has("event") {
+	if query := hookReq.r.URL.Query(); query.Has("event") {
 		id, err := uuid.Parse(query.Get("event"))
 		if err != nil {
 			return errNoWebhook
@@ -292,24 +294,24 @@ func replayWebhook(w *webhookRequest) error {
 		filter = notifyq.WebhookDeliveryFilter{EventID: id}
 	}
 
-	replayed, next, err := w.endpoints.Replay(w.ctx(), w.hook.ID, filter, w.op)
+	replayed, next, err := hookReq.endpoints.Replay(hookReq.ctx(), hookReq.hook.ID, filter, hookReq.op)
 	if err != nil {
 		return err
 	}
 
 	switch {
 	case next != "":
-		return w.finish("replayed-partly")
+		return hookReq.finish("replayed-partly")
 	case replayed == 0:
-		return w.finish("replayed-none")
+		return hookReq.finish("replayed-none")
 	default:
-		return w.finish("webhook-replayed")
+		return hookReq.finish("webhook-replayed")
 	}
 }
 
-func deleteWebhook(w *webhookRequest) error {
-	if err := w.endpoints.Delete(w.ctx(), w.hook.ID, w.op); err != nil {
+func deleteWebhook(hookReq *webhookRequest) error {
+	if err := hookReq.endpoints.Delete(hookReq.ctx(), hookReq.hook.ID, hookReq.op); err != nil {
 		return err
 	}
-	return w.done("webhooks", "webhook-deleted")
+	return hookReq.redirectWithNotice("webhooks", "webhook-deleted")
 }

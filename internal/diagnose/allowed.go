@@ -11,27 +11,27 @@ import (
 // refusalProblems counts every recent refusal, even if the other job of its pair was sent.
 func (s *snapshot) refusalProblems() []Problem {
 	var problems []Problem
-	for _, f := range s.failures {
-		if !f.NotAllowed {
+	for _, failure := range s.failures {
+		if !failure.NotAllowed {
 			continue
 		}
 
-		i := slices.IndexFunc(problems, func(p Problem) bool { return p.Channel == f.Channel })
+		i := slices.IndexFunc(problems, func(problem Problem) bool { return problem.Channel == failure.Channel })
 		if i < 0 {
 			i = len(problems)
 			problems = append(problems, Problem{
 				Code:    ProblemNotAllowed,
 				Level:   LevelWarning,
-				Channel: f.Channel,
-				JobID:   f.ID,
+				Channel: failure.Channel,
+				JobID:   failure.ID,
 				Advice:  Advice{Do: "If they should be sent, extend the workers' list and redrive them."},
 			})
 		}
 
-		p := &problems[i]
-		p.Count++
-		p.Since = earliest(p.Since, f.EndedAt)
-		p.Text = "The list of allowed recipients refused " + count(p.Count, f.Channel+" job") + " in the last hour."
+		problem := &problems[i]
+		problem.Count++
+		problem.Since = earliest(problem.Since, failure.EndedAt)
+		problem.Text = "The list of allowed recipients refused " + countNoun(problem.Count, failure.Channel+" job") + " in the last hour."
 	}
 
 	return problems
@@ -53,14 +53,14 @@ func (s *snapshot) webhooksHeld() bool {
 	return held
 }
 
-func describeNotAllowed(s *jobState) Cause {
-	c := Cause{
-		Text:   s.afterRedrive() + "The worker's list of allowed recipients refused the job at " + formatTime(s.Job.FinishedAt) + ".",
-		Advice: s.redrive("If the job should be sent, have its recipients added to the list, and redrive it."),
+func describeNotAllowed(state *jobState) Cause {
+	cause := Cause{
+		Text:   state.redrivePrefix() + "The worker's list of allowed recipients refused the job at " + formatTime(state.Job.FinishedAt) + ".",
+		Advice: state.redriveAdvice("If the job should be sent, have its recipients added to the list, and redrive it."),
 	}
 
-	if s.inDoubt() {
-		c.Text += " An earlier attempt may have sent it."
+	if state.inDoubt() {
+		cause.Text += " An earlier attempt may have sent it."
 	}
-	return c
+	return cause
 }

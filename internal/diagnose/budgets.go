@@ -14,8 +14,8 @@ import (
 // budgetAlert is a budget that is nearly or fully used.
 type budgetAlert struct {
 	Channel
-	spender store.JobSource
-	waiting store.JobSource
+	topSpender store.JobSource
+	topWaiting store.JobSource
 }
 
 // budgetExhausted reports whether jobs below HIGH priority must wait.
@@ -47,46 +47,47 @@ func (r Reader) loadBudgetUse(ctx context.Context, channels []Channel) error {
 
 // budgetAlerts applies the threshold of 80% to the part outside the reserve, so that a warning always precedes the first wait.
 func (r Reader) budgetAlerts(ctx context.Context, channels []Channel) ([]budgetAlert, error) {
-	var all []budgetAlert
+	var alerts []budgetAlert
 	for i := range channels {
-		a := budgetAlert{Channel: channels[i]}
-		belowThreshold := 5*a.BudgetUsed < 4*a.unreservedBudget()
-		if a.Budget.Daily == 0 || belowThreshold {
+		alert := budgetAlert{Channel: channels[i]}
+		belowThreshold := 5*alert.BudgetUsed < 4*alert.unreservedBudget()
+		if alert.Budget.Daily == 0 || belowThreshold {
 			continue
 		}
 
+		// An exhausted budget holds back the jobs of its channel and of that channel's subchannels.
 		var held []string
 		for j := range channels {
-			if name := channels[j].Name; a.budgetExhausted() && store.Covers(a.Name, name) {
+			if name := channels[j].Name; alert.budgetExhausted() && store.Covers(alert.Name, name) {
 				held = append(held, name)
 			}
 		}
 
 		var err error
-		a.spender, a.waiting, err = r.Store.BudgetSources(ctx, r.Pool, a.Name, held)
+		alert.topSpender, alert.topWaiting, err = r.Store.BudgetSources(ctx, r.Pool, alert.Name, held)
 		if err != nil {
 			return nil, err
 		}
 
-		all = append(all, a)
+		alerts = append(alerts, alert)
 	}
 
-	return all, nil
+	return alerts, nil
 }
 
 // budgetProblems tells a tenant only that its own jobs wait.
 func (s *snapshot) budgetProblems() []Problem {
 	var problems []Problem
-	for _, w := range s.limitWaits {
-		p := Problem{
+	for _, wait := range s.limitWaits {
+		problem := Problem{
 			Code:    ProblemBudgetExhausted,
 			Level:   LevelWarning,
-			Channel: w.Channel,
-			Text:    "Due " + w.Channel + " jobs wait for the channel's daily budget.",
+			Channel: wait.Channel,
+			Text:    "Due " + wait.Channel + " jobs wait for the channel's daily budget.",
 		}
 
-		if s.tenant != nil && w.Budget && w.For > 0 && !slices.Contains(problems, p) {
-			problems = append(problems, p)
+		if s.tenant != nil && wait.Budget && wait.For > 0 && !slices.Contains(problems, problem) {
+			problems = append(problems, problem)
 		}
 	}
 
@@ -97,50 +98,51 @@ func (s *snapshot) budgetProblems() []Problem {
 }
 
 func (a *budgetAlert) problem(now time.Time) Problem {
-	p := Problem{
+	problem := Problem{
 		Code:     ProblemBudgetLow,
 		Level:    LevelWarning,
 		Channel:  a.Name,
-		Tenant:   a.spender.Tenant,
-		Category: a.spender.Category,
+		Tenant:   a.topSpender.Tenant,
+		Category: a.topSpender.Category,
 		Text:     fmt.Sprintf("%s has used %d of its daily budget of %d.", a.Name, a.BudgetUsed, a.Budget.Daily),
 		Advice:   Advice{Do: "If this traffic is expected, raise the budget. Otherwise, stop its source."},
 	}
 
 	if a.budgetExhausted() {
-		p.Code = ProblemBudgetExhausted
+		problem.Code = ProblemBudgetExhausted
 		if a.BudgetUsed < a.Budget.Daily {
-			p.Text += " The rest is reserved for HIGH jobs."
-		} else if a.waiting.Jobs > 0 {
-			p.Level = LevelCritical
+			problem.Text += " The rest is reserved for HIGH jobs."
+		} else if a.topWaiting.Jobs > 0 {
+			problem.Level = LevelCritical
 		}
-		p.Text += " Further jobs wait until midnight UTC."
+		problem.Text += " Further jobs wait until midnight UTC."
 	}
 
-	if a.spender.Jobs > 0 {
-		p.Text += " The largest share went to " + sourceText(a.spender) + "."
+	if a.topSpender.Jobs > 0 {
+		problem.Text += " The largest share went to " + sourceText(a.topSpender) + "."
 	}
 
 	if a.hasExcess() {
-		w := a.waiting
-		p.Text += " The largest waiting share is " + sourceText(w) + "."
+		w := a.topWaiting
+		problem.Text += " The largest waiting share is " + sourceText(w) + "."
 		if int64(w.Jobs) >= min(a.unreservedBudget(), store.WaitingSample)/2 {
-			p.Level = LevelCritical
-			p.Text += " Unless they are cancelled, at least " + count(w.Jobs, "such job") +
+			problem.Level = LevelCritical
+			problem.Text += " Unless they are cancelled, at least " + countNoun(w.Jobs, "such job") +
 				" will use the next days' budgets before newer jobs."
 		}
 
-		p.Do += " Then cancel the excess, or the next day's budget sends it."
-		p.Command = cancelCommand(w, now)
+		problem.Do += " Then cancel the excess, or the next day's budget sends it."
+		problem.Command = cancelCommand(w, now)
 	}
 
-	return p
+	return problem
 }
 
 var priorityNames = map[int16]string{1: "LOW", 2: "NORMAL", 3: "HIGH"}
 
 // cancelCommand returns the command that cancels a source's due jobs.
 func cancelCommand(source store.JobSource, now time.Time) string {
+	// The format drops fractions of a second, so round up to include every job that is due now.
 	until := now.UTC().Add(time.Second).Format(time.RFC3339)
 
 	words := []string{"notifyq", "cancel", "-channel", source.Channel, "-scheduled-until", until}
@@ -161,8 +163,8 @@ func exactFilter(name, value string) []string {
 // hasExcess reports whether the largest waiting share looks like the cause. Once that is cancelled, the next largest may be a
 // few login codes.
 func (a *budgetAlert) hasExcess() bool {
-	w := a.waiting
-	spent := w.Tenant == a.spender.Tenant && w.Category == a.spender.Category && w.Priority != priorityHigh
+	w := a.topWaiting
+	spent := w.Tenant == a.topSpender.Tenant && w.Category == a.topSpender.Category && w.Priority != priorityHigh
 	large := int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
 	return (w.Jobs > 0 && spent) || large
 }
@@ -179,16 +181,16 @@ func sourceText(s store.JobSource) string {
 }
 
 // describeBudget has no figures, because they would show a tenant how much the others send.
-func describeBudget(s *jobState) Cause {
-	period := s.budget.Quota
-	channel := s.budget.QuotaChannel
+func describeBudget(state *jobState) Cause {
+	period := state.budget.Quota
+	channel := state.budget.QuotaChannel
 	text := "The " + channel + " channel has used its daily budget"
-	if period.Sent+period.Reserved < period.Limit && !s.ForTenant {
+	if period.Sent+period.Reserved < period.Limit && !state.ForTenant {
 		text += ", except for the reserve for HIGH jobs"
 	}
 
 	return Cause{
-		Text:   text + "." + alsoCovers(channel, s.Job.Channel) + " The job waits at least until " + formatTime(period.End) + ".",
+		Text:   text + "." + alsoCovers(channel, state.Job.Channel) + " The job waits at least until " + formatTime(period.End) + ".",
 		Until:  period.End,
 		Advice: Advice{Do: "To send the job sooner, raise the channel's budget."},
 	}

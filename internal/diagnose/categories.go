@@ -19,8 +19,8 @@ const (
 	maxUsageScan = 100_000
 
 	// An item waits for a user's digest only if it expires at least an hour after it.
-	dailyDigestNeeds  = 25 * time.Hour
-	weeklyDigestNeeds = dailyDigestNeeds + 6*24*time.Hour
+	minDailyDigestExpiry  = 25 * time.Hour
+	minWeeklyDigestExpiry = minDailyDigestExpiry + 6*24*time.Hour
 
 	reserveAdvice = "Set a reserve with notifyq limits set -backlog-reserve (BacklogReserve in Go), and give the codes HIGH priority."
 )
@@ -69,15 +69,15 @@ func (r Reader) waitingRules(ctx context.Context, q store.Querier, w Waits) (cat
 	}
 
 	essential := map[string]bool{}
-	for _, p := range rules.policies {
-		if p.Essential {
-			essential[p.Row.Category] = true
+	for _, policy := range rules.policies {
+		if policy.Essential {
+			essential[policy.Row.Category] = true
 		}
 	}
 
 	rules.declared = slices.DeleteFunc(rules.declared, func(c store.UserCategory) bool { return essential[c.Name] })
-	rules.policies = slices.DeleteFunc(rules.policies, func(p *category.Policy) bool {
-		return essential[p.Row.Category]
+	rules.policies = slices.DeleteFunc(rules.policies, func(policy *category.Policy) bool {
+		return essential[policy.Row.Category]
 	})
 	return rules, nil
 }
@@ -108,27 +108,27 @@ func (r Reader) WaitWarnings(ctx context.Context, q store.Querier, w Waits) ([]s
 // expiryWarnings checks a tenant's overrides, or the default policies if tenant is nil.
 func (rules categoryRules) expiryWarnings(tenant *string) []string {
 	var all []string
-	for _, p := range rules.policies {
-		expiry := time.Duration(p.ExpireAfterSeconds) * time.Second
-		selected := p.Row.Override == (tenant != nil)
-		if !selected || expiry == 0 || expiry >= weeklyDigestNeeds {
+	for _, policy := range rules.policies {
+		expiry := time.Duration(policy.ExpireAfterSeconds) * time.Second
+		selected := policy.Row.Override == (tenant != nil)
+		if !selected || expiry == 0 || expiry >= minWeeklyDigestExpiry {
 			continue
 		}
 
 		offersDigests := slices.ContainsFunc(rules.declared, func(c store.UserCategory) bool {
-			return c.Name == p.Row.Category && c.OffersDigests
+			return c.Name == policy.Row.Category && c.OffersDigests
 		})
 		if !offersDigests {
 			continue
 		}
 
 		defeated := `"weekly"`
-		if expiry < dailyDigestNeeds {
+		if expiry < minDailyDigestExpiry {
 			defeated = `"daily" or "weekly"`
 		}
 		all = append(all, fmt.Sprintf("The category %q offers digests, but its notices expire after %s. "+
 			"Those that cannot wait for the digest are sent normally, even if the user chose %s. "+
-			"Raise ExpireAfter to 8 days, or remove OfferDigestAt.", p.Row.Category, expiry, defeated))
+			"Raise ExpireAfter to 8 days, or remove OfferDigestAt.", policy.Row.Category, expiry, defeated))
 	}
 
 	return all
@@ -148,8 +148,8 @@ func (r Reader) missingReserve(ctx context.Context, q store.Querier, rules categ
 	}
 
 	overridden := map[store.PolicyKey]bool{}
-	for _, p := range rules.policies {
-		overridden[p.Row.PolicyKey] = true
+	for _, policy := range rules.policies {
+		overridden[policy.Row.PolicyKey] = true
 	}
 
 	for i := range limits {
@@ -159,6 +159,7 @@ func (r Reader) missingReserve(ctx context.Context, q store.Querier, rules categ
 		}
 
 		for _, c := range slices.Concat(quiet[store.DefaultLimits], quiet[l.Tenant]) {
+			// A tenant's override replaces the default policy, including its quiet hours.
 			if c.overridable && l.Tenant != store.DefaultLimits && overridden[category.Key(l.Tenant, c.name)] {
 				continue
 			}
@@ -182,7 +183,7 @@ type quietCategory struct {
 	overridable bool // the quiet hours come from its default policy
 }
 
-// quietCategories is keyed by tenant. The entry of store.DefaultLimits applies to all.
+// quietCategories returns the categories with quiet hours, by tenant. The entry of store.DefaultLimits applies to all tenants.
 func (rules categoryRules) quietCategories() map[string][]quietCategory {
 	all := map[string][]quietCategory{}
 	for _, c := range rules.declared {
@@ -191,10 +192,10 @@ func (rules categoryRules) quietCategories() map[string][]quietCategory {
 		}
 	}
 
-	for _, p := range rules.policies {
-		withoutTenant := p.Row.Override && p.Row.Tenant == ""
-		if len(p.QuietHours) > 0 && !withoutTenant {
-			all[p.Row.Tenant] = append(all[p.Row.Tenant], quietCategory{name: p.Row.Category, overridable: !p.Row.Override})
+	for _, policy := range rules.policies {
+		withoutTenant := policy.Row.Override && policy.Row.Tenant == ""
+		if len(policy.QuietHours) > 0 && !withoutTenant {
+			all[policy.Row.Tenant] = append(all[policy.Row.Tenant], quietCategory{name: policy.Row.Category, overridable: !policy.Row.Override})
 		}
 	}
 	return all
@@ -207,8 +208,8 @@ func (r Reader) effectiveLimits(ctx context.Context, q store.Querier, rules cate
 	}
 
 	var overriding []string
-	for _, p := range rules.policies {
-		overriding = append(overriding, p.Row.Tenant)
+	for _, policy := range rules.policies {
+		overriding = append(overriding, policy.Row.Tenant)
 	}
 	own, err := r.Store.OwnLimits(ctx, q, overriding...)
 	if err != nil {
@@ -220,6 +221,7 @@ func (r Reader) effectiveLimits(ctx context.Context, q store.Querier, rules cate
 		return nil, err
 	}
 
+	// A tenant with a policy override is checked even if it has no limits of its own, because it inherits the defaults.
 	all := append([]store.TenantLimits{{Tenant: store.DefaultLimits}}, rows...)
 	for _, name := range slices.Compact(overriding) {
 		all = append(all, *cmp.Or(own[name], &store.TenantLimits{Tenant: name}))
@@ -248,8 +250,8 @@ func (r Reader) reserveReminders(ctx context.Context) []Reminder {
 }
 
 // suppressedCategoryWarning names the categories of new suppressions that nothing uses. Suppressions ignore the case.
-func (r Reader) suppressedCategoryWarning(ctx context.Context, t *Target) (string, error) {
-	if len(t.Suppressed) == 0 {
+func (r Reader) suppressedCategoryWarning(ctx context.Context, target *Target) (string, error) {
+	if len(target.Suppressed) == 0 {
 		return "", nil
 	}
 
@@ -259,14 +261,15 @@ func (r Reader) suppressedCategoryWarning(ctx context.Context, t *Target) (strin
 	}
 
 	known := rules.names()
-	unknown := withoutNames(t.Suppressed, known)
+	unknown := withoutNames(target.Suppressed, known)
 
 	scopes := []*string{r.Tenant}
-	if r.Tenant == nil && len(t.Tenants) == 1 && t.Tenants[0] != "" {
+	if r.Tenant == nil && len(target.Tenants) == 1 && target.Tenants[0] != "" {
 		// A small tenant's jobs may be older than everybody's newest.
-		scopes = []*string{&t.Tenants[0], nil}
+		scopes = []*string{&target.Tenants[0], nil}
 	}
 
+	// Try the cheap scan first. The long one runs only if some categories are still unknown.
 	for _, limit := range []int{maxCategoryScan, maxUsageScan} {
 		for _, tenant := range scopes {
 			if len(unknown) == 0 {
@@ -290,8 +293,8 @@ func (rules categoryRules) names() []string {
 		all = append(all, c.Name)
 	}
 
-	for _, p := range rules.policies {
-		all = append(all, p.Row.Category)
+	for _, policy := range rules.policies {
+		all = append(all, policy.Row.Category)
 	}
 	return all
 }

@@ -135,87 +135,87 @@ var causeTable = map[CauseCode]causeRow{
 }
 
 func (s *jobState) cause(code CauseCode) Cause {
-	c := causeTable[code].describe(s)
-	c.Code = code
-	return c
+	cause := causeTable[code].describe(s)
+	cause.Code = code
+	return cause
 }
 
 // causesForTenant applies each row's visibility. A tenant never sees By and Reason, which come from operators and workers.
 func causesForTenant(causes []Cause) []Cause {
 	var visible []Cause
-	for _, c := range causes {
-		switch causeTable[c.Code].tenant {
+	for _, cause := range causes {
+		switch causeTable[cause.Code].tenant {
 		case operatorOnly:
 			continue
 		case withoutAdvice:
-			c.Advice = contactOperator
-			c.JobID = uuid.Nil
+			cause.Advice = contactOperator
+			cause.JobID = uuid.Nil
 		case operatorsEvent:
-			c.Advice = askForEvent
-			c.JobID = uuid.Nil
+			cause.Advice = askForEvent
+			cause.JobID = uuid.Nil
 		case withAdvice:
-			c.JobID = uuid.Nil
+			cause.JobID = uuid.Nil
 		case withRelatedJob:
 		}
 
-		c.By = ""
-		c.Reason = ""
-		visible = append(visible, c)
+		cause.By = ""
+		cause.Reason = ""
+		visible = append(visible, cause)
 	}
 
 	return visible
 }
 
-func describeDelivering(s *jobState) Cause {
+func describeDelivering(state *jobState) Cause {
 	do := "If this takes too long, check the worker's logs."
-	if s.Now.Sub(s.LockedAt) > hungAfter {
+	if state.Now.Sub(state.LockedAt) > hungAfter {
 		do = checkHungCalls
 	}
 
 	return Cause{
-		Text:   "A worker claimed the job at " + formatTime(s.LockedAt) + " and is processing it.",
-		Until:  s.Job.LeasedUntil,
-		By:     s.Job.LockedBy,
+		Text:   "A worker claimed the job at " + formatTime(state.LockedAt) + " and is processing it.",
+		Until:  state.Job.LeasedUntil,
+		By:     state.Job.LockedBy,
 		Advice: Advice{Do: do},
 	}
 }
 
-func describeWorkerGone(s *jobState) Cause {
-	c := Cause{
-		Text:  "A worker claimed the job at " + formatTime(s.LockedAt),
-		Until: s.Job.LeasedUntil,
-		By:    s.Job.LockedBy,
+func describeWorkerGone(state *jobState) Cause {
+	cause := Cause{
+		Text:  "A worker claimed the job at " + formatTime(state.LockedAt),
+		Until: state.Job.LeasedUntil,
+		By:    state.Job.LockedBy,
 	}
 
-	if c.Until.After(s.Now) {
-		c.Text += " and is now offline. Another worker will recover the job after its lease expires at " + formatTime(c.Until) + "."
+	if cause.Until.After(state.Now) {
+		cause.Text += " and is now offline. Another worker will recover the job after its lease expires at " + formatTime(cause.Until) + "."
 	} else {
-		c.Text += " but recorded no result before the lease expired. The next maintenance run on any worker will recover the job."
-		c.Do = "If this takes more than a minute, check that a worker is running."
+		cause.Text += " but recorded no result before the lease expired. The next maintenance run on any worker will recover the job."
+		cause.Do = "If this takes more than a minute, check that a worker is running."
 	}
 
-	if s.channelWorkers().running == 0 {
-		c.Do = describeNoWorker(s).Text + " Start one."
+	if state.channelWorkers().running == 0 {
+		cause.Do = describeNoWorker(state).Text + " Start one."
 	}
-	return c
+	return cause
 }
 
-func describeCancelling(s *jobState) Cause {
-	if s.Job.Status == store.StatusPending {
+func describeCancelling(state *jobState) Cause {
+	if state.Job.Status == store.StatusPending {
 		return Cause{Text: "The job will not be sent. A worker will mark it as cancelled."}
 	}
 	return Cause{Text: "The job was cancelled after a worker claimed it. " +
 		"This attempt may still send it, but there will be no further attempt."}
 }
 
-func describeExpired(s *jobState) Cause {
-	if s.ExpiresByPolicy {
+func describeExpired(state *jobState) Cause {
+	if state.ExpiresByPolicy {
 		return Cause{
-			Text:   s.expiredText() + " Its category's policy sets that time. A worker will end it.",
-			Advice: s.sendAgain(),
+			Text:   state.expiredText() + " Its category's policy sets that time. A worker will end it.",
+			Advice: state.sendAgainAdvice(),
 		}
 	}
-	return Cause{Text: s.expiredText() + " The next maintenance run on any worker will end it.", Advice: s.sendAgain()}
+	return Cause{Text: state.expiredText() + " The next maintenance run on any worker will end it.", Advice: state.sendAgainAdvice()}
 }
 
 func (s *jobState) expiredText() string {
@@ -249,42 +249,42 @@ func (s *jobState) expiredDuring() CauseCode {
 	}
 }
 
-func describeGroupPaused(s *jobState) Cause {
-	if !s.groupPaused() {
+func describeGroupPaused(state *jobState) Cause {
+	if !state.groupPaused() {
 		return Cause{Text: "The job's group is being resumed. A worker will make the job due."}
 	}
 
-	if s.groupPausedInAll {
+	if state.groupPausedInAll {
 		return Cause{
-			Text: "The job's group was paused in all tenants at " + formatTime(s.groupPausedAt) + ".",
+			Text: "The job's group was paused in all tenants at " + formatTime(state.groupPausedAt) + ".",
 			Advice: Advice{
 				Do:      "An operator with access to all tenants must resume or cancel the group.",
-				Command: command(s.Job.Group, "group", "resume", "-all-tenants"),
+				Command: commandLine(state.Job.Group, "group", "resume", "-all-tenants"),
 			},
 		}
 	}
 
 	return Cause{
-		Text:   "The job's group was paused at " + formatTime(s.groupPausedAt) + ".",
-		Advice: resumeGroup(s.Job.Tenant, s.Job.Group),
+		Text:   "The job's group was paused at " + formatTime(state.groupPausedAt) + ".",
+		Advice: resumeGroup(state.Job.Tenant, state.Job.Group),
 	}
 }
 
-func describeTenantPaused(s *jobState) Cause {
-	if s.purge.Running() {
-		return Cause{Text: "A purge of the tenant started at " + formatTime(s.purge.StartedAt) +
+func describeTenantPaused(state *jobState) Cause {
+	if state.purge.Running() {
+		return Cause{Text: "A purge of the tenant started at " + formatTime(state.purge.StartedAt) +
 			". The job will be deleted without being sent."}
 	}
-	return Cause{Text: "The tenant was paused at " + formatTime(s.limits.PausedAt) + ".", Advice: resumeTenant(s.Job.Tenant)}
+	return Cause{Text: "The tenant was paused at " + formatTime(state.limits.PausedAt) + ".", Advice: resumeTenant(state.Job.Tenant)}
 }
 
-func describeChannelPaused(s *jobState) Cause {
-	paused := cmp.Or(s.PausedWith, s.Job.Channel)
+func describeChannelPaused(state *jobState) Cause {
+	paused := cmp.Or(state.PausedWith, state.Job.Channel)
 	return Cause{
-		Text:   "The " + paused + " channel was paused at " + formatTime(s.PausedAt) + "." + alsoCovers(paused, s.Job.Channel),
+		Text:   "The " + paused + " channel was paused at " + formatTime(state.PausedAt) + "." + alsoCovers(paused, state.Job.Channel),
 		Advice: resumeChannel(paused),
-		By:     s.PausedBy.Actor,
-		Reason: s.PausedBy.Reason,
+		By:     state.PausedBy.Actor,
+		Reason: state.PausedBy.Reason,
 	}
 }
 
@@ -296,32 +296,32 @@ func alsoCovers(general, channel string) string {
 	return " " + general + " covers " + channel + "."
 }
 
-func describeNoWorker(s *jobState) Cause {
+func describeNoWorker(state *jobState) Cause {
 	return Cause{
-		Text:   "No running worker is registered for the " + s.Job.Channel + " channel." + channelHint(s.Job.Channel, s.Workers),
+		Text:   "No running worker is registered for the " + state.Job.Channel + " channel." + channelHint(state.Job.Channel, state.Workers),
 		Advice: Advice{Do: "Check the channel name, or start a worker with a provider for this channel."},
 	}
 }
 
-func describeTenantRate(s *jobState) Cause {
-	until := s.delay.RateUntil
+func describeTenantRate(state *jobState) Cause {
+	until := state.delay.RateUntil
 	waits := "The job waits until about"
-	if s.turn.capped {
+	if state.position.capped {
 		waits = fmt.Sprintf("More than %d jobs are ahead of this one, so it waits at least until", store.AheadCap)
 	}
 
 	return Cause{
-		Text:   fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", s.limits.Rate, waits, formatTime(until)),
+		Text:   fmt.Sprintf("The tenant's send rate is limited to %.7g per second. %s %s.", state.limits.Rate, waits, formatTime(until)),
 		Until:  until,
 		Advice: Advice{Do: "To send the job sooner, raise the tenant's rate limit."},
 	}
 }
 
-func describeCopies(s *jobState) Cause {
-	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + s.Job.Channel +
+func describeCopies(state *jobState) Cause {
+	text := "The job has more to, cc and bcc addresses than are left of the tenant's " + state.Job.Channel +
 		" quota. It waits until they fit."
-	if s.Job.WaitsFor == store.WaitsForLargerQuota {
-		text = "The job has more to, cc and bcc addresses than the tenant's whole " + s.Job.Channel + " quota allows. " +
+	if state.Job.WaitsFor == store.WaitsForLargerQuota {
+		text = "The job has more to, cc and bcc addresses than the tenant's whole " + state.Job.Channel + " quota allows. " +
 			"It cannot be sent until the quota is raised."
 	}
 	return Cause{
@@ -330,15 +330,15 @@ func describeCopies(s *jobState) Cause {
 	}
 }
 
-func describeTenantQuota(s *jobState) Cause {
-	if s.waitsForCopies() {
-		return describeCopies(s)
+func describeTenantQuota(state *jobState) Cause {
+	if state.waitsForCopies() {
+		return describeCopies(state)
 	}
 
-	period := s.delay.Quota
-	channel := cmp.Or(s.delay.QuotaChannel, s.Job.Channel)
+	period := state.delay.Quota
+	channel := cmp.Or(state.delay.QuotaChannel, state.Job.Channel)
 	usable := period.Limit
-	if s.Job.Priority != priorityHigh {
+	if state.Job.Priority != priorityHigh {
 		usable -= period.HighOnly
 	}
 
@@ -349,15 +349,15 @@ func describeTenantQuota(s *jobState) Cause {
 		do = "To send the job sooner, raise the tenant's quota or lower its reserve."
 	}
 
-	text += "." + alsoCovers(channel, s.Job.Channel)
+	text += "." + alsoCovers(channel, state.Job.Channel)
 	if period.Sent < usable {
-		text += " The quota includes " + count(int(period.Reserved), "job") + " in flight or with an unknown outcome."
+		text += " The quota includes " + countNoun(int(period.Reserved), "job") + " in flight or with an unknown outcome."
 	}
 
 	switch {
-	case int64(s.turn.inChannel) >= usable:
+	case int64(state.position.inChannel) >= usable:
 		text += " The jobs ahead of this one can fill the next period too. The job waits at least until "
-	case s.turn.inChannel > store.AheadCap:
+	case state.position.inChannel > store.AheadCap:
 		text += fmt.Sprintf(" More than %d jobs are ahead of this one, so it waits at least until ", store.AheadCap)
 	default:
 		text += " The job waits until "
@@ -366,31 +366,31 @@ func describeTenantQuota(s *jobState) Cause {
 	return Cause{Text: text + formatTime(period.End) + ".", Until: period.End, Advice: Advice{Do: do}}
 }
 
-func describeBehind(s *jobState) Cause {
-	number := count(s.Ahead, "other")
-	if s.Ahead > store.AheadCap {
+func describeBehind(state *jobState) Cause {
+	number := countNoun(state.Ahead, "other")
+	if state.Ahead > store.AheadCap {
 		number = fmt.Sprintf("more than %d others", store.AheadCap)
 	}
 
 	return Cause{
 		Text: "The job is due and queued behind " + number + " in its channel, " +
 			"counting higher priorities and its tenant's earlier jobs. Tenants take turns, and held jobs are skipped.",
-		Advice: s.unlessHung("If this takes too long, add workers or increase their concurrency."),
+		Advice: state.adviceUnlessHung("If this takes too long, add workers or increase their concurrency."),
 	}
 }
 
-func describeNext(s *jobState) Cause {
+func describeNext(state *jobState) Cause {
 	return Cause{
 		Text: "The job is due and first among its tenant's jobs. " +
 			"A worker with free capacity will claim it on the tenant's next turn.",
-		Advice: s.unlessHung("If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."),
+		Advice: state.adviceUnlessHung("If it stays pending, the channel's workers are busy or stuck. Check their logs or start another worker."),
 	}
 }
 
-// unlessHung replaces the advice to add workers while calls hang, because their calls would hang too.
-func (s *jobState) unlessHung(do string) Advice {
-	if s.hung > 0 {
-		do = "Workers have been processing " + count(s.hung, "job") + " for over a minute. " + checkHungCalls
+// adviceUnlessHung replaces the advice to add workers while calls hang, because their calls would hang too.
+func (s *jobState) adviceUnlessHung(do string) Advice {
+	if s.hungJobs > 0 {
+		do = "Workers have been processing " + countNoun(s.hungJobs, "job") + " for over a minute. " + checkHungCalls
 	}
 	return Advice{Do: do}
 }
@@ -400,38 +400,38 @@ func (s *jobState) untilNextAttempt(text string) Cause {
 	return Cause{Text: text + " " + formatTime(s.Job.NextAttemptAt) + ".", Until: s.Job.NextAttemptAt}
 }
 
-func describeQuietHours(s *jobState) Cause {
-	return s.deferredByCategory("The recipient is in the quiet hours")
+func describeQuietHours(state *jobState) Cause {
+	return state.deferredByCategory("The recipient is in the quiet hours")
 }
 
-func describeUserTiming(s *jobState) Cause {
-	if s.Job.WaitsFor == "" {
-		return s.untilNextAttempt("The user has chosen a daily or weekly digest. The window ends no later than")
+func describeUserTiming(state *jobState) Cause {
+	if state.Job.WaitsFor == "" {
+		return state.untilNextAttempt("The user has chosen a daily or weekly digest. The window ends no later than")
 	}
-	return s.untilNextAttempt("The user has chosen quiet hours. " + s.deferredUntil())
+	return state.untilNextAttempt("The user has chosen quiet hours. " + state.deferredUntil())
 }
 
-func describeCategoryLimit(s *jobState) Cause {
-	if until := s.waitlistOpening; !until.IsZero() {
+func describeCategoryLimit(state *jobState) Cause {
+	if until := state.waitlistOpening; !until.IsZero() {
 		return Cause{
 			Until: until,
-			Text: "The recipient has reached a limit of the " + s.Job.Category + " category. " +
+			Text: "The recipient has reached a limit of the " + state.Job.Category + " category. " +
 				"The job waits behind the recipient's earlier jobs, at least until " + formatTime(until) + ".",
 		}
 	}
-	return s.deferredByCategory("The recipient has reached a limit")
+	return state.deferredByCategory("The recipient has reached a limit")
 }
 
-func describePolicyUnusable(s *jobState) Cause {
-	if category.ParseWait(s.Job.WaitsFor).Reason == category.WaitLink {
+func describePolicyUnusable(state *jobState) Cause {
+	if category.ParseWait(state.Job.WaitsFor).Reason == category.WaitLink {
 		return Cause{
 			Text:   "The job has the unsubscribe placeholder, but no policy gives it a link.",
-			Advice: enableLinks(s.Job.Category),
+			Advice: enableLinks(state.Job.Category),
 		}
 	}
-	c := s.deferredByCategory("The worker could not apply the policy")
-	c.Advice = searchPolicyLogs
-	return c
+	cause := state.deferredByCategory("The worker could not apply the policy")
+	cause.Advice = searchPolicyLogs
+	return cause
 }
 
 func (s *jobState) deferredByCategory(text string) Cause {
@@ -445,54 +445,54 @@ func (s *jobState) deferredUntil() string {
 	return "The job is deferred until"
 }
 
-func describeNoPolicy(s *jobState) Cause {
+func describeNoPolicy(state *jobState) Cause {
 	return Cause{
 		Text:   "The worker could not read the rules that apply to this job, and tries again every second.",
-		Until:  s.Job.NextAttemptAt,
+		Until:  state.Job.NextAttemptAt,
 		Advice: Advice{Do: "Look for worker.gate_failed in the worker's log."},
 	}
 }
 
-func describeSnoozed(s *jobState) Cause {
-	return s.untilNextAttempt("The Prepare hook snoozed the job until")
+func describeSnoozed(state *jobState) Cause {
+	return state.untilNextAttempt("The Prepare hook snoozed the job until")
 }
 
-func describeAwaitingReport(s *jobState) Cause {
-	return s.untilNextAttempt("An attempt may have sent the notification. " +
+func describeAwaitingReport(state *jobState) Cause {
+	return state.untilNextAttempt("An attempt may have sent the notification. " +
 		"To avoid a duplicate, the retry waits for a delivery report until")
 }
 
-func describeDigestWindow(s *jobState) Cause {
-	if s.Job.WaitsFor == store.WaitsForDigest {
-		return s.untilNextAttempt("The job's digest window has ended. A worker will try to build the digest at")
+func describeDigestWindow(state *jobState) Cause {
+	if state.Job.WaitsFor == store.WaitsForDigest {
+		return state.untilNextAttempt("The job's digest window has ended. A worker will try to build the digest at")
 	}
-	return s.untilNextAttempt("The job is waiting to be included in a digest. The window ends no later than")
+	return state.untilNextAttempt("The job is waiting to be included in a digest. The window ends no later than")
 }
 
-func describeRateLimited(s *jobState) Cause {
-	text := "The recipient has reached the rate limit. " + s.deferredUntil()
+func describeRateLimited(state *jobState) Cause {
+	text := "The recipient has reached the rate limit. " + state.deferredUntil()
 	switch {
-	case s.Job.DigestWindow > 0: // an item books no slot
-		return s.untilNextAttempt(text)
-	case s.SlotAt.IsZero(): // the job expires first, and cutShort completes the sentence
-		return Cause{Text: text + " the next free slot.", Until: s.Job.NextAttemptAt}
+	case state.Job.DigestWindow > 0: // an item books no slot
+		return state.untilNextAttempt(text)
+	case state.SlotAt.IsZero(): // the job expires first, and cutShort completes the sentence
+		return Cause{Text: text + " the next free slot.", Until: state.Job.NextAttemptAt}
 	}
-	return Cause{Text: text + " " + formatTime(s.SlotAt) + ".", Until: s.SlotAt}
+	return Cause{Text: text + " " + formatTime(state.SlotAt) + ".", Until: state.SlotAt}
 }
 
-func describeRetry(s *jobState) Cause {
-	job := &s.Job
+func describeRetry(state *jobState) Cause {
+	job := &state.Job
 	var text, sooner string
 	advice := seeLastError
 	switch {
-	case s.unanswered():
+	case state.waitsAfterUnansweredCall():
 		advice = Advice{
 			Do:      "If the provider has recovered and a duplicate is acceptable, send the job now.",
-			Command: command(job.ID.String(), "send-now"),
+			Command: commandLine(job.ID.String(), "send-now"),
 		}
-		text = count(s.Unanswered, "call") + " got no response and may have delivered the job, " +
+		text = countNoun(state.Unanswered, "call") + " got no response and may have delivered the job, " +
 			"so its remaining attempts are spread out to limit duplicates."
-		if s.Resumable {
+		if state.Resumable {
 			sooner = ", or sooner if another job's success shows that the fault is over"
 		}
 	case job.AttemptCount == 0:
@@ -500,7 +500,7 @@ func describeRetry(s *jobState) Cause {
 	case job.MaxAttempts < retryByTime:
 		text = fmt.Sprintf("%d of %d attempts failed.", job.AttemptCount, job.MaxAttempts)
 	default:
-		text = count(int(job.AttemptCount), "attempt") + " failed."
+		text = countNoun(int(job.AttemptCount), "attempt") + " failed."
 	}
 
 	return Cause{
@@ -510,14 +510,14 @@ func describeRetry(s *jobState) Cause {
 	}
 }
 
-func describeNotDue(s *jobState) Cause {
+func describeNotDue(state *jobState) Cause {
 	switch {
-	case s.Job.WaitsFor == store.WaitsForRedrive:
-		return s.untilNextAttempt("To keep its redrive's rate, the job is deferred until")
-	case s.justRedriven():
-		return s.untilNextAttempt("A rate-limited redrive scheduled the job for")
+	case state.Job.WaitsFor == store.WaitsForRedrive:
+		return state.untilNextAttempt("To keep its redrive's rate, the job is deferred until")
+	case state.justRedriven():
+		return state.untilNextAttempt("A rate-limited redrive scheduled the job for")
 	}
-	return s.untilNextAttempt("The job is scheduled for")
+	return state.untilNextAttempt("The job is scheduled for")
 }
 
 // badEndings keep the first cause from reading like a success, because many callers show only that one.
@@ -537,45 +537,45 @@ func WithoutCaveat(ctx context.Context) context.Context {
 	return context.WithValue(ctx, withoutCaveatKey{}, true)
 }
 
-func describeSent(s *jobState) Cause {
-	at := formatTime(s.Job.FinishedAt)
-	c := Cause{Text: "The provider accepted the notification at " + at}
-	if s.Job.Reason == reasonReported {
-		c.Text = "A delivery report, or a replay after a restore, confirmed that the notification was sent by " + at
+func describeSent(state *jobState) Cause {
+	at := formatTime(state.Job.FinishedAt)
+	cause := Cause{Text: "The provider accepted the notification at " + at}
+	if state.Job.Reason == reasonReported {
+		cause.Text = "A delivery report, or a replay after a restore, confirmed that the notification was sent by " + at
 	}
 
-	c.Text += badEndings[CauseCode(s.Job.DeliveryState)] + "."
-	if s.Job.DeliveryState == "" {
-		if !s.withoutCaveat {
-			c.Text += " " + Unconfirmed
+	cause.Text += badEndings[CauseCode(state.Job.DeliveryState)] + "."
+	if state.Job.DeliveryState == "" {
+		if !state.withoutCaveat {
+			cause.Text += " " + Unconfirmed
 		}
-		c.Do = "Search the provider's logs for the provider ID or the job ID."
+		cause.Do = "Search the provider's logs for the provider ID or the job ID."
 	}
-	return c
+	return cause
 }
 
-func describeFailed(s *jobState) Cause {
-	if s.Job.Reason == store.ReasonNotAllowed {
-		return describeNotAllowed(s)
+func describeFailed(state *jobState) Cause {
+	if state.Job.Reason == store.ReasonNotAllowed {
+		return describeNotAllowed(state)
 	}
-	if s.Job.Reason == reasonExpired {
-		return Cause{Text: s.expiredText(), Advice: s.sendAgain()}
+	if state.Job.Reason == reasonExpired {
+		return Cause{Text: state.expiredText(), Advice: state.sendAgainAdvice()}
 	}
 
 	rejected := "The provider permanently rejected the job"
-	if s.Job.User != "" && s.Job.ErrorCode != "" && strings.HasPrefix(s.Job.Recipient, store.WebhookDevicePrefix) {
-		rejected = "The user's chat webhook permanently rejected the job with the code " + s.Job.ErrorCode
+	if state.Job.User != "" && state.Job.ErrorCode != "" && strings.HasPrefix(state.Job.Recipient, store.WebhookDevicePrefix) {
+		rejected = "The user's chat webhook permanently rejected the job with the code " + state.Job.ErrorCode
 	}
 	return Cause{
-		Text: s.afterRedrive() + rejected + " at " + formatTime(s.Job.FinishedAt) + ".",
+		Text: state.redrivePrefix() + rejected + " at " + formatTime(state.Job.FinishedAt) + ".",
 		// A redrive sends the same payload to the same recipient, so the advice covers both cases.
-		Advice: s.redrive("If the recipient or payload is wrong, schedule a corrected notification. " +
+		Advice: state.redriveAdvice("If the recipient or payload is wrong, schedule a corrected notification. " +
 			"Otherwise, fix the error and redrive it."),
 	}
 }
 
-func describeDeadLettered(s *jobState) Cause {
-	job := &s.Job
+func describeDeadLettered(state *jobState) Cause {
+	job := &state.Job
 	text := "The job was dead-lettered at " + formatTime(job.FinishedAt)
 	do := "To retry the job, redrive it."
 	if job.RedriveCount > 0 {
@@ -583,41 +583,41 @@ func describeDeadLettered(s *jobState) Cause {
 	}
 
 	switch {
-	case parked(job) && undelivered(job) && !s.InDoubt:
+	case isParked(job) && isUndelivered(job) && !state.InDoubt:
 		text += " because its outcome was unknown. A delivery report has since shown that it was not sent."
-	case parked(job):
+	case isParked(job):
 		do = "Search the provider's logs for the job ID. If the job was not accepted, redrive it."
-		if s.LastUnknown {
+		if state.LastUnknown {
 			text += " because its calls got no response until it reached MaxUnansweredCalls or its retries ended. " +
 				"Each of those calls may have delivered it."
 		} else {
 			text += " to avoid a duplicate, because the provider may already have accepted it."
 		}
 	case job.Reason == reasonLeaseExpired:
-		text = s.afterRedrive() + text + " because its lease expired before a worker recorded a result."
+		text = state.redrivePrefix() + text + " because its lease expired before a worker recorded a result."
 	default:
-		text = s.afterRedrive() + text + " after " + count(int(job.AttemptCount), "attempt") + "."
+		text = state.redrivePrefix() + text + " after " + countNoun(int(job.AttemptCount), "attempt") + "."
 	}
 
-	return Cause{Text: text, Advice: s.redrive(do)}
+	return Cause{Text: text, Advice: state.redriveAdvice(do)}
 }
 
-// afterRedrive returns the sentence that precedes a repeated failure.
-func (s *jobState) afterRedrive() string {
+// redrivePrefix returns the sentence that precedes a repeated failure.
+func (s *jobState) redrivePrefix() string {
 	if s.Job.RedriveCount == 0 {
 		return ""
 	}
 	return "The job failed again after a redrive at " + formatTime(s.Job.LastRedrivenAt) + ". "
 }
 
-// redrive returns the given advice, unless a redrive would refuse the job.
-func (s *jobState) redrive(do string) Advice {
+// redriveAdvice returns the given advice, unless a redrive would refuse the job.
+func (s *jobState) redriveAdvice(do string) Advice {
 	if !s.Redrivable() {
-		return s.sendAgain()
+		return s.sendAgainAdvice()
 	}
 	return Advice{
 		Do:      do,
-		Command: command(s.Job.ID.String(), "redrive"),
+		Command: commandLine(s.Job.ID.String(), "redrive"),
 	}
 }
 
@@ -627,33 +627,33 @@ var cancelledBecause = map[string]string{
 	reasonGroupCancelled: "its group was cancelled",
 }
 
-func describeCancelled(s *jobState) Cause {
-	job := &s.Job
+func describeCancelled(state *jobState) Cause {
+	job := &state.Job
 	at := formatTime(job.FinishedAt)
 
-	c := Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
+	cause := Cause{Text: "The job was cancelled at " + at + ".", Reason: job.Reason}
 	switch {
 	case job.Reason == reasonErased:
-		c.Text = "The job was cancelled at " + at + " because its recipient's data was erased."
-	case s.unreachable():
-		c.Text = "The job was cancelled at " + at + " because " + whyUnreachable(job.ErrorCode) + " (" + job.ErrorCode + ")."
-	case job.Reason == reasonRead && job.User != "" && s.What != "cancel":
-		c.Text = "The job was cancelled at " + at + " because the user had already read the notice in their inbox."
-	case cancelledBecause[job.Reason] != "" && s.What != "cancel":
-		c.Text = "The job was cancelled at " + at + " because " + cancelledBecause[job.Reason] + "."
+		cause.Text = "The job was cancelled at " + at + " because its recipient's data was erased."
+	case state.cancelledAsUnreachable():
+		cause.Text = "The job was cancelled at " + at + " because " + whyUnreachable(job.ErrorCode) + " (" + job.ErrorCode + ")."
+	case job.Reason == reasonRead && job.User != "" && state.What != "cancel":
+		cause.Text = "The job was cancelled at " + at + " because the user had already read the notice in their inbox."
+	case cancelledBecause[job.Reason] != "" && state.What != "cancel":
+		cause.Text = "The job was cancelled at " + at + " because " + cancelledBecause[job.Reason] + "."
 	case job.Reason == reasonCategoryLimit && job.Category != "":
-		c.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
+		cause.Text = "The job was dropped at " + at + " because the recipient had reached a limit of the " + job.Category + " category."
 	}
 
-	if s.What == "cancel" {
-		c.By = s.LastActionBy.Actor
+	if state.What == "cancel" {
+		cause.By = state.LastActionBy.Actor
 	}
-	return c
+	return cause
 }
 
-func describeSuppressed(s *jobState) Cause {
-	job := &s.Job
-	c := Cause{
+func describeSuppressed(state *jobState) Cause {
+	job := &state.Job
+	cause := Cause{
 		Text: "The job was cancelled at " + formatTime(job.FinishedAt) +
 			" because its recipient was on the suppression list (" + job.ErrorCode + ").",
 		Reason: job.Reason,
@@ -661,102 +661,102 @@ func describeSuppressed(s *jobState) Cause {
 
 	switch job.ErrorCode {
 	case "complaint", "unsubscribe", "stop":
-		c.Do = "Remove the suppression only if the recipient asks for these notifications again."
+		cause.Do = "Remove the suppression only if the recipient asks for these notifications again."
 	default:
-		c.Do = "If the address should receive notifications, remove the suppression and schedule a new job."
+		cause.Do = "If the address should receive notifications, remove the suppression and schedule a new job."
 	}
-	return c
+	return cause
 }
 
-func describeDigested(s *jobState) Cause {
-	c := Cause{
-		Text: "The job was included in digest " + s.Job.DigestID.String() + " at " + formatTime(s.Job.FinishedAt) +
+func describeDigested(state *jobState) Cause {
+	cause := Cause{
+		Text: "The job was included in digest " + state.Job.DigestID.String() + " at " + formatTime(state.Job.FinishedAt) +
 			" and is not sent separately.",
-		JobID: s.Job.DigestID,
+		JobID: state.Job.DigestID,
 	}
 
-	if s.related == nil {
-		c.Text += " The digest is no longer stored."
-		return c
+	if state.related == nil {
+		cause.Text += " The digest is no longer stored."
+		return cause
 	}
 
-	if s.related.Status == store.StatusSent && (s.relatedIs(store.RequestCancelled) || s.relatedIs(store.RequestUnknown)) {
-		c.Text = "The job joined digest " + c.JobID.String() +
-			", which was sent without it because " + store.WhyOmitted(s.request.Reason) + "."
-		if s.relatedIs(store.RequestUnknown) {
-			c.Text += " An earlier attempt may have sent the digest with it."
+	if state.related.Status == store.StatusSent && (state.relatedDecided(store.RequestCancelled) || state.relatedDecided(store.RequestUnknown)) {
+		cause.Text = "The job joined digest " + cause.JobID.String() +
+			", which was sent without it because " + store.WhyOmitted(state.request.Reason) + "."
+		if state.relatedDecided(store.RequestUnknown) {
+			cause.Text += " An earlier attempt may have sent the digest with it."
 		}
-		return c
+		return cause
 	}
 
-	c.Text += " The digest " + s.relatedProgress() + "."
-	c.Advice = s.checkRelated()
-	return c
+	cause.Text += " The digest " + state.relatedProgress() + "."
+	cause.Advice = state.checkRelatedAdvice()
+	return cause
 }
 
-func describeDelivered(s *jobState) Cause {
-	return Cause{Text: "The notification was delivered at " + formatTime(s.Job.DeliveryStateAt) + "."}
+func describeDelivered(state *jobState) Cause {
+	return Cause{Text: "The notification was delivered at " + formatTime(state.Job.DeliveryStateAt) + "."}
 }
 
 func describeBadReport(text string) func(*jobState) Cause {
-	return func(s *jobState) Cause {
+	return func(state *jobState) Cause {
 		return Cause{
-			Text: text + " at " + formatTime(s.Job.DeliveryStateAt) + ".",
+			Text: text + " at " + formatTime(state.Job.DeliveryStateAt) + ".",
 			Advice: Advice{
 				Do:      "See the job's delivery reports for details.",
-				Command: command(s.Job.ID.String(), "history"),
+				Command: commandLine(state.Job.ID.String(), "history"),
 			},
 		}
 	}
 }
 
-func describeEventWaiting(s *jobState) Cause {
-	e := s.Event
-	c := eventCause(e)
-	later := e.NextAttemptAt.After(s.Now)
+func describeEventWaiting(state *jobState) Cause {
+	event := state.Event
+	cause := eventCause(event)
+	later := event.NextAttemptAt.After(state.Now)
 	switch {
-	case later && e.DeferredFor != "": // relays resume it long before NextAttemptAt
-		c.Text = "The job's event is pending because its webhook endpoint is failing or has a backlog. " +
+	case later && event.DeferredFor != "": // relays resume it long before NextAttemptAt
+		cause.Text = "The job's event is pending because its webhook endpoint is failing or has a backlog. " +
 			"It will be published when the endpoint has capacity."
-		c.Do = "Check the webhook endpoint."
-		c.By = e.DeferredFor
-	case later && e.Failures > 0:
-		c.Text = "The job's event is still pending after " + count(int(e.Failures), "failure") +
-			". The next attempt is at " + formatTime(e.NextAttemptAt) + "."
-		c.Do = "Check the webhook endpoint or message broker."
-		c.Until = e.NextAttemptAt
+		cause.Do = "Check the webhook endpoint."
+		cause.By = event.DeferredFor
+	case later && event.Failures > 0:
+		cause.Text = "The job's event is still pending after " + countNoun(int(event.Failures), "failure") +
+			". The next attempt is at " + formatTime(event.NextAttemptAt) + "."
+		cause.Do = "Check the webhook endpoint or message broker."
+		cause.Until = event.NextAttemptAt
 	default:
-		c.Text = "The job's event is pending and has not been published yet."
-		c.Do = "If it stays pending, check that a relay is running."
+		cause.Text = "The job's event is pending and has not been published yet."
+		cause.Do = "If it stays pending, check that a relay is running."
 	}
 
-	return c
+	return cause
 }
 
-func describeEventParked(s *jobState) Cause {
-	e := s.Event
-	c := eventCause(e)
-	c.Command = command(e.ID.String(), "events", "redrive")
+func describeEventParked(state *jobState) Cause {
+	event := state.Event
+	cause := eventCause(event)
+	cause.Command = commandLine(event.ID.String(), "events", "redrive")
 
-	c.Text = "The job's event was parked at " + formatTime(e.ParkedAt)
-	if e.Reason == parkedRefused {
-		c.Text += " because of a permanent error."
-		c.Do = "Fix the error, then redrive the event."
+	cause.Text = "The job's event was parked at " + formatTime(event.ParkedAt)
+	if event.Reason == parkedRefused {
+		cause.Text += " because of a permanent error."
+		cause.Do = "Fix the error, then redrive the event."
 	} else {
-		c.Text += " after " + count(int(e.Failures), "failure") + "."
-		c.Do = "Redrive the event once its destination has recovered."
+		cause.Text += " after " + countNoun(int(event.Failures), "failure") + "."
+		cause.Do = "Redrive the event once its destination has recovered."
 	}
 
-	return c
+	return cause
 }
 
-func describeReceiverDisabled(s *jobState) Cause {
-	c := eventCause(s.Event)
-	c.Text = "The job's event is parked because its webhook endpoint is disabled."
-	c.Advice = enableEndpoint(s.Event.Endpoint)
-	return c
+func describeReceiverDisabled(state *jobState) Cause {
+	cause := eventCause(state.Event)
+	cause.Text = "The job's event is parked because its webhook endpoint is disabled."
+	cause.Advice = enableEndpoint(state.Event.Endpoint)
+	return cause
 }
 
-func eventCause(e *store.JobEvent) Cause {
-	return Cause{By: e.Endpoint, Reason: e.LastError, EventID: e.ID}
+func eventCause(event *store.JobEvent) Cause {
+	return Cause{By: event.Endpoint, Reason: event.LastError, EventID: event.ID}
 }

@@ -24,12 +24,12 @@ type Channel struct {
 
 // Channels returns the state of each channel. A tenant gets its own backlog on the channels that have its pending jobs.
 func (r Reader) Channels(ctx context.Context) ([]Channel, error) {
-	channels, _, err := r.channels(ctx, false)
+	channels, _, err := r.loadChannels(ctx, false)
 	return channels, err
 }
 
-// channels can also return the waits for tenants' limits that it left out of the lag.
-func (r Reader) channels(ctx context.Context, withWaits bool) ([]Channel, []tenant.Wait, error) {
+// loadChannels implements Channels. It can also return the waits for tenants' limits that it left out of the lag.
+func (r Reader) loadChannels(ctx context.Context, withWaits bool) ([]Channel, []tenant.Wait, error) {
 	rows, err := r.Store.ChannelStates(ctx, r.Pool, r.Tenant == nil)
 	if err != nil {
 		return nil, nil, err
@@ -75,7 +75,7 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) ([]
 	}
 
 	var holds []store.HoldRow
-	if slices.ContainsFunc(partitions, func(p store.Backlog) bool { return p.Lag > 0 && p.Subqueue != "" }) {
+	if slices.ContainsFunc(partitions, func(backlog store.Backlog) bool { return backlog.Lag > 0 && backlog.Subqueue != "" }) {
 		holds, err = r.Store.Holds(ctx, r.Pool)
 		if err != nil {
 			return nil, nil, err
@@ -88,9 +88,9 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) ([]
 	var channels []Channel
 	for i, name := range names {
 		c := store.ChannelRow{Name: name, PausedAt: rows[i].PausedAt, PausedWith: rows[i].PausedWith}
-		for _, p := range own[name] {
-			c.Due = min(c.Due+p.Due, store.AheadCap+1)
-			c.Lag = max(c.Lag, p.Lag)
+		for _, backlog := range own[name] {
+			c.Due = min(c.Due+backlog.Due, store.AheadCap+1)
+			c.Lag = max(c.Lag, backlog.Lag)
 		}
 
 		if len(own[name]) > 0 {
@@ -103,8 +103,8 @@ func (r Reader) tenantChannels(ctx context.Context, rows []store.ChannelRow) ([]
 // fewHeldRecipients is like heldScopes for a tenant's single recipients. It omits a channel with many, which is an incident for
 // that tenant.
 func fewHeldRecipients(holds []store.HoldRow, name string) map[string]map[store.Scope]bool {
-	holds = slices.DeleteFunc(holds, func(h store.HoldRow) bool {
-		return h.Kind != store.ScopeRecipient || h.Tenant != name
+	holds = slices.DeleteFunc(holds, func(hold store.HoldRow) bool {
+		return hold.Kind != store.ScopeRecipient || hold.Tenant != name
 	})
 
 	held := heldScopes(holds)
@@ -133,6 +133,7 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 		return nil, err
 	}
 
+	// Read the partitions of only those channels on which a hold or a limit may delay due jobs.
 	var names []string
 	held := heldScopes(holds)
 	for i := range channels {
@@ -170,15 +171,15 @@ func (r Reader) excludeHeld(ctx context.Context, channels []Channel, withWaits b
 func heldScopes(holds []store.HoldRow) map[string]map[store.Scope]bool {
 	held := map[string]map[store.Scope]bool{}
 	for i := range holds {
-		h := &holds[i]
-		if h.FailedOver || holdsChannel(h) {
+		hold := &holds[i]
+		if hold.FailedOver || holdsChannel(hold) {
 			continue
 		}
 
-		if held[h.Channel] == nil {
-			held[h.Channel] = map[store.Scope]bool{}
+		if held[hold.Channel] == nil {
+			held[hold.Channel] = map[store.Scope]bool{}
 		}
-		held[h.Channel][h.Scope] = true
+		held[hold.Channel][hold.Scope] = true
 	}
 	return held
 }
@@ -228,6 +229,7 @@ func longestPartitions(
 	var partitions []store.Backlog
 	ready := map[string]time.Duration{}
 	for len(rest) > 0 {
+		// The batches grow, so that few queries are needed even if most partitions are held.
 		n := min(len(rest), max(firstPartitions, 2*len(partitions)))
 		if err := lowerLag(rest[:n]); err != nil {
 			return nil, err
@@ -238,8 +240,11 @@ func longestPartitions(
 		}
 
 		partitions = append(partitions, rest[:n]...)
-		rest = slices.DeleteFunc(rest[n:], func(p store.Backlog) bool {
-			return p.Lag <= ready[p.Channel] && !p.Truncated
+
+		// Drop the partitions that can no longer raise their channel's lag. A truncated one stays, because it tells ReadyLag
+		// that some partitions are unknown.
+		rest = slices.DeleteFunc(rest[n:], func(backlog store.Backlog) bool {
+			return backlog.Lag <= ready[backlog.Channel] && !backlog.Truncated
 		})
 	}
 
@@ -248,8 +253,8 @@ func longestPartitions(
 
 func byChannel(partitions []store.Backlog) map[string][]store.Backlog {
 	groups := map[string][]store.Backlog{}
-	for _, p := range partitions {
-		groups[p.Channel] = append(groups[p.Channel], p)
+	for _, backlog := range partitions {
+		groups[backlog.Channel] = append(groups[backlog.Channel], backlog)
 	}
 	return groups
 }
@@ -257,18 +262,18 @@ func byChannel(partitions []store.Backlog) map[string][]store.Backlog {
 // ReadyLag returns the longest lag of the partitions that are not held, or the channel's lag if some partitions are unknown.
 func ReadyLag(partitions []store.Backlog, held map[store.Scope]bool, channelLag time.Duration) time.Duration {
 	var lag time.Duration
-	for _, p := range partitions {
-		if p.Truncated {
+	for _, backlog := range partitions {
+		if backlog.Truncated {
 			return channelLag
 		}
 
 		ready := true
-		for scope := range breaker.TraitsOfPartition(p.Partition).Scopes {
+		for scope := range breaker.TraitsOfPartition(backlog.Partition).Scopes {
 			ready = ready && !held[scope]
 		}
 
 		if ready {
-			lag = max(lag, p.Lag)
+			lag = max(lag, backlog.Lag)
 		}
 	}
 
@@ -279,23 +284,23 @@ func ReadyLag(partitions []store.Backlog, held map[store.Scope]bool, channelLag 
 type channelWorkers struct {
 	running int
 
-	// circuits counts the workers that report an open circuit. failedJob shows its error.
-	circuits  int
-	failedJob uuid.UUID
+	// openCircuits counts the workers that report an open circuit. failedJob shows its error.
+	openCircuits int
+	failedJob    uuid.UUID
 }
 
 func workersOf(channel string, workers []store.KnownWorker) channelWorkers {
 	var sum channelWorkers
 	for i := range workers {
-		w := &workers[i]
-		if !claimsFrom(w, channel) {
+		worker := &workers[i]
+		if !claimsFrom(worker, channel) {
 			continue
 		}
 
 		sum.running++
-		for _, circuit := range w.OpenCircuits {
+		for _, circuit := range worker.OpenCircuits {
 			if circuit.Channel == channel {
-				sum.circuits++
+				sum.openCircuits++
 				sum.failedJob = cmp.Or(sum.failedJob, circuit.Job)
 			}
 		}
@@ -305,6 +310,6 @@ func workersOf(channel string, workers []store.KnownWorker) channelWorkers {
 }
 
 // claimsFrom reports whether a worker currently claims a channel's jobs.
-func claimsFrom(w *store.KnownWorker, channel string) bool {
-	return w.Alive && !w.Draining && slices.Contains(w.Channels, channel)
+func claimsFrom(worker *store.KnownWorker, channel string) bool {
+	return worker.Alive && !worker.Draining && slices.Contains(worker.Channels, channel)
 }

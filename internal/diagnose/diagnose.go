@@ -93,7 +93,7 @@ func enableLinks(category string) Advice {
 func resumeChannel(channel string) Advice {
 	return Advice{
 		Do:      "Resume the channel when the pause is no longer needed.",
-		Command: command(channel, "resume"),
+		Command: commandLine(channel, "resume"),
 	}
 }
 
@@ -105,7 +105,7 @@ func resumeTenant(tenant string) Advice {
 }
 
 func resumeGroup(tenant, group string) Advice {
-	words := append([]string{"group", "resume"}, option("tenant", tenant)...)
+	words := append([]string{"group", "resume"}, optionalFlag("tenant", tenant)...)
 	return Advice{
 		Do:      "Resume or cancel the group.",
 		Command: pathCommand(group, words...),
@@ -115,12 +115,12 @@ func resumeGroup(tenant, group string) Advice {
 func enableEndpoint(endpoint string) Advice {
 	return Advice{
 		Do:      "Enable the endpoint once it has recovered.",
-		Command: command(endpoint, "enable"),
+		Command: commandLine(endpoint, "enable"),
 	}
 }
 
-// command returns the command line "notifyq words... name". A name that looks like a flag follows "--".
-func command(name string, words ...string) string {
+// commandLine returns the command line "notifyq words... name". A name that looks like a flag follows "--".
+func commandLine(name string, words ...string) string {
 	line := append([]string{"notifyq"}, words...)
 	if strings.HasPrefix(name, "-") {
 		line = append(line, "--")
@@ -134,7 +134,7 @@ func pathCommand(name string, words ...string) string {
 	if name == "/" || strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {
 		return ""
 	}
-	return command(name, words...)
+	return commandLine(name, words...)
 }
 
 // flagWith returns a flag and its value. The CLI would take a separate "--" for the end of the flags.
@@ -145,8 +145,8 @@ func flagWith(name, value string) []string {
 	return []string{"-" + name, value}
 }
 
-// option is like flagWith, but omits an empty value.
-func option(name, value string) []string {
+// optionalFlag is like flagWith, but omits an empty value.
+func optionalFlag(name, value string) []string {
 	if value == "" {
 		return nil
 	}
@@ -156,7 +156,7 @@ func option(name, value string) []string {
 // formatTime formats a time for Cause.Text. The CLI and the console match this format to show local times.
 func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
 
-func count(n int, what string) string {
+func countNoun(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}

@@ -33,14 +33,14 @@ type jobState struct {
 
 	providers []string // that the job's tenant uses; read only if a provider has a hold
 
-	budget tenant.Delay // set only for a pending job
-	hung   int          // the channel's jobs that wait for a call; set only for a due job
+	budget   tenant.Delay // set only for a pending job
+	hungJobs int          // the channel's jobs that wait for a call; set only for a due job
 
 	// Set only for a tenant's pending job.
-	limits store.TenantLimits
-	delay  tenant.Delay
-	turn   turn
-	purge  store.Purge // read only if the tenant is paused
+	limits   store.TenantLimits
+	delay    tenant.Delay
+	position queuePosition
+	purge    store.Purge // read only if the tenant is paused
 }
 
 // Explain returns a job and the causes of its state, most important first. The job is nil if it does not exist or belongs
@@ -54,24 +54,24 @@ func (r Reader) Explain(ctx context.Context, id uuid.UUID) (*store.Job, []Cause,
 		return nil, nil, nil
 	}
 
-	s := &jobState{Situation: situation, withoutCaveat: ctx.Value(withoutCaveatKey{}) != nil}
-	if s.Job.Status == store.StatusPending {
-		s.Job.Warning = jobWarning(s.Job.Channel, servedChannels(s.Workers))
+	state := &jobState{Situation: situation, withoutCaveat: ctx.Value(withoutCaveatKey{}) != nil}
+	if state.Job.Status == store.StatusPending {
+		state.Job.Warning = jobWarning(state.Job.Channel, servedChannels(state.Workers))
 	}
 
-	if err := r.loadRequest(ctx, s); err != nil {
+	if err := r.loadRequest(ctx, state); err != nil {
 		return nil, nil, err
 	}
-	if err := r.loadDelays(ctx, s); err != nil {
+	if err := r.loadDelays(ctx, state); err != nil {
 		return nil, nil, err
 	}
 
-	return &s.Job, s.explain(), nil
+	return &state.Job, state.explain(), nil
 }
 
 // loadDelays reads the group, waitlist, holds and tenant limits that can delay an unfinished job.
-func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
-	job := &s.Job
+func (r Reader) loadDelays(ctx context.Context, state *jobState) error {
+	job := &state.Job
 	if job.Status > store.StatusProcessing {
 		return nil
 	}
@@ -82,39 +82,39 @@ func (r Reader) loadDelays(ctx context.Context, s *jobState) error {
 		return err
 	}
 
-	s.setStops(stops)
+	state.setStops(stops)
 	if job.Status != store.StatusPending {
 		return nil
 	}
 
 	if waitCode(job.WaitsFor) == CauseCategoryLimit && store.IsWaitlistEnd(job.NextAttemptAt) {
-		s.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID)
+		state.waitlistOpening, err = r.Store.WaitlistOpening(ctx, r.Pool, job.ID)
 		if err != nil {
 			return err
 		}
 	}
 
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
-	s.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes)
+	state.Holds, err = r.Store.HoldsOn(ctx, r.Pool, job.Channel, scopes)
 	if err != nil {
 		return err
 	}
 
-	if slices.ContainsFunc(s.Holds, onSharedProvider) {
-		s.providers, err = r.Store.TenantProviders(ctx, r.Pool, job.Tenant, job.Channel)
+	if slices.ContainsFunc(state.Holds, onSharedProvider) {
+		state.providers, err = r.Store.TenantProviders(ctx, r.Pool, job.Tenant, job.Channel)
 		if err != nil {
 			return err
 		}
 	}
 
-	if s.due() && !s.ForTenant {
-		s.hung, err = r.hungJobs(ctx, job.Channel)
+	if state.isDue() && !state.ForTenant {
+		state.hungJobs, err = r.hungJobs(ctx, job.Channel)
 		if err != nil {
 			return err
 		}
 	}
 
-	return r.loadLimits(ctx, s)
+	return r.loadLimits(ctx, state)
 }
 
 func (s *jobState) setStops(stops store.Stops) {
@@ -147,14 +147,14 @@ func inheritedLimits(own map[string]*store.TenantLimits, name string) store.Tena
 }
 
 // loadLimits reads the budgets and tenant limits that can delay a pending job.
-func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
-	job := &s.Job
+func (r Reader) loadLimits(ctx context.Context, state *jobState) error {
+	job := &state.Job
 	own, err := r.Store.OwnLimits(ctx, r.Pool, job.Tenant)
 	if err != nil {
 		return err
 	}
 
-	s.budget, err = tenant.JobDelay(ctx, r.Store, r.Pool, own[store.AllTenants], job, 0)
+	state.budget, err = tenant.JobDelay(ctx, r.Store, r.Pool, own[store.AllTenants], job, 0)
 	if err != nil {
 		return err
 	}
@@ -162,79 +162,81 @@ func (r Reader) loadLimits(ctx context.Context, s *jobState) error {
 		return nil
 	}
 
-	s.limits = inheritedLimits(own, job.Tenant)
-	if tenant.Metered(&s.limits, job.Channel) && s.due() {
-		s.turn, err = r.turnOf(ctx, s)
+	state.limits = inheritedLimits(own, job.Tenant)
+	if tenant.Metered(&state.limits, job.Channel) && state.isDue() {
+		state.position, err = r.readPosition(ctx, state)
 		if err != nil {
 			return err
 		}
 	}
 
-	if s.limits.Paused() {
-		s.purge, err = r.Store.Purge(ctx, r.Pool, job.Tenant)
+	if state.limits.Paused() {
+		state.purge, err = r.Store.Purge(ctx, r.Pool, job.Tenant)
 		if err != nil {
 			return err
 		}
 	}
 
-	s.delay, err = tenant.JobDelay(ctx, r.Store, r.Pool, &s.limits, job, s.turn.inTenant)
+	state.delay, err = tenant.JobDelay(ctx, r.Store, r.Pool, &state.limits, job, state.position.inTenant)
 	return err
 }
 
-// turn estimates how many of a tenant's jobs start before a due job. They share its rate, and on one channel its quota.
-type turn struct {
+// queuePosition estimates how many of a tenant's jobs start before a due job. They share its rate, and on one channel its quota.
+type queuePosition struct {
 	inTenant  int
 	inChannel int
 	capped    bool // the counts are lower bounds
 }
 
-func (r Reader) turnOf(ctx context.Context, s *jobState) (turn, error) {
-	job := &s.Job
-	situation := s.Situation
-	if !s.ForTenant { // Ahead includes other tenants' jobs
+func (r Reader) readPosition(ctx context.Context, state *jobState) (queuePosition, error) {
+	job := &state.Job
+	situation := state.Situation
+	if !state.ForTenant { // Ahead includes other tenants' jobs
 		var err error
 		situation, _, err = r.Store.Situation(ctx, r.Pool, job.ID, &job.Tenant)
 		if err != nil {
-			return turn{}, err
+			return queuePosition{}, err
 		}
 	}
 
-	others := slices.DeleteFunc(servedChannels(s.Workers), func(name string) bool { return name == job.Channel })
+	others := slices.DeleteFunc(servedChannels(state.Workers), func(name string) bool { return name == job.Channel })
 	partitions, err := r.Store.Backlogs(ctx, r.Pool, append(others, job.Channel), &job.Tenant)
 	if err != nil {
-		return turn{}, err
+		return queuePosition{}, err
 	}
 
-	t := turn{
+	position := queuePosition{
 		inTenant:  situation.Ahead,
 		inChannel: situation.Ahead,
 		capped:    situation.Ahead > store.AheadCap,
 	}
-	for _, p := range partitions {
-		if p.Priority < job.Priority {
+
+	// Add the due jobs of the tenant's other partitions, except for those with a lower priority.
+	for _, backlog := range partitions {
+		if backlog.Priority < job.Priority {
 			continue
 		}
 
-		sameChannel := p.Channel == job.Channel
-		higherPriority := p.Priority > job.Priority && p.Subqueue == ""
-		ownPartition := p.Priority == job.Priority && p.Subqueue == situation.Subqueue
+		sameChannel := backlog.Channel == job.Channel
+		higherPriority := backlog.Priority > job.Priority && backlog.Subqueue == ""
+		ownPartition := backlog.Priority == job.Priority && backlog.Subqueue == situation.Subqueue
 		if sameChannel && (higherPriority || ownPartition) {
 			continue // Ahead has counted them
 		}
 
-		ahead := p.Due
-		if p.Priority == job.Priority { // partitions take turns
+		ahead := backlog.Due
+		if backlog.Priority == job.Priority { // partitions take turns
 			ahead = min(ahead, situation.Ahead)
 		}
 
-		t.inTenant += ahead
-		t.capped = t.capped || ahead > store.AheadCap
+		position.inTenant += ahead
+		position.capped = position.capped || ahead > store.AheadCap
 		if sameChannel {
-			t.inChannel += ahead
+			position.inChannel += ahead
 		}
 	}
 
-	return t, nil
+	return position, nil
 }
 
 // explain returns the causes of the job's state, most important first.
@@ -244,7 +246,7 @@ func (s *jobState) explain() []Cause {
 	switch {
 	case status == store.StatusPending && s.cancelRequested:
 		causes = []Cause{s.cause(CauseCancelling)}
-	case status == store.StatusPending && s.waitsForPrimary() && !s.expired():
+	case status == store.StatusPending && s.waitsForPrimary() && !s.hasExpired():
 		causes = s.withGroup([]Cause{s.cause(CauseFallback)})
 	case status == store.StatusPending:
 		causes = append(s.pendingCauses(), s.deliveryCauses()...)
@@ -265,9 +267,9 @@ func (s *jobState) explain() []Cause {
 	return causes
 }
 
-func (s *jobState) due() bool { return !s.Job.NextAttemptAt.After(s.Now) }
+func (s *jobState) isDue() bool { return !s.Job.NextAttemptAt.After(s.Now) }
 
-func (s *jobState) expired() bool { return expiresBy(&s.Job, s.Now) }
+func (s *jobState) hasExpired() bool { return expiresBy(&s.Job, s.Now) }
 
 func (s *jobState) channelWorkers() channelWorkers { return workersOf(s.Job.Channel, s.Workers) }
 
@@ -275,8 +277,8 @@ func (s *jobState) groupPaused() bool {
 	return s.Job.Status == store.StatusPending && !s.groupPausedAt.IsZero()
 }
 
-// unanswered reports whether the job is in the long wait that bounds duplicates.
-func (s *jobState) unanswered() bool { return s.Unanswered > 0 && s.LastUnknown }
+// waitsAfterUnansweredCall reports whether the job is in the long wait that bounds duplicates.
+func (s *jobState) waitsAfterUnansweredCall() bool { return s.Unanswered > 0 && s.LastUnknown }
 
 func (s *jobState) justRedriven() bool {
 	return !s.Job.LastRedrivenAt.IsZero() && s.Job.Updated.Equal(s.Job.LastRedrivenAt)
@@ -285,7 +287,7 @@ func (s *jobState) justRedriven() bool {
 // pendingCauses returns the reasons why a pending job has not been claimed, except for its group and its tenant's limits.
 func (s *jobState) pendingCauses() []Cause {
 	var causes []Cause
-	if s.expired() {
+	if s.hasExpired() {
 		causes = append(causes, s.withRequest(s.cause(CauseExpired)))
 		if s.Job.WaitsFor == store.WaitsForFallback { // it was never needed
 			return causes
@@ -300,7 +302,7 @@ func (s *jobState) pendingCauses() []Cause {
 	}
 
 	causes = append(causes, s.holdCauses()...)
-	if s.expired() {
+	if s.hasExpired() {
 		return causes // its position in the queue no longer matters
 	}
 
@@ -308,13 +310,13 @@ func (s *jobState) pendingCauses() []Cause {
 		causes = append(causes, s.cause(hook))
 
 		deferredByHook := s.Job.WaitsFor == store.WaitsForResolve || s.Job.WaitsFor == store.WaitsForTemplate
-		if s.due() || deferredByHook {
+		if s.isDue() || deferredByHook {
 			return causes
 		}
 	}
 
 	switch {
-	case !s.due():
+	case !s.isDue():
 		notDue := s.cause(s.notDueCode())
 		causes = append(causes, s.cutShort(notDue))
 	case len(causes) > 0 && s.Job.WaitsFor == store.WaitsForFallback && s.primaryIs(store.StatusPending):
@@ -352,7 +354,7 @@ func (s *jobState) notDueCode() CauseCode {
 	}
 
 	postponedByError := postponed && job.LastError != "" && !s.justRedriven()
-	if s.unanswered() || job.AttemptCount > 0 || postponedByError {
+	if s.waitsAfterUnansweredCall() || job.AttemptCount > 0 || postponedByError {
 		return CauseRetry
 	}
 
@@ -416,7 +418,7 @@ func (s *jobState) withGroup(causes []Cause) []Cause {
 	causes = withoutQueuePosition(causes)
 	if deferred {
 		// A job that was deferred for its group has no meaningful due time.
-		causes = slices.DeleteFunc(causes, func(c Cause) bool { return !c.Until.IsZero() })
+		causes = slices.DeleteFunc(causes, func(cause Cause) bool { return !cause.Until.IsZero() })
 	}
 	return slices.Insert(causes, 0, s.cause(code))
 }
@@ -425,11 +427,13 @@ func (s *jobState) withGroup(causes []Cause) []Cause {
 func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 	if s.limits.Paused() {
 		causes = withoutQueuePosition(causes)
-		afterExpiry := slices.IndexFunc(causes, func(c Cause) bool { return c.Code == CauseExpired }) + 1
+
+		// The pause comes first, unless the job has expired. IndexFunc returns -1 if it has not.
+		afterExpiry := slices.IndexFunc(causes, func(cause Cause) bool { return cause.Code == CauseExpired }) + 1
 		causes = slices.Insert(causes, afterExpiry, s.cause(CauseTenantPaused))
 	}
 
-	if s.expired() {
+	if s.hasExpired() {
 		return causes
 	}
 
@@ -440,11 +444,11 @@ func (s *jobState) withTenantLimits(causes []Cause) []Cause {
 	quota := s.delay.Quota
 	switch {
 	case s.waitsForCopies():
-		causes = slices.DeleteFunc(causes, func(c Cause) bool { return c.Code == CauseNotDue || c.Code == CauseRetry })
+		causes = slices.DeleteFunc(causes, func(cause Cause) bool { return cause.Code == CauseNotDue || cause.Code == CauseRetry })
 		return append(withoutQueuePosition(causes), s.cause(CauseTenantQuota))
 	case quota != nil && s.Job.NextAttemptAt.Before(quota.End):
 		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantQuota)))
-	case !s.delay.RateUntil.IsZero() && !s.limits.Paused() && s.due():
+	case !s.delay.RateUntil.IsZero() && !s.limits.Paused() && s.isDue():
 		return append(withoutQueuePosition(causes), s.cutShort(s.cause(CauseTenantRate)))
 	}
 
@@ -457,19 +461,21 @@ func (s *jobState) waitsForCopies() bool {
 	return waits && tenant.CountsCopies(&s.limits, s.Job.Channel)
 }
 
-// withoutQueuePosition is for a job that a pause or a limit keeps from being claimed, wherever it is in the queue.
+// withoutQueuePosition removes the causes about the job's position. The position does not matter while a pause or a limit keeps
+// the job from being claimed.
 func withoutQueuePosition(causes []Cause) []Cause {
-	return slices.DeleteFunc(causes, func(c Cause) bool { return c.Code == CauseNext || c.Code == CauseBehind })
+	return slices.DeleteFunc(causes, func(cause Cause) bool { return cause.Code == CauseNext || cause.Code == CauseBehind })
 }
 
 func (s *jobState) processingCode() CauseCode {
+	// A worker that is not registered counts as alive until the job's lease expires.
 	known := false
 	alive := false
 	for i := range s.Workers {
-		w := &s.Workers[i]
-		if w.Name == s.Job.LockedBy {
+		worker := &s.Workers[i]
+		if worker.Name == s.Job.LockedBy {
 			known = true
-			alive = alive || w.Alive
+			alive = alive || worker.Alive
 		}
 	}
 
@@ -509,13 +515,13 @@ func (s *jobState) deliveryCauses() []Cause {
 
 // eventCauses explains why a finished job's event is unpublished, if it is.
 func (s *jobState) eventCauses() []Cause {
-	e := s.Event
+	event := s.Event
 	switch {
-	case e == nil, !e.PublishedAt.IsZero():
+	case event == nil, !event.PublishedAt.IsZero():
 		return nil
-	case e.ParkedAt.IsZero():
+	case event.ParkedAt.IsZero():
 		return []Cause{s.cause(CauseEventWaiting)}
-	case e.Reason == parkedDisabled:
+	case event.Reason == parkedDisabled:
 		return []Cause{s.cause(CauseReceiverDisabled)}
 	}
 	return []Cause{s.cause(CauseEventParked)}

@@ -81,22 +81,22 @@ func (s *snapshot) databaseProblems() []Problem {
 		})
 	}
 
-	p := Problem{Code: ProblemWritesBlocked, Level: LevelWarning}
+	problem := Problem{Code: ProblemWritesBlocked, Level: LevelWarning}
 	switch {
 	case s.database.ReadOnly:
-		p.Level = LevelCritical
-		p.Text = "The database is read-only."
-		p.Do = "Connect to the primary, and check default_transaction_read_only."
+		problem.Level = LevelCritical
+		problem.Text = "The database is read-only."
+		problem.Do = "Connect to the primary, and check default_transaction_read_only."
 	case len(s.database.Locked) == 0:
 		return problems
 	case s.tenant != nil:
-		p.Text = "A database lock is blocking writes."
+		problem.Text = "A database lock is blocking writes."
 	default:
-		p.Text = "A table lock is blocking writes to " + strings.Join(s.database.Locked, ", ") + "."
-		p.Do = "Find the session in pg_locks and end its transaction."
+		problem.Text = "A table lock is blocking writes to " + strings.Join(s.database.Locked, ", ") + "."
+		problem.Do = "Find the session in pg_locks and end its transaction."
 	}
 
-	return append(problems, p)
+	return append(problems, problem)
 }
 
 // whyUnchecked never quotes the error, which can contain database addresses.
@@ -117,7 +117,7 @@ func (s *snapshot) workerProblems() []Problem {
 	}
 
 	var problems []Problem
-	if !slices.ContainsFunc(s.workers, func(w store.KnownWorker) bool { return w.Alive }) {
+	if !slices.ContainsFunc(s.workers, func(worker store.KnownWorker) bool { return worker.Alive }) {
 		problems = append(problems, Problem{
 			Code:   ProblemNoWorker,
 			Level:  LevelCritical,
@@ -126,18 +126,20 @@ func (s *snapshot) workerProblems() []Problem {
 		})
 	}
 
+	// A worker that is not alive but still has its connection is frozen. One without a connection was killed, and is reported
+	// for recentWindow.
 	var frozen, killed []*store.KnownWorker
 	for i := range s.workers {
-		w := &s.workers[i]
-		if w.Alive {
+		worker := &s.workers[i]
+		if worker.Alive {
 			continue
 		}
 
 		switch {
-		case w.Connected:
-			frozen = append(frozen, w)
-		case w.GoneAt.IsZero() || s.now.Sub(w.GoneAt) < recentWindow:
-			killed = append(killed, w)
+		case worker.Connected:
+			frozen = append(frozen, worker)
+		case worker.GoneAt.IsZero() || s.now.Sub(worker.GoneAt) < recentWindow:
+			killed = append(killed, worker)
 		}
 	}
 
@@ -153,7 +155,7 @@ func (s *snapshot) workerProblems() []Problem {
 }
 
 func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
-	p := Problem{
+	problem := Problem{
 		Code:   ProblemWorkersOffline,
 		Level:  LevelWarning,
 		Count:  len(workers),
@@ -163,11 +165,11 @@ func offlineProblem(workers []*store.KnownWorker, what, advice string) Problem {
 	var names []string
 	for i := range workers {
 		names = append(names, workers[i].Name)
-		p.Since = earliest(p.Since, workers[i].OfflineSince())
+		problem.Since = earliest(problem.Since, workers[i].OfflineSince())
 	}
 
-	p.Text = count(len(names), "worker") + " " + what + ": " + workerNames(names) + "."
-	return p
+	problem.Text = countNoun(len(names), "worker") + " " + what + ": " + workerNames(names) + "."
+	return problem
 }
 
 func workerNames(names []string) string {
@@ -178,7 +180,7 @@ func workerNames(names []string) string {
 	return text
 }
 
-// earliest ignores zero times.
+// earliest returns the earlier of two times. It ignores a zero time.
 func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && b.Before(a)) {
 		return b
@@ -193,14 +195,14 @@ func (s *snapshot) channelProblems() []Problem {
 
 	var problems []Problem
 	for _, c := range channels {
-		p, found := s.channelProblem(&c)
-		held := s.holdProblems(c.Name, p.Code == ProblemCircuitOpen)
+		problem, found := s.channelProblem(&c)
+		held := s.holdProblems(c.Name, problem.Code == ProblemCircuitOpen)
 
 		// A hold that is already reported explains the lag of held jobs.
 		holdReported := slices.ContainsFunc(held, func(h Problem) bool { return h.Code == ProblemJobsHeld })
-		explained := p.Code == ProblemJobsHeld && holdReported
+		explained := problem.Code == ProblemJobsHeld && holdReported
 		if found && !explained {
-			problems = append(problems, p)
+			problems = append(problems, problem)
 		}
 		problems = append(problems, held...)
 	}
@@ -208,54 +210,54 @@ func (s *snapshot) channelProblems() []Problem {
 }
 
 // channelProblem returns the problem that must be resolved first. For example, lag is expected on a paused channel.
-func (s *snapshot) channelProblem(c *Channel) (Problem, bool) {
-	name := c.Name
+func (s *snapshot) channelProblem(channel *Channel) (Problem, bool) {
+	name := channel.Name
 	workers := workersOf(name, s.workers)
-	openOnAllWorkers := workers.running > 0 && workers.circuits == workers.running
-	circuitOpen := !c.CircuitOpenedAt.IsZero() || openOnAllWorkers
+	openOnAllWorkers := workers.running > 0 && workers.openCircuits == workers.running
+	circuitOpen := !channel.CircuitOpenedAt.IsZero() || openOnAllWorkers
 
-	p := Problem{Level: LevelWarning, Channel: c.Name, Count: c.Due, Since: s.now.Add(-c.Lag)}
+	problem := Problem{Level: LevelWarning, Channel: channel.Name, Count: channel.Due, Since: s.now.Add(-channel.Lag)}
 	switch {
-	case !c.PausedAt.IsZero():
-		p.Code = ProblemChannelPaused
-		p.Since = c.PausedAt
-		p.Text = pausedText(c)
-		p.Advice = resumeChannel(cmp.Or(c.PausedWith, name))
-	case workers.running == 0 && c.Due > 0 && s.workersKnown():
-		p.Code = ProblemNoWorker
-		p.Level = LevelCritical
-		p.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
-		p.Do = "Start a worker with a provider for this channel."
+	case !channel.PausedAt.IsZero():
+		problem.Code = ProblemChannelPaused
+		problem.Since = channel.PausedAt
+		problem.Text = pausedText(channel)
+		problem.Advice = resumeChannel(cmp.Or(channel.PausedWith, name))
+	case workers.running == 0 && channel.Due > 0 && s.workersKnown():
+		problem.Code = ProblemNoWorker
+		problem.Level = LevelCritical
+		problem.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
+		problem.Do = "Start a worker with a provider for this channel."
 		if inWrongCase(name, s.workers) {
-			p.Do = rescheduleAdvice
+			problem.Do = rescheduleAdvice
 		}
 	case workers.running == 0 && inWrongCase(name, s.workers): // its jobs are not due yet
-		p.Code = ProblemNoWorker
-		p.Since = time.Time{}
-		p.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
-		p.Do = rescheduleAdvice
+		problem.Code = ProblemNoWorker
+		problem.Since = time.Time{}
+		problem.Text = "No running worker is registered for " + name + "." + channelHint(name, s.workers)
+		problem.Do = rescheduleAdvice
 	case s.tenant == nil && circuitOpen:
-		p.Code = ProblemCircuitOpen
-		p.Since = c.CircuitOpenedAt
-		p.Text = providerFailingText(name)
-		p.JobID = workers.failedJob
-		p.Do = "Check your provider credentials and account, then the provider's status page."
-	case c.ReadyLag >= s.LagWarning:
-		p.Code = ProblemChannelLagging
-		p.Level = s.lagLevel(c.ReadyLag)
-		p.Since = s.now.Add(-c.ReadyLag)
-		p.Text = name + " is lagging."
-		p.Do = "Check for busy workers or a slow provider."
-	case c.Lag >= s.LagWarning:
-		p.Code = ProblemJobsHeld
-		p.Text = "Throttling or a failing recipient is delaying some " + name + " jobs."
-		p.Do = "Check the channel's holds."
+		problem.Code = ProblemCircuitOpen
+		problem.Since = channel.CircuitOpenedAt
+		problem.Text = providerFailingText(name)
+		problem.JobID = workers.failedJob
+		problem.Do = "Check your provider credentials and account, then the provider's status page."
+	case channel.ReadyLag >= s.LagWarning:
+		problem.Code = ProblemChannelLagging
+		problem.Level = s.lagLevel(channel.ReadyLag)
+		problem.Since = s.now.Add(-channel.ReadyLag)
+		problem.Text = name + " is lagging."
+		problem.Do = "Check for busy workers or a slow provider."
+	case channel.Lag >= s.LagWarning:
+		problem.Code = ProblemJobsHeld
+		problem.Text = "Throttling or a failing recipient is delaying some " + name + " jobs."
+		problem.Do = "Check the channel's holds."
 	default:
 		return Problem{}, false
 	}
 
-	p.Text += dueText(c.Due)
-	return p, true
+	problem.Text += dueText(channel.Due)
+	return problem, true
 }
 
 func (s *snapshot) lagLevel(lag time.Duration) Level {
@@ -286,7 +288,7 @@ func dueText(due int) string {
 	case due > store.AheadCap:
 		return " More than 10,000 jobs are due."
 	default:
-		return " " + count(due, "job") + " are due."
+		return " " + countNoun(due, "job") + " are due."
 	}
 }
 
@@ -294,20 +296,20 @@ const checkHungCalls = "The provider or a hook is probably not responding. Check
 
 func (s *snapshot) stalledProblems() []Problem {
 	var problems []Problem
-	for _, c := range s.stalled {
+	for _, stalled := range s.stalled {
 		do := "Check that a worker is running, and that no open transaction locks the jobs."
-		if c.Leased {
+		if stalled.Leased {
 			do = checkHungCalls
 		}
 
 		problems = append(problems, Problem{
 			Code:    ProblemJobsStalled,
-			Level:   s.lagLevel(s.now.Sub(c.Since)),
-			Channel: c.Channel,
-			Count:   c.Jobs,
-			Since:   c.Since,
-			JobID:   c.Job,
-			Text:    "Workers claimed " + count(c.Jobs, c.Channel+" job") + " but have recorded no result.",
+			Level:   s.lagLevel(s.now.Sub(stalled.Since)),
+			Channel: stalled.Channel,
+			Count:   stalled.Jobs,
+			Since:   stalled.Since,
+			JobID:   stalled.Job,
+			Text:    "Workers claimed " + countNoun(stalled.Jobs, stalled.Channel+" job") + " but have recorded no result.",
 			Advice:  Advice{Do: do},
 		})
 	}
@@ -325,7 +327,7 @@ func (s *snapshot) limitProblems() []Problem {
 			Tenant:  o.Tenant,
 			Channel: o.Channel,
 			Count:   o.Jobs,
-			Text: "Tenant " + o.Tenant + " has " + count(o.Jobs, "job") +
+			Text: "Tenant " + o.Tenant + " has " + countNoun(o.Jobs, "job") +
 				" with more addresses than its whole " + o.Channel + " quota allows.",
 			Advice: Advice{Do: "Raise the quota, or cancel the jobs. They cannot be sent otherwise."},
 		})
@@ -334,19 +336,19 @@ func (s *snapshot) limitProblems() []Problem {
 	waits := slices.Clone(s.limitWaits)
 	slices.SortStableFunc(waits, func(a, b tenant.Wait) int { return cmp.Compare(b.For, a.For) })
 
-	for _, w := range waits {
+	for _, wait := range waits {
 		if len(problems) == maxLimitProblems {
 			break
 		}
 
-		p, found := s.limitProblem(w)
+		problem, found := s.limitProblem(wait)
 		if !found {
 			continue
 		}
 
-		duplicate := slices.ContainsFunc(problems, func(other Problem) bool { return other.Text == p.Text })
+		duplicate := slices.ContainsFunc(problems, func(other Problem) bool { return other.Text == problem.Text })
 		if !duplicate {
-			problems = append(problems, p)
+			problems = append(problems, problem)
 		}
 	}
 
@@ -354,35 +356,35 @@ func (s *snapshot) limitProblems() []Problem {
 }
 
 // limitProblem describes a wait, unless it is too short to report.
-func (s *snapshot) limitProblem(w tenant.Wait) (Problem, bool) {
-	if w.For == 0 || (w.For < s.LagWarning && !w.Paused) {
+func (s *snapshot) limitProblem(wait tenant.Wait) (Problem, bool) {
+	if wait.For == 0 || (wait.For < s.LagWarning && !wait.Paused) {
 		return Problem{}, false
 	}
 
-	p := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: w.Tenant, Since: s.now.Add(-w.For)}
-	quota := cmp.Or(w.QuotaChannel, w.Channel)
+	problem := Problem{Code: ProblemTenantLimited, Level: LevelWarning, Tenant: wait.Tenant, Since: s.now.Add(-wait.For)}
+	quota := cmp.Or(wait.QuotaChannel, wait.Channel)
 	switch {
-	case w.Paused:
-		p.Code = ProblemTenantPaused
-		p.Text = "Tenant " + w.Tenant + " is paused and has due jobs."
-		p.Advice = resumeTenant(w.Tenant)
-	case w.ReserveLeft:
-		p.Channel = w.Channel
-		p.Text = "Tenant " + w.Tenant + " has used its " + quota + " quota, except the reserve for HIGH jobs, and has due jobs."
-		p.Text += alsoCovers(quota, w.Channel)
-		p.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
-	case w.Quota:
-		p.Channel = w.Channel
-		p.Text = "Tenant " + w.Tenant + " has used its " + quota + " quota and has due jobs." + alsoCovers(quota, w.Channel)
-		p.Do = "To send the jobs before the quota resets, raise it."
-	case w.Budget:
+	case wait.Paused:
+		problem.Code = ProblemTenantPaused
+		problem.Text = "Tenant " + wait.Tenant + " is paused and has due jobs."
+		problem.Advice = resumeTenant(wait.Tenant)
+	case wait.ReserveLeft:
+		problem.Channel = wait.Channel
+		problem.Text = "Tenant " + wait.Tenant + " has used its " + quota + " quota, except the reserve for HIGH jobs, and has due jobs."
+		problem.Text += alsoCovers(quota, wait.Channel)
+		problem.Do = "To send the jobs before the quota resets, raise it or lower its reserve."
+	case wait.Quota:
+		problem.Channel = wait.Channel
+		problem.Text = "Tenant " + wait.Tenant + " has used its " + quota + " quota and has due jobs." + alsoCovers(quota, wait.Channel)
+		problem.Do = "To send the jobs before the quota resets, raise it."
+	case wait.Budget:
 		return Problem{}, false // see budgetProblems
 	default:
-		p.Text = "Jobs of tenant " + w.Tenant + " are waiting for its rate limit."
-		p.Do = "To send the jobs sooner, raise the limit."
+		problem.Text = "Jobs of tenant " + wait.Tenant + " are waiting for its rate limit."
+		problem.Do = "To send the jobs sooner, raise the limit."
 	}
 
-	return p, true
+	return problem, true
 }
 
 // policyProblems finds jobs that never count as lagging, because each check defers them again.
@@ -419,34 +421,35 @@ func (s *snapshot) policyProblems() []Problem {
 
 func (s *snapshot) resultProblems() []Problem {
 	var problems []Problem
-	for _, r := range s.results {
-		failing := r.Failed + r.Retrying
-		mostlyFailing := failing >= repeatedFailures && failing > r.Sent
+	for _, result := range s.results {
+		failing := result.Failed + result.Retrying
+		mostlyFailing := failing >= repeatedFailures && failing > result.Sent
 
-		lost := r.Failed - r.Replaced
-		critical := lost >= manyFailures && lost-r.Repeated >= store.ManyUsers && r.Failed > r.Sent
+		// A failed job is not lost if a fallback has taken its place. Repeated failures of one user's webhook count as one user.
+		lost := result.Failed - result.Replaced
+		critical := lost >= manyFailures && lost-result.Repeated >= store.ManyUsers && result.Failed > result.Sent
 		if !mostlyFailing && !critical {
 			continue
 		}
 
-		p := Problem{
+		problem := Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
-			Channel: r.Channel,
+			Channel: result.Channel,
 			Count:   failing,
 			Advice:  Advice{Do: "Check the jobs' last errors."},
-			JobID:   r.RetryingJob,
+			JobID:   result.RetryingJob,
 			Text: fmt.Sprintf("Most recent %s jobs were not sent: %d failed, %d retrying, %d sent.",
-				r.Channel, r.Failed, r.Retrying, r.Sent),
+				result.Channel, result.Failed, result.Retrying, result.Sent),
 		}
-		if r.Replaced > 0 {
-			p.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", r.Replaced)
+		if result.Replaced > 0 {
+			problem.Text += fmt.Sprintf(" Fallbacks have taken the place of %d.", result.Replaced)
 		}
 		if critical {
-			p.Level = LevelCritical
+			problem.Level = LevelCritical
 		}
 
-		problems = append(problems, p)
+		problems = append(problems, problem)
 	}
 
 	return problems
@@ -456,19 +459,19 @@ func (s *snapshot) resultProblems() []Problem {
 // single recipients, so a few of them open no circuit.
 func (s *snapshot) unexplainedRefusals(others []Problem) []Problem {
 	var problems []Problem
-	for _, r := range s.results {
-		explained := slices.ContainsFunc(others, func(p Problem) bool { return p.Channel == r.Channel })
-		if r.Refused == 0 || r.Sent > 0 || explained {
+	for _, result := range s.results {
+		explained := slices.ContainsFunc(others, func(problem Problem) bool { return problem.Channel == result.Channel })
+		if result.Refused == 0 || result.Sent > 0 || explained {
 			continue
 		}
 
 		problems = append(problems, Problem{
 			Code:    ProblemChannelFailing,
 			Level:   LevelWarning,
-			Channel: r.Channel,
-			Count:   r.Refused,
-			JobID:   r.RetryingJob,
-			Text:    "The provider has refused " + count(r.Refused, r.Channel+" job") + ", and no recent job was sent.",
+			Channel: result.Channel,
+			Count:   result.Refused,
+			JobID:   result.RetryingJob,
+			Text:    "The provider has refused " + countNoun(result.Refused, result.Channel+" job") + ", and no recent job was sent.",
 			Advice:  Advice{Do: "Check the provider's settings and account."},
 		})
 	}
@@ -491,14 +494,14 @@ func (s *snapshot) optOutProblems() []Problem {
 		})
 	}
 
-	for _, r := range s.results {
-		if r.Unlinked > 0 {
+	for _, result := range s.results {
+		if result.Unlinked > 0 {
 			problems = append(problems, Problem{
 				Code:    ProblemLinkMissing,
 				Level:   LevelWarning,
-				Channel: r.Channel,
-				Count:   r.Unlinked,
-				Text:    "The unsubscribe placeholder was sent as text in " + count(r.Unlinked, "recent "+r.Channel+" job") + ".",
+				Channel: result.Channel,
+				Count:   result.Unlinked,
+				Text:    "The unsubscribe placeholder was sent as text in " + countNoun(result.Unlinked, "recent "+result.Channel+" job") + ".",
 				Advice:  Advice{Do: "Give the jobs a category whose policy enables unsubscribe links, or remove the placeholder."},
 			})
 		}
@@ -520,7 +523,7 @@ func (s *snapshot) redriveProblems() []Problem {
 				Text:    "A redrive stopped at a job that could not be requeued.",
 				Advice: Advice{
 					Do:      "To skip that job, resume the redrive.",
-					Command: command(r.ID.String(), "redrives", "resume"),
+					Command: commandLine(r.ID.String(), "redrives", "resume"),
 				},
 			})
 		}
@@ -535,22 +538,22 @@ type failureKind struct{ Status, Channel, Error string }
 func (s *snapshot) failureProblems() []Problem {
 	groups := map[failureKind][]*store.FailureRow{}
 	for i := range s.failures {
-		f := &s.failures[i]
-		if f.NotAllowed {
+		failure := &s.failures[i]
+		if failure.NotAllowed {
 			continue
 		}
 
-		kind := failureKind{Status: "FAILED", Channel: f.Channel, Error: errorkind.Of(f.Error)}
-		if f.Status == store.StatusDeadLettered {
+		kind := failureKind{Status: "FAILED", Channel: failure.Channel, Error: errorkind.Of(failure.Error)}
+		if failure.Status == store.StatusDeadLettered {
 			kind.Status = "DEAD_LETTERED"
 		}
-		groups[kind] = append(groups[kind], f)
+		groups[kind] = append(groups[kind], failure)
 	}
 
 	var problems []Problem
 	for kind, rows := range groups {
-		if p := failureProblem(kind, rows); p.Count > 0 {
-			problems = append(problems, p)
+		if problem := failureProblem(kind, rows); problem.Count > 0 {
+			problems = append(problems, problem)
 		}
 	}
 
@@ -562,7 +565,7 @@ func (s *snapshot) failureProblems() []Problem {
 
 // failureProblem counts the failures that are their request's outcome.
 func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
-	p := Problem{
+	problem := Problem{
 		Code:    ProblemJobsFailed,
 		Level:   LevelWarning,
 		Channel: kind.Channel,
@@ -570,33 +573,34 @@ func failureProblem(kind failureKind, rows []*store.FailureRow) Problem {
 		Error:   kind.Error,
 	}
 
-	for _, f := range rows {
-		if !f.Covered {
-			p.Count++
-			p.Since = earliest(p.Since, f.EndedAt)
-			p.JobID = cmp.Or(p.JobID, f.ID)
+	for _, failure := range rows {
+		if !failure.Covered {
+			problem.Count++
+			problem.Since = earliest(problem.Since, failure.EndedAt)
+			problem.JobID = cmp.Or(problem.JobID, failure.ID)
 		}
 	}
 
 	state := strings.ToLower(strings.ReplaceAll(kind.Status, "_", "-"))
-	p.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, count(p.Count, state+" job"), kind.Channel, kind.Error)
-	p.Advice = failureAdvice(&p, rows)
-	return p
+	problem.Text = fmt.Sprintf(`%s on %s in the last hour: "%s".`, countNoun(problem.Count, state+" job"), kind.Channel, kind.Error)
+	problem.Advice = failureAdvice(&problem, rows)
+	return problem
 }
 
-// failureAdvice accounts for every job that its command would requeue, including those that p does not count.
-func failureAdvice(p *Problem, rows []*store.FailureRow) Advice {
-	since := p.Since.UTC().Truncate(time.Second)
+// failureAdvice accounts for every job that its command would requeue, including those that problem does not count.
+func failureAdvice(problem *Problem, rows []*store.FailureRow) Advice {
+	// The command's -since flag has whole seconds, so the jobs are counted from the same rounded time.
+	since := problem.Since.UTC().Truncate(time.Second)
 
 	var redrivable, others int
-	for _, f := range rows {
-		requeued := f.Redrivable && !f.EndedAt.Before(since)
-		if f.Ambiguous && (requeued || !f.Covered) {
+	for _, failure := range rows {
+		requeued := failure.Redrivable && !failure.EndedAt.Before(since)
+		if failure.Ambiguous && (requeued || !failure.Covered) {
 			return Advice{Do: "The provider may have accepted these jobs. Search its logs before you redrive them."}
 		}
 
 		switch {
-		case requeued && f.Covered:
+		case requeued && failure.Covered:
 			others++
 		case requeued:
 			redrivable++
@@ -608,15 +612,15 @@ func failureAdvice(p *Problem, rows []*store.FailureRow) Advice {
 	}
 
 	do := "If the cause can be fixed, fix it and redrive the jobs."
-	if redrivable < p.Count {
+	if redrivable < problem.Count {
 		do += fmt.Sprintf(" Only %d can be redriven. Schedule new notifications for the rest if they are still needed.", redrivable)
 	}
 	if others > 0 {
-		do += " The redrive also requeues " + count(others, "job") + " with a fallback or primary, but sends only one job of each pair."
+		do += " The redrive also requeues " + countNoun(others, "job") + " with a fallback or primary, but sends only one job of each pair."
 	}
 
-	words := []string{"notifyq", "redrive", "-status", p.Status, "-channel", p.Channel, "-since", since.Format(time.RFC3339)}
-	words = append(words, flagWith("error", p.Error)...)
+	words := []string{"notifyq", "redrive", "-status", problem.Status, "-channel", problem.Channel, "-since", since.Format(time.RFC3339)}
+	words = append(words, flagWith("error", problem.Error)...)
 	return Advice{Do: do, Command: shell.Join(words...)}
 }
 
@@ -679,24 +683,24 @@ func (s *snapshot) eventProblems() []Problem {
 // endpointProblems covers the operator's webhook endpoints.
 func (s *snapshot) endpointProblems() []Problem {
 	var problems []Problem
-	for _, e := range s.endpoints {
+	for _, endpoint := range s.endpoints {
 		switch {
-		case !e.DisabledAt.IsZero():
+		case !endpoint.DisabledAt.IsZero():
 			problems = append(problems, Problem{
 				Code:     ProblemEndpointDisabled,
 				Level:    LevelWarning,
-				Endpoint: e.Name,
-				Since:    e.DisabledAt,
-				Text:     endpointDisabledText(e.Name),
-				Advice:   enableEndpoint(e.Name),
+				Endpoint: endpoint.Name,
+				Since:    endpoint.DisabledAt,
+				Text:     endpointDisabledText(endpoint.Name),
+				Advice:   enableEndpoint(endpoint.Name),
 			})
-		case e.Failures >= repeatedFailures:
+		case endpoint.Failures >= repeatedFailures:
 			problems = append(problems, Problem{
 				Code:     ProblemEventsFailing,
 				Level:    LevelWarning,
-				Endpoint: e.Name,
-				Since:    e.FailingSince,
-				Text:     endpointFailingText(e.Name, e.Failures),
+				Endpoint: endpoint.Name,
+				Since:    endpoint.FailingSince,
+				Text:     endpointFailingText(endpoint.Name, endpoint.Failures),
 				Advice:   Advice{Do: "Check its logs and the webhook.failed log events."},
 			})
 		}
@@ -710,14 +714,14 @@ func endpointDisabledText(name string) string {
 }
 
 func endpointFailingText(name string, failures int64) string {
-	return "Webhook endpoint " + name + " has failed " + count(int(failures), "time") + " in a row."
+	return "Webhook endpoint " + name + " has failed " + countNoun(int(failures), "time") + " in a row."
 }
 
 func countEvents(n int64, what string) string {
 	if n >= store.EventCap {
 		what = "or more " + what
 	}
-	return count(int(n), what)
+	return countNoun(int(n), what)
 }
 
 // webhookProblems covers tenants' webhooks. An operator sees whether deliveries are claimed, and a tenant sees its own
@@ -744,26 +748,26 @@ func (s *snapshot) webhookProblems() []Problem {
 	}
 
 	for i := range s.webhooks {
-		e := &s.webhooks[i]
-		p := Problem{Level: LevelWarning, Tenant: e.Tenant, Endpoint: e.Name}
-		disabled := !e.DisabledAt.IsZero()
+		endpoint := &s.webhooks[i]
+		problem := Problem{Level: LevelWarning, Tenant: endpoint.Tenant, Endpoint: endpoint.Name}
+		disabled := !endpoint.DisabledAt.IsZero()
 		switch {
-		case disabled && e.Reason != disabledManually:
-			p.Code = ProblemEndpointDisabled
-			p.Since = e.DisabledAt
-			p.Text = endpointDisabledText(e.Name)
-			p.Do = "Enable the endpoint once it has recovered."
-			p.Command = command(e.Name, "webhooks", "enable")
-		case !disabled && e.Failures >= repeatedFailures:
-			p.Code = ProblemEventsFailing
-			p.Since = e.FailingSince
-			p.Do = "Check the errors in its delivery log."
-			p.Text = endpointFailingText(e.Name, e.Failures)
+		case disabled && endpoint.Reason != disabledManually:
+			problem.Code = ProblemEndpointDisabled
+			problem.Since = endpoint.DisabledAt
+			problem.Text = endpointDisabledText(endpoint.Name)
+			problem.Do = "Enable the endpoint once it has recovered."
+			problem.Command = commandLine(endpoint.Name, "webhooks", "enable")
+		case !disabled && endpoint.Failures >= repeatedFailures:
+			problem.Code = ProblemEventsFailing
+			problem.Since = endpoint.FailingSince
+			problem.Do = "Check the errors in its delivery log."
+			problem.Text = endpointFailingText(endpoint.Name, endpoint.Failures)
 		default:
 			continue
 		}
 
-		problems = append(problems, p)
+		problems = append(problems, problem)
 	}
 
 	return problems

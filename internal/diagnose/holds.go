@@ -22,7 +22,7 @@ type Hold struct {
 
 // HoldFromRow converts a stored hold.
 func HoldFromRow(r *store.HoldRow) Hold {
-	h := Hold{
+	hold := Hold{
 		JobID: r.Job,
 		Since: r.Since,
 		Hold: holdtext.Hold{
@@ -37,13 +37,13 @@ func HoldFromRow(r *store.HoldRow) Hold {
 		},
 	}
 
-	if h.Scope == "destination" {
-		h.Destination = r.Destination
+	if hold.Scope == "destination" {
+		hold.Destination = r.Destination
 	}
 	if r.Open {
-		h.ProbeAt = r.ProbeAt
+		hold.ProbeAt = r.ProbeAt
 	}
-	return h
+	return hold
 }
 
 // forTenant removes what a shared hold reveals about other tenants: its extent, its cause and the job that caused it.
@@ -57,29 +57,29 @@ func (h Hold) forTenant(tenant string) Hold {
 	return h
 }
 
-// holdsChannel reports whether h may affect the whole channel. Where tenants are not used, the empty tenant has all jobs.
-func holdsChannel(h *store.HoldRow) bool {
-	return h.Wide || h.Kind == store.ScopeProvider || (h.Kind == store.ScopeTenant && h.Tenant == "")
+// holdsChannel reports whether the hold may affect the whole channel. Where tenants are not used, the empty tenant has all jobs.
+func holdsChannel(hold *store.HoldRow) bool {
+	return hold.Wide || hold.Kind == store.ScopeProvider || (hold.Kind == store.ScopeTenant && hold.Tenant == "")
 }
 
-// onSharedProvider reports whether h concerns whichever tenants use one of a route's providers.
-func onSharedProvider(h store.HoldRow) bool {
-	return onMissingProvider(h) || (h.Provider != "" && (h.Kind == store.ScopeProvider || h.Kind == store.ScopeDestination))
+// onSharedProvider reports whether the hold concerns whichever tenants use one of a route's providers.
+func onSharedProvider(hold store.HoldRow) bool {
+	return onMissingProvider(hold) || (hold.Provider != "" && (hold.Kind == store.ScopeProvider || hold.Kind == store.ScopeDestination))
 }
 
-// onMissingProvider reports whether h may concern only the jobs whose providers a route does not have. Like the circuit of a
+// onMissingProvider reports whether the hold may concern only the jobs whose providers a route does not have. Like the circuit of a
 // channel's only provider, theirs has no name, but it never opens as a wide one.
-func onMissingProvider(h store.HoldRow) bool {
-	return h.Provider == "" && h.Kind == store.ScopeProvider && h.Open && !h.Wide
+func onMissingProvider(hold store.HoldRow) bool {
+	return hold.Provider == "" && hold.Kind == store.ScopeProvider && hold.Open && !hold.Wide
 }
 
-// unusedBy reports whether the providers of a tenant's latest jobs show that h cannot delay it.
-func unusedBy(providers []string, h store.HoldRow) bool {
-	return onSharedProvider(h) && len(providers) > 0 && !slices.Contains(providers, h.Provider)
+// unusedBy reports whether the providers of a tenant's latest jobs show that the hold cannot delay it.
+func unusedBy(providers []string, hold store.HoldRow) bool {
+	return onSharedProvider(hold) && len(providers) > 0 && !slices.Contains(providers, hold.Provider)
 }
 
-// holds returns the current holds. A tenant does not get those of providers that it does not use.
-func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
+// visibleHolds returns the current holds. A tenant does not get those of providers that it does not use.
+func (r Reader) visibleHolds(ctx context.Context) ([]store.HoldRow, error) {
 	holds, err := r.Store.Holds(ctx, r.Pool)
 	if err != nil {
 		return holds, err
@@ -89,18 +89,18 @@ func (r Reader) holds(ctx context.Context) ([]store.HoldRow, error) {
 	}
 
 	providers := map[string][]string{}
-	for _, h := range holds {
-		_, known := providers[h.Channel]
-		mayDelay := onSharedProvider(h) && h.Open && !h.FailedOver
+	for _, hold := range holds {
+		_, known := providers[hold.Channel]
+		mayDelay := onSharedProvider(hold) && hold.Open && !hold.FailedOver
 		if mayDelay && !known {
-			providers[h.Channel], err = r.Store.TenantProviders(ctx, r.Pool, *r.Tenant, h.Channel)
+			providers[hold.Channel], err = r.Store.TenantProviders(ctx, r.Pool, *r.Tenant, hold.Channel)
 			if err != nil {
 				return nil, err
 			}
 		}
 	}
 
-	return slices.DeleteFunc(holds, func(h store.HoldRow) bool { return unusedBy(providers[h.Channel], h) }), nil
+	return slices.DeleteFunc(holds, func(hold store.HoldRow) bool { return unusedBy(providers[hold.Channel], hold) }), nil
 }
 
 func providerFailingText(channel string) string {
@@ -117,7 +117,7 @@ func (s *jobState) holdCauses() []Cause {
 	}
 
 	add(CauseProviderFailing)
-	if !s.due() && s.Job.LastError == "" {
+	if !s.isDue() && s.Job.LastError == "" {
 		return causes // the hold may end long before the job is due
 	}
 
@@ -132,92 +132,92 @@ func (s *jobState) holdCauses() []Cause {
 func (s *jobState) widestHold(code CauseCode) *store.HoldRow {
 	var widest *store.HoldRow
 	for i := range s.Holds {
-		h := &s.Holds[i]
-		if !s.needs(h) || holdCode(h) != code {
+		hold := &s.Holds[i]
+		if !s.mayNeedProvider(hold) || holdCode(hold) != code {
 			continue
 		}
-		if widest == nil || h.Kind > widest.Kind {
-			widest = h
+		if widest == nil || hold.Kind > widest.Kind {
+			widest = hold
 		}
 	}
 	return widest
 }
 
-// needs reports whether the job may need the provider that h is about.
-func (s *jobState) needs(h *store.HoldRow) bool {
+// mayNeedProvider reports whether the job may need the provider that the hold is about.
+func (s *jobState) mayNeedProvider(hold *store.HoldRow) bool {
 	switch {
-	case onMissingProvider(*h):
-		return s.Job.LastError != "" || !unusedBy(s.providers, *h) // a job that has failed may be pinned
-	case h.Provider == "", h.Provider == s.Job.Provider:
+	case onMissingProvider(*hold):
+		return s.Job.LastError != "" || !unusedBy(s.providers, *hold) // a job that has failed may be pinned
+	case hold.Provider == "", hold.Provider == s.Job.Provider:
 		return true
-	case h.FailedOver, unusedBy(s.providers, *h):
+	case hold.FailedOver, unusedBy(s.providers, *hold):
 		return false
 	}
-	return len(s.providers) > 0 || h.Kind != store.ScopeProvider || h.Wide
+	return len(s.providers) > 0 || hold.Kind != store.ScopeProvider || hold.Wide
 }
 
-func holdCode(h *store.HoldRow) CauseCode {
+func holdCode(hold *store.HoldRow) CauseCode {
 	switch {
-	case !h.Open:
+	case !hold.Open:
 		return CauseThrottled
-	case h.Wide, h.Kind == store.ScopeProvider:
+	case hold.Wide, hold.Kind == store.ScopeProvider:
 		return CauseProviderFailing
 	}
 	return CauseCircuitOpen
 }
 
-func describeThrottled(s *jobState) Cause {
-	c := s.describeHold(s.widestHold(CauseThrottled))
-	c.Do = "The rate recovers automatically. If this persists, ask the provider for a higher limit."
-	return c
+func describeThrottled(state *jobState) Cause {
+	cause := state.describeHold(state.widestHold(CauseThrottled))
+	cause.Do = "The rate recovers automatically. If this persists, ask the provider for a higher limit."
+	return cause
 }
 
-func describeCircuitOpen(s *jobState) Cause {
-	c := s.describeCircuit(s.widestHold(CauseCircuitOpen))
-	c.Do = s.circuitAdvice(c.JobID, "")
-	return c
+func describeCircuitOpen(state *jobState) Cause {
+	cause := state.describeCircuit(state.widestHold(CauseCircuitOpen))
+	cause.Do = state.circuitAdvice(cause.JobID, "")
+	return cause
 }
 
-func describeProviderFailing(s *jobState) Cause {
-	row := s.widestHold(CauseProviderFailing)
-	c := s.describeCircuit(row)
+func describeProviderFailing(state *jobState) Cause {
+	row := state.widestHold(CauseProviderFailing)
+	cause := state.describeCircuit(row)
 	if row.Tenant == "" && row.Destination == "" && row.Recipient == 0 {
-		c.Text = "The " + row.Channel + " provider is failing. " + c.Text
+		cause.Text = "The " + row.Channel + " provider is failing. " + cause.Text
 	}
 
-	c.Do = s.circuitAdvice(c.JobID, " and the provider's status page")
-	return c
+	cause.Do = state.circuitAdvice(cause.JobID, " and the provider's status page")
+	return cause
 }
 
 func (s *jobState) describeHold(row *store.HoldRow) Cause {
-	h := HoldFromRow(row)
+	hold := HoldFromRow(row)
 	if s.ForTenant {
-		if h.AllTenants && h.Provider != s.Job.Provider && len(s.providers) == 0 {
-			h.Provider = "" // it may be another tenant's account
+		if hold.AllTenants && hold.Provider != s.Job.Provider && len(s.providers) == 0 {
+			hold.Provider = "" // it may be another tenant's account
 		}
-		h = h.forTenant(s.Job.Tenant)
+		hold = hold.forTenant(s.Job.Tenant)
 	}
 
-	h.FailedOver = false // this job still waits for the provider
-	return Cause{Text: h.Summary() + ".", JobID: h.JobID}
+	hold.FailedOver = false // this job still waits for the provider
+	return Cause{Text: hold.Summary() + ".", JobID: hold.JobID}
 }
 
 func (s *jobState) describeCircuit(row *store.HoldRow) Cause {
-	c := s.describeHold(row)
+	cause := s.describeHold(row)
 	probeAt := row.ProbeAt
 	switch {
 	case s.Job.Priority == priorityHigh: // only each worker knows whether its circuit holds HIGH jobs
-		c.Text += " This job has HIGH priority, so it bypasses the circuit unless a HIGH job has also failed, " +
+		cause.Text += " This job has HIGH priority, so it bypasses the circuit unless a HIGH job has also failed, " +
 			"or the provider has rejected the credentials or requested a delay."
 	case s.Job.LastError != "":
 		probeAt = row.RetryAt
 	}
 
 	if probeAt.After(s.Now) {
-		c.Text += " The next probe is expected at " + formatTime(probeAt) + "."
-		c.Until = probeAt
+		cause.Text += " The next probe is expected at " + formatTime(probeAt) + "."
+		cause.Until = probeAt
 	}
-	return c
+	return cause
 }
 
 // circuitAdvice points to the job whose error opened the circuit, if it is known.
@@ -237,36 +237,39 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []Problem 
 	var problems []Problem
 	var firsts []Hold // the first hold of each problem
 	for i := range s.holds {
-		h := HoldFromRow(&s.holds[i])
-		if h.Channel != channel || !h.CircuitOpen || h.Scope == "recipient" {
-			continue
-		}
-		if circuitReported && h.Tenant == "" && h.Destination == "" {
+		hold := HoldFromRow(&s.holds[i])
+		if hold.Channel != channel || !hold.CircuitOpen || hold.Scope == "recipient" {
 			continue
 		}
 
-		h, visible := s.visibleHold(h)
+		// channelProblem has already reported the circuit of the whole channel.
+		if circuitReported && hold.Tenant == "" && hold.Destination == "" {
+			continue
+		}
+
+		hold, visible := s.visibleHold(hold)
 		if !visible {
 			continue
 		}
 
-		if group := slices.IndexFunc(firsts, h.resembles); group >= 0 {
-			if s.tenant == nil || h.Scope != "provider" { // the others may be other tenants' accounts
+		// Count a hold that resembles an earlier one in that hold's problem.
+		if group := slices.IndexFunc(firsts, hold.resembles); group >= 0 {
+			if s.tenant == nil || hold.Scope != "provider" { // the others may be other tenants' accounts
 				problems[group].Count++
 			}
 			continue
 		}
 
-		firsts = append(firsts, h)
+		firsts = append(firsts, hold)
 		problems = append(problems, Problem{
 			Code:    ProblemJobsHeld,
 			Level:   LevelWarning,
 			Channel: channel,
-			Tenant:  h.Tenant,
-			JobID:   h.JobID,
-			Since:   h.Since,
+			Tenant:  hold.Tenant,
+			JobID:   hold.JobID,
+			Since:   hold.Since,
 			Count:   1,
-			Text:    h.Summary() + ".",
+			Text:    hold.Summary() + ".",
 			Advice:  Advice{Do: "Check the last error. Delivery resumes when a probe succeeds."},
 		})
 	}
@@ -277,30 +280,30 @@ func (s *snapshot) holdProblems(channel string, circuitReported bool) []Problem 
 			problems[i].Do = "Check the provider's credentials and status page. It is used again when a probe succeeds."
 		}
 		if others := problems[i].Count - 1; others > 0 {
-			problems[i].Text += " The same applies to " + count(others, "other "+firsts[i].Scope) + "."
+			problems[i].Text += " The same applies to " + countNoun(others, "other "+firsts[i].Scope) + "."
 		}
 	}
 	return problems
 }
 
-// visibleHold returns h as the report's reader may see it, or false if it does not concern that reader.
-func (s *snapshot) visibleHold(h Hold) (Hold, bool) {
+// visibleHold returns the hold as the report's reader may see it, or false if it does not concern that reader.
+func (s *snapshot) visibleHold(hold Hold) (Hold, bool) {
 	if s.tenant == nil {
-		return h, true
+		return hold, true
 	}
-	if h.FailedOver {
+	if hold.FailedOver {
 		return Hold{}, false
 	}
 
-	if h.Scope == "provider" {
+	if hold.Scope == "provider" {
 		// A tenant gets one problem for the whole channel.
-		h = h.forTenant(*s.tenant)
-		h.Tenant = ""
-		h.Provider = ""
-		return h, true
+		hold = hold.forTenant(*s.tenant)
+		hold.Tenant = ""
+		hold.Provider = ""
+		return hold, true
 	}
 
-	return h, !h.AllTenants && h.Tenant == *s.tenant
+	return hold, !hold.AllTenants && hold.Tenant == *s.tenant
 }
 
 func (h Hold) resembles(other Hold) bool {

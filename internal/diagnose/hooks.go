@@ -17,15 +17,15 @@ const maxHookPartitions = 200
 func missingHook(need store.Hooks, channel string, workers []store.KnownWorker) store.Hooks {
 	var missing store.Hooks
 	for i := range workers {
-		w := &workers[i]
-		if !claimsFrom(w, channel) {
+		worker := &workers[i]
+		if !claimsFrom(worker, channel) {
 			continue
 		}
 
 		switch {
-		case w.Hooks.Has(need):
+		case worker.Hooks.Has(need):
 			return 0
-		case w.Hooks.Has(need & store.HookResolve):
+		case worker.Hooks.Has(need & store.HookResolve):
 			missing = store.HookPrepare
 		case missing == 0:
 			missing = store.HookResolve
@@ -72,26 +72,26 @@ func (s *jobState) describeHook(failure string, advice Advice) Cause {
 		text, remedy := describeMissingHook(missing, s.Job.Channel)
 		return Cause{Text: text, Advice: remedy}
 	}
-	if s.due() {
+	if s.isDue() {
 		return Cause{Text: failure + " The job is due for another try.", Advice: advice}
 	}
 
-	c := s.untilNextAttempt(failure + " The next try is at")
-	c.Advice = advice
-	return c
+	cause := s.untilNextAttempt(failure + " The next try is at")
+	cause.Advice = advice
+	return cause
 }
 
-func describeUnresolved(s *jobState) Cause {
-	return s.describeHook("The Resolve hook failed, returned an invalid result, "+
+func describeUnresolved(state *jobState) Cause {
+	return state.describeHook("The Resolve hook failed, returned an invalid result, "+
 		"or changed the job's address twice within seconds.", checkResolve)
 }
 
-func describeUnrendered(s *jobState) Cause {
-	return s.describeHook("A worker's Prepare hook did not render the job's template.", checkPrepare)
+func describeUnrendered(state *jobState) Cause {
+	return state.describeHook("A worker's Prepare hook did not render the job's template.", checkPrepare)
 }
 
-// unreachable tells the Resolve hook's cancellation from an operator's with the same text.
-func (s *jobState) unreachable() bool {
+// cancelledAsUnreachable reports whether the Resolve hook cancelled the job. An operator can give the same reason, which does not count.
+func (s *jobState) cancelledAsUnreachable() bool {
 	return s.Job.Reason == store.ReasonUnreachable && s.Job.ErrorCode != "" && s.What != "cancel"
 }
 
@@ -115,7 +115,9 @@ type hookWait struct {
 	channel string
 	hook    store.Hooks
 	missing bool
-	job     uuid.UUID // for which it failed
+
+	// job is a job for which the hook failed.
+	job uuid.UUID
 }
 
 // hookWaits reads only the channels on which jobs can be waiting for a hook: some are due, or a hook may have postponed them.
@@ -126,7 +128,7 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) ([]hookWait, 
 		return nil, err
 	}
 
-	hooked := slices.ContainsFunc(workers, func(w store.KnownWorker) bool { return w.Alive && w.Hooks != 0 })
+	hooked := slices.ContainsFunc(workers, func(worker store.KnownWorker) bool { return worker.Alive && worker.Hooks != 0 })
 	var names []string
 	for i := range channels {
 		if hooked || channels[i].Due > 0 {
@@ -146,29 +148,29 @@ func (r Reader) hookWaits(ctx context.Context, channels []Channel) ([]hookWait, 
 
 	failed, err := r.Store.HookWaits(ctx, r.Pool, served[:min(len(served), maxHookPartitions)])
 	for _, f := range failed {
-		w := hookWait{channel: f.Channel, hook: store.HookResolve, job: f.Job}
+		wait := hookWait{channel: f.Channel, hook: store.HookResolve, job: f.Job}
 		if f.WaitsFor == store.WaitsForTemplate {
-			w.hook = store.HookPrepare
+			wait.hook = store.HookPrepare
 		}
-		waits = append(waits, w)
+		waits = append(waits, wait)
 	}
 	return waits, err
 }
 
 // findMissingHooks returns the waits for hooks that no worker has, and the other partitions that need a hook.
 func findMissingHooks(partitions []store.Backlog, workers []store.KnownWorker) (waits []hookWait, served []store.Backlog) {
-	for _, p := range partitions {
-		missing := missingHook(p.Hooks(), p.Channel, workers)
+	for _, backlog := range partitions {
+		missing := missingHook(backlog.Hooks(), backlog.Channel, workers)
 		if missing == 0 {
-			if p.Hooks() != 0 {
-				served = append(served, p)
+			if backlog.Hooks() != 0 {
+				served = append(served, backlog)
 			}
 			continue
 		}
 
-		w := hookWait{channel: p.Channel, hook: missing, missing: true}
-		if p.Lag > 0 && !slices.Contains(waits, w) {
-			waits = append(waits, w)
+		wait := hookWait{channel: backlog.Channel, hook: missing, missing: true}
+		if backlog.Lag > 0 && !slices.Contains(waits, wait) {
+			waits = append(waits, wait)
 		}
 	}
 	return waits, served
@@ -189,22 +191,22 @@ func (s *snapshot) hookProblems() []Problem {
 		})
 	}
 
-	for _, w := range s.hookWaits {
-		p := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: w.channel, JobID: w.job}
-		p.Text = w.channel + " jobs with a user are waiting, because the Resolve hook fails or returns invalid results."
-		p.Advice = checkResolve
-		if w.hook == store.HookPrepare {
-			p.Code = ProblemUnrendered
-			p.Text = w.channel + " jobs are waiting, because a worker cannot render their templates."
-			p.Advice = checkPrepare
+	for _, wait := range s.hookWaits {
+		problem := Problem{Code: ProblemUnresolved, Level: LevelWarning, Channel: wait.channel, JobID: wait.job}
+		problem.Text = wait.channel + " jobs with a user are waiting, because the Resolve hook fails or returns invalid results."
+		problem.Advice = checkResolve
+		if wait.hook == store.HookPrepare {
+			problem.Code = ProblemUnrendered
+			problem.Text = wait.channel + " jobs are waiting, because a worker cannot render their templates."
+			problem.Advice = checkPrepare
 		}
 
-		if w.missing {
-			p.Level = LevelCritical
-			p.Text, p.Advice = describeMissingHook(w.hook, w.channel)
+		if wait.missing {
+			problem.Level = LevelCritical
+			problem.Text, problem.Advice = describeMissingHook(wait.hook, wait.channel)
 		}
 
-		problems = append(problems, p)
+		problems = append(problems, problem)
 	}
 
 	return problems

@@ -140,15 +140,15 @@ var problemTable = map[ProblemCode]visibility{
 
 func problemsForTenant(problems []Problem) []Problem {
 	var visible []Problem
-	for _, p := range problems {
-		switch problemTable[p.Code] {
+	for _, problem := range problems {
+		switch problemTable[problem.Code] {
 		case operatorOnly:
 			continue
 		case withoutAdvice, operatorsEvent:
-			p.Advice = contactOperator
+			problem.Advice = contactOperator
 		case withAdvice, withRelatedJob:
 		}
-		visible = append(visible, p)
+		visible = append(visible, problem)
 	}
 
 	return visible

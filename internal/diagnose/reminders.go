@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	keyNotice       = 14 * 24 * time.Hour
+	keyExpiryNotice = 14 * 24 * time.Hour
 	maxKeyReminders = 20
 	largeHistory    = 1_000_000 // rows
 )
@@ -59,7 +59,7 @@ func (s *snapshot) retentionReminders() []Reminder {
 
 	var all []Reminder
 	for _, history := range histories {
-		mayDelete := func(p store.Process) bool { return p.Settings == nil || registers(p, history.setting) }
+		mayDelete := func(p store.Process) bool { return p.Settings == nil || hasSetting(p, history.setting) }
 		if history.rows < largeHistory || slices.ContainsFunc(s.processes, mayDelete) {
 			continue
 		}
@@ -75,6 +75,6 @@ func (s *snapshot) retentionReminders() []Reminder {
 	return all
 }
 
-func registers(p store.Process, name string) bool {
+func hasSetting(p store.Process, name string) bool {
 	return slices.ContainsFunc(p.Settings, func(s registration.Setting) bool { return s.Name == name })
 }

@@ -14,8 +14,8 @@ const (
 	fewestBounces    = 10
 	fewestComplaints = 3
 
-	// fewestSampled keeps a few complaints that happen to be close together from raising an alarm for a large sender.
-	fewestSampled = 10
+	// minSampledComplaints keeps a few complaints that happen to be close together from raising an alarm for a large sender.
+	minSampledComplaints = 10
 
 	maxAlarms       = 20 // problems that Health reports of each code
 	maxTenantAlarms = 3  // how many of them an operator sees for one tenant
@@ -24,31 +24,31 @@ const (
 // reputationRule uses the thresholds of the alert rules. They are below the rates at which vendors review an account:
 // 5% for bounces and 0.1% for complaints.
 type reputationRule struct {
-	code     ProblemCode
-	name     string
-	state    string
-	fix      string
-	least    int
-	warning  float64
-	critical float64
+	code         ProblemCode
+	name         string
+	state        string
+	fix          string
+	minReports   int
+	warningRate  float64
+	criticalRate float64
 }
 
 var reputationRules = []reputationRule{{
-	code:     ProblemBounceRate,
-	name:     "bounce",
-	state:    "bounced",
-	fix:      "find the source of the invalid addresses",
-	least:    fewestBounces,
-	warning:  0.02,
-	critical: 0.04,
+	code:         ProblemBounceRate,
+	name:         "bounce",
+	state:        "bounced",
+	fix:          "find the source of the invalid addresses",
+	minReports:   fewestBounces,
+	warningRate:  0.02,
+	criticalRate: 0.04,
 }, {
-	code:     ProblemComplaintRate,
-	name:     "complaint",
-	state:    "complained",
-	fix:      "check that the recipients opted in",
-	least:    fewestComplaints,
-	warning:  0.0005,
-	critical: 0.0008,
+	code:         ProblemComplaintRate,
+	name:         "complaint",
+	state:        "complained",
+	fix:          "check that the recipients opted in",
+	minReports:   fewestComplaints,
+	warningRate:  0.0005,
+	criticalRate: 0.0008,
 }}
 
 // RateLevel returns the level that a bounce or complaint rate reaches, however few reports it has.
@@ -57,25 +57,25 @@ func RateLevel(code ProblemCode, rate float64) Level {
 	r := &reputationRules[i]
 
 	switch {
-	case rate >= r.critical:
+	case rate >= r.criticalRate:
 		return LevelCritical
-	case rate >= r.warning:
+	case rate >= r.warningRate:
 		return LevelWarning
 	}
 	return LevelOK
 }
 
-// judge returns a problem without text, and whether the rate is high enough to report it.
-func (r *reputationRule) judge(channel string, c store.DeliveryCounts) (p Problem, percent float64, high bool) {
-	p = Problem{Code: r.code, Channel: channel, Count: c.HardBounced}
+// evaluate returns a problem without text, and whether the rate is high enough to report it.
+func (r *reputationRule) evaluate(channel string, c store.DeliveryCounts) (problem Problem, percent float64, high bool) {
+	problem = Problem{Code: r.code, Channel: channel, Count: c.HardBounced}
 	if r.code == ProblemComplaintRate {
-		p.Count = c.Complained
+		problem.Count = c.Complained
 	}
 
-	rate := float64(p.Count) / float64(max(c.Sent, 1))
-	p.Level = RateLevel(r.code, rate)
-	high = p.Count >= r.least && p.Level != LevelOK
-	return p, 100 * rate, high
+	rate := float64(problem.Count) / float64(max(c.Sent, 1))
+	problem.Level = RateLevel(r.code, rate)
+	high = problem.Count >= r.minReports && problem.Level != LevelOK
+	return problem, 100 * rate, high
 }
 
 // reputationProblems judges each group, category and tenant by its own jobs, so that other traffic cannot dilute its rate.
@@ -99,7 +99,7 @@ const (
 	widthTenant
 )
 
-func width(r *store.Reputation) int {
+func scopeWidth(r *store.Reputation) int {
 	switch {
 	case r.Group != nil && *r.Group != "":
 		return widthGroup
@@ -110,62 +110,63 @@ func width(r *store.Reputation) int {
 	}
 }
 
-// alarms omits a scope if the alarms of narrower ones account for its reports.
+// alarms returns a problem for each scope with a high rate, unless the alarms of narrower scopes account for its reports. For
+// example, if one group caused 95 of a tenant's 100 bounces, only the group is reported.
 func (r *reputationRule) alarms(scopes []store.Reputation) []Problem {
 	scopes = slices.Clone(scopes)
-	slices.SortStableFunc(scopes, func(a, b store.Reputation) int { return cmp.Compare(width(&a), width(&b)) })
+	slices.SortStableFunc(scopes, func(a, b store.Reputation) int { return cmp.Compare(scopeWidth(&a), scopeWidth(&b)) })
 
 	type sender struct{ tenant, channel string }
 	explained := map[sender][widthTenant + 1]int{} // the reports that earlier alarms account for, by width
 
 	var problems []Problem
 	for _, scope := range scopes {
-		p, percent, high := r.judge(*scope.Channel, scope.DeliveryCounts)
-		key := sender{tenant: *scope.Tenant, channel: p.Channel}
+		problem, percent, high := r.evaluate(*scope.Channel, scope.DeliveryCounts)
+		key := sender{tenant: *scope.Tenant, channel: problem.Channel}
 		counts := explained[key]
-		w := width(&scope)
+		w := scopeWidth(&scope)
 
-		unexplained := p.Count
+		unexplained := problem.Count
 		if w > widthGroup { // the alarms of groups say nothing about jobs without a group
-			grouped, _, _ := r.judge(p.Channel, scope.InGroups)
+			grouped, _, _ := r.evaluate(problem.Channel, scope.InGroups)
 			unexplained -= min(counts[widthGroup], grouped.Count)
 		}
 		if w > widthCategory {
 			unexplained -= counts[widthCategory]
 		}
 
-		tooFewSampled := scope.Sampled && p.Count < min(fewestSampled, scope.RecentComplaints)
-		if !high || unexplained < r.least || tooFewSampled {
+		tooFewSampled := scope.Sampled && problem.Count < min(minSampledComplaints, scope.RecentComplaints)
+		if !high || unexplained < r.minReports || tooFewSampled {
 			continue
 		}
 
 		counts[w] += unexplained
 		explained[key] = counts
-		problems = append(problems, r.describe(p, &scope, percent))
+		problems = append(problems, r.describe(problem, &scope, percent))
 	}
 
 	return problems
 }
 
-func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent float64) Problem {
-	p.Tenant = *scope.Tenant
+func (r *reputationRule) describe(problem Problem, scope *store.Reputation, percent float64) Problem {
+	problem.Tenant = *scope.Tenant
 	if scope.Group != nil {
-		p.Group = *scope.Group
+		problem.Group = *scope.Group
 	}
 	if scope.Category != nil {
-		p.Category = *scope.Category
+		problem.Category = *scope.Category
 	}
 
-	jobs := p.Channel + " jobs of the default tenant"
-	if p.Tenant != "" {
-		jobs = p.Channel + ` jobs of tenant "` + p.Tenant + `"`
+	jobs := problem.Channel + " jobs of the default tenant"
+	if problem.Tenant != "" {
+		jobs = problem.Channel + ` jobs of tenant "` + problem.Tenant + `"`
 	}
 
 	switch {
-	case p.Group != "":
-		jobs += ` in group "` + p.Group + `"`
-	case p.Category != "":
-		jobs += ` in category "` + p.Category + `"`
+	case problem.Group != "":
+		jobs += ` in group "` + problem.Group + `"`
+	case problem.Category != "":
+		jobs += ` in category "` + problem.Category + `"`
 	case scope.Category != nil:
 		jobs += " without a group or category"
 	}
@@ -175,25 +176,25 @@ func (r *reputationRule) describe(p Problem, scope *store.Reputation, percent fl
 		base = "sampled"
 	}
 
-	p.Text = fmt.Sprintf("%s have a %s rate of %.2f%%: %d of %d %s.", jobs, r.name, percent, p.Count, scope.Sent, base)
-	p.Advice = r.advice(&p, scope.Created.Since)
-	return p
+	problem.Text = fmt.Sprintf("%s have a %s rate of %.2f%%: %d of %d %s.", jobs, r.name, percent, problem.Count, scope.Sent, base)
+	problem.Advice = r.advice(&problem, scope.Created.Since)
+	return problem
 }
 
 // advice suggests pausing the problem's group. If there is none, or no command can name it, it suggests listing the jobs.
-func (r *reputationRule) advice(p *Problem, since time.Time) Advice {
-	if p.Group != "" {
-		words := append([]string{"group", "pause"}, option("tenant", p.Tenant)...)
-		if pause := pathCommand(p.Group, words...); pause != "" {
+func (r *reputationRule) advice(problem *Problem, since time.Time) Advice {
+	if problem.Group != "" {
+		words := append([]string{"group", "pause"}, optionalFlag("tenant", problem.Tenant)...)
+		if pause := pathCommand(problem.Group, words...); pause != "" {
 			return Advice{Do: "Pause the group, and " + r.fix + ".", Command: pause}
 		}
 	}
 
 	words := slices.Concat(
-		[]string{"notifyq", "list", "-delivery-state", r.state, "-channel", p.Channel},
-		option("tenant", p.Tenant),
-		option("category", p.Category),
-		option("since", since.Format(time.RFC3339)),
+		[]string{"notifyq", "list", "-delivery-state", r.state, "-channel", problem.Channel},
+		optionalFlag("tenant", problem.Tenant),
+		optionalFlag("category", problem.Category),
+		optionalFlag("since", since.Format(time.RFC3339)),
 	)
 	return Advice{Do: "List the jobs, and " + r.fix + ".", Command: shell.Join(words...)}
 }
@@ -204,15 +205,15 @@ func (s *snapshot) limitAlarms(problems []Problem) []Problem {
 
 	var kept []Problem
 	ofTenant := map[string]int{}
-	for _, p := range problems {
-		ofTenant[p.Tenant]++
-		if len(kept) < maxAlarms && (s.tenant != nil || ofTenant[p.Tenant] <= maxTenantAlarms) {
-			kept = append(kept, p)
+	for _, problem := range problems {
+		ofTenant[problem.Tenant]++
+		if len(kept) < maxAlarms && (s.tenant != nil || ofTenant[problem.Tenant] <= maxTenantAlarms) {
+			kept = append(kept, problem)
 		}
 	}
 
 	if omitted := len(problems) - len(kept); omitted > 0 {
-		kept[len(kept)-1].Text += " This report omits at least " + count(omitted, "similar problem") + "."
+		kept[len(kept)-1].Text += " This report omits at least " + countNoun(omitted, "similar problem") + "."
 	}
 	return kept
 }
@@ -221,7 +222,9 @@ func (s *snapshot) limitAlarms(problems []Problem) []Problem {
 // channel's rate to 100% where only bounces are reported.
 func (s *snapshot) countedSent(channel string) int {
 	sent := 0
-	largest := map[string]int{} // by tenant, whose scopes overlap
+
+	// A tenant's scopes overlap, so only its largest scope counts.
+	largest := map[string]int{}
 	for i := range s.reputations {
 		r := &s.reputations[i]
 		if *r.Channel == channel && r.Sent > largest[*r.Tenant] {
@@ -233,32 +236,32 @@ func (s *snapshot) countedSent(channel string) int {
 }
 
 // channelAlarms covers the reports that the named alarms do not, such as those without a job or those of many small senders.
-func (r *reputationRule) channelAlarms(s *snapshot, named []Problem) []Problem {
+func (r *reputationRule) channelAlarms(snap *snapshot, named []Problem) []Problem {
 	var problems []Problem
-	for i := range s.channels {
-		name := s.channels[i].Name
-		rates := s.channels[i].Reports
-		rates.Sent = max(rates.Sent, s.countedSent(name))
-		p, percent, high := r.judge(name, store.DeliveryCounts{
+	for i := range snap.channels {
+		name := snap.channels[i].Name
+		rates := snap.channels[i].Reports
+		rates.Sent = max(rates.Sent, snap.countedSent(name))
+		problem, percent, high := r.evaluate(name, store.DeliveryCounts{
 			Sent:        rates.Sent,
 			HardBounced: rates.Bounced,
 			Complained:  rates.Complained,
 		})
 
-		unexplained := p.Count
+		unexplained := problem.Count
 		for j := range named {
 			if named[j].Channel == name {
 				unexplained -= named[j].Count
 			}
 		}
 
-		if high && unexplained >= r.least {
-			p.Text = fmt.Sprintf("The %s channel's %s rate over the last day is %.2f%%.", name, r.name, percent)
-			p.Advice = Advice{
+		if high && unexplained >= r.minReports {
+			problem.Text = fmt.Sprintf("The %s channel's %s rate over the last day is %.2f%%.", name, r.name, percent)
+			problem.Advice = Advice{
 				Do:      "Compare the tenants, and " + r.fix + ".",
 				Command: shell.Join("notifyq", "deliverability", "-channel", name, "-since", "2d"),
 			}
-			problems = append(problems, p)
+			problems = append(problems, problem)
 		}
 	}
 

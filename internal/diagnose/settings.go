@@ -12,18 +12,18 @@ import (
 
 const maxSettingProblems = 20
 
-// registered is one process's value of a setting.
-type registered struct {
+// processValue is one process's value of a setting.
+type processValue struct {
 	*store.Process
 	fingerprints []string
 }
 
 // settingProblems reports each setting on which running processes disagree, once.
 func (s *snapshot) settingProblems() []Problem {
-	byKey := map[registration.Key][]registered{}
+	byKey := map[registration.Key][]processValue{}
 	for i := range s.processes {
 		for _, setting := range s.processes[i].Settings {
-			value := registered{Process: &s.processes[i], fingerprints: setting.Fingerprints}
+			value := processValue{Process: &s.processes[i], fingerprints: setting.Fingerprints}
 			byKey[setting.Key] = append(byKey[setting.Key], value)
 		}
 	}
@@ -42,7 +42,7 @@ func (s *snapshot) settingProblems() []Problem {
 		}
 
 		reported[key.Name] = true
-		p := Problem{
+		problem := Problem{
 			Code:    ProblemSettingsDiffer,
 			Level:   LevelWarning,
 			Channel: key.Channel,
@@ -51,27 +51,27 @@ func (s *snapshot) settingProblems() []Problem {
 		}
 
 		if key.Field != "" {
-			p.Text += " (" + key.Field + " in Go)"
+			problem.Text += " (" + key.Field + " in Go)"
 		}
 
-		p.Text += " differs between processes: " + how + "."
-		p.Do = do + " If a deployment is changing the setting, this clears when it finishes."
-		problems = append(problems, p)
+		problem.Text += " differs between processes: " + how + "."
+		problem.Do = do + " If a deployment is changing the setting, this clears when it finishes."
+		problems = append(problems, problem)
 	}
 
 	return problems
 }
 
 // disagreement describes how values break their rule, and what to do. Both are empty if the processes agree.
-func (s *snapshot) disagreement(rule registration.Rule, values []registered) (how, do string) {
+func (s *snapshot) disagreement(rule registration.Rule, values []processValue) (how, do string) {
 	switch rule {
 	case registration.Equal:
-		differs := func(v registered) bool { return !slices.Equal(v.fingerprints, values[0].fingerprints) }
+		differs := func(value processValue) bool { return !slices.Equal(value.fingerprints, values[0].fingerprints) }
 		if slices.ContainsFunc(values, differs) {
 			return describeValues(values), "Give these processes the same value, and restart those that change."
 		}
 	case registration.Overlap:
-		sharedByAll := func(fingerprint string) bool { return len(lacking(values, fingerprint)) == 0 }
+		sharedByAll := func(fingerprint string) bool { return len(withoutFingerprint(values, fingerprint)) == 0 }
 		if !slices.ContainsFunc(values[0].fingerprints, sharedByAll) {
 			return describeValues(values), "Give these processes one secret in common. To rotate it, list the new and the old secret."
 		}
@@ -83,54 +83,55 @@ func (s *snapshot) disagreement(rule registration.Rule, values []registered) (ho
 }
 
 // missingKey finds a key that encrypts and that workers lack. Workers without any key leave tenants' webhooks to the others.
-func (s *snapshot) missingKey(values []registered) string {
-	holders := slices.DeleteFunc(slices.Clone(values), func(v registered) bool { return len(v.fingerprints) == 0 })
+func (s *snapshot) missingKey(values []processValue) string {
+	holders := slices.DeleteFunc(slices.Clone(values), func(value processValue) bool { return len(value.fingerprints) == 0 })
 	readers := slices.DeleteFunc(slices.Clone(holders), notWorker)
 
 	// A process whose settings are unknown may have the keys.
-	apiHasKeys := slices.ContainsFunc(holders, func(v registered) bool { return v.Role == store.RoleAPI })
+	apiHasKeys := slices.ContainsFunc(holders, func(value processValue) bool { return value.Role == store.RoleAPI })
 	unknown := slices.ContainsFunc(s.processes, func(p store.Process) bool { return p.Settings == nil })
 	if len(readers) == 0 && apiHasKeys && !unknown {
 		readers = slices.DeleteFunc(slices.Clone(values), notWorker)
 	}
 
 	for _, h := range holders {
+		// A process encrypts with its first key.
 		key := h.fingerprints[0]
-		if without := lacking(readers, key); len(without) > 0 {
-			writers := slices.DeleteFunc(holders, func(v registered) bool { return v.fingerprints[0] != key })
+		if without := withoutFingerprint(readers, key); len(without) > 0 {
+			writers := slices.DeleteFunc(holders, func(value processValue) bool { return value.fingerprints[0] != key })
 			return processNames(without) + " cannot decrypt the webhook secrets from " + processNames(writers)
 		}
 	}
 	return ""
 }
 
-func notWorker(v registered) bool { return v.Role != store.RoleWorker }
+func notWorker(value processValue) bool { return value.Role != store.RoleWorker }
 
-func lacking(values []registered, fingerprint string) []registered {
-	return slices.DeleteFunc(slices.Clone(values), func(v registered) bool {
-		return slices.Contains(v.fingerprints, fingerprint)
+func withoutFingerprint(values []processValue, fingerprint string) []processValue {
+	return slices.DeleteFunc(slices.Clone(values), func(value processValue) bool {
+		return slices.Contains(value.fingerprints, fingerprint)
 	})
 }
 
 // describeValues names the processes that have each value, starting with the most common value.
-func describeValues(values []registered) string {
-	var groups [][]registered
-	var unset []registered
-	for _, v := range values {
-		i := slices.IndexFunc(groups, func(g []registered) bool {
-			return slices.Equal(g[0].fingerprints, v.fingerprints)
+func describeValues(values []processValue) string {
+	var groups [][]processValue
+	var unset []processValue
+	for _, value := range values {
+		i := slices.IndexFunc(groups, func(g []processValue) bool {
+			return slices.Equal(g[0].fingerprints, value.fingerprints)
 		})
 		switch {
-		case len(v.fingerprints) == 0:
-			unset = append(unset, v)
+		case len(value.fingerprints) == 0:
+			unset = append(unset, value)
 		case i < 0:
-			groups = append(groups, []registered{v})
+			groups = append(groups, []processValue{value})
 		default:
-			groups[i] = append(groups[i], v)
+			groups[i] = append(groups[i], value)
 		}
 	}
 
-	slices.SortStableFunc(groups, func(a, b []registered) int { return cmp.Compare(len(b), len(a)) })
+	slices.SortStableFunc(groups, func(a, b []processValue) int { return cmp.Compare(len(b), len(a)) })
 	var parts []string
 	for i, g := range groups[:min(len(groups), maxNamedWorkers)] {
 		switch {
@@ -144,7 +145,7 @@ func describeValues(values []registered) string {
 	}
 
 	if more := len(groups) - maxNamedWorkers; more > 0 {
-		parts = append(parts, count(more, "more value"))
+		parts = append(parts, countNoun(more, "more value"))
 	}
 	if len(unset) > 0 {
 		parts = append(parts, "not set on "+processNames(unset))
@@ -153,10 +154,10 @@ func describeValues(values []registered) string {
 	return strings.Join(parts, "; ")
 }
 
-func processNames(values []registered) string {
+func processNames(values []processValue) string {
 	names := make([]string, len(values))
-	for i, v := range values {
-		names[i] = strings.TrimSpace(v.Role + " " + v.Name)
+	for i, value := range values {
+		names[i] = strings.TrimSpace(value.Role + " " + value.Name)
 	}
 	return workerNames(names)
 }

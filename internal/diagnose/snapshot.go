@@ -39,16 +39,16 @@ type HealthParams struct {
 }
 
 // Health checks the queue. If no check completes, it returns an error together with a report that says so.
-func (r Reader) Health(ctx context.Context, p HealthParams) (Health, error) {
-	s, err := r.snapshot(ctx, p) // s is usable even after an error
-	if len(s.unchecked) == 0 {
-		s.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyNotice, maxKeyReminders) // reminders never change the level
+func (r Reader) Health(ctx context.Context, params HealthParams) (Health, error) {
+	snap, err := r.loadSnapshot(ctx, params) // snap is usable even after an error
+	if len(snap.unchecked) == 0 {
+		snap.upkeep, _ = r.Store.Upkeep(ctx, r.Pool, r.Tenant, keyExpiryNotice, maxKeyReminders) // reminders never change the level
 	}
 
-	h := s.report()
+	h := snap.report()
 	r.quoteErrors(ctx, h.Problems)
 
-	if len(s.unchecked) == 0 && r.Tenant == nil {
+	if len(snap.unchecked) == 0 && r.Tenant == nil {
 		h.Reminders = append(h.Reminders, r.reserveReminders(ctx)...)
 	}
 	return h, err
@@ -60,10 +60,10 @@ func (r Reader) quoteErrors(ctx context.Context, problems []Problem) {
 	var failing []*Problem
 	var ids []uuid.UUID
 	for i := range problems {
-		p := &problems[i]
-		if slices.Contains(providerProblems, p.Code) && p.JobID != uuid.Nil && len(ids) < maxQuotedErrors {
-			failing = append(failing, p)
-			ids = append(ids, p.JobID)
+		problem := &problems[i]
+		if slices.Contains(providerProblems, problem.Code) && problem.JobID != uuid.Nil && len(ids) < maxQuotedErrors {
+			failing = append(failing, problem)
+			ids = append(ids, problem.JobID)
 		}
 	}
 
@@ -72,10 +72,10 @@ func (r Reader) quoteErrors(ctx context.Context, problems []Problem) {
 	}
 
 	jobs, _ := r.Store.Jobs(ctx, r.Pool, r.Tenant, ids...)
-	for _, p := range failing {
-		i := slices.IndexFunc(jobs, func(j store.Job) bool { return j.ID == p.JobID })
+	for _, problem := range failing {
+		i := slices.IndexFunc(jobs, func(j store.Job) bool { return j.ID == problem.JobID })
 		if i >= 0 && jobs[i].LastError != "" {
-			p.Text += ` Last error: "` + errorkind.Of(jobs[i].LastError) + `".`
+			problem.Text += ` Last error: "` + errorkind.Of(jobs[i].LastError) + `".`
 		}
 	}
 }
@@ -88,7 +88,9 @@ type snapshot struct {
 	tenant    *string
 	now       time.Time
 	unchecked []string
-	err       error // of the first unchecked part
+
+	// err is the error of the first check that failed.
+	err error
 
 	upkeep    store.Upkeep
 	database  store.Writability
@@ -124,18 +126,19 @@ type healthCheck struct {
 	err  error
 }
 
-// snapshot returns an error only if no part could be loaded.
-func (r Reader) snapshot(ctx context.Context, p HealthParams) (*snapshot, error) {
-	s := &snapshot{HealthParams: p, tenant: r.Tenant, now: time.Now().UTC()}
-	others, queue := r.healthChecks(p)
+// loadSnapshot runs the health checks. It returns an error only if all of them failed.
+func (r Reader) loadSnapshot(ctx context.Context, params HealthParams) (*snapshot, error) {
+	snap := &snapshot{HealthParams: params, tenant: r.Tenant, now: time.Now().UTC()}
+	others, queue := r.healthChecks(params)
 
 	// The database check runs first, because it reads the clock and can explain why later checks block.
-	s.runChecks(ctx, others[:1])
+	snap.runChecks(ctx, others[:1])
 
+	// The two lists fill different fields of the snapshot, so they can run concurrently.
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		err := guard.Call(r.Logger, "Health", func() error {
-			s.runChecks(ctx, queue)
+			snap.runChecks(ctx, queue)
 			return nil
 		})
 		if err != nil { // a check panicked
@@ -144,21 +147,21 @@ func (r Reader) snapshot(ctx context.Context, p HealthParams) (*snapshot, error)
 			}
 		}
 	})
-	s.runChecks(ctx, others[1:])
+	snap.runChecks(ctx, others[1:])
 	wg.Wait()
 
 	all := slices.Concat(others, queue)
 	for _, check := range all {
 		if check.err != nil {
-			s.unchecked = append(s.unchecked, check.name)
-			s.err = cmp.Or(s.err, check.err)
+			snap.unchecked = append(snap.unchecked, check.name)
+			snap.err = cmp.Or(snap.err, check.err)
 		}
 	}
 
-	if len(s.unchecked) == len(all) {
-		return s, s.err
+	if len(snap.unchecked) == len(all) {
+		return snap, snap.err
 	}
-	return s, nil
+	return snap, nil
 }
 
 // runChecks records each check's error in the check. What a failed check has loaded stays in the snapshot.
@@ -169,7 +172,7 @@ func (s *snapshot) runChecks(ctx context.Context, checks []healthCheck) {
 }
 
 // healthChecks separates the checks that read the queue table, so that a lock on it does not block the others.
-func (r Reader) healthChecks(p HealthParams) (others, queue []healthCheck) {
+func (r Reader) healthChecks(params HealthParams) (others, queue []healthCheck) {
 	others = []healthCheck{
 		{name: "database", load: r.checkWritable},
 		{name: "workers", load: r.checkWorkers},
@@ -177,7 +180,7 @@ func (r Reader) healthChecks(p HealthParams) (others, queue []healthCheck) {
 		{name: "redrives", load: r.checkRedrives},
 		{name: "failures", load: r.checkFailures},
 	}
-	if r.Tenant == nil && p.MissingFiles != nil {
+	if r.Tenant == nil && params.MissingFiles != nil {
 		others = append(others, healthCheck{name: "templates", load: checkTemplates})
 	}
 	if r.Tenant == nil {
@@ -194,100 +197,100 @@ func (r Reader) healthChecks(p HealthParams) (others, queue []healthCheck) {
 	return others, queue
 }
 
-func (r Reader) checkHolds(ctx context.Context, s *snapshot) error {
+func (r Reader) checkHolds(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.holds, err = r.holds(ctx)
+	snap.holds, err = r.visibleHolds(ctx)
 	return err
 }
 
-func (r Reader) checkRedrives(ctx context.Context, s *snapshot) error {
+func (r Reader) checkRedrives(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.redrives, err = r.Store.Redrives(ctx, r.Pool, r.Tenant)
+	snap.redrives, err = r.Store.Redrives(ctx, r.Pool, r.Tenant)
 	return err
 }
 
-func checkTemplates(ctx context.Context, s *snapshot) error {
+func checkTemplates(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.missingFiles, err = s.MissingFiles(ctx)
+	snap.missingFiles, err = snap.MissingFiles(ctx)
 	return err
 }
 
-func (r Reader) checkTenantWebhooks(ctx context.Context, s *snapshot) error {
+func (r Reader) checkTenantWebhooks(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant)
+	snap.webhooks, err = r.Store.EndpointsOfTenant(ctx, r.Pool, *r.Tenant)
 	if err != nil {
 		return err
 	}
-	if len(s.webhooks) == 0 {
+	if len(snap.webhooks) == 0 {
 		return nil
 	}
 
-	s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
+	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, r.Tenant)
 	return err
 }
 
-func (r Reader) checkLeases(ctx context.Context, s *snapshot) error {
+func (r Reader) checkLeases(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, s.LagWarning, min(hungAfter, s.LagCritical))
+	snap.stalled, err = r.Store.Stalled(ctx, r.Pool, r.Tenant, snap.LagWarning, min(hungAfter, snap.LagCritical))
 	return err
 }
 
-func (r Reader) checkDeliveries(ctx context.Context, s *snapshot) error {
+func (r Reader) checkDeliveries(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow)
+	snap.results, err = r.Store.Results(ctx, r.Pool, r.Tenant, recentWindow)
 	if err != nil {
 		return err
 	}
 
-	s.rejected, err = r.Store.Rejections(ctx, r.Pool, r.Tenant)
+	snap.rejected, err = r.Store.Rejections(ctx, r.Pool, r.Tenant)
 	if err != nil {
 		return err
 	}
 
-	s.reputations, err = r.Store.Reputations(ctx, r.Pool, r.Tenant, fewestBounces, fewestComplaints)
+	snap.reputations, err = r.Store.Reputations(ctx, r.Pool, r.Tenant, fewestBounces, fewestComplaints)
 	return err
 }
 
-func (r Reader) checkChannels(ctx context.Context, s *snapshot) error {
+func (r Reader) checkChannels(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.channels, s.limitWaits, err = r.channels(ctx, true)
+	snap.channels, snap.limitWaits, err = r.loadChannels(ctx, true)
 	if err != nil {
 		return err
 	}
 
-	s.limitWaits, err = r.withoutPurges(ctx, s.limitWaits)
+	snap.limitWaits, err = r.withoutPurges(ctx, snap.limitWaits)
 	if err != nil {
 		return err
 	}
 
-	s.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
+	snap.policyWaits, err = r.Store.PolicyWaits(ctx, r.Pool, "", maxPolicyWaits)
 	if err != nil {
 		return err
 	}
 
-	s.hookWaits, err = r.hookWaits(ctx, s.channels)
+	snap.hookWaits, err = r.hookWaits(ctx, snap.channels)
 	if err != nil {
 		return err
 	}
 
-	s.budgets, err = r.budgetAlerts(ctx, s.channels)
+	snap.budgets, err = r.budgetAlerts(ctx, snap.channels)
 	if err != nil {
 		return err
 	}
 
-	s.oversized, err = r.oversizedJobs(ctx, s.channels)
+	snap.oversized, err = r.oversizedJobs(ctx, snap.channels)
 	return err
 }
 
 // withoutPurges drops the waits of tenants that are being purged, because their pause cannot be ended.
 func (r Reader) withoutPurges(ctx context.Context, waits []tenant.Wait) ([]tenant.Wait, error) {
-	if !slices.ContainsFunc(waits, func(w tenant.Wait) bool { return w.Paused }) {
+	if !slices.ContainsFunc(waits, func(wait tenant.Wait) bool { return wait.Paused }) {
 		return waits, nil
 	}
 
 	// The remaining waits are reported even after an error.
 	purging, err := r.Store.PurgingTenants(ctx, r.Pool)
-	waits = slices.DeleteFunc(waits, func(w tenant.Wait) bool { return slices.Contains(purging, w.Tenant) })
+	waits = slices.DeleteFunc(waits, func(wait tenant.Wait) bool { return slices.Contains(purging, wait.Tenant) })
 	return waits, err
 }
 
@@ -299,19 +302,19 @@ func (r Reader) oversizedJobs(ctx context.Context, channels []Channel) ([]store.
 	return r.Store.OversizedJobs(ctx, r.Pool, names, r.Tenant)
 }
 
-func (r Reader) checkWorkers(ctx context.Context, s *snapshot) error {
-	err := r.loadProcesses(ctx, s)
+func (r Reader) checkWorkers(ctx context.Context, snap *snapshot) error {
+	err := r.loadProcesses(ctx, snap)
 
 	// The caller's own settings are known even after an error.
-	if s.Own != nil {
-		s.processes = append(s.processes, store.Process{Name: "the process that made this report", Settings: s.Own})
+	if snap.Own != nil {
+		snap.processes = append(snap.processes, store.Process{Name: "the process that made this report", Settings: snap.Own})
 	}
 	return err
 }
 
-func (r Reader) loadProcesses(ctx context.Context, s *snapshot) error {
+func (r Reader) loadProcesses(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.workers, err = r.Store.Workers(ctx, r.Pool)
+	snap.workers, err = r.Store.Workers(ctx, r.Pool)
 	if err != nil {
 		return err
 	}
@@ -319,74 +322,75 @@ func (r Reader) loadProcesses(ctx context.Context, s *snapshot) error {
 		return nil
 	}
 
-	s.processes, err = r.Store.Processes(ctx, r.Pool)
+	snap.processes, err = r.Store.Processes(ctx, r.Pool)
 	return err
 }
 
-func (r Reader) checkEvents(ctx context.Context, s *snapshot) error {
+func (r Reader) checkEvents(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.endpoints, err = r.Store.ListEndpoints(ctx, r.Pool, maxEndpoints)
+	snap.endpoints, err = r.Store.ListEndpoints(ctx, r.Pool, maxEndpoints)
 	if err != nil {
 		return err
 	}
 
-	s.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures})
+	snap.outbox, err = r.Store.Outbox(ctx, r.Pool, []int32{repeatedFailures})
 	if err != nil {
 		return err
 	}
 
-	s.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)
+	snap.unreadable, err = r.Store.UnreadableEndpoints(ctx, r.Pool, nil)
 	if err != nil {
 		return err
 	}
 
-	s.requestsOverdue, err = r.Store.RequestEventsOverdue(ctx, r.Pool)
+	snap.requestsOverdue, err = r.Store.RequestEventsOverdue(ctx, r.Pool)
 	return err
 }
 
 // checkFailures keeps the failures of the requests that ended within recentWindow.
-func (r Reader) checkFailures(ctx context.Context, s *snapshot) error {
+func (r Reader) checkFailures(ctx context.Context, snap *snapshot) error {
 	statuses := []int16{store.StatusFailed, store.StatusDeadLettered}
-	all, err := r.Store.LatestFailures(ctx, r.Pool, r.Tenant, statuses, maxFailures)
+	failures, err := r.Store.LatestFailures(ctx, r.Pool, r.Tenant, statuses, maxFailures)
 	if err != nil {
 		return err
 	}
 
-	old := func(f store.FailureRow) bool { return s.now.Sub(f.EndedAt) >= recentWindow }
-	for i, f := range all {
-		if old(f) {
+	old := func(failure store.FailureRow) bool { return snap.now.Sub(failure.EndedAt) >= recentWindow }
+	for i, failure := range failures {
+		if old(failure) {
 			// The failure still counts if its fallback ended recently. But a redrive that reached back to it would
 			// requeue failures that are not counted.
-			all[i].EndedAt = f.FallbackEndedAt
-			all[i].Redrivable = false
+			failures[i].EndedAt = failure.FallbackEndedAt
+			failures[i].Redrivable = false
 		}
 	}
 
-	all = slices.DeleteFunc(all, old)
-	if err := r.markCovered(ctx, all); err != nil {
+	failures = slices.DeleteFunc(failures, old)
+	if err := r.markCovered(ctx, failures); err != nil {
 		return err
 	}
 
-	s.failures = all
+	snap.failures = failures
 	return nil
 }
 
 // briefLock is how long a table lock is ignored. Vacuum and migrations take brief locks.
 const briefLock = 200 * time.Millisecond
 
-func (r Reader) checkWritable(ctx context.Context, s *snapshot) error {
+func (r Reader) checkWritable(ctx context.Context, snap *snapshot) error {
 	var err error
-	s.database, err = r.Store.Writability(ctx, r.Pool)
+	snap.database, err = r.Store.Writability(ctx, r.Pool)
 	if err != nil {
 		return err
 	}
 
-	s.now = s.database.Now
-	if len(s.database.Locked) == 0 {
+	snap.now = snap.database.Now
+	if len(snap.database.Locked) == 0 {
 		return nil
 	}
 
+	// Report a lock only if a second look also finds one.
 	timing.Sleep(ctx, briefLock)
-	s.database, err = r.Store.Writability(ctx, r.Pool)
+	snap.database, err = r.Store.Writability(ctx, r.Pool)
 	return err
 }

@@ -30,8 +30,8 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait,
 		return nil, err
 	}
 
-	l := waitLoader{Reader: r, providers: map[partition][]string{}, delays: map[partition]tenant.Delay{}}
-	if err := l.loadShared(ctx, situations, ids); err != nil {
+	loader := waitLoader{Reader: r, providers: map[partitionKey][]string{}, delays: map[partitionKey]tenant.Delay{}}
+	if err := loader.loadShared(ctx, situations, ids); err != nil {
 		return nil, err
 	}
 
@@ -41,43 +41,43 @@ func (r Reader) Waits(ctx context.Context, ids []uuid.UUID) (map[uuid.UUID]Wait,
 
 	waits := make(map[uuid.UUID]Wait, len(situations))
 	for i := range situations {
-		s := &jobState{Situation: situations[i]}
-		if s.Job.Status > store.StatusProcessing {
+		state := &jobState{Situation: situations[i]}
+		if state.Job.Status > store.StatusProcessing {
 			continue
 		}
 
-		if err := l.complete(ctx, s); err != nil {
+		if err := loader.fillDelays(ctx, state); err != nil {
 			return nil, err
 		}
-		if err := l.applyRate(ctx, s); err != nil {
+		if err := loader.applyRate(ctx, state); err != nil {
 			return nil, err
 		}
 
-		waits[s.Job.ID] = s.wait()
+		waits[state.Job.ID] = state.mainWait()
 	}
 
 	return waits, nil
 }
 
-func (s *jobState) wait() Wait {
+func (s *jobState) mainWait() Wait {
 	causes := s.explain()
 
 	// A budget or quota follows the job's due time among the causes, but it is the reason that a list cannot show otherwise.
-	i := slices.IndexFunc(causes, func(c Cause) bool { return c.Code != CauseNotDue && c.Code != CauseRetry })
+	i := slices.IndexFunc(causes, func(cause Cause) bool { return cause.Code != CauseNotDue && cause.Code != CauseRetry })
 	w := Wait{Code: string(causes[max(i, 0)].Code)}
 
 	due := s.Job.NextAttemptAt
-	endsWhenDue := slices.ContainsFunc(causes, func(c Cause) bool {
-		return c.Code != CauseFallback && c.Until.Equal(due)
+	endsWhenDue := slices.ContainsFunc(causes, func(cause Cause) bool {
+		return cause.Code != CauseFallback && cause.Until.Equal(due)
 	})
-	if !s.due() && endsWhenDue && !store.IsWaitlistEnd(due) {
+	if !s.isDue() && endsWhenDue && !store.IsWaitlistEnd(due) {
 		w.Due = due
 	}
 	return w
 }
 
-// partition identifies the jobs that share a result. priority is set only for a delay.
-type partition struct {
+// partitionKey identifies the jobs that share a result. priority is set only for a delay.
+type partitionKey struct {
 	tenant   string
 	channel  string
 	priority int16
@@ -86,14 +86,14 @@ type partition struct {
 // waitLoader reads once what the jobs of a list share.
 type waitLoader struct {
 	Reader
-	stops     store.Stops
-	allHolds  []store.HoldRow
-	primaries []store.Job                 // of the fallbacks that are due
-	requests  map[uuid.UUID]store.Request // of those fallbacks
-	limits    map[string]*store.TenantLimits
-	providers map[partition][]string
-	delays    map[partition]tenant.Delay
-	turns     int // how many applyRate has read
+	stops         store.Stops
+	allHolds      []store.HoldRow
+	primaries     []store.Job                 // of the fallbacks that are due
+	requests      map[uuid.UUID]store.Request // of those fallbacks
+	limits        map[string]*store.TenantLimits
+	providers     map[partitionKey][]string
+	delays        map[partitionKey]tenant.Delay
+	positionReads int // how many applyRate has read
 }
 
 func (l *waitLoader) loadShared(ctx context.Context, situations []store.Situation, ids []uuid.UUID) error {
@@ -169,39 +169,39 @@ func (l *waitLoader) loadPrimaries(ctx context.Context, situations []store.Situa
 	return err
 }
 
-// complete is the counterpart of [Reader.loadDelays].
-func (l *waitLoader) complete(ctx context.Context, s *jobState) error {
-	job := &s.Job
-	s.setStops(l.stops)
+// fillDelays fills in what can delay a job, as [Reader.loadDelays] does, but reuses what the jobs of the list share.
+func (l *waitLoader) fillDelays(ctx context.Context, state *jobState) error {
+	job := &state.Job
+	state.setStops(l.stops)
 
 	if job.Status != store.StatusPending {
 		return nil
 	}
 
 	if i := slices.IndexFunc(l.primaries, func(p store.Job) bool { return p.ID == job.FallbackFor }); i >= 0 {
-		s.related = &l.primaries[i]
-		s.request = l.requests[job.ID]
+		state.related = &l.primaries[i]
+		state.request = l.requests[job.ID]
 	}
 
 	scopes := slices.Collect(breaker.TraitsOf(job.Tenant, job.Recipient).Scopes)
 	for i := range l.allHolds {
-		h := &l.allHolds[i]
-		if h.Channel == job.Channel && slices.Contains(scopes, h.Scope) {
-			s.Holds = append(s.Holds, *h)
+		hold := &l.allHolds[i]
+		if hold.Channel == job.Channel && slices.Contains(scopes, hold.Scope) {
+			state.Holds = append(state.Holds, *hold)
 		}
 	}
 
 	var err error
-	key := partition{tenant: job.Tenant, channel: job.Channel}
-	if _, known := l.providers[key]; !known && slices.ContainsFunc(s.Holds, onSharedProvider) {
+	key := partitionKey{tenant: job.Tenant, channel: job.Channel}
+	if _, known := l.providers[key]; !known && slices.ContainsFunc(state.Holds, onSharedProvider) {
 		l.providers[key], err = l.Store.TenantProviders(ctx, l.Pool, job.Tenant, job.Channel)
 		if err != nil {
 			return err
 		}
 	}
-	s.providers = l.providers[key]
+	state.providers = l.providers[key]
 
-	s.budget, err = l.delay(ctx, store.AllTenants, l.limits[store.AllTenants], job)
+	state.budget, err = l.cachedDelay(ctx, store.AllTenants, l.limits[store.AllTenants], job)
 	if err != nil {
 		return err
 	}
@@ -209,17 +209,17 @@ func (l *waitLoader) complete(ctx context.Context, s *jobState) error {
 		return nil
 	}
 
-	s.limits = inheritedLimits(l.limits, job.Tenant)
-	s.delay, err = l.delay(ctx, job.Tenant, &s.limits, job)
+	state.limits = inheritedLimits(l.limits, job.Tenant)
+	state.delay, err = l.cachedDelay(ctx, job.Tenant, &state.limits, job)
 	return err
 }
 
-func partitionOf(owner string, job *store.Job) partition {
-	return partition{tenant: owner, channel: job.Channel, priority: job.Priority}
+func partitionOf(owner string, job *store.Job) partitionKey {
+	return partitionKey{tenant: owner, channel: job.Channel, priority: job.Priority}
 }
 
-// delay reads an owner's usage once for each partition. Only a job that may have a reservation in a full quota needs its own read.
-func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.TenantLimits, job *store.Job) (tenant.Delay, error) {
+// cachedDelay reads an owner's usage once for each partition. Only a job that may have a reservation in a full quota needs its own read.
+func (l *waitLoader) cachedDelay(ctx context.Context, owner string, limits *store.TenantLimits, job *store.Job) (tenant.Delay, error) {
 	key := partitionOf(owner, job)
 	d, known := l.delays[key]
 	if !known {
@@ -240,19 +240,19 @@ func (l *waitLoader) delay(ctx context.Context, owner string, limits *store.Tena
 	return d, nil
 }
 
-// maxTurns limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each
+// maxPositionReads limits the jobs of a list whose positions are read, because each read counts up to store.AheadCap jobs of each
 // partition.
-const maxTurns = 10
+const maxPositionReads = 10
 
 // applyRate checks whether the jobs ahead use up the tenant's rate, unless the job has another reason to wait. If they do,
 // the later jobs of its partition wait too.
-func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
-	job := &s.Job
-	if s.limits.Rate <= 0 || l.turns == maxTurns || CauseCode(s.wait().Code) != CauseNext {
+func (l *waitLoader) applyRate(ctx context.Context, state *jobState) error {
+	job := &state.Job
+	if state.limits.Rate <= 0 || l.positionReads == maxPositionReads || CauseCode(state.mainWait().Code) != CauseNext {
 		return nil
 	}
 
-	l.turns++
+	l.positionReads++
 	situation, ok, err := l.Store.Situation(ctx, l.Pool, job.ID, &job.Tenant)
 	if err != nil {
 		return err
@@ -261,19 +261,21 @@ func (l *waitLoader) applyRate(ctx context.Context, s *jobState) error {
 		return nil
 	}
 
-	t, err := l.turnOf(ctx, &jobState{Situation: situation})
+	position, err := l.readPosition(ctx, &jobState{Situation: situation})
 	if err != nil {
 		return err
 	}
 
-	s.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &s.limits, job, t.inTenant)
+	state.delay, err = tenant.JobDelay(ctx, l.Store, l.Pool, &state.limits, job, position.inTenant)
 	if err != nil {
 		return err
 	}
 
 	key := partitionOf(job.Tenant, job)
+
+	// Pass the wait on to the partition's later jobs, so that their positions need not be read.
 	shared := l.delays[key]
-	shared.RateUntil = s.delay.RateUntil
+	shared.RateUntil = state.delay.RateUntil
 	l.delays[key] = shared
 	return nil
 }

@@ -86,14 +86,14 @@ type Target struct {
 	ItemsWarning  string
 }
 
-// Warnings describes the names in t that are probably mistakes. After an error, it returns the warnings found so far.
-func (r Reader) Warnings(ctx context.Context, t Target) ([]string, error) {
-	all, err := r.tenantWarnings(ctx, t)
-	if t.Evident != "" { // needs no lookup, so it applies even after an error
-		all = append(all, t.Evident)
+// Warnings describes the names in target that are probably mistakes. After an error, it returns the warnings found so far.
+func (r Reader) Warnings(ctx context.Context, target Target) ([]string, error) {
+	found, err := r.tenantWarnings(ctx, target)
+	if target.Evident != "" { // needs no lookup, so it applies even after an error
+		found = append(found, target.Evident)
 	}
 	if err != nil {
-		return all, err
+		return found, err
 	}
 
 	checks := []warningCheck{
@@ -109,14 +109,14 @@ func (r Reader) Warnings(ctx context.Context, t Target) ([]string, error) {
 		atMostOne(r.policyCaseWarning),
 	}
 	for _, check := range checks {
-		warnings, err := check(ctx, &t)
-		all = append(all, warnings...)
+		warnings, err := check(ctx, &target)
+		found = append(found, warnings...)
 		if err != nil {
-			return all, err
+			return found, err
 		}
 	}
 
-	return all, nil
+	return found, nil
 }
 
 // warningCheck looks for one kind of mistake. It may return warnings together with an error, based on the rows that it got.
@@ -124,8 +124,8 @@ type warningCheck func(ctx context.Context, t *Target) ([]string, error)
 
 // atMostOne adapts a check that returns one warning, or "".
 func atMostOne(check func(context.Context, *Target) (string, error)) warningCheck {
-	return func(ctx context.Context, t *Target) ([]string, error) {
-		warning, err := check(ctx, t)
+	return func(ctx context.Context, target *Target) ([]string, error) {
+		warning, err := check(ctx, target)
 		if warning == "" {
 			return nil, err
 		}
@@ -133,8 +133,8 @@ func atMostOne(check func(context.Context, *Target) (string, error)) warningChec
 	}
 }
 
-func (r Reader) unservedWarnings(ctx context.Context, t *Target) ([]string, error) {
-	if !slices.ContainsFunc(t.Channels, func(name string) bool { return name != "" }) {
+func (r Reader) unservedWarnings(ctx context.Context, target *Target) ([]string, error) {
+	if !slices.ContainsFunc(target.Channels, func(name string) bool { return name != "" }) {
 		return nil, nil
 	}
 
@@ -142,70 +142,70 @@ func (r Reader) unservedWarnings(ctx context.Context, t *Target) ([]string, erro
 	if err != nil {
 		return nil, err
 	}
-	return channelWarnings(*t, served), nil
+	return channelWarnings(*target, served), nil
 }
 
-func (r Reader) changedWaitWarnings(ctx context.Context, t *Target) ([]string, error) {
-	if t.Waits == nil {
+func (r Reader) changedWaitWarnings(ctx context.Context, target *Target) ([]string, error) {
+	if target.Waits == nil {
 		return nil, nil
 	}
-	return r.WaitWarnings(ctx, r.Pool, *t.Waits)
+	return r.WaitWarnings(ctx, r.Pool, *target.Waits)
 }
 
-func (r Reader) resumeWarnings(ctx context.Context, t *Target) ([]string, error) {
-	if t.Resumed == "" {
+func (r Reader) resumeWarnings(ctx context.Context, target *Target) ([]string, error) {
+	if target.Resumed == "" {
 		return nil, nil
 	}
 
 	paused, err := r.Store.PausedChannels(ctx, r.Pool)
-	return pauseWarnings(t.Resumed, paused), err
+	return pauseWarnings(target.Resumed, paused), err
 }
 
-func (r Reader) groupCaseWarning(ctx context.Context, t *Target) (string, error) {
-	if t.Group.Name == "" {
+func (r Reader) groupCaseWarning(ctx context.Context, target *Target) (string, error) {
+	if target.Group.Name == "" {
 		return "", nil
 	}
 
-	names, err := r.Store.GroupSpellings(ctx, r.Pool, t.Group)
-	if len(names) == 0 || slices.Contains(names, t.Group.Name) {
+	names, err := r.Store.GroupSpellings(ctx, r.Pool, target.Group)
+	if len(names) == 0 || slices.Contains(names, target.Group.Name) {
 		return "", err
 	}
 	return fmt.Sprintf("Group names are case-sensitive. Did you mean %q?", names[0]), err
 }
 
-func (r Reader) categoryCaseWarning(ctx context.Context, t *Target) (string, error) {
-	if t.Unmatched.Category == "" {
+func (r Reader) categoryCaseWarning(ctx context.Context, target *Target) (string, error) {
+	if target.Unmatched.Category == "" {
 		return "", nil
 	}
 
-	name, err := r.categorySpelling(ctx, t.Unmatched)
+	name, err := r.categorySpelling(ctx, target.Unmatched)
 	if name == "" {
 		return "", err
 	}
 	return fmt.Sprintf("Category names are case-sensitive. Did you mean %q?", name), err
 }
 
-func (r Reader) itemsWarning(ctx context.Context, t *Target) (string, error) {
-	if t.ItemsWarning == "" {
+func (r Reader) itemsWarning(ctx context.Context, target *Target) (string, error) {
+	if target.ItemsWarning == "" {
 		return "", nil
 	}
 
-	items, err := r.Store.CountWaitingItems(ctx, r.Pool, t.Items, t.ItemsExpected+1)
-	if items <= t.ItemsExpected {
+	items, err := r.Store.CountWaitingItems(ctx, r.Pool, target.Items, target.ItemsExpected+1)
+	if items <= target.ItemsExpected {
 		return "", err
 	}
-	return t.ItemsWarning, err
+	return target.ItemsWarning, err
 }
 
-func (r Reader) policyCaseWarning(ctx context.Context, t *Target) (string, error) {
-	if t.Policy.Category == "" {
+func (r Reader) policyCaseWarning(ctx context.Context, target *Target) (string, error) {
+	if target.Policy.Category == "" {
 		return "", nil
 	}
 
-	keys := []store.PolicyKey{t.Policy, {Category: t.Policy.Category}}
+	keys := []store.PolicyKey{target.Policy, {Category: target.Policy.Category}}
 	policies, err := r.Store.Policies(ctx, r.Pool, keys, true)
 	for i := range policies {
-		if name := policies[i].Category; name != t.Policy.Category {
+		if name := policies[i].Category; name != target.Policy.Category {
 			return fmt.Sprintf("The category %q has a separate policy, because names are case-sensitive.", name), err
 		}
 	}
@@ -213,17 +213,17 @@ func (r Reader) policyCaseWarning(ctx context.Context, t *Target) (string, error
 }
 
 // subchannelWarning names a subchannel with jobs that the action would cover if they were on its own channel.
-func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error) {
-	if t.Exact.Channel == nil {
+func (r Reader) subchannelWarning(ctx context.Context, target *Target) (string, error) {
+	if target.Exact.Channel == nil {
 		return "", nil
 	}
-	name := *t.Exact.Channel
+	name := *target.Exact.Channel
 
 	served, err := r.Store.ServedChannels(ctx, r.Pool)
 	if err != nil {
 		return "", err
 	}
-	if !slices.Contains(served, name) && slices.Contains(t.Channels, name) { // channelWarnings reports that
+	if !slices.Contains(served, name) && slices.Contains(target.Channels, name) { // channelWarnings reports that
 		return "", nil
 	}
 
@@ -232,7 +232,7 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 			continue
 		}
 
-		missed, err := r.missesJobsOn(ctx, t, sub)
+		missed, err := r.missesJobsOn(ctx, target, sub)
 		if err != nil {
 			return "", err
 		}
@@ -245,8 +245,8 @@ func (r Reader) subchannelWarning(ctx context.Context, t *Target) (string, error
 }
 
 // missesJobsOn reports whether a subchannel has jobs like the action's, and no suppression like the action's.
-func (r Reader) missesJobsOn(ctx context.Context, t *Target, subchannel string) (bool, error) {
-	jobs := t.Exact
+func (r Reader) missesJobsOn(ctx context.Context, target *Target, subchannel string) (bool, error) {
+	jobs := target.Exact
 	jobs.Channel = &subchannel
 	page, err := r.Store.List(ctx, r.Pool, jobs, uuid.Max, 1, categoryScanTime)
 	if err != nil {
@@ -255,11 +255,11 @@ func (r Reader) missesJobsOn(ctx context.Context, t *Target, subchannel string) 
 	if len(page.Jobs) == 0 {
 		return false, nil
 	}
-	if t.Entry.Addresses == nil {
+	if target.Entry.Addresses == nil {
 		return true, nil
 	}
 
-	entry := t.Entry
+	entry := target.Entry
 	entry.Channel = subchannel
 	existing, err := r.Store.ListSuppressions(ctx, r.Pool, entry, store.Cursor{}, 1)
 	if err != nil {
@@ -270,12 +270,12 @@ func (r Reader) missesJobsOn(ctx context.Context, t *Target, subchannel string) 
 
 // fallbackWarning reports that a used budget would turn a channel's jobs into unlimited text messages. A fallback on another
 // channel usually costs less than its primary.
-func (r Reader) fallbackWarning(ctx context.Context, t *Target) (string, error) {
+func (r Reader) fallbackWarning(ctx context.Context, target *Target) (string, error) {
 	isBudgeted := func(channel string) bool {
-		return slices.ContainsFunc(t.Budgets, func(name string) bool { return store.Covers(name, channel) })
+		return slices.ContainsFunc(target.Budgets, func(name string) bool { return store.Covers(name, channel) })
 	}
 
-	if t.Budget == "" || isBudgeted("SMS") {
+	if target.Budget == "" || isBudgeted("SMS") {
 		return "", nil
 	}
 
@@ -286,7 +286,7 @@ func (r Reader) fallbackWarning(ctx context.Context, t *Target) (string, error) 
 
 	isPrimary := map[uuid.UUID]bool{}
 	for i := range page.Jobs {
-		isPrimary[page.Jobs[i].ID] = store.Covers(t.Budget, page.Jobs[i].Channel)
+		isPrimary[page.Jobs[i].ID] = store.Covers(target.Budget, page.Jobs[i].Channel)
 	}
 
 	for i := range page.Jobs {
@@ -294,7 +294,7 @@ func (r Reader) fallbackWarning(ctx context.Context, t *Target) (string, error) 
 		if isPrimary[j.FallbackFor] && store.Covers("SMS", j.Channel) && !isBudgeted(j.Channel) {
 			return fmt.Sprintf("Recent %s jobs have fallbacks on %s, which has no budget. "+
 				"A fallback also starts while its primary waits for a budget.",
-				t.Budget, j.Channel), nil
+				target.Budget, j.Channel), nil
 		}
 	}
 	return "", nil
@@ -336,54 +336,54 @@ func (r Reader) defaultLimitWarnings(ctx context.Context) ([]string, error) {
 	return []string{warning}, err
 }
 
-func (r Reader) tenantWarnings(ctx context.Context, t Target) ([]string, error) {
+func (r Reader) tenantWarnings(ctx context.Context, target Target) ([]string, error) {
 	if r.Tenant != nil {
 		return nil, nil // these warnings name other tenants
 	}
-	if t.Defaults {
+	if target.Defaults {
 		return r.defaultLimitWarnings(ctx)
 	}
 
-	var all []string
-	if t.NoTenant != "" {
+	var warnings []string
+	if target.NoTenant != "" {
 		tenants, err := r.Store.TenantsWithPrefix(ctx, r.Pool, "", 1)
 		if err != nil {
 			return nil, err
 		}
 
 		if len(tenants) > 0 {
-			all = append(all, t.NoTenant)
+			warnings = append(warnings, target.NoTenant)
 		}
 	}
 
-	for _, name := range t.Tenants {
-		if name == "" || len(all) == maxWarnings {
+	for _, name := range target.Tenants {
+		if name == "" || len(warnings) == maxWarnings {
 			continue
 		}
 
-		warning, err := r.tenantWarning(ctx, name, t.Stored)
+		warning, err := r.tenantWarning(ctx, name, target.Stored)
 		if err != nil {
-			return all, err
+			return warnings, err
 		}
 
 		if warning != "" {
-			all = append(all, warning)
+			warnings = append(warnings, warning)
 		}
 	}
 
-	if t.User.ID == "" {
-		return all, nil
+	if target.User.ID == "" {
+		return warnings, nil
 	}
 
-	warning, err := r.userWarning(ctx, t.User)
+	warning, err := r.userWarning(ctx, target.User)
 	if err != nil {
-		return all, err
+		return warnings, err
 	}
 
 	if warning != "" {
-		all = append(all, warning)
+		warnings = append(warnings, warning)
 	}
-	return all, nil
+	return warnings, nil
 }
 
 // userWarning names another tenant that has the user's jobs, if the given one has none.
@@ -429,6 +429,8 @@ func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.Te
 	hasJobs := func(tenant string) bool { return data[tenant]&store.HasJobs != 0 }
 
 	others := slices.DeleteFunc(spellings, func(other string) bool { return other == name || !hasData(other) })
+
+	// Look for another spelling that has jobs, such as "Acme" for "acme".
 	rival := slices.IndexFunc(others, hasJobs)
 	if rival < 0 && hasData(name) {
 		return "", nil
@@ -437,6 +439,7 @@ func (r Reader) tenantWarning(ctx context.Context, name string, ignored store.Te
 		return fmt.Sprintf("This affects the tenant %q, but not %q, which also has jobs.", name, others[rival]), nil
 	}
 
+	// The name has no jobs. Suggest the closest one among the tenants with the same initial.
 	for _, initial := range slices.Compact([]string{lower, upper}) {
 		more, err := r.Store.TenantsWithPrefix(ctx, r.Pool, initial, maxTenantScan)
 		if err != nil {
@@ -455,8 +458,8 @@ func didYouMean(name string, known []string) string {
 	return ""
 }
 
-func channelWarnings(t Target, served []string) []string {
-	names := slices.Sorted(slices.Values(t.Channels))
+func channelWarnings(target Target, served []string) []string {
+	names := slices.Sorted(slices.Values(target.Channels))
 
 	var all []string
 	for _, name := range slices.Compact(names) {
@@ -467,7 +470,7 @@ func channelWarnings(t Target, served []string) []string {
 
 		sub := slices.IndexFunc(served, func(s string) bool { return store.Covers(name, s) })
 		if sub >= 0 {
-			if t.Covering {
+			if target.Covering {
 				continue
 			}
 			warning = fmt.Sprintf("No worker serves the channel %q. This does not cover its subchannels, such as %q.",
@@ -552,8 +555,8 @@ func inWrongCase(name string, workers []store.KnownWorker) bool {
 const rescheduleAdvice = "Channel names are case-sensitive. " +
 	"Cancel the jobs by ID, in the console or in Go, and schedule them on the right channel with new keys."
 
-// misspelling matches only names that resemble a known one. Any other name could be personal data.
-var misspelling = regexp.MustCompile(
+// misspellingPattern matches only names that resemble a known one. Any other name could be personal data.
+var misspellingPattern = regexp.MustCompile(
 	`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHint) +
 		`[\w.-]{1,64}` + regexp.QuoteMeta(store.WarningHintEnd),
 )
@@ -562,30 +565,30 @@ var misspelling = regexp.MustCompile(
 func (s *snapshot) warningProblems() []Problem {
 	var problems []Problem
 	for i := range s.results {
-		r := &s.results[i]
+		result := &s.results[i]
 
-		if r.Ignored.Jobs > 0 {
-			jobs := describeWarnedJobs(r.Channel, r.Ignored, store.WarningIgnored)
+		if result.Ignored.Jobs > 0 {
+			jobs := describeWarnedJobs(result.Channel, result.Ignored, store.WarningIgnored)
 			problems = append(problems, Problem{
 				Code:    ProblemPayloadIgnored,
 				Level:   LevelWarning,
-				Channel: r.Channel,
-				Count:   r.Ignored.Jobs,
-				JobID:   r.Ignored.Job,
+				Channel: result.Channel,
+				Count:   result.Ignored.Jobs,
+				JobID:   result.Ignored.Job,
 				Text:    "The provider ignored misspelled payload members of " + jobs + ".",
 				Advice: Advice{Do: "Correct the members that the jobs' warnings name. " +
 					"If such a member is your own, start its name with an underscore."},
 			})
 		}
 
-		if r.WrongCategory.Jobs > 0 {
-			jobs := describeWarnedJobs(r.Channel, r.WrongCategory, store.WarningCategory)
+		if result.WrongCategory.Jobs > 0 {
+			jobs := describeWarnedJobs(result.Channel, result.WrongCategory, store.WarningCategory)
 			problems = append(problems, Problem{
 				Code:    ProblemCategoryMismatch,
 				Level:   LevelWarning,
-				Channel: r.Channel,
-				Count:   r.WrongCategory.Jobs,
-				JobID:   r.WrongCategory.Job,
+				Channel: result.Channel,
+				Count:   result.WrongCategory.Jobs,
+				JobID:   result.WrongCategory.Job,
 				Text:    "The policy did not apply in full, because the category has the wrong case in " + jobs + ".",
 				Advice: Advice{Do: "Spell the category as in its policy. " +
 					"Until then, the jobs are not essential, and get only its limits, quiet hours and unsubscribe links."},
@@ -601,8 +604,8 @@ func describeWarnedJobs(channel string, w store.Warned, prefix string) string {
 	_, details, _ := strings.Cut(w.Warning, prefix)
 	details, _, _ = strings.Cut(details, ";")
 
-	text := count(w.Jobs, "recent "+channel+" job")
-	if names := misspelling.FindAllString(details, maxWarnings); names != nil {
+	text := countNoun(w.Jobs, "recent "+channel+" job")
+	if names := misspellingPattern.FindAllString(details, maxWarnings); names != nil {
 		text += ", such as " + strings.Join(names, " and ")
 	}
 	return text
@@ -625,6 +628,8 @@ type channelList struct {
 // AddWarnings sets the Warning of pending jobs whose channel no worker serves. If it cannot read the workers, it adds none.
 func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pgxpool.Pool, jobs []store.Job) {
 	list := c.latest.Load()
+
+	// Read the channels at most once in a call.
 	fresh := false
 	for i := range jobs {
 		job := &jobs[i]
@@ -632,7 +637,7 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 			continue
 		}
 
-		if !fresh && !list.decides(job.Channel) {
+		if !fresh && !list.isFreshFor(job.Channel) {
 			names, err := s.ServedChannels(ctx, pool)
 			if err != nil {
 				return
@@ -649,7 +654,7 @@ func (c *ChannelCache) AddWarnings(ctx context.Context, s *store.Store, pool *pg
 
 // Served returns the channels that workers serve, or none if it cannot read them.
 func (c *ChannelCache) Served(ctx context.Context, s *store.Store, pool *pgxpool.Pool) []string {
-	if list := c.latest.Load(); list.decides("") {
+	if list := c.latest.Load(); list.isFreshFor("") {
 		return list.names
 	}
 
@@ -662,7 +667,8 @@ func (c *ChannelCache) Served(ctx context.Context, s *store.Store, pool *pgxpool
 	return names
 }
 
-func (l *channelList) decides(channel string) bool {
+// isFreshFor reports whether the list is recent enough to say whether a worker serves the channel.
+func (l *channelList) isFreshFor(channel string) bool {
 	if l == nil {
 		return false
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// newRing returns a cache of the primary database's API keys. It logs read failures once per outage.
-func newRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
+// newKeyRing returns a cache of the primary database's API keys. It logs read failures once per outage.
+func newKeyRing(pool *pgxpool.Pool, schema string, log *slog.Logger) *auth.Ring {
 	table := store.NewAPIKeys(schema)
 	var failing atomic.Bool
 	return auth.NewRing(func(ctx context.Context) (auth.Known, error) {

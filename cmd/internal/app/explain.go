@@ -10,9 +10,9 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// explain describes a database error safely. PostgreSQL's messages can quote values, and connection errors name users
+// describeDatabaseError describes a database error safely. PostgreSQL's messages can quote values, and connection errors name users
 // and hosts.
-func explain(err error) string {
+func describeDatabaseError(err error) string {
 	var schemaErr *schema.Error
 	switch {
 	case errors.As(err, &schemaErr):
@@ -31,14 +31,14 @@ func explain(err error) string {
 	case "42501":
 		return "the role lacks the privilege to create the schema or alter its tables (" + code + ")"
 	case "":
-		return explainClientError(err)
+		return describeClientError(err)
 	default:
 		return store.Describe(err)
 	}
 }
 
-// explainClientError describes an error that has no SQLSTATE code.
-func explainClientError(err error) string {
+// describeClientError describes an error that has no SQLSTATE code.
+func describeClientError(err error) string {
 	var (
 		errno  syscall.Errno
 		dnsErr *net.DNSError

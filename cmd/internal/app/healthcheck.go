@@ -27,7 +27,7 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 		return p.usageError("the healthcheck path must be /livez, /readyz or /health")
 	}
 
-	s, ok := p.load(settings.Options{Only: settings.PartHTTP})
+	s, ok := p.loadSettings(settings.Options{Only: settings.PartHTTP})
 	if !ok {
 		return exitSettings
 	}
@@ -36,7 +36,7 @@ func (p Process) healthcheck(ctx context.Context, path string) int {
 	defer cancel()
 
 	address := net.JoinHostPort(Reachable(s.Host), strconv.Itoa(s.Port))
-	err := get(ctx, "http://"+address+path)
+	err := probeURL(ctx, "http://"+address+path)
 	return p.finish(err)
 }
 
@@ -57,13 +57,14 @@ func Reachable(host string) string {
 	}
 }
 
-func get(ctx context.Context, url string) error {
+func probeURL(ctx context.Context, url string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
 
-	transport := &http.Transport{DisableKeepAlives: true} // and no proxy
+	// Unlike the default transport, this one ignores the environment's proxy.
+	transport := &http.Transport{DisableKeepAlives: true}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return errors.New("no response")

@@ -35,12 +35,12 @@ type keyArgs struct {
 
 // keyCommand is a keys subcommand.
 type keyCommand struct {
-	help     string
-	unnamed  bool // it takes no NAME
-	ofRole   bool // NAME is a database role
-	required []string
-	flags    func(f *flag.FlagSet, a *keyArgs)
-	run      func(k *keyTool, ctx context.Context, a *keyArgs) error
+	help        string
+	takesNoName bool // it takes no NAME
+	takesRole   bool // NAME is a database role
+	required    []string
+	flags       func(f *flag.FlagSet, a *keyArgs)
+	run         func(k *keyTool, ctx context.Context, a *keyArgs) error
 }
 
 var keyCommands = map[string]keyCommand{
@@ -62,9 +62,9 @@ var keyCommands = map[string]keyCommand{
 		},
 	},
 	"list": {
-		help:    listHelp,
-		unnamed: true,
-		run:     (*keyTool).list,
+		help:        listHelp,
+		takesNoName: true,
+		run:         (*keyTool).list,
 		flags: func(f *flag.FlagSet, a *keyArgs) {
 			f.Func("o", "", func(text string) error {
 				a.json = text == "json"
@@ -83,15 +83,15 @@ var keyCommands = map[string]keyCommand{
 			f.Func("grace", "", durationFlag(&a.grace, "0", "90d"))
 		},
 	},
-	"grant":  {help: grantHelp, ofRole: true, run: (*keyTool).grant, flags: func(*flag.FlagSet, *keyArgs) {}},
+	"grant":  {help: grantHelp, takesRole: true, run: (*keyTool).grant, flags: func(*flag.FlagSet, *keyArgs) {}},
 	"revoke": {help: revokeHelp, run: (*keyTool).revoke, flags: func(*flag.FlagSet, *keyArgs) {}},
 }
 
 // durationFlag returns a flag parser for a duration within the given range. It may be given in days.
-func durationFlag(into *time.Duration, least, most string) func(text string) error {
-	shortest, _ := parseDuration(least)
-	longest, _ := parseDuration(most)
-	errInvalid := fmt.Errorf("must be a duration from %s to %s, such as 90d, 12h or 30m", least, most)
+func durationFlag(into *time.Duration, minText, maxText string) func(text string) error {
+	shortest, _ := parseDuration(minText)
+	longest, _ := parseDuration(maxText)
+	errInvalid := fmt.Errorf("must be a duration from %s to %s, such as 90d, 12h or 30m", minText, maxText)
 
 	return func(text string) error {
 		d, err := parseDuration(text)
@@ -120,8 +120,8 @@ func parseDuration(text string) (time.Duration, error) {
 	return time.Duration(days) * day, nil
 }
 
-// keys runs the keys command and returns its exit code.
-func (p Process) keys(ctx context.Context, args []string) int {
+// runKeys runs the keys command and returns its exit code.
+func (p Process) runKeys(ctx context.Context, args []string) int {
 	var action string
 	if len(args) > 0 {
 		action = args[0]
@@ -148,7 +148,7 @@ func (p Process) keys(ctx context.Context, args []string) int {
 		return p.keysUsageError(action+" ", err)
 	}
 
-	return p.changeKeys(ctx, action, command, &parsed)
+	return p.runKeyCommand(ctx, action, command, &parsed)
 }
 
 func (p Process) keysUsageError(what string, err error) int {
@@ -157,10 +157,10 @@ func (p Process) keysUsageError(what string, err error) int {
 }
 
 // parse accepts flags before and after the name.
-func (c *keyCommand) parse(a *keyArgs, args []string) error {
+func (c *keyCommand) parse(opts *keyArgs, args []string) error {
 	flags := flag.NewFlagSet("", flag.ContinueOnError)
 	flags.SetOutput(io.Discard) // the caller prints errors
-	c.flags(flags, a)
+	c.flags(flags, opts)
 
 	var names []string
 	for {
@@ -176,17 +176,17 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 	}
 
 	switch {
-	case c.unnamed && len(names) > 0:
+	case c.takesNoName && len(names) > 0:
 		return errors.New("this command takes no name")
-	case c.unnamed:
+	case c.takesNoName:
 		return nil
 	case len(names) != 1:
 		return errors.New("NAME: exactly one is required")
 	}
 
-	a.name = names[0]
-	if !c.ofRole {
-		if err := apikey.CheckName(a.name); err != nil {
+	opts.name = names[0]
+	if !c.takesRole {
+		if err := apikey.CheckName(opts.name); err != nil {
 			return fmt.Errorf("NAME: %w", err)
 		}
 	}
@@ -199,7 +199,7 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 		}
 	}
 
-	if slices.Contains(a.scopes, string(auth.ScopeTenants)) && a.tenant != "*" {
+	if slices.Contains(opts.scopes, string(auth.ScopeTenants)) && opts.tenant != "*" {
 		return errors.New("-scopes: tenants requires -tenant '*'")
 	}
 	return nil
@@ -208,9 +208,9 @@ func (c *keyCommand) parse(a *keyArgs, args []string) error {
 // errNoSuchKey maps to exitNotFound.
 var errNoSuchKey = errors.New("no API key has this name")
 
-// changeKeys connects to the database and runs the command.
-func (p Process) changeKeys(ctx context.Context, action string, command keyCommand, a *keyArgs) int {
-	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
+// runKeyCommand connects to the database and runs the command.
+func (p Process) runKeyCommand(ctx context.Context, action string, command keyCommand, opts *keyArgs) int {
+	s, ok := p.loadSettings(settings.Options{Only: settings.PartDatabase})
 	if !ok {
 		return exitSettings
 	}
@@ -227,27 +227,27 @@ func (p Process) changeKeys(ctx context.Context, action string, command keyComma
 
 	version, err := schema.Installed(ctx, pool, s.DatabaseSchema)
 	if err != nil {
-		return p.keysFailed(action, err)
+		return p.reportKeysError(action, err)
 	}
 	if version < schema.Version {
-		return p.keysFailed(action, &schema.Error{Problem: schema.Outdated, Schema: s.DatabaseSchema, Found: version})
+		return p.reportKeysError(action, &schema.Error{Problem: schema.Outdated, Schema: s.DatabaseSchema, Found: version})
 	}
 
 	tool := &keyTool{
-		p:     p,
-		pool:  pool,
-		table: store.NewAPIKeys(s.DatabaseSchema),
-		queue: store.New(s.DatabaseSchema, store.Guards{}),
+		process: p,
+		pool:    pool,
+		table:   store.NewAPIKeys(s.DatabaseSchema),
+		queue:   store.New(s.DatabaseSchema, store.Guards{}),
 	}
-	if err := command.run(tool, ctx, a); err != nil {
-		return p.keysFailed(action, err)
+	if err := command.run(tool, ctx, opts); err != nil {
+		return p.reportKeysError(action, err)
 	}
 	return exitOK
 }
 
-// keysFailed prints the error of a keys subcommand and returns its exit code.
-func (p Process) keysFailed(action string, err error) int {
-	_, _ = fmt.Fprintf(p.Stderr, "%s: keys %s: %s\n", p.name(), action, explainKeys(err))
+// reportKeysError prints the error of a keys subcommand and returns its exit code.
+func (p Process) reportKeysError(action string, err error) int {
+	_, _ = fmt.Fprintf(p.Stderr, "%s: keys %s: %s\n", p.name(), action, describeKeysError(err))
 	if errors.Is(err, errNoSuchKey) {
 		return exitNotFound
 	}

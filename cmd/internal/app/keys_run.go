@@ -18,10 +18,10 @@ import (
 
 // keyTool implements the keys subcommands.
 type keyTool struct {
-	p     Process
-	pool  *pgxpool.Pool
-	table *store.APIKeys
-	queue *store.Store
+	process Process
+	pool    *pgxpool.Pool
+	table   *store.APIKeys
+	queue   *store.Store
 }
 
 // keyRefusal is an error that is safe to print.
@@ -29,8 +29,8 @@ type keyRefusal string
 
 func (e keyRefusal) Error() string { return string(e) }
 
-// explainKeys returns a description of err that is safe to print.
-func explainKeys(err error) string {
+// describeKeysError returns a description of err that is safe to print.
+func describeKeysError(err error) string {
 	var refused keyRefusal
 	switch {
 	case errors.As(err, &refused), errors.Is(err, errNoSuchKey):
@@ -38,53 +38,53 @@ func explainKeys(err error) string {
 	case store.Code(err) == "42501":
 		return "the role is not allowed to change keys; use the role that runs migrations (42501)"
 	default:
-		return explain(err)
+		return describeDatabaseError(err)
 	}
 }
 
-func (k *keyTool) create(ctx context.Context, a *keyArgs) error {
+func (k *keyTool) create(ctx context.Context, opts *keyArgs) error {
 	secret := apikey.NewSecret()
-	key := store.APIKey{Hash: apikey.Hash(secret), Name: a.name, Tenant: a.tenant, Scopes: a.scopes}
-	expires, taken, err := k.table.Create(ctx, k.pool, key, a.expires)
+	key := store.APIKey{Hash: apikey.Hash(secret), Name: opts.name, Tenant: opts.tenant, Scopes: opts.scopes}
+	expires, taken, err := k.table.Create(ctx, k.pool, key, opts.expires)
 	if err != nil {
 		return err
 	}
 	if taken {
-		return keyRefusal("a key named " + a.name + " already exists: rotate it, or revoke it first")
+		return keyRefusal("a key named " + opts.name + " already exists: rotate it, or revoke it first")
 	}
 
 	key.ExpiresAt = expires
 	if err := k.printKey(secret, &key); err != nil {
 		return err
 	}
-	if a.tenant == "*" {
+	if opts.tenant == "*" {
 		return nil
 	}
 
 	// The key exists, so a failed check must not fail the command.
 	reader := diagnose.Reader{Store: k.queue, Pool: k.pool}
-	warnings, _ := reader.Warnings(ctx, diagnose.Target{Tenants: []string{a.tenant}})
+	warnings, _ := reader.Warnings(ctx, diagnose.Target{Tenants: []string{opts.tenant}})
 	for _, text := range warnings {
-		k.say("Warning: %s", text)
+		k.printNote("Warning: %s", text)
 	}
 	return nil
 }
 
-func (k *keyTool) rotate(ctx context.Context, a *keyArgs) error {
+func (k *keyTool) rotate(ctx context.Context, opts *keyArgs) error {
 	secret := apikey.NewSecret()
-	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, a.name, apikey.Hash(secret), a.grace)
+	key, oldUntil, found, err := k.table.Replace(ctx, k.pool, opts.name, apikey.Hash(secret), opts.grace)
 	if err != nil {
 		return err
 	}
 	if !found {
-		return k.missingKeyError(ctx, a.name)
+		return k.missingKeyError(ctx, opts.name)
 	}
 
 	if err := k.printKey(secret, &key); err != nil {
 		return err
 	}
 
-	k.say("The old key expires at %s.", oldUntil.UTC().Format(time.RFC3339))
+	k.printNote("The old key expires at %s.", oldUntil.UTC().Format(time.RFC3339))
 	return nil
 }
 
@@ -105,7 +105,7 @@ func (k *keyTool) missingKeyError(ctx context.Context, name string) error {
 
 // printKey prints a new key. Standard output gets only the secret.
 func (k *keyTool) printKey(secret string, key *store.APIKey) error {
-	if _, err := fmt.Fprintln(k.p.Stdout, secret); err != nil {
+	if _, err := fmt.Fprintln(k.process.Stdout, secret); err != nil {
 		return keyRefusal("key " + key.Name + " was created but could not be printed: rotate it")
 	}
 
@@ -114,17 +114,17 @@ func (k *keyTool) printKey(secret string, key *store.APIKey) error {
 		until = "until " + key.ExpiresAt.UTC().Format(time.RFC3339)
 	}
 
-	k.say("Created key %s: tenant %s, scopes %s, valid %s. Save it now; it will not be shown again.",
+	k.printNote("Created key %s: tenant %s, scopes %s, valid %s. Save it now; it will not be shown again.",
 		key.Name, formatTenant(key.Tenant), strings.Join(key.Scopes, "+"), until)
 	return nil
 }
 
-func (k *keyTool) say(format string, args ...any) {
-	_, _ = fmt.Fprintf(k.p.Stderr, format+"\n", args...)
+func (k *keyTool) printNote(format string, args ...any) {
+	_, _ = fmt.Fprintf(k.process.Stderr, format+"\n", args...)
 }
 
-func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
-	revoked, found, err := k.table.Revoke(ctx, k.pool, a.name)
+func (k *keyTool) revoke(ctx context.Context, opts *keyArgs) error {
+	revoked, found, err := k.table.Revoke(ctx, k.pool, opts.name)
 	if err != nil {
 		return err
 	}
@@ -133,16 +133,16 @@ func (k *keyTool) revoke(ctx context.Context, a *keyArgs) error {
 	}
 
 	if revoked == 0 {
-		k.say("%s was already revoked.", a.name)
+		k.printNote("%s was already revoked.", opts.name)
 		return nil
 	}
 
-	k.say("%s is revoked. All API servers will reject it within 5 seconds.", a.name)
+	k.printNote("%s is revoked. All API servers will reject it within 5 seconds.", opts.name)
 	return nil
 }
 
-func (k *keyTool) grant(ctx context.Context, a *keyArgs) error {
-	found, err := k.table.Grant(ctx, k.pool, a.name)
+func (k *keyTool) grant(ctx context.Context, opts *keyArgs) error {
+	found, err := k.table.Grant(ctx, k.pool, opts.name)
 	if errors.Is(err, store.ErrKeysNotGranted) {
 		return keyRefusal("the role is not allowed to grant this; use the role that runs migrations")
 	}
@@ -153,7 +153,7 @@ func (k *keyTool) grant(ctx context.Context, a *keyArgs) error {
 		return keyRefusal("no database role has this name")
 	}
 
-	k.say("The role %q can now create, rotate and revoke tenants' keys.", a.name)
+	k.printNote("The role %q can now create, rotate and revoke tenants' keys.", opts.name)
 	return nil
 }
 
@@ -176,12 +176,12 @@ type listedKey struct {
 	RevokedAt  *time.Time `json:"revokedAt"`
 }
 
-func (k *keyTool) list(ctx context.Context, a *keyArgs) error {
+func (k *keyTool) list(ctx context.Context, opts *keyArgs) error {
 	all, err := k.table.List(ctx, k.pool)
 	if err != nil {
 		return err
 	}
-	if a.json {
+	if opts.json {
 		return k.listJSON(all)
 	}
 
@@ -192,7 +192,7 @@ func (k *keyTool) list(ctx context.Context, a *keyArgs) error {
 		return t.UTC().Format(time.RFC3339)
 	}
 
-	table := tabwriter.NewWriter(k.p.Stdout, 0, 0, 2, ' ', 0)
+	table := tabwriter.NewWriter(k.process.Stdout, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(table, "NAME\tTENANT\tSCOPES\tCREATED\tREPLACED\tEXPIRES\tREVOKED")
 	for i := range all {
 		key := &all[i]
@@ -220,7 +220,7 @@ func (k *keyTool) listJSON(all []store.APIKey) error {
 		return &t
 	}
 
-	lines := json.NewEncoder(k.p.Stdout)
+	lines := json.NewEncoder(k.process.Stdout)
 	lines.SetEscapeHTML(false)
 
 	for i := range all {

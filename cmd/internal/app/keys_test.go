@@ -138,7 +138,7 @@ func TestCreatingKeysRequiresMigrationRole(t *testing.T) {
 	require.Zero(t, code)
 
 	p := Process{Environ: environ}
-	s, _ := p.load(settings.Options{Only: settings.PartDatabase})
+	s, _ := p.loadSettings(settings.Options{Only: settings.PartDatabase})
 	pool, err := openPool(t.Context(), s, "test")
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)

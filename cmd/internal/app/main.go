@@ -95,7 +95,7 @@ func (p Process) runCommand(ctx context.Context, flags *flag.FlagSet) int {
 	case command == "migrate" && flags.NArg() == 2:
 		return p.migrate(ctx, flags.Arg(1))
 	case command == "keys" && p.Role == settings.RoleAPI:
-		return p.keys(ctx, flags.Args()[1:])
+		return p.runKeys(ctx, flags.Args()[1:])
 	case command == "send-test" && p.Role == settings.RoleWorker:
 		return p.sendTest(ctx, flags.Args()[1:])
 	case command == "healthcheck" && flags.NArg() <= 2:
@@ -130,8 +130,8 @@ func (p Process) usageError(what string) int {
 	return exitSettings
 }
 
-// load reads the settings and prints any problems, one per line.
-func (p Process) load(o settings.Options) (settings.Settings, bool) {
+// loadSettings reads the settings and prints any problems, one per line.
+func (p Process) loadSettings(o settings.Options) (settings.Settings, bool) {
 	o.Role = p.Role
 	s, err := settings.Load(p.Environ, o)
 	if err != nil {
@@ -145,14 +145,14 @@ func (p Process) load(o settings.Options) (settings.Settings, bool) {
 
 // run runs the service until it receives a signal.
 func (p Process) run(ctx context.Context, dev bool) int {
-	s, ok := p.load(settings.Options{Dev: dev})
+	s, ok := p.loadSettings(settings.Options{Dev: dev})
 	if !ok {
 		return exitSettings
 	}
 
 	if dev {
 		log := NewLogger(p.Stderr, s.LogLevel)
-		redirectStray(log)
+		redirectStandardLog(log)
 		warnUnknown(ctx, log, s)
 
 		err := p.Dev(ctx, Development{Settings: s, Stdout: p.Stdout, Stderr: p.Stderr})
@@ -160,7 +160,7 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	}
 
 	log := NewLogger(p.Stdout, s.LogLevel)
-	redirectStray(log)
+	redirectStandardLog(log)
 	warnUnknown(ctx, log, s)
 	p.warnIgnored(ctx, log, s)
 	p.warnUnchecked(ctx, log, s)
@@ -190,7 +190,7 @@ func (p Process) run(ctx context.Context, dev bool) int {
 	}
 
 	if err := node.Run(ctx, listener); err != nil {
-		log.ErrorContext(ctx, "process.failed", "name", p.name(), "error", safe(err))
+		log.ErrorContext(ctx, "process.failed", "name", p.name(), "error", safeErrorText(err))
 		return p.finish(err)
 	}
 
@@ -234,14 +234,14 @@ func (p Process) finish(err error) int {
 	if err == nil {
 		return exitOK
 	}
-	_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), safe(err))
+	_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), safeErrorText(err))
 	return exitFailed
 }
 
-// safe returns err's text, or a redacted description of a database error.
-func safe(err error) string {
+// safeErrorText returns err's text, or a redacted description of a database error.
+func safeErrorText(err error) string {
 	if !errors.Is(err, notifyq.ErrDrainTimeout) && isDatabaseError(err) {
-		return explain(err)
+		return describeDatabaseError(err)
 	}
 	return err.Error()
 }

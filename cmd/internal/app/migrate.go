@@ -28,13 +28,13 @@ import (
 var migrateActions = []string{"up", "status", "sql"}
 
 // migrate runs migrate up or migrate status, and returns the exit code.
-func (p Process) migrate(ctx context.Context, what string) int {
-	if what != "up" && what != "status" {
-		hint := cmp.Or(typo.Hint(what, migrateActions...), "; expected up, status or sql")
-		return p.usageError("unknown command: migrate " + what + hint)
+func (p Process) migrate(ctx context.Context, action string) int {
+	if action != "up" && action != "status" {
+		hint := cmp.Or(typo.Hint(action, migrateActions...), "; expected up, status or sql")
+		return p.usageError("unknown command: migrate " + action + hint)
 	}
 
-	s, ok := p.load(settings.Options{Only: settings.PartDatabase})
+	s, ok := p.loadSettings(settings.Options{Only: settings.PartDatabase})
 	if !ok {
 		return exitSettings
 	}
@@ -52,13 +52,13 @@ func (p Process) migrate(ctx context.Context, what string) int {
 		Logger:  slog.New(slog.NewTextHandler(p.Stderr, nil)),
 	}
 
-	if what == "up" {
+	if action == "up" {
 		err = migrateUp(ctx, pool, opts, p.Stdout)
 	} else {
 		err = migrateStatus(ctx, pool, opts, p.Stdout)
 	}
 	if err != nil {
-		_, _ = fmt.Fprintf(p.Stderr, "%s: migrate %s: %s\n", p.name(), what, explain(err))
+		_, _ = fmt.Fprintf(p.Stderr, "%s: migrate %s: %s\n", p.name(), action, describeDatabaseError(err))
 		return exitFailed
 	}
 	return exitOK
@@ -80,7 +80,7 @@ func (p Process) migrateSQL(args []string) int {
 			typo.FlagHint(flags, args))
 	}
 
-	s, ok := p.load(settings.Options{Only: settings.PartSchema})
+	s, ok := p.loadSettings(settings.Options{Only: settings.PartSchema})
 	if !ok {
 		return exitSettings
 	}
@@ -121,20 +121,20 @@ func migrateUp(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options, ou
 // migrateWithRetry migrates, retrying until ctx is done while the database is unavailable.
 func migrateWithRetry(ctx context.Context, pool *pgxpool.Pool, opts migrate.Options) (migrate.Result, error) {
 	for tries := 1; ; tries++ {
-		done, err := migrate.Up(ctx, pool, opts)
+		result, err := migrate.Up(ctx, pool, opts)
 		if err == nil {
-			return done, nil
+			return result, nil
 		}
 		if ctx.Err() != nil || !databaseUnavailable(err) {
-			return done, err
+			return result, err
 		}
 
 		pause := timing.Backoff(tries, rand.Float64())
-		opts.Logger.WarnContext(ctx, "waiting for the database", "reason", explain(err), "retryInMs", pause.Milliseconds())
+		opts.Logger.WarnContext(ctx, "waiting for the database", "reason", describeDatabaseError(err), "retryInMs", pause.Milliseconds())
 		timing.Sleep(ctx, pause)
 
 		if ctx.Err() != nil {
-			return done, err
+			return result, err
 		}
 	}
 }

@@ -73,7 +73,7 @@ type Node struct {
 	users     *users.Client  // nil without USERS
 }
 
-// NewNode does not connect to the database. Call Close if Run is never called.
+// NewNode creates a node without connecting to the database. Call Close if Run is never called.
 func NewNode(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	pool, err := openPool(ctx, cfg.Settings, cfg.Name)
 	if err != nil {
@@ -111,12 +111,12 @@ func (n *Node) assemble(ctx context.Context) error {
 	}
 
 	if n.cfg.Worker {
-		n.worker, err = newWorker(s, n.pool, n.client, n.attach, n.metrics.Collector, n.log)
+		n.worker, err = newWorker(s, n.pool, n.client, n.attachHooks, n.metrics.Collector, n.log)
 		if err != nil {
 			return err
 		}
 
-		checks.Beating = n.worker.beating
+		checks.Beating = n.worker.isPolling
 		if setting := s.NamedBy(settings.ProviderMock); setting != "" {
 			checks.Note = setting + "=mock delivers nothing"
 			n.log.Warn("worker.delivers_nothing", "provider", settings.ProviderMock)
@@ -248,7 +248,7 @@ func (n *Node) routes() (http.Handler, error) {
 
 func (n *Node) apiRoutes() (http.Handler, error) {
 	s := n.cfg.Settings
-	n.keys = newRing(n.pool, s.DatabaseSchema, n.log)
+	n.keys = newKeyRing(n.pool, s.DatabaseSchema, n.log)
 
 	webhooks, err := n.reportsHandler()
 	if err != nil {
@@ -379,7 +379,7 @@ func (n *Node) Run(ctx context.Context, ln net.Listener) error {
 		stopWork()
 	})
 
-	workErr := n.work(workCtx)
+	workErr := n.runWorker(workCtx)
 
 	stopWork()
 	stopServing()
@@ -424,8 +424,8 @@ func (n *Node) serveMetrics(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// work runs the worker, if there is one, until ctx ends.
-func (n *Node) work(ctx context.Context) error {
+// runWorker runs the worker, if there is one, until ctx ends.
+func (n *Node) runWorker(ctx context.Context) error {
 	if n.worker == nil {
 		<-ctx.Done()
 		return nil

@@ -181,9 +181,9 @@ func TestDatabaseErrorsAreExplained(t *testing.T) {
 		"53300": "database error 53300",
 	} {
 		err := fmt.Errorf("canary: %w", &pgconn.PgError{Code: code, Message: "canary"})
-		require.Contains(t, explain(err), want)
-		require.NotContains(t, safe(err), "canary")
+		require.Contains(t, describeDatabaseError(err), want)
+		require.NotContains(t, safeErrorText(err), "canary")
 	}
-	require.Equal(t, "database call timed out", explain(context.DeadlineExceeded))
-	require.Contains(t, explain(&net.DNSError{Name: "canary"}), "cannot resolve")
+	require.Equal(t, "database call timed out", describeDatabaseError(context.DeadlineExceeded))
+	require.Contains(t, describeDatabaseError(&net.DNSError{Name: "canary"}), "cannot resolve")
 }

@@ -34,8 +34,8 @@ func (n *Node) newUsers() (*users.Client, error) {
 	})
 }
 
-// attach adds the hooks of users and templates to a worker.
-func (n *Node) attach(cfg *notifyq.WorkerConfig) {
+// attachHooks adds the hooks of users and templates to a worker.
+func (n *Node) attachHooks(cfg *notifyq.WorkerConfig) {
 	switch {
 	case n.users != nil:
 		n.users.Attach(cfg) // it also renders templates
@@ -78,6 +78,7 @@ func (n *Node) withChecks(cfg notifyq.ClientConfig) notifyq.ClientConfig {
 		return cfg
 	}
 
+	// Without templates, refuse a payload that names one, unless the job's channel is not configured here.
 	served := map[notifyq.Channel]bool{}
 	for channel := range cfg.Payloads {
 		served[channel] = true

@@ -63,7 +63,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		return p.usageError("usage: send-test CHANNEL RECIPIENT [PAYLOAD], with any -provider NAME before CHANNEL")
 	}
 
-	s, ok := p.load(settings.Options{Channel: notifyq.Channel(args[0])})
+	s, ok := p.loadSettings(settings.Options{Channel: notifyq.Channel(args[0])})
 	if !ok {
 		return exitSettings
 	}
@@ -80,7 +80,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	}
 
 	s = s.WithOnly(channel, name)
-	d, err := testDelivery(s, channel, strings.TrimSpace(args[1]), args[2])
+	delivery, err := testDelivery(s, channel, strings.TrimSpace(args[1]), args[2])
 	if err != nil {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
 		return exitSettings
@@ -92,7 +92,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	}
 	defer providers.Close()
 
-	return p.deliverTest(ctx, name, providers.Channels[channel], d)
+	return p.deliverTest(ctx, name, providers.Channels[channel], delivery)
 }
 
 // testDelivery applies the provider's checks, as scheduling does.
@@ -192,7 +192,7 @@ func readTestPayload(given string) (json.RawMessage, error) {
 const noticeSilenceAfter = 25 * time.Second
 
 // deliverTest makes one attempt, prints its outcome and returns the exit code.
-func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.ProviderConfig, d notifyq.Delivery) int {
+func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.ProviderConfig, delivery notifyq.Delivery) int {
 	p.printField("Provider", name)
 
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
@@ -204,7 +204,7 @@ func (p Process) deliverTest(ctx context.Context, name string, cfg notifyq.Provi
 		p.printField("Waiting", "no response yet, for up to "+cfg.Timeout.String()+"; check the provider's host and port")
 	})
 
-	receipt, err := cfg.Provider.Deliver(ctx, d)
+	receipt, err := cfg.Provider.Deliver(ctx, delivery)
 	if !notice.Stop() {
 		<-noticed
 	}

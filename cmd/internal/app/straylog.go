@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// strayEvery limits how often each kind of stray output is logged, because a faulty peer causes it on every request.
-const strayEvery = time.Minute
+// strayLogInterval limits how often each kind of stray output is logged, because a faulty peer causes it on every request.
+const strayLogInterval = time.Minute
 
 // strayLog counts the standard logger's lines and discards their text. net/http logs unsolicited data on idle
 // connections there, which includes the recipient and payload if a provider echoes its request.
@@ -29,8 +29,8 @@ func newStrayLog(logger *slog.Logger) *strayLog {
 	return &strayLog{logger: logger, kinds: map[string]*strayKind{}}
 }
 
-// redirectStray redirects the process-wide standard logger.
-func redirectStray(logger *slog.Logger) { log.SetOutput(newStrayLog(logger)) }
+// redirectStandardLog redirects the process-wide standard logger.
+func redirectStandardLog(logger *slog.Logger) { log.SetOutput(newStrayLog(logger)) }
 
 func (s *strayLog) Write(b []byte) (int, error) {
 	name := "other"
@@ -57,7 +57,7 @@ func (s *strayLog) count(name string) (lines int, shouldLog bool) {
 	}
 
 	kind.lines++
-	if !kind.loggedAt.IsZero() && time.Since(kind.loggedAt) < strayEvery {
+	if !kind.loggedAt.IsZero() && time.Since(kind.loggedAt) < strayLogInterval {
 		return kind.lines, false
 	}
 

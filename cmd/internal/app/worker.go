@@ -27,8 +27,8 @@ const (
 	schemaPause = 2 * time.Second
 	// relayMargin lets the webhook's own timeout fire first, because its error is more specific.
 	relayMargin = time.Second
-	// beatMargin is how late a poll may be, to allow for slow claims on a busy database.
-	beatMargin = 30 * time.Second
+	// pollMargin is how late a poll may be, to allow for slow claims on a busy database.
+	pollMargin = 30 * time.Second
 )
 
 // worker wraps a notifyq.Worker and replaces it until the schema is compatible.
@@ -167,11 +167,11 @@ func newPublisher(s settings.Settings) (*webhook.Publisher, error) {
 
 // renew creates the next worker, because a worker can run only once.
 func (w *worker) renew() error {
-	made, err := notifyq.NewWorker(w.pool, w.cfg)
+	next, err := notifyq.NewWorker(w.pool, w.cfg)
 	if err != nil {
 		return err
 	}
-	w.current.Store(made)
+	w.current.Store(next)
 	return nil
 }
 
@@ -185,10 +185,10 @@ func (w *worker) run(ctx context.Context, migrateCommand string) error {
 			return err
 		}
 
-		var unfit *schema.Error
+		var schemaErr *schema.Error
 		run := migrateCommand
-		if errors.As(err, &unfit) {
-			run = unfit.Command(migrateCommand)
+		if errors.As(err, &schemaErr) {
+			run = schemaErr.Command(migrateCommand)
 		}
 
 		w.log.ErrorContext(ctx, "worker.schema_unfit", "error", err, "run", run,
@@ -214,8 +214,8 @@ func (w *worker) closeIdle() {
 	}
 }
 
-// beating reports whether the worker and its relay, if any, have polled recently. It is false before the first poll.
-func (w *worker) beating() bool {
+// isPolling reports whether the worker and its relay, if any, have polled recently. It is false before the first poll.
+func (w *worker) isPolling() bool {
 	stats := w.current.Load().Stats()
 	if w.cfg.Publisher != nil && !polledRecently(stats.Relay.PolledAt, w.cfg.Relay.PollInterval) {
 		return false
@@ -224,5 +224,5 @@ func (w *worker) beating() bool {
 }
 
 func polledRecently(polled time.Time, interval time.Duration) bool {
-	return !polled.IsZero() && time.Since(polled) < interval+beatMargin
+	return !polled.IsZero() && time.Since(polled) < interval+pollMargin
 }

@@ -17,10 +17,10 @@ func sendNowCommand() command {
 		name:    "send-now",
 		args:    "ID…",
 		summary: "make scheduled or retrying jobs due immediately",
-		more:    "Channel pauses, open circuits and rate limits still apply.",
+		details: "Channel pauses, open circuits and rate limits still apply.",
 		example: `notifyq send-now 01890000-0000-7000-8000-000000000001 -reason "customer is waiting"`,
 		access:  "the scope operate",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) == 0 {
@@ -49,7 +49,7 @@ func (s *session) changeEach(ctx context.Context, ids []string, reason *string, 
 	if err := checkIDs(ids...); err != nil {
 		return err
 	}
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
@@ -73,7 +73,7 @@ func (s *session) changeEach(ctx context.Context, ids []string, reason *string, 
 	}
 
 	if failed > 0 {
-		return &failure{
+		return &exitError{
 			code: exitRemain,
 			text: fmt.Sprintf("%d of %d jobs could not be %s", failed, len(ids), action.participle),
 		}
@@ -92,7 +92,7 @@ func checkIDs(ids ...string) error {
 
 // approve obtains the reason and the confirmation for an irreversible change.
 func (s *session) approve(ctx context.Context, question string, reason *string, yes bool) error {
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 	if yes {
@@ -117,17 +117,17 @@ func cancelCommand() command {
 		name:    "cancel",
 		args:    "[ID…]",
 		summary: "cancel pending jobs",
-		more: "Pass job IDs, or filters to cancel in bulk. A bulk cancellation counts the jobs first, and spares jobs created after\n" +
+		details: "Pass job IDs, or filters to cancel in bulk. A bulk cancellation counts the jobs first, and spares jobs created after\n" +
 			"the count. Cancelled jobs cannot be redriven.",
 		example: "notifyq cancel -channel EMAIL -tenant shop -since 30m -dry-run",
 		access:  "the scope operate",
-		prepare: func(flags *flag.FlagSet) run {
-			var r cancelRequest
-			r.bind(flags)
-			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`, as it was scheduled")
-			flags.StringVar(&r.Status, "status", "",
+		prepare: func(flags *flag.FlagSet) runFunc {
+			var req cancelRequest
+			req.bind(flags)
+			flags.StringVar(&req.Recipient, "recipient", "", "filter by recipient `address`, as it was scheduled")
+			flags.StringVar(&req.Status, "status", "",
 				"filter by `status`, which must be PENDING; use it alone to cancel all pending jobs")
-			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without cancelling them")
+			flags.BoolVar(&req.DryRun, "dry-run", false, "count the matching jobs without cancelling them")
 			key := flags.String("key", "", "cancel the job with this idempotency `key`; a job in flight gets no further attempt")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
@@ -139,25 +139,25 @@ func cancelCommand() command {
 				if err := rejectEmpty(flags, filterFlags...); err != nil {
 					return err
 				}
-				if err := r.parseTimes(s); err != nil {
+				if err := req.parseTimes(s); err != nil {
 					return err
 				}
 
 				if *key != "" {
 					var onlyTenant cancelRequest
-					onlyTenant.Tenant = r.Tenant
-					if len(args) > 0 || r != onlyTenant {
+					onlyTenant.Tenant = req.Tenant
+					if len(args) > 0 || req != onlyTenant {
 						return usageError("-key cannot be combined with job IDs, -dry-run or filters other than -tenant")
 					}
-					return s.cancelByKey(ctx, r.Tenant, *key, reason)
+					return s.cancelByKey(ctx, req.Tenant, *key, reason)
 				}
 
-				bulk := r != cancelRequest{}
+				bulk := req != cancelRequest{}
 				switch {
 				case bulk && len(args) > 0:
 					return usageError("job IDs cannot be combined with filters or -dry-run")
 				case bulk:
-					return s.cancelMany(ctx, r, reason, *yes)
+					return s.cancelMany(ctx, req, reason, *yes)
 				case len(args) == 0:
 					return usageError("expected job IDs or a filter such as -channel EMAIL")
 				}
@@ -173,7 +173,7 @@ func cancelCommand() command {
 }
 
 func (s *session) cancelByKey(ctx context.Context, tenant, key string, reason *string) error {
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
@@ -197,23 +197,24 @@ type cancelRequest struct {
 	DryRun bool   `json:"dryRun,omitempty"`
 }
 
-func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *string, yes bool) error {
-	total, err := s.cancelPages(ctx, cancelRequest{filter: r.filter, DryRun: true})
+func (s *session) cancelMany(ctx context.Context, req cancelRequest, reason *string, yes bool) error {
+	total, err := s.cancelPages(ctx, cancelRequest{filter: req.filter, DryRun: true})
 	if err != nil {
 		return explainMissingRoute(err)
 	}
 
+	// The cancellation reuses the time of the count, so that it spares the jobs that are created while the user decides.
 	until := total.Until
-	if !r.DryRun && total.Count+total.InboxItems > 0 {
+	if !req.DryRun && total.Count+total.InboxItems > 0 {
 		if err := s.approve(ctx, "Cancel "+total.describe("pending job")+"?", reason, yes); err != nil {
 			return err
 		}
 
-		r.Until = until
-		r.Reason = *reason
-		total, err = s.cancelPages(ctx, r)
+		req.Until = until
+		req.Reason = *reason
+		total, err = s.cancelPages(ctx, req)
 		if err != nil {
-			return &failure{
+			return &exitError{
 				code: exitRemain,
 				text: fmt.Sprintf("stopped after at least %s; run the command again to continue: %v", total.describe("job"), err),
 			}
@@ -225,7 +226,7 @@ func (s *session) cancelMany(ctx context.Context, r cancelRequest, reason *strin
 		total.Until = until
 		text, _ := json.Marshal(total) // it has only numbers and a string
 		return s.printJSON(text)
-	case r.DryRun:
+	case req.DryRun:
 		s.println(total.describe("pending job") + " would be cancelled.")
 	default:
 		s.println(total.describe("job") + " cancelled.")
@@ -243,20 +244,20 @@ type cancelTotal struct {
 
 func (t cancelTotal) describe(job string) string {
 	if t.InboxItems == 0 {
-		return count(t.Count, job)
+		return countNoun(t.Count, job)
 	}
-	return count(t.Count, job) + " and " + count(t.InboxItems, "scheduled inbox item")
+	return countNoun(t.Count, job) + " and " + countNoun(t.InboxItems, "scheduled inbox item")
 }
 
 // cancelPages repeats the request until nothing remains. With an error, it returns the total so far.
-func (s *session) cancelPages(ctx context.Context, r cancelRequest) (cancelTotal, error) {
+func (s *session) cancelPages(ctx context.Context, req cancelRequest) (cancelTotal, error) {
 	var total cancelTotal
 	for {
 		var page struct {
 			cancelTotal
 			NextCursor string
 		}
-		if _, err := s.post(ctx, "/notifications/cancel", r, &page); err != nil {
+		if _, err := s.post(ctx, "/notifications/cancel", req, &page); err != nil {
 			return total, err
 		}
 
@@ -267,7 +268,7 @@ func (s *session) cancelPages(ctx context.Context, r cancelRequest) (cancelTotal
 		if page.NextCursor == "" {
 			return total, nil
 		}
-		r.Cursor = page.NextCursor
+		req.Cursor = page.NextCursor
 	}
 }
 
@@ -276,18 +277,18 @@ func eraseCommand() command {
 		name:    "erase",
 		args:    "ADDRESS",
 		summary: "erase a recipient's personal data",
-		more: "Cancels the recipient's pending jobs and permanently removes personal data from all of their jobs, under every\n" +
+		details: "Cancels the recipient's pending jobs and permanently removes personal data from all of their jobs, under every\n" +
 			"spelling that a search finds. The command counts the jobs first and is safe to repeat.\n" +
 			"With -user instead of an address, it erases that user's jobs, whatever their recipients. To erase a stored user's\n" +
 			"contacts and inbox too, run notifyq users erase instead.",
 		example: "notifyq erase ann@example.com -dry-run",
 		access:  "the scope operate",
-		prepare: func(flags *flag.FlagSet) run {
-			var r api.Erase
-			flags.StringVar(&r.Tenant, "tenant", "",
+		prepare: func(flags *flag.FlagSet) runFunc {
+			var req api.Erase
+			flags.StringVar(&req.Tenant, "tenant", "",
 				"erase only the jobs of this `tenant`; by default, of all that the key can access, but a user has no tenant")
-			flags.StringVar(&r.User, "user", "", "erase the jobs of one of the tenant's users, by `ID`")
-			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without erasing them")
+			flags.StringVar(&req.User, "user", "", "erase the jobs of one of the tenant's users, by `ID`")
+			flags.BoolVar(&req.DryRun, "dry-run", false, "count the matching jobs without erasing them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
@@ -295,54 +296,56 @@ func eraseCommand() command {
 				if err := rejectEmpty(flags, "user"); err != nil {
 					return err
 				}
-				if r.User != "" && len(args) > 0 {
+				if req.User != "" && len(args) > 0 {
 					return usageError("-user cannot be combined with a recipient")
 				}
 
-				if r.User == "" {
+				if req.User == "" {
 					recipient, err := singleArg(args, "recipient")
 					if err != nil {
 						return err
 					}
-					r.Recipient = recipient
+					req.Recipient = recipient
 				}
 
 				if err := rejectEmpty(flags, "tenant"); err != nil {
 					return err
 				}
 
-				return s.erase(ctx, r, reason, *yes)
+				return s.erase(ctx, req, reason, *yes)
 			}
 		},
 	}
 }
 
-// erase continues even if no jobs match, because reasons in the audit log outlive jobs.
-func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bool) error {
+// erase erases a recipient or a user. It continues even if no jobs match, because reasons in the audit log outlive jobs.
+func (s *session) erase(ctx context.Context, req api.Erase, reason *string, yes bool) error {
 	var result api.Erased
-	if !r.DryRun && !yes {
-		dryRun := api.Erase{Recipient: r.Recipient, User: r.User, Tenant: r.Tenant, DryRun: true}
+
+	// Count the jobs first, so that the prompt can say how many there are.
+	if !req.DryRun && !yes {
+		dryRun := api.Erase{Recipient: req.Recipient, User: req.User, Tenant: req.Tenant, DryRun: true}
 		if _, err := s.post(ctx, "/recipients/erase", dryRun, &result); err != nil {
 			return explainMissingRoute(err)
 		}
 	}
 
 	verb := " would be erased"
-	if !r.DryRun {
-		question := "Permanently erase " + count(result.Erased+result.InFlight, "job") + "?"
+	if !req.DryRun {
+		question := "Permanently erase " + countNoun(result.Erased+result.InFlight, "job") + "?"
 		if err := s.approve(ctx, question, reason, yes); err != nil {
 			return err
 		}
-		r.Reason = *reason
+		req.Reason = *reason
 		verb = " erased"
 	}
 
-	raw, err := s.post(ctx, "/recipients/erase", r, &result)
+	raw, err := s.post(ctx, "/recipients/erase", req, &result)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
 
-	summary := count(result.Erased, "job") + verb + ", including " + count(result.Cancelled, "pending job") + "."
+	summary := countNoun(result.Erased, "job") + verb + ", including " + countNoun(result.Cancelled, "pending job") + "."
 	if err := s.printResult(raw, summary); err != nil {
 		return err
 	}
@@ -351,9 +354,9 @@ func (s *session) erase(ctx context.Context, r api.Erase, reason *string, yes bo
 
 func stillInFlight(result api.Erased) error {
 	if result.InFlight > 0 {
-		return &failure{
+		return &exitError{
 			code: exitRemain,
-			text: "workers are still processing " + count(result.InFlight, "job") + "; run the command again in a minute",
+			text: "workers are still processing " + countNoun(result.InFlight, "job") + "; run the command again in a minute",
 		}
 	}
 	return nil

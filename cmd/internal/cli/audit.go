@@ -15,10 +15,10 @@ func auditCommand() command {
 	return command{
 		name:    "audit",
 		summary: "list the audit log, newest first",
-		more:    "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.",
+		details: "Entries must match every filter. A tenant's key sees only its own entries, without actors and reasons.",
 		example: "notifyq audit -tenant acme -action reveal",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			query := url.Values{}
 			bindQuery(flags, query, "tenant", "filter by `tenant`")
 			bindQuery(flags, query, "action", "filter by `action`")
@@ -82,8 +82,8 @@ func (s *session) auditRow(e *api.AuditEntry) []string {
 		tenant = "(all)"
 	}
 	if subject == "" && e.Affected != 1 {
-		subject = number(e.Affected) + " affected"
+		subject = formatNumber(e.Affected) + " affected"
 	}
 
-	return []string{s.clock(e.At.Time), e.Action, tenant, subject, string(e.Actor), string(e.Reason)}
+	return []string{s.formatTime(e.At.Time), e.Action, tenant, subject, string(e.Actor), string(e.Reason)}
 }

@@ -23,14 +23,14 @@ func bounceCommand() command {
 	return command{
 		name:    "bounce",
 		summary: "record a bounce or complaint email from standard input",
-		more: "The input is one raw DSN or ARF message. Other mail is skipped.\n" +
+		details: "The input is one raw DSN or ARF message. Other mail is skipped.\n" +
 			"The exit code is 65 if the input is not an email message. After any other error\n" +
 			"it is 75, so that a mail server keeps the message and retries.",
 		example: "notifyq bounce < bounce.eml",
 		access:  "the API's REPORTS_SMTP_TOKEN takes its place",
-		prepare: func(*flag.FlagSet) run { return (*session).bounce },
-		ended: func(s *session, err error) int {
-			s.ended("notifyq bounce", err) // only prints err, because mail servers need other exit codes
+		prepare: func(*flag.FlagSet) runFunc { return (*session).bounce },
+		reportResult: func(s *session, err error) int {
+			s.reportError("notifyq bounce", err) // only prints err, because mail servers need other exit codes
 
 			switch {
 			case err == nil:

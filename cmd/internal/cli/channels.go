@@ -18,7 +18,7 @@ func pauseCommand() command {
 		name:    "pause",
 		args:    "CHANNEL",
 		summary: "pause delivery on a channel for all tenants",
-		more:    "Jobs that are already processing continue. Pending jobs stay queued, but can still expire.",
+		details: "Jobs that are already processing continue. Pending jobs stay queued, but can still expire.",
 		example: `notifyq pause SMS -reason "provider maintenance"`,
 		access:  "the scope operate, and access to all tenants",
 		prepare: changeChannel("pause"),
@@ -36,8 +36,8 @@ func resumeCommand() command {
 	}
 }
 
-func changeChannel(change string) func(*flag.FlagSet) run {
-	return func(flags *flag.FlagSet) run {
+func changeChannel(change string) func(*flag.FlagSet) runFunc {
+	return func(flags *flag.FlagSet) runFunc {
 		reason := bindReason(flags)
 		return func(s *session, ctx context.Context, args []string) error {
 			channel, err := singleArg(args, "channel")
@@ -45,7 +45,7 @@ func changeChannel(change string) func(*flag.FlagSet) run {
 				return err
 			}
 
-			if err := s.needReason(ctx, reason); err != nil {
+			if err := s.requireReason(ctx, reason); err != nil {
 				return err
 			}
 
@@ -58,7 +58,7 @@ func (s *session) postChannelChange(ctx context.Context, channel, change, reason
 	var after api.Channel
 	raw, err := s.post(ctx, "/channels/"+url.PathEscape(channel)+"/"+change, api.Reason{Reason: reason}, &after)
 	if hasStatus(err, http.StatusNotFound) {
-		return &failure{code: exitNotFound, text: "unknown channel " + channel + ": see notifyq status"}
+		return &exitError{code: exitNotFound, text: "unknown channel " + channel + ": see notifyq status"}
 	}
 	if err != nil {
 		return err
@@ -89,13 +89,13 @@ func budgetsCommand() command {
 		name:    "budgets",
 		args:    "[set|delete CHANNEL]",
 		summary: "list or change the daily budgets of channels",
-		more:    "A budget covers all tenants and jobs without one. Jobs over it wait until midnight UTC.",
+		details: "A budget covers all tenants and jobs without one. Jobs over it wait until midnight UTC.",
 		example: `notifyq budgets set SMS -daily 1000 -reserve 100 -reason "limit the bill"`,
 		access:  "access to all tenants with the scope read, and operate for changes",
-		prepare: func(flags *flag.FlagSet) run {
-			var b budgetRequest
-			flags.Func("daily", "`number` of jobs per day", wholeNumber(&b.Daily))
-			flags.Func("reserve", "`number` of those that only HIGH jobs may use; unchanged if omitted", wholeNumber(&b.Reserve))
+		prepare: func(flags *flag.FlagSet) runFunc {
+			var budget budgetRequest
+			flags.Func("daily", "`number` of jobs per day", wholeNumber(&budget.Daily))
+			flags.Func("reserve", "`number` of those that only HIGH jobs may use; unchanged if omitted", wholeNumber(&budget.Reserve))
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
@@ -114,16 +114,16 @@ func budgetsCommand() command {
 					return usageError("expected set CHANNEL -daily NUMBER, or delete CHANNEL")
 				}
 
-				if err := s.needReason(ctx, reason); err != nil {
+				if err := s.requireReason(ctx, reason); err != nil {
 					return err
 				}
 
-				b.Reason = *reason
+				budget.Reason = *reason
 				if isDelete {
 					return s.changeBudget(ctx, http.MethodDelete, args[1], "?reason="+url.QueryEscape(*reason), nil)
 				}
 
-				return s.setBudget(ctx, args[1], b, !given["reserve"])
+				return s.setBudget(ctx, args[1], budget, !given["reserve"])
 			}
 		},
 	}
@@ -140,7 +140,7 @@ func wholeNumber(into *int64) func(string) error {
 	}
 }
 
-func (s *session) budgets(ctx context.Context) ([]*api.Budget, error) {
+func (s *session) fetchBudgets(ctx context.Context) ([]*api.Budget, error) {
 	var channels api.ChannelStates
 	if _, err := s.get(ctx, "/channels", &channels); err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (s *session) budgets(ctx context.Context) ([]*api.Budget, error) {
 }
 
 func (s *session) listBudgets(ctx context.Context) error {
-	budgets, err := s.budgets(ctx)
+	budgets, err := s.fetchBudgets(ctx)
 	if err != nil {
 		return err
 	}
@@ -176,21 +176,22 @@ func (s *session) listBudgets(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-func (s *session) setBudget(ctx context.Context, channel string, b budgetRequest, keepReserve bool) error {
+func (s *session) setBudget(ctx context.Context, channel string, budget budgetRequest, keepReserve bool) error {
 	if keepReserve {
-		all, err := s.budgets(ctx)
+		all, err := s.fetchBudgets(ctx)
 		if err != nil {
 			return err
 		}
 
+		// Prefer the budget with exactly this name to one whose name differs in case.
 		for _, old := range all {
-			if old.Channel == channel || (b.Reserve == 0 && strings.EqualFold(old.Channel, channel)) {
-				b.Reserve = old.Reserve
+			if old.Channel == channel || (budget.Reserve == 0 && strings.EqualFold(old.Channel, channel)) {
+				budget.Reserve = old.Reserve
 			}
 		}
 	}
 
-	return s.changeBudget(ctx, http.MethodPut, channel, "", b)
+	return s.changeBudget(ctx, http.MethodPut, channel, "", budget)
 }
 
 func (s *session) changeBudget(ctx context.Context, method, channel, query string, body any) error {
@@ -198,9 +199,9 @@ func (s *session) changeBudget(ctx context.Context, method, channel, query strin
 	raw, err := s.request(ctx, method, "/channels/"+url.PathEscape(channel)+"/budget"+query, body, &after)
 	switch {
 	case hasStatus(err, http.StatusNotFound) && body == nil:
-		return &failure{code: exitNotFound, text: channel + " has no budget: see notifyq budgets"}
+		return &exitError{code: exitNotFound, text: channel + " has no budget: see notifyq budgets"}
 	case hasStatus(err, http.StatusNotFound):
-		return &failure{
+		return &exitError{
 			code: exitNotFound,
 			text: "unknown channel " + channel + ": see notifyq status, or add it to the API's CHANNELS",
 		}
@@ -212,14 +213,14 @@ func (s *session) changeBudget(ctx context.Context, method, channel, query strin
 }
 
 func (s *session) printBudget(b *api.Budget, raw json.RawMessage) error {
-	text := b.Channel + ": " + number(int(b.Daily)) + " a day, " + number(int(b.Reserve)) + " reserved for HIGH jobs"
+	text := b.Channel + ": " + formatNumber(int(b.Daily)) + " a day, " + formatNumber(int(b.Reserve)) + " reserved for HIGH jobs"
 	switch {
 	case s.json:
 		return s.printJSON(raw)
 	case b.Daily == 0:
 		text = "Deleted the budget of " + b.Channel + "."
 	case b.Used != nil:
-		text += ", " + number(int(*b.Used)) + " used today"
+		text += ", " + formatNumber(int(*b.Used)) + " used today"
 	}
 
 	s.println(text)
@@ -230,8 +231,8 @@ func bindReason(flags *flag.FlagSet) *string {
 	return flags.String("reason", "", "`text` to record in the audit log; prompted for if omitted")
 }
 
-// needReason prompts for a missing reason, or fails if stdin is not a terminal.
-func (s *session) needReason(ctx context.Context, reason *string) error {
+// requireReason prompts for a missing reason, or fails if stdin is not a terminal.
+func (s *session) requireReason(ctx context.Context, reason *string) error {
 	if strings.TrimSpace(*reason) == "" && s.Interactive {
 		response, err := s.prompt(ctx, "Reason: ")
 		if err != nil {

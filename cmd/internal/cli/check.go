@@ -17,25 +17,25 @@ func checkCommand() command {
 	return command{
 		name:    "check",
 		summary: "run a health check for Nagios-compatible monitoring",
-		more: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. An unavailable database is CRITICAL. A usage error, a rejected\n" +
+		details: "Exit codes: 0 OK, 1 WARNING, 2 CRITICAL, 3 UNKNOWN. An unavailable database is CRITICAL. A usage error, a rejected\n" +
 			"API key, an unreachable API or an incomplete check is UNKNOWN. Performance data follows the |: lag in seconds and due\n" +
 			"jobs per channel. -failures applies to the problem jobs_failed, and channel_failing is reported regardless.",
 		example: "notifyq check -warning 2m -critical 15m -paused critical",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
-			l := thresholds{levels: map[string]level{}}
-			flags.DurationVar(&l.warning, "warning", time.Minute, "report WARNING when a job has been due for this `duration`")
-			flags.DurationVar(&l.critical, "critical", 10*time.Minute, "report CRITICAL when a job has been due for this `duration`")
-			flags.Func("paused", "`level` for a paused channel: ok, warning (the default) or critical", l.override("channel_paused"))
+		prepare: func(flags *flag.FlagSet) runFunc {
+			limits := thresholds{levels: map[string]level{}}
+			flags.DurationVar(&limits.warning, "warning", time.Minute, "report WARNING when a job has been due for this `duration`")
+			flags.DurationVar(&limits.critical, "critical", 10*time.Minute, "report CRITICAL when a job has been due for this `duration`")
+			flags.Func("paused", "`level` for a paused channel: ok, warning (the default) or critical", limits.override("channel_paused"))
 			flags.Func("no-worker", "`level` when no worker is running, at all or for a channel with due jobs (default critical)",
-				l.override("no_worker"))
-			flags.Func("provider", "`level` for a channel whose circuit is open (default warning)", l.override("circuit_open"))
-			flags.UintVar(&l.failures, "failures", 100, "report WARNING when this `number` of jobs have failed in the last hour")
-			flags.Func("ignore", "comma-separated problem `codes` to ignore, such as jobs_failed,workers_offline", l.ignore)
+				limits.override("no_worker"))
+			flags.Func("provider", "`level` for a channel whose circuit is open (default warning)", limits.override("circuit_open"))
+			flags.UintVar(&limits.failures, "failures", 100, "report WARNING when this `number` of jobs have failed in the last hour")
+			flags.Func("ignore", "comma-separated problem `codes` to ignore, such as jobs_failed,workers_offline", limits.ignore)
 
-			return func(s *session, ctx context.Context, args []string) error { return s.check(ctx, args, &l) }
+			return func(s *session, ctx context.Context, args []string) error { return s.check(ctx, args, &limits) }
 		},
-		ended: (*session).checked,
+		reportResult: (*session).reportCheck,
 	}
 }
 
@@ -65,12 +65,12 @@ func (t *thresholds) ignore(codes string) error {
 		if code == "unchecked" {
 			return errors.New("an incomplete check cannot be ignored")
 		}
-		t.levels[code] = fine
+		t.levels[code] = levelOK
 	}
 	return nil
 }
 
-// verdict is the result of a completed check. It implements error so that it reaches checked.
+// verdict is the result of a completed check. It implements error so that it reaches reportCheck.
 type verdict struct {
 	Level       level           `json:"-"`
 	Name        string          `json:"level"`
@@ -81,16 +81,16 @@ type verdict struct {
 
 func (v *verdict) Error() string { return v.Text }
 
-func (s *session) check(ctx context.Context, args []string, t *thresholds) error {
+func (s *session) check(ctx context.Context, args []string, limits *thresholds) error {
 	if len(args) > 0 {
 		return usageError("check takes no arguments")
 	}
 
-	warningLag := decimal(max(t.warning, time.Millisecond).Seconds())
-	criticalLag := decimal(max(t.critical, time.Millisecond).Seconds())
+	warningLag := formatDecimal(max(limits.warning, time.Millisecond).Seconds())
+	criticalLag := formatDecimal(max(limits.critical, time.Millisecond).Seconds())
 
-	var h health
-	raw, err := s.get(ctx, "/status?lagWarningSeconds="+warningLag+"&lagCriticalSeconds="+criticalLag, &h)
+	var report health
+	raw, err := s.get(ctx, "/status?lagWarningSeconds="+warningLag+"&lagCriticalSeconds="+criticalLag, &report)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
@@ -100,100 +100,100 @@ func (s *session) check(ctx context.Context, args []string, t *thresholds) error
 		return err
 	}
 
-	v := s.evaluate(&h, t)
-	v.Channels = channels
-	return v
+	result := s.evaluate(&report, limits)
+	result.Channels = channels
+	return result
 }
 
 // evaluate applies the thresholds to a health report.
-func (s *session) evaluate(h *health, t *thresholds) *verdict {
+func (s *session) evaluate(report *health, limits *thresholds) *verdict {
 	summary := "no problems"
-	if failed := h.failedJobs(); failed > 0 && uint(failed) < t.failures { // a few bad addresses must not alert anyone
-		t.levels["jobs_failed"] = fine
-		summary = count(failed, "failed job") + " in the last hour"
+	if failed := report.failedJobs(); failed > 0 && uint(failed) < limits.failures { // a few bad addresses must not alert anyone
+		limits.levels["jobs_failed"] = levelOK
+		summary = countNoun(failed, "failed job") + " in the last hour"
 	}
 
-	v := &verdict{}
+	result := &verdict{}
 	var texts []string
-	problems, _ := h.listed()
+	problems, _ := report.problemsToPrint()
 	for _, p := range problems {
-		if level, ok := t.levels[p.Code]; ok {
+		if level, ok := limits.levels[p.Code]; ok {
 			p.Level = level
 		}
-		if p.Level != fine {
-			v.Level = worse(v.Level, p.Level)
-			texts = append(texts, s.describe(&p))
+		if p.Level != levelOK {
+			result.Level = worseLevel(result.Level, p.Level)
+			texts = append(texts, s.describeProblem(&p))
 		}
 	}
 
-	v.Text = strings.Join(texts, "; ")
-	if v.Text == "" {
-		v.Text = count(len(h.Channels), "channel") + ", " + summary
+	result.Text = strings.Join(texts, "; ")
+	if result.Text == "" {
+		result.Text = countNoun(len(report.Channels), "channel") + ", " + summary
 	}
 
-	for _, r := range h.Reminders {
-		if _, ignored := t.levels[r.Code]; !ignored {
-			v.Text += "; " + strings.TrimSuffix(r.Text, ".")
+	for _, r := range report.Reminders {
+		if _, ignored := limits.levels[r.Code]; !ignored {
+			result.Text += "; " + strings.TrimSuffix(r.Text, ".")
 		}
 	}
 
-	for i := range h.Channels {
-		v.performance += t.performance(&h.Channels[i])
+	for i := range report.Channels {
+		result.performance += limits.performance(&report.Channels[i])
 	}
-	return v
+	return result
 }
 
-// checked prints the result, or the error that prevented the check, and returns the exit code.
-func (s *session) checked(err error) int {
-	v, ok := err.(*verdict) //nolint:errorlint // it is never wrapped
+// reportCheck prints the result, or the error that prevented the check, and returns the exit code.
+func (s *session) reportCheck(err error) int {
+	result, ok := err.(*verdict) //nolint:errorlint // it is never wrapped
 	if !ok {
-		v = &verdict{Level: unknown, Text: err.Error()}
-		var p *apiError
-		if errors.As(err, &p) && p.code == "database_unavailable" {
-			v.Level = critical
+		result = &verdict{Level: levelUnknown, Text: err.Error()}
+		var apiErr *apiError
+		if errors.As(err, &apiErr) && apiErr.code == "database_unavailable" {
+			result.Level = levelCritical
 		}
 	}
 
-	v.Name = v.Level.String()
+	result.Name = result.Level.String()
 	if s.json {
-		if line, err := json.Marshal(v); err == nil {
+		if line, err := json.Marshal(result); err == nil {
 			_ = s.printJSON(line)
 		}
-		return int(v.Level)
+		return int(result.Level)
 	}
 
-	rest := " - " + strings.ReplaceAll(v.Text, "|", "/") // a | would start the performance data
-	if v.performance != "" {
-		rest += " |" + v.performance
+	rest := " - " + strings.ReplaceAll(result.Text, "|", "/") // a | would start the performance data
+	if result.performance != "" {
+		rest += " |" + result.performance
 	}
 
-	s.headline(v.Level.colour(), "NOTIFYQ "+v.Name, rest)
-	return int(v.Level)
+	s.printHeadline(result.Level.colour(), "NOTIFYQ "+result.Name, rest)
+	return int(result.Level)
 }
 
 // performance formats Nagios performance data: 'label'=value;warning;critical;min.
 func (t *thresholds) performance(c *api.ChannelState) string {
 	name := strings.NewReplacer("'", "", "=", "", "|", "").Replace(c.Channel)
 	return fmt.Sprintf(" '%s wait'=%ss;%s;%s;0 '%s due'=%d;;;0",
-		name, decimal(c.WaitSeconds), decimal(t.warning.Seconds()), decimal(t.critical.Seconds()), name, c.Due)
+		name, formatDecimal(c.WaitSeconds), formatDecimal(t.warning.Seconds()), formatDecimal(t.critical.Seconds()), name, c.Due)
 }
 
-func decimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
+func formatDecimal(f float64) string { return strconv.FormatFloat(f, 'f', -1, 64) }
 
 // level is a Nagios service state. Its value is the exit code of check.
 type level int
 
 const (
-	fine level = iota
-	warning
-	critical
-	unknown
+	levelOK level = iota
+	levelWarning
+	levelCritical
+	levelUnknown
 )
 
-// worse returns the more severe level. A known critical problem outranks an incomplete check.
-func worse(a, b level) level {
-	if a == critical || b == critical {
-		return critical
+// worseLevel returns the more severe level. A known critical problem outranks an incomplete check.
+func worseLevel(a, b level) level {
+	if a == levelCritical || b == levelCritical {
+		return levelCritical
 	}
 	return max(a, b)
 }
@@ -201,18 +201,18 @@ func worse(a, b level) level {
 // UnmarshalText treats a level from a newer API as unknown.
 func (l *level) UnmarshalText(text []byte) error {
 	if l.Set(string(text)) != nil {
-		*l = unknown
+		*l = levelUnknown
 	}
 	return nil
 }
 
 func (l level) String() string {
 	switch l {
-	case fine:
+	case levelOK:
 		return "OK"
-	case warning:
+	case levelWarning:
 		return "WARNING"
-	case critical:
+	case levelCritical:
 		return "CRITICAL"
 	default:
 		return "UNKNOWN"
@@ -221,9 +221,9 @@ func (l level) String() string {
 
 func (l level) colour() colour {
 	switch l {
-	case fine:
+	case levelOK:
 		return green
-	case critical:
+	case levelCritical:
 		return red
 	default:
 		return yellow
@@ -232,7 +232,7 @@ func (l level) colour() colour {
 
 // Set implements flag.Value.
 func (l *level) Set(text string) error {
-	for known := fine; known <= critical; known++ {
+	for known := levelOK; known <= levelCritical; known++ {
 		if strings.EqualFold(text, known.String()) {
 			*l = known
 			return nil

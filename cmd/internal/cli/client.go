@@ -25,7 +25,9 @@ type client struct {
 	key     string
 	keyFrom string // the key's source, for error messages
 	http    *http.Client
-	header  http.Header // of the last response
+
+	// header holds the headers of the last response.
+	header http.Header
 
 	// onWarning receives the warning member of each response that has one.
 	onWarning func(text string)
@@ -80,6 +82,8 @@ func parseBaseURL(address string) (*url.URL, bool) {
 	return base, true
 }
 
+// readKey returns the API key and where it came from. It tries -key-file, NOTIFYQ_API_KEY, NOTIFYQ_KEY_FILE and
+// NOTIFYQ_API_KEY_FILE, in that order.
 func readKey(file string, env func(string) string) (key, from string, err error) {
 	key = env(envKey)
 	from = envKey
@@ -149,7 +153,7 @@ func (c *client) exchange(ctx context.Context, method, path, mediaType string, b
 
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return nil, c.unreachable(ctx, err)
+		return nil, c.unreachableError(ctx, err)
 	}
 
 	if err := json.Unmarshal(text, into); err != nil {
@@ -194,7 +198,7 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 
 	response, err := c.http.Do(r)
 	if err != nil {
-		return nil, c.unreachable(ctx, err)
+		return nil, c.unreachableError(ctx, err)
 	}
 
 	c.header = response.Header
@@ -205,13 +209,13 @@ func (c *client) open(ctx context.Context, method, path, mediaType string, body 
 
 	text, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err != nil {
-		return nil, c.unreachable(ctx, err)
+		return nil, c.unreachableError(ctx, err)
 	}
 
 	return nil, c.responseError(r, response, text)
 }
 
-func (c *client) unreachable(ctx context.Context, err error) error {
+func (c *client) unreachableError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return errors.New("interrupted before the API responded")
 	}
@@ -229,7 +233,7 @@ func (c *client) unreachable(ctx context.Context, err error) error {
 }
 
 func (c *client) responseError(r *http.Request, response *http.Response, text []byte) error {
-	p := &apiError{
+	apiErr := &apiError{
 		status:     response.StatusCode,
 		client:     c,
 		route:      r.Method + " " + r.URL.Path,
@@ -245,13 +249,13 @@ func (c *client) responseError(r *http.Request, response *http.Response, text []
 
 	kind, _, _ := mime.ParseMediaType(response.Header.Get("Content-Type"))
 	if kind == "application/problem+json" && json.Unmarshal(text, &body) == nil {
-		p.code = body.Code
-		p.detail = body.Detail
-		p.current = body.CurrentStatus
-		p.errors = body.Errors
+		apiErr.code = body.Code
+		apiErr.detail = body.Detail
+		apiErr.jobStatus = body.CurrentStatus
+		apiErr.errors = body.Errors
 		c.noteWarning(text)
 	}
-	return p
+	return apiErr
 }
 
 // apiError is an error response from the API, or a failure to reach it.
@@ -259,7 +263,7 @@ type apiError struct {
 	status     int // 0 if there was no response
 	code       string
 	detail     string
-	current    string // the job's status, for a conflict
+	jobStatus  string // the job's status, for a conflict
 	errors     []fieldError
 	retryAfter string
 	route      string
@@ -288,8 +292,8 @@ func (p *apiError) Error() string {
 			rules[i] = e.Field + " " + e.Rule
 		}
 		return strings.Join(rules, "; ")
-	case p.current != "":
-		return "the job is " + p.current + ". " + p.detail
+	case p.jobStatus != "":
+		return "the job is " + p.jobStatus + ". " + p.detail
 	case p.retryAfter != "":
 		return p.detail + " (retry in " + p.retryAfter + " s)"
 	default:
@@ -327,8 +331,8 @@ func (p *apiError) temporary() bool {
 }
 
 func isTemporary(err error) bool {
-	var p *apiError
-	return errors.As(err, &p) && p.temporary()
+	var apiErr *apiError
+	return errors.As(err, &apiErr) && apiErr.temporary()
 }
 
 func hasStatus(err error, statuses ...int) bool {
@@ -339,11 +343,11 @@ func hasStatus(err error, statuses ...int) bool {
 // explainMissingRoute turns the error for an unknown route into advice to upgrade the API. Use it only where a 404 cannot mean
 // a missing resource.
 func explainMissingRoute(err error) error {
-	var p *apiError
-	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) && errors.As(err, &p) {
-		return &failure{
+	var apiErr *apiError
+	if hasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) && errors.As(err, &apiErr) {
+		return &exitError{
 			code: exitFailed,
-			text: "the API at " + p.client.base.String() + " does not support " + p.route +
+			text: "the API at " + apiErr.client.base.String() + " does not support " + apiErr.route +
 				": use a notifyq-api version at least as new as this CLI (notifyq -version)",
 		}
 	}
@@ -397,7 +401,7 @@ func printItems[T any](s *session, list []json.RawMessage, none string, header [
 	}
 
 	if rows != nil {
-		s.table(header, rows)
+		s.printTable(header, rows)
 	}
 	return nil
 }

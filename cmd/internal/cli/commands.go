@@ -14,17 +14,17 @@ type command struct {
 	name    string
 	args    string
 	summary string // one line
-	more    string // shown in the command's -help
+	details string // shown in the command's -help
 	example string
 	access  string // what the API key needs
 	local   bool   // it does not use the API
-	prepare func(*flag.FlagSet) run
+	prepare func(*flag.FlagSet) runFunc
 
 	// ended, if set, replaces the default error reporting and returns the exit code.
-	ended func(*session, error) int
+	reportResult func(*session, error) int
 }
 
-type run func(s *session, ctx context.Context, args []string) error
+type runFunc func(s *session, ctx context.Context, args []string) error
 
 // actions returns the words that may follow the command's name. args has them in lower case.
 func (c *command) actions() []string {
@@ -39,14 +39,14 @@ func bindQuery(flags *flag.FlagSet, query url.Values, name, usage string) {
 	})
 }
 
-// task is a group of commands in the help and the reference.
-type task struct {
+// commandGroup is a group of commands in the help and the reference.
+type commandGroup struct {
 	title    string
 	commands []command
 }
 
-func tasks() []task {
-	return []task{
+func commandGroups() []commandGroup {
+	return []commandGroup{
 		{"Investigate", []command{
 			statusCommand(),
 			explainCommand(),
@@ -102,27 +102,27 @@ func tasks() []task {
 
 func commands() []command {
 	var all []command
-	for _, t := range tasks() {
+	for _, t := range commandGroups() {
 		all = append(all, t.commands...)
 	}
 	return all
 }
 
-// overview prints the top-level help.
-func (s *session) overview() {
+// printOverview prints the top-level help.
+func (s *session) printOverview() {
 	s.println("notifyq inspects and manages a notification queue through its HTTP API.")
 	s.println("")
 	s.println("Usage: notifyq COMMAND [flags]")
 
 	width := 0
-	for _, c := range commands() {
-		width = max(width, len(c.name))
+	for _, cmd := range commands() {
+		width = max(width, len(cmd.name))
 	}
 
-	for _, t := range tasks() {
+	for _, t := range commandGroups() {
 		s.print("\n" + t.title + ":\n")
-		for _, c := range t.commands {
-			s.println(fmt.Sprintf("  %-*s  %s", width, c.name, c.summary))
+		for _, cmd := range t.commands {
+			s.println(fmt.Sprintf("  %-*s  %s", width, cmd.name, cmd.summary))
 		}
 	}
 
@@ -158,17 +158,17 @@ Exit codes:
 	s.println("Run notifyq COMMAND -help for a command's flags and an example.")
 }
 
-// help prints the help for one command.
-func (s *session) help(c *command, flags *flag.FlagSet) {
-	s.println(strings.TrimSpace("Usage: notifyq "+c.name+" "+c.args) + " [flags]")
-	s.print("\n" + upperFirst(c.summary) + ".\n")
+// printHelp prints the help for one command.
+func (s *session) printHelp(cmd *command, flags *flag.FlagSet) {
+	s.println(strings.TrimSpace("Usage: notifyq "+cmd.name+" "+cmd.args) + " [flags]")
+	s.print("\n" + upperFirst(cmd.summary) + ".\n")
 
-	if c.more != "" {
-		s.print(c.more + "\n")
+	if cmd.details != "" {
+		s.print(cmd.details + "\n")
 	}
 
-	s.print("\nAPI key: " + c.access + ".\n")
-	s.print("\nExample:\n  " + c.example + "\n")
+	s.print("\nAPI key: " + cmd.access + ".\n")
+	s.print("\nExample:\n  " + cmd.example + "\n")
 
 	var names []string
 	flags.VisitAll(func(f *flag.Flag) {
@@ -181,7 +181,7 @@ func (s *session) help(c *command, flags *flag.FlagSet) {
 
 	if names != nil {
 		s.print("\nFlags:\n")
-		s.facts(names...)
+		s.printFacts(names...)
 	}
 }
 

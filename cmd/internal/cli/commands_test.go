@@ -18,7 +18,7 @@ func TestReferenceMatchesCommands(t *testing.T) {
 	var text strings.Builder
 	s := &session{screen: &screen{out: &text}}
 	text.WriteString("| Task | Commands |\n|---|---|\n")
-	for _, task := range tasks() {
+	for _, task := range commandGroups() {
 		var links []string
 		for _, c := range task.commands {
 			links = append(links, fmt.Sprintf("[`%s`](#%[1]s)", c.name))
@@ -27,7 +27,7 @@ func TestReferenceMatchesCommands(t *testing.T) {
 	}
 	for _, c := range commands() {
 		fmt.Fprintf(&text, "\n### %s\n\n```text\n", c.name)
-		s.help(&c, flagsOf(&c))
+		s.printHelp(&c, flagsOf(&c))
 		text.WriteString("```\n")
 	}
 	manual.Tables{

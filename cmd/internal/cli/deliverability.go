@@ -16,10 +16,10 @@ func deliverabilityCommand() command {
 	return command{
 		name:    "deliverability",
 		summary: "count delivered, bounced and complained jobs",
-		more:    "The rates are hard bounces and complaints per sent job. Without -group, -since or -until, it counts the last 7 days.",
+		details: "The rates are hard bounces and complaints per sent job. Without -group, -since or -until, it counts the last 7 days.",
 		example: "notifyq deliverability -tenant acme -by group",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			query := url.Values{}
 			bindQuery(flags, query, "by", "count by `field`: tenant (the default), group or category")
 			bindQuery(flags, query, "tenant", "filter by `tenant`")
@@ -86,12 +86,12 @@ func (s *session) deliverability(ctx context.Context, query url.Values) error {
 			string(c.Group),
 			string(c.Category),
 			c.Channel,
-			number(c.Sent),
-			number(c.Delivered),
-			number(c.Dropped),
-			number(c.Bounced - c.HardBounced),
-			fmt.Sprintf("%s (%.2f%%)", number(c.HardBounced), 100*c.BounceRate),
-			fmt.Sprintf("%s (%.2f%%)", number(c.Complained), 100*c.ComplaintRate),
+			formatNumber(c.Sent),
+			formatNumber(c.Delivered),
+			formatNumber(c.Dropped),
+			formatNumber(c.Bounced - c.HardBounced),
+			fmt.Sprintf("%s (%.2f%%)", formatNumber(c.HardBounced), 100*c.BounceRate),
+			fmt.Sprintf("%s (%.2f%%)", formatNumber(c.Complained), 100*c.ComplaintRate),
 		}
 	})
 }

@@ -22,7 +22,7 @@ func explainCommand() command {
 		name:    "explain",
 		args:    "ID|ADDRESS|KEY",
 		summary: "explain why a notification has not arrived",
-		more: "Takes a job ID, any spelling of a recipient, a user, an idempotency key or a provider ID. Quote it if it contains spaces.\n" +
+		details: "Takes a job ID, any spelling of a recipient, a user, an idempotency key or a provider ID. Quote it if it contains spaces.\n" +
 			"The first line shows the main cause, followed by any other causes and the job's details. If several jobs match, the latest\n" +
 			"is explained, and up to 100 are counted by channel and outcome.\n" +
 			"\n" +
@@ -33,7 +33,7 @@ func explainCommand() command {
 			"is 2 until you select one with -tenant.",
 		example: "notifyq explain ann@example.com",
 		access:  "the scope read, and users to show a stored user",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			tenant := bindTenantChoice(flags)
 			return func(s *session, ctx context.Context, args []string) error { return s.explain(ctx, args, tenant) }
 		},
@@ -45,94 +45,94 @@ const explainedNotices = 3
 
 func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoice) error {
 	// A term that matches no job may still match a user.
-	f, jobErr := s.findIn(ctx, args, *tenant)
-	if jobErr != nil && codeOf(jobErr) != exitNotFound {
+	matches, jobErr := s.findIn(ctx, args, *tenant)
+	if jobErr != nil && exitCodeOf(jobErr) != exitNotFound {
 		return jobErr
 	}
-	if f.notice != "" && len(f.others) > 0 && !s.json {
-		return s.explainNotice(ctx, &f)
+	if matches.notice != "" && len(matches.others) > 0 && !s.json {
+		return s.explainNotice(ctx, &matches)
 	}
 
 	// Most errors about users are not fatal, because the jobs can still be explained.
-	users, userErr := s.usersOf(ctx, &f)
-	if f.isAmbiguous(users) {
-		several := severalUsers(f.given, users)
+	users, userErr := s.usersOf(ctx, &matches)
+	if matches.isAmbiguous(users) {
+		several := severalUsers(matches.term, users)
 		if jobErr != nil {
-			several.error = &failure{code: exitNotFound, text: several.error.Error()}
+			several.error = &exitError{code: exitNotFound, text: several.error.Error()}
 		}
 		return several
 	}
 
 	if len(users) == 1 && userErr == nil {
 		var profile person.Profile
-		profile, userErr = s.profile(ctx, users[0], explainedNotices)
-		if userErr == nil && f.isAbout(&profile) {
-			if err := s.explainUser(ctx, &f, &profile); err != nil {
+		profile, userErr = s.fetchProfile(ctx, users[0], explainedNotices)
+		if userErr == nil && matches.isAbout(&profile) {
+			if err := s.explainUser(ctx, &matches, &profile); err != nil {
 				return err
 			}
 			if jobErr != nil { // scripts rely on the exit code
-				return &failure{code: exitNotFound, text: "a user matches " + f.given + ", but no job does"}
+				return &exitError{code: exitNotFound, text: "a user matches " + matches.term + ", but no job does"}
 			}
 			return nil
 		}
 	}
 
-	mayHaveUser := f.job == nil || f.job.User != ""
+	mayHaveUser := matches.job == nil || matches.job.User != ""
 	switch {
 	case isTemporary(userErr):
 		return userErr
 	case hasStatus(userErr, http.StatusForbidden) && mayHaveUser:
 		s.warn("Warning: only jobs were searched, so a notice that skipped its channels is not shown. " + userErr.Error())
 	case userErr == nil && !s.json:
-		for _, u := range users {
-			defer s.println("A user also matches: notifyq users show " + u.arguments())
+		for _, user := range users {
+			defer s.println("A user also matches: notifyq users show " + user.arguments())
 		}
 	}
 
 	if jobErr != nil {
 		return jobErr
 	}
-	return s.explainJob(ctx, &f)
+	return s.explainJob(ctx, &matches)
 }
 
 // isAmbiguous reports whether the caller must select one of several matching users.
-func (f *found) isAmbiguous(users []userKey) bool {
+func (f *searchResult) isAmbiguous(users []userKey) bool {
 	if len(users) < 2 {
 		return false
 	}
 	if f.job == nil {
 		return true
 	}
-	return users[0].ID == f.given && f.job.IdempotencyKey != f.given
+	return users[0].ID == f.term && f.job.IdempotencyKey != f.term
 }
 
 // usersOf returns the users that the search term names. The jobs show those that are not stored, or that the key cannot read,
 // so it can return users with an error.
-func (s *session) usersOf(ctx context.Context, f *found) ([]userKey, error) {
-	if f.given == "" { // it is a job's ID
+func (s *session) usersOf(ctx context.Context, matches *searchResult) ([]userKey, error) {
+	if matches.term == "" { // it is a job's ID
 		return nil, nil
 	}
 
-	users, err := s.matchUsers(ctx, f.given, &f.tenant)
-	if f.job == nil {
+	users, err := s.matchUsers(ctx, matches.term, &matches.tenant)
+	if matches.job == nil {
 		return users, err
 	}
 
-	for _, j := range f.jobs() {
-		u := userKey{Tenant: j.Tenant, ID: string(j.User)}
-		if u.ID == f.given && !slices.Contains(users, u) {
-			users = append(users, u)
+	for _, j := range matches.jobs() {
+		user := userKey{Tenant: j.Tenant, ID: string(j.User)}
+		if user.ID == matches.term && !slices.Contains(users, user) {
+			users = append(users, user)
 		}
 	}
 	return users, err
 }
 
 // isAbout reports whether a user's notices answer the question better than the latest matching job.
-func (f *found) isAbout(p *person.Profile) bool {
+func (f *searchResult) isAbout(p *person.Profile) bool {
 	if f.job == nil {
 		return true
 	}
-	if f.job.IdempotencyKey == f.given || len(p.Notices) == 0 {
+	if f.job.IdempotencyKey == f.term || len(p.Notices) == 0 {
 		return false
 	}
 	if f.job.belongsTo(p) {
@@ -151,17 +151,17 @@ func (j *job) belongsTo(p *person.Profile) bool {
 }
 
 // explainUser prints a user's profile, and points to the latest matching job that is not theirs.
-func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) error {
+func (s *session) explainUser(ctx context.Context, matches *searchResult, p *person.Profile) error {
 	if s.json {
-		return s.explainUserJSON(ctx, f, p)
+		return s.explainUserJSON(ctx, matches, p)
 	}
 
 	s.printProfile(p)
-	if f.job == nil {
+	if matches.job == nil {
 		return nil
 	}
 
-	for _, j := range f.jobs() {
+	for _, j := range matches.jobs() {
 		if !j.belongsTo(p) {
 			s.println("")
 			s.println("Jobs without this user also match. The latest is " + j.shownStatus() + ": notifyq explain " + j.ID)
@@ -172,11 +172,11 @@ func (s *session) explainUser(ctx context.Context, f *found, p *person.Profile) 
 }
 
 // explainUserJSON keeps the latest job's members, because scripts read them.
-func (s *session) explainUserJSON(ctx context.Context, f *found, p *person.Profile) error {
+func (s *session) explainUserJSON(ctx context.Context, matches *searchResult, p *person.Profile) error {
 	raw := json.RawMessage(`{}`)
-	if f.job != nil {
+	if matches.job != nil {
 		var err error
-		raw, err = s.get(ctx, "/notifications/"+f.job.ID+"/explain", new(api.Explanation))
+		raw, err = s.get(ctx, "/notifications/"+matches.job.ID+"/explain", new(api.Explanation))
 		if err != nil {
 			return err
 		}
@@ -186,63 +186,63 @@ func (s *session) explainUserJSON(ctx context.Context, f *found, p *person.Profi
 	return s.printJSON(strictjson.WithMember(raw, "profile", profile))
 }
 
-func (s *session) explainJob(ctx context.Context, f *found) error {
-	var e api.Explanation
-	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/explain", &e)
+func (s *session) explainJob(ctx context.Context, matches *searchResult) error {
+	var explanation api.Explanation
+	raw, err := s.get(ctx, "/notifications/"+matches.job.ID+"/explain", &explanation)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
 	if s.json {
 		return s.printJSON(raw)
 	}
-	if len(e.Causes) == 0 {
-		return fmt.Errorf("the API returned no cause for job %s", e.Job.ID)
+	if len(explanation.Causes) == 0 {
+		return fmt.Errorf("the API returned no cause for job %s", explanation.Job.ID)
 	}
 
-	for i := range e.Causes {
-		line := s.sentence(ctx, &e.Job, &e.Causes[i])
+	for i := range explanation.Causes {
+		line := s.formatCause(ctx, &explanation.Job, &explanation.Causes[i])
 		if i == 0 {
-			status := (&job{Job: e.Job}).shownStatus()
-			s.headline(colourOf(status), status, ": "+lowerFirst(line))
-			s.printSpelling(f)
+			status := (&job{Job: explanation.Job}).shownStatus()
+			s.printHeadline(colourOf(status), status, ": "+lowerFirst(line))
+			s.printSpelling(matches)
 			continue
 		}
 		s.println("Also: " + line)
 	}
 
 	s.println("")
-	s.printJobFacts(&job{Job: e.Job})
+	s.printJobFacts(&job{Job: explanation.Job})
 
-	if len(f.others) == 0 {
+	if len(matches.others) == 0 {
 		return nil
 	}
 
-	rows, err := s.summarize(ctx, f.jobs())
+	rows, err := s.summarize(ctx, matches.jobs())
 	if err != nil {
 		return err
 	}
 
 	s.println("")
-	s.println(f.position() + f.listing())
+	s.println(matches.matchCountText() + matches.listHint())
 	s.printSummary(rows, "")
 	return nil
 }
 
-// sentence formats a cause and its advice, adding a command where one applies.
-func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string {
-	text, advice := s.describeCause(j, c)
+// formatCause formats a cause and its advice, adding a command where one applies.
+func (s *session) formatCause(ctx context.Context, j *api.Job, cause *api.Cause) string {
+	text, advice := s.describeCause(j, cause)
 
 	// Another job's error may be the reason for the wait. It is omitted if that job cannot be read.
-	if id := string(c.JobID); id != "" && id != j.ID {
+	if id := string(cause.JobID); id != "" && id != j.ID {
 		var other job
 		if _, err := s.get(ctx, "/notifications/"+id, &other); err == nil && other.LastError != "" {
-			text += lastError(other.LastError)
-			advice = adviceAfterError(c) + " See also: notifyq explain " + id
+			text += lastErrorSuffix(other.LastError)
+			advice = adviceAfterError(cause) + " See also: notifyq explain " + id
 		}
 	}
 
-	if !c.Until.IsZero() && !timeOfAPI.MatchString(c.Text) {
-		text += ". Expected to clear at " + s.clock(c.Until.Time)
+	if !cause.Until.IsZero() && !apiTimePattern.MatchString(cause.Text) {
+		text += ". Expected to clear at " + s.formatTime(cause.Until.Time)
 	}
 	if !strings.HasSuffix(text, "?") {
 		text += "."
@@ -252,16 +252,16 @@ func (s *session) sentence(ctx context.Context, j *api.Job, c *api.Cause) string
 }
 
 // describeCause adds the job's details to a cause. The text has no final period.
-func (s *session) describeCause(j *api.Job, c *api.Cause) (text, advice string) {
-	text = s.localizeTimes(strings.TrimSuffix(c.Text, "."))
-	advice = withCommand(string(c.Do), c.Command)
+func (s *session) describeCause(j *api.Job, cause *api.Cause) (text, advice string) {
+	text = s.localizeTimes(strings.TrimSuffix(cause.Text, "."))
+	advice = withCommand(string(cause.Do), cause.Command)
 
-	switch c.Code {
+	switch cause.Code {
 	case "channel_paused", "cancelled":
-		text += attribution(c.By, c.Reason)
+		text += attribution(cause.By, cause.Reason)
 	case "delivering", "worker_gone":
-		if c.By != "" {
-			text += ". Worker: " + string(c.By)
+		if cause.By != "" {
+			text += ". Worker: " + string(cause.By)
 		}
 	case "sent":
 		if j.Warning != "" {
@@ -271,23 +271,23 @@ func (s *session) describeCause(j *api.Job, c *api.Cause) (text, advice string) 
 			advice = "Search the provider's logs for " + string(j.ProviderID)
 		}
 	case "failed", "dead_lettered":
-		text += lastError(j.LastError)
+		text += lastErrorSuffix(j.LastError)
 	case "retry":
-		text += lastError(j.LastError)
-		expiresFirst := !j.ExpiresAt.IsZero() && !c.Until.Before(j.ExpiresAt.Time)
-		if c.Command == "" && !expiresFirst { // the advice only refers to the last error
+		text += lastErrorSuffix(j.LastError)
+		expiresFirst := !j.ExpiresAt.IsZero() && !cause.Until.Before(j.ExpiresAt.Time)
+		if cause.Command == "" && !expiresFirst { // the advice only refers to the last error
 			advice = ""
 		}
 	case "provider_left_alone", "circuit_open", "throttled":
-		if string(c.JobID) == j.ID && j.LastError != "" {
-			text += lastError(j.LastError)
-			advice = adviceAfterError(c)
+		if string(cause.JobID) == j.ID && j.LastError != "" {
+			text += lastErrorSuffix(j.LastError)
+			advice = adviceAfterError(cause)
 		}
 	case "event_waiting", "event_parked", "receiver_disabled":
-		text += lastError(c.Reason)
+		text += lastErrorSuffix(cause.Reason)
 	default:
-		if c.By != "" {
-			text += " (" + string(c.By) + ")"
+		if cause.By != "" {
+			text += " (" + string(cause.By) + ")"
 		}
 	}
 
@@ -297,17 +297,17 @@ func (s *session) describeCause(j *api.Job, c *api.Cause) (text, advice string) 
 const providerAdvice = "Check your provider credentials and account, then the provider's status page."
 
 // adviceAfterError returns the advice that follows the error behind a hold.
-func adviceAfterError(c *api.Cause) string {
-	switch c.Code {
+func adviceAfterError(cause *api.Cause) string {
+	switch cause.Code {
 	case "provider_left_alone":
 		return providerAdvice
 	case "circuit_open":
 		return "Delivery resumes when a probe succeeds."
 	}
-	return string(c.Do)
+	return string(cause.Do)
 }
 
-func lastError(text api.Text) string {
+func lastErrorSuffix(text api.Text) string {
 	if text == "" {
 		return ""
 	}
@@ -337,48 +337,48 @@ func upperFirst(sentence string) string {
 	return string(unicode.ToUpper(r)) + sentence[size:]
 }
 
-// position says how many jobs matched the search.
-func (f *found) position() string {
-	total := number(len(f.others) + 1)
+// matchCountText says how many jobs matched the search.
+func (f *searchResult) matchCountText() string {
+	total := formatNumber(len(f.others) + 1)
 	if f.more {
 		return "This is the latest of the " + total + " matching jobs that were read, and there may be more"
 	}
 	return "This is the latest of " + total + " matching jobs"
 }
 
-// listing returns a further sentence with the command that lists the matches, or "".
-func (f *found) listing() string {
+// listHint returns a further sentence with the command that lists the matches, or "".
+func (f *searchResult) listHint() string {
 	if f.notice != "" && f.more { // list would stop at maxByPrefix too
 		return ""
 	}
-	if value, ok := shellQuote(f.given); ok {
+	if value, ok := shellQuote(f.term); ok {
 		return ". To list them: notifyq list -search " + value
 	}
 	return ""
 }
 
 // printOthers summarizes the other jobs that matched the search.
-func (s *session) printOthers(f *found) {
-	if len(f.others) == 0 {
+func (s *session) printOthers(matches *searchResult) {
+	if len(matches.others) == 0 {
 		return
 	}
 
 	byStatus := map[string]int{}
-	for i := range f.others {
-		byStatus[f.others[i].shownStatus()]++
+	for i := range matches.others {
+		byStatus[matches.others[i].shownStatus()]++
 	}
 
 	var parts []string
 	for status, n := range byStatus {
-		parts = append(parts, number(n)+" "+status)
+		parts = append(parts, formatNumber(n)+" "+status)
 	}
 
 	slices.Sort(parts)
 	s.println("")
-	s.println(f.position() + ". Earlier jobs: " + strings.Join(parts, ", ") + f.listing())
+	s.println(matches.matchCountText() + ". Earlier jobs: " + strings.Join(parts, ", ") + matches.listHint())
 
-	unsent := slices.IndexFunc(f.others, func(j job) bool { return j.Status != "SENT" && j.DigestID == "" })
-	if unsent >= 0 && f.job.Status == "SENT" {
-		s.println("Latest unsent job: notifyq explain " + f.others[unsent].ID)
+	unsent := slices.IndexFunc(matches.others, func(j job) bool { return j.Status != "SENT" && j.DigestID == "" })
+	if unsent >= 0 && matches.job.Status == "SENT" {
+		s.println("Latest unsent job: notifyq explain " + matches.others[unsent].ID)
 	}
 }

@@ -115,7 +115,7 @@ func (f *fake) run(t *testing.T, args ...string) output {
 func (f *fake) session(t *testing.T) (*session, *strings.Builder) {
 	t.Helper()
 	var out strings.Builder
-	p := Program{Stdout: &out, Stderr: &out, at: func() time.Time { return testNow }}
+	p := Program{Stdout: &out, Stderr: &out, nowFunc: func() time.Time { return testNow }}
 	s := &session{Program: p, screen: newScreen(&p)}
 	var err error
 	s.client, err = newClient(f.URL, "", func(name string) string { return map[string]string{envKey: testKey}[name] })
@@ -129,7 +129,7 @@ func (f *fake) call(t *testing.T, p Program) output {
 	p.Stdout = &out
 	p.Stderr = &err
 	p.followEvery = time.Microsecond
-	p.at = func() time.Time { return testNow }
+	p.nowFunc = func() time.Time { return testNow }
 	p.Environ = append([]string{"NOTIFYQ_URL=" + f.URL, "NOTIFYQ_API_KEY=" + testKey}, p.Environ...)
 	code := p.main(t.Context())
 	require.NotContains(t, out.String()+err.String(), testKey)

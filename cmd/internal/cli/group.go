@@ -17,12 +17,12 @@ func groupCommand() command {
 		name:    "group",
 		args:    "list [PREFIX] | show|pause|resume|cancel NAME",
 		summary: "list groups, show a group's progress, or pause, resume or cancel it",
-		more: "Pausing or cancelling stops new sends within two seconds. Cancelled jobs cannot be redriven.\n" +
+		details: "Pausing or cancelling stops new sends within two seconds. Cancelled jobs cannot be redriven.\n" +
 			"With a key for all tenants, list covers every tenant. The other actions cover only the default tenant,\n" +
 			"unless you pass -tenant or -all-tenants.",
 		example: "notifyq group show news-12",
 		access:  "the scope read, or operate for changes",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			tenant := flags.String("tenant", "", "the group's `tenant`, if the API key has access to all tenants")
 			all := flags.Bool("all-tenants", false, "address the group in every tenant; requires a key for all tenants")
 			limit := flags.Int("limit", 50, "with list, the `number` of groups to show, up to 1,000")
@@ -49,20 +49,20 @@ func groupCommand() command {
 					return usageError("expected an action and a group name")
 				}
 
-				g := groupRef{tenant: *tenant, name: args[1], allTenants: *all}
+				group := groupRef{tenant: *tenant, name: args[1], allTenants: *all}
 				switch action := args[0]; action {
 				case "show":
-					return s.showGroup(ctx, g)
+					return s.showGroup(ctx, group)
 				case "pause", "resume":
-					if err := s.needReason(ctx, reason); err != nil {
+					if err := s.requireReason(ctx, reason); err != nil {
 						return err
 					}
-					return s.changeGroup(ctx, g, action, *reason)
+					return s.changeGroup(ctx, group, action, *reason)
 				case "cancel":
-					if err := s.approve(ctx, "Cancel all unfinished jobs of "+g.name+g.place()+"?", reason, *yes); err != nil {
+					if err := s.approve(ctx, "Cancel all unfinished jobs of "+group.name+group.scopeSuffix()+"?", reason, *yes); err != nil {
 						return err
 					}
-					return s.changeGroup(ctx, g, action, *reason)
+					return s.changeGroup(ctx, group, action, *reason)
 				default:
 					return usageError("unknown action %s: expected list, show, pause, resume or cancel", action)
 				}
@@ -85,7 +85,7 @@ func (g groupRef) path(suffix string) string {
 	return "/groups/" + url.PathEscape(g.name) + suffix + query
 }
 
-func (g groupRef) place() string {
+func (g groupRef) scopeSuffix() string {
 	if g.allTenants {
 		return " in all tenants"
 	}
@@ -107,9 +107,9 @@ func (s *session) listGroups(ctx context.Context, parameters map[string]string) 
 
 	header := []column{{name: "GROUP"}, {name: "TENANT"}, {name: "LATEST JOB"}, {name: "PAUSED SINCE"}}
 	err := printItems(s, page.Items, "No groups found.", header, func(g *api.GroupSummary) []string {
-		row := []string{g.Name, string(g.Tenant), s.clock(g.LastJobAt.Time), ""}
+		row := []string{g.Name, string(g.Tenant), s.formatTime(g.LastJobAt.Time), ""}
 		if !g.PausedAt.IsZero() {
-			row[3] = s.clock(g.PausedAt.Time)
+			row[3] = s.formatTime(g.PausedAt.Time)
 		}
 		return row
 	})
@@ -130,9 +130,9 @@ func ownerQuery(tenant string) string {
 	return "?tenant=" + url.QueryEscape(tenant)
 }
 
-func (s *session) showGroup(ctx context.Context, g groupRef) error {
-	var p api.GroupProgress
-	raw, err := s.get(ctx, g.path(""), &p)
+func (s *session) showGroup(ctx context.Context, group groupRef) error {
+	var progress api.GroupProgress
+	raw, err := s.get(ctx, group.path(""), &progress)
 	if err != nil {
 		return err
 	}
@@ -140,52 +140,52 @@ func (s *session) showGroup(ctx context.Context, g groupRef) error {
 		return s.printJSON(raw)
 	}
 
-	line := fmt.Sprintf("%s: %d of %s finished.", g.name, p.Total-p.Pending-p.Processing, count(p.Total, "job"))
-	if p.Tenants > 0 {
-		line = strings.TrimSuffix(line, ".") + " in " + count(p.Tenants, "tenant") + "."
+	line := fmt.Sprintf("%s: %d of %s finished.", group.name, progress.Total-progress.Pending-progress.Processing, countNoun(progress.Total, "job"))
+	if progress.Tenants > 0 {
+		line = strings.TrimSuffix(line, ".") + " in " + countNoun(progress.Tenants, "tenant") + "."
 	}
 
 	switch {
-	case p.PausedInAllTenants:
-		line += " Paused in all tenants since " + s.clock(p.PausedAt.Time) + "."
-	case !p.PausedAt.IsZero():
-		line += " Paused since " + s.clock(p.PausedAt.Time) + "."
-	case p.Cancelling:
+	case progress.PausedInAllTenants:
+		line += " Paused in all tenants since " + s.formatTime(progress.PausedAt.Time) + "."
+	case !progress.PausedAt.IsZero():
+		line += " Paused since " + s.formatTime(progress.PausedAt.Time) + "."
+	case progress.Cancelling:
 		line += " Cancellation is in progress."
-	case !p.EstimatedEnd.IsZero():
-		line += " Estimated end: " + s.clock(p.EstimatedEnd.Time) + "."
+	case !progress.EstimatedEnd.IsZero():
+		line += " Estimated end: " + s.formatTime(progress.EstimatedEnd.Time) + "."
 	}
 
-	if p.InboxItems > 0 {
-		line += " It also has " + count(p.InboxItems, "scheduled inbox item") + "."
+	if progress.InboxItems > 0 {
+		line += " It also has " + countNoun(progress.InboxItems, "scheduled inbox item") + "."
 	}
 
 	s.println(line)
 
 	digested := ""
-	if p.Digested > 0 {
-		digested = strconv.Itoa(p.Digested)
+	if progress.Digested > 0 {
+		digested = strconv.Itoa(progress.Digested)
 	}
 
-	s.facts(
-		"Pending", strconv.Itoa(p.Pending),
-		"Processing", strconv.Itoa(p.Processing),
-		"Sent", strconv.Itoa(p.Sent),
-		"Failed", strconv.Itoa(p.Failed),
-		"Dead-lettered", strconv.Itoa(p.DeadLettered),
+	s.printFacts(
+		"Pending", strconv.Itoa(progress.Pending),
+		"Processing", strconv.Itoa(progress.Processing),
+		"Sent", strconv.Itoa(progress.Sent),
+		"Failed", strconv.Itoa(progress.Failed),
+		"Dead-lettered", strconv.Itoa(progress.DeadLettered),
 		"In digests", digested,
-		"Cancelled", strconv.Itoa(p.Cancelled-p.Digested),
+		"Cancelled", strconv.Itoa(progress.Cancelled-progress.Digested),
 	)
 	return nil
 }
 
-func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason string) error {
+func (s *session) changeGroup(ctx context.Context, group groupRef, action, reason string) error {
 	var done struct {
 		api.GroupCancelled
 		Paused bool
 	}
 
-	raw, err := s.post(ctx, g.path("/"+action), api.Reason{Reason: reason}, &done)
+	raw, err := s.post(ctx, group.path("/"+action), api.Reason{Reason: reason}, &done)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
@@ -194,20 +194,20 @@ func (s *session) changeGroup(ctx context.Context, g groupRef, action, reason st
 	case s.json:
 		return s.printJSON(raw)
 	case action == "resume" && done.Paused:
-		s.println(g.name + " is still paused.")
+		s.println(group.name + " is still paused.")
 	case action != "cancel":
-		s.println(g.name + " is " + action + "d" + g.place() + ".")
+		s.println(group.name + " is " + action + "d" + group.scopeSuffix() + ".")
 	case done.More:
-		s.println(g.name + " is cancelled" + g.place() + ". Workers are updating its jobs.")
+		s.println(group.name + " is cancelled" + group.scopeSuffix() + ". Workers are updating its jobs.")
 	default:
-		s.println(fmt.Sprintf("%s cancelled; %d in flight will get no further attempt.", count(done.Cancelled, "job"), done.InFlight))
+		s.println(fmt.Sprintf("%s cancelled; %d in flight will get no further attempt.", countNoun(done.Cancelled, "job"), done.InFlight))
 	}
 
 	if done.InboxItems > 0 {
-		s.println(count(done.InboxItems, "scheduled inbox item") + " removed.")
+		s.println(countNoun(done.InboxItems, "scheduled inbox item") + " removed.")
 	}
 	if done.Tenants > 0 {
-		s.println("It has jobs in " + count(done.Tenants, "tenant") + ".")
+		s.println("It has jobs in " + countNoun(done.Tenants, "tenant") + ".")
 	}
 	return nil
 }

@@ -16,10 +16,10 @@ func listCommand() command {
 	return command{
 		name:    "list",
 		summary: "list jobs, newest first",
-		more:    "Jobs must match every filter. -key cannot be combined with other filters.",
+		details: "Jobs must match every filter. -key cannot be combined with other filters.",
 		example: "notifyq list -status DEAD_LETTERED -limit 20",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			var f filter
 			flags.StringVar(&f.Recipient, "recipient", "", "filter by recipient `address`, in any spelling")
 			flags.StringVar(&f.Status, "status", "",
@@ -52,6 +52,7 @@ func (s *session) list(ctx context.Context, f filter, limit int) error {
 		return err
 	}
 
+	// An email address or a phone number is sent as a search term, which also matches its other spellings.
 	if hasSpellings(f.Recipient) && f.Query == "" && f.ProviderID == "" {
 		f.Query = f.Recipient
 		f.Recipient = ""
@@ -81,7 +82,7 @@ func (s *session) printMatches(ctx context.Context, f filter, limit int) (found 
 	var jobs []job
 	flush := func() {
 		if len(jobs) > 0 {
-			s.table(jobColumns, s.jobRows(jobs))
+			s.printTable(jobColumns, s.jobRows(jobs))
 		}
 		jobs = nil
 	}
@@ -134,7 +135,7 @@ func (s *session) jobRows(jobs []job) [][]string {
 // callerKey returns the key that the application chose. A digest has none, so it is described instead.
 func (j *job) callerKey() string {
 	if j.DigestSize > 0 && j.Digest != nil {
-		return strings.TrimSpace(j.Digest.Key + " (digest of " + number(j.DigestSize) + ")")
+		return strings.TrimSpace(j.Digest.Key + " (digest of " + formatNumber(j.DigestSize) + ")")
 	}
 	return jobtext.CallerKey(j.IdempotencyKey)
 }
@@ -144,11 +145,11 @@ func (j *job) shownStatus() string {
 	if j.DigestID != "" {
 		return "IN_DIGEST"
 	}
-	return outcome(&j.Job)
+	return statusWithReport(&j.Job)
 }
 
-// cancellation says why the job was cancelled, or returns "".
-func (j *job) cancellation() string {
+// cancellationText says why the job was cancelled, or returns "".
+func (j *job) cancellationText() string {
 	if j.Status != "CANCELLED" || j.DigestID != "" {
 		return ""
 	}
@@ -158,7 +159,7 @@ func (j *job) cancellation() string {
 func (s *session) jobRow(j *job, key string) []string {
 	problem := cmp.Or(j.LastError, j.Reason)
 	if j.Status == "CANCELLED" {
-		problem = api.Text(j.cancellation())
+		problem = api.Text(j.cancellationText())
 	}
 	if j.Status != "SENT" && j.DeliveryState != "delivered" {
 		problem = cmp.Or(j.DeliveryState, problem)
@@ -174,11 +175,11 @@ func tailCommand() command {
 	return command{
 		name:    "tail",
 		summary: "print jobs as they fail, until interrupted",
-		more: "Prints the latest ten jobs, then polls for more. Each poll reads jobs by creation time, newest first, so a job that\n" +
+		details: "Prints the latest ten jobs, then polls for more. Each poll reads jobs by creation time, newest first, so a job that\n" +
 			"finishes late can be missed if 200 or more newer jobs have the same status.",
 		example: "notifyq tail -status FAILED,DEAD_LETTERED,SENT",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			statuses := flags.String("status", "FAILED,DEAD_LETTERED", "comma-separated final `statuses` to follow")
 			channel := flags.String("channel", "", "filter by `channel`")
 			every := flags.Duration("every", 2*time.Second, "polling `interval`")
@@ -188,7 +189,7 @@ func tailCommand() command {
 					return usageError("tail takes no arguments, and -every must be at least 100ms")
 				}
 
-				t := tail{session: s, known: map[string]time.Time{}}
+				t := tail{session: s, finishedAt: map[string]time.Time{}}
 				for status := range strings.SplitSeq(*statuses, ",") {
 					t.filters = append(t.filters, filter{
 						JobFilter: api.JobFilter{Channel: *channel},
@@ -206,9 +207,9 @@ func tailCommand() command {
 // tail tracks the jobs that it has already seen.
 type tail struct {
 	*session
-	filters []filter
-	known   map[string]time.Time // finish time by job ID
-	begin   time.Time            // jobs that finished earlier are ignored
+	filters      []filter
+	finishedAt   map[string]time.Time // finish time by job ID
+	ignoreBefore time.Time            // jobs that finished earlier are ignored
 }
 
 // The number of jobs read per status and poll, and the number printed at startup.
@@ -231,8 +232,9 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 			t.warn(err.Error())
 		}
 
+		// The first poll finds old jobs. Print only the latest few, and ignore anything older from now on.
 		if first && len(fresh) > 0 {
-			t.begin = fresh[len(fresh)-1].endedAt()
+			t.ignoreBefore = fresh[len(fresh)-1].endedAt()
 			fresh = fresh[max(0, len(fresh)-tailFirst):]
 		}
 
@@ -247,7 +249,7 @@ func (t *tail) run(ctx context.Context, every time.Duration) error {
 		}
 
 		first = false
-		if !wait(ctx, every) {
+		if !sleep(ctx, every) {
 			return nil
 		}
 	}
@@ -261,11 +263,13 @@ func (t *tail) poll(ctx context.Context) ([]job, error) {
 		_, err := t.search(ctx, f, 0, func(j *job) bool {
 			looked++
 			ended := j.endedAt()
-			isNew := !t.known[j.ID].Equal(ended) && !ended.Before(t.begin)
+			isNew := !t.finishedAt[j.ID].Equal(ended) && !ended.Before(t.ignoreBefore)
 			if isNew {
 				fresh = append(fresh, *j)
 			}
-			return looked < tailWindow || (isNew && !t.begin.IsZero())
+
+			// After the first poll, read past the window while the jobs are new, so that a burst is printed in full.
+			return looked < tailWindow || (isNew && !t.ignoreBefore.IsZero())
 		})
 		if err != nil {
 			return nil, err
@@ -273,7 +277,7 @@ func (t *tail) poll(ctx context.Context) ([]job, error) {
 	}
 
 	for i := range fresh {
-		t.known[fresh[i].ID] = fresh[i].endedAt()
+		t.finishedAt[fresh[i].ID] = fresh[i].endedAt()
 	}
 
 	slices.SortStableFunc(fresh, func(a, b job) int {
@@ -293,12 +297,12 @@ func (t *tail) printJob(j *job) error {
 	}
 
 	at := j.endedAt().In(t.now().Location()).Format("15:04:05 ")
-	line = plain(line)
+	line = escapeText(line)
 	status := j.shownStatus()
 	if t.width > 0 {
-		line = cut(line, t.width-len(at)-len(status))
+		line = truncate(line, t.width-len(at)-len(status))
 	}
 
-	t.headline(colourOf(status), at+status, line)
+	t.printHeadline(colourOf(status), at+status, line)
 	return nil
 }

@@ -31,7 +31,7 @@ func TestTailPrintsEachFailureOnce(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	api.last = stop
 	s, out := api.session(t)
-	follow := tail{session: s, known: map[string]time.Time{}, filters: []filter{{Status: "FAILED"}}}
+	follow := tail{session: s, finishedAt: map[string]time.Time{}, filters: []filter{{Status: "FAILED"}}}
 	require.NoError(t, follow.run(ctx, time.Microsecond), "Ctrl-C is how it ends")
 	require.Equal(t, `03:01:00 FAILED SMS a ann@example.com: 550 no
 03:02:00 FAILED SMS b ann@example.com: 550 no
@@ -70,7 +70,7 @@ func TestLongScanIsExplainedOnce(t *testing.T) {
 	t.Parallel()
 	const route = "POST /notifications/search"
 	f := newFake(t, nil)
-	for range 2 * longScan {
+	for range 2 * longScanPages {
 		f.then(route, `{"items":[],"nextCursor":"c","scannedTo":"2026-01-02T03:14:00Z"}`)
 	}
 	got := f.then(route, `{"items":[],"nextCursor":null}`).run(t, "list", "-channel", "FAX")

@@ -80,7 +80,7 @@ func (l *live) paste(t *testing.T, line string) {
 	defer cancel()
 	worker.Go(func() {
 		s := store.New(l.db.Schema, store.Guards{Redrive: []int16{store.StatusFailed, store.StatusDeadLettered}})
-		for wait(ctx, 10*time.Millisecond) {
+		for sleep(ctx, 10*time.Millisecond) {
 			running, err := s.RunningRedrives(t.Context(), l.db.Pool)
 			if len(running) > 0 {
 				_, err = s.StepRedrive(t.Context(), l.db.Pool, running[0].ID, 100)
@@ -127,7 +127,7 @@ func TestEveryRecommendedCommandFixesItsProblem(t *testing.T) {
 				l := newLive(t)
 				l.ok(t, "send", "ann@example.com", "-key", "k", "-text", "hi")
 				l.exec(t, c.sql)
-				require.EqualValues(t, warning, l.run(t, "check", "-failures", "1").code)
+				require.EqualValues(t, levelWarning, l.run(t, "check", "-failures", "1").code)
 				for _, match := range regexp.MustCompile(`: (notifyq .+)`).FindAllStringSubmatch(l.ok(t, strings.Fields(adviser)...), -1) {
 					l.paste(t, match[1])
 				}
@@ -149,10 +149,10 @@ func TestCheckToleratesOccasionalFailures(t *testing.T) {
 	finish(1, store.StatusFailed)
 	require.Contains(t, l.ok(t, "check"), "1 failed job in the last hour")
 	finish(2, store.StatusDeadLettered)
-	require.EqualValues(t, warning, l.run(t, "check").code, "every job has failed")
+	require.EqualValues(t, levelWarning, l.run(t, "check").code, "every job has failed")
 	finish(3, store.StatusSent)
 	l.ok(t, "check")
-	require.EqualValues(t, warning, l.run(t, "check", "-failures", "3").code)
+	require.EqualValues(t, levelWarning, l.run(t, "check", "-failures", "3").code)
 }
 
 func TestNoRedriveIsRecommendedForAnErasedJob(t *testing.T) {
@@ -172,14 +172,14 @@ func TestCheckAndStatusUseTheServersReport(t *testing.T) {
 		l.ok(t, "send", "ann@example.com", "-text", "hi")
 	}
 	l.exec(t, `update @notification_queue set next_attempt_at = now() - interval '2 minutes'`)
-	for args, want := range map[string]level{"check": warning, "check -warning 9m": fine, "check -critical 30s": critical} {
+	for args, want := range map[string]level{"check": levelWarning, "check -warning 9m": levelOK, "check -critical 30s": levelCritical} {
 		require.EqualValues(t, want, l.run(t, strings.Fields(args)...).code, args)
 	}
 	got := l.call(t, Program{Args: []string{"status"}, Environ: []string{"NOTIFYQ_API_KEY=" + tenantKey}})
 	require.Regexp(t, `^WARNING: EMAIL is lagging. 10 jobs are due.*\n.*contact your notifyq operator`, got.out)
 	require.Empty(t, got.err)
 	l.exec(t, finishSQL(store.StatusFailed))
-	require.EqualValues(t, critical, l.run(t, "check", "-ignore", "jobs_failed").code)
+	require.EqualValues(t, levelCritical, l.run(t, "check", "-ignore", "jobs_failed").code)
 }
 
 func TestEventsAreListedAndRedrivenInBatches(t *testing.T) {

@@ -20,13 +20,13 @@ func policiesCommand() command {
 		name:    "policies",
 		args:    "[show|update|set|delete CATEGORY]",
 		summary: "list or change the limits, quiet hours and expiry of categories",
-		more: "update changes only the given members, and false, 0, \"\" or [] removes one. A tenant's first update starts from the default.\n" +
+		details: "update changes only the given members, and false, 0, \"\" or [] removes one. A tenant's first update starts from the default.\n" +
 			"set replaces the whole policy. show prints the policy in effect, in the format that both read:\n" +
 			`  {"limits": [{"max": 2, "windowSeconds": 86400}], "unsubscribe": true, "expireAfterSeconds": 172800,` + "\n" +
 			`   "quietHours": [{"from": "21:00", "until": "08:00"}], "timeZone": "UTC"}`,
 		example: "notifyq policies show marketing -tenant acme",
 		access:  "the scope read, or operate for changes",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			reason := bindReason(flags)
 			tenant := flags.String("tenant", "", "use this `tenant`'s override instead of the default")
 			given := flags.String("policy", "", "the policy, or the members to update: `JSON`, @FILE, or - for standard input")
@@ -90,18 +90,18 @@ func (s *session) listPolicies(ctx context.Context, query url.Values) error {
 		{name: "UPDATED"},
 		{name: "EXPIRY"},
 	}
-	return printItems(s, all, "No policies are stored.", header, func(p *storedPolicy) []string {
+	return printItems(s, all, "No policies are stored.", header, func(policy *storedPolicy) []string {
 		var expiry string
-		if p.ExpireAfterSeconds > 0 {
-			expiry = (time.Duration(p.ExpireAfterSeconds) * time.Second).String()
+		if policy.ExpireAfterSeconds > 0 {
+			expiry = (time.Duration(policy.ExpireAfterSeconds) * time.Second).String()
 		}
 		return []string{
-			p.Category,
-			p.kind(),
-			strconv.Itoa(len(p.Limits)),
-			strconv.Itoa(len(p.QuietHours)),
-			strconv.FormatBool(p.Unsubscribe),
-			s.ago(p.UpdatedAt.Time),
+			policy.Category,
+			policy.kind(),
+			strconv.Itoa(len(policy.Limits)),
+			strconv.Itoa(len(policy.QuietHours)),
+			strconv.FormatBool(policy.Unsubscribe),
+			s.ago(policy.UpdatedAt.Time),
 			expiry,
 		}
 	})
@@ -128,7 +128,7 @@ func (s *session) policyAction(ctx context.Context, args []string, query url.Val
 	}
 
 	if hasStatus(err, http.StatusNotFound) {
-		return &failure{code: exitNotFound, text: "no such policy for " + category + ": see notifyq policies"}
+		return &exitError{code: exitNotFound, text: "no such policy for " + category + ": see notifyq policies"}
 	}
 	return err
 }
@@ -138,8 +138,8 @@ func policyPath(category string, query url.Values) string {
 }
 
 func (s *session) showPolicy(ctx context.Context, category string, query url.Values) error {
-	var p storedPolicy
-	raw, err := s.get(ctx, policyPath(category, query), &p)
+	var policy storedPolicy
+	raw, err := s.get(ctx, policyPath(category, query), &policy)
 	if err != nil {
 		return err
 	}
@@ -147,11 +147,11 @@ func (s *session) showPolicy(ctx context.Context, category string, query url.Val
 		return s.printJSON(raw)
 	}
 
-	if p.InheritedExpireAfterSeconds > 0 {
-		s.warn("The default policy's expiry of " + count(p.InheritedExpireAfterSeconds, "second") + " also applies.")
+	if policy.InheritedExpireAfterSeconds > 0 {
+		s.warn("The default policy's expiry of " + countNoun(policy.InheritedExpireAfterSeconds, "second") + " also applies.")
 	}
 
-	editable, err := json.Marshal((*api.StoredPolicy)(&p).Policy())
+	editable, err := json.Marshal((*api.StoredPolicy)(&policy).Policy())
 	if err != nil {
 		return err
 	}
@@ -164,8 +164,8 @@ func (s *session) storePolicy(ctx context.Context, method, category string, quer
 		return err
 	}
 
-	var p storedPolicy
-	raw, err := s.request(ctx, method, policyPath(category, query), body, &p)
+	var policy storedPolicy
+	raw, err := s.request(ctx, method, policyPath(category, query), body, &policy)
 	if err != nil {
 		return err
 	}
@@ -175,10 +175,10 @@ func (s *session) storePolicy(ctx context.Context, method, category string, quer
 		return s.printJSON(raw)
 	}
 
-	s.println("Policy stored. " + p.Category + " now uses the " + p.kind() + ".")
+	s.println("Policy stored. " + policy.Category + " now uses the " + policy.kind() + ".")
 
 	// Printing the expiry reveals a number that was given in the wrong unit.
-	if seconds := p.ExpireAfterSeconds + p.InheritedExpireAfterSeconds; seconds > 0 {
+	if seconds := policy.ExpireAfterSeconds + policy.InheritedExpireAfterSeconds; seconds > 0 {
 		expiry := time.Duration(seconds) * time.Second
 		s.println("Its jobs expire after " + expiry.String() + ".")
 	}
@@ -186,7 +186,7 @@ func (s *session) storePolicy(ctx context.Context, method, category string, quer
 }
 
 func (s *session) deletePolicy(ctx context.Context, category string, query url.Values, reason *string) error {
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
@@ -262,7 +262,7 @@ func (s *session) dryRunPolicy(ctx context.Context, args []string, query url.Val
 		return s.printJSON(fmt.Appendf(nil, `{"expired":%d}`, total))
 	}
 
-	s.println("Pending jobs that would expire at once: " + number(total) + ". The policy was not stored.")
+	s.println("Pending jobs that would expire at once: " + formatNumber(total) + ". The policy was not stored.")
 	return nil
 }
 
@@ -286,7 +286,7 @@ func (s *session) policyRequest(ctx context.Context, given string, reason *strin
 		}
 	}
 
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return nil, err
 	}
 

@@ -34,7 +34,7 @@ type Program struct {
 	Interactive bool // whether Stdin is a terminal
 
 	// For tests.
-	at          func() time.Time
+	nowFunc     func() time.Time
 	followEvery time.Duration
 }
 
@@ -66,13 +66,13 @@ func (p Program) main(ctx context.Context) int {
 	version := common.Bool("version", false, "")
 	s.bind(common)
 
-	args, err := parse(common, p.Args, false)
+	args, err := parseFlags(common, p.Args, false)
 	if errors.Is(err, flag.ErrHelp) {
-		s.overview()
+		s.printOverview()
 		return exitDone
 	}
 	if err != nil {
-		return s.ended("notifyq", err)
+		return s.reportError("notifyq", err)
 	}
 
 	switch {
@@ -80,66 +80,66 @@ func (p Program) main(ctx context.Context) int {
 		s.println("notifyq " + buildinfo.Version())
 		return exitDone
 	case len(args) == 0:
-		return s.ended("notifyq", usageError("missing command"))
+		return s.reportError("notifyq", usageError("missing command"))
 	case args[0] == "help" && len(args) == 1:
-		s.overview()
+		s.printOverview()
 		return exitDone
 	case args[0] == "help":
 		args = []string{args[1], "-help"}
 	}
 
 	all := commands()
-	i := slices.IndexFunc(all, func(c command) bool { return c.name == args[0] })
+	i := slices.IndexFunc(all, func(cmd command) bool { return cmd.name == args[0] })
 	if i < 0 {
 		names := []string{"help"}
-		for _, c := range all {
-			names = append(names, c.name)
+		for _, cmd := range all {
+			names = append(names, cmd.name)
 		}
-		return s.ended("notifyq", usageError("unknown command: %s%s", args[0], typo.Hint(args[0], names...)))
+		return s.reportError("notifyq", usageError("unknown command: %s%s", args[0], typo.Hint(args[0], names...)))
 	}
 
-	return s.do(ctx, &all[i], args[1:])
+	return s.runCommand(ctx, &all[i], args[1:])
 }
 
-// do runs one command and returns its exit code.
-func (s *session) do(ctx context.Context, c *command, args []string) int {
-	flags := flag.NewFlagSet("notifyq "+c.name, flag.ContinueOnError)
-	err := s.parseAndRun(ctx, c, flags, args)
+// runCommand runs one command and returns its exit code.
+func (s *session) runCommand(ctx context.Context, cmd *command, args []string) int {
+	flags := flag.NewFlagSet("notifyq "+cmd.name, flag.ContinueOnError)
+	err := s.parseAndRun(ctx, cmd, flags, args)
 	if errors.Is(err, flag.ErrHelp) {
-		s.help(c, flags)
+		s.printHelp(cmd, flags)
 		return exitDone
 	}
 
-	if c.ended != nil {
-		return c.ended(s, err)
+	if cmd.reportResult != nil {
+		return cmd.reportResult(s, err)
 	}
-	return s.ended(flags.Name(), err)
+	return s.reportError(flags.Name(), err)
 }
 
-func (s *session) parseAndRun(ctx context.Context, c *command, flags *flag.FlagSet, args []string) error {
-	run := c.prepare(flags)
+func (s *session) parseAndRun(ctx context.Context, cmd *command, flags *flag.FlagSet, args []string) error {
+	run := cmd.prepare(flags)
 	s.bind(flags)
 
-	args, err := parse(flags, args, true)
+	args, err := parseFlags(flags, args, true)
 	if err != nil {
 		return err
 	}
 
 	if len(args) > 0 {
-		if hint := typo.Hint(args[0], c.actions()...); hint != "" { // the command itself refuses other words
+		if hint := typo.Hint(args[0], cmd.actions()...); hint != "" { // the command itself refuses other words
 			return usageError("unknown action%s", hint)
 		}
 	}
 
-	if err := s.connect(c.local); err != nil {
+	if err := s.connect(cmd.local); err != nil {
 		return err
 	}
 	return run(s, ctx, args)
 }
 
-// parse parses flags. If interspersed is set, flags may follow arguments, as in `pause SMS -reason x`.
-func parse(flags *flag.FlagSet, args []string, interspersed bool) ([]string, error) {
-	flags.SetOutput(io.Discard) // errors are printed by ended
+// parseFlags parses flags. If interspersed is set, flags may follow arguments, as in `pause SMS -reason x`.
+func parseFlags(flags *flag.FlagSet, args []string, interspersed bool) ([]string, error) {
+	flags.SetOutput(io.Discard) // errors are printed by reportError
 	flags.Usage = func() {}
 
 	var literal []string
@@ -148,6 +148,7 @@ func parse(flags *flag.FlagSet, args []string, interspersed bool) ([]string, err
 		args = args[:i]
 	}
 
+	// Parse stops at the first argument that is not a flag. Set that one aside, and parse the rest again.
 	var others []string
 	for {
 		if err := flags.Parse(args); err != nil {
@@ -171,9 +172,9 @@ type session struct {
 	Program
 	*screen
 	*client
-	url     string
-	keyFile string
-	form    string
+	url          string
+	keyFile      string
+	outputFormat string
 }
 
 // Environment variables and the default URL.
@@ -188,12 +189,12 @@ const (
 func (s *session) bind(flags *flag.FlagSet) {
 	flags.StringVar(&s.url, "url", s.url, "API `URL`; defaults to "+envURL+", then "+defaultURL)
 	flags.StringVar(&s.keyFile, "key-file", s.keyFile, "`file` containing the API key; overrides "+envKey+" and "+envKeyFile)
-	flags.StringVar(&s.form, "o", s.form, "output `format`: table, or json for one object per line")
+	flags.StringVar(&s.outputFormat, "o", s.outputFormat, "output `format`: table, or json for one object per line")
 }
 
 // connect applies the global flags and creates the API client, unless the command is local.
 func (s *session) connect(local bool) error {
-	switch s.form {
+	switch s.outputFormat {
 	case "", "table":
 	case "json":
 		s.json = true
@@ -211,7 +212,8 @@ func (s *session) connect(local bool) error {
 		return err
 	}
 
-	var last string // a command may count first, or poll
+	// A command that counts first or polls gets the same warning repeatedly. Print it only once.
+	var last string
 	s.onWarning = func(text string) {
 		if text != last {
 			s.warn("Warning: " + text)
@@ -232,28 +234,28 @@ func (p *Program) env(name string) string {
 	return value
 }
 
-// ended prints err, if any, and returns the exit code.
-func (s *session) ended(name string, err error) int {
+// reportError prints err, if any, and returns the exit code.
+func (s *session) reportError(name string, err error) int {
 	if err == nil {
 		return exitDone
 	}
 
 	s.warn(name + ": " + err.Error())
-	if withHints, ok := errors.AsType[*hinted](err); ok {
+	if withHints, ok := errors.AsType[*hintedError](err); ok {
 		for _, hint := range withHints.hints {
 			s.warn("  - " + hint)
 		}
 	}
 
-	code := codeOf(err)
+	code := exitCodeOf(err)
 	if code == exitUsage {
 		s.warn("Try " + name + " -help.")
 	}
 	return code
 }
 
-// wait sleeps for d. It returns false if ctx is cancelled first.
-func wait(ctx context.Context, d time.Duration) bool {
+// sleep waits for d. It returns false if ctx is cancelled first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false
@@ -272,28 +274,28 @@ const (
 	exitRemain    = 5 // partly completed
 )
 
-// failure is an error with its exit code.
-type failure struct {
+// exitError is an error with its exit code.
+type exitError struct {
 	code int
 	text string
 }
 
-func (f *failure) Error() string { return f.text }
+func (f *exitError) Error() string { return f.text }
 
-// hinted is an error with a list of possible causes.
-type hinted struct {
+// hintedError is an error with a list of possible causes.
+type hintedError struct {
 	error
 	hints []string // the likeliest first
 }
 
-func (h *hinted) Unwrap() error { return h.error }
+func (h *hintedError) Unwrap() error { return h.error }
 
 func usageError(format string, args ...any) error {
-	return &failure{code: exitUsage, text: fmt.Sprintf(format, args...)}
+	return &exitError{code: exitUsage, text: fmt.Sprintf(format, args...)}
 }
 
-func codeOf(err error) int {
-	var known *failure
+func exitCodeOf(err error) int {
+	var known *exitError
 	var refused *apiError
 	switch {
 	case errors.As(err, &known):
@@ -307,7 +309,7 @@ func codeOf(err error) int {
 
 // prompt reads a line from stdin. It reads in a goroutine so that a signal can interrupt it.
 func (s *session) prompt(ctx context.Context, text string) (string, error) {
-	_, _ = fmt.Fprint(s.Stderr, plain(text))
+	_, _ = fmt.Fprint(s.Stderr, escapeText(text))
 	type reply struct {
 		line string
 		err  error

@@ -116,7 +116,7 @@ func TestEveryCommandHasHelpWithAnExampleThatWorks(t *testing.T) {
 		args := splitArgs(line)
 		require.Equal(t, []string{"notifyq", c.name}, args[:2])
 		if c.name == "tail" { // has no end
-			_, err := parse(flagsOf(&c), args[2:], true)
+			_, err := parseFlags(flagsOf(&c), args[2:], true)
 			require.NoError(t, err)
 			continue
 		}

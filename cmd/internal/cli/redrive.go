@@ -18,36 +18,36 @@ func redriveCommand() command {
 		name:    "redrive",
 		args:    "[ID…]",
 		summary: "requeue failed or dead-lettered jobs",
-		more: "Pass job IDs, or filters for a bulk redrive. A bulk redrive counts the jobs first and then runs on the server, even\n" +
+		details: "Pass job IDs, or filters for a bulk redrive. A bulk redrive counts the jobs first and then runs on the server, even\n" +
 			"if this command exits; see notifyq redrives. Expired and erased jobs are skipped.",
 		example: `notifyq redrive -status DEAD_LETTERED -since 2h -per-second 20 -dry-run`,
 		access:  "the scope operate, and read for a bulk redrive",
-		prepare: func(flags *flag.FlagSet) run {
-			var r api.StartRedrive
-			flags.StringVar(&r.Status, "status", "", "filter by `status`: DEAD_LETTERED (the default) or FAILED")
-			flags.StringVar(&r.Channel, "channel", "", "filter by `channel`")
-			flags.StringVar(&r.Recipient, "recipient", "", "filter by recipient `address`")
-			bindTime(flags, &r.Since, "since",
+		prepare: func(flags *flag.FlagSet) runFunc {
+			var req api.StartRedrive
+			flags.StringVar(&req.Status, "status", "", "filter by `status`: DEAD_LETTERED (the default) or FAILED")
+			flags.StringVar(&req.Channel, "channel", "", "filter by `channel`")
+			flags.StringVar(&req.Recipient, "recipient", "", "filter by recipient `address`")
+			bindTime(flags, &req.Since, "since",
 				"only jobs that finished since this `time`: 2h for two hours ago, or 2026-01-02T03:00:00Z")
-			bindTime(flags, &r.Until, "until", "only jobs that finished before this `time`")
-			flags.StringVar(&r.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
-			flags.StringVar(&r.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
-			flags.StringVar(&r.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access")
-			bindTime(flags, &r.CreatedSince, "created-since", "only jobs created since this `time`, as in notifyq list -since")
-			bindTime(flags, &r.CreatedUntil, "created-until", "only jobs created before this `time`")
-			flags.Float64Var(&r.PerSecond, "per-second", 0, "maximum `number` of jobs to redrive per second; 0 means no limit")
-			flags.BoolVar(&r.DryRun, "dry-run", false, "count the matching jobs without redriving them")
+			bindTime(flags, &req.Until, "until", "only jobs that finished before this `time`")
+			flags.StringVar(&req.Error, "error", "", "filter by last `error`, as shown by notifyq failures")
+			flags.StringVar(&req.ErrorContains, "error-contains", "", "filter by `text` within the error, or by error code")
+			flags.StringVar(&req.Tenant, "tenant", "", "filter by `tenant`; by default, all that the key can access")
+			bindTime(flags, &req.CreatedSince, "created-since", "only jobs created since this `time`, as in notifyq list -since")
+			bindTime(flags, &req.CreatedUntil, "created-until", "only jobs created before this `time`")
+			flags.Float64Var(&req.PerSecond, "per-second", 0, "maximum `number` of jobs to redrive per second; 0 means no limit")
+			flags.BoolVar(&req.DryRun, "dry-run", false, "count the matching jobs without redriving them")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
 			return func(s *session, ctx context.Context, args []string) error {
 				many := hasBulkRedriveFlag(flags)
 				switch {
-				case r.DryRun && !many && len(args) > 0:
+				case req.DryRun && !many && len(args) > 0:
 					return usageError("-dry-run works with filters such as -status FAILED, not with job IDs")
 				case many && len(args) > 0:
 					return usageError("pass job IDs or filters, not both")
-				case !many && !r.DryRun && len(args) == 0:
+				case !many && !req.DryRun && len(args) == 0:
 					return usageError("expected job IDs or a filter such as -status DEAD_LETTERED")
 				case len(args) > 0:
 					return s.redriveEach(ctx, args, reason)
@@ -58,16 +58,16 @@ func redriveCommand() command {
 				}
 
 				err := cmp.Or(
-					s.resolveTime("-since", &r.Since),
-					s.resolveTime("-until", &r.Until),
-					s.resolveTime("-created-since", &r.CreatedSince),
-					s.resolveTime("-created-until", &r.CreatedUntil),
+					s.resolveTime("-since", &req.Since),
+					s.resolveTime("-until", &req.Until),
+					s.resolveTime("-created-since", &req.CreatedSince),
+					s.resolveTime("-created-until", &req.CreatedUntil),
 				)
 				if err != nil {
 					return err
 				}
 
-				return s.redriveMany(ctx, &r, reason, *yes)
+				return s.redriveMany(ctx, &req, reason, *yes)
 			}
 		},
 	}
@@ -97,29 +97,29 @@ func (s *session) redriveEach(ctx context.Context, ids []string, reason *string)
 }
 
 // suggestStatus prints a hint if the filters would match jobs in the other redrivable status.
-func (s *session) suggestStatus(ctx context.Context, r api.StartRedrive) {
-	switch r.Status {
+func (s *session) suggestStatus(ctx context.Context, req api.StartRedrive) {
+	switch req.Status {
 	case "DEAD_LETTERED":
-		r.Status = "FAILED"
+		req.Status = "FAILED"
 	case "FAILED":
-		r.Status = "DEAD_LETTERED"
+		req.Status = "DEAD_LETTERED"
 	default:
 		return
 	}
 
 	s.onWarning = nil // it would be about the jobs in the other status
 	var counted redrive
-	if _, err := s.post(ctx, "/redrives", r, &counted); err == nil && counted.Total > 0 {
-		s.warn("With -status " + r.Status + ", the filters match " + counted.jobs(r.Status) + ".")
+	if _, err := s.post(ctx, "/redrives", req, &counted); err == nil && counted.Total > 0 {
+		s.warn("With -status " + req.Status + ", the filters match " + counted.jobsText(req.Status) + ".")
 	}
 }
 
-func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *string, yes bool) error {
-	if r.Status == "" {
-		r.Status = "DEAD_LETTERED"
+func (s *session) redriveMany(ctx context.Context, req *api.StartRedrive, reason *string, yes bool) error {
+	if req.Status == "" {
+		req.Status = "DEAD_LETTERED"
 	}
 
-	dryRun := *r
+	dryRun := *req
 	dryRun.DryRun = true
 
 	var counted redrive
@@ -129,10 +129,10 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 	}
 
 	switch {
-	case r.DryRun && s.json:
+	case req.DryRun && s.json:
 		return s.printJSON(raw)
-	case r.DryRun:
-		s.println(counted.jobs(r.Status) + " would be redriven.")
+	case req.DryRun:
+		s.println(counted.jobsText(req.Status) + " would be redriven.")
 	case counted.Total == 0:
 		s.warn("No matching jobs to redrive.")
 	}
@@ -141,23 +141,23 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 		s.suggestStatus(ctx, dryRun)
 		return nil
 	}
-	if r.DryRun {
+	if req.DryRun {
 		return nil
 	}
 
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
 	if counted.Total > 1 && !yes {
-		if err := s.confirm(ctx, "Redrive "+counted.jobs(r.Status)+"?"); err != nil {
+		if err := s.confirm(ctx, "Redrive "+counted.jobsText(req.Status)+"?"); err != nil {
 			return err
 		}
 	}
 
-	r.Reason = *reason
+	req.Reason = *reason
 	var started redrive
-	raw, err = s.post(ctx, "/redrives", r, &started)
+	raw, err = s.post(ctx, "/redrives", req, &started)
 	if err != nil {
 		if ctx.Err() != nil || isTemporary(err) {
 			return fmt.Errorf("%w. The redrive may still have started: see notifyq redrives", err)
@@ -165,7 +165,7 @@ func (s *session) redriveMany(ctx context.Context, r *api.StartRedrive, reason *
 		return err
 	}
 
-	return s.follow(ctx, &started, raw)
+	return s.followRedrive(ctx, &started, raw)
 }
 
 // redrive is a bulk redrive, which runs on the server.
@@ -176,16 +176,16 @@ func redrivesCommand() command {
 		name:    "redrives",
 		args:    "[follow|pause|resume|cancel ID]",
 		summary: "list or control bulk redrives",
-		more: "A bulk redrive requeues jobs at a set rate. Workers then deliver them, and some may fail again. follow only shows\n" +
+		details: "A bulk redrive requeues jobs at a set rate. Workers then deliver them, and some may fail again. follow only shows\n" +
 			"progress: Ctrl-C leaves the redrive running. Use cancel to stop it.",
 		example: "notifyq redrives",
 		access:  "the scope read, or operate for changes",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
 				switch {
 				case len(args) == 0:
-					return s.redrives(ctx)
+					return s.listRedrives(ctx)
 				case len(args) != 2:
 					return usageError("expected follow, pause, resume or cancel, and a redrive ID")
 				}
@@ -206,9 +206,9 @@ func (s *session) redriveAction(ctx context.Context, action, id string, reason *
 		if err != nil {
 			return err
 		}
-		return s.follow(ctx, &r, raw)
+		return s.followRedrive(ctx, &r, raw)
 	case "pause", "resume", "cancel":
-		if err := s.needReason(ctx, reason); err != nil {
+		if err := s.requireReason(ctx, reason); err != nil {
 			return err
 		}
 
@@ -222,7 +222,7 @@ func (s *session) redriveAction(ctx context.Context, action, id string, reason *
 	}
 }
 
-func (s *session) redrives(ctx context.Context) error {
+func (s *session) listRedrives(ctx context.Context) error {
 	var page items[json.RawMessage]
 	if _, err := s.get(ctx, "/redrives", &page); err != nil {
 		return explainMissingRoute(err)
@@ -241,8 +241,8 @@ func (s *session) redrives(ctx context.Context) error {
 		return []string{
 			string(r.ID),
 			r.State,
-			number(r.Done),
-			r.total(),
+			formatNumber(r.Done),
+			r.totalText(),
 			s.ago(r.StartedAt.Time),
 			string(r.StartedBy),
 			string(r.Reason),
@@ -253,56 +253,56 @@ func (s *session) redrives(ctx context.Context) error {
 	}
 
 	if len(page.Items) > 0 && !s.json {
-		s.warn(queuedAgain)
+		s.warn(requeuedNote)
 	}
 	return nil
 }
 
-const queuedAgain = "Requeued jobs may fail again. To watch the results: notifyq tail -status SENT,FAILED,DEAD_LETTERED"
+const requeuedNote = "Requeued jobs may fail again. To watch the results: notifyq tail -status SENT,FAILED,DEAD_LETTERED"
 
 func (r *redrive) progress() string {
-	return fmt.Sprintf("Redrive %s (%s): %s of %s jobs requeued", r.ID, r.State, number(r.Done), r.total())
+	return fmt.Sprintf("Redrive %s (%s): %s of %s jobs requeued", r.ID, r.State, formatNumber(r.Done), r.totalText())
 }
 
-// total formats the number of matching jobs, which is a lower bound if the API stopped counting early.
-func (r *redrive) total() string {
+// totalText formats the number of matching jobs, which is a lower bound if the API stopped counting early.
+func (r *redrive) totalText() string {
 	if r.More {
-		return "more than " + number(r.Total)
+		return "more than " + formatNumber(r.Total)
 	}
-	return number(r.Total)
+	return formatNumber(r.Total)
 }
 
-// jobs formats the total with a status, as in "39 FAILED jobs".
-func (r *redrive) jobs(status string) string {
+// jobsText formats the total with a status, as in "39 FAILED jobs".
+func (r *redrive) jobsText(status string) string {
 	if r.Total == 1 {
-		return r.total() + " " + status + " job"
+		return r.totalText() + " " + status + " job"
 	}
-	return r.total() + " " + status + " jobs"
+	return r.totalText() + " " + status + " jobs"
 }
 
-// The polling interval of follow, and the number of consecutive temporary errors that it tolerates.
+// The polling interval of followRedrive, and the number of consecutive temporary errors that it tolerates.
 const (
-	followEvery  = time.Second
-	followMisses = 30
+	followEvery     = time.Second
+	maxFollowErrors = 30
 )
 
-// follow shows a redrive's progress until it stops running.
-func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) error {
+// followRedrive shows a redrive's progress until it stops running.
+func (s *session) followRedrive(ctx context.Context, r *redrive, raw json.RawMessage) error {
 	misses := 0
 	for r.State == "running" {
 		s.showProgress(r.progress())
-		if !wait(ctx, cmp.Or(s.followEvery, followEvery)) {
+		if !sleep(ctx, cmp.Or(s.followEvery, followEvery)) {
 			s.showProgress("")
 			text := fmt.Sprintf("the redrive continues on the server (%s of %s so far). "+
 				"To follow it: notifyq redrives follow %s. To stop it: notifyq redrives cancel %[3]s",
-				number(r.Done), r.total(), r.ID)
-			return &failure{code: exitRemain, text: text}
+				formatNumber(r.Done), r.totalText(), r.ID)
+			return &exitError{code: exitRemain, text: text}
 		}
 
-		var now redrive
-		text, err := s.get(ctx, "/redrives/"+url.PathEscape(string(r.ID)), &now)
+		var latest redrive
+		text, err := s.get(ctx, "/redrives/"+url.PathEscape(string(r.ID)), &latest)
 		if err != nil {
-			giveUp := !isTemporary(err) || misses == followMisses
+			giveUp := !isTemporary(err) || misses == maxFollowErrors
 			if giveUp && ctx.Err() == nil { // the next wait reports an interruption
 				s.showProgress("")
 				return err
@@ -312,7 +312,7 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 			continue
 		}
 
-		*r = now
+		*r = latest
 		raw = text
 		misses = 0
 	}
@@ -326,14 +326,14 @@ func (s *session) follow(ctx context.Context, r *redrive, raw json.RawMessage) e
 	case "done":
 		return nil
 	case "paused":
-		return &failure{code: exitRemain, text: "the redrive is paused. To continue: notifyq redrives resume " + string(r.ID)}
+		return &exitError{code: exitRemain, text: "the redrive is paused. To continue: notifyq redrives resume " + string(r.ID)}
 	case "failed":
-		return &failure{
+		return &exitError{
 			code: exitRemain,
 			text: "the redrive failed: " + string(r.Failure) + ". To continue: notifyq redrives resume " + string(r.ID),
 		}
 	default:
-		return &failure{code: exitRemain, text: "some jobs remain: start a new redrive with the same filters"}
+		return &exitError{code: exitRemain, text: "some jobs remain: start a new redrive with the same filters"}
 	}
 }
 
@@ -341,14 +341,14 @@ func failuresCommand() command {
 	return command{
 		name:    "failures",
 		summary: "group recent failures by error, most frequent first",
-		more:    "The counts cover only the most recent failed and dead-lettered jobs.",
+		details: "The counts cover only the most recent failed and dead-lettered jobs.",
 		example: "notifyq failures",
 		access:  "the scope read",
-		prepare: func(*flag.FlagSet) run { return (*session).failures },
+		prepare: func(*flag.FlagSet) runFunc { return (*session).listFailures },
 	}
 }
 
-func (s *session) failures(ctx context.Context, args []string) error {
+func (s *session) listFailures(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}
@@ -372,7 +372,7 @@ func (s *session) failures(ctx context.Context, args []string) error {
 		if first == nil {
 			first = f
 		}
-		return []string{number(f.Count), f.Status, f.Channel, s.ago(f.LatestAt.Time), f.Error, f.JobID}
+		return []string{formatNumber(f.Count), f.Status, f.Channel, s.ago(f.LatestAt.Time), f.Error, f.JobID}
 	})
 	if err != nil {
 		return err

@@ -18,55 +18,55 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/spreadsheet"
 )
 
-// replayPart is the number of records in one request.
-const replayPart = 10_000
+// replayPartSize is the number of records in one request.
+const replayPartSize = 10_000
 
 func replayCommand() command {
 	return command{
 		name:    "replay",
 		args:    "FILE...",
 		summary: "after a restore, apply what happened since the backup",
-		more: "Run it before workers start. Pass all files of events at once, or - for standard\n" +
+		details: "Run it before workers start. Pass all files of events at once, or - for standard\n" +
 			"input. The command is safe to repeat.",
 		example: "notifyq replay - -vendor-log -yes -reason INC-123 < mail.log",
 		access: "the scope operate, and access to all tenants. Events about stored users also need the scope users.\n" +
 			"Purges, and events about a tenant's stored users, also need the scope tenants",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			vendorLog := flags.Bool("vendor-log", false, "the files are a vendor's log of sent messages")
 			reason := flags.String("reason", "", "`text` for the audit log")
 			yes := flags.Bool("yes", false, "do not ask for confirmation")
 
 			return func(s *session, ctx context.Context, paths []string) error {
-				var h journal.History
+				var history journal.History
 				for _, path := range paths {
-					if err := s.readHistory(&h, path, *vendorLog); err != nil {
+					if err := s.readHistory(&history, path, *vendorLog); err != nil {
 						return usageError("%s: %v", path, err)
 					}
 				}
 
-				h.Sort()
-				if _, warning := h.ListUnclear(); warning != "" {
+				history.Sort()
+				if _, warning := history.ListUnclear(); warning != "" {
 					s.warn(warning)
 				}
 
-				if len(h.Events) == 0 && len(h.Unclear) > 0 {
-					return s.replayHistory(ctx, &h, *vendorLog, *reason) // sends nothing, and lists them
+				if len(history.Events) == 0 && len(history.Unclear) > 0 {
+					return s.replayHistory(ctx, &history, *vendorLog, *reason) // sends nothing, and lists them
 				}
-				if len(h.Events) == 0 {
+				if len(history.Events) == 0 {
 					return usageError("found nothing to replay; pass files of events, or -vendor-log and files with delivery keys")
 				}
 
-				if err := s.approve(ctx, "Replay "+count(len(h.Events), "record")+"? This cannot be undone.", reason, *yes); err != nil {
+				if err := s.approve(ctx, "Replay "+countNoun(len(history.Events), "record")+"? This cannot be undone.", reason, *yes); err != nil {
 					return err
 				}
 
-				return s.replayHistory(ctx, &h, *vendorLog, *reason)
+				return s.replayHistory(ctx, &history, *vendorLog, *reason)
 			}
 		},
 	}
 }
 
-func (s *session) readHistory(h *journal.History, path string, vendorLog bool) error {
+func (s *session) readHistory(history *journal.History, path string, vendorLog bool) error {
 	from := s.Stdin
 	if path != "-" {
 		file, err := os.Open(path)
@@ -82,12 +82,12 @@ func (s *session) readHistory(h *journal.History, path string, vendorLog bool) e
 		return err
 	}
 
-	before := len(h.Events) + len(h.Unclear)
-	if err := h.Read(text, vendorLog); err != nil {
+	before := len(history.Events) + len(history.Unclear)
+	if err := history.Read(text, vendorLog); err != nil {
 		return err
 	}
 
-	if len(h.Events)+len(h.Unclear) == before {
+	if len(history.Events)+len(history.Unclear) == before {
 		s.warn(path + " has nothing to replay.")
 	}
 	return nil
@@ -120,19 +120,19 @@ func countsByKind(r *api.ReplayedHistory) []*api.ReplayCounts {
 }
 
 // replayHistory sends sorted events in parts, so that later changes still win.
-func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorLog bool, reason string) error {
+func (s *session) replayHistory(ctx context.Context, history *journal.History, vendorLog bool, reason string) error {
 	s.http.Timeout = transferTimeout
 	query := url.Values{"vendorLog": {strconv.FormatBool(vendorLog)}}
 	if reason != "" {
 		query.Set("reason", reason)
 	}
 
-	unclear, _ := h.ListUnclear()
-	total := api.ReplayedHistory{Ignored: h.Ignored, Unmatched: []string{}, Failed: []string{}}
+	unclear, _ := history.ListUnclear()
+	total := api.ReplayedHistory{Ignored: history.Ignored, Unmatched: []string{}, Failed: []string{}}
 	total.Sent.Failed = len(unclear)
 	total.Failed = append(total.Failed, unclear.Strings()...)
 
-	rest := h.Events
+	rest := history.Events
 	for len(rest) > 0 {
 		n := nextPartSize(rest)
 		body, err := encodeReplayPart(rest[:n], vendorLog)
@@ -155,12 +155,12 @@ func (s *session) replayHistory(ctx context.Context, h *journal.History, vendorL
 
 // nextPartSize returns how many of the sorted events go into the next request.
 func nextPartSize(events []journal.Event) int {
-	if len(events) <= replayPart {
+	if len(events) <= replayPartSize {
 		return len(events)
 	}
 
 	// Events about people stay together if they fit.
-	n := replayPart
+	n := replayPartSize
 	if i := slices.IndexFunc(events[:n], func(e journal.Event) bool { return !e.AboutJob() }); i > 0 {
 		n = i
 	}
@@ -207,7 +207,7 @@ func (s *session) printReplayed(r *api.ReplayedHistory) error {
 	for i, c := range countsByKind(r) {
 		matched += c.Applied + c.Unchanged
 		counts := fmt.Sprintf("%s applied, %s unchanged, %s unmatched, %s failed",
-			number(c.Applied), number(c.Unchanged), number(c.Unmatched), number(c.Failed))
+			formatNumber(c.Applied), formatNumber(c.Unchanged), formatNumber(c.Unmatched), formatNumber(c.Failed))
 		lines = append(lines, replayKinds[i], counts)
 	}
 
@@ -216,14 +216,14 @@ func (s *session) printReplayed(r *api.ReplayedHistory) error {
 		raw, _ := json.Marshal(r) // numbers and strings always encode
 		err = s.printJSON(raw)
 	} else {
-		s.facts(append(lines, "ignored", count(r.Ignored, "record"))...)
+		s.printFacts(append(lines, "ignored", countNoun(r.Ignored, "record"))...)
 	}
 
 	switch {
 	case len(r.Failed) > 0:
-		return &failure{code: exitRemain, text: "some records could not be applied; -o json lists them"}
+		return &exitError{code: exitRemain, text: "some records could not be applied; -o json lists them"}
 	case matched == 0:
-		return &failure{code: exitNotFound, text: "nothing matches this database"}
+		return &exitError{code: exitNotFound, text: "nothing matches this database"}
 	}
 	return err
 }

@@ -17,10 +17,10 @@ func revealCommand() command {
 		name:    "reveal",
 		args:    "ID",
 		summary: "show a job's payload or rendered message",
-		more:    "The access is recorded in the audit log. With -message, notes go to standard error.",
+		details: "The access is recorded in the audit log. With -message, notes go to standard error.",
 		example: `notifyq reveal 01890000-0000-7000-8000-000000000001 -reason "support ticket 4711"`,
 		access:  "the scope reveal or operate",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			reason := bindReason(flags)
 			message := flags.Bool("message", false, "print the rendered message instead of the stored payload")
 
@@ -39,7 +39,7 @@ func revealCommand() command {
 }
 
 func (s *session) reveal(ctx context.Context, id string, reason *string, message bool) error {
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
@@ -72,7 +72,7 @@ func (s *session) printMessage(m *api.RevealedMessage) error {
 		s.warn(note)
 	}
 
-	escaped, err := plainJSON(m.Payload)
+	escaped, err := escapeJSON(m.Payload)
 	if err != nil {
 		return err
 	}

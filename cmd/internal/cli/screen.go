@@ -33,8 +33,8 @@ func newScreen(p *Program) *screen {
 		colours: p.Width > 0 && p.env("NO_COLOR") == "" && p.env("TERM") != "dumb",
 	}
 
-	if p.at != nil {
-		s.now = p.at
+	if p.nowFunc != nil {
+		s.now = p.nowFunc
 	}
 	return s
 }
@@ -69,8 +69,8 @@ func colourOf(status string) colour {
 	}
 }
 
-// outcome returns a job's status. A SENT job with a bad delivery report must not look like a success.
-func outcome(j *api.Job) string {
+// statusWithReport returns a job's status. A SENT job with a bad delivery report must not look like a success.
+func statusWithReport(j *api.Job) string {
 	if j.Status == "SENT" && j.DeliveryState != "" && j.DeliveryState != "delivered" {
 		return "SENT (" + string(j.DeliveryState) + ")"
 	}
@@ -78,26 +78,26 @@ func outcome(j *api.Job) string {
 }
 
 // println prints an escaped line to stdout.
-func (s *screen) println(line string) { _, _ = fmt.Fprintln(s.out, plain(line)) }
+func (s *screen) println(line string) { _, _ = fmt.Fprintln(s.out, escapeText(line)) }
 
-// headline prints a line with a coloured prefix.
-func (s *screen) headline(c colour, first, rest string) {
-	_, _ = fmt.Fprintln(s.out, s.paint(c, plain(first))+plain(rest))
+// printHeadline prints a line with a coloured prefix.
+func (s *screen) printHeadline(c colour, first, rest string) {
+	_, _ = fmt.Fprintln(s.out, s.paint(c, escapeText(first))+escapeText(rest))
 }
 
 // warn prints an escaped line to stderr.
-func (s *screen) warn(line string) { _, _ = fmt.Fprintln(s.err, plain(line)) }
+func (s *screen) warn(line string) { _, _ = fmt.Fprintln(s.err, escapeText(line)) }
 
 // showProgress overwrites the current line. It does nothing unless the output is a terminal.
 func (s *screen) showProgress(line string) {
 	if s.width > 0 && !s.json {
-		_, _ = fmt.Fprint(s.out, "\r\x1b[K"+cut(plain(line), s.width-1))
+		_, _ = fmt.Fprint(s.out, "\r\x1b[K"+truncate(escapeText(line), s.width-1))
 	}
 }
 
 // printJSON prints a JSON object on one line.
 func (s *screen) printJSON(raw json.RawMessage) error {
-	line, err := plainJSON(raw)
+	line, err := escapeJSON(raw)
 	if err != nil {
 		return err
 	}
@@ -132,22 +132,22 @@ type column struct {
 	dropOrder int
 }
 
-// table prints rows under a header, omits empty columns and tries to fit the terminal.
-func (s *screen) table(header []column, rows [][]string) {
+// printTable prints rows under a header, omits empty columns and tries to fit the terminal.
+func (s *screen) printTable(header []column, rows [][]string) {
 	widths := make([]int, len(header))
 	for i, c := range header {
 		for _, row := range rows {
-			row[i] = plain(row[i])
-			widths[i] = max(widths[i], columns(row[i]))
+			row[i] = escapeText(row[i])
+			widths[i] = max(widths[i], displayWidth(row[i]))
 		}
 
 		if widths[i] > 0 {
-			widths[i] = max(widths[i], columns(c.name))
+			widths[i] = max(widths[i], displayWidth(c.name))
 		}
 	}
 
 	if s.width > 0 {
-		fit(header, widths, s.width)
+		fitColumns(header, widths, s.width)
 	}
 
 	head := make([]string, len(header))
@@ -155,13 +155,13 @@ func (s *screen) table(header []column, rows [][]string) {
 		head[i] = c.name
 	}
 
-	s.row(widths, head)
+	s.printRow(widths, head)
 	for _, row := range rows {
-		s.row(widths, row)
+		s.printRow(widths, row)
 	}
 }
 
-func (s *screen) row(widths []int, cells []string) {
+func (s *screen) printRow(widths []int, cells []string) {
 	var line strings.Builder
 	gap := 0
 	for i, cell := range cells {
@@ -169,19 +169,19 @@ func (s *screen) row(widths []int, cells []string) {
 			continue
 		}
 
-		cell = cut(cell, widths[i])
+		cell = truncate(cell, widths[i])
 		if cell != "" { // avoid trailing spaces
 			line.WriteString(strings.Repeat(" ", gap) + s.paint(colourOf(cell), cell))
 			gap = 0
 		}
-		gap += widths[i] - columns(cell) + columnGap
+		gap += widths[i] - displayWidth(cell) + columnGap
 	}
 
 	_, _ = fmt.Fprintln(s.out, line.String())
 }
 
-// fit shrinks widths to fit room. A dropped column gets width 0.
-func fit(header []column, widths []int, room int) {
+// fitColumns shrinks widths to fit room. A dropped column gets width 0.
+func fitColumns(header []column, widths []int, room int) {
 	for {
 		total := 0
 		for _, w := range widths {
@@ -194,14 +194,16 @@ func fit(header []column, widths []int, room int) {
 		if over <= 0 {
 			return
 		}
-		if !narrow(header, widths, over) && !dropColumn(header, widths) {
+
+		// Drop a column only if truncating is not enough. If neither is possible, the table stays too wide.
+		if !narrowColumns(header, widths, over) && !dropColumn(header, widths) {
 			return
 		}
 	}
 }
 
-// narrow truncates the widest columns by a total of over. If that is impossible, it changes nothing and returns false.
-func narrow(header []column, widths []int, over int) bool {
+// narrowColumns truncates the widest columns by a total of over. If that is impossible, it changes nothing and returns false.
+func narrowColumns(header []column, widths []int, over int) bool {
 	slack := 0
 	for i, c := range header {
 		if c.minWidth > 0 {
@@ -213,6 +215,7 @@ func narrow(header []column, widths []int, over int) bool {
 		return false
 	}
 
+	// Take one character at a time from the column that is currently the widest.
 	for range over {
 		widest := -1
 		for i, c := range header {
@@ -243,8 +246,8 @@ func dropColumn(header []column, widths []int) bool {
 	return true
 }
 
-// facts prints aligned name-value pairs and skips empty values.
-func (s *screen) facts(pairs ...string) {
+// printFacts prints aligned name-value pairs and skips empty values.
+func (s *screen) printFacts(pairs ...string) {
 	widest := 0
 	for i := 0; i < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
@@ -289,8 +292,8 @@ func (s *screen) ago(t time.Time) string {
 	}
 }
 
-// clock formats t in local time, omitting the date if it is today.
-func (s *screen) clock(t time.Time) string {
+// formatTime formats t in local time, omitting the date if it is today.
+func (s *screen) formatTime(t time.Time) string {
 	now := s.now()
 	t = t.In(now.Location())
 	form := "2006-01-02 15:04"
@@ -300,24 +303,24 @@ func (s *screen) clock(t time.Time) string {
 	return t.Format(form) + " (" + s.ago(t) + ")"
 }
 
-// exact formats t with seconds and the UTC offset.
-func (s *screen) exact(t time.Time) string {
+// formatExactTime formats t with seconds and the UTC offset.
+func (s *screen) formatExactTime(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
 	return t.In(s.now().Location()).Format("2006-01-02 15:04:05 -07:00") + " (" + s.ago(t) + ")"
 }
 
-var timeOfAPI = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
+var apiTimePattern = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC`)
 
 // localizeTimes converts the UTC timestamps in a message from the API to local time.
 func (s *screen) localizeTimes(sentence string) string {
-	return timeOfAPI.ReplaceAllStringFunc(sentence, func(text string) string {
+	return apiTimePattern.ReplaceAllStringFunc(sentence, func(text string) string {
 		t, err := time.Parse("2006-01-02 15:04:05 UTC", text)
 		if err != nil {
 			return text
 		}
-		return s.clock(t)
+		return s.formatTime(t)
 	})
 }
 

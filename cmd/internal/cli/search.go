@@ -85,8 +85,8 @@ func (f *filter) parseTimes(s *session) error {
 // maxPage is the largest limit that the API takes.
 const maxPage = 1000
 
-// longScan is the number of short pages, about two seconds of scanning, after which search explains the wait.
-const longScan = 20
+// longScanPages is the number of short pages, about two seconds of scanning, after which search explains the wait.
+const longScanPages = 20
 
 // search calls each for up to limit jobs (0 for all), newest first, until each returns false. It reports whether more
 // jobs match. f.Limit sets the page size.
@@ -124,17 +124,17 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 
 		if len(page.Items) < f.Limit && !page.ScannedTo.IsZero() {
 			shortPages++
-			if shortPages == longScan {
-				s.warn("Searched back to " + s.clock(page.ScannedTo) + ", and still searching. To narrow the search, use notifyq list -since.")
+			if shortPages == longScanPages {
+				s.warn("Searched back to " + s.formatTime(page.ScannedTo) + ", and still searching. To narrow the search, use notifyq list -since.")
 			}
 		}
 	}
 }
 
-// found holds the latest job that matches a search term, and the other matches.
-type found struct {
+// searchResult holds the latest job that matches a search term, and the other matches.
+type searchResult struct {
 	job    *job
-	given  string // the search term
+	term   string // the search term
 	notice string // the notice's key, if the matches are its jobs
 	tenant tenantChoice
 	others []job
@@ -142,55 +142,61 @@ type found struct {
 }
 
 // jobs returns all matches, newest first.
-func (f *found) jobs() []job { return append([]job{*f.job}, f.others...) }
+func (f *searchResult) jobs() []job { return append([]job{*f.job}, f.others...) }
 
 const (
-	maxOthers   = 100 // limits how many matches are counted
-	maxByPrefix = 50  // is how many jobs the API finds by the start of their key
+	// maxOthers limits how many matches are counted.
+	maxOthers = 100
+
+	// maxByPrefix is how many jobs the API finds by the start of their key.
+	maxByPrefix = 50
 )
 
 // find returns the latest job with the given ID, recipient, user, idempotency key or provider ID.
-func (s *session) find(ctx context.Context, args []string) (found, error) {
+func (s *session) find(ctx context.Context, args []string) (searchResult, error) {
 	return s.findIn(ctx, args, tenantChoice{})
 }
 
-func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice) (found, error) {
+func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice) (searchResult, error) {
 	given, err := singleArg(args, "job ID, recipient or idempotency key")
 	if err != nil {
-		return found{}, err
+		return searchResult{}, err
 	}
 	given = strings.TrimSpace(given)
 
-	var f found
+	var matches searchResult
 	what := "recipient, user, idempotency key or provider ID"
 	if isID(given) {
-		f.job = &job{}
-		_, err := s.get(ctx, "/notifications/"+given, f.job)
+		matches.job = &job{}
+		_, err := s.get(ctx, "/notifications/"+given, matches.job)
 		if !hasStatus(err, http.StatusNotFound) { // it may be a key
-			return f, err
+			return matches, err
 		}
 		what = "ID, " + what
 	}
 
-	f.given = given
-	f.tenant = tenant
-	err = s.findBy(ctx, &f, filter{Query: given})
-	if f.job != nil && onlyKeyPrefix(f.job, given) { // order-1 must not select order-17
-		err = s.findNotice(ctx, &f)
-		if f.job == nil && !isTemporary(err) {
-			err = s.findBy(ctx, &f, filter{ProviderID: given})
+	matches.term = given
+	matches.tenant = tenant
+	err = s.findBy(ctx, &matches, filter{Query: given})
+
+	// A search also matches the start of a key, but order-1 must not select order-17. In that case, try the term as a notice's
+	// key, and then as a provider ID.
+	if matches.job != nil && onlyKeyPrefix(matches.job, given) {
+		err = s.findNotice(ctx, &matches)
+		if matches.job == nil && !isTemporary(err) {
+			err = s.findBy(ctx, &matches, filter{ProviderID: given})
 		}
 	}
 
-	if f.job != nil {
-		return f, err
+	if matches.job != nil {
+		return matches, err
 	}
 	if err != nil && !hasStatus(err, http.StatusBadRequest) { // a 400 means that no job can match the term
-		return f, err
+		return matches, err
 	}
 
-	return f, &hinted{
-		error: &failure{code: exitNotFound, text: "NOT FOUND: no job has the " + what + " " + given},
+	return matches, &hintedError{
+		error: &exitError{code: exitNotFound, text: "NOT FOUND: no job has the " + what + " " + given},
 		hints: []string{
 			"Check the spelling. An idempotency key must match in full",
 			"The application may not have scheduled the notification",
@@ -200,37 +206,39 @@ func (s *session) findIn(ctx context.Context, args []string, tenant tenantChoice
 	}
 }
 
-// findBy replaces the matches in f. After an error, f holds those found so far.
-func (s *session) findBy(ctx context.Context, f *found, by filter) error {
+// findBy replaces the jobs in matches. After an error, matches holds those found so far.
+func (s *session) findBy(ctx context.Context, matches *searchResult, by filter) error {
 	var jobs []job
-	more, err := s.search(ctx, f.tenant.narrow(by), maxOthers, func(j *job) bool {
+	more, err := s.search(ctx, matches.tenant.narrow(by), maxOthers, func(j *job) bool {
 		jobs = append(jobs, *j)
-		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(f.given, "<>") // older matches would take a long scan
+
+		// Stop at a job with this provider ID, because looking for older matches would take a long scan.
+		return strings.Trim(string(j.ProviderID), "<>") != strings.Trim(matches.term, "<>")
 	})
 
-	f.job = nil
-	f.more = more
+	matches.job = nil
+	matches.more = more
 	if len(jobs) > 0 {
 		slices.SortStableFunc(jobs, func(a, b job) int { return b.CreatedAt.Compare(a.CreatedAt.Time) })
-		f.job = &jobs[0]
-		f.others = jobs[1:]
+		matches.job = &jobs[0]
+		matches.others = jobs[1:]
 	}
 	return err
 }
 
-// findNotice replaces the matches in f with the jobs of the notice whose key is the search term.
-func (s *session) findNotice(ctx context.Context, f *found) error {
-	prefix := f.given + api.NoticeInfix
-	if err := s.findBy(ctx, f, filter{Query: prefix}); err != nil {
+// findNotice replaces the jobs in matches with those of the notice whose key is the search term.
+func (s *session) findNotice(ctx context.Context, matches *searchResult) error {
+	prefix := matches.term + api.NoticeInfix
+	if err := s.findBy(ctx, matches, filter{Query: prefix}); err != nil {
 		return err
 	}
-	if f.job == nil {
+	if matches.job == nil {
 		return nil
 	}
 
-	f.notice = f.given
-	f.given = prefix
-	f.more = len(f.others)+1 == maxByPrefix
+	matches.notice = matches.term
+	matches.term = prefix
+	matches.more = len(matches.others)+1 == maxByPrefix
 	return nil
 }
 
@@ -251,9 +259,9 @@ func isID(text string) bool {
 }
 
 // printSpelling prints a note if the job matched a different spelling of the search term.
-func (s *session) printSpelling(f *found) {
-	if f.job.Recipient != f.given && address.Same(f.job.Recipient, f.given) {
-		s.println("The latest job for " + f.given + " is addressed to " + f.job.Recipient + ".")
+func (s *session) printSpelling(matches *searchResult) {
+	if matches.job.Recipient != matches.term && address.Same(matches.job.Recipient, matches.term) {
+		s.println("The latest job for " + matches.term + " is addressed to " + matches.job.Recipient + ".")
 	}
 }
 

@@ -41,30 +41,30 @@ func sendCommand() command {
 		name:    "send",
 		args:    "RECIPIENT",
 		summary: "schedule a notification",
-		more: "Pass the content with -subject and -text, or with -payload. With -key, repeating the command sends nothing new.\n" +
+		details: "Pass the content with -subject and -text, or with -payload. With -key, repeating the command sends nothing new.\n" +
 			"A payload must be UTF-8, and can have up to 64 MiB. The server's limit also applies.\n" +
 			"Only one of -payload and -fallback can read standard input.",
 		example: `notifyq send ann@example.com -subject Hello -text "It works."`,
 		access:  "the scope schedule",
-		prepare: func(flags *flag.FlagSet) run {
-			var r sendRequest
+		prepare: func(flags *flag.FlagSet) runFunc {
+			var req sendRequest
 			var text textPayload
-			flags.StringVar(&r.Channel, "channel", "EMAIL", "`channel` to send on")
+			flags.StringVar(&req.Channel, "channel", "EMAIL", "`channel` to send on")
 			flags.StringVar(&text.Subject, "subject", "", "email subject `text`")
 			flags.StringVar(&text.Text, "text", "", "message `text`")
 			payload := flags.String("payload", "", "the payload as `JSON`, @FILE, or - for standard input")
-			flags.StringVar(&r.IdempotencyKey, "key", "", "idempotency `key`; random by default")
-			flags.StringVar(&r.Priority, "priority", "", "`priority`: LOW, NORMAL or HIGH")
-			bindTime(flags, &r.SendAt, "send-at", "earliest delivery `time`, such as 2030-01-02T03:00:00Z")
+			flags.StringVar(&req.IdempotencyKey, "key", "", "idempotency `key`; random by default")
+			flags.StringVar(&req.Priority, "priority", "", "`priority`: LOW, NORMAL or HIGH")
+			bindTime(flags, &req.SendAt, "send-at", "earliest delivery `time`, such as 2030-01-02T03:00:00Z")
 			delay := flags.Duration("delay", 0, "`duration` to wait before delivery, such as 90s or 2h")
-			bindTime(flags, &r.ExpiresAt, "expires-at", "`time` after which the notification is not delivered")
-			flags.IntVar(&r.MaxAttempts, "max-attempts", 0, "maximum `number` of attempts")
-			flags.StringVar(&r.OnAmbiguous, "on-ambiguous", "", "`policy` for an unknown outcome: retry or park")
-			flags.StringVar(&r.tenant, "tenant", "", "schedule for this `tenant`, with a key that has the scope tenants")
-			r.register(flags)
+			bindTime(flags, &req.ExpiresAt, "expires-at", "`time` after which the notification is not delivered")
+			flags.IntVar(&req.MaxAttempts, "max-attempts", 0, "maximum `number` of attempts")
+			flags.StringVar(&req.OnAmbiguous, "on-ambiguous", "", "`policy` for an unknown outcome: retry or park")
+			flags.StringVar(&req.tenant, "tenant", "", "schedule for this `tenant`, with a key that has the scope tenants")
+			req.bindOptions(flags)
 
 			return func(s *session, ctx context.Context, args []string) (err error) {
-				r.Recipient, err = singleArg(args, "recipient")
+				req.Recipient, err = singleArg(args, "recipient")
 				if err != nil {
 					return err
 				}
@@ -73,21 +73,21 @@ func sendCommand() command {
 					return err
 				}
 
-				r.DelaySeconds = int64(*delay / time.Second)
+				req.DelaySeconds = int64(*delay / time.Second)
 				if *delay < 0 || *delay%time.Second != 0 {
 					return usageError("-delay must be a whole number of seconds and not negative")
 				}
 
-				if !utf8.ValidString(r.Recipient + r.IdempotencyKey + text.Subject + text.Text) {
+				if !utf8.ValidString(req.Recipient + req.IdempotencyKey + text.Subject + text.Text) {
 					return usageError("the recipient, -key, -subject and -text must be UTF-8")
 				}
 
-				r.Payload.RawMessage, err = s.payloadFromFlags(text, *payload)
+				req.Payload.RawMessage, err = s.payloadFromFlags(text, *payload)
 				if err != nil {
 					return err
 				}
 
-				return s.send(ctx, &r)
+				return s.send(ctx, &req)
 			}
 		},
 	}
@@ -140,19 +140,19 @@ func (s *session) readPayload(given string) (json.RawMessage, error) {
 	return payload, nil
 }
 
-func (s *session) send(ctx context.Context, r *sendRequest) error {
-	if err := r.complete(s); err != nil {
+func (s *session) send(ctx context.Context, req *sendRequest) error {
+	if err := req.applyFlags(s); err != nil {
 		return err
 	}
 
-	r.IdempotencyKey = cmp.Or(r.IdempotencyKey, "cli-"+rand.Text())
+	req.IdempotencyKey = cmp.Or(req.IdempotencyKey, "cli-"+rand.Text())
 
 	var j job
-	raw, err := s.post(ctx, "/notifications"+ownerQuery(r.tenant), r, &j)
+	raw, err := s.post(ctx, "/notifications"+ownerQuery(req.tenant), req, &j)
 	if err != nil {
 		if ctx.Err() != nil || isTemporary(err) {
-			hint := "The notification may have been scheduled. To retry without a duplicate, use -key " + r.IdempotencyKey
-			return &hinted{error: err, hints: []string{hint}}
+			hint := "The notification may have been scheduled. To retry without a duplicate, use -key " + req.IdempotencyKey
+			return &hintedError{error: err, hints: []string{hint}}
 		}
 		return err
 	}
@@ -165,10 +165,10 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 		s.warn("Warning: " + string(j.Warning))
 	}
 	if j.Replaced > 0 {
-		s.println("Cancelled " + count(j.Replaced, "earlier job") + " in the group.")
+		s.println("Cancelled " + countNoun(j.Replaced, "earlier job") + " in the group.")
 	}
 	if j.InFlight > 0 {
-		s.warn(count(j.InFlight, "earlier job") + " in the group had already started and may still be sent.")
+		s.warn(countNoun(j.InFlight, "earlier job") + " in the group had already started and may still be sent.")
 	}
 	if s.header.Get("Idempotent-Replayed") != "" {
 		s.warn("An identical request with this key already exists, so nothing new was scheduled.")
@@ -177,7 +177,7 @@ func (s *session) send(ctx context.Context, r *sendRequest) error {
 	return nil
 }
 
-func (r *sendRequest) register(flags *flag.FlagSet) {
+func (r *sendRequest) bindOptions(flags *flag.FlagSet) {
 	flags.StringVar(&r.User, "user", "", "`ID` of the job's user")
 	flags.StringVar(&r.Group, "group", "", "`name` of the job's group")
 	flags.BoolVar(&r.Replace, "replace", false, "cancel the group's earlier unfinished jobs")
@@ -189,8 +189,8 @@ func (r *sendRequest) register(flags *flag.FlagSet) {
 	flags.StringVar(&r.Digest.Key, "digest-key", "", "`key` that separates a recipient's digests")
 }
 
-// complete converts the parsed flags. The server validates the result.
-func (r *sendRequest) complete(s *session) error {
+// applyFlags converts the parsed flags. The server validates the result.
+func (r *sendRequest) applyFlags(s *session) error {
 	r.Digest.WindowSeconds = int64(r.window / time.Second)
 	switch {
 	case !utf8.ValidString(r.Group) || !utf8.ValidString(r.Digest.Key):

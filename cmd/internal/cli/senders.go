@@ -15,19 +15,19 @@ func sendersCommand() command {
 		name:    "senders",
 		args:    "show|set|delete TENANT [SENDER...]",
 		summary: "show or change the senders that a tenant's emails may use",
-		more:    "set replaces the stored list with the given addresses and domains. An empty list refuses every sender outside EMAIL_SENDERS.",
+		details: "set replaces the stored list with the given addresses and domains. An empty list refuses every sender outside EMAIL_SENDERS.",
 		example: "notifyq senders set acme acme.example billing@pay.example -reason verified",
 		access:  "the scope tenants",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			reason := bindReason(flags)
 			return func(s *session, ctx context.Context, args []string) error {
 				if len(args) < 2 || args[1] == "" || (args[0] != "set" && len(args) > 2) {
 					return usageError("expected an action and one tenant; only set takes senders")
 				}
 
-				err := s.senders(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)
+				err := s.sendersAction(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)
 				if args[0] != "set" && hasStatus(err, http.StatusNotFound) {
-					return &failure{code: exitNotFound, text: "the tenant has no stored list of senders"}
+					return &exitError{code: exitNotFound, text: "the tenant has no stored list of senders"}
 				}
 
 				return explainMissingRoute(err)
@@ -42,7 +42,7 @@ type sendersRequest struct {
 	Reason  string   `json:"reason"`
 }
 
-func (s *session) senders(ctx context.Context, action, path string, senders []string, reason *string) error {
+func (s *session) sendersAction(ctx context.Context, action, path string, senders []string, reason *string) error {
 	var list api.TenantSenders
 	var raw json.RawMessage
 	none := "The stored list is empty."
@@ -51,13 +51,13 @@ func (s *session) senders(ctx context.Context, action, path string, senders []st
 	case "show":
 		raw, err = s.get(ctx, path, &list)
 	case "set":
-		if err := s.needReason(ctx, reason); err != nil {
+		if err := s.requireReason(ctx, reason); err != nil {
 			return err
 		}
 		raw, err = s.request(ctx, http.MethodPut, path, sendersRequest{Senders: senders, Reason: *reason}, &list)
 	case "delete":
 		none = "Deleted the stored list."
-		if err := s.needReason(ctx, reason); err != nil {
+		if err := s.requireReason(ctx, reason); err != nil {
 			return err
 		}
 		raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &list)

@@ -19,22 +19,22 @@ func showCommand() command {
 		name:    "show",
 		args:    "ID|ADDRESS|KEY",
 		summary: "show a job and its attempts",
-		more: "It finds the job as explain does. If several jobs match, the latest is shown.\n" +
+		details: "It finds the job as explain does. If several jobs match, the latest is shown.\n" +
 			"With -o json, the job object includes an attempts array.",
 		example: "notifyq show ann@example.com",
 		access:  "the scope read",
-		prepare: func(*flag.FlagSet) run { return (*session).show },
+		prepare: func(*flag.FlagSet) runFunc { return (*session).show },
 	}
 }
 
 func (s *session) show(ctx context.Context, args []string) error {
-	f, err := s.find(ctx, args)
+	matches, err := s.find(ctx, args)
 	if err != nil {
 		return err
 	}
 
 	var attempts api.Attempts
-	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/attempts", &attempts)
+	raw, err := s.get(ctx, "/notifications/"+matches.job.ID+"/attempts", &attempts)
 	if err != nil {
 		return err
 	}
@@ -45,39 +45,40 @@ func (s *session) show(ctx context.Context, args []string) error {
 			return err
 		}
 
-		unclosed := bytes.TrimSuffix(bytes.TrimSpace(f.job.raw), []byte("}"))
+		// Add the attempts to the raw object, which keeps the members that this version does not know.
+		unclosed := bytes.TrimSuffix(bytes.TrimSpace(matches.job.raw), []byte("}"))
 		return s.printJSON(fmt.Appendf(unclosed, `,"attempts":%s}`, []byte(list.Items)))
 	}
 
-	s.headline(colourOf(f.job.shownStatus()), f.job.shownStatus(), "")
-	s.printSpelling(&f)
-	s.printJobFacts(f.job)
+	s.printHeadline(colourOf(matches.job.shownStatus()), matches.job.shownStatus(), "")
+	s.printSpelling(&matches)
+	s.printJobFacts(matches.job)
 
 	if len(attempts.Items) > 0 {
 		s.println("")
-		s.attempts(attempts.Items)
+		s.printAttempts(attempts.Items)
 	}
 
-	s.printOthers(&f)
+	s.printOthers(&matches)
 	return nil
 }
 
-// endless is the MaxAttempts of a job whose retries are limited by time instead of by count.
-const endless = 1000
+// retryByTimeAttempts is the MaxAttempts of a job whose retries are limited by time instead of by count.
+const retryByTimeAttempts = 1000
 
 // printJobFacts prints a job's details.
 func (s *session) printJobFacts(j *job) {
 	due := ""
 	if !j.ScheduledAt.Equal(j.CreatedAt.Time) {
-		due = s.exact(j.ScheduledAt.Time)
+		due = s.formatExactTime(j.ScheduledAt.Time)
 	}
 
-	attempts := number(j.AttemptCount)
-	if j.MaxAttempts < endless {
-		attempts += " of " + number(j.MaxAttempts)
+	attempts := formatNumber(j.AttemptCount)
+	if j.MaxAttempts < retryByTimeAttempts {
+		attempts += " of " + formatNumber(j.MaxAttempts)
 	}
 	if j.RedriveCount > 0 {
-		attempts += fmt.Sprintf("; redriven %s, most recently at %s", count(j.RedriveCount, "time"), s.exact(j.LastRedrivenAt.Time))
+		attempts += fmt.Sprintf("; redriven %s, most recently at %s", countNoun(j.RedriveCount, "time"), s.formatExactTime(j.LastRedrivenAt.Time))
 	}
 
 	notice := jobtext.CallerKey(j.IdempotencyKey)
@@ -85,7 +86,7 @@ func (s *session) printJobFacts(j *job) {
 		notice = ""
 	}
 
-	why := j.cancellation()
+	why := j.cancellationText()
 	if why == string(j.Reason) {
 		why = ""
 	}
@@ -99,11 +100,11 @@ func (s *session) printJobFacts(j *job) {
 		"recipient", j.Recipient,
 		"channel", j.Channel,
 		"priority", j.Priority,
-		"created", s.exact(j.CreatedAt.Time),
+		"created", s.formatExactTime(j.CreatedAt.Time),
 		"due", due,
 		"next attempt", s.nextAttempt(j),
-		"expires", s.exact(j.ExpiresAt.Time),
-		"finished", s.exact(j.endedAt()),
+		"expires", s.formatExactTime(j.ExpiresAt.Time),
+		"finished", s.formatExactTime(j.endedAt()),
 		"attempts", attempts,
 		"last error", string(j.LastError),
 		"error code", string(j.ErrorCode),
@@ -115,7 +116,7 @@ func (s *session) printJobFacts(j *job) {
 		"delivery", string(j.DeliveryState),
 	}
 
-	s.facts(append(facts, j.optionFacts()...)...)
+	s.printFacts(append(facts, j.optionFacts()...)...)
 }
 
 // nextAttempt says when a pending job is tried next. It returns "" if that is the job's due time.
@@ -132,7 +133,7 @@ func (s *session) nextAttempt(j *job) string {
 	case j.NextAttemptAt.Equal(j.ScheduledAt.Time):
 		return ""
 	default:
-		return s.exact(j.NextAttemptAt.Time)
+		return s.formatExactTime(j.NextAttemptAt.Time)
 	}
 }
 
@@ -155,7 +156,7 @@ func (j *job) optionFacts() []string {
 	}
 
 	if j.DigestSize > 0 {
-		facts = append(facts, "digest items", number(j.DigestSize))
+		facts = append(facts, "digest items", formatNumber(j.DigestSize))
 	}
 	if j.Sensitive {
 		facts = append(facts, "sensitive", "yes")
@@ -163,7 +164,7 @@ func (j *job) optionFacts() []string {
 	return facts
 }
 
-func (s *session) attempts(all []api.Attempt) {
+func (s *session) printAttempts(all []api.Attempt) {
 	rows := make([][]string, len(all))
 	for i, a := range all {
 		took := ""
@@ -188,7 +189,7 @@ func (s *session) attempts(all []api.Attempt) {
 		{name: "ERROR", minWidth: 20},
 		{name: "WORKER", dropOrder: 2, minWidth: 8},
 	}
-	s.table(header, rows)
+	s.printTable(header, rows)
 }
 
 func historyCommand() command {
@@ -196,21 +197,21 @@ func historyCommand() command {
 		name:    "history",
 		args:    "ID|ADDRESS|KEY",
 		summary: "show a job's audit log, events and reports",
-		more:    "If several jobs match, the latest is shown.",
+		details: "If several jobs match, the latest is shown.",
 		example: "notifyq history ann@example.com",
 		access:  "the scope read",
-		prepare: func(*flag.FlagSet) run { return (*session).history },
+		prepare: func(*flag.FlagSet) runFunc { return (*session).history },
 	}
 }
 
 func (s *session) history(ctx context.Context, args []string) error {
-	f, err := s.find(ctx, args)
+	matches, err := s.find(ctx, args)
 	if err != nil {
 		return err
 	}
 
 	var history api.History
-	raw, err := s.get(ctx, "/notifications/"+f.job.ID+"/history", &history)
+	raw, err := s.get(ctx, "/notifications/"+matches.job.ID+"/history", &history)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
@@ -218,34 +219,34 @@ func (s *session) history(ctx context.Context, args []string) error {
 		return s.printJSON(raw)
 	}
 
-	actions := count(len(history.Operations), "operator action")
-	events := count(len(history.Events), "event")
-	s.println("Job " + f.job.ID + " has " + actions + " and " + events + ".")
+	actions := countNoun(len(history.Operations), "operator action")
+	events := countNoun(len(history.Events), "event")
+	s.println("Job " + matches.job.ID + " has " + actions + " and " + events + ".")
 
 	for _, o := range history.Operations {
-		s.println(s.clock(o.At.Time) + ": " + o.Action + attribution(o.Actor, o.Reason))
+		s.println(s.formatTime(o.At.Time) + ": " + o.Action + attribution(o.Actor, o.Reason))
 	}
 
 	for _, e := range history.Events {
-		state := "pending" + lastError(e.LastError)
+		state := "pending" + lastErrorSuffix(e.LastError)
 		switch {
 		case !e.PublishedAt.IsZero():
 			state = "published"
 		case !e.ParkedAt.IsZero():
-			state = "parked" + lastError(e.LastError)
+			state = "parked" + lastErrorSuffix(e.LastError)
 		}
-		s.println(s.clock(e.CreatedAt.Time) + ": " + e.Topic + " event " + e.ID + " is " + state)
+		s.println(s.formatTime(e.CreatedAt.Time) + ": " + e.Topic + " event " + e.ID + " is " + state)
 	}
 
 	for _, r := range history.Reports {
 		recipient := cmp.Or(string(r.Address), "an erased recipient")
-		line := s.clock(r.At.Time) + ": " + r.Provider + " reported " + r.Kind + " for " + recipient
+		line := s.formatTime(r.At.Time) + ": " + r.Provider + " reported " + r.Kind + " for " + recipient
 		if detail := strings.TrimSpace(string(r.Code + " " + r.Detail)); detail != "" {
 			line += `: "` + detail + `"`
 		}
 		s.println(line)
 	}
 
-	s.printOthers(&f)
+	s.printOthers(&matches)
 	return nil
 }

@@ -21,11 +21,11 @@ func statusCommand() command {
 	return command{
 		name:    "status",
 		summary: "show current problems, most severe first",
-		more: "It also shows the channels, and the bounces and complaints among the jobs of the last 24 hours. With a key that is limited\n" +
+		details: "It also shows the channels, and the bounces and complaints among the jobs of the last 24 hours. With a key that is limited\n" +
 			"to one tenant, the report covers that tenant's jobs. The exit code is 0 even if there are problems.",
 		example: "notifyq status",
 		access:  "the scope read",
-		prepare: func(*flag.FlagSet) run { return (*session).status },
+		prepare: func(*flag.FlagSet) runFunc { return (*session).status },
 	}
 }
 
@@ -41,14 +41,14 @@ type overview struct {
 	Holds     json.RawMessage `json:"holds,omitempty"`
 }
 
-// details holds what status prints below the problems.
-type details struct {
-	tenant   bool // the key is limited to one tenant
-	workers  api.Workers
-	redrives items[redrive]
-	holds    api.Holds
-	counts   *metrics
-	reports  api.Deliverability
+// statusDetails holds what status prints below the problems.
+type statusDetails struct {
+	tenantScoped bool // the key is limited to one tenant
+	workers      api.Workers
+	redrives     items[redrive]
+	holds        api.Holds
+	counts       *metrics
+	reports      api.Deliverability
 }
 
 func (s *session) status(ctx context.Context, args []string) error {
@@ -56,8 +56,8 @@ func (s *session) status(ctx context.Context, args []string) error {
 		return usageError("unexpected argument: %s", args[0])
 	}
 
-	var h health
-	body, err := s.get(ctx, "/status", &h)
+	var report health
+	body, err := s.get(ctx, "/status", &report)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
@@ -68,13 +68,13 @@ func (s *session) status(ctx context.Context, args []string) error {
 	}
 	raw := overview{Health: body, Channels: channels}
 
-	var d details
-	if len(h.Unchecked) == 0 { // otherwise, each further request could wait for its timeout
-		d = s.loadDetails(ctx, &raw)
+	var details statusDetails
+	if len(report.Unchecked) == 0 { // otherwise, each further request could wait for its timeout
+		details = s.loadDetails(ctx, &raw)
 	}
 
 	if !s.json {
-		s.printStatus(&h, &d)
+		s.printStatus(&report, &details)
 		return nil
 	}
 
@@ -101,12 +101,12 @@ func channelList(status json.RawMessage) (json.RawMessage, error) {
 }
 
 // loadDetails skips what the key may not read, and warns about other errors.
-func (s *session) loadDetails(ctx context.Context, raw *overview) details {
-	var d details
+func (s *session) loadDetails(ctx context.Context, raw *overview) statusDetails {
+	var details statusDetails
 	load := func(path string, into any) json.RawMessage {
 		body, err := s.get(ctx, path, into)
 		if apiErr, ok := errors.AsType[*apiError](err); ok && apiErr.code == "tenant_key" {
-			d.tenant = true
+			details.tenantScoped = true
 		}
 		if err != nil && !hasStatus(err, http.StatusForbidden) {
 			s.warn("Could not load " + path + ": " + err.Error())
@@ -114,53 +114,53 @@ func (s *session) loadDetails(ctx context.Context, raw *overview) details {
 		return body
 	}
 
-	raw.Workers = load("/workers", &d.workers)
-	raw.Holds = load("/holds", &d.holds)
-	raw.Redrives = load("/redrives", &d.redrives)
+	raw.Workers = load("/workers", &details.workers)
+	raw.Holds = load("/holds", &details.holds)
+	raw.Redrives = load("/redrives", &details.redrives)
 	if s.json {
 		raw.Failures = load("/failures", &struct{}{})
 		raw.Endpoints = load("/webhook-endpoints", &struct{}{})
 	} else {
-		d.reports = s.recentReports(ctx)
+		details.reports = s.recentReports(ctx)
 	}
 
-	if d.tenant {
-		return d
+	if details.tenantScoped {
+		return details
 	}
 
 	var counts metrics
 	if body, err := s.get(ctx, "/metrics", &counts); err == nil { // some deployments block /metrics
 		counts.age = s.header.Get("Age")
 		raw.Metrics = body
-		d.counts = &counts
+		details.counts = &counts
 	}
-	return d
+	return details
 }
 
-func (s *session) printStatus(h *health, d *details) {
-	recent := s.recentRedrives(d.redrives.Items)
-	counts := d.counts
-	s.printProblems(h, recent)
+func (s *session) printStatus(report *health, details *statusDetails) {
+	recent := s.recentRedrives(details.redrives.Items)
+	counts := details.counts
+	s.printProblems(report, recent)
 	s.printRedrives(recent)
 
 	if counts != nil {
 		s.println("")
 		s.println(counts.line())
 		if w := &counts.Webhooks; w.Pending+w.GivenUp > 0 {
-			s.println("Events: " + number(w.Pending) + " pending, " + number(w.GivenUp) + " parked")
+			s.println("Events: " + formatNumber(w.Pending) + " pending, " + formatNumber(w.GivenUp) + " parked")
 		}
 	}
 
-	s.printReports(&d.reports)
-	s.printDraining(d.workers.Items)
+	s.printReports(&details.reports)
+	s.printDraining(details.workers.Items)
 
-	if len(h.Channels) > 0 {
+	if len(report.Channels) > 0 {
 		s.println("")
-		s.channelTable(h, d.workers.Items != nil)
+		s.printChannels(report, details.workers.Items != nil)
 	}
-	if len(d.holds.Items) > 0 {
+	if len(details.holds.Items) > 0 {
 		s.println("")
-		s.holdTable(d.holds.Items)
+		s.printHolds(details.holds.Items)
 	}
 }
 
@@ -193,8 +193,8 @@ func (s *session) printReports(page *api.Deliverability) {
 	s.println("")
 	for _, channel := range slices.Sorted(maps.Keys(sums)) {
 		c := sums[channel]
-		s.println(channel + " in the last 24 h: " + count(c.Bounced, "bounce") + " and " + count(c.Complained, "complaint") +
-			" among " + count(c.Sent, "sent job") + ".")
+		s.println(channel + " in the last 24 h: " + countNoun(c.Bounced, "bounce") + " and " + countNoun(c.Complained, "complaint") +
+			" among " + countNoun(c.Sent, "sent job") + ".")
 	}
 
 	advice := "For details"
@@ -237,12 +237,12 @@ func (s *session) recentRedrives(redrives []redrive) []redrive {
 func (s *session) printRedrives(recent []redrive) {
 	for i := range recent {
 		r := &recent[i]
-		line := ": started at " + s.clock(r.StartedAt.Time) + attribution(r.StartedBy, r.Reason) + ". " +
-			number(r.Done) + " of " + r.jobs(r.Status) + " requeued"
+		line := ": started at " + s.formatTime(r.StartedAt.Time) + attribution(r.StartedBy, r.Reason) + ". " +
+			formatNumber(r.Done) + " of " + r.jobsText(r.Status) + " requeued"
 		if r.State == "running" {
 			line += ". To stop it: notifyq redrives cancel " + string(r.ID)
 		}
-		s.headline(colourOf(r.State), "REDRIVE "+r.State, line)
+		s.printHeadline(colourOf(r.State), "REDRIVE "+r.State, line)
 	}
 }
 
@@ -263,21 +263,21 @@ func (m *metrics) line() string {
 
 	return fmt.Sprintf("Jobs (%s s ago): %s PENDING, %s PROCESSING, %s DEAD_LETTERED, %s FAILED, %s SENT%s",
 		cmp.Or(m.age, "up to 60"),
-		number(j.Pending),
-		number(j.Processing),
-		number(j.DeadLettered),
-		number(j.Failed),
-		number(j.Sent),
+		formatNumber(j.Pending),
+		formatNumber(j.Processing),
+		formatNumber(j.DeadLettered),
+		formatNumber(j.Failed),
+		formatNumber(j.Sent),
 		about,
 	)
 }
 
-func (s *session) channelTable(h *health, workersKnown bool) {
-	rows := make([][]string, len(h.Channels))
-	for i, c := range h.Channels {
+func (s *session) printChannels(report *health, workersKnown bool) {
+	rows := make([][]string, len(report.Channels))
+	for i, c := range report.Channels {
 		workers := "-"
 		if workersKnown {
-			workers = number(c.Workers)
+			workers = formatNumber(c.Workers)
 		}
 
 		lag := ""
@@ -285,7 +285,7 @@ func (s *session) channelTable(h *health, workersKnown bool) {
 			lag = formatDuration(seconds(c.WaitSeconds))
 		}
 
-		rows[i] = []string{c.Channel, h.channelState(&c), workers, number(c.Due), lag}
+		rows[i] = []string{c.Channel, report.channelState(&c), workers, formatNumber(c.Due), lag}
 	}
 
 	header := []column{
@@ -295,7 +295,7 @@ func (s *session) channelTable(h *health, workersKnown bool) {
 		{name: "DUE"},
 		{name: "LAG"},
 	}
-	s.table(header, rows)
+	s.printTable(header, rows)
 }
 
 func (h *health) channelState(c *api.ChannelState) string {
@@ -315,8 +315,8 @@ func (h *health) channelState(c *api.ChannelState) string {
 	}
 }
 
-// maxListed limits the failure groups that status and check print.
-const maxListed = 3
+// maxFailureGroups limits the failure groups that status and check print.
+const maxFailureGroups = 3
 
 // health is the response of GET /status.
 type health struct {
@@ -343,13 +343,13 @@ func (h *health) failedJobs() int {
 	return n
 }
 
-// listed returns the problems to print, and the number of failure groups that it omits.
-func (h *health) listed() (problems []problem, omitted int) {
+// problemsToPrint returns the problems to print, and the number of failure groups that it omits.
+func (h *health) problemsToPrint() (problems []problem, omitted int) {
 	groups := 0
 	for _, p := range h.Problems {
 		if p.Code == "jobs_failed" {
 			groups++
-			if groups > maxListed {
+			if groups > maxFailureGroups {
 				continue
 			}
 		}
@@ -359,14 +359,14 @@ func (h *health) listed() (problems []problem, omitted int) {
 	return problems, len(h.Problems) - len(problems)
 }
 
-func (s *screen) printProblems(h *health, recent []redrive) {
-	problems, omitted := h.listed()
+func (s *screen) printProblems(report *health, recent []redrive) {
+	problems, omitted := report.problemsToPrint()
 	if len(problems) == 0 {
-		s.headline(green, "OK", ": no problems found.")
+		s.printHeadline(green, "OK", ": no problems found.")
 	}
 
 	for _, p := range problems {
-		s.headline(p.Level.colour(), p.Level.String(), ": "+s.describe(&p)+".")
+		s.printHeadline(p.Level.colour(), p.Level.String(), ": "+s.describeProblem(&p)+".")
 
 		redriven := slices.ContainsFunc(recent, func(r redrive) bool { return r.Channel == "" || r.Channel == p.Channel })
 		if p.Code == "jobs_failed" && redriven {
@@ -382,18 +382,18 @@ func (s *screen) printProblems(h *health, recent []redrive) {
 		s.println("More failure groups are not shown. To list them: notifyq failures")
 	}
 
-	for _, r := range h.Reminders {
-		s.headline(yellow, "REMINDER", ": "+r.Text)
+	for _, r := range report.Reminders {
+		s.printHeadline(yellow, "REMINDER", ": "+r.Text)
 		s.println("  " + r.Do)
 	}
 }
 
-// describe returns the problem's text and age, without a final period.
-func (s *screen) describe(p *problem) string {
+// describeProblem returns the problem's text and age, without a final period.
+func (s *screen) describeProblem(p *problem) string {
 	if p.Since.IsZero() {
 		return strings.TrimSuffix(p.Text, ".")
 	}
-	return p.Text + " Since " + s.clock(p.Since.Time)
+	return p.Text + " Since " + s.formatTime(p.Since.Time)
 }
 
 // withCommand appends a command to advice. It adds no final period, so that the command can be pasted.
@@ -407,7 +407,7 @@ func withCommand(advice string, command api.Text) string {
 // maxHolds limits the holds that status prints.
 const maxHolds = 10
 
-func (s *session) holdTable(holds []api.Hold) {
+func (s *session) printHolds(holds []api.Hold) {
 	rows := make([][]string, min(len(holds), maxHolds))
 	for i := range rows {
 		h := &holds[i]
@@ -433,14 +433,14 @@ func (s *session) holdTable(holds []api.Hold) {
 		rows[i] = []string{scope.Jobs(), state, h.Cause, formatDuration(s.now().Sub(h.Since.Time))}
 	}
 
-	s.table([]column{
+	s.printTable([]column{
 		{name: "HELD BACK", minWidth: 24},
 		{name: "STATE"},
 		{name: "CAUSE"},
 		{name: "FOR"},
 	}, rows)
 	if len(holds) > maxHolds {
-		s.println(count(len(holds)-maxHolds, "more hold") + " not shown. To list them: notifyq status -o json")
+		s.println(countNoun(len(holds)-maxHolds, "more hold") + " not shown. To list them: notifyq status -o json")
 	}
 }
 
@@ -448,15 +448,15 @@ func workersCommand() command {
 	return command{
 		name:    "workers",
 		summary: "list workers with their state and channels",
-		more: "A worker is running, draining or offline. It is removed after a graceful shutdown; an offline worker stays listed for\n" +
+		details: "A worker is running, draining or offline. It is removed after a graceful shutdown; an offline worker stays listed for\n" +
 			"a day. OPEN CIRCUITS lists the channels whose provider is failing and receives only probes.",
 		example: "notifyq workers",
 		access:  "the scope read, and access to all tenants",
-		prepare: func(*flag.FlagSet) run { return (*session).workers },
+		prepare: func(*flag.FlagSet) runFunc { return (*session).listWorkers },
 	}
 }
 
-func (s *session) workers(ctx context.Context, args []string) error {
+func (s *session) listWorkers(ctx context.Context, args []string) error {
 	if len(args) > 0 {
 		return usageError("unexpected argument: %s", args[0])
 	}

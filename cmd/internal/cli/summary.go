@@ -20,8 +20,8 @@ const (
 )
 
 // explainNotice summarizes the jobs of a notice.
-func (s *session) explainNotice(ctx context.Context, f *found) error {
-	jobs, complete, err := s.noticeJobs(ctx, f)
+func (s *session) explainNotice(ctx context.Context, matches *searchResult) error {
+	jobs, complete, err := s.noticeJobs(ctx, matches)
 	if err != nil {
 		return err
 	}
@@ -41,23 +41,23 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 		}
 	}
 
-	size := count(len(jobs), "job")
+	size := countNoun(len(jobs), "job")
 	if !complete {
 		size = "at least " + size
 	}
 	if len(users) > 0 {
-		size += " for " + count(len(users), "user")
+		size += " for " + countNoun(len(users), "user")
 	}
 	if len(tenants) > 1 {
-		size += " in " + count(len(tenants), "tenant")
+		size += " in " + countNoun(len(tenants), "tenant")
 	}
 
-	s.println("The notice " + f.notice + " has " + size + ".")
+	s.println("The notice " + matches.notice + " has " + size + ".")
 	if !complete {
 		s.println("The counts may be too low, because there were too many jobs to search. -tenant narrows the search.")
 	}
 
-	s.printSummary(rows, f.job.ID)
+	s.printSummary(rows, matches.job.ID)
 	s.println("Inbox items and skipped channels have no job, and are not counted. To see them for one user: notifyq explain USER")
 	return nil
 }
@@ -65,28 +65,28 @@ func (s *session) explainNotice(ctx context.Context, f *found) error {
 // noticeJobs returns a notice's jobs with their fallbacks, and whether those are all.
 //
 // The API finds only the first maxByPrefix jobs by their key. The others are picked from the jobs of the surrounding periods.
-func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complete bool, err error) {
-	jobs = f.jobs()
+func (s *session) noticeJobs(ctx context.Context, matches *searchResult) (jobs []job, complete bool, err error) {
+	jobs = matches.jobs()
 	complete = true
 	known := map[string]bool{}
-	others := map[string]job{}
+	scannedFallbacks := map[string]job{}
 
 	for i := range jobs {
 		known[jobs[i].ID] = true
 	}
 
-	for _, period := range f.noticePeriods() {
-		more, err := s.search(ctx, f.tenant.narrow(period), maxScanned, func(j *job) bool {
+	for _, period := range matches.noticePeriods() {
+		more, err := s.search(ctx, matches.tenant.narrow(period), maxScanned, func(j *job) bool {
 			if known[j.ID] {
 				return true
 			}
 
 			switch {
-			case strings.HasPrefix(j.IdempotencyKey, f.given):
+			case strings.HasPrefix(j.IdempotencyKey, matches.term):
 				known[j.ID] = true
 				jobs = append(jobs, *j)
 			case j.FallbackFor != "":
-				others[j.ID] = *j
+				scannedFallbacks[j.ID] = *j
 			}
 			return true
 		})
@@ -104,7 +104,7 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 			continue
 		}
 
-		fallback, scanned := others[id]
+		fallback, scanned := scannedFallbacks[id]
 		if !scanned {
 			_, err := s.get(ctx, "/notifications/"+id, &fallback)
 			if hasStatus(err, http.StatusNotFound) {
@@ -124,7 +124,7 @@ func (s *session) noticeJobs(ctx context.Context, f *found) (jobs []job, complet
 
 // noticePeriods returns the periods in which a notice's remaining jobs can have been created. The likeliest one is separate,
 // so that newer jobs cannot use up its limit.
-func (f *found) noticePeriods() []filter {
+func (f *searchResult) noticePeriods() []filter {
 	if !f.more {
 		return nil
 	}
@@ -184,17 +184,18 @@ func (s *session) summarize(ctx context.Context, jobs []job) ([]summaryRow, erro
 	lookups := map[string]int{}
 	for i := range jobs {
 		j := &jobs[i]
-		key := summaryKey{channel: j.Channel, outcome: j.shownStatus(), reason: j.ending()}
+		key := summaryKey{channel: j.Channel, outcome: j.shownStatus(), reason: j.endReason()}
 		if j.FallbackFor != "" {
 			key.channel += " fallback"
 		}
 
+		// The reason of an unfinished job or a digest item takes a request of its own, so those requests are limited.
 		if j.DigestID != "" || j.Status == "PENDING" || j.Status == "PROCESSING" {
 			key.reason = "Not looked up, because there are too many"
 			lookups[key.channel]++
 
 			if lookups[key.channel] <= maxLookups {
-				if err := s.lookUp(ctx, j, &key); hasStatus(err, http.StatusNotFound) {
+				if err := s.lookUpReason(ctx, j, &key); hasStatus(err, http.StatusNotFound) {
 					key.reason = "No longer stored"
 				} else if err != nil {
 					return nil, err
@@ -223,19 +224,19 @@ func compareSummaryRows(a, b summaryRow) int {
 	)
 }
 
-// ending says why a job failed or was cancelled, in words that similar jobs share.
-func (j *job) ending() string {
+// endReason says why a job failed or was cancelled, in words that similar jobs share.
+func (j *job) endReason() string {
 	switch {
 	case j.Status != "FAILED" && j.Status != "DEAD_LETTERED":
-		return j.cancellation()
+		return j.cancellationText()
 	case j.Reason == "expired":
 		return "Expired"
 	}
 	return cmp.Or(errorkind.Of(string(j.LastError)), string(j.Reason))
 }
 
-// lookUp asks the API why a job waits, or what became of its digest.
-func (s *session) lookUp(ctx context.Context, j *job, key *summaryKey) error {
+// lookUpReason asks the API why a job waits, or what became of its digest.
+func (s *session) lookUpReason(ctx context.Context, j *job, key *summaryKey) error {
 	if j.DigestID != "" {
 		var digest job
 		if _, err := s.get(ctx, "/notifications/"+string(j.DigestID), &digest); err != nil {
@@ -247,16 +248,16 @@ func (s *session) lookUp(ctx context.Context, j *job, key *summaryKey) error {
 		return nil
 	}
 
-	var e api.Explanation
-	if _, err := s.get(ctx, "/notifications/"+j.ID+"/explain", &e); err != nil {
+	var explanation api.Explanation
+	if _, err := s.get(ctx, "/notifications/"+j.ID+"/explain", &explanation); err != nil {
 		return err
 	}
 
-	latest := &job{Job: e.Job} // it may have finished since the search
+	latest := &job{Job: explanation.Job} // it may have finished since the search
 	key.outcome = latest.shownStatus()
-	key.reason = latest.ending()
-	if latest.endedAt().IsZero() && len(e.Causes) > 0 {
-		key.reason = waitReason(&e)
+	key.reason = latest.endReason()
+	if latest.endedAt().IsZero() && len(explanation.Causes) > 0 {
+		key.reason = waitReason(&explanation)
 	}
 	return nil
 }
@@ -284,12 +285,12 @@ var waitReasons = map[string]string{
 }
 
 // waitReason prefers an obstacle, such as a used budget, to the job's due time.
-func waitReason(e *api.Explanation) string {
-	i := slices.IndexFunc(e.Causes, func(c api.Cause) bool { return c.Code != "not_due" && c.Code != "retry" })
-	code := e.Causes[max(i, 0)].Code
+func waitReason(explanation *api.Explanation) string {
+	i := slices.IndexFunc(explanation.Causes, func(cause api.Cause) bool { return cause.Code != "not_due" && cause.Code != "retry" })
+	code := explanation.Causes[max(i, 0)].Code
 	reason := cmp.Or(waitReasons[code], upperFirst(strings.ReplaceAll(code, "_", " ")))
-	if code == "retry" && e.Job.LastError != "" {
-		reason += ": " + errorkind.Of(string(e.Job.LastError))
+	if code == "retry" && explanation.Job.LastError != "" {
+		reason += ": " + errorkind.Of(string(explanation.Job.LastError))
 	}
 	return reason
 }
@@ -299,16 +300,17 @@ func waitReason(e *api.Explanation) string {
 func (s *session) printSummary(rows []summaryRow, otherwise string) {
 	cells := make([][]string, len(rows))
 	for i, r := range rows {
-		cells[i] = []string{r.channel, r.outcome, number(r.jobs), r.reason}
+		cells[i] = []string{r.channel, r.outcome, formatNumber(r.jobs), r.reason}
 	}
 	s.println("")
-	s.table([]column{
+	s.printTable([]column{
 		{name: "CHANNEL"},
 		{name: "OUTCOME"},
 		{name: "JOBS"},
 		{name: "REASON", minWidth: 20},
 	}, cells)
 
+	// Offer one example for each bad outcome, worst first. examples holds pairs of a label and a command.
 	slices.SortStableFunc(rows, func(a, b summaryRow) int { return b.severity() - a.severity() })
 	var examples []string
 	for _, r := range rows {
@@ -325,7 +327,7 @@ func (s *session) printSummary(rows []summaryRow, otherwise string) {
 	case examples != nil:
 		s.println("")
 		s.println("To see one job:")
-		s.facts(examples...)
+		s.printFacts(examples...)
 	case otherwise != "":
 		s.println("")
 		s.println("To see one job: notifyq explain " + otherwise)

@@ -56,13 +56,13 @@ func suppressionsCommand() command {
 		name:    "suppressions",
 		args:    "[list|add|remove|import|export] [ADDRESS|FILE]",
 		summary: "list or change the addresses that get no notifications",
-		more: "remove needs an address, or -since and -type to undo a wave of false bounces.\n" +
+		details: "remove needs an address, or -since and -type to undo a wave of false bounces.\n" +
 			"import reads CSV from a file or -, and the flags supply missing values. export writes CSV to a file or standard output.",
 		example: "notifyq suppressions list ann@example.com",
 		access:  "the scope read, or operate for changes",
-		prepare: func(flags *flag.FlagSet) run {
-			var r suppressionRequest
-			r.bind(flags)
+		prepare: func(flags *flag.FlagSet) runFunc {
+			var req suppressionRequest
+			req.bind(flags)
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
 			reason := bindReason(flags)
 
@@ -76,19 +76,19 @@ func suppressionsCommand() command {
 				if err := rejectEmpty(flags, "channel", "tenant", "category", "type", "since", "until", "expires"); err != nil {
 					return err
 				}
-				if err := r.parse(s, args); err != nil {
+				if err := req.parse(s, args); err != nil {
 					return err
 				}
 
 				switch action {
 				case "list":
-					return s.listSuppressions(ctx, &r)
+					return s.listSuppressions(ctx, &req)
 				case "add":
-					return s.addSuppression(ctx, &r, reason)
+					return s.addSuppression(ctx, &req, reason)
 				case "import", "export":
-					return s.transferSuppressions(ctx, action, &r, reason)
+					return s.transferSuppressions(ctx, action, &req, reason)
 				case "remove":
-					return s.removeSuppressions(ctx, &r, reason, *yes)
+					return s.removeSuppressions(ctx, &req, reason, *yes)
 				}
 
 				return usageError("unknown action %s: expected list, add, remove, import or export", action)
@@ -138,9 +138,9 @@ func (s *session) printSuppressions(list ...json.RawMessage) error {
 	})
 }
 
-func (s *session) listSuppressions(ctx context.Context, r *suppressionRequest) error {
+func (s *session) listSuppressions(ctx context.Context, req *suppressionRequest) error {
 	var page items[json.RawMessage]
-	if _, err := s.post(ctx, "/suppressions/search", r, &page); err != nil {
+	if _, err := s.post(ctx, "/suppressions/search", req, &page); err != nil {
 		return explainMissingRoute(err)
 	}
 
@@ -151,16 +151,16 @@ func (s *session) listSuppressions(ctx context.Context, r *suppressionRequest) e
 	return s.printSuppressions(page.Items...)
 }
 
-func (s *session) addSuppression(ctx context.Context, r *suppressionRequest, reason *string) error {
-	if r.Address == "" || r.Channel == "" {
+func (s *session) addSuppression(ctx context.Context, req *suppressionRequest, reason *string) error {
+	if req.Address == "" || req.Channel == "" {
 		return usageError("add needs an address and -channel")
 	}
-	if err := s.needReason(ctx, reason); err != nil {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
-	r.Reason = *reason
-	raw, err := s.post(ctx, "/suppressions", r, new(api.Suppression))
+	req.Reason = *reason
+	raw, err := s.post(ctx, "/suppressions", req, new(api.Suppression))
 	if err != nil {
 		return explainMissingRoute(err)
 	}
@@ -168,31 +168,31 @@ func (s *session) addSuppression(ctx context.Context, r *suppressionRequest, rea
 	return s.printSuppressions(raw)
 }
 
-func (s *session) removeSuppressions(ctx context.Context, r *suppressionRequest, reason *string, yes bool) error {
-	if r.Address == "" && (r.Since == "" || r.Type == "") {
+func (s *session) removeSuppressions(ctx context.Context, req *suppressionRequest, reason *string, yes bool) error {
+	if req.Address == "" && (req.Since == "" || req.Type == "") {
 		return usageError("remove needs an address, or -since and -type")
 	}
 
 	// Only a bulk removal needs confirmation.
-	question := "Remove every matching " + r.Type + " entry since " + string(r.Since) + "?"
-	if err := s.approve(ctx, question, reason, yes || r.Address != ""); err != nil {
+	question := "Remove every matching " + req.Type + " entry since " + string(req.Since) + "?"
+	if err := s.approve(ctx, question, reason, yes || req.Address != ""); err != nil {
 		return err
 	}
 
-	r.Reason = *reason
+	req.Reason = *reason
 	var result api.RemovedSuppressions
-	raw, err := s.post(ctx, "/suppressions/remove", r, &result)
+	raw, err := s.post(ctx, "/suppressions/remove", req, &result)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
 	if result.Removed == 0 {
-		return &failure{code: exitNotFound, text: "no suppressions match"}
+		return &exitError{code: exitNotFound, text: "no suppressions match"}
 	}
 	if s.json {
 		return s.printJSON(raw)
 	}
 
-	s.println(count(result.Removed, "suppression") + " removed.")
+	s.println(countNoun(result.Removed, "suppression") + " removed.")
 	return nil
 }
 
@@ -230,22 +230,22 @@ func (r *suppressionRequest) query() string {
 }
 
 // transferSuppressions runs import or export, whose argument is a file instead of an address.
-func (s *session) transferSuppressions(ctx context.Context, action string, r *suppressionRequest, reason *string) error {
+func (s *session) transferSuppressions(ctx context.Context, action string, req *suppressionRequest, reason *string) error {
 	s.http.Timeout = transferTimeout
-	file := r.Address
+	file := req.Address
 	switch {
-	case r.ExpiresAt != "" || r.Limit != 0:
+	case req.ExpiresAt != "" || req.Limit != 0:
 		return usageError("-expires and -limit do not apply to %s", action)
 	case action == "export":
-		return s.exportSuppressions(ctx, cmp.Or(file, "-"), r)
+		return s.exportSuppressions(ctx, cmp.Or(file, "-"), req)
 	case file == "":
 		return usageError("import needs a file, or - for standard input")
 	default:
-		return s.importSuppressions(ctx, file, r, reason)
+		return s.importSuppressions(ctx, file, req, reason)
 	}
 }
 
-func (s *session) importSuppressions(ctx context.Context, path string, r *suppressionRequest, reason *string) error {
+func (s *session) importSuppressions(ctx context.Context, path string, req *suppressionRequest, reason *string) error {
 	from := s.Stdin
 	if path != "-" {
 		file, err := os.Open(path)
@@ -263,15 +263,15 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 	if len(text) > maxImportBytes {
 		return usageError("the file must be at most %d MiB; split it and repeat the header in each part", maxImportBytes>>20)
 	}
-	if !r.DryRun {
-		if err := s.needReason(ctx, reason); err != nil {
+	if !req.DryRun {
+		if err := s.requireReason(ctx, reason); err != nil {
 			return err
 		}
 	}
 
-	r.Reason = *reason
+	req.Reason = *reason
 	var result api.ImportedSuppressions
-	raw, err := s.exchange(ctx, http.MethodPost, "/suppressions/import?"+r.query(), "text/csv", bytes.NewReader(text), &result)
+	raw, err := s.exchange(ctx, http.MethodPost, "/suppressions/import?"+req.query(), "text/csv", bytes.NewReader(text), &result)
 	if err != nil {
 		return explainMissingRoute(err)
 	}
@@ -279,28 +279,28 @@ func (s *session) importSuppressions(ctx context.Context, path string, r *suppre
 		return s.printJSON(raw)
 	}
 
-	s.printImport(result, r.DryRun)
+	s.printImport(result, req.DryRun)
 	return nil
 }
 
 func (s *session) printImport(r api.ImportedSuppressions, dryRun bool) {
 	if dryRun {
-		s.println("Checked " + count(r.Rows, "row") + " and found no errors. Nothing was stored.")
-		s.println("The import would suppress " + count(r.Rows-r.Skipped, "row") + ".")
+		s.println("Checked " + countNoun(r.Rows, "row") + " and found no errors. Nothing was stored.")
+		s.println("The import would suppress " + countNoun(r.Rows-r.Skipped, "row") + ".")
 	} else {
-		s.println("Read " + count(r.Rows, "row") + " and added " + count(r.Added, "suppression") + ".")
+		s.println("Read " + countNoun(r.Rows, "row") + " and added " + countNoun(r.Added, "suppression") + ".")
 	}
 
 	if r.Skipped > 0 {
-		s.println("Skipped " + count(r.Skipped, "row") + " for soft bounces, contacts who did not opt out or expired entries.")
+		s.println("Skipped " + countNoun(r.Skipped, "row") + " for soft bounces, contacts who did not opt out or expired entries.")
 	}
 	if r.Undated > 0 {
-		s.println("The current time replaces an ambiguous or unreadable creation date in " + count(r.Undated, "row") + ".")
+		s.println("The current time replaces an ambiguous or unreadable creation date in " + countNoun(r.Undated, "row") + ".")
 	}
 }
 
-func (s *session) exportSuppressions(ctx context.Context, path string, r *suppressionRequest) error {
-	response, err := s.open(ctx, http.MethodGet, "/suppressions/export?"+r.query(), "", nil)
+func (s *session) exportSuppressions(ctx context.Context, path string, req *suppressionRequest) error {
+	response, err := s.open(ctx, http.MethodGet, "/suppressions/export?"+req.query(), "", nil)
 	if err != nil {
 		return explainMissingRoute(err)
 	}

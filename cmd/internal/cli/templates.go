@@ -23,7 +23,7 @@ func templatesCommand() command {
 		args:    "check [DIR]",
 		summary: "render every template with its sample.json and report faults",
 		local:   true,
-		more: "It needs no API and no database. DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the\n" +
+		details: "It needs no API and no database. DIR defaults to TEMPLATES_DIR. Set TEMPLATES_LOCALE and TEMPLATES_URL_SCHEMES as on the\n" +
 			"server. Each file is rendered with the sample.json in its directory: with and without an unsubscribe link, and as a digest.\n" +
 			"In the branches that the sample does not select, only calls, fields and layouts are checked.\n" +
 			"\n" +
@@ -45,7 +45,7 @@ func templatesCommand() command {
 			"-o json prints each finding with the members file, severity and message.",
 		example: "notifyq templates check -strict",
 		access:  "none",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			strict := flags.Bool("strict", false, "also exit with 1 if there is a warning")
 			return func(s *session, _ context.Context, args []string) error {
 				if len(args) == 0 || args[0] != "check" || len(args) > 2 {
@@ -112,7 +112,7 @@ var severityColours = map[slog.Level]colour{slog.LevelError: red, slog.LevelWarn
 
 func (s *session) printFinding(f templates.Finding) error {
 	if !s.json {
-		s.headline(severityColours[f.Severity], fmt.Sprintf("%-6s", f.Severity), f.Message)
+		s.printHeadline(severityColours[f.Severity], fmt.Sprintf("%-6s", f.Severity), f.Message)
 		return nil
 	}
 
@@ -132,7 +132,7 @@ func (s *session) printFindings(dir string, findings []templates.Finding, strict
 		}
 	}
 
-	summary := fmt.Sprintf("%s has %s and %s", dir, count(counts[slog.LevelError], "error"), count(counts[slog.LevelWarn], "warning"))
+	summary := fmt.Sprintf("%s has %s and %s", dir, countNoun(counts[slog.LevelError], "error"), countNoun(counts[slog.LevelWarn], "warning"))
 	if counts[slog.LevelError] > 0 || (strict && counts[slog.LevelWarn] > 0) {
 		return errors.New(summary)
 	}

@@ -25,12 +25,12 @@ func limitsCommand() command {
 		name:    "limits",
 		args:    "[show|set|pause|resume|delete TENANT]",
 		summary: "list or change tenants' limits, or pause a tenant",
-		more: "set changes only the given limits, and 0 removes one with its reserve, so that the default applies.\n" +
+		details: "set changes only the given limits, and 0 removes one with its reserve, so that the default applies.\n" +
 			"delete removes all limits, including a pause.\n" +
 			"A tenant gets the default for each limit that it does not set. Listed and shown limits include the defaults.",
 		example: "notifyq limits set acme -rate 50 -daily EMAIL=10000 -reason upgrade",
 		access:  "the scope read. Changes need the scope operate, and access to all tenants",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			change := bindLimits(flags)
 			reason := bindReason(flags)
 			defaults := flags.Bool("defaults", false, "show, set or delete the default limits, instead of one tenant's")
@@ -84,31 +84,31 @@ func (l *storedLimits) state() string {
 	return "active"
 }
 
-func limitCells(l *api.LimitValues) []string {
+func limitCells(limits *api.LimitValues) []string {
 	rate := "unlimited"
 	backlog := "unlimited"
 	horizon := "365d"
 
-	if l.RatePerSecond > 0 {
-		rate = strconv.FormatFloat(l.RatePerSecond, 'f', -1, 64) + "/s"
+	if limits.RatePerSecond > 0 {
+		rate = strconv.FormatFloat(limits.RatePerSecond, 'f', -1, 64) + "/s"
 	}
-	if l.Backlog > 0 {
-		backlog = number(l.Backlog) + reserveNote(int64(l.BacklogReserve))
-	}
-
-	if l.HorizonSeconds%secondsPerDay != 0 {
-		horizon = (time.Duration(l.HorizonSeconds) * time.Second).String()
-	} else if l.HorizonSeconds > 0 {
-		horizon = strconv.Itoa(l.HorizonSeconds/secondsPerDay) + "d"
+	if limits.Backlog > 0 {
+		backlog = formatNumber(limits.Backlog) + reserveNote(int64(limits.BacklogReserve))
 	}
 
-	return []string{rate, backlog, horizon, strconv.Itoa(max(l.Weight, 1)), quotasText(l)}
+	if limits.HorizonSeconds%secondsPerDay != 0 {
+		horizon = (time.Duration(limits.HorizonSeconds) * time.Second).String()
+	} else if limits.HorizonSeconds > 0 {
+		horizon = strconv.Itoa(limits.HorizonSeconds/secondsPerDay) + "d"
+	}
+
+	return []string{rate, backlog, horizon, strconv.Itoa(max(limits.Weight, 1)), quotasText(limits)}
 }
 
-func quotasText(l *api.LimitValues) string {
+func quotasText(limits *api.LimitValues) string {
 	var all []string
-	for _, channel := range slices.Sorted(maps.Keys(l.Quotas)) {
-		q := l.Quotas[channel]
+	for _, channel := range slices.Sorted(maps.Keys(limits.Quotas)) {
+		q := limits.Quotas[channel]
 		if q.Daily > 0 {
 			all = append(all, fmt.Sprintf("%s %d/day%s", channel, q.Daily, reserveNote(q.Reserve)))
 		}
@@ -121,16 +121,16 @@ func quotasText(l *api.LimitValues) string {
 		return "none"
 	}
 
-	if l.CountCopies {
+	if limits.CountCopies {
 		all = append(all, "counting copies")
 	}
 
 	return strings.Join(all, ", ")
 }
 
-func capsText(l *api.LimitValues) string {
+func capsText(limits *api.LimitValues) string {
 	var all []string
-	caps := store.Caps(l.Caps)
+	caps := store.Caps(limits.Caps)
 	for _, name := range store.AllCaps() {
 		if limit := *caps.Of(name); limit > 0 {
 			all = append(all, fmt.Sprintf("%s %d", name, limit))
@@ -185,27 +185,27 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 		path = "/limits/defaults"
 	}
 
-	var l storedLimits
+	var limits storedLimits
 	var raw json.RawMessage
 	var err error
 	switch action {
 	case "show":
-		raw, err = s.get(ctx, path, &l)
+		raw, err = s.get(ctx, path, &limits)
 	case "set", "pause", "resume":
 		if action != "set" {
 			change.Paused = new(action == "pause")
 		}
 
-		if err := s.needReason(ctx, reason); err != nil {
+		if err := s.requireReason(ctx, reason); err != nil {
 			return err
 		}
 		change.Reason = *reason
-		raw, err = s.request(ctx, http.MethodPatch, path, change, &l)
+		raw, err = s.request(ctx, http.MethodPatch, path, change, &limits)
 	case "delete":
-		if err := s.needReason(ctx, reason); err != nil {
+		if err := s.requireReason(ctx, reason); err != nil {
 			return err
 		}
-		raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &l)
+		raw, err = s.request(ctx, http.MethodDelete, path+"?reason="+url.QueryEscape(*reason), nil, &limits)
 	default:
 		return usageError("unknown action %s: expected show, set, pause, resume or delete", action)
 	}
@@ -217,7 +217,7 @@ func (s *session) limitsAction(ctx context.Context, action, tenant string, chang
 		return s.printJSON(raw)
 	}
 
-	s.facts(l.facts()...)
+	s.printFacts(limits.facts()...)
 	return nil
 }
 
@@ -377,10 +377,10 @@ func usageCommand() command {
 	return command{
 		name:    "usage",
 		summary: "show sent jobs by day, tenant and channel",
-		more:    "Days are in UTC. Without -month, -from or -to, it shows the current month.",
+		details: "Days are in UTC. Without -month, -from or -to, it shows the current month.",
 		example: "notifyq usage -tenant acme -month 2026-01",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			query := url.Values{}
 			bindQuery(flags, query, "tenant", "filter by `tenant`")
 			bindQuery(flags, query, "channel", "filter by `channel`")
@@ -438,7 +438,7 @@ func (s *session) listUsage(ctx context.Context, query url.Values) error {
 		{name: "SENT"},
 	}
 	return printItems(s, found, "No usage found.", header, func(u *api.DailyUsage) []string {
-		return []string{u.Day, u.Tenant, u.Channel, number(int(u.Sent))}
+		return []string{u.Day, u.Tenant, u.Channel, formatNumber(int(u.Sent))}
 	})
 }
 
@@ -446,10 +446,10 @@ func tenantsCommand() command {
 	return command{
 		name:    "tenants",
 		summary: "list active tenants with their backlogs, usage and quotas",
-		more:    "A tenant is active if it has a stored job, its own limits or usage this month. Days and months are in UTC.",
+		details: "A tenant is active if it has a stored job, its own limits or usage this month. Days and months are in UTC.",
 		example: "notifyq tenants -tenant acme",
 		access:  "the scope read",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			query := url.Values{}
 			bindQuery(flags, query, "tenant", "show only this `tenant`")
 
@@ -479,7 +479,7 @@ var tenantColumns = []column{
 
 func tenantRow(t *api.TenantSummary) []string {
 	state := "active"
-	backlog := number(t.Backlog)
+	backlog := formatNumber(t.Backlog)
 
 	if t.Limits.Paused {
 		state = "paused"
@@ -508,9 +508,9 @@ func sentByChannel(sent, used map[string]int64, quotas map[string]api.Quota, per
 		quota := period(quotas[channel])
 		switch {
 		case quota > 0 && used[channel] > n:
-			all = append(all, channel+" "+number(int(n))+" (quota: "+number(int(used[channel]))+ofLimit(quota)+")")
+			all = append(all, channel+" "+formatNumber(int(n))+" (quota: "+formatNumber(int(used[channel]))+ofLimit(quota)+")")
 		case n > 0 || quota > 0:
-			all = append(all, channel+" "+number(int(n))+ofLimit(quota))
+			all = append(all, channel+" "+formatNumber(int(n))+ofLimit(quota))
 		}
 	}
 
@@ -521,7 +521,7 @@ func ofLimit(limit int64) string {
 	if limit <= 0 {
 		return ""
 	}
-	return " of " + number(int(limit))
+	return " of " + formatNumber(int(limit))
 }
 
 func purgeCommand() command {
@@ -529,11 +529,11 @@ func purgeCommand() command {
 		name:    "purge",
 		args:    "TENANT",
 		summary: "permanently delete a tenant's data",
-		more: "Revokes the tenant's keys and stops its jobs. Workers then delete everything except usage, the audit log and hashes of\n" +
+		details: "Revokes the tenant's keys and stops its jobs. Workers then delete everything except usage, the audit log and hashes of\n" +
 			"opt-outs. The command exits with 5 while the purge is running.",
 		example: "notifyq purge acme -yes -wait -reason \"Contract ended\"",
 		access:  "the scope tenants",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			show := flags.Bool("show", false, "show the latest purge instead of starting one")
 			follow := flags.Bool("wait", false, "wait until the purge has finished")
 			yes := flags.Bool("yes", false, "skip the confirmation prompt")
@@ -573,22 +573,22 @@ func (s *session) showPurge(ctx context.Context, path string, follow bool) error
 			return s.printPurge(&p, raw)
 		}
 
-		if !wait(ctx, time.Second) {
+		if !sleep(ctx, time.Second) {
 			return errors.New("stopped waiting; the purge continues")
 		}
 	}
 }
 
 func (s *session) printPurge(p *api.Purge, raw json.RawMessage) error {
-	jobs := count(p.Jobs, "job")
+	jobs := countNoun(p.Jobs, "job")
 	if p.State == api.PurgeDone {
-		return s.printResult(raw, p.Tenant+" was purged at "+s.clock(p.FinishedAt.Time)+", with "+jobs+".")
+		return s.printResult(raw, p.Tenant+" was purged at "+s.formatTime(p.FinishedAt.Time)+", with "+jobs+".")
 	}
 
 	if err := s.printResult(raw); err != nil {
 		return err
 	}
-	return &failure{
+	return &exitError{
 		code: exitRemain,
 		text: "the purge is running, and workers have deleted " + jobs + "; follow it with -show -wait",
 	}

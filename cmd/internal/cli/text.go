@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/base/shell"
 )
 
-// plain escapes control characters, terminal escape sequences and bidirectional text marks.
-func plain(text string) string {
+// escapeText escapes control characters, terminal escape sequences and bidirectional text marks.
+func escapeText(text string) string {
 	var b strings.Builder
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRuneInString(text[i:])
@@ -36,8 +36,8 @@ func plain(text string) string {
 	return b.String()
 }
 
-// plainJSON is like plain, but uses JSON escapes so that the value is unchanged.
-func plainJSON(object json.RawMessage) (string, error) {
+// escapeJSON is like escapeText, but uses JSON escapes so that the value is unchanged.
+func escapeJSON(object json.RawMessage) (string, error) {
 	var line bytes.Buffer
 	if err := json.Compact(&line, object); err != nil {
 		return "", err
@@ -59,16 +59,16 @@ func plainJSON(object json.RawMessage) (string, error) {
 	return b.String(), nil
 }
 
-// columns returns the display width of text.
-func columns(text string) int {
+// displayWidth returns the display width of text.
+func displayWidth(text string) int {
 	var n int
 	for _, r := range text {
-		n += columnsOf(r)
+		n += runeWidth(r)
 	}
 	return n
 }
 
-func columnsOf(r rune) int {
+func runeWidth(r rune) int {
 	if unicode.In(r, unicode.Mn, unicode.Me) {
 		return 0
 	}
@@ -81,15 +81,16 @@ func columnsOf(r rune) int {
 	}
 }
 
-// cut truncates text to a display width.
-func cut(text string, limit int) string {
-	if columns(text) <= limit {
+// truncate truncates text to a display width.
+func truncate(text string, limit int) string {
+	if displayWidth(text) <= limit {
 		return text
 	}
 
-	n := 1 // for the dots
+	// Reserve one column for the ellipsis.
+	n := 1
 	for i, r := range text {
-		n += columnsOf(r)
+		n += runeWidth(r)
 		if n > limit {
 			return text[:i] + "…"
 		}
@@ -100,11 +101,11 @@ func cut(text string, limit int) string {
 // shellQuote quotes text as one shell word. ok is false if text is empty or has unprintable characters.
 func shellQuote(text string) (quoted string, ok bool) {
 	quoted = shell.Join(text)
-	return quoted, quoted != "" && plain(text) == text
+	return quoted, quoted != "" && escapeText(text) == text
 }
 
-// number formats n with thousands separators.
-func number(n int) string {
+// formatNumber formats n with thousands separators.
+func formatNumber(n int) string {
 	text := strconv.Itoa(n)
 	for i := len(text) - 3; i > 0; i -= 3 {
 		text = text[:i] + "," + text[i:]
@@ -112,10 +113,10 @@ func number(n int) string {
 	return text
 }
 
-// count formats n with a singular or plural noun.
-func count(n int, what string) string {
+// countNoun formats n with a singular or plural noun.
+func countNoun(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
 	}
-	return number(n) + " " + what + "s"
+	return formatNumber(n) + " " + what + "s"
 }

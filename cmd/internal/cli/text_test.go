@@ -45,7 +45,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 			}
 		}
 	}
-	line, err := plainJSON([]byte("{\"a\": " + string(text) + "}"))
+	line, err := escapeJSON([]byte("{\"a\": " + string(text) + "}"))
 	require.NoError(t, err)
 	var back struct{ A string }
 	require.NoError(t, json.Unmarshal([]byte(line), &back))
@@ -58,7 +58,7 @@ func TestTablesFitTheTerminal(t *testing.T) {
 	job := strings.Replace(aJob(jobID, "DEAD_LETTERED", `"lastError":"`+long+`"`), "ann@example.com", long, 1)
 	api := newFake(t, map[string]string{"POST /notifications/search": page(job)})
 	for line := range strings.Lines(api.interactive(t, "", "list").out) {
-		require.LessOrEqual(t, columns(strings.TrimSuffix(line, "\n")), 80, line)
+		require.LessOrEqual(t, displayWidth(strings.TrimSuffix(line, "\n")), 80, line)
 		require.True(t, utf8.ValidString(line))
 	}
 	require.Contains(t, api.run(t, "list").out, long, "a file has no width")

@@ -25,11 +25,11 @@ func usersCommand() command {
 		name:    "users",
 		args:    "list|show|export|erase [ID|ADDRESS]",
 		summary: "list, show, export or erase stored users",
-		more: "A key for all tenants needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
+		details: "A key for all tenants needs the scope tenants for the users of a tenant. export writes JSON to standard output.\n" +
 			"export and erase take only an ID. With a key for all tenants, they need -tenant for the user of a tenant.",
 		example: "notifyq users list -tenant acme",
 		access:  "the scopes read and users. export also needs reveal, and erase needs operate",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			tenant := bindTenantChoice(flags)
 			reason := bindReason(flags)
 			limit := flags.Int("limit", 0, "maximum `number` of users to list (default 50), or of notices to show (default 10)")
@@ -45,21 +45,21 @@ func usersCommand() command {
 					return s.listUsers(ctx, strings.Join(args[1:], " "), tenant, cmp.Or(*limit, 50))
 				}
 
-				u, err := s.oneUser(ctx, args[1:], tenant)
+				user, err := s.findOneUser(ctx, args[1:], tenant)
 				if err != nil {
 					return err
 				}
 				if args[0] == "show" {
-					return s.showUser(ctx, u, cmp.Or(*limit, 10))
+					return s.showUser(ctx, user, cmp.Or(*limit, 10))
 				}
 
-				if err := s.requireExact(ctx, u, args[1], tenant); err != nil {
+				if err := s.requireExact(ctx, user, args[1], tenant); err != nil {
 					return err
 				}
 				if args[0] == "export" {
-					return s.exportUser(ctx, u, reason)
+					return s.exportUser(ctx, user, reason)
 				}
-				return s.eraseUser(ctx, u, reason, *yes)
+				return s.eraseUser(ctx, user, reason, *yes)
 			}
 		},
 	}
@@ -178,15 +178,15 @@ func (s *session) matchUsers(ctx context.Context, term string, tenant *tenantCho
 	return byAddress, err
 }
 
-func severalUsers(term string, all []userKey) *hinted {
-	h := &hinted{error: usageError("several users match %s. Select one of them:", term)}
-	for _, u := range all {
-		h.hints = append(h.hints, u.arguments())
+func severalUsers(term string, all []userKey) *hintedError {
+	h := &hintedError{error: usageError("several users match %s. Select one of them:", term)}
+	for _, user := range all {
+		h.hints = append(h.hints, user.arguments())
 	}
 	return h
 }
 
-func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoice) (userKey, error) {
+func (s *session) findOneUser(ctx context.Context, args []string, tenant *tenantChoice) (userKey, error) {
 	term, err := singleArg(args, "user ID or address")
 	if err != nil {
 		return userKey{}, err
@@ -199,8 +199,8 @@ func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoi
 
 	switch {
 	case len(found) == 0:
-		return userKey{}, &hinted{
-			error: &failure{code: exitNotFound, text: "NOT FOUND: no user has the ID or address " + term},
+		return userKey{}, &hintedError{
+			error: &exitError{code: exitNotFound, text: "NOT FOUND: no user has the ID or address " + term},
 			hints: []string{
 				"The application may not have stored the user, or they were erased",
 				needsTenantsScope,
@@ -215,24 +215,24 @@ func (s *session) oneUser(ctx context.Context, args []string, tenant *tenantChoi
 
 // requireExact refuses a user whom only a search has found. An address can have a new owner, and a repeated erasure would find
 // the same ID in the next tenant.
-func (s *session) requireExact(ctx context.Context, u userKey, term string, tenant *tenantChoice) error {
-	exact := u.ID == term
-	if exact && !tenant.given && u.Tenant != "" {
-		own, err := s.profile(ctx, userKey{ID: u.ID}, 1) // in the key's tenant
+func (s *session) requireExact(ctx context.Context, user userKey, term string, tenant *tenantChoice) error {
+	exact := user.ID == term
+	if exact && !tenant.given && user.Tenant != "" {
+		own, err := s.fetchProfile(ctx, userKey{ID: user.ID}, 1) // in the key's tenant
 		if err != nil && !hasStatus(err, http.StatusNotFound) {
 			return err
 		}
-		exact = own.User.Tenant == u.Tenant
+		exact = own.User.Tenant == user.Tenant
 	}
 
 	if exact {
 		return nil
 	}
 
-	return &hinted{
-		error: &failure{code: exitNotFound, text: "NOT FOUND: export and erase need the user's ID and tenant"},
+	return &hintedError{
+		error: &exitError{code: exitNotFound, text: "NOT FOUND: export and erase need the user's ID and tenant"},
 		hints: []string{
-			"A search for " + term + " finds user " + u.String() + ". If that is the right person, pass " + u.arguments(),
+			"A search for " + term + " finds user " + user.String() + ". If that is the right person, pass " + user.arguments(),
 		},
 	}
 }
@@ -271,7 +271,7 @@ func (s *session) listUsers(ctx context.Context, term string, tenant *tenantChoi
 				addresses = append(addresses, k.Address)
 			}
 		}
-		return []string{u.ID, u.Tenant, nameOf(u), strings.Join(addresses, ", "), number(len(u.Contacts) - len(addresses))}
+		return []string{u.ID, u.Tenant, nameOf(u), strings.Join(addresses, ", "), formatNumber(len(u.Contacts) - len(addresses))}
 	})
 }
 
@@ -282,14 +282,14 @@ func nameOf(u *person.UserSummary) string {
 	return u.Name
 }
 
-// profile returns a user with up to limit notices.
-func (s *session) profile(ctx context.Context, u userKey, limit int) (person.Profile, error) {
+// fetchProfile returns a user with up to limit notices.
+func (s *session) fetchProfile(ctx context.Context, user userKey, limit int) (person.Profile, error) {
 	const maxNoticesPerPage = 50
 
 	var profile person.Profile
 	for {
 		size := min(limit-len(profile.Notices), maxNoticesPerPage)
-		path := u.path("explain", "cursor", profile.NextCursor, "limit", strconv.Itoa(size))
+		path := user.path("explain", "cursor", profile.NextCursor, "limit", strconv.Itoa(size))
 
 		var page person.Profile
 		if _, err := s.get(ctx, path, &page); err != nil {
@@ -304,8 +304,8 @@ func (s *session) profile(ctx context.Context, u userKey, limit int) (person.Pro
 	}
 }
 
-func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
-	p, err := s.profile(ctx, u, limit)
+func (s *session) showUser(ctx context.Context, user userKey, limit int) error {
+	p, err := s.fetchProfile(ctx, user, limit)
 	if err != nil {
 		return err
 	}
@@ -318,15 +318,15 @@ func (s *session) showUser(ctx context.Context, u userKey, limit int) error {
 	return nil
 }
 
-func (s *session) printProfile(p *person.Profile) {
-	u := userKey{Tenant: p.User.Tenant, ID: p.User.ID}
-	if len(p.Notices) == 0 {
-		s.println("User " + u.String() + " has no notices. The application has sent none, or they were deleted after their retention period.")
+func (s *session) printProfile(profile *person.Profile) {
+	user := userKey{Tenant: profile.User.Tenant, ID: profile.User.ID}
+	if len(profile.Notices) == 0 {
+		s.println("User " + user.String() + " has no notices. The application has sent none, or they were deleted after their retention period.")
 		s.println("")
 	}
 
-	for _, n := range p.Notices {
-		s.println(n.Key + " (" + cmp.Or(n.Category, "no category") + "), " + s.clock(n.At))
+	for _, n := range profile.Notices {
+		s.println(n.Key + " (" + cmp.Or(n.Category, "no category") + "), " + s.formatTime(n.At))
 		for _, o := range n.Outcomes {
 			status := o.Status
 			line := string(o.Channel)
@@ -343,40 +343,40 @@ func (s *session) printProfile(p *person.Profile) {
 				line += " Job " + o.JobID.String()
 			}
 
-			s.headline(colourOf(status), "  "+status, " "+line)
+			s.printHeadline(colourOf(status), "  "+status, " "+line)
 		}
 
 		s.println("")
 	}
 
-	s.facts(s.userFacts(p)...)
-	if p.NextCursor != "" {
+	s.printFacts(s.userFacts(profile)...)
+	if profile.NextCursor != "" {
 		s.println("")
-		s.println("For older notices: notifyq users show " + u.arguments() + " -limit " + strconv.Itoa(len(p.Notices)+20))
+		s.println("For older notices: notifyq users show " + user.arguments() + " -limit " + strconv.Itoa(len(profile.Notices)+20))
 	}
 }
 
-func (s *session) userFacts(p *person.Profile) []string {
-	u := &p.User
+func (s *session) userFacts(profile *person.Profile) []string {
+	u := &profile.User
 	key := userKey{Tenant: u.Tenant, ID: u.ID}
 	facts := []string{
 		"User", key.String(),
 		"Name", nameOf(u),
 		"Locale", u.Locale,
 		"Time zone", u.TimeZone,
-		"Quiet hours", p.QuietHours,
+		"Quiet hours", profile.QuietHours,
 	}
-	for _, k := range u.Contacts {
-		if k.Dead {
-			k.Address += " (unregistered)"
+	for _, contact := range u.Contacts {
+		if contact.Dead {
+			contact.Address += " (unregistered)"
 		}
-		facts = append(facts, string(k.Channel), k.Address)
+		facts = append(facts, string(contact.Channel), contact.Address)
 	}
 
-	for _, c := range p.Preferences {
+	for _, c := range profile.Preferences {
 		text := c.Category + " by " + string(c.Channel) + ". " + person.Origin(c)
 		if !c.ChangedAt.IsZero() {
-			text += ", " + s.clock(c.ChangedAt)
+			text += ", " + s.formatTime(c.ChangedAt)
 		}
 
 		if !c.Enabled {
@@ -390,22 +390,22 @@ func (s *session) userFacts(p *person.Profile) []string {
 		}
 	}
 
-	for _, b := range p.Blocks {
+	for _, b := range profile.Blocks {
 		category := cmp.Or(b.Category, "all categories")
-		text := fmt.Sprintf("%s: %s, for %s, since %s", b.Address, b.Reason, category, s.clock(b.CreatedAt))
+		text := fmt.Sprintf("%s: %s, for %s, since %s", b.Address, b.Reason, category, s.formatTime(b.CreatedAt))
 		facts = append(facts, "Blocked", text)
 	}
 	return facts
 }
 
-func (s *session) exportUser(ctx context.Context, u userKey, reason *string) error {
-	if err := s.needReason(ctx, reason); err != nil {
+func (s *session) exportUser(ctx context.Context, user userKey, reason *string) error {
+	if err := s.requireReason(ctx, reason); err != nil {
 		return err
 	}
 
 	s.http.Timeout = transferTimeout
 	body, _ := json.Marshal(api.Reason{Reason: *reason})
-	response, err := s.open(ctx, http.MethodPost, u.path("export"), "application/json", bytes.NewReader(body))
+	response, err := s.open(ctx, http.MethodPost, user.path("export"), "application/json", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
@@ -417,14 +417,14 @@ func (s *session) exportUser(ctx context.Context, u userKey, reason *string) err
 	return nil
 }
 
-func (s *session) eraseUser(ctx context.Context, u userKey, reason *string, yes bool) error {
-	question := "Permanently erase user " + u.String() + ", with their contacts, inbox and jobs?"
+func (s *session) eraseUser(ctx context.Context, user userKey, reason *string, yes bool) error {
+	question := "Permanently erase user " + user.String() + ", with their contacts, inbox and jobs?"
 	if err := s.approve(ctx, question, reason, yes); err != nil {
 		return err
 	}
 
 	var result api.Erased
-	raw, err := s.post(ctx, u.path("erase"), api.Reason{Reason: *reason}, &result)
+	raw, err := s.post(ctx, user.path("erase"), api.Reason{Reason: *reason}, &result)
 	if err != nil {
 		return err
 	}
@@ -436,6 +436,6 @@ func (s *session) eraseUser(ctx context.Context, u userKey, reason *string, yes 
 		return stillInFlight(result)
 	}
 
-	jobs := count(result.Erased, "job") + ", including " + count(result.Cancelled, "pending job")
-	return s.printResult(raw, "Erased user "+u.String()+" and "+jobs+".")
+	jobs := countNoun(result.Erased, "job") + ", including " + countNoun(result.Cancelled, "pending job")
+	return s.printResult(raw, "Erased user "+user.String()+" and "+jobs+".")
 }

@@ -21,10 +21,10 @@ func webhooksCommand() command {
 		name:    "webhooks",
 		args:    "[list | create|show|update|delete|enable|disable|rotate|test|deliveries|replay NAME]",
 		summary: "list webhook endpoints, or manage a tenant's endpoint",
-		more:    "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.",
+		details: "create and rotate print the signing secret, which cannot be retrieved later. replay resends past deliveries.",
 		example: "notifyq webhooks create crm -tenant acme -to https://example.com/hooks -reason onboarding",
 		access:  "the scope operate",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			c := &webhookCall{reason: bindReason(flags), query: url.Values{}}
 			flags.StringVar(&c.tenant, "tenant", "", "the `tenant` that owns the endpoint; defaults to the key's")
 			flags.BoolVar(&c.all, "all", false, "list the endpoints of all tenants")
@@ -104,7 +104,7 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 
 	readOnly := action == "list" || action == "show" || action == "deliveries"
 	if !readOnly {
-		if err := c.needReason(ctx, c.reason); err != nil {
+		if err := c.requireReason(ctx, c.reason); err != nil {
 			return err
 		}
 	}
@@ -122,9 +122,9 @@ func (c *webhookCall) run(ctx context.Context, flags *flag.FlagSet, args []strin
 
 func (c *webhookCall) notFound() error {
 	if c.event != "" {
-		return &failure{code: exitNotFound, text: "unknown webhook endpoint or event: see notifyq webhooks deliveries"}
+		return &exitError{code: exitNotFound, text: "unknown webhook endpoint or event: see notifyq webhooks deliveries"}
 	}
-	return &failure{code: exitNotFound, text: "the tenant has no webhook endpoint " + c.name + ": see notifyq webhooks -all"}
+	return &exitError{code: exitNotFound, text: "the tenant has no webhook endpoint " + c.name + ": see notifyq webhooks -all"}
 }
 
 // checkWebhookFlags rejects the flags that an action would ignore.
@@ -179,11 +179,11 @@ func (e *webhookEndpoint) topics() string {
 	return strings.Join(*e.Events, ", ")
 }
 
-func (c *webhookCall) stateOf(e *webhookEndpoint) string {
-	if e.DisabledAt.IsZero() {
+func (c *webhookCall) stateOf(endpoint *webhookEndpoint) string {
+	if endpoint.DisabledAt.IsZero() {
 		return "enabled"
 	}
-	return "disabled " + c.ago(e.DisabledAt.Time) + " (" + string(e.Reason) + ")"
+	return "disabled " + c.ago(endpoint.DisabledAt.Time) + " (" + string(endpoint.Reason) + ")"
 }
 
 func (c *webhookCall) listAll(ctx context.Context) error {
@@ -203,14 +203,14 @@ func (c *webhookCall) listAll(ctx context.Context) error {
 		{name: "FAILING SINCE"},
 		{name: "OWNER"},
 	}
-	return printItems(c.session, all, "No webhook endpoints found.", header, func(e *webhookEndpoint) []string {
-		return []string{e.Name, c.stateOf(e), number(int(e.Failures)), c.ago(e.FailingSince.Time), e.owner()}
+	return printItems(c.session, all, "No webhook endpoints found.", header, func(endpoint *webhookEndpoint) []string {
+		return []string{endpoint.Name, c.stateOf(endpoint), formatNumber(int(endpoint.Failures)), c.ago(endpoint.FailingSince.Time), endpoint.owner()}
 	})
 }
 
 func (c *webhookCall) describe(ctx context.Context) error {
-	var e webhookEndpoint
-	raw, err := c.get(ctx, c.path(""), &e)
+	var endpoint webhookEndpoint
+	raw, err := c.get(ctx, c.path(""), &endpoint)
 	if err != nil {
 		return err
 	}
@@ -218,14 +218,14 @@ func (c *webhookCall) describe(ctx context.Context) error {
 		return c.printJSON(raw)
 	}
 
-	c.facts(
-		"Name", e.Name,
-		"ID", e.ID,
-		"Owner", e.owner(),
-		"URL", e.URL,
-		"Events", e.topics(),
-		"State", c.stateOf(&e),
-		"Failures", number(int(e.Failures)),
+	c.printFacts(
+		"Name", endpoint.Name,
+		"ID", endpoint.ID,
+		"Owner", endpoint.owner(),
+		"URL", endpoint.URL,
+		"Events", endpoint.topics(),
+		"State", c.stateOf(&endpoint),
+		"Failures", formatNumber(int(endpoint.Failures)),
 	)
 	return nil
 }
@@ -249,14 +249,14 @@ func (c *webhookCall) create(ctx context.Context) error {
 		return usageError("create needs -to, the URL that receives events")
 	}
 
-	var e webhookEndpoint
+	var endpoint webhookEndpoint
 	body := c.body()
 	body.Name = c.name
-	raw, err := c.post(ctx, withWebhookQuery("", c.query), body, &e)
+	raw, err := c.post(ctx, withWebhookQuery("", c.query), body, &endpoint)
 	if err != nil {
 		return err
 	}
-	return c.printResult(raw, "Endpoint created. "+storeSecret, e.Secret)
+	return c.printResult(raw, "Endpoint created. "+storeSecret, endpoint.Secret)
 }
 
 func (c *webhookCall) update(ctx context.Context) error {
@@ -363,7 +363,7 @@ func (c *webhookCall) deliveries(ctx context.Context) error {
 		{name: "LAST ERROR"},
 	}
 	return printItems(c.session, page.Items, "No deliveries match.", header, func(d *api.WebhookDelivery) []string {
-		return []string{d.EventID, d.Topic, d.State, number(d.Failures), c.ago(d.CreatedAt.Time), cut(string(d.LastError), 80)}
+		return []string{d.EventID, d.Topic, d.State, formatNumber(d.Failures), c.ago(d.CreatedAt.Time), truncate(string(d.LastError), 80)}
 	})
 }
 
@@ -382,7 +382,7 @@ func (c *webhookCall) replay(ctx context.Context) error {
 		var step api.ReplayedWebhook
 		if _, err := c.post(ctx, c.path("/replay"), body, &step); err != nil {
 			if total > 0 {
-				return partialFailure(err, count(total, "event")+" queued to be resent so far")
+				return partialFailure(err, countNoun(total, "event")+" queued to be resent so far")
 			}
 			return err
 		}
@@ -395,12 +395,12 @@ func (c *webhookCall) replay(ctx context.Context) error {
 	}
 
 	raw := fmt.Appendf(nil, `{"replayed":%d}`, total)
-	return c.printResult(raw, count(total, "event")+" queued to be resent.")
+	return c.printResult(raw, countNoun(total, "event")+" queued to be resent.")
 }
 
 // partialFailure adds to err what was done before it occurred.
 func partialFailure(err error, progress string) error {
-	return &failure{code: exitRemain, text: strings.TrimSuffix(err.Error(), ".") + ". " + progress}
+	return &exitError{code: exitRemain, text: strings.TrimSuffix(err.Error(), ".") + ". " + progress}
 }
 
 func enableCommand() command {
@@ -408,10 +408,10 @@ func enableCommand() command {
 		name:    "enable",
 		args:    "ENDPOINT",
 		summary: "enable a webhook endpoint and redrive the events that it missed",
-		more:    "Make sure that the endpoint has recovered first. notifyq status lists disabled endpoints.",
+		details: "Make sure that the endpoint has recovered first. notifyq status lists disabled endpoints.",
 		example: `notifyq enable default -reason "endpoint fixed"`,
 		access:  "the scope operate",
-		prepare: func(flags *flag.FlagSet) run {
+		prepare: func(flags *flag.FlagSet) runFunc {
 			reason := bindReason(flags)
 			perSecond := flags.Float64("per-second", 0, "maximum `number` of events to redrive per second; 0 means no limit")
 
@@ -421,7 +421,7 @@ func enableCommand() command {
 					return err
 				}
 
-				if err := s.needReason(ctx, reason); err != nil {
+				if err := s.requireReason(ctx, reason); err != nil {
 					return err
 				}
 
@@ -440,12 +440,12 @@ func (s *session) enable(ctx context.Context, name string, query url.Values, r a
 		var step api.Enabled
 		raw, err := s.post(ctx, path, r, &step)
 		if hasStatus(err, http.StatusNotFound) {
-			return &failure{code: exitNotFound, text: "unknown webhook endpoint " + name + ": see notifyq webhooks"}
+			return &exitError{code: exitNotFound, text: "unknown webhook endpoint " + name + ": see notifyq webhooks"}
 		}
 		if err != nil {
 			if total > 0 {
 				s.showProgress("")
-				return partialFailure(err, count(total, "event")+" redriven so far; run the same command to continue")
+				return partialFailure(err, countNoun(total, "event")+" redriven so far; run the same command to continue")
 			}
 			return err
 		}
@@ -453,12 +453,12 @@ func (s *session) enable(ctx context.Context, name string, query url.Values, r a
 		total += step.Retried
 		if !step.More {
 			s.showProgress("")
-			return s.printResult(raw, name+" is enabled. "+count(total, "event")+" redriven.")
+			return s.printResult(raw, name+" is enabled. "+countNoun(total, "event")+" redriven.")
 		}
 
 		if err := s.printResult(raw); err != nil {
 			return err
 		}
-		s.showProgress(count(total, "event") + " redriven so far")
+		s.showProgress(countNoun(total, "event") + " redriven so far")
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
-// prepare migrates the schema and marks it as used by -dev.
-func prepare(ctx context.Context, s settings.Settings, own bool, show screen) error {
+// prepareDatabase migrates the schema and marks it as used by -dev.
+func prepareDatabase(ctx context.Context, s settings.Settings, temporaryDB bool, show screen) error {
 	cfg, err := dsn.Parse(s.DatabaseURL)
 	if err != nil {
 		return fmt.Errorf("DATABASE_URL: %w", err)
@@ -25,11 +25,11 @@ func prepare(ctx context.Context, s settings.Settings, own bool, show screen) er
 	}
 	defer pool.Close()
 
-	if !own {
+	if !temporaryDB {
 		if err := refuseForeign(ctx, pool, s); err != nil {
 			return err
 		}
-		show.database(pool.Config().ConnConfig, s.DatabaseSchema)
+		show.printDatabase(pool.Config().ConnConfig, s.DatabaseSchema)
 	}
 
 	if _, err := migrate.Up(ctx, pool, migrate.Options{Schema: s.DatabaseSchema}); err != nil {

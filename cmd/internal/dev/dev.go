@@ -22,7 +22,7 @@ import (
 // logs to d.Stderr.
 func Run(ctx context.Context, d app.Development) error {
 	s := d.Settings
-	show := screen{w: d.Stdout}
+	show := screen{out: d.Stdout}
 
 	// Listen first: if the port is in use, there is no need to start a database.
 	listener, err := httpserver.Listen(ctx, net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
@@ -31,9 +31,9 @@ func Run(ctx context.Context, d app.Development) error {
 	}
 	defer func() { _ = listener.Close() }() // in case the node does not close it
 
-	own := s.DatabaseURL == ""
-	if own {
-		show.say("Starting PostgreSQL ...")
+	temporaryDB := s.DatabaseURL == ""
+	if temporaryDB {
+		show.printLine("Starting PostgreSQL ...")
 	}
 
 	db, err := devdb.Start(ctx, devdb.Config{URL: s.DatabaseURL})
@@ -42,14 +42,14 @@ func Run(ctx context.Context, d app.Development) error {
 	}
 
 	s.DatabaseURL = db.URL()
-	if err = prepare(ctx, s, own, show); err != nil {
+	if err = prepareDatabase(ctx, s, temporaryDB, show); err != nil {
 		err = ignoreInterrupt(ctx, err)
 	} else {
 		err = serve(ctx, d, s, listener)
 	}
 
 	err = errors.Join(err, db.Stop())
-	show.farewell(own, err)
+	show.printStopped(temporaryDB, err)
 	return err
 }
 
@@ -69,7 +69,7 @@ func serve(ctx context.Context, d app.Development, s settings.Settings, listener
 		API:      true,
 		Worker:   true,
 		Inbox:    true,
-		OnReady:  func() { screen{w: d.Stdout}.welcome(s, baseURL) },
+		OnReady:  func() { screen{out: d.Stdout}.printWelcome(s, baseURL) },
 	})
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func ownAddress(host string, listening net.Addr) netip.AddrPort {
 	return netip.AddrPortFrom(ip, address.Port())
 }
 
-const ownWebhook = "/webhooks/mock"
+const demoWebhookPath = "/webhooks/mock"
 
 // useDemoWebhook points the webhook at this process, unless one is configured.
 func useDemoWebhook(s *settings.Settings, own netip.AddrPort) {
@@ -102,7 +102,7 @@ func useDemoWebhook(s *settings.Settings, own netip.AddrPort) {
 
 	secret := make([]byte, 32)
 	_, _ = rand.Read(secret) // never fails
-	s.WebhookURL = "http://" + own.String() + ownWebhook
+	s.WebhookURL = "http://" + own.String() + demoWebhookPath
 	s.WebhookSecrets = []string{"whsec_" + base64.StdEncoding.EncodeToString(secret)}
 	s.WebhookAllowCIDRs = append(s.WebhookAllowCIDRs, netip.PrefixFrom(own.Addr(), own.Addr().BitLen()))
 }

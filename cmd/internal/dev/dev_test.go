@@ -219,16 +219,16 @@ func TestWelcomeScreenMatchesSettings(t *testing.T) {
 	t.Parallel()
 	const base = "http://127.0.0.1:3000"
 	var w bytes.Buffer
-	require.Equal(t, "the providers ses, twilio, which send real notifications,", deliverer(settings.Settings{
+	require.Equal(t, "the providers ses, twilio, which send real notifications,", describeProviders(settings.Settings{
 		Provider: settings.ProviderMock, Own: map[notifyq.Channel]settings.Own{"EMAIL": {Provider: "ses"}, "SMS": {Provider: "twilio"}},
 	}))
-	screen{&w}.welcome(settings.Settings{Provider: settings.ProviderSMTP, WebhookURL: "https://shop.example/hook"}, base)
+	screen{&w}.printWelcome(settings.Settings{Provider: settings.ProviderSMTP, WebhookURL: "https://shop.example/hook"}, base)
 	require.Contains(t, w.String(), "with the smtp provider, which sends real notifications, and the webhook endpoint at WEBHOOK_URL.")
 	require.NotContains(t, w.String(), "mock")
 	require.NotContains(t, w.String(), "/docs")
 	require.NotContains(t, w.String(), "shop.example")
 	require.NotContains(t, w.String(), "/console")
-	screen{&w}.welcome(settings.Settings{Console: true}, base)
+	screen{&w}.printWelcome(settings.Settings{Console: true}, base)
 	require.Contains(t, w.String(), "Web console: "+base+"/console/\n")
 
 	for text, how := range map[string]struct {
@@ -236,7 +236,7 @@ func TestWelcomeScreenMatchesSettings(t *testing.T) {
 		err error
 	}{"was deleted": {own: true}, "data remains": {}, "": {own: true, err: errors.New("stuck")}} {
 		w.Reset()
-		screen{&w}.farewell(how.own, how.err)
+		screen{&w}.printStopped(how.own, how.err)
 		require.Contains(t, w.String(), text)
 		require.Equal(t, text == "", w.Len() == 0)
 	}

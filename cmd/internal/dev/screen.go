@@ -16,22 +16,24 @@ import (
 )
 
 // screen prints messages for the user.
-type screen struct{ w io.Writer }
+type screen struct{ out io.Writer }
 
-func (s screen) say(format string, args ...any) { _, _ = fmt.Fprintf(s.w, format+"\n", args...) }
+func (s screen) printLine(format string, args ...any) {
+	_, _ = fmt.Fprintf(s.out, format+"\n", args...)
+}
 
-// database prints the database's name and address. Call it only after connecting, because any part of a mistyped URL
+// printDatabase prints the database's name and address. Call it only after connecting, because any part of a mistyped URL
 // could contain a secret.
-func (s screen) database(at *pgx.ConnConfig, schema string) {
-	s.say("DATABASE_URL is set: using database %s at %s, schema %s. The data is kept after exit.", at.Database,
+func (s screen) printDatabase(at *pgx.ConnConfig, schema string) {
+	s.printLine("DATABASE_URL is set: using database %s at %s, schema %s. The data is kept after exit.", at.Database,
 		net.JoinHostPort(at.Host, strconv.Itoa(int(at.Port))), schema)
 }
 
-// welcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
-func (s screen) welcome(set settings.Settings, base string) {
-	s.say("\nnotifyq is running, with %s and %s. Try:\n", deliverer(set), describeWebhook(set, base))
+// printWelcome prints example commands. Each is self-contained and succeeds unless API_KEYS is set.
+func (s screen) printWelcome(set settings.Settings, base string) {
+	s.printLine("\nnotifyq is running, with %s and %s. Try:\n", describeProviders(set), describeWebhook(set, base))
 	if runtime.GOOS == "windows" {
-		s.say("  # Use a POSIX shell such as Git Bash. cmd.exe and Windows PowerShell treat the quotes differently.")
+		s.printLine("  # Use a POSIX shell such as Git Bash. cmd.exe and Windows PowerShell treat the quotes differently.")
 	}
 
 	metrics := "  curl -sS BASE/metrics -H 'Accept: application/json'\n"
@@ -39,7 +41,7 @@ func (s screen) welcome(set settings.Settings, base string) {
 		metrics = ""
 	}
 
-	_, _ = io.WriteString(s.w, strings.ReplaceAll(`  curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"welcome-1","recipient":"ann@example.com","channel":"EMAIL","payload":{"subject":"Welcome","text":"Hello"}}'
+	_, _ = io.WriteString(s.out, strings.ReplaceAll(`  curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"welcome-1","recipient":"ann@example.com","channel":"EMAIL","payload":{"subject":"Welcome","text":"Hello"}}'
   curl -sS 'BASE/notifications?idempotencyKey=welcome-1'
   curl -sS 'BASE/notifications?status=SENT&limit=5'
   curl -sS BASE/notifications -H 'Content-Type: application/json' -d '{"idempotencyKey":"later-1","recipient":"ann@example.com","channel":"SMS","payload":{"text":"Tomorrow"},"delaySeconds":86400}'
@@ -47,37 +49,37 @@ func (s screen) welcome(set settings.Settings, base string) {
 `, "BASE", base))
 
 	if set.NamedBy(settings.ProviderMock) != "" {
-		s.say("\nPreview of the mock provider's messages: %s/inbox", base)
-		s.say("Send to bounce@example.com or complaint@example.com to simulate a delivery report.")
+		s.printLine("\nPreview of the mock provider's messages: %s/inbox", base)
+		s.printLine("Send to bounce@example.com or complaint@example.com to simulate a delivery report.")
 	}
 	if set.TemplatesDir != "" {
-		s.say("\nTemplate previews: %s/inbox?template", base)
+		s.printLine("\nTemplate previews: %s/inbox?template", base)
 	}
 
 	if set.Users {
-		s.say("\nUsers are enabled. Store one:\n")
-		s.say(`  curl -sS -X PUT %s/users/u1 -H 'Content-Type: application/json' -d '{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}'`, base)
-		s.say("\nThat user's bell and in-app inbox: %s/inbox?bell", base)
+		s.printLine("\nUsers are enabled. Store one:\n")
+		s.printLine(`  curl -sS -X PUT %s/users/u1 -H 'Content-Type: application/json' -d '{"name":"Ann","addresses":{"EMAIL":"ann@example.com"}}'`, base)
+		s.printLine("\nThat user's bell and in-app inbox: %s/inbox?bell", base)
 	} else {
-		s.say("\nSet USERS=true to try users, their preferences and the in-app inbox.")
+		s.printLine("\nSet USERS=true to try users, their preferences and the in-app inbox.")
 	}
 
 	if set.Console {
-		s.say("\nWeb console: %s/console/", base)
+		s.printLine("\nWeb console: %s/console/", base)
 	}
 
 	if set.Docs {
-		s.say("\nAPI documentation: %s/docs and %s/openapi.json. Press Ctrl-C to stop.\n", base, base)
+		s.printLine("\nAPI documentation: %s/docs and %s/openapi.json. Press Ctrl-C to stop.\n", base, base)
 	} else {
-		s.say("\nPress Ctrl-C to stop.\n")
+		s.printLine("\nPress Ctrl-C to stop.\n")
 	}
 
 	if len(set.APIKeys) > 0 {
-		s.say("API_KEYS is set: add -H 'Authorization: Bearer ...' with one of the keys to each command.\n")
+		s.printLine("API_KEYS is set: add -H 'Authorization: Bearer ...' with one of the keys to each command.\n")
 	}
 }
 
-func deliverer(set settings.Settings) string {
+func describeProviders(set settings.Settings) string {
 	names := []string{set.Provider}
 	for _, own := range set.Own {
 		names = append(names, strings.Split(own.Provider, ",")...)
@@ -99,22 +101,22 @@ func deliverer(set settings.Settings) string {
 }
 
 func describeWebhook(set settings.Settings, base string) string {
-	if set.WebhookURL == base+ownWebhook {
+	if set.WebhookURL == base+demoWebhookPath {
 		return "a demo webhook endpoint"
 	}
 	return "the webhook endpoint at WEBHOOK_URL"
 }
 
-// farewell reports whether the data was kept. It prints nothing after an error, because the server may still be
+// printStopped reports whether the data was kept. It prints nothing after an error, because the server may still be
 // running.
-func (s screen) farewell(own bool, err error) {
+func (s screen) printStopped(temporaryDB bool, err error) {
 	if err != nil {
 		return
 	}
 
-	if own {
-		s.say("Stopped. The temporary database was deleted.")
+	if temporaryDB {
+		s.printLine("Stopped. The temporary database was deleted.")
 	} else {
-		s.say("Stopped. The data remains in the database at DATABASE_URL.")
+		s.printLine("Stopped. The data remains in the database at DATABASE_URL.")
 	}
 }

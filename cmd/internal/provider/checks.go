@@ -79,7 +79,7 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	var kinds []string
 	for _, name := range s.FailoverOf(channel) {
 		if kind := settings.KindOf(name); !slices.Contains(kinds, kind) { // providers of one kind have the same checks
-			shared = shared.and(checksOf(s, kind))
+			shared = shared.combine(checksOf(s, kind))
 			kinds = append(kinds, kind)
 		}
 	}
@@ -121,8 +121,8 @@ func channelChecks(s settings.Settings, channel notifyq.Channel) checks {
 	return c
 }
 
-// and combines the checks of two providers that accept the same recipients.
-func (c checks) and(other checks) checks {
+// combine combines the checks of two providers that accept the same recipients.
+func (c checks) combine(other checks) checks {
 	if c.recipient == nil {
 		c.recipient = other.recipient
 	}
@@ -130,13 +130,13 @@ func (c checks) and(other checks) checks {
 		c.isEmail = other.isEmail
 	}
 
-	c.payload = both(c.payload, other.payload)
-	c.notification = both(c.notification, other.notification)
+	c.payload = chainChecks(c.payload, other.payload)
+	c.notification = chainChecks(c.notification, other.notification)
 	return c
 }
 
-// both returns a check that returns the first error of a and b. Either may be nil.
-func both[T any](a, b func(T) error) func(T) error {
+// chainChecks returns a check that returns the first error of a and b. Either may be nil.
+func chainChecks[T any](a, b func(T) error) func(T) error {
 	switch {
 	case a == nil:
 		return b
@@ -200,11 +200,11 @@ type convertingSMS struct {
 	e164 func(string) (string, error)
 }
 
-func (p convertingSMS) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	if number, err := p.e164(d.Recipient); err == nil && !d.Legacy {
-		d.Recipient = number
+func (p convertingSMS) Deliver(ctx context.Context, delivery notifyq.Delivery) (notifyq.Receipt, error) {
+	if number, err := p.e164(delivery.Recipient); err == nil && !delivery.Legacy {
+		delivery.Recipient = number
 	}
-	return p.Provider.Deliver(ctx, d)
+	return p.Provider.Deliver(ctx, delivery)
 }
 
 func (p convertingSMS) CloseIdleConnections() {

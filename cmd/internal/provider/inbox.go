@@ -16,29 +16,29 @@ import (
 // NewInbox returns an inbox that receives the messages of the set's mock providers, and makes them report on test
 // addresses. Call it before they are used.
 func NewInbox(s settings.Settings, set Set, client *notifyq.Client, log *slog.Logger) *inbox.Inbox {
-	in := &inbox.Inbox{Console: s.Console, Check: func(d notifyq.Delivery) []inbox.Refusal { return refusals(s, d) }}
+	in := &inbox.Inbox{Console: s.Console, Check: func(delivery notifyq.Delivery) []inbox.Refusal { return refusals(s, delivery) }}
 	if s.TemplatesDir != "" {
 		in.Templates = s.Templates()
 	}
 
 	for _, p := range set.providers {
 		if mock, ok := p.(*demo.Provider); ok {
-			mock.Accepted = func(d notifyq.Delivery) {
-				in.Add(d)
-				simulateReport(client, log, d)
+			mock.Accepted = func(delivery notifyq.Delivery) {
+				in.Add(delivery)
+				simulateReport(client, log, delivery)
 			}
 		}
 	}
 	return in
 }
 
-// refusals runs the scheduling checks of every real provider for d's channel, and groups the providers by reason.
-func refusals(s settings.Settings, d notifyq.Delivery) []inbox.Refusal {
-	all := true
+// refusals runs the scheduling checks of every real provider for the delivery's channel, and groups the providers by reason.
+func refusals(s settings.Settings, delivery notifyq.Delivery) []inbox.Refusal {
+	allRefuse := true
 	var found []inbox.Refusal
-	for _, name := range realProviders(d.Channel) {
-		reasons := checksOf(s, name).reasons(d, s.EmailSenders)
-		all = all && len(reasons) > 0
+	for _, name := range realProviders(delivery.Channel) {
+		reasons := checksOf(s, name).refusalReasons(delivery, s.EmailSenders)
+		allRefuse = allRefuse && len(reasons) > 0
 
 		for _, reason := range reasons {
 			i := slices.IndexFunc(found, func(r inbox.Refusal) bool { return r.Reason == reason })
@@ -51,7 +51,7 @@ func refusals(s settings.Settings, d notifyq.Delivery) []inbox.Refusal {
 	}
 
 	for i := range found {
-		found[i].All = all
+		found[i].All = allRefuse
 	}
 	return found
 }
@@ -70,8 +70,8 @@ func realProviders(channel notifyq.Channel) []string {
 	return names
 }
 
-// reasons returns the distinct errors of the checks that d fails.
-func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) []string {
+// refusalReasons returns the distinct errors of the checks that the delivery fails.
+func (c checks) refusalReasons(delivery notifyq.Delivery, senders *message.Senders) []string {
 	var reasons []string
 	note := func(err error) {
 		if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok {
@@ -82,24 +82,24 @@ func (c checks) reasons(d notifyq.Delivery, senders *message.Senders) []string {
 	}
 
 	if c.recipient != nil {
-		_, err := c.recipient(d.Recipient)
+		_, err := c.recipient(delivery.Recipient)
 		note(err)
 	}
 	if c.payload != nil {
-		note(c.payload(d.Payload))
+		note(c.payload(delivery.Payload))
 	}
 
 	if c.notification != nil {
 		note(c.notification(notifyq.Notification{
-			Tenant:    d.Tenant,
-			Recipient: d.Recipient,
-			Channel:   d.Channel,
-			Payload:   d.Payload,
+			Tenant:    delivery.Tenant,
+			Recipient: delivery.Recipient,
+			Channel:   delivery.Channel,
+			Payload:   delivery.Payload,
 		}))
 	}
 
 	if c.isEmail != nil {
-		note(senders.With(d.Tenant, d.Senders).Check(d.Tenant, d.Payload))
+		note(senders.With(delivery.Tenant, delivery.Senders).Check(delivery.Tenant, delivery.Payload))
 	}
 
 	return slices.Compact(reasons)

@@ -107,6 +107,7 @@ func channelConfig(
 		members = append(members, member)
 	}
 
+	// ProvidersOf lists the failover providers first, and then those that only tenants use.
 	cfg := config("", own.Limits)
 	cfg.Route = &notifyq.Route{
 		Failover:        members[:len(failover)],
@@ -115,14 +116,14 @@ func channelConfig(
 	}
 
 	if own.Tenants != nil {
-		cfg.Route.ForTenant = forTenant(channel, own.Tenants, log)
+		cfg.Route.ForTenant = tenantRouter(channel, own.Tenants, log)
 	}
 	return cfg
 }
 
-// forTenant compares tenants exactly, because "Acme" and "acme" may be two customers who must not share an account. It
+// tenantRouter compares tenants exactly, because "Acme" and "acme" may be two customers who must not share an account. It
 // warns once for each listed name that a job has in another case.
-func forTenant(channel notifyq.Channel, providers map[string]string, log *slog.Logger) func(tenant string) string {
+func tenantRouter(channel notifyq.Channel, providers map[string]string, log *slog.Logger) func(tenant string) string {
 	var unwarned sync.Map // the listed names, by their lower case
 	for listed := range providers {
 		unwarned.Store(strings.ToLower(listed), listed)
@@ -194,7 +195,7 @@ func newSMTPProvider(s settings.Settings) (notifyq.Provider, error) {
 	cfg.From = s.SMTPFrom
 	cfg.Senders = s.EmailSenders
 	if s.SMTPTokenURL != "" {
-		cfg.Tokens = newTokens(s)
+		cfg.Tokens = newTokenSource(s)
 	}
 
 	mail, err := smtp.New(cfg)

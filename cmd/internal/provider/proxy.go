@@ -15,12 +15,12 @@ func Transport(s settings.Settings) http.RoundTripper {
 		return nil
 	}
 	t := httpclient.NewTransport(httpclient.ConnectTimeout, max(httpclient.MaxIdle, s.WorkerConcurrency), nil)
-	t.Proxy = proxy(s)
+	t.Proxy = proxyFunc(s)
 	return t
 }
 
-// proxy returns the function for http.Transport.Proxy.
-func proxy(s settings.Settings) func(*http.Request) (*url.URL, error) {
+// proxyFunc returns the function for http.Transport.Proxy.
+func proxyFunc(s settings.Settings) func(*http.Request) (*url.URL, error) {
 	if s.ProxyURL == "" {
 		return nil
 	}
@@ -28,6 +28,7 @@ func proxy(s settings.Settings) func(*http.Request) (*url.URL, error) {
 	address, err := url.Parse(s.ProxyURL)
 	direct := strings.Fields(strings.ToLower(strings.ReplaceAll(s.NoProxy, ",", " ")))
 	return func(r *http.Request) (*url.URL, error) {
+		// With the leading dots, example.com matches itself and its subdomains, but not myexample.com.
 		host := "." + strings.ToLower(r.URL.Hostname())
 		for _, domain := range direct {
 			if strings.HasSuffix(host, "."+strings.TrimPrefix(domain, ".")) {

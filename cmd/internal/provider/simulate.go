@@ -19,9 +19,9 @@ var simulatedReports = map[string]notifyq.Report{
 	"complaint":  {Kind: notifyq.ReportComplained},
 }
 
-// simulateReport records a delivery report if d is for a test address, such as bounce+1@example.com.
-func simulateReport(client *notifyq.Client, log *slog.Logger, d notifyq.Delivery) {
-	name, _, _ := strings.Cut(address.Mailbox(d.Recipient), "@")
+// simulateReport records a delivery report if the delivery is for a test address, such as bounce+1@example.com.
+func simulateReport(client *notifyq.Client, log *slog.Logger, delivery notifyq.Delivery) {
+	name, _, _ := strings.Cut(address.Mailbox(delivery.Recipient), "@")
 	name, _, _ = strings.Cut(name, "+")
 	report, ok := simulatedReports[name]
 	if !ok {
@@ -29,12 +29,12 @@ func simulateReport(client *notifyq.Client, log *slog.Logger, d notifyq.Delivery
 	}
 
 	report.Provider = settings.ProviderMock
-	report.JobID = d.Key
-	report.EventID = d.Key.String()
+	report.JobID = delivery.Key
+	report.EventID = delivery.Key.String()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 
 	if _, err := client.RecordReports(ctx, []notifyq.Report{report}); err != nil {
-		log.Warn("demo.report_failed", "jobId", d.Key, "error", err)
+		log.Warn("demo.report_failed", "jobId", delivery.Key, "error", err)
 	}
 }

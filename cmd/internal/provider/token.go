@@ -22,22 +22,22 @@ import (
 )
 
 const (
-	// tokenKept is how long a token is cached. Tokens last an hour, but do not include permissions granted later.
-	tokenKept    = 5 * time.Minute
-	tokenTimeout = 10 * time.Second
+	// tokenCacheTime is how long a token is cached. Tokens last an hour, but do not include permissions granted later.
+	tokenCacheTime = 5 * time.Minute
+	tokenTimeout   = 10 * time.Second
 )
 
-// tokens fetches and caches OAuth 2 access tokens for SMTP.
-type tokens struct {
-	cfg    clientcredentials.Config
-	client *http.Client
-	lock   chan struct{} // guards refreshes and the fields below
-	last   *oauth2.Token // nil before the first
-	asked  time.Time
+// tokenSource fetches and caches OAuth 2 access tokens for SMTP.
+type tokenSource struct {
+	cfg         clientcredentials.Config
+	client      *http.Client
+	lock        chan struct{} // guards refreshes and the fields below
+	last        *oauth2.Token // nil before the first
+	requestedAt time.Time
 }
 
-func newTokens(s settings.Settings) *tokens {
-	t := &tokens{
+func newTokenSource(s settings.Settings) *tokenSource {
+	t := &tokenSource{
 		cfg: clientcredentials.Config{
 			ClientID:     s.SMTPClientID,
 			ClientSecret: s.SMTPClientSecret,
@@ -47,7 +47,7 @@ func newTokens(s settings.Settings) *tokens {
 		},
 		client: &http.Client{
 			Timeout:   tokenTimeout,
-			Transport: &http.Transport{Proxy: proxy(s), TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
+			Transport: &http.Transport{Proxy: proxyFunc(s), TLSClientConfig: httpclient.TLS(nil), DisableKeepAlives: true},
 			// A redirect could leak the secret.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
@@ -61,7 +61,7 @@ func newTokens(s settings.Settings) *tokens {
 }
 
 // Token returns an access token for smtp.Config. Its errors never include the values of settings.
-func (t *tokens) Token(ctx context.Context) (string, error) {
+func (t *tokenSource) Token(ctx context.Context) (string, error) {
 	select {
 	case t.lock <- struct{}{}:
 		defer func() { <-t.lock }()
@@ -69,13 +69,14 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 		return "", notifyq.Unavailable(ctx.Err())
 	}
 
-	if t.last.Valid() && time.Since(t.asked) < tokenKept {
+	if t.last.Valid() && time.Since(t.requestedAt) < tokenCacheTime {
 		return t.last.AccessToken, nil
 	}
 
-	t.asked = time.Now()
+	t.requestedAt = time.Now()
 	fresh, err := t.request(context.WithValue(ctx, oauth2.HTTPClient, t.client))
 	if err != nil {
+		// The refresh was early, so the previous token may still work.
 		if t.last.Valid() {
 			return t.last.AccessToken, nil
 		}
@@ -91,7 +92,7 @@ func (t *tokens) Token(ctx context.Context) (string, error) {
 
 // request gets a new token. Quotes around the client secret may be part of it or left over from an environment file, so
 // it retries a refused request without them, and keeps the form that works.
-func (t *tokens) request(ctx context.Context) (*oauth2.Token, error) {
+func (t *tokenSource) request(ctx context.Context) (*oauth2.Token, error) {
 	token, err := t.cfg.Token(ctx)
 	if err == nil {
 		return token, nil

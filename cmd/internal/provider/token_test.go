@@ -135,7 +135,7 @@ func TestTokenIsRenewedEarlyAndReusedDuringOutage(t *testing.T) {
 	t.Parallel()
 	responses := []string{`{"access_token":"first","expires_in":3600}`, `{"access_token":"second","expires_in":3600}`, "down"}
 	asked := 0
-	source := newTokens(load(t, "SMTP_TOKEN_URL="+responding(t, func(w http.ResponseWriter, _ *http.Request) {
+	source := newTokenSource(load(t, "SMTP_TOKEN_URL="+responding(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		if responses[asked] == "down" {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -149,7 +149,7 @@ func TestTokenIsRenewedEarlyAndReusedDuringOutage(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, got)
 		}
-		source.asked = source.asked.Add(-tokenKept)
+		source.requestedAt = source.requestedAt.Add(-tokenCacheTime)
 	}
 	require.Equal(t, 3, asked)
 }
@@ -200,7 +200,7 @@ func TestHangingTokenServerRespectsContext(t *testing.T) {
 	t.Parallel()
 	arrived, leave := make(chan struct{}), make(chan struct{})
 	defer close(leave)
-	source := newTokens(load(t, "SMTP_TOKEN_URL="+responding(t, func(http.ResponseWriter, *http.Request) {
+	source := newTokenSource(load(t, "SMTP_TOKEN_URL="+responding(t, func(http.ResponseWriter, *http.Request) {
 		close(arrived)
 		<-leave
 	})))
@@ -223,7 +223,7 @@ func TestHangingTokenServerRespectsContext(t *testing.T) {
 func TestQuotedClientSecretWorksEitherWay(t *testing.T) {
 	t.Parallel()
 	for _, actual := range []string{`"0123456789abcdef"`, `0123456789abcdef`} {
-		source := newTokens(load(t, `SMTP_CLIENT_SECRET="0123456789abcdef"`, "SMTP_TOKEN_URL="+responding(t, func(w http.ResponseWriter, r *http.Request) {
+		source := newTokenSource(load(t, `SMTP_CLIENT_SECRET="0123456789abcdef"`, "SMTP_TOKEN_URL="+responding(t, func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
 			if r.FormValue("client_secret") != actual {
 				w.WriteHeader(http.StatusUnauthorized)
@@ -249,7 +249,7 @@ func TestTheNewestRefreshTokenIsUsed(t *testing.T) {
 		}
 	})
 
-	source := newTokens(load(t, "SMTP_REFRESH_TOKEN="+first, "SMTP_TOKEN_URL="+server))
+	source := newTokenSource(load(t, "SMTP_REFRESH_TOKEN="+first, "SMTP_TOKEN_URL="+server))
 	for _, want := range []string{"old", "new", "new"} {
 		got, err := source.Token(t.Context())
 		require.NoError(t, err)

@@ -24,8 +24,8 @@ func isLabelled(name string) bool { return KindOf(name) != name }
 
 func checkProviderName(name string) error {
 	switch {
-	case !slices.Contains(providers(), KindOf(name)):
-		return errors.New("must be " + oneOf(providers()) + ", with an optional label, as in backup_resend")
+	case !slices.Contains(providerNames(), KindOf(name)):
+		return errors.New("must be " + oneOf(providerNames()) + ", with an optional label, as in backup_resend")
 	case !isLabelled(name):
 		return nil
 	case KindOf(name) == ProviderMock:
@@ -51,8 +51,8 @@ func (a *account) namedBy(kind string) string {
 	return a.selector + "=" + a.name
 }
 
-// variable returns the name of a setting in the environment.
-func (c *checker) variable(setting string) string {
+// envName returns the name of a setting in the environment.
+func (c *checker) envName(setting string) string {
 	if c.account == nil {
 		return setting
 	}
@@ -63,10 +63,10 @@ func (c *checker) variable(setting string) string {
 // readAccounts reads every labelled account once, and returns the accounts' settings.
 func (c *checker) readAccounts() []setting {
 	var rows []setting
-	for _, channel := range c.s.Channels {
-		for _, name := range c.s.ProvidersOf(channel) {
-			if isLabelled(name) && c.s.accounts[name] == nil {
-				a := &account{name: name, selector: c.s.selector(channel, name)}
+	for _, channel := range c.settings.Channels {
+		for _, name := range c.settings.ProvidersOf(channel) {
+			if isLabelled(name) && c.settings.accounts[name] == nil {
+				a := &account{name: name, selector: c.settings.selector(channel, name)}
 				rows = append(rows, c.readAccount(a)...)
 			}
 		}
@@ -76,41 +76,41 @@ func (c *checker) readAccounts() []setting {
 
 // readAccount applies a provider's usual rules to the account's variables. The account starts with only the shared
 // settings, so that it cannot inherit another account's credentials.
-func (c *checker) readAccount(a *account) []setting {
-	s := c.s
-	kind := KindOf(a.name)
+func (c *checker) readAccount(acct *account) []setting {
+	shared := c.settings
+	kind := KindOf(acct.name)
 	own := &Settings{
-		EmailSenders:      s.EmailSenders,
-		RecipientCountry:  s.RecipientCountry,
-		ProxyURL:          s.ProxyURL,
-		NoProxy:           s.NoProxy,
-		WorkerConcurrency: s.WorkerConcurrency,
+		EmailSenders:      shared.EmailSenders,
+		RecipientCountry:  shared.RecipientCountry,
+		ProxyURL:          shared.ProxyURL,
+		NoProxy:           shared.NoProxy,
+		WorkerConcurrency: shared.WorkerConcurrency,
 		Vendors:           vendors.Values{},
-		PublicURL:         s.PublicURL,
-		Reports:           s.Reports,
+		PublicURL:         shared.PublicURL,
+		Reports:           shared.Reports,
 	}
 
-	if s.accounts == nil {
-		s.accounts = make(map[string]*Settings)
+	if shared.accounts == nil {
+		shared.accounts = make(map[string]*Settings)
 	}
-	s.accounts[a.name] = own
+	shared.accounts[acct.name] = own
 
 	rows := slices.DeleteFunc(providerRows(own), func(row setting) bool { return row.group != groupOf(kind) })
 	rows = append(rows, vendorRows(own.Vendors, func(vendor string) bool { return vendor == kind })...)
 
 	sub := &checker{
-		s:       own,
-		o:       c.o,
-		account: a,
-		given:   map[string]string{},
-		broken:  map[string]bool{},
-		missing: map[string]bool{},
+		settings: own,
+		opts:     c.opts,
+		account:  acct,
+		given:    map[string]string{},
+		invalid:  map[string]bool{},
+		missing:  map[string]bool{},
 	}
 
 	// The account's checker sees EU_SES_REGION as SES_REGION.
 	prefixed := slices.Clone(rows)
 	for i := range rows {
-		prefixed[i].name = sub.variable(rows[i].name)
+		prefixed[i].name = sub.envName(rows[i].name)
 		for _, suffix := range []string{"", fileSuffix} {
 			if text, set := c.given[prefixed[i].name+suffix]; set {
 				sub.given[rows[i].name+suffix] = text
@@ -118,13 +118,13 @@ func (c *checker) readAccount(a *account) []setting {
 		}
 	}
 
-	if c.o.delivers() {
+	if c.opts.delivers() {
 		sub.read(rows)
 		sub.checkProvider()
 		sub.checkVendors()
 		c.problems = append(c.problems, sub.problems...)
-		s.Warnings = append(s.Warnings, own.Warnings...)
-		s.more = append(s.more, logAttrs(prefixed)...)
+		shared.Warnings = append(shared.Warnings, own.Warnings...)
+		shared.extraAttrs = append(shared.extraAttrs, logAttrs(prefixed)...)
 	}
 	return prefixed
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// allowed reads the list of a channel, or the general one for "". Its entries are personal, so they are not shown.
-func allowed(s *Settings, channel string) value {
+// allowedRecipients reads the list of a channel, or the general one for "". Its entries are personal, so they are not shown.
+func allowedRecipients(s *Settings, channel string) value {
 	return value{
 		form: "such as @shop.example,+44,ann@mail.example",
 		read: func(text string) error {
@@ -51,7 +51,7 @@ func allowedRows(s *Settings, channels ...notifyq.Channel) []setting {
 	var rows []setting
 	for _, name := range slices.Compact(names) {
 		if name != "" {
-			rows = append(rows, row(allowlist.Variable(name), "", allowed(s, name),
+			rows = append(rows, row(allowlist.Variable(name), "", allowedRecipients(s, name),
 				"the only recipients of this channel and its subchannels; ALLOWED_RECIPIENTS also applies").readBy(RoleWorker))
 		}
 	}
@@ -63,9 +63,9 @@ var likeAllowed = regexp.MustCompile(`(?i)^((NOTIFYQ|PROVIDER|EMAIL|SMS|PUSH)_(.
 
 // readAllowed reads the channels' lists. An empty or misspelled variable stops a worker, which would otherwise send to everyone.
 func (c *checker) readAllowed(environ []string) []setting {
-	rows := allowedRows(c.s, slices.Concat(c.s.Channels, builtIn, []notifyq.Channel{c.o.Channel})...)
+	rows := allowedRows(c.settings, slices.Concat(c.settings.Channels, builtInChannels, []notifyq.Channel{c.opts.Channel})...)
 	c.read(rows)
-	if !c.o.delivers() {
+	if !c.opts.delivers() {
 		return rows
 	}
 
@@ -80,13 +80,13 @@ func (c *checker) readAllowed(environ []string) []setting {
 			continue
 		}
 
-		near := func(other string) bool { return suggest.Distance(name, other) <= maxDistance }
+		near := func(other string) bool { return suggest.Distance(name, other) <= maxTypoDistance }
 		isKnown := slices.Contains(known, name)
 		switch {
 		case isKnown && c.given[name] == "":
-			c.add(name, "must not be empty; remove the variable to allow all recipients")
+			c.addProblem(name, "must not be empty; remove the variable to allow all recipients")
 		case !isKnown && (likeAllowed.MatchString(name) || slices.ContainsFunc(known, near)):
-			c.add(name, "is not a setting; use ALLOWED_RECIPIENTS, or PROVIDER_<CHANNEL>_ALLOWED_RECIPIENTS for a channel in CHANNELS")
+			c.addProblem(name, "is not a setting; use ALLOWED_RECIPIENTS, or PROVIDER_<CHANNEL>_ALLOWED_RECIPIENTS for a channel in CHANNELS")
 		}
 	}
 
@@ -95,7 +95,7 @@ func (c *checker) readAllowed(environ []string) []setting {
 
 // checkAllowed warns about lists that do not do what they seem to.
 func (c *checker) checkAllowed() {
-	s := c.s
+	s := c.settings
 	if len(s.AllowedRecipients) == 0 {
 		return
 	}
@@ -129,7 +129,7 @@ func (c *checker) checkAllowed() {
 
 // kindsOf returns the recipients that a provider takes on a channel.
 func kindsOf(channel notifyq.Channel, provider string) allowlist.Kinds {
-	home := homeOf(provider)
+	home := defaultChannelOf(provider)
 	switch {
 	case home == notifyq.ChannelEmail:
 		return allowlist.Addresses
@@ -144,15 +144,15 @@ func kindsOf(channel notifyq.Channel, provider string) allowlist.Kinds {
 // missedList returns the standard channel of a custom channel's provider, if only that standard channel has a list.
 func (c *checker) missedList(channel notifyq.Channel) string {
 	for name := range store.Covering(string(channel)) {
-		if c.s.AllowedRecipients[name] != nil {
+		if c.settings.AllowedRecipients[name] != nil {
 			return ""
 		}
 	}
 
-	for _, provider := range c.s.ProvidersOf(channel) {
-		home := homeOf(KindOf(provider))
-		hasList := home != "" && c.s.AllowedRecipients[string(home)] != nil
-		if hasList && !slices.Contains(c.s.Channels, home) && c.o.Channel == "" {
+	for _, provider := range c.settings.ProvidersOf(channel) {
+		home := defaultChannelOf(KindOf(provider))
+		hasList := home != "" && c.settings.AllowedRecipients[string(home)] != nil
+		if hasList && !slices.Contains(c.settings.Channels, home) && c.opts.Channel == "" {
 			return string(home)
 		}
 	}

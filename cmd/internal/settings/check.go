@@ -17,17 +17,17 @@ import (
 // checker validates the rules between settings, skipping settings that are already invalid. The library checks some of
 // these rules too, but under its own field names and only for workers.
 type checker struct {
-	s        *Settings
-	o        Options
+	settings *Settings
+	opts     Options
 	given    map[string]string
-	broken   map[string]bool
+	invalid  map[string]bool
 	missing  map[string]bool // required vendor settings that are unset
 	account  *account        // set while the settings of a labelled account are checked
 	problems []error
 }
 
 func (c *checker) check() {
-	if c.o.Channel != "" {
+	if c.opts.Channel != "" {
 		c.checkProvider()
 		c.checkDelivery()
 		c.checkVendors()
@@ -36,45 +36,46 @@ func (c *checker) check() {
 		return
 	}
 
-	needsDatabase := !c.o.Dev && (c.o.Only == "" || c.o.Only == PartDatabase)
-	c.need(needsDatabase, "DATABASE_URL", "is required: postgres://user:password@host:5432/name")
-	if c.o.Only != "" {
+	needsDatabase := !c.opts.Dev && (c.opts.Only == "" || c.opts.Only == PartDatabase)
+	c.requireIf(needsDatabase, "DATABASE_URL", "is required: postgres://user:password@host:5432/name")
+	if c.opts.Only != "" {
 		return
 	}
 
-	s := c.s
+	s := c.settings
 	c.checkTimeout("PROVIDER_TIMEOUT_MS", s.ProviderTimeout)
 	c.checkChannelSettings()
 	c.checkMetrics()
 	c.checkUsers()
 	c.checkTemplatesDir()
 	c.checkPublicURL()
-	c.need(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
+	c.requireIf(len(s.Reports.TwilioTokens) > 0, "PUBLIC_URL", "is required with REPORTS_TWILIO_TOKEN, because Twilio signs the URL")
 
 	if c.valid("WORKER_BATCH_SIZE", "WORKER_CONCURRENCY") && s.WorkerBatchSize > 0 && s.WorkerBatchSize < s.WorkerConcurrency {
-		c.add("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")
+		c.addProblem("WORKER_BATCH_SIZE", "must be at least WORKER_CONCURRENCY; leave it unset to adapt to throughput")
 	}
 	if c.valid("MAX_RETRY_DELAY_MS", "BASE_RETRY_DELAY_MS") && s.MaxRetryDelay < s.BaseRetryDelay {
-		c.add("MAX_RETRY_DELAY_MS", "must be at least BASE_RETRY_DELAY_MS")
+		c.addProblem("MAX_RETRY_DELAY_MS", "must be at least BASE_RETRY_DELAY_MS")
 	}
 	if c.valid("RATE_LIMIT_RESERVE", "RATE_LIMIT_MAX") && s.RateLimitReserve >= max(s.RateLimitMax, 1) {
-		c.add("RATE_LIMIT_RESERVE", "must be less than RATE_LIMIT_MAX")
+		c.addProblem("RATE_LIMIT_RESERVE", "must be less than RATE_LIMIT_MAX")
 	}
 
-	if c.o.servesAPI() && c.o.Dev && c.valid("HOST", "API_KEYS") { // else the database may have keys
+	// Only -dev is checked here. Otherwise the database may hold keys, which the API checks when it starts.
+	if c.opts.servesAPI() && c.opts.Dev && c.valid("HOST", "API_KEYS") {
 		if err := auth.RequireKeys(s.Host, s.APIKeys); err != nil {
 			c.problems = append(c.problems, err)
 		}
 	}
 
-	if c.o.delivers() {
+	if c.opts.delivers() {
 		c.checkWorker()
 	}
 }
 
 // checkWorker validates the settings that only a worker uses.
 func (c *checker) checkWorker() {
-	s := c.s
+	s := c.settings
 	c.checkProvider()
 	c.checkDelivery()
 	c.checkVendors()
@@ -86,14 +87,14 @@ func (c *checker) checkWorker() {
 		c.warn("RATE_LIMIT_WINDOW_SECONDS is ignored because RATE_LIMIT_MAX is not set")
 	}
 	if s.ArchiveDir != "" && s.RetentionDays == 0 && c.valid("RETENTION_DAYS") {
-		c.add("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
+		c.addProblem("RETENTION_DAYS", "must be at least 1 with ARCHIVE_DIR")
 	}
 }
 
 func (c *checker) checkTimeout(name string, timeout time.Duration) {
-	limit := max(time.Hour, c.s.VisibilityTimeout-notifyq.LeaseMargin)
+	limit := max(time.Hour, c.settings.VisibilityTimeout-notifyq.LeaseMargin)
 	if c.valid(name, "JOB_VISIBILITY_TIMEOUT_SECONDS") && timeout > limit {
-		c.add(name, fmt.Sprintf("must be at most %d, or %d ms shorter than JOB_VISIBILITY_TIMEOUT_SECONDS if that is longer",
+		c.addProblem(name, fmt.Sprintf("must be at most %d, or %d ms shorter than JOB_VISIBILITY_TIMEOUT_SECONDS if that is longer",
 			time.Hour.Milliseconds(), notifyq.LeaseMargin.Milliseconds()))
 	}
 }
@@ -101,12 +102,12 @@ func (c *checker) checkTimeout(name string, timeout time.Duration) {
 // checkProvider validates the non-vendor providers.
 func (c *checker) checkProvider() {
 	if by := c.namedBy(ProviderHTTP); by != "" {
-		c.need(true, "PROVIDER_URL", "is required with "+by)
+		c.requireIf(true, "PROVIDER_URL", "is required with "+by)
 	}
 
 	if by := c.namedBy(ProviderSMTP); by != "" {
-		c.need(true, "SMTP_URL", "is required with "+by)
-		c.need(true, "SMTP_FROM", "is required with "+by)
+		c.requireIf(true, "SMTP_URL", "is required with "+by)
+		c.requireIf(true, "SMTP_FROM", "is required with "+by)
 		c.checkTokens()
 	}
 }
@@ -116,7 +117,7 @@ func (c *checker) checkMetrics() {
 		return
 	}
 
-	s := c.s
+	s := c.settings
 	if s.MetricsPort == nil {
 		if s.MetricsHost != "" {
 			c.warn("METRICS_HOST is ignored because METRICS_PORT is not set")
@@ -127,56 +128,56 @@ func (c *checker) checkMetrics() {
 	samePort := s.Port != 0 && *s.MetricsPort == s.Port
 	sameHost := s.MetricsHost == "" || s.MetricsHost == s.Host
 	if samePort && sameHost {
-		c.add("METRICS_PORT", "must differ from PORT; leave it unset to serve /metrics on PORT")
+		c.addProblem("METRICS_PORT", "must differ from PORT; leave it unset to serve /metrics on PORT")
 	}
 }
 
 // checkTokens validates the SMTP authentication settings.
 func (c *checker) checkTokens() {
-	tokens := c.given["SMTP_TOKEN_URL"] != ""
-	c.need(tokens, "SMTP_CLIENT_ID", "is required with SMTP_TOKEN_URL")
-	c.need(tokens, "SMTP_CLIENT_SECRET", "is required with SMTP_TOKEN_URL")
+	usesOAuth := c.given["SMTP_TOKEN_URL"] != ""
+	c.requireIf(usesOAuth, "SMTP_CLIENT_ID", "is required with SMTP_TOKEN_URL")
+	c.requireIf(usesOAuth, "SMTP_CLIENT_SECRET", "is required with SMTP_TOKEN_URL")
 	for _, name := range []string{"SMTP_CLIENT_ID", "SMTP_CLIENT_SECRET", "SMTP_TOKEN_SCOPE", "SMTP_REFRESH_TOKEN"} {
-		if !tokens && c.given[name] != "" {
-			c.add("SMTP_TOKEN_URL", "is required with "+name)
+		if !usesOAuth && c.given[name] != "" {
+			c.addProblem("SMTP_TOKEN_URL", "is required with "+name)
 			break
 		}
 	}
 
-	if c.s.SMTPRefreshToken != "" && strings.Contains(strings.ToLower(c.s.SMTPTokenURL), ".microsoftonline.") {
-		c.warn(c.variable("SMTP_REFRESH_TOKEN") + " expires after 90 days at Microsoft, and a restart loses its replacement; " +
+	if c.settings.SMTPRefreshToken != "" && strings.Contains(strings.ToLower(c.settings.SMTPTokenURL), ".microsoftonline.") {
+		c.warn(c.envName("SMTP_REFRESH_TOKEN") + " expires after 90 days at Microsoft, and a restart loses its replacement; " +
 			"unset it to use client credentials")
 	}
 
-	server, err := smtp.ParseURL(c.s.SMTPURL)
+	server, err := smtp.ParseURL(c.settings.SMTPURL)
 	if err != nil {
 		return // an invalid or missing URL has already been reported
 	}
 
 	switch {
-	case tokens && (server.Username == "" || server.Password != ""):
-		c.add("SMTP_URL", "must have a user and no password with SMTP_TOKEN_URL: smtp://user@host:587")
-	case !tokens && server.Username != "" && server.Password == "":
-		c.add("SMTP_URL", "must include a password for the user, unless SMTP_TOKEN_URL is set")
+	case usesOAuth && (server.Username == "" || server.Password != ""):
+		c.addProblem("SMTP_URL", "must have a user and no password with SMTP_TOKEN_URL: smtp://user@host:587")
+	case !usesOAuth && server.Username != "" && server.Password == "":
+		c.addProblem("SMTP_URL", "must include a password for the user, unless SMTP_TOKEN_URL is set")
 	}
 }
 
 func (c *checker) checkWebhook() {
 	urlGiven := c.given["WEBHOOK_URL"] != ""
 	secretGiven := c.given["WEBHOOK_SECRET"] != ""
-	noTenantWebhooks := c.valid("ENCRYPTION_KEYS") && len(c.s.EncryptionKeys) == 0
+	noTenantWebhooks := c.valid("ENCRYPTION_KEYS") && len(c.settings.EncryptionKeys) == 0
 
 	switch {
 	case urlGiven && !secretGiven:
-		c.add("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")
-	case secretGiven && !urlGiven && !c.o.Dev: // -dev's demo receiver uses it
-		c.add("WEBHOOK_URL", "is required with WEBHOOK_SECRET")
-	case c.s.RequestEvents && !urlGiven && noTenantWebhooks && !c.o.Dev:
-		c.add("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, because nothing else publishes the events")
+		c.addProblem("WEBHOOK_SECRET", "is required with WEBHOOK_URL so that the receiver can authenticate events")
+	case secretGiven && !urlGiven && !c.opts.Dev: // -dev's demo receiver uses it
+		c.addProblem("WEBHOOK_URL", "is required with WEBHOOK_SECRET")
+	case c.settings.RequestEvents && !urlGiven && noTenantWebhooks && !c.opts.Dev:
+		c.addProblem("REQUEST_EVENTS", "requires WEBHOOK_URL, or ENCRYPTION_KEYS for tenants' endpoints, because nothing else publishes the events")
 	}
 
 	publishes := urlGiven || c.given["ENCRYPTION_KEYS"] != ""
-	if publishes && c.s.WebhooksUseJobBackoff() && c.given["WEBHOOK_JOB_BACKOFF"] == "" {
+	if publishes && c.settings.WebhooksUseJobBackoff() && c.given["WEBHOOK_JOB_BACKOFF"] == "" {
 		c.warn("webhooks are retried with the jobs' changed backoff, so events can be parked within minutes; " +
 			"set WEBHOOK_JOB_BACKOFF=false to retry them for three days, or true to accept this")
 	}
@@ -185,32 +186,32 @@ func (c *checker) checkWebhook() {
 		return
 	}
 
-	cfg := webhook.Config{URL: c.s.WebhookURL, Secrets: []string{spareSecret}, AllowCIDRs: c.s.WebhookAllowCIDRs}
+	cfg := webhook.Config{URL: c.settings.WebhookURL, Secrets: []string{placeholderSecret}, AllowCIDRs: c.settings.WebhookAllowCIDRs}
 	if _, err := webhook.New(cfg); err != nil {
 		rule := ruleOf(err).Error()
 		if rule == httpclient.RuleNotPublic {
 			rule = "must point to the public internet, or to a range in WEBHOOK_ALLOW_CIDRS"
 		}
-		c.add("WEBHOOK_URL", rule)
+		c.addProblem("WEBHOOK_URL", rule)
 	}
 }
 
-// need adds a problem if a required setting is missing.
-func (c *checker) need(needed bool, name, rule string) {
+// requireIf adds a problem if a required setting is missing.
+func (c *checker) requireIf(needed bool, name, rule string) {
 	if needed && c.given[name] == "" {
-		c.add(name, rule)
+		c.addProblem(name, rule)
 	}
 }
 
 // valid reports whether all the named settings are valid.
 func (c *checker) valid(names ...string) bool {
-	return !slices.ContainsFunc(names, func(name string) bool { return c.broken[name] })
+	return !slices.ContainsFunc(names, func(name string) bool { return c.invalid[name] })
 }
 
-func (c *checker) add(name, rule string) {
-	c.problems = append(c.problems, errors.New(c.variable(name)+": "+rule))
+func (c *checker) addProblem(name, rule string) {
+	c.problems = append(c.problems, errors.New(c.envName(name)+": "+rule))
 }
 
 func (c *checker) warn(text string) {
-	c.s.Warnings = append(c.s.Warnings, text)
+	c.settings.Warnings = append(c.settings.Warnings, text)
 }

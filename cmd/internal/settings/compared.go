@@ -23,7 +23,7 @@ func (s Settings) Compared(role Role) []notifyq.Setting {
 	if s.Users && role == RoleAPI {
 		keys, _ := keyring.Parse(s.UsersTokenKeys) // validated when they were read
 		fingerprints := slices.Sorted(slices.Values(keys.Setting().Fingerprints))
-		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: commas(fingerprints)})
+		all = append(all, notifyq.Setting{Name: "USERS_TOKEN_KEYS", Value: joinCommas(fingerprints)})
 	}
 
 	channels := slices.Sorted(slices.Values(s.Channels))
@@ -50,7 +50,7 @@ func (s Settings) comparedTemplates() []notifyq.Setting {
 
 	return []notifyq.Setting{
 		{Name: "TEMPLATES_DIR", Value: "set"}, // the path may differ between machines
-		{Name: "TEMPLATES_URL_SCHEMES", Value: commas(s.TemplatesURLSchemes)},
+		{Name: "TEMPLATES_URL_SCHEMES", Value: joinCommas(s.TemplatesURLSchemes)},
 		{Name: "TEMPLATES_LOCALE", Value: strings.ToLower(strings.ReplaceAll(s.TemplatesLocale, "_", "-"))},
 	}
 }
@@ -66,7 +66,7 @@ func (s Settings) apiDefaults(role Role) []notifyq.Setting {
 			continue
 		}
 
-		if value := row.show(); value != row.fallback {
+		if value := row.show(); value != row.defaultText {
 			all = append(all, notifyq.Setting{Name: row.name, Value: value})
 		} else if role == RoleAPI || s.readForUsers(row.name) {
 			all = append(all, notifyq.Setting{Name: row.name})
@@ -81,7 +81,7 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 	variable := channelSetting(channel)
 	names := s.ProvidersOf(channel)
 	uses := func(medium notifyq.Channel) bool {
-		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return homeOf(KindOf(name)) == medium })
+		return channel == medium || slices.ContainsFunc(names, func(name string) bool { return defaultChannelOf(KindOf(name)) == medium })
 	}
 
 	values := map[string]string{
@@ -116,8 +116,8 @@ func (s Settings) channelValues(channel notifyq.Channel, role Role) map[string]s
 	return values
 }
 
-// identity matches the provider settings that choose the sender or the account. Credentials, regions and URLs may differ.
-var identity = regexp.MustCompile(`_(FROM|DOMAIN|ACCOUNT_SID|PROJECT_ID|STREAM|CONFIGURATION_SET|TYPE|TOPIC|DEDUPLICATES)$`)
+// identityPattern matches the provider settings that choose the sender or the account. Credentials, regions and URLs may differ.
+var identityPattern = regexp.MustCompile(`_(FROM|DOMAIN|ACCOUNT_SID|PROJECT_ID|STREAM|CONFIGURATION_SET|TYPE|TOPIC|DEDUPLICATES)$`)
 
 func (s Settings) accountValues(provider string) map[string]string {
 	own := s.Account(provider)
@@ -132,7 +132,7 @@ func (s Settings) accountValues(provider string) map[string]string {
 
 	values := map[string]string{}
 	for _, row := range rows {
-		if row.group == groupOf(kind) && !row.secret && identity.MatchString(row.name) {
+		if row.group == groupOf(kind) && !row.secret && identityPattern.MatchString(row.name) {
 			values[prefix+row.name] = row.show()
 		}
 	}

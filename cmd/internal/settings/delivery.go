@@ -32,9 +32,9 @@ type Limits struct {
 	RateShared    bool
 }
 
-// timeoutFor returns a provider's default timeout. Most providers have no idempotency keys, so retrying too early sends
+// defaultTimeoutOf returns a provider's default timeout. Most providers have no idempotency keys, so retrying too early sends
 // a duplicate.
-func timeoutFor(provider string) time.Duration {
+func defaultTimeoutOf(provider string) time.Duration {
 	switch {
 	case provider == ProviderSMTP:
 		return 10 * time.Minute // RFC 5321's timeout for the reply to the final dot
@@ -45,8 +45,8 @@ func timeoutFor(provider string) time.Duration {
 	}
 }
 
-// providers returns the valid values of PROVIDER.
-func providers() []string {
+// providerNames returns the valid values of PROVIDER.
+func providerNames() []string {
 	names := []string{ProviderMock, ProviderSMTP, ProviderHTTP}
 	for _, v := range vendors.All() {
 		names = append(names, v.Name)
@@ -54,8 +54,8 @@ func providers() []string {
 	return names
 }
 
-// homeOf returns a provider's channel, or empty if it serves any channel.
-func homeOf(provider string) notifyq.Channel {
+// defaultChannelOf returns a provider's channel, or empty if it serves any channel.
+func defaultChannelOf(provider string) notifyq.Channel {
 	if provider == ProviderSMTP {
 		return notifyq.ChannelEmail
 	}
@@ -74,7 +74,7 @@ func (s Settings) FailoverOf(channel notifyq.Channel) []string {
 	if s.Provider == "" {
 		return nil
 	}
-	if home := homeOf(s.Provider); home != "" && home != channel {
+	if home := defaultChannelOf(s.Provider); home != "" && home != channel {
 		return nil
 	}
 	return []string{s.Provider}
@@ -109,7 +109,7 @@ func (s Settings) NamedBy(provider string) string {
 // Unchecked returns the channels for which the settings name no provider, so that the API cannot validate their jobs. The
 // mock and the HTTP provider have no rules, so naming one of them is enough. s is the result of Load.
 func (s Settings) Unchecked(environ []string) []notifyq.Channel {
-	isDefault := lookup(environ)["PROVIDER"] == ""
+	isDefault := parseEnviron(environ)["PROVIDER"] == ""
 	var channels []notifyq.Channel
 	for _, channel := range s.Channels {
 		if s.Own[channel].Provider == "" && (isDefault || len(s.FailoverOf(channel)) == 0) {
@@ -135,8 +135,8 @@ func channelSetting(channel notifyq.Channel) string {
 	return "PROVIDER_" + strings.NewReplacer(".", "_", "-", "_").Replace(strings.ToUpper(string(channel)))
 }
 
-// ownRows returns one channel's settings, named by channelSetting.
-func ownRows(name string, own *Own) []setting {
+// overrideRows returns one channel's settings, named by channelSetting.
+func overrideRows(name string, own *Own) []setting {
 	payloadLimit := integer(&own.PayloadLimit, notifyq.MaxPayloadBytes, content.MaxBytes)
 	rows := group(
 		groupProvider,
@@ -145,7 +145,7 @@ func ownRows(name string, own *Own) []setting {
 		row(name+"_ALLOW_DUPLICATES", "", unlessZero(&own.AllowDuplicates, boolean(&own.AllowDuplicates)),
 			"also fail over after a call that may have been accepted; recipients can then get two copies").readBy(RoleWorker),
 		row(name+tenantsSuffix, "", tenantProviders(&own.Tenants),
-			"the only provider that each listed tenant may use").keptSecret(),
+			"the only provider that each listed tenant may use").asSecret(),
 		row(name+"_MAX_PAYLOAD_BYTES", "", unlessZero(&own.PayloadLimit, payloadLimit),
 			"largest payload that the API accepts on this channel; defaults to 10 MiB for EMAIL and 64 KiB otherwise").readBy(RoleAPI),
 	)
@@ -154,16 +154,16 @@ func ownRows(name string, own *Own) []setting {
 }
 
 // limitRows returns the limits of a subject, which is a channel or one of its providers.
-func limitRows(name, subject string, l *Limits) []setting {
+func limitRows(name, subject string, limits *Limits) []setting {
 	rows := group(
 		groupProvider,
-		row(name+"_TIMEOUT_MS", "", unlessZero(&l.Timeout, millis(&l.Timeout, 1, maxDelayMs)),
+		row(name+"_TIMEOUT_MS", "", unlessZero(&limits.Timeout, millis(&limits.Timeout, 1, maxDelayMs)),
 			"overrides PROVIDER_TIMEOUT_MS for this "+subject),
-		row(name+"_CONCURRENCY", "", unlessZero(&l.Concurrency, integer(&l.Concurrency, 1, 10_000)),
+		row(name+"_CONCURRENCY", "", unlessZero(&limits.Concurrency, integer(&limits.Concurrency, 1, 10_000)),
 			"maximum concurrent calls for this "+subject+"; defaults to, and cannot exceed, WORKER_CONCURRENCY"),
-		row(name+"_RATE_PER_SECOND", "", unlessZero(&l.RatePerSecond, rate(&l.RatePerSecond)),
+		row(name+"_RATE_PER_SECOND", "", unlessZero(&limits.RatePerSecond, rate(&limits.RatePerSecond)),
 			"maximum calls that a worker starts per second for this "+subject+"; unlimited if unset"),
-		row(name+"_RATE_SHARED", "", unlessZero(&l.RateShared, boolean(&l.RateShared)),
+		row(name+"_RATE_SHARED", "", unlessZero(&limits.RateShared, boolean(&limits.RateShared)),
 			"share the "+subject+"'s rate limit across all workers"),
 	)
 
@@ -201,7 +201,7 @@ func channelRows(s *Settings, rows []setting) (found []setting, owns map[notifyq
 			own := s.Own[channel]
 			byName[name] = &own
 
-			for _, row := range ownRows(name, &own) {
+			for _, row := range overrideRows(name, &own) {
 				if !taken[row.name] {
 					taken[row.name] = true
 					found = append(found, row)
@@ -263,11 +263,11 @@ func everyVendor(string) bool { return true }
 
 // checkDelivery validates each channel's provider and its required settings.
 func (c *checker) checkDelivery() {
-	s := c.s
-	invalidOverride := slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.broken[channelSetting(ch)] })
-	own := s.hasOwnProvider() || invalidOverride
-	if !own {
-		c.need(!c.o.Dev && c.valid("PROVIDER"), "PROVIDER",
+	s := c.settings
+	invalidOverride := slices.ContainsFunc(s.Channels, func(ch notifyq.Channel) bool { return c.invalid[channelSetting(ch)] })
+	hasOverrides := s.hasOwnProvider() || invalidOverride
+	if !hasOverrides {
+		c.requireIf(!c.opts.Dev && c.valid("PROVIDER"), "PROVIDER",
 			"is required: use smtp, http, a vendor that notifyq-worker help settings lists, or mock (which delivers nothing)")
 	}
 
@@ -278,16 +278,16 @@ func (c *checker) checkDelivery() {
 		case len(s.FailoverOf(channel)) > 0:
 			served++
 			c.checkRoute(channel)
-		case c.o.Channel != "" && c.valid(name, "PROVIDER"):
-			c.add(name, fmt.Sprintf("is required: %s has no provider", channel))
+		case c.opts.Channel != "" && c.valid(name, "PROVIDER"):
+			c.addProblem(name, fmt.Sprintf("is required: %s has no provider", channel))
 			return
-		case (own || s.Own[channel].Tenants != nil) && c.valid(name, "PROVIDER"):
-			c.add(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
+		case (hasOverrides || s.Own[channel].Tenants != nil) && c.valid(name, "PROVIDER"):
+			c.addProblem(name, fmt.Sprintf("is required: CHANNELS includes %s, which has no provider", channel))
 		}
 	}
 
-	if home := homeOf(s.Provider); served == 0 && !own && home != "" && c.valid("CHANNELS") {
-		c.add("CHANNELS", fmt.Sprintf("must include %s with PROVIDER=%s, which supports no other channel", home, s.Provider))
+	if home := defaultChannelOf(s.Provider); served == 0 && !hasOverrides && home != "" && c.valid("CHANNELS") {
+		c.addProblem("CHANNELS", fmt.Sprintf("must include %s with PROVIDER=%s, which supports no other channel", home, s.Provider))
 	}
 }
 
@@ -306,8 +306,8 @@ func (c *checker) namedBy(provider string) string {
 		return c.account.namedBy(provider)
 	}
 
-	by := c.s.NamedBy(provider)
-	if by == "" && c.s.Provider == provider && !c.s.hasOwnProvider() {
+	by := c.settings.NamedBy(provider)
+	if by == "" && c.settings.Provider == provider && !c.settings.hasOwnProvider() {
 		by = "PROVIDER" // even though it supports none of the channels
 	}
 
@@ -317,24 +317,24 @@ func (c *checker) namedBy(provider string) string {
 	return by + "=" + provider
 }
 
-// builtIn lists the predefined channels.
-var builtIn = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
+// builtInChannels lists the predefined channels.
+var builtInChannels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush}
 
-func (c *checker) checkVendor(v *vendors.Vendor, by string) {
+func (c *checker) checkVendor(vendor *vendors.Vendor, selectedBy string) {
 	complete := true
-	for _, s := range v.Settings {
-		if !s.Optional && c.given[s.Name] == "" && !c.missing[s.Name] {
-			c.missing[s.Name] = true
-			c.add(s.Name, "is required with "+by)
+	for _, spec := range vendor.Settings {
+		if !spec.Optional && c.given[spec.Name] == "" && !c.missing[spec.Name] {
+			c.missing[spec.Name] = true
+			c.addProblem(spec.Name, "is required with "+selectedBy)
 		}
 
-		lacksRequired := c.given[s.Name] != "" && s.Requires != "" && c.given[s.Requires] == ""
-		if lacksRequired && !c.missing[s.Requires] {
-			c.missing[s.Requires] = true
-			c.add(s.Requires, "is required with "+c.variable(s.Name))
+		lacksRequired := c.given[spec.Name] != "" && spec.Requires != "" && c.given[spec.Requires] == ""
+		if lacksRequired && !c.missing[spec.Requires] {
+			c.missing[spec.Requires] = true
+			c.addProblem(spec.Requires, "is required with "+c.envName(spec.Name))
 		}
 
-		if c.missing[s.Name] || c.broken[s.Name] {
+		if c.missing[spec.Name] || c.invalid[spec.Name] {
 			complete = false
 		}
 	}
@@ -343,9 +343,9 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 		return
 	}
 
-	name, provider, _ := strings.Cut(by, "=")
-	c.s.Warnings = append(c.s.Warnings, v.Warnings(provider, c.s.Vendors)...)
-	if _, err := v.New(c.s.Vendors, vendors.Env{}); err != nil {
+	name, provider, _ := strings.Cut(selectedBy, "=")
+	c.settings.Warnings = append(c.settings.Warnings, vendor.Warnings(provider, c.settings.Vendors)...)
+	if _, err := vendor.New(c.settings.Vendors, vendors.Env{}); err != nil {
 		c.problems = append(c.problems, fmt.Errorf("%s: cannot use %s: one of its settings %w", name, provider, vendors.Rule(err)))
 	}
 }
@@ -353,35 +353,35 @@ func (c *checker) checkVendor(v *vendors.Vendor, by string) {
 // checkChannelSettings validates per-channel settings against the worker's.
 func (c *checker) checkChannelSettings() {
 	seen := make(map[string]bool)
-	for _, channel := range c.s.Channels {
+	for _, channel := range c.settings.Channels {
 		name := channelSetting(channel)
 		if seen[name] {
 			continue
 		}
 		seen[name] = true
 
-		own := c.s.Own[channel]
+		own := c.settings.Own[channel]
 		c.checkLimits(name, own.Limits)
 
-		memoryBytes := c.s.APIMemoryMB << 20
-		if c.o.servesAPI() && c.valid("API_MEMORY_MB") && own.PayloadLimit >= memoryBytes/2 {
-			c.add(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
+		memoryBytes := c.settings.APIMemoryMB << 20
+		if c.opts.servesAPI() && c.valid("API_MEMORY_MB") && own.PayloadLimit >= memoryBytes/2 {
+			c.addProblem(name+"_MAX_PAYLOAD_BYTES", "must be less than half of API_MEMORY_MB")
 		}
 	}
 }
 
-func (c *checker) checkLimits(name string, l Limits) {
-	c.checkTimeout(name+"_TIMEOUT_MS", l.Timeout)
-	if c.valid(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && l.Concurrency > c.s.WorkerConcurrency {
-		c.add(name+"_CONCURRENCY", "must be at most WORKER_CONCURRENCY")
+func (c *checker) checkLimits(name string, limits Limits) {
+	c.checkTimeout(name+"_TIMEOUT_MS", limits.Timeout)
+	if c.valid(name+"_CONCURRENCY", "WORKER_CONCURRENCY") && limits.Concurrency > c.settings.WorkerConcurrency {
+		c.addProblem(name+"_CONCURRENCY", "must be at most WORKER_CONCURRENCY")
 	}
-	if c.valid(name+"_RATE_PER_SECOND") && l.RateShared && l.RatePerSecond == 0 {
-		c.add(name+"_RATE_PER_SECOND", "is required with "+name+"_RATE_SHARED")
+	if c.valid(name+"_RATE_PER_SECOND") && limits.RateShared && limits.RatePerSecond == 0 {
+		c.addProblem(name+"_RATE_PER_SECOND", "is required with "+name+"_RATE_SHARED")
 	}
 }
 
-// keepOwn stores the non-empty channel overrides and applies their providers' default timeouts.
-func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
+// setOverrides stores the non-empty channel overrides and applies their providers' default timeouts.
+func (s *Settings) setOverrides(owns map[notifyq.Channel]*Own, timeoutSet bool) {
 	maps.DeleteFunc(owns, func(_ notifyq.Channel, own *Own) bool { return reflect.ValueOf(*own).IsZero() })
 	if len(owns) == 0 {
 		return
@@ -391,7 +391,7 @@ func (s *Settings) keepOwn(owns map[notifyq.Channel]*Own, timeoutSet bool) {
 	for channel, own := range owns {
 		kept := *own
 		if kept.Timeout == 0 && kept.Provider != "" && !timeoutSet {
-			kept.Timeout = timeoutFor(kept.Provider)
+			kept.Timeout = defaultTimeoutOf(kept.Provider)
 		}
 		s.Own[channel] = kept
 	}

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// common has the settings that are enough to start each binary. Their descriptions fit on one line.
-var common = map[Role][]struct{ name, meaning string }{
+// commonSettings has the settings that are enough to start each binary. Their descriptions fit on one line.
+var commonSettings = map[Role][]struct{ name, meaning string }{
 	RoleAPI: {
 		{"DATABASE_URL", "PostgreSQL connection string (required)"},
 		{"HOST", "address to listen on; any but loopback needs an API key"},
@@ -35,11 +35,11 @@ var common = map[Role][]struct{ name, meaning string }{
 // CommonHelp prints the settings that are enough to start the role's binary.
 func CommonHelp(w io.Writer, role Role) {
 	rows := table(&Settings{})
-	for _, c := range common[role] {
+	for _, c := range commonSettings[role] {
 		i := slices.IndexFunc(rows, func(s setting) bool { return s.name == c.name })
 		row := &rows[i]
-		if row.fallback != "" {
-			c.meaning += " (default " + row.fallback + ")"
+		if row.defaultText != "" {
+			c.meaning += " (default " + row.defaultText + ")"
 		}
 		_, _ = fmt.Fprintf(w, "  %-13s  %s\n", c.name, c.meaning)
 	}
@@ -47,12 +47,12 @@ func CommonHelp(w io.Writer, role Role) {
 
 // Help prints every environment variable with its default, the binary that reads it, its description and allowed values.
 func Help(w io.Writer) {
-	rows := everything()
+	rows := allRows()
 
 	var nameWidth, fallbackWidth int
 	for i := range rows {
 		nameWidth = max(nameWidth, len(rows[i].name))
-		fallbackWidth = max(fallbackWidth, len(rows[i].fallback))
+		fallbackWidth = max(fallbackWidth, len(rows[i].defaultText))
 	}
 
 	group := ""
@@ -63,7 +63,7 @@ func Help(w io.Writer) {
 			_, _ = fmt.Fprintf(w, "\n%s\n", group)
 		}
 
-		fallback := cmp.Or(row.fallback, "-")
+		fallback := cmp.Or(row.defaultText, "-")
 		_, _ = fmt.Fprintf(w, "  %-*s  %-*s  %-6s  %s (%s)\n",
 			nameWidth, row.name, fallbackWidth, fallback, row.readers(), row.description(), row.form)
 	}

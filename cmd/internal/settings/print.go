@@ -32,7 +32,7 @@ func (s Settings) attrs() []slog.Attr {
 			attrs = append(attrs, a)
 		}
 	}
-	return append(attrs, s.more...)
+	return append(attrs, s.extraAttrs...)
 }
 
 // attr returns a setting's redacted log attribute, if it is set.

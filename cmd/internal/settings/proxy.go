@@ -15,8 +15,8 @@ var hostsForm = lazyregexp.New(`^[\w.-]{1,253}(, ?[\w.-]{1,253})*$`)
 func proxyRows(s *Settings) []setting {
 	return group(
 		groupProvider,
-		row("PROVIDER_PROXY_URL", "", proxyURL(&s.ProxyURL), "egress proxy for the providers' HTTP requests").keptSecret(),
-		row("PROVIDER_NO_PROXY", "", text(&s.NoProxy, "comma-separated host names or IPv4 addresses", hostsForm),
+		row("PROVIDER_PROXY_URL", "", proxyURL(&s.ProxyURL), "egress proxy for the providers' HTTP requests").asSecret(),
+		row("PROVIDER_NO_PROXY", "", matchingText(&s.NoProxy, "comma-separated host names or IPv4 addresses", hostsForm),
 			"hosts that providers reach without the proxy, including their subdomains"),
 	)
 }
@@ -25,12 +25,12 @@ func proxyRows(s *Settings) []setting {
 func (c *checker) checkProxy() {
 	proxy := cmp.Or(c.given["HTTPS_PROXY"], c.given["https_proxy"])
 	noProxy := cmp.Or(c.given["NO_PROXY"], c.given["no_proxy"])
-	if proxy == "" || noProxy == "*" || c.s.ProxyURL != "" {
+	if proxy == "" || noProxy == "*" || c.settings.ProxyURL != "" {
 		return
 	}
 
-	for _, channel := range c.s.Channels {
-		if slices.ContainsFunc(c.s.ProvidersOf(channel), func(name string) bool { return vendors.Find(KindOf(name)) != nil }) {
+	for _, channel := range c.settings.Channels {
+		if slices.ContainsFunc(c.settings.ProvidersOf(channel), func(name string) bool { return vendors.Find(KindOf(name)) != nil }) {
 			c.warn("HTTPS_PROXY is ignored by providers; set PROVIDER_PROXY_URL")
 			return
 		}

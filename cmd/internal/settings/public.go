@@ -23,11 +23,11 @@ var ownRoute = regexp.MustCompile(`/(unsubscribe|reports(/[a-z]+)?)$`)
 
 // checkPublicURL warns about a URL that is valid, but that recipients and vendors probably cannot use.
 func (c *checker) checkPublicURL() {
-	if c.s.PublicURL == "" || c.o.Dev {
+	if c.settings.PublicURL == "" || c.opts.Dev {
 		return
 	}
 
-	u, err := url.Parse(c.s.PublicURL)
+	u, err := url.Parse(c.settings.PublicURL)
 	if err != nil {
 		return
 	}
@@ -35,7 +35,7 @@ func (c *checker) checkPublicURL() {
 	if route := ownRoute.FindString(u.Path); route != "" {
 		c.warn("PUBLIC_URL ends in " + route + ", which notifyq adds itself; use the URL of the API's root")
 	}
-	if u.Scheme != "https" && c.o.delivers() && c.s.NamedBy(ProviderMock) == "" {
+	if u.Scheme != "https" && c.opts.delivers() && c.settings.NamedBy(ProviderMock) == "" {
 		c.warn("PUBLIC_URL does not begin with https://, which one-click unsubscribe requires; " +
 			"use the API's URL as seen from the internet")
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
 
-// both is the reader of a setting that each binary uses.
-const both Role = ""
+// bothRoles is the reader of a setting that each binary uses.
+const bothRoles Role = ""
 
 // Binary returns the name of the role's program.
 func (r Role) Binary() string { return "notifyq-" + string(r) }
@@ -24,15 +24,15 @@ var groupReaders = map[string]Role{
 
 // readBy overrides the reader of the setting's group.
 func (s setting) readBy(r Role) setting {
-	s.only = &r
+	s.readerOverride = &r
 	return s
 }
 
-// reader returns the only binary that uses the setting, or both.
+// reader returns the only binary that uses the setting, or bothRoles.
 func (s *setting) reader() Role {
 	switch {
-	case s.only != nil:
-		return *s.only
+	case s.readerOverride != nil:
+		return *s.readerOverride
 	case s.belongsToProvider():
 		return RoleWorker
 	}
@@ -41,7 +41,7 @@ func (s *setting) reader() Role {
 
 // readers names the reader in the help and the reference.
 func (s *setting) readers() string {
-	if s.reader() == both {
+	if s.reader() == bothRoles {
 		return "both"
 	}
 	return string(s.reader())
@@ -60,7 +60,7 @@ type Ignored struct {
 // IgnoredBy returns the variables in environ that have no effect on the role's binary. It omits those that have their
 // default value. s is the result of Load.
 func (s Settings) IgnoredBy(role Role, environ []string) Ignored {
-	given := lookup(environ)
+	given := parseEnviron(environ)
 
 	rows := table(&s)
 	perChannel, _ := channelRows(&s, rows)
@@ -75,7 +75,7 @@ func (s Settings) IgnoredBy(role Role, environ []string) Ignored {
 		}
 
 		reader := row.reader()
-		isRead := reader == both || reader == role || s.readForUsers(row.name)
+		isRead := reader == bothRoles || reader == role || s.readForUsers(row.name)
 		if text == "" || isRead || strings.HasPrefix(row.name, "AWS_") {
 			continue
 		}
@@ -83,7 +83,7 @@ func (s Settings) IgnoredBy(role Role, environ []string) Ignored {
 		switch {
 		case row.name == "API_KEYS", row.secret && row.belongsToProvider():
 			ignored.Shared = true
-		case text != row.fallback:
+		case text != row.defaultText:
 			ignored.Names = append(ignored.Names, row.name)
 			ignored.Reader = reader
 		}

@@ -53,7 +53,7 @@ func TestCommonWrongNamesProduceWarnings(t *testing.T) {
 	require.Empty(t, s.MetricsAddress())
 	for wrong, right := range wrongNames {
 		isRow := func(name string) bool {
-			return slices.ContainsFunc(everything(), func(s setting) bool { return s.name == name })
+			return slices.ContainsFunc(allRows(), func(s setting) bool { return s.name == name })
 		}
 		require.True(t, !isRow(wrong) && (isRow(right) || strings.HasPrefix(right, "PROVIDER_")), wrong)
 	}

@@ -25,14 +25,14 @@ func TestReferenceMatchesSettings(t *testing.T) {
 func referenceTables() string {
 	var text strings.Builder
 	group := ""
-	for _, row := range everything() {
+	for _, row := range allRows() {
 		if row.group != group {
 			group = row.group
 			fmt.Fprintf(&text, "\n%s\n\n| Variable | Default | Read by | Description | Values |\n|---|---|---|---|---|\n", heading(group))
 		}
 		fallback := " "
-		if row.fallback != "" {
-			fallback = " `" + row.fallback + "` "
+		if row.defaultText != "" {
+			fallback = " `" + row.defaultText + "` "
 		}
 		values := markCode(row.form)
 		if example, ok := strings.CutPrefix(row.form, "such as "); ok {

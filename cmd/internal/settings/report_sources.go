@@ -28,9 +28,9 @@ func reportSourceRows(s *Settings) []setting {
 		v := value{
 			form: "comma-separated " + form,
 			read: read,
-			show: func() string { return count(len(*field(&s.Reports))) },
+			show: func() string { return countText(len(*field(&s.Reports))) },
 		}
-		return row(name, "", v, meaning).keptSecret()
+		return row(name, "", v, meaning).asSecret()
 	}
 
 	const tokens = "random values of at least 16 characters"
@@ -47,7 +47,7 @@ func reportSourceRows(s *Settings) []setting {
 		list("REPORTS_MAILGUN_KEY", "keys", "HTTP webhook signing keys for /reports/mailgun",
 			func(c *reports.Config) *[]string { return &c.MailgunKeys }),
 		list("REPORTS_TWILIO_TOKEN", "tokens", "auth tokens for /reports/twilio; requires PUBLIC_URL, and makes workers request status callbacks",
-			func(c *reports.Config) *[]string { return &c.TwilioTokens }).readBy(both),
+			func(c *reports.Config) *[]string { return &c.TwilioTokens }).readBy(bothRoles),
 		list("REPORTS_VONAGE_SECRET", "secrets", "signature secrets for /reports/vonage",
 			func(c *reports.Config) *[]string { return &c.VonageSecrets }),
 		list("REPORTS_SMTP_TOKEN", tokens, "bearer tokens for posting bounce and complaint mail to /reports/smtp",

@@ -39,7 +39,7 @@ func (s Settings) WithOnly(channel notifyq.Channel, name string) Settings {
 
 // RecipientsOf identifies the type of recipient that a provider accepts. It returns "" if the provider accepts any.
 func RecipientsOf(name string) string {
-	if home := homeOf(KindOf(name)); home == "" || home == notifyq.ChannelEmail || home == notifyq.ChannelSMS {
+	if home := defaultChannelOf(KindOf(name)); home == "" || home == notifyq.ChannelEmail || home == notifyq.ChannelSMS {
 		return string(home)
 	}
 	return KindOf(name) // device tokens and chat IDs belong to one vendor
@@ -93,7 +93,7 @@ func tenantProviders(into *map[string]string) value {
 			*into = byTenant
 			return nil
 		},
-		show: func() string { return count(len(*into)) },
+		show: func() string { return countText(len(*into)) },
 	}
 }
 
@@ -131,30 +131,32 @@ func parseTenantProviders(text string) (map[string]string, error) {
 // readRoutes reads the per-provider limits of each channel that has several providers or a labelled one.
 func (c *checker) readRoutes() []setting {
 	var all []setting
-	for _, channel := range c.s.Channels {
-		names := c.s.ProvidersOf(channel)
+	for _, channel := range c.settings.Channels {
+		names := c.settings.ProvidersOf(channel)
 		if len(names) < 2 && !slices.ContainsFunc(names, isLabelled) {
 			continue
 		}
 
-		if c.s.Routes == nil {
-			c.s.Routes = make(map[notifyq.Channel]map[string]Limits)
+		if c.settings.Routes == nil {
+			c.settings.Routes = make(map[notifyq.Channel]map[string]Limits)
 		}
 
-		c.s.Routes[channel] = make(map[string]Limits, len(names))
+		c.settings.Routes[channel] = make(map[string]Limits, len(names))
+
+		// A timeout that is set for the channel or globally replaces each provider's own default.
 		inherits := c.given[channelSetting(channel)+"_TIMEOUT_MS"] != "" || c.given["PROVIDER_TIMEOUT_MS"] != ""
 		for _, name := range names {
 			var limits Limits
 			if !inherits {
-				limits.Timeout = timeoutFor(KindOf(name))
+				limits.Timeout = defaultTimeoutOf(KindOf(name))
 			}
 
 			prefix := channelSetting(channel) + "_" + strings.ToUpper(name)
 			rows := limitRows(prefix, "provider", &limits)
 			c.read(rows)
 			c.checkLimits(prefix, limits)
-			limits.Timeout = cmp.Or(limits.Timeout, c.s.TimeoutOf(channel))
-			c.s.Routes[channel][name] = limits
+			limits.Timeout = cmp.Or(limits.Timeout, c.settings.TimeoutOf(channel))
+			c.settings.Routes[channel][name] = limits
 			all = append(all, rows...)
 		}
 	}
@@ -164,23 +166,24 @@ func (c *checker) readRoutes() []setting {
 
 // checkRoute validates that a channel's providers can deliver its jobs.
 func (c *checker) checkRoute(channel notifyq.Channel) {
-	names := c.s.ProvidersOf(channel)
+	names := c.settings.ProvidersOf(channel)
 	if len(names) > maxProviders {
-		c.add(c.s.selector(channel, names[maxProviders]), "must not give the channel more than 1,000 providers")
+		c.addProblem(c.settings.selector(channel, names[maxProviders]), "must not give the channel more than 1,000 providers")
 	}
 
 	for _, name := range names {
-		if home := homeOf(KindOf(name)); home != "" && home != channel && slices.Contains(builtIn, channel) {
-			c.add(c.s.selector(channel, name), fmt.Sprintf("must not be %s, which delivers %s", name, home))
+		if home := defaultChannelOf(KindOf(name)); home != "" && home != channel && slices.Contains(builtInChannels, channel) {
+			c.addProblem(c.settings.selector(channel, name), fmt.Sprintf("must not be %s, which delivers %s", name, home))
 			return
 		}
 	}
 
-	typed := slices.DeleteFunc(c.s.FailoverOf(channel), func(name string) bool { return RecipientsOf(name) == "" })
+	// Failover sends the same recipient to the next provider, so all that restrict recipients must take the same type.
+	typed := slices.DeleteFunc(c.settings.FailoverOf(channel), func(name string) bool { return RecipientsOf(name) == "" })
 	for _, name := range typed {
 		if RecipientsOf(name) != RecipientsOf(typed[0]) {
 			rule := fmt.Sprintf("must not fail over from %s to %s, which accepts different recipients", typed[0], name)
-			c.add(channelSetting(channel), rule)
+			c.addProblem(channelSetting(channel), rule)
 			return
 		}
 	}

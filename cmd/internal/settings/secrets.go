@@ -20,15 +20,15 @@ func (c *checker) readFile(name string) bool {
 
 	// Setting both is not an error, because entrypoint scripts often export the file's contents.
 	if c.given[name] != "" {
-		c.warn(c.variable(name) + fileSuffix + " is ignored because " + c.variable(name) + " is set")
+		c.warn(c.envName(name) + fileSuffix + " is ignored because " + c.envName(name) + " is set")
 		return true
 	}
 
 	text, err := secrets.ReadFile(secrets.Clean(path))
 	if err != nil {
-		c.add(name+fileSuffix, err.Error())
+		c.addProblem(name+fileSuffix, err.Error())
 		c.given[name] = path // so that it is not also reported as missing
-		c.broken[name] = true
+		c.invalid[name] = true
 		return false
 	}
 
@@ -39,9 +39,11 @@ func (c *checker) readFile(name string) bool {
 // parse reads text into the setting's field, trying it both with and without surrounding quotes and whitespace.
 func (s *setting) parse(text string) error {
 	cleaned := secrets.Clean(text)
-	if cleaned == text || cleaned == "" || !s.cleans(text) {
+	if cleaned == text || cleaned == "" || !s.mayClean(text) {
 		return s.read(text)
 	}
+
+	// A user-chosen secret is tried as given first. Any other value is tried in its cleaned form first.
 	if s.verbatim && s.read(text) == nil {
 		return nil
 	}
@@ -53,15 +55,15 @@ func (s *setting) parse(text string) error {
 	return err
 }
 
-// cleans reports whether text may lose its surroundings. Secrets and provider settings are usually pasted, and Docker's
+// mayClean reports whether text may lose its surroundings. Secrets and provider settings are usually pasted, and Docker's
 // --env-file keeps the quotes of any value. Quotes around a role name may be SQL's instead.
-func (s *setting) cleans(text string) bool {
+func (s *setting) mayClean(text string) bool {
 	quoted := secrets.Trim(text) != secrets.Clean(text)
 	return s.secret || s.belongsToProvider() || (quoted && s.name != "DATABASE_GRANT_TO")
 }
 
-// keptVerbatim marks a user-chosen secret, whose quotes may be part of it.
-func (s setting) keptVerbatim() setting {
+// asVerbatimSecret marks a user-chosen secret, whose quotes may be part of it.
+func (s setting) asVerbatimSecret() setting {
 	s.secret = true
 	s.verbatim = true
 	return s
@@ -91,6 +93,6 @@ func encryptionKeys(into *[]string) value {
 			*into = keys
 			return nil
 		},
-		show: func() string { return count(len(*into)) },
+		show: func() string { return countText(len(*into)) },
 	}
 }

@@ -21,7 +21,7 @@ func secretFile(t *testing.T, contents string) string {
 // requireSameInEveryForm loads values quoted and padded, both directly and with the secrets in files.
 func requireSameInEveryForm(t *testing.T, role Role, values map[string]string, others ...string) {
 	t.Helper()
-	rows := everything()
+	rows := allRows()
 	load := func(form string, files bool) Settings {
 		var environ []string
 		for _, row := range rows {

@@ -138,9 +138,10 @@ type Settings struct {
 	// Warnings lists environment variables that are ignored or probably wrong, such as mistyped settings.
 	Warnings []string
 
-	anySenderName bool        // is applied to EmailSenders
+	// anySenderName holds EMAIL_ANY_SENDER_NAME until deriveDefaults applies it to EmailSenders.
+	anySenderName bool
 	senderLists   string      // EMAIL_SENDERS in a canonical form
-	more          []slog.Attr // printed in addition to the table's settings
+	extraAttrs    []slog.Attr // printed in addition to the table's settings
 }
 
 // Providers that are not vendor APIs.
@@ -208,10 +209,10 @@ func (o Options) servesAPI() bool { return o.Role == RoleAPI }
 // Load parses name=value entries in the format of os.Environ. The first entry for a name wins, and an empty value
 // counts as unset. The error has one line per problem, which names the variable and the rule but never the value.
 func Load(environ []string, o Options) (Settings, error) {
-	given := lookup(environ)
+	given := parseEnviron(environ)
 	s := &Settings{}
 	rows := table(s)
-	c := &checker{s: s, o: o, given: given, broken: make(map[string]bool), missing: make(map[string]bool)}
+	c := &checker{settings: s, opts: o, given: given, invalid: make(map[string]bool), missing: make(map[string]bool)}
 	c.read(rows)
 	s.deriveDefaults(given)
 
@@ -222,11 +223,11 @@ func Load(environ []string, o Options) (Settings, error) {
 
 	configured := s.Channels
 	if o.Channel != "" {
-		s.keepOnly(o.Channel)
+		s.keepOnlyChannel(o.Channel)
 	}
 	if o.Only == "" {
 		rows = slices.Concat(rows, lists, c.readDelivery(rows))
-		s.more = append(s.more, logAttrs(lists)...)
+		s.extraAttrs = append(s.extraAttrs, logAttrs(lists)...)
 	}
 
 	c.check()
@@ -234,6 +235,7 @@ func Load(environ []string, o Options) (Settings, error) {
 		return Settings{}, errors.Join(c.problems...)
 	}
 
+	// The variables of channels that were not loaded must not be reported as unknown.
 	relevant := withoutChannels(given, configured, s.Channels)
 	s.Warnings = append(s.Warnings, unknownVariables(relevant, rows)...)
 	return *s, nil
@@ -243,7 +245,7 @@ func Load(environ []string, o Options) (Settings, error) {
 func (c *checker) read(rows []setting) {
 	for i := range rows {
 		row := &rows[i]
-		if !c.o.reads(row.group) {
+		if !c.opts.reads(row.group) {
 			continue
 		}
 		if row.secret && !c.readFile(row.name) {
@@ -252,7 +254,7 @@ func (c *checker) read(rows []setting) {
 
 		text, set := c.given[row.name]
 		if !set {
-			text = row.fallback
+			text = row.defaultText
 		}
 
 		if text == "" {
@@ -260,8 +262,8 @@ func (c *checker) read(rows []setting) {
 		}
 
 		if err := row.parse(text); err != nil {
-			c.add(row.name, err.Error())
-			c.broken[row.name] = true
+			c.addProblem(row.name, err.Error())
+			c.invalid[row.name] = true
 		}
 	}
 }
@@ -269,16 +271,16 @@ func (c *checker) read(rows []setting) {
 // readDelivery reads the settings of the configured channels and their vendors. It ignores other vendors' variables,
 // which may be meant for other programs.
 func (c *checker) readDelivery(table []setting) []setting {
-	s := c.s
+	s := c.settings
 	rows, owns := channelRows(s, table)
 	c.read(rows)
-	s.keepOwn(owns, c.given["PROVIDER_TIMEOUT_MS"] != "")
+	s.setOverrides(owns, c.given["PROVIDER_TIMEOUT_MS"] != "")
 
-	if c.given["PROVIDER"] == "" && s.hasOwnProvider() && !c.o.Dev {
+	if c.given["PROVIDER"] == "" && s.hasOwnProvider() && !c.opts.Dev {
 		s.Provider = "" // unconfigured channels must not fall back to the mock
 	}
 
-	if c.o.delivers() {
+	if c.opts.delivers() {
 		set := vendors.Values{}
 		used := vendorRows(set, func(vendor string) bool { return c.namedBy(vendor) != "" })
 		c.read(used)
@@ -290,13 +292,13 @@ func (c *checker) readDelivery(table []setting) []setting {
 	}
 
 	rows = append(rows, c.readRoutes()...)
-	s.more = logAttrs(rows)
+	s.extraAttrs = logAttrs(rows)
 	return append(rows, c.readAccounts()...)
 }
 
-// keepOnly reduces the channels to one, and corrects its case if it is known.
-func (s *Settings) keepOnly(channel notifyq.Channel) {
-	known := slices.Concat(s.Channels, builtIn)
+// keepOnlyChannel reduces the channels to one, and corrects its case if it is known.
+func (s *Settings) keepOnlyChannel(channel notifyq.Channel) {
+	known := slices.Concat(s.Channels, builtInChannels)
 	i := slices.IndexFunc(known, func(c notifyq.Channel) bool { return strings.EqualFold(string(c), string(channel)) })
 	if i >= 0 && !slices.Contains(known, channel) {
 		channel = known[i]
@@ -304,7 +306,7 @@ func (s *Settings) keepOnly(channel notifyq.Channel) {
 	s.Channels = []notifyq.Channel{channel}
 }
 
-func lookup(environ []string) map[string]string {
+func parseEnviron(environ []string) map[string]string {
 	given := make(map[string]string, len(environ))
 	for _, entry := range environ {
 		name, value, ok := strings.Cut(entry, "=")
@@ -313,6 +315,7 @@ func lookup(environ []string) map[string]string {
 		}
 	}
 
+	// Remove empty values only now, so that an empty first entry still hides a later one.
 	for name, value := range given {
 		if value == "" || value == `""` || value == "''" {
 			delete(given, name)
@@ -335,7 +338,7 @@ func (s *Settings) deriveDefaults(given map[string]string) {
 		s.Provider = ProviderMock // no provider is needed, or -dev is set
 	}
 	if !set("PROVIDER_TIMEOUT_MS") {
-		s.ProviderTimeout = timeoutFor(s.Provider)
+		s.ProviderTimeout = defaultTimeoutOf(s.Provider)
 	}
 
 	if !set("MAX_RETRY_DELAY_MS") {

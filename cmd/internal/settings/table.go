@@ -8,16 +8,16 @@ import (
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
 
-// setting describes one environment variable. fallback is its default and is parsed like a supplied value. Parse errors
+// setting describes one environment variable. defaultText is parsed like a supplied value. Parse errors
 // must not include the value.
 type setting struct {
-	group    string
-	name     string
-	fallback string
-	meaning  string
-	secret   bool
-	verbatim bool
-	only     *Role // see reader
+	group          string
+	name           string
+	defaultText    string
+	meaning        string
+	secret         bool
+	verbatim       bool
+	readerOverride *Role // see reader
 	value
 }
 
@@ -60,9 +60,9 @@ func databaseRows(s *Settings) []setting {
 	return group(
 		groupDatabase,
 		row("DATABASE_URL", "", databaseURL(&s.DatabaseURL),
-			"PostgreSQL connection string; required except with -dev, which starts its own server if this is unset").keptSecret(),
+			"PostgreSQL connection string; required except with -dev, which starts its own server if this is unset").asSecret(),
 		row("DATABASE_READ_URL", "", databaseURL(&s.DatabaseReadURL),
-			"connection string of a read replica for notifyq-api").keptSecret().readBy(RoleAPI),
+			"connection string of a read replica for notifyq-api").asSecret().readBy(RoleAPI),
 		row("DATABASE_SCHEMA", notifyq.DefaultSchema, schemaName(&s.DatabaseSchema), "schema that contains the notifyq tables"),
 		row("DATABASE_GRANT_TO", "", role(&s.DatabaseGrantTo),
 			"role that migrate up grants privileges to; set it if the API and workers do not use the migration role"),
@@ -86,7 +86,7 @@ func httpRows(s *Settings) []setting {
 			"sender's name on the preference and unsubscribe pages; TENANT=NAME replaces it for one tenant").readBy(RoleAPI),
 		row("LOG_LEVEL", "info", level(&s.LogLevel), "minimum log level"),
 		row("API_KEYS", "", apiKeys(&s.APIKeys),
-			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").keptSecret().readBy(RoleAPI),
+			"API keys, in addition to keys created with notifyq-api keys; without any key the API can only listen on loopback").asSecret().readBy(RoleAPI),
 		row("API_REQUIRE_REASON", "false", boolean(&s.APIRequireReason),
 			"reject operator actions that do not include a reason").readBy(RoleAPI),
 		row("API_MEMORY_MB", "128", integer(&s.APIMemoryMB, 16, 1<<20),
@@ -148,7 +148,7 @@ func workerRows(s *Settings) []setting {
 			"how long a job without an attempt limit is retried before it is dead-lettered"),
 		row("MAX_UNANSWERED_CALLS", "5", integer(&s.MaxUnansweredCalls, 1, notifyq.MaxAttemptsLimit),
 			"number of calls without a response after which a job without an attempt limit is dead-lettered; bounds duplicates"),
-		row("ALLOWED_RECIPIENTS", "", allowed(s, ""),
+		row("ALLOWED_RECIPIENTS", "", allowedRecipients(s, ""),
 			"the only domains, number prefixes and recipients that are sent to, on every channel; also holds back tenants' webhooks"),
 		row("AUTO_SUPPRESS", "false", boolean(&s.AutoSuppress),
 			"suppress a recipient after a definite refusal, such as an unknown mailbox, a dead token or STOP"),
@@ -172,7 +172,7 @@ func workerRows(s *Settings) []setting {
 func providerRows(s *Settings) []setting {
 	rows := group(
 		groupProvider,
-		row("PROVIDER", "", enum(&s.Provider, providers()...),
+		row("PROVIDER", "", enum(&s.Provider, providerNames()...),
 			"default provider; notifyq-worker requires it unless every channel has its own, and -dev defaults to mock, which delivers nothing"),
 		row("PROVIDER_TIMEOUT_MS", "10000", millis(&s.ProviderTimeout, 1, maxDelayMs),
 			"timeout per attempt; the default is 60000 for most vendors and 600000 for smtp; above 3600000, JOB_VISIBILITY_TIMEOUT_SECONDS must be longer").readBy(RoleWorker),
@@ -186,20 +186,20 @@ func providerRows(s *Settings) []setting {
 
 	rows = append(rows, group(
 		groupOf(ProviderSMTP),
-		row("SMTP_URL", "", smtpURL(&s.SMTPURL), "SMTP server address and credentials").keptSecret(),
+		row("SMTP_URL", "", smtpURL(&s.SMTPURL), "SMTP server address and credentials").asSecret(),
 		row("SMTP_FROM", "", sender(&s.SMTPFrom), "sender address"),
 		row("SMTP_TOKEN_URL", "", tokenURL(&s.SMTPTokenURL),
 			"OAuth 2 token endpoint; access tokens replace the password in SMTP_URL"),
 		row("SMTP_CLIENT_ID", "", clientID(&s.SMTPClientID), "OAuth 2 client ID"),
-		row("SMTP_CLIENT_SECRET", "", credential(&s.SMTPClientSecret), "OAuth 2 client secret").keptVerbatim(),
+		row("SMTP_CLIENT_SECRET", "", credential(&s.SMTPClientSecret), "OAuth 2 client secret").asVerbatimSecret(),
 		row("SMTP_TOKEN_SCOPE", "", scopes(&s.SMTPTokenScope), "OAuth 2 scopes to request"),
 		row("SMTP_REFRESH_TOKEN", "", credential(&s.SMTPRefreshToken),
-			"OAuth 2 refresh token, required by Google; if unset, the client credentials grant is used").keptSecret(),
+			"OAuth 2 refresh token, required by Google; if unset, the client credentials grant is used").asSecret(),
 	)...)
 
 	return append(rows, group(
 		groupOf(ProviderHTTP),
-		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").keptSecret(),
+		row("PROVIDER_URL", "", providerURL(&s.ProviderURL), "URL that deliveries are posted to").asSecret(),
 		row("PROVIDER_URL_RAW_BODY", "false", boolean(&s.ProviderURLRawBody), "post only the payload, without the envelope"),
 		row("PROVIDER_URL_DEDUPLICATES", "false", boolean(&s.ProviderURLDeduplicates),
 			"declare that the gateway delivers each idempotency key only once, so that MAX_UNANSWERED_CALLS does not apply"),
@@ -212,15 +212,15 @@ func groupOf(provider string) string { return groupProvider + " " + provider }
 // belongsToProvider reports whether the setting configures one provider, as SMTP_URL does.
 func (s *setting) belongsToProvider() bool { return strings.HasPrefix(s.group, groupOf("")) }
 
-// everything returns the table plus the per-channel and vendor settings.
-func everything() []setting {
+// allRows returns the table plus the per-channel and vendor settings.
+func allRows() []setting {
 	rows := table(&Settings{})
 	before := func(group string, more []setting) {
 		at := slices.IndexFunc(rows, func(s setting) bool { return s.group == group })
 		rows = slices.Insert(rows, at, more...)
 	}
 
-	before(groupOf(ProviderMock), ownRows("PROVIDER_<CHANNEL>", &Own{}))
+	before(groupOf(ProviderMock), overrideRows("PROVIDER_<CHANNEL>", &Own{}))
 	before(groupOf(ProviderMock), allowedRows(&Settings{}, "<CHANNEL>"))
 	before(groupOf(ProviderMock), limitRows("PROVIDER_<CHANNEL>_<NAME>", "provider", &Limits{}))
 	before(groupWebhook, vendorRows(vendors.Values{}, everyVendor))
@@ -231,9 +231,9 @@ func webhookRows(s *Settings) []setting {
 	return group(
 		groupWebhook,
 		row("WEBHOOK_URL", "", webhookURL(&s.WebhookURL),
-			"URL that receives job outcome events; set it on every worker, because a worker without it records no events").keptSecret(),
+			"URL that receives job outcome events; set it on every worker, because a worker without it records no events").asSecret(),
 		row("WEBHOOK_SECRET", "", webhookSecrets(&s.WebhookSecrets),
-			"webhook signing secrets, newest first; notifyq-api reads them only with DEMO").keptSecret().readBy(both),
+			"webhook signing secrets, newest first; notifyq-api reads them only with DEMO").asSecret().readBy(bothRoles),
 		row("WEBHOOK_POLL_INTERVAL_MS", "1000", millis(&s.WebhookPollInterval, 10, maxHourMs),
 			"how often an idle relay polls for due events"),
 		row("WEBHOOK_TIMEOUT_MS", "15000", millis(&s.WebhookTimeout, 1, maxHourMs), "timeout per webhook request"),
@@ -246,11 +246,11 @@ func webhookRows(s *Settings) []setting {
 		row("WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.WebhookAllowCIDRs),
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
-			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(both),
+			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(bothRoles),
 		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, 3650),
 			"days for which tenants' published and parked deliveries can be listed and resent"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
-			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").keptSecret().readBy(both),
+			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").asSecret().readBy(bothRoles),
 	)
 }
 
@@ -278,10 +278,10 @@ func group(name string, rows ...setting) []setting {
 }
 
 func row(name, fallback string, v value, meaning string) setting {
-	return setting{name: name, fallback: fallback, meaning: meaning, value: v}
+	return setting{name: name, defaultText: fallback, meaning: meaning, value: v}
 }
 
-func (s setting) keptSecret() setting {
+func (s setting) asSecret() setting {
 	s.secret = true
 	return s
 }

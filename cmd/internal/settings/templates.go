@@ -32,7 +32,7 @@ func urlSchemes(into *[]string) value {
 			*into = slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(strings.ToLower(given), ",", " ")))
 			return checkTemplates(templates.Config{URLSchemes: *into})
 		},
-		show: func() string { return commas(*into) },
+		show: func() string { return joinCommas(*into) },
 	}
 }
 

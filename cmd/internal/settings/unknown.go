@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// maxDistance is the largest edit distance that counts as a typo.
-	maxDistance = 2
-	// minLength keeps HOME from being taken for HOST.
-	minLength = 8
+	// maxTypoDistance is the largest edit distance that counts as a typo.
+	maxTypoDistance = 2
+	// minTypoLength keeps HOME from being taken for HOST.
+	minTypoLength = 8
 	// maxWarnings is enough to see that something is wrong.
 	maxWarnings = 10
 	// maxNameBytes bounds the names that appear in warnings.
 	maxNameBytes = 100
 )
 
-// prefixes are unlikely to be used by other programs.
-var prefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_", "REPORTS_"}
+// ownPrefixes are unlikely to be used by other programs.
+var ownPrefixes = []string{"WORKER_", "WEBHOOK_", "RATE_LIMIT_", "MOCK_", "REPORTS_"}
 
 // wrongNames maps names that other programs use to the settings that take their place. It omits the names of required
 // settings, whose absence is an error anyway.
@@ -120,9 +120,9 @@ var reportSecret = regexp.MustCompile(`^(?:REPORTS?_([A-Z]+)(?:_\w+)?|([A-Z]+)_(
 
 var unitSuffix = regexp.MustCompile(`_(MS|SECONDS|MINUTES|HOURS|DAYS|MB)$`)
 
-// misnamed returns the setting that name stands for: by a name from another program, with the prefix NOTIFYQ_, or with a
+// intendedSetting returns the setting that name stands for: by a name from another program, with the prefix NOTIFYQ_, or with a
 // wrong or missing unit. Each report source has only one setting.
-func misnamed(name string, rows []setting) string {
+func intendedSetting(name string, rows []setting) string {
 	if setting := wrongNames[name]; setting != "" {
 		return setting
 	}
@@ -208,10 +208,10 @@ func newSettingIndex(rows []setting) *settingIndex {
 	index.add(rows)
 	index.add(vendorRows(vendors.Values{}, everyVendor))
 
-	for _, channel := range builtIn { // another worker may serve it
+	for _, channel := range builtInChannels { // another worker may serve it
 		name := channelSetting(channel)
 		index.unserved[name] = !index.known[name]
-		index.add(ownRows(name, &Own{}))
+		index.add(overrideRows(name, &Own{}))
 	}
 	return index
 }
@@ -226,17 +226,19 @@ func (x *settingIndex) add(rows []setting) {
 // advice says what to do about an unknown variable. It returns "" if the variable is probably not meant for this process.
 func (x *settingIndex) advice(name string) string {
 	base, isFile := strings.CutSuffix(name, fileSuffix)
-	meant := misnamed(base, x.rows)
+	meant := intendedSetting(base, x.rows)
 	if meant == "" && isKubernetesVariable(name) {
 		return ""
 	}
 
 	limit := providerLimit.FindStringSubmatch(name)
+
+	// The limit belongs to a channel that another worker may serve.
 	if limit != nil && x.unserved[limit[1]] {
 		return ""
 	}
 
-	meant = cmp.Or(meant, nearest(base, x.rows))
+	meant = cmp.Or(meant, nearestSetting(base, x.rows))
 	if isFile && x.known[meant+fileSuffix] {
 		meant += fileSuffix
 	}
@@ -253,7 +255,7 @@ func (x *settingIndex) advice(name string) string {
 		return "per-provider limits apply only to the providers of a channel that has several"
 	case strings.HasPrefix(name, "PROVIDER_"):
 		return "per-channel settings apply only to channels listed in CHANNELS"
-	case slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
+	case slices.ContainsFunc(ownPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }):
 		return "the command help settings lists them"
 	default:
 		return ""
@@ -265,12 +267,12 @@ func isKubernetesVariable(name string) bool {
 	return strings.Contains(name, "_SERVICE_") || strings.HasSuffix(name, "_PORT") || strings.Contains(name, "_PORT_")
 }
 
-func nearest(name string, rows []setting) string {
-	least := maxDistance + 1
+func nearestSetting(name string, rows []setting) string {
+	least := maxTypoDistance + 1
 	var found string
 	for i := range rows {
 		known := rows[i].name
-		if min(len(name), len(known)) < minLength {
+		if min(len(name), len(known)) < minTypoLength {
 			continue
 		}
 

@@ -17,7 +17,7 @@ func userRows(s *Settings) []setting {
 		row("USERS_ALLOWED_ORIGINS", "", origins(&s.UsersOrigins),
 			"origins of the web pages that may call /me/ with a user's token; * allows all").readBy(RoleAPI),
 		row("USERS_TOKEN_KEYS", "", encryptionKeys(&s.UsersTokenKeys),
-			"keys for users' tokens, so that a copy of the database cannot create them; the first signs, and all are accepted").keptSecret().readBy(RoleAPI),
+			"keys for users' tokens, so that a copy of the database cannot create them; the first signs, and all are accepted").asSecret().readBy(RoleAPI),
 		row("USERS_SHOW_KEYS", "false", boolean(&s.UsersShowKeys),
 			"let /me/ show the keys and groups of inbox items, and select items by them").readBy(RoleAPI),
 	)
@@ -42,7 +42,7 @@ func origins(into *[]string) value {
 			*into = all
 			return nil
 		},
-		show: func() string { return commas(*into) },
+		show: func() string { return joinCommas(*into) },
 	}
 }
 
@@ -64,7 +64,7 @@ func parseOrigin(text string) (string, bool) {
 func (s Settings) readForUsers(name string) bool { return s.Users && name == "RECIPIENT_FORMS" }
 
 func (c *checker) checkUsers() {
-	s := c.s
+	s := c.settings
 	if !s.Users && c.valid("USERS") {
 		for _, name := range []string{"USERS_RETENTION_DAYS", "USERS_ALLOWED_ORIGINS", "USERS_SHOW_KEYS", "USERS_TOKEN_KEYS"} {
 			if c.given[name] != "" {
@@ -73,7 +73,7 @@ func (c *checker) checkUsers() {
 		}
 	}
 
-	if s.Users && s.PublicURL == "" && !c.o.Dev {
+	if s.Users && s.PublicURL == "" && !c.opts.Dev {
 		c.warn("USERS is true but PUBLIC_URL is not set, so users get no links to unsubscribe or change their preferences")
 	}
 }

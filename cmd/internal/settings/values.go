@@ -87,18 +87,18 @@ func isDigits(text string) bool {
 }
 
 func millis(into *time.Duration, least, most int64) value {
-	return units(into, time.Millisecond, "ms", least, most)
+	return durationIn(into, time.Millisecond, "ms", least, most)
 }
 
 func seconds(into *time.Duration, least, most int64) value {
-	return units(into, time.Second, "s", least, most)
+	return durationIn(into, time.Second, "s", least, most)
 }
 
 func hours(into *time.Duration, least, most int64) value {
-	return units(into, time.Hour, "h", least, most)
+	return durationIn(into, time.Hour, "h", least, most)
 }
 
-func units(into *time.Duration, unit time.Duration, short string, least, most int64) value {
+func durationIn(into *time.Duration, unit time.Duration, short string, least, most int64) value {
 	var n int
 	number := integer(&n, least, most)
 	return value{
@@ -280,7 +280,7 @@ func apiKeys(into *[]auth.Key) value {
 			*into = keys
 			return nil
 		},
-		show: func() string { return count(len(*into)) },
+		show: func() string { return countText(len(*into)) },
 	}
 }
 
@@ -313,7 +313,7 @@ func channels(into *[]notifyq.Channel) value {
 			*into = found
 			return nil
 		},
-		show: func() string { return commas(*into) },
+		show: func() string { return joinCommas(*into) },
 	}
 }
 
@@ -385,17 +385,19 @@ var (
 )
 
 func clientID(into *string) value {
-	return text(into, "1 to 255 letters, digits and -._~:@/", clientIDForm)
+	return matchingText(into, "1 to 255 letters, digits and -._~:@/", clientIDForm)
 }
 
 func credential(into *string) value {
-	return text(into, "at least 16 visible ASCII characters", credentialForm)
+	return matchingText(into, "at least 16 visible ASCII characters", credentialForm)
 }
 
-func scopes(into *string) value { return text(into, "space-separated names or URLs", scopesForm) }
+func scopes(into *string) value {
+	return matchingText(into, "space-separated names or URLs", scopesForm)
+}
 
-// text accepts strings that match allowed. form describes the pattern.
-func text(into *string, form string, allowed lazyregexp.Regexp) value {
+// matchingText accepts strings that match allowed. form describes the pattern.
+func matchingText(into *string, form string, allowed lazyregexp.Regexp) value {
 	return checkedString(into, form, func(given string) error {
 		if !allowed.MatchString(given) {
 			return errors.New("must be " + form)
@@ -434,14 +436,14 @@ func providerURL(into *string) value {
 	})
 }
 
-// spareSecret is a placeholder for validating the webhook URL. It never signs a request.
-const spareSecret = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+// placeholderSecret is a placeholder for validating the webhook URL. It never signs a request.
+const placeholderSecret = "whsec_AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 
 // webhookURL validates the URL with the publisher. A separate setting controls access to private networks.
 func webhookURL(into *string) value {
 	return checkedString(into, "http(s)://host/path", func(given string) error {
 		anywhere := []netip.Prefix{netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
-		cfg := webhook.Config{URL: given, Secrets: []string{spareSecret}, AllowCIDRs: anywhere}
+		cfg := webhook.Config{URL: given, Secrets: []string{placeholderSecret}, AllowCIDRs: anywhere}
 		if _, err := webhook.New(cfg); err != nil {
 			return ruleOf(err)
 		}
@@ -460,7 +462,7 @@ func webhookSecrets(into *[]string) value {
 			*into = secrets
 			return nil
 		},
-		show: func() string { return count(len(*into)) },
+		show: func() string { return countText(len(*into)) },
 	}
 }
 
@@ -475,7 +477,7 @@ func cidrs(into *[]netip.Prefix) value {
 			*into = found
 			return nil
 		},
-		show: func() string { return commas(*into) },
+		show: func() string { return joinCommas(*into) },
 	}
 }
 
@@ -488,15 +490,15 @@ func ruleOf(err error) error {
 	return errors.New("is not valid") // the error might hold the value
 }
 
-// count formats a list of secrets as its length.
-func count(n int) string {
+// countText formats a list of secrets as its length.
+func countText(n int) string {
 	if n == 0 {
 		return ""
 	}
 	return strconv.Itoa(n)
 }
 
-func commas[T any](list []T) string {
+func joinCommas[T any](list []T) string {
 	texts := make([]string, len(list))
 	for i, element := range list {
 		texts[i] = fmt.Sprint(element)

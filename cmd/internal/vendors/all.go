@@ -31,8 +31,8 @@ import (
 )
 
 const (
-	shop = "Shop <no-reply@shop.example>"
-	chat = notifyq.Channel("CHAT") // must be added to CHANNELS
+	exampleSender = "Shop <no-reply@shop.example>"
+	channelChat   = notifyq.Channel("CHAT") // must be added to CHANNELS
 )
 
 // All is every vendor, in the order of the help. To add one, add an entry.
@@ -52,9 +52,9 @@ func emailVendors() []Vendor {
 					Example: "re_0123456789",
 					Secret:  true,
 				},
-				{Name: "RESEND_FROM", Meaning: "sender address, on a verified domain", Example: shop},
-				batchSize("RESEND_BATCH_SIZE", 100),
-				endpoint("RESEND_URL", resend.DefaultURL),
+				{Name: "RESEND_FROM", Meaning: "sender address, on a verified domain", Example: exampleSender},
+				batchSizeSetting("RESEND_BATCH_SIZE", 100),
+				endpointSetting("RESEND_URL", resend.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return resend.New(resend.Config{
@@ -82,17 +82,17 @@ func emailVendors() []Vendor {
 				{
 					Name:    "POSTMARK_FROM",
 					Meaning: "sender address, with a confirmed domain or sender signature",
-					Example: shop,
+					Example: exampleSender,
 				},
 				{
 					Name:     "POSTMARK_STREAM",
 					Meaning:  "message stream ID",
 					Example:  "outbound",
 					Optional: true,
-					Check:    identifier,
+					Check:    checkIdentifier,
 				},
-				batchSize("POSTMARK_BATCH_SIZE", 500),
-				endpoint("POSTMARK_URL", postmark.DefaultURL),
+				batchSizeSetting("POSTMARK_BATCH_SIZE", 500),
+				endpointSetting("POSTMARK_URL", postmark.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return postmark.New(postmark.Config{
@@ -117,8 +117,8 @@ func emailVendors() []Vendor {
 					Example: "SG.0123456789",
 					Secret:  true,
 				},
-				{Name: "SENDGRID_FROM", Meaning: "verified sender address", Example: shop},
-				endpoint("SENDGRID_URL", "https://api.eu.sendgrid.com"),
+				{Name: "SENDGRID_FROM", Meaning: "verified sender address", Example: exampleSender},
+				endpointSetting("SENDGRID_URL", "https://api.eu.sendgrid.com"),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return sendgrid.New(sendgrid.Config{
@@ -142,8 +142,8 @@ func emailVendors() []Vendor {
 					Secret:  true,
 				},
 				{Name: "MAILGUN_DOMAIN", Meaning: "sending domain", Example: "mg.shop.example"},
-				{Name: "MAILGUN_FROM", Meaning: "sender address", Example: shop},
-				endpoint("MAILGUN_URL", "https://api.eu.mailgun.net"),
+				{Name: "MAILGUN_FROM", Meaning: "sender address", Example: exampleSender},
+				endpointSetting("MAILGUN_URL", "https://api.eu.mailgun.net"),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return mailgun.New(mailgun.Config{
@@ -168,23 +168,23 @@ func amazonSES() Vendor {
 		Notification: ses.CheckRecipient,
 		Settings: append([]Setting{
 			{Name: "SES_REGION", Meaning: "AWS region in which the sender is verified", Example: "eu-central-1"},
-			{Name: "SES_FROM", Meaning: "verified sender address", Example: shop},
+			{Name: "SES_FROM", Meaning: "verified sender address", Example: exampleSender},
 			{
 				Name:     "SES_CONFIGURATION_SET",
 				Meaning:  "configuration set that publishes delivery events",
 				Example:  "shop",
 				Optional: true,
-				Check:    identifier,
+				Check:    checkIdentifier,
 			},
-			endpoint("SES_URL", "https://email.eu-central-1.amazonaws.com"),
-		}, amazon()...),
+			endpointSetting("SES_URL", "https://email.eu-central-1.amazonaws.com"),
+		}, awsSettings()...),
 		New: func(set Values, env Env) (notifyq.Provider, error) {
 			return ses.New(ses.Config{
 				Region:           set["SES_REGION"],
 				From:             set["SES_FROM"],
 				ConfigurationSet: set["SES_CONFIGURATION_SET"],
 				URL:              set["SES_URL"],
-				Credentials:      set.amazon(),
+				Credentials:      set.awsCredentials(),
 				Transport:        env.Transport,
 				Senders:          env.Senders,
 			})
@@ -212,15 +212,15 @@ func smsVendors() []Vendor {
 					Example:  sns.Transactional,
 					Optional: true,
 				},
-				endpoint("SNS_URL", "https://sns.eu-central-1.amazonaws.com"),
-			}, amazon()...),
+				endpointSetting("SNS_URL", "https://sns.eu-central-1.amazonaws.com"),
+			}, awsSettings()...),
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return sns.New(sns.Config{
 					Region:      set["SNS_REGION"],
 					From:        set["SNS_FROM"],
 					Type:        set["SNS_TYPE"],
 					URL:         set["SNS_URL"],
-					Credentials: set.amazon(),
+					Credentials: set.awsCredentials(),
 					Transport:   env.Transport,
 				})
 			},
@@ -259,7 +259,7 @@ func smsVendors() []Vendor {
 					Optional: true,
 					Secret:   true,
 				},
-				endpoint("TWILIO_URL", twilio.DefaultURL),
+				endpointSetting("TWILIO_URL", twilio.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return twilio.New(twilio.Config{
@@ -292,7 +292,7 @@ func smsVendors() []Vendor {
 					Optional: true,
 					Secret:   true,
 				},
-				endpoint("VONAGE_URL", vonage.DefaultURL),
+				endpointSetting("VONAGE_URL", vonage.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return vonage.New(vonage.Config{
@@ -322,7 +322,7 @@ func pushVendors() []Vendor {
 					Sample:   sampleAccount,
 					Optional: true,
 					Secret:   true,
-					Open:     file("{", fixJSON),
+					Open:     fileOrContents("{", fixJSON),
 				},
 				{
 					Name:     "FCM_PROJECT_ID",
@@ -330,7 +330,7 @@ func pushVendors() []Vendor {
 					Example:  "shop-1234",
 					Optional: true,
 				},
-				endpoint("FCM_URL", fcm.DefaultURL),
+				endpointSetting("FCM_URL", fcm.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return fcm.New(fcm.Config{
@@ -353,7 +353,7 @@ func pushVendors() []Vendor {
 					Example: "/run/secrets/AuthKey_ABC123DEFG.p8",
 					Sample:  sampleKey,
 					Secret:  true,
-					Open:    file("-----BEGIN", strings.TrimSpace),
+					Open:    fileOrContents("-----BEGIN", strings.TrimSpace),
 				},
 				{Name: "APNS_KEY_ID", Meaning: "key ID, as shown in the name of the .p8 file", Example: "ABC123DEFG"},
 				{Name: "APNS_TEAM_ID", Meaning: "Apple Developer team ID", Example: "DEF123GHIJ"},
@@ -430,7 +430,7 @@ func chatVendors() []Vendor {
 	return []Vendor{
 		{
 			Name:    "slack",
-			Channel: chat,
+			Channel: channelChat,
 			Payload: slack.Check,
 			Settings: []Setting{
 				{
@@ -439,7 +439,7 @@ func chatVendors() []Vendor {
 					Example: "xoxb-0123456789",
 					Secret:  true,
 				},
-				endpoint("SLACK_URL", slack.DefaultURL),
+				endpointSetting("SLACK_URL", slack.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return slack.New(slack.Config{
@@ -451,7 +451,7 @@ func chatVendors() []Vendor {
 		},
 		{
 			Name:    "telegram",
-			Channel: chat,
+			Channel: channelChat,
 			Payload: telegram.Check,
 			Settings: []Setting{
 				{
@@ -460,7 +460,7 @@ func chatVendors() []Vendor {
 					Example: "123456:ABC-DEF0123456789",
 					Secret:  true,
 				},
-				endpoint("TELEGRAM_URL", telegram.DefaultURL),
+				endpointSetting("TELEGRAM_URL", telegram.DefaultURL),
 			},
 			New: func(set Values, env Env) (notifyq.Provider, error) {
 				return telegram.New(telegram.Config{
@@ -472,7 +472,7 @@ func chatVendors() []Vendor {
 		},
 		{
 			Name:    "chatwebhook",
-			Channel: chat,
+			Channel: channelChat,
 			Payload: chatwebhook.Check,
 			Settings: []Setting{
 				{
@@ -506,8 +506,8 @@ func (set Values) networks(name string) ([]netip.Prefix, error) {
 	return ranges, nil
 }
 
-// batchSize returns the setting that enables batches. The provider enforces the limit.
-func batchSize(name string, limit int) Setting {
+// batchSizeSetting returns the setting that enables batches. The provider enforces the limit.
+func batchSizeSetting(name string, limit int) Setting {
 	meaning := fmt.Sprintf("emails per request, at most %d; batching is off if unset, because a retried batch can cause duplicates", limit)
 	return Setting{
 		Name:     name,
@@ -529,8 +529,8 @@ func (set Values) number(name string) int {
 	return n
 }
 
-// endpoint returns a URL setting. It is secret because the path may contain a credential.
-func endpoint(name, example string) Setting {
+// endpointSetting returns a URL setting. It is secret because the path may contain a credential.
+func endpointSetting(name, example string) Setting {
 	return Setting{
 		Name:     name,
 		Meaning:  "overrides the vendor's API URL, for example to select a region",
@@ -540,8 +540,8 @@ func endpoint(name, example string) Setting {
 	}
 }
 
-// amazon returns the standard AWS environment variables.
-func amazon() []Setting {
+// awsSettings returns the standard AWS environment variables.
+func awsSettings() []Setting {
 	return []Setting{
 		{
 			Name:     "AWS_ACCESS_KEY_ID",
@@ -549,7 +549,7 @@ func amazon() []Setting {
 			Example:  "AKIDEXAMPLE",
 			Optional: true,
 			Secret:   true,
-			Check:    visible,
+			Check:    checkVisibleASCII,
 			Requires: "AWS_SECRET_ACCESS_KEY",
 		},
 		{
@@ -558,7 +558,7 @@ func amazon() []Setting {
 			Example:  "0123456789abcdef",
 			Optional: true,
 			Secret:   true,
-			Check:    visible,
+			Check:    checkVisibleASCII,
 			Requires: "AWS_ACCESS_KEY_ID",
 		},
 		{
@@ -567,13 +567,13 @@ func amazon() []Setting {
 			Example:  "0123456789abcdef",
 			Optional: true,
 			Secret:   true,
-			Check:    visible,
+			Check:    checkVisibleASCII,
 		},
 	}
 }
 
-// amazon returns the configured key, or nil for the default credential chain.
-func (set Values) amazon() func(context.Context) (id, secret, session string, err error) {
+// awsCredentials returns the configured key, or nil for the default credential chain.
+func (set Values) awsCredentials() func(context.Context) (id, secret, session string, err error) {
 	if set["AWS_ACCESS_KEY_ID"] == "" {
 		return nil
 	}
@@ -587,14 +587,14 @@ var (
 	identifierForm = lazyregexp.New(`^[A-Za-z0-9_-]{1,64}$`)
 )
 
-func visible(value string) error {
+func checkVisibleASCII(value string) error {
 	if !visibleForm.MatchString(value) {
 		return errors.New("must be printable ASCII without spaces")
 	}
 	return nil
 }
 
-func identifier(value string) error {
+func checkIdentifier(value string) error {
 	if !identifierForm.MatchString(value) {
 		return errors.New("must be 1 to 64 letters, digits, '_' and '-'")
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/notifyq/notifyq/internal/base/secret"
 )
 
-// file returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs
+// fileOrContents returns a loader for a setting that is either a path or file contents with the given prefix. fix repairs
 // newlines damaged by pasting. Errors omit the value, which may be a key.
-func file(beginning string, fix func(contents string) string) func(given string) (string, error) {
+func fileOrContents(beginning string, fix func(contents string) string) func(given string) (string, error) {
 	return func(given string) (string, error) {
 		contents := strings.TrimSpace(given)
 		if !strings.HasPrefix(contents, beginning) {

@@ -51,8 +51,8 @@ var mistakes = []mistake{
 // testValues are the values with which a vendor accepts a message and discards it.
 var testValues = Values{"POSTMARK_TOKEN": "POSTMARK_API_TEST", "TWILIO_FROM": "+15005550006"}
 
-// mistake describes what is probably wrong with a value, without quoting it. It returns "" if nothing is.
-func (s Setting) mistake(value string) string {
+// describeMistake describes what is probably wrong with a value, without quoting it. It returns "" if nothing is.
+func (s Setting) describeMistake(value string) string {
 	for _, m := range mistakes {
 		if m.setting == s.Name && m.form.MatchString(value) {
 			return m.text
@@ -79,8 +79,8 @@ func isFile(path string) bool {
 func (v *Vendor) Warnings(provider string, set Values) []string {
 	var found []string
 	for _, s := range v.Settings {
-		if text := s.mistake(set[s.Name]); text != "" {
-			found = append(found, labelled(provider, s.Name+" "+text))
+		if text := s.describeMistake(set[s.Name]); text != "" {
+			found = append(found, withLabelPrefix(provider, s.Name+" "+text))
 		}
 	}
 	return found
@@ -259,7 +259,7 @@ var remedies = map[string][]remedy{
 // noCode stands for an error without a code in remedy.codes.
 const noCode = "-"
 
-func (r remedy) fits(err error) bool {
+func (r remedy) matches(err error) bool {
 	code := cmp.Or(notifyq.CodeOf(err), noCode)
 	if r.codes != "" && !slices.Contains(strings.Fields(r.codes), code) {
 		return false
@@ -273,30 +273,33 @@ func (r remedy) fits(err error) bool {
 	return notifyq.IsMisconfigured(err) || mayLackCredentials
 }
 
-// inURL has the settings that are part of a provider's URL, besides its URL setting.
-var inURL = Values{"ses": "SES_REGION", "sns": "SNS_REGION", "twilio": "TWILIO_ACCOUNT_SID", "fcm": "FCM_PROJECT_ID"}
+// settingsInURL has the settings that are part of a provider's URL, besides its URL setting.
+var settingsInURL = Values{"ses": "SES_REGION", "sns": "SNS_REGION", "twilio": "TWILIO_ACCOUNT_SID", "fcm": "FCM_PROJECT_ID"}
 
 // Remedy returns advice that names the settings behind a failed delivery, or "". The provider may have a label.
 func Remedy(provider string, err error) string {
 	kind := kindOf(provider)
 	code := notifyq.CodeOf(err)
+
+	// Some errors suggest a wrong URL. One with a code is a response from the wrong server, and one without may also be a fault
+	// of the network.
 	var endpoint interface{ MayBeWrongURL() bool }
 	if errors.As(err, &endpoint) && hasURLSetting(kind) {
 		if code != "" {
-			return labelled(provider, checkURL(kind))
+			return withLabelPrefix(provider, wrongURLAdvice(kind))
 		}
 
 		names := urlSetting(kind)
-		if region := inURL[kind]; strings.HasSuffix(region, "_REGION") {
+		if region := settingsInURL[kind]; strings.HasSuffix(region, "_REGION") {
 			names = region + ", " + names
 		}
 
-		return labelled(provider, "check "+names+" and the network; a proxy needs PROVIDER_PROXY_URL, and a private CA needs SSL_CERT_FILE")
+		return withLabelPrefix(provider, "check "+names+" and the network; a proxy needs PROVIDER_PROXY_URL, and a private CA needs SSL_CERT_FILE")
 	}
 
 	for _, r := range remedies[kind] {
-		if r.fits(err) && (endpoint == nil || r.permanent) {
-			return labelled(provider, r.text)
+		if r.matches(err) && (endpoint == nil || r.permanent) {
+			return withLabelPrefix(provider, r.text)
 		}
 	}
 	return ""
@@ -308,11 +311,11 @@ func Unconfirmed(provider string, receipt notifyq.Receipt) string {
 	v := Find(kind)
 	switch {
 	case kind == "http" && receipt.Warning != "": // a gateway need not return an ID
-		return labelled(provider, checkURL(kind))
+		return withLabelPrefix(provider, wrongURLAdvice(kind))
 	case v == nil || !hasURLSetting(kind):
 		return ""
 	case receipt.ProviderID == "":
-		return labelled(provider, "the response has no message ID; "+checkURL(kind))
+		return withLabelPrefix(provider, "the response has no message ID; "+wrongURLAdvice(kind))
 	}
 
 	return ""
@@ -334,8 +337,8 @@ func hasURLSetting(kind string) bool {
 	return slices.ContainsFunc(v.Settings, func(s Setting) bool { return s.Name == urlSetting(kind) })
 }
 
-// checkURL is the advice for a response that did not come from the provider's API.
-func checkURL(kind string) string {
+// wrongURLAdvice is the advice for a response that did not come from the provider's API.
+func wrongURLAdvice(kind string) string {
 	name := urlSetting(kind)
 	v := Find(kind)
 	if v == nil {
@@ -344,7 +347,7 @@ func checkURL(kind string) string {
 
 	i := slices.IndexFunc(v.Settings, func(s Setting) bool { return s.Name == name })
 	text := name + " must be unset, or a base URL such as " + v.Settings[i].Example
-	if other := inURL[kind]; other != "" {
+	if other := settingsInURL[kind]; other != "" {
 		text += "; also check " + other
 	}
 	return text
@@ -352,8 +355,8 @@ func checkURL(kind string) string {
 
 func kindOf(provider string) string { return provider[strings.LastIndexByte(provider, '_')+1:] }
 
-// labelled gives the settings in text the prefix of the provider's label, if it has one.
-func labelled(provider, text string) string {
+// withLabelPrefix gives the settings in text the prefix of the provider's label, if it has one.
+func withLabelPrefix(provider, text string) string {
 	label, kind, ok := strings.Cut(strings.ToUpper(provider), "_")
 	if !ok {
 		return text

@@ -100,7 +100,7 @@ func Find(name string) *Vendor {
 func (v *Vendor) Read(s Setting, given string) (string, error) {
 	value, err := v.read(s, given)
 	if err != nil {
-		if mistake := cmp.Or(s.mistake(given), s.mistake(value)); mistake != "" {
+		if mistake := cmp.Or(s.describeMistake(given), s.describeMistake(value)); mistake != "" {
 			return "", fmt.Errorf("%w; it %s", err, mistake)
 		}
 		return "", err
@@ -131,14 +131,14 @@ func (v *Vendor) read(s Setting, given string) (string, error) {
 	}
 
 	// Build the provider with valid examples for its other settings, so that an error must concern this one.
-	with := Values{s.Name: value}
+	trial := Values{s.Name: value}
 	for _, other := range v.Settings {
 		if !other.Optional && other.Name != s.Name {
-			with[other.Name] = other.Valid()
+			trial[other.Name] = other.Valid()
 		}
 	}
 
-	_, err = v.New(with, Env{})
+	_, err = v.New(trial, Env{})
 	return value, Rule(err)
 }
 

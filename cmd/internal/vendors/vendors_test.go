@@ -36,7 +36,7 @@ func TestExamplesAreValid(t *testing.T) {
 
 func TestAWSCredentialsIncludeSessionToken(t *testing.T) {
 	t.Parallel()
-	id, secret, session, err := Values{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_SESSION_TOKEN": "c"}.amazon()(t.Context())
+	id, secret, session, err := Values{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_SESSION_TOKEN": "c"}.awsCredentials()(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, [3]string{"a", "b", "c"}, [3]string{id, secret, session})
 }

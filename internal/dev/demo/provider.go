@@ -91,7 +91,7 @@ type providerStatements struct{ lock, create, accept, stats string }
 func renderProvider(name string) providerStatements {
 	table := schema.Quote(name) + ".demo_deliveries"
 	return providerStatements{
-		lock: render(name).lock,
+		lock: renderReceiver(name).lock,
 		create: `create table if not exists ` + table + ` (
 			delivery_key     uuid primary key,
 			provider_id      text not null,
@@ -161,7 +161,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 		p.Accepted(d)
 	}
 
-	return notifyq.Receipt{ProviderID: id, Warning: warning(d)}, nil
+	return notifyq.Receipt{ProviderID: id, Warning: misspellingWarning(d)}, nil
 }
 
 var formats = map[notifyq.Channel]members.Format{
@@ -170,9 +170,9 @@ var formats = map[notifyq.Channel]members.Format{
 	notifyq.ChannelPush:  members.Push,
 }
 
-// warning returns a real provider's warning if a member is misspelled. Other members may be meant for the HTTP provider,
+// misspellingWarning returns a real provider's warning if a member is misspelled. Other members may be meant for the HTTP provider,
 // which forwards them.
-func warning(d notifyq.Delivery) string {
+func misspellingWarning(d notifyq.Delivery) string {
 	base, _, _ := strings.Cut(string(d.Channel), ".")
 	format := formats[notifyq.Channel(base)]
 	if format == nil || !strictjson.Valid(d.Payload) {

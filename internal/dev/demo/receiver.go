@@ -27,8 +27,8 @@ import (
 const (
 	// maxBodyBytes fits the largest event, 1 MiB.
 	maxBodyBytes = 1<<20 + 4<<10
-	// tolerance is the allowed clock skew between sender and receiver.
-	tolerance = 5 * time.Minute
+	// maxClockSkew is the allowed clock skew between sender and receiver.
+	maxClockSkew = 5 * time.Minute
 	// databaseTimeout is shorter than the senders' response timeout.
 	databaseTimeout = 5 * time.Second
 	retryAfter      = "5" // seconds, while the database is unavailable
@@ -43,8 +43,10 @@ type Receiver struct {
 	keys   []signature.Key
 	logger *slog.Logger
 	refuse func(w http.ResponseWriter, r *http.Request, status int, detail string)
-	sql    statements
-	memory *quota.Total // unless the API serves the request
+	sql    receiverStatements
+
+	// memory limits the size of the bodies in flight. A request that the API serves uses the API's limit instead.
+	memory *quota.Total
 }
 
 // ReceiverConfig configures NewReceiver.
@@ -76,7 +78,7 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 		pool:   pool,
 		logger: cfg.Logger,
 		refuse: cfg.Refuse,
-		sql:    render(cfg.Schema),
+		sql:    renderReceiver(cfg.Schema),
 		memory: quota.New(httpserver.OwnMemoryBytes),
 	}
 
@@ -97,12 +99,12 @@ func NewReceiver(pool *pgxpool.Pool, cfg ReceiverConfig) (*Receiver, error) {
 	return r, nil
 }
 
-// statements holds the SQL for one schema.
-type statements struct{ lock, create, record, stats string }
+// receiverStatements holds the SQL for one schema.
+type receiverStatements struct{ lock, create, record, stats string }
 
-func render(name string) statements {
+func renderReceiver(name string) receiverStatements {
 	table := schema.Quote(name) + ".demo_webhook_events"
-	return statements{
+	return receiverStatements{
 		// Concurrent creators would conflict in the catalog, which IF NOT EXISTS does not prevent.
 		lock: `select pg_advisory_xact_lock(hashtextextended('notifyq demo', 0))`,
 		create: `create table if not exists ` + table + ` (
@@ -179,9 +181,9 @@ func (r *Receiver) accept(w http.ResponseWriter, req *http.Request) (uuid.UUID, 
 	defer memory.Release()
 
 	body, err := httpserver.ReadBody(w, req, maxBodyBytes, memory)
-	broken, ok := errors.AsType[*httpserver.BodyError](err)
+	bodyErr, ok := errors.AsType[*httpserver.BodyError](err)
 	switch {
-	case ok && broken.Status == http.StatusRequestEntityTooLarge:
+	case ok && bodyErr.Status == http.StatusRequestEntityTooLarge:
 		return uuid.Nil, &problem{status: http.StatusRequestEntityTooLarge, detail: "the body is too large"}
 	case ok:
 		return uuid.Nil, &problem{status: http.StatusBadRequest, detail: "the body can't be read"}
@@ -216,7 +218,7 @@ func (r *Receiver) verify(header http.Header, body []byte) error {
 		Timestamp:  header.Get(signature.HeaderTimestamp),
 		Signatures: strings.Join(header.Values(signature.HeaderSignature), " "),
 		Body:       body,
-	}, time.Now(), tolerance)
+	}, time.Now(), maxClockSkew)
 }
 
 // eventID reads the ID from either header. Only the first is signed, so they must agree.

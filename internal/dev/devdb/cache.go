@@ -21,7 +21,7 @@ func (c *cluster) initializeCached(ctx context.Context, root string) error {
 	}
 
 	if exists(entry) {
-		err := c.restore(ctx, entry)
+		err := c.restoreFromCache(ctx, entry)
 		if err == nil {
 			return nil
 		}
@@ -31,7 +31,7 @@ func (c *cluster) initializeCached(ctx context.Context, root string) error {
 
 		// The entry is damaged.
 		evict(entry)
-		if err := os.RemoveAll(c.data()); err != nil {
+		if err := os.RemoveAll(c.dataDir()); err != nil {
 			return err
 		}
 	}
@@ -40,7 +40,7 @@ func (c *cluster) initializeCached(ctx context.Context, root string) error {
 		return err
 	}
 
-	c.save(entry)
+	c.saveToCache(entry)
 	return nil
 }
 
@@ -66,21 +66,21 @@ func cacheEntry(root, bin string) (string, error) {
 	return entry, nil
 }
 
-// restore copies a cache entry to the data directory and sets this cluster's password.
-func (c *cluster) restore(ctx context.Context, entry string) error {
-	if err := copyTree(entry, c.data(), c.account); err != nil {
+// restoreFromCache copies a cache entry to the data directory and sets this cluster's password.
+func (c *cluster) restoreFromCache(ctx context.Context, entry string) error {
+	if err := copyTree(entry, c.dataDir(), c.account); err != nil {
 		return err
 	}
-	cmd := c.command(ctx, "postgres", "--single", "-F", "-D", c.data(), "-c", "exit_on_error=on", "-c", "shared_buffers=2MB", "postgres")
+	cmd := c.command(ctx, "postgres", "--single", "-F", "-D", c.dataDir(), "-c", "exit_on_error=on", "-c", "shared_buffers=2MB", "postgres")
 	cmd.Stdin = strings.NewReader("alter role " + superuser + " password '" + c.password + "'\n")
 	return c.run(ctx, cmd)
 }
 
-// save adds the data directory to the cache. The rename keeps other processes from seeing a partial entry. A failure
+// saveToCache adds the data directory to the cache. The rename keeps other processes from seeing a partial entry. A failure
 // only means that the next start runs initdb again.
-func (c *cluster) save(entry string) {
+func (c *cluster) saveToCache(entry string) {
 	withScratch(entry, func(scratch string) {
-		if err := copyTree(c.data(), scratch, nil); err != nil {
+		if err := copyTree(c.dataDir(), scratch, nil); err != nil {
 			return
 		}
 		_ = os.Rename(scratch, entry)

@@ -28,9 +28,9 @@ const (
 	portTries = 10
 	// The children of a killed server take a moment to exit, and the next server waits up to 5 s for them. On PostgreSQL 14,
 	// children that were still starting may never exit, so they are killed after a second.
-	leftoverTries    = 100
-	leftoverPause    = 50 * time.Millisecond
-	leftoverPatience = 20 // tries
+	leftoverTries   = 100
+	leftoverPause   = 50 * time.Millisecond
+	triesBeforeKill = 20 // tries
 	// exitMissingDLL is STATUS_DLL_NOT_FOUND. Windows prints no message with it.
 	exitMissingDLL = 0xC0000135
 )
@@ -138,7 +138,7 @@ func (c *cluster) initialize(ctx context.Context) error {
 	}
 	defer func() { _ = os.Remove(passwordFile) }() // on failure, it is removed with the directory
 
-	args := append(initdbArgs(), "-D", c.data(), "--pwfile="+passwordFile)
+	args := append(initdbArgs(), "-D", c.dataDir(), "--pwfile="+passwordFile)
 	return c.run(ctx, c.command(ctx, "initdb", args...))
 }
 
@@ -183,8 +183,8 @@ func (c *cluster) start(ctx context.Context) error {
 			return err
 		}
 
-		if tries >= leftoverPatience {
-			endLeftovers(c.data())
+		if tries >= triesBeforeKill {
+			endLeftovers(c.dataDir())
 		}
 
 		time.Sleep(leftoverPause)
@@ -197,22 +197,23 @@ func (c *cluster) launch(ctx context.Context) (instance, error) {
 		start = c.startWithPgCtl
 	}
 
-	logOffset := len(c.log())
+	// The log also holds earlier runs, whose messages must not be taken for the cause of this failure.
+	logOffset := len(c.readLog())
 	server, err := start(ctx)
 	if err != nil {
-		return nil, c.launchFailed(server, logOffset, err)
+		return nil, c.handleLaunchFailure(server, logOffset, err)
 	}
 	return server, nil
 }
 
-// launchFailed stops a server that did not become ready. If the server has exited, it adds the cause to err.
-func (c *cluster) launchFailed(server instance, logOffset int, err error) error {
+// handleLaunchFailure stops a server that did not become ready. If the server has exited, it adds the cause to err.
+func (c *cluster) handleLaunchFailure(server instance, logOffset int, err error) error {
 	switch {
 	case server == nil:
 		return err
 	case !server.ended():
 		return errors.Join(err, server.stop(immediateShutdown))
-	case strings.Contains(c.log()[logOffset:], "is still in use"):
+	case strings.Contains(c.readLog()[logOffset:], "is still in use"):
 		return fmt.Errorf("%w: %w", errLeftovers, err)
 	case !portFree(c.port):
 		return fmt.Errorf("%w: %w", errPortTaken, err)
@@ -223,7 +224,7 @@ func (c *cluster) launchFailed(server instance, logOffset int, err error) error 
 
 // startDirectly also returns the instance if it started but did not become ready.
 func (c *cluster) startDirectly(ctx context.Context) (instance, error) {
-	args := []string{"-D", c.data(), "-p", strconv.Itoa(c.port)}
+	args := []string{"-D", c.dataDir(), "-p", strconv.Itoa(c.port)}
 	for _, name := range slices.Sorted(maps.Keys(c.settings)) {
 		args = append(args, "-c", name+"="+c.settings[name])
 	}
@@ -251,16 +252,16 @@ func (c *cluster) awaitReady(ctx context.Context, p *process) error {
 		case <-ctx.Done():
 			return fmt.Errorf("the server did not become ready: %w\n%s", ctx.Err(), c.logTail())
 		case <-tick.C:
-			if c.ready(p.pid()) {
+			if c.isReady(p.pid()) {
 				return nil
 			}
 		}
 	}
 }
 
-// ready reads postmaster.pid: line 1 is the PID and line 8 the status. The file may be left over from a killed process.
-func (c *cluster) ready(pid int) bool {
-	text, err := os.ReadFile(filepath.Join(c.data(), "postmaster.pid"))
+// isReady reads postmaster.pid: line 1 is the PID and line 8 the status. The file may be left over from a killed process.
+func (c *cluster) isReady(pid int) bool {
+	text, err := os.ReadFile(filepath.Join(c.dataDir(), "postmaster.pid"))
 	if err != nil {
 		return false
 	}
@@ -301,7 +302,7 @@ func (c *cluster) url() string {
 	return u.String()
 }
 
-func (c *cluster) data() string    { return filepath.Join(c.folder.path, "data") }
+func (c *cluster) dataDir() string { return filepath.Join(c.folder.path, "data") }
 func (c *cluster) logPath() string { return filepath.Join(c.folder.path, "server.log") }
 
 // command prepares a PostgreSQL program. It inherits few variables, because those such as PGDATA and PGPORT would change
@@ -318,8 +319,8 @@ func (c *cluster) command(ctx context.Context, name string, args ...string) *exe
 	return cmd
 }
 
-// log returns the server's output so far.
-func (c *cluster) log() string {
+// readLog returns the server's output so far.
+func (c *cluster) readLog() string {
 	text, err := os.ReadFile(c.logPath())
 	if err != nil {
 		return ""
@@ -330,6 +331,6 @@ func (c *cluster) log() string {
 // logTail returns the end of the log, for error messages.
 func (c *cluster) logTail() string {
 	const limit = 2 << 10
-	text := c.log()
+	text := c.readLog()
 	return strings.TrimSpace(text[max(0, len(text)-limit):])
 }

@@ -327,7 +327,7 @@ func extract(ctx context.Context, archive *tar.Reader, dir string) error {
 	for ctx.Err() == nil {
 		header, err := archive.Next()
 		if errors.Is(err, io.EOF) {
-			return publish(dir)
+			return makeTreePublic(dir)
 		}
 		if err != nil {
 			return err
@@ -369,8 +369,8 @@ func extractEntry(root *os.Root, header *tar.Header, content io.Reader) error {
 // publicMode is set explicitly, because root runs the server as another user and may have a stricter umask.
 const publicMode = 0o755
 
-// publish lets every user read and execute the files under dir.
-func publish(dir string) error {
+// makeTreePublic lets every user read and execute the files under dir.
+func makeTreePublic(dir string) error {
 	return filepath.WalkDir(dir, func(name string, d os.DirEntry, err error) error {
 		if err != nil {
 			return err

@@ -11,23 +11,23 @@ import (
 	"time"
 )
 
-// controlled is a server that pg_ctl runs. Windows needs this: postgres.exe refuses an administrator's rights, which
+// pgCtlServer is a server that pg_ctl runs. Windows needs this: postgres.exe refuses an administrator's rights, which
 // pg_ctl drops, and only pg_ctl can signal it.
-type controlled struct{ cluster *cluster }
+type pgCtlServer struct{ cluster *cluster }
 
 // startWithPgCtl lets pg_ctl finish even if ctx is cancelled, because a server cannot be stopped until it has written its PID.
 func (c *cluster) startWithPgCtl(ctx context.Context) (instance, error) {
 	if err := c.appendSettings(); err != nil {
 		return nil, err
 	}
-	s := controlled{c}
+	s := pgCtlServer{c}
 	err := s.pgCtl(context.WithoutCancel(ctx), readyTimeout, "start")
 	return s, errors.Join(err, ctx.Err())
 }
 
 // appendSettings uses postgresql.conf, because pg_ctl passes options through a shell. The last value of a setting wins.
 func (c *cluster) appendSettings() error {
-	file, err := os.OpenFile(filepath.Join(c.data(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
+	file, err := os.OpenFile(filepath.Join(c.dataDir(), "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -43,19 +43,19 @@ func (c *cluster) appendSettings() error {
 }
 
 // pgCtl runs a command and waits for its effect. The server inherits pg_ctl's output, which is the log.
-func (s controlled) pgCtl(ctx context.Context, timeout time.Duration, args ...string) error {
+func (s pgCtlServer) pgCtl(ctx context.Context, timeout time.Duration, args ...string) error {
 	c := s.cluster
 	seconds := strconv.Itoa(int(timeout.Seconds()))
-	args = append(args, "-D", c.data(), "-w", "-t", seconds)
+	args = append(args, "-D", c.dataDir(), "-w", "-t", seconds)
 	return c.run(ctx, c.command(ctx, "pg_ctl", args...))
 }
 
-func (s controlled) ended() bool {
-	return s.cluster.command(context.Background(), "pg_ctl", "status", "-D", s.cluster.data()).Run() != nil
+func (s pgCtlServer) ended() bool {
+	return s.cluster.command(context.Background(), "pg_ctl", "status", "-D", s.cluster.dataDir()).Run() != nil
 }
 
 // stop escalates on timeout, because the server must not be left running.
-func (s controlled) stop(how shutdown) error {
+func (s pgCtlServer) stop(how shutdown) error {
 	ctx := context.Background()
 	if how == fastShutdown && s.pgCtl(ctx, stopTimeout, "stop", "-m", "fast") == nil {
 		return nil

@@ -20,7 +20,7 @@ func TestSystemPgCtlStartsRestartsAndRemovesAServer(t *testing.T) {
 	require.NoError(t, makePublicDir(dir))
 	const name = `it's "50%" & \n $HOME`
 	s := start(t, Config{Dir: dir, pgCtl: true, Settings: map[string]string{"cluster_name": name, "synchronous_commit": "on"}})
-	require.IsType(t, controlled{}, s.cluster.instance)
+	require.IsType(t, pgCtlServer{}, s.cluster.instance)
 	_, err := connect(t, s.URL()).Exec(t.Context(), `
 		create table kept as
 		select array[current_setting('cluster_name'), current_setting('listen_addresses'), current_setting('unix_socket_directories')]`)
@@ -61,5 +61,5 @@ func TestSystemPgCtlLeavesNoServerAfterAFailedStart(t *testing.T) {
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
 	require.ErrorIs(t, s.Start(cancelled), context.Canceled)
-	require.NoFileExists(t, filepath.Join(s.cluster.data(), "postmaster.pid"))
+	require.NoFileExists(t, filepath.Join(s.cluster.dataDir(), "postmaster.pid"))
 }

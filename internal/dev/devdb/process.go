@@ -80,10 +80,10 @@ func (p *process) wait() error {
 
 // stop shuts the server down in the given mode and escalates on timeout, because the server must not be left running.
 func (p *process) stop(how shutdown) error {
-	if how == fastShutdown && p.end(fastShutdown) {
+	if how == fastShutdown && p.tryShutdown(fastShutdown) {
 		return nil
 	}
-	if p.end(immediateShutdown) {
+	if p.tryShutdown(immediateShutdown) {
 		return nil
 	}
 
@@ -95,8 +95,8 @@ func (p *process) stop(how shutdown) error {
 	return nil
 }
 
-// end requests a shutdown and reports whether the server exited in time.
-func (p *process) end(how shutdown) bool {
+// tryShutdown requests a shutdown and reports whether the server exited in time.
+func (p *process) tryShutdown(how shutdown) bool {
 	// An error means that the process has exited or cannot be signalled. The timeout covers both.
 	_ = askToEnd(p.cmd, how)
 	timeout := time.NewTimer(stopTimeout)

@@ -23,7 +23,7 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 		pgCtl:    primary.pgCtl,
 	}
 
-	copyPrimary := func(ctx context.Context) error { return c.copy(ctx, primary, name) }
+	copyPrimary := func(ctx context.Context) error { return c.copyFromPrimary(ctx, primary, name) }
 	if _, err := c.create(ctx, filepath.Dir(primary.folder.path), copyPrimary); err != nil {
 		return nil, err
 	}
@@ -31,10 +31,10 @@ func (s *Server) Standby(ctx context.Context, name string) (*Server, error) {
 	return &Server{url: c.url(), cluster: c, stop: c.remove}, nil
 }
 
-// copy clones the primary's data and creates a replication slot, so that the standby can catch up after a long outage.
-func (c *cluster) copy(ctx context.Context, primary *cluster, name string) error {
+// copyFromPrimary clones the primary's data and creates a replication slot, so that the standby can catch up after a long outage.
+func (c *cluster) copyFromPrimary(ctx context.Context, primary *cluster, name string) error {
 	source := fmt.Sprintf("host=127.0.0.1 port=%d user=%s application_name=%s sslmode=disable", primary.port, superuser, name)
-	cmd := c.command(ctx, "pg_basebackup", "-D", c.data(), "-d", source, "--write-recovery-conf", "--checkpoint=fast", "--no-sync",
+	cmd := c.command(ctx, "pg_basebackup", "-D", c.dataDir(), "-d", source, "--write-recovery-conf", "--checkpoint=fast", "--no-sync",
 		"--create-slot", "--slot="+name)
 	cmd.Env = append(cmd.Env, "PGPASSWORD="+primary.password)
 	return c.run(ctx, cmd)

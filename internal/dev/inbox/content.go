@@ -21,8 +21,8 @@ type content struct {
 	Push *message.Push
 }
 
-// parse reads the payload in its channel's format. Custom channels are shown as email if the payload is a valid one.
-func parse(d notifyq.Delivery) content {
+// parseContent reads the payload in its channel's format. Custom channels are shown as email if the payload is a valid one.
+func parseContent(d notifyq.Delivery) content {
 	switch d.Channel {
 	case notifyq.ChannelSMS:
 		return content{SMS: ifValid(message.ParseSMS(d.Payload))}

@@ -40,8 +40,8 @@ type Inbox struct {
 	// Templates are previewed if their FS is set.
 	Templates templates.Config
 
-	checking sync.Mutex
-	checked  *directory
+	checkMu     sync.Mutex
+	lastChecked *directory
 
 	mu      sync.Mutex
 	entries []*entry // newest first
@@ -72,7 +72,7 @@ func (in *Inbox) Add(d notifyq.Delivery) {
 		Delivery: d,
 		Received: time.Now(),
 		summary: sync.OnceValue(func() summary {
-			return summary{Title: parse(d).title(), Refusals: in.Check(d)}
+			return summary{Title: parseContent(d).title(), Refusals: in.Check(d)}
 		}),
 	}
 

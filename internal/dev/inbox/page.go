@@ -23,8 +23,8 @@ var (
 	pageTemplate  = template.Must(template.New("inbox").Funcs(templateFuncs).Parse(pageSource + bellSource))
 )
 
-// policy allows the inline styles and data: images that the mail preview needs.
-const policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; " +
+// contentSecurityPolicy allows the inline styles and data: images that the mail preview needs.
+const contentSecurityPolicy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; connect-src 'self'; base-uri 'none'; " +
 	"form-action 'none'; frame-ancestors 'none'"
 
 type page struct {
@@ -54,7 +54,7 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	h := w.Header()
-	h.Set("Content-Security-Policy", policy+"; script-src 'nonce-"+p.Nonce+"'")
+	h.Set("Content-Security-Policy", contentSecurityPolicy+"; script-src 'nonce-"+p.Nonce+"'")
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("X-DNS-Prefetch-Control", "off")
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -79,9 +79,9 @@ func (in *Inbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.Missing = id != ""
 		p.render(w, "inbox")
 	case query.Has("attachment"):
-		serveAttachment(w, parse(p.Selected.Delivery), query.Get("attachment"))
+		serveAttachment(w, parseContent(p.Selected.Delivery), query.Get("attachment"))
 	default:
-		p.Content = parse(p.Selected.Delivery)
+		p.Content = parseContent(p.Selected.Delivery)
 		p.Payload = truncate(string(p.Selected.Payload), maxPayloadRunes)
 		p.render(w, "inbox")
 	}

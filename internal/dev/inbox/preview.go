@@ -54,18 +54,18 @@ type directory struct {
 
 // checkTemplates repeats the check only if a file has changed, because the page polls and a large directory takes seconds.
 func (in *Inbox) checkTemplates() *directory {
-	in.checking.Lock()
-	defer in.checking.Unlock()
+	in.checkMu.Lock()
+	defer in.checkMu.Unlock()
 
-	d := &directory{files: map[string]findings{}}
-	d.scan(in.Templates.FS, ".")
-	if last := in.checked; last != nil && last.checksum == d.checksum {
+	dir := &directory{files: map[string]findings{}}
+	dir.scan(in.Templates.FS, ".")
+	if last := in.lastChecked; last != nil && last.checksum == dir.checksum {
 		return last
 	}
 
-	d.err = d.check(in.Templates)
-	in.checked = d
-	return d
+	dir.err = dir.check(in.Templates)
+	in.lastChecked = dir
+	return dir
 }
 
 // check loads the templates and records their findings.
@@ -114,36 +114,36 @@ func (d *directory) scan(fsys fs.FS, dir string) {
 }
 
 // showPreview renders one file, or shows why it is broken.
-func (p *page) showPreview(d *directory, selected string, digest bool) {
-	v := &preview{Files: d.files, Selected: selected, Digest: digest, Version: d.checksum, unused: d.unused}
-	p.Preview = v
+func (p *page) showPreview(dir *directory, selected string, digest bool) {
+	view := &preview{Files: dir.files, Selected: selected, Digest: digest, Version: dir.checksum, unused: dir.unused}
+	p.Preview = view
 
-	if selected == "" && len(v.Files) > 0 {
-		v.Selected = slices.Min(slices.Collect(maps.Keys(v.Files)))
+	if selected == "" && len(view.Files) > 0 {
+		view.Selected = slices.Min(slices.Collect(maps.Keys(view.Files)))
 	}
 
-	if _, listed := v.Files[v.Selected]; !listed {
+	if _, listed := view.Files[view.Selected]; !listed {
 		p.Missing = selected != ""
-		v.Selected = ""
+		view.Selected = ""
 		return
 	}
 
-	if d.err != nil {
-		v.Error = d.err.Error()
+	if dir.err != nil {
+		view.Error = dir.err.Error()
 		return
 	}
 
-	channel, payload, err := templateaccess.Of(d.set)(v.Selected, digest)
-	v.Renders = channel != ""
+	channel, payload, err := templateaccess.Of(dir.set)(view.Selected, digest)
+	view.Renders = channel != ""
 	if err != nil {
-		alreadyShown := strings.Contains(fmt.Sprint(v.Files[v.Selected]), err.Error())
+		alreadyShown := strings.Contains(fmt.Sprint(view.Files[view.Selected]), err.Error())
 		if !alreadyShown {
-			v.Error = err.Error()
+			view.Error = err.Error()
 		}
 		return
 	}
 
-	p.Content = parse(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})
+	p.Content = parseContent(notifyq.Delivery{Channel: notifyq.Channel(channel), Payload: payload})
 	p.Payload = truncate(string(payload), maxPayloadRunes)
 	if p.Content == (content{}) { // chats and inbox items look like a push message
 		p.Content.Push = ifValid(message.ParsePush(payload))
