@@ -114,9 +114,13 @@ func (c *chart) addValueAxis(peak, intervals float64, label func(float64) string
 
 // plot adds the time axis and a bar for each step that had attempts.
 func (c *chart) plot(series *timeSeries, top float64, legend func(tally) []legendItem, values func(tally) []float64) {
-	const lastTick = 0.9 // leaves room for the label "now"
+	const (
+		lastTick  = 0.9  // leaves room for the label "now"
+		barShare  = 0.75 // the rest of a slot is the gap between bars
+		minHeight = 0.01 // keeps a single failure visible
+	)
 	slot := 1 / percent(len(series.steps))
-	c.BarWidth = slot * 0.75
+	c.BarWidth = slot * barShare
 	for i, t := range series.steps {
 		at := series.stepStart(i)
 		x := slot * percent(i)
@@ -140,7 +144,7 @@ func (c *chart) plot(series *timeSeries, top float64, legend func(tally) []legen
 		for layer, value := range values(t) {
 			b.Tooltip += "\n" + items[layer].Text
 			if value > 0 {
-				height := max(percent(value/top), 0.01) // keeps a single failure visible
+				height := max(percent(value/top), minHeight)
 				y -= height
 				b.Segments = append(b.Segments, segment{Class: items[layer].Class, Y: y, Height: height})
 			}

@@ -55,7 +55,8 @@ func (s *site) serveSearch(req *request) error {
 	if len(results.Users) == 1 && results.Users[0].ownsAll(page.Jobs) {
 		return req.redirect(results.Users[0].URL())
 	}
-	if len(page.Jobs) == 1 && cursor == "" && page.Next == "" && results.Users == nil {
+	singleJob := len(page.Jobs) == 1 && cursor == "" && page.Next == ""
+	if singleJob && results.Users == nil {
 		return req.redirect("jobs/" + page.Jobs[0].ID.String())
 	}
 

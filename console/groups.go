@@ -54,7 +54,8 @@ func (req *request) selectedGroup() (notifyq.Group, *groupPage, error) {
 	query := req.r.URL.Query()
 	page := &groupPage{Name: query.Get("name"), Tenant: query.Get("tenant"), AllTenants: query.Get("all") == "true"}
 	if own := req.viewer.Tenant; own != nil {
-		if page.AllTenants || (page.Tenant != "" && page.Tenant != *own) {
+		otherTenant := page.Tenant != "" && page.Tenant != *own
+		if page.AllTenants || otherTenant {
 			return notifyq.Group{}, nil, errTenantScoped
 		}
 		page.Tenant = *own
@@ -276,5 +277,8 @@ func (p *groupPage) Figures() []figure {
 	return splitRoutineCancellations(all, int64(p.Digested), p.Cancellations.Value.Unneeded)
 }
 
+// pausedYear is the year to which the jobs of a paused group are deferred.
+const pausedYear = 9999
+
 // heldByGroup reports whether a worker has postponed the job indefinitely because its group is paused.
-func heldByGroup(j *notifyq.Job) bool { return j.Group != "" && j.NextAttemptAt.Year() == 9999 }
+func heldByGroup(j *notifyq.Job) bool { return j.Group != "" && j.NextAttemptAt.Year() == pausedYear }

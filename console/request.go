@@ -188,7 +188,8 @@ func (req *request) warning() string {
 // redirectWithNotice redirects to a page that shows the given notice.
 func (req *request) redirectWithNotice(to, notice string) error {
 	if text := req.warnings(); text != "" {
-		req.setWarningCookie(text, 60)
+		const maxAgeSeconds = 60
+		req.setWarningCookie(text, maxAgeSeconds)
 	}
 
 	sign := "?"

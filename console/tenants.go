@@ -82,7 +82,10 @@ func addQuotaUse(usage map[notifyq.Channel]channelUsage, t *notifyq.TenantSummar
 
 // AtMostLeft reports whether the daily or monthly quota has room for at most n more notifications.
 func (u channelUsage) AtMostLeft(n int64) bool {
-	return (u.Daily > 0 && u.Daily-u.Day().Used <= n) || (u.Monthly > 0 && u.Monthly-u.Month().Used <= n)
+	dailyLow := u.Daily > 0 && u.Daily-u.Day().Used <= n
+	monthlyLow := u.Monthly > 0 && u.Monthly-u.Month().Used <= n
+
+	return dailyLow || monthlyLow
 }
 
 func tenantQuery(name string) string { return "?name=" + url.QueryEscape(name) }

@@ -176,9 +176,10 @@ func onWebhook(serve func(*webhookRequest) error) func(*request) error {
 		}
 
 		hookReq.fields.Values = req.r.PostForm
-		err = serve(hookReq)
-		if err := hookReq.fields.recordWebhookError(err); err != nil {
-			return err
+		if err := serve(hookReq); err != nil {
+			if err := hookReq.fields.recordWebhookError(err); err != nil {
+				return err
+			}
 		}
 		if len(hookReq.fields.Errors) == 0 {
 			return nil

@@ -165,7 +165,10 @@ func exactFilter(name, value string) []string {
 func (a *budgetAlert) hasExcess() bool {
 	w := a.topWaiting
 	spent := w.Tenant == a.topSpender.Tenant && w.Category == a.topSpender.Category && w.Priority != priorityHigh
-	large := int64(w.Jobs) > min(a.Budget.Daily/4, 1000)
+
+	// Any other source counts if it has a quarter of a day's budget waiting, or more than manyJobs.
+	const manyJobs = 1000
+	large := int64(w.Jobs) > min(a.Budget.Daily/4, manyJobs)
 	return (w.Jobs > 0 && spent) || large
 }
 

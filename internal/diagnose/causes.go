@@ -563,7 +563,8 @@ func describeFailed(state *jobState) Cause {
 	}
 
 	rejected := "The provider permanently rejected the job"
-	if state.Job.User != "" && state.Job.ErrorCode != "" && strings.HasPrefix(state.Job.Recipient, store.WebhookDevicePrefix) {
+	toUserWebhook := state.Job.User != "" && strings.HasPrefix(state.Job.Recipient, store.WebhookDevicePrefix)
+	if toUserWebhook && state.Job.ErrorCode != "" {
 		rejected = "The user's chat webhook permanently rejected the job with the code " + state.Job.ErrorCode
 	}
 	return Cause{
@@ -680,7 +681,9 @@ func describeDigested(state *jobState) Cause {
 		return cause
 	}
 
-	if state.related.Status == store.StatusSent && (state.relatedDecided(store.RequestCancelled) || state.relatedDecided(store.RequestUnknown)) {
+	sentWithoutJob := state.related.Status == store.StatusSent &&
+		(state.relatedDecided(store.RequestCancelled) || state.relatedDecided(store.RequestUnknown))
+	if sentWithoutJob {
 		cause.Text = "The job joined digest " + cause.JobID.String() +
 			", which was sent without it because " + store.WhyOmitted(state.request.Reason) + "."
 		if state.relatedDecided(store.RequestUnknown) {

@@ -479,7 +479,9 @@ func (s *jobState) processingCode() CauseCode {
 		}
 	}
 
-	if (known && !alive) || !s.Job.LeasedUntil.After(s.Now) {
+	workerOffline := known && !alive
+	leaseExpired := !s.Job.LeasedUntil.After(s.Now)
+	if workerOffline || leaseExpired {
 		return CauseWorkerGone
 	}
 	return CauseDelivering

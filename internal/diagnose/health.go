@@ -24,6 +24,9 @@ const (
 	maxFailureGroups = 20
 	maxNamedWorkers  = 3
 	maxLimitProblems = 20
+
+	// eventLagFactor is how many times longer than a job an event may wait, as in the NotifyqOutboxLag alert.
+	eventLagFactor = 2
 )
 
 func (s *snapshot) report() Health {
@@ -357,7 +360,8 @@ func (s *snapshot) limitProblems() []Problem {
 
 // limitProblem describes a wait, unless it is too short to report.
 func (s *snapshot) limitProblem(wait tenant.Wait) (Problem, bool) {
-	if wait.For == 0 || (wait.For < s.LagWarning && !wait.Paused) {
+	tooShort := wait.For < s.LagWarning && !wait.Paused
+	if wait.For == 0 || tooShort {
 		return Problem{}, false
 	}
 
@@ -639,7 +643,7 @@ func (s *snapshot) eventProblems() []Problem {
 		}
 	}
 
-	if s.outbox.OldestDue >= 2*s.LagWarning { // as in the NotifyqOutboxLag alert
+	if s.outbox.OldestDue >= eventLagFactor*s.LagWarning {
 		problems = append(problems, Problem{
 			Code:   ProblemEventsLagging,
 			Level:  LevelWarning,
@@ -737,7 +741,7 @@ func (s *snapshot) webhookProblems() []Problem {
 				"because the workers have ALLOWED_RECIPIENTS (AllowedRecipients in Go).",
 			Advice: Advice{Do: "On a copy of production, this is intended. In production, use a list for each channel instead."},
 		})
-	} else if lag >= 2*s.LagWarning {
+	} else if lag >= eventLagFactor*s.LagWarning {
 		problems = append(problems, Problem{
 			Code:   ProblemEventsLagging,
 			Level:  LevelWarning,

@@ -181,7 +181,8 @@ func describeCircuitOpen(state *jobState) Cause {
 func describeProviderFailing(state *jobState) Cause {
 	row := state.widestHold(CauseProviderFailing)
 	cause := state.describeCircuit(row)
-	if row.Tenant == "" && row.Destination == "" && row.Recipient == 0 {
+	coversAllJobs := row.Tenant == "" && row.Destination == "" && row.Recipient == 0
+	if coversAllJobs {
 		cause.Text = "The " + row.Channel + " provider is failing. " + cause.Text
 	}
 

@@ -207,7 +207,8 @@ func (s *snapshot) limitAlarms(problems []Problem) []Problem {
 	ofTenant := map[string]int{}
 	for _, problem := range problems {
 		ofTenant[problem.Tenant]++
-		if len(kept) < maxAlarms && (s.tenant != nil || ofTenant[problem.Tenant] <= maxTenantAlarms) {
+		withinTenantShare := s.tenant != nil || ofTenant[problem.Tenant] <= maxTenantAlarms
+		if len(kept) < maxAlarms && withinTenantShare {
 			kept = append(kept, problem)
 		}
 	}

@@ -196,7 +196,8 @@ func (s *jobState) sentJobFallbackText() string {
 	case s.Job.FallbackStarted, isUndelivered(&s.Job) && s.relatedMayBeSent():
 		return " Its " + s.fallbackPhrase() + " " + s.relatedProgress() + "."
 	case fallback.WaitsFor == store.WaitsForFallback && fallback.NextAttemptAt.After(s.Now) && s.Job.DeliveryState == "":
-		return " Its " + s.fallbackPhrase() + " is sent only if this message is reported undelivered by " + formatTime(reportDeadline(fallback)) + "."
+		return " Its " + s.fallbackPhrase() + " is sent only if this message is reported undelivered by " +
+			formatTime(reportDeadline(fallback)) + "."
 	}
 	return ""
 }

@@ -10,6 +10,14 @@ import (
 	"github.com/notifyq/notifyq/migrate"
 )
 
+// SQLSTATE codes that have their own description.
+const (
+	codeInvalidPassword       = "28P01"
+	codeInvalidAuthorization  = "28000"
+	codeUnknownDatabase       = "3D000"
+	codeInsufficientPrivilege = "42501"
+)
+
 // describeDatabaseError describes a database error safely. PostgreSQL's messages can quote values, and connection errors name users
 // and hosts.
 func describeDatabaseError(err error) string {
@@ -24,11 +32,11 @@ func describeDatabaseError(err error) string {
 	}
 
 	switch code := store.Code(err); code {
-	case "28P01", "28000":
+	case codeInvalidPassword, codeInvalidAuthorization:
 		return "DATABASE_URL: the server rejected the user name or password (" + code + ")"
-	case "3D000":
+	case codeUnknownDatabase:
 		return "DATABASE_URL: the database does not exist (" + code + ")"
-	case "42501":
+	case codeInsufficientPrivilege:
 		return "the role lacks the privilege to create the schema or alter its tables (" + code + ")"
 	case "":
 		return describeClientError(err)

@@ -35,7 +35,7 @@ func describeKeysError(err error) string {
 	switch {
 	case errors.As(err, &refused), errors.Is(err, errNoSuchKey):
 		return err.Error()
-	case store.Code(err) == "42501":
+	case store.Code(err) == codeInsufficientPrivilege:
 		return "the role is not allowed to change keys; use the role that runs migrations (42501)"
 	default:
 		return describeDatabaseError(err)

@@ -140,7 +140,8 @@ func (s *session) showGroup(ctx context.Context, group groupRef) error {
 		return s.printJSON(raw)
 	}
 
-	line := fmt.Sprintf("%s: %d of %s finished.", group.name, progress.Total-progress.Pending-progress.Processing, countNoun(progress.Total, "job"))
+	finished := progress.Total - progress.Pending - progress.Processing
+	line := fmt.Sprintf("%s: %d of %s finished.", group.name, finished, countNoun(progress.Total, "job"))
 	if progress.Tenants > 0 {
 		line = strings.TrimSuffix(line, ".") + " in " + countNoun(progress.Tenants, "tenant") + "."
 	}

@@ -118,7 +118,8 @@ func (s *session) search(ctx context.Context, f filter, limit int, each func(*jo
 
 		f.Cursor = page.NextCursor // a page may be short before the end
 		left -= len(page.Items)
-		if f.Cursor == "" || (limit > 0 && left <= 0) {
+		limitReached := limit > 0 && left <= 0
+		if f.Cursor == "" || limitReached {
 			return f.Cursor != "", nil
 		}
 

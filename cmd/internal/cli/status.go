@@ -222,11 +222,14 @@ func (s *session) printDraining(workers []api.Worker) {
 
 // recentRedrives returns running and recently finished redrives, whose jobs may be failing again now.
 func (s *session) recentRedrives(redrives []redrive) []redrive {
-	const limit = 3
+	const (
+		limit  = 3
+		maxAge = 10 * time.Minute
+	)
 	var recent []redrive
 	for i := range redrives {
 		r := &redrives[i]
-		isRecent := r.State == "running" || s.now().Sub(r.EndedAt.Time) < 10*time.Minute
+		isRecent := r.State == "running" || s.now().Sub(r.EndedAt.Time) < maxAge
 		if isRecent && len(recent) < limit {
 			recent = append(recent, *r)
 		}
@@ -308,11 +311,16 @@ func (h *health) channelState(c *api.ChannelState) string {
 		return "paused"
 	case circuitOpen:
 		return "circuit open"
-	case c.Budget != nil && c.Budget.Used != nil && *c.Budget.Used >= c.Budget.Daily-c.Budget.Reserve:
+	case budgetExhausted(c.Budget):
 		return "budget used"
 	default:
 		return "active"
 	}
+}
+
+// budgetExhausted reports whether at most the reserve for HIGH jobs is left. budget may be nil.
+func budgetExhausted(budget *api.Budget) bool {
+	return budget != nil && budget.Used != nil && *budget.Used >= budget.Daily-budget.Reserve
 }
 
 // maxFailureGroups limits the failure groups that status and check print.

@@ -20,6 +20,12 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
+// The defaults of -limit, for list and for show.
+const (
+	defaultUserLimit   = 50
+	defaultNoticeLimit = 10
+)
+
 func usersCommand() command {
 	return command{
 		name:    "users",
@@ -42,7 +48,7 @@ func usersCommand() command {
 				case *limit < 0:
 					return usageError("-limit must be at least 1")
 				case args[0] == "list":
-					return s.listUsers(ctx, strings.Join(args[1:], " "), tenant, cmp.Or(*limit, 50))
+					return s.listUsers(ctx, strings.Join(args[1:], " "), tenant, cmp.Or(*limit, defaultUserLimit))
 				}
 
 				user, err := s.findOneUser(ctx, args[1:], tenant)
@@ -50,7 +56,7 @@ func usersCommand() command {
 					return err
 				}
 				if args[0] == "show" {
-					return s.showUser(ctx, user, cmp.Or(*limit, 10))
+					return s.showUser(ctx, user, cmp.Or(*limit, defaultNoticeLimit))
 				}
 
 				if err := s.requireExact(ctx, user, args[1], tenant); err != nil {

@@ -204,7 +204,13 @@ func (c *webhookCall) listAll(ctx context.Context) error {
 		{name: "OWNER"},
 	}
 	return printItems(c.session, all, "No webhook endpoints found.", header, func(endpoint *webhookEndpoint) []string {
-		return []string{endpoint.Name, c.stateOf(endpoint), formatNumber(int(endpoint.Failures)), c.ago(endpoint.FailingSince.Time), endpoint.owner()}
+		return []string{
+			endpoint.Name,
+			c.stateOf(endpoint),
+			formatNumber(int(endpoint.Failures)),
+			c.ago(endpoint.FailingSince.Time),
+			endpoint.owner(),
+		}
 	})
 }
 

@@ -247,7 +247,7 @@ func webhookRows(s *Settings) []setting {
 			"private networks that are exempt from the SSRF protection of WEBHOOK_URL"),
 		row("TENANT_WEBHOOK_ALLOW_CIDRS", "", cidrs(&s.TenantWebhookAllowCIDRs),
 			"private networks that tenants' webhook endpoints may use; set it for the API and workers").readBy(bothRoles),
-		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, 3650),
+		row("TENANT_WEBHOOK_RETENTION_DAYS", "30", integer(&s.TenantWebhookRetentionDays, 1, maxKeepDays),
 			"days for which tenants' published and parked deliveries can be listed and resent"),
 		row("ENCRYPTION_KEYS", "", encryptionKeys(&s.EncryptionKeys),
 			"keys that encrypt the secrets of tenants' webhook endpoints, newest first; use the same keys for the API and workers").asSecret().readBy(bothRoles),

@@ -259,14 +259,23 @@ func (c *cluster) awaitReady(ctx context.Context, p *process) error {
 	}
 }
 
-// isReady reads postmaster.pid: line 1 is the PID and line 8 the status. The file may be left over from a killed process.
+// isReady reads the status in postmaster.pid. It also checks the PID, because the file may be left over from a killed process.
 func (c *cluster) isReady(pid int) bool {
+	const (
+		pidLine    = 0
+		statusLine = 7
+	)
+
 	text, err := os.ReadFile(filepath.Join(c.dataDir(), "postmaster.pid"))
 	if err != nil {
 		return false
 	}
 	lines := strings.Split(string(text), "\n")
-	return len(lines) >= 8 && strings.TrimSpace(lines[0]) == strconv.Itoa(pid) && strings.TrimSpace(lines[7]) == "ready"
+	if len(lines) <= statusLine {
+		return false
+	}
+
+	return strings.TrimSpace(lines[pidLine]) == strconv.Itoa(pid) && strings.TrimSpace(lines[statusLine]) == "ready"
 }
 
 // halt stops the server if it is running, and keeps its data.
