@@ -20,7 +20,7 @@ type command struct {
 	local   bool   // it does not use the API
 	prepare func(*flag.FlagSet) runFunc
 
-	// ended, if set, replaces the default error reporting and returns the exit code.
+	// reportResult, if set, replaces the default error reporting and returns the exit code.
 	reportResult func(*session, error) int
 }
 
