@@ -59,6 +59,11 @@ func (tk TenantKeys) Create(
 	return tk.change(ctx, change, op, checkNewKey(scopes, lifetime))
 }
 
+const (
+	maxKeyLifetime   = 3650 * 24 * time.Hour
+	maxRotationGrace = 90 * 24 * time.Hour
+)
+
 func checkNewKey(scopes []string, lifetime time.Duration) error {
 	known := []string{"schedule", "read", "reveal", "operate", "users"}
 	isUnknown := func(scope string) bool { return !slices.Contains(known, scope) }
@@ -66,7 +71,7 @@ func checkNewKey(scopes []string, lifetime time.Duration) error {
 	if len(scopes) == 0 || slices.ContainsFunc(scopes, isUnknown) {
 		return invalid("Scopes", "must be one or more of schedule, read, reveal, operate and users")
 	}
-	if lifetime != 0 && (lifetime < time.Minute || lifetime > 3650*24*time.Hour) {
+	if lifetime != 0 && (lifetime < time.Minute || lifetime > maxKeyLifetime) {
 		return invalid("Lifetime", "must be from 1 minute to 3650 days, or 0 for no expiry")
 	}
 	return nil
@@ -78,7 +83,7 @@ func (tk TenantKeys) Rotate(
 	ctx context.Context, tenant, name string, grace time.Duration, op Operation,
 ) (key TenantKey, secret string, err error) {
 	var graceErr error
-	if grace < 0 || grace > 90*24*time.Hour {
+	if grace < 0 || grace > maxRotationGrace {
 		graceErr = invalid("Grace", "must be from 0 to 90 days")
 	}
 

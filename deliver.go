@@ -176,7 +176,8 @@ func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
 	r.Unreachable = t.Unreachable
 	r.UnsubscribeURL = t.UnsubscribeURL
 
-	if t.TimeZone != r.Job.TimeZone && t.TimeZone != "" && timing.Zone(t.TimeZone) == nil {
+	hasNewZone := t.TimeZone != r.Job.TimeZone && t.TimeZone != ""
+	if hasNewZone && timing.Zone(t.TimeZone) == nil {
 		r.TimeZone = r.Job.TimeZone
 		r.InvalidZone = true
 	}

@@ -216,6 +216,13 @@ const (
 	ProblemWebhooksHeld     ProblemCode = "webhooks_held"     // tenants' webhooks wait because of WorkerConfig.AllowedRecipients
 )
 
+// Defaults of HealthParams.
+const (
+	defaultLagWarning    = time.Minute
+	defaultLagCritical   = 10 * time.Minute
+	defaultHealthTimeout = 3 * time.Second
+)
+
 // Health checks the queue and reports its problems. See docs/reference/alerts.md.
 //
 // It uses two connections, and caches nothing. If no check completes, it returns a report with the level
@@ -233,8 +240,8 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 		return Health{Level: HealthUnknown}, err
 	}
 
-	p.LagCritical = cmp.Or(p.LagCritical, 10*time.Minute)
-	p.LagWarning = min(cmp.Or(p.LagWarning, time.Minute), p.LagCritical)
+	p.LagCritical = cmp.Or(p.LagCritical, defaultLagCritical)
+	p.LagWarning = min(cmp.Or(p.LagWarning, defaultLagWarning), p.LagCritical)
 
 	params := diagnose.HealthParams{
 		LagWarning:   p.LagWarning,
@@ -246,7 +253,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	}
 
 	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, 3*time.Second))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(p.Timeout, defaultHealthTimeout))
 	defer cancel()
 
 	// The report is valid even with an error: it names the checks that did not complete.
@@ -309,7 +316,8 @@ type Setting struct {
 }
 
 func checkSettings(settings []Setting) error {
-	if len(settings) > 10_000 {
+	const maxSettings = 10_000
+	if len(settings) > maxSettings {
 		return invalid("Settings", "must have at most 10,000 entries")
 	}
 

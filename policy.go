@@ -145,18 +145,24 @@ func (p *Policy) rules() (category.Rules, error) {
 	return r, nil
 }
 
+const (
+	maxPolicyLimits          = 10
+	maxQuietPeriods          = 50
+	maxFallbackOnUndelivered = 31 * 24 * time.Hour
+)
+
 // checkFields validates everything but the entries of Limits and QuietHours.
 func (p *Policy) checkFields() error {
 	switch {
 	case !isWholeSecondsUpTo(p.ExpireAfter, Horizon):
 		return invalid("ExpireAfter", "must be a whole number of seconds, up to 365 days")
-	case !isWholeSecondsUpTo(p.FallbackOnUndelivered, 31*24*time.Hour):
+	case !isWholeSecondsUpTo(p.FallbackOnUndelivered, maxFallbackOnUndelivered):
 		return invalid("FallbackOnUndelivered", "must be a whole number of seconds, up to 31 days")
 	case p.Essential && p.Unsubscribe:
 		return invalid("Unsubscribe", "must not be set for an essential category")
-	case len(p.Limits) > 10:
+	case len(p.Limits) > maxPolicyLimits:
 		return invalid("Limits", "must have at most 10 entries")
-	case len(p.QuietHours) > 50:
+	case len(p.QuietHours) > maxQuietPeriods:
 		return invalid("QuietHours", "must have at most 50 entries")
 	case p.TimeZone == "" && len(p.QuietHours) > 0:
 		return invalid("TimeZone", "is required with quiet hours, for notifications that have no time zone")
@@ -493,6 +499,8 @@ func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, curs
 	return count, "", nil
 }
 
+const itemCheckInterval = 10 * time.Second
+
 // itemChecks limits how often warnOfExpiringItems queries and logs.
 type itemChecks struct {
 	unusedAt atomic.Pointer[time.Time] // when it last found no policy with an expiry
@@ -503,7 +511,7 @@ type itemChecks struct {
 func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, results []Scheduled) error {
 	const text = "The item expires before its digest window ends, so it is sent only if another item ends the window earlier. " +
 		"Shorten the window, or extend the expiry of the notification or its category."
-	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < 10*time.Second }
+	recent := func(t *time.Time) bool { return t != nil && time.Since(*t) < itemCheckInterval }
 
 	var items []int
 	var keys []store.PolicyKey
@@ -534,7 +542,8 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 		j := &results[i].Job
 		expireAfter := after[category.Key(j.Tenant, j.Category)]
 		policyAllowsWindow := expireAfter == 0 || expireAfter > j.Digest.Window
-		if j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && policyAllowsWindow) {
+		outlastsWindow := j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && policyAllowsWindow)
+		if outlastsWindow {
 			continue
 		}
 

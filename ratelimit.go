@@ -37,16 +37,21 @@ type RateLimit struct {
 	Reserve int
 }
 
+const (
+	maxRateLimit       = 10_000
+	maxRateLimitWindow = 31 * 24 * time.Hour
+)
+
 func (r RateLimit) validate(i int) error { return r.validateAs(fmt.Sprintf("RateLimits[%d].", i)) }
 
 func (r RateLimit) validateAs(prefix string) error {
-	if r.Max < 1 || r.Max > 10_000 {
+	if r.Max < 1 || r.Max > maxRateLimit {
 		return invalid(prefix+"Max", "must be between 1 and 10,000")
 	}
 	if r.Reserve < 0 || r.Reserve >= r.Max {
 		return invalid(prefix+"Reserve", "must be at least 0 and less than Max")
 	}
-	if r.Window < time.Second || r.Window > 31*24*time.Hour {
+	if r.Window < time.Second || r.Window > maxRateLimitWindow {
 		return invalid(prefix+"Window", "must be between 1s and 744h")
 	}
 	if r.Channel != "" {

@@ -364,7 +364,8 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	slices.Sort(letters)
 	steps := s.steps
 	if steps > 0 {
-		steps += 20 * len(letters) // a step for each digit of each number
+		const stepsPerNumber = 20 // one for each digit
+		steps += stepsPerNumber * len(letters)
 	}
 
 	letters = slices.Compact(letters)

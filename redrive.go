@@ -42,6 +42,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 
 func notRedrivable(job *store.Job) error {
 	failed := job.Status == store.StatusFailed || job.Status == store.StatusDeadLettered
+	usesPolicyExpiry := job.Category != "" && job.ExpiresAt.IsZero()
 
 	switch {
 	case job.Withdrawn != "":
@@ -50,7 +51,7 @@ func notRedrivable(job *store.Job) error {
 		return fmt.Errorf("%w, and a sensitive payload is erased when its job ends", ErrNotRedrivable)
 	case job.Superseded():
 		return fmt.Errorf("%w, and only until its fallback starts", ErrNotRedrivable)
-	case failed && job.Category != "" && job.ExpiresAt.IsZero() && job.ErasedAt.IsZero():
+	case failed && usesPolicyExpiry && job.ErasedAt.IsZero():
 		return fmt.Errorf("%w, and only until the expiry that its category's policy sets", ErrNotRedrivable)
 	}
 
@@ -221,9 +222,9 @@ func redriveInterval(perSecond float64) (time.Duration, error) {
 	switch {
 	case perSecond == 0:
 		return 0, nil
-	case !(perSecond > 0 && perSecond <= 1_000_000): // also rejects NaN
+	case !(perSecond > 0 && perSecond <= maxRatePerSecond): // also rejects NaN
 		return 0, invalid("PerSecond", "must be between 0 and 1,000,000")
-	case perSecond < 0.001:
+	case perSecond < minRatePerSecond:
 		return 0, invalid("PerSecond", "must be 0 or at least 0.001")
 	}
 	return time.Duration(float64(time.Second) / perSecond), nil

@@ -148,13 +148,15 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 // defaultMaxEventDelay caps the backoff for events without a retry schedule.
 const defaultMaxEventDelay = 5 * time.Minute
 
+const defaultRelayConcurrency = 500
+
 func (cfg RelayConfig) withDefaults() RelayConfig {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
 	cfg.Logger = guard.Logger(cmp.Or(cfg.Logger, slog.Default()))
 
 	if cfg.Concurrency == 0 {
-		cfg.Concurrency = cmp.Or(onlyEndpoint(cfg.Publisher).Concurrency, 500)
+		cfg.Concurrency = cmp.Or(onlyEndpoint(cfg.Publisher).Concurrency, defaultRelayConcurrency)
 	}
 
 	cfg.PollInterval = cmp.Or(cfg.PollInterval, time.Second)
@@ -174,7 +176,7 @@ func (cfg *RelayConfig) validate() error {
 	switch {
 	case !schema.ValidName(cfg.Schema):
 		return invalid("Schema", schemaRule)
-	case cfg.Concurrency < 1 || cfg.Concurrency > 10_000:
+	case cfg.Concurrency < 1 || cfg.Concurrency > maxConcurrency:
 		return invalid("Concurrency", "must be between 1 and 10,000")
 	case endpointLimit > 0 && cfg.Concurrency > endpointLimit:
 		rule := fmt.Sprintf("must not exceed the concurrency of the publisher's only endpoint (%d)", endpointLimit)
@@ -212,7 +214,8 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 		return invalid("Relay", "must be run only once")
 	}
 
-	own, err := dbpool.GuardedPool(ctx, r.pool, 2, r.log)
+	const poolSize = 2
+	own, err := dbpool.GuardedPool(ctx, r.pool, poolSize, r.log)
 	if err != nil {
 		return err
 	}

@@ -719,7 +719,8 @@ func (names hashedNames) user(tenant, hash string) string {
 func (names hashedNames) erased(e *journal.Event, hashes ...string) string {
 	for _, hash := range hashes {
 		for _, n := range names[hash] {
-			if (e.AllTenants || n.Tenant == e.Tenant) && n.User == "" && n.Since.Before(e.At) {
+			inTenant := e.AllTenants || n.Tenant == e.Tenant
+			if inTenant && n.User == "" && n.Since.Before(e.At) {
 				return n.Text
 			}
 		}
@@ -814,7 +815,8 @@ func (r *replay) entryOf(e *journal.Event) store.Suppression {
 		if s.NewID() != e.SuppressionID && (e.JobID != uuid.Nil || e.Provider == "") {
 			s.AllTenants = false
 		}
-		if e.Reason == store.SuppressUnsubscribe && e.Provider == "" && e.JobID == uuid.Nil && !s.AllTenants {
+		hasNoSource := e.Provider == "" && e.JobID == uuid.Nil
+		if e.Reason == store.SuppressUnsubscribe && hasNoSource && !s.AllTenants {
 			s.Provider = store.FromPreference
 		}
 	}

@@ -215,7 +215,8 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	}
 
 	total = countRecorded(batch)
-	if total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0) {
+	mayHaveEvents := total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0)
+	if mayHaveEvents {
 		c.relays.wake(ctx)
 	}
 	return total, nil

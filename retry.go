@@ -76,6 +76,12 @@ const (
 	maxRetryAfter = 24 * time.Hour
 	// blamedAttempts is how many account errors that are a job's own fault end it, in about half a minute.
 	blamedAttempts = 6
+
+	// ownErrorBackoffFactor multiplies the time for which a job has been refused, to give its next delay.
+	ownErrorBackoffFactor = 3
+
+	// maxHeldAttempts is how many of the delays that an open circuit shortens fit into GiveUpAfter.
+	maxHeldAttempts = 500
 )
 
 // decide chooses between retrying and ending a job that has been failing for tried.
@@ -114,10 +120,10 @@ func (p RetryPolicy) nextDelay(j *engine.Job, r engine.Result, tried time.Durati
 	switch {
 	case r.Refunded && isOwnError(r): // no circuit limits these calls
 		refusedFor := min(j.RefusedFor, p.MaxDelay)
-		delay = max(delay, min(3*refusedFor, p.MaxDelay))
+		delay = max(delay, min(ownErrorBackoffFactor*refusedFor, p.MaxDelay))
 	case r.CircuitOpen && !r.Unanswered:
 		// The circuit limits the calls, and the job should be due when it closes. The attempts must still last.
-		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/500))
+		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/maxHeldAttempts))
 	case r.Refunded: // the attempt count does not grow, so back off by time
 		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
 	}

@@ -368,7 +368,8 @@ func checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)
 // the hook was given.
 func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *content.Warnings) string {
 	version := notes.Version()
-	if j.Sensitive || (!j.Templated && j.DigestSize == 0 && version == "") {
+	isPlain := !j.Templated && j.DigestSize == 0 && version == ""
+	if j.Sensitive || isPlain {
 		return ""
 	}
 

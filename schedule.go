@@ -34,7 +34,8 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	}
 
 	large := len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload)
-	if large || n.Replace || n.Sensitive || n.Fallback != nil { // these would delay a shared transaction
+	wouldDelaySharedTx := large || n.Replace || n.Sensitive || n.Fallback != nil
+	if wouldDelaySharedTx {
 		return single(c.scheduleMany(ctx, []Notification{n}))
 	}
 

@@ -644,7 +644,8 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 		return 0, err
 	}
 
-	if optOuts > 0 && f.ID == uuid.Nil && f.Reason == "" && f.Category == "" {
+	onlyByAddress := f.ID == uuid.Nil && f.Reason == "" && f.Category == ""
+	if optOuts > 0 && onlyByAddress {
 		warning := fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
 			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts)
 		core.Warn(ctx, ss.c.log, "remove suppressions", warning)

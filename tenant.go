@@ -119,17 +119,26 @@ func (q Quota) validReserve() bool {
 	return q.Reserve == 0 || (q.Reserve > 0 && q.Reserve < store.Quota(q).Smallest())
 }
 
+const (
+	maxTenantBacklog  = 10_000_000
+	maxTenantHorizon  = 10 * Horizon
+	maxTenantWeight   = 100
+	maxQuotaChannels  = 100
+	maxBudgetChannels = 100
+	maxDailyBudget    = 1_000_000_000
+)
+
 func (l *TenantLimits) check() error {
 	switch {
-	case l.RatePerSecond != 0 && !(l.RatePerSecond >= 0.001 && l.RatePerSecond <= 1e6): // also rejects NaN
+	case !isValidRate(l.RatePerSecond):
 		return invalid("RatePerSecond", "must be between 0.001 and 1000000, or 0 for no limit")
-	case l.Backlog < 0 || l.Backlog > 10_000_000:
+	case l.Backlog < 0 || l.Backlog > maxTenantBacklog:
 		return invalid("Backlog", "must be between 1 and 10000000, or 0 for no limit")
 	case l.BacklogReserve < 0 || l.BacklogReserve >= max(l.Backlog, 1):
 		return invalid("BacklogReserve", "must be less than the backlog limit, or 0 for no reserve")
-	case !isWholeSecondsUpTo(l.Horizon, 10*Horizon):
+	case !isWholeSecondsUpTo(l.Horizon, maxTenantHorizon):
 		return invalid("Horizon", "must be whole seconds up to 3650 days, or 0 for the default")
-	case l.Weight < 0 || l.Weight > 100:
+	case l.Weight < 0 || l.Weight > maxTenantWeight:
 		return invalid("Weight", "must be between 1 and 100, or 0 for the default")
 	}
 
@@ -157,7 +166,7 @@ func (l *TenantLimits) checkQuotas() error {
 		}
 	}
 
-	if channels > 100 {
+	if channels > maxQuotaChannels {
 		return invalid("Quotas", "must have at most 100 channels")
 	}
 
@@ -548,7 +557,7 @@ func (c *Client) SetBudget(ctx context.Context, channel Channel, b Budget, op Op
 }
 
 func (b Budget) check() error {
-	if b.Daily < 1 || b.Daily > 1_000_000_000 {
+	if b.Daily < 1 || b.Daily > maxDailyBudget {
 		return invalid("Daily", "must be between 1 and 1000000000")
 	}
 	if b.Reserve < 0 || b.Reserve >= b.Daily {
@@ -584,7 +593,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			budgets := map[string]store.Quota{}
 			maps.Copy(budgets, old.Quotas)
 			delete(budgets, name)
-			if len(budgets) >= 100 {
+			if len(budgets) >= maxBudgetChannels {
 				return none{}, invalid("Channel", "at most 100 channels can have a budget")
 			}
 

@@ -591,6 +591,17 @@ func checkTime(field string, t time.Time) error {
 	return nil
 }
 
+// The range of every rate that is not zero.
+const (
+	minRatePerSecond = 0.001
+	maxRatePerSecond = 1_000_000
+)
+
+// isValidRate accepts zero, which means no limit, and rejects NaN.
+func isValidRate(perSecond float64) bool {
+	return perSecond == 0 || (perSecond >= minRatePerSecond && perSecond <= maxRatePerSecond)
+}
+
 func checkDuration(field string, d, least, most time.Duration) error {
 	if d < least || d > most {
 		return invalid(field, fmt.Sprintf("must be between %v and %v", least, most))

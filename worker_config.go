@@ -313,20 +313,27 @@ func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
 // maxBatch is the largest BatchSize.
 const maxBatch = 10_000
 
+const (
+	defaultConcurrency     = 10
+	defaultBatchSize       = 100
+	defaultProviderTimeout = 10 * time.Second
+	maxConcurrency         = 10_000
+)
+
 func (cfg WorkerConfig) withDefaults() (WorkerConfig, error) {
 	cfg.Schema = cmp.Or(cfg.Schema, DefaultSchema)
 	cfg.ID = cmp.Or(cfg.ID, defaultID())
 	cfg.applyUserDefaults()
 
 	if cfg.Concurrency == 0 {
-		cfg.Concurrency = 10
+		cfg.Concurrency = defaultConcurrency
 		if cfg.BatchSize > 0 {
-			cfg.Concurrency = min(10, cfg.BatchSize)
+			cfg.Concurrency = min(defaultConcurrency, cfg.BatchSize)
 		}
 	}
 
 	if cfg.BatchSize == 0 {
-		cfg.BatchSize = max(100, cfg.Concurrency)
+		cfg.BatchSize = max(defaultBatchSize, cfg.Concurrency)
 		cfg.maxAdaptiveBatch = maxBatch
 	}
 
@@ -427,7 +434,7 @@ func (cfg *WorkerConfig) validate() error {
 	switch {
 	case core.Of(cfg).AttachCalls > 1:
 		return invalid("Resolve", "must be set by only one call of users.Client.Attach, which covers all tenants")
-	case cfg.Concurrency > 10_000:
+	case cfg.Concurrency > maxConcurrency:
 		return invalid("Concurrency", "must be between 1 and 10,000")
 	case cfg.BatchSize < cfg.Concurrency || cfg.BatchSize > maxBatch:
 		return invalid("BatchSize", fmt.Sprintf("must be between the Concurrency (%d) and 10,000", cfg.Concurrency))
@@ -513,7 +520,7 @@ func (cfg *WorkerConfig) validateProvider(field string, p ProviderConfig) error 
 		return invalid(field+".Concurrency", fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
 	case p.RateShared && p.RatePerSecond == 0:
 		return invalid(field+".RateShared", "must not be set without a RatePerSecond")
-	case p.RatePerSecond != 0 && !(p.RatePerSecond >= 0.001 && p.RatePerSecond <= 1e6):
+	case !isValidRate(p.RatePerSecond):
 		return invalid(field+".RatePerSecond", "must be 0 or between 0.001 and 1,000,000")
 	case p.Route != nil && (p.Provider != nil || p.Deduplicates):
 		return invalid(field+".Route", "must not be set together with Provider or Deduplicates")
@@ -681,7 +688,7 @@ func (p ProviderConfig) timeout() time.Duration {
 	if d := declared.Timeout(p.Provider); p.Timeout == 0 && d > 0 {
 		return min(max(d, time.Millisecond), maxTimeout)
 	}
-	return cmp.Or(p.Timeout, 10*time.Second)
+	return cmp.Or(p.Timeout, defaultProviderTimeout)
 }
 
 // maxCallBatch limits the result of MaxBatch.

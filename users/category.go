@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -300,7 +301,7 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 		}
 
 		var found bool
-		if err := c.query(ctx, q, deleteCategorySQL, []any{name}, []any{&found}, nil); err != nil {
+		if err := c.queryRow(ctx, q, deleteCategorySQL, name).Scan(&found); err != nil {
 			return err
 		}
 		if !found {
@@ -330,4 +331,18 @@ func (c *Client) categories(ctx context.Context, q store.Querier) (map[string]Ca
 		return err
 	})
 	return all, err
+}
+
+// channels yields each entry with its channel, and then with its fallback if it has one.
+func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
+	return func(yield func(Via, notifyq.Channel) bool) {
+		for _, via := range cat.Via {
+			if !yield(via, via.Channel) {
+				return
+			}
+			if via.Fallback != "" && !yield(via, via.Fallback) {
+				return
+			}
+		}
+	}
 }

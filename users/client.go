@@ -294,6 +294,17 @@ func (c *Client) query(ctx context.Context, q store.Querier, sql string, args, t
 	})
 }
 
+// queryRow is like query for a statement that returns one result. The statement runs when Scan is called.
+func (c *Client) queryRow(ctx context.Context, q store.Querier, sql string, args ...any) optionalRow {
+	return func(targets []any) error { return c.query(ctx, q, sql, args, targets, nil) }
+}
+
+// An optionalRow is like a pgx.Row, but a missing row is not an error.
+type optionalRow func(targets []any) error
+
+// Scan leaves the targets unchanged if there is no row. Of several rows, it keeps the last.
+func (r optionalRow) Scan(targets ...any) error { return r(targets) }
+
 // exec is query for a statement whose rows are not needed.
 func (c *Client) exec(ctx context.Context, q store.Querier, sql string, args ...any) error {
 	return store.Query(ctx, q, c.qualify(sql), args, func(rows pgx.Rows) error {
@@ -347,7 +358,9 @@ func distinct[T cmp.Ordered](values []T) []T {
 
 // checkObject validates a JSON object. Its depth leaves room for the levels that a payload adds.
 func checkObject(field string, object []byte, maxBytes int) error {
-	err := strictjson.Check(object, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: 32})
+	const maxDepth = 32
+
+	err := strictjson.Check(object, strictjson.Limits{MaxBytes: maxBytes, MaxDepth: maxDepth})
 	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
 		return invalid(field, broken.Rule)
 	}

@@ -225,7 +225,7 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		ref := locked.String()
 		unchanged := false
 		args := []any{c.tenant, ref, string(device.channel), device.canonical, device.address, device.subscription}
-		if err := c.query(ctx, q, renewDeviceSQL, args, []any{&unchanged}, nil); err != nil {
+		if err := c.queryRow(ctx, q, renewDeviceSQL, args...).Scan(&unchanged); err != nil {
 			return err
 		}
 		if unchanged {
@@ -273,7 +273,7 @@ func (c *Client) awaitRenewal(ctx context.Context, q store.Querier, token []any)
 	}
 
 	var inUse bool
-	if err := c.query(ctx, q, tokenInUseSQL, token, []any{&inUse}, nil); err != nil {
+	if err := c.queryRow(ctx, q, tokenInUseSQL, token...).Scan(&inUse); err != nil {
 		return err
 	}
 	if !inUse {
@@ -294,7 +294,7 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 	}
 
 	var owner, address string
-	if err := c.query(ctx, q, lastOwnerSQL, token, []any{&owner, &address}, nil); err != nil {
+	if err := c.queryRow(ctx, q, lastOwnerSQL, token...).Scan(&owner, &address); err != nil {
 		return err
 	}
 	if err := c.exec(ctx, q, releaseTokenSQL, token...); err != nil {
@@ -407,7 +407,7 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 
 		var found bool
 		args := []any{c.tenant, ref.String(), string(d.Channel), device.canonical}
-		if err := c.query(ctx, q, removeDeviceSQL, args, []any{&found}, nil); err != nil {
+		if err := c.queryRow(ctx, q, removeDeviceSQL, args...).Scan(&found); err != nil {
 			return err
 		}
 		if found {
@@ -415,7 +415,7 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 		}
 
 		// A past device has no event, because it may now be another user's.
-		if err := c.query(ctx, q, removePastDeviceSQL, args, []any{&found}, nil); err != nil {
+		if err := c.queryRow(ctx, q, removePastDeviceSQL, args...).Scan(&found); err != nil {
 			return err
 		}
 		if !found {
@@ -485,10 +485,15 @@ const deadDeviceBatch = 5000
 // The first call reads a week of suppressions. Later calls start an hour before the previous one, because a report may be
 // recorded some time after the date that it gives its entry.
 func (c *Client) removeDeadDevices(ctx context.Context) error {
+	const (
+		firstLookback = 7 * day
+		overlap       = time.Hour
+	)
+
 	started := time.Now()
-	since := started.Add(-7 * day)
+	since := started.Add(-firstLookback)
 	if previous := c.sweptAt.Load(); previous != nil {
-		since = previous.Add(-time.Hour)
+		since = previous.Add(-overlap)
 	}
 
 	if err := c.hideDeadDevices(ctx, since); err != nil {
@@ -500,7 +505,7 @@ func (c *Client) removeDeadDevices(ctx context.Context) error {
 		var count int
 		err := c.atomically(ctx, "remove dead devices", func(q store.Querier) error {
 			args := []any{deadDeviceKept.Microseconds(), deadDeviceBatch}
-			return c.query(ctx, q, removeDeadDevicesSQL, args, []any{&count}, nil)
+			return c.queryRow(ctx, q, removeDeadDevicesSQL, args...).Scan(&count)
 		})
 		if err != nil {
 			return err
@@ -519,7 +524,7 @@ func (c *Client) hideDeadDevices(ctx context.Context, after time.Time) error {
 		args := []any{after, lastID.String(), deadDeviceBatch}
 		err := c.atomically(ctx, "hide dead devices", func(q store.Querier) error {
 			count = 0 // the transaction may be retried
-			return c.query(ctx, q, hideDeadDevicesSQL, args, []any{&count, &after, &lastID}, nil)
+			return c.queryRow(ctx, q, hideDeadDevicesSQL, args...).Scan(&count, &after, &lastID)
 		})
 		if err != nil {
 			return err

@@ -219,7 +219,7 @@ const locateSQL = `select u.tenant, u.id from @users u where u.ref = $1::uuid`
 
 func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string, err error) {
 	err = d.read(ctx, "find user", func(q store.Querier) error {
-		return d.query(ctx, q, locateSQL, []any{ref}, []any{&tenant, &id}, nil)
+		return d.queryRow(ctx, q, locateSQL, ref).Scan(&tenant, &id)
 	})
 	if err != nil {
 		return "", "", err

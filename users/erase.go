@@ -118,7 +118,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 // startErasure preserves a user's opt-outs and clears the profile. It returns the user's ref, or "" for an unknown user.
 func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (string, error) {
 	var ref string
-	if err := c.query(ctx, q, lockForErasureSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil {
+	if err := c.queryRow(ctx, q, lockForErasureSQL, c.tenant, id).Scan(&ref); err != nil {
 		return "", err
 	}
 	if ref == "" {
@@ -154,7 +154,7 @@ func (c *Client) eraseNotices(ctx context.Context, ref string) error {
 	for {
 		var deleted int
 		err := c.atomically(ctx, "erase user", func(q store.Querier) error {
-			return c.query(ctx, q, eraseNoticesSQL, []any{c.tenant, ref, batch}, []any{&deleted}, nil)
+			return c.queryRow(ctx, q, eraseNoticesSQL, c.tenant, ref, batch).Scan(&deleted)
 		})
 		if err != nil {
 			return err
@@ -216,7 +216,7 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 func (c *Client) isShared(ctx context.Context, id, address string) (bool, error) {
 	var shared bool
 	err := c.read(ctx, "erase user", func(q store.Querier) error {
-		return c.query(ctx, q, addressInUseSQL, []any{c.tenant, c.core.Canonicals(address)}, []any{&shared}, nil)
+		return c.queryRow(ctx, q, addressInUseSQL, c.tenant, c.core.Canonicals(address)).Scan(&shared)
 	})
 	if err != nil {
 		return true, err

@@ -209,7 +209,8 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (Profi
 
 // firstPageStart returns the ID below which the first page starts, so that scheduled items fill at most a third of it.
 func (c *Client) firstPageStart(ctx context.Context, q store.Querier, u *UserSummary, limit int) (uuid.UUID, error) {
-	later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(u), noticeID(time.Now()), limit/3)
+	maxScheduled := limit / 3
+	later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(u), noticeID(time.Now()), maxScheduled)
 	if err != nil {
 		return uuid.Nil, err
 	}

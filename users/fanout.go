@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/hmac"
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
@@ -127,7 +129,11 @@ func (f *fanOut) expand(ctx context.Context) error {
 		limit:  f.c.queue.PayloadLimit,
 	}
 
-	if err := cmp.Or(f.narrow(), f.checkTimes()); err != nil {
+	if err := f.narrow(); err != nil {
+		return err
+	}
+
+	if err := f.checkTimes(); err != nil {
 		return err
 	}
 	if err := f.payloads.check(&f.category, f.fresh); err != nil {
@@ -664,4 +670,33 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 	if len(gaps) > maxGaps {
 		warnings.Add(fmt.Sprintf("The log has %d more as notice.incomplete.", len(gaps)-maxGaps))
 	}
+}
+
+// adapt reports whether another attempt can succeed after err, and prepares it. Each cause is retried once.
+func (f *fanOut) adapt(err error) bool {
+	if errors.Is(err, errRaced) && !f.contended {
+		f.contended = true
+		return true
+	}
+
+	reached, ok := errors.AsType[*store.CapError](err)
+	if !ok || !f.canAvoid(reached.Cap) {
+		return false
+	}
+
+	f.full = append(f.full, reached.Cap)
+	return true
+}
+
+// sensitiveHash covers the contents that the fingerprint omits, and is nil unless the notice is sensitive. Its key is the user's
+// secret, which changes only at erasure.
+func (f *fanOut) sensitiveHash(secret []byte) []byte {
+	if f.secrets == nil {
+		return nil
+	}
+
+	mac := hmac.New(sha256.New, secret)
+	mac.Write([]byte("sensitive notice\n" + f.n.Key + "\n"))
+	mac.Write(f.secrets)
+	return mac.Sum(nil)[:16]
 }

@@ -59,7 +59,8 @@ func (at digestTime) next(frequency Frequency, t time.Time) time.Time {
 	for date := today; ; date++ {
 		weekday := time.Date(year, month, date, 0, 0, 0, 0, time.UTC).Weekday()
 		due := time.Date(year, month, date, 0, at.minute, 0, 0, t.Location())
-		if due.Sub(t) >= minWindow && (frequency != Weekly || weekday == at.day) {
+		isDigestDay := frequency != Weekly || weekday == at.day
+		if due.Sub(t) >= minWindow && isDigestDay {
 			return due
 		}
 	}
@@ -163,7 +164,8 @@ select coalesce(p.rules ->> 'quietHours', '[]') from @category_policies p
 
 // loadQuietPeriods reads the category's quiet hours, if an item could expire in them. It must follow loadExpiry.
 func (f *fanOut) loadQuietPeriods(ctx context.Context) error {
-	if f.digests.timings == nil || (f.expireAfter == 0 && f.n.ExpiresAt.IsZero()) {
+	neverExpires := f.expireAfter == 0 && f.n.ExpiresAt.IsZero()
+	if f.digests.timings == nil || neverExpires {
 		return nil
 	}
 

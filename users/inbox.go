@@ -275,7 +275,8 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		page.NextCursor = encodeIDs(page.Items[p.Limit-1].ID)
 	}
 
-	if p.Cursor == "" && !p.Archived && only.args == nil {
+	startsWholeInbox := p.Cursor == "" && !p.Archived && only.args == nil
+	if startsWholeInbox {
 		var newest uuid.UUID // bounds the read items
 		if len(page.Items) > 0 && !p.Unread {
 			newest = page.Items[0].ID
@@ -511,21 +512,21 @@ func (c *Client) markItems(ctx context.Context, q store.Querier, ref uuid.UUID, 
 
 	if len(m.ids) > 0 {
 		args := []any{ref, m.to, m.from, uuid.UUIDs(m.ids).Strings()}
-		if err := c.query(ctx, q, markIDsSQL, args, []any{&listed}, nil); err != nil {
+		if err := c.queryRow(ctx, q, markIDsSQL, args...).Scan(&listed); err != nil {
 			return 0, err
 		}
 	}
 
 	if m.unreadUpTo != uuid.Nil {
 		args := []any{ref, m.to, m.from, m.unreadUpTo}
-		if err := c.query(ctx, q, markOlderSQL, args, []any{&olderUnread}, nil); err != nil {
+		if err := c.queryRow(ctx, q, markOlderSQL, args...).Scan(&olderUnread); err != nil {
 			return 0, err
 		}
 	}
 
 	if m.readUpTo != uuid.Nil {
 		args := []any{ref, m.to, []int16{stateRead}, m.readUpTo}
-		if err := c.query(ctx, q, markOlderSQL, args, []any{&olderRead}, nil); err != nil {
+		if err := c.queryRow(ctx, q, markOlderSQL, args...).Scan(&olderRead); err != nil {
 			return 0, err
 		}
 	}

@@ -40,7 +40,7 @@ func (c *Client) sharedLock(n *Notice) *store.Lock {
 // lockExclusively waits for the open transactions that have sent or retracted the notices. oldSnapshot means that q may not see
 // what they have stored.
 func (c *Client) lockExclusively(ctx context.Context, q store.Querier, r Retraction) (now time.Time, oldSnapshot bool, err error) {
-	err = c.query(ctx, q, exclusiveLockSQL, []any{c.lockName(r)}, []any{nil, &now, &oldSnapshot}, nil)
+	err = c.queryRow(ctx, q, exclusiveLockSQL, c.lockName(r)).Scan(nil, &now, &oldSnapshot)
 	return now, oldSnapshot, err
 }
 

@@ -3,10 +3,8 @@ package users
 import (
 	"cmp"
 	"context"
-	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -136,7 +134,11 @@ type Result struct {
 // A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays for Config.Retention.
 // Both are in the database, so a person who can read it can still find a short code by trying every value.
 func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
-	if err := cmp.Or(c.broken, c.checkNotice(&n)); err != nil {
+	if c.broken != nil {
+		return Result{}, c.broken
+	}
+
+	if err := c.checkNotice(&n); err != nil {
 		return Result{}, err
 	}
 
@@ -200,22 +202,6 @@ func (c *Client) storeNotice(ctx context.Context, n *Notice) (*fanOut, error) {
 
 		return f, nil
 	}
-}
-
-// adapt reports whether another attempt can succeed after err, and prepares it. Each cause is retried once.
-func (f *fanOut) adapt(err error) bool {
-	if errors.Is(err, errRaced) && !f.contended {
-		f.contended = true
-		return true
-	}
-
-	reached, ok := errors.AsType[*store.CapError](err)
-	if !ok || !f.canAvoid(reached.Cap) {
-		return false
-	}
-
-	f.full = append(f.full, reached.Cap)
-	return true
 }
 
 // checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.
@@ -401,19 +387,6 @@ func (n *Notice) appendContents(text []byte) []byte {
 		text = strictjson.AppendCanonical(append(text, channel...), n.Extra[channel])
 	}
 	return text
-}
-
-// sensitiveHash covers the contents that the fingerprint omits, and is nil unless the notice is sensitive. Its key is the user's
-// secret, which changes only at erasure.
-func (f *fanOut) sensitiveHash(secret []byte) []byte {
-	if f.secrets == nil {
-		return nil
-	}
-
-	mac := hmac.New(sha256.New, secret)
-	mac.Write([]byte("sensitive notice\n" + f.n.Key + "\n"))
-	mac.Write(f.secrets)
-	return mac.Sum(nil)[:16]
 }
 
 // jobKey returns the idempotency key of a notice's job for one user. notice is user_notices.id.

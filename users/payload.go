@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -498,20 +497,6 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 		p.warn(Inbox, "a user got no item: "+ruleOf(err))
 	}
 	return item, nil
-}
-
-// channels yields each entry with its channel, and then with its fallback if it has one.
-func (cat *Category) channels() iter.Seq2[Via, notifyq.Channel] {
-	return func(yield func(Via, notifyq.Channel) bool) {
-		for _, via := range cat.Via {
-			if !yield(via, via.Channel) {
-				return
-			}
-			if via.Fallback != "" && !yield(via, via.Fallback) {
-				return
-			}
-		}
-	}
 }
 
 // missingFiles compares each category with the template of the same name, for the health report.

@@ -1049,3 +1049,16 @@ func (c *Client) updateContactSuppressions(
 
 	return announce, nil
 }
+
+// unchangedBy reports whether importing p would change nothing.
+func (all choices) unchangedBy(p Preference) bool {
+	if _, off := all.categoryOff(p.Category); p.CategoryOff && !off {
+		return false
+	}
+
+	s := subject{category: strings.ToLower(p.Category), channel: p.Channel}
+	return slices.ContainsFunc(all, func(ch choice) bool {
+		optedOut := !ch.enabled && !ch.reset
+		return ch.subject == s && (p.Enabled || optedOut)
+	})
+}

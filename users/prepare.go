@@ -40,13 +40,16 @@ type inboxReads struct {
 }
 
 func newInboxReads(c *Client) *inboxReads {
+	// This nominal size limits a statement to about 2,000 jobs.
+	const bytesPerJob = 4 << 10
+
 	r := &inboxReads{}
 
 	r.obsolete.Run = c.findObsolete
 	r.obsolete.Name = "check for read items"
 	r.obsolete.Logger = c.core.Log
 	r.obsolete.Unshared = c.core.Hooked
-	r.obsolete.Size = func(jobs []userJob) int { return len(jobs) << 12 } // about 2,000 jobs for a statement
+	r.obsolete.Size = func(jobs []userJob) int { return len(jobs) * bytesPerJob }
 
 	r.unread.Run = c.countUnread
 	r.unread.Name = "count unread items"
@@ -60,7 +63,9 @@ func newInboxReads(c *Client) *inboxReads {
 // rendering.
 func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 	unlessRead := h.unlessRead(d.Category, d.Channel)
-	if d.User == "" || d.Sensitive || (!unlessRead && len(d.Items) == 0) { // a sensitive job has no item
+	mayHaveInboxItem := d.User != "" && !d.Sensitive
+	needsCheck := unlessRead || len(d.Items) > 0
+	if !mayHaveInboxItem || !needsCheck {
 		return nil
 	}
 
@@ -350,6 +355,6 @@ func (c *Client) countAndKeepUnread(ctx context.Context, call *unreadCall) error
 	}
 
 	return c.atomically(ctx, "count unread items", func(q store.Querier) error {
-		return c.query(ctx, q, keepUnreadSQL, []any{call.Request.id, found[ref].Unread}, []any{&call.Result}, nil)
+		return c.queryRow(ctx, q, keepUnreadSQL, call.Request.id, found[ref].Unread).Scan(&call.Result)
 	})
 }

@@ -47,7 +47,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
 
 	var newest time.Time
-	err := c.query(ctx, f.q, newestVersionSQL, version, []any{&f.outdated, &newest}, nil)
+	err := c.queryRow(ctx, f.q, newestVersionSQL, version...).Scan(&f.outdated, &newest)
 	if err != nil {
 		return err
 	}
@@ -56,7 +56,7 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	}
 
 	due := latest(f.lastDue(), newest.Add(time.Microsecond))
-	err = c.query(ctx, f.q, addVersionSQL, append(version, due), []any{&f.replaces}, nil)
+	err = c.queryRow(ctx, f.q, addVersionSQL, append(version, due)...).Scan(&f.replaces)
 	if err != nil {
 		return err
 	}
@@ -69,13 +69,15 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 
 // lastDue returns when the notice's last job is due, whoever its users are.
 func (f *fanOut) lastDue() time.Time {
+	const maxZoneDifference = 26 * time.Hour
+
 	var wait time.Duration
 	for _, via := range f.category.Via {
 		wait = max(wait, via.Delay+via.Digest+via.FallbackAfter)
 	}
 
 	if f.n.Local {
-		wait += 26 * time.Hour // the largest difference between time zones
+		wait += maxZoneDifference
 	}
 
 	return latest(f.now, f.n.SendAt).Add(wait)

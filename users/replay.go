@@ -99,7 +99,7 @@ func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.E
 		}
 
 		run := func(sql string, args ...any) error {
-			return c.query(ctx, q, sql, append([]any{c.tenant, ref}, args...), []any{&changed}, nil)
+			return c.queryRow(ctx, q, sql, append([]any{c.tenant, ref}, args...)...).Scan(&changed)
 		}
 
 		switch {
@@ -177,7 +177,7 @@ func (d directory) ReplayRemoval(ctx context.Context, k store.Contact, at time.T
 	c := d.ForTenant(k.Tenant)
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		changed = false
-		err := c.query(ctx, q, replayRemovalSQL, []any{c.tenant, k.Ref, k.Channel, k.Canonical, at}, []any{&changed}, nil)
+		err := c.queryRow(ctx, q, replayRemovalSQL, c.tenant, k.Ref, k.Channel, k.Canonical, at).Scan(&changed)
 		if err != nil {
 			return err
 		}
@@ -242,7 +242,7 @@ func (d directory) ReplayWithdrawal(
 			key := keys[ref]
 			if key != "" {
 				args := []any{c.tenant, key, dueFrom, e.At, group}
-				if err := c.query(ctx, q, replayWithdrawalSQL, args, []any{&cleared, &reused, &due}, nil); err != nil {
+				if err := c.queryRow(ctx, q, replayWithdrawalSQL, args...).Scan(&cleared, &reused, &due); err != nil {
 					return err
 				}
 				changed = changed || cleared
@@ -269,7 +269,7 @@ func (d directory) ReplayWithdrawal(
 			return nil
 		}
 
-		return c.query(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant), []any{&changed}, nil)
+		return c.queryRow(ctx, q, addNewTombstonesSQL, tombstones.args(c.tenant)...).Scan(&changed)
 	})
 	if err != nil {
 		return false, err

@@ -208,7 +208,7 @@ func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (Re
 
 	var ungrouped bool
 	if r.Group != "" {
-		if err := c.query(ctx, q, ungroupedSQL, []any{c.tenant}, []any{&ungrouped}, nil); err != nil {
+		if err := c.queryRow(ctx, q, ungroupedSQL, c.tenant).Scan(&ungrouped); err != nil {
 			return Retracted{}, err
 		}
 	}
@@ -366,7 +366,7 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 		}
 	}
 
-	if err := c.query(ctx, q, inFlightSQL, []any{all.Strings(), held.Strings()}, []any{&done.InFlight}, nil); err != nil {
+	if err := c.queryRow(ctx, q, inFlightSQL, all.Strings(), held.Strings()).Scan(&done.InFlight); err != nil {
 		return nil, err
 	}
 	return all, nil

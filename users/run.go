@@ -85,7 +85,7 @@ func (c *Client) pruneNotices(ctx context.Context) (deleted int, err error) {
 	defer cancel()
 
 	err = c.atomically(ctx, "delete old notices", func(q store.Querier) error {
-		return c.query(ctx, q, pruneNoticesSQL, []any{c.cfg.Retention.Microseconds(), pruneBatch}, []any{&deleted}, nil)
+		return c.queryRow(ctx, q, pruneNoticesSQL, c.cfg.Retention.Microseconds(), pruneBatch).Scan(&deleted)
 	})
 	return deleted, err
 }

@@ -151,7 +151,7 @@ func (f *fanOut) loadExpiry(ctx context.Context) error {
 	}
 
 	var seconds int64
-	err := f.c.query(ctx, f.q, expireAfterSQL, []any{f.c.tenant, f.n.Category}, []any{&seconds}, nil)
+	err := f.c.queryRow(ctx, f.q, expireAfterSQL, f.c.tenant, f.n.Category).Scan(&seconds)
 	if err != nil {
 		return err
 	}
@@ -179,6 +179,8 @@ func (f *fanOut) itemExpiry(a *addressee) string {
 func (f *fanOut) planItem(a *addressee, via *Via) (skip, error) {
 	scheduled := a.sendAt.After(f.now.Add(clockSkew))
 	pastExpiry := !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
+	waits := scheduled || f.paused
+	needsConsentNow := !scheduled || via.OptIn
 	expired := pastExpiry && f.n.Local && (via.Expire || !f.n.SendAt.IsZero())
 
 	switch {
@@ -186,9 +188,9 @@ func (f *fanOut) planItem(a *addressee, via *Via) (skip, error) {
 		return skipSensitive, nil
 	case expired:
 		return skipExpired, nil
-	case (scheduled || f.paused) && f.outdated:
+	case waits && f.outdated:
 		return skipReplaced, nil
-	case (!scheduled || via.OptIn) && !f.allows(a, Inbox):
+	case needsConsentNow && !f.allows(a, Inbox):
 		return f.whyOff(a, Inbox), nil
 	}
 

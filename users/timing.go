@@ -418,7 +418,7 @@ func (c *Client) storeTiming(
 	}
 
 	var stored bool
-	if err := c.query(ctx, q, sql, rows.args(c.tenant, ref, at), []any{&stored}, nil); err != nil {
+	if err := c.queryRow(ctx, q, sql, rows.args(c.tenant, ref, at)...).Scan(&stored); err != nil {
 		return false, err
 	}
 	if !stored {

@@ -128,7 +128,7 @@ const (
 
 func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (signer, error) {
 	var u signer
-	if err := c.query(ctx, q, sql, args, []any{&u.ref, &u.secret, &u.tenant, &u.id, &u.locale}, nil); err != nil {
+	if err := c.queryRow(ctx, q, sql, args...).Scan(&u.ref, &u.secret, &u.tenant, &u.id, &u.locale); err != nil {
 		return signer{}, err
 	}
 	if u.ref == uuid.Nil {

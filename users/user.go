@@ -339,19 +339,6 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	})
 }
 
-// unchangedBy reports whether importing p would change nothing.
-func (all choices) unchangedBy(p Preference) bool {
-	if _, off := all.categoryOff(p.Category); p.CategoryOff && !off {
-		return false
-	}
-
-	s := subject{category: strings.ToLower(p.Category), channel: p.Channel}
-	return slices.ContainsFunc(all, func(ch choice) bool {
-		optedOut := !ch.enabled && !ch.reset
-		return ch.subject == s && (p.Enabled || optedOut)
-	})
-}
-
 // An imported opt-in is dated 1970, so that it loses to every opt-out: of the whole channel or category, or of a past address.
 // Opt-outs get distinct times, by which the suppression list is paged.
 const importPreferencesSQL = `
@@ -647,7 +634,7 @@ const lockUserSQL = `select u.ref from @users u where u.tenant = $1 and u.id = $
 // lockUser keeps a user from being erased until the transaction ends, and returns its ref or ErrNotFound.
 func (c *Client) lockUser(ctx context.Context, q store.Querier, id string) (uuid.UUID, error) {
 	var ref uuid.UUID
-	if err := c.query(ctx, q, lockUserSQL, []any{c.tenant, id}, []any{&ref}, nil); err != nil {
+	if err := c.queryRow(ctx, q, lockUserSQL, c.tenant, id).Scan(&ref); err != nil {
 		return uuid.Nil, err
 	}
 	if ref == uuid.Nil {
