@@ -14,10 +14,10 @@ import (
 // See docs/guides/run-service.md.
 //
 // Changes return [ErrKeysNotGranted] unless the database role owns the schema or has been granted access.
-type TenantKeys struct{ c *Client }
+type TenantKeys struct{ client *Client }
 
 // TenantKeys returns a handle for tenants' API keys. It requires an unscoped client.
-func (c *Client) TenantKeys() TenantKeys { return TenantKeys{c: c} }
+func (c *Client) TenantKeys() TenantKeys { return TenantKeys{client: c} }
 
 // TenantKey describes an API key, without its secret.
 type TenantKey struct {
@@ -106,7 +106,7 @@ func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operati
 }
 
 func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
-	c := tk.c
+	c := tk.client
 	secret := apikey.NewSecret()
 
 	if err := apikey.CheckName(change.Key.Name); err != nil {
@@ -116,9 +116,9 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 	change.Key.Hash = apikey.Hash(secret)
 	change.By = store.By(op)
 	key, err := perform(ctx, c, ownTx, action[TenantKey]{
-		name:  change.Action + " key",
-		op:    op,
-		check: cmp.Or(c.checkManaged(change.Key.Tenant), check),
+		name:          change.Action + " key",
+		op:            op,
+		validationErr: cmp.Or(c.checkCanManage(change.Key.Tenant), check),
 		run: func(q store.Querier) (TenantKey, error) {
 			row, result, err := c.store.ChangeTenantKey(ctx, q, change)
 			if err != nil {
@@ -137,10 +137,10 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 			}
 			return tenantKey(&row), nil
 		},
-		done: func(k TenantKey) {
+		onCommit: func(k TenantKey) {
 			c.log.Info("tenant.key_changed", "tenant", k.Tenant, "name", k.Name, "action", change.Action, "actor", op.Actor)
 			if change.Action == store.CreateKey {
-				c.warn(ctx, "create key", c.target(k.Tenant, ""))
+				c.warn(ctx, "create key", c.warningTarget(k.Tenant, ""))
 			}
 		},
 	})
@@ -153,8 +153,8 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 
 // List returns up to 1,000 of a tenant's keys in name order. It omits revoked keys, and replaced keys that have expired.
 func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, error) {
-	c := tk.c
-	if err := c.checkManaged(tenant); err != nil {
+	c := tk.client
+	if err := c.checkCanManage(tenant); err != nil {
 		return nil, err
 	}
 
@@ -162,8 +162,8 @@ func (tk TenantKeys) List(ctx context.Context, tenant string) ([]TenantKey, erro
 	return fromRows(rows, tenantKey), databaseError("list keys", err)
 }
 
-// checkManaged returns an error unless the client may manage the tenant's keys and senders.
-func (c *Client) checkManaged(tenant string) error {
+// checkCanManage returns an error unless the client may manage the tenant's keys and senders.
+func (c *Client) checkCanManage(tenant string) error {
 	switch {
 	case c.scopeErr != nil:
 		return c.scopeErr

@@ -152,31 +152,31 @@ func (cfg *ClientConfig) validate() error {
 // Client schedules notifications and queries and manages jobs. It is safe for concurrent use. It does not need to be
 // closed. It opens no connections outside its pools, except as [Client.Wake] describes.
 type Client struct {
-	pool     *pgxpool.Pool
-	store    *store.Store
-	cfg      ClientConfig
-	log      *slog.Logger
-	ownKeys  bool    // the caller supplied RecipientKey
-	tenant   *string // nil means all tenants
-	scopeErr error   // error from ForTenant, returned by every call
-	wakers   *wakers // for due jobs
-	relays   *wakers // for due events
-	redrives *wakers // for background redrives
-	workers  *engine.LocalWorkers
-	producer *producer.Producer
-	reads    *reads
-	channels *diagnose.ChannelCache
-	reports  *reportCommits
-	servers  *replica.Reads // routes reads to the replica or the primary
+	pool          *pgxpool.Pool
+	store         *store.Store
+	cfg           ClientConfig
+	log           *slog.Logger
+	hasCustomKeys bool    // the caller supplied RecipientKey
+	tenant        *string // nil means all tenants
+	scopeErr      error   // error from ForTenant, returned by every call
+	jobWakers     *wakers // for due jobs
+	relayWakers   *wakers // for due events
+	redriveWakers *wakers // for background redrives
+	workers       *engine.LocalWorkers
+	producer      *producer.Producer
+	reads         *reads
+	channels      *diagnose.ChannelCache
+	reports       *reportCommits
+	servers       *replica.Reads // routes reads to the replica or the primary
 
-	background *dbpool.Background // for work on pool that no caller waits for
-	hooked     bool               // see dbpool.HasAcquireHook
+	background  *dbpool.Background // for work on pool that no caller waits for
+	hasPoolHook bool               // a pool has a PrepareConn or BeforeAcquire hook
 
 	senderCache *sender.Cache
 	senders     map[string][]string // stored lists by tenant; set only by withSenders
 
-	packer *content.Packer
-	keys   *keyring.Ring // nil without TenantWebhooks
+	packer      *content.Packer
+	webhookKeys *keyring.Ring // nil without TenantWebhooks
 
 	registrations *atomic.Int32 // running calls of Register
 
@@ -186,11 +186,11 @@ type Client struct {
 	ownValidators bool // cfg.Validate or cfg.ValidateSender may run the application's code
 
 	unusedConversions *sync.Map    // the keys of cfg.Recipients that a warning has named
-	warnedOfList      *atomic.Bool // see RecordReports
+	warnedOfList      *atomic.Bool // RecordReports has warned of list mail without a category
 	itemChecks        *itemChecks
 	lastLogged        *lastLogged
 
-	notice *noticeChecks // see withNotice
+	notice *noticeChecks // set only by withNotice
 
 	clientInternals
 }
@@ -228,7 +228,7 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		return nil, err
 	}
 
-	keys, err := cfg.TenantWebhooks.keys()
+	keys, err := cfg.TenantWebhooks.parseKeys()
 	if err != nil {
 		return nil, err
 	}
@@ -238,13 +238,13 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		store:             newStore(cfg.Schema),
 		cfg:               cfg,
 		log:               cfg.Logger,
-		ownKeys:           ownKeys,
+		hasCustomKeys:     ownKeys,
 		workers:           engine.NewLocalWorkers(),
 		channels:          new(diagnose.ChannelCache),
 		background:        dbpool.NewBackground(pool, cfg.Logger),
-		hooked:            dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads),
+		hasPoolHook:       dbpool.HasAcquireHook(pool) || dbpool.HasAcquireHook(cfg.Reads),
 		packer:            new(content.Packer),
-		keys:              keys,
+		webhookKeys:       keys,
 		registrations:     new(atomic.Int32),
 		providerChecks:    cfg.findProviderChecks(),
 		ownValidators:     !core.IsProviderCheck(cfg.Validate) || cfg.ValidateSender != nil,
@@ -254,21 +254,21 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		lastLogged:        new(lastLogged),
 	}
 	c.store.RestoreEvents = cfg.RestoreEvents
-	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hooked}
+	c.senderCache = &sender.Cache{Store: c.store, Disabled: c.hasPoolHook}
 
-	c.wakers = c.newWakers(store.KindJobs)
-	c.relays = c.newWakers(store.KindEvents)
-	c.redrives = c.newWakers(store.KindRedrives)
+	c.jobWakers = c.newWakers(store.KindJobs)
+	c.relayWakers = c.newWakers(store.KindEvents)
+	c.redriveWakers = c.newWakers(store.KindRedrives)
 
 	c.producer = producer.New(producer.Config{
 		Store:          c.store,
 		Pool:           pool,
 		Workers:        c.workers,
-		Wake:           c.wakers.wake,
+		Wake:           c.jobWakers.wake,
 		Horizon:        Horizon,
 		Logger:         c.log,
 		Background:     c.background,
-		Unshared:       c.hooked,
+		Unshared:       c.hasPoolHook,
 		PayloadLimit:   func(channel string) int { return c.PayloadLimit(Channel(channel)) },
 		Invalid:        invalid,
 		ErrKeyReused:   ErrKeyReused,
@@ -284,9 +284,9 @@ func NewClient(pool *pgxpool.Pool, cfg ClientConfig) (*Client, error) {
 		Pool:         pool,
 		Log:          c.log,
 		ReportEvents: cfg.ReportEvents,
-		Hooked:       c.hooked,
+		Hooked:       c.hasPoolHook,
 		Users:        new(atomic.Pointer[core.Users]),
-		Methods:      coreMethods{c: c},
+		Methods:      coreMethods{client: c},
 	}
 
 	return c, nil
@@ -316,7 +316,7 @@ func (c *Client) ForTenant(tenant string) *Client {
 
 	internals := core.Of(&scoped)
 	internals.Tenant = &tenant
-	internals.Methods = coreMethods{c: &scoped}
+	internals.Methods = coreMethods{client: &scoped}
 
 	return &scoped
 }
@@ -375,11 +375,11 @@ func (c *Client) checkOutboxAccess() error {
 // Wake has no context for a pool's PrepareConn or BeforeAcquire hook, so it first tries such a hook on a temporary
 // connection. If the hook fails there, Wake reaches only this process. Use [Client.WakeTx] with such a pool.
 func (c *Client) Wake() {
-	c.wakers.wakeHere()
-	c.relays.wakeHere()
+	c.jobWakers.wakeHere()
+	c.relayWakers.wakeHere()
 	c.background.WithoutContext(func(ctx context.Context) {
-		c.wakers.others.Trigger(ctx)
-		c.relays.others.Trigger(ctx)
+		c.jobWakers.others.Trigger(ctx)
+		c.relayWakers.others.Trigger(ctx)
 	})
 }
 
@@ -526,21 +526,21 @@ func recordReadAge(ctx context.Context, from replica.Server) {
 // read runs a query on the replica if possible. If query reports an incomplete result, it is called again with the
 // primary.
 func (c *Client) read(
-	ctx context.Context, limit time.Duration, query func(ctx context.Context, from replica.Server) (complete bool, err error),
+	ctx context.Context, timeout time.Duration, query func(ctx context.Context, from replica.Server) (complete bool, err error),
 ) error {
 	if c.scopeErr != nil {
 		return c.scopeErr
 	}
 
-	var by replica.Server
-	err := c.servers.Do(ctx, limit, func(ctx context.Context, from replica.Server) (bool, error) {
-		by = from
+	var server replica.Server
+	err := c.servers.Do(ctx, timeout, func(ctx context.Context, from replica.Server) (bool, error) {
+		server = from
 		return query(ctx, from)
 	})
 	if err != nil {
 		return err
 	}
 
-	recordReadAge(ctx, by)
+	recordReadAge(ctx, server)
 	return nil
 }

@@ -233,8 +233,8 @@ func passerOn(t *testing.T, db *dbtest.DB) *passer {
 // notified returns the wake-ups that the client has sent since the last call.
 func (p *passer) notified() (kinds []string) {
 	p.t.Helper()
-	p.client.wakers.others.Wait()
-	p.client.relays.others.Wait()
+	p.client.jobWakers.others.Wait()
+	p.client.relayWakers.others.Wait()
 	_, err := p.db.Pool.Exec(p.t.Context(), `select pg_notify('notifyq', $1)`, p.db.Schema+" fence")
 	require.NoError(p.t, err)
 	ctx, cancel := context.WithTimeout(p.t.Context(), 20*time.Second)
@@ -339,7 +339,7 @@ func TestManyCallsShareANotification(t *testing.T) {
 		})
 	}
 	calls.Wait()
-	p.client.wakers.others.Wait()
+	p.client.jobWakers.others.Wait()
 	most := int(time.Since(began)/(10*time.Millisecond)) + 1
 	notified := len(p.notified())
 	t.Logf("%d notifications of 500 calls", notified)
@@ -416,7 +416,7 @@ func TestClientWakesWorkersForDueJobs(t *testing.T) {
 	require.NoError(t, err)
 	acme := c.ForTenant("acme")
 	woken := 0
-	remove := c.wakers.add(func() { woken++ })
+	remove := c.jobWakers.add(func() { woken++ })
 	ctx := t.Context()
 	n := func(key string, delay time.Duration) Notification {
 		return Notification{IdempotencyKey: key, Recipient: "u@example.test", Channel: ChannelEmail, Payload: []byte(`{}`), Delay: delay}
@@ -575,7 +575,7 @@ func TestOnlyTheApplicationsPrepareHookSeesEveryJob(t *testing.T) {
 		}
 		cfg, err := cfg.withDefaults()
 		require.NoError(t, err)
-		require.True(t, cfg.prepares())
+		require.True(t, cfg.hasPrepareHook())
 		return cfg.needsPrepare() == nil
 	}
 	require.False(t, seesEveryJob(attach))

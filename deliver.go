@@ -41,48 +41,51 @@ import (
 )
 
 // prepare calls the Prepare hook.
-func (w *Worker) prepare(ctx context.Context, j *engine.Job) engine.Prepared {
-	given := deliveryOf(j)
-	warnings := &content.Warnings{PolicyZone: j.PolicyZone()}
+func (w *Worker) prepare(ctx context.Context, job *engine.Job) engine.Prepared {
+	given := deliveryOf(job)
+	warnings := &content.Warnings{PolicyZone: job.PolicyZone()}
 
-	items, err := digestItems(j.Claimed)
+	items, err := digestItems(job.Claimed)
 	if err != nil {
-		return prepareFailure(j, err)
+		return prepareFailure(job, err)
 	}
 
-	d := given
-	d.DigestKey = j.DigestKey
-	d.Items = slices.Clone(items)
-	if err := w.cfg.prepareDelivery(warnings.In(ctx), &d); err != nil {
-		return w.handlePrepareError(ctx, j, err)
+	delivery := given
+	delivery.DigestKey = job.DigestKey
+	delivery.Items = slices.Clone(items)
+	if err := w.cfg.prepareDelivery(warnings.In(ctx), &delivery); err != nil {
+		return w.handlePrepareError(ctx, job, err)
 	}
 
-	// Limits were applied to the stored values.
-	redirected := d.Recipient != given.Recipient || d.Channel != given.Channel || d.Tenant != given.Tenant || d.Key != given.Key
+	// The hook must not redirect the job, because the limits were applied to its stored values.
+	redirected := delivery.Recipient != given.Recipient ||
+		delivery.Channel != given.Channel ||
+		delivery.Tenant != given.Tenant ||
+		delivery.Key != given.Key
 	if redirected {
-		return prepareFailure(j, Permanent(errors.New("the hook must change only the payload")))
+		return prepareFailure(job, Permanent(errors.New("the hook must change only the payload")))
 	}
 
-	unrendered := content.IsTemplate(d.Payload) || (j.Templated && j.DigestSize > 0 && digest.HasTemplates(d.Payload))
+	unrendered := content.IsTemplate(delivery.Payload) || (job.Templated && job.DigestSize > 0 && digest.HasTemplates(delivery.Payload))
 	if unrendered {
-		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
+		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, job.Claimed)}
 	}
 
 	return engine.Prepared{
-		Payload:   d.Payload,
+		Payload:   delivery.Payload,
 		Warning:   cleanError(warnings.String()),
-		Rendering: renderingOf(j.Claimed, &d, items, warnings),
+		Rendering: renderingOf(job.Claimed, &delivery, items, warnings),
 	}
 }
 
 // handlePrepareError splits, postpones or cancels the job if the hook's error asks for that. Any other error fails the attempt.
-func (w *Worker) handlePrepareError(ctx context.Context, j *engine.Job, err error) engine.Prepared {
+func (w *Worker) handlePrepareError(ctx context.Context, job *engine.Job, err error) engine.Prepared {
 	if split, ok := errors.AsType[*content.SplitError](err); ok {
-		return engine.Prepared{Verdict: w.splitDigest(ctx, j, split.Parts)}
+		return engine.Prepared{Verdict: w.splitDigest(ctx, job, split.Parts)}
 	}
 
 	if errors.Is(err, content.ErrUnrendered) {
-		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, j.Claimed)}
+		return engine.Prepared{Verdict: w.hooks.Unrendered(ctx, job.Claimed)}
 	}
 
 	if snooze, ok := errors.AsType[*snoozeError](err); ok {
@@ -95,17 +98,17 @@ func (w *Worker) handlePrepareError(ctx context.Context, j *engine.Job, err erro
 	}
 
 	if skip, ok := errors.AsType[*skipError](err); ok {
-		if j.Sensitive { // the reason could quote the payload
+		if job.Sensitive { // the reason could quote the payload
 			return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: "skipped"}}
 		}
 		return engine.Prepared{Verdict: presend.Verdict{Action: presend.Cancel, Reason: skip.reason}}
 	}
 
-	return prepareFailure(j, err)
+	return prepareFailure(job, err)
 }
 
 // prepareFailure turns err into a failed attempt.
-func prepareFailure(j *engine.Job, err error) engine.Prepared {
+func prepareFailure(job *engine.Job, err error) engine.Prepared {
 	retryAfter, _ := RetryDelay(err)
 	result := engine.Result{
 		Class:      engine.ClassTransient,
@@ -117,17 +120,17 @@ func prepareFailure(j *engine.Job, err error) engine.Prepared {
 	if IsPermanent(err) {
 		result.Class = engine.ClassPermanent
 	}
-	if j.Sensitive {
+	if job.Sensitive {
 		result.Error = "prepare: " + engine.Withheld
 	}
 	return engine.Prepared{Failure: &result}
 }
 
 // splitDigest replaces a digest with its parts, or makes it wait.
-func (w *Worker) splitDigest(ctx context.Context, j *engine.Job, parts [][]uuid.UUID) presend.Verdict {
-	verdict, err := w.splitter.Split(ctx, &presend.Job{Claimed: j.Claimed, Token: j.Token}, parts)
+func (w *Worker) splitDigest(ctx context.Context, job *engine.Job, parts [][]uuid.UUID) presend.Verdict {
+	verdict, err := w.splitter.Split(ctx, &presend.Job{Claimed: job.Claimed, Token: job.Token}, parts)
 	if errors.Is(err, digest.ErrNotSplit) {
-		return w.hooks.Unrendered(ctx, j.Claimed)
+		return w.hooks.Unrendered(ctx, job.Claimed)
 	}
 	if err != nil {
 		if ctx.Err() == nil {
@@ -169,45 +172,45 @@ func (w *Worker) resolve(ctx context.Context, jobs []resolve.Target) error {
 	return nil
 }
 
-// applyTarget copies the hook's result to r, and returns the name of an invalid field or "".
-func (w *Worker) applyTarget(r *resolve.Target, t *Target) string {
-	r.TimeZone = t.TimeZone
-	r.QuietHours = *core.Of(&t.usersQuietHours)
-	r.Unreachable = t.Unreachable
-	r.UnsubscribeURL = t.UnsubscribeURL
+// applyTarget copies the hook's result to resolved, and returns the name of an invalid field or "".
+func (w *Worker) applyTarget(resolved *resolve.Target, target *Target) string {
+	resolved.TimeZone = target.TimeZone
+	resolved.QuietHours = *core.Of(&target.usersQuietHours)
+	resolved.Unreachable = target.Unreachable
+	resolved.UnsubscribeURL = target.UnsubscribeURL
 
-	hasNewZone := t.TimeZone != r.Job.TimeZone && t.TimeZone != ""
-	if hasNewZone && timing.Zone(t.TimeZone) == nil {
-		r.TimeZone = r.Job.TimeZone
-		r.InvalidZone = true
+	hasNewZone := target.TimeZone != resolved.Job.TimeZone && target.TimeZone != ""
+	if hasNewZone && timing.Zone(target.TimeZone) == nil {
+		resolved.TimeZone = resolved.Job.TimeZone
+		resolved.InvalidZone = true
 	}
 
 	switch {
-	case t.Unreachable != "" && !isCode(t.Unreachable):
+	case target.Unreachable != "" && !isCode(target.Unreachable):
 		return "Unreachable"
-	case t.Unreachable != "":
+	case target.Unreachable != "":
 		return ""
-	case r.HasLink && t.UnsubscribeURL != "" && !isLink(t.UnsubscribeURL):
+	case resolved.HasLink && target.UnsubscribeURL != "" && !isLink(target.UnsubscribeURL):
 		return "UnsubscribeURL"
-	case t.Recipient == r.Job.Recipient:
+	case target.Recipient == resolved.Job.Recipient:
 		return ""
 	}
 
 	c := w.cfg.Client
-	channel := Channel(r.Job.Channel)
-	recipient, err := c.NormalizeRecipient(channel, t.Recipient)
+	channel := Channel(resolved.Job.Channel)
+	recipient, err := c.NormalizeRecipient(channel, target.Recipient)
 	if err != nil {
 		return "Recipient"
 	}
 
-	current := c.bareRecipient(channel, r.Job.Recipient)
-	if address.Canonical(r.Job.Channel, recipient) == address.Canonical(r.Job.Channel, current) {
+	current := c.bareRecipient(channel, resolved.Job.Recipient)
+	if address.Canonical(resolved.Job.Channel, recipient) == address.Canonical(resolved.Job.Channel, current) {
 		return "" // another spelling or display name is no reason to move or cancel the job
 	}
 
-	r.Recipient = recipient
-	r.RecipientKey = c.cfg.RecipientKey(channel, address.Bare(recipient))
-	if checkRecipient("RecipientKey", channel, r.RecipientKey) != nil {
+	resolved.Recipient = recipient
+	resolved.RecipientKey = c.cfg.RecipientKey(channel, address.Bare(recipient))
+	if checkRecipient("RecipientKey", channel, resolved.RecipientKey) != nil {
 		return "Recipient"
 	}
 	return ""
@@ -235,15 +238,15 @@ func isLink(link string) bool {
 	return (u.Scheme == "https" || u.Scheme == "http") && u.Host != ""
 }
 
-// checks returns the pre-send checks, in the order in which they apply.
-func (w *Worker) checks(cfg *engine.Config) presend.Checks {
+// presendChecks returns the pre-send checks, in the order in which they apply.
+func (w *Worker) presendChecks(cfg *engine.Config) presend.Checks {
 	pool := cfg.Pool
 
 	suppressions := suppression.Check{
 		Store:         w.store,
 		Pool:          cfg.AdmitPool,
 		Canonical:     address.Canonical,
-		International: w.international,
+		International: w.internationalNumber,
 		Logger:        w.log,
 		WarnedAt:      new(atomic.Pointer[time.Time]),
 	}
@@ -300,9 +303,9 @@ func (w *Worker) checks(cfg *engine.Config) presend.Checks {
 	)
 }
 
-// allowlists parses the lists of allowed recipients.
-func (w *Worker) allowlists() (allowlist.Check, error) {
-	c := allowlist.Check{
+// parseAllowlists parses the lists of allowed recipients.
+func (w *Worker) parseAllowlists() (allowlist.Check, error) {
+	check := allowlist.Check{
 		Lists:        map[string]allowlist.List{},
 		Mailbox:      address.SingleMailbox,
 		WithoutTrunk: address.WithoutTrunk,
@@ -310,33 +313,33 @@ func (w *Worker) allowlists() (allowlist.Check, error) {
 	}
 
 	if entries := w.cfg.AllowedRecipients; entries != nil {
-		list, err := allowlist.Parse(entries, c.Mailbox)
+		list, err := allowlist.Parse(entries, check.Mailbox)
 		if err != nil {
-			return c, invalid("AllowedRecipients", err.Error())
+			return check, invalid("AllowedRecipients", err.Error())
 		}
-		c.Lists[""] = list
+		check.Lists[""] = list
 	}
 
 	served := slices.Collect(maps.Keys(w.cfg.Providers))
 	for channel, entries := range w.cfg.AllowedRecipientsByChannel {
 		field := fmt.Sprintf("AllowedRecipientsByChannel[%s]", channel)
 		if !slices.ContainsFunc(served, func(s Channel) bool { return store.Covers(string(channel), string(s)) }) {
-			return c, invalid(field, "must cover a channel in Providers; names are case-sensitive")
+			return check, invalid(field, "must cover a channel in Providers; names are case-sensitive")
 		}
 
-		list, err := allowlist.Parse(entries, c.Mailbox)
+		list, err := allowlist.Parse(entries, check.Mailbox)
 		if err != nil {
-			return c, invalid(field, err.Error())
+			return check, invalid(field, err.Error())
 		}
-		c.Lists[string(channel)] = list
+		check.Lists[string(channel)] = list
 	}
 
-	return c, nil
+	return check, nil
 }
 
 // convertNumber applies the client's conversion to a number without a plus sign. Unlike international, it adds none itself.
 func (w *Worker) convertNumber(channel, recipient string) string {
-	if w.international(channel, recipient) == "" {
+	if w.internationalNumber(channel, recipient) == "" {
 		return recipient
 	}
 	defer w.recoverHook(Channel(channel), "Recipients")
@@ -344,18 +347,18 @@ func (w *Worker) convertNumber(channel, recipient string) string {
 	return converted
 }
 
-// international is Client.international, if the worker has a client.
-func (w *Worker) international(channel, recipient string) string {
+// internationalNumber is Client.internationalNumber, if the worker has a client.
+func (w *Worker) internationalNumber(channel, recipient string) string {
 	if w.cfg.Client == nil {
 		return ""
 	}
 	defer w.recoverHook(Channel(channel), "Recipients")
-	return w.cfg.Client.international(channel, recipient)
+	return w.cfg.Client.internationalNumber(channel, recipient)
 }
 
 // linkAddress returns the address that a job's unsubscribe link suppresses.
 func (w *Worker) linkAddress(channel, recipient string) string {
-	return cmp.Or(w.international(channel, recipient), address.Canonical(channel, recipient))
+	return cmp.Or(w.internationalNumber(channel, recipient), address.Canonical(channel, recipient))
 }
 
 func channelNames(configs []engine.ChannelConfig) []string {
@@ -420,38 +423,38 @@ func digestItems(job *store.Claimed) ([]DigestItem, error) {
 // providerKey identifies a provider. The name is empty for a channel's only one.
 type providerKey struct{ channel, name string }
 
-func (cfg *WorkerConfig) providerOf(j *engine.Job) ProviderConfig {
-	return cfg.byKey[providerKeyOf(j)]
+func (cfg *WorkerConfig) providerOf(job *engine.Job) ProviderConfig {
+	return cfg.byKey[providerKeyOf(job)]
 }
 
-func providerKeyOf(j *engine.Job) providerKey {
-	return providerKey{channel: j.Channel, name: j.Provider()}
+func providerKeyOf(job *engine.Job) providerKey {
+	return providerKey{channel: job.Channel, name: job.Provider()}
 }
 
-func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.ChannelConfig {
+func (w *Worker) channelConfig(channel Channel, provider ProviderConfig) engine.ChannelConfig {
 	cfg := engine.ChannelConfig{
 		Channel:       string(channel),
-		Concurrency:   p.Concurrency,
-		RatePerSecond: p.RatePerSecond,
-		RateShared:    p.RateShared,
-		Batching:      w.batching(p),
+		Concurrency:   provider.Concurrency,
+		RatePerSecond: provider.RatePerSecond,
+		RateShared:    provider.RateShared,
+		Batching:      w.batchingConfig(provider),
 	}
 
 	var members []engine.ProviderConfig
-	for _, m := range p.members() {
-		cfg.Timeout = max(cfg.Timeout, m.Timeout)
+	for _, member := range provider.members() {
+		cfg.Timeout = max(cfg.Timeout, member.Timeout)
 		members = append(members, engine.ProviderConfig{
-			Name:          m.Name,
-			Timeout:       m.Timeout,
-			Concurrency:   m.Concurrency,
-			RatePerSecond: m.RatePerSecond,
-			RateShared:    m.RateShared,
-			Batching:      w.batching(m),
+			Name:          member.Name,
+			Timeout:       member.Timeout,
+			Concurrency:   member.Concurrency,
+			RatePerSecond: member.RatePerSecond,
+			RateShared:    member.RateShared,
+			Batching:      w.batchingConfig(member),
 		})
 	}
 
 	cfg.ExceedsLease = cfg.Timeout > w.cfg.Lease-LeaseMargin
-	if r := p.Route; r != nil {
+	if r := provider.Route; r != nil {
 		cfg.Route = &engine.Route{
 			Failover:   members[:len(r.Failover)],
 			Accounts:   members[len(r.Failover):],
@@ -470,13 +473,13 @@ func (w *Worker) channelConfig(channel Channel, p ProviderConfig) engine.Channel
 	return cfg
 }
 
-func (w *Worker) batching(p ProviderConfig) engine.Batching {
-	batcher, _ := p.Provider.(BatchProvider)
+func (w *Worker) batchingConfig(provider ProviderConfig) engine.Batching {
+	batcher, _ := provider.Provider.(BatchProvider)
 	return engine.Batching{
-		Max: p.maxBatch(),
-		Accepts: func(j *engine.Job) bool {
-			defer w.recoverHook(Channel(j.Channel), "CanBatch")
-			return batcher.CanBatch(deliveryOf(j))
+		Max: provider.maxBatch(),
+		Accepts: func(job *engine.Job) bool {
+			defer w.recoverHook(Channel(job.Channel), "CanBatch")
+			return batcher.CanBatch(deliveryOf(job))
 		},
 	}
 }
@@ -490,13 +493,13 @@ func (w *Worker) recoverHook(channel Channel, hook string) {
 var errNoProvider = Misconfigured(errors.New("the worker does not have the provider that this job is pinned to, or that ForTenant named"))
 
 // deliver makes one attempt.
-func (w *Worker) deliver(ctx context.Context, j *engine.Job) engine.Result {
-	provider := w.cfg.providerOf(j).Provider
+func (w *Worker) deliver(ctx context.Context, job *engine.Job) engine.Result {
+	provider := w.cfg.providerOf(job).Provider
 	if provider == nil {
 		return engineResult(ctx, Receipt{}, errNoProvider)
 	}
-	receipt, err := provider.Deliver(ctx, finalDelivery(j))
-	return w.resultOf(ctx, j, receipt, err)
+	receipt, err := provider.Deliver(ctx, finalDelivery(job))
+	return w.resultOf(ctx, job, receipt, err)
 }
 
 // deliverBatch makes one attempt for each job, in one call.
@@ -507,8 +510,8 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 	}
 
 	batch := make([]Delivery, len(jobs))
-	for i, j := range jobs {
-		batch[i] = finalDelivery(j)
+	for i, job := range jobs {
+		batch[i] = finalDelivery(job)
 	}
 
 	returned := batcher.DeliverBatch(ctx, batch)
@@ -526,35 +529,35 @@ func (w *Worker) deliverBatch(ctx context.Context, jobs []*engine.Job) []engine.
 
 // finalDelivery fills in placeholders, which may come from shared content or the Prepare hook. A sensitive or essential job
 // without a link loses them. Other jobs that were not held keep them, because a gateway may fill them in.
-func finalDelivery(j *engine.Job) Delivery {
-	d := deliveryOf(j)
-	if d.UnsubscribeURL != "" || j.Sensitive || j.Essential() {
+func finalDelivery(job *engine.Job) Delivery {
+	d := deliveryOf(job)
+	if d.UnsubscribeURL != "" || job.Sensitive || job.Essential() {
 		d.Payload = optout.Fill(d.Payload, d.UnsubscribeURL)
 	}
 	return d
 }
 
-func deliveryOf(j *engine.Job) Delivery {
+func deliveryOf(job *engine.Job) Delivery {
 	return Delivery{
-		Key:            j.ID,
-		Attempt:        int(j.AttemptCount),
-		FirstAttemptAt: j.FirstAttemptAt.UTC(),
-		Tenant:         j.Tenant,
-		User:           j.User,
-		Recipient:      j.Recipient,
-		Channel:        Channel(j.Channel),
-		Payload:        j.Payload,
-		Group:          j.Group,
-		Category:       j.Category,
-		TimeZone:       j.TimeZone,
-		Sensitive:      j.Sensitive,
-		UnsubscribeURL: j.UnsubscribeURL(),
-		TraceContext:   j.TraceContext,
-		Senders:        j.Senders,
-		Legacy:         j.Legacy,
-		Priority:       Priority(j.Priority),
-		ExpiresAt:      j.ExpiresAt(),
-		Essential:      j.Essential(),
+		Key:            job.ID,
+		Attempt:        int(job.AttemptCount),
+		FirstAttemptAt: job.FirstAttemptAt.UTC(),
+		Tenant:         job.Tenant,
+		User:           job.User,
+		Recipient:      job.Recipient,
+		Channel:        Channel(job.Channel),
+		Payload:        job.Payload,
+		Group:          job.Group,
+		Category:       job.Category,
+		TimeZone:       job.TimeZone,
+		Sensitive:      job.Sensitive,
+		UnsubscribeURL: job.UnsubscribeURL(),
+		TraceContext:   job.TraceContext,
+		Senders:        job.Senders,
+		Legacy:         job.Legacy,
+		Priority:       Priority(job.Priority),
+		ExpiresAt:      job.ExpiresAt(),
+		Essential:      job.Essential(),
 	}
 }
 
@@ -567,7 +570,7 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 		}
 	}
 
-	r := engine.Result{
+	result := engine.Result{
 		Class:       engine.Class(classOf(err)),
 		Error:       cleanError(err.Error()),
 		ErrorCode:   cleanText(CodeOf(err), maxCodeBytes),
@@ -575,25 +578,27 @@ func engineResult(ctx context.Context, receipt Receipt, err error) engine.Result
 		NotAccepted: IsNotSent(err) || IsRejected(err),
 	}
 
+	// Work out whether the provider may have accepted the message. Its own classification outranks what the context or a
+	// network error suggests.
 	var marked *deliveryError
 	var network *net.OpError
 	switch {
 	case errors.As(err, &marked):
-		r.OptOut = string(optOutOf(err))
-		r.Throttled = marked.throttled
-		r.Unanswered = marked.class == classAmbiguous && !marked.responded
-		r.NotAccepted = !wrapsAmbiguous(marked)
+		result.OptOut = string(optOutOf(err))
+		result.Throttled = marked.throttled
+		result.Unanswered = marked.class == classAmbiguous && !marked.responded
+		result.NotAccepted = !wrapsAmbiguous(marked)
 	case IsUnavailable(err):
-		r.Class = engine.ClassUnavailable
-	case ctx.Err() != nil && !r.NotAccepted:
-		r.Class = engine.ClassTimeout
-		r.Unanswered = true // the request may have been sent
+		result.Class = engine.ClassUnavailable
+	case ctx.Err() != nil && !result.NotAccepted:
+		result.Class = engine.ClassTimeout
+		result.Unanswered = true // the request may have been sent
 	case errors.As(err, &network) && network.Op == "dial":
-		r.NotAccepted = true
+		result.NotAccepted = true
 	}
 
-	r.RetryAfter, _ = RetryDelay(err)
-	return r
+	result.RetryAfter, _ = RetryDelay(err)
+	return result
 }
 
 // optOutOf returns the reason of a refusal that is, or may be, an opt-out.
@@ -624,32 +629,32 @@ const (
 )
 
 // resultOf is engineResult with the copies that the pre-send checks dropped and the addresses to suppress.
-func (w *Worker) resultOf(ctx context.Context, j *engine.Job, receipt Receipt, err error) engine.Result {
-	if err == nil && j.UnsubscribeURL() == "" && optout.HasPlaceholder(j.Payload) {
+func (w *Worker) resultOf(ctx context.Context, job *engine.Job, receipt Receipt, err error) engine.Result {
+	if err == nil && job.UnsubscribeURL() == "" && optout.HasPlaceholder(job.Payload) {
 		warning := store.WarningNoLink
-		if j.Sensitive || j.Essential() {
+		if job.Sensitive || job.Essential() {
 			warning = warningPlaceholderRemoved
 		}
-		j.Warning = joinWarnings(warning, j.Warning)
+		job.Warning = joinWarnings(warning, job.Warning)
 	}
 
-	if j.Warning != "" {
-		receipt.Warning = joinWarnings(j.Warning, receipt.Warning)
+	if job.Warning != "" {
+		receipt.Warning = joinWarnings(job.Warning, receipt.Warning)
 	}
 
-	r := engineResult(ctx, receipt, err)
+	result := engineResult(ctx, receipt, err)
 
-	retriesAtMostOnceJob := j.Park && r.Class == engine.ClassTransient
-	if retriesAtMostOnceJob && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(j).Deduplicates {
-		w.warnOnce(j, gatewayRetryWarning)
+	retriesAtMostOnceJob := job.Park && result.Class == engine.ClassTransient
+	if retriesAtMostOnceJob && errors.Is(err, declared.ErrKeyMayBeIgnored) && !w.cfg.providerOf(job).Deduplicates {
+		w.warnOnce(job, gatewayRetryWarning)
 	}
-	if r.Unanswered {
-		r.KeyMayChange = errors.Is(err, declared.ErrKeyMayChange)
-		w.warnOfDefaultTimeout(ctx, j)
+	if result.Unanswered {
+		result.KeyMayChange = errors.Is(err, declared.ErrKeyMayChange)
+		w.warnOfDefaultTimeout(ctx, job)
 	}
 
-	w.suppressRefused(&r, j, receipt, err)
-	return r
+	w.suppressRefused(&result, job, receipt, err)
+	return result
 }
 
 // joinWarnings joins two warnings, of which the second may be empty.
@@ -657,8 +662,8 @@ func joinWarnings(first, second string) string {
 	return strings.TrimSuffix(first+"; "+second, "; ")
 }
 
-// suppressRefused adds a suppression to r for each address that the call refused. Without AutoSuppress, it only warns.
-func (w *Worker) suppressRefused(r *engine.Result, j *engine.Job, receipt Receipt, callErr error) {
+// suppressRefused adds a suppression to result for each address that the call refused. Without AutoSuppress, it only warns.
+func (w *Worker) suppressRefused(result *engine.Result, job *engine.Job, receipt Receipt, callErr error) {
 	reason := SuppressionOf(callErr)
 	copiesBounced := callErr == nil && receipt.Bounced != ""
 	if reason == "" && !copiesBounced {
@@ -666,36 +671,36 @@ func (w *Worker) suppressRefused(r *engine.Result, j *engine.Job, receipt Receip
 	}
 
 	if !w.cfg.AutoSuppress {
-		w.warnOnce(j, "A provider refused an address permanently, and later jobs will try it again. "+
+		w.warnOnce(job, "A provider refused an address permanently, and later jobs will try it again. "+
 			"Set AUTO_SUPPRESS=true, or WorkerConfig.AutoSuppress, to suppress such addresses.")
 		return
 	}
 
 	if copiesBounced {
 		for bounced := range strings.FieldsSeq(receipt.Bounced) {
-			w.suppress(r, j, bounced, SuppressionBounce, time.Time{})
+			w.suppress(result, job, bounced, SuppressionBounce, time.Time{})
 		}
 		return
 	}
 
-	refused := cmp.Or(suppression.Endpoint(j.Payload), j.Recipient)
-	w.suppress(r, j, refused, reason, invalidSince(callErr))
+	refused := cmp.Or(suppression.Endpoint(job.Payload), job.Recipient)
+	w.suppress(result, job, refused, reason, invalidSince(callErr))
 }
 
 // warnOfDefaultTimeout warns if an unanswered call has reached a timeout that neither the provider nor the application chose.
-func (w *Worker) warnOfDefaultTimeout(ctx context.Context, j *engine.Job) {
+func (w *Worker) warnOfDefaultTimeout(ctx context.Context, job *engine.Job) {
 	deadline, limited := ctx.Deadline()
 	timedOut := limited && time.Until(deadline) < time.Second
-	if timedOut && w.cfg.undeclaredTimeouts[providerKeyOf(j)] {
-		w.warnOnce(j, "A provider call timed out after the default of 10 s, so its retry may be a duplicate. "+
+	if timedOut && w.cfg.undeclaredTimeouts[providerKeyOf(job)] {
+		w.warnOnce(job, "A provider call timed out after the default of 10 s, so its retry may be a duplicate. "+
 			"Set ProviderConfig.Timeout. If the provider wraps another, forward the method DefaultTimeout.")
 	}
 }
 
 // warnOnce logs a warning the first time that it applies to a channel.
-func (w *Worker) warnOnce(j *engine.Job, warning string) {
-	if _, warned := w.warned.LoadOrStore([2]string{j.Channel, warning}, true); !warned {
-		w.log.Warn("operation.warning", "action", "deliver", "channel", j.Channel, "jobId", j.ID, "warning", warning)
+func (w *Worker) warnOnce(job *engine.Job, warning string) {
+	if _, warned := w.warned.LoadOrStore([2]string{job.Channel, warning}, true); !warned {
+		w.log.Warn("operation.warning", "action", "deliver", "channel", job.Channel, "jobId", job.ID, "warning", warning)
 	}
 }
 
@@ -708,41 +713,41 @@ func invalidSince(err error) time.Time {
 	return time.Time{}
 }
 
-func (w *Worker) suppress(r *engine.Result, j *engine.Job, refused string, reason SuppressionReason, at time.Time) {
-	if checkRecipient("", Channel(j.Channel), refused) != nil {
+func (w *Worker) suppress(result *engine.Result, job *engine.Job, refused string, reason SuppressionReason, at time.Time) {
+	if checkRecipient("", Channel(job.Channel), refused) != nil {
 		return
 	}
 
-	e := store.Suppression{
-		Tenant:      j.Tenant,
-		Channel:     j.Channel,
-		Address:     address.Canonical(j.Channel, refused),
+	entry := store.Suppression{
+		Tenant:      job.Tenant,
+		Channel:     job.Channel,
+		Address:     address.Canonical(job.Channel, refused),
 		Reason:      string(reason),
-		Provider:    j.Provider(),
-		Code:        r.ErrorCode,
-		JobID:       j.ID,
-		JobCategory: j.Category,
+		Provider:    job.Provider(),
+		Code:        result.ErrorCode,
+		JobID:       job.ID,
+		JobCategory: job.Category,
 		CreatedAt:   at,
 		Automatic:   true,
 		Event:       w.cfg.RecordEvents,
 		Spelling:    address.Bare(refused),
 	}
 
-	if number := w.international(j.Channel, refused); number != "" {
-		e.Address = number
+	if number := w.internationalNumber(job.Channel, refused); number != "" {
+		entry.Address = number
 	} else if address.IsNational(refused) {
-		e.Source = store.SourceNational
+		entry.Source = store.SourceNational
 	}
 
-	e.MayBeOptOut = e.Undeliverable() && r.OptOut != ""
-	isMailbox := (reason == SuppressionBounce && strings.Contains(refused, "@")) || store.Covers(string(ChannelEmail), j.Channel)
-	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && e.Undeliverable() && !e.MayBeOptOut {
+	entry.MayBeOptOut = entry.Undeliverable() && result.OptOut != ""
+	isMailbox := (reason == SuppressionBounce && strings.Contains(refused, "@")) || store.Covers(string(ChannelEmail), job.Channel)
+	if core.Of(&w.cfg).KeepsRefusedMailboxes && isMailbox && entry.Undeliverable() && !entry.MayBeOptOut {
 		return
 	}
 
 	if reason == SuppressionUnsubscribe {
-		e.Category = j.Category
+		entry.Category = job.Category
 	}
 
-	r.Suppressions = append(r.Suppressions, e)
+	result.Suppressions = append(result.Suppressions, entry)
 }

@@ -106,7 +106,7 @@ func (c *Client) Erase(ctx context.Context, p EraseParams) (total Erased, err er
 		return total, databaseError("erase", err)
 	}
 
-	target := c.target(p.Tenant, "")
+	target := c.warningTarget(p.Tenant, "")
 	if total == (Erased{}) {
 		target = c.filterTarget(&ListParams{Tenant: p.Tenant, User: p.User}, 0)
 	}
@@ -133,8 +133,9 @@ const (
 
 // warnOfCopies reports and returns Erased.Warning. It ignores the jobs of user, which may be empty.
 func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
-	// Any other recipient could be an ordinary word, or a guess at a payload's secret.
-	addresses := slices.DeleteFunc(writtenAs(recipients), func(text string) bool {
+	// Search only for email addresses and international numbers. Any other recipient could be an ordinary word, or a guess
+	// at a payload's secret.
+	addresses := slices.DeleteFunc(writtenForms(recipients), func(text string) bool {
 		isPhoneNumber := strings.HasPrefix(text, "+") && address.Number(text) != ""
 		return address.Mailbox(text) == "" && !isPhoneNumber
 	})
@@ -266,10 +267,10 @@ func (c *Client) eraseByRecipient(ctx context.Context, p *EraseParams, tenant *s
 }
 
 // countErasable also returns the jobs' distinct recipients.
-func (c *Client) countErasable(ctx context.Context, f store.Filter) (total Erased, recipients []string, err error) {
+func (c *Client) countErasable(ctx context.Context, filter store.Filter) (total Erased, recipients []string, err error) {
 	page := store.Page{Last: uuid.Max, More: true}
 	for page.More {
-		page, err = c.store.List(ctx, c.pool, f, page.Last, eraseBatch, listScanTime)
+		page, err = c.store.List(ctx, c.pool, filter, page.Last, eraseBatch, listScanTime)
 		if err != nil {
 			return Erased{}, nil, err
 		}
@@ -306,19 +307,19 @@ func (c *Client) eraseByUser(ctx context.Context, p *EraseParams, tenant *string
 		return c.countErasable(ctx, store.Filter{Tenant: tenant, User: p.User})
 	}
 
-	all := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
-	total, err = c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) error {
-		return c.finishUserErasure(ctx, q, p, all, total)
+	erasures := []store.Erasure{{Of: store.RecipientKey{Key: p.User}, Tenant: tenant, ByUser: true}}
+	total, err = c.eraseAll(ctx, p, erasures, func(ctx context.Context, q store.Querier, total *Erased) error {
+		return c.finishUserErasure(ctx, q, p, erasures, total)
 	})
 
-	return total, all[0].Recipients(), err
+	return total, erasures[0].Recipients(), err
 }
 
-// finishUserErasure erases what remains after a user's jobs, and records the erasure. all has one element, for that user.
-func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *EraseParams, all []store.Erasure, total *Erased) error {
-	tenant := all[0].Tenant
+// finishUserErasure erases what remains after a user's jobs, and records the erasure. erasures has one element, for that user.
+func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *EraseParams, erasures []store.Erasure, total *Erased) error {
+	tenant := erasures[0].Tenant
 
-	unshared, err := c.store.UnsharedRecipients(ctx, q, &all[0])
+	unshared, err := c.store.UnsharedRecipients(ctx, q, &erasures[0])
 	if err != nil {
 		return err
 	}
@@ -326,37 +327,37 @@ func (c *Client) finishUserErasure(ctx context.Context, q store.Querier, p *Eras
 		return err
 	}
 
-	total.InFlight, err = c.store.EraseEnd(ctx, q, all, nil, tenant)
+	total.InFlight, err = c.store.EraseEnd(ctx, q, erasures, nil, tenant)
 	if err != nil {
 		return err
 	}
 
-	err = c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+	err = c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		return []journal.Event{{
 			Type:     TopicRecipientErased,
 			Tenant:   *tenant,
-			UserHash: k.Pseudonym(store.NameUser, p.User),
+			UserHash: secret.Pseudonym(store.NameUser, p.User),
 		}}
 	})
 	if err != nil {
 		return err
 	}
 
-	spellings := append([]string{p.User}, writtenAs(all[0].Recipients())...)
+	spellings := append([]string{p.User}, writtenForms(erasures[0].Recipients())...)
 	return c.store.RecordErasure(ctx, q, spellings, tenant, store.By(p.Operation), total.Erased)
 }
 
 func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *string, found *spellings) (Erased, error) {
 	typed := append([]string{p.Recipient}, found.numbers...)
-	all := make([]store.Erasure, len(found.keys)+len(found.addresses))
+	erasures := make([]store.Erasure, len(found.keys)+len(found.addresses))
 	for i, key := range slices.Concat(found.keys, found.addresses) {
-		all[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys)}
+		erasures[i] = store.Erasure{Of: key, Tenant: tenant, ByAddress: i >= len(found.keys)}
 	}
 
-	return c.eraseAll(ctx, p, all, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
+	return c.eraseAll(ctx, p, erasures, func(ctx context.Context, q store.Querier, total *Erased) (err error) {
 		recipients := slices.Clone(typed)
-		for i := range all {
-			recipients = append(recipients, all[i].Recipients()...)
+		for i := range erasures {
+			recipients = append(recipients, erasures[i].Recipients()...)
 		}
 
 		if err := c.eraseAddresses(ctx, q, p, recipients, tenant); err != nil {
@@ -371,12 +372,13 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			}
 		}
 
-		total.InFlight, err = c.store.EraseEnd(ctx, q, all, eventAddresses(typed, found.addresses), tenant)
+		total.InFlight, err = c.store.EraseEnd(ctx, q, erasures, eventAddresses(typed, found.addresses), tenant)
 		if err != nil {
 			return err
 		}
 
-		if total.InFlight == 0 { // until then, package users needs the address to repeat its erasure
+		// Keep users' contacts while jobs are in flight, because package users needs them to repeat its erasure.
+		if total.InFlight == 0 {
 			for _, recipient := range recipients {
 				if err := c.store.EraseContacts(ctx, q, c.suppressionAddresses(recipient), tenant); err != nil {
 					return err
@@ -388,37 +390,37 @@ func (c *Client) eraseSpellings(ctx context.Context, p *EraseParams, tenant *str
 			return err
 		}
 
-		return c.store.RecordErasure(ctx, q, writtenAs(recipients), tenant, store.By(p.Operation), total.Erased)
+		return c.store.RecordErasure(ctx, q, writtenForms(recipients), tenant, store.By(p.Operation), total.Erased)
 	})
 }
 
 // writeErasureEvent lists every spelling, because a backup may have only one. A replay erases the first that it finds.
 func (c *Client) writeErasureEvent(ctx context.Context, q store.Querier, spellings []string, tenant *string) error {
-	return c.store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
-		e := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil}
+	return c.store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+		event := journal.Event{Type: TopicRecipientErased, AllTenants: tenant == nil}
 		if tenant != nil {
-			e.Tenant = *tenant
+			event.Tenant = *tenant
 		}
 
 		for _, text := range spellings {
-			hash := k.Pseudonym(store.NameAddress, address.Canonical("", text))
-			if !slices.Contains(e.AddressHashes, hash) {
-				e.AddressHashes = append(e.AddressHashes, hash)
+			hash := secret.Pseudonym(store.NameAddress, address.Canonical("", text))
+			if !slices.Contains(event.AddressHashes, hash) {
+				event.AddressHashes = append(event.AddressHashes, hash)
 			}
 		}
-		return []journal.Event{e}
+		return []journal.Event{event}
 	})
 }
 
 // eraseAll erases jobs, and then runs finish in a transaction for the other data.
 func (c *Client) eraseAll(
-	ctx context.Context, p *EraseParams, all []store.Erasure, finish func(context.Context, store.Querier, *Erased) error,
+	ctx context.Context, p *EraseParams, erasures []store.Erasure, finish func(context.Context, store.Querier, *Erased) error,
 ) (Erased, error) {
 	var total Erased
 	var eraseErr error
-	for i := range all {
-		all[i].Before = store.ReplayedAt(ctx)
-		eraseErr = c.erase(ctx, &all[i], &total)
+	for i := range erasures {
+		erasures[i].Before = store.ReplayedAt(ctx)
+		eraseErr = c.eraseJobs(ctx, &erasures[i], &total)
 		if eraseErr != nil {
 			break
 		}
@@ -473,7 +475,7 @@ func eventAddresses(recipients []string, stored recipientKeys) recipientKeys {
 	typed, _ := address.Clean("", recipients[0])
 	all.add("", address.Bare(typed))
 
-	for _, text := range writtenAs(recipients) {
+	for _, text := range writtenForms(recipients) {
 		if address.Number(text) != "" {
 			all.add(phoneChannel(text), text)
 		} else {
@@ -483,8 +485,8 @@ func eventAddresses(recipients []string, stored recipientKeys) recipientKeys {
 	return all
 }
 
-// writtenAs returns the ways in which an operator may have written the recipients in a reason.
-func writtenAs(recipients []string) []string {
+// writtenForms returns the ways in which an operator may have written the recipients in a reason.
+func writtenForms(recipients []string) []string {
 	var texts []string
 	for _, recipient := range recipients {
 		clean, _ := address.Clean("", recipient)
@@ -505,15 +507,15 @@ func writtenAs(recipients []string) []string {
 	return texts
 }
 
-// erase repeats until a pass erases nothing, because jobs can finish during a pass. It adds its counts to total.
-func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) error {
+// eraseJobs repeats until a pass erases nothing, because jobs can finish during a pass. It adds its counts to total.
+func (c *Client) eraseJobs(ctx context.Context, erasure *store.Erasure, total *Erased) error {
 	for {
-		if err := c.withdrawForErasure(ctx, e, total); err != nil {
+		if err := c.withdrawForErasure(ctx, erasure, total); err != nil {
 			return err
 		}
 
 		before := total.Erased
-		if err := c.eraseFinished(ctx, e, total); err != nil {
+		if err := c.eraseFinished(ctx, erasure, total); err != nil {
 			return err
 		}
 		if total.Erased == before {
@@ -522,10 +524,10 @@ func (c *Client) erase(ctx context.Context, e *store.Erasure, total *Erased) err
 	}
 }
 
-func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total *Erased) error {
+func (c *Client) withdrawForErasure(ctx context.Context, erasure *store.Erasure, total *Erased) error {
 	after := uuid.Nil
 	for {
-		found, err := c.store.Withdrawable(ctx, c.pool, e, after, eraseBatch)
+		found, err := c.store.Withdrawable(ctx, c.pool, erasure, after, eraseBatch)
 		if err != nil {
 			return err
 		}
@@ -533,15 +535,15 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 			return nil
 		}
 
-		var n int
+		var cancelled int
 		err = c.inPieces(ctx, len(found), func(q store.Querier, limit int) (err error) {
 			after = found[limit-1]
-			n, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
+			cancelled, err = c.store.Withdraw(ctx, q, found[:limit], ReasonErased)
 			if err != nil {
 				return err
 			}
 
-			if !e.Before.IsZero() { // this is a replay
+			if !erasure.Before.IsZero() { // this is a replay
 				return c.store.EndLostClaims(ctx, q, found[:limit])
 			}
 			return nil
@@ -550,27 +552,27 @@ func (c *Client) withdrawForErasure(ctx context.Context, e *store.Erasure, total
 			return err
 		}
 
-		total.Cancelled += n
+		total.Cancelled += cancelled
 	}
 }
 
-func (c *Client) eraseFinished(ctx context.Context, e *store.Erasure, total *Erased) error {
+func (c *Client) eraseFinished(ctx context.Context, erasure *store.Erasure, total *Erased) error {
 	after := uuid.Nil
 	for {
-		var n int
+		var erased int
 		var last uuid.UUID
 		err := c.inPieces(ctx, eraseBatch, func(q store.Querier, limit int) (err error) {
-			n, last, err = c.store.EraseFinished(ctx, q, e, after, limit)
+			erased, last, err = c.store.EraseFinished(ctx, q, erasure, after, limit)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if n == 0 {
+		if erased == 0 {
 			return nil
 		}
 
-		total.Erased += n
+		total.Erased += erased
 		after = last
 	}
 }
@@ -598,10 +600,10 @@ type Purge struct {
 // tenant_purges, suppressions, job_owners, api_keys, tenant_limits and tenant_rates.
 func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (Purge, error) {
 	started, err := perform(ctx, c, ownTx, action[Purge]{
-		name:  "purge tenant",
-		op:    op,
-		check: c.checkPurged(tenant),
-		wakes: c.redrives,
+		name:          "purge tenant",
+		op:            op,
+		validationErr: c.checkCanPurge(tenant),
+		wakes:         c.redriveWakers,
 		run: func(q store.Querier) (Purge, error) {
 			p, err := c.startPurge(ctx, q, tenant, op)
 			if err != nil {
@@ -609,17 +611,17 @@ func (c *Client) PurgeTenant(ctx context.Context, tenant string, op Operation) (
 			}
 			return purgeFromRow(p), nil
 		},
-		done: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
+		onCommit: func(Purge) { c.log.Info("tenant.purge_started", "tenant", tenant, "actor", op.Actor) },
 	})
 	if errors.Is(err, ErrNotFound) {
-		c.warn(ctx, "purge tenant", c.target(tenant, ""))
+		c.warn(ctx, "purge tenant", c.warningTarget(tenant, ""))
 	}
 	if err != nil {
 		return Purge{}, err
 	}
 
 	if started.Jobs == 0 { // an earlier mistake may have stored rows for a misspelled tenant
-		c.warn(ctx, "purge tenant", c.target(tenant, ""))
+		c.warn(ctx, "purge tenant", c.warningTarget(tenant, ""))
 	}
 	return started, nil
 }
@@ -659,7 +661,7 @@ func (c *Client) startPurge(ctx context.Context, q store.Querier, tenant string,
 
 // GetPurge returns a tenant's latest purge, or [ErrNotFound].
 func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
-	if err := cmp.Or(c.scopeErr, c.checkPurged(tenant)); err != nil {
+	if err := cmp.Or(c.scopeErr, c.checkCanPurge(tenant)); err != nil {
 		return Purge{}, err
 	}
 
@@ -674,7 +676,7 @@ func (c *Client) GetPurge(ctx context.Context, tenant string) (Purge, error) {
 	return purgeFromRow(p), nil
 }
 
-func (c *Client) checkPurged(tenant string) error {
+func (c *Client) checkCanPurge(tenant string) error {
 	if c.tenant != nil {
 		return invalid("Tenant", "can be purged only by an operator with access to all tenants")
 	}
@@ -707,8 +709,8 @@ type ArchivedJob struct {
 	Reports  []Report        // as returned by Client.Reports
 }
 
-// take converts the rows and calls the archive function.
-func (a Archive) take(ctx context.Context, tx pgx.Tx, found []store.Archived) (err error) {
+// archiveRows converts the rows and calls the archive function.
+func (a Archive) archiveRows(ctx context.Context, tx pgx.Tx, found []store.Archived) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("archive function panicked: %T", p) // the panic value may contain personal data
@@ -760,6 +762,7 @@ func JSONLines(w io.Writer) Archive {
 		mu.Lock()
 		defer mu.Unlock()
 
+		// End the partial line of a failed write, so that it does not corrupt the next job's line.
 		if torn {
 			lines.WriteByte('\n')
 		}
@@ -778,12 +781,12 @@ func JSONLines(w io.Writer) Archive {
 			return err
 		}
 
-		return persist(w)
+		return flushAndSync(w)
 	}
 }
 
-// persist makes the data written to w as durable as w allows.
-func persist(w io.Writer) error {
+// flushAndSync makes the data written to w as durable as w allows.
+func flushAndSync(w io.Writer) error {
 	if buffer, ok := w.(interface{ Flush() error }); ok {
 		if err := buffer.Flush(); err != nil {
 			return err

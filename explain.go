@@ -141,7 +141,7 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 		return Explanation{}, c.scopeErr
 	}
 
-	row, found, err := c.diagnose().Explain(ctx, id)
+	row, found, err := c.diagnosticReader().Explain(ctx, id)
 	if err != nil {
 		return Explanation{}, databaseError("explain", err)
 	}
@@ -164,10 +164,10 @@ func (c *Client) Explain(ctx context.Context, id uuid.UUID) (Explanation, error)
 		}
 	}
 
-	return Explanation{Job: c.job(row), Causes: causes}, nil
+	return Explanation{Job: c.visibleJob(row), Causes: causes}, nil
 }
 
-func (c *Client) diagnose() diagnose.Reader {
+func (c *Client) diagnosticReader() diagnose.Reader {
 	return diagnose.Reader{Store: c.store, Pool: c.pool, Tenant: c.tenant, Logger: c.log}
 }
 
@@ -281,7 +281,7 @@ func (c *Client) WithWarnings(ctx context.Context) (_ context.Context, warnings 
 }
 
 // warn reports the probable mistakes in an action's target.
-func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
+func (c *Client) warn(ctx context.Context, action string, target diagnose.Target) {
 	reader := diagnose.Reader{Store: c.store, Pool: c.pool}
 	if list := core.WarningsOf(ctx); list != nil {
 		reader.Tenant = list.Tenant
@@ -290,7 +290,7 @@ func (c *Client) warn(ctx context.Context, action string, t diagnose.Target) {
 	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
 
-	found, err := reader.Warnings(ctx, t)
+	found, err := reader.Warnings(ctx, target)
 	if err != nil {
 		c.log.Debug("operation.check_failed", "action", action, "error", store.Describe(err))
 	}
@@ -320,21 +320,21 @@ func (c *Client) warnSparingly(ctx context.Context, action string, loggedAt *ato
 	}
 }
 
-// target is the target of an action that takes an optional tenant and channel.
-func (c *Client) target(tenant string, channel Channel) diagnose.Target {
+// warningTarget is the target of an action that takes an optional tenant and channel.
+func (c *Client) warningTarget(tenant string, channel Channel) diagnose.Target {
 	return diagnose.Target{Tenants: []string{cmp.Or(tenant, c.tenantName())}, Channels: []string{string(channel)}}
 }
 
 func (c *Client) limitsTarget(tenant string, quotas map[Channel]Quota) diagnose.Target {
-	var t diagnose.Target
+	var target diagnose.Target
 	if tenant != store.DefaultLimits {
-		t = c.target(tenant, "")
+		target = c.warningTarget(tenant, "")
 	}
 
-	t.Stored = store.HasLimits
-	t.Covering = true
+	target.Stored = store.HasLimits
+	target.Covering = true
 	for channel := range quotas {
-		t.Channels = append(t.Channels, string(channel))
+		target.Channels = append(target.Channels, string(channel))
 	}
-	return t
+	return target
 }

@@ -24,7 +24,7 @@ import (
 // Two of a tenant's groups with over 100 jobs have a 1 in 256 chance of sharing a turn, and their jobs are then claimed
 // in order of due time.
 type Group struct {
-	c      *Client
+	client *Client
 	target group.Target
 	err    error // an invalid choice of tenants
 }
@@ -34,7 +34,7 @@ type Group struct {
 func (c *Client) Group(name string) Group {
 	key := store.GroupKey{Tenant: c.tenantName(), Name: name}
 	unscoped := c.tenant == nil
-	return Group{c: c, target: group.Target{GroupKey: key, SeesAll: unscoped, Defaulted: unscoped}}
+	return Group{client: c, target: group.Target{GroupKey: key, SeesAll: unscoped, Defaulted: unscoped}}
 }
 
 // InTenant returns the group of the same name in a tenant. The empty name is the default tenant. Unlike with
@@ -42,7 +42,7 @@ func (c *Client) Group(name string) Group {
 func (g Group) InTenant(tenant string) Group {
 	g.target.Tenant = tenant
 	g.target.Defaulted = false
-	g.err = g.c.ForTenant(tenant).scopeErr
+	g.err = g.client.ForTenant(tenant).scopeErr
 	return g
 }
 
@@ -55,7 +55,7 @@ func (g Group) InTenant(tenant string) Group {
 func (g Group) InAllTenants() Group {
 	g.target.Tenant = store.AllTenants
 	g.target.Defaulted = false
-	g.err = g.c.checkUnscoped("this group covers all tenants")
+	g.err = g.client.checkUnscoped("this group covers all tenants")
 	return g
 }
 
@@ -157,7 +157,7 @@ func (g Group) CancelSQLTx(ctx context.Context, tx SQLTx, op Operation) (GroupCa
 }
 
 func (g Group) check() error {
-	return cmp.Or(g.c.scopeErr, g.err, checkName("Group", g.target.Name, maxGroupBytes))
+	return cmp.Or(g.client.scopeErr, g.err, checkName("Group", g.target.Name, maxGroupBytes))
 }
 
 // find looks up the group. It names other tenants only if both the client and the collector of warnings may see them.
@@ -165,7 +165,7 @@ func (g Group) find(ctx context.Context, q store.Querier) (group.Match, error) {
 	if list := core.WarningsOf(ctx); list != nil && list.Tenant != nil {
 		g.target.SeesAll = false
 	}
-	return group.Find(ctx, g.c.store, q, g.target)
+	return group.Find(ctx, g.client.store, q, g.target)
 }
 
 func (g Group) cancel(ctx context.Context, tx callerTx, op Operation) (GroupCancellation, error) {
@@ -181,7 +181,7 @@ type groupChange struct {
 }
 
 func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction, op Operation) (groupChange, error) {
-	c := g.c
+	c := g.client
 	if err := g.check(); err != nil {
 		return groupChange{}, err
 	}
@@ -201,13 +201,13 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 			}
 			return g.apply(ctx, q, &match, change, op)
 		},
-		done: func(done groupChange) {
+		onCommit: func(done groupChange) {
 			c.log.Info("group.changed", "action", string(change), "actor", op.Actor)
 			if change == store.ResumeGroup {
-				c.wakers.wake(ctx)
+				c.jobWakers.wake(ctx)
 			}
 			if done.More {
-				c.redrives.wake(ctx)
+				c.redriveWakers.wake(ctx)
 			}
 		},
 	})
@@ -215,7 +215,8 @@ func (g Group) change(ctx context.Context, tx callerTx, change store.GroupAction
 		return groupChange{}, err
 	}
 
-	if change == store.CancelGroup && tx == nil { // a second connection could wait for the caller's
+	// Skip this check in a caller's transaction, which may hold the pool's last connection.
+	if change == store.CancelGroup && tx == nil {
 		checkCtx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 		defer cancel()
 
@@ -238,13 +239,15 @@ func (g Group) apply(
 	ctx context.Context, q store.Querier, match *group.Match, change store.GroupAction, op Operation,
 ) (groupChange, error) {
 	var capped []string
-	if change == store.PauseGroup && g.c.tenant != nil { // no tenant's cap may stop the operator
+
+	// The cap on paused groups applies only to a tenant's own client. It must never stop an operator.
+	if change == store.PauseGroup && g.client.tenant != nil {
 		capped = []string{g.target.Tenant}
 	}
 
 	var swept store.Swept
-	err := g.c.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
-		swept, err = g.c.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
+	err := g.client.store.WithinCap(ctx, q, store.CapPausedGroups, capped, func() (err error) {
+		swept, err = g.client.store.ChangeGroup(ctx, q, g.target.GroupKey, change, store.By(op))
 		return err
 	})
 	if err != nil {
@@ -303,17 +306,17 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		return GroupProgress{}, err
 	}
 
-	match, err := g.find(ctx, g.c.pool)
+	match, err := g.find(ctx, g.client.pool)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
 
-	row, err := g.c.store.GroupProgress(ctx, g.c.pool, g.target.GroupKey)
+	row, err := g.client.store.GroupProgress(ctx, g.client.pool, g.target.GroupKey)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
 
-	items, err := g.c.store.CountWaitingItems(ctx, g.c.pool, store.ItemFilter{GroupKey: g.target.GroupKey}, math.MaxInt32)
+	items, err := g.client.store.CountWaitingItems(ctx, g.client.pool, store.ItemFilter{GroupKey: g.target.GroupKey}, math.MaxInt32)
 	if err != nil {
 		return GroupProgress{}, databaseError("group progress", err)
 	}
@@ -321,15 +324,15 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		return GroupProgress{Warning: match.Warning("")}, ErrNotFound
 	}
 
-	n := row.ByStatus
-	p := GroupProgress{
+	byStatus := row.ByStatus
+	progress := GroupProgress{
 		Total:              row.Total(),
-		Pending:            n[store.StatusPending],
-		Processing:         n[store.StatusProcessing],
-		Sent:               n[store.StatusSent],
-		Failed:             n[store.StatusFailed],
-		DeadLettered:       n[store.StatusDeadLettered],
-		Cancelled:          n[store.StatusCancelled],
+		Pending:            byStatus[store.StatusPending],
+		Processing:         byStatus[store.StatusProcessing],
+		Sent:               byStatus[store.StatusSent],
+		Failed:             byStatus[store.StatusFailed],
+		DeadLettered:       byStatus[store.StatusDeadLettered],
+		Cancelled:          byStatus[store.StatusCancelled],
 		Digested:           row.Digested,
 		InboxItems:         items,
 		PausedAt:           utc(cmp.Or(match.PausedAt, match.PausedInAllTenantsAt)),
@@ -339,12 +342,13 @@ func (g Group) Progress(ctx context.Context) (GroupProgress, error) {
 		Warning:            match.Warning(""),
 	}
 
-	if row.Left > 0 && p.PausedAt.IsZero() && !p.Cancelling {
-		p.EstimatedEnd = estimateEnd(&row)
+	if row.Left > 0 && progress.PausedAt.IsZero() && !progress.Cancelling {
+		progress.EstimatedEnd = estimateEnd(&row)
 	}
-	return p, nil
+	return progress, nil
 }
 
+// estimateEnd extrapolates the group's recent rate, but returns no time before its last job is due.
 func estimateEnd(p *store.GroupProgress) time.Time {
 	wait := p.LastDue.Sub(p.Now)
 	if p.Recent > 0 {

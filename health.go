@@ -248,8 +248,8 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 		LagCritical:  p.LagCritical,
 		MissingFiles: core.Of(c).StoredUsers().MissingFiles,
 	}
-	if c.keys != nil && c.registrations.Load() == 0 {
-		params.Own = []registration.Setting{c.keys.Setting()}
+	if c.webhookKeys != nil && c.registrations.Load() == 0 {
+		params.Own = []registration.Setting{c.webhookKeys.Setting()}
 	}
 
 	// The timeout starts here, because hashing the keys is slow the first time and says nothing about the database.
@@ -257,19 +257,19 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 	defer cancel()
 
 	// The report is valid even with an error: it names the checks that did not complete.
-	report, err := c.diagnose().Health(ctx, params)
+	report, err := c.diagnosticReader().Health(ctx, params)
 
-	h := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
+	health := Health{Level: HealthLevel(report.Level), CheckedAt: utc(report.CheckedAt), Unchecked: report.Unchecked}
 	if report.Channels != nil {
-		h.Channels = channelStates(report.Channels)
+		health.Channels = channelStates(report.Channels)
 	}
 
 	for _, r := range report.Reminders {
-		h.Reminders = append(h.Reminders, Reminder(r))
+		health.Reminders = append(health.Reminders, Reminder(r))
 	}
 
 	for _, p := range report.Problems {
-		h.Problems = append(h.Problems, Problem{
+		health.Problems = append(health.Problems, Problem{
 			Code:     ProblemCode(p.Code),
 			Level:    HealthLevel(p.Level),
 			Text:     p.Text,
@@ -288,7 +288,7 @@ func (c *Client) Health(ctx context.Context, p HealthParams) (Health, error) {
 		})
 	}
 
-	return h, databaseError("health", err)
+	return health, databaseError("health", err)
 }
 
 func (p HealthParams) check() error {
@@ -376,7 +376,7 @@ func (c *Client) Register(ctx context.Context, settings ...Setting) error {
 	}
 
 	all := append(fingerprints(settings),
-		c.keys.Setting(),
+		c.webhookKeys.Setting(),
 		registeredSetting("AMBIGUOUS_POLICY", "OnAmbiguous", c.cfg.OnAmbiguous),
 		registeredSetting("MAX_RETRIES", "MaxAttempts", c.cfg.MaxAttempts),
 		registeredSetting("RESTORE_EVENTS", "RestoreEvents", c.cfg.RestoreEvents),
@@ -529,7 +529,7 @@ func (c *Client) ChannelStates(ctx context.Context) ([]ChannelState, error) {
 		return nil, err
 	}
 
-	channels, err := c.diagnose().Channels(ctx)
+	channels, err := c.diagnosticReader().Channels(ctx)
 	if err != nil {
 		return nil, databaseError("channels", err)
 	}

@@ -34,8 +34,8 @@ func (c *Client) Get(ctx context.Context, id uuid.UUID) (Job, error) {
 		return Job{}, ErrNotFound
 	}
 
-	recordReadAge(ctx, found.by)
-	return c.job(found.job), nil
+	recordReadAge(ctx, found.server)
+	return c.visibleJob(found.job), nil
 }
 
 // reads batches concurrent Get calls across tenants. Each call checks the tenant of its own result.
@@ -44,12 +44,12 @@ type reads = groupcommit.Group[uuid.UUID, foundJob]
 type readCall = groupcommit.Call[uuid.UUID, foundJob]
 
 type foundJob struct {
-	job *store.Job
-	by  replica.Server
+	job    *store.Job
+	server replica.Server
 }
 
 func newReads(c *Client) *reads {
-	return &reads{Run: c.readBatch, Name: "Get", Logger: c.log, Unshared: c.hooked}
+	return &reads{Run: c.readBatch, Name: "Get", Logger: c.log, Unshared: c.hasPoolHook}
 }
 
 // readBatch completes each call with its job or ErrNotFound. Jobs missing on the replica are read from the primary.
@@ -67,7 +67,7 @@ func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*
 		c.channels.AddWarnings(ctx, c.store, from.Pool, rows)
 
 		for i := range rows {
-			found[rows[i].ID] = foundJob{job: &rows[i], by: from}
+			found[rows[i].ID] = foundJob{job: &rows[i], server: from}
 			delete(missing, rows[i].ID)
 		}
 
@@ -85,8 +85,8 @@ func (c *Client) readBatch(ctx context.Context, calls []*readCall) (separate []*
 	return nil
 }
 
-func (c *Client) get(ctx context.Context, q store.Querier, id uuid.UUID) (Job, error) {
-	return c.only(c.store.Jobs(ctx, q, c.tenant, id))
+func (c *Client) getJob(ctx context.Context, q store.Querier, id uuid.UUID) (Job, error) {
+	return c.singleJob(c.store.Jobs(ctx, q, c.tenant, id))
 }
 
 // GetByKey returns the job with the given idempotency key in the client's tenant, or [ErrNotFound]. An unscoped client
@@ -99,7 +99,7 @@ func (c *Client) GetByKey(ctx context.Context, key string) (Job, error) {
 	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
 		return c.store.JobByKey(ctx, pool, c.tenantName(), key)
 	})
-	return c.only(rows, err)
+	return c.singleJob(rows, err)
 }
 
 // ListByKey returns the jobs with the given idempotency key, newest first. A tenant-scoped client gets at most one job.
@@ -112,7 +112,7 @@ func (c *Client) ListByKey(ctx context.Context, key string) ([]Job, error) {
 	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
 		return c.findByKey(ctx, pool, c.tenant, key)
 	})
-	return c.jobs(rows), databaseError("read", err)
+	return c.visibleJobs(rows), databaseError("read", err)
 }
 
 // ListByKeyPrefix returns up to 50 jobs whose idempotency keys start with prefix, ordered by key. Use it, for example,
@@ -126,7 +126,7 @@ func (c *Client) ListByKeyPrefix(ctx context.Context, prefix string) ([]Job, err
 	rows, err := c.readJobs(ctx, func(ctx context.Context, pool *pgxpool.Pool) ([]store.Job, error) {
 		return c.findByKeyPrefix(ctx, pool, c.tenant, prefix)
 	})
-	return c.jobs(rows), databaseError("read", err)
+	return c.visibleJobs(rows), databaseError("read", err)
 }
 
 // readJobs runs find on the replica, and on the primary if the replica has no such job. Rows that were read before an error
@@ -141,17 +141,17 @@ func (c *Client) readJobs(ctx context.Context, find func(context.Context, *pgxpo
 	return rows, err
 }
 
-func (c *Client) jobs(rows []store.Job) []Job { return fromRows(rows, c.job) }
+func (c *Client) visibleJobs(rows []store.Job) []Job { return fromRows(rows, c.visibleJob) }
 
-// only converts the result of a query for one job.
-func (c *Client) only(rows []store.Job, err error) (Job, error) {
+// singleJob converts the result of a query for one job.
+func (c *Client) singleJob(rows []store.Job, err error) (Job, error) {
 	if err != nil {
 		return Job{}, databaseError("read", err)
 	}
 	if len(rows) == 0 {
 		return Job{}, ErrNotFound
 	}
-	return c.job(&rows[0]), nil
+	return c.visibleJob(&rows[0]), nil
 }
 
 // Attempts returns a job's attempt history, oldest first, including attempts before a redrive. Refunded attempts are
@@ -178,7 +178,7 @@ func (c *Client) Attempts(ctx context.Context, id uuid.UUID) ([]Attempt, error) 
 		return nil, ErrNotFound
 	}
 
-	return c.attempts(rows), nil
+	return c.visibleAttempts(rows), nil
 }
 
 func attemptsFromRows(rows []store.Attempt) []Attempt {
@@ -201,62 +201,62 @@ func attemptsFromRows(rows []store.Attempt) []Attempt {
 }
 
 // jobFromRow converts a stored row to a Job.
-func jobFromRow(r *store.Job) Job {
-	j := Job{
-		ID:                    r.ID,
-		Status:                statusFromNumber(r.Status),
-		Tenant:                r.Tenant,
-		IdempotencyKey:        visibleKey(r),
-		Recipient:             r.Recipient,
-		Channel:               Channel(r.Channel),
-		Priority:              Priority(r.Priority),
-		ScheduledAt:           utc(r.ScheduledAt),
-		NextAttemptAt:         utc(r.NextAttemptAt),
-		ExpiresAt:             utc(r.ExpiresAt),
-		AttemptCount:          int(r.AttemptCount),
-		MaxAttempts:           int(r.MaxAttempts),
-		LastError:             r.LastError,
-		Reason:                r.Reason,
-		ProviderID:            r.ProviderID,
-		LockedBy:              r.LockedBy,
-		LeasedUntil:           utc(r.LeasedUntil),
-		ErrorCode:             r.ErrorCode,
-		Provider:              r.Provider,
-		Warning:               r.Warning,
-		Group:                 r.Group,
-		Category:              r.Category,
-		TimeZone:              r.TimeZone,
-		Sensitive:             r.Sensitive,
-		User:                  r.User,
-		FallbackID:            r.FallbackID,
-		FallbackFor:           r.FallbackFor,
-		FallbackStarted:       r.FallbackStarted,
-		Digest:                Digest{Key: r.DigestKey, Window: r.DigestWindow},
-		DigestID:              r.DigestID,
-		DigestSize:            r.DigestSize,
-		DeliveryState:         DeliveryState(r.DeliveryState),
-		DeliveryStateAt:       utc(r.DeliveryStateAt),
-		ErasedAt:              utc(r.ErasedAt),
-		RedriveCount:          int(r.RedriveCount),
-		LastRedrivenAt:        utc(r.LastRedrivenAt),
-		ReconciliationGranted: r.Granted,
-		CreatedAt:             utc(r.Created),
-		UpdatedAt:             utc(r.Updated),
+func jobFromRow(row *store.Job) Job {
+	job := Job{
+		ID:                    row.ID,
+		Status:                statusFromNumber(row.Status),
+		Tenant:                row.Tenant,
+		IdempotencyKey:        visibleKey(row),
+		Recipient:             row.Recipient,
+		Channel:               Channel(row.Channel),
+		Priority:              Priority(row.Priority),
+		ScheduledAt:           utc(row.ScheduledAt),
+		NextAttemptAt:         utc(row.NextAttemptAt),
+		ExpiresAt:             utc(row.ExpiresAt),
+		AttemptCount:          int(row.AttemptCount),
+		MaxAttempts:           int(row.MaxAttempts),
+		LastError:             row.LastError,
+		Reason:                row.Reason,
+		ProviderID:            row.ProviderID,
+		LockedBy:              row.LockedBy,
+		LeasedUntil:           utc(row.LeasedUntil),
+		ErrorCode:             row.ErrorCode,
+		Provider:              row.Provider,
+		Warning:               row.Warning,
+		Group:                 row.Group,
+		Category:              row.Category,
+		TimeZone:              row.TimeZone,
+		Sensitive:             row.Sensitive,
+		User:                  row.User,
+		FallbackID:            row.FallbackID,
+		FallbackFor:           row.FallbackFor,
+		FallbackStarted:       row.FallbackStarted,
+		Digest:                Digest{Key: row.DigestKey, Window: row.DigestWindow},
+		DigestID:              row.DigestID,
+		DigestSize:            row.DigestSize,
+		DeliveryState:         DeliveryState(row.DeliveryState),
+		DeliveryStateAt:       utc(row.DeliveryStateAt),
+		ErasedAt:              utc(row.ErasedAt),
+		RedriveCount:          int(row.RedriveCount),
+		LastRedrivenAt:        utc(row.LastRedrivenAt),
+		ReconciliationGranted: row.Granted,
+		CreatedAt:             utc(row.Created),
+		UpdatedAt:             utc(row.Updated),
 	}
 
-	switch j.Status {
+	switch job.Status {
 	case StatusSent:
-		j.SentAt = utc(r.FinishedAt)
+		job.SentAt = utc(row.FinishedAt)
 	case StatusFailed:
-		j.FailedAt = utc(r.FinishedAt)
+		job.FailedAt = utc(row.FinishedAt)
 	case StatusDeadLettered:
-		j.DeadLetteredAt = utc(r.FinishedAt)
+		job.DeadLetteredAt = utc(row.FinishedAt)
 	case StatusCancelled:
-		j.CancelledAt = utc(r.FinishedAt)
+		job.CancelledAt = utc(row.FinishedAt)
 	case StatusPending, StatusProcessing:
 	}
 
-	return j
+	return job
 }
 
 func utc(t time.Time) time.Time {
@@ -266,20 +266,20 @@ func utc(t time.Time) time.Time {
 	return t.UTC()
 }
 
-// job converts a row for this client. Tenants do not see worker names or operators' reasons.
-func (c *Client) job(r *store.Job) Job {
-	j := jobFromRow(r)
+// visibleJob converts a row for this client. Tenants do not see worker names or operators' reasons.
+func (c *Client) visibleJob(row *store.Job) Job {
+	j := jobFromRow(row)
 	if c.tenant != nil {
 		j.LockedBy = ""
-		if r.PrivateReason {
+		if row.PrivateReason {
 			j.Reason = ""
 		}
 	}
 	return j
 }
 
-// attempts is like job, for a job's attempts.
-func (c *Client) attempts(rows []store.Attempt) []Attempt {
+// visibleAttempts is like job, for a job's attempts.
+func (c *Client) visibleAttempts(rows []store.Attempt) []Attempt {
 	attempts := attemptsFromRows(rows)
 	if c.tenant != nil {
 		for i := range attempts {
@@ -290,11 +290,11 @@ func (c *Client) attempts(rows []store.Attempt) []Attempt {
 }
 
 // visibleKey returns the idempotency key to show. Earlier releases stored no masked key when they erased a job.
-func visibleKey(r *store.Job) string {
-	if r.ErasedAt.IsZero() {
-		return r.Key
+func visibleKey(row *store.Job) string {
+	if row.ErasedAt.IsZero() {
+		return row.Key
 	}
-	return mask.Key(r.Key, "")
+	return mask.Key(row.Key, "")
 }
 
 // JobOperation is an audit log entry for an operator action on a job, either alone or as part of a bulk action.
@@ -433,27 +433,27 @@ func (c *Client) AuditLog(ctx context.Context, p AuditParams) (page []AuditEntry
 	return page, next, nil
 }
 
-func (c *Client) auditEntry(r *store.AuditEntry) AuditEntry {
+func (c *Client) auditEntry(row *store.AuditEntry) AuditEntry {
 	e := AuditEntry{
-		At:         utc(r.At),
-		Action:     r.What,
-		AllTenants: r.Tenant == nil,
-		Affected:   r.Affected,
-		JobID:      r.JobID,
-		EventID:    r.EventID,
-		Channel:    Channel(r.Channel),
-		Group:      r.Group,
-		Category:   r.Category,
-		Endpoint:   r.Endpoint,
-		KeyName:    r.KeyName,
-		User:       r.User,
+		At:         utc(row.At),
+		Action:     row.What,
+		AllTenants: row.Tenant == nil,
+		Affected:   row.Affected,
+		JobID:      row.JobID,
+		EventID:    row.EventID,
+		Channel:    Channel(row.Channel),
+		Group:      row.Group,
+		Category:   row.Category,
+		Endpoint:   row.Endpoint,
+		KeyName:    row.KeyName,
+		User:       row.User,
 	}
 
-	if r.Tenant != nil {
-		e.Tenant = *r.Tenant
+	if row.Tenant != nil {
+		e.Tenant = *row.Tenant
 	}
 	if c.tenant == nil { // the actor may not belong to the entry's tenant
-		e.Operation = Operation(r.By)
+		e.Operation = Operation(row.By)
 	}
 	return e
 }

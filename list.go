@@ -97,7 +97,7 @@ const listScanTime = 100 * time.Millisecond
 // In a search, aliases and the two forms of an internationalized domain match only through ClientConfig.RecipientKey. A
 // search also finds jobs whose key was computed by another client's function.
 func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
-	filter, err := c.filter(&p)
+	filter, err := c.listFilter(&p)
 	if err != nil {
 		return Page{}, err
 	}
@@ -110,7 +110,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	var rows store.Page
 	var refused error // invalid input, which must not count as a replica failure
 	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		resolved, err := c.resolve(ctx, from.Pool, &p, filter)
+		resolved, err := c.resolveFilter(ctx, from.Pool, &p, filter)
 		if errors.Is(err, ErrInvalid) {
 			refused = err
 			return true, nil
@@ -135,7 +135,7 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 		return Page{}, databaseError("list", err)
 	}
 
-	page := Page{Jobs: c.jobs(rows.Jobs)}
+	page := Page{Jobs: c.visibleJobs(rows.Jobs)}
 	if rows.More {
 		page.Next = p.listCursor(filter).encode(rows.Last)
 		page.ScannedTo = store.TimeOf(rows.Last)
@@ -149,8 +149,8 @@ func (c *Client) List(ctx context.Context, p ListParams) (Page, error) {
 	return page, nil
 }
 
-// filter validates p, fills in its defaults and returns the filters that need no database lookup.
-func (c *Client) filter(p *ListParams) (store.Filter, error) {
+// listFilter validates p, fills in its defaults and returns the filters that need no database lookup.
+func (c *Client) listFilter(p *ListParams) (store.Filter, error) {
 	if c.scopeErr != nil {
 		return store.Filter{}, c.scopeErr
 	}
@@ -160,12 +160,12 @@ func (c *Client) filter(p *ListParams) (store.Filter, error) {
 		return store.Filter{}, err
 	}
 
-	f, err := p.jobFilter(c.tenantName())
+	filter, err := p.jobFilter(c.tenantName())
 	if err != nil {
 		return store.Filter{}, err
 	}
 
-	f.Tenant, err = c.tenantFilter(p.Tenant)
+	filter.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
 		return store.Filter{}, err
 	}
@@ -177,15 +177,15 @@ func (c *Client) filter(p *ListParams) (store.Filter, error) {
 	}
 
 	needsOneTenant := p.Group != "" || p.User != "" || p.NoTenant
-	if needsOneTenant && f.Tenant == nil {
-		f.Tenant = new("") // the default tenant
+	if needsOneTenant && filter.Tenant == nil {
+		filter.Tenant = new("") // the default tenant
 	}
 
 	if p.Recipient != "" {
 		key := c.recipientKey(p.Channel, p.Recipient)
-		f.RecipientKey = &key // part of the cursor checksum
+		filter.RecipientKey = &key // part of the cursor checksum
 	}
-	return f, nil
+	return filter, nil
 }
 
 // jobFilter converts the filters other than the tenant and the recipient.
@@ -207,7 +207,7 @@ func (p *ListParams) jobFilter(clientTenant string) (store.Filter, error) {
 		channel = new(string(p.Channel))
 	}
 
-	created, err := period("Since", "Until", p.Since, p.Until)
+	created, err := parsePeriod("Since", "Until", p.Since, p.Until)
 	if err != nil {
 		return store.Filter{}, err
 	}
@@ -264,7 +264,7 @@ func (p *ListParams) checkDelivery() error {
 	return checkOptionalName("Category", p.Category)
 }
 
-func period(sinceField, untilField string, since, until time.Time) (store.Period, error) {
+func parsePeriod(sinceField, untilField string, since, until time.Time) (store.Period, error) {
 	if err := cmp.Or(checkTime(sinceField, since), checkTime(untilField, until)); err != nil {
 		return store.Period{}, err
 	}
@@ -295,7 +295,7 @@ func errorFilter(similar, contains string) (store.ErrorFilter, error) {
 
 // listCursor returns the format of a job list's cursors: a version, the last ID read, and a checksum of both and the
 // filters. It is not signed, because a forged cursor reveals only jobs that the caller can already list.
-func (p *ListParams) listCursor(f store.Filter) cursorFormat[uuid.UUID] {
+func (p *ListParams) listCursor(filter store.Filter) cursorFormat[uuid.UUID] {
 	const (
 		version = 1
 		idEnd   = 1 + len(uuid.Nil)
@@ -305,7 +305,7 @@ func (p *ListParams) listCursor(f store.Filter) cursorFormat[uuid.UUID] {
 		first: uuid.Max,
 		marshal: func(last uuid.UUID) []byte {
 			b := append([]byte{version}, last[:]...)
-			return append(b, p.cursorSum(f, b)...)
+			return append(b, p.cursorSum(filter, b)...)
 		},
 		unmarshal: func(b []byte) (uuid.UUID, bool) {
 			if len(b) < idEnd {
@@ -316,11 +316,11 @@ func (p *ListParams) listCursor(f store.Filter) cursorFormat[uuid.UUID] {
 	}
 }
 
-func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
+func (p *ListParams) cursorSum(filter store.Filter, b []byte) []byte {
 	h := sha256.New()
 	h.Write(b)
 
-	for _, part := range []*string{f.Tenant, f.RecipientKey, f.Channel} {
+	for _, part := range []*string{filter.Tenant, filter.RecipientKey, filter.Channel} {
 		if part == nil {
 			h.Write([]byte{0})
 			continue
@@ -329,27 +329,27 @@ func (p *ListParams) cursorSum(f store.Filter, b []byte) []byte {
 		h.Write([]byte(*part))
 	}
 
-	if f.Status != nil {
-		h.Write([]byte{byte(*f.Status)})
+	if filter.Status != nil {
+		h.Write([]byte{byte(*filter.Status)})
 	}
 
 	// Unused filters add nothing, so cursors stay valid across releases.
 	hasText := cmp.Or(p.Error, p.ErrorContains, p.ProviderID, p.Search, p.Group) != ""
-	if f.Created != (store.Period{}) || hasText {
+	if filter.Created != (store.Period{}) || hasText {
 		h.Write(unicode15.Appendf(nil, "%d %d %q %q %q %q",
-			p.Since.UnixMicro(), p.Until.UnixMicro(), f.Error, p.ProviderID, p.Search, p.Group))
+			p.Since.UnixMicro(), p.Until.UnixMicro(), filter.Error, p.ProviderID, p.Search, p.Group))
 	}
-	if f.Category != "" || f.DeliveryState != "" {
-		h.Write(unicode15.Appendf(nil, "%q %q", f.Category, f.DeliveryState))
+	if filter.Category != "" || filter.DeliveryState != "" {
+		h.Write(unicode15.Appendf(nil, "%q %q", filter.Category, filter.DeliveryState))
 	}
-	if f.User != "" {
-		h.Write(unicode15.Appendf(nil, "user %q", f.User))
+	if filter.User != "" {
+		h.Write(unicode15.Appendf(nil, "user %q", filter.User))
 	}
-	if !f.ScheduledUntil.IsZero() {
-		h.Write(fmt.Appendf(nil, "scheduled %d", f.ScheduledUntil.UnixMicro()))
+	if !filter.ScheduledUntil.IsZero() {
+		h.Write(fmt.Appendf(nil, "scheduled %d", filter.ScheduledUntil.UnixMicro()))
 	}
-	if f.NoCategory || f.Priority != 0 {
-		h.Write(fmt.Appendf(nil, "source %t %d", f.NoCategory, f.Priority))
+	if filter.NoCategory || filter.Priority != 0 {
+		h.Write(fmt.Appendf(nil, "source %t %d", filter.NoCategory, filter.Priority))
 	}
 
 	return h.Sum(nil)[:8]
@@ -374,16 +374,16 @@ func (p *ListParams) cleanSearch() error {
 	return nil
 }
 
-// resolve adds the filters that need database lookups to f.
-func (c *Client) resolve(ctx context.Context, server *pgxpool.Pool, p *ListParams, f store.Filter) (store.Filter, error) {
+// resolveFilter adds the filters that need database lookups to filter.
+func (c *Client) resolveFilter(ctx context.Context, server *pgxpool.Pool, p *ListParams, filter store.Filter) (store.Filter, error) {
 	var err error
 	switch {
 	case p.Recipient != "":
-		f.RecipientKeys, err = c.recipientKeys(ctx, server, f.Tenant, p.Channel, p.Recipient, maxSearchSteps)
+		filter.RecipientKeys, err = c.recipientKeys(ctx, server, filter.Tenant, p.Channel, p.Recipient, maxSearchSteps)
 	case p.Search != "":
-		err = c.search(ctx, server, p.Search, &f)
+		err = c.resolveSearch(ctx, server, p.Search, &filter)
 	}
-	return f, err
+	return filter, err
 }
 
 // plainRecipient matches text that is far more likely a recipient than a provider's message ID.
@@ -398,41 +398,42 @@ func isUnknownRecipient(search string, resolved store.Filter) bool {
 // maxSearchedUsers limits a search for a user ID that many tenants have.
 const maxSearchedUsers = 50
 
-// search sets the fields of f that select the results for text.
-func (c *Client) search(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) error {
+// resolveSearch sets the fields of filter that select the results for text.
+func (c *Client) resolveSearch(ctx context.Context, server *pgxpool.Pool, text string, filter *store.Filter) error {
 	var err error
-	f.Found, err = c.findByIDOrKey(ctx, server, f.Tenant, text)
+	filter.Found, err = c.findByIDOrKey(ctx, server, filter.Tenant, text)
 	if err != nil {
 		return err
 	}
 
-	f.FoundUsers, err = c.store.FindUsers(ctx, server, f.Tenant, text, maxSearchedUsers)
+	filter.FoundUsers, err = c.store.FindUsers(ctx, server, filter.Tenant, text, maxSearchedUsers)
 	if err != nil {
 		return err
 	}
 
-	isRecipient, err := c.searchRecipient(ctx, server, text, f)
+	isRecipient, err := c.searchRecipient(ctx, server, text, filter)
 	if err != nil {
 		return err
 	}
-	if isRecipient || len(f.Found) > 0 || len(f.FoundUsers) > 0 {
+	if isRecipient || len(filter.Found) > 0 || len(filter.FoundUsers) > 0 {
 		return nil
 	}
 
-	f.Found, err = c.findByKeyPrefix(ctx, server, f.Tenant, text)
+	// Nothing matches exactly. Try a key prefix, and only then provider IDs, which have no index.
+	filter.Found, err = c.findByKeyPrefix(ctx, server, filter.Tenant, text)
 	if err != nil {
 		return err
 	}
 
-	if len(f.Found) == 0 {
-		f.ProviderID = text
+	if len(filter.Found) == 0 {
+		filter.ProviderID = text
 	}
 	return nil
 }
 
-// searchRecipient reports whether text is the recipient of a job. If so, it makes f select that recipient's jobs.
-func (c *Client) searchRecipient(ctx context.Context, server *pgxpool.Pool, text string, f *store.Filter) (bool, error) {
-	found, err := c.findSpellings(ctx, server, f.Tenant, text, maxSearchSteps)
+// searchRecipient reports whether text is the recipient of a job. If so, it makes filter select that recipient's jobs.
+func (c *Client) searchRecipient(ctx context.Context, server *pgxpool.Pool, text string, filter *store.Filter) (bool, error) {
+	found, err := c.findSpellings(ctx, server, filter.Tenant, text, maxSearchSteps)
 	if errors.Is(err, ErrInvalid) {
 		return false, nil
 	}
@@ -440,7 +441,7 @@ func (c *Client) searchRecipient(ctx context.Context, server *pgxpool.Pool, text
 		return false, err
 	}
 
-	job, err := found.latest(ctx, found.filter())
+	job, err := found.latestJob(ctx, found.filter())
 	if err != nil {
 		return false, err
 	}
@@ -448,8 +449,8 @@ func (c *Client) searchRecipient(ctx context.Context, server *pgxpool.Pool, text
 		return false, nil
 	}
 
-	f.RecipientKeys = found.keys
-	f.Addresses = found.addresses
+	filter.RecipientKeys = found.keys
+	filter.Addresses = found.addresses
 	return true, nil
 }
 
@@ -533,7 +534,7 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 		return nil, "", invalid("Limit", "must be between 1 and 100")
 	}
 
-	only, err := c.tenantFilter(p.Tenant)
+	onlyTenant, err := c.tenantFilter(p.Tenant)
 	if err != nil {
 		return nil, "", err
 	}
@@ -544,7 +545,7 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 	}
 
 	today := store.DayOf(time.Now())
-	names, err := c.activeTenants(ctx, only, after, limit+1, today)
+	names, err := c.activeTenants(ctx, onlyTenant, after, limit+1, today)
 	if err != nil {
 		return nil, "", databaseError("list tenants", err)
 	}
@@ -561,10 +562,10 @@ func (c *Client) Tenants(ctx context.Context, p TenantParams) (page []TenantSumm
 }
 
 // activeTenants returns tenants in order. The first limit of them have no gaps.
-func (c *Client) activeTenants(ctx context.Context, only *string, after string, limit int, today store.Day) ([]string, error) {
+func (c *Client) activeTenants(ctx context.Context, onlyTenant *string, after string, limit int, today store.Day) ([]string, error) {
 	from := after + "\x01" // the first possible name after it
-	if only != nil {
-		from = max(from, *only)
+	if onlyTenant != nil {
+		from = max(from, *onlyTenant)
 		limit = 1
 	}
 
@@ -573,7 +574,7 @@ func (c *Client) activeTenants(ctx context.Context, only *string, after string, 
 		return nil, err
 	}
 
-	limited, err := c.store.ListTenantLimits(ctx, c.pool, only, after, limit)
+	limited, err := c.store.ListTenantLimits(ctx, c.pool, onlyTenant, after, limit)
 	if err != nil {
 		return nil, err
 	}
@@ -581,8 +582,8 @@ func (c *Client) activeTenants(ctx context.Context, only *string, after string, 
 		names = append(names, limited[i].Tenant)
 	}
 
-	if only != nil {
-		names = slices.DeleteFunc(names, func(name string) bool { return name != *only })
+	if onlyTenant != nil {
+		names = slices.DeleteFunc(names, func(name string) bool { return name != *onlyTenant })
 	}
 
 	slices.Sort(names)

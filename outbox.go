@@ -239,8 +239,8 @@ func (c *Client) publish(ctx context.Context, tx callerTx, e Event) (uuid.UUID, 
 	}
 
 	return perform(ctx, c, tx, action[uuid.UUID]{
-		name:  "publish",
-		check: cmp.Or(e.check(), tenantErr),
+		name:          "publish",
+		validationErr: cmp.Or(e.check(), tenantErr),
 		run: func(q store.Querier) (uuid.UUID, error) {
 			return c.store.Publish(ctx, q, e.ID, e.Tenant, e.Topic, e.Key, e.Body)
 		},
@@ -371,9 +371,9 @@ func parkedFromRow(r *store.ParkedEvent) ParkedEvent {
 // [ErrNotFound] if the event does not exist and [ErrNotParked] if it is not parked.
 func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) error {
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name:  "redrive",
-		op:    op,
-		check: c.checkOutboxAccess(),
+		name:          "redrive",
+		op:            op,
+		validationErr: c.checkOutboxAccess(),
 		run: func(q store.Querier) (none, error) {
 			done, found, err := c.store.RedriveEvent(ctx, q, id, store.By(op))
 			if err != nil {
@@ -387,8 +387,8 @@ func (c *Client) RedriveEvent(ctx context.Context, id uuid.UUID, op Operation) e
 			}
 			return none{}, nil
 		},
-		done:  func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
-		wakes: c.relays,
+		onCommit: func(none) { c.log.Info("event.redriven", "eventId", id, "actor", op.Actor) },
+		wakes:    c.relayWakers,
 	})
 
 	return err
@@ -425,20 +425,20 @@ func (c *Client) RedriveEvents(ctx context.Context, p RedriveEventsParams) (Redr
 	return done, err
 }
 
-func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, every time.Duration, err error) {
+func (c *Client) parkedFilter(p *RedriveEventsParams) (filter store.ParkedFilter, every time.Duration, err error) {
 	reasons := []ParkedReason{ParkedExhausted, ParkedRefused, ParkedDisabled}
 	if p.Reason != "" && !slices.Contains(reasons, p.Reason) {
-		return f, 0, invalid("Reason", "must be exhausted, refused or disabled")
+		return filter, 0, invalid("Reason", "must be exhausted, refused or disabled")
 	}
 
 	p.Limit = cmp.Or(p.Limit, defaultRedrive)
 	if p.Limit < 1 || p.Limit > maxRedrive {
-		return f, 0, invalid("Limit", "must be between 1 and 1,000")
+		return filter, 0, invalid("Limit", "must be between 1 and 1,000")
 	}
 
 	every, err = redriveInterval(p.PerSecond)
 	if err != nil {
-		return f, 0, err
+		return filter, 0, err
 	}
 
 	err = cmp.Or(
@@ -448,28 +448,28 @@ func (c *Client) parkedFilter(p *RedriveEventsParams) (f store.ParkedFilter, eve
 		checkOperation(p.Operation),
 	)
 	if err != nil {
-		return f, 0, err
+		return filter, 0, err
 	}
 
 	return store.ParkedFilter{Endpoint: p.Endpoint, Reason: string(p.Reason), Since: p.Since}, every, nil
 }
 
 func (c *Client) redriveEvents(
-	ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation,
+	ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, op Operation,
 ) (done Redriven, last uuid.UUID, err error) {
 	err = c.inPieces(ctx, limit, func(q store.Querier, limit int) (err error) {
-		done.Retried, last, err = c.store.RedriveEvents(ctx, q, f, limit, every, store.By(op))
+		done.Retried, last, err = c.store.RedriveEvents(ctx, q, filter, limit, every, store.By(op))
 		return err
 	})
 	if err != nil {
 		return Redriven{}, uuid.Nil, databaseError("redrive", err)
 	}
 
-	done.Remaining = c.store.EventsLeft(ctx, c.pool, f)
-	c.log.Info("events.redriven", "endpoint", f.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", op.Actor)
+	done.Remaining = c.store.EventsLeft(ctx, c.pool, filter)
+	c.log.Info("events.redriven", "endpoint", filter.Endpoint, "retried", done.Retried, "remaining", done.Remaining, "actor", op.Actor)
 
 	if done.Retried > 0 {
-		c.relays.wake(ctx)
+		c.relayWakers.wake(ctx)
 	}
 	return done, last, nil
 }
@@ -555,7 +555,7 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 			}
 			return since, nil
 		},
-		done: func(time.Time) { c.log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor) },
+		onCommit: func(time.Time) { c.log.Info("endpoint.enabled", "endpoint", p.Name, "actor", p.Operation.Actor) },
 	})
 	if err != nil {
 		return 0, err
@@ -585,10 +585,10 @@ func (c *Client) EnableEndpoint(ctx context.Context, p EnableParams) (int, error
 const maxEnable = 1_000_000
 
 // redriveMissed redrives up to limit matching events in batches.
-func (c *Client) redriveMissed(ctx context.Context, f store.ParkedFilter, limit int, every time.Duration, op Operation) (int, error) {
+func (c *Client) redriveMissed(ctx context.Context, filter store.ParkedFilter, limit int, every time.Duration, op Operation) (int, error) {
 	total := 0
 	for total < limit {
-		done, last, err := c.redriveEvents(ctx, f, min(limit-total, maxRedrive), every, op)
+		done, last, err := c.redriveEvents(ctx, filter, min(limit-total, maxRedrive), every, op)
 		if err != nil {
 			return total, err
 		}
@@ -597,7 +597,7 @@ func (c *Client) redriveMissed(ctx context.Context, f store.ParkedFilter, limit 
 		}
 
 		total += done.Retried
-		f.After = last
+		filter.After = last
 	}
 
 	return total, nil

@@ -98,9 +98,9 @@ type QuietHours struct {
 	Channel Channel
 }
 
-// rules validates p and returns its stored form.
-func (p *Policy) rules() (category.Rules, error) {
-	r := category.Rules{
+// toRules validates p and returns its stored form.
+func (p *Policy) toRules() (category.Rules, error) {
+	rules := category.Rules{
 		Essential:                    p.Essential,
 		Unsubscribe:                  p.Unsubscribe,
 		TimeZone:                     p.TimeZone,
@@ -108,20 +108,20 @@ func (p *Policy) rules() (category.Rules, error) {
 		ExpireAfterSeconds:           int64(p.ExpireAfter / time.Second),
 	}
 	if err := p.checkFields(); err != nil {
-		return r, err
+		return rules, err
 	}
 
 	for i, l := range p.Limits {
 		field := fmt.Sprintf("Limits[%d].", i)
 		limit := RateLimit{Max: l.Max, Window: l.Window, Channel: l.Channel}
 		if err := limit.validateAs(field); err != nil {
-			return r, err
+			return rules, err
 		}
 		if l.Window%time.Second != 0 {
-			return r, invalid(field+"Window", "must be a whole number of seconds")
+			return rules, invalid(field+"Window", "must be a whole number of seconds")
 		}
 
-		r.Limits = append(r.Limits, ratelimit.QuotaLimit{
+		rules.Limits = append(rules.Limits, ratelimit.QuotaLimit{
 			Max:     l.Max,
 			Window:  l.Window,
 			Channel: string(l.Channel),
@@ -130,19 +130,19 @@ func (p *Policy) rules() (category.Rules, error) {
 	}
 
 	for i, q := range p.QuietHours {
-		period, err := q.period(fmt.Sprintf("QuietHours[%d].", i))
+		period, err := q.toPeriod(fmt.Sprintf("QuietHours[%d].", i))
 		if err != nil {
-			return r, err
+			return rules, err
 		}
-		r.QuietHours = append(r.QuietHours, period)
+		rules.QuietHours = append(rules.QuietHours, period)
 	}
 
-	for _, q := range r.QuietHours {
-		if _, opens := category.Opening(r.QuietHours, q.Channel, time.Unix(0, 0).UTC()); !opens {
-			return r, invalid("QuietHours", "must not cover the whole week")
+	for _, q := range rules.QuietHours {
+		if _, opens := category.Opening(rules.QuietHours, q.Channel, time.Unix(0, 0).UTC()); !opens {
+			return rules, invalid("QuietHours", "must not cover the whole week")
 		}
 	}
-	return r, nil
+	return rules, nil
 }
 
 const (
@@ -176,7 +176,7 @@ func isWholeSecondsUpTo(d, limit time.Duration) bool {
 	return d >= 0 && d <= limit && d%time.Second == 0
 }
 
-func (q QuietHours) period(field string) (category.Period, error) {
+func (q QuietHours) toPeriod(field string) (category.Period, error) {
 	p := category.Period{
 		From:    category.MinuteOfDay(q.From),
 		Until:   category.MinuteOfDay(q.Until),
@@ -201,16 +201,16 @@ func (q QuietHours) period(field string) (category.Period, error) {
 	return p, nil
 }
 
-func policyFromRules(r *category.Rules) Policy {
+func policyFromRules(rules *category.Rules) Policy {
 	p := Policy{
-		Essential:             r.Essential,
-		Unsubscribe:           r.Unsubscribe,
-		TimeZone:              r.TimeZone,
-		FallbackOnUndelivered: time.Duration(r.FallbackOnUndeliveredSeconds) * time.Second,
-		ExpireAfter:           time.Duration(r.ExpireAfterSeconds) * time.Second,
+		Essential:             rules.Essential,
+		Unsubscribe:           rules.Unsubscribe,
+		TimeZone:              rules.TimeZone,
+		FallbackOnUndelivered: time.Duration(rules.FallbackOnUndeliveredSeconds) * time.Second,
+		ExpireAfter:           time.Duration(rules.ExpireAfterSeconds) * time.Second,
 	}
 
-	for _, l := range r.Limits {
+	for _, l := range rules.Limits {
 		p.Limits = append(p.Limits, CategoryLimit{
 			Max:     l.Max,
 			Window:  l.Window,
@@ -219,7 +219,7 @@ func policyFromRules(r *category.Rules) Policy {
 		})
 	}
 
-	for _, q := range r.QuietHours {
+	for _, q := range rules.QuietHours {
 		p.QuietHours = append(p.QuietHours, QuietHours{
 			From:    category.TimeOfDay(q.From),
 			Until:   category.TimeOfDay(q.Until),
@@ -231,11 +231,11 @@ func policyFromRules(r *category.Rules) Policy {
 }
 
 // Policies manages the stored policies of categories.
-type Policies struct{ c *Client }
+type Policies struct{ client *Client }
 
 // Policies returns a handle that changes the default policies of all tenants. On a tenant-scoped client, it changes
 // that tenant's overrides instead. An override replaces the whole default, unless the default is essential.
-func (c *Client) Policies() Policies { return Policies{c: c} }
+func (c *Client) Policies() Policies { return Policies{client: c} }
 
 // StoredPolicy is a category's default policy or, if Override is true, the override of Tenant.
 type StoredPolicy struct {
@@ -269,14 +269,14 @@ func (ps Policies) SetSQLTx(ctx context.Context, tx SQLTx, category string, p Po
 	return ps.set(ctx, sqlTx(tx), category, &p, op)
 }
 
-// row validates a policy and returns what Set stores.
-func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
-	key, err := ps.key(name)
+// toRow validates a policy and returns what Set stores.
+func (ps Policies) toRow(name string, p *Policy) (store.Policy, error) {
+	key, err := ps.keyFor(name)
 	if err != nil {
 		return store.Policy{}, err
 	}
 
-	rules, err := p.rules()
+	rules, err := p.toRules()
 	if err != nil {
 		return store.Policy{}, err
 	}
@@ -297,24 +297,24 @@ func (ps Policies) row(name string, p *Policy) (store.Policy, error) {
 }
 
 func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy, op Operation) error {
-	row, err := ps.row(name, p)
+	row, err := ps.toRow(name, p)
 	if err != nil {
 		return err
 	}
 
-	warning, err := perform(ctx, ps.c, tx, action[string]{
+	warning, err := perform(ctx, ps.client, tx, action[string]{
 		name: "change policy",
 		op:   op,
 		run: func(q store.Querier) (string, error) {
 			var warning string
-			err := ps.locked(ctx, q, row.PolicyKey, op, func(old, def *category.Policy) (string, error) {
-				warning = lostValuesWarning(row, old, def)
+			err := ps.lockAndStore(ctx, q, row.PolicyKey, op, func(old, defaultPolicy *category.Policy) (string, error) {
+				warning = lostValuesWarning(row, old, defaultPolicy)
 				return row.Rules, nil
 			})
 			return warning, err
 		},
-		done: func(string) {
-			ps.changed(ctx, name, op)
+		onCommit: func(string) {
+			ps.afterChange(ctx, name, op)
 			ps.warn(ctx, row.PolicyKey, p)
 		},
 	})
@@ -322,19 +322,19 @@ func (ps Policies) set(ctx context.Context, tx callerTx, name string, p *Policy,
 		return err
 	}
 
-	core.Warn(ctx, ps.c.log, "change policy", warning)
+	core.Warn(ctx, ps.client.log, "change policy", warning)
 	return nil
 }
 
-// lostValuesWarning names the values of old that row removes or hides, or returns "". For old and def, see Policies.locked.
-func lostValuesWarning(row store.Policy, old, def *category.Policy) string {
+// lostValuesWarning names the values of old that row removes or hides, or returns "". For old and defaultPolicy, see Policies.lockAndStore.
+func lostValuesWarning(row store.Policy, old, defaultPolicy *category.Policy) string {
 	firstOverride := old.Row.Override != row.Override
-	if firstOverride && def.Essential { // the default still applies
+	if firstOverride && defaultPolicy.Essential { // the default still applies
 		return ""
 	}
 
 	next := category.Decode(row).Rules
-	next.Unsubscribe = next.Unsubscribe || def.Unsubscribe
+	next.Unsubscribe = next.Unsubscribe || defaultPolicy.Unsubscribe
 
 	lost := old.Lost(next, settingdiff.Removed)
 	if lost == nil {
@@ -356,7 +356,7 @@ func lostValuesWarning(row store.Policy, old, def *category.Policy) string {
 // A tenant's first override starts as a copy of the default policy. Essential is not copied, and ExpireAfter stays
 // zero, which follows the default's.
 func (ps Policies) Update(ctx context.Context, name string, change func(*Policy), op Operation) error {
-	key, err := ps.key(name)
+	key, err := ps.keyFor(name)
 	if err != nil {
 		return err
 	}
@@ -366,33 +366,33 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 
 	var p Policy
 	var warning string
-	applyChange := func(old, def *category.Policy) (string, error) {
+	applyChange := func(old, defaultPolicy *category.Policy) (string, error) {
 		if old.Err != nil {
 			return "", invalid("Category", "has a malformed stored policy, which must be replaced as a whole")
 		}
 
 		p = policyFromRules(&old.Rules)
-		p.Unsubscribe = p.Unsubscribe || def.Unsubscribe
+		p.Unsubscribe = p.Unsubscribe || defaultPolicy.Unsubscribe
 		change(&p)
-		warning = overrideWarning(&p, def)
+		warning = overrideWarning(&p, defaultPolicy)
 
-		row, err := ps.row(name, &p)
+		row, err := ps.toRow(name, &p)
 		if err != nil {
 			return "", err
 		}
 		return old.Merge(category.Decode(row).Rules), nil
 	}
 
-	_, err = perform(ctx, ps.c, ownTx, action[none]{
+	_, err = perform(ctx, ps.client, ownTx, action[none]{
 		name: "change policy",
 		op:   op,
 		run: func(q store.Querier) (none, error) {
-			return none{}, ps.locked(ctx, q, key, op, applyChange)
+			return none{}, ps.lockAndStore(ctx, q, key, op, applyChange)
 		},
-		done: func(none) {
-			ps.changed(ctx, name, op)
+		onCommit: func(none) {
+			ps.afterChange(ctx, name, op)
 			ps.warn(ctx, key, &p)
-			core.Warn(ctx, ps.c.log, "change policy", warning)
+			core.Warn(ctx, ps.client.log, "change policy", warning)
 		},
 	})
 
@@ -400,22 +400,22 @@ func (ps Policies) Update(ctx context.Context, name string, change func(*Policy)
 }
 
 // overrideWarning says what an override cannot change about its default, or returns "".
-func overrideWarning(override *Policy, def *category.Policy) string {
+func overrideWarning(override *Policy, defaultPolicy *category.Policy) string {
 	switch {
-	case def.Essential:
+	case defaultPolicy.Essential:
 		return "The override has no effect, because the default policy is essential."
-	case def.Unsubscribe && !override.Unsubscribe:
+	case defaultPolicy.Unsubscribe && !override.Unsubscribe:
 		return "The unsubscribe links stay, because the default policy has them."
 	}
 	return ""
 }
 
-// locked locks a policy and stores the rules that next returns. old is the stored policy or, for a tenant's first override, a
-// copy of the default. def is the default of an override, and otherwise empty.
-func (ps Policies) locked(
-	ctx context.Context, q store.Querier, key store.PolicyKey, op Operation, next func(old, def *category.Policy) (string, error),
+// lockAndStore locks a policy and stores the rules that next returns. old is the stored policy or, for a tenant's first override, a
+// copy of the default. defaultPolicy is the default of an override, and otherwise empty.
+func (ps Policies) lockAndStore(
+	ctx context.Context, q store.Querier, key store.PolicyKey, op Operation, next func(old, defaultPolicy *category.Policy) (string, error),
 ) error {
-	s := ps.c.store
+	s := ps.client.store
 	return s.WithinCap(ctx, q, store.CapPolicies, []string{key.Tenant}, func() error {
 		row, existed, err := s.LockPolicy(ctx, q, key)
 		if err != nil {
@@ -431,15 +431,17 @@ func (ps Policies) locked(
 		}
 
 		old := category.Decode(row)
-		def := category.Decode(defaultRow)
+		defaultPolicy := category.Decode(defaultRow)
 
+		// A tenant's first override starts as a copy of the default. It cannot be essential, and a zero expiry keeps following
+		// the default's.
 		if !existed && defaultRow.Rules != "" {
 			old = category.Decode(defaultRow)
 			old.Essential = false
 			old.ExpireAfterSeconds = 0
 		}
 
-		rules, err := next(old, def)
+		rules, err := next(old, defaultPolicy)
 		if err != nil {
 			return err
 		}
@@ -451,13 +453,13 @@ func (ps Policies) locked(
 // CountExpired is a dry run of [Policies.Set]. It validates p, and counts the pending jobs, including fallbacks, that
 // would be past their ExpireAfter. A call stops after about two seconds. Add up the counts of all pages.
 func (ps Policies) CountExpired(ctx context.Context, name string, p Policy, cursor string) (count int, next string, err error) {
-	row, err := ps.row(name, &p)
+	row, err := ps.toRow(name, &p)
 	if err != nil {
 		return 0, "", err
 	}
 
-	c := ps.c
-	filter := store.Filter{Tenant: ps.c.tenant, Status: new(store.StatusPending), Category: name}
+	c := ps.client
+	filter := store.Filter{Tenant: ps.client.tenant, Status: new(store.StatusPending), Category: name}
 	format := new(ListParams).listCursor(filter)
 	page := store.Page{More: true}
 
@@ -516,15 +518,15 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	var items []int
 	var keys []store.PolicyKey
 	for i := range results {
-		j := &results[i].Job
-		isNewItem := j.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
+		job := &results[i].Job
+		isNewItem := job.Digest.Window > 0 && results[i].Err == nil && !results[i].Replayed
 		if !isNewItem {
 			continue
 		}
 
 		items = append(items, i)
-		if j.Category != "" && j.ExpiresAt.IsZero() {
-			keys = append(keys, category.Key(j.Tenant, j.Category))
+		if job.Category != "" && job.ExpiresAt.IsZero() {
+			keys = append(keys, category.Key(job.Tenant, job.Category))
 		}
 	}
 
@@ -539,15 +541,15 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 	}
 
 	for _, i := range items {
-		j := &results[i].Job
-		expireAfter := after[category.Key(j.Tenant, j.Category)]
-		policyAllowsWindow := expireAfter == 0 || expireAfter > j.Digest.Window
-		outlastsWindow := j.ExpiresAt.After(j.NextAttemptAt) || (j.ExpiresAt.IsZero() && policyAllowsWindow)
+		job := &results[i].Job
+		expireAfter := after[category.Key(job.Tenant, job.Category)]
+		policyAllowsWindow := expireAfter == 0 || expireAfter > job.Digest.Window
+		outlastsWindow := job.ExpiresAt.After(job.NextAttemptAt) || (job.ExpiresAt.IsZero() && policyAllowsWindow)
 		if outlastsWindow {
 			continue
 		}
 
-		j.Warning = text
+		job.Warning = text
 		if core.WarningsOf(ctx) != nil || !recent(c.itemChecks.loggedAt.Load()) {
 			c.itemChecks.loggedAt.Store(new(time.Now()))
 			core.Warn(ctx, c.log, "schedule", text)
@@ -559,24 +561,24 @@ func (c *Client) warnOfExpiringItems(ctx context.Context, q store.Querier, resul
 
 // warn checks the names in a policy and its key.
 func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
-	t := ps.c.target("", "")
-	t.Covering = true
-	t.Policy = key
-	t.Stored = store.HasPolicies
+	target := ps.client.warningTarget("", "")
+	target.Covering = true
+	target.Policy = key
+	target.Stored = store.HasPolicies
 
 	for _, l := range p.Limits {
-		t.Channels = append(t.Channels, string(l.Channel))
+		target.Channels = append(target.Channels, string(l.Channel))
 	}
 
 	for _, q := range p.QuietHours {
-		t.Channels = append(t.Channels, string(q.Channel))
+		target.Channels = append(target.Channels, string(q.Channel))
 	}
 
 	if len(p.QuietHours) > 0 || p.ExpireAfter > 0 {
-		t.Waits = &diagnose.Waits{Tenant: ps.c.tenant, Categories: []string{key.Category}}
+		target.Waits = &diagnose.Waits{Tenant: ps.client.tenant, Categories: []string{key.Category}}
 	}
 
-	ps.c.warn(ctx, "change policy", t)
+	ps.client.warn(ctx, "change policy", target)
 }
 
 // Delete removes the policy that [Policies.Set] stored, or returns [ErrNotFound]. Deleting an override restores the
@@ -584,7 +586,7 @@ func (ps Policies) warn(ctx context.Context, key store.PolicyKey, p *Policy) {
 func (ps Policies) Delete(ctx context.Context, category string, op Operation) error {
 	err := ps.delete(ctx, ownTx, category, op)
 	if errors.Is(err, ErrNotFound) {
-		key, _ := ps.key(category) // delete has validated it
+		key, _ := ps.keyFor(category) // delete has validated it
 		ps.warn(ctx, key, &Policy{})
 	}
 	return err
@@ -601,16 +603,16 @@ func (ps Policies) DeleteSQLTx(ctx context.Context, tx SQLTx, category string, o
 }
 
 func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Operation) error {
-	key, err := ps.key(name)
+	key, err := ps.keyFor(name)
 	if err != nil {
 		return err
 	}
 
-	_, err = perform(ctx, ps.c, tx, action[none]{
+	_, err = perform(ctx, ps.client, tx, action[none]{
 		name: "change policy",
 		op:   op,
 		run: func(q store.Querier) (none, error) {
-			existed, err := ps.c.store.DeletePolicy(ctx, q, key, store.By(op))
+			existed, err := ps.client.store.DeletePolicy(ctx, q, key, store.By(op))
 			if err != nil {
 				return none{}, err
 			}
@@ -619,15 +621,15 @@ func (ps Policies) delete(ctx context.Context, tx callerTx, name string, op Oper
 			}
 			return none{}, nil
 		},
-		done: func(none) { ps.changed(ctx, name, op) },
+		onCommit: func(none) { ps.afterChange(ctx, name, op) },
 	})
 
 	return err
 }
 
-// changed logs a change and wakes the first waiting jobs. Workers wake the rest, or all of them if this fails.
-func (ps Policies) changed(ctx context.Context, name string, op Operation) {
-	c := ps.c
+// afterChange logs a change and wakes the first waiting jobs. Workers wake the rest, or all of them if this fails.
+func (ps Policies) afterChange(ctx context.Context, name string, op Operation) {
+	c := ps.client
 	c.log.Info("policy.changed", "category", name, "actor", op.Actor)
 	c.itemChecks.unusedAt.Store(nil)
 
@@ -637,27 +639,27 @@ func (ps Policies) changed(ctx context.Context, name string, op Operation) {
 		return
 	}
 	if woken > 0 {
-		c.wakers.wake(ctx)
+		c.jobWakers.wake(ctx)
 	}
 }
 
-func (ps Policies) key(name string) (store.PolicyKey, error) {
+func (ps Policies) keyFor(name string) (store.PolicyKey, error) {
 	key := store.PolicyKey{Category: name}
-	if ps.c.tenant != nil {
-		key = category.Key(*ps.c.tenant, name)
+	if ps.client.tenant != nil {
+		key = category.Key(*ps.client.tenant, name)
 	}
-	return key, cmp.Or(ps.c.scopeErr, checkCategory("Category", name))
+	return key, cmp.Or(ps.client.scopeErr, checkCategory("Category", name))
 }
 
 // Get returns the named category's default policy or, for a tenant-scoped client, the policy in effect for that tenant. It
 // returns [ErrNotFound] if there is none.
 func (ps Policies) Get(ctx context.Context, name string) (StoredPolicy, error) {
-	key, err := ps.key(name)
+	key, err := ps.keyFor(name)
 	if err != nil {
 		return StoredPolicy{}, err
 	}
 
-	found, err := category.Load(ctx, ps.c.store, ps.c.pool, []store.PolicyKey{key})
+	found, err := category.Load(ctx, ps.client.store, ps.client.pool, []store.PolicyKey{key})
 	if err != nil {
 		return StoredPolicy{}, databaseError("get policy", err)
 	}
@@ -679,8 +681,8 @@ const policyPage = 100
 
 // List returns up to 100 policies: the defaults, then the overrides that the client can see.
 func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy, next string, err error) {
-	if ps.c.scopeErr != nil {
-		return nil, "", ps.c.scopeErr
+	if ps.client.scopeErr != nil {
+		return nil, "", ps.client.scopeErr
 	}
 
 	after, err := policyCursor.decode(cursor)
@@ -688,7 +690,7 @@ func (ps Policies) List(ctx context.Context, cursor string) (page []StoredPolicy
 		return nil, "", err
 	}
 
-	rows, err := ps.c.store.ListPolicies(ctx, ps.c.pool, ps.c.tenant, after, policyPage+1)
+	rows, err := ps.client.store.ListPolicies(ctx, ps.client.pool, ps.client.tenant, after, policyPage+1)
 	if err != nil {
 		return nil, "", databaseError("list policies", err)
 	}
@@ -732,16 +734,16 @@ func storedPolicy(p *category.Policy) StoredPolicy {
 // TenantSenders manages the stored lists of addresses and domains that tenants' emails may use as their from. A stored list
 // extends the tenant's list in the provider's message.Senders. A tenant that has either list, even an empty one, is refused
 // every other sender. A change applies to scheduling within a second, and to deliveries within two.
-type TenantSenders struct{ c *Client }
+type TenantSenders struct{ client *Client }
 
 // TenantSenders returns a handle for tenants' allowed senders. It requires an unscoped client.
-func (c *Client) TenantSenders() TenantSenders { return TenantSenders{c: c} }
+func (c *Client) TenantSenders() TenantSenders { return TenantSenders{client: c} }
 
 // Set replaces a tenant's stored list with up to 100 entries, and returns it in lower case and sorted. An entry is an address,
 // or a domain without its subdomains. An empty or nil list is stored too. A warning names the removed entries.
 func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string, op Operation) ([]string, error) {
-	c := ts.c
-	if err := c.checkManaged(tenant); err != nil {
+	c := ts.client
+	if err := c.checkCanManage(tenant); err != nil {
 		return nil, err
 	}
 
@@ -767,9 +769,9 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 			removed = slices.DeleteFunc(old[tenant], func(s string) bool { return slices.Contains(list, s) })
 			return list, c.store.SetSenders(ctx, q, tenant, list, store.By(op))
 		},
-		done: func([]string) {
+		onCommit: func([]string) {
 			c.sendersChanged(tenant, op)
-			c.warn(ctx, "set senders", c.target(tenant, ""))
+			c.warn(ctx, "set senders", c.warningTarget(tenant, ""))
 			if len(removed) > 0 && core.WarningsOf(ctx) == nil { // the log must have no address
 				removed = []string{fmt.Sprintf("%d of its entries", len(removed))}
 			}
@@ -780,8 +782,8 @@ func (ts TenantSenders) Set(ctx context.Context, tenant string, senders []string
 
 // Get returns a tenant's stored list, or [ErrNotFound] if it has none.
 func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error) {
-	c := ts.c
-	if err := c.checkManaged(tenant); err != nil {
+	c := ts.client
+	if err := c.checkCanManage(tenant); err != nil {
 		return nil, err
 	}
 
@@ -799,11 +801,11 @@ func (ts TenantSenders) Get(ctx context.Context, tenant string) ([]string, error
 // Delete deletes a tenant's stored list, or returns [ErrNotFound]. Unless the provider has a list for the tenant, its emails
 // then come from the configured sender, whatever they request.
 func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation) error {
-	c := ts.c
+	c := ts.client
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name:  "delete senders",
-		op:    op,
-		check: c.checkManaged(tenant),
+		name:          "delete senders",
+		op:            op,
+		validationErr: c.checkCanManage(tenant),
 		run: func(q store.Querier) (none, error) {
 			found, err := c.store.DeleteSenders(ctx, q, tenant, store.By(op))
 			if err != nil {
@@ -814,7 +816,7 @@ func (ts TenantSenders) Delete(ctx context.Context, tenant string, op Operation)
 			}
 			return none{}, nil
 		},
-		done: func(none) { c.sendersChanged(tenant, op) },
+		onCommit: func(none) { c.sendersChanged(tenant, op) },
 	})
 
 	return err

@@ -42,7 +42,8 @@ func (c *Client) recipientKeys(
 		return nil, invalid("RecipientKey", "must not be empty or blank")
 	}
 
-	forms, err := c.store.Forms(ctx, server, tenant, c.letters(found, channels, recipient), address.Dropped(), c.ownKeys, steps)
+	// Find stored keys with the same letters, and keep those whose recipient normalizes to the same key.
+	forms, err := c.store.Forms(ctx, server, tenant, c.searchTerms(found, channels, recipient), address.Dropped(), c.hasCustomKeys, steps)
 	if err != nil {
 		return nil, err
 	}
@@ -90,14 +91,14 @@ func (k *recipientKeys) add(channel Channel, key string) {
 // isRecipientKey reports whether key is valid for a job.
 func isRecipientKey(key string) bool { return checkRecipient("RecipientKey", "", key) == nil }
 
-// letters returns the distinct search terms for the recipient's possible keys. Jobs stored before RecipientKey was
+// searchTerms returns the distinct search terms for the recipient's possible keys. Jobs stored before RecipientKey was
 // configured may use any spelling as their key. False matches are harmless, because the caller compares the results.
-func (c *Client) letters(found recipientKeys, channels []Channel, recipient string) []string {
+func (c *Client) searchTerms(found recipientKeys, channels []Channel, recipient string) []string {
 	var all []string
 	add := func(text string) {
 		text = address.Letters(text)
 		covered := slices.ContainsFunc(all, func(other string) bool {
-			return other == text || (c.ownKeys && strings.EqualFold(other, text)) // the search covers both cases
+			return other == text || (c.hasCustomKeys && strings.EqualFold(other, text)) // the search covers both cases
 		})
 		if !covered {
 			all = append(all, text)
@@ -106,7 +107,7 @@ func (c *Client) letters(found recipientKeys, channels []Channel, recipient stri
 
 	for _, key := range found {
 		add(key.Key)
-		if c.ownKeys {
+		if c.hasCustomKeys {
 			for _, guess := range address.Dialled(key.Key) {
 				add(guess)
 			}
@@ -128,7 +129,7 @@ func (c *Client) channelsOf(ctx context.Context, server *pgxpool.Pool, tenant *s
 	}
 
 	channels := c.knownChannels()
-	if !c.ownKeys {
+	if !c.hasCustomKeys {
 		return channels, nil
 	}
 
@@ -149,7 +150,7 @@ func (c *Client) knownChannels() []Channel {
 
 // spellings finds the stored spellings of a recipient. Search and erasure share it, so they always agree.
 type spellings struct {
-	c      *Client
+	client *Client
 	server *pgxpool.Pool
 	tenant *string
 	steps  int // see store.Forms; 0 is the exhaustive search of an erasure
@@ -184,7 +185,7 @@ func (c *Client) findSpellings(
 		return nil, err
 	}
 
-	s := &spellings{c: c, server: server, tenant: tenant, steps: steps, keys: keys}
+	s := &spellings{client: c, server: server, tenant: tenant, steps: steps, keys: keys}
 	if err := s.addAddress(ctx, recipient); err != nil {
 		return nil, err
 	}
@@ -201,21 +202,21 @@ func (c *Client) findSpellings(
 
 // addAddress adds the stored addresses that normalize as the recipient does.
 func (s *spellings) addAddress(ctx context.Context, recipient string) error {
-	channels := s.c.knownChannels()
+	channels := s.client.knownChannels()
 	var letters []string
 	for _, ch := range channels {
-		letters = append(letters, address.Letters(s.c.bareRecipient(ch, recipient)))
+		letters = append(letters, address.Letters(s.client.bareRecipient(ch, recipient)))
 	}
 
 	slices.Sort(letters)
-	forms, err := s.c.store.AddressForms(ctx, s.server, s.tenant, slices.Compact(letters), address.Dropped(), false, s.steps)
+	forms, err := s.client.store.AddressForms(ctx, s.server, s.tenant, slices.Compact(letters), address.Dropped(), false, s.steps)
 	if err != nil {
 		return err
 	}
 
 	for _, form := range forms {
 		for _, ch := range channels {
-			if s.c.bareRecipient(ch, form.Recipient) == s.c.bareRecipient(ch, recipient) {
+			if s.client.bareRecipient(ch, form.Recipient) == s.client.bareRecipient(ch, recipient) {
 				s.add(ch, form)
 			}
 		}
@@ -224,15 +225,15 @@ func (s *spellings) addAddress(ctx context.Context, recipient string) error {
 }
 
 func (s *spellings) addMailbox(ctx context.Context, mailbox string) error {
-	key := s.c.recipientKey(ChannelEmail, mailbox)
+	key := s.client.recipientKey(ChannelEmail, mailbox)
 	s.keys.add(ChannelEmail, key)
 
-	forms, err := s.forms(ctx, []string{mailbox, key}, address.Dropped())
+	forms, err := s.findForms(ctx, []string{mailbox, key}, address.Dropped())
 	if err != nil {
 		return err
 	}
 
-	named, err := s.c.store.NamedForms(ctx, s.server, s.tenant, mailbox)
+	named, err := s.client.store.NamedForms(ctx, s.server, s.tenant, mailbox)
 	if err != nil {
 		return err
 	}
@@ -254,18 +255,18 @@ func (s *spellings) addNumber(ctx context.Context, typed, number string) error {
 		return nil
 	}
 
-	s.numbers, err = s.internationals(ctx, number)
+	s.numbers, err = s.findInternationalNumbers(ctx, number)
 	if err != nil {
 		return err
 	}
 
 	formats := []string{number}
 	for _, international := range s.numbers {
-		s.keys.add(ChannelSMS, s.c.recipientKey(ChannelSMS, international))
+		s.keys.add(ChannelSMS, s.client.recipientKey(ChannelSMS, international))
 		formats = append(formats, address.Formats(international)...)
 	}
 
-	forms, err := s.forms(ctx, formats, append(address.Dropped(), "/"))
+	forms, err := s.findForms(ctx, formats, append(address.Dropped(), "/"))
 	if err != nil {
 		return err
 	}
@@ -312,10 +313,10 @@ func (s *spellings) isID(ctx context.Context, text string) (bool, error) {
 	return job != nil && job.Channel != string(ChannelSMS), nil
 }
 
-// internationals returns number in international format. Unless the client's configuration converts a national number,
+// findInternationalNumbers returns number in international format. Unless the client's configuration converts a national number,
 // it looks for jobs under every country code.
-func (s *spellings) internationals(ctx context.Context, number string) ([]string, error) {
-	converted := address.Number(s.c.recipientKey(ChannelSMS, number))
+func (s *spellings) findInternationalNumbers(ctx context.Context, number string) ([]string, error) {
+	converted := address.Number(s.client.recipientKey(ChannelSMS, number))
 	if strings.HasPrefix(number, "+") {
 		return []string{number}, nil
 	}
@@ -333,7 +334,7 @@ func (s *spellings) internationals(ctx context.Context, number string) ([]string
 		}
 	}
 
-	forms, err := s.forms(ctx, texts, []string{" ", "-", "(", ")"}) // each separator adds a lookup to each step
+	forms, err := s.findForms(ctx, texts, []string{" ", "-", "(", ")"}) // each separator adds a lookup to each step
 	if err != nil {
 		return nil, err
 	}
@@ -354,8 +355,8 @@ func (s *spellings) internationals(ctx context.Context, number string) ([]string
 	return numbers, nil
 }
 
-// forms returns the stored keys and addresses that differ from one of texts only in case and in dropped characters.
-func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store.Form, error) {
+// findForms returns the stored keys and addresses that differ from one of texts only in case and in dropped characters.
+func (s *spellings) findForms(ctx context.Context, texts, dropped []string) ([]store.Form, error) {
 	letters := make([]string, len(texts))
 	for i, text := range texts {
 		letters[i] = address.Letters(text)
@@ -369,12 +370,12 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 	}
 
 	letters = slices.Compact(letters)
-	forms, err := s.c.store.Forms(ctx, s.server, s.tenant, letters, dropped, true, steps)
+	forms, err := s.client.store.Forms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	if err != nil {
 		return nil, err
 	}
 
-	addresses, err := s.c.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
+	addresses, err := s.client.store.AddressForms(ctx, s.server, s.tenant, letters, dropped, true, steps)
 	if err != nil {
 		return nil, err
 	}
@@ -384,7 +385,7 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 		return forms, nil
 	}
 
-	copies, err := s.c.store.EventForms(ctx, s.server, letters, dropped)
+	copies, err := s.client.store.EventForms(ctx, s.server, letters, dropped)
 	if err != nil {
 		return nil, err
 	}
@@ -393,11 +394,11 @@ func (s *spellings) forms(ctx context.Context, texts, dropped []string) ([]store
 
 // latestTo returns the tenant's newest job with the given key or address, or nil.
 func (s *spellings) latestTo(ctx context.Context, to ...store.RecipientKey) (*store.Job, error) {
-	return s.latest(ctx, store.Filter{Tenant: s.tenant, RecipientKeys: to, Addresses: to})
+	return s.latestJob(ctx, store.Filter{Tenant: s.tenant, RecipientKeys: to, Addresses: to})
 }
 
-func (s *spellings) latest(ctx context.Context, f store.Filter) (*store.Job, error) {
-	page, err := s.c.store.List(ctx, s.server, f, uuid.Max, 1, listScanTime)
+func (s *spellings) latestJob(ctx context.Context, filter store.Filter) (*store.Job, error) {
+	page, err := s.client.store.List(ctx, s.server, filter, uuid.Max, 1, listScanTime)
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 
 			rows, err := c.store.Jobs(ctx, q, c.tenant, id)
-			job, err := c.only(rows, err)
+			job, err := c.singleJob(rows, err)
 			if err != nil {
 				return Job{}, err
 			}
@@ -34,9 +34,9 @@ func (c *Client) Redrive(ctx context.Context, id uuid.UUID, op Operation) (job J
 			}
 			return job, nil
 		},
-		done:    c.logJob("job.redriven", op),
-		refused: c.logRefusal("job.redriven_refused", op),
-		wakes:   c.wakers,
+		onCommit:  c.logJob("job.redriven", op),
+		onRefusal: c.logRefusal("job.redriven_refused", op),
+		wakes:     c.jobWakers,
 	})
 }
 
@@ -100,7 +100,7 @@ const (
 // returns the partial result without an error.
 func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, error) {
 	p.Limit = cmp.Or(p.Limit, defaultRedrive)
-	bulk, err := c.bulk(ctx, p)
+	bulk, err := c.redriveFilter(ctx, p)
 	if err != nil {
 		return Redriven{}, err
 	}
@@ -134,7 +134,7 @@ func (c *Client) RedriveMany(ctx context.Context, p RedriveParams) (Redriven, er
 	)
 
 	if done.Retried > 0 {
-		c.wakers.wake(ctx)
+		c.jobWakers.wake(ctx)
 	}
 	return done, nil
 }
@@ -157,7 +157,8 @@ func (c *Client) redriveSome(
 		return retried, uuid.Nil, err
 	}
 
-	if len(found) == 0 && after == uuid.Nil { // report a read-only database even if nothing matches
+	// Run an empty redrive, so that a read-only database is reported even if nothing matches.
+	if len(found) == 0 && after == uuid.Nil {
 		err = c.inTx(ctx, func(q store.Querier) error {
 			_, err := c.store.RedriveMany(ctx, q, bulk, nil, store.By{})
 			return err
@@ -176,45 +177,45 @@ func (c *Client) redriveSome(
 	return retried, last, err
 }
 
-// bulk validates p and converts it to the store's filter.
-func (c *Client) bulk(ctx context.Context, p RedriveParams) (store.Bulk, error) {
+// redriveFilter validates p and converts it to the store's filter.
+func (c *Client) redriveFilter(ctx context.Context, p RedriveParams) (store.Bulk, error) {
 	p.Status = cmp.Or(p.Status, StatusDeadLettered)
-	b := store.Bulk{Tenant: c.tenant, Since: p.Since}
+	bulk := store.Bulk{Tenant: c.tenant, Since: p.Since}
 	switch {
 	case c.scopeErr != nil:
-		return b, c.scopeErr
+		return bulk, c.scopeErr
 	case p.Status != StatusDeadLettered && p.Status != StatusFailed:
-		return b, invalid("Status", "must be DEAD_LETTERED or FAILED")
+		return bulk, invalid("Status", "must be DEAD_LETTERED or FAILED")
 	case p.Limit < 1 || p.Limit > maxRedrive:
-		return b, invalid("Limit", "must be between 1 and 1,000")
+		return bulk, invalid("Limit", "must be between 1 and 1,000")
 	}
 
 	var err error
-	b.Every, err = redriveInterval(p.PerSecond)
+	bulk.Every, err = redriveInterval(p.PerSecond)
 	if err != nil {
-		return b, err
+		return bulk, err
 	}
 
 	if err := checkTime("Since", p.Since); err != nil {
-		return b, err
+		return bulk, err
 	}
 	if err := checkOperation(p.Operation); err != nil {
-		return b, err
+		return bulk, err
 	}
 
-	b.Status, _ = p.Status.number()
-	b.Tenant, err = c.tenantFilter(p.Tenant)
+	bulk.Status, _ = p.Status.number()
+	bulk.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
-		return b, err
+		return bulk, err
 	}
 
 	if p.Recipient != "" {
-		b.RecipientKeys, err = c.recipientKeys(ctx, c.pool, b.Tenant, "", p.Recipient, 0)
+		bulk.RecipientKeys, err = c.recipientKeys(ctx, c.pool, bulk.Tenant, "", p.Recipient, 0)
 		if err != nil {
-			return b, databaseError("redrive", err)
+			return bulk, databaseError("redrive", err)
 		}
 	}
-	return b, nil
+	return bulk, nil
 }
 
 // redriveInterval validates a redrive rate and converts it to an interval.
@@ -327,36 +328,36 @@ const maxScanTime = 2 * time.Second
 // open circuit or a worker outage, whereas the jobs of [Client.RedriveMany] are then due together. Jobs that are less than two
 // seconds late, or about to expire, are not delayed again.
 func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redrive, error) {
-	r, err := c.newRedrive(ctx, &p)
+	row, err := c.newRedrive(ctx, &p)
 	if err != nil {
 		return Redrive{}, err
 	}
 
-	count, more, err := c.store.CountChosen(ctx, c.pool, &r.Choice, maxScanTime)
+	count, more, err := c.store.CountChosen(ctx, c.pool, &row.Choice, maxScanTime)
 	if err != nil {
 		return Redrive{}, databaseError("start a redrive", err)
 	}
 
-	r.Total = count.Jobs
-	r.More = more
+	row.Total = count.Jobs
+	row.More = more
 
-	target := c.target(p.Tenant, p.Channel)
+	target := c.warningTarget(p.Tenant, p.Channel)
 	target.Evident = duplicateWarning(count)
 	if p.Channel != "" {
 		target.Exact = store.Filter{
-			Tenant:        r.Tenant,
-			Channel:       &r.Channel,
-			Status:        &r.Status,
-			RecipientKeys: r.RecipientKeys,
-			Created:       r.Created,
-			Error:         r.ErrorFilter,
+			Tenant:        row.Tenant,
+			Channel:       &row.Channel,
+			Status:        &row.Status,
+			RecipientKeys: row.RecipientKeys,
+			Created:       row.Created,
+			Error:         row.ErrorFilter,
 		}
 	}
 
 	if p.DryRun {
 		c.warn(ctx, "start a redrive", target)
-		r.State = string(RedriveCounted)
-		return c.redriveFromRow(&r), nil
+		row.State = string(RedriveCounted)
+		return c.redriveFromRow(&row), nil
 	}
 
 	return perform(ctx, c, ownTx, action[Redrive]{
@@ -365,7 +366,7 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 		run: func(q store.Querier) (Redrive, error) {
 			var started store.Redrive
 			err := c.store.WithinCap(ctx, q, store.CapRedrives, []string{c.tenantName()}, func() (err error) {
-				started, err = c.store.StartRedrive(ctx, q, &r)
+				started, err = c.store.StartRedrive(ctx, q, &row)
 				return err
 			})
 			if err != nil {
@@ -373,17 +374,17 @@ func (c *Client) StartRedrive(ctx context.Context, p StartRedriveParams) (Redriv
 			}
 			return c.redriveFromRow(&started), nil
 		},
-		done: func(r Redrive) {
+		onCommit: func(r Redrive) {
 			c.log.Info("redrive.started", "redriveId", r.ID, "total", r.Total, "actor", p.Operation.Actor)
 			c.warn(ctx, "start a redrive", target)
 		},
-		wakes: c.redrives,
+		wakes: c.redriveWakers,
 	})
 }
 
 // newRedrive validates p and builds the redrive's row, without the count.
 func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.Redrive, error) {
-	bulk, err := c.bulk(ctx, RedriveParams{
+	bulk, err := c.redriveFilter(ctx, RedriveParams{
 		Status:    p.Status,
 		Recipient: p.Recipient,
 		Tenant:    p.Tenant,
@@ -396,7 +397,7 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.R
 		return store.Redrive{}, err
 	}
 
-	r := store.Redrive{
+	row := store.Redrive{
 		Choice:    store.Choice{Bulk: bulk, Channel: string(p.Channel), Before: p.Until},
 		Owner:     c.tenant,
 		PerSecond: p.PerSecond,
@@ -404,51 +405,51 @@ func (c *Client) newRedrive(ctx context.Context, p *StartRedriveParams) (store.R
 	}
 
 	if err := checkOptionalName("Channel", string(p.Channel)); err != nil {
-		return r, err
+		return row, err
 	}
 	if err := checkTime("Until", p.Until); err != nil {
-		return r, err
+		return row, err
 	}
 	if !p.Until.IsZero() && !p.Until.After(p.Since) {
-		return r, invalid("Until", "must be after Since")
+		return row, invalid("Until", "must be after Since")
 	}
 
-	r.Created, err = period("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
+	row.Created, err = parsePeriod("CreatedSince", "CreatedUntil", p.CreatedSince, p.CreatedUntil)
 	if err != nil {
-		return r, err
+		return row, err
 	}
 
-	r.ErrorFilter, err = errorFilter(p.Error, p.ErrorContains)
-	return r, err
+	row.ErrorFilter, err = errorFilter(p.Error, p.ErrorContains)
+	return row, err
 }
 
-func (c *Client) redriveFromRow(r *store.Redrive) Redrive {
+func (c *Client) redriveFromRow(row *store.Redrive) Redrive {
 	out := Redrive{
-		ID:            r.ID,
-		State:         RedriveState(r.State),
-		Failure:       r.Failure,
-		Total:         r.Total,
-		More:          r.More,
-		Done:          r.Done,
-		Status:        statuses[r.Status],
-		Channel:       Channel(r.Channel),
-		Error:         r.Kind,
-		Since:         utc(r.Since),
-		Until:         utc(r.Before),
-		PerSecond:     r.PerSecond,
-		StartedAt:     utc(r.StartedAt),
-		EndedAt:       utc(r.EndedAt),
-		StartedBy:     Operation(r.By),
-		CreatedSince:  utc(r.Created.Since),
-		CreatedUntil:  utc(r.Created.Until),
-		ErrorContains: r.Contains,
+		ID:            row.ID,
+		State:         RedriveState(row.State),
+		Failure:       row.Failure,
+		Total:         row.Total,
+		More:          row.More,
+		Done:          row.Done,
+		Status:        statuses[row.Status],
+		Channel:       Channel(row.Channel),
+		Error:         row.Kind,
+		Since:         utc(row.Since),
+		Until:         utc(row.Before),
+		PerSecond:     row.PerSecond,
+		StartedAt:     utc(row.StartedAt),
+		EndedAt:       utc(row.EndedAt),
+		StartedBy:     Operation(row.By),
+		CreatedSince:  utc(row.Created.Since),
+		CreatedUntil:  utc(row.Created.Until),
+		ErrorContains: row.Contains,
 	}
 
 	if c.tenant == nil {
-		out.ChangedBy = Operation(r.ChangedBy)
+		out.ChangedBy = Operation(row.ChangedBy)
 	}
-	if r.Tenant != nil {
-		out.Tenant = *r.Tenant
+	if row.Tenant != nil {
+		out.Tenant = *row.Tenant
 	}
 	return out
 }
@@ -459,11 +460,11 @@ func (c *Client) GetRedrive(ctx context.Context, id uuid.UUID) (r Redrive, err e
 	if c.scopeErr != nil {
 		return Redrive{}, c.scopeErr
 	}
-	r, err = c.redrive(ctx, c.pool, id)
+	r, err = c.loadRedrive(ctx, c.pool, id)
 	return r, databaseError("get a redrive", err)
 }
 
-func (c *Client) redrive(ctx context.Context, q store.Querier, id uuid.UUID) (Redrive, error) {
+func (c *Client) loadRedrive(ctx context.Context, q store.Querier, id uuid.UUID) (Redrive, error) {
 	row, ok, err := c.store.RedriveByID(ctx, q, id, c.tenant)
 	if err != nil {
 		return Redrive{}, err
@@ -519,7 +520,7 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 				return Redrive{}, err
 			}
 
-			r, err := c.redrive(ctx, q, id)
+			r, err := c.loadRedrive(ctx, q, id)
 			if err != nil {
 				return Redrive{}, err
 			}
@@ -528,12 +529,12 @@ func (c *Client) changeRedrive(ctx context.Context, id uuid.UUID, to RedriveStat
 			}
 			return r, nil
 		},
-		done: func(r Redrive) {
+		onCommit: func(r Redrive) {
 			if changed {
 				c.log.Info("redrive.changed", "redriveId", id, "state", to, "done", r.Done, "actor", op.Actor)
 			}
 			if to == RedriveRunning {
-				c.redrives.wake(ctx)
+				c.redriveWakers.wake(ctx)
 			}
 		},
 	})

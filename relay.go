@@ -103,15 +103,15 @@ type RelayConfig struct {
 // [Client.PublishTx]. Any number of relays can share a database. Delivery is at least once, because an event is marked
 // as published only after it is acknowledged.
 type Relay struct {
-	cfg      RelayConfig
-	pool     *pgxpool.Pool
-	store    *store.Store
-	log      *slog.Logger
-	engine   atomic.Pointer[relay.Relay]     // nil before Run
-	listener atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
-	started  atomic.Bool
-	embedded bool // it runs inside a worker, which registers its settings
-	schedule bool // Retry is unset, so Endpoint.Schedule applies
+	cfg                  RelayConfig
+	pool                 *pgxpool.Pool
+	store                *store.Store
+	log                  *slog.Logger
+	engine               atomic.Pointer[relay.Relay]     // nil before Run
+	listener             atomic.Pointer[listen.Listener] // nil before Run, and with PollOnly
+	started              atomic.Bool
+	embedded             bool // it runs inside a worker, which registers its settings
+	usesEndpointSchedule bool // Retry is unset, so Endpoint.Schedule applies
 }
 
 // NewRelay validates cfg and returns a relay. It does not connect to the database. The relay uses pool only for its
@@ -137,11 +137,11 @@ func newRelay(pool *pgxpool.Pool, cfg RelayConfig) (*Relay, error) {
 	s.DetailedEvents = cfg.EventDetails
 
 	return &Relay{
-		cfg:      cfg,
-		pool:     pool,
-		store:    s,
-		log:      cfg.Logger.With("relayId", cfg.ID),
-		schedule: schedule,
+		cfg:                  cfg,
+		pool:                 pool,
+		store:                s,
+		log:                  cfg.Logger.With("relayId", cfg.ID),
+		usesEndpointSchedule: schedule,
 	}, nil
 }
 
@@ -209,38 +209,38 @@ func (cfg *RelayConfig) validate() error {
 // Like [Worker.Run], it waits for an unavailable database, can return [ErrSchema], and may be called only once.
 func (r *Relay) Run(ctx context.Context) error { return r.run(ctx, r.engineConfig) }
 
-func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Config) error {
+func (r *Relay) run(ctx context.Context, config func(ownPool *pgxpool.Pool) relay.Config) error {
 	if !r.started.CompareAndSwap(false, true) {
 		return invalid("Relay", "must be run only once")
 	}
 
 	const poolSize = 2
-	own, err := dbpool.GuardedPool(ctx, r.pool, poolSize, r.log)
+	ownPool, err := dbpool.GuardedPool(ctx, r.pool, poolSize, r.log)
 	if err != nil {
 		return err
 	}
-	defer dbpool.ClosePool(own, time.Second)
+	defer dbpool.ClosePool(ownPool, time.Second)
 
-	if err := awaitSchema(ctx, own, r.store, r.log, "relay.database_away"); err != nil {
+	if err := awaitSchema(ctx, ownPool, r.store, r.log, "relay.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
 		}
 		return err
 	}
 
-	e := relay.New(config(own))
+	e := relay.New(config(ownPool))
 	r.engine.Store(e)
 
 	if r.cfg.Client != nil {
-		removeWaker := r.cfg.Client.relays.add(e.Wake)
+		removeWaker := r.cfg.Client.relayWakers.add(e.Wake)
 		defer removeWaker()
 	}
 	if !r.cfg.PollOnly {
-		waitForListener := r.listen(ctx, own)
+		waitForListener := r.listen(ctx, ownPool)
 		defer waitForListener()
 	}
 	if !r.embedded && !testmode.Get(&r.cfg).DisableHeartbeat {
-		waitForHeartbeat := r.register(ctx, own)
+		waitForHeartbeat := r.register(ctx, ownPool)
 		defer waitForHeartbeat()
 	}
 
@@ -252,11 +252,11 @@ func (r *Relay) run(ctx context.Context, config func(own *pgxpool.Pool) relay.Co
 }
 
 // register keeps the relay's settings registered until ctx ends.
-func (r *Relay) register(ctx context.Context, own *pgxpool.Pool) (wait func()) {
+func (r *Relay) register(ctx context.Context, ownPool *pgxpool.Pool) (wait func()) {
 	settings := append(r.settings(), eventRetentionSettings(r.cfg.EventRetention, r.cfg.ParkedRetention)...)
 	process := heartbeat.Process{
 		Store:  r.store,
-		Pool:   own,
+		Pool:   ownPool,
 		Logger: r.log,
 		Call:   r.engine.Load().BackgroundCall,
 		Row:    store.Process{Role: store.RoleRelay, Name: r.cfg.ID, Settings: settings},
@@ -295,12 +295,12 @@ func eventRetentionSettings(published, parked time.Duration) []registration.Sett
 }
 
 // listen wakes the relay on a NOTIFY from another process.
-func (r *Relay) listen(ctx context.Context, own *pgxpool.Pool) (wait func()) {
+func (r *Relay) listen(ctx context.Context, ownPool *pgxpool.Pool) (wait func()) {
 	e := r.engine.Load()
-	l, wait := dbpool.Listen(ctx, own, listen.Config{
+	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{
 		Store:  r.store,
 		Logger: r.log,
-		Send:   dbpool.Notifier(e.BackgroundCall, r.store, own),
+		Send:   dbpool.Notifier(e.BackgroundCall, r.store, ownPool),
 		Wake:   map[string]func(){store.KindEvents: e.Wake},
 	})
 
@@ -318,12 +318,12 @@ func (r *Relay) wake() {
 // maxRelayPause caps the backoff while the publisher is unavailable.
 const maxRelayPause = 30 * time.Second
 
-func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
+func (r *Relay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
 	cfg := relay.Config{
 		EndpointSync:    testmode.Get(&r.cfg).EndpointSync,
 		Store:           r.store,
-		Pool:            own,
-		Connections:     dbpool.Taken(own, !r.cfg.PollOnly),
+		Pool:            ownPool,
+		Connections:     dbpool.Taken(ownPool, !r.cfg.PollOnly),
 		Logger:          r.cfg.Logger,
 		ID:              r.cfg.ID,
 		Concurrency:     r.cfg.Concurrency,
@@ -336,7 +336,7 @@ func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
 		ParkedRetention: r.cfg.ParkedRetention,
 		MaxAttempts:     r.cfg.MaxAttempts,
 		Publish:         r.publish,
-		Delay:           r.delay,
+		Delay:           r.retryDelay,
 		CancelCause:     ErrLeaseLost,
 		Clean:           cleanError,
 		Random:          rand.Float64,
@@ -346,14 +346,14 @@ func (r *Relay) engineConfig(own *pgxpool.Pool) relay.Config {
 	}
 
 	if p, ok := r.cfg.Publisher.(EndpointPublisher); ok {
-		cfg.Endpoint = func(e *relay.Event) relay.Endpoint { return r.endpoint(p.Endpoint(eventOf(e))) }
-		cfg.Only = r.endpoint(onlyEndpoint(r.cfg.Publisher))
+		cfg.Endpoint = func(e *relay.Event) relay.Endpoint { return r.engineEndpoint(p.Endpoint(eventOf(e))) }
+		cfg.Only = r.engineEndpoint(onlyEndpoint(r.cfg.Publisher))
 	}
 	return cfg
 }
 
-func (r *Relay) delay(ep relay.Endpoint, failures int) time.Duration {
-	if r.schedule && ep.Schedule != "" {
+func (r *Relay) retryDelay(ep relay.Endpoint, failures int) time.Duration {
+	if r.usesEndpointSchedule && ep.Schedule != "" {
 		return RetrySchedule(ep.Schedule).delay(failures, rand.Float64())
 	}
 	return r.cfg.Retry.Delay(failures, rand.Float64())
@@ -373,8 +373,8 @@ func onlyEndpoint(p Publisher) (only Endpoint) {
 	return only
 }
 
-// endpoint converts ep for the engine. An invalid endpoint is logged and treated as no endpoint.
-func (r *Relay) endpoint(ep Endpoint) relay.Endpoint {
+// engineEndpoint converts ep for the engine. An invalid endpoint is logged and treated as no endpoint.
+func (r *Relay) engineEndpoint(ep Endpoint) relay.Endpoint {
 	if ep.Name == "" {
 		return relay.Endpoint{}
 	}
@@ -547,16 +547,16 @@ func (r *Relay) Stats() RelayStats {
 		return RelayStats{}
 	}
 
-	c := e.Counts()
+	counts := e.Counts()
 	stats := RelayStats{
-		Claimed:   c.Claimed,
-		Published: c.Published,
-		Failed:    c.Failed,
-		Parked:    c.Parked,
-		Released:  c.Released,
-		LeaseLost: c.LeaseLost,
-		Sending:   c.Sending,
-		PolledAt:  c.PolledAt,
+		Claimed:   counts.Claimed,
+		Published: counts.Published,
+		Failed:    counts.Failed,
+		Parked:    counts.Parked,
+		Released:  counts.Released,
+		LeaseLost: counts.LeaseLost,
+		Sending:   counts.Sending,
+		PolledAt:  counts.PolledAt,
 	}
 
 	if l := r.listener.Load(); l != nil {
@@ -607,22 +607,22 @@ type tenantRelay struct {
 }
 
 func (cfg *WorkerConfig) newTenantRelay(pool *pgxpool.Pool) (*tenantRelay, error) {
-	keys, err := cfg.TenantWebhooks.keys()
+	keys, err := cfg.TenantWebhooks.parseKeys()
 	if err != nil {
 		return nil, err
 	}
 	t := &tenantRelay{webhooks: *cfg.TenantWebhooks, keys: keys, woken: make(chan struct{}, 1)}
 
-	r := t.webhooks.Relay
-	r.Concurrency = cmp.Or(r.Concurrency, defaultWebhookConcurrency)
-	r.MaxAttempts = cmp.Or(r.MaxAttempts, defaultWebhookAttempts)
-	r, err = cfg.relayConfig("TenantWebhooks.Relay", r)
+	relayCfg := t.webhooks.Relay
+	relayCfg.Concurrency = cmp.Or(relayCfg.Concurrency, defaultWebhookConcurrency)
+	relayCfg.MaxAttempts = cmp.Or(relayCfg.MaxAttempts, defaultWebhookAttempts)
+	relayCfg, err = cfg.relayConfig("TenantWebhooks.Relay", relayCfg)
 	if err != nil {
 		return nil, err
 	}
 
-	r.Logger = r.Logger.With("outbox", "tenants")
-	t.Relay, err = newRelay(pool, r)
+	relayCfg.Logger = relayCfg.Logger.With("outbox", "tenants")
+	t.Relay, err = newRelay(pool, relayCfg)
 	if err != nil {
 		return nil, fmt.Errorf("TenantWebhooks.Relay: %w", err)
 	}
@@ -662,7 +662,7 @@ func (t *tenantRelay) wake() {
 
 // run waits for an endpoint on the worker's connections, and then runs the relay. Creating an endpoint sends a NOTIFY, so
 // the wait needs to poll only while the worker is not listening.
-func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func() bool) error {
+func (t *tenantRelay) run(ctx context.Context, ownPool *pgxpool.Pool, listening func() bool) error {
 	mustCheck := true
 	for ctx.Err() == nil {
 		select {
@@ -672,7 +672,7 @@ func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func
 		}
 
 		if mustCheck || !listening() {
-			inUse, err := t.endpointsInUse(ctx, own)
+			inUse, err := t.endpointsInUse(ctx, ownPool)
 			if inUse {
 				return t.Relay.run(ctx, t.engineConfig)
 			}
@@ -685,14 +685,14 @@ func (t *tenantRelay) run(ctx context.Context, own *pgxpool.Pool, listening func
 	return nil
 }
 
-func (t *tenantRelay) endpointsInUse(ctx context.Context, own *pgxpool.Pool) (bool, error) {
+func (t *tenantRelay) endpointsInUse(ctx context.Context, ownPool *pgxpool.Pool) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	return t.store.WebhooksInUse(ctx, own)
+	return t.store.WebhooksInUse(ctx, ownPool)
 }
 
-func (t *tenantRelay) engineConfig(own *pgxpool.Pool) relay.Config {
-	cfg := t.Relay.engineConfig(own)
+func (t *tenantRelay) engineConfig(ownPool *pgxpool.Pool) relay.Config {
+	cfg := t.Relay.engineConfig(ownPool)
 	cfg.Tenants = true
 	cfg.Endpoint = tenantEndpointOf
 	cfg.Publish = t.publish

@@ -136,23 +136,23 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 		return Replayed{}, err
 	}
 
-	h, err := c.readHistory(&p)
+	history, err := c.readHistory(&p)
 	if err != nil {
 		return Replayed{}, err
 	}
 
 	r := &replay{
-		Replayed: Replayed{Ignored: h.Ignored},
-		c:        c,
+		Replayed: Replayed{Ignored: history.Ignored},
+		client:   c,
 		op:       p.Operation,
-		events:   h.Events,
+		events:   history.Events,
 		users:    core.Of(c).StoredUsers().Directory,
 		warnings: map[string]bool{},
 	}
 
-	unclear, warning := h.ListUnclear()
+	unclear, warning := history.ListUnclear()
 	for _, id := range unclear {
-		_ = r.count(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
+		_ = r.countResult(&r.Sent, id, false, replayFailure(warning)) // does not stop the replay
 	}
 
 	err = r.run(ctx)
@@ -169,71 +169,71 @@ func (c *Client) Replay(ctx context.Context, p ReplayParams) (Replayed, error) {
 
 // readHistory parses and validates the inputs.
 func (c *Client) readHistory(p *ReplayParams) (journal.History, error) {
-	var h journal.History
+	var history journal.History
 
 	if p.Events != nil {
-		if err := h.Read(p.Events, false); err != nil {
-			return h, invalid("Events", err.Error())
+		if err := history.Read(p.Events, false); err != nil {
+			return history, invalid("Events", err.Error())
 		}
-		if len(h.Events)+len(h.Unclear) == 0 {
-			return h, invalid("Events", "must have an event that can be replayed")
+		if len(history.Events)+len(history.Unclear) == 0 {
+			return history, invalid("Events", "must have an event that can be replayed")
 		}
 	}
 
 	if p.VendorLog != nil {
-		before := len(h.Events)
-		if err := h.Read(p.VendorLog, true); err != nil {
-			return h, invalid("VendorLog", err.Error())
+		before := len(history.Events)
+		if err := history.Read(p.VendorLog, true); err != nil {
+			return history, invalid("VendorLog", err.Error())
 		}
-		if len(h.Events)+len(h.Unclear) == before {
-			return h, invalid("VendorLog", "must have the delivery key of a sent message")
+		if len(history.Events)+len(history.Unclear) == before {
+			return history, invalid("VendorLog", "must have the delivery key of a sent message")
 		}
 	}
 
-	h.Sort()
-	if len(h.Events)+len(h.Unclear) == 0 {
-		return h, invalid("Events", "must be set if VendorLog is not")
+	history.Sort()
+	if len(history.Events)+len(history.Unclear) == 0 {
+		return history, invalid("Events", "must be set if VendorLog is not")
 	}
 
-	for i := range h.Events {
-		e := &h.Events[i]
-		err := checkReplayedEvent(e)
+	for i := range history.Events {
+		event := &history.Events[i]
+		err := checkReplayedEvent(event)
 		if cause, ok := errors.AsType[*InvalidError](err); ok {
-			return h, invalid("Events", "must be valid: in event "+e.ID.String()+", "+cause.Field+" "+cause.Rule)
+			return history, invalid("Events", "must be valid: in event "+event.ID.String()+", "+cause.Field+" "+cause.Rule)
 		}
 	}
-	return h, nil
+	return history, nil
 }
 
-func checkReplayedEvent(e *journal.Event) error {
+func checkReplayedEvent(event *journal.Event) error {
 	const maxJobCategoryBytes = 4096
 
 	err := cmp.Or(
-		checkText("Tenant", e.Tenant, MaxTenantBytes),
-		checkOptionalName("Channel", e.Channel),
-		checkOptionalName("Category", e.Category),
-		checkText("Reason", e.Reason, maxTextBytes),
-		checkText("Source", e.Source, maxTextBytes),
-		checkText("JobCategory", e.JobCategory, maxJobCategoryBytes),
-		checkText("Provider", e.Provider, maxCodeBytes),
-		checkText("Address", e.Address, maxReportAddressBytes),
+		checkText("Tenant", event.Tenant, MaxTenantBytes),
+		checkOptionalName("Channel", event.Channel),
+		checkOptionalName("Category", event.Category),
+		checkText("Reason", event.Reason, maxTextBytes),
+		checkText("Source", event.Source, maxTextBytes),
+		checkText("JobCategory", event.JobCategory, maxJobCategoryBytes),
+		checkText("Provider", event.Provider, maxCodeBytes),
+		checkText("Address", event.Address, maxReportAddressBytes),
 	)
 	if err != nil {
 		return err
 	}
 
-	if isSuppression(e) {
-		return SuppressionReason(e.Reason).check()
+	if isSuppression(event) {
+		return SuppressionReason(event.Reason).check()
 	}
 	return nil
 }
 
-func isSuppression(e *journal.Event) bool { return strings.HasPrefix(e.Type, "suppression.") }
+func isSuppression(event *journal.Event) bool { return strings.HasPrefix(event.Type, "suppression.") }
 
 // replay is one call of Replay.
 type replay struct {
 	Replayed
-	c        *Client
+	client   *Client
 	op       Operation
 	events   []journal.Event
 	secret   store.Secret
@@ -252,29 +252,29 @@ const (
 // run applies the events, one kind after the other.
 func (r *replay) run(ctx context.Context) error {
 	// The audit entry comes first, so that an interrupted replay has one too.
-	err := r.c.inTx(ctx, func(q store.Querier) (err error) {
-		r.secret, err = r.c.store.Secret(ctx, q)
+	err := r.client.inTx(ctx, func(q store.Querier) (err error) {
+		r.secret, err = r.client.store.Secret(ctx, q)
 		if err != nil {
 			return err
 		}
-		return r.c.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
+		return r.client.store.AuditSuppressions(ctx, q, "replay", nil, store.By(r.op), len(r.events))
 	})
 	if err != nil {
 		return err
 	}
 
 	// The steps' own warnings are discarded, because an erasure's warnings name users.
-	quietCtx, _ := r.c.WithWarnings(ctx)
+	quietCtx, _ := r.client.WithWarnings(ctx)
 
 	// Erasures and purges come last, because they delete what the others need or add.
 	steps := []func(context.Context) error{
-		r.jobs,
-		r.withdrawals,
-		r.preferences,
-		r.suppressions,
-		r.contacts,
-		r.erasures,
-		r.purges,
+		r.applyJobOutcomes,
+		r.applyWithdrawals,
+		r.applyPreferences,
+		r.applySuppressions,
+		r.applyContacts,
+		r.applyErasures,
+		r.applyPurges,
 	}
 	for _, step := range steps {
 		if err := step(quietCtx); err != nil {
@@ -300,8 +300,8 @@ const (
 		"Import a newer export of the suppression list."
 )
 
-// count records one result. It returns err if the replay must stop.
-func (r *replay) count(counts *ReplayCounts, id uuid.UUID, changed bool, err error) error {
+// countResult records one result. It returns err if the replay must stop.
+func (r *replay) countResult(counts *ReplayCounts, id uuid.UUID, changed bool, err error) error {
 	_, failed := errors.AsType[replayFailure](err)
 	switch {
 	case errors.Is(err, ErrNotFound):
@@ -326,7 +326,7 @@ func (r *replay) count(counts *ReplayCounts, id uuid.UUID, changed bool, err err
 	return nil
 }
 
-func (r *replay) ofType(topics ...string) []*journal.Event {
+func (r *replay) eventsOfType(topics ...string) []*journal.Event {
 	var events []*journal.Event
 	for i := range r.events {
 		if slices.Contains(topics, r.events[i].Type) {
@@ -336,20 +336,20 @@ func (r *replay) ofType(topics ...string) []*journal.Event {
 	return events
 }
 
-// each applies events, oldest first.
-func (r *replay) each(
+// applyEach applies events, oldest first.
+func (r *replay) applyEach(
 	ctx context.Context, counts *ReplayCounts, events []*journal.Event, apply func(context.Context, *journal.Event) (bool, error),
 ) error {
 	hasOtherKey := func(hash string) bool { return hash != r.secret.Format(parseAddressHash(hash)) }
 
-	for _, e := range events {
-		if slices.ContainsFunc(e.Hashes(), hasOtherKey) {
-			_ = r.count(counts, e.ID, false, errOtherKey) // does not stop the replay
+	for _, event := range events {
+		if slices.ContainsFunc(event.Hashes(), hasOtherKey) {
+			_ = r.countResult(counts, event.ID, false, errOtherKey) // does not stop the replay
 			continue
 		}
 
-		changed, err := apply(store.Replaying(ctx, e.At), e)
-		if err := r.count(counts, e.ID, changed, err); err != nil {
+		changed, err := apply(store.Replaying(ctx, event.At), event)
+		if err := r.countResult(counts, event.ID, changed, err); err != nil {
 			return err
 		}
 	}
@@ -371,54 +371,54 @@ type replayedCalls struct {
 // omissionsIn returns the items that each digest was sent without. They are cancelled, while its other items are sent.
 func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omissions {
 	sent := map[uuid.UUID]bool{}
-	for _, e := range requests {
-		sent[e.DecidedBy] = sent[e.DecidedBy] || e.Outcome == store.RequestSent
+	for _, event := range requests {
+		sent[event.DecidedBy] = sent[event.DecidedBy] || event.Outcome == store.RequestSent
 	}
 
 	all := map[uuid.UUID]store.Omissions{}
-	for _, e := range requests {
-		if e.Outcome != store.RequestCancelled || !sent[e.DecidedBy] {
+	for _, event := range requests {
+		if event.Outcome != store.RequestCancelled || !sent[event.DecidedBy] {
 			continue
 		}
 
-		if all[e.DecidedBy] == nil {
-			all[e.DecidedBy] = store.Omissions{}
+		if all[event.DecidedBy] == nil {
+			all[event.DecidedBy] = store.Omissions{}
 		}
 
 		reason := store.OmittedByHook // an event may have no reason
-		if e.Reason == store.OmittedRead || e.Reason == store.OmittedRetracted {
-			reason = e.Reason
+		if event.Reason == store.OmittedRead || event.Reason == store.OmittedRetracted {
+			reason = event.Reason
 		}
 
-		all[e.DecidedBy][e.JobID] = store.Omission{Reason: reason, Always: true}
+		all[event.DecidedBy][event.JobID] = store.Omission{Reason: reason, Always: true}
 	}
 
 	return all
 }
 
-// jobs ends the jobs that were cancelled, sent or dead-lettered after the backup.
-func (r *replay) jobs(ctx context.Context) error {
+// applyJobOutcomes ends the jobs that were cancelled, sent or dead-lettered after the backup.
+func (r *replay) applyJobOutcomes(ctx context.Context) error {
 	requests := r.latestRequests()
 	calls := r.findCalls()
 	calls.omitted = omissionsIn(requests)
 
 	reasons := map[uuid.UUID]string{}
-	for _, e := range requests {
-		_, called := calls.at[e.DecidedBy]
-		_, unknown := calls.unknown[e.DecidedBy]
+	for _, event := range requests {
+		_, called := calls.at[event.DecidedBy]
+		_, unknown := calls.unknown[event.DecidedBy]
 
 		switch {
-		case isCancellation(e) && (!called || unknown):
-			reason := cmp.Or(e.Reason, ReasonCancelRequested)
-			reasons[e.JobID] = reason
-			reasons[e.DecidedBy] = reason
+		case isCancellation(event) && (!called || unknown):
+			reason := cmp.Or(event.Reason, ReasonCancelRequested)
+			reasons[event.JobID] = reason
+			reasons[event.DecidedBy] = reason
 		case called:
-			calls.items[e.DecidedBy] = append(calls.items[e.DecidedBy], e.JobID)
+			calls.items[event.DecidedBy] = append(calls.items[event.DecidedBy], event.JobID)
 		}
 	}
 
 	// Cancellations come first, so that no cancelled item is taken for part of a digest.
-	if err := r.cancel(ctx, reasons); err != nil {
+	if err := r.cancelJobs(ctx, reasons); err != nil {
 		return err
 	}
 
@@ -431,9 +431,9 @@ func (r *replay) jobs(ctx context.Context) error {
 // latestRequests returns each job's request event with the highest sequence number.
 func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
 	requests := map[uuid.UUID]*journal.Event{}
-	for _, e := range r.ofType(journal.RequestFinished) {
-		if last := requests[e.JobID]; last == nil || e.Sequence >= last.Sequence {
-			requests[e.JobID] = e
+	for _, event := range r.eventsOfType(journal.RequestFinished) {
+		if last := requests[event.JobID]; last == nil || event.Sequence >= last.Sequence {
+			requests[event.JobID] = event
 		}
 	}
 	return requests
@@ -448,45 +448,46 @@ func (r *replay) findCalls() replayedCalls {
 	}
 
 	failures := map[uuid.UUID]*journal.Event{}
-	for _, e := range r.ofType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
-		id := e.Subject()
-		if e.Type == journal.Sent || e.Outcome == store.RequestSent {
+	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
+		id := event.Subject()
+		if event.Type == journal.Sent || event.Outcome == store.RequestSent {
 			if calls.at[id].IsZero() {
-				calls.at[id] = e.At
+				calls.at[id] = event.At
 			}
-			if e.At.IsZero() {
+			if event.At.IsZero() {
 				r.warnings["Some records have no ISO 8601 or Unix time. Their jobs count as sent on the day they were due."] = true
 			}
 			continue
 		}
 
-		if isCancellation(e) {
+		if isCancellation(event) {
 			continue
 		}
-		if last := failures[id]; last == nil || e.Reason != "" || e.At.After(last.At) {
-			failures[id] = e
+		if last := failures[id]; last == nil || event.Reason != "" || event.At.After(last.At) {
+			failures[id] = event
 		}
 	}
 
-	for id, e := range failures {
+	// A failure matters only if its message may have been sent, and no other event says that it was.
+	for id, event := range failures {
 		_, sent := calls.at[id]
-		mayBeSent := e.Reason == ReasonAmbiguous || (e.Reason == "" && e.Outcome != store.RequestFailed)
+		mayBeSent := event.Reason == ReasonAmbiguous || (event.Reason == "" && event.Outcome != store.RequestFailed)
 		if sent || !mayBeSent {
 			r.Ignored++
 			continue
 		}
 
-		calls.at[id] = e.At
-		calls.unknown[id] = e.Reason != ""
+		calls.at[id] = event.At
+		calls.unknown[id] = event.Reason != ""
 	}
 
 	return calls
 }
 
 // isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
-func isCancellation(e *journal.Event) bool {
+func isCancellation(event *journal.Event) bool {
 	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
-	return e.Outcome == store.RequestCancelled || (e.Outcome == store.RequestUnknown && !slices.Contains(failures, e.Reason))
+	return event.Outcome == store.RequestCancelled || (event.Outcome == store.RequestUnknown && !slices.Contains(failures, event.Reason))
 }
 
 func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
@@ -499,7 +500,7 @@ func (r *replay) changeJobs(
 	ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error,
 ) error {
 	changed := map[uuid.UUID]bool{}
-	err := r.c.inTx(ctx, func(q store.Querier) error {
+	err := r.client.inTx(ctx, func(q store.Querier) error {
 		clear(changed) // the transaction may be retried
 		return change(q, changed)
 	})
@@ -512,38 +513,38 @@ func (r *replay) changeJobs(
 		if _, found := changed[id]; !found {
 			missing = ErrNotFound
 		}
-		_ = r.count(counts, id, changed[id], missing) // neither stops the replay
+		_ = r.countResult(counts, id, changed[id], missing) // neither stops the replay
 	}
 	return nil
 }
 
-func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error {
+func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) error {
 	for _, ids := range replayBatches(reasons) {
 		err := r.changeJobs(ctx, &r.Cancelled, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
-			jobs, err := r.c.store.LockReplayedJobs(ctx, q, ids)
+			jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
 			if err != nil {
 				return err
 			}
 
 			byReason := map[string][]uuid.UUID{}
-			for _, j := range jobs {
+			for _, job := range jobs {
 				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
-				reason := reasons[j.ID]
+				reason := reasons[job.ID]
 				automatic := reason == ReasonSuppressed || reason == store.ReasonUnreachable || reason == ReasonFallbackStarted
 
-				changed[j.ID] = j.Queued && (!j.Follower || !automatic)
-				if changed[j.ID] {
-					byReason[reason] = append(byReason[reason], j.ID)
+				changed[job.ID] = job.Queued && (!job.Follower || !automatic)
+				if changed[job.ID] {
+					byReason[reason] = append(byReason[reason], job.ID)
 				}
 			}
 
 			for reason, ids := range byReason {
-				if _, err := r.c.store.Withdraw(ctx, q, ids, reason); err != nil {
+				if _, err := r.client.store.Withdraw(ctx, q, ids, reason); err != nil {
 					return err
 				}
 			}
 
-			return r.c.store.EndLostClaims(ctx, q, ids)
+			return r.client.store.EndLostClaims(ctx, q, ids)
 		})
 		if err != nil {
 			return err
@@ -556,8 +557,8 @@ func (r *replay) cancel(ctx context.Context, reasons map[uuid.UUID]string) error
 // endCalls marks the jobs of calls as sent or dead-lettered.
 func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
 	var waiting []store.WaitingItem
-	err := r.c.inTx(ctx, func(q store.Querier) (err error) {
-		waiting, err = r.c.store.WaitingItems(ctx, q)
+	err := r.client.inTx(ctx, func(q store.Querier) (err error) {
+		waiting, err = r.client.store.WaitingItems(ctx, q)
 		return err
 	})
 	if err != nil {
@@ -613,18 +614,18 @@ func (r *replay) lockJobs(
 		}
 
 		certain, dead := calls.unknown[id]
-		if err := digest.Restore(ctx, r.c.store, q, id, lost.bucket, lost.items, dead && !certain); err != nil {
+		if err := digest.Restore(ctx, r.client.store, q, id, lost.bucket, lost.items, dead && !certain); err != nil {
 			return nil, err
 		}
 	}
 
-	jobs, err := r.c.store.LockReplayedJobs(ctx, q, ids)
+	jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
 	if err != nil {
 		return nil, err
 	}
 
 	// An item's ID is not a delivery key.
-	return slices.DeleteFunc(jobs, func(j store.ReplayedJob) bool { return j.Item }), nil
+	return slices.DeleteFunc(jobs, func(job store.ReplayedJob) bool { return job.Item }), nil
 }
 
 func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
@@ -635,15 +636,15 @@ func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.U
 		}
 
 		var unsent []uuid.UUID
-		for _, j := range jobs {
-			_, restored := digests[j.ID]
-			changed[j.ID] = !j.Billed || restored
-			if !j.Billed {
-				unsent = append(unsent, j.ID)
+		for _, job := range jobs {
+			_, restored := digests[job.ID]
+			changed[job.ID] = !job.Billed || restored
+			if !job.Billed {
+				unsent = append(unsent, job.ID)
 			}
 		}
 
-		return r.c.store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
+		return r.client.store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
 	})
 }
 
@@ -655,14 +656,14 @@ func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid
 		}
 
 		var dead []uuid.UUID
-		for _, j := range jobs {
-			changed[j.ID] = false
-			if !j.Billed && (j.AtMostOnce || calls.unknown[j.ID]) {
-				dead = append(dead, j.ID)
+		for _, job := range jobs {
+			changed[job.ID] = false
+			if !job.Billed && (job.AtMostOnce || calls.unknown[job.ID]) {
+				dead = append(dead, job.ID)
 			}
 		}
 
-		dead, err = r.c.store.ReplayUnknown(ctx, q, dead, calls.at)
+		dead, err = r.client.store.ReplayUnknown(ctx, q, dead, calls.at)
 		if err != nil {
 			return err
 		}
@@ -679,8 +680,8 @@ type hashedNames map[string][]store.Name
 
 func (r *replay) findNames(ctx context.Context, events []*journal.Event, all bool) (hashedNames, error) {
 	names := hashedNames{}
-	for _, e := range events {
-		for _, hash := range e.Hashes() {
+	for _, event := range events {
+		for _, hash := range event.Hashes() {
 			names[hash] = nil
 		}
 	}
@@ -689,8 +690,8 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 		return names, nil
 	}
 
-	err := r.c.inTx(ctx, func(q store.Querier) error {
-		return r.c.store.EachName(ctx, q, all, func(n store.Name) {
+	err := r.client.inTx(ctx, func(q store.Querier) error {
+		return r.client.store.EachName(ctx, q, all, func(n store.Name) {
 			text := n.Text
 			if n.Kind == store.NameAddress {
 				text = address.Canonical("", text)
@@ -705,8 +706,8 @@ func (r *replay) findNames(ctx context.Context, events []*journal.Event, all boo
 	return names, err
 }
 
-// user returns the ID of the stored user with a hash, or "".
-func (names hashedNames) user(tenant, hash string) string {
+// userID returns the ID of the stored user with a hash, or "".
+func (names hashedNames) userID(tenant, hash string) string {
 	for _, n := range names[hash] {
 		if n.Tenant == tenant && n.User != "" {
 			return n.User
@@ -715,12 +716,12 @@ func (names hashedNames) user(tenant, hash string) string {
 	return ""
 }
 
-// erased returns the first of an erasure's names that is in data from before it, or "". Newer data is from a person who has returned.
-func (names hashedNames) erased(e *journal.Event, hashes ...string) string {
+// erasedName returns the first of an erasure's names that is in data from before it, or "". Newer data is from a person who has returned.
+func (names hashedNames) erasedName(event *journal.Event, hashes ...string) string {
 	for _, hash := range hashes {
 		for _, n := range names[hash] {
-			inTenant := e.AllTenants || n.Tenant == e.Tenant
-			if inTenant && n.User == "" && n.Since.Before(e.At) {
+			inTenant := event.AllTenants || n.Tenant == event.Tenant
+			if inTenant && n.User == "" && n.Since.Before(event.At) {
 				return n.Text
 			}
 		}
@@ -736,42 +737,43 @@ type preferenceKey struct {
 	channel  string // empty for a whole category
 }
 
-func preferenceKeyOf(e *journal.Event) preferenceKey {
-	key := preferenceKey{topic: e.Type, profile: e.ProfileHash, category: e.Category}
-	if !e.WholeCategory {
-		key.channel = e.Channel
+func preferenceKeyOf(event *journal.Event) preferenceKey {
+	key := preferenceKey{topic: event.Type, profile: event.ProfileHash, category: event.Category}
+	if !event.WholeCategory {
+		key.channel = event.Channel
 	}
 	return key
 }
 
-func (r *replay) preferences(ctx context.Context) error {
-	events := r.ofType(journal.PreferenceChanged, journal.TimingChanged)
+func (r *replay) applyPreferences(ctx context.Context) error {
+	events := r.eventsOfType(journal.PreferenceChanged, journal.TimingChanged)
 	names, err := r.findNames(ctx, events, false)
 	if err != nil {
 		return err
 	}
 
 	latest := map[preferenceKey]*journal.Event{}
-	for _, e := range events {
-		latest[preferenceKeyOf(e)] = e
+	for _, event := range events {
+		latest[preferenceKeyOf(event)] = event
 	}
 
 	erased := map[string]bool{}
-	for _, e := range r.ofType(journal.RecipientErased) {
-		erased[e.ProfileHash] = true
+	for _, event := range r.eventsOfType(journal.RecipientErased) {
+		erased[event.ProfileHash] = true
 	}
 
-	return r.each(ctx, &r.Preferences, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		if latest[preferenceKeyOf(e)] != e {
+	return r.applyEach(ctx, &r.Preferences, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+		// Only the last event of each setting is applied.
+		if latest[preferenceKeyOf(event)] != event {
 			return false, nil
 		}
 
-		id := names.user(e.Tenant, e.ProfileHash)
+		id := names.userID(event.Tenant, event.ProfileHash)
 		if id == "" {
-			if erased[e.ProfileHash] {
+			if erased[event.ProfileHash] {
 				return false, nil
 			}
-			id = names.user(e.Tenant, e.UserHash) // the application may have stored a lost user again
+			id = names.userID(event.Tenant, event.UserHash) // the application may have stored a lost user again
 		}
 
 		if id == "" {
@@ -780,163 +782,168 @@ func (r *replay) preferences(ctx context.Context) error {
 		if r.users == nil {
 			return false, errNoUsers
 		}
-		return r.users.ReplayPreference(ctx, id, e)
+		return r.users.ReplayPreference(ctx, id, event)
 	})
 }
 
 // entryOf returns the suppression that an event is about. Its Hash is zero if the event has only its ID.
-func (r *replay) entryOf(e *journal.Event) store.Suppression {
-	s := store.Suppression{
-		ID:          e.SuppressionID,
-		Tenant:      e.Tenant,
-		AllTenants:  e.AllTenants,
-		Channel:     e.Channel,
-		Category:    e.Category,
-		Reason:      e.Reason,
-		Provider:    e.Provider,
-		Source:      e.Source,
-		JobID:       e.JobID,
-		JobCategory: e.JobCategory,
-		CreatedAt:   e.At,
-		ExpiresAt:   e.ExpiresAt,
+func (r *replay) entryOf(event *journal.Event) store.Suppression {
+	entry := store.Suppression{
+		ID:          event.SuppressionID,
+		Tenant:      event.Tenant,
+		AllTenants:  event.AllTenants,
+		Channel:     event.Channel,
+		Category:    event.Category,
+		Reason:      event.Reason,
+		Provider:    event.Provider,
+		Source:      event.Source,
+		JobID:       event.JobID,
+		JobCategory: event.JobCategory,
+		CreatedAt:   event.At,
+		ExpiresAt:   event.ExpiresAt,
 	}
 
 	switch {
-	case e.Type == journal.SuppressionChanged:
-		s.Hash = parseAddressHash(e.AddressHashes[0])
-	case e.Address == "":
-		return s
+	case event.Type == journal.SuppressionChanged:
+		entry.Hash = parseAddressHash(event.AddressHashes[0])
+	case event.Address == "":
+		return entry
 	default:
-		s.Address = r.c.suppressionAddress(Channel(e.Channel), e.Address)
-		s.Hash = r.secret.Hash(s.Address)
+		entry.Address = r.client.suppressionAddress(Channel(event.Channel), event.Address)
+		entry.Hash = r.secret.Hash(entry.Address)
 
 		// Only the ID tells all tenants from the default tenant. An entry with a job has that job's tenant.
-		s.AllTenants = e.Tenant == "" && s.NewID() != e.SuppressionID
-		if s.NewID() != e.SuppressionID && (e.JobID != uuid.Nil || e.Provider == "") {
-			s.AllTenants = false
+		entry.AllTenants = event.Tenant == "" && entry.NewID() != event.SuppressionID
+		if entry.NewID() != event.SuppressionID && (event.JobID != uuid.Nil || event.Provider == "") {
+			entry.AllTenants = false
 		}
-		hasNoSource := e.Provider == "" && e.JobID == uuid.Nil
-		if e.Reason == store.SuppressUnsubscribe && hasNoSource && !s.AllTenants {
-			s.Provider = store.FromPreference
+		hasNoSource := event.Provider == "" && event.JobID == uuid.Nil
+		if event.Reason == store.SuppressUnsubscribe && hasNoSource && !entry.AllTenants {
+			entry.Provider = store.FromPreference
 		}
 	}
 
-	s.ID = s.NewID()
-	return s
+	entry.ID = entry.NewID()
+	return entry
 }
 
-func (r *replay) suppressions(ctx context.Context) error {
-	events := r.ofType(journal.SuppressionChanged, journal.SuppressionAdded, journal.SuppressionRemoved)
-	r.hasPreferences = len(r.ofType(journal.PreferenceChanged)) > 0
+func (r *replay) applySuppressions(ctx context.Context) error {
+	events := r.eventsOfType(journal.SuppressionChanged, journal.SuppressionAdded, journal.SuppressionRemoved)
+	r.hasPreferences = len(r.eventsOfType(journal.PreferenceChanged)) > 0
 
+	// Count each entry's removals first, so that an opt-out that was later reversed is not applied.
 	removals := map[uuid.UUID]int{}
 	details := map[uuid.UUID]store.Suppression{}
-	for _, e := range events {
-		s := r.entryOf(e)
-		if e.Removed {
-			removals[s.ID]++
-		} else if e.Type == journal.SuppressionChanged {
-			details[s.ID] = s
+	for _, event := range events {
+		entry := r.entryOf(event)
+		if event.Removed {
+			removals[entry.ID]++
+		} else if event.Type == journal.SuppressionChanged {
+			details[entry.ID] = entry
 		}
 	}
 
-	return r.each(ctx, &r.Suppressions, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		s := r.entryOf(e)
-		if e.Type == journal.SuppressionAdded { // it has the address, but lacks these
-			d := details[s.ID]
-			s.Hash = cmp.Or(s.Hash, d.Hash)
-			s.Source = d.Source
-			s.JobCategory = d.JobCategory
+	return r.applyEach(ctx, &r.Suppressions, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+		entry := r.entryOf(event)
+
+		// This event has the address. The other details are in the entry's SuppressionChanged event.
+		if event.Type == journal.SuppressionAdded {
+			d := details[entry.ID]
+			entry.Hash = cmp.Or(entry.Hash, d.Hash)
+			entry.Source = d.Source
+			entry.JobCategory = d.JobCategory
 		}
 
 		apply := r.suppress
-		if e.Removed {
-			removals[s.ID]--
+		if event.Removed {
+			removals[entry.ID]--
 			apply = r.unsuppress
-		} else if removals[s.ID] > 0 { // an opt-in follows
+		} else if removals[entry.ID] > 0 { // an opt-in follows
 			return false, nil
 		}
 
 		var count int
-		err := r.c.inTx(ctx, func(q store.Querier) (err error) {
-			count, err = apply(ctx, q, s)
+		err := r.client.inTx(ctx, func(q store.Querier) (err error) {
+			count, err = apply(ctx, q, entry)
 			return err
 		})
 		return count > 0, err
 	})
 }
 
-func (r *replay) suppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
-	stored, err := r.c.store.Suppression(ctx, q, s.ID)
+func (r *replay) suppress(ctx context.Context, q store.Querier, entry store.Suppression) (int, error) {
+	stored, err := r.client.store.Suppression(ctx, q, entry.ID)
 	isNew := errors.Is(err, pgx.ErrNoRows)
 	if err != nil && !isNew {
 		return 0, err
 	}
-	if isNew && s.Hash == 0 {
+	if isNew && entry.Hash == 0 {
 		return 0, errNoAddress
 	}
 
 	if !isNew { // a repeat must not reset the source, or bring back an erased address
-		s.Hash = stored.Hash
-		s.Address = stored.Address
-		s.JobID = stored.JobID
-		s.Provider = stored.Provider
-		s.Source = stored.Source
+		entry.Hash = stored.Hash
+		entry.Address = stored.Address
+		entry.JobID = stored.JobID
+		entry.Provider = stored.Provider
+		entry.Source = stored.Source
 	}
 
-	fresh, err := r.c.store.WithoutUserOptOuts(ctx, q, []store.Suppression{s})
+	fresh, err := r.client.store.WithoutUserOptOuts(ctx, q, []store.Suppression{entry})
 	if err != nil {
 		return 0, err
 	}
 
-	return r.c.store.AddSuppressions(ctx, q, fresh)
+	return r.client.store.AddSuppressions(ctx, q, fresh)
 }
 
-func (r *replay) unsuppress(ctx context.Context, q store.Querier, s store.Suppression) (int, error) {
-	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: s.ID}, At: s.CreatedAt, Silent: true}
-	n, err := r.c.store.RemoveSuppressions(ctx, q, removal)
+func (r *replay) unsuppress(ctx context.Context, q store.Querier, entry store.Suppression) (int, error) {
+	removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: entry.ID}, At: entry.CreatedAt, Silent: true}
+	removed, err := r.client.store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
-		return n, err
-	}
-	if s.Provider != store.FromPreference || s.Address == "" || r.hasPreferences {
-		return n, nil
+		return removed, err
 	}
 
-	chosen, err := r.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{s.Address}, Until: s.CreatedAt})
+	// Without preference events, it is unknown who opted in, so the rest resets the opt-outs of all users of the address.
+	if entry.Provider != store.FromPreference || entry.Address == "" || r.hasPreferences {
+		return removed, nil
+	}
+
+	chosen, err := r.client.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}, Until: entry.CreatedAt})
 	if err != nil {
-		return n, err
+		return removed, err
 	}
 
 	for _, optOut := range chosen {
-		if !optOut.SameScope(&s) {
+		if !optOut.SameScope(&entry) {
 			continue
 		}
 
 		removal.ID = optOut.ID
-		if _, err := r.c.store.RemoveUserOptOuts(ctx, q, removal); err != nil {
-			return n, err
+		if _, err := r.client.store.RemoveUserOptOuts(ctx, q, removal); err != nil {
+			return removed, err
 		}
-		n++
+		removed++
 	}
-	return n, nil
+	return removed, nil
 }
 
-func (r *replay) withdrawals(ctx context.Context) error {
-	events := r.ofType(journal.NoticeWithdrawn)
+func (r *replay) applyWithdrawals(ctx context.Context) error {
+	events := r.eventsOfType(journal.NoticeWithdrawn)
 	if len(events) == 0 {
 		return nil
 	}
 
 	keys := map[uuid.UUID]string{}
-	for _, e := range events {
-		w, _ := r.secret.ReadWithdrawal(e)
+	for _, event := range events {
+		w, _ := r.secret.ReadWithdrawal(event)
 		for _, ref := range w.Refs {
 			keys[ref] = ""
 		}
 	}
 
-	err := r.c.inTx(ctx, func(q store.Querier) error {
-		return r.c.store.EachNoticeKey(ctx, q, func(key string) {
+	err := r.client.inTx(ctx, func(q store.Querier) error {
+		return r.client.store.EachNoticeKey(ctx, q, func(key string) {
 			ref := store.TombstoneRef(key)
 			if _, wanted := keys[ref]; wanted {
 				keys[ref] = key
@@ -947,45 +954,45 @@ func (r *replay) withdrawals(ctx context.Context) error {
 		return err
 	}
 
-	return r.each(ctx, &r.Withdrawals, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		w, ok := r.secret.ReadWithdrawal(e)
+	return r.applyEach(ctx, &r.Withdrawals, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+		w, ok := r.secret.ReadWithdrawal(event)
 		if !ok {
 			return false, errOtherKey
 		}
 
-		purge, err := r.c.store.Purge(ctx, r.c.pool, e.Tenant)
+		purge, err := r.client.store.Purge(ctx, r.client.pool, event.Tenant)
 		if err != nil {
 			return false, err
 		}
-		if purge.Running() || purge.StartedAt.After(e.At) { // a purged tenant must get no new rows
+		if purge.Running() || purge.StartedAt.After(event.At) { // a purged tenant must get no new rows
 			return false, nil
 		}
 		if r.users == nil {
 			return false, errNoUsers
 		}
 
-		return r.users.ReplayWithdrawal(ctx, e, w, keys)
+		return r.users.ReplayWithdrawal(ctx, event, w, keys)
 	})
 }
 
-// contacts only removes, because an event has no address to add. It follows the suppressions, so that a user keeps the opt-outs
+// applyContacts only removes, because an event has no address to add. It follows the suppressions, so that a user keeps the opt-outs
 // of a removed address.
-func (r *replay) contacts(ctx context.Context) error {
-	events := r.ofType(journal.ContactChanged)
+func (r *replay) applyContacts(ctx context.Context) error {
+	events := r.eventsOfType(journal.ContactChanged)
 	if len(events) == 0 {
 		return nil
 	}
 
 	found := map[string][]store.Contact{}
-	for _, e := range events {
-		found[e.AddressHashes[0]] = nil
+	for _, event := range events {
+		found[event.AddressHashes[0]] = nil
 	}
 
-	err := r.c.inTx(ctx, func(q store.Querier) error {
-		return r.c.store.EachContact(ctx, q, func(k store.Contact) {
-			hash := r.secret.Pseudonym(store.NameContact, k.Canonical)
+	err := r.client.inTx(ctx, func(q store.Querier) error {
+		return r.client.store.EachContact(ctx, q, func(contact store.Contact) {
+			hash := r.secret.Pseudonym(store.NameContact, contact.Canonical)
 			if others, wanted := found[hash]; wanted {
-				found[hash] = append(others, k)
+				found[hash] = append(others, contact)
 			}
 		})
 	})
@@ -993,16 +1000,16 @@ func (r *replay) contacts(ctx context.Context) error {
 		return err
 	}
 
-	return r.each(ctx, &r.Contacts, events, func(ctx context.Context, e *journal.Event) (changed bool, err error) {
-		for _, k := range found[e.AddressHashes[0]] {
-			if !r.removes(e, k) {
+	return r.applyEach(ctx, &r.Contacts, events, func(ctx context.Context, event *journal.Event) (changed bool, err error) {
+		for _, contact := range found[event.AddressHashes[0]] {
+			if !r.removesContact(event, contact) {
 				continue
 			}
 			if r.users == nil {
 				return false, errNoUsers
 			}
 
-			removed, err := r.users.ReplayRemoval(ctx, k, e.At)
+			removed, err := r.users.ReplayRemoval(ctx, contact, event.At)
 			if err != nil {
 				return false, err
 			}
@@ -1014,45 +1021,45 @@ func (r *replay) contacts(ctx context.Context) error {
 	})
 }
 
-// removes reports whether e ends a contact with its hash. Registering a device takes it from everybody else.
-func (r *replay) removes(e *journal.Event, k store.Contact) bool {
-	same := k.Channel == e.Channel && r.secret.Pseudonym(store.NameProfile, k.Ref) == e.ProfileHash
+// removesContact reports whether event ends a contact with its hash. Registering a device takes it from everybody else.
+func (r *replay) removesContact(event *journal.Event, contact store.Contact) bool {
+	same := contact.Channel == event.Channel && r.secret.Pseudonym(store.NameProfile, contact.Ref) == event.ProfileHash
 	switch {
-	case k.Tenant != e.Tenant || k.Device != e.Device:
+	case contact.Tenant != event.Tenant || contact.Device != event.Device:
 		return false
-	case k.Device:
-		return journal.Family(k.Channel) == journal.Family(e.Channel) && (e.Removed || !same)
+	case contact.Device:
+		return journal.Family(contact.Channel) == journal.Family(event.Channel) && (event.Removed || !same)
 	}
-	return same && e.Removed
+	return same && event.Removed
 }
 
-func (r *replay) erasures(ctx context.Context) error {
-	events := r.ofType(journal.RecipientErased)
+func (r *replay) applyErasures(ctx context.Context) error {
+	events := r.eventsOfType(journal.RecipientErased)
 	names, err := r.findNames(ctx, events, true)
 	if err != nil {
 		return err
 	}
 
-	return r.each(ctx, &r.Erasures, events, func(ctx context.Context, e *journal.Event) (bool, error) {
-		if id := names.user(e.Tenant, e.ProfileHash); id != "" {
+	return r.applyEach(ctx, &r.Erasures, events, func(ctx context.Context, event *journal.Event) (bool, error) {
+		if id := names.userID(event.Tenant, event.ProfileHash); id != "" {
 			if r.users == nil {
 				return false, errNoUsers
 			}
-			return true, r.users.ReplayErasure(ctx, e.Tenant, id, store.By(r.op))
+			return true, r.users.ReplayErasure(ctx, event.Tenant, id, store.By(r.op))
 		}
 
 		p := EraseParams{
-			Recipient: names.erased(e, e.AddressHashes...),
-			User:      names.erased(e, e.UserHash),
+			Recipient: names.erasedName(event, event.AddressHashes...),
+			User:      names.erasedName(event, event.UserHash),
 			Operation: r.op,
 		}
 		if p.Recipient == "" && p.User == "" {
 			return false, nil
 		}
 
-		c := r.c
-		if !e.AllTenants {
-			c = c.ForTenant(e.Tenant)
+		c := r.client
+		if !event.AllTenants {
+			c = c.ForTenant(event.Tenant)
 		}
 
 		_, err := c.Erase(ctx, p)
@@ -1060,23 +1067,23 @@ func (r *replay) erasures(ctx context.Context) error {
 	})
 }
 
-func (r *replay) purges(ctx context.Context) error {
-	return r.each(ctx, &r.Purges, r.ofType(journal.TenantPurged), r.purge)
+func (r *replay) applyPurges(ctx context.Context) error {
+	return r.applyEach(ctx, &r.Purges, r.eventsOfType(journal.TenantPurged), r.purge)
 }
 
 // purge starts a purge again, unless the database already has it.
-func (r *replay) purge(ctx context.Context, e *journal.Event) (bool, error) {
-	c := r.c
+func (r *replay) purge(ctx context.Context, event *journal.Event) (bool, error) {
+	c := r.client
 
-	last, err := c.store.Purge(ctx, c.pool, e.Tenant)
+	last, err := c.store.Purge(ctx, c.pool, event.Tenant)
 	if err != nil {
 		return false, err
 	}
-	if last.Running() || !last.StartedAt.Before(e.At) {
+	if last.Running() || !last.StartedAt.Before(event.At) {
 		return false, nil
 	}
 
-	sincePurge := store.Filter{Tenant: &e.Tenant, Created: store.Period{Since: e.At}}
+	sincePurge := store.Filter{Tenant: &event.Tenant, Created: store.Period{Since: event.At}}
 	newer, err := c.store.List(ctx, c.pool, sincePurge, uuid.Max, 1, listScanTime)
 	if err != nil {
 		return false, err
@@ -1085,10 +1092,10 @@ func (r *replay) purge(ctx context.Context, e *journal.Event) (bool, error) {
 		return false, errNewerJobs
 	}
 
-	_, err = c.PurgeTenant(ctx, e.Tenant, r.op)
+	_, err = c.PurgeTenant(ctx, event.Tenant, r.op)
 	if errors.Is(err, ErrNotFound) { // there is nothing to delete, so only record the purge
 		noteErr := c.inTx(ctx, func(q store.Querier) error {
-			return c.store.NotePurge(ctx, q, e.Tenant, r.op.Actor, e.At)
+			return c.store.NotePurge(ctx, q, event.Tenant, r.op.Actor, event.At)
 		})
 		if noteErr != nil {
 			return false, noteErr

@@ -134,7 +134,7 @@ func (c *Client) Reports(ctx context.Context, id uuid.UUID) ([]Report, error) {
 		return nil, ErrNotFound
 	}
 
-	job := c.job(&jobs[0])
+	job := c.visibleJob(&jobs[0])
 	return reportsFromRows(&job, rows), nil
 }
 
@@ -217,7 +217,7 @@ func (c *Client) RecordReports(ctx context.Context, reports []Report) (total Rec
 	total = countRecorded(batch)
 	mayHaveEvents := total.Settled > 0 || (c.cfg.ReportEvents && total.Stored > 0)
 	if mayHaveEvents {
-		c.relays.wake(ctx)
+		c.relayWakers.wake(ctx)
 	}
 	return total, nil
 }
@@ -267,7 +267,7 @@ func (c *Client) normalizeReport(r *Report) deliveryreport.Report {
 			row.RecipientKey = c.recipientKey(channel, r.Address)
 		}
 	}
-	return deliveryreport.Report{Report: row, EventID: r.EventID, International: c.international}
+	return deliveryreport.Report{Report: row, EventID: r.EventID, International: c.internationalNumber}
 }
 
 // knownChannel corrects the case of a configured channel's name, because a report for "email" would suppress nothing on EMAIL.
@@ -320,7 +320,7 @@ func newReportCommits(c *Client) *reportCommits {
 		Run:      c.commitReportCalls,
 		Name:     "RecordReports",
 		Logger:   c.log,
-		Unshared: c.hooked,
+		Unshared: c.hasPoolHook,
 		Alone: func(ctx context.Context, call *reportCall) {
 			call.Result, call.Err = c.commitReports(ctx, call.Request)
 		},
@@ -382,8 +382,8 @@ func (c *Client) ExpectReports(ctx context.Context, channels ...Channel) error {
 // reports calls it.
 func (c *Client) RecordReportAuth(ctx context.Context, provider string, authentic bool) error {
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name:  "record report authentication",
-		check: checkChannel("provider", Channel(provider)),
+		name:          "record report authentication",
+		validationErr: checkChannel("provider", Channel(provider)),
 		run: func(q store.Querier) (none, error) {
 			return none{}, c.store.RecordReportAuth(ctx, q, c.tenantName(), provider, authentic)
 		},
@@ -460,7 +460,7 @@ const deliverabilityScan = time.Second
 //
 // A page also ends once it has 5,000 rows. A tenant, a group or a shorter period makes the count faster.
 func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (page DeliverabilityPage, err error) {
-	f, err := c.deliveryFilter(&p)
+	filter, err := c.deliveryFilter(&p)
 	if err != nil {
 		return page, err
 	}
@@ -472,7 +472,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 
 	var found store.DeliveryPage
 	err = c.read(ctx, readTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
-		found, err = c.store.CountDeliveries(ctx, from.Pool, f, before, deliverabilityScan)
+		found, err = c.store.CountDeliveries(ctx, from.Pool, filter, before, deliverabilityScan)
 		return true, err
 	})
 	if err != nil {
@@ -504,7 +504,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 
 	if found.More {
 		page.Next = deliveryCursor.encode(found.Last)
-		if f.Tenant != nil || f.Group == nil {
+		if filter.Tenant != nil || filter.Group == nil {
 			page.ScannedTo = store.TimeOf(found.Last.ID)
 		}
 	}
@@ -512,7 +512,7 @@ func (c *Client) Deliverability(ctx context.Context, p DeliverabilityParams) (pa
 }
 
 func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, error) {
-	list, err := c.filter(&ListParams{
+	list, err := c.listFilter(&ListParams{
 		Tenant:   p.Tenant,
 		Group:    p.Group,
 		Category: p.Category,
@@ -524,7 +524,7 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 		return store.CountFilter{}, err
 	}
 
-	f := store.CountFilter{
+	filter := store.CountFilter{
 		Tenant:     c.tenant,
 		Channel:    list.Channel,
 		Created:    list.Created,
@@ -533,15 +533,15 @@ func (c *Client) deliveryFilter(p *DeliverabilityParams) (store.CountFilter, err
 	}
 
 	if p.Tenant != "" {
-		f.Tenant = &p.Tenant
+		filter.Tenant = &p.Tenant
 	}
 	if p.Group != "" {
-		f.Group = &p.Group
+		filter.Group = &p.Group
 	}
 	if p.Category != "" {
-		f.Category = &p.Category
+		filter.Category = &p.Category
 	}
-	return f, nil
+	return filter, nil
 }
 
 var deliveryCursor = cursorFormat[store.DeliveryCursor]{

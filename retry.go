@@ -89,93 +89,101 @@ const (
 // Recovery follows the same rule in SQL, with two exceptions: a job whose worker died in its last attempt gets one more,
 // because that attempt may never have started, and GiveUpAfter is checked only by the next attempt.
 // TestRecoveryMatchesRetryPolicy compares the two.
-func (p RetryPolicy) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
-	unknown := r.Class == engine.ClassAmbiguous || r.Class == engine.ClassTimeout || r.Class == engine.ClassPanic
-	refused := r.Class == engine.ClassPermanent || (r.Class == engine.ClassMisconfigured && j.Blamed+1 >= blamedAttempts)
+func (p RetryPolicy) decide(job *engine.Job, result engine.Result, tried time.Duration, random float64) engine.Decision {
+	unknown := result.Class == engine.ClassAmbiguous || result.Class == engine.ClassTimeout || result.Class == engine.ClassPanic
+	refused := result.Class == engine.ClassPermanent || (result.Class == engine.ClassMisconfigured && job.Blamed+1 >= blamedAttempts)
 
 	switch {
-	case r.Refunded && isOwnError(r) && j.RefusedFor >= p.GiveUpAfter:
-		return stop(StatusDeadLettered, ReasonExhausted)
-	case r.Refunded:
+	case result.Refunded && isOwnError(result) && job.RefusedFor >= p.GiveUpAfter:
+		return finalDecision(StatusDeadLettered, ReasonExhausted)
+	case result.Refunded:
+		// A refunded attempt counts against neither MaxAttempts nor GiveUpAfter.
 		tried = 0
-	case unknown && j.Park, refused && j.MayBeDelivered:
-		return stop(StatusDeadLettered, ReasonAmbiguous)
+	case unknown && job.Park, refused && job.MayBeDelivered:
+		return finalDecision(StatusDeadLettered, ReasonAmbiguous)
 	case refused:
-		return stop(StatusFailed, ReasonRefused)
-	case j.AttemptCount >= j.MaxAttempts, limitedByTime(j) && tried >= p.GiveUpAfter:
-		return stop(StatusDeadLettered, ReasonExhausted)
+		return finalDecision(StatusFailed, ReasonRefused)
+	case job.AttemptCount >= job.MaxAttempts, limitedByTime(job) && tried >= p.GiveUpAfter:
+		return finalDecision(StatusDeadLettered, ReasonExhausted)
 	}
 
-	return engine.Decision{Retry: true, Delay: p.nextDelay(j, r, tried, random)}
+	return engine.Decision{Retry: true, Delay: p.nextDelay(job, result, tried, random)}
 }
 
 // isOwnError reports whether a failure concerns only the job's message or recipient.
-func isOwnError(r engine.Result) bool {
-	return r.Scope == breaker.ScopeMessage || r.Scope == store.ScopeRecipient
+func isOwnError(result engine.Result) bool {
+	return result.Scope == breaker.ScopeMessage || result.Scope == store.ScopeRecipient
 }
 
 // nextDelay adjusts the backoff to the kind of failure, the job's deadlines and the provider's request.
-func (p RetryPolicy) nextDelay(j *engine.Job, r engine.Result, tried time.Duration, random float64) time.Duration {
-	delay := p.Delay(int(j.AttemptCount), random)
+func (p RetryPolicy) nextDelay(job *engine.Job, result engine.Result, tried time.Duration, random float64) time.Duration {
+	delay := p.Delay(int(job.AttemptCount), random)
 	switch {
-	case r.Refunded && isOwnError(r): // no circuit limits these calls
-		refusedFor := min(j.RefusedFor, p.MaxDelay)
+	case result.Refunded && isOwnError(result):
+		// No circuit limits these calls, so the delay must grow quickly.
+		refusedFor := min(job.RefusedFor, p.MaxDelay)
 		delay = max(delay, min(ownErrorBackoffFactor*refusedFor, p.MaxDelay))
-	case r.CircuitOpen && !r.Unanswered:
-		// The circuit limits the calls, and the job should be due when it closes. The attempts must still last.
+	case result.CircuitOpen && !result.Unanswered:
+		// The circuit already limits the calls, so shorten the delay to have the job due when it closes. Too short a delay
+		// would use up the attempts before GiveUpAfter.
 		delay = min(delay, max(breaker.MaxHeldBackoff, p.GiveUpAfter/maxHeldAttempts))
-	case r.Refunded: // the attempt count does not grow, so back off by time
-		delay = max(delay, min(j.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
+	case result.Refunded: // the attempt count does not grow, so back off by time
+		delay = max(delay, min(job.RefusedFor/2, p.MaxDelay, breaker.MaxHeldBackoff))
 	}
 
-	if limitedByTime(j) {
+	if limitedByTime(job) {
 		delay = min(delay, p.GiveUpAfter-tried) // the last attempt comes when the time is up
 	}
-	if j.ExpiresIn != 0 {
-		timeLeft := j.ExpiresIn - r.SinceClaim
+
+	// Wait at most half of the time until expiry, to leave room for further attempts.
+	if job.ExpiresIn != 0 {
+		timeLeft := job.ExpiresIn - result.SinceClaim
 		delay = min(delay, max(timeLeft/2, time.Second))
 	}
 
-	requested := min(r.RetryAfter, maxRetryAfter)
+	requested := min(result.RetryAfter, maxRetryAfter)
 	return max(delay, requested)
 }
 
 // decide adds the bound on unanswered calls to the retry policy.
-func (cfg *WorkerConfig) decide(j *engine.Job, r engine.Result, tried time.Duration, random float64) engine.Decision {
-	d := cfg.Retry.decide(j, r, tried, random)
-	if !r.Unanswered || !limitedByTime(j) {
-		return d
+func (cfg *WorkerConfig) decide(job *engine.Job, result engine.Result, tried time.Duration, random float64) engine.Decision {
+	decision := cfg.Retry.decide(job, result, tried, random)
+	if !result.Unanswered || !limitedByTime(job) {
+		return decision
 	}
-	if cfg.providerOf(j).Deduplicates && !r.KeyMayChange {
-		return d
+	if cfg.providerOf(job).Deduplicates && !result.KeyMayChange {
+		return decision
 	}
 
-	left := cfg.MaxUnansweredCalls - j.Unanswered - 1
+	callsLeft := cfg.MaxUnansweredCalls - job.Unanswered - 1
 	switch {
-	case left <= 0, !d.Retry:
-		return stop(StatusDeadLettered, ReasonAmbiguous)
-	case j.Unanswered == 0 && left > 1: // a single timeout is common
-		return d
+	case callsLeft <= 0, !decision.Retry:
+		return finalDecision(StatusDeadLettered, ReasonAmbiguous)
+	case job.Unanswered == 0 && callsLeft > 1: // a single timeout is common
+		return decision
 	}
 
+	// Each further call may send a duplicate, so few are left. Spread them over the retry period, or over about nine
+	// tenths of the job's lifetime if that is shorter.
 	end := cfg.Retry.GiveUpAfter
-	if j.ExpiresIn != 0 {
-		lifetime := tried + min(j.ExpiresIn-r.SinceClaim, 2*end)
+	if job.ExpiresIn != 0 {
+		lifetime := tried + min(job.ExpiresIn-result.SinceClaim, 2*end)
 		margin := max(lifetime/10, 2*time.Second)
 		end = min(end, lifetime-margin)
 	}
 
-	if delay := spread(tried, end, left); delay > d.Delay {
-		d.Delay = delay
-		d.Resumable = true
-		d.LastCall = left == 1
+	if delay := geometricDelay(tried, end, callsLeft); delay > decision.Delay {
+		decision.Delay = delay
+		decision.Resumable = true
+		decision.LastCall = callsLeft == 1
 	}
-	return d
+	return decision
 }
 
-// spread returns the wait before the next of a number of calls whose times grow geometrically from tried to end. Whenever
+// geometricDelay returns the wait before the next of a number of calls whose times grow geometrically from tried to end. Whenever
 // an outage ends, the delay that remains is then at most a fixed multiple of its length.
-func spread(tried, end time.Duration, calls int) time.Duration {
+// For example, three calls between 1 and 1,000 minutes are made at 10, 100 and 1,000 minutes.
+func geometricDelay(tried, end time.Duration, calls int) time.Duration {
 	if calls == 1 || end <= tried {
 		return end - tried
 	}
@@ -185,11 +193,11 @@ func spread(tried, end time.Duration, calls int) time.Duration {
 	return time.Duration(from*growth) - tried
 }
 
-// limitedByTime reports whether GiveUpAfter ends j's retries. Stored jobs cannot distinguish an unset MaxAttempts from
+// limitedByTime reports whether GiveUpAfter ends job's retries. Stored jobs cannot distinguish an unset MaxAttempts from
 // its default, so both mean that.
-func limitedByTime(j *engine.Job) bool { return j.MaxAttempts >= DefaultMaxAttempts }
+func limitedByTime(job *engine.Job) bool { return job.MaxAttempts >= DefaultMaxAttempts }
 
-func stop(s Status, reason string) engine.Decision {
+func finalDecision(s Status, reason string) engine.Decision {
 	number, _ := s.number()
 	event := "job.dead_letter"
 	if s == StatusFailed {

@@ -316,7 +316,7 @@ func TestTenUnansweredCallsKeepTheWaitNearTwiceTheHang(t *testing.T) {
 	const timeout = 10 * time.Second
 	tried := 2 * timeout // the second call is an ordinary retry
 	for left := 8; left > 0; left-- {
-		wait := spread(tried, DefaultGiveUpAfter, left)
+		wait := geometricDelay(tried, DefaultGiveUpAfter, left)
 		require.Less(t, wait, 2*tried)
 		tried += wait + timeout
 	}

@@ -55,7 +55,7 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 	}
 
 	var state store.RenderState // for an item, that of its digest
-	r, err := perform(ctx, c, ownTx, action[Revealed]{
+	revealed, err := perform(ctx, c, ownTx, action[Revealed]{
 		name: "reveal",
 		op:   op,
 		run: func(q store.Querier) (Revealed, error) {
@@ -72,29 +72,29 @@ func (c *Client) Reveal(ctx context.Context, id uuid.UUID, op Operation) (Reveal
 			if err != nil {
 				return Revealed{}, err
 			}
-			return Revealed{Job: c.job(&row.Job), Payload: row.Payload}, nil
+			return Revealed{Job: c.visibleJob(&row.Job), Payload: row.Payload}, nil
 		},
-		done: func(r Revealed) { c.logJob("job.revealed", op)(r.Job) },
+		onCommit: func(revealed Revealed) { c.logJob("job.revealed", op)(revealed.Job) },
 	})
 	if err != nil {
 		return Revealed{}, err
 	}
 
 	switch {
-	case !r.Job.ErasedAt.IsZero():
-		r.note("The payload was erased with the recipient's data.")
-	case r.Job.Sensitive:
-		r.note("The message of a sensitive job is never shown.")
-	case r.Job.Digest.Window > 0:
-		r.note("This item is not sent as a message of its own. " + itemNote(&r.Job, state))
+	case !revealed.Job.ErasedAt.IsZero():
+		revealed.addNote("The payload was erased with the recipient's data.")
+	case revealed.Job.Sensitive:
+		revealed.addNote("The message of a sensitive job is never shown.")
+	case revealed.Job.Digest.Window > 0:
+		revealed.addNote("This item is not sent as a message of its own. " + itemNote(&revealed.Job, state))
 	default:
-		c.addMessage(ctx, &r, state) // after the commit, because a template cannot be interrupted
+		c.addMessage(ctx, &revealed, state) // after the commit, because a template cannot be interrupted
 	}
 
-	return r, nil
+	return revealed, nil
 }
 
-func (r *Revealed) note(text string) { r.Notes = append(r.Notes, text) }
+func (r *Revealed) addNote(text string) { r.Notes = append(r.Notes, text) }
 
 func itemNote(item *Job, ofDigest store.RenderState) string {
 	id := item.DigestID.String()
@@ -116,33 +116,34 @@ func itemNote(item *Job, ofDigest store.RenderState) string {
 	}
 }
 
-// addMessage sets r.Message, or adds a note that says why it cannot.
-func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.RenderState) {
-	j := &r.Job
+// addMessage sets revealed.Message, or adds a note that says why it cannot.
+func (c *Client) addMessage(ctx context.Context, revealed *Revealed, state store.RenderState) {
+	job := &revealed.Job
 	set := cmp.Or(core.Of(c).StoredUsers().Templates, core.Of(&c.cfg).Templates)
 
-	sent := r.Job.Status == StatusSent
-	neverTried := j.AttemptCount == 0 && j.RedriveCount == 0 && j.LastError == ""
+	sent := revealed.Job.Status == StatusSent
+	neverTried := job.AttemptCount == 0 && job.RedriveCount == 0 && job.LastError == ""
 	if !sent && neverTried {
-		r.note("This message has not been sent.")
+		revealed.addNote("This message has not been sent.")
 	} else if !sent {
-		r.note("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
+		revealed.addNote("This message is not recorded as sent. The job's attempts show whether a provider may have accepted it.")
 	}
 
-	templated := content.IsTemplate(r.Payload) || (j.DigestSize > 0 && digest.HasTemplates(r.Payload))
+	templated := content.IsTemplate(revealed.Payload) || (job.DigestSize > 0 && digest.HasTemplates(revealed.Payload))
 	switch {
 	case state.Rendering != nil && !state.Rendering.HasOnlyOmissions():
+		// The worker has recorded how it rendered the message.
 		templated = templated || state.Rendering.Version != ""
-	case !templated && j.DigestSize == 0:
-		r.Message = r.Payload
+	case !templated && job.DigestSize == 0:
+		revealed.Message = revealed.Payload
 		return
 	default:
 		templated = templated || set != nil // templates also combine plain items
-		state.Rendering = c.assumeRendering(ctx, r, state.Rendering)
+		state.Rendering = c.assumeRendering(ctx, revealed, state.Rendering)
 	}
 
 	if templated && sent {
-		r.TemplateState = "unknown"
+		revealed.TemplateState = "unknown"
 	}
 
 	if !templated {
@@ -151,52 +152,52 @@ func (c *Client) addMessage(ctx context.Context, r *Revealed, state store.Render
 			set = plain()
 		}
 	} else if set == nil {
-		r.note("This process does not have the templates, so it cannot show the message. " +
+		revealed.addNote("This process does not have the templates, so it cannot show the message. " +
 			"Set TEMPLATES_DIR, or attach the templates to the client.")
 		return
 	}
 
-	if err := r.render(set, state); err != nil {
-		r.note("The message cannot be rendered now: " + err.Error() + ".")
+	if err := revealed.render(set, state); err != nil {
+		revealed.addNote("The message cannot be rendered now: " + err.Error() + ".")
 	}
 }
 
 // assumeRendering stands in for a missing record. It does not read the user, because revealing gives no access to users.
 // known is nil, or has only the omitted items.
-func (c *Client) assumeRendering(ctx context.Context, r *Revealed, known *store.Rendering) *store.Rendering {
-	j := &r.Job
-	if j.Status == StatusSent {
-		r.note("It is unknown whether a template has changed since this message was sent. " +
+func (c *Client) assumeRendering(ctx context.Context, revealed *Revealed, known *store.Rendering) *store.Rendering {
+	job := &revealed.Job
+	if job.Status == StatusSent {
+		revealed.addNote("It is unknown whether a template has changed since this message was sent. " +
 			"An earlier release sent it, or only a delivery report confirmed it.")
 	}
 
-	assumed := &store.Rendering{TimeZone: j.TimeZone, PolicyZone: new("")}
-	if j.Digest.Key == store.ChosenDigestKey {
+	assumed := &store.Rendering{TimeZone: job.TimeZone, PolicyZone: new("")}
+	if job.Digest.Key == store.ChosenDigestKey {
 		assumed.ChosenTitle = new("")
 	}
 
 	if known != nil {
 		assumed.Omitted = known.Omitted
-	} else if j.User != "" && j.DigestSize > 0 {
-		r.note("All items are shown, including any that are omitted from the real message because they were read or retracted.")
+	} else if job.User != "" && job.DigestSize > 0 {
+		revealed.addNote("All items are shown, including any that are omitted from the real message because they were read or retracted.")
 	}
 
-	if j.Category == "" {
+	if job.Category == "" {
 		return assumed
 	}
 
 	const unreadable = "The category's policy could not be read, so an unsubscribe link may be missing."
 
-	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(j.Tenant, j.Category))
+	p, err := category.ForJob(ctx, c.store, c.pool, category.Key(job.Tenant, job.Category))
 	if err != nil {
-		r.note(unreadable)
+		revealed.addNote(unreadable)
 		return assumed
 	}
 	if p == nil {
 		return assumed
 	}
 	if p.Err != nil { // the stored policy is malformed
-		r.note(unreadable)
+		revealed.addNote(unreadable)
 	}
 
 	assumed.PolicyZone = &p.TimeZone
@@ -233,7 +234,7 @@ func (r *Revealed) render(set *templateaccess.Source, state store.RenderState) e
 
 	differs := record.Checksum != nil && *record.Checksum != checksum(r.Message)
 	if differs && r.TemplateState != "changed" {
-		r.note("The sent message differed from this one, for example because of a Prepare hook or a template function.")
+		r.addNote("The sent message differed from this one, for example because of a Prepare hook or a template function.")
 	}
 	return nil
 }
@@ -258,7 +259,7 @@ func (r *Revealed) renderTemplates(set *templateaccess.Source, state store.Rende
 		ChosenTitle:    record.ChosenTitle,
 		Unread: func() (int, error) {
 			if state.Unread == nil {
-				r.note("The number of unread items was not recorded, and is shown as 1.")
+				r.addNote("The number of unread items was not recorded, and is shown as 1.")
 				return 1, nil
 			}
 			return *state.Unread, nil
@@ -272,7 +273,7 @@ func (r *Revealed) renderTemplates(set *templateaccess.Source, state store.Rende
 
 	if job.UsedZone && j.User != "" && record.Version == "" {
 		zone := cmp.Or(record.TimeZone, job.PolicyZone, "UTC or with their own offset")
-		r.note("Times are shown in " + zone + ", which may not be the user's time zone.")
+		r.addNote("Times are shown in " + zone + ", which may not be the user's time zone.")
 	}
 	r.compareVersions(record.Version, version)
 
@@ -290,7 +291,7 @@ func (r *Revealed) compareVersions(recorded, current string) {
 	}
 
 	r.TemplateState = "changed"
-	r.note("The template has changed since this message was sent. What is shown uses the current template.")
+	r.addNote("The template has changed since this message was sent. What is shown uses the current template.")
 }
 
 // withoutItems returns the payload without some items of its digest. A digest has copies of its items, so their jobs may be gone.
@@ -309,7 +310,7 @@ func (r *Revealed) withoutItems(omitted []uuid.UUID) ([]byte, error) {
 		return r.Payload, nil
 	}
 
-	r.note(fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
+	r.addNote(fmt.Sprintf("The digest was sent with %d of its %d items. Read or retracted items were omitted.", len(items), r.Job.DigestSize))
 	return digest.Rewrite(string(r.Job.Channel), r.Job.Digest.Key, items)
 }
 
@@ -366,47 +367,47 @@ func checksum(message []byte) uint16 { return uint16(crc32.ChecksumIEEE(message)
 
 // renderingOf returns the record of a delivery that has passed the Prepare hook, or "" if it needs none. items are those that
 // the hook was given.
-func renderingOf(j *store.Claimed, d *Delivery, items []DigestItem, notes *content.Warnings) string {
+func renderingOf(job *store.Claimed, delivery *Delivery, items []DigestItem, notes *content.Warnings) string {
 	version := notes.Version()
-	isPlain := !j.Templated && j.DigestSize == 0 && version == ""
-	if j.Sensitive || isPlain {
+	isPlain := !job.Templated && job.DigestSize == 0 && version == ""
+	if job.Sensitive || isPlain {
 		return ""
 	}
 
-	message := withShownLink(d.Payload, d.UnsubscribeURL)
-	r := store.Rendering{
+	message := withShownLink(delivery.Payload, delivery.UnsubscribeURL)
+	record := store.Rendering{
 		Version:    version,
-		TimeZone:   d.TimeZone,
+		TimeZone:   delivery.TimeZone,
 		PolicyZone: notes.UsedPolicyZone(),
-		LinkBytes:  len(d.UnsubscribeURL),
-		Essential:  d.Essential,
+		LinkBytes:  len(delivery.UnsubscribeURL),
+		Essential:  delivery.Essential,
 		Checksum:   new(checksum(message)),
 	}
 
 	if choice := notes.Choice(); choice != nil {
-		r.ChosenTitle = &choice.Title
+		record.ChosenTitle = &choice.Title
 	}
 
-	if len(d.Items) == len(items) {
-		return r.Encode()
+	if len(delivery.Items) == len(items) {
+		return record.Encode()
 	}
 
 	// A hook that clears Items, or leaves the stored summary as it is, has omitted nothing from the message.
-	byHook := len(d.Items) > 0 && !bytes.Equal(d.Payload, j.Payload)
-	r.Omissions = map[uuid.UUID]store.Omission{}
+	byHook := len(delivery.Items) > 0 && !bytes.Equal(delivery.Payload, job.Payload)
+	record.Omissions = map[uuid.UUID]store.Omission{}
 	for _, item := range items {
 		if why, ok := notes.Omitted(item.ID); ok {
-			inEveryAttempt := j.RedriveCount == 0 && why.Since.Before(j.FirstAttemptAt)
-			r.Omissions[item.ID] = store.Omission{Reason: why.Reason, Always: inEveryAttempt}
-			r.Omitted = append(r.Omitted, item.ID)
+			inEveryAttempt := job.RedriveCount == 0 && why.Since.Before(job.FirstAttemptAt)
+			record.Omissions[item.ID] = store.Omission{Reason: why.Reason, Always: inEveryAttempt}
+			record.Omitted = append(record.Omitted, item.ID)
 			continue
 		}
 
-		if byHook && !slices.ContainsFunc(d.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
-			r.Omissions[item.ID] = store.Omission{Reason: store.OmittedByHook}
-			r.Omitted = append(r.Omitted, item.ID)
+		if byHook && !slices.ContainsFunc(delivery.Items, func(kept DigestItem) bool { return kept.ID == item.ID }) {
+			record.Omissions[item.ID] = store.Omission{Reason: store.OmittedByHook}
+			record.Omitted = append(record.Omitted, item.ID)
 		}
 	}
 
-	return r.Encode()
+	return record.Encode()
 }

@@ -36,7 +36,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	large := len(n.Payload) <= c.PayloadLimit(n.Channel) && needsPacking(n.Payload)
 	wouldDelaySharedTx := large || n.Replace || n.Sensitive || n.Fallback != nil
 	if wouldDelaySharedTx {
-		return single(c.scheduleMany(ctx, []Notification{n}))
+		return singleResult(c.scheduleMany(ctx, []Notification{n}))
 	}
 
 	c, err := c.withSenders(ctx, c.pool, []Notification{n})
@@ -46,8 +46,9 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 
 	job, err := c.newJob(n)
 	if err != nil {
-		if job.Key != "" { // it may repeat a request that was valid when it was stored
-			return single(c.scheduleMany(ctx, []Notification{n}))
+		// The request may repeat one that was valid when it was stored. A batch looks for that job before it refuses.
+		if job.Key != "" {
+			return singleResult(c.scheduleMany(ctx, []Notification{n}))
 		}
 		return Scheduled{Err: err}, err
 	}
@@ -55,7 +56,7 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	job.TraceContext = c.traceContext(ctx)
 	result, err := c.producer.Schedule(ctx, job)
 
-	all := []Scheduled{c.scheduled(&result)}
+	all := []Scheduled{c.scheduledFromResult(&result)}
 	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the job is committed
 
 	if result.Err != nil {
@@ -64,8 +65,8 @@ func (c *Client) Schedule(ctx context.Context, n Notification) (Scheduled, error
 	return all[0], databaseError("schedule", err)
 }
 
-// single returns the result of a batch with one item.
-func single(many []Scheduled, err error) (Scheduled, error) {
+// singleResult returns the result of a batch with one item.
+func singleResult(many []Scheduled, err error) (Scheduled, error) {
 	if err != nil {
 		return Scheduled{}, err
 	}
@@ -83,12 +84,12 @@ func single(many []Scheduled, err error) (Scheduled, error) {
 // jobs is claimed every 35 ms, or every 70 ms above 1,000 jobs a second. In other processes, only workers that listen
 // are woken.
 func (c *Client) ScheduleTx(ctx context.Context, tx pgx.Tx, n Notification) (Scheduled, error) {
-	return single(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
+	return singleResult(c.scheduleIn(ctx, pgxTx(tx), []Notification{n}))
 }
 
 // ScheduleSQLTx is like [Client.ScheduleTx] but takes a database/sql transaction.
 func (c *Client) ScheduleSQLTx(ctx context.Context, tx SQLTx, n Notification) (Scheduled, error) {
-	return single(c.scheduleIn(ctx, sqlTx(tx), []Notification{n}))
+	return singleResult(c.scheduleIn(ctx, sqlTx(tx), []Notification{n}))
 }
 
 // ScheduleMany enqueues up to 10,000 notifications in one transaction and returns their results in the same order. If
@@ -111,17 +112,17 @@ func (c *Client) scheduleMany(ctx context.Context, ns []Notification) ([]Schedul
 		return c.scheduleIn(ctx, ownTx, ns)
 	}
 
-	b, err := c.newBatch(ctx, c.pool, ns)
+	batch, err := c.newBatch(ctx, c.pool, ns)
 	if err != nil {
 		return nil, err
 	}
 
-	results, err := b.Commit(ctx)
+	results, err := batch.Commit(ctx)
 	if err != nil {
 		return nil, databaseError("schedule", err)
 	}
 
-	all := fromRows(results, c.scheduled)
+	all := fromRows(results, c.scheduledFromResult)
 	_ = c.warnOfExpiringItems(ctx, c.pool, all) // the jobs are committed
 	return all, nil
 }
@@ -153,23 +154,23 @@ func (c *Client) ScheduleManySQLTx(ctx context.Context, tx SQLTx, ns []Notificat
 func (c *Client) scheduleIn(ctx context.Context, tx callerTx, ns []Notification) ([]Scheduled, error) {
 	return perform(ctx, c, tx, action[[]Scheduled]{
 		name:  "schedule",
-		wakes: c.wakers,
+		wakes: c.jobWakers,
 		run: func(q store.Querier) ([]Scheduled, error) {
-			b, err := c.newBatch(ctx, q, ns)
+			batch, err := c.newBatch(ctx, q, ns)
 			if err != nil {
 				return nil, err
 			}
 
-			results, err := b.StoreIn(ctx, q)
+			results, err := batch.StoreIn(ctx, q)
 			if err != nil {
 				return nil, databaseError("schedule", err)
 			}
 
 			if tx != nil && !store.IsOwnUnit(q) { // Notify wakes workers after its own commit
-				b.WakeAfterCommit(ctx)
+				batch.WakeAfterCommit(ctx)
 			}
 
-			all := fromRows(results, c.scheduled)
+			all := fromRows(results, c.scheduledFromResult)
 			for i := range all {
 				if ns[i].Replace && results[i].Replayed && wasWithdrawn(results[i].Existing) {
 					all[i].Job.Warning = withdrawnWarning
@@ -287,39 +288,39 @@ func (c *Client) newBatch(ctx context.Context, q store.Querier, ns []Notificatio
 	}), nil
 }
 
-func (c *Client) scheduled(r *producer.Result) Scheduled {
+func (c *Client) scheduledFromResult(r *producer.Result) Scheduled {
 	s := Scheduled{ID: r.ID, Replayed: r.Replayed, Err: r.Err, Replaced: r.Replaced, InFlight: r.InFlight}
 	switch {
 	case r.New != nil:
 		s.Job = freshJob(r.New, r.Inserted)
 	case r.Existing != nil:
-		s.Job = c.job(r.Existing)
+		s.Job = c.visibleJob(r.Existing)
 	}
 	return s
 }
 
-func freshJob(n *store.NewJob, in store.Inserted) Job {
+func freshJob(job *store.NewJob, inserted store.Inserted) Job {
 	return Job{
-		Group:          n.Group,
-		Category:       n.Category,
-		TimeZone:       n.TimeZone,
-		Sensitive:      n.Sensitive,
-		User:           n.User,
-		Digest:         Digest{Key: n.DigestKey, Window: n.DigestWindow},
-		ID:             in.ID,
+		Group:          job.Group,
+		Category:       job.Category,
+		TimeZone:       job.TimeZone,
+		Sensitive:      job.Sensitive,
+		User:           job.User,
+		Digest:         Digest{Key: job.DigestKey, Window: job.DigestWindow},
+		ID:             inserted.ID,
 		Status:         StatusPending,
-		Tenant:         n.Tenant,
-		IdempotencyKey: n.Key,
-		Recipient:      n.Recipient,
-		Channel:        Channel(n.Channel),
-		Priority:       Priority(n.Priority),
-		MaxAttempts:    int(n.MaxAttempts),
-		ScheduledAt:    in.ScheduledAt.UTC(),
-		NextAttemptAt:  in.NextAttemptAt.UTC(),
-		ExpiresAt:      n.ExpiresAt,
-		CreatedAt:      in.CreatedAt.UTC(),
-		UpdatedAt:      in.CreatedAt.UTC(),
-		FallbackID:     in.FallbackID,
+		Tenant:         job.Tenant,
+		IdempotencyKey: job.Key,
+		Recipient:      job.Recipient,
+		Channel:        Channel(job.Channel),
+		Priority:       Priority(job.Priority),
+		MaxAttempts:    int(job.MaxAttempts),
+		ScheduledAt:    inserted.ScheduledAt.UTC(),
+		NextAttemptAt:  inserted.NextAttemptAt.UTC(),
+		ExpiresAt:      job.ExpiresAt,
+		CreatedAt:      inserted.CreatedAt.UTC(),
+		UpdatedAt:      inserted.CreatedAt.UTC(),
+		FallbackID:     inserted.FallbackID,
 	}
 }
 

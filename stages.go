@@ -4,7 +4,7 @@ package notifyq
 // Attach methods:
 //
 //	at scheduling     ClientConfig.ValidateRecipient, render (templates), Payloads, Validate, ValidateSender
-//	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.checks
+//	after the claim   resolve (users), WorkerConfig.Resolve, and then the pre-send checks of Worker.presendChecks
 //	before the call   skip if read (users), WorkerConfig.Prepare, render (users)
 //
 // A program may also call a configuration's hooks itself, and expect them to render and resolve. Attach therefore wraps them too.
@@ -138,8 +138,13 @@ func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error
 	return users.Render(ctx, d)
 }
 
-func (cfg *WorkerConfig) resolves() bool { return cfg.Resolve != nil || core.Of(cfg).Users != nil }
-func (cfg *WorkerConfig) prepares() bool { return cfg.Prepare != nil || core.Of(cfg).Users != nil }
+func (cfg *WorkerConfig) hasResolveHook() bool {
+	return cfg.Resolve != nil || core.Of(cfg).Users != nil
+}
+
+func (cfg *WorkerConfig) hasPrepareHook() bool {
+	return cfg.Prepare != nil || core.Of(cfg).Users != nil
+}
 
 // needsPrepare selects the jobs for prepareDelivery. It is nil, for all jobs, if the application has its own hook.
 func (cfg *WorkerConfig) needsPrepare() func(*store.Claimed) bool {
@@ -171,15 +176,15 @@ type (
 )
 
 // coreMethods implements core.Methods.
-type coreMethods struct{ c *Client }
+type coreMethods struct{ client *Client }
 
 func (m coreMethods) Wake(ctx context.Context) {
-	m.c.wakers.wake(ctx)
-	m.c.relays.wake(ctx)
+	m.client.jobWakers.wake(ctx)
+	m.client.relayWakers.wake(ctx)
 }
 
 func (m coreMethods) ReadStats(ctx context.Context, what string, query func(context.Context, *pgxpool.Pool) error) error {
-	err := m.c.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
+	err := m.client.read(ctx, statsTimeout, func(ctx context.Context, from replica.Server) (complete bool, err error) {
 		return true, query(ctx, from.Pool)
 	})
 	return databaseError(what, err)
@@ -188,23 +193,23 @@ func (m coreMethods) ReadStats(ctx context.Context, what string, query func(cont
 func (coreMethods) DatabaseError(what string, err error) error { return databaseError(what, err) }
 
 func (m coreMethods) Canonical(channel, recipient string) string {
-	return m.c.suppressionAddress(Channel(channel), recipient)
+	return m.client.suppressionAddress(Channel(channel), recipient)
 }
 
 func (m coreMethods) Canonicals(recipient string) []string {
-	return m.c.suppressionAddresses(recipient)
+	return m.client.suppressionAddresses(recipient)
 }
 
-func (coreMethods) Rules(p *Policy) (category.Rules, error) { return p.rules() }
+func (coreMethods) Rules(p *Policy) (category.Rules, error) { return p.toRules() }
 
 func (m coreMethods) ServedChannels(ctx context.Context) []string {
 	ctx, cancel := context.WithTimeout(ctx, timing.WarningTimeout)
 	defer cancel()
-	return m.c.channels.Served(ctx, m.c.store, m.c.pool)
+	return m.client.channels.Served(ctx, m.client.store, m.client.pool)
 }
 
 func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
-	c := m.c
+	c := m.client
 	if c.scopeErr != nil {
 		return nil, c.scopeErr
 	}
@@ -222,5 +227,5 @@ func (m coreMethods) KnownChannels(ctx context.Context) ([]string, error) {
 }
 
 func (m coreMethods) WarnOfCopies(ctx context.Context, tenant *string, user string, recipients []string) string {
-	return m.c.warnOfCopies(ctx, tenant, user, recipients)
+	return m.client.warnOfCopies(ctx, tenant, user, recipients)
 }

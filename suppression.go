@@ -81,20 +81,20 @@ func (r SuppressionReason) check() error {
 	return invalid("Reason", "must be bounce, invalid, complaint, unsubscribe, stop or manual")
 }
 
-func suppressionFromRow(e *store.Suppression) Suppression {
+func suppressionFromRow(entry *store.Suppression) Suppression {
 	return Suppression{
-		ID:         e.ID,
-		Tenant:     e.Tenant,
-		AllTenants: e.AllTenants,
-		Channel:    Channel(e.Channel),
-		Address:    e.Address,
-		Category:   e.Category,
-		Reason:     SuppressionReason(e.Reason),
-		Provider:   e.Provider,
-		Code:       e.Code,
-		JobID:      e.JobID,
-		CreatedAt:  utc(e.CreatedAt),
-		ExpiresAt:  utc(e.ExpiresAt),
+		ID:         entry.ID,
+		Tenant:     entry.Tenant,
+		AllTenants: entry.AllTenants,
+		Channel:    Channel(entry.Channel),
+		Address:    entry.Address,
+		Category:   entry.Category,
+		Reason:     SuppressionReason(entry.Reason),
+		Provider:   entry.Provider,
+		Code:       entry.Code,
+		JobID:      entry.JobID,
+		CreatedAt:  utc(entry.CreatedAt),
+		ExpiresAt:  utc(entry.ExpiresAt),
 	}
 }
 
@@ -113,11 +113,11 @@ const TopicSuppressionRemoved = "suppression.removed"
 const CauseSuppressed CauseCode = "suppressed"
 
 // Suppressions manages the suppression list.
-type Suppressions struct{ c *Client }
+type Suppressions struct{ client *Client }
 
 // Suppressions returns a handle for the suppression list. On a tenant-scoped client, it sees and changes only that
 // tenant's entries.
-func (c *Client) Suppressions() Suppressions { return Suppressions{c: c} }
+func (c *Client) Suppressions() Suppressions { return Suppressions{client: c} }
 
 // Add suppresses an address and returns the stored entry. If the entry exists, the one that expires later is kept. It
 // applies to every job claimed after the commit, and within two seconds to jobs that are already claimed.
@@ -136,11 +136,11 @@ func (ss Suppressions) AddSQLTx(ctx context.Context, tx SQLTx, s Suppression, op
 }
 
 func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op Operation) (Suppression, error) {
-	if ss.c.scopeErr != nil {
-		return Suppression{}, ss.c.scopeErr
+	if ss.client.scopeErr != nil {
+		return Suppression{}, ss.client.scopeErr
 	}
 
-	e, err := ss.entry(&s)
+	entry, err := ss.toEntry(&s)
 	if err != nil {
 		return Suppression{}, err
 	}
@@ -148,11 +148,11 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 		return Suppression{}, invalid("ExpiresAt", "must be in the future")
 	}
 
-	return perform(ctx, ss.c, tx, action[Suppression]{
+	return perform(ctx, ss.client, tx, action[Suppression]{
 		name: "add suppression",
 		op:   op,
 		run: func(q store.Querier) (Suppression, error) {
-			secret, err := ss.c.store.Secret(ctx, q)
+			secret, err := ss.client.store.Secret(ctx, q)
 			if err != nil {
 				return Suppression{}, err
 			}
@@ -166,21 +166,21 @@ func (ss Suppressions) add(ctx context.Context, tx callerTx, s Suppression, op O
 				return Suppression{}, &store.CapError{Cap: store.CapSuppressions}
 			}
 
-			return ss.readBack(ctx, q, &secret, e)
+			return ss.readBack(ctx, q, &secret, entry)
 		},
-		done: func(Suppression) { ss.warnOfEntry(ctx, &s, &e) },
+		onCommit: func(Suppression) { ss.warnOfEntry(ctx, &s, &entry) },
 	})
 }
 
-// readBack returns the entry that is in effect after e was added.
-func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *store.Secret, e store.Suppression) (Suppression, error) {
-	if e.Address != "" {
-		e.Hash = secret.Hash(e.Address)
+// readBack returns the entry that is in effect after entry was added.
+func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *store.Secret, entry store.Suppression) (Suppression, error) {
+	if entry.Address != "" {
+		entry.Hash = secret.Hash(entry.Address)
 	}
 
-	stored, err := ss.c.store.Suppression(ctx, q, e.NewID())
+	stored, err := ss.client.store.Suppression(ctx, q, entry.NewID())
 	if errors.Is(err, pgx.ErrNoRows) { // a user's preference already stands for it
-		stored, err = ss.findUserOptOut(ctx, q, &e)
+		stored, err = ss.findUserOptOut(ctx, q, &entry)
 	}
 	if err != nil {
 		return Suppression{}, err
@@ -189,50 +189,50 @@ func (ss Suppressions) readBack(ctx context.Context, q store.Querier, secret *st
 	return listedSuppression(secret, &stored), nil
 }
 
-// findUserOptOut returns the opt-out of a user that has the same address and scope as e, or pgx.ErrNoRows.
-func (ss Suppressions) findUserOptOut(ctx context.Context, q store.Querier, e *store.Suppression) (store.Suppression, error) {
-	optOuts, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{e.Address}})
+// findUserOptOut returns the opt-out of a user that has the same address and scope as entry, or pgx.ErrNoRows.
+func (ss Suppressions) findUserOptOut(ctx context.Context, q store.Querier, entry *store.Suppression) (store.Suppression, error) {
+	optOuts, err := ss.client.store.UserOptOuts(ctx, q, store.SuppressionFilter{Addresses: []string{entry.Address}})
 	if err != nil {
 		return store.Suppression{}, err
 	}
 
 	for _, optOut := range optOuts {
-		if optOut.SameScope(e) {
+		if optOut.SameScope(entry) {
 			return optOut, nil
 		}
 	}
 	return store.Suppression{}, pgx.ErrNoRows
 }
 
-// warnOfEntry reports the probable mistakes in s, whose stored form is e.
-func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, e *store.Suppression) {
-	var t diagnose.Target
-	ss.addTarget(&t, s)
+// warnOfEntry reports the probable mistakes in s, whose stored form is entry.
+func (ss Suppressions) warnOfEntry(ctx context.Context, s *Suppression, entry *store.Suppression) {
+	var target diagnose.Target
+	ss.addTarget(&target, s)
 
-	if e.Address != "" {
-		key := ss.c.recipientKey(s.Channel, s.Address)
-		t.Exact = store.Filter{Channel: &e.Channel, RecipientKey: &key}
-		if !e.AllTenants {
-			t.Exact.Tenant = &e.Tenant
+	if entry.Address != "" {
+		key := ss.client.recipientKey(s.Channel, s.Address)
+		target.Exact = store.Filter{Channel: &entry.Channel, RecipientKey: &key}
+		if !entry.AllTenants {
+			target.Exact.Tenant = &entry.Tenant
 		}
-		t.Entry = store.SuppressionFilter{Tenant: t.Exact.Tenant, Addresses: []string{e.Address}}
+		target.Entry = store.SuppressionFilter{Tenant: target.Exact.Tenant, Addresses: []string{entry.Address}}
 	}
 
-	ss.c.warn(ctx, "add suppression", t)
+	ss.client.warn(ctx, "add suppression", target)
 }
 
-// addTarget adds an entry's tenant, channel and category to t.
-func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
-	if s.Tenant == "" && !s.AllTenants && ss.c.tenant == nil {
-		t.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
+// addTarget adds an entry's tenant, channel and category to target.
+func (ss Suppressions) addTarget(target *diagnose.Target, s *Suppression) {
+	if s.Tenant == "" && !s.AllTenants && ss.client.tenant == nil {
+		target.NoTenant = "A suppression without a tenant blocks only jobs without a tenant. Name the tenant, or add it for all tenants."
 	}
 
 	isEmail := strings.Contains(s.Address, "@")
 	switch {
 	case s.Channel == ChannelSMS && isEmail:
-		t.Evident = "An email address was suppressed on SMS, which blocks no email."
+		target.Evident = "An email address was suppressed on SMS, which blocks no email."
 	case s.Channel == ChannelEmail && !isEmail && strings.HasPrefix(s.Address, "+"):
-		t.Evident = "A phone number was suppressed on EMAIL, which blocks no SMS."
+		target.Evident = "A phone number was suppressed on EMAIL, which blocks no SMS."
 	}
 
 	add := func(names *[]string, name string) {
@@ -241,12 +241,12 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 		}
 	}
 
-	t.Stored = store.HasSuppressions
-	add(&t.Tenants, cmp.Or(s.Tenant, ss.c.tenantName()))
-	add(&t.Channels, string(s.Channel))
+	target.Stored = store.HasSuppressions
+	add(&target.Tenants, cmp.Or(s.Tenant, ss.client.tenantName()))
+	add(&target.Channels, string(s.Channel))
 
 	if s.Category != "" {
-		add(&t.Suppressed, s.Category)
+		add(&target.Suppressed, s.Category)
 	}
 }
 
@@ -255,12 +255,13 @@ func (ss Suppressions) addTarget(t *diagnose.Target, s *Suppression) {
 //
 // If some manual entries do not fit into [Caps.Suppressions], it stores all the other entries and returns [ErrCapReached].
 func (ss Suppressions) AddMany(ctx context.Context, entries iter.Seq2[Suppression, error], op Operation) (added int, err error) {
-	c := ss.c
+	c := ss.client
 	if err := cmp.Or(c.scopeErr, checkOperation(op)); err != nil {
 		return 0, err
 	}
 
-	secret, err := c.store.Secret(ctx, c.pool) // creating it in a long transaction would block other writers
+	// Get the secret first, because creating it inside the long transaction would block other writers.
+	secret, err := c.store.Secret(ctx, c.pool)
 	if err != nil {
 		return 0, databaseError("add suppressions", err)
 	}
@@ -306,8 +307,8 @@ const suppressionBatch = 5000
 
 // suppressionWriter collects entries, and stores them a batch at a time.
 type suppressionWriter struct {
-	c      *Client
-	q      store.Querier
+	client *Client
+	tx     store.Querier
 	secret *store.Secret
 
 	batch   []store.Suppression
@@ -317,7 +318,7 @@ type suppressionWriter struct {
 
 // applyCap removes the entries that do not fit into the tenant's cap from the batch. An operator's client has no cap.
 func (w *suppressionWriter) applyCap(ctx context.Context) error {
-	fitting, err := w.c.store.SuppressionsWithinCap(ctx, w.q, w.c.tenantName(), w.secret, w.batch)
+	fitting, err := w.client.store.SuppressionsWithinCap(ctx, w.tx, w.client.tenantName(), w.secret, w.batch)
 	w.refused += len(w.batch) - len(fitting)
 	w.batch = fitting
 	return err
@@ -328,12 +329,12 @@ func (w *suppressionWriter) flush(ctx context.Context) error {
 		return err
 	}
 
-	fresh, err := w.c.store.WithoutUserOptOuts(ctx, w.q, w.batch)
+	fresh, err := w.client.store.WithoutUserOptOuts(ctx, w.tx, w.batch)
 	if err != nil {
 		return err
 	}
 
-	added, err := w.c.store.AddSuppressions(ctx, w.q, fresh)
+	added, err := w.client.store.AddSuppressions(ctx, w.tx, fresh)
 	if err != nil {
 		return err
 	}
@@ -347,53 +348,53 @@ func (w *suppressionWriter) flush(ctx context.Context) error {
 func (ss Suppressions) addAll(
 	ctx context.Context, q store.Querier, secret *store.Secret, entries iter.Seq2[Suppression, error], op Operation,
 ) (added, refused int, err error) {
-	w := suppressionWriter{c: ss.c, q: q, secret: secret}
+	writer := suppressionWriter{client: ss.client, tx: q, secret: secret}
 
 	var tenant *string // for the audit log, if all entries have the same
 	first := true
 	for s, yielded := range entries {
 		if yielded != nil {
-			_ = w.applyCap(ctx) // a dry run ends here, and warns about the cap
-			return 0, w.refused, yielded
+			_ = writer.applyCap(ctx) // a dry run ends here, and warns about the cap
+			return 0, writer.refused, yielded
 		}
 
-		e, err := ss.entry(&s)
+		entry, err := ss.toEntry(&s)
 		if err != nil {
 			return 0, 0, err
 		}
-		if e.Address == "" && s.AddressHash != secret.Format(e.Hash) {
+		if entry.Address == "" && s.AddressHash != secret.Format(entry.Hash) {
 			return 0, 0, invalid("AddressHash", "must come from this schema's suppression list")
 		}
 
-		if first && !e.AllTenants {
-			tenant = new(e.Tenant)
-		} else if tenant != nil && (e.AllTenants || e.Tenant != *tenant) {
+		if first && !entry.AllTenants {
+			tenant = new(entry.Tenant)
+		} else if tenant != nil && (entry.AllTenants || entry.Tenant != *tenant) {
 			tenant = nil
 		}
 		first = false
 
-		w.batch = append(w.batch, e)
-		if len(w.batch) == suppressionBatch {
-			if err := w.flush(ctx); err != nil {
+		writer.batch = append(writer.batch, entry)
+		if len(writer.batch) == suppressionBatch {
+			if err := writer.flush(ctx); err != nil {
 				return 0, 0, err
 			}
 		}
 	}
 
-	if err := w.flush(ctx); err != nil {
+	if err := writer.flush(ctx); err != nil {
 		return 0, 0, err
 	}
-	if w.added == 0 {
-		return 0, w.refused, nil
+	if writer.added == 0 {
+		return 0, writer.refused, nil
 	}
 
-	err = ss.c.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), w.added)
-	return w.added, w.refused, err
+	err = ss.client.store.AuditSuppressions(ctx, q, "add_suppressions", tenant, store.By(op), writer.added)
+	return writer.added, writer.refused, err
 }
 
-// entry validates s and returns its stored form.
-func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
-	e := store.Suppression{
+// toEntry validates s and returns its stored form.
+func (ss Suppressions) toEntry(s *Suppression) (store.Suppression, error) {
+	entry := store.Suppression{
 		AllTenants: s.AllTenants,
 		Channel:    string(s.Channel),
 		Category:   s.Category,
@@ -405,9 +406,9 @@ func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 		ExpiresAt:  s.ExpiresAt,
 	}
 
-	tenant, err := ss.c.tenantFilter(s.Tenant)
+	tenant, err := ss.client.tenantFilter(s.Tenant)
 	if err != nil {
-		return e, err
+		return entry, err
 	}
 
 	err = cmp.Or(
@@ -420,35 +421,35 @@ func (ss Suppressions) entry(s *Suppression) (store.Suppression, error) {
 		checkTime("ExpiresAt", s.ExpiresAt),
 	)
 	if err != nil {
-		return e, err
+		return entry, err
 	}
 
 	if tenant != nil {
 		if s.AllTenants {
-			return e, invalid("AllTenants", "must not be set together with a tenant")
+			return entry, invalid("AllTenants", "must not be set together with a tenant")
 		}
-		e.Tenant = *tenant
+		entry.Tenant = *tenant
 	}
 
 	if s.Address == "" && s.AddressHash != "" {
-		e.Hash = parseAddressHash(s.AddressHash)
-		return e, nil
+		entry.Hash = parseAddressHash(s.AddressHash)
+		return entry, nil
 	}
 
-	clean, rule := address.Clean(e.Channel, s.Address)
+	clean, rule := address.Clean(entry.Channel, s.Address)
 	if err := checkRecipient("Address", s.Channel, clean); err != nil {
-		return e, err
+		return entry, err
 	}
 
-	e.Address = ss.c.suppressionAddress(s.Channel, clean)
-	if s.Channel == ChannelEmail && strings.Count(e.Address, "@") > 1 {
-		return e, invalid("Address", "must be a single email address")
+	entry.Address = ss.client.suppressionAddress(s.Channel, clean)
+	if s.Channel == ChannelEmail && strings.Count(entry.Address, "@") > 1 {
+		return entry, invalid("Address", "must be a single email address")
 	}
 	if rule != "" {
-		return e, invalid("Address", rule)
+		return entry, invalid("Address", rule)
 	}
 
-	return e, checkRecipient("Address", s.Channel, e.Address)
+	return entry, checkRecipient("Address", s.Channel, entry.Address)
 }
 
 // suppressionAddress returns the canonical form of the recipient that a job scheduled for text would have.
@@ -458,9 +459,9 @@ func (c *Client) suppressionAddress(channel Channel, text string) string {
 	return address.Canonical(string(channel), converted)
 }
 
-// international returns the form that the client would have given a national phone number, or "". Jobs that were scheduled
+// internationalNumber returns the form that the client would have given a national phone number, or "". Jobs that were scheduled
 // from SQL keep the national form, but vendors report the international one.
-func (c *Client) international(channel, recipient string) string {
+func (c *Client) internationalNumber(channel, recipient string) string {
 	if c.cfg.Recipients[Channel(channel)] == nil || strings.HasPrefix(recipient, "+") || address.Number(recipient) == "" {
 		return ""
 	}
@@ -474,10 +475,10 @@ func parseAddressHash(text string) int64 {
 	return int64(hash)
 }
 
-func listedSuppression(secret *store.Secret, e *store.Suppression) Suppression {
-	s := suppressionFromRow(e)
+func listedSuppression(secret *store.Secret, entry *store.Suppression) Suppression {
+	s := suppressionFromRow(entry)
 	if s.Address == "" {
-		s.AddressHash = secret.Format(e.Hash)
+		s.AddressHash = secret.Format(entry.Hash)
 	}
 	return s
 }
@@ -499,12 +500,12 @@ type SuppressionFilter struct {
 	Until time.Time
 }
 
-func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, error) {
-	if ss.c.scopeErr != nil {
-		return store.SuppressionFilter{}, ss.c.scopeErr
+func (ss Suppressions) storeFilter(f *SuppressionFilter) (store.SuppressionFilter, error) {
+	if ss.client.scopeErr != nil {
+		return store.SuppressionFilter{}, ss.client.scopeErr
 	}
 
-	tenant, err := ss.c.tenantFilter(f.Tenant)
+	tenant, err := ss.client.tenantFilter(f.Tenant)
 	if err != nil {
 		return store.SuppressionFilter{}, err
 	}
@@ -538,9 +539,9 @@ func (ss Suppressions) filter(f *SuppressionFilter) (store.SuppressionFilter, er
 		return found, err
 	}
 
-	found.Addresses = []string{ss.c.suppressionAddress(f.Channel, clean)}
+	found.Addresses = []string{ss.client.suppressionAddress(f.Channel, clean)}
 	if f.Channel == "" {
-		found.Addresses = ss.c.suppressionAddresses(clean)
+		found.Addresses = ss.client.suppressionAddresses(clean)
 	}
 	return found, nil
 }
@@ -562,7 +563,7 @@ func (c *Client) suppressionAddresses(text string) []string {
 func (ss Suppressions) List(
 	ctx context.Context, f SuppressionFilter, limit int, cursor string,
 ) (page []Suppression, next string, err error) {
-	filter, err := ss.filter(&f)
+	filter, err := ss.storeFilter(&f)
 	if err != nil {
 		return nil, "", err
 	}
@@ -577,12 +578,12 @@ func (ss Suppressions) List(
 		return nil, "", err
 	}
 
-	rows, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, filter, before, limit+1)
+	rows, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, filter, before, limit+1)
 	if err != nil {
 		return nil, "", databaseError("list suppressions", err)
 	}
 
-	secret, err := ss.c.store.ReadSecret(ctx, ss.c.pool)
+	secret, err := ss.client.store.ReadSecret(ctx, ss.client.pool)
 	if err != nil {
 		return nil, "", databaseError("list suppressions", err)
 	}
@@ -616,7 +617,7 @@ func (ss Suppressions) RemoveSQLTx(ctx context.Context, tx SQLTx, f SuppressionF
 }
 
 func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFilter, op Operation) (int, error) {
-	filter, err := ss.filter(f)
+	filter, err := ss.storeFilter(f)
 	if err != nil {
 		return 0, err
 	}
@@ -627,16 +628,16 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 	}
 
 	var optOuts int
-	removed, err := perform(ctx, ss.c, tx, action[int]{
+	removed, err := perform(ctx, ss.client, tx, action[int]{
 		name: "remove suppressions",
 		op:   op,
 		run: func(q store.Querier) (removed int, err error) {
 			removed, optOuts, err = ss.removeMatching(ctx, q, filter, op)
 			return removed, err
 		},
-		done: func(removed int) {
+		onCommit: func(removed int) {
 			if removed == 0 { // removing the entry of a misspelled tenant is no mistake
-				ss.c.warn(ctx, "remove suppressions", ss.c.target(f.Tenant, f.Channel))
+				ss.client.warn(ctx, "remove suppressions", ss.client.warningTarget(f.Tenant, f.Channel))
 			}
 		},
 	})
@@ -648,7 +649,7 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 	if optOuts > 0 && onlyByAddress {
 		warning := fmt.Sprintf("No type was given, so this also removed %d of the recipient's opt-outs. "+
 			"If that was a mistake, add them again. To remove only a bounce, give the type bounce.", optOuts)
-		core.Warn(ctx, ss.c.log, "remove suppressions", warning)
+		core.Warn(ctx, ss.client.log, "remove suppressions", warning)
 	}
 	return removed, nil
 }
@@ -657,25 +658,25 @@ func (ss Suppressions) remove(ctx context.Context, tx callerTx, f *SuppressionFi
 func (ss Suppressions) removeMatching(
 	ctx context.Context, q store.Querier, filter store.SuppressionFilter, op Operation,
 ) (removed, optOuts int, err error) {
-	removal := store.Removal{SuppressionFilter: filter, Event: ss.c.cfg.ReportEvents, OptOuts: &optOuts}
+	removal := store.Removal{SuppressionFilter: filter, Event: ss.client.cfg.ReportEvents, OptOuts: &optOuts}
 	channel := cmp.Or(filter.Channel, string(ChannelSMS))
 	for _, number := range filter.Addresses {
 		removal.Nationals = append(removal.Nationals, address.Nationals(channel, number)...)
 	}
 
-	entries, err := ss.c.store.RemoveSuppressions(ctx, q, removal)
+	entries, err := ss.client.store.RemoveSuppressions(ctx, q, removal)
 	if err != nil {
 		return 0, 0, err
 	}
 
-	preferences, err := ss.c.store.RemoveUserOptOuts(ctx, q, removal)
+	preferences, err := ss.client.store.RemoveUserOptOuts(ctx, q, removal)
 	if err != nil {
 		return 0, 0, err
 	}
 
 	removed = entries + preferences
 	if removed > 0 {
-		if err := ss.c.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed); err != nil {
+		if err := ss.client.store.AuditSuppressions(ctx, q, "remove_suppressions", filter.Tenant, store.By(op), removed); err != nil {
 			return 0, 0, err
 		}
 	}
@@ -695,59 +696,59 @@ type Subscription struct {
 // Subscription looks up a token, which is the last path segment of Delivery.UnsubscribeURL. It changes nothing, and returns
 // [ErrNotFound] if the token is invalid. Package unsubscribe provides an HTTP handler that calls it.
 func (ss Suppressions) Subscription(ctx context.Context, token string) (Subscription, error) {
-	e, err := ss.optOut(ctx, token)
+	entry, err := ss.entryFromToken(ctx, token)
 	if err != nil {
 		return Subscription{}, err
 	}
-	found, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
-	return subscriptionOf(&e, len(found) > 0), databaseError("read subscription", err)
+	found, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, optOutsLike(&entry), store.Cursor{}, 1)
+	return subscriptionOf(&entry, len(found) > 0), databaseError("read subscription", err)
 }
 
 // Unsubscribe suppresses the token's recipient in its category, and is safe to repeat. See docs/guides/preferences.md.
 // It returns [ErrNotFound] if the token is invalid.
 func (ss Suppressions) Unsubscribe(ctx context.Context, token string) (Subscription, error) {
-	e, err := ss.optOut(ctx, token)
+	entry, err := ss.entryFromToken(ctx, token)
 	if err != nil {
 		return Subscription{}, err
 	}
 
-	return perform(ctx, ss.c, ownTx, action[Subscription]{
+	return perform(ctx, ss.client, ownTx, action[Subscription]{
 		name: "unsubscribe",
 		run: func(q store.Querier) (Subscription, error) {
-			recipient, err := ss.c.store.LockRecipient(ctx, q, e.JobID)
+			recipient, err := ss.client.store.LockRecipient(ctx, q, entry.JobID)
 			if err != nil {
 				return Subscription{}, err
 			}
 
-			e.Address, err = ss.linkAddress(ctx, q, &e, recipient)
+			entry.Address, err = ss.linkAddress(ctx, q, &entry, recipient)
 			if err != nil {
 				return Subscription{}, err
 			}
 
-			e.Spelling = address.Bare(recipient)
-			e.Event = ss.c.cfg.ReportEvents
-			if _, err := ss.c.store.AddSuppressions(ctx, q, []store.Suppression{e}); err != nil {
+			entry.Spelling = address.Bare(recipient)
+			entry.Event = ss.client.cfg.ReportEvents
+			if _, err := ss.client.store.AddSuppressions(ctx, q, []store.Suppression{entry}); err != nil {
 				return Subscription{}, err
 			}
-			return subscriptionOf(&e, true), nil
+			return subscriptionOf(&entry, true), nil
 		},
 	})
 }
 
 // linkAddress returns the form of a job's recipient whose hash is in the link, or "". The worker may have converted a number.
-func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, e *store.Suppression, recipient string) (string, error) {
-	canonical := address.Canonical(e.Channel, recipient)
+func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, entry *store.Suppression, recipient string) (string, error) {
+	canonical := address.Canonical(entry.Channel, recipient)
 	if address.Number(recipient) == "" {
 		return canonical, nil
 	}
 
-	secret, err := ss.c.store.ReadSecret(ctx, q)
+	secret, err := ss.client.store.ReadSecret(ctx, q)
 	if err != nil {
 		return "", err
 	}
 
-	international := ss.c.international(e.Channel, recipient)
-	switch e.Hash {
+	international := ss.client.internationalNumber(entry.Channel, recipient)
+	switch entry.Hash {
 	case secret.Hash(canonical):
 		return canonical, nil
 	case secret.Hash(international):
@@ -759,29 +760,29 @@ func (ss Suppressions) linkAddress(ctx context.Context, q store.Querier, e *stor
 // Resubscribe reverses [Suppressions.Unsubscribe], and is safe to repeat. It keeps the recipient's other suppressions, such
 // as a complaint. It also keeps the preferences of users with that address, and the result is then still Unsubscribed.
 func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscription, error) {
-	e, err := ss.optOut(ctx, token)
+	entry, err := ss.entryFromToken(ctx, token)
 	if err != nil {
 		return Subscription{}, err
 	}
 
-	stored, err := ss.c.store.ListSuppressions(ctx, ss.c.pool, optOutsLike(&e), store.Cursor{}, 1)
+	stored, err := ss.client.store.ListSuppressions(ctx, ss.client.pool, optOutsLike(&entry), store.Cursor{}, 1)
 	if err != nil {
 		return Subscription{}, databaseError("resubscribe", err)
 	}
 
-	return perform(ctx, ss.c, ownTx, action[Subscription]{
+	return perform(ctx, ss.client, ownTx, action[Subscription]{
 		name: "resubscribe",
 		run: func(q store.Querier) (Subscription, error) {
-			kept, err := ss.userOptedOut(ctx, q, &e, stored)
+			kept, err := ss.userOptedOut(ctx, q, &entry, stored)
 			if err != nil {
 				return Subscription{}, err
 			}
 
-			removal := store.Removal{SuppressionFilter: optOutsLike(&e), Event: ss.c.cfg.ReportEvents, Silent: kept}
-			if _, err := ss.c.store.RemoveSuppressions(ctx, q, removal); err != nil {
+			removal := store.Removal{SuppressionFilter: optOutsLike(&entry), Event: ss.client.cfg.ReportEvents, Silent: kept}
+			if _, err := ss.client.store.RemoveSuppressions(ctx, q, removal); err != nil {
 				return Subscription{}, err
 			}
-			return subscriptionOf(&e, kept), nil
+			return subscriptionOf(&entry, kept), nil
 		},
 	})
 }
@@ -789,35 +790,35 @@ func (ss Suppressions) Resubscribe(ctx context.Context, token string) (Subscript
 // userOptedOut reports whether a user's preference stops a link's category. The link has only a hash, so the address comes from
 // its job or its stored entry.
 func (ss Suppressions) userOptedOut(
-	ctx context.Context, q store.Querier, e *store.Suppression, stored []store.Suppression,
+	ctx context.Context, q store.Querier, entry *store.Suppression, stored []store.Suppression,
 ) (bool, error) {
-	recipient, err := ss.c.store.LockRecipient(ctx, q, e.JobID)
+	recipient, err := ss.client.store.LockRecipient(ctx, q, entry.JobID)
 	if err != nil {
 		return false, err
 	}
 
-	addresses := []string{address.Canonical(e.Channel, recipient), ss.c.international(e.Channel, recipient)}
+	addresses := []string{address.Canonical(entry.Channel, recipient), ss.client.internationalNumber(entry.Channel, recipient)}
 	for _, s := range stored {
 		addresses = append(addresses, s.Address)
 	}
 
-	optOuts, err := ss.c.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &e.Tenant, Addresses: addresses})
+	optOuts, err := ss.client.store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &entry.Tenant, Addresses: addresses})
 	if err != nil {
 		return false, err
 	}
 
 	var job store.Claimed
-	job.Tenant = e.Tenant
-	job.Channel = e.Channel
-	job.Category = e.Category
+	job.Tenant = entry.Tenant
+	job.Channel = entry.Channel
+	job.Category = entry.Category
 
 	blocksJob := func(o store.Suppression) bool { return suppression.Blocks(&o, &job, false) }
 	return slices.ContainsFunc(optOuts, blocksJob), nil
 }
 
-// optOut returns the entry that a token describes, without its address.
-func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppression, error) {
-	c := ss.c
+// entryFromToken returns the entry that a token describes, without its address.
+func (ss Suppressions) entryFromToken(ctx context.Context, token string) (store.Suppression, error) {
+	c := ss.client
 	if c.scopeErr != nil {
 		return store.Suppression{}, c.scopeErr
 	}
@@ -847,17 +848,17 @@ func (ss Suppressions) optOut(ctx context.Context, token string) (store.Suppress
 	}, nil
 }
 
-// optOutsLike selects e, and the entries that differ from it only in the case of their category.
-func optOutsLike(e *store.Suppression) store.SuppressionFilter {
+// optOutsLike selects entry, and the entries that differ from it only in the case of their category.
+func optOutsLike(entry *store.Suppression) store.SuppressionFilter {
 	return store.SuppressionFilter{
-		Hash:     &e.Hash,
-		Tenant:   &e.Tenant,
-		Channel:  e.Channel,
-		Category: e.Category,
-		Reason:   e.Reason,
+		Hash:     &entry.Hash,
+		Tenant:   &entry.Tenant,
+		Channel:  entry.Channel,
+		Category: entry.Category,
+		Reason:   entry.Reason,
 	}
 }
 
-func subscriptionOf(e *store.Suppression, unsubscribed bool) Subscription {
-	return Subscription{Tenant: e.Tenant, Channel: Channel(e.Channel), Category: e.Category, Unsubscribed: unsubscribed}
+func subscriptionOf(entry *store.Suppression, unsubscribed bool) Subscription {
+	return Subscription{Tenant: entry.Tenant, Channel: Channel(entry.Channel), Category: entry.Category, Unsubscribed: unsubscribed}
 }

@@ -239,8 +239,8 @@ func (l *TenantLimits) removeReserves(old store.TenantLimits) {
 	})
 }
 
-// replacing returns the row to store in place of a locked row.
-func (l *TenantLimits) replacing(old store.TenantLimits) store.TenantLimits {
+// replacementRow returns the row to store in place of a locked row.
+func (l *TenantLimits) replacementRow(old store.TenantLimits) store.TenantLimits {
 	row := store.TenantLimits{
 		Tenant:         old.Tenant,
 		Rate:           l.RatePerSecond,
@@ -306,10 +306,10 @@ func limitsFromRow(row store.TenantLimits) TenantLimits {
 
 // Limits manages the stored limits of tenants. A change applies immediately to new jobs, and within two seconds to jobs
 // that are already due.
-type Limits struct{ c *Client }
+type Limits struct{ client *Client }
 
 // Limits returns a handle for tenant limits. A tenant-scoped client can only read its own tenant's limits.
-func (c *Client) Limits() Limits { return Limits{c: c} }
+func (c *Client) Limits() Limits { return Limits{client: c} }
 
 // StoredLimits is the current limits of one tenant.
 type StoredLimits struct {
@@ -329,7 +329,7 @@ func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op
 		return err
 	}
 
-	core.Warn(ctx, ls.c.log, "change limits", warning)
+	core.Warn(ctx, ls.client.log, "change limits", warning)
 	return nil
 }
 
@@ -337,7 +337,7 @@ func (ls Limits) Set(ctx context.Context, tenant string, limits TenantLimits, op
 // whose Quotas map is not nil. change must not block, and may be called more than once. Removing a limit also removes
 // its reserve.
 func (ls Limits) Update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
-	if err := cmp.Or(ls.c.scopeErr, checkLimitedTenant(tenant)); err != nil {
+	if err := cmp.Or(ls.client.scopeErr, checkLimitedTenant(tenant)); err != nil {
 		return StoredLimits{}, err
 	}
 	return ls.update(ctx, tenant, change, op)
@@ -350,7 +350,7 @@ func (ls Limits) UpdateDefaults(ctx context.Context, change func(*TenantLimits),
 }
 
 func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantLimits), op Operation) (StoredLimits, error) {
-	c := ls.c
+	c := ls.client
 	if c.scopeErr != nil {
 		return StoredLimits{}, c.scopeErr
 	}
@@ -393,7 +393,7 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 
 			return ls.replace(ctx, q, old, &limits, op)
 		},
-		done: func(stored StoredLimits) {
+		onCommit: func(stored StoredLimits) {
 			c.log.Info("tenant.limits_changed", "tenant", tenant, "paused", stored.Paused, "actor", op.Actor)
 			c.warnOfLimits(ctx, tenant, &stored)
 		},
@@ -402,29 +402,29 @@ func (ls Limits) update(ctx context.Context, tenant string, change func(*TenantL
 
 // warnOfLimits reports the probable mistakes in a tenant's new limits.
 func (c *Client) warnOfLimits(ctx context.Context, tenant string, stored *StoredLimits) {
-	t := c.limitsTarget(tenant, stored.Quotas)
-	t.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
+	target := c.limitsTarget(tenant, stored.Quotas)
+	target.Defaults = tenant == store.DefaultLimits && !reflect.ValueOf(stored.TenantLimits).IsZero()
 	if stored.Paused {
-		t.Items.Tenant = tenant
-		t.ItemsWarning = "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
+		target.Items.Tenant = tenant
+		target.ItemsWarning = "The tenant's scheduled inbox items will still appear. To hold them, pause their groups."
 	}
 
 	if tenant == store.DefaultLimits {
-		t.Waits = &diagnose.Waits{}
+		target.Waits = &diagnose.Waits{}
 	} else if stored.Effective.Backlog > 0 {
-		t.Waits = &diagnose.Waits{Tenant: &tenant}
+		target.Waits = &diagnose.Waits{Tenant: &tenant}
 	}
 
-	c.warn(ctx, "change limits", t)
+	c.warn(ctx, "change limits", target)
 }
 
 // replace stores limits in place of a locked row.
 func (ls Limits) replace(
 	ctx context.Context, q store.Querier, old store.TenantLimits, limits *TenantLimits, op Operation,
 ) (StoredLimits, error) {
-	s := ls.c.store
+	s := ls.client.store
 	what := limitsOperation(old.Paused(), limits.Paused)
-	stored, err := s.SetTenantLimits(ctx, q, limits.replacing(old), what, store.By(op))
+	stored, err := s.SetTenantLimits(ctx, q, limits.replacementRow(old), what, store.By(op))
 	if err != nil {
 		return StoredLimits{}, err
 	}
@@ -435,7 +435,8 @@ func (ls Limits) replace(
 	}
 	defaults := own[store.DefaultLimits]
 
-	// A pause leaves the recheck to the resumption, unless that will not know that copies were counted.
+	// Jobs that wait for a quota are checked again when a paused tenant resumes. That happens only if CountCopies is still
+	// set then, so otherwise they are checked now.
 	recheckLater := limits.Paused && stored.Inherit(defaults).CountCopies
 
 	// A tenant with its own CountCopies can wait for a default quota.
@@ -462,7 +463,7 @@ func limitsOperation(wasPaused, paused bool) string {
 
 // Get returns a tenant's own and effective limits, also if it is new. A tenant-scoped client gets [ErrNotFound] for other tenants.
 func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
-	c := ls.c
+	c := ls.client
 	if err := cmp.Or(c.scopeErr, checkLimitedTenant(tenant)); err != nil {
 		return StoredLimits{}, err
 	}
@@ -474,17 +475,17 @@ func (ls Limits) Get(ctx context.Context, tenant string) (StoredLimits, error) {
 
 // Defaults returns the default limits, with an empty Tenant. A tenant-scoped client gets [ErrNotFound].
 func (ls Limits) Defaults(ctx context.Context) (StoredLimits, error) {
-	if ls.c.scopeErr != nil {
-		return StoredLimits{}, ls.c.scopeErr
+	if ls.client.scopeErr != nil {
+		return StoredLimits{}, ls.client.scopeErr
 	}
-	if ls.c.tenant != nil {
+	if ls.client.tenant != nil {
 		return StoredLimits{}, ErrNotFound
 	}
 	return ls.get(ctx, store.DefaultLimits)
 }
 
 func (ls Limits) get(ctx context.Context, tenant string) (StoredLimits, error) {
-	own, err := ls.c.store.OwnLimits(ctx, ls.c.pool, tenant)
+	own, err := ls.client.store.OwnLimits(ctx, ls.client.pool, tenant)
 	row := cmp.Or(own[tenant], &store.TenantLimits{Tenant: tenant})
 	return storedLimits(*row, own[store.DefaultLimits]), databaseError("get limits", err)
 }
@@ -498,7 +499,7 @@ var limitsCursor = cursorFormat[string]{
 
 // List returns up to 100 tenants that have limits of their own, in name order.
 func (ls Limits) List(ctx context.Context, cursor string) (page []StoredLimits, next string, err error) {
-	c := ls.c
+	c := ls.client
 	if c.scopeErr != nil {
 		return nil, "", c.scopeErr
 	}
@@ -577,10 +578,10 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 	target := diagnose.Target{Channels: []string{name}, Covering: true, Budget: name}
 	var removed []string
 	_, err := perform(ctx, c, ownTx, action[none]{
-		name:  "change budget",
-		op:    op,
-		wakes: c.wakers,
-		check: cmp.Or(c.checkUnscoped("a budget covers all tenants"), checkChannel("Channel", channel), check),
+		name:          "change budget",
+		op:            op,
+		wakes:         c.jobWakers,
+		validationErr: cmp.Or(c.checkUnscoped("a budget covers all tenants"), checkChannel("Channel", channel), check),
 		run: func(q store.Querier) (none, error) {
 			old, err := c.store.LockTenantLimits(ctx, q, store.AllTenants)
 			if err != nil {
@@ -605,7 +606,7 @@ func (c *Client) changeBudget(ctx context.Context, channel Channel, b Budget, op
 			target.Budgets = slices.Collect(maps.Keys(budgets))
 			return none{}, c.store.SetBudgets(ctx, q, budgets, name, store.By(op))
 		},
-		done: func(none) {
+		onCommit: func(none) {
 			c.log.Info("channel.budget_changed", "channel", channel, "daily", b.Daily, "reserve", b.Reserve, "actor", op.Actor)
 			if b.Daily > 0 {
 				c.warn(ctx, "set budget", target)
@@ -656,18 +657,18 @@ func (c *Client) Usage(ctx context.Context, p UsageParams) (page UsagePage, err 
 		return page, c.scopeErr
 	}
 
-	f, err := p.filter()
+	filter, err := p.filter()
 	if err != nil {
 		return page, err
 	}
 
-	f.Tenant, err = c.tenantFilter(p.Tenant)
+	filter.Tenant, err = c.tenantFilter(p.Tenant)
 	if err != nil {
 		return page, err
 	}
 
 	limit := cmp.Or(p.Limit, maxUsagePage)
-	rows, err := c.store.DailyUsage(ctx, c.pool, f, limit+1)
+	rows, err := c.store.DailyUsage(ctx, c.pool, filter, limit+1)
 	if err != nil {
 		return page, databaseError("usage", err)
 	}
@@ -689,7 +690,7 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 		p.To = time.Date(maxUsageYear, 12, 31, 0, 0, 0, 0, time.UTC)
 	}
 
-	f := store.UsageFilter{
+	filter := store.UsageFilter{
 		Channel: string(p.Channel),
 		After:   store.DailyUsage{Day: store.DayOf(p.From)},
 		Last:    store.DayOf(p.To),
@@ -697,27 +698,27 @@ func (p UsageParams) filter() (store.UsageFilter, error) {
 
 	switch {
 	case p.Limit < 0 || p.Limit > maxUsagePage:
-		return f, invalid("Limit", "must be between 1 and 1,000")
+		return filter, invalid("Limit", "must be between 1 and 1,000")
 	case p.From.Year() < 1 || p.From.Year() > maxUsageYear:
-		return f, invalid("From", "must be in the years 1 to 9999")
+		return filter, invalid("From", "must be in the years 1 to 9999")
 	case p.To.Year() < 1 || p.To.Year() > maxUsageYear:
-		return f, invalid("To", "must be in the years 1 to 9999")
-	case f.Last < f.After.Day:
-		return f, invalid("To", "must not be before the first day")
+		return filter, invalid("To", "must be in the years 1 to 9999")
+	case filter.Last < filter.After.Day:
+		return filter, invalid("To", "must not be before the first day")
 	}
 
 	after, err := usageCursor.decode(p.Cursor)
 	if err != nil {
-		return f, err
+		return filter, err
 	}
-	if p.Cursor != "" && after.Day >= f.After.Day {
-		f.After = after
+	if p.Cursor != "" && after.Day >= filter.After.Day {
+		filter.After = after
 	}
 
 	if p.Channel != "" {
-		return f, checkChannel("Channel", p.Channel)
+		return filter, checkChannel("Channel", p.Channel)
 	}
-	return f, nil
+	return filter, nil
 }
 
 var usageCursor = cursorFormat[store.DailyUsage]{

@@ -99,7 +99,7 @@ func (c *Client) newJob(n Notification) (store.NewJob, error) {
 		return store.NewJob{}, err
 	}
 
-	err = c.pack(&job, n)
+	err = c.validateAndPack(&job, n)
 	return job, err
 }
 
@@ -124,41 +124,43 @@ func (c *Client) newJobWithFallback(n Notification) (store.NewJob, error) {
 		return store.NewJob{}, invalid("Fallback", "cannot be combined with Digest")
 	}
 
-	f := n.Fallback
+	fallback := n.Fallback
 	n.Fallback = nil
 	job, primaryErr := c.newJob(n)
 	if job.Key == "" { // no stored job can match the request
 		return store.NewJob{}, primaryErr
 	}
-	if err := f.checkTimes(n.ExpiresAt); err != nil {
+	if err := fallback.checkTimes(n.ExpiresAt); err != nil {
 		return store.NewJob{}, cmp.Or(primaryErr, inFallback(err))
 	}
 
-	n.Channel = f.Channel
-	n.Recipient = f.Recipient
-	n.Payload = f.Payload
-	if !f.ExpiresAt.IsZero() {
-		n.ExpiresAt = f.ExpiresAt
+	n.Channel = fallback.Channel
+	n.Recipient = fallback.Recipient
+	n.Payload = fallback.Payload
+	if !fallback.ExpiresAt.IsZero() {
+		n.ExpiresAt = fallback.ExpiresAt
 	}
 
-	second, err := c.newJob(n)
+	fallbackJob, err := c.newJob(n)
 	err = cmp.Or(primaryErr, inFallback(err))
-	if second.Key == "" {
+	if fallbackJob.Key == "" {
 		return store.NewJob{}, err
 	}
 
-	second.ExpiresAt = wholeMicros(f.ExpiresAt)
-	if validate := second.Validate; validate != nil {
-		second.Validate = func(payload []byte) error { return inFallback(validate(payload)) }
-		verdict := second.Verdict
-		second.Verdict = func() (bool, error) {
+	fallbackJob.ExpiresAt = wholeMicros(fallback.ExpiresAt)
+
+	// A payload with references is validated later, and those errors must name the fallback too.
+	if validate := fallbackJob.Validate; validate != nil {
+		fallbackJob.Validate = func(payload []byte) error { return inFallback(validate(payload)) }
+		verdict := fallbackJob.Verdict
+		fallbackJob.Verdict = func() (bool, error) {
 			known, err := verdict()
 			return known, inFallback(err)
 		}
 	}
 
-	after := (f.After + time.Microsecond - 1).Truncate(time.Microsecond) // rounded up
-	job.Fallback = &store.NewFallback{NewJob: second, After: after}
+	after := (fallback.After + time.Microsecond - 1).Truncate(time.Microsecond) // rounded up
+	job.Fallback = &store.NewFallback{NewJob: fallbackJob, After: after}
 	return job, err
 }
 
@@ -240,7 +242,7 @@ const maxGroupBytes = 255
 
 // options validates and returns the fields that the pre-send checks act on.
 func (n *Notification) options() (store.Options, error) {
-	o := store.Options{
+	options := store.Options{
 		Group:     n.Group,
 		Category:  n.Category,
 		TimeZone:  n.TimeZone,
@@ -250,33 +252,33 @@ func (n *Notification) options() (store.Options, error) {
 	}
 
 	if err := checkOptionalUser(n.User); err != nil {
-		return o, err
+		return options, err
 	}
 	if n.Replace && n.Group == "" {
-		return o, invalid("Replace", "requires a group")
+		return options, invalid("Replace", "requires a group")
 	}
 
 	if n.Group != "" {
 		if err := checkName("Group", n.Group, maxGroupBytes); err != nil {
-			return o, err
+			return options, err
 		}
 	}
 
 	if err := checkOptionalName("Category", n.Category); err != nil {
-		return o, err
+		return options, err
 	}
 	if n.TimeZone != "" && timing.Zone(n.TimeZone) == nil {
-		return o, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
+		return options, invalid("TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
 	}
 
 	if n.Digest != nil {
 		if err := n.checkDigest(); err != nil {
-			return o, err
+			return options, err
 		}
-		o.DigestKey = n.Digest.Key
-		o.DigestWindow = n.Digest.Window.Truncate(time.Microsecond)
+		options.DigestKey = n.Digest.Key
+		options.DigestWindow = n.Digest.Window.Truncate(time.Microsecond)
 	}
-	return o, nil
+	return options, nil
 }
 
 const (
@@ -302,9 +304,9 @@ func needsPacking(payload []byte) bool {
 	return len(payload) > MaxPayloadBytes || content.HasReference(payload)
 }
 
-// pack validates n and packs the job's payload if necessary. If it references content, the producer validates
+// validateAndPack validates n and packs the job's payload if necessary. If it references content, the producer validates
 // it after expanding the references.
-func (c *Client) pack(job *store.NewJob, n Notification) error {
+func (c *Client) validateAndPack(job *store.NewJob, n Notification) error {
 	similar := c.similarTo(&n, job.Templated)
 	if !needsPacking(n.Payload) {
 		return c.validateOnce(n, similar)
@@ -352,8 +354,8 @@ type similarKey struct {
 
 // similarJobs are the jobs of a notice that differ only in their user. The checks of providers see one of them.
 type similarJobs struct {
-	left int   // to be validated; negative for all
-	err  error // refuses them all
+	left int   // how many more jobs to validate; negative for all
+	err  error // the error that refuses all of the jobs
 
 	// needsStandIn is set until the template has been tried with an ordinary name. The first user's name may be unusual.
 	needsStandIn bool
@@ -433,6 +435,7 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 		return err
 	}
 
+	// First try the template with an ordinary name. If that renders and is valid, it decides for all similar jobs.
 	if similar.needsStandIn {
 		standIn := n
 		standIn.Payload = content.ReplaceUser(n.Payload, content.User{ID: n.User, Name: "Any Body", Lenient: true})
@@ -447,7 +450,7 @@ func (c *Client) validateOnce(n Notification, similar *similarJobs) error {
 
 	similar.err = c.validate(n)
 
-	// The validators saw no message if the job cannot be rendered.
+	// A valid job decides for the others only if it can be rendered. Otherwise the validators saw no message.
 	similar.left--
 	if similar.left > 0 && similar.err == nil && c.notice.renders(string(n.Channel), n.Payload) {
 		similar.left = 0
@@ -620,14 +623,14 @@ func checkOperation(op Operation) error {
 func cleanError(text string) string { return cleanText(text, maxErrorBytes) }
 
 func cleanText(text string, maxBytes int) string {
-	text = cut(text, 2*maxBytes) // bounds the cost of the next steps
+	text = truncateUTF8(text, 2*maxBytes) // bounds the cost of the next steps
 	text = strings.ToValidUTF8(text, "\uFFFD")
 	text = strings.ReplaceAll(text, "\x00", "\uFFFD")
-	return cut(text, maxBytes)
+	return truncateUTF8(text, maxBytes)
 }
 
-// cut truncates text to at most maxBytes at a rune boundary.
-func cut(text string, maxBytes int) string {
+// truncateUTF8 truncates text to at most maxBytes at a rune boundary.
+func truncateUTF8(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text
 	}

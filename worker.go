@@ -102,7 +102,7 @@ func NewWorker(pool *pgxpool.Pool, cfg WorkerConfig) (*Worker, error) {
 		w.retry = wrap(w.retry)
 	}
 
-	w.allowed, err = w.allowlists()
+	w.allowed, err = w.parseAllowlists()
 	if err != nil {
 		return nil, err
 	}
@@ -160,26 +160,26 @@ func (w *Worker) Run(ctx context.Context) error {
 		return invalid("Worker", "must be run only once")
 	}
 
-	own, closeOwn, err := w.openPool(ctx, w.poolSize())
+	ownPool, closeOwn, err := w.openPool(ctx, w.poolSize())
 	if err != nil {
 		return err
 	}
 	defer closeOwn()
 
-	if err := awaitSchema(ctx, own, w.store, w.log, "worker.database_away"); err != nil {
+	if err := awaitSchema(ctx, ownPool, w.store, w.log, "worker.database_away"); err != nil {
 		if ctx.Err() != nil {
 			return nil // stopped before it started
 		}
 		return err
 	}
 
-	if w.cfg.AuditRetention != 0 && w.store.AuditIsProtected(ctx, own) {
+	if w.cfg.AuditRetention != 0 && w.store.AuditIsProtected(ctx, ownPool) {
 		grant := "grant delete on " + w.store.Schema() + ".operations to <the worker's role>"
 		return invalid("AuditRetention", "needs a privilege; as the schema's owner, run: "+grant)
 	}
 
-	w.detectEngine(ctx, own)
-	return w.workWithRelays(ctx, own)
+	w.detectEngine(ctx, ownPool)
+	return w.workWithRelays(ctx, ownPool)
 }
 
 // poolSize returns the number of connections in the worker's main pool.
@@ -198,7 +198,7 @@ func (w *Worker) poolSize() int32 {
 }
 
 // workWithRelays runs the engine and the worker's relays. When one of them ends, the others stop too.
-func (w *Worker) workWithRelays(ctx context.Context, own *pgxpool.Pool) error {
+func (w *Worker) workWithRelays(ctx context.Context, ownPool *pgxpool.Pool) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 
@@ -211,14 +211,15 @@ func (w *Worker) workWithRelays(ctx context.Context, own *pgxpool.Pool) error {
 		})
 	}
 
+	// A list of allowed recipients also holds back tenants' webhooks.
 	if w.tenantRelay != nil && w.cfg.AllowedRecipients == nil {
 		relays.Go(func() {
 			defer stop()
-			tenantErr = w.tenantRelay.run(ctx, own, w.listening)
+			tenantErr = w.tenantRelay.run(ctx, ownPool, w.listening)
 		})
 	}
 
-	err := w.work(ctx, own)
+	err := w.runEngine(ctx, ownPool)
 	stop()
 	relays.Wait()
 	return errors.Join(err, relayErr, tenantErr)
@@ -254,7 +255,7 @@ func (w *Worker) wakeRelays() {
 }
 
 // detectEngine decides whether claims use the ctid fast path. If the query fails, the first claim repeats it.
-func (w *Worker) detectEngine(ctx context.Context, own *pgxpool.Pool) {
+func (w *Worker) detectEngine(ctx context.Context, ownPool *pgxpool.Pool) {
 	switch w.cfg.DatabaseHints {
 	case HintsOn:
 		w.store.SetCTIDMode(store.CTIDOn)
@@ -264,7 +265,7 @@ func (w *Worker) detectEngine(ctx context.Context, own *pgxpool.Pool) {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 
-		engine, err := w.store.Engine(ctx, own)
+		engine, err := w.store.Engine(ctx, ownPool)
 		if err != nil {
 			return
 		}
@@ -274,9 +275,9 @@ func (w *Worker) detectEngine(ctx context.Context, own *pgxpool.Pool) {
 	}
 }
 
-// work runs the engine until it has drained.
-func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
-	notify := dbpool.Notifier(w.backgroundCall, w.store, own)
+// runEngine runs the engine until it has drained.
+func (w *Worker) runEngine(ctx context.Context, ownPool *pgxpool.Pool) error {
+	notify := dbpool.Notifier(w.backgroundCall, w.store, ownPool)
 	events := listen.NewNotifier(store.KindEvents, w.log, notify)
 	notifyRelays := func() { events.Trigger(ctx) }
 
@@ -286,10 +287,10 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	}
 	defer closeLoads()
 
-	cfg := w.engineConfig(own, notifyRelays)
+	cfg := w.engineConfig(ownPool, notifyRelays)
 	cfg.LoadPool = loads
 	cfg.PayloadMemory = w.cfg.PayloadMemoryBytes
-	cfg.AdmitPool = own
+	cfg.AdmitPool = ownPool
 	if len(w.cfg.RateLimits) == 0 {
 		// Deliveries wait for admissions and suppression lookups, which therefore must not queue behind claims and
 		// outcomes. This pool connects on first use.
@@ -306,7 +307,7 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 		return nil // stopped before it started
 	}
 
-	cfg.Checks = w.checks(&cfg)
+	cfg.Checks = w.presendChecks(&cfg)
 	entry := w.newEntry(&cfg)
 	cfg.CircuitChanged = entry.Changed
 
@@ -317,10 +318,10 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	defer stopWatching()
 
 	if client := w.cfg.Client; client != nil {
-		removeWaker := client.wakers.add(e.Wake)
+		removeWaker := client.jobWakers.add(e.Wake)
 		defer removeWaker()
 
-		removeRedriveWaker := client.redrives.add(e.WakeRedrives)
+		removeRedriveWaker := client.redriveWakers.add(e.WakeRedrives)
 		defer removeRedriveWaker()
 
 		if client.pool == w.pool { // a handoff needs both on the same database
@@ -330,11 +331,11 @@ func (w *Worker) work(ctx context.Context, own *pgxpool.Pool) error {
 	}
 
 	if !testmode.Get(&w.cfg).DisableHeartbeat {
-		stopHeartbeat := startHeartbeat(ctx, entry, w.newRollup(own, entry))
+		stopHeartbeat := startHeartbeat(ctx, entry, w.newRollup(ownPool, entry))
 		defer stopHeartbeat()
 	}
 	if !w.cfg.PollOnly {
-		waitForListener := w.listen(ctx, own, notify, entry)
+		waitForListener := w.listen(ctx, ownPool, notify, entry)
 		defer waitForListener()
 	}
 	defer dbpool.Within(time.Second, events.Wait) // the drain records events too
@@ -443,8 +444,8 @@ func (w *Worker) settings() []registration.Setting {
 	cfg := &w.cfg
 	all := fingerprints(cfg.Settings)
 	all = append(all, registeredSetting("WEBHOOK_URL", "Publisher or RecordEvents", cfg.RecordEvents))
-	for channel, p := range cfg.Providers {
-		all = append(all, cfg.channelSettings(channel, p)...)
+	for channel, provider := range cfg.Providers {
+		all = append(all, cfg.channelSettings(channel, provider)...)
 	}
 
 	if cfg.Retention != 0 { // a worker without it leaves deletion to the others
@@ -464,10 +465,10 @@ func (w *Worker) settings() []registration.Setting {
 }
 
 // newRollup returns the writer of the per-minute outcome counts.
-func (w *Worker) newRollup(own *pgxpool.Pool, entry *heartbeat.Entry) *rollup.Writer {
+func (w *Worker) newRollup(ownPool *pgxpool.Pool, entry *heartbeat.Entry) *rollup.Writer {
 	return rollup.New(rollup.Config{
 		Store:   w.store,
-		Pool:    own,
+		Pool:    ownPool,
 		Logger:  w.log,
 		Call:    w.backgroundCall,
 		Worker:  entry.ID(),
@@ -477,6 +478,7 @@ func (w *Worker) newRollup(own *pgxpool.Pool, entry *heartbeat.Entry) *rollup.Wr
 
 // startHeartbeat writes the heartbeat and the rollups until stop is called.
 func startHeartbeat(ctx context.Context, entry *heartbeat.Entry, counts *rollup.Writer) (stop func()) {
+	// The heartbeat outlives ctx, because a draining worker must still be listed as alive.
 	runCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { entry.Run(runCtx) })
@@ -493,7 +495,7 @@ func startHeartbeat(ctx context.Context, entry *heartbeat.Entry, counts *rollup.
 
 // listen wakes the worker and its relay on notifications from other processes.
 func (w *Worker) listen(
-	ctx context.Context, own *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry,
+	ctx context.Context, ownPool *pgxpool.Pool, notify func(ctx context.Context, kind string) error, entry *heartbeat.Entry,
 ) (wait func()) {
 	e := w.engine.Load()
 	wake := map[string]func(){
@@ -504,7 +506,7 @@ func (w *Worker) listen(
 		wake[store.KindEvents] = w.wakeRelays
 	}
 
-	l, wait := dbpool.Listen(ctx, own, listen.Config{
+	l, wait := dbpool.Listen(ctx, ownPool, listen.Config{
 		Store:   w.store,
 		Logger:  w.log,
 		Send:    notify,
@@ -518,13 +520,13 @@ func (w *Worker) listen(
 	return wait
 }
 
-func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Config {
+func (w *Worker) engineConfig(ownPool *pgxpool.Pool, notifyRelays func()) engine.Config {
 	test := testmode.Get(&w.cfg)
 	cooldown := cmp.Or(test.Cooldown, breaker.DefaultCooldown.First)
 	cfg := engine.Config{
 		Store:            w.store,
-		Pool:             own,
-		Connections:      dbpool.Taken(own, !w.cfg.PollOnly),
+		Pool:             ownPool,
+		Connections:      dbpool.Taken(ownPool, !w.cfg.PollOnly),
 		Logger:           w.cfg.Logger,
 		ID:               w.cfg.ID,
 		Concurrency:      w.cfg.Concurrency,
@@ -554,18 +556,18 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 		Clock:            w.cfg.clock,
 		DisableBreaker:   test.DisableBreaker,
 		RecoveryGrace:    test.RecoveryGrace,
-		Evidence:         w.reportCheck(own).Evidence,
-		Tenants:          &tenant.Limits{Store: w.store, Pool: own},
+		Evidence:         w.reportCheck(ownPool).Evidence,
+		Tenants:          &tenant.Limits{Store: w.store, Pool: ownPool},
 		Recorded:         func() { w.eventsWritten(notifyRelays) },
 	}
 
 	if w.cfg.Archive != nil {
-		cfg.Archive = w.cfg.Archive.take
+		cfg.Archive = w.cfg.Archive.archiveRows
 	}
-	w.installHooks(&cfg, own)
+	w.installHooks(&cfg, ownPool)
 
-	for channel, p := range w.cfg.Providers {
-		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, p))
+	for channel, provider := range w.cfg.Providers {
+		cfg.Channels = append(cfg.Channels, w.channelConfig(channel, provider))
 	}
 	slices.SortFunc(cfg.Channels, func(a, b engine.ChannelConfig) int { return cmp.Compare(a.Channel, b.Channel) })
 
@@ -573,8 +575,8 @@ func (w *Worker) engineConfig(own *pgxpool.Pool, notifyRelays func()) engine.Con
 }
 
 // installHooks connects the Prepare and Resolve hooks to the engine's configuration.
-func (w *Worker) installHooks(cfg *engine.Config, own *pgxpool.Pool) {
-	if w.cfg.prepares() {
+func (w *Worker) installHooks(cfg *engine.Config, ownPool *pgxpool.Pool) {
+	if w.cfg.hasPrepareHook() {
 		cfg.Prepare = w.prepare
 		cfg.NeedsPrepare = w.cfg.needsPrepare()
 	}
@@ -582,14 +584,14 @@ func (w *Worker) installHooks(cfg *engine.Config, own *pgxpool.Pool) {
 	w.splitter = digest.NewSplitter(w.store, cfg.Pool, func() { w.engine.Load().Wake() })
 	w.hooks = &resolve.Check{
 		Store:     w.store,
-		Pool:      own,
+		Pool:      ownPool,
 		Logger:    w.log,
 		Hook:      w.resolve,
 		StartedAt: time.Now(),
 		Timeout:   min(resolve.MaxTimeout, w.cfg.Lease/2), // leases are not renewed meanwhile
 	}
 
-	if w.cfg.resolves() {
+	if w.cfg.hasResolveHook() {
 		cfg.Resolve = w.hooks.Resolve
 	}
 	if users := core.Of(&w.cfg).Users; users != nil {
@@ -691,30 +693,30 @@ func (w *Worker) Stats() WorkerStats {
 		return stats
 	}
 
-	c := e.Counts()
-	stats.Claimed = c.Claimed
-	stats.Sent = c.Sent
-	stats.Retried = c.Retried
-	stats.Failed = c.Failed
-	stats.DeadLettered = c.DeadLettered
-	stats.Released = c.Released
-	stats.Deferred = c.Deferred
-	stats.LeaseLost = c.LeaseLost
-	stats.Recovered = c.Recovered
-	stats.Waiting = c.Waiting
-	stats.Running = c.Running
-	stats.Unrecorded = c.Unrecorded
-	stats.PolledAt = c.PolledAt
-	stats.Suppressed = c.Suppressed
-	stats.IsolatedFailures = c.Isolated
+	counts := e.Counts()
+	stats.Claimed = counts.Claimed
+	stats.Sent = counts.Sent
+	stats.Retried = counts.Retried
+	stats.Failed = counts.Failed
+	stats.DeadLettered = counts.DeadLettered
+	stats.Released = counts.Released
+	stats.Deferred = counts.Deferred
+	stats.LeaseLost = counts.LeaseLost
+	stats.Recovered = counts.Recovered
+	stats.Waiting = counts.Waiting
+	stats.Running = counts.Running
+	stats.Unrecorded = counts.Unrecorded
+	stats.PolledAt = counts.PolledAt
+	stats.Suppressed = counts.Suppressed
+	stats.IsolatedFailures = counts.Isolated
 
-	stats.Doubted = make(map[Channel]bool, len(c.CircuitOpen))
-	for channel, open := range c.CircuitOpen {
+	stats.Doubted = make(map[Channel]bool, len(counts.CircuitOpen))
+	for channel, open := range counts.CircuitOpen {
 		stats.Doubted[Channel(channel)] = open
 	}
 
-	stats.Deliveries = make(map[Channel]DeliveryCounts, len(c.Deliveries))
-	for channel, d := range c.Deliveries {
+	stats.Deliveries = make(map[Channel]DeliveryCounts, len(counts.Deliveries))
+	for channel, d := range counts.Deliveries {
 		stats.Deliveries[Channel(channel)] = DeliveryCounts{
 			Sent:         d.Sent,
 			Retried:      d.Retried,

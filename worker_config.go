@@ -270,38 +270,38 @@ const LeaseMargin = 100 * time.Millisecond
 const maxTimeout = time.Hour
 
 // relayConfig completes the configuration of a relay that runs inside the worker.
-func (cfg *WorkerConfig) relayConfig(field string, r RelayConfig) (RelayConfig, error) {
-	setsInheritedField := r.Publisher != nil ||
-		r.Schema != "" ||
-		r.ID != "" ||
-		r.Logger != nil ||
-		r.Client != nil ||
-		r.PollOnly ||
-		r.EventRetention != 0 ||
-		r.ParkedRetention != 0
+func (cfg *WorkerConfig) relayConfig(field string, relayCfg RelayConfig) (RelayConfig, error) {
+	setsInheritedField := relayCfg.Publisher != nil ||
+		relayCfg.Schema != "" ||
+		relayCfg.ID != "" ||
+		relayCfg.Logger != nil ||
+		relayCfg.Client != nil ||
+		relayCfg.PollOnly ||
+		relayCfg.EventRetention != 0 ||
+		relayCfg.ParkedRetention != 0
 	if setsInheritedField {
-		return r, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
+		return relayCfg, invalid(field, "must not set Publisher, Schema, ID, Logger, Client, PollOnly, EventRetention or ParkedRetention: they come from the worker")
 	}
 
-	r.Schema = cfg.Schema
-	r.ID = cfg.ID
-	r.Logger = cfg.Logger
-	r.Client = cfg.Client
-	r.PollOnly = true // the worker listens for both
-	r.clock = cfg.clock
-	r.ShutdownTimeout = cmp.Or(r.ShutdownTimeout, cfg.ShutdownTimeout)
-	return r, nil
+	relayCfg.Schema = cfg.Schema
+	relayCfg.ID = cfg.ID
+	relayCfg.Logger = cfg.Logger
+	relayCfg.Client = cfg.Client
+	relayCfg.PollOnly = true // the worker listens for both
+	relayCfg.clock = cfg.clock
+	relayCfg.ShutdownTimeout = cmp.Or(relayCfg.ShutdownTimeout, cfg.ShutdownTimeout)
+	return relayCfg, nil
 }
 
 // newRelay builds the relay for the worker's Publisher.
 func (cfg *WorkerConfig) newRelay(pool *pgxpool.Pool) (*Relay, error) {
-	r, err := cfg.relayConfig("Relay", cfg.Relay)
+	relayCfg, err := cfg.relayConfig("Relay", cfg.Relay)
 	if err != nil {
 		return nil, err
 	}
 
-	r.Publisher = cfg.Publisher
-	relay, err := NewRelay(pool, r)
+	relayCfg.Publisher = cfg.Publisher
+	relay, err := NewRelay(pool, relayCfg)
 	if err != nil {
 		return nil, fmt.Errorf("Relay: %w", err)
 	}
@@ -374,23 +374,23 @@ func (cfg *WorkerConfig) applyProviderDefaults() {
 	cfg.byKey = make(map[providerKey]ProviderConfig)
 	cfg.undeclaredTimeouts = make(map[providerKey]bool)
 
-	for channel, p := range cfg.Providers {
-		for _, member := range p.members() {
+	for channel, provider := range cfg.Providers {
+		for _, member := range provider.members() {
 			key := providerKey{channel: string(channel), name: member.Name}
-			timeout := cmp.Or(member.Timeout, p.Timeout, declared.Timeout(member.Provider))
+			timeout := cmp.Or(member.Timeout, provider.Timeout, declared.Timeout(member.Provider))
 			cfg.undeclaredTimeouts[key] = timeout <= 0
 		}
 
-		p.Concurrency = cmp.Or(p.Concurrency, cfg.Concurrency)
-		p.Deduplicates = p.deduplicates()
-		if p.Route != nil {
-			p.Route = p.Route.withDefaults(p)
+		provider.Concurrency = cmp.Or(provider.Concurrency, cfg.Concurrency)
+		provider.Deduplicates = provider.deduplicates()
+		if provider.Route != nil {
+			provider.Route = provider.Route.withDefaults(provider)
 		}
 
-		p.Timeout = p.timeout() // after the route, whose providers inherit only a Timeout that was set
-		cfg.Providers[channel] = p
+		provider.Timeout = provider.timeout() // after the route, whose providers inherit only a Timeout that was set
+		cfg.Providers[channel] = provider
 
-		for _, member := range p.members() {
+		for _, member := range provider.members() {
 			key := providerKey{channel: string(channel), name: member.Name}
 			cfg.byKey[key] = member
 
@@ -458,7 +458,7 @@ func (cfg *WorkerConfig) validate() error {
 		return invalid("ParkedRetention", "must be 0 or at least 1m")
 	case cfg.Client != nil && cfg.Client.cfg.Schema != cfg.Schema:
 		return invalid("Client", "must use the same schema as the worker")
-	case cfg.resolves() && cfg.Client == nil:
+	case cfg.hasResolveHook() && cfg.Client == nil:
 		return invalid("Resolve", "must not be set without a Client, which normalizes new addresses")
 	case cfg.DatabaseHints != HintsAuto && cfg.DatabaseHints != HintsOn && cfg.DatabaseHints != HintsOff:
 		return invalid("DatabaseHints", `must be "auto", "on" or "off"`)
@@ -491,17 +491,17 @@ func (cfg *WorkerConfig) validateProviders() error {
 		return invalid("Providers", "must name at least one channel")
 	}
 
-	for channel, p := range cfg.Providers {
+	for channel, provider := range cfg.Providers {
 		if err := checkChannel("Providers", channel); err != nil {
 			return err
 		}
 
 		field := fmt.Sprintf("Providers[%s]", channel)
-		if p.Name != "" {
+		if provider.Name != "" {
 			return invalid(field+".Name", "must be set only for the providers of a Route")
 		}
 
-		if err := cfg.validateProvider(field, p); err != nil {
+		if err := cfg.validateProvider(field, provider); err != nil {
 			return err
 		}
 	}
@@ -509,30 +509,30 @@ func (cfg *WorkerConfig) validateProviders() error {
 	return nil
 }
 
-func (cfg *WorkerConfig) validateProvider(field string, p ProviderConfig) error {
+func (cfg *WorkerConfig) validateProvider(field string, provider ProviderConfig) error {
 	longest := max(maxTimeout, cfg.Lease-LeaseMargin)
 	switch {
-	case p.Provider == nil && p.Route == nil:
+	case provider.Provider == nil && provider.Route == nil:
 		return invalid(field+".Provider", "must not be nil")
-	case p.Timeout < time.Millisecond || p.Timeout > longest:
+	case provider.Timeout < time.Millisecond || provider.Timeout > longest:
 		return invalid(field+".Timeout", fmt.Sprintf("must be between 1ms and %v", longest))
-	case p.Concurrency < 1 || p.Concurrency > cfg.Concurrency:
+	case provider.Concurrency < 1 || provider.Concurrency > cfg.Concurrency:
 		return invalid(field+".Concurrency", fmt.Sprintf("must be between 1 and the worker's Concurrency (%d)", cfg.Concurrency))
-	case p.RateShared && p.RatePerSecond == 0:
+	case provider.RateShared && provider.RatePerSecond == 0:
 		return invalid(field+".RateShared", "must not be set without a RatePerSecond")
-	case !isValidRate(p.RatePerSecond):
+	case !isValidRate(provider.RatePerSecond):
 		return invalid(field+".RatePerSecond", "must be 0 or between 0.001 and 1,000,000")
-	case p.Route != nil && (p.Provider != nil || p.Deduplicates):
+	case provider.Route != nil && (provider.Provider != nil || provider.Deduplicates):
 		return invalid(field+".Route", "must not be set together with Provider or Deduplicates")
-	case p.Route != nil:
-		return cfg.validateRoute(field+".Route", p.Route)
+	case provider.Route != nil:
+		return cfg.validateRoute(field+".Route", provider.Route)
 	}
 
 	return nil
 }
 
 // channelSettings returns the settings that must match among the workers of one channel.
-func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []registration.Setting {
+func (cfg *WorkerConfig) channelSettings(channel Channel, provider ProviderConfig) []registration.Setting {
 	key := func(name, field string) registration.Key {
 		return registration.Key{Name: name, Field: field, Channel: string(channel)}
 	}
@@ -545,22 +545,22 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 	})
 
 	var route Route
-	if p.Route != nil {
-		route = *p.Route
+	if provider.Route != nil {
+		route = *provider.Route
 	}
 
 	var failover, accounts, rates []string
-	for _, m := range route.Failover {
-		failover = append(failover, m.Name)
+	for _, member := range route.Failover {
+		failover = append(failover, member.Name)
 	}
 
-	for _, m := range route.Accounts {
-		accounts = append(accounts, m.Name)
+	for _, member := range route.Accounts {
+		accounts = append(accounts, member.Name)
 	}
 
-	for _, m := range append(p.members(), p) {
-		if m.RateShared {
-			rates = append(rates, fmt.Sprintf("%s=%v", m.Name, m.RatePerSecond))
+	for _, member := range append(provider.members(), provider) {
+		if member.RateShared {
+			rates = append(rates, fmt.Sprintf("%s=%v", member.Name, member.RatePerSecond))
 		}
 	}
 
@@ -577,11 +577,11 @@ func (cfg *WorkerConfig) channelSettings(channel Channel, p ProviderConfig) []re
 		registration.New(key("GIVE_UP_AFTER_HOURS", "Retry.GiveUpAfter"), cfg.Retry.GiveUpAfter),
 		registration.New(key("MAX_UNANSWERED_CALLS", "MaxUnansweredCalls"), cfg.MaxUnansweredCalls),
 		registration.New(key("AUTO_SUPPRESS", "AutoSuppress"), cfg.AutoSuppress),
-		registration.New(key("WorkerConfig.Prepare", ""), cfg.prepares()),
-		registration.New(key("WorkerConfig.Resolve", ""), cfg.resolves()),
+		registration.New(key("WorkerConfig.Prepare", ""), cfg.hasPrepareHook()),
+		registration.New(key("WorkerConfig.Resolve", ""), cfg.hasResolveHook()),
 	}
 
-	if p.Route != nil { // a single provider has no name
+	if provider.Route != nil { // a single provider has no name
 		all = append(all, registration.New(key(variable, "Route.Failover"), failover...))
 	}
 	return all
@@ -626,12 +626,12 @@ func (r Route) withDefaults(channel ProviderConfig) *Route {
 func (r Route) inherit(providers []ProviderConfig, channel ProviderConfig) []ProviderConfig {
 	providers = slices.Clone(providers)
 	for i := range providers {
-		p := &providers[i]
-		p.Timeout = cmp.Or(p.Timeout, channel.Timeout, p.timeout())
-		p.Concurrency = min(cmp.Or(p.Concurrency, channel.Concurrency), channel.Concurrency)
+		provider := &providers[i]
+		provider.Timeout = cmp.Or(provider.Timeout, channel.Timeout, provider.timeout())
+		provider.Concurrency = min(cmp.Or(provider.Concurrency, channel.Concurrency), channel.Concurrency)
 
 		// One provider knows nothing of the keys that another has seen.
-		p.Deduplicates = p.deduplicates() && !r.AllowDuplicates
+		provider.Deduplicates = provider.deduplicates() && !r.AllowDuplicates
 	}
 	return providers
 }
@@ -647,22 +647,22 @@ func (cfg *WorkerConfig) validateRoute(field string, r *Route) error {
 		return invalid(field+".Accounts", "must not be set without ForTenant")
 	}
 
-	for i, p := range all {
+	for i, provider := range all {
 		item := fmt.Sprintf("%s.Failover[%d]", field, i)
 		if i >= len(r.Failover) {
 			item = fmt.Sprintf("%s.Accounts[%d]", field, i-len(r.Failover))
 		}
 
 		switch {
-		case !providerName.MatchString(p.Name):
+		case !providerName.MatchString(provider.Name):
 			return invalid(item+".Name", "must be 1 to 64 letters, digits, underscores, dots or hyphens, starting with a letter")
-		case slices.ContainsFunc(all[:i], func(o ProviderConfig) bool { return o.Name == p.Name }):
+		case slices.ContainsFunc(all[:i], func(o ProviderConfig) bool { return o.Name == provider.Name }):
 			return invalid(item+".Name", "must be unique within the route")
-		case p.Route != nil:
+		case provider.Route != nil:
 			return invalid(item+".Route", "must not be set inside a route")
 		}
 
-		if err := cfg.validateProvider(item, p); err != nil {
+		if err := cfg.validateProvider(item, provider); err != nil {
 			return err
 		}
 	}

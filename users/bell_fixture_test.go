@@ -89,9 +89,9 @@ func (s *site) policy(p notifyq.Policy) {
 
 // headlineFor returns a notice whose key is also its text.
 func headlineFor(key string, to ...string) Notice {
-	text := json.RawMessage(`{"subject":` + string(quote(key)) + `,"text":` + string(quote(key)) + `}`)
+	text := json.RawMessage(`{"subject":` + string(quoteJSON(key)) + `,"text":` + string(quoteJSON(key)) + `}`)
 	return Notice{Key: key, Category: "news", To: to, Extra: map[notifyq.Channel]json.RawMessage{
-		email: text, sms: text, notifyq.ChannelPush: text, Inbox: json.RawMessage(`{"title":` + string(quote(key)) + `,"body":"b","url":"/u"}`),
+		email: text, sms: text, notifyq.ChannelPush: text, Inbox: json.RawMessage(`{"title":` + string(quoteJSON(key)) + `,"body":"b","url":"/u"}`),
 	}}
 }
 

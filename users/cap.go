@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	// A count permits a hundredth of the cap before the next count, and at least minAllowance items, if they fit.
+	// After counting a tenant's items, a process may store a hundredth of the cap before it counts again. It may store at
+	// least minAllowance items, if they fit.
 	countsPerCap = 100
 	minAllowance = 100
 	// maxAllowances bounds the memory. Losing an allowance costs only a count.
@@ -80,11 +81,11 @@ func (caps *inboxCaps) grant(tenant string, a allowance) {
 	caps.allowances[tenant] = a
 }
 
-// canAvoid reports whether an essential notice can be sent without what a full cap counts. A message needs neither its inbox
+// canAvoidCap reports whether an essential notice can be sent without what a full cap counts. A message needs neither its inbox
 // item nor shared content.
-func (f *fanOut) canAvoid(full store.Cap) bool {
+func (f *fanOut) canAvoidCap(full store.Cap) bool {
 	switch {
-	case !f.essential || f.avoids(full):
+	case !f.essential || f.avoidsCap(full):
 		return false
 	case full == store.CapInboxItems:
 		return slices.ContainsFunc(f.category.Via, func(via Via) bool { return via.Channel != Inbox })
@@ -92,15 +93,17 @@ func (f *fanOut) canAvoid(full store.Cap) bool {
 	return full == store.CapContentBytes && f.payloads.share != nil
 }
 
-// avoids reports whether this attempt must add nothing that a cap counts.
-func (f *fanOut) avoids(full store.Cap) bool { return f.essential && slices.Contains(f.full, full) }
+// avoidsCap reports whether this attempt must add nothing that a cap counts.
+func (f *fanOut) avoidsCap(full store.Cap) bool {
+	return f.essential && slices.Contains(f.fullCaps, full)
+}
 
 // dropItem undoes planItem, because the inbox cap is full.
-func (f *fanOut) dropItem(a *addressee) {
-	a.item = nil
-	a.reached = false
-	a.channels[Inbox] = skipCap
-	a.notice = noticeID(f.now)
-	a.createdAt = f.now
+func (f *fanOut) dropItem(user *addressee) {
+	user.item = nil
+	user.reached = false
+	user.channels[Inbox] = skipCap
+	user.noticeID = noticeID(f.now)
+	user.createdAt = f.now
 	f.payloads.warn(Inbox, "the item was not stored, because the tenant has reached its inboxItems cap")
 }

@@ -82,11 +82,11 @@ func covers(general, channel notifyq.Channel) bool {
 	return policy.Covers(string(general), string(channel))
 }
 
-// via returns the entry that sends on channel, or else the one that falls back to it. It returns nil if there is none.
-func (cat *Category) via(channel notifyq.Channel) *Via {
-	i := slices.IndexFunc(cat.Via, func(v Via) bool { return covers(v.Channel, channel) })
+// viaFor returns the entry that sends on channel, or else the one that falls back to it. It returns nil if there is none.
+func (cat *Category) viaFor(channel notifyq.Channel) *Via {
+	i := slices.IndexFunc(cat.Via, func(via Via) bool { return covers(via.Channel, channel) })
 	if i < 0 {
-		i = slices.IndexFunc(cat.Via, func(v Via) bool { return covers(v.Fallback, channel) })
+		i = slices.IndexFunc(cat.Via, func(via Via) bool { return covers(via.Fallback, channel) })
 	}
 
 	if i < 0 {
@@ -96,7 +96,7 @@ func (cat *Category) via(channel notifyq.Channel) *Via {
 }
 
 func (cat *Category) offersQuietHours(channel notifyq.Channel) bool {
-	via := cat.via(channel)
+	via := cat.viaFor(channel)
 	return via != nil && via.OfferQuietHours
 }
 
@@ -134,64 +134,64 @@ func (c *Client) checkCategory(name string, cat *Category) error {
 	}
 
 	const overlapRule = "must not overlap another channel or fallback of the category"
-	hasInbox := cat.via(Inbox) != nil
+	hasInbox := cat.viaFor(Inbox) != nil
 
 	var used []notifyq.Channel
-	for i, v := range cat.Via {
+	for i, via := range cat.Via {
 		field := fmt.Sprintf("Via[%d].", i)
-		if err := c.checkVia(field, v, hasInbox); err != nil {
+		if err := c.checkVia(field, via, hasInbox); err != nil {
 			return err
 		}
 
-		if overlaps(v.Channel, used) {
+		if overlaps(via.Channel, used) {
 			return invalid(field+"Channel", overlapRule)
 		}
-		used = append(used, v.Channel)
+		used = append(used, via.Channel)
 
-		if overlaps(v.Fallback, used) {
+		if overlaps(via.Fallback, used) {
 			return invalid(field+"Fallback", overlapRule)
 		}
-		used = append(used, v.Fallback)
+		used = append(used, via.Fallback)
 	}
 
 	return nil
 }
 
-func (c *Client) checkVia(field string, v Via, hasInbox bool) error {
-	if err := checkChannel(field+"Channel", string(v.Channel)); err != nil {
+func (c *Client) checkVia(field string, via Via, hasInbox bool) error {
+	if err := checkChannel(field+"Channel", string(via.Channel)); err != nil {
 		return err
 	}
-	if v.Fallback != "" {
-		if err := checkChannel(field+"Fallback", string(v.Fallback)); err != nil {
+	if via.Fallback != "" {
+		if err := checkChannel(field+"Fallback", string(via.Fallback)); err != nil {
 			return err
 		}
 	}
 
-	plainInbox := Via{Channel: Inbox, OptIn: v.OptIn, Expire: v.Expire}
-	_, validTime := parseDigestTime(v.OfferDigestAt)
+	plainInbox := Via{Channel: Inbox, OptIn: via.OptIn, Expire: via.Expire}
+	_, validTime := parseDigestTime(via.OfferDigestAt)
 
 	switch {
-	case covers(Inbox, v.Channel) && v != plainInbox:
+	case covers(Inbox, via.Channel) && via != plainInbox:
 		return invalid(field+"Channel", "INBOX takes no subchannel, and no option except OptIn and Expire")
-	case v.Expire && v.Channel != Inbox:
+	case via.Expire && via.Channel != Inbox:
 		return invalid(field+"Expire", "applies only to INBOX, because jobs always expire")
-	case covers(Inbox, v.Fallback):
+	case covers(Inbox, via.Fallback):
 		return invalid(field+"Fallback", "must not be INBOX")
-	case v.Delay < 0 || v.Delay > maxViaWait:
+	case via.Delay < 0 || via.Delay > maxViaWait:
 		return invalid(field+"Delay", "must be from 0 to 90 days")
-	case v.Digest != 0 && (v.Digest < time.Second || v.Digest > maxViaWait):
+	case via.Digest != 0 && (via.Digest < time.Second || via.Digest > maxViaWait):
 		return invalid(field+"Digest", "must be from 1 second to 90 days")
-	case v.Digest != 0 && v.Fallback != "":
+	case via.Digest != 0 && via.Fallback != "":
 		return invalid(field+"Fallback", "cannot be combined with Digest")
-	case v.OfferDigestAt != "" && !validTime:
+	case via.OfferDigestAt != "" && !validTime:
 		return invalid(field+"OfferDigestAt", `must be a time such as "08:00" or "Friday 17:00"`)
-	case v.OfferDigestAt != "" && v.Fallback != "":
+	case via.OfferDigestAt != "" && via.Fallback != "":
 		return invalid(field+"Fallback", "cannot be combined with OfferDigestAt")
-	case v.FallbackAfter != 0 && v.Fallback == "":
+	case via.FallbackAfter != 0 && via.Fallback == "":
 		return invalid(field+"FallbackAfter", "requires a Fallback")
-	case v.FallbackAfter < 0 || v.FallbackAfter > notifyq.Horizon:
+	case via.FallbackAfter < 0 || via.FallbackAfter > notifyq.Horizon:
 		return invalid(field+"FallbackAfter", "must be from 0 to 365 days")
-	case v.UnlessRead && !hasInbox:
+	case via.UnlessRead && !hasInbox:
 		return invalid(field+"UnlessRead", "requires the channel INBOX in the category")
 	}
 
@@ -250,7 +250,7 @@ func (c *Client) lockCategories(ctx context.Context, q store.Querier) (map[strin
 	if err := c.lock(ctx, q, "categories"); err != nil {
 		return nil, err
 	}
-	return c.categories(ctx, q)
+	return c.loadCategories(ctx, q)
 }
 
 // storeCategory also adds the category to all, which is from lockCategories.
@@ -263,7 +263,8 @@ func (c *Client) storeCategory(
 	by store.By,
 ) error {
 	for other := range all {
-		if other != name && strings.EqualFold(other, name) { // unsubscribes ignore the case
+		// Unsubscribes ignore the case, so they could not tell such categories apart.
+		if other != name && strings.EqualFold(other, name) {
 			return invalid("Name", "must differ from other categories in more than case")
 		}
 	}
@@ -315,13 +316,13 @@ func (c *Client) DeleteCategory(ctx context.Context, name string) error {
 // Categories returns all categories by name.
 func (c *Client) Categories(ctx context.Context) (all map[string]Category, err error) {
 	err = c.read(ctx, "list categories", func(q store.Querier) (err error) {
-		all, err = c.categories(ctx, q)
+		all, err = c.loadCategories(ctx, q)
 		return err
 	})
 	return all, err
 }
 
-func (c *Client) categories(ctx context.Context, q store.Querier) (map[string]Category, error) {
+func (c *Client) loadCategories(ctx context.Context, q store.Querier) (map[string]Category, error) {
 	all := map[string]Category{}
 	var name, definition string
 	err := c.query(ctx, q, categoriesSQL, nil, []any{&name, &definition}, func() error {

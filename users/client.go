@@ -83,27 +83,27 @@ type Config struct {
 // Its methods return the errors of package notifyq, such as [notifyq.ErrInvalid] and [notifyq.ErrNotFound]. A user is not found
 // until [Client.Put] has stored it in the client's tenant, so call Put first.
 type Client struct {
-	pool    *pgxpool.Pool
-	root    *notifyq.Client // for all tenants
-	queue   *notifyq.Client // for tenant
-	core    *core.Client[notifyq.Policy]
-	cfg     Config
-	prefix  string // the quoted schema and a dot
-	streams *hub
+	pool         *pgxpool.Pool
+	root         *notifyq.Client // for all tenants
+	queue        *notifyq.Client // scoped to tenant
+	core         *core.Client[notifyq.Policy]
+	cfg          Config
+	schemaPrefix string // the quoted schema and a dot
+	streams      *streamHub
 
 	tokenKeys *keyring.Ring // nil without Config.TokenKeys
 
-	channels []notifyq.Channel // that have a provider in some process; known only after Open
+	channels []notifyq.Channel // the channels that some process serves; set by Open
 	logged   *loggedWarnings
 
-	sweptAt   *atomic.Pointer[time.Time] // see removeDeadDevices
+	sweptAt   *atomic.Pointer[time.Time] // when removeDeadDevices last read the suppressions
 	inboxCaps *inboxCaps
 
-	tenant string
-	scoped bool          // it came from ForTenant
-	tx     pgx.Tx        // from In
-	sqlTx  notifyq.SQLTx // from InSQL
-	broken error         // from ForTenant, In or InSQL; returned by every call
+	tenant   string
+	scoped   bool          // it came from ForTenant
+	tx       pgx.Tx        // from In
+	sqlTx    notifyq.SQLTx // from InSQL
+	setupErr error         // from ForTenant, In or InSQL; returned by every call
 }
 
 const (
@@ -143,17 +143,17 @@ func New(pool *pgxpool.Pool, queue *notifyq.Client, cfg Config) (*Client, error)
 	}
 
 	c := &Client{
-		pool:      pool,
-		root:      queue,
-		queue:     queue.ForTenant(""),
-		core:      internals,
-		cfg:       cfg,
-		prefix:    schema.Quote(internals.Store.Schema()) + ".",
-		sweptAt:   new(atomic.Pointer[time.Time]),
-		tokenKeys: tokenKeys,
-		logged:    new(loggedWarnings),
-		streams:   newHub(),
-		inboxCaps: new(inboxCaps),
+		pool:         pool,
+		root:         queue,
+		queue:        queue.ForTenant(""),
+		core:         internals,
+		cfg:          cfg,
+		schemaPrefix: schema.Quote(internals.Store.Schema()) + ".",
+		sweptAt:      new(atomic.Pointer[time.Time]),
+		tokenKeys:    tokenKeys,
+		logged:       new(loggedWarnings),
+		streams:      newHub(),
+		inboxCaps:    new(inboxCaps),
 	}
 
 	added := core.Users{Directory: directory{c}, PlainTemplates: plainTemplates}
@@ -174,9 +174,9 @@ func (c *Client) ForTenant(tenant string) *Client {
 	scoped.tenant = tenant
 	scoped.scoped = true
 	scoped.queue = c.root.ForTenant(tenant)
-	scoped.broken = cmp.Or(c.broken, checkText("Tenant", tenant, notifyq.MaxTenantBytes))
+	scoped.setupErr = cmp.Or(c.setupErr, checkText("Tenant", tenant, notifyq.MaxTenantBytes))
 	if c.scoped && c.tenant != tenant {
-		scoped.broken = invalid("Tenant", "must match the client's tenant")
+		scoped.setupErr = invalid("Tenant", "must match the client's tenant")
 	}
 	return &scoped
 }
@@ -195,7 +195,7 @@ func (c *Client) In(tx pgx.Tx) *Client {
 	in := *c
 	in.tx = tx
 	in.sqlTx = nil
-	in.broken = cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
+	in.setupErr = cmp.Or(c.setupErr, checkTx(reflect.ValueOf(tx)))
 	return &in
 }
 
@@ -208,7 +208,7 @@ func (c *Client) InSQL(tx notifyq.SQLTx) *Client {
 	in := *c
 	in.tx = nil
 	in.sqlTx = tx
-	in.broken = cmp.Or(c.broken, checkTx(reflect.ValueOf(tx)))
+	in.setupErr = cmp.Or(c.setupErr, checkTx(reflect.ValueOf(tx)))
 	return &in
 }
 
@@ -219,13 +219,13 @@ func checkTx(tx reflect.Value) error {
 	return nil
 }
 
-// joined reports whether the client uses the caller's transaction.
-func (c *Client) joined() bool { return c.tx != nil || c.sqlTx != nil }
+// inCallerTx reports whether the client uses the caller's transaction.
+func (c *Client) inCallerTx() bool { return c.tx != nil || c.sqlTx != nil }
 
 // read runs do in the caller's transaction, or else on the pool, where it cannot write. what prefixes database errors.
 func (c *Client) read(ctx context.Context, what string, do func(q store.Querier) error) error {
-	if c.broken != nil {
-		return c.broken
+	if c.setupErr != nil {
+		return c.setupErr
 	}
 
 	var err error
@@ -258,13 +258,14 @@ func (c *Client) write(ctx context.Context, what string, do func(q store.Querier
 
 // atomically is write without the check for a purge.
 func (c *Client) atomically(ctx context.Context, what string, do func(q store.Querier) error) error {
-	return c.inUnit(ctx, what, nil, func(u *store.Unit) error { return do(u) })
+	return c.inUnit(ctx, what, nil, func(unit *store.Unit) error { return do(unit) })
 }
 
 // inUnit is atomically for a call that defers statements, or starts with a lock.
-func (c *Client) inUnit(ctx context.Context, what string, lock *store.Lock, do func(u *store.Unit) error) error {
+func (c *Client) inUnit(ctx context.Context, what string, lock *store.Lock, do func(unit *store.Unit) error) error {
 	return c.read(ctx, what, func(q store.Querier) error {
-		if c.joined() {
+		// A conflict in the caller's transaction is returned, because only the caller can repeat that transaction.
+		if c.inCallerTx() {
 			return store.Atomically(ctx, q, lock, do)
 		}
 		if err := c.core.Store.Detect(ctx, q); err != nil {
@@ -317,11 +318,11 @@ const lockNameSQL = `select pg_advisory_xact_lock(hashtextextended($1::text, 0))
 
 // lock waits for the other transactions that have locked the same name in the tenant.
 func (c *Client) lock(ctx context.Context, q store.Querier, name ...string) error {
-	parts := append([]string{"notifyq users", c.prefix, c.tenant}, name...)
+	parts := append([]string{"notifyq users", c.schemaPrefix, c.tenant}, name...)
 	return c.exec(ctx, q, lockNameSQL, strings.Join(parts, "\n"))
 }
 
-func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.prefix) }
+func (c *Client) qualify(sql string) string { return strings.ReplaceAll(sql, "@", c.schemaPrefix) }
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }
 
@@ -374,10 +375,10 @@ func checkObject(field string, object []byte, maxBytes int) error {
 	return nil
 }
 
-// renamed returns a validation error under another field's name.
-func renamed(field string, err error) error {
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		return invalid(field, broken.Rule)
+// withFieldName returns a validation error under another field's name.
+func withFieldName(field string, err error) error {
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return invalid(field, invalidErr.Rule)
 	}
 	return err
 }

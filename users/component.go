@@ -23,13 +23,13 @@ var (
 	acceptsGzip = regexp.MustCompile(`(?i)(^|,)\s*gzip\s*(;\s*q=(1|0\.0*[1-9])|,|$)`)
 )
 
-type module struct {
+type scriptModule struct {
 	plain      []byte
 	compressed []byte
 	etag       string
 }
 
-var componentModule = sync.OnceValue(func() module {
+var componentModule = sync.OnceValue(func() scriptModule {
 	// No string in the script spans lines, so its indentation and comment lines can go.
 	script := regexp.MustCompile(`(?m)^\t*(//.*\n)?`).ReplaceAllString(componentJS, "")
 	plain := []byte(strings.Replace(script, "/* component.css */", componentCSS, 1))
@@ -39,7 +39,7 @@ var componentModule = sync.OnceValue(func() module {
 	_, _ = w.Write(plain)
 	_ = w.Close()
 
-	return module{
+	return scriptModule{
 		plain:      plain,
 		compressed: compressed.Bytes(),
 		etag:       fmt.Sprintf(`W/"%.12x"`, sha256.Sum256(plain)),
@@ -76,7 +76,7 @@ type componentView struct {
 	Timing *viewTiming       `json:"timing,omitempty"`
 }
 
-func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s session) error {
+func (h *handler) componentView(w http.ResponseWriter, r *http.Request, sess session) error {
 	const maxLangBytes = 64
 	query := r.URL.Query()
 	lang := query.Get("lang")
@@ -88,19 +88,19 @@ func (h *handler) componentView(w http.ResponseWriter, r *http.Request, s sessio
 	}
 
 	catalogue, defaultLocale := h.catalogue()
-	words, texts := catalogue.Inbox(lang, s.locale, r.Header.Get("Accept-Language"), defaultLocale)
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (componentView, error) {
+	words, texts := catalogue.Inbox(lang, sess.locale, r.Header.Get("Accept-Language"), defaultLocale)
+	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (componentView, error) {
 		v := componentView{Lang: words.Lang, Dir: words.Dir, Words: texts}
 		if !query.Has("preferences") {
 			return v, nil
 		}
 
-		list, err := s.c.Preferences(ctx, s.id)
+		list, err := sess.client.Preferences(ctx, sess.id)
 		if err != nil {
 			return componentView{}, err
 		}
 
-		offered, err := s.c.timing(ctx, s.id)
+		offered, err := sess.client.offeredTimingOf(ctx, sess.id)
 		if err != nil {
 			return componentView{}, err
 		}

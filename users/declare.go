@@ -42,7 +42,7 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			found, err := c.declareOne(ctx, q, stored, name, all[name])
 			if err != nil {
-				return within(fmt.Sprintf("Categories[%s].", name), err)
+				return withFieldPrefix(fmt.Sprintf("Categories[%s].", name), err)
 			}
 			warnings = append(warnings, found...)
 		}
@@ -59,8 +59,8 @@ func (c *Client) declare(ctx context.Context, all map[string]Declaration) error 
 	}
 
 	var waiting []string
-	for name, d := range all {
-		if len(d.Policy.QuietHours) > 0 || slices.ContainsFunc(d.Via, Via.offersTiming) {
+	for name, declaration := range all {
+		if len(declaration.Policy.QuietHours) > 0 || slices.ContainsFunc(declaration.Via, Via.offersTiming) {
 			waiting = append(waiting, name)
 		}
 	}
@@ -74,9 +74,9 @@ func (c *Client) declareOne(
 	q store.Querier,
 	stored map[string]Category,
 	name string,
-	d Declaration,
+	declaration Declaration,
 ) ([]string, error) {
-	rules, err := c.core.Rules(d.Policy)
+	rules, err := c.core.Rules(declaration.Policy)
 	if err != nil {
 		return nil, err
 	}
@@ -97,10 +97,10 @@ func (c *Client) declareOne(
 	}
 
 	old, exists := stored[name]
-	cat := declaring[Category]{
+	cat := declarationChange[Category]{
 		subject: fmt.Sprintf("category %q", name),
 		old:     old,
-		next:    d.category(),
+		next:    declaration.category(),
 		exists:  exists,
 		history: history["set_category"],
 	}
@@ -131,15 +131,15 @@ func (c *Client) declarePolicy(
 	rules policy.Rules,
 	history []string,
 ) (string, error) {
-	p := declaring[policy.Rules]{
+	change := declarationChange[policy.Rules]{
 		subject: fmt.Sprintf("policy %q", name),
 		old:     policy.Decode(stored).Rules,
 		next:    rules,
 		exists:  stored.Rules != "",
 		history: history,
 	}
-	if !p.supersedes() {
-		return p.warning(policy.Decode(stored).Lost), nil
+	if !change.supersedes() {
+		return change.warning(policy.Decode(stored).Lost), nil
 	}
 
 	// An operator may have changed the policy since it was read. Locking it earlier would need the right to change it.
@@ -149,20 +149,20 @@ func (c *Client) declarePolicy(
 		return "", err
 	}
 
-	p.old = policy.Decode(locked).Rules
-	p.exists = exists
-	if p.supersedes() || !p.exists {
+	change.old = policy.Decode(locked).Rules
+	change.exists = exists
+	if change.supersedes() || !change.exists {
 		text, _ := json.Marshal(rules) // it has only strings, numbers and booleans
-		if err := c.core.Store.SetPolicy(ctx, q, key, string(text), p.by()); err != nil {
+		if err := c.core.Store.SetPolicy(ctx, q, key, string(text), change.by()); err != nil {
 			return "", err
 		}
 	}
 
-	return p.warning(policy.Decode(locked).Lost), nil
+	return change.warning(policy.Decode(locked).Lost), nil
 }
 
-// declaring compares a declared category or policy with the stored one.
-type declaring[T Category | policy.Rules] struct {
+// declarationChange compares a declared category or policy with the stored one.
+type declarationChange[T Category | policy.Rules] struct {
 	subject string
 	old     T
 	next    T
@@ -170,17 +170,18 @@ type declaring[T Category | policy.Rules] struct {
 	history []string // the declarations that were stored, oldest first
 }
 
-func (d *declaring[T]) by() store.By {
+func (d *declarationChange[T]) by() store.By {
 	return store.By{Actor: openActor, Reason: declarationOf(d.next)}
 }
 
-func (d *declaring[T]) isStored(declaration string) bool {
+func (d *declarationChange[T]) isStored(declaration string) bool {
 	return d.exists && declarationOf(d.old) == declaration
 }
 
-// supersedes reports whether the declaration replaces what is stored. A new one always does. An earlier one returns in a rollback,
-// but also when an old process restarts during a deployment, so it replaces only another declaration and not an operator's change.
-func (d *declaring[T]) supersedes() bool {
+// supersedes reports whether the declaration replaces the stored value. A declaration that is not in the history
+// always does. One that is in the history may come from a rollback, or from an old process that restarts during a
+// deployment. It therefore replaces another declaration, but never an operator's change.
+func (d *declarationChange[T]) supersedes() bool {
 	next := declarationOf(d.next)
 	if !slices.Contains(d.history, next) {
 		return true
@@ -191,7 +192,7 @@ func (d *declaring[T]) supersedes() bool {
 }
 
 // warning describes what the declaration loses or leaves alone, or returns "". lost compares old with another value.
-func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
+func (d *declarationChange[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 	next := declarationOf(d.next)
 	last := ""
 	if len(d.history) > 0 {
@@ -215,7 +216,8 @@ func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 	case !d.isStored(last):
 		const format = "A new declaration of the %s replaced an operator's change. It had %s. Declare the values that should stay."
 
-		// The history has only hashes. If this finds the last declaration, it shows exactly what the operator changed or removed.
+		// The history has only hashes, so search the combinations of old and new fields for the last declaration. Comparing
+		// with that shows exactly what the operator changed or removed.
 		for mix := range settingdiff.Mixes(d.old, d.next) {
 			if declarationOf(mix) == last {
 				return describe(format, lost(mix, settingdiff.Changed))
@@ -228,7 +230,9 @@ func (d *declaring[T]) warning(lost func(T, settingdiff.Kind) []string) string {
 	}
 
 	kind := settingdiff.Replaced
-	if slices.Index(d.history, next) < slices.Index(d.history, last) { // it also undoes what the newer one removed
+
+	// Returning to an older declaration also brings back the values that the newer one removed.
+	if slices.Index(d.history, next) < slices.Index(d.history, last) {
 		kind = settingdiff.Changed
 	}
 

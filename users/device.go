@@ -65,7 +65,7 @@ func (c *Client) webhookContact(id string, d Device) (contact, error) {
 
 	device, err := c.contactOf(d.Channel, name)
 	if err != nil {
-		return contact{}, renamed("WebhookURL", err)
+		return contact{}, withFieldName("WebhookURL", err)
 	}
 
 	device.subscription = string(chathook.Subscription(hook))
@@ -74,7 +74,7 @@ func (c *Client) webhookContact(id string, d Device) (contact, error) {
 
 // checkDevice validates d and returns its row.
 func (c *Client) checkDevice(id string, d Device) (contact, error) {
-	if err := cmp.Or(c.broken, c.checkID("ID", id), c.checkContactChannel("Channel", d.Channel)); err != nil {
+	if err := cmp.Or(c.setupErr, c.checkID("ID", id), c.checkContactChannel("Channel", d.Channel)); err != nil {
 		return contact{}, err
 	}
 	if covers(notifyq.ChannelEmail, d.Channel) || covers(notifyq.ChannelSMS, d.Channel) {
@@ -90,7 +90,7 @@ func (c *Client) checkDevice(id string, d Device) (contact, error) {
 
 	device, err := c.contactOf(d.Channel, d.Token)
 	if err != nil {
-		return contact{}, renamed("Token", err)
+		return contact{}, withFieldName("Token", err)
 	}
 	return device, nil
 }
@@ -125,7 +125,7 @@ func (c *Client) browserContact(d Device) (contact, error) {
 
 	device, err := c.contactOf(d.Channel, s.Endpoint)
 	if err != nil {
-		return contact{}, renamed("Subscription", err)
+		return contact{}, withFieldName("Subscription", err)
 	}
 
 	subscription, _ := json.Marshal(s) // it has only strings
@@ -223,6 +223,8 @@ func (c *Client) AddDevice(ctx context.Context, id string, d Device) error {
 		}
 
 		ref := locked.String()
+
+		// Apps register at every start. If nothing has changed, only renew the registration, which takes no advisory lock.
 		unchanged := false
 		args := []any{c.tenant, ref, string(device.channel), device.canonical, device.address, device.subscription}
 		if err := c.queryRow(ctx, q, renewDeviceSQL, args...).Scan(&unchanged); err != nil {
@@ -268,7 +270,7 @@ func (c *Client) storeDevice(ctx context.Context, q store.Querier, ref string, d
 
 // awaitRenewal waits for an open transaction that has renewed the token; see probe.
 func (c *Client) awaitRenewal(ctx context.Context, q store.Querier, token []any) error {
-	if !c.joined() {
+	if !c.inCallerTx() {
 		return nil
 	}
 
@@ -289,7 +291,8 @@ func (c *Client) releaseToken(ctx context.Context, q store.Querier, id string, d
 		return err
 	}
 
-	if err := c.lock(ctx, q, "device", device.canonical); err != nil { // two users may register it at once
+	// Two users may register the same token at once.
+	if err := c.lock(ctx, q, "device", device.canonical); err != nil {
 		return err
 	}
 
@@ -318,14 +321,14 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 		return err
 	}
 
-	for _, e := range entries[device.canonical] {
-		outdated := e.Reason == store.SuppressUnsubscribe || e.Reason == store.SuppressInvalid
-		if !outdated || !c.isOfToken(&e, device.channel) {
+	for _, entry := range entries[device.canonical] {
+		outdated := entry.Reason == store.SuppressUnsubscribe || entry.Reason == store.SuppressInvalid
+		if !outdated || !c.isOfToken(&entry, device.channel) {
 			continue
 		}
 
-		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: e.ID}}
-		if e.Reason == store.SuppressUnsubscribe && !changesOwner {
+		removal := store.Removal{SuppressionFilter: store.SuppressionFilter{ID: entry.ID}}
+		if entry.Reason == store.SuppressUnsubscribe && !changesOwner {
 			removal.Source = erasedOwner // any other unsubscribe may be this user's own
 		}
 
@@ -338,9 +341,9 @@ func (c *Client) unsuppressToken(ctx context.Context, q store.Querier, device *c
 }
 
 // isOfToken reports whether an entry of a token belongs to the tenant and to the channel's family, as in sameTokenSQL.
-func (c *Client) isOfToken(e *store.Suppression, channel notifyq.Channel) bool {
+func (c *Client) isOfToken(entry *store.Suppression, channel notifyq.Channel) bool {
 	family, _, _ := strings.Cut(string(channel), ".")
-	return !e.AllTenants && e.Tenant == c.tenant && covers(notifyq.Channel(family), notifyq.Channel(e.Channel))
+	return !entry.AllTenants && entry.Tenant == c.tenant && covers(notifyq.Channel(family), notifyq.Channel(entry.Channel))
 }
 
 // erasedOwner is the source of an unsubscribe entry whose token last belonged to an erased user. It applies until somebody
@@ -378,9 +381,9 @@ func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) 
 
 	var ids []string
 	for i, token := range tokens {
-		for _, e := range entries[token] {
-			if e.Reason == store.SuppressUnsubscribe && c.isOfToken(&e, notifyq.Channel(channels[i])) {
-				ids = append(ids, e.ID.String())
+		for _, entry := range entries[token] {
+			if entry.Reason == store.SuppressUnsubscribe && c.isOfToken(&entry, notifyq.Channel(channels[i])) {
+				ids = append(ids, entry.ID.String())
 			}
 		}
 	}
@@ -428,7 +431,7 @@ func (c *Client) RemoveDevice(ctx context.Context, id string, d Device) error {
 
 // Devices returns a user's devices, the most recently registered first, or [notifyq.ErrNotFound].
 func (c *Client) Devices(ctx context.Context, id string) ([]Device, error) {
-	_, contacts, err := c.get(ctx, id)
+	_, contacts, err := c.getWithContacts(ctx, id)
 	if err != nil {
 		return nil, err
 	}

@@ -31,23 +31,23 @@ var plainTemplates = sync.OnceValue(func() *templateaccess.Source {
 
 // beginChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. Without
 // templates, it joins them now, so that the hook can change the digest like any other message.
-func (h *hooks) beginChosen(ctx context.Context, d *notifyq.Delivery) {
-	if d.DigestKey != store.ChosenDigestKey || len(d.Items) == 0 {
+func (h *hooks) beginChosen(ctx context.Context, delivery *notifyq.Delivery) {
+	if delivery.DigestKey != store.ChosenDigestKey || len(delivery.Items) == 0 {
 		return
 	}
 
-	category := h.cache.Load().all[h.declaredName(d.Category)]
+	category := h.cache.Load().all[h.declaredName(delivery.Category)]
 	choice := &content.Choice{Title: category.Title}
-	for _, item := range d.Items {
+	for _, item := range delivery.Items {
 		choice.Items = append(choice.Items, item.ID)
 	}
 	content.SetChoice(ctx, choice)
 
-	if h.c.cfg.Templates == nil && !digest.HasTemplates(d.Payload) {
-		choice.JoinErr = joinPlainItems(d, choice.Title)
-		choice.Plain = d.Payload
+	if h.client.cfg.Templates == nil && !digest.HasTemplates(delivery.Payload) {
+		choice.JoinErr = joinPlainItems(delivery, choice.Title)
+		choice.Plain = delivery.Payload
 		if choice.JoinErr != nil {
-			d.Payload = markSummary(d.Payload)
+			delivery.Payload = markSummary(delivery.Payload)
 		}
 	}
 }
@@ -69,17 +69,17 @@ func markSummary(summary []byte) []byte {
 	return encoded
 }
 
-// joinPlainItems leaves d unchanged if it fails.
-func joinPlainItems(d *notifyq.Delivery, title string) error {
-	summary, err := summaryOf(d)
+// joinPlainItems leaves delivery unchanged if it fails.
+func joinPlainItems(delivery *notifyq.Delivery, title string) error {
+	summary, err := summaryOf(delivery)
 	if err != nil {
 		return err
 	}
 
 	joined, _, err := templateaccess.Display(plainTemplates(), &templateaccess.Job{
-		Channel:     string(d.Channel),
-		Link:        d.UnsubscribeURL,
-		DigestKey:   d.DigestKey,
+		Channel:     string(delivery.Channel),
+		Link:        delivery.UnsubscribeURL,
+		DigestKey:   delivery.DigestKey,
 		IsDigest:    true,
 		Payload:     summary,
 		ChosenTitle: &title,
@@ -88,7 +88,7 @@ func joinPlainItems(d *notifyq.Delivery, title string) error {
 		return err
 	}
 
-	d.Payload = joined
+	delivery.Payload = joined
 	return nil
 }
 
@@ -96,25 +96,25 @@ var errNoRoom = errors.New("the digest has no room for the text that the hook ad
 
 // finishChosen has a digest of plain items split if it needs several messages. That waits until after the application's hook,
 // which may write one message of its own instead.
-func finishChosen(ctx context.Context, d *notifyq.Delivery) error {
+func finishChosen(ctx context.Context, delivery *notifyq.Delivery) error {
 	choice := content.ChoiceOf(ctx)
-	if choice == nil || choice.Plain == nil || !isBasedOn(d.Payload, choice.Plain) {
+	if choice == nil || choice.Plain == nil || !isBasedOn(delivery.Payload, choice.Plain) {
 		return nil
 	}
 	if choice.JoinErr != nil {
 		return choice.JoinErr
 	}
 
-	if bytes.Equal(d.Payload, choice.Plain) {
-		if len(d.Items) > 0 && len(d.Items) < len(choice.Items) { // the hook has omitted some
-			return joinPlainItems(d, choice.Title)
+	if bytes.Equal(delivery.Payload, choice.Plain) {
+		if len(delivery.Items) > 0 && len(delivery.Items) < len(choice.Items) { // the hook has omitted some
+			return joinPlainItems(delivery, choice.Title)
 		}
 		return nil
 	}
 
-	limits := limitsOf(d.Channel, strictjson.Member(choice.Plain, "subscription"))
+	limits := limitsOf(delivery.Channel, strictjson.Member(choice.Plain, "subscription"))
 	half := len(choice.Items) / 2
-	if half > 0 && len(size.Check(limits, d.Payload)) > 0 {
+	if half > 0 && len(size.Check(limits, delivery.Payload)) > 0 {
 		return &content.SplitError{Parts: [][]uuid.UUID{choice.Items[:half], choice.Items[half:]}, Cause: errNoRoom}
 	}
 	return nil

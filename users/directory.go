@@ -94,6 +94,8 @@ func (c *Client) List(ctx context.Context, p ListParams) (UserPage, error) {
 	}
 
 	sql := tenantUsersSQL
+
+	// The extra row shows whether there is a next page.
 	args := []any{tenant, after, p.Limit + 1}
 	if p.Search != "" {
 		sql = searchUsersSQL
@@ -168,12 +170,12 @@ func (c *Client) parseListCursor(cursor string) (tenant, id string, ok bool) {
 // readUsers runs a statement that selects summarySQL. An export also gets past contacts and subscriptions.
 func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sql string, args ...any) ([]UserSummary, error) {
 	all := []UserSummary{}
-	u := UserSummary{Contacts: []Contact{}}
+	user := UserSummary{Contacts: []Contact{}}
 	var keys columns
-	targets := []any{person.Ref(&u), &u.Tenant, &u.ID, &u.Name, &u.Locale, &u.TimeZone, &u.Erasing}
+	targets := []any{person.Ref(&user), &user.Tenant, &user.ID, &user.Name, &user.Locale, &user.TimeZone, &user.Erasing}
 	err := c.query(ctx, q, sql, args, targets, func() error {
-		all = append(all, u)
-		keys.add(u.Tenant, person.Ref(&u).String())
+		all = append(all, user)
+		keys.add(user.Tenant, person.Ref(&user).String())
 		return nil
 	})
 	if err != nil {
@@ -191,21 +193,30 @@ func (c *Client) readUsers(ctx context.Context, q store.Querier, export bool, sq
 
 // readContacts sets the contacts of all users, whose tenants and refs are in keys.
 func (c *Client) readContacts(ctx context.Context, q store.Querier, all []UserSummary, keys columns, export bool) error {
-	var n int // the user's position, from 1
-	var k Contact
+	var position int // the user's position, from 1
+	var contact Contact
 	var registered, removed pgtype.Timestamptz
 	var subscription pgtype.Text
-	targets := []any{&n, (*string)(&k.Channel), &k.Address, &k.Device, &k.Dead, &registered, &removed, &subscription}
+	targets := []any{
+		&position,
+		(*string)(&contact.Channel),
+		&contact.Address,
+		&contact.Device,
+		&contact.Dead,
+		&registered,
+		&removed,
+		&subscription,
+	}
 
 	return c.query(ctx, q, userContactsSQL, append(keys.args(), export), targets, func() error {
-		k.RegisteredAt = registered.Time.UTC()
-		k.RemovedAt = removed.Time.UTC()
-		k.Subscription = nil
+		contact.RegisteredAt = registered.Time.UTC()
+		contact.RemovedAt = removed.Time.UTC()
+		contact.Subscription = nil
 		if subscription.Valid {
-			k.Subscription = json.RawMessage(subscription.String)
+			contact.Subscription = json.RawMessage(subscription.String)
 		}
 
-		all[n-1].Contacts = append(all[n-1].Contacts, k)
+		all[position-1].Contacts = append(all[position-1].Contacts, contact)
 		return nil
 	})
 }
@@ -232,6 +243,6 @@ func (d directory) Locate(ctx context.Context, ref uuid.UUID) (tenant, id string
 }
 
 func (d directory) Reveal(ctx context.Context, id string, op notifyq.Operation) error {
-	_, err := d.disclose(ctx, "reveal_user", id, op)
+	_, err := d.auditAndReadUser(ctx, "reveal_user", id, op)
 	return err
 }

@@ -66,7 +66,7 @@ const (
 // numbers in several countries, but still erases the user's own jobs.
 func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (notifyq.Erased, error) {
 	err := cmp.Or(
-		c.broken,
+		c.setupErr,
 		c.checkID("ID", id),
 		checkText("Actor", op.Actor, maxOperationBytes),
 		checkText("Reason", op.Reason, maxOperationBytes),
@@ -74,7 +74,7 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	if err != nil {
 		return notifyq.Erased{}, err
 	}
-	if c.joined() {
+	if c.inCallerTx() {
 		return notifyq.Erased{}, invalid("tx", "cannot be used to erase a user, which takes several transactions")
 	}
 
@@ -105,7 +105,9 @@ func (c *Client) Erase(ctx context.Context, id string, op notifyq.Operation) (no
 	if err := c.eraseAddresses(ctx, id, ref, op, &total); err != nil {
 		return total, err
 	}
-	if total.InFlight > 0 { // a repeat needs the addresses
+
+	// The caller must repeat the erasure, which needs the user's addresses.
+	if total.InFlight > 0 {
 		return total, nil
 	}
 
@@ -135,8 +137,8 @@ func (c *Client) startErasure(ctx context.Context, q store.Querier, id string) (
 		return "", err
 	}
 
-	err := c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
-		return []journal.Event{c.restoreEvent(k, journal.RecipientErased, id, ref)}
+	err := c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
+		return []journal.Event{c.restoreEvent(secret, journal.RecipientErased, id, ref)}
 	})
 	if err != nil {
 		return "", err
@@ -179,8 +181,11 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		return err
 	}
 
-	op.Reason = "address of an erased user" // the caller's may name the user, and only the user's erasure removes that
-	quiet, _ := c.queue.WithWarnings(ctx)   // an address's earlier owners are meant to remain
+	// The caller's reason may name the user, and erasing an address would leave that name in the audit log.
+	op.Reason = "address of an erased user"
+
+	// Discard the warnings about an address's earlier owners, who are meant to remain.
+	quietCtx, _ := c.queue.WithWarnings(ctx)
 	slices.Sort(addresses)
 	addresses = slices.Compact(addresses)
 
@@ -194,10 +199,12 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 		}
 
 		// A failed erasure also returns its counts so far.
-		erased, err := c.queue.Erase(quiet, notifyq.EraseParams{Recipient: address, Operation: op})
+		erased, err := c.queue.Erase(quietCtx, notifyq.EraseParams{Recipient: address, Operation: op})
 		total.Cancelled += erased.Cancelled
 		total.Erased += erased.Erased
-		total.InFlight = max(total.InFlight, erased.InFlight) // the user's own are counted again by their address
+
+		// A sum would count the user's own jobs twice, because their address finds them again.
+		total.InFlight = max(total.InFlight, erased.InFlight)
 
 		// A national number is refused if it matches several countries, so it is shared too.
 		if err != nil && !errors.Is(err, notifyq.ErrInvalid) {
@@ -231,12 +238,14 @@ func (c *Client) isShared(ctx context.Context, id, address string) (bool, error)
 		if err != nil {
 			return true, err
 		}
-		if slices.ContainsFunc(page.Jobs, func(j notifyq.Job) bool { return j.User != "" && j.User != id }) {
+		if slices.ContainsFunc(page.Jobs, func(job notifyq.Job) bool { return job.User != "" && job.User != id }) {
 			return true, nil
 		}
 
 		p.Cursor = page.Next
-		if p.Cursor == "" || len(page.Jobs) == 0 { // without a match, it goes on to scan provider IDs
+
+		// Stop at an empty page, because a search without a match goes on to scan provider IDs.
+		if p.Cursor == "" || len(page.Jobs) == 0 {
 			return false, nil
 		}
 	}

@@ -81,25 +81,25 @@ type NoticeRecord = person.NoticeRecord
 //	Fallback  bool
 type Outcome = person.Outcome
 
-// A skip is why a notice has no job or item on a channel. It is stored, and is the Code of an Outcome.
-type skip string
+// A skipReason is why a notice has no job or item on a channel. It is stored, and is the Code of an Outcome.
+type skipReason string
 
 const (
-	notSkipped     skip = ""
-	skipPreference skip = notifyq.UnreachablePreference
-	skipOptIn      skip = "opt_in"
-	skipNoContact  skip = notifyq.UnreachableNoContact
-	skipInvalid    skip = "invalid_contact"
-	skipNoContent  skip = "no_content"
-	skipExpired    skip = notifyq.ReasonExpired
-	skipReplaced   skip = notifyq.ReasonReplaced
-	skipSensitive  skip = "sensitive"
-	skipCap        skip = "cap_reached"
+	notSkipped     skipReason = ""
+	skipPreference skipReason = notifyq.UnreachablePreference
+	skipOptIn      skipReason = "opt_in"
+	skipNoContact  skipReason = notifyq.UnreachableNoContact
+	skipInvalid    skipReason = "invalid_contact"
+	skipNoContent  skipReason = "no_content"
+	skipExpired    skipReason = notifyq.ReasonExpired
+	skipReplaced   skipReason = notifyq.ReasonReplaced
+	skipSensitive  skipReason = "sensitive"
+	skipCap        skipReason = "cap_reached"
 
-	skipNotSelected skip = "not_selected"
+	skipNotSelected skipReason = "not_selected"
 )
 
-var skipTexts = map[skip]string{
+var skipTexts = map[skipReason]string{
 	skipPreference: "The user had turned off this category on this channel.",
 	skipOptIn:      "The channel is off until the user turns it on.",
 	skipNoContact:  "The user had no {contact}.",
@@ -113,7 +113,7 @@ var skipTexts = map[skip]string{
 	skipNotSelected: "The notice was limited to other channels.",
 }
 
-func (s skip) outcome(channel notifyq.Channel) Outcome {
+func (s skipReason) outcome(channel notifyq.Channel) Outcome {
 	text := cmp.Or(skipTexts[s], "The channel was skipped.")
 	text = strings.Replace(text, "{contact}", contactNoun(channel), 1)
 	return Outcome{Channel: channel, Status: "SKIPPED", Code: string(s), Text: text}
@@ -160,12 +160,12 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (Profi
 	if limit < 1 || limit > maxExplainLimit {
 		return Profile{}, invalid("Limit", "must be between 1 and 50")
 	}
-	if c.joined() {
+	if c.inCallerTx() {
 		return Profile{}, invalid("tx", "cannot be used to explain a user")
 	}
 
 	var profile Profile
-	var rows []*history
+	var rows []*historyRow
 	err := c.read(ctx, "explain user", func(q store.Querier) (err error) {
 		profile.User, err = c.readSummary(ctx, q, id, false)
 		if err != nil {
@@ -208,9 +208,9 @@ func (c *Client) Explain(ctx context.Context, id string, p ExplainParams) (Profi
 }
 
 // firstPageStart returns the ID below which the first page starts, so that scheduled items fill at most a third of it.
-func (c *Client) firstPageStart(ctx context.Context, q store.Querier, u *UserSummary, limit int) (uuid.UUID, error) {
+func (c *Client) firstPageStart(ctx context.Context, q store.Querier, user *UserSummary, limit int) (uuid.UUID, error) {
 	maxScheduled := limit / 3
-	later, err := c.ids(ctx, q, upcomingNoticeSQL, *person.Ref(u), noticeID(time.Now()), maxScheduled)
+	later, err := c.queryIDs(ctx, q, upcomingNoticeSQL, *person.Ref(user), noticeID(time.Now()), maxScheduled)
 	if err != nil {
 		return uuid.Nil, err
 	}
@@ -237,9 +237,9 @@ func (c *Client) readSummary(ctx context.Context, q store.Querier, id string, ex
 	return found[0], nil
 }
 
-// readConsent sets the preferences and timing of p.User, and the blocks of the contacts that it lists.
-func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) error {
-	ref := *person.Ref(&p.User)
+// readConsent sets the preferences and timing of profile.User, and the blocks of the contacts that it lists.
+func (c *Client) readConsent(ctx context.Context, q store.Querier, profile *Profile) error {
+	ref := *person.Ref(&profile.User)
 	list, contacts, err := c.listPreferences(ctx, q, ref, subject{})
 	if err != nil {
 		return err
@@ -251,7 +251,7 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 	}
 
 	if quiet := timing.QuietHours; quiet != nil && quiet.From != "" {
-		p.QuietHours = quiet.From + " to " + quiet.Until
+		profile.QuietHours = quiet.From + " to " + quiet.Until
 	}
 
 	chosen, err := c.loadChoices(ctx, q, ref)
@@ -259,47 +259,47 @@ func (c *Client) readConsent(ctx context.Context, q store.Querier, p *Profile) e
 		return err
 	}
 
-	p.Preferences = make([]Choice, len(list))
+	profile.Preferences = make([]Choice, len(list))
 	for i, preference := range list {
-		shown := c.origin(&preference, chosen[ref], contacts).shown()
+		shown := c.decidingChoice(&preference, chosen[ref], contacts).toChoice()
 		shown.Category = preference.Category
 		shown.Channel = preference.Channel
 		shown.Enabled = preference.Enabled
 		if ch := timing.find(preference.subject()); ch != nil && ch.Frequency != Immediately {
 			shown.Frequency = string(ch.Frequency)
 		}
-		p.Preferences[i] = shown
+		profile.Preferences[i] = shown
 	}
 
-	p.Blocks = c.blocksOf(&p.User, contacts)
+	profile.Blocks = c.blocksOf(&profile.User, contacts)
 	return nil
 }
 
-// blocksOf returns the suppressions of the contacts that u lists.
-func (c *Client) blocksOf(u *UserSummary, contacts []suppressible) []Block {
+// blocksOf returns the suppressions of the contacts that user lists.
+func (c *Client) blocksOf(user *UserSummary, contacts []contactSuppressions) []Block {
 	blocks := []Block{}
-	for _, k := range contacts {
-		listed := slices.ContainsFunc(u.Contacts, func(own Contact) bool {
-			return own.Channel == k.channel && own.Address == k.address
+	for _, contact := range contacts {
+		listed := slices.ContainsFunc(user.Contacts, func(own Contact) bool {
+			return own.Channel == contact.channel && own.Address == contact.address
 		})
 		if !listed {
 			continue
 		}
 
-		for _, e := range k.entries {
-			inTenant := e.AllTenants || e.Tenant == c.tenant
-			if !inTenant || e.Channel != string(k.channel) {
+		for _, entry := range contact.entries {
+			inTenant := entry.AllTenants || entry.Tenant == c.tenant
+			if !inTenant || entry.Channel != string(contact.channel) {
 				continue
 			}
 
 			blocks = append(blocks, Block{
-				Channel:    k.channel,
-				Address:    k.address,
-				Reason:     notifyq.SuppressionReason(e.Reason),
-				Category:   e.Category,
-				AllTenants: e.AllTenants,
-				CreatedAt:  e.CreatedAt.UTC(),
-				ExpiresAt:  e.ExpiresAt.UTC(),
+				Channel:    contact.channel,
+				Address:    contact.address,
+				Reason:     notifyq.SuppressionReason(entry.Reason),
+				Category:   entry.Category,
+				AllTenants: entry.AllTenants,
+				CreatedAt:  entry.CreatedAt.UTC(),
+				ExpiresAt:  entry.ExpiresAt.UTC(),
 			})
 		}
 	}
@@ -307,33 +307,34 @@ func (c *Client) blocksOf(u *UserSummary, contacts []suppressible) []Block {
 	return blocks
 }
 
-// origin returns the choice that has decided p.
-func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) choice {
-	if p.Essential {
-		return choice{subject: p.subject(), source: "essential"}
+// decidingChoice returns the choice that has decided pref.
+func (c *Client) decidingChoice(pref *Preference, chosen choices, contacts []contactSuppressions) choice {
+	if pref.Essential {
+		return choice{subject: pref.subject(), source: "essential"}
 	}
 
-	latest := chosen.latest(p.Category, p.Channel, choice{subject: p.subject(), enabled: true, source: "default"})
-	if p.Enabled || !latest.enabled {
+	latest := chosen.latest(pref.Category, pref.Channel, choice{subject: pref.subject(), enabled: true, source: "default"})
+	if pref.Enabled || !latest.enabled {
 		return latest
 	}
 
-	for _, k := range contacts {
-		if k.past || !covers(p.Channel, k.channel) {
+	// No stored choice has turned the preference off, so look for an unsubscribe of a current address.
+	for _, contact := range contacts {
+		if contact.past || !covers(pref.Channel, contact.channel) {
 			continue
 		}
 
 		var job store.Claimed
 		job.Tenant = c.tenant
-		job.Channel = string(k.channel)
-		job.Category = p.Category
+		job.Channel = string(contact.channel)
+		job.Category = pref.Category
 
-		for _, e := range k.entries {
-			if e.Reason == store.SuppressUnsubscribe && suppression.Blocks(&e, &job, false) {
+		for _, entry := range contact.entries {
+			if entry.Reason == store.SuppressUnsubscribe && suppression.Blocks(&entry, &job, false) {
 				return choice{
-					subject:  subject{category: e.Category, channel: k.channel},
+					subject:  subject{category: entry.Category, channel: contact.channel},
 					source:   fromAddress,
-					sourceAt: e.CreatedAt,
+					sourceAt: entry.CreatedAt,
 				}
 			}
 		}
@@ -342,7 +343,7 @@ func (c *Client) origin(p *Preference, chosen choices, contacts []suppressible) 
 	return latest
 }
 
-func (ch choice) shown() Choice {
+func (ch choice) toChoice() Choice {
 	return Choice{
 		Category:      cmp.Or(ch.category, AllCategories),
 		Channel:       ch.channel,
@@ -354,11 +355,11 @@ func (ch choice) shown() Choice {
 	}
 }
 
-// A history is a row of user_notices, or a job that belongs to none.
-type history struct {
+// A historyRow is a row of user_notices, or a job that belongs to none.
+type historyRow struct {
 	NoticeRecord
 	id       uuid.UUID
-	channels map[notifyq.Channel]skip
+	channels map[notifyq.Channel]skipReason
 	item     string // a key of itemOutcomes, or empty
 	jobs     []string
 	obsolete pgtype.Timestamptz // when it was read or retracted
@@ -398,18 +399,19 @@ select n.id from @user_notices n
  where n.ref = $1::uuid and n.id > $2::uuid and octet_length(n.fingerprint) > 0 and n.created_at > statement_timestamp()
  order by n.id offset $3 limit 1`
 
-// readPage lists the IDs below start, and then the others. A scheduled item's ID has its due time, so many of them would
-// otherwise hide what has already happened.
+// readPage returns up to limit rows that follow the ID before. The pages first list the IDs below start, and then wrap
+// around to the higher ones. A scheduled item's ID has its due time, so many such items would otherwise hide what has
+// already happened.
 func (c *Client) readPage(
 	ctx context.Context,
 	q store.Querier,
-	u *UserSummary,
+	user *UserSummary,
 	before, start uuid.UUID,
 	limit int,
-) ([]*history, error) {
-	var rows []*history
+) ([]*historyRow, error) {
+	var rows []*historyRow
 	if slices.Compare(before[:], start[:]) <= 0 {
-		earlier, err := c.readHistory(ctx, q, u, before, limit)
+		earlier, err := c.readHistory(ctx, q, user, before, limit)
 		if err != nil {
 			return nil, err
 		}
@@ -421,7 +423,7 @@ func (c *Client) readPage(
 		before = uuid.Max
 	}
 
-	later, err := c.readHistory(ctx, q, u, before, limit-len(rows))
+	later, err := c.readHistory(ctx, q, user, before, limit-len(rows))
 	if err != nil {
 		return nil, err
 	}
@@ -434,18 +436,18 @@ func (c *Client) readPage(
 	return rows, nil
 }
 
-func (c *Client) readHistory(ctx context.Context, q store.Querier, u *UserSummary, before uuid.UUID, limit int) ([]*history, error) {
-	if err := c.showDue(ctx, q, *person.Ref(u)); err != nil {
+func (c *Client) readHistory(ctx context.Context, q store.Querier, user *UserSummary, before uuid.UUID, limit int) ([]*historyRow, error) {
+	if err := c.showDue(ctx, q, *person.Ref(user)); err != nil {
 		return nil, err
 	}
 
-	var row history
+	var row historyRow
 	var at, retracted pgtype.Timestamptz
 	var channels string
 	targets := []any{&row.id, &row.Key, &row.Category, &at, &retracted, &channels, &row.item, &row.obsolete, &row.jobs}
 
-	var all []*history
-	args := []any{*person.Ref(u), before, limit, c.tenant, u.ID, wire.NoticeInfix}
+	var all []*historyRow
+	args := []any{*person.Ref(user), before, limit, c.tenant, user.ID, wire.NoticeInfix}
 	err := c.query(ctx, q, historySQL, args, targets, func() error {
 		h := row
 		h.Key, _, _ = strings.Cut(h.Key, unreachedSuffix)
@@ -472,10 +474,10 @@ var itemOutcomes = map[string]struct {
 	"cancelled":    {notifyq.StatusCancelled, "The item was removed before it appeared, because its group was cancelled or replaced."},
 }
 
-func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, error) {
-	h.Outcomes = []Outcome{}
-	for _, id := range h.jobs {
-		o, err := c.explainJob(ctx, h, uuid.MustParse(id))
+func (c *Client) explainNotice(ctx context.Context, row *historyRow) (NoticeRecord, error) {
+	row.Outcomes = []Outcome{}
+	for _, id := range row.jobs {
+		outcome, err := c.explainJob(ctx, row, uuid.MustParse(id))
 		if errors.Is(err, notifyq.ErrNotFound) {
 			continue
 		}
@@ -483,60 +485,61 @@ func (c *Client) explainNotice(ctx context.Context, h *history) (NoticeRecord, e
 			return NoticeRecord{}, err
 		}
 
-		h.Outcomes = append(h.Outcomes, o)
+		row.Outcomes = append(row.Outcomes, outcome)
 	}
 
-	for channel, why := range h.channels {
-		explained := slices.ContainsFunc(h.Outcomes, func(o Outcome) bool { return covers(channel, o.Channel) })
+	// Add the channels that have no job: they were skipped, their job was deleted, or they are the inbox.
+	for channel, why := range row.channels {
+		explained := slices.ContainsFunc(row.Outcomes, func(outcome Outcome) bool { return covers(channel, outcome.Channel) })
 		if explained {
 			continue
 		}
 
 		switch {
 		case why != notSkipped:
-			h.Outcomes = append(h.Outcomes, why.outcome(channel))
+			row.Outcomes = append(row.Outcomes, why.outcome(channel))
 		case channel != Inbox:
-			h.Outcomes = append(h.Outcomes, Outcome{
+			row.Outcomes = append(row.Outcomes, Outcome{
 				Channel: channel,
 				Status:  "UNKNOWN",
 				Code:    "deleted",
 				Text:    "The job was deleted after its retention period.",
 			})
-		case !h.RetractedAt.IsZero():
-			h.item = "retracted"
+		case !row.RetractedAt.IsZero():
+			row.item = "retracted"
 		default:
-			h.item = cmp.Or(h.item, "cancelled")
+			row.item = cmp.Or(row.item, "cancelled")
 		}
 	}
 
-	if o, ok := itemOutcomes[h.item]; ok {
-		h.Outcomes = append(h.Outcomes, Outcome{Channel: Inbox, Status: string(o.status), Code: h.item, Text: o.text})
+	if o, ok := itemOutcomes[row.item]; ok {
+		row.Outcomes = append(row.Outcomes, Outcome{Channel: Inbox, Status: string(o.status), Code: row.item, Text: o.text})
 	}
 
-	slices.SortStableFunc(h.Outcomes, func(a, b Outcome) int { return cmp.Compare(a.Channel, b.Channel) })
-	return h.NoticeRecord, nil
+	slices.SortStableFunc(row.Outcomes, func(a, b Outcome) int { return cmp.Compare(a.Channel, b.Channel) })
+	return row.NoticeRecord, nil
 }
 
 // explainJob returns a job's main cause. A delivery report outranks the provider's acceptance, and a digest stands for its items.
-func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outcome, error) {
-	why, err := c.queue.Explain(ctx, id)
+func (c *Client) explainJob(ctx context.Context, row *historyRow, id uuid.UUID) (Outcome, error) {
+	explanation, err := c.queue.Explain(ctx, id)
 	if err != nil {
 		return Outcome{}, err
 	}
-	job := &why.Job
+	job := &explanation.Job
 
 	key := jobtext.CallerKey(job.IdempotencyKey)
 	masked := key != job.IdempotencyKey && strings.Contains(key, mask.Dots)
 	if masked && !job.ErasedAt.IsZero() {
-		h.Key = key // the erased address must stay masked
+		row.Key = key // the erased address must stay masked
 	}
 
 	if job.DigestID != uuid.Nil {
-		return c.explainDigestItem(ctx, h, id, job.DigestID)
+		return c.explainDigestItem(ctx, row, id, job.DigestID)
 	}
 
-	cause := why.Causes[0]
-	for _, other := range why.Causes {
+	cause := explanation.Causes[0]
+	for _, other := range explanation.Causes {
 		if job.Status == notifyq.StatusSent && string(other.Code) == string(job.DeliveryState) {
 			cause = other
 		}
@@ -554,24 +557,25 @@ func (c *Client) explainJob(ctx context.Context, h *history, id uuid.UUID) (Outc
 }
 
 // explainDigestItem returns the outcome of an item's digest, unless that may have omitted the item.
-func (c *Client) explainDigestItem(ctx context.Context, h *history, itemID, digestID uuid.UUID) (Outcome, error) {
-	o, err := c.explainJob(ctx, h, digestID)
+func (c *Client) explainDigestItem(ctx context.Context, row *historyRow, itemID, digestID uuid.UUID) (Outcome, error) {
+	outcome, err := c.explainJob(ctx, row, digestID)
 	if err != nil {
 		return Outcome{}, err
 	}
-	o.Text = "It is part of a digest. " + o.Text
+	outcome.Text = "It is part of a digest. " + outcome.Text
 
 	digest, err := c.core.Store.RenderState(ctx, c.pool, digestID)
 	if err != nil {
 		return Outcome{}, c.mapError("explain user", err)
 	}
 	if digest.Rendering != nil && slices.Contains(digest.Rendering.Omitted, itemID) {
-		return c.explainOmitted(ctx, o, itemID)
+		return c.explainOmitted(ctx, outcome, itemID)
 	}
 
-	unrecorded := digest.Sent && digest.Rendering == nil // 0.4.0 sent it, or its address was erased
-	if !unrecorded || !h.obsolete.Valid {
-		return o, nil
+	// There is no record of omitted items if release 0.4.0 sent the digest, or if its address was erased.
+	unrecorded := digest.Sent && digest.Rendering == nil
+	if !unrecorded || !row.obsolete.Valid {
+		return outcome, nil
 	}
 
 	sent, err := c.queue.Get(ctx, digestID)
@@ -579,16 +583,16 @@ func (c *Client) explainDigestItem(ctx context.Context, h *history, itemID, dige
 		return Outcome{}, err
 	}
 
-	if h.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&o) {
-		o.Status = "UNKNOWN"
-		o.Code = "maybe_omitted"
-		o.Text = "Its digest was sent, but may have omitted it, because it was already read or retracted."
+	if row.obsolete.Time.Before(sent.SentAt) && !person.Undelivered(&outcome) {
+		outcome.Status = "UNKNOWN"
+		outcome.Code = "maybe_omitted"
+		outcome.Text = "Its digest was sent, but may have omitted it, because it was already read or retracted."
 	}
-	return o, nil
+	return outcome, nil
 }
 
 // explainOmitted corrects the outcome of an item that its digest's last attempt omitted. An earlier attempt may have sent it.
-func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) (Outcome, error) {
+func (c *Client) explainOmitted(ctx context.Context, outcome Outcome, item uuid.UUID) (Outcome, error) {
 	requests, err := c.core.Store.Requests(ctx, c.pool, []uuid.UUID{item})
 	if err != nil {
 		return Outcome{}, c.mapError("explain user", err)
@@ -598,14 +602,14 @@ func (c *Client) explainOmitted(ctx context.Context, o Outcome, item uuid.UUID) 
 	text := "Its digest was sent without it, because " + store.WhyOmitted(request.Reason) + "."
 	switch request.Outcome {
 	case store.RequestCancelled:
-		o.Status = string(notifyq.StatusCancelled)
-		o.Code = "omitted"
-		o.Text = text
+		outcome.Status = string(notifyq.StatusCancelled)
+		outcome.Code = "omitted"
+		outcome.Text = text
 	case store.RequestUnknown:
-		o.Status = "UNKNOWN"
-		o.Code = "maybe_omitted"
-		o.Text = text + " An earlier attempt may have sent the digest with it."
+		outcome.Status = "UNKNOWN"
+		outcome.Code = "maybe_omitted"
+		outcome.Text = text + " An earlier attempt may have sent the digest with it."
 	}
 
-	return o, nil
+	return outcome, nil
 }

@@ -30,12 +30,12 @@ import (
 //
 // Its size has no limit. Over HTTP and in the console, an export may take 15 minutes.
 func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.Operation) error {
-	u, err := c.disclose(ctx, "export_user", id, op)
+	user, err := c.auditAndReadUser(ctx, "export_user", id, op)
 	if err != nil {
 		return err
 	}
 
-	e := &export{c: c, out: bufio.NewWriter(w), Profile: Profile{User: u}}
+	e := &export{client: c, out: bufio.NewWriter(w), Profile: Profile{User: user}}
 	ctx = replica.OnPrimary(ctx)
 
 	if err := e.writeUser(ctx); err != nil {
@@ -48,12 +48,12 @@ func (c *Client) Export(ctx context.Context, id string, w io.Writer, op notifyq.
 		return err
 	}
 
-	e.start("]}\n")
+	e.startSection("]}\n")
 	return e.out.Flush()
 }
 
-// disclose returns a user with all contacts, once the access is in the audit log.
-func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Operation) (UserSummary, error) {
+// auditAndReadUser returns a user with all contacts, once the access is in the audit log.
+func (c *Client) auditAndReadUser(ctx context.Context, action, id string, op notifyq.Operation) (UserSummary, error) {
 	err := cmp.Or(
 		checkText("Actor", op.Actor, maxOperationBytes),
 		checkName("Reason", op.Reason, maxOperationBytes),
@@ -61,36 +61,36 @@ func (c *Client) disclose(ctx context.Context, action, id string, op notifyq.Ope
 	if err != nil {
 		return UserSummary{}, err
 	}
-	if c.joined() {
+	if c.inCallerTx() {
 		return UserSummary{}, invalid("tx", "cannot be used to export a user, because a rollback would remove the audit entry")
 	}
 
-	var u UserSummary
+	var user UserSummary
 	err = c.atomically(ctx, "export user", func(q store.Querier) (err error) {
-		u, err = c.readSummary(ctx, q, id, true)
+		user, err = c.readSummary(ctx, q, id, true)
 		if err != nil {
 			return err
 		}
-		return c.core.Store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&u), store.By(op))
+		return c.core.Store.AuditUser(ctx, q, action, c.tenant, *person.Ref(&user), store.By(op))
 	})
-	return u, err
+	return user, err
 }
 
 // An export is written element by element, because payloads can take many megabytes each.
 type export struct {
 	Profile
-	c         *Client
-	out       *bufio.Writer // which keeps its first error
+	client    *Client
+	out       *bufio.Writer // keeps its first error, so Flush reports it
 	separator string
-	contacts  []Contact // that no other user has had
+	contacts  []Contact // the contacts that no other user has had
 }
 
-func (e *export) start(text string) {
+func (e *export) startSection(text string) {
 	_, _ = e.out.WriteString(text)
 	e.separator = "\n"
 }
 
-func (e *export) add(element json.Marshaler) error {
+func (e *export) writeElement(element json.Marshaler) error {
 	text, err := json.Marshal(element)
 	if err != nil {
 		return err
@@ -114,7 +114,7 @@ type exportHead struct {
 }
 
 func (e *export) writeUser(ctx context.Context) error {
-	c := e.c
+	c := e.client
 	ref := *person.Ref(&e.User)
 	stored := []Choice{}
 	var timing chosenTiming
@@ -132,7 +132,7 @@ func (e *export) writeUser(ctx context.Context) error {
 
 		for _, ch := range chosen[ref] {
 			if !ch.reset {
-				stored = append(stored, ch.shown())
+				stored = append(stored, ch.toChoice())
 			}
 		}
 
@@ -151,7 +151,7 @@ func (e *export) writeUser(ctx context.Context) error {
 		User:        e.User,
 		Preferences: e.Preferences,
 		Choices:     stored,
-		Timing:      timing.stored(),
+		Timing:      timing.toTiming(),
 		Blocks:      e.Blocks,
 		Shared:      shared,
 	})
@@ -159,7 +159,8 @@ func (e *export) writeUser(ctx context.Context) error {
 		return err
 	}
 
-	e.start(strings.TrimSuffix(string(head), "}"))
+	// Leave the object open for the notices and jobs.
+	e.startSection(strings.TrimSuffix(string(head), "}"))
 	return nil
 }
 
@@ -172,7 +173,7 @@ func (e *export) findOwnContacts(ctx context.Context) ([]string, error) {
 			return b.Channel == k.Channel && b.Address == k.Address && removedBefore(&k, b.CreatedAt)
 		})
 
-		owners, err := e.c.List(ctx, ListParams{Search: k.Address, Limit: 2})
+		owners, err := e.client.List(ctx, ListParams{Search: k.Address, Limit: 2})
 		if err != nil {
 			return nil, err
 		}
@@ -199,15 +200,15 @@ select n.id, json_build_object('idempotencyKey', split_part(n.key, chr(10), 1), 
 
 func (e *export) writeNotices(ctx context.Context) error {
 	const batch = 500
-	e.start(`,"notices":[`)
+	e.startSection(`,"notices":[`)
 
 	lastID := uuid.Max
 	for {
 		var page []json.RawMessage // a slow reader must not keep a statement open
-		err := e.c.read(ctx, "export user", func(q store.Querier) error {
+		err := e.client.read(ctx, "export user", func(q store.Querier) error {
 			var text string
 			args := []any{*person.Ref(&e.User), lastID, batch}
-			return e.c.query(ctx, q, exportNoticesSQL, args, []any{&lastID, &text}, func() error {
+			return e.client.query(ctx, q, exportNoticesSQL, args, []any{&lastID, &text}, func() error {
 				page = append(page, json.RawMessage(text))
 				return nil
 			})
@@ -217,7 +218,7 @@ func (e *export) writeNotices(ctx context.Context) error {
 		}
 
 		for _, notice := range page {
-			if err := e.add(notice); err != nil {
+			if err := e.writeElement(notice); err != nil {
 				return err
 			}
 		}
@@ -229,10 +230,10 @@ func (e *export) writeNotices(ctx context.Context) error {
 }
 
 func (e *export) writeJobs(ctx context.Context) error {
-	e.start(`],"jobs":[`)
+	e.startSection(`],"jobs":[`)
 
-	err := e.eachJob(ctx, notifyq.ListParams{User: e.User.ID}, func(j *notifyq.Job) error {
-		return e.writeJob(ctx, j)
+	err := e.eachJob(ctx, notifyq.ListParams{User: e.User.ID}, func(job *notifyq.Job) error {
+		return e.writeJob(ctx, job)
 	})
 	if err != nil {
 		return err
@@ -248,23 +249,23 @@ func (e *export) writeJobs(ctx context.Context) error {
 }
 
 // removedBefore reports whether the contact may have had a new owner at that time.
-func removedBefore(k *Contact, at time.Time) bool {
-	return !k.RemovedAt.IsZero() && k.RemovedAt.Before(at)
+func removedBefore(contact *Contact, at time.Time) bool {
+	return !contact.RemovedAt.IsZero() && contact.RemovedAt.Before(at)
 }
 
 // writeJobsTo writes a contact's jobs that name no user. A search also matches keys, and other people's IDs on other channels.
-func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.UUID]bool) error {
-	search := notifyq.ListParams{Search: k.Address}
-	canonical := e.c.core.Canonical(string(k.Channel), k.Address)
-	base, _, _ := strings.Cut(string(k.Channel), ".")
-	anyChannel := address.Mailbox(canonical) != "" || strings.HasPrefix(k.Address, "+")
+func (e *export) writeJobsTo(ctx context.Context, contact *Contact, written map[uuid.UUID]bool) error {
+	search := notifyq.ListParams{Search: contact.Address}
+	canonical := e.client.core.Canonical(string(contact.Channel), contact.Address)
+	base, _, _ := strings.Cut(string(contact.Channel), ".")
+	anyChannel := address.Mailbox(canonical) != "" || strings.HasPrefix(contact.Address, "+")
 
 	// A national number can match several countries.
 	numbers := map[string]bool{}
-	if base == "SMS" && address.IsNational(k.Address) {
-		err := e.eachJob(ctx, search, func(j *notifyq.Job) error {
-			if address.Same(j.Recipient, k.Address) && !address.IsNational(j.Recipient) {
-				numbers[address.Number(j.Recipient)] = true
+	if base == "SMS" && address.IsNational(contact.Address) {
+		err := e.eachJob(ctx, search, func(job *notifyq.Job) error {
+			if address.Same(job.Recipient, contact.Address) && !address.IsNational(job.Recipient) {
+				numbers[address.Number(job.Recipient)] = true
 			}
 			return nil
 		})
@@ -274,19 +275,19 @@ func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.U
 	}
 	unambiguousNumber := base == "SMS" && len(numbers) < 2
 
-	return e.eachJob(ctx, search, func(j *notifyq.Job) error {
-		onChannel := covers(notifyq.Channel(base), j.Channel)
-		sameAddress := (onChannel || anyChannel) && e.c.core.Canonical(string(j.Channel), j.Recipient) == canonical
-		sameNumber := onChannel && unambiguousNumber && address.Same(j.Recipient, k.Address)
+	return e.eachJob(ctx, search, func(job *notifyq.Job) error {
+		onChannel := covers(notifyq.Channel(base), job.Channel)
+		sameAddress := (onChannel || anyChannel) && e.client.core.Canonical(string(job.Channel), job.Recipient) == canonical
+		sameNumber := onChannel && unambiguousNumber && address.Same(job.Recipient, contact.Address)
 		if !sameAddress && !sameNumber {
 			return nil
 		}
-		if j.User != "" || written[j.ID] || removedBefore(k, j.CreatedAt) {
+		if job.User != "" || written[job.ID] || removedBefore(contact, job.CreatedAt) {
 			return nil
 		}
 
-		written[j.ID] = true
-		return e.writeJob(ctx, j)
+		written[job.ID] = true
+		return e.writeJob(ctx, job)
 	})
 }
 
@@ -294,7 +295,7 @@ func (e *export) writeJobsTo(ctx context.Context, k *Contact, written map[uuid.U
 func (e *export) eachJob(ctx context.Context, p notifyq.ListParams, visit func(*notifyq.Job) error) error {
 	p.Limit = jobPageSize
 	for {
-		page, err := e.c.queue.List(ctx, p)
+		page, err := e.client.queue.List(ctx, p)
 		if err != nil {
 			return err
 		}
@@ -323,13 +324,13 @@ func (e *export) writeJob(ctx context.Context, job *notifyq.Job) error {
 		return err
 	}
 
-	return e.add(j)
+	return e.writeElement(j)
 }
 
 // loadDetails sets a job's payload, attempts and reports.
 func (e *export) loadDetails(ctx context.Context, j *notifyq.ArchivedJob) error {
-	err := e.c.atomically(ctx, "export user", func(q store.Querier) error {
-		found, err := e.c.core.Store.JobWithPayload(ctx, q, j.Job.ID)
+	err := e.client.atomically(ctx, "export user", func(q store.Querier) error {
+		found, err := e.client.core.Store.JobWithPayload(ctx, q, j.Job.ID)
 		if err != nil {
 			return err
 		}
@@ -343,11 +344,11 @@ func (e *export) loadDetails(ctx context.Context, j *notifyq.ArchivedJob) error 
 		return err
 	}
 
-	j.Attempts, err = e.c.queue.Attempts(ctx, j.Job.ID)
+	j.Attempts, err = e.client.queue.Attempts(ctx, j.Job.ID)
 	if err != nil {
 		return err
 	}
 
-	j.Reports, err = e.c.queue.Reports(ctx, j.Job.ID)
+	j.Reports, err = e.client.queue.Reports(ctx, j.Job.ID)
 	return err
 }

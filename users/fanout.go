@@ -28,61 +28,61 @@ import (
 // A fanOut is one transaction of Notify. Its number of statements does not depend on the number of users, until the jobs
 // exceed one batch.
 type fanOut struct {
-	c           *Client
-	q           *store.Unit
-	n           *Notice
-	fingerprint []byte
-	secrets     []byte      // an unkeyed hash of sensitive contents, which must not be stored
-	contended   bool        // an earlier attempt ended with errRaced
-	full        []store.Cap // the caps that refused earlier attempts
+	client       *Client
+	unit         *store.Unit
+	notice       *Notice
+	fingerprint  []byte
+	sensitiveSum []byte      // an unkeyed hash of sensitive contents, which must not be stored
+	contended    bool        // an earlier attempt ended with errRaced
+	fullCaps     []store.Cap // the caps that refused earlier attempts
 
 	now        time.Time // by the database clock
 	category   Category
 	essential  bool
 	policyZone string                // for inbox items
 	chosen     map[uuid.UUID]choices // by ref
-	known      map[string]*addressee
-	fresh      []*addressee // those who have not had the notice, in the order of their IDs
-	reused     bool         // somebody had a different notice with the key
+	knownUsers map[string]*addressee
+	toNotify   []*addressee // those who have not had the notice, in the order of their IDs
+	keyReused  bool         // somebody had a different notice with the key
 	replaces   bool         // it is the first call of a notice with Replace
 	outdated   bool         // a newer notice has replaced it
-	retracted  bool         // stays right until the transaction ends
+	retracted  bool         // cannot change until the transaction ends; see sharedLock
 	paused     bool         // its group is paused
-	raced      bool         // see errRaced
+	raced      bool         // a concurrent call has notified one of the users
 	inboxCap   int64
-	payloads   payloads
+	payloads   payloadBuilder
 	digests    chosenDigests
 
-	expireAfter time.Duration // see loadExpiry
+	expireAfter time.Duration // the policy's expiry, if loadExpiry needed it
 
-	jobIDs      []uuid.UUID
-	fallbackIDs []uuid.UUID
-	sets        []*fallbackSet
-	rejected    int // contacts that the client's validators refused
+	jobIDs          []uuid.UUID
+	fallbackIDs     []uuid.UUID
+	fallbackSets    []*fallbackSet
+	refusedContacts int // contacts that the client's validators refused
 }
 
 // An addressee is a known user of a notice.
 type addressee struct {
 	User
-	ref      uuid.UUID
-	contacts []contact // newest first
-	replayed bool
-	moved    bool   // has past addresses
-	hash     []byte // see sensitiveHash
+	ref              uuid.UUID
+	contacts         []contact // newest first
+	replayed         bool
+	hasPastAddresses bool   // has past addresses
+	hash             []byte // see sensitiveHash
 
-	notice    uuid.UUID
+	noticeID  uuid.UUID
 	sendAt    time.Time
 	expiresAt time.Time
 	createdAt time.Time
 	dueAt     time.Time
 	item      []byte // for the inbox
 	jobs      []plannedJob
-	numbered  int // jobs that have been given a key
+	keyedJobs int // jobs that have been given a key
 	reached   bool
 
-	channels map[notifyq.Channel]skip
-	unserved []notifyq.Channel // of the contacts for which the notice has no payload
-	refused  []notifyq.Channel // of the contacts that a validator refused
+	channels map[notifyq.Channel]skipReason
+	unserved []notifyq.Channel // the channels of contacts for which the notice has no payload
+	refused  []notifyq.Channel // the channels of contacts that a validator refused
 }
 
 // unreachedSuffix follows the key of a record whose user got nothing. That is not a replay, so a repeat tries the user again.
@@ -92,14 +92,14 @@ const unreachedSuffix = "\n"
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
 func (f *fanOut) run(ctx context.Context) error {
-	if err := f.load(ctx); err != nil {
+	if err := f.loadAudience(ctx); err != nil {
 		return err
 	}
 	if f.retracted {
 		return nil
 	}
 
-	if f.q.OldSnapshot {
+	if f.unit.OldSnapshot {
 		f.probeTombstones()
 	}
 
@@ -107,7 +107,7 @@ func (f *fanOut) run(ctx context.Context) error {
 		return err
 	}
 
-	if len(f.fresh) > 0 || f.replaces { // expand also validates the times
+	if len(f.toNotify) > 0 || f.replaces { // expand also validates the times
 		if err := f.expand(ctx); err != nil {
 			return err
 		}
@@ -121,22 +121,22 @@ func (f *fanOut) run(ctx context.Context) error {
 
 // expand stores the jobs and inbox items of the users who have not had the notice.
 func (f *fanOut) expand(ctx context.Context) error {
-	f.payloads = payloads{
-		notice: f.n,
-		set:    f.c.cfg.Templates,
-		tenant: f.c.tenant,
-		zone:   f.policyZone,
-		limit:  f.c.queue.PayloadLimit,
+	f.payloads = payloadBuilder{
+		notice:       f.notice,
+		templates:    f.client.cfg.Templates,
+		tenant:       f.client.tenant,
+		zone:         f.policyZone,
+		payloadLimit: f.client.queue.PayloadLimit,
 	}
 
-	if err := f.narrow(); err != nil {
+	if err := f.dropUnselectedContacts(); err != nil {
 		return err
 	}
 
 	if err := f.checkTimes(); err != nil {
 		return err
 	}
-	if err := f.payloads.check(&f.category, f.fresh); err != nil {
+	if err := f.payloads.check(&f.category, f.toNotify); err != nil {
 		return err
 	}
 
@@ -153,17 +153,17 @@ func (f *fanOut) expand(ctx context.Context) error {
 		return err
 	}
 
-	for _, a := range f.fresh {
-		if err := f.plan(a); err != nil {
+	for _, user := range f.toNotify {
+		if err := f.planUser(user); err != nil {
 			return err
 		}
 	}
 
-	if len(f.fresh) == 0 {
+	if len(f.toNotify) == 0 {
 		return nil
 	}
 
-	return f.store(ctx)
+	return f.storePlanned(ctx)
 }
 
 // errRaced undoes an attempt that stored jobs for a user whom a concurrent call has notified.
@@ -173,13 +173,13 @@ var errRaced = errors.New("a concurrent call stored the notice")
 // its jobs are only built while the server stores its records.
 const maxOptimistic = 20
 
-// store writes what plan has chosen.
-func (f *fanOut) store(ctx context.Context) error {
+// storePlanned writes what planUser has chosen.
+func (f *fanOut) storePlanned(ctx context.Context) error {
 	writeErr := f.writeRecordsAndJobs(ctx)
 
 	// The records are still deferred if there was no job. They are needed even after an error, to detect a race: that makes
 	// the call a replay, which is exempt from refusals.
-	flushErr := f.q.Flush(ctx)
+	flushErr := f.unit.Flush(ctx)
 	if f.raced {
 		return errRaced
 	}
@@ -187,7 +187,7 @@ func (f *fanOut) store(ctx context.Context) error {
 		return err
 	}
 
-	if f.rejected > 0 {
+	if f.refusedContacts > 0 {
 		return f.recordRefusals(ctx)
 	}
 	return nil
@@ -196,29 +196,31 @@ func (f *fanOut) store(ctx context.Context) error {
 func (f *fanOut) writeRecordsAndJobs(ctx context.Context) error {
 	switch {
 	case f.contended:
-		if err := f.record(ctx); err != nil {
+		// An earlier attempt lost a race. Store the records first, to learn which users still need jobs.
+		if err := f.storeRecords(ctx); err != nil {
 			return err
 		}
-	case len(f.fresh) <= maxOptimistic:
+	case len(f.toNotify) <= maxOptimistic:
+		// Send the records in the same round trip as the jobs.
 		f.deferRecords()
 	default:
 		f.deferRecords()
-		if err := f.q.Start(ctx); err != nil {
+		if err := f.unit.Start(ctx); err != nil {
 			return err
 		}
 	}
 
 	var items int64
-	for _, a := range f.fresh {
-		if a.item != nil {
+	for _, user := range f.toNotify {
+		if user.item != nil {
 			items++
 		}
 	}
-	if err := f.c.inboxCaps.check(ctx, f.c, f.q, f.inboxCap, items); err != nil {
+	if err := f.client.inboxCaps.check(ctx, f.client, f.unit, f.inboxCap, items); err != nil {
 		return err
 	}
 
-	return f.schedule(ctx)
+	return f.scheduleJobs(ctx)
 }
 
 const forgetNoticesSQL = `
@@ -227,25 +229,27 @@ delete from @user_notices n using unnest($1::text[], $2::text[], $3::text[]) x (
 
 // recordRefusals replaces the records of the users whose contacts were refused.
 func (f *fanOut) recordRefusals(ctx context.Context) error {
-	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool { return a.refused == nil })
+	f.toNotify = slices.DeleteFunc(f.toNotify, func(user *addressee) bool { return user.refused == nil })
 	var rows columns
-	for _, a := range f.fresh {
-		rows.add(f.c.tenant, a.ref.String(), f.n.Key)
-		a.jobs = nil
-		for channel := range a.channels {
-			refused := len(covered(channel, a.refused))
-			contacts := len(a.on(channel))
+	for _, user := range f.toNotify {
+		rows.add(f.client.tenant, user.ref.String(), f.notice.Key)
+		user.jobs = nil
+		for channel := range user.channels {
+			refused := len(coveredChannels(channel, user.refused))
+			contacts := len(user.contactsOn(channel))
+
+			// A channel counts as skipped only if all of its contacts were refused.
 			if refused == max(contacts, 1) {
-				a.channels[channel] = skipInvalid
+				user.channels[channel] = skipInvalid
 			}
 		}
 	}
 
-	if err := f.c.exec(ctx, f.q, forgetNoticesSQL, rows.args()...); err != nil {
+	if err := f.client.exec(ctx, f.unit, forgetNoticesSQL, rows.args()...); err != nil {
 		return err
 	}
 
-	return f.record(ctx)
+	return f.storeRecords(ctx)
 }
 
 const (
@@ -279,21 +283,21 @@ select statement_timestamp(), h.*, coalesce(u.id, ''), u.ref, coalesce(u.name, '
 
 func (f *fanOut) loadCategory(ctx context.Context) error {
 	var definition string
-	names := []string{f.n.Category}
+	names := []string{f.notice.Category}
 	targets := []any{&f.now, &definition, &f.essential}
-	return f.c.query(ctx, f.q, noticeCategorySQL, []any{names}, targets, func() error {
+	return f.client.query(ctx, f.unit, noticeCategorySQL, []any{names}, targets, func() error {
 		return json.Unmarshal([]byte(definition), &f.category)
 	})
 }
 
-// differs compares the notice with a user's record. Releases before 0.5.0 stored no hash of sensitive contents.
-func (f *fanOut) differs(a *addressee, fingerprint, hash []byte) bool {
-	return !bytes.Equal(fingerprint, f.fingerprint) || (len(hash) > 0 && !bytes.Equal(hash, a.hash))
+// differsFromRecord compares the notice with a user's record. Releases before 0.5.0 stored no hash of sensitive contents.
+func (f *fanOut) differsFromRecord(user *addressee, fingerprint, hash []byte) bool {
+	return !bytes.Equal(fingerprint, f.fingerprint) || (len(hash) > 0 && !bytes.Equal(hash, user.hash))
 }
 
-// load reads the category and locks the users. Its snapshot is taken after sharedLock.
-func (f *fanOut) load(ctx context.Context) error {
-	f.known = make(map[string]*addressee, len(f.n.To))
+// loadAudience reads the category and locks the users. Its snapshot is taken after sharedLock.
+func (f *fanOut) loadAudience(ctx context.Context) error {
+	f.knownUsers = make(map[string]*addressee, len(f.notice.To))
 	f.chosen = map[uuid.UUID]choices{}
 
 	var row addressee
@@ -321,30 +325,31 @@ func (f *fanOut) load(ctx context.Context) error {
 		&hash,
 		&contacts,
 		&preferences,
-		&row.moved,
+		&row.hasPastAddresses,
 	}
 
-	tombstones := f.n.tombstones()
+	tombstones := f.notice.tombstones()
 	tombstoneRef := tombstones[0][0]
 	tombstoneKeys := tombstones[1]
-	args := []any{f.c.tenant, distinct(f.n.To), f.n.Key, f.n.Category, tombstoneRef, tombstoneKeys, f.n.Group}
+	args := []any{f.client.tenant, distinct(f.notice.To), f.notice.Key, f.notice.Category, tombstoneRef, tombstoneKeys, f.notice.Group}
 
-	err := f.c.query(ctx, f.q, audienceSQL, args, targets, func() error {
+	err := f.client.query(ctx, f.unit, audienceSQL, args, targets, func() error {
+		// If no user is known, the only row has just the category and the tenant's state.
 		if row.ID == "" {
 			return nil
 		}
 
-		a := row
-		f.chosen[a.ref] = parseChoices(preferences)
-		a.contacts = parseContacts(contacts)
-		a.replayed = earlier != nil
-		f.known[a.ID] = &a
+		user := row
+		f.chosen[user.ref] = parseChoices(preferences)
+		user.contacts = parseContacts(contacts)
+		user.replayed = earlier != nil
+		f.knownUsers[user.ID] = &user
 
-		a.hash = f.sensitiveHash(secret)
-		if !a.replayed {
-			f.fresh = append(f.fresh, &a)
-		} else if f.differs(&a, earlier, hash) {
-			f.reused = true
+		user.hash = f.sensitiveHash(secret)
+		if !user.replayed {
+			f.toNotify = append(f.toNotify, &user)
+		} else if f.differsFromRecord(&user, earlier, hash) {
+			f.keyReused = true
 		}
 		return nil
 	})
@@ -355,25 +360,25 @@ func (f *fanOut) load(ctx context.Context) error {
 	switch {
 	case purging:
 		return store.ErrTenantPurging
-	case f.reused:
+	case f.keyReused:
 		return notifyq.ErrKeyReused
 	case definition != "":
 		return json.Unmarshal([]byte(definition), &f.category)
-	case len(f.fresh) == len(f.known):
+	case len(f.toNotify) == len(f.knownUsers):
 		return invalid("Category", "must be declared before it is used")
 	}
 
 	// This is a repeat after the category was deleted.
-	f.fresh = nil
+	f.toNotify = nil
 	return nil
 }
 
 // loadChoices completes the choices of users who may have unsubscribed at a past address.
 func (f *fanOut) loadChoices(ctx context.Context) error {
 	var refs []uuid.UUID
-	for _, a := range f.fresh {
-		if a.moved {
-			refs = append(refs, a.ref)
+	for _, user := range f.toNotify {
+		if user.hasPastAddresses {
+			refs = append(refs, user.ref)
 		}
 	}
 
@@ -381,7 +386,7 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 		return nil
 	}
 
-	chosen, err := f.c.loadChoices(ctx, f.q, refs...)
+	chosen, err := f.client.loadChoices(ctx, f.unit, refs...)
 	if err != nil {
 		return err
 	}
@@ -390,34 +395,34 @@ func (f *fanOut) loadChoices(ctx context.Context) error {
 	return nil
 }
 
-// narrow hides the contacts that Notice.Channels does not select.
-func (f *fanOut) narrow() error {
-	if f.n.Channels == nil {
+// dropUnselectedContacts hides the contacts that Notice.Channels does not select.
+func (f *fanOut) dropUnselectedContacts() error {
+	if f.notice.Channels == nil {
 		return nil
 	}
 
 	used := f.category.channelNames()
-	for i, channel := range f.n.Channels {
-		if f.category.via(channel) == nil && len(covered(channel, used)) == 0 {
+	for i, channel := range f.notice.Channels {
+		if f.category.viaFor(channel) == nil && len(coveredChannels(channel, used)) == 0 {
 			return invalid(fmt.Sprintf("Channels[%d]", i), fmt.Sprintf("must be one of the category's channels, %v", used))
 		}
 	}
 
-	for _, a := range f.fresh {
-		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool { return !f.n.reaches(c.channel) })
+	for _, user := range f.toNotify {
+		user.contacts = slices.DeleteFunc(user.contacts, func(c contact) bool { return !f.notice.reachesChannel(c.channel) })
 	}
 	return nil
 }
 
 // checkTimes applies the rules that a replay is exempt from, because they depend on the clock or the category.
 func (f *fanOut) checkTimes() error {
-	n := f.n
+	n := f.notice
 	if !n.Local && !n.ExpiresAt.IsZero() && !n.ExpiresAt.After(f.now) {
 		return invalid("ExpiresAt", "must be in the future")
 	}
 
 	// A notice for the inbox may have no job that would refuse the time.
-	usesInbox := f.category.via(Inbox) != nil && n.uses(Inbox)
+	usesInbox := f.category.viaFor(Inbox) != nil && n.usesChannel(Inbox)
 	if usesInbox && n.SendAt.After(f.now.Add(notifyq.Horizon)) {
 		return invalid("SendAt", "must be at most 365 days ahead")
 	}
@@ -425,53 +430,55 @@ func (f *fanOut) checkTimes() error {
 	return nil
 }
 
-// plan chooses a user's jobs and renders the inbox item.
-func (f *fanOut) plan(a *addressee) error {
-	a.notice = noticeID(f.now)
-	a.createdAt = f.now
-	a.dueAt = f.now
-	a.channels = map[notifyq.Channel]skip{}
+// planUser chooses a user's jobs and renders the inbox item.
+func (f *fanOut) planUser(user *addressee) error {
+	user.noticeID = noticeID(f.now)
+	user.createdAt = f.now
+	user.dueAt = f.now
+	user.channels = map[notifyq.Channel]skipReason{}
 
-	a.sendAt, a.expiresAt = f.n.timesIn(a.TimeZone)
-	if !a.sendAt.After(f.now) {
-		a.sendAt = time.Time{}
+	user.sendAt, user.expiresAt = f.notice.timesIn(user.TimeZone)
+	if !user.sendAt.After(f.now) {
+		user.sendAt = time.Time{}
 	}
 
 	for i := range f.category.Via {
 		via := &f.category.Via[i]
 		switch {
 		case via.Channel != Inbox:
-			a.channels[via.Channel] = f.planJobs(a, via)
-		case f.n.uses(Inbox):
-			skipped, err := f.planItem(a, via)
+			user.channels[via.Channel] = f.planJobs(user, via)
+		case f.notice.usesChannel(Inbox):
+			skipped, err := f.planItem(user, via)
 			if err != nil {
 				return err
 			}
-			a.channels[Inbox] = skipped
+			user.channels[Inbox] = skipped
 		}
 	}
 
+	// Record the channels that Notice.Channels leaves out. If a skipped primary has stopped a selected fallback, keep the
+	// primary's reason, because the fallback has none of its own.
 	for via, channel := range f.category.channels() {
-		_, planned := a.channels[via.Fallback]
-		stoppedFallback := via.Fallback != "" && f.n.uses(via.Fallback) && !planned // only its primary has the reason
-		if !f.n.uses(channel) && !stoppedFallback {
-			a.channels[channel] = skipNotSelected
+		_, planned := user.channels[via.Fallback]
+		stoppedFallback := via.Fallback != "" && f.notice.usesChannel(via.Fallback) && !planned
+		if !f.notice.usesChannel(channel) && !stoppedFallback {
+			user.channels[channel] = skipNotSelected
 		}
 	}
 
-	if a.item != nil && f.avoids(store.CapInboxItems) {
-		f.dropItem(a)
+	if user.item != nil && f.avoidsCap(store.CapInboxItems) {
+		f.dropItem(user)
 	}
 	return nil
 }
 
-func (f *fanOut) allows(a *addressee, channel notifyq.Channel) bool {
-	return f.essential || f.chosen[a.ref].allow(f.n.Category, f.category.via(channel), channel)
+func (f *fanOut) allowsChannel(user *addressee, channel notifyq.Channel) bool {
+	return f.essential || f.chosen[user.ref].allow(f.notice.Category, f.category.viaFor(channel), channel)
 }
 
 // whyOff tells a user's own choice from the default of an opt-in channel.
-func (f *fanOut) whyOff(a *addressee, channel notifyq.Channel) skip {
-	if f.chosen[a.ref].enabled(f.n.Category, channel, true) {
+func (f *fanOut) whyOff(user *addressee, channel notifyq.Channel) skipReason {
+	if f.chosen[user.ref].enabled(f.notice.Category, channel, true) {
 		return skipOptIn
 	}
 	return skipPreference
@@ -513,17 +520,17 @@ select x.ref, n.fingerprint, n.sensitive_hash from unnest($2::text[]) x (ref)
 // has the users whom a concurrent call has notified, by ref.
 func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 	var rows columns
-	lost = make(map[string]*addressee, len(f.fresh))
-	for _, a := range f.fresh {
-		f.addRecord(&rows, a)
-		if !a.getsNothing() {
-			lost[a.ref.String()] = a
+	lost = make(map[string]*addressee, len(f.toNotify))
+	for _, user := range f.toNotify {
+		f.addRecord(&rows, user)
+		if !user.getsNothing() {
+			lost[user.ref.String()] = user
 		}
 	}
-	f.fresh = slices.DeleteFunc(f.fresh, (*addressee).getsNothing)
+	f.toNotify = slices.DeleteFunc(f.toNotify, (*addressee).getsNothing)
 
-	args := rows.args(f.c.tenant, f.n.Category, f.fingerprint)
-	f.q.Defer(f.c.qualify(recordNoticesSQL), args, func(stored pgx.Rows) error {
+	args := rows.args(f.client.tenant, f.notice.Category, f.fingerprint)
+	f.unit.Defer(f.client.qualify(recordNoticesSQL), args, func(stored pgx.Rows) error {
 		refs, err := pgx.CollectRows(stored, pgx.RowTo[string])
 		if err != nil {
 			return err
@@ -544,44 +551,44 @@ func (f *fanOut) deferRecords() (lost map[string]*addressee) {
 }
 
 // addRecord adds a user's row for recordNoticesSQL.
-func (f *fanOut) addRecord(rows *columns, a *addressee) {
+func (f *fanOut) addRecord(rows *columns, user *addressee) {
 	var shown, scheduled string
-	if a.createdAt.After(f.now) || f.paused {
-		scheduled = string(a.item)
+	if user.createdAt.After(f.now) || f.paused {
+		scheduled = string(user.item)
 	} else {
-		shown = string(a.item)
+		shown = string(user.item)
 	}
 
-	channels, _ := json.Marshal(a.channels) // strings cannot fail
+	channels, _ := json.Marshal(user.channels) // strings cannot fail
 
 	var key, group, hash string
-	if a.getsNothing() {
-		key = fmt.Sprintf("%s%s%08x", f.n.Key, unreachedSuffix, crc32.ChecksumIEEE(channels))
+	if user.getsNothing() {
+		key = fmt.Sprintf("%s%s%08x", f.notice.Key, unreachedSuffix, crc32.ChecksumIEEE(channels))
 	} else {
-		key = f.n.Key
-		group = f.n.Group
-		hash = hex.EncodeToString(a.hash)
+		key = f.notice.Key
+		group = f.notice.Group
+		hash = hex.EncodeToString(user.hash)
 	}
 
 	rows.add(
 		key,
 		group,
-		a.ref.String(),
-		a.notice.String(),
-		a.createdAt.UTC().Format(time.RFC3339Nano),
-		a.dueAt.UTC().Format(time.RFC3339Nano),
+		user.ref.String(),
+		user.noticeID.String(),
+		user.createdAt.UTC().Format(time.RFC3339Nano),
+		user.dueAt.UTC().Format(time.RFC3339Nano),
 		shown,
 		scheduled,
 		hash,
 		string(channels),
-		f.itemExpiry(a),
+		f.itemExpiry(user),
 	)
 }
 
-// record stores the records at once, and drops the users whom a concurrent call has notified.
-func (f *fanOut) record(ctx context.Context) error {
+// storeRecords stores the records at once, and drops the users whom a concurrent call has notified.
+func (f *fanOut) storeRecords(ctx context.Context) error {
 	lost := f.deferRecords()
-	if err := f.q.Flush(ctx); err != nil {
+	if err := f.unit.Flush(ctx); err != nil {
 		return err
 	}
 	if !f.raced {
@@ -589,17 +596,18 @@ func (f *fanOut) record(ctx context.Context) error {
 	}
 
 	f.raced = false
-	f.fresh = slices.DeleteFunc(f.fresh, func(a *addressee) bool {
-		a.replayed = lost[a.ref.String()] != nil
-		return a.replayed
+	f.toNotify = slices.DeleteFunc(f.toNotify, func(user *addressee) bool {
+		user.replayed = lost[user.ref.String()] != nil
+		return user.replayed
 	})
 
+	// The concurrent call may have used the key for a different notice.
 	var ref string
 	var earlier, hash []byte
-	args := []any{f.c.tenant, slices.Collect(maps.Keys(lost)), f.n.Key}
-	err := f.c.query(ctx, f.q, earlierNoticesSQL, args, []any{&ref, &earlier, &hash}, func() error {
-		if f.differs(lost[ref], earlier, hash) {
-			f.reused = true
+	args := []any{f.client.tenant, slices.Collect(maps.Keys(lost)), f.notice.Key}
+	err := f.client.query(ctx, f.unit, earlierNoticesSQL, args, []any{&ref, &earlier, &hash}, func() error {
+		if f.differsFromRecord(lost[ref], earlier, hash) {
+			f.keyReused = true
 		}
 		return nil
 	})
@@ -607,7 +615,7 @@ func (f *fanOut) record(ctx context.Context) error {
 		return err
 	}
 
-	if f.reused {
+	if f.keyReused {
 		return notifyq.ErrKeyReused
 	}
 	return nil
@@ -615,38 +623,38 @@ func (f *fanOut) record(ctx context.Context) error {
 
 // result lists the users in the order of Notice.To, and logs those who point to a mistake. It adds the gaps to ctx's warnings.
 func (f *fanOut) result(ctx context.Context) Result {
-	r := Result{Jobs: f.jobIDs, Retracted: f.retracted}
-	listed := make(map[string]bool, len(f.n.To))
+	result := Result{Jobs: f.jobIDs, Retracted: f.retracted}
+	listed := make(map[string]bool, len(f.notice.To))
 	unknown := 0
-	for _, id := range f.n.To {
+	for _, id := range f.notice.To {
 		if listed[id] {
 			continue
 		}
 		listed[id] = true
 
-		a := f.known[id]
+		user := f.knownUsers[id]
 		switch {
-		case a == nil:
-			r.Unreached = append(r.Unreached, id)
+		case user == nil:
+			result.Unreached = append(result.Unreached, id)
 			unknown++
-		case a.replayed:
-			r.Replayed = append(r.Replayed, id)
-		case !a.reached:
-			r.Unreached = append(r.Unreached, id)
+		case user.replayed:
+			result.Replayed = append(result.Replayed, id)
+		case !user.reached:
+			result.Unreached = append(result.Unreached, id)
 		}
 	}
 
 	f.reportGaps(ctx)
-	if unknown > 0 || f.rejected > 0 {
-		f.c.core.Log.WarnContext(ctx, "notice.unreached",
-			"tenant", f.c.tenant,
-			"category", f.n.Category,
+	if unknown > 0 || f.refusedContacts > 0 {
+		f.client.core.Log.WarnContext(ctx, "notice.unreached",
+			"tenant", f.client.tenant,
+			"category", f.notice.Category,
 			"unknownUsers", unknown,
-			"invalidContacts", f.rejected,
+			"invalidContacts", f.refusedContacts,
 		)
 	}
 
-	return r
+	return result
 }
 
 // reportGaps logs every gap, and adds the first maxGaps to ctx's warnings.
@@ -659,9 +667,9 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 			warnings.Add(fmt.Sprintf("%s: %s.", g.channel, strings.TrimSuffix(g.reason, ".")))
 		}
 
-		f.c.core.Log.WarnContext(ctx, "notice.incomplete",
-			"tenant", f.c.tenant,
-			"category", f.n.Category,
+		f.client.core.Log.WarnContext(ctx, "notice.incomplete",
+			"tenant", f.client.tenant,
+			"category", f.notice.Category,
 			"channel", g.channel,
 			"reason", g.reason,
 		)
@@ -672,31 +680,31 @@ func (f *fanOut) reportGaps(ctx context.Context) {
 	}
 }
 
-// adapt reports whether another attempt can succeed after err, and prepares it. Each cause is retried once.
-func (f *fanOut) adapt(err error) bool {
+// prepareRetry reports whether another attempt can succeed after err, and prepares it. Each cause is retried once.
+func (f *fanOut) prepareRetry(err error) bool {
 	if errors.Is(err, errRaced) && !f.contended {
 		f.contended = true
 		return true
 	}
 
 	reached, ok := errors.AsType[*store.CapError](err)
-	if !ok || !f.canAvoid(reached.Cap) {
+	if !ok || !f.canAvoidCap(reached.Cap) {
 		return false
 	}
 
-	f.full = append(f.full, reached.Cap)
+	f.fullCaps = append(f.fullCaps, reached.Cap)
 	return true
 }
 
 // sensitiveHash covers the contents that the fingerprint omits, and is nil unless the notice is sensitive. Its key is the user's
 // secret, which changes only at erasure.
 func (f *fanOut) sensitiveHash(secret []byte) []byte {
-	if f.secrets == nil {
+	if f.sensitiveSum == nil {
 		return nil
 	}
 
 	mac := hmac.New(sha256.New, secret)
-	mac.Write([]byte("sensitive notice\n" + f.n.Key + "\n"))
-	mac.Write(f.secrets)
+	mac.Write([]byte("sensitive notice\n" + f.notice.Key + "\n"))
+	mac.Write(f.sensitiveSum)
 	return mac.Sum(nil)[:16]
 }

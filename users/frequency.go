@@ -72,43 +72,43 @@ func zoneOf(name string) *time.Location { return cmp.Or(timing.Zone(name), time.
 // chosenDigests is what a notice needs to apply its users' frequencies. The zero value applies none.
 type chosenDigests struct {
 	timings  map[uuid.UUID]chosenTiming
-	advanced time.Duration // by notifyqtest
-	room     int           // for items in the tenant's backlog
+	advanced time.Duration // how far notifyqtest has advanced the clock
+	room     int           // how many more items fit into the tenant's backlog
 	joins    map[shapeKey]bool
-	quiet    []policy.Period // the category's, if the notice expires
+	quiet    []policy.Period // the category's quiet hours; read only if the notice expires
 }
 
 // loadFrequencies reads nothing unless the category offers digests, and little unless somebody has chosen one.
 func (f *fanOut) loadFrequencies(ctx context.Context) error {
-	offers := slices.ContainsFunc(f.category.Via, func(v Via) bool { return v.OfferDigestAt != "" })
-	urgent := f.essential || f.n.Sensitive || f.n.Priority == notifyq.PriorityHigh
-	if !offers || urgent || len(f.fresh) == 0 {
+	offers := slices.ContainsFunc(f.category.Via, func(via Via) bool { return via.OfferDigestAt != "" })
+	urgent := f.essential || f.notice.Sensitive || f.notice.Priority == notifyq.PriorityHigh
+	if !offers || urgent || len(f.toNotify) == 0 {
 		return nil
 	}
 
 	var users columns
 	contacts := 0
-	for _, a := range f.fresh {
-		users.add(f.c.tenant, a.ref.String())
-		contacts += len(a.contacts)
+	for _, user := range f.toNotify {
+		users.add(f.client.tenant, user.ref.String())
+		contacts += len(user.contacts)
 	}
 
-	timings, err := f.c.loadTimings(ctx, f.q, f.n.Category, users)
+	timings, err := f.client.loadTimings(ctx, f.unit, f.notice.Category, users)
 	if err != nil {
 		return err
 	}
 
 	// Keep only the users who have chosen a digest.
 	maps.DeleteFunc(timings, func(_ uuid.UUID, t chosenTiming) bool {
-		return !slices.ContainsFunc(f.category.Via, func(v Via) bool {
-			return t.frequency(f.n.Category, v.Channel) != Immediately
+		return !slices.ContainsFunc(f.category.Via, func(via Via) bool {
+			return t.frequency(f.notice.Category, via.Channel) != Immediately
 		})
 	})
 	if len(timings) == 0 {
 		return nil
 	}
 
-	_, advanced, err := f.c.core.Store.Advanced(ctx, f.q)
+	_, advanced, err := f.client.core.Store.Advanced(ctx, f.unit)
 	if err != nil {
 		return err
 	}
@@ -129,11 +129,11 @@ func (f *fanOut) loadFrequencies(ctx context.Context) error {
 
 // roomForItems keeps half of a tenant's backlog for the jobs that do not wait for days, such as login codes.
 func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
-	if f.c.tenant == "" {
+	if f.client.tenant == "" {
 		return math.MaxInt, nil
 	}
 
-	limits, err := f.c.core.Store.TenantLimits(ctx, f.q, f.c.tenant)
+	limits, err := f.client.core.Store.TenantLimits(ctx, f.unit, f.client.tenant)
 	if err != nil {
 		return 0, err
 	}
@@ -142,12 +142,12 @@ func (f *fanOut) roomForItems(ctx context.Context, wanted int) (int, error) {
 	}
 
 	needed := min(limits.Backlog/2+wanted, limits.Backlog)
-	found, err := f.c.core.Store.SchedulingLimits(ctx, f.q, []string{f.c.tenant}, needed)
+	found, err := f.client.core.Store.SchedulingLimits(ctx, f.unit, []string{f.client.tenant}, needed)
 	if err != nil {
 		return 0, err
 	}
 
-	backlog := found[f.c.tenant]
+	backlog := found[f.client.tenant]
 	if backlog == nil {
 		return math.MaxInt, nil
 	}
@@ -164,30 +164,30 @@ select coalesce(p.rules ->> 'quietHours', '[]') from @category_policies p
 
 // loadQuietPeriods reads the category's quiet hours, if an item could expire in them. It must follow loadExpiry.
 func (f *fanOut) loadQuietPeriods(ctx context.Context) error {
-	neverExpires := f.expireAfter == 0 && f.n.ExpiresAt.IsZero()
+	neverExpires := f.expireAfter == 0 && f.notice.ExpiresAt.IsZero()
 	if f.digests.timings == nil || neverExpires {
 		return nil
 	}
 
 	var periods string
-	return f.c.query(ctx, f.q, quietPeriodsSQL, []any{f.c.tenant, f.n.Category}, []any{&periods}, func() error {
+	return f.client.query(ctx, f.unit, quietPeriodsSQL, []any{f.client.tenant, f.notice.Category}, []any{&periods}, func() error {
 		_ = json.Unmarshal([]byte(periods), &f.digests.quiet) // a malformed policy holds its jobs, but refuses none
 		return nil
 	})
 }
 
-// opening returns when quiet hours let a job's digest go, if that is due at end.
-func (d *chosenDigests) opening(j *plannedJob, end time.Time) time.Time {
+// afterQuietHours returns the first time from end on at which quiet hours allow the job's digest to be sent.
+func (d *chosenDigests) afterQuietHours(job *plannedJob, end time.Time) time.Time {
 	var periods []policy.Period
 	for _, p := range d.quiet {
-		if p.Channel == "" || covers(notifyq.Channel(p.Channel), j.contact.channel) {
+		if p.Channel == "" || covers(notifyq.Channel(p.Channel), job.contact.channel) {
 			p.Channel = ""
 			periods = append(periods, p)
 		}
 	}
 
-	if j.via.OfferQuietHours {
-		own := policy.Daily(d.timings[j.to.ref].quiet)
+	if job.via.OfferQuietHours {
+		own := policy.Daily(d.timings[job.user.ref].quiet)
 		if both, ok := policy.Opening(append(periods, own), "", end); ok {
 			return both
 		}
@@ -201,59 +201,60 @@ func (d *chosenDigests) opening(j *plannedJob, end time.Time) time.Time {
 const sendingTime = time.Hour
 
 // chosenWindow returns how long a job that is due at the given time waits for its user's digest, or zero if it does not.
-func (f *fanOut) chosenWindow(j *plannedJob, due time.Time) time.Duration {
-	a := j.to
-	d := &f.digests
-	frequency := d.timings[a.ref].frequency(f.n.Category, j.via.Channel)
-	at, offered := parseDigestTime(j.via.OfferDigestAt)
-	if frequency == Immediately || !offered || !f.canJoin(j) {
+func (f *fanOut) chosenWindow(job *plannedJob, due time.Time) time.Duration {
+	user := job.user
+	digests := &f.digests
+	frequency := digests.timings[user.ref].frequency(f.notice.Category, job.via.Channel)
+	at, offered := parseDigestTime(job.via.OfferDigestAt)
+	if frequency == Immediately || !offered || !f.canJoin(job) {
 		return 0
 	}
 
-	zone := zoneOf(cmp.Or(a.TimeZone, f.policyZone))
-	local := due.Add(d.advanced).In(zone)
+	zone := zoneOf(cmp.Or(user.TimeZone, f.policyZone))
+	local := due.Add(digests.advanced).In(zone)
 	end := at.next(frequency, local)
 
-	expiry := a.expiresAt
+	// A job that could expire before its digest is sent does not wait for it.
+	expiry := user.expiresAt
 	if f.expireAfter > 0 {
 		expiry = due.Add(f.expireAfter)
 	}
 
 	if !expiry.IsZero() {
-		untilSent := d.opening(j, end).Sub(local) + sendingTime
+		untilSent := digests.afterQuietHours(job, end).Sub(local) + sendingTime
 		if expiry.Sub(due) < untilSent {
 			return 0
 		}
 	}
 
-	if d.room <= 0 {
-		f.payloads.warn(j.contact.channel, "some jobs do not wait for their users' digests, because the tenant's backlog is half full")
+	if digests.room <= 0 {
+		f.payloads.warn(job.contact.channel, "some jobs do not wait for their users' digests, because the tenant's backlog is half full")
 		return 0
 	}
 
-	d.room--
+	digests.room--
 	return end.Sub(local)
 }
 
 // personalBytes is the most that a user's name and subscription add to a payload.
 const personalBytes = 8 << 10
 
-// canJoin reports whether the job can be an item. It decides once for each channel and locale, and a worker sends alone whatever
-// it has missed.
-func (f *fanOut) canJoin(j *plannedJob) bool {
-	key := shapeKey{channel: j.contact.channel, locale: j.to.Locale}
+// canJoin reports whether the job can be an item of a digest. It tests one job for each channel and locale. If another
+// job turns out not to fit, a worker sends that one alone.
+func (f *fanOut) canJoin(job *plannedJob) bool {
+	key := shapeKey{channel: job.contact.channel, locale: job.user.Locale}
 	joins, known := f.digests.joins[key]
 	if !known {
-		joins = f.payloads.canJoin(&j.to.User, key.channel)
+		joins = f.payloads.canJoin(&job.user.User, key.channel)
 		f.digests.joins[key] = joins
 	}
 	return joins
 }
 
-func (p *payloads) canJoin(u *User, channel notifyq.Channel) bool {
-	extra := p.extra(channel)
+func (p *payloadBuilder) canJoin(u *User, channel notifyq.Channel) bool {
+	extra := p.extraFor(channel)
 	switch {
-	case extra == nil && p.set == nil:
+	case extra == nil && p.templates == nil:
 		return false
 	case len(extra)+len(p.notice.Data)+personalBytes > notifyq.MaxPayloadBytes:
 		return false
@@ -271,13 +272,13 @@ func (p *payloads) canJoin(u *User, channel notifyq.Channel) bool {
 		Chosen:   true,
 		Payload:  extra,
 	}
-	if p.set == nil {
+	if p.templates == nil {
 		_, err := templateaccess.RenderItem(plainTemplates(), item)
 		return err == nil
 	}
 
-	item.Payload = p.unshared(extra, u)
-	_, err := templateaccess.RenderItem(p.set, item)
+	item.Payload = p.unsharedPayload(extra, u)
+	_, err := templateaccess.RenderItem(p.templates, item)
 	return err == nil
 }
 

@@ -116,10 +116,10 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 	// Part of the pool stays free for the application, even when every client reconnects or link scanners follow a large mailing.
 	size := int64(c.pool.Config().MaxConns)
 	h := &handler{
-		c:      &base,
-		tokens: semaphore.NewWeighted(max(size/2, 1)),
-		links:  semaphore.NewWeighted(max(size/4, 1)),
-		memory: quota.New(httpserver.OwnMemoryBytes),
+		client:     &base,
+		tokenSlots: semaphore.NewWeighted(max(size/2, 1)),
+		linkSlots:  semaphore.NewWeighted(max(size/4, 1)),
+		memory:     quota.New(httpserver.OwnMemoryBytes),
 	}
 
 	routes := map[string]http.HandlerFunc{
@@ -134,7 +134,7 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 		"GET /me/page/{link}":   h.page,
 		"POST /me/page/{link}":  h.page,
 		"GET /me/stream": func(w http.ResponseWriter, r *http.Request) {
-			c.streams.shutdown(r) // a shutdown may begin during authentication
+			c.streams.shutdownSignal(r) // a shutdown may begin during authentication
 			h.withToken(h.stream)(w, r)
 		},
 	}
@@ -146,16 +146,16 @@ func (c *Client) routes() map[string]http.HandlerFunc {
 }
 
 type handler struct {
-	c      *Client
-	tokens *semaphore.Weighted // limits the database connections of requests with a token
-	links  *semaphore.Weighted // limits those of requests with a link
-	memory *quota.Total        // unless the API serves the request
+	client     *Client
+	tokenSlots *semaphore.Weighted // limits the database connections of requests with a token
+	linkSlots  *semaphore.Weighted // limits those of requests with a link
+	memory     *quota.Total        // unless the API serves the request
 }
 
 // session is the user of an authenticated request.
 type session struct {
 	signer
-	c      *Client // for the user's tenant
+	client *Client // for the user's tenant
 	expiry time.Time
 	memory *quota.Part // for the request's body and its response
 }
@@ -197,8 +197,8 @@ var (
 	}
 )
 
-// limited runs do with a timeout, and with one of the connections that limit allows.
-func limited(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
+// withConnectionSlot runs do with a timeout, and with one of the connections that limit allows.
+func withConnectionSlot(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
@@ -210,18 +210,20 @@ func limited(ctx context.Context, limit *semaphore.Weighted, timeout time.Durati
 	return do(ctx)
 }
 
-// run is limited for an authenticated request. Bodies are decoded in do, so that the limit also bounds their decoded forms.
+// run calls do through withConnectionSlot, if the user has memory left. Bodies are decoded in do, so that the limit
+// also bounds their decoded forms.
 func (s session) run(ctx context.Context, limit *semaphore.Weighted, timeout time.Duration, do func(ctx context.Context) error) error {
-	return limited(ctx, limit, timeout, func(ctx context.Context) error {
-		if err := s.memory.Take(0); err != nil { // unread responses have exceeded the user's share during the wait
+	return withConnectionSlot(ctx, limit, timeout, func(ctx context.Context) error {
+		// The user's unread responses may have exceeded their share of memory while this request waited.
+		if err := s.memory.Take(0); err != nil {
 			return err
 		}
 		return do(ctx)
 	})
 }
 
-// keep charges a response until it is sent. The response to a change is never refused, because the change has been made.
-func (s session) keep(r *http.Request, size int) error {
+// chargeResponse charges a response until it is sent. The response to a change is never refused, because the change has been made.
+func (s session) chargeResponse(r *http.Request, size int) error {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		return s.memory.Take(int64(size))
 	}
@@ -230,10 +232,10 @@ func (s session) keep(r *http.Request, size int) error {
 }
 
 // authenticate returns a session whose memory the caller must release.
-func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, cr credential) (session, error) {
+func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, cred credential) (session, error) {
 	var user signer
-	err := limited(ctx, limit, requestTimeout, func(ctx context.Context) (err error) {
-		user, err = h.c.verify(ctx, cr)
+	err := withConnectionSlot(ctx, limit, requestTimeout, func(ctx context.Context) (err error) {
+		user, err = h.client.verifyCredential(ctx, cred)
 		return err
 	})
 	if err != nil {
@@ -242,7 +244,7 @@ func (h *handler) authenticate(ctx context.Context, limit *semaphore.Weighted, c
 
 	return session{
 		signer: user,
-		c:      h.c.ForTenant(user.tenant),
+		client: h.client.ForTenant(user.tenant),
 		memory: httpserver.Memory(ctx, h.memory).Part(httpserver.EndUsers, user.tenant, user.id),
 	}, nil
 }
@@ -254,22 +256,22 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-		cr, ok := parseCredential(kindToken, token)
-		if !ok || !strings.EqualFold(scheme, "Bearer") || !time.Now().Before(cr.expiry()) {
-			h.fail(w, r, errUnauthorized)
+		cred, ok := parseCredential(kindToken, token)
+		if !ok || !strings.EqualFold(scheme, "Bearer") || !time.Now().Before(cred.expiry()) {
+			h.writeError(w, r, errUnauthorized)
 			return
 		}
 
-		s, err := h.authenticate(r.Context(), h.tokens, cr)
+		sess, err := h.authenticate(r.Context(), h.tokenSlots, cred)
 		if err != nil {
-			h.fail(w, r, err)
+			h.writeError(w, r, err)
 			return
 		}
-		defer s.memory.Release()
+		defer sess.memory.Release()
 
-		s.expiry = cr.expiry()
-		if err := serve(w, r, s); err != nil {
-			h.fail(w, r, err)
+		sess.expiry = cred.expiry()
+		if err := serve(w, r, sess); err != nil {
+			h.writeError(w, r, err)
 		}
 	}
 }
@@ -278,7 +280,7 @@ func (h *handler) withToken(serve func(http.ResponseWriter, *http.Request, sessi
 func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 	w.Header().Add("Vary", "Origin")
 	origin := r.Header.Get("Origin")
-	allowed := slices.Contains(h.c.cfg.Origins, origin) || slices.Contains(h.c.cfg.Origins, "*")
+	allowed := slices.Contains(h.client.cfg.Origins, origin) || slices.Contains(h.client.cfg.Origins, "*")
 	if origin == "" || !allowed {
 		return false
 	}
@@ -290,7 +292,7 @@ func (h *handler) allowOrigin(w http.ResponseWriter, r *http.Request) bool {
 
 func (h *handler) preflight(w http.ResponseWriter, r *http.Request) {
 	if !h.allowOrigin(w, r) {
-		h.fail(w, r, errCrossOrigin)
+		h.writeError(w, r, errCrossOrigin)
 		return
 	}
 
@@ -302,13 +304,13 @@ func (h *handler) preflight(w http.ResponseWriter, r *http.Request) {
 	w.WriteHeader(http.StatusNoContent)
 }
 
-func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
+func (h *handler) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil {
 		w.WriteHeader(httpserver.StatusClientGone)
 		return
 	}
 
-	p := h.problem(r.Context(), err)
+	p := h.problemFor(r.Context(), err)
 	switch p.Status {
 	case http.StatusUnauthorized:
 		w.Header().Set("WWW-Authenticate", "Bearer")
@@ -319,8 +321,8 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
 	httpserver.WriteProblem(w, r, p)
 }
 
-// problem returns the response for err, and logs err if it is the server's fault.
-func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
+// problemFor returns the response for err, and logs err if it is the server's fault.
+func (h *handler) problemFor(ctx context.Context, err error) httpserver.Problem {
 	switch {
 	case errors.Is(err, notifyq.ErrNotFound): // the user was erased
 		err = errUnauthorized
@@ -337,8 +339,8 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 		return httpserver.Problem{Status: known.status, Code: known.code, Detail: known.detail}
 	}
 
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		rules := []httpserver.FieldError{{Field: jsonName(broken.Field), Rule: broken.Rule}}
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		rules := []httpserver.FieldError{{Field: jsonName(invalidErr.Field), Rule: invalidErr.Rule}}
 		return httpserver.Problem{
 			Status: http.StatusBadRequest,
 			Code:   "invalid_request",
@@ -348,7 +350,7 @@ func (h *handler) problem(ctx context.Context, err error) httpserver.Problem {
 	}
 
 	if ctx.Err() == nil {
-		h.c.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
+		h.client.core.Log.ErrorContext(ctx, "users.request_failed", "error", err)
 	}
 
 	if isUnavailable(err) {
@@ -386,8 +388,8 @@ func jsonName(field string) string {
 	return strings.Join(parts, ".")
 }
 
-// member is a member of a JSON object, and the rule that its value breaks if it cannot be decoded.
-type member struct {
+// jsonMember is a member of a JSON object, and the rule that its value breaks if it cannot be decoded.
+type jsonMember struct {
 	name   string
 	into   any
 	rule   string
@@ -406,7 +408,7 @@ func (s session) readJSON(w http.ResponseWriter, r *http.Request) ([]byte, error
 }
 
 // decodeBody decodes a request body that has only the given members.
-func decodeBody(body []byte, members ...member) error {
+func decodeBody(body []byte, members ...jsonMember) error {
 	body = bytes.TrimPrefix(body, []byte("\ufeff")) // Windows editors add a byte order mark
 
 	err := strictjson.Check(body, strictjson.Limits{})
@@ -422,14 +424,14 @@ func decodeBody(body []byte, members ...member) error {
 }
 
 // decodeObject's errors never repeat the input. prefix is the object's path and a dot, or empty for the body.
-func decodeObject(prefix string, object []byte, members []member) error {
+func decodeObject(prefix string, object []byte, members []jsonMember) error {
 	field := cmp.Or(strings.TrimSuffix(prefix, "."), "body")
 	if bytes.TrimSpace(object)[0] != '{' {
 		return invalid(field, "must be an object")
 	}
 
 	for name, value := range strictjson.Members(object) {
-		i := slices.IndexFunc(members, func(m member) bool { return m.name == name })
+		i := slices.IndexFunc(members, func(m jsonMember) bool { return m.name == name })
 		if i < 0 {
 			var names []string
 			for _, m := range members {
@@ -459,18 +461,18 @@ func respond[T any](
 	h *handler,
 	w http.ResponseWriter,
 	r *http.Request,
-	s session,
+	sess session,
 	timeout time.Duration,
 	call func(context.Context) (T, error),
 ) error {
 	var response bytes.Buffer
-	err := s.run(r.Context(), h.tokens, timeout, func(ctx context.Context) error {
+	err := sess.run(r.Context(), h.tokenSlots, timeout, func(ctx context.Context) error {
 		result, err := call(ctx)
 		if err != nil {
 			return err
 		}
 		_ = json.NewEncoder(&response).Encode(result) // the results have only strings, numbers, times and valid JSON
-		return s.keep(r, response.Cap())
+		return sess.chargeResponse(r, response.Cap())
 	})
 	if err != nil {
 		return err
@@ -540,7 +542,7 @@ func checkInboxParam(name string, values []string) error {
 
 // checkHidden refuses to select by what users may not see, because the result would confirm a guess.
 func (h *handler) checkHidden(key, group string) error {
-	if h.c.cfg.ShowKeys {
+	if h.client.cfg.ShowKeys {
 		return nil
 	}
 
@@ -554,7 +556,7 @@ func (h *handler) checkHidden(key, group string) error {
 	return nil
 }
 
-func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error {
+func (h *handler) inbox(w http.ResponseWriter, r *http.Request, sess session) error {
 	p, err := inboxParams(r.URL.RawQuery)
 	if err != nil {
 		return err
@@ -563,13 +565,13 @@ func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error
 		return err
 	}
 
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (InboxPage, error) {
-		page, err := s.c.Inbox(ctx, s.id, p)
+	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (InboxPage, error) {
+		page, err := sess.client.Inbox(ctx, sess.id, p)
 		if err != nil {
 			return InboxPage{}, err
 		}
 
-		if !h.c.cfg.ShowKeys {
+		if !h.client.cfg.ShowKeys {
 			for i := range page.Items {
 				page.Items[i].Key = ""
 				page.Items[i].Group = ""
@@ -579,8 +581,8 @@ func (h *handler) inbox(w http.ResponseWriter, r *http.Request, s session) error
 	})
 }
 
-func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error {
-	body, err := s.readJSON(w, r)
+func (h *handler) mark(w http.ResponseWriter, r *http.Request, sess session) error {
+	body, err := sess.readJSON(w, r)
 	if err != nil {
 		return err
 	}
@@ -589,16 +591,16 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 		Changed int `json:"changed"`
 	}
 
-	return respond(h, w, r, s, markTimeout, func(ctx context.Context) (marked, error) {
+	return respond(h, w, r, sess, markTimeout, func(ctx context.Context) (marked, error) {
 		var state State
 		var selection Selection
 		err := decodeBody(body,
-			member{name: "state", into: &state, rule: "must be a string"},
-			member{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", maxLen: maxMarkedIDs},
-			member{name: "upTo", into: &selection.UpTo, rule: "must be a string"},
-			member{name: "key", into: &selection.Key, rule: "must be a string"},
-			member{name: "group", into: &selection.Group, rule: "must be a string"},
-			member{name: "category", into: &selection.Category, rule: "must be a string"},
+			jsonMember{name: "state", into: &state, rule: "must be a string"},
+			jsonMember{name: "ids", into: &selection.IDs, rule: "must be an array of item IDs", maxLen: maxMarkedIDs},
+			jsonMember{name: "upTo", into: &selection.UpTo, rule: "must be a string"},
+			jsonMember{name: "key", into: &selection.Key, rule: "must be a string"},
+			jsonMember{name: "group", into: &selection.Group, rule: "must be a string"},
+			jsonMember{name: "category", into: &selection.Category, rule: "must be a string"},
 		)
 		if err != nil {
 			return marked{}, err
@@ -607,7 +609,7 @@ func (h *handler) mark(w http.ResponseWriter, r *http.Request, s session) error 
 			return marked{}, err
 		}
 
-		changed, err := s.c.Mark(ctx, s.id, state, selection)
+		changed, err := sess.client.Mark(ctx, sess.id, state, selection)
 		if err != nil {
 			return marked{}, err
 		}
@@ -619,9 +621,9 @@ type preferenceList struct {
 	Preferences []Preference `json:"preferences"`
 }
 
-func (h *handler) preferences(w http.ResponseWriter, r *http.Request, s session) error {
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (preferenceList, error) {
-		list, err := s.c.Preferences(ctx, s.id)
+func (h *handler) preferences(w http.ResponseWriter, r *http.Request, sess session) error {
+	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (preferenceList, error) {
+		list, err := sess.client.Preferences(ctx, sess.id)
 		if err != nil {
 			return preferenceList{}, err
 		}
@@ -629,19 +631,19 @@ func (h *handler) preferences(w http.ResponseWriter, r *http.Request, s session)
 	})
 }
 
-func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s session) error {
-	body, err := s.readJSON(w, r)
+func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, sess session) error {
+	body, err := sess.readJSON(w, r)
 	if err != nil {
 		return err
 	}
 
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (preferenceList, error) {
+	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (preferenceList, error) {
 		changes, err := decodeChanges(body)
 		if err != nil {
 			return preferenceList{}, err
 		}
 
-		list, err := s.c.setPreferences(ctx, s.id, fromToken, subject{}, changes)
+		list, err := sess.client.setPreferences(ctx, sess.id, fromToken, subject{}, changes)
 		if err != nil {
 			return preferenceList{}, err
 		}
@@ -651,7 +653,7 @@ func (h *handler) setPreferences(w http.ResponseWriter, r *http.Request, s sessi
 
 func decodeChanges(body []byte) ([]Preference, error) {
 	var objects []json.RawMessage
-	err := decodeBody(body, member{name: "preferences", into: &objects, rule: "must be an array", maxLen: maxPreferences})
+	err := decodeBody(body, jsonMember{name: "preferences", into: &objects, rule: "must be an array", maxLen: maxPreferences})
 	if err != nil {
 		return nil, err
 	}
@@ -660,7 +662,7 @@ func decodeChanges(body []byte) ([]Preference, error) {
 	for i, object := range objects {
 		var enabled *bool
 		prefix := fmt.Sprintf("preferences[%d].", i)
-		err := decodeObject(prefix, object, []member{
+		err := decodeObject(prefix, object, []jsonMember{
 			{name: "category", into: &changes[i].Category, rule: "must be a string"},
 			{name: "channel", into: &changes[i].Channel, rule: "must be a string"},
 			{name: "enabled", into: &enabled, rule: "must be true or false"},
@@ -686,22 +688,22 @@ func decodeChanges(body []byte) ([]Preference, error) {
 	return changes, nil
 }
 
-func (h *handler) timing(w http.ResponseWriter, r *http.Request, s session) error {
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (Timing, error) { return s.c.Timing(ctx, s.id) })
+func (h *handler) timing(w http.ResponseWriter, r *http.Request, sess session) error {
+	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (Timing, error) { return sess.client.Timing(ctx, sess.id) })
 }
 
-func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, s session) error {
-	body, err := s.readJSON(w, r)
+func (h *handler) setTiming(w http.ResponseWriter, r *http.Request, sess session) error {
+	body, err := sess.readJSON(w, r)
 	if err != nil {
 		return err
 	}
 
-	return respond(h, w, r, s, requestTimeout, func(ctx context.Context) (Timing, error) {
+	return respond(h, w, r, sess, requestTimeout, func(ctx context.Context) (Timing, error) {
 		change, err := decodeTiming(body)
 		if err != nil {
 			return Timing{}, err
 		}
-		return s.c.SetTiming(ctx, s.id, change)
+		return sess.client.SetTiming(ctx, sess.id, change)
 	})
 }
 
@@ -709,8 +711,8 @@ func decodeTiming(body []byte) (Timing, error) {
 	var objects []json.RawMessage
 	var quiet *json.RawMessage
 	err := decodeBody(body,
-		member{name: "frequencies", into: &objects, rule: "must be an array", maxLen: maxFrequencies},
-		member{name: "quietHours", into: &quiet, rule: "must be an object"},
+		jsonMember{name: "frequencies", into: &objects, rule: "must be an array", maxLen: maxFrequencies},
+		jsonMember{name: "quietHours", into: &quiet, rule: "must be an object"},
 	)
 	if err != nil {
 		return Timing{}, err
@@ -719,7 +721,7 @@ func decodeTiming(body []byte) (Timing, error) {
 	change := Timing{Frequencies: make([]FrequencyChoice, len(objects))}
 	for i, object := range objects {
 		ch := &change.Frequencies[i]
-		err := decodeObject(fmt.Sprintf("frequencies[%d].", i), object, []member{
+		err := decodeObject(fmt.Sprintf("frequencies[%d].", i), object, []jsonMember{
 			{name: "category", into: &ch.Category, rule: "must be a string"},
 			{name: "channel", into: &ch.Channel, rule: "must be a string"},
 			{name: "frequency", into: &ch.Frequency, rule: "must be a string"},
@@ -735,7 +737,7 @@ func decodeTiming(body []byte) (Timing, error) {
 	}
 
 	change.QuietHours = &QuietHours{}
-	err = decodeObject("quietHours.", *quiet, []member{
+	err = decodeObject("quietHours.", *quiet, []jsonMember{
 		{name: "from", into: &change.QuietHours.From, rule: "must be a string"},
 		{name: "until", into: &change.QuietHours.Until, rule: "must be a string"},
 	})

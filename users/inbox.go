@@ -174,43 +174,43 @@ select false, n.id, n.state, '', null, '', '', '', '', '', ''
 	findCategorySQL = `select n.id` + categoryItemsSQL
 )
 
-// A filter selects items by key, group or category. If args is nil, it selects all.
-type filter struct {
+// An itemFilter selects items by key, group or category. If args is nil, it selects all.
+type itemFilter struct {
 	listSQL string
 	findSQL string
 	args    []any
 }
 
-func (c *Client) newFilter(key, group, category string) (filter, error) {
+func (c *Client) newFilter(key, group, category string) (itemFilter, error) {
 	const rule = "must not be combined with another of key, group and category"
 	if key != "" && (group != "" || category != "") {
-		return filter{}, invalid("Key", rule)
+		return itemFilter{}, invalid("Key", rule)
 	}
 	if group != "" && category != "" {
-		return filter{}, invalid("Group", rule)
+		return itemFilter{}, invalid("Group", rule)
 	}
 
 	switch {
 	case key != "":
 		if err := checkName("Key", key, maxKeyBytes); err != nil {
-			return filter{}, err
+			return itemFilter{}, err
 		}
-		return filter{listSQL: listKeySQL, findSQL: findKeySQL, args: []any{c.tenant, key}}, nil
+		return itemFilter{listSQL: listKeySQL, findSQL: findKeySQL, args: []any{c.tenant, key}}, nil
 
 	case group != "":
 		if err := checkName("Group", group, maxGroupBytes); err != nil {
-			return filter{}, err
+			return itemFilter{}, err
 		}
-		return filter{listSQL: listGroupSQL, findSQL: findGroupSQL, args: []any{c.tenant, group}}, nil
+		return itemFilter{listSQL: listGroupSQL, findSQL: findGroupSQL, args: []any{c.tenant, group}}, nil
 
 	case category != "":
 		if err := checkCategoryName("Category", category); err != nil {
-			return filter{}, err
+			return itemFilter{}, err
 		}
-		return filter{listSQL: listCategorySQL, findSQL: findCategorySQL, args: []any{c.tenant, category}}, nil
+		return itemFilter{listSQL: listCategorySQL, findSQL: findCategorySQL, args: []any{c.tenant, category}}, nil
 	}
 
-	return filter{listSQL: inboxSQL}, nil
+	return itemFilter{listSQL: inboxSQL}, nil
 }
 
 // check returns the states that p selects, and the ID before which its page starts.
@@ -250,20 +250,20 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		return InboxPage{}, err
 	}
 
-	only, err := c.newFilter(p.Key, p.Group, p.Category)
+	filter, err := c.newFilter(p.Key, p.Group, p.Category)
 	if err != nil {
 		return InboxPage{}, err
 	}
 
 	var page InboxPage
 	var unread []uuid.UUID
-	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, u signer) (err error) {
-		if err := c.showDue(ctx, q, u.ref); err != nil {
+	err = c.readUser(ctx, "list inbox", id, func(q store.Querier, user signer) (err error) {
+		if err := c.showDue(ctx, q, user.ref); err != nil {
 			return err
 		}
 
-		args := append([]any{u.ref, states, before, p.Limit + 1}, only.args...)
-		page, unread, err = c.readInbox(ctx, q, only.listSQL, args)
+		args := append([]any{user.ref, states, before, p.Limit + 1}, filter.args...)
+		page, unread, err = c.readInbox(ctx, q, filter.listSQL, args)
 		return err
 	})
 	if err != nil {
@@ -275,7 +275,7 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 		page.NextCursor = encodeIDs(page.Items[p.Limit-1].ID)
 	}
 
-	startsWholeInbox := p.Cursor == "" && !p.Archived && only.args == nil
+	startsWholeInbox := p.Cursor == "" && !p.Archived && filter.args == nil
 	if startsWholeInbox {
 		var newest uuid.UUID // bounds the read items
 		if len(page.Items) > 0 && !p.Unread {
@@ -415,35 +415,36 @@ func (s *Selection) check() error {
 	return nil
 }
 
-// An ID is assigned before its transaction commits, so a late item can be older than those displayed. UpTo therefore lists the
-// newest item and then each unread item that was counted. Only below a full count does it stand for a range.
-func newMarking(state State, s Selection) (marking, error) {
-	m := marking{ids: s.IDs}
+// newMarking validates the arguments of Mark, and returns the items and states to change.
+func newMarking(state State, selection Selection) (marking, error) {
+	change := marking{ids: selection.IDs}
 	switch state {
 	case Seen:
-		m.to = stateSeen
-		m.from = []int16{stateUnseen}
+		change.to = stateSeen
+		change.from = []int16{stateUnseen}
 	case Read:
-		m.to = stateRead
-		m.from = []int16{stateUnseen, stateSeen}
+		change.to = stateRead
+		change.from = []int16{stateUnseen, stateSeen}
 	case Archived:
-		m.to = stateArchived
-		m.from = []int16{stateUnseen, stateSeen, stateRead}
+		change.to = stateArchived
+		change.from = []int16{stateUnseen, stateSeen, stateRead}
 	case Unread:
-		m.to = stateSeen
-		m.from = []int16{stateRead, stateArchived}
+		change.to = stateSeen
+		change.from = []int16{stateRead, stateArchived}
 	default:
 		return marking{}, invalid("State", "must be seen, read, unread or archived")
 	}
 
-	if err := s.check(); err != nil {
+	if err := selection.check(); err != nil {
 		return marking{}, err
 	}
-	if s.UpTo == "" {
-		return m, nil
+	if selection.UpTo == "" {
+		return change, nil
 	}
 
-	listed := decodeIDs(s.UpTo, 1, 1+maxCount)
+	// An ID is assigned before its transaction commits, so an item that the user has not seen can have an older ID than
+	// those displayed. UpTo is therefore a list: the newest item, and then each unread item that was counted.
+	listed := decodeIDs(selection.UpTo, 1, 1+maxCount)
 	if listed == nil {
 		return marking{}, invalid("UpTo", "must come from the first page of the inbox")
 	}
@@ -451,14 +452,18 @@ func newMarking(state State, s Selection) (marking, error) {
 		return marking{}, invalid("UpTo", "cannot mark items as unread")
 	}
 
-	m.ids = listed[1:]
-	if len(m.ids) == maxCount {
-		m.unreadUpTo = m.ids[maxCount-1]
+	change.ids = listed[1:]
+
+	// Counting stopped at maxCount, so the older unread items are not listed. Mark them as a range.
+	if len(change.ids) == maxCount {
+		change.unreadUpTo = change.ids[maxCount-1]
 	}
+
+	// Archiving also applies to read items, which UpTo does not list.
 	if state == Archived {
-		m.readUpTo = listed[0]
+		change.readUpTo = listed[0]
 	}
-	return m, nil
+	return change, nil
 }
 
 // Mark changes the state of a user's items, and returns how many changed. It skips unknown IDs, and items that already have the
@@ -468,12 +473,12 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 		return 0, err
 	}
 
-	m, err := newMarking(state, s)
+	change, err := newMarking(state, s)
 	if err != nil {
 		return 0, err
 	}
 
-	only, err := c.newFilter(s.Key, s.Group, s.Category)
+	filter, err := c.newFilter(s.Key, s.Group, s.Category)
 	if err != nil {
 		return 0, err
 	}
@@ -484,19 +489,20 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 			return err
 		}
 
-		if only.args != nil {
+		// Turn a key, group or category into IDs, including those of scheduled items that are now due.
+		if filter.args != nil {
 			if err := c.showDue(ctx, q, ref); err != nil {
 				return err
 			}
 
-			args := append([]any{ref, m.from, uuid.Max, math.MaxInt32}, only.args...)
-			m.ids, err = c.ids(ctx, q, only.findSQL, args...)
+			args := append([]any{ref, change.from, uuid.Max, math.MaxInt32}, filter.args...)
+			change.ids, err = c.queryIDs(ctx, q, filter.findSQL, args...)
 			if err != nil {
 				return err
 			}
 		}
 
-		changed, err = c.markItems(ctx, q, ref, m)
+		changed, err = c.markItems(ctx, q, ref, change)
 		return err
 	})
 	if err != nil {
@@ -507,25 +513,25 @@ func (c *Client) Mark(ctx context.Context, id string, state State, s Selection) 
 }
 
 // markItems changes the items of a locked user, and returns their number.
-func (c *Client) markItems(ctx context.Context, q store.Querier, ref uuid.UUID, m marking) (int, error) {
+func (c *Client) markItems(ctx context.Context, q store.Querier, ref uuid.UUID, change marking) (int, error) {
 	var listed, olderUnread, olderRead int
 
-	if len(m.ids) > 0 {
-		args := []any{ref, m.to, m.from, uuid.UUIDs(m.ids).Strings()}
+	if len(change.ids) > 0 {
+		args := []any{ref, change.to, change.from, uuid.UUIDs(change.ids).Strings()}
 		if err := c.queryRow(ctx, q, markIDsSQL, args...).Scan(&listed); err != nil {
 			return 0, err
 		}
 	}
 
-	if m.unreadUpTo != uuid.Nil {
-		args := []any{ref, m.to, m.from, m.unreadUpTo}
+	if change.unreadUpTo != uuid.Nil {
+		args := []any{ref, change.to, change.from, change.unreadUpTo}
 		if err := c.queryRow(ctx, q, markOlderSQL, args...).Scan(&olderUnread); err != nil {
 			return 0, err
 		}
 	}
 
-	if m.readUpTo != uuid.Nil {
-		args := []any{ref, m.to, []int16{stateRead}, m.readUpTo}
+	if change.readUpTo != uuid.Nil {
+		args := []any{ref, change.to, []int16{stateRead}, change.readUpTo}
 		if err := c.queryRow(ctx, q, markOlderSQL, args...).Scan(&olderRead); err != nil {
 			return 0, err
 		}

@@ -17,42 +17,43 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-// item returns the content of a user's inbox item.
-func (p *payloads) item(u *User) ([]byte, error) {
-	s, err := p.shape(u, &contact{channel: Inbox}, nil)
+// inboxItem returns the content of a user's inbox item.
+func (p *payloadBuilder) inboxItem(u *User) ([]byte, error) {
+	shape, err := p.shapeFor(u, &contact{channel: Inbox}, nil)
 	if err != nil {
 		return nil, err
 	}
-	if p.set == nil {
-		return storedItem("Extra[INBOX]", s.extra)
+	if p.templates == nil {
+		return storedItem("Extra[INBOX]", shape.extra)
 	}
 
 	item, err := p.renderItem(u)
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
-		return nil, invalid(broken.Field, broken.Rule+"; an inbox item cannot show a content reference")
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok && content.HasReference(p.notice.Data) {
+		return nil, invalid(invalidErr.Field, invalidErr.Rule+"; an inbox item cannot show a content reference")
 	}
 	return item, err
 }
 
 // inboxExtra returns the entry of Notice.Extra for the inbox, shortened once for all users.
-func (p *payloads) inboxExtra() []byte {
+func (p *payloadBuilder) inboxExtra() []byte {
 	if given := p.notice.Extra[Inbox]; p.fittedExtra == nil && given != nil {
-		p.fittedExtra = p.fit(bytes.TrimSpace(given))
+		p.fittedExtra = p.shortenItem(bytes.TrimSpace(given))
 	}
 	return p.fittedExtra
 }
 
 // fitRendered shortens the texts from Notice.Extra again, if the template's members leave too little room for them.
-func (p *payloads) fitRendered(item []byte) []byte {
+func (p *payloadBuilder) fitRendered(item []byte) []byte {
 	if extra := p.inboxExtra(); strictjson.Member(extra, "body") == nil && strictjson.Member(extra, "title") == nil {
 		return item
 	}
-	return p.fit(item)
+	return p.shortenItem(item)
 }
 
-// fit shortens the longer of an inbox item's body and title, and then the other if necessary. It leaves the item as it is if
+// shortenItem shortens the longer of an inbox item's body and title, and then the other if necessary. It leaves the item as it is if
 // that is not enough, or if it is malformed.
-func (p *payloads) fit(item []byte) []byte {
+func (p *payloadBuilder) shortenItem(item []byte) []byte {
+	// A short item fits even if every byte must be escaped, so it need not be parsed.
 	const maxEscapeBytes = len(`\u0000`)
 	if len(item) <= size.InboxBytes/maxEscapeBytes {
 		return item
@@ -62,7 +63,7 @@ func (p *payloads) fit(item []byte) []byte {
 	if err := json.Unmarshal(item, &parts); err != nil {
 		return item
 	}
-	if parts.fit() {
+	if parts.fits() {
 		return item
 	}
 
@@ -94,7 +95,7 @@ func (parts *itemParts) encode() []byte {
 	return item
 }
 
-func (parts *itemParts) fit() bool { return len(size.Check(size.Inbox, parts.encode())) == 0 }
+func (parts *itemParts) fits() bool { return len(size.Check(size.Inbox, parts.encode())) == 0 }
 
 // shorten cuts text, which is one of the parts, to the longest excerpt with which the item fits. If there is none, it leaves
 // the shortest excerpt and returns false.
@@ -108,9 +109,10 @@ func (parts *itemParts) shorten(text *string) bool {
 
 	cutTo := func(chars int) (fits bool) {
 		*text = size.Excerpt(whole, chars, size.Plain, "…")
-		return parts.fit()
+		return parts.fits()
 	}
 
+	// Find the first length at which one more character does not fit. If 250 characters fit, extraChars is 150.
 	extraChars := sort.Search(size.InboxBytes, func(n int) bool { return !cutTo(minChars + n + 1) })
 	return cutTo(minChars + extraChars)
 }
@@ -145,7 +147,7 @@ func storedItem(field string, item []byte) ([]byte, error) {
 	}
 
 	if parts.Data != "" { // stored as a string, because jsonb would change or refuse some numbers
-		data := quote(string(parts.Data))
+		data := quoteJSON(string(parts.Data))
 		parts.Data = ItemData(data)
 		item = parts.encode()
 	}

@@ -18,7 +18,7 @@ import (
 
 // A plannedJob has no payload yet, so that only one batch of payloads is in memory.
 type plannedJob struct {
-	to      *addressee
+	user    *addressee
 	via     *Via
 	contact *contact
 	window  time.Duration // until the digest that the user has chosen, or zero
@@ -37,30 +37,30 @@ type fallbackSet struct {
 }
 
 // jobsFor returns the jobs to store first.
-func jobsFor(a *addressee, via *Via, contacts, fallbacks []*contact) []plannedJob {
+func jobsFor(user *addressee, via *Via, contacts, fallbacks []*contact) []plannedJob {
 	if len(contacts) > 0 && len(fallbacks) > 0 {
-		return []plannedJob{{to: a, via: via, contact: contacts[0], contacts: contacts, fallbacks: fallbacks}}
+		return []plannedJob{{user: user, via: via, contact: contacts[0], contacts: contacts, fallbacks: fallbacks}}
 	}
 
 	var jobs []plannedJob
-	for _, to := range slices.Concat(contacts, fallbacks) {
-		jobs = append(jobs, plannedJob{to: a, via: via, contact: to})
+	for _, contact := range slices.Concat(contacts, fallbacks) {
+		jobs = append(jobs, plannedJob{user: user, via: via, contact: contact})
 	}
 	return jobs
 }
 
 // planJobs returns why via.Channel is skipped, if it is. It notes the same for a fallback that may be needed.
-func (f *fanOut) planJobs(a *addressee, via *Via) skip {
+func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	if f.outdated {
 		return skipReplaced
 	}
 
-	due := cmp.Or(a.sendAt, f.now).Add(via.Delay)
+	due := cmp.Or(user.sendAt, f.now).Add(via.Delay)
 
 	// One channel's delay or one user's zone must not make the whole notice invalid.
-	expiresFirst := !a.expiresAt.IsZero() && !a.expiresAt.After(due.Add(expiryMargin))
-	if expiresFirst && (f.n.Local || via.Delay > 0) {
-		if a.on(via.Channel) != nil && f.allows(a, via.Channel) {
+	expiresFirst := !user.expiresAt.IsZero() && !user.expiresAt.After(due.Add(expiryMargin))
+	if expiresFirst && (f.notice.Local || via.Delay > 0) {
+		if user.contactsOn(via.Channel) != nil && f.allowsChannel(user, via.Channel) {
 			f.payloads.warn(via.Channel, "some jobs were not stored, because the notice would have expired before they were due")
 		}
 		return skipExpired
@@ -69,46 +69,46 @@ func (f *fanOut) planJobs(a *addressee, via *Via) skip {
 	// A job that waits is stored even if its channel is off, because the preference at that time decides. An opt-in channel
 	// needs consent now, because its default is lost if the category changes.
 	decided := (due.Equal(f.now) && via.Digest == 0) || via.OptIn
-	if decided && !f.allows(a, via.Channel) {
-		return f.whyOff(a, via.Channel)
+	if decided && !f.allowsChannel(user, via.Channel) {
+		return f.whyOff(user, via.Channel)
 	}
 
-	contacts := a.on(via.Channel)
-	fallbacks := a.on(via.Fallback)
+	contacts := user.contactsOn(via.Channel)
+	fallbacks := user.contactsOn(via.Fallback)
 	if via.Fallback != "" {
 		switch {
 		case len(contacts) > 0:
-			a.channels[via.Fallback] = a.lacks(via.Fallback)
-		case decided && !f.allows(a, via.Fallback):
-			a.channels[via.Fallback] = skipPreference
+			user.channels[via.Fallback] = user.missingContactReason(via.Fallback)
+		case decided && !f.allowsChannel(user, via.Fallback):
+			user.channels[via.Fallback] = skipPreference
 		default: // the fallback takes the channel's place
 			contacts = fallbacks
 			fallbacks = nil
-			a.channels[via.Fallback] = a.lacks(via.Fallback)
+			user.channels[via.Fallback] = user.missingContactReason(via.Fallback)
 		}
 	}
 
 	if len(contacts) == 0 {
-		return a.lacks(via.Channel)
+		return user.missingContactReason(via.Channel)
 	}
 
-	for _, j := range jobsFor(a, via, contacts, fallbacks) {
-		j.window = f.chosenWindow(&j, due)
-		a.jobs = append(a.jobs, j)
+	for _, job := range jobsFor(user, via, contacts, fallbacks) {
+		job.window = f.chosenWindow(&job, due)
+		user.jobs = append(user.jobs, job)
 
-		wait := max(via.Digest, j.window) + via.FallbackAfter
-		a.dueAt = latest(a.dueAt, due.Add(wait))
+		wait := max(via.Digest, job.window) + via.FallbackAfter
+		user.dueAt = latestTime(user.dueAt, due.Add(wait))
 	}
 
-	return a.lacks(via.Channel)
+	return user.missingContactReason(via.Channel)
 }
 
-// lacks returns why the user has no usable contact on a channel, if they have none.
-func (a *addressee) lacks(channel notifyq.Channel) skip {
+// missingContactReason returns why the user has no usable contact on a channel, if they have none.
+func (a *addressee) missingContactReason(channel notifyq.Channel) skipReason {
 	switch {
-	case a.on(channel) != nil:
+	case a.contactsOn(channel) != nil:
 		return notSkipped
-	case len(covered(channel, a.unserved)) > 0:
+	case len(coveredChannels(channel, a.unserved)) > 0:
 		return skipNoContent
 	}
 	return skipNoContact
@@ -117,8 +117,8 @@ func (a *addressee) lacks(channel notifyq.Channel) skip {
 // expiryMargin covers the time between planning a job and storing it.
 const expiryMargin = 10 * time.Second
 
-// on returns the contacts that a category's channel covers, newest first.
-func (a *addressee) on(channel notifyq.Channel) []*contact {
+// contactsOn returns the contacts that a category's channel covers, newest first.
+func (a *addressee) contactsOn(channel notifyq.Channel) []*contact {
 	var found []*contact
 	for i := range a.contacts {
 		if covers(channel, a.contacts[i].channel) {
@@ -131,31 +131,32 @@ func (a *addressee) on(channel notifyq.Channel) []*contact {
 // maxBatchBytes bounds the payloads of one batch. The last job may exceed it.
 const maxBatchBytes = 16 << 20
 
-func (f *fanOut) schedule(ctx context.Context) error {
-	ctx = core.WithNotice(ctx, f.payloads.renders)
+func (f *fanOut) scheduleJobs(ctx context.Context) error {
+	ctx = core.WithNotice(ctx, f.payloads.canRender)
 	var waiting []plannedJob
-	for _, a := range f.fresh {
-		waiting = append(waiting, a.jobs...)
+	for _, user := range f.toNotify {
+		waiting = append(waiting, user.jobs...)
 	}
 
-	worthSharing := len(f.fresh) >= minSharers || testmode.Shares(ctx)
-	if worthSharing && !f.n.Sensitive && !f.avoids(store.CapContentBytes) {
+	worthSharing := len(f.toNotify) >= minSharers || testmode.Shares(ctx)
+	if worthSharing && !f.notice.Sensitive && !f.avoidsCap(store.CapContentBytes) {
 		f.payloads.share = f.contentSharer(ctx)
 	}
 
+	// A result can add jobs to the list: those of further devices, or a replacement for a refused contact.
 	for len(waiting) > 0 {
 		batch, err := f.nextBatch(waiting)
 		if err != nil {
 			return err
 		}
 
-		results, err := f.c.queue.ScheduleManyTx(ctx, f.q, batch)
+		results, err := f.client.queue.ScheduleManyTx(ctx, f.unit, batch)
 		if err != nil {
 			return err
 		}
 
 		for i := range results {
-			next, err := f.accept(waiting[i], &results[i])
+			next, err := f.handleScheduled(waiting[i], &results[i])
 			if err != nil {
 				return err
 			}
@@ -176,7 +177,7 @@ func (f *fanOut) contentSharer(ctx context.Context) func(text string) (string, e
 			return id, nil
 		}
 
-		id, err := f.c.core.Store.StoreContent(ctx, f.q, f.c.tenant, text)
+		id, err := f.client.core.Store.StoreContent(ctx, f.unit, f.client.tenant, text)
 		if err != nil {
 			return "", err
 		}
@@ -193,15 +194,15 @@ func (f *fanOut) nextBatch(jobs []plannedJob) ([]notifyq.Notification, error) {
 	size := 0
 
 	for i := range count {
-		n, err := f.notification(&jobs[i])
+		request, err := f.buildNotification(&jobs[i])
 		if err != nil {
 			return nil, err
 		}
-		batch = append(batch, n)
+		batch = append(batch, request)
 
-		size += len(n.Payload)
-		if n.Fallback != nil {
-			size += len(n.Fallback.Payload)
+		size += len(request.Payload)
+		if request.Fallback != nil {
+			size += len(request.Fallback.Payload)
 		}
 		if size >= maxBatchBytes {
 			break
@@ -211,144 +212,147 @@ func (f *fanOut) nextBatch(jobs []plannedJob) ([]notifyq.Notification, error) {
 	return batch, nil
 }
 
-// notification returns a job's request.
-func (f *fanOut) notification(j *plannedJob) (notifyq.Notification, error) {
-	a := j.to
-	via := j.via
-	n := notifyq.Notification{
-		IdempotencyKey: jobKey(f.n.Key, a.notice, a.numbered),
-		User:           a.ID,
-		Channel:        j.contact.channel,
-		Recipient:      j.contact.address,
-		Category:       f.n.Category,
-		Group:          f.n.Group,
-		Priority:       f.n.Priority,
-		Sensitive:      f.n.Sensitive,
+// buildNotification returns a job's request.
+func (f *fanOut) buildNotification(job *plannedJob) (notifyq.Notification, error) {
+	user := job.user
+	via := job.via
+	request := notifyq.Notification{
+		IdempotencyKey: jobKey(f.notice.Key, user.noticeID, user.keyedJobs),
+		User:           user.ID,
+		Channel:        job.contact.channel,
+		Recipient:      job.contact.address,
+		Category:       f.notice.Category,
+		Group:          f.notice.Group,
+		Priority:       f.notice.Priority,
+		Sensitive:      f.notice.Sensitive,
 		Delay:          via.Delay,
-		ExpiresAt:      a.expiresAt, // no TimeZone, which would still apply after the user clears theirs
+		ExpiresAt:      user.expiresAt, // no TimeZone, which would still apply after the user clears theirs
 	}
 
-	a.numbered++
-	if !a.sendAt.IsZero() {
-		n.SendAt = a.sendAt.Add(via.Delay)
-		n.Delay = 0
+	user.keyedJobs++
+	if !user.sendAt.IsZero() {
+		request.SendAt = user.sendAt.Add(via.Delay)
+		request.Delay = 0
 	}
 
-	if j.window > 0 { // everybody's digests are due at the same hour, and must not delay other jobs
-		n.Digest = chosenDigest(j.window)
-		n.Priority = notifyq.PriorityLow
-	} else if via.Digest > 0 && !f.n.Sensitive {
-		n.Digest = &notifyq.Digest{Key: f.n.DigestKey, Window: via.Digest}
+	// Chosen digests get a low priority, because they are all due at the same hour and must not delay other jobs.
+	if job.window > 0 {
+		request.Digest = chosenDigest(job.window)
+		request.Priority = notifyq.PriorityLow
+	} else if via.Digest > 0 && !f.notice.Sensitive {
+		request.Digest = &notifyq.Digest{Key: f.notice.DigestKey, Window: via.Digest}
 	}
 
 	var err error
-	n.Payload, err = f.payloads.of(&a.User, j.contact, n.Digest)
+	request.Payload, err = f.payloads.jobPayload(&user.User, job.contact, request.Digest)
 	if err != nil {
 		return notifyq.Notification{}, err
 	}
-	if j.fallbacks == nil {
-		return n, nil
+	if job.fallbacks == nil {
+		return request, nil
 	}
 
-	to := j.fallbacks[0]
-	payload, err := f.payloads.of(&a.User, to, nil)
+	contact := job.fallbacks[0]
+	payload, err := f.payloads.jobPayload(&user.User, contact, nil)
 	if err != nil {
 		return notifyq.Notification{}, err
 	}
 
-	n.Fallback = &notifyq.Fallback{
+	request.Fallback = &notifyq.Fallback{
 		After:     via.FallbackAfter,
-		Channel:   to.channel,
-		Recipient: to.address,
+		Channel:   contact.channel,
+		Recipient: contact.address,
 		Payload:   payload,
 	}
 
-	return n, nil
+	return request, nil
 }
 
-// accept records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:
+// handleScheduled records a job's result, and returns the jobs to store next. If only a contact was refused, the others take its place:
 // one user's address must not keep a notice from everybody else.
-func (f *fanOut) accept(j plannedJob, s *notifyq.Scheduled) (next []plannedJob, err error) {
-	if s.Err == nil {
-		return f.stored(j, s), nil
+func (f *fanOut) handleScheduled(job plannedJob, result *notifyq.Scheduled) (next []plannedJob, err error) {
+	if result.Err == nil {
+		return f.noteStoredJob(job, result), nil
 	}
 
-	broken, ok := errors.AsType[*notifyq.InvalidError](s.Err)
+	invalidErr, ok := errors.AsType[*notifyq.InvalidError](result.Err)
 	if !ok {
-		return nil, s.Err
-	}
-	if j.window > 0 { // the user's choice must not refuse the notice
-		j.window = 0
-		return []plannedJob{j}, nil
+		return nil, result.Err
 	}
 
-	field, inFallback := strings.CutPrefix(broken.Field, "Fallback.")
-	refused := j.contact
+	// The user's choice of a digest must not make the notice invalid, so try again with an ordinary job.
+	if job.window > 0 {
+		job.window = 0
+		return []plannedJob{job}, nil
+	}
+
+	field, inFallback := strings.CutPrefix(invalidErr.Field, "Fallback.")
+	refused := job.contact
 	if inFallback {
-		refused = j.fallbacks[0]
+		refused = job.fallbacks[0]
 	}
 
 	// The built-in validator names the subscription in the field. An application's validator may only mention it in its text.
-	badSubscription := refused.device && strings.Contains(field+broken.Rule, "subscription")
+	badSubscription := refused.device && strings.Contains(field+invalidErr.Rule, "subscription")
 	if field != "Recipient" && !badSubscription {
-		return nil, invalid(field, broken.Rule+" (channel "+string(refused.channel)+")")
+		return nil, invalid(field, invalidErr.Rule+" (channel "+string(refused.channel)+")")
 	}
 
-	f.rejected++
-	j.to.refused = append(j.to.refused, refused.channel)
+	f.refusedContacts++
+	job.user.refused = append(job.user.refused, refused.channel)
 
 	// The warning omits the validator's rule, which may quote the contact.
 	f.payloads.warn(refused.channel, "some contacts were skipped, because the channel's validator refused them")
 
 	switch {
-	case j.fallbacks == nil:
+	case job.fallbacks == nil:
 		return nil, nil
 	case inFallback:
-		return jobsFor(j.to, j.via, j.contacts, j.fallbacks[1:]), nil
+		return jobsFor(job.user, job.via, job.contacts, job.fallbacks[1:]), nil
 	}
 
-	return jobsFor(j.to, j.via, j.contacts[1:], j.fallbacks), nil
+	return jobsFor(job.user, job.via, job.contacts[1:], job.fallbacks), nil
 }
 
-// stored records a new job. If that has a fallback, it returns the jobs for the other devices on both channels.
-func (f *fanOut) stored(j plannedJob, s *notifyq.Scheduled) (others []plannedJob) {
-	if s.Job.Warning != "" {
-		f.payloads.warn(j.contact.channel, s.Job.Warning)
+// noteStoredJob records a new job. If that has a fallback, it returns the jobs for the other devices on both channels.
+func (f *fanOut) noteStoredJob(job plannedJob, result *notifyq.Scheduled) (others []plannedJob) {
+	if result.Job.Warning != "" {
+		f.payloads.warn(job.contact.channel, result.Job.Warning)
 	}
 
-	if j.isFallback {
-		f.fallbackIDs = append(f.fallbackIDs, s.ID)
-		j.set.fallbacks = append(j.set.fallbacks, s.ID.String())
+	if job.isFallback {
+		f.fallbackIDs = append(f.fallbackIDs, result.ID)
+		job.set.fallbacks = append(job.set.fallbacks, result.ID.String())
 		return nil
 	}
 
-	j.to.reached = true
-	f.jobIDs = append(f.jobIDs, s.ID)
+	job.user.reached = true
+	f.jobIDs = append(f.jobIDs, result.ID)
 
-	if j.set != nil {
-		j.set.primaries = append(j.set.primaries, s.ID.String())
+	if job.set != nil {
+		job.set.primaries = append(job.set.primaries, result.ID.String())
 	}
 
-	if j.fallbacks == nil {
+	if job.fallbacks == nil {
 		return nil
 	}
 
-	f.fallbackIDs = append(f.fallbackIDs, s.Job.FallbackID)
-	if len(j.contacts) == 1 && len(j.fallbacks) == 1 {
+	f.fallbackIDs = append(f.fallbackIDs, result.Job.FallbackID)
+	if len(job.contacts) == 1 && len(job.fallbacks) == 1 {
 		return nil
 	}
 
 	set := &fallbackSet{
-		primaries: []string{s.ID.String()},
-		fallbacks: []string{s.Job.FallbackID.String()},
+		primaries: []string{result.ID.String()},
+		fallbacks: []string{result.Job.FallbackID.String()},
 	}
-	f.sets = append(f.sets, set)
+	f.fallbackSets = append(f.fallbackSets, set)
 
-	for _, to := range j.contacts[1:] {
-		others = append(others, plannedJob{to: j.to, via: j.via, contact: to, set: set})
+	for _, contact := range job.contacts[1:] {
+		others = append(others, plannedJob{user: job.user, via: job.via, contact: contact, set: set})
 	}
-	for _, to := range j.fallbacks[1:] {
-		others = append(others, plannedJob{to: j.to, via: j.via, contact: to, set: set, isFallback: true})
+	for _, contact := range job.fallbacks[1:] {
+		others = append(others, plannedJob{user: job.user, via: job.via, contact: contact, set: set, isFallback: true})
 	}
 	return others
 }
@@ -371,14 +375,14 @@ update @notification_queue q set next_attempt_at = s.deadline_at, deadline_at = 
 
 // linkSets tells the SQL function decide_fallbacks which jobs belong together.
 func (f *fanOut) linkSets(ctx context.Context) error {
-	if f.sets == nil {
+	if f.fallbackSets == nil {
 		return nil
 	}
 
 	var rows columns
-	for _, s := range f.sets {
+	for _, s := range f.fallbackSets {
 		rows.add("{"+strings.Join(s.primaries, ",")+"}", "{"+strings.Join(s.fallbacks, ",")+"}")
 	}
 
-	return f.c.exec(ctx, f.q, linkSetsSQL, rows.args()...)
+	return f.client.exec(ctx, f.unit, linkSetsSQL, rows.args()...)
 }

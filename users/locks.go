@@ -25,7 +25,7 @@ select @lock_notices(array[$1::text], true)::text, statement_timestamp(),
 
 // lockName tells a key from a group of the same name.
 func (c *Client) lockName(r Retraction) string {
-	return "notifyq notice\n" + c.prefix + "\n" + c.tenant + "\n" + r.Key + "\n" + r.Group
+	return "notifyq notice\n" + c.schemaPrefix + "\n" + c.tenant + "\n" + r.Key + "\n" + r.Group
 }
 
 // sharedLock waits for the open transactions that have retracted the notice.
@@ -64,7 +64,7 @@ func (c *Client) probe(ctx context.Context, q store.Querier, sql string, args, t
 // checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.
 // Only another connection can see them.
 func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL, name string) error {
-	seen, err := c.ids(ctx, q, noticesSQL, c.tenant, name)
+	seen, err := c.queryIDs(ctx, q, noticesSQL, c.tenant, name)
 	if err != nil {
 		return err
 	}
@@ -88,8 +88,8 @@ func (c *Client) checkSnapshot(ctx context.Context, q store.Querier, noticesSQL,
 	return nil
 }
 
-// committedIDs is ids on another connection. It opens one if the pool has none to spare, because callers' transactions may hold
-// them all.
+// committedIDs runs queryIDs outside the caller's transaction. It opens a connection if the pool has none to spare,
+// because callers' transactions may hold them all.
 func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (uuid.UUIDs, error) {
 	const acquireTimeout = 100 * time.Millisecond
 
@@ -104,21 +104,21 @@ func (c *Client) committedIDs(ctx context.Context, sql string, args ...any) (uui
 
 	var ids uuid.UUIDs
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) (err error) {
-		ids, err = c.ids(ctx, tx, sql, args...)
+		ids, err = c.queryIDs(ctx, tx, sql, args...)
 		return err
 	})
 	return ids, err
 }
 
 func (c *Client) idsOnNewConn(ctx context.Context, sql string, args ...any) (uuid.UUIDs, error) {
-	own, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
+	pool, err := dbpool.GuardedPool(ctx, c.pool, 1, c.core.Log)
 	if err != nil {
 		return nil, err
 	}
-	defer dbpool.ClosePool(own, time.Second)
+	defer dbpool.ClosePool(pool, time.Second)
 
 	ctx, cancel := context.WithTimeout(ctx, markTimeout) // a pooler may have no free connection either
 	defer cancel()
 
-	return c.ids(ctx, own, sql, args...)
+	return c.queryIDs(ctx, pool, sql, args...)
 }

@@ -134,8 +134,8 @@ type Result struct {
 // A repeated sensitive notice is compared by a hash that is keyed with the user's secret, and that stays for Config.Retention.
 // Both are in the database, so a person who can read it can still find a short code by trying every value.
 func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
-	if c.broken != nil {
-		return Result{}, c.broken
+	if c.setupErr != nil {
+		return Result{}, c.setupErr
 	}
 
 	if err := c.checkNotice(&n); err != nil {
@@ -147,7 +147,7 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 		return Result{}, err
 	}
 
-	if !c.joined() && len(f.jobIDs) > 0 {
+	if !c.inCallerTx() && len(f.jobIDs) > 0 {
 		c.core.Wake(ctx)
 	}
 
@@ -167,33 +167,33 @@ func (c *Client) Notify(ctx context.Context, n Notice) (Result, error) {
 }
 
 // storeNotice stores a valid notice, and returns the attempt that succeeded.
-func (c *Client) storeNotice(ctx context.Context, n *Notice) (*fanOut, error) {
-	fingerprint := n.fingerprint()
+func (c *Client) storeNotice(ctx context.Context, notice *Notice) (*fanOut, error) {
+	fingerprint := notice.fingerprint()
 
 	var secrets []byte
-	if n.Sensitive {
-		sum := sha256.Sum256(n.appendContents(nil))
+	if notice.Sensitive {
+		sum := sha256.Sum256(notice.appendContents(nil))
 		secrets = sum[:]
 	}
 
 	// Each attempt starts afresh, and keeps only the reasons why earlier ones failed.
 	f := &fanOut{}
-	attempt := func(u *store.Unit) error {
+	attempt := func(unit *store.Unit) error {
 		f = &fanOut{
-			c:           c,
-			q:           u,
-			n:           n,
-			fingerprint: fingerprint,
-			secrets:     secrets,
-			contended:   f.contended,
-			full:        f.full,
+			client:       c,
+			unit:         unit,
+			notice:       notice,
+			fingerprint:  fingerprint,
+			sensitiveSum: secrets,
+			contended:    f.contended,
+			fullCaps:     f.fullCaps,
 		}
 		return f.run(ctx)
 	}
 
 	for {
-		err := c.inUnit(ctx, "notify", c.sharedLock(n), attempt)
-		if f.adapt(err) {
+		err := c.inUnit(ctx, "notify", c.sharedLock(notice), attempt)
+		if f.prepareRetry(err) {
 			continue
 		}
 		if err != nil {
@@ -204,78 +204,80 @@ func (c *Client) storeNotice(ctx context.Context, n *Notice) (*fanOut, error) {
 	}
 }
 
-// checkNotice validates n and applies its defaults. It does not rely on the checks of jobs, because there may be none.
-func (c *Client) checkNotice(n *Notice) error {
+// checkNotice validates notice and applies its defaults. It does not rely on the checks of jobs, because there may be none.
+func (c *Client) checkNotice(notice *Notice) error {
 	const needsTemplates = "requires templates; set TEMPLATES_DIR or Config.Templates, or give each channel's whole payload as extra"
 
-	n.Template = cmp.Or(n.Template, n.Category)
-	n.Priority = cmp.Or(n.Priority, notifyq.PriorityNormal)
-	if len(n.Data) == 0 || string(n.Data) == "null" {
-		n.Data = json.RawMessage(`{}`)
+	notice.Template = cmp.Or(notice.Template, notice.Category)
+	notice.Priority = cmp.Or(notice.Priority, notifyq.PriorityNormal)
+	if len(notice.Data) == 0 || string(notice.Data) == "null" {
+		notice.Data = json.RawMessage(`{}`)
 	}
 
-	_, templateErr := templates.Payload(n.Template, "", nil)
+	_, templateErr := templates.Payload(notice.Template, "", nil)
 	err := cmp.Or(
-		checkName("Key", n.Key, maxKeyBytes),
-		checkCategoryName("Category", n.Category),
-		renamed("Template", templateErr),
-		checkText("DigestKey", n.DigestKey, maxKeyBytes),
-		checkObject("Data", n.Data, maxDataBytes),
-		c.checkExtra(n),
-		n.checkChannels(),
-		n.checkTimes(),
+		checkName("Key", notice.Key, maxKeyBytes),
+		checkCategoryName("Category", notice.Category),
+		withFieldName("Template", templateErr),
+		checkText("DigestKey", notice.DigestKey, maxKeyBytes),
+		checkObject("Data", notice.Data, maxDataBytes),
+		c.checkExtra(notice),
+		notice.checkChannels(),
+		notice.checkTimes(),
 	)
 	if err != nil {
 		return err
 	}
 
-	if n.Group != "" {
-		if err := checkName("Group", n.Group, maxGroupBytes); err != nil {
+	if notice.Group != "" {
+		if err := checkName("Group", notice.Group, maxGroupBytes); err != nil {
 			return err
 		}
 	}
 
 	switch {
-	case len(n.To) > maxUsers:
+	case len(notice.To) > maxUsers:
 		return tooMany("To", maxUsers)
-	case n.Priority < notifyq.PriorityLow || n.Priority > notifyq.PriorityHigh:
+	case notice.Priority < notifyq.PriorityLow || notice.Priority > notifyq.PriorityHigh:
 		return invalid("Priority", "must be low (1), normal (2) or high (3)")
-	case n.Replace && n.Group == "":
+	case notice.Replace && notice.Group == "":
 		return invalid("Replace", "requires a group")
-	case c.cfg.Templates == nil && string(n.Data) != `{}`:
+	case c.cfg.Templates == nil && string(notice.Data) != `{}`:
 		return invalid("Data", needsTemplates)
-	case c.cfg.Templates == nil && n.Template != n.Category:
+	case c.cfg.Templates == nil && notice.Template != notice.Category:
 		return invalid("Template", needsTemplates)
 	}
 
-	for i, id := range n.To {
+	for i, id := range notice.To {
 		if err := c.checkID("To", id); err != nil {
-			return renamed(fmt.Sprintf("To[%d]", i), err)
+			return withFieldName(fmt.Sprintf("To[%d]", i), err)
 		}
 	}
 	return nil
 }
 
-func (c *Client) checkExtra(n *Notice) error {
-	if len(n.Extra) > maxAddresses {
+func (c *Client) checkExtra(notice *Notice) error {
+	if len(notice.Extra) > maxAddresses {
 		return tooMany("Extra", maxAddresses)
 	}
 
-	for _, channel := range slices.Sorted(maps.Keys(n.Extra)) {
+	for _, channel := range slices.Sorted(maps.Keys(notice.Extra)) {
 		if err := checkChannel("Extra", string(channel)); err != nil {
 			return err
 		}
 
 		field := fmt.Sprintf("Extra[%s]", channel)
 		limit := c.queue.PayloadLimit(channel)
-		if channel == Inbox { // it may have an email's text, which is then shortened
+
+		// Callers may pass an email's text for the inbox too. It is shortened later.
+		if channel == Inbox {
 			limit = max(limit, c.queue.PayloadLimit(notifyq.ChannelEmail))
 		}
 
-		if err := checkObject(field, n.Extra[channel], limit); err != nil {
+		if err := checkObject(field, notice.Extra[channel], limit); err != nil {
 			return err
 		}
-		if content.IsTemplate(n.Extra[channel]) {
+		if content.IsTemplate(notice.Extra[channel]) {
 			return invalid(field, "must not name a template; use Template and Data")
 		}
 	}
@@ -299,13 +301,13 @@ func (n *Notice) checkChannels() error {
 	return nil
 }
 
-// uses reports whether Channels selects a channel, or one of its subchannels.
-func (n *Notice) uses(channel notifyq.Channel) bool {
-	return n.reaches(channel) || len(covered(channel, n.Channels)) > 0
+// usesChannel reports whether Channels selects a channel, or one of its subchannels.
+func (n *Notice) usesChannel(channel notifyq.Channel) bool {
+	return n.reachesChannel(channel) || len(coveredChannels(channel, n.Channels)) > 0
 }
 
-// reaches reports whether Channels selects a contact on a channel.
-func (n *Notice) reaches(channel notifyq.Channel) bool {
+// reachesChannel reports whether Channels selects a contact on a channel.
+func (n *Notice) reachesChannel(channel notifyq.Channel) bool {
 	if n.Channels == nil {
 		return true
 	}

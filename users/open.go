@@ -100,42 +100,42 @@ func Open(ctx context.Context, pool *pgxpool.Pool, s Setup) (*App, error) {
 		return nil, err
 	}
 
-	a := &App{worker: s.Worker}
-	core.Of(&a.worker).KeepsRefusedMailboxes = s.KeepRefusedMailboxes
+	app := &App{worker: s.Worker}
+	core.Of(&app.worker).KeepsRefusedMailboxes = s.KeepRefusedMailboxes
 
-	a.Queue, err = notifyq.NewClient(pool, cfg)
+	app.Queue, err = notifyq.NewClient(pool, cfg)
 	if err != nil {
-		return nil, within("Client.", err)
+		return nil, withFieldPrefix("Client.", err)
 	}
 
-	a.Users, err = New(pool, a.Queue, s.Config)
+	app.Users, err = New(pool, app.Queue, s.Config)
 	if err != nil {
-		return nil, within("Config.", err)
+		return nil, withFieldPrefix("Config.", err)
 	}
 
-	c := a.Users
-	c.channels = channels
+	client := app.Users
+	client.channels = channels
 
-	errs := []error{a.configureWorker()}
+	errs := []error{app.configureWorker()}
 	for _, channel := range slices.Sorted(maps.Keys(s.Remote)) {
 		errs = append(errs, checkChannel("Remote", string(channel)))
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Categories)) {
 		prefix := fmt.Sprintf("Categories[%s].", name)
-		err := c.checkDeclaration(name, s.Categories[name])
-		errs = append(errs, within(prefix, err))
+		err := client.checkDeclaration(name, s.Categories[name])
+		errs = append(errs, withFieldPrefix(prefix, err))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, err
 	}
 
-	if _, err := schema.Check(ctx, pool, c.core.Store.Schema()); err != nil {
-		return nil, c.mapError("open", err)
+	if _, err := schema.Check(ctx, pool, client.core.Store.Schema()); err != nil {
+		return nil, client.mapError("open", err)
 	}
-	if err := c.declare(ctx, s.Categories); err != nil {
+	if err := client.declare(ctx, s.Categories); err != nil {
 		return nil, err
 	}
-	return a, nil
+	return app, nil
 }
 
 // channels returns the channels that this or another process serves, sorted.
@@ -183,7 +183,7 @@ func forSubchannels[F any](field string, given map[notifyq.Channel]F, channels [
 		}
 
 		all[general] = given[general]
-		for _, channel := range covered(general, channels) {
+		for _, channel := range coveredChannels(general, channels) {
 			all[channel] = given[general]
 		}
 	}
@@ -192,8 +192,8 @@ func forSubchannels[F any](field string, given map[notifyq.Channel]F, channels [
 }
 
 // validatorOf accepts what every provider of a failover list accepts. It cannot see the tenant, so it also accepts what any account does.
-func validatorOf(p notifyq.ProviderConfig) func(json.RawMessage) error {
-	route := cmp.Or(p.Route, &notifyq.Route{Failover: []notifyq.ProviderConfig{p}})
+func validatorOf(provider notifyq.ProviderConfig) func(json.RawMessage) error {
+	route := cmp.Or(provider.Route, &notifyq.Route{Failover: []notifyq.ProviderConfig{provider}})
 	return func(payload json.RawMessage) error {
 		var err error
 		for _, m := range route.Failover {
@@ -221,47 +221,47 @@ func (a *App) configureWorker() error {
 	}
 
 	c.Attach(w)
-	if !a.works() {
+	if !a.runsWorker() {
 		return nil
 	}
 
 	_, err := notifyq.NewWorker(c.pool, *w) // only to validate, because Run adds its observers first
-	return within("Worker.", err)
+	return withFieldPrefix("Worker.", err)
 }
 
-func (a *App) works() bool { return len(a.worker.Providers) > 0 || a.worker.MaintenanceOnly }
+func (a *App) runsWorker() bool { return len(a.worker.Providers) > 0 || a.worker.MaintenanceOnly }
 
-func (c *Client) checkDeclaration(name string, d Declaration) error {
-	if err := c.checkCategory(name, new(d.category())); err != nil {
+func (c *Client) checkDeclaration(name string, declaration Declaration) error {
+	if err := c.checkCategory(name, new(declaration.category())); err != nil {
 		return err
 	}
 
 	var used []notifyq.Channel
-	for i, v := range d.Via {
-		if v.Channel == Inbox {
+	for i, via := range declaration.Via {
+		if via.Channel == Inbox {
 			used = append(used, Inbox)
 			continue
 		}
 
 		field := fmt.Sprintf("Via[%d].", i)
-		if err := checkServed(field+"Channel", v.Channel, c.channels); err != nil {
+		if err := checkServed(field+"Channel", via.Channel, c.channels); err != nil {
 			return err
 		}
-		if err := checkServed(field+"Fallback", v.Fallback, c.channels); err != nil {
+		if err := checkServed(field+"Fallback", via.Fallback, c.channels); err != nil {
 			return err
 		}
 
-		if p := d.Policy; p != nil && p.ExpireAfter > 0 && v.Digest >= p.ExpireAfter {
+		if p := declaration.Policy; p != nil && p.ExpireAfter > 0 && via.Digest >= p.ExpireAfter {
 			return invalid(field+"Digest", "must be shorter than Policy.ExpireAfter, or its items expire before they are sent")
 		}
-		if d.Policy != nil && d.Policy.Essential && v.offersTiming() {
+		if declaration.Policy != nil && declaration.Policy.Essential && via.offersTiming() {
 			return invalid("Policy.Essential", "cannot be combined with OfferDigestAt or OfferQuietHours, because essential messages never wait")
 		}
 
-		used = slices.Concat(used, covered(v.Channel, c.channels), covered(v.Fallback, c.channels))
+		used = slices.Concat(used, coveredChannels(via.Channel, c.channels), coveredChannels(via.Fallback, c.channels))
 	}
 
-	return cmp.Or(c.checkPolicy(d.Policy), c.checkFiles(name, d.Templates, used))
+	return cmp.Or(c.checkPolicy(declaration.Policy), c.checkFiles(name, declaration.Templates, used))
 }
 
 func (c *Client) checkPolicy(p *notifyq.Policy) error {
@@ -273,7 +273,7 @@ func (c *Client) checkPolicy(p *notifyq.Policy) error {
 	}
 
 	if _, err := c.core.Rules(p); err != nil {
-		return within("Policy.", err)
+		return withFieldPrefix("Policy.", err)
 	}
 
 	for i, limit := range p.Limits {
@@ -321,7 +321,7 @@ func (c *Client) checkFiles(category string, names []string, channels []notifyq.
 
 // checkServed requires general to be empty, or to cover one of channels.
 func checkServed(field string, general notifyq.Channel, channels []notifyq.Channel) error {
-	if general == "" || len(covered(general, channels)) > 0 {
+	if general == "" || len(coveredChannels(general, channels)) > 0 {
 		return nil
 	}
 
@@ -333,17 +333,17 @@ func checkServed(field string, general notifyq.Channel, channels []notifyq.Chann
 	return invalid(field, rule)
 }
 
-// covered returns the channels that general covers.
-func covered(general notifyq.Channel, channels []notifyq.Channel) []notifyq.Channel {
+// coveredChannels returns the channels that general covers.
+func coveredChannels(general notifyq.Channel, channels []notifyq.Channel) []notifyq.Channel {
 	return slices.DeleteFunc(slices.Clone(channels), func(channel notifyq.Channel) bool {
 		return !covers(general, channel)
 	})
 }
 
-// within prefixes the field of a validation error.
-func within(prefix string, err error) error {
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && broken.Field != "pool" {
-		return invalid(prefix+broken.Field, broken.Rule)
+// withFieldPrefix prefixes the field of a validation error.
+func withFieldPrefix(prefix string, err error) error {
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok && invalidErr.Field != "pool" {
+		return invalid(prefix+invalidErr.Field, invalidErr.Rule)
 	}
 	return err
 }
@@ -416,10 +416,10 @@ func (a *App) WorkerConfig() notifyq.WorkerConfig {
 func (a *App) Run(ctx context.Context, observers ...Observer) error {
 	cfg := a.WorkerConfig()
 	var worker *notifyq.Worker
-	if a.works() {
-		for _, o := range observers {
-			for channel, p := range cfg.Providers {
-				cfg.Providers[channel] = instrumented(o, channel, p)
+	if a.runsWorker() {
+		for _, observer := range observers {
+			for channel, provider := range cfg.Providers {
+				cfg.Providers[channel] = instrumentProvider(observer, channel, provider)
 			}
 		}
 
@@ -431,14 +431,14 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 	}
 
 	group, ctx := errgroup.WithContext(ctx)
-	for _, o := range observers {
+	for _, observer := range observers {
 		if worker != nil {
-			removeWorker := o.AddWorker(worker.Stats)
+			removeWorker := observer.AddWorker(worker.Stats)
 			defer removeWorker()
 		}
 
 		group.Go(func() error {
-			o.Run(ctx)
+			observer.Run(ctx)
 			return nil
 		})
 	}
@@ -451,23 +451,23 @@ func (a *App) Run(ctx context.Context, observers ...Observer) error {
 	return group.Wait()
 }
 
-func instrumented(o Observer, channel notifyq.Channel, p notifyq.ProviderConfig) notifyq.ProviderConfig {
-	if p.Route == nil {
-		p.Provider = o.InstrumentProvider(channel, p.Provider)
-		return p
+func instrumentProvider(observer Observer, channel notifyq.Channel, provider notifyq.ProviderConfig) notifyq.ProviderConfig {
+	if provider.Route == nil {
+		provider.Provider = observer.InstrumentProvider(channel, provider.Provider)
+		return provider
 	}
 
-	route := *p.Route
-	route.Failover = instrumentedList(o, channel, route.Failover)
-	route.Accounts = instrumentedList(o, channel, route.Accounts)
-	p.Route = &route
-	return p
+	route := *provider.Route
+	route.Failover = instrumentProviders(observer, channel, route.Failover)
+	route.Accounts = instrumentProviders(observer, channel, route.Accounts)
+	provider.Route = &route
+	return provider
 }
 
-func instrumentedList(o Observer, channel notifyq.Channel, providers []notifyq.ProviderConfig) []notifyq.ProviderConfig {
+func instrumentProviders(observer Observer, channel notifyq.Channel, providers []notifyq.ProviderConfig) []notifyq.ProviderConfig {
 	providers = slices.Clone(providers)
-	for i, p := range providers {
-		providers[i] = instrumented(o, channel, p)
+	for i, provider := range providers {
+		providers[i] = instrumentProvider(observer, channel, provider)
 	}
 	return providers
 }

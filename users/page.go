@@ -39,40 +39,40 @@ type view struct {
 
 // page changes nothing on GET, because mail filters open links.
 func (h *handler) page(w http.ResponseWriter, r *http.Request) {
-	words := h.words(r, "") // a forged link must not reveal the user's language
+	words := h.pageWords(r, "") // a forged link must not reveal the user's language
 
 	link := strings.TrimRight(r.PathValue("link"), ".,;:!)]> ") // links in plain text pick up punctuation
-	cr, ok := parseCredential(kindLink, link)
+	cred, ok := parseCredential(kindLink, link)
 	if !ok {
 		h.failPage(w, r, words, notifyq.ErrNotFound)
 		return
 	}
 
-	s, err := h.authenticate(r.Context(), h.links, cr)
+	sess, err := h.authenticate(r.Context(), h.linkSlots, cred)
 	if err != nil {
 		h.failPage(w, r, words, err)
 		return
 	}
 
-	words = h.words(r, s.locale)
-	if err := h.servePage(w, r, s, cr.subject(), words); err != nil {
+	words = h.pageWords(r, sess.locale)
+	if err := h.servePage(w, r, sess, cred.subject(), words); err != nil {
 		h.failPage(w, r, words, err)
 	}
 }
 
 func (h *handler) failPage(w http.ResponseWriter, r *http.Request, words locale.Page, err error) {
-	status := h.problem(r.Context(), err).Status
+	status := h.problemFor(r.Context(), err).Status
 	errorView(words, status).write(w, words)
 }
 
 func (h *handler) catalogue() (catalogue *locale.Catalogue, defaultLocale string) {
-	if set := h.c.cfg.Templates; set != nil {
+	if set := h.client.cfg.Templates; set != nil {
 		return locale.Of(set)
 	}
 	return nil, ""
 }
 
-func (h *handler) words(r *http.Request, stored string) locale.Page {
+func (h *handler) pageWords(r *http.Request, stored string) locale.Page {
 	catalogue, defaultLocale := h.catalogue()
 	return catalogue.Page(stored, r.Header.Get("Accept-Language"), defaultLocale)
 }
@@ -97,32 +97,32 @@ func (v view) size() int {
 	return size
 }
 
-func (h *handler) servePage(w http.ResponseWriter, r *http.Request, s session, linked subject, words locale.Page) error {
-	defer s.memory.Release()
+func (h *handler) servePage(w http.ResponseWriter, r *http.Request, sess session, linked subject, words locale.Page) error {
+	defer sess.memory.Release()
 
 	var body []byte
 	var err error
 	if r.Method == http.MethodPost {
-		body, err = httpserver.ReadBody(w, r, maxBodyBytes, s.memory)
+		body, err = httpserver.ReadBody(w, r, maxBodyBytes, sess.memory)
 		if err != nil {
 			return err
 		}
 	}
 
 	var v view
-	err = s.run(r.Context(), h.links, requestTimeout, func(ctx context.Context) (err error) {
-		v, err = s.submit(ctx, linked, pageForm(r, body), words)
+	err = sess.run(r.Context(), h.linkSlots, requestTimeout, func(ctx context.Context) (err error) {
+		v, err = sess.submit(ctx, linked, pageForm(r, body), words)
 		if err != nil {
 			return err
 		}
-		return s.keep(r, v.size())
+		return sess.chargeResponse(r, v.size())
 	})
 	if err != nil {
 		return err
 	}
 
-	if name := h.c.cfg.SenderName; name != nil {
-		v.Sender = name(r.Context(), s.tenant)
+	if name := h.client.cfg.SenderName; name != nil {
+		v.Sender = name(r.Context(), sess.tenant)
 	}
 
 	v.write(w, words)
@@ -144,7 +144,7 @@ func pageForm(r *http.Request, body []byte) url.Values {
 
 // submit applies a form, which is nil for a GET request, and returns the resulting page.
 func (s session) submit(ctx context.Context, linked subject, form url.Values, words locale.Page) (view, error) {
-	list, err := s.c.preferences(ctx, s.id, linked)
+	list, err := s.client.preferences(ctx, s.id, linked)
 	if err != nil {
 		return view{}, err
 	}
@@ -162,14 +162,14 @@ func (s session) submit(ctx context.Context, linked subject, form url.Values, wo
 		return view{}, err
 	}
 
-	offered, err := s.c.timing(ctx, s.id)
+	offered, err := s.client.offeredTimingOf(ctx, s.id)
 	if err != nil {
 		return view{}, err
 	}
 
 	v.status = cmp.Or(v.status, http.StatusOK)
 	v.Groups = viewGroups(words, list, &offered)
-	v.Columns = arrange(v.Groups)
+	v.Columns = assignColumns(v.Groups)
 	v.Timing = timingView(words, list, &offered)
 	return v, nil
 }
@@ -215,18 +215,18 @@ func (s session) submitLinked(
 	action string,
 	words locale.Page,
 ) (view, []Preference, error) {
-	p := findPreference(list, linked)
-	if p == nil {
+	pref := findPreference(list, linked)
+	if pref == nil {
 		return view{}, nil, invalid("action", "must be save")
 	}
-	if p.Essential {
-		v := headline(words, p, action)
+	if pref.Essential {
+		v := headline(words, pref, action)
 		v.status = http.StatusConflict
 		return v, list, nil
 	}
 
 	// Mail clients encode the one-click body in several ways, so everything except an undo unsubscribes.
-	change := Preference{Category: p.Category, Channel: p.Channel, Enabled: action == "undo"}
+	change := Preference{Category: pref.Category, Channel: pref.Channel, Enabled: action == "undo"}
 	saved, err := s.save(ctx, fromLink, linked, []Preference{change}, Timing{})
 	if err != nil {
 		return view{}, nil, err
@@ -239,10 +239,10 @@ func (s session) submitLinked(
 // application has an open change of the same timing.
 func (s session) save(ctx context.Context, source string, linked subject, changes []Preference, timing Timing) ([]Preference, error) {
 	if timing.isEmpty() {
-		return s.c.setPreferences(ctx, s.id, source, linked, changes)
+		return s.client.setPreferences(ctx, s.id, source, linked, changes)
 	}
 
-	offered, err := s.c.timing(ctx, s.id)
+	offered, err := s.client.offeredTimingOf(ctx, s.id)
 	if err != nil {
 		return nil, err
 	}
@@ -251,20 +251,20 @@ func (s session) save(ctx context.Context, source string, linked subject, change
 	}
 
 	if len(changes) > 0 {
-		if _, err := s.c.setPreferences(ctx, s.id, source, linked, changes); err != nil {
+		if _, err := s.client.setPreferences(ctx, s.id, source, linked, changes); err != nil {
 			return nil, err
 		}
 	}
 
-	err = s.c.atomically(ctx, "set timing", func(q store.Querier) error {
-		_, err := s.c.changeTiming(ctx, q, s.id, timing)
+	err = s.client.atomically(ctx, "set timing", func(q store.Querier) error {
+		_, err := s.client.changeTiming(ctx, q, s.id, timing)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 
-	return s.c.preferences(ctx, s.id, linked)
+	return s.client.preferences(ctx, s.id, linked)
 }
 
 // formTiming is like formChanges for the timing.
@@ -325,21 +325,21 @@ func difference(values, others []string) []string {
 }
 
 // headline describes the link's own preference, which is nil for a link to the whole page.
-func headline(words locale.Page, p *Preference, action string) view {
-	if p == nil {
+func headline(words locale.Page, pref *Preference, action string) view {
+	if pref == nil {
 		return view{Title: words.Text("page.preferences.title")}
 	}
 
-	what := preferenceName(words, p)
+	what := preferenceName(words, pref)
 	switch {
-	case p.Essential:
+	case pref.Essential:
 		return view{Title: words.Text("page.required.title"), Text: words.Text("page.required.text", "name", what)}
-	case p.Blocked != "" && (action == "undo" || p.Blocked == notifyq.SuppressionUnsubscribe):
+	case pref.Blocked != "" && (action == "undo" || pref.Blocked == notifyq.SuppressionUnsubscribe):
 		return view{
 			Title: words.Text("page.blocked.title"),
-			Text:  words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, p.Blocked)),
+			Text:  words.Text("page.blocked.text", "name", what, "reason", blockedNote(words, pref.Blocked)),
 		}
-	case !p.Enabled:
+	case !pref.Enabled:
 		return view{
 			Title:  words.Text("page.unsubscribed.title"),
 			Text:   words.Text("page.unsubscribed.text", "name", what),
@@ -363,7 +363,7 @@ func headline(words locale.Page, p *Preference, action string) view {
 func savedHeadline(words locale.Page, list, changes []Preference) view {
 	v := view{Title: words.Text("page.saved.title")}
 	for _, change := range changes {
-		if p := findPreference(list, change.subject()); change.Enabled && p != nil && p.Blocked != "" {
+		if pref := findPreference(list, change.subject()); change.Enabled && pref != nil && pref.Blocked != "" {
 			v.Text = words.Text("page.saved.blocked")
 		}
 	}

@@ -26,22 +26,22 @@ const (
 	maxShared      = 40
 )
 
-// payloads builds the payloads and inbox items of one notice.
-type payloads struct {
-	notice *Notice
-	tenant string
-	zone   string                            // of the category's policy
-	limit  func(notifyq.Channel) int         // of a payload's size
-	set    *templates.Set                    // nil for plain payloads
-	share  func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
+// payloadBuilder builds the payloads and inbox items of one notice.
+type payloadBuilder struct {
+	notice       *Notice
+	tenant       string
+	zone         string                            // the time zone of the category's policy
+	payloadLimit func(notifyq.Channel) int         // returns the largest payload, in bytes
+	templates    *templates.Set                    // nil for plain payloads
+	share        func(text string) (string, error) // stores a content and returns its ID; nil if nothing is shared
 
 	// lenient is true if check has passed. A job is then stored even if it cannot be rendered for its user.
 	lenient bool
 
-	missing  []notifyq.Channel // those for which check found no file
-	warnings []gap
+	missingChannels []notifyq.Channel // the channels for which check found no file
+	warnings        []channelGap
 
-	shapes map[shapeKey]shape
+	shapes map[shapeKey]payloadShape
 	parts  map[notifyq.Channel]sharedParts
 
 	// render reuses these, because it runs for each inbox item.
@@ -50,14 +50,14 @@ type payloads struct {
 	fittedExtra  []byte
 }
 
-// A gap is the reason why some users do not get a notice on a channel as it was meant.
-type gap struct {
+// A channelGap is the reason why some users do not get a notice on a channel as it was meant.
+type channelGap struct {
 	channel notifyq.Channel
 	reason  string
 }
 
-func (p *payloads) warn(channel notifyq.Channel, reason string) {
-	g := gap{channel: channel, reason: reason}
+func (p *payloadBuilder) warn(channel notifyq.Channel, reason string) {
+	g := channelGap{channel: channel, reason: reason}
 	if !slices.Contains(p.warnings, g) {
 		p.warnings = append(p.warnings, g)
 	}
@@ -67,57 +67,57 @@ type shapeKey struct {
 	channel notifyq.Channel
 	locale  string
 	digest  bool
-	limits  size.Format // that the job's subscription implies
+	limits  size.Format // the limits that the job's subscription implies
 }
 
-// A shape is the part of a payload that users have in common.
-type shape struct {
+// A payloadShape is the part of a payload that users have in common.
+type payloadShape struct {
 	extra    []byte // an object
 	template []byte // the value of content.TemplateMember, without the user; nil for a plain payload
 }
 
-// of returns the payload of a job.
-func (p *payloads) of(u *User, to *contact, digest *notifyq.Digest) ([]byte, error) {
-	s, err := p.shape(u, to, digest)
+// jobPayload returns the payload of a job.
+func (p *payloadBuilder) jobPayload(u *User, contact *contact, digest *notifyq.Digest) ([]byte, error) {
+	shape, err := p.shapeFor(u, contact, digest)
 	if err != nil {
 		return nil, err
 	}
 
-	payload := p.payload(s, u)
-	if to.subscription != "" {
-		payload = strictjson.WithMember(payload, "subscription", []byte(to.subscription))
+	payload := p.payloadFromShape(shape, u)
+	if contact.subscription != "" {
+		payload = strictjson.WithMember(payload, "subscription", []byte(contact.subscription))
 	}
 	return payload, nil
 }
 
-func (p *payloads) payload(s shape, u *User) []byte {
-	if s.template == nil {
-		return s.extra
+func (p *payloadBuilder) payloadFromShape(shape payloadShape, u *User) []byte {
+	if shape.template == nil {
+		return shape.extra
 	}
-	return content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name, Lenient: p.lenient})
+	return content.WithTemplate(shape.extra, shape.template, content.User{ID: u.ID, Name: u.Name, Lenient: p.lenient})
 }
 
 // check finds the mistakes of a notice whatever its audience, so that no user's devices, language or name decide whether the
 // others are notified. It refuses variables with which a channel's file in the default language works for nobody.
-func (p *payloads) check(category *Category, audience []*addressee) error {
-	if p.set == nil {
+func (p *payloadBuilder) check(category *Category, audience []*addressee) error {
+	if p.templates == nil {
 		p.dropUnserved(category, audience)
 		return nil
 	}
 
-	stems := templateaccess.Files(p.set)[p.notice.Template]
+	stems := templateaccess.Files(p.templates)[p.notice.Template]
 	if len(audience) == 0 || content.HasReference(p.notice.Data) { // the client's validators expand references
 		return nil
 	}
 
 	for via, channel := range category.channels() {
-		if !p.notice.uses(channel) {
+		if !p.notice.usesChannel(channel) {
 			continue
 		}
 
 		serving := templateaccess.Serving(stems, string(channel))
 		if len(serving) == 0 {
-			p.missing = append(p.missing, channel)
+			p.missingChannels = append(p.missingChannels, channel)
 		}
 
 		if channel == Inbox && p.notice.Sensitive { // it creates no item
@@ -140,7 +140,7 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 	}
 
 	const format = "the template %q has no file for this channel in the default language, so its jobs wait"
-	for _, channel := range p.missing {
+	for _, channel := range p.missingChannels {
 		if p.lenient && channel != Inbox { // otherwise the notice is refused
 			p.warn(channel, fmt.Sprintf(format, p.notice.Template))
 		}
@@ -149,22 +149,22 @@ func (p *payloads) check(category *Category, audience []*addressee) error {
 }
 
 // worksForSomebody returns nil if a channel's file renders for one of the users or for a sample user, and otherwise the first error.
-func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) error {
+func (p *payloadBuilder) worksForSomebody(audience []*addressee, channel notifyq.Channel, digest *notifyq.Digest) error {
 	sample := &addressee{User: User{ID: "anybody", Name: "Any Body"}}
 
 	var firstErr error
-	for _, a := range append(slices.Clip(audience), sample) {
-		u := &User{ID: a.ID, Name: a.Name}
+	for _, user := range append(slices.Clip(audience), sample) {
+		u := &User{ID: user.ID, Name: user.Name}
 
 		// Search without parsing large attachments for each user.
-		if firstErr != nil && len(p.extra(channel)) > notifyq.MaxPayloadBytes {
+		if firstErr != nil && len(p.extraFor(channel)) > notifyq.MaxPayloadBytes {
 			if _, err := p.renderWith(nil, u, channel, digest); err != nil && !isTooLong(err) {
 				continue
 			}
 		}
 
 		err := p.worksFor(u, channel, digest)
-		if err == nil || isTooLong(err) { // try checks the length, for the channels that are used
+		if err == nil || isTooLong(err) { // checkShape checks the length, for the channels that are used
 			return nil
 		}
 
@@ -174,7 +174,7 @@ func (p *payloads) worksForSomebody(audience []*addressee, channel notifyq.Chann
 	return firstErr
 }
 
-func (p *payloads) worksFor(u *User, channel notifyq.Channel, digest *notifyq.Digest) error {
+func (p *payloadBuilder) worksFor(u *User, channel notifyq.Channel, digest *notifyq.Digest) error {
 	rendered, err := p.render(u, channel, digest)
 	if err != nil {
 		return err
@@ -189,12 +189,12 @@ func (p *payloads) worksFor(u *User, channel notifyq.Channel, digest *notifyq.Di
 
 // dropUnserved ignores the contacts for which a plain notice has no payload. If it has none for any job, or has misspelled the
 // channel, the notice is refused later instead.
-func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
+func (p *payloadBuilder) dropUnserved(category *Category, audience []*addressee) {
 	spellings := map[string]bool{}
 	servesJobs := false
 	for channel := range p.notice.Extra {
 		spellings[templateaccess.Stem(string(channel))] = true
-		if channel != Inbox && category.via(channel) != nil {
+		if channel != Inbox && category.viaFor(channel) != nil {
 			servesJobs = true
 		}
 	}
@@ -202,120 +202,121 @@ func (p *payloads) dropUnserved(category *Category, audience []*addressee) {
 		return
 	}
 
-	for _, a := range audience {
-		a.contacts = slices.DeleteFunc(a.contacts, func(c contact) bool {
-			lacksPayload := category.via(c.channel) != nil && p.extra(c.channel) == nil
+	for _, user := range audience {
+		user.contacts = slices.DeleteFunc(user.contacts, func(c contact) bool {
+			lacksPayload := category.viaFor(c.channel) != nil && p.extraFor(c.channel) == nil
 			if !lacksPayload || spellings[templateaccess.Stem(string(c.channel))] {
 				return false
 			}
 
-			a.unserved = append(a.unserved, c.channel)
+			user.unserved = append(user.unserved, c.channel)
 			p.warn(c.channel, "Extra has no payload for this channel, so it was skipped")
 			return true
 		})
 	}
 }
 
-// shape builds and checks a shape on its first use.
-func (p *payloads) shape(u *User, to *contact, digest *notifyq.Digest) (shape, error) {
+// shapeFor builds and checks a shape on its first use.
+func (p *payloadBuilder) shapeFor(u *User, contact *contact, digest *notifyq.Digest) (payloadShape, error) {
 	key := shapeKey{
-		channel: to.channel,
+		channel: contact.channel,
 		locale:  u.Locale,
 		digest:  digest != nil,
-		limits:  size.OfSubscription([]byte(to.subscription)),
+		limits:  size.OfSubscription([]byte(contact.subscription)),
 	}
-	if s, ok := p.shapes[key]; ok {
-		return s, nil
+	if shape, ok := p.shapes[key]; ok {
+		return shape, nil
 	}
 
-	s, err := p.unsharedShape(u, to, digest)
+	shape, err := p.unsharedShape(u, contact, digest)
 	if err != nil {
-		return shape{}, err
+		return payloadShape{}, err
 	}
 
-	large := len(s.extra)+len(s.template) > minSharedBytes
+	// Store long strings once for all users. A digest item cannot reference content, so it keeps its own.
+	large := len(shape.extra)+len(shape.template) > minSharedBytes
 	if large && p.share != nil && digest == nil {
-		parts, err := p.sharedParts(to.channel, s)
+		parts, err := p.sharedParts(contact.channel, shape)
 		if err != nil {
-			return shape{}, err
+			return payloadShape{}, err
 		}
 
-		s.extra = parts.extra
-		if s.template != nil {
-			s.template = p.template(u, parts.member, parts.variables)
+		shape.extra = parts.extra
+		if shape.template != nil {
+			shape.template = p.templateMember(u, parts.member, parts.variables)
 		}
 	}
 
 	if p.shapes == nil {
-		p.shapes = map[shapeKey]shape{}
+		p.shapes = map[shapeKey]payloadShape{}
 	}
-	p.shapes[key] = s
-	return s, nil
+	p.shapes[key] = shape
+	return shape, nil
 }
 
 // unsharedShape builds and checks a shape that still has its long strings.
-func (p *payloads) unsharedShape(u *User, to *contact, digest *notifyq.Digest) (shape, error) {
-	extra := p.extra(to.channel)
+func (p *payloadBuilder) unsharedShape(u *User, contact *contact, digest *notifyq.Digest) (payloadShape, error) {
+	extra := p.extraFor(contact.channel)
 
-	if p.set == nil {
+	if p.templates == nil {
 		if extra == nil {
-			field := fmt.Sprintf("Extra[%s]", to.channel)
-			return shape{}, invalid(field, "is required, because the category has this channel and there are no templates")
+			field := fmt.Sprintf("Extra[%s]", contact.channel)
+			return payloadShape{}, invalid(field, "is required, because the category has this channel and there are no templates")
 		}
-		if to.channel != Inbox {
-			p.measure(to, extra)
+		if contact.channel != Inbox {
+			p.warnIfTooLong(contact, extra)
 		}
-		return shape{extra: extra}, nil
+		return payloadShape{extra: extra}, nil
 	}
 
 	if extra == nil {
 		extra = []byte(`{}`)
 	}
-	s := shape{extra: extra, template: p.template(u, "data", p.notice.Data)}
+	shape := payloadShape{extra: extra, template: p.templateMember(u, "data", p.notice.Data)}
 
 	// The client's validators check references after expanding them.
-	if to.channel != Inbox && !content.HasReference(s.template) {
-		if err := p.try(u, to, s, digest); err != nil {
-			return shape{}, err
+	if contact.channel != Inbox && !content.HasReference(shape.template) {
+		if err := p.checkShape(u, contact, shape, digest); err != nil {
+			return payloadShape{}, err
 		}
 	}
 
-	return s, nil
+	return shape, nil
 }
 
 // sharedParts are the parts of a channel's shapes that every locale has, with references in place of long strings.
 type sharedParts struct {
 	extra     []byte
 	variables []byte
-	member    string // that holds the variables
+	member    string // the name of the member that holds the variables
 }
 
-func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (sharedParts, error) {
+func (p *payloadBuilder) sharedParts(channel notifyq.Channel, shape payloadShape) (sharedParts, error) {
 	if parts, ok := p.parts[channel]; ok {
 		return parts, nil
 	}
 
-	parts := sharedParts{extra: s.extra, member: "data"}
-	if s.template != nil {
+	parts := sharedParts{extra: shape.extra, member: "data"}
+	if shape.template != nil {
 		parts.variables = bytes.TrimSpace(p.notice.Data)
 	}
 
-	if !content.HasReference(p.payload(s, &User{})) {
+	if !content.HasReference(p.payloadFromShape(shape, &User{})) {
 		// As one string, the variables are shared even if each of them is short. Its escapes count towards the payload's limit.
-		room := maxDataBytes + p.limit(channel) - notifyq.MaxPayloadBytes - len(s.extra)
-		if text := quote(string(parts.variables)); len(text) >= minSharedBytes && len(text) <= room {
+		room := maxDataBytes + p.payloadLimit(channel) - notifyq.MaxPayloadBytes - len(shape.extra)
+		if text := quoteJSON(string(parts.variables)); len(text) >= minSharedBytes && len(text) <= room {
 			parts.member = "dataJSON"
 			parts.variables = text
 		}
 
 		var err error
 		left := maxShared
-		parts.variables, err = p.shared(parts.variables, &left)
+		parts.variables, err = p.shareLongStrings(parts.variables, &left)
 		if err != nil {
 			return sharedParts{}, err
 		}
 
-		parts.extra, err = p.shared(s.extra, &left)
+		parts.extra, err = p.shareLongStrings(shape.extra, &left)
 		if err != nil {
 			return sharedParts{}, err
 		}
@@ -328,15 +329,15 @@ func (p *payloads) sharedParts(channel notifyq.Channel, s shape) (sharedParts, e
 	return parts, nil
 }
 
-// try renders the first job of a shape, and warns if it will not be sent as it was meant. It returns why the job refuses the
+// checkShape renders the first job of a shape, and warns if it will not be sent as it was meant. It returns why the job refuses the
 // notice. After check, that is only a sensitive message that is too long.
-func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) error {
-	if to.subscription != "" { // it implies limits, whatever the channel's name
-		s.extra = strictjson.WithMember(s.extra, "subscription", []byte(to.subscription))
+func (p *payloadBuilder) checkShape(u *User, contact *contact, shape payloadShape, digest *notifyq.Digest) error {
+	if contact.subscription != "" { // it implies limits, whatever the channel's name
+		shape.extra = strictjson.WithMember(shape.extra, "subscription", []byte(contact.subscription))
 	}
 
-	strict := content.WithTemplate(s.extra, s.template, content.User{ID: u.ID, Name: u.Name})
-	_, err := p.renderPayload(strict, u, to.channel, digest)
+	strict := content.WithTemplate(shape.extra, shape.template, content.User{ID: u.ID, Name: u.Name})
+	_, err := p.renderPayload(strict, u, contact.channel, digest)
 	if err == nil {
 		return nil
 	}
@@ -346,33 +347,34 @@ func (p *payloads) try(u *User, to *contact, s shape, digest *notifyq.Digest) er
 
 	renders := func(locale string) bool { // a lenient job may be too long
 		user := &User{ID: u.ID, Name: u.Name, Locale: locale, TimeZone: u.TimeZone}
-		_, err := p.renderWith(s.extra, user, to.channel, digest)
+		_, err := p.renderWith(shape.extra, user, contact.channel, digest)
 		return err == nil
 	}
 
+	// The job is stored anyway. Find out what will happen to it, for the warning.
 	reason := ruleOf(err)
 	switch {
 	case renders(u.Locale):
-		p.warn(to.channel, willFail+reason)
+		p.warn(contact.channel, willFail+reason)
 	case renders(""):
-		p.warn(to.channel, "the default language is used: "+reason)
-	case !slices.ContainsFunc(p.missing, func(c notifyq.Channel) bool { return covers(c, to.channel) }):
-		p.warn(to.channel, "jobs wait until the template is corrected: "+reason)
+		p.warn(contact.channel, "the default language is used: "+reason)
+	case !slices.ContainsFunc(p.missingChannels, func(c notifyq.Channel) bool { return covers(c, contact.channel) }):
+		p.warn(contact.channel, "jobs wait until the template is corrected: "+reason)
 	}
 	return nil
 }
 
 const willFail = "the provider will probably refuse the message: "
 
-// measure warns of a plain payload that is too long for its channel. The client may have no validator that refuses it.
-func (p *payloads) measure(to *contact, payload []byte) {
-	limits := limitsOf(to.channel, []byte(to.subscription))
+// warnIfTooLong warns of a plain payload that is too long for its channel. The client may have no validator that refuses it.
+func (p *payloadBuilder) warnIfTooLong(contact *contact, payload []byte) {
+	limits := limitsOf(contact.channel, []byte(contact.subscription))
 	if limits == "" || limits == size.Unlimited {
 		return
 	}
 
 	if broken := size.Check(limits, payload); len(broken) > 0 {
-		p.warn(to.channel, willFail+broken[0].Field+" "+broken[0].Rule)
+		p.warn(contact.channel, willFail+broken[0].Field+" "+broken[0].Rule)
 	}
 }
 
@@ -387,8 +389,8 @@ func ruleOf(err error) string {
 	if failed, ok := errors.AsType[*content.RenderError](err); ok {
 		return failed.Cause.Error()
 	}
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok {
-		return broken.Field + " " + broken.Rule
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok {
+		return invalidErr.Field + " " + invalidErr.Rule
 	}
 	return err.Error()
 }
@@ -407,45 +409,45 @@ func templateRefusal(err error) error {
 	return err
 }
 
-// renders reports whether a payload can be rendered. It is a core.Renders.
-func (p *payloads) renders(channel string, payload []byte) bool {
-	if p.set == nil {
+// canRender reports whether a payload can be rendered. It is a core.Renders.
+func (p *payloadBuilder) canRender(channel string, payload []byte) bool {
+	if p.templates == nil {
 		return true
 	}
-	_, err := p.set.Render(notifyq.Notification{Tenant: p.tenant, Channel: notifyq.Channel(channel), Payload: payload})
+	_, err := p.templates.Render(notifyq.Notification{Tenant: p.tenant, Channel: notifyq.Channel(channel), Payload: payload})
 	return err == nil
 }
 
-func (p *payloads) template(u *User, member string, variables []byte) []byte {
-	return fmt.Appendf(nil, `{"name":%s,"locale":%s,%q:%s}`, quote(p.notice.Template), quote(u.Locale), member, variables)
+func (p *payloadBuilder) templateMember(u *User, member string, variables []byte) []byte {
+	return fmt.Appendf(nil, `{"name":%s,"locale":%s,%q:%s}`, quoteJSON(p.notice.Template), quoteJSON(u.Locale), member, variables)
 }
 
-func (p *payloads) render(u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
-	return p.renderWith(p.extra(channel), u, channel, digest)
+func (p *payloadBuilder) render(u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	return p.renderWith(p.extraFor(channel), u, channel, digest)
 }
 
-func (p *payloads) renderWith(extra []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
-	return p.renderPayload(p.unshared(extra, u), u, channel, digest)
+func (p *payloadBuilder) renderWith(extra []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+	return p.renderPayload(p.unsharedPayload(extra, u), u, channel, digest)
 }
 
-// unshared returns a user's payload without references to shared contents.
-func (p *payloads) unshared(extra []byte, u *User) []byte {
+// unsharedPayload returns a user's payload without references to shared contents.
+func (p *payloadBuilder) unsharedPayload(extra []byte, u *User) []byte {
 	if len(extra) == 0 {
 		extra = []byte(`{}`)
 	}
 	if p.lastTemplate == nil || p.lastLocale != u.Locale {
-		p.lastTemplate = p.template(u, "data", p.notice.Data)
+		p.lastTemplate = p.templateMember(u, "data", p.notice.Data)
 		p.lastLocale = u.Locale
 	}
-	return p.payload(shape{extra: extra, template: p.lastTemplate}, u)
+	return p.payloadFromShape(payloadShape{extra: extra, template: p.lastTemplate}, u)
 }
 
-func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
+func (p *payloadBuilder) renderPayload(payload []byte, u *User, channel notifyq.Channel, digest *notifyq.Digest) ([]byte, error) {
 	if channel == Inbox {
 		return p.renderInbox(payload, u, false)
 	}
 
-	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
+	rendered, err := templateaccess.RenderItem(p.templates, &templateaccess.Item{
 		Channel:   string(channel),
 		Payload:   payload,
 		TimeZone:  u.TimeZone,
@@ -454,11 +456,11 @@ func (p *payloads) renderPayload(payload []byte, u *User, channel notifyq.Channe
 		Tenant:    p.tenant,
 	})
 
-	return rendered, renamed("Template", err)
+	return rendered, withFieldName("Template", err)
 }
 
-func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
-	rendered, err := templateaccess.RenderItem(p.set, &templateaccess.Item{
+func (p *payloadBuilder) renderInbox(payload []byte, u *User, untranslated bool) ([]byte, error) {
+	rendered, err := templateaccess.RenderItem(p.templates, &templateaccess.Item{
 		Channel:      string(Inbox),
 		Payload:      payload,
 		TimeZone:     u.TimeZone,
@@ -467,13 +469,13 @@ func (p *payloads) renderInbox(payload []byte, u *User, untranslated bool) ([]by
 		Tenant:       p.tenant,
 		Untranslated: untranslated,
 	})
-	return rendered, renamed("Template", err)
+	return rendered, withFieldName("Template", err)
 }
 
 // renderItem renders an inbox item, in the default language if necessary. It returns nil if the template fails only for this user.
-func (p *payloads) renderItem(u *User) ([]byte, error) {
+func (p *payloadBuilder) renderItem(u *User) ([]byte, error) {
 	try := func(untranslated bool) ([]byte, error) {
-		rendered, err := p.renderInbox(p.unshared(p.extra(Inbox), u), u, untranslated)
+		rendered, err := p.renderInbox(p.unsharedPayload(p.extraFor(Inbox), u), u, untranslated)
 		if err != nil {
 			return nil, err
 		}
@@ -485,7 +487,7 @@ func (p *payloads) renderItem(u *User) ([]byte, error) {
 		return item, nil
 	}
 
-	stems := templateaccess.Files(p.set)[p.notice.Template]
+	stems := templateaccess.Files(p.templates)[p.notice.Template]
 	if !p.lenient || !slices.Contains(stems, "inbox") {
 		return nil, templateRefusal(err)
 	}
@@ -525,8 +527,8 @@ func (c *Client) missingFiles(ctx context.Context) ([]templateaccess.MissingFile
 	return missing, nil
 }
 
-// extra returns the entry of Notice.Extra for a channel, or else for the nearest channel that covers it.
-func (p *payloads) extra(channel notifyq.Channel) []byte {
+// extraFor returns the entry of Notice.Extra for a channel, or else for the nearest channel that covers it.
+func (p *payloadBuilder) extraFor(channel notifyq.Channel) []byte {
 	if channel == Inbox {
 		return p.inboxExtra()
 	}
@@ -544,8 +546,8 @@ func (p *payloads) extra(channel notifyq.Channel) []byte {
 	}
 }
 
-// shared returns valid JSON with references in place of its long strings, of which it may use up *left.
-func (p *payloads) shared(value []byte, left *int) ([]byte, error) {
+// shareLongStrings returns valid JSON with references in place of its long strings, of which it may use up *left.
+func (p *payloadBuilder) shareLongStrings(value []byte, left *int) ([]byte, error) {
 	if len(value) < minSharedBytes || *left == 0 {
 		return value, nil
 	}
@@ -562,7 +564,7 @@ func (p *payloads) shared(value []byte, left *int) ([]byte, error) {
 	case '{':
 		object := []byte(`{}`)
 		for name, member := range strictjson.Members(value) {
-			member, err := p.shared(member, left)
+			member, err := p.shareLongStrings(member, left)
 			if err != nil {
 				return nil, err
 			}
@@ -573,7 +575,7 @@ func (p *payloads) shared(value []byte, left *int) ([]byte, error) {
 	case '[':
 		var elements [][]byte
 		for _, element := range strictjson.Elements(value) {
-			element, err := p.shared(element, left)
+			element, err := p.shareLongStrings(element, left)
 			if err != nil {
 				return nil, err
 			}
@@ -585,7 +587,7 @@ func (p *payloads) shared(value []byte, left *int) ([]byte, error) {
 	return value, nil
 }
 
-func quote(text string) []byte {
+func quoteJSON(text string) []byte {
 	quoted, _ := json.Marshal(text) // a string cannot fail
 	return quoted
 }

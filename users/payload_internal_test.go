@@ -13,13 +13,13 @@ import (
 
 func TestLocalesShareOneCopyOfExtra(t *testing.T) {
 	t.Parallel()
-	p := payloads{
-		notice: &Notice{Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{"list":[` + strings.Repeat(`"a",`, 1000) + `"a"]}`)}},
-		limit:  func(notifyq.Channel) int { return notifyq.MaxPayloadBytes },
-		share:  func(string) (string, error) { return "id", nil },
+	p := payloadBuilder{
+		notice:       &Notice{Extra: map[notifyq.Channel]json.RawMessage{"EMAIL": []byte(`{"list":[` + strings.Repeat(`"a",`, 1000) + `"a"]}`)}},
+		payloadLimit: func(notifyq.Channel) int { return notifyq.MaxPayloadBytes },
+		share:        func(string) (string, error) { return "id", nil },
 	}
 	extra := func(locale string) *byte {
-		s, err := p.shape(&User{Locale: locale}, &contact{channel: "EMAIL"}, nil)
+		s, err := p.shapeFor(&User{Locale: locale}, &contact{channel: "EMAIL"}, nil)
 		require.NoError(t, err)
 		return &s.extra[0]
 	}

@@ -82,8 +82,8 @@ type subject struct {
 
 func (p *Preference) subject() subject { return subject{category: p.Category, channel: p.Channel} }
 
-// is reports whether p decides about s.
-func (p *Preference) is(s subject) bool {
+// appliesTo reports whether p decides about s.
+func (p *Preference) appliesTo(s subject) bool {
 	return strings.EqualFold(p.Category, s.category) && covers(p.Channel, s.channel)
 }
 
@@ -107,6 +107,7 @@ func (all choices) enabled(name string, channel notifyq.Channel, byDefault bool)
 	return all.latest(name, channel, choice{enabled: byDefault}).enabled
 }
 
+// latest returns the newest choice that covers a category and channel, or else byDefault.
 func (all choices) latest(name string, channel notifyq.Channel, byDefault choice) choice {
 	latest := byDefault
 	whole, off := all.categoryOff(name)
@@ -118,6 +119,7 @@ func (all choices) latest(name string, channel notifyq.Channel, byDefault choice
 
 		switch {
 		case ch.reset:
+			// A reset is not a choice, but it exempts the channel from an earlier opt-out of the whole category.
 			off = off && !ch.at.After(whole.at)
 		case !ch.at.Before(latest.at):
 			latest = ch
@@ -246,20 +248,20 @@ select u.ref, x.* from unnest($1::text[]::uuid[]) u (ref)
 // loadChoices returns the choices of users in any tenants, by ref. An unsubscribe entry of a past address counts as one, so it
 // follows the user to a new address, even if an old link creates it later. The worker applies the entries of the current address.
 func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.UUID) (map[uuid.UUID]choices, error) {
-	var r choiceRow
+	var row choiceRow
 	var at, sourceAt, offAt pgtype.Timestamptz
 	var offSource string
 	targets := []any{
-		&r.ref,
-		&r.tenant,
-		&r.address,
-		&r.category,
-		(*string)(&r.channel),
-		&r.enabled,
+		&row.ref,
+		&row.tenant,
+		&row.address,
+		&row.category,
+		(*string)(&row.channel),
+		&row.enabled,
 		&at,
-		&r.source,
+		&row.source,
 		&sourceAt,
-		&r.reset,
+		&row.reset,
 		&offAt,
 		&offSource,
 	}
@@ -267,16 +269,16 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 	all := map[uuid.UUID]choices{}
 	var past []choiceRow
 	err := c.query(ctx, q, choicesSQL, []any{uuid.UUIDs(refs).Strings()}, targets, func() error {
-		r.at = at.Time
-		r.sourceAt = sourceAt.Time
-		if r.address == "" {
-			all[r.ref] = append(all[r.ref], r.choice)
+		row.at = at.Time
+		row.sourceAt = sourceAt.Time
+		if row.address == "" {
+			all[row.ref] = append(all[row.ref], row.choice)
 		} else {
-			past = append(past, r)
+			past = append(past, row)
 		}
 
 		if offAt.Valid {
-			all[r.ref] = all[r.ref].withCategoryOff(r.category, offSource, offAt.Time)
+			all[row.ref] = all[row.ref].withCategoryOff(row.category, offSource, offAt.Time)
 		}
 		return nil
 	})
@@ -293,8 +295,8 @@ func (c *Client) loadChoices(ctx context.Context, q store.Querier, refs ...uuid.
 // addPastOptOuts adds the unsubscribe entries of past addresses to their users' choices.
 func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uuid.UUID]choices, past []choiceRow) error {
 	var addresses []string
-	for _, r := range past {
-		addresses = append(addresses, r.address)
+	for _, row := range past {
+		addresses = append(addresses, row.address)
 	}
 
 	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
@@ -302,17 +304,17 @@ func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uu
 		return err
 	}
 
-	for _, r := range past {
-		for _, e := range entries[r.address] {
-			at, ok := e.IsOptOutOf(r.ref, r.tenant, string(r.channel), r.at)
+	for _, row := range past {
+		for _, entry := range entries[row.address] {
+			at, ok := entry.IsOptOutOf(row.ref, row.tenant, string(row.channel), row.at)
 			if !ok {
 				continue
 			}
 
-			all[r.ref] = append(all[r.ref], choice{
-				subject:  subject{category: e.Category, channel: r.channel},
+			all[row.ref] = append(all[row.ref], choice{
+				subject:  subject{category: entry.Category, channel: row.channel},
 				at:       at,
-				fixed:    e.Source != store.FromPreference,
+				fixed:    entry.Source != store.FromPreference,
 				source:   fromAddress,
 				sourceAt: at,
 			})
@@ -322,8 +324,8 @@ func (c *Client) addPastOptOuts(ctx context.Context, q store.Querier, all map[uu
 	return nil
 }
 
-// suppressible is an address or device whose suppressions concern a user.
-type suppressible struct {
+// contactSuppressions has the suppressions of an address or device that concern a user.
+type contactSuppressions struct {
 	channel   notifyq.Channel
 	canonical string
 	address   string
@@ -341,15 +343,15 @@ select k.channel, k.canonical, k.address, k.device, k.removed_at is not null fro
            select from @user_contacts o
             where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0))`
 
-func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) ([]suppressible, error) {
-	var k suppressible
-	targets := []any{(*string)(&k.channel), &k.canonical, &k.address, &k.device, &k.past}
+func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) ([]contactSuppressions, error) {
+	var contact contactSuppressions
+	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past}
 
-	var all []suppressible
+	var all []contactSuppressions
 	var addresses []string
 	err := c.query(ctx, q, suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
-		all = append(all, k)
-		addresses = append(addresses, k.canonical)
+		all = append(all, contact)
+		addresses = append(addresses, contact.canonical)
 		return nil
 	})
 	if err != nil {
@@ -362,11 +364,11 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	}
 
 	for i := range all {
-		for _, e := range entries[all[i].canonical] {
-			if e.Spares(ref) {
-				all[i].others = append(all[i].others, e)
+		for _, entry := range entries[all[i].canonical] {
+			if entry.Spares(ref) {
+				all[i].others = append(all[i].others, entry)
 			} else {
-				all[i].entries = append(all[i].entries, e)
+				all[i].entries = append(all[i].entries, entry)
 			}
 		}
 	}
@@ -374,46 +376,47 @@ func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid
 	return all, nil
 }
 
-// removedByOptIn reports whether opting in to a category removes e. The name is empty for a whole channel. A wider entry stays,
+// removedByOptIn reports whether opting in to a category removes entry. The name is empty for a whole channel. A wider entry stays,
 // unless it was a user's own choice, which then becomes a preference again.
-func (c *Client) removedByOptIn(e *store.Suppression, name string) bool {
-	if e.Reason != store.SuppressUnsubscribe || e.AllTenants || e.Tenant != c.tenant {
+func (c *Client) removedByOptIn(entry *store.Suppression, name string) bool {
+	if entry.Reason != store.SuppressUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
 		return false
 	}
-	if e.Category == "" {
-		return e.Source == store.FromPreference
+	if entry.Category == "" {
+		return entry.Source == store.FromPreference
 	}
-	return strings.EqualFold(e.Category, name)
+	return strings.EqualFold(entry.Category, name)
 }
 
-// applySuppressions changes p if every current contact on its channel is suppressed.
-func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
-	result := *p
-	for _, k := range contacts {
-		if k.past || !covers(p.Channel, k.channel) {
+// applySuppressions changes pref if every current contact on its channel is suppressed.
+func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressions) {
+	// Work on a copy, which is discarded as soon as one contact is reachable.
+	result := *pref
+	for _, contact := range contacts {
+		if contact.past || !covers(pref.Channel, contact.channel) {
 			continue
 		}
 
 		var job store.Claimed
 		job.Tenant = c.tenant
-		job.Channel = string(k.channel)
-		job.Category = p.Category
+		job.Channel = string(contact.channel)
+		job.Category = pref.Category
 
 		reachable := true
-		for _, e := range k.entries {
-			if !suppression.Blocks(&e, &job, p.Essential) {
+		for _, entry := range contact.entries {
+			if !suppression.Blocks(&entry, &job, pref.Essential) {
 				continue
 			}
 
 			reachable = false
-			if e.Reason == store.SuppressUnsubscribe {
+			if entry.Reason == store.SuppressUnsubscribe {
 				result.Enabled = false
 			}
-			if c.removedByOptIn(&e, "") {
+			if c.removedByOptIn(&entry, "") {
 				result.ChannelOff = true
 			}
-			if !c.removedByOptIn(&e, p.Category) {
-				result.Blocked = notifyq.SuppressionReason(e.Reason)
+			if !c.removedByOptIn(&entry, pref.Category) {
+				result.Blocked = notifyq.SuppressionReason(entry.Reason)
 			}
 		}
 
@@ -422,7 +425,7 @@ func (c *Client) applySuppressions(p *Preference, contacts []suppressible) {
 		}
 	}
 
-	*p = result
+	*pref = result
 }
 
 const essentialNamesSQL = `
@@ -433,7 +436,7 @@ const isEssentialSQL = `not p.override and p.tenant = '' and p.rules ->> 'essent
 // defaultPreferences returns an entry for each declared channel. It adds one for linked if that is set and is not declared,
 // because a link must keep working after its category has changed.
 func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked subject) ([]Preference, error) {
-	categories, err := c.categories(ctx, q)
+	categories, err := c.loadCategories(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -469,23 +472,23 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 // appendDefaults adds the default preference for each channel and fallback of a category.
 func appendDefaults(list []Preference, name string, cat Category) []Preference {
 	title := cmp.Or(cat.Title, name)
-	for _, v := range cat.Via {
+	for _, via := range cat.Via {
 		list = append(list, Preference{
 			Category:    name,
 			Title:       title,
 			Description: cat.Description,
-			Channel:     v.Channel,
-			Enabled:     !v.OptIn,
+			Channel:     via.Channel,
+			Enabled:     !via.OptIn,
 		})
 
-		if v.Fallback != "" {
+		if via.Fallback != "" {
 			list = append(list, Preference{
 				Category:    name,
 				Title:       title,
 				Description: cat.Description,
-				Channel:     v.Fallback,
+				Channel:     via.Fallback,
 				Enabled:     true,
-				FallbackFor: v.Channel,
+				FallbackFor: via.Channel,
 			})
 		}
 	}
@@ -498,7 +501,7 @@ func (c *Client) listPreferences(
 	q store.Querier,
 	ref uuid.UUID,
 	linked subject,
-) ([]Preference, []suppressible, error) {
+) ([]Preference, []contactSuppressions, error) {
 	list, err := c.defaultPreferences(ctx, q, linked)
 	if err != nil {
 		return nil, nil, err
@@ -512,7 +515,7 @@ func (c *Client) applyChoices(
 	q store.Querier,
 	ref uuid.UUID,
 	defaults []Preference,
-) ([]Preference, []suppressible, error) {
+) ([]Preference, []contactSuppressions, error) {
 	all, err := c.loadChoices(ctx, q, ref)
 	if err != nil {
 		return nil, nil, err
@@ -521,11 +524,11 @@ func (c *Client) applyChoices(
 
 	list := slices.Clone(defaults)
 	for i := range list {
-		p := &list[i]
-		_, categoryOff := chosen.categoryOff(p.Category)
-		p.Enabled = p.Essential || chosen.enabled(p.Category, p.Channel, p.Enabled)
-		p.ChannelOff = !p.Essential && chosen.channelOff(p.Channel)
-		p.CategoryOff = !p.Essential && categoryOff
+		pref := &list[i]
+		_, categoryOff := chosen.categoryOff(pref.Category)
+		pref.Enabled = pref.Essential || chosen.enabled(pref.Category, pref.Channel, pref.Enabled)
+		pref.ChannelOff = !pref.Essential && chosen.channelOff(pref.Channel)
+		pref.CategoryOff = !pref.Essential && categoryOff
 	}
 
 	contacts, err := c.loadSuppressible(ctx, q, ref)
@@ -541,7 +544,7 @@ func (c *Client) applyChoices(
 
 func findPreference(list []Preference, s subject) *Preference {
 	for i := range list {
-		if list[i].is(s) {
+		if list[i].appliesTo(s) {
 			return &list[i]
 		}
 	}
@@ -555,8 +558,8 @@ func (c *Client) Preferences(ctx context.Context, id string) ([]Preference, erro
 }
 
 func (c *Client) preferences(ctx context.Context, id string, linked subject) (list []Preference, err error) {
-	err = c.readUser(ctx, "get preferences", id, func(q store.Querier, u signer) (err error) {
-		list, _, err = c.listPreferences(ctx, q, u.ref, linked)
+	err = c.readUser(ctx, "get preferences", id, func(q store.Querier, user signer) (err error) {
+		list, _, err = c.listPreferences(ctx, q, user.ref, linked)
 		return err
 	})
 	return list, err
@@ -591,7 +594,9 @@ func (c *Client) setPreferences(ctx context.Context, id, source string, linked s
 			return err
 		}
 
-		if source != fromAPI { // two tabs that each turn off one of the last two channels must see each other
+		// Serialize a user's own changes. If two tabs each turn off one of a category's last two channels, the second must see
+		// that the category is now empty.
+		if source != fromAPI {
 			if err := c.lock(ctx, q, "preferences "+ref.String()); err != nil {
 				return err
 			}
@@ -673,14 +678,14 @@ func (c *Client) changePreferences(
 func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before, after, changes []Preference) ([]Preference, error) {
 	var emptied []Preference
 	for _, change := range changes {
-		p := findPreference(before, change.subject())
-		if change.Enabled || p == nil || !p.Enabled {
+		pref := findPreference(before, change.subject())
+		if change.Enabled || pref == nil || !pref.Enabled {
 			continue
 		}
 
-		whole := Preference{Category: p.Category, Channel: AllChannels}
+		whole := Preference{Category: pref.Category, Channel: AllChannels}
 		remains := slices.ContainsFunc(after, func(o Preference) bool {
-			return o.Category == p.Category && o.Enabled && o.FallbackFor == ""
+			return o.Category == pref.Category && o.Enabled && o.FallbackFor == ""
 		})
 		if !remains && !slices.Contains(emptied, whole) {
 			emptied = append(emptied, whole)
@@ -691,12 +696,12 @@ func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before,
 		return nil, nil
 	}
 
-	declared, err := c.categories(ctx, q)
+	declared, err := c.loadCategories(ctx, q)
 	if err != nil {
 		return nil, err
 	}
 
-	undeclared := func(p Preference) bool { return declared[p.Category].Via == nil }
+	undeclared := func(pref Preference) bool { return declared[pref.Category].Via == nil }
 	return slices.DeleteFunc(emptied, undeclared), nil
 }
 
@@ -708,27 +713,27 @@ func checkChanges(prefix string, defaults, list, changes []Preference) ([]Prefer
 	given := map[subject]bool{}
 	for i, change := range changes {
 		field := fmt.Sprintf("%sPreferences[%d].", prefix, i)
-		p, err := changeTarget(field, list, change)
+		pref, err := changeTarget(field, list, change)
 		if err != nil {
 			return nil, err
 		}
 
-		if p.Essential && !change.Enabled {
+		if pref.Essential && !change.Enabled {
 			return nil, invalid(field+"Enabled", "must be true, because the category is essential")
 		}
-		if given[p.subject()] {
+		if given[pref.subject()] {
 			return nil, invalid(field+"Channel", "must not be repeated for one category")
 		}
-		given[p.subject()] = true
+		given[pref.subject()] = true
 
 		// A client that sends back the list has not chosen the entries that are off with their whole channel or category.
-		offAsWhole := (change.ChannelOff && p.ChannelOff) || (change.CategoryOff && p.CategoryOff)
-		echoed := offAsWhole && !change.Enabled && !p.Enabled
-		if p.Essential || echoed {
+		offAsWhole := (change.ChannelOff && pref.ChannelOff) || (change.CategoryOff && pref.CategoryOff)
+		echoed := offAsWhole && !change.Enabled && !pref.Enabled
+		if pref.Essential || echoed {
 			continue
 		}
 
-		wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: change.Enabled})
+		wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, Enabled: change.Enabled})
 	}
 
 	wanted = expandCategories(defaults, list, wanted)
@@ -744,14 +749,14 @@ func checkChanges(prefix string, defaults, list, changes []Preference) ([]Prefer
 // changeTarget returns the entry of list that change names, or a new one for a whole channel or category.
 func changeTarget(field string, list []Preference, change Preference) (Preference, error) {
 	if change.Category == AllCategories {
-		used := slices.ContainsFunc(list, func(p Preference) bool { return covers(change.Channel, p.Channel) })
+		used := slices.ContainsFunc(list, func(pref Preference) bool { return covers(change.Channel, pref.Channel) })
 		if !used {
 			return Preference{}, invalid(field+"Channel", "must be a channel of a declared category")
 		}
 		return Preference{Channel: change.Channel}, nil
 	}
 
-	first := slices.IndexFunc(list, func(p Preference) bool { return strings.EqualFold(p.Category, change.Category) })
+	first := slices.IndexFunc(list, func(pref Preference) bool { return strings.EqualFold(pref.Category, change.Category) })
 	if first < 0 {
 		return Preference{}, invalid(field+"Category", "must be a declared category")
 	}
@@ -759,23 +764,23 @@ func changeTarget(field string, list []Preference, change Preference) (Preferenc
 		return Preference{Category: list[first].Category, Channel: AllChannels, Essential: list[first].Essential}, nil
 	}
 
-	p := findPreference(list, change.subject())
-	if p == nil || p.Channel != change.Channel {
+	pref := findPreference(list, change.subject())
+	if pref == nil || pref.Channel != change.Channel {
 		return Preference{}, invalid(field+"Channel", "must be a channel of the category")
 	}
-	return *p, nil
+	return *pref, nil
 }
 
 // dropOverruledOptIns removes the opt-ins on the channels that wanted turns off for all categories.
 func dropOverruledOptIns(wanted []Preference) []Preference {
 	var off []notifyq.Channel
-	for _, p := range wanted {
-		if p.Category == "" && !p.Enabled {
-			off = append(off, p.Channel)
+	for _, pref := range wanted {
+		if pref.Category == "" && !pref.Enabled {
+			off = append(off, pref.Channel)
 		}
 	}
 
-	return slices.DeleteFunc(wanted, func(p Preference) bool { return p.Enabled && overlaps(p.Channel, off) })
+	return slices.DeleteFunc(wanted, func(pref Preference) bool { return pref.Enabled && overlaps(pref.Channel, off) })
 }
 
 // expandCategories replaces the opt-out of a whole category with one for each channel, which has CategoryOff. An opt-in to a whole
@@ -787,25 +792,25 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 		}
 
 		if !whole.Enabled {
-			wanted = slices.DeleteFunc(wanted, func(p Preference) bool { return p.Category == whole.Category })
+			wanted = slices.DeleteFunc(wanted, func(pref Preference) bool { return pref.Category == whole.Category })
 		}
 
-		for i, p := range list {
-			if p.Category != whole.Category {
+		for i, pref := range list {
+			if pref.Category != whole.Category {
 				continue
 			}
 
 			if !whole.Enabled {
-				wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, CategoryOff: true})
+				wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, CategoryOff: true})
 				continue
 			}
 
-			channelOn := !p.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
-				return o.Category == "" && o.Enabled && covers(o.Channel, p.Channel)
+			channelOn := !pref.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
+				return o.Category == "" && o.Enabled && covers(o.Channel, pref.Channel)
 			})
-			turnedOff := defaults[i].Enabled && !p.Enabled
-			if turnedOff && channelOn && findPreference(wanted, p.subject()) == nil {
-				wanted = append(wanted, Preference{Category: p.Category, Channel: p.Channel, Enabled: true})
+			turnedOff := defaults[i].Enabled && !pref.Enabled
+			if turnedOff && channelOn && findPreference(wanted, pref.subject()) == nil {
+				wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, Enabled: true})
 			}
 		}
 	}
@@ -815,28 +820,28 @@ func expandCategories(defaults, list, wanted []Preference) []Preference {
 
 // restoredCategories returns an opt-in for each category that is off, and whose channels are all on after wanted.
 func restoredCategories(list, wanted []Preference) []Preference {
-	enabledAfter := func(p Preference) bool {
-		if change := findPreference(wanted, p.subject()); change != nil {
+	enabledAfter := func(pref Preference) bool {
+		if change := findPreference(wanted, pref.subject()); change != nil {
 			return change.Enabled
 		}
-		return p.Enabled
+		return pref.Enabled
 	}
 
 	var restored []Preference
-	for _, p := range wanted {
-		listed := findPreference(list, p.subject())
-		if !p.Enabled || listed == nil || !listed.CategoryOff {
+	for _, pref := range wanted {
+		listed := findPreference(list, pref.subject())
+		if !pref.Enabled || listed == nil || !listed.CategoryOff {
 			continue
 		}
 
 		staysOff := slices.ContainsFunc(list, func(o Preference) bool {
-			return o.Category == p.Category && !enabledAfter(o)
+			return o.Category == pref.Category && !enabledAfter(o)
 		})
 		if staysOff {
 			continue
 		}
 
-		whole := Preference{Category: p.Category, Channel: AllChannels, Enabled: true}
+		whole := Preference{Category: pref.Category, Channel: AllChannels, Enabled: true}
 		if !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
 			restored = append(restored, whole)
 		}
@@ -879,17 +884,17 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 
 	var rows columns
 	var turnedOn []string
-	for _, p := range wanted {
-		category := strings.ToLower(p.Category)
+	for _, pref := range wanted {
+		category := strings.ToLower(pref.Category)
 		switch {
-		case p.Channel == AllChannels:
+		case pref.Channel == AllChannels:
 			turnedOn = append(turnedOn, category)
-		case p.Category == "" && p.Enabled:
-			if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(p.Channel)); err != nil {
+		case pref.Category == "" && pref.Enabled:
+			if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(pref.Channel)); err != nil {
 				return err
 			}
 		default:
-			rows.add(category, string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
+			rows.add(category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff))
 		}
 	}
 
@@ -907,21 +912,26 @@ func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid
 	return nil
 }
 
-// lifts reports whether the choice p removes an entry of the contact k.
-func (c *Client) lifts(p *Preference, k *suppressible, e *store.Suppression) bool {
-	return p.Enabled && covers(p.Channel, k.channel) && e.Channel == string(k.channel) && c.removedByOptIn(e, p.Category)
+// liftsSuppression reports whether pref removes an entry of contact.
+func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions, entry *store.Suppression) bool {
+	return pref.Enabled &&
+		covers(pref.Channel, contact.channel) &&
+		entry.Channel == string(contact.channel) &&
+		c.removedByOptIn(entry, pref.Category)
 }
 
 // shareOptOuts turns the entries that wanted will remove into preferences of their addresses' users, because any of them may have
 // opted out. It then adds the other users' preferences to contacts.
-func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference, contacts []suppressible) error {
+func (c *Client) shareOptOuts(
+	ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference, contacts []contactSuppressions,
+) error {
 	var ids []uuid.UUID
 	var addresses []string
-	for _, k := range contacts {
-		addresses = append(addresses, k.canonical)
-		for _, e := range k.entries {
-			if slices.ContainsFunc(wanted, func(p Preference) bool { return c.lifts(&p, &k, &e) }) {
-				ids = append(ids, e.ID)
+	for _, contact := range contacts {
+		addresses = append(addresses, contact.canonical)
+		for _, entry := range contact.entries {
+			if slices.ContainsFunc(wanted, func(pref Preference) bool { return c.liftsSuppression(&pref, &contact, &entry) }) {
+				ids = append(ids, entry.ID)
 			}
 		}
 	}
@@ -935,40 +945,42 @@ func (c *Client) shareOptOuts(ctx context.Context, q store.Querier, ref uuid.UUI
 		return err
 	}
 
-	for _, e := range derived {
+	for _, entry := range derived {
 		for i := range contacts {
-			if e.Owner != ref && e.Address == contacts[i].canonical {
-				contacts[i].others = append(contacts[i].others, e)
+			if entry.Owner != ref && entry.Address == contacts[i].canonical {
+				contacts[i].others = append(contacts[i].others, entry)
 			}
 		}
 	}
 	return nil
 }
 
-// wasEnabled returns the previous state of what p is about.
-func wasEnabled(before []Preference, p *Preference) bool {
-	if p.Category != "" {
-		return findPreference(before, p.subject()).Enabled
+// wasEnabled returns the previous state of what pref is about.
+func wasEnabled(before []Preference, pref *Preference) bool {
+	if pref.Category != "" {
+		return findPreference(before, pref.subject()).Enabled
 	}
-	return !slices.ContainsFunc(before, func(b Preference) bool { return b.ChannelOff && covers(p.Channel, b.Channel) })
+	return !slices.ContainsFunc(before, func(b Preference) bool { return b.ChannelOff && covers(pref.Channel, b.Channel) })
 }
 
 // updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change. There is none
 // while another user's opt-out keeps the address unsubscribed.
-func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before, wanted []Preference, contacts []suppressible) error {
+func (c *Client) updateSuppressions(
+	ctx context.Context, q store.Querier, before, wanted []Preference, contacts []contactSuppressions,
+) error {
 	var added, removed []store.Suppression
-	for _, p := range wanted {
-		if p.Channel == AllChannels { // its channels have their own entries
+	for _, pref := range wanted {
+		if pref.Channel == AllChannels { // its channels have their own entries
 			continue
 		}
 
-		changed := wasEnabled(before, &p) != p.Enabled
-		for _, k := range contacts {
-			if !covers(p.Channel, k.channel) {
+		changed := wasEnabled(before, &pref) != pref.Enabled
+		for _, contact := range contacts {
+			if !covers(pref.Channel, contact.channel) {
 				continue
 			}
 
-			announce, err := c.updateContactSuppressions(ctx, q, &p, &k, changed)
+			announce, err := c.updateContactSuppressions(ctx, q, &pref, &contact, changed)
 			if err != nil {
 				return err
 			}
@@ -978,16 +990,16 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 
 			event := store.Suppression{
 				Tenant:    c.tenant,
-				Channel:   string(k.channel),
-				Address:   k.canonical,
-				Spelling:  address.Bare(k.address),
-				Category:  p.Category,
+				Channel:   string(contact.channel),
+				Address:   contact.canonical,
+				Spelling:  address.Bare(contact.address),
+				Category:  pref.Category,
 				Reason:    store.SuppressUnsubscribe,
 				CreatedAt: time.Now(),
 				Automatic: true,
 				Event:     c.core.ReportEvents,
 			}
-			if p.Enabled {
+			if pref.Enabled {
 				removed = append(removed, event)
 			} else {
 				added = append(added, event)
@@ -1001,44 +1013,44 @@ func (c *Client) updateSuppressions(ctx context.Context, q store.Querier, before
 	return c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, removed)
 }
 
-// updateContactSuppressions removes the entries of k that the choice p lifts. It reports whether the caller must write an event
-// for the contact. changed means that p differs from the previous state.
+// updateContactSuppressions removes the entries of contact that pref lifts. It reports whether the caller must write an event
+// for the contact. changed means that pref differs from the previous state.
 func (c *Client) updateContactSuppressions(
 	ctx context.Context,
 	q store.Querier,
-	p *Preference,
-	k *suppressible,
+	pref *Preference,
+	contact *contactSuppressions,
 	changed bool,
 ) (bool, error) {
-	shared := slices.ContainsFunc(k.others, func(e store.Suppression) bool {
-		return e.Channel == string(k.channel) && strings.EqualFold(e.Category, p.Category)
+	shared := slices.ContainsFunc(contact.others, func(entry store.Suppression) bool {
+		return entry.Channel == string(contact.channel) && strings.EqualFold(entry.Category, pref.Category)
 	})
 
-	announce := changed && !k.device && !k.past && !shared
-	if !p.Enabled {
+	announce := changed && !contact.device && !contact.past && !shared
+	if !pref.Enabled {
 		return announce, nil
 	}
 
-	for _, e := range k.entries {
-		if e.Channel != string(k.channel) || e.Reason != store.SuppressUnsubscribe {
+	for _, entry := range contact.entries {
+		if entry.Channel != string(contact.channel) || entry.Reason != store.SuppressUnsubscribe {
 			continue
 		}
 
-		sameCategory := strings.EqualFold(e.Category, p.Category)
-		if !c.lifts(p, k, &e) {
-			inTenant := e.AllTenants || e.Tenant == c.tenant
-			if inTenant && (e.Category == "" || sameCategory) {
+		sameCategory := strings.EqualFold(entry.Category, pref.Category)
+		if !c.liftsSuppression(pref, contact, &entry) {
+			inTenant := entry.AllTenants || entry.Tenant == c.tenant
+			if inTenant && (entry.Category == "" || sameCategory) {
 				announce = false // the address is still unsubscribed
 			}
 			continue
 		}
 
-		if sameCategory && e.Address != "" {
+		if sameCategory && entry.Address != "" {
 			announce = false // the removal has its own event
 		}
 
 		_, err := c.core.Store.RemoveSuppressions(ctx, q, store.Removal{
-			SuppressionFilter: store.SuppressionFilter{ID: e.ID},
+			SuppressionFilter: store.SuppressionFilter{ID: entry.ID},
 			Event:             c.core.ReportEvents,
 			Silent:            shared || !sameCategory || announce,
 		})
@@ -1050,15 +1062,15 @@ func (c *Client) updateContactSuppressions(
 	return announce, nil
 }
 
-// unchangedBy reports whether importing p would change nothing.
-func (all choices) unchangedBy(p Preference) bool {
-	if _, off := all.categoryOff(p.Category); p.CategoryOff && !off {
+// unchangedBy reports whether importing pref would change nothing.
+func (all choices) unchangedBy(pref Preference) bool {
+	if _, off := all.categoryOff(pref.Category); pref.CategoryOff && !off {
 		return false
 	}
 
-	s := subject{category: strings.ToLower(p.Category), channel: p.Channel}
+	s := subject{category: strings.ToLower(pref.Category), channel: pref.Channel}
 	return slices.ContainsFunc(all, func(ch choice) bool {
 		optedOut := !ch.enabled && !ch.reset
-		return ch.subject == s && (p.Enabled || optedOut)
+		return ch.subject == s && (pref.Enabled || optedOut)
 	})
 }

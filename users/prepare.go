@@ -29,13 +29,13 @@ type userJob struct {
 }
 
 type (
-	obsoleteCall = groupcommit.Call[[]userJob, map[uuid.UUID]obsolete]
+	obsoleteCall = groupcommit.Call[[]userJob, map[uuid.UUID]staleness]
 	unreadCall   = groupcommit.Call[userJob, int]
 )
 
 // inboxReads has the shared statements of one worker.
 type inboxReads struct {
-	obsolete groupcommit.Group[[]userJob, map[uuid.UUID]obsolete]
+	obsolete groupcommit.Group[[]userJob, map[uuid.UUID]staleness]
 	unread   groupcommit.Group[userJob, int]
 }
 
@@ -61,20 +61,21 @@ func newInboxReads(c *Client) *inboxReads {
 
 // skipRead cancels a job whose inbox item has been read, and removes read and retracted items from a digest. It must run before
 // rendering.
-func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
-	unlessRead := h.unlessRead(d.Category, d.Channel)
-	mayHaveInboxItem := d.User != "" && !d.Sensitive
-	needsCheck := unlessRead || len(d.Items) > 0
+func (h *hooks) skipRead(ctx context.Context, delivery *notifyq.Delivery) error {
+	unlessRead := h.unlessRead(delivery.Category, delivery.Channel)
+	mayHaveInboxItem := delivery.User != "" && !delivery.Sensitive
+	needsCheck := unlessRead || len(delivery.Items) > 0
 	if !mayHaveInboxItem || !needsCheck {
 		return nil
 	}
 
-	gone, err := h.obsoleteJobs(ctx, d, unlessRead)
+	gone, err := h.obsoleteJobs(ctx, delivery, unlessRead)
 	if err != nil {
 		return err
 	}
 
-	if len(gone) >= max(len(d.Items), 1) {
+	// Nothing is left to send. The reason is "retracted" only if every notice was retracted.
+	if len(gone) >= max(len(delivery.Items), 1) {
 		for _, o := range gone {
 			if o.retractedAt.IsZero() {
 				return notifyq.Skip("read")
@@ -85,10 +86,10 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 
 	// Later reads are ignored, because vendors require the same content in every attempt. A retraction outranks that: a vendor
 	// compares the content with an attempt that it has accepted, so its refusal loses no message.
-	kept := slices.DeleteFunc(slices.Clone(d.Items), func(item notifyq.DigestItem) bool {
+	kept := slices.DeleteFunc(slices.Clone(delivery.Items), func(item notifyq.DigestItem) bool {
 		o := gone[item.ID]
 		switch {
-		case unlessRead && !o.readAt.IsZero() && o.readAt.Before(d.FirstAttemptAt):
+		case unlessRead && !o.readAt.IsZero() && o.readAt.Before(delivery.FirstAttemptAt):
 			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRead, Since: o.readAt})
 		case !o.retractedAt.IsZero():
 			content.Omit(ctx, item.ID, content.Omission{Reason: store.OmittedRetracted, Since: o.retractedAt})
@@ -98,22 +99,22 @@ func (h *hooks) skipRead(ctx context.Context, d *notifyq.Delivery) error {
 		return true
 	})
 
-	if len(kept) == len(d.Items) {
+	if len(kept) == len(delivery.Items) {
 		return nil
 	}
 
-	d.Items = kept
-	d.Payload, err = summaryOf(d)
+	delivery.Items = kept
+	delivery.Payload, err = summaryOf(delivery)
 	return err
 }
 
 // summaryOf returns the default payload for a digest's current items.
-func summaryOf(d *notifyq.Delivery) ([]byte, error) {
-	items := make([]digest.Item, len(d.Items))
-	for i, item := range d.Items {
+func summaryOf(delivery *notifyq.Delivery) ([]byte, error) {
+	items := make([]digest.Item, len(delivery.Items))
+	for i, item := range delivery.Items {
 		items[i] = digest.Item(item)
 	}
-	return digest.Rewrite(string(d.Channel), d.DigestKey, items)
+	return digest.Rewrite(string(delivery.Channel), delivery.DigestKey, items)
 }
 
 const (
@@ -129,29 +130,29 @@ select x.job::uuid, n.read_at, n.retracted_at from unnest($1::text[], $2::text[]
  where n.retracted_at is not null or n.read_at is not null`
 )
 
-// obsolete says why a job need not be sent.
-type obsolete struct {
+// A staleness says why a job need not be sent.
+type staleness struct {
 	readAt      time.Time // when its inbox item was first read
 	retractedAt time.Time
 }
 
-// obsoleteJobs returns d, or the items of a digest, if their notices were retracted or, with unlessRead, read.
-func (h *hooks) obsoleteJobs(ctx context.Context, d *notifyq.Delivery, unlessRead bool) (map[uuid.UUID]obsolete, error) {
+// obsoleteJobs returns delivery, or the items of a digest, if their notices were retracted or, with unlessRead, read.
+func (h *hooks) obsoleteJobs(ctx context.Context, delivery *notifyq.Delivery, unlessRead bool) (map[uuid.UUID]staleness, error) {
 	var jobs []userJob
-	for _, item := range d.Items {
-		jobs = append(jobs, userJob{id: item.ID, tenant: d.Tenant, user: d.User})
+	for _, item := range delivery.Items {
+		jobs = append(jobs, userJob{id: item.ID, tenant: delivery.Tenant, user: delivery.User})
 	}
 
 	if jobs == nil {
-		jobs = []userJob{{id: d.Key, tenant: d.Tenant, user: d.User}}
+		jobs = []userJob{{id: delivery.Key, tenant: delivery.Tenant, user: delivery.User}}
 	}
 
 	found, err := h.inbox.obsolete.Do(ctx, jobs)
 	if err != nil {
-		return nil, h.c.mapError(h.inbox.obsolete.Name, err)
+		return nil, h.client.mapError(h.inbox.obsolete.Name, err)
 	}
 
-	gone := map[uuid.UUID]obsolete{}
+	gone := map[uuid.UUID]staleness{}
 	for _, j := range jobs {
 		if o, ok := found[j.id]; ok && (unlessRead || !o.retractedAt.IsZero()) {
 			gone[j.id] = o
@@ -172,7 +173,7 @@ func (c *Client) findObsolete(ctx context.Context, calls []*obsoleteCall) (separ
 }
 
 // readObsolete returns the calls' jobs whose notices were read or retracted.
-func (c *Client) readObsolete(ctx context.Context, calls []*obsoleteCall) (map[uuid.UUID]obsolete, error) {
+func (c *Client) readObsolete(ctx context.Context, calls []*obsoleteCall) (map[uuid.UUID]staleness, error) {
 	jobs := map[uuid.UUID]userJob{}
 	var ids []string
 	for _, call := range calls {
@@ -193,14 +194,14 @@ func (c *Client) readObsolete(ctx context.Context, calls []*obsoleteCall) (map[u
 		return nil, err
 	}
 
-	found := map[uuid.UUID]obsolete{}
+	found := map[uuid.UUID]staleness{}
 	if len(notices) == 0 {
 		return found, nil
 	}
 
 	var read, retracted pgtype.Timestamptz
 	err = c.query(ctx, c.pool, obsoleteNoticesSQL, notices.args(), []any{&id, &read, &retracted}, func() error {
-		found[id] = obsolete{readAt: read.Time, retractedAt: retracted.Time}
+		found[id] = staleness{readAt: read.Time, retractedAt: retracted.Time}
 		return nil
 	})
 	if err != nil {
@@ -226,15 +227,15 @@ returning j.id, j.unread_items`
 )
 
 // withUnread lets templates read .User.Unread. The first attempt that reads it stores it with the job, for the later ones.
-func (h *hooks) withUnread(ctx context.Context, d *notifyq.Delivery) context.Context {
-	if d.User == "" {
+func (h *hooks) withUnread(ctx context.Context, delivery *notifyq.Delivery) context.Context {
+	if delivery.User == "" {
 		return ctx
 	}
 
 	return content.WithUnread(ctx, sync.OnceValues(func() (int, error) {
-		n, err := h.inbox.unread.Do(ctx, userJob{id: d.Key, tenant: d.Tenant, user: d.User})
+		n, err := h.inbox.unread.Do(ctx, userJob{id: delivery.Key, tenant: delivery.Tenant, user: delivery.User})
 		if err != nil {
-			return 0, h.c.mapError(h.inbox.unread.Name, err)
+			return 0, h.client.mapError(h.inbox.unread.Name, err)
 		}
 		return n, nil
 	}))
@@ -247,12 +248,12 @@ func (c *Client) storedUnread(ctx context.Context, calls []*unreadCall) (map[*un
 		jobs.add(call.Request.id.String(), call.Request.tenant, call.Request.user)
 	}
 
-	var n int
+	var position int
 	var unread pgtype.Int2
 	var ref pgtype.UUID
 	refs := map[*unreadCall]uuid.UUID{}
-	err := c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&n, &unread, &ref}, func() error {
-		call := calls[n-1]
+	err := c.query(ctx, c.pool, unreadItemsSQL, jobs.args(), []any{&position, &unread, &ref}, func() error {
+		call := calls[position-1]
 		call.Result = int(unread.Int16)
 		if !unread.Valid {
 			refs[call] = ref.Bytes
@@ -304,7 +305,7 @@ func (c *Client) countUnread(ctx context.Context, calls []*unreadCall) (separate
 
 // keepUnread stores the counts that need no lock, and returns them by job.
 func (c *Client) keepUnread(ctx context.Context, refs map[*unreadCall]uuid.UUID) (map[uuid.UUID]int, error) {
-	found := map[uuid.UUID]summary{}
+	found := map[uuid.UUID]inboxSummary{}
 	due, err := c.readSummaries(ctx, c.pool, slices.Collect(maps.Values(refs)), found)
 	if err != nil {
 		return nil, err
@@ -349,7 +350,7 @@ func (c *Client) countAndKeepUnread(ctx context.Context, call *unreadCall) error
 		return nil
 	}
 
-	found, err := c.summaries(ctx, []uuid.UUID{ref})
+	found, err := c.currentSummaries(ctx, []uuid.UUID{ref})
 	if err != nil {
 		return err
 	}

@@ -31,14 +31,14 @@ returning true`
 
 // addVersion sets f.replaces and f.outdated. The group stays locked until the transaction ends.
 func (f *fanOut) addVersion(ctx context.Context) error {
-	c := f.c
-	n := f.n
-	isRepeat := len(f.fresh) == 0 && len(f.known) > 0
+	c := f.client
+	n := f.notice
+	isRepeat := len(f.toNotify) == 0 && len(f.knownUsers) > 0
 	if !n.Replace || isRepeat {
 		return nil
 	}
 
-	if err := c.core.Store.LockGroup(ctx, f.q, f.group()); err != nil {
+	if err := c.core.Store.LockGroup(ctx, f.unit, f.groupKey()); err != nil {
 		return err
 	}
 
@@ -47,16 +47,19 @@ func (f *fanOut) addVersion(ctx context.Context) error {
 	version := []any{c.tenant, uuid.UUID(group[:16]).String(), hex.EncodeToString(key[:16])}
 
 	var newest time.Time
-	err := c.queryRow(ctx, f.q, newestVersionSQL, version...).Scan(&f.outdated, &newest)
+	err := c.queryRow(ctx, f.unit, newestVersionSQL, version...).Scan(&f.outdated, &newest)
 	if err != nil {
 		return err
 	}
-	if len(f.fresh) < len(f.known) { // a user's record may outlast the version
+
+	// Some users already have the notice, so this is not its first call, even if retention has deleted its version.
+	if len(f.toNotify) < len(f.knownUsers) {
 		return nil
 	}
 
-	due := latest(f.lastDue(), newest.Add(time.Microsecond))
-	err = c.queryRow(ctx, f.q, addVersionSQL, append(version, due)...).Scan(&f.replaces)
+	// Versions are ordered by due_at, so this one must be due after the newest.
+	due := latestTime(f.lastDue(), newest.Add(time.Microsecond))
+	err = c.queryRow(ctx, f.unit, addVersionSQL, append(version, due)...).Scan(&f.replaces)
 	if err != nil {
 		return err
 	}
@@ -76,27 +79,27 @@ func (f *fanOut) lastDue() time.Time {
 		wait = max(wait, via.Delay+via.Digest+via.FallbackAfter)
 	}
 
-	if f.n.Local {
+	if f.notice.Local {
 		wait += maxZoneDifference
 	}
 
-	return latest(f.now, f.n.SendAt).Add(wait)
+	return latestTime(f.now, f.notice.SendAt).Add(wait)
 }
 
-func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+func latestTime(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-func (f *fanOut) group() store.GroupKey {
-	return store.GroupKey{Tenant: f.c.tenant, Name: f.n.Group}
+func (f *fanOut) groupKey() store.GroupKey {
+	return store.GroupKey{Tenant: f.client.tenant, Name: f.notice.Group}
 }
 
 // replaceGroup cancels the group's jobs and scheduled items, except those that the call has stored.
 func (f *fanOut) replaceGroup(ctx context.Context) error {
-	if _, err := f.c.core.Store.DropScheduledItems(ctx, f.q, f.group(), f.n.Key); err != nil {
+	if _, err := f.client.core.Store.DropScheduledItems(ctx, f.unit, f.groupKey(), f.notice.Key); err != nil {
 		return err
 	}
 
 	keep := append([]uuid.UUID{}, f.jobIDs...)
 	keep = append(keep, f.fallbackIDs...)
-	_, _, err := f.c.core.Store.ReplaceGroup(ctx, f.q, f.group(), keep)
+	_, _, err := f.client.core.Store.ReplaceGroup(ctx, f.unit, f.groupKey(), keep)
 	return err
 }

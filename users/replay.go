@@ -19,12 +19,12 @@ import (
 
 var _ core.Restorer = directory{}
 
-func (c *Client) restoreEvent(k *store.Secret, topic, id, ref string) journal.Event {
+func (c *Client) restoreEvent(secret *store.Secret, topic, id, ref string) journal.Event {
 	return journal.Event{
 		Type:        topic,
 		Tenant:      c.tenant,
-		UserHash:    k.Pseudonym(store.NameUser, id),
-		ProfileHash: k.Pseudonym(store.NameProfile, ref),
+		UserHash:    secret.Pseudonym(store.NameUser, id),
+		ProfileHash: secret.Pseudonym(store.NameProfile, ref),
 	}
 }
 
@@ -36,27 +36,27 @@ func (c *Client) writePreferenceEvents(
 	ref uuid.UUID,
 	list, wanted []Preference,
 ) error {
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
-		for i, p := range wanted {
-			e := c.restoreEvent(k, journal.PreferenceChanged, id, ref.String())
-			e.Category = strings.ToLower(p.Category)
-			e.Channel = string(p.Channel)
-			e.Enabled = p.Enabled
-			if p.Channel == AllChannels {
-				first := slices.IndexFunc(list, func(o Preference) bool { return o.Category == p.Category })
-				e.WholeCategory = true
-				e.Removed = true
-				e.Channel = string(list[first].Channel)
+		for i, pref := range wanted {
+			event := c.restoreEvent(secret, journal.PreferenceChanged, id, ref.String())
+			event.Category = strings.ToLower(pref.Category)
+			event.Channel = string(pref.Channel)
+			event.Enabled = pref.Enabled
+			if pref.Channel == AllChannels {
+				first := slices.IndexFunc(list, func(o Preference) bool { return o.Category == pref.Category })
+				event.WholeCategory = true
+				event.Removed = true
+				event.Channel = string(list[first].Channel)
 			}
 
-			events = append(events, e)
+			events = append(events, event)
 
 			// A category's opt-out has its own event, which a later choice about the channel does not replace.
-			firstOfCategory := i == 0 || wanted[i-1].Category != p.Category
-			if p.CategoryOff && firstOfCategory {
-				e.WholeCategory = true
-				events = append(events, e)
+			firstOfCategory := i == 0 || wanted[i-1].Category != pref.Category
+			if pref.CategoryOff && firstOfCategory {
+				event.WholeCategory = true
+				events = append(events, event)
 			}
 		}
 
@@ -85,13 +85,13 @@ returning true`
 )
 
 // ReplayPreference implements core.Restorer.
-func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
-	c := d.ForTenant(e.Tenant)
-	if e.Type == journal.TimingChanged {
-		return c.replayTiming(ctx, id, e)
+func (d directory) ReplayPreference(ctx context.Context, id string, event *journal.Event) (changed bool, err error) {
+	c := d.ForTenant(event.Tenant)
+	if event.Type == journal.TimingChanged {
+		return c.replayTiming(ctx, id, event)
 	}
 
-	at := e.At.Format(time.RFC3339Nano)
+	at := event.At.Format(time.RFC3339Nano)
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
 		ref, err := c.lockUser(ctx, q, id)
 		if err != nil {
@@ -103,18 +103,18 @@ func (d directory) ReplayPreference(ctx context.Context, id string, e *journal.E
 		}
 
 		switch {
-		case e.WholeCategory && e.Removed:
-			return run(turnCategoryOnSQL, e.Category, at)
-		case e.WholeCategory:
-			return run(replayCategoryOffSQL, e.Category, e.Channel, at)
-		case e.Removed:
-			changed, err = c.core.Store.ResetPreference(ctx, q, c.tenant, ref, e.Category, e.Channel, e.At)
+		case event.WholeCategory && event.Removed:
+			return run(turnCategoryOnSQL, event.Category, at)
+		case event.WholeCategory:
+			return run(replayCategoryOffSQL, event.Category, event.Channel, at)
+		case event.Removed:
+			changed, err = c.core.Store.ResetPreference(ctx, q, c.tenant, ref, event.Category, event.Channel, event.At)
 			return err
-		case e.Enabled && e.Category == "":
-			return run(replayChannelOnSQL, e.Channel, at)
+		case event.Enabled && event.Category == "":
+			return run(replayChannelOnSQL, event.Channel, at)
 		}
 
-		return run(replayChoiceSQL, e.Category, e.Channel, at, e.Enabled)
+		return run(replayChoiceSQL, event.Category, event.Channel, at, event.Enabled)
 	})
 
 	return changed, err
@@ -139,23 +139,23 @@ func (c *Client) writeContactEvents(ctx context.Context, q store.Querier, change
 		return nil
 	}
 
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for _, change := range changes {
-			e := journal.Event{
+			event := journal.Event{
 				Type:          journal.ContactChanged,
 				Tenant:        c.tenant,
 				Channel:       string(change.channel),
 				Device:        change.device,
 				Removed:       change.removed,
-				AddressHashes: []string{k.Pseudonym(store.NameContact, change.canonical)},
+				AddressHashes: []string{secret.Pseudonym(store.NameContact, change.canonical)},
 			}
 
 			if change.ref != "" {
-				e.ProfileHash = k.Pseudonym(store.NameProfile, change.ref)
+				event.ProfileHash = secret.Pseudonym(store.NameProfile, change.ref)
 			}
 
-			events = append(events, e)
+			events = append(events, event)
 		}
 
 		return events
@@ -219,17 +219,17 @@ select count(*) filter (where named and remains) > 0, coalesce(not bool_or(named
 // ReplayWithdrawal implements core.Restorer.
 func (d directory) ReplayWithdrawal(
 	ctx context.Context,
-	e *journal.Event,
+	event *journal.Event,
 	w store.Withdrawal,
 	keys map[uuid.UUID]string,
 ) (changed bool, err error) {
-	c := d.ForTenant(e.Tenant)
+	c := d.ForTenant(event.Tenant)
 	var group, dueFrom string
-	if e.GroupHash != "" {
+	if event.GroupHash != "" {
 		group = hex.EncodeToString(w.Scope[:])
 	}
-	if !e.DueFrom.IsZero() {
-		dueFrom = e.DueFrom.Format(time.RFC3339Nano)
+	if !event.DueFrom.IsZero() {
+		dueFrom = event.DueFrom.Format(time.RFC3339Nano)
 	}
 
 	err = c.atomically(ctx, "replay", func(q store.Querier) error {
@@ -237,11 +237,11 @@ func (d directory) ReplayWithdrawal(
 		var tombstones columns
 		for _, ref := range w.Refs {
 			var cleared, reused bool
-			due := pgtype.Timestamptz{Time: e.At}
+			due := pgtype.Timestamptz{Time: event.At}
 
 			key := keys[ref]
 			if key != "" {
-				args := []any{c.tenant, key, dueFrom, e.At, group}
+				args := []any{c.tenant, key, dueFrom, event.At, group}
 				if err := c.queryRow(ctx, q, replayWithdrawalSQL, args...).Scan(&cleared, &reused, &due); err != nil {
 					return err
 				}
@@ -253,7 +253,7 @@ func (d directory) ReplayWithdrawal(
 			}
 
 			if key != "" {
-				cancelled, err := c.cancelOlderJobs(ctx, q, key, e.At, group)
+				cancelled, err := c.cancelOlderJobs(ctx, q, key, event.At, group)
 				if err != nil {
 					return err
 				}

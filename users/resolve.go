@@ -33,9 +33,9 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	worker := *c
 	worker.tx = nil
 	worker.sqlTx = nil
-	worker.broken = nil
+	worker.setupErr = nil
 
-	h := &hooks{c: &worker, inbox: newInboxReads(&worker)}
+	h := &hooks{client: &worker, inbox: newInboxReads(&worker)}
 	h.cache.Store(new(cachedCategories))
 	h.stages = &userStages{
 		Queue:            c.root,
@@ -53,22 +53,22 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	cfg.Client = cmp.Or(cfg.Client, c.root)
 
 	// A worker runs the stages itself. These hooks are for programs that call them.
-	cfg.Resolve = around(h.stages, h.resolve, cfg.Resolve, nil)
+	cfg.Resolve = wrapHook(h.stages, h.resolve, cfg.Resolve, nil)
 	if h.stages.IsWithoutOwnHook(cfg.Prepare) {
 		cfg.Prepare = h.prepareOnly
 	} else {
-		cfg.Prepare = around(h.stages, h.beforeHook, cfg.Prepare, h.render)
+		cfg.Prepare = wrapHook(h.stages, h.beforeHook, cfg.Prepare, h.render)
 	}
 }
 
 type userStages = core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]
 
-func (h *hooks) prepareOnly(ctx context.Context, d *notifyq.Delivery) error {
-	return around(h.stages, h.beforeHook, nil, h.render)(ctx, d)
+func (h *hooks) prepareOnly(ctx context.Context, delivery *notifyq.Delivery) error {
+	return wrapHook(h.stages, h.beforeHook, nil, h.render)(ctx, delivery)
 }
 
-// around returns a hook that runs before, own and after, each of which may be nil. If the stages have begun, it runs only own.
-func around[T any](stages *userStages, before, own, after func(context.Context, T) error) func(context.Context, T) error {
+// wrapHook returns a hook that runs before, own and after, each of which may be nil. If the stages have begun, it runs only own.
+func wrapHook[T any](stages *userStages, before, own, after func(context.Context, T) error) func(context.Context, T) error {
 	return func(ctx context.Context, v T) error {
 		steps := []func(context.Context, T) error{before, own, after}
 		if stages.Began(ctx) {
@@ -90,7 +90,7 @@ func around[T any](stages *userStages, before, own, after func(context.Context, 
 
 // hooks is the state of one worker's hooks.
 type hooks struct {
-	c      *Client
+	client *Client
 	stages *userStages
 	inbox  *inboxReads
 	cache  atomic.Pointer[cachedCategories] // refreshed by resolve, which a user's job passes first
@@ -107,7 +107,7 @@ func (h *hooks) refreshCache(ctx context.Context, q store.Querier) error {
 		return nil
 	}
 
-	all, err := h.c.categories(ctx, q)
+	all, err := h.client.loadCategories(ctx, q)
 	if err != nil {
 		return err
 	}
@@ -132,70 +132,71 @@ func (h *hooks) declaredName(name string) string {
 
 func (h *hooks) unlessRead(name string, channel notifyq.Channel) bool {
 	category := h.cache.Load().all[name]
-	via := category.via(channel)
+	via := category.viaFor(channel)
 	return via != nil && via.UnlessRead
 }
 
-func (h *hooks) offersQuietHours(ctx context.Context, j *store.Claimed) (bool, error) {
-	if err := h.refreshCache(ctx, h.c.pool); err != nil {
+func (h *hooks) offersQuietHours(ctx context.Context, job *store.Claimed) (bool, error) {
+	if err := h.refreshCache(ctx, h.client.pool); err != nil {
 		return false, err
 	}
-	category := h.cache.Load().all[h.declaredName(j.Category)]
-	return category.offersQuietHours(notifyq.Channel(j.Channel)), nil
+	category := h.cache.Load().all[h.declaredName(job.Category)]
+	return category.offersQuietHours(notifyq.Channel(job.Channel)), nil
 }
 
-// needsPrepare spares most jobs the Prepare hook, which costs as much as the rest of the worker.
-func (h *hooks) needsPrepare(j *store.Claimed) bool {
-	if j.DigestSize > 0 || j.Templated || j.Packed || content.IsTemplate(j.Payload) {
+// needsPrepare reports whether a job must pass the Prepare hook. Most jobs skip the hook, which costs as much as the
+// rest of the worker.
+func (h *hooks) needsPrepare(job *store.Claimed) bool {
+	if job.DigestSize > 0 || job.Templated || job.Packed || content.IsTemplate(job.Payload) {
 		return true
 	}
-	return j.User != "" && h.unlessRead(j.Category, notifyq.Channel(j.Channel))
+	return job.User != "" && h.unlessRead(job.Category, notifyq.Channel(job.Channel))
 }
 
 // beforeHook has the steps that come before the application's Prepare hook.
-func (h *hooks) beforeHook(ctx context.Context, d *notifyq.Delivery) error {
-	if err := h.skipRead(ctx, d); err != nil {
+func (h *hooks) beforeHook(ctx context.Context, delivery *notifyq.Delivery) error {
+	if err := h.skipRead(ctx, delivery); err != nil {
 		return err
 	}
 
-	h.beginChosen(ctx, d)
+	h.beginChosen(ctx, delivery)
 	return nil
 }
 
 // render has the steps that come after the application's Prepare hook.
-func (h *hooks) render(ctx context.Context, d *notifyq.Delivery) error {
+func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery) error {
 	var err error
-	if set := h.c.cfg.Templates; set != nil {
-		err = set.Prepare(h.withUnread(ctx, d), d)
+	if set := h.client.cfg.Templates; set != nil {
+		err = set.Prepare(h.withUnread(ctx, delivery), delivery)
 	} else {
-		err = finishChosen(ctx, d)
+		err = finishChosen(ctx, delivery)
 	}
 	if err != nil {
 		return err
 	}
 
-	keepSubscription(d)
+	keepSubscription(delivery)
 	return nil
 }
 
 // keepSubscription gives a digest for a device the subscription of its items, without which it cannot be sent.
-func keepSubscription(d *notifyq.Delivery) {
-	if d.User == "" || len(d.Items) == 0 {
+func keepSubscription(delivery *notifyq.Delivery) {
+	if delivery.User == "" || len(delivery.Items) == 0 {
 		return
 	}
 
-	item := d.Items[len(d.Items)-1].Payload
+	item := delivery.Items[len(delivery.Items)-1].Payload
 	if !strictjson.Valid(item) {
 		return
 	}
 
 	subscription := strictjson.Member(item, "subscription")
-	if subscription == nil || !strictjson.Valid(d.Payload) || strictjson.Member(d.Payload, "subscription") != nil {
+	if subscription == nil || !strictjson.Valid(delivery.Payload) || strictjson.Member(delivery.Payload, "subscription") != nil {
 		return
 	}
 
-	if hasMembers(d.Payload) {
-		d.Payload = strictjson.WithMember(d.Payload, "subscription", subscription)
+	if hasMembers(delivery.Payload) {
+		delivery.Payload = strictjson.WithMember(delivery.Payload, "subscription", subscription)
 	}
 }
 
@@ -247,9 +248,9 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 		return nil
 	}
 
-	c := h.c
+	c := h.client
 	return c.read(ctx, "resolve users", func(q store.Querier) error {
-		if slices.ContainsFunc(targets, func(t *notifyq.Target) bool { return t.Category != "" }) {
+		if slices.ContainsFunc(targets, func(target *notifyq.Target) bool { return target.Category != "" }) {
 			if err := h.refreshCache(ctx, q); err != nil {
 				return err
 			}
@@ -260,9 +261,10 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			return err
 		}
 
+		// Read choices only for the users who may have some. Essential jobs ignore them.
 		refs := map[uuid.UUID]bool{}
-		for i, t := range targets {
-			if !t.Essential && found[i].mayHaveChosen {
+		for i, target := range targets {
+			if !target.Essential && found[i].mayHaveChosen {
 				refs[found[i].ref] = true
 			}
 		}
@@ -275,10 +277,10 @@ func (h *hooks) resolve(ctx context.Context, targets []*notifyq.Target) error {
 			}
 		}
 
-		for i, t := range targets {
-			category := categories[t.Category]
-			allowed := t.Essential || chosen[found[i].ref].allow(t.Category, category.via(t.Channel), t.Channel)
-			c.apply(t, &found[i], allowed)
+		for i, target := range targets {
+			category := categories[target.Category]
+			allowed := target.Essential || chosen[found[i].ref].allow(target.Category, category.viaFor(target.Channel), target.Channel)
+			c.applyResolution(target, &found[i], allowed)
 		}
 
 		return c.applyQuietHours(ctx, q, targets, found, categories)
@@ -295,10 +297,10 @@ func (c *Client) applyQuietHours(
 ) error {
 	var users columns
 	var offered []int
-	for i, t := range targets {
-		category := categories[t.Category]
-		if !t.Essential && found[i].ref != uuid.Nil && category.offersQuietHours(t.Channel) {
-			users.add(t.Tenant, found[i].ref.String())
+	for i, target := range targets {
+		category := categories[target.Category]
+		if !target.Essential && found[i].ref != uuid.Nil && category.offersQuietHours(target.Channel) {
+			users.add(target.Tenant, found[i].ref.String())
 			offered = append(offered, i)
 		}
 	}
@@ -318,7 +320,8 @@ func (c *Client) applyQuietHours(
 	return nil
 }
 
-// readResolutions also returns the targets' categories. Those in the cache would let a job pass in a new opt-in category.
+// readResolutions returns a resolution for each target, and the targets' categories. It reads the categories again,
+// because a stale cache would let a job pass in a new opt-in category.
 func (h *hooks) readResolutions(
 	ctx context.Context,
 	q store.Querier,
@@ -327,33 +330,33 @@ func (h *hooks) readResolutions(
 	var rows columns
 	sql := resolveUsersSQL
 	asked := map[string]bool{"": true}
-	for _, t := range targets {
+	for _, target := range targets {
 		declared := ""
-		if !t.Essential && !asked[t.Category] {
+		if !target.Essential && !asked[target.Category] {
 			sql = resolveSQL
-			declared = h.declaredName(t.Category)
-			asked[t.Category] = true
+			declared = h.declaredName(target.Category)
+			asked[target.Category] = true
 		}
 
-		canonical := h.c.core.Canonical(string(t.Channel), t.Recipient)
-		rows.add(t.Tenant, t.User, strings.ToLower(t.Category), string(t.Channel), canonical, declared)
+		canonical := h.client.core.Canonical(string(target.Channel), target.Recipient)
+		rows.add(target.Tenant, target.User, strings.ToLower(target.Category), string(target.Channel), canonical, declared)
 	}
 
 	found := make([]resolution, len(targets))
 	categories := map[string]Category{}
 
-	var n int // the target's position, from 1
-	var r resolution
+	var position int // the target's position, from 1
+	var resolved resolution
 	var ref pgtype.UUID
 	var address, definition pgtype.Text
-	fields := []any{&definition, &n, &ref, &r.secret, &r.erasing, &r.zone, &address, &r.mayHaveChosen}
+	fields := []any{&definition, &position, &ref, &resolved.secret, &resolved.erasing, &resolved.zone, &address, &resolved.mayHaveChosen}
 
-	err := h.c.query(ctx, q, sql, rows.args(), fields, func() error {
+	err := h.client.query(ctx, q, sql, rows.args(), fields, func() error {
 		if ref.Valid {
-			r.ref = ref.Bytes
-			r.current = !address.Valid
-			r.address = address.String
-			found[n-1] = r
+			resolved.ref = ref.Bytes
+			resolved.current = !address.Valid
+			resolved.address = address.String
+			found[position-1] = resolved
 		}
 
 		if definition.Valid {
@@ -361,7 +364,7 @@ func (h *hooks) readResolutions(
 			if err := json.Unmarshal([]byte(definition.String), &category); err != nil {
 				return err
 			}
-			categories[targets[n-1].Category] = category
+			categories[targets[position-1].Category] = category
 		}
 		return nil
 	})
@@ -372,24 +375,25 @@ func (h *hooks) readResolutions(
 	return found, categories, nil
 }
 
-// apply checks preferences before contacts, so that a user who has opted out gets no fallback either.
-func (c *Client) apply(t *notifyq.Target, r *resolution, allowed bool) {
-	t.TimeZone = cmp.Or(r.zone, t.TimeZone) // also if it is unreachable, because a digest item ignores that
+// applyResolution checks preferences before contacts, so that a user who has opted out gets no fallback either.
+func (c *Client) applyResolution(target *notifyq.Target, resolved *resolution, allowed bool) {
+	// Set the zone even for an unreachable target, because a digest item ignores Unreachable.
+	target.TimeZone = cmp.Or(resolved.zone, target.TimeZone)
 	switch {
-	case r.ref == uuid.Nil:
-		t.Unreachable = unknownUser
-	case r.erasing:
-		t.Unreachable = notifyq.UnreachableErased
+	case resolved.ref == uuid.Nil:
+		target.Unreachable = unknownUser
+	case resolved.erasing:
+		target.Unreachable = notifyq.UnreachableErased
 	case !allowed:
-		t.Unreachable = notifyq.UnreachablePreference
-	case !r.current && r.address == "":
-		t.Unreachable = notifyq.UnreachableNoContact
+		target.Unreachable = notifyq.UnreachablePreference
+	case !resolved.current && resolved.address == "":
+		target.Unreachable = notifyq.UnreachableNoContact
 	default:
-		if !r.current {
-			t.Recipient = r.address
+		if !resolved.current {
+			target.Recipient = resolved.address
 		}
-		if t.Category != "" {
-			t.UnsubscribeURL = c.unsubscribeURL(r.ref, r.secret, t.Category, t.Channel)
+		if target.Category != "" {
+			target.UnsubscribeURL = c.unsubscribeURL(resolved.ref, resolved.secret, target.Category, target.Channel)
 		}
 	}
 }

@@ -89,7 +89,7 @@ func (c *Client) Retract(ctx context.Context, r Retraction) (done Retracted, err
 	return done, nil
 }
 
-// The orders rule out the indexes that start with the tenant.
+// The ORDER BY clauses keep the planner from choosing an index that starts with the tenant.
 const (
 	ofKeySQL   = ` from @user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key`
 	ofGroupSQL = ` from @user_notices n where n.group_name = any(array[$2::text]) and n.tenant = $1 and n.group_name <> '' order by n.group_name`
@@ -154,19 +154,19 @@ select f.ref, f.key
 
 // awaitReader waits for an open transaction that has shown or expired one of the items; see probe. It holds none of the other
 // items meanwhile.
-func (c *Client) awaitReader(ctx context.Context, q store.Querier, r Retraction) error {
-	if !c.joined() {
+func (c *Client) awaitReader(ctx context.Context, q store.Querier, retraction Retraction) error {
+	if !c.inCallerTx() {
 		return nil
 	}
 
 	sql := lockedItemOfKeySQL
-	if r.Group != "" {
+	if retraction.Group != "" {
 		sql = lockedItemOfGroupSQL
 	}
 
 	var ref uuid.UUID
 	var key string
-	if err := c.probe(ctx, q, sql, []any{c.tenant, r.name()}, []any{&ref, &key}); err != nil {
+	if err := c.probe(ctx, q, sql, []any{c.tenant, retraction.name()}, []any{&ref, &key}); err != nil {
 		return err
 	}
 	if ref == uuid.Nil {
@@ -175,55 +175,55 @@ func (c *Client) awaitReader(ctx context.Context, q store.Querier, r Retraction)
 	return c.probe(ctx, q, awaitItemSQL, []any{c.tenant, ref, key}, []any{nil})
 }
 
-func (c *Client) retract(ctx context.Context, q store.Querier, r Retraction) (Retracted, error) {
-	now, err := c.lockForRetraction(ctx, q, r)
+func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retraction) (Retracted, error) {
+	now, err := c.lockForRetraction(ctx, q, retraction)
 	if err != nil {
 		return Retracted{}, err
 	}
 
 	var done Retracted
-	keys, changed, err := c.clearNotices(ctx, q, &done, r, now)
+	keys, changed, err := c.clearNotices(ctx, q, &done, retraction, now)
 	if err != nil {
 		return Retracted{}, err
 	}
 
 	jobsSQL := jobsOfKeySQL
-	if r.Group != "" {
+	if retraction.Group != "" {
 		jobsSQL = jobsOfGroupSQL
 	}
-	if _, err := c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, r.name(), wire.NoticeInfix); err != nil {
+	if _, err := c.cancelJobs(ctx, q, &done, jobsSQL, c.tenant, retraction.name(), wire.NoticeInfix); err != nil {
 		return Retracted{}, err
 	}
 
-	if err := c.core.Store.WriteWithdrawal(ctx, q, c.tenant, r.Group, keys, time.Time{}); err != nil {
+	if err := c.core.Store.WriteWithdrawal(ctx, q, c.tenant, retraction.Group, keys, time.Time{}); err != nil {
 		return Retracted{}, err
 	}
 
 	if changed > 0 {
-		group := store.GroupKey{Tenant: c.tenant, Name: r.Group}
+		group := store.GroupKey{Tenant: c.tenant, Name: retraction.Group}
 		if err := c.core.Store.AuditRetraction(ctx, q, group, changed, core.ActorOf(ctx)); err != nil {
 			return Retracted{}, err
 		}
 	}
 
 	var ungrouped bool
-	if r.Group != "" {
+	if retraction.Group != "" {
 		if err := c.queryRow(ctx, q, ungroupedSQL, c.tenant).Scan(&ungrouped); err != nil {
 			return Retracted{}, err
 		}
 	}
 
-	done.Warning = retractWarning(r, done.Notices, ungrouped)
+	done.Warning = retractWarning(retraction, done.Notices, ungrouped)
 	return done, nil
 }
 
 // lockForRetraction locks the key or group, and makes sure that q sees all of its notices. It returns the database's time.
-func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, r Retraction) (time.Time, error) {
-	if err := c.awaitReader(ctx, q, r); err != nil {
+func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, retraction Retraction) (time.Time, error) {
+	if err := c.awaitReader(ctx, q, retraction); err != nil {
 		return time.Time{}, err
 	}
 
-	now, oldSnapshot, err := c.lockExclusively(ctx, q, r)
+	now, oldSnapshot, err := c.lockExclusively(ctx, q, retraction)
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -232,10 +232,10 @@ func (c *Client) lockForRetraction(ctx context.Context, q store.Querier, r Retra
 	}
 
 	noticesSQL := noticesOfKeySQL
-	if r.Group != "" {
+	if retraction.Group != "" {
 		noticesSQL = noticesOfGroupSQL
 	}
-	if err := c.checkSnapshot(ctx, q, noticesSQL, r.name()); err != nil {
+	if err := c.checkSnapshot(ctx, q, noticesSQL, retraction.name()); err != nil {
 		return time.Time{}, err
 	}
 
@@ -248,13 +248,13 @@ func (c *Client) clearNotices(
 	ctx context.Context,
 	q store.Querier,
 	done *Retracted,
-	r Retraction,
+	retraction Retraction,
 	now time.Time,
 ) (keys []string, changed int, err error) {
 	clearSQL := retractKeySQL
-	if r.Group != "" {
+	if retraction.Group != "" {
 		clearSQL = retractGroupSQL
-		if err := c.exec(ctx, q, restoreGroupSQL, c.tenant, r.Group, wire.NoticeInfix); err != nil {
+		if err := c.exec(ctx, q, restoreGroupSQL, c.tenant, retraction.Group, wire.NoticeInfix); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -265,11 +265,11 @@ func (c *Client) clearNotices(
 	targets := []any{&key, &notices, &items, &cleared, &due}
 
 	var tombstones columns
-	err = c.query(ctx, q, clearSQL, []any{c.tenant, r.name()}, targets, func() error {
+	err = c.query(ctx, q, clearSQL, []any{c.tenant, retraction.name()}, targets, func() error {
 		done.Notices += notices
 		done.Items += items
 		changed += cleared
-		addTombstone(&tombstones, key, r.Group, due.Time)
+		addTombstone(&tombstones, key, retraction.Group, due.Time)
 		keys = append(keys, key)
 		return nil
 	})
@@ -277,9 +277,9 @@ func (c *Client) clearNotices(
 		return nil, 0, err
 	}
 
-	if done.Notices == 0 && r.Key != "" { // the notice may still arrive
-		addTombstone(&tombstones, r.Key, "", now)
-		keys = append(keys, r.Key)
+	if done.Notices == 0 && retraction.Key != "" { // the notice may still arrive
+		addTombstone(&tombstones, retraction.Key, "", now)
+		keys = append(keys, retraction.Key)
 	}
 
 	if tombstones != nil {
@@ -357,10 +357,11 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 
 	all := slices.Concat(primaries, fallbacks)
 
-	// A caller's transaction would delay the digests' other items, and could deadlock when it cancels their group.
+	// Lock the jobs' digests against claims, but only in our own transaction. A caller's would delay the digests' other
+	// items, and could deadlock when it cancels their group.
 	var held uuid.UUIDs
-	if !c.joined() {
-		held, err = c.ids(ctx, q, holdDigestsSQL, all.Strings())
+	if !c.inCallerTx() {
+		held, err = c.queryIDs(ctx, q, holdDigestsSQL, all.Strings())
 		if err != nil {
 			return nil, err
 		}
@@ -372,8 +373,8 @@ func (c *Client) cancelJobs(ctx context.Context, q store.Querier, done *Retracte
 	return all, nil
 }
 
-// ids runs a statement that returns one column of IDs.
-func (c *Client) ids(ctx context.Context, q store.Querier, sql string, args ...any) (uuid.UUIDs, error) {
+// queryIDs runs a statement that returns one column of IDs.
+func (c *Client) queryIDs(ctx context.Context, q store.Querier, sql string, args ...any) (uuid.UUIDs, error) {
 	var ids uuid.UUIDs
 	var id uuid.UUID
 	err := c.query(ctx, q, sql, args, []any{&id}, func() error {
@@ -417,8 +418,8 @@ const (
 
 // probeTombstones causes a serialization failure if the snapshot has missed a tombstone, by inserting it.
 func (f *fanOut) probeTombstones() {
-	f.q.Defer(probeSavepointSQL, nil, nil)
-	f.q.Defer(f.c.qualify(addTombstonesSQL), f.n.tombstones().args(f.c.tenant), nil)
-	f.q.Defer(undoProbeSavepointSQL, nil, nil)
-	f.q.Defer(releaseProbeSavepointSQL, nil, nil)
+	f.unit.Defer(probeSavepointSQL, nil, nil)
+	f.unit.Defer(f.client.qualify(addTombstonesSQL), f.notice.tombstones().args(f.client.tenant), nil)
+	f.unit.Defer(undoProbeSavepointSQL, nil, nil)
+	f.unit.Defer(releaseProbeSavepointSQL, nil, nil)
 }

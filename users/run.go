@@ -25,9 +25,9 @@ const (
 // suppressed.
 func (c *Client) Run(ctx context.Context) error {
 	switch {
-	case c.broken != nil:
-		return c.broken
-	case c.scoped || c.joined():
+	case c.setupErr != nil:
+		return c.setupErr
+	case c.scoped || c.inCallerTx():
 		return invalid("Client", "must be the one that New returned")
 	}
 

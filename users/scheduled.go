@@ -83,7 +83,7 @@ func (c *Client) showDue(ctx context.Context, q store.Querier, refs ...uuid.UUID
 		return nil
 	}
 
-	err = store.Atomically(ctx, q, nil, func(u *store.Unit) error { return c.showItems(ctx, u, refs, due) })
+	err = store.Atomically(ctx, q, nil, func(unit *store.Unit) error { return c.showItems(ctx, unit, refs, due) })
 	if store.IsReadOnly(err) {
 		return nil
 	}
@@ -98,7 +98,9 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 
 	var rows, expired columns
 	byCategory := map[string]*fanOut{}
-	resumed := map[uuid.UUID]time.Duration{} // a microsecond for each keeps a user's items in order
+
+	// A user's resumed items get IDs that are a microsecond apart, to keep their order.
+	resumed := map[uuid.UUID]time.Duration{}
 	for _, item := range due {
 		if item.expired {
 			expired.add(item.tenant, item.ref.String(), item.key)
@@ -107,7 +109,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 
 		f := byCategory[item.category]
 		if f == nil {
-			f = &fanOut{c: c, q: q, n: &Notice{Category: item.category}, chosen: chosen}
+			f = &fanOut{client: c, unit: q, notice: &Notice{Category: item.category}, chosen: chosen}
 			if err := f.loadCategory(ctx); err != nil {
 				return err
 			}
@@ -121,7 +123,7 @@ func (c *Client) showItems(ctx context.Context, q *store.Unit, refs []uuid.UUID,
 			resumed[item.ref] += time.Microsecond
 		}
 
-		allowed := f.allows(&addressee{ref: item.ref}, Inbox)
+		allowed := f.allowsChannel(&addressee{ref: item.ref}, Inbox)
 		rows.add(item.tenant, item.ref.String(), item.key, strconv.FormatBool(allowed), id, at)
 	}
 
@@ -144,14 +146,14 @@ select coalesce((select p.expire_after_seconds from @category_policies p where p
 
 // loadExpiry reads the policy's expiry, if the notice's inbox items or chosen digests need it.
 func (f *fanOut) loadExpiry(ctx context.Context) error {
-	via := f.category.via(Inbox)
+	via := f.category.viaFor(Inbox)
 	needed := (via != nil && via.Expire) || f.digests.timings != nil
-	if !needed || !f.n.ExpiresAt.IsZero() {
+	if !needed || !f.notice.ExpiresAt.IsZero() {
 		return nil
 	}
 
 	var seconds int64
-	err := f.c.queryRow(ctx, f.q, expireAfterSQL, f.c.tenant, f.n.Category).Scan(&seconds)
+	err := f.client.queryRow(ctx, f.unit, expireAfterSQL, f.client.tenant, f.notice.Category).Scan(&seconds)
 	if err != nil {
 		return err
 	}
@@ -161,13 +163,13 @@ func (f *fanOut) loadExpiry(ctx context.Context) error {
 }
 
 // itemExpiry returns when a user's item expires as text, or "".
-func (f *fanOut) itemExpiry(a *addressee) string {
-	at := a.expiresAt
+func (f *fanOut) itemExpiry(user *addressee) string {
+	at := user.expiresAt
 	if f.expireAfter > 0 {
-		at = latest(f.now, a.sendAt).Add(f.expireAfter)
+		at = latestTime(f.now, user.sendAt).Add(f.expireAfter)
 	}
 
-	if a.item == nil || at.IsZero() || !f.category.via(Inbox).Expire {
+	if user.item == nil || at.IsZero() || !f.category.viaFor(Inbox).Expire {
 		return ""
 	}
 
@@ -176,38 +178,38 @@ func (f *fanOut) itemExpiry(a *addressee) string {
 
 // planItem renders a user's inbox item. As with a job that waits, the preference at its time decides, but an opt-in channel also
 // needs consent now.
-func (f *fanOut) planItem(a *addressee, via *Via) (skip, error) {
-	scheduled := a.sendAt.After(f.now.Add(clockSkew))
-	pastExpiry := !a.expiresAt.IsZero() && !a.expiresAt.After(f.now)
+func (f *fanOut) planItem(user *addressee, via *Via) (skipReason, error) {
+	scheduled := user.sendAt.After(f.now.Add(clockSkew))
+	pastExpiry := !user.expiresAt.IsZero() && !user.expiresAt.After(f.now)
 	waits := scheduled || f.paused
 	needsConsentNow := !scheduled || via.OptIn
-	expired := pastExpiry && f.n.Local && (via.Expire || !f.n.SendAt.IsZero())
+	expired := pastExpiry && f.notice.Local && (via.Expire || !f.notice.SendAt.IsZero())
 
 	switch {
-	case f.n.Sensitive:
+	case f.notice.Sensitive:
 		return skipSensitive, nil
 	case expired:
 		return skipExpired, nil
 	case waits && f.outdated:
 		return skipReplaced, nil
-	case needsConsentNow && !f.allows(a, Inbox):
-		return f.whyOff(a, Inbox), nil
+	case needsConsentNow && !f.allowsChannel(user, Inbox):
+		return f.whyOff(user, Inbox), nil
 	}
 
 	if scheduled {
-		a.notice = noticeID(a.sendAt)
-		a.createdAt = a.sendAt
-		a.dueAt = latest(a.dueAt, a.sendAt)
+		user.noticeID = noticeID(user.sendAt)
+		user.createdAt = user.sendAt
+		user.dueAt = latestTime(user.dueAt, user.sendAt)
 	}
 
-	item, err := f.payloads.item(&a.User)
+	item, err := f.payloads.inboxItem(&user.User)
 	if err != nil {
 		return skipNoContent, err
 	}
 
-	a.item = item
-	a.reached = item != nil
-	if !a.reached {
+	user.item = item
+	user.reached = item != nil
+	if !user.reached {
 		return skipNoContent, nil
 	}
 	return notSkipped, nil

@@ -25,22 +25,22 @@ const (
 	maxStreams     = 10_000
 )
 
-// hub shares one query per second among a process's streams. It polls because NOTIFY would serialize the commits of all
+// streamHub shares one query per second among a process's streams. It polls because NOTIFY would serialize the commits of all
 // transactions that call Notify, and does not work through a pooler.
-type hub struct {
+type streamHub struct {
 	pollEvery      time.Duration
 	heartbeatEvery time.Duration
 	writeTimeout   time.Duration
 
-	mu      sync.Mutex
-	users   map[uuid.UUID][]*listener
-	open    int
-	stop    context.CancelFunc // ends the poller; nil while no stream is open
-	servers map[*http.Server]context.Context
+	mu          sync.Mutex
+	users       map[uuid.UUID][]*listener
+	openStreams int
+	stop        context.CancelFunc // ends the poller; nil while no stream is open
+	servers     map[*http.Server]context.Context
 }
 
-func newHub() *hub {
-	return &hub{
+func newHub() *streamHub {
+	return &streamHub{
 		pollEvery:      time.Second,
 		heartbeatEvery: 20 * time.Second,
 		writeTimeout:   10 * time.Second,
@@ -49,8 +49,8 @@ func newHub() *hub {
 	}
 }
 
-// summary is the state of an inbox. It is absolute, so a client that misses one loses nothing.
-type summary struct {
+// inboxSummary is the state of an inbox. It is absolute, so a client that misses one loses nothing.
+type inboxSummary struct {
 	Unread   int       `json:"unread"`
 	Unseen   int       `json:"unseen"`
 	NewestID uuid.UUID `json:"newestId,omitzero"`
@@ -62,12 +62,12 @@ type summary struct {
 // listener is one stream. It holds only the latest summary, so a slow client cannot delay the others.
 type listener struct {
 	ctx    context.Context // of its request, for the pool's hooks
-	latest chan summary
-	last   *summary
+	latest chan inboxSummary
+	last   *inboxSummary
 }
 
 // join adds a stream, and starts the poller for the first one.
-func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, error) {
+func (h *streamHub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -78,7 +78,7 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 			code:   "too_many_requests",
 			detail: "The user has too many open streams.",
 		}
-	case h.open >= maxStreams:
+	case h.openStreams >= maxStreams:
 		return nil, &refusal{
 			status: http.StatusServiceUnavailable,
 			code:   "overloaded",
@@ -86,36 +86,36 @@ func (h *hub) join(ctx context.Context, c *Client, ref uuid.UUID) (*listener, er
 		}
 	}
 
-	l := &listener{ctx: ctx, latest: make(chan summary, 1)}
-	h.users[ref] = append(h.users[ref], l)
-	h.open++
+	stream := &listener{ctx: ctx, latest: make(chan inboxSummary, 1)}
+	h.users[ref] = append(h.users[ref], stream)
+	h.openStreams++
 
 	if h.stop == nil {
-		var polling context.Context // outlives this stream, so it must not keep its context
-		polling, h.stop = context.WithCancel(context.Background())
-		go h.poll(polling, c) //nolint:contextcheck // each query has the values of an open stream
+		var pollCtx context.Context // outlives this stream, so it must not keep its context
+		pollCtx, h.stop = context.WithCancel(context.Background())
+		go h.poll(pollCtx, c) //nolint:contextcheck // each query has the values of an open stream
 	}
-	return l, nil
+	return stream, nil
 }
 
-func (h *hub) leave(ref uuid.UUID, l *listener) {
+func (h *streamHub) leave(ref uuid.UUID, stream *listener) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	h.users[ref] = slices.DeleteFunc(h.users[ref], func(other *listener) bool { return other == l })
+	h.users[ref] = slices.DeleteFunc(h.users[ref], func(other *listener) bool { return other == stream })
 	if len(h.users[ref]) == 0 {
 		delete(h.users, ref)
 	}
 
-	h.open--
-	if h.open == 0 {
+	h.openStreams--
+	if h.openStreams == 0 {
 		h.stop()
 		h.stop = nil
 	}
 }
 
-// shutdown returns a channel that is closed when the request's server shuts down, which would otherwise wait for streams.
-func (h *hub) shutdown(r *http.Request) <-chan struct{} {
+// shutdownSignal returns a channel that is closed when the request's server shuts down, which would otherwise wait for streams.
+func (h *streamHub) shutdownSignal(r *http.Request) <-chan struct{} {
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok {
 		return nil
@@ -134,7 +134,7 @@ func (h *hub) shutdown(r *http.Request) <-chan struct{} {
 }
 
 // poll keeps streams open during an outage, so that their clients do not all reconnect.
-func (h *hub) poll(ctx context.Context, c *Client) {
+func (h *streamHub) poll(ctx context.Context, c *Client) {
 	ticker := time.NewTicker(h.pollEvery)
 	defer ticker.Stop()
 
@@ -159,21 +159,23 @@ func (h *hub) poll(ctx context.Context, c *Client) {
 
 // update reads and publishes every stream's summary. If the pool has a hook, row-level security may hide a user from another
 // stream's context. A user then counts as erased only if the query had the context of the user's own stream.
-func (h *hub) update(ctx context.Context, c *Client, hooked bool) error {
+func (h *streamHub) update(ctx context.Context, c *Client, hooked bool) error {
 	h.mu.Lock()
 	refs := slices.Collect(maps.Keys(h.users))
 	h.mu.Unlock()
 
 	for len(refs) > 0 && ctx.Err() == nil {
-		request := h.requestOf(refs[0])
-		if request == nil {
+		requestCtx := h.requestOf(refs[0])
+		if requestCtx == nil {
 			refs = refs[1:]
 			continue
 		}
 
-		call, cancel := context.WithCancel(context.WithoutCancel(request))
+		// The query needs the request's values for the pool's hooks. It serves all streams, so it must not end with that
+		// request.
+		queryCtx, cancel := context.WithCancel(context.WithoutCancel(requestCtx))
 		stop := context.AfterFunc(ctx, cancel)
-		found, err := c.summaries(call, refs) //nolint:contextcheck // it ends with ctx
+		found, err := c.currentSummaries(queryCtx, refs) //nolint:contextcheck // it ends with ctx
 		stop()
 		cancel()
 		if err != nil {
@@ -197,7 +199,7 @@ func (h *hub) update(ctx context.Context, c *Client, hooked bool) error {
 }
 
 // requestOf returns the context of one of a user's streams, or nil if all have ended.
-func (h *hub) requestOf(ref uuid.UUID) context.Context {
+func (h *streamHub) requestOf(ref uuid.UUID) context.Context {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if streams := h.users[ref]; len(streams) > 0 {
@@ -206,7 +208,7 @@ func (h *hub) requestOf(ref uuid.UUID) context.Context {
 	return nil
 }
 
-func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID]summary) {
+func (h *streamHub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID]inboxSummary) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -216,19 +218,19 @@ func (h *hub) publish(ctx context.Context, refs []uuid.UUID, found map[uuid.UUID
 
 	for _, ref := range refs {
 		s := found[ref]
-		for _, l := range h.users[ref] {
-			if l.last != nil && *l.last == s {
+		for _, stream := range h.users[ref] {
+			if stream.last != nil && *stream.last == s {
 				continue
 			}
 
 			// Discard a summary that the stream has not sent yet.
 			select {
-			case <-l.latest:
+			case <-stream.latest:
 			default:
 			}
 
-			l.last = &s
-			l.latest <- s
+			stream.last = &s
+			stream.latest <- s
 		}
 	}
 }
@@ -252,12 +254,12 @@ select u.ref, unseen.count + seen.count, unseen.count,
       from (select n.id from @user_notices n where n.ref = u.ref and n.state = 1 and n.content is not null order by n.id desc limit $2) n) seen
  where u.ref = any($1::text[]::uuid[]) and not u.erasing`
 
-// summaries omits erased users.
-func (c *Client) summaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID]summary, error) {
+// currentSummaries omits erased users.
+func (c *Client) currentSummaries(ctx context.Context, refs []uuid.UUID) (map[uuid.UUID]inboxSummary, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	found := make(map[uuid.UUID]summary, len(refs))
+	found := make(map[uuid.UUID]inboxSummary, len(refs))
 	err := c.read(ctx, "poll inboxes", func(q store.Querier) error {
 		due, err := c.readSummaries(ctx, q, refs, found)
 		if err != nil {
@@ -283,10 +285,10 @@ func (c *Client) readSummaries(
 	ctx context.Context,
 	q store.Querier,
 	refs []uuid.UUID,
-	found map[uuid.UUID]summary,
+	found map[uuid.UUID]inboxSummary,
 ) (due []uuid.UUID, err error) {
 	var ref uuid.UUID
-	var s summary
+	var s inboxSummary
 	var hasDue bool
 	targets := []any{&ref, &s.Unread, &s.Unseen, &s.checksum, &s.NewestID, &hasDue}
 
@@ -299,20 +301,20 @@ func (c *Client) readSummaries(
 		}
 
 		found[ref] = s
-		s = summary{} // scanning NULL leaves a UUID unchanged
+		s = inboxSummary{} // scanning NULL leaves a UUID unchanged
 		return nil
 	})
 	return due, err
 }
 
 // stream sends the inbox's summary as a server-sent event at the start, and whenever it changes.
-func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) error {
-	streams := h.c.streams
-	l, err := streams.join(r.Context(), h.c, s.ref)
+func (h *handler) stream(w http.ResponseWriter, r *http.Request, sess session) error {
+	streams := h.client.streams
+	stream, err := streams.join(r.Context(), h.client, sess.ref)
 	if err != nil {
 		return err
 	}
-	defer streams.leave(s.ref, l)
+	defer streams.leave(sess.ref, stream)
 
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("Cache-Control", "no-store, no-transform")
@@ -325,15 +327,15 @@ func (h *handler) stream(w http.ResponseWriter, r *http.Request, s session) erro
 	httpserver.Uncounted(w, r)
 
 	// The response has begun, so an error can no longer be sent to the client.
-	if err := streams.sendEvents(w, r, l, s.expiry); errors.Is(err, http.ErrNotSupported) {
-		h.c.core.Log.ErrorContext(r.Context(), "users.request_failed",
+	if err := streams.sendEvents(w, r, stream, sess.expiry); errors.Is(err, http.ErrNotSupported) {
+		h.client.core.Log.ErrorContext(r.Context(), "users.request_failed",
 			"error", "middleware hides the ResponseWriter's Flush method; add an Unwrap method")
 	}
 	return nil
 }
 
 // sendEvents writes a listener's summaries and heartbeats until the stream ends. It returns an error if a write fails.
-func (h *hub) sendEvents(w http.ResponseWriter, r *http.Request, l *listener, expiry time.Time) error {
+func (h *streamHub) sendEvents(w http.ResponseWriter, r *http.Request, stream *listener, expiry time.Time) error {
 	const emptyComment = ":\n\n"
 
 	control := http.NewResponseController(w)
@@ -349,7 +351,7 @@ func (h *hub) sendEvents(w http.ResponseWriter, r *http.Request, l *listener, ex
 		return err
 	}
 
-	shutdown := h.shutdown(r)
+	shutdown := h.shutdownSignal(r)
 	expired := time.After(time.Until(expiry))
 	heartbeat := time.NewTicker(h.heartbeatEvery)
 	defer heartbeat.Stop()
@@ -361,7 +363,7 @@ func (h *hub) sendEvents(w http.ResponseWriter, r *http.Request, l *listener, ex
 		}
 
 		select {
-		case latest := <-l.latest:
+		case latest := <-stream.latest:
 			if !latest.exists {
 				return nil
 			}

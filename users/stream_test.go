@@ -78,7 +78,7 @@ func (e events) line(prefix string) string {
 	}
 }
 
-func (e events) next() (s summary) {
+func (e events) next() (s inboxSummary) {
 	e.t.Helper()
 	require.NoError(e.t, json.Unmarshal([]byte(e.line("data: ")), &s))
 	return s
@@ -95,7 +95,7 @@ func (s *site) awaitOpenStreams(n int) {
 	require.Eventually(s.t, func() bool {
 		s.streams.mu.Lock()
 		defer s.streams.mu.Unlock()
-		return s.streams.open == n
+		return s.streams.openStreams == n
 	}, time.Minute, time.Millisecond)
 }
 
@@ -110,11 +110,11 @@ func TestAStreamFollowsItsInboxUntilTheUserIsErased(t *testing.T) {
 
 	s.tell("a")
 	id := s.page(InboxParams{}).Items[0].ID
-	require.Equal(t, summary{Unread: 1, Unseen: 1, NewestID: id}, ann.next())
+	require.Equal(t, inboxSummary{Unread: 1, Unseen: 1, NewestID: id}, ann.next())
 	s.mark(Seen, "a")
-	require.Equal(t, summary{Unread: 1, NewestID: id}, ann.next())
+	require.Equal(t, inboxSummary{Unread: 1, NewestID: id}, ann.next())
 	s.mark(Read, "a")
-	require.Equal(t, summary{NewestID: id}, ann.next())
+	require.Equal(t, inboxSummary{NewestID: id}, ann.next())
 	s.mark(Archived, "a")
 	require.Zero(t, ann.next())
 
@@ -160,7 +160,7 @@ func TestAStreamEndsWhenItsTokenExpires(t *testing.T) {
 	s := newSite(t, inboxOnly)
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(s.ctx, http.MethodGet, "/me/stream", nil)
 	expiry := time.Now().Add(20 * time.Millisecond)
-	require.NoError(t, (&handler{c: s.all}).stream(w, r, session{signer: s.signer(), expiry: expiry}))
+	require.NoError(t, (&handler{client: s.all}).stream(w, r, session{signer: s.signer(), expiry: expiry}))
 	require.False(t, time.Now().Before(expiry))
 	require.Equal(t, "text/event-stream", w.Header().Get("Content-Type"))
 	s.awaitOpenStreams(0)

@@ -165,37 +165,37 @@ select x.name, coalesce(nullif(u.time_zone, ''),
  where not exists (select from @category_policies p where p.category = x.name and ` + isEssentialSQL + ` offset 0)`
 
 func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID) (offeredTiming, error) {
-	t := offeredTiming{
+	offered := offeredTiming{
 		Timing: Timing{Frequencies: []FrequencyChoice{}},
 		zones:  map[string]string{},
 	}
 
-	categories, err := c.categories(ctx, q)
+	categories, err := c.loadCategories(ctx, q)
 	if err != nil {
-		return t, err
+		return offered, err
 	}
 
 	maps.DeleteFunc(categories, func(_ string, cat Category) bool {
 		return !slices.ContainsFunc(cat.Via, Via.offersTiming)
 	})
 	if len(categories) == 0 {
-		return t, nil
+		return offered, nil
 	}
-	t.categories = categories
+	offered.categories = categories
 
 	var name, zone string
 	names := slices.Collect(maps.Keys(categories))
 	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, names}, []any{&name, &zone}, func() error {
-		t.zones[name] = zone
+		offered.zones[name] = zone
 		return nil
 	})
 	if err != nil {
-		return t, err
+		return offered, err
 	}
 
 	chosen, err := c.loadTiming(ctx, q, ref)
-	t.addOffers(chosen) // after an error, they have their defaults
-	return t, err
+	offered.addOffers(chosen) // after an error, they have their defaults
+	return offered, err
 }
 
 // addOffers adds an entry for everything that the categories offer, with the user's choice.
@@ -230,16 +230,16 @@ func (t *offeredTiming) find(s subject) *FrequencyChoice {
 
 // Timing returns a user's quiet hours, and a frequency for each channel that offers digests, or [notifyq.ErrNotFound].
 func (c *Client) Timing(ctx context.Context, id string) (Timing, error) {
-	t, err := c.timing(ctx, id)
-	return t.Timing, err
+	offered, err := c.offeredTimingOf(ctx, id)
+	return offered.Timing, err
 }
 
-func (c *Client) timing(ctx context.Context, id string) (t offeredTiming, err error) {
-	err = c.readUser(ctx, "get timing", id, func(q store.Querier, u signer) (err error) {
-		t, err = c.readTiming(ctx, q, u.ref)
+func (c *Client) offeredTimingOf(ctx context.Context, id string) (offered offeredTiming, err error) {
+	err = c.readUser(ctx, "get timing", id, func(q store.Querier, user signer) (err error) {
+		offered, err = c.readTiming(ctx, q, user.ref)
 		return err
 	})
-	return t, err
+	return offered, err
 }
 
 // SetTiming stores up to 1,600 frequencies and the quiet hours, all or none, and returns the user's whole timing. It keeps what
@@ -264,7 +264,7 @@ func (c *Client) SetTiming(ctx context.Context, id string, change Timing) (Timin
 		return Timing{}, err
 	}
 
-	if !c.joined() {
+	if !c.inCallerTx() {
 		c.core.Wake(ctx)
 	}
 	return after.Timing, nil
@@ -286,9 +286,9 @@ func (c *Client) lockForTiming(ctx context.Context, q store.Querier, id string) 
 		return uuid.Nil, err
 	}
 
-	if c.joined() {
+	if c.inCallerTx() {
 		// Callers' transactions take turns, or each could lock one setting and then need the other's. Our own do not wait for them.
-		err = c.exec(ctx, q, exclusiveLockSQL, "notifyq timing\n"+c.prefix+"\n"+ref.String())
+		err = c.exec(ctx, q, exclusiveLockSQL, "notifyq timing\n"+c.schemaPrefix+"\n"+ref.String())
 	} else {
 		// A call writes only what differs, so two at once would store a mix of their choices.
 		err = c.lock(ctx, q, "timing", ref.String())
@@ -510,32 +510,32 @@ func (c *Client) advanceWaitingJobs(ctx context.Context, q store.Querier, id str
 
 // writeTimingEvents must precede the change, so that a replay finds a stored choice newer than its own event.
 func (c *Client) writeTimingEvents(ctx context.Context, q store.Querier, id string, ref uuid.UUID, changes []timingChange) error {
-	return c.core.Store.WriteRestoreEvents(ctx, q, func(k *store.Secret) []journal.Event {
+	return c.core.Store.WriteRestoreEvents(ctx, q, func(secret *store.Secret) []journal.Event {
 		var events []journal.Event
 		for _, ch := range changes {
-			e := c.restoreEvent(k, journal.TimingChanged, id, ref.String())
-			e.Category = ch.category
-			e.Channel = string(ch.channel)
-			e.Frequency = string(ch.frequency)
+			event := c.restoreEvent(secret, journal.TimingChanged, id, ref.String())
+			event.Category = ch.category
+			event.Channel = string(ch.channel)
+			event.Frequency = string(ch.frequency)
 			quiet := quietHoursOf(ch.quiet)
-			e.QuietFrom = quiet.From
-			e.QuietUntil = quiet.Until
-			events = append(events, e)
+			event.QuietFrom = quiet.From
+			event.QuietUntil = quiet.Until
+			events = append(events, event)
 		}
 
 		return events
 	})
 }
 
-func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) (changed bool, err error) {
-	quiet, err := QuietHours{From: e.QuietFrom, Until: e.QuietUntil}.parse()
+func (c *Client) replayTiming(ctx context.Context, id string, event *journal.Event) (changed bool, err error) {
+	quiet, err := QuietHours{From: event.QuietFrom, Until: event.QuietUntil}.parse()
 	if err != nil {
 		return false, err
 	}
 
 	change := timingChange{
-		subject:   subject{category: e.Category, channel: notifyq.Channel(e.Channel)},
-		frequency: Frequency(e.Frequency),
+		subject:   subject{category: event.Category, channel: notifyq.Channel(event.Channel)},
+		frequency: Frequency(event.Frequency),
 		quiet:     quiet,
 	}
 
@@ -545,14 +545,14 @@ func (c *Client) replayTiming(ctx context.Context, id string, e *journal.Event) 
 			return err
 		}
 
-		changed, err = c.storeTiming(ctx, q, id, ref, []timingChange{change}, e.At.Format(time.RFC3339Nano))
+		changed, err = c.storeTiming(ctx, q, id, ref, []timingChange{change}, event.At.Format(time.RFC3339Nano))
 		return err
 	})
 	return changed, err
 }
 
-// stored returns everything that the user has chosen, even if no category offers it any more.
-func (t chosenTiming) stored() Timing {
+// toTiming returns everything that the user has chosen, even if no category offers it any more.
+func (t chosenTiming) toTiming() Timing {
 	all := Timing{Frequencies: []FrequencyChoice{}, QuietHours: new(quietHoursOf(t.quiet))}
 	for s, frequency := range t.frequencies {
 		all.Frequencies = append(all.Frequencies, FrequencyChoice{

@@ -82,8 +82,8 @@ func parseCredential(kind byte, text string) (credential, bool) {
 
 func (cr credential) ref() uuid.UUID { return uuid.UUID(cr.signed[1:headBytes]) }
 
-func (cr credential) signedBy(u signer) bool {
-	return len(u.secret) > 0 && hmac.Equal(cr.signature, u.signature(cr.signed))
+func (cr credential) signedBy(user signer) bool {
+	return len(user.secret) > 0 && hmac.Equal(cr.signature, user.signature(cr.signed))
 }
 
 func (u signer) token(expiry time.Time) string {
@@ -117,8 +117,8 @@ func (c *Client) unsubscribeURL(ref uuid.UUID, secret []byte, name string, chann
 		return ""
 	}
 
-	u := signer{ref: ref, secret: secret}
-	return c.cfg.URL + pagePath + u.link(subject{category: name, channel: channel})
+	user := signer{ref: ref, secret: secret}
+	return c.cfg.URL + pagePath + user.link(subject{category: name, channel: channel})
 }
 
 const (
@@ -127,58 +127,58 @@ const (
 )
 
 func (c *Client) findSigner(ctx context.Context, q store.Querier, sql string, args ...any) (signer, error) {
-	var u signer
-	if err := c.queryRow(ctx, q, sql, args...).Scan(&u.ref, &u.secret, &u.tenant, &u.id, &u.locale); err != nil {
+	var user signer
+	if err := c.queryRow(ctx, q, sql, args...).Scan(&user.ref, &user.secret, &user.tenant, &user.id, &user.locale); err != nil {
 		return signer{}, err
 	}
-	if u.ref == uuid.Nil {
+	if user.ref == uuid.Nil {
 		return signer{}, notifyq.ErrNotFound
 	}
 
-	return u, nil
+	return user, nil
 }
 
 // readUser is read for one user. It returns ErrNotFound if the user is unknown or is being erased.
-func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.Querier, u signer) error) error {
+func (c *Client) readUser(ctx context.Context, what, id string, do func(q store.Querier, user signer) error) error {
 	if err := c.checkID("ID", id); err != nil {
 		return err
 	}
 
 	return c.read(ctx, what, func(q store.Querier) error {
-		u, err := c.findSigner(ctx, q, signerByIDSQL, c.tenant, id)
+		user, err := c.findSigner(ctx, q, signerByIDSQL, c.tenant, id)
 		if err != nil {
 			return err
 		}
-		return do(q, u)
+		return do(q, user)
 	})
 }
 
-// accepts checks a signature. Only tokens depend on Config.TokenKeys, because links must outlive every key.
-func (c *Client) accepts(cr credential, u signer) bool {
-	if cr.signed[0] != kindToken {
-		return cr.signedBy(u)
+// hasValidSignature checks a signature. Only tokens depend on Config.TokenKeys, because links must outlive every key.
+func (c *Client) hasValidSignature(cred credential, user signer) bool {
+	if cred.signed[0] != kindToken {
+		return cred.signedBy(user)
 	}
-	return slices.ContainsFunc(c.tokenKeys.Derive(u.secret), func(key []byte) bool {
-		return cr.signedBy(signer{secret: key})
+	return slices.ContainsFunc(c.tokenKeys.Derive(user.secret), func(key []byte) bool {
+		return cred.signedBy(signer{secret: key})
 	})
 }
 
-// verify returns the user who signed cr, or ErrNotFound.
-func (c *Client) verify(ctx context.Context, cr credential) (signer, error) {
-	var u signer
+// verifyCredential returns the user who signed cred, or ErrNotFound.
+func (c *Client) verifyCredential(ctx context.Context, cred credential) (signer, error) {
+	var user signer
 	err := c.read(ctx, "verify credential", func(q store.Querier) (err error) {
-		u, err = c.findSigner(ctx, q, signerByRefSQL, cr.ref())
+		user, err = c.findSigner(ctx, q, signerByRefSQL, cred.ref())
 		return err
 	})
 	if err != nil {
 		return signer{}, err
 	}
 
-	otherTenant := c.scoped && c.tenant != u.tenant
-	if !c.accepts(cr, u) || otherTenant {
+	otherTenant := c.scoped && c.tenant != user.tenant
+	if !c.hasValidSignature(cred, user) || otherTenant {
 		return signer{}, notifyq.ErrNotFound
 	}
-	return u, nil
+	return user, nil
 }
 
 // Token returns a bearer token with which a user's browser or app can use the inbox and preferences at [Client.Handler].
@@ -190,9 +190,10 @@ func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (
 		return "", invalid("Lifetime", "must be from one second to 24 hours")
 	}
 
-	err = c.readUser(ctx, "create token", id, func(_ store.Querier, u signer) error {
-		u.secret = c.tokenKeys.Derive(u.secret)[0]
-		token = u.token(time.Now().Add(lifetime))
+	err = c.readUser(ctx, "create token", id, func(_ store.Querier, user signer) error {
+		// The first of Config.TokenKeys signs.
+		user.secret = c.tokenKeys.Derive(user.secret)[0]
+		token = user.token(time.Now().Add(lifetime))
 		return nil
 	})
 	return token, err
@@ -201,8 +202,8 @@ func (c *Client) Token(ctx context.Context, id string, lifetime time.Duration) (
 // PreferencesURL returns the address of a user's preference page, or [notifyq.ErrNotFound]. Without Config.URL, it is a path.
 // Anyone who has it can change the user's preferences until the user is erased, but cannot read the inbox.
 func (c *Client) PreferencesURL(ctx context.Context, id string) (link string, err error) {
-	err = c.readUser(ctx, "create link", id, func(_ store.Querier, u signer) error {
-		link = c.cfg.URL + pagePath + u.link(subject{})
+	err = c.readUser(ctx, "create link", id, func(_ store.Querier, user signer) error {
+		link = c.cfg.URL + pagePath + user.link(subject{})
 		c.warnOfURL(ctx, "create link")
 		return nil
 	})

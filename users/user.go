@@ -67,36 +67,36 @@ type contact struct {
 	device       bool
 }
 
-// checkUser validates u, and returns its normalized addresses. field prefixes the names in errors.
-func (c *Client) checkUser(field string, u *User) ([]contact, error) {
-	if err := c.checkID(field+"ID", u.ID); err != nil {
+// checkUser validates user, and returns its normalized addresses. field prefixes the names in errors.
+func (c *Client) checkUser(field string, user *User) ([]contact, error) {
+	if err := c.checkID(field+"ID", user.ID); err != nil {
 		return nil, err
 	}
-	if err := checkText(field+"Name", u.Name, maxNameBytes); err != nil {
+	if err := checkText(field+"Name", user.Name, maxNameBytes); err != nil {
 		return nil, err
 	}
 
 	switch {
-	case u.Locale != "" && (len(u.Locale) > maxLocaleBytes || !languageTag.MatchString(u.Locale)):
+	case user.Locale != "" && (len(user.Locale) > maxLocaleBytes || !languageTag.MatchString(user.Locale)):
 		return nil, invalid(field+"Locale", `must be a language tag of at most 35 bytes, such as "de-CH"`)
-	case u.TimeZone != "" && timing.Zone(u.TimeZone) == nil:
+	case user.TimeZone != "" && timing.Zone(user.TimeZone) == nil:
 		return nil, invalid(field+"TimeZone", `must be an IANA time zone, such as "Europe/Berlin"`)
-	case len(u.Addresses) > maxAddresses:
+	case len(user.Addresses) > maxAddresses:
 		return nil, tooMany(field+"Addresses", maxAddresses)
 	}
 
 	var addresses []contact
-	for _, channel := range slices.Sorted(maps.Keys(u.Addresses)) {
+	for _, channel := range slices.Sorted(maps.Keys(user.Addresses)) {
 		if err := c.checkContactChannel(field+"Addresses", channel); err != nil {
 			return nil, err
 		}
-		if u.Addresses[channel] == "" {
+		if user.Addresses[channel] == "" {
 			continue
 		}
 
-		address, err := c.contactOf(channel, u.Addresses[channel])
+		address, err := c.contactOf(channel, user.Addresses[channel])
 		if err != nil {
-			return nil, renamed(fmt.Sprintf("%sAddresses[%s]", field, channel), err)
+			return nil, withFieldName(fmt.Sprintf("%sAddresses[%s]", field, channel), err)
 		}
 
 		addresses = append(addresses, address)
@@ -136,7 +136,7 @@ returning u.id, u.ref`
 func (c *Client) Put(ctx context.Context, users ...User) error {
 	rows, err := c.checkUsers(users)
 	if err != nil {
-		return cmp.Or(c.broken, err)
+		return cmp.Or(c.setupErr, err)
 	}
 
 	err = c.read(ctx, "put users", func(q store.Querier) error {
@@ -151,7 +151,7 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 
 	c.warnOfAddresses(ctx, users)
 
-	rows = slices.DeleteFunc(rows, func(r *userRow) bool { return r.unchanged })
+	rows = slices.DeleteFunc(rows, func(row *userRow) bool { return row.unchanged })
 	if len(rows) == 0 {
 		return nil
 	}
@@ -165,7 +165,7 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 		return err
 	}
 
-	if slices.ContainsFunc(rows, func(r *userRow) bool { return r.emptied }) {
+	if slices.ContainsFunc(rows, func(row *userRow) bool { return row.emptied }) {
 		c.warn(ctx, "put users",
 			"A user was stored without Addresses, so their addresses were removed and the jobs that wait for them will be cancelled. "+
 				"Always give the whole user. To remove all addresses on purpose, give an empty Addresses.")
@@ -178,9 +178,9 @@ func (c *Client) Put(ctx context.Context, users ...User) error {
 // rowErrors joins the errors of the invalid users. A single one is not wrapped.
 func rowErrors(rows []*userRow) error {
 	var errs []error
-	for _, r := range rows {
-		if r.err != nil {
-			errs = append(errs, r.err)
+	for _, row := range rows {
+		if row.err != nil {
+			errs = append(errs, row.err)
 		}
 	}
 
@@ -202,7 +202,7 @@ type userRow struct {
 	err       error
 }
 
-func (r *userRow) beingErased() error {
+func (r *userRow) erasingError() error {
 	return invalid(r.field+"ID", "must not name a user who is being erased; repeat the erasure to finish it")
 }
 
@@ -258,23 +258,23 @@ func (c *Client) checkUsers(users []User) ([]*userRow, error) {
 	seen := make(map[string]bool, len(users))
 	imported := 0
 	for i := range users {
-		r := &userRow{User: &users[i]}
+		row := &userRow{User: &users[i]}
 		if len(users) > 1 {
-			r.field = fmt.Sprintf("Users[%d].", i)
+			row.field = fmt.Sprintf("Users[%d].", i)
 		}
 
-		r.addresses, r.err = c.checkUser(r.field, r.User)
-		if r.err == nil && seen[r.ID] {
-			r.err = invalid(r.field+"ID", "must not occur twice")
+		row.addresses, row.err = c.checkUser(row.field, row.User)
+		if row.err == nil && seen[row.ID] {
+			row.err = invalid(row.field+"ID", "must not occur twice")
 		}
 
-		imported += len(r.Preferences)
+		imported += len(row.Preferences)
 		if imported > maxImported {
-			return nil, invalid(r.field+"Preferences", fmt.Sprintf("must not bring the call to more than %d preferences", maxImported))
+			return nil, invalid(row.field+"Preferences", fmt.Sprintf("must not bring the call to more than %d preferences", maxImported))
 		}
 
-		rows[i] = r
-		seen[r.ID] = true
+		rows[i] = row
+		seen[row.ID] = true
 	}
 
 	return rows, nil
@@ -294,13 +294,13 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 		return err
 	}
 
-	rows = slices.DeleteFunc(slices.Clone(rows), func(r *userRow) bool { return r.err != nil })
+	rows = slices.DeleteFunc(slices.Clone(rows), func(row *userRow) bool { return row.err != nil })
 	if len(rows) == 0 {
 		return nil
 	}
 
 	var declared []Preference
-	imports := slices.ContainsFunc(rows, func(r *userRow) bool { return len(r.Preferences) > 0 })
+	imports := slices.ContainsFunc(rows, func(row *userRow) bool { return len(row.Preferences) > 0 })
 	if imports {
 		declared, err = c.defaultPreferences(ctx, q, subject{})
 		if err != nil {
@@ -309,32 +309,32 @@ func (c *Client) compareUsers(ctx context.Context, q store.Querier, rows []*user
 	}
 
 	ids := make([]string, len(rows))
-	for i, r := range rows {
-		ids[i] = r.ID
-		r.choices, r.err = checkChanges(r.field, declared, declared, r.Preferences)
-		r.choices = slices.DeleteFunc(r.choices, func(p Preference) bool {
-			whole := p.Category == "" || p.Channel == AllChannels
-			return whole && p.Enabled // an import must not reverse an opt-out
+	for i, row := range rows {
+		ids[i] = row.ID
+		row.choices, row.err = checkChanges(row.field, declared, declared, row.Preferences)
+		row.choices = slices.DeleteFunc(row.choices, func(pref Preference) bool {
+			whole := pref.Category == "" || pref.Channel == AllChannels
+			return whole && pref.Enabled // an import must not reverse an opt-out
 		})
 	}
 
-	var n int
+	var position int
 	var erasing bool
-	var u User
+	var storedUser User
 	var contacts, chosen []string
-	targets := []any{&n, &erasing, &u.Name, &u.Locale, &u.TimeZone, &contacts, &chosen}
+	targets := []any{&position, &erasing, &storedUser.Name, &storedUser.Locale, &storedUser.TimeZone, &contacts, &chosen}
 
 	return c.query(ctx, q, storedUsersSQL, []any{c.tenant, ids, imports}, targets, func() error {
-		r := rows[n-1]
+		row := rows[position-1]
 		if erasing {
-			r.err = r.beingErased()
+			row.err = row.erasingError()
 		}
 
-		r.choices = slices.DeleteFunc(r.choices, parseChoices(chosen).unchangedBy)
+		row.choices = slices.DeleteFunc(row.choices, parseChoices(chosen).unchangedBy)
 		stored := slices.DeleteFunc(parseContacts(contacts), func(k contact) bool { return k.device })
-		r.emptied = r.Addresses == nil && len(stored) > 0
-		r.noteRemoved(&u, stored)
-		r.unchanged = len(r.choices) == 0 && r.matches(&u, stored)
+		row.emptied = row.Addresses == nil && len(stored) > 0
+		row.noteRemoved(&storedUser, stored)
+		row.unchanged = len(row.choices) == 0 && row.matches(&storedUser, stored)
 		return nil
 	})
 }
@@ -356,9 +356,9 @@ returning 1`
 func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRow) error {
 	var users columns
 	newRefs := make(map[string]bool, len(rows))
-	for _, r := range rows {
+	for _, row := range rows {
 		ref := uuid.NewString()
-		users.add(r.ID, r.Name, r.Locale, r.TimeZone, ref, newSecret())
+		users.add(row.ID, row.Name, row.Locale, row.TimeZone, ref, newSecret())
 		newRefs[ref] = true
 	}
 
@@ -378,12 +378,13 @@ func (c *Client) storeUsers(ctx context.Context, q store.Querier, rows []*userRo
 
 	refs := make([]string, len(rows))
 	addresses := make([][]contact, len(rows))
-	for i, r := range rows {
-		if refByID[r.ID] == "" {
-			return r.beingErased()
+	for i, row := range rows {
+		// putUsersSQL returns no row for a user whose erasure has begun.
+		if refByID[row.ID] == "" {
+			return row.erasingError()
 		}
-		refs[i] = refByID[r.ID]
-		addresses[i] = r.addresses
+		refs[i] = refByID[row.ID]
+		addresses[i] = row.addresses
 	}
 
 	if err := c.setAddresses(ctx, q, refs, addresses, newRefs); err != nil {
@@ -406,10 +407,10 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 	}
 
 	var choices columns
-	for i, r := range rows {
-		for _, p := range r.choices {
-			category := strings.ToLower(p.Category)
-			choices.add(refs[i], category, string(p.Channel), strconv.FormatBool(p.Enabled), strconv.FormatBool(p.CategoryOff))
+	for i, row := range rows {
+		for _, pref := range row.choices {
+			category := strings.ToLower(pref.Category)
+			choices.add(refs[i], category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff))
 		}
 	}
 	if choices == nil {
@@ -421,13 +422,13 @@ func (c *Client) importPreferences(ctx context.Context, q store.Querier, rows []
 
 // writeImportEvents writes the restore events of imported opt-outs. An opt-in has none, because its replay would override opt-outs.
 func (c *Client) writeImportEvents(ctx context.Context, q store.Querier, rows []*userRow, refs []string) error {
-	for i, r := range rows {
-		optOuts := slices.DeleteFunc(slices.Clone(r.choices), func(p Preference) bool { return p.Enabled })
+	for i, row := range rows {
+		optOuts := slices.DeleteFunc(slices.Clone(row.choices), func(pref Preference) bool { return pref.Enabled })
 		if len(optOuts) == 0 {
 			continue
 		}
 
-		if err := c.writePreferenceEvents(ctx, q, r.ID, uuid.MustParse(refs[i]), nil, optOuts); err != nil {
+		if err := c.writePreferenceEvents(ctx, q, row.ID, uuid.MustParse(refs[i]), nil, optOuts); err != nil {
 			return err
 		}
 	}
@@ -483,13 +484,13 @@ delete from @user_contacts c using old
 
 // setAddresses makes wanted[i] the addresses of the locked user refs[i].
 func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []string, wanted [][]contact, isNew map[string]bool) error {
-	var n int // the user's position, from 1
+	var position int // the user's position, from 1
 	var row contact
-	targets := []any{&n, &row.channel, &row.address, &row.canonical}
+	targets := []any{&position, &row.channel, &row.address, &row.canonical}
 
 	current := make([][]contact, len(refs))
 	err := c.query(ctx, q, addressesSQL, []any{c.tenant, refs}, targets, func() error {
-		current[n-1] = append(current[n-1], row)
+		current[position-1] = append(current[position-1], row)
 		return nil
 	})
 	if err != nil {
@@ -505,7 +506,9 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 			}
 
 			added.add(ref, string(a.channel), a.canonical, a.address, "")
-			if !isNew[ref] { // the event only serves to outrank an earlier removal
+
+			// The event only serves to outrank an earlier removal, which a new user cannot have.
+			if !isNew[ref] {
 				changes = append(changes, contactChange{contact: a, ref: ref})
 			}
 		}
@@ -586,7 +589,7 @@ func parseContacts(lines []string) []contact {
 
 // Get returns a user, or [notifyq.ErrNotFound]. The addresses are normalized.
 func (c *Client) Get(ctx context.Context, id string) (User, error) {
-	u, contacts, err := c.get(ctx, id)
+	u, contacts, err := c.getWithContacts(ctx, id)
 	if err != nil {
 		return User{}, err
 	}
@@ -605,7 +608,7 @@ func (c *Client) Get(ctx context.Context, id string) (User, error) {
 	return u, nil
 }
 
-func (c *Client) get(ctx context.Context, id string) (User, []contact, error) {
+func (c *Client) getWithContacts(ctx context.Context, id string) (User, []contact, error) {
 	if err := c.checkID("ID", id); err != nil {
 		return User{}, nil, err
 	}

@@ -59,23 +59,23 @@ type viewTiming struct {
 var suggestedQuietHours = QuietHours{From: "22:00", Until: "07:00"}
 
 // timingView returns nil if no category offers any timing.
-func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTiming {
-	if len(t.zones) == 0 {
+func timingView(words locale.Page, list []Preference, offered *offeredTiming) *viewTiming {
+	if len(offered.zones) == 0 {
 		return nil
 	}
 
-	zones := slices.Compact(slices.Sorted(maps.Values(t.zones)))
+	zones := slices.Compact(slices.Sorted(maps.Values(offered.zones)))
 	zoneNames := strings.ReplaceAll(strings.Join(zones, ", "), "_", " ")
 	v := &viewTiming{Zone: words.Text("timing.zone", "zone", zoneNames)}
-	if t.QuietHours == nil {
+	if offered.QuietHours == nil {
 		return v
 	}
 
 	var names []string
-	for _, p := range list {
-		primary := subject{category: p.Category, channel: cmp.Or(p.FallbackFor, p.Channel)}
-		if slices.Contains(t.quietOn, primary) {
-			names = append(names, preferenceName(words, &p))
+	for _, pref := range list {
+		primary := subject{category: pref.Category, channel: cmp.Or(pref.FallbackFor, pref.Channel)}
+		if slices.Contains(offered.quietOn, primary) {
+			names = append(names, preferenceName(words, &pref))
 		}
 	}
 
@@ -85,8 +85,8 @@ func timingView(words locale.Page, list []Preference, t *offeredTiming) *viewTim
 	v.FromLabel = words.Text("quiet.from")
 	v.UntilLabel = words.Text("quiet.until")
 	v.Invalid = words.Text("quiet.invalid")
-	v.On = *t.QuietHours != QuietHours{}
-	v.QuietHours = cmp.Or(*t.QuietHours, suggestedQuietHours)
+	v.On = *offered.QuietHours != QuietHours{}
+	v.QuietHours = cmp.Or(*offered.QuietHours, suggestedQuietHours)
 	return v
 }
 
@@ -98,7 +98,7 @@ func frequencyView(words locale.Page, timing *offeredTiming, s subject) *viewFre
 	}
 
 	cat := timing.categories[ch.Category]
-	via := cat.via(ch.Channel)
+	via := cat.viaFor(ch.Channel)
 	wait := via.Delay + via.Digest
 
 	at, _ := parseDigestTime(ch.DigestAt)
@@ -135,8 +135,8 @@ func waitLabel(words locale.Page, wait time.Duration) string {
 // maxColumns fit beside the categories' titles. With more channels, the page is laid out as on a phone.
 const maxColumns = 5
 
-// arrange gives each channel a column, and returns their headings.
-func arrange(groups []viewGroup) []string {
+// assignColumns gives each channel a column, and returns their headings.
+func assignColumns(groups []viewGroup) []string {
 	var headings []string
 	for _, group := range groups {
 		for i := range group.Boxes {
@@ -167,32 +167,32 @@ func sharesColumn(g viewGroup) bool {
 
 func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) []viewGroup {
 	var groups []viewGroup
-	for i, p := range list {
-		if i == 0 || list[i-1].Category != p.Category {
+	for i, pref := range list {
+		if i == 0 || list[i-1].Category != pref.Category {
 			groups = append(groups, viewGroup{
-				Title: categoryTitle(words, &p),
-				Text:  cmp.Or(words.Text("description."+p.Category), p.Description),
+				Title: categoryTitle(words, &pref),
+				Text:  cmp.Or(words.Text("description."+pref.Category), pref.Description),
 			})
 		}
 
 		box := viewBox{
-			Value:     p.Category + " " + string(p.Channel),
-			Label:     channelLabel(words, p.Channel),
-			On:        p.Enabled,
-			Fixed:     p.Essential,
-			Frequency: frequencyView(words, timing, p.subject()),
+			Value:     pref.Category + " " + string(pref.Channel),
+			Label:     channelLabel(words, pref.Channel),
+			On:        pref.Enabled,
+			Fixed:     pref.Essential,
+			Frequency: frequencyView(words, timing, pref.subject()),
 		}
 
 		switch {
-		case p.Blocked != "":
-			box.Note = blockedNote(words, p.Blocked)
+		case pref.Blocked != "":
+			box.Note = blockedNote(words, pref.Blocked)
 			box.Blocked = true
-		case p.Essential:
+		case pref.Essential:
 			box.Note = words.Text("note.required")
-		case p.ChannelOff && !p.Enabled:
+		case pref.ChannelOff && !pref.Enabled:
 			box.Note = words.Text("note.channel")
-		case p.FallbackFor != "":
-			box.Note = words.Text("note.fallback", "channel", channelLabel(words, p.FallbackFor))
+		case pref.FallbackFor != "":
+			box.Note = words.Text("note.fallback", "channel", channelLabel(words, pref.FallbackFor))
 		}
 
 		last := &groups[len(groups)-1]
@@ -212,13 +212,13 @@ func viewGroups(words locale.Page, list []Preference, timing *offeredTiming) []v
 // channelBoxes returns a box for each channel that can be turned off. A subchannel counts as its channel.
 func channelBoxes(words locale.Page, list []Preference) []viewBox {
 	var boxes []viewBox
-	for _, p := range list {
-		if p.Essential {
+	for _, pref := range list {
+		if pref.Essential {
 			continue
 		}
 
-		family, _, _ := strings.Cut(string(p.Channel), ".")
-		channel := cmp.Or(notifyq.Channel(family), p.Channel)
+		family, _, _ := strings.Cut(string(pref.Channel), ".")
+		channel := cmp.Or(notifyq.Channel(family), pref.Channel)
 		value := AllCategories + " " + string(channel)
 		if slices.ContainsFunc(boxes, func(b viewBox) bool { return b.Value == value }) {
 			continue
@@ -235,12 +235,12 @@ func channelBoxes(words locale.Page, list []Preference) []viewBox {
 }
 
 // preferenceName names a category together with a channel.
-func preferenceName(words locale.Page, p *Preference) string {
-	return words.Text("name.preference", "category", categoryTitle(words, p), "channel", channelLabel(words, p.Channel))
+func preferenceName(words locale.Page, pref *Preference) string {
+	return words.Text("name.preference", "category", categoryTitle(words, pref), "channel", channelLabel(words, pref.Channel))
 }
 
-func categoryTitle(words locale.Page, p *Preference) string {
-	return cmp.Or(words.Text("category."+p.Category), p.Title)
+func categoryTitle(words locale.Page, pref *Preference) string {
+	return cmp.Or(words.Text("category."+pref.Category), pref.Title)
 }
 
 // channelLabel turns TEAM_CHAT into "Team chat", unless the catalogue names the channel.

@@ -34,7 +34,7 @@ type loggedWarnings struct {
 	since time.Time
 }
 
-func (l *loggedWarnings) admit(text string) bool {
+func (l *loggedWarnings) tryRecord(text string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -54,7 +54,7 @@ func (l *loggedWarnings) admit(text string) bool {
 // warn logs a probable mistake, and passes it to notifyq.Client.WithWarnings.
 func (c *Client) warn(ctx context.Context, action, text string) {
 	core.WarningsOf(ctx).Add(text)
-	if c.logged.admit(text) {
+	if c.logged.tryRecord(text) {
 		c.core.Log.WarnContext(ctx, "operation.warning", "action", action, "warning", text)
 	}
 }
@@ -81,7 +81,7 @@ func (c *Client) warnOfWaits(ctx context.Context, action string, names ...string
 	if len(names) == 0 {
 		return
 	}
-	if !c.joined() { // a timeout would end the caller's transaction
+	if !c.inCallerTx() { // a timeout would end the caller's transaction
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, timing.WarningTimeout)
 		defer cancel()
@@ -107,7 +107,7 @@ var standardChannels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSM
 // warnOfChannels names the channels in a field that no worker serves. Standard names cost no query, and Health reports their jobs.
 func (c *Client) warnOfChannels(ctx context.Context, action, field string, channels ...notifyq.Channel) {
 	known := slices.Concat(standardChannels, c.channels)
-	isKnown := func(channel notifyq.Channel) bool { return channel == "" || len(covered(channel, known)) > 0 }
+	isKnown := func(channel notifyq.Channel) bool { return channel == "" || len(coveredChannels(channel, known)) > 0 }
 
 	slices.Sort(channels)
 	channels = slices.DeleteFunc(slices.Compact(channels), isKnown)
@@ -115,7 +115,8 @@ func (c *Client) warnOfChannels(ctx context.Context, action, field string, chann
 		return
 	}
 
-	if !c.joined() { // a second connection could wait for the caller's
+	// Skip the query in a caller's transaction, which may hold the pool's last connection.
+	if !c.inCallerTx() {
 		for _, name := range c.core.ServedChannels(ctx) {
 			known = append(known, notifyq.Channel(name))
 		}
@@ -150,8 +151,8 @@ func (c *Client) warnOfAddresses(ctx context.Context, users []User) {
 // warnOfRemovedFields names no user and no value, because they are personal.
 func (c *Client) warnOfRemovedFields(ctx context.Context, rows []*userRow) {
 	var fields []string
-	for _, r := range rows {
-		fields = append(fields, r.removed...)
+	for _, row := range rows {
+		fields = append(fields, row.removed...)
 	}
 
 	slices.Sort(fields)
@@ -168,7 +169,7 @@ func (c *Client) warnOfExtra(ctx context.Context, n *Notice, cat *Category) {
 
 	used := cat.channelNames()
 	for _, key := range slices.Sorted(maps.Keys(n.Extra)) {
-		if cat.via(key) == nil && len(covered(key, used)) == 0 {
+		if cat.viaFor(key) == nil && len(coveredChannels(key, used)) == 0 {
 			text := fmt.Sprintf("Extra[%s] is ignored, because the category %q has no such channel.", key, n.Category)
 			c.warn(ctx, "notify", text+didYouMean(key, used))
 		} else if !slices.Contains(used, key) {
@@ -179,18 +180,18 @@ func (c *Client) warnOfExtra(ctx context.Context, n *Notice, cat *Category) {
 
 // warnOfDevices names the channels of devices that a category with PUSH misses, such as IOS instead of PUSH.ios.
 func (c *Client) warnOfDevices(ctx context.Context, f *fanOut) {
-	if f.category.via(notifyq.ChannelPush) == nil {
+	if f.category.viaFor(notifyq.ChannelPush) == nil {
 		return
 	}
 
 	var missed []notifyq.Channel
-	for _, a := range f.known {
-		if a.replayed {
+	for _, user := range f.knownUsers {
+		if user.replayed {
 			continue
 		}
 
-		for _, k := range a.contacts {
-			if k.device && f.category.via(k.channel) == nil && !slices.Contains(missed, k.channel) {
+		for _, k := range user.contacts {
+			if k.device && f.category.viaFor(k.channel) == nil && !slices.Contains(missed, k.channel) {
 				missed = append(missed, k.channel)
 			}
 		}
@@ -199,7 +200,7 @@ func (c *Client) warnOfDevices(ctx context.Context, f *fanOut) {
 	slices.Sort(missed)
 	for _, channel := range missed[:min(len(missed), maxChannelWarnings)] {
 		c.warn(ctx, "notify", fmt.Sprintf("The category %q skips devices on %q, because PUSH does not cover that channel. "+
-			"Add it to the category, or register the devices on a subchannel such as PUSH.ios.", f.n.Category, channel))
+			"Add it to the category, or register the devices on a subchannel such as PUSH.ios.", f.notice.Category, channel))
 	}
 }
 

@@ -65,7 +65,7 @@
 //
 // An application can map several addresses to one recipient key with its own function. A second index has the addresses
 // that differ from their keys, and events keep a hash of that address. Any client can therefore erase an address without
-// having that function. Client.job redacts every job that a client returns.
+// having that function. Client.visibleJob redacts every job that a client returns.
 //
 // Erasure also removes the address from operators' reasons, which are free text. Each erasure adds a reason, so a full
 // scan would get slower each time. record_erasure finds candidates through indexes on hashed words, and applies its exact

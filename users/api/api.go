@@ -50,12 +50,12 @@ func New(cfg Config) (http.Handler, error) {
 		backend[i].AnyTenant = true
 	}
 	backend = append(backend, s.categoryRoutes()...)
-	own := ownRoutes()
+	endUser := endUserRoutes()
 
 	table := handler.(route.Table)
 	if cfg.Users == nil {
 		const reason = "Users are not enabled on this server. The operator must set USERS=true for the API and the workers."
-		table.Disable(reason, slices.Concat(backend, own)...)
+		table.Disable(reason, slices.Concat(backend, endUser)...)
 		return handler, nil
 	}
 
@@ -67,7 +67,7 @@ func New(cfg Config) (http.Handler, error) {
 	}
 
 	me := cfg.Users.Handler()
-	for _, r := range own {
+	for _, r := range endUser {
 		r.Serve = nil
 		r.Handler = me
 		r.EndUser = true
@@ -78,30 +78,30 @@ func New(cfg Config) (http.Handler, error) {
 
 type server struct{ users *users.Client }
 
-// of returns the client for the call's tenant.
-func (s server) of(c *route.Call) *users.Client {
-	return s.users.ForTenant(cmp.Or(c.Query.Get("tenant"), c.Tenant))
+// clientFor returns the client for the call's tenant.
+func (s server) clientFor(call *route.Call) *users.Client {
+	return s.users.ForTenant(cmp.Or(call.Query.Get("tenant"), call.Tenant))
 }
 
-// withTenantCheck refuses a tenant's caller that names another tenant. server.of relies on it.
+// withTenantCheck refuses a tenant's caller that names another tenant. server.clientFor relies on it.
 func withTenantCheck(serve route.Serve) route.Serve {
-	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
-		if named := c.Query.Get("tenant"); named != "" && !c.AllTenants && named != c.Tenant {
+	return func(ctx context.Context, call *route.Call) (route.Reply, error) {
+		if named := call.Query.Get("tenant"); named != "" && !call.AllTenants && named != call.Tenant {
 			return route.Reply{}, invalid("tenant", "must match the client's tenant")
 		}
-		return serve(ctx, c)
+		return serve(ctx, call)
 	}
 }
 
 // withUnknownUser makes a 404 say if the user is missing, and not only something of the user's, such as a device.
 func (s server) withUnknownUser(serve route.Serve) route.Serve {
-	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
-		reply, err := serve(ctx, c)
-		if userID(c) == "" || !errors.Is(err, notifyq.ErrNotFound) {
+	return func(ctx context.Context, call *route.Call) (route.Reply, error) {
+		reply, err := serve(ctx, call)
+		if userID(call) == "" || !errors.Is(err, notifyq.ErrNotFound) {
 			return reply, err
 		}
 
-		if _, getErr := s.of(c).Get(ctx, userID(c)); errors.Is(getErr, notifyq.ErrNotFound) {
+		if _, getErr := s.clientFor(call).Get(ctx, userID(call)); errors.Is(getErr, notifyq.ErrNotFound) {
 			return reply, errors.Join(err, core.ErrUnknownUser)
 		}
 		return reply, err
@@ -109,9 +109,9 @@ func (s server) withUnknownUser(serve route.Serve) route.Serve {
 }
 
 // userID returns the path's {user}. The request log omits a wildcard of that name even if it is a UUID.
-func userID(c *route.Call) string { return c.Request.PathValue("user") }
+func userID(call *route.Call) string { return call.Request.PathValue("user") }
 
-func operation(id, method, path, summary, description string) huma.Operation {
+func newOperation(id, method, path, summary, description string) huma.Operation {
 	return huma.Operation{
 		OperationID: id,
 		Method:      method,
@@ -122,8 +122,8 @@ func operation(id, method, path, summary, description string) huma.Operation {
 	}
 }
 
-// each converts a list. The result is never nil, so that it is encoded as an array.
-func each[From, To any](list []From, convert func(From) To) []To {
+// convertAll converts a list. The result is never nil, so that it is encoded as an array.
+func convertAll[From, To any](list []From, convert func(From) To) []To {
 	converted := make([]To, len(list))
 	for i, element := range list {
 		converted[i] = convert(element)
@@ -150,8 +150,8 @@ var (
 
 // withJSONNames makes the library's validation errors name the request's members.
 func withJSONNames(serve route.Serve) route.Serve {
-	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
-		reply, err := serve(ctx, c)
+	return func(ctx context.Context, call *route.Call) (route.Reply, error) {
+		reply, err := serve(ctx, call)
 		refusals := route.Refusals(err)
 		if len(refusals) == 0 {
 			return reply, err

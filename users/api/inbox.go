@@ -21,12 +21,12 @@ import (
 // sharedRoutes returns the routes that a backend calls under /users/{user}, and a user under /me. whose is part of their IDs.
 func (s server) sharedRoutes(prefix, whose string) []route.Route {
 	return []route.Route{{
-		Op: operation("get-"+whose+"-preferences", http.MethodGet, prefix+"/preferences", "Get preferences",
+		Op: newOperation("get-"+whose+"-preferences", http.MethodGet, prefix+"/preferences", "Get preferences",
 			"Returns an entry for each channel of each category."),
 		Serve:     s.getPreferences,
 		Successes: route.OK[preferences]("The preferences"),
 	}, {
-		Op: operation("set-"+whose+"-preferences", http.MethodPatch, prefix+"/preferences", "Change preferences",
+		Op: newOperation("set-"+whose+"-preferences", http.MethodPatch, prefix+"/preferences", "Change preferences",
 			"Stores the listed choices, all or none. Opting in never lifts a STOP, a complaint or an operator's block. "+
 				"Under /me/, turning off a category's last channel turns off the whole category."),
 		Serve:     s.setPreferences,
@@ -34,12 +34,12 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 		Body:      route.JSON[preferenceChanges](`{"preferences": [{"category": "mention", "channel": "EMAIL", "enabled": false}]}`),
 		Successes: route.OK[preferences]("All preferences"),
 	}, {
-		Op: operation("get-"+whose+"-timing", http.MethodGet, prefix+"/timing", "Get frequencies and quiet hours",
+		Op: newOperation("get-"+whose+"-timing", http.MethodGet, prefix+"/timing", "Get frequencies and quiet hours",
 			"Returns the choices that the categories offer."),
 		Serve:     s.getTiming,
 		Successes: route.OK[timing]("The timing"),
 	}, {
-		Op: operation("set-"+whose+"-timing", http.MethodPatch, prefix+"/timing", "Change frequencies and quiet hours",
+		Op: newOperation("set-"+whose+"-timing", http.MethodPatch, prefix+"/timing", "Change frequencies and quiet hours",
 			"Stores the given choices, all or none, and keeps the others. It turns no channel on or off."),
 		Serve: s.setTiming,
 		Batch: true,
@@ -47,7 +47,7 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 			`"quietHours": {"from": "22:00", "until": "07:00"}}`),
 		Successes: route.OK[timing]("The whole timing"),
 	}, {
-		Op: operation("get-"+whose+"-inbox", http.MethodGet, prefix+"/inbox", "List the inbox",
+		Op: newOperation("get-"+whose+"-inbox", http.MethodGet, prefix+"/inbox", "List the inbox",
 			"Returns items, newest first, and the unread and unseen counts, which stop at 100. The texts are plain text."),
 		Query: []route.Parameter{
 			route.Boolean("unread", "Only unread items"),
@@ -65,9 +65,9 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 		Serve:     s.getInbox,
 		Successes: route.OK[inboxPage]("A page of items"),
 	}, {
-		Op: operation("mark-"+whose+"-inbox", http.MethodPost, prefix+"/inbox/mark", "Mark inbox items",
+		Op: newOperation("mark-"+whose+"-inbox", http.MethodPost, prefix+"/inbox/mark", "Mark inbox items",
 			"Give one of ids, upTo, key, group and category. Unknown IDs are skipped."),
-		Serve:     s.mark,
+		Serve:     s.markInbox,
 		Body:      route.JSON[markItems](`{"state": "read", "ids": ["01890000-0000-7000-8000-000000000001"]}`),
 		Successes: route.OK[markedItems]("The number of items that changed"),
 	}}
@@ -75,7 +75,7 @@ func (s server) sharedRoutes(prefix, whose string) []route.Route {
 
 func (s server) inboxRoutes() []route.Route {
 	routes := append(s.sharedRoutes(userPath, "user"), route.Route{
-		Op: operation("create-user-token", http.MethodPost, userPath+"/tokens", "Create a token for a user",
+		Op: newOperation("create-user-token", http.MethodPost, userPath+"/tokens", "Create a token for a user",
 			"The user's browser or app sends it to /me/ as a bearer token. Erasing the user revokes it."),
 		Serve:     s.createToken,
 		Body:      route.OptionalJSON[createUserToken](`{"lifetimeSeconds": 3600}`),
@@ -84,15 +84,15 @@ func (s server) inboxRoutes() []route.Route {
 
 	for i := range routes {
 		routes[i].Scope = auth.ScopeUsers
-		routes[i].Problems = missing
+		routes[i].Problems = notFoundProblems
 	}
 	return routes
 }
 
-// ownRoutes lists the routes of users.Client.Handler. New sets their handler.
-func ownRoutes() []route.Route {
+// endUserRoutes lists the routes of users.Client.Handler. New sets their handler.
+func endUserRoutes() []route.Route {
 	documented := append(server{}.sharedRoutes("/me", "own"), route.Route{
-		Op: operation("stream-own-inbox", http.MethodGet, "/me/stream", "Follow the inbox",
+		Op: newOperation("stream-own-inbox", http.MethodGet, "/me/stream", "Follow the inbox",
 			`Sends the server-sent event inbox at the start and after each change. Its data has unread, unseen and, unless the inbox is `+
 				`empty, newestId. Reconnect when the stream ends.`),
 		Successes: []route.Success{{Status: http.StatusOK, Doc: "The events", File: route.Events}},
@@ -145,7 +145,7 @@ type preferenceChange struct {
 	CategoryOff bool            `json:"categoryOff,omitempty" doc:"As it was listed. With it, an entry that is still off changes nothing"`
 }
 
-func (p preferenceChange) preference() users.Preference {
+func (p preferenceChange) toPreference() users.Preference {
 	return users.Preference{
 		Category:    p.Category,
 		Channel:     p.Channel,
@@ -155,35 +155,35 @@ func (p preferenceChange) preference() users.Preference {
 	}
 }
 
-func (s server) getPreferences(ctx context.Context, c *route.Call) (route.Reply, error) {
-	list, err := s.of(c).Preferences(ctx, userID(c))
+func (s server) getPreferences(ctx context.Context, call *route.Call) (route.Reply, error) {
+	list, err := s.clientFor(call).Preferences(ctx, userID(call))
 	if err != nil {
 		return route.Reply{}, err
 	}
-	return s.withPage(ctx, c, list)
+	return s.preferencesReply(ctx, call, list)
 }
 
-func (s server) setPreferences(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) setPreferences(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body preferenceChanges
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
-	list, err := s.of(c).SetPreferences(ctx, userID(c), each(body.Preferences, preferenceChange.preference)...)
+	list, err := s.clientFor(call).SetPreferences(ctx, userID(call), convertAll(body.Preferences, preferenceChange.toPreference)...)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	return s.withPage(ctx, c, list)
+	return s.preferencesReply(ctx, call, list)
 }
 
-func (s server) withPage(ctx context.Context, c *route.Call, list []users.Preference) (route.Reply, error) {
-	link, err := s.of(c).PreferencesURL(ctx, userID(c))
+func (s server) preferencesReply(ctx context.Context, call *route.Call, list []users.Preference) (route.Reply, error) {
+	link, err := s.clientFor(call).PreferencesURL(ctx, userID(call))
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	listed := each(list, func(p users.Preference) preference { return preference{Preference: p} })
+	listed := convertAll(list, func(p users.Preference) preference { return preference{Preference: p} })
 	return route.Reply{Body: preferences{Preferences: listed, PageURL: link}}, nil
 }
 
@@ -212,8 +212,8 @@ type userQuietHours struct {
 	Until string   `json:"until,omitempty" example:"07:00"`
 }
 
-func (s server) getTiming(ctx context.Context, c *route.Call) (route.Reply, error) {
-	t, err := s.of(c).Timing(ctx, userID(c))
+func (s server) getTiming(ctx context.Context, call *route.Call) (route.Reply, error) {
+	t, err := s.clientFor(call).Timing(ctx, userID(call))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -221,21 +221,21 @@ func (s server) getTiming(ctx context.Context, c *route.Call) (route.Reply, erro
 	return route.Reply{Body: encodeTiming(t)}, nil
 }
 
-func (s server) setTiming(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) setTiming(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body timingChange
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
 	var change users.Timing
-	change.Frequencies = each(body.Frequencies, func(f frequencyChoice) users.FrequencyChoice {
+	change.Frequencies = convertAll(body.Frequencies, func(f frequencyChoice) users.FrequencyChoice {
 		return users.FrequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency}
 	})
 	if quiet := body.QuietHours; quiet != nil {
 		change.QuietHours = &users.QuietHours{From: quiet.From, Until: quiet.Until}
 	}
 
-	t, err := s.of(c).SetTiming(ctx, userID(c), change)
+	t, err := s.clientFor(call).SetTiming(ctx, userID(call), change)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -245,7 +245,7 @@ func (s server) setTiming(ctx context.Context, c *route.Call) (route.Reply, erro
 
 func encodeTiming(t users.Timing) timing {
 	var body timing
-	body.Frequencies = each(t.Frequencies, func(f users.FrequencyChoice) frequencyChoice {
+	body.Frequencies = convertAll(t.Frequencies, func(f users.FrequencyChoice) frequencyChoice {
 		return frequencyChoice{Category: f.Category, Channel: f.Channel, Frequency: f.Frequency, DigestAt: f.DigestAt}
 	})
 	if quiet := t.QuietHours; quiet != nil {
@@ -267,38 +267,38 @@ type inboxItem struct {
 	users.Item
 }
 
-func (s server) getInbox(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) getInbox(ctx context.Context, call *route.Call) (route.Reply, error) {
 	for _, flag := range []string{"unread", "archived"} {
-		if value := c.Query.Get(flag); value != "" && value != "true" && value != "false" {
+		if value := call.Query.Get(flag); value != "" && value != "true" && value != "false" {
 			return route.Reply{}, invalid(flag, "must be true or false")
 		}
 	}
 
 	for _, filter := range []string{"key", "group", "category"} {
-		if c.Query.Has(filter) && c.Query.Get(filter) == "" {
+		if call.Query.Has(filter) && call.Query.Get(filter) == "" {
 			return route.Reply{}, invalid(filter, "must not be empty")
 		}
 	}
 
-	limit, err := c.Limit()
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, invalid("limit", "must be between 1 and 100")
 	}
 
-	page, err := s.of(c).Inbox(ctx, userID(c), users.InboxParams{
-		Unread:   c.Query.Get("unread") == "true",
-		Archived: c.Query.Get("archived") == "true",
+	page, err := s.clientFor(call).Inbox(ctx, userID(call), users.InboxParams{
+		Unread:   call.Query.Get("unread") == "true",
+		Archived: call.Query.Get("archived") == "true",
 		Limit:    limit,
-		Cursor:   c.Query.Get("cursor"),
-		Key:      c.Query.Get("key"),
-		Group:    c.Query.Get("group"),
-		Category: c.Query.Get("category"),
+		Cursor:   call.Query.Get("cursor"),
+		Key:      call.Query.Get("key"),
+		Group:    call.Query.Get("group"),
+		Category: call.Query.Get("category"),
 	})
 	if err != nil {
-		return route.Reply{}, ownKeyName(err)
+		return route.Reply{}, keepKeyFieldName(err)
 	}
 
-	items := each(page.Items, func(item users.Item) inboxItem {
+	items := convertAll(page.Items, func(item users.Item) inboxItem {
 		return inboxItem{Item: item, Data: json.RawMessage(item.Data)}
 	})
 	return route.Reply{Body: inboxPage{InboxPage: page, Items: items}}, nil
@@ -319,9 +319,9 @@ type markedItems struct {
 	Changed int      `json:"changed"`
 }
 
-func (s server) mark(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) markInbox(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body markItems
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
@@ -334,18 +334,18 @@ func (s server) mark(ctx context.Context, c *route.Call) (route.Reply, error) {
 		selection.IDs = append(selection.IDs, id)
 	}
 
-	changed, err := s.of(c).Mark(ctx, userID(c), body.State, selection)
+	changed, err := s.clientFor(call).Mark(ctx, userID(call), body.State, selection)
 	if err != nil {
-		return route.Reply{}, ownKeyName(err)
+		return route.Reply{}, keepKeyFieldName(err)
 	}
 
 	return route.Reply{Body: markedItems{Changed: changed}}, nil
 }
 
-// ownKeyName keeps withJSONNames from calling an item's key idempotencyKey.
-func ownKeyName(err error) error {
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && broken.Field == "Key" {
-		return invalid("key", broken.Rule)
+// keepKeyFieldName keeps withJSONNames from calling an item's key idempotencyKey.
+func keepKeyFieldName(err error) error {
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok && invalidErr.Field == "Key" {
+		return invalid("key", invalidErr.Rule)
 	}
 	return err
 }
@@ -366,9 +366,9 @@ func (userToken) TransformSchema(_ huma.Registry, s *huma.Schema) *huma.Schema {
 	return s
 }
 
-func (s server) createToken(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) createToken(ctx context.Context, call *route.Call) (route.Reply, error) {
 	body := createUserToken{LifetimeSeconds: route.InSeconds(time.Hour)}
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
@@ -378,7 +378,7 @@ func (s server) createToken(ctx context.Context, c *route.Call) (route.Reply, er
 	}
 
 	expiry := time.Now().Add(lifetime).Truncate(time.Second) // no later than the token's own
-	token, err := s.of(c).Token(ctx, userID(c), lifetime)
+	token, err := s.clientFor(call).Token(ctx, userID(call), lifetime)
 	if err != nil {
 		return route.Reply{}, err
 	}

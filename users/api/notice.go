@@ -20,7 +20,7 @@ import (
 
 func (s server) noticeRoutes() []route.Route {
 	return []route.Route{{
-		Op: operation("notify-users", http.MethodPost, "/notices", "Notify up to 1,000 users",
+		Op: newOperation("notify-users", http.MethodPost, "/notices", "Notify up to 1,000 users",
 			"Stores a job for each user, channel and device of the category, and their inbox items, all or none. Each user gets an "+
 				"idempotency key once, so it is safe to retry after any failure."),
 		Scope:     auth.ScopeSchedule,
@@ -31,7 +31,7 @@ func (s server) noticeRoutes() []route.Route {
 		Successes: route.OK[noticeResult]("The new jobs, and the users who got none"),
 		Problems:  []int{http.StatusConflict},
 	}, {
-		Op: operation("retract-notices", http.MethodPost, "/notices/retract", "Retract a notice or a group's notices",
+		Op: newOperation("retract-notices", http.MethodPost, "/notices/retract", "Retract a notice or a group's notices",
 			"Removes the inbox items, cancels the jobs and takes them out of unsent digests. Later requests with their idempotency keys "+
 				"store nothing. Give either idempotencyKey or group. If nothing is found, the response has a warning."),
 		Scope:     auth.ScopeSchedule,
@@ -47,7 +47,7 @@ func (s server) noticeRoutes() []route.Route {
 func (s server) categoryRoutes() []route.Route {
 	const path = "/categories/{name}"
 	return []route.Route{{
-		Op: operation("set-category", http.MethodPut, path, "Declare or replace a category",
+		Op: newOperation("set-category", http.MethodPut, path, "Declare or replace a category",
 			"A category lists the channels of its notices, for all tenants. Waiting jobs keep their channels and times."),
 		Scope:      auth.ScopeOperate,
 		AllTenants: true,
@@ -56,24 +56,24 @@ func (s server) categoryRoutes() []route.Route {
 			`"offerDigestAt": "08:00", "offerQuietHours": true}]}`),
 		Successes: route.OK[storedCategory]("The category"),
 	}, {
-		Op:        operation("get-category", http.MethodGet, path, "Get a category", ""),
+		Op:        newOperation("get-category", http.MethodGet, path, "Get a category", ""),
 		Scope:     auth.ScopeOperate,
 		Serve:     s.getCategory,
 		Successes: route.OK[storedCategory]("The category"),
-		Problems:  missing,
+		Problems:  notFoundProblems,
 	}, {
-		Op:        operation("list-categories", http.MethodGet, "/categories", "List categories", ""),
+		Op:        newOperation("list-categories", http.MethodGet, "/categories", "List categories", ""),
 		Scope:     auth.ScopeOperate,
 		Serve:     s.listCategories,
 		Successes: route.OK[categories]("All categories, by name"),
 	}, {
-		Op: operation("delete-category", http.MethodDelete, path, "Delete a category",
+		Op: newOperation("delete-category", http.MethodDelete, path, "Delete a category",
 			"Removes it from the preference page, and refuses new notices. Waiting jobs, inbox items and users' choices stay."),
 		Scope:      auth.ScopeOperate,
 		AllTenants: true,
 		Serve:      s.deleteCategory,
 		Successes:  route.OK[storedCategory]("The deleted category"),
-		Problems:   missing,
+		Problems:   notFoundProblems,
 	}}
 }
 
@@ -113,60 +113,60 @@ var priorities = map[string]notifyq.Priority{
 	"HIGH":   notifyq.PriorityHigh,
 }
 
-func (s server) notify(ctx context.Context, c *route.Call) (route.Reply, error) {
-	var n notice
-	if err := c.Decode(&n); err != nil {
+func (s server) notify(ctx context.Context, call *route.Call) (route.Reply, error) {
+	var body notice
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
-	done, err := s.of(c).Notify(ctx, users.Notice{
-		Key:       n.IdempotencyKey,
-		Category:  n.Category,
-		To:        n.To,
-		Template:  n.Template,
-		Data:      n.Data,
-		Extra:     n.Extra,
-		DigestKey: n.DigestKey,
-		SendAt:    n.SendAt.Time,
-		ExpiresAt: n.ExpiresAt.Time,
-		Local:     n.Local,
-		Priority:  priorities[n.Priority],
-		Group:     n.Group,
-		Replace:   n.Replace,
-		Sensitive: n.Sensitive,
-		Channels:  n.Channels,
+	outcome, err := s.clientFor(call).Notify(ctx, users.Notice{
+		Key:       body.IdempotencyKey,
+		Category:  body.Category,
+		To:        body.To,
+		Template:  body.Template,
+		Data:      body.Data,
+		Extra:     body.Extra,
+		DigestKey: body.DigestKey,
+		SendAt:    body.SendAt.Time,
+		ExpiresAt: body.ExpiresAt.Time,
+		Local:     body.Local,
+		Priority:  priorities[body.Priority],
+		Group:     body.Group,
+		Replace:   body.Replace,
+		Sensitive: body.Sensitive,
+		Channels:  body.Channels,
 	})
 	if err != nil {
 		return route.Reply{}, err
 	}
 
 	result := noticeResult{
-		Jobs:      each(done.Jobs, uuid.UUID.String),
-		Replayed:  append([]string{}, done.Replayed...),
-		Unreached: append([]string{}, done.Unreached...),
-		Retracted: done.Retracted,
-		Warning:   strings.TrimSpace(unreachedWarning(&n, done) + " " + done.Warning),
+		Jobs:      convertAll(outcome.Jobs, uuid.UUID.String),
+		Replayed:  append([]string{}, outcome.Replayed...),
+		Unreached: append([]string{}, outcome.Unreached...),
+		Retracted: outcome.Retracted,
+		Warning:   strings.TrimSpace(unreachedWarning(&body, outcome) + " " + outcome.Warning),
 	}
 	return route.Reply{Body: result}, nil
 }
 
 // unreachedWarning says why a notice has reached nobody, or returns "" if it has reached somebody.
-func unreachedWarning(n *notice, done users.Result) string {
-	if done.Retracted {
+func unreachedWarning(body *notice, outcome users.Result) string {
+	if outcome.Retracted {
 		return "Nobody was notified, because the notice was retracted."
 	}
-	if len(n.To) == 0 {
+	if len(body.To) == 0 {
 		return "Nobody was notified, because the request has no users."
 	}
 
-	distinct := slices.Compact(slices.Sorted(slices.Values(n.To)))
-	if len(done.Unreached) != len(distinct) {
+	distinct := slices.Compact(slices.Sorted(slices.Values(body.To)))
+	if len(outcome.Unreached) != len(distinct) {
 		return ""
 	}
 
 	warning := "Nobody was notified. " +
 		"The users are unknown in this tenant, have no contact on the category's channels, or have opted out."
-	if n.Replace {
+	if body.Replace {
 		warning += " Or a newer notice has replaced this one."
 	}
 	return warning
@@ -182,14 +182,14 @@ type retracted struct {
 	users.Retracted
 }
 
-func (s server) retract(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) retract(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body retraction
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
-	ctx = core.WithActor(ctx, c.Actor)
-	done, err := s.of(c).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
+	ctx = core.WithActor(ctx, call.Actor)
+	done, err := s.clientFor(call).Retract(ctx, users.Retraction{Key: body.IdempotencyKey, Group: body.Group})
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -232,13 +232,13 @@ type categories struct {
 	Items []storedCategory `json:"items" nullable:"false"`
 }
 
-func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) setCategory(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body category
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
-	name := c.Request.PathValue("name")
+	name := call.Request.PathValue("name")
 	if body.Name != "" && body.Name != name {
 		return route.Reply{}, invalid("name", "must be omitted or match the request's name")
 	}
@@ -246,17 +246,17 @@ func (s server) setCategory(ctx context.Context, c *route.Call) (route.Reply, er
 	cat := users.Category{
 		Title:       body.Title,
 		Description: body.Description,
-		Via:         each(body.Via, decodeVia),
+		Via:         convertAll(body.Via, decodeVia),
 	}
-	if err := s.users.SetCategory(core.WithActor(ctx, c.Actor), name, cat); err != nil {
+	if err := s.users.SetCategory(core.WithActor(ctx, call.Actor), name, cat); err != nil {
 		return route.Reply{}, err
 	}
 
 	return route.Reply{Body: encodeCategory(name, cat)}, nil
 }
 
-func (s server) getCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
-	name := c.Request.PathValue("name")
+func (s server) getCategory(ctx context.Context, call *route.Call) (route.Reply, error) {
+	name := call.Request.PathValue("name")
 	all, err := s.users.Categories(ctx)
 	if err != nil {
 		return route.Reply{}, err
@@ -270,14 +270,14 @@ func (s server) getCategory(ctx context.Context, c *route.Call) (route.Reply, er
 	return route.Reply{Body: encodeCategory(name, cat)}, nil
 }
 
-func (s server) deleteCategory(ctx context.Context, c *route.Call) (route.Reply, error) {
-	deleted, err := s.getCategory(ctx, c)
+func (s server) deleteCategory(ctx context.Context, call *route.Call) (route.Reply, error) {
+	deleted, err := s.getCategory(ctx, call)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	name := c.Request.PathValue("name")
-	if err := s.users.DeleteCategory(core.WithActor(ctx, c.Actor), name); err != nil {
+	name := call.Request.PathValue("name")
+	if err := s.users.DeleteCategory(core.WithActor(ctx, call.Actor), name); err != nil {
 		return route.Reply{}, err
 	}
 
@@ -291,7 +291,7 @@ func (s server) listCategories(ctx context.Context, _ *route.Call) (route.Reply,
 	}
 
 	names := slices.Sorted(maps.Keys(all))
-	items := each(names, func(name string) storedCategory { return encodeCategory(name, all[name]) })
+	items := convertAll(names, func(name string) storedCategory { return encodeCategory(name, all[name]) })
 	return route.Reply{Body: categories{Items: items}}, nil
 }
 
@@ -300,7 +300,7 @@ func encodeCategory(name string, cat users.Category) storedCategory {
 		Name:        name,
 		Title:       wire.Text(cat.Title),
 		Description: cat.Description,
-		Via:         each(cat.Via, encodeVia),
+		Via:         convertAll(cat.Via, encodeVia),
 	}
 }
 

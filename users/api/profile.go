@@ -26,30 +26,30 @@ func (s server) profileRoutes() []route.Route {
 	}
 
 	return []route.Route{{
-		Op:        operation("list-users", http.MethodGet, "/users", "List users", everyTenant),
+		Op:        newOperation("list-users", http.MethodGet, "/users", "List users", everyTenant),
 		Scope:     auth.ScopeUsers,
 		Also:      read,
 		Serve:     s.listUsers,
 		Query:     paging("Defaults to 50", 1000),
 		Successes: route.OK[users.UserPage]("A page of users"),
 	}, {
-		Op:        operation("search-users", http.MethodPost, "/users/search", "Find users by ID or address", everyTenant),
+		Op:        newOperation("search-users", http.MethodPost, "/users/search", "Find users by ID or address", everyTenant),
 		Scope:     auth.ScopeUsers,
 		Also:      read,
 		Serve:     s.searchUsers,
 		Body:      route.JSON[userSearch](`{"query": "ann@example.com"}`),
 		Successes: route.OK[users.UserPage]("A page of users"),
 	}, {
-		Op: operation("explain-user", http.MethodGet, userPath+"/explain", "Explain what a user has received",
+		Op: newOperation("explain-user", http.MethodGet, userPath+"/explain", "Explain what a user has received",
 			"Returns the contacts, preferences, blocks and recent notices, with each channel's outcome or why it was skipped."),
 		Scope:     auth.ScopeUsers,
 		Also:      read,
 		Serve:     s.explainUser,
 		Query:     paging("The number of notices. Defaults to 10", 50),
 		Successes: route.OK[users.Profile]("The user's profile"),
-		Problems:  missing,
+		Problems:  notFoundProblems,
 	}, {
-		Op: operation("export-user", http.MethodPost, userPath+"/export", "Export everything about a user",
+		Op: newOperation("export-user", http.MethodPost, userPath+"/export", "Export everything about a user",
 			"The access is recorded in the audit log. If the export fails midway, the response is aborted."),
 		Scope:     auth.ScopeUsers,
 		Also:      []auth.Scope{auth.ScopeRead, auth.ScopeReveal},
@@ -57,7 +57,7 @@ func (s server) profileRoutes() []route.Route {
 		Serve:     s.exportUser,
 		Body:      route.JSON[exportUser](`{"reason": "Ticket 1234"}`),
 		Successes: route.OK[userExport]("The user's data"),
-		Problems:  missing,
+		Problems:  notFoundProblems,
 	}}
 }
 
@@ -67,33 +67,33 @@ type userSearch struct {
 	Cursor string `json:"cursor,omitempty" doc:"The nextCursor of the previous page"`
 }
 
-func (s server) listUsers(ctx context.Context, c *route.Call) (route.Reply, error) {
-	limit, err := c.Limit()
+func (s server) listUsers(ctx context.Context, call *route.Call) (route.Reply, error) {
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, err
 	}
-	return s.list(ctx, c, users.ListParams{Limit: limit, Cursor: c.Query.Get("cursor")})
+	return s.usersReply(ctx, call, users.ListParams{Limit: limit, Cursor: call.Query.Get("cursor")})
 }
 
-func (s server) searchUsers(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) searchUsers(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body userSearch
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 	if body.Query == "" {
 		return route.Reply{}, invalid("query", "must not be empty")
 	}
-	return s.list(ctx, c, users.ListParams{Search: body.Query, Limit: body.Limit, Cursor: body.Cursor})
+	return s.usersReply(ctx, call, users.ListParams{Search: body.Query, Limit: body.Limit, Cursor: body.Cursor})
 }
 
-func (s server) list(ctx context.Context, c *route.Call, p users.ListParams) (route.Reply, error) {
-	client := s.of(c)
-	if c.ActsForTenants && !c.Query.Has("tenant") {
+func (s server) usersReply(ctx context.Context, call *route.Call, params users.ListParams) (route.Reply, error) {
+	client := s.clientFor(call)
+	if call.ActsForTenants && !call.Query.Has("tenant") {
 		client = s.users
-		p.AllTenants = true
+		params.AllTenants = true
 	}
 
-	page, err := client.List(ctx, p)
+	page, err := client.List(ctx, params)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -101,13 +101,13 @@ func (s server) list(ctx context.Context, c *route.Call, p users.ListParams) (ro
 	return route.Reply{Body: page}, nil
 }
 
-func (s server) explainUser(ctx context.Context, c *route.Call) (route.Reply, error) {
-	limit, err := c.Limit()
+func (s server) explainUser(ctx context.Context, call *route.Call) (route.Reply, error) {
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, invalid("limit", "must be between 1 and 50")
 	}
 
-	profile, err := s.of(c).Explain(ctx, userID(c), users.ExplainParams{Limit: limit, Cursor: c.Query.Get("cursor")})
+	profile, err := s.clientFor(call).Explain(ctx, userID(call), users.ExplainParams{Limit: limit, Cursor: call.Query.Get("cursor")})
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -131,14 +131,14 @@ type userExport struct {
 	Jobs            []json.RawMessage `json:"jobs" nullable:"false" doc:"Each job with its payload, attempts and reports"`
 }
 
-func (s server) exportUser(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) exportUser(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body exportUser
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
-	file := &httpserver.Download{To: c.Response, Name: "export.json", MediaType: "application/json"}
-	exportErr := s.of(c).Export(ctx, userID(c), file, c.Operation(body.Reason))
+	file := &httpserver.Download{To: call.Response, Name: "export.json", MediaType: "application/json"}
+	exportErr := s.clientFor(call).Export(ctx, userID(call), file, call.Operation(body.Reason))
 	if err := file.End(ctx, exportErr); err != nil {
 		return route.Reply{}, err
 	}

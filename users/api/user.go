@@ -20,28 +20,28 @@ const (
 )
 
 var (
-	missing          = []int{http.StatusNotFound}
-	missingOrPurging = []int{http.StatusNotFound, http.StatusConflict}
+	notFoundProblems          = []int{http.StatusNotFound}
+	notFoundOrPurgingProblems = []int{http.StatusNotFound, http.StatusConflict}
 )
 
 func (s server) userRoutes() []route.Route {
 	return []route.Route{{
-		Op: operation("put-user", http.MethodPut, userPath, "Create or replace a user",
+		Op: newOperation("put-user", http.MethodPut, userPath, "Create or replace a user",
 			"Waiting jobs follow a changed address. An address that is left out is removed. Devices and preferences are kept."),
 		Scope:     auth.ScopeUsers,
 		Warns:     true,
 		Serve:     s.putUser,
 		Body:      route.JSON[user]("{" + userMembers + "}"),
 		Successes: route.OK[storedUser]("The user"),
-		Problems:  missingOrPurging,
+		Problems:  notFoundOrPurgingProblems,
 	}, {
-		Op:        operation("get-user", http.MethodGet, userPath, "Get a user", ""),
+		Op:        newOperation("get-user", http.MethodGet, userPath, "Get a user", ""),
 		Scope:     auth.ScopeUsers,
 		Serve:     s.getUser,
 		Successes: route.OK[storedUser]("The user"),
-		Problems:  missing,
+		Problems:  notFoundProblems,
 	}, {
-		Op: operation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users",
+		Op: newOperation("put-users", http.MethodPost, "/users/batch", "Create or replace up to 1,000 users",
 			"Stores all of them or none. A refusal names every invalid user."),
 		Scope:     auth.ScopeUsers,
 		Warns:     true,
@@ -51,33 +51,33 @@ func (s server) userRoutes() []route.Route {
 		Successes: route.OK[storedUsers]("The number of users"),
 		Problems:  []int{http.StatusConflict},
 	}, {
-		Op: operation("add-device", http.MethodPost, userPath+"/devices", "Register a device",
+		Op: newOperation("add-device", http.MethodPost, userPath+"/devices", "Register a device",
 			"Repeat the request whenever the app starts. A token that belonged to another user moves to this one."),
 		Scope:     auth.ScopeUsers,
 		Warns:     true,
 		Serve:     s.changeDevice((*users.Client).AddDevice),
 		Body:      route.JSON[device](tokenMember),
 		Successes: route.OK[devices]("The user's devices"),
-		Problems:  missingOrPurging,
+		Problems:  notFoundOrPurgingProblems,
 	}, {
-		Op:        operation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
+		Op:        newOperation("list-devices", http.MethodGet, userPath+"/devices", "List a user's devices", ""),
 		Scope:     auth.ScopeUsers,
 		Serve:     s.listDevices,
 		Successes: route.OK[devices]("The user's devices"),
-		Problems:  missing,
+		Problems:  notFoundProblems,
 	}, {
-		Op: operation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device",
+		Op: newOperation("remove-device", http.MethodPost, userPath+"/devices/remove", "Remove a device",
 			"The token is in the body, to keep it out of URLs."),
 		Scope:     auth.ScopeUsers,
 		Serve:     s.changeDevice((*users.Client).RemoveDevice),
 		Body:      route.JSON[device](tokenMember),
 		Successes: route.OK[devices]("The remaining devices"),
-		Problems:  missingOrPurging,
+		Problems:  notFoundOrPurgingProblems,
 	}, {
-		Op: operation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
+		Op: newOperation("erase-user", http.MethodPost, userPath+"/erase", "Erase a user",
 			"Cancels the user's jobs, removes their personal data, and revokes their tokens and links. Repeat the request until inFlight is 0."),
 		Scope:     auth.ScopeOperate,
-		Serve:     s.erase,
+		Serve:     s.eraseUser,
 		Body:      route.OptionalJSON[eraseUser](`{"reason": "Ticket 1234"}`),
 		Successes: route.OK[erasedUser]("The number of jobs"),
 	}}
@@ -94,14 +94,14 @@ type user struct {
 	Preferences []preferenceChange `json:"preferences,omitempty" maxItems:"3200" doc:"Choices to import. An opt-in applies only if the user has made no choice"`
 }
 
-func (u user) user() users.User {
+func (u user) toUser() users.User {
 	return users.User{
 		ID:          u.ID,
 		Name:        u.Name,
 		Locale:      u.Locale,
 		TimeZone:    u.TimeZone,
 		Addresses:   u.Addresses,
-		Preferences: each(u.Preferences, preferenceChange.preference),
+		Preferences: convertAll(u.Preferences, preferenceChange.toPreference),
 	}
 }
 
@@ -114,25 +114,25 @@ type storedUser struct {
 	Addresses map[notifyq.Channel]string `json:"addresses"`
 }
 
-func (s server) putUser(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) putUser(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var u user
-	if err := c.Decode(&u); err != nil {
+	if err := call.Decode(&u); err != nil {
 		return route.Reply{}, err
 	}
-	if u.ID != "" && u.ID != userID(c) {
+	if u.ID != "" && u.ID != userID(call) {
 		return route.Reply{}, invalid("id", "must be omitted or match the request's user")
 	}
 
-	u.ID = userID(c)
-	if err := s.of(c).Put(ctx, u.user()); err != nil {
+	u.ID = userID(call)
+	if err := s.clientFor(call).Put(ctx, u.toUser()); err != nil {
 		return route.Reply{}, err
 	}
 
-	return s.getUser(ctx, c)
+	return s.getUser(ctx, call)
 }
 
-func (s server) getUser(ctx context.Context, c *route.Call) (route.Reply, error) {
-	u, err := s.of(c).Get(ctx, userID(c))
+func (s server) getUser(ctx context.Context, call *route.Call) (route.Reply, error) {
+	u, err := s.clientFor(call).Get(ctx, userID(call))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -159,18 +159,18 @@ type storedUsers struct {
 	Stored int      `json:"stored"`
 }
 
-func (s server) putUsers(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) putUsers(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var batch userBatch
-	if err := c.Decode(&batch); err != nil {
+	if err := call.Decode(&batch); err != nil {
 		return route.Reply{}, err
 	}
 	if len(batch.Users) == 0 {
 		return route.Reply{}, invalid("users", "must not be empty")
 	}
 
-	err := s.of(c).Put(ctx, each(batch.Users, user.user)...)
-	if broken, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && broken.Field != "Tenant" {
-		return route.Reply{}, invalid("Users[0]."+broken.Field, broken.Rule) // Put gives a single user no index
+	err := s.clientFor(call).Put(ctx, convertAll(batch.Users, user.toUser)...)
+	if invalidErr, ok := errors.AsType[*notifyq.InvalidError](err); ok && len(batch.Users) == 1 && invalidErr.Field != "Tenant" {
+		return route.Reply{}, invalid("Users[0]."+invalidErr.Field, invalidErr.Rule) // Put gives a single user no index
 	}
 	if err != nil {
 		return route.Reply{}, err
@@ -201,25 +201,25 @@ type devices struct {
 }
 
 func (s server) changeDevice(change func(*users.Client, context.Context, string, users.Device) error) route.Serve {
-	return func(ctx context.Context, c *route.Call) (route.Reply, error) {
+	return func(ctx context.Context, call *route.Call) (route.Reply, error) {
 		var d device
-		if err := c.Decode(&d); err != nil {
+		if err := call.Decode(&d); err != nil {
 			return route.Reply{}, err
 		}
-		if err := change(s.of(c), ctx, userID(c), users.Device(d)); err != nil {
+		if err := change(s.clientFor(call), ctx, userID(call), users.Device(d)); err != nil {
 			return route.Reply{}, err
 		}
-		return s.listDevices(ctx, c)
+		return s.listDevices(ctx, call)
 	}
 }
 
-func (s server) listDevices(ctx context.Context, c *route.Call) (route.Reply, error) {
-	all, err := s.of(c).Devices(ctx, userID(c))
+func (s server) listDevices(ctx context.Context, call *route.Call) (route.Reply, error) {
+	all, err := s.clientFor(call).Devices(ctx, userID(call))
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	items := each(all, func(d users.Device) storedDevice {
+	items := convertAll(all, func(d users.Device) storedDevice {
 		return storedDevice{Channel: d.Channel, Token: d.Token, Subscription: d.Subscription, WebhookURL: d.WebhookURL}
 	})
 	return route.Reply{Body: devices{Items: items}}, nil
@@ -235,19 +235,19 @@ type erasedUser struct {
 	Warning string `json:"warning,omitempty" doc:"Present if there was nothing to erase, or if other people's jobs may still have an address of the user"`
 }
 
-func (s server) erase(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (s server) eraseUser(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var body eraseUser
-	if err := c.Decode(&body); err != nil {
+	if err := call.Decode(&body); err != nil {
 		return route.Reply{}, err
 	}
 
-	_, err := s.of(c).Get(ctx, userID(c))
+	_, err := s.clientFor(call).Get(ctx, userID(call))
 	unknown := errors.Is(err, notifyq.ErrNotFound)
 	if err != nil && !unknown {
 		return route.Reply{}, err
 	}
 
-	done, err := s.of(c).Erase(ctx, userID(c), c.Operation(body.Reason))
+	done, err := s.clientFor(call).Erase(ctx, userID(call), call.Operation(body.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}

@@ -6,7 +6,7 @@
 //
 // # Order
 //
-// Each check implements [Check], and Worker.checks in deliver.go lists them in order.
+// Each check implements [Check], and Worker.presendChecks in deliver.go lists them in order.
 //
 // Once a job has a slot, the worker loads a large payload and calls the Prepare hook. Recipient limits come last, so that
 // only a job that will be sent uses them. If the final payload has a recipient who is not allowed, the job first passes
