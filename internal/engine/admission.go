@@ -22,8 +22,8 @@ func slackOf(limits *ratelimit.Limits, channel string) time.Duration {
 	return ratelimit.Slack
 }
 
-// slack returns how long an admission of j stays valid, or 0 if j needs none.
-func (j *Job) slack() time.Duration {
+// admissionSlack returns how long an admission of j stays valid, or 0 if j needs none.
+func (j *Job) admissionSlack() time.Duration {
 	if j.channel.slack == 0 && j.verdict.Quota != nil {
 		return ratelimit.QuotaSlack
 	}
@@ -51,6 +51,7 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) ([]*Job, error) {
 
 	decisions, deferred, err := s.admitOnce(ctx, jobs, canStart)
 	if store.IsBusy(err) {
+		// Another session holds a recipient's lock. Postpone that recipient's jobs, and try once more with the others.
 		jobs, canStart, err = s.postponeBusy(ctx, jobs, canStart)
 		if err != nil {
 			s.releaseScreened(jobs[canStart:], err)
@@ -85,11 +86,12 @@ func (s *starter) admit(ctx context.Context, jobs []*Job) ([]*Job, error) {
 
 // appendUnscreened fills an admission with waiting jobs that a limit applies to, and marks them as screened.
 func (s *starter) appendUnscreened(jobs []*Job) []*Job {
+	// Jobs that are here only because their admissions expired were within the limits a moment ago.
 	if !slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admissionExpired }) {
 		return jobs // nothing suggests that a recipient is near its limit
 	}
 
-	for _, j := range s.e.jobs.unscreened(ratelimit.MaxRequests - len(jobs)) {
+	for _, j := range s.engine.jobs.unscreenedJobs(ratelimit.MaxRequests - len(jobs)) {
 		j.screened = true
 		if j.channel.slack > 0 || j.quota(false, time.Now()) != nil {
 			jobs = append(jobs, j)
@@ -113,17 +115,17 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 	}
 
 	for _, j := range jobs {
-		if j.Priority != high && !slices.Contains(s.ordinary, j.Channel) {
-			s.ordinary = append(s.ordinary, j.Channel)
+		if j.Priority != high && !slices.Contains(s.ordinaryChannels, j.Channel) {
+			s.ordinaryChannels = append(s.ordinaryChannels, j.Channel)
 		}
 	}
 
 	for i, j := range jobs {
 		deferred := j.Priority == high && !decisions[i].Admitted && !decisions[i].OverQuota
 		lacksReserve := func(other string) bool { return s.limits.LacksReserve(j.Channel, other) }
-		if deferred && slices.ContainsFunc(s.ordinary, lacksReserve) {
+		if deferred && slices.ContainsFunc(s.ordinaryChannels, lacksReserve) {
 			s.warnedOfReserve = true
-			s.e.log.Warn("operation.warning",
+			s.engine.log.Warn("operation.warning",
 				"action", "apply rate limits",
 				"jobId", j.ID,
 				"channel", j.Channel,
@@ -139,9 +141,9 @@ func (s *starter) warnOfReserve(jobs []*Job, decisions []ratelimit.Decision) {
 func (s *starter) admitOnce(
 	ctx context.Context, jobs []*Job, canStart int,
 ) (decisions []ratelimit.Decision, deferred []uuid.UUID, err error) {
-	requests, locks, readings := s.requests(jobs, canStart)
+	requests, locks, readings := s.buildRequests(jobs, canStart)
 
-	ctx, cancel := s.e.call(ctx)
+	ctx, cancel := s.engine.callContext(ctx)
 	defer cancel()
 
 	usage := store.UsageCheck{Readings: ratelimit.UsageReadings(requests)}
@@ -153,7 +155,7 @@ func (s *starter) admitOnce(
 		return reserve, deferrals
 	}
 
-	deferred, err = s.e.cfg.Store.Admit(ctx, s.e.cfg.AdmitPool, locks, readings, ids(jobs), &usage, decide)
+	deferred, err = s.engine.cfg.Store.Admit(ctx, s.engine.cfg.AdmitPool, locks, readings, jobIDs(jobs), &usage, decide)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -197,8 +199,8 @@ func applyDecisions(
 	return reserve, deferrals
 }
 
-// requests builds the rate limit requests for jobs, with their recipients' lock keys and reservation queries.
-func (s *starter) requests(jobs []*Job, canStart int) (requests []ratelimit.Request, locks []int64, readings []store.Reading) {
+// buildRequests builds the rate limit requests for jobs, with their recipients' lock keys and reservation queries.
+func (s *starter) buildRequests(jobs []*Job, canStart int) (requests []ratelimit.Request, locks []int64, readings []store.Reading) {
 	now := time.Now()
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	for i, j := range jobs {
@@ -256,7 +258,7 @@ func (s *starter) scheduleClaims(now time.Time, reserved []store.Reservation, de
 	slices.SortFunc(times, time.Time.Compare)
 	for _, t := range slices.Compact(times) {
 		select {
-		case s.e.claimer.dueTimes <- time.Now().Add(t.Sub(now) + time.Millisecond):
+		case s.engine.claimer.dueTimes <- time.Now().Add(t.Sub(now) + time.Millisecond):
 		default:
 			return // the earliest times are already queued
 		}
@@ -269,12 +271,12 @@ const busyWait = 2 * time.Second
 
 // postponeBusy postpones the jobs whose recipients are locked, and returns the rest.
 func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) ([]*Job, int, error) {
-	_, locks, _ := s.requests(jobs, canStart)
+	_, locks, _ := s.buildRequests(jobs, canStart)
 
-	ctx, cancel := s.e.call(ctx)
+	ctx, cancel := s.engine.callContext(ctx)
 	defer cancel()
 
-	busy, err := s.e.cfg.Store.BusyKeys(ctx, s.e.cfg.Pool, locks)
+	busy, err := s.engine.cfg.Store.BusyKeys(ctx, s.engine.cfg.Pool, locks)
 	if err != nil {
 		return jobs, canStart, err
 	}
@@ -300,13 +302,13 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 		return rest, restCanStart, nil // the locks have been released
 	}
 
-	delay := timing.Jitter(busyWait, s.e.cfg.Random())
-	deferred, err := s.e.cfg.Store.Postpone(ctx, s.e.cfg.Pool, claims, delay)
+	delay := timing.Jitter(busyWait, s.engine.cfg.Random())
+	deferred, err := s.engine.cfg.Store.Postpone(ctx, s.engine.cfg.Pool, claims, delay)
 	if err != nil {
 		return jobs, canStart, err
 	}
 
-	s.e.log.Warn("worker.recipients_busy", "recipients", len(busy), "jobs", len(postponed))
+	s.engine.log.Warn("worker.recipients_busy", "recipients", len(busy), "jobs", len(postponed))
 	for _, j := range postponed {
 		s.removeDeferred(j, slices.Contains(jobs[:canStart], j), time.Now().Add(busyWait), deferred)
 	}
@@ -316,16 +318,16 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 // removeDeferred forgets a deferred job. A job that is missing from deferred has lost its claim.
 func (s *starter) removeDeferred(j *Job, canStart bool, due time.Time, deferred []uuid.UUID) {
 	if slices.Contains(deferred, j.ID) {
-		s.e.counts.deferred.Add(1)
-		s.e.log.Info("job.rate_limited", "jobId", j.ID, "attempt", j.AttemptCount, "until", due.UTC())
+		s.engine.counts.deferred.Add(1)
+		s.engine.log.Info("job.rate_limited", "jobId", j.ID, "attempt", j.AttemptCount, "until", due.UTC())
 	} else {
-		s.e.counts.leaseLost.Add(1)
-		s.e.log.Warn("job.claim_lost", "jobId", j.ID, "attempt", j.AttemptCount)
+		s.engine.counts.leaseLost.Add(1)
+		s.engine.log.Warn("job.claim_lost", "jobId", j.ID, "attempt", j.AttemptCount)
 	}
 
 	if canStart {
 		s.tenants.refund(j)
-		s.e.jobs.drop(j)
+		s.engine.jobs.drop(j)
 		return
 	}
 
@@ -334,9 +336,9 @@ func (s *starter) removeDeferred(j *Job, canStart bool, due time.Time, deferred 
 
 // removeWaiting removes a waiting job that was deferred or, if err is not nil, may have been.
 func (s *starter) removeWaiting(j *Job, err error) {
-	if !s.e.jobs.takeIfWaiting(j) {
+	if !s.engine.jobs.takeIfWaiting(j) {
 		// The job is queued in the starter, or was removed from its channel and is being recorded.
-		queued := s.e.jobs.pick(func(other *Job) bool { return other == j && other.state == starting })
+		queued := s.engine.jobs.pick(func(other *Job) bool { return other == j && other.state == starting })
 		if len(queued) > 0 {
 			s.deferred[j] = err
 		}
@@ -344,18 +346,18 @@ func (s *starter) removeWaiting(j *Job, err error) {
 	}
 
 	if err != nil {
-		s.e.record(outcome{job: j, kind: released, why: "error before the provider call"})
+		s.engine.record(outcome{job: j, kind: released, why: "error before the provider call"})
 		return
 	}
-	s.e.jobs.drop(j)
+	s.engine.jobs.drop(j)
 }
 
 // stopOverQuota cancels or requeues a job that its category's limits refused.
 func (s *starter) stopOverQuota(j *Job, canStart bool, decision ratelimit.Decision) {
 	if canStart {
 		s.tenants.refund(j)
-		s.e.jobs.finishStarting(j)
-	} else if !s.e.jobs.takeIfWaiting(j) {
+		s.engine.jobs.finishStarting(j)
+	} else if !s.engine.jobs.takeIfWaiting(j) {
 		return // it has taken a slot meanwhile and will be checked again
 	}
 
@@ -363,7 +365,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, decision ratelimit.Decisi
 		j.verdict = presend.Verdict{Action: presend.Cancel, Reason: "category_limit"}
 	} else {
 		quota := j.verdict.Quota
-		delay := time.Until(decision.At) - time.Duration(s.e.clockOffset.Load())
+		delay := time.Until(decision.At) - time.Duration(s.engine.clockOffset.Load())
 		j.verdict = presend.Verdict{
 			Action:   presend.Wait,
 			Reason:   quota.WaitsFor,
@@ -373,7 +375,7 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, decision ratelimit.Decisi
 		}
 	}
 
-	s.e.stop(j)
+	s.engine.stopJob(j)
 }
 
 // fastAdmissions is the fast path for recipients with empty rate limit windows and room under their category limits. It
@@ -381,8 +383,8 @@ func (s *starter) stopOverQuota(j *Job, canStart bool, decision ratelimit.Decisi
 // that covers nearly every job. Otherwise the attempt is wasted, so the fast path is skipped for a while after a low hit
 // rate or a lock timeout.
 type fastAdmissions struct {
-	s    *starter
-	skip int // remaining admission rounds that skip the fast path
+	starter      *starter
+	roundsToSkip int // remaining admission rounds that skip the fast path
 }
 
 // fastPathSkip is the number of rounds to skip after the fast path admits less than a quarter of its jobs or finds a lock
@@ -394,30 +396,32 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 	if len(jobs) == 0 {
 		return nil, nil, nil
 	}
-	if f.skip > 0 {
-		f.skip--
+	if f.roundsToSkip > 0 {
+		f.roundsToSkip--
 		return nil, jobs, nil
 	}
 
-	e := f.s.e
+	e := f.starter.engine
+
+	// Also admit the waiting jobs that are about to start, which saves them a round trip of their own.
 	soon := e.jobs.startingSoon(startBatch, time.Now())
 	requests := f.firstPerRecipient(slices.Concat(jobs, soon))
-	window, lead := f.s.limits.First(f.s.startsIn())
+	window, lead := f.starter.limits.First(f.starter.startsIn())
 
-	ctx, cancel := e.call(ctx)
+	ctx, cancel := e.callContext(ctx)
 	defer cancel()
 
 	sent := time.Now()
 	ids, waited, err := e.cfg.Store.AdmitFirst(ctx, e.cfg.AdmitPool, requests, window, lead)
 	if store.IsBusy(err) {
-		f.skip = fastPathSkip // otherwise every round would wait twice for the same lock
-		return nil, jobs, nil // starter.admit isolates the locked recipient
+		f.roundsToSkip = fastPathSkip // otherwise every round would wait twice for the same lock
+		return nil, jobs, nil         // starter.admit isolates the locked recipient
 	}
 	if err != nil {
 		return nil, jobs, err
 	}
 
-	f.s.admissionSentAt = sent
+	f.starter.admissionSentAt = sent
 	f.noteHitRate(len(ids), jobs, soon)
 
 	isAdmitted := make(map[uuid.UUID]bool, len(ids))
@@ -444,13 +448,14 @@ func (f *fastAdmissions) admit(ctx context.Context, jobs []*Job) (admitted, rest
 func (f *fastAdmissions) noteHitRate(admitted int, ready, soon []*Job) {
 	tried := len(soon)
 	for _, j := range ready {
-		if !j.admissionExpired { // such a job has a reservation, so it cannot succeed
+		// A job whose admission expired already has a reservation, so the fast path could not have admitted it.
+		if !j.admissionExpired {
 			tried++
 		}
 	}
 
 	if 4*admitted < tried {
-		f.skip = fastPathSkip
+		f.roundsToSkip = fastPathSkip
 	}
 }
 
@@ -459,7 +464,7 @@ func (f *fastAdmissions) firstPerRecipient(jobs []*Job) []store.FirstAdmission {
 	seen := make(map[uuid.UUID]struct{}, len(jobs))
 	requests := make([]store.FirstAdmission, 0, len(jobs))
 	for _, j := range jobs {
-		key := f.s.limits.Key(j.Tenant, j.RecipientKey)
+		key := f.starter.limits.Key(j.Tenant, j.RecipientKey)
 		if _, ok := seen[key]; ok {
 			continue
 		}

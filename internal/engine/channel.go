@@ -21,33 +21,33 @@ const (
 // channelState holds one channel's jobs, slots and providers.
 type channelState struct {
 	ChannelConfig
-	share     share
-	slack     time.Duration // how long an admission stays valid; 0: no recipient limit applies
-	needLease time.Duration // see leaseToStart
-	margin    time.Duration // see startMargin
-	clock     *timing.Clock
-	highSlot  bool
-	checks    presend.Checks
-	limits    *tenant.Limits
-	prepares  func(*store.Claimed) bool // whether a job goes to the Prepare hook
-	hooks     store.Hooks
+	share       channelShare
+	slack       time.Duration // how long an admission stays valid; 0: no recipient limit applies
+	needLease   time.Duration // the lease time that a job needs to start; see leaseToStart
+	leaseMargin time.Duration // the lease time that must remain at a call's deadline
+	clock       *timing.Clock
+	highSlot    bool
+	checks      presend.Checks
+	limits      *tenant.Limits
+	prepares    func(*store.Claimed) bool // whether a job goes to the Prepare hook
+	hooks       store.Hooks
 
-	priorities [high + 1]priorityState // by priority
-	tenants    map[string]*tenantLoad
-	slots      []*Job // starting and running
-	slow       int    // slots taken by slow calls
-	overdraft  overdraft
-	waiting    int
-	claimed    int    // jobs that the worker holds, and reserved capacity
-	checking   []*Job // claimed, but still in the pre-send checks, highest priority first; see checkInBackground
-	handedOff  int    // capacity reserved for handoffs
-	abandoned  int    // calls that ignored their context and have not returned
+	priorities     [high + 1]priorityState // indexed by priority
+	tenants        map[string]*tenantLoad
+	slots          []*Job // the jobs that hold a slot, whether starting or running
+	slowSlots      int    // slots taken by slow calls
+	overdraft      overdraft
+	waiting        int
+	claimed        int    // jobs that the worker holds, and reserved capacity
+	checking       []*Job // claimed, but still in the pre-send checks, highest priority first; see checkInBackground
+	handedOff      int    // capacity reserved for handoffs
+	abandonedCalls int    // calls that ignored their context and have not returned
 
-	backlog    int // priority at which the last claim left startable jobs behind; 0: none
-	lastClaim  time.Time
-	unbuiltAt  time.Time // when the pre-send checks last had no time for a claim's digest items
-	lowFirst   bool      // LOW comes before NORMAL in the next use of LowShare
-	highSeenAt time.Time // when HIGH jobs were last known to be in use
+	backlogPriority int // priority at which the last claim left startable jobs behind; 0: none
+	lastClaim       time.Time
+	unbuiltAt       time.Time // when the pre-send checks last had no time for a claim's digest items
+	lowFirst        bool      // LOW comes before NORMAL in the next use of LowShare
+	highSeenAt      time.Time // when HIGH jobs were last known to be in use
 
 	prefetch        prefetchSize
 	deliveries      rateCounter
@@ -57,7 +57,7 @@ type channelState struct {
 	providers       []*provider
 	failover        []*provider // the first providers, which tenants share
 	tenantProviders tenantProviders
-	version         int // of the breakers, when the waiting jobs were last checked
+	breakerVersion  int // the sum of the breakers' versions when the waiting jobs were last checked
 	sync            channelSync
 	stats           deliveryStats // lock-free
 
@@ -69,19 +69,19 @@ type priorityState struct {
 	queues      []*partitionQueue // in round-robin order
 	byPartition map[store.Partition]*partitionQueue
 	waiting     int
-	credit      float64 // starts owed to lower priorities; see Config.LowShare
+	owedStarts  float64 // starts owed to lower priorities; see Config.LowShare
 	demand      peak    // slots wanted by jobs that are not slow
 
-	moreDue    bool // the queue may have due jobs
-	filled     bool // the last claim reached its limit
-	unusable   int  // like partition.unusable
-	cursor     store.Cursor
-	cursorAt   time.Time // by the database's clock
-	lowerBound lowerBound
-	partitions partitionSet
-	hooks      hookState
+	moreDue      bool // the queue may have due jobs
+	filled       bool // the last claim reached its limit
+	unusableJobs int  // like partition.unusableJobs, for a priority that is claimed as a whole
+	cursor       store.Cursor
+	cursorAt     time.Time // when the cursor was set, by the database's clock
+	lowerBound   lowerBound
+	partitions   partitionSet
+	hooks        hookState
 
-	newest     []store.Range // see findNewest
+	newest     []store.Range // jobs to claim from the ends of failing partitions; see findNewest
 	tookNewest bool
 }
 
@@ -109,7 +109,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 		share:         newShare(cfg, cc),
 		slack:         slackOf(cfg.Limits, cc.Channel),
 		needLease:     leaseToStart(cfg.Lease, cc),
-		margin:        startMargin(cfg.Lease, cc),
+		leaseMargin:   startMargin(cfg.Lease, cc),
 		clock:         cfg.Clock,
 		highSlot:      cfg.HighSlot,
 		checks:        cfg.Checks,
@@ -131,7 +131,7 @@ func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 // goroutine and whatever the provider holds.
 func (ch *channelState) stuck() bool {
 	const maxAbandonedPerSlot = 4
-	return ch.abandoned >= maxAbandonedPerSlot*ch.share.maxRunning
+	return ch.abandonedCalls >= maxAbandonedPerSlot*ch.share.maxRunning
 }
 
 // wake notes that any priority may have new due jobs.
@@ -186,9 +186,12 @@ func (ch *channelState) push(j *Job) {
 	q := ps.byPartition[partition]
 	if q == nil {
 		q = &partitionQueue{partition: partition}
+
+		// A new partition joins the end of the round. If a tenant with a higher weight is at the front, it goes first
+		// instead, because its jobs could be released before that tenant's turn ends.
 		at := len(ps.queues)
 		if at > 0 && ps.queues[0].front().load.weight > j.load.weight {
-			at = 0 // it could otherwise be released before the heavier tenant's turn ends
+			at = 0
 		}
 		ps.byPartition[partition] = q
 		ps.queues = slices.Insert(ps.queues, at, q)
@@ -240,8 +243,8 @@ func (ch *channelState) takeWhile(match func(*Job) bool) []*Job {
 
 func (ch *channelState) takeAll() []*Job { return ch.takeWhile(func(*Job) bool { return true }) }
 
-// top returns the highest priority that waits, or 0.
-func (ch *channelState) top() int {
+// topPriority returns the highest priority that waits, or 0.
+func (ch *channelState) topPriority() int {
 	p := high
 	for p > 0 && ch.priorities[p].waiting == 0 {
 		p--
@@ -273,7 +276,8 @@ func (f *fifo) pop() *Job {
 	f.jobs[f.head] = nil
 	f.head++
 
-	if f.head > f.len() { // or a queue that never runs empty would grow forever
+	// Compact the slice once most of it is unused. Otherwise a queue that never runs empty would grow forever.
+	if f.head > f.len() {
 		f.jobs = slices.Delete(f.jobs, 0, f.head)
 		f.head = 0
 	}
@@ -339,29 +343,30 @@ func (c *rateCounter) advance(now time.Time) {
 
 // callLatency tracks the duration of a channel's calls, except those known to be slow.
 type callLatency struct {
-	mean     time.Duration
-	progress time.Time // when a call last ended, or the first one started
+	mean       time.Duration
+	progressAt time.Time // when a call last ended, or the first one started
 }
 
 // add updates the moving average. It falls gradually, but one long call raises it at once.
 func (c *callLatency) add(took time.Duration, now time.Time) {
 	c.mean += (took - c.mean) / 8
 	c.mean = max(c.mean, took/2)
-	c.progress = now
+	c.progressAt = now
 }
 
 // callTime estimates the duration of ch's next call.
 func (ch *channelState) callTime(now time.Time) time.Duration {
-	if len(ch.slots) > ch.slow {
-		return max(ch.latency.mean, now.Sub(ch.latency.progress))
+	// Calls that hang do not update the mean, so the time since the last progress counts too.
+	if len(ch.slots) > ch.slowSlots {
+		return max(ch.latency.mean, now.Sub(ch.latency.progressAt))
 	}
 	return ch.latency.mean
 }
 
 // peak is the largest value of the last peakFor.
 type peak struct {
-	n  int
-	at time.Time
+	largest int
+	at      time.Time
 }
 
 const peakFor = 3 * time.Second
@@ -370,12 +375,13 @@ func (p *peak) value(now time.Time) int {
 	if now.Sub(p.at) > peakFor {
 		return 0
 	}
-	return p.n
+	return p.largest
 }
 
+// note records n. A smaller value replaces the peak only after half of peakFor.
 func (p *peak) note(n int, now time.Time) {
-	if n >= p.n || now.Sub(p.at) > peakFor/2 {
-		p.n = n
+	if n >= p.largest || now.Sub(p.at) > peakFor/2 {
+		p.largest = n
 		p.at = now
 	}
 }

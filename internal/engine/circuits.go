@@ -17,7 +17,7 @@ type breakerUpdate struct {
 }
 
 // observeCall reports a call to the breaker.
-func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) breakerUpdate {
+func (cj *claimedJobs) observeCall(j *Job, result *Result, now time.Time) breakerUpdate {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
@@ -25,15 +25,17 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) breakerUpda
 	if !j.slow {
 		ch.latency.add(now.Sub(j.startedAt), now)
 	}
-	if r.givesEvidence() {
+
+	// A probe that gave evidence has spent its grant. Otherwise forgetLocked keeps the grant for another job.
+	if result.givesEvidence() {
 		j.grant = nil
 	}
 
-	call := j.call(now)
-	j.provider.breaker.RecordLatency(&call, r.Class == ClassSent)
+	call := j.breakerCall(now)
+	j.provider.breaker.RecordLatency(&call, result.Class == ClassSent)
 
 	var update breakerUpdate
-	switch r.Class {
+	switch result.Class {
 	case ClassSent:
 		if scope := j.scope(); scope == "" || store.IsGroupSubqueue(scope) {
 			ch.sync.healthyAt = now
@@ -42,7 +44,7 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) breakerUpda
 	case ClassPermanent:
 		// The failure says nothing about other jobs.
 	default:
-		failure := breaker.Failure{Cause: r.cause(), Scope: r.Scope, Wait: r.RetryAfter, Cost: ch.costOf(j, now)}
+		failure := breaker.Failure{Cause: result.cause(), Scope: result.Scope, Wait: result.RetryAfter, Cost: ch.costOf(j, now)}
 		if j.RefusedFor != 0 {
 			failure.RefusedAt = j.claimedAt.Add(-j.RefusedFor)
 		}
@@ -56,7 +58,7 @@ func (cj *claimedJobs) observeCall(j *Job, r *Result, now time.Time) breakerUpda
 
 // costOf returns by how long j's call delayed a backlog, or 0 if there is none.
 func (ch *channelState) costOf(j *Job, now time.Time) time.Duration {
-	if ch.backlog == 0 {
+	if ch.backlogPriority == 0 {
 		return 0
 	}
 	return max(now.Sub(j.startedAt)/time.Duration(ch.share.maxRunning), ch.sendRate.meanGap)
@@ -168,32 +170,33 @@ const (
 
 // channelSync is what a channel has to exchange with the other workers.
 type channelSync struct {
-	hadJobs          bool // since signalsAt
+	hadJobs          bool // jobs were claimed since signalsAt
 	signalsAt        time.Time
-	held             []string // see store.Signals
+	heldProviders    []string // the providers that have stored holds; see store.Signals
 	resumable        bool
-	healthyAt        time.Time // of the last success outside any restriction
+	healthyAt        time.Time // when a call last succeeded outside any restriction
 	sawHigh          bool
-	reportedAt       time.Time // HIGH jobs
-	retryAt          time.Time // after an error
+	highReportedAt   time.Time // when this worker last reported that HIGH jobs are in use
+	retryAt          time.Time // the earliest next sync after an error
 	probedAt         time.Time
 	startsSinceProbe int
 	bypassAt         time.Time
-	probes           []*probe // to claim next
-	unspent          []*grant
-	searchAt         time.Time // no unspent grant is used before
+	probes           []*probe // probes whose jobs the next claims take
+	unspentGrants    []*grant
+	searchAt         time.Time // the earliest next use of an unspent grant
 }
 
-func (s *channelSync) pending(now time.Time) bool {
-	return len(s.held) > 0 || s.highReportDue(now) || (s.resumable && now.Sub(s.healthyAt) < time.Second)
+func (s *channelSync) hasPendingWork(now time.Time) bool {
+	return len(s.heldProviders) > 0 || s.highReportDue(now) || (s.resumable && now.Sub(s.healthyAt) < time.Second)
 }
 
 func (s *channelSync) highReportDue(now time.Time) bool {
-	return s.sawHigh && now.Sub(s.reportedAt) >= keepHighSlotFor
+	return s.sawHigh && now.Sub(s.highReportedAt) >= keepHighSlotFor
 }
 
-// readSignals reports whether the claim that is being planned should read them.
-func (s *channelSync) readSignals(now time.Time) bool {
+// takeSignalsTurn reports whether the claim that is being planned should read store.Signals.
+// If so, it counts them as read.
+func (s *channelSync) takeSignalsTurn(now time.Time) bool {
 	if age := now.Sub(s.signalsAt); age < signalsEvery || (age < idleSignalsEvery && !s.hadJobs) {
 		return false
 	}
@@ -203,26 +206,26 @@ func (s *channelSync) readSignals(now time.Time) bool {
 }
 
 func (ch *channelState) applySignals(s store.Signals, now time.Time) {
-	ch.sync.held = s.Held
+	ch.sync.heldProviders = s.Held
 	ch.sync.resumable = s.Resumable
 	if s.HighInUse {
 		ch.highSeenAt = now
 	}
 }
 
-// sync exchanges circuits, successes and the use of HIGH jobs with the other workers. A healthy channel has nothing to
+// syncChannel exchanges circuits, successes and the use of HIGH jobs with the other workers. A healthy channel has nothing to
 // exchange.
-func (c *claimer) sync(ctx context.Context, ch *channelState) {
+func (c *claimer) syncChannel(ctx context.Context, ch *channelState) {
 	if time.Now().Before(ch.sync.retryAt) {
 		return
 	}
 
-	ctx, cancel := c.e.call(ctx)
+	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
 
 	if err := c.syncOnce(ctx, ch); err != nil {
 		ch.sync.retryAt = time.Now().Add(time.Second)
-		c.e.log.Warn("provider.doubt_failed", "channel", ch.Channel, "error", store.Describe(err))
+		c.engine.log.Warn("provider.doubt_failed", "channel", ch.Channel, "error", store.Describe(err))
 	}
 }
 
@@ -240,8 +243,8 @@ func (c *claimer) syncOnce(ctx context.Context, ch *channelState) error {
 }
 
 func (c *claimer) syncHolds(ctx context.Context, ch *channelState) error {
-	held := ch.sync.held
-	ch.sync.held = nil
+	held := ch.sync.heldProviders
+	ch.sync.heldProviders = nil
 	for _, p := range ch.providers {
 		if err := c.syncProvider(ctx, ch, p, slices.Contains(held, p.Name)); err != nil {
 			return err
@@ -250,8 +253,10 @@ func (c *claimer) syncHolds(ctx context.Context, ch *channelState) error {
 	return nil
 }
 
+// syncProvider stores the changes to p's circuits, applies those of other workers, and starts the probes that were
+// granted. held says whether the database has holds for p.
 func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provider, held bool) error {
-	cj := c.e.jobs
+	cj := c.engine.jobs
 	sent := time.Now()
 
 	cj.mu.Lock()
@@ -268,7 +273,7 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 		return nil
 	}
 
-	rows, grants, err := c.queue.SyncHolds(ctx, c.e.cfg.Pool, ch.Channel, changes)
+	rows, grants, err := c.queue.SyncHolds(ctx, c.engine.cfg.Pool, ch.Channel, changes)
 	if err != nil {
 		return err
 	}
@@ -278,7 +283,7 @@ func (c *claimer) syncProvider(ctx context.Context, ch *channelState, p *provide
 	events := ch.circuitEvents(p)
 	cj.mu.Unlock()
 
-	c.e.logCircuitEvents(ch, p, events)
+	c.engine.logCircuitEvents(ch, p, events)
 	for _, g := range grants {
 		if err := c.startProbe(ctx, ch, p, g, heldPartitions[g.Scope]); err != nil {
 			return err
@@ -293,7 +298,7 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 		return nil
 	}
 
-	cj := c.e.jobs
+	cj := c.engine.jobs
 	var successes []store.Success
 	totals := make([]int, len(ch.providers))
 
@@ -311,8 +316,10 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 		return nil
 	}
 
-	resumed, err := c.queue.ResumeJobs(ctx, c.e.cfg.Pool, ch.Channel, successes)
-	if resumed > 0 { // even after an error, because the update may have committed
+	resumed, err := c.queue.ResumeJobs(ctx, c.engine.cfg.Pool, ch.Channel, successes)
+
+	// Claim even after an error, because the update may have committed.
+	if resumed > 0 {
 		cj.requestClaim()
 	}
 	if err != nil {
@@ -329,7 +336,7 @@ func (c *claimer) resumeJobs(ctx context.Context, ch *channelState) error {
 }
 
 func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
-	cj := c.e.jobs
+	cj := c.engine.jobs
 	now := time.Now()
 
 	cj.mu.Lock()
@@ -341,9 +348,9 @@ func (c *claimer) reportHigh(ctx context.Context, ch *channelState) error {
 		return nil
 	}
 
-	if err := c.queue.MarkHighInUse(ctx, c.e.cfg.Pool, ch.Channel); err != nil {
+	if err := c.queue.MarkHighInUse(ctx, c.engine.cfg.Pool, ch.Channel); err != nil {
 		return err
 	}
-	ch.sync.reportedAt = now
+	ch.sync.highReportedAt = now
 	return nil
 }

@@ -45,7 +45,7 @@ type claimedJobs struct {
 	// Claiming.
 	stalled        bool // outcomes can't be written: nothing more is claimed
 	hasLowerBounds bool // see lower_bounds.go
-	handoffs       int  // in progress
+	handoffs       int  // how many handoffs are in progress
 
 	// Wake-ups.
 	ticking     bool          // the claimer will wake up by itself
@@ -81,7 +81,7 @@ func newClaimedJobs(cfg Config) *claimedJobs {
 	cj.batch = claimBatch{
 		channels:    cj.channels,
 		concurrency: cfg.Concurrency,
-		bounds:      bounds{min: cfg.BatchSize, max: cfg.MaxBatchSize},
+		bounds:      batchBounds{min: cfg.BatchSize, max: cfg.MaxBatchSize},
 		size:        cfg.BatchSize,
 	}
 
@@ -110,8 +110,8 @@ func (cj *claimedJobs) requestClaim() {
 // wakeClaimer never blocks, and may be called with or without the lock.
 func (cj *claimedJobs) wakeClaimer() { signal(cj.kick) }
 
-// stall stops or resumes claiming while outcomes can't be written.
-func (cj *claimedJobs) stall(on bool) {
+// setStalled stops or resumes claiming while outcomes can't be written.
+func (cj *claimedJobs) setStalled(on bool) {
 	cj.mu.Lock()
 	cj.stalled = on
 	cj.mu.Unlock()
@@ -154,8 +154,8 @@ func (cj *claimedJobs) addLocked(ch *channelState, jobs []*Job, now time.Time) (
 	return cj.enqueueLocked(ch, jobs, now)
 }
 
-// begin marks jobs as running after the starter has prepared them.
-func (cj *claimedJobs) begin(now time.Time, jobs ...*Job) {
+// markRunning marks jobs as running after the starter has prepared them.
+func (cj *claimedJobs) markRunning(now time.Time, jobs ...*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, j := range jobs {
@@ -243,12 +243,12 @@ func (cj *claimedJobs) forgetLocked(j *Job) {
 	j.channel.detach(j)
 
 	if j.grant != nil {
-		j.channel.sync.keep(j.grant)
+		j.channel.sync.keepGrant(j.grant)
 	}
 }
 
-// overdue lists running jobs that should have returned a while ago.
-func (cj *claimedJobs) overdue(now time.Time, grace func(*channelState) time.Duration) []*Job {
+// overdueJobs lists running jobs that should have returned a while ago.
+func (cj *claimedJobs) overdueJobs(now time.Time, grace func(*channelState) time.Duration) []*Job {
 	return cj.pick(func(j *Job) bool {
 		return j.state == running && j.overranLocked(now) > grace(j.channel)
 	})
@@ -262,7 +262,7 @@ func (cj *claimedJobs) abandon(j *Job) (waiting []*Job) {
 
 	cj.returnSlotLocked(j)
 	if j.leadsCall() {
-		j.channel.abandoned++
+		j.channel.abandonedCalls++
 	}
 
 	if j.channel.stuck() {
@@ -274,7 +274,7 @@ func (cj *claimedJobs) abandon(j *Job) (waiting []*Job) {
 func (cj *claimedJobs) callReturned(j *Job) {
 	cj.mu.Lock()
 	if j.leadsCall() {
-		j.channel.abandoned--
+		j.channel.abandonedCalls--
 	}
 	cj.mu.Unlock()
 	cj.wakeClaimer()
@@ -282,7 +282,7 @@ func (cj *claimedJobs) callReturned(j *Job) {
 
 func (cj *claimedJobs) countAbandoned(ch *channelState, n int) {
 	cj.mu.Lock()
-	ch.abandoned += n
+	ch.abandonedCalls += n
 	cj.mu.Unlock()
 	cj.wakeClaimer()
 }
@@ -396,8 +396,8 @@ func (cj *claimedJobs) countByState() (waits, runs, unrecorded int) {
 	return waits, runs, unrecorded
 }
 
-// unscreened returns up to n waiting jobs that have not been checked against the rate limit. They keep waiting.
-func (cj *claimedJobs) unscreened(n int) []*Job {
+// unscreenedJobs returns up to n waiting jobs that have not been checked against the rate limit. They keep waiting.
+func (cj *claimedJobs) unscreenedJobs(n int) []*Job {
 	if n <= 0 {
 		return nil
 	}
@@ -417,14 +417,14 @@ func (cj *claimedJobs) unscreened(n int) []*Job {
 }
 
 // startingSoon returns up to n waiting jobs that can be admitted in advance. When deliveries take a few milliseconds,
-// one admission per Concurrency jobs would be the bottleneck. An admission is valid for Job.slack, so the jobs
+// one admission per Concurrency jobs would be the bottleneck. An admission is valid for Job.admissionSlack, so the jobs
 // must start within half of it.
 func (cj *claimedJobs) startingSoon(n int, now time.Time) []*Job {
 	within := func(ch *channelState) time.Duration {
 		return cmp.Or(ch.slack, ratelimit.QuotaSlack) / 2
 	}
 	wanted := func(j *Job) bool {
-		return j.slack() > 0 && j.admittedAt.IsZero() && !j.needsTenantAdmission(now)
+		return j.admissionSlack() > 0 && j.admittedAt.IsZero() && !j.needsTenantAdmission(now)
 	}
 	return cj.waitingAhead(n, now, within, wanted)
 }

@@ -25,7 +25,7 @@ func newTestJobs(concurrency, batch int, channels ...ChannelConfig) *claimedJobs
 // put adds jobs as a claim would, and returns those that are to be released.
 func (cj *claimedJobs) put(jobs []*Job, now time.Time) (surplus []*Job) {
 	for _, ch := range cj.channels {
-		surplus = append(surplus, cj.addLocked(ch, ofChannel(jobs, ch.Channel), now)...)
+		surplus = append(surplus, cj.addLocked(ch, jobsOfChannel(jobs, ch.Channel), now)...)
 	}
 	return surplus
 }
@@ -51,7 +51,7 @@ func tenantJobs(n int, channel, tenant string, priority int16) []*Job {
 
 // startAll returns the jobs that get a slot, in order.
 func startAll(cj *claimedJobs, now time.Time) (started []*Job) {
-	for j, _ := cj.next(now); j != nil; j, _ = cj.next(now) {
+	for j, _ := cj.takeNext(now); j != nil; j, _ = cj.takeNext(now) {
 		started = append(started, j)
 	}
 	return started
@@ -63,14 +63,14 @@ func TestOnlyProbesPassAnOpenCircuit(t *testing.T) {
 	now := time.Now()
 	first := jobOf("A", 2)
 	cj.put([]*Job{first}, now)
-	cj.next(now)
+	cj.takeNext(now)
 	v := cj.observeCall(first, &Result{Class: ClassMisconfigured}, now)
 	require.True(t, v.CircuitOpen)
 	cj.finish(first, now)
 	cj.removeRecorded([]outcome{{job: first}})
 	a, other := jobOf("A", 2), jobOf("B", 2)
 	require.Equal(t, []*Job{a}, cj.put([]*Job{a, other}, now))
-	j, _ := cj.next(now)
+	j, _ := cj.takeNext(now)
 	require.Equal(t, other, j)
 	require.Len(t, cj.all, 2, "its release is still to be written")
 	cj.removeRecorded([]outcome{{job: a}})

@@ -21,7 +21,7 @@ import (
 // beginning after one that came back short and at least every second, but for at most a tenth of the time.
 // If that is slow, it starts from a lower bound instead; see lower_bounds.go.
 type claimer struct {
-	e        *Engine
+	engine   *Engine
 	queue    queue
 	channels []*channelState
 	alarm    timing.Alarm   // when jobs become due
@@ -31,15 +31,15 @@ type claimer struct {
 
 	resolving sync.WaitGroup // see startHookCalls
 
-	short         bool
-	arrived       int       // the jobs that this round's claim found, if it came back short
+	cameBackShort bool      // the last claim returned fewer jobs than it asked for
+	arrivedJobs   int       // the jobs that this round's claim found, if it came back short
 	claimedAt     time.Time // when that claim began
 	fullScan      timing.FullLook
 	nextTick      time.Time
 	failures      int
 	retryAfter    time.Time
-	skipLockUntil time.Time // until then it claims without the channel's lock
-	dbTime        time.Time // of the last claim, by the database's clock
+	skipLockUntil time.Time // until then, claims do not take the channel's lock
+	dbTime        time.Time // the time of the last claim, by the database's clock
 	localTime     time.Time // the same moment by this machine's clock
 }
 
@@ -66,12 +66,12 @@ const skipLockFor = 30 * time.Second
 
 func newClaimer(e *Engine) *claimer {
 	return &claimer{
-		e:        e,
-		queue:    e.cfg.Store,
-		channels: slices.Clone(e.jobs.channels),
-		short:    true,
-		dueTimes: make(chan time.Time, 64),
-		woken:    make(chan struct{}, 1),
+		engine:        e,
+		queue:         e.cfg.Store,
+		channels:      slices.Clone(e.jobs.channels),
+		cameBackShort: true,
+		dueTimes:      make(chan time.Time, 64),
+		woken:         make(chan struct{}, 1),
 	}
 }
 
@@ -86,7 +86,7 @@ func (c *claimer) loop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
-		case <-c.e.jobs.kick:
+		case <-c.engine.jobs.kick:
 		case <-wake.C:
 		case t := <-c.dueTimes:
 			c.alarm.Set(t)
@@ -95,27 +95,27 @@ func (c *claimer) loop(ctx context.Context) {
 			poll.advance(time.Now())
 			continue
 		case <-poll.timer.C:
-			c.e.jobs.requestClaim()
-			poll.polled(timing.Jitter(c.e.cfg.PollInterval, c.e.cfg.Random()))
+			c.engine.jobs.requestClaim()
+			poll.notePoll(timing.Jitter(c.engine.cfg.PollInterval, c.engine.cfg.Random()))
 		case <-c.alarm.Ring():
 			c.alarm.Rang(time.Now())
-			c.e.jobs.requestClaim()
+			c.engine.jobs.requestClaim()
 		}
 
 		if ctx.Err() != nil {
 			return
 		}
 
-		at := c.round(ctx)
+		at := c.runRound(ctx)
 		if at.IsZero() {
 			wake.Stop()
 		} else {
 			wake.Reset(time.Until(at))
 		}
 
-		if c.arrived > 0 {
-			poll.expectMore(c.claimedAt, c.arrived)
-			c.arrived = 0
+		if c.arrivedJobs > 0 {
+			poll.expectMore(c.claimedAt, c.arrivedJobs)
+			c.arrivedJobs = 0
 		}
 	}
 }
@@ -148,38 +148,38 @@ func (p *poller) expectMore(claimed time.Time, jobs int) {
 	p.advance(claimed.Add(timing.PaceGap))
 }
 
-func (p *poller) polled(next time.Duration) {
+func (p *poller) notePoll(next time.Duration) {
 	now := time.Now()
 	p.pace.Take(now)
 	p.at = now.Add(next)
 	p.timer.Reset(next)
 }
 
-// round does the work that is due, with at most one claim. It returns when it has more to do, or zero if only a wake-up
+// runRound does the work that is due, with at most one claim. It returns when it has more to do, or zero if only a wake-up
 // can bring new work.
-func (c *claimer) round(ctx context.Context) time.Time {
+func (c *claimer) runRound(ctx context.Context) time.Time {
 	now := time.Now()
 	tick := !now.Before(c.nextTick)
 	if tick {
-		c.nextTick = now.Add(timing.Jitter(tickEvery, c.e.cfg.Random()))
-		c.e.releaseSurplus(c.e.jobs.tick(now))
+		c.nextTick = now.Add(timing.Jitter(tickEvery, c.engine.cfg.Random()))
+		c.engine.releaseSurplus(c.engine.jobs.tick(now))
 	}
 
-	c.e.startRunners()
+	c.engine.startRunners()
 	if now.Before(c.retryAfter) {
 		c.alarm.Set(c.retryAfter)
 	} else if err := c.step(ctx, tick); err != nil {
-		c.failed(err)
+		c.noteFailure(err)
 	}
 
 	now = time.Now()
-	c.e.startRunners()
+	c.engine.startRunners()
 
 	if c.failures == 0 {
-		c.e.counts.polledAt.Store(&now)
+		c.engine.counts.polledAt.Store(&now)
 	}
 
-	at, ticking := c.e.jobs.nextWake(now)
+	at, ticking := c.engine.jobs.nextWake(now)
 	if ticking && (at.IsZero() || c.nextTick.Before(at)) {
 		return c.nextTick
 	}
@@ -188,7 +188,7 @@ func (c *claimer) round(ctx context.Context) time.Time {
 
 // step brings the channels' state up to date, and then makes at most one claim.
 func (c *claimer) step(ctx context.Context, tick bool) error {
-	for _, scan := range c.e.jobs.partitionScansDue(time.Now()) {
+	for _, scan := range c.engine.jobs.partitionScansDue(time.Now()) {
 		if err := c.scanPartitions(ctx, scan); err != nil {
 			return err
 		}
@@ -196,9 +196,9 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 
 	for _, ch := range c.channels {
 		if tick && ctx.Err() == nil {
-			c.sync(ctx, ch)
+			c.syncChannel(ctx, ch)
 			if err := c.refreshLimits(ctx, ch); err != nil {
-				c.e.log.Warn("worker.gate_failed", "jobs", 0, "error", store.Describe(err))
+				c.engine.log.Warn("worker.gate_failed", "jobs", 0, "error", store.Describe(err))
 			}
 		}
 
@@ -216,77 +216,79 @@ func (c *claimer) step(ctx context.Context, tick bool) error {
 // claimDue plans and makes one claim, and passes its jobs through the pre-send checks to their channels.
 func (c *claimer) claimDue(ctx context.Context) error {
 	now := time.Now()
-	fullScan := c.fullScan.Due(now, c.short)
-	plans := c.e.jobs.plan(now, fullScan)
+	fullScan := c.fullScan.Due(now, c.cameBackShort)
+	plans := c.engine.jobs.plan(now, fullScan)
 	if len(plans) == 0 {
 		return nil
 	}
 
 	jobs, lock, err := c.claim(ctx, plans, fullScan)
 	if err != nil {
-		c.e.jobs.claimFailed(plans)
+		c.engine.jobs.claimFailed(plans)
 		return err
 	}
-	c.succeeded()
+	c.noteSuccess()
 
 	c.checking.Wait() // the jobs of the previous claim go first
-	if overlaps(plans, jobs) {
+
+	// The background check is deferred, because addClaimed must first set the jobs aside for it.
+	if mayCheckInBackground(plans, jobs) {
 		defer c.checkInBackground(ctx, jobs)
 	} else {
-		c.e.check(ctx, jobs)
+		c.engine.runChecks(ctx, jobs)
 	}
 
-	surplus, filled := c.e.jobs.addClaimed(plans, jobs, lock, time.Now())
+	surplus, filled := c.engine.jobs.addClaimed(plans, jobs, lock, time.Now())
 	c.startHookCalls(ctx)
 
-	c.short = !filled
-	if c.short && len(jobs) > 0 {
-		c.arrived = len(jobs)
+	c.cameBackShort = !filled
+	if c.cameBackShort && len(jobs) > 0 {
+		c.arrivedJobs = len(jobs)
 		c.claimedAt = now
-	} else if c.short && !fullScan {
-		c.alarm.Set(c.fullScan.Next()) // for jobs that were committed behind the cursor
+	} else if c.cameBackShort && !fullScan {
+		c.alarm.Set(c.fullScan.Next()) // a full scan finds jobs that were committed behind the cursor
 	}
 
-	c.e.releaseSurplus(surplus)
-	c.e.jobs.wakeClaimer()
+	c.engine.releaseSurplus(surplus)
+	c.engine.jobs.wakeClaimer()
 	return nil
 }
 
-func (c *claimer) scanPartitions(ctx context.Context, s partitionScan) error {
-	ctx, cancel := c.e.call(ctx)
+func (c *claimer) scanPartitions(ctx context.Context, scan partitionScan) error {
+	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
 
 	sent := time.Now()
-	found, err := c.queue.ScanPartitions(ctx, c.e.cfg.Pool, s.channel.Channel, int16(s.priority), s.lowerBound, s.from)
+	found, err := c.queue.ScanPartitions(ctx, c.engine.cfg.Pool, scan.channel.Channel, int16(scan.priority), scan.lowerBound, scan.from)
 	if err != nil {
 		// Claim in order of due time instead, so that a scan that always times out does not stop all claims.
 		found = store.PartitionScan{}
-	} else if len(found.Partitions) > 0 && c.e.jobs.restricted(s.channel) {
-		c.succeeded() // there may be nothing to claim for a long time
+	} else if len(found.Partitions) > 0 && c.engine.jobs.restricted(scan.channel) {
+		c.noteSuccess() // there may be nothing to claim for a long time
 	}
 
-	if !s.lowerBound.IsZero() {
-		signal(c.e.searchLowerBounds)
+	if !scan.lowerBound.IsZero() {
+		signal(c.engine.searchLowerBounds)
 	}
 
-	c.e.jobs.applyPartitionScan(s, found, sent, time.Now())
+	c.engine.jobs.applyPartitionScan(scan, found, sent, time.Now())
 	return err
 }
 
-func (c *claimer) succeeded() {
+func (c *claimer) noteSuccess() {
 	if c.failures > 0 {
 		c.failures = 0
-		c.e.log.Info("worker.poll_recovered")
+		c.engine.log.Info("worker.poll_recovered")
 	}
 }
 
-func (c *claimer) failed(err error) {
+func (c *claimer) noteFailure(err error) {
 	c.failures++
-	wait := timing.Backoff(c.failures, c.e.cfg.Random())
+	wait := timing.Backoff(c.failures, c.engine.cfg.Random())
 	c.retryAfter = time.Now().Add(wait)
 	c.alarm.Set(c.retryAfter)
-	c.e.databaseFailed()
-	c.e.log.Warn("worker.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
+	c.engine.databaseFailed()
+	c.engine.log.Warn("worker.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
 func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool) ([]*Job, store.ClaimLock, error) {
@@ -295,30 +297,31 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 		lanes[i] = plans[i].Lane
 	}
 
-	ctx, cancel := c.e.call(ctx)
+	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
 
-	by := store.Claimant{Worker: c.e.cfg.ID, Token: uuid.New(), Lease: c.e.cfg.Lease}
+	claimant := store.Claimant{Worker: c.engine.cfg.ID, Token: uuid.New(), Lease: c.engine.cfg.Lease}
 	sent := time.Now()
-	rows, lock, err := c.claimWithLock(ctx, by, lanes)
+	rows, lock, err := c.claimWithLock(ctx, claimant, lanes)
 	c.fullScan.Record(sent.Add(lock.Waited), fullScan, err)
 	if err != nil {
-		c.e.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
+		c.engine.orphans.Failed(orphan.Claim{Token: claimant.Token, Sent: sent}, err)
 		return nil, lock, err
 	}
 
 	c.noteScan(fullScan, time.Since(sent)-lock.Waited, len(rows))
-	c.e.counts.claimed.Add(int64(len(rows)))
-	jobs := newJobs(rows, by, sent)
+	c.engine.counts.claimed.Add(int64(len(rows)))
+	jobs := newJobs(rows, claimant, sent)
 
+	// The lock was granted at a time that both clocks know, which gives the offset between them.
 	if !lock.At.IsZero() {
 		c.dbTime = lock.At
 		c.localTime = sent.Add(lock.Waited)
-		c.e.clockOffset.Store(int64(c.dbTime.Sub(c.localTime)))
+		c.engine.clockOffset.Store(int64(c.dbTime.Sub(c.localTime)))
 	}
 
 	for _, j := range jobs {
-		j.unresolved = j.User != "" && c.e.cfg.Hooks().Has(j.Hooks())
+		j.unresolved = j.User != "" && c.engine.cfg.Hooks().Has(j.Hooks())
 		j.dueFor = startDelay(c.dbTime.Sub(j.NextAttemptAt), j.claimedAt.Sub(c.localTime))
 	}
 
@@ -330,15 +333,15 @@ func (c *claimer) claim(ctx context.Context, plans []channelPlan, fullScan bool)
 func (c *claimer) claimWithLock(ctx context.Context, by store.Claimant, lanes []store.Lane) ([]store.Claimed, store.ClaimLock, error) {
 	began := time.Now()
 	if !began.Before(c.skipLockUntil) {
-		rows, lock, err := c.queue.ClaimWithLock(ctx, c.e.cfg.Pool, by, lanes...)
+		rows, lock, err := c.queue.ClaimWithLock(ctx, c.engine.cfg.Pool, by, lanes...)
 		if !store.IsBusy(err) {
 			return rows, lock, err
 		}
 		c.skipLockUntil = time.Now().Add(skipLockFor)
-		c.e.log.Warn("worker.claim_turn_timeout", "turnlessMs", skipLockFor.Milliseconds())
+		c.engine.log.Warn("worker.claim_turn_timeout", "turnlessMs", skipLockFor.Milliseconds())
 	}
 
 	lock := store.ClaimLock{Waited: time.Since(began)}
-	rows, err := c.e.cfg.Store.Claim(ctx, c.e.cfg.Pool, by, lanes...)
+	rows, err := c.engine.cfg.Store.Claim(ctx, c.engine.cfg.Pool, by, lanes...)
 	return rows, lock, err
 }

@@ -40,7 +40,7 @@ type Config struct {
 	Connections    int // maximum, for logging
 	BatchSize      int
 	MaxBatchSize   int     // upper bound of the adaptive batch; 0 means a fixed size
-	LowShare       float64 // of the starts, for priorities below a backlog
+	LowShare       float64 // the fraction of starts that goes to priorities below a backlog
 	HighSlot       bool    // keep a slot for HIGH jobs
 	KeepPrefetched bool    // only in tests
 
@@ -53,7 +53,7 @@ type Config struct {
 	EventRetention   time.Duration // 0 keeps published events
 	AuditRetention   time.Duration // 0 keeps audit entries
 	ParkedRetention  time.Duration // 0 keeps parked events
-	Events           bool          // written into the outbox
+	Events           bool          // write events to the outbox
 
 	// Archive, if set, receives finished jobs in the transaction that deletes them. It must not panic.
 	Archive func(ctx context.Context, tx pgx.Tx, jobs []store.Archived) error
@@ -120,11 +120,11 @@ type Config struct {
 // ChannelConfig is one channel.
 type ChannelConfig struct {
 	Channel       string
-	Timeout       time.Duration // of the longest delivery
+	Timeout       time.Duration // the longest that a delivery may take
 	ExceedsLease  bool          // Timeout exceeds what a lease covers, so the lease is renewed during delivery
 	Concurrency   int
 	RatePerSecond float64 // 0: no limit
-	RateShared    bool    // with all other workers
+	RateShared    bool    // all workers share RatePerSecond
 	Batching      Batching
 	Route         *Route // nil if the channel has one provider
 }
@@ -139,7 +139,7 @@ type Engine struct {
 	recorder          *recorder
 	renewer           *leaseRenewer
 	loader            loader
-	spare             chan func() // see spawn
+	spareWork         chan func() // passes work to an idle goroutine; see spawn
 	newRedrive        chan struct{}
 	newSweep          chan struct{}
 	usageRead         chan struct{}
@@ -151,11 +151,11 @@ type Engine struct {
 	launch func(*Job)
 	record func(outcome)
 
-	// deliveries is the parent context of provider calls. It stays active until the drain ends.
-	deliveries context.Context
+	// deliveryCtx is the parent context of provider calls. It stays active until the drain ends.
+	deliveryCtx context.Context
 
-	// calls cancels database calls when the drain times out.
-	calls context.Context
+	// databaseCtx cancels database calls when the drain times out.
+	databaseCtx context.Context
 
 	// callTimeout bounds every database call except maintenance.
 	callTimeout time.Duration
@@ -184,7 +184,7 @@ func New(cfg Config) *Engine {
 		cfg:               cfg,
 		log:               cfg.Logger.With("workerId", cfg.ID),
 		jobs:              newClaimedJobs(cfg),
-		spare:             make(chan func()),
+		spareWork:         make(chan func()),
 		newRedrive:        make(chan struct{}, 1),
 		newSweep:          make(chan struct{}, 1),
 		usageRead:         make(chan struct{}, 1),
@@ -231,8 +231,8 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	lateCtx, cancelLate := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelLate()
 
-	e.deliveries = deliveries
-	e.calls = calls
+	e.deliveryCtx = deliveries
+	e.databaseCtx = calls
 	e.loader.ctx = content.WithMemory(ctx, &derivedMemory{jobs: e.jobs, capacity: e.cfg.PayloadMemory / derivedShare})
 
 	e.log.Info("worker.started",
@@ -243,7 +243,7 @@ func (e *Engine) Run(ctx context.Context) (stuck []uuid.UUID, unrecorded int) {
 	)
 
 	// The late loops must outlive the deliveries.
-	lateLoops := startLoops(lateCtx, e.recorder.Loop, e.renewer.loop, e.watch, e.orphans.Loop)
+	lateLoops := startLoops(lateCtx, e.recorder.Loop, e.renewer.loop, e.watchdogLoop, e.orphans.Loop)
 	intake := startLoops(ctx, e.claimer.loop, e.starter.loop, e.sendRateLoop)
 	tasks := startLoops(ctx, e.maintain)
 
@@ -325,10 +325,10 @@ func (e *Engine) awaitRunning(deadline time.Time) []uuid.UUID {
 // recordGrace is the extra time after ShutdownTimeout for recording outcomes.
 const recordGrace = 2 * time.Second
 
-// call returns a context for one database call. It survives shutdown until the drain ends, because cancelling a call
+// callContext returns a context for one database call. It survives shutdown until the drain ends, because cancelling a call
 // could orphan claims or lose outcomes.
-func (e *Engine) call(ctx context.Context) (context.Context, context.CancelFunc) {
-	call, cancel := e.callWithin(ctx, e.callTimeout)
+func (e *Engine) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
+	call, cancel := e.callContextWithin(ctx, e.callTimeout)
 	stop := context.AfterFunc(call, func() {
 		if errors.Is(call.Err(), context.DeadlineExceeded) {
 			e.cancelTask()
@@ -341,9 +341,9 @@ func (e *Engine) call(ctx context.Context) (context.Context, context.CancelFunc)
 	}
 }
 
-func (e *Engine) callWithin(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+func (e *Engine) callContextWithin(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
-	stop := context.AfterFunc(e.calls, cancel)
+	stop := context.AfterFunc(e.databaseCtx, cancel)
 	return call, func() {
 		stop()
 		cancel()

@@ -46,7 +46,8 @@ func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 
 	wanted := make(map[string]int)
 	for i := range jobs {
-		if jobs[i].Delay == 0 && jobs[i].SendAt.IsZero() { // only the database's clock can decide for other jobs
+		// Only the database's clock can tell whether a scheduled job is due, so such jobs are not handed off.
+		if jobs[i].Delay == 0 && jobs[i].SendAt.IsZero() {
 			wanted[jobs[i].Channel]++
 		}
 	}
@@ -63,9 +64,9 @@ func (w *LocalWorkers) Reserve(jobs []store.NewJob) *Handoff {
 // the provider is called. The caller must call Finish.
 type Handoff struct {
 	To       store.Handoff
-	e        *Engine
+	engine   *Engine
 	reserved map[string]int // capacity for jobs, by channel
-	sent     time.Time
+	sentAt   time.Time
 }
 
 func (e *Engine) reserve(wanted map[string]int) *Handoff {
@@ -75,7 +76,7 @@ func (e *Engine) reserve(wanted map[string]int) *Handoff {
 		return nil
 	}
 
-	h := &Handoff{e: e, reserved: reserved, sent: sent}
+	h := &Handoff{engine: e, reserved: reserved, sentAt: sent}
 	h.To.Worker = e.cfg.ID
 	h.To.Token = uuid.New()
 	h.To.Lease = e.cfg.Lease
@@ -90,8 +91,8 @@ func (e *Engine) reserve(wanted map[string]int) *Handoff {
 // committed despite an error, so the worker then releases any orphaned claims.
 func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.Inserted, err error) {
 	if err != nil {
-		h.e.jobs.endHandoff(nil, h.reserved, time.Now())
-		h.e.orphans.Failed(orphan.Claim{Token: h.To.Token, Sent: h.sent}, err)
+		h.engine.jobs.endHandoff(nil, h.reserved, time.Now())
+		h.engine.orphans.Failed(orphan.Claim{Token: h.To.Token, Sent: h.sentAt}, err)
 		return
 	}
 
@@ -102,38 +103,38 @@ func (h *Handoff) Finish(jobs []store.NewJob, indexes []int, inserted []store.In
 		}
 	}
 
-	started := newJobs(rows, h.To.Claimant, h.sent)
+	started := newJobs(rows, h.To.Claimant, h.sentAt)
 	slices.SortFunc(started, byPriorityAndDueTime)
-	h.e.counts.claimed.Add(int64(len(started)))
+	h.engine.counts.claimed.Add(int64(len(started)))
 
-	surplus := h.e.jobs.endHandoff(started, h.reserved, time.Now())
-	h.e.releaseSurplus(surplus)
-	h.e.startRunners()
+	surplus := h.engine.jobs.endHandoff(started, h.reserved, time.Now())
+	h.engine.releaseSurplus(surplus)
+	h.engine.startRunners()
 }
 
 // claimedRow builds the row that a claim would have returned for a new job.
-func claimedRow(n *store.NewJob, in store.Inserted) store.Claimed {
-	c := store.Claimed{
+func claimedRow(job *store.NewJob, in store.Inserted) store.Claimed {
+	row := store.Claimed{
 		ID:             in.ID,
-		Tenant:         n.Tenant,
-		Channel:        n.Channel,
-		Recipient:      n.Recipient,
-		RecipientKey:   n.RecipientKey,
-		Payload:        bytes.Clone(n.Payload),
-		TraceContext:   n.TraceContext,
-		Priority:       n.Priority,
+		Tenant:         job.Tenant,
+		Channel:        job.Channel,
+		Recipient:      job.Recipient,
+		RecipientKey:   job.RecipientKey,
+		Payload:        bytes.Clone(job.Payload),
+		TraceContext:   job.TraceContext,
+		Priority:       job.Priority,
 		AttemptCount:   1,
-		MaxAttempts:    n.MaxAttempts,
-		Park:           n.Park,
+		MaxAttempts:    job.MaxAttempts,
+		Park:           job.Park,
 		NextAttemptAt:  in.NextAttemptAt,
 		FirstAttemptAt: in.CreatedAt,
 		Rules:          in.Rules,
 	}
 
-	if !n.ExpiresAt.IsZero() {
-		c.ExpiresIn = n.ExpiresAt.Sub(in.CreatedAt)
+	if !job.ExpiresAt.IsZero() {
+		row.ExpiresIn = job.ExpiresAt.Sub(in.CreatedAt)
 	}
-	return c
+	return row
 }
 
 // reserveHandoff reserves capacity for the wanted jobs on each channel that can start them immediately.
@@ -145,7 +146,7 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 		return nil
 	}
 
-	cj.batch.fit(now)
+	cj.batch.resize(now)
 	reserved := make(map[string]int, len(wanted))
 	for channel, n := range wanted {
 		ch := cj.byChannel[channel]
@@ -166,7 +167,7 @@ func (cj *claimedJobs) reserveHandoff(wanted map[string]int, now time.Time) map[
 
 // acceptsHandoffLocked reports whether ch may take n new jobs without a claim.
 func (cj *claimedJobs) acceptsHandoffLocked(ch *channelState, n int, now time.Time) bool {
-	if ch.backlog > 0 || ch.stuck() || ch.restricted() || ch.sendRate.limited() {
+	if ch.backlogPriority > 0 || ch.stuck() || ch.restricted() || ch.sendRate.limited() {
 		return false
 	}
 	if !cj.canStartPromptlyLocked(ch, n, now) {
@@ -203,7 +204,7 @@ func (cj *claimedJobs) endHandoff(jobs []*Job, reserved map[string]int, now time
 		ch := cj.byChannel[channel]
 		ch.handedOff -= n
 		cj.batch.reserve(ch, -n)
-		surplus = append(surplus, cj.addLocked(ch, ofChannel(jobs, channel), now)...)
+		surplus = append(surplus, cj.addLocked(ch, jobsOfChannel(jobs, channel), now)...)
 	}
 
 	if len(jobs) == 0 || !cj.ticking {

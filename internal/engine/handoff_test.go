@@ -25,7 +25,7 @@ func TestHandoffIsReservedOnlyIfNoJobIsAhead(t *testing.T) {
 			ch.wake()
 			require.Equal(t, 10-cj.byChannel["B"].share.minClaimed, cj.plan(time.Now(), true)[0].Limit)
 		},
-		"the last claim was cut short": func(_ *claimedJobs, ch *channelState) { ch.backlog = normal },
+		"the last claim was cut short": func(_ *claimedJobs, ch *channelState) { ch.backlogPriority = normal },
 		"a job waits":                  func(cj *claimedJobs, _ *channelState) { cj.put([]*Job{jobOf("A", 1)}, time.Now()) },
 		"a circuit is open": func(_ *claimedJobs, ch *channelState) {
 			ch.providers[0].breaker.Failed(&breaker.Call{}, breaker.Failure{Cause: breaker.Misconfigured})
@@ -33,10 +33,10 @@ func TestHandoffIsReservedOnlyIfNoJobIsAhead(t *testing.T) {
 		"the channel has a send rate": func(_ *claimedJobs, ch *channelState) { ch.sendRate.rate = 5 },
 		"every slot is taken": func(cj *claimedJobs, _ *channelState) {
 			cj.put([]*Job{jobOf("A", 1)}, time.Now())
-			cj.next(time.Now())
+			cj.takeNext(time.Now())
 			cj.slots.concurrency = 1
 		},
-		"outcomes can't be written": func(cj *claimedJobs, _ *channelState) { cj.stall(true) },
+		"outcomes can't be written": func(cj *claimedJobs, _ *channelState) { cj.setStalled(true) },
 		"the worker stops":          func(cj *claimedJobs, _ *channelState) { cj.drain() },
 	} {
 		cj := idleJobs()
@@ -52,7 +52,7 @@ func TestHandoffIsReservedBehindShortBacklog(t *testing.T) {
 	a, began := cj.byChannel["A"], time.Now()
 	for range 3 {
 		cj.put([]*Job{jobOf("A", 1)}, began)
-		j, _ := cj.next(began)
+		j, _ := cj.takeNext(began)
 		cj.finish(j, began)
 	}
 	cj.put([]*Job{jobOf("A", 1)}, began)
@@ -99,7 +99,7 @@ func TestReservedSlotsCountAgainstCapacity(t *testing.T) {
 	require.Empty(t, cj.endHandoff(jobs, map[string]int{"A": 5}, now))
 	require.Equal(t, 2, a.claimed)
 	require.Zero(t, cj.batch.reserved)
-	j, direct := cj.next(now)
+	j, direct := cj.takeNext(now)
 	require.Same(t, jobs[0], j)
 	require.True(t, direct)
 }

@@ -13,7 +13,7 @@ import (
 // the waiting jobs. They are stored in partitions of their own, which claims skip while a hook is missing, busy or failing.
 
 const (
-	maxTargets = 1000 // of one call
+	maxJobsPerHookCall = 1000 // the most jobs in one call of the hook
 	// maxHookCalls bounds the concurrent calls for one channel and priority.
 	maxHookCalls = 4
 	// quickHook is how long jobs at the hook keep their capacity in the batch. That keeps lower priorities from taking it, but a
@@ -38,7 +38,7 @@ type hookState struct {
 type hookCall struct {
 	channel  *channelState
 	jobs     []*Job
-	probe    *probe // if they were claimed for one
+	probe    *probe // set if the jobs were claimed for a probe
 	reserved bool
 }
 
@@ -163,30 +163,30 @@ func (q *hookQueue) takeUnresolved(ch *channelState, jobs []*Job, now time.Time)
 	}
 
 	for p := high; p >= low; p-- {
-		for chunk := range slices.Chunk(taken[p], maxTargets) {
+		for chunk := range slices.Chunk(taken[p], maxJobsPerHookCall) {
 			q.add(&hookCall{channel: ch, jobs: chunk})
 		}
 	}
 	return rest
 }
 
-func (q *hookQueue) add(c *hookCall) {
-	h := c.state()
+func (q *hookQueue) add(call *hookCall) {
+	h := call.state()
 	h.calls++
-	h.unreserved += len(c.jobs)
-	q.setReserved(c, !h.slow)
-	q.unstarted = append(q.unstarted, c)
+	h.unreserved += len(call.jobs)
+	q.setReserved(call, !h.slow)
+	q.unstarted = append(q.unstarted, call)
 }
 
-// setReserved reserves capacity for the jobs of c, or gives it back.
-func (q *hookQueue) setReserved(c *hookCall, reserved bool) {
-	if c.reserved == reserved {
+// setReserved reserves capacity for the jobs of call, or gives it back.
+func (q *hookQueue) setReserved(call *hookCall, reserved bool) {
+	if call.reserved == reserved {
 		return
 	}
 
-	h := c.state()
-	n := len(c.jobs)
-	c.reserved = reserved
+	h := call.state()
+	n := len(call.jobs)
+	call.reserved = reserved
 
 	if !reserved {
 		n = -n
@@ -194,76 +194,77 @@ func (q *hookQueue) setReserved(c *hookCall, reserved bool) {
 
 	h.reserved += n
 	h.unreserved -= n
-	q.batch.reserve(c.channel, n)
+	q.batch.reserve(call.channel, n)
 }
 
 // startHookCalls starts the calls that the last claim has queued.
 func (c *claimer) startHookCalls(ctx context.Context) {
-	for _, call := range c.e.jobs.hookCalls.unstarted {
-		c.resolving.Go(func() { c.e.runHookCall(ctx, call) })
+	for _, call := range c.engine.jobs.hookCalls.unstarted {
+		c.resolving.Go(func() { c.engine.runHookCall(ctx, call) })
 	}
-	c.e.jobs.hookCalls.unstarted = nil
+	c.engine.jobs.hookCalls.unstarted = nil
 }
 
-func (e *Engine) runHookCall(ctx context.Context, c *hookCall) {
+func (e *Engine) runHookCall(ctx context.Context, call *hookCall) {
 	slowed := make(chan struct{})
 	timer := time.AfterFunc(e.cfg.QuickHook, func() {
 		defer close(slowed)
-		e.jobs.noteSlowHook(c)
+		e.jobs.noteSlowHook(call)
 	})
 
-	e.resolve(ctx, c.jobs)
-	e.check(ctx, c.jobs)
+	e.resolve(ctx, call.jobs)
+	e.runChecks(ctx, call.jobs)
 
-	for _, j := range c.jobs {
+	for _, j := range call.jobs {
 		j.checkedAt = j.claimedAt // the pre-send checks knew only the rules that were in use then
 	}
 
+	// If the timer has fired, wait for noteSlowHook, so that it cannot run after endHookCall.
 	quick := timer.Stop()
 	if !quick {
 		<-slowed
 	}
 
-	e.releaseSurplus(e.jobs.endHookCall(c, quick, time.Now()))
+	e.releaseSurplus(e.jobs.endHookCall(call, quick, time.Now()))
 	e.startRunners()
 	e.jobs.wakeClaimer()
 }
 
-func (cj *claimedJobs) noteSlowHook(c *hookCall) {
+func (cj *claimedJobs) noteSlowHook(call *hookCall) {
 	cj.mu.Lock()
-	c.state().slow = true
-	cj.hookCalls.setReserved(c, false)
+	call.state().slow = true
+	cj.hookCalls.setReserved(call, false)
 	cj.mu.Unlock()
 	cj.wakeClaimer()
 }
 
 // endHookCall adds the jobs of a call, and returns those to release.
-func (cj *claimedJobs) endHookCall(c *hookCall, quick bool, now time.Time) (surplus []*Job) {
+func (cj *claimedJobs) endHookCall(call *hookCall, quick bool, now time.Time) (surplus []*Job) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	cj.hookCalls.setReserved(c, false)
-	h := c.state()
+	cj.hookCalls.setReserved(call, false)
+	h := call.state()
 	h.calls--
-	h.unreserved -= len(c.jobs)
+	h.unreserved -= len(call.jobs)
 	h.slow = !quick
 
-	for _, j := range c.jobs {
-		c.channel.noteFailure(j, now)
+	for _, j := range call.jobs {
+		call.channel.noteFailure(j, now)
 	}
 
-	if c.probe != nil {
-		c.probe.assign(c.channel, c.jobs, now)
+	if call.probe != nil {
+		call.probe.assign(call.channel, call.jobs, now)
 	}
 
-	return cj.addLocked(c.channel, c.jobs, now)
+	return cj.addLocked(call.channel, call.jobs, now)
 }
 
 // resolve calls the hook for the unresolved jobs, which have one priority. The age of a result counts from its return, or a slow
 // hook would keep its jobs from ever starting.
 func (e *Engine) resolve(ctx context.Context, jobs []*Job) {
 	jobs = slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.unresolved })
-	for chunk := range slices.Chunk(jobs, maxTargets) {
+	for chunk := range slices.Chunk(jobs, maxJobsPerHookCall) {
 		rows := make([]*store.Claimed, len(chunk))
 		for i, j := range chunk {
 			rows[i] = j.Claimed
@@ -288,6 +289,8 @@ func (j *Job) resolutionOutdated(now time.Time) bool {
 // the starter afterwards. Releasing them would never end if Prepare is slow. The jobs of a batch stay together.
 func (s *starter) withResolved(jobs []*Job) []*Job {
 	now := time.Now()
+
+	// A job that has just returned from the hook is not sent there again, however long it has queued since.
 	var outdated []*Job
 	for _, j := range jobs {
 		j.unresolved = j.resolutionOutdated(now) && !j.resolvedAgain
@@ -321,8 +324,8 @@ func (s *starter) withResolved(jobs []*Job) []*Job {
 
 //nolint:contextcheck // see Engine.prepare
 func (s *starter) resolveAgain(jobs []*Job) {
-	s.e.jobs.setPreparing(jobs, true)
-	s.e.resolve(s.e.loader.ctx, jobs)
-	s.e.jobs.setPreparing(jobs, false)
+	s.engine.jobs.setPreparing(jobs, true)
+	s.engine.resolve(s.engine.loader.ctx, jobs)
+	s.engine.jobs.setPreparing(jobs, false)
 	s.enqueue(jobs...)
 }

@@ -18,7 +18,7 @@ type Job struct {
 	*store.Claimed
 	Token uuid.UUID
 
-	packed       *packed // nil for a plain job
+	packed       *packedPayload // nil for a plain job
 	channel      *channelState
 	provider     *provider  // set when it takes a slot, or is claimed as a probe
 	batch        *batchCall // nil if it has a call to itself
@@ -31,18 +31,18 @@ type Job struct {
 	expiresAfter time.Duration // measured from leaseFrom; see store.Renewed
 
 	state            jobState
-	queue            *partitionQueue // while it waits
-	slot             int             // index in channel.slots
+	queue            *partitionQueue // nil unless the job is waiting
+	slotIndex        int             // index in channel.slots
 	slotAt           time.Time
 	slow             bool      // its call is slow, or expected to be
 	probe            bool      // it may pass open circuits
-	grant            *grant    // of a probe, until its call gives evidence
+	grant            *grant    // the grant that a probe holds until its call gives evidence
 	newest           bool      // it was claimed from the end of its partition
 	moveTo           string    // its new subqueue, if it returns to the queue
 	startStored      bool      // started_at and the provider are written
 	admittedAt       time.Time // rate limit slot; zero if not admitted or reusing an earlier attempt's
 	tenantAdmitted   bool      // its tenant's rate and quota have admitted it
-	earlyAt          time.Time // when they admitted it while it was waiting; see earlyFor
+	admittedEarlyAt  time.Time // when its tenant's limits admitted it in advance; see earlyAdmissionTTL
 	tokenTakenAt     time.Time // when it took a token of its tenant's rate, by the database's clock
 	admissionExpired bool      // its admission expired before it could start
 	screened         bool      // checked against the rate limit while waiting
@@ -52,7 +52,7 @@ type Job struct {
 	verdict          presend.Verdict
 	prepares         bool // it goes to the Prepare hook
 	preparing        bool
-	rendering        string // from that hook
+	rendering        string // the Prepare hook's record of how it rendered the payload
 
 	unresolved    bool // it must go to the Resolve hook before the pre-send checks
 	resolvedAgain bool // the starter has just had it resolved
@@ -63,7 +63,7 @@ type Job struct {
 	deadline  time.Time
 	longCall  *longCall   // nil unless it is running and may exceed its lease
 	concluded atomic.Bool // see tryConclude
-	moved     atomic.Bool // its row was written since the claim
+	rowMoved  atomic.Bool // its row was written since the claim
 }
 
 // newJobs builds jobs from claimed rows. sent is when the claim was sent.
@@ -124,13 +124,13 @@ func (j *Job) partition() store.Partition {
 
 func (j *Job) cursor() store.Cursor { return store.Cursor{At: j.NextAttemptAt, ID: j.ID} }
 
-func (j *Job) call(now time.Time) breaker.Call {
+func (j *Job) breakerCall(now time.Time) breaker.Call {
 	return breaker.Call{Traits: j.traits, Job: j.ID, Priority: int(j.Priority), Started: j.startedAt, Ended: now}
 }
 
 // location returns the row's ctid, unless the row has been updated since the claim.
 func (j *Job) location() store.RowLocation {
-	if j.moved.Load() {
+	if j.rowMoved.Load() {
 		return store.RowLocation{}
 	}
 	return j.Location
@@ -149,7 +149,7 @@ func (j *Job) needsStarterLocked(now time.Time) bool {
 	return j.needsPreparing() ||
 		j.needsCheck(now) ||
 		j.needsTenantAdmission(now) ||
-		(j.slack() > 0 && !j.admitted(now)) ||
+		(j.admissionSlack() > 0 && !j.hasValidAdmission(now)) ||
 		j.needsStoredStart() ||
 		j.needsTakeover() ||
 		j.batch != nil ||
@@ -162,9 +162,9 @@ func (j *Job) needsStoredStart() bool { return !j.startStored && (j.Park || j.Pr
 // needsTakeover reports whether j is a fallback that must take over from its primary before its call.
 func (j *Job) needsTakeover() bool { return j.FallbackFor != uuid.Nil && !j.FallbackStarted }
 
-// admitted reports whether j has a rate limit admission that is still valid.
-func (j *Job) admitted(now time.Time) bool {
-	return !j.admittedAt.IsZero() && j.channel.clock.Elapsed(j.admittedAt, now) <= j.slack()
+// hasValidAdmission reports whether j has a rate limit admission that is still valid.
+func (j *Job) hasValidAdmission(now time.Time) bool {
+	return !j.admittedAt.IsZero() && j.channel.clock.Elapsed(j.admittedAt, now) <= j.admissionSlack()
 }
 
 // beginLocked marks j as running. It needs the lock, because the watchdog reads these fields.
@@ -174,8 +174,8 @@ func (j *Job) beginLocked(now time.Time) {
 	j.deadline = now.Add(j.provider.Timeout)
 }
 
-// ids lists the ids of jobs.
-func ids(jobs []*Job) []uuid.UUID {
+// jobIDs lists the ids of jobs.
+func jobIDs(jobs []*Job) []uuid.UUID {
 	out := make([]uuid.UUID, len(jobs))
 	for i, j := range jobs {
 		out[i] = j.ID
@@ -183,7 +183,7 @@ func ids(jobs []*Job) []uuid.UUID {
 	return out
 }
 
-func ofChannel(jobs []*Job, channel string) []*Job {
+func jobsOfChannel(jobs []*Job, channel string) []*Job {
 	return slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return j.Channel != channel })
 }
 
@@ -195,7 +195,7 @@ type Result struct {
 	ErrorCode    string
 	Warning      string
 	RetryAfter   time.Duration
-	Scope        store.ScopeKind     // as the provider stated it, or breaker.ScopeMessage; 0: unknown
+	Scope        store.ScopeKind     // the scope that the provider stated, or breaker.ScopeMessage; 0: unknown
 	Throttled    bool                // the provider rate-limited the call
 	Unanswered   bool                // the request may have been sent, and no response came
 	KeyMayChange bool                // a retry of an unanswered call may have another idempotency key
@@ -235,8 +235,8 @@ func (r *Result) effect() string {
 	return store.EffectUnknown
 }
 
-// recorded returns the class to store for a counted attempt.
-func (r *Result) recorded() Class {
+// storedClass returns the class to store for a counted attempt.
+func (r *Result) storedClass() Class {
 	switch r.Class {
 	case ClassMisconfigured:
 		return ClassPermanent // Claimed.Blamed counts these

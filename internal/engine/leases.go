@@ -40,7 +40,7 @@ func (j *Job) needsRenewalLocked(now time.Time) bool {
 	left := j.leaseLeftLocked(now)
 	switch {
 	case j.state == running && j.channel.ExceedsLease:
-		return left < min(j.leaseFor*3/4, j.deadline.Sub(now)+j.channel.margin)
+		return left < min(j.leaseFor*3/4, j.deadline.Sub(now)+j.channel.leaseMargin)
 	case j.state == running:
 		return left < j.deadline.Sub(now)
 	}
@@ -61,8 +61,8 @@ func (cj *claimedJobs) needingLeaseCheck(jobs []*Job, now time.Time) []*Job {
 	return cj.filter(jobs, func(j *Job) bool { return j.needsLeaseCheckLocked(now) })
 }
 
-// expired returns the jobs that have expired according to the database.
-func (cj *claimedJobs) expired(jobs []*Job) []*Job {
+// expiredJobs returns the jobs that have expired according to the database.
+func (cj *claimedJobs) expiredJobs(jobs []*Job) []*Job {
 	return cj.filter(jobs, func(j *Job) bool { return j.expiresAfter < 0 })
 }
 
@@ -70,12 +70,12 @@ func (cj *claimedJobs) expired(jobs []*Job) []*Job {
 // their leases (see longCall). Other deliveries need a renewal only if the machine was suspended or its wall clock
 // jumped. A delivery that lost its lease during a suspend runs until its deadline, and its outcome is discarded.
 type leaseRenewer struct {
-	e    *Engine
-	kick chan struct{} // capacity 1; signals that recording is failing or leases may have expired
+	engine *Engine
+	kick   chan struct{} // capacity 1; signals that recording is failing or leases may have expired
 }
 
 func newLeaseRenewer(e *Engine) *leaseRenewer {
-	return &leaseRenewer{e: e, kick: make(chan struct{}, 1)}
+	return &leaseRenewer{engine: e, kick: make(chan struct{}, 1)}
 }
 
 // renewNow triggers an immediate renewal. It includes all unrecorded jobs, whose leases may be nearly expired.
@@ -90,7 +90,7 @@ func (r *leaseRenewer) loop(ctx context.Context) {
 		maxInterval = 10 * time.Second
 	)
 
-	interval := min(max(r.e.cfg.Lease/8, minInterval), maxInterval)
+	interval := min(max(r.engine.cfg.Lease/8, minInterval), maxInterval)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 
@@ -109,40 +109,40 @@ func (r *leaseRenewer) loop(ctx context.Context) {
 // renewDue renews the leases that are running out. If forced, it also renews those of all unrecorded jobs.
 func (r *leaseRenewer) renewDue(ctx context.Context, forced bool) {
 	now := time.Now()
-	due := r.e.jobs.pick(func(j *Job) bool {
+	due := r.engine.jobs.pick(func(j *Job) bool {
 		return j.needsRenewalLocked(now) || (forced && j.state == ended)
 	})
 
 	for len(due) > 0 && ctx.Err() == nil {
 		n := min(renewBatch, len(due))
-		renewed, err := r.renew(ctx, due[:n], r.e.cfg.Store.Renew)
+		renewed, err := r.renew(ctx, due[:n], r.engine.cfg.Store.Renew)
 		if err != nil {
-			r.e.log.Warn("worker.renew_failed", "jobs", len(due), "error", store.Describe(err))
+			r.engine.log.Warn("worker.renew_failed", "jobs", len(due), "error", store.Describe(err))
 			return
 		}
 
-		r.e.jobs.confirmLeases(due[:n], renewed)
+		r.engine.jobs.confirmLeases(due[:n], renewed)
 		due = due[n:]
 	}
 }
 
-type renewal func(ctx context.Context, pool *pgxpool.Pool, claims store.Claims, d time.Duration) (store.Renewed, error)
+type renewFunc func(ctx context.Context, pool *pgxpool.Pool, claims store.Claims, d time.Duration) (store.Renewed, error)
 
 // renew extends leases with the given statement and returns the jobs that were renewed.
-func (r *leaseRenewer) renew(ctx context.Context, jobs []*Job, statement renewal) (map[*Job]bool, error) {
+func (r *leaseRenewer) renew(ctx context.Context, jobs []*Job, statement renewFunc) (map[*Job]bool, error) {
 	byClaim := make(map[store.Claim]*Job, len(jobs))
 	var claims store.Claims
 	for _, j := range jobs {
-		j.moved.Store(true)
+		j.rowMoved.Store(true)
 		byClaim[store.Claim{ID: j.ID, Token: j.Token}] = j
 		claims.Add(j.ID, j.Token)
 	}
 
-	ctx, cancel := r.e.call(ctx)
+	ctx, cancel := r.engine.callContext(ctx)
 	defer cancel()
 
 	sent := time.Now()
-	done, err := statement(ctx, r.e.cfg.Pool, claims, r.e.cfg.Lease)
+	done, err := statement(ctx, r.engine.cfg.Pool, claims, r.engine.cfg.Lease)
 	if err != nil {
 		return nil, err
 	}
@@ -155,7 +155,7 @@ func (r *leaseRenewer) renew(ctx context.Context, jobs []*Job, statement renewal
 		ok[j] = true
 	}
 
-	r.e.jobs.setRenewed(renewed, done.ExpiresAfter, sent, r.e.cfg.Lease)
+	r.engine.jobs.setRenewed(renewed, done.ExpiresAfter, sent, r.engine.cfg.Lease)
 	return ok, nil
 }
 
@@ -181,9 +181,9 @@ type longCall struct {
 // deliveryParent returns the parent context for the delivery of one job or batch.
 func (e *Engine) deliveryParent(jobs ...*Job) context.Context {
 	if !jobs[0].channel.ExceedsLease {
-		return e.deliveries
+		return e.deliveryCtx
 	}
-	ctx, cancel := context.WithCancelCause(e.deliveries)
+	ctx, cancel := context.WithCancelCause(e.deliveryCtx)
 	e.jobs.trackLongCall(cancel, jobs...)
 	return ctx
 }
@@ -252,12 +252,13 @@ func (cj *claimedJobs) expiringLeases(now time.Time) (jobs []*Job, confirm bool)
 // confirm the lease within the margin.
 func (j *Job) leaseExpiringLocked(now time.Time) (expiring, uncertain bool) {
 	call := j.longCall
-	margin := j.channel.margin
+	margin := j.channel.leaseMargin
 	switch {
 	case j.leaseLeftLocked(now) >= margin:
 		call.confirmBy = time.Time{}
 		return false, false
 	case j.leaseFor-now.Sub(j.leaseFrom) < margin:
+		// The monotonic clock agrees that the lease is running out.
 		return true, false
 	case call.confirmBy.IsZero():
 		call.confirmBy = now.Add(margin)
@@ -295,7 +296,7 @@ func (e *Engine) releaseOrphans(ctx context.Context, claims []orphan.Claim) erro
 		tokens[i] = claims[i].Token
 	}
 
-	ctx, cancel := e.call(ctx)
+	ctx, cancel := e.callContext(ctx)
 	defer cancel()
 
 	var ids []uuid.UUID

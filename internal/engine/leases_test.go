@@ -36,7 +36,7 @@ func longDelivery(clock *timing.Clock) (cj *claimedJobs, j *Job, now time.Time) 
 	j = jobOf("A", 2)
 	j.leaseFrom, j.leaseFor = now.Add(-time.Second), 20*time.Second
 	cj.put([]*Job{j}, now)
-	if started, direct := cj.next(now); started != j || !direct {
+	if started, direct := cj.takeNext(now); started != j || !direct {
 		panic("it does not start")
 	}
 	cj.trackLongCall(func(error) {}, j)
@@ -56,7 +56,7 @@ func TestLeaseOfALongDeliveryIsRenewedInTime(t *testing.T) {
 
 func TestLongDeliveryEndsBeforeItsLeaseDoes(t *testing.T) {
 	t.Parallel()
-	grace := func(ch *channelState) time.Duration { return ch.margin / 2 }
+	grace := func(ch *channelState) time.Duration { return ch.leaseMargin / 2 }
 	cj, j, now := longDelivery(nil)
 	over, _ := cj.expiringLeases(now.Add(18 * time.Second))
 	require.Empty(t, over, "a second is left")
@@ -67,17 +67,17 @@ func TestLongDeliveryEndsBeforeItsLeaseDoes(t *testing.T) {
 	over, _ = cj.expiringLeases(cut.Add(time.Second))
 	require.Empty(t, over, "once is enough")
 
-	require.Empty(t, cj.overdue(cut.Add(500*time.Millisecond), grace))
-	require.Equal(t, []*Job{j}, cj.overdue(cut.Add(501*time.Millisecond), grace), "a call that runs on is abandoned before the lease ends")
+	require.Empty(t, cj.overdueJobs(cut.Add(500*time.Millisecond), grace))
+	require.Equal(t, []*Job{j}, cj.overdueJobs(cut.Add(501*time.Millisecond), grace), "a call that runs on is abandoned before the lease ends")
 }
 
 func TestLongDeliveryIsAbandonedAfterTimeout(t *testing.T) {
 	t.Parallel()
-	grace := func(ch *channelState) time.Duration { return ch.margin / 2 }
+	grace := func(ch *channelState) time.Duration { return ch.leaseMargin / 2 }
 	cj, j, now := longDelivery(nil)
 	cj.setRenewed([]*Job{j}, []time.Duration{0}, now.Add(50*time.Second), 20*time.Second)
-	require.Empty(t, cj.overdue(now.Add(60*time.Second+500*time.Millisecond), grace))
-	require.Equal(t, []*Job{j}, cj.overdue(now.Add(60*time.Second+501*time.Millisecond), grace))
+	require.Empty(t, cj.overdueJobs(now.Add(60*time.Second+500*time.Millisecond), grace))
+	require.Equal(t, []*Job{j}, cj.overdueJobs(now.Add(60*time.Second+501*time.Millisecond), grace))
 }
 
 // Either the wall clock was changed, or the machine was suspended and lost the job. Only the database can decide.
@@ -135,7 +135,7 @@ func TestLeaseLeavesRoomToEndADelivery(t *testing.T) {
 func TestLongDeliveryCancellationHasCause(t *testing.T) {
 	t.Parallel()
 	cj, j, _ := longDelivery(nil)
-	e := &Engine{jobs: cj, deliveries: t.Context()}
+	e := &Engine{jobs: cj, deliveryCtx: t.Context()}
 	cause := errors.New("lost")
 	ctx := newDeliveryContext(e.deliveryParent(j), j.deadline)
 	require.NoError(t, ctx.Err())
@@ -145,5 +145,5 @@ func TestLongDeliveryCancellationHasCause(t *testing.T) {
 	require.ErrorIs(t, context.Cause(ctx), cause)
 
 	j.channel.ExceedsLease = false
-	require.Equal(t, e.deliveries, e.deliveryParent(j), "others need nothing of their own")
+	require.Equal(t, e.deliveryCtx, e.deliveryParent(j), "others need nothing of their own")
 }

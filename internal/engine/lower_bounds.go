@@ -49,8 +49,8 @@ func (b *lowerBound) lower(due time.Time) {
 // noteScan requests a search after a claim that used the lower bounds, or was slow from the beginning.
 func (c *claimer) noteScan(fullScan bool, took time.Duration, jobs int) {
 	slow := took >= slowScan+time.Duration(jobs)*claimCost
-	if c.e.jobs.usesLowerBounds() || (fullScan && slow) {
-		signal(c.e.searchLowerBounds)
+	if c.engine.jobs.usesLowerBounds() || (fullScan && slow) {
+		signal(c.engine.searchLowerBounds)
 	}
 }
 
@@ -58,7 +58,7 @@ func (c *claimer) noteScan(fullScan bool, took time.Duration, jobs int) {
 type lowerBoundSearch struct {
 	jobs      *claimedJobs
 	oldestDue func(ctx context.Context, channels []string) ([]store.Oldest, time.Duration, error)
-	took      time.Duration // of the last search
+	took      time.Duration // the duration of the last search
 	rest      time.Duration // the pause that keeps the task within its share of the time
 }
 
@@ -77,7 +77,8 @@ func (e *Engine) oldestDue(ctx context.Context, channels []string) (oldest []sto
 
 // step searches once. It then rests instead of returning a delay, which the next request would cut short.
 func (s *lowerBoundSearch) step(ctx context.Context) time.Duration {
-	overdue := time.AfterFunc(s.rest+lowerBoundPatience, func() { s.set(nil) })
+	// If the search is delayed, remove the lower bounds, because they hide any job that has committed below them.
+	overdue := time.AfterFunc(s.rest+lowerBoundPatience, func() { s.setBounds(nil) })
 	oldest, took, err := s.oldestDue(ctx, s.jobs.beginLowerBoundSearch())
 	overdue.Stop()
 
@@ -93,18 +94,18 @@ func (s *lowerBoundSearch) step(ctx context.Context) time.Duration {
 		return maintenance.Idle
 	}
 
-	s.set(oldest)
+	s.setBounds(oldest)
 	timing.Sleep(ctx, s.rest)
 	return maintenance.Idle
 }
 
 // suspend removes the lower bounds, and delays the next search.
 func (s *lowerBoundSearch) suspend(ctx context.Context) {
-	s.set(nil)
+	s.setBounds(nil)
 	timing.Sleep(ctx, lowerBoundRetry)
 }
 
-func (s *lowerBoundSearch) set(oldest []store.Oldest) {
+func (s *lowerBoundSearch) setBounds(oldest []store.Oldest) {
 	if s.jobs.setLowerBounds(oldest) {
 		s.jobs.requestClaim()
 	}

@@ -58,7 +58,7 @@ type lowerBoundBubble struct {
 func inLowerBoundBubble(t *testing.T, test func(t *testing.T, b *lowerBoundBubble, cj *claimedJobs)) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &Engine{jobs: newTestJobs(1, 10, ChannelConfig{Channel: "A"}), searchLowerBounds: make(chan struct{}, 1)}
-		b := &lowerBoundBubble{claimer: &claimer{e: e}}
+		b := &lowerBoundBubble{claimer: &claimer{engine: e}}
 		b.took.Store(int64(slowScan))
 		s := &lowerBoundSearch{jobs: e.jobs, oldestDue: func(ctx context.Context, _ []string) ([]store.Oldest, time.Duration, error) {
 			b.searches.Add(1)

@@ -89,7 +89,7 @@ func (e *Engine) outageDelay() time.Duration {
 // taskCall runs one maintenance statement as a background call.
 func (e *Engine) taskCall(ctx context.Context, call func(ctx context.Context) error) error {
 	return e.BackgroundCall(context.WithoutCancel(ctx), func(ctx context.Context) error {
-		ctx, cancel := e.callWithin(ctx, taskTimeout)
+		ctx, cancel := e.callContextWithin(ctx, taskTimeout)
 		defer cancel()
 		e.runningTask.Store(&cancel)
 		defer e.runningTask.Store(nil)
@@ -99,7 +99,7 @@ func (e *Engine) taskCall(ctx context.Context, call func(ctx context.Context) er
 
 // archiveCall bypasses the background queue: an archive may be slow, and has its own connection.
 func (e *Engine) archiveCall(ctx context.Context, call func(ctx context.Context) error) error {
-	ctx, cancel := e.callWithin(ctx, taskTimeout)
+	ctx, cancel := e.callContextWithin(ctx, taskTimeout)
 	defer cancel()
 	return call(ctx)
 }

@@ -29,21 +29,21 @@ const (
 // partitionSet is the partitions of one channel and priority that are known to have due jobs. They are tracked only while the
 // priority has a backlog or its channel a restriction.
 type partitionSet struct {
-	round    list.List // of *tenantPartitions, next to be served first
+	round    list.List // holds *tenantPartitions, the next to be served first
 	byTenant map[string]*tenantPartitions
 	byName   map[store.Partition]*partition
 
-	// Turns are numbered. A tenant whose last turn came after reached has had its turn in the current round.
-	turns   int
-	reached int
-	drained map[string]int // the last turns of tenants that have left
+	// Turns are numbered. A tenant whose last turn came after reachedTurn has had its turn in the current round.
+	turns       int
+	reachedTurn int
+	drained     map[string]int // the last turns of tenants that have left
 
-	stale     bool             // new jobs may have become due since the last partition scan
-	resumeAt  *store.Partition // of an unfinished partition scan
-	scans     int
-	took      time.Duration
-	scannedAt time.Time
-	scanAfter time.Time
+	stale        bool             // new jobs may have become due since the last partition scan
+	resumeAt     *store.Partition // where an unfinished partition scan continues
+	scans        int
+	lastScanTook time.Duration
+	scannedAt    time.Time
+	scanAfter    time.Time
 }
 
 type tenantPartitions struct {
@@ -56,18 +56,18 @@ type tenantPartitions struct {
 
 type partition struct {
 	store.DuePartition
-	traits breaker.Traits
-	tenant *tenantPartitions
-	cursor store.Cursor
-	seen   int // the partition scan that last found it
+	traits     breaker.Traits
+	tenant     *tenantPartitions
+	cursor     store.Cursor
+	seenInScan int // the partition scan that last found it
 
-	// unusable is how many jobs of the last claim were stopped or moved to subqueues, if most were. The next claim takes
+	// unusableJobs is how many jobs of the last claim were stopped or moved to subqueues, if most were. The next claim takes
 	// twice as many extra, to reach the jobs behind them.
-	unusable int
+	unusableJobs int
 
-	pausedUntil time.Time
-	searched    time.Time // Newest at the last search of its end
-	probed      time.Time // Newest at the last probe
+	pausedUntil  time.Time
+	searchedUpTo time.Time // the value of Newest when findNewest last searched the partition
+	probedUpTo   time.Time // the value of Newest at the last probe
 }
 
 func (s *partitionSet) len() int { return len(s.byName) }
@@ -84,7 +84,7 @@ func (s *partitionSet) tenants(yield func(*tenantPartitions) bool) {
 // add returns the named partition, which it creates if necessary, and marks it as seen by the current scan.
 func (s *partitionSet) add(name store.Partition) *partition {
 	if part := s.byName[name]; part != nil {
-		part.seen = s.scans
+		part.seenInScan = s.scans
 		return part
 	}
 
@@ -98,12 +98,14 @@ func (s *partitionSet) add(name store.Partition) *partition {
 		DuePartition: store.DuePartition{Partition: name},
 		traits:       breaker.TraitsOfPartition(name),
 		tenant:       t,
-		seen:         s.scans,
+		seenInScan:   s.scans,
 	}
 	s.byName[name] = part
 
 	at := len(t.partitions)
-	if name.Subqueue == "" { // in a large fleet, each worker would otherwise serve the tenant's subqueues first
+
+	// The main partition goes first. In a large fleet, each worker would otherwise begin with the tenant's subqueues.
+	if name.Subqueue == "" {
 		at = 0
 	}
 	t.partitions = slices.Insert(t.partitions, at, part)
@@ -120,8 +122,8 @@ func (s *partitionSet) addTenant(name string) *tenantPartitions {
 	t.element = s.round.PushFront(t)
 	s.byTenant[name] = t
 
-	if s.drained[name] > s.reached {
-		s.toEnd(t)
+	if s.drained[name] > s.reachedTurn {
+		s.endTurn(t)
 	}
 	return t
 }
@@ -134,6 +136,8 @@ func (s *partitionSet) remove(part *partition) {
 	if len(t.partitions) == 0 {
 		s.round.Remove(t.element)
 		delete(s.byTenant, t.name)
+
+		// Remember the tenant's last turn, so that it cannot get a second one in this round by leaving and returning.
 		if s.drained == nil || len(s.drained) >= maxPartitions {
 			s.drained = make(map[string]int)
 		}
@@ -141,34 +145,34 @@ func (s *partitionSet) remove(part *partition) {
 	}
 }
 
-// served moves a partition to the end of its round, and its tenant too if its turn is over.
-func (s *partitionSet) served(part *partition, jobs int, filled bool) {
+// markServed moves a partition to the end of its round, and its tenant too if its turn is over.
+func (s *partitionSet) markServed(part *partition, jobs int, filled bool) {
 	moveToEnd(part.tenant.partitions, part)
 	part.tenant.credit -= jobs
 	if part.tenant.credit <= 0 || !filled {
-		s.toEnd(part.tenant)
+		s.endTurn(part.tenant)
 	}
 }
 
-func (s *partitionSet) toEnd(t *tenantPartitions) {
+func (s *partitionSet) endTurn(t *tenantPartitions) {
 	s.turns++
-	s.reached = max(s.reached, t.turn)
+	s.reachedTurn = max(s.reachedTurn, t.turn)
 	t.turn = s.turns
 	s.round.MoveToBack(t.element)
 }
 
-// sweep removes the partitions that were last seen before the given partition scan.
-func (s *partitionSet) sweep(scan int) {
+// removeUnseen removes the partitions that were last seen before the given partition scan.
+func (s *partitionSet) removeUnseen(scan int) {
 	for _, part := range s.byName {
-		if part.seen < scan {
+		if part.seenInScan < scan {
 			s.remove(part)
 		}
 	}
 }
 
-// byPartition reports whether a priority is claimed partition by partition. Otherwise it is claimed in order of due
+// claimsByPartition reports whether a priority is claimed partition by partition. Otherwise it is claimed in order of due
 // time, which is cheaper.
-func (ch *channelState) byPartition(priority int) bool {
+func (ch *channelState) claimsByPartition(priority int) bool {
 	partitions := &ch.priorities[priority].partitions
 	if partitions.len() == 1 {
 		return ch.restricted() || ch.hasLimitedTenant(priority) || partitions.first().Hooks() != 0
@@ -249,10 +253,10 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 
 	partitions.resumeAt = found.Next
 	if partitions.resumeAt == nil { // the scan is complete
-		partitions.sweep(partitions.scans)
+		partitions.removeUnseen(partitions.scans)
 		if partitions.len() == 0 {
 			ps.filled = false
-			ps.credit = 0
+			ps.owedStarts = 0
 		}
 	}
 
@@ -261,8 +265,8 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 		traits := breaker.TraitsOfPartition(due.Partition)
 		return !ch.partitionTarget(traits, due.Partition, scan.priority, now).Restricted
 	}
-	if ch.slow > 0 && slices.ContainsFunc(found.Partitions, unrestricted) {
-		ps.demand.note(len(ch.slots)-ch.slow+1, now)
+	if ch.slowSlots > 0 && slices.ContainsFunc(found.Partitions, unrestricted) {
+		ps.demand.note(len(ch.slots)-ch.slowSlots+1, now)
 	}
 
 	partitions.scheduleScan(now.Sub(sent), now)
@@ -270,10 +274,10 @@ func (cj *claimedJobs) applyPartitionScan(scan partitionScan, found store.Partit
 
 // scheduleScan sets the earliest time of the next scan from the duration of the one that has just ended.
 func (s *partitionSet) scheduleScan(took time.Duration, now time.Time) {
-	usual := min(s.took, took) // one slow scan must not delay the next
+	usual := min(s.lastScanTook, took) // one slow scan must not delay the next
 	gap := min((partitionScanShare-1)*usual, maxPartitionScanGap)
 
-	s.took = took
+	s.lastScanTook = took
 	s.scannedAt = now
 	s.scanAfter = now.Add(max(gap, minPartitionScanGap, usual))
 }
@@ -315,9 +319,11 @@ func (ch *channelState) noteRestricted(jobs []*Job, now time.Time) {
 
 		part := ch.priorities[from.priority].partitions.add(from.Partition)
 		if 2*c.moved > c.all {
-			part.unusable = c.moved
+			part.unusableJobs = c.moved
 		}
 
+		// Pause a partition that yields only restricted jobs, unless it is HIGH or calls have lately succeeded; see
+		// skipCost.
 		noneUsable := c.moved == c.all && c.released == c.all
 		if noneUsable && now.Sub(ch.sync.healthyAt) > peakFor && from.priority < high {
 			part.pausedUntil = now.Add(time.Duration(c.moved) * skipCost)
@@ -335,8 +341,10 @@ func (ch *channelState) rewind(j *Job) {
 	if part.cursor.After(cursor) {
 		part.cursor = cursor
 	}
-	if j.newest && !part.searched.Before(cursor.At) {
-		part.searched = cursor.At.Add(-time.Nanosecond)
+
+	// Let findNewest pick the job again.
+	if j.newest && !part.searchedUpTo.Before(cursor.At) {
+		part.searchedUpTo = cursor.At.Add(-time.Nanosecond)
 	}
 
 	ps.moreDue = true
@@ -369,14 +377,14 @@ const (
 
 // findNewest searches the end of one partition.
 func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
-	cj := c.e.jobs
+	cj := c.engine.jobs
 	part, priority := cj.blockedPartition(ch, time.Now())
 	if part == nil {
 		return nil
 	}
 
 	ends := []store.Range{{Priority: int16(priority), Partition: &part.Partition, Limit: probeCandidates}}
-	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ends)
+	candidates, err := c.queue.Candidates(ctx, c.engine.cfg.Pool, ch.Channel, ends)
 	if err != nil {
 		return err
 	}
@@ -389,7 +397,7 @@ func (c *claimer) findNewest(ctx context.Context, ch *channelState) error {
 	ps := &ch.priorities[priority]
 	ps.newest = append(ch.pickNewest(part, candidates, time.Now()), ps.newest...)
 	ps.newest = ps.newest[:min(len(ps.newest), maxNewest)]
-	part.searched = part.Newest
+	part.searchedUpTo = part.Newest
 	return nil
 }
 
@@ -404,7 +412,7 @@ func (ch *channelState) pickNewest(part *partition, sorted []store.Candidate, no
 	for _, job := range sorted {
 		traits := breaker.TraitsOf(job.Tenant, job.Recipient)
 		target := ch.partitionTarget(traits, part.Partition, int(job.Priority), now)
-		isNew := !job.Tried && job.At.After(part.searched)
+		isNew := !job.Tried && job.At.After(part.searchedUpTo)
 		if !isNew || job.At.Equal(batch) || ch.blocksNewest(target, now) {
 			continue
 		}
@@ -433,8 +441,8 @@ func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *
 	for p := high; p >= low; p-- {
 		for t := range ch.priorities[p].partitions.tenants {
 			for _, part := range t.partitions {
-				hasNewJobs := part.Newest.After(part.searched)
-				waitedLongest := best == nil || part.searched.Before(best.searched)
+				hasNewJobs := part.Newest.After(part.searchedUpTo)
+				waitedLongest := best == nil || part.searchedUpTo.Before(best.searchedUpTo)
 				if hasNewJobs && waitedLongest && ch.worthSearching(part, p, now) {
 					best = part
 				}
@@ -452,7 +460,7 @@ func (cj *claimedJobs) blockedPartition(ch *channelState, now time.Time) (best *
 // worthSearching reports whether the front of part is failing, and a job from its end could start.
 func (ch *channelState) worthSearching(part *partition, priority int, now time.Time) bool {
 	target := ch.partitionTarget(part.traits, part.Partition, priority, now)
-	failing := part.unusable > 0 || target.Ineffective || target.provider.breaker.FailedRecently(part.Tenant, now)
+	failing := part.unusableJobs > 0 || target.Ineffective || target.provider.breaker.FailedRecently(part.Tenant, now)
 	if !failing || ch.blocksNewest(target, now) {
 		return false
 	}

@@ -30,8 +30,8 @@ const (
 	missingRetry = 5 * time.Minute
 )
 
-// packed is the state of a packed job's payload.
-type packed struct {
+// packedPayload is the state of a packed job's payload.
+type packedPayload struct {
 	manifest content.Manifest
 	class    int
 	err      error
@@ -39,12 +39,12 @@ type packed struct {
 }
 
 // newPacked returns nil for a plain job.
-func newPacked(row *store.Claimed) *packed {
+func newPacked(row *store.Claimed) *packedPayload {
 	if !row.Packed {
 		return nil
 	}
 
-	p := new(packed)
+	p := new(packedPayload)
 	p.manifest, p.err = content.Decode(row.Payload)
 	if p.manifest.Bytes > maxSmallPayload {
 		p.class = largePayloads
@@ -53,7 +53,7 @@ func newPacked(row *store.Claimed) *packed {
 }
 
 // subqueue separates the waiting jobs of a size class, so that others can pass them while they wait for memory.
-func (p *packed) subqueue(base string) string {
+func (p *packedPayload) subqueue(base string) string {
 	if p.class == largePayloads {
 		return base + "#large"
 	}
@@ -61,7 +61,7 @@ func (p *packed) subqueue(base string) string {
 }
 
 // batchable reports whether the payload is small enough to be offered for a batch.
-func (p *packed) batchable() bool { return p.class == smallPayloads }
+func (p *packedPayload) batchable() bool { return p.class == smallPayloads }
 
 // A batch has at most batchBytesPerJob times its provider's maximum, which is what plain jobs can reach. A provider may rely on
 // that instead of checking sizes.
@@ -81,8 +81,8 @@ type payloadMemory [LoadConnections]classMemory
 // classMemory is the memory of one size class, in bytes.
 type classMemory struct {
 	free          int
-	forHigh       int // of free, so that batches and the cache cannot keep a login code waiting
-	cacheCapacity int // less than the rest, so that the cache alone never stops a job
+	forHigh       int // the part of free that batches and the cache leave for HIGH jobs
+	cacheCapacity int // what the cache may still take; too little to stop a job by itself
 	contents      map[contentKey]*cachedContent
 }
 
@@ -161,14 +161,14 @@ func (m *payloadMemory) attach(j *Job) {
 
 	for _, hash := range p.manifest.Contents {
 		key := contentKey{tenant: j.Tenant, hash: hash}
-		c := m[p.class].contents[key]
-		if c == nil {
-			c = &cachedContent{contentKey: key}
-			m[p.class].contents[key] = c
+		cached := m[p.class].contents[key]
+		if cached == nil {
+			cached = &cachedContent{contentKey: key}
+			m[p.class].contents[key] = cached
 		}
-		if !slices.Contains(p.contents, c) {
-			c.jobs++
-			p.contents = append(p.contents, c)
+		if !slices.Contains(p.contents, cached) {
+			cached.jobs++
+			p.contents = append(p.contents, cached)
 		}
 	}
 }
@@ -179,19 +179,19 @@ func (m *payloadMemory) detach(j *Job) {
 		return
 	}
 
-	for _, c := range j.packed.contents {
-		c.jobs--
-		if c.jobs == 0 {
-			m.setData(j.packed.class, c, nil)
-			delete(m[j.packed.class].contents, c.contentKey)
+	for _, cached := range j.packed.contents {
+		cached.jobs--
+		if cached.jobs == 0 {
+			m.setData(j.packed.class, cached, nil)
+			delete(m[j.packed.class].contents, cached.contentKey)
 		}
 	}
 }
 
-func (m *payloadMemory) setData(class int, c *cachedContent, data []byte) {
-	m[class].free += len(c.data) - len(data)
-	m[class].cacheCapacity += len(c.data) - len(data)
-	c.data = data
+func (m *payloadMemory) setData(class int, cached *cachedContent, data []byte) {
+	m[class].free += len(cached.data) - len(data)
+	m[class].cacheCapacity += len(cached.data) - len(data)
+	cached.data = data
 }
 
 // derivedShare is the fraction of the budget that the Prepare hook may use for its cache. Together with the cached contents,
@@ -201,7 +201,7 @@ const derivedShare = 8
 // derivedMemory implements content.Memory.
 type derivedMemory struct {
 	jobs     *claimedJobs
-	capacity int // that is left
+	capacity int // the bytes that may still be reserved
 }
 
 func (m *derivedMemory) Reserve(bytes int) bool {
@@ -219,36 +219,38 @@ func (m *derivedMemory) Reserve(bytes int) bool {
 
 func (m *derivedMemory) Release(bytes int) { m.Reserve(-bytes) }
 
-// cached returns the cached contents of j, and whether j may be sent with them without asking the database.
-func (cj *claimedJobs) cached(j *Job) (found content.Set, usable bool) {
+// cachedContents returns the cached contents of j, and whether j may be sent with them without asking the database.
+func (cj *claimedJobs) cachedContents(j *Job) (found content.Set, usable bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
 	found = content.Set{}
 	usable = true
-	for _, c := range j.packed.contents {
-		if c.data != nil {
-			found[c.hash] = c.data
+	for _, cached := range j.packed.contents {
+		if cached.data != nil {
+			found[cached.hash] = cached.data
 		}
-		usable = usable && c.data != nil && c.seenAt.After(j.claimedAt)
+		usable = usable && cached.data != nil && cached.seenAt.After(j.claimedAt)
 	}
 	return found, usable
 }
 
-// cache stores the result of a load for j, which holds its memory, that began at the given time.
-func (cj *claimedJobs) cache(j *Job, found content.Set, began time.Time) {
+// cacheContents stores the result of a load for j, which holds its memory, that began at the given time.
+func (cj *claimedJobs) cacheContents(j *Job, found content.Set, began time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
 	p := j.packed
 	m := &cj.memory[j.packed.class]
-	fits := m.free+p.manifest.Bytes > m.forHigh // a backlog always fills the budget, so allow the same excess as admits
-	for _, c := range p.contents {
-		data := found[c.hash]
-		worthCaching := fits && c.jobs > 1 && len(data) <= m.cacheCapacity
-		if c.data != nil || worthCaching {
-			cj.memory.setData(p.class, c, data)
-			c.seenAt = began
+
+	// A backlog always fills the budget, so j's own payload is not counted. admits allows the same excess.
+	fits := m.free+p.manifest.Bytes > m.forHigh
+	for _, cached := range p.contents {
+		data := found[cached.hash]
+		worthCaching := fits && cached.jobs > 1 && len(data) <= m.cacheCapacity
+		if cached.data != nil || worthCaching {
+			cj.memory.setData(p.class, cached, data)
+			cached.seenAt = began
 		}
 	}
 }
@@ -259,10 +261,10 @@ type loader struct {
 	locks [LoadConnections]sync.Mutex
 }
 
-// load returns the complete payload of j.
-func (e *Engine) load(j *Job) ([]byte, error) {
+// loadPayload returns the complete payload of j.
+func (e *Engine) loadPayload(j *Job) ([]byte, error) {
 	p := j.packed
-	if found, usable := e.jobs.cached(j); usable && !j.Sensitive {
+	if found, usable := e.jobs.cachedContents(j); usable && !j.Sensitive {
 		return p.manifest.Unpack(found)
 	}
 
@@ -276,13 +278,13 @@ func (e *Engine) load(j *Job) ([]byte, error) {
 		return e.cfg.Store.LoadSensitive(ctx, e.cfg.LoadPool, j.Claimed, p.manifest.Bytes)
 	}
 
-	found, usable := e.jobs.cached(j) // the previous holder of the lock may have loaded them
+	found, usable := e.jobs.cachedContents(j) // the previous holder of the lock may have loaded them
 	if !usable {
 		began := time.Now()
 		if err := e.cfg.Store.LoadContents(ctx, e.cfg.LoadPool, j.Tenant, p.manifest.Contents, found); err != nil {
 			return nil, err
 		}
-		e.jobs.cache(j, found, began)
+		e.jobs.cacheContents(j, found, began)
 	}
 
 	return p.manifest.Unpack(found)
@@ -304,9 +306,9 @@ func (s *starter) withPayload(jobs []*Job) []*Job {
 			o.decision.Delay = missingRetry
 		}
 
-		s.e.log.Warn("job.load_failed", "jobId", j.ID, "channel", j.Channel, "error", store.Describe(j.packed.err))
-		s.e.jobs.finishStarting(j)
-		s.e.record(o)
+		s.engine.log.Warn("job.load_failed", "jobId", j.ID, "channel", j.Channel, "error", store.Describe(j.packed.err))
+		s.engine.jobs.finishStarting(j)
+		s.engine.record(o)
 		return true
 	})
 }

@@ -20,7 +20,7 @@ func newPackedTestJobs() *claimedJobs {
 // putPacked adds a job whose payload is one content of the largest small size.
 func (cj *claimedJobs) putPacked(hash string, changes ...func(*Job)) *Job {
 	j := jobOf("A", normal)
-	j.Packed, j.packed = true, &packed{manifest: content.Manifest{Bytes: maxSmallPayload, Contents: []string{hash}}}
+	j.Packed, j.packed = true, &packedPayload{manifest: content.Manifest{Bytes: maxSmallPayload, Contents: []string{hash}}}
 	for _, change := range changes {
 		change(j)
 	}
@@ -29,7 +29,7 @@ func (cj *claimedJobs) putPacked(hash string, changes ...func(*Job)) *Job {
 }
 
 func (cj *claimedJobs) servesFromCache(j *Job) bool {
-	found, usable := cj.cached(j)
+	found, usable := cj.cachedContents(j)
 	return usable && len(found) > 0
 }
 
@@ -42,8 +42,8 @@ func TestCachedContentServesOnlyEarlierClaimsOfItsTenant(t *testing.T) {
 	foreign := cj.putPacked("a", func(j *Job) { j.Tenant = "other" })
 	sensitive := cj.putPacked("a", func(j *Job) { j.Sensitive = true })
 	later := cj.putPacked("a", func(j *Job) { j.claimedAt = read })
-	cj.cache(first, content.Set{"a": []byte("text")}, read)
-	cj.cache(single, content.Set{"b": []byte("text")}, read)
+	cj.cacheContents(first, content.Set{"a": []byte("text")}, read)
+	cj.cacheContents(single, content.Set{"b": []byte("text")}, read)
 	require.True(t, cj.servesFromCache(second))
 	for i, j := range []*Job{single, foreign, sensitive, later} {
 		require.False(t, cj.servesFromCache(j), i)
@@ -59,15 +59,15 @@ func TestCacheAndBatchesLeaveMemoryForALoginCode(t *testing.T) {
 	cj, data := newPackedTestJobs(), make([]byte, maxSmallPayload)
 	for i, hash := range []string{"a", "b", "c", "d", "e"} {
 		first, second := cj.putPacked(hash), cj.putPacked(hash)
-		cj.cache(first, content.Set{hash: data}, time.Now().Add(time.Hour))
+		cj.cacheContents(first, content.Set{hash: data}, time.Now().Add(time.Hour))
 		require.Equal(t, i < 4, cj.servesFromCache(second), "the cache gets half of 8 MiB")
 	}
-	j, _ := cj.next(time.Now())
+	j, _ := cj.takeNext(time.Now())
 	require.Len(t, j.batch.jobs, 2)
-	j, _ = cj.next(time.Now())
+	j, _ = cj.takeNext(time.Now())
 	require.Nil(t, j)
 	code := cj.putPacked("logo", func(j *Job) { j.Priority = high })
-	j, _ = cj.next(time.Now())
+	j, _ = cj.takeNext(time.Now())
 	require.Same(t, code, j)
 }
 
@@ -79,13 +79,13 @@ func TestAHangingBatchLeavesMemoryForOtherChannelsAndTenants(t *testing.T) {
 	for range 200 {
 		cj.putPacked("a", newsletter)
 	}
-	j, _ := cj.next(time.Now())
+	j, _ := cj.takeNext(time.Now())
 	require.NotNil(t, j.batch)
 	for _, change := range []func(*Job){func(j *Job) { j.Channel = "B" }, func(j *Job) { j.Tenant = "other" }} {
-		j, _ = cj.next(time.Now())
+		j, _ = cj.takeNext(time.Now())
 		require.Nil(t, j, "the rest waits for the next batch")
 		other := cj.putPacked("b", newsletter, change)
-		j, _ = cj.next(time.Now())
+		j, _ = cj.takeNext(time.Now())
 		require.Same(t, other, j)
 	}
 }
@@ -97,7 +97,7 @@ func TestABatchOfPackedJobsIsNoLargerThanOneOfPlainJobs(t *testing.T) {
 	for range 10 {
 		cj.putPacked("a", func(j *Job) { j.packed.manifest.Bytes = 128 << 10 })
 	}
-	j, _ := cj.next(time.Now())
+	j, _ := cj.takeNext(time.Now())
 	require.Len(t, j.batch.jobs, 5)
 }
 

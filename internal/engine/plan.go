@@ -43,7 +43,7 @@ type channelPlan struct {
 	fullScan bool   // ignore the cursors, to find jobs that committed late
 	probe    *probe // set if it claims only the jobs for a probe
 	newest   bool   // it claims only a job from the end of a partition; see findNewest
-	serial   bool   // its jobs must pass the pre-send checks before the next claim; see overlaps
+	serial   bool   // its jobs must pass the pre-send checks before the next claim; see mayCheckInBackground
 }
 
 // plan decides what to claim and reserves capacity for it. Every plan must be passed to addClaimed or claimFailed.
@@ -55,25 +55,25 @@ func (cj *claimedJobs) plan(now time.Time, fullScan bool) (plans []channelPlan) 
 		return nil
 	}
 
-	cj.batch.fit(now)
+	cj.batch.resize(now)
 	cj.batch.divide(func(ch *channelState, limit int) int {
-		p := channelPlan{
+		plan := channelPlan{
 			Lane:     store.Lane{Channel: ch.Channel},
 			channel:  ch,
 			fullScan: fullScan,
 			serial:   ch.restricted() || cj.planner.lowShare > 0,
 		}
 
-		cj.planner.planChannel(&p, min(limit, ch.claimLimit(now)), now)
-		if p.Limit == 0 {
+		cj.planner.planChannel(&plan, min(limit, ch.claimLimit(now)), now)
+		if plan.Limit == 0 {
 			return 0
 		}
 
-		p.Signals = ch.sync.readSignals(now)
+		plan.Signals = ch.sync.takeSignalsTurn(now)
 		ch.lastClaim = now
-		cj.batch.reserve(ch, p.Limit)
-		plans = append(plans, p)
-		return p.Limit
+		cj.batch.reserve(ch, plan.Limit)
+		plans = append(plans, plan)
+		return plan.Limit
 	})
 
 	return plans
@@ -86,25 +86,27 @@ type planner struct {
 	lowShare float64 // see Config.LowShare
 }
 
-// planChannel fills p with ranges for at most limit jobs. It leaves p.Limit at 0 if the channel should not claim now.
-func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
-	ch := p.channel
+// planChannel fills plan with ranges for at most limit jobs. It leaves plan.Limit at 0 if the channel should not claim now.
+func (pl *planner) planChannel(plan *channelPlan, limit int, now time.Time) {
+	ch := plan.channel
+
+	// A pending probe has the channel's part of the claim to itself.
 	if len(ch.sync.probes) > 0 {
-		p.probe = ch.sync.probes[0]
+		plan.probe = ch.sync.probes[0]
 		ch.sync.probes = ch.sync.probes[1:]
-		p.Ranges = []store.Range{p.probe.Range}
-		p.Limit = min(p.probe.Limit, limit)
+		plan.Ranges = []store.Range{plan.probe.Range}
+		plan.Limit = min(plan.probe.Limit, limit)
 		return
 	}
 
 	if pl.tooEarly(ch, limit, now) {
 		return
 	}
-	if pl.lowShare > 0 && pl.planLowShare(p, limit, now) {
+	if pl.lowShare > 0 && pl.planLowShare(plan, limit, now) {
 		return
 	}
 
-	pl.planPriorities(p, []int{high, normal, low}, limit, func(priority int) *allowance {
+	pl.planPriorities(plan, []int{high, normal, low}, limit, func(priority int) *allowance {
 		return newAllowance(pl.slots, ch, priority, now)
 	})
 }
@@ -112,18 +114,18 @@ func (pl *planner) planChannel(p *channelPlan, limit int, now time.Time) {
 // tooEarly reports whether ch should wait until it can claim half of the jobs that it wants. That avoids a claim for each job
 // that ends. The wait is short, because the next claim may find a HIGH job.
 func (pl *planner) tooEarly(ch *channelState, limit int, now time.Time) bool {
-	a := newAllowance(pl.slots, ch, max(ch.top(), low), now)
-	hasJobs := a.capacity < a.want
+	allowed := newAllowance(pl.slots, ch, max(ch.topPriority(), low), now)
+	hasJobs := allowed.capacity < allowed.want
 	claimedRecently := now.Sub(ch.lastClaim) < min(pl.poll, rateWindow)
-	half := min(claimSize, (min(ch.share.maxClaimed, a.want)+1)/2)
-	return hasJobs && claimedRecently && min(limit, a.capacity) < half
+	half := min(claimSize, (min(ch.share.maxClaimed, allowed.want)+1)/2)
+	return hasJobs && claimedRecently && min(limit, allowed.capacity) < half
 }
 
 // planPriorities adds ranges for priorities in the given order. It stops at the first that is claimed by partition. If the
 // listed partitions run short, the capacity belongs to that priority's other partitions, and not to a lower priority.
-func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
-	ch := p.channel
-	expectsJobs := false // from any range so far
+func (pl *planner) planPriorities(plan *channelPlan, priorities []int, limit int, allow func(priority int) *allowance) {
+	ch := plan.channel
+	expectsJobs := false // whether any range so far is likely to return a job
 	for _, priority := range priorities {
 		ps := &ch.priorities[priority]
 		allowed := allow(priority)
@@ -136,54 +138,55 @@ func (pl *planner) planPriorities(p *channelPlan, priorities []int, limit int, a
 		}
 
 		allowed.capacity = min(max(allowed.capacity, 0), limit)
-		if allowed.capacity > 0 && !expectsJobs && p.addNewest(ps) {
+		if allowed.capacity > 0 && !expectsJobs && plan.addNewest(ps) {
 			return
 		}
 
-		if ch.byPartition(priority) {
-			if p.addPartitions(allowed, limit, forHighSlot) {
+		if ch.claimsByPartition(priority) {
+			if plan.addPartitions(allowed, limit, forHighSlot) {
 				expectsJobs = true
 				break
 			}
 
-			if allowed.capacity > 0 && ch.backlog == priority { // none of its jobs can start, so it needs no slots
-				ch.backlog = 0
+			// None of this priority's jobs can start, so it no longer counts as a backlog that needs slots.
+			if allowed.capacity > 0 && ch.backlogPriority == priority {
+				ch.backlogPriority = 0
 			}
 		} else if allowed.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
 			expectsJobs = expectsJobs || ps.mayHaveDue()
 			ps.moreDue = false // before the claim, so that a wake-up during it is not lost
-			p.addWhole(priority, min(allowed.capacity+2*ps.unusable, limit))
+			plan.addWhole(priority, min(allowed.capacity+2*ps.unusableJobs, limit))
 		}
 	}
 
 	if !expectsJobs {
-		p.Ranges = nil
-		p.Limit = 0
+		plan.Ranges = nil
+		plan.Limit = 0
 	}
 }
 
 // highSlotIsFree reports whether the HIGH slot is free, and few enough HIGH jobs are waiting to look for another.
-func (pl *planner) highSlotIsFree(a *allowance) bool {
-	ch := a.channel
-	free := pl.slots.freeFor(ch, high, a.now)
+func (pl *planner) highSlotIsFree(allowed *allowance) bool {
+	ch := allowed.channel
+	free := pl.slots.freeFor(ch, high, allowed.now)
 	if free.high <= free.general {
 		return false
 	}
 
-	maxWaiting := min(a.want+highExtra, ch.sendRate.within(horizon, a.now))
+	maxWaiting := min(allowed.want+highExtra, ch.sendRate.startsWithin(horizon, allowed.now))
 	return ch.priorities[high].waiting < maxWaiting
 }
 
 // planLowShare claims for the priorities below a backlog when they will soon be owed a start. It reports whether it
 // has planned a claim. See shareWithLower for the debt.
-func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
-	ch := p.channel
+func (pl *planner) planLowShare(plan *channelPlan, limit int, now time.Time) bool {
+	ch := plan.channel
 	for top := high; top > low; top-- {
 		ps := &ch.priorities[top]
 
 		// The debt so far, and what the waiting jobs will add to it.
-		owed := int(ps.credit + pl.lowShare/(1-pl.lowShare)*float64(ps.waiting))
-		lower := ch.lower(top)
+		owed := int(ps.owedStarts + pl.lowShare/(1-pl.lowShare)*float64(ps.waiting))
+		lower := ch.lowerPriorities(top)
 		hasWaiting := func(priority int) bool { return ch.priorities[priority].waiting > 0 }
 		if !ps.filled || owed < 1 || slices.ContainsFunc(lower, hasWaiting) {
 			continue
@@ -193,15 +196,15 @@ func (pl *planner) planLowShare(p *channelPlan, limit int, now time.Time) bool {
 			lower = slices.Insert(lower, 0, high)
 		}
 
-		pl.planPriorities(p, lower, limit, func(priority int) *allowance {
-			a := newAllowance(pl.slots, ch, priority, now)
+		pl.planPriorities(plan, lower, limit, func(priority int) *allowance {
+			allowed := newAllowance(pl.slots, ch, priority, now)
 			if priority < top {
-				a.capacity = min(owed, a.want)
+				allowed.capacity = min(owed, allowed.want)
 			}
-			return a
+			return allowed
 		})
 
-		if p.Limit > 0 {
+		if plan.Limit > 0 {
 			ch.lowFirst = !ch.lowFirst
 			return true
 		}
@@ -242,35 +245,35 @@ type tenantTurn struct {
 
 // addPartitions shares the capacity among the next tenants of the round, and each tenant's quota among its partitions. It
 // lists more tenants than fit, because other workers may have drained some. The statement stops when it has enough.
-func (p *channelPlan) addPartitions(a *allowance, limit int, newPartitionsOnly bool) (added bool) {
-	turns := a.nextTenants(newPartitionsOnly)
-	a.setQuotas(turns)
+func (p *channelPlan) addPartitions(allowed *allowance, limit int, newPartitionsOnly bool) (added bool) {
+	turns := allowed.nextTenants(newPartitionsOnly)
+	allowed.setQuotas(turns)
 	extra := 0 // jobs that are claimed only to reach those behind them
 	for _, turn := range turns {
 		quota := turn.quota
 		for i, part := range turn.partitions {
 			// What a restricted partition cannot use goes to the tenant's remaining ones.
-			target := a.target(part)
+			target := allowed.target(part)
 			perPartition := ceilDiv(quota, len(turn.partitions)-i)
-			jobs := a.take(part.traits, target, target.provider.wholeCalls(perPartition))
+			jobs := allowed.take(part.traits, target, target.provider.wholeCalls(perPartition))
 			quota = max(quota-jobs, 0)
 
-			if jobs+part.unusable > 0 {
+			if jobs+part.unusableJobs > 0 {
 				p.add(store.Range{
-					Priority:  int16(a.priority),
+					Priority:  int16(allowed.priority),
 					Partition: &part.Partition,
 					Low:       part.cursor,
-					Limit:     jobs + 2*part.unusable,
+					Limit:     jobs + 2*part.unusableJobs,
 				})
 
 				added = true
-				extra += 2 * part.unusable
+				extra += 2 * part.unusableJobs
 			}
 		}
 	}
 
 	if added {
-		p.Limit = min(max(p.Limit, a.capacity+extra), limit)
+		p.Limit = min(max(p.Limit, allowed.capacity+extra), limit)
 	}
 	return added
 }
@@ -294,7 +297,7 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
 		next := tenantTurn{weight: ch.limits.Weight(tenant.name)}
 		for _, part := range tenant.partitions {
 			wanted := a.capacity > 0 && (!newPartitionsOnly || ps.byPartition[part.Partition] == nil)
-			if (wanted || part.unusable > 0) && a.allows(part) { // getting past unusable jobs needs no slot
+			if (wanted || part.unusableJobs > 0) && a.allows(part) { // getting past unusable jobs needs no slot
 				next.partitions = append(next.partitions, part)
 			}
 		}
@@ -313,7 +316,7 @@ func (a *allowance) nextTenants(newPartitionsOnly bool) []tenantTurn {
 		}
 	}
 
-	if weighted(turns) {
+	if weightsDiffer(turns) {
 		return turns
 	}
 
@@ -335,8 +338,8 @@ func (a *allowance) allows(part *partition) bool {
 	return !target.Restricted || a.budget(target.provider).Left(part.traits, a.priority) > 0
 }
 
-// weighted reports whether the tenants have different weights.
-func weighted(turns []tenantTurn) bool {
+// weightsDiffer reports whether the tenants have different weights.
+func weightsDiffer(turns []tenantTurn) bool {
 	return slices.ContainsFunc(turns, func(t tenantTurn) bool { return t.weight != turns[0].weight })
 }
 
@@ -347,7 +350,7 @@ func weighted(turns []tenantTurn) bool {
 func (a *allowance) setQuotas(turns []tenantTurn) {
 	total := a.capacity // the jobs that will be waiting after the claim
 	weights := 0
-	byWeight := weighted(turns)
+	byWeight := weightsDiffer(turns)
 
 	for _, turn := range turns {
 		total += turn.load.waiting[a.priority]
@@ -382,39 +385,39 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 	}
 
 	for i := range plans {
-		p := &plans[i]
-		own := ofChannel(jobs, p.Channel)
-		cj.batch.reserve(p.channel, -p.Limit)
+		plan := &plans[i]
+		channelJobs := jobsOfChannel(jobs, plan.Channel)
+		cj.batch.reserve(plan.channel, -plan.Limit)
 
 		switch {
-		case p.probe != nil && slices.ContainsFunc(own, (*Job).isUnresolved):
+		case plan.probe != nil && slices.ContainsFunc(channelJobs, (*Job).isUnresolved):
 			// Only the pre-send checks can tell which one may probe.
-			cj.hookCalls.add(&hookCall{channel: p.channel, jobs: own, probe: p.probe})
+			cj.hookCalls.add(&hookCall{channel: plan.channel, jobs: channelJobs, probe: plan.probe})
 			continue
-		case p.probe != nil:
-			p.probe.assign(p.channel, own, now)
-		case p.newest:
-			for _, j := range own {
+		case plan.probe != nil:
+			plan.probe.assign(plan.channel, channelJobs, now)
+		case plan.newest:
+			for _, j := range channelJobs {
 				j.newest = true
 			}
 		default:
-			if p.advance(own, lock.At, now) {
+			if plan.advance(channelJobs, lock.At, now) {
 				filled = true
 			}
 		}
 
-		if p.channel.perCall() > 1 {
-			p.sortByPartition(own)
+		if plan.channel.perCall() > 1 {
+			plan.sortByPartition(channelJobs)
 		}
 
-		if overlaps(plans, jobs) { // addChecked adds them
-			p.channel.checking = own
-			cj.batch.reserve(p.channel, len(own))
+		if mayCheckInBackground(plans, jobs) { // addChecked adds them
+			plan.channel.checking = channelJobs
+			cj.batch.reserve(plan.channel, len(channelJobs))
 			continue
 		}
 
-		rest := cj.hookCalls.takeUnresolved(p.channel, own, now)
-		surplus = append(surplus, cj.addLocked(p.channel, rest, now)...)
+		rest := cj.hookCalls.takeUnresolved(plan.channel, channelJobs, now)
+		surplus = append(surplus, cj.addLocked(plan.channel, rest, now)...)
 	}
 
 	return surplus, filled
@@ -424,9 +427,9 @@ func (cj *claimedJobs) addClaimed(plans []channelPlan, jobs []*Job, lock store.C
 func (cj *claimedJobs) claimFailed(plans []channelPlan) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
-	for _, p := range plans {
-		cj.batch.reserve(p.channel, -p.Limit)
-		p.channel.wake()
+	for _, plan := range plans {
+		cj.batch.reserve(plan.channel, -plan.Limit)
+		plan.channel.wake()
 	}
 }
 
@@ -515,9 +518,9 @@ func (p *channelPlan) advance(jobs []*Job, lockedAt, now time.Time) (anyFilled b
 		}
 
 		if startable {
-			ch.backlog = max(ch.backlog, priority)
-		} else if !ps.filled && ch.backlog == priority {
-			ch.backlog = 0
+			ch.backlogPriority = max(ch.backlogPriority, priority)
+		} else if !ps.filled && ch.backlogPriority == priority {
+			ch.backlogPriority = 0
 		}
 	}
 
@@ -530,14 +533,14 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 		ps.partitions.stale = true
 	}
 
-	ps.unusable = 0
+	ps.unusableJobs = 0
 	ps.filled = filled
 	ps.moreDue = ps.moreDue || filled
 	if !filled { // no partition has due jobs left
-		ps.partitions.sweep(math.MaxInt)
+		ps.partitions.removeUnseen(math.MaxInt)
 		ps.newest = nil
 		if ps.waiting == 0 {
-			ps.credit = 0
+			ps.owedStarts = 0
 		}
 	}
 
@@ -547,9 +550,11 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 
 	switch {
 	case !filled && !lockedAt.IsZero():
+		// The claim took all due jobs. The next one overlaps it, to find jobs that commit late.
 		ps.cursor = store.Cursor{At: lockedAt.Add(-lookBack)}
 		ps.cursorAt = lockedAt
-	case (filled && fullScan) || got.last.After(ps.cursor): // a full scan that was cut short may leave more before the old cursor
+	case (filled && fullScan) || got.last.After(ps.cursor):
+		// A full scan that reached its limit may have left jobs before the old cursor, so the cursor can move back.
 		ps.cursor = got.last
 		ps.cursorAt = lockedAt
 	}
@@ -558,8 +563,8 @@ func (ps *priorityState) advanceWhole(got rangeResult, filled, fullScan bool, lo
 // advancePartition notes the result of a range that covered one partition.
 func (ps *priorityState) advancePartition(part *partition, got rangeResult, filled bool) {
 	part.cursor = got.last
-	part.unusable = 0
-	ps.partitions.served(part, got.jobs, filled)
+	part.unusableJobs = 0
+	ps.partitions.markServed(part, got.jobs, filled)
 
 	if !filled {
 		ps.partitions.remove(part)

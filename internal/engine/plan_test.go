@@ -16,7 +16,7 @@ func TestPlanExample(t *testing.T) {
 	email, sms := cj.byChannel["EMAIL"], cj.byChannel["SMS"]
 	email.latency.mean = 250 * time.Millisecond
 	sms.latency.mean = 250 * time.Millisecond
-	email.backlog = normal
+	email.backlogPriority = normal
 	for _, tenant := range []string{"C", "B", "A"} { // A is next in the round
 		email.priorities[normal].partitions.add(store.Partition{Tenant: tenant})
 	}

@@ -27,7 +27,7 @@ const (
 type claimBatch struct {
 	channels    []*channelState // see claimedJobs.channels
 	concurrency int
-	bounds      bounds
+	bounds      batchBounds
 	size        int
 	jobs        int // claimed and not yet recorded
 	reserved    int // capacity for jobs that are on their way: in a claim, a handoff, a hook or the pre-send checks
@@ -41,8 +41,8 @@ func (b *claimBatch) reserve(ch *channelState, jobs int) {
 	b.reserved += jobs
 }
 
-// bounds holds the minimum and maximum batch size.
-type bounds struct{ min, max int }
+// batchBounds holds the minimum and maximum batch size.
+type batchBounds struct{ min, max int }
 
 const (
 	// prefetchWindows is how many rate windows of work a channel may hold on top of the minimum batch. That covers the next
@@ -60,6 +60,7 @@ type prefetchSize struct {
 	needed time.Time // when throughput last justified this size
 }
 
+// adjust grows the size at once. It shrinks the size only after less than half was needed for shrinkAfter.
 func (p *prefetchSize) adjust(jobs int, now time.Time) {
 	switch {
 	case jobs <= p.jobs && jobs >= p.jobs/2:
@@ -70,9 +71,9 @@ func (p *prefetchSize) adjust(jobs int, now time.Time) {
 	}
 }
 
-// fit adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
+// resize adapts the batch size to throughput, so that it needs no tuning. Channels are sized separately, or a slow
 // one would use a fast one's capacity to hoard jobs that other workers could run.
-func (b *claimBatch) fit(now time.Time) {
+func (b *claimBatch) resize(now time.Time) {
 	if b.bounds.max <= b.bounds.min {
 		b.fitShares(now)
 		return
@@ -106,9 +107,9 @@ func (ch *channelState) recentWork(now time.Time) int {
 	return prefetchWindows * (ch.deliveries.perWindow(now) + ch.stops.perWindow(now))
 }
 
-// share holds a channel's minimum and maximum share of the worker. The minimum is reserved, so a provider that hangs
+// channelShare holds a channel's minimum and maximum share of the worker. The minimum is reserved, so a provider that hangs
 // blocks only its own channel. With less capacity than channels, nothing is reserved and they take turns.
-type share struct {
+type channelShare struct {
 	// Claimed jobs.
 	minClaimed int
 	maxClaimed int
@@ -118,9 +119,9 @@ type share struct {
 	maxRunning int
 }
 
-func newShare(cfg Config, cc ChannelConfig) share {
+func newShare(cfg Config, cc ChannelConfig) channelShare {
 	n := len(cfg.Channels)
-	s := share{maxClaimed: cfg.BatchSize, maxRunning: min(cc.Concurrency, cfg.Concurrency)}
+	s := channelShare{maxClaimed: cfg.BatchSize, maxRunning: min(cc.Concurrency, cfg.Concurrency)}
 	if cfg.BatchSize >= n {
 		s.minClaimed = min(s.maxClaimed, max(1, cfg.BatchSize/(2*n)))
 	}
@@ -145,7 +146,7 @@ func (b *claimBatch) divide(use func(ch *channelState, limit int) int) {
 		}
 
 		wanting = append(wanting, ch)
-		if ch.backlog > 0 || ch.share.minClaimed == 0 {
+		if ch.backlogPriority > 0 || ch.share.minClaimed == 0 {
 			busy = append(busy, ch)
 		}
 	}
@@ -182,14 +183,14 @@ func (b *claimBatch) capacityFor(ch *channelState) int {
 	return min(capacity, ch.share.maxClaimed-ch.claimed)
 }
 
-// turnover returns how many slots will come free within the horizon, if ch also fills so many free ones.
-func (ch *channelState) turnover(free int, now time.Time) int {
+// slotTurnover returns how many slots will come free within the horizon, if ch also fills the given free slots.
+func (ch *channelState) slotTurnover(free int, now time.Time) int {
 	took := max(ch.callTime(now), time.Microsecond)
 	if took > horizon {
 		return 0
 	}
 
-	fastSlots := len(ch.slots) - ch.slow + free
+	fastSlots := len(ch.slots) - ch.slowSlots + free
 	calls := time.Duration(fastSlots) * horizon / took
 	return int(min(calls, unlimited))
 }
@@ -208,30 +209,30 @@ type allowance struct {
 // newAllowance counts the free slots and those that will come free, and subtracts the jobs of at least the same priority that
 // the worker already has.
 func newAllowance(slots *slotPool, ch *channelState, priority int, now time.Time) *allowance {
-	free := slots.obtainable(ch, priority, now)
-	a := &allowance{
+	free := slots.obtainableSlots(ch, priority, now)
+	allowed := &allowance{
 		channel:  ch,
 		priority: priority,
 		now:      now,
 		slow:     ch.slowCapacity(priority, free, now) * ch.perCall(),
 	}
 
-	calls := min(free+ch.turnover(free, now), ch.sendRate.within(horizon, now))
-	a.want = calls * ch.perCall()
+	calls := min(free+ch.slotTurnover(free, now), ch.sendRate.startsWithin(horizon, now))
+	allowed.want = calls * ch.perCall()
 
-	a.capacity = a.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
+	allowed.capacity = allowed.want - ch.checkingFrom(priority) - ch.resolvingFrom(priority)
 	for p := priority; p <= high; p++ {
 		for _, q := range ch.priorities[p].queues {
 			target := ch.targetOf(q.front(), now)
 			n := target.provider.wholeCalls(q.len())
-			a.take(q.front().traits, target, n)
+			allowed.take(q.front().traits, target, n)
 			if !target.Wait {
-				a.capacity -= n
+				allowed.capacity -= n
 			}
 		}
 	}
 
-	return a
+	return allowed
 }
 
 func (a *allowance) budget(p *provider) *breaker.Budget {
@@ -245,7 +246,7 @@ func (a *allowance) budget(p *provider) *breaker.Budget {
 }
 
 // take grants up to n starts to jobs with the given traits and target.
-func (a *allowance) take(t breaker.Traits, target providerTarget, n int) int {
+func (a *allowance) take(traits breaker.Traits, target providerTarget, n int) int {
 	if !target.Restricted {
 		return n
 	}
@@ -254,7 +255,7 @@ func (a *allowance) take(t breaker.Traits, target providerTarget, n int) int {
 		n = min(n, max(a.slow, 0))
 	}
 
-	n = a.budget(target.provider).Take(t, a.priority, n)
+	n = a.budget(target.provider).Take(traits, a.priority, n)
 	if target.Slow {
 		a.slow -= n
 	}
@@ -265,7 +266,7 @@ func (a *allowance) take(t breaker.Traits, target providerTarget, n int) int {
 // recipient moves to its own subqueue, so that it is released only once.
 func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Time) (surplus []*Job) {
 	var allowances [high + 1]*allowance
-	fast := len(ch.slots) - ch.slow
+	fast := len(ch.slots) - ch.slowSlots
 	for _, j := range jobs {
 		target := ch.targetOf(j, now)
 		fits := !ch.stuck() && !j.stopped()
@@ -274,6 +275,7 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 			ch.priorities[j.Priority].partitions.add(j.partition()) // so that the next claim skips it
 		}
 
+		// A restricted job may wait only if its restrictions let it start within the horizon.
 		if target.Restricted && !j.stopped() {
 			if allowances[j.Priority] == nil {
 				allowances[j.Priority] = newAllowance(&cj.slots, ch, int(j.Priority), now)
@@ -293,6 +295,8 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 		}
 
 		ch.push(j)
+
+		// Record the demand of fast jobs, so that slowCapacity keeps slots for them.
 		if ch.restricted() && !target.Slow && !j.probe {
 			fast++
 			ch.priorities[j.Priority].demand.note(fast, now)
@@ -320,11 +324,11 @@ func (cj *claimedJobs) recheckLocked(ch *channelState, now time.Time) (surplus [
 		version += p.breaker.Version()
 	}
 
-	if ch.version == version {
+	if ch.breakerVersion == version {
 		return nil
 	}
 
-	ch.version = version
+	ch.breakerVersion = version
 	ch.wake()
 	jobs := ch.takeAll()
 	slices.SortStableFunc(jobs, func(x, y *Job) int {
@@ -342,7 +346,7 @@ func (cj *claimedJobs) tick(now time.Time) (surplus []*Job) {
 	for _, ch := range cj.channels {
 		ch.markSlowCalls(now)
 		slots := len(ch.slots) + cj.slots.freeFor(ch, low, now).general
-		ch.overdraft.update(ch.slow, max(slots, 1), now)
+		ch.overdraft.update(ch.slowSlots, max(slots, 1), now)
 
 		for _, p := range ch.providers {
 			p.breaker.Tick(now)
@@ -370,8 +374,8 @@ func (ch *channelState) markSlowCalls(now time.Time) {
 		}
 
 		j.slow = true
-		ch.slow++
-		call := j.call(now)
+		ch.slowSlots++
+		call := j.breakerCall(now)
 		j.provider.breaker.RecordLatency(&call, false)
 	}
 }
@@ -379,7 +383,7 @@ func (ch *channelState) markSlowCalls(now time.Time) {
 // needsTicks reports whether ch has periodic work even if it has no jobs.
 func (ch *channelState) needsTicks(now time.Time) bool {
 	return ch.mayHaveDue() ||
-		ch.sync.pending(now) ||
+		ch.sync.hasPendingWork(now) ||
 		ch.anyBreaker((*breaker.Breaker).Restricted) ||
 		ch.anyBreaker((*breaker.Breaker).Shared)
 }
@@ -398,7 +402,7 @@ func (cj *claimedJobs) nextWake(now time.Time) (at time.Time, ticking bool) {
 	cj.ticking = len(cj.all) > 0
 	for _, ch := range cj.channels {
 		cj.ticking = cj.ticking || ch.needsTicks(now)
-		if len(ch.sync.unspent) > 0 {
+		if len(ch.sync.unspentGrants) > 0 {
 			at = soonest(now, at, ch.sync.searchAt)
 		}
 

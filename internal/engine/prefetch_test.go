@@ -71,8 +71,8 @@ func TestLargeConfiguredBatchAllowsConcurrentCallsOfASlowHook(t *testing.T) {
 	cj := newTestJobs(100, 8000, ChannelConfig{Channel: "A", Concurrency: 100})
 	ch, now := cj.channels[0], time.Now()
 	ch.hooks = store.HookResolve
-	ch.priorities[low].hooks = hookState{calls: 1, unreserved: maxTargets, slow: true}
-	cj.batch.fit(now)
+	ch.priorities[low].hooks = hookState{calls: 1, unreserved: maxJobsPerHookCall, slow: true}
+	cj.batch.resize(now)
 	withUsers := &partition{DuePartition: store.DuePartition{Partition: store.Partition{Subqueue: store.HookResolve.AppendTo("")}}}
 	require.True(t, newAllowance(&cj.slots, ch, low, now).allowsHooks(withUsers))
 }

@@ -17,8 +17,8 @@ import (
 // Prepared is the result of the Prepare hook. At most one of Payload, Verdict and Failure is set.
 type Prepared struct {
 	Payload   []byte
-	Warning   string // about Payload, which it never quotes
-	Rendering string // of Payload; see store.Sent
+	Warning   string // describes a problem with Payload, without quoting it
+	Rendering string // how Payload was rendered; see store.Sent
 	Verdict   presend.Verdict
 	Failure   *Result
 }
@@ -67,13 +67,14 @@ func (e *Engine) prepare(jobs []*Job) {
 	var ready []*Job
 	began := time.Now()
 	for _, j := range jobs {
-		if j != jobs[0] && j.needsPreparing() && time.Since(began) > horizon { // a batch does not wait to fill
+		// If preparing a batch takes too long, send the jobs that are ready and release the rest.
+		if j != jobs[0] && j.needsPreparing() && time.Since(began) > horizon {
 			e.starter.abort([]*Job{j}, whySurplus)
 			continue
 		}
 
 		if j.Packed && !j.loadFailed() {
-			j.Payload, j.packed.err = e.load(j)
+			j.Payload, j.packed.err = e.loadPayload(j)
 			if j == jobs[0] && !j.loadFailed() {
 				began = time.Now() // that load usually serves the whole batch
 			}
@@ -92,7 +93,7 @@ func (e *Engine) prepare(jobs []*Job) {
 	}
 
 	e.jobs.setPreparing(jobs, false)
-	e.starter.enqueue(e.batchable(ready)...)
+	e.starter.enqueue(e.keepBatchable(ready)...)
 	e.startRunners()
 }
 
@@ -138,7 +139,7 @@ func (e *Engine) endUnprepared(j *Job, prepared Prepared, began time.Time) {
 		j.channel.noteFailure(j, now)
 		e.jobs.mu.Unlock()
 
-		e.stop(j)
+		e.stopJob(j)
 		return
 	}
 
@@ -155,7 +156,7 @@ func (e *Engine) endUnprepared(j *Job, prepared Prepared, began time.Time) {
 		job:      j,
 		kind:     finished,
 		result:   *failure,
-		ended:    now,
+		endedAt:  now,
 		decision: e.cfg.Decide(j, *failure, j.Tried(now), e.cfg.Random()),
 	}
 	if o.decision.Retry {
@@ -173,7 +174,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 		return Prepared{Failure: &Result{Class: ClassTransient, Error: text}}
 	}
 
-	own := &Job{
+	jobCopy := &Job{
 		Claimed:   new(*j.Claimed),
 		Token:     j.Token,
 		claimedAt: j.claimedAt,
@@ -186,8 +187,8 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 		defer func() {
 			if panicked := recover(); panicked != nil {
 				e.log.Error("provider.hook_panicked",
-					"jobId", own.ID,
-					"channel", own.Channel,
+					"jobId", jobCopy.ID,
+					"channel", jobCopy.Channel,
 					"hook", "Prepare",
 					"panicType", fmt.Sprintf("%T", panicked),
 					"stack", string(debug.Stack()),
@@ -196,7 +197,7 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 			done <- p
 		}()
 
-		p = e.cfg.Prepare(ctx, own)
+		p = e.cfg.Prepare(ctx, jobCopy)
 	})
 
 	select {
@@ -205,6 +206,8 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	case <-ctx.Done():
 	}
 
+	// The hook's goroutine cannot be stopped. Until it returns, it counts towards the channel's limit of abandoned
+	// calls.
 	e.jobs.countAbandoned(j.channel, 1)
 	go func() {
 		<-done
@@ -214,8 +217,8 @@ func (e *Engine) awaitHook(j *Job) Prepared {
 	return failed("prepare: the hook did not return in time")
 }
 
-// batchable releases the jobs that cannot share a call with the first, now that their payloads are known.
-func (e *Engine) batchable(jobs []*Job) []*Job {
+// keepBatchable releases the jobs that cannot share a call with the first, now that their payloads are known.
+func (e *Engine) keepBatchable(jobs []*Job) []*Job {
 	if len(jobs) > 1 {
 		jobs = e.starter.withPayload(jobs)
 	}

@@ -47,8 +47,8 @@ func (j *Job) takeRecheck(now time.Time) bool {
 	return true
 }
 
-// check sets the verdicts of the jobs that a check applies to.
-func (e *Engine) check(ctx context.Context, jobs []*Job) {
+// runChecks sets the verdicts of the jobs that a check applies to.
+func (e *Engine) runChecks(ctx context.Context, jobs []*Job) {
 	var checked []*Job
 	var claims []presend.Job
 	now := time.Now()
@@ -62,7 +62,8 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 			continue
 		}
 
-		if j.channel == nil { // the first check precedes the channel's decision
+		// The first check runs before channelState.attach, which would otherwise set this field.
+		if j.channel == nil {
 			j.prepares = e.cfg.prepares(j.Claimed)
 		}
 
@@ -79,7 +80,7 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 		return
 	}
 
-	ctx, cancel := e.call(ctx)
+	ctx, cancel := e.callContext(ctx)
 	defer cancel()
 
 	dbNow := e.databaseTime(now).Round(0) // without the monotonic reading
@@ -97,8 +98,8 @@ func (e *Engine) check(ctx context.Context, jobs []*Job) {
 
 func (j *Job) stopped() bool { return j.verdict.Action != presend.Pass }
 
-// stop ends the claim of a job that holds no slot, as its verdict says.
-func (e *Engine) stop(j *Job) {
+// stopJob ends the claim of a job that holds no slot, as its verdict says.
+func (e *Engine) stopJob(j *Job) {
 	switch j.verdict.Action {
 	case presend.Done:
 		e.jobs.drop(j)
@@ -127,12 +128,12 @@ func (cj *claimedJobs) rewindTo(j *Job, due, now time.Time) {
 func (s *starter) withPassed(ctx context.Context, jobs []*Job) []*Job {
 	jobs = s.withResolved(jobs)
 	s.refreshRules(ctx, jobs)
-	s.e.check(ctx, jobs)
+	s.engine.runChecks(ctx, jobs)
 
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		if j.stopped() {
-			s.e.jobs.finishStarting(j)
-			s.e.stop(j)
+			s.engine.jobs.finishStarting(j)
+			s.engine.stopJob(j)
 		}
 		return j.stopped()
 	})
@@ -149,7 +150,7 @@ const (
 // them sooner.
 func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 	type count struct{ all, stopped int }
-	counts := make(map[*int]count) // by unusableCounter
+	counts := make(map[*int]count) // keyed by the result of unusableCounter
 
 	for _, j := range jobs {
 		// An item that waits for its digest shows that the claim was already too large.
@@ -184,10 +185,10 @@ func (ch *channelState) noteStopped(jobs []*Job, now time.Time) {
 func (ch *channelState) unusableCounter(j *Job) *int {
 	ps := &ch.priorities[j.Priority]
 	part := ps.partitions.byName[j.storedPartition()]
-	if part != nil && ch.byPartition(int(j.Priority)) {
-		return &part.unusable
+	if part != nil && ch.claimsByPartition(int(j.Priority)) {
+		return &part.unusableJobs
 	}
-	return &ps.unusable
+	return &ps.unusableJobs
 }
 
 // digestClaimSize covers the items of one batch of digests, and the digests of the previous batch.
@@ -238,26 +239,26 @@ func (s *starter) readRules(ctx context.Context) store.Rules {
 	ctx, cancel := context.WithTimeout(ctx, presend.MaxAge)
 	defer cancel()
 
-	inUse, err := s.e.cfg.Store.Rules(ctx, s.e.cfg.Pool)
+	inUse, err := s.engine.cfg.Store.Rules(ctx, s.engine.cfg.Pool)
 	if err != nil {
 		return s.rules.inUse
 	}
 	return inUse
 }
 
-// overlapFrom is the size from which checking and starting a claim's jobs would noticeably delay the next claim.
-const overlapFrom = 128
+// minBackgroundCheck is the size from which checking and starting a claim's jobs would noticeably delay the next claim.
+const minBackgroundCheck = 128
 
-// overlaps reports whether jobs pass the pre-send checks in checkInBackground, after their claim is accounted for. They may not
-// if that depends on which of them wait: in a restricted channel, with a share for low priorities, or with tenant limits. Jobs
-// with a user pass them after their hook instead.
-func overlaps(plans []channelPlan, jobs []*Job) bool {
-	slowToCheck := len(jobs) >= overlapFrom || slices.ContainsFunc(jobs, (*Job).isDigestItem)
+// mayCheckInBackground reports whether jobs pass the pre-send checks in checkInBackground, after their claim is accounted
+// for. They may not if that depends on which of them wait: in a restricted channel, with a share for low priorities, or
+// with tenant limits. Jobs with a user pass them after their hook instead.
+func mayCheckInBackground(plans []channelPlan, jobs []*Job) bool {
+	slowToCheck := len(jobs) >= minBackgroundCheck || slices.ContainsFunc(jobs, (*Job).isDigestItem)
 	if !slowToCheck || jobs[0].Rules.Has(store.RuleTenantLimits) {
 		return false
 	}
 
-	serial := slices.ContainsFunc(plans, func(p channelPlan) bool { return p.serial })
+	serial := slices.ContainsFunc(plans, func(plan channelPlan) bool { return plan.serial })
 	return !serial && !slices.ContainsFunc(jobs, (*Job).isUnresolved)
 }
 
@@ -274,10 +275,10 @@ func (ch *channelState) checkingFrom(priority int) int {
 // A claim with digest items is checked at once, because the next claim must find their digests. Its other jobs start first.
 func (c *claimer) checkInBackground(ctx context.Context, jobs []*Job) {
 	finish := func(jobs []*Job) {
-		c.e.check(ctx, jobs)
-		c.e.releaseSurplus(c.e.jobs.addChecked(time.Now()))
-		c.e.startRunners()
-		c.e.jobs.wakeClaimer()
+		c.engine.runChecks(ctx, jobs)
+		c.engine.releaseSurplus(c.engine.jobs.addChecked(time.Now()))
+		c.engine.startRunners()
+		c.engine.jobs.wakeClaimer()
 	}
 
 	if !slices.ContainsFunc(jobs, (*Job).isDigestItem) {
@@ -285,9 +286,9 @@ func (c *claimer) checkInBackground(ctx context.Context, jobs []*Job) {
 		return
 	}
 
-	c.e.check(ctx, withoutDigestItems(jobs))
-	c.e.releaseSurplus(c.e.jobs.addAllButItems(time.Now()))
-	c.e.startRunners()
+	c.engine.runChecks(ctx, withoutDigestItems(jobs))
+	c.engine.releaseSurplus(c.engine.jobs.addAllButItems(time.Now()))
+	c.engine.startRunners()
 	finish(digestItems(jobs))
 }
 

@@ -49,29 +49,29 @@ func TestAdmittedJobStartsAfterItsLimitIsRemoved(t *testing.T) {
 		Channels: []ChannelConfig{{Channel: "A", Concurrency: 1}}, Concurrency: 1, BatchSize: 1, Lease: time.Minute,
 		Checks: presend.Checks{passingCheck{}}, Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 0 },
 	})
-	e.calls = t.Context()
+	e.databaseCtx = t.Context()
 	j := jobOf("A", normal)
 	e.jobs.channels[0].attach(j)
 	j.verdict.Quota, j.admittedAt = &ratelimit.Quota{}, time.Now().Add(-2*presend.MaxAge)
-	e.check(t.Context(), []*Job{j})
+	e.runChecks(t.Context(), []*Job{j})
 	free, _ := e.starter.splitByAdmission([]*Job{j})
 	require.Len(t, free, 1)
-	require.Empty(t, e.starter.unready(free, j.checkedAt), "it would be queued again forever")
+	require.Empty(t, e.starter.unreadyJobs(free, j.checkedAt), "it would be queued again forever")
 }
 
 func TestJobsBeingCheckedKeepTheirPlace(t *testing.T) {
 	t.Parallel()
-	cj, now := newTestJobs(2*overlapFrom, 1000, ChannelConfig{Channel: "A"}), time.Now()
-	ch, jobs := cj.channels[0], make([]*Job, overlapFrom)
+	cj, now := newTestJobs(2*minBackgroundCheck, 1000, ChannelConfig{Channel: "A"}), time.Now()
+	ch, jobs := cj.channels[0], make([]*Job, minBackgroundCheck)
 	for i := range jobs {
 		jobs[i] = jobOf("A", normal)
 	}
 	plans := cj.plan(now, true)
 	cj.addClaimed(plans, jobs, store.ClaimLock{}, now)
 	require.Zero(t, ch.waiting)
-	require.Equal(t, overlapFrom, ch.claimed)
+	require.Equal(t, minBackgroundCheck, ch.claimed)
 	require.False(t, cj.canStartPromptlyLocked(ch, 1, now), "a handoff must not overtake them")
-	for priority, ahead := range map[int]int{low: overlapFrom, normal: overlapFrom, high: 0} {
+	for priority, ahead := range map[int]int{low: minBackgroundCheck, normal: minBackgroundCheck, high: 0} {
 		a := newAllowance(&cj.slots, ch, priority, now)
 		require.Equal(t, ahead, a.want-a.capacity, "priority %d", priority)
 	}
@@ -106,15 +106,15 @@ func TestShutdownReleasesJobsBeingChecked(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		check, q := make(blockingCheck), &oneClaim{}
-		for range overlapFrom {
+		for range minBackgroundCheck {
 			q.jobs = append(q.jobs, *jobOf("A", normal).Claimed)
 		}
 		e := New(Config{
-			Channels: []ChannelConfig{{Channel: "A", Concurrency: 2 * overlapFrom}}, Concurrency: 2 * overlapFrom, BatchSize: 1000,
+			Channels: []ChannelConfig{{Channel: "A", Concurrency: 2 * minBackgroundCheck}}, Concurrency: 2 * minBackgroundCheck, BatchSize: 1000,
 			PollInterval: time.Second, Lease: time.Minute, Checks: presend.Checks{check},
 			Logger: slog.New(slog.DiscardHandler), Random: func() float64 { return 0 },
 		})
-		e.calls, e.claimer.queue = t.Context(), q
+		e.databaseCtx, e.claimer.queue = t.Context(), q
 		ctx, stop := context.WithCancel(t.Context())
 		released := make(chan []*Job)
 		go func() {
@@ -122,13 +122,13 @@ func TestShutdownReleasesJobsBeingChecked(t *testing.T) {
 			released <- e.jobs.takeWaiting() // as Run does
 		}()
 		synctest.Wait()
-		require.Len(t, e.jobs.channels[0].checking, overlapFrom)
+		require.Len(t, e.jobs.channels[0].checking, minBackgroundCheck)
 
 		stop()
 		e.jobs.drain()
 		synctest.Wait()
 		close(check)
-		require.Len(t, <-released, overlapFrom)
+		require.Len(t, <-released, minBackgroundCheck)
 	})
 }
 

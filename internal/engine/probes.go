@@ -20,7 +20,7 @@ const (
 	probeBestPartitions   = 6
 	probeRandomPartitions = 2
 	probeCandidates       = 50
-	// Next to a healthy backlog, a probe needs so many other starts, or so much time, since the last.
+	// Next to a healthy backlog, probes are at least startsPerProbe starts or maxProbeGap apart.
 	startsPerProbe = 8
 	maxProbeGap    = 8 * time.Second
 	// searchGap leaves time for an ordinary claim between two claims for probes.
@@ -78,7 +78,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 
 				// The newest jobs are still in the main partition while claims skip past its restricted jobs.
 				main := partitions.byName[store.Partition{Tenant: t.name, Subqueue: part.Hooks().AppendTo("")}]
-				if main != nil && main.unusable > 0 && scope.Kind < store.ScopeTenant {
+				if main != nil && main.unusableJobs > 0 && scope.Kind < store.ScopeTenant {
 					add(scope, main)
 				}
 			}
@@ -90,7 +90,7 @@ func (ch *channelState) heldPartitions(p *provider, now time.Time) map[store.Sco
 
 // waitsFor reports whether part may use p, and no other provider takes its jobs.
 func (ch *channelState) waitsFor(p *provider, part *partition, priority int, now time.Time) bool {
-	providers, _ := ch.eligible(part.Partition, now)
+	providers, _ := ch.eligibleProviders(part.Partition, now)
 	if !slices.Contains(providers, p) {
 		return false
 	}
@@ -103,19 +103,19 @@ func (cj *claimedJobs) probeDemandLocked(
 	ch *channelState, held map[store.Scope][]store.Candidate, now time.Time,
 ) map[store.Scope]breaker.Demand {
 	demand := make(map[store.Scope]breaker.Demand, len(held))
-	affordable := ch.backlog == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
+	affordable := ch.backlogPriority == 0 || ch.sync.startsSinceProbe >= startsPerProbe || now.Sub(ch.sync.probedAt) >= maxProbeGap
 	for scope, partitions := range held {
 		newHigh := slices.ContainsFunc(partitions, func(c store.Candidate) bool {
-			return c.Priority == high && c.At.After(ch.priorities[high].partitions.byName[c.Partition].probed)
+			return c.Priority == high && c.At.After(ch.priorities[high].partitions.byName[c.Partition].probedUpTo)
 		})
-		wanted := newHigh || (affordable && ch.fewProbes(partitions[0].Priority))
+		wanted := newHigh || (affordable && ch.hasRoomForProbe(partitions[0].Priority))
 		demand[scope] = breaker.Demand{NewHigh: newHigh, CanProbe: wanted && cj.canProbeLocked(ch, partitions[0], now)}
 	}
 	return demand
 }
 
-// fewProbes reports whether one more probe leaves more than half of the slots to other jobs.
-func (ch *channelState) fewProbes(priority int16) bool {
+// hasRoomForProbe reports whether one more probe leaves more than half of the slots to other jobs.
+func (ch *channelState) hasRoomForProbe(priority int16) bool {
 	probes := 0
 	for _, j := range ch.slots {
 		if j.probe && j.Priority >= priority {
@@ -130,7 +130,7 @@ func (cj *claimedJobs) canProbeLocked(ch *channelState, partition store.Candidat
 		return false
 	}
 
-	rateAllows := ch.RateShared || ch.sendRate.within(horizon, now) > 0
+	rateAllows := ch.RateShared || ch.sendRate.startsWithin(horizon, now) > 0
 	return rateAllows && cj.hasSlotForLocked(ch, partition, now)
 }
 
@@ -140,31 +140,32 @@ func (cj *claimedJobs) hasSlotForLocked(ch *channelState, partition store.Candid
 		return true
 	}
 
-	free := cj.slots.obtainable(ch, priority, now)
+	free := cj.slots.obtainableSlots(ch, priority, now)
 	traits := breaker.TraitsOfPartition(partition.Partition)
 	target := ch.partitionTarget(traits, partition.Partition, priority, now)
 	if target.Slow && ch.slowCapacity(priority, free, now) <= 0 {
 		return false
 	}
-	return free+ch.turnover(0, now) > 0
+	return free+ch.slotTurnover(0, now) > 0
 }
 
 // startProbe uses a new grant.
 func (c *claimer) startProbe(
 	ctx context.Context, ch *channelState, p *provider, given store.ProbeGrant, partitions []store.Candidate,
 ) error {
-	c.e.jobs.mu.Lock()
+	c.engine.jobs.mu.Lock()
 	p.breaker.Probed(given.Scope, time.Now())
 
 	for _, held := range partitions {
 		part := ch.priorities[held.Priority].partitions.add(held.Partition)
-		part.probed = held.At
+		part.probedUpTo = held.At
 	}
 
-	if given.Retry || len(p.displacing) >= maxRemembered { // their primaries may have ended since
+	// Forget which fallbacks would cancel their primaries, because those primaries may have ended since.
+	if given.Retry || len(p.displacing) >= maxRemembered {
 		clear(p.displacing)
 	}
-	c.e.jobs.mu.Unlock()
+	c.engine.jobs.mu.Unlock()
 
 	g := &grant{
 		ProbeGrant: given,
@@ -175,27 +176,27 @@ func (c *claimer) startProbe(
 	return c.chooseProbe(ctx, ch, g, partitions)
 }
 
-// keep makes the claimer choose another job for g. Grants that wait for the same circuit are merged.
-func (s *channelSync) keep(g *grant) {
+// keepGrant makes the claimer choose another job for g. Grants that wait for the same circuit are merged.
+func (s *channelSync) keepGrant(g *grant) {
 	g.Round++
-	i := slices.IndexFunc(s.unspent, func(o *grant) bool { return o.provider == g.provider && o.Scope == g.Scope })
+	i := slices.IndexFunc(s.unspentGrants, func(o *grant) bool { return o.provider == g.provider && o.Scope == g.Scope })
 	if i < 0 {
-		s.unspent = append(s.unspent, g)
+		s.unspentGrants = append(s.unspentGrants, g)
 		return
 	}
 
-	g.Retry = g.Retry || s.unspent[i].Retry
-	s.unspent[i] = g
+	g.Retry = g.Retry || s.unspentGrants[i].Retry
+	s.unspentGrants[i] = g
 }
 
 // probeAgain uses one of the unspent grants.
 func (c *claimer) probeAgain(ctx context.Context, ch *channelState) error {
-	g, partitions := c.e.jobs.takeUnspent(ch, time.Now())
+	g, partitions := c.engine.jobs.takeUnspent(ch, time.Now())
 	if g == nil {
 		return nil
 	}
 
-	ctx, cancel := c.e.call(ctx)
+	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
 
 	return c.chooseProbe(ctx, ch, g, partitions)
@@ -207,18 +208,18 @@ func (cj *claimedJobs) takeUnspent(ch *channelState, now time.Time) (next *grant
 	defer cj.mu.Unlock()
 
 	s := &ch.sync
-	if len(s.unspent) == 0 || now.Before(s.searchAt) {
+	if len(s.unspentGrants) == 0 || now.Before(s.searchAt) {
 		return nil, nil
 	}
 
 	held := make(map[*provider]map[store.Scope][]store.Candidate)
-	s.unspent = slices.DeleteFunc(s.unspent, func(g *grant) bool {
+	s.unspentGrants = slices.DeleteFunc(s.unspentGrants, func(g *grant) bool {
 		if held[g.provider] == nil {
 			held[g.provider] = ch.heldPartitions(g.provider, now)
 		}
 
 		own := held[g.provider][g.Scope]
-		if next == nil && len(own) > 0 && ch.fewProbes(own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
+		if next == nil && len(own) > 0 && ch.hasRoomForProbe(own[0].Priority) && cj.canProbeLocked(ch, own[0], now) {
 			next = g
 			partitions = own
 		}
@@ -245,22 +246,23 @@ func (g *grant) rank(candidates []store.Candidate, now time.Time) []store.Candid
 
 // chooseProbe picks the jobs that the next claim takes for g. The grant lapses if there are none.
 func (c *claimer) chooseProbe(ctx context.Context, ch *channelState, g *grant, partitions []store.Candidate) error {
-	cj := c.e.jobs
+	cj := c.engine.jobs
 
 	cj.mu.Lock()
 	partitions = g.rank(partitions, time.Now())
 	cj.mu.Unlock()
 
+	// Search the best partitions, and a few random ones among the rest.
 	ranges := make([]store.Range, min(len(partitions), probeBestPartitions+probeRandomPartitions))
 	for i := range ranges {
 		chosen := partitions[i]
 		if i >= probeBestPartitions {
-			chosen = partitions[i+int(c.e.cfg.Random()*float64(len(partitions)-i))]
+			chosen = partitions[i+int(c.engine.cfg.Random()*float64(len(partitions)-i))]
 		}
 		ranges[i] = store.Range{Priority: chosen.Priority, Partition: &chosen.Partition, Limit: probeCandidates}
 	}
 
-	candidates, err := c.queue.Candidates(ctx, c.e.cfg.Pool, ch.Channel, ranges)
+	candidates, err := c.queue.Candidates(ctx, c.engine.cfg.Pool, ch.Channel, ranges)
 	if err != nil {
 		return err
 	}
@@ -352,7 +354,8 @@ func (p *probe) assign(ch *channelState, jobs []*Job, now time.Time) {
 		}
 	}
 
-	ch.sync.keep(g)
+	// None of the jobs can probe, so the grant is still unspent.
+	ch.sync.keepGrant(g)
 }
 
 // givesEvidence reports whether r says anything about other jobs.

@@ -18,30 +18,30 @@ import (
 // are renewed.
 type recorder struct {
 	*writeback.Writer[outcome]
-	e *Engine
+	engine *Engine
 }
 
 // outcome describes how a claim ends.
 type outcome struct {
 	job      *Job
-	kind     kind
+	kind     outcomeKind
 	result   Result
 	decision Decision
-	ended    time.Time
+	endedAt  time.Time
 	resumeOn string // see store.Retried
-	why      string // of a release
+	why      string // the reason for a release
 }
 
-type kind uint8
+type outcomeKind uint8
 
 const (
-	sent kind = iota
+	sent outcomeKind = iota
 	retried
 	finished      // FAILED or DEAD_LETTERED
-	expiredUnsent // before the call
+	expiredUnsent // expired before the call
 	released      // returned to the queue, attempt refunded
-	stopped       // by the pre-send checks; see Job.verdict
-	failedByCheck // likewise, but it has an event
+	stopped       // cancelled or delayed by the pre-send checks; see Job.verdict
+	failedByCheck // failed by the pre-send checks, which writes an event
 )
 
 // whySurplus is the reason of routine releases, which are logged only at debug level.
@@ -54,7 +54,7 @@ func (e *Engine) releaseSurplus(jobs []*Job) { e.release(jobs, whySurplus) }
 func (e *Engine) release(jobs []*Job, why string) {
 	for _, j := range jobs {
 		if j.stopped() {
-			e.stop(j)
+			e.stopJob(j)
 		} else {
 			e.record(outcome{job: j, kind: released, why: why})
 		}
@@ -62,14 +62,14 @@ func (e *Engine) release(jobs []*Job, why string) {
 }
 
 func newRecorder(e *Engine) *recorder {
-	r := &recorder{e: e}
+	r := &recorder{engine: e}
 	r.Writer = writeback.New(writeback.Config[outcome]{
 		Write:      r.write,
-		Done:       r.done,
-		Strip:      stripped,
-		Unstorable: r.unstorable,
+		Done:       r.finishBatch,
+		Strip:      stripProviderData,
+		Unstorable: r.dropUnstorable,
 		Failed:     r.writeFailed,
-		Responded:  r.responded,
+		Responded:  r.noteResponse,
 		MayWait:    func(queued []outcome) bool { return e.jobs.expectsMore(queued) },
 		MaxWait:    gatherFor,
 		Random:     e.cfg.Random,
@@ -106,8 +106,9 @@ func (cj *claimedJobs) expectsMore(queued []outcome) bool {
 	return true
 }
 
-// stripped removes what the provider supplied from an outcome that the database refuses. It reports whether there was any.
-func stripped(o *outcome) bool {
+// stripProviderData removes what the provider supplied from an outcome that the database refuses. It reports whether there
+// was any.
+func stripProviderData(o *outcome) bool {
 	r := &o.result
 	had := r.Error+r.ErrorCode+r.ProviderID+r.Warning != "" || r.Suppressions != nil
 	r.Error = ""
@@ -118,91 +119,91 @@ func stripped(o *outcome) bool {
 	return had
 }
 
-func (r *recorder) unstorable(o *outcome, cause error) {
-	r.e.log.Error("worker.record_refused", "jobId", o.job.ID, "error", store.Describe(cause))
-	r.e.jobs.removeRecorded([]outcome{*o})
+func (r *recorder) dropUnstorable(o *outcome, cause error) {
+	r.engine.log.Error("worker.record_refused", "jobId", o.job.ID, "error", store.Describe(cause))
+	r.engine.jobs.removeRecorded([]outcome{*o})
 }
 
 // writeFailed stops claiming and triggers a lease renewal for unrecorded jobs.
 func (r *recorder) writeFailed(jobs int, err error, wait time.Duration) {
-	r.e.jobs.stall(true)
-	r.e.renewer.renewNow()
-	r.e.databaseFailed()
-	r.e.log.Warn("worker.record_failed", "jobs", jobs, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
+	r.engine.jobs.setStalled(true)
+	r.engine.renewer.renewNow()
+	r.engine.databaseFailed()
+	r.engine.log.Warn("worker.record_failed", "jobs", jobs, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (r *recorder) responded(jobs, failures int) {
+func (r *recorder) noteResponse(jobs, failures int) {
 	if failures > 0 {
-		r.e.log.Info("worker.record_recovered", "jobs", jobs)
+		r.engine.log.Info("worker.record_recovered", "jobs", jobs)
 	}
-	r.e.jobs.stall(false)
+	r.engine.jobs.setStalled(false)
 }
 
 func (r *recorder) write(ctx context.Context, batch []outcome) (writeback.Written, error) {
 	r.applyReports(ctx, batch)
 
 	now := time.Now()
-	rows := store.Batch{Worker: r.e.cfg.ID, Events: r.e.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
+	rows := store.Batch{Worker: r.engine.cfg.ID, Events: r.engine.cfg.Events, Sent: make([]store.Sent, 0, len(batch))}
 	for i := range batch {
 		batch[i].addTo(&rows, now)
 	}
 
-	ctx, cancel := r.e.call(ctx)
+	ctx, cancel := r.engine.callContext(ctx)
 	defer cancel()
 
-	if err := r.suppress(ctx, batch); err != nil {
+	if err := r.storeSuppressions(ctx, batch); err != nil {
 		return writeback.Written{}, err
 	}
 
-	done, err := r.e.claimer.queue.Record(ctx, r.e.cfg.Pool, &rows)
+	done, err := r.engine.claimer.queue.Record(ctx, r.engine.cfg.Pool, &rows)
 	if err != nil {
 		return writeback.Written{}, err
 	}
 
 	if len(rows.Fallbacks) > 0 && len(rows.Sent) < len(batch) { // a fallback may have become due
-		r.e.jobs.requestClaim()
+		r.engine.jobs.requestClaim()
 	}
 
 	return writeback.NewWritten(done, len(batch)), nil
 }
 
-// addTo adds the rows that record o to b.
-func (o *outcome) addTo(b *store.Batch, now time.Time) {
+// addTo adds the rows that record o to batch.
+func (o *outcome) addTo(batch *store.Batch, now time.Time) {
 	j := o.job
 	if j.Category != "" && j.startedAt.IsZero() {
-		b.Unused.Add(j.ID, j.Token)
+		batch.Unused.Add(j.ID, j.Token)
 	}
-	b.Webhooks = b.Webhooks || o.mayHaveWebhooks(now)
+	batch.Webhooks = batch.Webhooks || o.mayHaveWebhooks(now)
 
 	location := j.location()
 	if fallback := cmp.Or(j.FallbackID, j.SharedFallback); fallback != uuid.Nil {
-		b.Fallbacks = append(b.Fallbacks, fallback)
+		batch.Fallbacks = append(batch.Fallbacks, fallback)
 		location = store.RowLocation{}
 	}
 
 	switch o.kind {
 	case sent:
-		b.Sent = append(b.Sent, o.sentRow(location))
+		batch.Sent = append(batch.Sent, o.sentRow(location))
 	case retried:
-		b.Retried = append(b.Retried, o.retriedRow(now))
+		batch.Retried = append(batch.Retried, o.retriedRow(now))
 	case finished:
-		b.Ended = append(b.Ended, o.finishedRow(now))
+		batch.Ended = append(batch.Ended, o.finishedRow(now))
 	case released:
-		b.Released = append(b.Released, o.releasedRow())
+		batch.Released = append(batch.Released, o.releasedRow())
 	case expiredUnsent:
-		b.Ended = append(b.Ended, store.Ended{ID: j.ID, Token: j.Token, Status: statusFailed, Reason: "expired"})
+		batch.Ended = append(batch.Ended, store.Ended{ID: j.ID, Token: j.Token, Status: statusFailed, Reason: "expired"})
 	case failedByCheck, stopped:
-		o.addVerdictTo(b)
+		o.addVerdictTo(batch)
 	}
 }
 
 // addVerdictTo adds the row of a job that the pre-send checks have failed, cancelled or made to wait.
-func (o *outcome) addVerdictTo(b *store.Batch) {
+func (o *outcome) addVerdictTo(batch *store.Batch) {
 	j := o.job
 
 	switch {
 	case o.kind == failedByCheck:
-		b.Ended = append(b.Ended, store.Ended{
+		batch.Ended = append(batch.Ended, store.Ended{
 			ID:        j.ID,
 			Token:     j.Token,
 			Status:    statusFailed,
@@ -211,7 +212,7 @@ func (o *outcome) addVerdictTo(b *store.Batch) {
 			ErrorCode: j.verdict.Reason, // replaces the code of an earlier attempt
 		})
 	case j.verdict.Action == presend.Cancel:
-		b.Ended = append(b.Ended, store.Ended{
+		batch.Ended = append(batch.Ended, store.Ended{
 			ID:        j.ID,
 			Token:     j.Token,
 			Status:    store.StatusCancelled,
@@ -219,7 +220,7 @@ func (o *outcome) addVerdictTo(b *store.Batch) {
 			ErrorCode: j.verdict.Code,
 		})
 	default:
-		b.Waiting = append(b.Waiting, store.Waiting{
+		batch.Waiting = append(batch.Waiting, store.Waiting{
 			ID:      j.ID,
 			Token:   j.Token,
 			For:     j.verdict.Reason,
@@ -254,9 +255,9 @@ func (o *outcome) retriedRow(now time.Time) store.Retried {
 		Effect:     o.result.effect(),
 		Error:      o.result.Error,
 		ErrorCode:  o.result.ErrorCode,
-		Class:      string(o.result.recorded()),
+		Class:      string(o.result.storedClass()),
 		StartedAgo: now.Sub(o.job.startedAt),
-		Lasted:     o.ended.Sub(o.job.startedAt),
+		Lasted:     o.endedAt.Sub(o.job.startedAt),
 	}
 }
 
@@ -270,9 +271,9 @@ func (o *outcome) finishedRow(now time.Time) store.Ended {
 		OptOut:     o.result.OptOut,
 		Error:      o.result.Error,
 		ErrorCode:  o.result.ErrorCode,
-		Class:      string(o.result.recorded()),
+		Class:      string(o.result.storedClass()),
 		StartedAgo: now.Sub(o.job.startedAt),
-		Lasted:     o.ended.Sub(o.job.startedAt),
+		Lasted:     o.endedAt.Sub(o.job.startedAt),
 	}
 }
 
@@ -288,8 +289,8 @@ func (o *outcome) releasedRow() store.Released {
 	}
 }
 
-// suppress stores the suppressions of a batch before its outcomes, so that none is lost. It is safe to repeat.
-func (r *recorder) suppress(ctx context.Context, batch []outcome) error {
+// storeSuppressions stores the suppressions of a batch before its outcomes, so that none is lost. It is safe to repeat.
+func (r *recorder) storeSuppressions(ctx context.Context, batch []outcome) error {
 	var entries []store.Suppression
 	for i := range batch {
 		entries = append(entries, batch[i].result.Suppressions...)
@@ -299,11 +300,11 @@ func (r *recorder) suppress(ctx context.Context, batch []outcome) error {
 		return nil
 	}
 
-	return r.e.cfg.Store.RecordSuppressions(ctx, r.e.cfg.Pool, entries)
+	return r.engine.cfg.Store.RecordSuppressions(ctx, r.engine.cfg.Pool, entries)
 }
 
-// unknown reports whether the provider may have accepted the job although the call failed.
-func (o *outcome) unknown() bool {
+// mayBeAccepted reports whether the provider may have accepted the job although the call failed.
+func (o *outcome) mayBeAccepted() bool {
 	return (o.kind == retried || o.kind == finished) && !o.result.NotAccepted
 }
 
@@ -312,25 +313,25 @@ func (o *outcome) unknown() bool {
 func (r *recorder) applyReports(ctx context.Context, batch []outcome) {
 	var ids []uuid.UUID
 	for i := range batch {
-		if batch[i].unknown() {
+		if batch[i].mayBeAccepted() {
 			ids = append(ids, batch[i].job.ID)
 		}
 	}
 
-	if len(ids) == 0 || r.e.cfg.Evidence == nil {
+	if len(ids) == 0 || r.engine.cfg.Evidence == nil {
 		return
 	}
 
-	ctx, cancel := r.e.call(ctx)
+	ctx, cancel := r.engine.callContext(ctx)
 	defer cancel()
 
-	evidence, err := r.e.cfg.Evidence(ctx, ids)
+	evidence, err := r.engine.cfg.Evidence(ctx, ids)
 	if err != nil {
 		return
 	}
 
 	for i := range batch {
-		if o := &batch[i]; o.unknown() && evidence[o.job.ID].Proven {
+		if o := &batch[i]; o.mayBeAccepted() && evidence[o.job.ID].Proven {
 			o.kind = sent
 			o.result = Result{Class: ClassSent, ProviderID: evidence[o.job.ID].ProviderID}
 		}
@@ -340,40 +341,41 @@ func (r *recorder) applyReports(ctx context.Context, batch []outcome) {
 // statusFailed is the stored value of FAILED.
 const statusFailed = 3
 
-// done forgets the jobs of a written batch, and counts and logs its outcomes. A missing claim is expected if an
+// finishBatch forgets the jobs of a written batch, and counts and logs its outcomes. A missing claim is expected if an
 // earlier try may have committed.
-func (r *recorder) done(batch []outcome, written writeback.Written, uncertain bool) {
+func (r *recorder) finishBatch(batch []outcome, written writeback.Written, uncertain bool) {
 	for i := range batch {
 		if o := &batch[i]; o.kind == stopped && o.job.verdict.Recorded != nil {
 			o.job.verdict.Recorded()
 		}
 	}
 
-	r.e.jobs.removeRecorded(batch)
-	if r.e.cfg.Written != nil {
-		r.e.cfg.Written()
+	r.engine.jobs.removeRecorded(batch)
+	if r.engine.cfg.Written != nil {
+		r.engine.cfg.Written()
 	}
-	if r.e.cfg.Recorded != nil && r.wroteEvents(batch, written, uncertain) {
-		r.e.cfg.Recorded()
+	if r.engine.cfg.Recorded != nil && r.wroteEvents(batch, written, uncertain) {
+		r.engine.cfg.Recorded()
 	}
 
-	debug := r.e.log.Enabled(r.e.calls, slog.LevelDebug)
+	debug := r.engine.log.Enabled(r.engine.databaseCtx, slog.LevelDebug)
 	for i := range batch {
 		o := &batch[i]
 		if !written.Has(o.job.ID) {
-			if !uncertain && o.job.DigestWindow == 0 { // any worker may put a claimed item into a digest
-				r.e.counts.leaseLost.Add(1)
-				r.e.log.Warn("job.claim_lost", "jobId", o.job.ID, "attempt", o.job.AttemptCount)
+			// Losing a digest item is normal, because any worker may put a claimed item into a digest.
+			if !uncertain && o.job.DigestWindow == 0 {
+				r.engine.counts.leaseLost.Add(1)
+				r.engine.log.Warn("job.claim_lost", "jobId", o.job.ID, "attempt", o.job.AttemptCount)
 			}
 			continue
 		}
 
-		r.e.counts.count(o)
-		o.job.channel.stats.count(o)
+		r.engine.counts.countOutcome(o)
+		o.job.channel.stats.countOutcome(o)
 
 		routine := o.kind == sent || o.kind == stopped || o.why == whySurplus
 		if debug || !routine {
-			r.log(o)
+			r.logOutcome(o)
 		}
 	}
 }
@@ -401,26 +403,26 @@ func (r *recorder) wroteEvents(batch []outcome, written writeback.Written, uncer
 		if !mayBeWritten || !o.hasEvent() {
 			return false
 		}
-		return r.e.cfg.Events || o.job.Rules.Has(store.RuleWebhookEndpoints)
+		return r.engine.cfg.Events || o.job.Rules.Has(store.RuleWebhookEndpoints)
 	})
 }
 
 // longWait is the delay after an unanswered call from which an operator should decide whether to risk a duplicate sooner.
 const longWait = time.Hour
 
-func (r *recorder) log(o *outcome) {
-	log := r.e.log.With("jobId", o.job.ID, "attempt", o.job.AttemptCount, "channel", o.job.Channel)
-	lasted := o.ended.Sub(o.job.startedAt).Milliseconds()
+func (r *recorder) logOutcome(o *outcome) {
+	log := r.engine.log.With("jobId", o.job.ID, "attempt", o.job.AttemptCount, "channel", o.job.Channel)
+	lasted := o.endedAt.Sub(o.job.startedAt).Milliseconds()
 	switch o.kind {
 	case sent:
 		log.Debug("job.sent", "durationMs", lasted)
 	case retried:
-		log.Info("job.retry", "durationMs", lasted, "class", o.result.recorded(), "delayMs", o.decision.Delay.Milliseconds())
+		log.Info("job.retry", "durationMs", lasted, "class", o.result.storedClass(), "delayMs", o.decision.Delay.Milliseconds())
 		if o.decision.Resumable && o.decision.Delay > longWait {
 			log.Warn("job.long_wait", "unanswered", o.job.Unanswered+1, "delayMs", o.decision.Delay.Milliseconds())
 		}
 	case finished:
-		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.recorded(), "reason", o.decision.Reason)
+		log.Warn(o.decision.LogEvent, "durationMs", lasted, "class", o.result.storedClass(), "reason", o.decision.Reason)
 	case expiredUnsent:
 		log.Warn("job.fail", "reason", "expired")
 	case failedByCheck:

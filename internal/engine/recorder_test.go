@@ -12,8 +12,8 @@ func TestOnlyAFewSuccessesWaitForRunningCalls(t *testing.T) {
 	t.Parallel()
 	cj, now := newTestJobs(10, 100, ChannelConfig{Channel: "A"}), time.Now()
 	cj.put([]*Job{jobOf("A", normal), jobOf("A", normal)}, now)
-	first, _ := cj.next(now)
-	second, _ := cj.next(now)
+	first, _ := cj.takeNext(now)
+	second, _ := cj.takeNext(now)
 	first.tryConclude()
 	success := []outcome{{job: first, kind: sent}}
 	require.True(t, cj.expectsMore(success))

@@ -44,22 +44,22 @@ type provider struct {
 	breaker    *breaker.Breaker
 	sendRate   rateLimiter
 	capped     bool // it may take fewer jobs than the channel could start
-	running    int  // slots
+	running    int  // how many slots its calls hold
 	perCall    int  // how many jobs the next call is expected to carry
 	unbatched  struct{ plain, packed time.Time }
-	resumed    int                      // successes already offered to ResumeJobs
-	displacing map[uuid.UUID]bool       // fallbacks that did not probe, because their calls would cancel their primaries
-	retryAt    map[generation]time.Time // the ends of the waits that it has asked of jobs with other providers
+	resumed    int                         // successes already offered to ResumeJobs
+	displacing map[uuid.UUID]bool          // fallbacks that did not probe, because their calls would cancel their primaries
+	retryAt    map[jobGeneration]time.Time // when jobs that failed over may return; see noteRetryAfter
 }
 
-// generation identifies a job until its next redrive.
-type generation struct {
+// jobGeneration identifies a job until its next redrive.
+type jobGeneration struct {
 	id       uuid.UUID
 	redrives int32
 }
 
-func (j *Job) generation() generation {
-	return generation{id: j.ID, redrives: j.RedriveCount}
+func (j *Job) generation() jobGeneration {
+	return jobGeneration{id: j.ID, redrives: j.RedriveCount}
 }
 
 const (
@@ -116,7 +116,7 @@ func (ch *channelState) addProvider(cfg Config, pc ProviderConfig, partial bool)
 		capped:         pc.RatePerSecond > 0 || pc.Concurrency < ch.share.maxRunning,
 		perCall:        max(pc.Batching.Max, 1),
 		displacing:     make(map[uuid.UUID]bool),
-		retryAt:        make(map[generation]time.Time),
+		retryAt:        make(map[jobGeneration]time.Time),
 		breaker: breaker.New(breaker.Config{
 			Cooldown:      cfg.Cooldown,
 			Concurrency:   min(pc.Concurrency, ch.share.maxRunning),
@@ -155,7 +155,8 @@ func (ch *channelState) targetOf(j *Job, now time.Time) providerTarget {
 	switch {
 	case j.probe:
 		target.Restriction = breaker.Restriction{Slow: target.Slow}
-	case j.newest: // in an open circuit it must be released, because probes would wait behind it
+	case j.newest:
+		// The job shares a queue with probes. In an open circuit it must be released, or they would wait behind it.
 		target.Restricted = target.Open
 		target.Wait = target.Wait && !target.Ineffective
 	default:
@@ -176,9 +177,9 @@ func (ch *channelState) providerHasSlot(target providerTarget, j *Job, now time.
 }
 
 // partitionTarget is like targetOf for the jobs of a partition that have the given traits.
-func (ch *channelState) partitionTarget(t breaker.Traits, partition store.Partition, priority int, now time.Time) providerTarget {
-	p := ch.route(t, partition, priority, now)
-	target := providerTarget{Restriction: p.breaker.Restriction(t, priority, now), provider: p}
+func (ch *channelState) partitionTarget(traits breaker.Traits, partition store.Partition, priority int, now time.Time) providerTarget {
+	p := ch.route(traits, partition, priority, now)
+	target := providerTarget{Restriction: p.breaker.Restriction(traits, priority, now), provider: p}
 	target.Restricted = target.Restricted || p.capped
 	return target
 }
@@ -207,7 +208,7 @@ func (ch *channelState) budget(p *provider, priority int, now time.Time) *breake
 	free := ch.freeProviderSlots(p, priority, now)
 	callsPerSlot := int(horizon / max(ch.callTime(now), time.Millisecond))
 	bySlots := max(free+callsPerSlot*(free+fast), 0)
-	byRate := p.sendRate.within(horizon, now)
+	byRate := p.sendRate.startsWithin(horizon, now)
 
 	return p.breaker.Budget(now, horizon, min(byRate, bySlots), p.perCall)
 }
@@ -226,8 +227,8 @@ func (ch *channelState) providerNamed(name string) []*provider {
 	return ch.providers[i : i+1]
 }
 
-// eligible returns the providers that a partition may use, and the index of the one to try first.
-func (ch *channelState) eligible(partition store.Partition, now time.Time) (providers []*provider, first int) {
+// eligibleProviders returns the providers that a partition may use, and the index of the one to try first.
+func (ch *channelState) eligibleProviders(partition store.Partition, now time.Time) (providers []*provider, first int) {
 	if ch.Route == nil {
 		return ch.providers, 0
 	}
@@ -265,8 +266,8 @@ func (ch *channelState) tenantProvider(tenant string, now time.Time) string {
 // route returns the first eligible provider that works. One that keeps failing gets one call at a time until its circuit
 // opens, because each call without a clear result pins another job to it. For a HIGH job, so does one that leaves some
 // calls unanswered.
-func (ch *channelState) route(t breaker.Traits, partition store.Partition, priority int, now time.Time) *provider {
-	providers, first := ch.eligible(partition, now)
+func (ch *channelState) route(traits breaker.Traits, partition store.Partition, priority int, now time.Time) *provider {
+	providers, first := ch.eligibleProviders(partition, now)
 	if len(providers) == 1 {
 		return providers[0]
 	}
@@ -274,7 +275,7 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 	var lastResort *provider
 	for i := range providers {
 		p := providers[(first+i)%len(providers)]
-		failedAt, failing := p.breaker.Failing(t)
+		failedAt, failing := p.breaker.Failing(traits)
 		if priority == high && !failing {
 			at, unreliable := p.breaker.Unreliable()
 			failedAt = at
@@ -284,7 +285,7 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 			return p
 		}
 
-		if p.breaker.Restriction(t, priority, now).Open {
+		if p.breaker.Restriction(traits, priority, now).Open {
 			continue
 		}
 
@@ -302,18 +303,18 @@ func (ch *channelState) route(t breaker.Traits, partition store.Partition, prior
 
 // checkRouting corrects the routing of a claimed job after the list of providers has changed.
 func (ch *channelState) checkRouting(j *Job, now time.Time) {
-	r := j.routing()
+	routing := j.routing()
 	justRedriven := j.RedriveCount > 0 && j.AttemptCount == 1
 	switch {
-	case r.Provider == "" && j.InDoubt && !j.Recovered: // it was called while the channel had one provider
-		providers, _ := ch.eligible(j.partition(), now)
+	case routing.Provider == "" && j.InDoubt && !j.Recovered: // it was called while the channel had one provider
+		providers, _ := ch.eligibleProviders(j.partition(), now)
 		j.setRouting(store.Routing{Provider: providers[0].Name, Pinned: true})
-	case r.Pinned && justRedriven && ch.providerNamed(r.Provider)[0].Name == "":
+	case routing.Pinned && justRedriven && ch.providerNamed(routing.Provider)[0].Name == "":
 		j.setRouting(store.Routing{Provider: ch.failover[0].Name}) // a redrive frees it from a provider that was removed
 	}
 
 	if j.probe { // its provider was chosen before the claim
-		providers, _ := ch.eligible(j.partition(), now)
+		providers, _ := ch.eligibleProviders(j.partition(), now)
 		j.probe = slices.Contains(providers, j.provider)
 	}
 }
@@ -331,17 +332,18 @@ func (ch *channelState) restrictedScope(j *Job, target providerTarget, now time.
 }
 
 // reroute decides where a job goes after a failed call, and reports whether another provider can take it immediately.
-func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool) {
-	if !r.NotAccepted {
+func (ch *channelState) reroute(j *Job, result *Result, now time.Time) (failover bool) {
+	// The provider may have accepted the job, so sending it through another one could deliver it twice.
+	if !result.NotAccepted {
 		j.setRouting(store.Routing{Provider: j.provider.Name, Pinned: true})
 	}
 
-	providers, _ := ch.eligible(j.partition(), now)
-	if len(providers) == 1 || r.Class == ClassPermanent || r.hasNarrowScope() {
+	providers, _ := ch.eligibleProviders(j.partition(), now)
+	if len(providers) == 1 || result.Class == ClassPermanent || result.hasNarrowScope() {
 		return false
 	}
 
-	j.provider.noteRetryAfter(j, r.RetryAfter, now)
+	j.provider.noteRetryAfter(j, result.RetryAfter, now)
 	later := providers[slices.Index(providers, j.provider)+1:]
 	i := slices.IndexFunc(later, func(p *provider) bool {
 		return p.waitFor(j, now) == 0 && !p.breaker.Restriction(j.traits, int(j.Priority), now).Open
@@ -352,13 +354,13 @@ func (ch *channelState) reroute(j *Job, r *Result, now time.Time) (failover bool
 			return cmp.Compare(x.waitFor(j, now), y.waitFor(j, now))
 		})
 		j.setRouting(store.Routing{Provider: first.Name})
-		r.RetryAfter = first.waitFor(j, now)
-		delete(first.retryAt, j.generation()) // the due time has it now, and an operator can change that
+		result.RetryAfter = first.waitFor(j, now)
+		delete(first.retryAt, j.generation()) // the wait is now in the job's due time, which an operator can change
 		return false
 	}
 
 	j.setRouting(store.Routing{Provider: later[i].Name})
-	r.RetryAfter = 0
+	result.RetryAfter = 0
 
 	// If that provider keeps failing, route skips it. The job then returns to one that has refused it, so it must back off.
 	next := ch.route(j.traits, j.partition(), int(j.Priority), now)
@@ -372,8 +374,9 @@ func (p *provider) noteRetryAfter(j *Job, wait time.Duration, now time.Time) {
 		return
 	}
 
+	// When the map is full, drop the waits that have ended, and arbitrary others until it is half empty.
 	if len(p.retryAt) >= maxRemembered {
-		maps.DeleteFunc(p.retryAt, func(_ generation, at time.Time) bool {
+		maps.DeleteFunc(p.retryAt, func(_ jobGeneration, at time.Time) bool {
 			return at.Before(now) || len(p.retryAt) > maxRemembered/2
 		})
 	}
@@ -398,8 +401,10 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 		return
 	}
 
-	providers, _ := ch.eligible(j.partition(), now)
-	for _, p := range providers { // no grant would choose j, because its partition has a provider
+	providers, _ := ch.eligibleProviders(j.partition(), now)
+
+	// Take a probe directly. No grant would choose j, because its partition has a working provider.
+	for _, p := range providers {
 		if p.waitFor(j, now) == 0 && p.breaker.TakeProbe(j.traits, int(j.Priority), now) {
 			j.probe = true
 			j.provider = p
@@ -418,35 +423,35 @@ func (ch *channelState) checkRetryAfter(j *Job, now time.Time) {
 func (ch *channelState) markFailedOver(p *provider, holds []store.Hold, now time.Time) {
 	for i := range holds {
 		h := &holds[i]
-		t := breaker.Traits{Tenant: h.Tenant, Destination: h.Destination, Recipient: h.Recipient}
-		target := ch.partitionTarget(t, store.Partition{Tenant: h.Tenant}, low, now)
+		traits := breaker.Traits{Tenant: h.Tenant, Destination: h.Destination, Recipient: h.Recipient}
+		target := ch.partitionTarget(traits, store.Partition{Tenant: h.Tenant}, low, now)
 		h.FailedOver = h.Open && target.provider != p && !target.Open && slices.Contains(ch.failover, p)
 	}
 }
 
-// withBoundTenants adds a hold to c.Opened for each tenant that cannot fail over from one of p's shared circuits, because
+// withBoundTenants adds a hold to changes.Opened for each tenant that cannot fail over from one of p's shared circuits, because
 // ForTenant names p. Explain and Health would otherwise take its jobs for a backlog. The tenant's next success deletes the hold.
 func (ch *channelState) withBoundTenants(
-	p *provider, c store.HoldChanges, held map[store.Scope][]store.Candidate, now time.Time,
+	p *provider, changes store.HoldChanges, held map[store.Scope][]store.Candidate, now time.Time,
 ) []store.Hold {
-	opened := c.Opened
-	for _, h := range slices.Concat(c.Opened, c.Renewed) {
-		kind, shared := perTenantKind(h.Kind)
-		if !shared || !h.FailedOver {
+	opened := changes.Opened
+	for _, hold := range slices.Concat(changes.Opened, changes.Renewed) {
+		kind, shared := perTenantKind(hold.Kind)
+		if !shared || !hold.FailedOver {
 			continue
 		}
 
-		for _, due := range held[h.Scope] {
-			own := h
-			own.Kind = kind
-			own.Tenant = due.Tenant
-			own.Wide = false
-			own.FailedOver = false
-			own.Job = uuid.Nil // the job may be another tenant's
+		for _, due := range held[hold.Scope] {
+			tenantHold := hold
+			tenantHold.Kind = kind
+			tenantHold.Tenant = due.Tenant
+			tenantHold.Wide = false
+			tenantHold.FailedOver = false
+			tenantHold.Job = uuid.Nil // the job may be another tenant's
 
-			listed := slices.ContainsFunc(opened, func(o store.Hold) bool { return o.Open && o.Scope == own.Scope })
+			listed := slices.ContainsFunc(opened, func(o store.Hold) bool { return o.Open && o.Scope == tenantHold.Scope })
 			if !listed && len(opened) < maxBoundTenants && ch.tenantProvider(due.Tenant, now) == p.Name {
-				opened = append(opened, own)
+				opened = append(opened, tenantHold)
 			}
 		}
 	}
@@ -491,8 +496,8 @@ func (j *Job) scope() string {
 
 func (j *Job) setRouting(r store.Routing) { j.moveTo = r.Subqueue(j.scope()) }
 
-// assign sets j's provider. The routing is what a release without a call stores in place of the starter's pin.
-func (j *Job) assign(p *provider) {
+// assignProvider sets j's provider. The routing is what a release without a call stores in place of the starter's pin.
+func (j *Job) assignProvider(p *provider) {
 	j.provider = p
 	if p.Name != "" && !j.routing().Pinned {
 		j.setRouting(store.Routing{Provider: p.Name})

@@ -15,7 +15,7 @@ import (
 // startRunners starts a runner for each job that gets a slot.
 func (e *Engine) startRunners() {
 	for {
-		j, direct := e.jobs.next(time.Now())
+		j, direct := e.jobs.takeNext(time.Now())
 		switch {
 		case j == nil:
 			return
@@ -33,18 +33,18 @@ const reuseFor = 200 * time.Millisecond
 // spawn is like a go statement, but reuses a goroutine. Growing new stacks would take almost a tenth of a templated mail's CPU time.
 func (e *Engine) spawn(f func()) {
 	select {
-	case e.spare <- f:
+	case e.spareWork <- f:
 	default:
-		go e.serve(f)
+		go e.runSpawned(f)
 	}
 }
 
-func (e *Engine) serve(f func()) {
+func (e *Engine) runSpawned(f func()) {
 	retire := time.After(reuseFor)
 	for {
 		f()
 		select {
-		case f = <-e.spare:
+		case f = <-e.spareWork:
 		case <-retire:
 			return
 		case <-e.loader.ctx.Done():
@@ -69,8 +69,8 @@ func (e *Engine) runFrom(j *Job) {
 // attempt calls the provider and converts a panic to a result. If the provider exits the goroutine, a deferred call
 // concludes the job and starts a new runner.
 //
-//nolint:contextcheck // a delivery outlives its caller: it runs under e.deliveries
-func (e *Engine) attempt(j *Job) (r Result) {
+//nolint:contextcheck // a delivery outlives its caller: it runs under e.deliveryCtx
+func (e *Engine) attempt(j *Job) (result Result) {
 	ctx := newDeliveryContext(e.deliveryParent(j), j.deadline)
 	returned := false
 	defer func() {
@@ -82,24 +82,24 @@ func (e *Engine) attempt(j *Job) (r Result) {
 		}
 
 		panicked := recover()
-		r = e.crashed(j, panicked)
+		result = e.reportCrash(j, panicked)
 		if panicked != nil {
 			return
 		}
 
 		// The goroutine is exiting, so the caller will not get the result.
-		if next := e.conclude(j, r); next != nil {
+		if next := e.conclude(j, result); next != nil {
 			go e.runFrom(next)
 		}
 	}()
 
-	r = e.cfg.Deliver(ctx, j)
+	result = e.cfg.Deliver(ctx, j)
 	returned = true
-	return r
+	return result
 }
 
-// crashed logs a call that did not return, and returns its result. panicked is nil if the provider exited the goroutine.
-func (e *Engine) crashed(j *Job, panicked any) Result {
+// reportCrash logs a call that did not return, and returns its result. panicked is nil if the provider exited the goroutine.
+func (e *Engine) reportCrash(j *Job, panicked any) Result {
 	if panicked == nil {
 		e.log.Error("provider.exited", "jobId", j.ID, "channel", j.Channel)
 		return Result{Class: ClassPanic, Error: "the provider ended its goroutine"}
@@ -116,23 +116,23 @@ func (e *Engine) crashed(j *Job, panicked any) Result {
 
 // conclude processes a result and returns the next job. If the watchdog or the drain has already concluded j, it discards
 // the result and returns nil, because the runner no longer has a slot.
-func (e *Engine) conclude(j *Job, r Result) *Job {
+func (e *Engine) conclude(j *Job, result Result) *Job {
 	if !j.tryConclude() {
 		e.jobs.callReturned(j)
 		return nil
 	}
 
 	j.Payload = nil
-	e.decide(j, r)
-	return e.next(j)
+	e.recordResult(j, result)
+	return e.finishAndTakeNext(j)
 }
 
-// next gives back j's slot and takes the next job that may start without the starter.
-func (e *Engine) next(j *Job) *Job {
+// finishAndTakeNext gives back j's slot and takes the next job that may start without the starter.
+func (e *Engine) finishAndTakeNext(j *Job) *Job {
 	next, direct := e.jobs.finish(j, time.Now())
 	for next != nil && !direct {
 		e.starter.add(next)
-		next, direct = e.jobs.next(time.Now())
+		next, direct = e.jobs.takeNext(time.Now())
 	}
 	return next
 }
@@ -147,7 +147,7 @@ func (e *Engine) runBatch(jobs []*Job) {
 		ctx.end()
 		jobs[0].longCall.release()
 		if results == nil {
-			result := e.crashed(jobs[0], recover())
+			result := e.reportCrash(jobs[0], recover())
 			results = slices.Repeat([]Result{result}, len(jobs))
 		}
 		e.concludeBatch(jobs, results)
@@ -166,68 +166,72 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 			continue
 		}
 
-		r := results[i]
+		result := results[i]
 		now := time.Now()
-		if r.Class != observed.Class || r.Error != observed.Error || r.hasNarrowScope() {
-			observed = r
-			consequence = e.observeCall(j, &r, now)
+		if result.Class != observed.Class || result.Error != observed.Error || result.hasNarrowScope() {
+			observed = result
+			consequence = e.observeCall(j, &result, now)
 		}
 
 		j.Payload = nil
-		e.record(e.outcomeOf(j, r, consequence, now))
+		e.record(e.outcomeOf(j, result, consequence, now))
 		e.jobs.finishInBatch(j, now)
 	}
 
 	e.startRunners()
 }
 
-// decide turns the result of a call into an outcome.
-func (e *Engine) decide(j *Job, r Result) {
+// recordResult turns the result of a call into an outcome.
+func (e *Engine) recordResult(j *Job, r Result) {
 	now := time.Now()
 	consequence := e.observeCall(j, &r, now)
 	e.record(e.outcomeOf(j, r, consequence, now))
 }
 
-func (e *Engine) outcomeOf(j *Job, r Result, consequence breaker.Consequence, now time.Time) outcome {
+func (e *Engine) outcomeOf(j *Job, result Result, consequence breaker.Consequence, now time.Time) outcome {
 	if j.Sensitive {
-		r.withholdTexts(j.Warning)
+		result.withholdTexts(j.Warning)
 	}
 
-	if r.Class == ClassSent {
-		return outcome{job: j, kind: sent, result: r, ended: now}
+	if result.Class == ClassSent {
+		return outcome{job: j, kind: sent, result: result, endedAt: now}
 	}
 
-	r.CircuitOpen = consequence.CircuitOpen
-	r.SinceClaim = now.Sub(j.claimedAt)
+	result.CircuitOpen = consequence.CircuitOpen
+	result.SinceClaim = now.Sub(j.claimedAt)
 
 	e.jobs.mu.Lock()
-	failover := j.Provider() != "" && j.channel.reroute(j, &r, now)
+	failover := j.Provider() != "" && j.channel.reroute(j, &result, now)
 	e.jobs.mu.Unlock()
 
-	misconfigured := r.Class == ClassMisconfigured && (!consequence.Blamed || failover)
-	outage := r.Class == ClassUnavailable && consequence.Outage
+	// A failure that is the provider's fault uses no attempt.
+	misconfigured := result.Class == ClassMisconfigured && (!consequence.Blamed || failover)
+	outage := result.Class == ClassUnavailable && consequence.Outage
 	blameless := misconfigured || outage
-	if blameless && !r.NotAccepted { // a refund would store no attempt, and so lose the unknown effect
-		r.Class = ClassTransient
+
+	// The exception is a call that may have been accepted. A refund stores no attempt, and would lose that fact.
+	if blameless && !result.NotAccepted {
+		result.Class = ClassTransient
 	}
 
-	keepsLastAttempt := failover && j.AttemptCount >= j.MaxAttempts // for the next provider
-	r.Refunded = r.NotAccepted && (blameless || keepsLastAttempt)
+	// A job that fails over on its last attempt keeps that attempt for the next provider.
+	keepsLastAttempt := failover && j.AttemptCount >= j.MaxAttempts
+	result.Refunded = result.NotAccepted && (blameless || keepsLastAttempt)
 
 	o := outcome{
 		job:      j,
 		kind:     retried,
-		result:   r,
-		ended:    now,
-		decision: e.cfg.Decide(j, r, j.Tried(now), e.cfg.Random()),
+		result:   result,
+		endedAt:  now,
+		decision: e.cfg.Decide(j, result, j.Tried(now), e.cfg.Random()),
 	}
 
 	switch {
 	case !o.decision.Retry:
 		o.kind = finished
-	case r.Refunded:
+	case result.Refunded:
 		o.kind = released
-		o.why = "provider " + string(r.Class)
+		o.why = "provider " + string(result.Class)
 	}
 
 	switch {
@@ -255,12 +259,12 @@ const watchEvery = 50 * time.Millisecond
 // abandonGrace returns how long a call may outlive its context before it is abandoned. It is well within the lease
 // margin that every start requires.
 func (e *Engine) abandonGrace(ch *channelState) time.Duration {
-	return ch.margin / 2
+	return ch.leaseMargin / 2
 }
 
-// watch abandons calls that outlive their context. Their goroutines cannot be stopped, only counted. It sleeps while no
+// watchdogLoop abandons calls that outlive their context. Their goroutines cannot be stopped, only counted. It sleeps while no
 // job is running.
-func (e *Engine) watch(ctx context.Context) {
+func (e *Engine) watchdogLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -278,7 +282,7 @@ func (e *Engine) watch(ctx context.Context) {
 
 func (e *Engine) abandonOverdue() {
 	now := time.Now()
-	for _, j := range e.jobs.overdue(now, e.abandonGrace) {
+	for _, j := range e.jobs.overdueJobs(now, e.abandonGrace) {
 		if !j.tryConclude() {
 			continue
 		}
@@ -289,7 +293,7 @@ func (e *Engine) abandonOverdue() {
 			"attempt", j.AttemptCount,
 			"durationMs", now.Sub(j.startedAt).Milliseconds(),
 		)
-		e.decide(j, Result{Class: ClassTimeout, Unanswered: true, Error: "the provider did not return in time"})
+		e.recordResult(j, Result{Class: ClassTimeout, Unanswered: true, Error: "the provider did not return in time"})
 		e.release(e.jobs.abandon(j), "provider stuck")
 		e.startRunners()
 	}
@@ -313,9 +317,9 @@ func newDeliveryContext(parent context.Context, deadline time.Time) *deliveryCon
 
 func (c *deliveryContext) Deadline() (time.Time, bool) { return c.deadline, true }
 
-func (c *deliveryContext) Done() <-chan struct{} { return c.real().Done() }
+func (c *deliveryContext) Done() <-chan struct{} { return c.innerContext().Done() }
 
-func (c *deliveryContext) Err() error { return c.real().Err() }
+func (c *deliveryContext) Err() error { return c.innerContext().Err() }
 
 // Value delegates to the inner context once it exists, so that package context can attach children without a goroutine.
 func (c *deliveryContext) Value(key any) any {
@@ -330,7 +334,7 @@ func (c *deliveryContext) Value(key any) any {
 	return c.parent.Value(key)
 }
 
-func (c *deliveryContext) real() context.Context {
+func (c *deliveryContext) innerContext() context.Context {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

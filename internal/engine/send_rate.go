@@ -9,23 +9,23 @@ import (
 
 // rateLimiter spaces the starts of one channel at its configured rate.
 type rateLimiter struct {
-	rate         float64 // starts per second; 0: no limit
-	shared       bool    // by all workers: only starts reserved in the database count
-	next         time.Time
+	rate         float64   // starts per second; 0: no limit
+	shared       bool      // all workers share the rate, so only starts reserved in the database count
+	nextAt       time.Time // the earliest time of the next start
 	reservations []reservation
-	meanGap      time.Duration // between this worker's starts, which get only a part of a shared rate
+	meanGap      time.Duration // the average time between this worker's starts
 
 	// reserveFirst is set while a shared rate has a backlog. The worker then claims only for starts that it has reserved,
 	// so that a HIGH job goes to the worker whose start comes next.
 	reserveFirst bool
 
-	retryAt time.Time // after a refused reservation
+	retryAt time.Time // when to try again after a reservation failed or was refused
 }
 
 // reservation is a run of starts reserved for this worker.
 type reservation struct {
-	first time.Time
-	n     int
+	firstAt time.Time
+	starts  int
 }
 
 const (
@@ -50,15 +50,15 @@ func (r *rateLimiter) ready(now time.Time) bool {
 	return !r.limited() || !now.Before(r.nextStart())
 }
 
-// within returns how many starts to expect in the next d.
-func (r *rateLimiter) within(d time.Duration, now time.Time) int {
+// startsWithin returns how many starts to expect in the next d.
+func (r *rateLimiter) startsWithin(d time.Duration, now time.Time) int {
 	r.dropExpired(now)
 	left := d - max(r.nextStart().Sub(now), 0)
 	switch {
 	case !r.limited():
 		return unlimited
 	case r.reserveFirst:
-		return r.reserved()
+		return r.reservedStarts()
 	case left < 0:
 		return 0
 	}
@@ -76,69 +76,74 @@ func (r *rateLimiter) slotsNeeded(call time.Duration) int {
 
 // dropExpired drops reserved starts that were not used in time. Used late, they would coincide with those of other workers.
 func (r *rateLimiter) dropExpired(now time.Time) {
-	for len(r.reservations) > 0 && now.Sub(r.reservations[0].first) > startSlack {
-		r.use()
+	for len(r.reservations) > 0 && now.Sub(r.reservations[0].firstAt) > startSlack {
+		r.popReservedStart()
 	}
 }
 
-// use takes the first reserved start.
-func (r *rateLimiter) use() {
+// popReservedStart takes the first reserved start.
+func (r *rateLimiter) popReservedStart() {
 	s := &r.reservations[0]
-	s.first = s.first.Add(r.gap())
-	s.n--
-	if s.n == 0 {
+	s.firstAt = s.firstAt.Add(r.gap())
+	s.starts--
+	if s.starts == 0 {
 		r.reservations = r.reservations[1:]
 	}
 }
 
-func (r *rateLimiter) reserved() int {
+func (r *rateLimiter) reservedStarts() int {
 	n := 0
 	for _, s := range r.reservations {
-		n += s.n
+		n += s.starts
 	}
 	return n
 }
 
 // nextStart returns when the next job may start, or zero if that is unknown.
 func (r *rateLimiter) nextStart() time.Time {
-	if len(r.reservations) > 0 && r.reservations[0].first.After(r.next) {
-		return r.reservations[0].first
+	if len(r.reservations) > 0 && r.reservations[0].firstAt.After(r.nextAt) {
+		return r.reservations[0].firstAt
 	}
-	return r.next
+	return r.nextAt
 }
 
-func (r *rateLimiter) take(now time.Time) {
+// takeStart counts a start at now, and schedules the next one.
+func (r *rateLimiter) takeStart(now time.Time) {
 	if !r.limited() {
 		return
 	}
 
+	// Keep a moving average of the gap between starts. This worker gets only a part of a shared rate, so its gap
+	// includes the wait for its turn. That wait is capped, so that an idle period does not distort the average.
 	gap := r.gap()
 	if r.shared {
-		r.use()
-		gap += min(max(now.Sub(r.next), 0), time.Second)
+		r.popReservedStart()
+		gap += min(max(now.Sub(r.nextAt), 0), time.Second)
 	}
 
 	r.meanGap += (gap - r.meanGap) / 4
-	if r.next.Before(now.Add(-timerSlack)) {
-		r.next = now
+
+	// After a pause, restart the schedule from now. Catching up would send a burst above the rate.
+	if r.nextAt.Before(now.Add(-timerSlack)) {
+		r.nextAt = now
 	}
 
-	r.next = r.next.Add(r.gap())
+	r.nextAt = r.nextAt.Add(r.gap())
 }
 
 // refund takes back the start of a job that did not start after all.
 func (r *rateLimiter) refund() {
 	if r.limited() {
-		r.next = r.next.Add(-r.gap())
+		r.nextAt = r.nextAt.Add(-r.gap())
 	}
 }
 
-// chunk returns how many starts to hold at most, or 0 if it is too early to reserve more. They are few, because a start
-// that a worker reserves and does not use is lost to all.
-func (r *rateLimiter) chunk(now time.Time) int {
+// reservationSize returns how many starts to hold at most, or 0 if it is too early to reserve more. They are few, because
+// a start that a worker reserves and does not use is lost to all.
+func (r *rateLimiter) reservationSize(now time.Time) int {
 	r.dropExpired(now)
 	chunk := max(1, int(r.rate*horizon.Seconds()/2))
-	if r.reserved() > chunk/2 || now.Before(r.retryAt) {
+	if r.reservedStarts() > chunk/2 || now.Before(r.retryAt) {
 		return 0
 	}
 	return chunk
@@ -194,7 +199,7 @@ func soonest(now time.Time, times ...time.Time) time.Time {
 
 // reserveStarts reserves the next starts of the rates that all workers share: the channel's and its providers'.
 func (c *claimer) reserveStarts(ctx context.Context, ch *channelState) error {
-	n, within := c.e.jobs.startsWanted(ch, time.Now())
+	n, within := c.engine.jobs.startsWanted(ch, time.Now())
 	if err := c.reserve(ctx, &ch.sendRate, store.Starts{Channel: ch.Channel, N: n, Within: within}); err != nil {
 		return err
 	}
@@ -204,7 +209,7 @@ func (c *claimer) reserveStarts(ctx context.Context, ch *channelState) error {
 			continue
 		}
 
-		want := c.e.jobs.providerStartsWanted(ch, p, time.Now())
+		want := c.engine.jobs.providerStartsWanted(ch, p, time.Now())
 		if err := c.reserve(ctx, &p.sendRate, want); err != nil {
 			return err
 		}
@@ -217,14 +222,14 @@ func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.
 		return nil
 	}
 
-	ctx, cancel := c.e.call(ctx)
+	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
 
 	want.Gap = limiter.gap()
-	first, ok, err := c.queue.ReserveStarts(ctx, c.e.cfg.Pool, want)
+	first, ok, err := c.queue.ReserveStarts(ctx, c.engine.cfg.Pool, want)
 
-	c.e.jobs.mu.Lock()
-	defer c.e.jobs.mu.Unlock()
+	c.engine.jobs.mu.Lock()
+	defer c.engine.jobs.mu.Unlock()
 
 	now := time.Now()
 	if err != nil {
@@ -236,7 +241,7 @@ func (c *claimer) reserve(ctx context.Context, limiter *rateLimiter, want store.
 		return nil
 	}
 
-	limiter.reservations = append(limiter.reservations, reservation{first: now.Add(first), n: want.N})
+	limiter.reservations = append(limiter.reservations, reservation{firstAt: now.Add(first), starts: want.N})
 	return nil
 }
 
@@ -259,7 +264,7 @@ func (cj *claimedJobs) providerStartsWanted(ch *channelState, p *provider, now t
 		}
 	}
 
-	want.N = min(p.sendRate.chunk(now), want.N-p.sendRate.reserved())
+	want.N = min(p.sendRate.reservationSize(now), want.N-p.sendRate.reservedStarts())
 	return want
 }
 
@@ -272,24 +277,26 @@ func (cj *claimedJobs) startsWanted(ch *channelState, now time.Time) (n int, wit
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 
-	chunk := ch.sendRate.chunk(now)
+	chunk := ch.sendRate.reservationSize(now)
 	if ch.stuck() || chunk == 0 {
 		return 0, 0
 	}
 
-	reserved := ch.sendRate.reserved()
+	reserved := ch.sendRate.reservedStarts()
 	backlog := cj.startableBacklogLocked(ch, chunk, now)
-	free := cj.slots.obtainable(ch, max(ch.top(), ch.backlog, low), now)
+	free := cj.slots.obtainableSlots(ch, max(ch.topPriority(), ch.backlogPriority, low), now)
 
 	// While hanging calls fill the slots, no starts are reserved, and the claim must still look for a HIGH job.
-	ch.sendRate.reserveFirst = backlog > 0 && free+ch.turnover(free, now) > 0
+	ch.sendRate.reserveFirst = backlog > 0 && free+ch.slotTurnover(free, now) > 0
 
-	if ch.top() == high || ch.priorities[high].partitions.len() > 0 {
+	if ch.topPriority() == high || ch.priorities[high].partitions.len() > 0 {
 		free = max(free, cj.slots.freeFor(ch, high, now).high)
 	}
-	usable := min(ch.waiting+backlog, free+ch.turnover(free, now))
+	usable := min(ch.waiting+backlog, free+ch.slotTurnover(free, now))
 
 	within = horizon
+
+	// A HIGH job may reserve further ahead than others, so it gets a start even when they have filled the horizon.
 	if ch.priorities[high].waiting > reserved {
 		within = maxWait
 	}

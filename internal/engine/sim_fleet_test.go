@@ -117,9 +117,9 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 		channels[0].RatePerSecond /= float64(cfg.workers)
 	}
 	channels[0].Route, channels[0].Batching = cfg.route, cfg.batching
-	batch := bounds{min: cfg.batchSize}
+	batch := batchBounds{min: cfg.batchSize}
 	if cfg.batchSize == 0 {
-		batch = bounds{min: max(100, cfg.concurrency) + cfg.batching.Max*(cfg.concurrency+2), max: 10_000}
+		batch = batchBounds{min: max(100, cfg.concurrency) + cfg.batching.Max*(cfg.concurrency+2), max: 10_000}
 	}
 	for i := range cfg.workers {
 		w := &simWorker{freedAt: make(map[string]time.Time), Engine: New(Config{
@@ -128,7 +128,7 @@ func newSimFleet(t *testing.T, seed uint64, cfg simConfig, provider simProvider)
 			LowShare: cfg.lowShare, HighSlot: true, PollInterval: time.Second, Lease: 5 * time.Minute,
 			Decide: DefaultRetryPolicy, CircuitChanged: func() {}, Random: s.random.Float64, Cooldown: breaker.DefaultCooldown,
 		})}
-		w.calls, w.claimer.queue = context.Background(), &s.simQueue
+		w.databaseCtx, w.claimer.queue = context.Background(), &s.simQueue
 		w.launch, w.record = func(j *Job) { s.call(i, j) }, func(o outcome) { s.record(w, o) }
 		s.fleet = append(s.fleet, w)
 		s.poll(w)
@@ -153,7 +153,7 @@ func (s *simFleet) poll(w *simWorker) {
 
 // dispatch schedules the claimer's next round and the starter's, if they have work.
 func (s *simFleet) dispatch(w *simWorker) {
-	if jobs := w.starter.take(unlimited); len(jobs) > 0 {
+	if jobs := w.starter.dequeue(unlimited); len(jobs) > 0 {
 		s.after(simRoundTrip, func() {
 			w.starter.prepare(context.Background(), jobs)
 			s.dispatch(w)
@@ -174,7 +174,7 @@ func (s *simFleet) round(w *simWorker, at time.Time) {
 	s.after(time.Until(at), func() {
 		if w.roundAt.Equal(at) {
 			w.roundAt = time.Time{}
-			next := w.claimer.round(context.Background())
+			next := w.claimer.runRound(context.Background())
 			w.claimer.checking.Wait()
 			s.dispatch(w)
 			s.round(w, next)

@@ -54,7 +54,7 @@ func (s *slotPool) freeFor(ch *channelState, priority int, now time.Time) freeSl
 	inWorker := s.concurrency - s.active
 	inChannel := ch.share.maxRunning - len(ch.slots)
 	guaranteed := min(inWorker, ch.share.minRunning-len(ch.slots))
-	highInUse := false // on any channel
+	highInUse := false // whether any channel has HIGH jobs
 
 	for _, other := range s.channels {
 		highInUse = highInUse || other.highInUse(now)
@@ -85,13 +85,13 @@ func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int 
 	rivals := 0
 	needed := 0
 	for _, other := range s.channels {
-		if other == ch || other.backlog < priority || other.stuck() {
+		if other == ch || other.backlogPriority < priority || other.stuck() {
 			continue
 		}
 
 		theirCallTime := other.callTime(now)
 		muchSlower := ch.callTime(now) > 4*max(theirCallTime, 10*time.Millisecond)
-		if muchSlower || (ch.slow > 0 && other.slow == 0) {
+		if muchSlower || (ch.slowSlots > 0 && other.slowSlots == 0) {
 			rivals++
 			needed += min(other.share.maxRunning, other.sendRate.slotsNeeded(theirCallTime))
 		}
@@ -101,9 +101,9 @@ func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int 
 	return s.concurrency - min(needed, s.concurrency*rivals/(rivals+1))
 }
 
-// obtainable returns the slots that ch can get for a priority: the free ones, or one that another channel is about to free
+// obtainableSlots returns the slots that ch can get for a priority: the free ones, or one that another channel is about to free
 // and would otherwise fill again from its own waiting jobs.
-func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int {
+func (s *slotPool) obtainableSlots(ch *channelState, priority int, now time.Time) int {
 	if free := s.freeFor(ch, priority, now).general; free > 0 {
 		return free
 	}
@@ -112,8 +112,8 @@ func (s *slotPool) obtainable(ch *channelState, priority int, now time.Time) int
 	}
 
 	for _, other := range s.channels {
-		top := other.top()
-		if other != ch && top > 0 && ch.outranks(priority, other, top) && other.turnover(0, now) > 0 {
+		top := other.topPriority()
+		if other != ch && top > 0 && ch.outranks(priority, other, top) && other.slotTurnover(0, now) > 0 {
 			return 1
 		}
 	}
@@ -139,18 +139,18 @@ func (ch *channelState) slowCapacity(priority, free int, now time.Time) int {
 	}
 
 	keptForFast := min(fastDemand, (slots+1)/2, slots-1)
-	if ch.overdraft.owed > 0 && priority < high && ch.backlog >= priority {
+	if ch.overdraft.owed > 0 && priority < high && ch.backlogPriority >= priority {
 		keptForFast = min(fastDemand, slots)
 	}
 
-	return slots - max(keptForFast, 0) - ch.slow
+	return slots - max(keptForFast, 0) - ch.slowSlots
 }
 
 // overdraft is the time for which slow calls have had more than half of a channel's slots. That happens before they are known
 // to be slow, through HIGH jobs, and whenever there is only one slot. A backlog of fast jobs then gets as much
 // time back.
 type overdraft struct {
-	owed time.Duration // of all slots
+	owed time.Duration // the debt, as time in which fast jobs may have every slot
 	at   time.Time
 }
 
@@ -182,7 +182,7 @@ func (s *slotPool) choose(memory *payloadMemory, now time.Time) *Job {
 		}
 
 		var j *Job
-		for p := ch.top(); p >= low && j == nil; p-- {
+		for p := ch.topPriority(); p >= low && j == nil; p-- {
 			j = s.chooseIn(ch, p, memory, now)
 		}
 		if j == nil {
@@ -228,12 +228,12 @@ func (s *slotPool) chooseIn(ch *channelState, priority int, memory *payloadMemor
 		}
 
 		j.slow = target.Slow
-		if best == nil || j.load.busy() < best.load.busy() {
+		if best == nil || j.load.weightedCalls() < best.load.weightedCalls() {
 			best = j
 		}
 
 		compared++
-		if best.load.busy() == 0 || compared == maxCompared {
+		if best.load.weightedCalls() == 0 || compared == maxCompared {
 			break
 		}
 	}
@@ -262,7 +262,7 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 			return false
 		}
 		if other.slow && !other.provider.breaker.ConfirmingSlow() {
-			continue // its scope is known, and j is not in it
+			continue // the breaker knows which scope is slow, and j is not in it
 		}
 
 		if related == nil {
@@ -281,8 +281,8 @@ func (ch *channelState) qualifiesForHighSlot(j *Job, target providerTarget) bool
 // With a share of 0.2, each start adds 0.25 to the debt, so that every fifth start goes to a lower priority.
 func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) *Job {
 	ch := j.channel
-	if ch.priorities[j.Priority].credit >= 1 {
-		for _, p := range ch.lower(int(j.Priority)) {
+	if ch.priorities[j.Priority].owedStarts >= 1 {
+		for _, p := range ch.lowerPriorities(int(j.Priority)) {
 			if lower := s.chooseIn(ch, p, memory, now); lower != nil {
 				j = lower
 				break
@@ -291,21 +291,23 @@ func (s *slotPool) shareWithLower(j *Job, memory *payloadMemory, now time.Time) 
 	}
 
 	for p := int(j.Priority) + 1; p <= high; p++ { // j's start repays the priorities above it
-		ch.priorities[p].credit = max(ch.priorities[p].credit-1, -1)
+		ch.priorities[p].owedStarts = max(ch.priorities[p].owedStarts-1, -1)
 	}
 
 	ps := &ch.priorities[j.Priority]
 	earned := s.lowShare / (1 - s.lowShare)
-	if ps.waiting > 1 || ps.filled { // the limit keeps an unused share from building up
-		ps.credit = min(ps.credit+earned, 1+earned+s.lowShare*float64(ps.waiting))
+
+	// Only a backlog adds to the debt. The cap keeps an unused share from building up.
+	if ps.waiting > 1 || ps.filled {
+		ps.owedStarts = min(ps.owedStarts+earned, 1+earned+s.lowShare*float64(ps.waiting))
 	} else {
-		ps.credit = 0
+		ps.owedStarts = 0
 	}
 	return j
 }
 
-// lower lists the priorities below one, in the order in which they get the next share.
-func (ch *channelState) lower(priority int) []int {
+// lowerPriorities lists the priorities below one, in the order in which they get the next share.
+func (ch *channelState) lowerPriorities(priority int) []int {
 	switch {
 	case priority == low:
 		return nil
@@ -320,18 +322,20 @@ func (ch *channelState) lower(priority int) []int {
 // take gives a slot to j, and counts its start against the rates and the breaker.
 func (s *slotPool) take(j *Job, now time.Time) {
 	ch := j.channel
-	if len(ch.slots) == ch.slow {
-		ch.latency.progress = now
+
+	// No fast call was running, so callTime must not count the time until now as a hanging call.
+	if len(ch.slots) == ch.slowSlots {
+		ch.latency.progressAt = now
 	}
 
 	j.state = starting
-	j.slot = len(ch.slots)
+	j.slotIndex = len(ch.slots)
 	j.slotAt = now
 	ch.slots = append(ch.slots, j)
 	j.load.running++
 
 	if j.slow {
-		ch.slow++
+		ch.slowSlots++
 	}
 
 	s.active++
@@ -340,24 +344,26 @@ func (s *slotPool) take(j *Job, now time.Time) {
 	}
 
 	ch.sync.startsSinceProbe++
-	ch.sendRate.take(now)
+	ch.sendRate.takeStart(now)
 	j.provider.running++
-	j.provider.sendRate.take(now)
+	j.provider.sendRate.takeStart(now)
 	j.provider.breaker.Acquire(j.traits, now)
 }
 
 // release frees the slot that j took. If no call was made, the rates get their start back.
 func (s *slotPool) release(j *Job, called bool) {
 	ch := j.channel
+
+	// The order of ch.slots does not matter, so the last job moves into j's place.
 	last := ch.slots[len(ch.slots)-1]
-	ch.slots[j.slot] = last
-	last.slot = j.slot
+	ch.slots[j.slotIndex] = last
+	last.slotIndex = j.slotIndex
 	ch.slots = slices.Delete(ch.slots, len(ch.slots)-1, len(ch.slots))
 	j.provider.running--
 	j.load.running--
 
 	if j.slow {
-		ch.slow--
+		ch.slowSlots--
 	}
 	if !called {
 		ch.sendRate.refund()
@@ -368,8 +374,8 @@ func (s *slotPool) release(j *Job, called bool) {
 	s.active--
 }
 
-// next takes the job to start now, if there is one and a slot for it. direct is true if it can skip the starter.
-func (cj *claimedJobs) next(now time.Time) (j *Job, direct bool) {
+// takeNext takes the job to start now, if there is one and a slot for it. direct is true if it can skip the starter.
+func (cj *claimedJobs) takeNext(now time.Time) (j *Job, direct bool) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	return cj.takeNextLocked(now)
@@ -397,7 +403,7 @@ func (cj *claimedJobs) takeNextLocked(now time.Time) (j *Job, direct bool) {
 func (cj *claimedJobs) takeSlotLocked(j *Job, now time.Time) {
 	ch := j.channel
 	q := j.queue
-	j.assign(ch.targetOf(j, now).provider)
+	j.assignProvider(ch.targetOf(j, now).provider)
 	ch.take(j)
 	cj.memory.take(j)
 	cj.slots.take(j, now)
@@ -432,8 +438,8 @@ func (cj *claimedJobs) returnSlotLocked(j *Job) {
 	}
 }
 
-// busy returns the tenant's running calls relative to its weight.
-func (t *tenantLoad) busy() int { return t.running / t.weight }
+// weightedCalls returns the tenant's running calls relative to its weight.
+func (t *tenantLoad) weightedCalls() int { return t.running / t.weight }
 
 // endsTurn counts a start and reports whether the next partition's turn begins.
 func (t *tenantLoad) endsTurn() bool {
@@ -503,6 +509,7 @@ func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time)
 		return
 	}
 
+	// Large payloads make smaller batches. The next claims assume that other jobs are the size of j.
 	maxBytes := p.Batching.Max * batchBytesPerJob
 	bytesPerJob := max(j.packedBytes(), batchBytesPerJob)
 	p.perCall = max(maxBytes/bytesPerJob, 1)
@@ -526,7 +533,7 @@ func (cj *claimedJobs) fillBatchLocked(j *Job, q *partitionQueue, now time.Time)
 		bytesLeft -= other.packedBytes()
 		ch.take(other)
 		cj.memory.take(other)
-		other.assign(p)
+		other.assignProvider(p)
 		other.state = starting
 
 		other.batch = call
@@ -553,7 +560,7 @@ func (p *provider) canBatch(j *Job) bool {
 		return false
 	}
 	if j.needsPreparing() {
-		return true // Engine.batchable asks the provider once the payload is known
+		return true // Engine.keepBatchable asks the provider once the payload is known
 	}
 	return p.Batching.Accepts(j)
 }

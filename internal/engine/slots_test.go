@@ -28,23 +28,23 @@ func TestSlotsExample(t *testing.T) {
 	a := tenantJobs(10, "EMAIL", "A", normal)
 	b := tenantJobs(10, "EMAIL", "B", normal)
 	c := tenantJobs(10, "EMAIL", "C", low)
-	require.Equal(t, ids([]*Job{a[0], b[0], a[1], b[1]}), ids(add(slices.Concat(c, a, b))), "step 1")
+	require.Equal(t, jobIDs([]*Job{a[0], b[0], a[1], b[1]}), jobIDs(add(slices.Concat(c, a, b))), "step 1")
 
 	require.Equal(t, "A", cj.byChannel["EMAIL"].priorities[normal].queues[0].partition.Tenant, "step 2: whose turn it is")
 	next, _ := cj.finish(b[0], now)
 	require.Same(t, b[2], next, "step 2")
 
 	codes := tenantJobs(2, "EMAIL", "A", high)
-	require.Equal(t, ids(codes[:1]), ids(add(codes)), "step 3")
+	require.Equal(t, jobIDs(codes[:1]), jobIDs(add(codes)), "step 3")
 
 	next, _ = cj.finish(a[0], now)
 	require.Nil(t, next, "step 4")
 
 	code := tenantJobs(1, "EMAIL", "B", high)
-	require.Equal(t, ids(code), ids(add(code)), "step 5")
+	require.Equal(t, jobIDs(code), jobIDs(add(code)), "step 5")
 
 	text := tenantJobs(1, "SMS", "C", low)
-	require.Equal(t, ids(text), ids(add(text)), "step 6")
+	require.Equal(t, jobIDs(text), jobIDs(add(text)), "step 6")
 	require.Equal(t, 6, cj.slots.active)
 }
 
@@ -57,7 +57,7 @@ func TestHighPriorityOvertakesPrefetchedJobs(t *testing.T) {
 	cj.put([]*Job{low, normal}, time.Now())
 	cj.put([]*Job{high}, time.Now())
 	var got []*Job
-	for j, _ := cj.next(time.Now()); j != nil; j, _ = cj.finish(j, time.Now()) {
+	for j, _ := cj.takeNext(time.Now()); j != nil; j, _ = cj.finish(j, time.Now()) {
 		got = append(got, j)
 	}
 	require.Equal(t, []*Job{high, normal, low}, got)
@@ -73,7 +73,7 @@ func TestChannelsOfEqualPriorityAlternate(t *testing.T) {
 		cj.put([]*Job{jobOf("B", 2)}, time.Now())
 	}
 	var got string
-	for j, _ := cj.next(time.Now()); j != nil; j, _ = cj.finish(j, time.Now()) {
+	for j, _ := cj.takeNext(time.Now()); j != nil; j, _ = cj.finish(j, time.Now()) {
 		got += j.Channel
 	}
 	require.Equal(t, "ABABAB", got)
@@ -103,7 +103,7 @@ func TestChannelsAlternateWhenSlotsAreFewerThanChannels(t *testing.T) {
 					}
 				}
 				cj.addClaimed(plans, jobs, store.ClaimLock{}, now)
-				for j, _ := cj.next(now); j != nil; {
+				for j, _ := cj.takeNext(now); j != nil; {
 					next, _ := cj.finish(j, now)
 					cj.removeRecorded([]outcome{{job: j}})
 					j = next

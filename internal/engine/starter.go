@@ -18,7 +18,7 @@ import (
 // starter prepares jobs that need a database call before they start: a rate limit check (admission.go), a lease
 // renewal or a write of started_at. Each job already holds a slot, so it can start as soon as it is prepared.
 type starter struct {
-	e      *Engine
+	engine *Engine
 	limits *ratelimit.Limits // never nil, because category limits need no worker limits
 
 	mu     sync.Mutex // guards queue and closed
@@ -26,16 +26,16 @@ type starter struct {
 	closed bool
 	signal chan struct{}
 
-	deferred        map[*Job]error // queued here while being deferred, with the deferral's error, if any
-	admissionSentAt time.Time      // when the last admission was sent
-	startLatency    time.Duration  // recent peak time from admissionSentAt to the start
-	ordinary        []string       // the channels of the jobs below HIGH that were checked against the limits
-	warnedOfReserve bool
+	deferred         map[*Job]error // queued jobs that an admission has deferred, with its error, if any
+	admissionSentAt  time.Time      // when the last admission was sent
+	startLatency     time.Duration  // recent peak time from admissionSentAt to the start
+	ordinaryChannels []string       // the channels of the jobs below HIGH that were checked against the limits
+	warnedOfReserve  bool
 
-	rules   cachedRules
-	fast    fastAdmissions
-	tenants tenantAdmissions
-	batches []*batchCall // started at the end of prepare
+	rules    cachedRules
+	fastPath fastAdmissions
+	tenants  tenantAdmissions
+	batches  []*batchCall // started at the end of prepare
 }
 
 // startBatch is how many jobs are prepared together. The fast path admits them in one call, and the full check in
@@ -44,14 +44,14 @@ const startBatch = 1000
 
 func newStarter(e *Engine) *starter {
 	s := &starter{
-		e:        e,
+		engine:   e,
 		limits:   cmp.Or(e.cfg.Limits, &ratelimit.Limits{}),
 		signal:   make(chan struct{}, 1),
 		deferred: make(map[*Job]error),
 	}
 
-	s.fast.s = s
-	s.tenants.s = s
+	s.fastPath.starter = s
+	s.tenants.starter = s
 	return s
 }
 
@@ -63,7 +63,7 @@ func (s *starter) add(j *Job) {
 	}
 
 	if slices.ContainsFunc(jobs, (*Job).needsPreparing) {
-		s.e.spawn(func() { s.e.prepare(jobs) })
+		s.engine.spawn(func() { s.engine.prepare(jobs) })
 	} else {
 		s.enqueue(jobs...)
 	}
@@ -97,7 +97,7 @@ func (s *starter) loop(ctx context.Context) {
 		case <-s.signal:
 		}
 
-		for jobs := s.take(startBatch); len(jobs) > 0; jobs = s.take(startBatch) {
+		for jobs := s.dequeue(startBatch); len(jobs) > 0; jobs = s.dequeue(startBatch) {
 			jobs = s.withoutDeferred(jobs)
 			if ctx.Err() != nil {
 				s.abort(jobs, "shutdown")
@@ -109,13 +109,13 @@ func (s *starter) loop(ctx context.Context) {
 			}
 
 			failures++
-			timing.Sleep(ctx, timing.Backoff(failures, s.e.cfg.Random()))
+			timing.Sleep(ctx, timing.Backoff(failures, s.engine.cfg.Random()))
 		}
 	}
 }
 
-// take removes up to n jobs from the queue, or more if that keeps a batch together.
-func (s *starter) take(n int) []*Job {
+// dequeue removes up to n jobs from the queue, or more if that keeps a batch together.
+func (s *starter) dequeue(n int) []*Job {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -151,7 +151,7 @@ func (s *starter) withoutDeferred(jobs []*Job) []*Job {
 		if err != nil {
 			s.abort([]*Job{j}, "error before the provider call")
 		} else {
-			s.e.jobs.drop(j)
+			s.engine.jobs.drop(j)
 		}
 		return true
 	})
@@ -160,9 +160,9 @@ func (s *starter) withoutDeferred(jobs []*Job) []*Job {
 // prepare starts jobs or returns them to the queue. Their attempts are refunded, because no provider was called. It
 // returns false after a database error.
 func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
-	defer s.e.jobs.wakeClaimer() // returned jobs free up capacity
+	defer s.engine.jobs.wakeClaimer() // returned jobs free up capacity
 	defer s.tenants.storeRefunds(ctx)
-	defer s.e.startRunners()
+	defer s.engine.startRunners()
 	defer s.startBatches()
 
 	// Each step returns the jobs that still hold slots, even with an error.
@@ -170,29 +170,31 @@ func (s *starter) prepare(ctx context.Context, jobs []*Job) bool {
 	jobs = s.withPassed(ctx, jobs)
 	jobs, err := s.withLease(ctx, jobs)
 	if err != nil {
-		return s.failed(jobs, err)
+		return s.abortAfterError(jobs, err)
 	}
 
 	jobs, err = s.tenants.admit(ctx, jobs)
 	if err != nil {
-		return s.failed(jobs, err)
+		return s.abortAfterError(jobs, err)
 	}
 
+	// Start the jobs that need no rate limit check first, so that they do not wait for the others.
 	free, limited := s.splitByAdmission(jobs)
 	free, err = s.storeStarts(ctx, free)
 	if err != nil {
-		return s.failed(append(free, limited...), err)
+		return s.abortAfterError(append(free, limited...), err)
 	}
 	s.start(free)
 
-	admitted, limited, err := s.fast.admit(ctx, limited)
+	// Try the fast path for the rest. Only the jobs that it does not admit get the full check.
+	admitted, limited, err := s.fastPath.admit(ctx, limited)
 	if err != nil {
-		return s.failed(limited, err)
+		return s.abortAfterError(limited, err)
 	}
 
 	admitted, err = s.storeStarts(ctx, admitted)
 	if err != nil {
-		return s.failed(append(admitted, limited...), err)
+		return s.abortAfterError(append(admitted, limited...), err)
 	}
 
 	s.startAdmitted(admitted)
@@ -213,12 +215,12 @@ func (s *starter) startLimited(ctx context.Context, limited []*Job) (ok bool) {
 
 		admitted, err := s.admit(ctx, chunk)
 		if err != nil {
-			return s.failed(append(admitted, limited...), err)
+			return s.abortAfterError(append(admitted, limited...), err)
 		}
 
 		admitted, err = s.storeStarts(ctx, admitted)
 		if err != nil {
-			return s.failed(append(admitted, limited...), err)
+			return s.abortAfterError(append(admitted, limited...), err)
 		}
 
 		s.startAdmitted(admitted)
@@ -227,8 +229,8 @@ func (s *starter) startLimited(ctx context.Context, limited []*Job) (ok bool) {
 	return true
 }
 
-func (s *starter) failed(jobs []*Job, err error) (ok bool) {
-	s.e.log.Warn("worker.start_failed", "jobs", len(jobs), "error", store.Describe(err))
+func (s *starter) abortAfterError(jobs []*Job, err error) (ok bool) {
+	s.engine.log.Warn("worker.start_failed", "jobs", len(jobs), "error", store.Describe(err))
 	s.abort(jobs, "error before the provider call")
 	return false
 }
@@ -236,21 +238,21 @@ func (s *starter) failed(jobs []*Job, err error) (ok bool) {
 // withLease renews uncertain leases and returns the jobs that can start. It releases jobs that were not renewed, and
 // fails jobs that have expired by the database's clock.
 func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
-	uncertain := s.e.jobs.needingLeaseCheck(jobs, time.Now())
+	uncertain := s.engine.jobs.needingLeaseCheck(jobs, time.Now())
 	if len(uncertain) == 0 {
 		return jobs, nil
 	}
 
-	renewed, err := s.e.renewer.renew(ctx, uncertain, s.e.cfg.Store.Renew)
+	renewed, err := s.engine.renewer.renew(ctx, uncertain, s.engine.cfg.Store.Renew)
 	if err != nil {
 		return jobs, err
 	}
 
 	jobs = s.withoutFailed(jobs, uncertain, renewed)
-	expired := s.e.jobs.expired(jobs)
+	expired := s.engine.jobs.expiredJobs(jobs)
 	for _, j := range expired {
-		s.e.jobs.finishStarting(j)
-		s.e.record(outcome{job: j, kind: expiredUnsent})
+		s.engine.jobs.finishStarting(j)
+		s.engine.record(outcome{job: j, kind: expiredUnsent})
 	}
 
 	return slices.DeleteFunc(jobs, func(j *Job) bool { return slices.Contains(expired, j) }), nil
@@ -260,7 +262,7 @@ func (s *starter) withLease(ctx context.Context, jobs []*Job) ([]*Job, error) {
 func (s *starter) splitByAdmission(jobs []*Job) (free, limited []*Job) {
 	now := time.Now()
 	for _, j := range jobs {
-		if j.slack() == 0 || j.admitted(now) {
+		if j.admissionSlack() == 0 || j.hasValidAdmission(now) {
 			free = append(free, j)
 			continue
 		}
@@ -281,10 +283,10 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 
 	fallbacks := slices.DeleteFunc(slices.Clone(jobs), func(j *Job) bool { return !j.needsTakeover() })
 
-	ctx, cancel := s.e.call(ctx)
+	ctx, cancel := s.engine.callContext(ctx)
 	defer cancel()
 
-	takeovers, err := s.e.cfg.Store.StartFallbacks(ctx, s.e.cfg.AdmitPool, ids(fallbacks))
+	takeovers, err := s.engine.cfg.Store.StartFallbacks(ctx, s.engine.cfg.AdmitPool, jobIDs(fallbacks))
 	if err != nil {
 		return jobs, err
 	}
@@ -293,11 +295,11 @@ func (s *starter) takeOver(ctx context.Context, jobs []*Job) ([]*Job, error) {
 	for _, j := range fallbacks {
 		j.FallbackStarted = takeovers[j.ID].MayStart
 		if !j.FallbackStarted {
-			j.verdict = fallback.Stop(takeovers[j.ID], s.e.databaseTime(time.Now()))
+			j.verdict = fallback.Stop(takeovers[j.ID], s.engine.databaseTime(time.Now()))
 			lost = append(lost, j)
 			s.tenants.refund(j)
-			s.e.jobs.finishStarting(j)
-			s.e.stop(j)
+			s.engine.jobs.finishStarting(j)
+			s.engine.stopJob(j)
 		}
 	}
 
@@ -331,9 +333,9 @@ func (s *starter) storeStarts(ctx context.Context, jobs []*Job) ([]*Job, error) 
 
 	// The statement also renews the leases.
 	statement := func(ctx context.Context, pool *pgxpool.Pool, _ store.Claims, lease time.Duration) (store.Renewed, error) {
-		return s.e.claimer.queue.Start(ctx, pool, starts, lease)
+		return s.engine.claimer.queue.Start(ctx, pool, starts, lease)
 	}
-	stored, err := s.e.renewer.renew(ctx, pending, statement)
+	stored, err := s.engine.renewer.renew(ctx, pending, statement)
 	if err != nil {
 		return jobs, err
 	}
@@ -348,7 +350,7 @@ func (s *starter) storeStarts(ctx context.Context, jobs []*Job) ([]*Job, error) 
 // start launches deliveries, or prepares them again if they are no longer ready.
 func (s *starter) start(jobs []*Job) {
 	now := time.Now()
-	unready := s.unready(jobs, now)
+	unready := s.unreadyJobs(jobs, now)
 	for _, j := range jobs {
 		switch {
 		case j.batch != nil:
@@ -359,41 +361,42 @@ func (s *starter) start(jobs []*Job) {
 		case slices.Contains(unready, j):
 			s.enqueue(j)
 		default:
-			s.e.jobs.begin(now, j)
-			s.e.launch(j)
+			s.engine.jobs.markRunning(now, j)
+			s.engine.launch(j)
 		}
 	}
 }
 
 // startBatches starts the batches whose jobs the starter has prepared, without the jobs that are no longer ready.
 func (s *starter) startBatches() {
-	for _, c := range s.batches {
+	for _, batch := range s.batches {
 		now := time.Now()
-		unready := s.unready(c.calling, now)
-		c.calling = slices.DeleteFunc(c.calling, func(j *Job) bool { return slices.Contains(unready, j) })
-		if len(c.calling) == 0 {
+		unready := s.unreadyJobs(batch.calling, now)
+		batch.calling = slices.DeleteFunc(batch.calling, func(j *Job) bool { return slices.Contains(unready, j) })
+		if len(batch.calling) == 0 {
 			s.enqueue(unready...)
 			continue
 		}
 
 		s.abort(unready, whySurplus)
-		s.e.jobs.begin(now, c.calling...)
-		s.e.launch(c.calling[0])
+		s.engine.jobs.markRunning(now, batch.calling...)
+		s.engine.launch(batch.calling[0])
 	}
 
 	s.batches = nil
 }
 
-// unready returns the jobs whose admission, lease or verdict ran short during a slow database call.
-func (s *starter) unready(jobs []*Job, now time.Time) []*Job {
-	return s.e.jobs.filter(jobs, func(j *Job) bool {
-		return j.needsLeaseCheckLocked(now) || (!j.admittedAt.IsZero() && !j.admitted(now)) || j.takeRecheck(now)
+// unreadyJobs returns the jobs whose admission, lease or verdict ran short during a slow database call.
+func (s *starter) unreadyJobs(jobs []*Job, now time.Time) []*Job {
+	return s.engine.jobs.filter(jobs, func(j *Job) bool {
+		return j.needsLeaseCheckLocked(now) || (!j.admittedAt.IsZero() && !j.hasValidAdmission(now)) || j.takeRecheck(now)
 	})
 }
 
 // startAdmitted starts jobs that the rate limit has just admitted, and notes how long that took.
 func (s *starter) startAdmitted(jobs []*Job) {
 	if slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admittedAt.IsZero() }) {
+		// The estimate rises at once, and decays gradually.
 		s.startLatency = max(time.Since(s.admissionSentAt), s.startLatency-s.startLatency/8)
 	}
 	s.start(jobs)
@@ -410,8 +413,8 @@ func (s *starter) startsIn() time.Duration {
 // abort releases starting jobs and frees their slots.
 func (s *starter) abort(jobs []*Job, why string) {
 	for _, j := range jobs {
-		s.e.jobs.finishStarting(j)
-		s.e.record(outcome{job: j, kind: released, why: why})
+		s.engine.jobs.finishStarting(j)
+		s.engine.record(outcome{job: j, kind: released, why: why})
 	}
 }
 

@@ -27,7 +27,7 @@ type counters struct {
 	failing      failingUsers
 }
 
-// failureWindow is that of the NotifyqGivingUp alert.
+// failureWindow matches the window of the NotifyqGivingUp alert.
 const failureWindow = 15 * time.Minute
 
 // failingUsers remembers the latest users whose webhooks have failed, up to store.ManyUsers.
@@ -113,8 +113,8 @@ func (e *Engine) Counts() Counts {
 	return counts
 }
 
-// count records a claim's outcome.
-func (c *counters) count(o *outcome) {
+// countOutcome records a claim's outcome.
+func (c *counters) countOutcome(o *outcome) {
 	switch o.kind {
 	case sent:
 		c.sent.Add(1)
@@ -138,7 +138,8 @@ func (c *counters) count(o *outcome) {
 			c.suppressed.Add(1)
 		}
 	case released:
-		if o.why != whySurplus { // routine, whereas an alert watches this counter
+		// An alert watches this counter, so routine releases are left out.
+		if o.why != whySurplus {
 			c.released.Add(1)
 		}
 	}
@@ -158,8 +159,8 @@ type statusStats struct {
 	takenDelay int64
 }
 
-// count records a delivery's outcome. It ignores claims that ended without a delivery.
-func (t *deliveryStats) count(o *outcome) {
+// countOutcome records a delivery's outcome. It ignores claims that ended without a delivery.
+func (t *deliveryStats) countOutcome(o *outcome) {
 	var status int16
 	switch o.kind {
 	case sent:

@@ -14,8 +14,8 @@ import (
 // limits, because its admissions are the easier ones to undo: a quota reservation ends with its claim, and a token can
 // be refunded.
 type tenantAdmissions struct {
-	s           *starter
-	refunds     map[takenToken]int // not stored yet
+	starter     *starter
+	refunds     map[takenToken]int // unused tokens that storeRefunds has yet to return
 	compactedAt time.Time
 	since       map[store.QuotaKey]time.Time // see store.QuotaUse
 	sinceReset  time.Time
@@ -33,9 +33,9 @@ const (
 	compactEvery = time.Second
 	// fullReadEvery is how often each quota is read from the beginning.
 	fullReadEvery = time.Minute
-	// earlyFor is how long the admission of a waiting job is valid. Most of an admission's cost is per tenant, so a fast
+	// earlyAdmissionTTL is how long the admission of a waiting job is valid. Most of an admission's cost is per tenant, so a fast
 	// worker also admits the jobs that it will start within half of that time.
-	earlyFor = 200 * time.Millisecond
+	earlyAdmissionTTL = 200 * time.Millisecond
 	// maxEarlyTenants bounds the locks that such jobs add.
 	maxEarlyTenants = 200
 )
@@ -50,7 +50,7 @@ func (j *Job) needsTenantAdmission(now time.Time) bool {
 }
 
 func (j *Job) admittedEarly(now time.Time) bool {
-	return !j.earlyAt.IsZero() && j.channel.clock.Elapsed(j.earlyAt, now) <= earlyFor
+	return !j.admittedEarlyAt.IsZero() && j.channel.clock.Elapsed(j.admittedEarlyAt, now) <= earlyAdmissionTTL
 }
 
 // admit releases the jobs that their tenants' limits refuse, and returns the rest.
@@ -68,6 +68,7 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 
 	err := t.admitOnce(ctx, jobs, time.Now().After(t.busyUntil))
 	if store.IsBusy(err) {
+		// Another session holds a tenant's lock. Hold that tenant's jobs, and try once more with the others.
 		t.busyUntil = time.Now().Add(skipLockFor)
 		if err := t.holdBusy(ctx, jobs); err != nil {
 			return jobs, err
@@ -80,31 +81,31 @@ func (t *tenantAdmissions) admit(ctx context.Context, jobs []*Job) ([]*Job, erro
 
 	return slices.DeleteFunc(jobs, func(j *Job) bool {
 		if j.stopped() {
-			t.s.e.jobs.finishStarting(j)
-			t.s.e.stop(j)
+			t.starter.engine.jobs.finishStarting(j)
+			t.starter.engine.stopJob(j)
 			return true
 		}
 
 		refused := j.needsTenantAdmission(now)
 		if refused {
-			t.s.abort([]*Job{j}, whySurplus)
+			t.starter.abort([]*Job{j}, whySurplus)
 		}
 		return refused
 	}), nil
 }
 
-// requests returns the jobs that need an admission and are not held, highest priority first.
-func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
-	tenants := t.s.e.cfg.Tenants
+// buildRequests returns the jobs that need an admission and are not held, highest priority first.
+func (t *tenantAdmissions) buildRequests(jobs []*Job) (pending []*Job, requests []tenant.Request) {
+	tenants := t.starter.engine.cfg.Tenants
 	now := time.Now()
 	for _, j := range slices.SortedStableFunc(slices.Values(jobs), byPriorityAndDueTime) {
-		r, needed := tenants.Request(j.Claimed, j.Token, tenants.Of(j.Tenant))
+		req, needed := tenants.Request(j.Claimed, j.Token, tenants.Of(j.Tenant))
 		if needed && !j.tenantAdmitted && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
-			if tenant.CountsCopies(r.Limits, j.Channel) {
-				r.Copies = tenant.Copies(j.Claimed)
+			if tenant.CountsCopies(req.Limits, j.Channel) {
+				req.Copies = tenant.Copies(j.Claimed)
 			}
 			pending = append(pending, j)
-			requests = append(requests, r)
+			requests = append(requests, req)
 		}
 	}
 
@@ -113,16 +114,16 @@ func (t *tenantAdmissions) requests(jobs []*Job) (pending []*Job, requests []ten
 
 // withEarly adds the waiting jobs that will start soon. Their payloads are not final, so their copies cannot be counted.
 func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) ([]*Job, []tenant.Request) {
-	tenants := t.s.e.cfg.Tenants
+	tenants := t.starter.engine.cfg.Tenants
 	now := time.Now()
 	limits := make(map[string]*store.TenantLimits) // a decision needs one version of each tenant's limits
-	for _, r := range requests {
-		limits[r.Tenant] = r.Limits
+	for _, req := range requests {
+		limits[req.Tenant] = req.Limits
 	}
 
-	within := func(*channelState) time.Duration { return earlyFor / 2 }
+	within := func(*channelState) time.Duration { return earlyAdmissionTTL / 2 }
 	wanted := func(j *Job) bool { return j.needsTenantAdmission(now) }
-	for _, j := range t.s.e.jobs.waitingAhead(2*startBatch, now, within, wanted) {
+	for _, j := range t.starter.engine.jobs.waitingAhead(2*startBatch, now, within, wanted) {
 		if _, known := limits[j.Tenant]; !known {
 			if len(limits) >= maxEarlyTenants {
 				continue
@@ -130,11 +131,11 @@ func (t *tenantAdmissions) withEarly(pending []*Job, requests []tenant.Request) 
 			limits[j.Tenant] = tenants.Of(j.Tenant)
 		}
 
-		r, needed := tenants.Request(j.Claimed, j.Token, limits[j.Tenant])
-		r.Early = true
-		if needed && !tenant.CountsCopies(r.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
+		req, needed := tenants.Request(j.Claimed, j.Token, limits[j.Tenant])
+		req.Early = true
+		if needed && !tenant.CountsCopies(req.Limits, j.Channel) && !tenants.Held(j.Tenant, j.Channel, j.Priority, now) {
 			pending = append(pending, j)
-			requests = append(requests, r)
+			requests = append(requests, req)
 		}
 	}
 
@@ -148,13 +149,13 @@ func (t *tenantAdmissions) decide(ctx context.Context, requests []tenant.Request
 		t.sinceReset = time.Now()
 	}
 
-	e := t.s.e
+	e := t.starter.engine
 	state = tenant.StateFor(requests...)
 	for key, use := range state.Quotas {
 		use.Since = t.since[key]
 	}
 
-	ctx, cancel := e.call(ctx)
+	ctx, cancel := e.callContext(ctx)
 	defer cancel()
 
 	err = e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
@@ -174,7 +175,7 @@ func (t *tenantAdmissions) decide(ctx context.Context, requests []tenant.Request
 
 // admitOnce runs one admission. It marks the admitted jobs and holds the tenants of the others.
 func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly bool) error {
-	pending, requests := t.requests(jobs)
+	pending, requests := t.buildRequests(jobs)
 	if len(pending) == 0 {
 		return nil
 	}
@@ -206,18 +207,18 @@ func (t *tenantAdmissions) admitOnce(ctx context.Context, jobs []*Job, withEarly
 			j.tenantAdmitted = true
 		}
 	}
-	t.s.e.jobs.setAdmittedEarly(early, now)
+	t.starter.engine.jobs.setAdmittedEarly(early, now)
 
 	if len(state.Quotas) > 0 && now.Sub(t.compactedAt) >= compactEvery {
 		t.compactedAt = now
-		signal(t.s.e.usageRead)
+		signal(t.starter.engine.usageRead)
 	}
 	return nil
 }
 
 // refuse makes a refused job wait, or holds all jobs that the same limit would refuse.
 func (t *tenantAdmissions) refuse(j *Job, req tenant.Request, wait time.Duration, now time.Time) {
-	e := t.s.e
+	e := t.starter.engine
 	switch {
 	case req.WaitsFor != "":
 		j.verdict = presend.Verdict{
@@ -239,7 +240,7 @@ func (t *tenantAdmissions) refuse(j *Job, req tenant.Request, wait time.Duration
 		e.cfg.Tenants.HoldRefused(&req, now.Add(min(wait, time.Hour)))
 		e.jobs.restartPartition(j)
 	default:
-		t.hold(req.Limits, req.Priority, now.Add(wait))
+		t.holdTenant(req.Limits, req.Priority, now.Add(wait))
 	}
 }
 
@@ -248,44 +249,44 @@ func (cj *claimedJobs) setAdmittedEarly(jobs []*Job, at time.Time) {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()
 	for _, j := range jobs {
-		j.earlyAt = at
+		j.admittedEarlyAt = at
 	}
 }
 
-// hold holds a tenant's jobs of the given and lower priorities on all channels, and schedules a claim for the end.
-func (t *tenantAdmissions) hold(limits *store.TenantLimits, priority int16, until time.Time) {
+// holdTenant holds a tenant's jobs of the given and lower priorities on all channels, and schedules a claim for the end.
+func (t *tenantAdmissions) holdTenant(limits *store.TenantLimits, priority int16, until time.Time) {
 	for p := int16(low); p <= max(priority, normal); p++ { // NORMAL and LOW resume together, so that NORMAL goes first
-		t.s.e.cfg.Tenants.Hold(limits, "", p, until)
+		t.starter.engine.cfg.Tenants.Hold(limits, "", p, until)
 	}
 
 	select {
-	case t.s.e.claimer.dueTimes <- until:
+	case t.starter.engine.claimer.dueTimes <- until:
 	default:
 	}
 }
 
 // holdBusy holds the tenants and budgets whose locks another session has, so that a frozen process delays no other jobs.
 func (t *tenantAdmissions) holdBusy(ctx context.Context, jobs []*Job) error {
-	e := t.s.e
-	_, requests := t.requests(jobs)
+	e := t.starter.engine
+	_, requests := t.buildRequests(jobs)
 	locks := make([]int64, len(requests))
-	for i, r := range requests {
-		locks[i] = e.cfg.Store.TenantLock(r.Tenant)
+	for i, req := range requests {
+		locks[i] = e.cfg.Store.TenantLock(req.Tenant)
 	}
 
-	ctx, cancel := e.call(ctx)
+	ctx, cancel := e.callContext(ctx)
 	defer cancel()
 
 	budgetLock := e.cfg.Store.TenantLock(store.AllTenants)
 
 	// The locks that were found busy count even if the transaction then failed.
 	busy, err := e.cfg.Store.BusyKeys(ctx, e.cfg.Pool, append(locks, budgetLock))
-	for i, r := range requests {
-		if r.Budgets != nil && slices.Contains(busy, budgetLock) {
-			e.cfg.Tenants.HoldBudget(r.Budgets, r.Channel, r.Priority, time.Now().Add(busyWait))
+	for i, req := range requests {
+		if req.Budgets != nil && slices.Contains(busy, budgetLock) {
+			e.cfg.Tenants.HoldBudget(req.Budgets, req.Channel, req.Priority, time.Now().Add(busyWait))
 		}
 		if slices.Contains(busy, locks[i]) {
-			t.hold(r.Limits, high, time.Now().Add(busyWait))
+			t.holdTenant(req.Limits, high, time.Now().Add(busyWait))
 		}
 	}
 
@@ -312,13 +313,13 @@ func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
 	}
 	defer clear(t.refunds)
 
-	e := t.s.e
+	e := t.starter.engine
 	state := tenant.StateFor()
 	for token := range t.refunds {
 		state.Rates[token.tenant] = &store.RateBucket{}
 	}
 
-	ctx, cancel := e.call(ctx)
+	ctx, cancel := e.callContext(ctx)
 	defer cancel()
 
 	err := e.cfg.Store.AdmitTenants(ctx, e.cfg.AdmitPool, state, func() store.QuotaChanges {
@@ -334,7 +335,7 @@ func (t *tenantAdmissions) storeRefunds(ctx context.Context) {
 
 	for name := range state.Rates {
 		if limits := e.cfg.Tenants.Of(name); limits != nil {
-			t.hold(limits, high, time.Now())
+			t.holdTenant(limits, high, time.Now())
 		}
 	}
 }
@@ -344,7 +345,7 @@ func (c *claimer) refreshLimits(ctx context.Context, ch *channelState) error {
 	if !ch.skippedTenant.Swap(false) {
 		return nil
 	}
-	ctx, cancel := c.e.call(ctx)
+	ctx, cancel := c.engine.callContext(ctx)
 	defer cancel()
 	return ch.limits.Refresh(ctx)
 }

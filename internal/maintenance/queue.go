@@ -12,11 +12,11 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// A task's first statement changes up to batch rows, and each further one twice as many, up to maxBatch. While an old
+// A task's first statement changes up to firstBatch rows, and each further one twice as many, up to maxBatch. While an old
 // snapshot keeps the index entries of the changed rows, every statement reads them again, so large work needs few statements.
 const (
-	batch    = 500
-	maxBatch = 8000
+	firstBatch = 500
+	maxBatch   = 8000
 )
 
 // Call runs one database call under the caller's timeout and connection budget.
@@ -67,10 +67,10 @@ type Changes struct {
 // Tasks returns the queue's tasks.
 func (q Queue) Tasks() []Task {
 	return []Task{
-		{Name: "recovery", Every: q.Every, Step: q.recover},
-		{Name: "expiry", Every: q.Every, Step: q.expiry()},
-		{Name: "redrives", Every: q.Every, Step: q.redrive, Wake: q.NewRedrive},
-		{Name: "sweeps", Every: q.Every, Step: q.sweep, Wake: q.NewSweep},
+		{Name: "recovery", Every: q.Every, Step: q.recoverClaims},
+		{Name: "expiry", Every: q.Every, Step: q.expiryStep()},
+		{Name: "redrives", Every: q.Every, Step: q.advanceRedrives, Wake: q.NewRedrive},
+		{Name: "sweeps", Every: q.Every, Step: q.advanceSweeps, Wake: q.NewSweep},
 		{Name: "cancellations", Every: 10 * q.Every, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
 		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneCursors)},
@@ -94,23 +94,23 @@ func (q Queue) Tasks() []Task {
 	}
 }
 
-// recover ends expired claims.
-func (q Queue) recover(ctx context.Context) time.Duration {
+// recoverClaims ends expired claims.
+func (q Queue) recoverClaims(ctx context.Context) time.Duration {
 	var done Changes
-	q.repeat(ctx, "worker.recovery_failed", func(ctx context.Context, limit int) (int, error) {
-		r, err := q.Store.Recover(ctx, q.Pool, limit, q.Events)
+	q.runBatches(ctx, "worker.recovery_failed", func(ctx context.Context, limit int) (int, error) {
+		recovered, err := q.Store.Recover(ctx, q.Pool, limit, q.Events)
 		if err != nil {
 			return 0, err
 		}
 
-		done.Requeued += len(r.Requeued)
-		done.DeadLettered += len(r.DeadLettered)
+		done.Requeued += len(recovered.Requeued)
+		done.DeadLettered += len(recovered.DeadLettered)
 
-		for _, d := range r.DeadLettered {
+		for _, d := range recovered.DeadLettered {
 			q.Logger.Warn("job.dead_letter", "jobId", d.ID, "attempt", d.Attempt, "reason", d.Reason)
 		}
 
-		return len(r.Requeued) + len(r.DeadLettered) + r.Cancelled, nil
+		return len(recovered.Requeued) + len(recovered.DeadLettered) + recovered.Cancelled, nil
 	})
 
 	if done != (Changes{}) {
@@ -120,22 +120,22 @@ func (q Queue) recover(ctx context.Context) time.Duration {
 	return Idle
 }
 
-// expiry returns the step that fails expired jobs. It also scans the queue for jobs that are past their policy's expiry, which
-// no index has. Each step continues the scan for a hundredth of the interval. If it finds any, the next step follows soon and
-// ends them.
-func (q Queue) expiry() func(context.Context) time.Duration {
+// expiryStep returns the step that fails expired jobs. It also scans the queue for jobs that are past their policy's
+// expiry, which no index has. Each step continues the scan for a hundredth of the interval. If it finds any, the next step
+// follows soon and ends them.
+func (q Queue) expiryStep() func(context.Context) time.Duration {
 	scanFor := q.Every / 100
 	var after uuid.UUID
 
 	return func(ctx context.Context) time.Duration {
-		if byPolicy := q.expire(ctx); !byPolicy {
+		if byPolicy := q.expireJobs(ctx); !byPolicy {
 			return Idle
 		}
 
 		wait := Idle
 		began := time.Now()
-		q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
-			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*batch)
+		q.runBatches(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
+			stale, next, err := q.Store.FindStale(ctx, q.Pool, after, 4*firstBatch)
 			after = next
 			if err != nil {
 				return 0, err
@@ -151,16 +151,16 @@ func (q Queue) expiry() func(context.Context) time.Duration {
 			if next == uuid.Nil || time.Since(began) > scanFor {
 				return 0, nil
 			}
-			return limit, nil // makes repeat continue
+			return limit, nil // a full batch makes runBatches continue
 		})
 
 		return wait
 	}
 }
 
-// expire fails pending jobs that are past their stored expiry, and reports whether any policy has an expiry.
-func (q Queue) expire(ctx context.Context) (byPolicy bool) {
-	q.repeat(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
+// expireJobs fails pending jobs that are past their stored expiry, and reports whether any policy has an expiry.
+func (q Queue) expireJobs(ctx context.Context) (byPolicy bool) {
+	q.runBatches(ctx, "worker.expiry_failed", func(ctx context.Context, limit int) (int, error) {
 		expired, inUse, err := q.Store.Expire(ctx, q.Pool, limit, q.Events)
 		byPolicy = inUse
 		q.Changed(Changes{Expired: len(expired.IDs), Isolated: expired.Isolated})
@@ -179,7 +179,7 @@ func (q Queue) sweepWorkers() func(context.Context) time.Duration {
 	var last time.Time
 	return func(ctx context.Context) time.Duration {
 		var overdue bool
-		q.repeat(ctx, "worker.sweep_failed", func(ctx context.Context, _ int) (int, error) {
+		q.runBatches(ctx, "worker.sweep_failed", func(ctx context.Context, _ int) (int, error) {
 			began := time.Now()
 			var previous time.Duration
 			if !last.IsZero() {
@@ -213,23 +213,24 @@ func (q Queue) compactUsage() func(context.Context) time.Duration {
 // prune returns a step that repeats remove until nothing is left. failure is the log event for an error.
 func (q Queue) prune(failure string, remove func(context.Context, *pgxpool.Pool, int) (int, error)) func(context.Context) time.Duration {
 	return func(ctx context.Context) time.Duration {
-		q.repeat(ctx, failure, func(ctx context.Context, limit int) (int, error) { return remove(ctx, q.Pool, limit) })
+		q.runBatches(ctx, failure, func(ctx context.Context, limit int) (int, error) { return remove(ctx, q.Pool, limit) })
 		return Idle
 	}
 }
 
-// repeat runs a statement until it changes fewer rows than its limit or fails.
-func (q Queue) repeat(ctx context.Context, failure string, statement func(ctx context.Context, limit int) (rows int, err error)) {
-	limit := batch
+// runBatches runs a statement until it changes fewer rows than its limit or fails.
+func (q Queue) runBatches(ctx context.Context, failure string, statement func(ctx context.Context, limit int) (rows int, err error)) {
+	limit := firstBatch
 	more := true
 	for more && ctx.Err() == nil {
 		timing.Sleep(ctx, q.OutageDelay())
-		err := q.Call(ctx, func(call context.Context) error {
-			if ctx.Err() != nil || q.OutageDelay() > 0 { // either may have changed while the call was queued
+		err := q.Call(ctx, func(callCtx context.Context) error {
+			// A shutdown or an outage may have begun while the call waited for its turn.
+			if ctx.Err() != nil || q.OutageDelay() > 0 {
 				return nil
 			}
 
-			rows, err := statement(call, limit)
+			rows, err := statement(callCtx, limit)
 			if err != nil {
 				return err
 			}

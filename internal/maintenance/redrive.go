@@ -12,8 +12,8 @@ import (
 // redriveRetry is the wait after a failed step, or after finding a redrive locked by another worker.
 const redriveRetry = time.Second
 
-// redrive advances each running redrive by one batch.
-func (q Queue) redrive(ctx context.Context) time.Duration {
+// advanceRedrives advances each running redrive by one batch.
+func (q Queue) advanceRedrives(ctx context.Context) time.Duration {
 	var running []store.RunningRedrive
 	err := q.Call(ctx, func(ctx context.Context) (err error) {
 		running, err = q.Store.RunningRedrives(ctx, q.Pool)
@@ -57,7 +57,7 @@ func (q Queue) stepRedrive(ctx context.Context, id uuid.UUID) time.Duration {
 
 // requeueBatch tries smaller and smaller batches until one succeeds. If that isolates a bad row, it stops the redrive.
 func (q Queue) requeueBatch(ctx context.Context, id uuid.UUID) (store.RedriveStep, error) {
-	for limit := batch; ; limit = max(1, limit/4) {
+	for limit := firstBatch; ; limit = max(1, limit/4) {
 		var done store.RedriveStep
 		err := q.Call(ctx, func(ctx context.Context) (err error) {
 			done, err = q.Store.StepRedrive(ctx, q.Pool, id, limit)

@@ -48,8 +48,8 @@ type RequestEvents struct {
 // Start stores the option, which must precede the worker's first claim. It retries until it succeeds or ctx ends.
 func (r RequestEvents) Start(ctx context.Context) error {
 	for tries := 1; ctx.Err() == nil; tries++ {
-		call, cancel := context.WithTimeout(ctx, 15*time.Second)
-		err := r.Store.StartRequestEvents(call, r.Pool)
+		callCtx, cancel := context.WithTimeout(ctx, 15*time.Second)
+		err := r.Store.StartRequestEvents(callCtx, r.Pool)
 		cancel()
 
 		if err == nil {
@@ -67,8 +67,8 @@ func (r RequestEvents) Start(ctx context.Context) error {
 func (r RequestEvents) Run(ctx context.Context) {
 	var pace searchPace
 	step := func(ctx context.Context) time.Duration {
-		next, searched := r.pass(ctx)
-		timing.Sleep(ctx, pace.rest(searched)) // regardless of wakes
+		next, searchTook := r.runPass(ctx)
+		timing.Sleep(ctx, pace.pauseAfter(searchTook)) // a wake-up would cut a returned delay short
 		return next
 	}
 
@@ -85,8 +85,8 @@ func (r RequestEvents) Run(ctx context.Context) {
 // searchPace limits the share of time that a repeated search takes.
 type searchPace struct{ previous time.Duration }
 
-// rest returns the pause after a search. It ignores a single slow search, and the time that requestPause allows for.
-func (p *searchPace) rest(took time.Duration) time.Duration {
+// pauseAfter returns the pause after a search. It ignores a single slow search, and the time that requestPause allows for.
+func (p *searchPace) pauseAfter(took time.Duration) time.Duration {
 	usual := min(took, p.previous)
 	p.previous = took
 	return min(max(0, searchRest*usual-requestPause), maxSearchRest)
@@ -94,12 +94,13 @@ func (p *searchPace) rest(took time.Duration) time.Duration {
 
 // Step makes one pass over the finished jobs.
 func (r RequestEvents) Step(ctx context.Context) time.Duration {
-	next, _ := r.pass(ctx)
+	next, _ := r.runPass(ctx)
 	return next
 }
 
-// pass begins with a read, so that an idle worker writes nothing. It also returns how long that took.
-func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) {
+// runPass publishes the pending events. It searches first, so that an idle worker writes nothing, and also
+// returns how long the search took.
+func (r RequestEvents) runPass(ctx context.Context) (next, searchTook time.Duration) {
 	began := time.Now()
 	backlog, err := r.search(ctx)
 	if err != nil {
@@ -107,9 +108,9 @@ func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) 
 		return Idle, 0
 	}
 
-	searched = time.Since(began)
+	searchTook = time.Since(began)
 	if !backlog.Waiting {
-		return Idle, searched
+		return Idle, searchTook
 	}
 
 	next, err = r.publishAll(ctx, backlog.After)
@@ -117,7 +118,7 @@ func (r RequestEvents) pass(ctx context.Context) (next, searched time.Duration) 
 		r.backOff(ctx, err)
 		return Idle, 0
 	}
-	return next, searched
+	return next, searchTook
 }
 
 // publishAll writes the events of all finished jobs after a cursor, and returns how soon there may be more.
@@ -148,7 +149,7 @@ func (r RequestEvents) publishAll(ctx context.Context, after uuid.UUID) (time.Du
 	return next, nil
 }
 
-// backOff logs a failed pass, and sleeps regardless of wakes.
+// backOff logs a failed pass, and pauses. A wake-up does not end the pause.
 func (r RequestEvents) backOff(ctx context.Context, err error) {
 	r.logFailure(ctx, err)
 	timing.Sleep(ctx, min(r.Every, time.Second))
@@ -186,7 +187,7 @@ func (r RequestEvents) logFailure(ctx context.Context, err error) {
 // expireRequestEvents turns request events off once no worker has published them for store.RequestEventsGrace. It then
 // deletes the jobs that were listed for them.
 func (q Queue) expireRequestEvents(ctx context.Context) {
-	q.repeat(ctx, "worker.request_events_failed", func(ctx context.Context, limit int) (int, error) {
+	q.runBatches(ctx, "worker.request_events_failed", func(ctx context.Context, limit int) (int, error) {
 		stopped, deleted, err := q.Store.ExpireRequestEvents(ctx, q.Pool, limit)
 		if stopped {
 			q.Logger.Warn("worker.request_events_stopped", "graceMs", store.RequestEventsGrace.Milliseconds())

@@ -10,11 +10,11 @@ import (
 // sweepRetry is the wait after a failed batch, or after finding nothing that can advance.
 const sweepRetry = time.Second
 
-// sweep advances each purge, and each cancellation or resumption of a large group, by one batch.
-func (q Queue) sweep(ctx context.Context) time.Duration {
+// advanceSweeps advances each purge, and each cancellation or resumption of a large group, by one batch.
+func (q Queue) advanceSweeps(ctx context.Context) time.Duration {
 	var groups []store.GroupKey
 	var purges []string
-	q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
+	q.runBatches(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 		var err error
 		groups, purges, err = q.Store.Sweeps(ctx, q.Pool)
 		return 0, err
@@ -28,7 +28,7 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 	more := false
 	failed := false
 	for _, g := range groups {
-		q.repeat(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
+		q.runBatches(ctx, "worker.group_failed", func(ctx context.Context, _ int) (int, error) {
 			done, err := q.Store.SweepGroup(ctx, q.Pool, g)
 			q.Changed(Changes{Resumed: done.Resumed})
 			more = more || done.More
@@ -40,7 +40,7 @@ func (q Queue) sweep(ctx context.Context) time.Duration {
 	}
 
 	for _, tenant := range purges {
-		q.repeat(ctx, "worker.purge_failed", func(ctx context.Context, _ int) (int, error) {
+		q.runBatches(ctx, "worker.purge_failed", func(ctx context.Context, _ int) (int, error) {
 			advanced, err := q.Store.ContinuePurge(ctx, q.Pool, tenant)
 			if err != nil {
 				return 0, err

@@ -36,7 +36,7 @@ func TestLargeWorkTakesFewStatements(t *testing.T) {
 	q.Call = func(ctx context.Context, call func(context.Context) error) error { return call(ctx) }
 	left := 30_000
 	var limits []int
-	q.repeat(t.Context(), "", func(_ context.Context, limit int) (int, error) {
+	q.runBatches(t.Context(), "", func(_ context.Context, limit int) (int, error) {
 		rows := min(left, limit)
 		left, limits = left-rows, append(limits, limit)
 		return rows, nil
@@ -51,6 +51,6 @@ func TestOnlyRepeatedlySlowSearchesRest(t *testing.T) {
 	for _, c := range []struct{ took, rest time.Duration }{
 		{ms, 0}, {ms, 0}, {time.Second, 0}, {ms, 0}, {100 * ms, 0}, {100 * ms, 880 * ms}, {time.Minute, 880 * ms}, {time.Minute, 10 * time.Second}, {ms, 0},
 	} {
-		require.Equal(t, c.rest, pace.rest(c.took))
+		require.Equal(t, c.rest, pace.pauseAfter(c.took))
 	}
 }

@@ -19,13 +19,13 @@ import (
 
 // Batch is a set of requests that are stored in one transaction. It can be stored only once.
 type Batch struct {
-	p        *Producer
+	producer *Producer
 	results  []Result
 	jobs     []store.NewJob // valid jobs that have no result yet
 	indexes  []int          // index of each job's result
 	refused  *Batch         // invalid jobs that may still be replays
 	replaces bool           // some jobs replace their group
-	dueIn    int64          // the transaction, if it stored a due job that was not handed to a worker
+	dueTxID  int64          // the transaction's ID, if it stored a due job that was not handed to a worker
 
 	mayWait bool // it has a transaction of its own, so it may wait for other batches
 	locks   []backlogLock
@@ -34,8 +34,8 @@ type Batch struct {
 // NewBatch builds a batch of n requests. request returns each one's job, or why it is invalid. If it returns both, the
 // error applies only if the job is not a replay.
 func (p *Producer) NewBatch(n int, request func(i int) (store.NewJob, error)) *Batch {
-	b := &Batch{p: p, results: make([]Result, n), jobs: make([]store.NewJob, 0, n), indexes: make([]int, 0, n)}
-	b.refused = &Batch{p: p, results: b.results}
+	b := &Batch{producer: p, results: make([]Result, n), jobs: make([]store.NewJob, 0, n), indexes: make([]int, 0, n)}
+	b.refused = &Batch{producer: p, results: b.results}
 	for i := range n {
 		job, err := request(i)
 		b.results[i].Err = err
@@ -71,8 +71,8 @@ func (b *Batch) Commit(ctx context.Context) ([]Result, error) {
 		return nil, err
 	}
 
-	if b.dueIn != 0 {
-		b.p.cfg.Wake(ctx)
+	if b.dueTxID != 0 {
+		b.producer.cfg.Wake(ctx)
 	}
 	return b.results, nil
 }
@@ -82,7 +82,7 @@ func (b *Batch) StoreIn(ctx context.Context, tx store.Querier) ([]Result, error)
 	if err := b.store(ctx, tx, 0); err != nil {
 		return nil, err
 	}
-	if err := b.replace(ctx, tx); err != nil {
+	if err := b.replaceGroups(ctx, tx); err != nil {
 		return nil, err
 	}
 	return b.results, nil
@@ -90,8 +90,8 @@ func (b *Batch) StoreIn(ctx context.Context, tx store.Querier) ([]Result, error)
 
 // WakeAfterCommit wakes workers once the transaction of [Batch.StoreIn] has committed, if it stored due jobs.
 func (b *Batch) WakeAfterCommit(ctx context.Context) {
-	if b.dueIn != 0 {
-		b.p.commits.watch(ctx, b.dueIn)
+	if b.dueTxID != 0 {
+		b.producer.commits.watch(ctx, b.dueTxID)
 	}
 }
 
@@ -104,8 +104,9 @@ func (b *Batch) store(ctx context.Context, tx store.Querier, lockWait time.Durat
 		return err
 	}
 
+	// A request that is invalid now may have been accepted earlier. Repeating it must still succeed.
 	if b.refused != nil && len(b.refused.jobs) > 0 {
-		if err := b.refused.replay(ctx, tx); err != nil {
+		if err := b.refused.resolveReplays(ctx, tx); err != nil {
 			return err
 		}
 	}
@@ -151,7 +152,7 @@ func (b *Batch) sortByKey() {
 	})
 
 	if !slices.IsSorted(order) {
-		b.keep(order)
+		b.keepPositions(order)
 	}
 }
 
@@ -164,8 +165,8 @@ func (b *Batch) allPositions() []int {
 	return positions
 }
 
-// keep retains the jobs at the given positions, in that order.
-func (b *Batch) keep(positions []int) {
+// keepPositions retains the jobs at the given positions, in that order.
+func (b *Batch) keepPositions(positions []int) {
 	jobs := make([]store.NewJob, len(positions))
 	indexes := make([]int, len(positions))
 	for to, from := range positions {
@@ -180,7 +181,7 @@ func (b *Batch) keep(positions []int) {
 // querier returns tx, or the pool if tx is nil.
 func (b *Batch) querier(tx store.Querier) store.Querier {
 	if tx == nil {
-		return b.p.cfg.Pool
+		return b.producer.cfg.Pool
 	}
 	return tx
 }
@@ -191,17 +192,20 @@ func (b *Batch) insert(ctx context.Context, tx store.Querier, lockWait time.Dura
 		return b.insertInSteps(ctx, tx)
 	}
 	if tx != nil { // no handoff, because the caller may still roll back
-		return b.p.cfg.Store.Insert(ctx, tx, b.jobs, b.indexes)
+		return b.producer.cfg.Store.Insert(ctx, tx, b.jobs, b.indexes)
 	}
 
-	handoff := b.p.cfg.Workers.Reserve(b.jobs)
+	handoff := b.producer.cfg.Workers.Reserve(b.jobs)
 	if handoff == nil {
 		return b.insertCommitted(ctx, store.Handoff{}, lockWait)
 	}
 
 	var inserted []store.Inserted
-	err := guard.Call(b.p.cfg.Logger, "Schedule", func() (err error) { // a panic would leave the worker's capacity reserved
-		inserted, err = b.insertCommitted(ctx, handoff.To, sharedLockWait) // short wait, for the same reason
+
+	// The worker's capacity stays reserved until Finish. The insert therefore waits only briefly for locks, and a panic
+	// is turned into an error.
+	err := guard.Call(b.producer.cfg.Logger, "Schedule", func() (err error) {
+		inserted, err = b.insertCommitted(ctx, handoff.To, sharedLockWait)
 		return err
 	})
 
@@ -215,7 +219,7 @@ func (b *Batch) insert(ctx context.Context, tx store.Querier, lockWait time.Dura
 // insertCommitted inserts the jobs in a transaction of its own.
 func (b *Batch) insertCommitted(ctx context.Context, to store.Handoff, lockWait time.Duration) (inserted []store.Inserted, err error) {
 	err = dbpool.RetryConflicts(ctx, func() error {
-		inserted, err = b.p.cfg.Store.InsertCommitted(ctx, b.p.cfg.Pool, b.jobs, b.indexes, to, lockWait)
+		inserted, err = b.producer.cfg.Store.InsertCommitted(ctx, b.producer.cfg.Pool, b.jobs, b.indexes, to, lockWait)
 		return err
 	})
 	return inserted, err
@@ -229,7 +233,7 @@ func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) ([]store.In
 	}
 
 	var inserted []store.Inserted
-	err := dbpool.InTx(ctx, b.p.cfg.Pool, b.p.cfg.Store, func(tx store.Querier) (err error) {
+	err := dbpool.InTx(ctx, b.producer.cfg.Pool, b.producer.cfg.Store, func(tx store.Querier) (err error) {
 		inserted, err = b.insertWithinCaps(ctx, tx)
 		return err
 	})
@@ -243,15 +247,15 @@ func (b *Batch) insertInSteps(ctx context.Context, tx store.Querier) ([]store.In
 func (b *Batch) insertWithinCaps(ctx context.Context, tx store.Querier) ([]store.Inserted, error) {
 	fit, err := b.withinCaps(ctx, tx)
 	if err != nil {
-		return nil, b.p.explainMissing("Payload", err)
+		return nil, b.producer.explainMissing("Payload", err)
 	}
 	if len(fit.jobs) == 0 {
 		return make([]store.Inserted, len(b.results)), nil
 	}
 
-	inserted, err := b.p.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
+	inserted, err := b.producer.cfg.Store.InsertInSteps(ctx, tx, fit.jobs, fit.indexes)
 	if err != nil {
-		return nil, b.p.explainMissing("Payload", err)
+		return nil, b.producer.explainMissing("Payload", err)
 	}
 
 	missing := len(b.results) - len(inserted)
@@ -270,11 +274,11 @@ func (b *Batch) resolveInserted(inserted []store.Inserted) {
 
 		b.results[index] = Result{ID: in.ID, New: &b.jobs[i], Inserted: in}
 		if !in.HandedOff && !in.NextAttemptAt.After(in.CreatedAt) {
-			b.dueIn = in.Transaction
+			b.dueTxID = in.Transaction
 		}
 	}
 
-	b.keep(rest)
+	b.keepPositions(rest)
 }
 
 // resolveExisting sets the results of jobs that were skipped because of a duplicate key, an invalid time or a
@@ -294,7 +298,7 @@ func (b *Batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 		taken := found.ID != uuid.Nil
 		switch {
 		case taken && !fingerprint.Same(found, &b.jobs[i]):
-			result.Err = b.p.cfg.ErrKeyReused
+			result.Err = b.producer.cfg.ErrKeyReused
 		case taken:
 			result.ID = found.ID
 			result.Replayed = true
@@ -312,19 +316,19 @@ func (b *Batch) resolveExisting(ctx context.Context, tx store.Querier) error {
 }
 
 func (b *Batch) readBack(ctx context.Context, q store.Querier) (existing []store.ExistingJob, err error) {
-	if q != store.Querier(b.p.cfg.Pool) { // a conflict aborts the caller's transaction, so do not retry
-		return b.p.cfg.Store.ReadBack(ctx, q, b.jobs)
+	if q != store.Querier(b.producer.cfg.Pool) { // a conflict aborts the caller's transaction, so do not retry
+		return b.producer.cfg.Store.ReadBack(ctx, q, b.jobs)
 	}
 
 	err = dbpool.RetryConflicts(ctx, func() error {
-		existing, err = b.p.cfg.Store.ReadBack(ctx, q, b.jobs)
+		existing, err = b.producer.cfg.Store.ReadBack(ctx, q, b.jobs)
 		return err
 	})
 	return existing, err
 }
 
-// replay resolves invalid requests that match an existing job. The others keep their errors.
-func (b *Batch) replay(ctx context.Context, tx store.Querier) error {
+// resolveReplays resolves invalid requests that match an existing job. The others keep their errors.
+func (b *Batch) resolveReplays(ctx context.Context, tx store.Querier) error {
 	q := b.querier(tx)
 	existing, err := b.readBack(ctx, q)
 	if err != nil {
@@ -354,7 +358,7 @@ func (b *Batch) readReplayed(ctx context.Context, q store.Querier, indexes []int
 		ids[i] = b.results[index].ID
 	}
 
-	rows, err := b.p.cfg.Store.Jobs(ctx, q, nil, ids...)
+	rows, err := b.producer.cfg.Store.Jobs(ctx, q, nil, ids...)
 	if err != nil {
 		return err
 	}
@@ -370,8 +374,8 @@ func (b *Batch) readReplayed(ctx context.Context, q store.Querier, indexes []int
 	return nil
 }
 
-// replace cancels the earlier jobs of each group in which a notification with Replace was newly stored.
-func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
+// replaceGroups cancels the earlier jobs of each group in which a notification with Replace was newly stored.
+func (b *Batch) replaceGroups(ctx context.Context, tx store.Querier) error {
 	if !b.replaces {
 		return nil
 	}
@@ -380,17 +384,17 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 	first := make(map[store.GroupKey]*Result)
 	keep := make(map[store.GroupKey][]uuid.UUID)
 	for i := range b.results {
-		r := &b.results[i]
+		result := &b.results[i]
 		switch {
-		case r.New != nil:
-			g := store.GroupKey{Tenant: r.New.Tenant, Name: r.New.Group}
-			keep[g] = append(keep[g], r.ID, r.Inserted.FallbackID)
-			if r.New.Replace && first[g] == nil {
-				first[g] = r
+		case result.New != nil:
+			group := store.GroupKey{Tenant: result.New.Tenant, Name: result.New.Group}
+			keep[group] = append(keep[group], result.ID, result.Inserted.FallbackID)
+			if result.New.Replace && first[group] == nil {
+				first[group] = result
 			}
-		case r.Existing != nil:
-			g := store.GroupKey{Tenant: r.Existing.Tenant, Name: r.Existing.Group}
-			keep[g] = append(keep[g], r.ID, r.Existing.FallbackID)
+		case result.Existing != nil:
+			group := store.GroupKey{Tenant: result.Existing.Tenant, Name: result.Existing.Group}
+			keep[group] = append(keep[group], result.ID, result.Existing.FallbackID)
 		}
 	}
 
@@ -398,19 +402,19 @@ func (b *Batch) replace(ctx context.Context, tx store.Querier) error {
 		return cmp.Or(cmp.Compare(x.Tenant, y.Tenant), cmp.Compare(x.Name, y.Name))
 	}
 
-	for _, g := range slices.SortedFunc(maps.Keys(first), lockOrder) {
-		replaced, inFlight, err := b.p.cfg.Store.ReplaceGroup(ctx, tx, g, keep[g])
+	for _, group := range slices.SortedFunc(maps.Keys(first), lockOrder) {
+		replaced, inFlight, err := b.producer.cfg.Store.ReplaceGroup(ctx, tx, group, keep[group])
 		if err != nil {
 			return err
 		}
 
-		digests, err := b.p.cfg.Store.MixedDigestsInFlight(ctx, tx, g, math.MaxInt32)
+		digests, err := b.producer.cfg.Store.MixedDigestsInFlight(ctx, tx, group, math.MaxInt32)
 		if err != nil {
 			return err
 		}
 
-		first[g].Replaced = replaced
-		first[g].InFlight = inFlight + digests
+		first[group].Replaced = replaced
+		first[group].InFlight = inFlight + digests
 	}
 
 	return nil

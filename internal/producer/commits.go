@@ -21,8 +21,8 @@ const (
 // commitWatcher wakes workers when callers' transactions commit. A NOTIFY in those transactions would serialize their
 // commits, so it asks for their status from another connection. It has a goroutine only while it watches one.
 type commitWatcher struct {
-	ended func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error)
-	wake  func(ctx context.Context)
+	findEnded func(ctx context.Context, ids []int64) (ended []int64, anyCommitted bool, err error)
+	wake      func(ctx context.Context)
 
 	mu      sync.Mutex
 	open    []watchedTx // oldest first
@@ -33,7 +33,7 @@ type commitWatcher struct {
 type watchedTx struct {
 	id    int64
 	since time.Time
-	ctx   context.Context // of the call that stored its job, for the pool's hooks
+	ctx   context.Context // the context of the call that stored its job, for the pool's hooks
 }
 
 // watch starts to watch the transaction with the given ID. It does not block.
@@ -77,7 +77,7 @@ func (w *commitWatcher) check() (done []int64) {
 	ctx, cancel := context.WithTimeout(callerCtx, watchFor)
 	defer cancel()
 
-	done, anyCommitted, err := w.ended(ctx, ids)
+	done, anyCommitted, err := w.findEnded(ctx, ids)
 	if err != nil {
 		return ids
 	}

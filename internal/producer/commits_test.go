@@ -28,7 +28,7 @@ func inBubble(t *testing.T, test func(t *testing.T, w *watched)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := new(watched)
 		w.wake = func(context.Context) { w.wakes.Add(1) }
-		w.ended = func(_ context.Context, ids []int64) ([]int64, bool, error) {
+		w.findEnded = func(_ context.Context, ids []int64) ([]int64, bool, error) {
 			w.checks.Add(1)
 			assert.LessOrEqual(t, len(ids), maxWatched)
 			switch {
@@ -81,7 +81,7 @@ func TestOpenTransactionsAndErrorsWakeNoWorker(t *testing.T) {
 func TestTransactionWithManyJobsDoesNotHideAnothersCommit(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *watched) {
-		w.ended = func(ctx context.Context, ids []int64) ([]int64, bool, error) {
+		w.findEnded = func(ctx context.Context, ids []int64) ([]int64, bool, error) {
 			return []int64{1}, slices.Contains(ids, 1), ctx.Err()
 		}
 		request, end := context.WithCancel(t.Context())

@@ -21,13 +21,13 @@ func (p *Producer) isLimited(tenant string) bool {
 	return ok
 }
 
-// checkLimits precedes an insert that would store nothing because its tenant has limits. If all jobs clearly fit, it does
-// not matter which of them are replays.
+// checkLimits checks the limits of a tenant that is known to have some, because an unchecked insert would store nothing.
+// It looks for replays only if some job may not fit.
 func (b *Batch) checkLimits(ctx context.Context, tx store.Querier) error {
-	if len(b.jobs) == 0 || !b.p.isLimited(b.jobs[0].Tenant) {
+	if len(b.jobs) == 0 || !b.producer.isLimited(b.jobs[0].Tenant) {
 		return nil
 	}
-	if tx != nil && b.p.cfg.Store.InsertChecksLimits(b.jobs) {
+	if tx != nil && b.producer.cfg.Store.InsertChecksLimits(b.jobs) {
 		return nil
 	}
 
@@ -56,7 +56,7 @@ func (b *Batch) scarceRoom() int {
 	if b.mayWait {
 		return nearlyFullBatches * len(b.jobs)
 	}
-	return 2 * len(b.jobs) // with fallbacks
+	return 2 * len(b.jobs) // each job may have a fallback
 }
 
 // admit checks the times and backlogs of the jobs at the given positions, whose keys are unused. It keeps the jobs that
@@ -69,7 +69,7 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 
 	type jobKey struct{ tenant, key string }
 	counted := make(map[jobKey]bool) // requests with the same key need room only once
-	full := &Batch{p: b.p, results: b.results}
+	full := &Batch{producer: b.producer, results: b.results}
 	var admitted []int
 
 	slices.SortFunc(unused, func(i, j int) int { return cmp.Compare(b.indexes[i], b.indexes[j]) })
@@ -78,7 +78,7 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 		result := &b.results[b.indexes[i]]
 		limit := limits[job.Tenant]
 
-		result.Err = b.p.timeError(job, existing[i].Fault, limit)
+		result.Err = b.producer.timeError(job, existing[i].Fault, limit)
 		if result.Err != nil {
 			continue
 		}
@@ -89,7 +89,7 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 
 		key := jobKey{tenant: job.Tenant, key: job.Key}
 		if limit != nil && !counted[key] {
-			result.Err = b.p.takeRoom(job, limit)
+			result.Err = b.producer.takeRoom(job, limit)
 			if result.Err != nil {
 				full.add(*job, b.indexes[i])
 				continue
@@ -100,12 +100,12 @@ func (b *Batch) admit(ctx context.Context, tx store.Querier, unused []int, exist
 		job.LimitsChecked = true
 		admitted = append(admitted, i)
 	}
-	b.keep(admitted)
+	b.keepPositions(admitted)
 
 	if len(full.jobs) == 0 {
 		return nil
 	}
-	return full.replay(ctx, tx) // the same request may have taken the last room since the keys were read
+	return full.resolveReplays(ctx, tx) // the same request may have taken the last room since the keys were read
 }
 
 // takeRoom counts a job and its fallback against their tenant's backlog, or returns why there is no room.
@@ -152,12 +152,12 @@ func (b *Batch) schedulingLimits(ctx context.Context, tx store.Querier, position
 
 	slices.Sort(tenants)
 	tenants = slices.Compact(tenants)
-	limits, err := b.p.cfg.Store.SchedulingLimits(ctx, b.querier(tx), tenants, b.scarceRoom()+2)
+	limits, err := b.producer.cfg.Store.SchedulingLimits(ctx, b.querier(tx), tenants, b.scarceRoom()+2)
 	for _, tenant := range tenants {
 		if limits[tenant] != nil {
-			b.p.limitedTenants.LoadOrStore(tenant, make(backlogLock, 1))
+			b.producer.limitedTenants.LoadOrStore(tenant, make(backlogLock, 1))
 		} else {
-			b.p.limitedTenants.Delete(tenant)
+			b.producer.limitedTenants.Delete(tenant)
 		}
 	}
 
@@ -172,7 +172,7 @@ func (b *Batch) withinCaps(ctx context.Context, tx store.Querier) (*Batch, error
 	}
 
 	byRequest = slices.DeleteFunc(byRequest, func(j *store.NewJob) bool { return j == nil })
-	if err := b.p.cfg.Store.MarkOverCap(ctx, tx, byRequest); err != nil {
+	if err := b.producer.cfg.Store.MarkOverCap(ctx, tx, byRequest); err != nil {
 		return nil, err
 	}
 
@@ -201,13 +201,15 @@ func (b *Batch) lockBacklogs(ctx context.Context, limits map[string]*store.Sched
 		return false
 	}
 
+	// Lock only once. A later round would otherwise wait for the locks that this batch holds.
 	b.mayWait = false
 
 	ctx, cancel := context.WithTimeout(ctx, maxBacklogWait)
 	defer cancel()
 
+	// All batches lock in the same order, so that two cannot wait for each other.
 	for _, tenant := range slices.Sorted(maps.Keys(limits)) {
-		found, _ := b.p.limitedTenants.Load(tenant)
+		found, _ := b.producer.limitedTenants.Load(tenant)
 		lock, ok := found.(backlogLock)
 		if !ok || !b.mayFill(tenant, limits[tenant]) {
 			continue

@@ -107,7 +107,7 @@ const sharedLockWait = 50 * time.Millisecond
 // New returns a Producer. It does not connect to the database.
 func New(cfg Config) *Producer {
 	p := &Producer{cfg: cfg, references: references.New(cfg.Store)}
-	p.commits = &commitWatcher{wake: cfg.Wake, ended: p.endedTransactions}
+	p.commits = &commitWatcher{wake: cfg.Wake, findEnded: p.endedTransactions}
 	p.unlimited = p.newCommitGroup()
 	p.limited = p.newCommitGroup()
 	return p
@@ -171,23 +171,23 @@ func (p *Producer) commitAlone(ctx context.Context, call *commitCall) {
 
 // commit sets each call's result and returns the calls that failed with a database error.
 func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*commitCall, err error) {
-	b := &Batch{p: p, results: make([]Result, len(calls))}
+	batch := &Batch{producer: p, results: make([]Result, len(calls))}
 	for i, call := range calls {
-		b.add(call.Request, i)
+		batch.add(call.Request, i)
 	}
 
 	// Some calls may complete before an error, so the results count in either case.
-	err = b.store(ctx, nil, sharedLockWait)
-	if b.dueIn != 0 {
+	err = batch.store(ctx, nil, sharedLockWait)
+	if batch.dueTxID != 0 {
 		p.cfg.Wake(ctx)
 	}
 
 	for i, call := range calls {
-		r := &b.results[i]
-		call.Result = *r
-		call.Err = r.Err
+		result := &batch.results[i]
+		call.Result = *result
+		call.Err = result.Err
 
-		completed := r.Err != nil || r.New != nil || r.Existing != nil
+		completed := result.Err != nil || result.New != nil || result.Existing != nil
 		if err != nil && !completed {
 			call.Err = err
 			failed = append(failed, call)

@@ -22,17 +22,17 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 		return nil
 	}
 
-	cfg := &b.p.cfg
+	cfg := &b.producer.cfg
 	if tx == nil {
 		return store.Read(ctx, cfg.Pool, func(conn *pgx.Conn) error { return b.checkReferences(ctx, conn) })
 	}
 
-	reader := b.p.references.Reader(tx)
+	reader := b.producer.references.Reader(tx)
 	defer reader.Close()
 
 	// Check the sizes before reading any content.
 	total := 0
-	err := b.filter(func(job *store.NewJob, field string) (rejection, err error) {
+	err := b.rejectInvalid(func(job *store.NewJob, field string) (rejection, err error) {
 		if err := reader.AddSizes(ctx, job); err != nil {
 			return nil, err
 		}
@@ -52,7 +52,7 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 		return cfg.Invalid("Notifications", rule)
 	}
 
-	return b.filter(func(job *store.NewJob, _ string) (rejection, err error) {
+	return b.rejectInvalid(func(job *store.NewJob, _ string) (rejection, err error) {
 		if known, rejection := job.Verdict(); known {
 			return rejection, nil
 		}
@@ -66,9 +66,9 @@ func (b *Batch) checkReferences(ctx context.Context, tx store.Querier) error {
 	})
 }
 
-// filter checks each job and fallback that references content, and moves rejected jobs to b.refused. field names the
+// rejectInvalid checks each job and fallback that references content, and moves rejected jobs to b.refused. field names the
 // payload in the request.
-func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, err error)) error {
+func (b *Batch) rejectInvalid(check func(job *store.NewJob, field string) (rejection, err error)) error {
 	checkOne := func(job *store.NewJob, field string) (rejection, err error) {
 		if job.Validate == nil {
 			return nil, nil
@@ -76,7 +76,7 @@ func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, e
 
 		rejection, err = check(job, field)
 		if errors.Is(err, content.ErrMissing) {
-			return b.p.explainMissing(field, err), nil
+			return b.producer.explainMissing(field, err), nil
 		}
 		return rejection, err
 	}
@@ -103,7 +103,7 @@ func (b *Batch) filter(check func(job *store.NewJob, field string) (rejection, e
 		valid = append(valid, i)
 	}
 
-	b.keep(valid)
+	b.keepPositions(valid)
 	return nil
 }
 

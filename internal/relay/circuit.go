@@ -26,10 +26,10 @@ const (
 
 // circuit is one relay's circuit breaker for one endpoint. The zero value is closed.
 type circuit struct {
-	healthy  bool        // the last send succeeded
-	failed   []uuid.UUID // up to openAfter events that have failed since the last success
-	failures int
-	since    time.Time // of the first of these failures
+	healthy      bool        // the last send succeeded
+	failedEvents []uuid.UUID // up to openAfter events that have failed since the last success
+	failures     int
+	failingSince time.Time // when the first of these failures happened
 
 	open    bool
 	probes  int
@@ -45,9 +45,9 @@ func (c *circuit) allows(untried bool, now time.Time) bool {
 	return !c.open || !now.Before(c.retryAt) || (untried && !now.Before(c.probeAt))
 }
 
-// limit returns the allowed concurrency. After the circuit closes, it doubles each second until it reaches
+// concurrencyLimit returns the allowed concurrency. After the circuit closes, it doubles each second until it reaches
 // maxConcurrency.
-func (c *circuit) limit(maxConcurrency int, now time.Time) int {
+func (c *circuit) concurrencyLimit(maxConcurrency int, now time.Time) int {
 	if c.open || c.closedAt.IsZero() {
 		return maxConcurrency
 	}
@@ -64,8 +64,8 @@ func (c *circuit) expire(now time.Time) {
 	}
 }
 
-// start records the start of a send. The next probe is timed from here, so that a hanging probe does not delay it.
-func (c *circuit) start(now time.Time, random func() float64) {
+// recordStart records the start of a send. The next probe is timed from here, so that a hanging probe does not delay it.
+func (c *circuit) recordStart(now time.Time, random func() float64) {
 	if !c.open {
 		return
 	}
@@ -76,37 +76,37 @@ func (c *circuit) start(now time.Time, random func() float64) {
 	c.probes++
 }
 
-// succeed records a success and reports whether it closed the circuit. active sends are still running.
-func (c *circuit) succeed(now time.Time, active int) (closed bool) {
+// recordSuccess records a success and reports whether it closed the circuit. active sends are still running.
+func (c *circuit) recordSuccess(now time.Time, active int) (closed bool) {
 	closed = c.open
 	if closed {
 		*c = circuit{closedAt: now, rampFrom: active + 1}
 	}
 
 	c.healthy = true
-	c.failed = c.failed[:0]
+	c.failedEvents = c.failedEvents[:0]
 	return closed
 }
 
-// fail records a failed send.
-func (c *circuit) fail(e *Event, retryAfter time.Duration, now time.Time, random func() float64) {
+// recordFailure records a failed send.
+func (c *circuit) recordFailure(e *Event, retryAfter time.Duration, now time.Time, random func() float64) {
 	if e.startedAt.Before(c.closedAt) {
 		return // part of an outage that is over
 	}
 
-	if len(c.failed) == 0 {
+	if len(c.failedEvents) == 0 {
 		c.healthy = false
-		c.since = now
+		c.failingSince = now
 		c.failures = 0
 	}
 
 	c.failures++
-	if len(c.failed) < openAfter && !slices.Contains(c.failed, e.ID) {
-		c.failed = append(c.failed, e.ID)
+	if len(c.failedEvents) < openAfter && !slices.Contains(c.failedEvents, e.ID) {
+		c.failedEvents = append(c.failedEvents, e.ID)
 	}
 
-	enoughFailures := c.failures >= openAfter && len(c.failed) >= minEvents
-	lasting := retryAfter > 0 || now.Sub(c.since) >= minOutage
+	enoughFailures := c.failures >= openAfter && len(c.failedEvents) >= minEvents
+	lasting := retryAfter > 0 || now.Sub(c.failingSince) >= minOutage
 	if !c.open && enoughFailures && lasting {
 		c.open = true
 		c.probeAt = now

@@ -15,15 +15,15 @@ import (
 // cannot remove while an old snapshot is open. An occasional full scan finds events that committed late; see
 // timing.FullLook.
 type claimer struct {
-	r         *Relay
-	cursor    store.Cursor // where the last claim ended
-	short     bool         // the last claim returned fewer events than requested
-	fullScan  timing.FullLook
-	failures  int
-	retryAt   time.Time      // time of the next claim after a failure
-	roomAlarm timing.Alarm   // when there may be room again
-	dueAlarm  timing.Alarm   // when events that this relay released or failed become due
-	dueTimes  chan time.Time // times to add to dueAlarm
+	relay         *Relay
+	cursor        store.Cursor // where the last claim ended
+	cameBackShort bool         // the last claim returned fewer events than requested
+	fullScan      timing.FullLook
+	failures      int
+	retryAt       time.Time      // time of the next claim after a failure
+	roomAlarm     timing.Alarm   // when there may be room again
+	dueAlarm      timing.Alarm   // when events that this relay released or failed become due
+	dueTimes      chan time.Time // times to add to dueAlarm
 }
 
 func (c *claimer) loop(ctx context.Context) {
@@ -34,10 +34,10 @@ func (c *claimer) loop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-c.r.inFlight.kick:
+		case <-c.relay.inFlight.kick:
 		case <-poll.C:
-			c.r.inFlight.requestClaim()
-			poll.Reset(timing.Jitter(c.r.cfg.PollInterval, c.r.cfg.Random()))
+			c.relay.inFlight.requestClaim()
+			poll.Reset(timing.Jitter(c.relay.cfg.PollInterval, c.relay.cfg.Random()))
 		case t := <-c.dueTimes:
 			c.dueAlarm.Set(t)
 			continue
@@ -45,7 +45,7 @@ func (c *claimer) loop(ctx context.Context) {
 			c.roomAlarm.Rang(time.Now())
 		case <-c.dueAlarm.Ring():
 			c.dueAlarm.Rang(time.Now())
-			c.r.inFlight.requestClaim()
+			c.relay.inFlight.requestClaim()
 		}
 
 		for ctx.Err() == nil {
@@ -56,7 +56,7 @@ func (c *claimer) loop(ctx context.Context) {
 
 		if c.failures == 0 {
 			now := time.Now()
-			c.r.counts.polledAt.Store(&now)
+			c.relay.counts.polledAt.Store(&now)
 		}
 	}
 }
@@ -77,28 +77,28 @@ func (c *claimer) step(ctx context.Context) bool {
 		return false
 	}
 
-	allowed, probe, again := c.r.endpoints.room(now)
+	allowed, probe, recheckAt := c.relay.endpoints.room(now)
 	if allowed <= 0 {
-		c.roomAlarm.Set(again)
+		c.roomAlarm.Set(recheckAt)
 		return false
 	}
 
-	limit, bytes, again := c.r.inFlight.room(now, allowed)
+	limit, bytes, recheckAt := c.relay.inFlight.room(now, allowed)
 	if limit == 0 {
-		c.roomAlarm.Set(again)
+		c.roomAlarm.Set(recheckAt)
 		return false
 	}
 
-	fullScan := !probe && c.fullScan.Due(now, c.short)
+	fullScan := !probe && c.fullScan.Due(now, c.cameBackShort)
 	events, err := c.claim(ctx, limit, bytes, fullScan, probe)
 	if err != nil {
-		c.failed(err)
+		c.noteFailure(err)
 		return false
 	}
 
 	if c.failures > 0 {
 		c.failures = 0
-		c.r.log.Info("relay.poll_recovered")
+		c.relay.log.Info("relay.poll_recovered")
 	}
 
 	size := 0
@@ -107,35 +107,37 @@ func (c *claimer) step(ctx context.Context) bool {
 	}
 
 	more := len(events) == limit || size >= bytes
-	if !probe { // a probe is claimed out of order
+
+	// A probe is claimed out of order, so it must not move the cursor.
+	if !probe {
 		c.moveCursor(events, fullScan, more)
 		if !fullScan && !more {
-			c.dueAlarm.Set(c.fullScan.Next()) // for events that were committed behind the cursor
+			c.dueAlarm.Set(c.fullScan.Next()) // a full scan finds events that were committed behind the cursor
 		}
 	}
 
-	c.r.inFlight.add(events, more)
+	c.relay.inFlight.add(events, more)
 	for _, e := range events {
 		e.backlog = more
-		go c.r.send(e)
+		go c.relay.send(e)
 	}
 	return more
 }
 
-func (c *claimer) failed(err error) {
+func (c *claimer) noteFailure(err error) {
 	c.failures++
-	wait := timing.Backoff(c.failures, c.r.cfg.Random())
+	wait := timing.Backoff(c.failures, c.relay.cfg.Random())
 	c.retryAt = time.Now().Add(wait)
 	c.roomAlarm.Set(c.retryAt)
-	c.r.inFlight.requestClaim() // the due events are still unclaimed
-	c.r.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
+	c.relay.inFlight.requestClaim() // the due events are still unclaimed
+	c.relay.log.Warn("relay.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
 func (c *claimer) claim(ctx context.Context, limit, bytes int, fullScan, probe bool) ([]*Event, error) {
-	ctx, cancel := c.r.call(ctx)
+	ctx, cancel := c.relay.callContext(ctx)
 	defer cancel()
 
-	by := store.Claimant{Worker: c.r.cfg.ID, Token: uuid.New(), Lease: c.r.cfg.Lease}
+	claimant := store.Claimant{Worker: c.relay.cfg.ID, Token: uuid.New(), Lease: c.relay.cfg.Lease}
 	from := c.cursor
 	if fullScan {
 		from = store.Cursor{}
@@ -145,23 +147,23 @@ func (c *claimer) claim(ctx context.Context, limit, bytes int, fullScan, probe b
 	var rows []store.ClaimedEvent
 	var err error
 	switch {
-	case c.r.cfg.Tenants:
-		rows, err = c.r.cfg.Store.ClaimDeliveries(ctx, c.r.cfg.Pool, by, from, limit, bytes)
+	case c.relay.cfg.Tenants:
+		rows, err = c.relay.cfg.Store.ClaimDeliveries(ctx, c.relay.cfg.Pool, claimant, from, limit, bytes)
 	case probe:
-		rows, err = c.r.cfg.Store.ClaimNewestEvent(ctx, c.r.cfg.Pool, by)
+		rows, err = c.relay.cfg.Store.ClaimNewestEvent(ctx, c.relay.cfg.Pool, claimant)
 	default:
-		rows, err = c.r.cfg.Store.ClaimEvents(ctx, c.r.cfg.Pool, by, from, limit, bytes)
+		rows, err = c.relay.cfg.Store.ClaimEvents(ctx, c.relay.cfg.Pool, claimant, from, limit, bytes)
 	}
 	c.fullScan.Record(sent, fullScan, err)
 	if err != nil {
-		c.r.orphans.Failed(orphan.Claim{Token: by.Token, Sent: sent}, err)
+		c.relay.orphans.Failed(orphan.Claim{Token: claimant.Token, Sent: sent}, err)
 		return nil, err
 	}
 
-	c.r.counts.claimed.Add(int64(len(rows)))
-	events := newEvents(rows, by, sent)
-	if c.r.cfg.Tenants {
-		c.r.endpoints.track(events, sent)
+	c.relay.counts.claimed.Add(int64(len(rows)))
+	events := newEvents(rows, claimant, sent)
+	if c.relay.cfg.Tenants {
+		c.relay.endpoints.track(events, sent)
 	}
 	return events, nil
 }
@@ -186,7 +188,7 @@ func newEvents(rows []store.ClaimedEvent, by store.Claimant, sent time.Time) []*
 // moveCursor records where a claim ended. The cursor moves back only after a full scan that reached its limit, which may
 // have left events before the old cursor.
 func (c *claimer) moveCursor(events []*Event, fullScan, more bool) {
-	c.short = !more
+	c.cameBackShort = !more
 	var last store.Cursor
 	for _, e := range events {
 		if e.Due.After(last) {

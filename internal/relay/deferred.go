@@ -20,21 +20,21 @@ const (
 // deferFor releases an event until its endpoint has room.
 func (r *Relay) deferFor(e *Event, ep *endpoint) outcome {
 	jitter := time.Duration(r.cfg.Random() * float64(maxDeferral/2))
-	o := release(e, maxDeferral-jitter, "endpoint busy")
+	o := releaseOutcome(e, maxDeferral-jitter, "endpoint busy")
 	o.deferredFor = ep.info.Name
 	return o
 }
 
 // resumeLoop makes deferred events due as their endpoints have room, including events that other relays deferred.
 func (p *endpoints) resumeLoop(ctx context.Context) {
-	if p.r.cfg.Endpoint == nil {
+	if p.relay.cfg.Endpoint == nil {
 		return
 	}
 
 	for ctx.Err() == nil {
 		found, err := p.resume(ctx)
 		if err != nil && ctx.Err() == nil {
-			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
+			p.relay.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 		}
 
 		if !found {
@@ -52,8 +52,8 @@ func (p *endpoints) resumeLoop(ctx context.Context) {
 // resume makes one pass over the endpoints that have deferred events, and reports whether there were any.
 func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 	var backlogs []store.EventBacklog
-	err = p.r.taskCall(ctx, func(ctx context.Context) (err error) {
-		backlogs, err = p.r.cfg.Store.EventBacklogs(ctx, p.r.cfg.Pool)
+	err = p.relay.taskCall(ctx, func(ctx context.Context) (err error) {
+		backlogs, err = p.relay.cfg.Store.EventBacklogs(ctx, p.relay.cfg.Pool)
 		return err
 	})
 	if err != nil {
@@ -67,7 +67,7 @@ func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 
 	for _, ep := range p.list() {
 		if !waiting[ep.info.Name] {
-			ep.caughtUp()
+			ep.markCaughtUp()
 		}
 	}
 
@@ -76,21 +76,21 @@ func (p *endpoints) resume(ctx context.Context) (found bool, err error) {
 		n := resumeBatch
 		probe := false
 		if ep := p.named(b.Endpoint); ep != nil {
-			n, probe = ep.resumable(b.Untried, time.Now())
+			n, probe = ep.planResume(b.Untried, time.Now())
 		}
 
 		if n == 0 {
 			continue
 		}
 
-		err = p.r.taskCall(ctx, func(ctx context.Context) error {
-			return p.r.cfg.Store.ResumeEvents(ctx, p.r.cfg.Pool, b.Endpoint, n, probe)
+		err = p.relay.taskCall(ctx, func(ctx context.Context) error {
+			return p.relay.cfg.Store.ResumeEvents(ctx, p.relay.cfg.Pool, b.Endpoint, n, probe)
 		})
 		if err != nil {
 			return false, err
 		}
 
-		p.r.Wake()
+		p.relay.Wake()
 	}
 
 	return len(backlogs) > 0, nil

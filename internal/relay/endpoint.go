@@ -25,7 +25,7 @@ func (e Endpoint) key() store.EndpointKey {
 // endpoint is one relay's state for an Endpoint.
 type endpoint struct {
 	info     Endpoint
-	capacity *capacity // of the relay
+	capacity *capacity // shared by all of the relay's endpoints
 
 	mu          sync.Mutex
 	stored      store.Endpoint
@@ -39,7 +39,7 @@ type endpoint struct {
 	mayOvertake int           // how many more new events may compete with them
 	circuit     circuit
 
-	// since the last report
+	// The results since the last report.
 	succeeded    bool
 	failures     int64
 	failingSince time.Time
@@ -96,8 +96,10 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 		e.mayOvertake--
 	}
 
+	// Queue the event behind those that were already released. If that is too far ahead, or the circuit is open, defer
+	// it.
 	if !room {
-		due := later(e.lastDueAt, now).Add(e.gap(now))
+		due := later(e.lastDueAt, now).Add(e.sendGap(now))
 		if e.circuit.open || due.Sub(now) > maxSlotWait {
 			return slotDeferred, 0
 		}
@@ -111,7 +113,7 @@ func (e *endpoint) takeSlot(event *Event, now time.Time) (slotResult, time.Durat
 
 	e.active++
 	e.capacity.taken.Add(1)
-	e.circuit.start(now, e.capacity.random)
+	e.circuit.recordStart(now, e.capacity.random)
 	return slotGranted, 0
 }
 
@@ -120,7 +122,7 @@ func (e *endpoint) hasRoom(untried, backlog bool, now time.Time) bool {
 	if e.active == 0 {
 		e.circuit.expire(now)
 	}
-	if !e.circuit.allows(untried, now) || e.active >= e.circuit.limit(e.maxConcurrency(), now) {
+	if !e.circuit.allows(untried, now) || e.active >= e.circuit.concurrencyLimit(e.maxConcurrency(), now) {
 		return false
 	}
 
@@ -149,24 +151,24 @@ func (e *endpoint) stalledFor(now time.Time) time.Duration {
 	return now.Sub(e.progressAt)
 }
 
-// gap estimates the time between two sends. It errs on the long side, so that a released event finds room when it returns.
-func (e *endpoint) gap(now time.Time) time.Duration {
+// sendGap estimates the time between two sends. It errs on the long side, so that a released event finds room when it returns.
+func (e *endpoint) sendGap(now time.Time) time.Duration {
 	sendTime := max(e.sendTime, e.stalledFor(now)) * 9 / 8
-	concurrency := e.circuit.limit(e.maxConcurrency(), now)
+	concurrency := e.circuit.concurrencyLimit(e.maxConcurrency(), now)
 
 	gap := sendTime / time.Duration(concurrency)
 	return min(max(gap, minGap), maxGap)
 }
 
-// resumable returns how many deferred events to make due, and whether they are for a probe. untried means that at least
+// planResume returns how many deferred events to make due, and whether they are for a probe. untried means that at least
 // one of them has never failed. Each resumed event lets one new event overtake the others.
-func (e *endpoint) resumable(untried bool, now time.Time) (events int, probe bool) {
+func (e *endpoint) planResume(untried bool, now time.Time) (events int, probe bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
 	e.backlogged = true
 	if !e.stored.DisabledAt.IsZero() {
-		return resumeBatch, false // to be parked
+		return resumeBatch, false // the events are resumed so that they can be parked
 	}
 
 	if e.circuit.open {
@@ -179,15 +181,15 @@ func (e *endpoint) resumable(untried bool, now time.Time) (events int, probe boo
 	// Fill the part of resumeAhead that released events will not take.
 	taken := later(e.lastDueAt, now).Sub(now)
 	free := max(resumeAhead-taken, 0)
-	gap := e.gap(now)
+	gap := e.sendGap(now)
 
 	events = min(int(free/gap), resumeBatch)
 	e.mayOvertake = min(e.mayOvertake+events, int(resumeAhead/gap))
 	return events, false
 }
 
-// caughtUp notes that the endpoint has no deferred events.
-func (e *endpoint) caughtUp() {
+// markCaughtUp notes that the endpoint has no deferred events.
+func (e *endpoint) markCaughtUp() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.backlogged = false
@@ -202,7 +204,7 @@ func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time)
 		return e.capacity.slots, false, time.Time{} // events are claimed to be parked
 	}
 
-	limit := e.circuit.limit(e.maxConcurrency(), now)
+	limit := e.circuit.concurrencyLimit(e.maxConcurrency(), now)
 	switch {
 	case e.circuit.open && e.hasRoom(true, false, now):
 		return 1, true, time.Time{}
@@ -223,8 +225,8 @@ func (e *endpoint) returnSlot(started, now time.Time) {
 	e.sendTime += (now.Sub(started) - e.sendTime) / 8
 }
 
-// observe records the result of a send, unless the event or the publisher is known to be at fault.
-func (e *endpoint) observe(event *Event, result Result, now time.Time) {
+// recordResult records the result of a send, unless the event or the publisher is known to be at fault.
+func (e *endpoint) recordResult(event *Event, result Result, now time.Time) {
 	if result.Class == Permanent || result.Class == Panicked {
 		return
 	}
@@ -238,7 +240,7 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 		e.failingSince = time.Time{}
 		e.atFault = false
 
-		if closed := e.circuit.succeed(now, e.active); closed {
+		if closed := e.circuit.recordSuccess(now, e.active); closed {
 			// Estimates from the outage no longer apply.
 			e.lastDueAt = now
 			e.sendTime = usualSendTime
@@ -251,9 +253,10 @@ func (e *endpoint) observe(event *Event, result Result, now time.Time) {
 		wait = max(wait, probeInterval)
 	}
 
-	e.circuit.fail(event, wait, now, e.capacity.random)
+	e.circuit.recordFailure(event, wait, now, e.capacity.random)
 
-	failsManyEvents := event.untried() && len(e.circuit.failed) > fewEvents
+	// Only failures that are the endpoint's fault may disable it. A few events that keep failing do not show that.
+	failsManyEvents := event.untried() && len(e.circuit.failedEvents) > fewEvents
 	if result.Class == NotSent || failsManyEvents {
 		e.atFault = true
 	}
@@ -298,7 +301,9 @@ func (e *endpoint) restoreReport(report store.EndpointReport) {
 	defer e.mu.Unlock()
 
 	e.gone = e.gone || report.Gone
-	if e.succeeded { // after the report was taken
+
+	// A success since the report was taken makes its failures irrelevant.
+	if e.succeeded {
 		return
 	}
 

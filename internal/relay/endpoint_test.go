@@ -38,7 +38,7 @@ func TestOverloadOpensTheCircuitWithoutDelay(t *testing.T) {
 			require.True(t, e.circuit.allows(true, now))
 			var event Event
 			event.ID = uuid.New()
-			e.observe(&event, Result{Class: Rejected, Overloaded: overloaded}, now)
+			e.recordResult(&event, Result{Class: Rejected, Overloaded: overloaded}, now)
 		}
 		require.Equal(t, !overloaded, e.circuit.allows(true, now))
 		require.True(t, e.circuit.allows(true, now.Add(probeInterval)))

@@ -15,7 +15,7 @@ import (
 // endpoints holds the endpoints that this relay has used. Their shared state is in the database. It is written when it
 // changes and read every few seconds, never per event.
 type endpoints struct {
-	r        *Relay
+	relay    *Relay
 	capacity *capacity
 	adding   sync.Mutex // serializes additions to prevent duplicates
 	mu       sync.Mutex
@@ -33,16 +33,17 @@ func newEndpoints(r *Relay) *endpoints {
 		manyEndpoints:  r.cfg.Tenants,
 		random:         r.cfg.Random,
 	}
-	return &endpoints{r: r, capacity: shared, byName: make(map[string]*endpoint), deferred: make(chan struct{}, 1)}
+	return &endpoints{relay: r, capacity: shared, byName: make(map[string]*endpoint), deferred: make(chan struct{}, 1)}
 }
 
 // find returns the endpoint, and registers it if it is new. It returns nil if a tenant's endpoint has changed since the
 // claim.
 func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) {
-	if ep := p.lookUp(info); ep != nil || p.r.cfg.Tenants {
+	if ep := p.lookUp(info); ep != nil || p.relay.cfg.Tenants {
 		return ep, nil
 	}
 
+	// Look again under the lock, because another send may have registered the endpoint meanwhile.
 	p.adding.Lock()
 	defer p.adding.Unlock()
 
@@ -50,10 +51,10 @@ func (p *endpoints) find(ctx context.Context, info Endpoint) (*endpoint, error) 
 		return ep, nil
 	}
 
-	ctx, cancel := p.r.call(ctx)
+	ctx, cancel := p.relay.callContext(ctx)
 	defer cancel()
 
-	stored, err := p.r.cfg.Store.RegisterEndpoints(ctx, p.r.cfg.Pool, []store.EndpointKey{info.key()})
+	stored, err := p.relay.cfg.Store.RegisterEndpoints(ctx, p.relay.cfg.Pool, []store.EndpointKey{info.key()})
 	if err != nil {
 		return nil, err
 	}
@@ -83,14 +84,14 @@ func (p *endpoints) room(now time.Time) (events int, probe bool, again time.Time
 		return p.capacity.slots, false, time.Time{}
 	}
 
-	ep := p.lookUp(p.r.cfg.Only)
+	ep := p.lookUp(p.relay.cfg.Only)
 	if ep == nil {
 		return p.capacity.slots, false, time.Time{}
 	}
 
 	events, probe, again = ep.room(now)
 	if events < p.capacity.slots {
-		events -= p.r.inFlight.running() - int(p.capacity.taken.Load()) // claimed events that are about to start
+		events -= p.relay.inFlight.activeCount() - int(p.capacity.taken.Load()) // claimed events that are about to start
 	}
 
 	return max(events, 0), probe, again
@@ -123,31 +124,31 @@ func (p *endpoints) list() []*endpoint {
 
 // loop synchronizes endpoint state with the database. It registers a publisher's only endpoint before any event.
 func (p *endpoints) loop(ctx context.Context) {
-	if p.r.cfg.Endpoint == nil {
+	if p.relay.cfg.Endpoint == nil {
 		return
 	}
 
 	for ctx.Err() == nil {
 		if err := p.syncOnce(ctx); err != nil && ctx.Err() == nil {
-			p.r.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
+			p.relay.log.Warn("relay.endpoints_failed", "error", store.Describe(err))
 		}
-		timing.Sleep(ctx, timing.Jitter(p.syncInterval(), p.r.cfg.Random()))
+		timing.Sleep(ctx, timing.Jitter(p.syncInterval(), p.relay.cfg.Random()))
 	}
 }
 
 func (p *endpoints) syncInterval() time.Duration {
-	return cmp.Or(p.r.cfg.EndpointSync, defaultEndpointSync)
+	return cmp.Or(p.relay.cfg.EndpointSync, defaultEndpointSync)
 }
 
 func (p *endpoints) syncOnce(ctx context.Context) error {
-	if only := p.r.cfg.Only; only.Name != "" {
+	if only := p.relay.cfg.Only; only.Name != "" {
 		if _, err := p.find(ctx, only); err != nil {
 			return err
 		}
 	}
 
 	steps := []func(context.Context) error{p.report, p.refresh, p.redriveEnabled}
-	if p.r.cfg.Tenants {
+	if p.relay.cfg.Tenants {
 		steps = []func(context.Context) error{p.report, p.forgetIdle}
 	}
 
@@ -178,8 +179,8 @@ func (p *endpoints) reportOne(ctx context.Context, ep *endpoint) error {
 		return nil
 	}
 
-	return p.r.taskCall(ctx, func(ctx context.Context) error {
-		stored, found, err := p.r.cfg.Store.ReportEndpoint(ctx, p.r.cfg.Pool, report)
+	return p.relay.taskCall(ctx, func(ctx context.Context) error {
+		stored, found, err := p.relay.cfg.Store.ReportEndpoint(ctx, p.relay.cfg.Pool, report)
 		if err != nil {
 			ep.restoreReport(report)
 			return err
@@ -204,8 +205,8 @@ func (p *endpoints) refresh(ctx context.Context) error {
 			byKey[keys[i]] = ep
 		}
 
-		err := p.r.taskCall(ctx, func(ctx context.Context) error {
-			rows, err := p.r.cfg.Store.Endpoints(ctx, p.r.cfg.Pool, keys)
+		err := p.relay.taskCall(ctx, func(ctx context.Context) error {
+			rows, err := p.relay.cfg.Store.Endpoints(ctx, p.relay.cfg.Pool, keys)
 			for _, row := range rows { // also those that were read before an error
 				p.update(byKey[row.EndpointKey], row)
 			}
@@ -234,8 +235,8 @@ func (p *endpoints) redriveEnabled(ctx context.Context) error {
 	}
 
 	var names []string
-	err := p.r.taskCall(ctx, func(ctx context.Context) (err error) {
-		names, err = p.r.cfg.Store.Held(ctx, p.r.cfg.Pool, enabled)
+	err := p.relay.taskCall(ctx, func(ctx context.Context) (err error) {
+		names, err = p.relay.cfg.Store.Held(ctx, p.relay.cfg.Pool, enabled)
 		return err
 	})
 	if err != nil {
@@ -253,13 +254,13 @@ func (p *endpoints) redriveEnabled(ctx context.Context) error {
 func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 	const batch = 200 // small enough for a short statement_timeout
 	scope := store.ParkedFilter{Endpoint: name, Reason: "disabled"}
-	by := store.By{Actor: p.r.cfg.ID, Reason: "the endpoint is enabled"}
+	by := store.By{Actor: p.relay.cfg.ID, Reason: "the endpoint is enabled"}
 
 	for ctx.Err() == nil {
 		var redriven int
-		err := p.r.taskCall(ctx, func(ctx context.Context) error {
-			return store.InTx(ctx, p.r.cfg.Pool, func(q store.Querier) (err error) {
-				redriven, scope.After, err = p.r.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, by)
+		err := p.relay.taskCall(ctx, func(ctx context.Context) error {
+			return store.InTx(ctx, p.relay.cfg.Pool, func(q store.Querier) (err error) {
+				redriven, scope.After, err = p.relay.cfg.Store.RedriveEvents(ctx, q, scope, batch, 0, by)
 				return err
 			})
 		})
@@ -270,8 +271,8 @@ func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 			return nil
 		}
 
-		p.r.log.Info("endpoint.held_events_are_back", "endpoint", name, "events", redriven)
-		p.r.Wake()
+		p.relay.log.Info("endpoint.held_events_are_back", "endpoint", name, "events", redriven)
+		p.relay.Wake()
 	}
 
 	return nil
@@ -280,17 +281,17 @@ func (p *endpoints) redriveEndpoint(ctx context.Context, name string) error {
 // update caches an endpoint's stored state and logs changes.
 func (p *endpoints) update(ep *endpoint, after store.Endpoint) {
 	before := ep.update(after)
-	log := p.r.log.With("endpoint", ep.info.Name)
+	log := p.relay.log.With("endpoint", ep.info.Name)
 	switch {
 	case before.DisabledAt.IsZero() && !after.DisabledAt.IsZero():
-		if p.r.cfg.Tenants { // the operator does not need to act
+		if p.relay.cfg.Tenants { // the operator does not need to act
 			log.Info("webhook.endpoint_disabled", "reason", after.Reason)
 			return
 		}
 		log.Error("endpoint.disabled", "reason", after.Reason, "failingSince", after.FailingSince.UTC())
 	case !before.DisabledAt.IsZero() && after.DisabledAt.IsZero():
 		log.Info("endpoint.enabled")
-		p.r.Wake()
+		p.relay.Wake()
 	case before.FailingSince.IsZero() && !after.FailingSince.IsZero():
 		log.Warn("endpoint.failing")
 	case !before.FailingSince.IsZero() && after.FailingSince.IsZero():
@@ -310,21 +311,22 @@ func (p *endpoints) track(events []*Event, sent time.Time) {
 			continue
 		}
 
-		info := p.r.cfg.Endpoint(e)
+		info := p.relay.cfg.Endpoint(e)
 		state := e.Delivery.Endpoint.Health()
 		if ep := p.lookUp(info); ep == nil {
 			p.add(info, state)
-		} else if ep.claimed(state, sent) {
+		} else if ep.noteClaim(state, sent) {
 			p.update(ep, state)
 		}
 	}
 }
 
-// claimed notes a claim, and reports whether the state that it returned must replace the cached state.
-func (e *endpoint) claimed(state store.Endpoint, sent time.Time) bool {
+// noteClaim notes a claim, and reports whether the state that it returned must replace the cached state.
+func (e *endpoint) noteClaim(state store.Endpoint, sent time.Time) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
+	// The cached state may be newer than the claim's.
 	if sent.Before(e.confirmedAt) {
 		return false
 	}
@@ -345,7 +347,7 @@ func (p *endpoints) forgetIdle(context.Context) error {
 		defer e.mu.Unlock()
 
 		// The count of failed events decides whether a rarely used endpoint is disabled, so it is kept longer.
-		if len(e.circuit.failed) > 0 {
+		if len(e.circuit.failedEvents) > 0 {
 			return e.active == 0 && e.confirmedAt.Before(cutoff.Add(-e.info.DisableAfter))
 		}
 

@@ -29,7 +29,7 @@ type Event struct {
 	// Under the lock of inFlight:
 	leaseFrom    time.Time // before the claim or the last renewal was sent
 	endpoint     *endpoint // nil if it has none or is not resolved yet
-	deadline     time.Time // of its send; zero before the send starts
+	deadline     time.Time // when its send times out; zero before the send starts
 	outcomeKnown bool      // the recorder has its outcome
 }
 
@@ -63,12 +63,12 @@ type inFlight struct {
 	kick     chan struct{} // capacity 1; wakes the claimer
 	busy     chan struct{} // capacity 1; signals that a send is running
 
-	want      bool      // there may be unclaimed due events
-	more      bool      // the last claim reached its limit
-	claimedAt time.Time // when it ended
-	abandoned int       // abandoned sends that have not returned
+	claimWanted bool      // there may be unclaimed due events
+	moreDue     bool      // the last claim reached its limit
+	claimedAt   time.Time // when the last claim ended
+	abandoned   int       // abandoned sends that have not returned
 
-	pauses       int // consecutive, since the publisher was last available
+	pauses       int // the number of pauses since the publisher was last available
 	firstPauseAt time.Time
 	pausedUntil  time.Time
 }
@@ -92,7 +92,7 @@ func signal(c chan struct{}) {
 
 func (f *inFlight) requestClaim() {
 	f.mu.Lock()
-	f.want = true
+	f.claimWanted = true
 	f.mu.Unlock()
 	signal(f.kick)
 }
@@ -123,8 +123,8 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 	}
 
 	// Unless a claim was requested, only a backlog needs one.
-	if !f.want {
-		if !f.more {
+	if !f.claimWanted {
+		if !f.moreDue {
 			return 0, 0, time.Time{}
 		}
 
@@ -134,7 +134,7 @@ func (f *inFlight) room(now time.Time, limit int) (events, bytes int, again time
 		}
 	}
 
-	f.want = false
+	f.claimWanted = false
 	return min(free, limit), maxBodyBytes - f.bytes, time.Time{}
 }
 
@@ -143,7 +143,7 @@ func (f *inFlight) add(events []*Event, more bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
-	f.more = more
+	f.moreDue = more
 	f.active += len(events)
 	f.claimedAt = time.Now()
 	for _, e := range events {
@@ -165,11 +165,12 @@ func (f *inFlight) isDraining() bool {
 	return f.draining
 }
 
-// begin sets a send's deadline, or returns the reason why it cannot start.
-func (f *inFlight) begin(e *Event, now time.Time, timeout, grace time.Duration) (why string) {
+// beginSend sets a send's deadline, or returns the reason why it cannot start.
+func (f *inFlight) beginSend(e *Event, now time.Time, timeout, grace time.Duration) (why string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
+	// The send must end early enough for the watchdog to abandon it within the lease.
 	left := e.lease - f.clock.Elapsed(e.leaseFrom, now) - 2*grace
 	switch {
 	case f.draining:
@@ -197,8 +198,8 @@ func (f *inFlight) endpointOf(e *Event) *endpoint {
 	return e.endpoint
 }
 
-// recordsOutcome notes that the recorder has the outcome of e.
-func (f *inFlight) recordsOutcome(e *Event) {
+// markOutcomeKnown notes that the recorder has the outcome of e.
+func (f *inFlight) markOutcomeKnown(e *Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -219,7 +220,7 @@ func (f *inFlight) remove(events []*Event) {
 		f.bytes -= e.size
 	}
 
-	claim := f.want || f.more
+	claim := f.claimWanted || f.moreDue
 	f.mu.Unlock()
 
 	if claim {
@@ -244,8 +245,8 @@ func (f *inFlight) idle() <-chan struct{} {
 	return f.idled
 }
 
-// running counts the events whose outcome the recorder does not have yet.
-func (f *inFlight) running() int {
+// activeCount counts the events whose outcome the recorder does not have yet.
+func (f *inFlight) activeCount() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.active
@@ -278,8 +279,8 @@ func (f *inFlight) countAbandoned(n int) {
 	}
 }
 
-// overdue returns the sends that have outlived their context.
-func (f *inFlight) overdue(now time.Time, grace time.Duration) []*Event {
+// overdueSends returns the sends that have outlived their context.
+func (f *inFlight) overdueSends(now time.Time, grace time.Duration) []*Event {
 	return f.pick(func(e *Event) bool {
 		return !e.outcomeKnown && !e.deadline.IsZero() && now.Sub(e.deadline) > grace
 	})
@@ -290,7 +291,7 @@ func (f *inFlight) toRenew(now time.Time) []*Event {
 	return f.pick(func(e *Event) bool { return f.clock.Elapsed(e.leaseFrom, now) > e.lease/2 })
 }
 
-func (f *inFlight) renewed(e *Event, sent time.Time) {
+func (f *inFlight) markRenewed(e *Event, sent time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	e.leaseFrom = sent
@@ -312,7 +313,7 @@ func (f *inFlight) pause(now time.Time, longest time.Duration, random float64) t
 
 	pause := timing.BackoffTo(longest, f.pauses, random)
 	f.pausedUntil = now.Add(pause)
-	f.want = true
+	f.claimWanted = true
 	return pause
 }
 

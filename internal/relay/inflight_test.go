@@ -18,11 +18,11 @@ func TestClockJumpMakesNoSendOverdue(t *testing.T) {
 	e := &Event{arrivedAt: now.Add(-time.Second), leaseFrom: now, lease: time.Minute}
 	e.ClaimedAt = now.Add(time.Hour)
 	s.add([]*Event{e}, false)
-	require.Empty(t, s.begin(e, now, 10*time.Second, time.Second))
+	require.Empty(t, s.beginSend(e, now, 10*time.Second, time.Second))
 	require.WithinDuration(t, now.Add(time.Hour+time.Second), e.AttemptedAt(), 0)
 	clock.Step(time.Hour)
 	now = time.Now()
-	require.Empty(t, s.overdue(now, time.Second))
+	require.Empty(t, s.overdueSends(now, time.Second))
 	require.Equal(t, []*Event{e}, s.toRenew(now))
-	require.Equal(t, []*Event{e}, s.overdue(now.Add(12*time.Second), time.Second))
+	require.Equal(t, []*Event{e}, s.overdueSends(now.Add(12*time.Second), time.Second))
 }

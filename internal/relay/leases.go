@@ -47,7 +47,7 @@ func (r *Relay) renew(ctx context.Context, events []*Event) error {
 		byClaim[store.Claim{ID: e.ID, Token: e.token}] = e
 	}
 
-	ctx, cancel := r.call(ctx)
+	ctx, cancel := r.callContext(ctx)
 	defer cancel()
 
 	sent := time.Now()
@@ -58,7 +58,7 @@ func (r *Relay) renew(ctx context.Context, events []*Event) error {
 
 	for i := range done.Len() {
 		claim := store.Claim{ID: done.IDs[i], Token: done.Tokens[i]}
-		r.inFlight.renewed(byClaim[claim], sent)
+		r.inFlight.markRenewed(byClaim[claim], sent)
 	}
 	return nil
 }
@@ -79,7 +79,7 @@ func (r *Relay) releaseOrphans(ctx context.Context, claims []orphan.Claim) error
 		return nil
 	}
 
-	ctx, cancel := r.call(ctx)
+	ctx, cancel := r.callContext(ctx)
 	defer cancel()
 
 	var ids []uuid.UUID

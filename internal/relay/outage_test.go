@@ -60,10 +60,10 @@ func probeOrder(a, b *Event) int {
 func (sim *simulation) resume() {
 	sim.in(resumeInterval, sim.resume)
 	if len(sim.deferred) == 0 {
-		sim.ep.caughtUp()
+		sim.ep.markCaughtUp()
 		return
 	}
-	n, probe := sim.ep.resumable(sim.deferred[0].untried(), sim.now)
+	n, probe := sim.ep.planResume(sim.deferred[0].untried(), sim.now)
 	for range min(n, len(sim.deferred)) {
 		i := 0
 		if !probe {
@@ -127,7 +127,7 @@ func (sim *simulation) due(e *Event) {
 	takes, class := sim.send(e)
 	sim.in(takes, func() {
 		sim.ep.returnSlot(e.startedAt, sim.now)
-		sim.ep.observe(e, Result{Class: class}, sim.now)
+		sim.ep.recordResult(e, Result{Class: class}, sim.now)
 		if class == Accepted {
 			sim.published++
 			return
@@ -227,7 +227,7 @@ func (sim *simulation) openCircuit(t *testing.T, result Result) {
 	for range openAfter {
 		require.False(t, sim.ep.circuit.open)
 		sim.runFor(time.Second)
-		sim.ep.observe(sim.event(), result, sim.now)
+		sim.ep.recordResult(sim.event(), result, sim.now)
 	}
 	require.True(t, sim.ep.circuit.open)
 }
@@ -241,7 +241,7 @@ func TestConcurrencyDoublesAfterTheCircuitCloses(t *testing.T) {
 		sim.runFor(time.Second)
 		for sim.ep.active > 0 {
 			sim.ep.returnSlot(sim.now, sim.now)
-			sim.ep.observe(sim.event(), Result{Class: Accepted}, sim.now)
+			sim.ep.recordResult(sim.event(), Result{Class: Accepted}, sim.now)
 		}
 		require.Equal(t, want, sim.takeSlots(sim.now))
 	}
@@ -290,12 +290,12 @@ func TestLateTimeoutsDoNotReopenTheCircuit(t *testing.T) {
 	t.Parallel()
 	sim := newSimulation(500)
 	sim.openCircuit(t, Result{Class: Unknown})
-	sim.ep.observe(sim.event(), Result{Class: Accepted}, sim.now)
+	sim.ep.recordResult(sim.event(), Result{Class: Accepted}, sim.now)
 	for range 2 * openAfter {
 		sim.runFor(time.Second)
 		e := sim.event()
 		e.startedAt = sim.began
-		sim.ep.observe(e, Result{Class: Unknown}, sim.now)
+		sim.ep.recordResult(e, Result{Class: Unknown}, sim.now)
 	}
 	require.False(t, sim.ep.circuit.open)
 }
@@ -328,7 +328,7 @@ func TestSendSlotsAreSharedByFreeCapacity(t *testing.T) {
 	shared.taken.Store(0)
 	shared.endpoints.Store(0)
 	quick := meet()
-	quick.ep.observe(&Event{}, Result{Class: Accepted}, now)
+	quick.ep.recordResult(&Event{}, Result{Class: Accepted}, now)
 	require.Equal(t, most, quick.takeSlots(now), "no other endpoint needs slots")
 	quick.ep.returnSlot(now.Add(-time.Hour), now)
 	verdict, _ := quick.ep.takeSlot(&Event{}, now)

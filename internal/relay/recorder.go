@@ -13,65 +13,65 @@ import (
 // stops while the database is unavailable.
 type recorder struct {
 	*writeback.Writer[outcome]
-	r *Relay
+	relay *Relay
 }
 
 // outcome is how one claim ends.
 type outcome struct {
-	event    *Event
-	kind     kind
-	result   Result
-	delay    time.Duration
-	parked   string            // the reason, if the event is parked
-	unsent   bool              // the failure was counted already
-	disabled store.EndpointKey // of a held event: the endpoint that it waits for
-	why      string            // of a release
+	event      *Event
+	kind       outcomeKind
+	result     Result
+	delay      time.Duration
+	parkReason string            // the reason, if the event is parked
+	unsent     bool              // the failure was counted already
+	disabled   store.EndpointKey // the disabled endpoint that the event waits for, if any
+	why        string            // the reason for a release
 
 	deferredFor string // the endpoint that a deferred event waits for
 }
 
-type kind uint8
+type outcomeKind uint8
 
 const (
-	published kind = iota
-	failed         // a failure is counted; the event waits, or is parked
-	released       // without counting a failure
+	published outcomeKind = iota
+	failed                // a failure is counted; the event waits, or is parked
+	released              // the event returns to the outbox, and no failure is counted
 )
 
 func newRecorder(r *Relay) *recorder {
-	rec := &recorder{r: r}
+	rec := &recorder{relay: r}
 	rec.Writer = writeback.New(writeback.Config[outcome]{
 		Write:      rec.write,
-		Done:       rec.done,
-		Strip:      stripped,
-		Unstorable: rec.unstorable,
+		Done:       rec.finishBatch,
+		Strip:      stripErrorText,
+		Unstorable: rec.dropUnstorable,
 		Failed:     rec.writeFailed,
-		Responded:  rec.responded,
+		Responded:  rec.noteResponse,
 		Random:     r.cfg.Random,
 	})
 
 	return rec
 }
 
-// stripped removes the publisher's text from an outcome that the database refuses. It reports whether there was any.
-func stripped(o *outcome) bool {
+// stripErrorText removes the publisher's text from an outcome that the database refuses. It reports whether there was any.
+func stripErrorText(o *outcome) bool {
 	had := o.result.Error != ""
 	o.result.Error = ""
 	return had
 }
 
-func (rec *recorder) unstorable(o *outcome, cause error) {
-	rec.r.log.Error("relay.record_refused", "eventId", o.event.ID, "error", store.Describe(cause))
-	rec.r.inFlight.remove([]*Event{o.event})
+func (rec *recorder) dropUnstorable(o *outcome, cause error) {
+	rec.relay.log.Error("relay.record_refused", "eventId", o.event.ID, "error", store.Describe(cause))
+	rec.relay.inFlight.remove([]*Event{o.event})
 }
 
 func (rec *recorder) writeFailed(events int, err error, wait time.Duration) {
-	rec.r.log.Warn("relay.record_failed", "events", events, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
+	rec.relay.log.Warn("relay.record_failed", "events", events, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
-func (rec *recorder) responded(events, failures int) {
+func (rec *recorder) noteResponse(events, failures int) {
 	if failures > 0 {
-		rec.r.log.Info("relay.record_recovered", "events", events)
+		rec.relay.log.Info("relay.record_recovered", "events", events)
 	}
 }
 
@@ -81,10 +81,10 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 		rec.addRow(&rows, &batch[i])
 	}
 
-	ctx, cancel := rec.r.call(ctx)
+	ctx, cancel := rec.relay.callContext(ctx)
 	defer cancel()
 
-	done, err := rec.r.cfg.Store.RecordEvents(ctx, rec.r.cfg.Pool, &rows)
+	done, err := rec.relay.cfg.Store.RecordEvents(ctx, rec.relay.cfg.Pool, &rows)
 	if err != nil {
 		return writeback.Written{}, err
 	}
@@ -94,30 +94,31 @@ func (rec *recorder) write(ctx context.Context, batch []outcome) (writeback.Writ
 
 // addRow adds the row that records o to b.
 func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
-	e := o.event
+	event := o.event
 	switch o.kind {
 	case published:
-		b.Published.Add(e.ID, e.token)
+		b.Published.Add(event.ID, event.token)
 
 	case failed:
 		row := store.EventFailed{
-			ID:        e.ID,
-			Token:     e.token,
+			ID:        event.ID,
+			Token:     event.token,
 			Delay:     o.delay,
 			Error:     o.result.Error,
-			Parked:    o.parked,
+			Parked:    o.parkReason,
 			Uncounted: o.unsent,
 		}
-		if ep := rec.r.inFlight.endpointOf(e); ep != nil {
+		if ep := rec.relay.inFlight.endpointOf(event); ep != nil {
 			row.Endpoint = ep.info.Name
 		}
 		b.Failed = append(b.Failed, row)
 
 	case released:
-		if o.result.Error != "" { // the delivery log shows why it was skipped
+		// Store a skipped event as an uncounted failure, so that the delivery log shows the reason.
+		if o.result.Error != "" {
 			b.Failed = append(b.Failed, store.EventFailed{
-				ID:        e.ID,
-				Token:     e.token,
+				ID:        event.ID,
+				Token:     event.token,
 				Delay:     o.delay,
 				Error:     o.result.Error,
 				Uncounted: true,
@@ -126,8 +127,8 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 		}
 
 		b.Released = append(b.Released, store.EventReleased{
-			ID:          e.ID,
-			Token:       e.token,
+			ID:          event.ID,
+			Token:       event.token,
 			Delay:       o.delay,
 			Disabled:    o.disabled,
 			DeferredFor: o.deferredFor,
@@ -135,60 +136,60 @@ func (rec *recorder) addRow(b *store.EventBatch, o *outcome) {
 	}
 }
 
-// done removes a written batch from inFlight, and counts and logs its outcomes.
-func (rec *recorder) done(batch []outcome, written writeback.Written, uncertain bool) {
+// finishBatch removes a written batch from inFlight, and counts and logs its outcomes.
+func (rec *recorder) finishBatch(batch []outcome, written writeback.Written, uncertain bool) {
 	events := make([]*Event, len(batch))
 	for i := range batch {
 		events[i] = batch[i].event
 	}
 
-	rec.r.inFlight.remove(events)
-	debug := rec.r.log.Enabled(rec.r.calls, slog.LevelDebug)
+	rec.relay.inFlight.remove(events)
+	debug := rec.relay.log.Enabled(rec.relay.databaseCtx, slog.LevelDebug)
 	for i := range batch {
 		o := &batch[i]
 		if !written.Has(o.event.ID) && !uncertain {
-			rec.r.counts.leaseLost.Add(1)
-			rec.r.log.Warn("event.claim_lost", "eventId", o.event.ID)
+			rec.relay.counts.leaseLost.Add(1)
+			rec.relay.log.Warn("event.claim_lost", "eventId", o.event.ID)
 			continue
 		}
 
-		rec.count(o)
+		rec.countOutcome(o)
 		if o.deferredFor != "" {
-			signal(rec.r.endpoints.deferred)
-		} else if o.delay > 0 && o.parked == "" {
-			rec.r.claimer.claimAfter(o.delay)
+			signal(rec.relay.endpoints.deferred)
+		} else if o.delay > 0 && o.parkReason == "" {
+			rec.relay.claimer.claimAfter(o.delay)
 		}
 
 		if o.kind != published || debug {
-			rec.log(o)
+			rec.logOutcome(o)
 		}
 	}
 }
 
-func (rec *recorder) count(o *outcome) {
+func (rec *recorder) countOutcome(o *outcome) {
 	switch o.kind {
 	case published:
-		rec.r.counts.published.Add(1)
+		rec.relay.counts.published.Add(1)
 	case failed:
-		rec.r.counts.failed.Add(1)
-		if o.parked != "" {
-			rec.r.counts.parked.Add(1)
+		rec.relay.counts.failed.Add(1)
+		if o.parkReason != "" {
+			rec.relay.counts.parked.Add(1)
 		}
 	case released:
-		rec.r.counts.released.Add(1)
+		rec.relay.counts.released.Add(1)
 	}
 }
 
-func (rec *recorder) log(o *outcome) {
-	log := rec.r.log.With("eventId", o.event.ID, "attempt", o.event.Failures+1)
-	ep := rec.r.inFlight.endpointOf(o.event)
+func (rec *recorder) logOutcome(o *outcome) {
+	log := rec.relay.log.With("eventId", o.event.ID, "attempt", o.event.Failures+1)
+	ep := rec.relay.inFlight.endpointOf(o.event)
 	switch {
 	case o.kind == published:
 		log.Debug("event.published")
 	case o.kind == released:
 		log.Debug("event.released", "why", o.why)
-	case o.parked != "":
-		log.Warn("event.parked", "class", o.result.Class, "reason", o.parked)
+	case o.parkReason != "":
+		log.Warn("event.parked", "class", o.result.Class, "reason", o.parkReason)
 	case ep != nil:
 		log.Info("webhook.failed", "endpoint", ep.info.Name, "class", o.result.Class, "delayMs", o.delay.Milliseconds())
 	default:

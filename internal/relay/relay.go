@@ -27,7 +27,7 @@ type Config struct {
 	Concurrency     int
 	Connections     int // maximum, for logging
 	PollInterval    time.Duration
-	Timeout         time.Duration // of one send, shorter than the lease
+	Timeout         time.Duration // limits one send, and is shorter than the lease
 	Lease           time.Duration
 	SampleInterval  time.Duration
 	ShutdownTimeout time.Duration
@@ -92,7 +92,7 @@ type Class string
 const (
 	Accepted    Class = "accepted"
 	NotSent     Class = "not_sent"
-	Rejected    Class = "rejected"    // by the receiver
+	Rejected    Class = "rejected"    // the receiver rejected the event
 	Permanent   Class = "refused"     // a retry cannot succeed
 	Unavailable Class = "unavailable" // not the event's fault; nothing was sent
 	Skipped     Class = "skipped"     // this relay cannot send the event; it is released for RetryAfter without a failure
@@ -117,18 +117,18 @@ type Relay struct {
 	// outcomes.
 	background *semaphore.Weighted
 
-	// sends is the parent context of publisher calls. It stays active until the drain ends.
-	sends context.Context
+	// sendCtx is the parent context of publisher calls. It stays active until the drain ends.
+	sendCtx context.Context
 
-	// calls cancels database calls when the drain times out.
-	calls context.Context
+	// databaseCtx cancels database calls when the drain times out.
+	databaseCtx context.Context
 }
 
 // New builds a relay; Run starts it.
 func New(cfg Config) *Relay {
 	r := &Relay{cfg: cfg, log: cfg.Logger.With("relayId", cfg.ID), background: semaphore.NewWeighted(1)}
 	r.inFlight = newInFlight(cfg.Concurrency, cfg.Clock)
-	r.claimer = &claimer{r: r, short: true, dueTimes: make(chan time.Time, 64)}
+	r.claimer = &claimer{relay: r, cameBackShort: true, dueTimes: make(chan time.Time, 64)}
 	r.recorder = newRecorder(r)
 	r.orphans = orphan.New(orphan.Config{Release: r.releaseOrphans, Random: cfg.Random})
 	r.endpoints = newEndpoints(r)
@@ -163,11 +163,11 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	lateCtx, cancelLate := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelLate()
 
-	r.sends = sends
-	r.calls = calls
+	r.sendCtx = sends
+	r.databaseCtx = calls
 
 	// The late loops must outlive the sends.
-	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watch, r.orphans.Loop)
+	lateLoops := startLoops(lateCtx, r.recorder.Loop, r.renewLeases, r.watchdogLoop, r.orphans.Loop)
 	intake := startLoops(ctx, r.claimer.loop)
 	periodic := startLoops(ctx, r.sampleLoop, r.endpoints.loop, r.endpoints.resumeLoop, r.maintain)
 	r.log.Info("relay.started", "concurrency", r.cfg.Concurrency, "connections", r.cfg.Connections)
@@ -182,7 +182,7 @@ func (r *Relay) Run(ctx context.Context) (stuck, unrecorded int) {
 	defer timer.Stop()
 
 	// Let the last claim and the running sends finish, and record their outcomes.
-	r.log.Info("relay.draining", "sending", r.inFlight.running())
+	r.log.Info("relay.draining", "sending", r.inFlight.activeCount())
 	intake.Wait()
 	stuck = r.awaitSends(deadline)
 	cancelSends(r.cfg.CancelCause)
@@ -226,7 +226,7 @@ func (r *Relay) awaitSends(deadline time.Time) int {
 		if e.tryConclude() {
 			stuck++
 			r.returnEndpointSlot(e)
-			r.record(release(e, 0, "shutdown"))
+			r.record(releaseOutcome(e, 0, "shutdown"))
 		}
 	}
 
@@ -234,11 +234,11 @@ func (r *Relay) awaitSends(deadline time.Time) int {
 	return stuck
 }
 
-// call returns a context for one database call. It survives shutdown until the drain ends, because cancelling a call
+// callContext returns a context for one database call. It survives shutdown until the drain ends, because cancelling a call
 // could orphan claims or lose outcomes.
-func (r *Relay) call(ctx context.Context) (context.Context, context.CancelFunc) {
+func (r *Relay) callContext(ctx context.Context) (context.Context, context.CancelFunc) {
 	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), timing.CallTimeout(r.cfg.Lease))
-	stop := context.AfterFunc(r.calls, cancel)
+	stop := context.AfterFunc(r.databaseCtx, cancel)
 	return call, func() {
 		stop()
 		cancel()

@@ -16,91 +16,93 @@ func (r *Relay) abandonGrace() time.Duration {
 
 // send makes one attempt, if the event may be sent now. A publisher's panic becomes a result, and so does its exit from the
 // goroutine.
-func (r *Relay) send(e *Event) {
+func (r *Relay) send(event *Event) {
 	returned := false
 	defer func() {
 		if returned {
 			return
 		}
 
-		if p := recover(); p != nil {
-			r.log.Error("publisher.panicked", "eventId", e.ID, "panicType", fmt.Sprintf("%T", p), "stack", string(debug.Stack()))
-			r.conclude(e, Result{Class: Panicked, Error: r.cfg.Clean(fmt.Sprintf("the publisher panicked: %v", p))})
+		if panicked := recover(); panicked != nil {
+			r.log.Error("publisher.panicked", "eventId", event.ID, "panicType", fmt.Sprintf("%T", panicked), "stack", string(debug.Stack()))
+			r.conclude(event, Result{Class: Panicked, Error: r.cfg.Clean(fmt.Sprintf("the publisher panicked: %v", panicked))})
 			return
 		}
 
-		r.log.Error("publisher.exited", "eventId", e.ID)
-		r.conclude(e, Result{Class: Panicked, Error: "the publisher ended its goroutine"})
+		r.log.Error("publisher.exited", "eventId", event.ID)
+		r.conclude(event, Result{Class: Panicked, Error: "the publisher ended its goroutine"})
 	}()
 
-	if r.start(e) {
-		result := r.attempt(e)
-		r.conclude(e, result)
+	if r.start(event) {
+		result := r.attempt(event)
+		r.conclude(event, result)
 	}
 	returned = true
 }
 
-// start acquires an endpoint slot and reports whether e may be sent now. If not, it ends the claim.
-func (r *Relay) start(e *Event) bool {
-	if why := r.inFlight.begin(e, time.Now(), r.cfg.Timeout, r.abandonGrace()); why != "" {
-		r.endUnsent(e, release(e, 0, why))
+// start acquires an endpoint slot and reports whether the event may be sent now. If not, it ends the claim.
+func (r *Relay) start(event *Event) bool {
+	if why := r.inFlight.beginSend(event, time.Now(), r.cfg.Timeout, r.abandonGrace()); why != "" {
+		r.endUnsent(event, releaseOutcome(event, 0, why))
 		return false
 	}
 
-	ep, ok := r.takeEndpointSlot(e)
+	ep, ok := r.takeEndpointSlot(event)
 	if !ok {
 		return false
 	}
 
 	if r.inFlight.isDraining() { // the drain may have begun during the endpoint lookup
-		r.returnEndpointSlot(e)
-		r.endUnsent(e, release(e, 0, "shutdown"))
+		r.returnEndpointSlot(event)
+		r.endUnsent(event, releaseOutcome(event, 0, "shutdown"))
 		return false
 	}
 
-	if limit := r.maxAttempts(ep); limit > 0 && int(e.Failures) >= limit { // a relay lost its lease in the last attempt
-		r.returnEndpointSlot(e)
-		r.endUnsent(e, outcome{event: e, kind: failed, parked: "exhausted", unsent: true})
+	// An expired claim counts as a failure, so the event has no attempts left if a relay lost its lease during the last
+	// one.
+	if limit := r.maxAttempts(ep); limit > 0 && int(event.Failures) >= limit {
+		r.returnEndpointSlot(event)
+		r.endUnsent(event, outcome{event: event, kind: failed, parkReason: "exhausted", unsent: true})
 		return false
 	}
 	return true
 }
 
-// takeEndpointSlot acquires a slot for e's endpoint, or ends the claim if it cannot. ep is nil if the event has no
+// takeEndpointSlot acquires a slot for the event's endpoint, or ends the claim if it cannot. ep is nil if the event has no
 // endpoint.
 //
-//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sends
-func (r *Relay) takeEndpointSlot(e *Event) (ep *endpoint, ok bool) {
+//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sendCtx
+func (r *Relay) takeEndpointSlot(event *Event) (ep *endpoint, ok bool) {
 	if r.cfg.Endpoint == nil {
 		return nil, true
 	}
 
-	info := r.cfg.Endpoint(e)
+	info := r.cfg.Endpoint(event)
 	if info.Name == "" {
 		return nil, true
 	}
 
-	ep, err := r.endpoints.find(r.sends, info)
+	ep, err := r.endpoints.find(r.sendCtx, info)
 	if err != nil {
-		r.endUnsent(e, release(e, time.Second, "endpoint unknown"))
+		r.endUnsent(event, releaseOutcome(event, time.Second, "endpoint unknown"))
 		return nil, false
 	}
 	if ep == nil {
-		r.endUnsent(e, release(e, time.Second, "endpoint unknown"))
+		r.endUnsent(event, releaseOutcome(event, time.Second, "endpoint unknown"))
 		return nil, false
 	}
 
-	slot, wait := ep.takeSlot(e, time.Now())
+	slot, wait := ep.takeSlot(event, time.Now())
 	switch slot {
 	case slotGranted:
-		r.inFlight.setEndpoint(e, ep)
+		r.inFlight.setEndpoint(event, ep)
 		return ep, true
 	case slotDisabled:
-		r.endUnsent(e, parkUntilEnabled(e, ep))
+		r.endUnsent(event, parkUntilEnabled(event, ep))
 	case slotDeferred:
-		r.endUnsent(e, r.deferFor(e, ep))
+		r.endUnsent(event, r.deferFor(event, ep))
 	case slotLater:
-		r.endUnsent(e, release(e, wait, "endpoint busy"))
+		r.endUnsent(event, releaseOutcome(event, wait, "endpoint busy"))
 	}
 
 	return nil, false
@@ -123,9 +125,9 @@ func (r *Relay) maxAttempts(ep *endpoint) int {
 
 // attempt calls the publisher.
 //
-//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sends
+//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sendCtx
 func (r *Relay) attempt(e *Event) Result {
-	ctx, cancel := context.WithDeadline(r.sends, e.deadline)
+	ctx, cancel := context.WithDeadline(r.sendCtx, e.deadline)
 	defer cancel()
 	return r.cfg.Publish(ctx, e)
 }
@@ -135,7 +137,7 @@ func (r *Relay) attempt(e *Event) Result {
 func (r *Relay) conclude(e *Event, result Result) {
 	r.returnEndpointSlot(e)
 	if e.tryConclude() {
-		r.decide(e, result)
+		r.recordResult(e, result)
 		return
 	}
 
@@ -146,6 +148,7 @@ func (r *Relay) conclude(e *Event, result Result) {
 
 // abandon stops waiting for a send that ignores its context. Its goroutine cannot be stopped, only counted.
 func (r *Relay) abandon(e *Event, now time.Time) {
+	// Mark the send before concluding it. If it returns right afterwards, conclude must see the mark to undo the count.
 	e.abandoned.Store(true)
 	r.inFlight.countAbandoned(1)
 
@@ -156,42 +159,42 @@ func (r *Relay) abandon(e *Event, now time.Time) {
 
 	r.returnEndpointSlot(e)
 	r.log.Error("publisher.stuck", "eventId", e.ID, "durationMs", now.Sub(e.startedAt).Milliseconds())
-	r.decide(e, Result{Class: Unknown, Error: "the publisher did not return in time"})
+	r.recordResult(e, Result{Class: Unknown, Error: "the publisher did not return in time"})
 }
 
 // maxRetryAfter caps the delay that a receiver can request.
 const maxRetryAfter = 24 * time.Hour
 
-// decide turns the result of a concluded event into its outcome.
-func (r *Relay) decide(e *Event, result Result) {
-	ep := r.inFlight.endpointOf(e)
+// recordResult turns the result of a concluded event into its outcome.
+func (r *Relay) recordResult(event *Event, result Result) {
+	ep := r.inFlight.endpointOf(event)
 	if result.Class == Unavailable {
-		r.pause(e)
+		r.pauseClaims(event)
 		return
 	}
 
 	if result.Class == Skipped {
-		o := release(e, result.RetryAfter, "skipped")
+		o := releaseOutcome(event, result.RetryAfter, "skipped")
 		o.result = result
 		r.record(o)
 		return
 	}
 
 	responded := result.Class == Accepted || result.Class == Rejected || result.Class == Gone
-	if responded && r.inFlight.resume(e.startedAt) {
+	if responded && r.inFlight.resume(event.startedAt) {
 		r.log.Info("relay.publisher_available")
 	}
 	if ep != nil {
-		ep.observe(e, result, time.Now())
+		ep.recordResult(event, result, time.Now())
 	}
 
 	switch {
 	case result.Class == Accepted:
-		r.record(outcome{event: e, kind: published})
+		r.record(outcome{event: event, kind: published})
 	case result.Class == Gone && ep != nil:
-		r.disable(e, ep)
+		r.disableEndpoint(event, ep)
 	default:
-		r.record(r.countFailure(e, ep, result))
+		r.record(r.countFailure(event, ep, result))
 	}
 }
 
@@ -208,9 +211,9 @@ func (r *Relay) countFailure(e *Event, ep *endpoint, result Result) outcome {
 
 	switch {
 	case result.Class == Permanent:
-		o.parked = "refused"
+		o.parkReason = "refused"
 	case limit > 0 && failures >= limit:
-		o.parked = "exhausted"
+		o.parkReason = "exhausted"
 	default:
 		o.delay = max(r.cfg.Delay(to, failures), min(result.RetryAfter, maxRetryAfter))
 	}
@@ -220,24 +223,24 @@ func (r *Relay) countFailure(e *Event, ep *endpoint, result Result) outcome {
 // record gives an outcome to the recorder.
 func (r *Relay) record(o outcome) {
 	r.recorder.Add(o)
-	r.inFlight.recordsOutcome(o.event)
+	r.inFlight.markOutcomeKnown(o.event)
 }
 
-// pause stops claiming for a while and releases the event.
-func (r *Relay) pause(e *Event) {
+// pauseClaims stops claiming for a while and releases the event.
+func (r *Relay) pauseClaims(e *Event) {
 	if pause := r.inFlight.pause(time.Now(), r.cfg.MaxPause, r.cfg.Random()); pause > 0 {
 		r.log.Warn("relay.publisher_unavailable", "eventId", e.ID, "pauseMs", pause.Milliseconds())
 		signal(r.inFlight.kick) // so that the claimer waits for the end of the pause
 	}
-	r.record(release(e, 0, "publisher unavailable"))
+	r.record(releaseOutcome(e, 0, "publisher unavailable"))
 }
 
-// disable disables the endpoint and then parks the event.
+// disableEndpoint disables the endpoint and then parks the event.
 //
-//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sends
-func (r *Relay) disable(e *Event, ep *endpoint) {
-	if err := r.endpoints.reportOne(r.sends, ep); err != nil {
-		r.record(release(e, time.Second, "endpoint gone"))
+//nolint:contextcheck // a send outlives the start of shutdown: it runs under r.sendCtx
+func (r *Relay) disableEndpoint(e *Event, ep *endpoint) {
+	if err := r.endpoints.reportOne(r.sendCtx, ep); err != nil {
+		r.record(releaseOutcome(e, time.Second, "endpoint gone"))
 		return
 	}
 	r.record(parkUntilEnabled(e, ep))
@@ -248,8 +251,8 @@ func parkUntilEnabled(e *Event, ep *endpoint) outcome {
 	return outcome{event: e, kind: released, disabled: ep.info.key(), delay: time.Second, why: "endpoint disabled"}
 }
 
-// release makes an event due again after delay, without counting a failure.
-func release(e *Event, delay time.Duration, why string) outcome {
+// releaseOutcome makes an event due again after delay, without counting a failure.
+func releaseOutcome(e *Event, delay time.Duration, why string) outcome {
 	return outcome{event: e, kind: released, delay: delay, why: why}
 }
 
@@ -263,9 +266,9 @@ func (r *Relay) endUnsent(e *Event, o outcome) {
 // watchEvery is the watchdog's polling interval.
 const watchEvery = 50 * time.Millisecond
 
-// watch abandons sends that outlive their context, because their goroutines cannot be stopped. It sleeps while no send
+// watchdogLoop abandons sends that outlive their context, because their goroutines cannot be stopped. It sleeps while no send
 // is running.
-func (r *Relay) watch(ctx context.Context) {
+func (r *Relay) watchdogLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -273,10 +276,10 @@ func (r *Relay) watch(ctx context.Context) {
 		case <-r.inFlight.busy:
 		}
 
-		for r.inFlight.running() > 0 && ctx.Err() == nil {
+		for r.inFlight.activeCount() > 0 && ctx.Err() == nil {
 			timing.Sleep(ctx, watchEvery)
 			now := time.Now()
-			for _, e := range r.inFlight.overdue(now, r.abandonGrace()) {
+			for _, e := range r.inFlight.overdueSends(now, r.abandonGrace()) {
 				r.abandon(e, now)
 			}
 		}

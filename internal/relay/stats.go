@@ -42,7 +42,7 @@ func (r *Relay) Counts() Counts {
 		Parked:    c.parked.Load(),
 		Released:  c.released.Load(),
 		LeaseLost: c.leaseLost.Load(),
-		Sending:   r.inFlight.running(),
+		Sending:   r.inFlight.activeCount(),
 	}
 
 	if at := c.polledAt.Load(); at != nil {

@@ -39,7 +39,7 @@ type Queue struct {
 type entry struct {
 	Claim
 	checks int
-	due    time.Time // time of the next check
+	dueAt  time.Time // time of the next check
 }
 
 // maxClaims limits the queue. Further claims are recovered when their leases expire.
@@ -79,9 +79,9 @@ func (q *Queue) Failed(c Claim, err error) {
 func (q *Queue) Loop(ctx context.Context) {
 	failures := 0
 	for ctx.Err() == nil {
-		due, wait := q.due(time.Now())
+		due, wait := q.dueClaims(time.Now())
 		if len(due) == 0 {
-			q.wait(ctx, wait)
+			q.waitForWork(ctx, wait)
 			continue
 		}
 
@@ -92,24 +92,24 @@ func (q *Queue) Loop(ctx context.Context) {
 		}
 
 		failures = 0
-		q.checked(due, time.Now())
+		q.markChecked(due, time.Now())
 	}
 
-	left, _ := q.due(time.Now().Add(time.Hour)) // later than any scheduled check
+	left, _ := q.dueClaims(time.Now().Add(time.Hour)) // later than any scheduled check
 	if len(left) > 0 {
 		_ = q.cfg.Release(context.WithoutCancel(ctx), left) // on failure, the leases expire
 	}
 }
 
-// due returns the claims to check by the given time or, if there are none, the wait until the next check.
-func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
+// dueClaims returns the claims to check by the given time or, if there are none, the wait until the next check.
+func (q *Queue) dueClaims(then time.Time) (claims []Claim, wait time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
 	wait = time.Hour
 	for _, e := range q.claims {
-		if e.due.After(then) {
-			wait = min(wait, e.due.Sub(then))
+		if e.dueAt.After(then) {
+			wait = min(wait, e.dueAt.Sub(then))
 			continue
 		}
 		claims = append(claims, e.Claim)
@@ -117,8 +117,8 @@ func (q *Queue) due(then time.Time) (claims []Claim, wait time.Duration) {
 	return claims, wait
 }
 
-// checked records a successful check.
-func (q *Queue) checked(claims []Claim, now time.Time) {
+// markChecked records a successful check.
+func (q *Queue) markChecked(claims []Claim, now time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -129,12 +129,12 @@ func (q *Queue) checked(claims []Claim, now time.Time) {
 			continue
 		}
 
-		e.due = now.Add(checkIntervals()[e.checks])
+		e.dueAt = now.Add(checkIntervals()[e.checks])
 		e.checks++
 	}
 }
 
-func (q *Queue) wait(ctx context.Context, wait time.Duration) {
+func (q *Queue) waitForWork(ctx context.Context, wait time.Duration) {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 

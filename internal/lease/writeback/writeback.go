@@ -78,11 +78,11 @@ const batchSize = 2000
 type Writer[T any] struct {
 	cfg     Config[T]
 	mu      sync.Mutex
-	batches [][]T // all but the last are full
-	spare   []T   // an empty batch to reuse
-	retries []T   // due for retry, one at a time
-	pending int   // queued, awaiting retry or being written
-	empty   chan struct{}
+	batches [][]T         // all but the last are full
+	spare   []T           // an empty batch to reuse
+	retries []T           // due for retry, one at a time
+	pending int           // queued, awaiting retry or being written
+	empty   chan struct{} // closed when pending reaches 0; nil until Drain waits
 	signal  chan struct{}
 }
 
@@ -115,10 +115,10 @@ func (w *Writer[T]) wake() {
 	}
 }
 
-// take returns the next batch. It reuses the previous one, which the callbacks must not retain.
-func (w *Writer[T]) take(previous []T) []T {
+// takeBatch returns the next batch. It reuses the previous one, which the callbacks must not retain.
+func (w *Writer[T]) takeBatch(previous []T) []T {
 	clear(previous)
-	w.gather()
+	w.waitForMore()
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,8 +136,8 @@ func (w *Writer[T]) take(previous []T) []T {
 	return batch
 }
 
-// gather waits for further items while Config.MayWait allows it.
-func (w *Writer[T]) gather() {
+// waitForMore waits for further items while Config.MayWait allows it.
+func (w *Writer[T]) waitForMore() {
 	if !w.mayWait() {
 		return
 	}
@@ -192,14 +192,14 @@ func (w *Writer[T]) Loop(ctx context.Context) {
 		case <-w.signal:
 		}
 
-		batch := w.take(nil)
+		batch := w.takeBatch(nil)
 		for len(batch) > 0 && ctx.Err() == nil {
-			w.write(ctx, batch, false)
-			batch = w.take(batch)
+			w.writeBatch(ctx, batch, false)
+			batch = w.takeBatch(batch)
 		}
 
 		for _, item := range w.takeRetries() {
-			w.write(ctx, []T{item}, true)
+			w.writeBatch(ctx, []T{item}, true)
 		}
 	}
 }
@@ -230,8 +230,8 @@ func (w *Writer[T]) Drain(deadline time.Time) int {
 	return w.pending
 }
 
-// finished subtracts items from the pending count.
-func (w *Writer[T]) finished(items int) {
+// markFinished subtracts items from the pending count.
+func (w *Writer[T]) markFinished(items int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -242,8 +242,8 @@ func (w *Writer[T]) finished(items int) {
 	}
 }
 
-// write writes a batch, retrying while the database is unavailable.
-func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
+// writeBatch writes a batch, retrying while the database is unavailable.
+func (w *Writer[T]) writeBatch(ctx context.Context, batch []T, uncertain bool) {
 	const immediateRetries = 3
 
 	failures := 0
@@ -252,14 +252,17 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 		if err == nil {
 			w.cfg.Responded(len(batch), failures)
 			w.cfg.Done(batch, written, uncertain)
-			w.finished(len(batch))
+			w.markFinished(len(batch))
 			return
 		}
 
+		// The write may have committed despite the error. A later try would then find its claims gone.
 		uncertain = uncertain || store.InPart(err)
+
+		// The database works, but one row fails the batch. Find it, so that the others can be written.
 		if store.IsRowError(err) {
 			w.cfg.Responded(len(batch), 0)
-			w.split(ctx, batch, uncertain, err)
+			w.isolateFailure(ctx, batch, uncertain, err)
 			return
 		}
 
@@ -275,8 +278,10 @@ func (w *Writer[T]) write(ctx context.Context, batch []T, uncertain bool) {
 		if ctx.Err() != nil {
 			return
 		}
+
+		// A batch that is too large would time out on every try.
 		if timedOut(err) && len(batch) > 1 {
-			w.split(ctx, batch, uncertain, err)
+			w.isolateFailure(ctx, batch, uncertain, err)
 			return
 		}
 	}
@@ -288,20 +293,21 @@ func timedOut(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || store.Code(err) == queryCanceled
 }
 
-// split bisects a batch to isolate the failing row. A row that the database rejects is retried without its text fields,
-// which are its only external input.
-func (w *Writer[T]) split(ctx context.Context, batch []T, uncertain bool, cause error) {
+// isolateFailure bisects a batch to isolate the failing row. A row that the database rejects is retried without its text
+// fields, which are its only external input.
+func (w *Writer[T]) isolateFailure(ctx context.Context, batch []T, uncertain bool, cause error) {
 	switch {
 	case len(batch) > 1:
 		half := len(batch) / 2
-		w.write(ctx, batch[:half], uncertain)
-		w.write(ctx, batch[half:], uncertain)
+		w.writeBatch(ctx, batch[:half], uncertain)
+		w.writeBatch(ctx, batch[half:], uncertain)
 	case !store.IsDataError(cause):
+		// The row's values are not at fault, so it may succeed later, for example once a lock is released.
 		w.retryLater(batch[0])
 	case w.cfg.Strip(&batch[0]):
-		w.write(ctx, batch, uncertain)
+		w.writeBatch(ctx, batch, uncertain)
 	default:
 		w.cfg.Unstorable(&batch[0], cause)
-		w.finished(1)
+		w.markFinished(1)
 	}
 }

@@ -45,13 +45,13 @@ type Config struct {
 
 // Entry is a worker's row.
 type Entry struct {
-	cfg      Config
-	id       uuid.UUID
-	lockKey  int64
-	held     atomic.Int32 // connections that hold the liveness lock
-	draining atomic.Bool
-	changed  chan struct{}
-	written  bool // at least once
+	cfg         Config
+	id          uuid.UUID
+	lockKey     int64
+	lockHolders atomic.Int32 // connections that hold the liveness lock
+	draining    atomic.Bool
+	changed     chan struct{}
+	written     bool // the row has been written at least once
 }
 
 // callTimeout limits each write, and shutdownTimeout limits the write at shutdown.
@@ -89,19 +89,19 @@ func (e *Entry) Hold(ctx context.Context, conn *pgx.Conn) (release func()) {
 		return func() {}
 	}
 
-	e.held.Add(1)
+	e.lockHolders.Add(1)
 	_ = store.Heartbeat(ctx, conn) // Ping repeats it and reports errors
 	e.Changed()
 
 	return func() {
-		e.held.Add(-1)
+		e.lockHolders.Add(-1)
 		e.Changed()
 	}
 }
 
 // Ping checks conn, and records a heartbeat if conn holds the liveness lock.
 func (e *Entry) Ping(ctx context.Context, conn *pgx.Conn) error {
-	if e.held.Load() == 0 {
+	if e.lockHolders.Load() == 0 {
 		return conn.Ping(ctx)
 	}
 	return store.Heartbeat(ctx, conn)
@@ -118,7 +118,7 @@ func (e *Entry) Run(ctx context.Context) {
 		failures    int
 	)
 	for ctx.Err() == nil {
-		row := e.row()
+		row := e.currentRow()
 		claimed := e.cfg.Claimed()
 
 		// A busy worker also writes its row, because that remains after the process and its locks are gone.
@@ -126,13 +126,13 @@ func (e *Entry) Run(ctx context.Context) {
 		beatDue := needsBeats && time.Since(writtenAt) >= store.HeartbeatInterval
 
 		// A failed write may have committed, so the stored row is unknown until one succeeds.
-		upToDate := e.written && failures == 0 && same(&row, &lastRow)
+		upToDate := e.written && failures == 0 && sameState(&row, &lastRow)
 
 		if !upToDate || beatDue {
 			if err := e.write(ctx, &row); err != nil {
 				failures++
 				e.logFailure(ctx, err, failures)
-				e.await(ctx, timing.Backoff(failures, rand.Float64()))
+				e.awaitChange(ctx, timing.Backoff(failures, rand.Float64()))
 				continue
 			}
 
@@ -143,12 +143,12 @@ func (e *Entry) Run(ctx context.Context) {
 			e.written = true
 		}
 
-		e.await(ctx, store.HeartbeatInterval)
+		e.awaitChange(ctx, store.HeartbeatInterval)
 	}
 }
 
-// await waits for a change, or for d.
-func (e *Entry) await(ctx context.Context, d time.Duration) {
+// awaitChange waits for a change, or for d.
+func (e *Entry) awaitChange(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
 	case <-e.changed:
@@ -162,11 +162,11 @@ func (e *Entry) logFailure(ctx context.Context, err error, failures int) {
 	}
 }
 
-func (e *Entry) row() store.WorkerRow {
+func (e *Entry) currentRow() store.WorkerRow {
 	return store.WorkerRow{
 		ID:           e.id,
 		LockKey:      e.lockKey,
-		Beats:        e.held.Load() == 0,
+		Beats:        e.lockHolders.Load() == 0,
 		Draining:     e.draining.Load(),
 		Name:         e.cfg.Name,
 		Version:      e.cfg.Version,
@@ -177,8 +177,8 @@ func (e *Entry) row() store.WorkerRow {
 	}
 }
 
-// same compares the mutable fields.
-func same(a, b *store.WorkerRow) bool {
+// sameState compares the mutable fields.
+func sameState(a, b *store.WorkerRow) bool {
 	return a.Beats == b.Beats && a.Draining == b.Draining && slices.Equal(a.OpenCircuits, b.OpenCircuits)
 }
 
@@ -242,7 +242,7 @@ func (p Process) Run(ctx context.Context) {
 
 // write outlasts ctx briefly, because a cancelled write could still execute after the row is removed.
 func (p *Process) write(ctx context.Context) error {
-	call, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
+	callCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 	defer cancel()
 
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(shutdownTimeout/2, cancel) })
@@ -250,8 +250,8 @@ func (p *Process) write(ctx context.Context) error {
 
 	write := func(ctx context.Context) error { return p.Store.WriteProcess(ctx, p.Pool, &p.Row) }
 	if p.Call == nil {
-		return write(call)
+		return write(callCtx)
 	}
 
-	return p.Call(call, write)
+	return p.Call(callCtx, write)
 }

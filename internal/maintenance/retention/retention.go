@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	batch       = 1000 // rows per statement
+	batchSize   = 1000 // rows per statement
 	stepBatches = 200
-	every       = time.Minute
+	pruneEvery  = time.Minute
 	// rescanEvery restarts a scan from the lowest id, because a job can end long after its id was generated.
 	rescanEvery = time.Hour
 )
@@ -36,13 +36,13 @@ type Policy struct {
 
 // Tasks returns one task for each table with a retention period, and one for unused contents.
 func (p Policy) Tasks(db maintenance.Database) []maintenance.Task {
-	jobs := &scan{db: db, table: "jobs", keep: p.Jobs, prune: db.Store.PruneJobs}
+	jobs := &tableScan{db: db, table: "jobs", keep: p.Jobs, prune: db.Store.PruneJobs}
 	if p.Archive != nil {
 		jobs.db.Call = p.ArchiveCall
 		jobs.prune = p.archive(db.Store)
 	}
 
-	scans := []*scan{
+	scans := []*tableScan{
 		jobs,
 		{db: db, table: "reservations", keep: p.Reservations, prune: db.Store.PruneReservations},
 		{db: db, table: "category usage", keep: time.Minute, prune: db.Store.PruneUsage},
@@ -63,13 +63,13 @@ func (p Policy) Tasks(db maintenance.Database) []maintenance.Task {
 		}
 	}
 
-	contents := &scan{db: db, table: "contents", prune: db.Store.PruneContents}
+	contents := &tableScan{db: db, table: "contents", prune: db.Store.PruneContents}
 	return append(tasks, contents.task())
 }
 
 // Deliveries returns the task that deletes tenants' finished webhook deliveries.
 func Deliveries(db maintenance.Database, keep time.Duration) maintenance.Task {
-	s := &scan{db: db, table: "webhook deliveries", keep: keep, prune: byTime(db.Store.PruneDeliveries)}
+	s := &tableScan{db: db, table: "webhook deliveries", keep: keep, prune: byTime(db.Store.PruneDeliveries)}
 	return s.task()
 }
 
@@ -104,28 +104,28 @@ func byTime(prune timedPruneFunc) pruneFunc {
 	}
 }
 
-// scan walks one table in id order and resumes where it stopped.
-type scan struct {
+// tableScan walks one table in id order and resumes where it stopped.
+type tableScan struct {
 	db    maintenance.Database
 	table string
 	keep  time.Duration
 	prune pruneFunc
 
-	started time.Time
-	cursor  uuid.UUID
-	denied  bool // the role may not delete; logged once per rescan instead of every minute
+	startedAt time.Time
+	cursor    uuid.UUID
+	denied    bool // the role may not delete; logged once per rescan instead of every minute
 }
 
-func (s *scan) task() maintenance.Task {
-	return maintenance.Task{Name: "retention of " + s.table, Every: every, Step: s.step}
+func (s *tableScan) task() maintenance.Task {
+	return maintenance.Task{Name: "retention of " + s.table, Every: pruneEvery, Step: s.step}
 }
 
 // insufficientPrivilege is the SQLSTATE of a statement that the role may not run.
 const insufficientPrivilege = "42501"
 
-func (s *scan) step(ctx context.Context) time.Duration {
-	if now := time.Now(); now.Sub(s.started) > rescanEvery {
-		s.started = now
+func (s *tableScan) step(ctx context.Context) time.Duration {
+	if now := time.Now(); now.Sub(s.startedAt) > rescanEvery {
+		s.startedAt = now
 		s.cursor = uuid.Nil
 		s.denied = false
 	}
@@ -144,7 +144,7 @@ func (s *scan) step(ctx context.Context) time.Duration {
 
 		var done store.Pruned
 		err := s.db.Call(ctx, func(ctx context.Context) (err error) {
-			done, err = s.prune(ctx, s.db.Pool, s.cursor, s.keep, batch)
+			done, err = s.prune(ctx, s.db.Pool, s.cursor, s.keep, batchSize)
 			return err
 		})
 		if err != nil {
@@ -158,7 +158,7 @@ func (s *scan) step(ctx context.Context) time.Duration {
 		}
 
 		deleted += done.Deleted
-		if done.Read < batch {
+		if done.Read < batchSize {
 			return maintenance.Idle
 		}
 	}

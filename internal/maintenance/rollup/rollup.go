@@ -33,8 +33,8 @@ type Config struct {
 // Writer stores delivery counts once per interval.
 type Writer struct {
 	cfg     Config
-	offset  time.Duration // of the write within each interval
-	kept    []store.Tally // not written yet
+	offset  time.Duration // when to write within each interval
+	pending []store.Tally // counts that are not written yet
 	failing bool
 }
 
@@ -55,22 +55,22 @@ func New(cfg Config) *Writer {
 // Run writes until ctx ends, and then flushes the remaining counts.
 func (w *Writer) Run(ctx context.Context) {
 	for {
-		timing.Sleep(ctx, w.wait(time.Now()))
+		timing.Sleep(ctx, w.untilNextWrite(time.Now()))
 		if ctx.Err() != nil {
 			break
 		}
 
 		err := w.write(ctx)
-		w.complain(err)
+		w.logFirstFailure(err)
 	}
 
-	if w.take() {
+	if w.collectTallies() {
 		_ = w.send(ctx, shutdownTimeout) // on failure, these counts are lost
 	}
 }
 
-// wait returns the time until the next write.
-func (w *Writer) wait(now time.Time) time.Duration {
+// untilNextWrite returns the time until the next write.
+func (w *Writer) untilNextWrite(now time.Time) time.Duration {
 	at := now.Truncate(interval).Add(w.offset)
 	if !at.After(now) {
 		at = at.Add(interval)
@@ -80,28 +80,28 @@ func (w *Writer) wait(now time.Time) time.Duration {
 
 // write stores any pending counts. It keeps them after an error, so a lost response counts them twice.
 func (w *Writer) write(ctx context.Context) error {
-	if !w.take() {
+	if !w.collectTallies() {
 		return nil
 	}
 	return w.cfg.Call(context.WithoutCancel(ctx), func(ctx context.Context) error { return w.send(ctx, callTimeout) })
 }
 
-// take merges new counts into the pending ones and reports whether there are any.
-func (w *Writer) take() bool {
+// collectTallies merges new counts into the pending ones and reports whether there are any.
+func (w *Writer) collectTallies() bool {
 	for _, t := range w.cfg.Tallies() {
-		w.keep(&t)
+		w.addPending(&t)
 	}
-	return len(w.kept) > 0
+	return len(w.pending) > 0
 }
 
-func (w *Writer) keep(t *store.Tally) {
-	for i := range w.kept {
-		if k := &w.kept[i]; k.Channel == t.Channel && k.Status == t.Status {
+func (w *Writer) addPending(t *store.Tally) {
+	for i := range w.pending {
+		if k := &w.pending[i]; k.Channel == t.Channel && k.Status == t.Status {
 			k.Merge(t)
 			return
 		}
 	}
-	w.kept = append(w.kept, *t)
+	w.pending = append(w.pending, *t)
 }
 
 // send ignores shutdown, because a cancelled write could still execute.
@@ -109,15 +109,15 @@ func (w *Writer) send(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), limit)
 	defer cancel()
 
-	if err := w.cfg.Store.AddOutcomes(ctx, w.cfg.Pool, w.cfg.Worker, w.kept); err != nil {
+	if err := w.cfg.Store.AddOutcomes(ctx, w.cfg.Pool, w.cfg.Worker, w.pending); err != nil {
 		return err
 	}
-	w.kept = w.kept[:0]
+	w.pending = w.pending[:0]
 	return nil
 }
 
-// complain logs only the first of consecutive failures.
-func (w *Writer) complain(err error) {
+// logFirstFailure logs only the first of consecutive failures.
+func (w *Writer) logFirstFailure(err error) {
 	if err != nil && !w.failing {
 		w.cfg.Logger.Warn("worker.uncounted", "error", store.Describe(err))
 	}

@@ -89,7 +89,7 @@ func TestFailedWriteIsIncludedInNextWrite(t *testing.T) {
 		}, time.Minute, 10*time.Millisecond)
 		err := <-written
 		require.Error(t, err)
-		f.complain(err)
+		f.logFirstFailure(err)
 	}
 	require.NoError(t, lock.Rollback(t.Context()))
 	f.tallies = []store.Tally{sent(1, 1, 1), {Channel: "SMS", Status: store.StatusPending, Count: 1}}
@@ -126,7 +126,7 @@ func TestShutdownDoesNotWaitForUnresponsiveDatabase(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
 	f.Run(ctx)
-	require.NotEmpty(t, f.kept)
+	require.NotEmpty(t, f.pending)
 }
 
 func TestNothingIsWrittenWhenIdle(t *testing.T) {
@@ -140,8 +140,8 @@ func TestWritesNearTheEndOfEachInterval(t *testing.T) {
 	t.Parallel()
 	w := New(Config{})
 	begin := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
-	first := w.wait(begin)
+	first := w.untilNextWrite(begin)
 	require.Greater(t, first, 6*time.Second)
 	require.Less(t, first, 10*time.Second)
-	require.Equal(t, 10*time.Second, w.wait(begin.Add(first)))
+	require.Equal(t, 10*time.Second, w.untilNextWrite(begin.Add(first)))
 }

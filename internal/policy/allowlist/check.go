@@ -129,15 +129,15 @@ type matcher struct {
 	channel string
 }
 
-func (m matcher) on(channel string) bool { return store.Covers(channel, m.channel) }
+func (m matcher) isChannel(channel string) bool { return store.Covers(channel, m.channel) }
 
 func (m matcher) allows(text string) bool {
 	if mailbox := m.Mailbox(text); mailbox != "" {
 		return m.list.allows(mailbox, true)
 	}
 
-	if number := m.number(text); number != "" {
-		if m.list.hasPrefix(excluded, number) || m.list.hasPrefix(excluded, m.WithoutTrunk(number)) {
+	if number := m.toE164(text); number != "" {
+		if m.list.hasPrefix(ruleExcluded, number) || m.list.hasPrefix(ruleExcluded, m.WithoutTrunk(number)) {
 			return false
 		}
 		if m.list.allows(number, false) {
@@ -149,14 +149,16 @@ func (m matcher) allows(text string) bool {
 	return !strings.HasPrefix(text, "+") && m.list.allows(text, false)
 }
 
-// number returns text in E.164, or "". It never guesses a country: a Chinese national number starts with 1.
-func (m matcher) number(text string) string {
+// toE164 returns text in E.164, or "". It never guesses a country: a Chinese national number starts with 1.
+func (m matcher) toE164(text string) string {
 	if m.Convert != nil {
 		text = m.Convert(m.channel, text)
 	}
 
 	text = separators.Replace(text)
-	if rest, ok := strings.CutPrefix(text, "00"); ok && m.on("SMS") && !strings.HasPrefix(rest, "11") { // 0011 is Australia's 00
+
+	// The prefix 00 stands for the plus sign. 0011 is left alone, because it is Australia's own international prefix.
+	if rest, ok := strings.CutPrefix(text, "00"); ok && m.isChannel("SMS") && !strings.HasPrefix(rest, "11") {
 		text = "+" + rest
 	}
 
@@ -183,7 +185,7 @@ func (m matcher) refusedMember(object []byte, top bool) string {
 func (m matcher) allowsMember(name string, value []byte, top bool) bool {
 	switch name {
 	case "to", "cc", "bcc", "resent-to", "resent-cc", "resent-bcc", "x-mc-bccaddress":
-		strict := name != "to" && m.on("EMAIL")
+		strict := name != "to" && m.isChannel("EMAIL")
 		return m.allowsAll(value, strict, 0)
 
 	case "x-smtpapi", "x-msys-api": // SendGrid and SparkPost take recipients from the JSON in these headers
@@ -198,8 +200,10 @@ func (m matcher) allowsMember(name string, value []byte, top bool) bool {
 
 	case "subscription":
 		var subscription struct{ Endpoint string }
-		_ = json.Unmarshal(value, &subscription) // as the provider reads it; any other form is the application's own data
-		if subscription.Endpoint == "" || m.on("EMAIL") || m.on("SMS") {
+
+		// Decode the member as the provider does. An error means that it is the application's own data.
+		_ = json.Unmarshal(value, &subscription)
+		if subscription.Endpoint == "" || m.isChannel("EMAIL") || m.isChannel("SMS") {
 			return true
 		}
 		return m.allows(subscription.Endpoint)
@@ -240,12 +244,12 @@ func (m matcher) allowsAll(value []byte, strict bool, depth int) bool {
 func (m matcher) allowsText(text string, strict bool) bool {
 	for item := range addresslist.Split(text) {
 		item = strings.TrimSpace(item)
-		isEmail := strings.Contains(item, "@") && !m.on("SMS") && !m.on("PUSH")
+		isEmail := strings.Contains(item, "@") && !m.isChannel("SMS") && !m.isChannel("PUSH")
 		if strict || isEmail {
 			if !m.allows(item) {
 				return false
 			}
-		} else if !m.on("EMAIL") && !m.on("PUSH") && !m.allowsNumbers(item) {
+		} else if !m.isChannel("EMAIL") && !m.isChannel("PUSH") && !m.allowsNumbers(item) {
 			return false
 		}
 	}
@@ -257,7 +261,7 @@ func (m matcher) allowsText(text string, strict bool) bool {
 func (m matcher) allowsNumbers(list string) bool {
 	for item := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' || r == ';' }) {
 		item = strings.TrimSpace(item)
-		isNumber := likeNumber.MatchString(item) || m.number(item) != ""
+		isNumber := likeNumber.MatchString(item) || m.toE164(item) != ""
 		if isNumber && !m.allows(item) {
 			return false
 		}

@@ -26,10 +26,10 @@ type List map[rule]bool
 type rule struct{ kind, value string }
 
 const (
-	exact    = "exact"
-	domain   = "domain"
-	prefix   = "prefix"
-	excluded = "excluded" // a number prefix
+	ruleExact    = "exact"
+	ruleDomain   = "domain"
+	rulePrefix   = "prefix"
+	ruleExcluded = "excluded" // a number prefix
 )
 
 var (
@@ -56,7 +56,7 @@ func Parse(entries []string, mailbox Mailbox) (List, error) {
 
 		for _, r := range rules {
 			list[r] = true
-			allows = allows || r.kind != excluded
+			allows = allows || r.kind != ruleExcluded
 		}
 	}
 
@@ -89,12 +89,12 @@ func parseEntry(entry string, mailbox Mailbox) []rule {
 	}
 
 	if address := mailbox(entry); address != "" {
-		return []rule{{kind: exact, value: address}}
+		return []rule{{kind: ruleExact, value: address}}
 	}
 	if !isID(entry) {
 		return nil
 	}
-	return []rule{{kind: exact, value: entry}}
+	return []rule{{kind: ruleExact, value: entry}}
 }
 
 // parseNumber parses entries such as +442079460123, +44 and !+449. It returns nil for any other.
@@ -110,11 +110,11 @@ func parseNumber(entry string) []rule {
 
 	switch {
 	case negated:
-		return []rule{{kind: excluded, value: number}}
+		return []rule{{kind: ruleExcluded, value: number}}
 	case hasWildcard || len(number) <= len("+")+maxPrefixDigits:
-		return []rule{{kind: prefix, value: number}}
+		return []rule{{kind: rulePrefix, value: number}}
 	default:
-		return []rule{{kind: exact, value: number}}
+		return []rule{{kind: ruleExact, value: number}}
 	}
 }
 
@@ -132,9 +132,9 @@ func parseDomain(entry string, mailbox Mailbox) []rule {
 	hasDot := strings.Contains(host, ".")
 	switch {
 	case hasDot && strings.Contains(entry, "@"):
-		return []rule{{kind: domain, value: host}}
+		return []rule{{kind: ruleDomain, value: host}}
 	case hasDot || entry[0] == '@': // ann.lee and @alerts can also be IDs
-		return []rule{{kind: domain, value: host}, {kind: exact, value: entry}}
+		return []rule{{kind: ruleDomain, value: host}, {kind: ruleExact, value: entry}}
 	default:
 		return nil
 	}
@@ -153,18 +153,18 @@ func isID(entry string) bool {
 
 // allows reports whether the list matches a recipient that is in its canonical form. It ignores exclusions.
 func (l List) allows(recipient string, isMailbox bool) bool {
-	if l[rule{kind: exact, value: recipient}] {
+	if l[rule{kind: ruleExact, value: recipient}] {
 		return true
 	}
 	if !isMailbox {
-		return e164.MatchString(recipient) && l.hasPrefix(prefix, recipient)
+		return e164.MatchString(recipient) && l.hasPrefix(rulePrefix, recipient)
 	}
 
 	local, host, _ := strings.Cut(recipient, "@")
 	if strings.ContainsAny(local, "%!") {
 		return false // some servers relay these to another domain
 	}
-	return l[rule{kind: domain, value: host}]
+	return l[rule{kind: ruleDomain, value: host}]
 }
 
 func (l List) hasPrefix(kind, number string) bool {

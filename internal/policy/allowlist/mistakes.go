@@ -46,8 +46,8 @@ const (
 const domainName = `[\w-]+(\.[\w-]+)*\.[a-z]{2,}`
 
 var (
-	enclosed      = lazyregexp.New("^(['`‘’“”\\[]|\\$[{(])|['`‘’“”]$")
-	joined        = lazyregexp.New(`^` + domainName + `([|/:]` + domainName + `)+$|^[A-Z]{2}([|/:][A-Z]{2})+$`)
+	enclosedEntry = lazyregexp.New("^(['`‘’“”\\[]|\\$[{(])|['`‘’“”]$")
+	joinedEntries = lazyregexp.New(`^` + domainName + `([|/:]` + domainName + `)+$|^[A-Z]{2}([|/:][A-Z]{2})+$`)
 	keyword       = lazyregexp.New(`(?i)^(all|any|everyone|true|false|off)$`)
 	likeDomain    = lazyregexp.New(`^(https?://|\.)` + domainName + `/?$|^` + domainName + `/$`)
 	likeCountry   = lazyregexp.New(`^([A-Z]{2}|00[1-9]\d*)$`)
@@ -67,7 +67,7 @@ func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds)
 	mistakes := make([]string, len(entries))
 	counts := make(map[string]int)
 	for i, entry := range entries {
-		mistakes[i] = r.mistake(strings.TrimSpace(entry))
+		mistakes[i] = r.findMistake(strings.TrimSpace(entry))
 		counts[mistakes[i]]++
 	}
 
@@ -88,19 +88,19 @@ func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds)
 	return all
 }
 
-// review holds what is known about one list and the channels that it covers.
-type review struct {
+// listReview holds what is known about one list and the channels that it covers.
+type listReview struct {
 	Check
 	general      bool
-	taken        Kinds // by any of the channels
-	expected     Kinds // by the email and SMS channels
+	taken        Kinds // the kinds that any of the channels takes
+	expected     Kinds // the kinds that the email and SMS channels expect
 	listed       Kinds
 	hasIDChannel bool
-	hasShortIDs  bool // such as 42, so that 44 is probably an ID too
+	hasShortIDs  bool // the list has an ID such as 42, so 44 is probably an ID too
 }
 
-func (c Check) newReview(key string, entries []string, channels map[string]Kinds) review {
-	r := review{Check: c, general: key == ""}
+func (c Check) newReview(key string, entries []string, channels map[string]Kinds) listReview {
+	r := listReview{Check: c, general: key == ""}
 	for channel, kinds := range channels {
 		if !covers(key, channel) {
 			continue
@@ -125,11 +125,11 @@ func (c Check) newReview(key string, entries []string, channels map[string]Kinds
 }
 
 // kindsOf returns the kinds of recipients that an entry can match.
-func (r review) kindsOf(entry string) Kinds {
+func (r listReview) kindsOf(entry string) Kinds {
 	var kinds Kinds
 	for _, rule := range parseEntry(entry, r.Mailbox) {
 		switch {
-		case rule.kind == domain, r.Mailbox(entry) != "":
+		case rule.kind == ruleDomain, r.Mailbox(entry) != "":
 			kinds |= Addresses
 		case rule.value[0] == '+':
 			kinds |= Numbers
@@ -141,11 +141,11 @@ func (r review) kindsOf(entry string) Kinds {
 	return kinds
 }
 
-func (r review) mistake(entry string) string {
+func (r listReview) findMistake(entry string) string {
 	kinds := r.kindsOf(entry)
 	number := separators.Replace(entry)
 	switch {
-	case enclosed.MatchString(entry), joined.MatchString(entry):
+	case enclosedEntry.MatchString(entry), joinedEntries.MatchString(entry):
 		return notAlone
 	case keyword.MatchString(entry):
 		return notKeyword
@@ -169,7 +169,7 @@ func (r review) mistake(entry string) string {
 }
 
 // meansNumber reports whether an ID was probably meant as a country or a phone number.
-func (r review) meansNumber(id string) bool {
+func (r listReview) meansNumber(id string) bool {
 	hasNoLetter := !strings.ContainsFunc(id, unicode.IsLetter)
 	switch {
 	case !r.general && !r.hasIDChannel:

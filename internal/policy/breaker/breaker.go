@@ -24,7 +24,7 @@ const (
 // Config configures a Breaker.
 type Config struct {
 	Cooldown      Cooldown
-	Concurrency   int // the channel's
+	Concurrency   int // the most calls that can run at once
 	Random        func() float64
 	Partial       bool // the provider serves only some tenants, so its outage is not the channel's
 	Disabled      bool // restrict nothing
@@ -42,12 +42,12 @@ type Breaker struct {
 
 	failStreak int // failures since the last success
 	streakAt   time.Time
-	answers    answers
+	answers    answerHistory
 
-	unthrottledAt time.Time // of the last success outside any lowered rate
-	pausedUntil   time.Time // the latest of any throttle
+	unthrottledAt time.Time // when a call last succeeded outside any lowered rate
+	pausedUntil   time.Time // the end of the latest pause of any throttle
 
-	successes successes
+	successes successHistory
 	latency   latency
 	fleet     fleet
 }
@@ -55,13 +55,13 @@ type Breaker struct {
 // scopeState is what is known about one scope.
 type scopeState struct {
 	store.Scope
-	circuit  circuit
-	throttle throttle
-	slowness slowness
-	timeouts timeouts
-	streakAt time.Time // see FailedRecently
-	listed   bool      // in Breaker.restricted
-	touched  time.Time // by a bad call
+	circuit   circuit
+	throttle  throttle
+	slowness  slowness
+	timeouts  timeouts
+	streakAt  time.Time // see FailedRecently
+	listed    bool      // the scope is in Breaker.restricted
+	touchedAt time.Time // when a failed or slow call last counted against the scope
 }
 
 // Call is a provider call.
@@ -73,7 +73,7 @@ type Call struct {
 	Ended    time.Time
 }
 
-func (c *Call) key() int64 { return int64(binary.BigEndian.Uint64(c.Job[8:])) }
+func (c *Call) jobKey() int64 { return int64(binary.BigEndian.Uint64(c.Job[8:])) }
 
 // New returns a Breaker that restricts nothing yet.
 func New(cfg Config) *Breaker {
@@ -101,14 +101,15 @@ func (b *Breaker) statesOf(t Traits) iter.Seq[*scopeState] {
 	}
 }
 
-// suspects returns the states that a bad call is evidence against, narrowest first.
-func (b *Breaker) suspects(c *Call, stated store.ScopeKind) []*scopeState {
+// suspectScopes returns the states that a bad call is evidence against, narrowest first.
+func (b *Breaker) suspectScopes(call *Call, stated store.ScopeKind) []*scopeState {
+	// If the provider stated a scope, only that one is suspected. Otherwise all scopes of the call are.
 	from := stated
 	to := stated
 	switch {
 	case stated == 0:
 		to = store.ScopeProvider
-	case stated == store.ScopeDestination && c.Destination == "":
+	case stated == store.ScopeDestination && call.Destination == "":
 		from = store.ScopeRecipient
 	case stated == store.ScopeDestination, stated == store.ScopeProvider:
 		from-- // also the tenant's own part of that scope
@@ -119,7 +120,7 @@ func (b *Breaker) suspects(c *Call, stated store.ScopeKind) []*scopeState {
 	}
 
 	var states []*scopeState
-	for scope := range c.Scopes {
+	for scope := range call.Scopes {
 		if scope.Kind < from || scope.Kind > to {
 			continue
 		}
@@ -130,7 +131,7 @@ func (b *Breaker) suspects(c *Call, stated store.ScopeKind) []*scopeState {
 			b.scopes[scope] = s
 		}
 
-		s.touched = c.Ended
+		s.touchedAt = call.Ended
 		states = append(states, s)
 	}
 
@@ -161,6 +162,8 @@ func (b *Breaker) restrict(s *scopeState) bool {
 // Tick applies the changes that come with time. Call it a few times a second while calls run or Restricted is true.
 func (b *Breaker) Tick(now time.Time) {
 	b.confirmSlow(now)
+
+	// Drop the scopes whose restrictions have all ended.
 	b.restricted = slices.DeleteFunc(b.restricted, func(s *scopeState) bool {
 		s.throttle.expire(now)
 		s.slowness.expire(now)
@@ -171,7 +174,7 @@ func (b *Breaker) Tick(now time.Time) {
 	if now.Sub(b.sweptAt) > time.Minute {
 		b.sweptAt = now
 		maps.DeleteFunc(b.scopes, func(_ store.Scope, s *scopeState) bool {
-			return !s.listed && now.Sub(s.touched) > forgetScopeAfter
+			return !s.listed && now.Sub(s.touchedAt) > forgetScopeAfter
 		})
 	}
 }

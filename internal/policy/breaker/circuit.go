@@ -28,19 +28,19 @@ const ScopeMessage store.ScopeKind = -1
 // Failure describes a failed call.
 type Failure struct {
 	Cause     Cause
-	Scope     store.ScopeKind // as the provider stated it; 0: unknown
-	Wait      time.Duration   // as the provider asked
+	Scope     store.ScopeKind // the scope that the provider stated; 0: unknown
+	Wait      time.Duration   // the pause that the provider asked for
 	Cost      time.Duration   // by how long the call delayed a backlog
 	RefusedAt time.Time       // when the job's run of account errors began; zero if this is not part of one
 }
 
-// account reports whether the failure by its nature concerns more than one destination.
-func (f *Failure) account() bool { return f.Cause == Misconfigured || f.Cause == Unavailable }
+// concernsAccount reports whether the failure by its nature concerns more than one destination.
+func (f *Failure) concernsAccount() bool { return f.Cause == Misconfigured || f.Cause == Unavailable }
 
 // Consequence is what a failure means for its job.
 type Consequence struct {
 	CircuitOpen bool // the job is in an open circuit
-	Outage      bool // and it covers the tenant, or nothing has succeeded since it opened
+	Outage      bool // that circuit covers the tenant, or nothing has succeeded since it opened
 	Blamed      bool // an account error is the job's own fault
 }
 
@@ -67,8 +67,8 @@ const (
 )
 
 type circuit struct {
-	failures  evidence
-	succeeded time.Time // start of the latest successful call
+	failures    evidence
+	succeededAt time.Time // start of the latest successful call
 
 	// falseAlarms counts openings that ended within the first cooldown. Such failures have no scope in common, and holding
 	// back only delays the good jobs among them.
@@ -83,88 +83,96 @@ type circuit struct {
 	job      uuid.UUID
 	openedAt time.Time
 	closedAt time.Time // see clearSlowDebt
-	waitEnd  time.Time // no probe before
-	idleAt   time.Time
+	waitEnd  time.Time // the earliest time at which a probe is allowed
+	idleAt   time.Time // when the circuit closes if it holds back no jobs
 	sharing
 }
 
-// holds lets a higher priority pass until it has failed too: a campaign's failures say little about invoices or login
-// codes.
+// holds reports whether the circuit stops jobs of a priority. A higher priority passes until it has failed too, because
+// a campaign's failures say little about invoices or login codes.
 func (c *circuit) holds(priority int) bool {
 	return c.open && (c.strict || priority <= c.failures.priority)
 }
 
 // Succeeded records a successful call.
-func (b *Breaker) Succeeded(c *Call) {
-	b.successes.add(c)
+func (b *Breaker) Succeeded(call *Call) {
+	b.successes.add(call)
 	b.failStreak = 0
-	b.answers.add(false, c.Ended)
-	b.fleet.succeeded(c)
+	b.answers.add(false, call.Ended)
+	b.fleet.recordSuccess(call)
 
 	throttled := false
-	for s := range b.statesOf(c.Traits) {
-		throttled = throttled || s.throttle.active()
-		s.throttle.succeeded(c)
+	for scope := range b.statesOf(call.Traits) {
+		throttled = throttled || scope.throttle.active()
+		scope.throttle.recordSuccess(call)
 
-		circuit := &s.circuit
-		stale := c.Started.Before(circuit.failures.since.Add(-minFailing)) || c.Ended.Before(circuit.waitEnd)
-		if circuit.open && !c.Started.After(circuit.openedAt) && stale {
+		circuit := &scope.circuit
+
+		// A call that was already running when the circuit opened may not show a recovery. Ignore it if it began well
+		// before the failures, or ended during the wait that they imposed.
+		stale := call.Started.Before(circuit.failures.since.Add(-minFailing)) || call.Ended.Before(circuit.waitEnd)
+		if circuit.open && !call.Started.After(circuit.openedAt) && stale {
 			continue
 		}
 
 		if circuit.open {
-			b.close(s, c)
+			b.close(scope, call)
 		}
 
 		circuit.failures = evidence{}
 		circuit.aloneUntil = time.Time{}
-		circuit.succeeded = latest(circuit.succeeded, c.Started)
+		circuit.succeededAt = latest(circuit.succeededAt, call.Started)
 	}
 
 	if !throttled {
-		b.unthrottledAt = c.Ended
+		b.unthrottledAt = call.Ended
 	}
 }
 
-func (b *Breaker) close(s *scopeState, c *Call) {
-	circuit := &s.circuit
+func (b *Breaker) close(scope *scopeState, call *Call) {
+	circuit := &scope.circuit
 	circuit.open = false
-	circuit.job = c.Job
-	if c.Ended.Sub(circuit.openedAt) < b.cfg.Cooldown.First {
+	circuit.job = call.Job
+
+	// After a false alarm, resume at full speed, and require more failures next time. After a real outage, ramp up.
+	if call.Ended.Sub(circuit.openedAt) < b.cfg.Cooldown.First {
 		circuit.falseAlarms = min(circuit.falseAlarms+1, maxFalseAlarms)
 	} else {
 		circuit.falseAlarms = 0
-		circuit.ramp = ramp{since: c.Ended}
+		circuit.ramp = ramp{since: call.Ended}
 	}
 
-	b.fleet.close(s.Scope)
-	if c.Started.After(circuit.openedAt) { // an earlier call suggests that only some calls hang
-		b.clearSlowDebt(s, c.Ended)
+	b.fleet.close(scope.Scope)
+
+	// Only a new call shows that the scope has recovered. The success of an earlier one suggests that just some calls
+	// hang.
+	if call.Started.After(circuit.openedAt) {
+		b.clearSlowDebt(scope, call.Ended)
 	}
 
-	b.emit(Closed, s, 0)
+	b.emit(Closed, scope, 0)
 }
 
 // Failed records a failed call. Permanent errors are not reported: they say nothing about other jobs.
-func (b *Breaker) Failed(c *Call, f Failure) Consequence {
-	held := b.openCircuit(c.Traits, low)
+func (b *Breaker) Failed(call *Call, failure Failure) Consequence {
+	held := b.widestOpenCircuit(call.Traits, low)
 
 	blamed := false
-	if f.Cause == Misconfigured {
+	if failure.Cause == Misconfigured {
 		accountHeld := held != nil && held.Kind >= store.ScopeTenant
-		blamed = b.successes.blame(c, &f) && !accountHeld
+		blamed = b.successes.blame(call, &failure) && !accountHeld
 	}
 
-	b.noteFailure(c)
-	b.answers.add(f.Cause == Unanswered, c.Ended)
-	suspects := b.suspects(c, f.Scope)
-	if f.Cause == Throttled {
-		b.throttled(suspects, c, &f)
+	b.noteFailure(call)
+	b.answers.add(failure.Cause == Unanswered, call.Ended)
+	suspects := b.suspectScopes(call, failure.Scope)
+	if failure.Cause == Throttled {
+		b.recordThrottled(suspects, call, &failure)
 	}
 
-	widest := b.addEvidence(suspects, held, c, &f, blamed)
+	widest := b.addEvidence(suspects, held, call, &failure, blamed)
 	if widest != nil && b.restrict(widest) {
-		b.open(widest, c, &f)
+		b.open(widest, call, &failure)
 		held = widest
 	}
 
@@ -180,30 +188,30 @@ func (b *Breaker) Failed(c *Call, f Failure) Consequence {
 
 // addEvidence counts a failure against its suspects, and returns the widest one whose circuit should open, or nil. held is
 // the widest circuit that already holds the call's job, or nil.
-func (b *Breaker) addEvidence(suspects []*scopeState, held *scopeState, c *Call, f *Failure, blamed bool) *scopeState {
+func (b *Breaker) addEvidence(suspects []*scopeState, held *scopeState, call *Call, failure *Failure, blamed bool) *scopeState {
 	var widest *scopeState
-	for _, s := range suspects {
-		if f.Cause == Unanswered {
-			s.timeouts.add(c)
+	for _, suspect := range suspects {
+		if failure.Cause == Unanswered {
+			suspect.timeouts.add(call)
 		}
 
-		explainedByHeld := held != nil && s.Kind > held.Kind && f.Scope == 0
-		hungBeforeRecovery := c.Started.Before(s.circuit.succeeded) && c.Ended.Sub(c.Started) > minFailing
-		alreadyCounted := blamed && slices.Contains(s.circuit.failures.jobs, c.key())
+		explainedByHeld := held != nil && suspect.Kind > held.Kind && failure.Scope == 0
+		hungBeforeRecovery := call.Started.Before(suspect.circuit.succeededAt) && call.Ended.Sub(call.Started) > minFailing
+		alreadyCounted := blamed && slices.Contains(suspect.circuit.failures.jobs, call.jobKey())
 		if explainedByHeld || hungBeforeRecovery || alreadyCounted {
 			continue
 		}
 
-		if s.circuit.open {
-			b.failedAgain(s, c, f)
+		if suspect.circuit.open {
+			b.recordFailureWhileOpen(suspect, call, failure)
 			continue
 		}
 
-		s.circuit.failures.add(c)
-		widerThanHeld := held == nil || s.Kind > held.Kind
-		explainedByFleet := widest != nil && b.fleet.isOpen(widest.Scope) && !b.fleet.isOpen(s.Scope)
-		if widerThanHeld && !explainedByFleet && b.shouldOpen(s, c, f) {
-			widest = s
+		suspect.circuit.failures.add(call)
+		widerThanHeld := held == nil || suspect.Kind > held.Kind
+		explainedByFleet := widest != nil && b.fleet.isOpen(widest.Scope) && !b.fleet.isOpen(suspect.Scope)
+		if widerThanHeld && !explainedByFleet && b.shouldOpen(suspect, call, failure) {
+			widest = suspect
 		}
 	}
 	return widest
@@ -229,13 +237,13 @@ const (
 	recentCalls     = 10
 )
 
-// answers tracks which of a provider's recent calls got no response.
-type answers struct {
+// answerHistory tracks which of a provider's recent calls got no response.
+type answerHistory struct {
 	missing      uint // one bit for each call
 	unreliableAt time.Time
 }
 
-func (a *answers) add(missing bool, now time.Time) {
+func (a *answerHistory) add(missing bool, now time.Time) {
 	const mask = 1<<recentCalls - 1
 
 	a.missing = (a.missing << 1) & mask
@@ -247,7 +255,7 @@ func (a *answers) add(missing bool, now time.Time) {
 	}
 }
 
-func (a *answers) unreliable() bool { return bits.OnesCount(a.missing) >= unreliableAfter }
+func (a *answerHistory) unreliable() bool { return bits.OnesCount(a.missing) >= unreliableAfter }
 
 // Unreliable returns when an unanswered call was last one of several, and whether they are still among the recent calls.
 // The successes between them keep every circuit closed.
@@ -255,8 +263,8 @@ func (b *Breaker) Unreliable() (at time.Time, still bool) {
 	return b.answers.unreliableAt, b.answers.unreliable()
 }
 
-// openCircuit returns the widest open circuit that holds t, or nil.
-func (b *Breaker) openCircuit(t Traits, priority int) *scopeState {
+// widestOpenCircuit returns the widest open circuit that holds t, or nil.
+func (b *Breaker) widestOpenCircuit(t Traits, priority int) *scopeState {
 	var widest *scopeState
 	for s := range b.statesOf(t) {
 		if s.circuit.holds(priority) {
@@ -266,48 +274,50 @@ func (b *Breaker) openCircuit(t Traits, priority int) *scopeState {
 	return widest
 }
 
-// shouldOpen reports whether the failures of s, of which f is the latest, are enough to open its circuit.
-func (b *Breaker) shouldOpen(s *scopeState, c *Call, f *Failure) bool {
-	failures := &s.circuit.failures
+// shouldOpen reports whether the failures of s, including the given latest one, are enough to open its circuit.
+func (b *Breaker) shouldOpen(s *scopeState, call *Call, failure *Failure) bool {
+	run := &s.circuit.failures
 
 	// The failure is at least as wide as floor. An account error concerns the tenant, unless one destination explains it.
-	floor := f.Scope
-	if floor == 0 && f.account() && (len(failures.targets) > 1 || !b.successes.elsewhere(c.Destination)) {
+	floor := failure.Scope
+	if floor == 0 && failure.concernsAccount() && (len(run.targets) > 1 || !b.successes.anyElsewhere(call.Destination)) {
 		floor = store.ScopeTenant
 	}
 
-	calls := openAfter << s.circuit.falseAlarms
-	lasted := c.Ended.Sub(failures.since)
-	sparse := lasted >= sparseRun && len(failures.recipients) >= sparseOpenAfter && b.successes.latest.After(failures.since)
+	minCalls := openAfter << s.circuit.falseAlarms
+	lasted := call.Ended.Sub(run.since)
+	sparse := lasted >= sparseRun && len(run.recipients) >= sparseOpenAfter && b.successes.latest.After(run.since)
 	switch {
 	case b.fleet.isOpen(s.Scope):
+		// Another worker has already gathered the evidence.
 		return true
-	case !failures.spans(s.Kind, floor, minDistinct, minDistinct):
+	case !run.spans(s.Kind, floor, minDistinct, minDistinct):
+		// A narrower scope explains the failures.
 		return false
-	case f.statedWait():
+	case failure.pausesScope():
 		return true
-	case f.account() && floor >= store.ScopeTenant && b.successes.latest.IsZero():
+	case failure.concernsAccount() && floor >= store.ScopeTenant && b.successes.latest.IsZero():
 		return true // nothing has ever worked
-	case f.Cause == Misconfigured && f.Scope == store.ScopeProvider:
-		return failures.calls >= minDistinct // repeated logins can lock the account
-	case f.Cause == Misconfigured && floor >= store.ScopeRoute:
-		return failures.calls >= calls
-	case f.Cause == Throttled:
-		return failures.calls >= calls && lasted >= minThrottled && len(failures.jobs) >= minDistinct
-	case f.Wait > 0 && f.Scope == 0:
+	case failure.Cause == Misconfigured && failure.Scope == store.ScopeProvider:
+		return run.calls >= minDistinct // repeated logins can lock the account
+	case failure.Cause == Misconfigured && floor >= store.ScopeRoute:
+		return run.calls >= minCalls
+	case failure.Cause == Throttled:
+		return run.calls >= minCalls && lasted >= minThrottled && len(run.jobs) >= minDistinct
+	case failure.Wait > 0 && failure.Scope == 0:
 		if !sparse && lasted < minThrottled {
-			calls *= 10 // a brief run of RetryAfter is usually about single jobs
+			minCalls *= 10 // a brief run of RetryAfter is usually about single jobs
 		}
 	case sparse:
-		calls = sparseOpenAfter << s.circuit.falseAlarms
+		minCalls = sparseOpenAfter << s.circuit.falseAlarms
 	}
 
-	affectsOthers := len(failures.jobs) >= minDistinct || (f.account() && s.Kind > store.ScopeRecipient)
-	return failures.calls >= calls && lasted >= minFailing && affectsOthers
+	affectsOthers := len(run.jobs) >= minDistinct || (failure.concernsAccount() && s.Kind > store.ScopeRecipient)
+	return run.calls >= minCalls && lasted >= minFailing && affectsOthers
 }
 
-// statedWait reports whether the provider asked a whole scope to pause. A second or less only lowers the rate.
-func (f *Failure) statedWait() bool {
+// pausesScope reports whether the provider asked a whole scope to pause. A second or less only lowers the rate.
+func (f *Failure) pausesScope() bool {
 	if f.Wait <= time.Second {
 		return false
 	}
@@ -317,72 +327,77 @@ func (f *Failure) statedWait() bool {
 	return f.Scope > store.ScopeRecipient
 }
 
-func (b *Breaker) open(s *scopeState, c *Call, f *Failure) {
-	circuit := &s.circuit
+func (b *Breaker) open(scope *scopeState, call *Call, failure *Failure) {
+	circuit := &scope.circuit
 	circuit.open = true
-	circuit.openedAt = c.Ended
+	circuit.openedAt = call.Ended
 	circuit.waitEnd = time.Time{}
 	circuit.ramp = ramp{}
 
-	mayBeProvider := f.Scope == 0 || f.Scope == store.ScopeProvider
+	// Even a narrow circuit counts as an outage of the channel if nothing has succeeded since its failures began.
+	mayBeProvider := failure.Scope == 0 || failure.Scope == store.ScopeProvider
 	nothingWorks := !b.successes.latest.After(circuit.failures.since)
-	providerDown := s.Kind == store.ScopeProvider || (mayBeProvider && nothingWorks)
+	providerDown := scope.Kind == store.ScopeProvider || (mayBeProvider && nothingWorks)
 	circuit.wide = providerDown && !b.cfg.Partial
 
-	circuit.sharing = sharing{aloneUntil: circuit.aloneUntil, probedAt: c.Ended, probeAt: c.Ended.Add(b.probeEvery())}
-	b.extend(s, c, f)
-	b.emit(Opened, s, b.cooldown(circuit))
+	circuit.sharing = sharing{aloneUntil: circuit.aloneUntil, probedAt: call.Ended, probeAt: call.Ended.Add(b.probeEvery())}
+	b.extendOpenCircuit(scope, call, failure)
+	b.emit(Opened, scope, b.cooldown(circuit))
 }
 
-func (b *Breaker) failedAgain(s *scopeState, c *Call, f *Failure) {
+func (b *Breaker) recordFailureWhileOpen(s *scopeState, call *Call, failure *Failure) {
 	circuit := &s.circuit
 	priority := circuit.failures.priority
 	strict := circuit.strict
-	circuit.failures.add(c)
-	b.extend(s, c, f)
+	circuit.failures.add(call)
+	b.extendOpenCircuit(s, call, failure)
 
+	// If the circuit now holds other priorities, the waiting jobs must be checked again.
 	if circuit.failures.priority != priority || circuit.strict != strict {
 		b.version++
 	}
-	if circuit.cooldowns > circuit.reported {
-		circuit.reported = circuit.cooldowns
+
+	// Log at most one failed probe for each cooldown.
+	if circuit.cooldowns > circuit.reportedCooldowns {
+		circuit.reportedCooldowns = circuit.cooldowns
 		b.emit(StillOpen, s, b.cooldown(circuit))
 	}
 }
 
-// extend applies a failure to an open circuit.
-func (b *Breaker) extend(s *scopeState, c *Call, f *Failure) {
-	circuit := &s.circuit
+// extendOpenCircuit applies a failure to an open circuit.
+func (b *Breaker) extendOpenCircuit(scope *scopeState, call *Call, failure *Failure) {
+	circuit := &scope.circuit
 	var wait time.Duration
-	refusedLogin := f.Cause == Misconfigured && f.Scope == store.ScopeProvider
+	refusedLogin := failure.Cause == Misconfigured && failure.Scope == store.ScopeProvider
 	switch {
-	case f.statedWait():
-		wait = min(f.Wait, maxStatedWait)
+	case failure.pausesScope():
+		wait = min(failure.Wait, maxStatedWait)
 	case refusedLogin:
 		wait = b.cooldown(circuit)
-	case f.Cause == Throttled && s.throttle.active():
-		wait = min(f.Wait, maxInferredWait)
+	case failure.Cause == Throttled && scope.throttle.active():
+		wait = min(failure.Wait, maxInferredWait)
 	default:
-		wait = min(f.Wait, maxJobWait)
+		wait = min(failure.Wait, maxJobWait)
 	}
 
-	circuit.cause = f.Cause
-	circuit.job = c.Job
-	circuit.strict = refusedLogin || f.statedWait()
+	circuit.cause = failure.Cause
+	circuit.job = call.Job
+	circuit.strict = refusedLogin || failure.pausesScope()
 	circuit.dirty = true
-	circuit.waitEnd = latest(circuit.waitEnd, c.Ended.Add(wait))
+	circuit.waitEnd = latest(circuit.waitEnd, call.Ended.Add(wait))
 
 	// With exponential backoff, the failed jobs are due again within about as long as they have been failing.
-	backoff := min(c.Ended.Sub(circuit.failures.since), MaxHeldBackoff)
-	dueAgain := latest(circuit.waitEnd, c.Ended.Add(backoff))
+	backoff := min(call.Ended.Sub(circuit.failures.since), MaxHeldBackoff)
+	dueAgain := latest(circuit.waitEnd, call.Ended.Add(backoff))
 	circuit.idleAt = dueAgain.Add(idleAfter)
 }
 
-func (b *Breaker) cooldown(k *circuit) time.Duration {
-	return b.cfg.Cooldown.After(k.cooldowns, b.cfg.Random())
+func (b *Breaker) cooldown(circuit *circuit) time.Duration {
+	return b.cfg.Cooldown.After(circuit.cooldowns, b.cfg.Random())
 }
 
-// probeEvery is a little under a second, because workers ask for a probe only a few times a second.
+// probeEvery returns the interval between probes. By default it is a little under a second, because workers ask for a
+// probe only a few times a second.
 func (b *Breaker) probeEvery() time.Duration { return b.cfg.Cooldown.First * 17 / 100 }
 
 func latest(a, b time.Time) time.Time {
@@ -415,25 +430,25 @@ type evidence struct {
 	calls      int
 	since      time.Time
 	last       time.Time
-	priority   int // the highest among them
-	jobs       distinct
-	recipients distinct
-	targets    distinct
-	tenants    distinct
+	priority   int // the highest priority of those calls
+	jobs       distinctValues
+	recipients distinctValues
+	targets    distinctValues
+	tenants    distinctValues
 }
 
-func (e *evidence) add(c *Call) {
+func (e *evidence) add(call *Call) {
 	e.calls++
 	if e.calls == 1 {
-		e.since = c.Started
+		e.since = call.Started
 	}
 
-	e.last = c.Ended
-	e.priority = max(e.priority, c.Priority)
-	e.jobs.add(c.key())
-	e.recipients.add(c.Recipient)
-	e.targets.add(c.target())
-	e.tenants.add(hash(c.Tenant))
+	e.last = call.Ended
+	e.priority = max(e.priority, call.Priority)
+	e.jobs.add(call.jobKey())
+	e.recipients.add(call.Recipient)
+	e.targets.add(call.target())
+	e.tenants.add(hash(call.Tenant))
 }
 
 // spans reports whether the calls differ so much that no scope narrower than kind explains them. That takes n
@@ -455,10 +470,10 @@ func (e *evidence) spans(kind, floor store.ScopeKind, n, targets int) bool {
 	}
 }
 
-// distinct holds the first few different values.
-type distinct []int64
+// distinctValues holds the first few different values.
+type distinctValues []int64
 
-func (d *distinct) add(v int64) {
+func (d *distinctValues) add(v int64) {
 	if len(*d) < throttledTargets && !slices.Contains(*d, v) {
 		*d = append(*d, v)
 	}

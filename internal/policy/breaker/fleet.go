@@ -30,17 +30,17 @@ const (
 
 // sharing is the state of one circuit in that protocol.
 type sharing struct {
-	published  bool
-	dirty      bool
-	confirmed  bool
-	aloneUntil time.Time
-	probeAt    time.Time
-	cooldowns  int
-	reported   int
-	probedAt   time.Time
+	published         bool
+	dirty             bool
+	confirmed         bool
+	aloneUntil        time.Time
+	probeAt           time.Time
+	cooldowns         int
+	reportedCooldowns int
+	probedAt          time.Time
 }
 
-func (s *sharing) alone(now time.Time) bool { return now.Before(s.aloneUntil) }
+func (s *sharing) failsAlone(now time.Time) bool { return now.Before(s.aloneUntil) }
 
 // fleet is what the table held at the last sync.
 type fleet struct {
@@ -59,13 +59,13 @@ func (f *fleet) isOpen(s store.Scope) bool {
 	return ok
 }
 
-func (f *fleet) succeeded(c *Call) {
+func (f *fleet) recordSuccess(call *Call) {
 	if len(f.open) == 0 {
 		return
 	}
 
-	for scope := range c.Scopes {
-		if row, ok := f.open[scope]; ok && !c.Started.Before(row.seenAt) {
+	for scope := range call.Scopes {
+		if row, ok := f.open[scope]; ok && !call.Started.Before(row.seenAt) {
 			f.close(scope)
 		}
 	}
@@ -98,16 +98,16 @@ type Demand struct {
 
 // Changes returns what to write to the holds table, and whether a sync is needed. demand lists the circuits with due
 // jobs. The result must be passed to Synced if the sync succeeds.
-func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store.HoldChanges, needed bool) {
-	c.Closed = slices.Clone(b.fleet.closing)
+func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (changes store.HoldChanges, needed bool) {
+	changes.Closed = slices.Clone(b.fleet.closing)
 	if b.fleet.wide && !b.successes.latest.IsZero() {
-		c.SucceededAgo = now.Sub(b.successes.latest)
+		changes.SucceededAgo = now.Sub(b.successes.latest)
 	}
 
 	anyOpen := false
 	var probing []*scopeState
 	for _, s := range b.restricted {
-		s.publishRate(&c, now)
+		s.publishRate(&changes, now)
 
 		circuit := &s.circuit
 		if !circuit.open {
@@ -121,15 +121,15 @@ func (b *Breaker) Changes(demand map[store.Scope]Demand, now time.Time) (c store
 			circuit.idleAt = now.Add(idleAfter)
 			circuit.dirty = true
 		}
-		b.publishCircuit(&c, s, now)
+		b.publishCircuit(&changes, s, now)
 
 		if wanted.CanProbe && !now.Before(latest(circuit.probeAt, circuit.waitEnd)) {
 			probing = append(probing, s)
 		}
 	}
 
-	c.Probing = b.probeRequests(probing, demand)
-	return c, anyOpen || b.Shared() || len(c.Opened) > 0
+	changes.Probing = b.probeRequests(probing, demand)
+	return changes, anyOpen || b.Shared() || len(changes.Opened) > 0
 }
 
 // publishRate adds the lowered rate of s to changes, if a report is due.
@@ -163,7 +163,7 @@ func (b *Breaker) publishCircuit(changes *store.HoldChanges, s *scopeState, now 
 	}
 
 	switch {
-	case !circuit.published && !circuit.alone(now):
+	case !circuit.published && !circuit.failsAlone(now):
 		hold.RetryIn = b.cooldown(circuit)
 		if !b.fleet.isOpen(s.Scope) {
 			firstProbe := circuit.openedAt.Add(b.probeEvery())
@@ -180,6 +180,7 @@ func (b *Breaker) publishCircuit(changes *store.HoldChanges, s *scopeState, now 
 // probeRequests picks a few of the circuits, so that hundreds of dead domains cannot fill the slots with probes. New HIGH
 // jobs come first, then tenants, whose circuits are the most likely to hold healthy jobs.
 func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand) []store.Hold {
+	// The circuit that was probed longest ago goes first. A preferred circuit is treated as if its probe were older.
 	order := func(s *scopeState) time.Time {
 		if demand[s.Scope].NewHigh {
 			return s.circuit.probedAt.Add(-time.Hour)
@@ -201,10 +202,10 @@ func (b *Breaker) probeRequests(due []*scopeState, demand map[store.Scope]Demand
 	return holds
 }
 
-// Synced takes in the open circuits of all workers after c, from Changes at the time sent, was written. It returns the
+// Synced takes in the open circuits of all workers after changes, made at the time sent, were written. It returns the
 // probes that this worker may send without a grant from the table.
-func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.Time) []store.ProbeGrant {
-	b.fleet.update(rows, len(c.Closed), now)
+func (b *Breaker) Synced(changes store.HoldChanges, rows []store.Hold, sent, now time.Time) []store.ProbeGrant {
+	b.fleet.update(rows, len(changes.Closed), now)
 	var own []store.ProbeGrant
 	for _, s := range b.restricted {
 		circuit := &s.circuit
@@ -217,8 +218,10 @@ func (b *Breaker) Synced(c store.HoldChanges, rows []store.Hold, sent, now time.
 		case shared:
 			b.adoptShared(s, &row, now)
 		case circuit.published || !now.Before(circuit.idleAt):
+			// The circuit's row is gone, or the circuit is idle.
 			b.closeWithoutSuccess(s, now)
-		case slices.ContainsFunc(c.Probing, func(h store.Hold) bool { return h.Scope == s.Scope }):
+		case slices.ContainsFunc(changes.Probing, func(h store.Hold) bool { return h.Scope == s.Scope }):
+			// This worker is failing alone, so no row grants its probes. It schedules them itself, with a backoff.
 			circuit.cooldowns++
 			backoff := Cooldown{First: b.probeEvery(), Max: b.cfg.Cooldown.Max}
 			circuit.probeAt = now.Add(backoff.After(circuit.cooldowns, b.cfg.Random()))
@@ -240,7 +243,8 @@ func (f *fleet) update(rows []store.Hold, closed int, now time.Time) {
 		f.wide = f.wide || h.Wide
 	}
 
-	for _, h := range f.closing { // succeeded during the sync
+	// These scopes had a success during the sync, so their rows are already out of date.
+	for _, h := range f.closing {
 		delete(f.open, h.Scope)
 	}
 }
@@ -275,6 +279,6 @@ func (b *Breaker) closeWithoutSuccess(s *scopeState, now time.Time) {
 
 	circuit.open = false
 	circuit.ramp = ramp{since: now}
-	s.throttle.next = latest(now, s.throttle.pausedUntil)
+	s.throttle.nextAt = latest(now, s.throttle.pausedUntil)
 	b.emit(Closed, s, 0)
 }

@@ -21,42 +21,43 @@ type Restriction struct {
 func (r Restriction) Subqueue(t Traits) string { return t.subqueue(r.narrowest) }
 
 // Restriction checks a job or a partition.
-func (b *Breaker) Restriction(t Traits, priority int, now time.Time) (r Restriction) {
+func (b *Breaker) Restriction(traits Traits, priority int, now time.Time) (r Restriction) {
 	if !b.Restricted() {
 		return r
 	}
 
-	var slowest store.ScopeKind
+	var widestSlow store.ScopeKind
 	isHigh := priority == high
-	for s := range b.statesOf(t) {
-		if !s.listed {
+	for scope := range b.statesOf(traits) {
+		if !scope.listed {
 			continue
 		}
 
-		if s.slowness.applies(isHigh) {
+		if scope.slowness.applies(isHigh) {
 			r.Slow = true
-			slowest = s.Kind
+			widestSlow = scope.Kind
 		}
 
-		open := s.circuit.holds(priority)
-		ramp := s.circuit.ramp.limit(now)
-		if open || s.throttle.active() || ramp < b.cfg.Concurrency {
-			r.narrowest = cmp.Or(r.narrowest, s.Kind)
+		open := scope.circuit.holds(priority)
+		ramp := scope.circuit.ramp.limit(now)
+		if open || scope.throttle.active() || ramp < b.cfg.Concurrency {
+			r.narrowest = cmp.Or(r.narrowest, scope.Kind)
 		}
 
 		if open {
 			r.Open = true
 		}
-		if s.Kind > store.ScopeRecipient && s.throttle.ineffective() {
+		if scope.Kind > store.ScopeRecipient && scope.throttle.ineffective() {
 			r.Ineffective = true
 		}
-		if !s.throttle.ready(isHigh, now) || !s.circuit.ramp.ready(isHigh, now) {
+		if !scope.throttle.ready(isHigh, now) || !scope.circuit.ramp.ready(isHigh, now) {
 			r.Wait = true
 		}
 	}
 
-	if r.narrowest == 0 || (r.Slow && slowest < r.narrowest) {
-		r.narrowest = slowest
+	// For slowness, the widest slow scope counts. It applies unless another restriction is narrower.
+	if r.narrowest == 0 || (r.Slow && widestSlow < r.narrowest) {
+		r.narrowest = widestSlow
 	}
 
 	r.Restricted = r.narrowest != 0
@@ -70,7 +71,7 @@ func (b *Breaker) Acquire(t Traits, now time.Time) {
 	}
 
 	for s := range b.statesOf(t) {
-		s.throttle.take(now)
+		s.throttle.takeStart(now)
 		s.circuit.ramp.running++
 	}
 }
@@ -82,6 +83,7 @@ func (b *Breaker) Release(t Traits, acquired time.Time, called bool) {
 	}
 
 	for s := range b.statesOf(t) {
+		// A call that began before the current ramp-up was not counted in it.
 		if !acquired.Before(s.circuit.ramp.since) {
 			s.circuit.ramp.running--
 		}
@@ -95,7 +97,7 @@ func (b *Breaker) Release(t Traits, acquired time.Time, called bool) {
 func (b *Breaker) NextStart(now time.Time) time.Time {
 	var at time.Time
 	for _, s := range b.restricted {
-		if next := s.throttle.next; next.After(now) && (at.IsZero() || next.Before(at)) {
+		if next := s.throttle.nextAt; next.After(now) && (at.IsZero() || next.Before(at)) {
 			at = next
 		}
 	}
@@ -104,7 +106,7 @@ func (b *Breaker) NextStart(now time.Time) time.Time {
 
 // Budget hands out the starts that restricted scopes allow in the near future.
 type Budget struct {
-	b       *Breaker
+	breaker *Breaker
 	now     time.Time
 	horizon time.Duration
 	left    int
@@ -112,10 +114,10 @@ type Budget struct {
 	used    map[*scopeState]int
 }
 
-// Budget returns the budget for the time from now to now+horizon, in which at most so many calls of perCall jobs start.
+// Budget returns the budget for the time from now to now+horizon, for the given number of calls of perCall jobs each.
 func (b *Breaker) Budget(now time.Time, horizon time.Duration, calls, perCall int) *Budget {
 	return &Budget{
-		b:       b,
+		breaker: b,
 		now:     now,
 		horizon: horizon,
 		left:    calls * perCall,
@@ -127,12 +129,12 @@ func (b *Breaker) Budget(now time.Time, horizon time.Duration, calls, perCall in
 // Left returns how many starts remain for t.
 func (u *Budget) Left(t Traits, priority int) int {
 	n := u.left
-	for s := range u.b.statesOf(t) {
+	for s := range u.breaker.statesOf(t) {
 		if s.circuit.holds(priority) {
 			return 0
 		}
 
-		byRate := s.throttle.within(u.horizon, priority == high, u.now)
+		byRate := s.throttle.startsWithin(u.horizon, priority == high, u.now)
 		byRamp := 2 * s.circuit.ramp.limit(u.now)
 		starts := min(byRate, byRamp)
 		if s.Kind >= store.ScopeTenant { // the jobs of narrower restrictions are not batched
@@ -148,7 +150,7 @@ func (u *Budget) Left(t Traits, priority int) int {
 func (u *Budget) Take(t Traits, priority, n int) int {
 	n = min(n, u.Left(t, priority))
 	u.left -= n
-	for s := range u.b.statesOf(t) {
+	for s := range u.breaker.statesOf(t) {
 		u.used[s] += n
 	}
 	return n

@@ -29,8 +29,8 @@ type latency struct {
 }
 
 type slowness struct {
-	calls evidence
-	fast  time.Time // start of the latest call that was not slow
+	calls      evidence
+	lastFastAt time.Time // start of the latest call that was not slow
 
 	// debt is the excess time of a destination's slow calls, which fast ones pay off. It catches a destination that hangs
 	// on only some calls. A tenant that is already slow has a small, fixed debt.
@@ -59,22 +59,22 @@ func (b *Breaker) SlowAfter() time.Duration {
 }
 
 // RecordLatency records the duration of a call that has ended, or that is still running after SlowAfter.
-func (b *Breaker) RecordLatency(c *Call, succeeded bool) {
-	took := c.Ended.Sub(c.Started)
+func (b *Breaker) RecordLatency(call *Call, succeeded bool) {
+	took := call.Ended.Sub(call.Started)
 	if took < b.SlowAfter() {
-		b.recordFast(c, took, succeeded)
+		b.recordFast(call, took, succeeded)
 	} else {
-		b.recordSlow(c, took, succeeded)
+		b.recordSlow(call, took, succeeded)
 	}
 }
 
 // recordFast pays off some debt of the call's scopes, and clears those that have none left.
-func (b *Breaker) recordFast(c *Call, took time.Duration, succeeded bool) {
+func (b *Breaker) recordFast(call *Call, took time.Duration, succeeded bool) {
 	if succeeded {
 		b.latency.usual += (took - b.latency.usual) / 16 // a moving average
 	}
 
-	for s := range b.statesOf(c.Traits) {
+	for s := range b.statesOf(call.Traits) {
 		s.slowness.debt -= b.SlowAfter()
 		if s.slowness.debt > 0 {
 			continue
@@ -83,42 +83,42 @@ func (b *Breaker) recordFast(c *Call, took time.Duration, succeeded bool) {
 		if s.slowness.slow {
 			b.version++
 		}
-		s.slowness = slowness{fast: latest(s.slowness.fast, c.Started)}
+		s.slowness = slowness{lastFastAt: latest(s.slowness.lastFastAt, call.Started)}
 	}
 }
 
 // recordSlow counts a slow call as evidence against its scopes.
-func (b *Breaker) recordSlow(c *Call, took time.Duration, succeeded bool) {
+func (b *Breaker) recordSlow(call *Call, took time.Duration, succeeded bool) {
 	if succeeded {
-		b.raiseUsualLatency(c.Ended)
+		b.raiseUsualLatency(call.Ended)
 	}
 
-	for s := range b.statesOf(c.Traits) {
-		if c.Started.Before(s.circuit.closedAt) {
+	for scope := range b.statesOf(call.Traits) {
+		if call.Started.Before(scope.circuit.closedAt) {
 			return // part of an outage that is over
 		}
 	}
 
-	for _, s := range b.suspects(c, 0) {
-		state := &s.slowness
-		if s.Kind == store.ScopeRoute || s.Kind == store.ScopeDestination {
+	for _, scope := range b.suspectScopes(call, 0) {
+		state := &scope.slowness
+		if scope.Kind == store.ScopeRoute || scope.Kind == store.ScopeDestination {
 			state.debt = min(state.debt+took-b.SlowAfter(), maxSlowDebt)
-		} else if s.Kind == store.ScopeTenant && state.slow && !succeeded {
+		} else if scope.Kind == store.ScopeTenant && state.slow && !succeeded {
 			state.debt = minDistinct * b.SlowAfter() // one lucky call must not clear a tenant that hangs on most
 		}
 
-		if state.debt == 0 && c.Started.Before(state.fast) {
+		if state.debt == 0 && call.Started.Before(state.lastFastAt) {
 			continue // a later call was fast
 		}
 
-		if state.slow && c.Priority == high && state.calls.priority < high {
+		if state.slow && call.Priority == high && state.calls.priority < high {
 			b.version++ // the restriction now applies to HIGH jobs too
 		}
 
-		state.calls.add(c)
-		if state.suspectedAt.IsZero() && state.calls.spans(s.Kind, 0, minDistinctSlow, minDistinct) {
-			state.suspectedAt = c.Ended
-			b.latency.suspects = append(b.latency.suspects, s)
+		state.calls.add(call)
+		if state.suspectedAt.IsZero() && state.calls.spans(scope.Kind, 0, minDistinctSlow, minDistinct) {
+			state.suspectedAt = call.Ended
+			b.latency.suspects = append(b.latency.suspects, scope)
 		}
 	}
 }
@@ -158,6 +158,8 @@ func (b *Breaker) ConfirmingSlow() bool { return len(b.latency.suspects) > 0 }
 func (b *Breaker) confirmSlow(now time.Time) {
 	b.latency.suspects = slices.DeleteFunc(b.latency.suspects, func(s *scopeState) bool {
 		state := &s.slowness
+
+		// A fast call has cleared the suspicion, or the scope was evicted.
 		if state.suspectedAt.IsZero() || b.scopes[s.Scope] != s {
 			return true
 		}

@@ -8,9 +8,9 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// successes remembers what has worked recently.
-type successes struct {
-	latest  time.Time // start of the latest
+// successHistory remembers what has worked recently.
+type successHistory struct {
+	latest  time.Time // when the latest successful call started
 	recent  [256]success
 	count   int
 	tenants map[string]*tenantHealth
@@ -23,11 +23,11 @@ type success struct {
 }
 
 type tenantHealth struct {
-	succeeded    time.Time
+	succeededAt  time.Time
 	newlyRefused int // jobs that have had their first account error since then
 
-	// blames is how many more attempts may be blamed on their jobs, so that one stray success cannot fail a whole backlog.
-	blames int
+	// blamesLeft is how many more attempts may be blamed on their jobs, so that one stray success cannot fail a whole backlog.
+	blamesLeft int
 }
 
 // A success allows the blamed attempts of two more jobs, and of ten at least.
@@ -36,63 +36,64 @@ const (
 	minBlames        = 60
 )
 
-func (s *successes) add(c *Call) {
-	s.latest = latest(s.latest, c.Started)
-	s.recent[s.count%len(s.recent)] = success{Traits: c.Traits, started: c.Started, ended: c.Ended}
+func (s *successHistory) add(call *Call) {
+	s.latest = latest(s.latest, call.Started)
+	s.recent[s.count%len(s.recent)] = success{Traits: call.Traits, started: call.Started, ended: call.Ended}
 	s.count++
 
-	t := s.tenants[c.Tenant]
-	if t == nil {
+	tenant := s.tenants[call.Tenant]
+	if tenant == nil {
 		if s.tenants == nil || len(s.tenants) >= maxTenants {
 			s.tenants = make(map[string]*tenantHealth)
 		}
-		t = new(tenantHealth)
-		s.tenants[c.Tenant] = t
+		tenant = new(tenantHealth)
+		s.tenants[call.Tenant] = tenant
 	}
 
-	t.succeeded = latest(t.succeeded, c.Started)
-	t.newlyRefused = 0
-	t.blames = min(max(t.blames+blamesPerSuccess, minBlames), unlimited)
+	tenant.succeededAt = latest(tenant.succeededAt, call.Started)
+	tenant.newlyRefused = 0
+	tenant.blamesLeft = min(max(tenant.blamesLeft+blamesPerSuccess, minBlames), unlimited)
 }
 
 // blame reports whether an account error is the job's fault: its tenant has succeeded since the job was first refused,
 // and nothing suggests that the account has broken again.
-func (s *successes) blame(c *Call, f *Failure) bool {
-	t := s.tenants[c.Tenant]
-	if t == nil {
+func (s *successHistory) blame(call *Call, failure *Failure) bool {
+	tenant := s.tenants[call.Tenant]
+	if tenant == nil {
 		return false
 	}
 
-	if f.RefusedAt.IsZero() {
-		t.newlyRefused++
-		if t.newlyRefused >= 2*openAfter {
-			t.blames = 0
+	// A job's first refusal is never its fault. Many first refusals in a row suggest that the account is broken.
+	if failure.RefusedAt.IsZero() {
+		tenant.newlyRefused++
+		if tenant.newlyRefused >= 2*openAfter {
+			tenant.blamesLeft = 0
 		}
 		return false
 	}
 
-	if f.Scope == store.ScopeProvider || !t.succeeded.After(f.RefusedAt) {
+	if failure.Scope == store.ScopeProvider || !tenant.succeededAt.After(failure.RefusedAt) {
 		return false
 	}
 
 	// One recipient's first refusal says nothing about the account.
-	brokenAgain := t.newlyRefused > 0 && f.Scope != ScopeMessage && f.Scope != store.ScopeRecipient
-	if brokenAgain || t.blames == 0 {
+	brokenAgain := tenant.newlyRefused > 0 && failure.Scope != ScopeMessage && failure.Scope != store.ScopeRecipient
+	if brokenAgain || tenant.blamesLeft == 0 {
 		return false
 	}
 
-	t.blames--
+	tenant.blamesLeft--
 	return true
 }
 
-// elsewhere reports whether a recent success went to another destination.
-func (s *successes) elsewhere(destination string) bool {
+// anyElsewhere reports whether a recent success went to another destination.
+func (s *successHistory) anyElsewhere(destination string) bool {
 	recent := s.recent[:min(s.count, len(s.recent))]
 	return slices.ContainsFunc(recent, func(r success) bool { return r.Destination != destination })
 }
 
 // perSecond estimates how many calls in scope succeeded during the last second.
-func (s *successes) perSecond(scope store.Scope, now time.Time) int {
+func (s *successHistory) perSecond(scope store.Scope, now time.Time) int {
 	n := 0
 	for i := range s.recent {
 		if r := &s.recent[i]; now.Sub(r.ended) < time.Second && r.In(scope) {
@@ -113,14 +114,14 @@ const settledAfter = 15 * time.Second
 type timeouts struct {
 	last      time.Time
 	recipient int64
-	shared    bool // by several recipients, so they are not one job's problem
+	shared    bool // several recipients are affected, so it is not one job's problem
 }
 
-func (t *timeouts) add(c *Call) {
+func (t *timeouts) add(call *Call) {
 	*t = timeouts{
-		last:      c.Ended,
-		recipient: c.Recipient,
-		shared:    !t.settled(c.Ended) && (t.shared || t.recipient != c.Recipient),
+		last:      call.Ended,
+		recipient: call.Recipient,
+		shared:    !t.settled(call.Ended) && (t.shared || t.recipient != call.Recipient),
 	}
 }
 
@@ -129,16 +130,16 @@ func (t *timeouts) settled(now time.Time) bool { return now.Sub(t.last) >= settl
 // ResumeOn returns the scope in which a success would show that the cause of an unanswered call is gone, or "" if none
 // would. failingSince is when the job was first called. A job needs stronger evidence if it was resumed before, or if the
 // next call is its last: a wrong guess then dead-letters it.
-func (b *Breaker) ResumeOn(t Traits, failingSince time.Time, resumed, last bool) string {
-	scope, ok := t.scope(store.ScopeRoute)
+func (b *Breaker) ResumeOn(traits Traits, failingSince time.Time, resumed, last bool) string {
+	scope, ok := traits.scope(store.ScopeRoute)
 	if !ok {
-		scope, _ = t.scope(store.ScopeTenant)
+		scope, _ = traits.scope(store.ScopeTenant)
 	}
 
 	outage := !b.successes.latest.After(failingSince)
 	switch {
 	case resumed:
-		for s := range b.statesOf(t) {
+		for s := range b.statesOf(traits) {
 			if s.timeouts.shared && !last {
 				return store.Settled + resumeKey(s.Scope)
 			}
@@ -148,7 +149,7 @@ func (b *Breaker) ResumeOn(t Traits, failingSince time.Time, resumed, last bool)
 		return store.AnySuccess
 	}
 
-	for s := range b.statesOf(t) {
+	for s := range b.statesOf(traits) {
 		if s.Kind > scope.Kind && (outage || !last) && s.circuit.failures.spans(s.Kind, 0, minDistinct, openAfter) {
 			scope = s.Scope
 		}

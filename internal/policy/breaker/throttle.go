@@ -33,18 +33,18 @@ const (
 // throttle spaces the starts of a scope at the rate that the provider accepts.
 type throttle struct {
 	adaptiveRate
-	refusals    evidence
-	consecutive int
-	passed      int // successes since the first of refusals
+	refusals     evidence
+	consecutive  int
+	successCount int // successes since the first of refusals
 
 	// balance is recent refusals less successes. If it stays high, an inferred rate does not explain the refusals.
 	balance int
 
-	next         time.Time
+	nextAt       time.Time
 	pausedUntil  time.Time // see refusalShare
 	earlyStartAt time.Time
 	earlyStarts  int       // early starts that were accepted since the last refusal
-	job          uuid.UUID // the last one refused
+	job          uuid.UUID // the job that was refused last
 	acceptedAt   time.Time
 	refusedAt    time.Time
 	publishedAt  time.Time
@@ -58,15 +58,15 @@ func (t *throttle) gap() time.Duration { return time.Duration(float64(time.Secon
 
 // ready reports whether a job may start now. A HIGH job may start early; see maxHighWait.
 func (t *throttle) ready(isHigh bool, now time.Time) bool {
-	if !t.active() || !now.Before(t.next) {
+	if !t.active() || !now.Before(t.nextAt) {
 		return true
 	}
-	return isHigh && t.next.Sub(now) > maxHighWait && now.Sub(t.earlyStartAt) >= time.Second
+	return isHigh && t.nextAt.Sub(now) > maxHighWait && now.Sub(t.earlyStartAt) >= time.Second
 }
 
-// within returns how many starts are allowed before now+horizon.
-func (t *throttle) within(horizon time.Duration, isHigh bool, now time.Time) int {
-	left := horizon - max(t.next.Sub(now), 0)
+// startsWithin returns how many starts are allowed before now+horizon.
+func (t *throttle) startsWithin(horizon time.Duration, isHigh bool, now time.Time) int {
+	left := horizon - max(t.nextAt.Sub(now), 0)
 	switch {
 	case !t.active():
 		return unlimited
@@ -78,50 +78,51 @@ func (t *throttle) within(horizon time.Duration, isHigh bool, now time.Time) int
 	return 0
 }
 
-func (t *throttle) take(now time.Time) {
+func (t *throttle) takeStart(now time.Time) {
 	if !t.active() {
 		return
 	}
 
 	switch {
-	case now.Before(t.next):
+	case now.Before(t.nextAt):
 		t.earlyStartAt = now
-	case now.Sub(t.next) > timerSlack:
-		t.next = now.Add(t.gap())
+	case now.Sub(t.nextAt) > timerSlack:
+		t.nextAt = now.Add(t.gap())
 	default:
-		t.next = t.next.Add(t.gap())
+		t.nextAt = t.nextAt.Add(t.gap())
 	}
 }
 
 func (t *throttle) refund() {
 	if t.active() {
-		t.next = t.next.Add(-t.gap())
+		t.nextAt = t.nextAt.Add(-t.gap())
 	}
 }
 
-func (t *throttle) succeeded(c *Call) {
-	t.passed++
-	blackout := t.consecutive >= minDistinct && c.Ended.Sub(t.acceptedAt) >= minThrottled
+func (t *throttle) recordSuccess(call *Call) {
+	t.successCount++
+	blackout := t.consecutive >= minDistinct && call.Ended.Sub(t.acceptedAt) >= minThrottled
 	t.consecutive = 0
-	t.acceptedAt = c.Ended
+	t.acceptedAt = call.Ended
 	if !t.active() {
 		return
 	}
 
-	if blackout { // while every call was refused, the rate sank for no reason
+	// While every call was refused, the rate fell far below the provider's real limit. Search for that limit again.
+	if blackout {
 		t.slowStart = true
-		t.next = c.Ended
-		t.set(max(t.rate, restartRate), c.Ended)
+		t.nextAt = call.Ended
+		t.setRate(max(t.rate, restartRate), call.Ended)
 	}
 
-	if c.Priority == high && c.Started.Sub(t.earlyStartAt) < maxHighWait {
+	if call.Priority == high && call.Started.Sub(t.earlyStartAt) < maxHighWait {
 		t.earlyStartAt = time.Time{} // the early start did no harm
 		t.earlyStarts++
 		t.slowStart = t.slowStart || t.earlyStarts >= minDistinct
 	}
 
 	t.balance = max(t.balance-1, 0)
-	t.accepted(c.Ended)
+	t.recordAccepted(call.Ended)
 }
 
 func (t *throttle) expire(now time.Time) {
@@ -130,116 +131,121 @@ func (t *throttle) expire(now time.Time) {
 	}
 }
 
-// throttled charges a refusal to the narrowest scope that has a rate, or else gives one to the widest scope that needs it.
-func (b *Breaker) throttled(suspects []*scopeState, c *Call, f *Failure) {
+// recordThrottled charges a refusal to the narrowest scope that has a rate, or else gives one to the widest scope that
+// needs it.
+func (b *Breaker) recordThrottled(suspects []*scopeState, call *Call, failure *Failure) {
 	var charged *scopeState
-	limited := slices.IndexFunc(suspects, func(s *scopeState) bool { return s.throttle.active() })
-	if limited >= 0 {
-		charged = suspects[limited]
-		wider := suspects[limited+1:]
+	limitedIndex := slices.IndexFunc(suspects, func(s *scopeState) bool { return s.throttle.active() })
+	if limitedIndex >= 0 {
+		charged = suspects[limitedIndex]
+		wider := suspects[limitedIndex+1:]
 		if charged.Kind == store.ScopeRoute && len(wider) > 0 && wider[0].Kind == store.ScopeDestination {
-			b.destinationThrottled(wider[0], c, f)
+			b.recordDestinationThrottled(wider[0], call, failure)
 		}
-		suspects = suspects[:limited]
+		suspects = suspects[:limitedIndex]
 	} else {
 		b.unthrottledAt = time.Time{} // the limit may be the whole account's
 	}
 
 	for _, s := range suspects {
-		t := &s.throttle
-		s.noteRefusal(c)
-		t.consecutive++
+		limiter := &s.throttle
+		s.noteRefusal(call)
+		limiter.consecutive++
 		targets := throttledTargets
-		if b.failStreak < t.consecutive && t.refusals.calls >= 2*t.passed {
+		if b.failStreak < limiter.consecutive && limiter.refusals.calls >= 2*limiter.successCount {
 			targets = fewTargets
 		}
 
 		// Under a wider rate, every scope sees an occasional refusal.
-		if t.refusals.spans(s.Kind, f.Scope, minDistinct, targets) && (limited < 0 || t.consecutive >= minDistinct) {
+		if limiter.refusals.spans(s.Kind, failure.Scope, minDistinct, targets) && (limitedIndex < 0 || limiter.consecutive >= minDistinct) {
 			charged = s
 		}
 	}
 
 	if charged != nil {
-		b.charge(charged, c, f)
+		b.chargeRefusal(charged, call, failure)
 	}
 }
 
-// destinationThrottled gives a destination that throttles several tenants one rate for all, or their lowest rates would add up.
-func (b *Breaker) destinationThrottled(s *scopeState, c *Call, f *Failure) {
-	s.noteRefusal(c)
+// recordDestinationThrottled gives a destination that throttles several tenants one rate for all, or their lowest rates
+// would add up.
+func (b *Breaker) recordDestinationThrottled(s *scopeState, call *Call, failure *Failure) {
+	s.noteRefusal(call)
 	if s.throttle.refusals.spans(s.Kind, 0, minDistinct, 0) {
-		b.charge(s, c, f)
+		b.chargeRefusal(s, call, failure)
 	}
 }
 
-func (s *scopeState) noteRefusal(c *Call) {
+func (s *scopeState) noteRefusal(call *Call) {
 	t := &s.throttle
 	window := refusalWindow
-	if s.Kind == store.ScopeTenant { // it takes throttledTargets refusals
+
+	// A tenant needs refusals from throttledTargets destinations, which take longer to collect.
+	if s.Kind == store.ScopeTenant {
 		window *= 3
 	}
-	if c.Ended.Sub(t.refusals.since) > window {
+	if call.Ended.Sub(t.refusals.since) > window {
 		t.refusals = evidence{}
-		t.passed = 0
+		t.successCount = 0
 	}
 
-	t.refusals.add(c)
+	t.refusals.add(call)
 }
 
-// charge lowers a scope's rate, or gives it one.
-func (b *Breaker) charge(charged *scopeState, c *Call, f *Failure) {
-	t := &charged.throttle
-	t.job = c.Job
-	t.refusedAt = c.Ended
-	t.earlyStarts = 0
-	if c.Priority == high {
-		t.earlyStartAt = c.Ended.Add(earlyStartPenalty)
+// chargeRefusal lowers a scope's rate, or gives it one.
+func (b *Breaker) chargeRefusal(charged *scopeState, call *Call, failure *Failure) {
+	limiter := &charged.throttle
+	limiter.job = call.Job
+	limiter.refusedAt = call.Ended
+	limiter.earlyStarts = 0
+	if call.Priority == high {
+		limiter.earlyStartAt = call.Ended.Add(earlyStartPenalty)
 	}
-	if f.Scope == 0 {
-		t.balance = min(t.balance+1, openAfter)
+	if failure.Scope == 0 {
+		limiter.balance = min(limiter.balance+1, openAfter)
 	}
 
-	if t.active() {
-		t.consecutive++
-		t.refused(c.Ended)
+	if limiter.active() {
+		limiter.consecutive++
+		limiter.recordRefused(call.Ended)
 	} else {
-		accepted := b.successes.perSecond(charged.Scope, c.Ended)
-		limited := t.begin(accepted, c.Ended)
+		accepted := b.successes.perSecond(charged.Scope, call.Ended)
+		limited := limiter.beginLimiting(accepted, call.Ended)
 		if limited && !b.restrict(charged) {
-			t.adaptiveRate = adaptiveRate{} // the breaker takes no more restrictions
+			limiter.adaptiveRate = adaptiveRate{} // the breaker takes no more restrictions
 		}
 	}
 
-	if t.active() && f.Cost > 0 && c.Ended.Sub(b.unthrottledAt) < competesFor {
-		left := max(b.pausedUntil.Sub(c.Ended), 0)
-		pause := min(left+refusalShare*f.Cost, maxPause)
-		b.pausedUntil = c.Ended.Add(pause)
-		t.pausedUntil = b.pausedUntil
-		t.next = latest(t.next, b.pausedUntil)
+	// The refused call has delayed healthy jobs, so pause the scope in proportion to that delay; see refusalShare.
+	if limiter.active() && failure.Cost > 0 && call.Ended.Sub(b.unthrottledAt) < competesFor {
+		left := max(b.pausedUntil.Sub(call.Ended), 0)
+		pause := min(left+refusalShare*failure.Cost, maxPause)
+		b.pausedUntil = call.Ended.Add(pause)
+		limiter.pausedUntil = b.pausedUntil
+		limiter.nextAt = latest(limiter.nextAt, b.pausedUntil)
 	}
 }
 
 // adaptiveRate finds the rate that a provider accepts, by additive increase and multiplicative decrease. That also gives
 // workers equal shares without any coordination.
 type adaptiveRate struct {
-	rate      float64 // starts per second; 0: no limit
-	step      float64 // increase per second
-	slowStart bool    // the first estimate may be far too low, so the rate doubles until the next refusal
-	lowered   time.Time
-	raised    time.Time
-	second    time.Time // start of the current second
-	previous  responses
-	current   responses
+	rate        float64 // starts per second; 0: no limit
+	step        float64 // increase per second
+	slowStart   bool    // the first estimate may be far too low, so the rate doubles until the next refusal
+	loweredAt   time.Time
+	raisedAt    time.Time
+	secondStart time.Time // start of the current second
+	previous    responses
+	current     responses
 }
 
 type responses struct{ accepted, refused int }
 
 const (
-	decrease = 0.85
-	increase = 0.04 // per second, of the rate after the last decrease
-	minRate  = 0.1
-	// fewRefused ignores refusals below one in so many. Greylisting causes those at any rate.
+	decreaseFactor   = 0.85
+	increaseFraction = 0.04 // per second, of the rate after the last decrease
+	minRate          = 0.1
+	// Refusals of less than one call in fewRefused are ignored, because greylisting causes them at any rate.
 	fewRefused = 8
 	// accelerateAfter is about two cycles without a refusal, which suggests that capacity has become free.
 	accelerateAfter = 10 * time.Second
@@ -247,9 +253,9 @@ const (
 	forgetAfter = 30 * time.Second
 )
 
-// begin records a refusal while there is no limit, and reports whether it set one. accepted is the number of successes
+// beginLimiting records a refusal while there is no limit, and reports whether it set one. accepted is the number of successes
 // in the last second.
-func (r *adaptiveRate) begin(accepted int, now time.Time) bool {
+func (r *adaptiveRate) beginLimiting(accepted int, now time.Time) bool {
 	r.advance(now)
 	r.current.refused++
 
@@ -259,69 +265,71 @@ func (r *adaptiveRate) begin(accepted int, now time.Time) bool {
 
 	r.previous.accepted = accepted
 	r.slowStart = true
-	r.set(float64(max(accepted, 1)), now)
+	r.setRate(float64(max(accepted, 1)), now)
 	return true
 }
 
-func (r *adaptiveRate) accepted(now time.Time) {
+func (r *adaptiveRate) recordAccepted(now time.Time) {
 	r.advance(now)
 	r.current.accepted++
-	passed := min(now.Sub(r.raised), time.Second)
-	r.raised = now
+	passed := min(now.Sub(r.raisedAt), time.Second)
+	r.raisedAt = now
 
-	switch calm := now.Sub(r.lowered); {
+	// The longer the rate has gone without a decrease, the faster it grows, until the limit is lifted.
+	switch calm := now.Sub(r.loweredAt); {
 	case calm > 2*forgetAfter, r.rate > unlimited:
 		r.rate = 0
 		return
 	case calm > forgetAfter, r.slowStart:
 		r.step = r.rate
 	case calm > accelerateAfter:
-		r.step = r.rate * 4 * increase
+		r.step = r.rate * 4 * increaseFraction
 	}
 
 	r.rate += r.step * passed.Seconds()
 }
 
-// refused lowers the rate, once for calls that were in flight together.
-func (r *adaptiveRate) refused(now time.Time) {
+// recordRefused lowers the rate, once for calls that were in flight together.
+func (r *adaptiveRate) recordRefused(now time.Time) {
 	r.advance(now)
 	r.current.refused++
 
 	refused := r.previous.refused + r.current.refused
 	total := refused + r.previous.accepted + r.current.accepted
-	justLowered := now.Sub(r.lowered).Seconds() < max(1, 1/r.rate)
+	justLowered := now.Sub(r.loweredAt).Seconds() < max(1, 1/r.rate)
 	if refused*fewRefused < total || justLowered {
 		return
 	}
 
-	factor := decrease
+	// Halve a rate that has been doubling, or is far above what the provider accepts.
+	factor := decreaseFactor
 	if r.slowStart || r.rate > 2*float64(max(r.previous.accepted, r.current.accepted)) {
 		factor = 0.5
 	}
 
 	r.slowStart = false
-	r.set(max(r.rate*factor, minRate), now)
+	r.setRate(max(r.rate*factor, minRate), now)
 }
 
-func (r *adaptiveRate) set(rate float64, now time.Time) {
+func (r *adaptiveRate) setRate(rate float64, now time.Time) {
 	r.rate = rate
-	r.step = rate * increase
-	r.lowered = now
-	r.raised = now
+	r.step = rate * increaseFraction
+	r.loweredAt = now
+	r.raisedAt = now
 }
 
 func (r *adaptiveRate) advance(now time.Time) {
-	passed := now.Sub(r.second)
+	passed := now.Sub(r.secondStart)
 	if passed < time.Second {
 		return
 	}
 
 	if passed < 2*time.Second {
 		r.previous = r.current
-		r.second = r.second.Add(time.Second)
+		r.secondStart = r.secondStart.Add(time.Second)
 	} else {
 		r.previous = responses{}
-		r.second = now
+		r.secondStart = now
 	}
 	r.current = responses{}
 }

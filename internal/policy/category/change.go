@@ -30,8 +30,8 @@ func (r Rules) members() members {
 	return membersOf(text)
 }
 
-// unknown returns the stored members that Rules has no field for.
-func (p *Policy) unknown() members {
+// unknownMembers returns the stored members that Rules has no field for.
+func (p *Policy) unknownMembers() members {
 	stored := membersOf([]byte(p.Row.Rules))
 	for field := range reflect.TypeFor[Rules]().Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
@@ -49,7 +49,7 @@ func (p *Policy) Merge(next Rules) string {
 	for name, value := range merged {
 		merged[name] = mergeList(value, known[name], stored[name])
 	}
-	maps.Copy(merged, p.unknown())
+	maps.Copy(merged, p.unknownMembers())
 
 	text, _ := json.Marshal(merged)
 	return string(text)
@@ -87,7 +87,7 @@ func mergeList(next, known, stored json.RawMessage) json.RawMessage {
 // Lost names the values that are lost if next replaces p. That includes all unknown members.
 func (p *Policy) Lost(next Rules, kind settingdiff.Kind) []string {
 	lost := settingdiff.Of(p.Rules, next, kind)
-	unknown := p.unknown()
+	unknown := p.unknownMembers()
 	for _, name := range slices.Sorted(maps.Keys(unknown)) {
 		lost = append(lost, name+": "+string(unknown[name]))
 	}

@@ -57,7 +57,7 @@ type Check struct {
 	waitlistDueSoon atomic.Bool
 
 	mu       sync.Mutex
-	cache    map[store.PolicyKey]match
+	cache    map[store.PolicyKey]policyMatch
 	cachedAt time.Time // no entry was read earlier
 }
 
@@ -66,7 +66,7 @@ func (c *Check) Applies(job *store.Claimed) bool { return job.Category != "" }
 
 // Decide implements presend.Check.
 func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) error {
-	policies, err := c.policies(ctx, jobs)
+	policies, err := c.matchPolicies(ctx, jobs)
 	if err != nil {
 		return err
 	}
@@ -94,6 +94,7 @@ func (c *Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) 
 			c.used.Store(true)
 		}
 
+		// Spread the jobs that wait for the same opening, unless the extra delay could make one expire.
 		outlivesJitter := j.ExpiresIn == 0 || j.ExpiresIn > verdict.Delay+2*MaxJitter
 		if !verdict.Until.IsZero() && outlivesJitter {
 			verdict.Until = verdict.Until.Add(jitter(j.RecipientKey))
@@ -162,7 +163,7 @@ func (c *Check) unusableVerdict(policy *Policy, j *presend.Job, err error) prese
 	c.Logger.Error("policy.unusable", "jobId", j.ID, "category", j.Category, "error", err)
 	return presend.Verdict{
 		Action: presend.Wait,
-		Reason: policy.wait(WaitUnusable, j.Tenant, j.Category),
+		Reason: policy.encodeWait(WaitUnusable, j.Tenant, j.Category),
 		Delay:  unusableFor,
 	}
 }
@@ -196,7 +197,7 @@ func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy,
 		}
 	}
 
-	found, err := c.policies(ctx, categorized)
+	found, err := c.matchPolicies(ctx, categorized)
 	if err != nil {
 		return nil, err
 	}
@@ -210,17 +211,17 @@ func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy,
 
 // HasQuietHours reports whether p, which may be nil, has quiet hours for a job.
 func (p *Policy) HasQuietHours(j *store.Claimed) bool {
-	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return selects(q.Channel, j) })
+	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return ruleApplies(q.Channel, j) })
 }
 
-// policies returns the jobs' policies, and reads the ones that are not cached.
-func (c *Check) policies(ctx context.Context, jobs []*presend.Job) (map[store.PolicyKey]match, error) {
-	found := make(map[store.PolicyKey]match)
+// matchPolicies returns the jobs' policies, and reads the ones that are not cached.
+func (c *Check) matchPolicies(ctx context.Context, jobs []*presend.Job) (map[store.PolicyKey]policyMatch, error) {
+	found := make(map[store.PolicyKey]policyMatch)
 	var missing []store.PolicyKey
 
 	c.mu.Lock()
 	if time.Since(c.cachedAt) > presend.CacheFor {
-		c.cache = make(map[store.PolicyKey]match)
+		c.cache = make(map[store.PolicyKey]policyMatch)
 		c.cachedAt = time.Now()
 	}
 
@@ -265,7 +266,7 @@ func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time
 		if opening, reason, quiet := quietUntil(periods, own, j.Channel, now.In(zone)); quiet {
 			return presend.Verdict{
 				Action: presend.Wait,
-				Reason: p.wait(reason, j.Tenant, j.Category),
+				Reason: p.encodeWait(reason, j.Tenant, j.Category),
 				Until:  opening,
 				Delay:  opening.Sub(now),
 			}, nil
@@ -282,7 +283,7 @@ func (p *Policy) verdict(j *store.Claimed, own presend.QuietHours, now time.Time
 	quota := &ratelimit.Quota{
 		Category: p.Row.Category,
 		Limits:   limits,
-		WaitsFor: p.wait(WaitLimit, j.Tenant, j.Category),
+		WaitsFor: p.encodeWait(WaitLimit, j.Tenant, j.Category),
 	}
 	return presend.Verdict{Quota: quota}, nil
 }

@@ -22,7 +22,7 @@ func (ExpiryCheck) Applies(job *store.Claimed) bool {
 // Decide returns expired jobs to the queue, where maintenance ends them.
 func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	c := e.Categories
-	policies, err := c.policies(ctx, jobs)
+	policies, err := c.matchPolicies(ctx, jobs)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,8 @@ func (e ExpiryCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Jo
 				Delay:  time.Second,
 			}
 
-			if j.FallbackFor != uuid.Nil { // its primary's call may still make it unused
+			// An expired fallback waits for its primary, whose call may still succeed and leave the fallback unused.
+			if j.FallbackFor != uuid.Nil {
 				j.Reason = store.WaitsForFallback
 			}
 		}
@@ -84,7 +85,7 @@ func CountExpired(
 		return 0, err
 	}
 
-	policies := inEffect(keys, append(rows, proposed))
+	policies := policiesInEffect(keys, append(rows, proposed))
 	for i := range jobs {
 		j := &jobs[i]
 		after := time.Duration(policies[keys[i]].ExpireAfterSeconds) * time.Second

@@ -74,7 +74,7 @@ func (c LinkCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job)
 		return nil
 	}
 
-	policies, err := c.Categories.policies(ctx, held)
+	policies, err := c.Categories.matchPolicies(ctx, held)
 	if err != nil {
 		return err
 	}

@@ -60,9 +60,9 @@ func Covers(general, channel string) bool {
 	return store.Covers(general, channel)
 }
 
-// selects reports whether a rule for a channel applies to a job. A user's category and preferences cover subchannels, so its
-// policy does too. Other jobs need the exact name, as in 0.3.0.
-func selects(channel string, j *store.Claimed) bool {
+// ruleApplies reports whether a rule for a channel applies to a job. A user's category and preferences cover subchannels,
+// so its policy does too. Other jobs need the exact name, as in 0.3.0.
+func ruleApplies(channel string, j *store.Claimed) bool {
 	return channel == "" || channel == j.Channel || (j.User != "" && Covers(channel, j.Channel))
 }
 
@@ -87,14 +87,14 @@ func (p *Policy) skippedRules(j *store.Claimed) string {
 // rulesFor returns the rules that apply to a job, narrowed to its subchannel.
 func (p *Policy) rulesFor(j *store.Claimed) (periods []Period, limits []ratelimit.QuotaLimit) {
 	for _, q := range p.QuietHours {
-		if selects(q.Channel, j) {
+		if ruleApplies(q.Channel, j) {
 			q.Channel = j.Channel
 			periods = append(periods, q)
 		}
 	}
 
 	for _, l := range p.Limits {
-		if !selects(l.Channel, j) {
+		if !ruleApplies(l.Channel, j) {
 			continue
 		}
 
@@ -117,7 +117,7 @@ func Load(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.
 	if err != nil {
 		return nil, err
 	}
-	return inEffect(keys, rows), nil
+	return policiesInEffect(keys, rows), nil
 }
 
 func withDefaults(keys []store.PolicyKey) []store.PolicyKey {
@@ -129,33 +129,34 @@ func withDefaults(keys []store.PolicyKey) []store.PolicyKey {
 	return slices.Collect(maps.Keys(all))
 }
 
-// match is the policy in effect for a key. warning is set if the key has none, but a policy's category differs only in case.
-type match struct {
+// policyMatch is the policy in effect for a key. warning is set if the key has none, but a policy's category differs only
+// in case.
+type policyMatch struct {
 	policy  *Policy
 	warning string
 }
 
 // loadMatches is like Load, but a key without a policy gets the restrictions of one whose category differs only in case.
-func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.PolicyKey) (map[store.PolicyKey]match, error) {
+func loadMatches(ctx context.Context, s *store.Store, pool *pgxpool.Pool, keys []store.PolicyKey) (map[store.PolicyKey]policyMatch, error) {
 	rows, err := s.Policies(ctx, pool, withDefaults(keys), true)
 	if err != nil {
 		return nil, err
 	}
 
-	found := inEffect(keys, rows)
-	matches := make(map[store.PolicyKey]match)
+	found := policiesInEffect(keys, rows)
+	matches := make(map[store.PolicyKey]policyMatch)
 	for _, k := range keys {
-		matches[k] = match{policy: found[k]}
+		matches[k] = policyMatch{policy: found[k]}
 		if found[k] == nil {
-			matches[k] = inOtherCase(k, rows)
+			matches[k] = matchOtherCase(k, rows)
 		}
 	}
 	return matches, nil
 }
 
-// inOtherCase takes only what holds mail back. A misspelled category must not become essential, and SQL finds the expiry and
+// matchOtherCase takes only what holds mail back. A misspelled category must not become essential, and SQL finds the expiry and
 // the wait for reports by the exact name. Among several spellings, it prefers lower case.
-func inOtherCase(k store.PolicyKey, rows []store.Policy) match {
+func matchOtherCase(k store.PolicyKey, rows []store.Policy) policyMatch {
 	var similar []store.Policy
 	for _, row := range rows {
 		if strings.EqualFold(row.Category, k.Category) && (!row.Override || row.Tenant == k.Tenant) {
@@ -164,10 +165,10 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) match {
 	}
 
 	slices.SortFunc(similar, func(a, b store.Policy) int { return cmp.Compare(b.Category, a.Category) })
-	var m match
+	var m policyMatch
 	for _, row := range similar {
 		other := Key(k.Tenant, row.Category)
-		p := inEffect([]store.PolicyKey{other}, similar)[other]
+		p := policiesInEffect([]store.PolicyKey{other}, similar)[other]
 		reason := store.WarningCategory + ": " + k.Category + store.WarningHint + row.Category + store.WarningHintEnd
 
 		restricts := p.Unsubscribe || len(p.Limits) > 0 || len(p.QuietHours) > 0 || p.Err != nil
@@ -178,7 +179,7 @@ func inOtherCase(k store.PolicyKey, rows []store.Policy) match {
 				QuietHours:  p.QuietHours,
 				TimeZone:    p.TimeZone,
 			}
-			return match{policy: p, warning: "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
+			return policyMatch{policy: p, warning: "only the policy's limits, quiet hours and unsubscribe links applied, " + reason}
 		}
 
 		m.warning = cmp.Or(m.warning, "no policy applied, "+reason)
@@ -196,28 +197,28 @@ func ForJob(ctx context.Context, s *store.Store, pool *pgxpool.Pool, k store.Pol
 	return matches[k].policy, nil
 }
 
-// inEffect decodes rows, and combines each key's override with its category's default.
-func inEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*Policy {
+// policiesInEffect decodes rows, and combines each key's override with its category's default.
+func policiesInEffect(keys []store.PolicyKey, rows []store.Policy) map[store.PolicyKey]*Policy {
 	found := make(map[store.PolicyKey]*Policy)
 	for _, row := range rows {
 		found[row.PolicyKey] = Decode(row)
 	}
 
 	for _, key := range keys {
-		def := found[store.PolicyKey{Category: key.Category}]
-		if def == nil {
+		defaults := found[store.PolicyKey{Category: key.Category}]
+		if defaults == nil {
 			continue
 		}
 
 		override := found[key]
-		if override == nil || def.Essential {
-			found[key] = def
+		if override == nil || defaults.Essential {
+			found[key] = defaults
 			continue
 		}
 
 		// A tenant that only changes its quiet hours must not lose the links or the expiry.
-		override.Unsubscribe = override.Unsubscribe || def.Unsubscribe
-		override.ExpireAfterSeconds = cmp.Or(override.ExpireAfterSeconds, def.ExpireAfterSeconds)
+		override.Unsubscribe = override.Unsubscribe || defaults.Unsubscribe
+		override.ExpireAfterSeconds = cmp.Or(override.ExpireAfterSeconds, defaults.ExpireAfterSeconds)
 	}
 	return found
 }

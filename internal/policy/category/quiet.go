@@ -38,7 +38,7 @@ type Period struct {
 	// From and Until are minutes after midnight. If Until is smaller, the period ends on the next day.
 	From    int            `json:"from"`
 	Until   int            `json:"until"`
-	Days    []time.Weekday `json:"days,omitempty"` // on which it starts; empty means all
+	Days    []time.Weekday `json:"days,omitempty"` // the days on which the period starts; empty means all
 	Channel string         `json:"channel,omitempty"`
 }
 
@@ -63,8 +63,8 @@ func (p *Period) startsOn(d time.Weekday) bool {
 	return len(p.Days) == 0 || slices.Contains(p.Days, d)
 }
 
-// left returns the wall-clock time from t to the end of the period, or 0 if t is outside it.
-func (p *Period) left(t time.Time) time.Duration {
+// timeLeft returns the wall-clock time from t to the end of the period, or 0 if t is outside it.
+func (p *Period) timeLeft(t time.Time) time.Duration {
 	h, m, s := t.Clock()
 	clock := time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
 	from := time.Duration(p.From) * time.Minute
@@ -93,7 +93,7 @@ func Opening(periods []Period, channel string, t time.Time) (time.Time, bool) {
 		var left time.Duration
 		for i := range periods {
 			if p := &periods[i]; p.covers(channel) {
-				left = max(left, p.left(t))
+				left = max(left, p.timeLeft(t))
 			}
 		}
 
@@ -101,6 +101,7 @@ func Opening(periods []Period, channel string, t time.Time) (time.Time, bool) {
 			return t, true
 		}
 
+		// left is in wall-clock time, so stop at a change of the clocks and measure again from there.
 		if _, change := t.ZoneBounds(); change.After(t) {
 			left = min(left, change.Sub(t))
 		}

@@ -92,6 +92,6 @@ func FuzzWaitKeepsItsTenant(f *testing.F) {
 	f.Add(" a b ")
 	p := Decode(store.Policy{PolicyKey: store.PolicyKey{Category: "news"}, Rules: "{}"})
 	f.Fuzz(func(t *testing.T, tenant string) {
-		require.Equal(t, Wait{WaitLimit, tenant, "news", p.revision}, ParseWait(p.wait(WaitLimit, tenant, "news")))
+		require.Equal(t, Wait{WaitLimit, tenant, "news", p.revision}, ParseWait(p.encodeWait(WaitLimit, tenant, "news")))
 	})
 }

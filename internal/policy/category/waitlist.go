@@ -25,7 +25,7 @@ const (
 	// refillLead is how long before an opening the jobs ahead of a waitlist are checked, in case they were cancelled. A batch
 	// also fills the openings of that long.
 	refillLead = 2 * time.Second
-	spareJobs  = 8 // in a batch
+	spareJobs  = 8 // added to the size of each batch
 	// skipBatch replaces a small batch after a job left without a slot, because its neighbors may be stopped too.
 	skipBatch = 250
 	// A waitlist is checked less often while the jobs ahead of it stay due, for example in a paused channel.
@@ -46,28 +46,28 @@ const (
 // claimed job cannot join a waitlist.
 type refusals struct {
 	mu        sync.Mutex
-	byOpening map[opening]*refused
-	latest    map[uuid.UUID]opening // by waitlist
+	byOpening map[openingKey]*refusedJobs
+	latest    map[uuid.UUID]openingKey // the latest opening of each waitlist
 	noted     int
 }
 
-type opening struct {
+type openingKey struct {
 	waitlist  uuid.UUID
 	at        int64 // in microseconds
 	fromCheck bool  // keepOrder noted it, so it has no front
 }
 
-// refused is the jobs that wait for one opening.
-type refused struct {
+// refusedJobs is the jobs that wait for one opening.
+type refusedJobs struct {
 	store.WaitlistJobs             // IDs are the jobs behind front
 	front              []uuid.UUID // the oldest two batches, in order
 	total              int
 	quota              *ratelimit.Quota
 	notedAt            time.Time
-	changed            bool // since the last take
+	changed            bool // the entry has changed since the last call of take
 }
 
-func (r *refused) inFront(job uuid.UUID) bool {
+func (r *refusedJobs) inFront(job uuid.UUID) bool {
 	_, found := slices.BinarySearchFunc(r.front, job, compareIDs)
 	return found
 }
@@ -80,12 +80,12 @@ func canWaitlist(j *store.Claimed) bool {
 }
 
 // note implements ratelimit.Quota.Refused.
-func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Time) {
+func (r *refusals) note(quota *ratelimit.Quota, j *store.Claimed, now, until time.Time) {
 	if !canWaitlist(j) {
 		return
 	}
 
-	key := opening{waitlist: store.WaitlistKey(j), at: until.UnixMicro()}
+	key := openingKey{waitlist: store.WaitlistKey(j), at: until.UnixMicro()}
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -94,18 +94,19 @@ func (r *refusals) note(q *ratelimit.Quota, j *store.Claimed, now, until time.Ti
 	// are still ahead of j, unless that time has come or they are being refused again.
 	last := r.latest[key.waitlist]
 	ahead := r.byOpening[last]
-	stillWaiting := ahead != nil && last.at > now.UnixMicro() && ahead.WaitsFor == q.WaitsFor
+	stillWaiting := ahead != nil && last.at > now.UnixMicro() && ahead.WaitsFor == quota.WaitsFor
 	if stillWaiting && !ahead.inFront(j.ID) {
 		key = last
 	}
 
-	jobs := r.entry(key, q, j)
+	jobs := r.countJob(key, quota, j)
 	r.latest[key.waitlist] = key
 
 	if i, known := slices.BinarySearchFunc(jobs.front, j.ID, compareIDs); !known {
 		jobs.front = slices.Insert(jobs.front, i, j.ID)
 	}
 
+	// Only the oldest two batches stay due. If the front is now too long, its newest job joins the waitlist.
 	if size := 2 * jobs.Batch; len(jobs.front) > size {
 		jobs.IDs = append(jobs.IDs, jobs.front[size])
 		jobs.front = jobs.front[:size]
@@ -120,40 +121,40 @@ func (r *refusals) checkSoon(waitlist uuid.UUID, now time.Time, j *presend.Job, 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	key := opening{
+	key := openingKey{
 		waitlist:  waitlist,
 		at:        now.Truncate(idleEvery).UnixMicro(),
 		fromCheck: true,
 	}
 
-	jobs := r.entry(key, j.Quota, j.Claimed)
+	jobs := r.countJob(key, j.Quota, j.Claimed)
 	jobs.First = uuid.Max
 	jobs.IDs = append(jobs.IDs, joining...)
 	jobs.changed = true
 }
 
-// entry counts a job under its opening. The caller holds r.mu.
-func (r *refusals) entry(key opening, q *ratelimit.Quota, j *store.Claimed) *refused {
+// countJob counts a job under its opening. The caller holds r.mu.
+func (r *refusals) countJob(key openingKey, quota *ratelimit.Quota, j *store.Claimed) *refusedJobs {
 	r.noted++
 	if r.byOpening == nil || r.noted > maxNoted {
-		r.byOpening = make(map[opening]*refused)
-		r.latest = make(map[uuid.UUID]opening)
+		r.byOpening = make(map[openingKey]*refusedJobs)
+		r.latest = make(map[uuid.UUID]openingKey)
 		r.noted = 1
 	}
 
 	jobs := r.byOpening[key]
 	if jobs == nil {
-		jobs = &refused{quota: q}
+		jobs = &refusedJobs{quota: quota}
 		jobs.Waitlist = store.Waitlist{
 			Key:      key.waitlist,
 			Channel:  j.Channel,
 			Priority: j.Priority,
-			Batch:    q.MostWithin(refillLead) + spareJobs,
+			Batch:    quota.MostWithin(refillLead) + spareJobs,
 		}
 		r.byOpening[key] = jobs
 	}
 
-	jobs.WaitsFor = q.WaitsFor
+	jobs.WaitsFor = quota.WaitsFor
 	jobs.notedAt = time.Now()
 	jobs.total++
 	return jobs
@@ -301,31 +302,34 @@ func (c *Check) updateWaitlists(ctx context.Context, db maintenance.Database) (r
 }
 
 // refillOf decides how many jobs a waitlist releases, and when it is checked again.
-func refillOf(w *store.DueWaitlist) store.Refill {
-	r := store.Refill{DueWaitlist: w, Due: w.Now}
+func refillOf(waitlist *store.DueWaitlist) store.Refill {
+	refill := store.Refill{DueWaitlist: waitlist, Due: waitlist.Now}
 	switch {
-	case !w.End.After(w.Now): // its jobs are due anyway
-		r.NextCheck = w.Now.Add(maxCheckGap)
-	case w.FirstDue.Sub(w.Now) > refillLead+scanEvery:
-		r.NextCheck = w.FirstDue.Add(-refillLead)
-	case w.FirstDue.Sub(w.Now) > refillLead*3/4: // the jobs ahead can be cancelled until the opening
-		r.NextCheck = w.FirstDue
-	case w.FirstDue.After(w.Now): // the limit opens too often to check at every opening
-		r.NextCheck = w.Now.Add(scanEvery)
-	case !w.FirstDue.IsZero():
-		overdue := w.Now.Sub(w.FirstDue)
+	case !waitlist.End.After(waitlist.Now): // its jobs are due anyway
+		refill.NextCheck = waitlist.Now.Add(maxCheckGap)
+	case waitlist.FirstDue.Sub(waitlist.Now) > refillLead+scanEvery:
+		refill.NextCheck = waitlist.FirstDue.Add(-refillLead)
+	case waitlist.FirstDue.Sub(waitlist.Now) > refillLead*3/4: // the jobs ahead can be cancelled until the opening
+		refill.NextCheck = waitlist.FirstDue
+	case waitlist.FirstDue.After(waitlist.Now): // the limit opens too often to check at every opening
+		refill.NextCheck = waitlist.Now.Add(scanEvery)
+	case !waitlist.FirstDue.IsZero():
+		// The jobs ahead are due but have not left. The longer that lasts, the less often they are checked.
+		overdue := waitlist.Now.Sub(waitlist.FirstDue)
 		gap := min(max(overdue/4, minCheckGap), maxCheckGap)
-		r.NextCheck = w.Now.Add(gap)
-	case w.FirstUsedSlot:
-		r.Jobs = w.Batch
-		r.NextCheck = w.Now.Add(scanEvery)
+		refill.NextCheck = waitlist.Now.Add(gap)
+	case waitlist.FirstUsedSlot:
+		// The latest batch has begun to use the limit, so release the next.
+		refill.Jobs = waitlist.Batch
+		refill.NextCheck = waitlist.Now.Add(scanEvery)
 	default:
-		r.Jobs = max(w.Batch, skipBatch)
-		r.NextCheck = w.Now.Add(minCheckGap)
+		// The first job left without using the limit; see skipBatch.
+		refill.Jobs = max(waitlist.Batch, skipBatch)
+		refill.NextCheck = waitlist.Now.Add(minCheckGap)
 	}
 
-	if w.LastDue.After(w.Now) {
-		r.Due = w.LastDue // jobs with the same due time are claimed in ID order
+	if waitlist.LastDue.After(waitlist.Now) {
+		refill.Due = waitlist.LastDue // jobs with the same due time are claimed in ID order
 	}
-	return r
+	return refill
 }

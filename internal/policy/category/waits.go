@@ -21,9 +21,9 @@ const (
 	WaitLink     = "link"
 )
 
-// wait returns the value of waits_for. It includes the revision, because a worker can record a wait after the policy has
+// encodeWait returns the value of waits_for. It includes the revision, because a worker can record a wait after the policy has
 // changed. Waking jobs only at the time of the change would miss that job.
-func (p *Policy) wait(reason, tenant, category string) string {
+func (p *Policy) encodeWait(reason, tenant, category string) string {
 	return Wait{Reason: reason, Tenant: tenant, Category: category, revision: p.revision}.encode()
 }
 
@@ -73,23 +73,23 @@ const (
 
 // Sweep finds the jobs that wait for an outdated policy and makes them due, so that they pass the pre-send checks again.
 type Sweep struct {
-	after string
-	found bool // the last step saw waiting jobs
+	cursor string
+	found  bool // the last step saw waiting jobs
 }
 
 // SweepFrom returns a Sweep that starts with the given category.
-func SweepFrom(category string) *Sweep { return &Sweep{after: store.WaitsForCategory + category} }
+func SweepFrom(category string) *Sweep { return &Sweep{cursor: store.WaitsForCategory + category} }
 
 // Step processes one batch and returns the number of jobs that it made due.
 func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (woken int, err error) {
-	waits, err := s.PolicyWaits(ctx, pool, w.after, scanBatch)
+	waits, err := s.PolicyWaits(ctx, pool, w.cursor, scanBatch)
 	w.found = len(waits) > 0
 	if err != nil {
-		w.after = ""
+		w.cursor = ""
 		return 0, err
 	}
 	if !w.found {
-		w.after = ""
+		w.cursor = ""
 		return 0, nil
 	}
 
@@ -113,14 +113,14 @@ func (w *Sweep) Step(ctx context.Context, s *store.Store, pool *pgxpool.Pool) (w
 		return wait.Reason != "" && revisionOf(matches[wait.key()].policy) == wait.revision
 	})
 	if len(outdated) == 0 {
-		w.after = next
+		w.cursor = next
 		return 0, nil
 	}
 
 	// The sweep moves on even after an error. Its next pass finds these jobs again.
 	woken, err = s.EndPolicyWaits(ctx, pool, outdated, wakeBatch)
 	if woken < wakeBatch {
-		w.after = next
+		w.cursor = next
 	}
 	return woken, err
 }
@@ -165,7 +165,9 @@ func (t *policyTask) step(ctx context.Context) time.Duration {
 		released, next, err = t.check.updateWaitlists(ctx, t.db)
 		return err
 	})
-	if woken+released > 0 { // even if a later statement failed
+
+	// Wake the worker even after an error, because an earlier statement may have made jobs due.
+	if woken+released > 0 {
 		t.wake()
 	}
 	if err != nil {
@@ -176,7 +178,7 @@ func (t *policyTask) step(ctx context.Context) time.Duration {
 	switch {
 	case woken == wakeBatch:
 		return 0
-	case t.sweep.after != "":
+	case t.sweep.cursor != "":
 		return min(next, scanEvery/4)
 	default:
 		return next
@@ -193,6 +195,6 @@ func (t *policyTask) sweepIfDue(ctx context.Context) (int, error) {
 
 	t.sweptAt = time.Now()
 	woken, err := t.sweep.Step(ctx, t.db.Store, t.db.Pool)
-	t.unfinished = woken == wakeBatch || t.sweep.after != ""
+	t.unfinished = woken == wakeBatch || t.sweep.cursor != ""
 	return woken, err
 }

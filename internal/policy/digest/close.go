@@ -16,17 +16,17 @@ import (
 
 // closing is the result of one attempt to close a window.
 type closing struct {
-	held      []uuid.UUID // the claims that were still held at its start
-	admission ratelimit.Decision
-	opensIn   time.Duration // until admission.At
-	items     []store.DigestItem
-	digest    *store.NewDigest
+	heldClaims []uuid.UUID // the claims that were still held at its start
+	admission  ratelimit.Decision
+	opensIn    time.Duration // the time until admission.At
+	items      []store.DigestItem
+	digest     *store.NewDigest
 
 	// At most one of these is set.
-	ended   []uuid.UUID     // the items that are now in a digest, or were dropped
-	wait    presend.Verdict // of all items, if the digest may not be sent yet
-	zone    *string         // the digest's time zone, if its quiet hours must be checked first
-	skipped bool            // the batch was full
+	endedItems []uuid.UUID     // the items that are now in a digest, or were dropped
+	wait       presend.Verdict // the verdict on all items, if the digest may not be sent yet
+	zone       *string         // the digest's time zone, if its quiet hours must be checked first
+	skipped    bool            // the batch was full
 }
 
 // closeWindows builds or drops the digests of a batch, or makes their items wait. Claimed items that it leaves out keep
@@ -34,7 +34,7 @@ type closing struct {
 func (c Check) closeWindows(ctx context.Context, now time.Time, batch []*window) error {
 	if err := c.closeAndDecide(ctx, now, batch); err != nil {
 		if len(batch) == 1 { // this window is the cause
-			batch[0].delay()
+			batch[0].delayItems()
 		}
 		return err
 	}
@@ -95,7 +95,7 @@ func (w *window) decideItems() {
 
 	for _, j := range w.jobs {
 		switch {
-		case slices.Contains(w.ended, j.ID) || !slices.Contains(w.held, j.ID):
+		case slices.Contains(w.endedItems, j.ID) || !slices.Contains(w.heldClaims, j.ID):
 			j.Verdict = presend.Verdict{Action: presend.Done}
 			if w.digest != nil {
 				j.Until = w.digest.Due
@@ -105,13 +105,13 @@ func (w *window) decideItems() {
 			if w.admission.OverQuota && !w.admission.Drop {
 				j.Recorded = w.quota.Refusal(j.Claimed, w.wait.Until, w.wait.Delay)
 			}
-		case len(w.ended) == 0:
+		case len(w.endedItems) == 0:
 			j.Delay = retryAfter
 		}
 	}
 }
 
-func (w *window) delay() {
+func (w *window) delayItems() {
 	for _, j := range w.jobs {
 		j.Delay = retryAfter
 	}
@@ -145,7 +145,7 @@ func (c Check) tryClose(ctx context.Context, batch []*window) error {
 			return err
 		}
 
-		return c.build(ctx, tx, open)
+		return c.buildDigests(ctx, tx, open)
 	})
 }
 
@@ -175,10 +175,10 @@ func (c Check) lockBuckets(ctx context.Context, tx pgx.Tx, batch []*window) ([]*
 	}
 
 	for _, id := range held {
-		owners[id].held = append(owners[id].held, id)
+		owners[id].heldClaims = append(owners[id].heldClaims, id)
 	}
 
-	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.held) == 0 }), nil
+	return slices.DeleteFunc(slices.Clone(batch), func(w *window) bool { return len(w.heldClaims) == 0 }), nil
 }
 
 // lockItems gives the windows their items, and skips the windows that do not fit into the batch.
@@ -188,7 +188,7 @@ func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
 		return err
 	}
 
-	found, windows := fit(found, len(open))
+	found, windows := fitTransaction(found, len(open))
 	for _, w := range open[windows:] {
 		w.skipped = true
 	}
@@ -211,9 +211,9 @@ func (c Check) lockItems(ctx context.Context, tx pgx.Tx, open []*window) error {
 	return nil
 }
 
-// fit returns the items that one transaction takes, and how many of the windows they cover. The first window with items may
-// overflow into its next digest. Any other is taken whole or not at all.
-func fit(found []store.FoundItem, windows int) ([]store.FoundItem, int) {
+// fitTransaction returns the items that one transaction takes, and how many of the windows they cover. The first window
+// with items may overflow into its next digest. Any other is taken whole or not at all.
+func fitTransaction(found []store.FoundItem, windows int) ([]store.FoundItem, int) {
 	bytes := 0
 	for i, item := range found {
 		bytes += item.Bytes
@@ -232,8 +232,8 @@ func fit(found []store.FoundItem, windows int) ([]store.FoundItem, int) {
 	return found, windows
 }
 
-// build stores or drops the digests of the windows that have items.
-func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
+// buildDigests stores or drops the digests of the windows that have items.
+func (c Check) buildDigests(ctx context.Context, tx pgx.Tx, open []*window) error {
 	var digests []*store.NewDigest
 	var dropped []uuid.UUID
 	for _, w := range open {
@@ -243,7 +243,7 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 
 		slices.SortStableFunc(w.items, func(a, b store.DigestItem) int { return a.ScheduledAt.Compare(b.ScheduledAt) })
 		if !w.admission.Drop {
-			w.items = renderable(w.items)
+			w.items = renderableItems(w.items)
 		}
 
 		job := newJob(w.DigestBucket, w.items)
@@ -251,8 +251,8 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 		case c.mustCheckZone(w, job.TimeZone):
 			w.zone = new(job.TimeZone)
 		case w.admission.Drop:
-			w.ended = itemIDs(w.items)
-			dropped = append(dropped, w.ended...)
+			w.endedItems = itemIDs(w.items)
+			dropped = append(dropped, w.endedItems...)
 		default:
 			if err := w.setDigest(job); err != nil {
 				return err
@@ -273,7 +273,7 @@ func (c Check) build(ctx context.Context, tx pgx.Tx, open []*window) error {
 	for _, w := range open {
 		w.items = nil
 		if w.digest != nil && w.digest.ID != uuid.Nil {
-			w.ended = w.digest.Items
+			w.endedItems = w.digest.Items
 		}
 	}
 	return nil
@@ -297,7 +297,7 @@ func (w *window) setDigest(job store.NewJob) error {
 	w.digest = &store.NewDigest{
 		Job:     job,
 		Items:   itemIDs(w.items),
-		Due:     w.place(job.Priority),
+		Due:     w.digestDueTime(job.Priority),
 		Reserve: w.admission.Reserve,
 		Use:     w.admission.Use,
 	}
@@ -312,9 +312,9 @@ func itemIDs(items []store.DigestItem) []uuid.UUID {
 	return ids
 }
 
-// place returns the due time that puts a digest where its first claimed item was, ahead of other items with the same due
-// time. A digest with a higher priority is not behind them anyway.
-func (w *window) place(priority int16) time.Time {
+// digestDueTime returns the due time that puts a digest where its first claimed item was, ahead of other items with the
+// same due time. A digest with a higher priority is not behind them anyway.
+func (w *window) digestDueTime(priority int16) time.Time {
 	if first := w.jobs[0]; first.Priority == priority {
 		return first.NextAttemptAt.Add(-time.Microsecond)
 	}

@@ -20,7 +20,7 @@ import (
 
 const (
 	maxItems = 1000
-	maxBytes = 4 << 20 // of the items' payloads
+	maxBytes = 4 << 20 // the total size of the items' payloads
 	// packAbove is the size above which a digest is loaded within the worker's memory budget.
 	packAbove = 64 << 10
 	// A transaction closes up to batchWindows windows. It takes more than one only up to batchItems items and maxBytes.
@@ -54,7 +54,7 @@ type window struct {
 	decided bool     // its items have their final verdicts
 	zones   []string // the time zones that are known to be outside quiet hours
 
-	closing // of the latest transaction
+	closing // the result of the latest transaction
 }
 
 // Decide implements presend.Check.
@@ -64,7 +64,10 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 		if j.DigestWindow > 0 {
 			items = append(items, j)
 		}
-		if j.DigestWindow == 0 || j.DigestKey == store.ChosenDigestKey { // a user's choice must not lose a week's items
+
+		// Limits delay these jobs instead of dropping them: a digest that is already built, and the items of a digest
+		// that the user chose, which may cover a whole week.
+		if j.DigestWindow == 0 || j.DigestKey == store.ChosenDigestKey {
 			j.Quota = withoutDrop(j.Quota)
 		}
 	}
@@ -113,7 +116,7 @@ func (c Check) nextBatch(open []*window) (batch, rest []*window) {
 		}
 
 		name := w.LockName()
-		if c.limited(w) {
+		if c.isLimited(w) {
 			name = w.Tenant + "\n" + w.RecipientKey
 		}
 
@@ -190,8 +193,8 @@ func endpointOf(payload []byte) string {
 }
 
 // setPayload renders a digest's payload, and packs it if it is large.
-func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestItem) error {
-	rendered, err := render(b, items)
+func setPayload(job *store.NewJob, bucket store.DigestBucket, items []store.DigestItem) error {
+	rendered, err := render(bucket, items)
 	if err != nil {
 		return err
 	}
@@ -207,25 +210,25 @@ func setPayload(job *store.NewJob, b store.DigestBucket, items []store.DigestIte
 	}
 
 	var packer content.Packer
-	job.Packed = packer.Pack(b.Tenant, parsed)
+	job.Packed = packer.Pack(bucket.Tenant, parsed)
 	return nil
 }
 
 // newJob derives a digest's attributes from its items, which are sorted oldest first.
-func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
+func newJob(bucket store.DigestBucket, items []store.DigestItem) store.NewJob {
 	newest := &items[len(items)-1]
 	job := store.NewJob{
 		Options: store.Options{
 			Group:      newest.Group,
-			Category:   b.Category,
-			DigestKey:  b.Key,
+			Category:   bucket.Category,
+			DigestKey:  bucket.Key,
 			DigestSize: len(items),
-			User:       b.User,
+			User:       bucket.User,
 		},
-		Tenant:        b.Tenant,
-		Channel:       b.Channel,
+		Tenant:        bucket.Tenant,
+		Channel:       bucket.Channel,
 		Recipient:     newest.Recipient,
-		RecipientKey:  b.RecipientKey,
+		RecipientKey:  bucket.RecipientKey,
 		TraceContext:  newest.TraceContext,
 		ExpiresAt:     newest.ExpiresAt,
 		Key:           "digest:" + rand.Text(),
@@ -245,6 +248,7 @@ func newJob(b store.DigestBucket, items []store.DigestItem) store.NewJob {
 			job.Group = ""
 		}
 
+		// The digest expires with its last item, or never if any item has no expiry.
 		livesLonger := item.ExpiresAt.IsZero() || item.ExpiresAt.After(job.ExpiresAt)
 		if !job.ExpiresAt.IsZero() && livesLonger {
 			job.ExpiresAt = item.ExpiresAt

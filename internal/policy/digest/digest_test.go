@@ -59,7 +59,7 @@ func TestBatchSplitsOnlyItsFirstWindow(t *testing.T) {
 				found = append(found, store.FoundItem{Bucket: bucket, Bytes: c.bytes})
 			}
 		}
-		items, windows := fit(found, len(c.sizes))
+		items, windows := fitTransaction(found, len(c.sizes))
 		require.Equal(t, []int{c.items, c.windows}, []int{len(items), windows}, name)
 	}
 }

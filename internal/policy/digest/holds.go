@@ -15,8 +15,8 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
-// limited reports whether a limit of the recipient counts the digest of w.
-func (c Check) limited(w *window) bool {
+// isLimited reports whether a limit of the recipient counts the digest of w.
+func (c Check) isLimited(w *window) bool {
 	return w.quota != nil || (c.Limits != nil && c.Limits.Applies(w.Channel))
 }
 
@@ -24,7 +24,7 @@ func (c Check) limited(w *window) bool {
 // whose digests are admitted or dropped. It needs no item but the claimed ones, so a held bucket is not read again for each.
 func (c Check) admit(ctx context.Context, tx pgx.Tx, open []*window) ([]*window, error) {
 	limits := cmp.Or(c.Limits, &ratelimit.Limits{})
-	limited := slices.DeleteFunc(slices.Clone(open), func(w *window) bool { return !c.limited(w) })
+	limited := slices.DeleteFunc(slices.Clone(open), func(w *window) bool { return !c.isLimited(w) })
 	if len(limited) == 0 {
 		return open, nil
 	}
@@ -100,10 +100,10 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 	byOldest := make(map[uuid.UUID]*window)
 	for _, w := range open {
 		if w.admission.Drop && w.User != "" && len(w.items) > 0 {
-			b := w.DigestBucket
-			b.Item = w.items[0].ID
-			buckets = append(buckets, b)
-			byOldest[b.Item] = w
+			bucket := w.DigestBucket
+			bucket.Item = w.items[0].ID
+			buckets = append(buckets, bucket)
+			byOldest[bucket.Item] = w
 		}
 	}
 

@@ -23,7 +23,7 @@ import (
 
 func newID(items []store.DigestItem) uuid.UUID {
 	firstToEnd := slices.MinFunc(items, func(a, b store.DigestItem) int { return a.WindowEnd.Compare(b.WindowEnd) })
-	closed := firstToEnd.WindowEnd
+	closedAt := firstToEnd.WindowEnd
 
 	var at time.Time
 	for _, item := range items {
@@ -32,8 +32,8 @@ func newID(items []store.DigestItem) uuid.UUID {
 		}
 
 		// Times that have not come yet do not count, because SendNow can end the wait early.
-		if closed.After(at) && !closed.After(item.LockedAt) {
-			at = closed
+		if closedAt.After(at) && !closedAt.After(item.LockedAt) {
+			at = closedAt
 		}
 		if item.ScheduledAt.After(at) && !item.ScheduledAt.After(item.LockedAt) {
 			at = item.ScheduledAt
@@ -115,30 +115,31 @@ func NewRestorer(items []store.WaitingItem) *Restorer {
 }
 
 func bucketOf(item *store.WaitingItem) store.DigestBucket {
-	b := item.DigestBucket
-	b.Item = uuid.Nil
-	b.Recipient = item.Address
-	return b
+	bucket := item.DigestBucket
+	bucket.Item = uuid.Nil
+	bucket.Recipient = item.Address
+	return bucket
 }
 
 // Take returns the waiting items of a digest, and their bucket. named are the items that events name. Pass older digests first.
-func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (b store.DigestBucket, items []uuid.UUID) {
+func (r *Restorer) Take(id uuid.UUID, named []uuid.UUID) (bucket store.DigestBucket, items []uuid.UUID) {
 	if oldest := r.byHash[[6]byte(id[10:])]; oldest != nil && len(named) < sizeOf(id) {
-		named = slices.Concat(named, r.infer(id, oldest))
+		named = slices.Concat(named, r.inferItems(id, oldest))
 	}
 
 	for _, item := range named {
-		if found := r.waiting[item]; found != nil && (items == nil || found.Tenant == b.Tenant) {
-			b = found.DigestBucket
+		if found := r.waiting[item]; found != nil && (items == nil || found.Tenant == bucket.Tenant) {
+			bucket = found.DigestBucket
 			items = append(items, item)
 			delete(r.waiting, item)
 		}
 	}
-	return b, items
+	return bucket, items
 }
 
-// infer returns the items that a digest must have had. It leaves out an uncertain item, because a duplicate is better than a loss.
-func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
+// inferItems returns the items that a digest must have had. It leaves out an uncertain item, because a duplicate is better
+// than a loss.
+func (r *Restorer) inferItems(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 	var due, unpaused []uuid.UUID
 	at := store.TimeOf(id)
 	size := sizeOf(id)
@@ -162,6 +163,7 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 
 	switch {
 	case len(due) >= size && bytes.Equal(tailOf(due[:size]...), id[8:]):
+		// The checksum in the ID confirms that these were the items.
 		return due[:size]
 	case len(unpaused) < size || (len(unpaused) == size && bytes.Equal(tailOf(unpaused...), id[8:])):
 		return append(unpaused, oldest.Item)
@@ -172,13 +174,13 @@ func (r *Restorer) infer(id uuid.UUID, oldest *store.WaitingItem) []uuid.UUID {
 // Restore ends items as parts of the digest id, and stores that digest unless it exists. With onlyAtMostOnce, it leaves the items of
 // any other digest waiting.
 func Restore(
-	ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, b store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool,
+	ctx context.Context, s *store.Store, tx store.Querier, id uuid.UUID, bucket store.DigestBucket, ids []uuid.UUID, onlyAtMostOnce bool,
 ) error {
 	items, err := s.LockDigestItems(ctx, tx, ids)
 	if err != nil {
 		return err
 	}
-	if len(items) == 0 || (onlyAtMostOnce && !newJob(b, items).Park) {
+	if len(items) == 0 || (onlyAtMostOnce && !newJob(bucket, items).Park) {
 		return nil
 	}
 
@@ -188,12 +190,12 @@ func Restore(
 	}
 
 	if len(stored) == 0 {
-		job := newJob(b, items)
+		job := newJob(bucket, items)
 		job.ID = id
 		job.SendAt = store.TimeOf(id)
 		job.ExpiresAt = time.Time{}
 
-		if err := setPayload(&job, b, items); err != nil {
+		if err := setPayload(&job, bucket, items); err != nil {
 			return err
 		}
 		if _, err := s.InsertInSteps(ctx, tx, []store.NewJob{job}, []int{0}); err != nil {

@@ -45,13 +45,13 @@ type payload struct {
 	} `json:"digest"`
 }
 
-// limits are the sizes of a summary in bytes.
-type limits struct{ line, text int }
+// summaryLimits are the sizes of a summary in bytes.
+type summaryLimits struct{ line, text int }
 
 var (
-	emailLimits = limits{line: 1000, text: 100_000}
+	emailLimits = summaryLimits{line: 1000, text: 100_000}
 	// shortLimits fit a push message's 4 KB even if JSON escapes every character.
-	shortLimits = limits{line: 160, text: 500}
+	shortLimits = summaryLimits{line: 160, text: 500}
 )
 
 // Items returns the items in a digest's payload.
@@ -129,9 +129,9 @@ func contentID(file []byte) string {
 	return strings.TrimPrefix(id, "cid:")
 }
 
-// renderable returns the leading items that a template can combine. The others go into the next digest. The default summary
-// has no attachments, so plain items are never split.
-func renderable(items []store.DigestItem) []store.DigestItem {
+// renderableItems returns the leading items that a template can combine. The others go into the next digest. The default
+// summary has no attachments, so plain items are never split.
+func renderableItems(items []store.DigestItem) []store.DigestItem {
 	if !slices.ContainsFunc(items, func(item store.DigestItem) bool { return item.Templated }) {
 		return items
 	}
@@ -181,12 +181,12 @@ func (english) Text(_ string, pairs ...string) string { return "Unsubscribe: " +
 
 // Translations maps the texts of a stored summary to the same texts in other words.
 func Translations(channel string, payloads []json.RawMessage, words Words) map[string]string {
-	title, text := texts(channel, payloads, english{})
-	ownTitle, ownText := texts(channel, payloads, words)
+	title, text := summaryTexts(channel, payloads, english{})
+	ownTitle, ownText := summaryTexts(channel, payloads, words)
 	return map[string]string{title: ownTitle, text: ownText}
 }
 
-func texts(channel string, payloads []json.RawMessage, words Words) (title, text string) {
+func summaryTexts(channel string, payloads []json.RawMessage, words Words) (title, text string) {
 	title = words.Count("digest.title", len(payloads))
 	limit := shortLimits
 	if channel == "EMAIL" {
@@ -196,13 +196,13 @@ func texts(channel string, payloads []json.RawMessage, words Words) (title, text
 }
 
 // render returns a digest's payload: a plain summary and the items, which are sorted oldest first.
-func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
+func render(bucket store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 	payloads := make([]json.RawMessage, len(items))
 	for i := range items {
 		payloads[i] = items[i].Payload
 	}
 
-	title, text := texts(b.Channel, payloads, english{})
+	title, text := summaryTexts(bucket.Channel, payloads, english{})
 	newest := membersOf(items[len(items)-1].Payload)
 	p := payload{
 		Subject:      title,
@@ -224,11 +224,11 @@ func render(b store.DigestBucket, items []store.DigestItem) ([]byte, error) {
 		}
 	}
 
-	p.Digest.Key = b.Key
+	p.Digest.Key = bucket.Key
 	for i := range items {
 		p.Digest.Items = append(p.Digest.Items, Item{
 			ID:          items[i].ID,
-			ScheduledAt: encodable(items[i].ScheduledAt),
+			ScheduledAt: encodableTime(items[i].ScheduledAt),
 			Payload:     items[i].Payload,
 		})
 	}
@@ -268,8 +268,8 @@ func CommonHeaders(digest, item []byte) []byte {
 	return common
 }
 
-// encodable replaces a time that RFC 3339 cannot represent, so that one item cannot block its digest.
-func encodable(t time.Time) time.Time {
+// encodableTime replaces a time that RFC 3339 cannot represent, so that one item cannot block its digest.
+func encodableTime(t time.Time) time.Time {
 	t = t.UTC()
 	if t.Year() < 0 || t.Year() > 9999 {
 		return time.Time{}
@@ -281,7 +281,7 @@ const unsubscribeLink = "{{unsubscribe_url}}"
 
 // summary lists the items. If their texts have unsubscribe links, it has exactly one: a cut must not lose or break the
 // link, and many links would exceed the size of a short message.
-func summary(items []json.RawMessage, limit limits, words Words) string {
+func summary(items []json.RawMessage, limit summaryLimits, words Words) string {
 	texts := make([]string, len(items))
 	links := 0
 	for i := range items {
@@ -290,7 +290,7 @@ func summary(items []json.RawMessage, limit limits, words Words) string {
 		links += strings.Count(texts[i], unsubscribeLink)
 	}
 
-	text := list(texts, limit, words)
+	text := bulletList(texts, limit, words)
 	if links == 0 || (links == 1 && strings.Contains(text, unsubscribeLink)) {
 		return text
 	}
@@ -299,13 +299,13 @@ func summary(items []json.RawMessage, limit limits, words Words) string {
 		texts[i] = strings.TrimSpace(strings.ReplaceAll(texts[i], unsubscribeLink, ""))
 	}
 
-	text = list(texts, limit, words)
+	text = bulletList(texts, limit, words)
 	footer := words.Text("digest.unsubscribe", "link", unsubscribeLink)
 	return strings.TrimSpace(text + "\n" + footer)
 }
 
-// list returns one line for each text that is not empty and fits, followed by the number of other texts.
-func list(texts []string, limit limits, words Words) string {
+// bulletList returns one line for each text that is not empty and fits, followed by the number of other texts.
+func bulletList(texts []string, limit summaryLimits, words Words) string {
 	var lines []string
 	used := 0
 	for _, text := range texts {
@@ -385,7 +385,7 @@ func (m members) summary() string {
 // line returns a string member as a single line, or "" for any other type.
 func (m members) line(name string) string {
 	var s string
-	_ = json.Unmarshal(m[name], &s)
+	_ = json.Unmarshal(m[name], &s) // s stays empty if the member is missing or not a string
 	return strings.Join(strings.FieldsFunc(s, isBreak), " ")
 }
 

@@ -45,7 +45,7 @@ func (s *Splitter) Split(ctx context.Context, j *presend.Job, lists [][]uuid.UUI
 	if err != nil {
 		return presend.Verdict{}, err
 	}
-	parts := divide(items, lists)
+	parts := divideItems(items, lists)
 	if len(parts) < 2 {
 		return presend.Verdict{}, ErrNotSplit
 	}
@@ -56,7 +56,8 @@ func (s *Splitter) Split(ctx context.Context, j *presend.Job, lists [][]uuid.UUI
 	defer s.turn.Release(1)
 
 	err = store.InTx(ctx, s.pool, func(tx store.Querier) error { return s.replace(ctx, tx, j, parts) })
-	if errors.Is(err, store.ErrDigestEnded) { // its next claim ends it, unless that has happened
+	if errors.Is(err, store.ErrDigestEnded) {
+		// If the digest has not ended yet, its next claim ends it.
 		return presend.Verdict{Action: presend.Release, Delay: retryAfter}, nil
 	}
 	if err != nil {
@@ -67,7 +68,7 @@ func (s *Splitter) Split(ctx context.Context, j *presend.Job, lists [][]uuid.UUI
 	return presend.Verdict{Action: presend.Done, Until: j.NextAttemptAt}, nil
 }
 
-func divide(items []Item, lists [][]uuid.UUID) [][]Item {
+func divideItems(items []Item, lists [][]uuid.UUID) [][]Item {
 	partOf := make(map[uuid.UUID]int)
 	for i, ids := range lists {
 		for _, id := range ids {
@@ -105,15 +106,15 @@ func (s *Splitter) replace(ctx context.Context, tx store.Querier, j *presend.Job
 }
 
 // newPart returns a digest with the attributes of the whole one.
-func newPart(b store.DigestBucket, whole store.DigestItem, items []Item) (*store.NewDigest, error) {
-	part := &store.NewDigest{Job: newJob(b, []store.DigestItem{whole})}
+func newPart(bucket store.DigestBucket, whole store.DigestItem, items []Item) (*store.NewDigest, error) {
+	part := &store.NewDigest{Job: newJob(bucket, []store.DigestItem{whole})}
 	for _, item := range items {
 		part.Items = append(part.Items, item.ID)
 	}
 
 	part.Job.ID = partID(whole.ID, part.Items)
 	part.Job.DigestSize = len(items)
-	if err := setPayload(&part.Job, b, asStored(items)); err != nil {
+	if err := setPayload(&part.Job, bucket, asStored(items)); err != nil {
 		return nil, err
 	}
 	return part, nil

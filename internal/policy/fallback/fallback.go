@@ -36,8 +36,8 @@ func (Check) Applies(job *store.Claimed) bool {
 	return job.Superseded() || job.FallbackFor != uuid.Nil
 }
 
-// pair is a claimed fallback with what is known about its primary.
-type pair struct {
+// fallbackPair is a claimed fallback with what is known about its primary.
+type fallbackPair struct {
 	*presend.Job
 	store.FallbackVerdict
 }
@@ -58,10 +58,10 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 		return err
 	}
 
-	var pairs []pair
+	var pairs []fallbackPair
 	for _, j := range jobs {
 		if !j.Superseded() {
-			pairs = append(pairs, pair{Job: j, FallbackVerdict: verdicts[j.ID]})
+			pairs = append(pairs, fallbackPair{Job: j, FallbackVerdict: verdicts[j.ID]})
 		}
 	}
 
@@ -93,8 +93,8 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	return nil
 }
 
-func withoutStopped(pairs []pair) []pair {
-	return slices.DeleteFunc(pairs, func(p pair) bool { return p.Action != presend.Pass })
+func withoutStopped(pairs []fallbackPair) []fallbackPair {
+	return slices.DeleteFunc(pairs, func(p fallbackPair) bool { return p.Action != presend.Pass })
 }
 
 // Stop returns the verdict for a fallback that may not start.
@@ -103,18 +103,18 @@ func Stop(v store.FallbackVerdict, now time.Time) presend.Verdict {
 	case v.Unused:
 		return presend.Verdict{Action: presend.Cancel, Reason: store.ReasonFallbackUnused}
 	case v.Until.After(now):
-		return wait(v.Until.Sub(now))
+		return waitVerdict(v.Until.Sub(now))
 	}
-	return wait(recheckAfter)
+	return waitVerdict(recheckAfter)
 }
 
-func wait(d time.Duration) presend.Verdict {
+func waitVerdict(d time.Duration) presend.Verdict {
 	return presend.Verdict{Action: presend.Wait, Reason: store.WaitsForFallback, Delay: d}
 }
 
 // applyOptOuts cancels the fallbacks of people who have opted out at their primary's address. The primary may not have passed
 // the pre-send checks yet, or may have failed before the opt-out.
-func (c Check) applyOptOuts(ctx context.Context, pairs []pair) error {
+func (c Check) applyOptOuts(ctx context.Context, pairs []fallbackPair) error {
 	var primaries, fallbacks []*presend.Job
 	for _, p := range pairs {
 		for _, primary := range p.Primaries {
@@ -157,11 +157,11 @@ func (QuietCheck) Applies(job *store.Claimed) bool {
 // Decide implements presend.Check.
 func (c QuietCheck) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	var ids []uuid.UUID
-	var pairs []pair
+	var pairs []fallbackPair
 	for _, j := range jobs {
 		if hasUsersQuietHours(j) {
 			ids = append(ids, j.ID)
-			pairs = append(pairs, pair{Job: j})
+			pairs = append(pairs, fallbackPair{Job: j})
 		}
 	}
 
@@ -187,7 +187,7 @@ func hasUsersQuietHours(j *presend.Job) bool {
 }
 
 // applyUsersQuietHours gives a primary its whole time after its user's quiet hours, so that the choice causes no fallback.
-func applyUsersQuietHours(pairs []pair) {
+func applyUsersQuietHours(pairs []fallbackPair) {
 	for _, p := range pairs {
 		if p.Unused || !p.FallbackVerdict.Displaces {
 			continue
@@ -195,20 +195,20 @@ func applyUsersQuietHours(pairs []pair) {
 
 		switch {
 		case p.primaryWaitsFor(category.WaitUser) && p.Primary.DueIn+p.Primary.After > 0:
-			p.Verdict = wait(p.grace(p.Primary.DueIn))
+			p.Verdict = waitVerdict(p.waitForPrimary(p.Primary.DueIn))
 		case hasUsersQuietHours(p.Job) && p.startedLate():
-			p.Verdict = wait(p.grace(-p.Primary.TriedFor))
+			p.Verdict = waitVerdict(p.waitForPrimary(-p.Primary.TriedFor))
 		}
 	}
 }
 
-func (p pair) primaryWaitsFor(reason string) bool {
+func (p fallbackPair) primaryWaitsFor(reason string) bool {
 	return category.ParseWait(p.Primary.WaitsFor).Reason == reason
 }
 
 // startedLate reports whether the primary has been tried for less than After, and the fallback can wait for the rest. An attempt
 // erases why its job has waited, so this is the only trace of quiet hours that ended before the deadline.
-func (p pair) startedLate() bool {
+func (p fallbackPair) startedLate() bool {
 	left := p.Primary.After - p.Primary.TriedFor
 	hasDeadline := p.Primary.Lateness > 0 // SendNow removes it
 	canWait := p.ExpiresIn == 0 || left <= p.ExpiresIn/2
@@ -217,9 +217,9 @@ func (p pair) startedLate() bool {
 
 // applyLimits defers a fallback while its primary waits for a category limit on all channels. The fallback's address would
 // otherwise be a way around that limit.
-func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) error {
+func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []fallbackPair) error {
 	var noLimits ratelimit.Limits
-	var limited []pair
+	var limited []fallbackPair
 	var requests []ratelimit.Request
 	for _, p := range pairs {
 		if p.Quota == nil || !p.FallbackVerdict.Displaces || !p.primaryWaitsFor(category.WaitLimit) {
@@ -252,7 +252,7 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 		if decision.OverQuota {
 			p := limited[i]
 			dueIn := max(decision.At.Sub(now), p.Primary.DueIn)
-			p.Verdict = wait(p.grace(dueIn))
+			p.Verdict = waitVerdict(p.waitForPrimary(dueIn))
 			p.Premise = &store.Premise{Primary: p.Primary.ID, PrimaryWaitsFor: p.Primary.WaitsFor}
 		}
 	}
@@ -261,7 +261,7 @@ func (c Check) applyLimits(ctx context.Context, now time.Time, pairs []pair) err
 
 // applyDeadlines gives an untried primary its time again if the fallback was held past the deadline too. That happens once,
 // or a lagging channel would never get its fallbacks.
-func (c Check) applyDeadlines(ctx context.Context, pairs []pair) error {
+func (c Check) applyDeadlines(ctx context.Context, pairs []fallbackPair) error {
 	var yielding []uuid.UUID
 	for _, p := range pairs {
 		bothHeld := p.Primary.Lateness > lateAfter && p.Primary.Untried
@@ -269,7 +269,7 @@ func (c Check) applyDeadlines(ctx context.Context, pairs []pair) error {
 		hasWorker := p.Primary.Served || slices.Contains(c.Channels, p.Primary.Channel)
 
 		if !p.Unused && bothHeld && dueSoon && hasWorker {
-			p.Verdict = wait(p.grace(max(p.Primary.DueIn, 0)))
+			p.Verdict = waitVerdict(p.waitForPrimary(max(p.Primary.DueIn, 0)))
 			yielding = append(yielding, p.Primary.ID, p.ID)
 		}
 	}
@@ -281,8 +281,9 @@ func (c Check) applyDeadlines(ctx context.Context, pairs []pair) error {
 	return c.Store.RecordYields(ctx, c.Pool, yielding)
 }
 
-// grace returns how long a fallback waits for a primary that is due after dueIn. It keeps half of the fallback's remaining life.
-func (p pair) grace(dueIn time.Duration) time.Duration {
+// waitForPrimary returns how long a fallback waits for a primary that is due after dueIn. It keeps half of the fallback's
+// remaining life.
+func (p fallbackPair) waitForPrimary(dueIn time.Duration) time.Duration {
 	d := dueIn + p.Primary.After
 	if p.Primary.ExpiresIn > 0 {
 		d = min(d, p.Primary.ExpiresIn)

@@ -46,27 +46,27 @@ type Match struct {
 	// Tenants is the number of tenants with jobs, if the target is all tenants.
 	Tenants int
 
-	target    Target
-	advises   bool     // see WithoutAdvice
-	found     bool     // it has jobs, or inbox items that wait
-	others    []string // some other tenants that have jobs in the group
-	ownPauses []string // if the target is all tenants, those that are also paused alone
-	all       []string // if the target is all tenants, those that have jobs
-	spellings []string // names that differ only in case
+	target       Target
+	advises      bool     // see WithoutAdvice
+	found        bool     // it has jobs, or inbox items that wait
+	otherTenants []string // some other tenants that have jobs in the group
+	ownPauses    []string // if the target is all tenants, those that are also paused alone
+	allTenants   []string // if the target is all tenants, those that have jobs
+	spellings    []string // names that differ only in case
 }
 
 // Find looks up a target. If it has no jobs, Find also looks for what the caller may have meant.
-func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (Match, error) {
-	state, err := s.GroupState(ctx, q, t.GroupKey)
+func Find(ctx context.Context, s *store.Store, q store.Querier, target Target) (Match, error) {
+	state, err := s.GroupState(ctx, q, target.GroupKey)
 	if err != nil {
 		return Match{}, err
 	}
 
-	m := Match{GroupState: state, target: t, advises: ctx.Value(withoutAdviceKey{}) == nil}
+	m := Match{GroupState: state, target: target, advises: ctx.Value(withoutAdviceKey{}) == nil}
 	switch {
-	case t.Tenant == store.AllTenants:
+	case target.Tenant == store.AllTenants:
 		err = m.findAllTenants(ctx, s, q)
-	case t.SeesAll && (t.Defaulted || !m.HasJobs):
+	case target.SeesAll && (target.Defaulted || !m.HasJobs):
 		err = m.findOtherTenants(ctx, s, q)
 	}
 	if err != nil {
@@ -77,7 +77,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (Match
 		return m, nil
 	}
 
-	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: t.GroupKey}, 1)
+	items, err := s.CountWaitingItems(ctx, q, store.ItemFilter{GroupKey: target.GroupKey}, 1)
 	if err != nil {
 		return Match{}, err
 	}
@@ -86,8 +86,8 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (Match
 		return m, nil
 	}
 
-	scope := t.GroupKey
-	if t.SeesAll {
+	scope := target.GroupKey
+	if target.SeesAll {
 		scope.Tenant = store.AllTenants
 	}
 
@@ -95,7 +95,7 @@ func Find(ctx context.Context, s *store.Store, q store.Querier, t Target) (Match
 	if err != nil {
 		return Match{}, err
 	}
-	m.spellings = slices.DeleteFunc(spellings, func(name string) bool { return name == t.Name })
+	m.spellings = slices.DeleteFunc(spellings, func(name string) bool { return name == target.Name })
 	return m, nil
 }
 
@@ -109,7 +109,7 @@ func (m *Match) findAllTenants(ctx context.Context, s *store.Store, q store.Quer
 	m.Tenants = len(tenants)
 	m.HasJobs = len(tenants) > 0
 	for _, tenant := range tenants {
-		m.all = append(m.all, tenant.Name)
+		m.allTenants = append(m.allTenants, tenant.Name)
 		if tenant.Paused {
 			m.ownPauses = append(m.ownPauses, tenant.Name)
 		}
@@ -127,7 +127,7 @@ func (m *Match) findOtherTenants(ctx context.Context, s *store.Store, q store.Qu
 
 	for _, tenant := range tenants {
 		if tenant.Name != m.target.Tenant {
-			m.others = append(m.others, tenant.Name)
+			m.otherTenants = append(m.otherTenants, tenant.Name)
 		}
 	}
 	return nil
@@ -139,10 +139,10 @@ func (m *Match) StaysPaused() bool {
 	return (m.found || m.target.SeesAll) && m.target.Tenant != store.AllTenants && !m.PausedInAllTenantsAt.IsZero()
 }
 
-// A group is still being scheduled if it got a job within recently. Only maxSearched tenants are searched for one.
+// A group is still being scheduled if it got a job within recentJobWindow. Only maxSearched tenants are searched for one.
 const (
-	recently    = 10 * time.Second
-	maxSearched = 100
+	recentJobWindow = 10 * time.Second
+	maxSearched     = 100
 )
 
 // CancelWarning warns if a cancellation ended a pause while jobs were still being added. It is empty after an error.
@@ -152,14 +152,14 @@ func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool
 	}
 
 	filter := store.Filter{Group: m.target.Name}
-	filter.Created.Since = time.Now().Add(-recently)
+	filter.Created.Since = time.Now().Add(-recentJobWindow)
 	if m.PausedAt.After(filter.Created.Since) {
 		filter.Created.Since = m.PausedAt
 	}
 
 	tenants := []string{m.target.Tenant}
 	if m.target.Tenant == store.AllTenants {
-		tenants = m.all[:min(len(m.all), maxSearched)]
+		tenants = m.allTenants[:min(len(m.allTenants), maxSearched)]
 	}
 
 	for _, tenant := range tenants {
@@ -172,7 +172,7 @@ func (m *Match) CancelWarning(ctx context.Context, s *store.Store, pool *pgxpool
 }
 
 // Suspect reports whether the caller probably meant other jobs. Otherwise, a group without jobs may just be finished and deleted.
-func (m *Match) Suspect() bool { return m.others != nil || len(m.spellings) > 0 }
+func (m *Match) Suspect() bool { return m.otherTenants != nil || len(m.spellings) > 0 }
 
 // Warning says why an action does less than the caller may expect, or is empty. The action is empty for a read.
 func (m *Match) Warning(action store.GroupAction) string {
@@ -194,36 +194,36 @@ func (m *Match) Warning(action store.GroupAction) string {
 		}
 	}
 
-	if m.others != nil {
+	if m.otherTenants != nil {
 		if m.found {
 			add("This covers only the default tenant's jobs.")
 		}
-		add("Other tenants have this group: " + list(m.others) + ".")
+		add("Other tenants have this group: " + formatNames(m.otherTenants) + ".")
 		if m.advises {
 			add(selectTenants)
 		}
 	}
 
 	if len(m.spellings) > 0 {
-		add("Group names are case-sensitive. Did you mean " + list(m.spellings) + "?")
+		add("Group names are case-sensitive. Did you mean " + formatNames(m.spellings) + "?")
 	}
 	if m.ownPauses != nil && (action == store.ResumeGroup || action == "") {
-		add("These tenants have their own pause, which must be resumed in each tenant: " + list(m.ownPauses) + ".")
+		add("These tenants have their own pause, which must be resumed in each tenant: " + formatNames(m.ownPauses) + ".")
 	}
 
 	return strings.Join(sentences, " ")
 }
 
 func (m *Match) place() string {
-	switch t := m.target; {
-	case !t.SeesAll:
+	switch target := m.target; {
+	case !target.SeesAll:
 		return ""
-	case t.Tenant == store.AllTenants:
+	case target.Tenant == store.AllTenants:
 		return " in any tenant"
-	case t.Tenant == "":
+	case target.Tenant == "":
 		return " in the default tenant"
 	default:
-		return fmt.Sprintf(" in tenant %q", t.Tenant)
+		return fmt.Sprintf(" in tenant %q", target.Tenant)
 	}
 }
 
@@ -234,7 +234,7 @@ func (m *Match) placeOfPause() string {
 	return m.place()
 }
 
-func list(names []string) string {
+func formatNames(names []string) string {
 	shown := make([]string, min(len(names), namesShown))
 	for i := range shown {
 		shown[i] = strconv.Quote(names[i])

@@ -38,10 +38,10 @@ var identifier = regexp.MustCompile(`^[A-Za-z][A-Za-z_-]{0,29}[0-9]{0,2}$`)
 // Ignored returns the warning about the members of a valid payload that no built-in provider reads, or "". Other formats'
 // members are accepted, because one payload can serve several channels.
 func (f Format) Ignored(payload []byte) string {
-	var found ignored
+	var found ignoredMembers
 	for name, value := range strictjson.Members(payload) {
 		if !slices.Contains(anyFormat, name) {
-			found.add("", name, value, f.misspelled(name, payload))
+			found.add("", name, value, f.intendedMember(name, payload))
 			continue
 		}
 		if !slices.Contains(f, name) {
@@ -104,9 +104,9 @@ func IsEmpty(value []byte) bool {
 	}
 }
 
-// misspelled returns the member that name was probably meant to be, or "". A match raises a health problem, so an
+// intendedMember returns the member that name was probably meant to be, or "". A match raises a health problem, so an
 // application's own members, such as "date" or "templateId", must not match. Neither must one beside the known member.
-func (f Format) misspelled(name string, object []byte) string {
+func (f Format) intendedMember(name string, object []byte) string {
 	if !identifier.MatchString(name) { // it could be very long
 		return ""
 	}
@@ -154,14 +154,14 @@ func isTypo(given, known string) bool {
 	return false
 }
 
-type ignored struct {
+type ignoredMembers struct {
 	misspelled []string
 	custom     []string
 	unnamed    int
 }
 
 // warning names the first few members, beginning with the misspelled ones. It is empty if there are none.
-func (found *ignored) warning() string {
+func (found *ignoredMembers) warning() string {
 	all := append(found.misspelled, found.custom...)
 	named := all[:min(len(all), maxNamed)]
 	if others := len(all) - len(named) + found.unnamed; others > 0 {
@@ -174,7 +174,7 @@ func (found *ignored) warning() string {
 	return store.WarningIgnored + strings.Join(named, ", ")
 }
 
-func (found *ignored) add(path, name string, value []byte, meant string) {
+func (found *ignoredMembers) add(path, name string, value []byte, meant string) {
 	if value[0] == 'n' || strings.HasPrefix(name, "_") {
 		return // null, or marked as the application's own
 	}
@@ -191,14 +191,14 @@ func (found *ignored) add(path, name string, value []byte, meant string) {
 
 // addNested checks a subscription, whose keys are parsed regardless of case. Other objects refuse unknown members, or pass
 // them to the vendor.
-func (found *ignored) addNested(path string, object []byte, known ...string) {
+func (found *ignoredMembers) addNested(path string, object []byte, known ...string) {
 	if object[0] != '{' {
 		return
 	}
 
 	for name, value := range strictjson.Members(object) {
 		if !slices.ContainsFunc(known, func(k string) bool { return strings.EqualFold(k, name) }) {
-			found.add(path, name, value, Format(known).misspelled(name, object))
+			found.add(path, name, value, Format(known).intendedMember(name, object))
 		} else if strings.EqualFold(name, "keys") {
 			found.addNested(path+"keys.", value, "p256dh", "auth")
 		}
@@ -206,7 +206,7 @@ func (found *ignored) addNested(path string, object []byte, known ...string) {
 }
 
 // addChatAttachments finds the attachments that are not files, which email providers skip.
-func (found *ignored) addChatAttachments(array []byte) {
+func (found *ignoredMembers) addChatAttachments(array []byte) {
 	for i, object := range strictjson.Elements(array) {
 		if object[0] == '{' && !Has(object, "content") {
 			found.custom = append(found.custom, fmt.Sprintf("attachments[%d]", i))

@@ -11,25 +11,25 @@ import (
 // maxLinks bounds the growth of a payload for each spelling.
 const maxLinks = 100
 
-const name = "unsubscribe_url"
+const placeholderName = "unsubscribe_url"
 
 // HTML templates and editors percent-encode the braces in an href.
-var placeholders = [...]string{"{{" + name + "}}", "{{ " + name + " }}", "%7B%7B" + name + "%7D%7D", "%7b%7b" + name + "%7d%7d"}
+var placeholders = [...]string{"{{" + placeholderName + "}}", "{{ " + placeholderName + " }}", "%7B%7B" + placeholderName + "%7D%7D", "%7b%7b" + placeholderName + "%7d%7d"}
 
-// scheme is what editors put before a link that has none, in any spelling of JSON.
-const scheme = `(?i:https?:(?:\\?/|\\u002f){2})`
+// schemePattern is what editors put before a link that has none, in any spelling of JSON.
+const schemePattern = `(?i:https?:(?:\\?/|\\u002f){2})`
 
-const quote = `(?:\\?"|'|\\u002[27])`
+const quotePattern = `(?:\\?"|'|\\u002[27])`
 
-var endsWithScheme = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(scheme + `$`) })
+var endsWithScheme = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(schemePattern + `$`) })
 
 // emptyPath matches the slash that editors add to what they take for a host name.
-var emptyPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\\?/(` + quote + `)`) })
+var emptyPath = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^\\?/(` + quotePattern + `)`) })
 
 // inHref matches any other spelling, but only as a whole href. Elsewhere it may be part of a URL that a user wrote.
 var inHref = sync.OnceValue(func() *regexp.Regexp {
 	const blank = `(?: |%20|\+)*`
-	return regexp.MustCompile(`(?:\s|\\[nt])(?i:href) *= *` + quote + scheme + `?((?:\{|%7[bB]){2}` + blank + name + blank + `(?:\}|%7[dD]){2})` + quote)
+	return regexp.MustCompile(`(?:\s|\\[nt])(?i:href) *= *` + quotePattern + schemePattern + `?((?:\{|%7[bB]){2}` + blank + placeholderName + blank + `(?:\}|%7[dD]){2})` + quotePattern)
 })
 
 // Fill returns a JSON payload with link in place of its placeholders, and of "http://" or "https://" directly before them.
@@ -43,7 +43,7 @@ func Fill(payload []byte, link string) []byte {
 		payload = fillPlain(payload, placeholder, link)
 	}
 
-	if !bytes.Contains(payload, []byte(name)) {
+	if !bytes.Contains(payload, []byte(placeholderName)) {
 		return payload
 	}
 	return fillHrefs(payload, link)
@@ -94,11 +94,13 @@ func isPlain(spelling []byte) bool { return slices.Contains(placeholders[:], str
 
 // MayHavePlaceholder is a quick test that is true whenever HasPlaceholder is.
 func MayHavePlaceholder(payload []byte) bool {
-	return bytes.Contains(payload, []byte("_url")) && bytes.Contains(payload, []byte(name)) // a rare first byte is found much faster
+	return bytes.Contains(payload, []byte("_url")) && bytes.Contains(payload, []byte(placeholderName)) // a rare first byte is found much faster
 }
 
 // HasPlaceholder reports whether Fill would insert a link.
 func HasPlaceholder(payload []byte) bool { return len(Fill(payload, "")) != len(payload) }
 
 // Escape breaks every spelling of the placeholder in text with a word joiner, which is invisible.
-func Escape(text string) string { return strings.ReplaceAll(text, name, "unsubscribe\u2060_url") }
+func Escape(text string) string {
+	return strings.ReplaceAll(text, placeholderName, "unsubscribe\u2060_url")
+}

@@ -46,11 +46,11 @@ type Key struct {
 
 // NewKey derives the key from a schema's secret.
 func NewKey(secret store.Secret) Key {
-	block, _ := aes.NewCipher(sum(secret[:], []byte("unsubscribe encryption"))) // the key length is valid
-	return Key{mac: sum(secret[:], []byte("unsubscribe authentication")), block: block}
+	block, _ := aes.NewCipher(hmacSum(secret[:], []byte("unsubscribe encryption"))) // the key length is valid
+	return Key{mac: hmacSum(secret[:], []byte("unsubscribe authentication")), block: block}
 }
 
-func sum(key, text []byte) []byte {
+func hmacSum(key, text []byte) []byte {
 	mac := hmac.New(sha256.New, key)
 	mac.Write(text)
 	return mac.Sum(nil)
@@ -60,11 +60,13 @@ func sum(key, text []byte) []byte {
 func (k Key) Seal(t Token) string {
 	text := binary.BigEndian.AppendUint64(t.JobID[:], uint64(t.AddressHash))
 	text = append(text, t.Channel+" "+t.Category+" "+t.Tenant...)
-	for (tagBytes+len(text))%3 != 1 { // base64 then ends in a letter; mail clients leave a final - or _ out of a link
+
+	// Pad the text so that its base64 form ends in a letter. Mail clients leave a final - or _ out of a link.
+	for (tagBytes+len(text))%3 != 1 {
 		text = append(text, 0)
 	}
 
-	tag := sum(k.mac, text)[:tagBytes]
+	tag := hmacSum(k.mac, text)[:tagBytes]
 	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
 	return base64.RawURLEncoding.EncodeToString(append(tag, text...))
 }
@@ -86,7 +88,7 @@ func (k Key) Open(encoded string) (Token, bool) {
 	tag := sealed[:tagBytes]
 	text := sealed[tagBytes:]
 	cipher.NewCTR(k.block, tag).XORKeyStream(text, text)
-	if !hmac.Equal(tag, sum(k.mac, text)[:tagBytes]) {
+	if !hmac.Equal(tag, hmacSum(k.mac, text)[:tagBytes]) {
 		return Token{}, false
 	}
 

@@ -47,11 +47,11 @@ type Job struct {
 type Resolution struct {
 	Verdict        Verdict
 	Recipient      string // set only if the job must move
-	RecipientKey   string // of Recipient
+	RecipientKey   string // the key of the new Recipient
 	TimeZone       string
 	QuietHours     QuietHours // the user's own, if they apply to the job
 	UnsubscribeURL string
-	CallFailed     bool // for all of its jobs
+	CallFailed     bool // the hook's call failed as a whole
 }
 
 // QuietHours is a daily period, in minutes after midnight. The zero value is none.

@@ -15,8 +15,8 @@ type ledger struct {
 	now   int64
 	lines []line
 
-	// searched is where each channel's next search starts. No earlier slot is free.
-	searched map[string]int64
+	// searchFrom is where each channel's next search starts. No earlier slot is free.
+	searchFrom map[string]int64
 
 	// firm is the same ledger with the reserves, and without the bookings that a HIGH job displaces. It is nil unless the
 	// recipient has a HIGH job or booking.
@@ -24,11 +24,11 @@ type ledger struct {
 }
 
 func newLedger(rules []rule, now int64) *ledger {
-	g := &ledger{now: now, lines: make([]line, len(rules)), searched: make(map[string]int64)}
+	recipient := &ledger{now: now, lines: make([]line, len(rules)), searchFrom: make(map[string]int64)}
 	for i, r := range rules {
-		g.lines[i] = line{rule: r, allowed: r.max - r.reserve}
+		recipient.lines[i] = line{rule: r, allowed: r.max - r.reserve}
 	}
-	return g
+	return recipient
 }
 
 func entryOf(r *store.Reservation) entry {
@@ -67,7 +67,7 @@ func (g *ledger) buildFirm() {
 		return
 	}
 
-	g.firm = &ledger{now: g.now, lines: slices.Clone(g.lines), searched: make(map[string]int64)}
+	g.firm = &ledger{now: g.now, lines: slices.Clone(g.lines), searchFrom: make(map[string]int64)}
 	for i := range g.firm.lines {
 		l := &g.firm.lines[i]
 		l.allowed = l.max
@@ -78,16 +78,18 @@ func (g *ledger) buildFirm() {
 
 // decide admits or defers one job. own is the job's reservation, or nil.
 func (g *ledger) decide(req *Request, own *store.Reservation) Decision {
-	delivered := own != nil && !own.Booked && !req.Unstarted // or may have been
-	if delivered && !req.Recount && g.windowsWith(own) == len(g.linesOf(req.Channel)) {
+	// An earlier admission may have led to a delivery. A retry reuses it while every window still counts it.
+	mayHaveDelivered := own != nil && !own.Booked && !req.Unstarted
+	if mayHaveDelivered && !req.Recount && g.windowsWith(own) == len(g.linesOf(req.Channel)) {
 		return Decision{Admitted: true} // a retry keeps its slot
 	}
 
-	counts := delivered && g.windowsWith(own) > 0
+	ownCounts := mayHaveDelivered && g.windowsWith(own) > 0
 	if own != nil {
 		g.remove(own.Channel, own.JobID)
 	}
 
+	// A HIGH job is planned without the bookings that it may displace.
 	plan := g
 	if req.High {
 		g.buildFirm()
@@ -97,7 +99,7 @@ func (g *ledger) decide(req *Request, own *store.Reservation) Decision {
 	slot := plan.slotFor(req, own)
 	switch {
 	case slot > g.now:
-		return g.deferTo(slot, req, own, counts)
+		return g.deferTo(slot, req, own, ownCounts)
 	case !req.CanStart:
 		g.restore(own)
 		return Decision{Admitted: true} // checked again, and given a slot, when it can start
@@ -142,8 +144,8 @@ func (g *ledger) slotFor(req *Request, own *store.Reservation) int64 {
 		}
 	}
 
-	slot := g.freeSlot(req.Channel, max(opens, g.searched[req.Channel]))
-	g.searched[req.Channel] = slot
+	slot := g.freeSlot(req.Channel, max(opens, g.searchFrom[req.Channel]))
+	g.searchFrom[req.Channel] = slot
 	return slot
 }
 
@@ -166,12 +168,12 @@ func (g *ledger) slotInLine(req *Request, own *store.Reservation, opens int64) (
 		return own.Booked && bytes.Compare(e.job[:], req.JobID[:]) < 0 // IDs are time-ordered
 	}
 
-	booked := own.At.UnixMicro()
-	late := time.Duration(g.now-booked) * time.Microsecond
+	bookedSlot := own.At.UnixMicro()
+	late := time.Duration(g.now-bookedSlot) * time.Microsecond
 	justDue := late >= 0 && late+req.StartsIn <= Slack
 	if own.Booked && justDue && opens <= g.now {
-		if slot, known := g.slotBehind(req.Channel, booked, goesFirst); known && slot == booked {
-			return booked, true
+		if slot, known := g.slotBehind(req.Channel, bookedSlot, goesFirst); known && slot == bookedSlot {
+			return bookedSlot, true
 		}
 	}
 
@@ -194,7 +196,7 @@ func (g *ledger) slotBehind(channel string, slot int64, goesFirst func(entry) bo
 				settled = false
 			}
 
-			if slot > l.known {
+			if slot > l.completeUntil {
 				return 0, false
 			}
 		}
@@ -224,11 +226,11 @@ func (g *ledger) freeSlot(channel string, slot int64) int64 {
 	return slot
 }
 
-// deferTo defers a job to a later slot. Its own reservation must already be removed. counts means that this reservation
+// deferTo defers a job to a later slot. Its own reservation must already be removed. ownCounts means that it
 // may have led to a delivery and is still within a window.
-func (g *ledger) deferTo(slot int64, req *Request, own *store.Reservation, counts bool) Decision {
+func (g *ledger) deferTo(slot int64, req *Request, own *store.Reservation, ownCounts bool) Decision {
 	switch {
-	case counts:
+	case ownCounts:
 		// A job has only one reservation, so a booking would erase the record of that delivery.
 		g.restore(own)
 		return Decision{At: time.UnixMicro(slot)}
@@ -282,7 +284,7 @@ func (g *ledger) remove(channel string, job uuid.UUID) {
 		g.firm.remove(channel, job)
 	}
 
-	clear(g.searched)
+	clear(g.searchFrom)
 	for i := range g.lines {
 		if l := &g.lines[i]; l.counts(channel) {
 			l.remove(job)

@@ -11,9 +11,9 @@ import (
 // line holds the reservations of one recipient that one rule counts.
 type line struct {
 	rule
-	allowed int     // entries in a window, for the jobs that are planned against this line
-	entries []entry // by slot
-	known   int64   // entries is complete up to this slot; after it, only the last max were read
+	allowed       int     // entries in a window, for the jobs that are planned against this line
+	entries       []entry // sorted by slot
+	completeUntil int64   // entries is complete up to this slot; after it, only the last max were read
 }
 
 type entry struct {
@@ -29,19 +29,21 @@ func (e entry) firm() bool { return !e.booked || e.high }
 // sort prepares the line after all reservations are loaded.
 func (l *line) sort(now int64) {
 	slices.SortFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.slot, b.slot) })
-	l.known = math.MaxInt64
-	if last := l.insertAt(now) + l.near() - 1; last < len(l.entries) {
-		l.known = l.entries[last].slot
+
+	// If the read of upcoming bookings reached its limit, others may be missing after the last one that it returned.
+	l.completeUntil = math.MaxInt64
+	if last := l.insertIndex(now) + l.bookingsToRead() - 1; last < len(l.entries) {
+		l.completeUntil = l.entries[last].slot
 	}
 }
 
-// insertAt returns the index for a new entry, after any entries with the same slot.
-func (l *line) insertAt(slot int64) int {
+// insertIndex returns the index for a new entry, after any entries with the same slot.
+func (l *line) insertIndex(slot int64) int {
 	i, _ := slices.BinarySearchFunc(l.entries, slot+1, func(e entry, slot int64) int { return cmp.Compare(e.slot, slot) })
 	return i
 }
 
-func (l *line) insert(e entry) { l.entries = slices.Insert(l.entries, l.insertAt(e.slot), e) }
+func (l *line) insert(e entry) { l.entries = slices.Insert(l.entries, l.insertIndex(e.slot), e) }
 
 func (l *line) remove(job uuid.UUID) {
 	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return e.job == job })
@@ -68,8 +70,8 @@ func (l *line) opensAt() int64 {
 // slotBehind returns slot if its window has fewer than allowed entries matching goesFirst, and otherwise the next
 // candidate.
 func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
-	first := 0
-	for _, e := range slices.Backward(l.entries[:l.insertAt(slot)]) {
+	ahead := 0
+	for _, e := range slices.Backward(l.entries[:l.insertIndex(slot)]) {
 		if e.slot <= slot-l.window {
 			break
 		}
@@ -77,8 +79,8 @@ func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 			continue
 		}
 
-		first++
-		if first == l.allowed {
+		ahead++
+		if ahead == l.allowed {
 			return e.slot + l.window
 		}
 	}
@@ -89,8 +91,8 @@ func (l *line) slotBehind(slot int64, goesFirst func(entry) bool) int64 {
 // freeSlot returns the first time at or after slot at which a new entry leaves every allowed+1 consecutive entries spanning
 // at least a window. known is false if the search reaches the incomplete part of the line.
 func (l *line) freeSlot(slot int64) (at int64, known bool) {
-	for slot <= l.known-l.window {
-		next := l.pastFull(slot)
+	for slot <= l.completeUntil-l.window {
+		next := l.skipIfFull(slot)
 		if next == slot {
 			return slot, true
 		}
@@ -99,9 +101,11 @@ func (l *line) freeSlot(slot int64) (at int64, known bool) {
 	return slot, false
 }
 
-// pastFull returns slot if another entry fits there, and otherwise the next candidate.
-func (l *line) pastFull(slot int64) int64 {
-	index := l.insertAt(slot)
+// skipIfFull returns slot if another entry fits there, and otherwise the next candidate.
+func (l *line) skipIfFull(slot int64) int64 {
+	index := l.insertIndex(slot)
+
+	// Check every run of allowed+1 entries that would include the new one. Each must span at least a window.
 	for i := max(0, index-l.allowed); i <= index && i+l.allowed <= len(l.entries); i++ {
 		first, last := l.span(i, index, slot)
 		if last-first >= l.window {

@@ -137,7 +137,7 @@ func newUsage(found []store.Usage) usage {
 }
 
 // decide applies a job's quota and, only if that has room, the worker's limits. The job takes both slots or neither.
-func (used usage) decide(now time.Time, req *Request, g *ledger, own *store.Reservation) Decision {
+func (used usage) decide(now time.Time, req *Request, recipient *ledger, own *store.Reservation) Decision {
 	slot := req.Quota.Usage(req.JobID, req.Key, req.Channel)
 	var decision Decision
 	for _, l := range req.Quota.Limits {
@@ -155,8 +155,8 @@ func (used usage) decide(now time.Time, req *Request, g *ledger, own *store.Rese
 	}
 
 	decision.Admitted = true
-	if len(g.linesOf(req.Channel)) > 0 {
-		decision = g.decide(req, own)
+	if len(recipient.linesOf(req.Channel)) > 0 {
+		decision = recipient.decide(req, own)
 	}
 
 	if decision.Admitted && req.CanStart {

@@ -153,7 +153,7 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, requests []
 		own[requests[i].JobID] = nil
 	}
 
-	enter(reserved, ledgers, own)
+	loadReservations(reserved, ledgers, own)
 	used := newUsage(found)
 
 	decide := func(req *Request) Decision {
@@ -182,8 +182,8 @@ func (l *Limits) Decide(now time.Time, reserved []store.Reservation, requests []
 	return decisions
 }
 
-// enter loads reservations into their recipients' ledgers, and the requesting jobs' reservations into own.
-func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[uuid.UUID]*store.Reservation) {
+// loadReservations loads reservations into their recipients' ledgers, and the requesting jobs' reservations into own.
+func loadReservations(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[uuid.UUID]*store.Reservation) {
 	seen := make(map[uuid.UUID]struct{}, len(reserved))
 	for i := range reserved {
 		r := &reserved[i]
@@ -192,16 +192,16 @@ func enter(reserved []store.Reservation, ledgers map[uuid.UUID]*ledger, own map[
 		}
 
 		seen[r.JobID] = struct{}{}
-		if g := ledgers[r.Key]; g != nil {
-			g.add(r)
+		if recipient := ledgers[r.Key]; recipient != nil {
+			recipient.add(r)
 		}
 		if _, requested := own[r.JobID]; requested {
 			own[r.JobID] = r
 		}
 	}
 
-	for _, g := range ledgers {
-		g.sort()
+	for _, recipient := range ledgers {
+		recipient.sort()
 	}
 }
 
@@ -216,7 +216,7 @@ func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 			Window:  time.Duration(r.window) * time.Microsecond,
 			Ahead:   maxLead,
 			Past:    r.max + MaxRequests,
-			Near:    r.near(),
+			Near:    r.bookingsToRead(),
 			Last:    r.max,
 		}
 	}
@@ -224,8 +224,8 @@ func (l *Limits) Readings(key uuid.UUID) []store.Reading {
 	return readings
 }
 
-// near is how many upcoming bookings are read.
-func (r rule) near() int { return r.max + nearRead }
+// bookingsToRead is how many upcoming bookings are read.
+func (r rule) bookingsToRead() int { return r.max + nearRead }
 
 // First returns the parameters of the fast path. If a recipient has no reservation within window, the longest of all
 // rules, Decide would admit one job of any priority with a slot that is lead from now.

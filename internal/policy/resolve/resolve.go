@@ -52,7 +52,7 @@ type Target struct {
 	presend.Resolution        // without a Verdict
 	Unreachable        string // the error code
 	Invalid            string // the field that the hook set to an invalid value
-	InvalidZone        bool   // the job keeps its own, because a bad zone must not stop a login code
+	InvalidZone        bool   // the job keeps its own zone, because a bad zone must not stop a login code
 }
 
 // Check implements presend.Check. It must precede the checks that depend on the address or the time zone.
@@ -62,7 +62,7 @@ type Check struct {
 	Logger     *slog.Logger
 	Categories *category.Check
 	Canonical  func(channel, address string) string
-	Hooks      store.Hooks // that the worker has
+	Hooks      store.Hooks // the hooks that this worker has
 
 	// Hook fills in the targets' results. It may panic, exit its goroutine or ignore ctx.
 	Hook func(ctx context.Context, targets []Target) error
@@ -88,7 +88,7 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Re
 		return c.delayAll(ctx, len(jobs), err)
 	}
 
-	needed, err := c.needed(callCtx, jobs, policies)
+	needed, err := c.whichNeedHook(callCtx, jobs, policies)
 	if err != nil {
 		return c.delayAll(ctx, len(jobs), err)
 	}
@@ -102,13 +102,13 @@ func (c *Check) Resolve(ctx context.Context, jobs []*store.Claimed) []presend.Re
 func (c *Check) delayAll(ctx context.Context, jobs int, err error) []presend.Resolution {
 	c.logStoreFailure(ctx, err, jobs)
 
-	result := presend.Resolution{Verdict: c.wait(ctx, store.WaitsForPolicy)}
+	result := presend.Resolution{Verdict: c.failureVerdict(ctx, store.WaitsForPolicy)}
 	return slices.Repeat([]presend.Resolution{result}, jobs)
 }
 
-// needed reports for each job whether the hook must see it. A digest is resolved in place of its items, unless they can wait in
-// quiet hours.
-func (c *Check) needed(ctx context.Context, jobs []*store.Claimed, policies []*category.Policy) ([]bool, error) {
+// whichNeedHook reports for each job whether the hook must see it. A digest is resolved in place of its items, unless they
+// can wait in quiet hours.
+func (c *Check) whichNeedHook(ctx context.Context, jobs []*store.Claimed, policies []*category.Policy) ([]bool, error) {
 	needed := make([]bool, len(jobs))
 	for i, j := range jobs {
 		if j.DigestWindow == 0 || policies[i].HasQuietHours(j) {
@@ -151,7 +151,7 @@ func (c *Check) resolveJobs(
 	failed := func(err error) []presend.Resolution {
 		c.logHookFailure(ctx, err, len(positions))
 		for _, i := range positions {
-			results[i].Verdict = c.wait(ctx, store.WaitsForResolve)
+			results[i].Verdict = c.failureVerdict(ctx, store.WaitsForResolve)
 			results[i].CallFailed = true
 		}
 		return results
@@ -161,7 +161,7 @@ func (c *Check) resolveJobs(
 	if err != nil {
 		return failed(err)
 	}
-	if err := c.call(callCtx, targets); err != nil {
+	if err := c.callHook(callCtx, targets); err != nil {
 		return failed(err)
 	}
 
@@ -182,8 +182,8 @@ func (c *Check) joinBuckets(
 	items, claimed := passingItems(jobs, policies, results)
 	delay := func(targets []Target, reason string) {
 		for i := range targets {
-			for _, n := range items[anyAddress(&targets[i].Job)] {
-				results[n] = presend.Resolution{Verdict: c.wait(ctx, reason), CallFailed: reason == store.WaitsForResolve}
+			for _, n := range items[bucketWithoutAddress(&targets[i].Job)] {
+				results[n] = presend.Resolution{Verdict: c.failureVerdict(ctx, reason), CallFailed: reason == store.WaitsForResolve}
 			}
 		}
 	}
@@ -201,20 +201,20 @@ func (c *Check) joinBuckets(
 		return
 	}
 
-	outdated := slices.DeleteFunc(targets, func(t Target) bool { return t.Recipient == "" || t.Invalid != "" })
+	outdated := slices.DeleteFunc(targets, func(target Target) bool { return target.Recipient == "" || target.Invalid != "" })
 	if len(outdated) == 0 {
 		return
 	}
 
 	moves := make([]store.BucketMove, len(outdated))
 	for i := range outdated {
-		t := &outdated[i]
-		moves[i] = store.BucketMove{From: bucketOf(&t.Job), Recipient: t.Recipient, RecipientKey: t.RecipientKey}
+		target := &outdated[i]
+		moves[i] = store.BucketMove{From: bucketOf(&target.Job), Recipient: target.Recipient, RecipientKey: target.RecipientKey}
 
-		for _, n := range items[anyAddress(&t.Job)] {
-			if jobs[n].Recipient == t.Job.Recipient { // its next claim has the new address
-				results[n].Recipient = t.Recipient
-				results[n].RecipientKey = t.RecipientKey
+		for _, n := range items[bucketWithoutAddress(&target.Job)] {
+			if jobs[n].Recipient == target.Job.Recipient { // its next claim has the new address
+				results[n].Recipient = target.Recipient
+				results[n].RecipientKey = target.RecipientKey
 			}
 		}
 	}
@@ -237,7 +237,7 @@ func passingItems(
 			continue
 		}
 
-		key := anyAddress(j)
+		key := bucketWithoutAddress(j)
 		if items[key] == nil {
 			first = append(first, newTarget(j, policies[i]))
 		}
@@ -250,7 +250,7 @@ func passingItems(
 func (c *Check) callInChunks(ctx context.Context, targets []Target) error {
 	for chunk := range slices.Chunk(targets, maxTargets) {
 		given := slices.Clone(chunk)
-		if err := c.call(ctx, given); err != nil {
+		if err := c.callHook(ctx, given); err != nil {
 			return err
 		}
 		copy(chunk, given)
@@ -276,22 +276,24 @@ func (c *Check) withOtherAddresses(ctx context.Context, claimed []Target) ([]Tar
 
 	var targets []Target
 	for i, item := range others {
-		t := claimed[item.Bucket]
+		target := claimed[item.Bucket]
+
+		// The claimed item's own address comes first in each bucket.
 		if i == 0 || others[i-1].Bucket != item.Bucket {
-			targets = append(targets, t)
+			targets = append(targets, target)
 		}
 
-		t.Job.ID = item.ID
-		t.Job.IdempotencyKey = item.IdempotencyKey
-		t.Job.Recipient = item.Recipient
-		t.Job.RecipientKey = item.RecipientKey
-		targets = append(targets, t)
+		target.Job.ID = item.ID
+		target.Job.IdempotencyKey = item.IdempotencyKey
+		target.Job.Recipient = item.Recipient
+		target.Job.RecipientKey = item.RecipientKey
+		targets = append(targets, target)
 	}
 
 	return targets, nil
 }
 
-func anyAddress(j *store.Claimed) store.DigestBucket {
+func bucketWithoutAddress(j *store.Claimed) store.DigestBucket {
 	return store.DigestBucket{
 		Tenant:   j.Tenant,
 		User:     j.User,
@@ -302,7 +304,7 @@ func anyAddress(j *store.Claimed) store.DigestBucket {
 }
 
 func bucketOf(j *store.Claimed) store.DigestBucket {
-	b := anyAddress(j)
+	b := bucketWithoutAddress(j)
 	b.Recipient = j.Recipient
 	b.RecipientKey = j.RecipientKey
 	return b
@@ -356,7 +358,7 @@ func (c *Check) refusedPrimaries(ctx context.Context, jobs []*store.Claimed, pol
 		return nil, nil
 	}
 
-	if err := c.call(ctx, targets); err != nil {
+	if err := c.callHook(ctx, targets); err != nil {
 		return nil, err
 	}
 
@@ -380,8 +382,8 @@ var (
 	errStuck   = errors.New("stuck")
 )
 
-// call runs the hook. After an error, the hook may still be using the targets.
-func (c *Check) call(ctx context.Context, targets []Target) error {
+// callHook runs the hook. After an error, the hook may still be using the targets.
+func (c *Check) callHook(ctx context.Context, targets []Target) error {
 	running := &c.running[targets[0].Job.Priority]
 	if running.Add(1) > maxRunning {
 		running.Add(-1)
@@ -444,8 +446,8 @@ func (c *Check) logHookFailure(ctx context.Context, err error, jobs int) {
 	)
 }
 
-// wait returns the verdict after a failure. During a shutdown, the job keeps its place.
-func (c *Check) wait(ctx context.Context, reason string) presend.Verdict {
+// failureVerdict returns the verdict after a failure. During a shutdown, the job keeps its place.
+func (c *Check) failureVerdict(ctx context.Context, reason string) presend.Verdict {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return presend.Verdict{Action: presend.Release}
 	}
@@ -453,37 +455,37 @@ func (c *Check) wait(ctx context.Context, reason string) presend.Verdict {
 	return presend.Verdict{Action: presend.Wait, Reason: reason, Delay: retryAfter + rand.N(2*retryAfter)}
 }
 
-func (c *Check) resultOf(t *Target) presend.Resolution {
-	j := &t.Job
-	r := t.Resolution
+func (c *Check) resultOf(target *Target) presend.Resolution {
+	j := &target.Job
+	resolution := target.Resolution
 
-	if (t.Invalid != "" || t.InvalidZone) && logNow(&c.invalidLog) {
-		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(t.Invalid, "TimeZone"))
+	if (target.Invalid != "" || target.InvalidZone) && takeLogTurn(&c.invalidLog) {
+		c.Logger.Error("job.resolve_invalid", "jobId", j.ID, "channel", j.Channel, "field", cmp.Or(target.Invalid, "TimeZone"))
 	}
 	if j.Sensitive || j.Priority == store.HighPriority { // a login code never waits for its user's choice
-		r.QuietHours = presend.QuietHours{}
+		resolution.QuietHours = presend.QuietHours{}
 	}
 
 	switch {
 	case j.DigestWindow > 0:
-		return presend.Resolution{TimeZone: r.TimeZone, QuietHours: r.QuietHours}
-	case t.Invalid != "":
+		return presend.Resolution{TimeZone: resolution.TimeZone, QuietHours: resolution.QuietHours}
+	case target.Invalid != "":
 		return presend.Resolution{Verdict: presend.Verdict{
 			Action: presend.Wait,
 			Reason: store.WaitsForResolve,
 			Delay:  invalidFor,
 		}}
-	case t.Unreachable != "":
-		r.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: t.Unreachable}
-	case r.Recipient != "" && !canMove(j):
-		r.Verdict = presend.Verdict{
+	case target.Unreachable != "":
+		resolution.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonUnreachable, Code: target.Unreachable}
+	case resolution.Recipient != "" && !canMove(j):
+		resolution.Verdict = presend.Verdict{
 			Action: presend.Cancel,
 			Reason: store.ReasonUnreachable,
 			Code:   store.CodeAddressChanged,
 		}
 	}
 
-	return r
+	return resolution
 }
 
 // canMove keeps a code from verifying another address, and a delivery key from naming two recipients. A fallback that has not
@@ -500,18 +502,18 @@ func canMove(j *store.Claimed) bool {
 
 // Unrendered returns the verdict on a job whose payload is still a template after Prepare. Another worker may render it.
 func (c *Check) Unrendered(ctx context.Context, j *store.Claimed) presend.Verdict {
-	if logNow(&c.unrenderedLog) {
+	if takeLogTurn(&c.unrenderedLog) {
 		c.Logger.Warn("job.unrendered", "jobId", j.ID, "channel", j.Channel)
 	}
 
-	v := c.wait(ctx, store.WaitsForTemplate)
+	v := c.failureVerdict(ctx, store.WaitsForTemplate)
 	age := time.Since(time.Unix(j.ID.Time().UnixTime()))
 	v.Delay *= min(max(age/time.Minute, 1), maxSlowdown)
 	return v
 }
 
-// logNow returns true at most once in logEvery.
-func logNow(last *atomic.Pointer[time.Time]) bool {
+// takeLogTurn returns true at most once in logEvery.
+func takeLogTurn(last *atomic.Pointer[time.Time]) bool {
 	at := last.Load()
 	if at != nil && time.Since(*at) < logEvery {
 		return false
@@ -540,21 +542,21 @@ func (c *Check) Applies(job *store.Claimed) bool {
 func (c *Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
 	var moves []store.Move
 	for _, j := range jobs {
-		switch r := j.Resolved; {
-		case r == nil:
+		switch resolution := j.Resolved; {
+		case resolution == nil:
 			j.Verdict = presend.Verdict{Action: presend.Release}
-		case r.Verdict.Action != presend.Pass:
-			j.Verdict = r.Verdict
-		case r.Recipient != "":
+		case resolution.Verdict.Action != presend.Pass:
+			j.Verdict = resolution.Verdict
+		case resolution.Recipient != "":
 			moves = append(moves, store.Move{
 				Job:          j.Claimed,
 				Token:        j.Token,
-				Recipient:    r.Recipient,
-				RecipientKey: r.RecipientKey,
+				Recipient:    resolution.Recipient,
+				RecipientKey: resolution.RecipientKey,
 				From:         c.Canonical(j.Channel, j.Recipient),
 			})
 		default:
-			j.SetTimeZone(r.TimeZone)
+			j.SetTimeZone(resolution.TimeZone)
 		}
 	}
 

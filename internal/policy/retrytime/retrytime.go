@@ -48,7 +48,9 @@ func (c Check) Decide(ctx context.Context, now time.Time, jobs []*presend.Job) e
 	for _, j := range jobs {
 		j.TriedFor = shorten(j.TriedFor, refunds[j.ID])
 		j.RefusedFor = shorten(j.RefusedFor, refunds[j.ID])
-		if !j.RedriveLimited { // whose check follows, and reads it
+
+		// The redrive check runs later, and still needs Overdue for its jobs.
+		if !j.RedriveLimited {
 			j.Overdue = 0
 		}
 	}

@@ -86,7 +86,8 @@ func (c *Cache) Lists(ctx context.Context, q store.Querier, tenants []string) (m
 		c.current.Store(g)
 	}
 
-	if _, own := q.(*pgxpool.Pool); !own || c.Disabled { // a transaction may have an old snapshot, which others must not get
+	// Bypass the cache in a transaction. Its snapshot may be old, and other callers must not get what it reads.
+	if _, own := q.(*pgxpool.Pool); !own || c.Disabled {
 		return c.Store.SendersOfTenants(ctx, q, tenants)
 	}
 

@@ -30,7 +30,7 @@ type Check struct {
 	Store     *store.Store
 	Pool      *pgxpool.Pool
 	Logger    *slog.Logger
-	WarnedAt  *atomic.Pointer[time.Time] // of the last suppression.not_applied
+	WarnedAt  *atomic.Pointer[time.Time] // when suppression.not_applied was last logged
 	Canonical func(channel, address string) string
 
 	// International returns the canonical international form of a national phone number, or "".
@@ -42,8 +42,8 @@ func (Check) Applies(job *store.Claimed) bool {
 	return job.Rules.Has(store.RuleSuppressions|store.RuleOptOuts) && (job.User == "" || job.DigestWindow == 0)
 }
 
-// span locates a job's addresses in the lookup: the forms of its recipient from start, and the rest from copies.
-type span struct{ start, copies, end int }
+// addressSpan locates a job's addresses in the lookup: the forms of its recipient from start, and the rest from copies.
+type addressSpan struct{ start, copies, end int }
 
 // Decide implements presend.Check.
 func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) error {
@@ -56,12 +56,12 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 	}
 
 	for i, j := range jobs {
-		if reason, _ := found.reason(j, j.User, found.recipientOf(i)...); reason != "" {
+		if reason, _ := found.blockReason(j, j.User, found.recipientOf(i)...); reason != "" {
 			j.Verdict = presend.Verdict{Action: presend.Cancel, Reason: store.ReasonSuppressed, Code: reason}
 			continue
 		}
 
-		if reason, _ := found.reason(j, "", found.copiesOf(i)...); reason != "" {
+		if reason, _ := found.blockReason(j, "", found.copiesOf(i)...); reason != "" {
 			c.dropCopies(j, &found)
 		}
 		if j.Action == presend.Pass && j.Tenant != "" {
@@ -75,18 +75,19 @@ func (c Check) Decide(ctx context.Context, _ time.Time, jobs []*presend.Job) err
 // warnOfTenantless logs an entry that was probably meant for all tenants. An entry that a job or a user caused has the right
 // tenant. The job gets no warning, because its tenant must not learn of the entry. It logs at most once a minute, because a
 // campaign can pass thousands of entries.
-func (c Check) warnOfTenantless(j *presend.Job, l *list, addresses []string) {
+func (c Check) warnOfTenantless(j *presend.Job, found *batchLookup, addresses []string) {
 	last := c.WarnedAt.Load()
 	if last != nil && time.Since(*last) < time.Minute {
 		return
 	}
 
 	for _, address := range addresses {
-		for _, e := range l.entries[address] {
+		for _, e := range found.entries[address] {
 			if e.Tenant != "" || e.AllTenants || e.JobID != uuid.Nil || e.Provider == store.FromPreference {
 				continue
 			}
 
+			// Test whether the entry would have stopped the job if it covered all tenants. e is a copy.
 			e.AllTenants = true
 			if Blocks(&e, j.Claimed, false) && c.WarnedAt.CompareAndSwap(last, new(time.Now())) {
 				c.Logger.Warn("suppression.not_applied", "jobId", j.ID, "tenant", j.Tenant, "suppressionId", e.ID)
@@ -98,29 +99,29 @@ func (c Check) warnOfTenantless(j *presend.Job, l *list, addresses []string) {
 
 // StopFallbacks reports for each primary whether an entry for its address also stops its fallback.
 func (c Check) StopFallbacks(ctx context.Context, primaries []*presend.Job) ([]bool, error) {
-	l, err := c.lookUp(ctx, primaries)
+	found, err := c.lookUp(ctx, primaries)
 	if err != nil {
 		return nil, err
 	}
 
 	stopped := make([]bool, len(primaries))
 	for i, j := range primaries {
-		_, stopped[i] = l.reason(j, j.User, l.recipientOf(i)...)
+		_, stopped[i] = found.blockReason(j, j.User, found.recipientOf(i)...)
 	}
 	return stopped, nil
 }
 
 // lookUp reads the entries for the jobs' addresses, and the policies that may exempt a job from them.
-func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (list, error) {
+func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (batchLookup, error) {
 	found := c.collectAddresses(jobs)
 
 	var err error
 	found.entries, err = c.Store.SuppressionsOf(ctx, c.Pool, found.addresses)
 	if err != nil {
-		return list{}, err
+		return batchLookup{}, err
 	}
 	if err := c.addUserOptOuts(ctx, &found, jobs); err != nil {
-		return list{}, err
+		return batchLookup{}, err
 	}
 	if len(found.entries) == 0 {
 		return found, nil
@@ -128,7 +129,7 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (list, error) {
 
 	var keys []store.PolicyKey
 	for i, j := range jobs {
-		reason, _ := found.reason(j, "", found.addressesOf(i)...)
+		reason, _ := found.blockReason(j, "", found.addressesOf(i)...)
 		if reason != "" && j.Category != "" {
 			keys = append(keys, category.Key(j.Tenant, j.Category))
 		}
@@ -139,17 +140,17 @@ func (c Check) lookUp(ctx context.Context, jobs []*presend.Job) (list, error) {
 
 	found.policies, err = category.Load(ctx, c.Store, c.Pool, keys)
 	if err != nil {
-		return list{}, err
+		return batchLookup{}, err
 	}
 	return found, nil
 }
 
 // collectAddresses returns a list that has the jobs' canonical addresses, and no entries yet.
-func (c Check) collectAddresses(jobs []*presend.Job) list {
+func (c Check) collectAddresses(jobs []*presend.Job) batchLookup {
 	addresses := make([]string, 0, len(jobs))
-	spans := make([]span, len(jobs))
+	spans := make([]addressSpan, len(jobs))
 	for i, j := range jobs {
-		endpoint, copies := inspect(j.Payload)
+		endpoint, copies := payloadAddresses(j.Payload)
 
 		spans[i].start = len(addresses)
 		addresses = append(addresses, c.Canonical(j.Channel, j.Recipient))
@@ -167,11 +168,11 @@ func (c Check) collectAddresses(jobs []*presend.Job) list {
 		spans[i].end = len(addresses)
 	}
 
-	return list{addresses: addresses, spans: spans}
+	return batchLookup{addresses: addresses, spans: spans}
 }
 
 // addUserOptOuts adds users' opt-outs for the addresses that a job names without their user.
-func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job) error {
+func (c Check) addUserOptOuts(ctx context.Context, found *batchLookup, jobs []*presend.Job) error {
 	var filter store.SuppressionFilter
 	for i, j := range jobs {
 		if !j.Rules.Has(store.RuleOptOuts) {
@@ -179,9 +180,9 @@ func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job)
 		}
 
 		if j.User == "" {
-			filter.Addresses = append(filter.Addresses, l.recipientOf(i)...)
+			filter.Addresses = append(filter.Addresses, found.recipientOf(i)...)
 		}
-		filter.Addresses = append(filter.Addresses, l.copiesOf(i)...)
+		filter.Addresses = append(filter.Addresses, found.copiesOf(i)...)
 	}
 
 	derived, err := c.Store.UserOptOuts(ctx, c.Pool, filter)
@@ -189,20 +190,20 @@ func (c Check) addUserOptOuts(ctx context.Context, l *list, jobs []*presend.Job)
 		return err
 	}
 
-	if l.entries == nil && len(derived) > 0 {
-		l.entries = map[string][]store.Suppression{}
+	if found.entries == nil && len(derived) > 0 {
+		found.entries = map[string][]store.Suppression{}
 	}
 
 	for _, e := range derived {
-		l.entries[e.Address] = append(l.entries[e.Address], e)
+		found.entries[e.Address] = append(found.entries[e.Address], e)
 	}
 	return nil
 }
 
 // dropCopies changes the payload of this attempt only. The warning has no address, because erasure could not find it.
-func (c Check) dropCopies(j *presend.Job, l *list) {
+func (c Check) dropCopies(j *presend.Job, found *batchLookup) {
 	j.Payload = WithoutCopies(j.Payload, func(member string, index int, address string) bool {
-		reason, _ := l.reason(j, "", c.Canonical(j.Channel, address))
+		reason, _ := found.blockReason(j, "", c.Canonical(j.Channel, address))
 		if reason != "" {
 			note := fmt.Sprintf("%s[%d] was dropped because it is suppressed (%s)", member, index, reason)
 			j.Warning = strings.TrimPrefix(j.Warning+"; "+note, "; ")
@@ -211,26 +212,30 @@ func (c Check) dropCopies(j *presend.Job, l *list) {
 	})
 }
 
-// list is the part of the suppression list that concerns one batch.
-type list struct {
+// batchLookup is the part of the suppression list that concerns one batch.
+type batchLookup struct {
 	addresses []string
-	spans     []span // by job
+	spans     []addressSpan // by job
 	entries   map[string][]store.Suppression
 	policies  map[store.PolicyKey]*category.Policy
 }
 
 // recipientOf returns the forms of the ith job's recipient.
-func (l *list) recipientOf(i int) []string { return l.addresses[l.spans[i].start:l.spans[i].copies] }
+func (l *batchLookup) recipientOf(i int) []string {
+	return l.addresses[l.spans[i].start:l.spans[i].copies]
+}
 
 // copiesOf returns the ith job's cc and bcc addresses.
-func (l *list) copiesOf(i int) []string { return l.addresses[l.spans[i].copies:l.spans[i].end] }
+func (l *batchLookup) copiesOf(i int) []string { return l.addresses[l.spans[i].copies:l.spans[i].end] }
 
 // addressesOf returns all of the ith job's addresses.
-func (l *list) addressesOf(i int) []string { return l.addresses[l.spans[i].start:l.spans[i].end] }
+func (l *batchLookup) addressesOf(i int) []string {
+	return l.addresses[l.spans[i].start:l.spans[i].end]
+}
 
-// reason returns why j must not be sent to one of the addresses, or "". It prefers a reason that also stops j's fallback.
+// blockReason returns why j must not be sent to one of the addresses, or "". It prefers a reason that also stops j's fallback.
 // user is the one whom the addresses stand for, if that is known.
-func (l *list) reason(j *presend.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
+func (l *batchLookup) blockReason(j *presend.Job, user string, addresses ...string) (reason string, stopsFallback bool) {
 	for _, address := range addresses {
 		for _, e := range l.entries[address] {
 			p := l.policies[category.Key(j.Tenant, j.Category)]

@@ -30,8 +30,8 @@ func MayHaveAddresses(payload []byte) bool {
 	}
 }
 
-// inspect returns the addresses in a payload. Prepare may have produced anything, so it need not be valid.
-func inspect(payload []byte) (endpoint string, copies []string) {
+// payloadAddresses returns the addresses in a payload. Prepare may have produced anything, so it need not be valid.
+func payloadAddresses(payload []byte) (endpoint string, copies []string) {
 	if !MayHaveAddresses(payload) || !strictjson.Valid(payload) {
 		return "", nil
 	}
@@ -54,7 +54,7 @@ func addressesIn(payload []byte) (endpoint string, copies []string) {
 				endpoint = s.Endpoint
 			}
 		case "cc", "bcc":
-			for address := range listed(value) {
+			for address := range listedAddresses(value) {
 				if address != "" && len(copies) < maxCopies {
 					copies = append(copies, address)
 				}
@@ -67,19 +67,20 @@ func addressesIn(payload []byte) (endpoint string, copies []string) {
 
 // Copies returns a payload's cc and bcc addresses as they are written.
 func Copies(payload []byte) []string {
-	_, copies := inspect(payload)
+	_, copies := payloadAddresses(payload)
 	return copies
 }
 
 // Endpoint returns the endpoint of a payload's Web Push subscription, or "". The job's recipient is then a person who may
 // have other browsers.
 func Endpoint(payload []byte) string {
-	endpoint, _ := inspect(payload)
+	endpoint, _ := payloadAddresses(payload)
 	return endpoint
 }
 
-// listed yields the address and the source of each item of a cc or bcc value: JSON, or plain text if value is a string.
-func listed(value []byte) iter.Seq2[string, string] {
+// listedAddresses yields the address and the source of each item of a cc or bcc value: JSON, or plain text if value is a
+// string.
+func listedAddresses(value []byte) iter.Seq2[string, string] {
 	return func(yield func(address, source string) bool) {
 		switch value[0] {
 		case '[':
@@ -144,7 +145,7 @@ func WithoutCopies(payload []byte, drop func(member string, index int, address s
 func filterCopies(member string, value []byte, drop func(member string, index int, address string) bool) []byte {
 	var kept []string
 	count := 0
-	for address, source := range listed(value) {
+	for address, source := range listedAddresses(value) {
 		if !drop(member, count, address) {
 			kept = append(kept, source)
 		}

@@ -130,20 +130,20 @@ func Decide(state *store.TenantState, requests []Request, random float64) store.
 
 	var covering []*quota // shared by consecutive requests of one tenant and channel
 	for i := range requests {
-		r := &requests[i]
-		if r.Limits.Rate > 0 && buckets[r.Tenant] == nil {
-			buckets[r.Tenant] = newBucket(state.Rates[r.Tenant], r.Limits.Rate, state.Now)
+		req := &requests[i]
+		if req.Limits.Rate > 0 && buckets[req.Tenant] == nil {
+			buckets[req.Tenant] = newBucket(state.Rates[req.Tenant], req.Limits.Rate, state.Now)
 		}
-		if i == 0 || r.quotaKey() != requests[i-1].quotaKey() {
-			covering = quotas.appendCovering(covering[:0], r, state, &changes)
+		if i == 0 || req.quotaKey() != requests[i-1].quotaKey() {
+			covering = quotas.appendCovering(covering[:0], req, state, &changes)
 		}
 
-		rate := buckets[r.Tenant]
-		if r.Early && nearLimit(rate, covering) {
-			r.RetryAt = state.Now
+		rate := buckets[req.Tenant]
+		if req.Early && nearLimit(rate, covering) {
+			req.RetryAt = state.Now
 			continue
 		}
-		r.decide(rate, covering, random)
+		req.decide(rate, covering, random)
 	}
 
 	for _, q := range quotas {
@@ -168,7 +168,7 @@ func (s quotaSet) appendCovering(covering []*quota, r *Request, state *store.Ten
 			}
 
 			s[key] = newQuota(state.Quotas[key], state.Now, writes)
-			s[key].budget = key.Tenant == store.AllTenants
+			s[key].isBudget = key.Tenant == store.AllTenants
 		}
 		covering = append(covering, s[key])
 	}
@@ -177,30 +177,30 @@ func (s quotaSet) appendCovering(covering []*quota, r *Request, state *store.Ten
 
 // nearLimit reports whether the rate, which may be nil, or any quota has too little room for an early admission.
 func nearLimit(rate *bucket, quotas []*quota) bool {
-	if rate != nil && !rate.ample() {
+	if rate != nil && !rate.hasAmpleTokens() {
 		return true
 	}
 	return slices.ContainsFunc(quotas, func(q *quota) bool { return !q.ample })
 }
 
-func (r *Request) decide(b *bucket, quotas []*quota, random float64) {
+func (r *Request) decide(rate *bucket, quotas []*quota, random float64) {
 	for _, q := range quotas {
-		r.RetryAt, r.WaitsFor = q.postpone(r)
+		r.RetryAt, r.WaitsFor = q.postponeForCopies(r)
 		if r.WaitsFor != "" {
 			return
 		}
 
-		if p := q.full(r.ID, r.High); p != nil {
+		if p := q.fullPeriod(r.ID, r.High); p != nil {
 			r.RetryAt = q.refuse(r, p)
 			r.OverQuota = true
-			r.overBudget = q.budget
-			r.retryDue = q.budget && !q.blocksAll(r.High)
+			r.overBudget = q.isBudget
+			r.retryDue = q.isBudget && !q.blocksAll(r.High)
 			return
 		}
 	}
 
-	if b != nil {
-		r.RetryAt = b.take(r.High, random)
+	if rate != nil {
+		r.RetryAt = rate.take(r.High, random)
 	}
 
 	if r.RetryAt.IsZero() {

@@ -37,7 +37,7 @@ func TestQuotaCountsItsPeriod(t *testing.T) {
 	} {
 		use := &store.QuotaUse{Limit: store.Quota{Daily: 1, Monthly: 5}, Sent: c.sent, Reservations: []store.QuotaReservation{c.reserved}}
 		var until time.Time
-		if p := newQuota(use, leapNoon, &store.QuotaChanges{}).full(job, false); p != nil {
+		if p := newQuota(use, leapNoon, &store.QuotaChanges{}).fullPeriod(job, false); p != nil {
 			until = p.End
 		}
 		require.Equal(t, c.until, until, name)

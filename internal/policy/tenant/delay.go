@@ -34,7 +34,7 @@ func JobDelay(
 	var delay Delay
 	for _, key := range quotasOf(state, r.quotaKey()) {
 		q := newQuota(state.Quotas[key], state.Now, &store.QuotaChanges{})
-		period := q.full(job.ID, job.Priority == store.HighPriority)
+		period := q.fullPeriod(job.ID, job.Priority == store.HighPriority)
 		if period != nil && (delay.Quota == nil || period.End.After(delay.Quota.End)) {
 			delay.Quota = period
 			delay.QuotaChannel = key.Channel
@@ -72,7 +72,7 @@ func QuotasUsed(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits 
 
 	used := make(map[store.QuotaKey]Used, len(state.Quotas))
 	for key, use := range state.Quotas {
-		units := func(p Period) int64 { return p.Sent + p.Reserved + use.IdleSince(p.first) }
+		units := func(p Period) int64 { return p.Sent + p.Reserved + use.IdleSince(p.firstDay) }
 		periods := newQuota(use, state.Now, &store.QuotaChanges{}).periods
 		used[key] = Used{ThisMonth: units(periods[0]), Today: units(periods[1])}
 	}
@@ -132,5 +132,5 @@ func (q *quota) blocksAll(high bool) bool {
 			return false
 		}
 	}
-	return q.full(uuid.Nil, high) != nil
+	return q.fullPeriod(uuid.Nil, high) != nil
 }

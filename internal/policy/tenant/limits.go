@@ -30,36 +30,36 @@ type Limits struct {
 	refreshing sync.Mutex
 	readAt     time.Time
 	reloadedAt time.Time
-	since      time.Time // by the database's clock
+	since      time.Time // where the next read of changes starts, by the database's clock
 
 	hasBudgets atomic.Bool // saves a lookup for each job until a budget is set
 	defaults   atomic.Pointer[store.TenantLimits]
-	tenants    sync.Map // tenant name to *entry
+	tenants    sync.Map // tenant name to *limitsEntry
 }
 
-// entry is one version of a tenant's effective limits. A new version has no holds.
-type entry struct {
+// limitsEntry is one version of a tenant's effective limits. A new version has no holds.
+type limitsEntry struct {
 	store.TenantLimits
 	own       *store.TenantLimits // the tenant's stored row
 	defaults  *store.TenantLimits // the defaults that it has inherited
-	heldUntil sync.Map            // scope to time.Time
+	heldUntil sync.Map            // holdScope to time.Time
 }
 
-type scope struct {
+type holdScope struct {
 	channel  string // "" for all
 	priority int16
 	tenant   string // set only for a budget, where it can be store.AllTenants
 }
 
 // entry returns a tenant's current entry, or nil if it has no limits. It rebuilds the entry if the defaults have changed.
-func (ls *Limits) entry(tenant string) *entry {
+func (ls *Limits) entry(tenant string) *limitsEntry {
 	if ls == nil || tenant == "" {
 		return nil
 	}
 
 	for {
 		found, _ := ls.tenants.Load(tenant)
-		e, _ := found.(*entry)
+		e, _ := found.(*limitsEntry)
 		defaults := ls.defaults.Load()
 
 		switch {
@@ -75,8 +75,8 @@ func (ls *Limits) entry(tenant string) *entry {
 	}
 }
 
-func newEntry(own, defaults *store.TenantLimits) *entry {
-	return &entry{TenantLimits: own.Inherit(defaults), own: own, defaults: defaults}
+func newEntry(own, defaults *store.TenantLimits) *limitsEntry {
+	return &limitsEntry{TenantLimits: own.Inherit(defaults), own: own, defaults: defaults}
 }
 
 // Of returns a tenant's effective limits, or nil. The caller must not modify them.
@@ -87,7 +87,7 @@ func (ls *Limits) Of(tenant string) *store.TenantLimits {
 	return nil
 }
 
-func (ls *Limits) budgets() *entry {
+func (ls *Limits) budgets() *limitsEntry {
 	if ls == nil || !ls.hasBudgets.Load() {
 		return nil
 	}
@@ -127,12 +127,12 @@ func (ls *Limits) Weight(tenant string) int {
 // Hold stops claims for a tenant's jobs of one priority, on one channel or on all if channel is empty. The hold ends at the
 // given local time, or when the tenant's limits are no longer those given.
 func (ls *Limits) Hold(limits *store.TenantLimits, channel string, priority int16, until time.Time) {
-	ls.hold(limits, scope{channel: channel, priority: priority}, until)
+	ls.hold(limits, holdScope{channel: channel, priority: priority}, until)
 }
 
 // HoldBudget is like Hold for all jobs of a channel and priority.
 func (ls *Limits) HoldBudget(budgets *store.TenantLimits, channel string, priority int16, until time.Time) {
-	ls.hold(budgets, scope{channel: channel, priority: priority, tenant: store.AllTenants}, until)
+	ls.hold(budgets, holdScope{channel: channel, priority: priority, tenant: store.AllTenants}, until)
 }
 
 // HoldRefused holds the jobs that a quota or budget would refuse as it has refused r.
@@ -146,13 +146,13 @@ func (ls *Limits) HoldRefused(r *Request, until time.Time) {
 	}
 
 	if r.retryDue { // hold only this tenant, so that the retry is still claimed
-		ls.hold(r.Budgets, scope{channel: r.Channel, priority: r.Priority, tenant: r.Tenant}, until)
+		ls.hold(r.Budgets, holdScope{channel: r.Channel, priority: r.Priority, tenant: r.Tenant}, until)
 		return
 	}
 	ls.HoldBudget(r.Budgets, r.Channel, r.Priority, until)
 }
 
-func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
+func (ls *Limits) hold(limits *store.TenantLimits, s holdScope, until time.Time) {
 	if e := ls.entry(limits.Tenant); e != nil && e.SameVersion(limits) {
 		e.heldUntil.Store(s, until)
 	}
@@ -161,8 +161,8 @@ func (ls *Limits) hold(limits *store.TenantLimits, s scope, until time.Time) {
 // Held reports whether a tenant's jobs of a channel and priority must stay in the queue.
 func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bool {
 	if own := ls.entry(tenant); own != nil {
-		allChannels := scope{priority: priority}
-		thisChannel := scope{channel: channel, priority: priority}
+		allChannels := holdScope{priority: priority}
+		thisChannel := holdScope{channel: channel, priority: priority}
 		if own.Paused() || own.held(allChannels, now) || own.held(thisChannel, now) {
 			return true
 		}
@@ -173,12 +173,12 @@ func (ls *Limits) Held(tenant, channel string, priority int16, now time.Time) bo
 		return false
 	}
 
-	allTenants := scope{channel: channel, priority: priority, tenant: store.AllTenants}
-	thisTenant := scope{channel: channel, priority: priority, tenant: tenant}
+	allTenants := holdScope{channel: channel, priority: priority, tenant: store.AllTenants}
+	thisTenant := holdScope{channel: channel, priority: priority, tenant: tenant}
 	return budgets.held(allTenants, now) || budgets.held(thisTenant, now)
 }
 
-func (e *entry) held(s scope, now time.Time) bool {
+func (e *limitsEntry) held(s holdScope, now time.Time) bool {
 	until, ok := e.heldUntil.Load(s)
 	return ok && now.Before(until.(time.Time))
 }

@@ -27,7 +27,7 @@ type Period struct {
 	HighOnly int64 // the part of Limit that is kept for HIGH jobs
 	End      time.Time
 
-	first store.Day
+	firstDay store.Day
 }
 
 // counts includes every job in flight, because a call that began in the previous period is recorded in this one.
@@ -35,7 +35,7 @@ func (p *Period) counts(r *store.QuotaReservation) bool {
 	if r == nil {
 		return false
 	}
-	return r.InFlight || (r.Unknown && r.Day >= p.first)
+	return r.InFlight || (r.Unknown && r.Day >= p.firstDay)
 }
 
 // limitFor returns the part of the limit that a HIGH job, or any other, may use.
@@ -55,13 +55,13 @@ func (p *Period) units(r *store.QuotaReservation) int64 {
 
 // quota applies one channel's quota at one instant.
 type quota struct {
-	now      time.Time
-	periods  [2]Period // longest first
-	reserved map[uuid.UUID]*store.QuotaReservation
-	budget   bool // it covers all tenants, and counts no copies
-	ample    bool // it is far from full
-	changes  *store.QuotaChanges
-	refused  time.Time // the earliest due time of a refused job
+	now             time.Time
+	periods         [2]Period // longest first
+	reserved        map[uuid.UUID]*store.QuotaReservation
+	isBudget        bool // it covers all tenants, and counts no copies
+	ample           bool // it is far from full
+	changes         *store.QuotaChanges
+	firstRefusedDue time.Time // the earliest due time of a refused job
 }
 
 func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *quota {
@@ -78,14 +78,14 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 				Name:     "monthly",
 				Limit:    limit.Monthly,
 				HighOnly: limit.Reserve,
-				first:    first,
+				firstDay: first,
 				End:      first.Start().AddDate(0, 1, 0),
 			},
 			{
 				Name:     "daily",
 				Limit:    limit.Daily,
 				HighOnly: limit.Reserve,
-				first:    today,
+				firstDay: today,
 				End:      (today + 1).Start(),
 			},
 		},
@@ -97,10 +97,11 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 
 	for _, r := range use.Reservations {
 		if q.periods[0].counts(&r) {
-			q.put(&r)
+			q.putReservation(&r)
 			continue
 		}
 
+		// The reservation no longer counts. If its job was sent, its copies move to the total of that day.
 		changes.Delete = append(changes.Delete, r)
 		if r.Copies > 0 && r.SentOn != 0 {
 			r.Day = r.SentOn
@@ -114,13 +115,13 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 
 func (q *quota) addSent(day store.Day, sent int64) {
 	for i := range q.periods {
-		if day >= q.periods[i].first {
+		if day >= q.periods[i].firstDay {
 			q.periods[i].Sent += sent
 		}
 	}
 }
 
-func (q *quota) put(r *store.QuotaReservation) {
+func (q *quota) putReservation(r *store.QuotaReservation) {
 	for i := range q.periods {
 		p := &q.periods[i]
 		p.Reserved += p.units(r) - p.units(q.reserved[r.JobID])
@@ -128,16 +129,20 @@ func (q *quota) put(r *store.QuotaReservation) {
 	q.reserved[r.JobID] = r
 }
 
-// full returns the longest period that has no room for a job, or nil. A job's own reservation does not count against it.
+// fullPeriod returns the longest period that has no room for a job, or nil. A job's own reservation does not count against it.
 // Such a job needs no further unit, so it can retry even after HIGH jobs have used their reserve.
-func (q *quota) full(job uuid.UUID, high bool) *Period { return q.without(1, job, high) }
+func (q *quota) fullPeriod(job uuid.UUID, high bool) *Period {
+	return q.periodWithoutRoom(1, job, high)
+}
 
-// without is like full for a job that needs the given number of units.
-func (q *quota) without(units int64, job uuid.UUID, high bool) *Period {
+// periodWithoutRoom is like fullPeriod for a job that needs the given number of units.
+func (q *quota) periodWithoutRoom(units int64, job uuid.UUID, high bool) *Period {
 	for i := range q.periods {
 		p := &q.periods[i]
 		own := p.units(q.reserved[job])
 		used := p.Sent + p.Reserved - own
+
+		// The reserve for HIGH jobs counts as used, unless this job already holds the units that it needs.
 		if own < units && !high {
 			used += p.HighOnly
 		}
@@ -150,31 +155,32 @@ func (q *quota) without(units int64, job uuid.UUID, high bool) *Period {
 	return nil
 }
 
-// postpone returns until when and for what a job must wait because of its copies, or zeros. Holding its tenant instead would
-// block the smaller jobs behind it.
-func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
-	if r.Copies == 0 || q.budget {
+// postponeForCopies returns until when and for what a job must wait because of its copies, or zeros. Holding its tenant
+// instead would block the smaller jobs behind it.
+func (q *quota) postponeForCopies(req *Request) (until time.Time, waitsFor string) {
+	if req.Copies == 0 || q.isBudget {
 		return time.Time{}, ""
 	}
 
-	units := 1 + r.Copies
-	period := q.without(units, r.ID, r.High)
+	units := 1 + req.Copies
+	period := q.periodWithoutRoom(units, req.ID, req.High)
 	if period == nil {
 		return time.Time{}, ""
 	}
 
 	for i := range q.periods {
-		if p := &q.periods[i]; p.Limit > 0 && units > p.limitFor(r.High) {
+		// A job that is larger than the whole limit can only wait for the quota to be raised.
+		if p := &q.periods[i]; p.Limit > 0 && units > p.limitFor(req.High) {
 			return q.now.Add(copiesRecheck), store.WaitsForLargerQuota
 		}
 	}
 
-	if q.full(r.ID, r.High) != nil {
+	if q.fullPeriod(req.ID, req.High) != nil {
 		return time.Time{}, "" // no smaller job fits either
 	}
 
 	wait := copiesRecheck
-	if period.Sent+units <= period.limitFor(r.High) { // reservations may be released
+	if period.Sent+units <= period.limitFor(req.High) { // reservations may be released
 		wait = maxRecheck
 	}
 	wait = min(wait, period.End.Sub(q.now))
@@ -182,26 +188,26 @@ func (q *quota) postpone(r *Request) (until time.Time, waitsFor string) {
 	return q.now.Add(wait), store.WaitsForQuota
 }
 
-func (q *quota) reserve(r *Request) {
+func (q *quota) reserve(req *Request) {
 	next := store.QuotaReservation{
-		QuotaKey:     r.quotaKey(),
-		JobID:        r.ID,
-		Token:        r.Token,
+		QuotaKey:     req.quotaKey(),
+		JobID:        req.ID,
+		Token:        req.Token,
 		Day:          store.DayOf(q.now),
-		RedriveCount: r.RedriveCount,
-		Attempt:      r.AttemptCount,
+		RedriveCount: req.RedriveCount,
+		Attempt:      req.AttemptCount,
 		InFlight:     true,
 		ActiveAt:     q.now,
-		High:         r.High,
-		Copies:       r.Copies,
+		High:         req.High,
+		Copies:       req.Copies,
 	}
 
-	if q.budget {
+	if q.isBudget {
 		next.Tenant = store.AllTenants
 		next.Copies = 0
 	}
 
-	if old := q.reserved[r.ID]; old != nil {
+	if old := q.reserved[req.ID]; old != nil {
 		if old.InFlight && old.Copies >= next.Copies {
 			return
 		}
@@ -214,7 +220,7 @@ func (q *quota) reserve(r *Request) {
 	}
 
 	q.changes.Insert = append(q.changes.Insert, next)
-	q.put(&next)
+	q.putReservation(&next)
 }
 
 // markIdle clears the tokens of reservations whose claims have ended, so that later admissions only need to count them.
@@ -229,18 +235,18 @@ func (q *quota) markIdle() {
 }
 
 // refuse returns when to try again for a job that does not fit into p.
-func (q *quota) refuse(r *Request, p *Period) time.Time {
+func (q *quota) refuse(req *Request, p *Period) time.Time {
 	if p.Sent >= p.Limit {
 		return p.End
 	}
 
 	onlyReserveLeft := p.Sent >= p.Limit-p.HighOnly
-	if !r.High && onlyReserveLeft && !q.hasOrdinaryHolder(p) {
+	if !req.High && onlyReserveLeft && !q.hasOrdinaryHolder(p) {
 		return p.End
 	}
 
-	if q.refused.IsZero() || r.NextAttemptAt.Before(q.refused) {
-		q.refused = r.NextAttemptAt
+	if q.firstRefusedDue.IsZero() || req.NextAttemptAt.Before(q.firstRefusedDue) {
+		q.firstRefusedDue = req.NextAttemptAt
 	}
 
 	// Wait until the next retry is due, or for as long as the newest call has already taken.
@@ -248,7 +254,7 @@ func (q *quota) refuse(r *Request, p *Period) time.Time {
 	for _, other := range q.reserved {
 		age := q.now.Sub(other.ActiveAt)
 		switch {
-		case q.awaitsRetry(other) && other.ActiveAt.After(q.refused):
+		case q.awaitsRetry(other) && other.ActiveAt.After(q.firstRefusedDue):
 			wait = 0 // it is about to be promoted
 		case q.awaitsRetry(other) || other.InFlight:
 			wait = min(wait, age, activeRecheck)
@@ -273,17 +279,17 @@ func (q *quota) hasOrdinaryHolder(p *Period) bool {
 // awaitsRetry reports whether the job of r is due, and has room in the quota.
 func (q *quota) awaitsRetry(r *store.QuotaReservation) bool {
 	due := !r.InFlight && !r.ActiveAt.IsZero() && !r.ActiveAt.After(q.now)
-	return due && q.full(r.JobID, r.High) == nil
+	return due && q.fullPeriod(r.JobID, r.High) == nil
 }
 
 // promote moves the due jobs that hold reservations ahead of the refused jobs, which would otherwise block them until the
 // period ends.
 func (q *quota) promote(changes *store.QuotaChanges) {
-	if q.refused.IsZero() {
+	if q.firstRefusedDue.IsZero() {
 		return
 	}
 
-	p := store.Promotion{To: q.refused.Add(-time.Microsecond)}
+	p := store.Promotion{To: q.firstRefusedDue.Add(-time.Microsecond)}
 	for id, r := range q.reserved {
 		if q.awaitsRetry(r) && r.ActiveAt.After(p.To) {
 			p.Jobs = append(p.Jobs, id)

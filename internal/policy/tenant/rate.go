@@ -20,10 +20,11 @@ const (
 // bucket applies a send rate at one instant.
 type bucket struct {
 	*store.RateBucket
-	retryAt time.Time // for the jobs of this admission, once one is refused
+	retryAt time.Time // when this admission's refused jobs try again; zero until one is refused
 }
 
 func newBucket(b *store.RateBucket, rate float64, now time.Time) *bucket {
+	// The stored waits mean nothing after the rate has changed, or the clock was set back.
 	if b.Rate != rate || now.Before(b.FilledAt) {
 		b.RetryAt = time.Time{}
 		b.HighUntil = time.Time{}
@@ -44,9 +45,9 @@ func Refund(b *store.RateBucket, n int, takenAt time.Time) {
 	b.Tokens += max(float64(n)-earned, 0)
 }
 
-// ample reports whether the bucket stays nearly full without a token. Tokens that are taken early can add to a later burst,
-// so they must be few.
-func (b *bucket) ample() bool {
+// hasAmpleTokens reports whether the bucket stays nearly full without a token. Tokens that are taken early can add to a
+// later burst, so they must be few.
+func (b *bucket) hasAmpleTokens() bool {
 	const nearlyFull = 0.95
 
 	capacity := 1 + b.Rate*burst.Seconds()
@@ -64,16 +65,16 @@ func (b *bucket) availableAt(n int) time.Time {
 // take takes a token and returns the zero time, or returns when to try again. HIGH jobs must come first.
 func (b *bucket) take(high bool, random float64) time.Time {
 	now := b.FilledAt
-	kept := now.Before(b.HighUntil)
+	keptForHigh := now.Before(b.HighUntil)
 	switch {
-	case kept && !high:
+	case keptForHigh && !high:
 		return b.HighUntil
 	case b.Tokens >= 1:
 		b.Tokens--
 		return time.Time{}
 	case !b.retryAt.IsZero():
 		return b.retryAt
-	case high && !kept:
+	case high && !keptForHigh:
 		b.RetryAt = now // ahead of the workers that wait with other jobs
 	}
 
