@@ -347,9 +347,12 @@ type callLatency struct {
 	progressAt time.Time // when a call last ended, or the first one started
 }
 
+// latencySmoothing is roughly how many calls the moving average covers.
+const latencySmoothing = 8
+
 // add updates the moving average. It falls gradually, but one long call raises it at once.
 func (c *callLatency) add(took time.Duration, now time.Time) {
-	c.mean += (took - c.mean) / 8
+	c.mean += (took - c.mean) / latencySmoothing
 	c.mean = max(c.mean, took/2)
 	c.progressAt = now
 }

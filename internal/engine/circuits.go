@@ -187,7 +187,8 @@ type channelSync struct {
 }
 
 func (s *channelSync) hasPendingWork(now time.Time) bool {
-	return len(s.heldProviders) > 0 || s.highReportDue(now) || (s.resumable && now.Sub(s.healthyAt) < time.Second)
+	mayResumeJobs := s.resumable && now.Sub(s.healthyAt) < time.Second
+	return len(s.heldProviders) > 0 || s.highReportDue(now) || mayResumeJobs
 }
 
 func (s *channelSync) highReportDue(now time.Time) bool {
@@ -197,7 +198,11 @@ func (s *channelSync) highReportDue(now time.Time) bool {
 // takeSignalsTurn reports whether the claim that is being planned should read store.Signals.
 // If so, it counts them as read.
 func (s *channelSync) takeSignalsTurn(now time.Time) bool {
-	if age := now.Sub(s.signalsAt); age < signalsEvery || (age < idleSignalsEvery && !s.hadJobs) {
+	interval := idleSignalsEvery
+	if s.hadJobs {
+		interval = signalsEvery
+	}
+	if now.Sub(s.signalsAt) < interval {
 		return false
 	}
 	s.signalsAt = now
@@ -213,6 +218,9 @@ func (ch *channelState) applySignals(s store.Signals, now time.Time) {
 	}
 }
 
+// syncRetry is the pause after a failed sync.
+const syncRetry = time.Second
+
 // syncChannel exchanges circuits, successes and the use of HIGH jobs with the other workers. A healthy channel has nothing to
 // exchange.
 func (c *claimer) syncChannel(ctx context.Context, ch *channelState) {
@@ -224,7 +232,7 @@ func (c *claimer) syncChannel(ctx context.Context, ch *channelState) {
 	defer cancel()
 
 	if err := c.syncOnce(ctx, ch); err != nil {
-		ch.sync.retryAt = time.Now().Add(time.Second)
+		ch.sync.retryAt = time.Now().Add(syncRetry)
 		c.engine.log.Warn("provider.doubt_failed", "channel", ch.Channel, "error", store.Describe(err))
 	}
 }

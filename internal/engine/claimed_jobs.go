@@ -223,7 +223,8 @@ func (cj *claimedJobs) removeRecorded(jobs []outcome) {
 	for i := range jobs {
 		o := &jobs[i]
 		cj.forgetLocked(o.job)
-		if (o.kind == released || o.kind == retried) && o.decision.Delay == 0 {
+		requeued := o.kind == released || o.kind == retried
+		if requeued && o.decision.Delay == 0 {
 			o.job.channel.rewind(o.job)
 		}
 	}

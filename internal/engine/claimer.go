@@ -64,13 +64,16 @@ type queue interface {
 // middle of a claim tends to stay frozen.
 const skipLockFor = 30 * time.Second
 
+// maxQueuedDueTimes is the capacity of claimer.dueTimes.
+const maxQueuedDueTimes = 64
+
 func newClaimer(e *Engine) *claimer {
 	return &claimer{
 		engine:        e,
 		queue:         e.cfg.Store,
 		channels:      slices.Clone(e.jobs.channels),
 		cameBackShort: true,
-		dueTimes:      make(chan time.Time, 64),
+		dueTimes:      make(chan time.Time, maxQueuedDueTimes),
 		woken:         make(chan struct{}, 1),
 	}
 }

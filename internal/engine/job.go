@@ -167,6 +167,11 @@ func (j *Job) hasValidAdmission(now time.Time) bool {
 	return !j.admittedAt.IsZero() && j.channel.clock.Elapsed(j.admittedAt, now) <= j.admissionSlack()
 }
 
+// admissionLapsed reports whether j was admitted, but too long ago to start.
+func (j *Job) admissionLapsed(now time.Time) bool {
+	return !j.admittedAt.IsZero() && !j.hasValidAdmission(now)
+}
+
 // beginLocked marks j as running. It needs the lock, because the watchdog reads these fields.
 func (j *Job) beginLocked(now time.Time) {
 	j.state = running

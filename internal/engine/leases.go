@@ -44,7 +44,8 @@ func (j *Job) needsRenewalLocked(now time.Time) bool {
 	case j.state == running:
 		return left < j.deadline.Sub(now)
 	}
-	return (j.state == waiting || j.state == ended || j.preparing) && left < j.leaseFor/2
+	outsideCall := j.state == waiting || j.state == ended || j.preparing
+	return outsideCall && left < j.leaseFor/2
 }
 
 // needsLeaseCheckLocked reports whether the database must check j before it starts, because the lease may not cover a delivery or
@@ -86,11 +87,12 @@ const renewBatch = 500
 
 func (r *leaseRenewer) loop(ctx context.Context) {
 	const (
-		minInterval = 20 * time.Millisecond
-		maxInterval = 10 * time.Second
+		checksPerLease = 8
+		minInterval    = 20 * time.Millisecond
+		maxInterval    = 10 * time.Second
 	)
 
-	interval := min(max(r.engine.cfg.Lease/8, minInterval), maxInterval)
+	interval := min(max(r.engine.cfg.Lease/checksPerLease, minInterval), maxInterval)
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 

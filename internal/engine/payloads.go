@@ -97,9 +97,15 @@ type cachedContent struct {
 	seenAt time.Time // before the last statement that found it was sent
 }
 
+// Small payloads get one part in smallClassShare of the budget. One part in highReserveShare of that is kept for HIGH jobs.
+const (
+	smallClassShare  = 4
+	highReserveShare = 4
+)
+
 func newPayloadMemory(budget int) payloadMemory {
-	small := newClassMemory(budget / 4)
-	small.forHigh = small.free / 4
+	small := newClassMemory(budget / smallClassShare)
+	small.forHigh = small.free / highReserveShare
 	large := newClassMemory(budget - small.free)
 
 	return payloadMemory{smallPayloads: small, largePayloads: large}

@@ -32,6 +32,9 @@ const (
 	maxTenantsPerClaim = 200
 	// highExtra is how many HIGH jobs a full channel may claim in search of one that qualifies for the HIGH slot.
 	highExtra = 4
+	// unusableGrowth is how many extra jobs a claim takes for each unusable job of the previous one.
+	unusableGrowth = 2
+
 	// lookBack is how far a claim overlaps the previous one if that came back short. Transactions commit out of order.
 	lookBack = 250 * time.Millisecond
 )
@@ -155,7 +158,7 @@ func (pl *planner) planPriorities(plan *channelPlan, priorities []int, limit int
 		} else if allowed.capacity > 0 && (!forHighSlot || ps.waiting == 0) {
 			expectsJobs = expectsJobs || ps.mayHaveDue()
 			ps.moreDue = false // before the claim, so that a wake-up during it is not lost
-			plan.addWhole(priority, min(allowed.capacity+2*ps.unusableJobs, limit))
+			plan.addWhole(priority, min(allowed.capacity+unusableGrowth*ps.unusableJobs, limit))
 		}
 	}
 
@@ -263,11 +266,11 @@ func (p *channelPlan) addPartitions(allowed *allowance, limit int, newPartitions
 					Priority:  int16(allowed.priority),
 					Partition: &part.Partition,
 					Low:       part.cursor,
-					Limit:     jobs + 2*part.unusableJobs,
+					Limit:     jobs + unusableGrowth*part.unusableJobs,
 				})
 
 				added = true
-				extra += 2 * part.unusableJobs
+				extra += unusableGrowth * part.unusableJobs
 			}
 		}
 	}
@@ -332,7 +335,8 @@ func (a *allowance) target(part *partition) providerTarget {
 // allows reports whether part's jobs could start, as far as its pause, its hooks and its provider's restrictions go.
 func (a *allowance) allows(part *partition) bool {
 	target := a.target(part)
-	if a.now.Before(part.pausedUntil) || (target.Slow && a.slow <= 0) || !a.allowsHooks(part) {
+	lacksSlowSlot := target.Slow && a.slow <= 0
+	if a.now.Before(part.pausedUntil) || lacksSlowSlot || !a.allowsHooks(part) {
 		return false
 	}
 	return !target.Restricted || a.budget(target.provider).Left(part.traits, a.priority) > 0

@@ -312,7 +312,8 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 // moveToScope moves j to the subqueue of a restricted scope, if its own subqueue is less specific or is that of a group.
 func (j *Job) moveToScope(scope string) {
 	old, hooks := store.SplitScope(j.scope())
-	if len(scope) > len(old) || (scope != "" && store.IsGroupSubqueue(old)) {
+	leavesGroup := scope != "" && store.IsGroupSubqueue(old)
+	if len(scope) > len(old) || leavesGroup {
 		j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
 	}
 }

@@ -186,7 +186,8 @@ func (ch *channelState) partitionTarget(traits breaker.Traits, partition store.P
 
 // freeProviderSlots returns how many more calls p may have. Like a channel, it keeps a slot for HIGH jobs.
 func (ch *channelState) freeProviderSlots(p *provider, priority int, now time.Time) int {
-	if priority < high && ch.highSlot && p.Concurrency >= minHighSlotConcurrency && ch.highInUse(now) {
+	leavesHighSlot := priority < high && ch.highSlot && p.Concurrency >= minHighSlotConcurrency && ch.highInUse(now)
+	if leavesHighSlot {
 		return p.Concurrency - p.running - 1
 	}
 	return p.Concurrency - p.running

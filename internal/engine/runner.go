@@ -168,7 +168,8 @@ func (e *Engine) concludeBatch(jobs []*Job, results []Result) {
 
 		result := results[i]
 		now := time.Now()
-		if result.Class != observed.Class || result.Error != observed.Error || result.hasNarrowScope() {
+		differs := result.Class != observed.Class || result.Error != observed.Error
+		if differs || result.hasNarrowScope() {
 			observed = result
 			consequence = e.observeCall(j, &result, now)
 		}

@@ -33,6 +33,12 @@ const (
 	timerSlack = 20 * time.Millisecond
 	// startSlack is how late a reserved start may be used.
 	startSlack = 100 * time.Millisecond
+	// gapSmoothing is roughly how many starts the moving average meanGap covers.
+	gapSmoothing = 4
+
+	// reservationsPerHorizon limits a reservation to that part of the starts within the horizon.
+	reservationsPerHorizon = 2
+
 	// reserveRetry is the pause after a reservation that failed or was refused.
 	reserveRetry = tickEvery / 2
 )
@@ -121,7 +127,7 @@ func (r *rateLimiter) takeStart(now time.Time) {
 		gap += min(max(now.Sub(r.nextAt), 0), time.Second)
 	}
 
-	r.meanGap += (gap - r.meanGap) / 4
+	r.meanGap += (gap - r.meanGap) / gapSmoothing
 
 	// After a pause, restart the schedule from now. Catching up would send a burst above the rate.
 	if r.nextAt.Before(now.Add(-timerSlack)) {
@@ -142,7 +148,7 @@ func (r *rateLimiter) refund() {
 // a start that a worker reserves and does not use is lost to all.
 func (r *rateLimiter) reservationSize(now time.Time) int {
 	r.dropExpired(now)
-	chunk := max(1, int(r.rate*horizon.Seconds()/2))
+	chunk := max(1, int(r.rate*horizon.Seconds()/reservationsPerHorizon))
 	if r.reservedStarts() > chunk/2 || now.Before(r.retryAt) {
 		return 0
 	}

@@ -79,6 +79,13 @@ func (ch *channelState) highInUse(now time.Time) bool {
 	return !ch.highSeenAt.IsZero() && now.Sub(ch.highSeenAt) < keepHighSlotFor
 }
 
+// A channel is much slower than another if its calls take over muchSlowerFactor times as long. The other's calls count
+// as taking at least minComparedCallTime.
+const (
+	muchSlowerFactor    = 4
+	minComparedCallTime = 10 * time.Millisecond
+)
+
 // fairShare returns how many slots ch may hold while faster channels have a backlog. Without this limit, it would keep
 // every slot that they leave free for a moment between two claims.
 func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int {
@@ -90,7 +97,7 @@ func (s *slotPool) fairShare(ch *channelState, priority int, now time.Time) int 
 		}
 
 		theirCallTime := other.callTime(now)
-		muchSlower := ch.callTime(now) > 4*max(theirCallTime, 10*time.Millisecond)
+		muchSlower := ch.callTime(now) > muchSlowerFactor*max(theirCallTime, minComparedCallTime)
 		if muchSlower || (ch.slowSlots > 0 && other.slowSlots == 0) {
 			rivals++
 			needed += min(other.share.maxRunning, other.sendRate.slotsNeeded(theirCallTime))
@@ -139,7 +146,8 @@ func (ch *channelState) slowCapacity(priority, free int, now time.Time) int {
 	}
 
 	keptForFast := min(fastDemand, (slots+1)/2, slots-1)
-	if ch.overdraft.owed > 0 && priority < high && ch.backlogPriority >= priority {
+	repaysOverdraft := ch.overdraft.owed > 0 && priority < high && ch.backlogPriority >= priority
+	if repaysOverdraft {
 		keptForFast = min(fastDemand, slots)
 	}
 

@@ -389,15 +389,18 @@ func (s *starter) startBatches() {
 // unreadyJobs returns the jobs whose admission, lease or verdict ran short during a slow database call.
 func (s *starter) unreadyJobs(jobs []*Job, now time.Time) []*Job {
 	return s.engine.jobs.filter(jobs, func(j *Job) bool {
-		return j.needsLeaseCheckLocked(now) || (!j.admittedAt.IsZero() && !j.hasValidAdmission(now)) || j.takeRecheck(now)
+		return j.needsLeaseCheckLocked(now) || j.admissionLapsed(now) || j.takeRecheck(now)
 	})
 }
+
+// Each admission lowers starter.startLatency by at most one part in startLatencyDecay.
+const startLatencyDecay = 8
 
 // startAdmitted starts jobs that the rate limit has just admitted, and notes how long that took.
 func (s *starter) startAdmitted(jobs []*Job) {
 	if slices.ContainsFunc(jobs, func(j *Job) bool { return !j.admittedAt.IsZero() }) {
 		// The estimate rises at once, and decays gradually.
-		s.startLatency = max(time.Since(s.admissionSentAt), s.startLatency-s.startLatency/8)
+		s.startLatency = max(time.Since(s.admissionSentAt), s.startLatency-s.startLatency/startLatencyDecay)
 	}
 	s.start(jobs)
 }

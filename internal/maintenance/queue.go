@@ -66,31 +66,33 @@ type Changes struct {
 
 // Tasks returns the queue's tasks.
 func (q Queue) Tasks() []Task {
+	rarely := 10 * q.Every // the interval of tasks that are not urgent
+
 	return []Task{
 		{Name: "recovery", Every: q.Every, Step: q.recoverClaims},
 		{Name: "expiry", Every: q.Every, Step: q.expiryStep()},
 		{Name: "redrives", Every: q.Every, Step: q.advanceRedrives, Wake: q.NewRedrive},
 		{Name: "sweeps", Every: q.Every, Step: q.advanceSweeps, Wake: q.NewSweep},
-		{Name: "cancellations", Every: 10 * q.Every, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
-		{Name: "idle groups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
+		{Name: "cancellations", Every: rarely, Step: q.prune("worker.group_failed", q.Store.CancelMarked)},
+		{Name: "idle groups", Every: rarely, Step: q.prune("worker.forget_failed", q.Store.PruneGroups)},
 		{Name: "claim marks", Every: q.Every, Step: q.prune("worker.unmark_failed", q.Store.PruneCursors)},
-		{Name: "holds", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
-		{Name: "usage log", Every: 10 * q.Every, Step: q.compactUsage(), Wake: q.UsageRead},
+		{Name: "holds", Every: rarely, Step: q.prune("worker.forget_failed", q.Store.PruneHolds)},
+		{Name: "usage log", Every: rarely, Step: q.compactUsage(), Wake: q.UsageRead},
 		{
 			Name:  "quota reservations",
 			Every: time.Hour,
 			Step:  q.prune("worker.forget_failed", q.Store.PruneQuotaReservations),
 		},
-		{Name: "rollups", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
+		{Name: "rollups", Every: rarely, Step: q.prune("worker.forget_failed", q.Store.PruneOutcomes)},
 		{
 			Name:  "unmatched reports",
-			Every: 10 * q.Every,
+			Every: rarely,
 			Step:  q.prune("worker.forget_failed", q.Store.PruneUnmatchedReports),
 		},
-		{Name: "report counts", Every: 10 * q.Every, Step: q.prune("worker.forget_failed", q.Store.PruneReportCounts)},
+		{Name: "report counts", Every: rarely, Step: q.prune("worker.forget_failed", q.Store.PruneReportCounts)},
 		{Name: "bounce counts", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneBounceCounts)},
 		{Name: "report rejections", Every: time.Hour, Step: q.prune("worker.forget_failed", q.Store.PruneRejections)},
-		{Name: "offline workers", Every: min(10*q.Every, store.HeartbeatInterval/2), Step: q.sweepWorkers()},
+		{Name: "offline workers", Every: min(rarely, store.HeartbeatInterval/2), Step: q.sweepWorkers()},
 	}
 }
 

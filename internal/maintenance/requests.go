@@ -45,10 +45,13 @@ type RequestEvents struct {
 	Written func()
 }
 
+// startTimeout limits each attempt to store the option.
+const startTimeout = 15 * time.Second
+
 // Start stores the option, which must precede the worker's first claim. It retries until it succeeds or ctx ends.
 func (r RequestEvents) Start(ctx context.Context) error {
 	for tries := 1; ctx.Err() == nil; tries++ {
-		callCtx, cancel := context.WithTimeout(ctx, 15*time.Second)
+		callCtx, cancel := context.WithTimeout(ctx, startTimeout)
 		err := r.Store.StartRequestEvents(callCtx, r.Pool)
 		cancel()
 

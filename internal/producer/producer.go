@@ -196,5 +196,8 @@ func (p *Producer) commit(ctx context.Context, calls []*commitCall) (failed []*c
 	return failed, err
 }
 
+// lockNotAvailable is the SQLSTATE of a lock timeout.
+const lockNotAvailable = "55P03"
+
 // isLockTimeout reports whether the statement timed out waiting for a lock.
-func isLockTimeout(err error) bool { return store.Code(err) == "55P03" }
+func isLockTimeout(err error) bool { return store.Code(err) == lockNotAvailable }

@@ -216,13 +216,16 @@ func (e *endpoint) room(now time.Time) (events int, probe bool, again time.Time)
 	return e.capacity.slots, false, time.Time{}
 }
 
+// sendTimeSmoothing is roughly how many sends the moving average covers.
+const sendTimeSmoothing = 8
+
 func (e *endpoint) returnSlot(started, now time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.active--
 	e.capacity.taken.Add(-1)
 	e.progressAt = now
-	e.sendTime += (now.Sub(started) - e.sendTime) / 8
+	e.sendTime += (now.Sub(started) - e.sendTime) / sendTimeSmoothing
 }
 
 // recordResult records the result of a send, unless the event or the publisher is known to be at fault.

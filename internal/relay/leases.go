@@ -13,7 +13,13 @@ import (
 
 // renewEvery is how often the relay looks for leases to renew.
 func (r *Relay) renewEvery() time.Duration {
-	return min(max(r.cfg.Lease/8, 20*time.Millisecond), 10*time.Second)
+	const (
+		checksPerLease = 8
+		minInterval    = 20 * time.Millisecond
+		maxInterval    = 10 * time.Second
+	)
+
+	return min(max(r.cfg.Lease/checksPerLease, minInterval), maxInterval)
 }
 
 // renewBatch bounds one renewal.

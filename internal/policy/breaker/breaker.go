@@ -159,6 +159,11 @@ func (b *Breaker) restrict(s *scopeState) bool {
 	return true
 }
 
+// hasRestriction reports whether s is open, throttled, slow or still ramping up.
+func (b *Breaker) hasRestriction(s *scopeState, now time.Time) bool {
+	return s.circuit.open || s.throttle.active() || s.slowness.slow || s.circuit.ramp.limit(now) < b.cfg.Concurrency
+}
+
 // Tick applies the changes that come with time. Call it a few times a second while calls run or Restricted is true.
 func (b *Breaker) Tick(now time.Time) {
 	b.confirmSlow(now)
@@ -167,7 +172,7 @@ func (b *Breaker) Tick(now time.Time) {
 	b.restricted = slices.DeleteFunc(b.restricted, func(s *scopeState) bool {
 		s.throttle.expire(now)
 		s.slowness.expire(now)
-		s.listed = s.circuit.open || s.throttle.active() || s.slowness.slow || s.circuit.ramp.limit(now) < b.cfg.Concurrency
+		s.listed = b.hasRestriction(s, now)
 		return !s.listed
 	})
 

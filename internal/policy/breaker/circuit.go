@@ -54,6 +54,9 @@ const (
 	// Calls that fail at the same moment may share one broken connection, so a run must also last.
 	minFailing   = time.Second
 	minThrottled = 10 * time.Second
+	// briefWaitFactor multiplies openAfter for a brief run of RetryAfter, which is usually about single jobs.
+	briefWaitFactor = 10
+
 	// maxFalseAlarms bounds how often openAfter is doubled.
 	maxFalseAlarms = 7
 	// A provider's wait applies to the whole scope up to these limits. They are short where the scope is a guess.
@@ -274,13 +277,18 @@ func (b *Breaker) widestOpenCircuit(t Traits, priority int) *scopeState {
 	return widest
 }
 
+// destinationExplains reports whether a run of failures has only one target, while calls to other destinations succeed.
+func (b *Breaker) destinationExplains(run *evidence, call *Call) bool {
+	return len(run.targets) <= 1 && b.successes.anyElsewhere(call.Destination)
+}
+
 // shouldOpen reports whether the failures of s, including the given latest one, are enough to open its circuit.
 func (b *Breaker) shouldOpen(s *scopeState, call *Call, failure *Failure) bool {
 	run := &s.circuit.failures
 
 	// The failure is at least as wide as floor. An account error concerns the tenant, unless one destination explains it.
 	floor := failure.Scope
-	if floor == 0 && failure.concernsAccount() && (len(run.targets) > 1 || !b.successes.anyElsewhere(call.Destination)) {
+	if floor == 0 && failure.concernsAccount() && !b.destinationExplains(run, call) {
 		floor = store.ScopeTenant
 	}
 
@@ -306,7 +314,7 @@ func (b *Breaker) shouldOpen(s *scopeState, call *Call, failure *Failure) bool {
 		return run.calls >= minCalls && lasted >= minThrottled && len(run.jobs) >= minDistinct
 	case failure.Wait > 0 && failure.Scope == 0:
 		if !sparse && lasted < minThrottled {
-			minCalls *= 10 // a brief run of RetryAfter is usually about single jobs
+			minCalls *= briefWaitFactor
 		}
 	case sparse:
 		minCalls = sparseOpenAfter << s.circuit.falseAlarms
@@ -396,9 +404,12 @@ func (b *Breaker) cooldown(circuit *circuit) time.Duration {
 	return b.cfg.Cooldown.After(circuit.cooldowns, b.cfg.Random())
 }
 
+// probePercent is the interval between probes, as a percentage of the first cooldown.
+const probePercent = 17
+
 // probeEvery returns the interval between probes. By default it is a little under a second, because workers ask for a
 // probe only a few times a second.
-func (b *Breaker) probeEvery() time.Duration { return b.cfg.Cooldown.First * 17 / 100 }
+func (b *Breaker) probeEvery() time.Duration { return b.cfg.Cooldown.First * probePercent / 100 }
 
 func latest(a, b time.Time) time.Time {
 	if a.After(b) {

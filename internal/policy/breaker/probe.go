@@ -93,6 +93,15 @@ func (b *Breaker) rankCandidate(c store.Candidate, grant store.ProbeGrant, now t
 	return r, true
 }
 
+// The orders through which probes rotate; see Rank.
+const (
+	leastSimilarFirst = iota
+	newestFirst
+	retriesFirst
+
+	probeOrders = retriesFirst + 1
+)
+
 func compareProbes(x, y *rankedCandidate, round int) int {
 	newest := cmp.Or(y.At.Compare(x.At), bytes.Compare(y.ID[:], x.ID[:]))
 	untried := trueFirst(!x.Tried, !y.Tried)
@@ -104,10 +113,10 @@ func compareProbes(x, y *rankedCandidate, round int) int {
 		newHigh = cmp.Or(unlike, newest)
 	}
 
-	switch round % 3 {
-	case 0:
+	switch round % probeOrders {
+	case leastSimilarFirst:
 		return cmp.Or(tenant, newHigh, unlike, untried, priority, newest)
-	case 1:
+	case newestFirst:
 		return cmp.Or(tenant, newHigh, untried, newest)
 	default:
 		return cmp.Or(tenant, newHigh, -untried, priority, -newest)

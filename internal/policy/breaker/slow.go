@@ -14,6 +14,9 @@ const (
 	minUsualLatency = 25 * time.Millisecond
 	maxUsualLatency = time.Second
 	assumedLatency  = 200 * time.Millisecond
+	// latencySmoothing is roughly how many fast calls the moving average of the usual latency covers.
+	latencySmoothing = 16
+
 	// minDistinctSlow is below minDistinct because each piece of evidence can block a slot for a whole timeout.
 	minDistinctSlow = 2
 	// confirmSlowAfter filters out pauses of the process, which make all running calls look slow.
@@ -71,7 +74,7 @@ func (b *Breaker) RecordLatency(call *Call, succeeded bool) {
 // recordFast pays off some debt of the call's scopes, and clears those that have none left.
 func (b *Breaker) recordFast(call *Call, took time.Duration, succeeded bool) {
 	if succeeded {
-		b.latency.usual += (took - b.latency.usual) / 16 // a moving average
+		b.latency.usual += (took - b.latency.usual) / latencySmoothing
 	}
 
 	for s := range b.statesOf(call.Traits) {

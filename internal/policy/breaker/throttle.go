@@ -15,8 +15,9 @@ const (
 	// fewTargets suffice if most of the tenant's calls are refused while other tenants succeed.
 	fewTargets = 8
 	// refusalWindow is how long refusals count as evidence.
-	refusalWindow = 10 * time.Second
-	restartRate   = 2
+	refusalWindow       = 10 * time.Second
+	tenantRefusalWindow = 3 * refusalWindow
+	restartRate         = 2
 	// timerSlack is how late a start may be without delaying the following ones, so that timers do not lower the rate.
 	timerSlack = 20 * time.Millisecond
 	// maxHighWait is how long a HIGH job waits for a learned rate. Beyond that, one each second starts early.
@@ -152,7 +153,9 @@ func (b *Breaker) recordThrottled(suspects []*scopeState, call *Call, failure *F
 		s.noteRefusal(call)
 		limiter.consecutive++
 		targets := throttledTargets
-		if b.failStreak < limiter.consecutive && limiter.refusals.calls >= 2*limiter.successCount {
+		othersSucceed := b.failStreak < limiter.consecutive
+		mostlyRefused := limiter.refusals.calls >= 2*limiter.successCount
+		if othersSucceed && mostlyRefused {
 			targets = fewTargets
 		}
 
@@ -182,7 +185,7 @@ func (s *scopeState) noteRefusal(call *Call) {
 
 	// A tenant needs refusals from throttledTargets destinations, which take longer to collect.
 	if s.Kind == store.ScopeTenant {
-		window *= 3
+		window = tenantRefusalWindow
 	}
 	if call.Ended.Sub(t.refusals.since) > window {
 		t.refusals = evidence{}
@@ -249,6 +252,7 @@ const (
 	fewRefused = 8
 	// accelerateAfter is about two cycles without a refusal, which suggests that capacity has become free.
 	accelerateAfter = 10 * time.Second
+	acceleration    = 4 // how many times faster the rate then grows
 	// forgetAfter is how long after the last decrease the rate starts to double. After twice as long, the limit is lifted.
 	forgetAfter = 30 * time.Second
 )
@@ -283,7 +287,7 @@ func (r *adaptiveRate) recordAccepted(now time.Time) {
 	case calm > forgetAfter, r.slowStart:
 		r.step = r.rate
 	case calm > accelerateAfter:
-		r.step = r.rate * 4 * increaseFraction
+		r.step = r.rate * acceleration * increaseFraction
 	}
 
 	r.rate += r.step * passed.Seconds()

@@ -124,13 +124,16 @@ func (c Check) keepSplitDigests(ctx context.Context, tx pgx.Tx, open []*window) 
 
 func isHigh(j *presend.Job) bool { return j.Priority == store.HighPriority }
 
+// The grace period is one part in graceShare of a limit's window, which is 72 minutes for a day.
+const graceShare = 20
+
 // graceOf returns how long items wait for a limit that would drop them. Under one digest a day, yesterday's digest still
 // counts for a moment when today's quiet hours end, or for an hour after the clocks change.
 func graceOf(q *ratelimit.Quota) time.Duration {
 	var grace time.Duration
 	for _, l := range q.Limits {
-		if l.Drop && (grace == 0 || l.Window/20 < grace) {
-			grace = l.Window / 20
+		if l.Drop && (grace == 0 || l.Window/graceShare < grace) {
+			grace = l.Window / graceShare
 		}
 	}
 	return grace

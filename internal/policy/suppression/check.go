@@ -83,7 +83,8 @@ func (c Check) warnOfTenantless(j *presend.Job, found *batchLookup, addresses []
 
 	for _, address := range addresses {
 		for _, e := range found.entries[address] {
-			if e.Tenant != "" || e.AllTenants || e.JobID != uuid.Nil || e.Provider == store.FromPreference {
+			causedByJobOrUser := e.JobID != uuid.Nil || e.Provider == store.FromPreference
+			if e.Tenant != "" || e.AllTenants || causedByJobOrUser {
 				continue
 			}
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/notifyq/notifyq/internal/store"
@@ -74,7 +73,7 @@ func QuotasUsed(ctx context.Context, s *store.Store, pool *pgxpool.Pool, limits 
 	for key, use := range state.Quotas {
 		units := func(p Period) int64 { return p.Sent + p.Reserved + use.IdleSince(p.firstDay) }
 		periods := newQuota(use, state.Now, &store.QuotaChanges{}).periods
-		used[key] = Used{ThisMonth: units(periods[0]), Today: units(periods[1])}
+		used[key] = Used{ThisMonth: units(periods[monthPeriod]), Today: units(periods[dayPeriod])}
 	}
 	return used, nil
 }
@@ -113,24 +112,4 @@ func fullQuotas(state *store.TenantState) []store.FullQuota {
 		}
 	}
 	return full
-}
-
-// saturated reports whether the rate has recently refused jobs. It allows for the time that a worker needs to try again.
-func (b *bucket) saturated(now time.Time) bool {
-	if b.Rate <= 0 {
-		return false
-	}
-
-	recently := now.Add(-maxRetryDelay)
-	wasEmpty := b.Tokens < 1 && b.availableAt(1).After(recently)
-	return wasEmpty || b.RetryAt.After(recently)
-}
-
-func (q *quota) blocksAll(high bool) bool {
-	for _, r := range q.reserved {
-		if r.High == high && q.awaitsRetry(r) {
-			return false
-		}
-	}
-	return q.fullPeriod(uuid.Nil, high) != nil
 }

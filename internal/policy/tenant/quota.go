@@ -53,6 +53,12 @@ func (p *Period) units(r *store.QuotaReservation) int64 {
 	return 1 + r.Copies
 }
 
+// The indexes of quota.periods.
+const (
+	monthPeriod = iota
+	dayPeriod
+)
+
 // quota applies one channel's quota at one instant.
 type quota struct {
 	now             time.Time
@@ -96,7 +102,7 @@ func newQuota(use *store.QuotaUse, now time.Time, changes *store.QuotaChanges) *
 	}
 
 	for _, r := range use.Reservations {
-		if q.periods[0].counts(&r) {
+		if q.periods[monthPeriod].counts(&r) {
 			q.putReservation(&r)
 			continue
 		}
@@ -299,4 +305,14 @@ func (q *quota) promote(changes *store.QuotaChanges) {
 	if len(p.Jobs) > 0 {
 		changes.Promote = append(changes.Promote, p)
 	}
+}
+
+// blocksAll reports whether the quota lets no HIGH job start or, if high is false, no other job.
+func (q *quota) blocksAll(high bool) bool {
+	for _, r := range q.reserved {
+		if r.High == high && q.awaitsRetry(r) {
+			return false
+		}
+	}
+	return q.fullPeriod(uuid.Nil, high) != nil
 }

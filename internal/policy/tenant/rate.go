@@ -107,3 +107,14 @@ func latest(a, b time.Time) time.Time {
 	}
 	return b
 }
+
+// saturated reports whether the rate has recently refused jobs. It allows for the time that a worker needs to try again.
+func (b *bucket) saturated(now time.Time) bool {
+	if b.Rate <= 0 {
+		return false
+	}
+
+	recently := now.Add(-maxRetryDelay)
+	wasEmpty := b.Tokens < 1 && b.availableAt(1).After(recently)
+	return wasEmpty || b.RetryAt.After(recently)
+}
