@@ -67,7 +67,7 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 
 	for i, result := range results {
 		items[i] = emailapi.Item{Status: http.StatusUnprocessableEntity, Body: result}
-		if _, code := read(nil, result); code == "" || code == "0" {
+		if _, code := read(nil, result); code == "" || code == codeAccepted {
 			items[i].Status = http.StatusOK
 		}
 	}

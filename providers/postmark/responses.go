@@ -137,6 +137,13 @@ var responses = vendorapi.Responses{
 	vendorapi.NoHTTP,
 }
 
+// Values of Postmark's ErrorCode.
+const (
+	codeAccepted          = "0"
+	codeInvalidRequest    = "300"
+	codeInactiveRecipient = "406"
+)
+
 var senderMessage = regexp.MustCompile(`(?i)^(invalid|error parsing|the) ['"]?from\b`)
 
 // read distinguishes an invalid sender from the other validation errors, which share code 300.
@@ -149,7 +156,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	_ = json.Unmarshal(body, &found)
 
 	code = found.ErrorCode.String()
-	if code == "300" && senderMessage.MatchString(found.Message) {
+	if code == codeInvalidRequest && senderMessage.MatchString(found.Message) {
 		code += ".Sender"
 	}
 	return found.MessageID, code
@@ -161,7 +168,7 @@ func checkInactive(body []byte, m *email.Message) error {
 	if emailapi.Mentions(inactive, m.To.Email) {
 		err := errors.New("postmark: the recipient is inactive; only the active cc and bcc addresses got the email")
 		err = notifyq.Suppress(vendorapi.MayBeOptOut(err), notifyq.SuppressionBounce)
-		return notifyq.WithCode(err, "406")
+		return notifyq.WithCode(err, codeInactiveRecipient)
 	}
 
 	for _, address := range m.Recipients()[1:] {

@@ -205,9 +205,10 @@ func read(_ http.Header, body []byte) (id, code string) {
 		return nil
 	})
 	isJSON := err == nil
+	confirmedByID := id != "" && code == "" && !refused
 
 	switch {
-	case ok, id != "" && code == "" && !refused:
+	case ok, confirmedByID:
 		return id, accepted
 	case refused && code != "":
 		return "", code

@@ -44,7 +44,8 @@ func (c *conn) announcedMailMax() int {
 
 // limitMails lowers the connection's limit to n, if n is positive.
 func (c *conn) limitMails(n int) {
-	if n > 0 && (c.maxMails == 0 || n < c.maxMails) {
+	isStricter := c.maxMails == 0 || n < c.maxMails
+	if n > 0 && isStricter {
 		c.maxMails = n
 	}
 }

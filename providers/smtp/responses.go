@@ -309,7 +309,8 @@ func classify(reply *ReplyError, when moment, wait time.Duration) error {
 
 	// A stated delay overrides a row in which only the code suggests that the refusal is final.
 	stated := statedDelay(reply.Text, time.Now())
-	if row.outcome == permanent && row.moment == "" && stated > 0 {
+	permanentByCodeOnly := row.outcome == permanent && row.moment == ""
+	if permanentByCodeOnly && stated > 0 {
 		row.outcome = throttled
 	}
 

@@ -177,6 +177,13 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
+// Statuses of a message's part.
+const (
+	statusAccepted         = "0"
+	statusMissingParameter = "2"
+	statusInvalidParameter = "3"
+)
+
 // result has an entry for each part of a long message.
 type result struct {
 	Messages []struct {
@@ -210,7 +217,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	accepted := 0
 	for _, part := range found.Messages {
 		onlyID := part.Status == "" && part.ID != "" && part.Error == ""
-		if part.Status == "0" || onlyID {
+		if part.Status == statusAccepted || onlyID {
 			accepted++
 			continue
 		}
@@ -218,7 +225,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 		// The first refused part with a status gives the code.
 		if code == "" {
 			code = part.Status.String()
-			badParameter := code == "2" || code == "3"
+			badParameter := code == statusMissingParameter || code == statusInvalidParameter
 			if badParameter && namesSetting.MatchString(part.Error) {
 				code += ".setting"
 			}
@@ -229,7 +236,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	case 0:
 		return "", code
 	case len(found.Messages):
-		return found.Messages[0].ID, "0"
+		return found.Messages[0].ID, statusAccepted
 	default:
 		return "", partial
 	}

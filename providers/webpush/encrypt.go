@@ -20,6 +20,11 @@ const (
 
 	saltBytes = 16
 	authBytes = 16
+
+	// The lengths of the derived values (RFC 8291, 3.4).
+	keyMaterialBytes = 32
+	contentKeyBytes  = 16
+	nonceBytes       = 12
 )
 
 var errEncrypt = errors.New("cannot encrypt the message")
@@ -60,17 +65,17 @@ func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, own *ecdh.PrivateK
 
 // cipherOf derives the key and nonce from the shared secrets (RFC 8291, 3.4).
 func cipherOf(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, error) {
-	material, err := hkdf.Key(sha256.New, shared, auth, "WebPush: info\x00"+string(browser)+string(server), 32)
+	material, err := hkdf.Key(sha256.New, shared, auth, "WebPush: info\x00"+string(browser)+string(server), keyMaterialBytes)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	key, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: aes128gcm\x00", 16)
+	key, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: aes128gcm\x00", contentKeyBytes)
 	if err != nil {
 		return nil, nil, err
 	}
 
-	nonce, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: nonce\x00", 12)
+	nonce, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: nonce\x00", nonceBytes)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -14,6 +14,9 @@ import (
 // maxSharedIdle limits the idle connections of a Sender across all hosts.
 const maxSharedIdle = 1000
 
+// maxSharedIdlePerHost keeps one host from filling the pool.
+const maxSharedIdlePerHost = maxSharedIdle / 4
+
 // SenderConfig configures a [Sender]. The zero value is ready to use.
 type SenderConfig struct {
 	// AllowCIDRs lists the non-public ranges that every tenant may send requests to. The default is none.
@@ -49,7 +52,7 @@ func NewSender(cfg SenderConfig) (*Sender, error) {
 	shared.TLS = cfg.TLS
 	transport := newTransport(shared, newDialer(shared))
 	transport.MaxIdleConns = maxSharedIdle
-	transport.MaxIdleConnsPerHost = maxSharedIdle / 4
+	transport.MaxIdleConnsPerHost = maxSharedIdlePerHost
 
 	key := registration.Key{Name: "TENANT_WEBHOOK_ALLOW_CIDRS", Field: "SenderConfig.AllowCIDRs"}
 	allowed := registration.Unordered(key, cfg.AllowCIDRs...)

@@ -34,7 +34,8 @@ func Parse(raw json.RawMessage, vendor string) (Payload, error) {
 		own = p.WebPush
 	}
 
-	if p.Title == "" && p.Body == "" && len(p.Data) == 0 && own == nil {
+	hasText := p.Title != "" || p.Body != ""
+	if !hasText && len(p.Data) == 0 && own == nil {
 		return Payload{}, payload.Invalid("body", "is required")
 	}
 	return Payload{p}, nil

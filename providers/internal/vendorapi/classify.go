@@ -31,14 +31,17 @@ var accountResponses = Responses{
 
 // Match returns the row that applies to a response with the given status, message ID and error code.
 func (a *API) Match(status int, id, code string, d notifyq.Delivery, now time.Time) Response {
-	if status/100 == 2 && id != "" && code == "" {
+	// A message ID without an error code is a success, even if the table's row expects a code such as "0".
+	confirmedByID := status/100 == 2 && id != "" && code == ""
+	if confirmedByID {
 		if i := slices.IndexFunc(a.Responses, func(r Response) bool { return r.Outcome == Accepted }); i >= 0 {
 			return a.Responses[i]
 		}
 	}
 
 	row := a.Responses[a.Responses.Row(status, code, d, now)]
-	if row.Outcome == Permanent && row.Codes == "" {
+	isCatchAll := row.Outcome == Permanent && row.Codes == ""
+	if isCatchAll {
 		if i := accountResponses.Row(status, code, d, now); i >= 0 {
 			row = accountResponses[i]
 			row.Scope = a.HostScope

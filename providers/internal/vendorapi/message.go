@@ -25,6 +25,12 @@ const (
 	minSecretSegmentBytes = 16
 	// maxUnspacedBytes is the length above which a payload's string without spaces is treated as an attachment.
 	maxUnspacedBytes = 4 << 10
+	// minSecretBytes is the length of the shortest word that is treated as a credential.
+	minSecretBytes = 4
+
+	// minQuotedBytes is the length of the shortest value of a notification that is searched for in a message.
+	minQuotedBytes = 3
+
 	// hidden replaces redacted text.
 	hidden = "…"
 )
@@ -93,7 +99,8 @@ func secretsOf(req *http.Request) []string {
 	var words []string
 	text := strings.ToLower(strings.Join(all, " "))
 	for word := range strings.FieldsSeq(text) {
-		if len(word) > 3 && word != "basic" && word != "bearer" {
+		isAuthScheme := word == "basic" || word == "bearer"
+		if len(word) >= minSecretBytes && !isAuthScheme {
 			words = append(words, word)
 		}
 	}
@@ -205,7 +212,7 @@ func containsAny(word string, texts []string) bool {
 // markQuoted marks the words that quote text: the whole of it, two consecutive words, or a number such as a PIN.
 func markQuoted(marks []bool, words []string, text string) {
 	text = strings.ToLower(strings.Join(strings.Fields(text), " "))
-	if len(text) < 3 {
+	if len(text) < minQuotedBytes {
 		return
 	}
 
