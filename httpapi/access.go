@@ -75,7 +75,8 @@ func (a *apiHandler) requiresAllTenants(rt *route.Route) bool {
 
 // visibleUser returns the ID of a stored user, or "" if the caller could not list that user.
 func visibleUser(c *route.Call, tenant, id string) string {
-	if c.ListsUsers && (c.ActsForTenants || tenant == c.Tenant) {
+	mayAccessTenant := c.ActsForTenants || tenant == c.Tenant
+	if c.ListsUsers && mayAccessTenant {
 		return id
 	}
 	return ""
@@ -208,7 +209,8 @@ func validName(name string, maxBytes int) bool {
 
 // changes reports whether the route is an operator action.
 func changes(rt *route.Route) bool {
-	return (rt.Scope == auth.ScopeOperate || rt.Scope == auth.ScopeTenants) && rt.Op.Method != http.MethodGet
+	needsOperator := rt.Scope == auth.ScopeOperate || rt.Scope == auth.ScopeTenants
+	return needsOperator && rt.Op.Method != http.MethodGet
 }
 
 // requiresReason reports whether this server refuses the route's requests without a reason.

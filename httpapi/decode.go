@@ -188,6 +188,7 @@ func didYouMean(name string, known []string) string {
 	const (
 		maxNameBytes = 64
 		maxTypos     = 2
+		bytesPerTypo = 3 // short names allow fewer typos
 	)
 
 	name = name[:min(len(name), maxNameBytes)]
@@ -195,7 +196,7 @@ func didYouMean(name string, known []string) string {
 	name = strings.ToLower(name)
 
 	best := synonyms[name]
-	bestDistance := min(maxTypos, len(name)/3) + 1
+	bestDistance := min(maxTypos, len(name)/bytesPerTypo) + 1
 	for _, candidate := range known {
 		if distance := suggest.Distance(name, strings.ToLower(candidate)); distance < bestDistance {
 			best = candidate

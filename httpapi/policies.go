@@ -419,7 +419,8 @@ func (d *decoder) categoryLimit(field string, object []byte, l *api.CategoryLimi
 	const maxWindowSeconds = 31 * 24 * 60 * 60
 	faults := len(d.broken)
 	d.object(field, field+".", object, reflect.ValueOf(l).Elem())
-	if len(d.broken) == faults && (l.WindowSeconds <= 0 || l.WindowSeconds > maxWindowSeconds) {
+	windowOutOfRange := l.WindowSeconds <= 0 || l.WindowSeconds > maxWindowSeconds
+	if len(d.broken) == faults && windowOutOfRange {
 		d.fault(field+".windowSeconds", "must be between 1 and 2,678,400 (31 days)")
 	}
 }

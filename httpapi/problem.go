@@ -217,7 +217,8 @@ func fieldError(e *notifyq.InvalidError) httpserver.FieldError {
 // jsonFieldName translates the name of a library field. For example, Fallback.After becomes fallback.afterSeconds.
 func jsonFieldName(field string) string {
 	object, member, _ := strings.Cut(field, ".")
-	if member != "" && (object == "Fallback" || object == "Digest") {
+	isNestedObject := object == "Fallback" || object == "Digest"
+	if member != "" && isNestedObject {
 		return strings.ToLower(object) + "." + jsonFieldName(member)
 	}
 

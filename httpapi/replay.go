@@ -19,6 +19,9 @@ import (
 const exampleEvent = `{"eventId":"019b7ca9-8c88-8000-8000-0123456789ab","jobId":"019b7ca9-8c88-7abc-8000-0123456789ab","status":"SENT",` +
 	`"attemptCount":1,"timestamp":"2026-01-02T03:04:05.678Z"}`
 
+// replayMemoryDivisor limits a replay's body to a fraction of the memory, because parsing needs several times its size.
+const replayMemoryDivisor = 16
+
 func (a *apiHandler) replayRoutes() []route.Route {
 	return []route.Route{{
 		Op: huma.Operation{
@@ -38,7 +41,7 @@ func (a *apiHandler) replayRoutes() []route.Route {
 			reasonParameter(),
 		},
 		Body:         &route.Body{File: route.PlainText, Example: exampleEvent},
-		MaxBodyBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/16), // parsing multiplies it
+		MaxBodyBytes: min(maxCSVBytes, a.cfg.MaxMemoryBytes/replayMemoryDivisor),
 		Successes:    route.OK[api.ReplayedHistory]("What was applied"),
 		Serve:        replayHistory,
 	}}
