@@ -94,14 +94,14 @@ var _ notifyq.Provider = (*Provider)(nil)
 var (
 	idForm    = regexp.MustCompile(`^[A-Z0-9]{10}$`)
 	topicForm = lazyregexp.New(`^[A-Za-z0-9.-]{1,255}$`)
-	// deviceForm allows any length, as Apple does.
+	// deviceForm does not require one exact length, because Apple's tokens may vary in length.
 	deviceForm = lazyregexp.New(`^[0-9a-fA-F]{16,200}$`)
 )
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("apns", responses, read)
+	api := vendorapi.New("apns", responses, parseResponse)
 	api.InvalidSince = invalidSince
 	api.UseTransport(cfg.Transport)
 
@@ -127,9 +127,9 @@ func New(cfg Config) (*Provider, error) {
 	}
 
 	cfg.Key = ""
-	tokens := &tokens{key: key, keyID: cfg.KeyID, teamID: cfg.TeamID}
+	tokens := &tokenCache{key: key, keyID: cfg.KeyID, teamID: cfg.TeamID}
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-		return cfg.request(ctx, d, tokens)
+		return cfg.buildRequest(ctx, d, tokens)
 	}
 	return &Provider{api: api}, nil
 }
@@ -137,7 +137,7 @@ func New(cfg Config) (*Provider, error) {
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value. Check applies the 4,096-byte limit even though VoIP payloads may have 5,120 bytes.
 func Check(payload json.RawMessage) error {
-	_, err := Config{}.message(notifyq.Delivery{Payload: payload})
+	_, err := Config{}.buildMessage(notifyq.Delivery{Payload: payload})
 	return err
 }
 
@@ -157,31 +157,31 @@ func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections
 
 type message struct {
 	push.Payload
-	body json.RawMessage
-	kind string
+	body     json.RawMessage
+	pushType string
 }
 
-func (c Config) message(d notifyq.Delivery) (message, error) {
-	p, err := push.Parse(d.Payload, "apns")
+func (c Config) buildMessage(delivery notifyq.Delivery) (message, error) {
+	parsed, err := push.Parse(delivery.Payload, "apns")
 	if err != nil {
 		return message{}, err
 	}
 
-	body := p.DataWith(d.Key.String())
+	body := parsed.DataWith(delivery.Key.String())
 	if _, taken := body["aps"]; taken {
 		return message{}, payload.Invalid("data", "must not have the member aps")
 	}
 
 	body["aps"] = map[string]any{}
-	if shown := p.Shown(); len(shown) > 0 {
+	if shown := parsed.Shown(); len(shown) > 0 {
 		body["aps"] = map[string]any{"alert": shown}
 	}
 
 	// The payload's own members may replace anything but the delivery key.
-	if err := payload.Merge(body, "apns", p.APNs); err != nil {
+	if err := payload.Merge(body, "apns", parsed.APNs); err != nil {
 		return message{}, err
 	}
-	body[push.Key] = d.Key.String()
+	body[push.Key] = delivery.Key.String()
 
 	aps, ok := body["aps"].(map[string]any)
 	if !ok {
@@ -206,7 +206,7 @@ func (c Config) message(d notifyq.Delivery) (message, error) {
 		return message{}, payload.Invalid("", fmt.Sprintf("must be at most %d bytes for Apple", maxBytes))
 	}
 
-	return message{Payload: p, body: encoded, kind: kind}, nil
+	return message{Payload: parsed, body: encoded, pushType: kind}, nil
 }
 
 func (c Config) pushType(aps map[string]any) string {
@@ -221,50 +221,50 @@ func (c Config) pushType(aps map[string]any) string {
 	return Alert
 }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery, t *tokens) (*http.Request, error) {
-	if !deviceForm.MatchString(d.Recipient) {
+func (c Config) buildRequest(ctx context.Context, delivery notifyq.Delivery, tokens *tokenCache) (*http.Request, error) {
+	if !deviceForm.MatchString(delivery.Recipient) {
 		return nil, errors.New("recipient must be a device token in hexadecimal")
 	}
 
-	m, err := c.message(d)
+	msg, err := c.buildMessage(delivery)
 	if err != nil {
 		return nil, err
 	}
 
 	now := time.Now()
-	token, err := t.get(now)
+	token, err := tokens.get(now)
 	if err != nil {
 		return nil, err
 	}
 
-	req, err := vendorapi.PostJSON(ctx, c.URL+"/3/device/"+d.Recipient, m.body)
+	req, err := vendorapi.PostJSON(ctx, c.URL+"/3/device/"+delivery.Recipient, msg.body)
 	if err != nil {
 		return nil, err
 	}
 
 	req.Header.Set("authorization", "bearer "+token)
 	req.Header.Set("apns-topic", c.Topic)
-	req.Header.Set("apns-push-type", m.kind)
-	req.Header.Set("apns-id", d.Key.String())
-	req.Header.Set("apns-collapse-id", m.Collapse(d.Key.String()))
+	req.Header.Set("apns-push-type", msg.pushType)
+	req.Header.Set("apns-id", delivery.Key.String())
+	req.Header.Set("apns-collapse-id", msg.Collapse(delivery.Key.String()))
 
-	priority := push.UrgencyOf(d.Priority).APNs
+	priority := push.UrgencyOf(delivery.Priority).APNs
 	switch {
-	case m.kind == Background:
+	case msg.pushType == Background:
 		req.Header.Set("apns-priority", "5") // required for background pushes
-	case m.kind == Alert && priority != "":
+	case msg.pushType == Alert && priority != "":
 		req.Header.Set("apns-priority", priority)
 	}
 
-	if ttl, ok := m.Lifetime(d); ok {
+	if ttl, ok := msg.Lifetime(delivery); ok {
 		req.Header.Set("apns-expiration", push.Expiration(ttl, now))
 	}
 	return req, nil
 }
 
-func read(header http.Header, body []byte) (id, code string) {
+func parseResponse(header http.Header, body []byte) (id, code string) {
 	var found struct{ Reason string }
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 	return header.Get("apns-id"), found.Reason
 }
 
@@ -287,36 +287,36 @@ const (
 	backdateBy = 5 * time.Minute
 )
 
-// tokens gives all workers the same token without coordination: the issue time is rounded and the signature is
+// tokenCache gives all workers the same token without coordination: the issue time is rounded and the signature is
 // deterministic.
-type tokens struct {
+type tokenCache struct {
 	key    *ecdsa.PrivateKey
 	keyID  string
 	teamID string
 
-	mu    sync.Mutex
-	since time.Time
-	last  string
+	mu       sync.Mutex
+	issuedAt time.Time
+	token    string
 }
 
-func (t *tokens) get(now time.Time) (string, error) {
-	since := now.Add(-backdateBy).Truncate(renewEvery)
+func (t *tokenCache) get(now time.Time) (string, error) {
+	issuedAt := now.Add(-backdateBy).Truncate(renewEvery)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if since.Equal(t.since) {
-		return t.last, nil
+	if issuedAt.Equal(t.issuedAt) {
+		return t.token, nil
 	}
 
 	header := map[string]any{"alg": "ES256", "kid": t.keyID}
-	claims := map[string]any{"iss": t.teamID, "iat": since.Unix()}
+	claims := map[string]any{"iss": t.teamID, "iat": issuedAt.Unix()}
 	token, err := es256.Token(t.key, header, claims)
 	if err != nil {
 		return "", notifyq.Misconfigured(err)
 	}
 
-	t.since = since
-	t.last = token
+	t.issuedAt = issuedAt
+	t.token = token
 	return token, nil
 }

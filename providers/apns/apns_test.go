@@ -77,7 +77,7 @@ func TestContract(t *testing.T) {
 func TestResponses(t *testing.T) {
 	t.Parallel()
 	failed := func(reason string) string { return `{"reason":"` + reason + `"}` }
-	vendortest.Responses(t, vendorapi.New("apns", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("apns", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Header: http.Header{"Apns-Id": {"eabeae54-14a8-11e5-b60b-1697f925ec7b"}}, Outcome: vendorapi.Accepted, Want: "eabeae54-14a8-11e5-b60b-1697f925ec7b"},
 		{Status: 410, Body: `{"reason":"Unregistered","timestamp":1454948015990}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "410 Gone: Unregistered"},
 		{Status: 410, Body: failed("ExpiredToken"), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "410 Gone: ExpiredToken"},
@@ -215,7 +215,7 @@ func TestTokenIsSharedAndRenewed(t *testing.T) {
 	t.Parallel()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
-	one, other := &tokens{key: key, keyID: "K", teamID: "T"}, &tokens{key: key, keyID: "K", teamID: "T"}
+	one, other := &tokenCache{key: key, keyID: "K", teamID: "T"}, &tokenCache{key: key, keyID: "K", teamID: "T"}
 	made := map[string]bool{}
 	begin := time.Date(2026, 12, 20, 0, 0, 0, 0, time.UTC)
 	for minute := range 24 * 60 {
@@ -265,7 +265,7 @@ func TestSizes(t *testing.T) {
 	t.Parallel()
 	for size, types := range map[int][]string{3900: {Alert, VoIP}, 4900: {VoIP}, 5200: nil} {
 		for _, kind := range []string{Alert, VoIP} {
-			_, err := Config{Type: kind}.message(notification(strings.Repeat("a", size)))
+			_, err := Config{Type: kind}.buildMessage(notification(strings.Repeat("a", size)))
 			require.Equal(t, strings.Contains(strings.Join(types, " "), kind), err == nil, "%d %s: %v", size, kind, err)
 		}
 	}

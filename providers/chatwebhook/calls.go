@@ -18,19 +18,19 @@ const (
 
 var errBusy = errors.New(name + ": the webhook has not yet responded to earlier messages")
 
-// calls limits the concurrent requests to each webhook.
-type calls struct {
+// callLimiter limits the concurrent requests to each webhook.
+type callLimiter struct {
 	mu    sync.Mutex
 	byURL map[string]*webhookCalls
 }
 
 type webhookCalls struct {
-	running chan struct{}
-	users   int // the calls that run or wait
+	running  chan struct{}
+	refCount int // the calls that run or wait
 }
 
-// begin waits for a call's turn. The caller must call end, unless there is an error.
-func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
+// acquire waits for a call's turn. The caller must call end, unless there is an error.
+func (c *callLimiter) acquire(ctx context.Context, url string) (end func(), err error) {
 	hook := c.join(url)
 
 	select {
@@ -51,7 +51,7 @@ func (c *calls) begin(ctx context.Context, url string) (end func(), err error) {
 }
 
 // join returns a webhook's entry, which exists until its last user leaves.
-func (c *calls) join(url string) *webhookCalls {
+func (c *callLimiter) join(url string) *webhookCalls {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -61,16 +61,16 @@ func (c *calls) join(url string) *webhookCalls {
 		c.byURL[url] = hook
 	}
 
-	hook.users++
+	hook.refCount++
 	return hook
 }
 
-func (c *calls) leave(url string, hook *webhookCalls) {
+func (c *callLimiter) leave(url string, hook *webhookCalls) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	hook.users--
-	if hook.users == 0 {
+	hook.refCount--
+	if hook.refCount == 0 {
 		delete(c.byURL, url)
 	}
 }

@@ -65,14 +65,14 @@ type Config struct {
 // Provider posts messages. It is safe for concurrent use.
 type Provider struct {
 	api   *vendorapi.API
-	calls calls
+	calls callLimiter
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a *notifyq.InvalidError.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New(name, responses, read)
+	api := vendorapi.New(name, responses, parseResponse)
 	api.WaitInBody = retryAfter
 
 	isKnownChat := func(host string) bool { return chathook.OfHost(host) != chathook.Other }
@@ -84,11 +84,11 @@ func New(cfg Config) (*Provider, error) {
 	api.Build = func(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
 		return buildRequest(ctx, d, guard)
 	}
-	return &Provider{api: api, calls: calls{byURL: map[string]*webhookCalls{}}}, nil
+	return &Provider{api: api, calls: callLimiter{byURL: map[string]*webhookCalls{}}}, nil
 }
 
 func buildRequest(ctx context.Context, d notifyq.Delivery, guard httpclient.Guard) (*http.Request, error) {
-	m, err := parse(d.Payload)
+	m, err := parseMessage(d.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func buildRequest(ctx context.Context, d notifyq.Delivery, guard httpclient.Guar
 		return nil, fmt.Errorf("the webhook's URL %s", rule)
 	}
 
-	req, err := m.request(ctx, target)
+	req, err := m.buildRequest(ctx, target)
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func buildRequest(ctx context.Context, d notifyq.Delivery, guard httpclient.Guar
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the rule but
 // omits the value. It accepts private addresses, because it does not know Config.AllowCIDRs.
 func Check(payload json.RawMessage) error {
-	_, err := parse(payload)
+	_, err := parseMessage(payload)
 	return err
 }
 
@@ -128,9 +128,10 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 }
 
 func (p *Provider) post(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	if ctx.Err() == nil && strictjson.Valid(d.Payload) { // otherwise the API reports the error
+	// A cancelled context or an invalid payload does not wait for its turn. DeliverMessage reports those errors.
+	if ctx.Err() == nil && strictjson.Valid(d.Payload) {
 		url := chathook.URL(strictjson.Member(d.Payload, "subscription"))
-		end, err := p.calls.begin(ctx, url)
+		end, err := p.calls.acquire(ctx, url)
 		if err != nil {
 			return notifyq.Receipt{}, err
 		}

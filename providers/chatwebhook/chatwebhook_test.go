@@ -113,7 +113,7 @@ func TestResponses(t *testing.T) {
 			all[i].Scope = notifyq.ScopeRecipient
 		}
 	}
-	vendortest.Responses(t, vendorapi.New(name, responses, read), open, notification("Hi"), all)
+	vendortest.Responses(t, vendorapi.New(name, responses, parseResponse), open, notification("Hi"), all)
 	vendortest.Documented(t, "chatwebhook.md", "Chat", responses)
 }
 
@@ -171,7 +171,7 @@ func TestTeamsGetsACardInEveryCloud(t *testing.T) {
 		"api.gov.powerplatform.microsoft.us", "api.high.powerplatform.microsoft.us", "api.appsplatform.us",
 		"api.powerplatform.partner.microsoftonline.cn", "logic.azure.us",
 	} {
-		m, err := parse(withHook([]byte(`{"text":"Hi"}`), "https://a.environment."+domain+"/invoke"))
+		m, err := parseMessage(withHook([]byte(`{"text":"Hi"}`), "https://a.environment."+domain+"/invoke"))
 		require.NoError(t, err)
 		require.Contains(t, m.body, "attachments", domain)
 	}
@@ -232,10 +232,10 @@ func FuzzPayloadsAndResponses(f *testing.F) {
 	f.Add(withHook([]byte(`{"text":"Hi","chatwebhook":{"a":null}}`), discordHook), []byte(`{"code":10015,"retry_after":1e300}`))
 	f.Add([]byte(`{"subscription":{"url":"\u0000"}}`), []byte(`{"error":{"code":"`+notifyqtest.Canary+`"},"id":1}`))
 	f.Fuzz(func(t *testing.T, payload, response []byte) {
-		if m, err := parse(payload); err == nil {
+		if m, err := parseMessage(payload); err == nil {
 			require.NotEmpty(t, m.body)
 		}
-		id, code := read(nil, response)
+		id, code := parseResponse(nil, response)
 		require.NotContains(t, id+code, notifyqtest.Canary)
 		require.GreaterOrEqual(t, retryAfter(response), time.Duration(0))
 	})

@@ -25,7 +25,7 @@ type message struct {
 	body    object
 }
 
-func parse(raw json.RawMessage) (message, error) {
+func parseMessage(raw json.RawMessage) (message, error) {
 	given := map[string]json.RawMessage{}
 	err := payload.EachMember(raw, func(name string, value json.RawMessage) error {
 		given[name] = value
@@ -52,6 +52,7 @@ func parse(raw json.RawMessage) (message, error) {
 		}
 	}
 
+	// The payload's "slack" member overrides the default body, and its "chatwebhook" member overrides both.
 	body := bodyOf(service, text)
 	if service == chathook.Slack || service == chathook.Other {
 		if err := payload.Merge(body, "slack", given["slack"]); err != nil {
@@ -94,7 +95,7 @@ func bodyOf(service chathook.Service, text string) object {
 	return object{"text": text}
 }
 
-func (m message) request(ctx context.Context, target *url.URL) (*http.Request, error) {
+func (m message) buildRequest(ctx context.Context, target *url.URL) (*http.Request, error) {
 	if m.service == chathook.Discord {
 		// Other programs' instructions add these suffixes, with which Discord would expect another format.
 		for _, suffix := range []string{"/", "/slack", "/github"} {

@@ -15,26 +15,26 @@ import (
 )
 
 const (
-	discord = "[Discord](https://discord.com/developers/docs/topics/opcodes-and-status-codes)"
-	slack   = "[Slack](https://docs.slack.dev/messaging/sending-messages-using-incoming-webhooks)"
+	discordDocs = "[Discord](https://discord.com/developers/docs/topics/opcodes-and-status-codes)"
+	slackDocs   = "[Slack](https://docs.slack.dev/messaging/sending-messages-using-incoming-webhooks)"
 
-	// failed is the code of a 2xx whose body says that the request did not succeed.
-	failed = "failed"
-	// deleted has the codes of Discord, Slack and Teams for a webhook that no longer exists.
-	deleted  = "10015, no_service, WorkflowNotFound"
-	disabled = "no_active_hooks, WorkflowTriggerIsNotEnabled"
+	// codeFailed is the code of a 2xx whose body says that the request did not succeed.
+	codeFailed = "failed"
+	// deletedCodes has the codes of Discord, Slack and Teams for a webhook that no longer exists.
+	deletedCodes  = "10015, no_service, WorkflowNotFound"
+	disabledCodes = "no_active_hooks, WorkflowTriggerIsNotEnabled"
 
 	maxDiscordCode    = 999_999
 	maxSlackCodeBytes = 64
 )
 
-var dead = vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid}
+var suppressAsInvalid = vendorapi.Suppress{vendorapi.AnyCode: notifyq.SuppressionInvalid}
 
 // responses is matched in order; the first matching row applies. docs/providers/chatwebhook.md shows the same table.
-var responses = forOneWebhook(vendorapi.Responses{
+var responses = withRecipientScope(vendorapi.Responses{
 	{
 		Status:  "2xx",
-		Codes:   failed,
+		Codes:   codeFailed,
 		Outcome: vendorapi.Permanent,
 		Why:     "`success` or `ok` is false",
 		Source:  "Rocket.Chat",
@@ -47,20 +47,20 @@ var responses = forOneWebhook(vendorapi.Responses{
 	},
 	{
 		Status:   "404",
-		Codes:    deleted,
+		Codes:    deletedCodes,
 		Outcome:  vendorapi.Permanent,
-		Suppress: dead,
+		Suppress: suppressAsInvalid,
 		Why:      "deleted; suppresses the webhook",
-		Source:   discord + "; " + slack,
+		Source:   discordDocs + "; " + slackDocs,
 	},
 	{
 		Status:   "410",
 		Outcome:  vendorapi.Permanent,
-		Suppress: dead,
+		Suppress: suppressAsInvalid,
 		Why:      "gone or archived; suppresses the webhook",
 		Source:   "RFC 9110, 15.5.11",
 	},
-	{Status: "4xx", Codes: disabled, Outcome: vendorapi.Misconfigured, Why: "turned off", Source: slack},
+	{Status: "4xx", Codes: disabledCodes, Outcome: vendorapi.Misconfigured, Why: "turned off", Source: slackDocs},
 	{
 		Status:  "3xx, 401, 402, 403, 404, 405, 407",
 		Outcome: vendorapi.Misconfigured,
@@ -74,7 +74,7 @@ var responses = forOneWebhook(vendorapi.Responses{
 		Codes:   "220001",
 		Outcome: vendorapi.Permanent,
 		Why:     "a forum needs `thread_name` in `chatwebhook`",
-		Source:  discord,
+		Source:  discordDocs,
 	},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid message", Source: "RFC 9110, 15.5"},
 	{Status: "503", Outcome: vendorapi.ServerError, Why: "unavailable", Source: "RFC 9110, 15.6.4"},
@@ -86,7 +86,7 @@ var responses = forOneWebhook(vendorapi.Responses{
 	},
 })
 
-func forOneWebhook(table vendorapi.Responses) vendorapi.Responses {
+func withRecipientScope(table vendorapi.Responses) vendorapi.Responses {
 	for i := range table {
 		table[i].Scope = notifyq.ScopeRecipient
 	}
@@ -94,13 +94,13 @@ func forOneWebhook(table vendorapi.Responses) vendorapi.Responses {
 }
 
 var (
-	knownCodes = strings.Split(deleted+", "+disabled+", invalid_payload, invalid_blocks, invalid_token, no_text, action_prohibited, "+
+	knownCodes = strings.Split(deletedCodes+", "+disabledCodes+", invalid_payload, invalid_blocks, invalid_token, no_text, action_prohibited, "+
 		"channel_is_archived, channel_not_found, team_disabled, no_team", ", ")
 	snowflake = lazyregexp.New(`^[0-9]{17,20}$`)
 )
 
-// read recognizes only known codes and numbers, so that a response cannot write text, such as its URL, into the job.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse recognizes only known codes and numbers, so that a response cannot write text, such as its URL, into the job.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		ID      string
 		Code    int                   // Discord
@@ -119,7 +119,7 @@ func read(_ http.Header, body []byte) (id, code string) {
 	case slices.Contains(knownCodes, found.Error.Code):
 		return "", found.Error.Code
 	case found.OK != nil && !*found.OK, found.Success != nil && !*found.Success:
-		return "", failed
+		return "", codeFailed
 	case found.Code > 0 && found.Code <= maxDiscordCode:
 		return "", strconv.Itoa(found.Code)
 	case snowflake.MatchString(found.ID):
@@ -134,7 +134,7 @@ func retryAfter(body []byte) time.Duration {
 	var found struct {
 		Seconds float64 `json:"retry_after"`
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	const maxDelay = 24 * time.Hour
 	seconds := min(max(found.Seconds, 0), maxDelay.Seconds())

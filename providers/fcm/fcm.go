@@ -72,7 +72,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("fcm", responses, read)
+	api := vendorapi.New("fcm", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.Message = vendorapi.ErrorMessage
 
@@ -81,19 +81,19 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	grants, err := newGrants(api, cfg)
+	grants, err := newGrantCache(api, cfg)
 	if err != nil {
 		return nil, err
 	}
 
-	api.Build = sender{baseURL: baseURL, grants: grants}.request
+	api.Build = sender{baseURL: baseURL, grants: grants}.buildRequest
 	return &Provider{api: api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := message(notifyq.Delivery{Payload: payload})
+	_, err := buildMessage(notifyq.Delivery{Payload: payload})
 	return err
 }
 
@@ -116,8 +116,8 @@ type sender struct {
 	grants  *credentials.Cache[grant]
 }
 
-func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	m, err := message(d)
+func (s sender) buildRequest(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
+	m, err := buildMessage(d)
 	if err != nil {
 		return nil, err
 	}
@@ -140,54 +140,57 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-func message(d notifyq.Delivery) (map[string]any, error) {
-	p, err := push.Parse(d.Payload, "fcm")
+func buildMessage(delivery notifyq.Delivery) (map[string]any, error) {
+	parsed, err := push.Parse(delivery.Payload, "fcm")
 	if err != nil {
 		return nil, err
 	}
 
-	for name := range p.Data {
+	for name := range parsed.Data {
 		if isReservedKey(name) {
 			return nil, payload.Invalid("data", "must not use reserved keys: from, message_type, or keys beginning with google or gcm")
 		}
 	}
 
-	key := d.Key.String()
+	key := delivery.Key.String()
 	android := map[string]any{}
-	headers := map[string]any{"apns-collapse-id": p.Collapse(key)}
-	m := map[string]any{
-		"data":    p.DataWith(key),
+	headers := map[string]any{"apns-collapse-id": parsed.Collapse(key)}
+	msg := map[string]any{
+		"data":    parsed.DataWith(key),
 		"android": android,
 		"apns":    map[string]any{"headers": headers},
 	}
-	if shown := p.Shown(); len(shown) > 0 {
-		m["notification"] = shown
-		android["notification"] = map[string]any{"tag": p.Collapse(key)}
-	}
-	if p.CollapseID != "" { // FCM keeps four per device, too few for delivery keys
-		android["collapse_key"] = p.CollapseID
+	if shown := parsed.Shown(); len(shown) > 0 {
+		msg["notification"] = shown
+		android["notification"] = map[string]any{"tag": parsed.Collapse(key)}
 	}
 
-	if err := payload.Merge(m, "fcm", p.FCM); err != nil {
+	// The delivery key is not used as a collapse key, because FCM keeps only four collapse keys per device.
+	if parsed.CollapseID != "" {
+		android["collapse_key"] = parsed.CollapseID
+	}
+
+	if err := payload.Merge(msg, "fcm", parsed.FCM); err != nil {
 		return nil, err
 	}
-	addUrgency(m, p, d)
+	addUrgency(msg, parsed, delivery)
 
-	if m["topic"] != nil || m["condition"] != nil {
+	// The payload's fcm member may override anything except the recipient and the delivery key.
+	if msg["topic"] != nil || msg["condition"] != nil {
 		return nil, payload.Invalid("fcm", "must not have topic or condition: the recipient is a device")
 	}
 
-	data, ok := m["data"].(map[string]any)
+	data, ok := msg["data"].(map[string]any)
 	if !ok {
 		return nil, payload.Invalid("fcm", "must set data to an object or omit it")
 	}
 	data[push.Key] = key
-	m["token"] = d.Recipient
+	msg["token"] = delivery.Recipient
 
-	if size.FCMSize(m["notification"])+size.FCMSize(data) > size.FCMBytes {
+	if size.FCMSize(msg["notification"])+size.FCMSize(data) > size.FCMBytes {
 		return nil, payload.Invalid("", "must have at most 4,096 bytes of notification and data")
 	}
-	return m, nil
+	return msg, nil
 }
 
 func isReservedKey(name string) bool {
@@ -197,9 +200,9 @@ func isReservedKey(name string) bool {
 	return strings.HasPrefix(name, "google") || strings.HasPrefix(name, "gcm")
 }
 
-// read prefers FCM's error code to the generic Google API one.
-func read(_ http.Header, body []byte) (id, code string) {
-	var found struct {
+// parseResponse prefers FCM's error code to the generic Google API one.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
+	var response struct {
 		Name  string
 		Error struct {
 			Status  string
@@ -211,11 +214,11 @@ func read(_ http.Header, body []byte) (id, code string) {
 			}
 		}
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &response) // a malformed body leaves the fields empty
 
 	// INVALID_ARGUMENT is also the code of a bad payload, and not every response names the field.
-	blamesToken := found.Error.Message == "The registration token is not a valid FCM registration token"
-	for _, detail := range found.Error.Details {
+	blamesToken := response.Error.Message == "The registration token is not a valid FCM registration token"
+	for _, detail := range response.Error.Details {
 		if slices.Contains(projectReasons, detail.Reason) || slices.Contains(appleReasons, detail.Reason) {
 			return "", detail.Reason
 		}
@@ -224,14 +227,14 @@ func read(_ http.Header, body []byte) (id, code string) {
 		}
 	}
 
-	if blamesToken && found.Error.Status == "INVALID_ARGUMENT" {
+	if blamesToken && response.Error.Status == "INVALID_ARGUMENT" {
 		return "", malformedToken
 	}
 
-	for _, detail := range found.Error.Details {
+	for _, detail := range response.Error.Details {
 		if detail.ErrorCode != "" {
-			return found.Name, detail.ErrorCode
+			return response.Name, detail.ErrorCode
 		}
 	}
-	return found.Name, found.Error.Status
+	return response.Name, response.Error.Status
 }

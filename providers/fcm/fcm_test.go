@@ -116,7 +116,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("fcm", responses, read), opener(t), notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("fcm", responses, parseResponse), opener(t), notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"name":"projects/shop/messages/0:15"}`, Outcome: vendorapi.Accepted, Want: "projects/shop/messages/0:15"},
 		{Status: 404, Body: failed("NOT_FOUND", "UNREGISTERED"), Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "404 Not Found: UNREGISTERED"},
 		{Status: 404, Body: `{"error":{"status":"NOT_FOUND"}}`, Outcome: vendorapi.Misconfigured, Want: "404 Not Found: NOT_FOUND"},
@@ -294,7 +294,7 @@ func TestPriorityAndExpiryArePassedOn(t *testing.T) {
 				`"priority":"normal","ttl":"0s"`, `"apns-expiration":"0"}`, `{"TTL":"0","urgency":"low"}`,
 			},
 		} {
-			m, err := message(notifyq.Delivery{Payload: []byte(payload), Priority: notifyq.PriorityHigh, ExpiresAt: time.Now().Add(5 * time.Minute)})
+			m, err := buildMessage(notifyq.Delivery{Payload: []byte(payload), Priority: notifyq.PriorityHigh, ExpiresAt: time.Now().Add(5 * time.Minute)})
 			require.NoError(t, err)
 			got, _ := json.Marshal(m)
 			for _, want := range wants {
@@ -338,7 +338,7 @@ func TestPayloads(t *testing.T) {
 func TestKeyWithDamagedLineBreaksIsRepaired(t *testing.T) {
 	t.Parallel()
 	for _, lineBreak := range []string{" ", "", `\\n`, "\n", "\r\n"} {
-		a, err := parseAccount(vendorapi.New("fcm", responses, read), strings.ReplaceAll(serviceAccount(nil), `\n`, lineBreak))
+		a, err := parseAccount(vendorapi.New("fcm", responses, parseResponse), strings.ReplaceAll(serviceAccount(nil), `\n`, lineBreak))
 		require.NoError(t, err, "%q", lineBreak)
 		require.Equal(t, privateKey(), a.PrivateKey)
 	}

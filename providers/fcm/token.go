@@ -25,7 +25,7 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const scope = "https://www.googleapis.com/auth/firebase.messaging"
+const messagingScope = "https://www.googleapis.com/auth/firebase.messaging"
 
 // account is the contents of a service account key file.
 type account struct {
@@ -38,22 +38,22 @@ type account struct {
 
 var projectForm = lazyregexp.New(`^[a-z0-9.:-]{1,64}$`)
 
-// unfold replaces line breaks with spaces, because a shell may have expanded the \n in the key, which JSON forbids.
-var unfold = strings.NewReplacer("\r", " ", "\n", " ")
+// lineBreaksToSpaces replaces line breaks with spaces, because a shell may have expanded the \n in the key, which JSON forbids.
+var lineBreaksToSpaces = strings.NewReplacer("\r", " ", "\n", " ")
 
 // parseAccount parses a service account key file. Its errors never quote the file.
 func parseAccount(api *vendorapi.API, text string) (account, error) {
 	errNotKeyFile := errors.New("must be the contents of a service account key file")
 
-	var a account
-	if err := json.Unmarshal([]byte(unfold.Replace(text)), &a); err != nil {
+	var parsed account
+	if err := json.Unmarshal([]byte(lineBreaksToSpaces.Replace(text)), &parsed); err != nil {
 		return account{}, errNotKeyFile
 	}
-	if a.ClientEmail == "" || !projectForm.MatchString(a.ProjectID) {
+	if parsed.ClientEmail == "" || !projectForm.MatchString(parsed.ProjectID) {
 		return account{}, errNotKeyFile
 	}
 
-	der := secret.PEMKey(a.PrivateKey)
+	der := secret.PEMKey(parsed.PrivateKey)
 	if der == nil {
 		return account{}, errors.New("must have a PEM-encoded private_key")
 	}
@@ -67,14 +67,14 @@ func parseAccount(api *vendorapi.API, text string) (account, error) {
 	}
 
 	// The library needs intact PEM.
-	a.PrivateKey = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
+	parsed.PrivateKey = string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 
-	tokenURI := cmp.Or(a.TokenURI, "https://oauth2.googleapis.com/token")
-	a.TokenURI, err = api.Endpoint(tokenURI, "")
+	tokenURI := cmp.Or(parsed.TokenURI, "https://oauth2.googleapis.com/token")
+	parsed.TokenURI, err = api.Endpoint(tokenURI, "")
 	if err != nil {
 		return account{}, errors.New("must have a token_uri that begins with https://")
 	}
-	return a, nil
+	return parsed, nil
 }
 
 // grant is an access token and the projects to use it with.
@@ -84,8 +84,8 @@ type grant struct {
 	quotaProject string
 }
 
-// newGrants validates the credentials in cfg, and makes api discard a token that FCM rejects.
-func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error) {
+// newGrantCache validates the credentials in cfg, and makes api discard a token that FCM rejects.
+func newGrantCache(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error) {
 	if cfg.ProjectID != "" && !projectForm.MatchString(cfg.ProjectID) {
 		return nil, api.Invalid("ProjectID", "must be a Google Cloud project ID, such as shop-1234")
 	}
@@ -110,6 +110,7 @@ func newGrants(api *vendorapi.API, cfg Config) (*credentials.Cache[grant], error
 	cache := &credentials.Cache[grant]{Fetch: fetch}
 
 	api.Refused = func(r vendorapi.Refusal) error {
+		// THIRD_PARTY_AUTH_ERROR concerns the APNs or Web Push credentials in Firebase, so the token is still valid.
 		if r.Status == http.StatusUnauthorized && r.Code != "THIRD_PARTY_AUTH_ERROR" {
 			cache.Invalidate()
 		}
@@ -123,7 +124,7 @@ func (a account) credentials(ctx context.Context) (*google.Credentials, error) {
 		Email:        a.ClientEmail,
 		PrivateKey:   []byte(a.PrivateKey),
 		PrivateKeyID: a.PrivateKeyID,
-		Scopes:       []string{scope},
+		Scopes:       []string{messagingScope},
 		TokenURL:     a.TokenURI,
 	}
 	return &google.Credentials{ProjectID: a.ProjectID, TokenSource: cfg.TokenSource(ctx)}, nil
@@ -134,7 +135,7 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 	const variable = "GOOGLE_APPLICATION_CREDENTIALS"
 	path := secret.Clean(os.Getenv(variable))
 	if path == "" {
-		found, err := google.FindDefaultCredentials(ctx, scope)
+		found, err := google.FindDefaultCredentials(ctx, messagingScope)
 		if err != nil {
 			return nil, errors.New("no service account is set, and no Application Default Credentials were found")
 		}
@@ -147,12 +148,14 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 	}
 
 	var file struct{ Type google.CredentialsType }
+
+	// Invalid JSON leaves Type empty. The parser's error is dropped, because it may quote the file.
 	_ = json.Unmarshal([]byte(text), &file)
 	if file.Type == "" {
 		return nil, errors.New(variable + ": not a Google credentials file")
 	}
 
-	found, err := google.CredentialsFromJSONWithType(ctx, []byte(text), file.Type, scope)
+	found, err := google.CredentialsFromJSONWithType(ctx, []byte(text), file.Type, messagingScope)
 	if err != nil {
 		return nil, errors.New(variable + ": not a Google credentials file")
 	}
@@ -160,8 +163,8 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 }
 
 // authorize requests an access token.
-func authorize(found *google.Credentials, project string, exchange *credentials.Exchange) (grant, time.Time, error) {
-	token, err := found.TokenSource.Token()
+func authorize(creds *google.Credentials, project string, exchange *credentials.Exchange) (grant, time.Time, error) {
+	token, err := creds.TokenSource.Token()
 	if err != nil {
 		return grant{}, time.Time{}, tokenError(exchange, err)
 	}
@@ -172,9 +175,11 @@ func authorize(found *google.Credentials, project string, exchange *credentials.
 	var file struct {
 		QuotaProject string `json:"quota_project_id"` // required with a user's credentials
 	}
-	_ = json.Unmarshal(found.JSON, &file)
 
-	project = cmp.Or(project, found.ProjectID, os.Getenv("GOOGLE_CLOUD_PROJECT"), file.QuotaProject)
+	// The quota project is optional, and not all credentials have JSON.
+	_ = json.Unmarshal(creds.JSON, &file)
+
+	project = cmp.Or(project, creds.ProjectID, os.Getenv("GOOGLE_CLOUD_PROJECT"), file.QuotaProject)
 	if !projectForm.MatchString(project) {
 		return grant{}, time.Time{}, notifyq.Misconfigured(errors.New("the credentials name no project: set the project ID"))
 	}
@@ -186,6 +191,7 @@ func authorize(found *google.Credentials, project string, exchange *credentials.
 func tokenError(exchange *credentials.Exchange, err error) error {
 	var body struct{ Error string }
 	if refusal, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		// If the body is not JSON, the failure is classified by its status alone.
 		_ = json.Unmarshal(refusal.Body, &body)
 	}
 

@@ -10,19 +10,21 @@ import (
 )
 
 // addUrgency sets the lifetime and priority for each platform, unless the message has its own.
-func addUrgency(m map[string]any, p push.Payload, d notifyq.Delivery) {
-	if ttl, ok := p.Lifetime(d); ok {
+func addUrgency(msg map[string]any, parsed push.Payload, delivery notifyq.Delivery) {
+	if ttl, ok := parsed.Lifetime(delivery); ok {
 		seconds := strconv.Itoa(int(ttl.Seconds()))
-		setDefault(m, "android.ttl", seconds+"s")
-		setDefault(m, "apns.headers.apns-expiration", push.Expiration(ttl, time.Now()))
-		setDefault(m, "webpush.headers.TTL", seconds)
+		setDefault(msg, "android.ttl", seconds+"s")
+		setDefault(msg, "apns.headers.apns-expiration", push.Expiration(ttl, time.Now()))
+		setDefault(msg, "webpush.headers.TTL", seconds)
 	}
 
-	if urgency := push.UrgencyOf(d.Priority); urgency != (push.Urgency{}) {
-		setDefault(m, "android.priority", urgency.Android)
-		setDefault(m, "webpush.headers.Urgency", urgency.WebPush)
-		if m["notification"] != nil || d.Priority == notifyq.PriorityLow { // Apple rejects 10 for background pushes
-			setDefault(m, "apns.headers.apns-priority", urgency.APNs)
+	if urgency := push.UrgencyOf(delivery.Priority); urgency != (push.Urgency{}) {
+		setDefault(msg, "android.priority", urgency.Android)
+		setDefault(msg, "webpush.headers.Urgency", urgency.WebPush)
+
+		// A message without a notification is a background push, for which Apple rejects high priority.
+		if msg["notification"] != nil || delivery.Priority == notifyq.PriorityLow {
+			setDefault(msg, "apns.headers.apns-priority", urgency.APNs)
 		}
 	}
 }

@@ -98,8 +98,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// target parses the URL. Its errors omit the URL, because any part may be secret.
-func (c Config) target() (*url.URL, error) {
+// parseURL parses the URL. Its errors omit the URL, because any part may be secret.
+func (c Config) parseURL() (*url.URL, error) {
 	if c.URL == "" {
 		return nil, invalid("URL", "is required")
 	}
@@ -136,19 +136,19 @@ func validPort(u *url.URL) bool {
 	return err == nil && port > 0
 }
 
-// reserved are the headers that the provider or the transport sets.
-var reserved = []string{
+// reservedHeaders are the headers that the provider or the transport sets.
+var reservedHeaders = []string{
 	"Connection", "Content-Encoding", "Content-Length", "Content-Type", "Expect", "Host", "Idempotency-Key", "Keep-Alive",
 	"Proxy-Connection", "Te", "Traceparent", "Trailer", "Transfer-Encoding", "Upgrade", "User-Agent",
 }
 
-// signed are the headers of a signature.
-var signed = []string{signature.HeaderID, signature.HeaderTimestamp, signature.HeaderSignature}
+// signatureHeaders are the headers of a signature.
+var signatureHeaders = []string{signature.HeaderID, signature.HeaderTimestamp, signature.HeaderSignature}
 
 // validate returns the first invalid field. It does not check URL.
 func (c Config) validate() error {
 	switch {
-	case c.UserAgent != "" && !headerSafe(c.UserAgent):
+	case c.UserAgent != "" && !isHeaderSafe(c.UserAgent):
 		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
 	case c.ConnectTimeout < 0:
 		return invalid("ConnectTimeout", "must not be negative")
@@ -172,10 +172,10 @@ func (c Config) validateHeader() error {
 		if !httpguts.ValidHeaderFieldName(name) {
 			return invalid("Header", "must have names of letters, digits and '-'")
 		}
-		if slices.Contains(reserved, http.CanonicalHeaderKey(name)) {
+		if slices.Contains(reservedHeaders, http.CanonicalHeaderKey(name)) {
 			return invalid("Header", "must not set "+http.CanonicalHeaderKey(name))
 		}
-		if len(c.Secrets) > 0 && slices.Contains(signed, strings.ToLower(name)) {
+		if len(c.Secrets) > 0 && slices.Contains(signatureHeaders, strings.ToLower(name)) {
 			return invalid("Header", "must not set "+strings.ToLower(name)+" when Secrets is set")
 		}
 
@@ -188,8 +188,8 @@ func (c Config) validateHeader() error {
 	return nil
 }
 
-// headerSafe reports whether text is printable ASCII without surrounding spaces.
-func headerSafe(text string) bool {
+// isHeaderSafe reports whether text is printable ASCII without surrounding spaces.
+func isHeaderSafe(text string) bool {
 	unprintable := func(r rune) bool { return r < ' ' || r > '~' }
 	return text == strings.TrimSpace(text) && !strings.ContainsFunc(text, unprintable)
 }

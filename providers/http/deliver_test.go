@@ -363,7 +363,7 @@ func TestPayloadThatIsNotJSONIsPermanent(t *testing.T) {
 	require.Equal(t, "permanent", class(err))
 	requireNothingPersonal(t, err)
 	d.Payload = nil
-	text, err := p.body(d)
+	text, err := p.encodeBody(d)
 	require.NoError(t, err)
 	require.Contains(t, string(text), `"payload":null}`)
 }

@@ -29,11 +29,11 @@ var errNotJSON = errors.New("the payload is not JSON")
 
 // Provider posts notifications to one endpoint. It is safe for concurrent use.
 type Provider struct {
-	name   string // what it prints as
-	url    *url.URL
-	header http.Header
-	keys   []signature.Key // none if requests are not signed
-	api    *vendorapi.API
+	displayName string // what it prints as
+	url         *url.URL
+	header      http.Header
+	keys        []signature.Key // none if requests are not signed
+	api         *vendorapi.API
 
 	senders *message.Senders
 	rawBody bool
@@ -44,7 +44,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	target, err := cfg.target()
+	target, err := cfg.parseURL()
 	if err != nil {
 		return nil, err
 	}
@@ -68,18 +68,18 @@ func New(cfg Config) (*Provider, error) {
 	target.User = nil // the credentials are now in the header
 
 	p := &Provider{
-		name:    cfg.String(),
-		url:     target,
-		header:  header,
-		keys:    keys,
-		senders: cfg.Senders,
-		rawBody: cfg.RawBody,
+		displayName: cfg.String(),
+		url:         target,
+		header:      header,
+		keys:        keys,
+		senders:     cfg.Senders,
+		rawBody:     cfg.RawBody,
 	}
 	p.api = &vendorapi.API{
 		Name:         name,
 		Responses:    responses,
-		Build:        p.request,
-		Read:         read,
+		Build:        p.buildRequest,
+		Read:         parseResponse,
 		Message:      vendorapi.ErrorMessage,
 		Refused:      statusError,
 		AcceptsPages: true,
@@ -143,23 +143,23 @@ func (*Provider) CheckPayload(payload json.RawMessage) error { return Check(payl
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
 // String returns the scheme and host of the URL.
-func (p *Provider) String() string { return p.name }
+func (p *Provider) String() string { return p.displayName }
 
 // Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
-func (p *Provider) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name)) }
+func (p *Provider) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.displayName)) }
 
 // LogValue implements slog.LogValuer and returns the same text as String.
-func (p *Provider) LogValue() slog.Value { return slog.StringValue(p.name) }
+func (p *Provider) LogValue() slog.Value { return slog.StringValue(p.displayName) }
 
-// request builds the request for one attempt.
-func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	if d.Senders != nil && d.Channel == notifyq.ChannelEmail {
-		if err := p.senders.With(d.Tenant, d.Senders).Check(d.Tenant, d.Payload); err != nil {
+// buildRequest builds the request for one attempt.
+func (p *Provider) buildRequest(ctx context.Context, delivery notifyq.Delivery) (*http.Request, error) {
+	if delivery.Senders != nil && delivery.Channel == notifyq.ChannelEmail {
+		if err := p.senders.With(delivery.Tenant, delivery.Senders).Check(delivery.Tenant, delivery.Payload); err != nil {
 			return nil, payload.Wrap(err)
 		}
 	}
 
-	text, err := p.body(d)
+	text, err := p.encodeBody(delivery)
 	if err != nil {
 		return nil, err
 	}
@@ -170,21 +170,21 @@ func (p *Provider) request(ctx context.Context, d notifyq.Delivery) (*http.Reque
 	}
 
 	req.Header = p.header.Clone()
-	vendorapi.SetKey(req, d.Key.String())
+	vendorapi.SetKey(req, delivery.Key.String())
 
 	// These are headers because a gateway may reject unknown members of the body.
-	if d.Priority != 0 {
-		req.Header.Set("Notifyq-Priority", d.Priority.String())
+	if delivery.Priority != 0 {
+		req.Header.Set("Notifyq-Priority", delivery.Priority.String())
 	}
-	if !d.ExpiresAt.IsZero() {
-		req.Header.Set("Notifyq-Expires-At", d.ExpiresAt.UTC().Format(time.RFC3339))
+	if !delivery.ExpiresAt.IsZero() {
+		req.Header.Set("Notifyq-Expires-At", delivery.ExpiresAt.UTC().Format(time.RFC3339))
 	}
 
 	if len(p.keys) > 0 {
-		p.sign(req.Header, d.Key.String(), text)
+		p.sign(req.Header, delivery.Key.String(), text)
 	}
-	if traceparent.Valid(d.TraceContext) {
-		req.Header.Set(traceparent.Header, d.TraceContext)
+	if traceparent.Valid(delivery.TraceContext) {
+		req.Header.Set(traceparent.Header, delivery.TraceContext)
 	}
 
 	return req, nil
@@ -198,9 +198,9 @@ func (p *Provider) sign(header http.Header, id string, body []byte) {
 	header[signature.HeaderSignature] = []string{signature.Sign(p.keys, id, now, body)}
 }
 
-// body returns an attempt's JSON. The payload is inserted verbatim: an encoder would rewrite it.
-func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
-	payload := d.Payload
+// encodeBody returns an attempt's JSON. The payload is inserted verbatim: an encoder would rewrite it.
+func (p *Provider) encodeBody(delivery notifyq.Delivery) ([]byte, error) {
+	payload := delivery.Payload
 	if len(payload) == 0 {
 		payload = json.RawMessage("null")
 	}
@@ -216,16 +216,17 @@ func (p *Provider) body(d notifyq.Delivery) ([]byte, error) {
 	encoder := json.NewEncoder(&buf)
 	encoder.SetEscapeHTML(false)
 	err := encoder.Encode(envelope{
-		DeliveryKey:    d.Key.String(),
-		Attempt:        d.Attempt,
-		Recipient:      d.Recipient,
-		Channel:        d.Channel,
-		UnsubscribeURL: d.UnsubscribeURL,
+		DeliveryKey:    delivery.Key.String(),
+		Attempt:        delivery.Attempt,
+		Recipient:      delivery.Recipient,
+		Channel:        delivery.Channel,
+		UnsubscribeURL: delivery.UnsubscribeURL,
 	})
 	if err != nil {
 		return nil, errNotJSON // the encoder's error would quote the data
 	}
 
+	// Reopen the encoded object, and add the payload as its last member.
 	body := bytes.TrimSuffix(buf.Bytes(), []byte("}\n"))
 	body = append(body, `,"payload":`...)
 	body = append(body, payload...)

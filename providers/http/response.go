@@ -35,21 +35,21 @@ func statusError(r vendorapi.Refusal) error {
 
 var codeForm = lazyregexp.New(`^([A-Za-z][A-Za-z0-9_.:-]{0,63}|[0-9]{1,6})$`)
 
-// read extracts the message ID and error code from a JSON response. Both are optional.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse extracts the message ID and error code from a JSON response. Both are optional.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Code json.RawMessage }
-	_ = json.Unmarshal(bytes.TrimSpace(body), &found)
+	_ = json.Unmarshal(bytes.TrimSpace(body), &found) // a malformed body leaves the fields empty
 
-	code = scalar(found.Code)
+	code = scalarText(found.Code)
 	if !codeForm.MatchString(code) {
 		code = ""
 	}
 
-	return scalar(found.ID), code
+	return scalarText(found.ID), code
 }
 
-// scalar returns the text of a JSON string or number, and "" for any other value.
-func scalar(value json.RawMessage) string {
+// scalarText returns the text of a JSON string or number, and "" for any other value.
+func scalarText(value json.RawMessage) string {
 	var text string
 	if json.Unmarshal(value, &text) == nil {
 		return text

@@ -76,7 +76,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("mailgun", responses, read)
+	api := vendorapi.New("mailgun", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.WaitInBody = func(body []byte) time.Duration { return waitInBody(body, time.Now()) }
 
@@ -91,7 +91,7 @@ func New(cfg Config) (*Provider, error) {
 	}
 
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
-	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, NoCodes: true})
+	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.buildRequest, NoCodes: true})
 	if err != nil {
 		return nil, err
 	}

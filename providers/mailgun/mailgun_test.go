@@ -78,7 +78,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("mailgun", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("mailgun", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{
 			Status: 200, Body: `{"id":"<20111114174239.25659.5817@samples.mailgun.org>","message":"Queued. Thank you."}`,
 			Outcome: vendorapi.Accepted, Want: "20111114174239.25659.5817@samples.mailgun.org",

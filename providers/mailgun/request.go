@@ -40,7 +40,7 @@ func checkOptions(e message.Email) error {
 	return nil
 }
 
-func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+func (c Config) buildRequest(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	size := len(m.Text) + len(m.HTML)
 	for _, a := range m.Attachments {
 		size += len(a.Content)
@@ -48,7 +48,7 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 
 	body := bytes.NewBuffer(make([]byte, 0, size+size/32+2048)) // with room for the other fields
 	form := multipart.NewWriter(body)
-	if err := fill(form, m); err != nil {
+	if err := writeForm(form, m); err != nil {
 		return nil, errors.New("cannot encode the multipart form")
 	}
 
@@ -61,7 +61,7 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 	return req, nil
 }
 
-func fill(form *multipart.Writer, m *email.Message) error {
+func writeForm(form *multipart.Writer, m *email.Message) error {
 	fields := formFields(m)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if fields[name] == "" {

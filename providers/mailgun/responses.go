@@ -13,13 +13,13 @@ import (
 )
 
 const (
-	codes    = "[response codes](https://documentation.mailgun.com/docs/mailgun/quickstart-guide/responses)"
-	messages = "[messages](https://documentation.mailgun.com/docs/mailgun/api-reference/send/mailgun/messages)"
+	responseCodeDocs = "[response codes](https://documentation.mailgun.com/docs/mailgun/quickstart-guide/responses)"
+	messageDocs      = "[messages](https://documentation.mailgun.com/docs/mailgun/api-reference/send/mailgun/messages)"
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/mailgun.md shows the same table.
 var responses = vendorapi.Responses{
-	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: messages},
+	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`id` becomes the `ProviderID`", Source: messageDocs},
 	{
 		Status:  "4xx",
 		Codes:   "limit",
@@ -33,20 +33,20 @@ var responses = vendorapi.Responses{
 		Codes:   "account, sender",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the account or domain is not allowed to send, or the sender is invalid",
-		Source:  codes,
+		Source:  responseCodeDocs,
 	},
-	{Status: "401", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid key", Source: codes},
+	{Status: "401", Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Why: "invalid key", Source: responseCodeDocs},
 	{
 		Status:  "402, 403",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "account problem, unverified domain, or a recipient that a sandbox does not allow",
-		Source:  codes + "; RFC 9110, 15.5.3",
+		Source:  responseCodeDocs + "; RFC 9110, 15.5.3",
 	},
 	{
 		Status:  "404",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the domain is unknown, was only just added, or is in the other region",
-		Source:  codes,
+		Source:  responseCodeDocs,
 	},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
@@ -55,14 +55,14 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "rate-limited until `X-RateLimit-Reset`",
-		Source:  codes,
+		Source:  responseCodeDocs,
 	},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: codes},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: responseCodeDocs},
 	{
 		Status:  "5xx",
 		Outcome: vendorapi.Ambiguous,
 		Why:     "a retry may send a duplicate; emails have been delivered despite a 5xx",
-		Source:  codes + "; [a report](https://feedback.mailgun.com/users/921341509-marketsmart)",
+		Source:  responseCodeDocs + "; [a report](https://feedback.mailgun.com/users/921341509-marketsmart)",
 	},
 	vendorapi.NoHTTP,
 }
@@ -78,10 +78,10 @@ var (
 	waitDate    = regexp.MustCompile(`(?i)try again after (\w{3}, \d\d? \w{3} \d{4} [\d:]{8}) (?:UTC|GMT)`)
 )
 
-// read derives a code from the error message, because Mailgun has none.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse derives a code from the error message, because Mailgun has none.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID string }
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	if found.ID != "" {
 		return strings.Trim(found.ID, "<>"), ""

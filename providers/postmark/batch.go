@@ -47,10 +47,10 @@ func (c Config) batchRequest(ctx context.Context, url string, batch []*email.Mes
 	}
 
 	if batch[0].Template != nil {
-		return c.post(ctx, url, &files, struct{ Messages []requestBody }{Messages: bodies})
+		return c.newPostRequest(ctx, url, &files, struct{ Messages []requestBody }{Messages: bodies})
 	}
 
-	return c.post(ctx, url, &files, bodies)
+	return c.newPostRequest(ctx, url, &files, bodies)
 }
 
 // splitBatch reads a response that has one result per email, in order.
@@ -67,7 +67,7 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 
 	for i, result := range results {
 		items[i] = emailapi.Item{Status: http.StatusUnprocessableEntity, Body: result}
-		if _, code := read(nil, result); code == "" || code == codeAccepted {
+		if _, code := parseResponse(nil, result); code == "" || code == codeAccepted {
 			items[i].Status = http.StatusOK
 		}
 	}

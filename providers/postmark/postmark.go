@@ -74,7 +74,7 @@ var _ notifyq.BatchProvider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("postmark", responses, read)
+	api := vendorapi.New("postmark", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 
 	if err := api.Secret("Token", &cfg.Token); err != nil {
@@ -84,7 +84,7 @@ func New(cfg Config) (*Provider, error) {
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
 	client, err := emailapi.New(api, account, emailapi.Vendor{
 		Limits:   limits,
-		Request:  cfg.request,
+		Request:  cfg.buildRequest,
 		Accepted: checkInactive,
 		Batches:  cfg.batches(),
 	})

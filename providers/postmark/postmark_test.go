@@ -65,7 +65,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("postmark", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("postmark", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{
 			Status: 200, Body: `{"To":"a@example.test","MessageID":"b7bc2f4a-e38e-4336-af7d-e6c392c2f817","ErrorCode":0,"Message":"OK"}`,
 			Outcome: vendorapi.Accepted, Want: "b7bc2f4a-e38e-4336-af7d-e6c392c2f817",

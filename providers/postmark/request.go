@@ -64,47 +64,47 @@ type attachment struct {
 	ContentID   string `json:",omitempty"`
 }
 
-func (c Config) newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
+func (c Config) newRequestBody(msg *email.Message, files *emailapi.Files) requestBody {
 	body := requestBody{
-		From:          emailapi.Join(m.From),
-		To:            emailapi.Join(m.To),
-		Cc:            emailapi.Join(m.Cc...),
-		Bcc:           emailapi.Join(m.Bcc...),
-		ReplyTo:       emailapi.Join(m.ReplyTo...),
+		From:          emailapi.Join(msg.From),
+		To:            emailapi.Join(msg.To),
+		Cc:            emailapi.Join(msg.Cc...),
+		Bcc:           emailapi.Join(msg.Bcc...),
+		ReplyTo:       emailapi.Join(msg.ReplyTo...),
 		MessageStream: c.Stream,
-		Metadata:      map[string]string{"notifyq": m.Key},
+		Metadata:      map[string]string{"notifyq": msg.Key},
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
-		body.Headers = append(body.Headers, header{Name: name, Value: m.Headers[name]})
+	for _, name := range slices.Sorted(maps.Keys(msg.Headers)) {
+		body.Headers = append(body.Headers, header{Name: name, Value: msg.Headers[name]})
 	}
 
-	for _, a := range m.Attachments {
-		file := attachment{Name: a.Name, Content: files.Attach(m, a), ContentType: a.Type}
+	for _, a := range msg.Attachments {
+		file := attachment{Name: a.Name, Content: files.Attach(msg, a), ContentType: a.Type}
 		if a.ContentID != "" {
 			file.ContentID = "cid:" + a.ContentID
 		}
 		body.Attachments = append(body.Attachments, file)
 	}
 
-	if m.Template == nil {
-		body.Subject = m.Subject
-		body.TextBody = m.Text
-		body.HTMLBody = m.HTML
+	if msg.Template == nil {
+		body.Subject = msg.Subject
+		body.TextBody = msg.Text
+		body.HTMLBody = msg.HTML
 		return body
 	}
 
-	body.TemplateModel = m.Template.Variables
-	if id, err := strconv.ParseInt(m.Template.ID, 10, 64); err == nil {
+	body.TemplateModel = msg.Template.Variables
+	if id, err := strconv.ParseInt(msg.Template.ID, 10, 64); err == nil {
 		body.TemplateID = id
 	} else {
-		body.TemplateAlias = m.Template.ID
+		body.TemplateAlias = msg.Template.ID
 	}
 
 	return body
 }
 
-func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+func (c Config) buildRequest(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	path := "/email"
 	if m.Template != nil {
 		path = "/email/withTemplate"
@@ -112,11 +112,11 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 
 	var files emailapi.Files
 	body := c.newRequestBody(m, &files)
-	return c.post(ctx, baseURL+path, &files, body)
+	return c.newPostRequest(ctx, baseURL+path, &files, body)
 }
 
-// post builds an authorized request with body as its JSON.
-func (c Config) post(ctx context.Context, url string, files *emailapi.Files, body any) (*http.Request, error) {
+// newPostRequest builds an authorized request with body as its JSON.
+func (c Config) newPostRequest(ctx context.Context, url string, files *emailapi.Files, body any) (*http.Request, error) {
 	req, err := files.PostJSON(ctx, url, body)
 	if err != nil {
 		return nil, err

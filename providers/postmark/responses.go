@@ -146,14 +146,14 @@ const (
 
 var senderMessage = regexp.MustCompile(`(?i)^(invalid|error parsing|the) ['"]?from\b`)
 
-// read distinguishes an invalid sender from the other validation errors, which share code 300.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse distinguishes an invalid sender from the other validation errors, which share code 300.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		MessageID string
 		Message   string
 		ErrorCode json.Number
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	code = found.ErrorCode.String()
 	if code == codeInvalidRequest && senderMessage.MatchString(found.Message) {

@@ -77,8 +77,8 @@ func (c Config) batchRequest(ctx context.Context, url string, batch []*email.Mes
 }
 
 // splitBatch reads a response that lists rejected emails by index, and accepted ones in order without an index.
-func splitBatch(body []byte, n int) []emailapi.Item {
-	var found struct {
+func splitBatch(body []byte, batchSize int) []emailapi.Item {
+	var response struct {
 		Data   []json.RawMessage
 		Errors []struct {
 			Index   *int
@@ -86,19 +86,20 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 		}
 	}
 
-	items := make([]emailapi.Item, n)
-	if err := json.Unmarshal(body, &found); err != nil {
+	items := make([]emailapi.Item, batchSize)
+	if err := json.Unmarshal(body, &response); err != nil {
 		return items
 	}
 
-	for _, e := range found.Errors {
-		if e.Index == nil || *e.Index < 0 || *e.Index >= n {
-			return make([]emailapi.Item, n)
+	for _, e := range response.Errors {
+		if e.Index == nil || *e.Index < 0 || *e.Index >= batchSize {
+			return make([]emailapi.Item, batchSize)
 		}
 		rejection, _ := json.Marshal(map[string]string{"name": "validation_error", "message": e.Message})
 		items[*e.Index] = emailapi.Item{Status: http.StatusUnprocessableEntity, Body: rejection}
 	}
 
+	// Data has the remaining emails in order. If the counts differ, their outcomes stay unknown.
 	var accepted []int
 	for i, item := range items {
 		if item.Status == 0 {
@@ -106,12 +107,12 @@ func splitBatch(body []byte, n int) []emailapi.Item {
 		}
 	}
 
-	if len(accepted) != len(found.Data) {
+	if len(accepted) != len(response.Data) {
 		return items
 	}
 
-	for i, result := range found.Data {
-		if id, _ := read(nil, result); id != "" {
+	for i, result := range response.Data {
+		if id, _ := parseResponse(nil, result); id != "" {
 			items[accepted[i]] = emailapi.Item{Status: http.StatusOK, Body: result}
 		}
 	}

@@ -55,32 +55,32 @@ func (list oneOrMany) MarshalJSON() ([]byte, error) {
 	return vendorapi.JSON([]string(list))
 }
 
-func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
+func newRequestBody(msg *email.Message, files *emailapi.Files) requestBody {
 	body := requestBody{
-		From:    emailapi.Join(m.From),
-		To:      emailapi.Addresses(m.To),
-		Cc:      emailapi.Addresses(m.Cc...),
-		Bcc:     emailapi.Addresses(m.Bcc...),
-		Subject: m.Subject,
-		Text:    m.Text,
-		HTML:    m.HTML,
-		ReplyTo: emailapi.Addresses(m.ReplyTo...),
-		Headers: m.Headers,
-		Tags:    []tag{{Name: "notifyq", Value: m.Key}},
+		From:    emailapi.Join(msg.From),
+		To:      emailapi.Addresses(msg.To),
+		Cc:      emailapi.Addresses(msg.Cc...),
+		Bcc:     emailapi.Addresses(msg.Bcc...),
+		Subject: msg.Subject,
+		Text:    msg.Text,
+		HTML:    msg.HTML,
+		ReplyTo: emailapi.Addresses(msg.ReplyTo...),
+		Headers: msg.Headers,
+		Tags:    []tag{{Name: "notifyq", Value: msg.Key}},
 	}
 
-	m.MatchTypesToNames() // Resend accepts an email with a mismatch, but never delivers it
-	for _, a := range m.Attachments {
+	msg.MatchTypesToNames() // Resend accepts an email with a mismatch, but never delivers it
+	for _, a := range msg.Attachments {
 		body.Attachments = append(body.Attachments, attachment{
 			Filename:    a.Name,
-			Content:     files.Attach(m, a),
+			Content:     files.Attach(msg, a),
 			ContentType: a.Type,
 			ContentID:   a.ContentID,
 		})
 	}
 
-	if t := m.Template; t != nil { // Resend rejects text and HTML together with a template
-		body.Template = &template{ID: t.ID, Variables: scalarVariables(m)}
+	if t := msg.Template; t != nil { // Resend rejects text and HTML together with a template
+		body.Template = &template{ID: t.ID, Variables: scalarVariables(msg)}
 		body.Text = ""
 		body.HTML = ""
 	}
@@ -123,7 +123,7 @@ func asJSONString(value json.RawMessage) json.RawMessage {
 	return quoted
 }
 
-func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+func (c Config) buildRequest(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	var files emailapi.Files
 	req, err := files.PostJSON(ctx, baseURL+"/emails", newRequestBody(m, &files))
 	if err != nil {

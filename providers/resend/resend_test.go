@@ -64,7 +64,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	api := vendorapi.New("resend", responses, read)
+	api := vendorapi.New("resend", responses, parseResponse)
 	failed := func(name, message string) string {
 		return `{"name":"` + name + `","message":"` + message + " " + notifyqtest.Canary + `"}`
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	errorCodes = "[errors](https://resend.com/docs/api-reference/errors)"
-	rateLimits = "[limits](https://resend.com/docs/api-reference/rate-limit)"
-	keys       = "[idempotency keys](https://resend.com/docs/dashboard/emails/idempotency-keys)"
+	errorCodes      = "[errors](https://resend.com/docs/api-reference/errors)"
+	rateLimits      = "[limits](https://resend.com/docs/api-reference/rate-limit)"
+	idempotencyDocs = "[idempotency keys](https://resend.com/docs/dashboard/emails/idempotency-keys)"
 	// maxKeyAge is the age at which the key may expire before the next attempt, up to an hour later.
 	maxKeyAge = 23 * time.Hour
 )
@@ -84,7 +84,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Retried,
 		Scope:   notifyq.ScopeMessage,
 		Why:     "the previous attempt is still being processed",
-		Source:  keys,
+		Source:  idempotencyDocs,
 	},
 	{
 		Status:  "429",
@@ -105,30 +105,30 @@ var responses = vendorapi.Responses{
 		Status:  "4xx",
 		Outcome: vendorapi.Permanent,
 		Why:     "invalid notification, or the key was already used for a different request",
-		Source:  errorCodes + "; " + keys,
+		Source:  errorCodes + "; " + idempotencyDocs,
 	},
 	{
 		Status:  "5xx",
 		After:   maxKeyAge,
 		Outcome: vendorapi.Ambiguous,
 		Why:     "idempotency keys expire after 24 h",
-		Source:  keys,
+		Source:  idempotencyDocs,
 	},
 	{
 		Status:  "5xx",
 		Outcome: vendorapi.ServerError,
 		Why:     "the idempotency key prevents a duplicate",
-		Source:  errorCodes + "; " + keys,
+		Source:  errorCodes + "; " + idempotencyDocs,
 	},
 	vendorapi.NoHTTP,
 }
 
 var senderMessage = regexp.MustCompile("(?i)invalid `from`|domain is not verified|only send testing emails|not authorized to send")
 
-// read detects key, sender and template errors by their message, because Resend gives them generic codes.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse detects key, sender and template errors by their message, because Resend gives them generic codes.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct{ ID, Name, Message string }
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	switch {
 	case strings.HasPrefix(found.Message, "API key is invalid"):

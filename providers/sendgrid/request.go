@@ -67,7 +67,7 @@ type attachment struct {
 	ContentID   string `json:"content_id,omitempty"`
 }
 
-func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+func (c Config) buildRequest(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
 	var files emailapi.Files
 	body := newRequestBody(m, &files)
 
@@ -80,17 +80,17 @@ func (c Config) request(ctx context.Context, baseURL string, m *email.Message) (
 	return req, nil
 }
 
-func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
-	body := requestBody{From: m.From, ReplyToList: distinct(m.ReplyTo), Headers: m.Headers}
+func newRequestBody(msg *email.Message, files *emailapi.Files) requestBody {
+	body := requestBody{From: msg.From, ReplyToList: distinctAddresses(msg.ReplyTo), Headers: msg.Headers}
 	if len(body.ReplyToList) == 1 {
 		body.ReplyTo = &body.ReplyToList[0]
 		body.ReplyToList = nil
 	}
 
-	for i, a := range m.Attachments {
+	for i, a := range msg.Attachments {
 		mediaType, complete := supportedType(a)
 		if !complete {
-			m.Warn(fmt.Sprintf("attachments[%d].type was sent without the parameters that SendGrid does not support", i))
+			msg.Warn(fmt.Sprintf("attachments[%d].type was sent without the parameters that SendGrid does not support", i))
 		}
 
 		disposition := "attachment"
@@ -98,7 +98,7 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 			disposition = "inline"
 		}
 		body.Attachments = append(body.Attachments, attachment{
-			Content:     files.Attach(m, a),
+			Content:     files.Attach(msg, a),
 			Type:        mediaType,
 			Filename:    a.Name,
 			Disposition: disposition,
@@ -107,26 +107,26 @@ func newRequestBody(m *email.Message, files *emailapi.Files) requestBody {
 	}
 
 	person := personalization{
-		To:         []address{m.To},
-		Cc:         m.Cc,
-		Bcc:        m.Bcc,
-		CustomArgs: map[string]string{"notifyq": m.Key},
+		To:         []address{msg.To},
+		Cc:         msg.Cc,
+		Bcc:        msg.Bcc,
+		CustomArgs: map[string]string{"notifyq": msg.Key},
 	}
 
-	if t := m.Template; t != nil { // the template supplies the subject and body
+	if t := msg.Template; t != nil { // the template supplies the subject and body
 		body.TemplateID = t.ID
 		person.TemplateData = t.Variables
 	} else {
-		body.Subject = m.Subject
-		body.Content = contents(m)
+		body.Subject = msg.Subject
+		body.Content = alternativeBodies(msg)
 	}
 
 	body.Personalizations = []personalization{person}
 	return body
 }
 
-// distinct keeps the first occurrence of each address, because SendGrid's schema forbids repeats in reply_to_list.
-func distinct(list []address) []address {
+// distinctAddresses keeps the first occurrence of each address, because SendGrid's schema forbids repeats in reply_to_list.
+func distinctAddresses(list []address) []address {
 	var kept []address
 	for _, a := range list {
 		same := func(earlier address) bool { return strings.EqualFold(earlier.Email, a.Email) }
@@ -137,8 +137,8 @@ func distinct(list []address) []address {
 	return kept
 }
 
-// contents returns the alternative bodies in the order that SendGrid requires.
-func contents(m *email.Message) []content {
+// alternativeBodies returns the alternative bodies in the order that SendGrid requires.
+func alternativeBodies(m *email.Message) []content {
 	var all []content
 	if m.Text != "" {
 		all = append(all, content{Type: "text/plain", Value: m.Text})

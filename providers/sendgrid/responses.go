@@ -88,12 +88,12 @@ var (
 	accountMessage = regexp.MustCompile(`(?i)credits exceeded|messaging limits|not authorized to send|wrong credentials|authorization grant`)
 )
 
-// read derives a code from the error message, because SendGrid has none.
-func read(header http.Header, body []byte) (id, code string) {
+// parseResponse derives a code from the error message, because SendGrid has none.
+func parseResponse(header http.Header, body []byte) (id, code string) {
 	var found struct {
 		Errors []struct{ Message, Field string }
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	for _, e := range found.Errors {
 		switch {
@@ -107,8 +107,8 @@ func read(header http.Header, body []byte) (id, code string) {
 	return header.Get("X-Message-Id"), ""
 }
 
-// wait returns Retry-After or, if the rate limit is exhausted, the time until it resets.
-func wait(header http.Header, now time.Time) time.Duration {
+// retryDelay returns Retry-After or, if the rate limit is exhausted, the time until it resets.
+func retryDelay(header http.Header, now time.Time) time.Duration {
 	if asked := retryafter.Of(header, now); asked > 0 || header.Get("X-RateLimit-Remaining") != "0" {
 		return asked
 	}

@@ -67,16 +67,16 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("sendgrid", responses, read)
+	api := vendorapi.New("sendgrid", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
-	api.Wait = wait
+	api.Wait = retryDelay
 
 	if err := api.Secret("Key", &cfg.Key); err != nil {
 		return nil, err
 	}
 
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: DefaultURL}
-	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.request, NoCodes: true})
+	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: cfg.buildRequest, NoCodes: true})
 	if err != nil {
 		return nil, err
 	}

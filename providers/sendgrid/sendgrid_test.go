@@ -55,7 +55,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("sendgrid", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("sendgrid", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 202, Header: http.Header{"X-Message-Id": {"14c5d75ce93"}}, Outcome: vendorapi.Accepted, Want: "14c5d75ce93"},
 		{Status: 401, Body: failed, Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
 		{Status: 403, Body: failed, Outcome: vendorapi.Misconfigured, Want: "403 Forbidden"},
@@ -107,7 +107,7 @@ func TestRetryDelayLastsUntilRateLimitReset(t *testing.T) {
 		header := http.Header{}
 		header.Set("X-RateLimit-Remaining", c.remaining)
 		header.Set("X-RateLimit-Reset", c.reset)
-		require.Equal(t, c.want, wait(header, now), "%+v", c)
+		require.Equal(t, c.want, retryDelay(header, now), "%+v", c)
 	}
 }
 

@@ -89,30 +89,30 @@ type attachment struct {
 	ContentTransferEncoding string // the default, 7bit, corrupts binary files
 }
 
-type requester struct {
+type requestBuilder struct {
 	configurationSet string
 	signer           awsapi.Signer
 }
 
-func (r requester) request(ctx context.Context, baseURL string, m *email.Message) (*http.Request, error) {
+func (r requestBuilder) buildRequest(ctx context.Context, baseURL string, msg *email.Message) (*http.Request, error) {
 	body := requestBody{
 		Destination: destination{
-			ToAddresses:  emailapi.Addresses(m.To),
-			CcAddresses:  emailapi.Addresses(m.Cc...),
-			BccAddresses: emailapi.Addresses(m.Bcc...),
+			ToAddresses:  emailapi.Addresses(msg.To),
+			CcAddresses:  emailapi.Addresses(msg.Cc...),
+			BccAddresses: emailapi.Addresses(msg.Bcc...),
 		},
-		EmailTags:            []pair{{Name: "notifyq", Value: m.Key}},
+		EmailTags:            []pair{{Name: "notifyq", Value: msg.Key}},
 		ConfigurationSetName: r.configurationSet,
 	}
 
 	var files emailapi.Files
-	if m.Template != nil {
-		body.FromEmailAddress = emailapi.Join(m.From)
-		body.ReplyToAddresses = emailapi.Addresses(m.ReplyTo...)
-		body.Content.Template = newTemplate(m, &files)
+	if msg.Template != nil {
+		body.FromEmailAddress = emailapi.Join(msg.From)
+		body.ReplyToAddresses = emailapi.Addresses(msg.ReplyTo...)
+		body.Content.Template = newTemplate(msg, &files)
 	} else {
-		messageID := m.Key + "@" + mailaddr.Domain(m.From.Email)
-		rendered := render.Message(messageID, *m)
+		messageID := msg.Key + "@" + mailaddr.Domain(msg.From.Email)
+		rendered := render.Message(messageID, *msg)
 		body.Content.Raw = &raw{Data: files.Add(rendered)}
 	}
 

@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	sendEmail = "[SendEmail](https://docs.aws.amazon.com/ses/latest/APIReference-V2/API_SendEmail.html)"
-	sending   = "[sending errors](https://docs.aws.amazon.com/ses/latest/dg/troubleshoot-error-messages.html)"
-	// unverified is a MessageRejected caused by an unverified identity, detected from its message.
-	unverified = "MessageRejected.NotVerified"
+	sendEmail        = "[SendEmail](https://docs.aws.amazon.com/ses/latest/APIReference-V2/API_SendEmail.html)"
+	sendingErrorDocs = "[sending errors](https://docs.aws.amazon.com/ses/latest/dg/troubleshoot-error-messages.html)"
+	// codeUnverified is a MessageRejected caused by an unverified identity, detected from its message.
+	codeUnverified = "MessageRejected.NotVerified"
 	// noConfigurationSet lists the errors that concern the configuration set.
 	noConfigurationSet = "NotFoundException.ConfigurationSet, BadRequestException.ConfigurationSet, ConfigurationSetDoesNotExist"
 )
@@ -42,10 +42,10 @@ var responses = vendorapi.Responses{
 	},
 	{
 		Status:  "400",
-		Codes:   unverified,
+		Codes:   codeUnverified,
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the sender is not verified or, in the sandbox, the recipient is not",
-		Source:  sending,
+		Source:  sendingErrorDocs,
 	},
 	awsapi.BadCredentials,
 	awsapi.Denied,
@@ -95,16 +95,16 @@ var (
 	quotaMessage     = regexp.MustCompile(`(quota|sending rate) exceeded`)
 )
 
-// read takes the error code from the header or the body, and strips any namespace before it and URL after it
+// parseResponse takes the error code from the header or the body, and strips any namespace before it and URL after it
 // (https://smithy.io/2.0/aws/protocols/aws-restjson1-protocol.html#operation-error-serialization).
-func read(header http.Header, body []byte) (id, code string) {
+func parseResponse(header http.Header, body []byte) (id, code string) {
 	var found struct {
 		MessageID string
 		Message   string
 		Code      string
 		Type      string `json:"__type"`
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	errorType := cmp.Or(header.Get("X-Amzn-Errortype"), found.Code, found.Type)
 	code, _, _ = strings.Cut(errorType, ":")
@@ -115,7 +115,7 @@ func read(header http.Header, body []byte) (id, code string) {
 	text := strings.ToLower(found.Message)
 	switch {
 	case code == "MessageRejected" && strings.Contains(text, "address is not verified"):
-		code = unverified
+		code = codeUnverified
 	case code == "MessageRejected" && suspendedMessage.MatchString(text):
 		code += ".Suspended"
 	case code == "MessageRejected" && quotaMessage.MatchString(text):

@@ -76,7 +76,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("ses", responses, read)
+	api := vendorapi.New("ses", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 
 	signer, err := awsapi.NewSigner(api, "ses", cfg.Region, cfg.Credentials)
@@ -86,9 +86,9 @@ func New(cfg Config) (*Provider, error) {
 
 	defaultURL := awsapi.Endpoint("email", cfg.Region)
 	account := emailapi.Account{From: cfg.From, Senders: cfg.Senders, URL: cfg.URL, DefaultURL: defaultURL}
-	requests := requester{configurationSet: cfg.ConfigurationSet, signer: signer}
+	requests := requestBuilder{configurationSet: cfg.ConfigurationSet, signer: signer}
 
-	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: requests.request})
+	client, err := emailapi.New(api, account, emailapi.Vendor{Limits: limits, Request: requests.buildRequest})
 	if err != nil {
 		return nil, err
 	}

@@ -73,7 +73,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("ses", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("ses", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"MessageId":"010701852f"}`, Outcome: vendorapi.Accepted, Want: "010701852f"},
 		{
 			Status: 400, Header: refused("SendingPausedException"), Body: failed,

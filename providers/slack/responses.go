@@ -8,25 +8,25 @@ import (
 )
 
 const (
-	method   = "[chat.postMessage](https://docs.slack.dev/reference/methods/chat.postMessage)"
-	webhooks = "[webhooks](https://api.slack.com/changelog/2016-05-17-changes-to-errors-for-incoming-webhooks)"
-	limits   = "[limits](https://docs.slack.dev/apis/web-api/rate-limits)"
+	postMessageDocs = "[chat.postMessage](https://docs.slack.dev/reference/methods/chat.postMessage)"
+	webhookDocs     = "[webhooks](https://api.slack.com/changelog/2016-05-17-changes-to-errors-for-incoming-webhooks)"
+	rateLimitDocs   = "[limits](https://docs.slack.dev/apis/web-api/rate-limits)"
 )
 
 // accepted and unreadable are synthetic codes, needed because Slack returns 200 for most errors.
 const (
-	accepted   = "ok"
-	unreadable = "unreadable"
+	codeAccepted   = "ok"
+	codeUnreadable = "unreadable"
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/slack.md shows the same table.
 var responses = vendorapi.Responses{
 	{
 		Status:  "2xx",
-		Codes:   accepted,
+		Codes:   codeAccepted,
 		Outcome: vendorapi.Accepted,
 		Why:     "`ts` becomes the `ProviderID`; a webhook has none",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
@@ -34,7 +34,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeRecipient,
 		Why:     "too many messages",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx, 400",
@@ -42,7 +42,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "invalid token",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "4xx",
@@ -50,21 +50,21 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "the webhook or its workspace is disabled or does not exist",
-		Source:  webhooks,
+		Source:  webhookDocs,
 	},
 	{
 		Status:  "2xx",
 		Codes:   "messages_tab_disabled, metadata_must_be_sent_from_app",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the app cannot send direct messages, or the token is not a bot token",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
 		Codes:   "no_permission, missing_scope, access_denied, ekm_access_denied, team_access_not_granted, restricted_action, app_access_restricted",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "missing permissions, possibly for some chats only",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
@@ -72,7 +72,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "the workspace, network or URL does not allow the call",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx, 429",
@@ -80,7 +80,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "the workspace's message limit is reached",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
@@ -88,34 +88,34 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.ServerError,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "Slack is unavailable, or the workspace is being migrated",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
 		Codes:   "request_timeout",
 		Outcome: vendorapi.Retried,
 		Why:     "the request was truncated",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
 		Codes:   "internal_error, fatal_error, messaging_processing_failed",
 		Outcome: vendorapi.Ambiguous,
 		Why:     "the request may have partly succeeded",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:  "2xx",
-		Codes:   unreadable,
+		Codes:   codeUnreadable,
 		Outcome: vendorapi.Unreadable,
 		Why:     "the message may have been posted",
-		Source:  method,
+		Source:  postMessageDocs,
 	},
 	{
 		Status:   "2xx",
 		Outcome:  vendorapi.Permanent,
 		Why:      "invalid notification or Slack channel: `channel_not_found`, `not_in_channel`, `is_archived`",
-		Source:   method,
+		Source:   postMessageDocs,
 		Suppress: vendorapi.Suppress{"is_archived": notifyq.SuppressionInvalid},
 	},
 	{
@@ -123,13 +123,13 @@ var responses = vendorapi.Responses{
 		Codes:   "user_not_found",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the user to whom the webhook posts does not exist",
-		Source:  webhooks,
+		Source:  webhookDocs,
 	},
 	{
 		Status:  "401, 403, 410",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the webhook is not allowed to post, or its channel is archived",
-		Source:  webhooks,
+		Source:  webhookDocs,
 	},
 	vendorapi.WrongURL,
 	vendorapi.NotProcessed,
@@ -138,10 +138,10 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeRecipient,
 		Why:     "too many messages",
-		Source:  limits,
+		Source:  rateLimitDocs,
 	},
-	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: webhooks},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: webhooks},
+	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: webhookDocs},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: webhookDocs},
 	vendorapi.NoHTTP,
 }
 

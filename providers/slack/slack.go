@@ -66,8 +66,8 @@ func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "slack") }
 
 // Provider sends messages. It is safe for concurrent use.
 type Provider struct {
-	api     *vendorapi.API
-	webhook bool
+	api         *vendorapi.API
+	usesWebhook bool
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -75,7 +75,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("slack", responses, read)
+	api := vendorapi.New("slack", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.Message = errorDetail
 
@@ -102,14 +102,14 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	api.Build = cfg.request
-	return &Provider{api: api, webhook: cfg.WebhookURL != ""}, nil
+	api.Build = cfg.buildRequest
+	return &Provider{api: api, usesWebhook: cfg.WebhookURL != ""}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := message(payload)
+	_, err := buildMessage(payload)
 	return err
 }
 
@@ -126,7 +126,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 		return notifyq.Receipt{}, err
 	}
 
-	if p.webhook && isUser(d.Recipient) {
+	if p.usesWebhook && isUser(d.Recipient) {
 		const warning = "the recipient is a user, but the message went to the webhook's channel, so use a Token instead"
 		receipt.Warning = strings.TrimSuffix(warning+"; "+receipt.Warning, "; ")
 	}
@@ -143,7 +143,7 @@ func isUser(recipient string) bool {
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-func message(raw json.RawMessage) (map[string]any, error) {
+func buildMessage(raw json.RawMessage) (map[string]any, error) {
 	text, err := sms.Parse(raw, size.SlackCharacters)
 	if err != nil {
 		return nil, err
@@ -156,8 +156,8 @@ func message(raw json.RawMessage) (map[string]any, error) {
 	return m, nil
 }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	m, err := message(d.Payload)
+func (c Config) buildRequest(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
+	msg, err := buildMessage(d.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -167,18 +167,18 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		if chathook.URL(strictjson.Member(d.Payload, "subscription")) != "" {
 			return nil, payload.Invalid("subscription", "names another webhook, which needs the provider chatwebhook")
 		}
-		return vendorapi.PostJSON(ctx, c.WebhookURL, m)
+		return vendorapi.PostJSON(ctx, c.WebhookURL, msg)
 	}
 
-	m["channel"] = d.Recipient
-	if m["metadata"] == nil { // the payload's metadata must keep the schema that the workspace expects
-		m["metadata"] = map[string]any{
+	msg["channel"] = d.Recipient
+	if msg["metadata"] == nil { // the payload's metadata must keep the schema that the workspace expects
+		msg["metadata"] = map[string]any{
 			"event_type":    "notifyq",
 			"event_payload": map[string]any{"notifyq": d.Key.String()},
 		}
 	}
 
-	req, err := vendorapi.PostJSON(ctx, c.URL+"/chat.postMessage", m)
+	req, err := vendorapi.PostJSON(ctx, c.URL+"/chat.postMessage", msg)
 	if err != nil {
 		return nil, err
 	}
@@ -188,9 +188,9 @@ func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	return req, nil
 }
 
-// read parses the API's JSON or a webhook's one-word response. The API echoes the message last, so a long response
+// parseResponse parses the API's JSON or a webhook's one-word response. The API echoes the message last, so a long response
 // may be truncated; the fields before that point are still used. Rocket.Chat's webhooks have "success" in place of "ok".
-func read(_ http.Header, body []byte) (id, code string) {
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var ok, refused bool
 	err := payload.EachMember(body, func(name string, value json.RawMessage) error {
 		switch name {
@@ -209,13 +209,13 @@ func read(_ http.Header, body []byte) (id, code string) {
 
 	switch {
 	case ok, confirmedByID:
-		return id, accepted
+		return id, codeAccepted
 	case refused && code != "":
 		return "", code
 	case !isJSON && isOneWord(body):
 		return "", strings.TrimSpace(string(body))
 	default:
-		return "", unreadable
+		return "", codeUnreadable
 	}
 }
 
@@ -230,7 +230,7 @@ func errorDetail(body []byte) string {
 		Needed   string
 		Metadata struct{ Messages []string } `json:"response_metadata"`
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	if found.Needed != "" {
 		return "needs " + found.Needed

@@ -61,7 +61,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("slack", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("slack", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"ok":true,"channel":"C123ABC456","ts":"1503435956.000247"}`, Outcome: vendorapi.Accepted, Want: "1503435956.000247"},
 		{Status: 200, Body: "ok", Outcome: vendorapi.Accepted},
 		{ // echoes a long message, so is truncated

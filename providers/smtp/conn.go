@@ -20,14 +20,14 @@ var errReplyTooLong = errors.New("the server sent more than 1 MiB")
 
 // conn is a connection to the server. It belongs to either one session or the pool.
 type conn struct {
-	socket   limitedConn  // below TLS
-	client   *smtp.Client // nil before the greeting
-	token    string       // the XOAUTH2 token, kept for redaction
-	opened   time.Time
-	refusals int         // consecutive refused messages
-	mails    int         // MAIL commands so far
-	maxMails int         // the server's limit on them, or 0
-	expiry   *time.Timer // runs while the connection is idle
+	socket    limitedConn  // below TLS
+	client    *smtp.Client // nil before the greeting
+	token     string       // the XOAUTH2 token, kept for redaction
+	openedAt  time.Time
+	refusals  int         // consecutive refused messages
+	mails     int         // MAIL commands so far
+	maxMails  int         // the server's limit on them, or 0
+	idleTimer *time.Timer // runs while the connection is idle
 }
 
 func (c *conn) offers(extension string) bool {
@@ -35,8 +35,8 @@ func (c *conn) offers(extension string) bool {
 	return offered
 }
 
-// within runs f with a deadline on the connection.
-func (c *conn) within(limit time.Duration, f func() error) error {
+// withTimeout runs f with a deadline on the connection.
+func (c *conn) withTimeout(limit time.Duration, f func() error) error {
 	if err := c.socket.SetDeadline(time.Now().Add(limit)); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func (c *conn) within(limit time.Duration, f func() error) error {
 // quit closes the connection gracefully. The server must be waiting for a command.
 func (c *conn) quit() {
 	if c.client != nil && c.client.HasConnection() {
-		_ = c.within(cleanupTimeout, c.client.Quit)
+		_ = c.withTimeout(cleanupTimeout, c.client.Quit)
 	}
 	c.close()
 }

@@ -26,35 +26,35 @@ const addStartTLS = "the connection is not encrypted: add ?tls=starttls to the U
 // handshake reads the greeting, secures the connection and authenticates.
 func (s *session) handshake(ctx context.Context) error {
 	var stream net.Conn = &s.conn.socket
-	if s.p.cfg.TLS == TLSImplicit {
-		secured := tls.Client(stream, s.p.tls)
+	if s.provider.cfg.TLS == TLSImplicit {
+		secured := tls.Client(stream, s.provider.tls)
 		if err := s.implicitTLS(ctx, secured); err != nil {
 			return err
 		}
 		stream = secured
 	}
 
-	s.at = stageGreeting
+	s.stage = stageGreeting
 	if err := s.readGreeting(ctx, stream); err != nil {
 		return err
 	}
 
-	s.at = stageEHLO
-	err := s.conn.within(s.p.cfg.CommandTimeout, func() error {
-		return s.conn.client.Hello(s.p.helo)
+	s.stage = stageEHLO
+	err := s.conn.withTimeout(s.provider.cfg.CommandTimeout, func() error {
+		return s.conn.client.Hello(s.provider.helo)
 	})
 	if err != nil {
 		return err
 	}
 
-	if s.p.cfg.TLS == TLSStartTLS {
+	if s.provider.cfg.TLS == TLSStartTLS {
 		if err := s.startTLS(); err != nil {
 			return err
 		}
 	}
 	s.conn.limitMails(s.conn.announcedMailMax())
 
-	if s.p.cfg.Username == "" {
+	if s.provider.cfg.Username == "" {
 		return nil
 	}
 	return s.authenticate(ctx)
@@ -62,8 +62,8 @@ func (s *session) handshake(ctx context.Context) error {
 
 // implicitTLS runs the TLS handshake before the greeting, and recognizes a port that speaks another protocol.
 func (s *session) implicitTLS(ctx context.Context, secured *tls.Conn) error {
-	s.at = stageTLS
-	err := s.conn.within(s.p.cfg.ConnectTimeout, func() error {
+	s.stage = stageTLS
+	err := s.conn.withTimeout(s.provider.cfg.ConnectTimeout, func() error {
 		return secured.HandshakeContext(ctx)
 	})
 	if answersWith(err, "220") {
@@ -76,69 +76,69 @@ func (s *session) implicitTLS(ctx context.Context, secured *tls.Conn) error {
 }
 
 func (s *session) startTLS() error {
-	s.at = stageSTARTTLS
+	s.stage = stageSTARTTLS
 	if !s.conn.offers("STARTTLS") {
 		return notifyq.Misconfigured(errNoStartTLS)
 	}
 
-	return s.conn.within(s.p.cfg.ConnectTimeout, func() error {
-		return s.conn.client.StartTLS(s.p.tls)
+	return s.conn.withTimeout(s.provider.cfg.ConnectTimeout, func() error {
+		return s.conn.client.StartTLS(s.provider.tls)
 	})
 }
 
 func (s *session) authenticate(ctx context.Context) error {
-	s.at = stageAUTH
-	auth, err := s.credentials(ctx)
+	s.stage = stageAUTH
+	auth, err := s.selectAuth(ctx)
 	if err != nil {
 		return err
 	}
 
-	return s.conn.within(s.p.cfg.CommandTimeout, func() error {
+	return s.conn.withTimeout(s.provider.cfg.CommandTimeout, func() error {
 		return s.conn.client.Auth(auth)
 	})
 }
 
-// credentials selects the best mechanism that the server offers.
-func (s *session) credentials(ctx context.Context) (smtp.Auth, error) {
+// selectAuth selects the best mechanism that the server offers.
+func (s *session) selectAuth(ctx context.Context) (smtp.Auth, error) {
 	_, offered := s.conn.client.Extension("AUTH")
 	mechanisms := strings.Fields(strings.ToUpper(offered))
 
-	if s.p.cfg.Tokens != nil {
+	if s.provider.cfg.Tokens != nil {
 		if !slices.Contains(mechanisms, "XOAUTH2") {
-			return nil, s.noMechanism(errNoXOAUTH2, mechanisms)
+			return nil, s.noMechanismError(errNoXOAUTH2, mechanisms)
 		}
 		return s.tokenAuth(ctx)
 	}
 
 	switch {
 	case slices.Contains(mechanisms, "PLAIN"):
-		return s.p.auth("PLAIN"), nil
+		return s.provider.auth("PLAIN"), nil
 	case slices.Contains(mechanisms, "LOGIN"):
-		return s.p.auth("LOGIN"), nil
+		return s.provider.auth("LOGIN"), nil
 	default:
-		return nil, s.noMechanism(errNoAuth, mechanisms)
+		return nil, s.noMechanismError(errNoAuth, mechanisms)
 	}
 }
 
 // tokenAuth obtains an access token for XOAUTH2.
 func (s *session) tokenAuth(ctx context.Context) (smtp.Auth, error) {
-	ctx, cancel := context.WithTimeout(ctx, s.p.cfg.ConnectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.provider.cfg.ConnectTimeout)
 	defer cancel()
 
-	token, err := s.p.cfg.Tokens.Token(ctx)
+	token, err := s.provider.cfg.Tokens.Token(ctx)
 	if err != nil {
-		return nil, withoutToken(err)
+		return nil, redactTokenError(err)
 	}
 	if token == "" {
 		return nil, errNoToken
 	}
 
 	s.conn.token = token
-	return smtp.XOAuth2Auth(s.p.cfg.Username, token), nil
+	return smtp.XOAuth2Auth(s.provider.cfg.Username, token), nil
 }
 
-// noMechanism explains why the server offers no usable login. Most servers offer one only after STARTTLS.
-func (s *session) noMechanism(err error, offered []string) error {
+// noMechanismError explains why the server offers no usable login. Most servers offer one only after STARTTLS.
+func (s *session) noMechanismError(err error, offered []string) error {
 	switch {
 	case s.couldStartTLS():
 		err = withRemedy(err, addStartTLS)
@@ -155,8 +155,8 @@ func (s *session) noMechanism(err error, offered []string) error {
 
 // couldStartTLS reports whether the server offers encryption that this session does not use.
 func (s *session) couldStartTLS() bool {
-	greeted := s.at != stageGreeting && s.at != stageEHLO
-	return greeted && s.p.cfg.TLS == TLSNone && s.conn.offers("STARTTLS")
+	greeted := s.stage != stageGreeting && s.stage != stageEHLO
+	return greeted && s.provider.cfg.TLS == TLSNone && s.conn.offers("STARTTLS")
 }
 
 // certificateRemedy returns what to do about a certificate that failed verification, or "".
@@ -170,8 +170,8 @@ func certificateRemedy(err error) string {
 	return ""
 }
 
-// withoutToken keeps only errors that were classified for notifyq. Others may contain a secret.
-func withoutToken(err error) error {
+// redactTokenError keeps only errors that were classified for notifyq. Others may contain a secret.
+func redactTokenError(err error) error {
 	if notifyq.IsMisconfigured(err) || notifyq.IsUnavailable(err) {
 		return err
 	}

@@ -16,12 +16,12 @@ import (
 // errNoKey guards the Message-ID: equal ids would make receivers drop all messages but the first.
 var errNoKey = errors.New("the delivery has no key")
 
-// outgoing is a rendered email.
-type outgoing struct {
+// outgoingEmail is a rendered email.
+type outgoingEmail struct {
 	email.Message
-	id      string // the Message-ID, without brackets
-	given   string // the job's recipient, before its domain is converted to ASCII
-	content []byte
+	id           string // the Message-ID, without brackets
+	rawRecipient string // the job's recipient, before its domain is converted to ASCII
+	content      []byte
 }
 
 // messageBuffers holds the buffers of sent messages of up to maxReusedBytes.
@@ -30,14 +30,14 @@ var messageBuffers = sync.Pool{New: func() any { return new([]byte) }}
 const maxReusedBytes = 256 << 10
 
 // release returns m.content to messageBuffers. It must not be used afterwards.
-func (m *outgoing) release() {
+func (m *outgoingEmail) release() {
 	if cap(m.content) <= maxReusedBytes {
 		messageBuffers.Put(new(m.content[:0]))
 	}
 }
 
 // compose validates and renders a delivery before any connection is used. Its errors are permanent.
-func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
+func (p *Provider) compose(d notifyq.Delivery) (*outgoingEmail, error) {
 	if d.Key == uuid.Nil {
 		return nil, errNoKey
 	}
@@ -51,16 +51,16 @@ func (p *Provider) compose(d notifyq.Delivery) (*outgoing, error) {
 	id := m.Key + "@" + p.idDomain
 	buf, _ := messageBuffers.Get().(*[]byte)
 
-	return &outgoing{
-		Message: m,
-		id:      id,
-		given:   address.Bare(d.Recipient),
-		content: render.Append(*buf, id, m),
+	return &outgoingEmail{
+		Message:      m,
+		id:           id,
+		rawRecipient: address.Bare(d.Recipient),
+		content:      render.Append(*buf, id, m),
 	}, nil
 }
 
-// downgrade drops the cc and bcc addresses that need SMTPUTF8, and reports whether the email can now be sent without it.
-func (m *outgoing) downgrade() bool {
+// dropUTF8Copies drops the cc and bcc addresses that need SMTPUTF8, and reports whether the email can now be sent without it.
+func (m *outgoingEmail) dropUTF8Copies() bool {
 	for _, to := range m.Recipients()[1:] {
 		if !mailaddr.IsASCII(to) {
 			m.Drop(to, "the server does not offer SMTPUTF8")

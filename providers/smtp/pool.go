@@ -35,17 +35,17 @@ func (p *pool) get() *conn {
 
 	c := p.idle[n-1]
 	p.idle = slices.Delete(p.idle, n-1, n)
-	c.expiry.Stop()
+	c.idleTimer.Stop()
 	return c
 }
 
-// accepts reports whether c may carry another message.
-func (p *pool) accepts(c *conn) bool {
+// canReuse reports whether c may carry another message.
+func (p *pool) canReuse(c *conn) bool {
 	if p.idleTimeout <= 0 {
 		return false
 	}
 
-	tooOld := time.Since(c.opened) >= maxConnAge
+	tooOld := time.Since(c.openedAt) >= maxConnAge
 	exhausted := c.maxMails > 0 && c.mails >= c.maxMails
 	unreadReply := c.client.Text.R.Buffered() > 0
 	return !tooOld && !exhausted && !unreadReply && c.refusals < maxRefusals
@@ -56,7 +56,7 @@ func (p *pool) put(c *conn) {
 	defer p.mu.Unlock()
 
 	p.idle = append(p.idle, c)
-	c.expiry = time.AfterFunc(p.idleTimeout, func() {
+	c.idleTimer = time.AfterFunc(p.idleTimeout, func() {
 		if p.remove(c) {
 			c.quit()
 		}

@@ -31,39 +31,42 @@ var (
 	errNotSMTP       = errors.New("this port does not speak SMTP: check the port in the URL")
 )
 
-// port holds what is known about the protocol of the server's port.
-type port struct {
-	patience time.Duration // probeAfter, except in tests
+// portState holds what is known about the protocol of the server's port.
+type portState struct {
+	probeDelay time.Duration // probeAfter, except in tests
 
-	greeted atomic.Bool // the server has spoken SMTP, so it is never probed
-	wrong   atomic.Bool // the latest probe found another protocol
+	greeted       atomic.Bool // the server has spoken SMTP, so it is never probed
+	wrongProtocol atomic.Bool // the latest probe found another protocol
 
-	turn     chan struct{} // held during a probe; guards the rest
-	probedAt time.Time
-	fault    error
+	probeLock chan struct{} // held during a probe; guards the rest
+	probedAt  time.Time
+	fault     error
 }
 
-func newPort() *port { return &port{patience: probeAfter, turn: make(chan struct{}, 1)} }
+func newPort() *portState {
+	return &portState{probeDelay: probeAfter, probeLock: make(chan struct{}, 1)}
+}
 
 // readGreeting waits for the greeting, unless the port turns out to speak another protocol.
 func (s *session) readGreeting(ctx context.Context, stream net.Conn) error {
-	if s.p.port.greeted.Load() {
+	if s.provider.port.greeted.Load() {
 		return s.awaitGreeting(stream)
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	closed := make(chan struct{})
+	// Watch the port while waiting for the greeting. If the port is wrong, watchPort closes the connection.
+	greetingDone := make(chan struct{})
 	fault := make(chan error, 1)
-	go func() { fault <- s.watchPort(ctx, closed) }()
+	go func() { fault <- s.watchPort(ctx, greetingDone) }()
 
 	greetErr := s.awaitGreeting(stream)
 	_, garbled := errors.AsType[textproto.ProtocolError](greetErr)
-	if garbled || s.p.port.greeted.Load() {
+	if garbled || s.provider.port.greeted.Load() {
 		cancel() // the server has spoken, so no probe is needed
 	}
-	close(closed)
+	close(greetingDone)
 
 	if err := <-fault; err != nil {
 		return notifyq.Misconfigured(err)
@@ -76,33 +79,33 @@ func (s *session) readGreeting(ctx context.Context, stream net.Conn) error {
 
 // awaitGreeting reads the greeting and records that the port speaks SMTP. A refusal shows that too.
 func (s *session) awaitGreeting(stream net.Conn) error {
-	err := s.conn.within(s.p.cfg.CommandTimeout, func() error {
-		return s.conn.greet(stream, s.p.cfg.Host)
+	err := s.conn.withTimeout(s.provider.cfg.CommandTimeout, func() error {
+		return s.conn.greet(stream, s.provider.cfg.Host)
 	})
 	if err == nil || isRefusal(err) {
-		s.p.port.greeted.Store(true)
+		s.provider.port.greeted.Store(true)
 	}
 	return err
 }
 
 // watchPort probes the port once the server has been silent for long, or has closed the connection without a word. If the
 // port is wrong, it ends the wait for the greeting.
-func (s *session) watchPort(ctx context.Context, closed <-chan struct{}) error {
-	if s.p.cfg.TLS == TLSImplicit {
+func (s *session) watchPort(ctx context.Context, greetingDone <-chan struct{}) error {
+	if s.provider.cfg.TLS == TLSImplicit {
 		return nil
 	}
 
 	select {
 	case <-ctx.Done():
-	case <-closed:
-	case <-time.After(s.p.silenceAllowed(ctx)):
+	case <-greetingDone:
+	case <-time.After(s.provider.silenceAllowed(ctx)):
 	}
 
 	if ctx.Err() != nil {
 		return nil
 	}
 
-	fault := s.p.portFault(ctx)
+	fault := s.provider.portFault(ctx)
 	if fault != nil {
 		s.conn.close()
 	}
@@ -110,8 +113,8 @@ func (s *session) watchPort(ctx context.Context, closed <-chan struct{}) error {
 }
 
 func (p *Provider) silenceAllowed(ctx context.Context) time.Duration {
-	wait := p.port.patience
-	if p.cfg.Port == DefaultPortImplicit || p.port.wrong.Load() {
+	wait := p.port.probeDelay
+	if p.cfg.Port == DefaultPortImplicit || p.port.wrongProtocol.Load() {
 		wait = min(wait, probeSoonAfter)
 	}
 
@@ -124,21 +127,23 @@ func (p *Provider) silenceAllowed(ctx context.Context) time.Duration {
 // portFault returns what is wrong with a silent port, or nil. Concurrent sessions share one probe.
 func (p *Provider) portFault(ctx context.Context) error {
 	select {
-	case p.port.turn <- struct{}{}:
+	case p.port.probeLock <- struct{}{}:
 	case <-ctx.Done():
 		return nil
 	}
-	defer func() { <-p.port.turn }()
+	defer func() { <-p.port.probeLock }()
 
 	if time.Since(p.port.probedAt) < probeValidFor {
 		return p.port.fault
 	}
 
 	fault := p.probe(ctx)
+
+	// A cancelled probe that found nothing is inconclusive, so it is not cached.
 	if fault != nil || ctx.Err() == nil {
 		p.port.probedAt = time.Now()
 		p.port.fault = fault
-		p.port.wrong.Store(fault != nil)
+		p.port.wrongProtocol.Store(fault != nil)
 	}
 	return fault
 }

@@ -25,7 +25,7 @@ import (
 func probing(t *testing.T, cfg Config) *Provider {
 	t.Helper()
 	p := newProvider(t, cfg)
-	p.port.patience = 0
+	p.port.probeDelay = 0
 	return p
 }
 
@@ -154,7 +154,7 @@ func TestTLSPortThatClosesSilentConnectionsIsRecognized(t *testing.T) {
 	})
 	closing := (&script{closeAt: "connect"}).start(t)
 	p := newProvider(t, s.config())
-	p.port.patience = time.Hour
+	p.port.probeDelay = time.Hour
 	var dials atomic.Int32
 	p.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if dials.Add(1) == 1 {

@@ -27,8 +27,8 @@ type Provider struct {
 	idDomain string
 	helo     string
 	pool     *pool
-	port     *port
-	history  *history
+	port     *portState
+	history  *replyHistory
 	tls      *tls.Config                      // nil for none
 	auth     func(mechanism string) smtp.Auth // holds the password
 	conceal  func(string) string              // redacts the password

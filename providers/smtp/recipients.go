@@ -15,8 +15,8 @@ type refusedCopy struct {
 	reply   *ReplyError
 }
 
-// bounced reports whether the refusal proves that the mailbox does not exist.
-func (r refusedCopy) bounced(known *history) bool {
+// isHardBounce reports whether the refusal proves that the mailbox does not exist.
+func (r refusedCopy) isHardBounce(known *replyHistory) bool {
 	err := classify(r.reply, "", 0)
 	if notifyq.SuppressionOf(err) == "" {
 		return false
@@ -26,13 +26,13 @@ func (r refusedCopy) bounced(known *history) bool {
 
 // receipt describes the accepted message. The warning names every refused field before quoting the first reply, so
 // that truncation does not hide a field.
-func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history) notifyq.Receipt {
+func (m *outgoingEmail) receipt(queueID string, refused []refusedCopy, known *replyHistory) notifyq.Receipt {
 	var bounced []string
 	if len(refused) > 0 {
 		fields := make([]string, len(refused))
 		for i, r := range refused {
 			fields[i] = r.field + " (" + r.reply.code() + ")"
-			if r.bounced(known) {
+			if r.isHardBounce(known) {
 				bounced = append(bounced, r.address)
 			}
 		}
@@ -49,8 +49,8 @@ func (m *outgoing) receipt(queueID string, refused []refusedCopy, known *history
 const redactedAddress = "[recipient]"
 
 // redact removes recipient and reply addresses from text.
-func (m *outgoing) redact(text string) string {
-	patterns := []string{regexp.QuoteMeta(m.given)}
+func (m *outgoingEmail) redact(text string) string {
+	patterns := []string{regexp.QuoteMeta(m.rawRecipient)}
 	for _, to := range m.Recipients() {
 		patterns = append(patterns, regexp.QuoteMeta(to))
 	}

@@ -23,8 +23,8 @@ const (
 	maxDomains    = 10_000
 )
 
-// history remembers what the server has accepted and refused. It is safe for concurrent use.
-type history struct {
+// replyHistory remembers what the server has accepted and refused. It is safe for concurrent use.
+type replyHistory struct {
 	seed maphash.Seed
 
 	mu       sync.Mutex
@@ -32,15 +32,15 @@ type history struct {
 	refused  map[outcome][]uint64 // hashes of the addresses refused since the last accepted message
 }
 
-func newHistory() *history {
-	return &history{
+func newHistory() *replyHistory {
+	return &replyHistory{
 		seed:     maphash.MakeSeed(),
 		accepted: map[string]time.Time{},
 		refused:  map[outcome][]uint64{},
 	}
 }
 
-func (h *history) accept(address string) {
+func (h *replyHistory) recordAccepted(address string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -52,9 +52,9 @@ func (h *history) accept(address string) {
 	clear(h.refused)
 }
 
-// refuse records a refusal that may concern the client, and reports whether it probably does. Each outcome is counted
+// recordRefused records a refusal that may concern the client, and reports whether it probably does. Each outcome is counted
 // separately, because unknown mailboxes are no sign of a missing login.
-func (h *history) refuse(address string, as outcome) (clientRefused bool) {
+func (h *replyHistory) recordRefused(address string, as outcome) (clientRefused bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
@@ -72,15 +72,15 @@ func (h *history) refuse(address string, as outcome) (clientRefused bool) {
 }
 
 // admits reports whether the server has recently accepted mail for the domain of address.
-func (h *history) admits(address string) bool {
+func (h *replyHistory) admits(address string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at, found := h.accepted[domainOf(address)]
 	return found && time.Since(at) < acceptedFor
 }
 
-// forget drops the accepted domains, because the server may have restarted with other rules.
-func (h *history) forget() {
+// forgetAccepted drops the accepted domains, because the server may have restarted with other rules.
+func (h *replyHistory) forgetAccepted() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.accepted)
@@ -90,44 +90,45 @@ func domainOf(address string) string {
 	return strings.ToLower(address[strings.LastIndexByte(address, '@')+1:])
 }
 
-// refusal classifies the reply that ended the session, and adds a remedy if a setting may have caused it.
-func (s *session) refusal(reply *ReplyError) error {
+// classifyRefusal classifies the reply that ended the session, and adds a remedy if a setting may have caused it.
+func (s *session) classifyRefusal(reply *ReplyError) error {
 	var wait time.Duration
-	if s.at.inMessage() {
-		wait = s.p.cfg.RetryDelay
+	if s.stage.inMessage() {
+		wait = s.provider.cfg.RetryDelay
 	}
 
-	err := classify(reply, s.at.moment(s.msg.NeedsUTF8()), wait)
+	err := classify(reply, s.stage.moment(s.msg.NeedsUTF8()), wait)
 	switch {
 	case notifyq.IsMisconfigured(err):
 		return withRemedy(err, s.remedyFor(reply))
 	case !notifyq.IsPermanent(err):
 		return err
-	case s.p.cfg.Username == "" && reply.deniesAccess():
-		return s.deniedAccess(reply)
+	case s.provider.cfg.Username == "" && reply.deniesAccess():
+		return s.classifyAccessDenied(reply)
 	case notifyq.SuppressionOf(err) != "" && !reply.hasEnhancedCode():
-		return s.unknownMailbox(reply, err)
+		return s.classifyUnknownMailbox(reply, err)
 	}
 
 	return err
 }
 
-// deniedAccess makes the job wait for a login. Postfix gives the same reply for a blocked address, which must not open a
+// classifyAccessDenied makes the job wait for a login. Postfix gives the same reply for a blocked address, which must not open a
 // circuit for other jobs.
-func (s *session) deniedAccess(reply *ReplyError) error {
+func (s *session) classifyAccessDenied(reply *ReplyError) error {
 	err := notifyq.Misconfigured(notifyq.WithCode(withRemedy(reply, addLogin), reply.code()))
-	if s.p.history.refuse(s.msg.To.Email, misconfigured) {
+	if s.provider.history.recordRefused(s.msg.To.Email, misconfigured) {
 		return err
 	}
 	return notifyq.WithScope(err, notifyq.ScopeRecipient)
 }
 
-// unknownMailbox returns suppressing only if the server is known to admit this client. The job fails either way.
-func (s *session) unknownMailbox(reply *ReplyError, suppressing error) error {
+// classifyUnknownMailbox returns suppressErr only if the server is known to admit this client. Otherwise the job fails without
+// suppressing the address.
+func (s *session) classifyUnknownMailbox(reply *ReplyError, suppressErr error) error {
 	to := s.msg.To.Email
-	s.p.history.refuse(to, permanent)
-	if s.p.history.admits(to) {
-		return suppressing
+	s.provider.history.recordRefused(to, permanent)
+	if s.provider.history.admits(to) {
+		return suppressErr
 	}
 	return notifyq.Permanent(notifyq.WithCode(withRemedy(reply, checkRelayRules), reply.code()))
 }
@@ -142,19 +143,19 @@ const (
 // remedyFor returns the setting to change after a reply that is classified as misconfigured, or "".
 func (s *session) remedyFor(reply *ReplyError) string {
 	wantsSecurity := reply.Code == codeAuthRequired || reply.Code == codeEncryptionRequired
-	usesPassword := s.p.cfg.Username != "" && s.p.cfg.Tokens == nil
-	beforeRCPT := !s.at.inMessage() || s.at == stageMAIL
+	usesPassword := s.provider.cfg.Username != "" && s.provider.cfg.Tokens == nil
+	beforeRCPT := !s.stage.inMessage() || s.stage == stageMAIL
 
 	switch {
 	case wantsSecurity && s.couldStartTLS():
 		return addStartTLS
-	case s.p.cfg.Username == "" && (reply.Code == codeAuthRequired || reply.deniesAccess()):
+	case s.provider.cfg.Username == "" && (reply.Code == codeAuthRequired || reply.deniesAccess()):
 		return addLogin
 	case usesPassword && reply.EnhancedCode == "5.7.139": // Microsoft also gives it for a wrong password
 		return "if the login is right, the server requires OAuth: " + useOAuth
 	case usesPassword && reply.EnhancedCode == "5.7.30" && beforeRCPT: // at later stages, Gmail uses it for DKIM
 		return "the server requires OAuth: " + useOAuth
-	case s.p.cfg.Tokens == nil && reply.Code == codeBadCredentials:
+	case s.provider.cfg.Tokens == nil && reply.Code == codeBadCredentials:
 		return checkLogin
 	}
 

@@ -42,7 +42,7 @@ func TestOnlyAnUnknownMailboxIsSuppressed(t *testing.T) {
 
 func TestReceiptListsOnlyUnknownCopiesAsBounced(t *testing.T) {
 	t.Parallel()
-	receipt := new(outgoing).receipt("id", []refusedCopy{
+	receipt := new(outgoingEmail).receipt("id", []refusedCopy{
 		{"cc[0]", "full@example.test", &ReplyError{"RCPT", 552, "5.2.2", "Mailbox full"}},
 		{"cc[1]", "gone@example.test", &ReplyError{"RCPT", 550, "5.1.1", "User unknown"}},
 	}, newHistory())
@@ -129,7 +129,7 @@ func TestAcceptedMailStopsCountingWhenTheServerChanges(t *testing.T) {
 		t.Parallel()
 		synctest.Test(t, func(t *testing.T) {
 			h := newHistory()
-			h.accept("ann@example.test")
+			h.recordAccepted("ann@example.test")
 			require.True(t, h.admits("bob@example.test"))
 			<-time.After(acceptedFor)
 			require.False(t, h.admits("bob@example.test"))

@@ -31,7 +31,7 @@ func FuzzReply(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string, chosen uint8) {
 		at := stages[int(chosen)%len(stages)]
 		_, _, readErr := textproto.NewReader(bufio.NewReader(strings.NewReader(text))).ReadResponse(2)
-		reply := replyError(at, readErr, (&session{p: p, at: at, msg: to}).clean)
+		reply := replyError(at, readErr, (&session{provider: p, stage: at, msg: to}).redact)
 		if reply == nil {
 			return
 		}

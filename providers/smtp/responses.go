@@ -291,21 +291,21 @@ var responses = []response{
 	{code: "4yz", outcome: retried, source: "RFC 5321, 4.2.1"},
 	{code: "5yz", outcome: permanent, source: "RFC 5321, 4.2.1"},
 	{code: "2yz", moment: afterDot, outcome: accepted, source: "RFC 5321, 4.2.1"},
-	{code: others, moment: afterDot, outcome: ambiguous, source: "RFC 5321, 4.2.1"},
-	{code: others, outcome: retried, source: "RFC 5321, 4.2.1"},
+	{code: anyOtherCode, moment: afterDot, outcome: ambiguous, source: "RFC 5321, 4.2.1"},
+	{code: anyOtherCode, outcome: retried, source: "RFC 5321, 4.2.1"},
 }
 
-const others = "any other"
+const anyOtherCode = "any other"
 
-// rowOf returns the first matching row. The last row matches every reply.
-func rowOf(reply *ReplyError, when moment) response {
-	i := slices.IndexFunc(responses, func(row response) bool { return row.fits(reply, when) })
+// matchingRow returns the first matching row. The last row matches every reply.
+func matchingRow(reply *ReplyError, when moment) response {
+	i := slices.IndexFunc(responses, func(row response) bool { return row.matches(reply, when) })
 	return responses[i]
 }
 
 // classify attaches the outcome, code and scope to a reply. wait is the configured minimum retry delay.
 func classify(reply *ReplyError, when moment, wait time.Duration) error {
-	row := rowOf(reply, when)
+	row := matchingRow(reply, when)
 
 	// A stated delay overrides a row in which only the code suggests that the refusal is final.
 	stated := statedDelay(reply.Text, time.Now())
@@ -338,8 +338,8 @@ func classify(reply *ReplyError, when moment, wait time.Duration) error {
 	}
 }
 
-func (r response) fits(reply *ReplyError, when moment) bool {
-	if !r.fitsMoment(when) || !r.fitsCode(strconv.Itoa(reply.Code)) {
+func (r response) matches(reply *ReplyError, when moment) bool {
+	if !r.matchesMoment(when) || !r.matchesCode(strconv.Itoa(reply.Code)) {
 		return false
 	}
 	if r.enhanced == "" && len(r.texts) == 0 {
@@ -347,21 +347,21 @@ func (r response) fits(reply *ReplyError, when moment) bool {
 	}
 
 	text := strings.ToLower(reply.Text)
-	return r.fitsEnhanced(reply.EnhancedCode) ||
+	return r.matchesEnhanced(reply.EnhancedCode) ||
 		slices.ContainsFunc(r.texts, func(part string) bool { return strings.Contains(text, part) })
 }
 
-func (r response) fitsMoment(when moment) bool {
+func (r response) matchesMoment(when moment) bool {
 	if r.moment == afterMail {
 		return when != beforeMail && when != toMail
 	}
 	return r.moment == "" || r.moment == when
 }
 
-func (r response) fitsCode(code string) bool {
+func (r response) matchesCode(code string) bool {
 	class := code[:1] + "yz"
 	switch r.code {
-	case others:
+	case anyOtherCode:
 		return true
 	case "":
 		return class == "4yz" || class == "5yz"
@@ -371,8 +371,8 @@ func (r response) fitsCode(code string) bool {
 	}
 }
 
-// fitsEnhanced reports whether the row lists a code such as 5.2.1, either as x.2.1 or as x.2.z.
-func (r response) fitsEnhanced(code string) bool {
+// matchesEnhanced reports whether the row lists a code such as 5.2.1, either as x.2.1 or as x.2.z.
+func (r response) matchesEnhanced(code string) bool {
 	if code == "" || r.enhanced == "" {
 		return false
 	}

@@ -193,8 +193,8 @@ func TestScopeOfSessionErrors(t *testing.T) {
 		{stageRCPT, io.EOF, ""},
 		{stageDot, io.EOF, ""},
 	} {
-		s := &session{p: p, msg: msg, at: c.at, dotSent: c.at == stageDot}
-		require.Equal(t, c.want, notifyq.ScopeOf(s.failure(t.Context(), c.err)), c.at)
+		s := &session{provider: p, msg: msg, stage: c.at, dotSent: c.at == stageDot}
+		require.Equal(t, c.want, notifyq.ScopeOf(s.classifyFailure(t.Context(), c.err)), c.at)
 	}
 }
 
@@ -229,7 +229,7 @@ func TestEachResponseHasAnExample(t *testing.T) {
 		_, _, err := textproto.NewReader(bufio.NewReader(strings.NewReader(c.reply + "\r\n"))).ReadResponse(999)
 		reply := replyError(at, err, func(text string) string { return text })
 		require.NotNil(t, reply, c.reply)
-		found[slices.IndexFunc(responses, func(a response) bool { return a.fits(reply, at.moment(false)) })] = true
+		found[slices.IndexFunc(responses, func(a response) bool { return a.matches(reply, at.moment(false)) })] = true
 	}
 	for i, a := range responses {
 		require.True(t, found[i], "no example, or an earlier row hides %+v", a)

@@ -41,7 +41,7 @@ type command struct {
 
 // transact sends the message and returns nil once the server has accepted it. firstReply limits the reply to MAIL.
 func (s *session) transact(firstReply time.Duration) error {
-	s.at = stageMAIL
+	s.stage = stageMAIL
 	if err := s.checkExtensions(); err != nil {
 		return notifyq.Permanent(err)
 	}
@@ -56,7 +56,7 @@ func (s *session) transact(firstReply time.Duration) error {
 
 	s.dotSent = true
 	_, reply, err := s.conn.client.Text.ReadResponse(expect2yz)
-	s.queued = queueID(reply)
+	s.queueID = queueID(reply)
 	if s.conn.mails <= eximMaxMails && eximAccepted.MatchString(reply) {
 		s.conn.limitMails(eximMaxMails)
 	}
@@ -65,7 +65,7 @@ func (s *session) transact(firstReply time.Duration) error {
 
 // checkExtensions fails if the server has announced that it cannot accept the message.
 func (s *session) checkExtensions() error {
-	if s.msg.NeedsUTF8() && !s.conn.offers("SMTPUTF8") && !s.msg.downgrade() {
+	if s.msg.NeedsUTF8() && !s.conn.offers("SMTPUTF8") && !s.msg.dropUTF8Copies() {
 		return errNoSMTPUTF8
 	}
 
@@ -79,14 +79,18 @@ func (s *session) checkExtensions() error {
 }
 
 func (s *session) envelope() []command {
-	mail := "MAIL FROM:<" + s.p.from.Address + ">"
+	mail := "MAIL FROM:<" + s.provider.from.Address + ">"
 	if s.conn.offers("8BITMIME") {
 		mail += " BODY=8BITMIME"
 	}
-	if s.msg.NeedsUTF8() { // only if needed, because a relay cannot forward such a message to a server without SMTPUTF8
+
+	// Request SMTPUTF8 only if needed, because a relay cannot forward such a message to a server without it.
+	if s.msg.NeedsUTF8() {
 		mail += " SMTPUTF8"
 	}
-	if s.conn.offers("DSN") { // a bounce then names the job even if a relay replaces the Message-ID
+
+	// With ENVID, a bounce names the job even if a relay replaces the Message-ID.
+	if s.conn.offers("DSN") {
 		mail += " ENVID=" + s.msg.Key
 	}
 
@@ -106,44 +110,46 @@ func (s *session) envelope() []command {
 // sendEnvelope sends MAIL, RCPT and DATA, in one round trip if the server offers PIPELINING (RFC 2920).
 //
 // BDAT could put the content into the same round trip, but every stale connection would then leave the outcome unknown.
-func (s *session) sendEnvelope(limit time.Duration) error {
+func (s *session) sendEnvelope(timeout time.Duration) error {
 	commands := s.envelope()
-	group := 1
+	commandsPerWrite := 1
 	if s.conn.offers("PIPELINING") {
-		group = len(commands)
+		commandsPerWrite = len(commands)
 	}
 
+	// Each iteration reads one reply. With pipelining, the first iteration writes all the commands.
 	for i, c := range commands {
-		s.at = c.stage
-		err := s.conn.within(limit, func() error {
-			if s.pending == 0 {
-				if err := s.write(commands[i : i+group]); err != nil {
+		s.stage = c.stage
+		err := s.conn.withTimeout(timeout, func() error {
+			if s.pendingReplies == 0 {
+				if err := s.writeCommands(commands[i : i+commandsPerWrite]); err != nil {
 					return err
 				}
 			}
-			return s.read(c.expect)
+			return s.readReply(c.expect)
 		})
 		if err != nil && !s.skipCopy(c, err) {
 			return err
 		}
 
-		limit = s.p.cfg.CommandTimeout
+		// The caller's timeout applies only to the first reply.
+		timeout = s.provider.cfg.CommandTimeout
 	}
 
 	return nil
 }
 
-func (s *session) write(commands []command) error {
+func (s *session) writeCommands(commands []command) error {
 	w := s.conn.client.Text.W
 	for _, c := range commands {
 		_, _ = w.WriteString(c.line + "\r\n") // Flush reports the error
 	}
-	s.pending += len(commands)
+	s.pendingReplies += len(commands)
 	return w.Flush()
 }
 
-func (s *session) read(expect int) error {
-	s.pending--
+func (s *session) readReply(expect int) error {
+	s.pendingReplies--
 	_, _, err := s.conn.client.Text.ReadResponse(expect)
 	return err
 }
@@ -155,8 +161,8 @@ func (s *session) skipCopy(c command, err error) bool {
 		return false
 	}
 
-	reply := replyError(s.at, err, s.clean)
-	if reply.Code == codeClosing || s.stale(err) || rowOf(reply, "").scope == notifyq.ScopeProvider {
+	reply := replyError(s.stage, err, s.redact)
+	if reply.Code == codeClosing || s.isStale(err) || matchingRow(reply, "").scope == notifyq.ScopeProvider {
 		return false
 	}
 
@@ -166,21 +172,21 @@ func (s *session) skipCopy(c command, err error) bool {
 
 // sendContent writes the message and the final dot. After an error, the server has not received the whole dot line.
 func (s *session) sendContent() error {
-	s.at = stageContent
+	s.stage = stageContent
 	w, _ := contentWriters.Get().(*bufio.Writer)
 	w.Reset(s.conn.client.Text.W)
 	defer contentWriters.Put(w)
 	defer w.Reset(nil)
 
-	err := s.conn.within(s.p.cfg.DataTimeout, func() error {
+	err := s.conn.withTimeout(s.provider.cfg.DataTimeout, func() error {
 		return writeStuffed(w, s.msg.content)
 	})
 	if err != nil {
 		return err
 	}
 
-	s.at = stageDot
-	return s.conn.within(s.p.cfg.DataTimeout, func() error {
+	s.stage = stageDot
+	return s.conn.withTimeout(s.provider.cfg.DataTimeout, func() error {
 		_, _ = w.WriteString(".\r\n") // Flush reports the error
 		if err := w.Flush(); err != nil {
 			return err
@@ -223,7 +229,7 @@ func writeStuffed(w *bufio.Writer, content []byte) error {
 func (s *session) earlyRefusal(writeErr error) error {
 	defer s.conn.close()
 
-	err := s.conn.within(cleanupTimeout, func() error {
+	err := s.conn.withTimeout(cleanupTimeout, func() error {
 		_, _, err := s.conn.client.Text.ReadResponse(expect2yz)
 		return err
 	})
@@ -233,11 +239,11 @@ func (s *session) earlyRefusal(writeErr error) error {
 	return writeErr
 }
 
-// drain reads the replies that follow a pipelined refusal. It fails if the server accepted DATA anyway; only closing
+// drainReplies reads the replies that follow a pipelined refusal. It fails if the server accepted DATA anyway; only closing
 // the connection then aborts the message.
-func (s *session) drain() error {
-	for s.pending > 0 {
-		if err := s.read(expect2yz); err != nil && !isRefusal(err) {
+func (s *session) drainReplies() error {
+	for s.pendingReplies > 0 {
+		if err := s.readReply(expect2yz); err != nil && !isRefusal(err) {
 			return err
 		}
 	}

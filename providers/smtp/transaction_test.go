@@ -28,7 +28,7 @@ func writesOf(t *testing.T, content string) []string {
 	t.Helper()
 	socket := new(writeRecorder)
 	c := &conn{socket: limitedConn{Conn: socket}, client: &smtp.Client{Text: textproto.NewConn(socket)}}
-	s := session{p: new(Provider), conn: c, msg: &outgoing{content: []byte(content)}}
+	s := session{provider: new(Provider), conn: c, msg: &outgoingEmail{content: []byte(content)}}
 	require.NoError(t, s.sendContent())
 	return socket.writes
 }

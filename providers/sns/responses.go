@@ -6,14 +6,14 @@ import (
 	"github.com/notifyq/notifyq/providers/internal/vendorapi"
 )
 
-const publish = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publish.html)"
+const publishDocs = "[Publish](https://docs.aws.amazon.com/sns/latest/api/API_Publish.html)"
 
 // invalidSender is a parameter error whose message names the sender.
 const invalidSender = "InvalidParameter.Sender"
 
 // responses is matched in order; the first matching row applies. docs/providers/sns.md shows the same table.
 var responses = vendorapi.Responses{
-	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: publish},
+	{Status: "2xx", Outcome: vendorapi.Accepted, Why: "`MessageId` becomes the `ProviderID`", Source: publishDocs},
 	awsapi.BadCredentials,
 	{
 		Status:  "400, 403",
@@ -21,14 +21,14 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "the account or the endpoint cannot use SNS",
-		Source:  publish,
+		Source:  publishDocs,
 	},
 	{
 		Status:  "400",
 		Codes:   invalidSender + ", UserError",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "no valid sender, possibly for some countries only",
-		Source:  publish,
+		Source:  publishDocs,
 	},
 	{
 		Status:  "400",
@@ -36,7 +36,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "too many requests",
-		Source:  publish,
+		Source:  publishDocs,
 	},
 	awsapi.Denied,
 	awsapi.Forbidden,
@@ -55,8 +55,8 @@ var responses = vendorapi.Responses{
 		Status:  "4xx",
 		Outcome: vendorapi.Permanent,
 		Why:     "invalid notification; `InvalidParameter`: invalid phone number",
-		Source:  publish,
+		Source:  publishDocs,
 	},
-	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: publish},
+	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: publishDocs},
 	vendorapi.NoHTTP,
 }

@@ -94,26 +94,26 @@ type sender struct {
 }
 
 var (
-	number = regexp.MustCompile(`^\+?[0-9]{5,14}$`)
-	name   = regexp.MustCompile(`^[A-Za-z0-9]{3,11}$`)
-	letter = regexp.MustCompile(`[A-Za-z]`)
+	phoneNumberForm = regexp.MustCompile(`^\+?[0-9]{5,14}$`)
+	senderIDForm    = regexp.MustCompile(`^[A-Za-z0-9]{3,11}$`)
+	anyLetter       = regexp.MustCompile(`[A-Za-z]`)
 )
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("sns", responses, read)
+	api := vendorapi.New("sns", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
-	api.Message = func(body []byte) string { return parse(body).Message }
+	api.Message = func(body []byte) string { return decodeXML(body).Message }
 
 	signer, err := awsapi.NewSigner(api, "sns", cfg.Region, cfg.Credentials)
 	if err != nil {
 		return nil, err
 	}
 
-	isSenderID := name.MatchString(cfg.From) && letter.MatchString(cfg.From)
+	isSenderID := senderIDForm.MatchString(cfg.From) && anyLetter.MatchString(cfg.From)
 	switch {
-	case cfg.From != "" && !number.MatchString(cfg.From) && !isSenderID:
+	case cfg.From != "" && !phoneNumberForm.MatchString(cfg.From) && !isSenderID:
 		return nil, api.Invalid("From", "must be a phone number, or a sender ID of 3 to 11 letters and digits")
 	case cfg.Type != "" && cfg.Type != Transactional && cfg.Type != Promotional:
 		return nil, api.Invalid("Type", "must be Transactional or Promotional")
@@ -124,7 +124,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	api.Build = sender{Config: cfg, signer: signer}.request
+	api.Build = sender{Config: cfg, signer: signer}.buildRequest
 	return &Provider{api: api}, nil
 }
 
@@ -149,8 +149,8 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	text, err := sms.Of(d, size.SNSCharacters)
+func (s sender) buildRequest(ctx context.Context, delivery notifyq.Delivery) (*http.Request, error) {
+	text, err := sms.Of(delivery, size.SNSCharacters)
 	if err != nil {
 		return nil, err
 	}
@@ -158,12 +158,12 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	form := url.Values{
 		"Action":      {"Publish"},
 		"Version":     {"2010-03-31"},
-		"PhoneNumber": {d.Recipient},
+		"PhoneNumber": {delivery.Recipient},
 		"Message":     {text},
 	}
 
 	attributes := 0
-	set := func(name, value string) {
+	addAttribute := func(name, value string) {
 		attributes++
 		entry := "MessageAttributes.entry." + strconv.Itoa(attributes)
 		form.Set(entry+".Name", name)
@@ -172,16 +172,16 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 
 	switch {
-	case number.MatchString(s.From):
-		set("AWS.MM.SMS.OriginationNumber", s.From)
+	case phoneNumberForm.MatchString(s.From):
+		addAttribute("AWS.MM.SMS.OriginationNumber", s.From)
 	case s.From != "":
-		set("AWS.SNS.SMS.SenderID", s.From)
+		addAttribute("AWS.SNS.SMS.SenderID", s.From)
 	}
 
 	if s.Type != "" {
-		set("AWS.SNS.SMS.SMSType", s.Type)
-	} else if d.Priority == notifyq.PriorityHigh {
-		set("AWS.SNS.SMS.SMSType", Transactional)
+		addAttribute("AWS.SNS.SMS.SMSType", s.Type)
+	} else if delivery.Priority == notifyq.PriorityHigh {
+		addAttribute("AWS.SNS.SMS.SMSType", Transactional)
 	}
 
 	req, err := vendorapi.PostForm(ctx, s.URL+"/", form.Encode())
@@ -190,7 +190,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 	}
 
 	req.Header.Del("Accept") // SNS documents only XML
-	req.Header.Set("Amz-Sdk-Invocation-Id", d.Key.String())
+	req.Header.Set("Amz-Sdk-Invocation-Id", delivery.Key.String())
 
 	if err := s.signer.Sign(ctx, req); err != nil {
 		return nil, err
@@ -204,17 +204,17 @@ type response struct {
 	Message string `xml:"Error>Message"`
 }
 
-func parse(body []byte) response {
+func decodeXML(body []byte) response {
 	var r response
-	_ = xml.Unmarshal(body, &r)
+	_ = xml.Unmarshal(body, &r) // a malformed body leaves the fields empty
 	return r
 }
 
 // namesSetting matches an error message about an attribute that comes from Config.
 var namesSetting = regexp.MustCompile(`(?i)sender ?id|origination|SMSType`)
 
-func read(_ http.Header, body []byte) (id, code string) {
-	r := parse(body)
+func parseResponse(_ http.Header, body []byte) (id, code string) {
+	r := decodeXML(body)
 	if strings.Contains(r.Code, "Parameter") && namesSetting.MatchString(r.Message) {
 		return "", invalidSender
 	}

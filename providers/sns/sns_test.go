@@ -64,7 +64,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("sns", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("sns", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: accepted, Outcome: vendorapi.Accepted, Want: "567910cd-659e-55d4-8ccb-5aaf14679dc0"},
 		{
 			Status: 400, Body: refused("RequestExpired"),

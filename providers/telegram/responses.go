@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	requests = "[requests](https://core.telegram.org/bots/api#making-requests)"
-	limits   = "[limits](https://core.telegram.org/bots/faq#my-bot-is-hitting-limits-how-do-i-avoid-this)"
-	errorsOf = "[a list of errors](https://github.com/vrumger/telegram-errors)"
+	requestDocs   = "[requests](https://core.telegram.org/bots/api#making-requests)"
+	rateLimitDocs = "[limits](https://core.telegram.org/bots/faq#my-bot-is-hitting-limits-how-do-i-avoid-this)"
+	errorDocs     = "[a list of errors](https://github.com/vrumger/telegram-errors)"
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/telegram.md shows the same table.
@@ -24,7 +24,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "invalid token; a malformed token returns 404",
-		Source:  errorsOf,
+		Source:  errorDocs,
 	},
 	{
 		Status:  "4xx",
@@ -32,7 +32,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "the bot is logged out of this server, or frozen",
-		Source:  errorsOf,
+		Source:  errorDocs,
 	},
 	{
 		Status:  "400",
@@ -40,14 +40,14 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeRecipient,
 		Why:     "too many messages",
-		Source:  errorsOf,
+		Source:  errorDocs,
 	},
 	{
 		Status:  "403",
 		Codes:   "blocked, kicked, not_started, not_member, deactivated, migrated, chat_not_found, forbidden",
 		Outcome: vendorapi.Permanent,
 		Why:     "the bot cannot write to the chat",
-		Source:  errorsOf,
+		Source:  errorDocs,
 		Suppress: vendorapi.Suppress{
 			"blocked":     notifyq.SuppressionStop,
 			"kicked":      notifyq.SuppressionStop,
@@ -67,13 +67,13 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeRecipient,
 		Why:     "rate-limited for `retry_after` seconds",
-		Source:  "[parameters](https://core.telegram.org/bots/api#responseparameters); " + limits,
+		Source:  "[parameters](https://core.telegram.org/bots/api#responseparameters); " + rateLimitDocs,
 	},
 	{
 		Status:  "4xx",
 		Outcome: vendorapi.Permanent,
 		Why:     "invalid notification or chat: `chat_not_found`, `migrated`",
-		Source:  requests + "; " + errorsOf,
+		Source:  requestDocs + "; " + errorDocs,
 	},
 	{Status: "5xx", Outcome: vendorapi.Ambiguous, Why: "a retry may send a duplicate", Source: "RFC 9110, 15.6"},
 	vendorapi.NoHTTP,

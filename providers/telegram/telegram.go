@@ -72,9 +72,9 @@ var tokenForm = regexp.MustCompile(`^[0-9]+:[A-Za-z0-9_-]+$`)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("telegram", responses, read)
+	api := vendorapi.New("telegram", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
-	api.Message = description
+	api.Message = errorDescription
 
 	cfg.Token = strings.TrimPrefix(secret.Clean(cfg.Token), "bot") // as in the API's URLs
 	if !tokenForm.MatchString(cfg.Token) {
@@ -87,15 +87,15 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	api.Build = cfg.request
-	api.WaitInBody = wait
+	api.Build = cfg.buildRequest
+	api.WaitInBody = retryDelay
 	return &Provider{api: api}, nil
 }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := message(payload)
+	_, err := buildMessage(payload)
 	return err
 }
 
@@ -113,7 +113,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-func message(raw json.RawMessage) (map[string]any, error) {
+func buildMessage(raw json.RawMessage) (map[string]any, error) {
 	text, err := sms.Parse(raw, notifyq.MaxPayloadBytes)
 	if err != nil {
 		return nil, err
@@ -129,8 +129,8 @@ func message(raw json.RawMessage) (map[string]any, error) {
 	return m, nil
 }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	m, err := message(d.Payload)
+func (c Config) buildRequest(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
+	m, err := buildMessage(d.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -172,9 +172,9 @@ var descriptions = []struct{ text, code string }{
 	{"PEER_FLOOD", "flood"},
 }
 
-func read(_ http.Header, body []byte) (id, code string) {
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found response
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	if found.Parameters.MigratedTo != 0 {
 		return "", "migrated"
@@ -196,8 +196,8 @@ func read(_ http.Header, body []byte) (id, code string) {
 	return found.Result.ID.String(), ""
 }
 
-// description returns the error text without the HTTP status that it begins with.
-func description(body []byte) string {
+// errorDescription returns the error text without the HTTP status that it begins with.
+func errorDescription(body []byte) string {
 	text := vendorapi.ErrorMessage(body)
 	if _, rest, ok := strings.Cut(text, ": "); ok {
 		return rest
@@ -208,9 +208,9 @@ func description(body []byte) string {
 // retryText matches the delay of rate limits that Telegram reports only in the text of a 400.
 var retryText = regexp.MustCompile(`retry after (\d{1,9})`)
 
-func wait(body []byte) time.Duration {
+func retryDelay(body []byte) time.Duration {
 	var found response
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	seconds := found.Parameters.RetryAfter
 	if seconds == 0 {

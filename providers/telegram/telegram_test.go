@@ -58,7 +58,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("telegram", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("telegram", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: `{"ok":true,"result":{"message_id":4711,"chat":{"id":-100}}}`, Outcome: vendorapi.Accepted, Want: "4711"},
 		{Status: 401, Body: failed(401, "Unauthorized", ""), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized"},
 		{Status: 403, Body: failed(403, "Forbidden: bot was blocked by the user", ""), Outcome: vendorapi.Permanent, Suppress: "stop", Want: "403 Forbidden: blocked: bot was blocked by the user"},

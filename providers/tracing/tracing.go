@@ -26,8 +26,8 @@ import (
 )
 
 const (
-	scope  = "github.com/notifyq/notifyq/providers/tracing"
-	header = "traceparent"
+	instrumentationScope = "github.com/notifyq/notifyq/providers/tracing"
+	traceparentHeader    = "traceparent"
 )
 
 // TraceContext returns the W3C traceparent of the span in ctx, or "" if there is none. Use it as
@@ -35,7 +35,7 @@ const (
 func TraceContext(ctx context.Context) string {
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
-	return carrier.Get(header)
+	return carrier.Get(traceparentHeader)
 }
 
 // Config configures tracing. The zero value is ready to use.
@@ -54,7 +54,7 @@ func Provider(p notifyq.Provider, cfg Config) notifyq.Provider {
 		cfg.TracerProvider = otel.GetTracerProvider()
 	}
 
-	t := &traced{provider: p, tracer: cfg.TracerProvider.Tracer(scope), parent: cfg.Parent}
+	t := &traced{provider: p, tracer: cfg.TracerProvider.Tracer(instrumentationScope), parent: cfg.Parent}
 	if batches, ok := p.(notifyq.BatchProvider); ok {
 		return &tracedBatches{traced: t, batches: batches}
 	}
@@ -69,7 +69,7 @@ type traced struct {
 
 // Deliver implements notifyq.Provider.
 func (t *traced) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Receipt, error) {
-	ctx, span := t.start(ctx, d)
+	ctx, span := t.startSpan(ctx, d)
 	defer span.End()
 
 	receipt, err := t.provider.Deliver(ctx, d)
@@ -83,8 +83,8 @@ func recordError(span trace.Span, err error) {
 		return
 	}
 
-	span.SetStatus(codes.Error, class(err))
-	span.SetAttributes(attribute.String("error.type", class(err)))
+	span.SetStatus(codes.Error, errorClass(err))
+	span.SetAttributes(attribute.String("error.type", errorClass(err)))
 
 	if code := notifyq.CodeOf(err); code != "" {
 		span.SetAttributes(attribute.String("notifyq.error_code", code))
@@ -103,7 +103,7 @@ func (t *tracedBatches) CanBatch(d notifyq.Delivery) bool { return t.batches.Can
 func (t *tracedBatches) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
 	spans := make([]trace.Span, len(batch))
 	for i, d := range batch {
-		_, spans[i] = t.start(ctx, d)
+		_, spans[i] = t.startSpan(ctx, d)
 		spans[i].SetAttributes(attribute.Int("messaging.batch.message_count", len(batch)))
 		defer spans[i].End()
 	}
@@ -129,7 +129,7 @@ func (t *traced) CheckPayload(payload json.RawMessage) error {
 	return declared.CheckPayload(t.provider, payload)
 }
 
-func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context, trace.Span) {
+func (t *traced) startSpan(ctx context.Context, d notifyq.Delivery) (context.Context, trace.Span) {
 	options := []trace.SpanStartOption{
 		trace.WithSpanKind(trace.SpanKindConsumer),
 		trace.WithAttributes(
@@ -142,7 +142,7 @@ func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context
 		),
 	}
 
-	carrier := propagation.MapCarrier{header: d.TraceContext}
+	carrier := propagation.MapCarrier{traceparentHeader: d.TraceContext}
 	scheduled := propagation.TraceContext{}.Extract(context.Background(), carrier)
 	if from := trace.SpanContextFromContext(scheduled); from.IsValid() {
 		if t.parent {
@@ -155,8 +155,8 @@ func (t *traced) start(ctx context.Context, d notifyq.Delivery) (context.Context
 	return t.tracer.Start(ctx, "process notifyq."+strings.ToLower(string(d.Channel)), options...)
 }
 
-// class returns the error's class.
-func class(err error) string {
+// errorClass returns the error's class.
+func errorClass(err error) string {
 	switch {
 	case notifyq.IsPermanent(err):
 		return "permanent"

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	errorCodes = "[error codes](https://www.twilio.com/docs/api/errors)"
-	tooMany    = "[20429](https://www.twilio.com/docs/api/errors/20429)"
+	errorCodes    = "[error codes](https://www.twilio.com/docs/api/errors)"
+	rateLimitDocs = "[20429](https://www.twilio.com/docs/api/errors/20429)"
 	// conversationLimit is the code for too many messages between two numbers.
 	conversationLimit = "14107"
 )
@@ -125,7 +125,7 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "rate-limited; the request was not processed",
-		Source:  tooMany,
+		Source:  rateLimitDocs,
 	},
 	{Status: "4xx", Outcome: vendorapi.Permanent, Why: "invalid notification", Source: errorCodes},
 	{

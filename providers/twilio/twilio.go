@@ -86,15 +86,15 @@ const (
 	maxValidity = 10 * time.Hour
 )
 
-var sid = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
+var sidForm = regexp.MustCompile(`^(AC|SK)[0-9a-fA-F]{32}$`)
 
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("twilio", responses, read)
+	api := vendorapi.New("twilio", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.Message = vendorapi.ErrorMessage
-	api.WaitInBody = wait
+	api.WaitInBody = retryDelay
 
 	var err error
 	cfg.URL, err = api.Endpoint(cfg.URL, DefaultURL)
@@ -117,12 +117,12 @@ func New(cfg Config) (*Provider, error) {
 		return nil, api.Invalid("StatusURL", "must be a URL that Twilio can reach")
 	}
 
-	api.Build = cfg.request
+	api.Build = cfg.buildRequest
 	return &Provider{api: api}, nil
 }
 
 func isSID(text, prefix string) bool {
-	return sid.MatchString(text) && strings.HasPrefix(text, prefix)
+	return sidForm.MatchString(text) && strings.HasPrefix(text, prefix)
 }
 
 func isWebURL(text string) bool {
@@ -154,24 +154,24 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	text, err := sms.Of(d, size.TwilioCharacters)
+func (c Config) buildRequest(ctx context.Context, delivery notifyq.Delivery) (*http.Request, error) {
+	text, err := sms.Of(delivery, size.TwilioCharacters)
 	if err != nil {
 		return nil, err
 	}
 
-	form := url.Values{"To": {d.Recipient}, "Body": {text}}
+	form := url.Values{"To": {delivery.Recipient}, "Body": {text}}
 	if strings.HasPrefix(c.From, "MG") && len(c.From) == sidLength {
 		form.Set("MessagingServiceSid", c.From)
 	} else {
 		form.Set("From", c.From)
 	}
 
-	if seconds, ok := vendorapi.TTL(d, minValidity, maxValidity); ok {
+	if seconds, ok := vendorapi.TTL(delivery, minValidity, maxValidity); ok {
 		form.Set("ValidityPeriod", strconv.Itoa(seconds))
 	}
 	if c.StatusURL != "" {
-		form.Set("StatusCallback", c.statusURL(d.Key.String()))
+		form.Set("StatusCallback", c.statusURL(delivery.Key.String()))
 	}
 
 	req, err := vendorapi.PostForm(ctx, c.URL+"/2010-04-01/Accounts/"+c.Account+"/Messages.json", form.Encode())
@@ -198,18 +198,18 @@ func (c Config) statusURL(key string) string {
 	return u.String()
 }
 
-func read(_ http.Header, body []byte) (id, code string) {
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		SID  string
 		Code json.Number
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 	return found.SID, found.Code.String()
 }
 
-// wait returns the documented duration of a conversationLimit, which has no Retry-After header.
-func wait(body []byte) time.Duration {
-	if _, code := read(nil, body); code == conversationLimit {
+// retryDelay returns the documented duration of a conversationLimit, which has no Retry-After header.
+func retryDelay(body []byte) time.Duration {
+	if _, code := parseResponse(nil, body); code == conversationLimit {
 		return 30 * time.Second
 	}
 	return 0

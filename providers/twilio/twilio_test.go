@@ -59,7 +59,7 @@ func TestContract(t *testing.T) {
 func TestResponses(t *testing.T) {
 	t.Parallel()
 	failed := func(code int) string { return fmt.Sprintf(`{"code":%d,"message":%q}`, code, notifyqtest.Canary) }
-	vendortest.Responses(t, vendorapi.New("twilio", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("twilio", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 201, Body: `{"sid":"SM0a1b","status":"queued","error_code":null}`, Outcome: vendorapi.Accepted, Want: "SM0a1b"},
 		{Status: 401, Body: failed(20003), Outcome: vendorapi.Misconfigured, Scope: notifyq.ScopeProvider, Want: "401 Unauthorized: 20003"},
 		{Status: 400, Body: failed(21606), Outcome: vendorapi.Misconfigured, Want: "400 Bad Request: 21606"},

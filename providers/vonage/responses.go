@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	statuses = "[status codes](https://developer.vonage.com/messaging/sms/guides/troubleshooting-sms)"
-	parts    = "[parts](https://developer.vonage.com/messaging/sms/guides/concatenation-and-encoding)"
-	// partial is a synthetic code for a multipart message that was only partly accepted.
-	partial = "partial"
+	statusDocs    = "[status codes](https://developer.vonage.com/messaging/sms/guides/troubleshooting-sms)"
+	multipartDocs = "[parts](https://developer.vonage.com/messaging/sms/guides/concatenation-and-encoding)"
+	// codePartial is a synthetic code for a multipart message that was only partly accepted.
+	codePartial = "partial"
 )
 
 // responses is matched in order; the first matching row applies. docs/providers/vonage.md shows the same table.
@@ -19,14 +19,14 @@ var responses = vendorapi.Responses{
 		Codes:   "0",
 		Outcome: vendorapi.Accepted,
 		Why:     "the first `message-id` becomes the `ProviderID`",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
 	{
 		Status:  "2xx",
-		Codes:   partial,
+		Codes:   codePartial,
 		Outcome: vendorapi.Ambiguous,
 		Why:     "only some parts were accepted; a retry duplicates them",
-		Source:  parts,
+		Source:  multipartDocs,
 	},
 	{
 		Status:  "2xx",
@@ -34,14 +34,14 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "problem with the credentials, account or balance",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
 	{
 		Status:  "2xx",
 		Codes:   "15, 23",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "invalid sender or callback URL; sender rules differ by country",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
 	{
 		Status:  "2xx",
@@ -49,14 +49,14 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Misconfigured,
 		Scope:   notifyq.ScopeRecipient,
 		Why:     "a trial account sends to listed numbers only",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
 	{
 		Status:  "2xx",
 		Codes:   "2.setting, 3.setting",
 		Outcome: vendorapi.Misconfigured,
 		Why:     "the missing or invalid parameter is the sender or a credential",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
 	{
 		Status:  "2xx",
@@ -64,14 +64,14 @@ var responses = vendorapi.Responses{
 		Outcome: vendorapi.Throttled,
 		Scope:   notifyq.ScopeProvider,
 		Why:     "too many messages or connections",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
 	{
 		Status:   "2xx",
 		Codes:    "2, 3, 6, 7, 12, 16, 20, 22, 33, 34",
 		Outcome:  vendorapi.Permanent,
 		Why:      "invalid notification; 6: unknown prefix; 7: number barred; 12: too long; 33: number deactivated",
-		Source:   statuses,
+		Source:   statusDocs,
 		Suppress: vendorapi.Suppress{"33": notifyq.SuppressionInvalid},
 	},
 	{
@@ -79,9 +79,9 @@ var responses = vendorapi.Responses{
 		Codes:   "5, 13",
 		Outcome: vendorapi.Ambiguous,
 		Why:     "internal error while processing the message",
-		Source:  statuses,
+		Source:  statusDocs,
 	},
-	{Status: "2xx", Outcome: vendorapi.Unreadable, Why: "missing or unknown status", Source: statuses},
+	{Status: "2xx", Outcome: vendorapi.Unreadable, Why: "missing or unknown status", Source: statusDocs},
 	{
 		Status:  "401, 402",
 		Outcome: vendorapi.Misconfigured,

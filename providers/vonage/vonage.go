@@ -86,7 +86,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("vonage", responses, read)
+	api := vendorapi.New("vonage", responses, parseResponse)
 	api.UseTransport(cfg.Transport)
 	api.Message = errorText
 
@@ -109,7 +109,7 @@ func New(cfg Config) (*Provider, error) {
 		return nil, err
 	}
 
-	api.Build = cfg.request
+	api.Build = cfg.buildRequest
 	return &Provider{api: api}, nil
 }
 
@@ -144,21 +144,21 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 // CloseIdleConnections closes idle connections, which otherwise time out after 90 s.
 func (p *Provider) CloseIdleConnections() { p.api.Transport.CloseIdleConnections() }
 
-func (c Config) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	text, err := sms.Of(d, size.VonageCharacters)
+func (c Config) buildRequest(ctx context.Context, delivery notifyq.Delivery) (*http.Request, error) {
+	text, err := sms.Of(delivery, size.VonageCharacters)
 	if err != nil {
 		return nil, err
 	}
 
 	form := url.Values{
 		"from":       {strings.TrimPrefix(c.From, "+")},
-		"to":         {strings.TrimPrefix(d.Recipient, "+")}, // Vonage's numbers have no plus
+		"to":         {strings.TrimPrefix(delivery.Recipient, "+")}, // Vonage's numbers have no plus
 		"text":       {text},
 		"type":       {"text"},
-		"client-ref": {d.Key.String()},
+		"client-ref": {delivery.Key.String()},
 	}
 
-	if seconds, ok := vendorapi.TTL(d, minTTL, maxTTL); ok {
+	if seconds, ok := vendorapi.TTL(delivery, minTTL, maxTTL); ok {
 		form.Set("ttl", strconv.Itoa(seconds*1000))
 	}
 	if c.StatusURL != "" {
@@ -195,7 +195,7 @@ type result struct {
 
 func errorText(body []byte) string {
 	var found result
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 	for _, part := range found.Messages {
 		if part.Error != "" {
 			return part.Error
@@ -207,8 +207,8 @@ func errorText(body []byte) string {
 // namesSetting matches an error text about a parameter that comes from Config.
 var namesSetting = regexp.MustCompile(`(?i)\b(api_key|api_secret|username|password)\b|(^|missing |invalid |param\w*:? )\W?from\b`)
 
-// read combines the statuses of all parts.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse combines the statuses of all parts.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found result
 	if err := json.Unmarshal(body, &found); err != nil {
 		return "", ""
@@ -238,6 +238,6 @@ func read(_ http.Header, body []byte) (id, code string) {
 	case len(found.Messages):
 		return found.Messages[0].ID, statusAccepted
 	default:
-		return "", partial
+		return "", codePartial
 	}
 }

@@ -65,7 +65,7 @@ func TestContract(t *testing.T) {
 
 func TestResponses(t *testing.T) {
 	t.Parallel()
-	vendortest.Responses(t, vendorapi.New("vonage", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("vonage", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 200, Body: response("0"), Outcome: vendorapi.Accepted, Want: "0A0"},
 		{Status: 200, Body: response("0", "0", "0"), Outcome: vendorapi.Accepted, Want: "0A0"},
 		{Status: 200, Body: response("0", "1", "0"), Outcome: vendorapi.Ambiguous, Want: "200 OK: partial"},

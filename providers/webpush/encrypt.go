@@ -31,24 +31,24 @@ var errEncrypt = errors.New("cannot encrypt the message")
 
 // encrypt returns the message body (RFC 8291), using a new key and salt.
 func encrypt(plain []byte, browser *ecdh.PublicKey, auth []byte) ([]byte, error) {
-	own, err := ecdh.P256().GenerateKey(rand.Reader)
+	serverKey, err := ecdh.P256().GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, errEncrypt
 	}
 
 	salt := make([]byte, saltBytes)
 	_, _ = rand.Read(salt) // it never fails
-	return seal(plain, browser, auth, own, salt)
+	return seal(plain, browser, auth, serverKey, salt)
 }
 
-func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, own *ecdh.PrivateKey, salt []byte) ([]byte, error) {
-	shared, err := own.ECDH(browser)
+func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, serverKey *ecdh.PrivateKey, salt []byte) ([]byte, error) {
+	shared, err := serverKey.ECDH(browser)
 	if err != nil {
 		return nil, errEncrypt
 	}
 
-	ownPublic := own.PublicKey().Bytes()
-	aead, nonce, err := cipherOf(shared, auth, salt, browser.Bytes(), ownPublic)
+	serverPublic := serverKey.PublicKey().Bytes()
+	aead, nonce, err := deriveCipher(shared, auth, salt, browser.Bytes(), serverPublic)
 	if err != nil {
 		return nil, errEncrypt
 	}
@@ -56,15 +56,15 @@ func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, own *ecdh.PrivateK
 	// The header has the salt, the record size and our public key (RFC 8188, 2.1).
 	header := slices.Clone(salt)
 	header = binary.BigEndian.AppendUint32(header, maxBytes)
-	header = append(header, byte(len(ownPublic)))
-	header = append(header, ownPublic...)
+	header = append(header, byte(len(serverPublic)))
+	header = append(header, serverPublic...)
 
 	record := append(slices.Clone(plain), lastRecord)
 	return aead.Seal(header, nonce, record, nil), nil
 }
 
-// cipherOf derives the key and nonce from the shared secrets (RFC 8291, 3.4).
-func cipherOf(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, error) {
+// deriveCipher derives the key and nonce from the shared secrets (RFC 8291, 3.4).
+func deriveCipher(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, error) {
 	material, err := hkdf.Key(sha256.New, shared, auth, "WebPush: info\x00"+string(browser)+string(server), keyMaterialBytes)
 	if err != nil {
 		return nil, nil, err

@@ -8,7 +8,7 @@ import (
 // CheckEndpoint checks that a notification has an endpoint, either in its subscription or as its recipient. Call it from
 // notifyq.ClientConfig.Validate for the Web Push channel.
 func CheckEndpoint(n notifyq.Notification) error {
-	m, err := parse(notifyq.Delivery{Payload: n.Payload})
+	m, err := parseMessage(notifyq.Delivery{Payload: n.Payload})
 	if err != nil {
 		return err
 	}

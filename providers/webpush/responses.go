@@ -69,7 +69,7 @@ var responses = vendorapi.Responses{
 		Why:     "the endpoint is not a push service; redirects are not followed",
 		Source:  "RFC 9110, 15.4, 15.5.6",
 	},
-	atHost(vendorapi.NotProcessed),
+	withDestinationScope(vendorapi.NotProcessed),
 	{
 		Status:  "429",
 		Codes:   subscriptionLimit,
@@ -105,10 +105,10 @@ var responses = vendorapi.Responses{
 		Why:     "the message may have been accepted",
 		Source:  "RFC 9110, 15.6",
 	},
-	atHost(vendorapi.NoHTTP),
+	withDestinationScope(vendorapi.NoHTTP),
 }
 
-func atHost(row vendorapi.Response) vendorapi.Response {
+func withDestinationScope(row vendorapi.Response) vendorapi.Response {
 	row.Scope = notifyq.ScopeDestination
 	return row
 }

@@ -50,7 +50,7 @@ func parseSubscription(raw json.RawMessage) (subscription, error) {
 }
 
 func parsePublicKey(text string) (*ecdh.PublicKey, error) {
-	point, err := decode(text)
+	point, err := decodeBase64(text)
 	if err != nil {
 		return nil, err
 	}
@@ -58,15 +58,15 @@ func parsePublicKey(text string) (*ecdh.PublicKey, error) {
 }
 
 func parseAuth(text string) ([]byte, bool) {
-	auth, err := decode(text)
+	auth, err := decodeBase64(text)
 	if err != nil {
 		return nil, false
 	}
 	return auth, len(auth) == authBytes
 }
 
-// decode accepts both base64 alphabets, because libraries use either for these keys.
-func decode(text string) ([]byte, error) {
+// decodeBase64 accepts both base64 alphabets, because libraries use either for these keys.
+func decodeBase64(text string) ([]byte, error) {
 	urlSafe := strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text)
 	return base64.RawURLEncoding.DecodeString(urlSafe)
 }

@@ -73,10 +73,10 @@ import (
 )
 
 const (
-	// tokenEvery is how often the VAPID token changes. Apple allows at most once an hour.
-	tokenEvery = 2 * time.Hour
-	// tokenLife is half of the maximum (RFC 8292, 2), to allow for clock skew.
-	tokenLife = 12 * time.Hour
+	// tokenRenewalInterval is how often the VAPID token changes. Apple allows at most once an hour.
+	tokenRenewalInterval = 2 * time.Hour
+	// tokenLifetime is half of the maximum (RFC 8292, 2), to allow for clock skew.
+	tokenLifetime = 12 * time.Hour
 )
 
 // Config configures a Provider. Key and Subject are required.
@@ -103,8 +103,8 @@ func (Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, "webpush") 
 
 // Provider sends push messages. It is safe for concurrent use.
 type Provider struct {
-	api    *vendorapi.API
-	public string
+	api       *vendorapi.API
+	publicKey string
 }
 
 var _ notifyq.Provider = (*Provider)(nil)
@@ -112,7 +112,7 @@ var _ notifyq.Provider = (*Provider)(nil)
 // New validates cfg and returns a Provider without connecting. If a field is invalid, it returns a
 // *notifyq.InvalidError that names the field but omits its value.
 func New(cfg Config) (*Provider, error) {
-	api := vendorapi.New("webpush", responses, read)
+	api := vendorapi.New("webpush", responses, parseResponse)
 	api.HostScope = notifyq.ScopeDestination
 	api.AcceptsPages = true
 
@@ -137,17 +137,17 @@ func New(cfg Config) (*Provider, error) {
 	}
 
 	s := sender{
-		key:     key,
-		public:  base64.RawURLEncoding.EncodeToString(public),
-		subject: cfg.Subject,
-		guard:   guard,
+		key:       key,
+		publicKey: base64.RawURLEncoding.EncodeToString(public),
+		subject:   cfg.Subject,
+		guard:     guard,
 	}
-	api.Build = s.request
-	return &Provider{api: api, public: s.public}, nil
+	api.Build = s.buildRequest
+	return &Provider{api: api, publicKey: s.publicKey}, nil
 }
 
 func parsePrivateKey(text string) (*ecdsa.PrivateKey, error) {
-	raw, err := decode(secret.Clean(text))
+	raw, err := decodeBase64(secret.Clean(text))
 	if err != nil {
 		return nil, err
 	}
@@ -175,12 +175,12 @@ func isContactURL(text string) bool {
 }
 
 // PublicKey returns the VAPID public key, which browsers pass as applicationServerKey when subscribing.
-func (p *Provider) PublicKey() string { return p.public }
+func (p *Provider) PublicKey() string { return p.publicKey }
 
 // Check validates a payload without sending it. The error wraps a *notifyq.InvalidError that names the field and the
 // rule but omits the value.
 func Check(payload json.RawMessage) error {
-	_, err := parse(notifyq.Delivery{Payload: payload})
+	_, err := parseMessage(notifyq.Delivery{Payload: payload})
 	return err
 }
 
@@ -201,7 +201,7 @@ func (p *Provider) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rec
 }
 
 func recipientIsEndpoint(d notifyq.Delivery) bool {
-	m, err := parse(d)
+	m, err := parseMessage(d)
 	if err != nil {
 		return false
 	}
@@ -217,21 +217,21 @@ type message struct {
 	text []byte
 }
 
-func parse(d notifyq.Delivery) (message, error) {
-	p, err := push.Parse(d.Payload, "webpush")
+func parseMessage(delivery notifyq.Delivery) (message, error) {
+	parsed, err := push.Parse(delivery.Payload, "webpush")
 	if err != nil {
 		return message{}, err
 	}
 
-	m := message{Payload: p}
-	m.subscription, err = parseSubscription(p.Subscription)
+	msg := message{Payload: parsed}
+	msg.subscription, err = parseSubscription(parsed.Subscription)
 	if err != nil {
 		return message{}, err
 	}
 
-	body := p.Shown()
-	body["data"] = p.DataWith(d.Key.String())
-	if err := payload.Merge(body, "webpush", p.WebPush); err != nil {
+	body := parsed.Shown()
+	body["data"] = parsed.DataWith(delivery.Key.String())
+	if err := payload.Merge(body, "webpush", parsed.WebPush); err != nil {
 		return message{}, err
 	}
 
@@ -240,33 +240,33 @@ func parse(d notifyq.Delivery) (message, error) {
 		return message{}, payload.Invalid("webpush", "must set data to an object or omit it")
 	}
 
-	data[push.Key] = d.Key.String()
-	m.text, err = vendorapi.JSON(body)
+	data[push.Key] = delivery.Key.String()
+	msg.text, err = vendorapi.JSON(body)
 	if err != nil {
 		return message{}, errors.New("the payload is not JSON") // the encoder's error may quote it
 	}
-	if len(m.text) > size.WebPushBytes {
+	if len(msg.text) > size.WebPushBytes {
 		return message{}, payload.Invalid("", fmt.Sprintf("must be at most %d bytes for the browser", size.WebPushBytes))
 	}
-	return m, nil
+	return msg, nil
 }
 
 type sender struct {
-	key     *ecdsa.PrivateKey
-	public  string
-	subject string
-	guard   httpclient.Guard
+	key       *ecdsa.PrivateKey
+	publicKey string
+	subject   string
+	guard     httpclient.Guard
 }
 
-func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request, error) {
-	m, err := parse(d)
+func (s sender) buildRequest(ctx context.Context, delivery notifyq.Delivery) (*http.Request, error) {
+	msg, err := parseMessage(delivery)
 	if err != nil {
 		return nil, err
 	}
 
-	endpoint := m.endpoint
+	endpoint := msg.endpoint
 	if endpoint == "" {
-		endpoint = d.Recipient
+		endpoint = delivery.Recipient
 	}
 
 	target, rule := s.guard.SecureTarget(endpoint)
@@ -274,7 +274,7 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		return nil, errors.New("the subscription's endpoint " + rule)
 	}
 
-	body, err := encrypt(m.text, m.key, m.auth)
+	body, err := encrypt(msg.text, msg.key, msg.auth)
 	if err != nil {
 		return nil, err
 	}
@@ -289,11 +289,11 @@ func (s sender) request(ctx context.Context, d notifyq.Delivery) (*http.Request,
 		return nil, errors.New("cannot build the request") // the error quotes the URL
 	}
 
-	req.Header.Set("Authorization", "vapid t="+token+", k="+s.public)
+	req.Header.Set("Authorization", "vapid t="+token+", k="+s.publicKey)
 	req.Header.Set("Content-Encoding", "aes128gcm")
 	req.Header.Set("Content-Type", "application/octet-stream")
 	req.Header.Set("User-Agent", "notifyq")
-	setDeliveryHeaders(req, m, d)
+	setDeliveryHeaders(req, msg, delivery)
 	return req, nil
 }
 
@@ -303,7 +303,7 @@ func (s sender) token(target *url.URL) (string, error) {
 	header := map[string]any{"typ": "JWT", "alg": "ES256"}
 	claims := map[string]any{
 		"aud": target.Scheme + "://" + strings.TrimSuffix(target.Host, ":443"),
-		"exp": time.Now().Truncate(tokenEvery).Add(tokenLife).Unix(),
+		"exp": time.Now().Truncate(tokenRenewalInterval).Add(tokenLifetime).Unix(),
 		"sub": s.subject,
 	}
 	return es256.Token(s.key, header, claims)
@@ -316,7 +316,9 @@ func setDeliveryHeaders(req *http.Request, m message, d notifyq.Delivery) {
 		ttl = push.MaxLifetime
 	}
 	req.Header.Set("TTL", strconv.Itoa(int(ttl.Seconds())))
-	if ttl == 0 { // conflicts with Microsoft's default policy; other services ignore the header
+
+	// A TTL of zero conflicts with Microsoft's default cache policy. Other services ignore this header.
+	if ttl == 0 {
 		req.Header.Set("X-WNS-Cache-Policy", "no-cache")
 	}
 
@@ -339,13 +341,13 @@ func topic(collapseID string, d notifyq.Delivery) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:24])
 }
 
-// read recognizes only fixed codes, so that an untrusted endpoint cannot write text into the job.
-func read(_ http.Header, body []byte) (id, code string) {
+// parseResponse recognizes only fixed codes, so that an untrusted endpoint cannot write text into the job.
+func parseResponse(_ http.Header, body []byte) (id, code string) {
 	var found struct {
 		Reason string // Apple
 		Errno  uint8  // Mozilla
 	}
-	_ = json.Unmarshal(body, &found)
+	_ = json.Unmarshal(body, &found) // a malformed body leaves the fields empty
 
 	switch {
 	case slices.Contains(appleReasons, found.Reason):

@@ -47,7 +47,7 @@ const (
 )
 
 func bytesOf(text string) []byte {
-	raw, err := decode(text)
+	raw, err := decodeBase64(text)
 	if err != nil {
 		panic(err)
 	}
@@ -83,7 +83,7 @@ func decrypt(body []byte) []byte {
 		return nil
 	}
 	shared, _ := private.ECDH(server)
-	aead, nonce, _ := cipherOf(shared, bytesOf(browserAuth), body[:16], bytesOf(browserPublic), server.Bytes())
+	aead, nonce, _ := deriveCipher(shared, bytesOf(browserAuth), body[:16], bytesOf(browserPublic), server.Bytes())
 	plain, err := aead.Open(nil, nonce, body[headBytes:], nil)
 	if err != nil || plain[len(plain)-1] != lastRecord {
 		return nil
@@ -146,7 +146,7 @@ func TestResponses(t *testing.T) {
 			return p.Deliver(ctx, d)
 		}), err
 	}
-	vendortest.Responses(t, vendorapi.New("webpush", responses, read), open, notification("Hi"), []vendortest.Recorded{
+	vendortest.Responses(t, vendorapi.New("webpush", responses, parseResponse), open, notification("Hi"), []vendortest.Recorded{
 		{Status: 201, Header: http.Header{"Location": {"https://push.example/m/1"}}, Outcome: vendorapi.Accepted},
 		{Status: 410, Body: `{"code":410,"errno":106,"error":"Gone","message":"` + notifyqtest.Canary + `"}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "410 Gone: 106"},
 		{Status: 404, Body: `{"code":404,"errno":102}`, Outcome: vendorapi.Permanent, Suppress: "invalid", Want: "404 Not Found: 102"},

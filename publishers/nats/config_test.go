@@ -146,5 +146,5 @@ func TestNetworkErrorsNameNoHost(t *testing.T) {
 		require.NotContains(t, err.Error(), "127.0.0.1")
 		return strings.Contains(err.Error(), "refused")
 	}, patience, time.Millisecond)
-	require.True(t, errors.Is(p.unavailable(p.link.Load()), errNotConnected))
+	require.True(t, errors.Is(p.unavailableError(p.link.Load()), errNotConnected))
 }

@@ -32,10 +32,10 @@ type link struct {
 	log  *slog.Logger
 
 	// up is cached because the client holds its lock while it resolves and dials, so asking it would block.
-	up    atomic.Bool
-	cause atomic.Pointer[error] // why it is not up, if that is known
-	dead  chan struct{}         // closed when the client has closed the connection for good
-	lost  chan struct{}         // closed when no more acknowledgements can arrive
+	up        atomic.Bool
+	downCause atomic.Pointer[error] // why it is not up, if that is known
+	dead      chan struct{}         // closed when the client has closed the connection for good
+	lost      chan struct{}         // closed when no more acknowledgements can arrive
 }
 
 // dial opens a connection. If no server responds, it returns and keeps connecting in the background.
@@ -47,8 +47,8 @@ func dial(cfg Config, inFlight int) (*link, error) {
 	}
 
 	// Later options win, so the caller can override the defaults but not the rules.
-	options := append(l.defaults(), cfg.Options...)
-	options = append(options, l.rules)
+	options := append(l.defaultOptions(), cfg.Options...)
+	options = append(options, l.setRequiredOptions)
 
 	conn, err := natsgo.Connect(cfg.URL, options...)
 	if err != nil {
@@ -83,7 +83,7 @@ func (l *link) close() {
 	l.conn.Close()
 }
 
-func (l *link) defaults() []natsgo.Option {
+func (l *link) defaultOptions() []natsgo.Option {
 	return []natsgo.Option{
 		natsgo.Name(connectionName),
 		natsgo.FlusherTimeout(writeTimeout),
@@ -94,90 +94,94 @@ func (l *link) defaults() []natsgo.Option {
 	}
 }
 
-// rules sets the options that a relay requires.
-func (l *link) rules(o *natsgo.Options) error {
+// setRequiredOptions sets the options that a relay requires.
+func (l *link) setRequiredOptions(o *natsgo.Options) error {
 	o.ReconnectBufSize = -1 // buffered messages could be sent after being reported as failed
 	o.AllowReconnect = true
 	o.MaxReconnect = -1
 	o.RetryOnFailedConnect = true
-	o.IgnoreAuthErrorAbort = true    // or two auth errors in a row, as in a credential rotation, are fatal
-	o.ReconnectOnFlusherError = true // or a failed write is detected only by a timeout
+
+	// By default, two authentication errors in a row are fatal. That can happen while credentials are rotated.
+	o.IgnoreAuthErrorAbort = true
+
+	// By default, a failed write is detected only by a timeout.
+	o.ReconnectOnFlusherError = true
 
 	l.wrapHandlers(o)
 	return nil
 }
 
 // wrapHandlers makes the link see each change of the connection before the caller's handlers do.
-func (l *link) wrapHandlers(o *natsgo.Options) {
-	connected := o.ConnectedCB
-	reconnected := o.ReconnectedCB
-	disconnected := o.DisconnectedErrCB
-	failed := o.ReconnectErrCB
-	closed := o.ClosedCB
+func (l *link) wrapHandlers(options *natsgo.Options) {
+	connected := options.ConnectedCB
+	reconnected := options.ReconnectedCB
+	disconnected := options.DisconnectedErrCB
+	failed := options.ReconnectErrCB
+	closed := options.ClosedCB
 
-	o.ConnectedCB = func(c *natsgo.Conn) {
-		l.connected()
-		call(connected, c)
+	options.ConnectedCB = func(c *natsgo.Conn) {
+		l.onConnect()
+		callHandler(connected, c)
 	}
-	o.ReconnectedCB = func(c *natsgo.Conn) {
-		l.connected()
-		call(reconnected, c)
+	options.ReconnectedCB = func(c *natsgo.Conn) {
+		l.onConnect()
+		callHandler(reconnected, c)
 	}
-	o.DisconnectedErrCB = func(c *natsgo.Conn, err error) {
-		l.disconnected(err)
-		callErr(disconnected, c, err)
+	options.DisconnectedErrCB = func(c *natsgo.Conn, err error) {
+		l.onDisconnect(err)
+		callErrHandler(disconnected, c, err)
 	}
-	o.ReconnectErrCB = func(c *natsgo.Conn, err error) {
-		l.failed(err)
-		callErr(failed, c, err)
+	options.ReconnectErrCB = func(c *natsgo.Conn, err error) {
+		l.recordFailure(err)
+		callErrHandler(failed, c, err)
 	}
-	o.ClosedCB = func(c *natsgo.Conn) {
-		l.closed(c.LastError())
-		call(closed, c)
+	options.ClosedCB = func(c *natsgo.Conn) {
+		l.onClose(c.LastError())
+		callHandler(closed, c)
 	}
 }
 
-func (l *link) connected() {
-	l.cause.Store(nil)
+func (l *link) onConnect() {
+	l.downCause.Store(nil)
 	l.up.Store(true)
 	l.log.Info("nats.connected")
 }
 
-func (l *link) disconnected(err error) {
+func (l *link) onDisconnect(err error) {
 	l.up.Store(false)
-	l.failed(err)
+	l.recordFailure(err)
 }
 
-// failed records and logs a connection error, once for consecutive identical failures.
-func (l *link) failed(err error) {
+// recordFailure records and logs a connection error, once for consecutive identical failures.
+func (l *link) recordFailure(err error) {
 	if err == nil {
 		return // we closed the connection
 	}
 
 	err = withoutAddresses(err)
-	last := l.cause.Swap(&err)
+	last := l.downCause.Swap(&err)
 	if last == nil || (*last).Error() != err.Error() {
 		l.log.Warn("nats.not_connected", "error", err)
 	}
 }
 
-func (l *link) closed(err error) {
+func (l *link) onClose(err error) {
 	l.up.Store(false)
 	select {
 	case <-l.lost: // we closed the connection
 	default:
-		l.failed(err)
+		l.recordFailure(err)
 	}
 	close(l.dead)
 }
 
-func call(handler natsgo.ConnHandler, c *natsgo.Conn) {
+func callHandler(handler natsgo.ConnHandler, c *natsgo.Conn) {
 	if handler != nil {
 		handler(c)
 	}
 }
 
-func callErr(handler natsgo.ConnErrHandler, c *natsgo.Conn, err error) {
+func callErrHandler(handler natsgo.ConnErrHandler, c *natsgo.Conn, err error) {
 	if handler != nil {
 		handler(c, err)
 	}

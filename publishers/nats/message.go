@@ -33,9 +33,9 @@ var (
 	errKeyHeader       = errors.New("the key must be UTF-8 without control characters or surrounding spaces")
 )
 
-// message builds the message for an event.
-func (p *Publisher) message(e notifyq.Event) (*natsgo.Msg, error) {
-	subject := p.cfg.SubjectPrefix + p.cfg.Subject(e)
+// buildMessage builds the message for an event.
+func (p *Publisher) buildMessage(event notifyq.Event) (*natsgo.Msg, error) {
+	subject := p.cfg.SubjectPrefix + p.cfg.Subject(event)
 	if err := checkSubject(subject); err != nil {
 		return nil, err
 	}
@@ -45,25 +45,25 @@ func (p *Publisher) message(e notifyq.Event) (*natsgo.Msg, error) {
 	if isReserved(subject) && !isReserved(p.cfg.SubjectPrefix) {
 		return nil, errSubjectReserved
 	}
-	if !isHeaderSafe(e.Topic) {
+	if !isHeaderSafe(event.Topic) {
 		return nil, errTopicHeader
 	}
-	if !isHeaderSafe(e.Key) {
+	if !isHeaderSafe(event.Key) {
 		return nil, errKeyHeader
 	}
 
 	header := natsgo.Header{
-		jetstream.MsgIDHeader: {e.ID.String()},
-		HeaderTopic:           {e.Topic},
+		jetstream.MsgIDHeader: {event.ID.String()},
+		HeaderTopic:           {event.Topic},
 	}
 
-	if e.Key != "" {
-		header[HeaderKey] = []string{e.Key}
+	if event.Key != "" {
+		header[HeaderKey] = []string{event.Key}
 	}
 	if p.cfg.Stream != "" {
 		header[jetstream.ExpectedStreamHeader] = []string{p.cfg.Stream}
 	}
-	return &natsgo.Msg{Subject: subject, Header: header, Data: e.Body}, nil
+	return &natsgo.Msg{Subject: subject, Header: header, Data: event.Body}, nil
 }
 
 // checkSubject is stricter than the client, which rejects only white space, and the server, which accepts anything

@@ -58,18 +58,18 @@ func ackError(err error) error {
 	}
 }
 
-// pending is a message awaiting its acknowledgement.
-type pending struct {
+// pendingAck is a message awaiting its acknowledgement.
+type pendingAck struct {
 	future jetstream.PubAckFuture
 	lost   <-chan struct{} // closed when the connection is gone
 	stream string          // the only one that may acknowledge, or empty
 }
 
 // Wait returns nil once the message is stored, by this attempt or an earlier one.
-func (p *pending) Wait(ctx context.Context) error {
+func (p *pendingAck) Wait(ctx context.Context) error {
 	select {
 	case ack := <-p.future.Ok():
-		return p.accepted(ack)
+		return p.checkAck(ack)
 	case err := <-p.future.Err():
 		return ackError(err)
 	case <-p.lost:
@@ -78,7 +78,7 @@ func (p *pending) Wait(ctx context.Context) error {
 
 	select { // prefer an acknowledgement that arrived at the same time
 	case ack := <-p.future.Ok():
-		return p.accepted(ack)
+		return p.checkAck(ack)
 	case err := <-p.future.Err():
 		return ackError(err)
 	default:
@@ -90,7 +90,7 @@ func (p *pending) Wait(ctx context.Context) error {
 	return errLost
 }
 
-func (p *pending) accepted(ack *jetstream.PubAck) error {
+func (p *pendingAck) checkAck(ack *jetstream.PubAck) error {
 	if p.stream != "" && ack.Stream != p.stream {
 		return errWrongStream
 	}

@@ -107,7 +107,7 @@ func TestOverTheServersLimitIsPermanent(t *testing.T) {
 	p := connect(t, b.url())
 	e := event()
 	require.NoError(t, publish(t, p, e))
-	msg, err := p.message(e)
+	msg, err := p.buildMessage(e)
 	require.NoError(t, err)
 	headers := msg.Size() - len(msg.Subject) - len(msg.Data) // the server counts them
 

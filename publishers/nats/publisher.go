@@ -65,7 +65,7 @@ func open(cfg Config, inFlight int) (*Publisher, error) {
 // Start sends an event without waiting for the acknowledgement. It can block for up to 5 s (nats.FlusherTimeout) if
 // the server stops reading. See the package documentation for the outcomes.
 func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending, error) {
-	msg, err := p.message(e)
+	msg, err := p.buildMessage(e)
 	if err != nil {
 		return nil, notifyq.Permanent(notifyq.NotSent(fmt.Errorf("nats: %w", err)))
 	}
@@ -75,7 +75,7 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 
 	l := p.link.Load()
 	if !l.up.Load() {
-		return nil, p.unavailable(l)
+		return nil, p.unavailableError(l)
 	}
 
 	// Disable the client's retries. The relay retries, and a client retry during a disconnect can deadlock.
@@ -85,13 +85,13 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	}
 
 	msg.Data = nil // it has been copied, and the future outlives a Wait that gives up
-	return &pending{future: future, lost: l.lost, stream: p.cfg.Stream}, nil
+	return &pendingAck{future: future, lost: l.lost, stream: p.cfg.Stream}, nil
 }
 
-// unavailable returns the error for an event that cannot be sent because there is no connection.
-func (p *Publisher) unavailable(l *link) error {
+// unavailableError returns the error for an event that cannot be sent because there is no connection.
+func (p *Publisher) unavailableError(l *link) error {
 	err := errNotConnected
-	if cause := l.cause.Load(); cause != nil {
+	if cause := l.downCause.Load(); cause != nil {
 		err = fmt.Errorf("%w: %w", err, *cause)
 	}
 
@@ -145,7 +145,7 @@ func (p *Publisher) redial(l *link) *link {
 
 		next, err := dial(p.cfg, p.inFlight)
 		if err != nil {
-			l.failed(err)
+			l.recordFailure(err)
 			continue
 		}
 

@@ -125,9 +125,9 @@ func (c Config) validate() error {
 	switch {
 	case len(c.Name) > maxNameBytes:
 		return invalid("Name", "must be at most 255 bytes")
-	case c.Name != "" && !headerSafe(c.Name):
+	case c.Name != "" && !isHeaderSafe(c.Name):
 		return invalid("Name", "must be UTF-8 without control characters or surrounding spaces")
-	case c.UserAgent != "" && (!headerSafe(c.UserAgent) || !isASCII(c.UserAgent)):
+	case c.UserAgent != "" && (!isHeaderSafe(c.UserAgent) || !isASCII(c.UserAgent)):
 		return invalid("UserAgent", "must be printable ASCII without leading or trailing spaces")
 	case c.Concurrency < 0 || c.Concurrency > maxConcurrency:
 		return invalid("Concurrency", "must be between 0 and 10,000")
@@ -157,8 +157,8 @@ func (c Config) validate() error {
 	return nil
 }
 
-// headerSafe reports whether text survives unchanged as a header value.
-func headerSafe(text string) bool {
+// isHeaderSafe reports whether text survives unchanged as a header value.
+func isHeaderSafe(text string) bool {
 	if text == "" || text != strings.TrimSpace(text) || !utf8.ValidString(text) {
 		return false
 	}
@@ -173,7 +173,7 @@ func isMediaType(text string) bool {
 	if _, _, err := mime.ParseMediaType(text); err != nil {
 		return false
 	}
-	return headerSafe(text) && isASCII(text)
+	return isHeaderSafe(text) && isASCII(text)
 }
 
 func invalid(field, rule string) error {

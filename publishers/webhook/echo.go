@@ -59,7 +59,7 @@ func findEchoes(text []byte, sources [][]byte) []bool {
 
 	for i := range len(text) - echoBytes + 1 {
 		if windows[binary.NativeEndian.Uint64(text[i:])] {
-			mark(echoed[i : i+echoBytes])
+			markAll(echoed[i : i+echoBytes])
 		}
 	}
 
@@ -80,12 +80,12 @@ func markShort(echoed []bool, text, source []byte) {
 		}
 
 		start := offset + i
-		mark(echoed[start : start+len(source)])
+		markAll(echoed[start : start+len(source)])
 		offset = start + 1
 	}
 }
 
-func mark(echoed []bool) {
+func markAll(echoed []bool) {
 	for i := range echoed {
 		echoed[i] = true
 	}

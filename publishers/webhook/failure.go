@@ -9,9 +9,9 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
+// classifyTransportError classifies a request that got no response. It drops the transport's error, which may quote the URL or data
 // from the server.
-func failure(ctx context.Context, begun bool, err error) error {
+func classifyTransportError(ctx context.Context, begun bool, err error) error {
 	cause := httpclient.Reason(ctx, err)
 	if errors.Is(err, httpclient.ErrAddress) {
 		cause = httpclient.ErrAddress

@@ -19,16 +19,16 @@ import (
 
 // Publisher sends events to one endpoint. It is safe for concurrent use.
 type Publisher struct {
-	cfg       Config // with defaults filled in, without URL and secrets
-	name      string // what it prints as
-	url       *url.URL
-	keys      []signature.Key
-	private   [][]byte // values to redact from responses, in addition to the event
-	endpoint  notifyq.Endpoint
-	dialer    *net.Dialer
-	transport *http.Transport
-	shared    bool         // the transport belongs to a Sender
-	inFlight  atomic.Int64 // requests
+	cfg             Config // with defaults filled in, without URL and secrets
+	displayName     string // what it prints as
+	url             *url.URL
+	keys            []signature.Key
+	secretValues    [][]byte // values to redact from responses, in addition to the event
+	endpoint        notifyq.Endpoint
+	dialer          *net.Dialer
+	transport       *http.Transport
+	sharesTransport bool         // the transport belongs to a Sender
+	inFlight        atomic.Int64 // requests
 	settings
 }
 
@@ -95,9 +95,9 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 	}
 
 	p := &Publisher{
-		name: cfg.String(),
-		url:  target,
-		keys: keys,
+		displayName: cfg.String(),
+		url:         target,
+		keys:        keys,
 		endpoint: notifyq.Endpoint{
 			Name:         cfg.Name,
 			Target:       targetID(target),
@@ -106,11 +106,11 @@ func parseEndpoint(cfg Config) (*Publisher, error) {
 			DisableAfter: cfg.DisableAfter,
 			Schedule:     notifyq.ScheduleWebhooks,
 		},
-		private: secretParts(target),
+		secretValues: secretParts(target),
 	}
 
 	for _, secret := range cfg.Secrets {
-		p.private = append(p.private, []byte(strings.TrimSpace(secret)))
+		p.secretValues = append(p.secretValues, []byte(strings.TrimSpace(secret)))
 	}
 
 	p.cfg = cfg
@@ -132,11 +132,12 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 	tracker := &httpclient.SendTracker{}
 	ctx, cancel := context.WithTimeout(tracker.Watch(ctx), p.cfg.Timeout)
 
-	if e.AttemptedAt.IsZero() { // it does not come from a relay
+	// A relay sets AttemptedAt, but a direct caller may not.
+	if e.AttemptedAt.IsZero() {
 		e.AttemptedAt = time.Now()
 	}
 
-	req, err := p.request(ctx, e)
+	req, err := p.buildRequest(ctx, e)
 	if err != nil {
 		cancel()
 		return nil, notifyq.Permanent(err)
@@ -154,13 +155,13 @@ func (p *Publisher) Start(ctx context.Context, e notifyq.Event) (notifyq.Pending
 func (p *Publisher) CloseIdleConnections() { p.transport.CloseIdleConnections() }
 
 // String returns the endpoint's name and the scheme and host of its URL.
-func (p *Publisher) String() string { return p.name }
+func (p *Publisher) String() string { return p.displayName }
 
 // Format implements fmt.Formatter. It prints String for every verb, so that %+v and %#v do not reveal secrets.
-func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.name)) }
+func (p *Publisher) Format(f fmt.State, _ rune) { _, _ = f.Write([]byte(p.displayName)) }
 
 // LogValue implements slog.LogValuer and returns the same text as String.
-func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.name) }
+func (p *Publisher) LogValue() slog.Value { return slog.StringValue(p.displayName) }
 
 // post sends a request and reads the response.
 func (p *Publisher) post(req *http.Request, tracker *httpclient.SendTracker, e notifyq.Event) error {
@@ -169,21 +170,21 @@ func (p *Publisher) post(req *http.Request, tracker *httpclient.SendTracker, e n
 
 	response, err := p.transport.RoundTrip(req)
 	if err != nil {
-		return failure(req.Context(), tracker.Begun(), err)
+		return classifyTransportError(req.Context(), tracker.Begun(), err)
 	}
 
-	if accepted(response) {
+	if isAccepted(response) {
 		drain(response.Body)
 		_ = response.Body.Close()
 		return nil
 	}
 
-	refusal := p.refusal(response, e, time.Now())
+	refusal := p.classifyRefusal(response, e, time.Now())
 	_ = response.Body.Close()
 
 	// The connection is idle by now, if reusable. Closing it directly could break a request that has just
 	// taken it, and closing all idle connections can also break requests in flight.
-	if !p.shared && p.inFlight.Load() == 1 {
+	if !p.sharesTransport && p.inFlight.Load() == 1 {
 		p.transport.CloseIdleConnections()
 	}
 	return refusal

@@ -20,33 +20,33 @@ const (
 
 var errTopic = errors.New("webhook: the topic is not a valid header value")
 
-// request builds the request for one attempt. It copies the body: the transport may still read it when the attempt
+// buildRequest builds the request for one attempt. It copies the body: the transport may still read it when the attempt
 // is over.
-func (p *Publisher) request(ctx context.Context, e notifyq.Event) (*http.Request, error) {
-	if !headerSafe(e.Topic) {
+func (p *Publisher) buildRequest(ctx context.Context, event notifyq.Event) (*http.Request, error) {
+	if !isHeaderSafe(event.Topic) {
 		return nil, errTopic
 	}
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(bytes.Clone(e.Body)))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.url.String(), bytes.NewReader(bytes.Clone(event.Body)))
 	if err != nil {
 		return nil, errors.New("webhook: cannot build the request") // the error quotes the URL
 	}
 
-	id := e.ID.String()
+	id := event.ID.String()
 	req.Header = http.Header{
 		"Content-Type": {p.cfg.ContentType},
 		"User-Agent":   {p.cfg.UserAgent},
 		headerEventID:  {id},
-		headerTopic:    {e.Topic},
+		headerTopic:    {event.Topic},
 		// Writing to the map directly keeps the standard's header case over HTTP/1.1, for receivers
 		// that are case-sensitive.
 		signature.HeaderID:        {id},
-		signature.HeaderTimestamp: {strconv.FormatInt(e.AttemptedAt.Unix(), 10)},
-		signature.HeaderSignature: {signature.Sign(p.keys, id, e.AttemptedAt, e.Body)},
+		signature.HeaderTimestamp: {strconv.FormatInt(event.AttemptedAt.Unix(), 10)},
+		signature.HeaderSignature: {signature.Sign(p.keys, id, event.AttemptedAt, event.Body)},
 	}
 
-	if headerSafe(e.Key) {
-		req.Header[headerKey] = []string{e.Key}
+	if isHeaderSafe(event.Key) {
+		req.Header[headerKey] = []string{event.Key}
 	}
 	return req, nil
 }

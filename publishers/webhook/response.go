@@ -50,17 +50,19 @@ type overloadError struct{ error }
 func (e overloadError) Unwrap() error  { return e.error }
 func (overloadError) Overloaded() bool { return true }
 
-// accepted reports whether a response acknowledges the event, which is settled by its status.
-func accepted(response *http.Response) bool { return response.StatusCode/100 == 2 }
+// isAccepted reports whether a response acknowledges the event, which is settled by its status.
+func isAccepted(response *http.Response) bool { return response.StatusCode/100 == 2 }
 
 // drain reads the rest of a response, so that its connection can be used again. A longer one costs the connection.
 func drain(body io.Reader) { _, _ = io.Copy(io.Discard, io.LimitReader(body, maxDrainBytes)) }
 
-// refusal reads a response that is not a 2xx and gives it its class.
-func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.Time) error {
+// classifyRefusal reads a response that is not a 2xx and gives it its class.
+func (p *Publisher) classifyRefusal(response *http.Response, e notifyq.Event, now time.Time) error {
 	answer := &AnswerError{Status: response.StatusCode}
-	if response.StatusCode != http.StatusSwitchingProtocols { // whose body is the connection
-		answer.Text = p.text(response.Body, e)
+
+	// The body of a 101 response is the connection itself, so it is not read.
+	if response.StatusCode != http.StatusSwitchingProtocols {
+		answer.Text = p.readErrorText(response.Body, e)
 	}
 
 	var err error
@@ -81,18 +83,18 @@ func (p *Publisher) refusal(response *http.Response, e notifyq.Event, now time.T
 	return err
 }
 
-// text returns the sanitized and redacted response body.
-func (p *Publisher) text(body io.Reader, e notifyq.Event) string {
+// readErrorText returns the sanitized and redacted response body.
+func (p *Publisher) readErrorText(body io.Reader, e notifyq.Event) string {
 	raw, _ := io.ReadAll(io.LimitReader(body, maxTextBytes)) // keep what was read before an error
 
-	private := append([][]byte{e.Body, []byte(e.Key)}, p.private...)
+	private := append([][]byte{e.Body, []byte(e.Key)}, p.secretValues...)
 	text := withoutEchoes(raw, private...)
 
 	text = strings.ToValidUTF8(text, "\uFFFD")
 	text = strings.Join(strings.Fields(text), " ")
 	text = strings.Map(replaceControl, text)
 
-	return cut(text, maxTextBytes) // a replacement may be longer than the original
+	return truncateUTF8(text, maxTextBytes) // a replacement may be longer than the original
 }
 
 // replaceControl replaces the characters that could break or reorder a line.
@@ -104,8 +106,8 @@ func replaceControl(r rune) rune {
 	return r
 }
 
-// cut shortens a valid text to at most maxBytes.
-func cut(text string, maxBytes int) string {
+// truncateUTF8 shortens a valid text to at most maxBytes.
+func truncateUTF8(text string, maxBytes int) string {
 	if len(text) <= maxBytes {
 		return text
 	}

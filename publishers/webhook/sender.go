@@ -75,7 +75,7 @@ func (s *Sender) Publisher(url string, secrets []string) (notifyq.Publisher, err
 	}
 
 	p.transport = s.transport
-	p.shared = true
+	p.sharesTransport = true
 	return p, nil
 }
 

@@ -38,7 +38,7 @@ func TestSignaturesMatchAmazonExamples(t *testing.T) {
 			req.Header.Set("Content-Type", c.contentType)
 		}
 		s := Signer{service: "service", region: "us-east-1"}
-		key, err := validated("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", c.session, nil)
+		key, err := validateCredentials("AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", c.session, nil)
 		require.NoError(t, err)
 		require.NoError(t, s.sign(t.Context(), req, key, at))
 		require.Equal(t, "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, SignedHeaders="+c.covered+

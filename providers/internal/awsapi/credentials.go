@@ -33,8 +33,8 @@ var (
 	headerForm = regexp.MustCompile(`^[!-~]+$`)
 )
 
-// validated checks the results of a Credentials function. It drops err, which may quote a secret.
-func validated(id, key, session string, err error) (aws.Credentials, error) {
+// validateCredentials checks the results of a Credentials function. It drops err, which may quote a secret.
+func validateCredentials(id, key, session string, err error) (aws.Credentials, error) {
 	if err != nil {
 		if notifyq.IsMisconfigured(err) {
 			return aws.Credentials{}, notifyq.Misconfigured(errNoKey)
@@ -58,7 +58,7 @@ func validated(id, key, session string, err error) (aws.Credentials, error) {
 func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc {
 	cache := &credentials.Cache[aws.Credentials]{
 		Fetch: func(ctx context.Context) (aws.Credentials, time.Time, error) {
-			key, err := retrieve(ctx, api.RoundTripper(), region)
+			key, err := retrieveCredentials(ctx, api.RoundTripper(), region)
 			if err != nil {
 				return aws.Credentials{}, time.Time{}, err
 			}
@@ -78,14 +78,14 @@ func defaultChain(api *vendorapi.API, region string) aws.CredentialsProviderFunc
 		id := os.Getenv("AWS_ACCESS_KEY_ID")
 		key := os.Getenv("AWS_SECRET_ACCESS_KEY")
 		if id != "" && key != "" {
-			return validated(id, key, os.Getenv("AWS_SESSION_TOKEN"), nil)
+			return validateCredentials(id, key, os.Getenv("AWS_SESSION_TOKEN"), nil)
 		}
 		return cache.Get(ctx)
 	}
 }
 
-// retrieve loads the configuration each time, so that a refresh sees rewritten credential files.
-func retrieve(ctx context.Context, transport http.RoundTripper, region string) (aws.Credentials, error) {
+// retrieveCredentials loads the configuration each time, so that a refresh sees rewritten credential files.
+func retrieveCredentials(ctx context.Context, transport http.RoundTripper, region string) (aws.Credentials, error) {
 	exchange := credentials.NewExchange(ctx, transport)
 	cfg, err := config.LoadDefaultConfig(
 		ctx,

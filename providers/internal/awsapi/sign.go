@@ -40,7 +40,7 @@ func NewSigner(api *vendorapi.API, service, region string, given Credentials) (S
 	}
 
 	signer.credentials = func(ctx context.Context) (aws.Credentials, error) {
-		return validated(given(ctx))
+		return validateCredentials(given(ctx))
 	}
 	return signer, nil
 }

@@ -29,11 +29,11 @@ type Cache[T any] struct {
 	// Fetch returns new credentials and their expiry, which is zero if they do not expire.
 	Fetch func(context.Context) (T, time.Time, error)
 
-	flight  singleflight.Group
-	mu      sync.Mutex
-	current *T
-	expiry  time.Time
-	renewed time.Time
+	flight    singleflight.Group
+	mu        sync.Mutex
+	current   *T
+	expiry    time.Time
+	renewedAt time.Time
 }
 
 // Get returns valid credentials. It waits only if there are none, and concurrent callers share one request.
@@ -67,9 +67,10 @@ func (c *Cache[T]) lookup(ctx context.Context) (current *T, refreshed <-chan sin
 		c.current = nil
 	}
 
-	renewalDue := expiresWithin(renewBefore) && time.Since(c.renewed) >= renewEvery
+	// Callers share the refresh, so it must not be cancelled with the caller that started it.
+	renewalDue := expiresWithin(renewBefore) && time.Since(c.renewedAt) >= renewEvery
 	if c.current == nil || renewalDue {
-		c.renewed = time.Now()
+		c.renewedAt = time.Now()
 		refreshed = c.flight.DoChan("", func() (any, error) { return c.refresh(context.WithoutCancel(ctx)) })
 	}
 	return c.current, refreshed

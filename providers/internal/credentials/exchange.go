@@ -12,8 +12,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/httpclient"
 )
 
-// direct bypasses the proxy for metadata services. A proxy would reach its own machine's service, or none.
-var direct = httpclient.NewTransport(httpclient.ConnectTimeout, 0, nil)
+// directTransport bypasses the proxy for metadata services. A proxy would reach its own machine's service, or none.
+var directTransport = httpclient.NewTransport(httpclient.ConnectTimeout, 0, nil)
 
 // Exchange carries the requests of one refresh. It records the last outcome, because the libraries' errors are often
 // plain text that quotes URLs and responses.
@@ -42,8 +42,10 @@ func (e *Exchange) Client() *http.Client {
 // RoundTrip implements http.RoundTripper.
 func (e *Exchange) RoundTrip(req *http.Request) (*http.Response, error) {
 	transport := e.transport
-	if req.URL.Scheme == "http" && req.Method != http.MethodPost { // token servers use POST; metadata services never do
-		transport = direct
+
+	// Plain HTTP with any method but POST is a request to a metadata service. Token servers use POST.
+	if req.URL.Scheme == "http" && req.Method != http.MethodPost {
+		transport = directTransport
 	}
 
 	ctx, cancel := context.WithCancel(req.Context())

@@ -32,52 +32,55 @@ type Message struct {
 	// Legacy is copied from the delivery.
 	Legacy bool
 
-	fields  map[string]string // lower-case address → its first position, such as "cc[1]"
-	encoded map[*byte][]byte  // by the first byte of an attachment's content; see Encoded
+	fieldByAddress map[string]string // lower-case address → its first position, such as "cc[1]"
+
+	// encoded maps the address of an attachment's first byte to its base64 in the payload. See Encoded.
+	encoded map[*byte][]byte
 }
 
 // Parser is [Parse] with a vendor's further rules.
 type Parser func(json.RawMessage) (message.Email, error)
 
 // Prepare validates a delivery. Its errors are permanent and contain no personal data.
-func Prepare(d notifyq.Delivery, sender Sender, parse Parser) (Message, error) {
-	to, err := parseRecipient(d.Recipient)
+func Prepare(delivery notifyq.Delivery, sender Sender, parse Parser) (Message, error) {
+	to, err := parseRecipient(delivery.Recipient)
 	if err != nil {
 		return Message{}, errors.New("recipient " + err.Error())
 	}
 
-	if d.Legacy {
-		d.Payload = without(d.Payload, ignoredInLegacy)
+	if delivery.Legacy {
+		delivery.Payload = withoutMembers(delivery.Payload, ignoredInLegacy)
 	}
-	parsed, err := parse(d.Payload)
+	parsed, err := parse(delivery.Payload)
 	if err != nil {
 		return Message{}, err
 	}
-	m := Message{Email: parsed, To: to, Key: d.Key.String(), Legacy: d.Legacy}
+	msg := Message{Email: parsed, To: to, Key: delivery.Key.String(), Legacy: delivery.Legacy}
 
 	configured := message.Address{Name: sender.From.Name, Email: sender.From.Address}
-	allowed := sender.Allowed.With(d.Tenant, d.Senders)
-	m.From, m.Warning, err = allowed.Choose(d.Tenant, m.From, configured)
+	allowed := sender.Allowed.With(delivery.Tenant, delivery.Senders)
+	msg.From, msg.Warning, err = allowed.Choose(delivery.Tenant, msg.From, configured)
 	if err != nil {
 		return Message{}, payload.Wrap(err)
 	}
 
-	if d.UnsubscribeURL != "" {
-		m.addUnsubscribe(d.UnsubscribeURL)
+	if delivery.UnsubscribeURL != "" {
+		msg.addUnsubscribe(delivery.UnsubscribeURL)
 	}
-	m.deduplicate()
-	m.warnOfMistakes(d)
+	msg.deduplicate()
+	msg.warnOfMistakes(delivery)
 
-	m.findEncoded(d.Payload)
-	for i, a := range m.Attachments {
-		m.Attachments[i].Type = mediaType(a, d.Legacy)
+	msg.findEncoded(delivery.Payload)
+	for i, a := range msg.Attachments {
+		msg.Attachments[i].Type = mediaType(a, delivery.Legacy)
 	}
-	return m, nil
+	return msg, nil
 }
 
 // warnOfMistakes adds warnings about a payload that is valid, but probably not what its author meant.
 func (m *Message) warnOfMistakes(d notifyq.Delivery) {
-	if len(m.Cc) > 0 && m.hasLink(d) { // a bcc is usually an archive
+	// Bcc addresses cause no warning, because they are usually archives.
+	if len(m.Cc) > 0 && m.hasUnsubscribeLink(d) {
 		m.Warn("the cc readers got the recipient's unsubscribe link, so schedule one job for each reader")
 	}
 	if !d.Legacy && m.Template == nil && lacksImage(m.Email) {
@@ -94,7 +97,7 @@ func (m *Message) warnOfMistakes(d notifyq.Delivery) {
 // PrepareForSMTP is like [Prepare] with [ParseForSMTP].
 func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 	if d.Legacy {
-		d.Payload = without(d.Payload, ignoredInLegacySMTP)
+		d.Payload = withoutMembers(d.Payload, ignoredInLegacySMTP)
 	}
 
 	m, err := Prepare(d, sender, ParseForSMTP)
@@ -102,7 +105,8 @@ func PrepareForSMTP(d notifyq.Delivery, sender Sender) (Message, error) {
 		return Message{}, err
 	}
 
-	if members.Has(d.Payload, "template") { // ParseForSMTP drops a malformed one
+	// Check the raw payload, because ParseForSMTP drops a malformed template.
+	if members.Has(d.Payload, "template") {
 		m.Warn("template is not supported by SMTP: the payload's subject and body were sent")
 	}
 	return m, nil
@@ -123,12 +127,12 @@ func parseRecipient(recipient string) (message.Address, error) {
 
 // deduplicate keeps the first occurrence of each recipient. SendGrid rejects repeats, and others may deliver twice.
 func (m *Message) deduplicate() {
-	m.fields = map[string]string{strings.ToLower(m.To.Email): "recipient"}
+	m.fieldByAddress = map[string]string{strings.ToLower(m.To.Email): "recipient"}
 	unique := func(field string, list []message.Address) []message.Address {
 		var kept []message.Address
 		for i, a := range list {
 			if m.Field(a.Email) == "" {
-				m.fields[strings.ToLower(a.Email)] = fmt.Sprintf("%s[%d]", field, i)
+				m.fieldByAddress[strings.ToLower(a.Email)] = fmt.Sprintf("%s[%d]", field, i)
 				kept = append(kept, a)
 			}
 		}
@@ -140,7 +144,7 @@ func (m *Message) deduplicate() {
 }
 
 // Field returns the position of a recipient in the payload, such as "cc[1]". Warnings use it instead of the address.
-func (m *Message) Field(address string) string { return m.fields[strings.ToLower(address)] }
+func (m *Message) Field(address string) string { return m.fieldByAddress[strings.ToLower(address)] }
 
 // Drop removes a refused cc or bcc address and adds a warning. reason must not contain personal data.
 func (m *Message) Drop(address, reason string) {

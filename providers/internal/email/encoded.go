@@ -27,7 +27,9 @@ func (m *Message) findEncoded(payload []byte) {
 	files := m.Attachments
 	for _, object := range strictjson.Elements(strictjson.Member(payload, "attachments")) {
 		value := strictjson.Member(object, "content")
-		if value == nil { // a chat's attachment
+
+		// An attachment without content is meant for a chat, and is not in m.Attachments.
+		if value == nil {
 			continue
 		}
 

@@ -73,12 +73,12 @@ const calendarHeadBytes = 4096
 var calendarMethod = regexp.MustCompile(`(?mi)^METHOD:([A-Z-]{1,32})\r?$`)
 
 // mediaType returns the type with which a is sent.
-func mediaType(a message.Attachment, legacy bool) string {
+func mediaType(attachment message.Attachment, legacy bool) string {
 	if legacy {
-		return cmp.Or(a.Type, unknownType)
+		return cmp.Or(attachment.Type, unknownType)
 	}
 
-	full := cmp.Or(a.Type, typeOfName(a.Name), unknownType)
+	full := cmp.Or(attachment.Type, typeOfName(attachment.Name), unknownType)
 	base, params, _ := mime.ParseMediaType(full)
 	if !strings.HasPrefix(base, "text/") {
 		return full
@@ -86,7 +86,7 @@ func mediaType(a message.Attachment, legacy bool) string {
 
 	// Mail clients recognize an invitation only if its type repeats the calendar's method (RFC 6047, section 2.4).
 	if base == calendarType && params["method"] == "" {
-		head := a.Content[:min(len(a.Content), calendarHeadBytes)]
+		head := attachment.Content[:min(len(attachment.Content), calendarHeadBytes)]
 		if method := calendarMethod.FindSubmatch(head); method != nil {
 			params["method"] = string(method[1])
 			full = mime.FormatMediaType(base, params)
@@ -94,7 +94,7 @@ func mediaType(a message.Attachment, legacy bool) string {
 	}
 
 	// Text without a charset is read as ASCII (RFC 2046, section 4.1.2), or in the reader's local encoding.
-	if params["charset"] == "" && NeedsUTF8Charset(a.Content) {
+	if params["charset"] == "" && NeedsUTF8Charset(attachment.Content) {
 		params["charset"] = "utf-8"
 		full = mime.FormatMediaType(base, params)
 	}

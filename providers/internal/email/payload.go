@@ -28,7 +28,7 @@ func ParseForSMTP(raw json.RawMessage) (message.Email, error) {
 	e, err := Parse(raw)
 	if invalid, ok := errors.AsType[*notifyq.InvalidError](err); ok && strings.HasPrefix(invalid.Field, "Payload.template") {
 		isTemplate := func(name string, _ []byte) bool { return name == "template" }
-		return Parse(without(raw, isTemplate))
+		return Parse(withoutMembers(raw, isTemplate))
 	}
 	if err != nil {
 		return message.Email{}, err
@@ -43,7 +43,7 @@ func ParseForSMTP(raw json.RawMessage) (message.Email, error) {
 
 // CheckForSMTP returns the error of ParseForSMTP. No rule depends on the text of a body, so it does not decode the bodies.
 func CheckForSMTP(raw json.RawMessage) error {
-	shortened := edited(raw, func(name string, value []byte) []byte {
+	shortened := editMembers(raw, func(name string, value []byte) []byte {
 		isBody := name == "html" || name == "text" || name == "body"
 		if isBody && value[0] == '"' && len(value) > len(`""`) {
 			return []byte(`"-"`)
@@ -64,7 +64,7 @@ func ignoredInLegacy(name string, _ []byte) bool {
 	return name == "from" || name == "cc" || name == "bcc" || name == "reply_to"
 }
 
-// ignoredInLegacySMTP reports whether their SMTP provider also ignored a member.
+// ignoredInLegacySMTP is like ignoredInLegacy, for the members that only the SMTP provider ignored.
 func ignoredInLegacySMTP(name string, value []byte) bool {
 	if name != "attachments" {
 		return name == "template"
@@ -78,9 +78,9 @@ func ignoredInLegacySMTP(name string, value []byte) bool {
 	return !slices.ContainsFunc(files, func(f file) bool { return f.Content != nil })
 }
 
-// without returns a copy of a JSON object without the members that drop selects. It returns other input unchanged.
-func without(object []byte, drop func(name string, value []byte) bool) []byte {
-	return edited(object, func(name string, value []byte) []byte {
+// withoutMembers returns a copy of a JSON object without the members that drop selects. It returns other input unchanged.
+func withoutMembers(object []byte, drop func(name string, value []byte) bool) []byte {
+	return editMembers(object, func(name string, value []byte) []byte {
 		if drop(name, value) {
 			return nil
 		}
@@ -88,8 +88,8 @@ func without(object []byte, drop func(name string, value []byte) bool) []byte {
 	})
 }
 
-// edited is like without, but replaces each value with the result of edit. nil drops the member.
-func edited(object []byte, edit func(name string, value []byte) []byte) []byte {
+// editMembers is like without, but replaces each value with the result of edit. nil drops the member.
+func editMembers(object []byte, edit func(name string, value []byte) []byte) []byte {
 	if !strictjson.Valid(object) || bytes.TrimSpace(object)[0] != '{' {
 		return object
 	}

@@ -16,20 +16,20 @@ type Sender struct {
 }
 
 // ParseSender parses a configured sender, with or without a display name. Its errors state a rule and omit the value.
-func ParseSender(s string) (mail.Address, error) {
-	if s == "" {
+func ParseSender(sender string) (mail.Address, error) {
+	if sender == "" {
 		return mail.Address{}, errors.New("is required")
 	}
-	if !mailaddr.IsHeaderSafe(s) {
+	if !mailaddr.IsHeaderSafe(sender) {
 		return mail.Address{}, errors.New("must be UTF-8 without control characters")
 	}
 
-	name, bare := mailaddr.Sender(s)
-	unclosedQuote := s[0] == '"' && strings.Count(s, `"`) == 1 // the setting was cut off
+	name, bare := mailaddr.Sender(sender)
+	unclosedQuote := sender[0] == '"' && strings.Count(sender, `"`) == 1 // the setting was cut off
 	if strings.Count(bare, "@") != 1 || unclosedQuote {
 		return mail.Address{}, errors.New("must be one address, with or without a name")
 	}
-	if bare == s && strings.ContainsAny(s, "<>() ") {
+	if bare == sender && strings.ContainsAny(sender, "<>() ") {
 		return mail.Address{}, errors.New("must end in a plain <address>")
 	}
 
@@ -40,7 +40,7 @@ func ParseSender(s string) (mail.Address, error) {
 	if !mailaddr.IsASCII(addr) {
 		return mail.Address{}, errors.New("must have an ASCII local part")
 	}
-	if mailaddr.HidesControl(s) {
+	if mailaddr.HidesControl(sender) {
 		return mail.Address{}, errors.New("must not have encoded control characters in the display name")
 	}
 

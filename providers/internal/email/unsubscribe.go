@@ -31,8 +31,8 @@ func (m *Message) addUnsubscribe(link string) {
 	m.Headers["List-Unsubscribe-Post"] = "List-Unsubscribe=One-Click"
 }
 
-// hasLink reports whether the headers or the payload contain the recipient's unsubscribe link.
-func (m *Message) hasLink(d notifyq.Delivery) bool {
+// hasUnsubscribeLink reports whether the headers or the payload contain the recipient's unsubscribe link.
+func (m *Message) hasUnsubscribeLink(d notifyq.Delivery) bool {
 	link := d.UnsubscribeURL
 	if link == "" {
 		return false

@@ -42,14 +42,16 @@ var (
 )
 
 // refusedCopies returns the cc and bcc addresses that an error response identifies, by address or by field.
-func refusedCopies(body []byte, m *email.Message) []string {
+func refusedCopies(body []byte, msg *email.Message) []string {
 	text := vendorapi.ErrorMessage(body)
-	if Mentions(text, m.To.Email) || Mentions(text, m.From.Email) {
+
+	// If the recipient or the sender is at fault, dropping a copy would not help.
+	if Mentions(text, msg.To.Email) || Mentions(text, msg.From.Email) {
 		return nil
 	}
 
 	var refused []string
-	for _, address := range m.Recipients()[1:] {
+	for _, address := range msg.Recipients()[1:] {
 		if Mentions(text, address) {
 			refused = append(refused, address)
 		}
@@ -59,7 +61,9 @@ func refusedCopies(body []byte, m *email.Message) []string {
 		return refused
 	}
 
-	lists := map[string][]message.Address{"cc": m.Cc, "bcc": m.Bcc}
+	// The response quotes no address, so look for a field's name. Without an index, a field identifies an address only
+	// if it has just one.
+	lists := map[string][]message.Address{"cc": msg.Cc, "bcc": msg.Bcc}
 	if match := indexedCopy.FindSubmatch(body); match != nil {
 		list := lists[string(match[1])]
 		if i, err := strconv.Atoi(string(match[2])); err == nil && i < len(list) {

@@ -45,7 +45,7 @@ type Item struct {
 	Body   []byte
 }
 
-type entry struct {
+type batchEntry struct {
 	delivery notifyq.Delivery
 	message  *email.Message
 	result   *notifyq.DeliveryResult
@@ -62,7 +62,7 @@ func (c *Client) CanBatch(d notifyq.Delivery) bool {
 // DeliverBatch implements notifyq.BatchProvider.
 func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []notifyq.DeliveryResult {
 	results := make([]notifyq.DeliveryResult, len(batch))
-	byPath := map[string][]entry{}
+	byPath := map[string][]batchEntry{}
 	for i, d := range batch {
 		m, err := c.prepare(d)
 		if err != nil {
@@ -71,12 +71,12 @@ func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 		}
 
 		path := c.vendor.Batches.Path(m)
-		byPath[path] = append(byPath[path], entry{delivery: d, message: m, result: &results[i]})
+		byPath[path] = append(byPath[path], batchEntry{delivery: d, message: m, result: &results[i]})
 	}
 
 	for path, entries := range byPath {
 		// The same jobs must produce the same request, for vendors that deduplicate batches.
-		slices.SortStableFunc(entries, func(a, b entry) int { return strings.Compare(a.message.Key, b.message.Key) })
+		slices.SortStableFunc(entries, func(a, b batchEntry) int { return strings.Compare(a.message.Key, b.message.Key) })
 		c.sendBatch(ctx, path, entries)
 	}
 
@@ -86,7 +86,7 @@ func (c *Client) DeliverBatch(ctx context.Context, batch []notifyq.Delivery) []n
 	return results
 }
 
-func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
+func (c *Client) sendBatch(ctx context.Context, path string, entries []batchEntry) {
 	if path == "" || len(entries) == 1 {
 		for _, e := range entries {
 			e.result.Receipt, e.result.Err = c.send(ctx, e.delivery, e.message)
@@ -107,12 +107,12 @@ func (c *Client) sendBatch(ctx context.Context, path string, entries []entry) {
 		return
 	}
 
-	c.finishBatch(ctx, entries, reply)
+	c.handleBatchReply(ctx, entries, reply)
 }
 
 // splitOrFail handles an error that applies to a whole batch.
-func (c *Client) splitOrFail(ctx context.Context, path string, entries []entry, err error) {
-	if mayConcernOne(err, messagesOf(entries)) {
+func (c *Client) splitOrFail(ctx context.Context, path string, entries []batchEntry, err error) {
+	if mayConcernOneEmail(err, messagesOf(entries)) {
 		// Nothing was sent, so bisect to find the email at fault.
 		half := len(entries) / 2
 		c.sendBatch(ctx, path, entries[:half])
@@ -125,7 +125,7 @@ func (c *Client) splitOrFail(ctx context.Context, path string, entries []entry, 
 	}
 }
 
-func messagesOf(entries []entry) []*email.Message {
+func messagesOf(entries []batchEntry) []*email.Message {
 	messages := make([]*email.Message, len(entries))
 	for i, e := range entries {
 		messages[i] = e.message
@@ -133,7 +133,7 @@ func messagesOf(entries []entry) []*email.Message {
 	return messages
 }
 
-func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendorapi.Reply) {
+func (c *Client) handleBatchReply(ctx context.Context, entries []batchEntry, reply vendorapi.Reply) {
 	for i, item := range c.vendor.Batches.Split(reply.Body, len(entries)) {
 		e := entries[i]
 		if item.Status == 0 {
@@ -144,12 +144,12 @@ func (c *Client) finishBatch(ctx context.Context, entries []entry, reply vendora
 		itemReply := reply
 		itemReply.Status = item.Status
 		itemReply.Body = item.Body
-		e.result.Receipt, e.result.Err = c.finish(ctx, e.delivery, e.message, itemReply)
+		e.result.Receipt, e.result.Err = c.handleReply(ctx, e.delivery, e.message, itemReply)
 	}
 }
 
 // batchError classifies a response that applies to the whole batch.
-func (c *Client) batchError(reply vendorapi.Reply, entries []entry) error {
+func (c *Client) batchError(reply vendorapi.Reply, entries []batchEntry) error {
 	// The message may quote any of the emails, so it is redacted against all of them.
 	all := entries[0].delivery
 	all.Payload = []byte("[")
@@ -182,11 +182,13 @@ func withoutDeduplication(err error, status int) error {
 	return notifyq.WithCode(notifyq.AmbiguousResponse(unmarked), notifyq.CodeOf(err))
 }
 
-// mayConcernOne reports whether a single email may have caused the rejection of its batch.
-func mayConcernOne(err error, batch []*email.Message) bool {
+// mayConcernOneEmail reports whether a single email may have caused the rejection of its batch.
+func mayConcernOneEmail(err error, batch []*email.Message) bool {
 	if !notifyq.IsMisconfigured(err) || notifyq.ScopeOf(err) == notifyq.ScopeProvider {
 		return notifyq.IsPermanent(err)
 	}
+
+	// A configuration error can concern one email only if the senders or the templates differ.
 	return slices.ContainsFunc(batch, func(m *email.Message) bool {
 		return m.From != batch[0].From || templateID(m) != templateID(batch[0])
 	})

@@ -92,7 +92,9 @@ func (c *Client) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Recei
 
 func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
 	limits := c.vendor.Limits
-	if d.Legacy { // scheduling did not apply the other limits, so the vendor decides
+
+	// A legacy job was scheduled without the limits on content, so leave those to the vendor.
+	if d.Legacy {
 		limits = Limits{Vendor: limits.Vendor, ASCII: limits.ASCII}
 	}
 
@@ -107,37 +109,37 @@ func (c *Client) prepare(d notifyq.Delivery) (*email.Message, error) {
 	return &m, nil
 }
 
-func (c *Client) send(ctx context.Context, d notifyq.Delivery, m *email.Message) (notifyq.Receipt, error) {
+func (c *Client) send(ctx context.Context, delivery notifyq.Delivery, msg *email.Message) (notifyq.Receipt, error) {
 	reply, err := c.api.Send(ctx, vendorapi.MaxResponseBytes, func(ctx context.Context) (*http.Request, error) {
-		return c.vendor.Request(ctx, c.baseURL(), m)
+		return c.vendor.Request(ctx, c.baseURL(), msg)
 	})
 	if err != nil {
 		return notifyq.Receipt{}, err
 	}
-	return c.finish(ctx, d, m, reply)
+	return c.handleReply(ctx, delivery, msg, reply)
 }
 
-// finish returns the outcome of reply. If the vendor rejected the whole email because of a cc or bcc address, nothing
+// handleReply returns the outcome of reply. If the vendor rejected the whole email because of a cc or bcc address, nothing
 // was sent, so finish sends it again without that address.
-func (c *Client) finish(ctx context.Context, d notifyq.Delivery, m *email.Message, reply vendorapi.Reply) (notifyq.Receipt, error) {
-	receipt, err := c.classify(reply, d)
+func (c *Client) handleReply(ctx context.Context, delivery notifyq.Delivery, msg *email.Message, reply vendorapi.Reply) (notifyq.Receipt, error) {
+	receipt, err := c.classify(reply, delivery)
 	if err != nil {
 		if c.MaxBatch() > 1 && notifyq.IsTransient(err) {
 			return notifyq.Receipt{}, withoutDeduplication(err, reply.Status)
 		}
-		if c.dropRefusedCopies(m, reply, err) {
-			return c.send(ctx, d, m)
+		if c.dropRefusedCopies(msg, reply, err) {
+			return c.send(ctx, delivery, msg)
 		}
 		return notifyq.Receipt{}, err
 	}
 
 	if c.vendor.Accepted != nil {
-		if err := c.vendor.Accepted(reply.Body, m); err != nil {
+		if err := c.vendor.Accepted(reply.Body, msg); err != nil {
 			return notifyq.Receipt{}, err
 		}
 	}
 
-	receipt.Warning = m.Warning
+	receipt.Warning = msg.Warning
 	return receipt, nil
 }
 

@@ -18,7 +18,9 @@ import (
 type Files struct {
 	placeholder []byte // random, so that no payload can contain it
 	contents    [][]byte
-	encoded     [][]byte // of each content, or nil
+
+	// encoded[i] is the base64 of contents[i], or nil if the payload did not supply it.
+	encoded [][]byte
 }
 
 // Add returns the placeholder to marshal instead of content. Files must be added in the order of the JSON.

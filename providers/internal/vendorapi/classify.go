@@ -52,27 +52,28 @@ func (a *API) Match(status int, id, code string, d notifyq.Delivery, now time.Ti
 
 // Classify converts a reply into a receipt or a classified error. The error's code is the vendor's, or the HTTP status
 // if the vendor sent none.
-func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
-	id, code := a.Read(r.Header, r.Body)
-	row := a.Match(r.Status, id, code, d, now)
+func (a *API) Classify(reply Reply, delivery notifyq.Delivery, now time.Time) (notifyq.Receipt, error) {
+	id, code := a.Read(reply.Header, reply.Body)
+	row := a.Match(reply.Status, id, code, delivery, now)
 	if row.Outcome == Accepted {
-		return a.receipt(r, id)
+		return a.receipt(reply, id)
 	}
-	if needsTLS(r) {
-		err := a.wrongEndpoint(r, "the server expects TLS; the URL must begin with https://")
+	if needsTLS(reply) {
+		err := a.wrongEndpointError(reply, "the server expects TLS; the URL must begin with https://")
 		return notifyq.Receipt{}, notifyq.Misconfigured(err)
 	}
 
+	// If many recipients are throttled at once, the limit may be the account's. Let the worker infer the scope.
 	if row.Outcome == Throttled && row.Scope == notifyq.ScopeRecipient {
-		if many := a.throttled.add(d.Recipient, now); many {
+		if many := a.throttled.add(delivery.Recipient, now); many {
 			row.Scope = ""
 		}
 	}
-	err := a.describe(r, row, code, d)
+	err := a.describeRefusal(reply, row, code, delivery)
 
 	if reason := cmp.Or(row.Suppress[code], row.Suppress[AnyCode]); reason != "" {
 		if a.InvalidSince != nil {
-			err = &datedError{error: err, at: a.InvalidSince(r.Body)}
+			err = &datedError{error: err, at: a.InvalidSince(reply.Body)}
 		}
 		if row.MayBeOptOut {
 			err = MayBeOptOut(err)
@@ -80,13 +81,15 @@ func (a *API) Classify(r Reply, d notifyq.Delivery, now time.Time) (notifyq.Rece
 		return notifyq.Receipt{}, notifyq.Suppress(err, reason)
 	}
 
-	wait := a.wait(r, now)
-	if wait == 0 && row.Outcome == Throttled { // other responses carry the header even when the limit is not reached
-		wait = retryafter.Reset(r.Header, now)
+	wait := a.retryDelay(reply, now)
+
+	// Use the rate limit's reset time only when throttled. Other responses have that header too.
+	if wait == 0 && row.Outcome == Throttled {
+		wait = retryafter.Reset(reply.Header, now)
 	}
 
 	retried := row.Outcome == Retried || row.Outcome == ServerError
-	if retried && MayBeAccepted(r.Status) {
+	if retried && MayBeAccepted(reply.Status) {
 		// The idempotency key makes a retry safe, but not a failover.
 		err = notifyq.RetryAfter(notifyq.AmbiguousResponse(err), 0)
 	}
@@ -102,36 +105,36 @@ func (a *API) receipt(r Reply, id string) (notifyq.Receipt, error) {
 
 	if !a.AcceptsPages {
 		// A gateway may have sent the notification, so the retries must be bounded.
-		return notifyq.Receipt{}, notifyq.Ambiguous(a.wrongEndpoint(r, pageInstead))
+		return notifyq.Receipt{}, notifyq.Ambiguous(a.wrongEndpointError(r, webPageMessage))
 	}
 	if wholeDocument.MatchString(string(r.Body)) {
-		return notifyq.Receipt{Warning: pageInstead}, nil
+		return notifyq.Receipt{Warning: webPageMessage}, nil
 	}
 	return notifyq.Receipt{}, nil
 }
 
-// describe returns the redacted error for a refusal, with its code and scope but without an outcome.
-func (a *API) describe(r Reply, row Response, code string, d notifyq.Delivery) error {
+// describeRefusal returns the redacted error for a refusal, with its code and scope but without an outcome.
+func (a *API) describeRefusal(reply Reply, row Response, code string, delivery notifyq.Delivery) error {
 	storedCode, _, _ := strings.Cut(code, ".") // a table may refine the vendor's code, as in "300.Sender"
-	if !a.Responses.list(code) {
-		code = withoutPersonal(code, d)
+	if !a.Responses.hasCode(code) {
+		code = withoutPersonal(code, delivery)
 		storedCode = code
 	}
 
-	refusal := Refusal{API: a.Name, Status: r.Status, Code: code}
+	refusal := Refusal{API: a.Name, Status: reply.Status, Code: code}
 	if a.Message != nil {
-		refusal.Message = redact(a.Message(r.Body), d, secretsOf(r.request))
+		refusal.Message = redact(a.Message(reply.Body), delivery, secretsOf(reply.request))
 	}
 
-	err := a.refused(refusal)
-	if row.Status == WrongURL.Status || isFromWebServer(r) {
+	err := a.refusalError(refusal)
+	if row.Status == WrongURL.Status || isFromWebServer(reply) {
 		err = &endpointError{err}
 	}
-	err = scoped(err, row.Scope)
-	return notifyq.WithCode(err, cmp.Or(storedCode, strconv.Itoa(r.Status)))
+	err = withDefaultScope(err, row.Scope)
+	return notifyq.WithCode(err, cmp.Or(storedCode, strconv.Itoa(reply.Status)))
 }
 
-func (a *API) refused(r Refusal) error {
+func (a *API) refusalError(r Refusal) error {
 	if a.Refused != nil {
 		return a.Refused(r)
 	}
@@ -160,8 +163,8 @@ func MayBeAccepted(status int) bool {
 	return status == http.StatusConflict || (status/100 == 5 && status != http.StatusServiceUnavailable)
 }
 
-// wait returns the retry delay that a reply requests.
-func (a *API) wait(r Reply, now time.Time) time.Duration {
+// retryDelay returns the retry delay that a reply requests.
+func (a *API) retryDelay(r Reply, now time.Time) time.Duration {
 	if a.WaitInBody != nil {
 		if wait := a.WaitInBody(r.Body); wait > 0 {
 			return min(wait, retryafter.Max)

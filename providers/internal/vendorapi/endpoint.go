@@ -62,15 +62,15 @@ type endpointError struct{ error }
 func (e *endpointError) Unwrap() error     { return e.error }
 func (*endpointError) MayBeWrongURL() bool { return true }
 
-// wrongEndpoint returns the error for a reply that did not come from the API.
-func (a *API) wrongEndpoint(r Reply, message string) error {
-	err := a.refused(Refusal{API: a.Name, Status: r.Status, Message: message})
+// wrongEndpointError returns the error for a reply that did not come from the API.
+func (a *API) wrongEndpointError(r Reply, message string) error {
+	err := a.refusalError(Refusal{API: a.Name, Status: r.Status, Message: message})
 	err = &endpointError{err}
-	err = scoped(err, cmp.Or(a.HostScope, notifyq.ScopeProvider))
+	err = withDefaultScope(err, cmp.Or(a.HostScope, notifyq.ScopeProvider))
 	return notifyq.WithCode(err, strconv.Itoa(r.Status))
 }
 
-const pageInstead = "the response is a web page; check that the URL is the API's"
+const webPageMessage = "the response is a web page; check that the URL is the API's"
 
 // isWebPage also recognizes the text that Mailgun returns, with status 200, for an unknown path.
 func isWebPage(body []byte) bool {
@@ -87,15 +87,15 @@ func isFromWebServer(r Reply) bool {
 	return typicalStatus && isWebPage(r.Body)
 }
 
-// plainOnTLS matches what Go, nginx and Apache answer to plain HTTP on a TLS port. It is anchored, so that an error that
+// plainHTTPOnTLSPort matches what Go, nginx and Apache answer to plain HTTP on a TLS port. It is anchored, so that an error that
 // quotes a payload does not match.
-var plainOnTLS = lazyregexp.New(`(?s)^(Client sent an HTTP request to an HTTPS server|<.*plain HTTP (request was sent to HTTPS port|to an SSL-enabled))`)
+var plainHTTPOnTLSPort = lazyregexp.New(`(?s)^(Client sent an HTTP request to an HTTPS server|<.*plain HTTP (request was sent to HTTPS port|to an SSL-enabled))`)
 
 func needsTLS(r Reply) bool {
 	if r.Status != http.StatusBadRequest || r.request == nil {
 		return false
 	}
-	return r.request.URL.Scheme == "http" && plainOnTLS.MatchString(string(r.Body))
+	return r.request.URL.Scheme == "http" && plainHTTPOnTLSPort.MatchString(string(r.Body))
 }
 
 // Invalid is the error for a field of the vendor's Config. It never shows the value.

@@ -67,7 +67,8 @@ func (g *GuardedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		return nil, httpclient.ErrAddress
 	}
 
-	if standard, ok := g.next.(*http.Transport); ok && req.URL.Scheme == "https" { // only loopback endpoints use http
+	// Connect to the checked address, to prevent DNS rebinding. Only loopback endpoints use plain HTTP.
+	if standard, ok := g.next.(*http.Transport); ok && req.URL.Scheme == "https" {
 		return roundTripTo(addresses[0].Unmap(), standard.Clone(), req)
 	}
 
@@ -83,7 +84,9 @@ func roundTripTo(address netip.Addr, t *http.Transport, req *http.Request) (*htt
 		}
 
 		t.Proxy = http.ProxyURL(proxy)
-		if proxy != nil && proxy.Scheme == "https" && t.DialTLSContext == nil { // ServerName must not apply to the proxy
+
+		// An HTTPS proxy needs its own TLS configuration, because ServerName is set to the target's host below.
+		if proxy != nil && proxy.Scheme == "https" && t.DialTLSContext == nil {
 			dialer := tls.Dialer{
 				NetDialer: &net.Dialer{Timeout: httpclient.ConnectTimeout},
 				Config:    httpclient.TLS(t.TLSClientConfig),

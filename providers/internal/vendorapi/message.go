@@ -31,8 +31,8 @@ const (
 	// minQuotedBytes is the length of the shortest value of a notification that is searched for in a message.
 	minQuotedBytes = 3
 
-	// hidden replaces redacted text.
-	hidden = "…"
+	// redactionMark replaces redacted text.
+	redactionMark = "…"
 )
 
 // ErrorMessage returns the unredacted error message of a JSON (RFC 9457 or similar) or plain-text response.
@@ -65,6 +65,8 @@ func jsonMessage(value json.RawMessage, depth int) string {
 	}
 
 	var o struct{ Detail, Message, Description, Error, Errors, Title json.RawMessage }
+
+	// A value that is not an object leaves every member empty.
 	_ = json.Unmarshal(value, &o)
 	for _, member := range []json.RawMessage{o.Detail, o.Message, o.Description, o.Error, o.Errors, o.Title} {
 		text = cmp.Or(text, jsonMessage(member, depth-1))
@@ -123,23 +125,23 @@ func redact(message string, d notifyq.Delivery, secrets []string) string {
 		case !personal[i]:
 			kept = append(kept, word)
 		case i == 0 || !personal[i-1]:
-			kept = append(kept, hidden)
+			kept = append(kept, redactionMark)
 		}
 	}
 
 	text := strings.ToValidUTF8(strings.Join(kept, " "), "")
-	if text == hidden {
+	if text == redactionMark {
 		return ""
 	}
 	if len(text) > maxMessageBytes {
-		return strings.ToValidUTF8(text[:maxMessageBytes], "") + hidden
+		return strings.ToValidUTF8(text[:maxMessageBytes], "") + redactionMark
 	}
 	return text
 }
 
 // findPersonal reports for each word whether it must be redacted.
 func findPersonal(words []string, d notifyq.Delivery, secrets []string) []bool {
-	personal := inNumbers(words)
+	personal := findGroupedNumbers(words)
 	lower := make([]string, len(words))
 	for i, word := range words {
 		lower[i] = strings.ToLower(word)
@@ -159,7 +161,7 @@ func findPersonal(words []string, d notifyq.Delivery, secrets []string) []bool {
 
 // looksPersonal reports whether word resembles an address, a phone number or a token.
 func looksPersonal(word string) bool {
-	return strings.ContainsRune(word, '@') || digits(word) > maxDigits || len(word) > maxWordBytes
+	return strings.ContainsRune(word, '@') || countDigits(word) > maxDigits || len(word) > maxWordBytes
 }
 
 // The most digits considered harmless in one word, and in consecutive words such as 550 5.1.1.
@@ -168,7 +170,7 @@ const (
 	maxGroupedDigits = 6
 )
 
-func digits(text string) int {
+func countDigits(text string) int {
 	n := 0
 	for _, r := range text {
 		if unicode.IsDigit(r) {
@@ -178,16 +180,16 @@ func digits(text string) int {
 	return n
 }
 
-// inNumbers marks the words of phone numbers that are written in groups.
-func inNumbers(words []string) []bool {
-	isGroup := func(word string) bool { return digits(word) > 0 && !strings.ContainsFunc(word, unicode.IsLetter) }
+// findGroupedNumbers marks the words of phone numbers that are written in groups.
+func findGroupedNumbers(words []string) []bool {
+	isGroup := func(word string) bool { return countDigits(word) > 0 && !strings.ContainsFunc(word, unicode.IsLetter) }
 
 	marks := make([]bool, len(words))
 	for begin := 0; begin < len(words); {
 		end := begin
 		total := 0
 		for end < len(words) && isGroup(words[end]) {
-			total += digits(words[end])
+			total += countDigits(words[end])
 			end++
 		}
 
@@ -219,7 +221,7 @@ func markQuoted(marks []bool, words []string, text string) {
 	punctuation := func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
 	for i, word := range words {
 		bare := strings.TrimFunc(word, punctuation)
-		if strings.Contains(word, text) || (digits(bare) == maxDigits && strings.Contains(text, bare)) {
+		if strings.Contains(word, text) || (countDigits(bare) == maxDigits && strings.Contains(text, bare)) {
 			marks[i] = true
 		}
 
@@ -239,6 +241,7 @@ func markQuoted(marks []bool, words []string, text string) {
 // are not copied.
 func stringValues(document []byte) iter.Seq[string] {
 	return func(yield func(string) bool) {
+		// start is the offset of the current string's opening quote, or -1 between strings.
 		start := -1
 		for i := 0; i < len(document); i++ {
 			switch c := document[i]; {

@@ -92,11 +92,11 @@ type Responses []Response
 // Row returns the index of the first matching row.
 func (t Responses) Row(status int, code string, d notifyq.Delivery, now time.Time) int {
 	return slices.IndexFunc(t, func(r Response) bool {
-		return r.fits(status, code) && r.fitsAttempt(d, now)
+		return r.matches(status, code) && r.matchesAttempt(d, now)
 	})
 }
 
-func (r Response) fits(status int, code string) bool {
+func (r Response) matches(status int, code string) bool {
 	if r.Codes != "" && !r.hasCode(code) {
 		return false
 	}
@@ -110,8 +110,8 @@ func (r Response) fits(status int, code string) bool {
 	return slices.Contains(listed, exact) || slices.Contains(listed, class)
 }
 
-// fitsAttempt applies Later and After.
-func (r Response) fitsAttempt(d notifyq.Delivery, now time.Time) bool {
+// matchesAttempt applies Later and After.
+func (r Response) matchesAttempt(d notifyq.Delivery, now time.Time) bool {
 	if r.Later && d.Attempt <= 1 {
 		return false
 	}
@@ -125,8 +125,8 @@ func (r Response) hasCode(code string) bool {
 	return r.Codes != "" && slices.Contains(strings.Split(r.Codes, ", "), code)
 }
 
-// list reports whether the table contains code, which is then known not to be personal data.
-func (t Responses) list(code string) bool {
+// hasCode reports whether the table contains code, which is then known not to be personal data.
+func (t Responses) hasCode(code string) bool {
 	return slices.ContainsFunc(t, func(r Response) bool { return r.hasCode(code) })
 }
 
@@ -178,8 +178,8 @@ func (o Outcome) mark(err error, wait time.Duration) error {
 	}
 }
 
-// scoped attaches scope to err, unless scope is empty or err already has one.
-func scoped(err error, scope notifyq.Scope) error {
+// withDefaultScope attaches scope to err, unless scope is empty or err already has one.
+func withDefaultScope(err error, scope notifyq.Scope) error {
 	if scope == "" || notifyq.ScopeOf(err) != "" {
 		return err
 	}

@@ -73,17 +73,17 @@ type API struct {
 	// Transport is the default transport.
 	Transport *http.Transport
 
-	custom    http.RoundTripper
-	throttled throttledRecipients
+	customTransport http.RoundTripper
+	throttled       throttledRecipients
 }
 
 // UseTransport replaces the default transport, unless t is nil. The caller remains responsible for t's connections.
-func (a *API) UseTransport(t http.RoundTripper) { a.custom = t }
+func (a *API) UseTransport(t http.RoundTripper) { a.customTransport = t }
 
 // RoundTripper returns the transport in use.
 func (a *API) RoundTripper() http.RoundTripper {
-	if a.custom != nil {
-		return a.custom
+	if a.customTransport != nil {
+		return a.customTransport
 	}
 	return a.Transport
 }
@@ -114,10 +114,10 @@ func (a *API) DeliverMessage(ctx context.Context, d notifyq.Delivery, format mem
 // there is no response. Errors from build are treated like those from API.Build.
 func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Context) (*http.Request, error)) (Reply, error) {
 	if err := ctx.Err(); err != nil {
-		return Reply{}, a.notSent(err)
+		return Reply{}, a.notSentError(err)
 	}
 
-	ctx, cancel := bounded(ctx)
+	ctx, cancel := ensureDeadline(ctx)
 	defer cancel()
 
 	req, err := build(ctx)
@@ -126,16 +126,18 @@ func (a *API) Send(ctx context.Context, maxBytes int64, build func(context.Conte
 		if !notifyq.IsMisconfigured(err) && !notifyq.IsNotSent(err) {
 			return Reply{}, notifyq.Permanent(err)
 		}
-		return Reply{}, scoped(err, notifyq.ScopeProvider) // no credentials
+		return Reply{}, withDefaultScope(err, notifyq.ScopeProvider) // no credentials
 	}
 
 	response, sent, err := httpclient.Send(ctx, a.RoundTripper(), req)
 	if err != nil {
-		return Reply{}, &endpointError{a.failure(ctx, sent, err)}
+		return Reply{}, &endpointError{a.classifyTransportError(ctx, sent, err)}
 	}
 	defer func() { _ = response.Body.Close() }()
 
-	if maxBytes <= MaxResponseBytes { // the results of a batch are in its body, so it gets the whole timeout
+	// A single response gets only a short time for its body. A batch has a larger maxBytes and gets the whole timeout,
+	// because its results are in the body.
+	if maxBytes <= MaxResponseBytes {
 		timer := time.AfterFunc(maxReadTime, cancel)
 		defer timer.Stop()
 	}
@@ -161,34 +163,34 @@ func readBody(response *http.Response, maxBytes int64) []byte {
 	return body
 }
 
-func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+func ensureDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, ok := ctx.Deadline(); ok {
 		return context.WithCancel(ctx)
 	}
 	return context.WithTimeout(ctx, maxCallTime)
 }
 
-// failure classifies a request that got no response. It drops the transport's error, which may quote the URL or data
+// classifyTransportError classifies a request that got no response. It drops the transport's error, which may quote the URL or data
 // from the server.
-func (a *API) failure(ctx context.Context, begun bool, err error) error {
+func (a *API) classifyTransportError(ctx context.Context, begun bool, err error) error {
 	cause := httpclient.Reason(ctx, err)
-	host := cmp.Or(a.HostScope, notifyq.ScopeProvider)
+	hostScope := cmp.Or(a.HostScope, notifyq.ScopeProvider)
 	switch {
 	case errors.Is(err, httpclient.ErrAddress): // only a recipient's address is guarded
 		return notifyq.Permanent(fmt.Errorf("%s: no connection: %w", a.Name, httpclient.ErrAddress))
 	case httpclient.IsMisconfigured(err):
-		return scoped(notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, cause)), host)
+		return withDefaultScope(notifyq.Misconfigured(fmt.Errorf("%s: %w", a.Name, cause)), hostScope)
 	case !begun:
-		return scoped(a.notSent(cause), host)
+		return withDefaultScope(a.notSentError(cause), hostScope)
 	case cause == nil:
-		return scoped(notifyq.Ambiguous(errors.New(a.Name+": malformed HTTP response")), a.HostScope)
+		return withDefaultScope(notifyq.Ambiguous(errors.New(a.Name+": malformed HTTP response")), a.HostScope)
 	default:
-		return scoped(notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, cause)), a.HostScope)
+		return withDefaultScope(notifyq.Ambiguous(fmt.Errorf("%s: no response: %w", a.Name, cause)), a.HostScope)
 	}
 }
 
-// notSent classifies an attempt whose request was never sent.
-func (a *API) notSent(reason error) error {
+// notSentError classifies an attempt whose request was never sent.
+func (a *API) notSentError(reason error) error {
 	err := errors.New(a.Name + ": no connection")
 	if reason != nil {
 		err = fmt.Errorf("%s: no connection: %w", a.Name, reason)

@@ -75,7 +75,7 @@ func TestResponseOfAWebServerIsNotAccepted(t *testing.T) {
 	api.AcceptsPages = true
 	receipt, err := api.Classify(Reply{Status: 200, Body: []byte("<html>")}, notifyq.Delivery{}, time.Now())
 	require.NoError(t, err)
-	require.Equal(t, pageInstead, receipt.Warning)
+	require.Equal(t, webPageMessage, receipt.Warning)
 }
 
 // A code that could contain notification data is reported only if it is in the table.
@@ -212,7 +212,7 @@ func TestScopeOfTransportErrors(t *testing.T) {
 		"no response":        {true, io.EOF, ""},
 		"malformed response": {true, errors.New("malformed"), ""},
 	} {
-		require.Equal(t, c.want, notifyq.ScopeOf(fixed.failure(t.Context(), c.begun, c.err)), name)
-		require.Equal(t, notifyq.ScopeDestination, notifyq.ScopeOf(variable.failure(t.Context(), c.begun, c.err)), name)
+		require.Equal(t, c.want, notifyq.ScopeOf(fixed.classifyTransportError(t.Context(), c.begun, c.err)), name)
+		require.Equal(t, notifyq.ScopeDestination, notifyq.ScopeOf(variable.classifyTransportError(t.Context(), c.begun, c.err)), name)
 	}
 }

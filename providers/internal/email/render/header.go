@@ -78,6 +78,7 @@ func encodeHeader(s string) string {
 func encodeWords(s string, atSpaces bool) string {
 	var words []string
 	for s != "" {
+		// Take as many whole characters as fit. A character must not be split between two encoded words.
 		end := 0
 		for end < len(s) {
 			_, size := utf8.DecodeRuneInString(s[end:])

@@ -43,7 +43,7 @@ func Append(buf []byte, id string, m email.Message) []byte {
 		b.WriteString(name + ": " + m.Headers[name] + "\r\n")
 	}
 
-	writeBody := body(m)
+	writeBody := bodyPart(m)
 	writeBody(b)
 	if m.HTML != "" && !m.Legacy && !bytes.HasSuffix(b.Bytes(), []byte("\r\n")) {
 		b.WriteString("=\r\n") // a soft line break, so that SMTP's final CRLF does not become part of the HTML
@@ -52,6 +52,8 @@ func Append(buf []byte, id string, m email.Message) []byte {
 	return b.Bytes()
 }
 
+// estimateSize returns the initial capacity of the buffer for m. It allows a quarter more for quoted-printable text, a
+// CRLF for each line of base64, and a small margin.
 func estimateSize(m email.Message) int {
 	const headerBytes = 1024
 	size := headerBytes + (len(m.Text)+len(m.HTML))*5/4
@@ -65,38 +67,39 @@ func estimateSize(m email.Message) int {
 // part writes a MIME entity: its content headers, an empty line and its content.
 type part func(*bytes.Buffer)
 
-func body(m email.Message) part {
+// bodyPart returns the MIME tree of m: mixed(related(alternative(text, HTML), inline images), attachments).
+func bodyPart(m email.Message) part {
 	var texts, inline, files []part
 	if m.Text != "" {
-		texts = append(texts, text("text/plain", m.Text))
+		texts = append(texts, textPart("text/plain", m.Text))
 	}
 	if m.HTML != "" {
-		texts = append(texts, text("text/html", m.HTML))
+		texts = append(texts, textPart("text/html", m.HTML))
 	}
 
 	for _, a := range m.Attachments {
 		if a.ContentID != "" {
-			inline = append(inline, file("inline", a, &m))
+			inline = append(inline, filePart("inline", a, &m))
 		} else {
-			files = append(files, file("attachment", a, &m))
+			files = append(files, filePart("attachment", a, &m))
 		}
 	}
 
 	if invitation, ok := m.Invitation(); ok {
 		// Outlook looks for the calendar among the top-level alternatives. Other clients use the attached copy.
 		last := len(texts) - 1
-		texts[last] = multipart("related", texts[last], inline)
+		texts[last] = combineParts("related", texts[last], inline)
 		inline = nil
-		texts = append(texts, binary(invitation.Type, invitation, &m))
+		texts = append(texts, base64Part(invitation.Type, invitation, &m))
 	}
 
-	alternatives := multipart("alternative", texts[0], texts[1:])
-	related := multipart("related", alternatives, inline)
-	return multipart("mixed", related, files)
+	alternatives := combineParts("alternative", texts[0], texts[1:])
+	related := combineParts("related", alternatives, inline)
+	return combineParts("mixed", related, files)
 }
 
-// multipart combines parts. If there is only the first, it needs no container.
-func multipart(subtype string, first part, rest []part) part {
+// combineParts combines parts. If there is only the first, it needs no container.
+func combineParts(subtype string, first part, rest []part) part {
 	if len(rest) == 0 {
 		return first
 	}
@@ -113,7 +116,7 @@ func multipart(subtype string, first part, rest []part) part {
 	}
 }
 
-func text(mediaType, content string) part {
+func textPart(mediaType, content string) part {
 	return func(b *bytes.Buffer) {
 		b.WriteString("Content-Type: " + mediaType + "; charset=UTF-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n")
 		b.Write(appendQuotedPrintable(b.AvailableBuffer(), content))
@@ -129,41 +132,43 @@ var isLiteral = func() (table [256]bool) {
 }()
 
 // appendQuotedPrintable encodes like mime/quotedprintable, but copies whole runs. CR, LF and CRLF are each one line break.
-func appendQuotedPrintable(b []byte, s string) []byte {
+func appendQuotedPrintable(dst []byte, src string) []byte {
 	const (
 		hex   = "0123456789ABCDEF"
 		width = lineLength - len("=")
 	)
 
 	room := width // left in the current line
-	for s != "" {
-		n := literalPrefix(s, room)
-		b = append(b, s[:n]...)
-		s = s[n:]
+	for src != "" {
+		n := literalPrefix(src, room)
+		dst = append(dst, src[:n]...)
+		src = src[n:]
 		room -= n
 
-		if s == "" {
+		if src == "" {
 			break
 		}
 
-		switch c := s[0]; {
-		case c == '\r' && len(s) > 1 && s[1] == '\n':
-			s = s[1:]
+		switch c := src[0]; {
+		case c == '\r' && len(src) > 1 && src[1] == '\n':
+			// Skip the CR. The next iteration writes the line break for the LF.
+			src = src[1:]
 		case c == '\r' || c == '\n':
-			b = append(b, "\r\n"...)
-			s = s[1:]
+			dst = append(dst, "\r\n"...)
+			src = src[1:]
 			room = width
 		case room < len("=00"):
-			b = append(b, "=\r\n"...)
+			// An escape would not fit, so insert a soft line break.
+			dst = append(dst, "=\r\n"...)
 			room = width
 		default:
-			b = append(b, '=', hex[c>>4], hex[c&15])
-			s = s[1:]
+			dst = append(dst, '=', hex[c>>4], hex[c&15])
+			src = src[1:]
 			room -= len("=00")
 		}
 	}
 
-	return b
+	return dst
 }
 
 // literalPrefix counts the leading bytes of s, up to limit, that need no escape. White space at the end of a line needs one.
@@ -188,32 +193,32 @@ func literalPrefix(s string, limit int) int {
 	return n
 }
 
-// file names the attachment twice: by RFC 2231, and with encoded words for clients that do not support it.
-func file(disposition string, a message.Attachment, m *email.Message) part {
+// filePart names the attachment twice: by RFC 2231, and with encoded words for clients that do not support it.
+func filePart(disposition string, attachment message.Attachment, msg *email.Message) part {
 	return func(b *bytes.Buffer) {
-		header := disposition + `; filename="` + a.Name + `"`
-		encoded := mime.BEncoding.Encode("UTF-8", a.Name)
-		if encoded != a.Name {
-			header = mime.FormatMediaType(disposition, map[string]string{"filename": a.Name})
+		header := disposition + `; filename="` + attachment.Name + `"`
+		encoded := mime.BEncoding.Encode("UTF-8", attachment.Name)
+		if encoded != attachment.Name {
+			header = mime.FormatMediaType(disposition, map[string]string{"filename": attachment.Name})
 		}
 
 		b.WriteString("Content-Disposition: " + header + "\r\n")
-		if a.ContentID != "" {
-			b.WriteString("Content-ID: <" + a.ContentID + ">\r\n")
+		if attachment.ContentID != "" {
+			b.WriteString("Content-ID: <" + attachment.ContentID + ">\r\n")
 		}
 
 		name := `; name="` + encoded + `"`
 
 		// An attached email must not be base64-encoded (RFC 2046, section 5.2.1), and many parsers do not decode it.
-		base, _, _ := mime.ParseMediaType(a.Type)
+		base, _, _ := mime.ParseMediaType(attachment.Type)
 		switch {
-		case base != "message/rfc822" || m.Legacy:
-			binary(a.Type+name, a, m)(b)
-		case is7Bit(a.Content):
-			b.WriteString("Content-Type: " + a.Type + name + "\r\nContent-Transfer-Encoding: 7bit\r\n\r\n")
-			b.Write(a.Content)
+		case base != "message/rfc822" || msg.Legacy:
+			base64Part(attachment.Type+name, attachment, msg)(b)
+		case is7Bit(attachment.Content):
+			b.WriteString("Content-Type: " + attachment.Type + name + "\r\nContent-Transfer-Encoding: 7bit\r\n\r\n")
+			b.Write(attachment.Content)
 		default:
-			binary("application/octet-stream"+name, a, m)(b)
+			base64Part("application/octet-stream"+name, attachment, msg)(b)
 		}
 	}
 }
@@ -230,10 +235,10 @@ func is7Bit(content []byte) bool {
 	return true
 }
 
-func binary(mediaType string, a message.Attachment, m *email.Message) part {
+func base64Part(mediaType string, attachment message.Attachment, msg *email.Message) part {
 	return func(b *bytes.Buffer) {
 		b.WriteString("Content-Type: " + mediaType + "\r\nContent-Transfer-Encoding: base64\r\n\r\n")
-		if encoded := m.Encoded(a); encoded != nil {
+		if encoded := msg.Encoded(attachment); encoded != nil {
 			for line := range slices.Chunk(encoded, lineLength) {
 				b.Write(line)
 				b.WriteString("\r\n")
@@ -241,7 +246,7 @@ func binary(mediaType string, a message.Attachment, m *email.Message) part {
 			return
 		}
 
-		for line := range slices.Chunk(a.Content, base64LineBytes) {
+		for line := range slices.Chunk(attachment.Content, base64LineBytes) {
 			b.Write(base64.StdEncoding.AppendEncode(b.AvailableBuffer(), line))
 			b.WriteString("\r\n")
 		}

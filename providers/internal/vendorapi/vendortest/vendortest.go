@@ -59,27 +59,27 @@ func Responses(t *testing.T, api *vendorapi.API, open func(url string) (notifyq.
 	t.Helper()
 
 	matched := map[string]bool{}
-	for _, r := range all {
-		server := httptest.NewServer(http.HandlerFunc(r.serve))
+	for _, recorded := range all {
+		server := httptest.NewServer(http.HandlerFunc(recorded.serve))
 		p, err := open(server.URL)
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		d.Key = uuid.New()
-		d.Attempt = max(r.Attempt, 1)
-		d.FirstAttemptAt = time.Now().Add(-r.Age)
+		d.Attempt = max(recorded.Attempt, 1)
+		d.FirstAttemptAt = time.Now().Add(-recorded.Age)
 		receipt, err := p.Deliver(t.Context(), d)
-		r.compare(t, api.Name, receipt, err)
+		recorded.compare(t, api.Name, receipt, err)
 
-		id, code := api.Read(r.Header, []byte(r.Body))
-		row := api.Match(r.Status, id, code, d, time.Now())
+		id, code := api.Read(recorded.Header, []byte(recorded.Body))
+		row := api.Match(recorded.Status, id, code, d, time.Now())
 		matched[fmt.Sprint(row)] = true
-		if row.Outcome != r.Outcome {
-			t.Errorf("%d %s: the table gives %q, want %q", r.Status, r.Body, row.Outcome, r.Outcome)
+		if row.Outcome != recorded.Outcome {
+			t.Errorf("%d %s: the table gives %q, want %q", recorded.Status, recorded.Body, row.Outcome, recorded.Outcome)
 		}
 		if err != nil {
-			r.compareCode(t, row, notifyq.CodeOf(err), code)
+			recorded.compareCode(t, row, notifyq.CodeOf(err), code)
 		}
 
 		server.CloseClientConnections()
@@ -140,12 +140,12 @@ func (r Recorded) compare(t *testing.T, name string, receipt notifyq.Receipt, er
 	if reason := notifyq.SuppressionOf(err); reason != r.Suppress {
 		t.Errorf("%d %s: suppression is %q, want %q", r.Status, r.Body, reason, r.Suppress)
 	}
-	if !fits(r.Outcome, err) {
+	if !matchesOutcome(r.Outcome, err) {
 		t.Errorf("%d %s: the error is not %s: %v", r.Status, r.Body, r.Outcome, err)
 	}
 }
 
-func fits(o vendorapi.Outcome, err error) bool {
+func matchesOutcome(o vendorapi.Outcome, err error) bool {
 	switch o {
 	case vendorapi.Accepted:
 		return err == nil
