@@ -17,17 +17,18 @@ import (
 )
 
 // authorize checks that the caller may use the route, and restricts the call's client to the caller's tenant.
-func (a *apiHandler) authorize(c *route.Call, r *http.Request, rt *route.Route) error {
-	id, err := a.cfg.Authenticate(r)
+func (a *apiHandler) authorize(call *route.Call, r *http.Request, rt *route.Route) error {
+	identity, err := a.cfg.Authenticate(r)
 	if err != nil {
 		return authenticationProblem(r.Context(), err)
 	}
 
-	if err := id.validate(); err != nil {
+	if err := identity.validate(); err != nil {
 		httpserver.Explain(r.Context(), err.Error())
 		return internalError()
 	}
 
+	// Without a bearer token, the credentials may be a cookie, which browsers also attach to cross-origin requests.
 	if auth.Presented(r) == "" {
 		var protection http.CrossOriginProtection
 		if err := protection.Check(r); err != nil {
@@ -40,30 +41,30 @@ func (a *apiHandler) authorize(c *route.Call, r *http.Request, rt *route.Route) 
 		namedTenant = r.URL.Query().Get("tenant")
 	}
 
-	if err := id.checkScopes(rt, namedTenant); err != nil {
+	if err := identity.checkScopes(rt, namedTenant); err != nil {
 		return err
 	}
 	if namedTenant == "*" {
 		return invalidRequest("tenant", "must name one tenant")
 	}
-	if !id.AllTenants && a.requiresAllTenants(rt) {
+	if !identity.AllTenants && a.requiresAllTenants(rt) {
 		return forbidden(codeTenantKey, "This request requires access to all tenants, but your credentials are restricted to one.")
 	}
 
-	c.Actor = id.Actor
-	c.AllTenants = id.AllTenants
-	c.ActsForTenants = id.allows(ScopeTenants)
-	c.ChangesUsers = id.allows(ScopeUsers)
-	c.ListsUsers = id.allows(ScopeRead) && id.allows(ScopeUsers)
+	call.Actor = identity.Actor
+	call.AllTenants = identity.AllTenants
+	call.ActsForTenants = identity.allows(ScopeTenants)
+	call.ChangesUsers = identity.allows(ScopeUsers)
+	call.ListsUsers = identity.allows(ScopeRead) && identity.allows(ScopeUsers)
 
-	c.Client = a.cfg.Client
-	if !id.AllTenants {
-		c.Client = c.Client.ForTenant(id.Tenant)
-		c.Tenant = id.Tenant
+	call.Client = a.cfg.Client
+	if !identity.AllTenants {
+		call.Client = call.Client.ForTenant(identity.Tenant)
+		call.Tenant = identity.Tenant
 	}
 	if namedTenant != "" {
 		// A tenant's caller that names another tenant gets a client that refuses every call.
-		c.Client = c.Client.ForTenant(namedTenant)
+		call.Client = call.Client.ForTenant(namedTenant)
 	}
 
 	return nil
@@ -74,9 +75,9 @@ func (a *apiHandler) requiresAllTenants(rt *route.Route) bool {
 }
 
 // visibleUser returns the ID of a stored user, or "" if the caller could not list that user.
-func visibleUser(c *route.Call, tenant, id string) string {
-	mayAccessTenant := c.ActsForTenants || tenant == c.Tenant
-	if c.ListsUsers && mayAccessTenant {
+func visibleUser(call *route.Call, tenant, id string) string {
+	mayAccessTenant := call.ActsForTenants || tenant == call.Tenant
+	if call.ListsUsers && mayAccessTenant {
 		return id
 	}
 	return ""
@@ -207,19 +208,19 @@ func validName(name string, maxBytes int) bool {
 	return len(name) <= maxBytes && auth.Printable(name)
 }
 
-// changes reports whether the route is an operator action.
-func changes(rt *route.Route) bool {
+// isOperatorAction reports whether the route is an operator action.
+func isOperatorAction(rt *route.Route) bool {
 	needsOperator := rt.Scope == auth.ScopeOperate || rt.Scope == auth.ScopeTenants
 	return needsOperator && rt.Op.Method != http.MethodGet
 }
 
 // requiresReason reports whether this server refuses the route's requests without a reason.
 func (a *apiHandler) requiresReason(rt *route.Route) bool {
-	return a.cfg.RequireReason && changes(rt) && takesReason(rt) && !rt.DryRun
+	return a.cfg.RequireReason && isOperatorAction(rt) && takesReason(rt) && !rt.DryRun
 }
 
 func takesReason(rt *route.Route) bool {
-	if slices.Contains(names(rt.Query), "reason") {
+	if slices.Contains(parameterNames(rt.Query), "reason") {
 		return true
 	}
 	return rt.Body != nil && rt.Body.Type != nil && slices.Contains(modelOf(rt.Body.Type).names, "reason")
@@ -244,7 +245,7 @@ func requireReason(reason string, body []byte) error {
 					return nil
 				}
 			case "reason":
-				reason = d.text("reason", value)
+				reason = d.decodeString("reason", value)
 				if d.err() != nil {
 					return nil
 				}

@@ -119,15 +119,15 @@ func (a *apiHandler) afterKeyChange(ctx context.Context) {
 	}
 }
 
-func (a *apiHandler) createKey(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (a *apiHandler) createKey(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var req createKeyBody
-	if err := c.Decode(&req); err != nil {
+	if err := call.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
-	tenant := c.Request.PathValue("tenant")
+	tenant := call.Request.PathValue("tenant")
 	lifetime := req.LifetimeSeconds.Duration()
-	key, secret, err := c.Client.TenantKeys().Create(ctx, tenant, req.Name, req.Scopes, lifetime, c.Operation(req.Reason))
+	key, secret, err := call.Client.TenantKeys().Create(ctx, tenant, req.Name, req.Scopes, lifetime, call.Operation(req.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -136,15 +136,15 @@ func (a *apiHandler) createKey(ctx context.Context, c *route.Call) (route.Reply,
 	return route.Reply{Status: http.StatusCreated, Body: encodeKey(&key, secret)}, nil
 }
 
-func (a *apiHandler) rotateKey(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (a *apiHandler) rotateKey(ctx context.Context, call *route.Call) (route.Reply, error) {
 	req := rotateKeyBody{GraceSeconds: route.InSeconds(24 * time.Hour)}
-	if err := c.Decode(&req); err != nil {
+	if err := call.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
-	tenant := c.Request.PathValue("tenant")
-	name := c.Request.PathValue("name")
-	key, secret, err := c.Client.TenantKeys().Rotate(ctx, tenant, name, req.GraceSeconds.Duration(), c.Operation(req.Reason))
+	tenant := call.Request.PathValue("tenant")
+	name := call.Request.PathValue("name")
+	key, secret, err := call.Client.TenantKeys().Rotate(ctx, tenant, name, req.GraceSeconds.Duration(), call.Operation(req.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -153,10 +153,10 @@ func (a *apiHandler) rotateKey(ctx context.Context, c *route.Call) (route.Reply,
 	return route.Reply{Body: encodeKey(&key, secret)}, nil
 }
 
-func (a *apiHandler) revokeKey(ctx context.Context, c *route.Call) (route.Reply, error) {
-	tenant := c.Request.PathValue("tenant")
-	name := c.Request.PathValue("name")
-	if err := c.Client.TenantKeys().Revoke(ctx, tenant, name, queryOperation(c)); err != nil {
+func (a *apiHandler) revokeKey(ctx context.Context, call *route.Call) (route.Reply, error) {
+	tenant := call.Request.PathValue("tenant")
+	name := call.Request.PathValue("name")
+	if err := call.Client.TenantKeys().Revoke(ctx, tenant, name, queryOperation(call)); err != nil {
 		return route.Reply{}, err
 	}
 
@@ -164,8 +164,8 @@ func (a *apiHandler) revokeKey(ctx context.Context, c *route.Call) (route.Reply,
 	return route.Reply{Body: api.RevokedKey{Revoked: true}}, nil
 }
 
-func listKeys(ctx context.Context, c *route.Call) (route.Reply, error) {
-	keys, err := c.Client.TenantKeys().List(ctx, c.Request.PathValue("tenant"))
+func listKeys(ctx context.Context, call *route.Call) (route.Reply, error) {
+	keys, err := call.Client.TenantKeys().List(ctx, call.Request.PathValue("tenant"))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -177,13 +177,13 @@ func listKeys(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: body}, nil
 }
 
-func setSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
+func setSenders(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var req setSendersBody
-	if err := c.Decode(&req); err != nil {
+	if err := call.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
-	list, err := c.Client.TenantSenders().Set(ctx, c.Request.PathValue("tenant"), req.Senders, c.Operation(req.Reason))
+	list, err := call.Client.TenantSenders().Set(ctx, call.Request.PathValue("tenant"), req.Senders, call.Operation(req.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -191,8 +191,8 @@ func setSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: api.TenantSenders{Senders: list}}, nil
 }
 
-func getSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
-	list, err := c.Client.TenantSenders().Get(ctx, c.Request.PathValue("tenant"))
+func getSenders(ctx context.Context, call *route.Call) (route.Reply, error) {
+	list, err := call.Client.TenantSenders().Get(ctx, call.Request.PathValue("tenant"))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -200,8 +200,8 @@ func getSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: api.TenantSenders{Senders: list}}, nil
 }
 
-func deleteSenders(ctx context.Context, c *route.Call) (route.Reply, error) {
-	if err := c.Client.TenantSenders().Delete(ctx, c.Request.PathValue("tenant"), queryOperation(c)); err != nil {
+func deleteSenders(ctx context.Context, call *route.Call) (route.Reply, error) {
+	if err := call.Client.TenantSenders().Delete(ctx, call.Request.PathValue("tenant"), queryOperation(call)); err != nil {
 		return route.Reply{}, err
 	}
 

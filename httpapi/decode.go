@@ -15,23 +15,23 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/strictjson"
 )
 
-func (d *decoder) fault(field, rule string) {
-	d.broken = append(d.broken, httpserver.FieldError{Field: field, Rule: rule})
+func (d *decoder) addError(field, rule string) {
+	d.fieldErrors = append(d.fieldErrors, httpserver.FieldError{Field: field, Rule: rule})
 }
 
 func (d *decoder) err() error {
-	if d.broken == nil {
+	if d.fieldErrors == nil {
 		return nil
 	}
-	return invalidFields(d.broken)
+	return invalidFields(d.fieldErrors)
 }
 
-// allFaults combines the field errors of several checks.
-func allFaults(errs ...error) error {
+// joinFieldErrors combines the field errors of several checks.
+func joinFieldErrors(errs ...error) error {
 	var d decoder
 	for _, err := range errs {
 		if err != nil {
-			d.broken = append(d.broken, problemFor(err).errors...)
+			d.fieldErrors = append(d.fieldErrors, problemFor(err).errors...)
 		}
 	}
 	return d.err()
@@ -65,27 +65,28 @@ func (d *decoder) expect(ok bool, field string, value []byte, rule string) bool 
 	if isNull(value) {
 		rule = "must not be null"
 	}
-	d.fault(field, rule)
+	d.addError(field, rule)
 	return false
 }
 
-func (d *decoder) text(field string, value []byte) string {
+func (d *decoder) decodeString(field string, value []byte) string {
 	if !d.expect(isString(value), field, value, "must be a string") {
 		return ""
 	}
 	return string(strictjson.Unquote(value))
 }
 
-// texts decodes an array of strings, which errors call kind. A set may repeat its entries, so only the body's size limits it.
-func (d *decoder) texts(field string, array []byte, kind string) []string {
+// decodeStrings decodes an array of strings, which errors call kind. A set may repeat its entries, so only the body's size limits it.
+func (d *decoder) decodeStrings(field string, array []byte, kind string) []string {
 	if !d.expect(isArray(array), field, array, "must be an array of "+kind) {
 		return nil
 	}
 
+	// Validate and count first, so that the list is allocated only once.
 	count := 0
 	for i, value := range strictjson.Elements(array) {
 		if !isString(value) {
-			d.text(fmt.Sprintf("%s[%d]", field, i), value) // records the error
+			d.decodeString(fmt.Sprintf("%s[%d]", field, i), value) // records the error
 			return nil
 		}
 		count++
@@ -98,7 +99,7 @@ func (d *decoder) texts(field string, array []byte, kind string) []string {
 	return list
 }
 
-func (d *decoder) integer(field string, value []byte) int64 {
+func (d *decoder) decodeInteger(field string, value []byte) int64 {
 	number, whole := wholeNumber(string(value))
 	d.expect(whole, field, value, numberRule(value, "must be a whole number"))
 	return number
@@ -111,40 +112,40 @@ func numberRule(value []byte, rule string) string {
 	return rule
 }
 
-// count decodes a positive integer. It maps 0 to an invalid value, because the library would apply its default.
-func (d *decoder) count(field string, value []byte, limit int) int {
-	number := d.integer(field, value)
+// decodeCount decodes a positive integer. It maps 0 to an invalid value, because the library would apply its default.
+func (d *decoder) decodeCount(field string, value []byte, limit int) int {
+	number := d.decodeInteger(field, value)
 	if number < 1 {
 		return -1
 	}
 	return int(min(number, int64(limit)+1))
 }
 
-func (d *decoder) boolean(field string, value []byte) bool {
+func (d *decoder) decodeBool(field string, value []byte) bool {
 	d.expect(value[0] == 't' || value[0] == 'f', field, value, "must be true or false")
 	return value[0] == 't'
 }
 
-func (d *decoder) number(field string, value []byte) float64 {
+func (d *decoder) decodeNumber(field string, value []byte) float64 {
 	number, err := strconv.ParseFloat(string(value), 64)
 	d.expect(err == nil, field, value, numberRule(value, "must be a number"))
 	return number
 }
 
-func (d *decoder) time(field string, value []byte) time.Time {
+func (d *decoder) decodeTime(field string, value []byte) time.Time {
 	if !d.expect(isString(value), field, value, timeRule) {
 		return time.Time{}
 	}
 
 	t, ok := parseTime(string(strictjson.Unquote(value)))
 	if !ok {
-		d.fault(field, timeRule)
+		d.addError(field, timeRule)
 	}
 	return t
 }
 
-// identifier matches the unknown names that errors repeat. Other names, such as addresses, could be personal data.
-var identifier = regexp.MustCompile(`^[A-Za-z_$][A-Za-z0-9_ -]{0,31}$`)
+// identifierForm matches the unknown names that errors repeat. Other names, such as addresses, could be personal data.
+var identifierForm = regexp.MustCompile(`^[A-Za-z_$][A-Za-z0-9_ -]{0,31}$`)
 
 // synonyms maps the names that other APIs use to ours. The keys are folded.
 var synonyms = map[string]string{
@@ -177,7 +178,7 @@ var synonyms = map[string]string{
 
 // unknownRule describes an unknown name. kind is field or parameter.
 func unknownRule(kind, name string, known []string) string {
-	if !identifier.MatchString(name) {
+	if !identifierForm.MatchString(name) {
 		return "must not contain unknown " + kind + "s" + didYouMean(name, known)
 	}
 	return "must not contain the unknown " + kind + ` "` + name + `"` + didYouMean(name, known)
@@ -195,6 +196,7 @@ func didYouMean(name string, known []string) string {
 	name = strings.NewReplacer("_", "", "-", "", " ", "").Replace(name)
 	name = strings.ToLower(name)
 
+	// A known name with a similar spelling takes precedence over a synonym.
 	best := synonyms[name]
 	bestDistance := min(maxTypos, len(name)/bytesPerTypo) + 1
 	for _, candidate := range known {

@@ -51,36 +51,36 @@ func (a *apiHandler) deliverabilityRoutes() []route.Route {
 			route.Text("cursor", "The nextCursor of the previous page. The filters must be the same"),
 		},
 		Successes: route.OK[api.Deliverability]("The counts of a range of jobs", replicaAgeHeader),
-		Serve:     a.deliverability,
+		Serve:     a.getDeliverability,
 	}}
 }
 
-func (a *apiHandler) deliverability(ctx context.Context, c *route.Call) (route.Reply, error) {
-	since, err := queryTime(c, "since")
+func (a *apiHandler) getDeliverability(ctx context.Context, call *route.Call) (route.Reply, error) {
+	since, err := queryTime(call, "since")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	until, err := queryTime(c, "until")
+	until, err := queryTime(call, "until")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	by := c.Query.Get("by")
+	by := call.Query.Get("by")
 	if by != "" && by != "tenant" && by != "group" && by != "category" {
 		return route.Reply{}, invalidRequest("by", "must be tenant, group or category")
 	}
 
-	page, err := c.Client.Deliverability(ctx, notifyq.DeliverabilityParams{
-		Tenant:     c.Query.Get("tenant"),
-		Channel:    a.channel(c.Query.Get("channel")),
-		Group:      c.Query.Get("group"),
-		Category:   c.Query.Get("category"),
+	page, err := call.Client.Deliverability(ctx, notifyq.DeliverabilityParams{
+		Tenant:     call.Query.Get("tenant"),
+		Channel:    a.normalizeChannel(call.Query.Get("channel")),
+		Group:      call.Query.Get("group"),
+		Category:   call.Query.Get("category"),
 		Since:      since,
 		Until:      until,
 		ByGroup:    by == "group",
 		ByCategory: by == "category",
-		Cursor:     c.Query.Get("cursor"),
+		Cursor:     call.Query.Get("cursor"),
 	})
 	if err != nil {
 		return route.Reply{}, err

@@ -34,7 +34,7 @@ const (
 
 const securityScheme = "apiKey"
 
-const about = "Schedule notifications, and inspect and manage the resulting jobs.\n\nErrors use RFC 9457 problem " +
+const apiDescription = "Schedule notifications, and inspect and manage the resulting jobs.\n\nErrors use RFC 9457 problem " +
 	"details with a machine-readable `code`, per-field `errors` and a `requestId`. They never include " +
 	"submitted values.\n\nValidation is strict. Names are case-sensitive. Unknown or duplicate fields and" +
 	" parameters and data after the JSON value are rejected. An optional field that is null counts as absent." +
@@ -58,7 +58,7 @@ func newDocument() *huma.OpenAPI {
 
 	return &huma.OpenAPI{
 		OpenAPI: "3.1.0",
-		Info:    &huma.Info{Title: "notifyq", Version: "1", Description: about},
+		Info:    &huma.Info{Title: "notifyq", Version: "1", Description: apiDescription},
 		Servers: []*huma.Server{{URL: "/", Description: "The server of this document"}},
 		Tags: []*huma.Tag{
 			{Name: tagNotifications},
@@ -92,8 +92,8 @@ func (timeSchema) Schema(huma.Registry) *huma.Schema {
 	return &huma.Schema{Type: huma.TypeString, Format: "date-time", Examples: []any{"2030-01-31T09:30:00.000000Z"}}
 }
 
-// document builds the OpenAPI operation of a route for API keys.
-func (a *apiHandler) document(rt *route.Route) *huma.Operation {
+// documentRoute builds the OpenAPI operation of a route for API keys.
+func (a *apiHandler) documentRoute(rt *route.Route) *huma.Operation {
 	op := rt.Op
 	scopes := string(rt.Scope)
 	for _, additional := range rt.Also {
@@ -117,7 +117,7 @@ func (a *apiHandler) document(rt *route.Route) *huma.Operation {
 	op.Responses = map[string]*huma.Response{}
 	for _, s := range rt.Successes {
 		op.Responses[statusText(s.Status)] = a.documentSuccess(s)
-		if changes(rt) || rt.Warns {
+		if isOperatorAction(rt) || rt.Warns {
 			a.documentWarning(s.Type)
 		}
 	}
@@ -138,7 +138,7 @@ func (a *apiHandler) documentForEndUsers(rt *route.Route) *huma.Operation {
 		Description: "An expiring token for one user. It is not an API key.",
 	}
 
-	op := a.document(rt)
+	op := a.documentRoute(rt)
 	op.Description = rt.Op.Description
 	op.Security = []map[string][]string{{userScheme: {}}}
 	return op
@@ -153,7 +153,7 @@ func (a *apiHandler) documentHandler(rt *route.Route) *huma.Operation {
 
 	op.Responses = map[string]*huma.Response{}
 	for _, s := range rt.Successes {
-		op.Responses[statusText(s.Status)] = &huma.Response{Description: s.Doc, Content: a.content(&s)}
+		op.Responses[statusText(s.Status)] = &huma.Response{Description: s.Doc, Content: a.successContent(&s)}
 	}
 
 	for _, status := range slices.Concat(rt.Problems, []int{http.StatusInternalServerError}) {
@@ -223,14 +223,14 @@ func (a *apiHandler) documentReadOnly(request *huma.Schema, response reflect.Typ
 }
 
 func (a *apiHandler) documentSuccess(s route.Success) *huma.Response {
-	response := &huma.Response{Description: s.Doc, Content: a.content(&s), Headers: requestIDHeader()}
+	response := &huma.Response{Description: s.Doc, Content: a.successContent(&s), Headers: requestIDHeader()}
 	for _, header := range s.Headers {
 		response.Headers[header.Name] = stringHeader(header.Doc)
 	}
 	return response
 }
 
-func (a *apiHandler) content(s *route.Success) map[string]*huma.MediaType {
+func (a *apiHandler) successContent(s *route.Success) map[string]*huma.MediaType {
 	content := map[string]*huma.MediaType{}
 	if s.Type != nil {
 		content["application/json"] = &huma.MediaType{Schema: a.schemaOf(s.Type)}
@@ -385,13 +385,13 @@ func documentGeneralType(s *huma.Schema) { s.OneOf = []*huma.Schema{{Type: s.Typ
 func adjustForGenerators(document *huma.OpenAPI, op *huma.Operation) {
 	if op.RequestBody != nil {
 		for _, content := range op.RequestBody.Content {
-			walk(document.Components.Schemas, content.Schema, documentFractions)
+			walkSchema(document.Components.Schemas, content.Schema, documentFractions)
 		}
 	}
 
 	for _, response := range op.Responses {
 		for _, content := range response.Content {
-			walk(document.Components.Schemas, content.Schema, allowNewMembers)
+			walkSchema(document.Components.Schemas, content.Schema, allowNewMembers)
 		}
 	}
 }
@@ -412,8 +412,8 @@ func allowNewMembers(s *huma.Schema) {
 	}
 }
 
-// walk calls visit for s and for every schema that it contains or refers to, possibly more than once.
-func walk(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
+// walkSchema calls visit for s and for every schema that it contains or refers to, possibly more than once.
+func walkSchema(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
 	if s == nil {
 		return
 	}
@@ -425,14 +425,14 @@ func walk(r huma.Registry, s *huma.Schema, visit func(*huma.Schema)) {
 	visit(s)
 
 	for _, property := range s.Properties {
-		walk(r, property, visit)
+		walkSchema(r, property, visit)
 	}
 	for _, alternative := range slices.Concat(s.AnyOf, s.OneOf) {
-		walk(r, alternative, visit)
+		walkSchema(r, alternative, visit)
 	}
-	walk(r, s.Items, visit)
+	walkSchema(r, s.Items, visit)
 	if values, ok := s.AdditionalProperties.(*huma.Schema); ok {
-		walk(r, values, visit)
+		walkSchema(r, values, visit)
 	}
 }
 

@@ -26,11 +26,11 @@ type response struct {
 }
 
 // pathID parses the {id} of a job or a redrive.
-func pathID(c *route.Call) (uuid.UUID, error) {
+func pathID(call *route.Call) (uuid.UUID, error) {
 	const rule = "must be a UUID"
 
 	// uuid.Parse also accepts braces, urn:uuid: and no hyphens.
-	text := c.Request.PathValue("id")
+	text := call.Request.PathValue("id")
 	if len(text) != len(uuid.Nil.String()) {
 		return uuid.Nil, invalidRequest("id", rule)
 	}
@@ -42,9 +42,9 @@ func pathID(c *route.Call) (uuid.UUID, error) {
 	return id, nil
 }
 
-// add registers and documents a route that has Serve. huma generates the document but does not parse requests, because it accepts
+// addServedRoute registers and documents a route that has Serve. huma generates the document but does not parse requests, because it accepts
 // duplicate members, case-insensitive names and invalid UTF-8, and echoes submitted values in its errors.
-func (a *apiHandler) add(rt route.Route) {
+func (a *apiHandler) addServedRoute(rt route.Route) {
 	rt.MaxBodyBytes = cmp.Or(rt.MaxBodyBytes, maxBodyBytes)
 	if rt.Batch {
 		rt.MaxBodyBytes = max(maxBatchBytes, a.maxScheduleBytes())
@@ -60,24 +60,24 @@ func (a *apiHandler) add(rt route.Route) {
 		rt.Query = append(rt.Query, route.Text("tenant", doc))
 	}
 
-	a.register(a.document(&rt), func(w http.ResponseWriter, r *http.Request) {
+	a.register(a.documentRoute(&rt), func(w http.ResponseWriter, r *http.Request) {
 		a.serveRoute(w, r, &rt)
 	})
 }
 
 func (a *apiHandler) serveRoute(w http.ResponseWriter, r *http.Request, rt *route.Route) {
-	c := a.newCall(rt, r)
-	if err := a.authorize(c, r, rt); err != nil {
-		a.fail(w, r, err)
+	call := a.newCall(rt, r)
+	if err := a.authorize(call, r, rt); err != nil {
+		a.writeError(w, r, err)
 		return
 	}
 
-	q := a.quotas.forRequest(c.Actor)
-	defer q.end()
+	held := a.quotas.forRequest(call.Actor)
+	defer held.releaseAll()
 
-	resp, err := a.respond(w, r, rt, c, q)
+	resp, err := a.respond(w, r, rt, call, held)
 	if err != nil {
-		a.fail(w, r, err)
+		a.writeError(w, r, err)
 		return
 	}
 
@@ -87,10 +87,10 @@ func (a *apiHandler) serveRoute(w http.ResponseWriter, r *http.Request, rt *rout
 }
 
 func (a *apiHandler) newCall(rt *route.Route, r *http.Request) *route.Call {
-	c := &route.Call{Request: r}
-	c.Limit = func() (int, error) { return readLimit(c.Query) }
-	c.Bool = func(name string) (bool, error) { return readBool(c.Query, name) }
-	c.Decode = func(into any, channels ...notifyq.Channel) error {
+	call := &route.Call{Request: r}
+	call.Limit = func() (int, error) { return readLimit(call.Query) }
+	call.Bool = func(name string) (bool, error) { return readBool(call.Query, name) }
+	call.Decode = func(into any, channels ...notifyq.Channel) error {
 		if reflect.TypeOf(into).Elem() != rt.Body.Type {
 			panic("httpapi: " + rt.Op.OperationID + " decodes another type than it declares")
 		}
@@ -102,49 +102,52 @@ func (a *apiHandler) newCall(rt *route.Route, r *http.Request) *route.Call {
 			unknownLast: rt.UnknownLast,
 		}
 
-		return d.decode(c.Body, into)
+		return d.decode(call.Body, into)
 	}
 
-	return c
+	return call
 }
 
 // respond validates and serves an authorized request.
-func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.Route, c *route.Call, q *requestQuota) (*response, error) {
-	if err := a.admit(w, r, rt, c, q); err != nil {
+func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.Route, call *route.Call, held *requestQuota) (*response, error) {
+	if err := a.admit(w, r, rt, call, held); err != nil {
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), a.timeoutFor(c.Body))
+	ctx, cancel := context.WithTimeout(r.Context(), a.timeoutFor(call.Body))
 	defer cancel()
 
-	served := a.served.Load()
-	if err := q.acquireSlot(ctx, rt, c.Body); err != nil {
-		return nil, a.waitError(ctx, served, rt.HealthCheck, err)
+	// waitError compares this counter to tell a busy database from one that does not respond.
+	servedBefore := a.servedCount.Load()
+	if err := held.acquireSlot(ctx, rt, call.Body); err != nil {
+		return nil, a.waitError(ctx, servedBefore, rt.HealthCheck, err)
 	}
-	defer q.releaseSlot()
+	defer held.releaseSlot()
 
+	// The usual timeout has limited the wait for a slot. These routes get a longer one for the work itself.
 	if rt.Transfer || rt.Slow {
 		ctx, cancel = context.WithTimeout(r.Context(), transferTimeout)
 		defer cancel()
-		c.Response = w
+		call.Response = w
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(transferTimeout)) // a host's writer may not support it
 	}
 
 	ctx, age := notifyq.WithReadAge(ctx)
 	warnings := func() string { return "" }
-	if changes(rt) || rt.Warns {
-		ctx, warnings = c.Client.WithWarnings(ctx)
+	if isOperatorAction(rt) || rt.Warns {
+		ctx, warnings = call.Client.WithWarnings(ctx)
 	}
 
-	result, err := rt.Serve(ctx, c)
+	result, err := rt.Serve(ctx, call)
 	if err != nil {
+		// Any error other than an outage counts as a served request.
 		if problemFor(err).code != codeUnavailable {
-			a.served.Add(1)
+			a.servedCount.Add(1)
 		}
 		err = a.timeoutError(ctx, rt.HealthCheck, err)
 		return nil, withWarning(err, warnings())
 	}
-	a.served.Add(1)
+	a.servedCount.Add(1)
 
 	resp := response{Reply: result}
 	resp.Warning = strings.TrimSpace(resp.Warning + " " + warnings())
@@ -157,7 +160,7 @@ func (a *apiHandler) respond(w http.ResponseWriter, r *http.Request, rt *route.R
 	}
 
 	resp.encode()
-	if err := q.keep(r.Method, resp.encoded.Cap()); err != nil {
+	if err := held.chargeResponse(r.Method, resp.encoded.Cap()); err != nil {
 		return nil, err
 	}
 
@@ -182,35 +185,36 @@ func replicaAge(age *notifyq.ReadAge) string {
 }
 
 // admit takes a request slot, then reads the query and the body.
-func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, rt *route.Route, c *route.Call, q *requestQuota) error {
-	if err := q.request.Take(1); err != nil {
+func (a *apiHandler) admit(w http.ResponseWriter, r *http.Request, rt *route.Route, call *route.Call, held *requestQuota) error {
+	if err := held.request.Take(1); err != nil {
+		// Close the connection, so that the response does not wait for the unread body.
 		if r.ContentLength != 0 {
-			return quotaProblem(err, closing()...)
+			return quotaProblem(err, closeConnectionHeader()...)
 		}
 		return quotaProblem(err)
 	}
 
 	var err error
-	c.Query, err = readQuery(r.URL.RawQuery, rt.Query)
+	call.Query, err = readQuery(r.URL.RawQuery, rt.Query)
 	if err != nil {
 		return err
 	}
 
-	c.Body, err = readBody(w, r, rt, q)
+	call.Body, err = readBody(w, r, rt, held)
 	if err != nil {
 		return err
 	}
 
 	var jsonBody []byte
 	if rt.Body == nil || rt.Body.File == "" {
-		if err := checkJSON(c, rt); err != nil {
+		if err := checkJSON(call, rt); err != nil {
 			return err
 		}
-		jsonBody = c.Body
+		jsonBody = call.Body
 	}
 
-	if a.requiresReason(rt) && c.Query.Get("dryRun") != "true" {
-		return requireReason(c.Query.Get("reason"), jsonBody)
+	if a.requiresReason(rt) && call.Query.Get("dryRun") != "true" {
+		return requireReason(call.Query.Get("reason"), jsonBody)
 	}
 	return nil
 }

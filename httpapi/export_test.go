@@ -9,7 +9,7 @@ import (
 
 const (
 	MaxBatchBytes = maxBatchBytes
-	MaxEnabled    = maxEnabled
+	MaxEnabled    = maxRedrivenOnEnable
 	TimeRule      = timeRule
 )
 
@@ -21,7 +21,7 @@ type OperatorAction struct {
 
 func OperatorActions() (actions []OperatorAction) {
 	for _, e := range newAPI(Config{Client: new(notifyq.Client)}).routes() {
-		if changes(&e) {
+		if isOperatorAction(&e) {
 			actions = append(actions, OperatorAction{e.Op.Method, e.Op.Path, e.Body != nil, takesReason(&e)})
 		}
 	}

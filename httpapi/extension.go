@@ -21,7 +21,7 @@ func (a *apiHandler) Add(routes ...route.Route) {
 		}
 
 		if r.Serve != nil {
-			a.add(r)
+			a.addServedRoute(r)
 		} else {
 			a.addHandler(&r)
 		}
@@ -54,7 +54,7 @@ func (a *apiHandler) addHandler(r *route.Route) {
 // Disable implements route.Table.
 func (a *apiHandler) Disable(detail string, routes ...route.Route) {
 	refuse := func(w http.ResponseWriter, r *http.Request) {
-		a.fail(w, r, conflict(codeNotConfigured, detail))
+		a.writeError(w, r, conflict(codeNotConfigured, detail))
 	}
 
 	for _, r := range routes {

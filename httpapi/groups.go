@@ -16,12 +16,12 @@ func ownerQuery() []route.Parameter {
 	return []route.Parameter{route.Text("tenant", "The tenant, if the caller has access to all tenants. The default is no tenant")}
 }
 
-// owner returns the client for the tenant in ownerQuery. Its methods fail if the caller may not access that tenant.
-func owner(c *route.Call) *notifyq.Client {
-	if tenant := c.Query.Get("tenant"); tenant != "" {
-		return c.Client.ForTenant(tenant)
+// ownerClient returns the client for the tenant in ownerQuery. Its methods fail if the caller may not access that tenant.
+func ownerClient(call *route.Call) *notifyq.Client {
+	if tenant := call.Query.Get("tenant"); tenant != "" {
+		return call.Client.ForTenant(tenant)
 	}
-	return c.Client
+	return call.Client
 }
 
 func groupQuery() []route.Parameter {
@@ -29,25 +29,25 @@ func groupQuery() []route.Parameter {
 }
 
 // selectedGroup returns the group that the path and groupQuery select.
-func selectedGroup(c *route.Call) (notifyq.Group, error) {
-	g := c.Client.Group(c.Request.PathValue("group"))
-	all, err := c.Bool("allTenants")
+func selectedGroup(call *route.Call) (notifyq.Group, error) {
+	group := call.Client.Group(call.Request.PathValue("group"))
+	all, err := call.Bool("allTenants")
 	if err != nil {
-		return g, err
+		return group, err
 	}
 
 	switch {
-	case all && !c.AllTenants:
-		return g, forbidden(codeTenantKey, "allTenants requires access to all tenants, but your credentials are restricted to one.")
-	case all && c.Query.Has("tenant"):
-		return g, invalidRequest("allTenants", "must not be combined with tenant")
+	case all && !call.AllTenants:
+		return group, forbidden(codeTenantKey, "allTenants requires access to all tenants, but your credentials are restricted to one.")
+	case all && call.Query.Has("tenant"):
+		return group, invalidRequest("allTenants", "must not be combined with tenant")
 	case all:
-		return g.InAllTenants(), nil
-	case c.Query.Has("tenant"):
-		return g.InTenant(c.Query.Get("tenant")), nil
+		return group.InAllTenants(), nil
+	case call.Query.Has("tenant"):
+		return group.InTenant(call.Query.Get("tenant")), nil
 	}
 
-	return g, nil
+	return group, nil
 }
 
 func groupRoutes() []route.Route {
@@ -95,17 +95,17 @@ func groupRoutes() []route.Route {
 	}
 }
 
-func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
-	limit, err := c.Limit()
+func listGroups(ctx context.Context, call *route.Call) (route.Reply, error) {
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	groups, next, err := c.Client.ListGroups(ctx, notifyq.ListGroupsParams{
-		Tenant: c.Query.Get("tenant"),
-		Prefix: c.Query.Get("prefix"),
+	groups, next, err := call.Client.ListGroups(ctx, notifyq.ListGroupsParams{
+		Tenant: call.Query.Get("tenant"),
+		Prefix: call.Query.Get("prefix"),
 		Limit:  limit,
-		Cursor: c.Query.Get("cursor"),
+		Cursor: call.Query.Get("cursor"),
 	})
 	if err != nil {
 		return route.Reply{}, err
@@ -123,33 +123,33 @@ func listGroups(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: page}, nil
 }
 
-func getGroup(ctx context.Context, c *route.Call) (route.Reply, error) {
-	g, err := selectedGroup(c)
+func getGroup(ctx context.Context, call *route.Call) (route.Reply, error) {
+	g, err := selectedGroup(call)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	p, err := g.Progress(ctx)
+	progress, err := g.Progress(ctx)
 	if err != nil {
-		return route.Reply{}, withWarning(err, p.Warning) // ErrNotFound can come with a warning
+		return route.Reply{}, withWarning(err, progress.Warning) // ErrNotFound can come with a warning
 	}
 
 	return route.Reply{Body: api.GroupProgress{
-		Total:              p.Total,
-		Pending:            p.Pending,
-		Processing:         p.Processing,
-		Sent:               p.Sent,
-		Failed:             p.Failed,
-		DeadLettered:       p.DeadLettered,
-		Cancelled:          p.Cancelled,
-		Digested:           p.Digested,
-		Cancelling:         p.Cancelling,
-		PausedAt:           api.At(p.PausedAt),
-		EstimatedEnd:       api.At(p.EstimatedEnd),
-		PausedInAllTenants: p.PausedInAllTenants,
-		Tenants:            p.Tenants,
-		InboxItems:         p.InboxItems,
-		Warning:            p.Warning,
+		Total:              progress.Total,
+		Pending:            progress.Pending,
+		Processing:         progress.Processing,
+		Sent:               progress.Sent,
+		Failed:             progress.Failed,
+		DeadLettered:       progress.DeadLettered,
+		Cancelled:          progress.Cancelled,
+		Digested:           progress.Digested,
+		Cancelling:         progress.Cancelling,
+		PausedAt:           api.At(progress.PausedAt),
+		EstimatedEnd:       api.At(progress.EstimatedEnd),
+		PausedInAllTenants: progress.PausedInAllTenants,
+		Tenants:            progress.Tenants,
+		InboxItems:         progress.InboxItems,
+		Warning:            progress.Warning,
 	}}, nil
 }
 
@@ -197,18 +197,18 @@ func groupActionRoute[Body any](action, summary, description string, act groupAc
 		Body:      reasonOnly(),
 		Successes: route.OK[Body]("The result"),
 		Problems:  problems,
-		Serve: func(ctx context.Context, c *route.Call) (route.Reply, error) {
-			reason, err := decodeReason(c)
+		Serve: func(ctx context.Context, call *route.Call) (route.Reply, error) {
+			reason, err := decodeReason(call)
 			if err != nil {
 				return route.Reply{}, err
 			}
 
-			g, err := selectedGroup(c)
+			g, err := selectedGroup(call)
 			if err != nil {
 				return route.Reply{}, err
 			}
 
-			body, err := act(ctx, g, c.Operation(reason))
+			body, err := act(ctx, g, call.Operation(reason))
 			if err != nil {
 				return route.Reply{}, err
 			}

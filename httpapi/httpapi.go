@@ -74,13 +74,13 @@ type Config struct {
 type apiHandler struct {
 	http.Handler // mux, wrapped in middleware
 
-	cfg      Config
-	mux      *http.ServeMux
-	huma     huma.API
-	patterns []string // registered in mux
-	quotas   quotas
-	served   atomic.Int64 // requests that the database responded to
-	probe    probe.Shared
+	cfg         Config
+	mux         *http.ServeMux
+	huma        huma.API
+	patterns    []string // registered in mux
+	quotas      quotas
+	servedCount atomic.Int64 // requests that the database responded to
+	probe       probe.Shared
 
 	keysChanged func(ctx context.Context) // may be nil
 
@@ -188,29 +188,29 @@ const (
 // ServePage serves a console page within the same quota as the actor's API requests. An empty actor has not signed in
 // yet and takes only a request slot.
 func (a *apiHandler) ServePage(w http.ResponseWriter, r *http.Request, actor string, next http.Handler) error {
-	q := a.quotas.forRequest(actor)
-	defer q.end()
+	held := a.quotas.forRequest(actor)
+	defer held.releaseAll()
 
-	if err := q.request.Take(1); err != nil {
+	if err := held.request.Take(1); err != nil {
 		return err
 	}
 
 	if actor != "" {
-		if err := q.memory.Take(pageMemory); err != nil {
+		if err := held.memory.Take(pageMemory); err != nil {
 			return err
 		}
 
 		ctx, cancel := context.WithTimeout(r.Context(), a.cfg.Timeout)
 		defer cancel()
 
-		served := a.served.Load()
+		servedBefore := a.servedCount.Load()
 		connections := min(pageConnections, max(1, a.cfg.PoolSize/2))
-		if err := q.database.Wait(ctx, int64(connections)); err != nil {
-			return a.waitError(ctx, served, false, err)
+		if err := held.database.Wait(ctx, int64(connections)); err != nil {
+			return a.waitError(ctx, servedBefore, false, err)
 		}
 	}
 
-	next.ServeHTTP(&pageWriter{ResponseWriter: w, api: a, held: q}, r)
+	next.ServeHTTP(&pageWriter{ResponseWriter: w, api: a, held: held}, r)
 	return nil
 }
 
@@ -224,7 +224,7 @@ type pageWriter struct {
 
 func (w *pageWriter) WriteHeader(status int) {
 	if status < http.StatusInternalServerError {
-		w.api.served.Add(1)
+		w.api.servedCount.Add(1)
 	}
 	w.held.releaseSlot()
 	w.ResponseWriter.WriteHeader(status)

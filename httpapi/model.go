@@ -21,11 +21,13 @@ import (
 // decoder fills the struct that documents a body, so that the two cannot disagree. It collects field errors, and callers
 // must check err before they use the struct. See route.Call.Decode for the rules.
 type decoder struct {
-	api         *apiHandler
-	channels    []notifyq.Channel // that the body may name, in addition to the server's
-	response    reflect.Type      // if set, the resource's GET response, whose other members are ignored
-	unknownLast bool              // an unknown member is reported after the invalid ones, instead of in its place
-	broken      []httpserver.FieldError
+	api *apiHandler
+
+	// channels lists the channels that the body may name, in addition to the server's.
+	channels    []notifyq.Channel
+	response    reflect.Type // if set, the resource's GET response, whose other members are ignored
+	unknownLast bool         // an unknown member is reported after the invalid ones, instead of in its place
+	fieldErrors []httpserver.FieldError
 }
 
 // model describes a struct's JSON members.
@@ -40,18 +42,18 @@ type model struct {
 //	library       leaves it to the library to refuse a missing member, or a word that enum lacks
 //	requiredLast  reports a missing member only if the rest of its object is valid
 //
-// Any other word is a format; see decoder.formatted and decoder.checkText.
+// Any other word is a format; see decoder.decodeFormatted and decoder.checkText.
 type member struct {
-	index        []int
-	tag          reflect.StructTag
-	enum         []string
-	format       string
-	required     bool
-	readOnly     bool
-	isTime       bool
-	nonempty     bool
-	library      bool
-	requiredLast bool
+	index            []int
+	tag              reflect.StructTag
+	enum             []string
+	format           string
+	required         bool
+	readOnly         bool
+	isTime           bool
+	nonempty         bool
+	checkedByLibrary bool
+	requiredLast     bool
 }
 
 // models caches modelOf, because every request with a body needs it.
@@ -75,7 +77,7 @@ func modelOf(t reflect.Type) *model {
 }
 
 func newMember(f *reflect.StructField, optional bool) member {
-	m := member{
+	spec := member{
 		index:    f.Index,
 		tag:      f.Tag,
 		readOnly: f.Tag.Get("readOnly") != "",
@@ -83,30 +85,30 @@ func newMember(f *reflect.StructField, optional bool) member {
 		nonempty: optional && f.Tag.Get("minLength") == "1", // an empty filter would match everything
 	}
 	if enum := f.Tag.Get("enum"); enum != "" {
-		m.enum = strings.Split(enum, ",")
+		spec.enum = strings.Split(enum, ",")
 	}
 
 	for option := range strings.SplitSeq(f.Tag.Get("decode"), ",") {
 		switch option {
 		case "nonempty":
-			m.nonempty = true
+			spec.nonempty = true
 		case "library":
-			m.library = true
+			spec.checkedByLibrary = true
 		case "requiredLast":
-			m.requiredLast = true
+			spec.requiredLast = true
 		default:
-			m.format = option
+			spec.format = option
 		}
 	}
 
-	m.required = !optional && !m.library
-	return m
+	spec.required = !optional && !spec.checkedByLibrary
+	return spec
 }
 
 // decode fills a pointer to a struct from a request's body, which may be empty.
 func (d *decoder) decode(body []byte, into any) error {
 	if len(body) > 0 {
-		d.object("body", "", body, reflect.ValueOf(into).Elem())
+		d.decodeObject("body", "", body, reflect.ValueOf(into).Elem())
 	}
 	return d.err()
 }
@@ -117,9 +119,9 @@ func decodeQuery(query url.Values, into any) error {
 	target := reflect.ValueOf(into).Elem()
 	known := modelOf(target.Type())
 	for i, name := range known.names {
-		m := &known.members[i]
-		if field := target.FieldByIndex(m.index); query.Has(name) && field.Kind() == reflect.String {
-			field.SetString(d.checkText(name, query.Get(name), m))
+		spec := &known.members[i]
+		if field := target.FieldByIndex(spec.index); query.Has(name) && field.Kind() == reflect.String {
+			field.SetString(d.checkText(name, query.Get(name), spec))
 		}
 	}
 	return d.err()
@@ -128,17 +130,17 @@ func decodeQuery(query url.Values, into any) error {
 // maxMembers is more than any body type has, so a larger object has unknown members.
 const maxMembers = 100
 
-// object decodes into a struct, and returns the names of the members that it was given. Errors refer to the object as
+// decodeObject decodes into a struct, and returns the names of the members that it was given. Errors refer to the object as
 // field, and put prefix before the names of its members.
-func (d *decoder) object(field, prefix string, object []byte, into reflect.Value) []string {
+func (d *decoder) decodeObject(field, prefix string, object []byte, into reflect.Value) []string {
 	if !isObject(object) {
-		d.fault(field, "must be an object")
+		d.addError(field, "must be an object")
 		return nil
 	}
 
 	known := modelOf(into.Type())
 	given := make([]string, 0, 8)
-	faults := len(d.broken)
+	errorsBefore := len(d.fieldErrors)
 
 	// Only the first unknown member is reported, so that a small request cannot cause a large response.
 	var unknown string
@@ -154,26 +156,28 @@ func (d *decoder) object(field, prefix string, object []byte, into reflect.Value
 			if unknown == "" && !d.ignores(prefix+name) {
 				unknown = unknownRule("field", name, known.names)
 				if !d.unknownLast {
-					d.fault(field, unknown)
+					d.addError(field, unknown)
 				}
 			}
 			continue
 		}
 
-		m := &known.members[i]
-		if m.readOnly || (!m.required && isNull(value)) {
+		spec := &known.members[i]
+
+		// An optional member that is null counts as absent.
+		if spec.readOnly || (!spec.required && isNull(value)) {
 			continue
 		}
 
 		given = append(given, name)
-		d.value(prefix+name, value, m, into.FieldByIndex(m.index))
+		d.decodeValue(prefix+name, value, spec, into.FieldByIndex(spec.index))
 	}
 
 	if unknown != "" && d.unknownLast {
-		d.fault(field, unknown)
+		d.addError(field, unknown)
 	}
 
-	othersValid := len(d.broken) == faults
+	othersValid := len(d.fieldErrors) == errorsBefore
 	d.reportMissing(prefix, known, given, othersValid)
 	return given
 }
@@ -181,12 +185,12 @@ func (d *decoder) object(field, prefix string, object []byte, into reflect.Value
 // reportMissing records the required members that an object lacks.
 func (d *decoder) reportMissing(prefix string, known *model, given []string, othersValid bool) {
 	for i, name := range known.names {
-		m := &known.members[i]
-		if !m.required || slices.Contains(given, name) {
+		spec := &known.members[i]
+		if !spec.required || slices.Contains(given, name) {
 			continue
 		}
-		if othersValid || !m.requiredLast {
-			d.fault(prefix+name, "is required")
+		if othersValid || !spec.requiredLast {
+			d.addError(prefix+name, "is required")
 		}
 	}
 }
@@ -196,8 +200,8 @@ func (d *decoder) ignores(field string) bool {
 	return d.response != nil && (field == "warning" || slices.Contains(modelOf(d.response).names, field))
 }
 
-func (d *decoder) value(field string, value []byte, m *member, into reflect.Value) {
-	if m.format != "" && d.formatted(field, value, m, into) {
+func (d *decoder) decodeValue(field string, value []byte, spec *member, into reflect.Value) {
+	if spec.format != "" && d.decodeFormatted(field, value, spec, into) {
 		return
 	}
 
@@ -207,181 +211,184 @@ func (d *decoder) value(field string, value []byte, m *member, into reflect.Valu
 	case *api.Payload:
 		target.RawMessage = value
 	case *time.Time:
-		*target = d.time(field, value)
+		*target = d.decodeTime(field, value)
 	case *api.Time:
-		target.Time = d.time(field, value)
+		target.Time = d.decodeTime(field, value)
 	case *api.TimeText:
-		if !d.time(field, value).IsZero() {
+		if !d.decodeTime(field, value).IsZero() {
 			*target = api.TimeText(strictjson.Unquote(value))
 		}
 	case *notifyq.Channel:
-		name := d.text(field, value)
-		if name == m.tag.Get("wildcard") { // without that tag, this is the empty name
+		name := d.decodeString(field, value)
+
+		// The wildcard is not a real channel, so it is not checked. A member without that tag has "" as its wildcard.
+		if name == spec.tag.Get("wildcard") {
 			*target = notifyq.Channel(name)
 		} else if name != "" {
-			*target = d.channel(field, name)
+			*target = d.checkChannel(field, name)
 		}
 	default:
-		d.byKind(field, value, m, into)
+		d.decodeByKind(field, value, spec, into)
 	}
 }
 
-func (d *decoder) byKind(field string, value []byte, m *member, into reflect.Value) {
+func (d *decoder) decodeByKind(field string, value []byte, spec *member, into reflect.Value) {
 	switch into.Kind() {
 	case reflect.Pointer:
 		into.Set(reflect.New(into.Type().Elem()))
-		d.value(field, value, m, into.Elem())
+		d.decodeValue(field, value, spec, into.Elem())
 	case reflect.Struct:
-		d.object(field, field+".", value, into)
+		d.decodeObject(field, field+".", value, into)
 	case reflect.Slice:
-		d.array(field, value, m, into)
+		d.decodeArray(field, value, spec, into)
 	case reflect.Map:
-		d.byChannel(field, value, m, into)
+		d.decodeChannelMap(field, value, spec, into)
 	case reflect.Bool:
-		into.SetBool(d.boolean(field, value))
+		into.SetBool(d.decodeBool(field, value))
 	case reflect.Int:
-		number := d.integer(field, value)
+		number := d.decodeInteger(field, value)
 		into.SetInt(max(math.MinInt, min(number, math.MaxInt)))
 	case reflect.Int64:
-		into.SetInt(d.integer(field, value))
+		into.SetInt(d.decodeInteger(field, value))
 	case reflect.Float64:
-		into.SetFloat(d.number(field, value))
+		into.SetFloat(d.decodeNumber(field, value))
 	default:
-		text := d.text(field, value)
+		text := d.decodeString(field, value)
 		if isString(value) {
-			into.SetString(d.checkText(field, text, m))
+			into.SetString(d.checkText(field, text, spec))
 		}
 	}
 }
 
-// formatted decodes a value whose format replaces the rules of its type, and reports whether it has such a format.
-func (d *decoder) formatted(field string, value []byte, m *member, into reflect.Value) bool {
-	switch m.format {
+// decodeFormatted decodes a value whose format replaces the rules of its type, and reports whether it has such a format.
+func (d *decoder) decodeFormatted(field string, value []byte, spec *member, into reflect.Value) bool {
+	switch spec.format {
 	case "count":
-		limit, _ := strconv.Atoi(m.tag.Get("maximum"))
-		into.SetInt(int64(d.count(field, value, limit)))
+		limit, _ := strconv.Atoi(spec.tag.Get("maximum"))
+		into.SetInt(int64(d.decodeCount(field, value, limit)))
 	case "overlap":
-		into.SetInt(d.overlap(field, value))
+		into.SetInt(d.decodeOverlap(field, value))
 	case "strings":
-		if d.fits(field, value, m) {
-			into.Set(reflect.ValueOf(d.texts(field, value, "strings")))
+		if d.checkMaxItems(field, value, spec) {
+			into.Set(reflect.ValueOf(d.decodeStrings(field, value, "strings")))
 		}
 	case "topics":
-		into.Set(reflect.ValueOf(d.texts(field, value, "topics")))
+		into.Set(reflect.ValueOf(d.decodeStrings(field, value, "topics")))
 	case "days":
-		into.Set(reflect.ValueOf(d.days(field, value, m)))
+		into.Set(reflect.ValueOf(d.decodeDays(field, value, spec)))
 	case "exempt":
-		into.Set(reflect.ValueOf(d.exempt(field, value, m)))
+		into.Set(reflect.ValueOf(d.decodeExemptions(field, value, spec)))
 	case "quotas":
-		d.quotas(value, into.Addr().Interface().(*map[string]api.Quota))
+		d.decodeQuotas(value, into.Addr().Interface().(*map[string]api.Quota))
 	case "categoryLimit":
-		if into.Kind() == reflect.Slice { // the format is that of its elements
+		// On a slice, the format applies to each element.
+		if into.Kind() == reflect.Slice {
 			return false
 		}
-		d.categoryLimit(field, value, into.Addr().Interface().(*api.CategoryLimit))
+		d.decodeCategoryLimit(field, value, into.Addr().Interface().(*api.CategoryLimit))
 	case "time", "eventID", "ruleChannel", "either": // see checkText
 		return false
 	default:
-		panic("httpapi: unknown word in a decode tag: " + m.format)
+		panic("httpapi: unknown word in a decode tag: " + spec.format)
 	}
 
 	return true
 }
 
 // checkText applies a member's rules to a string, and returns its canonical spelling.
-func (d *decoder) checkText(field, text string, m *member) string {
+func (d *decoder) checkText(field, text string, spec *member) string {
 	switch {
-	case text == "" && m.nonempty:
-		d.fault(field, "must not be empty")
-	case m.format == "time", m.isTime:
+	case text == "" && spec.nonempty:
+		d.addError(field, "must not be empty")
+	case spec.format == "time", spec.isTime:
 		if _, ok := parseTime(text); !ok {
-			d.fault(field, timeRule)
+			d.addError(field, timeRule)
 		}
-	case m.format == "eventID":
+	case spec.format == "eventID":
 		d.checkEventID(field, text)
-	case m.format == "ruleChannel":
+	case spec.format == "ruleChannel":
 		channel, known := d.ruleChannel(text)
 		if !known {
-			d.fault(field, "must be one of this server's channels")
+			d.addError(field, "must be one of this server's channels")
 		}
 		return string(channel)
-	case m.enum != nil && !m.library:
-		return d.choice(field, text, m)
+	case spec.enum != nil && !spec.checkedByLibrary:
+		return d.checkEnum(field, text, spec)
 	}
 
 	return text
 }
 
-// choice returns the word of the member's enum that text spells. The format "either" only words the error differently.
-func (d *decoder) choice(field, text string, m *member) string {
-	word := normalize(text, m.enum)
-	if slices.Contains(m.enum, word) {
+// checkEnum returns the word of the member's enum that text spells. The format "either" only words the error differently.
+func (d *decoder) checkEnum(field, text string, spec *member) string {
+	word := normalize(text, spec.enum)
+	if slices.Contains(spec.enum, word) {
 		return word
 	}
 
-	if m.format == "either" {
-		last := len(m.enum) - 1
-		d.fault(field, "must be "+strings.Join(m.enum[:last], ", ")+" or "+m.enum[last])
+	if spec.format == "either" {
+		last := len(spec.enum) - 1
+		d.addError(field, "must be "+strings.Join(spec.enum[:last], ", ")+" or "+spec.enum[last])
 	} else {
-		d.fault(field, "must be one of "+strings.Join(m.enum, ", "))
+		d.addError(field, "must be one of "+strings.Join(spec.enum, ", "))
 	}
 	return word
 }
 
-// channel also accepts the part of a channel's name before a dot. It rejects other names, because a misspelled channel would
+// checkChannel also accepts the part of a channel's name before a dot. It rejects other names, because a misspelled channel would
 // silently reach nobody.
-func (d *decoder) channel(field, name string) notifyq.Channel {
+func (d *decoder) checkChannel(field, name string) notifyq.Channel {
 	all := slices.Concat(d.api.cfg.Channels, d.channels)
 	channel := normalize(name, all)
 	covered := func(known notifyq.Channel) bool { return strings.HasPrefix(string(known)+".", string(channel)+".") }
-	if !d.api.serves(channel) && !slices.ContainsFunc(all, covered) {
-		d.fault(field, "must name only this server's channels: "+d.api.channelNames())
+	if !d.api.servesChannel(channel) && !slices.ContainsFunc(all, covered) {
+		d.addError(field, "must name only this server's channels: "+d.api.channelNames())
 	}
 	return channel
 }
 
-// array stops at the first invalid element, so that a request cannot cause a larger response.
-func (d *decoder) array(field string, array []byte, m *member, into reflect.Value) {
-	if !d.expect(isArray(array), field, array, "must be an array") || !d.fits(field, array, m) {
+// decodeArray stops at the first invalid element, so that a request cannot cause a larger response.
+func (d *decoder) decodeArray(field string, array []byte, spec *member, into reflect.Value) {
+	if !d.expect(isArray(array), field, array, "must be an array") || !d.checkMaxItems(field, array, spec) {
 		return
 	}
 
 	into.Set(reflect.MakeSlice(into.Type(), 0, 0))
-	faults := len(d.broken)
+	errorsBefore := len(d.fieldErrors)
 	for i, value := range strictjson.Elements(array) {
 		into.Set(reflect.Append(into, reflect.Zero(into.Type().Elem())))
-		d.value(fmt.Sprintf("%s[%d]", field, i), value, m, into.Index(i))
-		if len(d.broken) > faults {
+		d.decodeValue(fmt.Sprintf("%s[%d]", field, i), value, spec, into.Index(i))
+		if len(d.fieldErrors) > errorsBefore {
 			return
 		}
 	}
 }
 
-// fits checks an array against the member's maxItems. Call it before allocating the elements.
-func (d *decoder) fits(field string, array []byte, m *member) bool {
-	maxItems, err := strconv.Atoi(m.tag.Get("maxItems"))
+// checkMaxItems checks an array against the member's maxItems. Call it before allocating the elements.
+func (d *decoder) checkMaxItems(field string, array []byte, spec *member) bool {
+	maxItems, err := strconv.Atoi(spec.tag.Get("maxItems"))
 	if err != nil {
 		return true // the member has no limit
 	}
 
 	if strictjson.LongerThan(array, maxItems) {
-		d.fault(field, "must have at most "+strconv.Itoa(maxItems)+" entries")
+		d.addError(field, "must have at most "+strconv.Itoa(maxItems)+" entries")
 		return false
 	}
 	return true
 }
 
-// byChannel decodes an object whose names are channels. A null value is the same as none.
-func (d *decoder) byChannel(field string, object []byte, m *member, into reflect.Value) {
+// decodeChannelMap decodes an object whose names are channels. A null value is the same as none.
+func (d *decoder) decodeChannelMap(field string, object []byte, spec *member, into reflect.Value) {
 	if !d.expect(isObject(object), field, object, "must be an object") {
 		return
 	}
 
 	into.Set(reflect.MakeMap(into.Type()))
-	faults := len(d.broken)
+	errorsBefore := len(d.fieldErrors)
 	for name, value := range strictjson.Members(object) {
-		channel := d.channel(field, name)
-		if len(d.broken) > faults {
+		channel := d.checkChannel(field, name)
+		if len(d.fieldErrors) > errorsBefore {
 			return
 		}
 		if isNull(value) {
@@ -389,32 +396,34 @@ func (d *decoder) byChannel(field string, object []byte, m *member, into reflect
 		}
 
 		entry := field
-		if identifier.MatchString(string(channel)) { // another name could be an address
+
+		// Errors repeat the name only if it looks like an identifier. Anything else could be an address.
+		if identifierForm.MatchString(string(channel)) {
 			entry += "." + string(channel)
 		}
 
 		key := reflect.ValueOf(channel)
 		if into.MapIndex(key).IsValid() {
-			d.fault(entry, "must not be repeated in another spelling")
+			d.addError(entry, "must not be repeated in another spelling")
 			return
 		}
-		if !d.hasRoom(field, into.Len(), m.tag.Get("maxProperties")) {
+		if !d.checkRoom(field, into.Len(), spec.tag.Get("maxProperties")) {
 			return
 		}
 
 		element := reflect.New(into.Type().Elem()).Elem()
-		d.value(entry, value, &member{}, element)
+		d.decodeValue(entry, value, &member{}, element)
 		into.SetMapIndex(key, element)
-		if len(d.broken) > faults {
+		if len(d.fieldErrors) > errorsBefore {
 			return
 		}
 	}
 }
 
-// hasRoom reports whether a collection that has n entries may take another.
-func (d *decoder) hasRoom(field string, n int, limit string) bool {
+// checkRoom reports whether a collection that has n entries may take another.
+func (d *decoder) checkRoom(field string, n int, limit string) bool {
 	if strconv.Itoa(n) == limit {
-		d.fault(field, "must have at most "+limit+" entries")
+		d.addError(field, "must have at most "+limit+" entries")
 		return false
 	}
 	return true

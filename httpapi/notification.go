@@ -63,12 +63,12 @@ var priorities = map[string]notifyq.Priority{
 func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Notification, error) {
 	var req api.Notification
 	d := decoder{api: a}
-	given := d.object(field, "", value, reflect.ValueOf(&req).Elem())
+	given := d.decodeObject(field, "", value, reflect.ValueOf(&req).Elem())
 
-	n := notifyq.Notification{
+	notification := notifyq.Notification{
 		IdempotencyKey: req.IdempotencyKey,
 		Recipient:      req.Recipient,
-		Channel:        a.channel(req.Channel),
+		Channel:        a.normalizeChannel(req.Channel),
 		Payload:        req.Payload.RawMessage,
 		Priority:       priorities[req.Priority],
 		SendAt:         timeOf(req.SendAt),
@@ -86,43 +86,45 @@ func (a *apiHandler) decodeNotification(field string, value []byte) (notifyq.Not
 
 	if slices.Contains(given, "fallback") {
 		f := &req.Fallback
-		n.Fallback = &notifyq.Fallback{
+		notification.Fallback = &notifyq.Fallback{
 			After:     seconds(f.AfterSeconds),
 			Recipient: f.Recipient,
-			Channel:   a.channel(f.Channel),
+			Channel:   a.normalizeChannel(f.Channel),
 			Payload:   f.Payload.RawMessage,
 			ExpiresAt: timeOf(f.ExpiresAt),
 		}
 	}
 
 	if slices.Contains(given, "digest") {
-		n.Digest = &notifyq.Digest{Key: req.Digest.Key, Window: seconds(req.Digest.WindowSeconds)}
+		notification.Digest = &notifyq.Digest{Key: req.Digest.Key, Window: seconds(req.Digest.WindowSeconds)}
 	}
 
 	if slices.Contains(given, "sendAt") && slices.Contains(given, "delaySeconds") {
-		d.fault("delaySeconds", "must not be combined with sendAt")
+		d.addError("delaySeconds", "must not be combined with sendAt")
 	}
 	if err := d.err(); err != nil {
-		return n, err
+		return notification, err
 	}
 
-	if !a.serves(n.Channel) {
-		return n, invalidRequest("channel", "must be one of "+a.channelNames())
+	if !a.servesChannel(notification.Channel) {
+		return notification, invalidRequest("channel", "must be one of "+a.channelNames())
 	}
-	if n.Fallback != nil && !a.serves(n.Fallback.Channel) {
-		return n, invalidRequest("fallback.channel", "must be one of "+a.channelNames())
+	if notification.Fallback != nil && !a.servesChannel(notification.Fallback.Channel) {
+		return notification, invalidRequest("fallback.channel", "must be one of "+a.channelNames())
 	}
 
-	return n, nil
+	return notification, nil
 }
 
 var ambiguousPolicies = []notifyq.AmbiguousPolicy{notifyq.AmbiguousRetry, notifyq.AmbiguousPark}
 
-// channel returns the configured channel that name refers to.
-func (a *apiHandler) channel(name string) notifyq.Channel { return normalize(name, a.cfg.Channels) }
+// normalizeChannel returns the configured channel that name refers to.
+func (a *apiHandler) normalizeChannel(name string) notifyq.Channel {
+	return normalize(name, a.cfg.Channels)
+}
 
-// serves reports whether notifications may name a channel.
-func (a *apiHandler) serves(channel notifyq.Channel) bool {
+// servesChannel reports whether notifications may name a channel.
+func (a *apiHandler) servesChannel(channel notifyq.Channel) bool {
 	return len(a.cfg.Channels) == 0 || slices.Contains(a.cfg.Channels, channel)
 }
 
@@ -157,7 +159,7 @@ func splitBatch(body []byte) ([][]byte, error) {
 	for name, value := range strictjson.Members(body) {
 		if name != field {
 			if !reportedUnknown {
-				d.fault("body", unknownRule("field", name, []string{field}))
+				d.addError("body", unknownRule("field", name, []string{field}))
 				reportedUnknown = true
 			}
 			continue
@@ -171,7 +173,7 @@ func splitBatch(body []byte) ([][]byte, error) {
 		d.expect(isArray(value), field, value, "must be an array")
 		for i, item := range strictjson.Elements(value) {
 			if i == maxBatch {
-				d.fault(field, fmt.Sprintf("must be at most %d", maxBatch))
+				d.addError(field, fmt.Sprintf("must be at most %d", maxBatch))
 				break
 			}
 			items = append(items, item)
@@ -179,7 +181,7 @@ func splitBatch(body []byte) ([][]byte, error) {
 	}
 
 	if !found {
-		d.fault(field, "is required")
+		d.addError(field, "is required")
 	}
 
 	return items, d.err()

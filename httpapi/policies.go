@@ -127,15 +127,15 @@ func policyChange(op huma.Operation, example string, serve route.Serve) route.Ro
 	}
 }
 
-func policiesOf(c *route.Call) notifyq.Policies {
-	if c.Query.Has("tenant") {
-		return c.Client.ForTenant(c.Query.Get("tenant")).Policies()
+func policiesOf(call *route.Call) notifyq.Policies {
+	if call.Query.Has("tenant") {
+		return call.Client.ForTenant(call.Query.Get("tenant")).Policies()
 	}
-	return c.Client.Policies()
+	return call.Client.Policies()
 }
 
-func listPolicies(ctx context.Context, c *route.Call) (route.Reply, error) {
-	page, next, err := policiesOf(c).List(ctx, c.Query.Get("cursor"))
+func listPolicies(ctx context.Context, call *route.Call) (route.Reply, error) {
+	page, next, err := policiesOf(call).List(ctx, call.Query.Get("cursor"))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -147,8 +147,8 @@ func listPolicies(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: body}, nil
 }
 
-func getPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	p, err := policiesOf(c).Get(ctx, c.Request.PathValue("category"))
+func getPolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
+	p, err := policiesOf(call).Get(ctx, call.Request.PathValue("category"))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -156,8 +156,8 @@ func getPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: encodePolicy(&p)}, nil
 }
 
-func setPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	apply, reason, err := readPolicyChange(ctx, c)
+func setPolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
+	apply, reason, err := readPolicyChange(ctx, call)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -165,37 +165,37 @@ func setPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
 	var p notifyq.Policy
 	apply(&p)
 
-	category := c.Request.PathValue("category")
-	if err := policiesOf(c).Set(ctx, category, p, c.Operation(reason)); err != nil {
-		return route.Reply{}, policyError(c, err)
+	category := call.Request.PathValue("category")
+	if err := policiesOf(call).Set(ctx, category, p, call.Operation(reason)); err != nil {
+		return route.Reply{}, policyError(call, err)
 	}
 
-	stored, err := policiesOf(c).Get(ctx, category)
+	stored, err := policiesOf(call).Get(ctx, category)
 	if err != nil {
-		return route.Reply{}, policyError(c, err)
+		return route.Reply{}, policyError(call, err)
 	}
 
 	return route.Reply{Body: encodePolicy(&stored)}, nil
 }
 
-func updatePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	apply, reason, err := readPolicyChange(ctx, c)
+func updatePolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
+	apply, reason, err := readPolicyChange(ctx, call)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	category := c.Request.PathValue("category")
-	if err := policiesOf(c).Update(ctx, category, apply, c.Operation(reason)); err != nil {
-		return route.Reply{}, policyError(c, err)
+	category := call.Request.PathValue("category")
+	if err := policiesOf(call).Update(ctx, category, apply, call.Operation(reason)); err != nil {
+		return route.Reply{}, policyError(call, err)
 	}
 
-	p, err := policiesOf(c).Get(ctx, category)
+	p, err := policiesOf(call).Get(ctx, category)
 	if err != nil {
-		return route.Reply{}, policyError(c, err)
+		return route.Reply{}, policyError(call, err)
 	}
 
 	stored := encodePolicy(&p)
-	return route.Reply{Body: stored, Warning: ignoredNulls(c.Body, &stored)}, nil
+	return route.Reply{Body: stored, Warning: ignoredNulls(call.Body, &stored)}, nil
 }
 
 // ignoredNulls warns of the null members that still have a value, because null removes one in a JSON merge patch.
@@ -217,77 +217,79 @@ func ignoredNulls(body []byte, p *api.StoredPolicy) string {
 	return "null does not change " + strings.Join(ignored, ", ") + `. To remove a value, send false, 0, "" or [].`
 }
 
-func dryRunPolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	update, err := c.Bool("update")
+func dryRunPolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
+	update, err := call.Bool("update")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	apply, _, err := readPolicyChange(ctx, c)
+	apply, _, err := readPolicyChange(ctx, call)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	category := c.Request.PathValue("category")
-	var p notifyq.Policy
+	category := call.Request.PathValue("category")
+	var policy notifyq.Policy
 	if update {
-		stored, err := policiesOf(c).Get(ctx, category)
+		stored, err := policiesOf(call).Get(ctx, category)
 		if err != nil && !errors.Is(err, notifyq.ErrNotFound) {
-			return route.Reply{}, policyError(c, err)
+			return route.Reply{}, policyError(call, err)
 		}
 
-		p = stored.Policy
-		if !stored.Override && !actsAsOperator(c) { // a first override does not copy these
-			p.Essential = false
-			p.ExpireAfter = 0
+		policy = stored.Policy
+
+		// A tenant's first override starts as a copy of the default policy, except for these fields.
+		if !stored.Override && !actsAsOperator(call) {
+			policy.Essential = false
+			policy.ExpireAfter = 0
 		}
 	}
-	apply(&p)
+	apply(&policy)
 
-	count, next, err := policiesOf(c).CountExpired(ctx, category, p, c.Query.Get("cursor"))
+	count, next, err := policiesOf(call).CountExpired(ctx, category, policy, call.Query.Get("cursor"))
 	if err != nil {
-		return route.Reply{}, policyError(c, err)
+		return route.Reply{}, policyError(call, err)
 	}
 
 	return route.Reply{Body: api.PolicyDryRun{Expired: count, NextCursor: api.Text(next)}}, nil
 }
 
 // readPolicyChange validates the request's body. apply sets the fields that the body contains.
-func readPolicyChange(ctx context.Context, c *route.Call) (apply func(*notifyq.Policy), reason string, err error) {
+func readPolicyChange(ctx context.Context, call *route.Call) (apply func(*notifyq.Policy), reason string, err error) {
 	var channels []notifyq.Channel
-	reason, err = decodePolicy(c, new(notifyq.Policy))
+	reason, err = decodePolicy(call, new(notifyq.Policy))
 	if err != nil {
 		// The stored policy may name channels that only other servers have. Try again with those.
-		stored, readErr := policiesOf(c).Get(ctx, c.Request.PathValue("category"))
+		stored, readErr := policiesOf(call).Get(ctx, call.Request.PathValue("category"))
 		if readErr != nil {
 			return nil, "", err
 		}
 
 		channels = policyChannels(&stored.Policy)
-		reason, err = decodePolicy(c, new(notifyq.Policy), channels...)
+		reason, err = decodePolicy(call, new(notifyq.Policy), channels...)
 		if err != nil {
 			return nil, "", err
 		}
 	}
 
-	if err := checkPolicyIdentity(c); err != nil {
+	if err := checkPolicyIdentity(call); err != nil {
 		return nil, "", err
 	}
 
 	apply = func(p *notifyq.Policy) {
-		_, _ = decodePolicy(c, p, channels...) // validated above
+		_, _ = decodePolicy(call, p, channels...) // validated above
 	}
 	return apply, reason, nil
 }
 
 // policyError translates the library's error for an invalid policy. For example, Limits[0].Max becomes Limits[0].max.
-func policyError(c *route.Call, err error) error {
+func policyError(call *route.Call, err error) error {
 	invalid, ok := errors.AsType[*notifyq.InvalidError](err)
 	if !ok {
 		return err
 	}
 
-	if invalid.Field == "Essential" && !c.Query.Has("tenant") {
+	if invalid.Field == "Essential" && !call.Query.Has("tenant") {
 		return forbidden(codeTenantKey, "Marking a category as essential requires access to all tenants.")
 	}
 
@@ -297,9 +299,9 @@ func policyError(c *route.Call, err error) error {
 	return err
 }
 
-func deletePolicy(ctx context.Context, c *route.Call) (route.Reply, error) {
-	category := c.Request.PathValue("category")
-	if err := policiesOf(c).Delete(ctx, category, queryOperation(c)); err != nil {
+func deletePolicy(ctx context.Context, call *route.Call) (route.Reply, error) {
+	category := call.Request.PathValue("category")
+	if err := policiesOf(call).Delete(ctx, category, queryOperation(call)); err != nil {
 		return route.Reply{}, err
 	}
 
@@ -311,25 +313,25 @@ var dayNames = []string{
 	"sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sun", "mon", "tue", "wed", "thu", "fri", "sat",
 }
 
-func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
+func encodePolicy(policy *notifyq.StoredPolicy) api.StoredPolicy {
 	body := api.StoredPolicy{
-		Category:                     p.Category,
-		Essential:                    p.Essential,
-		Unsubscribe:                  p.Unsubscribe,
-		TimeZone:                     api.Text(p.TimeZone),
-		UpdatedAt:                    api.At(p.UpdatedAt),
-		Limits:                       make([]api.CategoryLimit, len(p.Limits)),
-		QuietHours:                   make([]api.QuietHours, len(p.QuietHours)),
-		FallbackOnUndeliveredSeconds: int(p.FallbackOnUndelivered / time.Second),
-		ExpireAfterSeconds:           int(p.ExpireAfter / time.Second),
-		InheritedExpireAfterSeconds:  int(p.InheritedExpireAfter / time.Second),
+		Category:                     policy.Category,
+		Essential:                    policy.Essential,
+		Unsubscribe:                  policy.Unsubscribe,
+		TimeZone:                     api.Text(policy.TimeZone),
+		UpdatedAt:                    api.At(policy.UpdatedAt),
+		Limits:                       make([]api.CategoryLimit, len(policy.Limits)),
+		QuietHours:                   make([]api.QuietHours, len(policy.QuietHours)),
+		FallbackOnUndeliveredSeconds: int(policy.FallbackOnUndelivered / time.Second),
+		ExpireAfterSeconds:           int(policy.ExpireAfter / time.Second),
+		InheritedExpireAfterSeconds:  int(policy.InheritedExpireAfter / time.Second),
 	}
 
-	if p.Override {
-		body.Tenant = &p.Tenant
+	if policy.Override {
+		body.Tenant = &policy.Tenant
 	}
 
-	for i, l := range p.Limits {
+	for i, l := range policy.Limits {
 		body.Limits[i] = api.CategoryLimit{
 			Max:           l.Max,
 			WindowSeconds: int(l.Window / time.Second),
@@ -338,7 +340,7 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 		}
 	}
 
-	for i, q := range p.QuietHours {
+	for i, q := range policy.QuietHours {
 		body.QuietHours[i] = api.QuietHours{From: q.From, Until: q.Until, Channel: string(q.Channel)}
 		for _, day := range q.Days {
 			body.QuietHours[i].Days = append(body.QuietHours[i].Days, dayNames[day])
@@ -348,15 +350,15 @@ func encodePolicy(p *notifyq.StoredPolicy) api.StoredPolicy {
 }
 
 // checkPolicyIdentity accepts a null tenant anywhere, so that a default policy can be the start of an override.
-func checkPolicyIdentity(c *route.Call) error {
-	tenant := cmp.Or(c.Query.Get("tenant"), c.Tenant)
-	if actsAsOperator(c) {
+func checkPolicyIdentity(call *route.Call) error {
+	tenant := cmp.Or(call.Query.Get("tenant"), call.Tenant)
+	if actsAsOperator(call) {
 		tenant = "\x00" // matches no tenant, not even the empty one
 	}
 
-	return allFaults(
-		checkIdentity(c.Body, "category", c.Request.PathValue("category"), ""),
-		checkIdentity(c.Body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter"),
+	return joinFieldErrors(
+		checkIdentity(call.Body, "category", call.Request.PathValue("category"), ""),
+		checkIdentity(call.Body, "tenant", tenant, "; to change a tenant's override, add the tenant parameter"),
 	)
 }
 
@@ -373,22 +375,23 @@ func policyChannels(p *notifyq.Policy) []notifyq.Channel {
 }
 
 // decodePolicy overwrites the fields of p that the body contains. The body may name the stored channels.
-func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
-	current := encodePolicy(&notifyq.StoredPolicy{Policy: *p})
+func decodePolicy(call *route.Call, policy *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
+	// Decode over the current values, so that omitted members stay unchanged.
+	current := encodePolicy(&notifyq.StoredPolicy{Policy: *policy})
 	req := current.Policy()
-	if err := c.Decode(&req, stored...); err != nil {
+	if err := call.Decode(&req, stored...); err != nil {
 		return "", err
 	}
 
-	p.Essential = req.Essential
-	p.Unsubscribe = req.Unsubscribe
-	p.TimeZone = req.TimeZone
-	p.FallbackOnUndelivered = seconds(req.FallbackOnUndeliveredSeconds)
-	p.ExpireAfter = seconds(req.ExpireAfterSeconds)
+	policy.Essential = req.Essential
+	policy.Unsubscribe = req.Unsubscribe
+	policy.TimeZone = req.TimeZone
+	policy.FallbackOnUndelivered = seconds(req.FallbackOnUndeliveredSeconds)
+	policy.ExpireAfter = seconds(req.ExpireAfterSeconds)
 
-	p.Limits = nil
+	policy.Limits = nil
 	for _, l := range req.Limits {
-		p.Limits = append(p.Limits, notifyq.CategoryLimit{
+		policy.Limits = append(policy.Limits, notifyq.CategoryLimit{
 			Max:     l.Max,
 			Window:  seconds(l.WindowSeconds),
 			Channel: notifyq.Channel(l.Channel),
@@ -396,13 +399,13 @@ func decodePolicy(c *route.Call, p *notifyq.Policy, stored ...notifyq.Channel) (
 		})
 	}
 
-	p.QuietHours = nil
+	policy.QuietHours = nil
 	for _, q := range req.QuietHours {
 		hours := notifyq.QuietHours{From: q.From, Until: q.Until, Channel: notifyq.Channel(q.Channel)}
 		for _, day := range q.Days {
 			hours.Days = append(hours.Days, time.Weekday(slices.Index(dayNames, day)%7))
 		}
-		p.QuietHours = append(p.QuietHours, hours)
+		policy.QuietHours = append(policy.QuietHours, hours)
 	}
 	return req.Reason, nil
 }
@@ -415,19 +418,19 @@ func (d *decoder) ruleChannel(name string) (channel notifyq.Channel, known bool)
 	return d.api.ruleChannel(name)
 }
 
-func (d *decoder) categoryLimit(field string, object []byte, l *api.CategoryLimit) {
+func (d *decoder) decodeCategoryLimit(field string, object []byte, l *api.CategoryLimit) {
 	const maxWindowSeconds = 31 * 24 * 60 * 60
-	faults := len(d.broken)
-	d.object(field, field+".", object, reflect.ValueOf(l).Elem())
+	errorsBefore := len(d.fieldErrors)
+	d.decodeObject(field, field+".", object, reflect.ValueOf(l).Elem())
 	windowOutOfRange := l.WindowSeconds <= 0 || l.WindowSeconds > maxWindowSeconds
-	if len(d.broken) == faults && windowOutOfRange {
-		d.fault(field+".windowSeconds", "must be between 1 and 2,678,400 (31 days)")
+	if len(d.fieldErrors) == errorsBefore && windowOutOfRange {
+		d.addError(field+".windowSeconds", "must be between 1 and 2,678,400 (31 days)")
 	}
 }
 
-// days returns elements of dayNames. It refuses an empty array, which the library would take as every day.
-func (d *decoder) days(field string, array []byte, m *member) []string {
-	if !d.fits(field, array, m) {
+// decodeDays returns elements of dayNames. It refuses an empty array, which the library would take as every day.
+func (d *decoder) decodeDays(field string, array []byte, spec *member) []string {
+	if !d.checkMaxItems(field, array, spec) {
 		return nil
 	}
 
@@ -442,7 +445,7 @@ func (d *decoder) days(field string, array []byte, m *member) []string {
 
 	unknown := func(day string) bool { return !slices.Contains(dayNames, day) }
 	if len(days) == 0 || slices.ContainsFunc(days, unknown) {
-		d.fault(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
+		d.addError(field, `must be an array of one or more days, such as ["saturday", "sunday"]`)
 	}
 	return days
 }

@@ -57,8 +57,8 @@ type problem struct {
 	errors []httpserver.FieldError
 	header [][2]string
 
-	// current is the job status that caused a conflict.
-	current notifyq.Status
+	// currentStatus is the job status that caused a conflict.
+	currentStatus notifyq.Status
 
 	warning string
 }
@@ -88,8 +88,8 @@ func invalidFields(rules []httpserver.FieldError) *problem {
 	}
 }
 
-// fail writes the response for err.
-func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
+// writeError writes the response for err.
+func (a *apiHandler) writeError(w http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil && errors.Is(err, context.Canceled) {
 		w.WriteHeader(httpserver.StatusClientGone)
 		return
@@ -109,7 +109,7 @@ func (a *apiHandler) fail(w http.ResponseWriter, r *http.Request, err error) {
 		Code:          p.code,
 		Detail:        p.detail,
 		Errors:        p.errors,
-		CurrentStatus: string(p.current),
+		CurrentStatus: string(p.currentStatus),
 		Warning:       p.warning,
 	})
 }

@@ -56,7 +56,7 @@ func (s *quotas) forRequest(actor string) *requestQuota {
 	}
 }
 
-func (q *requestQuota) end() {
+func (q *requestQuota) releaseAll() {
 	q.releaseSlot()
 	q.memory.Release()
 	q.request.Release()
@@ -87,9 +87,9 @@ func (q *requestQuota) releaseSlot() {
 	q.storing.Release()
 }
 
-// keep charges a response until it is sent. The response to a change is never rejected, because the change has been
+// chargeResponse charges a response until it is sent. The response to a change is never rejected, because the change has been
 // made.
-func (q *requestQuota) keep(method string, size int) error {
+func (q *requestQuota) chargeResponse(method string, size int) error {
 	if method != http.MethodGet && method != http.MethodHead {
 		q.memory.Add(int64(size))
 		return nil

@@ -47,23 +47,23 @@ func (a *apiHandler) replayRoutes() []route.Route {
 	}}
 }
 
-func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
-	vendorLog, err := c.Bool("vendorLog")
+func replayHistory(ctx context.Context, call *route.Call) (route.Reply, error) {
+	vendorLog, err := call.Bool("vendorLog")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	params := notifyq.ReplayParams{Operation: queryOperation(c)}
+	params := notifyq.ReplayParams{Operation: queryOperation(call)}
 	if vendorLog {
-		params.VendorLog = bytes.NewReader(c.Body)
+		params.VendorLog = bytes.NewReader(call.Body)
 	} else {
-		if err := mayReplay(c); err != nil {
+		if err := authorizeReplay(call); err != nil {
 			return route.Reply{}, err
 		}
-		params.Events = bytes.NewReader(c.Body)
+		params.Events = bytes.NewReader(call.Body)
 	}
 
-	r, err := c.Client.Replay(ctx, params)
+	result, err := call.Client.Replay(ctx, params)
 	if err != nil {
 		invalid, ok := errors.AsType[*notifyq.InvalidError](err)
 		if ok && (invalid.Field == "Events" || invalid.Field == "VendorLog") {
@@ -73,36 +73,36 @@ func replayHistory(ctx context.Context, c *route.Call) (route.Reply, error) {
 	}
 
 	return route.Reply{Body: api.ReplayedHistory{
-		Sent:         api.ReplayCounts(r.Sent),
-		Cancelled:    api.ReplayCounts(r.Cancelled),
-		Suppressions: api.ReplayCounts(r.Suppressions),
-		Preferences:  api.ReplayCounts(r.Preferences),
-		Erasures:     api.ReplayCounts(r.Erasures),
-		Purges:       api.ReplayCounts(r.Purges),
-		DeadLettered: api.ReplayCounts(r.DeadLettered),
-		Withdrawals:  api.ReplayCounts(r.Withdrawals),
-		Contacts:     api.ReplayCounts(r.Contacts),
-		Ignored:      r.Ignored,
-		Unmatched:    uuid.UUIDs(r.Unmatched).Strings(),
-		Failed:       uuid.UUIDs(r.Failed).Strings(),
+		Sent:         api.ReplayCounts(result.Sent),
+		Cancelled:    api.ReplayCounts(result.Cancelled),
+		Suppressions: api.ReplayCounts(result.Suppressions),
+		Preferences:  api.ReplayCounts(result.Preferences),
+		Erasures:     api.ReplayCounts(result.Erasures),
+		Purges:       api.ReplayCounts(result.Purges),
+		DeadLettered: api.ReplayCounts(result.DeadLettered),
+		Withdrawals:  api.ReplayCounts(result.Withdrawals),
+		Contacts:     api.ReplayCounts(result.Contacts),
+		Ignored:      result.Ignored,
+		Unmatched:    uuid.UUIDs(result.Unmatched).Strings(),
+		Failed:       uuid.UUIDs(result.Failed).Strings(),
 	}}, nil
 }
 
-// mayReplay refuses events whose changes the caller could not make directly, because anyone can write an event.
-func mayReplay(c *route.Call) error {
+// authorizeReplay refuses events whose changes the caller could not make directly, because anyone can write an event.
+func authorizeReplay(call *route.Call) error {
 	var h journal.History
-	if err := h.Read(bytes.NewReader(c.Body), false); err != nil {
+	if err := h.Read(bytes.NewReader(call.Body), false); err != nil {
 		return invalidRequest("body", err.Error())
 	}
 
 	for i := range h.Events {
 		e := &h.Events[i]
-		if e.AboutUsers() && !c.ChangesUsers {
+		if e.AboutUsers() && !call.ChangesUsers {
 			return forbidden(codeMissingScope, "Events about stored users require the users scope.")
 		}
 
 		changesTenant := e.Type == journal.TenantPurged || (e.AboutUsers() && e.Tenant != "")
-		if changesTenant && !c.ActsForTenants {
+		if changesTenant && !call.ActsForTenants {
 			return forbidden(codeMissingScope, "Purges, and events about a tenant's stored users, require the tenants scope.")
 		}
 	}

@@ -24,12 +24,12 @@ const (
 )
 
 // readBody reads a body, which may be empty if the route allows it.
-func readBody(w http.ResponseWriter, r *http.Request, rt *route.Route, q *requestQuota) ([]byte, error) {
+func readBody(w http.ResponseWriter, r *http.Request, rt *route.Route, held *requestQuota) ([]byte, error) {
 	if rt.Body == nil {
-		return nil, refuseBody(w, r, q)
+		return nil, refuseBody(w, r, held)
 	}
 
-	body, err := readAll(w, r, rt.MaxBodyBytes, q)
+	body, err := readAll(w, r, rt.MaxBodyBytes, held)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func readBody(w http.ResponseWriter, r *http.Request, rt *route.Route, q *reques
 
 	omitted := len(body) == 0 && rt.Body.Optional
 	if !omitted || declaresType(r) {
-		if err := checkType(r); err != nil {
+		if err := checkJSONContentType(r); err != nil {
 			return nil, err
 		}
 	}
@@ -59,16 +59,16 @@ func readBody(w http.ResponseWriter, r *http.Request, rt *route.Route, q *reques
 }
 
 // refuseBody rejects a body on an endpoint that takes none. Ignoring it would hide the caller's mistake.
-func refuseBody(w http.ResponseWriter, r *http.Request, q *requestQuota) error {
+func refuseBody(w http.ResponseWriter, r *http.Request, held *requestQuota) error {
 	if r.ContentLength == 0 {
 		return nil
 	}
-	if _, err := readAll(w, r, 0, q); err == nil {
+	if _, err := readAll(w, r, 0, held); err == nil {
 		return nil // an empty chunked body
 	}
 
 	refused := invalidRequest("body", "must be omitted")
-	refused.header = closing()
+	refused.header = closeConnectionHeader()
 	return refused
 }
 
@@ -77,15 +77,15 @@ func declaresType(r *http.Request) bool {
 	return len(r.Header.Values("Content-Type"))+len(r.Header.Values("Content-Encoding")) > 0
 }
 
-// checkType accepts only uncompressed application/json in UTF-8.
-func checkType(r *http.Request) error {
+// checkJSONContentType accepts only uncompressed application/json in UTF-8.
+func checkJSONContentType(r *http.Request) error {
 	for _, encoding := range r.Header.Values("Content-Encoding") {
 		if !strings.EqualFold(encoding, "identity") {
-			return unsupported("Compressed request bodies are not supported. Remove the Content-Encoding header.", "Accept-Encoding", "identity")
+			return unsupportedMediaType("Compressed request bodies are not supported. Remove the Content-Encoding header.", "Accept-Encoding", "identity")
 		}
 	}
 
-	refused := unsupported("The request body must be UTF-8 JSON, sent with Content-Type: application/json.", "Accept", "application/json")
+	refused := unsupportedMediaType("The request body must be UTF-8 JSON, sent with Content-Type: application/json.", "Accept", "application/json")
 	given := r.Header.Values("Content-Type")
 	if len(given) != 1 {
 		return refused
@@ -108,8 +108,8 @@ func checkType(r *http.Request) error {
 	return nil
 }
 
-// unsupported returns a 415 with a header that names the accepted value.
-func unsupported(detail, header, accepted string) error {
+// unsupportedMediaType returns a 415 with a header that names the accepted value.
+func unsupportedMediaType(detail, header, accepted string) error {
 	return &problem{
 		status: http.StatusUnsupportedMediaType,
 		code:   codeUnsupportedMediaType,
@@ -119,8 +119,8 @@ func unsupported(detail, header, accepted string) error {
 }
 
 // readAll reads at most maxBytes, within the actor's memory quota.
-func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, q *requestQuota) ([]byte, error) {
-	body, err := httpserver.ReadBody(w, r, maxBytes, q.memory)
+func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, held *requestQuota) ([]byte, error) {
+	body, err := httpserver.ReadBody(w, r, maxBytes, held.memory)
 	if broken, ok := errors.AsType[*httpserver.BodyError](err); ok {
 		return nil, &problem{status: broken.Status, code: broken.Code, detail: broken.Detail}
 	}
@@ -130,8 +130,8 @@ func readAll(w http.ResponseWriter, r *http.Request, maxBytes int64, q *requestQ
 	return body, nil
 }
 
-// closing returns the header that sends the response without waiting for the rest of the body.
-func closing() [][2]string { return [][2]string{{"Connection", "close"}} }
+// closeConnectionHeader returns the header that sends the response without waiting for the rest of the body.
+func closeConnectionHeader() [][2]string { return [][2]string{{"Connection", "close"}} }
 
 const (
 	maxCSVBytes = 32 << 20
@@ -143,7 +143,7 @@ const (
 func checkCSVType(r *http.Request) error {
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if mediaType == "multipart/form-data" || mediaType == "application/json" {
-		return unsupported("The request body must be the CSV file itself, sent with Content-Type: text/csv.", "Accept", "text/csv")
+		return unsupportedMediaType("The request body must be the CSV file itself, sent with Content-Type: text/csv.", "Accept", "text/csv")
 	}
 	return nil
 }
@@ -155,34 +155,34 @@ func readQuery(raw string, known []route.Parameter) (url.Values, error) {
 		return nil, invalidRequest("query", "must be a well-formed query")
 	}
 
-	var broken []httpserver.FieldError
+	var fieldErrors []httpserver.FieldError
 	for _, p := range known {
 		given := query[p.Name]
 		switch {
 		case len(given) > 1:
-			broken = append(broken, httpserver.FieldError{Field: p.Name, Rule: "must not be repeated"})
+			fieldErrors = append(fieldErrors, httpserver.FieldError{Field: p.Name, Rule: "must not be repeated"})
 		case len(given) == 1 && given[0] == "":
-			broken = append(broken, httpserver.FieldError{Field: p.Name, Rule: "must not be empty"})
+			fieldErrors = append(fieldErrors, httpserver.FieldError{Field: p.Name, Rule: "must not be empty"})
 		}
 	}
 
 	for name := range query {
 		if !slices.ContainsFunc(known, func(p route.Parameter) bool { return p.Name == name }) {
-			broken = append(broken, httpserver.FieldError{
+			fieldErrors = append(fieldErrors, httpserver.FieldError{
 				Field: "query",
-				Rule:  unknownRule("parameter", name, names(known)),
+				Rule:  unknownRule("parameter", name, parameterNames(known)),
 			})
 			break
 		}
 	}
 
-	if broken != nil {
-		return nil, invalidFields(broken)
+	if fieldErrors != nil {
+		return nil, invalidFields(fieldErrors)
 	}
 	return query, nil
 }
 
-func names(known []route.Parameter) []string {
+func parameterNames(known []route.Parameter) []string {
 	names := make([]string, len(known))
 	for i, p := range known {
 		names[i] = p.Name
@@ -216,7 +216,9 @@ func mountPrefix(r *http.Request) string {
 	}
 
 	prefix, found := strings.CutSuffix(original.EscapedPath(), r.URL.EscapedPath())
-	if !found || prefix == "/" || prefix != path.Clean(prefix) { // a link that starts with // would name another host
+
+	// Accept only a clean prefix, because a link that starts with two slashes would name another host.
+	if !found || prefix == "/" || prefix != path.Clean(prefix) {
 		return ""
 	}
 	return prefix

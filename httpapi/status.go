@@ -58,18 +58,18 @@ func (a *apiHandler) statusRoutes() []route.Route {
 	}}
 }
 
-func (a *apiHandler) getStatus(ctx context.Context, c *route.Call) (route.Reply, error) {
-	lagWarning, err := readLag(c.Query, "lagWarningSeconds")
+func (a *apiHandler) getStatus(ctx context.Context, call *route.Call) (route.Reply, error) {
+	lagWarning, err := readLag(call.Query, "lagWarningSeconds")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	lagCritical, err := readLag(c.Query, "lagCriticalSeconds")
+	lagCritical, err := readLag(call.Query, "lagCriticalSeconds")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	health, err := c.Client.Health(ctx, notifyq.HealthParams{
+	health, err := call.Client.Health(ctx, notifyq.HealthParams{
 		LagWarning:  lagWarning,
 		LagCritical: lagCritical,
 		Timeout:     a.cfg.Timeout,
@@ -136,8 +136,8 @@ func newQueueStatusBody(h *notifyq.Health) api.QueueStatus {
 	return body
 }
 
-func listWorkers(ctx context.Context, c *route.Call) (route.Reply, error) {
-	known, err := c.Client.Workers(ctx)
+func listWorkers(ctx context.Context, call *route.Call) (route.Reply, error) {
+	known, err := call.Client.Workers(ctx)
 	if err != nil {
 		return route.Reply{}, err
 	}

@@ -150,31 +150,31 @@ func (a *apiHandler) suppressionRoutes() []route.Route {
 	}}
 }
 
-func (a *apiHandler) listSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
-	limit, err := c.Limit()
+func (a *apiHandler) listSuppressions(ctx context.Context, call *route.Call) (route.Reply, error) {
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	filter := notifyq.SuppressionFilter{Tenant: c.Query.Get("tenant"), Channel: a.channel(c.Query.Get("channel"))}
-	return suppressionPage(ctx, c, filter, limit, c.Query.Get("cursor"))
+	filter := notifyq.SuppressionFilter{Tenant: call.Query.Get("tenant"), Channel: a.normalizeChannel(call.Query.Get("channel"))}
+	return suppressionPage(ctx, call, filter, limit, call.Query.Get("cursor"))
 }
 
-func (a *apiHandler) searchSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (a *apiHandler) searchSuppressions(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var req searchSuppressionsBody
-	if err := c.Decode(&req); err != nil {
+	if err := call.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
 	filter := a.suppressionFilter(&req.SuppressionFilter)
-	return suppressionPage(ctx, c, filter, req.Limit, req.Cursor)
+	return suppressionPage(ctx, call, filter, req.Limit, req.Cursor)
 }
 
 func (a *apiHandler) suppressionFilter(f *api.SuppressionFilter) notifyq.SuppressionFilter {
 	return notifyq.SuppressionFilter{
 		Address:  f.Address,
 		Tenant:   f.Tenant,
-		Channel:  a.channel(f.Channel),
+		Channel:  a.normalizeChannel(f.Channel),
 		Category: f.Category,
 		Reason:   notifyq.SuppressionReason(f.Type),
 		Since:    timeOf(f.Since),
@@ -190,8 +190,8 @@ func suppressionType(given, reason string) notifyq.SuppressionReason {
 	return notifyq.SuppressionReason(given)
 }
 
-func suppressionPage(ctx context.Context, c *route.Call, f notifyq.SuppressionFilter, limit int, cursor string) (route.Reply, error) {
-	page, next, err := c.Client.Suppressions().List(ctx, f, limit, cursor)
+func suppressionPage(ctx context.Context, call *route.Call, f notifyq.SuppressionFilter, limit int, cursor string) (route.Reply, error) {
+	page, next, err := call.Client.Suppressions().List(ctx, f, limit, cursor)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -203,18 +203,20 @@ func suppressionPage(ctx context.Context, c *route.Call, f notifyq.SuppressionFi
 	return route.Reply{Body: body}, nil
 }
 
-func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (a *apiHandler) addSuppression(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var req addSuppressionBody
-	if err := c.Decode(&req); err != nil {
+	if err := call.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
-	channel := a.channel(req.Channel)
-	if !a.serves(channel) { // a misspelled name would silently suppress nothing
+	channel := a.normalizeChannel(req.Channel)
+
+	// A misspelled channel would silently suppress nothing.
+	if !a.servesChannel(channel) {
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
-	stored, err := c.Client.Suppressions().Add(ctx, notifyq.Suppression{
+	stored, err := call.Client.Suppressions().Add(ctx, notifyq.Suppression{
 		Tenant:     req.Tenant,
 		AllTenants: req.AllTenants,
 		Channel:    channel,
@@ -222,7 +224,7 @@ func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.R
 		Category:   req.Category,
 		Reason:     suppressionType(req.Type, req.Reason),
 		ExpiresAt:  req.ExpiresAt,
-	}, c.Operation(req.Reason))
+	}, call.Operation(req.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -230,15 +232,15 @@ func (a *apiHandler) addSuppression(ctx context.Context, c *route.Call) (route.R
 	return route.Reply{Body: encodeSuppression(&stored)}, nil
 }
 
-func (a *apiHandler) removeSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (a *apiHandler) removeSuppressions(ctx context.Context, call *route.Call) (route.Reply, error) {
 	var req removeSuppressionsBody
-	if err := c.Decode(&req); err != nil {
+	if err := call.Decode(&req); err != nil {
 		return route.Reply{}, err
 	}
 
 	filter := a.suppressionFilter(&req.SuppressionFilter)
 	filter.Reason = suppressionType(req.Type, req.Reason)
-	removed, err := c.Client.Suppressions().Remove(ctx, filter, c.Operation(req.Reason))
+	removed, err := call.Client.Suppressions().Remove(ctx, filter, call.Operation(req.Reason))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -246,8 +248,8 @@ func (a *apiHandler) removeSuppressions(ctx context.Context, c *route.Call) (rou
 	return route.Reply{Body: api.RemovedSuppressions{Removed: removed}}, nil
 }
 
-func deleteSuppression(ctx context.Context, c *route.Call) (route.Reply, error) {
-	id, err := pathID(c)
+func deleteSuppression(ctx context.Context, call *route.Call) (route.Reply, error) {
+	id, err := pathID(call)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -255,7 +257,7 @@ func deleteSuppression(ctx context.Context, c *route.Call) (route.Reply, error) 
 		return route.Reply{}, notifyq.ErrNotFound
 	}
 
-	removed, err := c.Client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, queryOperation(c))
+	removed, err := call.Client.Suppressions().Remove(ctx, notifyq.SuppressionFilter{ID: id}, queryOperation(call))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -311,44 +313,44 @@ func encodeSuppression(s *notifyq.Suppression) api.Suppression {
 	}
 }
 
-func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
+func (a *apiHandler) importSuppressions(ctx context.Context, call *route.Call) (route.Reply, error) {
 	opts := suppressioncsv.Options{
-		Channel:   a.channel(c.Query.Get("channel")),
+		Channel:   a.normalizeChannel(call.Query.Get("channel")),
 		Channels:  a.cfg.Channels,
-		Category:  c.Query.Get("category"),
-		Country:   c.Query.Get("country"),
-		Operation: queryOperation(c),
+		Category:  call.Query.Get("category"),
+		Country:   call.Query.Get("country"),
+		Operation: queryOperation(call),
 	}
 
 	var err error
-	opts.Reason, err = readSuppressionType(c.Query)
+	opts.Reason, err = readSuppressionType(call.Query)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	opts.AllTenants, err = c.Bool("allTenants")
+	opts.AllTenants, err = call.Bool("allTenants")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	opts.DryRun, err = c.Bool("dryRun")
+	opts.DryRun, err = call.Bool("dryRun")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	if opts.Channel != "" && !a.serves(opts.Channel) {
+	if opts.Channel != "" && !a.servesChannel(opts.Channel) {
 		return route.Reply{}, invalidRequest("channel", "must be one of this server's channels")
 	}
 
-	client := c.Client
-	if c.Query.Has("tenant") {
-		client = client.ForTenant(c.Query.Get("tenant"))
+	client := call.Client
+	if call.Query.Has("tenant") {
+		client = client.ForTenant(call.Query.Get("tenant"))
 	}
-	if c.AllTenants {
+	if call.AllTenants {
 		ctx = store.WithoutCaps(ctx)
 	}
 
-	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(c.Body), opts)
+	result, err := suppressioncsv.Import(ctx, client, bytes.NewReader(call.Body), opts)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -361,27 +363,27 @@ func (a *apiHandler) importSuppressions(ctx context.Context, c *route.Call) (rou
 	}}, nil
 }
 
-func (a *apiHandler) exportSuppressions(ctx context.Context, c *route.Call) (route.Reply, error) {
-	reason, err := readSuppressionType(c.Query)
+func (a *apiHandler) exportSuppressions(ctx context.Context, call *route.Call) (route.Reply, error) {
+	reason, err := readSuppressionType(call.Query)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	since, err := queryTime(c, "since")
+	since, err := queryTime(call, "since")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	until, err := queryTime(c, "until")
+	until, err := queryTime(call, "until")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	file := &httpserver.Download{To: c.Response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
-	exportErr := suppressioncsv.Export(ctx, c.Client, file, notifyq.SuppressionFilter{
-		Tenant:   c.Query.Get("tenant"),
-		Channel:  a.channel(c.Query.Get("channel")),
-		Category: c.Query.Get("category"),
+	file := &httpserver.Download{To: call.Response, Name: "suppressions.csv", MediaType: "text/csv; charset=utf-8"}
+	exportErr := suppressioncsv.Export(ctx, call.Client, file, notifyq.SuppressionFilter{
+		Tenant:   call.Query.Get("tenant"),
+		Channel:  a.normalizeChannel(call.Query.Get("channel")),
+		Category: call.Query.Get("category"),
 		Reason:   reason,
 		Since:    since,
 		Until:    until,

@@ -123,8 +123,8 @@ func defaultLimitRoutes() []route.Route {
 	return []route.Route{get, set, update, remove}
 }
 
-func listLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
-	page, next, err := c.Client.Limits().List(ctx, c.Query.Get("cursor"))
+func listLimits(ctx context.Context, call *route.Call) (route.Reply, error) {
+	page, next, err := call.Client.Limits().List(ctx, call.Query.Get("cursor"))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -136,8 +136,8 @@ func listLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: body}, nil
 }
 
-func getLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
-	l, err := storedLimits(ctx, c)
+func getLimits(ctx context.Context, call *route.Call) (route.Reply, error) {
+	l, err := storedLimits(ctx, call)
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -145,41 +145,41 @@ func getLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: encodeLimits(&l)}, nil
 }
 
-func storedLimits(ctx context.Context, c *route.Call) (notifyq.StoredLimits, error) {
-	if tenant := c.Request.PathValue("tenant"); tenant != "" {
-		return c.Client.Limits().Get(ctx, tenant)
+func storedLimits(ctx context.Context, call *route.Call) (notifyq.StoredLimits, error) {
+	if tenant := call.Request.PathValue("tenant"); tenant != "" {
+		return call.Client.Limits().Get(ctx, tenant)
 	}
-	return c.Client.Limits().Defaults(ctx)
+	return call.Client.Limits().Defaults(ctx)
 }
 
-func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
+func changeLimits(ctx context.Context, call *route.Call) (route.Reply, error) {
 	given := notifyq.TenantLimits{Quotas: map[notifyq.Channel]notifyq.Quota{}}
 	var channels []notifyq.Channel
-	reason, err := decodeLimits(c, &given)
+	reason, err := decodeLimits(call, &given)
 	if err != nil {
 		// The stored quotas may name channels that only other servers have. Try again with those.
-		stored, readErr := storedLimits(ctx, c)
+		stored, readErr := storedLimits(ctx, call)
 		if readErr != nil {
 			return route.Reply{}, err
 		}
 
 		channels = slices.Collect(maps.Keys(stored.Effective.Quotas))
-		reason, err = decodeLimits(c, &given, channels...)
+		reason, err = decodeLimits(call, &given, channels...)
 		if err != nil {
 			return route.Reply{}, err
 		}
 	}
 
-	if err := checkIdentity(c.Body, "tenant", c.Request.PathValue("tenant"), ""); err != nil {
+	if err := checkIdentity(call.Body, "tenant", call.Request.PathValue("tenant"), ""); err != nil {
 		return route.Reply{}, err
 	}
 
 	var warning string
-	updated, err := updateLimits(ctx, c, reason, func(l *notifyq.TenantLimits) {
-		if c.Request.Method == http.MethodPut {
+	updated, err := updateLimits(ctx, call, reason, func(l *notifyq.TenantLimits) {
+		if call.Request.Method == http.MethodPut {
 			warning = settingdiff.Replace("all limits", l, given)
 		} else {
-			_, _ = decodeLimits(c, l, channels...) // validated above
+			_, _ = decodeLimits(call, l, channels...) // validated above
 		}
 	})
 	if err != nil {
@@ -189,8 +189,8 @@ func changeLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: encodeLimits(&updated), Warning: warning}, nil
 }
 
-func deleteLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
-	updated, err := updateLimits(ctx, c, c.Query.Get("reason"), func(l *notifyq.TenantLimits) {
+func deleteLimits(ctx context.Context, call *route.Call) (route.Reply, error) {
+	updated, err := updateLimits(ctx, call, call.Query.Get("reason"), func(l *notifyq.TenantLimits) {
 		*l = notifyq.TenantLimits{}
 	})
 	if err != nil {
@@ -200,11 +200,11 @@ func deleteLimits(ctx context.Context, c *route.Call) (route.Reply, error) {
 	return route.Reply{Body: encodeLimits(&updated)}, nil
 }
 
-func updateLimits(ctx context.Context, c *route.Call, reason string, change func(*notifyq.TenantLimits)) (notifyq.StoredLimits, error) {
-	if tenant := c.Request.PathValue("tenant"); tenant != "" {
-		return c.Client.Limits().Update(ctx, tenant, change, c.Operation(reason))
+func updateLimits(ctx context.Context, call *route.Call, reason string, change func(*notifyq.TenantLimits)) (notifyq.StoredLimits, error) {
+	if tenant := call.Request.PathValue("tenant"); tenant != "" {
+		return call.Client.Limits().Update(ctx, tenant, change, call.Operation(reason))
 	}
-	return c.Client.Limits().UpdateDefaults(ctx, change, c.Operation(reason))
+	return call.Client.Limits().UpdateDefaults(ctx, change, call.Operation(reason))
 }
 
 type tenantLimitsBody struct {
@@ -260,42 +260,43 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 }
 
 // decodeLimits overwrites the fields of l that the body contains. The body may name the stored channels.
-func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
-	v := limitValues(l)
+func decodeLimits(call *route.Call, limits *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
+	// Decode over the current values, so that omitted members stay unchanged.
+	current := limitValues(limits)
 	req := tenantLimitsBody{
-		RatePerSecond:    v.RatePerSecond,
-		Quotas:           v.Quotas,
-		Backlog:          v.Backlog,
-		BacklogReserve:   v.BacklogReserve,
-		HorizonSeconds:   v.HorizonSeconds,
-		Weight:           v.Weight,
-		Paused:           l.Paused,
-		CountCopies:      v.CountCopies,
-		Exempt:           l.Exempt,
-		ContentBytes:     v.ContentBytes,
-		Policies:         v.Policies,
-		PausedGroups:     v.PausedGroups,
-		Redrives:         v.Redrives,
-		Suppressions:     v.Suppressions,
-		WebhookEndpoints: v.WebhookEndpoints,
-		Users:            v.Users,
-		InboxItems:       v.InboxItems,
+		RatePerSecond:    current.RatePerSecond,
+		Quotas:           current.Quotas,
+		Backlog:          current.Backlog,
+		BacklogReserve:   current.BacklogReserve,
+		HorizonSeconds:   current.HorizonSeconds,
+		Weight:           current.Weight,
+		Paused:           limits.Paused,
+		CountCopies:      current.CountCopies,
+		Exempt:           limits.Exempt,
+		ContentBytes:     current.ContentBytes,
+		Policies:         current.Policies,
+		PausedGroups:     current.PausedGroups,
+		Redrives:         current.Redrives,
+		Suppressions:     current.Suppressions,
+		WebhookEndpoints: current.WebhookEndpoints,
+		Users:            current.Users,
+		InboxItems:       current.InboxItems,
 	}
 
-	if err := c.Decode(&req, stored...); err != nil {
+	if err := call.Decode(&req, stored...); err != nil {
 		return "", err
 	}
 
-	l.RatePerSecond = req.RatePerSecond
-	l.Backlog = req.Backlog
-	l.BacklogReserve = req.BacklogReserve
-	l.Horizon = seconds(req.HorizonSeconds)
-	l.Weight = req.Weight
-	l.Paused = req.Paused
-	l.CountCopies = req.CountCopies
-	l.Exempt = req.Exempt
+	limits.RatePerSecond = req.RatePerSecond
+	limits.Backlog = req.Backlog
+	limits.BacklogReserve = req.BacklogReserve
+	limits.Horizon = seconds(req.HorizonSeconds)
+	limits.Weight = req.Weight
+	limits.Paused = req.Paused
+	limits.CountCopies = req.CountCopies
+	limits.Exempt = req.Exempt
 
-	l.Caps = notifyq.Caps{
+	limits.Caps = notifyq.Caps{
 		ContentBytes:     req.ContentBytes,
 		Policies:         req.Policies,
 		PausedGroups:     req.PausedGroups,
@@ -307,15 +308,16 @@ func decodeLimits(c *route.Call, l *notifyq.TenantLimits, stored ...notifyq.Chan
 	}
 
 	for channel, q := range req.Quotas {
-		l.Quotas[notifyq.Channel(channel)] = notifyq.Quota(q)
+		limits.Quotas[notifyq.Channel(channel)] = notifyq.Quota(q)
 	}
 	return req.Reason, nil
 }
 
-// exempt spells channels as quotas do. An unknown one is allowed, because an exemption can precede its default.
-func (d *decoder) exempt(field string, array []byte, m *member) []string {
+// decodeExemptions decodes names such as quotas.EMAIL.daily, and normalizes the channel in them. An unknown channel is allowed,
+// because an exemption can be set before its default limit.
+func (d *decoder) decodeExemptions(field string, array []byte, spec *member) []string {
 	const rule = "must be an array of strings"
-	if !d.expect(isArray(array), field, array, rule) || !d.fits(field, array, m) {
+	if !d.expect(isArray(array), field, array, rule) || !d.checkMaxItems(field, array, spec) {
 		return nil
 	}
 
@@ -338,8 +340,8 @@ func (d *decoder) exempt(field string, array []byte, m *member) []string {
 	return names
 }
 
-// quotas overwrites the values that the object contains, and keeps the others.
-func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
+// decodeQuotas overwrites the values that the object contains, and keeps the others.
+func (d *decoder) decodeQuotas(object []byte, into *map[string]api.Quota) {
 	if !d.expect(isObject(object), "quotas", object, "must be an object with a member for each channel") {
 		return
 	}
@@ -350,50 +352,50 @@ func (d *decoder) quotas(object []byte, into *map[string]api.Quota) {
 
 	quotas := *into
 	seen := map[notifyq.Channel]bool{}
-	faults := len(d.broken)
+	errorsBefore := len(d.fieldErrors)
 	for name, value := range strictjson.Members(object) {
 		channel, known := d.ruleChannel(name)
 		if !known || seen[channel] {
-			d.fault("quotas", "must name only this server's channels, each at most once")
+			d.addError("quotas", "must name only this server's channels, each at most once")
 			return
 		}
 
 		seen[channel] = true
 		if !isNull(value) {
 			q := quotas[string(channel)]
-			d.value("quotas."+string(channel), value, &member{}, reflect.ValueOf(&q).Elem())
+			d.decodeValue("quotas."+string(channel), value, &member{}, reflect.ValueOf(&q).Elem())
 			quotas[string(channel)] = q
 		}
 
-		if len(d.broken) > faults {
+		if len(d.fieldErrors) > errorsBefore {
 			return // reporting every channel would let a request cause a larger response
 		}
 	}
 }
 
-func (a *apiHandler) usage(ctx context.Context, c *route.Call) (route.Reply, error) {
-	from, err := readDate(c.Query, "from")
+func (a *apiHandler) listUsage(ctx context.Context, call *route.Call) (route.Reply, error) {
+	from, err := readDate(call.Query, "from")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	to, err := readDate(c.Query, "to")
+	to, err := readDate(call.Query, "to")
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	limit, err := c.Limit()
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	page, err := c.Client.Usage(ctx, notifyq.UsageParams{
-		Tenant:  c.Query.Get("tenant"),
-		Channel: a.channel(c.Query.Get("channel")),
+	page, err := call.Client.Usage(ctx, notifyq.UsageParams{
+		Tenant:  call.Query.Get("tenant"),
+		Channel: a.normalizeChannel(call.Query.Get("channel")),
 		From:    from,
 		To:      to,
 		Limit:   limit,
-		Cursor:  c.Query.Get("cursor"),
+		Cursor:  call.Query.Get("cursor"),
 	})
 	if err != nil {
 		return route.Reply{}, err
@@ -451,7 +453,7 @@ func (a *apiHandler) tenantRoutes() []route.Route {
 			route.Text("cursor", "The nextCursor of the previous page"),
 		},
 		Successes: route.OK[api.Usage]("A page of usage"),
-		Serve:     a.usage,
+		Serve:     a.listUsage,
 	}, {
 		Op: huma.Operation{
 			OperationID: "list-tenants",
@@ -473,16 +475,16 @@ func (a *apiHandler) tenantRoutes() []route.Route {
 	}}
 }
 
-func listTenants(ctx context.Context, c *route.Call) (route.Reply, error) {
-	limit, err := c.Limit()
+func listTenants(ctx context.Context, call *route.Call) (route.Reply, error) {
+	limit, err := call.Limit()
 	if err != nil {
 		return route.Reply{}, invalidRequest("limit", "must be between 1 and 100")
 	}
 
-	page, next, err := c.Client.Tenants(ctx, notifyq.TenantParams{
-		Tenant: c.Query.Get("tenant"),
+	page, next, err := call.Client.Tenants(ctx, notifyq.TenantParams{
+		Tenant: call.Query.Get("tenant"),
 		Limit:  limit,
-		Cursor: c.Query.Get("cursor"),
+		Cursor: call.Query.Get("cursor"),
 	})
 	if err != nil {
 		return route.Reply{}, err
@@ -547,13 +549,13 @@ func (a *apiHandler) purgeRoutes() []route.Route {
 	}}
 }
 
-func (a *apiHandler) purgeTenant(ctx context.Context, c *route.Call) (route.Reply, error) {
-	reason, err := decodeReason(c)
+func (a *apiHandler) purgeTenant(ctx context.Context, call *route.Call) (route.Reply, error) {
+	reason, err := decodeReason(call)
 	if err != nil {
 		return route.Reply{}, err
 	}
 
-	p, err := c.Client.PurgeTenant(ctx, c.Request.PathValue("tenant"), c.Operation(reason))
+	p, err := call.Client.PurgeTenant(ctx, call.Request.PathValue("tenant"), call.Operation(reason))
 	if err != nil {
 		return route.Reply{}, err
 	}
@@ -562,8 +564,8 @@ func (a *apiHandler) purgeTenant(ctx context.Context, c *route.Call) (route.Repl
 	return route.Reply{Status: http.StatusAccepted, Body: encodePurge(p)}, nil
 }
 
-func getPurge(ctx context.Context, c *route.Call) (route.Reply, error) {
-	p, err := c.Client.GetPurge(ctx, c.Request.PathValue("tenant"))
+func getPurge(ctx context.Context, call *route.Call) (route.Reply, error) {
+	p, err := call.Client.GetPurge(ctx, call.Request.PathValue("tenant"))
 	if err != nil {
 		return route.Reply{}, err
 	}

@@ -31,12 +31,12 @@ func (a *apiHandler) timeoutError(ctx context.Context, healthCheck bool, err err
 
 // waitError explains why a request got no connection slot. The actor's quota is not the cause if the database has served
 // no request in the meantime and does not respond.
-func (a *apiHandler) waitError(ctx context.Context, served int64, healthCheck bool, err error) error {
+func (a *apiHandler) waitError(ctx context.Context, servedBefore int64, healthCheck bool, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return ctx.Err()
 	}
 
-	stalled := a.served.Load() == served
+	stalled := a.servedCount.Load() == servedBefore
 	if stalled && (healthCheck || !a.databaseResponds(ctx)) {
 		return cmp.Or(ctx.Err(), err)
 	}

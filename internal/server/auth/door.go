@@ -24,13 +24,13 @@ func (d *Door) Find(ctx context.Context, presented string) (Key, error) {
 		return key, nil
 	}
 
-	needed := len(d.Keys) > 0 || d.Public
-	if needed && presented == "" {
+	keyRequired := len(d.Keys) > 0 || d.Public
+	if keyRequired && presented == "" {
 		return Key{}, ErrUnknownKey
 	}
 
 	key, err := d.Stored.Find(ctx, presented)
-	if needed && errors.Is(err, ErrNoKeys) {
+	if keyRequired && errors.Is(err, ErrNoKeys) {
 		return Key{}, ErrUnknownKey
 	}
 	return key, err

@@ -41,11 +41,11 @@ const everyTenant = "*"
 
 // Key holds an API key's hash and permissions. The secret cannot be recovered from it, and it prints as its Name.
 type Key struct {
-	hash   [sha256.Size]byte
-	tenant string
-	scopes map[Scope]bool
-	name   string    // of a stored key
-	until  time.Time // zero if it never expires
+	hash      [sha256.Size]byte
+	tenant    string
+	scopes    map[Scope]bool
+	name      string    // of a stored key
+	expiresAt time.Time // zero if it never expires
 }
 
 // Anonymous is the caller's name on a server without keys.
@@ -98,7 +98,7 @@ func parseKey(text string) (Key, error) {
 	}
 
 	tenant := parts[1]
-	if rule := wrongTenant(tenant); rule != "" {
+	if rule := brokenTenantRule(tenant); rule != "" {
 		return Key{}, errors.New("must have a tenant " + rule)
 	}
 
@@ -113,8 +113,8 @@ func parseKey(text string) (Key, error) {
 	return Key{hash: sha256.Sum256([]byte(secret)), tenant: tenant, scopes: scopes}, nil
 }
 
-// wrongTenant returns the rule that a tenant name violates, or "".
-func wrongTenant(tenant string) string {
+// brokenTenantRule returns the rule that a tenant name violates, or "".
+func brokenTenantRule(tenant string) string {
 	switch {
 	case len(tenant) > notifyq.MaxTenantBytes:
 		return fmt.Sprintf("of at most %d bytes", notifyq.MaxTenantBytes)

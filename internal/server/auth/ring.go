@@ -29,9 +29,9 @@ const (
 	retryPause = 100 * time.Millisecond
 	// refreshTimeout bounds a refresh.
 	refreshTimeout = 3 * time.Second
-	// heldFor is how long cached keys stay valid while the database is unavailable, so that replica reads continue. It
+	// maxStaleAge is how long cached keys stay valid while the database is unavailable, so that replica reads continue. It
 	// is bounded because a key may be revoked while only this process is disconnected.
-	heldFor = time.Hour
+	maxStaleAge = time.Hour
 )
 
 // Known is the result of reading the stored keys.
@@ -44,14 +44,14 @@ type Known struct {
 type Ring struct {
 	read func(ctx context.Context) (Known, error)
 
-	mu         sync.Mutex
-	known      *Known        // nil before the first successful refresh
-	seen       time.Time     // start of the last successful refresh
-	began      time.Time     // start of the last refresh
-	failed     error         // error of the last completed refresh
-	failedAt   time.Time     // when it ended
-	ended      int           // number of completed refreshes
-	refreshing chan struct{} // closed when the running refresh ends; nil if there is none
+	mu             sync.Mutex
+	known          *Known        // nil before the first successful refresh
+	loadedAt       time.Time     // start of the last successful refresh
+	startedAt      time.Time     // start of the last refresh
+	lastErr        error         // error of the last completed refresh
+	finishedAt     time.Time     // when it ended
+	refreshesEnded int           // number of completed refreshes
+	refreshing     chan struct{} // closed when the running refresh ends; nil if there is none
 }
 
 // NewRing returns a Ring that calls read in a new goroutine for each refresh.
@@ -66,7 +66,7 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 		return Key{}, ErrNoKeys
 	}
 
-	earlier := r.refreshesStarted()
+	refreshesBefore := r.refreshesStarted()
 
 	// Cached keys stay usable while refreshes fail, so err matters only if the key is not among them.
 	known, err := r.load(ctx, waitAfter)
@@ -84,10 +84,10 @@ func (r *Ring) Find(ctx context.Context, presented string) (Key, error) {
 
 	// The failed read may be older than this request, so wait for a new one.
 	if err != nil && known.inconclusive(presented) {
-		r.awaitAfter(ctx, earlier)
+		r.awaitRefreshAfter(ctx, refreshesBefore)
 
 		r.mu.Lock()
-		known, err = r.cached(0)
+		known, err = r.cachedKeys(0)
 		r.mu.Unlock()
 
 		if key, ok := known.find(presented); ok {
@@ -113,7 +113,7 @@ func (r *Ring) Reload(ctx context.Context) {
 	if r == nil {
 		return
 	}
-	r.awaitAfter(ctx, r.refreshesStarted())
+	r.awaitRefreshAfter(ctx, r.refreshesStarted())
 }
 
 // refreshesStarted returns the number of refreshes that have started.
@@ -121,24 +121,25 @@ func (r *Ring) refreshesStarted() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.refreshing != nil {
-		return r.ended + 1
+		return r.refreshesEnded + 1
 	}
-	return r.ended
+	return r.refreshesEnded
 }
 
-// awaitAfter waits until more than n refreshes have ended, and starts one if necessary.
-func (r *Ring) awaitAfter(ctx context.Context, n int) {
+// awaitRefreshAfter waits until more than n refreshes have ended, and starts one if necessary.
+func (r *Ring) awaitRefreshAfter(ctx context.Context, n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	for r.ended <= n && ctx.Err() == nil {
+	for r.refreshesEnded <= n && ctx.Err() == nil {
+		// Start a refresh unless one is running. After a failure, keep retryPause between the starts.
 		var paused <-chan time.Time
 		if r.refreshing == nil {
-			pause := retryPause - time.Since(r.began)
-			if r.failed != nil && pause > 0 {
+			pause := retryPause - time.Since(r.startedAt)
+			if r.lastErr != nil && pause > 0 {
 				paused = time.After(pause)
 			} else {
-				r.refresh() //nolint:contextcheck // shared with other callers
+				r.startRefresh() //nolint:contextcheck // shared with other callers
 			}
 		}
 
@@ -161,7 +162,7 @@ func (k *Known) find(presented string) (Key, bool) {
 	}
 
 	key, found := Find(k.Keys, presented)
-	expired := !key.until.IsZero() && !time.Now().Before(key.until)
+	expired := !key.expiresAt.IsZero() && !time.Now().Before(key.expiresAt)
 	if !found || expired {
 		return Key{}, false
 	}
@@ -173,18 +174,18 @@ func (k *Known) inconclusive(presented string) bool {
 	return k == nil || (k.Ever && presented != "")
 }
 
-// load returns keys that are no older than maxAge. If the refresh fails, it returns the error and, for up to heldFor, the
+// load returns keys that are no older than maxAge. If the refresh fails, it returns the error and, for up to maxStaleAge, the
 // cached keys. Callers do not wait while refreshes are failing and cached keys exist.
 func (r *Ring) load(ctx context.Context, maxAge time.Duration) (*Known, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	due := r.age() >= min(maxAge, renewAfter)
-	if due && r.refreshing == nil && time.Since(r.began) >= refreshPause {
-		r.refresh() //nolint:contextcheck // shared with other callers
+	if due && r.refreshing == nil && time.Since(r.startedAt) >= refreshPause {
+		r.startRefresh() //nolint:contextcheck // shared with other callers
 	}
 
-	failing := r.failed != nil && time.Since(r.failedAt) < waitAfter
+	failing := r.lastErr != nil && time.Since(r.finishedAt) < waitAfter
 	mustWait := r.age() >= maxAge && (r.known == nil || !failing)
 	if r.refreshing != nil && mustWait {
 		refreshing := r.refreshing
@@ -196,18 +197,18 @@ func (r *Ring) load(ctx context.Context, maxAge time.Duration) (*Known, error) {
 		r.mu.Lock()
 	}
 
-	return r.cached(maxAge)
+	return r.cachedKeys(maxAge)
 }
 
-// cached is like load, but starts no refresh. The caller must hold the lock.
-func (r *Ring) cached(maxAge time.Duration) (*Known, error) {
+// cachedKeys is like load, but starts no refresh. The caller must hold the lock.
+func (r *Ring) cachedKeys(maxAge time.Duration) (*Known, error) {
 	switch {
 	case r.age() < maxAge:
 		return r.known, nil
-	case r.age() < heldFor:
-		return r.known, r.failed
-	case r.failed != nil:
-		return nil, r.failed
+	case r.age() < maxStaleAge:
+		return r.known, r.lastErr
+	case r.lastErr != nil:
+		return nil, r.lastErr
 	default: // ctx ended before the refresh
 		return nil, context.Canceled
 	}
@@ -216,15 +217,15 @@ func (r *Ring) cached(maxAge time.Duration) (*Known, error) {
 // age returns the age of the cached keys.
 func (r *Ring) age() time.Duration {
 	if r.known == nil {
-		return heldFor
+		return maxStaleAge
 	}
-	return time.Since(r.seen)
+	return time.Since(r.loadedAt)
 }
 
-func (r *Ring) refresh() {
+func (r *Ring) startRefresh() {
 	began := time.Now()
 	done := make(chan struct{})
-	r.began = began
+	r.startedAt = began
 	r.refreshing = done
 
 	go func() {
@@ -236,15 +237,15 @@ func (r *Ring) refresh() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 
-		r.failed = err
-		r.failedAt = time.Now()
+		r.lastErr = err
+		r.finishedAt = time.Now()
 		if err == nil {
 			r.known = &known
-			r.seen = began
+			r.loadedAt = began
 		}
 
 		r.refreshing = nil
-		r.ended++
+		r.refreshesEnded++
 		close(done)
 	}()
 }

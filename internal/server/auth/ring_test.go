@@ -135,7 +135,7 @@ func TestCachedKeysWorkForAnHourWithoutTheDatabase(t *testing.T) {
 
 		d.respondWith(errDown, time.Minute) // hangs before it fails
 		began, slowest := time.Now(), time.Duration(0)
-		for time.Since(began) < heldFor-time.Minute {
+		for time.Since(began) < maxStaleAge-time.Minute {
 			asked := time.Now()
 			_, err = r.Find(t.Context(), "ann")
 			require.NoError(t, err)

@@ -9,7 +9,7 @@ import (
 // Stored builds a key from a database row, valid until the given time. Unknown scopes grant nothing, and nor does
 // ScopeTenants in a tenant's key.
 func Stored(name, tenant string, scopes []string, hash []byte, until time.Time) Key {
-	k := Key{name: name, tenant: tenant, scopes: make(map[Scope]bool, len(scopes)), until: until}
+	k := Key{name: name, tenant: tenant, scopes: make(map[Scope]bool, len(scopes)), expiresAt: until}
 	copy(k.hash[:], hash)
 	for _, scope := range scopes {
 		k.scopes[Scope(scope)] = Scope(scope) != ScopeTenants || k.WholeSystem()
@@ -19,7 +19,7 @@ func Stored(name, tenant string, scopes []string, hash []byte, until time.Time) 
 
 // CheckTenant validates a key's tenant.
 func CheckTenant(tenant string) error {
-	if rule := wrongTenant(tenant); rule != "" {
+	if rule := brokenTenantRule(tenant); rule != "" {
 		return errors.New("must be a name " + rule)
 	}
 	return nil

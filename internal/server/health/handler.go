@@ -11,11 +11,11 @@ import (
 func (c *Checker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/livez":
-		write(w, http.StatusOK, map[string]string{"status": "ok"})
+		writeJSON(w, http.StatusOK, map[string]string{"status": "ok"})
 	case "/readyz":
-		c.ready(w, r)
+		c.serveReadiness(w, r)
 	case "/health":
-		c.health(w, r)
+		c.serveHealth(w, r)
 	default:
 		httpserver.NotFound(w, r)
 	}
@@ -33,8 +33,8 @@ type readiness struct {
 	Note   string `json:"note,omitempty"`
 }
 
-func (c *Checker) ready(w http.ResponseWriter, r *http.Request) {
-	s := c.state(r.Context())
+func (c *Checker) serveReadiness(w http.ResponseWriter, r *http.Request) {
+	s := c.runChecks(r.Context())
 	body := readiness{
 		Status:   "ready",
 		Failing:  []string{},
@@ -47,11 +47,11 @@ func (c *Checker) ready(w http.ResponseWriter, r *http.Request) {
 		body.Status = "unready"
 		body.Failing = s.failing
 		w.Header().Set("Retry-After", "1")
-		write(w, http.StatusServiceUnavailable, body)
+		writeJSON(w, http.StatusServiceUnavailable, body)
 		return
 	}
 
-	write(w, http.StatusOK, body)
+	writeJSON(w, http.StatusOK, body)
 }
 
 // report is the body of /health.
@@ -66,22 +66,22 @@ type component struct {
 	Status string `json:"status"` // up or down
 }
 
-func (c *Checker) health(w http.ResponseWriter, r *http.Request) {
+func (c *Checker) serveHealth(w http.ResponseWriter, r *http.Request) {
 	none := map[string]component{}
 
 	database, _ := c.primary.get(r.Context())
 	if !database.up {
 		down := map[string]component{"database": {Status: "down"}}
 		w.Header().Set("Retry-After", "1")
-		write(w, http.StatusServiceUnavailable, report{Status: "error", Info: none, Error: down, Details: down})
+		writeJSON(w, http.StatusServiceUnavailable, report{Status: "error", Info: none, Error: down, Details: down})
 		return
 	}
 
 	up := map[string]component{"database": {Status: "up"}}
-	write(w, http.StatusOK, report{Status: "ok", Info: up, Error: none, Details: up})
+	writeJSON(w, http.StatusOK, report{Status: "ok", Info: up, Error: none, Details: up})
 }
 
-func write(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) {
 	text, _ := json.Marshal(body) // encoding strings cannot fail
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")

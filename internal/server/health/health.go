@@ -69,9 +69,9 @@ type Checker struct {
 	primary  cachedCheck
 	replica  *cachedCheck // nil without a replica
 
-	mu      sync.Mutex
-	failing string // failing checks as last logged
-	known   bool
+	mu            sync.Mutex
+	loggedFailing string // failing checks as last logged
+	hasLogged     bool
 }
 
 // New returns a Checker without querying the database.
@@ -115,14 +115,16 @@ func (s *state) impair(check, reason string) {
 
 func (s *state) reason() string { return strings.Join(s.reasons, "; ") }
 
-// state runs the checks and logs any change.
-func (c *Checker) state(ctx context.Context) state {
-	database, replica, completed := c.servers(ctx)
+// runChecks runs the checks and logs any change.
+func (c *Checker) runChecks(ctx context.Context) state {
+	database, replica, completed := c.checkServers(ctx)
 
-	var s state
-	fail := s.fail
-	if replica.ready { // stay in the load balancer, because reads still work
-		fail = s.impair
+	var result state
+	fail := result.fail
+
+	// With a working replica, the process can still serve reads, so it stays in the load balancer.
+	if replica.ready {
+		fail = result.impair
 	}
 
 	switch {
@@ -130,27 +132,27 @@ func (c *Checker) state(ctx context.Context) state {
 		fail(CheckDatabase, database.reason)
 	case !database.ready:
 		fail(CheckSchema, database.reason)
-		s.schemaErr = database.schemaErr
+		result.schemaErr = database.schemaErr
 	}
 
 	if c.replica != nil && !replica.ready {
-		s.impair(CheckReplica, "replica: "+replica.reason)
+		result.impair(CheckReplica, "replica: "+replica.reason)
 	}
 	if c.cfg.Beating != nil && !c.cfg.Beating() {
-		s.fail(CheckLoops, "the worker has not polled for jobs recently")
+		result.fail(CheckLoops, "the worker has not polled for jobs recently")
 	}
 	if c.draining.Load() {
-		s.fail(CheckDraining, "the process is shutting down")
+		result.fail(CheckDraining, "the process is shutting down")
 	}
 	if completed {
-		c.logChange(s)
+		c.logChange(result)
 	}
 
-	return s
+	return result
 }
 
-// servers checks both servers concurrently, so that their timeouts do not add up.
-func (c *Checker) servers(ctx context.Context) (database, replica checkResult, completed bool) {
+// checkServers checks both servers concurrently, so that their timeouts do not add up.
+func (c *Checker) checkServers(ctx context.Context) (database, replica checkResult, completed bool) {
 	var wg sync.WaitGroup
 	if c.replica != nil {
 		wg.Go(func() { replica, _ = c.replica.get(ctx) })
@@ -162,32 +164,32 @@ func (c *Checker) servers(ctx context.Context) (database, replica checkResult, c
 }
 
 // logChange logs a readiness change, except during shutdown, which the worker logs in more detail.
-func (c *Checker) logChange(s state) {
+func (c *Checker) logChange(result state) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	current := strings.Join(slices.Concat(s.failing, s.impaired), ",")
-	starting := !c.known && current == CheckLoops // expected before the worker's first poll
-	unchanged := c.known && current == c.failing
+	current := strings.Join(slices.Concat(result.failing, result.impaired), ",")
+	starting := !c.hasLogged && current == CheckLoops // expected before the worker's first poll
+	unchanged := c.hasLogged && current == c.loggedFailing
 	if c.draining.Load() || starting || unchanged {
 		return
 	}
 
-	c.known = true
-	c.failing = current
+	c.hasLogged = true
+	c.loggedFailing = current
 
-	attrs := []any{"failing", s.failing, "reason", s.reason()}
-	if len(s.impaired) > 0 {
-		attrs = append(attrs, "impaired", s.impaired)
+	attrs := []any{"failing", result.failing, "reason", result.reason()}
+	if len(result.impaired) > 0 {
+		attrs = append(attrs, "impaired", result.impaired)
 	}
 
 	switch {
 	case current == "":
 		c.cfg.Logger.Info("health.ready")
-	case len(s.failing) == 0:
-		c.cfg.Logger.Warn("health.ready", "impaired", s.impaired, "reason", s.reason())
-	case s.schemaErr != nil && slices.Contains(s.failing, CheckSchema) && c.cfg.MigrateCommand != "":
-		c.cfg.Logger.Error("health.not_ready", append(attrs, "run", s.schemaErr.Command(c.cfg.MigrateCommand))...)
+	case len(result.failing) == 0:
+		c.cfg.Logger.Warn("health.ready", "impaired", result.impaired, "reason", result.reason())
+	case result.schemaErr != nil && slices.Contains(result.failing, CheckSchema) && c.cfg.MigrateCommand != "":
+		c.cfg.Logger.Error("health.not_ready", append(attrs, "run", result.schemaErr.Command(c.cfg.MigrateCommand))...)
 	default:
 		c.cfg.Logger.Error("health.not_ready", attrs...)
 	}
@@ -198,7 +200,7 @@ func (c *Checker) AwaitReady(ctx context.Context) bool {
 	ticker := time.NewTicker(10 * time.Millisecond) // cheap, because the database check is cached
 	defer ticker.Stop()
 
-	for len(c.state(ctx).failing) > 0 {
+	for len(c.runChecks(ctx).failing) > 0 {
 		select {
 		case <-ctx.Done():
 			return false
@@ -218,7 +220,7 @@ func (c *Checker) Watch(ctx context.Context) {
 	defer ticker.Stop()
 
 	for {
-		c.state(ctx)
+		c.runChecks(ctx)
 		select {
 		case <-ctx.Done():
 			return

@@ -49,7 +49,7 @@ func TestOutageIsReportedAndSurvived(t *testing.T) {
 	db := server.New(t)
 	var logs bytes.Buffer
 	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, `{"status":"ready","failing":[]}`, body)
@@ -83,13 +83,13 @@ func TestConnectionsToAStandbyAreClosed(t *testing.T) {
 	t.Parallel()
 	db := &fake{standby: true}
 	c := New(Config{Database: Server{Pool: db}})
-	require.Equal(t, []string{CheckDatabase}, c.state(t.Context()).failing)
+	require.Equal(t, []string{CheckDatabase}, c.runChecks(t.Context()).failing)
 	require.EqualValues(t, 1, db.resets.Load())
 	down := &fake{err: errors.New("canary")}
-	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: down}}).state(t.Context()).failing)
+	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: down}}).runChecks(t.Context()).failing)
 	require.Zero(t, down.resets.Load(), "a pool drops broken ones by itself")
 	readOnly := &fake{readOnly: true}
-	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: readOnly}}).state(t.Context()).failing)
+	require.Equal(t, []string{CheckDatabase}, New(Config{Database: Server{Pool: readOnly}}).runChecks(t.Context()).failing)
 	require.Zero(t, readOnly.resets.Load(), "they can be read on")
 }
 
@@ -112,7 +112,7 @@ func TestNotReadyUntilSchemaExists(t *testing.T) {
 	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
 	c.forget()
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 }
 
 // Running the migrations again would not help.
@@ -147,10 +147,10 @@ func TestLoopsAndDraining(t *testing.T) {
 	c := New(Config{
 		Database: Server{Pool: db.Pool}, Schema: db.Schema, Beating: beating.Load, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
 	})
-	require.Equal(t, []string{CheckLoops}, c.state(t.Context()).failing)
+	require.Equal(t, []string{CheckLoops}, c.runChecks(t.Context()).failing)
 	require.Empty(t, logs.String(), "a worker that starts")
 	beating.Store(true)
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 	beating.Store(false)
 	_, body := get(c, "/readyz")
 	require.Equal(t, `{"status":"unready","failing":["loops"],"reason":"the worker has not polled for jobs recently"}`, body)
@@ -249,10 +249,10 @@ func TestCancelledProbeDoesNotCancelSharedQuery(t *testing.T) {
 		c := New(Config{Database: Server{Pool: db}})
 		ctx, cancel := context.WithCancel(t.Context())
 		left := make(chan []string)
-		go func() { left <- c.state(ctx).failing }()
+		go func() { left <- c.runChecks(ctx).failing }()
 		<-db.arrived
 		stays := make(chan []string)
-		go func() { stays <- c.state(t.Context()).failing }()
+		go func() { stays <- c.runChecks(t.Context()).failing }()
 		synctest.Wait()
 		cancel()
 		require.Equal(t, []string{CheckDatabase}, <-left)

@@ -67,7 +67,7 @@ type server struct {
 	schema    string
 	isReplica bool // it needs no writes
 
-	readOnly         bool
+	wasReadOnly      bool
 	schemaValidUntil time.Time
 }
 
@@ -76,7 +76,7 @@ type server struct {
 const stateSQL = `select pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('default_transaction_read_only')::bool`
 
 func (s *server) check() checkResult {
-	db, standby, readOnly, err := s.state()
+	db, standby, readOnly, err := s.queryState()
 	if err != nil {
 		s.schemaValidUntil = time.Time{}
 		return checkResult{reason: store.Describe(err)}
@@ -92,21 +92,21 @@ func (s *server) check() checkResult {
 		s.resetPools(s.Own, s.Pool)
 		return checkResult{reason: "the server is a standby and cannot accept writes"}
 	case readOnly:
-		s.readOnly = true
+		s.wasReadOnly = true
 		s.resetPools(s.Own) // a role or database setting persists until the session ends
 		return checkResult{reason: "the database is read-only: default_transaction_read_only is on"}
-	case s.readOnly:
+	case s.wasReadOnly:
 		// The database is writable again, but the pool's sessions may still be read-only.
-		s.readOnly = false
+		s.wasReadOnly = false
 		s.resetPools(s.Pool)
 	}
 
 	return s.checkSchema(db)
 }
 
-// state queries the dedicated connection, and retries once in case the server closed it while idle. It then tries the
+// queryState queries the dedicated connection, and retries once in case the server closed it while idle. It then tries the
 // request pool, which may still work if the server is full or the dedicated connection's host is gone.
-func (s *server) state() (db Database, standby, readOnly bool, err error) {
+func (s *server) queryState() (db Database, standby, readOnly bool, err error) {
 	query := func(db Database) error {
 		ctx, cancel := context.WithTimeout(context.Background(), unavailableAfter)
 		defer cancel()

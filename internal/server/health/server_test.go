@@ -72,7 +72,7 @@ func TestReadOnlyDatabaseIsNotReadyUntilWritable(t *testing.T) {
 	db := server.New(t)
 	asked := ownServer(t, db.Pool)
 	c := New(Config{Database: asked, Schema: db.Schema})
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 	alter := func(sql string) {
 		t.Helper()
 		err := pgx.BeginTxFunc(t.Context(), db.Pool, pgx.TxOptions{AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
@@ -93,7 +93,7 @@ func TestReadOnlyDatabaseIsNotReadyUntilWritable(t *testing.T) {
 
 	alter(`alter database postgres reset default_transaction_read_only`) // leaves a read-only session in the pool
 	c.forget()
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 	var readOnly bool
 	require.NoError(t, db.Pool.QueryRow(t.Context(), `select current_setting('default_transaction_read_only')::bool`).Scan(&readOnly))
 	require.False(t, readOnly)
@@ -135,9 +135,9 @@ func TestSuccessfulSchemaCheckIsCached(t *testing.T) {
 	db := dbtest.New(t)
 	asked := &counted{Database: db.Pool}
 	c := New(Config{Database: Server{Pool: asked}, Schema: db.Schema})
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 	before := asked.asked.Load()
 	c.forget()
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 	require.EqualValues(t, 1, asked.asked.Load()-before)
 }

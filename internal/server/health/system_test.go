@@ -20,7 +20,7 @@ func TestSystemStandbyIsNotReadyUntilPromoted(t *testing.T) {
 	db := server.New(t)
 	var logs bytes.Buffer
 	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
-	require.Empty(t, c.state(t.Context()).failing)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 
 	server.Demote(t)
 	db.Pool.Reset()

@@ -67,7 +67,7 @@ func ReadBodyStart(w http.ResponseWriter, r *http.Request, keep, limit int64, me
 		return nil, bodyTooLarge(limit)
 	}
 
-	body, err := read(http.MaxBytesReader(w, r.Body, limit), r.ContentLength, keep, memory)
+	body, err := readPrefix(http.MaxBytesReader(w, r.Body, limit), r.ContentLength, keep, memory)
 	if err != nil {
 		w.Header().Set("Connection", "close")
 		return nil, readError(err, limit)
@@ -108,13 +108,13 @@ func bodyTooLarge(limit int64) error {
 	}
 }
 
-// read returns the first keep bytes of r, and discards the rest. announced is the Content-Length.
-func read(r io.Reader, announced, keep int64, memory *quota.Part) ([]byte, error) {
+// readPrefix returns the first keep bytes of r, and discards the rest. announced is the Content-Length.
+func readPrefix(r io.Reader, contentLength, keep int64, memory *quota.Part) ([]byte, error) {
 	var body []byte
 	for int64(len(body)) <= keep {
 		if len(body) == cap(body) {
 			current := int64(cap(body))
-			size := nextBufferSize(current, announced, keep)
+			size := nextBufferSize(current, contentLength, keep)
 			if err := memory.Take(size - current); err != nil {
 				return nil, err
 			}
@@ -138,12 +138,15 @@ func read(r io.Reader, announced, keep int64, memory *quota.Part) ([]byte, error
 }
 
 // nextBufferSize doubles a buffer up to the expected length, plus one byte to detect the end.
-func nextBufferSize(current, announced, keep int64) int64 {
+func nextBufferSize(current, contentLength, keep int64) int64 {
 	const minSize = 4 << 10
 
 	expected := keep
-	if announced >= current { // a chunked body announces nothing, and middleware may have decompressed the body
-		expected = min(announced, keep)
+
+	// Use Content-Length only while it is plausible. A chunked body has none, and middleware may have decompressed the
+	// body.
+	if contentLength >= current {
+		expected = min(contentLength, keep)
 	}
 
 	size := max(2*current, minSize)

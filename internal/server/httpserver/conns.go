@@ -19,7 +19,7 @@ const sendBuffer = 64 << 10
 // listener returns connections that time out when the client stops reading.
 type listener struct {
 	net.Listener
-	stall time.Duration
+	stallTimeout time.Duration
 }
 
 func (l listener) Accept() (net.Conn, error) {
@@ -31,13 +31,13 @@ func (l listener) Accept() (net.Conn, error) {
 	if tcp, ok := c.(*net.TCPConn); ok {
 		_ = tcp.SetWriteBuffer(sendBuffer) // on failure, the default applies
 	}
-	return &conn{Conn: c, stall: l.stall}, nil
+	return &conn{Conn: c, stallTimeout: l.stallTimeout}, nil
 }
 
 // conn fails a write that makes no progress for stall, or that reaches the server's deadline.
 type conn struct {
 	net.Conn
-	stall time.Duration
+	stallTimeout time.Duration
 
 	mu       sync.Mutex
 	deadline time.Time // the server's
@@ -85,7 +85,7 @@ func (c *conn) extendDeadline() (last bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	until := time.Now().Add(c.stall)
+	until := time.Now().Add(c.stallTimeout)
 	last = !c.deadline.IsZero() && c.deadline.Before(until)
 	if last {
 		until = c.deadline
@@ -101,20 +101,20 @@ type connLimiter struct {
 	logger   *slog.Logger // nil is silent
 
 	mu       sync.Mutex
-	all      map[net.Conn]*list.Element // nil while serving a request
+	conns    map[net.Conn]*list.Element // nil while serving a request
 	waiting  list.List                  // of net.Conn, longest idle first
 	loggedAt time.Time                  // when an eviction was last logged
 }
 
 func newConnLimiter(maxConns int, logger *slog.Logger) *connLimiter {
-	return &connLimiter{maxConns: maxConns, logger: logger, all: make(map[net.Conn]*list.Element)}
+	return &connLimiter{maxConns: maxConns, logger: logger, conns: make(map[net.Conn]*list.Element)}
 }
 
 // nearlyFull reports whether more than three quarters of the limit is in use.
 func (c *connLimiter) nearlyFull() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return 4*len(c.all) > 3*c.maxConns
+	return 4*len(c.conns) > 3*c.maxConns
 }
 
 // setState is for http.Server.ConnState.
@@ -122,7 +122,7 @@ func (c *connLimiter) setState(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	waited, known := c.all[conn]
+	waited, known := c.conns[conn]
 	if !known && state != http.StateNew {
 		return // already evicted
 	}
@@ -133,12 +133,12 @@ func (c *connLimiter) setState(conn net.Conn, state http.ConnState) {
 
 	switch state {
 	case http.StateNew, http.StateIdle:
-		c.all[conn] = c.waiting.PushBack(conn)
+		c.conns[conn] = c.waiting.PushBack(conn)
 		c.makeRoom()
 	case http.StateActive:
-		c.all[conn] = nil
+		c.conns[conn] = nil
 	default:
-		delete(c.all, conn)
+		delete(c.conns, conn)
 	}
 }
 
@@ -174,9 +174,9 @@ func withKeepAliveLimit(next http.Handler) http.Handler {
 }
 
 func (c *connLimiter) makeRoom() {
-	for len(c.all) > c.maxConns && c.waiting.Len() > 0 {
+	for len(c.conns) > c.maxConns && c.waiting.Len() > 0 {
 		longest := c.waiting.Remove(c.waiting.Front()).(net.Conn)
-		delete(c.all, longest)
+		delete(c.conns, longest)
 		_ = longest.Close() // the server notices by itself
 
 		if c.logger != nil && time.Since(c.loggedAt) > time.Minute {

@@ -66,7 +66,7 @@ func (s *slowConn) Write(b []byte) (int, error) {
 
 func TestSlowClientGetsTheWholeResponse(t *testing.T) {
 	t.Parallel()
-	c := &conn{Conn: &slowConn{room: 1005}, stall: time.Hour}
+	c := &conn{Conn: &slowConn{room: 1005}, stallTimeout: time.Hour}
 	n, err := c.Write(make([]byte, 1000))
 	require.NoError(t, err)
 	require.Equal(t, 1000, n)
@@ -74,7 +74,7 @@ func TestSlowClientGetsTheWholeResponse(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 	require.Equal(t, 5, n, "until it takes nothing")
 
-	c = &conn{Conn: &slowConn{room: 1000}, stall: time.Hour}
+	c = &conn{Conn: &slowConn{room: 1000}, stallTimeout: time.Hour}
 	require.NoError(t, c.SetWriteDeadline(time.Now().Add(time.Minute)))
 	n, err = c.Write(make([]byte, 1000))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the server's own deadline holds")

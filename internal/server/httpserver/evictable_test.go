@@ -19,7 +19,7 @@ func TestConnectionIsEvictableOnlyWhileItsBodyIsRead(t *testing.T) {
 			done()
 		}
 		c.setState(second, http.StateNew)
-		_, kept := c.all[first]
+		_, kept := c.conns[first]
 		require.Equal(t, finished, kept)
 	}
 }

@@ -14,8 +14,8 @@ import (
 // StatusClientGone is logged when the client disconnects before the response. It is never sent.
 const StatusClientGone = 499
 
-// entry collects a request's details for its log line.
-type entry struct {
+// logEntry collects a request's details for its log line.
+type logEntry struct {
 	route string // the matched pattern, if any
 	code  string // of the problem
 	cause string
@@ -23,8 +23,8 @@ type entry struct {
 
 type entryKey struct{}
 
-func entryOf(ctx context.Context) *entry {
-	e, _ := ctx.Value(entryKey{}).(*entry)
+func entryOf(ctx context.Context) *logEntry {
+	e, _ := ctx.Value(entryKey{}).(*logEntry)
 	return e
 }
 
@@ -35,8 +35,8 @@ func Explain(ctx context.Context, cause string) {
 	}
 }
 
-// routed notes which pattern serves a request.
-func routed(ctx context.Context, pattern string) {
+// noteRoute notes which pattern serves a request.
+func noteRoute(ctx context.Context, pattern string) {
 	if e := entryOf(ctx); e != nil {
 		e.route = pattern
 	}
@@ -46,25 +46,25 @@ func routed(ctx context.Context, pattern string) {
 // separately.
 func withLogLine(logger *slog.Logger, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		l := line{logger: logger, begun: time.Now(), recorder: Recorder{ResponseWriter: w}}
+		l := logLine{logger: logger, startedAt: time.Now(), recorder: Recorder{ResponseWriter: w}}
 		defer l.write(r)
 
-		ctx := context.WithValue(r.Context(), entryKey{}, &l.entry)
+		ctx := context.WithValue(r.Context(), entryKey{}, &l.logEntry)
 		next.ServeHTTP(&l.recorder, r.WithContext(ctx))
 		l.returned = true
 	})
 }
 
-// line is a request's pending log line.
-type line struct {
-	entry
-	logger   *slog.Logger
-	begun    time.Time
-	recorder Recorder
-	returned bool // the handler returned without panicking
+// logLine is a request's pending log line.
+type logLine struct {
+	logEntry
+	logger    *slog.Logger
+	startedAt time.Time
+	recorder  Recorder
+	returned  bool // the handler returned without panicking
 }
 
-func (l *line) status() int {
+func (l *logLine) status() int {
 	switch {
 	case !l.returned:
 		return http.StatusInternalServerError // aborted, regardless of any status already sent
@@ -75,7 +75,7 @@ func (l *line) status() int {
 	}
 }
 
-func (l *line) write(r *http.Request) {
+func (l *logLine) write(r *http.Request) {
 	status := l.status()
 	expected := status < http.StatusBadRequest || status == http.StatusServiceUnavailable
 	if expected && isProbe(r) {
@@ -90,7 +90,7 @@ func (l *line) write(r *http.Request) {
 		slog.String("method", loggedMethod(r.Method)),
 		slog.String("path", loggedPath(l.route, r.URL.EscapedPath())),
 		slog.Int("status", status),
-		slog.Int64("durationMs", time.Since(l.begun).Milliseconds()),
+		slog.Int64("durationMs", time.Since(l.startedAt).Milliseconds()),
 	}
 
 	if l.code != "" {

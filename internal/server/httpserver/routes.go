@@ -8,22 +8,25 @@ import (
 	"sync/atomic"
 )
 
-// match returns the pattern that serves r, or "". An unclean path never matches, because the mux's redirect would make
+// matchPattern returns the pattern that serves r, or "". An unclean path never matches, because the mux's redirect would make
 // the client send its body twice.
-func match(mux *http.ServeMux, r *http.Request) string {
-	if !clean(r) {
+func matchPattern(mux *http.ServeMux, r *http.Request) string {
+	if !hasCleanPath(r) {
 		return ""
 	}
 	_, pattern := mux.Handler(r)
 	return pattern
 }
 
-// clean allows a trailing slash, which matches only patterns that end in a slash or a trailing wildcard.
-func clean(r *http.Request) bool {
+// hasCleanPath reports whether the path has no empty, "." or ".." segments. It allows a trailing slash, which matches only
+// patterns that end in a slash or a trailing wildcard.
+func hasCleanPath(r *http.Request) bool {
 	if segments := r.URL.Path + "/"; strings.Contains(segments, "/./") || strings.Contains(segments, "/../") {
 		return false
 	}
-	given := r.URL.EscapedPath() // as the mux does, because a group's name may contain slashes
+
+	// Use the escaped path, as the mux does, because a group's name may contain slashes.
+	given := r.URL.EscapedPath()
 	cleaned := path.Clean(given)
 	return cleaned == given || (cleaned != "/" && cleaned+"/" == given)
 }
@@ -31,13 +34,13 @@ func clean(r *http.Request) bool {
 // Routes serves mux's patterns. Other requests get problem details: 404, or 405 with Allow.
 func Routes(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		pattern := match(mux, r)
+		pattern := matchPattern(mux, r)
 		if pattern == "" {
 			serveUnmatched(mux, w, r)
 			return
 		}
 
-		routed(r.Context(), pattern)
+		noteRoute(r.Context(), pattern)
 		if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok {
 			route.Store(pattern)
 		}
@@ -48,7 +51,7 @@ func Routes(mux *http.ServeMux) http.Handler {
 // serveUnmatched lets the mux choose between 404 and 405, and sends that status as a problem.
 func serveUnmatched(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	refusal := statusOnly{header: http.Header{}, status: http.StatusOK}
-	if clean(r) {
+	if hasCleanPath(r) {
 		mux.ServeHTTP(&refusal, r)
 	}
 
@@ -87,7 +90,7 @@ func LabelDisabled(patterns []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		next.ServeHTTP(w, r)
 		if route, ok := r.Context().Value(routeKey{}).(*atomic.Value); ok && route.Load() == nil {
-			route.Store(match(all, r))
+			route.Store(matchPattern(all, r))
 		}
 	})
 }

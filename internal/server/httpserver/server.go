@@ -104,8 +104,8 @@ func Run(ctx context.Context, h http.Handler, cfg Config) error {
 	baseCtx, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 
-	server := cfg.server(h, baseCtx)
-	ln := listener{Listener: cfg.Listener, stall: cmp.Or(cfg.StallTimeout, DefaultStallTimeout)}
+	server := cfg.newServer(h, baseCtx)
+	ln := listener{Listener: cfg.Listener, stallTimeout: cmp.Or(cfg.StallTimeout, DefaultStallTimeout)}
 
 	serveDone := make(chan error, 1)
 	go func() { serveDone <- server.Serve(ln) }()
@@ -138,7 +138,7 @@ func Run(ctx context.Context, h http.Handler, cfg Config) error {
 	return nil
 }
 
-func (c Config) server(h http.Handler, baseCtx context.Context) *http.Server {
+func (c Config) newServer(h http.Handler, baseCtx context.Context) *http.Server {
 	conns := newConnLimiter(cmp.Or(c.MaxConnections, DefaultMaxConnections), c.Logger)
 	return &http.Server{
 		Handler:                      h,

@@ -171,7 +171,7 @@ func TestSlowClientsAreDisconnected(t *testing.T) {
 // Google Cloud's load balancers keep idle connections for a fixed 600 s. AWS defaults to 60 s.
 func TestIdleTimeoutExceedsThatOfLoadBalancers(t *testing.T) {
 	t.Parallel()
-	require.Greater(t, Config{}.server(http.NotFoundHandler(), t.Context()).IdleTimeout, 600*time.Second)
+	require.Greater(t, Config{}.newServer(http.NotFoundHandler(), t.Context()).IdleTimeout, 600*time.Second)
 }
 
 func TestThousandIdleConnectionsDoNotBlockRequests(t *testing.T) {

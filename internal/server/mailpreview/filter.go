@@ -19,13 +19,13 @@ const (
 )
 
 var (
-	elements = strings.Fields(`a abbr address article aside b bdi bdo big blockquote body br button caption center cite code col
+	allowedElements = strings.Fields(`a abbr address article aside b bdi bdo big blockquote body br button caption center cite code col
 		colgroup dd del details div dl dt em figcaption figure font footer h1 h2 h3 h4 h5 h6 header hr html i img ins kbd label li main
 		mark nav ol p pre q s section small span strike strong style sub summary sup table tbody td tfoot th thead time tr tt u ul wbr`)
-	attributes = strings.Fields(`align alt aria-hidden aria-label bgcolor border cellpadding cellspacing class color colspan dir face
+	allowedAttributes = strings.Fields(`align alt aria-hidden aria-label bgcolor border cellpadding cellspacing class color colspan dir face
 		height hidden id lang nowrap role rowspan size span start style title valign width`)
-	// invisible elements contain text that mail clients do not display.
-	invisible = strings.Fields(`iframe noembed noframes noscript script title`)
+	// invisibleElements elements contain text that mail clients do not display.
+	invisibleElements = strings.Fields(`iframe noembed noframes noscript script title`)
 
 	embeddedURL = regexp.MustCompile(`(?i)^\s*(?:cid:|data:image/)`)
 	webURL      = regexp.MustCompile(`(?i)^https?://`)
@@ -35,9 +35,9 @@ var (
 	cssEscaper = strings.NewReplacer("<!--", "", "<", `\3c `)
 )
 
-// filter keeps only presentational markup. The sandbox and the policy alone would still allow link navigation and
+// filterHTML keeps only presentational markup. The sandbox and the policy alone would still allow link navigation and
 // connection hints such as <link rel=preconnect>.
-func filter(body string) string {
+func filterHTML(body string) string {
 	var out strings.Builder
 	var opened string // the element that the previous token opened
 
@@ -50,15 +50,15 @@ func filter(body string) string {
 		case html.TextToken:
 			if parent == "style" {
 				out.WriteString(cssEscaper.Replace(token.Data))
-			} else if !slices.Contains(invisible, parent) {
+			} else if !slices.Contains(invisibleElements, parent) {
 				out.WriteString(token.String())
 			}
 		case html.StartTagToken, html.SelfClosingTagToken:
 			opened = token.Data
 			fallthrough
 		case html.EndTagToken:
-			if slices.Contains(elements, token.Data) {
-				token.Attr = slices.DeleteFunc(token.Attr, forbidden)
+			if slices.Contains(allowedElements, token.Data) {
+				token.Attr = slices.DeleteFunc(token.Attr, isForbiddenAttribute)
 				out.WriteString(token.String())
 			}
 		default: // comments and doctypes
@@ -68,11 +68,11 @@ func filter(body string) string {
 	return out.String()
 }
 
-func forbidden(a html.Attribute) bool {
+func isForbiddenAttribute(a html.Attribute) bool {
 	if a.Key == "src" || a.Key == "background" {
 		return !embeddedURL.MatchString(a.Val)
 	}
-	return !slices.Contains(attributes, a.Key)
+	return !slices.Contains(allowedAttributes, a.Key)
 }
 
 // inlineImages replaces cid: URLs with data: URLs.

@@ -37,9 +37,9 @@ func Parse(payload json.RawMessage) (Mail, error) {
 	m := Mail{
 		Subject:     e.Subject,
 		From:        e.From.String(),
-		ReplyTo:     join(e.ReplyTo),
-		Cc:          join(e.Cc),
-		Bcc:         join(e.Bcc),
+		ReplyTo:     joinAddresses(e.ReplyTo),
+		Cc:          joinAddresses(e.Cc),
+		Bcc:         joinAddresses(e.Bcc),
 		Text:        e.Text,
 		HTML:        e.HTML,
 		Attachments: e.Attachments,
@@ -51,7 +51,7 @@ func Parse(payload json.RawMessage) (Mail, error) {
 	return m, nil
 }
 
-func join(addresses []message.Address) string {
+func joinAddresses(addresses []message.Address) string {
 	texts := make([]string, len(addresses))
 	for i, a := range addresses {
 		texts[i] = a.String()
@@ -68,7 +68,7 @@ func (m Mail) Frame() template.HTML {
 	if m.HTML == "" {
 		return ""
 	}
-	document := prologue + inlineImages(filter(m.HTML), m.Attachments)
+	document := prologue + inlineImages(filterHTML(m.HTML), m.Attachments)
 	return template.HTML(`<iframe class="mail-preview" sandbox title="Email body" srcdoc="` + html.EscapeString(document) + `"></iframe>`)
 }
 

@@ -51,20 +51,20 @@ func FuzzFilter(f *testing.F) {
 		`<form action=x><a href=x ping=x>a</a></form>`:                   `<a>a</a>`,
 		`<svg><style><link></style></svg>`:                               `<style>\3c link></style>`,
 	} {
-		require.Equal(f, want, filter(body))
+		require.Equal(f, want, filterHTML(body))
 		f.Add(body)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
-		document, err := html.Parse(strings.NewReader(filter(body)))
+		document, err := html.Parse(strings.NewReader(filterHTML(body)))
 		if err != nil {
 			t.Skip("nested too deeply")
 		}
 		for n := range document.Descendants() {
 			if n.Type == html.ElementNode && n.Data != "head" {
-				require.Contains(t, elements, n.Data)
+				require.Contains(t, allowedElements, n.Data)
 			}
 			for _, a := range n.Attr {
-				require.False(t, forbidden(a), a.Key)
+				require.False(t, isForbiddenAttribute(a), a.Key)
 			}
 		}
 	})

@@ -19,38 +19,38 @@ var (
 
 // Total is a resource shared among keys.
 type Total struct {
-	size  int64
-	turns bool
-	spare int64 // capacity kept free for keys that hold none
+	size        int64
+	equalShares bool
+	spare       int64 // capacity kept free for keys that hold none
 
-	mu    sync.Mutex
-	used  int64
-	held  map[string]int64 // by key, without zero entries
-	inner map[string]int64 // by path below a key, without zero entries
-	lines []*line          // non-empty queues in round-robin order
+	mu         sync.Mutex
+	used       int64
+	held       map[string]int64 // by key, without zero entries
+	heldByPath map[string]int64 // by path below a key, without zero entries
+	queues     []*waitQueue     // non-empty queues in round-robin order
 }
 
-// line is the FIFO queue of one key's waiting calls.
-type line struct {
+// waitQueue is the FIFO queue of one key's waiting calls.
+type waitQueue struct {
 	key     string
 	waiting []*waiter
 }
 
 type waiter struct {
-	n     int64
-	ready chan struct{} // closed when the request is granted
+	amount int64
+	ready  chan struct{} // closed when the request is granted
 }
 
 // New divides size.
 func New(size int64) *Total {
-	return &Total{size: size, held: make(map[string]int64), inner: make(map[string]int64)}
+	return &Total{size: size, held: make(map[string]int64), heldByPath: make(map[string]int64)}
 }
 
 // NewTurns returns a Total for a resource that is held only briefly. It keeps only spare free, for keys that hold
 // nothing, and divides the rest equally.
 func NewTurns(size, spare int64) *Total {
 	t := New(size)
-	t.turns = true
+	t.equalShares = true
 	t.spare = spare
 	return t
 }
@@ -79,7 +79,7 @@ func (p *Part) Take(n int64) error {
 	p.total.mu.Lock()
 	defer p.total.mu.Unlock()
 
-	if err := p.refusal(n); err != nil {
+	if err := p.checkLimits(n); err != nil {
 		return err
 	}
 
@@ -87,20 +87,21 @@ func (p *Part) Take(n int64) error {
 	return nil
 }
 
-// refusal applies the limit of each level. Only the innermost one is the caller's own share.
-func (p *Part) refusal(n int64) error {
+// checkLimits returns an error if taking n more would exceed the limit of any level. The error is ErrShare only for the
+// innermost level, which is the caller's own share.
+func (p *Part) checkLimits(n int64) error {
 	t := p.total
 
 	var err error
 	if !t.allows(p.key, n) {
-		err = t.reason(p.key, n)
+		err = t.rejectionError(p.key, n)
 	}
 
 	// Each level may hold half of what the others at that level leave of their parent's share.
 	outer := t.held[p.key]
 	share := (t.size - t.used + outer) / 2
 	for _, path := range p.paths {
-		held := t.inner[path]
+		held := t.heldByPath[path]
 		share = (share - outer + held) / 2
 		if held > 0 && held+n > share {
 			err = ErrShare
@@ -124,9 +125,9 @@ func (p *Part) add(n int64) {
 	p.total.hold(p.key, n)
 	p.held += n
 	for _, path := range p.paths {
-		p.total.inner[path] += n
-		if p.total.inner[path] == 0 {
-			delete(p.total.inner, path)
+		p.total.heldByPath[path] += n
+		if p.total.heldByPath[path] == 0 {
+			delete(p.total.heldByPath, path)
 		}
 	}
 }
@@ -135,22 +136,22 @@ func (p *Part) add(n int64) {
 // ErrShare or ErrFull at its deadline.
 func (p *Part) Wait(ctx context.Context, n int64) error {
 	t := p.total
-	w := &waiter{n: min(n, t.size), ready: make(chan struct{})}
+	w := &waiter{amount: min(n, t.size), ready: make(chan struct{})}
 
 	t.mu.Lock()
 	t.enqueue(p.key, w)
-	t.serve()
+	t.grantWaiting()
 	t.mu.Unlock()
 
 	select {
 	case <-w.ready:
 	case <-ctx.Done():
-		if err := t.leave(ctx, p.key, w); err != nil {
+		if err := t.cancelWait(ctx, p.key, w); err != nil {
 			return err
 		}
 	}
 
-	p.held += w.n
+	p.held += w.amount
 	return nil
 }
 
@@ -164,7 +165,7 @@ func (p *Part) Release() {
 	defer p.total.mu.Unlock()
 
 	p.add(-p.held)
-	p.total.serve()
+	p.total.grantWaiting()
 }
 
 // allows reports whether key may take n more. A key that holds nothing may take all free capacity, so that fairness
@@ -177,24 +178,26 @@ func (t *Total) allows(key string, n int64) bool {
 		return false
 	case held == 0:
 		return true
-	case !t.turns:
+	case !t.equalShares:
+		// A key may hold as much as it leaves free for the others.
 		return held+n <= free
 	}
 
-	keys := t.keys(key)
+	// Divide everything but the spare capacity equally.
+	keys := t.countKeys(key)
 	share := (t.size - t.spare + keys - 1) / keys // rounded up
 	return free >= t.spare && held+n <= share
 }
 
-// keys counts the keys that hold or await capacity, including the requesting key.
-func (t *Total) keys(requester string) int64 {
+// countKeys counts the keys that hold or await capacity, including the requesting key.
+func (t *Total) countKeys(requester string) int64 {
 	n := len(t.held)
 	if t.held[requester] == 0 {
 		n++
 	}
 
-	for _, l := range t.lines {
-		if l.key != requester && t.held[l.key] == 0 {
+	for _, queue := range t.queues {
+		if queue.key != requester && t.held[queue.key] == 0 {
 			n++
 		}
 	}
@@ -202,8 +205,8 @@ func (t *Total) keys(requester string) int64 {
 	return int64(n)
 }
 
-// reason returns the error for a rejection: ErrFull if the key is within its fair share, and ErrShare otherwise.
-func (t *Total) reason(key string, n int64) error {
+// rejectionError returns the error for a rejection: ErrFull if the key is within its fair share, and ErrShare otherwise.
+func (t *Total) rejectionError(key string, n int64) error {
 	held := t.held[key]
 	withinFairShare := (held+n)*int64(len(t.held)+1) <= t.size
 	if held == 0 || withinFairShare {
@@ -221,34 +224,34 @@ func (t *Total) hold(key string, n int64) {
 }
 
 func (t *Total) enqueue(key string, w *waiter) {
-	i := t.lineOf(key)
+	i := t.queueIndex(key)
 	if i < 0 {
-		i = len(t.lines)
-		t.lines = append(t.lines, &line{key: key})
+		i = len(t.queues)
+		t.queues = append(t.queues, &waitQueue{key: key})
 	}
-	t.lines[i].waiting = append(t.lines[i].waiting, w)
+	t.queues[i].waiting = append(t.queues[i].waiting, w)
 }
 
-func (t *Total) lineOf(key string) int {
-	return slices.IndexFunc(t.lines, func(l *line) bool { return l.key == key })
+func (t *Total) queueIndex(key string) int {
+	return slices.IndexFunc(t.queues, func(queue *waitQueue) bool { return queue.key == key })
 }
 
-// serve grants waiting calls in round-robin order. It skips a key that has its share, but stops at a key that holds
+// grantWaiting grants waiting calls in round-robin order. It skips a key that has its share, but stops at a key that holds
 // nothing, so that small calls cannot starve a large one.
-func (t *Total) serve() {
-	for i := 0; i < len(t.lines); {
-		l := t.lines[i]
-		w := l.waiting[0]
+func (t *Total) grantWaiting() {
+	for i := 0; i < len(t.queues); {
+		queue := t.queues[i]
+		w := queue.waiting[0]
 		switch {
-		case t.allows(l.key, w.n):
-			t.hold(l.key, w.n)
+		case t.allows(queue.key, w.amount):
+			t.hold(queue.key, w.amount)
 			close(w.ready)
-			t.lines = slices.Delete(t.lines, i, i+1)
-			l.waiting = l.waiting[1:]
-			if len(l.waiting) > 0 {
-				t.lines = append(t.lines, l)
+			t.queues = slices.Delete(t.queues, i, i+1)
+			queue.waiting = queue.waiting[1:]
+			if len(queue.waiting) > 0 {
+				t.queues = append(t.queues, queue)
 			}
-		case t.held[l.key] == 0:
+		case t.held[queue.key] == 0:
 			return
 		default:
 			i++
@@ -256,8 +259,8 @@ func (t *Total) serve() {
 	}
 }
 
-// leave cancels a wait, unless it was granted concurrently.
-func (t *Total) leave(ctx context.Context, key string, w *waiter) error {
+// cancelWait cancels a wait, unless it was granted concurrently.
+func (t *Total) cancelWait(ctx context.Context, key string, w *waiter) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -267,16 +270,16 @@ func (t *Total) leave(ctx context.Context, key string, w *waiter) error {
 	default:
 	}
 
-	i := t.lineOf(key)
-	l := t.lines[i]
-	l.waiting = slices.DeleteFunc(l.waiting, func(other *waiter) bool { return other == w })
-	alone := len(l.waiting) == 0 && t.held[key] == 0
+	i := t.queueIndex(key)
+	queue := t.queues[i]
+	queue.waiting = slices.DeleteFunc(queue.waiting, func(other *waiter) bool { return other == w })
+	alone := len(queue.waiting) == 0 && t.held[key] == 0
 
-	if len(l.waiting) == 0 {
-		t.lines = slices.Delete(t.lines, i, i+1)
+	if len(queue.waiting) == 0 {
+		t.queues = slices.Delete(t.queues, i, i+1)
 	}
 
-	t.serve() // this call may have blocked others
+	t.grantWaiting() // this call may have blocked others
 	switch {
 	case !errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return ctx.Err()

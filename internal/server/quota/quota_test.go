@@ -59,7 +59,7 @@ func TestNamesWithinAKeyDivideItsShare(t *testing.T) {
 	p := total.Part("users", "acme", "ann")
 	p.Add(2)
 	p.Release()
-	require.Empty(t, total.inner)
+	require.Empty(t, total.heldByPath)
 }
 
 func TestReleasedCapacityIsAvailableToOtherKeys(t *testing.T) {
@@ -202,7 +202,7 @@ func TestCancelledWaiterDoesNotBlockOthers(t *testing.T) {
 		soon, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, total.Part("b").Wait(soon, 4), ErrFull)
-		require.Empty(t, total.lines)
+		require.Empty(t, total.queues)
 		require.EqualValues(t, 3, total.used)
 	})
 }

@@ -89,7 +89,7 @@ func TestAScrapeDoesNotWaitLongForASlowDatabase(t *testing.T) {
 			require.NotNil(t, s.Fresh(t.Context()))
 			return time.Since(began)
 		}
-		require.Equal(t, patience, waited())
+		require.Equal(t, maxFreshWait, waited())
 		time.Sleep(time.Second)
 		require.Zero(t, waited(), "the sample is overdue")
 		time.Sleep(time.Minute)
@@ -145,11 +145,11 @@ func TestFreshLimitsDatabaseLoad(t *testing.T) {
 func TestJSONReaderWaitsForANewSampleIfItIsCheap(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		s := For(&slow{took: cheap}, slog.New(slog.DiscardHandler))
+		s := For(&slow{took: maxCheapDuration}, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		go s.Run(ctx)
-		time.Sleep(cheap + time.Millisecond) // worst case: the pause has just begun
+		time.Sleep(maxCheapDuration + time.Millisecond) // worst case: the pause has just begun
 		asked := time.Now()
 		sample := s.Fresh(ctx)
 		require.False(t, sample.At.Before(asked))

@@ -20,7 +20,7 @@ func FuzzAccept(f *testing.F) {
 		parts := strings.Split(accept, ",")
 		for _, part := range parts {
 			_, parameters, _ := strings.Cut(part, ";")
-			q := quality(parameters)
+			q := parseQuality(parameters)
 			require.True(t, q >= 0 && q <= 1, "%v", q)
 		}
 		wantsJSON := prefersJSON([]string{accept})

@@ -40,11 +40,11 @@ const maxAge = time.Minute
 func (h *Handler) serveJSON(w http.ResponseWriter, r *http.Request) {
 	last := h.sampler.Fresh(r.Context())
 	if last == nil {
-		unavailable(w, r, "No metrics have been read from the database yet.")
+		writeUnavailable(w, r, "No metrics have been read from the database yet.")
 		return
 	}
 	if time.Since(last.At) > maxAge {
-		unavailable(w, r, "The metrics are stale because the database has been unavailable for over a minute.")
+		writeUnavailable(w, r, "The metrics are stale because the database has been unavailable for over a minute.")
 		return
 	}
 
@@ -78,7 +78,7 @@ func prefersJSON(accept []string) bool {
 	var jsonQuality, textQuality float64
 	for part := range strings.SplitSeq(strings.Join(accept, ","), ",") {
 		name, parameters, _ := strings.Cut(part, ";")
-		q := quality(parameters)
+		q := parseQuality(parameters)
 		switch strings.ToLower(strings.TrimSpace(name)) {
 		case "application/json":
 			jsonQuality = max(jsonQuality, q)
@@ -90,7 +90,7 @@ func prefersJSON(accept []string) bool {
 	return jsonQuality > 0 && jsonQuality >= textQuality
 }
 
-func quality(parameters string) float64 {
+func parseQuality(parameters string) float64 {
 	for parameter := range strings.SplitSeq(parameters, ";") {
 		name, value, _ := strings.Cut(parameter, "=")
 		if !strings.EqualFold(strings.TrimSpace(name), "q") {

@@ -67,11 +67,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-h.scrapes }()
 		h.text.ServeHTTP(w, r)
 	default:
-		unavailable(w, r, "Too many scrapes are in progress.")
+		writeUnavailable(w, r, "Too many scrapes are in progress.")
 	}
 }
 
-func unavailable(w http.ResponseWriter, r *http.Request, detail string) {
+func writeUnavailable(w http.ResponseWriter, r *http.Request, detail string) {
 	w.Header().Set("Retry-After", "1")
 	httpserver.WriteProblem(w, r, httpserver.Problem{
 		Status: http.StatusServiceUnavailable,

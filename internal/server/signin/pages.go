@@ -30,41 +30,41 @@ type page struct {
 }
 
 var (
-	unreadable = page{
+	invalidFormPage = page{
 		Status: http.StatusBadRequest,
 		Title:  "Invalid form data",
 		Text:   "Go back and submit the form again.",
 	}
-	crossOrigin = page{
+	crossOriginPage = page{
 		Status: http.StatusForbidden,
 		Title:  "Cross-origin request blocked",
 		Text:   "If you submitted this form, a proxy may be rewriting the Host header. Configure it to forward the header.",
 	}
-	unknownHost = page{
+	unknownHostPage = page{
 		Status: http.StatusForbidden,
 		Title:  "Host not allowed",
 		Text:   "Without API keys, the server accepts requests only for a loopback address or a host name without a dot.",
 	}
-	overQuota = page{
+	overQuotaPage = page{
 		Status: http.StatusTooManyRequests,
 		Title:  "Too many concurrent requests for your API key",
 		Text:   "The limit is shared by every client that uses this key. Try again in a moment, or sign in with your own key.",
 	}
-	stillSignedIn = page{
+	stillSignedInPage = page{
 		Status: http.StatusServiceUnavailable,
 		Title:  "You are still signed in",
 		Text:   "The sign-out could not be recorded. Reload this page to try again.",
 	}
-	busy        = page{Status: http.StatusServiceUnavailable, Title: "The server is busy", Text: "Try again in a moment."}
-	unavailable = page{
+	busyPage        = page{Status: http.StatusServiceUnavailable, Title: "The server is busy", Text: "Try again in a moment."}
+	unavailablePage = page{
 		Status: http.StatusServiceUnavailable,
 		Title:  "The database is unavailable",
 		Text:   "Your access cannot be verified right now. Try again in a moment.",
 	}
 )
 
-func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
-	p.Root = root(r)
+func (h *handler) renderPage(w http.ResponseWriter, r *http.Request, p page) {
+	p.Root = rootURL(r)
 	var body bytes.Buffer
 	if err := pageTemplate.Execute(&body, p); err != nil {
 		panic(err) // the template is static and its data cannot fail to render
@@ -85,27 +85,27 @@ func (h *handler) show(w http.ResponseWriter, r *http.Request, p page) {
 	}
 }
 
-// root returns the relative URL of the console's root.
-func root(r *http.Request) string {
+// rootURL returns the relative URL of the console's root.
+func rootURL(r *http.Request) string {
 	depth := strings.Count(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	return "./" + strings.Repeat("../", depth)
 }
 
 // atRoot reports whether the page is directly below the console's root.
-func atRoot(r *http.Request) bool { return root(r) == "./" }
+func atRoot(r *http.Request) bool { return rootURL(r) == "./" }
 
 // redirect redirects to a console page.
 func redirect(w http.ResponseWriter, r *http.Request, to string) {
-	w.Header().Set("Location", root(r)+to) // http.Redirect would lose the mount prefix
+	w.Header().Set("Location", rootURL(r)+to) // http.Redirect would lose the mount prefix
 	w.WriteHeader(http.StatusSeeOther)
 }
 
-// form returns the URL of a sign-in form that returns to the given page.
-func form(to string) string { return "signin?to=" + url.QueryEscape(to) }
+// formURL returns the URL of a sign-in form that returns to the given page.
+func formURL(to string) string { return "signin?to=" + url.QueryEscape(to) }
 
-func formFor(r *http.Request) string {
+func formURLFor(r *http.Request) string {
 	if to := requestedPage(r); to != "" {
-		return form(to)
+		return formURL(to)
 	}
 	return "signin"
 }
@@ -113,12 +113,12 @@ func formFor(r *http.Request) string {
 // requestedPage returns the request's URL relative to the console's root.
 func requestedPage(r *http.Request) string {
 	to := url.URL{Path: strings.TrimPrefix(r.URL.Path, "/"), RawQuery: r.URL.RawQuery}
-	return to.EscapedPath() + query(&to)
+	return to.EscapedPath() + querySuffix(&to)
 }
 
-// within prevents open redirects: it returns to if that is a console URL, and otherwise "", the overview. Callers
+// safeReturnURL prevents open redirects: it returns to if that is a console URL, and otherwise "", the overview. Callers
 // prefix the result with "./", so it cannot name another host.
-func within(to string) string {
+func safeReturnURL(to string) string {
 	u, err := url.Parse("/" + to)
 	if err != nil {
 		return ""
@@ -129,14 +129,14 @@ func within(to string) string {
 		return ""
 	}
 
-	return strings.TrimPrefix(u.EscapedPath(), "/") + query(u)
+	return strings.TrimPrefix(u.EscapedPath(), "/") + querySuffix(u)
 }
 
 func isControlOrBackslash(r rune) bool {
 	return r < ' ' || r == 0x7f || r == '\\'
 }
 
-func query(u *url.URL) string {
+func querySuffix(u *url.URL) string {
 	if u.RawQuery == "" {
 		return ""
 	}

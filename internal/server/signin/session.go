@@ -15,42 +15,42 @@ import (
 
 const (
 	cookieName = "notifyq_console"
-	// A session expires after idleFor without use, and after lastsFor in any case.
-	idleFor  = 8 * time.Hour
-	lastsFor = 24 * time.Hour
+	// A session expires after idleTimeout without use, and after maxLifetime in any case.
+	idleTimeout = 8 * time.Hour
+	maxLifetime = 24 * time.Hour
 	// renewAfter is the minimum extension for which a cookie is reissued.
 	renewAfter = time.Hour
 )
 
 // session is the content of the cookie.
 type session struct {
-	id   uuid.UUID // kept when the cookie is renewed
-	key  string
-	end  time.Time // idle expiry
-	last time.Time // absolute expiry
+	id             uuid.UUID // kept when the cookie is renewed
+	key            string
+	idleExpiry     time.Time // idle expiry
+	absoluteExpiry time.Time // absolute expiry
 }
 
-func begin(key string, now time.Time) session {
-	return session{id: uuid.New(), key: key, end: now.Add(idleFor), last: now.Add(lastsFor)}
+func newSession(key string, now time.Time) session {
+	return session{id: uuid.New(), key: key, idleExpiry: now.Add(idleTimeout), absoluteExpiry: now.Add(maxLifetime)}
 }
 
 // renewed extends the idle expiry, up to the absolute expiry.
 func (s session) renewed(now time.Time) session {
-	s.end = now.Add(idleFor)
-	if s.end.After(s.last) {
-		s.end = s.last
+	s.idleExpiry = now.Add(idleTimeout)
+	if s.idleExpiry.After(s.absoluteExpiry) {
+		s.idleExpiry = s.absoluteExpiry
 	}
 	return s
 }
 
 func (s session) renewable(now time.Time) bool {
-	return s.renewed(now).end.Sub(s.end) >= renewAfter
+	return s.renewed(now).idleExpiry.Sub(s.idleExpiry) >= renewAfter
 }
 
 // marshal returns the idle and the absolute expiry in Unix seconds (8 bytes each), the ID (16 bytes) and the key.
 func (s session) marshal() []byte {
-	text := binary.BigEndian.AppendUint64(nil, uint64(s.end.Unix()))  //nolint:gosec // long after 1970
-	text = binary.BigEndian.AppendUint64(text, uint64(s.last.Unix())) //nolint:gosec // the same
+	text := binary.BigEndian.AppendUint64(nil, uint64(s.idleExpiry.Unix()))     //nolint:gosec // long after 1970
+	text = binary.BigEndian.AppendUint64(text, uint64(s.absoluteExpiry.Unix())) //nolint:gosec // the same
 	text = append(text, s.id[:]...)
 	return append(text, s.key...)
 }
@@ -67,22 +67,22 @@ func unmarshalSession(text []byte) *session {
 	}
 
 	return &session{
-		end:  unixTime(text[0:8]),
-		last: unixTime(text[8:16]),
-		id:   uuid.UUID(text[16:keyOffset]),
-		key:  string(text[keyOffset:]),
+		idleExpiry:     unixTime(text[0:8]),
+		absoluteExpiry: unixTime(text[8:16]),
+		id:             uuid.UUID(text[16:keyOffset]),
+		key:            string(text[keyOffset:]),
 	}
 }
 
-// seal encrypts and decrypts cookies with a secret that all processes share.
-type seal struct {
+// cookieSealer encrypts and decrypts cookies with a secret that all processes share.
+type cookieSealer struct {
 	secret func(ctx context.Context) ([]byte, error)
 	lock   chan struct{} // guards box; a channel so that waiting can time out
 	box    *cipher.AEAD
 }
 
-func newSeal(secret func(ctx context.Context) ([]byte, error)) seal {
-	s := seal{secret: secret, lock: make(chan struct{}, 1), box: new(cipher.AEAD)}
+func newCookieSealer(secret func(ctx context.Context) ([]byte, error)) cookieSealer {
+	s := cookieSealer{secret: secret, lock: make(chan struct{}, 1), box: new(cipher.AEAD)}
 	s.lock <- struct{}{}
 	return s
 }
@@ -90,8 +90,8 @@ func newSeal(secret func(ctx context.Context) ([]byte, error)) seal {
 // storeTimeout limits each call to the session store.
 const storeTimeout = 5 * time.Second
 
-// ready reads the secret once.
-func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
+// loadCipher reads the secret once.
+func (s *cookieSealer) loadCipher(ctx context.Context) (cipher.AEAD, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 
@@ -128,8 +128,8 @@ func (s *seal) ready(ctx context.Context) (cipher.AEAD, error) {
 // purpose is authenticated data that stops other values encrypted with this secret from being used as sessions.
 var purpose = []byte("session 2")
 
-func (s *seal) encrypt(ctx context.Context, sess session) (string, error) {
-	box, err := s.ready(ctx)
+func (s *cookieSealer) encrypt(ctx context.Context, sess session) (string, error) {
+	box, err := s.loadCipher(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -140,13 +140,13 @@ func (s *seal) encrypt(ctx context.Context, sess session) (string, error) {
 
 // decrypt returns the request's session, or nil if it has no valid one. It tries every cookie with the name, because
 // consoles on a parent path or another port set their own.
-func (s *seal) decrypt(r *http.Request) (*session, error) {
+func (s *cookieSealer) decrypt(r *http.Request) (*session, error) {
 	given := r.CookiesNamed(cookieName)
 	if len(given) == 0 {
 		return nil, nil
 	}
 
-	box, err := s.ready(r.Context())
+	box, err := s.loadCipher(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (s *seal) decrypt(r *http.Request) (*session, error) {
 		}
 
 		found := unmarshalSession(text)
-		if found != nil && time.Now().Before(found.end) {
+		if found != nil && time.Now().Before(found.idleExpiry) {
 			return found, nil
 		}
 	}
@@ -171,9 +171,9 @@ func (s *seal) decrypt(r *http.Request) (*session, error) {
 	return nil, nil
 }
 
-// cookie omits Path, because a process behind a proxy cannot know its public path. Browsers then use the directory of
+// newCookie omits Path, because a process behind a proxy cannot know its public path. Browsers then use the directory of
 // the page that sets the cookie, so only pages at the console's root may set it.
-func cookie(r *http.Request, value string, maxAge int) *http.Cookie {
+func newCookie(r *http.Request, value string, maxAge int) *http.Cookie {
 	proto, _, _ := strings.Cut(r.Header.Get("X-Forwarded-Proto"), ",")
 	return &http.Cookie{
 		Name:     cookieName,

@@ -42,10 +42,10 @@ type Config struct {
 const AnonymousKey = ""
 
 type handler struct {
-	cfg   Config
-	seal  seal
-	cross http.CrossOriginProtection
-	mux   *http.ServeMux
+	cfg         Config
+	sealer      cookieSealer
+	originCheck http.CrossOriginProtection
+	mux         *http.ServeMux
 
 	signedIn  http.Handler // the console with a sign-out button
 	anonymous http.Handler // the console without one
@@ -54,14 +54,15 @@ type handler struct {
 // New returns a handler for the console, /signin and /signout. All links are relative, because a proxy may strip a
 // path prefix.
 func New(cfg Config) http.Handler {
-	h := &handler{cfg: cfg, seal: newSeal(cfg.Sessions.Secret), mux: http.NewServeMux()}
+	h := &handler{cfg: cfg, sealer: newCookieSealer(cfg.Sessions.Secret), mux: http.NewServeMux()}
 
 	opts := console.Options{Viewer: viewerOf, RequireReason: cfg.RequireReason, Logger: cfg.Logger}
 	h.anonymous = console.Handler(cfg.Client, opts)
 	opts.SignOut = "signout"
 	h.signedIn = console.Handler(cfg.Client, opts)
 
-	h.mux.Handle("GET /assets/{file}", h.anonymous) // for the form, too
+	// Assets need no session, because the sign-in form uses them too.
+	h.mux.Handle("GET /assets/{file}", h.anonymous)
 	h.mux.HandleFunc("GET /signin", h.serveForm)
 	h.mux.HandleFunc("POST /signin", h.serveSignIn)
 	h.mux.HandleFunc("POST /signout", h.signOut)
@@ -70,8 +71,8 @@ func New(cfg Config) http.Handler {
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if h.cross.Check(r) != nil {
-		h.show(w, r, crossOrigin)
+	if h.originCheck.Check(r) != nil {
+		h.renderPage(w, r, crossOriginPage)
 		return
 	}
 	h.mux.ServeHTTP(w, r)
@@ -100,7 +101,7 @@ var errNoRead = errors.New("the key lacks the read scope")
 
 // authenticate identifies the user from the session cookie.
 func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, error) {
-	s, err := h.seal.decrypt(r)
+	s, err := h.sealer.decrypt(r)
 	if err != nil {
 		return user{}, err
 	}
@@ -116,7 +117,8 @@ func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, er
 		return u, nil
 	}
 
-	err = h.query(w, r, u.Actor, func(ctx context.Context) error {
+	// A copy of the cookie still decrypts after a sign-out, so ask the store whether the session has ended.
+	err = h.querySessions(w, r, u.Actor, func(ctx context.Context) error {
 		ended, err := h.cfg.Sessions.Ended(ctx, s.id)
 		if ended {
 			return auth.ErrUnknownKey
@@ -130,8 +132,8 @@ func (h *handler) authenticate(w http.ResponseWriter, r *http.Request) (user, er
 	return u, nil
 }
 
-// query calls the session store within the key's quota.
-func (h *handler) query(w http.ResponseWriter, r *http.Request, key string, call func(ctx context.Context) error) error {
+// querySessions calls the session store within the key's quota.
+func (h *handler) querySessions(w http.ResponseWriter, r *http.Request, key string, call func(ctx context.Context) error) error {
 	var callErr error
 	quotaErr := h.cfg.Share(w, r, key, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), storeTimeout)
@@ -184,17 +186,17 @@ func anonymousUser(r *http.Request) (user, error) {
 // serveConsole serves authenticated users and redirects others to the sign-in form.
 func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 	u, err := h.authenticate(w, r)
-	if refused(err) {
+	if isKeyRefused(err) {
 		redirectToForm(w, r)
 		return
 	}
 	if err != nil {
-		h.fail(w, r, err)
+		h.renderError(w, r, err)
 		return
 	}
 
 	if u.session == nil {
-		h.share(w, r, u, h.anonymous)
+		h.serveWithinQuota(w, r, u, h.anonymous)
 		return
 	}
 
@@ -203,24 +205,24 @@ func (h *handler) serveConsole(w http.ResponseWriter, r *http.Request) {
 		if atRoot(r) {
 			h.setCookie(w, r, u.session.renewed(time.Now()))
 		} else if r.Method == http.MethodGet {
-			redirect(w, r, formFor(r)) // renews the cookie and redirects back
+			redirect(w, r, formURLFor(r)) // renews the cookie and redirects back
 			return
 		}
 	}
 
-	h.share(w, r, u, h.signedIn)
+	h.serveWithinQuota(w, r, u, h.signedIn)
 }
 
 // redirectToForm asks the user to sign in. If the request was a change, the form says that it was not made.
 func redirectToForm(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
-		redirect(w, r, formFor(r))
+		redirect(w, r, formURLFor(r))
 		return
 	}
-	redirect(w, r, form(requestedPage(r))+"&undone=1")
+	redirect(w, r, formURL(requestedPage(r))+"&undone=1")
 }
 
-func (h *handler) share(w http.ResponseWriter, r *http.Request, u user, next http.Handler) {
+func (h *handler) serveWithinQuota(w http.ResponseWriter, r *http.Request, u user, next http.Handler) {
 	ctx := context.WithValue(r.Context(), viewerKey{}, u.Viewer)
 	if u.onlyDefaultUsers {
 		ctx = person.WithDefaultTenant(ctx)
@@ -228,21 +230,21 @@ func (h *handler) share(w http.ResponseWriter, r *http.Request, u user, next htt
 
 	r = r.WithContext(ctx)
 	if err := h.cfg.Share(w, r, u.Actor, next); err != nil {
-		h.fail(w, r, err)
+		h.renderError(w, r, err)
 	}
 }
 
 // serveForm shows the sign-in form. If the user is already signed in, it renews the cookie and redirects.
 func (h *handler) serveForm(w http.ResponseWriter, r *http.Request) {
-	to := within(r.URL.Query().Get("to"))
+	to := safeReturnURL(r.URL.Query().Get("to"))
 
 	u, err := h.authenticate(w, r)
-	if refused(err) {
+	if isKeyRefused(err) {
 		h.showForm(w, r, to)
 		return
 	}
 	if err != nil {
-		h.fail(w, r, err)
+		h.renderError(w, r, err)
 		return
 	}
 
@@ -257,61 +259,61 @@ func (h *handler) showForm(w http.ResponseWriter, r *http.Request, to string) {
 
 	// Browsers omit a SameSite=Strict cookie after a cross-site link. Reloading from this page makes them send it.
 	if r.Header.Get("Sec-Fetch-Site") == "cross-site" && !query.Has("again") {
-		w.Header().Set("Refresh", "0; url="+form(to)+"&again=1")
+		w.Header().Set("Refresh", "0; url="+formURL(to)+"&again=1")
 	}
 
 	prompt := page{Status: http.StatusOK, Title: "Sign in", Form: true, To: to}
 	if query.Has("undone") {
 		prompt.Text = "Your session has ended. Nothing was changed."
 	}
-	h.show(w, r, prompt)
+	h.renderPage(w, r, prompt)
 }
 
 // The form is unauthenticated, so its size and read time are tightly limited.
 const (
-	maxForm  = 8 << 10
-	formTime = 5 * time.Second
+	maxFormBytes = 8 << 10
+	formTimeout  = 5 * time.Second
 )
 
 // serveSignIn handles the submitted form, within the quota of anonymous requests.
 func (h *handler) serveSignIn(w http.ResponseWriter, r *http.Request) {
 	if err := h.cfg.Share(w, r, AnonymousKey, http.HandlerFunc(h.signIn)); err != nil {
-		h.fail(w, r, err)
+		h.renderError(w, r, err)
 	}
 }
 
 func (h *handler) signIn(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Now().Add(formTime)) // on failure, the server's timeout applies
-	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+	_ = control.SetReadDeadline(time.Now().Add(formTimeout)) // on failure, the server's timeout applies
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	if err := r.ParseForm(); err != nil {
 		w.Header().Set("Connection", "close")
-		h.show(w, r, unreadable)
+		h.renderPage(w, r, invalidFormPage)
 		return
 	}
 	_ = control.SetReadDeadline(time.Time{})
 
 	key := strings.TrimSpace(r.PostForm.Get("key"))
-	to := within(r.PostForm.Get("to"))
+	to := safeReturnURL(r.PostForm.Get("to"))
 	h.startSession(w, r, key, to)
 }
 
 // startSession signs in a user with a valid key.
 func (h *handler) startSession(w http.ResponseWriter, r *http.Request, key, to string) {
-	s := begin(key, time.Now())
+	s := newSession(key, time.Now())
 	u, err := h.userForKey(r, &s, key)
-	if refused(err) {
+	if isKeyRefused(err) {
 		h.refuseKey(w, r, to, err)
 		return
 	}
 	if err != nil {
-		h.fail(w, r, err)
+		h.renderError(w, r, err)
 		return
 	}
 
 	if u.session != nil {
 		if ok := h.setCookie(w, r, s); !ok {
-			h.show(w, r, unavailable)
+			h.renderPage(w, r, unavailablePage)
 			return
 		}
 	}
@@ -333,18 +335,18 @@ func (h *handler) refuseKey(w http.ResponseWriter, r *http.Request, to string, e
 		w.Header().Set("WWW-Authenticate", auth.Challenge)
 	}
 
-	h.show(w, r, prompt)
+	h.renderPage(w, r, prompt)
 }
 
 // signOut ends the session. If that fails, the browser keeps its cookie so that the user can try again.
 func (h *handler) signOut(w http.ResponseWriter, r *http.Request) {
-	if err := h.endSession(w, r); err != nil && !refused(err) {
+	if err := h.endSession(w, r); err != nil && !isKeyRefused(err) {
 		httpserver.Explain(r.Context(), store.Describe(err))
-		h.show(w, r, stillSignedIn)
+		h.renderPage(w, r, stillSignedInPage)
 		return
 	}
 
-	http.SetCookie(w, cookie(r, "", -1))
+	http.SetCookie(w, newCookie(r, "", -1))
 	w.Header().Set("Clear-Site-Data", `"cache"`) // the browser cache may hold search results
 	redirect(w, r, "signin")
 }
@@ -358,44 +360,44 @@ func (h *handler) endSession(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 
-	return h.query(w, r, u.Actor, func(ctx context.Context) error {
-		return h.cfg.Sessions.End(ctx, u.session.id, u.session.last)
+	return h.querySessions(w, r, u.Actor, func(ctx context.Context) error {
+		return h.cfg.Sessions.End(ctx, u.session.id, u.session.absoluteExpiry)
 	})
 }
 
 // setCookie sends the session cookie. It returns false if encryption fails.
 func (h *handler) setCookie(w http.ResponseWriter, r *http.Request, s session) bool {
-	sealed, err := h.seal.encrypt(r.Context(), s)
+	sealed, err := h.sealer.encrypt(r.Context(), s)
 	if err != nil {
 		httpserver.Explain(r.Context(), store.Describe(err))
 		return false
 	}
 
-	maxAge := int(time.Until(s.end) / time.Second)
-	http.SetCookie(w, cookie(r, sealed, maxAge))
+	maxAge := int(time.Until(s.idleExpiry) / time.Second)
+	http.SetCookie(w, newCookie(r, sealed, maxAge))
 	return true
 }
 
-// refused reports whether err means that the user needs a different key.
-func refused(err error) bool {
+// isKeyRefused reports whether err means that the user needs a different key.
+func isKeyRefused(err error) bool {
 	return errors.Is(err, auth.ErrUnknownKey) || errors.Is(err, errNoRead)
 }
 
-// fail renders the page for an error that signing in cannot fix.
-func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
+// renderError renders the page for an error that signing in cannot fix.
+func (h *handler) renderError(w http.ResponseWriter, r *http.Request, err error) {
 	switch {
 	case errors.Is(err, auth.ErrUnknownHost):
-		h.show(w, r, unknownHost)
+		h.renderPage(w, r, unknownHostPage)
 	case errors.Is(err, auth.ErrCrossOrigin):
-		h.show(w, r, crossOrigin)
+		h.renderPage(w, r, crossOriginPage)
 	case errors.Is(err, quota.ErrShare):
-		h.show(w, r, overQuota)
+		h.renderPage(w, r, overQuotaPage)
 	case errors.Is(err, quota.ErrFull):
-		h.show(w, r, busy)
+		h.renderPage(w, r, busyPage)
 	case r.Context().Err() != nil:
 		w.WriteHeader(httpserver.StatusClientGone)
 	default:
 		httpserver.Explain(r.Context(), store.Describe(err))
-		h.show(w, r, unavailable)
+		h.renderPage(w, r, unavailablePage)
 	}
 }

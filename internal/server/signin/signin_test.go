@@ -149,7 +149,7 @@ func (b *browser) cookies(t *testing.T, path string) []*http.Cookie {
 // has sets the browser's session cookie.
 func (b *browser) has(t *testing.T, s session) {
 	t.Helper()
-	box := newSeal(b.Sessions.Secret)
+	box := newCookieSealer(b.Sessions.Secret)
 	value, err := box.encrypt(t.Context(), s)
 	require.NoError(t, err)
 	at, err := url.Parse(b.server.URL + "/x/y/")
@@ -193,7 +193,7 @@ func TestCookieIsOpaqueHTTPOnlyAndSameSite(t *testing.T) {
 func TestInvalidKeyIsRejected(t *testing.T) {
 	t.Parallel()
 	b := open(t).browser(t)
-	for key, status := range map[string]int{"": 401, "guess-0123456789": 401, strings.Repeat("x", maxForm): 400, writer: 403} {
+	for key, status := range map[string]int{"": 401, "guess-0123456789": 401, strings.Repeat("x", maxFormBytes): 400, writer: 403} {
 		a := b.signIn(t, key, "channels")
 		require.Equal(t, status, a.status, a.body)
 		require.Empty(t, b.cookies(t, "/x/y/"))
@@ -231,11 +231,11 @@ func TestIdleSessionExpires(t *testing.T) {
 		has            session
 		holds, renewed bool
 	}{
-		"new":            {begin(operator, now), true, false},
-		"used":           {begin(operator, now.Add(-2*time.Hour)), true, true},
-		"left alone":     {begin(operator, now.Add(-idleFor)), false, false},
-		"for a day":      {begin(operator, now.Add(-lastsFor)).renewed(now), false, false},
-		"for almost one": {begin(operator, now.Add(-lastsFor+time.Hour)).renewed(now), true, false},
+		"new":            {newSession(operator, now), true, false},
+		"used":           {newSession(operator, now.Add(-2*time.Hour)), true, true},
+		"left alone":     {newSession(operator, now.Add(-idleTimeout)), false, false},
+		"for a day":      {newSession(operator, now.Add(-maxLifetime)).renewed(now), false, false},
+		"for almost one": {newSession(operator, now.Add(-maxLifetime+time.Hour)).renewed(now), true, false},
 	} {
 		for _, page := range []string{"channels", "jobs/01890000-0000-7000-8000-000000000001"} {
 			b := s.browser(t)
@@ -339,7 +339,7 @@ func TestSignInRedirectsOnlyWithinTheConsole(t *testing.T) {
 		"/other.example": "", "//other.example": "", "https://other.example": "", `\\other.example`: "", `a\..\..\b`: "", "../notifications": "",
 		"jobs/../../x": "", "%2e%2e/x": "", "jobs//1": "", "a\nb": "", "%0d%0aSet-Cookie:x": "", "%zz": "",
 	} {
-		require.Equal(t, want, within(to), to)
+		require.Equal(t, want, safeReturnURL(to), to)
 	}
 }
 
@@ -358,7 +358,7 @@ func TestSignOutInvalidatesCopiedCookiesOnEveryProcess(t *testing.T) {
 	owner := s.browser(t)
 	copied := s.browser(t)
 	colleague := s.browser(t)
-	owner.has(t, begin(operator, time.Now().Add(-2*time.Hour)))
+	owner.has(t, newSession(operator, time.Now().Add(-2*time.Hour)))
 	beforeRenewal := owner.cookies(t, "/x/y/")[0].String()
 	owner.get(t, "find")
 	afterRenewal := owner.cookies(t, "/x/y/")[0].String()

@@ -22,7 +22,8 @@ const pageCSP = "default-src 'none'; script-src 'self'; style-src 'self'; img-sr
 
 // addDocs serves the OpenAPI document and Swagger UI. Call it after all other routes are added.
 func (h *Handler) addDocs() {
-	encode := sync.OnceValues(func() ([]byte, error) { return json.Marshal(h.OpenAPI()) }) // takes several MB
+	// The document is encoded on first use, because that takes several MB of memory.
+	encode := sync.OnceValues(func() ([]byte, error) { return json.Marshal(h.OpenAPI()) })
 	h.Add(route.Hidden(http.MethodGet, "/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		document, err := encode()
 		if err != nil {
@@ -37,7 +38,7 @@ func (h *Handler) addDocs() {
 	own := map[string]string{"/docs": "index.html", "/docs/start.js": "start.js", "/docs/frame.css": "frame.css"}
 	for path, file := range own {
 		h.Add(route.Hidden(http.MethodGet, path, func(w http.ResponseWriter, r *http.Request) {
-			pageHeaders(w)
+			setPageHeaders(w)
 			http.ServeFileFS(w, r, pageFiles, "page/"+file)
 		}))
 	}
@@ -45,13 +46,13 @@ func (h *Handler) addDocs() {
 	bundle := v5emb.New("notifyq", "/openapi.json", "/docs")
 	for _, file := range []string{"swagger-ui.css", "swagger-ui-bundle.js", "favicon-32x32.png"} {
 		h.Add(route.Hidden(http.MethodGet, "/docs/"+file, func(w http.ResponseWriter, r *http.Request) {
-			pageHeaders(w)
+			setPageHeaders(w)
 			bundle.ServeHTTP(w, r)
 		}))
 	}
 }
 
-func pageHeaders(w http.ResponseWriter) {
+func setPageHeaders(w http.ResponseWriter) {
 	w.Header().Set("Content-Security-Policy", pageCSP)
 	w.Header().Set("Cache-Control", "no-cache")
 }

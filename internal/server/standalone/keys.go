@@ -34,7 +34,8 @@ func authenticate(keys *auth.Door, r *http.Request) (httpapi.Identity, error) {
 		return httpapi.Identity{}, fmt.Errorf("%w: %w", auth.ErrKeysUnavailable, err)
 	}
 
-	scopes = append(scopes, httpapi.ScopeTenants) // never without a key
+	// Only a key can grant ScopeTenants. The anonymous caller above does not get it.
+	scopes = append(scopes, httpapi.ScopeTenants)
 	id := httpapi.Identity{
 		Actor:      key.Name(),
 		AllTenants: key.WholeSystem(),

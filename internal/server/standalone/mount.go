@@ -63,8 +63,8 @@ type (
 	}
 )
 
-// mount adds the routes whose handlers are configured. They need no API key and expose no job data.
-func (h *Handler) mount() {
+// addKeylessRoutes adds the routes whose handlers are configured. They need no API key and expose no job data.
+func (h *Handler) addKeylessRoutes() {
 	op := func(id, path, summary, description string) huma.Operation {
 		return huma.Operation{
 			OperationID: id,

@@ -90,7 +90,7 @@ func New(cfg Config) (*Handler, error) {
 
 	h := &Handler{extensible: api.(extensible), cfg: cfg}
 	h.OnKeysChanged(cfg.Stored.Reload)
-	h.mount()
+	h.addKeylessRoutes()
 	h.addUnsubscribe()
 
 	if cfg.Reports != nil {
