@@ -261,7 +261,10 @@ func recipientGroups(status string) []fields {
 			case "reporting-mta":
 				aboutMessage = true
 			case "original-recipient", "final-recipient", "action", "status", "diagnostic-code":
-				if group[name] != "" || (aboutMessage && len(group) == 0) { // some servers omit the empty lines
+				// Some servers omit the empty lines between groups.
+				repeatsField := group[name] != ""
+				followsMessageFields := aboutMessage && len(group) == 0
+				if repeatsField || followsMessageFields {
 					finish()
 				}
 				group[name] = value
@@ -318,7 +321,9 @@ var invalidRecipient = lazyRegexp(`\b550 Invalid recipient(: <[^<>]*>)?( \(in re
 
 // mailBounceKind suppresses nobody if the reply may come from the sender's own relay, which would refuse every address alike.
 func mailBounceKind(f bounce.Failure) notifyq.ReportKind {
-	if code := f.Code(); (code == "" || code == "5.0.0") && invalidRecipient().MatchString(f.Diagnostic) {
+	code := f.Code()
+	lacksSpecificCode := code == "" || code == "5.0.0"
+	if lacksSpecificCode && invalidRecipient().MatchString(f.Diagnostic) {
 		return notifyq.ReportSoftBounced
 	}
 	return bounceKind(f)
@@ -357,7 +362,8 @@ func (m *mailReport) complaints(r notifyq.Report) []notifyq.Report {
 	r.Kind = feedbackKind(r.Code)
 	var addresses []string
 	for name, value := range eachField(m.feedback) {
-		if (name == "original-rcpt-to" || name == "removal-recipient") && len(addresses) < maxMailRecipients {
+		namesRecipient := name == "original-rcpt-to" || name == "removal-recipient"
+		if namesRecipient && len(addresses) < maxMailRecipients {
 			addresses = append(addresses, statusAddress(value))
 		}
 	}

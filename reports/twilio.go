@@ -13,6 +13,15 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
+// Twilio's error codes that concern the recipient's number.
+const (
+	twilioInvalidNumber  = "21211"
+	twilioUnsubscribed   = "21610"
+	twilioNotMobile      = "21614"
+	twilioUnknownHandset = "30005"
+	twilioLandline       = "30006"
+)
+
 type twilio struct {
 	tokens []string
 
@@ -123,12 +132,14 @@ func twilioStatusReports(r notifyq.Report, status string, form url.Values) []not
 	to := phoneNumber(form.Get("To"))
 	if status == "failed" || status == "undelivered" {
 		switch r.Code {
-		case "21610":
+		case twilioUnsubscribed:
 			return withStop(r, to)
-		case "21211", "21614": // invalid or not mobile, so the message never left Twilio
+		case twilioInvalidNumber, twilioNotMobile:
+			// The message never left Twilio.
 			r.Kind = notifyq.ReportDropped
 			r.SuppressFor = deadNumberPeriod
-		case "30005", "30006": // an unknown handset or a landline, but also a phone that is off or an unreachable carrier
+		case twilioUnknownHandset, twilioLandline:
+			// Twilio also uses these codes for a phone that is off and for an unreachable carrier.
 			r.Kind = notifyq.ReportSoftBounced
 			r.SuppressFor = deadNumberPeriod
 		}

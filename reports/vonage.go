@@ -22,6 +22,13 @@ import (
 
 const vonageRetryPeriod = 24 * time.Hour
 
+// Vonage's error codes that concern the recipient's number.
+const (
+	vonageInactiveNumber = "3"
+	vonageBarredByUser   = "4"
+	vonageOptedOut       = "9"
+)
+
 type vonage struct{ secrets []string }
 
 func newVonage(secrets []string) (source, error) {
@@ -155,10 +162,10 @@ func vonageReports(fields url.Values) []notifyq.Report {
 	}
 
 	switch r.Code {
-	case "3", "4": // no longer active, barred by the user
+	case vonageInactiveNumber, vonageBarredByUser:
 		r.Kind = notifyq.ReportBounced
 		r.SuppressFor = deadNumberPeriod
-	case "9":
+	case vonageOptedOut:
 		return withStop(r, number)
 	}
 

@@ -133,8 +133,10 @@ func (l *layout) ignoreAudienceFields() {
 // adopt lets a vendor's own columns outrank audience fields. It returns false for a column to ignore.
 func (l *layout) adopt(c *consentColumn) bool {
 	own := listed(mailchimpHeaders+" "+vendorHeaders, c.name) && (!l.mailchimp || c.name != "acceptsmarketing")
-	if !own && c.channel != notifyq.ChannelSMS && c.reason != notifyq.SuppressionUnsubscribe {
-		if l.mailchimp && (c.meaning != meansStatus || c.unsure) {
+	trusted := own || c.channel == notifyq.ChannelSMS || c.reason == notifyq.SuppressionUnsubscribe
+	if !trusted {
+		isClearStatus := c.meaning == meansStatus && !c.unsure
+		if l.mailchimp && !isClearStatus {
 			return false
 		}
 

@@ -159,7 +159,8 @@ func detect(head []byte) layout {
 			}
 
 			l := asHeader(cells)
-			if l.known > best.known || (l.known == best.known && len(l.header) > len(best.header)) {
+			winsTie := l.known == best.known && len(l.header) > len(best.header)
+			if l.known > best.known || winsTie {
 				best = l
 				best.delimiter = delimiter
 				best.headerLine = rows.Line

@@ -27,13 +27,18 @@ func isNull(text string) bool {
 
 // looksLikeTime also accepts dates that parseTime cannot read.
 func looksLikeTime(text string) bool {
+	const (
+		minDigits          = 4
+		maxLettersPerDigit = 4
+	)
+
 	digits := 0
 	for _, r := range text {
 		if r >= '0' && r <= '9' {
 			digits++
 		}
 	}
-	return digits >= 4 && digits > len(fold(text))/4
+	return digits >= minDigits && digits > len(fold(text))/maxLettersPerDigit
 }
 
 // parseTime reads a time in UTC unless it has an offset. It returns false for a date such as 1/2/2030, whose meaning
