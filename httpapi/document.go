@@ -130,7 +130,7 @@ func (a *apiHandler) documentRoute(rt *route.Route) *huma.Operation {
 
 const userScheme = "userToken"
 
-// documentForEndUsers is like document, for a route whose credential is a user's token.
+// documentForEndUsers is like documentRoute, for a route whose credential is a user's token.
 func (a *apiHandler) documentForEndUsers(rt *route.Route) *huma.Operation {
 	a.huma.OpenAPI().Components.SecuritySchemes[userScheme] = &huma.SecurityScheme{
 		Type:        "http",

@@ -374,7 +374,7 @@ func policyChannels(p *notifyq.Policy) []notifyq.Channel {
 	return channels
 }
 
-// decodePolicy overwrites the fields of p that the body contains. The body may name the stored channels.
+// decodePolicy overwrites the fields of policy that the body contains. The body may name the stored channels.
 func decodePolicy(call *route.Call, policy *notifyq.Policy, stored ...notifyq.Channel) (reason string, err error) {
 	// Decode over the current values, so that omitted members stay unchanged.
 	current := encodePolicy(&notifyq.StoredPolicy{Policy: *policy})

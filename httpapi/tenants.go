@@ -259,7 +259,7 @@ func limitValues(l *notifyq.TenantLimits) api.LimitValues {
 	return values
 }
 
-// decodeLimits overwrites the fields of l that the body contains. The body may name the stored channels.
+// decodeLimits overwrites the fields of limits that the body contains. The body may name the stored channels.
 func decodeLimits(call *route.Call, limits *notifyq.TenantLimits, stored ...notifyq.Channel) (reason string, err error) {
 	// Decode over the current values, so that omitted members stay unchanged.
 	current := limitValues(limits)

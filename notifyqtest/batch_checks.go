@@ -25,7 +25,7 @@ func withBatches(check func(batchTrial)) func(*providerTrial) {
 			tr.faultf("invalid harness: HTTPService.Batch is required for a notifyq.BatchProvider")
 			return
 		}
-		if !p.CanBatch(tr.notification("").Delivery) {
+		if !p.CanBatch(tr.newAttempt("").Delivery) {
 			tr.faultf("invalid harness: CanBatch must accept the harness's notification")
 			return
 		}
@@ -34,11 +34,11 @@ func withBatches(check func(batchTrial)) func(*providerTrial) {
 	}
 }
 
-// batch returns n new notifications, or as many as fit in a batch.
-func (tr batchTrial) batch(n int) []attempt {
+// newBatch returns n new notifications, or as many as fit in a batch.
+func (tr batchTrial) newBatch(n int) []attempt {
 	batch := make([]attempt, min(n, tr.provider.MaxBatch()))
 	for i := range batch {
-		batch[i] = tr.notification("")
+		batch[i] = tr.newAttempt("")
 	}
 	return batch
 }
@@ -53,7 +53,7 @@ func (tr batchTrial) deliverBatch(ctx context.Context, batch []attempt) []notify
 		deliveries[i] = a.Delivery
 	}
 
-	results, err := call(ctx.Done(), tr.limits.late, func() ([]notifyq.DeliveryResult, error) {
+	results, err := callWithGrace(ctx.Done(), tr.limits.late, func() ([]notifyq.DeliveryResult, error) {
 		return tr.provider.DeliverBatch(ctx, deliveries), nil
 	})
 	if err != nil {
@@ -66,13 +66,13 @@ func (tr batchTrial) deliverBatch(ctx context.Context, batch []attempt) []notify
 	}
 
 	for i, r := range results {
-		tr.judge(batch[i], r.Err)
+		tr.checkError(batch[i], r.Err)
 	}
 	return results
 }
 
 func checkBatchResults(tr batchTrial) {
-	batch := tr.batch(1000)
+	batch := tr.newBatch(1000)
 	invalid := batch[0]
 	invalid.Payload = []byte(`{"text":`)
 	withInvalid := tr.provider.CanBatch(invalid.Delivery)
@@ -105,7 +105,7 @@ func checkBatchFailures(tr batchTrial) {
 	}
 
 	tr.Behave(Away)
-	expect(tr.ctx, "unavailable service", tr.batch(3), notifyq.IsNotSent, 0)
+	expect(tr.ctx, "unavailable service", tr.newBatch(3), notifyq.IsNotSent, 0)
 
 	outcomes := map[Behaviour]func(error) bool{
 		Defers: isDeferred,
@@ -114,17 +114,17 @@ func checkBatchFailures(tr batchTrial) {
 	}
 	for b, is := range outcomes {
 		if tr.Behave(b) {
-			expect(tr.ctx, "behaviour "+b.String(), tr.batch(3), is, 1)
+			expect(tr.ctx, "behaviour "+b.String(), tr.newBatch(3), is, 1)
 		}
 	}
 
 	tr.Behave(Silent)
-	batch := tr.batch(3)
+	batch := tr.newBatch(3)
 	ctx, cancel := context.WithCancel(tr.ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { tr.cancelOnArrival(batch[len(batch)-1], cancel) })
 	expect(ctx, "no response", batch, notifyq.IsAmbiguous, 1)
 	wg.Wait()
 
-	expect(ctx, "cancelled context", tr.batch(3), notifyq.IsNotSent, 0)
+	expect(ctx, "cancelled context", tr.newBatch(3), notifyq.IsNotSent, 0)
 }

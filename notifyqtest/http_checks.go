@@ -10,7 +10,7 @@ import (
 )
 
 func checkProviderResponses(tr *providerTrial) {
-	h, ok := tr.ProviderHarness.(*httpHarness)
+	harness, ok := tr.ProviderHarness.(*httpHarness)
 	if !ok {
 		return
 	}
@@ -21,16 +21,16 @@ func checkProviderResponses(tr *providerTrial) {
 		Defers:  notifyq.IsTransient,
 		Bars:    notifyq.IsMisconfigured,
 	}
-	for b, is := range outcomes {
-		responses := h.Variants[b]
-		if h.Answers[b].Code != "" {
-			responses = append([]HTTPAnswer{h.Answers[b]}, responses...)
+	for b, hasClass := range outcomes {
+		responses := harness.Variants[b]
+		if harness.Answers[b].Code != "" {
+			responses = append([]HTTPAnswer{harness.Answers[b]}, responses...)
 		}
 
 		for _, response := range responses {
-			h.respondWith(b, response)
-			err := tr.deliverInTime(tr.notification(""))
-			if !is(err) {
+			harness.respondWith(b, response)
+			err := tr.deliverInTime(tr.newAttempt(""))
+			if !hasClass(err) {
 				tr.faultf("behaviour %v: wrong outcome for %d %s: %v", b, response.Status, response.Body, err)
 			}
 			if code := notifyq.CodeOf(err); response.Code != "" && code != response.Code {
@@ -49,6 +49,7 @@ func checkProviderToken(tr *providerTrial) {
 	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 	defer cancel()
 
+	// The token server never responds. It cancels the delivery as soon as it has read the request.
 	finished := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -64,11 +65,11 @@ func checkProviderToken(tr *providerTrial) {
 		return
 	}
 
-	a := tr.notification("")
-	_, err = call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
+	a := tr.newAttempt("")
+	_, err = callWithGrace(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
 		return p.Deliver(ctx, a.Delivery)
 	})
-	tr.judge(a, err)
+	tr.checkError(a, err)
 
 	if !notifyq.IsNotSent(err) {
 		tr.faultf("the token request got no response: want notifyq.Unavailable or NotSent, got: %v", err)

@@ -68,7 +68,7 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	}
 
 	h := &httpHarness{HTTPService: s, t: t}
-	ln, err := listen(quietAddress() + ":0")
+	ln, err := listen(randomLoopbackAddress() + ":0")
 	if err != nil {
 		ln, err = listen("127.0.0.1:0")
 	}
@@ -91,8 +91,8 @@ func (s HTTPService) Open(t *testing.T) ProviderHarness {
 	return h
 }
 
-// quietAddress returns a random loopback address, so that no other test takes the port while the server is stopped.
-func quietAddress() string {
+// randomLoopbackAddress returns a random loopback address, so that no other test takes the port while the server is stopped.
+func randomLoopbackAddress() string {
 	return net.IPv4(127, byte(1+rand.N(250)), byte(rand.N(250)), byte(1+rand.N(250))).String()
 }
 

@@ -27,7 +27,7 @@ func providerChecks() []providerCheck {
 		{"SilenceIsAmbiguousAndEndsWithTheContext", checkProviderSilent},
 		{"AwayIsNotSent", checkProviderUnavailable},
 		{"EndedContextSendsNothing", checkProviderEnded},
-		{"HundredAtOnceArriveOnceEach", checkProviderHundred},
+		{"HundredAtOnceArriveOnceEach", checkProviderConcurrency},
 		{"LargeTextArrivesWholeOrNotAtAll", checkProviderLarge},
 		{"PoisonHarmsNobody", checkProviderPoison},
 		{"ProviderPrintsNoSecret", checkProviderPrints},
@@ -42,7 +42,7 @@ func providerChecks() []providerCheck {
 func (c providerCheck) run(ctx context.Context, h ProviderHarness, l limits) error {
 	tr := &providerTrial{ProviderHarness: h, ctx: ctx, limits: l}
 	c.try(tr)
-	return tr.joined()
+	return tr.joinedError()
 }
 
 func checkProviderAccepts(tr *providerTrial) {
@@ -54,12 +54,12 @@ func checkProviderAccepts(tr *providerTrial) {
 	}
 
 	for _, text := range texts {
-		a := tr.notification(text)
+		a := tr.newAttempt(text)
 		tr.expectAccepted(a)
 
-		for _, r := range tr.requests(a) {
+		for _, r := range tr.requestsFor(a) {
 			if !strings.Contains(r.Text, a.marker+text) {
-				tr.faultf("the service received the wrong text:\n got %q\nwant %q", head([]byte(r.Text)), a.marker+text)
+				tr.faultf("the service received the wrong text:\n got %q\nwant %q", truncateForLog([]byte(r.Text)), a.marker+text)
 			}
 		}
 	}
@@ -67,9 +67,9 @@ func checkProviderAccepts(tr *providerTrial) {
 
 // checkErrorClass makes two attempts under behaviour b and a third that is accepted. Each must be a single request with
 // the same key.
-func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*providerTrial) {
+func checkErrorClass(b Behaviour, want string, hasClass func(error) bool) func(*providerTrial) {
 	return func(tr *providerTrial) {
-		tr.expectAccepted(tr.notification("")) // opens a connection
+		tr.expectAccepted(tr.newAttempt("")) // opens a connection
 		if !tr.Behave(b) {
 			if b != Redirects && b != Defers {
 				tr.faultf("invalid harness: Behave must support the behaviour %v", b)
@@ -77,18 +77,18 @@ func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*provid
 			return
 		}
 
-		a := tr.notification("")
+		a := tr.newAttempt("")
 		for n := 1; n <= 2; n++ {
 			err := tr.deliverInTime(a)
 			switch {
 			case err == nil:
 				tr.faultf("behaviour %v: Deliver returned nil, want an error", b)
-			case !is(err):
+			case !hasClass(err):
 				tr.faultf("behaviour %v: want an error marked with %s, got: %w", b, want, err)
 			}
 
 			tr.expectRequests(a, n)
-			a = a.again()
+			a = a.nextAttempt()
 		}
 
 		tr.Behave(Accepts)
@@ -98,14 +98,14 @@ func checkErrorClass(b Behaviour, want string, is func(error) bool) func(*provid
 
 func isDeferred(err error) bool {
 	wait, _ := notifyq.RetryDelay(err)
-	return notifyq.IsTransient(err) && wait == deferred
+	return notifyq.IsTransient(err) && wait == deferralDelay
 }
 
 func checkProviderSilent(tr *providerTrial) {
-	tr.expectAccepted(tr.notification(""))
+	tr.expectAccepted(tr.newAttempt(""))
 	tr.Behave(Silent)
 
-	a := tr.notification("")
+	a := tr.newAttempt("")
 	ctx, cancel := context.WithCancel(tr.ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() { tr.cancelOnArrival(a, cancel) })
@@ -126,13 +126,13 @@ func checkProviderSilent(tr *providerTrial) {
 	tr.expectRequests(a, 1)
 
 	tr.Behave(Accepts)
-	tr.expectAccepted(a.again())
+	tr.expectAccepted(a.nextAttempt())
 }
 
 func checkProviderUnavailable(tr *providerTrial) {
-	tr.expectAccepted(tr.notification(""))
+	tr.expectAccepted(tr.newAttempt(""))
 	tr.Behave(Away)
-	a := tr.notification("")
+	a := tr.newAttempt("")
 	for n := 1; n <= 3; n++ {
 		err := tr.deliverInTime(a)
 		// The first may have gone out on the old connection just as that was cut.
@@ -144,7 +144,7 @@ func checkProviderUnavailable(tr *providerTrial) {
 			tr.faultf("the service is unavailable: want notifyq.Unavailable or NotSent, got: %w", err)
 		}
 
-		a = a.again()
+		a = a.nextAttempt()
 	}
 
 	tr.Behave(Accepts)
@@ -152,8 +152,8 @@ func checkProviderUnavailable(tr *providerTrial) {
 }
 
 func checkProviderEnded(tr *providerTrial) {
-	tr.expectAccepted(tr.notification(""))
-	a := tr.notification("")
+	tr.expectAccepted(tr.newAttempt(""))
+	a := tr.newAttempt("")
 	ctx, cancel := context.WithCancel(tr.ctx)
 	cancel()
 
@@ -165,15 +165,15 @@ func checkProviderEnded(tr *providerTrial) {
 		tr.faultf("Deliver with an already cancelled context: want notifyq.NotSent or Unavailable, got: %w", err)
 	}
 
-	tr.expectAccepted(tr.notification("")) // earlier requests have arrived by now
+	tr.expectAccepted(tr.newAttempt("")) // earlier requests have arrived by now
 	tr.expectRequests(a, 0)
 }
 
-func checkProviderHundred(tr *providerTrial) {
+func checkProviderConcurrency(tr *providerTrial) {
 	all := make([]attempt, 100)
 	var wg sync.WaitGroup
 	for i := range all {
-		all[i] = tr.notification("")
+		all[i] = tr.newAttempt("")
 		wg.Go(func() { tr.expectAccepted(all[i]) })
 	}
 	wg.Wait()
@@ -190,13 +190,13 @@ func checkProviderHundred(tr *providerTrial) {
 func checkProviderLarge(tr *providerTrial) {
 	for _, size := range []int{200, 2_000, 50_000} {
 		text := strings.Repeat("Zeile für Zeile.\n", size/17) + "end"
-		a := tr.notification(text)
+		a := tr.newAttempt(text)
 		err := tr.deliverInTime(a)
 		if err != nil && !notifyq.IsPermanent(err) {
 			tr.faultf("text of %d bytes: want nil or notifyq.Permanent, got: %w", len(text), err)
 		}
 
-		for _, r := range tr.requests(a) {
+		for _, r := range tr.requestsFor(a) {
 			if !strings.Contains(r.Text, a.marker+text) {
 				tr.faultf("sent a text of %d bytes, but the service received %d bytes that do not contain it", len(text), len(r.Text))
 			}
@@ -205,7 +205,7 @@ func checkProviderLarge(tr *providerTrial) {
 }
 
 func checkProviderPoison(tr *providerTrial) {
-	for _, a := range malformedCopies(tr.notification("")) {
+	for _, a := range malformedCopies(tr.newAttempt("")) {
 		err := tr.deliverInTime(a)
 		if err != nil && !notifyq.IsPermanent(err) {
 			tr.faultf("invalid notification: want notifyq.Permanent, got: %w", err)
@@ -218,7 +218,7 @@ func checkProviderPoison(tr *providerTrial) {
 		}
 	}
 
-	tr.expectAccepted(tr.notification(""))
+	tr.expectAccepted(tr.newAttempt(""))
 }
 
 // malformedCopies returns copies of a valid attempt, each with a malformed payload or recipient.

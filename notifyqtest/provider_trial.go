@@ -13,8 +13,8 @@ import (
 	"github.com/notifyq/notifyq"
 )
 
-// deferred is the retry delay that Defers requests.
-const deferred = 7 * time.Second
+// deferralDelay is the retry delay that Defers requests.
+const deferralDelay = 7 * time.Second
 
 // providerTrial is the state of one running provider check.
 type providerTrial struct {
@@ -30,8 +30,8 @@ type attempt struct {
 	marker string
 }
 
-// notification returns a delivery whose message is a unique marker followed by text.
-func (tr *providerTrial) notification(text string) attempt {
+// newAttempt returns a delivery whose message is a unique marker followed by text.
+func (tr *providerTrial) newAttempt(text string) attempt {
 	key := uuid.Must(uuid.NewV7())
 	marker := "[" + Canary + " " + key.String()[24:] + "]"
 
@@ -43,7 +43,7 @@ func (tr *providerTrial) notification(text string) attempt {
 	return attempt{Delivery: d, marker: marker}
 }
 
-func (a attempt) again() attempt {
+func (a attempt) nextAttempt() attempt {
 	a.Attempt++
 	return a
 }
@@ -51,10 +51,10 @@ func (a attempt) again() attempt {
 // deliver makes one attempt and checks the rules that apply to every call.
 func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	payload := bytes.Clone(a.Payload)
-	_, err := call(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
+	_, err := callWithGrace(ctx.Done(), tr.limits.late, func() (notifyq.Receipt, error) {
 		return tr.Provider().Deliver(ctx, a.Delivery)
 	})
-	tr.judge(a, err)
+	tr.checkError(a, err)
 
 	if !errors.Is(err, errStuck) && !bytes.Equal(payload, a.Payload) {
 		tr.faultf("the provider changed the notification's Payload")
@@ -62,8 +62,8 @@ func (tr *providerTrial) deliver(ctx context.Context, a attempt) error {
 	return err
 }
 
-// judge reports hangs, panics and errors that leak notification data.
-func (tr *providerTrial) judge(a attempt, err error) {
+// checkError reports hangs, panics and errors that leak notification data.
+func (tr *providerTrial) checkError(a attempt, err error) {
 	if err == nil {
 		return
 	}
@@ -92,7 +92,7 @@ func (tr *providerTrial) expectAccepted(a attempt) {
 	ctx, cancel := context.WithTimeout(tr.ctx, tr.limits.accept)
 	defer cancel()
 
-	before := len(tr.requests(a))
+	before := len(tr.requestsFor(a))
 	if err := tr.deliver(ctx, a); err != nil {
 		tr.faultf("attempt %d failed although the service accepts notifications: %w", a.Attempt, err)
 		return
@@ -102,7 +102,7 @@ func (tr *providerTrial) expectAccepted(a attempt) {
 
 // expectRequests expects n requests for a notification, each with its key.
 func (tr *providerTrial) expectRequests(a attempt, n int) {
-	got := tr.requests(a)
+	got := tr.requestsFor(a)
 	if len(got) != n {
 		tr.faultf("the service received %d requests, want %d", len(got), n)
 	}
@@ -117,7 +117,7 @@ func (tr *providerTrial) expectRequests(a attempt, n int) {
 	}
 }
 
-func (tr *providerTrial) requests(a attempt) []Request {
+func (tr *providerTrial) requestsFor(a attempt) []Request {
 	var found []Request
 	for _, r := range tr.Requests() {
 		if strings.Contains(r.Text, a.marker) {
@@ -132,7 +132,7 @@ func (tr *providerTrial) cancelOnArrival(a attempt, cancel context.CancelFunc) {
 	defer cancel()
 
 	deadline := time.Now().Add(tr.limits.accept)
-	for len(tr.requests(a)) == 0 {
+	for len(tr.requestsFor(a)) == 0 {
 		if time.Now().After(deadline) {
 			tr.faultf("no request has reached the service")
 			return

@@ -12,7 +12,7 @@ import (
 // publisherCheck tests one requirement of the contract.
 type publisherCheck struct {
 	name string
-	try  func(*trial)
+	try  func(*publisherTrial)
 }
 
 func publisherChecks() []publisherCheck {
@@ -25,7 +25,7 @@ func publisherChecks() []publisherCheck {
 		{"AwayIsAnErrorAndEnds", checkUnavailable},
 		{"LostConnectionIsAnErrorAndEnds", checkLost},
 		{"EndedContextSendsNothing", checkEnded},
-		{"HundredAtOnceArriveOnceEach", checkHundred},
+		{"HundredAtOnceArriveOnceEach", checkConcurrentEvents},
 		{"PoisonHarmsNobody", checkPoison},
 		{"EndpointIsStable", checkEndpoint},
 	}
@@ -33,14 +33,14 @@ func publisherChecks() []publisherCheck {
 
 // run returns the contract violations as one joined error.
 func (c publisherCheck) run(ctx context.Context, h PublisherHarness, l limits) error {
-	tr := &trial{PublisherHarness: h, ctx: ctx, publisher: h.Publisher(), limits: l}
+	tr := &publisherTrial{PublisherHarness: h, ctx: ctx, publisher: h.Publisher(), limits: l}
 	c.try(tr)
-	return tr.joined()
+	return tr.joinedError()
 }
 
-func checkAccepted(tr *trial) {
+func checkAccepted(tr *publisherTrial) {
 	for range 3 {
-		tr.deliver(uglyEvent())
+		tr.deliver(newAwkwardEvent())
 	}
 
 	all := tr.Received()
@@ -49,10 +49,10 @@ func checkAccepted(tr *trial) {
 	}
 }
 
-func checkRepeated(tr *trial) {
-	e := uglyEvent()
+func checkRepeated(tr *publisherTrial) {
+	e := newAwkwardEvent()
 	tr.Behave(Rejects)
-	ctx, cancel := tr.within(tr.limits.accept)
+	ctx, cancel := tr.contextWithTimeout(tr.limits.accept)
 	defer cancel()
 
 	if tr.send(ctx, e) == nil {
@@ -61,7 +61,7 @@ func checkRepeated(tr *trial) {
 
 	tr.Behave(Accepts)
 	for range 2 {
-		e = e.again()
+		e = e.nextAttempt()
 		tr.deliver(e)
 	}
 
@@ -72,11 +72,11 @@ func checkRepeated(tr *trial) {
 	}
 }
 
-func checkSilent(tr *trial) {
-	tr.deliver(uglyEvent()) // opens a connection
+func checkSilent(tr *publisherTrial) {
+	tr.deliver(newAwkwardEvent()) // opens a connection
 	tr.Behave(Silent)
-	e := uglyEvent()
-	ctx, cancel := tr.within(tr.limits.silence)
+	e := newAwkwardEvent()
+	ctx, cancel := tr.contextWithTimeout(tr.limits.silence)
 	defer cancel()
 
 	pending, err := tr.start(ctx, e)
@@ -94,11 +94,11 @@ func checkSilent(tr *trial) {
 	}
 
 	tr.Behave(Accepts)
-	tr.deliverAgain(e)
+	tr.retryUntilAccepted(e)
 }
 
-func checkCancelled(tr *trial) {
-	tr.deliver(uglyEvent())
+func checkCancelled(tr *publisherTrial) {
+	tr.deliver(newAwkwardEvent())
 
 	cases := []struct {
 		what       string
@@ -118,7 +118,7 @@ func checkCancelled(tr *trial) {
 
 	for _, c := range cases {
 		tr.Behave(c.before)
-		e := uglyEvent()
+		e := newAwkwardEvent()
 		startCtx, cancelStart := context.WithCancel(tr.ctx)
 		pending, err := tr.start(startCtx, e)
 		cancelStart()
@@ -128,7 +128,7 @@ func checkCancelled(tr *trial) {
 		}
 
 		tr.Behave(c.then)
-		waitCtx, cancelWait := tr.within(tr.limits.silence)
+		waitCtx, cancelWait := tr.contextWithTimeout(tr.limits.silence)
 		if c.cancelWait {
 			waitCtx = cancelledCtx
 		}
@@ -138,20 +138,20 @@ func checkCancelled(tr *trial) {
 			continue
 		}
 
-		if c.then == Silent || len(tr.copies(e)) == 0 {
+		if c.then == Silent || len(tr.receivedCopies(e)) == 0 {
 			tr.faultf("%s, behaviour %v then %v: Wait returned nil without an acknowledgement", c.what, c.before, c.then)
 		}
 	}
 
 	tr.Behave(Accepts)
-	tr.deliverAgain(uglyEvent())
+	tr.retryUntilAccepted(newAwkwardEvent())
 }
 
-func checkRejected(tr *trial) {
+func checkRejected(tr *publisherTrial) {
 	tr.Behave(Rejects)
 	for range 3 {
-		e := uglyEvent()
-		ctx, cancel := tr.within(tr.limits.accept)
+		e := newAwkwardEvent()
+		ctx, cancel := tr.contextWithTimeout(tr.limits.accept)
 		err := tr.send(ctx, e)
 		cancel()
 
@@ -162,32 +162,32 @@ func checkRejected(tr *trial) {
 			tr.faultf("the receiver rejected the event: want notifyq.Rejected, got: %w", err)
 		}
 
-		if len(tr.copies(e)) > 0 {
+		if len(tr.receivedCopies(e)) > 0 {
 			tr.faultf("invalid harness: the receiver accepted an event under the behaviour Rejects")
 		}
 	}
 
 	tr.Behave(Accepts)
-	tr.deliver(uglyEvent())
+	tr.deliver(newAwkwardEvent())
 }
 
-func checkUnavailable(tr *trial) {
-	tr.deliver(uglyEvent())
+func checkUnavailable(tr *publisherTrial) {
+	tr.deliver(newAwkwardEvent())
 	tr.Behave(Away)
-	e := uglyEvent()
-	ctx, cancel := tr.within(tr.limits.unavailable)
+	e := newAwkwardEvent()
+	ctx, cancel := tr.contextWithTimeout(tr.limits.unavailable)
 	defer cancel()
 
-	tr.judgeUnavailable(tr.send(ctx, e))
+	tr.checkUnavailableError(tr.send(ctx, e))
 	tr.Behave(Accepts)
-	tr.deliverAgain(e)
+	tr.retryUntilAccepted(e)
 }
 
-func checkLost(tr *trial) {
-	tr.deliver(uglyEvent())
+func checkLost(tr *publisherTrial) {
+	tr.deliver(newAwkwardEvent())
 	tr.Behave(Silent)
-	e := uglyEvent()
-	ctx, cancel := tr.within(tr.limits.unavailable)
+	e := newAwkwardEvent()
+	ctx, cancel := tr.contextWithTimeout(tr.limits.unavailable)
 	defer cancel()
 
 	pending, err := tr.start(ctx, e)
@@ -197,12 +197,12 @@ func checkLost(tr *trial) {
 	}
 
 	tr.Behave(Away)
-	tr.judgeUnavailable(tr.wait(ctx, e, pending))
+	tr.checkUnavailableError(tr.wait(ctx, e, pending))
 	tr.Behave(Accepts)
-	tr.deliverAgain(e)
+	tr.retryUntilAccepted(e)
 }
 
-func (tr *trial) judgeUnavailable(err error) {
+func (tr *publisherTrial) checkUnavailableError(err error) {
 	switch {
 	case err == nil:
 		tr.faultf("Wait returned nil although the receiver is unavailable")
@@ -211,12 +211,12 @@ func (tr *trial) judgeUnavailable(err error) {
 	}
 }
 
-func checkEnded(tr *trial) {
-	tr.deliver(uglyEvent())
+func checkEnded(tr *publisherTrial) {
+	tr.deliver(newAwkwardEvent())
 	ctx, cancel := context.WithCancel(tr.ctx)
 	cancel()
 
-	e := uglyEvent()
+	e := newAwkwardEvent()
 	err := tr.send(ctx, e)
 	switch {
 	case err == nil:
@@ -225,23 +225,23 @@ func checkEnded(tr *trial) {
 		tr.faultf("Start with an already cancelled context: want notifyq.NotSent, got: %w", err)
 	}
 
-	tr.deliver(uglyEvent()) // earlier events have arrived by now
-	if len(tr.copies(e)) > 0 {
+	tr.deliver(newAwkwardEvent()) // earlier events have arrived by now
+	if len(tr.receivedCopies(e)) > 0 {
 		tr.faultf("Start sent an event although its context was already cancelled")
 	}
 }
 
-func checkHundred(tr *trial) {
+func checkConcurrentEvents(tr *publisherTrial) {
 	events := make([]event, 100)
 	var wg sync.WaitGroup
 	for i := range events {
-		events[i] = uglyEvent()
+		events[i] = newAwkwardEvent()
 		wg.Go(func() { tr.deliver(events[i]) })
 	}
 	wg.Wait()
 
 	for _, e := range events {
-		if n := len(tr.copies(e)); n > 1 {
+		if n := len(tr.receivedCopies(e)); n > 1 {
 			tr.faultf("an event that was sent once was accepted %d times", n)
 		}
 	}
@@ -251,8 +251,8 @@ func checkHundred(tr *trial) {
 	}
 }
 
-// poison returns events with malformed or extreme topics, keys and bodies.
-func poison() []event {
+// poisonEvents returns events with malformed or extreme topics, keys and bodies.
+func poisonEvents() []event {
 	topics := []string{
 		"", " ", "a b", "a..b", ".", "*", ">", "a.*", "$SYS.a",
 		strings.Repeat("a", 300),
@@ -284,11 +284,11 @@ func poison() []event {
 	return events
 }
 
-func checkPoison(tr *trial) {
-	ctx, cancel := tr.within(tr.limits.accept)
+func checkPoison(tr *publisherTrial) {
+	ctx, cancel := tr.contextWithTimeout(tr.limits.accept)
 	defer cancel()
 
-	bad := poison()
+	bad := poisonEvents()
 	var wg sync.WaitGroup
 	for _, e := range bad {
 		pending, err := tr.start(ctx, e)
@@ -304,21 +304,21 @@ func checkPoison(tr *trial) {
 	}
 
 	for range 20 {
-		tr.deliver(uglyEvent())
+		tr.deliver(newAwkwardEvent())
 	}
 
 	wg.Wait()
-	tr.deliver(uglyEvent())
+	tr.deliver(newAwkwardEvent())
 }
 
-func checkEndpoint(tr *trial) {
+func checkEndpoint(tr *publisherTrial) {
 	publisher, ok := tr.publisher.(notifyq.EndpointPublisher)
 	if !ok {
 		return
 	}
 
-	for _, e := range append(poison(), uglyEvent()) {
-		later := e.again()
+	for _, e := range append(poisonEvents(), newAwkwardEvent()) {
+		later := e.nextAttempt()
 		later.ID = newEvent("", "", nil).ID
 		first := publisher.Endpoint(e.Event)
 		second := publisher.Endpoint(later.Event)

@@ -22,12 +22,23 @@ const maxFaults = 10
 
 // limits holds the suite's timeouts.
 type limits struct {
-	start       time.Duration // for Start to return
-	late        time.Duration // a Wait, after its context has ended
-	accept      time.Duration // an acknowledgement
-	silence     time.Duration // how long to wait for a silent receiver
-	unavailable time.Duration // deadline of an attempt while the receiver is unavailable
-	recover     time.Duration // until a publisher delivers again
+	// start is how long Start may take to return.
+	start time.Duration
+
+	// late is how long a call may take to return after its context has ended.
+	late time.Duration
+
+	// accept is how long the receiver's acknowledgement may take.
+	accept time.Duration
+
+	// silence is how long to wait for a silent receiver.
+	silence time.Duration
+
+	// unavailable limits an attempt while the receiver is unavailable.
+	unavailable time.Duration
+
+	// recover is how long a publisher may take to deliver again after an outage.
+	recover time.Duration
 }
 
 func defaultLimits() limits {
@@ -43,8 +54,8 @@ func defaultLimits() limits {
 
 var errStuck = errors.New("the call did not return in time")
 
-// trial is the state of one running publisher check.
-type trial struct {
+// publisherTrial is the state of one running publisher check.
+type publisherTrial struct {
 	PublisherHarness
 	ctx       context.Context
 	publisher notifyq.Publisher
@@ -66,8 +77,8 @@ func (f *faults) faultf(format string, args ...any) {
 	}
 }
 
-// joined returns the faults as one error, or nil.
-func (f *faults) joined() error {
+// joinedError returns the faults as one error, or nil.
+func (f *faults) joinedError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return errors.Join(f.found...)
@@ -76,7 +87,7 @@ func (f *faults) joined() error {
 // event is a test event and a copy of its original body.
 type event struct {
 	notifyq.Event
-	want []byte
+	wantBody []byte
 }
 
 func newEvent(topic, key string, body []byte) event {
@@ -91,39 +102,39 @@ func newEvent(topic, key string, body []byte) event {
 			Attempt:     1,
 			AttemptedAt: now,
 		},
-		want: body,
+		wantBody: body,
 	}
 }
 
-// uglyEvent has content that breaks encoders, trimmers and line readers.
-func uglyEvent() event {
+// newAwkwardEvent has content that breaks encoders, trimmers and line readers.
+func newAwkwardEvent() event {
 	body := []byte(canary + "\x00\xff\xfe\r\n \u2028\u2029<&> é\u0301 \U0001F600 {\"b\":1.0,  \"a\":1e2}\r\n\r\n.\r\n\x00")
 	return newEvent("test.event", "key-"+canary, body)
 }
 
-// again returns e for its next attempt.
-func (e event) again() event {
-	e.Body = bytes.Clone(e.want)
+// nextAttempt returns e for its next attempt.
+func (e event) nextAttempt() event {
+	e.Body = bytes.Clone(e.wantBody)
 	e.Attempt++
 	e.AttemptedAt = time.Now()
 	return e
 }
 
-func (tr *trial) within(d time.Duration) (context.Context, context.CancelFunc) {
+func (tr *publisherTrial) contextWithTimeout(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(tr.ctx, d)
 }
 
 // start calls Start and checks the rules that apply to every call.
-func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
+func (tr *publisherTrial) start(ctx context.Context, e event) (notifyq.Pending, error) {
 	// The time limit of Start runs from now, not from the end of its context.
 	now := make(chan struct{})
 	close(now)
 
-	pending, err := call(now, tr.limits.start, func() (notifyq.Pending, error) {
+	pending, err := callWithGrace(now, tr.limits.start, func() (notifyq.Pending, error) {
 		return tr.publisher.Start(ctx, e.Event)
 	})
 	if err != nil {
-		tr.check("Start", e, err)
+		tr.checkError("Start", e, err)
 		return nil, err
 	}
 	if pending == nil {
@@ -134,17 +145,17 @@ func (tr *trial) start(ctx context.Context, e event) (notifyq.Pending, error) {
 }
 
 // wait calls Wait and then overwrites the body, to detect a publisher that retains it.
-func (tr *trial) wait(ctx context.Context, e event, pending notifyq.Pending) error {
-	_, err := call(ctx.Done(), tr.limits.late, func() (struct{}, error) {
+func (tr *publisherTrial) wait(ctx context.Context, e event, pending notifyq.Pending) error {
+	_, err := callWithGrace(ctx.Done(), tr.limits.late, func() (struct{}, error) {
 		return struct{}{}, pending.Wait(ctx)
 	})
-	tr.check("Wait", e, err)
+	tr.checkError("Wait", e, err)
 
 	if errors.Is(err, errStuck) {
 		return err
 	}
 
-	if !bytes.Equal(e.Body, e.want) {
+	if !bytes.Equal(e.Body, e.wantBody) {
 		tr.faultf("the publisher changed the event's Body")
 	}
 
@@ -154,7 +165,7 @@ func (tr *trial) wait(ctx context.Context, e event, pending notifyq.Pending) err
 	return err
 }
 
-func (tr *trial) send(ctx context.Context, e event) error {
+func (tr *publisherTrial) send(ctx context.Context, e event) error {
 	pending, err := tr.start(ctx, e)
 	if err != nil {
 		return err
@@ -163,8 +174,8 @@ func (tr *trial) send(ctx context.Context, e event) error {
 }
 
 // deliver publishes e and checks that the receiver accepted it.
-func (tr *trial) deliver(e event) {
-	ctx, cancel := tr.within(tr.limits.accept)
+func (tr *publisherTrial) deliver(e event) {
+	ctx, cancel := tr.contextWithTimeout(tr.limits.accept)
 	defer cancel()
 
 	if err := tr.send(ctx, e); err != nil {
@@ -174,13 +185,13 @@ func (tr *trial) deliver(e event) {
 	tr.expectReceived(e)
 }
 
-// deliverAgain makes attempts until one is accepted, as a relay would.
-func (tr *trial) deliverAgain(e event) {
-	recoverCtx, cancel := tr.within(tr.limits.recover)
+// retryUntilAccepted makes attempts until one is accepted, as a relay would.
+func (tr *publisherTrial) retryUntilAccepted(e event) {
+	recoverCtx, cancel := tr.contextWithTimeout(tr.limits.recover)
 	defer cancel()
 
 	for {
-		e = e.again()
+		e = e.nextAttempt()
 		ctx, cancelAttempt := context.WithTimeout(recoverCtx, tr.limits.unavailable)
 		err := tr.send(ctx, e)
 		cancelAttempt()
@@ -199,20 +210,20 @@ func (tr *trial) deliverAgain(e event) {
 	}
 }
 
-func (tr *trial) expectReceived(e event) {
-	copies := tr.copies(e)
+func (tr *publisherTrial) expectReceived(e event) {
+	copies := tr.receivedCopies(e)
 	if len(copies) == 0 {
 		tr.faultf("Wait returned nil, but the receiver has no event with that ID")
 	}
 
 	for _, got := range copies {
-		if !bytes.Equal(got.Body, e.want) {
-			tr.faultf("the receiver got the wrong body:\n got %q\nwant %q", head(got.Body), head(e.want))
+		if !bytes.Equal(got.Body, e.wantBody) {
+			tr.faultf("the receiver got the wrong body:\n got %q\nwant %q", truncateForLog(got.Body), truncateForLog(e.wantBody))
 		}
 	}
 }
 
-func (tr *trial) copies(e event) []notifyq.Event {
+func (tr *publisherTrial) receivedCopies(e event) []notifyq.Event {
 	var found []notifyq.Event
 	for _, got := range tr.Received() {
 		if got.ID == e.ID {
@@ -222,13 +233,13 @@ func (tr *trial) copies(e event) []notifyq.Event {
 	return found
 }
 
-// check reports hangs, panics and errors that leak event data.
-func (tr *trial) check(method string, e event, err error) {
+// checkError reports hangs, panics and errors that leak event data.
+func (tr *publisherTrial) checkError(method string, e event, err error) {
 	if err == nil {
 		return
 	}
 	if isStuckOrPanic(err) {
-		tr.faultf("%s: %w: topic %q, %d bytes", method, err, head([]byte(e.Topic)), len(e.want))
+		tr.faultf("%s: %w: topic %q, %d bytes", method, err, truncateForLog([]byte(e.Topic)), len(e.wantBody))
 		return
 	}
 
@@ -247,8 +258,8 @@ type panicError struct{ value any }
 
 func (e *panicError) Error() string { return fmt.Sprintf("panic: %v", e.value) }
 
-// call returns the result of f. Once ended is closed, it waits at most the duration late, and then returns errStuck.
-func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error)) (T, error) {
+// callWithGrace returns the result of f. Once ended is closed, it waits at most the duration late, and then returns errStuck.
+func callWithGrace[T any](ended <-chan struct{}, late time.Duration, f func() (T, error)) (T, error) {
 	type outcome struct {
 		value T
 		err   error
@@ -285,5 +296,5 @@ func call[T any](ended <-chan struct{}, late time.Duration, f func() (T, error))
 	}
 }
 
-// head truncates a text for test output.
-func head(text []byte) []byte { return text[:min(len(text), 100)] }
+// truncateForLog truncates a text for test output.
+func truncateForLog(text []byte) []byte { return text[:min(len(text), 100)] }

@@ -23,8 +23,8 @@ import (
 const (
 	pollEvery     = 10 * time.Millisecond
 	maintainEvery = 100 * time.Millisecond
-	// soon is how far ahead a due time still counts as now: retries wait about a millisecond here.
-	soon = 50 * time.Millisecond
+	// dueSoonMargin is how far ahead a due time still counts as now: retries wait about a millisecond here.
+	dueSoonMargin = 50 * time.Millisecond
 )
 
 // RunDue delivers every due job in the channels of cfg.Providers, one at a time and highest priority first, and returns
@@ -71,7 +71,7 @@ func RunDue(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig) e
 	done := make(chan error, 1)
 	go func() { done <- worker.Run(workerCtx) }()
 
-	err = awaitQuiet(ctx, pool, cfg, done)
+	err = awaitIdle(ctx, pool, cfg, done)
 	cancel()
 	return errors.Join(err, <-done)
 }
@@ -125,8 +125,8 @@ func skipBackoff(p notifyq.RetryPolicy) func(engine.RetryPolicy) engine.RetryPol
 	}
 }
 
-// dueJobs returns zero if no job can make progress. It reads the quotas again, because a failed attempt can free one.
-func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string, hooks store.Hooks) (int, error) {
+// countDueJobs returns zero if no job can make progress. It reads the quotas again, because a failed attempt can free one.
+func countDueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channels []string, hooks store.Hooks) (int, error) {
 	limits, err := queue.LimitsOfQueuedTenants(ctx, pool)
 	if err != nil {
 		return 0, err
@@ -137,7 +137,7 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 		return 0, err
 	}
 
-	count, err := queue.DueSoon(ctx, pool, channels, soon, full, hooks)
+	count, err := queue.DueSoon(ctx, pool, channels, dueSoonMargin, full, hooks)
 	if err != nil {
 		return 0, err
 	}
@@ -151,11 +151,11 @@ func dueJobs(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, channe
 	}
 
 	full = slices.DeleteFunc(full, func(k store.FullQuota) bool { return !slices.Contains(stillFull, k) })
-	return queue.DueSoon(ctx, pool, channels, soon, full, hooks)
+	return queue.DueSoon(ctx, pool, channels, dueSoonMargin, full, hooks)
 }
 
-// awaitQuiet returns when nothing is due and nothing is being delivered or published.
-func awaitQuiet(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, done chan error) error {
+// awaitIdle returns when nothing is due and nothing is being delivered or published.
+func awaitIdle(ctx context.Context, pool *pgxpool.Pool, cfg notifyq.WorkerConfig, done chan error) error {
 	queue := storeOf(cfg.Schema)
 
 	ticker := time.NewTicker(pollEvery)
@@ -191,7 +191,7 @@ func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cf
 		channels = append(channels, string(channel))
 	}
 
-	jobs, err := dueJobs(ctx, queue, pool, channels, hooksOf(cfg))
+	jobs, err := countDueJobs(ctx, queue, pool, channels, hooksOf(cfg))
 	if err != nil {
 		return false, err
 	}
@@ -212,7 +212,7 @@ func anythingDue(ctx context.Context, queue *store.Store, pool *pgxpool.Pool, cf
 	if cfg.Publisher == nil {
 		return false, nil
 	}
-	events, err := queue.EventsDueSoon(ctx, pool, soon)
+	events, err := queue.EventsDueSoon(ctx, pool, dueSoonMargin)
 	if err != nil {
 		return false, err
 	}

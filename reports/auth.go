@@ -92,33 +92,33 @@ type authState struct {
 	rejected    bool // according to the last write
 }
 
-// due notes a request and reports whether to record it. An authentic request is recorded at once after a rejection.
+// shouldRecord notes a request and reports whether to record it. An authentic request is recorded at once after a rejection.
 // Otherwise it is recorded once a minute, because another process may have recorded a rejection.
-func (l *authLog) due(provider string, authentic bool, now time.Time) bool {
+func (l *authLog) shouldRecord(provider string, authentic bool, now time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	s := l.providers[provider]
-	due := now.Sub(s.writtenAt) >= authWriteEvery
+	state := l.providers[provider]
+	due := now.Sub(state.writtenAt) >= authWriteEvery
 	if authentic {
-		s.authenticAt = now
-		due = due || s.rejected
+		state.authenticAt = now
+		due = due || state.rejected
 	} else {
-		due = due && now.Sub(s.authenticAt) >= trustedFor
+		due = due && now.Sub(state.authenticAt) >= trustedFor
 	}
 
 	if due {
-		s.writtenAt = now
-		s.rejected = !authentic
+		state.writtenAt = now
+		state.rejected = !authentic
 	}
 
-	l.providers[provider] = s
+	l.providers[provider] = state
 	return due
 }
 
 func (h *handler) noteAuth(ctx context.Context, provider string, authentic bool) {
 	recorder, ok := h.client.(authRecorder)
-	if !ok || !h.auth.due(provider, authentic, h.now()) {
+	if !ok || !h.auth.shouldRecord(provider, authentic, h.now()) {
 		return
 	}
 

@@ -7,8 +7,8 @@ import (
 	"github.com/notifyq/notifyq/internal/wire/bounce"
 )
 
-// describe adds a failure to a report, and makes a vendor's hard bounce soft if the failure has another cause.
-func describe(r *notifyq.Report, f bounce.Failure) {
+// applyFailure adds a failure to a report, and makes a vendor's hard bounce soft if the failure has another cause.
+func applyFailure(r *notifyq.Report, f bounce.Failure) {
 	r.Code = cmp.Or(f.Code(), r.Code)
 	r.Detail = cmp.Or(f.Diagnostic, r.Detail)
 	if r.Kind == notifyq.ReportBounced && !f.Hard(true) {

@@ -16,7 +16,7 @@ import (
 // setChannels validates and copies the channels of cfg. The handler's sources must be complete.
 func (h *handler) setChannels(cfg Config) error {
 	h.channels = slices.Clone(cfg.Channels)
-	h.served = map[string][]notifyq.Channel{}
+	h.providerChannels = map[string][]notifyq.Channel{}
 	for provider, channels := range cfg.ProviderChannels {
 		if h.sources[provider].channel == "" && provider != "other" {
 			return invalid("ProviderChannels", `must name only vendors that have a secret, such as "twilio", or "other"`)
@@ -27,15 +27,15 @@ func (h *handler) setChannels(cfg Config) error {
 				return invalid("ProviderChannels["+provider+"]", rule)
 			}
 		}
-		h.served[provider] = slices.Clone(channels)
+		h.providerChannels[provider] = slices.Clone(channels)
 	}
 
 	return nil
 }
 
-// copies repeats each report that names no message, such as a STOP reply, for the provider's channels other than home.
+// copyToOtherChannels repeats each report that names no message, such as a STOP reply, for the provider's channels other than home.
 // After an error, it returns the copies for the channels that it knows.
-func (h *handler) copies(ctx context.Context, provider string, home notifyq.Channel, reports []notifyq.Report) ([]notifyq.Report, error) {
+func (h *handler) copyToOtherChannels(ctx context.Context, provider string, home notifyq.Channel, reports []notifyq.Report) ([]notifyq.Report, error) {
 	if home == "" || !slices.ContainsFunc(reports, namesNoMessage) {
 		return nil, nil
 	}
@@ -65,7 +65,7 @@ func (h *handler) otherChannels(ctx context.Context, provider string, home notif
 		return !store.Covers(string(home), string(c)) || h.isListed(c)
 	})
 
-	channels = append(channels, h.served[provider]...)
+	channels = append(channels, h.providerChannels[provider]...)
 	channels = slices.DeleteFunc(channels, func(c notifyq.Channel) bool { return c == home })
 
 	slices.Sort(channels)
@@ -91,7 +91,7 @@ func (h *handler) knownChannels(ctx context.Context) ([]notifyq.Channel, error) 
 }
 
 func (h *handler) isListed(channel notifyq.Channel) bool {
-	for _, channels := range h.served {
+	for _, channels := range h.providerChannels {
 		if slices.Contains(channels, channel) {
 			return true
 		}

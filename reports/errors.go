@@ -56,9 +56,9 @@ func unauthorized(text string) error {
 	return &statusError{status: http.StatusUnauthorized, code: codeUnauthorized, text: text}
 }
 
-// inRequest rewrites a field in an error of RecordReports, such as reports[3].EventID, with its JSON name and its position
+// withRequestPosition rewrites a field in an error of RecordReports, such as reports[3].EventID, with its JSON name and its position
 // in the request, which also counts skipped events.
-func inRequest(err error, positions []int) error {
+func withRequestPosition(err error, positions []int) error {
 	broken, ok := errors.AsType[*notifyq.InvalidError](err)
 	if !ok {
 		return err

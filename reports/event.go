@@ -32,14 +32,14 @@ func lazyRegexp(pattern string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(pattern) })
 }
 
-// skip returns the result for one event that is acknowledged but not stored.
-func skip() []notifyq.Report { return make([]notifyq.Report, 1) }
+// skippedEvent returns the result for one event that is acknowledged but not stored.
+func skippedEvent() []notifyq.Report { return make([]notifyq.Report, 1) }
 
-// about returns a copy of r for each address. An unusable address is skipped: it must neither fail the rest of a batch
+// reportsFor returns a copy of r for each address. An unusable address is skipped: it must neither fail the rest of a batch
 // nor default to the job's recipient, who may not be the one that bounced.
-func about(r notifyq.Report, addresses ...string) []notifyq.Report {
+func reportsFor(r notifyq.Report, addresses ...string) []notifyq.Report {
 	if len(addresses) == 0 {
-		return skip()
+		return skippedEvent()
 	}
 
 	reports := make([]notifyq.Report, len(addresses))
@@ -131,14 +131,14 @@ func (t *tags) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// trim removes a byte order mark and surrounding whitespace.
-func trim(body []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))) }
+// trimBody removes a byte order mark and surrounding whitespace.
+func trimBody(body []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(body, []byte("\ufeff"))) }
 
 // decode parses a vendor's JSON. Unlike the errors of encoding/json, its errors never quote the input.
 // If a field has the wrong type, it returns the other fields with the error.
 func decode[T any](body []byte) (T, error) {
 	var v T
-	err := json.Unmarshal(trim(body), &v)
+	err := json.Unmarshal(trimBody(body), &v)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return v, invalid(cmp.Or(wrong.Field, "body"), "has the wrong JSON type")
 	}
@@ -152,7 +152,7 @@ func decode[T any](body []byte) (T, error) {
 func decodeLists[T any](body []byte) (T, error) {
 	const depth = 3 // of the deepest list that is decoded
 
-	body = trim(body)
+	body = trimBody(body)
 	if json.Valid(body) && hasLongList(body, depth) {
 		var zero T
 		return zero, invalid("body", fmt.Sprintf("must have at most %d entries in a list", notifyq.MaxReports))
@@ -173,7 +173,7 @@ func hasLongList(value []byte, depth int) bool {
 
 // decodeBatch splits a JSON array into its events.
 func decodeBatch(body []byte) ([][]byte, error) {
-	body = trim(body)
+	body = trimBody(body)
 	if !json.Valid(body) || body[0] != '[' {
 		return nil, invalid("body", "must be a valid JSON array in UTF-8")
 	}

@@ -33,7 +33,7 @@ func (c Config) newGeneric(tokens []string) (source, error) {
 // parse reads one report or an array of them. It rejects unknown fields, because a misspelled address field would
 // suppress the job's recipient instead of a copy.
 func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
-	body := trim(r.body)
+	body := trimBody(r.body)
 	err := strictjson.Check(body, strictjson.Limits{})
 	if broken, ok := errors.AsType[*strictjson.Error](err); ok {
 		return nil, invalid("body", broken.Rule)
@@ -50,7 +50,7 @@ func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) 
 
 	reports := make([]notifyq.Report, len(events))
 	for i, event := range events {
-		reports[i], err = g.report(fmt.Sprintf("reports[%d]", i), event)
+		reports[i], err = g.decodeReport(fmt.Sprintf("reports[%d]", i), event)
 		if err != nil {
 			return nil, err
 		}
@@ -58,55 +58,55 @@ func (g generic) parse(_ context.Context, r *request) ([]notifyq.Report, error) 
 	return reports, nil
 }
 
-// report converts one JSON object. path is its name in errors.
-func (g generic) report(path string, object []byte) (notifyq.Report, error) {
-	var r notifyq.Report
+// decodeReport converts one JSON object. path is its name in errors.
+func (g generic) decodeReport(path string, object []byte) (notifyq.Report, error) {
+	var report notifyq.Report
 	var kind, job, at, seconds string
 	err := decodeMembers(path, object, map[string]*string{
 		"kind":               &kind,
 		"jobId":              &job,
-		"providerId":         &r.ProviderID,
-		"address":            &r.Address,
-		"channel":            (*string)(&r.Channel),
-		"eventId":            &r.EventID,
+		"providerId":         &report.ProviderID,
+		"address":            &report.Address,
+		"channel":            (*string)(&report.Channel),
+		"eventId":            &report.EventID,
 		"at":                 &at,
-		"code":               &r.Code,
-		"detail":             &r.Detail,
+		"code":               &report.Code,
+		"detail":             &report.Detail,
 		"suppressForSeconds": &seconds,
-		"provider":           &r.Provider,
-		"list":               &r.List,
+		"provider":           &report.Provider,
+		"list":               &report.List,
 	})
 	if err != nil {
-		return r, err
+		return report, err
 	}
 
 	if kind == "" {
-		return r, invalid(path+".kind", "is required")
+		return report, invalid(path+".kind", "is required")
 	}
-	r.Kind = genericKind(kind)
+	report.Kind = genericKind(kind)
 
-	r.JobID = jobID(job)
-	if job != "" && r.JobID == uuid.Nil {
-		return r, invalid(path+".jobId", "must be a UUID")
+	report.JobID = jobID(job)
+	if job != "" && report.JobID == uuid.Nil {
+		return report, invalid(path+".jobId", "must be a UUID")
 	}
 
-	r.At = zonedTime(at)
-	if at != "" && r.At.IsZero() {
-		return r, invalid(path+".at", "must be an RFC 3339 time, such as 2030-01-31T09:00:00Z")
+	report.At = zonedTime(at)
+	if at != "" && report.At.IsZero() {
+		return report, invalid(path+".at", "must be an RFC 3339 time, such as 2030-01-31T09:00:00Z")
 	}
 
 	period, ok := parseSuppressSeconds(seconds)
 	if !ok {
-		return r, invalid(path+".suppressForSeconds", fmt.Sprintf("must be a whole number from 0 to %d", maxSuppressSeconds))
+		return report, invalid(path+".suppressForSeconds", fmt.Sprintf("must be a whole number from 0 to %d", maxSuppressSeconds))
 	}
-	r.SuppressFor = period
+	report.SuppressFor = period
 
-	if r.Kind != "" && job == "" {
-		if err := g.checkWithoutJob(path, r); err != nil {
-			return r, err
+	if report.Kind != "" && job == "" {
+		if err := g.checkWithoutJob(path, report); err != nil {
+			return report, err
 		}
 	}
-	return r, nil
+	return report, nil
 }
 
 // decodeMembers stores each member of a report in the string of the same name, without surrounding whitespace.

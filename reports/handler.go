@@ -40,7 +40,8 @@ type source struct {
 	dropsUnauthorized bool // the vendor never retries a 401, so it gets a 429 instead
 	twiML             bool // Twilio logs an error if the response to an inbound message is JSON
 
-	parsing *semaphore.Weighted // of maxParsingBytes
+	// parsing limits the bodies that are being parsed or stored to maxParsingBytes.
+	parsing *semaphore.Weighted
 }
 
 // request is a webhook request whose body has been read.
@@ -63,26 +64,28 @@ type handler struct {
 	sources map[string]source
 	auth    authLog
 	probe   probe.Shared
-	memory  *quota.Total // unless the API serves the request
-	log     *slog.Logger
-	onSkip  func(provider string, events int)
-	now     func() time.Time
 
-	channels []notifyq.Channel
-	served   map[string][]notifyq.Channel // by provider
+	// memory is the budget for bodies. If the API serves the request, the API's budget applies instead.
+	memory *quota.Total
+	log    *slog.Logger
+	onSkip func(provider string, events int)
+	now    func() time.Time
+
+	channels         []notifyq.Channel
+	providerChannels map[string][]notifyq.Channel // by provider
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	provider := path.Base(r.URL.Path)
-	s, ok := h.sources[provider]
+	src, ok := h.sources[provider]
 	if !ok {
 		httpserver.NotFound(w, r)
 		return
 	}
 
-	counts, err := h.receive(w, r, provider, s)
+	counts, err := h.receive(w, r, provider, src)
 	if err != nil {
-		h.fail(w, r, provider, s, err)
+		h.failRequest(w, r, provider, src, err)
 		return
 	}
 
@@ -91,7 +94,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.noteAuth(r.Context(), provider, true)
 	}
 
-	if s.twiML {
+	if src.twiML {
 		w.Header().Set("Content-Type", "text/xml")
 		_, _ = io.WriteString(w, "<Response/>")
 		return
@@ -101,11 +104,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(counts) // a failed write means that the client is gone
 }
 
-// fail logs a failed request and responds to it.
-func (h *handler) fail(w http.ResponseWriter, r *http.Request, provider string, s source, err error) {
+// failRequest logs a failed request and responds to it.
+func (h *handler) failRequest(w http.ResponseWriter, r *http.Request, provider string, src source, err error) {
 	if e, ok := errors.AsType[*statusError](err); ok && e.code == codeUnauthorized {
 		h.noteAuth(r.Context(), provider, false)
-		if s.dropsUnauthorized {
+		if src.dropsUnauthorized {
 			err = &statusError{status: http.StatusTooManyRequests, code: e.code, text: e.text}
 		}
 	}
@@ -114,17 +117,17 @@ func (h *handler) fail(w http.ResponseWriter, r *http.Request, provider string, 
 	writeError(w, r, err)
 }
 
-func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider string, s source) (result, error) {
-	methodAllowed := r.Method == http.MethodPost || (r.Method == http.MethodGet && s.allowGET)
+func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider string, src source) (result, error) {
+	methodAllowed := r.Method == http.MethodPost || (r.Method == http.MethodGet && src.allowGET)
 	if !methodAllowed {
 		w.Header().Set("Allow", http.MethodPost)
-		if s.allowGET {
+		if src.allowGET {
 			w.Header().Add("Allow", http.MethodGet)
 		}
 		return result{}, errMethod
 	}
 
-	if s.tokens != nil && !hasToken(r, s.tokens) {
+	if src.tokens != nil && !hasToken(r, src.tokens) {
 		w.Header().Set("WWW-Authenticate", `Basic realm="notifyq reports"`)
 		w.Header().Set("Connection", "close")
 		return result{}, unauthorized("the token is missing or wrong")
@@ -134,7 +137,7 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 	memory := httpserver.Memory(r.Context(), h.memory).Part(httpserver.Anonymous, provider)
 	defer memory.Release()
 
-	body, err := readBody(w, r, s.maxBytes, memory)
+	body, err := readBody(w, r, src.maxBytes, memory)
 	if err != nil {
 		w.Header().Set("Connection", "close") // respond without waiting for the rest of the body
 		return result{}, err
@@ -144,20 +147,21 @@ func (h *handler) receive(w http.ResponseWriter, r *http.Request, provider strin
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), recordTimeout)
 	defer cancel()
 
-	if err := s.parsing.Acquire(ctx, int64(len(body))); err != nil {
+	if err := src.parsing.Acquire(ctx, int64(len(body))); err != nil {
 		return result{}, errOverloaded
 	}
-	defer s.parsing.Release(int64(len(body)))
+	defer src.parsing.Release(int64(len(body)))
 
-	events, err := s.parse(ctx, &request{header: r.Header, query: r.URL.RawQuery, body: body, now: h.now()})
+	events, err := src.parse(ctx, &request{header: r.Header, query: r.URL.RawQuery, body: body, now: h.now()})
 	if err != nil {
 		return result{}, err
 	}
 
-	return h.record(ctx, provider, s.channel, events)
+	return h.record(ctx, provider, src.channel, events)
 }
 
 func (h *handler) record(ctx context.Context, provider string, channel notifyq.Channel, events []notifyq.Report) (result, error) {
+	// Drop the skipped events. Keep each report's position in the request, so that an error can name it.
 	reports := events[:0]
 	var positions []int
 	for i, r := range events {
@@ -173,7 +177,7 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 	counts := result{Skipped: len(events) - len(reports)}
 
 	// If some channels are unknown, store the other reports before failing. The vendor's retry adds the rest.
-	copies, copiesErr := h.copies(ctx, provider, channel, reports)
+	copies, copiesErr := h.copyToOtherChannels(ctx, provider, channel, reports)
 	reports = append(reports, copies...)
 
 	for batch := range slices.Chunk(reports, notifyq.MaxReports) {
@@ -182,7 +186,7 @@ func (h *handler) record(ctx context.Context, provider string, channel notifyq.C
 			if probe.TimedOut(ctx, err) && h.databaseResponds(ctx) {
 				return result{}, errTimedOut
 			}
-			return result{}, fmt.Errorf("record reports: %w", inRequest(err, positions))
+			return result{}, fmt.Errorf("record reports: %w", withRequestPosition(err, positions))
 		}
 
 		counts.Stored += recorded.Stored

@@ -92,49 +92,49 @@ type mailReport struct {
 
 func parseMail(data []byte) ([]notifyq.Report, error) {
 	message := parseEntity(mailText(data))
-	m := mailReport{header: message.header}
-	if m.header["from"] == "" && m.header["content-type"] == "" {
+	parts := mailReport{header: message.header}
+	if parts.header["from"] == "" && parts.header["content-type"] == "" {
 		return nil, invalid("body", "must be a raw email message, including its headers")
 	}
 
-	message.walk(0, m.addPart)
-	if m.text == "" {
-		m.text = htmlText(m.html)
+	message.walk(0, parts.addPart)
+	if parts.text == "" {
+		parts.text = htmlText(parts.html)
 	}
 
-	notice := parseNotice(m.header, m.text)
-	if m.original["message-id"] == "" && notice.original != nil {
-		m.original = notice.original
+	notice := parseNotice(parts.header, parts.text)
+	if parts.original["message-id"] == "" && notice.original != nil {
+		parts.original = notice.original
 	}
 
 	// The hash limits the length, and identifies a report without a Message-ID.
-	identity := cmp.Or(m.header["message-id"], m.status+m.feedback, message.body)
+	identity := cmp.Or(parts.header["message-id"], parts.status+parts.feedback, message.body)
 	hash := sha256.Sum256([]byte(identity))
 
 	common := notifyq.Report{
 		Provider:        "smtp",
 		Channel:         notifyq.ChannelEmail,
 		Unauthenticated: true,
-		JobID:           m.job(),
+		JobID:           parts.findJobID(),
 		EventID:         fmt.Sprintf("%.16x", hash),
 	}
 
-	if at, err := mail.ParseDate(m.header["date"]); err == nil {
+	if at, err := mail.ParseDate(parts.header["date"]); err == nil {
 		common.At = at.UTC()
 	}
 
 	switch {
 	case common.JobID == uuid.Nil:
-		return skip(), nil
-	case m.feedback != "":
-		return m.complaints(common), nil
+		return skippedEvent(), nil
+	case parts.feedback != "":
+		return parts.complaintReports(common), nil
 	default:
-		return m.bounces(common, notice)
+		return parts.bounceReports(common, notice)
 	}
 }
 
 func (m *mailReport) addPart(part entity) {
-	mediaType := part.header.word("content-type")
+	mediaType := part.header.firstWord("content-type")
 	isPlainText := mediaType == "" || mediaType == "text/plain"
 
 	// The original follows the report, under many different media types.
@@ -154,8 +154,8 @@ func (m *mailReport) addPart(part entity) {
 	}
 }
 
-// job finds the job's ID in the envelope ID or the original Message-ID.
-func (m *mailReport) job() uuid.UUID {
+// findJobID finds the job's ID in the envelope ID or the original Message-ID.
+func (m *mailReport) findJobID() uuid.UUID {
 	envelope := parseEntity(cmp.Or(m.feedback, m.status)).header
 	references := m.header["references"]
 	lastReference := references[strings.LastIndexByte(references, '<')+1:]
@@ -170,7 +170,9 @@ func (m *mailReport) job() uuid.UUID {
 	}
 	for _, text := range candidates {
 		local, _, _ := strings.Cut(strings.Trim(text, "<> "), "@")
-		if id := jobID(local); id.Version() == 7 { // relays use other versions for their own IDs
+
+		// Job IDs are UUIDs of version 7. Relays use other versions for their own IDs.
+		if id := jobID(local); id.Version() == 7 {
 			return id
 		}
 	}
@@ -178,8 +180,8 @@ func (m *mailReport) job() uuid.UUID {
 	return uuid.Nil
 }
 
-// bounces converts the delivery status, or else the plain-text notice.
-func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report, error) {
+// bounceReports converts the delivery status, or else the plain-text notice.
+func (m *mailReport) bounceReports(common notifyq.Report, n notice) ([]notifyq.Report, error) {
 	reports := m.statusReports(common, n)
 
 	hasAddress := slices.ContainsFunc(reports, func(r notifyq.Report) bool { return r.Address != "" })
@@ -195,7 +197,7 @@ func (m *mailReport) bounces(common notifyq.Report, n notice) ([]notifyq.Report,
 	case len(reports) > maxMailRecipients:
 		return nil, invalid("body", fmt.Sprintf("must report on at most %d recipients", maxMailRecipients))
 	case len(reports) == 0:
-		return skip(), nil
+		return skippedEvent(), nil
 	}
 	return reports, nil
 }
@@ -212,7 +214,7 @@ func (m *mailReport) statusReports(common notifyq.Report, n notice) []notifyq.Re
 
 	var reports []notifyq.Report
 	for i, group := range groups {
-		action := group.word("action")
+		action := group.firstWord("action")
 		undelivered := action == "failed" || action == "expired" || action == "delayed"
 
 		var listed listedFailure
@@ -286,34 +288,34 @@ func recipientGroups(status string) []fields {
 }
 
 // recipientStatus converts the fields about one recipient, and what the rest of the mail says about it.
-func recipientStatus(r notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
+func recipientStatus(report notifyq.Report, group fields, listed listedFailure) []notifyq.Report {
 	original := statusAddress(group["original-recipient"])
 	final := statusAddress(group["final-recipient"])
 
-	f := bounce.Failure{
+	failure := bounce.Failure{
 		Status:     group["status"],
 		Diagnostic: cmp.Or(group["diagnostic-code"], listed.diagnostic),
 		Server:     group["remote-mta"],
 	}
 
-	describe(&r, f)
-	switch group.word("action") {
+	applyFailure(&report, failure)
+	switch group.firstWord("action") {
 	case "failed", "expired":
-		r.Kind = mailBounceKind(f)
+		report.Kind = mailBounceKind(failure)
 		// An alias such as team@ remains valid when one of its members bounces.
 		forwarded := original != "" && final != "" && !sameMailbox(original, final)
 		if listed.behindAlias || forwarded {
-			r.Kind = notifyq.ReportSoftBounced
+			report.Kind = notifyq.ReportSoftBounced
 		}
 	case "delayed":
-		r.Kind = notifyq.ReportDelayed
+		report.Kind = notifyq.ReportDelayed
 	case "delivered", "expanded":
-		r.Kind = notifyq.ReportDelivered
+		report.Kind = notifyq.ReportDelivered
 	case "relayed":
-		r.Kind = notifyq.ReportSent
+		report.Kind = notifyq.ReportSent
 	}
 
-	return about(r, cmp.Or(original, final))
+	return reportsFor(report, cmp.Or(original, final))
 }
 
 // invalidRecipient is OpenSMTPD's reply both to an unknown user and to a client that it does not admit.
@@ -357,8 +359,8 @@ func statusAddress(field string) string {
 	})
 }
 
-func (m *mailReport) complaints(r notifyq.Report) []notifyq.Report {
-	r.Code = parseEntity(m.feedback).header.word("feedback-type")
+func (m *mailReport) complaintReports(r notifyq.Report) []notifyq.Report {
+	r.Code = parseEntity(m.feedback).header.firstWord("feedback-type")
 	r.Kind = feedbackKind(r.Code)
 	var addresses []string
 	for name, value := range eachField(m.feedback) {
@@ -368,9 +370,10 @@ func (m *mailReport) complaints(r notifyq.Report) []notifyq.Report {
 		}
 	}
 
-	if len(addresses) == 0 && m.original["cc"] == "" { // with copies, any of the recipients may have complained
-		return about(r, m.original["to"])
+	// Fall back to the original's To address only if it had no Cc. Otherwise any recipient may have complained.
+	if len(addresses) == 0 && m.original["cc"] == "" {
+		return reportsFor(r, m.original["to"])
 	}
 
-	return about(r, addresses...)
+	return reportsFor(r, addresses...)
 }

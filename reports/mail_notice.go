@@ -48,29 +48,31 @@ func parseNotice(header fields, text string) notice {
 		return notice{}
 	}
 
-	var n notice
+	var parsed notice
 
 	// The original's content must never be read as a list of failures.
 	if at := originalStart().FindStringIndex(text); at != nil {
-		n.original = parseEntity(text[at[0]:]).header
+		parsed.original = parseEntity(text[at[0]:]).header
 		text = text[:at[0]]
 	}
 	if at := noticeEnd().FindStringIndex(text); at != nil {
 		text = text[:at[0]]
 	}
 
-	n.action, text = cutAnnouncement(text)
-	if n.action == "" {
+	parsed.action, text = cutAnnouncement(text)
+	if parsed.action == "" {
 		return notice{}
 	}
 
 	announcement, rest, _ := strings.Cut(text, "\n")
 	text = announcement + "\n" + strings.Join(noticeLines(rest), "")
-	n.failures = listFailures(text)
-	if len(n.failures) == 0 && strings.Count(failed, "@") == 1 { // Exim may list a local address without its domain
-		n.failures = []listedFailure{newListedFailure(failed, text)}
+	parsed.failures = listFailures(text)
+
+	// Exim may list a local address without its domain, so take the address from X-Failed-Recipients.
+	if len(parsed.failures) == 0 && strings.Count(failed, "@") == 1 {
+		parsed.failures = []listedFailure{newListedFailure(failed, text)}
 	}
-	return n
+	return parsed
 }
 
 // cutAnnouncement returns the action that the text announces, and the text from that line on.

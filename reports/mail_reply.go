@@ -46,10 +46,10 @@ var (
 	sectionTitle  = lazyRegexp(`(?i)following (address|recipient)|transcript|(error|diagnostic) (details|information)|` +
 		`delivery (errors|report)|server('s)? (reply|response)`)
 
-	anyAddress = lazyRegexp(`[^\s<>"'*():;,\[\]][^\s<>"():;,\[\]]*@[\pL\pN_-]+(\.[\pL\pN_-]+)*`)
-	entryLabel = lazyRegexp(`(?i)^\W*((final |original |failed )?(recipient|address|recipient address):\W*)?$`)
-	replyLabel = lazyRegexp(`(?i)^\W*(the )?(reason|error|response|because|technical details|diagnostic code)( [\w ]{1,40})?:`)
-	advice     = lazyRegexp(`^\W*(If|Please|Check|Make sure|Verify|Either|Note|Tip|Learn more|How to|For (more|further|help|example)|To (fix|resolve)|` +
+	anyAddress     = lazyRegexp(`[^\s<>"'*():;,\[\]][^\s<>"():;,\[\]]*@[\pL\pN_-]+(\.[\pL\pN_-]+)*`)
+	entryLabel     = lazyRegexp(`(?i)^\W*((final |original |failed )?(recipient|address|recipient address):\W*)?$`)
+	replyLabel     = lazyRegexp(`(?i)^\W*(the )?(reason|error|response|because|technical details|diagnostic code)( [\w ]{1,40})?:`)
+	adviceSentence = lazyRegexp(`^\W*(If|Please|Check|Make sure|Verify|Either|Note|Tip|Learn more|How to|For (more|further|help|example)|To (fix|resolve)|` +
 		`(Possible|Common|Typical|Likely|Usual|Most)\w*|(This|It|You|That|The \w+) (\w+ )?(may|might|can|usually|often|typically))\b`)
 	quotedSubject = lazyRegexp(`(?i)(mail|message|titled) ["“][^"”@]*["”]`)
 	aliasOf       = lazyRegexp(`(?:generated|expanded) (?:from|by):? <?(` + listedAddress + `)`)
@@ -151,25 +151,25 @@ func (p *passage) lastLine() string {
 
 // passageReader divides a notice into passages.
 type passageReader struct {
-	recipients map[string]int // the index of each address's report
-	several    bool
+	recipients           map[string]int // the index of each address's report
+	hasSeveralRecipients bool
 
-	only      string // the recipient's address, unless there are several
-	localPart string // of that address
+	soleRecipient string // the recipient's address, unless there are several
+	localPart     string // of that address
 
-	passages []*passage
-	last     *passage // the latest passage, or nil after advice
-	adjacent bool     // no empty line has followed last
-	strayed  bool     // text that belongs to nobody has followed last
-	replied  bool     // last has a reply code
-	listing  bool     // no text has followed the address of last
-	inAdvice bool
-	leading  bool     // replies, or examples of them, stand before the first address
-	received []string // the replies in Sendmail's transcript, which precede its verdict on an address
+	passages          []*passage
+	last              *passage // the latest passage, or nil after advice
+	adjacent          bool     // no empty line has followed last
+	strayed           bool     // text that belongs to nobody has followed last
+	replied           bool     // last has a reply code
+	listing           bool     // no text has followed the address of last
+	inAdvice          bool
+	leading           bool     // replies, or examples of them, stand before the first address
+	transcriptReplies []string // the replies in Sendmail's transcript, which precede its verdict on an address
 }
 
 func newPassageReader(groups []fields) *passageReader {
-	r := &passageReader{recipients: map[string]int{}, several: len(groups) > 1}
+	r := &passageReader{recipients: map[string]int{}, hasSeveralRecipients: len(groups) > 1}
 
 	// If an address is in both fields, the final recipient wins.
 	for _, name := range []string{"original-recipient", "final-recipient"} {
@@ -181,14 +181,14 @@ func newPassageReader(groups []fields) *passageReader {
 	}
 
 	if len(groups) == 1 {
-		r.only = groupAddress(groups[0])
-		r.localPart, _, _ = strings.Cut(r.only, "@")
+		r.soleRecipient = groupAddress(groups[0])
+		r.localPart, _, _ = strings.Cut(r.soleRecipient, "@")
 	}
 	return r
 }
 
-// read adds a line to the latest passage, starts a new passage with it, or drops it.
-func (r *passageReader) read(line string) {
+// readLine adds a line to the latest passage, starts a new passage with it, or drops it.
+func (r *passageReader) readLine(line string) {
 	words := strings.TrimSpace(line)
 	if words == "" {
 		r.adjacent = false
@@ -208,21 +208,22 @@ func (r *passageReader) read(line string) {
 
 	switch {
 	case r.localPart != "" && indent > 0 && strings.EqualFold(words, r.localPart): // Exim omits its own domain
-		r.start(r.only, "", indent)
+		r.startPassage(r.soleRecipient, "", indent)
 
-	case r.adjacent && indent > r.last.indent && !r.namesOther(words, r.last.address):
-		r.extend(words)
-		if r.several {
+	case r.adjacent && indent > r.last.indent && !r.namesOtherRecipient(words, r.last.address):
+		// An indented line continues the passage above it.
+		r.extendPassage(words)
+		if r.hasSeveralRecipients {
 			r.last.closed = true
 		}
 
 	case isEntry && repeatsAddress && r.replied: // a wrapped reply
-		r.extend(words)
+		r.extendPassage(words)
 
 	case isEntry:
-		r.start(addr, strings.TrimLeft(afterAddr, `>"'*:;.- `), indent)
+		r.startPassage(addr, strings.TrimLeft(afterAddr, `>"'*:;.- `), indent)
 
-	case r.inAdvice || advice().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
+	case r.inAdvice || adviceSentence().MatchString(words) || strings.Contains(strings.ToLower(words), "subject"):
 		r.readAdvice(words)
 
 	case addr != "" && sendmailVerdict().MatchString(words):
@@ -245,7 +246,7 @@ func (r *passageReader) readAdvice(words string) {
 	// A list of possible replies may follow a colon.
 	if strings.HasSuffix(words, ":") && !strings.ContainsAny(words, `"“`) {
 		r.last = nil
-		if len(r.passages) == 0 && !r.several {
+		if len(r.passages) == 0 && !r.hasSeveralRecipients {
 			r.leading = true
 		}
 	}
@@ -253,10 +254,10 @@ func (r *passageReader) readAdvice(words string) {
 
 // readMention starts a passage with a line that has an address within its text.
 func (r *passageReader) readMention(addr, words string, indent int) {
-	r.start(addr, quotedSubject().ReplaceAllString(words, "$1"), indent)
+	r.startPassage(addr, quotedSubject().ReplaceAllString(words, "$1"), indent)
 
 	// In a transcript, the next reply may be for the next recipient.
-	if r.several && strings.ContainsAny(words[:1], "45<") {
+	if r.hasSeveralRecipients && strings.ContainsAny(words[:1], "45<") {
 		r.last.closed = true
 	}
 	r.listing = strings.HasPrefix(words, ">>>") // pipelined commands are a list too
@@ -285,8 +286,8 @@ func (r *passageReader) findAddress(words string) []int {
 	}
 }
 
-// namesOther reports whether the text names a recipient other than addr. An alias that led to addr does not count.
-func (r *passageReader) namesOther(text, addr string) bool {
+// namesOtherRecipient reports whether the text names a recipient other than addr. An alias that led to addr does not count.
+func (r *passageReader) namesOtherRecipient(text, addr string) bool {
 	own, known := r.recipients[addr]
 
 	text = aliasOf().ReplaceAllString(text, "")
@@ -299,11 +300,11 @@ func (r *passageReader) namesOther(text, addr string) bool {
 	return false
 }
 
-func (r *passageReader) start(addr, words string, indent int) {
+func (r *passageReader) startPassage(addr, words string, indent int) {
 	p := &passage{address: strings.ToLower(addr), indent: indent}
 	inList := r.listing && r.last.address != p.address
-	p.closed = r.several && (inList || r.leading)
-	if r.namesOther(words, p.address) {
+	p.closed = r.hasSeveralRecipients && (inList || r.leading)
+	if r.namesOtherRecipient(words, p.address) {
 		p.address = ""
 	}
 
@@ -312,23 +313,23 @@ func (r *passageReader) start(addr, words string, indent int) {
 	r.listing = true
 	r.replied = false
 	r.inAdvice = false
-	r.received = nil
-	r.extend(words)
+	r.transcriptReplies = nil
+	r.extendPassage(words)
 }
 
 // readVerdict prefers the reply before Sendmail's verdict, because that says "User unknown" even after a block.
 func (r *passageReader) readVerdict(addr, words string, indent int) {
-	if len(r.received) > 0 {
-		words = strings.Join(r.received, " ")
+	if len(r.transcriptReplies) > 0 {
+		words = strings.Join(r.transcriptReplies, " ")
 	} else if r.adjacent && strings.HasPrefix(r.last.lastLine(), "<<<") {
 		words = ""
 	}
 
-	r.start(addr, words, indent)
+	r.startPassage(addr, words, indent)
 	r.last.closed = true
 }
 
-func (r *passageReader) extend(words string) {
+func (r *passageReader) extendPassage(words string) {
 	r.adjacent = true
 	r.strayed = false
 	if words == "" {
@@ -355,34 +356,37 @@ func (r *passageReader) readUnaddressed(words string, indent int) {
 	r.listing = false
 
 	inTranscript := strings.HasPrefix(words, "<<<")
-	mayConcernNext := r.several && r.replied // the latest recipient already has a reply
+	mayConcernNext := r.hasSeveralRecipients && r.replied // the latest recipient already has a reply
 	needsReply := open && !r.replied
 
 	switch {
-	case r.namesOther(words, lastAddress):
-		r.start("", words, indent)
+	case r.namesOtherRecipient(words, lastAddress):
+		// The line could be about either recipient, so it starts a passage without an address.
+		r.startPassage("", words, indent)
 
 	case r.adjacent && unfinishedReply().MatchString(r.last.lastLine()):
-		r.extend(words)
+		r.extendPassage(words)
 
 	case inTranscript && mayConcernNext:
+		// Keep the reply until Sendmail's verdict names its address.
 		r.adjacent = false
-		r.received = append(r.received, words)
+		r.transcriptReplies = append(r.transcriptReplies, words)
 
 	case open && r.adjacent && indent >= r.last.indent && !(hasCode && mayConcernNext):
-		r.extend(words)
+		r.extendPassage(words)
 
 	case needsReply && hasCode,
 		needsReply && !r.strayed && (isReply || r.last.awaitsReply):
 		r.last.indent = indent
-		r.extend(words)
+		r.extendPassage(words)
 
 	case inTranscript:
 		r.adjacent = false
-		r.received = append(r.received, words)
+		r.transcriptReplies = append(r.transcriptReplies, words)
 
-	case len(r.passages) == 0 && isReply && !r.several && !r.leading:
-		r.start(r.only, words, indent)
+	case len(r.passages) == 0 && isReply && !r.hasSeveralRecipients && !r.leading:
+		// With only one recipient, a reply before any address must be about that recipient.
+		r.startPassage(r.soleRecipient, words, indent)
 
 	default:
 		r.adjacent = false
@@ -412,7 +416,7 @@ func (r *passageReader) recipientOf(p *passage) (int, bool) {
 func noticeReplies(text string, groups []fields) []listedFailure {
 	r := newPassageReader(groups)
 	for _, line := range noticeLines(text) {
-		r.read(line)
+		r.readLine(line)
 	}
 
 	passages := make([][]*passage, len(groups))
@@ -460,7 +464,8 @@ func joinPassages(passages []*passage, addr string) listedFailure {
 		f.behindAlias = f.behindAlias || !sameMailbox(p.address, addr)
 	}
 
-	if len(replies) > 0 && strings.HasPrefix(replies[0], "(reason: ") { // Sendmail's transcript adds earlier attempts
+	// Use only Sendmail's summary, because its transcript also has the replies to earlier attempts.
+	if len(replies) > 0 && strings.HasPrefix(replies[0], "(reason: ") {
 		replies = replies[:1]
 	}
 
@@ -473,7 +478,7 @@ func suggestsDeadAddress(text string) bool { return bounce.Failure{Diagnostic: t
 // withoutAdvice removes sentences such as "This can happen when the user does not exist."
 func withoutAdvice(text string) string {
 	sentences := slices.DeleteFunc(strings.SplitAfter(text, ". "), func(sentence string) bool {
-		return advice().MatchString(sentence) && suggestsDeadAddress(sentence)
+		return adviceSentence().MatchString(sentence) && suggestsDeadAddress(sentence)
 	})
 	return strings.TrimSpace(strings.Join(sentences, ""))
 }

@@ -62,12 +62,12 @@ func (v *mailgun) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 		return nil, decodeErr
 	}
 
-	if !v.bind(string(body.Signature.Token), event) {
+	if !v.bindToken(string(body.Signature.Token), event) {
 		return nil, unauthorized("the signature was already used for a different event")
 	}
 
 	recipient := cmp.Or(event.Recipient, event.rejectedRecipient())
-	return about(report, recipient), nil
+	return reportsFor(report, recipient), nil
 }
 
 func (v *mailgun) verify(r *request, body mailgunRequest) error {
@@ -83,9 +83,9 @@ func (v *mailgun) verify(r *request, body mailgunRequest) error {
 	return r.checkAge(string(signed.Timestamp), mailgunRetryPeriod)
 }
 
-// bind ties a token to the first event that used it, because Mailgun's signature does not cover the event. It accepts
+// bindToken ties a token to the first event that used it, because Mailgun's signature does not cover the event. It accepts
 // the same event again, which may be a retry.
-func (v *mailgun) bind(token string, e mailgunEvent) bool {
+func (v *mailgun) bindToken(token string, e mailgunEvent) bool {
 	key := maphash.String(v.seed, token)
 	event := maphash.Comparable(v.seed, e)
 
@@ -137,39 +137,39 @@ func (e *mailgunEvent) rejectedRecipient() string {
 }
 
 func (e *mailgunEvent) report() notifyq.Report {
-	r := notifyq.Report{
+	report := notifyq.Report{
 		JobID:      e.Variables.job,
 		ProviderID: strings.Trim(e.Message.Headers.MessageID, "<>"),
 		At:         eventTime(string(e.Timestamp)),
 	}
 
-	r.EventID = r.At.Format(time.DateOnly) + "/" + e.ID // IDs are unique only within a day
+	report.EventID = report.At.Format(time.DateOnly) + "/" + e.ID // IDs are unique only within a day
 
 	switch e.Event {
 	case "accepted":
-		r.Kind = notifyq.ReportAccepted
+		report.Kind = notifyq.ReportAccepted
 	case "rejected":
-		r.Kind = notifyq.ReportDropped
-		r.Detail = e.Reject.Reason
+		report.Kind = notifyq.ReportDropped
+		report.Detail = e.Reject.Reason
 	case "delivered":
-		r.Kind = notifyq.ReportDelivered
+		report.Kind = notifyq.ReportDelivered
 	case "complained":
-		r.Kind = notifyq.ReportComplained
+		report.Kind = notifyq.ReportComplained
 	case "unsubscribed":
-		r.Kind = notifyq.ReportUnsubscribed
+		report.Kind = notifyq.ReportUnsubscribed
 	case "failed":
 		f := bounce.Failure{
 			Status:     string(cmp.Or(e.Status.EnhancedCode, e.Status.Code)),
 			Diagnostic: string(cmp.Or(e.Status.Message, e.Status.Description)),
 		}
 
-		r.Kind = e.failureKind(f)
-		r.Code = string(e.Status.Code)
-		r.MayBeOptOut = e.Reason == "suppress-unsubscribe" || e.Reason == "suppress-complaint"
-		describe(&r, f)
+		report.Kind = e.failureKind(f)
+		report.Code = string(e.Status.Code)
+		report.MayBeOptOut = e.Reason == "suppress-unsubscribe" || e.Reason == "suppress-complaint"
+		applyFailure(&report, f)
 	}
 
-	return r
+	return report
 }
 
 func (e *mailgunEvent) failureKind(f bounce.Failure) notifyq.ReportKind {

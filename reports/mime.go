@@ -23,8 +23,8 @@ var boundaryParameter = lazyRegexp(`(?i)\bboundary\s*=\s*(?:"([^"]{1,200})"|([^\
 // fields maps the lower-case name of each header field to its first value.
 type fields map[string]string
 
-// word returns a field's value in lower case, without parameters or comments.
-func (f fields) word(name string) string {
+// firstWord returns a field's value in lower case, without parameters or comments.
+func (f fields) firstWord(name string) string {
 	value := f[name]
 	if end := strings.IndexAny(value, " ;("); end >= 0 {
 		value = value[:end]
@@ -96,7 +96,7 @@ func parseEntity(text string) entity {
 // content returns the decoded body without surrounding whitespace.
 func (e entity) content() string {
 	var r io.Reader = strings.NewReader(e.body)
-	switch e.header.word("content-transfer-encoding") {
+	switch e.header.firstWord("content-transfer-encoding") {
 	case "base64":
 		r = base64.NewDecoder(base64.StdEncoding, r)
 	case "quoted-printable":
@@ -109,7 +109,7 @@ func (e entity) content() string {
 
 // mailText converts line endings to LF and replaces invalid UTF-8.
 func mailText(data []byte) string {
-	text := strings.ToValidUTF8(string(trim(data)), "\ufffd")
+	text := strings.ToValidUTF8(string(trimBody(data)), "\ufffd")
 	return strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n").Replace(text)
 }
 
@@ -180,7 +180,7 @@ func htmlText(page string) string {
 
 // walk visits the parts of a message in order. It does not enter attached messages, whose reports concern other mail.
 func (e entity) walk(depth int, visit func(entity)) {
-	if depth == maxMIMEDepth || !strings.HasPrefix(e.header.word("content-type"), "multipart/") {
+	if depth == maxMIMEDepth || !strings.HasPrefix(e.header.firstWord("content-type"), "multipart/") {
 		visit(e)
 		return
 	}

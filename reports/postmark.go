@@ -47,7 +47,7 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	event, err := decode[postmarkEvent](req.body)
 	report, known := event.report()
 	if !known && event.RecordType != "" {
-		return skip(), nil
+		return skippedEvent(), nil
 	}
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func parsePostmark(_ context.Context, req *request) ([]notifyq.Report, error) {
 	var reports []notifyq.Report
 	for _, list := range event.lists(report.Kind) {
 		report.List = list
-		reports = append(reports, about(report, recipient)...)
+		reports = append(reports, reportsFor(report, recipient)...)
 	}
 	return reports, nil
 }
@@ -81,7 +81,7 @@ func (e *postmarkEvent) report() (notifyq.Report, bool) {
 		r.Kind = postmarkBounceKind(e.Type)
 		r.Code = e.Type
 		r.MayBeOptOut = e.Type == "ManuallyDeactivated"
-		describe(&r, bounce.Failure{Diagnostic: e.Details})
+		applyFailure(&r, bounce.Failure{Diagnostic: e.Details})
 	case "SpamComplaint":
 		r.Kind = notifyq.ReportComplained
 	case "SubscriptionChange":

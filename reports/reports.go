@@ -122,11 +122,11 @@ func New(cfg Config) (http.Handler, error) {
 			continue
 		}
 
-		s, err := provider.newSource()
+		src, err := provider.newSource()
 		if err != nil {
 			return nil, err
 		}
-		h.sources[provider.name] = s
+		h.sources[provider.name] = src
 	}
 
 	if err := h.setChannels(cfg); err != nil {
@@ -167,7 +167,7 @@ func (p providerConfig) newSource() (source, error) {
 		secrets[i] = secret.Clean(secrets[i])
 	}
 
-	s, err := p.build(secrets)
+	src, err := p.build(secrets)
 	if err != nil {
 		if _, namesField := errors.AsType[*notifyq.InvalidError](err); namesField {
 			return source{}, err
@@ -175,8 +175,8 @@ func (p providerConfig) newSource() (source, error) {
 		return source{}, invalid(p.field, err.Error())
 	}
 
-	s.parsing = semaphore.NewWeighted(maxParsingBytes)
-	return s, nil
+	src.parsing = semaphore.NewWeighted(maxParsingBytes)
+	return src, nil
 }
 
 func invalid(field, rule string) error { return &notifyq.InvalidError{Field: field, Rule: rule} }

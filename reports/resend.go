@@ -42,7 +42,7 @@ func (v resend) parse(_ context.Context, r *request) ([]notifyq.Report, error) {
 	}
 
 	if hasUnknownResendType(r.body) {
-		return skip(), nil
+		return skippedEvent(), nil
 	}
 
 	event, err := decodeLists[resendEvent](r.body)
@@ -104,32 +104,33 @@ func (e *resendEvent) kind() notifyq.ReportKind {
 }
 
 func (e *resendEvent) reports(id string) []notifyq.Report {
-	d := &e.Data
-	r := notifyq.Report{
+	data := &e.Data
+	report := notifyq.Report{
 		Kind:       e.kind(),
 		EventID:    id,
-		JobID:      d.Tags.job,
-		ProviderID: d.EmailID,
+		JobID:      data.Tags.job,
+		ProviderID: data.EmailID,
 		At:         eventTime(e.CreatedAt),
-		Code:       cmp.Or(d.Bounce.SubType, d.Suppressed.Type),
-		Detail:     cmp.Or(d.Bounce.Message, d.Failed.Reason, d.Suppressed.Message),
+		Code:       cmp.Or(data.Bounce.SubType, data.Suppressed.Type),
+		Detail:     cmp.Or(data.Bounce.Message, data.Failed.Reason, data.Suppressed.Message),
 	}
 
-	r.MayBeOptOut = r.Kind == notifyq.ReportDropped && e.Type != "email.failed" // its list holds complaints too
-	f := bounce.Failure{Diagnostic: strings.Join(d.Bounce.DiagnosticCode, " ")}
+	// Resend's suppression list holds complaints as well as bounces.
+	report.MayBeOptOut = report.Kind == notifyq.ReportDropped && e.Type != "email.failed"
+	failure := bounce.Failure{Diagnostic: strings.Join(data.Bounce.DiagnosticCode, " ")}
 
 	// The message is usually Resend's own advice, which mentions the sender's reputation whatever the cause.
-	message := bounce.Failure{Diagnostic: d.Bounce.Message}
-	if f.Diagnostic == "" && message.Code() != "" {
-		f = message
+	message := bounce.Failure{Diagnostic: data.Bounce.Message}
+	if failure.Diagnostic == "" && message.Code() != "" {
+		failure = message
 	}
 
-	describe(&r, f)
+	applyFailure(&report, failure)
 
-	detail := bounce.Failure{Diagnostic: r.Detail}
-	if r.Kind == notifyq.ReportBounced && f.Diagnostic == "" && !detail.Hard(true) {
-		r.Detail = "" // RecordReports would take the advice for the cause
+	detail := bounce.Failure{Diagnostic: report.Detail}
+	if report.Kind == notifyq.ReportBounced && failure.Diagnostic == "" && !detail.Hard(true) {
+		report.Detail = "" // RecordReports would take the advice for the cause
 	}
 
-	return about(r, d.To...)
+	return reportsFor(report, data.To...)
 }

@@ -79,7 +79,7 @@ func (v sendGrid) parse(_ context.Context, r *request) ([]notifyq.Report, error)
 		if !ok {
 			return nil, invalid(fmt.Sprintf("body[%d]", i), "must be an object with an event type")
 		}
-		reports = append(reports, about(e.report(), string(e["email"]))...)
+		reports = append(reports, reportsFor(e.report(), string(e["email"]))...)
 	}
 	return reports, nil
 }
@@ -110,44 +110,45 @@ func (e sendGridEvent) bounceKind() notifyq.ReportKind {
 }
 
 func (e sendGridEvent) report() notifyq.Report {
-	r := notifyq.Report{
+	report := notifyq.Report{
 		EventID: string(e["sg_event_id"]),
 		JobID:   jobID(string(e[jobTag])),
 		At:      eventTime(string(e["timestamp"])),
 	}
 
-	r.ProviderID, _, _ = strings.Cut(string(e["sg_message_id"]), ".") // the rest names SendGrid's server
-	f := bounce.Failure{Status: string(e["status"]), Diagnostic: string(cmp.Or(e["reason"], e["response"]))}
+	report.ProviderID, _, _ = strings.Cut(string(e["sg_message_id"]), ".") // the rest names SendGrid's server
+	failure := bounce.Failure{Status: string(e["status"]), Diagnostic: string(cmp.Or(e["reason"], e["response"]))}
 
 	switch e["event"] {
 	case "processed":
-		r.Kind = notifyq.ReportAccepted
+		report.Kind = notifyq.ReportAccepted
 	case "delivered":
-		r.Kind = notifyq.ReportDelivered
+		report.Kind = notifyq.ReportDelivered
 	case "dropped":
-		r.Kind = notifyq.ReportDropped
-		r.Detail = f.Diagnostic
-		reason := strings.ToLower(r.Detail)
-		r.MayBeOptOut = strings.Contains(reason, "unsubscribe") || strings.Contains(reason, "spam report")
+		report.Kind = notifyq.ReportDropped
+		report.Detail = failure.Diagnostic
+		reason := strings.ToLower(report.Detail)
+		report.MayBeOptOut = strings.Contains(reason, "unsubscribe") || strings.Contains(reason, "spam report")
 	case "deferred":
-		r.Kind = notifyq.ReportDelayed
-		describe(&r, f)
+		report.Kind = notifyq.ReportDelayed
+		applyFailure(&report, failure)
 	case "bounce", "blocked":
-		r.Kind = e.bounceKind()
-		describe(&r, f)
+		report.Kind = e.bounceKind()
+		applyFailure(&report, failure)
 	case "spamreport":
-		r.Kind = notifyq.ReportComplained
+		report.Kind = notifyq.ReportComplained
 	case "unsubscribe":
-		r.Kind = notifyq.ReportUnsubscribed
+		report.Kind = notifyq.ReportUnsubscribed
 	case "group_unsubscribe":
-		if r.JobID != uuid.Nil { // otherwise the group belongs to another application's mail
-			r.Kind = notifyq.ReportUnsubscribed
-			r.List = "group " + string(e["asm_group_id"])
+		// Without a job ID, the group belongs to another application's mail.
+		if report.JobID != uuid.Nil {
+			report.Kind = notifyq.ReportUnsubscribed
+			report.List = "group " + string(e["asm_group_id"])
 		}
 	case "group_resubscribe":
-		r.Kind = notifyq.ReportResubscribed
-		r.List = "group " + string(e["asm_group_id"])
+		report.Kind = notifyq.ReportResubscribed
+		report.List = "group " + string(e["asm_group_id"])
 	}
 
-	return r
+	return report
 }

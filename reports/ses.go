@@ -37,12 +37,12 @@ func (v ses) parse(ctx context.Context, r *request) ([]notifyq.Report, error) {
 	}
 
 	if m.Type == "SubscriptionConfirmation" {
-		return nil, v.sns.confirm(ctx, &m)
+		return nil, v.sns.confirmSubscription(ctx, &m)
 	}
 
 	isJSON := strings.HasPrefix(strings.TrimSpace(m.Message), "{") // SES tests a topic with plain text
 	if m.Type != "Notification" || !isJSON {
-		return skip(), nil
+		return skippedEvent(), nil
 	}
 
 	event, err := decodeLists[sesEvent]([]byte(m.Message))
@@ -95,7 +95,7 @@ type sesRecipient struct{ EmailAddress, Status, DiagnosticCode string }
 
 func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 	timestamp := cmp.Or(e.Bounce.Timestamp, e.Complaint.Timestamp, e.Delivery.Timestamp, e.DeliveryDelay.Timestamp, m.Timestamp)
-	r := notifyq.Report{
+	report := notifyq.Report{
 		EventID:    m.MessageID,
 		JobID:      jobID(e.Mail.Tags.Notifyq[0]),
 		ProviderID: e.Mail.MessageID,
@@ -104,38 +104,38 @@ func (e *sesEvent) reports(m *snsMessage) []notifyq.Report {
 
 	switch cmp.Or(e.EventType, e.NotificationType) {
 	case "Send":
-		r.Kind = notifyq.ReportAccepted
+		report.Kind = notifyq.ReportAccepted
 	case "Reject", "Rendering Failure":
-		r.Kind = notifyq.ReportDropped
-		r.Detail = cmp.Or(e.Reject.Reason, e.Failure.ErrorMessage)
+		report.Kind = notifyq.ReportDropped
+		report.Detail = cmp.Or(e.Reject.Reason, e.Failure.ErrorMessage)
 	case "Subscription":
-		r.Kind = e.subscriptionKind()
+		report.Kind = e.subscriptionKind()
 	case "Delivery":
-		r.Kind = notifyq.ReportDelivered
-		return about(r, e.Delivery.Recipients...)
+		report.Kind = notifyq.ReportDelivered
+		return reportsFor(report, e.Delivery.Recipients...)
 	case "DeliveryDelay":
-		r.Kind = notifyq.ReportDelayed
-		r.Code = e.DeliveryDelay.DelayType
-		return sesReports(r, e.DeliveryDelay.DelayedRecipients)
+		report.Kind = notifyq.ReportDelayed
+		report.Code = e.DeliveryDelay.DelayType
+		return sesReports(report, e.DeliveryDelay.DelayedRecipients)
 	case "Bounce":
-		r.Kind = sesBounceKind(e.Bounce.BounceType, e.Bounce.BounceSubType)
-		r.Code = e.Bounce.BounceSubType
+		report.Kind = sesBounceKind(e.Bounce.BounceType, e.Bounce.BounceSubType)
+		report.Code = e.Bounce.BounceSubType
 		if e.Bounce.BounceType == "Permanent" && e.Bounce.BounceSubType == "Suppressed" {
-			r.Kind = notifyq.ReportBounced
-			r.SuppressFor = sesGlobalListPeriod
+			report.Kind = notifyq.ReportBounced
+			report.SuppressFor = sesGlobalListPeriod
 		}
-		return sesReports(r, e.Bounce.BouncedRecipients)
+		return sesReports(report, e.Bounce.BouncedRecipients)
 	case "Complaint":
-		r.Kind = feedbackKind(cmp.Or(e.Complaint.ComplaintFeedbackType, "abuse"))
-		r.Code = e.Complaint.ComplaintFeedbackType
+		report.Kind = feedbackKind(cmp.Or(e.Complaint.ComplaintFeedbackType, "abuse"))
+		report.Code = e.Complaint.ComplaintFeedbackType
 		if sesWithheld(e.Complaint.ComplaintSubType) {
-			r.Kind = notifyq.ReportDropped
-			r.Code = e.Complaint.ComplaintSubType
+			report.Kind = notifyq.ReportDropped
+			report.Code = e.Complaint.ComplaintSubType
 		}
-		return sesReports(r, e.Complaint.ComplainedRecipients)
+		return sesReports(report, e.Complaint.ComplainedRecipients)
 	}
 
-	return about(r, e.Mail.Destination...)
+	return reportsFor(report, e.Mail.Destination...)
 }
 
 func (e *sesEvent) subscriptionKind() notifyq.ReportKind {
@@ -153,7 +153,7 @@ func (e *sesEvent) subscriptionKind() notifyq.ReportKind {
 
 func sesReports(common notifyq.Report, recipients []sesRecipient) []notifyq.Report {
 	if len(recipients) == 0 {
-		return skip()
+		return skippedEvent()
 	}
 
 	var reports []notifyq.Report
@@ -165,8 +165,8 @@ func sesReports(common notifyq.Report, recipients []sesRecipient) []notifyq.Repo
 		}
 
 		r.MayBeOptOut = r.Kind == notifyq.ReportDropped // SES's lists hold complaints and opt-outs too
-		describe(&r, bounce.Failure{Status: to.Status, Diagnostic: to.DiagnosticCode})
-		reports = append(reports, about(r, to.EmailAddress)...)
+		applyFailure(&r, bounce.Failure{Status: to.Status, Diagnostic: to.DiagnosticCode})
+		reports = append(reports, reportsFor(r, to.EmailAddress)...)
 	}
 	return reports
 }

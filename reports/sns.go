@@ -113,18 +113,18 @@ func snsEndpoint(partition, region string) string {
 	return "https://sns." + region + "." + domain + "/"
 }
 
-func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
-	if m.Signature == "" {
+func (s *sns) verify(ctx context.Context, msg *snsMessage, now time.Time) error {
+	if msg.Signature == "" {
 		return unauthorized("the message is not signed; disable raw message delivery on the SNS subscription")
 	}
 
-	signature, err := base64.StdEncoding.DecodeString(m.Signature)
+	signature, err := base64.StdEncoding.DecodeString(msg.Signature)
 	if err != nil {
 		return errSignature
 	}
 
 	var algorithm crypto.Hash
-	switch m.SignatureVersion {
+	switch msg.SignatureVersion {
 	case "1":
 		algorithm = crypto.SHA1
 	case "2":
@@ -134,14 +134,14 @@ func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
 	}
 
 	// SNS signs every customer's messages with the same key.
-	if s.endpoints[m.TopicARN] == "" {
+	if s.endpoints[msg.TopicARN] == "" {
 		return unauthorized("the SNS topic is not on the allow-list")
 	}
-	if !certificateURL().MatchString(m.SigningCertURL) {
+	if !certificateURL().MatchString(msg.SigningCertURL) {
 		return unauthorized("SigningCertURL is not the URL of an SNS certificate")
 	}
 
-	certificate, err := s.certificate(ctx, m.SigningCertURL)
+	certificate, err := s.certificate(ctx, msg.SigningCertURL)
 	if err != nil {
 		return err
 	}
@@ -153,7 +153,7 @@ func (s *sns) verify(ctx context.Context, m *snsMessage, now time.Time) error {
 	if !ok {
 		return errSignature
 	}
-	if err := rsa.VerifyPKCS1v15(key, algorithm, m.digest(algorithm), signature); err != nil {
+	if err := rsa.VerifyPKCS1v15(key, algorithm, msg.digest(algorithm), signature); err != nil {
 		return errSignature
 	}
 	return nil
@@ -200,8 +200,8 @@ func (s *sns) downloadCertificate(ctx context.Context, location string) (*x509.C
 	return certificate, nil
 }
 
-// confirm accepts a verified subscription. It builds the URL from the configured topic and never visits SubscribeURL.
-func (s *sns) confirm(ctx context.Context, m *snsMessage) error {
+// confirmSubscription accepts a verified subscription. It builds the URL from the configured topic and never visits SubscribeURL.
+func (s *sns) confirmSubscription(ctx context.Context, m *snsMessage) error {
 	query := url.Values{"Action": {"ConfirmSubscription"}, "TopicArn": {m.TopicARN}, "Token": {m.Token}}
 	_, err := s.get(ctx, s.endpoints[m.TopicARN]+"?"+query.Encode())
 	return err

@@ -73,6 +73,7 @@ func twilioURLs(handlerURL string) ([]string, bool) {
 }
 
 func (v twilio) verify(r *request, form url.Values) bool {
+	// Twilio signs the URL with its query, followed by the form's sorted names and values.
 	var signed strings.Builder
 	if r.query != "" {
 		signed.WriteString("?" + r.query)
@@ -112,7 +113,7 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 	status := cmp.Or(form.Get("MessageStatus"), form.Get("SmsStatus"))
 	if status == "received" || status == "" {
 		reply := notifyq.Report{EventID: sid, Kind: twilioReplyKind(form)}
-		return about(reply, phoneNumber(form.Get("From"))), nil
+		return reportsFor(reply, phoneNumber(form.Get("From"))), nil
 	}
 
 	query, _ := url.ParseQuery(req.query) // other parameters are the caller's and may be malformed
@@ -128,28 +129,28 @@ func (v twilio) parse(_ context.Context, req *request) ([]notifyq.Report, error)
 }
 
 // twilioStatusReports completes the report of a status callback with its recipient and the meaning of its error code.
-func twilioStatusReports(r notifyq.Report, status string, form url.Values) []notifyq.Report {
+func twilioStatusReports(report notifyq.Report, status string, form url.Values) []notifyq.Report {
 	to := phoneNumber(form.Get("To"))
 	if status == "failed" || status == "undelivered" {
-		switch r.Code {
+		switch report.Code {
 		case twilioUnsubscribed:
-			return withStop(r, to)
+			return withStop(report, to)
 		case twilioInvalidNumber, twilioNotMobile:
 			// The message never left Twilio.
-			r.Kind = notifyq.ReportDropped
-			r.SuppressFor = deadNumberPeriod
+			report.Kind = notifyq.ReportDropped
+			report.SuppressFor = deadNumberPeriod
 		case twilioUnknownHandset, twilioLandline:
 			// Twilio also uses these codes for a phone that is off and for an unreachable carrier.
-			r.Kind = notifyq.ReportSoftBounced
-			r.SuppressFor = deadNumberPeriod
+			report.Kind = notifyq.ReportSoftBounced
+			report.SuppressFor = deadNumberPeriod
 		}
 	}
 
 	if !form.Has("To") { // a text has only one recipient, so the job identifies it
-		return []notifyq.Report{r}
+		return []notifyq.Report{report}
 	}
 
-	return about(r, to)
+	return reportsFor(report, to)
 }
 
 func twilioKind(status string) notifyq.ReportKind {
@@ -172,7 +173,7 @@ func twilioKind(status string) notifyq.ReportKind {
 // twilioReplyKind prefers OptOutType, which covers the custom keywords of Advanced Opt-Out.
 func twilioReplyKind(form url.Values) notifyq.ReportKind {
 	text := cmp.Or(form.Get("OptOutType"), form.Get("Body"))
-	if keyword(text) == "YES" { // Twilio lifts its own block too
+	if normalizeKeyword(text) == "YES" { // Twilio lifts its own block too
 		return notifyq.ReportRestarted
 	}
 	return replyKind(text)

@@ -47,7 +47,7 @@ func newVonage(secrets []string) (source, error) {
 
 // vonageFields reads a query, a form or a JSON object; an account setting chooses among them.
 func vonageFields(r *request) (url.Values, error) {
-	body := trim(r.body)
+	body := trimBody(r.body)
 	if !bytes.HasPrefix(body, []byte("{")) {
 		return decodeForm(cmp.Or(string(body), r.query))
 	}
@@ -137,37 +137,37 @@ func vonageReports(fields url.Values) []notifyq.Report {
 	// msisdn is the handset in both directions.
 	number := phoneNumber(fields.Get("msisdn"))
 	status := fields.Get("status")
-	r := notifyq.Report{EventID: fields.Get("messageId"), At: eventTime(fields.Get("message-timestamp"))}
+	report := notifyq.Report{EventID: fields.Get("messageId"), At: eventTime(fields.Get("message-timestamp"))}
 
 	if status == "" { // an inbound message
-		r.Kind = replyKind(fields.Get("text"))
-		return about(r, number)
+		report.Kind = replyKind(fields.Get("text"))
+		return reportsFor(report, number)
 	}
 
-	r.JobID = jobID(fields.Get("client-ref"))
-	r.ProviderID = r.EventID
+	report.JobID = jobID(fields.Get("client-ref"))
+	report.ProviderID = report.EventID
 	switch status {
 	case "accepted":
-		r.Kind = notifyq.ReportAccepted
+		report.Kind = notifyq.ReportAccepted
 	case "buffered":
-		r.Kind = notifyq.ReportDelayed
+		report.Kind = notifyq.ReportDelayed
 	case "delivered":
-		r.Kind = notifyq.ReportDelivered
+		report.Kind = notifyq.ReportDelivered
 	case "expired", "failed":
-		r.Kind = notifyq.ReportSoftBounced
-		r.Code = fields.Get("err-code")
+		report.Kind = notifyq.ReportSoftBounced
+		report.Code = fields.Get("err-code")
 	case "rejected":
-		r.Kind = notifyq.ReportDropped
-		r.Code = fields.Get("err-code")
+		report.Kind = notifyq.ReportDropped
+		report.Code = fields.Get("err-code")
 	}
 
-	switch r.Code {
+	switch report.Code {
 	case vonageInactiveNumber, vonageBarredByUser:
-		r.Kind = notifyq.ReportBounced
-		r.SuppressFor = deadNumberPeriod
+		report.Kind = notifyq.ReportBounced
+		report.SuppressFor = deadNumberPeriod
 	case vonageOptedOut:
-		return withStop(r, number)
+		return withStop(report, number)
 	}
 
-	return about(r, number)
+	return reportsFor(report, number)
 }

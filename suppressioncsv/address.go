@@ -17,20 +17,20 @@ import (
 
 // address returns the row's channel and address. It is stricter than Suppressions.Add, because a damaged cell would be
 // stored and then match nobody.
-func (r row) address(o *Options) (notifyq.Channel, string, error) {
-	channel := cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel)
+func (r row) address(opts *Options) (notifyq.Channel, string, error) {
+	channel := cmp.Or(notifyq.Channel(r.value(colChannel)), opts.Channel)
 	text := r.value(colAddress)
 
-	if r.exported() && channel != "" {
+	if r.isOwnExport() && channel != "" {
 		// Export escapes every number, so a bare one was changed by a spreadsheet.
-		cell := r.cells[r.at[colAddress][0]]
+		cell := r.cells[r.positions[colAddress][0]]
 		changed := channel == notifyq.ChannelSMS && startsWithDigit(strings.TrimSpace(cell))
 		if !changed {
 			return channel, text, nil
 		}
 	}
 
-	channel, err := o.knownChannel(channel)
+	channel, err := opts.knownChannel(channel)
 	if err != nil {
 		return "", "", err
 	}
@@ -41,7 +41,7 @@ func (r row) address(o *Options) (notifyq.Channel, string, error) {
 		}
 	}
 
-	addr, err := parseAddress(text, channel, o.Country)
+	addr, err := parseAddress(text, channel, opts.Country)
 	if err != nil {
 		return "", "", err
 	}
@@ -102,19 +102,20 @@ func isMailbox(text string) bool {
 }
 
 var (
-	exponent  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(\d)[.,]?(\d*)[Ee]\+(\d\d?)$`) })
-	formatted = sync.OnceValue(func() *regexp.Regexp {
+	exponentNumber  = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^(\d)[.,]?(\d*)[Ee]\+(\d\d?)$`) })
+	formattedNumber = sync.OnceValue(func() *regexp.Regexp {
 		return regexp.MustCompile(`^(\d{7,}|\d{1,3}(?:[,.'’]\d{3}){2,})(?:[.,]00?)?$`)
 	})
 )
 
 // expandExponent restores a number such as 4.47700900123E+11, unless digits were lost.
 func expandExponent(text string) (string, error) {
-	match := exponent().FindStringSubmatch(text)
+	match := exponentNumber().FindStringSubmatch(text)
 	if match == nil {
 		return text, nil
 	}
 
+	// The number is complete only if it has as many decimals as its exponent.
 	if power, _ := strconv.Atoi(match[3]); power != len(match[2]) {
 		return "", invalid("Address", "was rounded by a spreadsheet; import the original file, or open it with this column as text")
 	}
@@ -129,7 +130,7 @@ func phoneNumber(text, country string) (string, error) {
 		return "", err
 	}
 
-	if match := formatted().FindStringSubmatch(text); match != nil {
+	if match := formattedNumber().FindStringSubmatch(text); match != nil {
 		text = strings.NewReplacer(",", "", "'", "", "’", "").Replace(match[1])
 	}
 
@@ -141,9 +142,10 @@ func phoneNumber(text, country string) (string, error) {
 		return digits, nil
 	}
 
+	// Without a plus sign, the number may be national, or international with its sign removed. Try both readings.
 	toE164 := recipients.E164(recipients.Config{Country: country})
 	national, _ := toE164(digits)
-	international := withPlus(digits)
+	international := asInternational(digits)
 
 	switch {
 	case national == "" && international == "":
@@ -155,9 +157,9 @@ func phoneNumber(text, country string) (string, error) {
 	}
 }
 
-// withPlus returns "" unless digits are evidently an international number. National numbers commonly have up to 10 digits,
+// asInternational returns "" unless digits are evidently an international number. National numbers commonly have up to 10 digits,
 // and 11 in a few countries.
-func withPlus(digits string) string {
+func asInternational(digits string) string {
 	const maxNationalDigits = 11
 	if len(digits) < maxNationalDigits {
 		return ""

@@ -25,11 +25,13 @@ type consentColumn struct {
 	index   int
 	name    string // folded
 	meaning meaning
-	reason  notifyq.SuppressionReason // of meansBlocked, or "" if the header names none
-	channel notifyq.Channel           // "" for any
-	dated   bool                      // "UNSUB_TIME"
-	explain bool                      // "Unsubscribe reason"
-	topic   bool                      // the header mentions marketing or a newsletter
+
+	// reason says why a meansBlocked column blocks a contact. It is "" if the header does not say.
+	reason       notifyq.SuppressionReason
+	channel      notifyq.Channel // "" for any
+	holdsDates   bool            // "UNSUB_TIME"
+	holdsReasons bool            // "Unsubscribe reason"
+	namesTopic   bool            // the header mentions marketing or a newsletter
 
 	// unsure marks a header that may be about something else, such as "Lead status". It is read only if nothing else decides.
 	unsure bool
@@ -82,38 +84,38 @@ var headers = sync.OnceValue(func() headerPatterns {
 func asConsent(index int, header string) (consentColumn, bool) {
 	name := fold(header)
 	roles, allKnown := headerRoles(name)
-	c := consentColumn{
-		index:   index,
-		name:    name,
-		channel: headerChannel(header, roles),
-		dated:   roles["time"] || name == "cleantime",
-		explain: roles["reason"],
-		topic:   roles["topic"],
-		unsure:  !allKnown,
+	col := consentColumn{
+		index:        index,
+		name:         name,
+		channel:      headerChannel(header, roles),
+		holdsDates:   roles["time"] || name == "cleantime",
+		holdsReasons: roles["reason"],
+		namesTopic:   roles["topic"],
+		unsure:       !allKnown,
 	}
-	if !c.interpret(roles) || headers().detail.MatchString(name) {
-		return c, false
+	if !col.interpret(roles) || headers().detail.MatchString(name) {
+		return col, false
 	}
 
-	if c.unsure {
+	if col.unsure {
 		endsWith := func(word string) bool { return strings.HasSuffix(name, word) }
 		if slices.ContainsFunc([]string{"edat", "date", "time", "timestamp"}, endsWith) {
-			return c, false
+			return col, false
 		}
 
 		// An unknown word can reverse or narrow the meaning, as in "Consent refused" or "Opted out of email: Blog".
-		c.meaning = meansStatus
-		c.reason = ""
-		c.dated = false
-		c.explain = false
-		return c, !roles["reason"]
+		col.meaning = meansStatus
+		col.reason = ""
+		col.holdsDates = false
+		col.holdsReasons = false
+		return col, !roles["reason"]
 	}
 
 	// A column that is only called "Newsletter" may hold a title.
-	onlyTopic := !roles["allowed"] && !roles["verb"] && c.channel == ""
-	c.unsure = c.meaning == meansAllowed && onlyTopic
+	onlyTopic := !roles["allowed"] && !roles["verb"] && col.channel == ""
+	col.unsure = col.meaning == meansAllowed && onlyTopic
 
-	return c, !c.explain || c.meaning == meansBlocked
+	return col, !col.holdsReasons || col.meaning == meansBlocked
 }
 
 // headerRoles returns the roles of the words in a folded header, and whether it consists only of known words.
@@ -126,7 +128,7 @@ func headerRoles(name string) (roles map[string]bool, allKnown bool) {
 	for _, word := range headers().word.FindAllString(name, -1) {
 		matched += len(word)
 		for role, words := range headerWords {
-			if listed(words, word) {
+			if inWordList(words, word) {
 				roles[role] = true
 			}
 		}
@@ -141,9 +143,9 @@ func headerChannel(header string, roles map[string]bool) notifyq.Channel {
 	note = fold(note)
 
 	switch {
-	case roles["email"], listed(headerWords["email"], note):
+	case roles["email"], inWordList(headerWords["email"], note):
 		return notifyq.ChannelEmail
-	case roles["sms"], listed(headerWords["sms"], note):
+	case roles["sms"], inWordList(headerWords["sms"], note):
 		return notifyq.ChannelSMS
 	case roles["other"]:
 		return "other"
@@ -175,7 +177,7 @@ func (c *consentColumn) interpret(roles map[string]bool) bool {
 		return true
 	case allowed:
 		c.meaning = meansAllowed
-	case listed("active isactive enabled gdpr", c.name): // "yes" could mean either
+	case inWordList("active isactive enabled gdpr", c.name): // "yes" could mean either
 		c.unsure = true
 	default:
 		return roles["status"] || (roles["topic"] && c.channel != "")
@@ -197,17 +199,17 @@ func (c *consentColumn) namesPermission(roles map[string]bool) bool {
 	case roles["topic"] && !roles["status"]: // "Newsletter"
 		return true
 	default: // "Can Email"
-		return roles["verb"] && c.channel != "" && !c.dated
+		return roles["verb"] && c.channel != "" && !c.holdsDates
 	}
 }
 
 // hasOnlyDates reports whether the column holds dates that do not imply a block, such as those of an opt-in.
 func (c *consentColumn) hasOnlyDates() bool {
-	return c.dated && c.meaning != meansBlocked
+	return c.holdsDates && c.meaning != meansBlocked
 }
 
-// refuse returns an error about a column. It omits the value, which may be personal.
-func (l *layout) refuse(index int, rule string) error {
+// columnError returns an error about a column. It omits the value, which may be personal.
+func (l *layout) columnError(index int, rule string) error {
 	return invalid("column", fmt.Sprintf("%.80q %s", strings.TrimSpace(l.header[index]), rule))
 }
 
@@ -232,95 +234,95 @@ const (
 
 // consent is what a row's consent columns say together.
 type consent struct {
-	stated      []notifyq.SuppressionReason
-	dated       []notifyq.SuppressionReason // implied by a date, which a later subscription outdates
-	denied      []notifyq.SuppressionReason // flags that are false
-	named       notifyq.SuppressionReason   // in a plain status column
-	soft        bool                        // a plain status column says that messages can still arrive
-	lifted      bool                        // a plain suppressed column is not true
-	declined    bool                        // "no" in a column such as "Accepts Marketing"
-	subscribed  bool
-	optedIn     bool // at some time
-	undecided   bool
-	active      bool   // in a plain status column, which a list of blocks can have too
-	decisive    bool   // the columns would show an opt-out, so the row is not one without them
-	untyped     bool   // neither the row nor the import names a reason
-	date        string // of the block
-	changed     string // the date of the latest change of consent
-	diagnostics []string
+	statedReasons []notifyq.SuppressionReason
+	datedReasons  []notifyq.SuppressionReason // implied by a date, which a later subscription outdates
+	deniedReasons []notifyq.SuppressionReason // flags that are false
+	statusReason  notifyq.SuppressionReason   // in a plain status column
+	deliverable   bool                        // a plain status column says that messages can still arrive
+	lifted        bool                        // a plain suppressed column is not true
+	declined      bool                        // "no" in a column such as "Accepts Marketing"
+	subscribed    bool
+	optedIn       bool // at some time
+	undecided     bool
+	active        bool   // in a plain status column, which a list of blocks can have too
+	decisive      bool   // the columns would show an opt-out, so the row is not one without them
+	untyped       bool   // neither the row nor the import names a reason
+	blockDate     string // of the block
+	changeDate    string // the date of the latest change of consent
+	diagnostics   []string
 }
 
 // listedReasons finds the reasons in Klaviyo's JSON list of suppressions.
 var listedReasons = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`reason['"]:\s*['"](\w+)`) })
 
-// read adds one cell, and returns false if its value is unreadable.
-func (v *consent) read(c consentColumn, text string, r row) bool {
+// readCell adds one cell, and returns false if its value is unreadable.
+func (v *consent) readCell(col consentColumn, text string, r row) bool {
 	word := fold(text)
 	yes, isBool := parseBool(text)
-	if isBool && !yes && !r.vendor && listed("suppressed inactive", c.name) {
+	if isBool && !yes && !r.isVendorExport && inWordList("suppressed inactive", col.name) {
 		v.lifted = true
 	}
 
 	switch {
 	case isNull(text), text == "[]":
-		if r.decidesWhenEmpty(c) {
+		if r.decidesWhenEmpty(col) {
 			v.decisive = true
 		}
 
-	case c.hasOnlyDates():
-		v.changed = cmp.Or(v.changed, text)
+	case col.hasOnlyDates():
+		v.changeDate = cmp.Or(v.changeDate, text)
 
-	case isBool && c.meaning != meansStatus:
-		v.readFlag(c, yes)
+	case isBool && col.meaning != meansStatus:
+		v.readFlag(col, yes)
 
-	case c.reason == notifyq.SuppressionBounce && (c.explain || listed("portalbounce globalbounce", c.name)):
-		v.stated = append(v.stated, c.reason)
+	case col.reason == notifyq.SuppressionBounce && (col.holdsReasons || inWordList("portalbounce globalbounce", col.name)):
+		v.statedReasons = append(v.statedReasons, col.reason)
 		v.diagnostics = append(v.diagnostics, strings.ReplaceAll(text, "_", " ")) // HubSpot writes MAILBOX_FULL
 
 	case strings.HasPrefix(text, "["):
-		return v.readList(c, text)
+		return v.readList(col, text)
 
-	case c.explain:
-		v.stated = append(v.stated, cmp.Or(c.reason, reasonNamed(word)))
+	case col.holdsReasons:
+		v.statedReasons = append(v.statedReasons, cmp.Or(col.reason, reasonNamed(word)))
 
-	case c.meaning == meansBlocked && looksLikeTime(text):
-		v.dated = append(v.dated, c.reason)
-		v.date = text
+	case col.meaning == meansBlocked && looksLikeTime(text):
+		v.datedReasons = append(v.datedReasons, col.reason)
+		v.blockDate = text
 
-	case c.meaning == meansAllowed && looksLikeTime(text):
+	case col.meaning == meansAllowed && looksLikeTime(text):
 		v.decisive = true
 
 	default:
-		return v.readState(c, word)
+		return v.readState(col, word)
 	}
 
 	return true
 }
 
 // decidesWhenEmpty reports whether an empty cell in a column shows that the contact is not blocked.
-func (r row) decidesWhenEmpty(c consentColumn) bool {
-	if r.contacts {
+func (r row) decidesWhenEmpty(col consentColumn) bool {
+	if r.listsContacts {
 		return true
 	}
-	if c.name == "status" || c.explain || c.unsure || c.hasOnlyDates() {
+	if col.name == "status" || col.holdsReasons || col.unsure || col.hasOnlyDates() {
 		return false
 	}
 
 	// A row with a reason is a block even without a date.
-	return !c.dated || r.value(colReason) == ""
+	return !col.holdsDates || r.value(colReason) == ""
 }
 
 // readFlag adds a yes or no in a column that means allowed or blocked.
-func (v *consent) readFlag(c consentColumn, yes bool) {
+func (v *consent) readFlag(col consentColumn, yes bool) {
 	switch {
-	case c.meaning == meansBlocked && yes:
-		v.stated = append(v.stated, c.reason)
-	case c.meaning == meansBlocked:
+	case col.meaning == meansBlocked && yes:
+		v.statedReasons = append(v.statedReasons, col.reason)
+	case col.meaning == meansBlocked:
 		v.decisive = true
-		v.denied = append(v.denied, c.reason)
+		v.deniedReasons = append(v.deniedReasons, col.reason)
 	case yes:
 		v.decisive = true
-		v.subscribed = v.subscribed || listed("subscribed issubscribed", c.name)
+		v.subscribed = v.subscribed || inWordList("subscribed issubscribed", col.name)
 	default:
 		v.decisive = true
 		v.declined = true
@@ -328,10 +330,10 @@ func (v *consent) readFlag(c consentColumn, yes bool) {
 }
 
 // readList adds a JSON list of suppressions. It returns false if the list has no reason, or an unreadable one.
-func (v *consent) readList(c consentColumn, text string) bool {
+func (v *consent) readList(col consentColumn, text string) bool {
 	matches := listedReasons().FindAllStringSubmatch(text, -1)
 	for _, match := range matches {
-		if !v.readState(c, fold(match[1])) {
+		if !v.readState(col, fold(match[1])) {
 			return false
 		}
 	}
@@ -339,35 +341,35 @@ func (v *consent) readList(c consentColumn, text string) bool {
 }
 
 // readState adds a folded word such as "unsubscribed", and returns false if it is unknown.
-func (v *consent) readState(c consentColumn, word string) bool {
-	plain := c.name == "status" && !c.unsure
-	if plain && listed(deliverableNames, word) {
-		v.soft = true
+func (v *consent) readState(col consentColumn, word string) bool {
+	plain := col.name == "status" && !col.unsure
+	if plain && inWordList(deliverableNames, word) {
+		v.deliverable = true
 	}
 
 	reason := reasonNamed(word)
-	aboutBlock := c.meaning == meansBlocked && c.reason != notifyq.SuppressionBounce
+	aboutBlock := col.meaning == meansBlocked && col.reason != notifyq.SuppressionBounce
 
 	switch {
 	case reason != "" && plain:
-		v.named = reason
+		v.statusReason = reason
 	case reason != "":
-		v.stated = append(v.stated, reason)
-	case listed(optOutNames, word) && (!c.unsure || c.name == "state"): // an order can be cancelled too
-		v.stated = append(v.stated, notifyq.SuppressionUnsubscribe)
-	case listed(blockedNames, word):
-		v.stated = append(v.stated, "")
-	case aboutBlock && !listed(subscribedNames+" "+undecidedNames+" softbounce", word):
+		v.statedReasons = append(v.statedReasons, reason)
+	case inWordList(optOutNames, word) && (!col.unsure || col.name == "state"): // an order can be cancelled too
+		v.statedReasons = append(v.statedReasons, notifyq.SuppressionUnsubscribe)
+	case inWordList(blockedNames, word):
+		v.statedReasons = append(v.statedReasons, "")
+	case aboutBlock && !inWordList(subscribedNames+" "+undecidedNames+" softbounce", word):
 		return false // "active" would describe the block
-	case listed(activeNames, word) && plain:
+	case inWordList(activeNames, word) && plain:
 		v.active = true
-	case listed(subscribedNames+" "+activeNames, word):
+	case inWordList(subscribedNames+" "+activeNames, word):
 		v.subscribed = true
-	case listed(optInNames, word):
+	case inWordList(optInNames, word):
 		v.optedIn = true
-	case listed(undecidedNames, word):
+	case inWordList(undecidedNames, word):
 		v.undecided = true
-	case !listed(otherStateNames+" "+deliverableNames+" ok notbounced", word):
+	case !inWordList(otherStateNames+" "+deliverableNames+" ok notbounced", word):
 		return false
 	}
 
@@ -377,9 +379,9 @@ func (v *consent) readState(c consentColumn, word string) bool {
 
 // reasons returns the row's reasons. An empty one is a block whose cause the file does not give.
 func (v *consent) reasons() []notifyq.SuppressionReason {
-	found := slices.Clone(v.stated)
-	for _, reason := range v.dated {
-		if !v.subscribed && !slices.Contains(v.denied, reason) {
+	found := slices.Clone(v.statedReasons)
+	for _, reason := range v.datedReasons {
+		if !v.subscribed && !slices.Contains(v.deniedReasons, reason) {
 			found = append(found, reason)
 		}
 	}

@@ -23,19 +23,19 @@ const (
 	nameHeaders = "firstname lastname"
 )
 
-// find returns the position of the first of the headers, or -1.
-func (l *layout) find(names string) int {
-	return slices.IndexFunc(l.header, func(header string) bool { return listed(names, fold(header)) })
+// findHeader returns the position of the first of the headers, or -1.
+func (l *layout) findHeader(names string) int {
+	return slices.IndexFunc(l.header, func(header string) bool { return inWordList(names, fold(header)) })
 }
 
 // findConsent finds the consent columns, and decides whether the file lists contacts.
 func (l *layout) findConsent(head []byte) error {
-	l.mailchimp = l.find(mailchimpHeaders) >= 0 || slices.Contains(l.header, "OPTIN_TIME")
-	l.vendor = l.mailchimp || l.find(vendorHeaders) >= 0
-	l.audience = l.find(audienceHeaders)
+	l.isMailchimp = l.findHeader(mailchimpHeaders) >= 0 || slices.Contains(l.header, "OPTIN_TIME")
+	l.isVendorExport = l.isMailchimp || l.findHeader(vendorHeaders) >= 0
+	l.audienceColumn = l.findHeader(audienceHeaders)
 	l.unknownFlag = -1
 
-	if l.vendor {
+	if l.isVendorExport {
 		l.ignoreAudienceFields()
 	} else if l.has(colHash) {
 		return nil // Export wrote the file
@@ -45,116 +45,116 @@ func (l *layout) findConsent(head []byte) error {
 		l.classifyColumn(i, s)
 	}
 
-	if l.vendor {
-		l.contacts = true
+	if l.isVendorExport {
+		l.listsContacts = true
 		return nil
 	}
 
-	hasConsent := slices.ContainsFunc(l.consent, func(c consentColumn) bool { return !c.unsure && !c.explain })
+	hasConsent := slices.ContainsFunc(l.consent, func(col consentColumn) bool { return !col.unsure && !col.holdsReasons })
 	if !hasConsent || !l.hasProfileColumn() {
 		return nil
 	}
-	l.contacts = true
+	l.listsContacts = true
 
-	ambiguous := slices.Concat(l.at[colCategory], l.at[colExpires])
+	ambiguous := slices.Concat(l.positions[colCategory], l.positions[colExpires])
 	if ambiguous != nil && !l.hasOurScope() {
-		return l.refuse(ambiguous[0], "could be a contact's own field; remove it, or remove the columns that describe contacts, such as names")
+		return l.columnError(ambiguous[0], "could be a contact's own field; remove it, or remove the columns that describe contacts, such as names")
 	}
 	return nil
 }
 
 // classifyColumn adds a column to l.consent if its header or its values are about consent.
-func (l *layout) classifyColumn(index int, s sample) {
-	c, isConsent := asConsent(index, l.header[index])
+func (l *layout) classifyColumn(index int, values columnSample) {
+	col, isConsent := asConsent(index, l.header[index])
 
-	holdsStates := c.name == "status" || (s.hasSubscribers() && slices.Contains(l.at[colType], index))
-	holdsConsentDates := isConsent && c.dated
-	if l.reserved(index) && !holdsStates && !holdsConsentDates {
+	holdsStates := col.name == "status" || (values.hasSubscribers() && slices.Contains(l.positions[colType], index))
+	holdsConsentDates := isConsent && col.holdsDates
+	if l.isReserved(index) && !holdsStates && !holdsConsentDates {
 		return
 	}
 
 	if !isConsent {
-		isTopicFlag := c.topic && (s.yes || s.no) && !s.other
-		if !s.hasSubscribers() && !isTopicFlag {
-			l.noteUnknown(c, s)
+		isTopicFlag := col.namesTopic && (values.yes || values.no) && !values.other
+		if !values.hasSubscribers() && !isTopicFlag {
+			l.noteUnknown(col, values)
 			return
 		}
-		c = consentColumn{index: index, name: c.name, channel: c.channel, unsure: true}
+		col = consentColumn{index: index, name: col.name, channel: col.channel, unsure: true}
 	}
 
-	isOptInDate := c.hasOnlyDates() && !strings.Contains(c.name, "marketingconsent") && !strings.Contains(c.name, "status")
+	isOptInDate := col.hasOnlyDates() && !strings.Contains(col.name, "marketingconsent") && !strings.Contains(col.name, "status")
 	if isOptInDate {
-		l.audience = index
+		l.audienceColumn = index
 		return
 	}
-	if l.vendor && !l.adopt(&c) {
+	if l.isVendorExport && !l.adoptColumn(&col) {
 		return
 	}
 
-	l.consent = append(l.consent, c)
-	if s.hasSubscribers() {
-		l.contacts = true
+	l.consent = append(l.consent, col)
+	if values.hasSubscribers() {
+		l.listsContacts = true
 	}
 }
 
 // hasProfileColumn reports whether a column describes contacts, such as their names or orders.
 func (l *layout) hasProfileColumn() bool {
-	return l.audience >= 0 || l.find(nameHeaders) >= 0
+	return l.audienceColumn >= 0 || l.findHeader(nameHeaders) >= 0
 }
 
-// reserved reports whether the header at index is one of columnNames, and is read as such.
-func (l *layout) reserved(index int) bool {
-	return slices.ContainsFunc(l.at[:], func(positions []int) bool { return slices.Contains(positions, index) })
+// isReserved reports whether the header at index is one of columnNames, and is read as such.
+func (l *layout) isReserved(index int) bool {
+	return slices.ContainsFunc(l.positions[:], func(positions []int) bool { return slices.Contains(positions, index) })
 }
 
 // ignoreAudienceFields keeps only the address and our scope, because the account's owner chose the names of the other fields.
 func (l *layout) ignoreAudienceFields() {
-	for c, positions := range l.at {
+	for c, positions := range l.positions {
 		isAddress := column(c) <= colPhone
 		switch {
 		case isAddress && positions != nil:
-			l.at[c] = positions[:1]
+			l.positions[c] = positions[:1]
 		case l.hasOurScope():
-			l.at[c] = slices.DeleteFunc(positions, func(i int) bool {
-				return !listed("tenant all_tenants category", l.header[i])
+			l.positions[c] = slices.DeleteFunc(positions, func(i int) bool {
+				return !inWordList("tenant all_tenants category", l.header[i])
 			})
 		default:
-			l.at[c] = nil
+			l.positions[c] = nil
 		}
 	}
 
-	if i := l.find("emailaddress"); i >= 0 {
-		l.at[colEmail] = []int{i}
-	} else if i := l.find("email"); i >= 0 {
-		l.at[colEmail] = []int{i}
+	if i := l.findHeader("emailaddress"); i >= 0 {
+		l.positions[colEmail] = []int{i}
+	} else if i := l.findHeader("email"); i >= 0 {
+		l.positions[colEmail] = []int{i}
 	}
 }
 
-// adopt lets a vendor's own columns outrank audience fields. It returns false for a column to ignore.
-func (l *layout) adopt(c *consentColumn) bool {
-	own := listed(mailchimpHeaders+" "+vendorHeaders, c.name) && (!l.mailchimp || c.name != "acceptsmarketing")
-	trusted := own || c.channel == notifyq.ChannelSMS || c.reason == notifyq.SuppressionUnsubscribe
+// adoptColumn lets a vendor's own columns outrank audience fields. It returns false for a column to ignore.
+func (l *layout) adoptColumn(col *consentColumn) bool {
+	isVendorColumn := inWordList(mailchimpHeaders+" "+vendorHeaders, col.name) && (!l.isMailchimp || col.name != "acceptsmarketing")
+	trusted := isVendorColumn || col.channel == notifyq.ChannelSMS || col.reason == notifyq.SuppressionUnsubscribe
 	if !trusted {
-		isClearStatus := c.meaning == meansStatus && !c.unsure
-		if l.mailchimp && !isClearStatus {
+		isClearStatus := col.meaning == meansStatus && !col.unsure
+		if l.isMailchimp && !isClearStatus {
 			return false
 		}
 
-		clearlyBlocks := c.meaning == meansBlocked && c.name != "inactive"
-		if l.mailchimp || (c.channel == "" && !clearlyBlocks) {
-			c.unsure = true
+		clearlyBlocks := col.meaning == meansBlocked && col.name != "inactive"
+		if l.isMailchimp || (col.channel == "" && !clearlyBlocks) {
+			col.unsure = true
 		}
 	}
 
-	c.channel = cmp.Or(c.channel, notifyq.ChannelEmail)
+	col.channel = cmp.Or(col.channel, notifyq.ChannelEmail)
 	return true
 }
 
-// sample describes a column's values at the start of the file.
-type sample struct {
+// columnSample describes a column's values at the start of the file.
+type columnSample struct {
 	subscribed  bool // a word that only a list of contacts has
 	active      bool // a word that may describe something else, such as "active"
-	gone        bool // an opt-out or a bounce
+	blocked     bool // an opt-out or a bounce
 	yes         bool
 	no          bool
 	other       bool // neither yes nor no
@@ -162,21 +162,21 @@ type sample struct {
 }
 
 // hasSubscribers reports whether the column calls someone subscribed, whatever its header.
-func (s *sample) hasSubscribers() bool { return s.subscribed || (s.active && s.gone) }
+func (s *columnSample) hasSubscribers() bool { return s.subscribed || (s.active && s.blocked) }
 
-func (s *sample) add(cell string) {
+func (s *columnSample) add(cell string) {
 	word := fold(cell)
-	if listed("subscribed neversubscribed notsubscribed nonsubscribed optedin", word) {
+	if inWordList("subscribed neversubscribed notsubscribed nonsubscribed optedin", word) {
 		s.subscribed = true
 	}
-	if listed(activeNames, word) || listed(subscribedNames, word) {
+	if inWordList(activeNames, word) || inWordList(subscribedNames, word) {
 		s.active = true
 	}
 
 	reason := reasonNamed(word)
-	blockedStatus := s.holdsStatus && (reason != "" || word == "inactive" || listed(optOutNames, word))
+	blockedStatus := s.holdsStatus && (reason != "" || word == "inactive" || inWordList(optOutNames, word))
 	if blockedStatus || reason == notifyq.SuppressionUnsubscribe || reason == notifyq.SuppressionBounce {
-		s.gone = true
+		s.blocked = true
 	}
 
 	yes, isBool := parseBool(cell)
@@ -191,8 +191,8 @@ func (s *sample) add(cell string) {
 	}
 }
 
-func (l *layout) sampleColumns(head []byte) []sample {
-	samples := make([]sample, len(l.header))
+func (l *layout) sampleColumns(head []byte) []columnSample {
+	samples := make([]columnSample, len(l.header))
 	for i, header := range l.header {
 		samples[i].holdsStatus = fold(header) == "status" || strings.HasSuffix(fold(header), "state")
 	}
@@ -215,18 +215,20 @@ func (l *layout) sampleColumns(head []byte) []sample {
 }
 
 // noteUnknown records what a column that is not read suggests about the file.
-func (l *layout) noteUnknown(c consentColumn, s sample) {
-	if strings.Contains(c.name, "consent") || strings.HasPrefix(c.name, "optin") { // such as "Consent source"
-		l.audience = c.index
+func (l *layout) noteUnknown(col consentColumn, s columnSample) {
+	if strings.Contains(col.name, "consent") || strings.HasPrefix(col.name, "optin") { // such as "Consent source"
+		l.audienceColumn = col.index
 		return
 	}
-	if listed("transactional nontransactional expired", c.name) { // SparkPost's and Mandrill's lists of blocks
+
+	// SparkPost's and Mandrill's lists of blocks have these flags, which are not about consent.
+	if inWordList("transactional nontransactional expired", col.name) {
 		return
 	}
 
 	isFlag := s.yes && s.no && !s.other
 	if isFlag || (s.holdsStatus && s.active) {
-		l.unknownFlag = c.index
+		l.unknownFlag = col.index
 	}
 }
 
@@ -237,35 +239,35 @@ func (l *layout) hasOurScope() bool {
 
 // onlyAboutEmail reports whether a phone column is merely a detail of the contact.
 func (l *layout) onlyAboutEmail() bool {
-	return l.contacts && !slices.ContainsFunc(l.consent, func(c consentColumn) bool { return c.channel != notifyq.ChannelEmail })
+	return l.listsContacts && !slices.ContainsFunc(l.consent, func(col consentColumn) bool { return col.channel != notifyq.ChannelEmail })
 }
 
 // consentFor returns the columns that decide about a channel. Unsure ones are returned only if there are no others.
 func (l *layout) consentFor(channel notifyq.Channel) []consentColumn {
 	// In a file with email addresses, another channel's own column replaces those that name no channel.
-	isOwn := func(c consentColumn) bool { return c.channel == channel && !c.unsure }
+	isOwn := func(col consentColumn) bool { return col.channel == channel && !col.unsure }
 	onlyOwn := l.has(colEmail) && channel != notifyq.ChannelEmail && slices.ContainsFunc(l.consent, isOwn)
 
 	var columns []consentColumn
-	for _, c := range l.consent {
-		general := c.channel == "" && !onlyOwn
-		namesChannel := c.channel == "other" && strings.Contains(c.name, fold(string(channel)))
-		if c.channel == channel || general || namesChannel {
-			columns = append(columns, c)
+	for _, col := range l.consent {
+		general := col.channel == "" && !onlyOwn
+		namesChannel := col.channel == "other" && strings.Contains(col.name, fold(string(channel)))
+		if col.channel == channel || general || namesChannel {
+			columns = append(columns, col)
 		}
 	}
 
-	decides := func(c consentColumn) bool { return !c.unsure && !c.hasOnlyDates() }
+	decides := func(col consentColumn) bool { return !col.unsure && !col.hasOnlyDates() }
 	if slices.ContainsFunc(columns, decides) {
-		return slices.DeleteFunc(columns, func(c consentColumn) bool { return c.unsure })
+		return slices.DeleteFunc(columns, func(col consentColumn) bool { return col.unsure })
 	}
 	return columns
 }
 
 // readConsent reads the row's consent columns. explained says that the row has a reason or an SMTP status elsewhere.
-func (r row) readConsent(o *Options, explained bool) (consent, error) {
-	channel := cmp.Or(notifyq.Channel(r.value(colChannel)), o.Channel)
-	channel, err := o.knownChannel(channel)
+func (r row) readConsent(opts *Options, explained bool) (consent, error) {
+	channel := cmp.Or(notifyq.Channel(r.value(colChannel)), opts.Channel)
+	channel, err := opts.knownChannel(channel)
 	if err != nil && r.consent != nil { // without consent columns, the channel does not matter here
 		return consent{}, err
 	}
@@ -275,49 +277,49 @@ func (r row) readConsent(o *Options, explained bool) (consent, error) {
 
 	columns := r.consentFor(cmp.Or(channel, notifyq.ChannelSMS))
 	onlyOtherChannels := columns == nil && r.consent != nil
-	mailchimpEmail := r.mailchimp && channel == notifyq.ChannelEmail
+	mailchimpEmail := r.isMailchimp && channel == notifyq.ChannelEmail
 	if onlyOtherChannels && !explained && !mailchimpEmail {
-		return consent{}, r.refuse(r.consent[0].index, "is about another channel, and no column shows who opted out of this one")
+		return consent{}, r.columnError(r.consent[0].index, "is about another channel, and no column shows who opted out of this one")
 	}
 
-	v := consent{decisive: r.mailchimp} // Mailchimp's file of subscribers has no consent column
-	for _, c := range columns {
-		text := spreadsheet.Unescape(r.cells[c.index])
-		if r.ignoresCell(c, text, o, explained) {
+	evidence := consent{decisive: r.isMailchimp} // Mailchimp's file of subscribers has no consent column
+	for _, col := range columns {
+		text := spreadsheet.Unescape(r.cells[col.index])
+		if r.ignoresCell(col, text, opts, explained) {
 			continue
 		}
-		if !v.read(c, text, r) {
-			return consent{}, r.refuse(c.index, unreadableRule)
+		if !evidence.readCell(col, text, r) {
+			return consent{}, r.columnError(col.index, unreadableRule)
 		}
 	}
 
-	if v.dated != nil && r.resubscribedAfter(v.date) {
-		v.subscribed = true
-		v.decisive = true
+	if evidence.datedReasons != nil && r.resubscribedAfter(evidence.blockDate) {
+		evidence.subscribed = true
+		evidence.decisive = true
 	}
-	return v, nil
+	return evidence, nil
 }
 
 // ignoresCell reports whether a cell in a consent column is about something else, such as a failed delivery.
-func (r row) ignoresCell(c consentColumn, text string, o *Options, explained bool) bool {
+func (r row) ignoresCell(col consentColumn, text string, o *Options, explained bool) bool {
 	switch {
-	case c.unsure && explained:
+	case col.unsure && explained:
 		return true
-	case c.unsure && r.mailchimp && !listed("unsubscribed cleaned", fold(text)):
+	case col.unsure && r.isMailchimp && !inWordList("unsubscribed cleaned", fold(text)):
 		return true
-	case c.meaning != meansStatus:
+	case col.meaning != meansStatus:
 		return false
 	case isStatusCode(text):
 		return true
 	default:
 		hasReason := explained || o.Reason != ""
-		return hasReason && !r.contacts && listed(failedNames, fold(text))
+		return hasReason && !r.listsContacts && inWordList(failedNames, fold(text))
 	}
 }
 
 // resubscribedAfter ignores a plain subscription date, which may be the date of an earlier import.
 func (r row) resubscribedAfter(date string) bool {
-	i := r.find("resubscribed resubscribedat resubscribedon resubscribeddate resubscribedate")
+	i := r.findHeader("resubscribed resubscribedat resubscribedon resubscribeddate resubscribedate")
 	if i < 0 {
 		return false
 	}

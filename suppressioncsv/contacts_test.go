@@ -133,7 +133,7 @@ func TestOptionsForContactExports(t *testing.T) {
 
 func firstEntry(t *testing.T, text string) notifyq.Suppression {
 	t.Helper()
-	f, err := open(strings.NewReader(text), Options{})
+	f, err := openFile(strings.NewReader(text), Options{})
 	require.NoError(t, err, text)
 	s, err := f.next()
 	require.NoError(t, err, text)

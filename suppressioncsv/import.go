@@ -108,7 +108,7 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 		return Result{}, err
 	}
 
-	f, err := open(r, o)
+	f, err := openFile(r, o)
 	if err != nil {
 		return Result{}, atLine(0, err)
 	}
@@ -122,10 +122,10 @@ func Import(ctx context.Context, client *notifyq.Client, r io.Reader, o Options)
 	}
 	f.result.Added = added
 
-	if f.untyped > 0 {
+	if f.untypedRows > 0 {
 		warning := fmt.Sprintf("No type was given for %d of the rows. They get the type manual, "+
 			"which also blocks essential messages such as login codes. "+
-			"Set a type for the import, such as bounce or unsubscribe.", f.untyped)
+			"Set a type for the import, such as bounce or unsubscribe.", f.untypedRows)
 		core.Warn(ctx, core.Of(client).Log, "import suppressions", warning)
 	}
 
@@ -143,35 +143,35 @@ func (o *Options) check() error {
 // file is an import in progress.
 type file struct {
 	layout
-	options Options
-	rows    *spreadsheet.Reader
-	result  Result
-	untyped int // rows that became manual because they have no reason
+	options     Options
+	rows        *spreadsheet.Reader
+	result      Result
+	untypedRows int // rows that became manual because they have no reason
 
 	activeLine int  // the first row that was skipped because its status is "active"
 	otherState bool // a row's status was something else
 }
 
 // noteStatus collects the evidence for checkActive.
-func (f *file) noteStatus(v *consent, reason notifyq.SuppressionReason) {
-	allowed := v.subscribed || v.optedIn || v.undecided || v.denied != nil
-	blocked := v.stated != nil || v.named != "" || v.declined
+func (f *file) noteStatus(evidence *consent, reason notifyq.SuppressionReason) {
+	allowed := evidence.subscribed || evidence.optedIn || evidence.undecided || evidence.deniedReasons != nil
+	blocked := evidence.statedReasons != nil || evidence.statusReason != "" || evidence.declined
 	if allowed || blocked {
 		f.otherState = true
 	}
 
-	if v.active && reason == "" && f.activeLine == 0 {
+	if evidence.active && reason == "" && f.activeLine == 0 {
 		f.activeLine = f.rows.Line
 	}
 }
 
 // checkActive refuses a file in which "active" could describe the blocks as well as the contacts.
 func (f *file) checkActive() error {
-	if f.activeLine == 0 || f.otherState || f.contacts {
+	if f.activeLine == 0 || f.otherState || f.listsContacts {
 		return nil
 	}
 	f.rows.Line = f.activeLine
-	return f.refuse(f.find("status"), unreadableRule)
+	return f.columnError(f.findHeader("status"), unreadableRule)
 }
 
 // entries yields the file's suppressions, and stops after the first error.
@@ -214,11 +214,11 @@ func (f *file) next() (notifyq.Suppression, error) {
 		}
 
 		f.result.Rows++
-		s, err := f.parse(cells)
+		s, err := f.parseRow(cells)
 		if err != nil {
 			return s, err
 		}
-		if s.Reason == "" || expired(&s) {
+		if s.Reason == "" || isExpired(&s) {
 			f.result.Skipped++
 			continue
 		}
@@ -236,7 +236,7 @@ func (f *file) isDataRow(cells []string) bool {
 	return !isMarkdownFence
 }
 
-func expired(s *notifyq.Suppression) bool {
+func isExpired(s *notifyq.Suppression) bool {
 	return !s.ExpiresAt.IsZero() && !s.ExpiresAt.After(time.Now())
 }
 

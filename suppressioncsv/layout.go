@@ -79,22 +79,22 @@ func fold(text string) string {
 
 // layout describes where a file's values are.
 type layout struct {
-	delimiter  byte
-	header     []string // nil for a plain list
-	headerLine int
-	at         [columnCount][]int // the positions of each column
-	known      int                // the number of recognized headers
+	delimiter    byte
+	header       []string // nil for a plain list
+	headerLine   int
+	positions    [columnCount][]int // the positions of each column
+	knownHeaders int                // the number of recognized headers
 
-	consent     []consentColumn
-	audience    int  // the position of a header that only lists of contacts have, or -1
-	unknownFlag int  // the position of an unknown column that may hold consent, or -1
-	contacts    bool // a row is blocked only if its consent columns say so
-	vendor      bool // a known vendor's contact export
-	mailchimp   bool
+	consent        []consentColumn
+	audienceColumn int  // the position of a header that only lists of contacts have, or -1
+	unknownFlag    int  // the position of an unknown column that may hold consent, or -1
+	listsContacts  bool // a row is blocked only if its consent columns say so
+	isVendorExport bool // a known vendor's contact export
+	isMailchimp    bool
 }
 
-// open detects the layout from the start of the file.
-func open(r io.Reader, o Options) (*file, error) {
+// openFile detects the layout from the start of the file.
+func openFile(r io.Reader, o Options) (*file, error) {
 	text, err := spreadsheet.Decode(r)
 	if err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func open(r io.Reader, o Options) (*file, error) {
 		return nil, invalid("file", "must not be empty")
 	}
 
-	f := &file{layout: detect(head), options: o}
+	f := &file{layout: detectLayout(head), options: o}
 	f.rows = spreadsheet.NewReader(io.MultiReader(bytes.NewReader(head), text), f.delimiter)
 	if err := f.findConsent(head); err != nil {
 		return nil, err
@@ -129,27 +129,27 @@ func (f *file) applyDefaults() {
 	}
 
 	wantsPhone := o.Channel == notifyq.ChannelSMS || !f.has(colEmail)
-	if i := f.find("sms smsnumber smsphonenumber"); i >= 0 && f.vendor && wantsPhone {
-		f.at[colPhone] = []int{i}
+	if i := f.findHeader("sms smsnumber smsphonenumber"); i >= 0 && f.isVendorExport && wantsPhone {
+		f.positions[colPhone] = []int{i}
 	}
 
 	// A column named "channel" may be a contact's own field, so restrict its values.
-	if f.contacts && !f.vendor && f.hasProfileColumn() && len(o.Channels) == 0 {
+	if f.listsContacts && !f.isVendorExport && f.hasProfileColumn() && len(o.Channels) == 0 {
 		o.Channels = []notifyq.Channel{notifyq.ChannelEmail, notifyq.ChannelSMS, notifyq.ChannelPush, o.Channel}
 	}
 
 	switch {
-	case f.find("optedoutnumber") >= 0: // the opt-out list of AWS
+	case f.findHeader("optedoutnumber") >= 0: // the opt-out list of AWS
 		o.Reason = cmp.Or(o.Reason, notifyq.SuppressionStop)
 	case slices.Equal(f.header, []string{"address", "code", "error", "created_at"}): // Mailgun's list of bounces
 		o.Reason = cmp.Or(o.Reason, notifyq.SuppressionBounce)
 	}
 }
 
-// detect chooses the delimiter and row that give the most recognized headers.
-func detect(head []byte) layout {
+// detectLayout chooses the delimiter and row that give the most recognized headers.
+func detectLayout(head []byte) layout {
 	best := layout{delimiter: ','}
-	best.at[colAddress] = []int{0}
+	best.positions[colAddress] = []int{0}
 	for _, delimiter := range []byte(",;\t|") {
 		rows := spreadsheet.NewReader(bytes.NewReader(head), delimiter)
 		for range headRows {
@@ -158,10 +158,10 @@ func detect(head []byte) layout {
 				break // the import reports it if this delimiter is chosen
 			}
 
-			l := asHeader(cells)
-			winsTie := l.known == best.known && len(l.header) > len(best.header)
-			if l.known > best.known || winsTie {
-				best = l
+			candidate := asHeader(cells)
+			winsTie := candidate.knownHeaders == best.knownHeaders && len(candidate.header) > len(best.header)
+			if candidate.knownHeaders > best.knownHeaders || winsTie {
+				best = candidate
 				best.delimiter = delimiter
 				best.headerLine = rows.Line
 			}
@@ -176,16 +176,17 @@ func asHeader(cells []string) layout {
 	l := layout{header: cells}
 	for i, cell := range cells {
 		for c, names := range columnNames {
-			if listed(names, fold(cell)) {
-				l.at[c] = append(l.at[c], i)
-				l.known++
+			if inWordList(names, fold(cell)) {
+				l.positions[c] = append(l.positions[c], i)
+				l.knownHeaders++
 			}
 		}
 	}
 
-	if i := l.find("subscriber"); i >= 0 && !l.hasAddress() { // MailerLite's name, which elsewhere is not an address
-		l.at[colAddress] = []int{i}
-		l.known++
+	// MailerLite calls its address column "Subscriber". In files with another address column, it means something else.
+	if i := l.findHeader("subscriber"); i >= 0 && !l.hasAddress() {
+		l.positions[colAddress] = []int{i}
+		l.knownHeaders++
 	}
 
 	if !l.hasAddress() || slices.ContainsFunc(cells, looksLikeAddress) {
@@ -194,8 +195,8 @@ func asHeader(cells []string) layout {
 	return l
 }
 
-// listed reports whether name is in a space-separated list.
-func listed(names, name string) bool {
+// inWordList reports whether name is in a space-separated list.
+func inWordList(names, name string) bool {
 	return strings.Contains(" "+names+" ", " "+name+" ")
 }
 
@@ -204,7 +205,7 @@ func looksLikeAddress(cell string) bool {
 	return isMailbox(text) || strings.HasPrefix(address.Number(text), "+")
 }
 
-func (l *layout) has(c column) bool { return len(l.at[c]) > 0 }
+func (l *layout) has(c column) bool { return len(l.positions[c]) > 0 }
 
 func (l *layout) hasAddress() bool {
 	return l.has(colAddress) || l.has(colEmail) || l.has(colPhone)
@@ -215,10 +216,10 @@ func (l *layout) chooseAddressColumn(channel notifyq.Channel) error {
 	if channel == "" && l.has(colEmail) && l.has(colPhone) {
 		return invalid("Channel", "is required, because the file has both an email and a phone column")
 	}
-	l.at[colAddress] = l.at[l.addressColumn(channel)]
+	l.positions[colAddress] = l.positions[l.addressColumn(channel)]
 
 	for _, c := range []column{colAddress, colChannel, colCategory, colTenant, colAllTenants, colExpires} {
-		if len(l.at[c]) > 1 {
+		if len(l.positions[c]) > 1 {
 			name, _, _ := strings.Cut(columnNames[c], " ")
 			return invalid("header", "must have only one "+name+" column")
 		}

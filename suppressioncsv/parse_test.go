@@ -21,7 +21,7 @@ import (
 
 // summarize lists each entry's address and reason.
 func summarize(text string, o Options) (string, error) {
-	f, err := open(strings.NewReader(text), o)
+	f, err := openFile(strings.NewReader(text), o)
 	if err != nil {
 		return "", atLine(0, err)
 	}

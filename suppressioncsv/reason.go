@@ -28,7 +28,7 @@ const deliverableNames = "soft softbounce softbounced transient temporary deferr
 
 func reasonNamed(name string) notifyq.SuppressionReason {
 	for reason, names := range reasonNames {
-		if listed(names, name) {
+		if inWordList(names, name) {
 			return reason
 		}
 	}
@@ -42,38 +42,41 @@ var precedence = []notifyq.SuppressionReason{
 }
 
 // reason returns why the row is suppressed, or "" if it is not, and what its consent columns say.
-func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
+func (r row) reason(opts *Options) (notifyq.SuppressionReason, consent, error) {
 	named, deliverable := r.namedReason()
 	status := r.smtpStatus()
 	explained := named != "" || deliverable || status != ""
 
-	v, err := r.readConsent(o, explained)
+	evidence, err := r.readConsent(opts, explained)
 	if err != nil {
 		return "", consent{}, err
 	}
-	named = cmp.Or(v.named, named)
-	deliverable = deliverable || v.soft
+	named = cmp.Or(evidence.statusReason, named)
+	deliverable = deliverable || evidence.deliverable
 
-	reasons := v.reasons()
+	reasons := evidence.reasons()
+
+	// A column such as "Blacklisted" gives no cause. Take it from the row, the options or the kind of file.
 	blockedWithoutCause := reasons != nil && cmp.Or(reasons...) == ""
 	if blockedWithoutCause {
-		reasons = []notifyq.SuppressionReason{cmp.Or(named, o.Reason, r.unexplainedBlock(status))}
-		v.untyped = named == "" && o.Reason == ""
-		deliverable = deliverable && v.stated == nil // a vendor may block an address after repeated soft bounces
+		reasons = []notifyq.SuppressionReason{cmp.Or(named, opts.Reason, r.unexplainedBlock(status))}
+		evidence.untyped = named == "" && opts.Reason == ""
+		deliverable = deliverable && evidence.statedReasons == nil // a vendor may block an address after repeated soft bounces
 	}
-	if named != "" && !v.lifted {
+	if named != "" && !evidence.lifted {
 		reasons = append(reasons, named)
 	}
 
-	if reasons == nil && !v.decisive && !deliverable {
-		reason, err := r.defaultReason(o.Reason, status)
+	// Nothing in the row says whether it is blocked, so the default applies.
+	if reasons == nil && !evidence.decisive && !deliverable {
+		reason, err := r.defaultReason(opts.Reason, status)
 		if err != nil {
 			return "", consent{}, err
 		}
 
-		v.untyped = o.Reason == ""
-		if o.Reason != notifyq.SuppressionBounce {
-			return reason, v, nil
+		evidence.untyped = opts.Reason == ""
+		if opts.Reason != notifyq.SuppressionBounce {
+			return reason, evidence, nil
 		}
 
 		// Even in an import of bounces, the row's own failure may be soft.
@@ -83,24 +86,26 @@ func (r row) reason(o *Options) (notifyq.SuppressionReason, consent, error) {
 	// Vendors' bounce lists include soft bounces and blocks of the sender.
 	isBounce := func(reason notifyq.SuppressionReason) bool { return reason == notifyq.SuppressionBounce }
 	if slices.ContainsFunc(reasons, isBounce) {
-		if deliverable || v.lifted || !r.hard(status, v.diagnostics, true) {
+		if deliverable || evidence.lifted || !r.isHardBounce(status, evidence.diagnostics, true) {
 			reasons = slices.DeleteFunc(reasons, isBounce)
 		}
 	}
 
-	if cmp.Or(reasons...) == "" && v.declined && !v.undecided {
+	// A "no" under "Accepts Marketing" is an opt-out, unless another column says that the contact never decided.
+	if cmp.Or(reasons...) == "" && evidence.declined && !evidence.undecided {
 		reasons = append(reasons, notifyq.SuppressionUnsubscribe)
 	}
 
-	reason := strongest(reasons, named)
+	reason := strongestReason(reasons, named)
 	impliedOptOut := reason == notifyq.SuppressionUnsubscribe && named == ""
-	if impliedOptOut && o.Reason == notifyq.SuppressionStop && !r.isEmail() {
-		reason = o.Reason // the caller knows how they opted out
+	if impliedOptOut && opts.Reason == notifyq.SuppressionStop && !r.isEmail() {
+		reason = opts.Reason // the caller knows how they opted out
 	}
-	return reason, v, nil
+	return reason, evidence, nil
 }
 
-func strongest(reasons []notifyq.SuppressionReason, named notifyq.SuppressionReason) notifyq.SuppressionReason {
+// strongestReason returns the reason that the row names, unless that is a bounce. Otherwise precedence decides.
+func strongestReason(reasons []notifyq.SuppressionReason, named notifyq.SuppressionReason) notifyq.SuppressionReason {
 	if named != notifyq.SuppressionBounce && named != "" && slices.Contains(reasons, named) {
 		return named
 	}
@@ -116,9 +121,9 @@ func strongest(reasons []notifyq.SuppressionReason, named notifyq.SuppressionRea
 // unexplainedBlock is the reason of a blocked row that gives none. A marketing tool's block must not stop login codes.
 func (r row) unexplainedBlock(status string) notifyq.SuppressionReason {
 	switch {
-	case r.contacts:
+	case r.listsContacts:
 		return notifyq.SuppressionUnsubscribe
-	case r.isEmail() && r.hard(status, nil, false):
+	case r.isEmail() && r.isHardBounce(status, nil, false):
 		return notifyq.SuppressionBounce
 	}
 	return notifyq.SuppressionManual
@@ -132,7 +137,7 @@ func (r row) defaultReason(fallback notifyq.SuppressionReason, status string) (n
 
 	if r.isEmail() {
 		inBounceList := slices.ContainsFunc(r.values(colCode, colStatus), isStatusCode)
-		if r.hard(status, nil, inBounceList) {
+		if r.isHardBounce(status, nil, inBounceList) {
 			return notifyq.SuppressionBounce, nil
 		}
 	}
@@ -155,16 +160,16 @@ func (r row) checkManual() error {
 	switch {
 	case fold(r.value(colType)) != "":
 		return invalid("type", "is not a known reason; remove the row, or set a default for the import")
-	case r.audience >= 0 && !r.exported():
-		return r.refuse(r.audience, "suggests a list of all contacts, and no column shows who opted out; "+remedy)
-	case r.unknownFlag >= 0 && !r.has(colReason) && !r.exported():
-		return r.refuse(r.unknownFlag,
+	case r.audienceColumn >= 0 && !r.isOwnExport():
+		return r.columnError(r.audienceColumn, "suggests a list of all contacts, and no column shows who opted out; "+remedy)
+	case r.unknownFlag >= 0 && !r.has(colReason) && !r.isOwnExport():
+		return r.columnError(r.unknownFlag,
 			"may show who opted out, but its name is not known; rename it to subscribed or unsubscribed, or "+remedy)
 	}
 
-	for _, c := range r.consent {
-		if c.explain {
-			return r.refuse(c.index, "is empty; "+remedy)
+	for _, col := range r.consent {
+		if col.holdsReasons {
+			return r.columnError(col.index, "is empty; "+remedy)
 		}
 	}
 	return nil
@@ -172,10 +177,10 @@ func (r row) checkManual() error {
 
 func (r row) isEmail() bool { return strings.Contains(r.value(colAddress), "@") }
 
-// hard reports whether the row's failure shows that the address is dead. stated says that the file or the caller calls it a
+// isHardBounce reports whether the row's failure shows that the address is dead. stated says that the file or the caller calls it a
 // bounce.
-func (r row) hard(status string, diagnostics []string, stated bool) bool {
-	if r.exported() || !r.isEmail() {
+func (r row) isHardBounce(status string, diagnostics []string, stated bool) bool {
+	if r.isOwnExport() || !r.isEmail() {
 		return stated
 	}
 
@@ -194,7 +199,7 @@ func (r row) namedReason() (reason notifyq.SuppressionReason, deliverable bool) 
 	for i := range names {
 		names[i] = fold(names[i])
 		reason = cmp.Or(reason, reasonNamed(names[i]))
-		deliverable = deliverable || listed(deliverableNames, names[i])
+		deliverable = deliverable || inWordList(deliverableNames, names[i])
 	}
 
 	if reason == notifyq.SuppressionManual && slices.Contains(names, "recipient") { // how Postmark records an opt-out

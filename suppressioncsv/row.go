@@ -19,7 +19,7 @@ type row struct {
 func (r row) values(columns ...column) []string {
 	var found []string
 	for _, c := range columns {
-		for _, i := range r.at[c] {
+		for _, i := range r.positions[c] {
 			if text := spreadsheet.Unescape(r.cells[i]); text != "" {
 				found = append(found, text)
 			}
@@ -30,48 +30,48 @@ func (r row) values(columns ...column) []string {
 
 func (r row) value(c column) string { return cmp.Or(r.values(c)...) }
 
-// exported reports whether Export wrote the file.
-func (r row) exported() bool { return r.has(colHash) }
+// isOwnExport reports whether Export wrote the file.
+func (r row) isOwnExport() bool { return r.has(colHash) }
 
-// parse converts a row. The result has no Reason if the row suppresses nobody.
-func (f *file) parse(cells []string) (notifyq.Suppression, error) {
+// parseRow converts a row. The result has no Reason if the row suppresses nobody.
+func (f *file) parseRow(cells []string) (notifyq.Suppression, error) {
 	r, err := f.newRow(cells)
 	if err != nil {
 		return notifyq.Suppression{}, err
 	}
-	if r.contacts && r.value(colAddress) == "" { // a contact may have an address on another channel only
+	if r.listsContacts && r.value(colAddress) == "" { // a contact may have an address on another channel only
 		return notifyq.Suppression{}, nil
 	}
 
-	reason, v, err := r.reason(&f.options)
+	reason, evidence, err := r.reason(&f.options)
 	if err != nil {
 		return notifyq.Suppression{}, err
 	}
 
-	f.noteStatus(&v, reason)
+	f.noteStatus(&evidence, reason)
 	if reason == "" {
 		return notifyq.Suppression{}, nil
 	}
 
-	s, err := r.suppression(reason, &f.options)
+	suppression, err := r.suppression(reason, &f.options)
 	if err != nil {
 		return notifyq.Suppression{}, err
 	}
-	if v.untyped && reason == notifyq.SuppressionManual && !expired(&s) {
-		f.untyped++
+	if evidence.untyped && reason == notifyq.SuppressionManual && !isExpired(&suppression) {
+		f.untypedRows++
 	}
 
-	date := v.date
+	date := evidence.blockDate
 	if reason == notifyq.SuppressionUnsubscribe {
-		date = cmp.Or(date, v.changed)
+		date = cmp.Or(date, evidence.changeDate)
 	}
 	createdAt, ok := parseTime(cmp.Or(date, r.value(colCreated)))
 	if !ok {
 		f.result.Undated++
 	}
-	s.CreatedAt = createdAt
+	suppression.CreatedAt = createdAt
 
-	return s, nil
+	return suppression, nil
 }
 
 // newRow pads cells to the width of the header.
@@ -92,13 +92,13 @@ func (l *layout) newRow(cells []string) (row, error) {
 }
 
 // suppression returns the row's entry, without its creation time.
-func (r row) suppression(reason notifyq.SuppressionReason, o *Options) (notifyq.Suppression, error) {
+func (r row) suppression(reason notifyq.SuppressionReason, opts *Options) (notifyq.Suppression, error) {
 	allTenants, ok := parseBool(r.value(colAllTenants))
 	if !ok {
 		return notifyq.Suppression{}, invalid("AllTenants", "must be true or false")
 	}
 
-	channel, addr, err := r.address(o)
+	channel, addr, err := r.address(opts)
 	if err != nil {
 		return notifyq.Suppression{}, err
 	}
@@ -114,9 +114,9 @@ func (r row) suppression(reason notifyq.SuppressionReason, o *Options) (notifyq.
 		Address:     addr,
 		AddressHash: r.value(colHash),
 		Reason:      reason,
-		Category:    cmp.Or(r.value(colCategory), o.Category),
+		Category:    cmp.Or(r.value(colCategory), opts.Category),
 		Tenant:      tenant,
-		AllTenants:  allTenants || (o.AllTenants && tenant == ""),
+		AllTenants:  allTenants || (opts.AllTenants && tenant == ""),
 		ExpiresAt:   expiresAt,
 	}
 	if err := r.setSource(&s); err != nil {
@@ -128,7 +128,7 @@ func (r row) suppression(reason notifyq.SuppressionReason, o *Options) (notifyq.
 // setSource sets the provider, code and job. It keeps only the status code from other systems' files, because their free
 // text may contain personal data.
 func (r row) setSource(s *notifyq.Suppression) error {
-	if !r.exported() {
+	if !r.isOwnExport() {
 		s.Code = r.smtpStatus()
 		return nil
 	}

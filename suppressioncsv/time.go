@@ -22,7 +22,7 @@ var (
 
 // isNull reports whether text is one of the ways that exports write a missing value.
 func isNull(text string) bool {
-	return text == "" || strings.HasPrefix(text, "0000-00-00") || listed(`null none never n/a - \n`, strings.ToLower(text))
+	return text == "" || strings.HasPrefix(text, "0000-00-00") || inWordList(`null none never n/a - \n`, strings.ToLower(text))
 }
 
 // looksLikeTime also accepts dates that parseTime cannot read.

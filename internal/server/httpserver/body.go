@@ -108,7 +108,7 @@ func bodyTooLarge(limit int64) error {
 	}
 }
 
-// readPrefix returns the first keep bytes of r, and discards the rest. announced is the Content-Length.
+// readPrefix returns the first keep bytes of r, and discards the rest.
 func readPrefix(r io.Reader, contentLength, keep int64, memory *quota.Part) ([]byte, error) {
 	var body []byte
 	for int64(len(body)) <= keep {

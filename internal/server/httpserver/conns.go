@@ -34,7 +34,7 @@ func (l listener) Accept() (net.Conn, error) {
 	return &conn{Conn: c, stallTimeout: l.stallTimeout}, nil
 }
 
-// conn fails a write that makes no progress for stall, or that reaches the server's deadline.
+// conn fails a write that makes no progress for stallTimeout, or that reaches the server's deadline.
 type conn struct {
 	net.Conn
 	stallTimeout time.Duration

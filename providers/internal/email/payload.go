@@ -88,7 +88,7 @@ func withoutMembers(object []byte, drop func(name string, value []byte) bool) []
 	})
 }
 
-// editMembers is like without, but replaces each value with the result of edit. nil drops the member.
+// editMembers is like withoutMembers, but replaces each value with the result of edit. nil drops the member.
 func editMembers(object []byte, edit func(name string, value []byte) []byte) []byte {
 	if !strictjson.Valid(object) || bytes.TrimSpace(object)[0] != '{' {
 		return object

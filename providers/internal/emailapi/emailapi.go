@@ -120,7 +120,7 @@ func (c *Client) send(ctx context.Context, delivery notifyq.Delivery, msg *email
 }
 
 // handleReply returns the outcome of reply. If the vendor rejected the whole email because of a cc or bcc address, nothing
-// was sent, so finish sends it again without that address.
+// was sent, so handleReply sends it again without that address.
 func (c *Client) handleReply(ctx context.Context, delivery notifyq.Delivery, msg *email.Message, reply vendorapi.Reply) (notifyq.Receipt, error) {
 	receipt, err := c.classify(reply, delivery)
 	if err != nil {
