@@ -533,7 +533,7 @@ func (c *Client) read(
 	}
 
 	var server replica.Server
-	err := c.servers.Do(ctx, timeout, func(ctx context.Context, from replica.Server) (bool, error) {
+	err := c.servers.Do(ctx, timeout+timing.TestMargin, func(ctx context.Context, from replica.Server) (bool, error) {
 		server = from
 		return query(ctx, from)
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/notifyq/notifyq/internal/base/mask"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/address"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/policy/breaker"
@@ -148,7 +149,7 @@ func (c *Client) warnOfCopies(ctx context.Context, tenant *string, user string, 
 		Tenant:    tenant,
 		User:      user,
 		MaxJobs:   maxCopySearch,
-		Within:    copySearchTime,
+		Within:    copySearchTime + timing.TestMargin,
 	})
 	if err != nil { // the erasure itself has succeeded
 		c.log.Debug("operation.check_failed", "action", "erase", "error", store.Describe(err))

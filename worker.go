@@ -18,6 +18,7 @@ import (
 
 	"github.com/notifyq/notifyq/internal/base/buildinfo"
 	"github.com/notifyq/notifyq/internal/base/registration"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/engine"
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 	"github.com/notifyq/notifyq/internal/intake/core"
@@ -398,7 +399,7 @@ func startRequestEvents(ctx context.Context, task *maintenance.RequestEvents) (s
 		cancelRun()
 		wg.Wait()
 
-		stepCtx, cancelStep := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		stepCtx, cancelStep := context.WithTimeout(context.WithoutCancel(ctx), time.Second+timing.TestMargin)
 		defer cancelStep()
 		task.Step(stepCtx)
 	}

@@ -98,7 +98,7 @@ func (b *bundle) awaitLogged(event string, n int) {
 func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.client, Logger: b.logger(),
-		Providers:    map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
+		Providers:    map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p, Timeout: 30 * time.Second}},
 		PollInterval: 20 * time.Millisecond, Lease: time.Minute, ShutdownTimeout: patience,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
@@ -270,8 +270,8 @@ func TestClockJumpDoesNotAbandonDeliveries(t *testing.T) {
 	late := make(chan error)
 	ignoresContext := notifyq.ProviderFunc(func(context.Context, notifyq.Delivery) (notifyq.Receipt, error) { return notifyq.Receipt{}, <-late })
 	cfg := b.config(c)
-	cfg.Lease = 16 * time.Second // checked every 2 s
-	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 14 * time.Second}
+	cfg.Lease = 32 * time.Second // checked every 4 s
+	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 30 * time.Second}
 	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: ignoresContext, Timeout: 50 * time.Millisecond}
 	ids := b.schedule(3)
 	b.start(cfg.WithClock(clock))
@@ -394,7 +394,7 @@ func TestClockJumpDoesNotAbandonEvents(t *testing.T) {
 	p := newCourier()
 	const events = 3
 	b.publish(events)
-	b.relay(notifyq.RelayConfig{Publisher: p, Timeout: 14 * time.Second, Lease: 16 * time.Second}.WithClock(clock))
+	b.relay(notifyq.RelayConfig{Publisher: p, Timeout: 30 * time.Second, Lease: 32 * time.Second}.WithClock(clock))
 	for range events {
 		p.next(t)
 	}
@@ -654,7 +654,7 @@ func TestSMTPWaitsForASlowConfirmationByDefault(t *testing.T) {
 		return c.Deliver(ctx, d)
 	}}
 	cfg := b.config(provider)
-	cfg.Providers["EMAIL"], cfg.Lease = notifyq.ProviderConfig{Provider: provider}, 8*time.Second
+	cfg.Providers["EMAIL"], cfg.Lease = notifyq.ProviderConfig{Provider: provider}, 16*time.Second
 	id := b.schedule(1)[0]
 	b.start(cfg)
 	c.next(t)

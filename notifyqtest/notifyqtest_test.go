@@ -17,6 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
 	level.Only(quick)
 	dbtest.Main(m)
 }

@@ -30,6 +30,7 @@ func TestMain(m *testing.M) {
 		"transaction settings do not reach the nodes":                     {"TestStreamsUseTheirOwnContextsUnderRowLevelSecurity"},
 		"a node takes its snapshot when the transaction first reaches it": {"TestRetractAndNotifyTakeTurns"},
 	})
+	dbtest.ExtendTimeouts()
 	level.Only(quick)
 	dbtest.Main(m)
 }

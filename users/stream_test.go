@@ -265,8 +265,8 @@ func TestASlowClientDelaysNobodyAndIsDropped(t *testing.T) {
 func TestAStreamOutlastsTheServersTimeoutsButNotItsShutdown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, inboxOnly)
-	const timeout = 20 * time.Millisecond
-	s.streams.heartbeatEvery = 2 * timeout
+	const timeout = 5 * time.Second // the requests must arrive within it, even after a stall
+	s.streams.heartbeatEvery = timeout + time.Second
 	listener, err := httpserver.Listen(s.ctx, "127.0.0.1:0")
 	require.NoError(t, err)
 	ctx, stop := context.WithCancel(s.ctx)
@@ -279,8 +279,10 @@ func TestAStreamOutlastsTheServersTimeoutsButNotItsShutdown(t *testing.T) {
 	for range 2 { // more than MaxConnections
 		stream := s.listen(client, "http://"+listener.Addr().String(), token)
 		stream.next()
-		stream.line(":")
 		streams = append(streams, stream)
+	}
+	for _, stream := range streams {
+		stream.line(":")
 	}
 	s.tell("a")
 	for _, stream := range streams {

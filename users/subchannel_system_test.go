@@ -60,7 +60,7 @@ func (a *app) cause(id uuid.UUID, code notifyq.CauseCode) string {
 
 func (a *app) problems(code notifyq.ProblemCode) map[notifyq.Channel]string {
 	a.t.Helper()
-	h, err := a.queue.Health(a.t.Context(), notifyq.HealthParams{})
+	h, err := a.queue.Health(a.t.Context(), notifyq.HealthParams{Timeout: patience})
 	require.NoError(a.t, err)
 	texts := map[notifyq.Channel]string{}
 	for _, p := range h.Problems {

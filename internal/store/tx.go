@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store/schema"
 )
 
@@ -400,7 +401,7 @@ func queryWithForcedPlanInSteps(ctx context.Context, q Querier, sql string, args
 		return err
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pingTimeout+timing.TestMargin)
 	defer cancel()
 
 	_, restoreErr := q.Exec(ctx, restoreSettingsSQL)

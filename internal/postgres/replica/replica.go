@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/postgres/dbpool"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -220,7 +221,7 @@ func (r *Reads) checkIfDue(ctx context.Context) {
 func (r *Reads) runCheck(ctx context.Context, done chan struct{}) {
 	defer close(done)
 
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout+timing.TestMargin)
 	defer cancel()
 
 	r.mu.Lock()
@@ -308,7 +309,7 @@ func (r *Reads) recordReplayed(replayed store.Replayed) (caughtUp, tooFarBehind 
 // readWritePosition returns the primary's WAL position, leaving time to query the standby. The result is invalid if there is no
 // primary, or if it reports no position.
 func (r *Reads) readWritePosition(ctx context.Context) pgtype.Int8 {
-	ctx, cancel := context.WithTimeout(ctx, writtenTimeout)
+	ctx, cancel := context.WithTimeout(ctx, writtenTimeout+timing.TestMargin)
 	defer cancel()
 
 	var lsn pgtype.Int8

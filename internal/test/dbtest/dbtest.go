@@ -85,6 +85,9 @@ func Main(m *testing.M) {
 	os.Exit(code)
 }
 
+// ExtendTimeouts makes the product's short, fixed timeouts outlast a pause of .ci/pause. Call it before Main.
+func ExtendTimeouts() { timing.TestMargin = 4 * time.Second }
+
 // AtOnce runs at least n of the package's tests concurrently. Call it before Main. The -parallel flag overrides it.
 func AtOnce(n int) {
 	parallel := flag.Lookup("test.parallel").Value

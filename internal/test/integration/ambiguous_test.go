@@ -48,7 +48,7 @@ func TestPolicyDecidesHowAmbiguousOutcomeIsHandled(t *testing.T) {
 			cfg := b.config(p)
 			cfg.RecordEvents = true
 			if name == "timeout" || name == "marked timeout" { // in other cases, a late error would count as a timeout
-				cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: p, Timeout: 50 * time.Millisecond}
+				cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: p, Timeout: time.Millisecond}
 			}
 			b.start(cfg)
 			require.Equal(t, 2, b.await(retry, notifyq.StatusSent).AttemptCount)
@@ -73,7 +73,6 @@ func TestAbandonedCallOfAParkedJobIsNotRepeated(t *testing.T) {
 	c, results := ignoringContext()
 	id := b.schedule(parked)
 	cfg := b.config(c)
-	shortLease(&cfg, 2*time.Second)
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 20 * time.Millisecond}
 	b.start(cfg)
 	job := b.await(id, notifyq.StatusDeadLettered)

@@ -23,6 +23,10 @@ import (
 // patience is the timeout for anything that must eventually happen. No test measures it.
 const patience = 2 * time.Minute
 
+// beyondStall is the shortest time for a timer that must let a few statements finish, and whose end the test then awaits.
+// It outlasts a pause of .ci/pause.
+const beyondStall = 8 * time.Second
+
 // poll is the polling interval for waits that have no signal.
 const poll = 30 * time.Millisecond
 
@@ -153,6 +157,7 @@ func together(n int, do func(i int)) {
 // everyCall returns each client call that queries the database.
 func everyCall(c *notifyq.Client, id uuid.UUID) map[string]func(ctx context.Context) error {
 	op := notifyq.Operation{}
+	health := notifyq.HealthParams{Timeout: patience}
 	return map[string]func(ctx context.Context) error{
 		"Schedule":       func(ctx context.Context) error { _, err := c.Schedule(ctx, email("every-call")); return err },
 		"ScheduleMany":   func(ctx context.Context) error { _, err := c.ScheduleMany(ctx, emails("every", 2)); return err },
@@ -171,7 +176,7 @@ func everyCall(c *notifyq.Client, id uuid.UUID) map[string]func(ctx context.Cont
 		"Operations":     func(ctx context.Context) error { _, err := c.Operations(ctx, id); return err },
 		"JobEvents":      func(ctx context.Context) error { _, err := c.JobEvents(ctx, id); return err },
 		"Workers":        func(ctx context.Context) error { _, err := c.Workers(ctx); return err },
-		"Health":         func(ctx context.Context) error { _, err := c.Health(ctx, notifyq.HealthParams{}); return err },
+		"Health":         func(ctx context.Context) error { _, err := c.Health(ctx, health); return err },
 		"Holds":          func(ctx context.Context) error { _, err := c.Holds(ctx); return err },
 		"ChannelStates":  func(ctx context.Context) error { _, err := c.ChannelStates(ctx); return err },
 		"Stats":          func(ctx context.Context) error { _, err := c.Stats(ctx); return err },

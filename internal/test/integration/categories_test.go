@@ -114,17 +114,21 @@ func TestCategoryLimitsCombineAcrossChannels(t *testing.T) {
 
 func TestCategoryLimitDeliversWaitingJobsInOrder(t *testing.T) {
 	t.Parallel()
-	b, started := newBundle(t), make(chan time.Time, 3)
-	b.setNews(notifyq.Policy{Limits: []notifyq.CategoryLimit{{Max: 1, Window: time.Second}}})
+	b := newBundle(t)
+	b.setNews(newsPerHour(1, false))
 	ids := b.scheduleMany(3, asNews)
-	b.run(provider(func(notifyq.Delivery) error { started <- time.Now(); return nil }))
-	var lastStart, lastSent time.Time
-	for _, id := range ids {
-		job, start := b.await(id, notifyq.StatusSent), <-started
-		require.Equal(t, 1, job.AttemptCount)
-		require.True(t, job.SentAt.After(lastSent))
-		require.Greater(t, start.Sub(lastStart), time.Second/2)
-		lastStart, lastSent = start, job.SentAt
+	c := accepting()
+	b.run(c)
+
+	for i, id := range ids {
+		require.Equal(t, id, c.next(t).Key)
+		require.Equal(t, 1, b.await(id, notifyq.StatusSent).AttemptCount)
+		require.Eventually(t, func() bool {
+			return b.count(`@notification_queue where status = 0 and next_attempt_at > now() + interval '30 minutes'`) == len(ids[i+1:])
+		}, patience, poll, "the others wait for the next opening")
+
+		b.exec(`update @category_usage set used_at = used_at - interval '1 hour'`)
+		b.exec(`update @notification_queue set next_attempt_at = next_attempt_at - interval '1 hour'`)
 	}
 	require.Zero(t, b.count("@rate_limit_reservations"))
 }

@@ -30,7 +30,7 @@ func (s *stage) firstCause(id uuid.UUID) notifyq.Cause {
 func (s *stage) problems(c *notifyq.Client, code notifyq.ProblemCode) (found []notifyq.Problem) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool { // a check can time out on a busy machine
-		h, err := c.Health(s.t.Context(), notifyq.HealthParams{})
+		h, err := c.Health(s.t.Context(), notifyq.HealthParams{Timeout: patience})
 		found = nil
 		for _, p := range h.Problems {
 			if p.Code == code {

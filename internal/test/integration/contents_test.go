@@ -281,7 +281,7 @@ func TestContentLoadThatBlocksAndFailsUsesNoAttempt(t *testing.T) {
 	id, c := b.scheduled(n).ID, accepting()
 	b.exec(`insert into @contents (tenant, hash, data) values ('', 'unused', 'x')`)
 	cfg := b.config(c)
-	shortLease(&cfg, 2*time.Second)
+	cfg.Lease = renewableLease
 	b.start(cfg)
 	b.logs.await(t, "housekeeping.pruned") // so that only the load waits for the lock
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
@@ -291,7 +291,7 @@ func TestContentLoadThatBlocksAndFailsUsesNoAttempt(t *testing.T) {
 		b.awaitLock()
 		b.await(b.schedule(), notifyq.StatusSent)
 		b.awaitJob(id, func(notifyq.Job) bool {
-			return b.count(`@notification_queue where leased_until > locked_at + interval '2 seconds' and started_at is null`) == 1
+			return b.count(`@notification_queue where leased_until > locked_at + $1::interval and started_at is null`, cfg.Lease) == 1
 		})
 	})
 	b.logs.awaitJob(t, "job.load_failed", id)

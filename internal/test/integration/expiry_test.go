@@ -76,7 +76,7 @@ func TestJobThatExpiresWhileItWaitsInMemoryIsNotDelivered(t *testing.T) {
 	cfg.BatchSize = 2
 	cfg.RecordEvents = true
 	b.startIdle(cfg)
-	expires := time.Now().Add(3 * time.Second) // long enough for a running worker to claim it
+	expires := time.Now().Add(beyondStall) // long enough for a running worker to claim it
 	ns := emails("k", 2)
 	ns[0].Priority, ns[1].ExpiresAt = notifyq.PriorityHigh, expires
 	ids := b.scheduleAll(ns) // in one claim, because a worker does not prefetch behind a slow call

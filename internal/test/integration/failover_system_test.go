@@ -104,7 +104,7 @@ func TestSystemLeasesAreRenewedOnNewConnections(t *testing.T) {
 	address := dbtest.NewProxy(t, host.URL())
 	c, results := held()
 	cfg := b.config(c)
-	cfg.Client, cfg.Lease = nil, 20*time.Second
+	cfg.Client, cfg.Lease = nil, 2*renewableLease
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: patience}
 	id := b.schedule()
 	b.behind(address).start(cfg)

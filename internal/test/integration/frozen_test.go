@@ -68,35 +68,41 @@ func TestFrozenAdmissionBlocksOnlyItsRecipients(t *testing.T) {
 // A process that freezes during a claim holds its channels' claim locks. Other workers proceed without the lock.
 func TestFrozenClaimBlocksNoOtherWorker(t *testing.T) {
 	t.Parallel()
-	for _, lease := range []time.Duration{time.Minute, 4 * time.Second} {
+	for _, lease := range []time.Duration{time.Minute, minLease} { // with minLease, a call times out before the usual wait for the lock
 		t.Run(lease.String(), func(t *testing.T) {
 			t.Parallel()
-			testFrozenClaim(t, lease)
+			newBundle(t).deliverPastFrozenClaim(lease)
 		})
 	}
 }
 
-func testFrozenClaim(t *testing.T, lease time.Duration) {
+// deliverPastFrozenClaim holds the claim lock until the test ends, and requires a new worker to deliver without it.
+func (b *bundle) deliverPastFrozenClaim(lease time.Duration) {
+	t := b.t
 	t.Helper()
-	b := newBundle(t)
 	ids := b.scheduleMany(20)
 	frozen, err := b.Pool.Begin(t.Context())
 	require.NoError(t, err)
-	defer func() { _ = frozen.Rollback(context.Background()) }()
+	t.Cleanup(func() { _ = frozen.Rollback(context.Background()) })
 	_, err = frozen.Exec(t.Context(), `select pg_advisory_xact_lock($1)`, claimTurn(b.Schema, "EMAIL"))
 	require.NoError(t, err)
 	c := accepting()
 	cfg := b.config(c)
 	cfg.Lease = lease
-	cfg.Providers = map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: c, Timeout: time.Second}}
 	b.start(cfg)
 	b.awaitCount(notifyq.StatusSent, len(ids))
 	b.logs.await(t, "worker.claim_turn_timeout")
 	more := b.scheduleMany(20)
 	b.awaitCount(notifyq.StatusSent, len(ids)+len(more))
 	requireOnce(t, c, append(ids, more...))
+}
 
-	// A late commit is still found: waiting for the lock does not count as part of a full scan.
+// A slow full scan postpones the next one. Waiting for the lock must not count as part of the scan.
+func TestFrozenClaimDelaysNoLateCommit(t *testing.T) {
+	t.Parallel()
+	b := newBundle(t)
+	b.deliverPastFrozenClaim(time.Minute)
+
 	late, err := b.Pool.Begin(t.Context())
 	require.NoError(t, err)
 	job, err := b.client.ScheduleTx(t.Context(), late, notifyq.Notification{

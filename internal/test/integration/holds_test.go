@@ -19,13 +19,18 @@ func addressed(tenant, recipient string) func(*notifyq.Notification) {
 	return func(n *notifyq.Notification) { n.Tenant, n.Recipient = tenant, recipient }
 }
 
+func (b *bundle) openCircuits() []notifyq.Hold {
+	b.t.Helper()
+	holds, err := b.client.Holds(b.t.Context())
+	require.NoError(b.t, err)
+	return slices.DeleteFunc(holds, func(h notifyq.Hold) bool { return !h.CircuitOpen })
+}
+
 // awaitCircuits waits until exactly n circuits are open and returns them.
 func (b *bundle) awaitCircuits(n int) (open []notifyq.Hold) {
 	b.t.Helper()
 	require.Eventually(b.t, func() bool {
-		holds, err := b.client.Holds(b.t.Context())
-		require.NoError(b.t, err)
-		open = slices.DeleteFunc(holds, func(h notifyq.Hold) bool { return !h.CircuitOpen })
+		open = b.openCircuits()
 		return len(open) == n
 	}, patience, poll)
 	return open

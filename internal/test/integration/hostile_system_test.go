@@ -26,7 +26,7 @@ func TestSystemRoleMayForceJITAndParallelPlans(t *testing.T) {
 var hostile = map[string]settings{
 	"serializable":          {"default_transaction_isolation": "serializable", "default_transaction_deferrable": "on"},
 	"repeatable read":       {"default_transaction_isolation": "repeatable read"},
-	"short timeouts":        {"statement_timeout": "5s", "lock_timeout": "20ms", "idle_in_transaction_session_timeout": "500ms"},
+	"short timeouts":        {"statement_timeout": "5s", "lock_timeout": "20ms", "idle_in_transaction_session_timeout": "5s"},
 	"odd times":             {"timezone": "Asia/Kathmandu", "datestyle": "SQL, DMY", "intervalstyle": "sql_standard"},
 	"other odd times":       {"timezone": "America/St_Johns", "datestyle": "German", "intervalstyle": "iso_8601"},
 	"odd texts":             {"bytea_output": "escape", "extra_float_digits": "-15", "array_nulls": "off", "quote_all_identifiers": "on"},

@@ -281,7 +281,7 @@ func TestReplaySucceedsAfterItsTimesHavePassed(t *testing.T) {
 	t.Parallel()
 	b := newBundle(t)
 	n := email("k")
-	n.ExpiresAt = one[time.Time](b, `select clock_timestamp() + interval '3 seconds'`)
+	n.ExpiresAt = one[time.Time](b, `select clock_timestamp() + $1::interval`, beyondStall)
 	first := b.scheduled(n)
 	b.exec(`select pg_sleep_until($1)`, n.ExpiresAt)
 

@@ -310,7 +310,7 @@ func TestWorkerPollsWhenNotificationsAreLost(t *testing.T) {
 	})
 	cfg := b.through(pool).config(accepting())
 	cfg.Client = nil
-	tune(&cfg, func(o *testmode.Options) { o.Listener = listen.Times{Timeout: 2 * time.Second} })
+	tune(&cfg, func(o *testmode.Options) { o.Listener = listen.Times{Timeout: beyondStall} })
 	worker, err := notifyq.NewWorker(pool, cfg)
 	require.NoError(t, err)
 	b.startRun(worker.Run)

@@ -153,7 +153,6 @@ func TestLogsContainNoPersonalData(t *testing.T) {
 		b.sabotage("notification_queue", "update", "new.status = 1 and new.attempt_count = 1", "57014"),
 	}
 	cfg := b.config(p)
-	cfg.Lease = 5 * time.Second
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: p, Timeout: 50 * time.Millisecond}
 	cfg.Providers["SMS"] = cfg.Providers["EMAIL"]
 	w := b.start(cfg)

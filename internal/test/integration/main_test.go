@@ -14,6 +14,7 @@ func TestMain(m *testing.M) {
 		_ = flag.Set("rapid.seed", "1")
 	}
 	dbtest.AtOnce(10)
+	dbtest.ExtendTimeouts()
 	dbtest.ExcludeOnCitus(notOnCitus)
 	level.Only(quick)
 	dbtest.Main(m)

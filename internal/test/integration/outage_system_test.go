@@ -56,8 +56,8 @@ func TestSystemWorkerSurvivesDatabaseRestart(t *testing.T) {
 	// same key.
 	c, results = held()
 	cfg = b.config(c)
-	cfg.Concurrency, cfg.Lease = 20, time.Second
-	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 900 * time.Millisecond}
+	cfg.Concurrency, cfg.Lease = 20, renewableLease
+	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: renewableLease - time.Second}
 	ids = b.scheduleMany(5)
 	b.start(cfg)
 	for range ids {
@@ -65,7 +65,7 @@ func TestSystemWorkerSurvivesDatabaseRestart(t *testing.T) {
 	}
 	server.Stop(t)
 	close(results)
-	<-time.After(1200 * time.Millisecond) // the lease
+	<-time.After(cfg.Lease)
 	server.Restart(t)
 	for _, id := range ids {
 		b.await(id, notifyq.StatusSent)
@@ -81,7 +81,7 @@ func TestSystemWorkerSurvivesNetworkBlackHole(t *testing.T) {
 	proxy := dbtest.NewProxy(t, b.URL)
 	c, results := held()
 	cfg := b.config(c)
-	cfg.Lease = 12 * time.Second
+	cfg.Lease = 24 * time.Second
 	ids := b.scheduleMany(1)
 	b.behind(proxy).start(cfg)
 	c.next(t)

@@ -67,8 +67,7 @@ func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 			ids := b.scheduleMany(3)
 			c := accepting()
 			cfg := b.config(c)
-			shortLease(&cfg, time.Second)
-			cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 800 * time.Millisecond}
+			cfg.RecoveryInterval = time.Hour // it would compete with the renewal below
 			b.start(cfg)
 			entry := b.logs.await(t, "worker.record_failed")
 			require.Equal(t, "database error "+code, entry.attrs["error"])
@@ -78,10 +77,8 @@ func TestOutcomesThatCannotBeWrittenAreKept(t *testing.T) {
 			leases := func() (until time.Time) {
 				return one[time.Time](b, `select min(leased_until) from @notification_queue where status = 1`)
 			}
-			first := leases()
-			require.Eventually(t, func() bool { // longer than the lease, which keeps being renewed
-				return one[bool](b, `select now() > $1`, first) && one[bool](b, `select now() < $1`, leases())
-			}, patience, poll)
+			b.expireLeases(ids...)
+			require.Eventually(t, func() bool { return one[bool](b, `select now() < $1`, leases()) }, patience, poll, "the leases are renewed")
 			later := b.schedule()
 			renewed := leases()
 			require.Eventually(t, func() bool { return leases().After(renewed) }, patience, poll)

@@ -35,12 +35,15 @@ func TestSystemDeliveryIsCancelledBeforeUnrenewableLeaseExpires(t *testing.T) {
 		ended <- end{context.Cause(ctx), err}
 		return ctx.Err()
 	})
-	first := b.behind(proxy).start(b.outlasting(c, "first", renewableLease, time.Minute))
+	far := b.behind(proxy)
+	worker, err := notifyq.NewWorker(far.Pool, b.outlasting(c, "first", 4*time.Second, time.Minute))
+	require.NoError(t, err)
+	first := far.startRun(worker.Run) // start rejects so short a lease
 	c.next(t)
 	lighten := proxy.Darken()
 	defer lighten()
 	second := accepting()
-	b.start(b.outlasting(second, "second", renewableLease, time.Minute))
+	b.start(b.outlasting(second, "second", renewableLease, patience))
 
 	select {
 	case e := <-ended:
@@ -65,12 +68,12 @@ func TestSystemDeliveryThatOutlastsItsLeaseIsMadeOnce(t *testing.T) {
 	b := newBundle(t)
 	ids := []uuid.UUID{b.schedule(), b.schedule(parked)}
 	c, results := held()
-	b.start(b.outlasting(c, "first", renewableLease, time.Minute))
+	b.start(b.outlasting(c, "first", renewableLease, patience))
 	for range ids {
 		c.next(t)
 	}
 	second := accepting()
-	b.start(b.outlasting(second, "second", renewableLease, time.Minute)) // runs recovery continuously
+	b.start(b.outlasting(second, "second", renewableLease, patience)) // runs recovery continuously
 	claimed := one[time.Time](b, `select min(locked_at) from @notification_queue`)
 	require.Eventually(t, func() bool { return one[bool](b, `select now() > $1`, claimed.Add(5*renewableLease/2)) }, patience, poll)
 	respondAll(t, results, len(ids), nil)

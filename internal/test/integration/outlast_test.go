@@ -16,7 +16,7 @@ func TestHungDeliveryRunsUntilItsTimeoutDespiteShortLease(t *testing.T) {
 	timeout := 5 * renewableLease / 2
 	cfg := b.config(c)
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: timeout}
-	shortLease(&cfg, renewableLease)
+	cfg.Lease = renewableLease
 	b.start(cfg)
 	entry := b.logs.awaitJob(t, "provider.stuck", id)
 	require.GreaterOrEqual(t, entry.attrs["durationMs"], timeout.Milliseconds())

@@ -282,7 +282,7 @@ func TestReadsSurviveAPanicOnTheirOtherGoroutines(t *testing.T) {
 	b := newBundle(t)
 	pool := b.newPool(func(cfg *pgxpool.Config) { cfg.ConnConfig.Tracer = &backgroundPanics{hook{do: func() {}}} })
 	client := b.newClient(pool, notifyq.ClientConfig{Reads: pool})
-	_, err := client.Health(t.Context(), notifyq.HealthParams{})
+	_, err := client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 	require.NoError(t, err)
 	_, err = client.Get(t.Context(), uuid.New())
 	require.ErrorContains(t, err, "panic in Get")

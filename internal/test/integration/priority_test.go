@@ -131,7 +131,7 @@ func TestHangingProviderBlocksOnlyItsChannel(t *testing.T) {
 	email := accepting()
 	cfg := b.config(email)
 	cfg.Concurrency, cfg.BatchSize = 4, 20
-	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: sms}
+	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: sms, Timeout: patience}
 	b.scheduleMany(100, onChannel("SMS"), withPriority(notifyq.PriorityHigh))
 	b.start(cfg)
 	for range 3 {
@@ -150,7 +150,7 @@ func TestPausedChannelIsNotClaimedUntilItResumes(t *testing.T) {
 	b := newBundle(t)
 	sms, results := held()
 	cfg := b.config(accepting())
-	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: sms}
+	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: sms, Timeout: patience}
 	running := b.schedule(onChannel("SMS"))
 	b.start(cfg)
 	sms.next(t)
@@ -177,7 +177,7 @@ func TestHangingChannelsCannotTakeSlotsReservedForOthers(t *testing.T) {
 	cfg := b.config(email)
 	cfg.Concurrency, cfg.BatchSize = 4, 20
 	for _, channel := range []notifyq.Channel{"SMS", "PUSH"} {
-		cfg.Providers[channel] = notifyq.ProviderConfig{Provider: stuck}
+		cfg.Providers[channel] = notifyq.ProviderConfig{Provider: stuck, Timeout: patience}
 		for _, p := range []notifyq.Priority{notifyq.PriorityLow, notifyq.PriorityNormal, notifyq.PriorityHigh} {
 			b.scheduleMany(50, onChannel(channel), withPriority(p))
 		}

@@ -113,7 +113,6 @@ func TestProviderThatIgnoresItsContextIsAbandoned(t *testing.T) {
 	}
 	cfg := b.config(c)
 	cfg.Concurrency = 1
-	shortLease(&cfg, 2*time.Second)
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 50 * time.Millisecond}
 	b.start(cfg)
 	entry := b.logs.awaitJob(t, "provider.stuck", ids[0])
@@ -138,10 +137,9 @@ func TestChannelWithAbandonedCallsStopsClaimingAndHoldsNoJobs(t *testing.T) {
 	c, results := ignoringContext()
 	cfg := b.config(c)
 	cfg.Concurrency = 2 // each channel leaves one slot for the other
-	shortLease(&cfg, 2*time.Second)
 	cfg.Retry = notifyq.RetryPolicy{BaseDelay: time.Hour, MaxDelay: time.Hour}
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: 20 * time.Millisecond, Concurrency: runLimit}
-	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: accepting(), Timeout: time.Second}
+	cfg.Providers["SMS"] = notifyq.ProviderConfig{Provider: accepting()}
 	ids := b.scheduleMany(8)
 	b.start(cfg)
 	for range abandoned {

@@ -77,6 +77,9 @@ func (c *courier) Deliver(ctx context.Context, d notifyq.Delivery) (notifyq.Rece
 	return notifyq.Receipt{ProviderID: "p-" + d.Key.String()}, nil
 }
 
+// DefaultTimeout applies wherever a test sets no Timeout.
+func (*courier) DefaultTimeout() time.Duration { return providerTimeout }
+
 // next waits for the next call.
 func (c *courier) next(t testing.TB) notifyq.Delivery {
 	t.Helper()

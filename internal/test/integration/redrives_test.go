@@ -190,9 +190,11 @@ func TestRateLimitedRedriveEnqueuesJobsGradually(t *testing.T) {
 	b := newBundle(t)
 	b.dead("k", 40, nil)
 	b.redriver()
+	began := time.Now()
+	accrued := func() int { return int(time.Since(began) / (2 * time.Second)) } // what the rate adds while the test runs
 	r := b.startRedrive(notifyq.StartRedriveParams{PerSecond: 0.5})
 	r = b.awaitRedrive(r.ID, func(r notifyq.Redrive) bool { return r.Done > 0 })
-	require.LessOrEqual(t, r.Done, 5)
+	require.LessOrEqual(t, r.Done, 5+accrued())
 	due := one[[]time.Time](b, `select array_agg(next_attempt_at order by id) from @notification_queue`)
 	for i := range due[1:] {
 		require.Equal(t, 2*time.Second, due[i+1].Sub(due[i]))
@@ -204,7 +206,7 @@ func TestRateLimitedRedriveEnqueuesJobsGradually(t *testing.T) {
 	b.exec(`update @redrives set not_before = not_before - interval '5 seconds'`)
 	b.exec(`update @notification_queue set next_attempt_at = next_attempt_at - interval '5 seconds'`)
 	r = b.awaitRedrive(r.ID, func(now notifyq.Redrive) bool { return now.Done > r.Done })
-	require.LessOrEqual(t, r.Done, 10)
+	require.LessOrEqual(t, r.Done, 10+accrued())
 
 	// No worker continues a paused or cancelled redrive.
 	paused, err := b.client.PauseRedrive(t.Context(), r.ID, notifyq.Operation{Actor: "bob", Reason: "too early"})

@@ -17,6 +17,19 @@ import (
 	"github.com/notifyq/notifyq/internal/store"
 )
 
+// awaitSilence discards sends until there are none for three seconds. It counts short waits, so that a stall of the
+// process does not pass for silence.
+func (p *post) awaitSilence() {
+	for waits := 0; waits < 15; {
+		select {
+		case <-p.started:
+			waits = 0
+		case <-time.After(200 * time.Millisecond):
+			waits++
+		}
+	}
+}
+
 // An open circuit is probed by one event at a time. The others wait without using an attempt.
 func TestSystemOpenEndpointCircuitSendsOneProbeAtATime(t *testing.T) {
 	t.Parallel()
@@ -31,10 +44,9 @@ func TestSystemOpenEndpointCircuitSendsOneProbeAtATime(t *testing.T) {
 			p := downUntil(&back, notifyq.Rejected(errSend))
 			ids := b.publish(20)
 			b.relay(publisher(p))
-			last, e := b.next(p), b.next(p)
-			for e.AttemptedAt.Sub(last.AttemptedAt) < 3*time.Second { // until then, all events are retried repeatedly
-				last, e = e, b.next(p)
-			}
+			b.next(p)
+			p.awaitSilence() // until then, all events are retried repeatedly
+			e := b.next(p)
 			b.awaitEvent(e.ID, func(row eventRow) bool { return row.Failures == e.Attempt })
 			back.Store(true)
 			waiting := b.publish(200)

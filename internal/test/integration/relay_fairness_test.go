@@ -55,9 +55,10 @@ func TestReceiverThatIsDownForMinutesLosesNothing(t *testing.T) {
 	for i, d := range []time.Duration{0, 6 * time.Second, 7 * time.Minute} {
 		pass(d)
 		for _, id := range ids {
-			require.False(t, b.awaitEvent(id, func(e eventRow) bool { return e.Failures == i+1 && !e.Claimed }).Parked)
+			require.False(t, b.awaitEvent(id, func(e eventRow) bool { return e.Failures > i && !e.Claimed }).Parked)
 		}
 	}
+	require.Equal(t, len(ids), b.count(`@outbox_events where failure_count = 3`))
 	back.Store(true)
 	pass(time.Hour)
 	b.awaitPublished(ids...)

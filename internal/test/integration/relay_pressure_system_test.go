@@ -28,7 +28,7 @@ func TestSystemAnyOfManyEndpointsCanBeEnabled(t *testing.T) {
 		func(cfg *notifyq.RelayConfig) { cfg.Concurrency = 100 })
 	require.Eventually(t, func() bool {
 		return one[int](b, `select count(*)::int from @outbox_events where parked_at is not null`) == n
-	}, patience, poll)
+	}, 3*patience, 10*poll) // the endpoints are registered one at a time
 	back.Store(true)
 	for _, i := range []int{1, n} {
 		name := fmt.Sprintf("r%04d", i)

@@ -164,7 +164,7 @@ func TestHungPublisherCostsABoundedNumberOfSends(t *testing.T) {
 	require.Eventually(t, func() bool { return p.count() >= 10 }, patience, poll)
 	more := b.publish(1)
 	b.client.Wake()
-	require.Never(t, func() bool { return p.count() > 14 }, 500*time.Millisecond, 50*time.Millisecond)
+	require.Never(t, func() bool { return p.count() > 14 }, 2*time.Second, poll) // a hung send is abandoned after a second
 	close(free)
 	b.awaitPublished(more...)
 }

@@ -97,7 +97,7 @@ func TestLeaseIsRenewedWhileTheAcknowledgementCannotBeRecorded(t *testing.T) {
 	id := b.publish(1)[0]
 	fix := b.sabotage("outbox_events", "update", "new.published_at is not null", "53100")
 	p := acknowledging()
-	short := func(cfg *notifyq.RelayConfig) { cfg.Timeout, cfg.Lease = time.Second, renewableLease }
+	short := func(cfg *notifyq.RelayConfig) { cfg.Timeout, cfg.Lease = renewableLease/2, renewableLease }
 	b.relay(p, short)
 	b.next(p)
 	b.relay(p, short) // would take over an expired claim

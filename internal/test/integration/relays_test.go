@@ -109,12 +109,11 @@ func at(p *post, ep notifyq.Endpoint) hub {
 	return hub{p, func(notifyq.Event) notifyq.Endpoint { return ep }}
 }
 
-// relayConfig configures a relay whose lease, twice the Timeout, does not expire during a test unless the test changes
-// it.
+// relayConfig configures a relay whose lease does not expire during a test, even with a short Timeout.
 func (b *bundle) relayConfig(p notifyq.Publisher) notifyq.RelayConfig {
 	cfg := notifyq.RelayConfig{
 		Publisher: p, Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
-		Concurrency: 10, PollInterval: 50 * time.Millisecond, Timeout: patience,
+		Concurrency: 10, PollInterval: 50 * time.Millisecond, Timeout: patience, Lease: 2 * patience,
 		ShutdownTimeout: patience, SampleInterval: 500 * time.Millisecond,
 		Retry: notifyq.RetryPolicy{BaseDelay: time.Millisecond, MaxDelay: 2 * time.Millisecond},
 	}
@@ -129,6 +128,7 @@ func (b *bundle) relay(p notifyq.Publisher, edit ...func(*notifyq.RelayConfig)) 
 	for _, e := range edit {
 		e(&cfg)
 	}
+	b.requireLongLease(cfg.Lease)
 	r, err := notifyq.NewRelay(b.Pool, cfg)
 	require.NoError(b.t, err)
 	return &runningRelay{runningWorker: b.startRun(r.Run), relay: r}

@@ -136,7 +136,6 @@ func TestSystemAHookThatIgnoresItsTimeoutUsesNoAttemptOrRetryTime(t *testing.T) 
 		}
 		return nil
 	}))
-	shortLease(&cfg, time.Second)
 	cfg.Resolve = eachTarget(func(*notifyq.Target) {
 		if hung.CompareAndSwap(false, true) {
 			<-hang

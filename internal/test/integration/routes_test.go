@@ -152,7 +152,13 @@ func TestChannelIsFailingOnlyWhenAllItsProvidersAre(t *testing.T) {
 	})))
 	b.scheduleMany(20)
 	b.awaitCount(notifyq.StatusSent, 20)
-	hold := b.awaitCircuits(1)[0]
+	var open []notifyq.Hold
+	require.Eventually(t, func() bool {
+		b.await(b.schedule(), notifyq.StatusSent) // a circuit without jobs closes after ten seconds
+		open = b.openCircuits()
+		return len(open) == 1
+	}, patience, poll)
+	hold := open[0]
 	require.Equal(t, "a", hold.Provider)
 	require.True(t, hold.FailedOver)
 	require.Zero(t, b.count("@channel_states where doubted_at is not null"))

@@ -21,7 +21,7 @@ func TestJobIsDueIfSendAtPassesDuringSchedule(t *testing.T) {
 	b.inTx(pgx.ReadCommitted, func(tx pgx.Tx) {
 		_, err := tx.Exec(t.Context(), b.sql(`lock table @notifications in exclusive mode`))
 		require.NoError(t, err)
-		n.SendAt = one[time.Time](b, `select clock_timestamp() + interval '200 milliseconds'`)
+		n.SendAt = one[time.Time](b, `select clock_timestamp() + $1::interval`, beyondStall)
 		go func() {
 			s, err := b.client.Schedule(context.WithoutCancel(t.Context()), n)
 			if err != nil {

@@ -42,7 +42,7 @@ func TestSystemQuotaCountsCopies(t *testing.T) {
 
 	oversized := b.schedule(acme, withBcc(49, ""))
 	b.awaitDelay(oversized, notifyq.CauseTenantQuota)
-	health, err := b.client.Health(t.Context(), notifyq.HealthParams{})
+	health, err := b.client.Health(t.Context(), notifyq.HealthParams{Timeout: patience})
 	require.NoError(t, err)
 	require.True(t, slices.ContainsFunc(health.Problems, func(p notifyq.Problem) bool {
 		return p.Code == notifyq.ProblemTenantLimited && p.Tenant == "acme" && p.Count == 1

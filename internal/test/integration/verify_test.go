@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -80,7 +81,12 @@ func TestVerifyWebhookDuringRotation(t *testing.T) {
 
 func TestVerifyWebhookRefusesReplayAndChange(t *testing.T) {
 	t.Parallel()
+	synctest.Test(t, testVerifyWebhookRefusesReplayAndChange)
+}
+
+func testVerifyWebhookRefusesReplayAndChange(t *testing.T) {
 	secrets := []string{webhookSecretOld}
+	time.Sleep(time.Millisecond) // the clock starts at a whole second, which is exactly on the limit
 	now := time.Now()
 	for what, c := range map[string]struct {
 		header http.Header

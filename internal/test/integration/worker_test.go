@@ -163,7 +163,7 @@ func TestExhaustedServicePoolDoesNotBlockTheWorker(t *testing.T) {
 	c, results := held()
 	cfg := b.config(c)
 	cfg.Concurrency, cfg.BatchSize = 1, 4
-	shortLease(&cfg, 1200*time.Millisecond)
+	cfg.Lease = renewableLease
 	cfg.Providers["EMAIL"] = notifyq.ProviderConfig{Provider: c, Timeout: time.Minute}
 	ids := b.scheduleMany(4)
 	b.start(cfg)

@@ -11,11 +11,14 @@ import (
 	"github.com/notifyq/notifyq/internal/engine/testmode"
 )
 
+// providerTimeout replaces the default of 10 s, which a call that the test holds can reach on a busy machine.
+const providerTimeout = 30 * time.Second
+
 // config configures an EMAIL worker whose lease does not expire during a test unless the test changes it.
 func (b *bundle) config(p notifyq.Provider) notifyq.WorkerConfig {
 	cfg := notifyq.WorkerConfig{
 		Schema: b.Schema, Client: b.client, Logger: b.logs.logger(),
-		Providers:        map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p}},
+		Providers:        map[notifyq.Channel]notifyq.ProviderConfig{notifyq.ChannelEmail: {Provider: p, Timeout: providerTimeout}},
 		PollInterval:     50 * time.Millisecond, // with a dozen workers, polling is most of the tests' cost
 		Lease:            time.Minute,
 		RecoveryInterval: 200 * time.Millisecond,
@@ -39,14 +42,19 @@ func tune(cfg testmode.Config, change func(*testmode.Options)) {
 	testmode.Set(cfg, o)
 }
 
-// renewableLease is the shortest lease for a test in which every renewal must be on time. Leases run on the database's
-// clock, and a renewal can have as little as a quarter of one.
-const renewableLease = 4 * time.Second
+// renewableLease is for a test that waits for renewals. A database call may take a quarter of it, which outlasts a pause
+// of .ci/pause.
+const renewableLease = 16 * time.Second
 
-// shortLease gives a lone worker a lease that a test can outlast. It turns off recovery, which would take the worker's own
-// jobs whenever a busy machine delays a renewal.
-func shortLease(cfg *notifyq.WorkerConfig, lease time.Duration) {
-	cfg.Lease, cfg.RecoveryInterval = lease, time.Hour
+// minLease is the shortest lease that the fixtures accept.
+const minLease = 10 * time.Second
+
+// requireLongLease rejects a lease that a stall of the machine can use up. Zero selects a long default.
+func (b *bundle) requireLongLease(lease time.Duration) {
+	b.t.Helper()
+	if lease != 0 {
+		require.GreaterOrEqual(b.t, lease, minLease, "keep the lease long, and call expireLeases or expireEventLeases")
+	}
 }
 
 // runningWorker is a Run in progress.
@@ -61,6 +69,7 @@ type runningWorker struct {
 // start runs a worker until the test ends, and fails the test if it does not drain cleanly.
 func (b *bundle) start(cfg notifyq.WorkerConfig) *runningWorker {
 	b.t.Helper()
+	b.requireLongLease(cfg.Lease)
 	worker, err := notifyq.NewWorker(b.Pool, cfg)
 	require.NoError(b.t, err)
 	return b.startRun(worker.Run)

@@ -18,7 +18,10 @@ var (
 	shrinkFor   = flag.Int("scenarios.shrink", 300, "play at most this many variants to shorten a failing script")
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 func TestGeneratedScenarios(t *testing.T) {
 	t.Parallel()
