@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -24,8 +25,8 @@ func TestWorkersTolerateAnHourOfClockSkew(t *testing.T) {
 			var early atomic.Int64
 			c := newCourier(func(ctx context.Context, d notifyq.Delivery) error {
 				var due bool
-				err := b.Pool.QueryRow(ctx, b.sql(`select now() >= scheduled_at from @notifications where id = $1`), d.Key).Scan(&due)
-				if err != nil || !due {
+				err := b.Pool.QueryRow(context.WithoutCancel(ctx), b.sql(`select now() >= scheduled_at from @notifications where id = $1`), d.Key).Scan(&due)
+				if assert.NoError(t, err) && !due {
 					early.Add(1)
 				}
 				if d.Attempt == 1 && d.Channel == "SMS" {

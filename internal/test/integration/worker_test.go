@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
@@ -87,8 +88,8 @@ func TestNoJobIsDeliveredOrHeldBeforeItIsDue(t *testing.T) {
 	var early atomic.Int64
 	c := newCourier(func(ctx context.Context, d notifyq.Delivery) error {
 		var due bool
-		err := b.Pool.QueryRow(ctx, b.sql(`select now() >= scheduled_at from @notifications where id = $1`), d.Key).Scan(&due)
-		if err != nil || !due {
+		err := b.Pool.QueryRow(context.WithoutCancel(ctx), b.sql(`select now() >= scheduled_at from @notifications where id = $1`), d.Key).Scan(&due)
+		if assert.NoError(t, err) && !due {
 			early.Add(1)
 		}
 		return nil
