@@ -71,8 +71,8 @@ func (c Check) Mistakes(key string, entries []string, channels map[string]Kinds)
 		counts[mistakes[i]]++
 	}
 
-	var all []string
 	// Describe each mistake once, at its first entry.
+	var all []string
 	for i, mistake := range mistakes {
 		if mistake == "" || slices.Index(mistakes, mistake) < i {
 			continue

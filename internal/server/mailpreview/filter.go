@@ -24,7 +24,7 @@ var (
 		mark nav ol p pre q s section small span strike strong style sub summary sup table tbody td tfoot th thead time tr tt u ul wbr`)
 	allowedAttributes = strings.Fields(`align alt aria-hidden aria-label bgcolor border cellpadding cellspacing class color colspan dir face
 		height hidden id lang nowrap role rowspan size span start style title valign width`)
-	// invisibleElements elements contain text that mail clients do not display.
+	// invisibleElements contain text that mail clients do not display.
 	invisibleElements = strings.Fields(`iframe noembed noframes noscript script title`)
 
 	embeddedURL = regexp.MustCompile(`(?i)^\s*(?:cid:|data:image/)`)
