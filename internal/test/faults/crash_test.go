@@ -91,6 +91,9 @@ func TestSystemFrozenWorkerLosesItsJobsAndWorksAgain(t *testing.T) {
 	s := assembled(t, config{Workers: 2, Settle: patience})
 	onlyWorkers(t, s)
 	victim, heir := s.workers[0], s.workers[1]
+	heir.environ = append(heir.environ, fmt.Sprintf("JOB_VISIBILITY_TIMEOUT_SECONDS=%d", int(longLease.Seconds())))
+	require.NoError(t, heir.restart(t.Context(), 0))
+
 	undoHeir := s.suspend(t, heir)
 	undoHang := s.gateway.hangAll()
 	ids := s.schedule(t, "frozen", 20)

@@ -64,7 +64,7 @@ func (s *server) failOver(ctx context.Context, duration time.Duration) error {
 		return err
 	}
 
-	pause(ctx, duration)
+	s.sustain(ctx, duration)
 	return s.insist(ctx, `select pg_promote()`)
 }
 
@@ -89,7 +89,7 @@ func (s *server) fill(ctx context.Context, duration time.Duration) error {
 		err = errors.Join(err, s.insist(ctx, "create or replace trigger "+on))
 	}
 
-	pause(ctx, duration)
+	s.sustain(ctx, duration)
 	for _, table := range tables {
 		err = errors.Join(err, s.insist(ctx, "drop trigger if exists no_room on notifyq."+table))
 	}
@@ -148,6 +148,6 @@ func (s *server) exceed(ctx context.Context, f fault) error {
 		return err
 	}
 	_, err := s.signal(ctx, syscall.SIGTERM, f)
-	pause(ctx, f.For)
+	s.sustain(ctx, f.For)
 	return errors.Join(err, s.insist(ctx, `alter role `+role+` connection limit -1`))
 }

@@ -40,13 +40,25 @@ func TestSystemDatabaseErrorsLoseNothing(t *testing.T) {
 	} {
 		until(t, "processes have connections", func() bool { return s.connections(t.Context()) > 0 })
 		before := s.answered(c.state)
+		awaitError := func() {
+			until(t, fmt.Sprintf("%s is felt", c.kind), func() bool { return s.answered(c.state) > before })
+		}
+		s.server.beforeRepair = awaitError
 		require.NoError(t, s.inflict(t.Context(), fault{Kind: c.kind, For: 1500 * time.Millisecond, Count: 100}))
-		until(t, fmt.Sprintf("%s is felt", c.kind), func() bool { return s.answered(c.state) > before })
+		awaitError() // terminated backends need no repair
 	}
+
+	slowCtx, endSlow := context.WithCancel(t.Context())
+	defer endSlow()
 	slow := make(chan error, 1)
-	go func() { slow <- s.inflict(t.Context(), fault{Kind: databaseSlow, For: 1500 * time.Millisecond}) }()
+	go func() { slow <- s.inflict(slowCtx, fault{Kind: databaseSlow, For: patience}) }()
 	until(t, "a backend stands still", s.someBackendIsStopped)
-	require.NoError(t, <-slow)
+	pause(t.Context(), 1500*time.Millisecond)
+	endSlow()
+	if err := <-slow; err != nil {
+		require.ErrorIs(t, err, context.Canceled)
+	}
+
 	<-done
 	require.True(t, s.settle(t.Context()), s.standing(t.Context()))
 	s.stopAll()

@@ -46,6 +46,20 @@ func (s *system) called(ids []uuid.UUID, times int) bool {
 	return true
 }
 
+// longLease does not expire during a test. It also gives a worker's database calls their longest timeout.
+const longLease = time.Hour
+
+// expireLeases makes all current leases end after a delay, and returns that time.
+func (s *system) expireLeases(t *testing.T, delay time.Duration) time.Time {
+	t.Helper()
+
+	var end time.Time
+	require.NoError(t, s.server.admin.QueryRow(t.Context(), `
+		update notifyq.notification_queue set leased_until = now() + $1::interval where status = 1
+		returning leased_until`, delay).Scan(&end))
+	return end
+}
+
 // onlyWorkers stops the library worker.
 func onlyWorkers(t *testing.T, s *system) {
 	t.Helper()
@@ -105,17 +119,15 @@ func requireKept(t *testing.T, s *system) {
 // A dead worker's jobs are recovered once, not before their lease expires, and ahead of a job that is due soon after.
 func TestSystemKilledWorkersJobsRunWhenTheLeaseExpires(t *testing.T) {
 	begin(t)
-	s := assembled(t, config{Workers: 2, Settle: patience})
+	s := assembled(t, config{Workers: 2, Settle: patience, Lease: longLease})
 	onlyWorkers(t, s)
 	victim, heir := s.workers[0], s.workers[1]
 	goOn := s.suspend(t, heir) // so that the victim claims all jobs
 	undo := s.gateway.hangAll()
 	ids := s.schedule(t, "killed", 20)
 	until(t, "the victim delivers", func() bool { return s.called(ids, 1) })
-	var leased time.Time
-	require.NoError(t, s.server.admin.QueryRow(t.Context(),
-		`select max(leased_until) from notifyq.notification_queue where status = 1`).Scan(&leased))
 	require.NoError(t, victim.life.Load().cmd.Process.Kill())
+	leased := s.expireLeases(t, lease/2)
 	var later uuid.UUID
 	require.NoError(t, s.server.admin.QueryRow(t.Context(),
 		`select id from notifyq.schedule('later', 'later@example.test', 'EMAIL', '{}', delay => $1)`, 2*lease).Scan(&later))
@@ -155,7 +167,7 @@ func (p *process) holds(t *testing.T, state string) int {
 // of the outcomes never reaches the database.
 func TestSystemUnrecordedDeliveryRepeatsWithTheSameKey(t *testing.T) {
 	begin(t)
-	s := assembled(t, config{Settle: patience})
+	s := assembled(t, config{Settle: patience, Lease: longLease})
 	onlyWorkers(t, s)
 	worker := s.workers[0]
 	undoHang := s.gateway.hangAll()
@@ -168,6 +180,7 @@ func TestSystemUnrecordedDeliveryRepeatsWithTheSameKey(t *testing.T) {
 	s.history.forget(worker.name)
 	worker.link.Cut()
 	undoDark()
+	s.expireLeases(t, 0)
 	require.NoError(t, worker.start(t.Context()))
 	until(t, "they run again", func() bool { return s.called(ids, 2) })
 	requireKept(t, s)

@@ -143,7 +143,7 @@ const goroutineLabel = "rogue"
 
 // goroutines returns the stacks of the worker's remaining goroutines, after giving them time to exit.
 func (r *rogue) goroutines() (left string) {
-	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(stopPatience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		var profile strings.Builder
 		_ = pprof.Lookup("goroutine").WriteTo(&profile, 1)
 		left = ""
@@ -229,6 +229,7 @@ func (r *rogue) misbehave(ctx context.Context, at place, how uint64) (notifyq.Re
 		r.deaf.Add(1)
 		defer r.deaf.Done()
 		time.Sleep(2 * providerTimeout)
+		<-ctx.Done() // after a stall, the sleep can end first, and a nil error would mean success
 		return notifyq.Receipt{}, ctx.Err()
 	case 4:
 		r.gateway.end(at, failedOnce)

@@ -56,6 +56,9 @@ type config struct {
 	// CallTimeout is the provider timeout of the worker processes. The default is providerTimeout.
 	CallTimeout time.Duration
 
+	// Lease is the lease of the worker processes. The default is lease, which the checks of a whole run assume.
+	Lease time.Duration
+
 	// Timed enforces the time limits on recovery, which need a quiet machine. Otherwise a run only requires that it happens.
 	Timed bool
 
@@ -343,7 +346,7 @@ func (s *system) newProcess(ctx context.Context, name, binary string) (*process,
 			"DATABASE_URL=" + urlAt(l.Addr()), fmt.Sprintf("DATABASE_POOL_MAX=%d", poolSize), "PORT=0", "LOG_LEVEL=info",
 			"PROVIDER=http", "PROVIDER_URL=" + s.gateway.url + "/" + name,
 			fmt.Sprintf("PROVIDER_TIMEOUT_MS=%d", milliseconds(cmp.Or(s.cfg.CallTimeout, providerTimeout))),
-			fmt.Sprintf("JOB_VISIBILITY_TIMEOUT_SECONDS=%d", int(lease.Seconds())),
+			fmt.Sprintf("JOB_VISIBILITY_TIMEOUT_SECONDS=%d", int(cmp.Or(s.cfg.Lease, lease).Seconds())),
 			fmt.Sprintf("RECOVERY_INTERVAL_MS=%d", milliseconds(recoveryInterval)),
 			fmt.Sprintf("WORKER_POLL_INTERVAL_MS=%d", milliseconds(pollInterval)),
 			fmt.Sprintf("WORKER_SHUTDOWN_TIMEOUT_MS=%d", milliseconds(shutdownTimeout)),

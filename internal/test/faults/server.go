@@ -35,6 +35,16 @@ type server struct {
 	standby  *devdb.Server // the synchronous standby, or nil
 	standbys int           // number of standbys created so far
 	former   *devdb.Server // a primary that was replaced and may still run, or nil
+
+	beforeRepair func() // optional; see sustain
+}
+
+// sustain lets a fault last for a duration, and then until beforeRepair returns.
+func (s *server) sustain(ctx context.Context, duration time.Duration) {
+	pause(ctx, duration)
+	if s.beforeRepair != nil {
+		s.beforeRepair()
+	}
 }
 
 func startServer(ctx context.Context) (*server, error) {
