@@ -31,6 +31,7 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // Options configures a [Handler].
@@ -293,7 +294,7 @@ func (s *site) authenticated(serve func(*request) error) http.HandlerFunc {
 		}
 
 		s.warnIfUnrestricted(r.Context(), viewer)
-		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
+		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout+timing.TestMargin)
 		defer cancel()
 
 		req := &request{site: s, w: w, viewer: viewer, client: s.client}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // countsWait is how long a page waits for new counts before it shows the previous ones.
@@ -42,7 +43,7 @@ func (c *countsCache) latest(ctx context.Context) part[notifyq.Stats] {
 	if refreshing != nil {
 		select {
 		case <-refreshing:
-		case <-time.After(countsWait):
+		case <-time.After(countsWait + timing.TestMargin):
 		}
 	}
 

@@ -26,19 +26,11 @@ func (b *browser) worker(name, age string) {
 
 func TestOverviewIsHealthyOnlyWithoutProblems(t *testing.T) {
 	t.Parallel()
-	lockQueue := func(b *browser) {
-		tx, err := b.db.Pool.Begin(b.t.Context())
-		require.NoError(b.t, err)
-		b.t.Cleanup(func() { _ = tx.Rollback(context.Background()) })
-		_, err = tx.Exec(b.t.Context(), "lock table "+b.db.Schema+".notification_queue")
-		require.NoError(b.t, err)
-	}
 	for name, c := range map[string]struct {
 		viewer func(*http.Request) (console.Viewer, error)
 		cause  func(*browser)
 		want   string
 	}{
-		"locked queue":  {operator, lockQueue, "<strong>Unknown</strong>"},
 		"parked events": {operator, func(b *browser) { b.endpoint("shop", false, 2) }, "2 parked events"},
 		"refused jobs":  {operator, func(b *browser) { b.refused("", 3) }, "3 failed jobs"},
 		"stuck tenant": {of("acme"), func(b *browser) {
@@ -57,6 +49,24 @@ func TestOverviewIsHealthyOnlyWithoutProblems(t *testing.T) {
 			require.NotContains(t, page, "No problems found")
 		})
 	}
+}
+
+func TestOverviewIsUnknownWhileTheQueueIsLocked(t *testing.T) {
+	t.Parallel()
+
+	b := open(t, console.Options{})
+	b.worker("mail-1", "0")
+
+	tx, err := b.db.Pool.Begin(t.Context())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = tx.Rollback(context.Background()) })
+	_, err = tx.Exec(t.Context(), "lock table "+b.db.Schema+".notification_queue")
+	require.NoError(t, err)
+
+	_, page := b.send(http.MethodGet, "", nil)
+	require.Contains(t, page, "<strong>Unknown</strong>")
+	require.NotContains(t, page, "Healthy")
+	require.NotContains(t, page, "No problems found")
 }
 
 func TestOverviewChartsEachRange(t *testing.T) {

@@ -25,6 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	level.Only(quick)
+	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/core"
 	"github.com/notifyq/notifyq/internal/store"
 )
@@ -143,7 +144,7 @@ type cached[T any] struct {
 
 func (c *cached[T]) latest(ctx context.Context) T {
 	c.mu.Lock()
-	if c.last == nil || time.Since(c.started) >= overviewAge {
+	if c.last == nil || time.Since(c.started) >= overviewAge+timing.TestMargin {
 		c.started = time.Now()
 		c.last = sync.OnceValue(func() T { return c.load(context.WithoutCancel(ctx)) }) // outlives the request that started it
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/store"
 )
 
@@ -38,7 +39,7 @@ func TestRequestsShareOneTimeoutWhenDatabaseHangs(t *testing.T) {
 		for range 5 {
 			require.Equal(t, "Unknown", o.overview.latest(t.Context()).Level().Text)
 		}
-		require.Equal(t, 3*time.Second, time.Since(start), "one health check")
+		require.Equal(t, 3*time.Second+timing.TestMargin, time.Since(start), "one health check")
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/notifyq/notifyq"
 
 	"github.com/notifyq/notifyq/internal/base/guard"
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // part holds the data for one section of a page. If its query fails or times out, Unavailable is set and the page
@@ -36,7 +37,7 @@ func readPart[T any](ctx context.Context, query func(ctx context.Context) (T, er
 
 // loadOne reads an optional part within partTimeout.
 func loadOne[T any](ctx context.Context, log *slog.Logger, query func(ctx context.Context) (T, error)) part[T] {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
+	ctx, cancel := context.WithTimeout(ctx, partTimeout+timing.TestMargin)
 	defer cancel()
 	p, err := readPart(ctx, query)
 	logMissing(log, err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/settingdiff"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/core"
 )
 
@@ -134,7 +135,7 @@ func (req *request) showTenant(name string, form limitsForm) error {
 
 // loadUsage reads the usage of this month and the last.
 func (p *tenantPage) loadUsage(ctx context.Context, client *notifyq.Client) error {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
+	ctx, cancel := context.WithTimeout(ctx, partTimeout+timing.TestMargin)
 	defer cancel()
 
 	today := time.Now().UTC().Truncate(24 * time.Hour)

@@ -377,6 +377,8 @@ func TestMountedHandlersMatchTheDocument(t *testing.T) {
 		require.NoError(t, err)
 		c.Health, c.Demo = checker, receiver
 	})
+	require.Eventually(t, func() bool { return s.get(t, "/readyz").status == http.StatusOK }, time.Minute, 10*time.Millisecond)
+
 	d := s.serves.OpenAPI()
 	registry := d.Components.Schemas
 	check := func(status int, method, path, body string, header ...string) string {

@@ -15,6 +15,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
 	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/base/timing"
 	"github.com/notifyq/notifyq/internal/intake/probe"
 	"github.com/notifyq/notifyq/internal/server/httpserver"
 	"github.com/notifyq/notifyq/internal/server/route"
@@ -103,7 +104,7 @@ func New(cfg Config) (http.Handler, error) {
 
 func newAPI(cfg Config) *apiHandler {
 	cfg.Channels = slices.Clone(cfg.Channels)
-	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout)
+	cfg.Timeout = cmp.Or(cfg.Timeout, defaultTimeout+timing.TestMargin)
 	cfg.MaxMemoryBytes = cmp.Or(cfg.MaxMemoryBytes, defaultMaxMemoryBytes)
 	cfg.MaxRequests = cmp.Or(cfg.MaxRequests, defaultMaxRequests)
 	cfg.PoolSize = cmp.Or(cfg.PoolSize, defaultPoolSize)

@@ -191,5 +191,6 @@ func keys(t *testing.T, text string) func(*standalone.Config) {
 
 func TestMain(m *testing.M) {
 	level.Only(quick)
+	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }

@@ -20,7 +20,14 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		"RECOVERY_INTERVAL_MS=3600000", "BASE_RETRY_DELAY_MS=3600000", "MAX_RETRY_DELAY_MS=3600000")...)
 	c, call := s.as(owner), s.terminal(owner)
 	on := func(channel string) string { return `"channel":"` + channel + `"` }
-	expiring := func() string { return `"expiresAt":"` + time.Now().Add(2*time.Second).Format(time.RFC3339Nano) + `"` }
+	expired := func(recipient, channel string) job {
+		j := c.schedule(recipient, on(channel), `"expiresAt":"`+time.Now().Add(time.Hour).Format(time.RFC3339)+`"`)
+		expire := "with queued as (update " + s.table("notification_queue") + " set expires_at = now() where id = $1) " +
+			"update " + s.table("notifications") + " set expires_at = now() where id = $1"
+		_, err := s.db.Pool.Exec(t.Context(), expire, j.ID)
+		require.NoError(t, err)
+		return j
+	}
 	narrow := s.launch("notifyq-worker", "CHANNELS=NARROW", "WORKER_CONCURRENCY=1", "WORKER_BATCH_SIZE=1")
 	brief := s.launch("notifyq-worker", append(receiver.settings(), "CHANNELS=BRIEF")...)
 	narrow.listens()
@@ -62,7 +69,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 			receiver.fail(0)
 			second = held("BRIEF")
 			// Scheduled after the other workers' only maintenance run, so that its failure marks the new worker's run.
-			unsent := c.schedule("unsent", expiring())
+			unsent := expired("unsent", "EMAIL")
 			c.shows(unsent.ID, "expired")
 			s.worker(append(receiver.settings(), "CHANNELS=EMAIL,SMS,AWAY", "WEBHOOK_MAX_ATTEMPTS=1", "RATE_LIMIT_MAX=1")...)
 			return unsent
@@ -79,7 +86,7 @@ func TestSystemExplainReportsEachCause(t *testing.T) {
 		}, `PENDING: no running worker is registered for the PUSH channel\. Check the channel name, or start a worker .+ channel\.`},
 		{"channel_paused", func() job {
 			call.expect(0, `^SMS is paused\. To resume: notifyq resume SMS$`, "pause", "SMS", "-reason", "the provider moves")
-			late = c.schedule("late", on("SMS"), expiring())
+			late = expired("late", "SMS")
 			return c.schedule("+15550100", on("SMS"))
 		}, `PENDING: the SMS channel was paused at ` + when + ` by ` + ops + `: "the provider moves"\. Resume the channel when the pause is no longer needed: notifyq resume SMS`},
 		{"provider_left_alone", func() job {

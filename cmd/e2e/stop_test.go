@@ -81,7 +81,7 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 	begin(t)
 	gateway, receiver := newGateway(t), newReceiver(t)
 	settings := append(gateway.settings(), receiver.settings()...)
-	s := assemble(t, 0, append(settings, "JOB_VISIBILITY_TIMEOUT_SECONDS=4")...)
+	s := assemble(t, 0, settings...)
 	c := s.as(shop)
 	recipients := []string{"ann", "last", "once"}
 	for _, recipient := range recipients {
@@ -95,6 +95,8 @@ func TestSystemKilledWorkersJobKeepsItsDeliveryKey(t *testing.T) {
 		gateway.awaits(recipient, 1)
 	}
 	first.kill()
+	_, err := s.db.Pool.Exec(t.Context(), "update "+s.table("notification_queue")+" set leased_until = now() where status = 1")
+	require.NoError(t, err)
 	for _, recipient := range recipients {
 		gateway.release(recipient)
 	}

@@ -32,7 +32,10 @@ const (
 	consolePassword = "a-console-password"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 func TestGuideQuotesTheProgram(t *testing.T) {
 	t.Parallel()

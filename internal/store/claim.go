@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/notifyq/notifyq/internal/base/timing"
 )
 
 // Cursor is a position in the order of due jobs.
@@ -489,10 +491,8 @@ select clock_timestamp(), (extract(epoch from clock_timestamp() - statement_time
 
 // claimLockTimeout returns a claim's lock timeout, which leaves time to claim without the lock.
 func claimLockTimeout(ctx context.Context) time.Duration {
-	const (
-		maxTimeout      = 3 * time.Second
-		deadlineDivisor = 3 // the wait may use a third of the remaining time
-	)
+	const deadlineDivisor = 3 // the wait may use a third of the remaining time
+	maxTimeout := 3*time.Second + timing.TestMargin
 
 	deadline, ok := ctx.Deadline()
 	if !ok {

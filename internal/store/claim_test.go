@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,24 @@ func newMarking(t *testing.T) *marking {
 	t.Helper()
 	db := dbtest.New(t)
 	return &marking{DB: db, t: t, store: New(db.Schema, Guards{}), start: time.Now().Add(-time.Hour).UTC().Truncate(time.Second)}
+}
+
+// keepMarks makes claims follow a mark for an hour instead of a second, so that none expires between two steps of a test.
+func (m *marking) keepMarks() {
+	m.t.Helper()
+
+	const lifetime = "statement_timestamp() - interval '1 second'"
+	text := m.store.sql(claimSQL)
+	require.Equal(m.t, 1, strings.Count(text, lifetime))
+	text = strings.Replace(text, lifetime, "statement_timestamp() - interval '1 hour'", 1)
+	m.store.texts[claimSQL].Store(&text)
+
+	cfg := m.Pool.Config()
+	cfg.ConnConfig.Tracer = nil // it would report the changed statement
+	pool, err := pgxpool.NewWithConfig(m.t.Context(), cfg)
+	require.NoError(m.t, err)
+	m.Pool.Close()
+	m.Pool = pool
 }
 
 // due schedules a job that became due the given number of seconds after the start.
@@ -76,6 +95,7 @@ func (m *marking) seconds(jobs []Claimed) (seconds []int) {
 func TestClaimResumesWhereLastOneEnded(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
+	m.keepMarks()
 	for second := 10; second <= 15; second++ {
 		m.due(second)
 	}
@@ -89,6 +109,7 @@ func TestClaimResumesWhereLastOneEnded(t *testing.T) {
 func TestWorkersOwnNewerMarkTakesPrecedence(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
+	m.keepMarks()
 	for second := 10; second <= 13; second++ {
 		m.due(second)
 	}
@@ -100,6 +121,7 @@ func TestWorkersOwnNewerMarkTakesPrecedence(t *testing.T) {
 func TestOnlyMarksSinceLastLockAreFollowed(t *testing.T) {
 	t.Parallel()
 	m := newMarking(t)
+	m.keepMarks()
 	for second := 10; second <= 14; second++ {
 		m.due(second)
 	}
@@ -197,13 +219,22 @@ func TestClaimsOfOneChannelAreSerialized(t *testing.T) {
 	require.Greater(t, locked.Waited, longer)
 }
 
+// timeLeft is a context whose deadline is always the same time away. A claim derives its lock timeout from it.
+type timeLeft struct {
+	context.Context
+	left time.Duration
+}
+
+func (c timeLeft) Deadline() (time.Time, bool) { return time.Now().Add(c.left), true }
+
 func TestClaimReportsChannelLockTimeout(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	s, pool := New(db.Schema, Guards{}), db.Pool
 	holdClaimLock(t, s, pool, "EMAIL")
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // shorter than the lock wait
-	defer cancel()
+	ctx := timeLeft{Context: t.Context(), left: 2 * time.Second} // shorter than the lock wait
+	require.Less(t, claimLockTimeout(ctx), ctx.left/2, "time remains for a claim without the lock")
+
 	_, _, err := s.ClaimWithLock(ctx, pool, claimant(), oneJobLane("EMAIL"))
 	require.True(t, IsBusy(err), err)
 	_, err = s.Claim(ctx, pool, claimant(), oneJobLane("EMAIL"))
@@ -223,8 +254,7 @@ func TestLockTimeoutCoversAllChannelsTogether(t *testing.T) {
 	}
 	keys := slices.Sorted(maps.Keys(held))
 	const most = 3 * time.Second // a claim waits a third of this
-	ctx, cancel := context.WithTimeout(t.Context(), most)
-	defer cancel()
+	ctx := timeLeft{Context: t.Context(), left: most}
 	done := make(chan error, 1)
 	go func() {
 		_, _, err := s.ClaimWithLock(ctx, pool, claimant(), lanes...)

@@ -23,6 +23,7 @@ var notOnCitus = map[string][]string{
 
 func TestMain(m *testing.M) {
 	dbtest.ExcludeOnCitus(notOnCitus)
+	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }
 

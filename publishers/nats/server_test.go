@@ -46,6 +46,7 @@ func startBroker(t *testing.T, configure ...func(*server.Options)) *broker {
 func prepareBroker(t *testing.T, configure ...func(*server.Options)) *broker {
 	b := &broker{t: t, opts: &server.Options{
 		Host: "127.0.0.1", Port: -1, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
+		AuthTimeout: patience.Seconds(), TLSTimeout: patience.Seconds(),
 	}}
 	for _, c := range configure {
 		c(b.opts)
@@ -66,9 +67,10 @@ func (b *broker) start() {
 	if len(b.opts.Users) > 0 {
 		user, password = b.opts.Users[0].Username, b.opts.Users[0].Password
 	}
-	b.conn, err = natsgo.Connect(b.url(), natsgo.InProcessServer(b.srv), natsgo.NoReconnect(), natsgo.UserInfo(user, password))
+	b.conn, err = natsgo.Connect(b.url(), natsgo.InProcessServer(b.srv), natsgo.NoReconnect(),
+		natsgo.UserInfo(user, password), natsgo.Timeout(patience))
 	require.NoError(b.t, err)
-	b.js, err = jetstream.New(b.conn)
+	b.js, err = jetstream.New(b.conn, jetstream.WithDefaultTimeout(patience))
 	require.NoError(b.t, err)
 }
 
@@ -124,9 +126,9 @@ func (b *broker) requireStored(events ...notifyq.Event) {
 	require.ElementsMatch(b.t, want, got)
 }
 
-// quick shortens the reconnect delay.
+// quick shortens the reconnect delay. It also extends the connect timeout, which a stall would exceed.
 func quick() []natsgo.Option {
-	return []natsgo.Option{natsgo.ReconnectWait(5 * time.Millisecond), natsgo.ReconnectJitter(0, 0)}
+	return []natsgo.Option{natsgo.ReconnectWait(5 * time.Millisecond), natsgo.ReconnectJitter(0, 0), natsgo.Timeout(20 * time.Second)}
 }
 
 // connect creates a publisher with a one-minute ack timeout, so an earlier failure is not a timeout.

@@ -40,7 +40,9 @@ func TestEveryAttemptSendsTheSameBytesUnderAFreshSignature(t *testing.T) {
 			p = newPublisher(t, s.url)
 		}
 		e := newEvent(ugly)
+		var started []time.Time
 		for attempt := 1; attempt <= 4; attempt++ {
+			started = append(started, time.Now().Truncate(time.Second))
 			e.Attempt = attempt
 			err := send(t, p, e)
 			require.Equal(t, attempt < 4, err != nil)
@@ -48,7 +50,7 @@ func TestEveryAttemptSendsTheSameBytesUnderAFreshSignature(t *testing.T) {
 		verifier, err := standardwebhooks.NewWebhook(secret("a"))
 		require.NoError(t, err)
 		require.Len(t, s.got(), 4)
-		for _, r := range s.got() {
+		for i, r := range s.got() {
 			require.Equal(t, ugly, string(r.body))
 			require.Equal(t, e.ID.String(), r.Header.Get("webhook-id"))
 			require.Equal(t, e.ID.String(), r.Header.Get("X-Webhook-Event-Id"))
@@ -58,7 +60,7 @@ func TestEveryAttemptSendsTheSameBytesUnderAFreshSignature(t *testing.T) {
 			require.Equal(t, e.ID.String(), id)
 			seconds, err := strconv.ParseInt(r.Header.Get("webhook-timestamp"), 10, 64)
 			require.NoError(t, err)
-			require.InDelta(t, r.at.Unix(), seconds, 1)
+			require.WithinRange(t, time.Unix(seconds, 0), started[i], r.at)
 			require.Equal(t, map[bool]int{false: 1, true: 2}[secured], r.ProtoMajor)
 		}
 	}

@@ -138,5 +138,6 @@ func (f *fake) call(t *testing.T, p Program) output {
 
 func TestMain(m *testing.M) {
 	testlevel.Only(quick)
+	dbtest.ExtendTimeouts()
 	dbtest.Main(m)
 }

@@ -40,13 +40,14 @@ func newLive(t *testing.T) *live {
 	db, log := dbtest.New(t), slog.New(slog.DiscardHandler)
 	client, err := notifyq.NewClient(db.Pool, notifyq.ClientConfig{TenantWebhooks: webhooktest.Config(), Schema: db.Schema, Logger: log})
 	require.NoError(t, err)
-	api, err := httpapi.New(httpapi.Config{Client: client, Logger: log, Authenticate: func(r *http.Request) (httpapi.Identity, error) {
+	authenticate := func(r *http.Request) (httpapi.Identity, error) {
 		id := httpapi.Identity{Actor: "ann", Scopes: []httpapi.Scope{httpapi.ScopeSchedule, httpapi.ScopeRead, httpapi.ScopeOperate}}
 		if r.Header.Get("Authorization") != "Bearer "+tenantKey {
 			id.AllTenants, id.Scopes = true, append(id.Scopes, httpapi.ScopeTenants)
 		}
 		return id, nil
-	}})
+	}
+	api, err := httpapi.New(httpapi.Config{Client: client, Logger: log, Authenticate: authenticate, Timeout: time.Minute})
 	require.NoError(t, err)
 	l := &live{fake: &fake{Server: httptest.NewServer(api)}, db: db, client: client}
 	t.Cleanup(l.Close)

@@ -23,7 +23,8 @@ func newLiveUsers(t *testing.T) (l *live, people *users.Client, readOnly *atomic
 	people, err := users.New(l.db.Pool, l.client, users.Config{})
 	require.NoError(t, err)
 	handler, err := usersapi.New(usersapi.Config{Users: people, Config: httpapi.Config{
-		Client: l.client, Logger: slog.New(slog.DiscardHandler), Authenticate: func(*http.Request) (httpapi.Identity, error) {
+		Client: l.client, Logger: slog.New(slog.DiscardHandler), Timeout: time.Minute,
+		Authenticate: func(*http.Request) (httpapi.Identity, error) {
 			id := httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{"read", "operate", "users", "tenants"}}
 			if readOnly.Load() {
 				id.Scopes = id.Scopes[:1]

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -85,7 +86,7 @@ func TestSystemCancellingAMisspelledChannelSparesTheCorrectOne(t *testing.T) {
 	t.Parallel()
 	l := newLive(t)
 	api, err := httpapi.New(httpapi.Config{
-		Client: l.client, Channels: []notifyq.Channel{"EMAIL"}, Logger: slog.New(slog.DiscardHandler),
+		Client: l.client, Channels: []notifyq.Channel{"EMAIL"}, Logger: slog.New(slog.DiscardHandler), Timeout: time.Minute,
 		Authenticate: func(*http.Request) (httpapi.Identity, error) {
 			return httpapi.Identity{Actor: "ann", AllTenants: true, Scopes: []httpapi.Scope{httpapi.ScopeRead, httpapi.ScopeOperate}}, nil
 		},

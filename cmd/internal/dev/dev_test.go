@@ -21,7 +21,10 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 const patience = 2 * time.Minute
 

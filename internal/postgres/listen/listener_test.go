@@ -287,8 +287,15 @@ func TestSilentlyDroppedConnectionIsDetected(t *testing.T) {
 	e.cfg.Times.Check = 20 * time.Millisecond
 	e.cfg.Times.Timeout = time.Second
 	e.cfg.Times.Retest = time.Millisecond
-	var muted atomic.Bool
+	var drop, muted atomic.Bool
 	var writes atomic.Int64
+	e.cfg.Ping = func(ctx context.Context, conn *pgx.Conn) error {
+		if drop.Swap(false) {
+			muted.Store(true)
+			return conn.Ping(ctx)
+		}
+		return conn.Ping(context.WithoutCancel(ctx)) // only the dropped ping may time out
+	}
 	e.cfg.Connect = func(ctx context.Context) (*pgx.Conn, error) {
 		cfg, here := e.Pool.Config().ConnConfig, &atomic.Bool{}
 		dial := cfg.DialFunc
@@ -305,7 +312,7 @@ func TestSilentlyDroppedConnectionIsDetected(t *testing.T) {
 	before := writes.Load()
 	require.Eventually(t, func() bool { return writes.Load() > before+3 }, patience, time.Millisecond, "some checks pass")
 	require.Zero(t, e.count("listener.lost"))
-	muted.Store(true)
+	drop.Store(true)
 	e.awaitLog("listener.lost")
 	e.awaitLog("listener.back")
 	await(t, e.jobs, "no wake-up after reconnecting")

@@ -14,7 +14,10 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 func poolOf(t *testing.T, server *dbtest.Server) *pgxpool.Pool {
 	t.Helper()

@@ -31,11 +31,30 @@ func get(h http.Handler, path string) (int, string) {
 	return w.Code, strings.TrimSpace(w.Body.String())
 }
 
-// forget expires the cached result, so that the next probe queries the database.
-func (c *Checker) forget() {
-	c.primary.mu.Lock()
-	defer c.primary.mu.Unlock()
-	c.primary.checkedAt = time.Time{}
+// newChecked returns a checker that has its first result.
+func newChecked(cfg Config) *Checker {
+	c := New(cfg)
+	c.recheck()
+	return c
+}
+
+// recheck replaces the cached results. A probe would wait only for Timeout, and then report the previous ones.
+func (c *Checker) recheck() {
+	c.primary.recheck()
+	if c.replica != nil {
+		c.replica.recheck()
+	}
+}
+
+func (c *cachedCheck) recheck() {
+	c.mu.Lock()
+	pending := c.pending
+	c.mu.Unlock()
+
+	if pending != nil {
+		<-pending
+	}
+	c.run(make(chan struct{}))
 }
 
 const (
@@ -48,7 +67,7 @@ func TestOutageIsReportedAndSurvived(t *testing.T) {
 	server := dbtest.NewServer(t)
 	db := server.New(t)
 	var logs bytes.Buffer
-	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
+	c := newChecked(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
 	require.Empty(t, c.runChecks(t.Context()).failing)
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusOK, code)
@@ -58,7 +77,7 @@ func TestOutageIsReportedAndSurvived(t *testing.T) {
 	require.Equal(t, up, body)
 
 	server.Stop(t)
-	c.forget()
+	c.recheck()
 	code, body = get(c, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"unready","failing":["database"],"reason":"database connection failed (*pgconn.ConnectError)"}`, body)
@@ -70,7 +89,7 @@ func TestOutageIsReportedAndSurvived(t *testing.T) {
 
 	server.Restart(t)
 	require.Eventually(t, func() bool {
-		c.forget()
+		c.recheck()
 		code, _ := get(c, "/readyz")
 		return code == http.StatusOK
 	}, 20*time.Second, 10*time.Millisecond)
@@ -99,7 +118,7 @@ func TestNotReadyUntilSchemaExists(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 	var logs bytes.Buffer
-	c := New(Config{
+	c := newChecked(Config{
 		Database: Server{Pool: pool}, Logger: slog.New(slog.NewTextHandler(&logs, nil)), MigrateCommand: "notifyq-api migrate up",
 	})
 	code, body := get(c, "/readyz")
@@ -111,7 +130,7 @@ func TestNotReadyUntilSchemaExists(t *testing.T) {
 
 	_, err = migrate.Up(t.Context(), pool, migrate.Options{})
 	require.NoError(t, err)
-	c.forget()
+	c.recheck()
 	require.Empty(t, c.runChecks(t.Context()).failing)
 }
 
@@ -130,7 +149,7 @@ func TestMissingPrivilegeErrorMentionsGrants(t *testing.T) {
 	require.NoError(t, err)
 	defer pool.Close()
 	var logs bytes.Buffer
-	c := New(Config{
+	c := newChecked(Config{
 		Database: Server{Pool: pool}, Logger: slog.New(slog.NewTextHandler(&logs, nil)), MigrateCommand: "notifyq-api migrate up",
 	})
 	code, body := get(c, "/readyz")
@@ -144,7 +163,7 @@ func TestLoopsAndDraining(t *testing.T) {
 	db := dbtest.New(t)
 	beating := atomic.Bool{}
 	var logs bytes.Buffer
-	c := New(Config{
+	c := newChecked(Config{
 		Database: Server{Pool: db.Pool}, Schema: db.Schema, Beating: beating.Load, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
 	})
 	require.Equal(t, []string{CheckLoops}, c.runChecks(t.Context()).failing)

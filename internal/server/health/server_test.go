@@ -38,7 +38,7 @@ func hold(t *testing.T, pool *pgxpool.Pool) {
 func TestExhaustedPoolDoesNotFailReadiness(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
-	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
+	c := newChecked(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
 	hold(t, db.Pool)
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusOK, code, body)
@@ -71,7 +71,7 @@ func TestReadOnlyDatabaseIsNotReadyUntilWritable(t *testing.T) {
 	server := dbtest.NewServer(t)
 	db := server.New(t)
 	asked := ownServer(t, db.Pool)
-	c := New(Config{Database: asked, Schema: db.Schema})
+	c := newChecked(Config{Database: asked, Schema: db.Schema})
 	require.Empty(t, c.runChecks(t.Context()).failing)
 	alter := func(sql string) {
 		t.Helper()
@@ -85,14 +85,14 @@ func TestReadOnlyDatabaseIsNotReadyUntilWritable(t *testing.T) {
 	alter(`alter database postgres set default_transaction_read_only = on`)
 	asked.Own.Reset() // existing sessions stay writable until closed
 	db.Pool.Reset()
-	c.forget()
+	c.recheck()
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"unready","failing":["database"],`+
 		`"reason":"the database is read-only: default_transaction_read_only is on"}`, body)
 
 	alter(`alter database postgres reset default_transaction_read_only`) // leaves a read-only session in the pool
-	c.forget()
+	c.recheck()
 	require.Empty(t, c.runChecks(t.Context()).failing)
 	var readOnly bool
 	require.NoError(t, db.Pool.QueryRow(t.Context(), `select current_setting('default_transaction_read_only')::bool`).Scan(&readOnly))
@@ -134,10 +134,10 @@ func TestSuccessfulSchemaCheckIsCached(t *testing.T) {
 	t.Parallel()
 	db := dbtest.New(t)
 	asked := &counted{Database: db.Pool}
-	c := New(Config{Database: Server{Pool: asked}, Schema: db.Schema})
+	c := newChecked(Config{Database: Server{Pool: asked}, Schema: db.Schema})
 	require.Empty(t, c.runChecks(t.Context()).failing)
 	before := asked.asked.Load()
-	c.forget()
-	require.Empty(t, c.runChecks(t.Context()).failing)
+	c.recheck()
 	require.EqualValues(t, 1, asked.asked.Load()-before)
+	require.Empty(t, c.runChecks(t.Context()).failing)
 }

@@ -19,12 +19,12 @@ func TestSystemStandbyIsNotReadyUntilPromoted(t *testing.T) {
 	server := dbtest.NewServer(t)
 	db := server.New(t)
 	var logs bytes.Buffer
-	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
+	c := newChecked(Config{Database: ownServer(t, db.Pool), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil))})
 	require.Empty(t, c.runChecks(t.Context()).failing)
 
 	server.Demote(t)
 	db.Pool.Reset()
-	c.forget()
+	c.recheck()
 	code, body := get(c, "/readyz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
 	require.Equal(t, `{"status":"unready","failing":["database"],"reason":"the server is a standby and cannot accept writes"}`, body)
@@ -35,7 +35,7 @@ func TestSystemStandbyIsNotReadyUntilPromoted(t *testing.T) {
 
 	server.Promote(t)
 	require.Eventually(t, func() bool {
-		c.forget()
+		c.recheck()
 		code, _ := get(c, "/readyz")
 		return code == http.StatusOK
 	}, 20*time.Second, 10*time.Millisecond)
@@ -54,13 +54,12 @@ func TestSystemReadyWithPrimaryOrReplica(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(replica.Close)
 	var logs bytes.Buffer
-	c := New(Config{
+	c := newChecked(Config{
 		Database: ownServer(t, db.Pool), Replica: ownServer(t, replica), Schema: db.Schema, Logger: slog.New(slog.NewTextHandler(&logs, nil)),
 	})
 	probe := func(want int) string {
 		t.Helper()
-		c.forget()
-		c.replica.checkedAt = time.Time{}
+		c.recheck()
 		code, body := get(c, "/readyz")
 		require.Equal(t, want, code, body)
 		return body
@@ -82,7 +81,7 @@ func TestSystemCheckUsesPoolWhenServerIsFull(t *testing.T) {
 	server := dbtest.NewServer(t, "max_connections", "15")
 	db := server.New(t)
 	require.NoError(t, db.Pool.Ping(t.Context())) // so it has a connection
-	c := New(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
+	c := newChecked(Config{Database: ownServer(t, db.Pool), Schema: db.Schema})
 	release := server.Occupy(t)
 	defer release()
 	code, body := get(c, "/readyz")

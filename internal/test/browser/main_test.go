@@ -16,7 +16,10 @@ import (
 	"github.com/notifyq/notifyq/internal/test/dbtest"
 )
 
-func TestMain(m *testing.M) { dbtest.Main(m) }
+func TestMain(m *testing.M) {
+	dbtest.ExtendTimeouts()
+	dbtest.Main(m)
+}
 
 // chromium is shared by all tests because it is slow to start. It runs while any test holds it; every test takes its
 // hold before the parallel tests continue.
