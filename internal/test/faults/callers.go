@@ -53,6 +53,7 @@ type callers struct {
 	began    time.Time
 	ended    time.Time
 	http     *http.Client
+	history  *history // optional
 
 	accepted atomic.Int64
 	lost     atomic.Int64 // lost responses
@@ -313,9 +314,19 @@ func (c *callers) problem(format string, args ...any) {
 	c.problems = append(c.problems, fmt.Sprintf(format, args...))
 }
 
-// retryable reports whether a status is expected during faults. Only scenarios make enough concurrent requests for a 429.
+// retryable reports whether a status is expected during faults. Only scenarios and a stalled machine cause enough
+// concurrent requests for a 429.
 func (c *callers) retryable(status int) bool {
-	return status >= 500 || (status == http.StatusTooManyRequests && c.scenarios > 0)
+	if status == http.StatusTooManyRequests {
+		return c.scenarios > 0 || c.machineStalled()
+	}
+	return status >= 500
+}
+
+// machineStalled reports whether the machine stalled during the longest possible request that ends now.
+func (c *callers) machineStalled() bool {
+	now := time.Now()
+	return c.history != nil && len(c.history.during(now.Add(-askTimeout), now, machine)) > 0
 }
 
 // ask sends one request and reads the whole response.

@@ -254,6 +254,7 @@ func (s *system) assemble(ctx context.Context) (err error) {
 func (s *system) addCallers(ctx context.Context) error {
 	s.callers = newCallers(s.cfg.Seed, s.cfg.Jobs, s.cfg.For, s.api.base)
 	s.callers.library = s.rogue.schedule
+	s.callers.history = &s.history
 	if s.cfg.Failovers > 0 {
 		s.callers.hurry()
 	}
