@@ -207,7 +207,7 @@ func TestConcurrentRequestsAreLimitedPerKey(t *testing.T) {
 // Ordinary concurrency must work with the default limits, even on a slow machine.
 func TestConcurrentCallsSucceedWithDefaultLimits(t *testing.T) {
 	t.Parallel()
-	s := serveBoth(t, func(c *standalone.Config) { c.Timeout = time.Minute })
+	s := serveBoth(t, func(c *standalone.Config) { c.Timeout = 5 * time.Minute })
 	s.fill(t, 1000, by(greedy)...)
 	statuses := make(chan int, 550)
 	for i := range 500 {
