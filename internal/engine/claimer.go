@@ -290,7 +290,7 @@ func (c *claimer) noteFailure(err error) {
 	wait := timing.Backoff(c.failures, c.engine.cfg.Random())
 	c.retryAfter = time.Now().Add(wait)
 	c.alarm.Set(c.retryAfter)
-	c.engine.databaseFailed()
+	c.engine.failures.add(time.Now(), wait)
 	c.engine.log.Warn("worker.poll_failed", "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 

@@ -169,8 +169,7 @@ type Engine struct {
 	// clockOffset is how far the database's clock was ahead at the last claim.
 	clockOffset atomic.Int64
 
-	// failedAt is the time of the last database failure, or nil.
-	failedAt atomic.Pointer[time.Time]
+	failures databaseFailures
 }
 
 // New builds an engine; Run starts it.

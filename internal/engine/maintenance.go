@@ -3,6 +3,7 @@ package engine
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -19,6 +20,12 @@ const (
 	// recoveryGrace is how long after a database outage workers may still hold outcomes: the longest backoff, plus a
 	// second to write them.
 	recoveryGrace = 6 * time.Second
+
+	// outageBackoff is reached only by several failures in a row. A failure with a shorter backoff is a brief one.
+	outageBackoff = time.Second
+
+	// maxBriefFailures is how long brief failures can keep postponing recovery.
+	maxBriefFailures = time.Minute
 )
 
 // maintain runs the maintenance tasks on the engine's connections.
@@ -73,17 +80,38 @@ func (e *Engine) applyMaintenance(c maintenance.Changes) {
 	}
 }
 
-func (e *Engine) databaseFailed() {
-	now := time.Now()
-	e.failedAt.Store(&now)
+func (e *Engine) outageDelay() time.Duration {
+	return e.failures.delay(time.Now(), cmp.Or(e.cfg.RecoveryGrace, recoveryGrace))
 }
 
-func (e *Engine) outageDelay() time.Duration {
-	at := e.failedAt.Load()
-	if at == nil {
+// databaseFailures tracks a worker's failed claims and writes, which postpone its maintenance.
+type databaseFailures struct {
+	mu         sync.Mutex
+	last       time.Time
+	briefSince time.Time // the start of the current series of brief failures
+}
+
+// add records a failure that is retried after backoff.
+func (f *databaseFailures) add(now time.Time, backoff time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	if backoff >= outageBackoff || now.Sub(f.last) > recoveryGrace {
+		f.briefSince = now
+	}
+	f.last = now
+}
+
+// delay returns how long maintenance must still wait.
+func (f *databaseFailures) delay(now time.Time, grace time.Duration) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+
+	// Workers write their outcomes between brief failures. Waiting for those to end could strand a dead worker's jobs.
+	if f.last.Sub(f.briefSince) > maxBriefFailures {
 		return 0
 	}
-	return cmp.Or(e.cfg.RecoveryGrace, recoveryGrace) - time.Since(*at)
+	return max(0, f.last.Add(grace).Sub(now))
 }
 
 // taskCall runs one maintenance statement as a background call.

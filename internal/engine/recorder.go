@@ -128,7 +128,7 @@ func (r *recorder) dropUnstorable(o *outcome, cause error) {
 func (r *recorder) writeFailed(jobs int, err error, wait time.Duration) {
 	r.engine.jobs.setStalled(true)
 	r.engine.renewer.renewNow()
-	r.engine.databaseFailed()
+	r.engine.failures.add(time.Now(), wait)
 	r.engine.log.Warn("worker.record_failed", "jobs", jobs, "error", store.Describe(err), "retryInMs", wait.Milliseconds())
 }
 
