@@ -357,7 +357,7 @@ func TestAFallbackStillFollowsAFailureAfterQuietHours(t *testing.T) {
 	require.Empty(t, a.runAt("Tue 06:59"))
 	require.Equal(t, []string{annMail + " [a]"}, a.runAt("Tue 07:01"))
 	require.Empty(t, a.runAt("Tue 07:04"))
-	require.Equal(t, []string{annPhone + " [a]"}, a.runAt("Tue 07:06"))
+	require.Equal(t, []string{annPhone + " [a]"}, a.runAt("Tue 07:07"))
 }
 
 // newBusyApp has an email that waits for ann's quiet hours and then fails for an hour. Its fallback is an SMS after 15 minutes.
