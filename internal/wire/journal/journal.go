@@ -2,8 +2,7 @@
 //
 // # Replay after a restore
 //
-// replay.go applies jobs, preferences, suppressions, erasures and purges, in that order. internal/wire/journal reads its
-// input.
+// Client.Replay applies jobs, preferences, suppressions, erasures and purges, in that order. This package reads its input.
 //
 //   - Only this audited action ends an unattempted job as sent. A delivery report must not, because a staging copy has
 //     the same job IDs.

@@ -1,0 +1,334 @@
+package notifyq
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq/internal/policy/digest"
+	"github.com/notifyq/notifyq/internal/store"
+	"github.com/notifyq/notifyq/internal/wire/journal"
+)
+
+// replayedCalls has the jobs that have reached a provider, or may have.
+type replayedCalls struct {
+	at map[uuid.UUID]time.Time
+
+	// unknown has the dead letters among them. The value is false if no event has the reason, so only at-most-once jobs are ended.
+	unknown map[uuid.UUID]bool
+
+	items   map[uuid.UUID][]uuid.UUID // the requests that each job decided
+	omitted map[uuid.UUID]store.Omissions
+}
+
+// omissionsIn returns the items that each digest was sent without. They are cancelled, while its other items are sent.
+func omissionsIn(requests map[uuid.UUID]*journal.Event) map[uuid.UUID]store.Omissions {
+	sent := map[uuid.UUID]bool{}
+	for _, event := range requests {
+		sent[event.DecidedBy] = sent[event.DecidedBy] || event.Outcome == store.RequestSent
+	}
+
+	all := map[uuid.UUID]store.Omissions{}
+	for _, event := range requests {
+		if event.Outcome != store.RequestCancelled || !sent[event.DecidedBy] {
+			continue
+		}
+
+		if all[event.DecidedBy] == nil {
+			all[event.DecidedBy] = store.Omissions{}
+		}
+
+		reason := store.OmittedByHook // an event may have no reason
+		if event.Reason == store.OmittedRead || event.Reason == store.OmittedRetracted {
+			reason = event.Reason
+		}
+
+		all[event.DecidedBy][event.JobID] = store.Omission{Reason: reason, Always: true}
+	}
+
+	return all
+}
+
+// applyJobOutcomes ends the jobs that were cancelled, sent or dead-lettered after the backup.
+func (r *replay) applyJobOutcomes(ctx context.Context) error {
+	requests := r.latestRequests()
+	calls := r.findCalls()
+	calls.omitted = omissionsIn(requests)
+
+	reasons := map[uuid.UUID]string{}
+	for _, event := range requests {
+		_, called := calls.at[event.DecidedBy]
+		_, unknown := calls.unknown[event.DecidedBy]
+
+		switch {
+		case isCancellation(event) && (!called || unknown):
+			reason := cmp.Or(event.Reason, ReasonCancelRequested)
+			reasons[event.JobID] = reason
+			reasons[event.DecidedBy] = reason
+		case called:
+			calls.items[event.DecidedBy] = append(calls.items[event.DecidedBy], event.JobID)
+		}
+	}
+
+	// Cancellations come first, so that no cancelled item is taken for part of a digest.
+	if err := r.cancelJobs(ctx, reasons); err != nil {
+		return err
+	}
+
+	if len(calls.at) == 0 {
+		return nil
+	}
+	return r.endCalls(ctx, calls)
+}
+
+// latestRequests returns each job's request event with the highest sequence number.
+func (r *replay) latestRequests() map[uuid.UUID]*journal.Event {
+	requests := map[uuid.UUID]*journal.Event{}
+	for _, event := range r.eventsOfType(journal.RequestFinished) {
+		if last := requests[event.JobID]; last == nil || event.Sequence >= last.Sequence {
+			requests[event.JobID] = event
+		}
+	}
+	return requests
+}
+
+// findCalls returns the jobs that were sent or may have been. It counts the other failures as ignored.
+func (r *replay) findCalls() replayedCalls {
+	calls := replayedCalls{
+		at:      map[uuid.UUID]time.Time{},
+		unknown: map[uuid.UUID]bool{},
+		items:   map[uuid.UUID][]uuid.UUID{},
+	}
+
+	failures := map[uuid.UUID]*journal.Event{}
+	for _, event := range r.eventsOfType(journal.Sent, journal.DeadLettered, journal.RequestFinished) { // each job's oldest first
+		id := event.Subject()
+		if event.Type == journal.Sent || event.Outcome == store.RequestSent {
+			if calls.at[id].IsZero() {
+				calls.at[id] = event.At
+			}
+			if event.At.IsZero() {
+				r.warnings["Some records have no ISO 8601 or Unix time. Their jobs count as sent on the day they were due."] = true
+			}
+			continue
+		}
+
+		if isCancellation(event) {
+			continue
+		}
+		if last := failures[id]; last == nil || event.Reason != "" || event.At.After(last.At) {
+			failures[id] = event
+		}
+	}
+
+	// A failure matters only if its message may have been sent, and no other event says that it was.
+	for id, event := range failures {
+		_, sent := calls.at[id]
+		mayBeSent := event.Reason == ReasonAmbiguous || (event.Reason == "" && event.Outcome != store.RequestFailed)
+		if sent || !mayBeSent {
+			r.Ignored++
+			continue
+		}
+
+		calls.at[id] = event.At
+		calls.unknown[id] = event.Reason != ""
+	}
+
+	return calls
+}
+
+// isCancellation includes a request that was cancelled after an attempt with an unknown outcome.
+func isCancellation(event *journal.Event) bool {
+	failures := []string{ReasonExpired, ReasonRefused, ReasonNotAllowed, ReasonExhausted, ReasonLeaseExpired, ReasonAmbiguous}
+	return event.Outcome == store.RequestCancelled || (event.Outcome == store.RequestUnknown && !slices.Contains(failures, event.Reason))
+}
+
+func replayBatches[V any](jobs map[uuid.UUID]V) [][]uuid.UUID {
+	ids := slices.SortedFunc(maps.Keys(jobs), func(a, b uuid.UUID) int { return bytes.Compare(a[:], b[:]) })
+	return slices.Collect(slices.Chunk(ids, replayBatch))
+}
+
+// changeJobs runs change in a transaction, and counts its results. change sets an entry for each job that exists.
+func (r *replay) changeJobs(
+	ctx context.Context, counts *ReplayCounts, ids []uuid.UUID, change func(q store.Querier, changed map[uuid.UUID]bool) error,
+) error {
+	changed := map[uuid.UUID]bool{}
+	err := r.client.inTx(ctx, func(q store.Querier) error {
+		clear(changed) // the transaction may be retried
+		return change(q, changed)
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, id := range ids {
+		var missing error
+		if _, found := changed[id]; !found {
+			missing = ErrNotFound
+		}
+		_ = r.countResult(counts, id, changed[id], missing) // neither stops the replay
+	}
+	return nil
+}
+
+func (r *replay) cancelJobs(ctx context.Context, reasons map[uuid.UUID]string) error {
+	for _, ids := range replayBatches(reasons) {
+		err := r.changeJobs(ctx, &r.Cancelled, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+			jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
+			if err != nil {
+				return err
+			}
+
+			byReason := map[string][]uuid.UUID{}
+			for _, job := range jobs {
+				// Workers decide again about an unreachable device, because its cancellation would stop the shared fallback.
+				reason := reasons[job.ID]
+				automatic := reason == ReasonSuppressed || reason == store.ReasonUnreachable || reason == ReasonFallbackStarted
+
+				changed[job.ID] = job.Queued && (!job.Follower || !automatic)
+				if changed[job.ID] {
+					byReason[reason] = append(byReason[reason], job.ID)
+				}
+			}
+
+			for reason, ids := range byReason {
+				if _, err := r.client.store.Withdraw(ctx, q, ids, reason); err != nil {
+					return err
+				}
+			}
+
+			return r.client.store.EndLostClaims(ctx, q, ids)
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	return nil
+}
+
+// endCalls marks the jobs of calls as sent or dead-lettered.
+func (r *replay) endCalls(ctx context.Context, calls replayedCalls) error {
+	var waiting []store.WaitingItem
+	err := r.client.inTx(ctx, func(q store.Querier) (err error) {
+		waiting, err = r.client.store.WaitingItems(ctx, q)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	restorer := digest.NewRestorer(waiting)
+	for _, ids := range replayBatches(calls.at) {
+		var sent, unknown []uuid.UUID
+		digests := lostDigests{}
+		for _, id := range ids {
+			bucket, items := restorer.Take(id, calls.items[id])
+			if items != nil && !slices.Contains(items, id) {
+				digests[id] = lostDigest{bucket: bucket, items: items}
+			}
+
+			if _, dead := calls.unknown[id]; dead {
+				unknown = append(unknown, id)
+			} else {
+				sent = append(sent, id)
+			}
+		}
+
+		if err := r.markSent(ctx, calls, sent, digests); err != nil {
+			return err
+		}
+		if len(unknown) > 0 {
+			if err := r.deadLetter(ctx, calls, unknown, digests); err != nil {
+				return err
+			}
+		}
+	}
+
+	return nil
+}
+
+// lostDigests has the digests that were built after the backup, by their IDs.
+type lostDigests map[uuid.UUID]lostDigest
+
+type lostDigest struct {
+	bucket store.DigestBucket
+	items  []uuid.UUID
+}
+
+// lockJobs stores the lost digests among ids again, and locks the jobs that then exist.
+func (r *replay) lockJobs(
+	ctx context.Context, q store.Querier, calls replayedCalls, ids []uuid.UUID, digests lostDigests,
+) ([]store.ReplayedJob, error) {
+	for _, id := range ids {
+		lost, ok := digests[id]
+		if !ok {
+			continue
+		}
+
+		certain, dead := calls.unknown[id]
+		if err := digest.Restore(ctx, r.client.store, q, id, lost.bucket, lost.items, dead && !certain); err != nil {
+			return nil, err
+		}
+	}
+
+	jobs, err := r.client.store.LockReplayedJobs(ctx, q, ids)
+	if err != nil {
+		return nil, err
+	}
+
+	// An item's ID is not a delivery key.
+	return slices.DeleteFunc(jobs, func(job store.ReplayedJob) bool { return job.Item }), nil
+}
+
+func (r *replay) markSent(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
+	return r.changeJobs(ctx, &r.Sent, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+		jobs, err := r.lockJobs(ctx, q, calls, ids, digests)
+		if err != nil {
+			return err
+		}
+
+		var unsent []uuid.UUID
+		for _, job := range jobs {
+			_, restored := digests[job.ID]
+			changed[job.ID] = !job.Billed || restored
+			if !job.Billed {
+				unsent = append(unsent, job.ID)
+			}
+		}
+
+		return r.client.store.ReplaySent(ctx, q, unsent, calls.at, calls.omitted)
+	})
+}
+
+func (r *replay) deadLetter(ctx context.Context, calls replayedCalls, ids []uuid.UUID, digests lostDigests) error {
+	return r.changeJobs(ctx, &r.DeadLettered, ids, func(q store.Querier, changed map[uuid.UUID]bool) error {
+		jobs, err := r.lockJobs(ctx, q, calls, ids, digests)
+		if err != nil {
+			return err
+		}
+
+		var dead []uuid.UUID
+		for _, job := range jobs {
+			changed[job.ID] = false
+			if !job.Billed && (job.AtMostOnce || calls.unknown[job.ID]) {
+				dead = append(dead, job.ID)
+			}
+		}
+
+		dead, err = r.client.store.ReplayUnknown(ctx, q, dead, calls.at)
+		if err != nil {
+			return err
+		}
+
+		for _, id := range dead {
+			changed[id] = true
+		}
+		return nil
+	})
+}
