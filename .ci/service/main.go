@@ -58,8 +58,11 @@ func main() {
 	server := httptest.NewServer(routes(client, collector))
 	verify(ctx, client, server.URL, inbox)
 	stop()
-	if err := <-stopped; err != nil || len(inbox) > 0 {
-		log.Fatalf("worker stopped with error %v and %d duplicate emails", err, len(inbox))
+	if err := <-stopped; err != nil {
+		log.Fatalf("worker stopped with error %v", err)
+	}
+	if len(inbox) > 0 {
+		log.Fatalf("worker sent %d duplicate emails", len(inbox))
 	}
 }
 
