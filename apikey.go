@@ -105,9 +105,11 @@ func (tk TenantKeys) Revoke(ctx context.Context, tenant, name string, op Operati
 	return err
 }
 
-func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Operation, check error) (TenantKey, string, error) {
+func (tk TenantKeys) change(
+	ctx context.Context, change store.KeyChange, op Operation, check error,
+) (key TenantKey, secret string, err error) {
 	c := tk.client
-	secret := apikey.NewSecret()
+	secret = apikey.NewSecret()
 
 	if err := apikey.CheckName(change.Key.Name); err != nil {
 		check = invalid("Name", err.Error())
@@ -115,7 +117,7 @@ func (tk TenantKeys) change(ctx context.Context, change store.KeyChange, op Oper
 
 	change.Key.Hash = apikey.Hash(secret)
 	change.By = store.By(op)
-	key, err := perform(ctx, c, ownTx, action[TenantKey]{
+	key, err = perform(ctx, c, ownTx, action[TenantKey]{
 		name:          change.Action + " key",
 		op:            op,
 		validationErr: cmp.Or(c.checkCanManage(change.Key.Tenant), check),

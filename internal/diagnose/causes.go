@@ -25,6 +25,12 @@ type Cause struct {
 	EventID uuid.UUID
 }
 
+// withFirstSentence puts a sentence first, because the CLI completes a cause's last sentence.
+func (c Cause) withFirstSentence(sentence string) Cause {
+	c.Text = sentence + " " + c.Text
+	return c
+}
+
 // CauseCode identifies the kind of a cause.
 type CauseCode string
 

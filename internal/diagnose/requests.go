@@ -132,12 +132,6 @@ func (s *jobState) inDoubt() bool {
 	return s.InDoubt && s.Job.DigestWindow == 0 && (s.Job.FallbackFor == uuid.Nil || s.Job.FallbackStarted)
 }
 
-// withFirstSentence puts a sentence first, because the CLI completes a cause's last sentence.
-func (c Cause) withFirstSentence(sentence string) Cause {
-	c.Text = sentence + " " + c.Text
-	return c
-}
-
 // withRequest completes the cause of a job that has finished or expired.
 func (s *jobState) withRequest(cause Cause) Cause {
 	job := &s.Job

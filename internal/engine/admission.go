@@ -270,7 +270,7 @@ func (s *starter) scheduleClaims(now time.Time, reserved []store.Reservation, de
 const busyWait = 2 * time.Second
 
 // postponeBusy postpones the jobs whose recipients are locked, and returns the rest.
-func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) ([]*Job, int, error) {
+func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (rest []*Job, restCanStart int, err error) {
 	_, locks, _ := s.buildRequests(jobs, canStart)
 
 	ctx, cancel := s.engine.callContext(ctx)
@@ -282,8 +282,7 @@ func (s *starter) postponeBusy(ctx context.Context, jobs []*Job, canStart int) (
 	}
 
 	var claims store.Claims
-	var rest, postponed []*Job
-	restCanStart := 0
+	var postponed []*Job
 	for i, j := range jobs {
 		key := s.limits.Key(j.Tenant, j.RecipientKey)
 		if slices.Contains(busy, store.RecipientLock(key)) {

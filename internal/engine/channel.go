@@ -103,6 +103,15 @@ type tenantLoad struct {
 	waiting [high + 1]int
 }
 
+// weightedCalls returns the tenant's running calls relative to its weight.
+func (t *tenantLoad) weightedCalls() int { return t.running / t.weight }
+
+// endsTurn counts a start and reports whether the next partition's turn begins.
+func (t *tenantLoad) endsTurn() bool {
+	t.starts++
+	return t.starts%t.weight == 0
+}
+
 func newChannelState(cfg Config, cc ChannelConfig) *channelState {
 	ch := &channelState{
 		ChannelConfig: cc,

@@ -194,6 +194,16 @@ func (cj *claimedJobs) finishStarting(j *Job) {
 	cj.mu.Unlock()
 }
 
+// resumeOn returns the key of the scope in which a success ends j's wait, or "" if there is none.
+func (cj *claimedJobs) resumeOn(j *Job, lastCall bool) string {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+
+	failingSince := j.startedAt.Add(-j.TriedFor)
+	scope := j.provider.breaker.ResumeOn(j.traits, failingSince, j.Resumed, lastCall)
+	return j.provider.resumeKey(scope)
+}
+
 // takeIfWaiting takes a job out of its channel. It returns false if it has been started meanwhile.
 func (cj *claimedJobs) takeIfWaiting(j *Job) bool {
 	cj.mu.Lock()
@@ -215,6 +225,27 @@ func (cj *claimedJobs) drop(j *Job) {
 	}
 	cj.forgetLocked(j)
 	cj.mu.Unlock()
+}
+
+// expectsMore reports whether queued is a few successes whose channels have further calls in progress. They must leave enough
+// capacity for the next claim.
+func (cj *claimedJobs) expectsMore(queued []outcome) bool {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+
+	endsSoon := func(j *Job) bool { return !j.slow && !j.concluded.Load() }
+	for i := range queued {
+		if queued[i].kind != sent {
+			return false
+		}
+
+		ch := queued[i].job.channel
+		capacity := min(cj.batch.size-cj.slots.concurrency, ch.share.maxClaimed)
+		if len(queued) >= min(maxGathered, capacity/3) || !slices.ContainsFunc(ch.slots, endsSoon) {
+			return false
+		}
+	}
+	return true
 }
 
 // removeRecorded forgets jobs whose outcomes are written. A job that is due again at once rewinds its partition.
@@ -428,15 +459,6 @@ func (cj *claimedJobs) startingSoon(n int, now time.Time) []*Job {
 		return j.admissionSlack() > 0 && j.admittedAt.IsZero() && !j.needsTenantAdmission(now)
 	}
 	return cj.waitingAhead(n, now, within, wanted)
-}
-
-// canAdmitEarlyLocked is false for retries, which may already have a rate limit slot, and for jobs that need the database
-// anyway. Both are checked when they are ready to start.
-func (j *Job) canAdmitEarlyLocked(now time.Time) bool {
-	if j.AttemptCount != 1 || j.RedriveCount != 0 {
-		return false
-	}
-	return !j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheckLocked(now)
 }
 
 // waitingAhead returns up to n wanted jobs that can be admitted early, and will start within a time at the current throughput.

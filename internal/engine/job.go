@@ -122,6 +122,15 @@ func (j *Job) partition() store.Partition {
 	return store.Partition{Tenant: j.Tenant, Subqueue: cmp.Or(j.moveTo, j.Subqueue)}
 }
 
+// moveToScope moves j to the subqueue of a restricted scope, if its own subqueue is less specific or is that of a group.
+func (j *Job) moveToScope(scope string) {
+	old, hooks := store.SplitScope(j.scope())
+	leavesGroup := scope != "" && store.IsGroupSubqueue(old)
+	if len(scope) > len(old) || leavesGroup {
+		j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
+	}
+}
+
 func (j *Job) cursor() store.Cursor { return store.Cursor{At: j.NextAttemptAt, ID: j.ID} }
 
 func (j *Job) breakerCall(now time.Time) breaker.Call {
@@ -170,6 +179,15 @@ func (j *Job) hasValidAdmission(now time.Time) bool {
 // admissionLapsed reports whether j was admitted, but too long ago to start.
 func (j *Job) admissionLapsed(now time.Time) bool {
 	return !j.admittedAt.IsZero() && !j.hasValidAdmission(now)
+}
+
+// canAdmitEarlyLocked is false for retries, which may already have a rate limit slot, and for jobs that need the database
+// anyway. Both are checked when they are ready to start.
+func (j *Job) canAdmitEarlyLocked(now time.Time) bool {
+	if j.AttemptCount != 1 || j.RedriveCount != 0 {
+		return false
+	}
+	return !j.needsCheck(now) && !j.Park && !j.needsPreparing() && !j.needsLeaseCheckLocked(now)
 }
 
 // beginLocked marks j as running. It needs the lock, because the watchdog reads these fields.

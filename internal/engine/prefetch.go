@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/notifyq/notifyq/internal/policy/breaker"
-	"github.com/notifyq/notifyq/internal/store"
 )
 
 // A worker holds only the jobs that it will start soon. All others stay in the queue, where they can be paused, cancelled,
@@ -307,15 +306,6 @@ func (cj *claimedJobs) enqueueLocked(ch *channelState, jobs []*Job, now time.Tim
 		ch.noteRestricted(jobs, now)
 	}
 	return surplus
-}
-
-// moveToScope moves j to the subqueue of a restricted scope, if its own subqueue is less specific or is that of a group.
-func (j *Job) moveToScope(scope string) {
-	old, hooks := store.SplitScope(j.scope())
-	leavesGroup := scope != "" && store.IsGroupSubqueue(old)
-	if len(scope) > len(old) || leavesGroup {
-		j.moveTo = j.routing().Subqueue(hooks.AppendTo(scope))
-	}
 }
 
 // recheckLocked applies new restrictions to the jobs that already wait.

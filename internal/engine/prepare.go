@@ -26,14 +26,6 @@ type Prepared struct {
 // unbatchedFor is how long a provider gets single jobs after it has refused to batch a loaded or rendered payload.
 const unbatchedFor = 10 * time.Second
 
-// unbatchedUntil is separate for packed jobs, so that mail with attachments does not stop the batching of other mail.
-func (p *provider) unbatchedUntil(j *Job) *time.Time {
-	if j.Packed {
-		return &p.unbatched.packed
-	}
-	return &p.unbatched.plain
-}
-
 // UnsubscribeURL returns the link that the pre-send checks attached to j, if any.
 func (j *Job) UnsubscribeURL() string { return j.verdict.UnsubscribeURL }
 

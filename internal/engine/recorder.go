@@ -85,27 +85,6 @@ const (
 	maxGathered = 25
 )
 
-// expectsMore reports whether queued is a few successes whose channels have further calls in progress. They must leave enough
-// capacity for the next claim.
-func (cj *claimedJobs) expectsMore(queued []outcome) bool {
-	cj.mu.Lock()
-	defer cj.mu.Unlock()
-
-	endsSoon := func(j *Job) bool { return !j.slow && !j.concluded.Load() }
-	for i := range queued {
-		if queued[i].kind != sent {
-			return false
-		}
-
-		ch := queued[i].job.channel
-		capacity := min(cj.batch.size-cj.slots.concurrency, ch.share.maxClaimed)
-		if len(queued) >= min(maxGathered, capacity/3) || !slices.ContainsFunc(ch.slots, endsSoon) {
-			return false
-		}
-	}
-	return true
-}
-
 // stripProviderData removes what the provider supplied from an outcome that the database refuses. It reports whether there
 // was any.
 func stripProviderData(o *outcome) bool {

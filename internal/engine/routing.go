@@ -52,6 +52,14 @@ type provider struct {
 	retryAt    map[jobGeneration]time.Time // when jobs that failed over may return; see noteRetryAfter
 }
 
+// unbatchedUntil is separate for packed jobs, so that mail with attachments does not stop the batching of other mail.
+func (p *provider) unbatchedUntil(j *Job) *time.Time {
+	if j.Packed {
+		return &p.unbatched.packed
+	}
+	return &p.unbatched.plain
+}
+
 // jobGeneration identifies a job until its next redrive.
 type jobGeneration struct {
 	id       uuid.UUID

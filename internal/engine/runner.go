@@ -244,16 +244,6 @@ func (e *Engine) outcomeOf(j *Job, result Result, consequence breaker.Consequenc
 	return o
 }
 
-// resumeOn returns the key of the scope in which a success ends j's wait, or "" if there is none.
-func (cj *claimedJobs) resumeOn(j *Job, lastCall bool) string {
-	cj.mu.Lock()
-	defer cj.mu.Unlock()
-
-	failingSince := j.startedAt.Add(-j.TriedFor)
-	scope := j.provider.breaker.ResumeOn(j.traits, failingSince, j.Resumed, lastCall)
-	return j.provider.resumeKey(scope)
-}
-
 // watchEvery is the watchdog's polling interval.
 const watchEvery = 50 * time.Millisecond
 

@@ -446,15 +446,6 @@ func (cj *claimedJobs) returnSlotLocked(j *Job) {
 	}
 }
 
-// weightedCalls returns the tenant's running calls relative to its weight.
-func (t *tenantLoad) weightedCalls() int { return t.running / t.weight }
-
-// endsTurn counts a start and reports whether the next partition's turn begins.
-func (t *tenantLoad) endsTurn() bool {
-	t.starts++
-	return t.starts%t.weight == 0
-}
-
 // Batching describes a provider that can send several jobs in one call.
 type Batching struct {
 	Max     int             // below 2: no batches

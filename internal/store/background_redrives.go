@@ -77,16 +77,16 @@ select ` + redriveColumns + ` from new r`)
 
 // StartRedrive stores a redrive for workers to run.
 func (s *Store) StartRedrive(ctx context.Context, q Querier, redrive *Redrive) (Redrive, error) {
-	scope := redrive.filterArgs() // status, tenant, keys, channels, since
+	keys, channels := redrive.recipientArrays()
 	row := q.QueryRow(ctx, s.sql(startRedriveSQL),
 		uuid.NewString(),
 		redrive.Owner,
-		scope[0],
-		scope[1],
+		redrive.Status,
+		redrive.Tenant,
 		optionalText(redrive.Channel),
-		scope[2],
-		scope[3],
-		scope[4],
+		keys,
+		channels,
+		optionalTime(redrive.Since),
 		optionalTime(redrive.Before),
 		optionalText(redrive.Kind),
 		redrive.PerSecond,

@@ -22,6 +22,18 @@ type Cursor struct {
 	ID uuid.UUID
 }
 
+// Before returns the position just before m, from which a claim finds m's job.
+func (m Cursor) Before() Cursor {
+	// Subtract one from the ID. A byte that wraps around borrows from the one before it.
+	for i := len(m.ID) - 1; i >= 0; i-- {
+		m.ID[i]--
+		if m.ID[i] != 0xff {
+			break
+		}
+	}
+	return m
+}
+
 // After reports whether m sorts after o.
 func (m Cursor) After(o Cursor) bool {
 	if !m.At.Equal(o.At) {
@@ -191,18 +203,19 @@ returning q.id, nullif(n.tenant, ''), nullif(n.channel, ($1::text[])[1]), n.reci
           ` + optionsSQL + `, ` + rulesSQL + ` as rules,
           case when ` + hasFactsSQL + ` then array[` + strings.Join(claimFacts[:], ", ") + `]::bigint[] end`
 
-const (
-	claimScanFromSQL = `
-              select q.next_attempt_at, q.id, {place} as location from @notification_queue q where `
-	claimScanDueSQL = `
+const claimScanTemplate = `
+              select q.next_attempt_at, q.id, {place} as location from @notification_queue q where {which}
                  and (q.next_attempt_at, q.id) > (p.from_at, p.from_id) and q.next_attempt_at <= statement_timestamp()
                  and q.attempt_count < q.max_attempts
                  and (q.expires_at is null or q.expires_at > statement_timestamp())
                order by q.next_attempt_at, q.id
                limit p.cap
                  for update skip locked`
-	claimScanWholeSQL     = claimScanFromSQL + `{whole} and q.status = {pending} and q.channel = l.channel and q.priority = p.priority` + claimScanDueSQL
-	claimScanPartitionSQL = claimScanFromSQL + `{in partition}` + claimScanDueSQL
+
+var (
+	claimScanWholeSQL = strings.ReplaceAll(claimScanTemplate, "{which}",
+		`{whole} and q.status = {pending} and q.channel = l.channel and q.priority = p.priority`)
+	claimScanPartitionSQL = strings.ReplaceAll(claimScanTemplate, "{which}", `{in partition}`)
 )
 
 // A claim that names no partition has its own text, so that it does not pay for them.

@@ -97,7 +97,8 @@ update @webhook_deliveries e {set}, last_error = null
 }
 
 const (
-	withoutHashSQL    = `e.recipient_key = $1 and e.address_hash is null and not exists (select from @notifications n where n.erased_at is null and `
+	withoutHashSQL = `e.recipient_key = $1 and e.address_hash is null` +
+		` and not exists (select from @notifications n where n.erased_at is null and {same job} offset 0)`
 	hasAddressHashSQL = `e.address_hash = (select ` + hashSQL + ` from (select $1::text collate "C") h (address))`
 )
 
@@ -108,8 +109,9 @@ var (
 	// Earlier releases write no hash. Their events are found by the key, which other addresses may share, so those of the
 	// remaining jobs are left alone.
 	eraseEventsWithoutHash = newEventErasure(
-		withoutHashSQL+`n.idempotency_key = e.idempotency_key and n.tenant is not distinct from e.tenant offset 0)`,
-		withoutHashSQL+`n.id = e.job_id offset 0)`)
+		strings.ReplaceAll(withoutHashSQL, "{same job}", `n.idempotency_key = e.idempotency_key and n.tenant is not distinct from e.tenant`),
+		strings.ReplaceAll(withoutHashSQL, "{same job}", `n.id = e.job_id`),
+	)
 )
 
 func (s *Store) eraseEvents(ctx context.Context, q Querier, which eventErasure, erasure *Erasure) error {

@@ -216,18 +216,6 @@ func (s *Store) Candidates(ctx context.Context, pool *pgxpool.Pool, channel stri
 	return found, err
 }
 
-// Before returns the position just before m, from which a claim finds m's job.
-func (m Cursor) Before() Cursor {
-	// Subtract one from the ID. A byte that wraps around borrows from the one before it.
-	for i := len(m.ID) - 1; i >= 0; i-- {
-		m.ID[i]--
-		if m.ID[i] != 0xff {
-			break
-		}
-	}
-	return m
-}
-
 func (r *Range) priority() pgtype.Int2 { return int2(r.Priority) }
 func (r *Range) limit() pgtype.Int4    { return int4(r.Limit) }
 

@@ -405,7 +405,9 @@ var keepUnfinishedOwnersSQL = register(keepOwnersTemplate,
 )
 
 // purgeJobs deletes up to limit jobs after an ID, and returns their number and the last ID.
-func (s *Store) purgeJobs(ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int) (int, uuid.UUID, error) {
+func (s *Store) purgeJobs(
+	ctx context.Context, tx Querier, tenant string, after uuid.UUID, limit int,
+) (count int, lastID uuid.UUID, err error) {
 	ids, err := collect(ctx, tx, s.sql(lockPurgedJobsSQL), []any{tenant, pgUUID(after), limit}, pgx.RowTo[pgtype.UUID])
 	if err != nil {
 		return 0, after, err

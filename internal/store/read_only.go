@@ -2,10 +2,35 @@ package store
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/jackc/pgx/v5"
 )
+
+// readOnlyError is a rejected write with its cause.
+type readOnlyError struct {
+	error
+	standby bool // otherwise default_transaction_read_only is on
+	stale   bool // a new connection may reach a new primary or see the setting turned off
+}
+
+func (e *readOnlyError) Unwrap() error { return e.error }
+
+// IsReadOnly reports whether a write failed because the server or the session is read-only.
+func IsReadOnly(err error) bool { return Code(err) == readOnlyCode }
+
+// IsGuarded reports whether a write failed because of default_transaction_read_only.
+func IsGuarded(err error) bool {
+	var refused *readOnlyError
+	return errors.As(err, &refused) && !refused.standby
+}
+
+// NewConnectionMayWrite reports whether a rejected write might succeed on a new connection.
+func NewConnectionMayWrite(err error) bool {
+	var refused *readOnlyError
+	return errors.As(err, &refused) && refused.stale
+}
 
 // A role's or database's default_transaction_read_only is read at session start. lifted reports whether a new session
 // would be writable. The most specific setting wins.

@@ -158,12 +158,17 @@ func (s *Store) RedriveMany(
 }
 
 func (b *Bulk) filterArgs() []any {
-	var keys, channels pgtype.FlatArray[string] // NULL if empty
+	keys, channels := b.recipientArrays()
+	return []any{b.Status, b.Tenant, keys, channels, optionalTime(b.Since)}
+}
+
+// recipientArrays returns b.RecipientKeys as parallel arrays, which are NULL if there are no keys.
+func (b *Bulk) recipientArrays() (keys, channels pgtype.FlatArray[string]) {
 	for _, k := range b.RecipientKeys {
 		keys = append(keys, k.Key)
 		channels = append(channels, k.Channel)
 	}
-	return []any{b.Status, b.Tenant, keys, channels, optionalTime(b.Since)}
+	return keys, channels
 }
 
 // redriveScan is an index scan for redrive candidates, either by status or by one recipient key.

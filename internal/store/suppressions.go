@@ -298,7 +298,7 @@ const (
 	suppressionFieldsSQL = `s.id, s.address_hash, coalesce(s.address, ''), coalesce(s.tenant, ''), s.tenant is null, s.channel, s.category, s.reason,
        coalesce(s.provider, ''), coalesce(s.code, ''), s.job_id, coalesce(s.job_category, ''), s.created_at, s.expires_at,
        s.may_be_opt_out is true, s.repeated_at, coalesce(s.source, '')`
-	selectSuppressionsSQL = `select ` + suppressionFieldsSQL + ` from @suppressions s where `
+	selectSuppressionsSQL = `select ` + suppressionFieldsSQL + ` from @suppressions s`
 	unexpiredSQL          = `coalesce(s.expires_at, 'infinity') > statement_timestamp()`
 )
 
@@ -332,7 +332,7 @@ func scanSuppression(row pgx.CollectableRow) (Suppression, error) {
 	return entry, nil
 }
 
-var suppressionSQL = register(selectSuppressionsSQL + `s.id = $1::uuid`)
+var suppressionSQL = register(selectSuppressionsSQL + ` where s.id = $1::uuid`)
 
 // Suppression returns an entry, even if it has expired.
 func (s *Store) Suppression(ctx context.Context, q Querier, id uuid.UUID) (Suppression, error) {
@@ -346,7 +346,7 @@ func (s *Store) Suppression(ctx context.Context, q Querier, id uuid.UUID) (Suppr
 	return found[0], nil
 }
 
-var suppressionsOfSQL = register(selectSuppressionsSQL + `s.address_hash = any($1::bigint[]) and ` + unexpiredSQL)
+var suppressionsOfSQL = register(selectSuppressionsSQL + ` where s.address_hash = any($1::bigint[]) and ` + unexpiredSQL)
 
 // SuppressionsOf returns the unexpired entries of each canonical address, in all tenants and channels. It hashes with the
 // cached secret and verifies it in the same round trip, because the schema may have been restored or recreated.
@@ -446,7 +446,9 @@ func (f *SuppressionFilter) isLookup() bool {
 
 // suppressionSource returns a FROM item named s with the entries that match filter, and its arguments. OFFSET 0 keeps a lookup
 // on its own index, where the planner would prefer one that provides the list's order.
-func (s *Store) suppressionSource(ctx context.Context, q Querier, filter *SuppressionFilter, args ...any) (string, []any, error) {
+func (s *Store) suppressionSource(
+	ctx context.Context, q Querier, filter *SuppressionFilter, args ...any,
+) (source string, allArgs []any, err error) {
 	var keys, others strings.Builder
 	addCondition := func(to *strings.Builder, given bool, condition string, arg any) {
 		if given {
@@ -483,12 +485,13 @@ func (s *Store) suppressionSource(ctx context.Context, q Querier, filter *Suppre
 	addCondition(&others, !filter.Since.IsZero(), `s.created_at >= ?::timestamptz`, optionalTime(filter.Since))
 	addCondition(&others, !filter.Until.IsZero(), `s.created_at < ?::timestamptz`, optionalTime(filter.Until))
 
-	source := `(select * from (select * from @suppressions s where true` + keys.String() +
+	source = `(select * from (select * from @suppressions s where true` + keys.String() +
 		`) s where ` + unexpiredSQL + others.String() + `) s`
 	return source, args, nil
 }
 
-const listSuppressionsSQL = selectSuppressionsSQL + `(s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`
+const listSuppressionsSQL = selectSuppressionsSQL +
+	` where (s.created_at, s.id) < ($1::timestamptz, $2::uuid) order by s.created_at desc, s.id desc limit $3`
 
 // ListSuppressions returns up to limit entries, including users' opt-outs, newest first. before is the CreatedAt and ID of the
 // previous page's last entry, or zero.

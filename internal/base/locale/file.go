@@ -130,7 +130,9 @@ func (f *file) addValue(key, form string, value []byte) {
 func (f *file) addText(key, form, text string) {
 	if plural := icuPlural.FindStringSubmatch(text); plural != nil && form == anyCount {
 		for _, branch := range icuBranch.FindAllStringSubmatch(plural[1], -1) {
-			f.addText(key, branch[1], strings.ReplaceAll(branch[2], "#", "{count}"))
+			branchForm := branch[1]
+			branchText := branch[2]
+			f.addText(key, branchForm, strings.ReplaceAll(branchText, "#", "{count}"))
 		}
 		return
 	}

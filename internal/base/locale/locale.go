@@ -31,11 +31,16 @@ func Parse(tag string) (t language.Tag, complete bool) {
 		return language.Und, false
 	}
 
-	t, err := language.Parse(m[1] + m[2] + m[3])
+	base := m[1]
+	script := m[2]
+	region := m[3]
+	rest := m[4]
+
+	t, err := language.Parse(base + script + region)
 	if err != nil {
-		return language.Make(m[1]), false
+		return language.Make(base), false
 	}
-	return t, m[4] == ""
+	return t, rest == ""
 }
 
 // IsLanguage reports whether a file name's suffix, such as "de-ch", "zh-hans" or "fil", is a language, unlike "ios", "web"

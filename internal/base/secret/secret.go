@@ -14,12 +14,14 @@ import (
 
 const maxFileBytes = 1 << 20
 
+var quotePairs = []struct{ left, right string }{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"‘", "’"}}
+
 // Clean removes a byte order mark, surrounding whitespace and one pair of surrounding quotes.
 func Clean(text string) string {
 	text = Trim(text)
-	for _, quotes := range [][2]string{{`"`, `"`}, {"'", "'"}, {"“", "”"}, {"‘", "’"}} {
-		if rest, ok := strings.CutPrefix(text, quotes[0]); ok {
-			if inner, ok := strings.CutSuffix(rest, quotes[1]); ok {
+	for _, quotes := range quotePairs {
+		if rest, ok := strings.CutPrefix(text, quotes.left); ok {
+			if inner, ok := strings.CutSuffix(rest, quotes.right); ok {
 				return trim(inner)
 			}
 		}

@@ -24,12 +24,14 @@ func Mailbox(text string) string {
 	return clean
 }
 
+var enclosingPairs = []struct{ left, right string }{{`"`, `"`}, {"'", "'"}, {"`", "`"}, {"“", "”"}, {"(", ")"}}
+
 // trimPunctuation removes the punctuation that is copied along with an address from a sentence, a list or JSON.
 func trimPunctuation(text string) string {
 	text = strings.TrimRight(text, ",;.")
-	for _, pair := range [][2]string{{`"`, `"`}, {"'", "'"}, {"`", "`"}, {"“", "”"}, {"(", ")"}} {
-		rest, opened := strings.CutPrefix(text, pair[0])
-		if inner, closed := strings.CutSuffix(rest, pair[1]); opened && closed {
+	for _, pair := range enclosingPairs {
+		rest, opened := strings.CutPrefix(text, pair.left)
+		if inner, closed := strings.CutSuffix(rest, pair.right); opened && closed {
 			return inner
 		}
 	}

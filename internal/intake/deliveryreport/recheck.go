@@ -131,7 +131,9 @@ func (c Check) recheck(ctx context.Context, due store.Rechecks) error {
 }
 
 // matchAndSettle returns the reports that have found their jobs, and the rows that they will replace.
-func (c Check) matchAndSettle(ctx context.Context, tx store.Querier, due store.Rechecks) ([]Report, []store.Report, error) {
+func (c Check) matchAndSettle(
+	ctx context.Context, tx store.Querier, due store.Rechecks,
+) (matched []Report, replaced []store.Report, err error) {
 	reports := make([]Report, len(due.Reports))
 	for i, r := range due.Reports {
 		reports[i] = Report{
@@ -151,8 +153,7 @@ func (c Check) matchAndSettle(ctx context.Context, tx store.Querier, due store.R
 		return nil, nil, err
 	}
 
-	var matched, done []Report
-	var replaced []store.Report
+	var done []Report
 	for i, r := range reports {
 		overdue := r.wasUnmatched && due.Now.Sub(r.ReceivedAt) > matchFor
 		switch {

@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -207,11 +206,6 @@ func (c *Check) Policies(ctx context.Context, jobs []*store.Claimed) ([]*Policy,
 		policies[i] = found[Key(j.Tenant, j.Category)].policy
 	}
 	return policies, nil
-}
-
-// HasQuietHours reports whether p, which may be nil, has quiet hours for a job.
-func (p *Policy) HasQuietHours(j *store.Claimed) bool {
-	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return ruleApplies(q.Channel, j) })
 }
 
 // matchPolicies returns the jobs' policies, and reads the ones that are not cached.

@@ -42,6 +42,11 @@ type Policy struct {
 	revision string
 }
 
+// HasQuietHours reports whether p, which may be nil, has quiet hours for a job.
+func (p *Policy) HasQuietHours(j *store.Claimed) bool {
+	return p != nil && slices.ContainsFunc(p.QuietHours, func(q Period) bool { return ruleApplies(q.Channel, j) })
+}
+
 // Decode decodes a row.
 func Decode(row store.Policy) *Policy {
 	sum := sha256.Sum256([]byte(row.Rules))

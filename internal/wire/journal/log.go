@@ -257,10 +257,15 @@ func membersOf(value []byte) []member {
 
 // addRecord notes one record. A mail server's line may be inside a record whose status is only a log level.
 func (h *logReader) addRecord(record []byte, found status) error {
+	const (
+		queueIDGroup = 1
+		textGroup    = 2
+	)
+
 	line := queueLine.FindSubmatch(record)
-	if line != nil && (found.verdict <= unclear || queueText.Match(line[2])) {
+	if line != nil && (found.verdict <= unclear || queueText.Match(line[textGroup])) {
 		before := len(h.Events)
-		h.addQueueLine(record, string(line[1]), string(line[2]))
+		h.addQueueLine(record, string(line[queueIDGroup]), string(line[textGroup]))
 		if len(h.Events) == before {
 			h.Ignored++
 		}
@@ -425,8 +430,12 @@ func timeIn(record string) time.Time {
 		return time.Unix(seconds, 0).UTC()
 	}
 
-	offset := cmp.Or(m[3], "+00") + cmp.Or(m[4], "00")
-	at, err := time.Parse("2006-01-02 15:04:05 -0700", m[1]+" "+m[2]+" "+offset)
+	date := m[1]
+	clock := m[2]
+	offsetHours := cmp.Or(m[3], "+00")
+	offsetMinutes := cmp.Or(m[4], "00")
+
+	at, err := time.Parse("2006-01-02 15:04:05 -0700", date+" "+clock+" "+offsetHours+offsetMinutes)
 	if err != nil {
 		return time.Time{}
 	}

@@ -47,11 +47,14 @@ var (
 	}
 )
 
+// linkSpan is the position of a link in a text, in bytes.
+type linkSpan struct{ start, end int }
+
 // findLinks returns the start and end of each link in s.
-func findLinks(s string) [][]int {
+func findLinks(s string) []linkSpan {
 	const maxStartBytes = 100 // before the distinctive characters
 
-	var all [][]int
+	var all []linkSpan
 	offset := 0
 	for word := range strings.SplitSeq(s, " ") {
 		mayHaveLink := strings.ContainsAny(word, ":@/") || strings.Contains(strings.ToLower(word), "www")
@@ -59,7 +62,7 @@ func findLinks(s string) [][]int {
 			for _, at := range linkEnd().FindAllStringIndex(word, -1) {
 				before := word[max(at[0]-maxStartBytes, 0):at[0]]
 				start := at[0] - len(linkStart().FindString(before))
-				all = append(all, []int{offset + start, offset + at[1]})
+				all = append(all, linkSpan{start: offset + start, end: offset + at[1]})
 			}
 		}
 		offset += len(word) + 1
@@ -76,7 +79,7 @@ func IsLink(s string) bool {
 	}
 
 	found := findLinks(s)
-	return len(found) == 1 && found[0][0] == 0 && found[0][1] == len(s)
+	return len(found) == 1 && found[0].start == 0 && found[0].end == len(s)
 }
 
 // Cut returns s if it has at most n runes. Otherwise it returns a prefix followed by ellipsis, with at most n runes in all, or
@@ -102,19 +105,19 @@ func Cut(s string, n int, m Markup, ellipsis string) string {
 		token := nextToken(head[i:], s[i:], m, &open)
 		if len(open) != depth {
 			closers = strings.Join(open, "")
-			if len(linksAhead) > 0 && linksAhead[0][1] == i { // a tag does not separate the ellipsis from a link
-				linksAhead[0][1] += len(token)
+			if len(linksAhead) > 0 && linksAhead[0].end == i { // a tag does not separate the ellipsis from a link
+				linksAhead[0].end += len(token)
 			}
 		}
 
 		i += len(token)
 		room -= utf8.RuneCountInString(token)
-		for len(linksAhead) > 0 && linksAhead[0][1] < i {
+		for len(linksAhead) > 0 && linksAhead[0].end < i {
 			linksAhead = linksAhead[1:]
 		}
 
 		next, _ := utf8.DecodeRuneInString(s[i:])
-		inLink := len(linksAhead) > 0 && linksAhead[0][0] < i
+		inLink := len(linksAhead) > 0 && linksAhead[0].start < i
 		emptySpan := len(open) > depth
 		if len(closers) > room || extendsPrevious(next) || inLink || emptySpan {
 			continue
@@ -179,8 +182,8 @@ func afterLink(s string, m Markup) string {
 		return ""
 	}
 
-	start := found[0][0]
-	end := found[0][1]
+	start := found[0].start
+	end := found[0].end
 	if end > len(head)-utf8.UTFMax && len(head) < len(s) { // the link may continue after head
 		afterWord := strings.TrimLeftFunc(s[end:], func(r rune) bool { return !unicode.IsSpace(r) })
 		end = len(s) - len(afterWord)

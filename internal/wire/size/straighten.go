@@ -79,10 +79,10 @@ func linkTargets(s string) []string {
 			all = append(all, bareHost().FindAllString(word, -1)...)
 		}
 
-		for _, at := range findLinks(word) {
-			all = append(all, word[at[0]:at[1]], strings.TrimRightFunc(word[at[1]:], isMark))
+		for _, link := range findLinks(word) {
+			all = append(all, word[link.start:link.end], strings.TrimRightFunc(word[link.end:], isMark))
 			if strings.Contains(word, "@") { // as in o’neil@shop.example
-				all = append(all, strings.TrimLeftFunc(word[:at[0]], isMark))
+				all = append(all, strings.TrimLeftFunc(word[:link.start], isMark))
 			}
 		}
 	}
