@@ -223,6 +223,21 @@ func TestBrokenFilesAreRefusedAtStartup(t *testing.T) {
 	require.ErrorContains(t, err, "invalid Funcs")
 }
 
+func TestSeveralWrongDefinitionsAlwaysCauseTheSameError(t *testing.T) {
+	t.Parallel()
+
+	for want, source := range map[string]string{
+		`"c" is never used`:  `«text:t»«b:x»«c:x»«a:x»`,
+		`"c" is not defined`: `«html:{{template "a"}}»«text:{{template "c"}}»«subject:{{template "b"}}»`,
+	} {
+		// Repeat, because the order of a map varies.
+		for range 50 {
+			_, err := templates.New(templates.Config{FS: files("t/email.tmpl", source)})
+			require.ErrorContains(t, err, want)
+		}
+	}
+}
+
 func TestErrorsNameTheMistakeButNoValue(t *testing.T) {
 	t.Parallel()
 	const data = `{"s":"canary","null":null,"n":1000000000000,"list":["canary"],"js":"JavaScript:canary","all":"!canary","key":"$contentRef"}`

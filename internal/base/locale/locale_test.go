@@ -302,3 +302,16 @@ func TestAFileIsReadInItsEncodingOrSkipped(t *testing.T) {
 		assert.Empty(t, problems)
 	}
 }
+
+func TestGuessCountsAMixedWordForBothScripts(t *testing.T) {
+	const hebrewAndArabic = "\u05d0\u0628"
+
+	for likely, want := range map[string]string{"he": "he", "ar": "ar", "dv": "", "en": ""} {
+		// Repeat, because the order of a map varies.
+		for range 50 {
+			dir, tag := Guess(hebrewAndArabic, likely)
+			require.Equal(t, RightToLeft, dir, likely)
+			require.Equal(t, want, tag, likely)
+		}
+	}
+}
