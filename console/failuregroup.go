@@ -22,7 +22,7 @@ func failureToken(sample uuid.UUID, group string) string {
 
 // findFailureGroup resolves a failureToken from its sample job, that job's history or the latest failures. A bare job ID
 // selects the job's current group.
-func (req *request) findFailureGroup(token string) (string, notifyq.Channel, error) {
+func (req *request) findFailureGroup(token string) (name string, channel notifyq.Channel, err error) {
 	sample, _, hashed := strings.Cut(token, ".")
 	id, err := uuid.Parse(sample)
 	if err != nil {

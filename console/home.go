@@ -159,9 +159,16 @@ func truncate[T any](all []T, n int) (first []T, more int) {
 
 // Figures returns the cards that count the jobs.
 func (p *homePage) Figures() []figure {
+	// The figures start in the order of allStatuses.
+	const (
+		pendingIndex = iota
+		processingIndex
+		sentIndex
+	)
+
 	figures := statusFigures(p.Stats.Value.Jobs)
-	figures[0].Note = p.dueNote()     // Pending
-	figures[1].Note = p.workersNote() // Processing
+	figures[pendingIndex].Note = p.dueNote()
+	figures[processingIndex].Note = p.workersNote()
 
 	c := p.Cancellations.Value
 	cancelled := &figures[len(figures)-1]
@@ -177,7 +184,7 @@ func (p *homePage) Figures() []figure {
 		return figures
 	}
 
-	finished := figures[2:len(allStatuses)] // from Sent to Cancelled
+	finished := figures[sentIndex:len(allStatuses)] // from Sent to Cancelled
 	var total int64
 	for _, f := range finished {
 		total += f.Count

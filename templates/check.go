@@ -343,7 +343,7 @@ func readSample(fsys fs.FS, name string) (members, error) {
 }
 
 // renderSample renders f for a job that selects it. The job has the notes, also after an error.
-func (l *library) renderSample(f *file, data members, unsubscribe link, digest bool) (*job, members, error) {
+func (l *library) renderSample(f *file, data members, unsubscribe link, digest bool) (j *job, rendered members, err error) {
 	channel := strings.TrimSuffix(path.Base(f.path), path.Ext(f.path))
 	language := ""
 	if ending := path.Ext(channel); ending != "" && locale.IsLanguage(ending[1:]) {
@@ -351,7 +351,7 @@ func (l *library) renderSample(f *file, data members, unsubscribe link, digest b
 		language = ending[1:]
 	}
 
-	j := &job{
+	j = &job{
 		library:    l,
 		channel:    notifyq.Channel(strings.ToUpper(channel)),
 		link:       unsubscribe,

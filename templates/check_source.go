@@ -417,7 +417,7 @@ func probeFault(err error, notes []note, action string) (fault note, rank int) {
 	if err != nil {
 		reason := "cannot be executed"
 		if found := execError.FindStringSubmatch(err.Error()); found != nil {
-			reason += ": " + found[3]
+			reason += ": " + found[execReasonGroup]
 		}
 		return note{text: reason, refused: true}, rankNotExecuted
 	}

@@ -340,7 +340,10 @@ func isolateStyles(items []*view) {
 		class := itemClass + strconv.Itoa(slices.Index(sheets, sheets[i])) // so that flatten keeps one of equal sheets
 		page := styleSheet.ReplaceAllStringFunc(string(v.HTML), func(element string) string {
 			found := styleSheet.FindStringSubmatch(element)
-			return found[1] + scopeCSS(found[2], "."+class) + found[3]
+			startTag := found[1]
+			css := found[2]
+			endTag := found[3]
+			return startTag + scopeCSS(css, "."+class) + endTag
 		})
 		v.HTML = htmltemplate.HTML(wrapperTable + `><tr><td class="` + class + `">` + page + "</td></tr></table>")
 	}

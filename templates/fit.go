@@ -257,11 +257,12 @@ func (j *job) chooseLengths(steps []step, try trial) (draft, []size.Excess) {
 }
 
 // applySteps takes steps until the message fits. It returns the last draft, the limits that it still breaks, and its lengths.
-func applySteps(steps []step, chosen map[int]int, try trial) (draft, []size.Excess, map[int]int) {
+func applySteps(steps []step, initial map[int]int, try trial) (d draft, remaining []size.Excess, chosen map[int]int) {
 	// Shorter texts do not help with a limit such as the number of blocks.
 	isCount := func(e size.Excess) bool { return e.Texts == nil }
 
-	d, remaining := try(chosen)
+	chosen = initial
+	d, remaining = try(chosen)
 	for _, s := range steps {
 		if len(remaining) == 0 || slices.ContainsFunc(remaining, isCount) {
 			break

@@ -120,9 +120,12 @@ func twelveHours(l *cldr.Locale, t time.Time, element string) string {
 	}
 
 	pattern := l.Clocks[strings.Count(element, ":")]
-	periodFirst := strings.IndexAny(l.Clocks[1], "aB") < strings.IndexAny(l.Clocks[1], "hK")
+	minutesPattern := l.Clocks[1]
+	pmWord := l.DayPeriods[1]
+
+	periodFirst := strings.IndexAny(minutesPattern, "aB") < strings.IndexAny(minutesPattern, "hK")
 	switch {
-	case !periodFirst && strings.EqualFold(l.DayPeriods[1], "PM"):
+	case !periodFirst && strings.EqualFold(pmWord, "PM"):
 		return ""
 	case len(element) == len("PM"):
 		return l.Format(t, "a")

@@ -200,10 +200,17 @@ func (s schemes) filterSrcset(value any, text string) (string, bool) {
 	images := strings.Split(text, ",")
 	for i, image := range images {
 		found := imageSource.FindStringSubmatch(image)
-		if found == nil || !s.allowsURL(found[2]) {
+		if found == nil {
 			return "", false
 		}
-		images[i] = found[1] + html.UnescapeString(stockSrcset(htmltemplate.URL(found[2]))) + found[3]
+
+		space := found[1]
+		imageURL := found[2]
+		descriptor := found[3]
+		if !s.allowsURL(imageURL) {
+			return "", false
+		}
+		images[i] = space + html.UnescapeString(stockSrcset(htmltemplate.URL(imageURL))) + descriptor
 	}
 
 	return strings.Join(images, ","), true

@@ -208,7 +208,9 @@ func codeIn(s string) []codeRange {
 		case inHTML:
 			paragraph = next
 		case fence != nil:
-			block := blockAt(s, at, fence[1], fence[2]+fence[3])
+			prefix := fence[1]
+			delimiter := fence[2] + fence[3] // either backticks or tildes
+			block := blockAt(s, at, prefix, delimiter)
 			if block.contentEnd < block.end || block.prefix == "" { // otherwise, its list or quote may end first
 				all = append(all, block)
 			}

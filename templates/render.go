@@ -398,6 +398,13 @@ type missingError struct {
 
 func (e *missingError) Error() string { return e.location + ": " + e.source + " is missing" }
 
+// Capture groups of execError.
+const (
+	execLocationGroup = 1
+	execActionGroup   = 2
+	execReasonGroup   = 3
+)
+
 // describeExecError rewrites an error of text/template, whose text may contain a variable's value.
 func describeExecError(f *file, err error) error {
 	known, isKnown := errors.AsType[problem](err)
@@ -405,20 +412,20 @@ func describeExecError(f *file, err error) error {
 	switch {
 	case known == errTooLarge:
 		return fmt.Errorf("%s: %w", f.path, known)
-	case isKnown && (found == nil || strings.HasPrefix(found[2], "_")): // it has its own location
+	case isKnown && (found == nil || strings.HasPrefix(found[execActionGroup], "_")): // it has its own location
 		return known
 	case found == nil:
 		return fmt.Errorf("%s: cannot be executed", f.path)
 	}
 
-	source := cmp.Or(f.dates.texts[found[1]], found[2])
-	at := found[1] + ": " + source
-	reason := found[3]
+	source := cmp.Or(f.dates.texts[found[execLocationGroup]], found[execActionGroup])
+	at := found[execLocationGroup] + ": " + source
+	reason := found[execReasonGroup]
 	switch {
 	case isKnown:
 		return fmt.Errorf("%s %w", at, known)
 	case strings.HasPrefix(reason, "map has no entry"), strings.HasPrefix(reason, "nil "):
-		return &missingError{location: found[1], source: source}
+		return &missingError{location: found[execLocationGroup], source: source}
 	case valueFree.MatchString(reason):
 		return fmt.Errorf("%s: %s", at, reason)
 	}

@@ -460,16 +460,19 @@ func meantDate(date string) string {
 
 // meantPair corrects a day and month such as 31.12 or 12/31.
 func meantPair(match []string) string {
+	pair := match[0]
 	first, _ := strconv.Atoi(match[1])
+	separator := match[2]
+
 	switch {
-	case rightPair.MatchString(match[0]) || isVerbatim(match[0]):
-		return match[0]
-	case first == 15 && match[2] == ".":
+	case rightPair.MatchString(pair) || isVerbatim(pair):
+		return pair
+	case first == 15 && separator == ".":
 		return "15.04"
-	case first <= 12 && match[2] == "/":
+	case first <= 12 && separator == "/":
 		return "01/02"
 	}
-	return "02" + match[2] + "01"
+	return "02" + separator + "01"
 }
 
 // meantUnit corrects a number that a Chinese, Japanese or Korean unit follows.

@@ -83,7 +83,9 @@ func (c *Client) declareOne(
 
 	history := map[string][]string{} // by action
 	var action, reason string
-	err = c.query(ctx, q, declaredSQL, []any{name}, []any{&action, &reason}, func() error {
+	args := []any{name}
+	targets := []any{&action, &reason}
+	err = c.query(ctx, q, declaredSQL, args, targets, func() error {
 		history[action] = append(history[action], reason)
 		return nil
 	})

@@ -281,7 +281,7 @@ func (c *Client) awaitRenewal(ctx context.Context, q store.Querier, token []any)
 	if !inUse {
 		return nil
 	}
-	return c.probe(ctx, q, awaitTokenSQL, token, []any{nil})
+	return c.probe(ctx, q, awaitTokenSQL, token...).Scan(nil)
 }
 
 // releaseToken takes a token from whoever has it, and prepares it for the user id.
@@ -365,7 +365,9 @@ select k.channel, k.canonical from (select * from @user_contacts k where k.tenan
 func (c *Client) disownTokens(ctx context.Context, q store.Querier, ref string) error {
 	var channel, token string
 	var channels, tokens []string
-	err := c.query(ctx, q, lastOwnedTokensSQL, []any{c.tenant, ref}, []any{&channel, &token}, func() error {
+	args := []any{c.tenant, ref}
+	targets := []any{&channel, &token}
+	err := c.query(ctx, q, lastOwnedTokensSQL, args, targets, func() error {
 		channels = append(channels, channel)
 		tokens = append(tokens, token)
 		return nil

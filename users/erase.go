@@ -172,7 +172,9 @@ func (c *Client) eraseAddresses(ctx context.Context, id, ref string, op notifyq.
 	var addresses []string
 	err := c.read(ctx, "erase user", func(q store.Querier) error {
 		var address string
-		return c.query(ctx, q, allAddressesSQL, []any{c.tenant, ref}, []any{&address}, func() error {
+		args := []any{c.tenant, ref}
+		targets := []any{&address}
+		return c.query(ctx, q, allAddressesSQL, args, targets, func() error {
 			addresses = append(addresses, address)
 			return nil
 		})

@@ -170,7 +170,9 @@ func (f *fanOut) loadQuietPeriods(ctx context.Context) error {
 	}
 
 	var periods string
-	return f.client.query(ctx, f.unit, quietPeriodsSQL, []any{f.client.tenant, f.notice.Category}, []any{&periods}, func() error {
+	args := []any{f.client.tenant, f.notice.Category}
+	targets := []any{&periods}
+	return f.client.query(ctx, f.unit, quietPeriodsSQL, args, targets, func() error {
 		_ = json.Unmarshal([]byte(periods), &f.digests.quiet) // a malformed policy holds its jobs, but refuses none
 		return nil
 	})

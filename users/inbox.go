@@ -136,27 +136,33 @@ type Selection struct {
 // Each of these selects up to $4 items of the user $1, before the ID $3, in each of the states $2. Each state is a range of an
 // index, which the order determines. $5 is the tenant, and $6 is the filter's value.
 const (
-	eachStateSQL = ` from unnest($2::smallint[]) s (state) cross join lateral (select n.* from `
-	inStateSQL   = ` n where n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null and ` + unexpiredSQL
+	eachStateSQL = ` from unnest($2::smallint[]) s (state)`
+	inStateSQL   = `n.ref = $1::uuid and n.state = s.state and n.id < $3::uuid and n.content is not null and ` + unexpiredSQL
+	keyedItemSQL = `select * from @user_notices n where n.tenant = $5 and n.ref = $1::uuid and n.key = $6 offset 0`
 
-	allItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + ` order by n.id desc limit $4) n`
-	keyItemsSQL = eachStateSQL + `(select * from @user_notices n where n.tenant = $5 and n.ref = $1::uuid and n.key = $6 offset 0)` +
-		inStateSQL + ` limit $4) n`
-	groupItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + `
+	allItemsSQL = eachStateSQL +
+		` cross join lateral (select n.* from @user_notices n where ` + inStateSQL + ` order by n.id desc limit $4) n`
+
+	keyItemsSQL = eachStateSQL +
+		` cross join lateral (select n.* from (` + keyedItemSQL + `) n where ` + inStateSQL + ` limit $4) n`
+
+	groupItemsSQL = eachStateSQL +
+		` cross join lateral (select n.* from @user_notices n where ` + inStateSQL + `
    and n.tenant = $5 and n.group_name = any(array[$6::text]) and n.group_name <> '' order by n.group_name desc, n.id desc limit $4) n`
-	categoryItemsSQL = eachStateSQL + `@user_notices` + inStateSQL + `
+
+	categoryItemsSQL = eachStateSQL +
+		` cross join lateral (select n.* from @user_notices n where ` + inStateSQL + `
    and n.tenant = $5 and n.category = any(array[$6::text]) and n.category <> '' order by n.category desc, n.id desc limit $4) n`
 )
 
 // One snapshot supplies the page and the newest items of each unread state. Expired items remain if showDue could not write.
 // The counts exclude them by ID, so that they need only an index.
 const (
-	pageSQL = `
+	pageColumnsSQL = `
 select true, p.id, p.state, p.category, p.created_at, coalesce(p.content ->> 'title', ''), coalesce(p.content ->> 'body', ''),
-       coalesce(p.content ->> 'url', ''), p.key, coalesce(p.group_name, ''), coalesce(p.content ->> 'data', '')
-  from (select n.*`
-	countsSQL = ` order by n.id desc limit $4) p
-union all
+       coalesce(p.content ->> 'url', ''), p.key, coalesce(p.group_name, ''), coalesce(p.content ->> 'data', '')`
+
+	countsSQL = `
 select false, n.id, n.state, '', null, '', '', '', '', '', ''
   from unnest('{0,1}'::smallint[]) s (state)
  cross join lateral (select n.id, n.state from @user_notices n
@@ -164,10 +170,21 @@ select false, n.id, n.state, '', null, '', '', '', '', '', ''
                         and n.id <> all(array(select n.id from @user_notices n where n.ref = $1::uuid and ` + isExpiredSQL + ` order by n.expires_at))
                       order by n.id desc limit ` + maxCountSQL + `) n`
 
-	inboxSQL        = pageSQL + allItemsSQL + countsSQL
-	listKeySQL      = pageSQL + keyItemsSQL + countsSQL
-	listGroupSQL    = pageSQL + groupItemsSQL + countsSQL
-	listCategorySQL = pageSQL + categoryItemsSQL + countsSQL
+	inboxSQL = pageColumnsSQL + `
+  from (select n.*` + allItemsSQL + ` order by n.id desc limit $4) p
+union all` + countsSQL
+
+	listKeySQL = pageColumnsSQL + `
+  from (select n.*` + keyItemsSQL + ` order by n.id desc limit $4) p
+union all` + countsSQL
+
+	listGroupSQL = pageColumnsSQL + `
+  from (select n.*` + groupItemsSQL + ` order by n.id desc limit $4) p
+union all` + countsSQL
+
+	listCategorySQL = pageColumnsSQL + `
+  from (select n.*` + categoryItemsSQL + ` order by n.id desc limit $4) p
+union all` + countsSQL
 
 	findKeySQL      = `select n.id` + keyItemsSQL
 	findGroupSQL    = `select n.id` + groupItemsSQL
@@ -288,7 +305,9 @@ func (c *Client) Inbox(ctx context.Context, id string, p InboxParams) (InboxPage
 }
 
 // readInbox returns the items and counts of a page, and the IDs of the unread items that were counted, newest first.
-func (c *Client) readInbox(ctx context.Context, q store.Querier, sql string, args []any) (InboxPage, []uuid.UUID, error) {
+func (c *Client) readInbox(
+	ctx context.Context, q store.Querier, sql string, args []any,
+) (page InboxPage, unread []uuid.UUID, err error) {
 	var item Item
 	var listed bool // otherwise the row is only counted
 	var data string
@@ -308,9 +327,8 @@ func (c *Client) readInbox(ctx context.Context, q store.Querier, sql string, arg
 		&data,
 	}
 
-	page := InboxPage{Items: []Item{}}
-	var unread []uuid.UUID
-	err := c.query(ctx, q, sql, args, targets, func() error {
+	page = InboxPage{Items: []Item{}}
+	err = c.query(ctx, q, sql, args, targets, func() error {
 		if !listed {
 			unread = append(unread, item.ID)
 			if state == stateUnseen {
@@ -372,13 +390,15 @@ func decodeIDs(text string, minIDs, maxIDs int) []uuid.UUID {
 
 const (
 	markSQL = `
-with changed as (
     update @user_notices n set state = $2::smallint, read_at = coalesce(n.read_at, case when $2::smallint >= 2 then t.now end)
       from (select statement_timestamp() as now offset 0) t
-     where n.ref = $1::uuid and n.state = any($3::smallint[]) and n.content is not null and coalesce(n.expires_at, 'infinity') > t.now and `
-	markedSQL    = ` returning 1) select count(*) from changed`
-	markIDsSQL   = markSQL + `n.id = any($4::text[]::uuid[])` + markedSQL
-	markOlderSQL = markSQL + `n.id <= $4::uuid` + markedSQL
+     where n.ref = $1::uuid and n.state = any($3::smallint[]) and n.content is not null and coalesce(n.expires_at, 'infinity') > t.now`
+
+	markIDsSQL = `
+with changed as (` + markSQL + ` and n.id = any($4::text[]::uuid[]) returning 1) select count(*) from changed`
+
+	markOlderSQL = `
+with changed as (` + markSQL + ` and n.id <= $4::uuid returning 1) select count(*) from changed`
 )
 
 // marking is the set of items that a call changes.

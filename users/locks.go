@@ -44,21 +44,23 @@ func (c *Client) lockExclusively(ctx context.Context, q store.Querier, r Retract
 	return now, oldSnapshot, err
 }
 
-// probe runs a statement that locks rows, and releases them again.
+// probe is like queryRow for a statement that locks rows. Scan runs it, and releases the rows again.
 //
 // Reading an inbox and renewing a device lock a row without its name. A caller's transaction waits for such a row before it locks
 // the name, because the row's holder may need that next.
-func (c *Client) probe(ctx context.Context, q store.Querier, sql string, args, targets []any) error {
-	if err := c.exec(ctx, q, probeSavepointSQL); err != nil {
-		return err
+func (c *Client) probe(ctx context.Context, q store.Querier, sql string, args ...any) optionalRow {
+	return func(targets []any) error {
+		if err := c.exec(ctx, q, probeSavepointSQL); err != nil {
+			return err
+		}
+		if err := c.queryRow(ctx, q, sql, args...).Scan(targets...); err != nil {
+			return err
+		}
+		if err := c.exec(ctx, q, undoProbeSavepointSQL); err != nil {
+			return err
+		}
+		return c.exec(ctx, q, releaseProbeSavepointSQL)
 	}
-	if err := c.query(ctx, q, sql, args, targets, nil); err != nil {
-		return err
-	}
-	if err := c.exec(ctx, q, undoProbeSavepointSQL); err != nil {
-		return err
-	}
-	return c.exec(ctx, q, releaseProbeSavepointSQL)
 }
 
 // checkSnapshot causes a serialization failure if committed notices are missing from the snapshot of the caller's transaction.

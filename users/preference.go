@@ -188,18 +188,27 @@ const chosenSQL = `array(select concat_ws(chr(9), p.category, p.channel, p.enabl
                from @user_preferences p where p.tenant = u.tenant and p.ref = u.ref)`
 
 func parseChoices(lines []string) choices {
+	const (
+		categoryField = iota
+		channelField
+		enabledField
+		resetField
+		changedAtField
+		categoryOffAtField
+	)
+
 	all := make(choices, 0, len(lines))
 	for _, line := range lines {
 		fields := strings.Split(line, "\t")
 		all = append(all, choice{
-			subject: subject{category: fields[0], channel: notifyq.Channel(fields[1])},
-			enabled: fields[2] == "true",
-			reset:   fields[3] == "true",
-			at:      parseUnixMicro(fields[4]),
+			subject: subject{category: fields[categoryField], channel: notifyq.Channel(fields[channelField])},
+			enabled: fields[enabledField] == "true",
+			reset:   fields[resetField] == "true",
+			at:      parseUnixMicro(fields[changedAtField]),
 		})
 
-		if len(fields) > 5 { // concat_ws omits a null
-			all = all.withCategoryOff(fields[0], "", parseUnixMicro(fields[5]))
+		if len(fields) > categoryOffAtField { // concat_ws omits a null
+			all = all.withCategoryOff(fields[categoryField], "", parseUnixMicro(fields[categoryOffAtField]))
 		}
 	}
 
@@ -455,7 +464,9 @@ func (c *Client) defaultPreferences(ctx context.Context, q store.Querier, linked
 
 	var name string
 	essential := map[string]bool{}
-	err = c.query(ctx, q, essentialNamesSQL, []any{append(names, linked.category)}, []any{&name}, func() error {
+	args := []any{append(names, linked.category)}
+	targets := []any{&name}
+	err = c.query(ctx, q, essentialNamesSQL, args, targets, func() error {
 		essential[name] = true
 		return nil
 	})

@@ -94,20 +94,27 @@ const (
 	ofKeySQL   = ` from @user_notices n where n.key = any(array[$2::text]) and n.tenant = $1 and octet_length(n.category) > 0 order by n.key`
 	ofGroupSQL = ` from @user_notices n where n.group_name = any(array[$2::text]) and n.tenant = $1 and n.group_name <> '' order by n.group_name`
 
-	findNoticesSQL = `
-with found as materialized (
+	noticeColumnsSQL = `
     select n.tenant, n.ref, n.key, n.due_at, n.retracted_at, coalesce(n.content, n.scheduled_content) is not null as item`
-	clearNoticesSQL = ` for update
-), cleared as (
+
+	clearNoticesSQL = `
     update @user_notices n set content = null, scheduled_content = null, retracted_at = f.now
       from (select found.*, statement_timestamp() as now from found where found.retracted_at is null offset 0) f
-     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key
-)
+     where n.tenant = any(array[f.tenant]) and n.ref = f.ref and n.key = f.key`
+
+	countFoundSQL = `
 select key, count(*), count(*) filter (where item), count(*) filter (where retracted_at is null), greatest(max(due_at), statement_timestamp())
   from found group by key`
 
-	retractKeySQL   = findNoticesSQL + ofKeySQL + clearNoticesSQL
-	retractGroupSQL = findNoticesSQL + ofGroupSQL + clearNoticesSQL
+	retractKeySQL = `
+with found as materialized (` + noticeColumnsSQL + ofKeySQL + ` for update
+), cleared as (` + clearNoticesSQL + `
+)` + countFoundSQL
+
+	retractGroupSQL = `
+with found as materialized (` + noticeColumnsSQL + ofGroupSQL + ` for update
+), cleared as (` + clearNoticesSQL + `
+)` + countFoundSQL
 
 	noticesOfKeySQL   = `select n.id` + ofKeySQL
 	noticesOfGroupSQL = `select n.id` + ofGroupSQL
@@ -138,18 +145,23 @@ select true from @user_notices n where n.tenant = $1 and n.content is not null a
 
 const (
 	// A reader locks the items that it shows or expires.
-	changingItemsSQL = `
-select f.ref, f.key
-  from (select n.tenant, n.ref, n.key,
+	changingItemsSQL = `select n.tenant, n.ref, n.key,
                n.scheduled_content is not null and n.created_at <= statement_timestamp() or ` + isExpiredSQL + ` as changing`
-	firstLockedSQL = ` offset 0) f
+
+	firstLockedSQL = `
   left join lateral (select n.ref from @user_notices n where f.changing and n.tenant = f.tenant and n.ref = f.ref and n.key = f.key
                         for key share skip locked) free on true
  where f.changing and free.ref is null limit 1`
 
-	lockedItemOfKeySQL   = changingItemsSQL + ofKeySQL + firstLockedSQL
-	lockedItemOfGroupSQL = changingItemsSQL + ofGroupSQL + firstLockedSQL
-	awaitItemSQL         = `select true from @user_notices n where n.tenant = $1 and n.ref = $2::uuid and n.key = $3 for key share`
+	lockedItemOfKeySQL = `
+select f.ref, f.key
+  from (` + changingItemsSQL + ofKeySQL + ` offset 0) f` + firstLockedSQL
+
+	lockedItemOfGroupSQL = `
+select f.ref, f.key
+  from (` + changingItemsSQL + ofGroupSQL + ` offset 0) f` + firstLockedSQL
+
+	awaitItemSQL = `select true from @user_notices n where n.tenant = $1 and n.ref = $2::uuid and n.key = $3 for key share`
 )
 
 // awaitReader waits for an open transaction that has shown or expired one of the items; see probe. It holds none of the other
@@ -166,13 +178,13 @@ func (c *Client) awaitReader(ctx context.Context, q store.Querier, retraction Re
 
 	var ref uuid.UUID
 	var key string
-	if err := c.probe(ctx, q, sql, []any{c.tenant, retraction.name()}, []any{&ref, &key}); err != nil {
+	if err := c.probe(ctx, q, sql, c.tenant, retraction.name()).Scan(&ref, &key); err != nil {
 		return err
 	}
 	if ref == uuid.Nil {
 		return nil
 	}
-	return c.probe(ctx, q, awaitItemSQL, []any{c.tenant, ref, key}, []any{nil})
+	return c.probe(ctx, q, awaitItemSQL, c.tenant, ref, key).Scan(nil)
 }
 
 func (c *Client) retract(ctx context.Context, q store.Querier, retraction Retraction) (Retracted, error) {

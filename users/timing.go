@@ -185,7 +185,9 @@ func (c *Client) readTiming(ctx context.Context, q store.Querier, ref uuid.UUID)
 
 	var name, zone string
 	names := slices.Collect(maps.Keys(categories))
-	err = c.query(ctx, q, timingZonesSQL, []any{c.tenant, ref, names}, []any{&name, &zone}, func() error {
+	args := []any{c.tenant, ref, names}
+	targets := []any{&name, &zone}
+	err = c.query(ctx, q, timingZonesSQL, args, targets, func() error {
 		offered.zones[name] = zone
 		return nil
 	})

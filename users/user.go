@@ -531,12 +531,19 @@ func (c *Client) setAddresses(ctx context.Context, q store.Querier, refs []strin
 
 // storeAddresses writes the rows for addContactsSQL and removeAddressesSQL, and the events for changes.
 func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, removed columns, changes []contactChange) error {
+	// These are positions among the statements' arrays.
+	const (
+		addedCanonicalColumn   = 2
+		removedRefColumn       = 1
+		removedCanonicalColumn = 3
+	)
+
 	var addedCanonicals []string
 	if added != nil {
 		if err := c.exec(ctx, q, addContactsSQL, added.args(c.tenant, false)...); err != nil {
 			return err
 		}
-		addedCanonicals = added[2]
+		addedCanonicals = added[addedCanonicalColumn]
 	}
 
 	var removedRefs, removedCanonicals []string
@@ -544,8 +551,8 @@ func (c *Client) storeAddresses(ctx context.Context, q store.Querier, added, rem
 		if err := c.exec(ctx, q, removeAddressesSQL, removed.args()...); err != nil {
 			return err
 		}
-		removedRefs = removed[1]
-		removedCanonicals = removed[3]
+		removedRefs = removed[removedRefColumn]
+		removedCanonicals = removed[removedCanonicalColumn]
 	}
 
 	if changed := slices.Concat(addedCanonicals, removedCanonicals); len(changed) > 0 {
@@ -616,7 +623,9 @@ func (c *Client) getWithContacts(ctx context.Context, id string) (User, []contac
 	var u User
 	var lines []string
 	err := c.read(ctx, "get user", func(q store.Querier) error {
-		return c.query(ctx, q, userSQL, []any{c.tenant, id}, []any{&u.Name, &u.Locale, &u.TimeZone, &lines}, func() error {
+		args := []any{c.tenant, id}
+		targets := []any{&u.Name, &u.Locale, &u.TimeZone, &lines}
+		return c.query(ctx, q, userSQL, args, targets, func() error {
 			u.ID = id
 			return nil
 		})

@@ -163,7 +163,9 @@ func defaultCredentials(ctx context.Context) (*google.Credentials, error) {
 }
 
 // authorize requests an access token.
-func authorize(creds *google.Credentials, project string, exchange *credentials.Exchange) (grant, time.Time, error) {
+func authorize(
+	creds *google.Credentials, project string, exchange *credentials.Exchange,
+) (granted grant, expiresAt time.Time, err error) {
 	token, err := creds.TokenSource.Token()
 	if err != nil {
 		return grant{}, time.Time{}, tokenError(exchange, err)

@@ -64,7 +64,7 @@ func seal(plain []byte, browser *ecdh.PublicKey, auth []byte, serverKey *ecdh.Pr
 }
 
 // deriveCipher derives the key and nonce from the shared secrets (RFC 8291, 3.4).
-func deriveCipher(shared, auth, salt, browser, server []byte) (cipher.AEAD, []byte, error) {
+func deriveCipher(shared, auth, salt, browser, server []byte) (aead cipher.AEAD, nonce []byte, err error) {
 	material, err := hkdf.Key(sha256.New, shared, auth, "WebPush: info\x00"+string(browser)+string(server), keyMaterialBytes)
 	if err != nil {
 		return nil, nil, err
@@ -75,7 +75,7 @@ func deriveCipher(shared, auth, salt, browser, server []byte) (cipher.AEAD, []by
 		return nil, nil, err
 	}
 
-	nonce, err := hkdf.Key(sha256.New, material, salt, "Content-Encoding: nonce\x00", nonceBytes)
+	nonce, err = hkdf.Key(sha256.New, material, salt, "Content-Encoding: nonce\x00", nonceBytes)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -85,7 +85,7 @@ func deriveCipher(shared, auth, salt, browser, server []byte) (cipher.AEAD, []by
 		return nil, nil, err
 	}
 
-	aead, err := cipher.NewGCM(block)
+	aead, err = cipher.NewGCM(block)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -63,7 +63,11 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 		return p.usageError("usage: send-test CHANNEL RECIPIENT [PAYLOAD], with any -provider NAME before CHANNEL")
 	}
 
-	s, ok := p.loadSettings(settings.Options{Channel: notifyq.Channel(args[0])})
+	givenChannel := notifyq.Channel(args[0])
+	recipient := strings.TrimSpace(args[1])
+	payload := args[2]
+
+	s, ok := p.loadSettings(settings.Options{Channel: givenChannel})
 	if !ok {
 		return exitSettings
 	}
@@ -80,7 +84,7 @@ func (p Process) sendTest(ctx context.Context, args []string) int {
 	}
 
 	s = s.WithOnly(channel, name)
-	delivery, err := testDelivery(s, channel, strings.TrimSpace(args[1]), args[2])
+	delivery, err := testDelivery(s, channel, recipient, payload)
 	if err != nil {
 		_, _ = fmt.Fprintf(p.Stderr, "%s: %s\n", p.name(), err)
 		return exitSettings

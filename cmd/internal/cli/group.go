@@ -107,11 +107,11 @@ func (s *session) listGroups(ctx context.Context, parameters map[string]string) 
 
 	header := []column{{name: "GROUP"}, {name: "TENANT"}, {name: "LATEST JOB"}, {name: "PAUSED SINCE"}}
 	err := printItems(s, page.Items, "No groups found.", header, func(g *api.GroupSummary) []string {
-		row := []string{g.Name, string(g.Tenant), s.formatTime(g.LastJobAt.Time), ""}
+		var pausedSince string
 		if !g.PausedAt.IsZero() {
-			row[3] = s.formatTime(g.PausedAt.Time)
+			pausedSince = s.formatTime(g.PausedAt.Time)
 		}
-		return row
+		return []string{g.Name, string(g.Tenant), s.formatTime(g.LastJobAt.Time), pausedSince}
 	})
 	if err != nil {
 		return err

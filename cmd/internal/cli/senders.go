@@ -25,8 +25,12 @@ func sendersCommand() command {
 					return usageError("expected an action and one tenant; only set takes senders")
 				}
 
-				err := s.sendersAction(ctx, args[0], "/tenants/"+url.PathEscape(args[1])+"/senders", args[2:], reason)
-				if args[0] != "set" && hasStatus(err, http.StatusNotFound) {
+				action := args[0]
+				tenant := args[1]
+				senders := args[2:]
+
+				err := s.sendersAction(ctx, action, "/tenants/"+url.PathEscape(tenant)+"/senders", senders, reason)
+				if action != "set" && hasStatus(err, http.StatusNotFound) {
 					return &exitError{code: exitNotFound, text: "the tenant has no stored list of senders"}
 				}
 

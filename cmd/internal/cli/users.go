@@ -127,8 +127,9 @@ func (u userKey) arguments() string {
 }
 
 // searchUsers returns up to limit users, and whether there are more. An empty term matches all.
-func (s *session) searchUsers(ctx context.Context, term string, tenant *tenantChoice, limit int) ([]person.UserSummary, bool, error) {
-	var users []person.UserSummary
+func (s *session) searchUsers(
+	ctx context.Context, term string, tenant *tenantChoice, limit int,
+) (users []person.UserSummary, more bool, err error) {
 	var cursor string
 	for {
 		size := min(limit-len(users), maxPage)
