@@ -11,11 +11,6 @@ import (
 	"golang.org/x/net/html"
 )
 
-// isBlank reports whether t shows nothing, and may stand anywhere.
-func (t token) isBlank() bool {
-	return t.Type == html.CommentToken || (t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == "")
-}
-
 // frameTags has the tags that a document has once, in their order.
 var frameTags = []string{"!doctype", "html", "head", "body"}
 

@@ -19,6 +19,11 @@ func (t token) isStartTag() bool {
 	return t.Type == html.StartTagToken || t.Type == html.SelfClosingTagToken
 }
 
+// isBlank reports whether t shows nothing, and may stand anywhere.
+func (t token) isBlank() bool {
+	return t.Type == html.CommentToken || (t.Type == html.TextToken && strings.Trim(t.raw, spaces+"\uFEFF") == "")
+}
+
 func (t token) attr(name string) string {
 	if i := slices.IndexFunc(t.Attr, func(a html.Attribute) bool { return a.Key == name }); i >= 0 {
 		return t.Attr[i].Val

@@ -343,18 +343,6 @@ func (c *Client) decidingChoice(pref *Preference, chosen choices, contacts []con
 	return latest
 }
 
-func (ch choice) toChoice() Choice {
-	return Choice{
-		Category:      cmp.Or(ch.category, AllCategories),
-		Channel:       ch.channel,
-		Enabled:       ch.enabled,
-		Source:        cmp.Or(ch.source, "unknown"),
-		ChangedAt:     ch.sourceAt.UTC(),
-		WholeChannel:  ch.category == "",
-		WholeCategory: ch.channel == AllChannels,
-	}
-}
-
 // A historyRow is a row of user_notices, or a job that belongs to none.
 type historyRow struct {
 	NoticeRecord

@@ -91,6 +91,28 @@ const unreachedSuffix = "\n"
 
 func (a *addressee) getsNothing() bool { return !a.reached && len(a.jobs) == 0 }
 
+// missingContactReason returns why the user has no usable contact on a channel, if they have none.
+func (a *addressee) missingContactReason(channel notifyq.Channel) skipReason {
+	switch {
+	case a.contactsOn(channel) != nil:
+		return notSkipped
+	case len(coveredChannels(channel, a.unserved)) > 0:
+		return skipNoContent
+	}
+	return skipNoContact
+}
+
+// contactsOn returns the contacts that a category's channel covers, newest first.
+func (a *addressee) contactsOn(channel notifyq.Channel) []*contact {
+	var found []*contact
+	for i := range a.contacts {
+		if covers(channel, a.contacts[i].channel) {
+			found = append(found, &a.contacts[i])
+		}
+	}
+	return found
+}
+
 func (f *fanOut) run(ctx context.Context) error {
 	if err := f.loadAudience(ctx); err != nil {
 		return err

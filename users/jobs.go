@@ -103,30 +103,8 @@ func (f *fanOut) planJobs(user *addressee, via *Via) skipReason {
 	return user.missingContactReason(via.Channel)
 }
 
-// missingContactReason returns why the user has no usable contact on a channel, if they have none.
-func (a *addressee) missingContactReason(channel notifyq.Channel) skipReason {
-	switch {
-	case a.contactsOn(channel) != nil:
-		return notSkipped
-	case len(coveredChannels(channel, a.unserved)) > 0:
-		return skipNoContent
-	}
-	return skipNoContact
-}
-
 // expiryMargin covers the time between planning a job and storing it.
 const expiryMargin = 10 * time.Second
-
-// contactsOn returns the contacts that a category's channel covers, newest first.
-func (a *addressee) contactsOn(channel notifyq.Channel) []*contact {
-	var found []*contact
-	for i := range a.contacts {
-		if covers(channel, a.contacts[i].channel) {
-			found = append(found, &a.contacts[i])
-		}
-	}
-	return found
-}
 
 // maxBatchBytes bounds the payloads of one batch. The last job may exceed it.
 const maxBatchBytes = 16 << 20

@@ -184,6 +184,3 @@ func (s *session) printHelp(cmd *command, flags *flag.FlagSet) {
 		s.printFacts(names...)
 	}
 }
-
-// print writes text without escaping it. Use it only for constants.
-func (s *screen) print(text string) { _, _ = fmt.Fprint(s.out, text) }

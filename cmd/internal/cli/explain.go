@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -95,17 +94,6 @@ func (s *session) explain(ctx context.Context, args []string, tenant *tenantChoi
 	return s.explainJob(ctx, &matches)
 }
 
-// isAmbiguous reports whether the caller must select one of several matching users.
-func (f *searchResult) isAmbiguous(users []userKey) bool {
-	if len(users) < 2 {
-		return false
-	}
-	if f.job == nil {
-		return true
-	}
-	return users[0].ID == f.term && f.job.IdempotencyKey != f.term
-}
-
 // usersOf returns the users that the search term names. The jobs show those that are not stored, or that the key cannot read,
 // so it can return users with an error.
 func (s *session) usersOf(ctx context.Context, matches *searchResult) ([]userKey, error) {
@@ -125,29 +113,6 @@ func (s *session) usersOf(ctx context.Context, matches *searchResult) ([]userKey
 		}
 	}
 	return users, err
-}
-
-// isAbout reports whether a user's notices answer the question better than the latest matching job.
-func (f *searchResult) isAbout(p *person.Profile) bool {
-	if f.job == nil {
-		return true
-	}
-	if f.job.IdempotencyKey == f.term || len(p.Notices) == 0 {
-		return false
-	}
-	if f.job.belongsTo(p) {
-		return true
-	}
-
-	// The job is not this user's, so only a newer notice is a better answer.
-	horizon := time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
-	return slices.ContainsFunc(p.Notices, func(n person.NoticeRecord) bool {
-		return n.At.After(f.job.CreatedAt.Time) && n.At.Before(horizon)
-	})
-}
-
-func (j *job) belongsTo(p *person.Profile) bool {
-	return string(j.User) == p.User.ID && j.Tenant == p.User.Tenant
 }
 
 // explainUser prints a user's profile, and points to the latest matching job that is not theirs.
@@ -335,26 +300,6 @@ func lowerFirst(sentence string) string {
 func upperFirst(sentence string) string {
 	r, size := utf8.DecodeRuneInString(sentence)
 	return string(unicode.ToUpper(r)) + sentence[size:]
-}
-
-// matchCountText says how many jobs matched the search.
-func (f *searchResult) matchCountText() string {
-	total := formatNumber(len(f.others) + 1)
-	if f.more {
-		return "This is the latest of the " + total + " matching jobs that were read, and there may be more"
-	}
-	return "This is the latest of " + total + " matching jobs"
-}
-
-// listHint returns a further sentence with the command that lists the matches, or "".
-func (f *searchResult) listHint() string {
-	if f.notice != "" && f.more { // list would stop at maxByPrefix too
-		return ""
-	}
-	if value, ok := shellQuote(f.term); ok {
-		return ". To list them: notifyq list -search " + value
-	}
-	return ""
 }
 
 // printOthers summarizes the other jobs that matched the search.

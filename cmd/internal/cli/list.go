@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
 
@@ -130,30 +129,6 @@ func (s *session) jobRows(jobs []job) [][]string {
 		rows = append(rows, s.jobRow(j, cmp.Or(keys[string(j.FallbackFor)], keys[j.ID])))
 	}
 	return rows
-}
-
-// callerKey returns the key that the application chose. A digest has none, so it is described instead.
-func (j *job) callerKey() string {
-	if j.DigestSize > 0 && j.Digest != nil {
-		return strings.TrimSpace(j.Digest.Key + " (digest of " + formatNumber(j.DigestSize) + ")")
-	}
-	return jobtext.CallerKey(j.IdempotencyKey)
-}
-
-// shownStatus keeps an item of a digest from looking cancelled.
-func (j *job) shownStatus() string {
-	if j.DigestID != "" {
-		return "IN_DIGEST"
-	}
-	return statusWithReport(&j.Job)
-}
-
-// cancellationText says why the job was cancelled, or returns "".
-func (j *job) cancellationText() string {
-	if j.Status != "CANCELLED" || j.DigestID != "" {
-		return ""
-	}
-	return jobtext.Cancellation(string(j.Reason), string(j.ErrorCode))
 }
 
 func (s *session) jobRow(j *job, key string) []string {

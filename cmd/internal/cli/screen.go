@@ -365,3 +365,6 @@ func (s *screen) parseTime(name string, given api.TimeText) (api.TimeText, error
 
 	return "", usageError("%s must be a duration such as 90m, 2h or 7d, or a time such as 2026-01-02T03:00:00Z", name)
 }
+
+// print writes text without escaping it. Use it only for constants.
+func (s *screen) print(text string) { _, _ = fmt.Fprint(s.out, text) }

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"flag"
 	"net/http"
 	"slices"
@@ -13,25 +12,9 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/server/person"
 	"github.com/notifyq/notifyq/internal/wire/api"
 )
-
-// job is a job from the API, with its raw object for -o json.
-type job struct {
-	api.Job
-	raw json.RawMessage
-}
-
-// UnmarshalJSON implements json.Unmarshaler.
-func (j *job) UnmarshalJSON(text []byte) error {
-	j.raw = slices.Clone(text)
-	return json.Unmarshal(text, &j.Job)
-}
-
-// endedAt returns when the job finished, or zero if it has not.
-func (j *job) endedAt() time.Time {
-	return cmp.Or(j.SentAt, j.FailedAt, j.DeadLetteredAt, j.CancelledAt).Time
-}
 
 // filter is the body of POST /notifications/search. Using POST keeps recipients out of proxy logs.
 type filter api.Search
@@ -144,6 +127,56 @@ type searchResult struct {
 
 // jobs returns all matches, newest first.
 func (f *searchResult) jobs() []job { return append([]job{*f.job}, f.others...) }
+
+// isAmbiguous reports whether the caller must select one of several matching users.
+func (f *searchResult) isAmbiguous(users []userKey) bool {
+	if len(users) < 2 {
+		return false
+	}
+	if f.job == nil {
+		return true
+	}
+	return users[0].ID == f.term && f.job.IdempotencyKey != f.term
+}
+
+// isAbout reports whether a user's notices answer the question better than the latest matching job.
+func (f *searchResult) isAbout(p *person.Profile) bool {
+	if f.job == nil {
+		return true
+	}
+	if f.job.IdempotencyKey == f.term || len(p.Notices) == 0 {
+		return false
+	}
+	if f.job.belongsTo(p) {
+		return true
+	}
+
+	// The job is not this user's, so only a newer notice is a better answer.
+	horizon := time.Now().Add(time.Minute) // a scheduled item has its due time, and clocks differ
+	return slices.ContainsFunc(p.Notices, func(n person.NoticeRecord) bool {
+		return n.At.After(f.job.CreatedAt.Time) && n.At.Before(horizon)
+	})
+}
+
+// matchCountText says how many jobs matched the search.
+func (f *searchResult) matchCountText() string {
+	total := formatNumber(len(f.others) + 1)
+	if f.more {
+		return "This is the latest of the " + total + " matching jobs that were read, and there may be more"
+	}
+	return "This is the latest of " + total + " matching jobs"
+}
+
+// listHint returns a further sentence with the command that lists the matches, or "".
+func (f *searchResult) listHint() string {
+	if f.notice != "" && f.more { // list would stop at maxByPrefix too
+		return ""
+	}
+	if value, ok := shellQuote(f.term); ok {
+		return ". To list them: notifyq list -search " + value
+	}
+	return ""
+}
 
 const (
 	// maxOthers limits how many matches are counted.

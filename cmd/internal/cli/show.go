@@ -8,7 +8,6 @@ import (
 	"flag"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/notifyq/notifyq/internal/base/jobtext"
 	"github.com/notifyq/notifyq/internal/wire/api"
@@ -135,33 +134,6 @@ func (s *session) nextAttempt(j *job) string {
 	default:
 		return s.formatExactTime(j.NextAttemptAt.Time)
 	}
-}
-
-// optionFacts returns labels and values for the job's options. The value of an unused option is empty.
-func (j *job) optionFacts() []string {
-	facts := []string{
-		"group", string(j.Group),
-		"category", string(j.Category),
-		"time zone", string(j.TimeZone),
-		"fallback", string(j.FallbackID),
-		"fallback for", string(j.FallbackFor),
-		"digest", string(j.DigestID),
-	}
-
-	if d := j.Digest; d != nil {
-		facts = append(facts, "digest key", d.Key)
-		if d.WindowSeconds > 0 {
-			facts = append(facts, "digest window", (time.Duration(d.WindowSeconds) * time.Second).String())
-		}
-	}
-
-	if j.DigestSize > 0 {
-		facts = append(facts, "digest items", formatNumber(j.DigestSize))
-	}
-	if j.Sensitive {
-		facts = append(facts, "sensitive", "yes")
-	}
-	return facts
 }
 
 func (s *session) printAttempts(all []api.Attempt) {

@@ -224,17 +224,6 @@ func compareSummaryRows(a, b summaryRow) int {
 	)
 }
 
-// endReason says why a job failed or was cancelled, in words that similar jobs share.
-func (j *job) endReason() string {
-	switch {
-	case j.Status != "FAILED" && j.Status != "DEAD_LETTERED":
-		return j.cancellationText()
-	case j.Reason == "expired":
-		return "Expired"
-	}
-	return cmp.Or(errorkind.Of(string(j.LastError)), string(j.Reason))
-}
-
 // lookUpReason asks the API why a job waits, or what became of its digest.
 func (s *session) lookUpReason(ctx context.Context, j *job, key *summaryKey) error {
 	if j.DigestID != "" {

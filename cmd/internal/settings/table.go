@@ -2,24 +2,10 @@ package settings
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/cmd/internal/vendors"
 )
-
-// setting describes one environment variable. defaultText is parsed like a supplied value. Parse errors
-// must not include the value.
-type setting struct {
-	group          string
-	name           string
-	defaultText    string
-	meaning        string
-	secret         bool
-	verbatim       bool
-	readerOverride *Role // see reader
-	value
-}
 
 // The groups of Help, in its order.
 const (
@@ -209,9 +195,6 @@ func providerRows(s *Settings) []setting {
 // groupOf returns the heading for a provider's settings.
 func groupOf(provider string) string { return groupProvider + " " + provider }
 
-// belongsToProvider reports whether the setting configures one provider, as SMTP_URL does.
-func (s *setting) belongsToProvider() bool { return strings.HasPrefix(s.group, groupOf("")) }
-
 // allRows returns the table plus the per-channel and vendor settings.
 func allRows() []setting {
 	rows := table(&Settings{})
@@ -275,13 +258,4 @@ func group(name string, rows ...setting) []setting {
 		rows[i].group = name
 	}
 	return rows
-}
-
-func row(name, fallback string, v value, meaning string) setting {
-	return setting{name: name, defaultText: fallback, meaning: meaning, value: v}
-}
-
-func (s setting) asSecret() setting {
-	s.secret = true
-	return s
 }

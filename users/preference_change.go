@@ -1,0 +1,362 @@
+package users
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// SetPreferences stores 1 to 3,200 choices, all or none, and returns all of the user's preferences. Each must name a declared
+// category, in any case, and one of its channels or [AllChannels]. It may also name [AllCategories] and any category's channel.
+// Turning off a whole channel or category wins over opt-ins in the same call. A choice applies to waiting jobs within two seconds.
+//
+// An opt-out is also an entry of the suppression list, so it stops jobs that name only the user's address. Opting in
+// removes the address's unsubscribe entry for that category. Any other suppression stays, and is returned in
+// Preference.Blocked. A change on a channel with an address causes the event [notifyq.TopicSuppressionAdded] or
+// [notifyq.TopicSuppressionRemoved], as an unsubscribe link does. There is no event while another user's opt-out
+// keeps the address unsubscribed.
+func (c *Client) SetPreferences(ctx context.Context, id string, changes ...Preference) ([]Preference, error) {
+	return c.setPreferences(ctx, id, fromAPI, subject{}, changes)
+}
+
+func (c *Client) setPreferences(ctx context.Context, id, source string, linked subject, changes []Preference) ([]Preference, error) {
+	if err := c.checkID("ID", id); err != nil {
+		return nil, err
+	}
+	if len(changes) == 0 || len(changes) > maxPreferences {
+		return nil, invalid("Preferences", fmt.Sprintf("must have 1 to %d entries", maxPreferences))
+	}
+
+	// An opt-out must be accepted even during a purge. The user's lock keeps it from leaving a row behind.
+	var list []Preference
+	err := c.atomically(ctx, "set preferences", func(q store.Querier) error {
+		ref, err := c.lockUser(ctx, q, id)
+		if err != nil {
+			return err
+		}
+
+		// Serialize a user's own changes. If two tabs each turn off one of a category's last two channels, the second must see
+		// that the category is now empty.
+		if source != fromAPI {
+			if err := c.lock(ctx, q, "preferences "+ref.String()); err != nil {
+				return err
+			}
+		}
+
+		defaults, err := c.defaultPreferences(ctx, q, linked)
+		if err != nil {
+			return err
+		}
+
+		before, after, err := c.changePreferences(ctx, q, id, ref, source, defaults, changes)
+		if err != nil {
+			return err
+		}
+
+		list = after
+		if source == fromAPI {
+			return nil
+		}
+
+		// A user who turns off a category's last channel means the whole category.
+		emptied, err := c.emptiedCategories(ctx, q, before, after, changes)
+		if err != nil {
+			return err
+		}
+		if len(emptied) == 0 {
+			return nil
+		}
+
+		_, list, err = c.changePreferences(ctx, q, id, ref, source, defaults, emptied)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	return list, nil
+}
+
+// changePreferences stores the changes of a locked user.
+func (c *Client) changePreferences(
+	ctx context.Context, q store.Querier, id string, ref uuid.UUID, source string, defaults, changes []Preference,
+) (before, after []Preference, err error) {
+	before, contacts, err := c.applyChoices(ctx, q, ref, defaults)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	wanted, err := checkChanges("", defaults, before, changes)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(wanted) == 0 {
+		return before, before, nil
+	}
+
+	if err := c.shareOptOuts(ctx, q, ref, wanted, contacts); err != nil {
+		return nil, nil, err
+	}
+	if err := c.writePreferenceEvents(ctx, q, id, ref, before, wanted); err != nil {
+		return nil, nil, err
+	}
+	if err := c.storePreferences(ctx, q, ref, source, wanted); err != nil {
+		return nil, nil, err
+	}
+	if err := c.updateSuppressions(ctx, q, before, wanted, contacts); err != nil {
+		return nil, nil, err
+	}
+
+	after, _, err = c.applyChoices(ctx, q, ref, defaults)
+	if err != nil {
+		return nil, nil, err
+	}
+	return before, after, nil
+}
+
+// emptiedCategories returns an opt-out for each category whose last channel changes has turned off. A fallback does not count,
+// because it stops with its primary. A link can name an undeclared category, whose other channels are unknown.
+func (c *Client) emptiedCategories(ctx context.Context, q store.Querier, before, after, changes []Preference) ([]Preference, error) {
+	var emptied []Preference
+	for _, change := range changes {
+		pref := findPreference(before, change.subject())
+		if change.Enabled || pref == nil || !pref.Enabled {
+			continue
+		}
+
+		whole := Preference{Category: pref.Category, Channel: AllChannels}
+		remains := slices.ContainsFunc(after, func(o Preference) bool {
+			return o.Category == pref.Category && o.Enabled && o.FallbackFor == ""
+		})
+		if !remains && !slices.Contains(emptied, whole) {
+			emptied = append(emptied, whole)
+		}
+	}
+
+	if emptied == nil {
+		return nil, nil
+	}
+
+	declared, err := c.loadCategories(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+
+	undeclared := func(pref Preference) bool { return declared[pref.Category].Via == nil }
+	return slices.DeleteFunc(emptied, undeclared), nil
+}
+
+// checkChanges returns changes in their declared spelling, with an empty Category for a whole channel. A whole category becomes
+// its channels; see expandCategories. They are sorted, so that concurrent calls lock rows in the same order. list has the user's
+// state of each entry of defaults. prefix starts the names in errors.
+func checkChanges(prefix string, defaults, list, changes []Preference) ([]Preference, error) {
+	var wanted []Preference
+	given := map[subject]bool{}
+	for i, change := range changes {
+		field := fmt.Sprintf("%sPreferences[%d].", prefix, i)
+		pref, err := changeTarget(field, list, change)
+		if err != nil {
+			return nil, err
+		}
+
+		if pref.Essential && !change.Enabled {
+			return nil, invalid(field+"Enabled", "must be true, because the category is essential")
+		}
+		if given[pref.subject()] {
+			return nil, invalid(field+"Channel", "must not be repeated for one category")
+		}
+		given[pref.subject()] = true
+
+		// A client that sends back the list has not chosen the entries that are off with their whole channel or category.
+		offAsWhole := (change.ChannelOff && pref.ChannelOff) || (change.CategoryOff && pref.CategoryOff)
+		echoed := offAsWhole && !change.Enabled && !pref.Enabled
+		if pref.Essential || echoed {
+			continue
+		}
+
+		wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, Enabled: change.Enabled})
+	}
+
+	wanted = expandCategories(defaults, list, wanted)
+	wanted = dropOverruledOptIns(wanted)
+	wanted = append(wanted, restoredCategories(list, wanted)...)
+
+	slices.SortFunc(wanted, func(a, b Preference) int {
+		return cmp.Or(cmp.Compare(a.Category, b.Category), cmp.Compare(a.Channel, b.Channel))
+	})
+	return wanted, nil
+}
+
+// changeTarget returns the entry of list that change names, or a new one for a whole channel or category.
+func changeTarget(field string, list []Preference, change Preference) (Preference, error) {
+	if change.Category == AllCategories {
+		used := slices.ContainsFunc(list, func(pref Preference) bool { return covers(change.Channel, pref.Channel) })
+		if !used {
+			return Preference{}, invalid(field+"Channel", "must be a channel of a declared category")
+		}
+		return Preference{Channel: change.Channel}, nil
+	}
+
+	first := slices.IndexFunc(list, func(pref Preference) bool { return strings.EqualFold(pref.Category, change.Category) })
+	if first < 0 {
+		return Preference{}, invalid(field+"Category", "must be a declared category")
+	}
+	if change.Channel == AllChannels {
+		return Preference{Category: list[first].Category, Channel: AllChannels, Essential: list[first].Essential}, nil
+	}
+
+	pref := findPreference(list, change.subject())
+	if pref == nil || pref.Channel != change.Channel {
+		return Preference{}, invalid(field+"Channel", "must be a channel of the category")
+	}
+	return *pref, nil
+}
+
+// dropOverruledOptIns removes the opt-ins on the channels that wanted turns off for all categories.
+func dropOverruledOptIns(wanted []Preference) []Preference {
+	var off []notifyq.Channel
+	for _, pref := range wanted {
+		if pref.Category == "" && !pref.Enabled {
+			off = append(off, pref.Channel)
+		}
+	}
+
+	return slices.DeleteFunc(wanted, func(pref Preference) bool { return pref.Enabled && overlaps(pref.Channel, off) })
+}
+
+// expandCategories replaces the opt-out of a whole category with one for each channel, which has CategoryOff. An opt-in to a whole
+// category stays, and adds the channels that it turns on.
+func expandCategories(defaults, list, wanted []Preference) []Preference {
+	for _, whole := range slices.Clone(wanted) {
+		if whole.Channel != AllChannels {
+			continue
+		}
+
+		if !whole.Enabled {
+			wanted = slices.DeleteFunc(wanted, func(pref Preference) bool { return pref.Category == whole.Category })
+		}
+
+		for i, pref := range list {
+			if pref.Category != whole.Category {
+				continue
+			}
+
+			if !whole.Enabled {
+				wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, CategoryOff: true})
+				continue
+			}
+
+			channelOn := !pref.ChannelOff || slices.ContainsFunc(wanted, func(o Preference) bool {
+				return o.Category == "" && o.Enabled && covers(o.Channel, pref.Channel)
+			})
+			turnedOff := defaults[i].Enabled && !pref.Enabled
+			if turnedOff && channelOn && findPreference(wanted, pref.subject()) == nil {
+				wanted = append(wanted, Preference{Category: pref.Category, Channel: pref.Channel, Enabled: true})
+			}
+		}
+	}
+
+	return wanted
+}
+
+// restoredCategories returns an opt-in for each category that is off, and whose channels are all on after wanted.
+func restoredCategories(list, wanted []Preference) []Preference {
+	enabledAfter := func(pref Preference) bool {
+		if change := findPreference(wanted, pref.subject()); change != nil {
+			return change.Enabled
+		}
+		return pref.Enabled
+	}
+
+	var restored []Preference
+	for _, pref := range wanted {
+		listed := findPreference(list, pref.subject())
+		if !pref.Enabled || listed == nil || !listed.CategoryOff {
+			continue
+		}
+
+		staysOff := slices.ContainsFunc(list, func(o Preference) bool {
+			return o.Category == pref.Category && !enabledAfter(o)
+		})
+		if staysOff {
+			continue
+		}
+
+		whole := Preference{Category: pref.Category, Channel: AllChannels, Enabled: true}
+		if !slices.Contains(wanted, whole) && !slices.Contains(restored, whole) {
+			restored = append(restored, whole)
+		}
+	}
+
+	return restored
+}
+
+const (
+	storePreferencesSQL = `
+insert into @user_preferences as p (tenant, ref, category, channel, enabled, changed_at, source, source_at, category_off_at, category_off_source)
+select $1::text, $2::uuid, x.category, x.channel, x.enabled::boolean, x.now, $3::text, x.now,
+       case when x.whole::boolean then x.now end, case when x.whole::boolean then $3::text end
+  from (select unnest($4::text[]) as category, unnest($5::text[]) as channel, unnest($6::text[]) as enabled, unnest($7::text[]) as whole,
+               statement_timestamp() as now offset 0) x
+on conflict (tenant, ref, category, channel) do update
+   set enabled = excluded.enabled, changed_at = excluded.changed_at, source = excluded.source, source_at = excluded.source_at,
+       ` + keepCategoryOffSQL + `
+returning 1`
+
+	keepCategoryOffSQL = `category_off_at = coalesce(excluded.category_off_at, p.category_off_at),
+       category_off_source = coalesce(excluded.category_off_source, p.category_off_source)`
+
+	// A replay leaves an opt-out that is newer than $4.
+	turnCategoryOnSQL = `
+update @user_preferences p set category_off_at = null, category_off_source = null
+ where p.tenant = $1 and p.ref = $2::uuid and p.category = $3
+   and (p.category_off_at < $4::text::timestamptz) is true
+returning true`
+
+	// A stored "on" would be the latest choice for every category, and so would reverse their opt-outs.
+	turnChannelOnSQL = `
+delete from @user_preferences p where p.tenant = $1 and p.ref = $2::uuid and p.category = '' and starts_with(p.channel || '.', $3::text || '.')`
+)
+
+func (c *Client) storePreferences(ctx context.Context, q store.Querier, ref uuid.UUID, source string, wanted []Preference) error {
+	if err := c.showDue(ctx, q, ref); err != nil { // items that are already due follow the earlier choice
+		return err
+	}
+
+	var rows columns
+	var turnedOn []string
+	for _, pref := range wanted {
+		category := strings.ToLower(pref.Category)
+		switch {
+		case pref.Channel == AllChannels:
+			turnedOn = append(turnedOn, category)
+		case pref.Category == "" && pref.Enabled:
+			if err := c.exec(ctx, q, turnChannelOnSQL, c.tenant, ref, string(pref.Channel)); err != nil {
+				return err
+			}
+		default:
+			rows.add(category, string(pref.Channel), strconv.FormatBool(pref.Enabled), strconv.FormatBool(pref.CategoryOff))
+		}
+	}
+
+	if rows != nil {
+		if err := c.exec(ctx, q, storePreferencesSQL, rows.args(c.tenant, ref, source)...); err != nil {
+			return err
+		}
+	}
+
+	for _, name := range turnedOn {
+		if err := c.exec(ctx, q, turnCategoryOnSQL, c.tenant, ref, name, "infinity"); err != nil {
+			return err
+		}
+	}
+	return nil
+}

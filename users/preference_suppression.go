@@ -1,0 +1,269 @@
+package users
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/notifyq/notifyq"
+	"github.com/notifyq/notifyq/internal/intake/address"
+	"github.com/notifyq/notifyq/internal/policy/suppression"
+	"github.com/notifyq/notifyq/internal/store"
+)
+
+// contactSuppressions has the suppressions of an address or device that concern a user.
+type contactSuppressions struct {
+	channel   notifyq.Channel
+	canonical string
+	address   string
+	device    bool
+	past      bool
+	entries   []store.Suppression
+	others    []store.Suppression // the opt-outs of the address's other users
+}
+
+// Past contacts are listed only if they are addresses that no other user has or had. An entry may be that user's opt-out.
+const suppressibleSQL = `
+select k.channel, k.canonical, k.address, k.device, k.removed_at is not null from @user_contacts k
+ where k.tenant = $1 and k.ref = $2::uuid
+   and (k.removed_at is null or not k.device and not exists (
+           select from @user_contacts o
+            where o.canonical = k.canonical and o.tenant || '' = k.tenant and o.channel || '' = k.channel and o.ref <> k.ref offset 0))`
+
+func (c *Client) loadSuppressible(ctx context.Context, q store.Querier, ref uuid.UUID) ([]contactSuppressions, error) {
+	var contact contactSuppressions
+	targets := []any{(*string)(&contact.channel), &contact.canonical, &contact.address, &contact.device, &contact.past}
+
+	var all []contactSuppressions
+	var addresses []string
+	err := c.query(ctx, q, suppressibleSQL, []any{c.tenant, ref}, targets, func() error {
+		all = append(all, contact)
+		addresses = append(addresses, contact.canonical)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	entries, err := c.core.Store.ReadSuppressions(ctx, q, addresses)
+	if err != nil {
+		return nil, err
+	}
+
+	for i := range all {
+		for _, entry := range entries[all[i].canonical] {
+			if entry.Spares(ref) {
+				all[i].others = append(all[i].others, entry)
+			} else {
+				all[i].entries = append(all[i].entries, entry)
+			}
+		}
+	}
+
+	return all, nil
+}
+
+// removedByOptIn reports whether opting in to a category removes entry. The name is empty for a whole channel. A wider entry stays,
+// unless it was a user's own choice, which then becomes a preference again.
+func (c *Client) removedByOptIn(entry *store.Suppression, name string) bool {
+	if entry.Reason != store.SuppressUnsubscribe || entry.AllTenants || entry.Tenant != c.tenant {
+		return false
+	}
+	if entry.Category == "" {
+		return entry.Source == store.FromPreference
+	}
+	return strings.EqualFold(entry.Category, name)
+}
+
+// applySuppressions changes pref if every current contact on its channel is suppressed.
+func (c *Client) applySuppressions(pref *Preference, contacts []contactSuppressions) {
+	// Work on a copy, which is discarded as soon as one contact is reachable.
+	result := *pref
+	for _, contact := range contacts {
+		if contact.past || !covers(pref.Channel, contact.channel) {
+			continue
+		}
+
+		var job store.Claimed
+		job.Tenant = c.tenant
+		job.Channel = string(contact.channel)
+		job.Category = pref.Category
+
+		reachable := true
+		for _, entry := range contact.entries {
+			if !suppression.Blocks(&entry, &job, pref.Essential) {
+				continue
+			}
+
+			reachable = false
+			if entry.Reason == store.SuppressUnsubscribe {
+				result.Enabled = false
+			}
+			if c.removedByOptIn(&entry, "") {
+				result.ChannelOff = true
+			}
+			if !c.removedByOptIn(&entry, pref.Category) {
+				result.Blocked = notifyq.SuppressionReason(entry.Reason)
+			}
+		}
+
+		if reachable {
+			return
+		}
+	}
+
+	*pref = result
+}
+
+// liftsSuppression reports whether pref removes an entry of contact.
+func (c *Client) liftsSuppression(pref *Preference, contact *contactSuppressions, entry *store.Suppression) bool {
+	return pref.Enabled &&
+		covers(pref.Channel, contact.channel) &&
+		entry.Channel == string(contact.channel) &&
+		c.removedByOptIn(entry, pref.Category)
+}
+
+// shareOptOuts turns the entries that wanted will remove into preferences of their addresses' users, because any of them may have
+// opted out. It then adds the other users' preferences to contacts.
+func (c *Client) shareOptOuts(
+	ctx context.Context, q store.Querier, ref uuid.UUID, wanted []Preference, contacts []contactSuppressions,
+) error {
+	var ids []uuid.UUID
+	var addresses []string
+	for _, contact := range contacts {
+		addresses = append(addresses, contact.canonical)
+		for _, entry := range contact.entries {
+			if slices.ContainsFunc(wanted, func(pref Preference) bool { return c.liftsSuppression(&pref, &contact, &entry) }) {
+				ids = append(ids, entry.ID)
+			}
+		}
+	}
+
+	if err := c.core.Store.ShareOptOuts(ctx, q, addresses, c.tenant, ids); err != nil {
+		return err
+	}
+
+	derived, err := c.core.Store.UserOptOuts(ctx, q, store.SuppressionFilter{Tenant: &c.tenant, Addresses: addresses})
+	if err != nil {
+		return err
+	}
+
+	for _, entry := range derived {
+		for i := range contacts {
+			if entry.Owner != ref && entry.Address == contacts[i].canonical {
+				contacts[i].others = append(contacts[i].others, entry)
+			}
+		}
+	}
+	return nil
+}
+
+// wasEnabled returns the previous state of what pref is about.
+func wasEnabled(before []Preference, pref *Preference) bool {
+	if pref.Category != "" {
+		return findPreference(before, pref.subject()).Enabled
+	}
+	return !slices.ContainsFunc(before, func(b Preference) bool { return b.ChannelOff && covers(pref.Channel, b.Channel) })
+}
+
+// updateSuppressions removes the entries that opt-ins reverse, and writes one event for each address and change. There is none
+// while another user's opt-out keeps the address unsubscribed.
+func (c *Client) updateSuppressions(
+	ctx context.Context, q store.Querier, before, wanted []Preference, contacts []contactSuppressions,
+) error {
+	var added, removed []store.Suppression
+	for _, pref := range wanted {
+		if pref.Channel == AllChannels { // its channels have their own entries
+			continue
+		}
+
+		changed := wasEnabled(before, &pref) != pref.Enabled
+		for _, contact := range contacts {
+			if !covers(pref.Channel, contact.channel) {
+				continue
+			}
+
+			announce, err := c.updateContactSuppressions(ctx, q, &pref, &contact, changed)
+			if err != nil {
+				return err
+			}
+			if !announce {
+				continue
+			}
+
+			event := store.Suppression{
+				Tenant:    c.tenant,
+				Channel:   string(contact.channel),
+				Address:   contact.canonical,
+				Spelling:  address.Bare(contact.address),
+				Category:  pref.Category,
+				Reason:    store.SuppressUnsubscribe,
+				CreatedAt: time.Now(),
+				Automatic: true,
+				Event:     c.core.ReportEvents,
+			}
+			if pref.Enabled {
+				removed = append(removed, event)
+			} else {
+				added = append(added, event)
+			}
+		}
+	}
+
+	if err := c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionAdded, added); err != nil {
+		return err
+	}
+	return c.core.Store.AnnounceOptOuts(ctx, q, store.TopicSuppressionRemoved, removed)
+}
+
+// updateContactSuppressions removes the entries of contact that pref lifts. It reports whether the caller must write an event
+// for the contact. changed means that pref differs from the previous state.
+func (c *Client) updateContactSuppressions(
+	ctx context.Context,
+	q store.Querier,
+	pref *Preference,
+	contact *contactSuppressions,
+	changed bool,
+) (bool, error) {
+	shared := slices.ContainsFunc(contact.others, func(entry store.Suppression) bool {
+		return entry.Channel == string(contact.channel) && strings.EqualFold(entry.Category, pref.Category)
+	})
+
+	announce := changed && !contact.device && !contact.past && !shared
+	if !pref.Enabled {
+		return announce, nil
+	}
+
+	for _, entry := range contact.entries {
+		if entry.Channel != string(contact.channel) || entry.Reason != store.SuppressUnsubscribe {
+			continue
+		}
+
+		sameCategory := strings.EqualFold(entry.Category, pref.Category)
+		if !c.liftsSuppression(pref, contact, &entry) {
+			inTenant := entry.AllTenants || entry.Tenant == c.tenant
+			if inTenant && (entry.Category == "" || sameCategory) {
+				announce = false // the address is still unsubscribed
+			}
+			continue
+		}
+
+		if sameCategory && entry.Address != "" {
+			announce = false // the removal has its own event
+		}
+
+		_, err := c.core.Store.RemoveSuppressions(ctx, q, store.Removal{
+			SuppressionFilter: store.SuppressionFilter{ID: entry.ID},
+			Event:             c.core.ReportEvents,
+			Silent:            shared || !sameCategory || announce,
+		})
+		if err != nil {
+			return false, err
+		}
+	}
+
+	return announce, nil
+}
