@@ -120,6 +120,12 @@ func (cj *claimedJobs) setStalled(on bool) {
 	}
 }
 
+func (cj *claimedJobs) isStalled() bool {
+	cj.mu.Lock()
+	defer cj.mu.Unlock()
+	return cj.stalled
+}
+
 func (cj *claimedJobs) restricted(ch *channelState) bool {
 	cj.mu.Lock()
 	defer cj.mu.Unlock()

@@ -81,7 +81,7 @@ func (e *Engine) applyMaintenance(c maintenance.Changes) {
 }
 
 func (e *Engine) outageDelay() time.Duration {
-	return e.failures.delay(time.Now(), cmp.Or(e.cfg.RecoveryGrace, recoveryGrace))
+	return e.failures.delay(time.Now(), cmp.Or(e.cfg.RecoveryGrace, recoveryGrace), e.jobs.isStalled())
 }
 
 // databaseFailures tracks a worker's failed claims and writes, which postpone its maintenance.
@@ -102,13 +102,13 @@ func (f *databaseFailures) add(now time.Time, backoff time.Duration) {
 	f.last = now
 }
 
-// delay returns how long maintenance must still wait.
-func (f *databaseFailures) delay(now time.Time, grace time.Duration) time.Duration {
+// delay returns how long maintenance must still wait. stalled is set while this worker cannot write its outcomes.
+func (f *databaseFailures) delay(now time.Time, grace time.Duration, stalled bool) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	// Workers write their outcomes between brief failures. Waiting for those to end could strand a dead worker's jobs.
-	if f.last.Sub(f.briefSince) > maxBriefFailures {
+	if f.last.Sub(f.briefSince) > maxBriefFailures && !stalled {
 		return 0
 	}
 	return max(0, f.last.Add(grace).Sub(now))
