@@ -124,18 +124,7 @@ func (cfg *WorkerConfig) prepareDelivery(ctx context.Context, d *Delivery) error
 	if users == nil {
 		return cfg.Prepare(ctx, d)
 	}
-
-	if err := users.SkipRead(ctx, d); err != nil {
-		return err
-	}
-
-	if cfg.Prepare != nil {
-		if err := cfg.Prepare(users.Begin(ctx), d); err != nil {
-			return err
-		}
-	}
-
-	return users.Render(ctx, d)
+	return users.Prepare(users.Begin(ctx), d, cfg.Prepare)
 }
 
 func (cfg *WorkerConfig) hasResolveHook() bool {

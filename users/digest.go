@@ -8,14 +8,13 @@ import (
 	"embed"
 	"encoding/json"
 	"errors"
-	"strings"
+	"slices"
 	"sync"
 
 	"github.com/google/uuid"
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/base/templateaccess"
-	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
 	"github.com/notifyq/notifyq/internal/wire/size"
@@ -29,11 +28,11 @@ var plainTemplates = sync.OnceValue(func() *templateaccess.Source {
 	return templateaccess.SourceOf(set)
 })
 
-// beginChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. Without
-// templates, it joins them now, so that the hook can change the digest like any other message.
-func (h *hooks) beginChosen(ctx context.Context, delivery *notifyq.Delivery) {
+// markChosen makes templates join the items of a chosen digest in full, also if the application's hook calls them. It returns
+// nil for any other job.
+func (h *hooks) markChosen(ctx context.Context, delivery *notifyq.Delivery) *content.Choice {
 	if delivery.DigestKey != store.ChosenDigestKey || len(delivery.Items) == 0 {
-		return
+		return nil
 	}
 
 	category := h.cache.Load().all[h.declaredName(delivery.Category)]
@@ -41,32 +40,38 @@ func (h *hooks) beginChosen(ctx context.Context, delivery *notifyq.Delivery) {
 	for _, item := range delivery.Items {
 		choice.Items = append(choice.Items, item.ID)
 	}
-	content.SetChoice(ctx, choice)
 
-	if h.client.cfg.Templates == nil && !digest.HasTemplates(delivery.Payload) {
-		choice.JoinErr = joinPlainItems(delivery, choice.Title)
-		choice.Plain = delivery.Payload
-		if choice.JoinErr != nil {
-			delivery.Payload = markSummary(delivery.Payload)
-		}
-	}
+	content.SetChoice(ctx, choice)
+	return choice
 }
 
-// summaryMark starts the text of a summary that must not be sent, and so reveals a hook that has rewritten that text. Digits
-// survive escaping, transliteration and a change of case.
-const summaryMark = "7305918246"
+// preparePlainDigest joins items that have no template, and lets the application's hook change the result like any other
+// message. If the items need several messages, the digest is split, unless the hook writes one message of its own.
+func preparePlainDigest(ctx context.Context, delivery *notifyq.Delivery, choice *content.Choice, hook prepareHook) error {
+	splitErr := joinPlainItems(delivery, choice.Title)
 
-func markSummary(summary []byte) []byte {
-	marked := map[string]json.RawMessage{}
-	for name, value := range strictjson.Members(summary) {
-		marked[name] = value
-		if name == "text" && value[0] == '"' {
-			marked[name] = append([]byte(`"`+summaryMark), value[1:]...)
-		}
+	given := *delivery
+	given.Payload = bytes.Clone(delivery.Payload)
+	given.Items = slices.Clone(delivery.Items)
+	if err := hook(ctx, delivery); err != nil {
+		return err
 	}
 
-	encoded, _ := json.Marshal(marked) // the members are valid
-	return encoded
+	if bytes.Equal(delivery.Payload, given.Payload) {
+		omitsItems := len(delivery.Items) > 0 && len(delivery.Items) < len(given.Items)
+		if omitsItems && splitErr == nil {
+			return joinPlainItems(delivery, choice.Title)
+		}
+		return splitErr
+	}
+
+	if splitErr == nil {
+		splitErr = splitIfTooLong(delivery.Payload, given, choice.Items)
+	}
+	if splitErr == nil || isOwnMessage(ctx, delivery.Payload, given, hook) {
+		return nil
+	}
+	return splitErr
 }
 
 // joinPlainItems leaves delivery unchanged if it fails.
@@ -94,43 +99,37 @@ func joinPlainItems(delivery *notifyq.Delivery, title string) error {
 
 var errNoRoom = errors.New("the digest has no room for the text that the hook adds")
 
-// finishChosen has a digest of plain items split if it needs several messages. That waits until after the application's hook,
-// which may write one message of its own instead.
-func finishChosen(ctx context.Context, delivery *notifyq.Delivery) error {
-	choice := content.ChoiceOf(ctx)
-	if choice == nil || choice.Plain == nil || !isBasedOn(delivery.Payload, choice.Plain) {
-		return nil
-	}
-	if choice.JoinErr != nil {
-		return choice.JoinErr
-	}
-
-	if bytes.Equal(delivery.Payload, choice.Plain) {
-		if len(delivery.Items) > 0 && len(delivery.Items) < len(choice.Items) { // the hook has omitted some
-			return joinPlainItems(delivery, choice.Title)
-		}
+// splitIfTooLong returns the error that halves a digest, if the hook's payload exceeds the channel's limits.
+func splitIfTooLong(payload []byte, given notifyq.Delivery, items []uuid.UUID) error {
+	if len(items) < 2 || !strictjson.Valid(payload) {
 		return nil
 	}
 
-	limits := limitsOf(delivery.Channel, strictjson.Member(choice.Plain, "subscription"))
-	half := len(choice.Items) / 2
-	if half > 0 && len(size.Check(limits, delivery.Payload)) > 0 {
-		return &content.SplitError{Parts: [][]uuid.UUID{choice.Items[:half], choice.Items[half:]}, Cause: errNoRoom}
+	limits := limitsOf(given.Channel, strictjson.Member(given.Payload, "subscription"))
+	if len(size.Check(limits, payload)) == 0 {
+		return nil
 	}
-	return nil
+
+	half := len(items) / 2
+	return &content.SplitError{Parts: [][]uuid.UUID{items[:half], items[half:]}, Cause: errNoRoom}
 }
 
-// isBasedOn reports whether a hook has only changed a digest's payload. It then still has the items, the mark or the text.
-func isBasedOn(payload, given []byte) bool {
-	if !strictjson.Valid(payload) {
+// isOwnMessage reports whether the hook wrote payload without using the text that it was given. An encrypted text cannot be
+// recognized, so it calls the hook again with another text. Hooks must return the same payload for the same input.
+func isOwnMessage(ctx context.Context, payload []byte, given notifyq.Delivery, hook prepareHook) bool {
+	if strictjson.Valid(payload) && strictjson.Member(payload, "digest") != nil {
 		return false
 	}
 
-	var before, after struct{ Text string }
-	_ = json.Unmarshal(given, &before) // a member of another type stays empty
-	_ = json.Unmarshal(payload, &after)
+	members := map[string]json.RawMessage{}
+	for name, value := range strictjson.Members(given.Payload) {
+		members[name] = value
+	}
+	members["text"] = json.RawMessage(`"0"`)
+	given.Payload, _ = json.Marshal(members) // the members are valid
 
-	hasItems := strictjson.Member(payload, "digest") != nil
-	hasMark := bytes.Contains(payload, []byte(summaryMark))
-	return hasItems || hasMark || strings.Contains(after.Text, before.Text)
+	if err := hook(ctx, &given); err != nil {
+		return false // a split loses nothing
+	}
+	return bytes.Equal(given.Payload, payload)
 }

@@ -268,6 +268,27 @@ func TestAHookThatRebuildsEveryPayloadGetsNoSummarySent(t *testing.T) {
 	require.Equal(t, []string{start + "A", start + "B"}, a.run(nextDay))
 }
 
+func TestAHookThatEncodesEveryPayloadGetsNoSummarySent(t *testing.T) {
+	t.Parallel()
+	a := newDailyApp(t, push, nil)
+	a.worker.Prepare = func(_ context.Context, d *notifyq.Delivery) error {
+		var m struct {
+			Text string
+			Data struct{ URL string }
+		}
+		if err := json.Unmarshal(d.Payload, &m); err != nil {
+			return err
+		}
+
+		d.Payload = fmt.Appendf(nil, `{"text":"%x"}`, m.Text+m.Data.URL)
+		return nil
+	}
+	a.notifyWith("a", push, `{"text":"KEY","data":{"url":"/1"}}`)
+	a.notifyWith("b", push, `{"text":"KEY","data":{"url":"/2"}}`)
+
+	require.Equal(t, []string{fmt.Sprintf("phone %x", "a/1"), fmt.Sprintf("phone %x", "b/2")}, a.run(nextDay))
+}
+
 func TestAChosenDigestKeepsEachItemsEmoji(t *testing.T) {
 	t.Parallel()
 	const reaction = `{{if eq .Data.text "a"}}👍🏻{{else}}👍🏿{{end}}`

@@ -15,6 +15,7 @@ import (
 
 	"github.com/notifyq/notifyq"
 	"github.com/notifyq/notifyq/internal/intake/core"
+	"github.com/notifyq/notifyq/internal/policy/digest"
 	"github.com/notifyq/notifyq/internal/policy/presend"
 	"github.com/notifyq/notifyq/internal/store"
 	"github.com/notifyq/notifyq/internal/wire/content"
@@ -40,8 +41,7 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	h.stages = &userStages{
 		Queue:            c.root,
 		Resolve:          h.resolve,
-		SkipRead:         h.beforeHook,
-		Render:           h.render,
+		Prepare:          h.prepare,
 		NeedsPrepare:     h.needsPrepare,
 		PrepareOnly:      h.prepareOnly,
 		OffersQuietHours: h.offersQuietHours,
@@ -53,39 +53,49 @@ func (c *Client) Attach(cfg *notifyq.WorkerConfig) {
 	cfg.Client = cmp.Or(cfg.Client, c.root)
 
 	// A worker runs the stages itself. These hooks are for programs that call them.
-	cfg.Resolve = wrapHook(h.stages, h.resolve, cfg.Resolve, nil)
+	cfg.Resolve = wrapHook(h.stages, h.resolveBefore, cfg.Resolve)
 	if h.stages.IsWithoutOwnHook(cfg.Prepare) {
 		cfg.Prepare = h.prepareOnly
 	} else {
-		cfg.Prepare = wrapHook(h.stages, h.beforeHook, cfg.Prepare, h.render)
+		cfg.Prepare = wrapHook(h.stages, h.prepare, cfg.Prepare)
 	}
 }
 
 type userStages = core.UserStages[notifyq.Client, notifyq.Target, notifyq.Delivery]
 
 func (h *hooks) prepareOnly(ctx context.Context, delivery *notifyq.Delivery) error {
-	return wrapHook(h.stages, h.beforeHook, nil, h.render)(ctx, delivery)
+	return wrapHook(h.stages, h.prepare, nil)(ctx, delivery)
 }
 
-// wrapHook returns a hook that runs before, own and after, each of which may be nil. If the stages have begun, it runs only own.
-func wrapHook[T any](stages *userStages, before, own, after func(context.Context, T) error) func(context.Context, T) error {
-	return func(ctx context.Context, v T) error {
-		steps := []func(context.Context, T) error{before, own, after}
-		if stages.Began(ctx) {
-			steps = []func(context.Context, T) error{own}
-		}
+type (
+	hookOf[T any] = func(context.Context, T) error
+	prepareHook   = hookOf[*notifyq.Delivery]
+)
 
-		ctx = stages.Begin(ctx)
-		for _, step := range steps {
-			if step == nil {
-				continue
-			}
-			if err := step(ctx, v); err != nil {
-				return err
-			}
-		}
-		return nil
+// orNoop returns a hook that does nothing in place of nil.
+func orNoop[T any](hook hookOf[T]) hookOf[T] {
+	if hook == nil {
+		return func(context.Context, T) error { return nil }
 	}
+	return hook
+}
+
+// wrapHook returns a hook that runs a stage around own, which may be nil. If the stages have begun, it runs only own.
+func wrapHook[T any](stages *userStages, stage func(context.Context, T, hookOf[T]) error, own hookOf[T]) hookOf[T] {
+	own = orNoop(own)
+	return func(ctx context.Context, v T) error {
+		if stages.Began(ctx) {
+			return own(ctx, v)
+		}
+		return stage(stages.Begin(ctx), v, own)
+	}
+}
+
+func (h *hooks) resolveBefore(ctx context.Context, targets []*notifyq.Target, hook hookOf[[]*notifyq.Target]) error {
+	if err := h.resolve(ctx, targets); err != nil {
+		return err
+	}
+	return hook(ctx, targets)
 }
 
 // hooks is the state of one worker's hooks.
@@ -153,30 +163,34 @@ func (h *hooks) needsPrepare(job *store.Claimed) bool {
 	return job.User != "" && h.unlessRead(job.Category, notifyq.Channel(job.Channel))
 }
 
-// beforeHook has the steps that come before the application's Prepare hook.
-func (h *hooks) beforeHook(ctx context.Context, delivery *notifyq.Delivery) error {
+// prepare runs the steps around the application's Prepare hook, which may be nil.
+func (h *hooks) prepare(ctx context.Context, delivery *notifyq.Delivery, hook prepareHook) error {
 	if err := h.skipRead(ctx, delivery); err != nil {
 		return err
 	}
-
-	h.beginChosen(ctx, delivery)
-	return nil
-}
-
-// render has the steps that come after the application's Prepare hook.
-func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery) error {
-	var err error
-	if set := h.client.cfg.Templates; set != nil {
-		err = set.Prepare(h.withUnread(ctx, delivery), delivery)
-	} else {
-		err = finishChosen(ctx, delivery)
-	}
-	if err != nil {
+	if err := h.render(ctx, delivery, orNoop(hook)); err != nil {
 		return err
 	}
 
 	keepSubscription(delivery)
 	return nil
+}
+
+// render calls the application's hook, and then the templates.
+func (h *hooks) render(ctx context.Context, delivery *notifyq.Delivery, hook prepareHook) error {
+	set := h.client.cfg.Templates
+	choice := h.markChosen(ctx, delivery)
+	if choice != nil && set == nil && !digest.HasTemplates(delivery.Payload) {
+		return preparePlainDigest(ctx, delivery, choice, hook)
+	}
+
+	if err := hook(ctx, delivery); err != nil {
+		return err
+	}
+	if set == nil {
+		return nil
+	}
+	return set.Prepare(h.withUnread(ctx, delivery), delivery)
 }
 
 // keepSubscription gives a digest for a device the subscription of its items, without which it cannot be sent.

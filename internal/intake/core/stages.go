@@ -61,16 +61,13 @@ type UserStages[Queue, Target, Delivery any] struct {
 	Queue   *Queue // the default of WorkerConfig.Client
 	Resolve func(context.Context, []*Target) error
 
-	// SkipRead cancels a job whose inbox item was read.
-	SkipRead func(context.Context, *Delivery) error
-
-	// Render renders a job's template.
-	Render func(context.Context, *Delivery) error
+	// Prepare cancels a job whose inbox item was read, calls the application's hook if there is one, and renders the template.
+	Prepare func(ctx context.Context, d *Delivery, hook func(context.Context, *Delivery) error) error
 
 	// OffersQuietHours reports whether Resolve may give the job its user's quiet hours.
 	OffersQuietHours func(context.Context, *store.Claimed) (bool, error)
 
-	// NeedsPrepare reports whether SkipRead or Render has anything to do. It is called after Resolve, and must not block.
+	// NeedsPrepare reports whether Prepare has anything to do. It is called after Resolve, and must not block.
 	NeedsPrepare func(*store.Claimed) bool
 
 	// PrepareOnly is the hook that Attach sets if the application has none. It is a method value, so that it can be recognized.

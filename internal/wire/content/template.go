@@ -52,11 +52,6 @@ type Warnings struct {
 type Choice struct {
 	Title string      // of the category; it may be empty
 	Items []uuid.UUID // before the application's hook
-
-	// Plain is the payload that the hook of an application without templates gets: the joined items, or the default summary
-	// if they could not be joined because of JoinErr.
-	Plain   []byte
-	JoinErr error
 }
 
 // SetChoice marks the digest that is being prepared, if any.
